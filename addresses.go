@@ -14,8 +14,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/p2p"
 )
 
-// splitAddrs takes lists of a node's own addresses apart. A text without any stays, so that an empty variable is not taken
-// for no setting.
+// splitAddrs splits lists of a node's own addresses. An empty list yields one empty address, so that validation rejects
+// an empty variable instead of ignoring it.
 func splitAddrs(lists []string) (addrs []string) {
 	for _, list := range lists {
 		all := splitList(list)
@@ -27,7 +27,7 @@ func splitAddrs(lists []string) (addrs []string) {
 	return addrs
 }
 
-// checkAddrs says which of the addresses given to an option is wrong, and why.
+// checkAddrs validates the addresses passed to an option. The error names the option and the first invalid address.
 func checkAddrs(option string, addrs []string, check func(string) error) error {
 	for _, a := range addrs {
 		if err := check(a); err != nil {
@@ -37,15 +37,15 @@ func checkAddrs(option string, addrs []string, check func(string) error) error {
 	return nil
 }
 
-// splitList takes a list of addresses apart: separated by commas or white space, in quotes or not, as YAML and JSON have
-// lists.
+// splitList splits a list of addresses at commas, semicolons and white space. It also accepts the quotes, brackets and
+// dashes of JSON and YAML lists.
 func splitList(list string) []string {
 	addrs := strings.FieldsFunc(input.Text(list), func(r rune) bool { return strings.ContainsRune(`,;"'`, r) || unicode.IsSpace(r) })
 	return slices.DeleteFunc(addrs, func(a string) bool { return a == "-" || a == "[" || a == "]" })
 }
 
-// splitPeers takes lists of addresses of peers apart. The text form of a [PeerAddr] has commas itself, before further
-// multiaddrs.
+// splitPeers splits lists of peer addresses. It keeps the string form of a [PeerAddr] together, although it contains
+// commas between its multiaddrs.
 func splitPeers(lists []string) (addrs []string) {
 	for _, list := range lists {
 		first := len(addrs)
@@ -60,7 +60,7 @@ func splitPeers(lists []string) (addrs []string) {
 	return addrs
 }
 
-// addPeers takes addresses of peers with and without their identities.
+// addPeers parses peer addresses. Addresses with a peer id become bootstrap peers; the others are added to c.Peers.
 func addPeers(c *node.Config, lists ...string) error {
 	for _, text := range splitPeers(lists) {
 		_, err := id.ParsePeerID(text)
@@ -70,7 +70,7 @@ func addPeers(c *node.Config, lists ...string) error {
 				return err
 			}
 			c.Bootstrap = append(c.Bootstrap, p)
-			c.Peers = append([]string{}, c.Peers...) // not nil: addresses were given
+			c.Peers = append([]string{}, c.Peers...) // non-nil, so that PeersEnv is ignored
 			continue
 		}
 		if strings.HasPrefix(text, "/") {
@@ -88,7 +88,7 @@ func addPeers(c *node.Config, lists ...string) error {
 	return nil
 }
 
-// addRouters takes addresses of nodes of the DHT.
+// addRouters parses the addresses of DHT routers.
 func addRouters(c *node.Config, lists ...string) error {
 	for _, list := range lists {
 		for _, text := range splitList(list) {
@@ -101,11 +101,11 @@ func addRouters(c *node.Config, lists ...string) error {
 	return nil
 }
 
-// parsePeer reads the text form of a [PeerAddr] of which each address can be dialled.
+// parsePeer parses the string form of a [PeerAddr] and checks that each address can be dialed.
 func parsePeer(text string) (PeerAddr, error) {
-	who, addr, _ := strings.Cut(text, "@")
-	if _, err := id.ParsePeerID(who); err == nil && addr != "" && !strings.HasPrefix(addr, "/") {
-		return PeerAddr{}, fmt.Errorf("address %q: want %s alone, or a multiaddr such as /ip4/10.0.0.5/tcp/4001 behind the @", text, addr)
+	peer, addr, _ := strings.Cut(text, "@")
+	if _, err := id.ParsePeerID(peer); err == nil && addr != "" && !strings.HasPrefix(addr, "/") {
+		return PeerAddr{}, fmt.Errorf("address %q: want %s alone, or a multiaddr such as /ip4/10.0.0.5/tcp/4001 after the @", text, addr)
 	}
 	p, err := id.ParsePeerAddr(text)
 	if err != nil {

@@ -18,16 +18,15 @@ func TestWithAdvertise(t *testing.T) {
 		t.Errorf("addresses are %v, want the advertised ones and then the node's own", got)
 	}
 	if got := strings.Join(net.Discovery().Me().Addr().Addrs, " "); !strings.Contains(got, "/ip4/203.0.113.9/udp/31001/quic-v1") {
-		t.Errorf("the entry says %v", got)
+		t.Errorf("the peer entry has the addresses %v", got)
 	}
 	if _, err := mosaik.New(t.Context(), "advertised", mosaik.WithAdvertise("0.0.0.0:31001")); err == nil || !strings.Contains(err.Error(), "0.0.0.0:31001") {
-		t.Errorf("an address that cannot be dialled: %v", err)
+		t.Errorf("an address that cannot be dialed: %v", err)
 	}
 }
 
-// One address and several are read alike, however they are written down, and what leads nowhere is refused with what to
-// write instead.
-func TestOwnAddressesAsWritten(t *testing.T) {
+// Lists of addresses are accepted in several formats. The error for an invalid address suggests a correction.
+func TestOwnAddressFormats(t *testing.T) {
 	t.Parallel()
 	open := func(opts ...mosaik.Option) ([]string, error) {
 		net, err := mosaik.New(t.Context(), "own addresses", append(opts, mosaik.WithoutRegistry())...)

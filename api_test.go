@@ -17,8 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// The names that programs are written against, with their types. What is here does not change; it is checked by
-// compiling.
+// These declarations fail to compile if a name or type of the public API changes.
 var (
 	_ func(ctx context.Context, network string, opts ...mosaik.Option) (*mosaik.Network, error) = mosaik.New
 	_ func(text string) (mosaik.PeerAddr, error)                                                = mosaik.ParsePeerAddr

@@ -14,37 +14,37 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
-// BenchmarkIdle measures what nodes cost that do nothing but stay in touch: processor time and traffic of one node. Each
-// iteration is a second, so run it with -benchtime 60x.
+// BenchmarkIdle measures the CPU time and traffic of an idle node. Each iteration takes a second, so run it with
+// -benchtime 60x.
 func BenchmarkIdle(b *testing.B) {
 	for _, n := range []int{2, 10, 50} {
 		b.Run(fmt.Sprintf("nodes=%d", n), func(b *testing.B) {
 			reg := prometheus.NewRegistry()
-			first := hermit(b, "idle", mosaik.WithMetrics(reg))
+			first := openUnregistered(b, "idle", mosaik.WithMetrics(reg))
 			nodes := []*mosaik.Network{first}
 			for len(nodes) < n {
-				nodes = append(nodes, hermit(b, "idle", mosaik.WithMetrics(reg), mosaik.WithBootstrap(first.Addr())))
+				nodes = append(nodes, openUnregistered(b, "idle", mosaik.WithMetrics(reg), mosaik.WithBootstrap(first.Addr())))
 			}
 			for _, net := range nodes {
-				waitFor(b, time.Minute, "all see all", func() bool { return net.Discovery().Catalog().Len() == n-1 })
+				waitFor(b, time.Minute, "all nodes discover each other", func() bool { return net.Discovery().Catalog().Len() == n-1 })
 			}
 			time.Sleep(5 * time.Second)
 			cpu, sent := proctest.CPUTime(b), bytesSent(b, reg)
-			began := time.Now()
+			start := time.Now()
 			b.ResetTimer()
 			for range b.N {
 				time.Sleep(time.Second)
 			}
-			seconds := time.Since(began).Seconds()
+			seconds := time.Since(start).Seconds()
 			cpu, sent = proctest.CPUTime(b)-cpu, bytesSent(b, reg)-sent
-			neighbours, conns := 0, 0
+			neighbors, conns := 0, 0
 			for _, net := range nodes {
-				neighbours += len(net.Discovery().Status().Neighbours)
+				neighbors += len(net.Discovery().Status().Neighbours)
 				conns += len(inner.Of(net).Host.Peers())
 			}
 			b.ReportMetric(float64(cpu.Microseconds())/seconds/float64(n), "cpu-us/s/node")
 			b.ReportMetric(sent/seconds/float64(n), "B/s/node")
-			b.ReportMetric(float64(neighbours)/float64(n), "neighbours")
+			b.ReportMetric(float64(neighbors)/float64(n), "neighbors")
 			b.ReportMetric(float64(conns)/float64(n), "connections")
 		})
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 )
 
-// Two nodes that share nothing but a name find each other. Here they are in one process; in two it is the same.
+// Two nodes with the same network name discover each other. This works the same way across processes.
 func ExampleNew() {
 	ctx := context.Background()
 	shop, err := mosaik.New(ctx, "example of new", mosaik.WithTags("shop"))
@@ -36,7 +36,7 @@ func ExampleNew() {
 	// Output: a customer came: true
 }
 
-// What a node knows of itself and of others, as one value with a stable JSON form.
+// Status describes the node and its peers in one value with a stable JSON form.
 func ExampleNetwork_Status() {
 	net, err := mosaik.New(context.Background(), "example of status", mosaik.WithName("db1"), mosaik.WithoutRegistry())
 	if err != nil {
@@ -49,7 +49,7 @@ func ExampleNetwork_Status() {
 	// Output: db1 sees 0 peers and is in 0 groups
 }
 
-// Any node can be asked for what it knows, by its identity.
+// StatusOf requests the status of any node by its id.
 func ExampleNetwork_StatusOf() {
 	ctx := context.Background()
 	db1, err := mosaik.New(ctx, "databases", mosaik.WithName("db1"))
@@ -62,7 +62,8 @@ func ExampleNetwork_StatusOf() {
 		log.Fatal(err)
 	}
 	defer db2.Close()
-	if err := db2.Discovery().Dial(ctx, db1.Addr()); err != nil { // or wait: nodes of one host find each other
+	// optional: nodes on one host also discover each other
+	if err := db2.Discovery().Dial(ctx, db1.Addr()); err != nil {
 		log.Fatal(err)
 	}
 
@@ -95,7 +96,8 @@ func ExampleWithKeyFile() {
 	// Output: the same node: true
 }
 
-// Nodes on other hosts are found through the address of any one of them, such as 10.0.0.5:4001. Here all are on this host.
+// A node needs the address of one other node, such as 10.0.0.5:4001, to discover all of them. In this example both
+// nodes run on one host.
 func ExampleWithPeers() {
 	ctx := context.Background()
 	first, err := mosaik.New(ctx, "orders", mosaik.WithoutRegistry())
@@ -120,7 +122,8 @@ func ExampleWithPeers() {
 	// Output: found: true
 }
 
-// A node on each of three hosts, all opened in the same way. Each finds the others, also after one of them was reinstalled.
+// Three hosts run this code with the same list of peers. The nodes discover each other, even after a host has been
+// reinstalled.
 func ExampleWithPeers_hosts() {
 	net, err := mosaik.New(context.Background(), "orders",
 		mosaik.WithReach(mosaik.LAN),
@@ -132,7 +135,7 @@ func ExampleWithPeers_hosts() {
 	defer net.Close()
 }
 
-// Nodes without the secret are refused. It is usually read from a file, or from the environment variable MOSAIK_SECRET.
+// Nodes without the secret are rejected. Programs usually read the secret from a file or set MOSAIK_SECRET.
 func ExampleWithSecret() {
 	ctx := context.Background()
 	inside, err := mosaik.New(ctx, "vault", mosaik.WithSecret("correct horse battery staple"))
@@ -147,6 +150,6 @@ func ExampleWithSecret() {
 	defer outside.Close()
 
 	err = outside.Discovery().Dial(ctx, inside.Addr())
-	fmt.Println("refused:", err != nil, "peers:", outside.Discovery().Catalog().Len())
-	// Output: refused: true peers: 0
+	fmt.Println("rejected:", err != nil, "peers:", outside.Discovery().Catalog().Len())
+	// Output: rejected: true peers: 0
 }

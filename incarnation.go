@@ -12,8 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// incarnationFile keeps the last incarnation of a node beside its key file, so that the next one is higher whatever the
-// clock shows. It holds a decimal number. Losing it does no harm: peers remember the incarnation, too.
+// incarnationFile is the path of a file next to the key file that stores the node's last incarnation as a decimal
+// number. It makes the next incarnation higher regardless of the clock. Losing the file is harmless, because peers also
+// remember the incarnation.
 type incarnationFile string
 
 func (f incarnationFile) Load() (transport.Incarnation, error) {
@@ -26,7 +27,7 @@ func (f incarnationFile) Load() (transport.Incarnation, error) {
 	}
 	n, err := strconv.ParseInt(input.Setting(string(text)), 10, 64)
 	if err != nil || n < 0 {
-		return 0, fmt.Errorf("%s does not hold an incarnation", string(f))
+		return 0, fmt.Errorf("%s does not contain a valid incarnation", string(f))
 	}
 	return transport.Incarnation(n), nil
 }

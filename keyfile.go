@@ -18,20 +18,21 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// keyBlock is the type of the PEM block in a key file, as other programs write and read it too.
-const keyBlock = "PRIVATE KEY"
+// keyBlockType is the standard PEM block type for PKCS #8 keys.
+const keyBlockType = "PRIVATE KEY"
 
-const keyFileMost = 1 << 20 // bytes
+const maxKeyFileSize = 1 << 20 // bytes
 
-// WithKeyFile gives the node the identity that is kept in the file: an Ed25519 private key in PKCS #8, PEM encoded. If
-// there is no such file it is made, with a fresh key that only its owner may read, so that the node has the same
-// identity whenever it starts. A node with durable storage needs that, see [WithStorage]. The file <path>.incarnation
-// beside it numbers the node's starts, so that a clock that was wrong once does no harm. Like every identity the file
-// belongs to one running node at a time. Only one of WithKeyFile, [WithPrivateKey] and [WithSeed] can be given, once.
+// WithKeyFile loads the node's identity from a file, so that the node keeps its identity across restarts. Durable
+// storage requires a stable identity; see [WithStorage]. The file contains a PEM-encoded Ed25519 private key in PKCS #8
+// form. If it does not exist, it is created with a new key and is readable only by its owner. On Windows the file
+// inherits the access control list of its directory, so choose a directory that other users cannot read.
 //
-// On Windows the file inherits the access control list of its directory, so choose a directory that other users cannot read.
+// The node writes two more files next to the key. <path>.incarnation orders the node's starts even if the clock was
+// wrong. <path>.peers-<network> stores peer addresses, which the node dials after a restart.
 //
-// Beside the key, in <path>.peers-<network>, the node keeps the addresses of its peers, and tries them after a restart.
+// Only one running node may use the file at a time. At most one of WithKeyFile, [WithPrivateKey] and [WithSeed] may be
+// passed, and only once.
 func WithKeyFile(path string) Option {
 	return func(c *node.Config) error {
 		path, err := filepath.Abs(path) // the program may change its working directory
@@ -40,7 +41,7 @@ func WithKeyFile(path string) Option {
 		}
 		key, err := readKey(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			if err = makeKey(path); err == nil {
+			if err = createKeyFile(path); err == nil {
 				key, err = readKey(path)
 			}
 		}
@@ -57,14 +58,14 @@ func WithKeyFile(path string) Option {
 }
 
 func readKey(path string) (ed25519.PrivateKey, error) {
-	text, err := input.ReadFile(path, keyFileMost)
-	for end := time.Now().Add(time.Second); err == nil && len(text) == 0 && time.Now().Before(end); text, err = input.ReadFile(path, keyFileMost) {
+	text, err := input.ReadFile(path, maxKeyFileSize)
+	for deadline := time.Now().Add(time.Second); err == nil && len(text) == 0 && time.Now().Before(deadline); text, err = input.ReadFile(path, maxKeyFileSize) {
 		time.Sleep(10 * time.Millisecond) // another process may be about to write it
 	}
 	if err != nil {
 		return nil, err
 	}
-	if len(text) == 0 { // the machine may have failed while the file was made, see nameOnce
+	if len(text) == 0 { // the host may have crashed while the file was being created
 		return nil, fmt.Errorf("%s is empty: restore it, or delete it to get a new identity", path)
 	}
 	lines := strings.Split(input.Setting(string(text)), "\n")
@@ -72,8 +73,8 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 		lines[i] = strings.TrimSpace(lines[i]) // a block that was copied from YAML is indented
 	}
 	block, _ := pem.Decode([]byte(strings.Join(lines, "\n")))
-	if block == nil || block.Type != keyBlock {
-		return nil, fmt.Errorf("%s holds no PEM block of type %s", path, keyBlock)
+	if block == nil || block.Type != keyBlockType {
+		return nil, fmt.Errorf("%s contains no PEM block of type %s", path, keyBlockType)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -81,13 +82,13 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 	}
 	key, ok := parsed.(ed25519.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("%s holds a %T, want an Ed25519 private key", path, parsed)
+		return nil, fmt.Errorf("%s contains a %T, want an Ed25519 private key", path, parsed)
 	}
 	return key, nil
 }
 
-// makeKey writes a fresh key, whole or not at all. If another process is faster its key stays.
-func makeKey(path string) error {
+// createKeyFile atomically creates a file with a new key. If another process creates the file first, its key is kept.
+func createKeyFile(path string) error {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return err
@@ -97,22 +98,22 @@ func makeKey(path string) error {
 		return err
 	}
 	file := fileutil.AtomicFile{Path: path, TempPattern: ".key-*", NoReplace: true}
-	if err := file.WriteBytes(pem.EncodeToMemory(&pem.Block{Type: keyBlock, Bytes: der})); err != nil {
+	if err := file.WriteBytes(pem.EncodeToMemory(&pem.Block{Type: keyBlockType, Bytes: der})); err != nil {
 		// If the file exists, another process created it or only the directory sync failed. The next start would use it.
 		if _, statErr := os.Lstat(path); statErr != nil {
-			return notMade(path, err)
+			return keyFileError(path, err)
 		}
 	}
 	return nil
 }
 
-// notMade says why a key file was not made. The name of the temporary file is left out.
-func notMade(path string, err error) error {
+// keyFileError returns the error for a key file that could not be created, without the name of the temporary file.
+func keyFileError(path string, err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		err = e.Err
 	}
 	if e, ok := errors.AsType[*os.LinkError](err); ok {
 		err = e.Err
 	}
-	return fmt.Errorf("make %s: %w", path, err)
+	return fmt.Errorf("create %s: %w", path, err)
 }

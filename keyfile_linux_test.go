@@ -13,14 +13,14 @@ import (
 	"github.com/mosaik-go/mosaik"
 )
 
-// withoutLinks runs do where making a hard link fails as on exFAT and on network shares.
+// withoutLinks runs do on a thread on which creating a hard link fails, as it does on exFAT and network shares.
 func withoutLinks(t *testing.T, do func()) {
 	t.Helper()
-	refused := make(chan error)
+	result := make(chan error)
 	go func() {
-		runtime.LockOSThread() // without an unlock, so that the thread ends with its filter
+		runtime.LockOSThread() // never unlocked, so that the thread exits together with its filter
 		filter := []unix.SockFilter{
-			{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the number of the system call
+			{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // load the system call number
 			{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_LINKAT, Jf: 1},
 			{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)},
 			{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
@@ -33,14 +33,14 @@ func withoutLinks(t *testing.T, do func()) {
 		if err == nil {
 			do()
 		}
-		refused <- err
+		result <- err
 	}()
-	if err := <-refused; err != nil {
-		t.Skipf("this machine permits no filter of system calls: %v", err)
+	if err := <-result; err != nil {
+		t.Skipf("seccomp filters are not available: %v", err)
 	}
 }
 
-// A key file is made on file systems without hard links, too.
+// A key file can be created on a file system without hard links.
 func TestKeyFileWithoutHardLinks(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -68,6 +68,6 @@ func TestKeyFileWithoutHardLinks(t *testing.T) {
 		t.Errorf("the file has mode %v, %v", info.Mode(), err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, ".*")); len(left) > 0 {
-		t.Errorf("left over: %v", left)
+		t.Errorf("temporary files remain: %v", left)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 )
 
-// The identity in a key file is made once, whichever node asks first, and stays the same.
+// Nodes that create a key file concurrently all get the same identity. Invalid files are rejected.
 func TestKeyFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "node.key")
@@ -42,7 +42,7 @@ func TestKeyFile(t *testing.T) {
 	}
 	others, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".*"))
 	if len(others) > 0 {
-		t.Errorf("left over: %v", others)
+		t.Errorf("temporary files remain: %v", others)
 	}
 	for _, text := range []string{"", "no key", "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -54,12 +54,12 @@ func TestKeyFile(t *testing.T) {
 		}
 	}
 	if _, err := mosaik.New(t.Context(), "key files", mosaik.WithKeyFile(filepath.Join(path, "below a file"))); err == nil {
-		t.Error("a key was made where none can be")
+		t.Error("a key file was created at an invalid path")
 	}
 }
 
-// Who names a file that cannot be made reads the name that he gave.
-func TestKeyFileThatCannotBeMade(t *testing.T) {
+// The error names the requested path and not the temporary file.
+func TestKeyFileErrorNamesPath(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "nowhere", "node.key")
 	_, err := mosaik.New(t.Context(), "key files", mosaik.WithKeyFile(path), mosaik.WithoutRegistry())
@@ -71,15 +71,15 @@ func TestKeyFileThatCannotBeMade(t *testing.T) {
 	}
 }
 
-// Beside the key a node keeps where its peers are, and so finds them after a restart with nothing but the key.
-func TestPeersBesideKeyFile(t *testing.T) {
+// A node saves peer addresses next to its key file and uses them after a restart.
+func TestKeyFileSavesPeerAddresses(t *testing.T) {
 	t.Parallel()
 	const network = "peers beside the key"
 	path := filepath.Join(t.TempDir(), "node.key")
-	other := hermit(t, network)
+	other := openUnregistered(t, network)
 	for _, bootstrap := range [][]mosaik.PeerAddr{{other.Addr()}, nil} {
-		net := hermit(t, network, mosaik.WithKeyFile(path), mosaik.WithBootstrap(bootstrap...))
-		waitFor(t, time.Minute, "it finds the other", func() bool {
+		net := openUnregistered(t, network, mosaik.WithKeyFile(path), mosaik.WithBootstrap(bootstrap...))
+		waitFor(t, time.Minute, "the node discovers its peer", func() bool {
 			_, ok := net.Discovery().Catalog().Get(other.ID())
 			return ok
 		})

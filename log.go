@@ -9,44 +9,45 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// programLog passes warnings and errors to the program's default logger, which it asks for at each record:
-// slog.SetDefault counts whenever it is called.
-type programLog struct {
-	bind func(slog.Handler) slog.Handler // adds the attributes and groups of With; nil: none
+// defaultLogHandler forwards warnings and errors to the default logger. It looks the logger up for each record, so
+// later calls of slog.SetDefault take effect.
+type defaultLogHandler struct {
+	// applies the attributes and groups of With and WithGroup; nil if there are none
+	bind func(slog.Handler) slog.Handler
 }
 
-func (programLog) Enabled(ctx context.Context, level slog.Level) bool {
+func (defaultLogHandler) Enabled(ctx context.Context, level slog.Level) bool {
 	return level >= slog.LevelWarn && slog.Default().Handler().Enabled(ctx, level)
 }
 
-func (p programLog) Handle(ctx context.Context, r slog.Record) error {
+func (p defaultLogHandler) Handle(ctx context.Context, r slog.Record) error {
 	return p.bound(slog.Default().Handler()).Handle(ctx, r)
 }
 
-func (p programLog) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return programLog{func(h slog.Handler) slog.Handler { return p.bound(h).WithAttrs(attrs) }}
+func (p defaultLogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return defaultLogHandler{func(h slog.Handler) slog.Handler { return p.bound(h).WithAttrs(attrs) }}
 }
 
-func (p programLog) WithGroup(name string) slog.Handler {
-	return programLog{func(h slog.Handler) slog.Handler { return p.bound(h).WithGroup(name) }}
+func (p defaultLogHandler) WithGroup(name string) slog.Handler {
+	return defaultLogHandler{func(h slog.Handler) slog.Handler { return p.bound(h).WithGroup(name) }}
 }
 
-func (p programLog) bound(h slog.Handler) slog.Handler {
+func (p defaultLogHandler) bound(h slog.Handler) slog.Handler {
 	if p.bind == nil {
 		return h
 	}
 	return p.bind(h)
 }
 
-// setLog gives a node its logger. The lines name the network and the node, and peers as the table of names does. They go
-// through a queue, so that no part of the node waits for a log that blocks.
-func setLog(c *config, network string, self PeerID) error {
-	var h slog.Handler = programLog{}
+// configureLogger wraps the node's logger. The result adds the network and the node to each record and formats peer ids
+// with their names. Records pass through a queue, so that a blocking handler cannot stall the node.
+func configureLogger(c *config, network string, self PeerID) error {
+	var h slog.Handler = defaultLogHandler{}
 	if c.Logger != nil {
 		h = c.Logger.Handler()
 	}
 	part := metric.Of(c.Metrics, "log", metric.Label(c.Called, c.Network))
-	dropped := part.Counter("lines_dropped_total", "Lines that the node did not log, since the log blocked or was too slow.")
+	dropped := part.Counter("lines_dropped_total", "Log lines that were dropped because the log handler blocked or was too slow.")
 	if err := part.Err(); err != nil {
 		return err
 	}

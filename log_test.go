@@ -16,17 +16,17 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Without WithLogger warnings go to the program's default logger, whenever that is set, with the node's name. Less does
-// not, and a node that was told to be silent is. The test is not parallel: it sets the default logger.
+// Without WithLogger, only warnings and errors go to the default logger, even if that logger is set later. A node with
+// a discarding logger logs nothing. The test is not parallel because it sets the default logger.
 func TestDefaultLogger(t *testing.T) {
 	before := slog.Default()
 	defer slog.SetDefault(before)
-	node := hermit(t, "default log", mosaik.WithName("db1/prices"), mosaik.WithSecret("one"))
-	silent := hermit(t, "default log", mosaik.WithName("silent"), mosaik.WithSecret("two"), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
+	node := openUnregistered(t, "default log", mosaik.WithName("db1/prices"), mosaik.WithSecret("one"))
+	silent := openUnregistered(t, "default log", mosaik.WithName("silent"), mosaik.WithSecret("two"), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
 	var log syncBuffer
 	slog.SetDefault(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	node.Discovery().Dial(t.Context(), silent.Addr())
-	waitFor(t, time.Minute, "the log tells of the other secret", func() bool { return strings.Contains(log.String(), "another network secret") })
+	waitFor(t, time.Minute, "the secret mismatch is logged", func() bool { return strings.Contains(log.String(), "another network secret") })
 	node.Close()
 	silent.Close()
 	for line := range strings.Lines(log.String()) {
@@ -43,30 +43,30 @@ func TestDefaultLogger(t *testing.T) {
 func TestDefaultLoggerBindings(t *testing.T) {
 	before := slog.Default()
 	defer slog.SetDefault(before)
-	node := hermit(t, "bound", mosaik.WithName("n"))
+	node := openUnregistered(t, "bound", mosaik.WithName("n"))
 	bound := inner.Of(node).Logger.With("a", 1).WithGroup("g").With("b", 2)
 	var log bytes.Buffer
 	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
-	bound.Info("too little")
+	bound.Info("below the level")
 	bound.Warn("hello", "c", 3)
 	if _, got, _ := strings.Cut(log.String(), " "); got != `level=WARN msg=hello network=bound node="n (`+node.ID().Short()+`)" a=1 g.b=2 g.c=3`+"\n" {
 		t.Errorf("got %q", log.String())
 	}
 }
 
-// unread is a log like a full pipe: it takes no line until the channel is closed.
-type unread chan struct{}
+// blockingHandler blocks like a full pipe until the channel is closed.
+type blockingHandler chan struct{}
 
-func (unread) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelInfo }
-func (u unread) Handle(context.Context, slog.Record) error  { <-u; return nil }
-func (u unread) WithAttrs([]slog.Attr) slog.Handler         { return u }
-func (u unread) WithGroup(string) slog.Handler              { return u }
+func (blockingHandler) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelInfo }
+func (u blockingHandler) Handle(context.Context, slog.Record) error  { <-u; return nil }
+func (u blockingHandler) WithAttrs([]slog.Attr) slog.Handler         { return u }
+func (u blockingHandler) WithGroup(string) slog.Handler              { return u }
 
-// No part of a node waits for a log that nothing reads: calls work, and Leave and Close end.
-func TestUnreadLog(t *testing.T) {
+// A blocked log handler does not stall calls, Leave or Close.
+func TestBlockedLogDoesNotStallNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		log := make(unread)
+		log := make(blockingHandler)
 		defer close(log)
 		net := testnet.Simulated(t, 1, testnet.Nodes(mosaik.WithLogger(slog.New(log)))).Node(0)
 		group, err := groups.Join(net, groups.KeyFrom("unread log"), newTally)
@@ -96,15 +96,15 @@ func TestUnreadLog(t *testing.T) {
 	})
 }
 
-// askingHandler asks the network for its status at each record, and then passes the message on.
-type askingHandler struct {
+// statusHandler calls Status for each record and then forwards the message.
+type statusHandler struct {
 	net      *atomic.Pointer[mosaik.Network]
 	messages chan string
 }
 
-func (askingHandler) Enabled(context.Context, slog.Level) bool { return true }
+func (statusHandler) Enabled(context.Context, slog.Level) bool { return true }
 
-func (h askingHandler) Handle(_ context.Context, r slog.Record) error {
+func (h statusHandler) Handle(_ context.Context, r slog.Record) error {
 	if net := h.net.Load(); net != nil {
 		net.Status()
 		h.messages <- r.Message
@@ -112,15 +112,15 @@ func (h askingHandler) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-func (h askingHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
-func (h askingHandler) WithGroup(string) slog.Handler      { return h }
+func (h statusHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
+func (h statusHandler) WithGroup(string) slog.Handler      { return h }
 
-// A log handler may ask the network for its status, also when peers are refused or go.
-func TestLogHandlerMayAskForStatus(t *testing.T) {
+// A log handler may call Status, even while peers are being rejected or disconnected.
+func TestLogHandlerMayCallStatus(t *testing.T) {
 	t.Parallel()
 	const network = "log handler"
-	h := askingHandler{new(atomic.Pointer[mosaik.Network]), make(chan string, 1000)}
-	net := hermit(t, network, mosaik.WithLogger(slog.New(h)))
+	h := statusHandler{new(atomic.Pointer[mosaik.Network]), make(chan string, 1000)}
+	net := openUnregistered(t, network, mosaik.WithLogger(slog.New(h)))
 	h.net.Store(net)
 	logged := func(message string) {
 		t.Helper()
@@ -135,10 +135,10 @@ func TestLogHandlerMayAskForStatus(t *testing.T) {
 			}
 		}
 	}
-	hermit(t, network, mosaik.WithSecret("another"), mosaik.WithBootstrap(net.Addr()), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
+	openUnregistered(t, network, mosaik.WithSecret("another"), mosaik.WithBootstrap(net.Addr()), mosaik.WithLogger(slog.New(slog.DiscardHandler)))
 	logged("peer rejected during the hello")
-	peer := hermit(t, network, mosaik.WithBootstrap(net.Addr()))
-	seeEachOther(t, net, peer)
+	peer := openUnregistered(t, network, mosaik.WithBootstrap(net.Addr()))
+	waitForDiscovery(t, net, peer)
 	peer.Close()
 	logged("peer disconnected")
 	h.net.Store(nil)

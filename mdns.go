@@ -34,7 +34,7 @@ func applyMDNSEnv(c *node.Config, value string) error {
 	return err
 }
 
-// parseSwitch parses an environment variable that is on or off. An empty value gives the default.
+// parseSwitch parses a Boolean environment variable. An empty value selects the default.
 func parseSwitch(value string, byDefault bool) (on bool, err error) {
 	switch value = input.Setting(value); strings.ToLower(value) {
 	case "off", "false", "no", "0":

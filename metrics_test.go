@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// tally is a state machine: it adds up amounts.
+// tally is a state machine that sums amounts.
 type tally struct{ sum int64 }
 
 func newTally() *tally                                           { return new(tally) }
@@ -20,8 +20,8 @@ func (*tally) Signature() id.ID                                  { return id.Of(
 func (t *tally) Apply(_ groups.ApplyContext, amount int64) int64 { t.sum += amount; return t.sum }
 func (t *tally) Query(struct{}) int64                            { return t.sum }
 
-// Networks of one process share a registerer, also with groups and streams of equal names, and what comes and goes
-// leaves no series behind.
+// Networks in one process can share a registerer, even if their groups and streams have the same names. Closed groups
+// and streams leave no series behind.
 func TestMetricsOfSeveralNetworks(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
@@ -40,7 +40,7 @@ func TestMetricsOfSeveralNetworks(t *testing.T) {
 	for _, name := range []string{"metrics one", "metrics two", "metrics two"} {
 		nets = append(nets, open(t, name, mosaik.WithMetrics(reg)))
 	}
-	use := func(round int) (most int) {
+	use := func(round int) (peak int) {
 		for _, net := range nets {
 			g, err := groups.Join(net, key, newTally, groups.WithName("tallies"))
 			if err != nil {
@@ -63,11 +63,11 @@ func TestMetricsOfSeveralNetworks(t *testing.T) {
 	use(0)
 	before := series()
 	for round := range 5 {
-		if most := use(round); most <= before {
-			t.Errorf("%d series with groups, %d without", most, before)
+		if peak := use(round); peak <= before {
+			t.Errorf("%d series with groups, %d without", peak, before)
 		}
 	}
-	if after := series(); after > before+8 { // reasons for which something was refused
-		t.Errorf("%d series are left of groups and streams that ended, %d before", after, before)
+	if after := series(); after > before+8 { // allows for new rejection reasons
+		t.Errorf("%d series remain after closing the groups and streams, %d before", after, before)
 	}
 }

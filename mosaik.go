@@ -1,16 +1,55 @@
-// Package mosaik is a runtime for self-organizing, leaderless distributed systems. Programs that open the same network
-// name find each other, on one host with nothing else running, on a LAN, or across the internet, as far as the [Reach]
-// they were opened with allows. On a [Network] stand the other packages: discovery (who is there), streams (typed publish
-// and subscribe) and groups (Raft groups around your own state machines).
+// Package mosaik builds distributed systems that organize themselves. It is a library: programs that open the same
+// network name discover each other and share state without a coordinator, broker or database to operate. Nodes can run
+// on one host, on a LAN or across the internet, and all connections are encrypted and authenticated.
 //
-//	net, err := mosaik.New(ctx, "my-network")
+// [New] starts a node:
+//
+//	net, err := mosaik.New(ctx, "shop")
 //	if err != nil {
 //		return err
 //	}
 //	defer net.Close()
 //
-// Members of a network trust each other once admitted; strangers are kept out by [WithSecret], and groups have keys of
-// their own. Byzantine members are out of scope.
+// The other packages take the resulting [Network] as an argument. For example, every node that runs the following code
+// shares one replicated map:
+//
+//	stock, err := collections.NewMap[string, int](net, "stock")
+//	if err != nil {
+//		return err
+//	}
+//	_, err = stock.Put(ctx, "apples", 12)
+//
+// # Packages
+//
+//   - [github.com/mosaik-go/mosaik/collections] provides replicated maps, sets, lists, cells, job queues and locks.
+//   - [github.com/mosaik-go/mosaik/groups] replicates your own state machine with Raft. It handles bootstrap, leader
+//     election and membership changes.
+//   - [github.com/mosaik-go/mosaik/streams] provides typed publish and subscribe with backpressure.
+//   - [github.com/mosaik-go/mosaik/functions] provides typed, load-balanced RPC.
+//   - [github.com/mosaik-go/mosaik/discovery] maintains the catalog of peers and reports joins and departures.
+//   - [github.com/mosaik-go/mosaik/tickets] restricts access by credentials, such as JWTs or hardware attestation.
+//   - [github.com/mosaik-go/mosaik/web] serves a status page and an HTTP API for programs in other languages.
+//   - [github.com/mosaik-go/mosaik/testnet] runs networks inside tests, with simulated faults and virtual time.
+//
+// The mosaik command, in cmd/mosaik, inspects and operates a running network.
+//
+// # Deployment
+//
+// By default, a node has a random identity, discovers only nodes on the same host and keeps all state in memory. Use
+// [WithReach] and [WithPeers] to connect hosts, and [WithKeyFile] with [WithStorage] to keep state across restarts.
+// [WithLogger], [WithMetrics], [WithTracing] and [Network.Status] make a node observable.
+//
+// # Security
+//
+// Any node can join a network unless it has a secret; see [WithSecret]. Groups have separate keys, and tickets can
+// restrict groups, collections, streams and functions further. Admitted nodes trust each other: mosaik tolerates
+// crashes and partitions, but not Byzantine faults.
+//
+// # Errors
+//
+// The error of a failed write or call reports whether it had an effect. groups.ErrNotApplied and functions.ErrNotBegun
+// mean that it had none and is safe to retry. ErrOutcomeUnknown means that it may have taken effect. errors.Is treats
+// the corresponding errors of all packages as equivalent, and does the same for [ErrClosed].
 package mosaik
 
 import (
@@ -31,56 +70,57 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// PeerID is the identity of a node, see [id.PeerID].
+// PeerID identifies a node; see [id.PeerID].
 type PeerID = id.PeerID
 
-// PeerAddr is a peer and where it can be reached, see [id.PeerAddr].
+// PeerAddr is a peer id with the addresses of the peer; see [id.PeerAddr].
 type PeerAddr = id.PeerAddr
 
-// ParsePeerAddr reads the text form of a [PeerAddr].
+// ParsePeerAddr parses the string form of a [PeerAddr].
 func ParsePeerAddr(text string) (PeerAddr, error) { return id.ParsePeerAddr(text) }
 
-// ErrClosed reports that the network was closed.
+// ErrClosed reports that the network is closed. errors.Is also matches it with the ErrClosed of packages collections,
+// discovery, functions, groups, logstore and streams.
 var ErrClosed = node.ErrClosed
 
-// ErrIdentityInUse reports that this process or another on this host runs a node with the same identity on the same
-// network. It is known from the same-host registry, of other processes on Linux and macOS only.
+// ErrIdentityInUse reports that a node with the same identity is already running on this host in the same network. The
+// check uses the same-host registry. It detects nodes in other processes only on Linux and macOS.
 var ErrIdentityInUse = discovery.ErrIdentityInUse
 
-// Reach says how far a node makes itself known.
+// Reach determines where a node listens and looks for peers.
 type Reach uint8
 
 const (
-	// Host keeps a node to this machine: it listens on loopback addresses and finds others through a registry in the
-	// user's runtime directory. It is the default.
+	// Host restricts a node to this host. The node listens on loopback addresses and discovers peers through a registry
+	// in the user's runtime directory. Host is the default.
 	Host Reach = iota + 1
-	// LAN makes a node listen on all interfaces. It finds others on the same links, such as those on one switch or Wi-Fi,
-	// by the network's name, with Multicast DNS; see [WithoutMDNS].
+	// LAN makes a node listen on all interfaces. It discovers peers with the same network name on the local links, such
+	// as a switch or a Wi-Fi network, by Multicast DNS; see [WithoutMDNS].
 	LAN
-	// Internet is for nodes that must be reached from anywhere. It listens like [LAN], and finds others through the mainline
-	// DHT, see [WithDHTRouters].
+	// Internet is for nodes that must be reachable from anywhere. It works like [LAN] and also discovers peers through
+	// the Mainline DHT; see [WithDHTRouters].
 	Internet
 )
 
-// String returns host, lan or internet, as [ReachEnv] takes it.
+// String returns "host", "lan" or "internet", which are the values of [ReachEnv].
 func (r Reach) String() string { return transport.Reach(r).String() }
 
-// ReachEnv is the environment variable that overrides the default reach with host, lan or internet, so that one binary
-// runs on a laptop and in production. [WithReach] takes precedence.
+// ReachEnv is the environment variable that sets the default reach to host, lan or internet, so that the same binary
+// can run on a laptop and in production. [WithReach] takes precedence.
 const ReachEnv = "MOSAIK_REACH"
 
-// PeersEnv is the environment variable with the addresses of peers, as [WithPeers] takes them, of nodes that are opened
-// without any.
+// PeersEnv is the environment variable that lists peer addresses in the format of [WithPeers]. It applies if no address
+// was passed to that option.
 const PeersEnv = "MOSAIK_PEERS"
 
-// DHTRoutersEnv is the environment variable with the routers of the DHT, as [WithDHTRouters] takes them, of nodes that are
-// opened without any.
+// DHTRoutersEnv is the environment variable that lists DHT routers in the format of [WithDHTRouters]. It applies if no
+// address was passed to that option.
 const DHTRoutersEnv = "MOSAIK_DHT_ROUTERS"
 
-// defaultShutdownGrace bounds how long Close waits for groups and streams to depart in order.
+// defaultShutdownGrace limits how long Close waits for a graceful shutdown.
 const defaultShutdownGrace = 10 * time.Second
 
-// Network is one node on one network: an identity, its connections and what it knows of the others. All methods are safe
+// Network is one node of a network, with its identity, its connections and its view of its peers. All methods are safe
 // for concurrent use.
 type Network struct {
 	node *node.Node
@@ -88,12 +128,12 @@ type Network struct {
 
 func init() { node.Of = func(network any) *node.Node { return network.(*Network).node } }
 
-// New opens a node on the network of the given name: all nodes that use the same name are on one network. Text of
-// exactly 64 hexadecimal digits is taken as the network id itself; see [id.Of]. White space around a name does not
-// count, nor does what else editors and shells add to text: docs/network.md has the rules for all names and secrets.
+// New starts a node in the network with the given name. All nodes that use the same name form one network. A name of
+// exactly 64 hexadecimal digits is used as the network id itself; see [id.Of]. Names and secrets are normalized, which
+// removes surrounding white space, quotes and other artifacts of editors and shells; docs/network.md lists the rules.
 //
-// New returns once the node listens. It never waits for peers, relays or the internet; ctx bounds only the call. Without
-// options the node has a fresh random identity, reach [Host], and lives until [Network.Close].
+// New returns once the node is listening. It never waits for peers, relays or the internet, and ctx applies only to the
+// call. The node runs until [Network.Close]. Without options it has a new random identity and reach [Host].
 func New(ctx context.Context, network string, opts ...Option) (*Network, error) {
 	given := network
 	if network = input.Setting(given); network == "" {
@@ -142,14 +182,14 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	if cfg.Key == nil {
 		_, key, err := ed25519.GenerateKey(rand.Reader)
 		if err != nil {
-			return nil, fmt.Errorf("mosaik: open: make an identity: %w", err)
+			return nil, fmt.Errorf("mosaik: open: generate a key: %w", err)
 		}
 		cfg.Key, cfg.Ephemeral = key, true
 	}
 	self := id.PeerIDOf(cfg.Key)
 	cfg.Names = names.NewTable()
 	cfg.Names.Set(self, cfg.Name)
-	if err := setLog(&cfg, network, self); err != nil {
+	if err := configureLogger(&cfg, network, self); err != nil {
 		return nil, fmt.Errorf("mosaik: open: %w", err)
 	}
 	input.Tell(cfg.Logger, "network", given, network)
@@ -173,33 +213,35 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 // ID returns the node's identity.
 func (n *Network) ID() PeerID { return n.node.ID() }
 
-// EphemeralKey reports whether the node made its private key when it opened: it is in the memory of this process only, and
-// ends with it. It is false with [WithKeyFile], [WithSeed] and [WithPrivateKey]. Package tickets/attest needs to know.
+// EphemeralKey reports whether the node generated its private key at startup, so that the key exists only in the memory
+// of this process. It returns false with [WithKeyFile], [WithSeed] and [WithPrivateKey]. Package tickets/attest relies
+// on it.
 func (n *Network) EphemeralKey() bool { return n.node.Ephemeral }
 
-// Addr returns the node's identity and the addresses at which others can reach it now. Hand it to another node's
-// [WithBootstrap] or to its Discovery().Dial, or any of the addresses, without the identity, to [WithPeers].
+// Addr returns the node's id and the addresses at which peers can currently reach it. Pass the result to another node's
+// [WithBootstrap] or Discovery().Dial, or pass any single address to [WithPeers].
 func (n *Network) Addr() PeerAddr { return n.node.Host.Addr() }
 
-// NetworkID returns the id that the network name stands for.
+// NetworkID returns the id that is derived from the network name.
 func (n *Network) NetworkID() id.ID { return n.node.Network }
 
 // Discovery returns the node's view of the network.
 func (n *Network) Discovery() *discovery.Discovery { return n.node.Disc }
 
-// Status describes the node, the peers that it sees, and the groups and streams on it. It has a stable JSON form. It
-// works on a closed network too, which has no groups and streams any more.
+// Status describes the node, its peers, and its groups, streams and functions. The result has a stable JSON form.
+// Status also works after Close, but then lists no groups or streams.
 func (n *Network) Status() status.Node { return n.node.Status() }
 
-// StatusOf asks another node for its status. Every node of the network may ask, and none shows keys, tickets or data.
-// In the answer Peers has only those that the node cannot reach. It takes ten seconds at most.
+// StatusOf requests the status of another node, with a timeout of ten seconds. Every node of the network may request
+// it, and it contains no keys, tickets or data. In the response, Peers lists only the peers that the node cannot reach.
 func (n *Network) StatusOf(ctx context.Context, peer PeerID) (status.Node, error) {
 	return n.node.StatusOf(ctx, peer)
 }
 
-// Close leaves the network in order: groups hand over leadership and leave, streams end, a signed departure is spread,
-// connections are closed with a goodbye, and all goroutines of the node are waited for. It takes at most about ten
-// seconds, some more if functions do not end by themselves, and longer only while the last copy of a group's state is
-// handed over. It is idempotent, and every call returns after the node is gone. Later use of anything that belongs to the
-// node fails.
+// Close leaves the network gracefully. Groups transfer leadership and leave, streams are closed, a signed departure is
+// announced, and the connections are closed. Afterwards, operations on the node's handles fail.
+//
+// Close usually takes at most about ten seconds. It takes slightly longer if function handlers do not return, and can
+// take much longer while it transfers the last copy of a group's state. It is idempotent, and every call waits until
+// all goroutines of the node have exited.
 func (n *Network) Close() error { return n.node.Close() }

@@ -24,7 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// open opens a node that is closed with the test. It stays out of the registry unless a directory is given.
+// open opens a node and closes it when the test finishes.
 func open(t testing.TB, network string, opts ...mosaik.Option) *mosaik.Network {
 	t.Helper()
 	net, err := mosaik.New(context.Background(), network, opts...)
@@ -35,24 +35,24 @@ func open(t testing.TB, network string, opts ...mosaik.Option) *mosaik.Network {
 	return net
 }
 
-// hermit opens a node that does not use the registry.
-func hermit(t testing.TB, network string, opts ...mosaik.Option) *mosaik.Network {
+// openUnregistered opens a node that does not use the registry.
+func openUnregistered(t testing.TB, network string, opts ...mosaik.Option) *mosaik.Network {
 	t.Helper()
 	return open(t, network, append([]mosaik.Option{mosaik.WithoutRegistry()}, opts...)...)
 }
 
-func waitFor(t testing.TB, within time.Duration, what string, holds func() bool) {
+func waitFor(t testing.TB, within time.Duration, what string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(within); !holds(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(within); !cond(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("not within %v: %s", within, what)
 		}
 	}
 }
 
-func TestNewMakesANode(t *testing.T) {
+func TestNewStartsNode(t *testing.T) {
 	t.Parallel()
-	net := hermit(t, "a node", mosaik.WithTags("a", "b"), mosaik.WithTags("c"))
+	net := openUnregistered(t, "a node", mosaik.WithTags("a", "b"), mosaik.WithTags("c"))
 	if net.NetworkID() != id.Of("a node") || net.ID().IsZero() {
 		t.Errorf("network %v, node %v", net.NetworkID(), net.ID())
 	}
@@ -66,41 +66,41 @@ func TestNewMakesANode(t *testing.T) {
 		}
 	}
 	if again, err := mosaik.ParsePeerAddr(addr.String()); err != nil || again.String() != addr.String() {
-		t.Errorf("the text form %q reads back as %v, %v", addr, again, err)
+		t.Errorf("%q is parsed as %v, %v", addr, again, err)
 	}
 	me := net.Discovery().Me()
 	if me.ID() != net.ID() || !me.HasTag("a") || !me.HasTag("c") || me.HasTag("d") || !slices.Equal(me.Addr().Addrs, slices.Sorted(slices.Values(addr.Addrs))) {
 		t.Errorf("the entry is %v", me)
 	}
 	hex := id.Of("a node").String()
-	if other := hermit(t, hex); other.NetworkID() != net.NetworkID() {
-		t.Error("the id of a network is not the same network as its name")
+	if other := openUnregistered(t, hex); other.NetworkID() != net.NetworkID() {
+		t.Error("the id and the name of a network select different networks")
 	}
 }
 
 func TestIdentity(t *testing.T) {
 	t.Parallel()
 	const network = "identity"
-	if a, b := hermit(t, network), hermit(t, network); a.ID() == b.ID() {
-		t.Error("two nodes got one identity")
+	if a, b := openUnregistered(t, network), openUnregistered(t, network); a.ID() == b.ID() {
+		t.Error("two nodes have the same identity")
 	} else if !a.EphemeralKey() {
-		t.Error("a key that the node made counts as given")
+		t.Error("a generated key is not ephemeral")
 	}
 	seed := id.Of("seed")
 	want := id.PeerIDOf(ed25519.NewKeyFromSeed(seed[:]))
-	if a := hermit(t, network, mosaik.WithSeed("seed")); a.ID() != want || a.EphemeralKey() {
+	if a := openUnregistered(t, network, mosaik.WithSeed("seed")); a.ID() != want || a.EphemeralKey() {
 		t.Errorf("the seed gives %v, want %v", a.ID(), want)
 	}
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := hermit(t, network, mosaik.WithPrivateKey(key)); a.ID() != id.PeerIDOf(key) || a.EphemeralKey() {
+	if a := openUnregistered(t, network, mosaik.WithPrivateKey(key)); a.ID() != id.PeerIDOf(key) || a.EphemeralKey() {
 		t.Errorf("the key gives %v", a.ID())
 	}
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsInvalidOptions(t *testing.T) {
 	t.Parallel()
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -121,13 +121,13 @@ func TestNewRefuses(t *testing.T) {
 		"peer 1 has":  mosaik.WithBootstrap(mosaik.PeerAddr{ID: mosaik.PeerID{1}}, mosaik.PeerAddr{}),
 		"WithSecret":  mosaik.WithSecret(""),
 		"has 3 bytes": mosaik.WithPrivateKey(ed25519.PrivateKey("abc")),
-		"public half": mosaik.WithPrivateKey(wrong),
+		"public key":  mosaik.WithPrivateKey(wrong),
 		"WithReach":   mosaik.WithReach(mosaik.Reach(9)),
 		"nonsense":    mosaik.WithListen("nonsense"),
 		"tags: 257":   mosaik.WithTags(tags...),
 		"PurgeAfter":  mosaik.WithDiscovery(discovery.Config{PurgeAfter: time.Second}),
 	} {
-		if net, err := mosaik.New(ctx, "refused", mosaik.WithoutRegistry(), opt); err == nil || net != nil || !strings.Contains(err.Error(), want) {
+		if net, err := mosaik.New(ctx, "invalid", mosaik.WithoutRegistry(), opt); err == nil || net != nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
@@ -135,7 +135,7 @@ func TestNewRefuses(t *testing.T) {
 	for _, two := range [][]mosaik.Option{
 		{mosaik.WithSeed("a"), file}, {file, mosaik.WithSeed("a")}, {file, mosaik.WithPrivateKey(key)}, {mosaik.WithSeed("a"), mosaik.WithSeed("a")},
 	} {
-		if _, err := mosaik.New(ctx, "refused", append(two, mosaik.WithoutRegistry())...); err == nil || !strings.Contains(err.Error(), "identity") {
+		if _, err := mosaik.New(ctx, "invalid", append(two, mosaik.WithoutRegistry())...); err == nil || !strings.Contains(err.Error(), "identity") {
 			t.Errorf("an identity that is given twice: %v", err)
 		}
 	}
@@ -144,22 +144,22 @@ func TestNewRefuses(t *testing.T) {
 	}
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
-	if _, err := mosaik.New(ended, "refused"); !errors.Is(err, context.Canceled) {
-		t.Errorf("with a context that has ended: %v", err)
+	if _, err := mosaik.New(ended, "invalid"); !errors.Is(err, context.Canceled) {
+		t.Errorf("with a canceled context: %v", err)
 	}
-	first := hermit(t, "listener")
+	first := openUnregistered(t, "listener")
 	if _, err := mosaik.New(ctx, "listener", mosaik.WithoutRegistry(), mosaik.WithListen(first.Addr().Addrs[0])); err == nil {
 		t.Error("an address in use was accepted")
 	}
 }
 
-// The environment variable changes the default, and the option has the last word.
+// The environment variable changes the default reach, and the option overrides it.
 func TestReach(t *testing.T) {
 	t.Setenv(mosaik.ReachEnv, "lan")
-	if net := hermit(t, "reach", mosaik.WithListen("127.0.0.1:0")); inner.Of(net).Reach != transport.ReachLAN {
+	if net := openUnregistered(t, "reach", mosaik.WithListen("127.0.0.1:0")); inner.Of(net).Reach != transport.ReachLAN {
 		t.Errorf("with %s=lan the reach is %v", mosaik.ReachEnv, inner.Of(net).Reach)
 	}
-	if net := hermit(t, "reach", mosaik.WithReach(mosaik.Host)); inner.Of(net).Reach != transport.ReachHost {
+	if net := openUnregistered(t, "reach", mosaik.WithReach(mosaik.Host)); inner.Of(net).Reach != transport.ReachHost {
 		t.Errorf("with an option the reach is %v", inner.Of(net).Reach)
 	}
 	t.Setenv(mosaik.ReachEnv, "galaxy")
@@ -167,7 +167,7 @@ func TestReach(t *testing.T) {
 		t.Errorf("an unknown reach: %v", err)
 	}
 	t.Setenv(mosaik.ReachEnv, "")
-	if net := hermit(t, "reach"); inner.Of(net).Reach != transport.ReachHost {
+	if net := openUnregistered(t, "reach"); inner.Of(net).Reach != transport.ReachHost {
 		t.Errorf("the default reach is %v", inner.Of(net).Reach)
 	}
 	for r, want := range map[mosaik.Reach]string{mosaik.Host: "host", mosaik.LAN: "lan", mosaik.Internet: "internet"} {
@@ -177,17 +177,17 @@ func TestReach(t *testing.T) {
 	}
 }
 
-// New never waits for the outside world: not for peers that are away, nor for anything that Close would have to end.
+// Neither New nor Close waits for unreachable peers.
 //
 // defects: 66
 func TestNewDoesNotWait(t *testing.T) {
 	t.Parallel()
-	gone := hermit(t, "not waiting")
+	gone := openUnregistered(t, "not waiting")
 	addr := gone.Addr()
 	gone.Close()
-	began := time.Now()
-	net := hermit(t, "not waiting", mosaik.WithBootstrap(addr, mosaik.PeerAddr{ID: mosaik.PeerID{1}}))
-	if took := time.Since(began); took > 10*time.Second {
+	start := time.Now()
+	net := openUnregistered(t, "not waiting", mosaik.WithBootstrap(addr, mosaik.PeerAddr{ID: mosaik.PeerID{1}}))
+	if took := time.Since(start); took > 10*time.Second {
 		t.Errorf("New took %v", took)
 	}
 	waitFor(t, time.Minute, "the failures are visible", func() bool {
@@ -199,11 +199,11 @@ func TestNewDoesNotWait(t *testing.T) {
 		}
 		return failed == 2
 	})
-	began = time.Now()
+	start = time.Now()
 	if err := net.Close(); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(began); took > 10*time.Second {
+	if took := time.Since(start); took > 10*time.Second {
 		t.Errorf("Close took %v", took)
 	}
 }
@@ -212,13 +212,13 @@ func TestSecret(t *testing.T) {
 	t.Parallel()
 	const network = "secret"
 	var log syncBuffer
-	a := hermit(t, network, mosaik.WithSecret("one"), mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-	same := hermit(t, network, mosaik.WithSecret("one"))
-	other := hermit(t, network, mosaik.WithSecret("two"))
-	none := hermit(t, network)
+	a := openUnregistered(t, network, mosaik.WithSecret("one"), mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	same := openUnregistered(t, network, mosaik.WithSecret("one"))
+	other := openUnregistered(t, network, mosaik.WithSecret("two"))
+	none := openUnregistered(t, network)
 	ctx := context.Background()
 	compare := func(n *mosaik.Network) (err error) {
-		for range 20 { // a busy machine can be too slow for a dial
+		for range 20 { // a dial can time out on a busy host
 			if err = n.Discovery().SyncWith(ctx, a.Addr()); !errors.Is(err, transport.ErrUnreachable) && (err == nil || link.CodeOf(err) != link.CodeTimeout) {
 				break
 			}
@@ -238,7 +238,7 @@ func TestSecret(t *testing.T) {
 			}
 		}
 	}
-	told := func(part string) (n int) {
+	countLines := func(part string) (n int) {
 		for line := range strings.Lines(log.String()) {
 			if strings.Contains(line, part) {
 				n++
@@ -246,14 +246,14 @@ func TestSecret(t *testing.T) {
 		}
 		return n
 	}
-	for end := time.Now().Add(time.Minute); told("another network secret") < 2 && time.Now().Before(end); {
+	for end := time.Now().Add(time.Minute); countLines("another network secret") < 2 && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
-	if n := told("another network secret"); n != 2 {
-		t.Errorf("warned %d times of two nodes:\n%s", n, log.String())
+	if n := countLines("another network secret"); n != 2 {
+		t.Errorf("got %d warnings for two nodes:\n%s", n, log.String())
 	}
-	if n := told("bad network proof"); n != 2 {
-		t.Errorf("%d lines of two refused nodes:\n%s", n, log.String())
+	if n := countLines("bad network proof"); n != 2 {
+		t.Errorf("got %d log lines for two rejected nodes:\n%s", n, log.String())
 	}
 	if note := a.Discovery().Note(); !strings.Contains(note, "2 peers of this network are rejected") {
 		t.Errorf("note %q", note)
@@ -266,22 +266,22 @@ func TestSecret(t *testing.T) {
 func TestDuplicateSeed(t *testing.T) {
 	t.Parallel()
 	const network = "duplicate seed"
-	hub := hermit(t, network)
-	first := hermit(t, network, mosaik.WithSeed("twin"), mosaik.WithBootstrap(hub.Addr()))
+	hub := openUnregistered(t, network)
+	first := openUnregistered(t, network, mosaik.WithSeed("twin"), mosaik.WithBootstrap(hub.Addr()))
 	events := first.Discovery().Events(t.Context())
-	waitFor(t, time.Minute, "the first is in", func() bool { return hub.Discovery().Catalog().Len() == 1 })
+	waitFor(t, time.Minute, "the first node has joined", func() bool { return hub.Discovery().Catalog().Len() == 1 })
 	time.Sleep(5 * time.Millisecond) // the incarnation is in milliseconds
-	second := hermit(t, network, mosaik.WithSeed("twin"), mosaik.WithBootstrap(hub.Addr()))
+	second := openUnregistered(t, network, mosaik.WithSeed("twin"), mosaik.WithBootstrap(hub.Addr()))
 	if first.ID() != second.ID() {
-		t.Fatal("not twins")
+		t.Fatal("the same seed produced different ids")
 	}
-	waitFor(t, 2*time.Minute, "the first is told", func() bool { return first.Discovery().Status().Duplicate != nil })
+	waitFor(t, 2*time.Minute, "the first node detects the duplicate", func() bool { return first.Discovery().Status().Duplicate != nil })
 	for e := range events {
 		if e.Kind == discovery.DuplicateIdentity {
 			break
 		}
 	}
-	waitFor(t, 2*time.Minute, "the others keep to the one opened last", func() bool {
+	waitFor(t, 2*time.Minute, "the hub lists the node that was opened last", func() bool {
 		p, ok := hub.Discovery().Catalog().Get(second.ID())
 		return ok && p.StartedAt().Equal(second.Discovery().Me().StartedAt())
 	})
@@ -290,9 +290,9 @@ func TestDuplicateSeed(t *testing.T) {
 // defects: 67
 func TestClose(t *testing.T) {
 	t.Parallel()
-	a := hermit(t, "close")
-	b := hermit(t, "close", mosaik.WithBootstrap(a.Addr()))
-	waitFor(t, time.Minute, "they meet", func() bool {
+	a := openUnregistered(t, "close")
+	b := openUnregistered(t, "close", mosaik.WithBootstrap(a.Addr()))
+	waitFor(t, time.Minute, "the nodes discover each other", func() bool {
 		return a.Discovery().Catalog().Len() == 1 && b.Discovery().Catalog().Len() == 1
 	})
 	var wg sync.WaitGroup
@@ -314,8 +314,8 @@ func TestClose(t *testing.T) {
 	if err := b.Discovery().SyncWith(context.Background(), a.Addr()); !errors.Is(err, discovery.ErrClosed) {
 		t.Errorf("SyncWith after Close: %v", err)
 	}
-	// Its addresses are free again, and everything that can be asked without a network still answers.
-	again := hermit(t, "close", mosaik.WithListen(b.Addr().Addrs...))
+	// The addresses are free again, and the accessors of the closed node still work.
+	again := openUnregistered(t, "close", mosaik.WithListen(b.Addr().Addrs...))
 	if again.ID() == b.ID() || b.NetworkID() != again.NetworkID() {
 		t.Errorf("%v and %v", again.ID(), b.ID())
 	}
@@ -332,11 +332,11 @@ func TestLoggerAndMetrics(t *testing.T) {
 		return buf.Write(p)
 	}), &slog.HandlerOptions{Level: slog.LevelDebug}))
 	reg := prometheus.NewPedanticRegistry()
-	a := hermit(t, "metrics one", mosaik.WithLogger(log), mosaik.WithMetrics(reg))
-	hermit(t, "metrics two", mosaik.WithMetrics(reg), mosaik.WithLogger(nil))
-	b := hermit(t, "metrics one", mosaik.WithBootstrap(a.Addr()))
-	waitFor(t, time.Minute, "they meet", func() bool { return a.Discovery().Catalog().Len() == 1 })
-	waitFor(t, time.Minute, "they are neighbours", func() bool { return len(a.Discovery().Status().Neighbours) == 1 })
+	a := openUnregistered(t, "metrics one", mosaik.WithLogger(log), mosaik.WithMetrics(reg))
+	openUnregistered(t, "metrics two", mosaik.WithMetrics(reg), mosaik.WithLogger(nil))
+	b := openUnregistered(t, "metrics one", mosaik.WithBootstrap(a.Addr()))
+	waitFor(t, time.Minute, "the nodes discover each other", func() bool { return a.Discovery().Catalog().Len() == 1 })
+	waitFor(t, time.Minute, "the nodes are neighbors", func() bool { return len(a.Discovery().Status().Neighbours) == 1 })
 	families, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -358,7 +358,7 @@ func TestLoggerAndMetrics(t *testing.T) {
 		t.Errorf("the transport's metrics are missing among %v", names)
 	}
 	b.Close()
-	waitFor(t, time.Minute, "the log tells of the neighbour, the network and the node", func() bool {
+	waitFor(t, time.Minute, "the log names the neighbor, the network and the node", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		text := buf.String()
@@ -370,7 +370,7 @@ type writerFunc func(p []byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// Heartbeats that cannot work are refused when the node is opened, and those that can are taken over.
+// New rejects invalid heartbeat settings and accepts valid settings.
 func TestHeartbeat(t *testing.T) {
 	for _, bad := range [][2]time.Duration{{5 * time.Millisecond, 0}, {time.Second, time.Second}, {-time.Second, 0}} {
 		net, err := mosaik.New(t.Context(), "heartbeat", mosaik.WithoutRegistry(), mosaik.WithHeartbeat(bad[0], bad[1]))
@@ -381,18 +381,18 @@ func TestHeartbeat(t *testing.T) {
 			t.Errorf("%v: error %v", bad, err)
 		}
 	}
-	// Nodes need not agree.
-	quick := hermit(t, "heartbeat", mosaik.WithHeartbeat(50*time.Millisecond, 500*time.Millisecond))
-	slow := hermit(t, "heartbeat", mosaik.WithHeartbeat(time.Minute, 0))
+	// Nodes may use different settings.
+	quick := openUnregistered(t, "heartbeat", mosaik.WithHeartbeat(50*time.Millisecond, 500*time.Millisecond))
+	slow := openUnregistered(t, "heartbeat", mosaik.WithHeartbeat(time.Minute, 0))
 	if err := quick.Discovery().Dial(t.Context(), slow.Addr()); err != nil {
-		t.Log(err) // a busy machine can be too slow at first
+		t.Log(err) // the first dial can time out on a busy host
 	}
 	waitFor(t, time.Minute, "they list each other", func() bool {
 		return quick.Discovery().Catalog().Len() == 1 && slow.Discovery().Catalog().Len() == 1
 	})
 }
 
-// syncBuffer is a log that is read while it is written.
+// syncBuffer is a buffer that is safe for concurrent use.
 type syncBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer

@@ -17,7 +17,7 @@ func defaultName() string {
 	return names.Clean(strings.Trim(host+"/"+program, "/"))
 }
 
-// networkName returns how people call the network: the text that it was opened with, unless that is the id.
+// networkName returns the display name of a network: the name passed to New, or the short id if that name is an id.
 func networkName(network string) string {
 	if x := id.Of(network); x.String() == network {
 		return x.Short()

@@ -10,15 +10,15 @@ import (
 	"github.com/mosaik-go/mosaik"
 )
 
-// A node has a name without being given one, others learn it, and show it with the id.
+// A node has a default name. Peers learn a node's name and show it with its id.
 func TestName(t *testing.T) {
 	t.Parallel()
-	a := hermit(t, "names", mosaik.WithTags("matcher"))
-	b := hermit(t, "names", mosaik.WithName("prices-2"), mosaik.WithBootstrap(a.Addr()))
+	a := openUnregistered(t, "names", mosaik.WithTags("matcher"))
+	b := openUnregistered(t, "names", mosaik.WithName("prices-2"), mosaik.WithBootstrap(a.Addr()))
 	if name := a.Discovery().Me().Name(); !strings.HasSuffix(name, "/"+filepath.Base(os.Args[0])) || strings.HasPrefix(name, "/") {
 		t.Errorf("the default name is %q, want host and program", name)
 	}
-	waitFor(t, time.Minute, "they meet", func() bool { return a.Discovery().Catalog().Len() == 1 && b.Discovery().Catalog().Len() == 1 })
+	waitFor(t, time.Minute, "the nodes discover each other", func() bool { return a.Discovery().Catalog().Len() == 1 && b.Discovery().Catalog().Len() == 1 })
 	want := "prices-2 (" + b.ID().Short() + ")"
 	for _, n := range []*mosaik.Network{a, b} {
 		if got := n.Discovery().Describe(b.ID()); got != want {
@@ -38,7 +38,7 @@ func TestName(t *testing.T) {
 	for _, bad := range []string{"", "two\nlines", "\x1b[2J", strings.Repeat("n", 65), " "} {
 		if net, err := mosaik.New(t.Context(), "names", mosaik.WithoutRegistry(), mosaik.WithName(bad)); err == nil {
 			net.Close()
-			t.Errorf("the name %q was taken", bad)
+			t.Errorf("the name %q was accepted", bad)
 		}
 	}
 }

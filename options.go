@@ -20,17 +20,19 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/p2p"
 )
 
-// Option changes how [New] opens a node. New refuses nil.
+// Option configures a node in [New]. New returns an error for a nil Option.
 type Option func(*config) error
 
-// config is what a node is opened with.
+// config holds the settings of a node.
 type config = node.Config
 
-// WithSeed derives the node's identity from a text: the same text gives the same [PeerID] on every machine. Any program
-// that knows the text can pose as the node, so it is for well-known nodes on trusted networks; elsewhere use
-// [WithPrivateKey]. Every byte counts, white space at the ends included. Two nodes must never run with one identity at the same time. On one host [New] fails with
-// [ErrIdentityInUse] if this process or another has the node open. Elsewhere peers keep to the one that was opened
-// last, and the other is told, by an event of kind discovery.DuplicateIdentity, in its log and in discovery.Status.
+// WithSeed derives the node's identity from a string, so the same seed produces the same [PeerID] on every host. The
+// seed is not normalized, so surrounding white space is significant. Any program that knows the seed can impersonate
+// the node. Use it only for well-known nodes on trusted networks, and use [WithKeyFile] or [WithPrivateKey] elsewhere.
+//
+// Two nodes must never run with the same identity at the same time. If both are on one host, [New] fails with
+// [ErrIdentityInUse]. Otherwise peers use the node that started last. The other node reports the conflict as a
+// discovery.DuplicateIdentity event, in its log and in discovery.Status.
 func WithSeed(seed string) Option {
 	return func(c *node.Config) error {
 		if seed == "" {
@@ -41,30 +43,30 @@ func WithSeed(seed string) Option {
 	}
 }
 
-// WithPrivateKey sets the node's identity. The default is a fresh random key.
+// WithPrivateKey sets the node's identity. The default is a new random key.
 func WithPrivateKey(key ed25519.PrivateKey) Option {
 	return func(c *node.Config) error {
 		if len(key) != ed25519.PrivateKeySize {
 			return fmt.Errorf("WithPrivateKey: the key has %d bytes, want %d", len(key), ed25519.PrivateKeySize)
 		}
 		if !key.Equal(ed25519.NewKeyFromSeed(key.Seed())) {
-			return fmt.Errorf("WithPrivateKey: the public half of the key does not belong to the private one")
+			return fmt.Errorf("WithPrivateKey: the public key does not match the private key")
 		}
 		return setIdentity(c, "WithPrivateKey", slices.Clone(key))
 	}
 }
 
-// setIdentity takes the node's key from one option only: which of two would count is a guess.
+// setIdentity sets the node's key. It fails if another option has set it, because the intent would be ambiguous.
 func setIdentity(c *node.Config, option string, key ed25519.PrivateKey) error {
 	if c.Key != nil {
-		return fmt.Errorf("%s: another option has set the identity already", option)
+		return fmt.Errorf("%s: another option has already set the identity", option)
 	}
 	c.Key = key
 	return nil
 }
 
-// WithReach says how far the node makes itself known: [Host], [LAN] or [Internet]. The default is Host, or what the
-// environment variable MOSAIK_REACH says.
+// WithReach sets where the node listens and looks for peers: [Host], [LAN] or [Internet]. The default is the value of
+// the environment variable MOSAIK_REACH, or else Host.
 func WithReach(r Reach) Option {
 	return func(c *node.Config) error {
 		if r < Host || r > Internet {
@@ -75,11 +77,12 @@ func WithReach(r Reach) Option {
 	}
 }
 
-// WithListen replaces the addresses that the node listens on. Each is a multiaddr (/ip4/0.0.0.0/tcp/4001,
-// /ip4/0.0.0.0/udp/4001/quic-v1) or host:port, which stands for both TCP and QUIC on that port. The default is what the
-// reach allows: with [Host] free ports on loopback, otherwise port 4001 on all interfaces, or free ports if that is
-// taken. Each text may hold several addresses, separated by commas, spaces or line ends. Repeated use adds up; an address
-// that is given twice counts once.
+// WithListen replaces the default listen addresses. An address is a multiaddr, such as /ip4/0.0.0.0/tcp/4001 or
+// /ip4/0.0.0.0/udp/4001/quic-v1, or host:port for both TCP and QUIC. With reach [Host], the default is free ports on
+// loopback. Otherwise it is port 4001 on all interfaces, or free ports if 4001 is in use.
+//
+// Each string may contain several addresses, separated by commas, spaces or newlines. The option can be repeated, and
+// duplicates are ignored.
 func WithListen(addrs ...string) Option {
 	return func(c *node.Config) error {
 		all := splitAddrs(addrs)
@@ -88,11 +91,12 @@ func WithListen(addrs ...string) Option {
 	}
 }
 
-// WithAdvertise tells others where they can reach this node besides the addresses that it listens on: the host's
-// address and the published port of a container, or the outside of a router that forwards a port. Each is host:port,
-// which stands for both TCP and QUIC on that port, or a multiaddr; the host may be a name. They come first in
-// [Network.Addr], before the node's own addresses; of all together the best 16 are told. Each text may hold several
-// addresses, as with [WithListen]. Repeated use adds up.
+// WithAdvertise announces addresses at which peers can reach the node in addition to its listen addresses, such as the
+// published port of a container or a port that a router forwards. An address is a multiaddr, or host:port for both TCP
+// and QUIC; the host may be a DNS name. Advertised addresses come first in [Network.Addr]. The node announces at most
+// 16 addresses in total.
+//
+// Each string may contain several addresses, as with [WithListen]. The option can be repeated.
 func WithAdvertise(addrs ...string) Option {
 	return func(c *node.Config) error {
 		all := splitAddrs(addrs)
@@ -101,18 +105,18 @@ func WithAdvertise(addrs ...string) Option {
 	}
 }
 
-// WithPeers names addresses at which other nodes of the network can be reached: 10.0.0.5:4001 or node-1.example, where
-// a missing port is 4001. Who is there is learned from the answer, and the network's secret says whether it belongs
-// here, so that a machine that was reinstalled is found at its old address. One that answers is enough to learn of all
-// others. The node's own address may be among them: all nodes can have one list.
+// WithPeers sets the addresses of other nodes, such as 10.0.0.5:4001 or node-1.example. The default port is 4001. One
+// reachable address is enough to discover all nodes. The list may include the node's own address, so all nodes can
+// share one list. The node accepts any peer at an address that passes the check of the network secret, so a reinstalled
+// host is found at its old address.
 //
-// Names are looked up again and again, and may stand for several machines. The name of a service, such as
-// _mosaik._tcp.example.com, has hosts and ports in its SRV records. Addresses that do not answer are logged and tried on
-// and on, also when there are other peers, so that a network that was split finds together. An address can also be a
-// multiaddr, or the text form of a [PeerAddr], which is as if given to [WithBootstrap].
+// DNS names are resolved repeatedly and may resolve to several hosts. A service name, such as _mosaik._tcp.example.com,
+// is resolved through its SRV records. Unreachable addresses are logged and retried indefinitely, even while the node
+// has other peers, so that a partitioned network reconnects. An address can also be a multiaddr, or the string form of
+// a [PeerAddr], which is treated as in [WithBootstrap].
 //
-// Each text may hold several addresses, separated by commas, spaces or line ends, or none. Repeated use adds
-// up. Without any address the environment variable MOSAIK_PEERS counts, see [PeersEnv].
+// Each string may contain any number of addresses, separated by commas, spaces or newlines. The option can be repeated.
+// If no address is passed, the environment variable MOSAIK_PEERS applies; see [PeersEnv].
 func WithPeers(addrs ...string) Option {
 	return func(c *node.Config) error {
 		if err := addPeers(c, addrs...); err != nil {
@@ -122,8 +126,8 @@ func WithPeers(addrs ...string) Option {
 	}
 }
 
-// WithBootstrap names peers to contact first by identity and address, see [Network.Addr]. Unlike with [WithPeers]
-// another peer that answers there is not used, and the log has a warning. Repeated use adds up.
+// WithBootstrap sets bootstrap peers by id and address; see [Network.Addr]. Unlike with [WithPeers], the node does not
+// use a peer with a different id at such an address, and logs a warning. The option can be repeated.
 func WithBootstrap(peers ...PeerAddr) Option {
 	return func(c *node.Config) error {
 		for i, p := range peers {
@@ -136,16 +140,17 @@ func WithBootstrap(peers ...PeerAddr) Option {
 	}
 }
 
-// WithDHTRouters names nodes of a distributed hash table (DHT) in which a node with reach [Internet] begins to look for
-// others, and announces itself: 203.0.113.5:6881 or router.example, where a missing port is 6881. Without this option
-// the environment variable MOSAIK_DHT_ROUTERS counts, see [DHTRoutersEnv], and without both they are well-known routers
-// of the public mainline DHT, which BitTorrent clients use too. All who use it can see the addresses of the nodes, but
-// not the name of the network.
+// WithDHTRouters sets the bootstrap nodes of the distributed hash table (DHT) in which a node with reach [Internet]
+// announces itself and looks for peers. An address has the form 203.0.113.5:6881 or router.example; the default port is
+// 6881. Without this option, the environment variable MOSAIK_DHT_ROUTERS applies; see [DHTRoutersEnv]. Without either,
+// the node uses well-known routers of the public Mainline DHT, which BitTorrent clients also use. Participants of the
+// DHT can see the addresses of the nodes, but not the network name.
 //
-// The kind of the routers' addresses decides what the DHT is for. With routers on private addresses it connects nodes on
-// private addresses, and no public one is ever contacted; with routers on loopback it stays on this machine.
+// The routers' addresses determine the scope of the DHT. With routers on private addresses, it connects nodes on
+// private addresses and never contacts a public address. With routers on loopback, it stays on this host.
 //
-// Each text may hold several addresses, as with [WithPeers]. Repeated use adds up. With another reach it has no effect.
+// Each string may contain several addresses, as with [WithPeers]. The option can be repeated. It has no effect with
+// another reach.
 func WithDHTRouters(addrs ...string) Option {
 	return func(c *node.Config) error {
 		if err := addRouters(c, addrs...); err != nil {
@@ -155,8 +160,8 @@ func WithDHTRouters(addrs ...string) Option {
 	}
 }
 
-// WithoutDHT keeps a node with reach [Internet] out of the DHT: it neither announces itself there nor looks there for others,
-// and needs [WithPeers].
+// WithoutDHT disables the DHT for a node with reach [Internet]. The node neither announces itself nor looks for peers
+// there, so it needs [WithPeers] to find peers outside its LAN.
 func WithoutDHT() Option {
 	return func(c *node.Config) error {
 		c.WithoutDHT = true
@@ -164,21 +169,22 @@ func WithoutDHT() Option {
 	}
 }
 
-// WithName sets the node's readable name: in logs, errors and Status of all nodes of the network. The default is the
-// names of the host and the program, such as db1/prices. A name need not be unique, since the beginning of the [PeerID]
-// is always shown beside it. It has at most 64 bytes, on one line.
+// WithName sets the node's display name, which appears in the logs, errors and status of all nodes. The default
+// consists of the host name and the program name, such as db1/prices. A name is a single line of at most 64 bytes. It
+// need not be unique, because it is always shown with a prefix of the [PeerID].
 func WithName(name string) Option {
 	return func(c *node.Config) error {
 		name := input.Setting(name)
 		if name == "" || !names.Valid(name) {
-			return fmt.Errorf("WithName: %q is empty, has characters that cannot be shown or more than %d bytes", name, names.Max)
+			return fmt.Errorf("WithName: %q is empty, contains unprintable characters or is longer than %d bytes", name, names.Max)
 		}
 		c.Name = name
 		return nil
 	}
 }
 
-// WithTags puts tags on the node's entry, by which others can choose it. Repeated use adds up. The empty tag is refused.
+// WithTags adds tags to the node's peer entry, so that other nodes can select it. The option can be repeated. An empty
+// tag is an error.
 func WithTags(tags ...string) Option {
 	return func(c *node.Config) error {
 		if slices.ContainsFunc(tags, func(tag string) bool { return input.Setting(tag) == "" }) {
@@ -189,25 +195,28 @@ func WithTags(tags ...string) Option {
 	}
 }
 
-// WithSecret makes the network private: connections are refused unless both sides prove, without showing it, that they
-// know the same secret. Since a peer that is let in to try could guess offline, use a long one. Without this option the
-// environment variable MOSAIK_SECRET counts, see [SecretEnv]. White space and quotes around a secret do not count.
+// WithSecret makes the network private. Connections are rejected unless both sides prove that they know the same
+// secret, which they do without revealing it. Use a long, random secret, because an attacker who obtains a proof can
+// guess the secret offline. Surrounding white space and quotes are removed. Without this option, the environment
+// variable MOSAIK_SECRET applies; see [SecretEnv].
 func WithSecret(secret string) Option {
 	return func(c *node.Config) error {
 		clean := input.Setting(secret)
 		if clean == "" {
-			return fmt.Errorf("WithSecret: the secret is empty; leave the option out for an open network")
+			return fmt.Errorf("WithSecret: the secret is empty; omit the option for an open network")
 		}
 		c.Secret, c.GivenSecret = clean, secret
 		return nil
 	}
 }
 
-// WithFormerSecret lets peers in that know another secret than that of [WithSecret], so that a network can change its secret
-// while it runs: restart the nodes one after the other with the new secret and the former one, and when all have both,
-// once more without the former one. Any two nodes with a secret in common connect. It can be given three times; without
-// it the environment variable MOSAIK_FORMER_SECRET counts, see [FormerSecretEnv]. It fails without a secret of the network.
-// To give an open network its first secret, see [WithSecretOptional].
+// WithFormerSecret also accepts peers with another secret than the secret of [WithSecret], so that a running network
+// can rotate its secret. Any two nodes with a secret in common can connect. Restart the nodes one at a time with the
+// new and the former secret, and then once more without the former secret.
+//
+// The option can be passed up to three times. Without it, the environment variable MOSAIK_FORMER_SECRET applies; see
+// [FormerSecretEnv]. [New] fails if the node has no current secret. To add a secret to an open network, use
+// [WithSecretOptional].
 func WithFormerSecret(secret string) Option {
 	return func(c *node.Config) error {
 		clean := input.Setting(secret)
@@ -222,8 +231,9 @@ func WithFormerSecret(secret string) Option {
 	}
 }
 
-// WithStorage sets where groups on this node keep their logs. The default is memory: a node that restarts comes back as
-// a new member. The store is used until the network is closed and not closed by it. It must not be nil.
+// WithStorage sets the store for the logs of the node's groups. By default, logs are kept in memory, and a restarted
+// node rejoins as a new member. The store must not be nil. The node uses it until the network is closed, and does not
+// close it.
 func WithStorage(store logstore.Store) Option {
 	return func(c *node.Config) error {
 		if store == nil {
@@ -234,10 +244,11 @@ func WithStorage(store logstore.Store) Option {
 	}
 }
 
-// WithLogger sets where the node logs, at all levels that the logger takes. The default, also for nil, is
-// [slog.Default] for warnings and errors alone. slog.New(slog.DiscardHandler) silences the node. The handler gets one
-// line at a time, and may use the network. The node does not wait for a handler that blocks, such as one that writes
-// into a full pipe: up to 1,024 lines wait, and further ones are dropped and counted.
+// WithLogger sets the node's logger, which receives all levels that it enables. By default, or if l is nil, the node
+// logs only warnings and errors to [slog.Default]. slog.New(slog.DiscardHandler) silences the node.
+//
+// The handler receives one record at a time and may use the network. A handler that blocks, for example on a full pipe,
+// does not stall the node: up to 1,024 records are queued, and further records are dropped and counted.
 //
 // The libp2p library has one logger for the whole process, which mosaik does not change. By default it writes errors to
 // standard error; a program can replace it with gologshim.SetDefaultHandler.
@@ -248,8 +259,8 @@ func WithLogger(l *slog.Logger) Option {
 	}
 }
 
-// WithMetrics registers the node's metrics. Several networks in one process may share a registerer: every series
-// carries the label network.
+// WithMetrics registers the node's Prometheus metrics with r. Several networks in one process may share a registerer,
+// because every series has a "network" label.
 func WithMetrics(r prometheus.Registerer) Option {
 	return func(c *node.Config) error {
 		c.Metrics = r
@@ -257,17 +268,16 @@ func WithMetrics(r prometheus.Registerer) Option {
 	}
 }
 
-// WithTracing has the node trace calls with OpenTelemetry: of groups, collections and functions, and items of streams. It
-// makes the spans with the given provider, which is that of the program's own spans; docs/tracing.md has what they show.
-// The default, also for nil, is not to trace.
+// WithTracing enables OpenTelemetry tracing of calls to groups, collections and functions, and of stream items. Pass
+// the provider that creates the program's own spans; docs/tracing.md describes the spans of mosaik. By default, or if p
+// is nil, tracing is disabled.
 //
-// A call is traced if its context has a span that is sampled. So the program decides once, with the sampler of the span
-// that it begins for a request, and other nodes follow that decision. A call without a span is not traced. Function calls
-// and stream items also carry the context's baggage, and the ids of a span that is not sampled. Nodes without this option
-// add no spans and do not propagate the trace context.
+// A call is traced if its context has a sampled span. The program's sampler therefore decides once per request, and
+// other nodes follow that decision. Function calls and stream items also carry the context's baggage and the ids of an
+// unsampled span. Nodes without this option add no spans and do not propagate the trace context.
 //
-// The global provider is not used by itself, so that a program can have networks that it does not trace, and so that
-// those that trace nothing do not pay for it. Pass otel.GetTracerProvider() for that one.
+// mosaik never uses the global provider implicitly, so untraced networks pay nothing for tracing. To use the global
+// provider, pass otel.GetTracerProvider().
 func WithTracing(p trace.TracerProvider) Option {
 	return func(c *node.Config) error {
 		c.Tracing = p
@@ -283,11 +293,13 @@ func WithDiscovery(cfg discovery.Config) Option {
 	}
 }
 
-// WithHeartbeat says how often a connection pings, every 2 s by default, and after how long without a sign of life it
-// is closed, 6 s by default. Peers that crash over TCP are noticed at once in any case; this is for those that hang,
-// lose power or are cut off. Shorter times notice sooner and cost more; below a second a busy machine may take peers
-// for dead. The nodes of a network need not agree. Zero keeps a default, which for deadAfter is never less than three
-// pings; every must be at least 10 ms, and deadAfter at least twice every.
+// WithHeartbeat sets the interval between pings on a connection, and the time without any traffic after which the
+// connection is closed. The defaults are 2 s and 6 s. Heartbeats detect peers that hang, lose power or are partitioned;
+// over TCP, a crashed process is detected immediately without them. Shorter times detect failures sooner but cause more
+// traffic, and below one second a busy host may mistake live peers for dead. Nodes may use different settings.
+//
+// Zero selects the default, which for deadAfter is at least three intervals. every must be at least 10 ms, and
+// deadAfter must be at least twice every.
 func WithHeartbeat(every, deadAfter time.Duration) Option {
 	return func(c *node.Config) error {
 		check := transport.Config{Heartbeat: every, DeadAfter: deadAfter}
@@ -299,10 +311,10 @@ func WithHeartbeat(every, deadAfter time.Duration) Option {
 	}
 }
 
-// WithoutRelaying keeps the node from leading connections of others. By default a node with the reach [Internet] does that
-// when all peers can dial it: it copies what peers behind routers send each other until these have found a direct way,
-// which it cannot read. It leads 512 connections at most, each with 2 MiB a second in each direction at most, and all
-// together with 32 MiB a second. With another reach a node leads none.
+// WithoutRelaying stops the node from relaying connections for other peers. By default, a node with reach [Internet]
+// acts as a relay if it is publicly reachable. It forwards encrypted traffic, which it cannot read, between peers
+// behind NATs until they have a direct connection. It relays at most 512 connections, at up to 2 MiB/s per connection
+// and direction, and 32 MiB/s in total. A node with another reach never relays.
 func WithoutRelaying() Option {
 	return func(c *node.Config) error {
 		c.WithoutRelaying = true
@@ -310,11 +322,11 @@ func WithoutRelaying() Option {
 	}
 }
 
-// WithoutPortMapping keeps the node from asking its router to forward ports. By default a node with reach [Internet] asks
-// at startup if all its IPv4 addresses are private and [WithAdvertise] is not used, and otherwise when peers see it behind
-// a NAT and cannot dial it. It asks by NAT-PMP, at UDP port 5351 of the default gateway, and by UPnP, at UDP port 1900 of
-// 239.255.255.250 and over HTTP at the routers that respond. Without a mapping, peers reach the node through relays or by
-// hole punching. A node with another reach never asks.
+// WithoutPortMapping stops the node from requesting port forwarding from its router. By default, a node with reach
+// [Internet] requests it at startup if all its IPv4 addresses are private and [WithAdvertise] is not used, and
+// otherwise when peers observe it behind a NAT and cannot dial it. It uses NAT-PMP, at UDP port 5351 of the default
+// gateway, and UPnP, at UDP port 1900 of 239.255.255.250 and over HTTP at the routers that respond. Without a mapping,
+// peers reach the node through relays or by hole punching. A node with another reach never requests a mapping.
 func WithoutPortMapping() Option {
 	return func(c *node.Config) error {
 		c.WithoutPortMapping = true
@@ -322,9 +334,9 @@ func WithoutPortMapping() Option {
 	}
 }
 
-// WithoutRegistry keeps the node out of the same-host registry: it neither announces itself there nor looks there for
-// other processes of this machine. Where the registry is kept, discovery.Config.RegistryDir and the environment variable
-// MOSAIK_REGISTRY can change.
+// WithoutRegistry disables the same-host registry. The node neither announces itself there nor looks there for other
+// processes on this host. To move the registry instead, set discovery.Config.RegistryDir or the environment variable
+// MOSAIK_REGISTRY.
 func WithoutRegistry() Option {
 	return func(c *node.Config) error {
 		c.Registry = false

@@ -12,10 +12,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// peerFileMost bounds what is read of a file: more than a node writes.
-const peerFileMost = 4 << 20
+// maxPeerFileSize limits how many bytes of a file are read. It is more than a node writes.
+const maxPeerFileSize = 4 << 20
 
-// peerFile is the address book beside the key file of this name: one file for each network.
+// peerFile is an address book that is stored next to the key file with this path, in one file per network.
 type peerFile string
 
 var _ agent.AddressBook = peerFile("")
@@ -32,7 +32,7 @@ func (f peerFile) LoadPeers(network id.ID) ([]byte, error) {
 		return nil, err
 	}
 	defer file.Close()
-	return io.ReadAll(input.Reader(io.LimitReader(file, peerFileMost)))
+	return io.ReadAll(input.Reader(io.LimitReader(file, maxPeerFileSize)))
 }
 
 // SavePeers implements agent.AddressBook.

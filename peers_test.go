@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 )
 
-// portOf returns the port on which a node of this host takes TCP.
+// portOf returns the TCP port on which a node listens on loopback.
 func portOf(t *testing.T, net *mosaik.Network) string {
 	t.Helper()
 	for _, a := range net.Addr().Addrs {
@@ -22,10 +22,10 @@ func portOf(t *testing.T, net *mosaik.Network) string {
 	return ""
 }
 
-// seeEachOther waits until all nodes have all others in their catalogs.
-func seeEachOther(t *testing.T, nets ...*mosaik.Network) {
+// waitForDiscovery waits until every node has all other nodes in its catalog.
+func waitForDiscovery(t *testing.T, nets ...*mosaik.Network) {
 	t.Helper()
-	waitFor(t, 2*time.Minute, "all see all", func() bool {
+	waitFor(t, 2*time.Minute, "all nodes discover each other", func() bool {
 		for _, n := range nets {
 			for _, o := range nets {
 				if _, ok := n.Discovery().Catalog().Get(o.ID()); !ok {
@@ -37,32 +37,32 @@ func seeEachOther(t *testing.T, nets ...*mosaik.Network) {
 	})
 }
 
-// Each way to write an address leads to the node there, and a node with a new key is found at the old address.
+// WithPeers accepts every address format, and finds a node with a new key at the old address.
 func TestWithPeers(t *testing.T) {
 	t.Parallel()
 	const network = "peers without keys"
-	a := hermit(t, network)
+	a := openUnregistered(t, network)
 	port := portOf(t, a)
 	all := []*mosaik.Network{a}
 	for _, addr := range []string{"127.0.0.1:" + port, "localhost:" + port, "/ip4/127.0.0.1/tcp/" + port, a.Addr().String()} {
-		all = append(all, hermit(t, network, mosaik.WithPeers(addr)))
+		all = append(all, openUnregistered(t, network, mosaik.WithPeers(addr)))
 	}
-	seeEachOther(t, all...)
-	waitFor(t, time.Minute, "localhost has answered", func() bool { return len(all[2].Discovery().Unanswered()) == 0 })
+	waitForDiscovery(t, all...)
+	waitFor(t, time.Minute, "localhost has responded", func() bool { return len(all[2].Discovery().Unanswered()) == 0 })
 	a.Close()
-	again := hermit(t, network, mosaik.WithListen("127.0.0.1:"+port))
-	seeEachOther(t, all[1], all[2], again)
+	again := openUnregistered(t, network, mosaik.WithListen("127.0.0.1:"+port))
+	waitForDiscovery(t, all[1], all[2], again)
 }
 
-// Nodes that are given the same list, with each of them in it, find each other whichever begins.
+// MOSAIK_PEERS applies unless WithPeers is given an address.
 func TestPeersFromEnvironment(t *testing.T) {
 	const network = "peers of the environment"
-	first := hermit(t, network)
+	first := openUnregistered(t, network)
 	t.Setenv(mosaik.PeersEnv, "127.0.0.1:"+portOf(t, first)+", 127.0.0.1:9")
-	seeEachOther(t, first, hermit(t, network))
-	seeEachOther(t, first, hermit(t, network, mosaik.WithPeers(""))) // an empty flag
+	waitForDiscovery(t, first, openUnregistered(t, network))
+	waitForDiscovery(t, first, openUnregistered(t, network, mosaik.WithPeers(""))) // an empty flag
 	for _, peers := range []string{"127.0.0.1:8", first.Addr().String()} {
-		if c := hermit(t, network, mosaik.WithPeers(peers)).Discovery().Status().Contacts; len(c) != 1 {
+		if c := openUnregistered(t, network, mosaik.WithPeers(peers)).Discovery().Status().Contacts; len(c) != 1 {
 			t.Errorf("WithPeers(%q) does not replace the environment: %+v", peers, c)
 		}
 	}
@@ -72,14 +72,15 @@ func TestPeersFromEnvironment(t *testing.T) {
 	}
 }
 
-// The metrics count the given addresses at which there is no node of the network: here one with another secret.
+// A metric counts the configured addresses without a node of this network. Here the node at the address has another
+// secret.
 func TestUnreachedAddressesAreCounted(t *testing.T) {
 	t.Parallel()
 	const network = "unreached addresses"
 	reg := prometheus.NewRegistry()
-	stranger := hermit(t, network, mosaik.WithSecret("another"))
-	port := portOf(t, stranger)
-	hermit(t, network, mosaik.WithSecret("ours"), mosaik.WithPeers("127.0.0.1:"+port), mosaik.WithMetrics(reg))
+	outsider := openUnregistered(t, network, mosaik.WithSecret("another"))
+	port := portOf(t, outsider)
+	openUnregistered(t, network, mosaik.WithSecret("ours"), mosaik.WithPeers("127.0.0.1:"+port), mosaik.WithMetrics(reg))
 	unreached := func(want float64) func() bool {
 		return func() bool {
 			families, err := reg.Gather()
@@ -95,7 +96,7 @@ func TestUnreachedAddressesAreCounted(t *testing.T) {
 		}
 	}
 	waitFor(t, time.Minute, "the address is counted", unreached(1))
-	stranger.Close()
-	hermit(t, network, mosaik.WithSecret("ours"), mosaik.WithListen("127.0.0.1:"+port))
-	waitFor(t, time.Minute, "the address leads to a member", unreached(0))
+	outsider.Close()
+	openUnregistered(t, network, mosaik.WithSecret("ours"), mosaik.WithListen("127.0.0.1:"+port))
+	waitFor(t, time.Minute, "a peer is reached at the address", unreached(0))
 }

@@ -28,31 +28,31 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// Some tests need nodes in processes of their own. For these the test binary starts itself again; the environment says
-// what the child is to do.
+// Some tests run nodes in child processes, for which the test binary executes itself. These environment variables
+// configure the child.
 const (
-	childName   = "MOSAIK_TEST_CHILD_NETWORK" // set: be a node of this network
-	childListen = "MOSAIK_TEST_CHILD_LISTEN"  // set: listen only here
-	childSeed   = "MOSAIK_TEST_CHILD_SEED"    // set: take the identity from it
-	childWindow = "MOSAIK_TEST_CHILD_WINDOW"  // set: use this DepartureWindow
+	childName   = "MOSAIK_TEST_CHILD_NETWORK" // if set, run a node of this network
+	childListen = "MOSAIK_TEST_CHILD_LISTEN"  // optional listen address
+	childSeed   = "MOSAIK_TEST_CHILD_SEED"    // optional seed of the identity
+	childWindow = "MOSAIK_TEST_CHILD_WINDOW"  // optional DepartureWindow
 )
 
 func TestMain(m *testing.M) {
 	if name, ok := os.LookupEnv(childName); ok {
-		beChild(name)
+		runChild(name)
 		return
 	}
 	parallel.Tests(32)
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 
-// beChild runs a node until the standard input ends, and says what happens to it:
+// runChild runs a node until standard input is closed, and prints these lines:
 //
 //	opening <nanoseconds>
 //	open <address>
 //	discovered|departed <peer> <nanoseconds>
-func beChild(name string) {
-	say := func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
+func runChild(name string) {
+	printLine := func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
 	var opts []mosaik.Option
 	if listen := os.Getenv(childListen); listen != "" {
 		opts = append(opts, mosaik.WithListen(listen))
@@ -63,21 +63,21 @@ func beChild(name string) {
 	if window, err := time.ParseDuration(os.Getenv(childWindow)); err == nil {
 		opts = append(opts, mosaik.WithDiscovery(discovery.Config{DepartureWindow: window}))
 	}
-	say("opening %d", time.Now().UnixNano())
+	printLine("opening %d", time.Now().UnixNano())
 	net, err := mosaik.New(context.Background(), name, opts...)
 	if err != nil {
-		say("failed %v", err)
+		printLine("failed %v", err)
 		os.Exit(1)
 	}
-	say("open %v", net.Addr())
+	printLine("open %v", net.Addr())
 	go func() {
 		events := net.Discovery().Events(context.Background())
 		for p := range net.Discovery().Catalog().Peers() {
-			say("discovered %v %d", p.ID(), time.Now().UnixNano())
+			printLine("discovered %v %d", p.ID(), time.Now().UnixNano())
 		}
 		for e := range events {
 			if e.Kind == discovery.Discovered || e.Kind == discovery.Departed {
-				say("%v %v %d", e.Kind, e.Peer, time.Now().UnixNano())
+				printLine("%v %v %d", e.Kind, e.Peer, time.Now().UnixNano())
 			}
 		}
 	}()
@@ -85,7 +85,7 @@ func beChild(name string) {
 	net.Close()
 }
 
-// child is a node in a process of its own.
+// child is a node in a child process.
 type child struct {
 	t *testing.T
 	*proctest.Process
@@ -97,31 +97,31 @@ func startChild(t *testing.T, dir, network string, env ...string) *child {
 	return &child{t, proctest.Start(t, proctest.Self(append([]string{"MOSAIK_REGISTRY=" + dir, childName + "=" + network}, env...)...))}
 }
 
-// stop lets the process close its node, and waits for it.
+// stop makes the process close its node, and waits for it to exit.
 func (c *child) stop() {
 	c.CloseInput()
 	_ = c.Wait()
 }
 
-// said waits until the process has printed a line that begins with the words, and returns the rest of it.
-func (c *child) said(within time.Duration, words string) string {
+// waitLine waits until the process has printed a line with the prefix, and returns the rest of the line.
+func (c *child) waitLine(within time.Duration, prefix string) string {
 	c.t.Helper()
-	return c.Find(within, "^"+regexp.QuoteMeta(words)+" (.*)")[1]
+	return c.Find(within, "^"+regexp.QuoteMeta(prefix)+" (.*)")[1]
 }
 
 func (c *child) addr() mosaik.PeerAddr {
 	c.t.Helper()
-	a, err := mosaik.ParsePeerAddr(c.said(time.Minute, "open"))
+	a, err := mosaik.ParsePeerAddr(c.waitLine(time.Minute, "open"))
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	return a
 }
 
-// when returns the time that a line ends with.
-func (c *child) when(within time.Duration, words string) time.Time {
+// waitTime is like waitLine for a line that ends with a timestamp.
+func (c *child) waitTime(within time.Duration, prefix string) time.Time {
 	c.t.Helper()
-	ns, err := strconv.ParseInt(c.said(within, words), 10, 64)
+	ns, err := strconv.ParseInt(c.waitLine(within, prefix), 10, 64)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -138,16 +138,16 @@ func registryDir(t *testing.T) string {
 	return dir
 }
 
-// median returns the middle of a list of durations, and the longest.
-func median(all []time.Duration) (middle, longest time.Duration) {
+// medianAndMax sorts the durations and returns their median and maximum.
+func medianAndMax(all []time.Duration) (middle, longest time.Duration) {
 	slices.Sort(all)
 	return all[len(all)/2], all[len(all)-1]
 }
 
-// Two processes that share nothing but a name see each other, whether one was there before or both start at once. On an
-// idle host, which only the long tier assumes, that takes less than 200 ms. In the other tiers the fastest try must take
-// less than 2 s.
-func TestTwoProcessesWithOnlyAName(t *testing.T) {
+// Two processes with the same network name discover each other, whether they start one after the other or
+// simultaneously. The long tier assumes an idle host and requires a median below 200 ms. In the other tiers, the
+// fastest attempt must take less than 2 s.
+func TestProcessesDiscoverEachOtherByName(t *testing.T) {
 	quiet, rounds := tier.Current() == tier.Long, 5
 	if quiet {
 		rounds = 20
@@ -163,19 +163,19 @@ func TestTwoProcessesWithOnlyAName(t *testing.T) {
 					a.addr()
 				}
 				b := startChild(t, dir, network)
-				seen := b.when(time.Minute, "discovered "+a.addr().ID.String())
-				if at := a.when(time.Minute, "discovered "+b.addr().ID.String()); at.After(seen) {
+				seen := b.waitTime(time.Minute, "discovered "+a.addr().ID.String())
+				if at := a.waitTime(time.Minute, "discovered "+b.addr().ID.String()); at.After(seen) {
 					seen = at
 				}
-				began := b.when(time.Minute, "opening")
-				if at := a.when(time.Minute, "opening"); at.After(began) {
-					began = at
+				start := b.waitTime(time.Minute, "opening")
+				if at := a.waitTime(time.Minute, "opening"); at.After(start) {
+					start = at
 				}
-				took = append(took, seen.Sub(began))
+				took = append(took, seen.Sub(start))
 				a.stop()
 				b.stop()
 			}
-			middle, longest := median(took)
+			middle, longest := medianAndMax(took)
 			t.Logf("both see each other after a median of %v, at most %v", middle, longest)
 			if quiet && middle > 200*time.Millisecond {
 				t.Errorf("a median of %v, want less than 200 ms", middle)
@@ -187,8 +187,8 @@ func TestTwoProcessesWithOnlyAName(t *testing.T) {
 	}
 }
 
-// A node cannot be opened twice in one process, on one network, until it is closed; without the registry it can.
-func TestIdentityInUseHere(t *testing.T) {
+// An identity cannot be opened twice in one process and network, unless the registry is disabled.
+func TestIdentityInUseInProcess(t *testing.T) {
 	t.Parallel()
 	const network = "identity in use here"
 	dir := registryDir(t)
@@ -201,7 +201,7 @@ func TestIdentityInUseHere(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer first.Close()
-	refused := func(when string) {
+	expectInUse := func(when string) {
 		t.Helper()
 		net, err := try(network, "one")
 		if err == nil {
@@ -211,7 +211,7 @@ func TestIdentityInUseHere(t *testing.T) {
 			t.Errorf("%s: %v", when, err)
 		}
 	}
-	refused("a second node")
+	expectInUse("a second node")
 	for name, args := range map[string]struct {
 		network, seed string
 		opts          []mosaik.Option
@@ -227,7 +227,7 @@ func TestIdentityInUseHere(t *testing.T) {
 		}
 		net.Close()
 	}
-	refused("after others came and went")
+	expectInUse("after others came and went")
 	first.Close()
 	again, err := try(network, "one")
 	if err != nil {
@@ -236,7 +236,7 @@ func TestIdentityInUseHere(t *testing.T) {
 	again.Close()
 }
 
-// A node that another process on this host runs cannot be opened as long as that lives.
+// An identity cannot be opened while another process on this host uses it.
 func TestIdentityInUse(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("known on Linux only")
@@ -270,8 +270,8 @@ func TestIdentityInUse(t *testing.T) {
 	}
 }
 
-// Of two processes that open one node at the same time one fails, and leaves the other in the registry.
-func TestIdentityOpenedTwiceAtOnce(t *testing.T) {
+// If two processes open the same identity simultaneously, one fails and the other remains in the registry.
+func TestIdentityOpenedConcurrently(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("known on Linux only")
 	}
@@ -284,7 +284,7 @@ func TestIdentityOpenedTwiceAtOnce(t *testing.T) {
 			pairs[i][j] = startChild(t, dirs[i], "opened twice", childSeed+"=one")
 		}
 	}
-	// count returns how many of a pair have said a word.
+	// count returns how many processes of a pair have printed a line that starts with word.
 	count := func(pair [2]*child, word string) (n int) {
 		for _, c := range pair {
 			if strings.Contains("\n"+c.Output(), "\n"+word+" ") {
@@ -304,10 +304,10 @@ func TestIdentityOpenedTwiceAtOnce(t *testing.T) {
 	}
 }
 
-// A process on this host that is killed is noticed at once, on either transport. Where its end is not reported, TCP
-// shows it, and on QUIC only silence does. Where both are offered it is TCP, unless the machine is very busy. The
-// limits are those of an idle host, which only the long tier assumes.
-func TestKilledProcessIsNoticed(t *testing.T) {
+// A killed process on this host is detected immediately on either transport. On systems that do not report process
+// exits, TCP detects it by a reset and QUIC by a timeout. If both transports are offered, TCP is used unless the host
+// is very busy. The limits assume an idle host, so they are relaxed outside the long tier.
+func TestKilledProcessIsDetected(t *testing.T) {
 	t.Parallel()
 	for name, listen := range map[string]string{"tcp": "/ip4/127.0.0.1/tcp/0", "quic": "/ip4/127.0.0.1/udp/0/quic-v1", "both": "127.0.0.1:0"} {
 		t.Run(name, func(t *testing.T) {
@@ -321,7 +321,7 @@ func TestKilledProcessIsNoticed(t *testing.T) {
 			c := startChild(t, dir, "killed process "+name, childListen+"="+listen)
 			victim := c.addr().ID
 			waitFor(t, time.Minute, "the child is seen", func() bool { _, ok := net.Discovery().Catalog().Get(victim); return ok })
-			c.said(time.Minute, "discovered "+net.ID().String())
+			c.waitLine(time.Minute, "discovered "+net.ID().String())
 			time.Sleep(3 * time.Second) // let connections settle and heartbeats run
 			conns := net.Discovery().Status().Connections
 			if len(conns) != 1 || conns[0].Peer != victim || name != "both" && conns[0].Transport != name {
@@ -329,7 +329,7 @@ func TestKilledProcessIsNoticed(t *testing.T) {
 			}
 			limit := 7 * time.Second
 			if conns[0].Transport == "tcp" {
-				limit = 2500 * time.Millisecond // a dial without an answer takes 3 s
+				limit = 2500 * time.Millisecond // a dial without a response takes 3 s
 			}
 			if runtime.GOOS == "linux" || runtime.GOOS == "darwin" {
 				limit = time.Second
@@ -355,7 +355,7 @@ func TestKilledProcessIsNoticed(t *testing.T) {
 	}
 }
 
-// A process that is killed and started again at once is not reported as lost when it is there again.
+// A process that is killed and restarted immediately is not reported as lost after it has rejoined.
 func TestRestartedProcess(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -364,7 +364,7 @@ func TestRestartedProcess(t *testing.T) {
 	net := open(t, network, mosaik.WithDiscovery(discovery.Config{RegistryDir: dir}))
 	c := startChild(t, dir, network, childSeed+"=again")
 	victim := c.addr().ID
-	c.said(time.Minute, "discovered "+net.ID().String())
+	c.waitLine(time.Minute, "discovered "+net.ID().String())
 	waitFor(t, time.Minute, "the child is seen", func() bool { _, ok := net.Discovery().Catalog().Get(victim); return ok })
 	time.Sleep(time.Second) // let connections settle
 
@@ -381,15 +381,15 @@ func TestRestartedProcess(t *testing.T) {
 			t.Errorf("%v, %v after the kill", e, time.Since(killed))
 		case (e.Kind == discovery.Updated || e.Kind == discovery.Discovered) && e.Entry.StartedAt().After(killed) && !back:
 			back = true
-			time.AfterFunc(4*time.Second, cancel) // a wrong verdict would fall by then
+			time.AfterFunc(4*time.Second, cancel) // a false departure would be reported by then
 		}
 	}
 	if !back {
-		t.Error("the new life was not seen")
+		t.Error("the new incarnation was not seen")
 	}
 }
 
-// A process that is stopped is lost within 7 s, or a while later on a busy machine, and found again when it continues.
+// A stopped process is reported as lost within 7 s, or later on a busy host, and is discovered again when it continues.
 func TestStoppedProcess(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -412,16 +412,16 @@ func TestStoppedProcess(t *testing.T) {
 	waitFor(t, 2*time.Minute, "it is found again", sees)
 }
 
-// Closing says goodbye: the others know at once, and nothing is left in the registry.
+// Close announces the departure to peers immediately and removes the node from the registry.
 //
 // defects: 67
-func TestProcessThatCloses(t *testing.T) {
+func TestClosingProcessAnnouncesDeparture(t *testing.T) {
 	t.Parallel()
 	dir := registryDir(t)
 	net := open(t, "closing process", mosaik.WithDiscovery(discovery.Config{RegistryDir: dir}))
 	departed := departures(t, net)
-	c := startChild(t, dir, "closing process", childWindow+"=10s") // A busy host can miss the default window.
-	c.said(time.Minute, "discovered "+net.ID().String())
+	c := startChild(t, dir, "closing process", childWindow+"=10s") // a busy host can miss the default window
+	c.waitLine(time.Minute, "discovered "+net.ID().String())
 	waitFor(t, time.Minute, "the child is seen", func() bool { return net.Discovery().Catalog().Len() == 1 })
 	c.stop()
 	select {
@@ -430,7 +430,7 @@ func TestProcessThatCloses(t *testing.T) {
 			t.Errorf("%v", e)
 		}
 	case <-time.After(time.Minute):
-		t.Error("no node said goodbye")
+		t.Error("no departure was reported")
 	}
 	net.Close()
 	left := 0
@@ -445,18 +445,18 @@ func TestProcessThatCloses(t *testing.T) {
 	}
 }
 
-// A login session has a runtime directory, a service started at boot often has not. They find each other all the same.
+// A login session has a runtime directory, but a system service often does not. They still discover each other.
 func TestProcessesInDifferentEnvironments(t *testing.T) {
 	t.Parallel()
 	tmp, runtime := t.TempDir(), t.TempDir()
 	const network = "different environments"
 	session := startChild(t, "", network, "TMPDIR="+tmp, "XDG_RUNTIME_DIR="+runtime)
 	service := startChild(t, "", network, "TMPDIR="+tmp, "XDG_RUNTIME_DIR=")
-	session.said(time.Minute, "discovered "+service.addr().ID.String())
-	service.said(time.Minute, "discovered "+session.addr().ID.String())
+	session.waitLine(time.Minute, "discovered "+service.addr().ID.String())
+	service.waitLine(time.Minute, "discovered "+session.addr().ID.String())
 }
 
-// departures returns a channel of a node's departed peers.
+// departures returns a channel that receives a node's Departed events.
 func departures(t *testing.T, net *mosaik.Network) <-chan discovery.Event {
 	ctx, cancel := context.WithCancel(context.Background())
 	events := net.Discovery().Events(ctx)

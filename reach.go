@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// sources returns the ways to find peers by the network's name that the reach of a node allows, besides the same-host
-// registry. A node that keeps to its host has none, and sends nothing beyond it.
+// sources returns the discovery sources that the node's reach enables, in addition to the same-host registry. A node
+// with reach Host has none and sends nothing to other hosts.
 func sources(c *node.Config) (out []agent.Source) {
 	if c.Reach >= transport.ReachLAN && !c.WithoutMDNS {
 		out = append(out, mdns.New(c.Network, append([]string{c.Secret}, c.FormerSecrets...)...))

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// The reach decides by which ways a node looks for others.
+// The reach determines the discovery sources of a node.
 func TestSources(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -33,7 +33,7 @@ func TestSources(t *testing.T) {
 			names = append(names, s.Name())
 		}
 		if has := slices.Contains(names, "dht"); has != (c.want == "dht") || c.reach == transport.ReachHost && len(names) > 0 {
-			t.Errorf("reach %v has the ways %v", c.reach, names)
+			t.Errorf("reach %v has the sources %v", c.reach, names)
 		}
 	}
 }
@@ -47,7 +47,7 @@ func TestDHTRouters(t *testing.T) {
 	if want := []string{"10.0.0.5", "router.example:7", "[fd00::5]:6881"}; !slices.Equal(cfg.DHTRouters, want) {
 		t.Errorf("routers are %q, want %q", cfg.DHTRouters, want)
 	}
-	for bad, want := range map[string]string{":6881": "want host:port", "a:0": "want host:port", "udp://a:1": "without udp://", "a:b": "no number"} {
+	for bad, want := range map[string]string{":6881": "want host:port", "a:0": "want host:port", "udp://a:1": "without udp://", "a:b": "not a number"} {
 		if err := WithDHTRouters(bad)(&cfg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want an error with %q", bad, err, want)
 		}

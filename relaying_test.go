@@ -21,28 +21,28 @@ func relayingTransport(c *inner.Config) error {
 	return nil
 }
 
-// A node that peers cannot dial gets a relay from a default node, and none from a node with WithoutRelaying.
+// A node that peers cannot dial gets a relay reservation from a default node, but not from a node with WithoutRelaying.
 func TestWithoutRelaying(t *testing.T) {
 	t.Parallel()
 	const network = "without relaying"
-	unwilling := hermit(t, network, relayingTransport, mosaik.WithListen("127.0.0.1:0"), mosaik.WithoutRelaying())
-	willing := hermit(t, network, relayingTransport, mosaik.WithListen("127.0.0.1:0"))
-	// Its packets come from 127.0.0.1, where it does not listen.
-	hidden := hermit(t, network, relayingTransport, mosaik.WithListen("/ip4/127.0.0.2/tcp/0"))
-	outlook := func(n *mosaik.Network) transport.Outlook { return inner.Of(n).Host.Outlook() }
+	nonRelay := openUnregistered(t, network, relayingTransport, mosaik.WithListen("127.0.0.1:0"), mosaik.WithoutRelaying())
+	relay := openUnregistered(t, network, relayingTransport, mosaik.WithListen("127.0.0.1:0"))
+	// This node's packets come from 127.0.0.1, where it does not listen.
+	hidden := openUnregistered(t, network, relayingTransport, mosaik.WithListen("/ip4/127.0.0.2/tcp/0"))
+	reachability := func(n *mosaik.Network) transport.Outlook { return inner.Of(n).Host.Outlook() }
 	dial := func(n *mosaik.Network) {
 		t.Helper()
 		if err := hidden.Discovery().Dial(t.Context(), n.Addr()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	dial(unwilling)
+	dial(nonRelay)
 	waitFor(t, time.Minute, "both nodes know whether they can be dialed", func() bool {
-		return outlook(unwilling).Open && outlook(hidden).Known && !outlook(hidden).Open
+		return reachability(nonRelay).Open && reachability(hidden).Known && !reachability(hidden).Open
 	})
-	dial(willing)
-	waitFor(t, time.Minute, "a relay", func() bool { return slices.Contains(outlook(hidden).Relays, willing.ID()) })
-	if relays := outlook(hidden).Relays; len(relays) != 1 || outlook(unwilling).Relayed != 0 {
-		t.Errorf("the relays are %v, want only %v", relays, willing.ID())
+	dial(relay)
+	waitFor(t, time.Minute, "a relay", func() bool { return slices.Contains(reachability(hidden).Relays, relay.ID()) })
+	if relays := reachability(hidden).Relays; len(relays) != 1 || reachability(nonRelay).Relayed != 0 {
+		t.Errorf("the relays are %v, want only %v", relays, relay.ID())
 	}
 }

@@ -10,16 +10,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// SecretEnv is the environment variable with the secret of networks that are opened without [WithSecret]. If it is set and
-// empty, the network is open, and the log has a warning.
+// SecretEnv is the environment variable that sets the network secret if [WithSecret] is not used. If it is set but
+// empty, the network is open and the node logs a warning.
 const SecretEnv = "MOSAIK_SECRET"
 
-// FormerSecretEnv is the environment variable with another secret that lets peers in, of networks that are opened without
-// [WithFormerSecret].
+// FormerSecretEnv is the environment variable that sets a former secret if [WithFormerSecret] is not used.
 const FormerSecretEnv = "MOSAIK_FORMER_SECRET"
 
-// SecretOptionalEnv is the environment variable that has the effect of [WithSecretOptional] if it is "on". It also takes
-// off, true, false, yes, no, 1 and 0; [New] fails for any other value.
+// SecretOptionalEnv is the environment variable that has the effect of [WithSecretOptional] if it is "on". It also
+// accepts off, true, false, yes, no, 1 and 0; [New] fails for any other value.
 const SecretOptionalEnv = "MOSAIK_SECRET_OPTIONAL"
 
 // WithSecretOptional also accepts peers that have no secret, so that a running open network can get its first secret:
@@ -41,8 +40,7 @@ func WithSecretOptional() Option {
 	}
 }
 
-// applySecretEnv takes the settings for the secret from the environment, unless options have set them, and validates the
-// result.
+// applySecretEnv reads the secret settings that no option has set from the environment, and validates the result.
 func applySecretEnv(c *node.Config) error {
 	invalid := func(name string, err error) error { return fmt.Errorf("environment variable %s: %w", name, err) }
 	if secret := os.Getenv(SecretEnv); c.Secret == "" && secret != "" {
@@ -68,7 +66,7 @@ func applySecretEnv(c *node.Config) error {
 	case transport.SecretOptional(c.FormerSecrets):
 		return fmt.Errorf("the secret is optional, but the node has none: set it with WithSecret or %s", SecretEnv)
 	default:
-		return fmt.Errorf("there is a former secret, and no present one: set it with WithSecret or %s", SecretEnv)
+		return fmt.Errorf("the node has a former secret but no current secret: set it with WithSecret or %s", SecretEnv)
 	}
 }
 

@@ -10,12 +10,12 @@ import (
 	"github.com/mosaik-go/mosaik"
 )
 
-// A network changes its secret while it runs: each node restarts with both secrets, and then without the former one. All
-// nodes see each other after each restart, and none is taken for a stranger.
-func TestChangeOfSecret(t *testing.T) {
+// A running network rotates its secret: each node restarts with both secrets, and then without the former secret. The
+// nodes see each other after each restart, and no node is rejected.
+func TestSecretRotation(t *testing.T) {
 	t.Parallel()
-	const network = "turnover" // the log has it, so that it must not say secret
-	log := new(warnings)
+	const network = "turnover" // must not contain "secret", because the test searches the log for it
+	log := new(syncBuffer)
 	logged := mosaik.WithLogger(slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	var nodes [3]*mosaik.Network
 	start := func(i int, opts ...mosaik.Option) {
@@ -26,7 +26,7 @@ func TestChangeOfSecret(t *testing.T) {
 		if other := nodes[(i+1)%len(nodes)]; other != nil {
 			opts = append(opts, mosaik.WithBootstrap(other.Addr()))
 		}
-		nodes[i] = hermit(t, network, opts...)
+		nodes[i] = openUnregistered(t, network, opts...)
 		waitFor(t, 20*time.Second, "all nodes see each other", func() bool {
 			started := 0
 			for _, n := range nodes {
@@ -59,11 +59,11 @@ func TestChangeOfSecret(t *testing.T) {
 func TestFormerSecretFromEnvironment(t *testing.T) {
 	t.Setenv(mosaik.FormerSecretEnv, "old")
 	if _, err := mosaik.New(t.Context(), "former", mosaik.WithoutRegistry()); err == nil || !strings.Contains(err.Error(), mosaik.SecretEnv) {
-		t.Errorf("a former secret without a present one: %v", err)
+		t.Errorf("a former secret without a current secret: %v", err)
 	}
 	t.Setenv(mosaik.SecretEnv, "new")
-	young, old := hermit(t, "former"), hermit(t, "former", mosaik.WithSecret("old"), mosaik.WithFormerSecret("older"))
-	if err := young.Discovery().Dial(t.Context(), old.Addr()); err != nil {
+	current, old := openUnregistered(t, "former"), openUnregistered(t, "former", mosaik.WithSecret("old"), mosaik.WithFormerSecret("older"))
+	if err := current.Discovery().Dial(t.Context(), old.Addr()); err != nil {
 		t.Error(err)
 	}
 	many := []mosaik.Option{mosaik.WithoutRegistry()}
@@ -71,15 +71,15 @@ func TestFormerSecretFromEnvironment(t *testing.T) {
 		many = append(many, mosaik.WithFormerSecret(fmt.Sprint(i)))
 	}
 	if _, err := mosaik.New(t.Context(), "former", many...); err == nil {
-		t.Error("any number of former secrets")
+		t.Error("four former secrets were accepted")
 	}
 }
 
-// An open network gets its first secret while it runs. In the end a node without the secret is refused.
-func TestFirstSecret(t *testing.T) {
+// A running open network gets its first secret. Afterwards, a node without the secret is rejected.
+func TestAddSecretToOpenNetwork(t *testing.T) {
 	t.Parallel()
 	const network = "closing"
-	log := new(warnings)
+	log := new(syncBuffer)
 	logged := mosaik.WithLogger(slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	var nodes [3]*mosaik.Network
 	for _, opts := range [][]mosaik.Option{nil, {mosaik.WithSecretOptional(), mosaik.WithSecret("new")}, {mosaik.WithSecret("new")}} {
@@ -87,7 +87,7 @@ func TestFirstSecret(t *testing.T) {
 			if nodes[i] != nil {
 				nodes[i].Close()
 			}
-			nodes[i] = hermit(t, network, append(opts, logged)...)
+			nodes[i] = openUnregistered(t, network, append(opts, logged)...)
 			for j, other := range nodes {
 				if j == i || other == nil {
 					continue
@@ -102,13 +102,13 @@ func TestFirstSecret(t *testing.T) {
 	if text := log.String(); strings.Count(text, "the network is open to all") != len(nodes) || strings.Contains(text, "another network secret") {
 		t.Error(text)
 	}
-	if err := hermit(t, network).Discovery().Dial(t.Context(), nodes[0].Addr()); err == nil {
+	if err := openUnregistered(t, network).Discovery().Dial(t.Context(), nodes[0].Addr()); err == nil {
 		t.Error("a node without the secret has connected")
 	}
 }
 
 func TestOptionalSecretFromEnvironment(t *testing.T) {
-	open := hermit(t, "optional")
+	open := openUnregistered(t, "optional")
 	fails := func(want string, opts ...mosaik.Option) {
 		t.Helper()
 		if _, err := mosaik.New(t.Context(), "optional", append(opts, mosaik.WithoutRegistry())...); err == nil || !strings.Contains(err.Error(), want) {
@@ -119,13 +119,13 @@ func TestOptionalSecretFromEnvironment(t *testing.T) {
 	fails(mosaik.SecretEnv)
 	t.Setenv(mosaik.SecretEnv, "new")
 	fails("former secrets", mosaik.WithFormerSecret("1"), mosaik.WithFormerSecret("2"), mosaik.WithFormerSecret("3"))
-	if err := hermit(t, "optional").Discovery().Dial(t.Context(), open.Addr()); err != nil {
+	if err := openUnregistered(t, "optional").Discovery().Dial(t.Context(), open.Addr()); err != nil {
 		t.Error(err)
 	}
 	t.Setenv(mosaik.SecretOptionalEnv, "perhaps")
 	fails(mosaik.SecretOptionalEnv)
 	t.Setenv(mosaik.SecretOptionalEnv, "off")
-	if err := hermit(t, "optional").Discovery().Dial(t.Context(), open.Addr()); err == nil {
-		t.Error("a node with a mandatory secret has connected to an open one")
+	if err := openUnregistered(t, "optional").Discovery().Dial(t.Context(), open.Addr()); err == nil {
+		t.Error("a node with a mandatory secret has connected to an open node")
 	}
 }

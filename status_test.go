@@ -19,7 +19,7 @@ func (*adder) Signature() id.ID                             { return id.Of("stat
 func (a *adder) Apply(_ groups.ApplyContext, n int64) int64 { a.sum += n; return a.sum }
 func (a *adder) Query(struct{}) int64                       { return a.sum }
 
-// One view has all that runs on a node, another node can ask for it, and its JSON form loses nothing.
+// The status covers everything that runs on a node, can be requested by another node, and survives a JSON round trip.
 func TestStatus(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -70,7 +70,7 @@ func TestStatus(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(st.Groups) != 1 || len(st.Streams) != 1 || len(st.Peers) != 0 || st.Known != 2 {
-			t.Fatalf("%d groups, %d streams, %d peers in the answer, and sees %d:\n%s", len(st.Groups), len(st.Streams), len(st.Peers), st.Known, st)
+			t.Fatalf("%d groups, %d streams, %d peers in the response, and Known is %d:\n%s", len(st.Groups), len(st.Streams), len(st.Peers), st.Known, st)
 		}
 		if len(st.Connections) != 2 || st.Connections[0].Transport != "sim" || st.Connections[0].Since.IsZero() {
 			t.Errorf("connections %+v", st.Connections)
@@ -96,7 +96,7 @@ func TestStatus(t *testing.T) {
 			t.Fatal(err)
 		}
 		if again, _ := json.Marshal(back); string(again) != string(body) {
-			t.Errorf("\n%s\ncomes back as\n%s", body, again)
+			t.Errorf("\n%s\nis decoded as\n%s", body, again)
 		}
 
 		net.Node(0).Close()
@@ -104,7 +104,7 @@ func TestStatus(t *testing.T) {
 			t.Errorf("a closed node has\n%s", st)
 		}
 		if _, err := net.Node(2).StatusOf(t.Context(), own.ID); err == nil {
-			t.Error("a closed node answered")
+			t.Error("a closed node responded")
 		}
 	})
 }

@@ -20,15 +20,17 @@ import (
 )
 
 const (
-	ticketFileEvery = time.Second // how often ticket files are read again
-	renewPart       = 5           // a ticket should be renewed in the last fifth of its time
+	ticketFileInterval = time.Second // between reads of the ticket files
+	renewalFraction    = 5           // a ticket should be renewed in the last fifth of its lifetime
 )
 
-// WithTicketFile puts the JSON Web Token in a file on the node as a ticket, see package tickets/jwt. The file is read
-// again each second. When it has another token, the node has both until the earlier one expires or a third one comes:
-// peers that do not have the latest keys yet can still accept it. While there is no file, or none with a token for this
-// node that is valid now, the log and Status().Notes tell that, and the node keeps its tickets. They also ask for a new
-// one when a fifth of the ticket's time is left. The option can be repeated for several files.
+// WithTicketFile adds the JSON Web Token in a file to the node's tickets; see package tickets/jwt. The node rereads the
+// file every second. When the token changes, the node presents both tokens until the older token expires or the file
+// changes again, so that peers without the latest keys can still accept the node.
+//
+// If the file is missing or has no currently valid token for this node, the node keeps its tickets and reports the
+// problem in its log and in Status().Notes. It also reports there when only a fifth of the ticket's lifetime remains.
+// The option can be repeated for several files.
 func WithTicketFile(path string) Option {
 	return func(c *node.Config) error {
 		if input.Setting(path) == "" {
@@ -39,75 +41,75 @@ func WithTicketFile(path string) Option {
 	}
 }
 
-// ticketFiles keeps the tickets of files on a node.
+// ticketFiles is the service that keeps the node's tickets in sync with their files.
 type ticketFiles struct {
-	node *node.Node
-	all  []*ticketFile // used by watch only, but for their notes
-	stop context.CancelFunc
-	done chan struct{}
+	node  *node.Node
+	files []*ticketFile // owned by the watch goroutine, except for the notes
+	stop  context.CancelFunc
+	done  chan struct{}
 
-	mu sync.Mutex // guards the notes
+	mu sync.Mutex // guards the note of each file
 }
 
 type ticketFile struct {
-	source fileutil.Reloader[tickets.Ticket]
-	latest heldTicket // of the file
-	former heldTicket // the one before
-	renew  time.Time  // from when on the status asks for another one; zero: never
-	note   string     // what is wrong, empty if nothing is
+	source  fileutil.Reloader[tickets.Ticket]
+	latest  heldTicket // the ticket that was last loaded from the file
+	former  heldTicket // the ticket before latest
+	renewAt time.Time  // when the status starts asking for a new ticket; zero means never
+	note    string     // the current problem; empty if there is none
 }
 
-// heldTicket is a ticket on the node. The zero value is none.
+// heldTicket is a ticket that the node presents. The zero value means no ticket.
 type heldTicket struct {
 	id      id.ID
-	expires time.Time // zero: never
+	expires time.Time // zero means never
 }
 
 func startTicketFiles(n *node.Node) (*ticketFiles, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	f := &ticketFiles{node: n, stop: stop, done: make(chan struct{})}
 	for _, path := range n.TicketFiles {
-		f.all = append(f.all, &ticketFile{
+		f.files = append(f.files, &ticketFile{
 			source: fileutil.Reloader[tickets.Ticket]{Path: path, Parse: fileutil.ParseSingle(jwt.ParseTicket), Quiet: true},
 		})
 	}
-	f.look()
+	f.refreshAll()
 	go f.watch(ctx)
 	return f, nil
 }
 
 func (f *ticketFiles) watch(ctx context.Context) {
 	defer close(f.done)
-	again := time.NewTicker(ticketFileEvery)
-	defer again.Stop()
+	ticker := time.NewTicker(ticketFileInterval)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-again.C:
-			f.look()
+		case <-ticker.C:
+			f.refreshAll()
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// look reads all files, and says what is wrong with one when that has changed.
-func (f *ticketFiles) look() {
-	for _, file := range f.all {
+// refreshAll reloads all files and logs each new problem.
+func (f *ticketFiles) refreshAll() {
+	for _, file := range f.files {
 		note := ""
 		if err := f.refresh(file); err != nil {
 			note = fmt.Sprintf("ticket file %s: %v", file.source.Path, err)
 		}
 		f.mu.Lock()
-		news := note != "" && note != file.note
+		changed := note != "" && note != file.note
 		file.note = note
 		f.mu.Unlock()
-		if news {
+		if changed {
 			f.node.Logger.Warn("no new ticket for this node", "file", file.source.Path, "reason", note)
 		}
 	}
 }
 
-// refresh puts the token of a file on the node if it is another one than before.
+// refresh reloads a file and adds its ticket to the node if it has changed. It returns the file's current problem.
 func (f *ticketFiles) refresh(file *ticketFile) error {
 	now := time.Now()
 	t, err := file.source.Load(now)
@@ -123,18 +125,19 @@ func (f *ticketFiles) refresh(file *ticketFile) error {
 			return err
 		}
 	}
-	switch end := file.latest.expires.Format(time.RFC3339); {
+	switch expiry := file.latest.expires.Format(time.RFC3339); {
 	case err != nil:
 		return err
 	case expired(file.latest.expires, now):
-		return fmt.Errorf("the ticket expired at %s: put a new one into the file", end)
-	case expired(file.renew, now):
-		return fmt.Errorf("the ticket expires at %s: put a new one into the file", end)
+		return fmt.Errorf("the ticket expired at %s: put a new one into the file", expiry)
+	case expired(file.renewAt, now):
+		return fmt.Errorf("the ticket expires at %s: put a new one into the file", expiry)
 	}
 	return nil
 }
 
-// replace puts another token on the node, and takes the one before the latest off it.
+// replace adds a new ticket to the node. The latest ticket becomes the former ticket, and the previous former ticket is
+// removed.
 func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 	token, err := jwt.Read(t)
 	if err == nil {
@@ -143,7 +146,7 @@ func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 	if err != nil {
 		return err
 	}
-	if now := time.Now(); file.latest.valid(now) { // and stays until the new one is, too
+	if now := time.Now(); file.latest.valid(now) { // a valid ticket is replaced only by another valid ticket
 		switch {
 		case expired(token.Expires, now):
 			return fmt.Errorf("the token in it expired at %s", token.Expires.Format(time.RFC3339))
@@ -155,18 +158,19 @@ func (f *ticketFiles) replace(file *ticketFile, t tickets.Ticket) error {
 		return err
 	}
 	before := file.latest
-	file.latest, file.renew = heldTicket{t.ID(), token.Expires}, time.Time{}
+	file.latest, file.renewAt = heldTicket{t.ID(), token.Expires}, time.Time{}
 	if !token.Expires.IsZero() {
-		file.renew = token.Expires.Add(-time.Until(token.Expires) / renewPart)
+		file.renewAt = token.Expires.Add(-time.Until(token.Expires) / renewalFraction)
 	}
 	return f.setFormer(file, before)
 }
 
-// setFormer replaces the former ticket of a file, and takes it off the node unless a file still has it.
+// setFormer replaces the former ticket of a file. It removes the previous former ticket from the node unless a file
+// still uses it.
 func (f *ticketFiles) setFormer(file *ticketFile, t heldTicket) error {
 	old := file.former.id
 	file.former = t
-	if old.IsZero() || slices.ContainsFunc(f.all, func(o *ticketFile) bool { return o.latest.id == old || o.former.id == old }) {
+	if old.IsZero() || slices.ContainsFunc(f.files, func(o *ticketFile) bool { return o.latest.id == old || o.former.id == old }) {
 		return nil
 	}
 	return f.node.Disc.RemoveTicket(old)
@@ -175,14 +179,14 @@ func (f *ticketFiles) setFormer(file *ticketFile, t heldTicket) error {
 // valid reports whether there is a ticket that has not expired.
 func (t heldTicket) valid(now time.Time) bool { return !t.id.IsZero() && !expired(t.expires, now) }
 
-// expired reports whether a time has come; the zero value never does.
+// expired reports whether at has been reached. The zero time is never reached.
 func expired(at, now time.Time) bool { return !at.IsZero() && !now.Before(at) }
 
 // Describe implements node.Service.
 func (f *ticketFiles) Describe(s *status.Node) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, file := range f.all {
+	for _, file := range f.files {
 		if file.note != "" {
 			reason.AddNote(s, status.CodeTicketFile, file.note)
 		}

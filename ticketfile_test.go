@@ -17,8 +17,8 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// A node has the ticket that is in a file, also if the file comes later or gets another one, and keeps the one before
-// until that expires. A stream that requires one continues meanwhile.
+// A node picks up a ticket file that is created or changed later, and keeps the previous ticket until it expires. A
+// stream that requires a ticket is not interrupted.
 func TestTicketFile(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -35,9 +35,9 @@ func TestTicketFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "node.jwt")
-	write := func(peer id.PeerID, life time.Duration, end string) {
+	write := func(peer id.PeerID, lifetime time.Duration, end string) {
 		t.Helper()
-		ticket, err := issuer.Issue(peer, life)
+		ticket, err := issuer.Issue(peer, lifetime)
 		if err == nil {
 			err = os.WriteFile(path+".new", append(ticket.Data, end...), 0o600)
 		}
@@ -48,15 +48,15 @@ func TestTicketFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	holder := hermit(t, "ticket file", mosaik.WithTicketFile(path))
-	other := hermit(t, "ticket file", mosaik.WithBootstrap(holder.Addr()))
-	noted := func(what string) {
+	holder := openUnregistered(t, "ticket file", mosaik.WithTicketFile(path))
+	other := openUnregistered(t, "ticket file", mosaik.WithBootstrap(holder.Addr()))
+	waitForNote := func(what string) {
 		t.Helper()
-		waitFor(t, 20*time.Second, "the status to say "+what, func() bool { return strings.Contains(strings.Join(holder.Status().Notes, "\n"), what) })
+		waitFor(t, 20*time.Second, "the status reports "+what, func() bool { return strings.Contains(strings.Join(holder.Status().Notes, "\n"), what) })
 	}
-	noted("no such file")
+	waitForNote("no such file")
 	write(other.ID(), time.Hour, "")
-	noted("bound to another peer")
+	waitForNote("bound to another peer")
 
 	out, err := streams.Produce[int](other, streams.RequireTicket(valid))
 	if err != nil {
@@ -72,7 +72,7 @@ func TestTicketFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		waitFor(t, 20*time.Second, "the other node to see the ticket, and the one before", func() bool {
+		waitFor(t, 20*time.Second, "the peer sees the new and the previous ticket", func() bool {
 			e, _ := other.Discovery().Catalog().Get(holder.ID())
 			all := e.Tickets()
 			return len(all) == min(i+1, 2) &&
@@ -89,15 +89,15 @@ func TestTicketFile(t *testing.T) {
 		t.Errorf("with a valid ticket: %q", notes)
 	}
 	write(holder.ID(), 10*time.Second, "")
-	noted("expires at")
-	noted("expired at")
+	waitForNote("expires at")
+	waitForNote("expired at")
 	write(holder.ID(), time.Hour, "")
-	waitFor(t, 20*time.Second, "the expired ticket to go", func() bool { return len(holder.Discovery().Me().Tickets()) == 1 })
+	waitFor(t, 20*time.Second, "the expired ticket is removed", func() bool { return len(holder.Discovery().Me().Tickets()) == 1 })
 }
 
-// A ticket that is valid stays on the node while its file has one that expired or is not valid yet, and while another file
-// has the same.
-func TestTicketFileKeepsValid(t *testing.T) {
+// A node keeps a valid ticket if its file gets an expired or not yet valid token, or if another file contains the same
+// ticket.
+func TestTicketFileKeepsValidTicket(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	key, err := jwt.GenerateKey("EdDSA")
@@ -109,10 +109,10 @@ func TestTicketFileKeepsValid(t *testing.T) {
 		t.Fatal(err)
 	}
 	a, b := filepath.Join(t.TempDir(), "a.jwt"), filepath.Join(t.TempDir(), "b.jwt")
-	holder := hermit(t, "ticket files", mosaik.WithTicketFile(a), mosaik.WithTicketFile(b))
-	issue := func(life time.Duration, opts ...jwt.Option) string {
+	holder := openUnregistered(t, "ticket files", mosaik.WithTicketFile(a), mosaik.WithTicketFile(b))
+	issue := func(lifetime time.Duration, opts ...jwt.Option) string {
 		t.Helper()
-		ticket, err := issuer.Issue(holder.ID(), life, opts...)
+		ticket, err := issuer.Issue(holder.ID(), lifetime, opts...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,7 +126,7 @@ func TestTicketFileKeepsValid(t *testing.T) {
 	}
 	wait := func(note string, want ...string) {
 		t.Helper()
-		waitFor(t, 20*time.Second, "the status to say "+note, func() bool {
+		waitFor(t, 20*time.Second, "the status reports "+note, func() bool {
 			notes := strings.Join(holder.Status().Notes, "\n")
 			return strings.Contains(notes, note) && (note != "" || !strings.Contains(notes, "ticket file"))
 		})

@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-// PeerAddr is a peer and where it may be reached. Addrs are multiaddrs without the peer part, such as
-// /ip4/127.0.0.1/tcp/4001 or /ip4/127.0.0.1/udp/4001/quic-v1. An address without Addrs names a peer that must be
-// reached by what the node already knows of it.
+// PeerAddr is a peer id with the addresses at which the peer may be reachable. Addrs holds multiaddrs without the peer
+// component, such as /ip4/127.0.0.1/tcp/4001 or /ip4/127.0.0.1/udp/4001/quic-v1. If Addrs is empty, a node dials the
+// addresses that it already knows for the peer.
 type PeerAddr struct {
 	ID    PeerID
 	Addrs []string
 }
 
-// String returns the text form: the peer id, and, if there are addresses, an @ and the addresses joined by commas.
-// [ParsePeerAddr] reads it back.
+// String returns the peer id, followed by "@" and the comma-separated addresses if there are any. [ParsePeerAddr]
+// parses this form.
 func (a PeerAddr) String() string {
 	if len(a.Addrs) == 0 {
 		return a.ID.String()
@@ -22,16 +22,16 @@ func (a PeerAddr) String() string {
 	return a.ID.String() + "@" + strings.Join(a.Addrs, ",")
 }
 
-// ParsePeerAddr reads the text form of a [PeerAddr]. It checks the peer id and that each address starts with a
-// slash; whether an address can be dialled is for the transport to say.
+// ParsePeerAddr parses the form that [PeerAddr.String] returns. It validates the peer id and checks that each address
+// starts with a slash. It does not check that the addresses can be dialed.
 func ParsePeerAddr(text string) (PeerAddr, error) {
-	peer, addrs, has := strings.Cut(text, "@")
+	peer, addrs, hasAddrs := strings.Cut(text, "@")
 	p, err := ParsePeerID(peer)
 	if err != nil {
 		return PeerAddr{}, fmt.Errorf("id: parse peer address %q: %w", text, err)
 	}
 	a := PeerAddr{ID: p}
-	if !has {
+	if !hasAddrs {
 		return a, nil
 	}
 	for addr := range strings.SplitSeq(addrs, ",") {
@@ -43,10 +43,10 @@ func ParsePeerAddr(text string) (PeerAddr, error) {
 	return a, nil
 }
 
-// MarshalText returns the text form.
+// MarshalText returns the same form as [PeerAddr.String].
 func (a PeerAddr) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
-// UnmarshalText reads the text form.
+// UnmarshalText parses text like [ParsePeerAddr].
 func (a *PeerAddr) UnmarshalText(text []byte) error {
 	v, err := ParsePeerAddr(string(text))
 	if err != nil {

@@ -1,6 +1,6 @@
-// Package id holds the two identifiers everything else is built on: [ID], a 32-byte digest that names
-// networks, tags, streams and groups, and [PeerID], the Ed25519 public key that is a node's identity.
+// Package id defines the two identifiers of mosaik. An [ID] is a 32-byte digest that identifies a network, tag, stream
+// or group. A [PeerID] is the Ed25519 public key that identifies a node.
 //
-// The two are different types, so one cannot be passed for the other. Both print as 64 lower-case
-// hexadecimal digits, and both have a ten-digit Short form for logs and metric labels.
+// They are distinct types, so the compiler catches a mix-up. Both are formatted as 64 lower-case hexadecimal digits and
+// have a ten-digit short form for logs and metric labels.
 package id

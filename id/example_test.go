@@ -6,7 +6,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Names stand for ids: the same text gives the same id on every machine.
+// The same name has the same id on every host.
 func ExampleOf() {
 	prices := id.Of("prices")
 	fmt.Println(prices.Short(), prices == id.Of("prices"), prices == id.Of(prices.String()))

@@ -16,11 +16,11 @@ const Size = 32
 // shortDigits is the number of hexadecimal digits in the Short form.
 const shortDigits = 10
 
-// ID is a 32-byte identifier, usually a BLAKE3 digest. The zero value is all zero bytes and names nothing.
+// ID is a 32-byte identifier, usually a BLAKE3 digest. The zero value identifies nothing.
 type ID [Size]byte
 
-// Of returns the ID that a text stands for. Text of exactly 64 hexadecimal digits (either case) is decoded;
-// any other text, the empty one included, is hashed with BLAKE3-256. It never fails.
+// Of returns the ID for a name. A name of exactly 64 hexadecimal digits, in either case, is decoded. Any other name,
+// including the empty string, is hashed with BLAKE3-256.
 func Of(name string) ID {
 	var d ID
 	if len(name) == 2*Size {
@@ -34,11 +34,11 @@ func Of(name string) ID {
 // Random returns an ID of 32 bytes from the operating system's random source.
 func Random() ID {
 	var d ID
-	rand.Read(d[:]) // never fails, by its contract
+	rand.Read(d[:]) // documented never to fail
 	return d
 }
 
-// Parse reads the text form of an ID: exactly 64 hexadecimal digits. Unlike [Of] it refuses any other text.
+// Parse parses exactly 64 hexadecimal digits. Unlike [Of], it returns an error for any other string.
 func Parse(text string) (ID, error) {
 	var d ID
 	if err := decodeHex(d[:], text); err != nil {
@@ -47,12 +47,12 @@ func Parse(text string) (ID, error) {
 	return d, nil
 }
 
-// deriveDomain keeps derived ids apart from every other use of BLAKE3 in this module.
+// deriveDomain separates derived ids from all other uses of BLAKE3 in this module.
 const deriveDomain = "mosaik-go 2026 id.Derive v1"
 
-// Derive returns a new ID that depends on d and on every part. Each part is preceded by its length, so
-// different splits of the same bytes give different ids, and the result is domain-separated (BLAKE3 derive-key
-// mode) from [Of] and from plain hashes.
+// Derive returns a new ID that depends on d and on every part. Each part is prefixed with its length, so different
+// splits of the same bytes produce different ids. BLAKE3's derive-key mode separates the results from [Of] and from
+// plain hashes.
 func (d ID) Derive(parts ...[]byte) ID {
 	h := blake3.NewDeriveKey(deriveDomain)
 	h.Write(d[:])
@@ -70,19 +70,19 @@ func (d ID) Derive(parts ...[]byte) ID {
 // IsZero reports whether d is the zero value.
 func (d ID) IsZero() bool { return d == ID{} }
 
-// Compare orders ids byte by byte: -1, 0 or +1.
+// Compare compares two ids lexicographically and returns -1, 0 or +1.
 func (d ID) Compare(other ID) int { return bytes.Compare(d[:], other[:]) }
 
 // String returns the 64-digit lower-case form.
 func (d ID) String() string { return hex.EncodeToString(d[:]) }
 
-// Short returns the first ten digits, for logs and metric labels. It is not unique enough to look things up by.
+// Short returns the first ten digits, for logs and metric labels. It is too short to be used as a lookup key.
 func (d ID) Short() string { return hex.EncodeToString(d[:shortDigits/2]) }
 
 // MarshalText returns the 64-digit form.
 func (d ID) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
-// UnmarshalText reads exactly 64 hexadecimal digits.
+// UnmarshalText parses exactly 64 hexadecimal digits.
 func (d *ID) UnmarshalText(text []byte) error {
 	v, err := Parse(string(text))
 	if err != nil {

@@ -16,8 +16,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const digits = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 
-// The digests were computed with the BLAKE3 authors' own implementation, and are the ids that the reference system gives
-// the same texts.
+// The digests were computed with the reference implementation of BLAKE3. The reference system derives the
+// same ids from these names.
 //
 // defects: 69
 func TestOf(t *testing.T) {
@@ -73,15 +73,15 @@ func bytesOf(parts []string) (out [][]byte) {
 	return out
 }
 
-// Other parts, or the same bytes cut elsewhere, give another id; so does another base. And none of them is the id of a
-// text made of the same bytes.
+// Different parts, a different split of the same bytes and a different base all produce different ids. No derived id
+// equals the id of the concatenated bytes.
 //
 // defects: 69
 func TestDeriveIsInjective(t *testing.T) {
 	t.Parallel()
 	base := id.Of("mosaik")
 	rapid.Check(t, func(t *rapid.T) {
-		// Few letters and short parts, so that many pairs have the same bytes in all.
+		// A small alphabet and short parts make equal concatenations likely.
 		some := rapid.SliceOfN(rapid.StringOfN(rapid.RuneFrom([]rune("ab\x00\x01")), 0, 3, -1), 0, 4)
 		a, b := some.Draw(t, "a"), some.Draw(t, "b")
 		x, y := base.Derive(bytesOf(a)...), base.Derive(bytesOf(b)...)
@@ -92,12 +92,12 @@ func TestDeriveIsInjective(t *testing.T) {
 			t.Fatalf("%q gives %v from two bases", a, x)
 		}
 		if plain := id.Of(string(base[:]) + strings.Join(a, "")); plain == x {
-			t.Fatalf("%q gives %v, which is the id of a text", a, x)
+			t.Fatalf("%q gives %v, which is the id of the concatenated bytes", a, x)
 		}
 	})
-	// What a part's length prefix looks like when written by hand.
+	// This part contains the length prefix of a second part.
 	if base.Derive([]byte("a"), []byte("b")) == base.Derive([]byte("a\x01\x00\x00\x00\x00\x00\x00\x00b")) {
-		t.Error("a part can pose as two")
+		t.Error("one part has the same id as two parts")
 	}
 }
 
@@ -105,7 +105,7 @@ func TestDeriveChain(t *testing.T) {
 	t.Parallel()
 	base := id.Of("mosaik")
 	if base.Derive([]byte("a")).Derive([]byte("b")) == base.Derive([]byte("a"), []byte("b")) {
-		t.Error("deriving twice is deriving once with two parts")
+		t.Error("two derivations have the same id as one derivation with two parts")
 	}
 }
 
@@ -116,7 +116,7 @@ func TestRandom(t *testing.T) {
 		seen[id.Random()] = true
 	}
 	if len(seen) != 1000 || seen[id.ID{}] {
-		t.Errorf("1000 random ids are %d different ones", len(seen))
+		t.Errorf("got %d distinct ids of 1000", len(seen))
 	}
 }
 
@@ -146,7 +146,7 @@ func TestText(t *testing.T) {
 		t.Errorf("back from JSON: %v, %v", back, err)
 	}
 	if err := json.Unmarshal([]byte(`{"mosaik":"mosaik"}`), &back); err == nil {
-		t.Error("a name was taken for an id")
+		t.Error("a name was accepted as an id")
 	}
 }
 

@@ -7,16 +7,17 @@ import (
 	"fmt"
 )
 
-// PeerID is the identity of a node: its Ed25519 public key (RFC 8032). The transport proves it on every connection.
+// PeerID identifies a node. It is the node's Ed25519 public key (RFC 8032), which the transport authenticates on every
+// connection.
 type PeerID [Size]byte
 
-// PeerIDOf returns the identity that belongs to a private key.
-// It panics when key does not have [ed25519.PrivateKeySize] bytes, as package ed25519 does.
+// PeerIDOf returns the peer id of a private key. Like package ed25519, it panics if key does not have
+// [ed25519.PrivateKeySize] bytes.
 func PeerIDOf(key ed25519.PrivateKey) PeerID {
 	return PeerID(key.Public().(ed25519.PublicKey))
 }
 
-// ParsePeerID reads exactly 64 hexadecimal digits.
+// ParsePeerID parses exactly 64 hexadecimal digits.
 func ParsePeerID(text string) (PeerID, error) {
 	var p PeerID
 	if err := decodeHex(p[:], text); err != nil {
@@ -28,10 +29,10 @@ func ParsePeerID(text string) (PeerID, error) {
 // PublicKey returns the key that verifies this peer's signatures. The slice is a copy.
 func (p PeerID) PublicKey() ed25519.PublicKey { return bytes.Clone(p[:]) }
 
-// IsZero reports whether p is the zero value, which is no peer.
+// IsZero reports whether p is the zero value, which identifies no peer.
 func (p PeerID) IsZero() bool { return p == PeerID{} }
 
-// Compare orders peer ids byte by byte: -1, 0 or +1.
+// Compare compares two peer ids lexicographically and returns -1, 0 or +1.
 func (p PeerID) Compare(other PeerID) int { return bytes.Compare(p[:], other[:]) }
 
 // String returns the 64-digit lower-case form.
@@ -43,7 +44,7 @@ func (p PeerID) Short() string { return hex.EncodeToString(p[:shortDigits/2]) }
 // MarshalText returns the 64-digit form.
 func (p PeerID) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
 
-// UnmarshalText reads exactly 64 hexadecimal digits.
+// UnmarshalText parses exactly 64 hexadecimal digits.
 func (p *PeerID) UnmarshalText(text []byte) error {
 	v, err := ParsePeerID(string(text))
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// The first two test vectors of RFC 8032, section 7.1: secret key and public key.
+// The secret and public keys are the first two test vectors of RFC 8032, section 7.1.
 func TestPeerIDOf(t *testing.T) {
 	t.Parallel()
 	for _, c := range [][2]string{
@@ -48,7 +48,7 @@ func TestParsePeerID(t *testing.T) {
 	}
 	for _, bad := range []string{"", "bootstrap", digits[:62], digits + "00", "g" + digits[1:]} {
 		if p, err := id.ParsePeerID(bad); err == nil || !p.IsZero() {
-			t.Errorf("ParsePeerID(%q) is %v, %v, want an error: text is never hashed into an identity", bad, p, err)
+			t.Errorf("ParsePeerID(%q) is %v, %v, want an error: a name must not be hashed into a peer id", bad, p, err)
 		}
 	}
 	text, err := json.Marshal(p)
@@ -111,7 +111,7 @@ func TestPeerAddrText(t *testing.T) {
 	}
 }
 
-// FuzzParsePeerAddr: what is accepted prints as text that means the same.
+// FuzzParsePeerAddr checks that every accepted address survives a round trip through String.
 func FuzzParsePeerAddr(f *testing.F) {
 	f.Add(digits)
 	f.Add(digits + "@/ip4/127.0.0.1/tcp/4001,/ip4/127.0.0.1/udp/4001/quic-v1")

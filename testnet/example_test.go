@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Counter is the machine under test.
+// Counter is the state machine under test.
 type Counter struct{ sum int }
 
 func NewCounter() *Counter                                     { return new(Counter) }
@@ -17,7 +17,7 @@ func (*Counter) Signature() id.ID                              { return id.Of("e
 func (c *Counter) Apply(_ groups.ApplyContext, amount int) int { c.sum += amount; return c.sum }
 func (c *Counter) Query(struct{}) int                          { return c.sum }
 
-// counterSurvivesPartition is a test. In a package of yours its name begins with Test.
+// counterSurvivesPartition is a test. In your package, its name would start with Test.
 func counterSurvivesPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // virtual time: seconds pass in milliseconds
 		net := testnet.Simulated(t, 3)
@@ -35,19 +35,19 @@ func counterSurvivesPartition(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range members {
-			net.WaitFor("all three vote", func() bool { return m.Status().Voters == 3 })
+			net.WaitFor("all members are voters", func() bool { return m.Status().Voters == 3 })
 		}
 
-		net.Partition([]int{0}) // node 0 is cut off from the other two
+		net.Partition([]int{0}) // separates node 0 from the other two
 		if _, err := members[1].Execute(t.Context(), 2); err != nil {
-			t.Error("the majority does not take commands:", err)
+			t.Error("the quorum rejected a command:", err)
 		}
 		net.Heal()
 		net.WaitFor("node 0 catches up", func() bool { return members[0].Committed() == 2 })
 	})
 }
 
-// A test of a state machine under a partition.
+// This example tests a state machine during a network partition.
 func ExampleSimulated() {
 	var t *testing.T // go test passes it to the test function
 	counterSurvivesPartition(t)

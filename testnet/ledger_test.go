@@ -1,7 +1,6 @@
 package testnet_test
 
-// This file is an example: how a program tests a state machine of its own under a partition. docs/testing.md walks
-// through it.
+// This file shows how to test a state machine during a partition. docs/testing.md refers to it.
 
 import (
 	"context"
@@ -16,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Transfer is the command: it moves an amount between accounts. From "" it creates the money.
+// Transfer is the command that moves an amount between accounts. An empty From creates the money.
 type Transfer struct {
 	From, To string
 	Amount   int64
@@ -29,7 +28,8 @@ func newLedger() *ledger { return &ledger{balances: make(map[string]int64)} }
 
 func (*ledger) Signature() id.ID { return id.Of("example ledger v1") }
 
-// Apply answers what is left in the account that pays, or -1 when it has too little and nothing happens.
+// Apply returns the remaining balance of the paying account. If the balance is too low, it changes nothing and returns
+// -1.
 func (l *ledger) Apply(_ groups.ApplyContext, c Transfer) int64 {
 	if c.From != "" && l.balances[c.From] < c.Amount {
 		return -1
@@ -41,7 +41,7 @@ func (l *ledger) Apply(_ groups.ApplyContext, c Transfer) int64 {
 	return l.balances[c.From]
 }
 
-// Query answers the balance of an account, or the sum of all for the empty name.
+// Query returns the balance of an account, or the sum of all accounts for the empty name.
 func (l *ledger) Query(account string) int64 {
 	if account != "" {
 		return l.balances[account]
@@ -53,23 +53,23 @@ func (l *ledger) Query(account string) int64 {
 	return sum
 }
 
-// book is a member's handle on the replicated ledger.
-type book = groups.Group[Transfer, string, int64]
+// ledgerGroup is a member's handle to the replicated ledger.
+type ledgerGroup = groups.Group[Transfer, string, int64]
 
-// openBooks joins the ledger on every node and waits until all of them vote.
-func openBooks(t *testing.T, net *testnet.Sim) []*book {
+// joinLedger joins the ledger on every node and waits until all members are voters.
+func joinLedger(t *testing.T, net *testnet.Sim) []*ledgerGroup {
 	t.Helper()
 	key := groups.RandomKey()
-	var books []*book
+	var members []*ledgerGroup
 	for _, node := range net.Nodes() {
 		b, err := groups.Join(node, key, newLedger, groups.ExpectMembers(net.Len()))
 		if err != nil {
 			t.Fatal(err)
 		}
-		books = append(books, b)
+		members = append(members, b)
 	}
 	net.WaitUntil("all members vote", func() error {
-		for i, b := range books {
+		for i, b := range members {
 			voters := 0
 			for _, m := range b.Members() {
 				if m.Voter {
@@ -82,11 +82,11 @@ func openBooks(t *testing.T, net *testnet.Sim) []*book {
 		}
 		return nil
 	})
-	return books
+	return members
 }
 
-// leaderOf returns the index of the node that leads.
-func leaderOf(t *testing.T, net *testnet.Sim, b *book) int {
+// leaderOf returns the index of the leader.
+func leaderOf(t *testing.T, net *testnet.Sim, b *ledgerGroup) int {
 	t.Helper()
 	leader, err := b.When().LeaderElected(t.Context())
 	if err != nil {
@@ -101,55 +101,55 @@ func TestLedgerUnderPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 5)
 		net.DiscoverAll(t.Context())
-		books := openBooks(t, net)
-		if _, err := books[0].Execute(t.Context(), Transfer{To: "ann", Amount: 100}); err != nil {
+		members := joinLedger(t, net)
+		if _, err := members[0].Execute(t.Context(), Transfer{To: "ann", Amount: 100}); err != nil {
 			t.Fatal(err)
 		}
 
-		// The leader and one other are cut off from the rest.
-		leader := leaderOf(t, net, books[0])
+		// Separate the leader and one other node from the rest.
+		leader := leaderOf(t, net, members[0])
 		minority := []int{leader, (leader + 1) % 5}
 		majority := []int{(leader + 2) % 5, (leader + 3) % 5, (leader + 4) % 5}
 		net.Partition(minority)
 
-		// Two of five cannot commit anything, though one of them believes for a while that it leads.
+		// Two of five nodes cannot commit anything, although the old leader does not step down immediately.
 		for _, i := range minority {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-			_, err := books[i].Execute(ctx, Transfer{From: "ann", To: "eve", Amount: 60})
+			_, err := members[i].Execute(ctx, Transfer{From: "ann", To: "eve", Amount: 60})
 			if !errors.Is(err, groups.ErrNotApplied) && !errors.Is(err, groups.ErrOutcomeUnknown) {
 				t.Errorf("node %d of the minority executed a command: %v", i, err)
 			}
-			if sum, err := books[i].Query(ctx, "", groups.Strong); err == nil {
-				t.Errorf("node %d of the minority answered a strong read: %d", i, sum.Value)
+			if sum, err := members[i].Query(ctx, "", groups.Strong); err == nil {
+				t.Errorf("node %d of the minority served a strong read: %d", i, sum.Value)
 			}
 			cancel()
 		}
 
-		// The other three elect a leader among themselves and go on. Ann pays 60 to Bob.
+		// The other three nodes elect a new leader and continue. Ann pays 60 to Bob.
 		var last groups.Index
 		for _, i := range majority {
-			r, err := books[i].Execute(t.Context(), Transfer{From: "ann", To: "bob", Amount: 20})
+			r, err := members[i].Execute(t.Context(), Transfer{From: "ann", To: "bob", Amount: 20})
 			if err != nil {
 				t.Fatalf("node %d of the majority: %v", i, err)
 			}
 			last = r.Index
 		}
-		if now := leaderOf(t, net, books[majority[0]]); now == leader {
-			t.Errorf("node %d still leads", leader)
+		if now := leaderOf(t, net, members[majority[0]]); now == leader {
+			t.Errorf("node %d is still the leader", leader)
 		}
 
-		// After healing everybody agrees. Where the outcome of a payment to Eve was unknown, it may be tried again now,
+		// After the partition heals, all members agree. A payment to Eve with an unknown outcome may be retried now,
 		// but Ann has only 40 left.
 		net.Heal()
 		net.WaitUntil("all members have caught up", func() error {
-			for i, b := range books {
+			for i, b := range members {
 				if b.Committed() < last {
 					return fmt.Errorf("node %d is at %d of %d: %v", i, b.Committed(), last, b.Status())
 				}
 			}
 			return nil
 		})
-		for i, b := range books {
+		for i, b := range members {
 			for account, want := range map[string]int64{"": 100, "ann": 40, "bob": 60, "eve": 0} {
 				got, err := b.Query(t.Context(), account, groups.Strong)
 				if err != nil {
@@ -163,15 +163,15 @@ func TestLedgerUnderPartition(t *testing.T) {
 	})
 }
 
-// Random faults, one after the other, while all members transfer money: whatever happens, no money appears or vanishes,
-// and what was acknowledged is there.
+// All members transfer money during random faults. The total stays constant, and every acknowledged transfer is
+// applied.
 func TestLedgerUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3, testnet.Patience(2*time.Minute))
 		net.DiscoverAll(t.Context())
-		books := openBooks(t, net)
-		if _, err := books[0].Execute(t.Context(), Transfer{To: "pot", Amount: 1_000_000}); err != nil {
+		members := joinLedger(t, net)
+		if _, err := members[0].Execute(t.Context(), Transfer{To: "pot", Amount: 1_000_000}); err != nil {
 			t.Fatal(err)
 		}
 
@@ -180,15 +180,15 @@ func TestLedgerUnderRandomFaults(t *testing.T) {
 			defer close(faults)
 			net.Play(t.Context(), net.RandomSchedule(2*time.Minute))
 		}()
-		acknowledged := make([]int64, len(books)) // by node, what surely went from the pot to its account
-		unknown := make([]int64, len(books))      // and what perhaps did
+		acknowledged := make([]int64, len(members)) // per node, the transfers that were acknowledged
+		unknown := make([]int64, len(members))      // per node, the transfers with an unknown outcome
 		for busy := true; busy; {
 			select {
 			case <-faults:
 				busy = false
 			case <-time.After(time.Second):
 			}
-			for i, b := range books {
+			for i, b := range members {
 				ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 				_, err := b.Execute(ctx, Transfer{From: "pot", To: fmt.Sprint("node ", i), Amount: 1})
 				cancel()
@@ -202,13 +202,13 @@ func TestLedgerUnderRandomFaults(t *testing.T) {
 		}
 
 		var total int64
-		for i := range books {
+		for i := range members {
 			net.WaitUntil("the group is online again", func() error {
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				defer cancel()
-				got, err := books[i].Query(ctx, fmt.Sprint("node ", i), groups.Strong)
+				got, err := members[i].Query(ctx, fmt.Sprint("node ", i), groups.Strong)
 				if err != nil {
-					return fmt.Errorf("%w: %v", err, books[i].Status())
+					return fmt.Errorf("%w: %v", err, members[i].Status())
 				}
 				if got.Value < acknowledged[i] || got.Value > acknowledged[i]+unknown[i] {
 					t.Errorf("node %d: %d transfers, but %d were acknowledged and %d may have happened", i, got.Value,
@@ -221,7 +221,7 @@ func TestLedgerUnderRandomFaults(t *testing.T) {
 		if total == 0 {
 			t.Error("nothing was acknowledged in two minutes")
 		}
-		for i, b := range books {
+		for i, b := range members {
 			if sum, err := b.Query(t.Context(), "", groups.Strong); err != nil || sum.Value != 1_000_000 {
 				t.Errorf("node %d: the sum is %d, %v; want 1000000", i, sum.Value, err)
 			}

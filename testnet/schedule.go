@@ -10,23 +10,23 @@ import (
 	"time"
 )
 
-// FaultKind says what a [Fault] does.
+// FaultKind is the type of a [Fault].
 type FaultKind uint8
 
 const (
-	// Split cuts Nodes off from all others; among themselves they are connected.
+	// Split separates Nodes from all other nodes. They stay connected to each other.
 	Split FaultKind = iota + 1
 	// OneWay stalls the traffic from Nodes[0] to Nodes[1].
 	OneWay
-	// Broken stalls the traffic between Nodes[0] and Nodes[1] in both directions; others still reach both.
+	// Broken stalls the traffic between Nodes[0] and Nodes[1] in both directions. Other nodes still reach both.
 	Broken
-	// Slow gives all links a delay of 100 ms and as much jitter.
+	// Slow gives all links 100 ms of delay and up to 100 ms of jitter.
 	Slow
-	// Lossy makes all links lose every tenth packet.
+	// Lossy gives all links a packet loss of 10%.
 	Lossy
 	// Freeze pauses Nodes[0].
 	Freeze
-	// Crash kills Nodes[0] and restarts it when the fault is over, see [Net.OnRestart].
+	// Crash kills Nodes[0] and restarts it at the end of the fault; see [Net.OnRestart].
 	Crash
 	// Resets breaks the connections between Nodes[0] and Nodes[1] once.
 	Resets
@@ -41,8 +41,8 @@ func (k FaultKind) String() string {
 	return fmt.Sprintf("fault kind %d", uint8(k))
 }
 
-// lane returns which faults the kind must not overlap with: those of the same lane.
-func (k FaultKind) lane() int {
+// category groups the kinds. Faults of the same category must not overlap.
+func (k FaultKind) category() int {
 	switch k {
 	case Split, OneWay, Broken:
 		return 0
@@ -55,7 +55,7 @@ func (k FaultKind) lane() int {
 	}
 }
 
-// arity returns how many nodes the kind takes; a Split takes any number.
+// arity returns the number of nodes that the kind needs. For Split, it is the minimum.
 func (k FaultKind) arity() int {
 	switch k {
 	case OneWay, Broken, Resets:
@@ -69,10 +69,10 @@ func (k FaultKind) arity() int {
 
 // Fault is an entry of a [Schedule].
 type Fault struct {
-	At    time.Duration // when it begins, since the schedule was started
-	For   time.Duration // how long it lasts
+	At    time.Duration // start, relative to the start of the schedule
+	For   time.Duration // duration
 	Kind  FaultKind
-	Nodes []int // that it hits, see the kinds
+	Nodes []int // indices of the affected nodes; their meaning depends on Kind
 }
 
 // String describes the fault.
@@ -80,8 +80,8 @@ func (f Fault) String() string {
 	return fmt.Sprintf("at %v for %v: %v %v", f.At, f.For, f.Kind, f.Nodes)
 }
 
-// Schedule is a list of faults to play. Faults that cut links must not overlap each other, nor those that change the
-// quality of all links, nor those that stop nodes; faults of different sorts may.
+// Schedule is a list of faults for [Sim.Play]. Faults of the same category must not overlap. The categories are
+// partitions (Split, OneWay, Broken), link quality (Slow, Lossy) and node failures (Freeze, Crash).
 type Schedule []Fault
 
 // String returns one line for each fault.
@@ -93,15 +93,15 @@ func (s Schedule) String() string {
 	return b.String()
 }
 
-// The faults of a random schedule are drawn evenly from these ranges. Some are shorter than the 6 s after which silent
-// connections are given up, some longer.
+// A random schedule draws the durations of faults and of the gaps between them uniformly from these ranges. Some faults
+// are shorter than the heartbeat timeout of 6 s, and some are longer.
 const (
-	faultMin, faultMax = 500 * time.Millisecond, 15 * time.Second
-	calmMin, calmMax   = time.Second, 10 * time.Second
+	minFault, maxFault = 500 * time.Millisecond, 15 * time.Second
+	minGap, maxGap     = time.Second, 10 * time.Second
 )
 
-// RandomSchedule returns faults of the given kinds, all kinds but Crash if none are given, that are over within the
-// length. It depends on the seed of the network, the number of its nodes and the arguments only.
+// RandomSchedule returns random faults of the given kinds, all of which finish within length. By default it uses all
+// kinds except Crash. The result depends only on the network's seed, the number of nodes and the arguments.
 func (s *Sim) RandomSchedule(length time.Duration, kinds ...FaultKind) Schedule {
 	if len(kinds) == 0 {
 		kinds = []FaultKind{Split, OneWay, Broken, Slow, Lossy, Freeze, Resets}
@@ -114,15 +114,15 @@ func randomSchedule(rng *rand.Rand, nodes int, length time.Duration, kinds []Fau
 		return (lo + time.Duration(rng.Int64N(int64(hi-lo)))).Truncate(time.Millisecond)
 	}
 	var out Schedule
-	for lane := range 4 {
-		mine := slices.DeleteFunc(slices.Clone(kinds), func(k FaultKind) bool {
-			return k.lane() != lane || k.arity() > nodes || k == Split && nodes < 2
+	for category := range 4 {
+		candidates := slices.DeleteFunc(slices.Clone(kinds), func(k FaultKind) bool {
+			return k.category() != category || k.arity() > nodes || k == Split && nodes < 2
 		})
-		if len(mine) == 0 {
+		if len(candidates) == 0 {
 			continue
 		}
-		for at := between(0, calmMax); ; at += between(calmMin, calmMax) {
-			f := Fault{At: at, For: between(faultMin, faultMax), Kind: mine[rng.IntN(len(mine))]}
+		for at := between(0, maxGap); ; at += between(minGap, maxGap) {
+			f := Fault{At: at, For: between(minFault, maxFault), Kind: candidates[rng.IntN(len(candidates))]}
 			if f.Kind == Resets {
 				f.For = 0
 			}
@@ -141,23 +141,24 @@ func randomSchedule(rng *rand.Rand, nodes int, length time.Duration, kinds []Fau
 	return out
 }
 
-// Play plays a schedule and returns when its last fault is over, or, with all faults ended, when ctx is. Every step is
-// noted for the failure message. It may run in a goroutine of its own beside the test's load; the test must wait for it.
+// Play injects the faults of a schedule and returns when the last fault has finished. If ctx is done first, Play
+// reverts the active faults and returns. Every step is recorded for the failure message. Play may run in a separate
+// goroutine while the test generates load, but the test must wait for it to return.
 func (s *Sim) Play(ctx context.Context, schedule Schedule) {
 	start := time.Now()
 	var running []Fault
 	defer func() {
 		for _, f := range running {
-			s.end(f)
+			s.revert(f)
 		}
 	}()
-	// In each round the earliest of the faults that wait to begin or to end does so.
+	// Each iteration injects or reverts the fault that is due next.
 	waiting := slices.Clone(schedule)
 	slices.SortStableFunc(waiting, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
 	for len(waiting)+len(running) > 0 {
-		ends := len(running) > 0 && (len(waiting) == 0 || running[0].At+running[0].For <= waiting[0].At)
+		revertNext := len(running) > 0 && (len(waiting) == 0 || running[0].At+running[0].For <= waiting[0].At)
 		var next time.Duration
-		if ends {
+		if revertNext {
 			next = running[0].At + running[0].For
 		} else {
 			next = waiting[0].At
@@ -165,19 +166,19 @@ func (s *Sim) Play(ctx context.Context, schedule Schedule) {
 		if !sleepUntil(ctx, start.Add(next)) {
 			return
 		}
-		if ends {
-			s.end(running[0])
+		if revertNext {
+			s.revert(running[0])
 			running = running[1:]
 			continue
 		}
-		s.begin(waiting[0])
+		s.inject(waiting[0])
 		running = append(running, waiting[0])
 		waiting = waiting[1:]
 		slices.SortStableFunc(running, func(a, b Fault) int { return cmp.Compare(a.At+a.For, b.At+b.For) })
 	}
 }
 
-// sleepUntil returns false when ctx ended first.
+// sleepUntil sleeps until t. It returns false if ctx is done first.
 func sleepUntil(ctx context.Context, t time.Time) bool {
 	timer := time.NewTimer(time.Until(t))
 	defer timer.Stop()
@@ -189,7 +190,7 @@ func sleepUntil(ctx context.Context, t time.Time) bool {
 	}
 }
 
-func (s *Sim) begin(f Fault) {
+func (s *Sim) inject(f Fault) {
 	switch f.Kind {
 	case Split:
 		s.Partition(f.Nodes)
@@ -200,7 +201,7 @@ func (s *Sim) begin(f Fault) {
 	case Slow:
 		s.SetLinks(Link{Delay: 100 * time.Millisecond, Jitter: 100 * time.Millisecond})
 	case Lossy:
-		l := s.usual()
+		l := s.baseLink()
 		l.Loss = 0.1
 		s.SetLinks(l)
 	case Freeze:
@@ -212,14 +213,14 @@ func (s *Sim) begin(f Fault) {
 	}
 }
 
-func (s *Sim) end(f Fault) {
+func (s *Sim) revert(f Fault) {
 	switch f.Kind {
 	case Split:
 		s.Partition()
 	case OneWay, Broken:
 		s.Mend(f.Nodes[0], f.Nodes[1])
 	case Slow, Lossy:
-		s.SetLinks(s.usual())
+		s.SetLinks(s.baseLink())
 	case Freeze:
 		s.Resume(f.Nodes[0])
 	case Crash:

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// outputTB keeps what is written to the test's output.
+// outputTB captures the test's output.
 type outputTB struct {
 	testing.TB
 	mu  sync.Mutex
@@ -56,7 +56,7 @@ func TestRandomSchedule(t *testing.T) {
 			}
 			sorted := slices.Sorted(slices.Values(f.Nodes))
 			if len(slices.Compact(sorted)) != len(f.Nodes) || f.Kind == testnet.Split && (len(f.Nodes) == 0 || len(f.Nodes) == 4) {
-				t.Errorf("seed %d: %v hits odd nodes", seed, f)
+				t.Errorf("seed %d: %v has an invalid set of nodes", seed, f)
 			}
 		}
 	}
@@ -78,7 +78,7 @@ func TestPlay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)
 		net.DiscoverAll(t.Context())
-		meshed(net.Net, 0, 1, 2)
+		connectAll(net.Net, 0, 1, 2)
 		var restarted []string
 		start := time.Now()
 		net.OnRestart(func(i int, _ *mosaik.Network) {
@@ -111,17 +111,17 @@ func TestPlay(t *testing.T) {
 		if want := []string{"2 at 30s"}; !slices.Equal(restarted, want) {
 			t.Errorf("restarted %v, want %v", restarted, want)
 		}
-		meshed(net.Net, 0, 1, 2)
+		connectAll(net.Net, 0, 1, 2)
 	})
 }
 
-// When its context ends, a schedule ends what it has begun and begins nothing else.
-func TestPlayCancelled(t *testing.T) {
+// When its context is done, Play reverts the active faults and injects no further faults.
+func TestPlayCanceled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)
 		net.DiscoverAll(t.Context())
-		meshed(net.Net, 0, 1, 2)
+		connectAll(net.Net, 0, 1, 2)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		start := time.Now()
@@ -134,13 +134,13 @@ func TestPlayCancelled(t *testing.T) {
 			t.Errorf("returned after %v, want 10s", took)
 		}
 		if got := net.Up(); len(got) != 3 {
-			t.Errorf("up %v: a fault began after the end", got)
+			t.Errorf("up %v: a fault was injected after cancellation", got)
 		}
-		meshed(net.Net, 0, 1, 2)
+		connectAll(net.Net, 0, 1, 2)
 	})
 }
 
-// Random faults leave a network that still works.
+// The network recovers after random faults.
 func TestPlayRandom(t *testing.T) {
 	t.Parallel()
 	for range 5 {
@@ -149,7 +149,7 @@ func TestPlayRandom(t *testing.T) {
 			net.DiscoverAll(t.Context())
 			net.Play(t.Context(), net.RandomSchedule(2*time.Minute))
 			time.Sleep(10 * time.Second)
-			meshed(net.Net, 0, 1, 2, 3, 4)
+			connectAll(net.Net, 0, 1, 2, 3, 4)
 		})
 	}
 }

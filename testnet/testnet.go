@@ -1,26 +1,27 @@
-// Package testnet runs networks of nodes inside a test: real ones on loopback, and simulated ones under faults, in
-// virtual time if the test asks for it. Use it to test your own state machines, streams and programs.
+// Package testnet runs networks of nodes inside a test. [Loopback] uses the real transport. [Simulated] uses an
+// in-memory transport with fault injection and, optionally, virtual time. Use them to test your own state machines,
+// streams and programs.
 //
 //	func TestCounterSurvivesPartition(t *testing.T) {
 //		synctest.Test(t, func(t *testing.T) {      // virtual time: minutes pass in milliseconds
 //			net := testnet.Simulated(t, 5)
 //			net.DiscoverAll(t.Context())
 //			...                                    // groups.Join(net.Node(i), key, NewCounter)
-//			net.Partition([]int{0, 1})             // the other three are together
+//			net.Partition([]int{0, 1})             // the other three stay connected
 //			...
 //			net.Heal()
 //			net.WaitFor("all agree", func() bool { ... })
 //		})
 //	}
 //
-// The nodes are the same in both kinds of network; only the transport differs. A [Net] is closed when its test ends, and
-// nothing of it is left then. Faults, the seed and the state of all nodes are logged when the test fails.
+// Both kinds of network run the same nodes; only the transport differs. A [Net] closes all its nodes when the test
+// finishes. If the test fails, it logs the faults, the seed and the state of all nodes.
 //
 // # Determinism
 //
-// The seed of a simulated network fixes identities, delays, losses and fault schedules. It does not fix the order in
-// which the Go scheduler runs goroutines that are ready at the same instant, nor what programs draw from other random
-// sources. So a seed replays the same faults at the same virtual times, and usually but not always the same failure.
+// The seed of a simulated network determines identities, delays, losses and fault schedules. It does not determine the
+// order in which the Go scheduler runs goroutines, or values from other random sources. A seed therefore replays the
+// same faults at the same virtual times, and usually, but not always, reproduces a failure.
 package testnet
 
 import (
@@ -41,105 +42,106 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// defaultPatience bounds each WaitFor.
-const defaultPatience = time.Minute
+// defaultTimeout is the default of [Patience].
+const defaultTimeout = time.Minute
 
-// pairPause is between the tries of one exchange of DiscoverAll.
-const pairPause = 50 * time.Millisecond
+// syncRetryDelay is the delay between attempts of one catalog exchange in DiscoverAll.
+const syncRetryDelay = 50 * time.Millisecond
 
-// Option changes how a network is made.
+// Option configures a network.
 type Option func(*settings)
 
 type settings struct {
-	nodes    []mosaik.Option
-	patience time.Duration
-	level    *slog.Level
-	seed     uint64
-	link     *Link
-	simOnly  string // the last option that was given and needs a simulated network
+	nodes   []mosaik.Option
+	timeout time.Duration
+	level   *slog.Level
+	seed    uint64
+	link    *Link
+	simOnly string // name of the last option that requires a simulated network; empty if there is none
 }
 
-// Nodes adds options to every node of the network, those that are added later included. Options that would let a node
-// reach out of the test, such as another reach, do so.
+// Nodes applies options to every node of the network, including nodes that are added later. Options are not filtered,
+// so an option such as a wider reach lets a node communicate beyond the test.
 func Nodes(opts ...mosaik.Option) Option {
 	return func(s *settings) { s.nodes = append(s.nodes, opts...) }
 }
 
-// Patience bounds each [Net.WaitFor], and each exchange of [Net.DiscoverAll]. The default is a minute.
-func Patience(d time.Duration) Option { return func(s *settings) { s.patience = d } }
+// Patience sets the timeout of each [Net.WaitFor] and of each catalog exchange in [Net.DiscoverAll]. The default is one
+// minute.
+func Patience(d time.Duration) Option { return func(s *settings) { s.timeout = d } }
 
-// Verbose logs what the nodes log, from the level on, to the test's output. Each line says which node it comes from.
+// Verbose writes the nodes' log records at or above level to the test's output. Each line names its node.
 func Verbose(level slog.Level) Option { return func(s *settings) { s.level = &level } }
 
-// Net is a network of nodes inside a test. Nodes have indices from zero in the order in which they were added. Methods
-// that fail end the test with Fatal, so they must be called from its goroutine; others may be called from any.
+// Net is a network of nodes inside a test. Nodes are indexed from zero in the order in which they were added. Methods
+// that can fail call Fatal, so they must be called from the test's goroutine. The other methods are safe for concurrent
+// use.
 type Net struct {
-	t        testing.TB
-	name     string
-	settings settings
-	rng      *rand.Rand      // of identities; guarded by mu
-	under    []mosaik.Option // what makes a node live on this kind of network
-	explain  func() string   // adds to the message of a failure
-	restart  func(int, *mosaik.Network)
+	t              testing.TB
+	name           string
+	settings       settings
+	rng            *rand.Rand      // generates identities; guarded by mu
+	baseOpts       []mosaik.Option // options that select the transport and isolate the network
+	failureDetails func() string   // returns additional details for a failure message
+	onRestart      func(int, *mosaik.Network)
 
-	mu        sync.Mutex
-	nodes     []*member
-	explained bool // the state was printed with a failure; used by the test goroutine
+	mu           sync.Mutex
+	nodes        []*member
+	statePrinted bool // a failure message has included the state; used only by the test's goroutine
 }
 
-// member is what the network knows of one node.
+// member is the state of one node.
 type member struct {
 	opts []mosaik.Option
-	key  ed25519.PrivateKey // so that a restart has the same identity
+	key  ed25519.PrivateKey // reused for restarts
 	net  *mosaik.Network
 	up   bool
 }
 
-// Loopback returns a network of n nodes that talk through the real transport over 127.0.0.1. They do not know each other
-// yet, see [Net.DiscoverAll]. Besides being closed and killed, such nodes suffer no faults; for partitions use
-// [Simulated].
+// Loopback returns a network of n nodes that use the real transport on 127.0.0.1. They have not discovered each other
+// yet; see [Net.DiscoverAll]. The only available faults are Close and Kill; use [Simulated] for partitions.
 func Loopback(t testing.TB, n int, opts ...Option) *Net {
 	t.Helper()
 	net := newNet(t, rand.Uint64(), opts)
 	if o := net.settings.simOnly; o != "" {
 		t.Fatalf("testnet: option %s needs a simulated network", o)
 	}
-	net.under = append(net.under, mosaik.WithListen("127.0.0.1:0"))
-	net.grow(n)
+	net.baseOpts = append(net.baseOpts, mosaik.WithListen("127.0.0.1:0"))
+	net.addNodes(n)
 	return net
 }
 
-// newNet returns a network without nodes that is closed with the test.
+// newNet returns an empty network that is closed when the test finishes.
 func newNet(t testing.TB, seed uint64, opts []Option) *Net {
 	t.Helper()
-	s := settings{patience: defaultPatience, seed: seed}
+	s := settings{timeout: defaultTimeout, seed: seed}
 	for _, o := range opts {
 		o(&s)
 	}
 	n := &Net{
-		t:        t,
-		settings: s,
-		rng:      rand.New(rand.NewPCG(s.seed, 0x6d6f7361696b)),
-		explain:  func() string { return "" },
-		under:    []mosaik.Option{mosaik.WithReach(mosaik.Host), mosaik.WithoutRegistry()},
+		t:              t,
+		settings:       s,
+		rng:            rand.New(rand.NewPCG(s.seed, 0x6d6f7361696b)),
+		failureDetails: func() string { return "" },
+		baseOpts:       []mosaik.Option{mosaik.WithReach(mosaik.Host), mosaik.WithoutRegistry()},
 	}
 	n.name = fmt.Sprintf("testnet %s %x", t.Name(), n.rng.Uint64())
 	t.Cleanup(n.close)
 	return n
 }
 
-func (n *Net) grow(count int) {
+func (n *Net) addNodes(count int) {
 	n.t.Helper()
 	for range count {
 		n.Add()
 	}
 }
 
-// Name returns the name that the nodes open.
+// Name returns the network name.
 func (n *Net) Name() string { return n.name }
 
-// Add opens another node, with options of its own besides those of the network, and returns it. It knows no other node
-// yet.
+// Add starts another node and returns it. opts apply in addition to the options of the network. The node has not
+// discovered any peers yet.
 func (n *Net) Add(opts ...mosaik.Option) *mosaik.Network {
 	n.t.Helper()
 	n.mu.Lock()
@@ -160,7 +162,7 @@ func (n *Net) open(i int, more ...mosaik.Option) *mosaik.Network {
 	n.mu.Lock()
 	own, key := n.nodes[i].opts, n.nodes[i].key
 	n.mu.Unlock()
-	opts := append(slices.Clone(n.under), mosaik.WithName(fmt.Sprint("node-", i)))
+	opts := append(slices.Clone(n.baseOpts), mosaik.WithName(fmt.Sprint("node-", i)))
 	if n.settings.level == nil {
 		opts = append(opts, mosaik.WithLogger(slog.New(slog.DiscardHandler)))
 	} else {
@@ -170,7 +172,7 @@ func (n *Net) open(i int, more ...mosaik.Option) *mosaik.Network {
 	opts = slices.Concat(opts, n.settings.nodes, own, more)
 	opts = append(opts, func(c *node.Config) error {
 		if c.Key == nil { // unless an option has set it
-			c.Key, c.Ephemeral = key, true // as far as the node can tell
+			c.Key, c.Ephemeral = key, true // as if the node had generated the key
 		}
 		return nil
 	})
@@ -185,14 +187,14 @@ func (n *Net) open(i int, more ...mosaik.Option) *mosaik.Network {
 	return net
 }
 
-// Len returns the number of nodes, those that are down included.
+// Len returns the number of nodes, including nodes that are down.
 func (n *Net) Len() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.nodes)
 }
 
-// Node returns the node with the index. If it is down, it is the one that was closed or killed.
+// Node returns the node with the given index. If the node is down, it returns the closed or killed instance.
 func (n *Net) Node(i int) *mosaik.Network { return n.member(i).net }
 
 func (n *Net) member(i int) member {
@@ -205,7 +207,7 @@ func (n *Net) member(i int) member {
 	return *n.nodes[i]
 }
 
-// Nodes returns all nodes by index, those that are down included.
+// Nodes returns all nodes in index order, including nodes that are down.
 func (n *Net) Nodes() []*mosaik.Network {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -216,7 +218,7 @@ func (n *Net) Nodes() []*mosaik.Network {
 	return out
 }
 
-// Up returns the indices of the nodes that run.
+// Up returns the indices of the running nodes.
 func (n *Net) Up() []int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -229,41 +231,40 @@ func (n *Net) Up() []int {
 	return out
 }
 
-// IndexOf returns the index of the node with the identity, or -1.
+// IndexOf returns the index of the node with the given id, or -1 if there is none.
 func (n *Net) IndexOf(p mosaik.PeerID) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.IndexFunc(n.nodes, func(m *member) bool { return m.net != nil && m.net.ID() == p })
 }
 
-// Close closes a node in order: the others learn that it has left. It does nothing to a node that is down.
+// Close closes a node gracefully, so that its peers see its departure. It does nothing if the node is down.
 func (n *Net) Close(i int) {
 	n.t.Helper()
-	n.shut(i, nil)
+	n.closeNode(i, nil)
 }
 
-// shut closes a node. It fails the test if that fails, but for the given error.
-func (n *Net) shut(i int, but error) {
+// closeNode closes a node. Any error other than ignore fails the test.
+func (n *Net) closeNode(i int, ignore error) {
 	n.t.Helper()
-	if net := n.takeDown(i); net != nil {
-		if err := net.Close(); err != nil && (but == nil || !errors.Is(err, but)) {
+	if net := n.markDown(i); net != nil {
+		if err := net.Close(); err != nil && (ignore == nil || !errors.Is(err, ignore)) {
 			n.t.Errorf("testnet: close node %d: %v", i, err)
 		}
 	}
 }
 
-// Kill ends a node without a goodbye, as if its process had died. On a simulated network its peers see their connections
-// break at once, as the operating system would break them; see [Sim.PowerOff] for silence. It does nothing to a node that
-// is down.
+// Kill stops a node as if its process had crashed. On a simulated network, its connections break immediately, as they
+// would on a real operating system; use [Sim.PowerOff] for a silent failure. Kill does nothing if the node is down.
 func (n *Net) Kill(i int) {
 	n.t.Helper()
-	if net := n.takeDown(i); net != nil {
+	if net := n.markDown(i); net != nil {
 		node.Of(net).Kill()
 	}
 }
 
-// takeDown marks a node as down and returns it, or nil if it was down.
-func (n *Net) takeDown(i int) *mosaik.Network {
+// markDown marks a node as down and returns it. It returns nil if the node was already down.
+func (n *Net) markDown(i int) *mosaik.Network {
 	n.t.Helper()
 	n.member(i) // checks the index
 	n.mu.Lock()
@@ -275,9 +276,9 @@ func (n *Net) takeDown(i int) *mosaik.Network {
 	return n.nodes[i].net
 }
 
-// Restart opens a node again that is down, with the identity and options it had, at a new address. The nodes that run
-// are its bootstrap peers, so it finds its way back by itself, in the background. What the program had opened on it is
-// gone: join groups again.
+// Restart starts a node that is down, with its previous identity and options and a new address. The running nodes are
+// its bootstrap peers, so it rejoins in the background. Handles of the old node remain closed, so the test must join
+// its groups again.
 func (n *Net) Restart(i int) *mosaik.Network {
 	n.t.Helper()
 	if n.member(i).up {
@@ -288,19 +289,18 @@ func (n *Net) Restart(i int) *mosaik.Network {
 		peers = append(peers, n.Node(j).Addr())
 	}
 	net := n.open(i, mosaik.WithBootstrap(peers...))
-	if n.restart != nil {
-		n.restart(i, net)
+	if n.onRestart != nil {
+		n.onRestart(i, net)
 	}
 	return net
 }
 
-// OnRestart sets what is to be done after a node was restarted, by [Net.Restart] or a fault schedule: usually, to open
-// on the new node what the program had open on the old one. Set it before the first restart.
-func (n *Net) OnRestart(fn func(i int, node *mosaik.Network)) { n.restart = fn }
+// OnRestart sets a function that is called after [Net.Restart] or a fault schedule has restarted a node. It typically
+// reopens the groups and streams of the old node. Call OnRestart before the first restart.
+func (n *Net) OnRestart(fn func(i int, node *mosaik.Network)) { n.onRestart = fn }
 
-// DiscoverAll makes every running node know every other, by a catalog exchange of each pair, and returns when all
-// catalogs list all. Each exchange has the time of a [Net.WaitFor], and is tried again
-// when it fails.
+// DiscoverAll exchanges catalogs between all pairs of running nodes, and returns when every catalog lists all of them.
+// A failed exchange is retried until the timeout set by [Patience].
 func (n *Net) DiscoverAll(ctx context.Context) {
 	n.t.Helper()
 	up := n.Up()
@@ -309,7 +309,7 @@ func (n *Net) DiscoverAll(ctx context.Context) {
 	for k, i := range up {
 		wg.Go(func() {
 			for _, j := range up[k+1:] {
-				if err := n.introduce(ctx, i, j); err != nil {
+				if err := n.syncCatalogs(ctx, i, j); err != nil {
 					errs[k] = errors.Join(errs[k], fmt.Errorf("node %d with node %d: %w", i, j, err))
 				}
 			}
@@ -319,31 +319,31 @@ func (n *Net) DiscoverAll(ctx context.Context) {
 	if err := errors.Join(errs...); err != nil {
 		n.t.Fatalf("testnet: discover all: %v", err)
 	}
-	n.WaitFor("all nodes list all others", func() bool { return n.knowEachOther(up) })
+	n.WaitFor("all nodes list all others", func() bool { return n.allDiscovered(up) })
 }
 
-// introduce has two nodes exchange their catalogs. A busy machine can be too slow for a dial, and a node that is asked
-// too often refuses for a moment.
-func (n *Net) introduce(ctx context.Context, i, j int) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, n.settings.patience)
+// syncCatalogs exchanges the catalogs of two nodes. It retries because a dial can time out on a busy host and because
+// nodes rate limit exchanges.
+func (n *Net) syncCatalogs(ctx context.Context, i, j int) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, n.settings.timeout)
 	defer cancel()
 	for {
 		last := n.Node(i).Discovery().SyncWith(ctx, n.Node(j).Addr())
 		if last == nil {
 			return nil
 		}
-		if err == nil || ctx.Err() == nil { // what failed before the time was over tells more
+		if err == nil || ctx.Err() == nil { // an earlier error is more informative than the timeout
 			err = last
 		}
 		select {
-		case <-time.After(pairPause):
+		case <-time.After(syncRetryDelay):
 		case <-ctx.Done():
 			return err
 		}
 	}
 }
 
-func (n *Net) knowEachOther(nodes []int) bool {
+func (n *Net) allDiscovered(nodes []int) bool {
 	for _, i := range nodes {
 		catalog := n.Node(i).Discovery().Catalog()
 		for _, j := range nodes {
@@ -355,14 +355,14 @@ func (n *Net) knowEachOther(nodes []int) bool {
 	return true
 }
 
-// close ends the nodes that run, all at once.
+// close closes all running nodes concurrently.
 func (n *Net) close() {
-	if n.t.Failed() && !n.explained {
+	if n.t.Failed() && !n.statePrinted {
 		n.t.Logf("testnet: when the test failed:\n%s", n.state())
 	}
 	var wg sync.WaitGroup
 	for _, i := range n.Up() {
-		wg.Go(func() { n.shut(i, node.ErrLastCopy) }) // the groups are meant to end
+		wg.Go(func() { n.closeNode(i, node.ErrLastCopy) }) // losing the state of groups is expected
 	}
 	wg.Wait()
 }

@@ -27,8 +27,8 @@ func connected(n *testnet.Net, from, to int) bool {
 	return node.Of(n.Node(from)).Host.Connected(n.Node(to).ID())
 }
 
-// meshed waits until all given nodes are connected to each other.
-func meshed(n *testnet.Net, nodes ...int) {
+// connectAll connects the given nodes to each other and waits until all connections are up.
+func connectAll(n *testnet.Net, nodes ...int) {
 	for _, i := range nodes {
 		for _, j := range nodes {
 			if i != j {
@@ -62,22 +62,22 @@ func TestLoopback(t *testing.T) {
 	}
 	net.Close(1)
 	net.Kill(2)
-	net.Close(2) // nothing happens to a node that is down
+	net.Close(2) // has no effect on a node that is down
 	if !slices.Equal(net.Up(), []int{0}) {
 		t.Errorf("up %v, want 0 alone", net.Up())
 	}
 	net.WaitFor("node 0 is alone", func() bool { return !connected(net, 0, 1) && !connected(net, 0, 2) })
 }
 
-// Nodes that refuse each other for a moment, since they were asked too often, know each other in the end.
-func TestDiscoverAllTriesAgain(t *testing.T) {
+// DiscoverAll retries exchanges that are rejected by the rate limit.
+func TestDiscoverAllRetries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 2)
 		ask := func() error { return net.Node(0).Discovery().SyncWith(t.Context(), net.Node(1).Addr()) }
 		for n := 0; ask() == nil; n++ {
 			if n > 1000 {
-				t.Fatal("a node may ask as often as it likes")
+				t.Fatal("catalog exchanges are not rate limited")
 			}
 		}
 		net.DiscoverAll(t.Context())
@@ -107,7 +107,7 @@ func TestRestart(t *testing.T) {
 				t.Errorf("OnRestart was called for %v", restarted)
 			}
 			net.DiscoverAll(t.Context())
-			net.WaitFor("the other node lists the new life with its tags", func() bool {
+			net.WaitFor("the other node lists the new incarnation with its tags", func() bool {
 				p, ok := net.Node(0).Discovery().Catalog().Get(after.ID())
 				return ok && p.HasTag("x") && p.StartedAt().Equal(after.Discovery().Me().StartedAt())
 			})
@@ -115,13 +115,13 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// Minutes of virtual time pass in no time, and a network leaves nothing behind in its bubble.
+// A partition disconnects the two sides, and they reconnect after it heals. No goroutine outlives the bubble.
 func TestSimulatedPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 5)
 		net.DiscoverAll(t.Context())
-		meshed(net.Net, 0, 1, 2, 3, 4)
+		connectAll(net.Net, 0, 1, 2, 3, 4)
 		net.Partition([]int{0, 1})
 		time.Sleep(7 * time.Second)
 		for i := range 5 {
@@ -133,7 +133,7 @@ func TestSimulatedPartition(t *testing.T) {
 		}
 		net.Heal()
 		time.Sleep(10 * time.Minute)
-		meshed(net.Net, 0, 1, 2, 3, 4)
+		connectAll(net.Net, 0, 1, 2, 3, 4)
 	})
 }
 
@@ -142,7 +142,7 @@ func TestFaults(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		fault, after func(*testnet.Sim)
-		cut          [][2]int // who is no longer connected
+		cut          [][2]int // pairs that are expected to be disconnected
 	}{
 		{"isolate", func(n *testnet.Sim) { n.Isolate(1) }, (*testnet.Sim).Heal, [][2]int{{0, 1}, {1, 2}}},
 		{"cut", func(n *testnet.Sim) { n.Cut(0, 1) }, func(n *testnet.Sim) { n.Mend(0, 1) }, [][2]int{{0, 1}}},
@@ -158,19 +158,19 @@ func TestFaults(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := testnet.Simulated(t, 3)
 				net.DiscoverAll(t.Context())
-				meshed(net.Net, 0, 1, 2)
+				connectAll(net.Net, 0, 1, 2)
 				c.fault(net)
 				time.Sleep(7 * time.Second)
 				for _, p := range [][2]int{{0, 1}, {1, 2}, {0, 2}} {
 					want := !slices.Contains(c.cut, p)
-					// The one that is paused notices nothing itself.
+					// A paused node does not notice the disconnect, so ask its peer.
 					if connected(net.Net, p[0], p[1]) != want {
 						t.Errorf("nodes %v connected: %v, want %v", p, !want, want)
 					}
 				}
 				c.after(net)
 				time.Sleep(time.Minute)
-				meshed(net.Net, 0, 1, 2)
+				connectAll(net.Net, 0, 1, 2)
 			})
 		})
 	}
@@ -181,7 +181,7 @@ func TestKillAndPowerOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 3)
 		net.DiscoverAll(t.Context())
-		meshed(net.Net, 0, 1, 2)
+		connectAll(net.Net, 0, 1, 2)
 		net.Kill(1)
 		net.PowerOff(2)
 		time.Sleep(100 * time.Millisecond)
@@ -196,7 +196,7 @@ func TestKillAndPowerOff(t *testing.T) {
 			t.Error("the silence was not noticed")
 		}
 		net.Restart(2)
-		meshed(net.Net, 0, 2)
+		connectAll(net.Net, 0, 2)
 	})
 }
 
@@ -220,7 +220,7 @@ func TestSeedFixesIdentities(t *testing.T) {
 	}
 }
 
-// failingTB stands in for the test of a user whose test fails.
+// failingTB captures the output of a test that fails.
 type failingTB struct {
 	testing.TB
 	mu       sync.Mutex
@@ -229,14 +229,14 @@ type failingTB struct {
 	cleanups []func()
 }
 
-func (f *failingTB) say(format string, args ...any) {
+func (f *failingTB) print(format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	fmt.Fprintf(&f.messages, format+"\n", args...)
 }
-func (f *failingTB) Logf(format string, args ...any) { f.say(format, args...) }
+func (f *failingTB) Logf(format string, args ...any) { f.print(format, args...) }
 func (f *failingTB) Fatalf(format string, args ...any) {
-	f.say(format, args...)
+	f.print(format, args...)
 	f.mu.Lock()
 	f.failed = true
 	f.mu.Unlock()
@@ -274,14 +274,14 @@ func wantInMessage(t *testing.T, message string, want ...string) {
 	}
 }
 
-func TestFailureExplains(t *testing.T) {
+func TestFailureMessage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		message := (&failingTB{TB: t}).run(func(t testing.TB) {
 			net := testnet.Simulated(t, 3, testnet.Seed(5), testnet.Patience(20*time.Second))
 			net.DiscoverAll(t.Context())
-			meshed(net.Net, 0, 1, 2)
+			connectAll(net.Net, 0, 1, 2)
 			net.Kill(2)
 			net.Partition([]int{0})
 			net.WaitUntil("the sky falls", func() error { return errors.New("it is still up") })
@@ -289,7 +289,7 @@ func TestFailureExplains(t *testing.T) {
 		wantInMessage(t, message, "not within 20s: the sky falls: it is still up", "seed 5", "MOSAIK_TESTNET_SEED=5",
 			"kill 2", "partition [[0]]", "node 0 ", "lists 0 peers", "node 2 ", "is down")
 		if took := time.Since(start); took < 20*time.Second {
-			t.Errorf("gave up after %v", took)
+			t.Errorf("timed out after %v", took)
 		}
 	})
 }
@@ -321,7 +321,7 @@ func TestVerbose(t *testing.T) {
 	})
 }
 
-// The test that the documentation shows passes.
+// The example from the documentation passes.
 func TestExample(t *testing.T) {
 	t.Parallel()
 	counterSurvivesPartition(t)

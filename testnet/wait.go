@@ -8,11 +8,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// pollInterval is the time between two looks at a condition. In virtual time it costs nothing.
+// pollInterval is the time between two checks of a condition. It costs nothing in virtual time.
 const pollInterval = 10 * time.Millisecond
 
-// WaitFor waits until the condition holds. When it does not within the network's [Patience], the test ends with a
-// message that says what was waited for, and with the state of all nodes.
+// WaitFor waits until cond returns true. After the timeout set by [Patience], it fails the test with a message that
+// contains what and the state of all nodes.
 func (n *Net) WaitFor(what string, cond func() bool) {
 	n.t.Helper()
 	n.poll(what, func() error {
@@ -23,14 +23,13 @@ func (n *Net) WaitFor(what string, cond func() bool) {
 	})
 }
 
-// WaitUntil is [Net.WaitFor] with a check that says what is still missing: it waits until check returns nil, and prints
-// the last error when it does not.
+// WaitUntil is like [Net.WaitFor], but waits until check returns nil. The failure message includes the last error.
 func (n *Net) WaitUntil(what string, check func() error) {
 	n.t.Helper()
 	n.poll(what, check)
 }
 
-// errNotYet is the error of a condition that has nothing more to say.
+// errNotYet stands for a condition of WaitFor that is false.
 var errNotYet = fmt.Errorf("the condition does not hold")
 
 func (n *Net) poll(what string, check func() error) {
@@ -41,9 +40,9 @@ func (n *Net) poll(what string, check func() error) {
 		if err == nil {
 			return
 		}
-		if time.Since(start) >= n.settings.patience {
-			n.explained = true
-			n.t.Fatalf("testnet: not within %v: %s: %v\n%s", n.settings.patience, what, err, n.state())
+		if time.Since(start) >= n.settings.timeout {
+			n.statePrinted = true
+			n.t.Fatalf("testnet: not within %v: %s: %v\n%s", n.settings.timeout, what, err, n.state())
 		}
 		time.Sleep(pollInterval)
 	}
@@ -72,5 +71,5 @@ func (n *Net) state() string {
 		}
 		fmt.Fprintf(&b, " lists %d peers, is connected to [%s]\n", m.net.Discovery().Catalog().Len(), strings.Join(linked, " "))
 	}
-	return b.String() + n.explain()
+	return b.String() + n.failureDetails()
 }

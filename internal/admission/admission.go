@@ -1,9 +1,9 @@
-// Package admission decides which peers may join a group, subscribe to a stream or call a function: by
-// conditions on their catalog entries and by ticket validators.
+// Package admission decides which peers may join a group, subscribe to a stream or call a function. It applies
+// predicates to their peer entries and validators to their tickets.
 //
-// A [Controller] applies one [Policy]. It caches the verdict on each peer, and validates the peer's tickets again
-// when its entry changes, when a validator revises its judgement, and when time can change the verdict. Validators
-// run in the background because they may use the network. An allowed peer remains allowed while they run.
+// A [Controller] applies one [Policy] and caches the verdict for each peer. It validates a peer's tickets again when
+// the peer entry changes, when a validator reports a new revision, and when the passage of time can change the verdict.
+// Validators run in the background because they may use the network. An allowed peer remains allowed while they run.
 package admission
 
 import (
@@ -20,14 +20,14 @@ import (
 )
 
 const (
-	recheckAfter = 30 * time.Second       // a denied peer is checked again: a validator may have had a temporary failure
-	recheckSoon  = 250 * time.Millisecond // minimum time between two checks of one version of an entry
-	reviseEvery  = 200 * time.Millisecond // how often validators are asked whether they have revised their judgement
-	expiryGrace  = 500 * time.Millisecond // for the check of another ticket when one has expired
-	checkTimeout = 10 * time.Second       // limit for all validators of one peer together
-	maxChecks    = 16                     // maximum number of concurrent checks of a controller
-	shareAfter   = 10 * time.Millisecond  // work time after which the owner learns of the verdicts
-	forgetAfter  = 5 * time.Minute        // unused verdicts are deleted after one to two times this
+	recheckInterval      = 30 * time.Second       // between checks of a denied peer, in case a validator failed temporarily
+	minRecheckInterval   = 250 * time.Millisecond // minimum time between two checks of the same peer entry
+	revisionPollInterval = 200 * time.Millisecond // between polls of the validators' revisions
+	expiryGrace          = 500 * time.Millisecond // time allowed for validating a spare ticket after a ticket has expired
+	checkTimeout         = 10 * time.Second       // for all validators of one peer together
+	maxChecks            = 16                     // maximum number of concurrent checks of a controller
+	maxWorkTime          = 10 * time.Millisecond  // after this time a task returns, so that the owner applies its verdicts
+	sweepInterval        = 5 * time.Minute        // an unused verdict is deleted after one to two intervals
 )
 
 // Policy defines which peers are allowed. The zero value allows all.
@@ -40,12 +40,12 @@ type Policy struct {
 type Decision uint8
 
 const (
-	// Denied: the peer does not meet the policy.
+	// Denied means that the peer does not meet the policy.
 	Denied Decision = iota
-	// Pending: validators are checking the peer's tickets. Its requests must wait.
+	// Pending means that validators are checking the peer's tickets. The peer's requests must wait.
 	Pending
-	// Allowed: the peer meets the policy. It remains allowed while a changed entry is checked, so that
-	// renewing a ticket causes no interruption.
+	// Allowed means that the peer meets the policy. It remains allowed while a changed entry is checked, so renewing a
+	// ticket causes no interruption.
 	Allowed
 )
 
@@ -54,59 +54,60 @@ type Verdict struct {
 	Decision Decision
 	Reason   string    // why the peer is not allowed; empty when it is
 	Since    time.Time // when the validators decided or the ticket expired; zero before that and without validators
-	Retry    time.Time // when the peer is checked again even if nothing changes; zero: never
+	Retry    time.Time // when the peer is checked again even if nothing changes; zero means never
 }
 
 var errExpired = errors.New("the ticket has expired")
 
 // Controller applies a policy to peers. It is safe for concurrent use.
 type Controller struct {
-	policy Policy
-	start  func(task func(context.Context) bool)
-	revise []tickets.Reviser // validators that can revise their judgement
-	first  sync.Once         // asks them before the first check
+	policy    Policy
+	start     func(task func(context.Context) bool)
+	revisers  []tickets.Reviser // the validators that report a revision
+	firstPoll sync.Once         // polls the revisers before the first check
 
 	mu       sync.Mutex // guards all following fields, and those of record
 	peers    map[id.PeerID]*record
-	swept    time.Time // when unused records were last deleted
-	queue    []*record // to check
-	workers  int       // tasks that check the queue
+	sweptAt  time.Time // when unused records were last deleted
+	queue    []*record // records waiting to be checked
+	workers  int       // number of tasks that process the queue
 	revision uint64    // combined revision of the validators
-	asked    time.Time // when they were last asked for it; zero before the first check
-	asking   bool
+	polledAt time.Time // when the revision was last polled; zero before the first check
+	// polling is set while a poll is in progress.
+	polling bool
 }
 
 // record is the cached verdict on a peer.
 type record struct {
-	Verdict                     // Decision is Allowed or Denied
-	peer     discovery.PeerInfo // its latest entry
-	version  discovery.Version  // of the entry that the verdict is on
-	revision uint64             // of the validators before they decided
-	began    time.Time          // when that check began
-	expires  tickets.Expiration
-	spare    bool // the peer carries more tickets than it needs: another one may be valid when this one expires
-	checking bool // queued, or being checked
-	used     bool // since the last sweep
+	Verdict                      // Decision is Allowed or Denied
+	peer      discovery.PeerInfo // latest peer entry
+	version   discovery.Version  // version of the peer entry that the verdict applies to
+	revision  uint64             // revision of the validators at the start of the last check
+	checkedAt time.Time          // start of the last check
+	expires   tickets.Expiration
+	hasSpare  bool // the peer has a spare ticket, which may be valid when the current ticket expires
+	checking  bool // queued, or being checked
+	used      bool // passed to Check since the last sweep
 }
 
-// New returns a controller. It calls start for each task that may block, possibly while the caller holds locks. start
-// must run the task in a new goroutine, with a context that ends when the owner closes. If the task returns true,
-// verdicts may have changed, and the owner must call Judge for its peers.
+// New returns a controller. The controller calls start for each task that may block, possibly while the caller holds
+// locks. start must run the task in a new goroutine, with a context that is canceled when the owner closes. If the task
+// returns true, verdicts may have changed, and the owner must call Check for its peers.
 func New(p Policy, start func(task func(context.Context) (changed bool))) *Controller {
 	c := &Controller{policy: p, start: start, peers: make(map[id.PeerID]*record)}
 	for _, v := range p.Validators {
 		if r, ok := v.(tickets.Reviser); ok {
-			c.revise = append(c.revise, r)
+			c.revisers = append(c.revisers, r)
 		}
 	}
 	return c
 }
 
-// Judge returns the verdict on a peer with its current entry. It does not block; if necessary, it starts a
-// check of the peer's tickets. If the decision is not Allowed, the owner must end the peer's existing access.
+// Check returns the verdict for a peer and its current entry. It does not block; if necessary, it starts validating the
+// peer's tickets in the background. If the decision is not Allowed, the owner must revoke the peer's existing access.
 func (c *Controller) Judge(p discovery.PeerInfo, now time.Time) Verdict {
 	for _, require := range c.policy.Require {
-		if err := holds(require, p); err != nil {
+		if err := checkRequirement(require, p); err != nil {
 			return Verdict{Reason: err.Error()}
 		}
 	}
@@ -130,8 +131,8 @@ func (c *Controller) Judge(p discovery.PeerInfo, now time.Time) Verdict {
 	return v
 }
 
-// Tend starts the checks that are due, and returns when it must be called again, or zero if there is no need before
-// the next call of Judge. The owner calls it after it has judged its peers.
+// Tick starts the checks that are due. It returns when it must be called again, or zero if that is not necessary before
+// the next call of Check. The owner calls Tick after it has called Check for its peers.
 func (c *Controller) Tend(now time.Time) (next time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,17 +142,17 @@ func (c *Controller) Tend(now time.Time) (next time.Time) {
 			next = t
 		}
 	}
-	if len(c.peers) > 0 && !c.asked.IsZero() {
-		due := c.asked.Add(reviseEvery)
-		if !now.Before(due) && !c.asking {
-			c.asking = true
+	if len(c.peers) > 0 && !c.polledAt.IsZero() {
+		due := c.polledAt.Add(revisionPollInterval)
+		if !now.Before(due) && !c.polling {
+			c.polling = true
 			c.start(func(context.Context) bool {
-				c.ask()
-				return false // the checks report what they change
+				c.pollRevision()
+				return false // the resulting checks report their own changes
 			})
 		}
-		if c.asking {
-			due = now.Add(reviseEvery)
+		if c.polling {
+			due = now.Add(revisionPollInterval)
 		}
 		earliest(due)
 	}
@@ -168,22 +169,22 @@ func (c *Controller) Tend(now time.Time) (next time.Time) {
 	return next
 }
 
-// refreshLocked denies a peer whose ticket has expired, and starts a check if a new one can change the verdict.
+// refreshLocked denies a peer whose ticket has expired, and queues a check if the verdict may have changed.
 func (c *Controller) refreshLocked(r *record, now time.Time) {
 	due := r.version != r.peer.Version() || r.revision != c.revision || !r.Retry.IsZero() && !now.Before(r.Retry)
 	if r.Decision == Allowed && r.expires.Expired(now) {
 		due = true
-		if !r.spare || !now.Before(r.expires.At.Add(expiryGrace)) {
+		if !r.hasSpare || !now.Before(r.expires.At.Add(expiryGrace)) {
 			r.Verdict = Verdict{Reason: errExpired.Error(), Since: r.expires.At}
 		}
 	}
 	if due && !r.checking {
-		c.checkLocked(r)
+		c.enqueueLocked(r)
 	}
 }
 
-// checkLocked queues a peer to be checked.
-func (c *Controller) checkLocked(r *record) {
+// enqueueLocked queues a peer for checking and starts a worker if the limit allows.
+func (c *Controller) enqueueLocked(r *record) {
 	r.checking = true
 	c.queue = append(c.queue, r)
 	if c.workers < maxChecks {
@@ -192,13 +193,13 @@ func (c *Controller) checkLocked(r *record) {
 	}
 }
 
-// ask asks the validators for their revision. If it has changed, all peers are checked again.
-func (c *Controller) ask() {
+// pollRevision reads the revision of the validators. If it has changed, all peers are checked again.
+func (c *Controller) pollRevision() {
 	revision := c.revisions()
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.asking, c.asked = false, now
+	c.polling, c.polledAt = false, now
 	if revision != c.revision {
 		c.revision = revision
 		for _, r := range c.peers {
@@ -207,10 +208,10 @@ func (c *Controller) ask() {
 	}
 }
 
-// revisions combines the revisions of all validators. A validator that panics has none.
+// revisions combines the revisions of all validators. A validator that panics counts as revision zero.
 func (c *Controller) revisions() (all uint64) {
-	const prime = 1099511628211 // of the FNV hash
-	for _, r := range c.revise {
+	const prime = 1099511628211 // FNV prime
+	for _, r := range c.revisers {
 		all = all*prime + revisionOf(r)
 	}
 	return all
@@ -221,12 +222,12 @@ func revisionOf(r tickets.Reviser) (revision uint64) {
 	return r.Revision()
 }
 
-// sweepLocked deletes unused records from time to time.
+// sweepLocked deletes unused records, at most once per sweepInterval.
 func (c *Controller) sweepLocked(now time.Time) {
-	if now.Sub(c.swept) <= forgetAfter {
+	if now.Sub(c.sweptAt) <= sweepInterval {
 		return
 	}
-	c.swept = now
+	c.sweptAt = now
 	maps.DeleteFunc(c.peers, func(_ id.PeerID, r *record) bool {
 		used := r.used
 		r.used = false
@@ -234,17 +235,18 @@ func (c *Controller) sweepLocked(now time.Time) {
 	})
 }
 
-// work checks queued peers. After some time it leaves the rest to another task, so that the owner applies the verdicts.
+// work checks queued peers. After maxWorkTime it passes the remaining peers to a new task and returns, so that the
+// owner applies the verdicts.
 func (c *Controller) work(ctx context.Context) (changed bool) {
-	began := time.Now()
-	if len(c.revise) > 0 {
-		c.first.Do(c.ask)
+	start := time.Now()
+	if len(c.revisers) > 0 {
+		c.firstPoll.Do(c.pollRevision)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(c.queue) > 0 && ctx.Err() == nil {
-		if time.Since(began) > shareAfter {
-			c.start(c.work) // in place of this one
+		if time.Since(start) > maxWorkTime {
+			c.start(c.work) // takes over this worker's slot
 			return changed
 		}
 		r := c.queue[0]
@@ -256,32 +258,32 @@ func (c *Controller) work(ctx context.Context) (changed bool) {
 	return changed
 }
 
-// runLocked runs the validators and records the verdict. The mutex is released while they run. It returns true if the
-// owner must act: the verdict changed, or requests can wait for it.
+// runLocked runs the validators and records the verdict. It releases the mutex while they run. It returns true if the
+// owner must act, because the verdict has changed or requests may be waiting for it.
 func (c *Controller) runLocked(ctx context.Context, r *record) (changed bool) {
-	p, revision, began := r.peer, c.revision, time.Now()
+	p, revision, start := r.peer, c.revision, time.Now()
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	expires, err := validate(ctx, c.policy.Validators, p)
 	cancel()
 	now := time.Now()
-	if err == nil && expires.Expired(began) {
+	if err == nil && expires.Expired(start) {
 		err = errExpired
 	}
 	c.mu.Lock()
 	before := *r
-	r.checking, r.version, r.revision, r.began, r.expires = false, p.Version(), revision, began, expires
-	r.spare = c.spare(p)
+	r.checking, r.version, r.revision, r.checkedAt, r.expires = false, p.Version(), revision, start, expires
+	r.hasSpare = c.hasSpare(p)
 	if err != nil {
-		r.Verdict = Verdict{Reason: err.Error(), Since: now, Retry: now.Add(recheckAfter)}
+		r.Verdict = Verdict{Reason: err.Error(), Since: now, Retry: now.Add(recheckInterval)}
 		if early, ok := errors.AsType[*tickets.NotYetError](err); ok && early.At.Before(r.Retry) {
-			r.Retry = later(early.At, now.Add(recheckSoon))
+			r.Retry = later(early.At, now.Add(minRecheckInterval))
 		}
 		return true
 	}
 	r.Verdict = Verdict{Decision: Allowed, Since: now}
-	if left := expires.At.Sub(now); r.spare && !expires.Never() && left > 2*recheckSoon {
-		r.Retry = now.Add(max(left/2, left-recheckAfter)) // the ticket that was not accepted may be by then
+	if left := expires.At.Sub(now); r.hasSpare && !expires.Never() && left > 2*minRecheckInterval {
+		r.Retry = now.Add(max(left/2, left-recheckInterval)) // the spare ticket may be valid by then
 	}
 	return before.Decision != Allowed || before.expires != expires
 }
@@ -293,8 +295,8 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// spare reports whether a peer carries more than one ticket of a class.
-func (c *Controller) spare(p discovery.PeerInfo) bool {
+// hasSpare reports whether a peer has more than one ticket for any validator.
+func (c *Controller) hasSpare(p discovery.PeerInfo) bool {
 	for _, v := range c.policy.Validators {
 		class, count := v.Class(), 0
 		for _, t := range p.Tickets() {
@@ -309,7 +311,7 @@ func (c *Controller) spare(p discovery.PeerInfo) bool {
 	return false
 }
 
-// validate runs all validators. A panic in one is an error.
+// validate runs all validators. It converts a panic to an error.
 func validate(ctx context.Context, validators []tickets.Validator, p discovery.PeerInfo) (expires tickets.Expiration, err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -319,8 +321,8 @@ func validate(ctx context.Context, validators []tickets.Validator, p discovery.P
 	return tickets.CheckAll(ctx, validators, p.Subject())
 }
 
-// holds returns nil if a peer meets a requirement. A panic in the requirement is an error.
-func holds(require func(discovery.PeerInfo) bool, p discovery.PeerInfo) (err error) {
+// checkRequirement returns nil if a peer meets a requirement. It converts a panic to an error.
+func checkRequirement(require func(discovery.PeerInfo) bool, p discovery.PeerInfo) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			err = fmt.Errorf("a requirement panicked: %v", v)

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// validator is the function that judges the data of tickets.
+// validator adapts a function to tickets.Validator.
 type validator func(ctx context.Context, data string) (tickets.Expiration, error)
 
 func (validator) Class() id.ID     { return id.Of("test") }
@@ -29,7 +29,7 @@ func (v validator) Validate(ctx context.Context, data []byte, _ tickets.Subject)
 	return v(ctx, string(data))
 }
 
-// untilDate accepts tickets that hold the time at which they expire, or "forever".
+// untilDate accepts tickets whose data is their expiration time or "forever".
 func untilDate(_ context.Context, data string) (tickets.Expiration, error) {
 	if data == "forever" {
 		return tickets.Expiration{}, nil
@@ -40,16 +40,16 @@ func untilDate(_ context.Context, data string) (tickets.Expiration, error) {
 
 func in(d time.Duration) string { return time.Now().Add(d).Format(time.RFC3339) }
 
-// desk is a controller with the checks that it has started.
-type desk struct {
+// fixture is a controller that tracks the tasks it has started.
+type fixture struct {
 	*testing.T
 	*admission.Controller
 	checks sync.WaitGroup
 	count  atomic.Int32
 }
 
-func open(t *testing.T, p admission.Policy) *desk {
-	d := &desk{T: t}
+func newFixture(t *testing.T, p admission.Policy) *fixture {
+	d := &fixture{T: t}
 	d.Controller = admission.New(p, func(task func(context.Context) bool) {
 		d.count.Add(1)
 		d.checks.Go(func() { task(t.Context()) })
@@ -57,8 +57,8 @@ func open(t *testing.T, p admission.Policy) *desk {
 	return d
 }
 
-// peer returns an entry with one ticket; every call gives a newer version.
-func (d *desk) peer(name, ticket string) discovery.PeerInfo {
+// peer returns a peer entry with one ticket. Each call returns a newer version.
+func (d *fixture) peer(name, ticket string) discovery.PeerInfo {
 	d.Helper()
 	time.Sleep(time.Millisecond)
 	e, err := discovery.NewEntry(id.Of("network"), id.PeerAddr{ID: id.PeerID(id.Of(name))}).
@@ -69,16 +69,16 @@ func (d *desk) peer(name, ticket string) discovery.PeerInfo {
 	return discovery.PeerInfo{PeerEntry: e}
 }
 
-// expect checks the verdict of this moment.
-func (d *desk) expect(p discovery.PeerInfo, want admission.Decision, reason string) {
+// expect checks the current verdict.
+func (d *fixture) expect(p discovery.PeerInfo, want admission.Decision, reason string) {
 	d.Helper()
 	if v := d.Judge(p, time.Now()); v.Decision != want || !strings.Contains(v.Reason, reason) {
 		d.Errorf("verdict %+v, want decision %d with reason %q", v, want, reason)
 	}
 }
 
-// settled is expect after a check that the first question starts.
-func (d *desk) settled(p discovery.PeerInfo, want admission.Decision, reason string) {
+// expectAfterCheck starts a check, waits for it, and then checks the verdict.
+func (d *fixture) expectAfterCheck(p discovery.PeerInfo, want admission.Decision, reason string) {
 	d.Helper()
 	d.Judge(p, time.Now())
 	synctest.Wait()
@@ -87,7 +87,7 @@ func (d *desk) settled(p discovery.PeerInfo, want admission.Decision, reason str
 
 func TestRequirements(t *testing.T) {
 	t.Parallel()
-	d := open(t, admission.Policy{Require: []func(discovery.PeerInfo) bool{
+	d := newFixture(t, admission.Policy{Require: []func(discovery.PeerInfo) bool{
 		func(discovery.PeerInfo) bool { return true },
 		func(p discovery.PeerInfo) bool {
 			if p.HasTag("bad") {
@@ -110,7 +110,7 @@ func TestRequirements(t *testing.T) {
 func TestTickets(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := open(t, admission.Policy{Validators: []tickets.Validator{validator(func(ctx context.Context, data string) (tickets.Expiration, error) {
+		d := newFixture(t, admission.Policy{Validators: []tickets.Validator{validator(func(ctx context.Context, data string) (tickets.Expiration, error) {
 			time.Sleep(time.Second)
 			if data == "panic" {
 				panic("oops")
@@ -126,7 +126,7 @@ func TestTickets(t *testing.T) {
 			t.Errorf("%d checks of one version", got)
 		}
 
-		// A changed entry is checked while the earlier verdict holds.
+		// The previous verdict remains in effect while a changed entry is checked.
 		p = d.peer("a", "nonsense")
 		d.expect(p, admission.Allowed, "")
 		time.Sleep(time.Second)
@@ -142,21 +142,22 @@ func TestTickets(t *testing.T) {
 	})
 }
 
-// An expired ticket denies at once, also when only the next expiry is asked for, and a renewed one interrupts nothing.
+// A peer is denied as soon as its ticket expires, even if only Tick is called. Renewing a ticket causes no
+// interruption.
 func TestExpiry(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d := open(t, admission.Policy{Validators: []tickets.Validator{validator(untilDate)}})
+		d := newFixture(t, admission.Policy{Validators: []tickets.Validator{validator(untilDate)}})
 		if at := d.Tend(time.Now()); !at.IsZero() {
 			t.Errorf("expiry %v without peers", at)
 		}
-		d.settled(d.peer("long", in(time.Hour)), admission.Allowed, "")
-		d.settled(d.peer("late", in(-time.Hour)), admission.Denied, "expired")
+		d.expectAfterCheck(d.peer("long", in(time.Hour)), admission.Allowed, "")
+		d.expectAfterCheck(d.peer("late", in(-time.Hour)), admission.Denied, "expired")
 		p := d.peer("a", in(time.Minute))
-		d.settled(p, admission.Allowed, "")
+		d.expectAfterCheck(p, admission.Allowed, "")
 		time.Sleep(50 * time.Second)
 		p = d.peer("a", in(time.Minute))
-		d.settled(p, admission.Allowed, "")
+		d.expectAfterCheck(p, admission.Allowed, "")
 		if left := time.Until(d.Tend(time.Now())); left < 58*time.Second || left > time.Minute {
 			t.Errorf("the first ticket expires in %v", left)
 		}
@@ -171,25 +172,25 @@ func TestExpiry(t *testing.T) {
 	})
 }
 
-// A denied peer is checked again after a while, since the validator may have been at fault.
+// A denied peer is checked again later, because the validator may have failed temporarily.
 func TestRecheck(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool
 		down.Store(true)
-		d := open(t, admission.Policy{Validators: []tickets.Validator{validator(func(ctx context.Context, data string) (tickets.Expiration, error) {
+		d := newFixture(t, admission.Policy{Validators: []tickets.Validator{validator(func(ctx context.Context, data string) (tickets.Expiration, error) {
 			if down.Load() {
 				<-ctx.Done()
-				return tickets.Expiration{}, errors.New("no answer from the issuer")
+				return tickets.Expiration{}, errors.New("no response from the issuer")
 			}
 			return untilDate(ctx, data)
 		})}})
 		p := d.peer("a", "forever")
 		d.expect(p, admission.Pending, "")
-		time.Sleep(time.Minute) // the check has a time limit
+		time.Sleep(time.Minute) // the check times out
 		synctest.Wait()
 		down.Store(false)
-		d.expect(p, admission.Pending, "no answer")
+		d.expect(p, admission.Pending, "no response")
 		synctest.Wait()
 		d.expect(p, admission.Allowed, "")
 
@@ -198,7 +199,7 @@ func TestRecheck(t *testing.T) {
 		d.expect(p, admission.Allowed, "")
 		time.Sleep(11 * time.Second)
 		for range 18 {
-			d.expect(p, admission.Denied, "no answer")
+			d.expect(p, admission.Denied, "no response")
 			time.Sleep(time.Second)
 		}
 		if got := d.count.Load(); got != 3 {
@@ -208,19 +209,19 @@ func TestRecheck(t *testing.T) {
 	})
 }
 
-// However many peers come, few checks run at a time, and those that stay away are forgotten.
+// The number of concurrent checks is limited, and verdicts for inactive peers are deleted.
 func TestLimits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		running, most := 0, 0
+		running, peak := 0, 0
 		count := func(n int) {
 			mu.Lock()
 			defer mu.Unlock()
 			running += n
-			most = max(most, running)
+			peak = max(peak, running)
 		}
-		d := open(t, admission.Policy{Validators: []tickets.Validator{validator(func(ctx context.Context, data string) (tickets.Expiration, error) {
+		d := newFixture(t, admission.Policy{Validators: []tickets.Validator{validator(func(ctx context.Context, data string) (tickets.Expiration, error) {
 			count(1)
 			defer count(-1)
 			time.Sleep(time.Second)
@@ -232,8 +233,8 @@ func TestLimits(t *testing.T) {
 			d.expect(peers[i], admission.Pending, "")
 		}
 		d.checks.Wait()
-		if most != 16 {
-			t.Errorf("%d checks ran at a time, want 16", most)
+		if peak != 16 {
+			t.Errorf("%d checks ran at a time, want 16", peak)
 		}
 		for range 3 {
 			d.expect(peers[0], admission.Allowed, "")

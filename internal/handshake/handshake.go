@@ -1,8 +1,8 @@
-// Package handshake proves that two sides know the same secret without showing it, bound to who the two sides are.
+// Package handshake lets two peers prove that they know the same secret without revealing it.
 //
-// Each side contributes a random nonce. A proof is HMAC-SHA256 (RFC 2104) under a key made from the secret, over the
-// purpose, the network, the role, both identities and both nonces. The identities come from the authenticated channel, so
-// an attacker who relays messages between two channels fails, and the nonces rule out replay. The initiator proves first.
+// Each side contributes a random nonce. A proof is an HMAC-SHA256 (RFC 2104) over the purpose, the role, the network,
+// both peer ids and both nonces, with a key derived from the secret. The peer ids come from the authenticated channel,
+// which defeats relay attacks, and the nonces prevent replay. The initiator sends its proof first.
 package handshake
 
 import (
@@ -22,38 +22,38 @@ const (
 	keySize   = 32
 )
 
-// Nonce is one side's contribution to the freshness of a handshake.
+// Nonce is a random value that one side contributes to a handshake.
 type Nonce [NonceSize]byte
 
 // Proof is one side's proof.
 type Proof [ProofSize]byte
 
-// Key is what proofs are made with.
+// Key is the HMAC key for proofs.
 type Key [keySize]byte
 
 // NewNonce returns a random nonce.
 func NewNonce() Nonce {
 	var n Nonce
-	rand.Read(n[:]) // never fails, by its contract
+	rand.Read(n[:]) // documented never to fail
 	return n
 }
 
-// Role says which side makes a proof, so that one side's proof cannot be returned as the other's.
+// Role identifies the side that creates a proof. It prevents an attacker from reflecting a proof back to its sender.
 type Role byte
 
 const (
-	Initiator Role = 1 // proves first
+	Initiator Role = 1 // sends its proof first
 	Acceptor  Role = 2
 )
 
-// Context is what both sides of a handshake know.
+// Context holds the parameters of a handshake. Both sides must use the same values.
 type Context struct {
-	Purpose   string // keeps handshakes of different protocols apart
+	Purpose   string // separates the handshakes of different protocols
 	Network   id.ID
 	Initiator id.PeerID
 	Acceptor  id.PeerID
-	NonceI    Nonce // of the initiator
-	NonceA    Nonce // of the acceptor
+	NonceI    Nonce // the initiator's nonce
+	NonceA    Nonce // the acceptor's nonce
 }
 
 // Prove returns the proof of the side in the given role.
@@ -80,38 +80,38 @@ func (c *Context) Verify(k Key, r Role, p Proof) bool {
 	return hmac.Equal(want[:], p[:])
 }
 
-// Cost of turning a secret into a key (Argon2id, RFC 9106): about 10 ms, once for each secret and network in a process.
+// Argon2id (RFC 9106) parameters. Deriving a key takes about 10 ms, once per secret and network in a process.
 const (
 	argonPasses = 1
 	argonMemory = 16 << 10 // KiB
 )
 
-type secretOf struct {
+type cacheKey struct {
 	secret  string
 	network id.ID
 }
 
 var keys = struct {
 	sync.Mutex
-	cache map[secretOf]Key
-}{cache: make(map[secretOf]Key)}
+	cache map[cacheKey]Key
+}{cache: make(map[cacheKey]Key)}
 
-// keysKept bounds the cache; a process seldom has more than one network.
-const keysKept = 64
+// maxCachedKeys limits the key cache. A process rarely has more than one network.
+const maxCachedKeys = 64
 
-// KeyOf turns a passphrase into the key of a network. It is slow on purpose, since an attacker that collects a proof
-// can try passphrases offline, and remembers its results.
+// KeyOf derives the key of a network from a passphrase and caches it. The derivation is deliberately slow, because an
+// attacker who has captured a proof can guess passphrases offline.
 func KeyOf(secret string, network id.ID) Key {
 	keys.Lock()
 	defer keys.Unlock()
-	k, ok := keys.cache[secretOf{secret, network}]
+	k, ok := keys.cache[cacheKey{secret, network}]
 	if ok {
 		return k
 	}
 	k = StretchKey([]byte(secret), network[:], argonPasses, argonMemory)
-	if len(keys.cache) >= keysKept {
+	if len(keys.cache) >= maxCachedKeys {
 		clear(keys.cache)
 	}
-	keys.cache[secretOf{secret, network}] = k
+	keys.cache[cacheKey{secret, network}] = k
 	return k
 }

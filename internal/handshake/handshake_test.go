@@ -32,7 +32,7 @@ func TestProofsAreBoundToEverything(t *testing.T) {
 	key := handshake.KeyOf("secret", c.Network)
 	proof := c.Prove(key, handshake.Initiator)
 	if !c.Verify(key, handshake.Initiator, proof) {
-		t.Fatal("Verify refuses the right proof")
+		t.Fatal("Verify rejects the correct proof")
 	}
 	if c.Verify(key, handshake.Acceptor, proof) {
 		t.Error("a proof passes for the other role")
@@ -57,8 +57,8 @@ func TestProofsAreBoundToEverything(t *testing.T) {
 	}
 }
 
-// Each bit counts: of the proof, of the key, and of all that a proof is bound to.
-func TestEachBitCounts(t *testing.T) {
+// Flipping any bit of the proof, the key or the context invalidates the proof.
+func TestAnyBitFlipInvalidatesProof(t *testing.T) {
 	t.Parallel()
 	c := context()
 	key := handshake.KeyOf("secret", c.Network)
@@ -77,7 +77,7 @@ func TestEachBitCounts(t *testing.T) {
 			}
 		}
 		if !c.Verify(key, role, proof) {
-			t.Errorf("role %d: Verify refuses the right proof", role)
+			t.Errorf("role %d: Verify rejects the correct proof", role)
 		}
 	}
 }
@@ -96,8 +96,8 @@ func TestKeysDependOnSecretAndNetwork(t *testing.T) {
 	}
 }
 
-// The proofs and the key were computed with Python's hmac module and the Argon2 reference implementation: changing how
-// they are made would cut a network in two.
+// The proofs and the key were computed with Python's hmac module and the Argon2 reference implementation. A change to
+// either algorithm would split a network during an upgrade.
 func TestGolden(t *testing.T) {
 	t.Parallel()
 	fill := func(b byte) (out [32]byte) {
@@ -126,7 +126,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// A recorded exchange is worth nothing: nonces differ each time.
+// Nonces are unique, so a recorded handshake cannot be replayed.
 func TestNoncesDiffer(t *testing.T) {
 	t.Parallel()
 	seen := make(map[handshake.Nonce]bool)
@@ -134,11 +134,11 @@ func TestNoncesDiffer(t *testing.T) {
 		seen[handshake.NewNonce()] = true
 	}
 	if len(seen) != 1000 {
-		t.Errorf("1000 nonces are %d different ones", len(seen))
+		t.Errorf("got %d distinct nonces of 1000", len(seen))
 	}
 }
 
-// Many networks in one process get their keys, beyond what is remembered.
+// KeyOf returns correct keys under concurrent use when the cache overflows.
 func TestKeysConcurrently(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()

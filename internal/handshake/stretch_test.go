@@ -13,11 +13,11 @@ func TestStretchKeyFreesItsMemory(t *testing.T) {
 	before := heap()
 	handshake.StretchKey([]byte("secret"), []byte("salt of the test"), 1, 16<<10)
 	if after := heap(); after > before+(4<<20) {
-		t.Errorf("Key leaves %d MiB on the heap", (after-before)>>20)
+		t.Errorf("StretchKey leaves %d MiB on the heap", (after-before)>>20)
 	}
 }
 
-// heap returns how much memory the heap has from the operating system.
+// heap returns the number of bytes that the heap has obtained from the operating system.
 func heap() uint64 {
 	s := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}
 	metrics.Read(s)

@@ -1,4 +1,4 @@
-// Package humanize puts numbers and times into the texts that people read: on a terminal, in errors, in logs and in Status.
+// Package humanize formats numbers and times for terminal output, errors, logs and status messages.
 package humanize
 
 import (
@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Count returns a number with a noun that fits it: "1 member", "12,345 commands".
+// Count formats a number with the singular or plural of a noun: "1 member", "12,345 commands".
 func Count[N ~int | ~int64 | ~uint64](n N, noun string) string {
 	if n != 1 {
 		stem, y := strings.CutSuffix(noun, "y")
@@ -21,7 +21,7 @@ func Count[N ~int | ~int64 | ~uint64](n N, noun string) string {
 	return Number(n) + " " + noun
 }
 
-// Number returns a number with commas between thousands.
+// Number formats a number with thousands separators.
 func Number[N ~int | ~int64 | ~uint64](n N) string {
 	s, sign := strconv.FormatInt(int64(n), 10), ""
 	if n > 0 {
@@ -35,12 +35,12 @@ func Number[N ~int | ~int64 | ~uint64](n N) string {
 	return sign + s
 }
 
-// Moment returns when something was, for texts that travel to readers in other time zones: "2030-01-02 15:04:05 UTC". The web
-// page shows it in the time zone of its reader.
+// Timestamp formats a time in UTC, because the reader may be in another time zone: "2030-01-02 15:04:05 UTC". The web
+// page converts this format to the reader's time zone.
 func Moment(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
-// Span returns a time as long as a person wants to know it: milliseconds below a second, and otherwise the two largest
-// of days, hours, minutes and seconds, without one that is zero.
+// Duration formats a duration with limited precision. Below one second it uses milliseconds. Otherwise it uses the
+// largest nonzero unit of days, hours, minutes and seconds, followed by the next smaller unit unless that is zero.
 func Span(d time.Duration) string {
 	if d = max(0, d); d < time.Second {
 		if ms := d.Round(time.Millisecond).Milliseconds(); ms > 0 && ms < 1000 {

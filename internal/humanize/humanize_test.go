@@ -31,7 +31,7 @@ func TestCount(t *testing.T) {
 	}
 }
 
-func TestSpan(t *testing.T) {
+func TestDuration(t *testing.T) {
 	t.Parallel()
 	for d, want := range map[time.Duration]string{
 		-time.Second:                   "0s",

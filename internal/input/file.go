@@ -7,14 +7,14 @@ import (
 	"os"
 )
 
-// ReadFile reads a whole file. It fails if the file has more than most bytes.
-func ReadFile(path string, most int64) ([]byte, error) {
+// ReadFile reads a whole file. It fails if the file is larger than limit bytes. All errors are of type [*fs.PathError].
+func ReadFile(path string, limit int64) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	text, err := ReadAll(file, most)
+	text, err := ReadAll(file, limit)
 	if err != nil {
 		if _, ok := err.(*fs.PathError); !ok {
 			err = &fs.PathError{Op: "read", Path: path, Err: err}
@@ -24,14 +24,14 @@ func ReadFile(path string, most int64) ([]byte, error) {
 	return text, nil
 }
 
-// ReadAll reads until the end. It fails if there are more than most bytes.
-func ReadAll(r io.Reader, most int64) ([]byte, error) {
-	text, err := io.ReadAll(io.LimitReader(r, most+1))
+// ReadAll reads until EOF. It fails if there are more than limit bytes.
+func ReadAll(r io.Reader, limit int64) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {
 		return nil, err
 	}
-	if int64(len(text)) > most {
-		return nil, fmt.Errorf("it has more than %d bytes", most)
+	if int64(len(text)) > limit {
+		return nil, fmt.Errorf("it has more than %d bytes", limit)
 	}
 	return text, nil
 }

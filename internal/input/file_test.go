@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// A file is read whole or not at all, and errors name it.
+// ReadFile never returns partial content, and its errors contain the path.
 func TestReadFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "file")

@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// utf16Of returns a text as PowerShell saves it.
+// utf16Of encodes a string as PowerShell does.
 func utf16Of(s string) string {
 	b := []byte{0xff, 0xfe}
 	for _, u := range utf16.Encode([]rune(s)) {
@@ -48,8 +48,8 @@ func TestText(t *testing.T) {
 		`"orders"`:                 `"orders"`,
 		"\u0646\u0627\u200c\u0645": "\u0646\u0627\u200c\u0645",
 		"\u2764\ufe0f":             "\u2764\ufe0f",
-		"\xff\xfe\x00\xd8":         "\xff\xfe\x00\xd8", // half of a pair
-		"\x01\x02\xe9\n":           "\x01\x02\xe9\n",   // no text
+		"\xff\xfe\x00\xd8":         "\xff\xfe\x00\xd8", // unpaired surrogate
+		"\x01\x02\xe9\n":           "\x01\x02\xe9\n",   // binary data
 		"\ufffd\n":                 "\ufffd",
 		" \n":                      "",
 	} {
@@ -86,7 +86,7 @@ func TestSetting(t *testing.T) {
 	}
 }
 
-// Random keys are taken as they are, all but very few of them.
+// Almost all random keys are left unchanged.
 func TestRandomKeys(t *testing.T) {
 	t.Parallel()
 	changed := 0
@@ -98,11 +98,11 @@ func TestRandomKeys(t *testing.T) {
 		}
 	}
 	if changed > 20 {
-		t.Errorf("%d of 10,000 random keys were taken for text", changed)
+		t.Errorf("%d of 10,000 random keys were treated as text", changed)
 	}
 }
 
-// What was cleaned stays as it is, so that a value may be cleaned at each place that it passes.
+// Normalization is idempotent, so a value may be normalized by every layer that it passes through.
 func FuzzText(f *testing.F) {
 	f.Add("cafe\u0301\r\n")
 	f.Add("\"' \ufeff\x00'\"")
@@ -112,7 +112,7 @@ func FuzzText(f *testing.F) {
 		for _, clean := range []func(string) string{Text, Setting} {
 			once := clean(s)
 			if again := clean(once); again != once {
-				t.Errorf("%q becomes %q, and that %q", s, once, again)
+				t.Errorf("%q becomes %q, and then %q", s, once, again)
 			}
 			if utf8.ValidString(s) && !utf8.ValidString(once) {
 				t.Errorf("%q becomes %q", s, once)
@@ -148,7 +148,7 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// A line that a person types is passed on at once, however short.
+// Reader returns a short interactive line immediately.
 func TestReaderDoesNotWait(t *testing.T) {
 	t.Parallel()
 	r, w := io.Pipe()

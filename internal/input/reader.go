@@ -10,44 +10,46 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Reader returns a reader of a text file in UTF-8, without its byte-order mark. UTF-16 with such a mark is converted. All
-// other bytes pass as they are. It waits for no more than the first byte before it passes on what it has read.
+// Reader returns a reader that removes a leading byte-order mark and converts UTF-16 with such a mark to UTF-8. All
+// other input passes through unchanged. Unless the first byte can start a mark, the reader does not wait for more
+// input.
 func Reader(r io.Reader) io.Reader { return &reader{in: r} }
 
-// WithoutMark is [Reader] for a text in memory. Without a byte-order mark it returns the text itself.
+// StripBOM is like [Reader] for a byte slice. It returns text itself if there is no byte-order mark.
 func WithoutMark(text []byte) []byte {
-	if len(text) == 0 || !beginsMark(text[0]) {
+	if len(text) == 0 || !startsBOM(text[0]) {
 		return text
 	}
-	out, _, _ := transform.Bytes(utf.BOMOverride(transform.Nop), text) // decoders replace what is invalid
+	out, _, _ := transform.Bytes(utf.BOMOverride(transform.Nop), text) // the decoders replace invalid input
 	return out
 }
 
-func beginsMark(b byte) bool { return b == 0xef || b == 0xfe || b == 0xff }
+func startsBOM(b byte) bool { return b == 0xef || b == 0xfe || b == 0xff }
 
 type reader struct {
-	in    io.Reader
-	begun bool
+	in      io.Reader
+	started bool
 }
 
 // Read implements io.Reader.
 func (r *reader) Read(b []byte) (int, error) {
-	if r.begun || len(b) == 0 {
+	if r.started || len(b) == 0 {
 		return r.in.Read(b)
 	}
 	n, err := r.in.Read(b)
 	if n == 0 {
 		return 0, err
 	}
-	r.begun = true
-	if !beginsMark(b[0]) {
+	r.started = true
+	if !startsBOM(b[0]) {
 		return n, err
 	}
 	r.in = transform.NewReader(io.MultiReader(bytes.NewReader(bytes.Clone(b[:n])), r.in), utf.BOMOverride(transform.Nop))
 	return r.in.Read(b)
 }
 
-// CheckUTF8 returns an error that names the first byte that is not UTF-8, and how the text was probably saved.
+// CheckUTF8 returns an error if text is not valid UTF-8. The error names the first invalid byte and the probable
+// encoding.
 func CheckUTF8(text []byte) error {
 	if utf8.Valid(text) {
 		return nil

@@ -1,5 +1,5 @@
-// Package input reads text as people type, paste and save it. A name, a secret or a file means the same whatever a shell,
-// an editor or an operating system has added to it. docs/network.md has the rules.
+// Package input normalizes text that users type, paste or save. A name, a secret or a file has the same meaning
+// regardless of what a shell, an editor or an operating system has added to it. docs/network.md lists the rules.
 package input
 
 import (
@@ -12,26 +12,26 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// Text returns a name in the one form that stands for all ways to write it: valid UTF-8 in Unicode's normal form C,
-// without white space at its ends and without characters that have no width. Text(Text(s)) is Text(s).
+// Text returns the canonical form of a name: valid UTF-8 in Unicode normalization form C, without leading or trailing
+// white space and without zero-width characters. Text is idempotent.
 //
-// Bytes that are no text, such as those of a random key, are returned as they are.
+// Binary data, such as a random key, is returned unchanged.
 func Text(s string) string {
-	if plain(s) {
+	if isPlainASCII(s) {
 		return s
 	}
 	t, ok := decode(s)
 	if !ok {
 		return s
 	}
-	t = lineEnds.Replace(strings.Map(visible, t))
-	return strings.TrimFunc(norm.NFC.String(t), blank)
+	t = newlines.Replace(strings.Map(normalizeRune, t))
+	return strings.TrimFunc(norm.NFC.String(t), isPadding)
 }
 
-var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+var newlines = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// Setting is [Text] for values of environment variables and secrets, which can have quotes around them: Docker does not
-// remove those in a file for --env-file, and shells do.
+// Setting is like [Text], and also removes enclosing quotes. It is meant for environment variables and secrets: shells
+// remove such quotes, but Docker's --env-file does not.
 func Setting(s string) string {
 	for {
 		t := Text(s)
@@ -45,8 +45,8 @@ func Setting(s string) string {
 	}
 }
 
-// plain reports whether a text is printable ASCII without spaces at its ends, as most are.
-func plain(s string) bool {
+// isPlainASCII reports whether s is printable ASCII without leading or trailing spaces, which is the common case.
+func isPlainASCII(s string) bool {
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] > '~' {
 			return false
@@ -55,9 +55,9 @@ func plain(s string) bool {
 	return s == "" || s[0] != ' ' && s[len(s)-1] != ' '
 }
 
-// visible maps all kinds of spaces to the ASCII one, and removes characters without width. Joiners stay: Persian and
-// emoji need them.
-func visible(r rune) rune {
+// normalizeRune maps all kinds of spaces to the ASCII space and removes zero-width characters. It keeps joiners, which
+// Persian and emoji need.
+func normalizeRune(r rune) rune {
 	switch {
 	case unicode.Is(unicode.Zs, r):
 		return ' '
@@ -67,11 +67,11 @@ func visible(r rune) rune {
 	return r
 }
 
-// blank reports whether a character does not count at the ends of a text.
-func blank(r rune) bool { return r == 0 || unicode.IsSpace(r) }
+// isPadding reports whether r is trimmed from the start and end of a string.
+func isPadding(r rune) bool { return r == 0 || unicode.IsSpace(r) }
 
-// decode returns a text as UTF-8. The result is false if it is neither that, nor UTF-16 with a byte-order mark, nor text
-// in Windows-1252, of which Latin-1 is a part.
+// decode converts s to UTF-8. It returns false if s is not UTF-8, UTF-16 with a byte-order mark, or plausible text in
+// Windows-1252, which includes Latin-1.
 func decode(s string) (string, bool) {
 	if utf8.ValidString(s) {
 		return s, true
@@ -83,11 +83,11 @@ func decode(s string) (string, bool) {
 	for i := range t {
 		t[i] = windows1252(s[i])
 	}
-	return string(t), western(string(t))
+	return string(t), isPlausibleText(string(t))
 }
 
-// windows1252 returns the character that a byte is in Windows-1252, and [utf8.RuneError] for those that are none. All but
-// 32 are as in Unicode, and the tables of golang.org/x/text for all such encodings would take 90 KiB of each program.
+// windows1252 decodes a Windows-1252 byte. It returns [utf8.RuneError] for unassigned bytes. Only 32 bytes differ from
+// Unicode, and the tables of golang.org/x/text would add 90 KiB to every program.
 func windows1252(b byte) rune {
 	if b < 0x80 || b > 0x9f {
 		return rune(b)
@@ -98,9 +98,10 @@ func windows1252(b byte) rune {
 	}[b-0x80]
 }
 
-// western reports whether a text that was decoded as Windows-1252 is meant as that: it has no control characters, and at
-// least half of it are ASCII letters, digits and spaces. Of random keys of 32 bytes, one in 10,000 is.
-func western(s string) bool {
+// isPlausibleText reports whether a string that was decoded as Windows-1252 is likely to be text: it has no control
+// characters, and at least half of it consists of ASCII letters, digits and spaces. About one random 32-byte key in
+// 10,000 passes this test.
+func isPlausibleText(s string) bool {
 	common, all := 0, 0
 	for _, r := range s {
 		if r == utf8.RuneError || unicode.IsControl(r) && !unicode.IsSpace(r) {

@@ -2,32 +2,32 @@ package link
 
 import "encoding/binary"
 
-// longRun is the length from which on a run of bytes is written from where it is. Shorter ones are copied, to be one
-// write with the header of their frame: on TCP a write of its own costs more than to copy 64 KiB.
-const longRun = 66 << 10
+// minZeroCopySize is the size from which a byte slice is written in place. Smaller slices are copied into the same
+// write as their frame header, because on TCP an extra write costs more than copying 64 KiB.
+const minZeroCopySize = 66 << 10
 
-// Source has frames to send, which a [Writer] asks for when it can write them.
+// Source produces frames on demand. A [Writer] calls it when it is ready to write.
 type Source interface {
-	// Fill adds frames, about writeSize bytes of them at most, and reports whether there are more. It must not block.
+	// Fill adds up to about targetWriteSize bytes of frames and reports whether the source has more. It must not block.
 	Fill(b *Batch) (more bool)
 }
 
-// Batch is frames that are written at once.
+// Batch collects frames that are written together.
 type Batch struct {
-	buf   []byte
-	last  int   // where in buf the last frame begins
-	runs  []run // long ones, which are not copied
-	size  int   // bytes of everything
-	quiet int   // writes in a row that needed little of the buffer
+	buf         []byte
+	last        int        // offset of the last frame in buf
+	refs        []sliceRef // large slices that are written in place
+	size        int        // total size of buf and refs, in bytes
+	smallWrites int        // number of consecutive writes that used little of buf
 }
 
-// run is bytes that go between those of a batch's buffer.
-type run struct {
-	at    int // in buf
-	bytes []byte
+// sliceRef is a slice that is written in place, between two parts of a batch's buffer.
+type sliceRef struct {
+	offset int // offset in Batch.buf
+	bytes  []byte
 }
 
-// Frame adds a frame with the body that encode appends to dst.
+// Frame adds a frame whose body encode appends to dst.
 func (b *Batch) Frame(encode func(dst []byte) []byte) {
 	b.last = len(b.buf)
 	b.buf = encode(append(b.buf, 0, 0, 0, 0))
@@ -36,20 +36,20 @@ func (b *Batch) Frame(encode func(dst []byte) []byte) {
 	binary.BigEndian.PutUint32(b.buf[b.last:], uint32(size-HeaderSize))
 }
 
-// Extend appends bytes to the body of the last frame. They must not change until they are written.
+// Extend appends bytes to the body of the last frame. The caller must not modify them until they have been written.
 func (b *Batch) Extend(bytes []byte) {
-	if len(bytes) < longRun {
+	if len(bytes) < minZeroCopySize {
 		b.buf = append(b.buf, bytes...)
 	} else {
-		b.runs = append(b.runs, run{len(b.buf), bytes})
+		b.refs = append(b.refs, sliceRef{len(b.buf), bytes})
 	}
 	b.size += len(bytes)
 	header := b.buf[b.last:]
 	binary.BigEndian.PutUint32(header, binary.BigEndian.Uint32(header)+uint32(len(bytes)))
 }
 
-// take adds frames, and returns a buffer to collect the next ones in.
-func (b *Batch) take(frames []byte) []byte {
+// addFrames adds encoded frames and returns an empty buffer for the caller to reuse.
+func (b *Batch) addFrames(frames []byte) []byte {
 	b.size += len(frames)
 	if len(b.buf) > 0 {
 		b.buf = append(b.buf, frames...)
@@ -60,33 +60,32 @@ func (b *Batch) take(frames []byte) []byte {
 	return empty
 }
 
-// writeTo hands everything to write, in order, and empties the batch.
+// writeTo passes the contents to write, in order, and empties the batch.
 func (b *Batch) writeTo(write func([]byte) error) error {
 	from := 0
-	for _, r := range b.runs {
-		if err := write(b.buf[from:r.at]); err != nil {
+	for _, r := range b.refs {
+		if err := write(b.buf[from:r.offset]); err != nil {
 			return err
 		}
 		if err := write(r.bytes); err != nil {
 			return err
 		}
-		from = r.at
+		from = r.offset
 	}
 	err := write(b.buf[from:])
 	b.reset()
 	return err
 }
 
-// reset empties the batch. It gives a large buffer back when the link is quiet, that is, after several writes in a row
-// that needed little of it.
+// reset empties the batch. It releases a large buffer after shrinkAfterWrites consecutive small writes.
 func (b *Batch) reset() {
-	if b.quiet++; len(b.buf) > cap(b.buf)/8 {
-		b.quiet = 0
+	if b.smallWrites++; len(b.buf) > cap(b.buf)/8 {
+		b.smallWrites = 0
 	}
 	b.buf = b.buf[:0]
-	if b.quiet > quietWrites && cap(b.buf) > bufferKept {
+	if b.smallWrites > shrinkAfterWrites && cap(b.buf) > maxIdleBuffer {
 		b.buf = nil
 	}
-	clear(b.runs)
-	b.runs, b.size = b.runs[:0], 0
+	clear(b.refs)
+	b.refs, b.size = b.refs[:0], 0
 }

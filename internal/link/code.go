@@ -7,30 +7,30 @@ import (
 	"strings"
 )
 
-// Code says why a link or a connection was closed. The numbers are part of the wire protocol: 0 to 999 belong to the
-// system, 10000 to 19999 to streams, 20000 to 29999 to functions, 30000 to 39999 to groups.
+// Code is the reason why a link or a connection was closed. The numbers are part of the wire protocol: 0 to 999 are
+// general codes, 10000 to 19999 belong to streams, 20000 to 29999 to functions, and 30000 to 39999 to groups.
 type Code uint32
 
-// The codes of the system.
+// General codes.
 const (
 	CodeDifferentNetwork    Code = 101 // the two sides belong to different networks
-	CodeCancelled           Code = 102 // the local operation was cancelled
-	CodeUnexpectedClose     Code = 103 // the stream ended or failed without a reason
-	CodeIncompatibleVersion Code = 104 // the two sides speak no common protocol version
+	CodeCancelled           Code = 102 // the local operation was canceled
+	CodeUnexpectedClose     Code = 103 // the stream closed or failed without a code
+	CodeIncompatibleVersion Code = 104 // the two sides have no protocol version in common
 	CodeSuccess             Code = 200 // the exchange ran to completion
-	CodeShutdown            Code = 204 // the node is closing in order
-	CodeUnneeded            Code = 205 // the connection was idle, or a second one to the same peer
-	CodeProtocolViolation   Code = 400 // a message could not be decoded or was out of place
+	CodeShutdown            Code = 204 // the node is shutting down gracefully
+	CodeUnneeded            Code = 205 // the connection was idle or a duplicate
+	CodeProtocolViolation   Code = 400 // a message was malformed or unexpected
 	CodeUnknownPeer         Code = 401 // the remote peer is not in the catalog yet
 	CodeBadProof            Code = 403 // the proof of the network secret was wrong or missing
 	CodeUnknownProtocol     Code = 404 // this node does not handle the protocol of the stream
 	CodeTimeout             Code = 408 // no frame arrived within the allowed time
 	CodeSupplanted          Code = 409 // a newer incarnation of the same identity took over
 	CodeDeparted            Code = 410 // the peer has left the network in this incarnation or a later one
-	CodeProcessEnded        Code = 412 // the process of the peer is known to have ended
+	CodeProcessEnded        Code = 412 // the peer's process is known to have exited
 	CodeFrameTooLarge       Code = 413 // a frame exceeded the limit of its protocol
 	CodeOverloaded          Code = 429 // too many streams, requests or frames
-	CodeBanned              Code = 430 // the peer misbehaved earlier and is kept out for a while
+	CodeBanned              Code = 430 // the peer is temporarily banned for misbehaving
 )
 
 // The codes of streams, functions and groups. Their packages document when each is used.
@@ -102,8 +102,8 @@ func (c Code) String() string {
 	return fmt.Sprintf("code %d", uint32(c))
 }
 
-// Label returns the code's name for the label of a metric or the key of a count: "other" when it has none, since peers
-// can send any number, and there must not be a series for each.
+// Label returns the code's name for use as a metric label or counter key. All unknown codes map to "other", because
+// peers can send any number and the number of series must stay bounded.
 func (c Code) Label() string {
 	if s, ok := codeNames[c]; ok {
 		return s
@@ -111,7 +111,7 @@ func (c Code) Label() string {
 	return "other"
 }
 
-// Words returns the code's name without the part of the system that it belongs to.
+// Description returns the code's name for use in messages, without a prefix such as "stream: ".
 func (c Code) Words() string {
 	switch c {
 	case CodeUnexpectedClose:
@@ -126,7 +126,7 @@ func (c Code) Words() string {
 	return text
 }
 
-// Explain returns the code's name together with a detail, which says more and may be empty.
+// Explain combines the code's description with an optional detail.
 func (c Code) Explain(detail string) string {
 	switch {
 	case detail == "":
@@ -138,8 +138,8 @@ func (c Code) Explain(detail string) string {
 	}
 }
 
-// Apart returns why two peers are not connected: which of them refused the other, if one did, or what became of the
-// connection.
+// DisconnectReason describes why two peers are not connected. If the code is a rejection, the result names the side
+// that rejected the other.
 func (c Code) Apart(detail string, remote bool) string {
 	text := c.Explain(detail)
 	switch c {
@@ -152,11 +152,11 @@ func (c Code) Apart(detail string, remote bool) string {
 	return "refused here: " + text
 }
 
-// CloseError is the error of every operation on a link or connection that was closed with a typed reason.
+// CloseError is returned by every operation on a link or connection that was closed with a [Code].
 type CloseError struct {
 	Code   Code
-	Remote bool   // the other side closed
-	Detail string // says more than the code; may be empty
+	Remote bool   // the peer closed the link
+	Detail string // additional information; may be empty
 }
 
 func (e *CloseError) Error() string {
@@ -180,13 +180,13 @@ func (e *CloseError) Is(target error) bool {
 	return ok && t.Code == e.Code
 }
 
-// Violation returns the error of a peer that breaks its protocol. It carries [CodeProtocolViolation].
+// Violation returns an error that describes a peer's protocol violation. It carries [CodeProtocolViolation].
 func Violation(format string, args ...any) error {
 	return fmt.Errorf("protocol violation: "+format+": %w", append(args, &CloseError{Code: CodeProtocolViolation})...)
 }
 
-// CodeOf returns the close code that err carries, [CodeTimeout] for a deadline that has passed, and otherwise
-// [CodeUnexpectedClose].
+// CodeOf returns the close code that err carries. It returns [CodeTimeout] for an exceeded deadline and
+// [CodeUnexpectedClose] for any other error.
 func CodeOf(err error) Code {
 	if e, ok := errors.AsType[*CloseError](err); ok {
 		return e.Code

@@ -42,7 +42,7 @@ func TestCodeNames(t *testing.T) {
 	}
 }
 
-// The table in the documentation has every code.
+// The table in docs/monitoring.md lists every code.
 func TestCodesAreDocumented(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/monitoring.md")
@@ -56,7 +56,7 @@ func TestCodesAreDocumented(t *testing.T) {
 	}
 }
 
-func TestApart(t *testing.T) {
+func TestDisconnectReason(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		code   link.Code
@@ -65,7 +65,7 @@ func TestApart(t *testing.T) {
 		want   string
 	}{
 		{link.CodeTimeout, "", true, "connection lost: nothing was heard from the peer for too long"},
-		{link.CodeTimeout, "the producer did not answer", false, "the producer did not answer"},
+		{link.CodeTimeout, "the producer did not respond", false, "the producer did not respond"},
 		{link.CodeUnexpectedClose, "", true, "connection lost"},
 		{link.CodeShutdown, "", true, "shutdown"},
 		{link.CodeShutdown, "the producer was closed", true, "shutdown: the producer was closed"},
@@ -104,6 +104,6 @@ func TestCloseError(t *testing.T) {
 		t.Error("close errors must match by code alone")
 	}
 	if here.Error() != "closed: timeout" || there.Error() != "closed by peer: timeout" {
-		t.Errorf("they print %q and %q", here, there)
+		t.Errorf("the messages are %q and %q", here, there)
 	}
 }

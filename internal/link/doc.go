@@ -1,5 +1,5 @@
-// Package link puts frames on a stream: a [Writer] that batches by need behind a bounded buffer, a [Reader] that never
-// buffers more than a frame's limit, and the codes that say why something was closed.
+// Package link sends and receives frames over a stream. A [Writer] batches frames in a bounded buffer, a [Reader]
+// enforces a maximum frame size, and a [Code] reports why a link was closed.
 //
-// A frame is its body's length in four bytes, big-endian, and the body.
+// A frame consists of the length of its body, as four big-endian bytes, followed by the body.
 package link

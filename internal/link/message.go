@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Send writes messages as frames, with one Write. They must be shorter than 16 MiB.
+// Send writes messages as frames in a single Write. Each message must be smaller than 16 MiB.
 func Send(to io.Writer, messages ...wirefmt.Message) error {
 	var b []byte
 	for _, m := range messages {
@@ -20,9 +20,9 @@ func Send(to io.Writer, messages ...wirefmt.Message) error {
 	return err
 }
 
-// Receive reads one frame, and nothing behind it, into a message that has its zero value. It is for the few messages
-// before a stream is used in another way; a [Reader] is faster. A frame of more than max bytes, or one that is not such a
-// message, fails with a *[CloseError].
+// Receive reads exactly one frame into m, which must be a zero value. It does not read ahead, so it suits the few
+// messages that precede another use of the stream; a [Reader] is faster. It returns a *[CloseError] if the frame is
+// larger than max bytes or malformed.
 func Receive(from io.Reader, max int, m wirefmt.Message) error {
 	var header [HeaderSize]byte
 	if _, err := io.ReadFull(from, header[:]); err != nil {

@@ -9,20 +9,20 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-type note struct{ text string }
+type textMessage struct{ text string }
 
-func (n *note) Fields(c *wirefmt.Cursor) { c.Text(&n.text, 10) }
+func (n *textMessage) Fields(c *wirefmt.Cursor) { c.Text(&n.text, 10) }
 
-// Receive takes one message and leaves what follows it.
+// Receive consumes one message and leaves the following bytes unread.
 func TestMessages(t *testing.T) {
 	t.Parallel()
 	var wire bytes.Buffer
-	if err := link.Send(&wire, &note{"a"}, &note{"bc"}); err != nil {
+	if err := link.Send(&wire, &textMessage{"a"}, &textMessage{"bc"}); err != nil {
 		t.Fatal(err)
 	}
 	wire.WriteString("rest")
 	for _, want := range []string{"a", "bc"} {
-		var got note
+		var got textMessage
 		if err := link.Receive(&wire, 10, &got); err != nil || got.text != want {
 			t.Fatalf("got %q and %v, want %q", got.text, err, want)
 		}
@@ -39,11 +39,11 @@ func TestMessages(t *testing.T) {
 		{"\x00\x00\x00\x02\x05a", link.CodeProtocolViolation},
 		{"\x00\x00\x00\x01", link.CodeUnexpectedClose},
 	} {
-		if err := link.Receive(bytes.NewBufferString(c.wire), 10, new(note)); err == nil || link.CodeOf(err) != c.want {
+		if err := link.Receive(bytes.NewBufferString(c.wire), 10, new(textMessage)); err == nil || link.CodeOf(err) != c.want {
 			t.Errorf("%q: %v, want %v", c.wire, err, c.want)
 		}
 	}
-	if err := link.Receive(new(bytes.Buffer), 10, new(note)); err != io.EOF {
+	if err := link.Receive(new(bytes.Buffer), 10, new(textMessage)); err != io.EOF {
 		t.Errorf("at the end: %v", err)
 	}
 }

@@ -6,46 +6,47 @@ import (
 	"time"
 )
 
-// HeaderSize is the length of a frame's header: the length of its body, big-endian.
+// HeaderSize is the size of a frame header in bytes. The header holds the length of the body in big-endian order.
 const HeaderSize = 4
 
 const (
-	readBufferMin = 4 << 10  // what a quiet link holds
-	readBufferMax = 64 << 10 // what a busy link reads at once; longer frames grow the buffer as their bytes arrive
+	minReadBuffer = 4 << 10  // buffer size of an idle link
+	maxReadBuffer = 64 << 10 // buffer size of a busy link; larger frames grow the buffer as their bytes arrive
 
-	maxEmptyReads = 100 // in a row, from a source that returns nothing and no error
+	maxEmptyReads = 100 // consecutive reads that return neither data nor an error
 )
 
 // Reader reads the frames of one stream. It is not safe for concurrent use.
 type Reader struct {
-	src      io.Reader
-	max      int
-	deadline func(time.Time) error // nil: no idle limit
-	idle     time.Duration
-	armed    time.Time // the deadline that is set
+	src         io.Reader
+	max         int
+	setDeadline func(time.Time) error // sets the read deadline; nil without an idle timeout
+	idleTimeout time.Duration
+	deadlineAt  time.Time // the current read deadline
 
-	box  *[]byte // what buf is, as the pool has it; nil at first
-	buf  []byte
-	r, w int  // unread bytes are buf[r:w]
-	full bool // a read filled the buffer: a larger one would save reads
+	pooled *[]byte // the pool's pointer to buf; nil for the initial buffer
+	buf    []byte
+	r, w   int  // unread bytes are buf[r:w]
+	full   bool // a read has filled the buffer, so a larger buffer would save reads
 }
 
-// NewReader returns a reader of frames whose bodies have at most maxFrame bytes. It sets no deadlines: the caller does,
-// or calls [Reader.LimitIdle].
+// NewReader returns a reader for frames with bodies of at most maxFrame bytes. It sets no deadlines unless
+// [Reader.SetIdleTimeout] is called.
 func NewReader(src io.Reader, maxFrame int) *Reader {
-	return &Reader{src: src, max: maxFrame, buf: make([]byte, readBufferMin)}
+	return &Reader{src: src, max: maxFrame, buf: make([]byte, minReadBuffer)}
 }
 
-// LimitIdle makes reads fail when nothing at all arrives for the duration. The limit is exact to a quarter of it, so that
-// a busy link need not set a deadline for each frame.
+// SetIdleTimeout makes reads fail if no bytes arrive for d. The timeout may fire up to d/4 early, so that a busy link
+// does not have to set a deadline for each frame.
 func (r *Reader) LimitIdle(s Stream, d time.Duration) {
-	r.deadline, r.idle = s.SetReadDeadline, d
+	r.setDeadline, r.idleTimeout = s.SetReadDeadline, d
 }
 
-// Next returns the body of the next frame. It is valid until the following call. The error is io.EOF at the end of the
-// stream, io.ErrUnexpectedEOF when the stream ends inside a frame, and a *[CloseError] with [CodeFrameTooLarge] when a
-// frame claims to be longer than allowed, which is found before anything is allocated for it. After a deadline that has
-// passed, Next can be called again: nothing that had arrived is lost.
+// Next returns the body of the next frame, which is valid until the next call.
+//
+// The error is io.EOF at the end of the stream and io.ErrUnexpectedEOF if the stream ends inside a frame. If the header
+// exceeds the size limit, Next returns a *[CloseError] with [CodeFrameTooLarge] before it allocates memory for the
+// frame. After a timeout, Next can be called again without losing data.
 func (r *Reader) Next() ([]byte, error) {
 	if err := r.fill(HeaderSize); err != nil {
 		if err == io.EOF && r.w > r.r {
@@ -69,8 +70,8 @@ func (r *Reader) Next() ([]byte, error) {
 	return body, nil
 }
 
-// Ready reports whether another whole frame has already arrived, so that Next will not wait. A receiver that collects
-// frames hands them on when Ready says no.
+// Ready reports whether a complete frame is buffered, in which case Next does not block. A receiver that batches frames
+// processes the batch when Ready returns false.
 func (r *Reader) Ready() bool {
 	if r.w-r.r < HeaderSize {
 		return false
@@ -82,7 +83,7 @@ func (r *Reader) Ready() bool {
 func (r *Reader) fill(n int) error {
 	for empty := 0; r.w-r.r < n; {
 		r.makeRoom(n)
-		if err := r.arm(); err != nil {
+		if err := r.extendDeadline(); err != nil {
 			return err
 		}
 		m, err := r.src.Read(r.buf[r.w:])
@@ -100,17 +101,17 @@ func (r *Reader) fill(n int) error {
 	return nil
 }
 
-// makeRoom makes sure that there is space behind the unread bytes. It never holds more than twice what has arrived plus
-// the ordinary buffer, whatever length a frame claims.
+// makeRoom ensures that there is free space after the unread bytes. Whatever length a frame declares, the buffer never
+// exceeds twice the received bytes plus maxReadBuffer.
 func (r *Reader) makeRoom(n int) {
 	unread := r.w - r.r
 	if unread == 0 {
 		r.r, r.w = 0, 0
-		if len(r.buf) > readBufferMax && n <= readBufferMax { // after a long frame
-			r.replace(readBufferMax)
+		if len(r.buf) > maxReadBuffer && n <= maxReadBuffer { // shrink after a large frame
+			r.resize(maxReadBuffer)
 		}
-		if r.full && len(r.buf) < readBufferMax {
-			r.replace(2 * len(r.buf))
+		if r.full && len(r.buf) < maxReadBuffer {
+			r.resize(2 * len(r.buf))
 		}
 		r.full = false
 	}
@@ -121,32 +122,32 @@ func (r *Reader) makeRoom(n int) {
 		copy(r.buf, r.buf[r.r:r.w])
 		r.r, r.w = 0, unread
 	}
-	if r.w < len(r.buf) && (n <= len(r.buf) || len(r.buf) >= readBufferMax) {
-		return // room for now; a longer frame grows the buffer when this part is full
+	if r.w < len(r.buf) && (n <= len(r.buf) || len(r.buf) >= maxReadBuffer) {
+		return // a larger frame grows the buffer once it is full
 	}
-	r.replace(min(2*len(r.buf), max(n, readBufferMax)))
+	r.resize(min(2*len(r.buf), max(n, maxReadBuffer)))
 }
 
-// replace goes over to a buffer of at least the size, with what the old one holds.
-func (r *Reader) replace(size int) {
-	old, held := r.box, r.buf[:r.w]
-	r.box = long.get(size)
-	r.buf = *r.box
+// resize copies the buffered bytes to a new buffer of at least size bytes.
+func (r *Reader) resize(size int) {
+	old, held := r.pooled, r.buf[:r.w]
+	r.pooled = readBuffers.get(size)
+	r.buf = *r.pooled
 	copy(r.buf, held)
 	if old != nil {
-		long.put(old)
+		readBuffers.put(old)
 	}
 }
 
-// arm moves the idle deadline, unless it was moved a moment ago.
-func (r *Reader) arm() error {
-	if r.deadline == nil {
+// extendDeadline advances the idle deadline, unless that was done recently.
+func (r *Reader) extendDeadline() error {
+	if r.setDeadline == nil {
 		return nil
 	}
 	now := time.Now()
-	if until := r.armed.Sub(now); until > r.idle-r.idle/4 {
+	if until := r.deadlineAt.Sub(now); until > r.idleTimeout-r.idleTimeout/4 {
 		return nil
 	}
-	r.armed = now.Add(r.idle)
-	return r.deadline(r.armed)
+	r.deadlineAt = now.Add(r.idleTimeout)
+	return r.setDeadline(r.deadlineAt)
 }

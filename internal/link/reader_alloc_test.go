@@ -10,24 +10,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// endless repeats what it holds.
-type endless struct {
+// repeatReader returns the same frame forever.
+type repeatReader struct {
 	frame []byte
 	at    int
 }
 
-func (e *endless) Read(b []byte) (int, error) {
+func (e *repeatReader) Read(b []byte) (int, error) {
 	n := copy(b, e.frame[e.at:])
 	e.at = (e.at + n) % len(e.frame)
 	return n, nil
 }
 
-// Frames longer than the ordinary buffer need no allocation each, and nothing of one shows in the next.
-func TestLongFramesShareBuffers(t *testing.T) {
+// Frames larger than the normal buffer do not each cause an allocation, and no data leaks from one frame into the next.
+func TestLargeFramesShareBuffers(t *testing.T) {
 	for _, size := range []int{64 << 10, 70_000, 300_000, 1 << 20} {
 		body := bytes.Repeat([]byte("x"), size)
 		frame := append(binary.BigEndian.AppendUint32(nil, uint32(size)), body...)
-		r := link.NewReader(&endless{frame: frame}, 2<<20)
+		r := link.NewReader(&repeatReader{frame: frame}, 2<<20)
 		next := func() {
 			got, err := r.Next()
 			if err != nil || !bytes.Equal(got, body) {

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// readAll returns the bodies of all frames, and the error that ended it.
+// readAll returns the bodies of all frames and the final error.
 func readAll(r *link.Reader) (bodies [][]byte, err error) {
 	for {
 		b, err := r.Next()
@@ -28,7 +28,7 @@ func readAll(r *link.Reader) (bodies [][]byte, err error) {
 	}
 }
 
-// However the bytes of frames arrive, the frames come out.
+// The reader reassembles frames regardless of how the bytes are split across reads.
 func TestReaderFrames(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -47,7 +47,7 @@ func TestReaderFrames(t *testing.T) {
 		if len(wire) > 100_000 {
 			step = max(step, 1000)
 		}
-		got, err := readAll(link.NewReader(&steps{bytes.NewReader(wire), step}, 300_000))
+		got, err := readAll(link.NewReader(&chunkReader{bytes.NewReader(wire), step}, 300_000))
 		if err != io.EOF {
 			t.Fatalf("the end of the stream: got %v, want io.EOF", err)
 		}
@@ -57,15 +57,15 @@ func TestReaderFrames(t *testing.T) {
 	})
 }
 
-// steps returns at most so many bytes from each read.
-type steps struct {
+// chunkReader limits the number of bytes per read.
+type chunkReader struct {
 	io.Reader
-	most int
+	limit int
 }
 
-func (s *steps) Read(p []byte) (int, error) { return s.Reader.Read(p[:min(len(p), s.most)]) }
+func (s *chunkReader) Read(p []byte) (int, error) { return s.Reader.Read(p[:min(len(p), s.limit)]) }
 
-func TestReaderEnds(t *testing.T) {
+func TestReaderErrors(t *testing.T) {
 	t.Parallel()
 	whole := frame([]byte("hello"))
 	for _, c := range []struct {
@@ -77,13 +77,13 @@ func TestReaderEnds(t *testing.T) {
 		{"nothing", nil, 0, io.EOF},
 		{"between frames", whole, 1, io.EOF},
 		{"inside a header", append(whole[:len(whole):len(whole)], 0, 0), 1, io.ErrUnexpectedEOF},
-		{"after a header", claim(5), 0, io.ErrUnexpectedEOF},
+		{"after a header", header(5), 0, io.ErrUnexpectedEOF},
 		{"inside a body", whole[:len(whole)-1], 0, io.ErrUnexpectedEOF},
-		{"empty body", claim(0), 1, io.EOF},
+		{"empty body", header(0), 1, io.EOF},
 		{"limit", frame(body(100)), 1, io.EOF},
 		{"beyond the limit", frame(body(101)), 0, &link.CloseError{Code: link.CodeFrameTooLarge}},
-		{"largest claim", claim(math.MaxUint32), 0, &link.CloseError{Code: link.CodeFrameTooLarge}},
-		{"as a signed number", claim(1 << 31), 0, &link.CloseError{Code: link.CodeFrameTooLarge}},
+		{"largest length", header(math.MaxUint32), 0, &link.CloseError{Code: link.CodeFrameTooLarge}},
+		{"as a signed number", header(1 << 31), 0, &link.CloseError{Code: link.CodeFrameTooLarge}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -93,38 +93,38 @@ func TestReaderEnds(t *testing.T) {
 				t.Fatalf("got %d frames and %v, want %d and %v", len(got), err, c.frames, c.want)
 			}
 			if _, again := r.Next(); !errors.Is(again, c.want) {
-				t.Errorf("once more: got %v, want %v", again, c.want)
+				t.Errorf("second call: got %v, want %v", again, c.want)
 			}
 		})
 	}
 }
 
-// A length is a claim, and what it claims is not allocated before it has come.
+// The reader allocates memory for bytes that have arrived, not for the length that a header declares.
 //
 // defects: 51
-func TestReaderAllocatesWhatArrives(t *testing.T) {
+func TestReaderIgnoresDeclaredLengthForAllocation(t *testing.T) {
 	t.Parallel()
 	const limit = 256 << 20
 	for _, arrived := range []int{0, 10, 100_000, 5 << 20} {
-		r := link.NewReader(bytes.NewReader(append(claim(limit), make([]byte, arrived)...)), limit)
+		r := link.NewReader(bytes.NewReader(append(header(limit), make([]byte, arrived)...)), limit)
 		if _, err := r.Next(); err != io.ErrUnexpectedEOF {
 			t.Fatalf("got %v, want io.ErrUnexpectedEOF", err)
 		}
-		if most := 2*arrived + 128<<10; r.Held() > most {
-			t.Errorf("of %d bytes %d arrived: the reader holds %d, want at most %d", limit, arrived, r.Held(), most)
+		if want := 2*arrived + 128<<10; r.BufferCap() > want {
+			t.Errorf("of %d bytes %d arrived: the reader holds %d, want at most %d", limit, arrived, r.BufferCap(), want)
 		}
 	}
-	r := link.NewReader(bytes.NewReader(claim(limit+1)), limit)
-	before := r.Held()
+	r := link.NewReader(bytes.NewReader(header(limit+1)), limit)
+	before := r.BufferCap()
 	if _, err := r.Next(); link.CodeOf(err) != link.CodeFrameTooLarge {
 		t.Fatalf("got %v, want frame too large", err)
 	}
-	if r.Held() != before {
-		t.Errorf("a frame that is too long made the reader hold %d bytes, %d before", r.Held(), before)
+	if r.BufferCap() != before {
+		t.Errorf("a frame that is too large made the reader hold %d bytes, %d before", r.BufferCap(), before)
 	}
 }
 
-// A long frame is not paid for for ever.
+// The reader releases its buffer after a large frame.
 func TestReaderShrinks(t *testing.T) {
 	t.Parallel()
 	src, feed := io.Pipe()
@@ -135,19 +135,19 @@ func TestReaderShrinks(t *testing.T) {
 		feed.Close()
 	}()
 	if b, err := r.Next(); err != nil || len(b) != 8<<20 {
-		t.Fatalf("long frame: got %d bytes and %v", len(b), err)
+		t.Fatalf("large frame: got %d bytes and %v", len(b), err)
 	}
 	if b, err := r.Next(); err != nil || len(b) != 3 {
-		t.Fatalf("short frame: got %d bytes and %v", len(b), err)
+		t.Fatalf("small frame: got %d bytes and %v", len(b), err)
 	}
-	if r.Held() > 64<<10 {
-		t.Errorf("after a long frame the reader holds %d bytes", r.Held())
+	if r.BufferCap() > 64<<10 {
+		t.Errorf("after a large frame the reader holds %d bytes", r.BufferCap())
 	}
 }
 
 func TestReaderReady(t *testing.T) {
 	t.Parallel()
-	wire := slices.Concat(frame([]byte("one")), frame([]byte("two")), claim(10), []byte("half"))
+	wire := slices.Concat(frame([]byte("one")), frame([]byte("two")), header(10), []byte("half"))
 	r := link.NewReader(bytes.NewReader(wire), 100)
 	if r.Ready() {
 		t.Error("ready before the first read")
@@ -157,23 +157,23 @@ func TestReaderReady(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Ready() != ready {
-			t.Errorf("ready is %v with half a frame behind it", !ready)
+			t.Errorf("ready is %v with half a frame buffered", !ready)
 		}
 	}
 }
 
 func TestReaderWithoutProgress(t *testing.T) {
 	t.Parallel()
-	if _, err := link.NewReader(nothing{}, 100).Next(); err != io.ErrNoProgress {
+	if _, err := link.NewReader(emptyReader{}, 100).Next(); err != io.ErrNoProgress {
 		t.Errorf("got %v, want io.ErrNoProgress", err)
 	}
 }
 
-type nothing struct{}
+type emptyReader struct{}
 
-func (nothing) Read([]byte) (int, error) { return 0, nil }
+func (emptyReader) Read([]byte) (int, error) { return 0, nil }
 
-// An error that comes with the last bytes does not lose them.
+// Data that is returned together with an error is not lost.
 func TestReaderDataWithError(t *testing.T) {
 	t.Parallel()
 	got, err := readAll(link.NewReader(iotest.DataErrReader(bytes.NewReader(frame([]byte("last")))), 100))
@@ -196,7 +196,7 @@ func TestReaderIdle(t *testing.T) {
 			}
 		}()
 		start := time.Now()
-		// The ten bytes are an empty frame, another, and half the header of a third. None of them came late.
+		// The ten bytes are two empty frames and half of a third header. All of them arrive in time.
 		for range 2 {
 			if b, err := r.Next(); err != nil || len(b) != 0 {
 				t.Fatalf("a slow but steady peer: got %q and %v", b, err)
@@ -207,9 +207,9 @@ func TestReaderIdle(t *testing.T) {
 			t.Fatalf("a silent peer: got %v, want os.ErrDeadlineExceeded", err)
 		}
 		if silent := time.Since(start) - 5*idle/2; silent < idle*3/4 || silent > idle {
-			t.Errorf("gave up after %v of silence, want three quarters to all of %v", silent, idle)
+			t.Errorf("timed out after %v of silence, want three quarters to all of %v", silent, idle)
 		}
-		// Nothing is lost: the frame continues where it was.
+		// The partial frame is completed after the timeout.
 		go peer.Write([]byte{0, 3, 'e', 'n', 'd'})
 		if b, err := r.Next(); err != nil || string(b) != "end" {
 			t.Errorf("after the deadline: got %q and %v, want \"end\"", b, err)
@@ -217,25 +217,25 @@ func TestReaderIdle(t *testing.T) {
 	})
 }
 
-// FuzzReader feeds arbitrary bytes. Whatever they are, the reader returns frames that were there and then an error, and
-// holds no more than it must.
+// FuzzReader checks that for any input the reader returns only frames from that input, followed by an error, and that
+// its buffer stays bounded.
 func FuzzReader(f *testing.F) {
 	f.Add(frame([]byte("hello")), uint16(100), uint8(3))
 	f.Add(append(frame(body(100)), frame(body(101))...), uint16(100), uint8(0))
-	f.Add(claim(math.MaxUint32), uint16(math.MaxUint16), uint8(1))
-	f.Add(append(claim(60_000), body(5_000)...), uint16(60_000), uint8(200))
+	f.Add(header(math.MaxUint32), uint16(math.MaxUint16), uint8(1))
+	f.Add(append(header(60_000), body(5_000)...), uint16(60_000), uint8(200))
 	f.Add([]byte{0, 0, 0}, uint16(0), uint8(1))
 	f.Fuzz(func(t *testing.T, wire []byte, limit uint16, step uint8) {
-		r := link.NewReader(&steps{bytes.NewReader(wire), int(step) + 1}, int(limit))
+		r := link.NewReader(&chunkReader{bytes.NewReader(wire), int(step) + 1}, int(limit))
 		rest := wire
 		for {
 			b, err := r.Next()
-			if r.Held() > 2*len(wire)+128<<10 {
-				t.Fatalf("%d bytes of input made the reader hold %d", len(wire), r.Held())
+			if r.BufferCap() > 2*len(wire)+128<<10 {
+				t.Fatalf("%d bytes of input made the reader hold %d", len(wire), r.BufferCap())
 			}
 			if err == nil {
 				if len(b) > int(limit) || !bytes.HasPrefix(rest, frame(b)) {
-					t.Fatalf("a frame of %d bytes that was not there", len(b))
+					t.Fatalf("a frame of %d bytes that is not in the input", len(b))
 				}
 				rest = rest[len(b)+link.HeaderSize:]
 				continue

@@ -5,25 +5,24 @@ import (
 	"time"
 )
 
-// Stream is what a link needs of the transport below it: a reliable, ordered, bidirectional byte stream that can be
-// ended in order or torn down with a typed reason. Read and Write may run concurrently with each other; neither may run
-// concurrently with itself. The other methods are safe from any goroutine.
+// Stream is a reliable, ordered, bidirectional byte stream that can be closed gracefully or aborted with a [Code]. One
+// Read and one Write may run concurrently. All other methods are safe for concurrent use.
 type Stream interface {
 	io.Reader
 	io.Writer
 
-	// Calls that a deadline ends, pending ones included, fail with os.ErrDeadlineExceeded, and the stream stays usable.
-	// The zero time means no deadline.
+	// SetReadDeadline and SetWriteDeadline apply to pending and future calls. A call that times out fails with
+	// os.ErrDeadlineExceeded, and the stream remains usable. The zero time means no deadline.
 	SetReadDeadline(t time.Time) error
 	SetWriteDeadline(t time.Time) error
 
-	// CloseWrite ends this side's writing in order; the other side reads what was written and then io.EOF.
+	// CloseWrite closes the write direction. The peer reads the remaining data and then io.EOF.
 	CloseWrite() error
 
-	// Close ends both directions in order: what was written is still delivered, further reads fail.
+	// Close closes both directions. Written data is still delivered, and further reads fail.
 	Close() error
 
-	// Abort tears the stream down at once, losing what is under way. Both sides' pending and later calls fail with a
-	// *[CloseError] that carries code.
+	// Abort resets the stream immediately and discards data in flight. Pending and future calls on both sides fail with
+	// a *[CloseError] that carries code.
 	Abort(code Code) error
 }

@@ -14,19 +14,19 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// pipe is a stream without any buffer: a Write ends when all of it has been read on the other side, so a test decides how
-// fast the stream is. Deadlines are virtual time's in a synctest bubble.
+// pipe is an unbuffered stream. A Write returns when the other side has read all of it, so a test controls the speed of
+// the stream. In a synctest bubble, deadlines use virtual time.
 type pipe struct {
 	net.Conn
 
-	mu     sync.Mutex
-	writes []int     // sizes of the calls of Write
-	ended  bool      // CloseWrite was called
-	code   link.Code // of Abort
-	why    error     // what reads and writes fail with after Abort
+	mu          sync.Mutex
+	writes      []int     // sizes of the calls of Write
+	writeClosed bool      // CloseWrite was called
+	code        link.Code // passed to Abort
+	abortErr    error     // returned by reads and writes after Abort
 }
 
-// newPipe returns a stream and the other side of it.
+// newPipe returns both sides of a stream.
 func newPipe(t *testing.T) (*pipe, net.Conn) {
 	here, there := net.Pipe()
 	t.Cleanup(func() {
@@ -43,8 +43,8 @@ func (p *pipe) Write(b []byte) (int, error) {
 	n, err := p.Conn.Write(b)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil && p.why != nil {
-		err = p.why
+	if err != nil && p.abortErr != nil {
+		err = p.abortErr
 	}
 	return n, err
 }
@@ -52,28 +52,28 @@ func (p *pipe) Write(b []byte) (int, error) {
 func (p *pipe) CloseWrite() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.ended = true
-	return p.why
+	p.writeClosed = true
+	return p.abortErr
 }
 
 func (p *pipe) Abort(code link.Code) error { return p.abort(&link.CloseError{Code: code}) }
 
-// abort breaks the stream, from whichever side.
-func (p *pipe) abort(why *link.CloseError) error {
+// abort resets the stream on behalf of either side.
+func (p *pipe) abort(err *link.CloseError) error {
 	p.mu.Lock()
-	if p.why == nil {
-		p.why = why
-		p.code = why.Code
+	if p.abortErr == nil {
+		p.abortErr = err
+		p.code = err.Code
 	}
 	p.mu.Unlock()
 	return p.Conn.Close()
 }
 
-// state returns what has been done to the stream.
-func (p *pipe) state() (writes []int, ended bool, code link.Code) {
+// state returns the calls that the stream has recorded.
+func (p *pipe) state() (writes []int, writeClosed bool, code link.Code) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return append([]int(nil), p.writes...), p.ended, p.code
+	return append([]int(nil), p.writes...), p.writeClosed, p.code
 }
 
 // frame returns the wire form of a frame.
@@ -81,7 +81,7 @@ func frame(body []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
 
-// claim returns the header of a frame with a body of the given size.
-func claim(size uint32) []byte { return binary.BigEndian.AppendUint32(nil, size) }
+// header returns the header of a frame with a body of the given size.
+func header(size uint32) []byte { return binary.BigEndian.AppendUint32(nil, size) }
 
 func body(size int) []byte { return bytes.Repeat([]byte("m"), size) }

@@ -17,8 +17,8 @@ import (
 
 const maxFrame = 1 << 20
 
-// inBubble gives fn a writer to a pipe, in virtual time. The writer has ended when fn returns.
-func inBubble(t *testing.T, cfg link.WriterConfig, fn func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn)) {
+// withWriter runs fn in virtual time with a writer to a pipe, and aborts the writer afterwards.
+func withWriter(t *testing.T, cfg link.WriterConfig, fn func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		p, peer := newPipe(t)
@@ -38,17 +38,17 @@ func write(t *testing.T, w *link.Writer, body []byte) {
 	}
 }
 
-// While one frame is on its way, the following ones gather, and travel together.
+// Frames that are appended during a write are sent together in the next write.
 func TestWriterBatches(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		write(t, w, []byte("first"))
-		synctest.Wait() // it is handed to the stream, where it is not read
+		synctest.Wait() // the write blocks because the peer is not reading
 		for i := range 1000 {
 			write(t, w, binary.BigEndian.AppendUint64(nil, uint64(i)))
 		}
 		if want := 1000 * (8 + link.HeaderSize); w.Waiting() != want {
-			t.Errorf("%d bytes wait, want %d", w.Waiting(), want)
+			t.Errorf("%d bytes are buffered, want %d", w.Waiting(), want)
 		}
 		r := link.NewReader(peer, maxFrame)
 		if b, err := r.Next(); err != nil || string(b) != "first" {
@@ -65,40 +65,40 @@ func TestWriterBatches(t *testing.T) {
 			t.Errorf("1001 frames took writes of %v bytes, want two writes", writes)
 		}
 		if w.Waiting() != 0 {
-			t.Errorf("%d bytes wait after all was read", w.Waiting())
+			t.Errorf("%d bytes are buffered after all was read", w.Waiting())
 		}
 	})
 }
 
-// What may wait is bounded: then Append waits too, and TryAppend refuses.
+// When the buffer is full, Append blocks and TryAppend fails.
 func TestWriterFull(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{Buffer: 1000, Timeout: -1}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
-		write(t, w, []byte("on its way"))
+	withWriter(t, link.WriterConfig{Buffer: 1000, Timeout: -1}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+		write(t, w, []byte("in flight"))
 		synctest.Wait()
 		frames := 0
 		for w.TryAppend(func(dst []byte) []byte { return append(dst, body(96)...) }) {
 			frames++
 		}
 		if frames != 10 {
-			t.Errorf("%d frames of 100 bytes were taken into 1000 bytes, want 10", frames)
+			t.Errorf("%d frames of 100 bytes fit into 1000 bytes, want 10", frames)
 		}
 
-		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, errors.New("no patience"))
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, errors.New("too slow"))
 		defer cancel()
 		start := time.Now()
-		if err := w.Write(ctx, body(1)); err == nil || err.Error() != "no patience" {
-			t.Errorf("write into a full buffer: got %v, want the cause of the context's end", err)
+		if err := w.Write(ctx, body(1)); err == nil || err.Error() != "too slow" {
+			t.Errorf("write into a full buffer: got %v, want the context's cause", err)
 		}
 		if took := time.Since(start); took != time.Second {
 			t.Errorf("waited %v for room, want one second", took)
 		}
 		if w.Waiting() != 1000 {
-			t.Errorf("%d bytes wait, want 1000: a refused frame must not be sent", w.Waiting())
+			t.Errorf("%d bytes are buffered, want 1000: a rejected frame must not be sent", w.Waiting())
 		}
 
 		done := make(chan error, 1)
-		go func() { done <- w.Write(t.Context(), []byte("patient")) }()
+		go func() { done <- w.Write(t.Context(), []byte("blocked")) }()
 		synctest.Wait()
 		r := link.NewReader(peer, maxFrame)
 		for range 1 + frames {
@@ -109,16 +109,16 @@ func TestWriterFull(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Errorf("write after room was made: %v", err)
 		}
-		if b, err := r.Next(); err != nil || string(b) != "patient" {
+		if b, err := r.Next(); err != nil || string(b) != "blocked" {
 			t.Errorf("got %q and %v", b, err)
 		}
 	})
 }
 
-// A frame larger than the buffer can be sent when nothing else waits.
-func TestWriterFrameBeyondBuffer(t *testing.T) {
+// A frame larger than the buffer can be sent if the buffer is empty.
+func TestWriterFrameLargerThanBuffer(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{Buffer: 10}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{Buffer: 10}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		go func() {
 			for range 3 {
 				w.Write(t.Context(), body(500))
@@ -135,15 +135,15 @@ func TestWriterFrameBeyondBuffer(t *testing.T) {
 
 func TestWriterFrameTooLarge(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{MaxFrame: 100}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{MaxFrame: 100}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		if err := w.Write(t.Context(), body(101)); link.CodeOf(err) != link.CodeFrameTooLarge {
 			t.Errorf("got %v, want frame too large", err)
 		}
 		if w.TryAppend(func(dst []byte) []byte { return append(dst, body(101)...) }) {
-			t.Error("TryAppend took a frame that is too large")
+			t.Error("TryAppend accepted a frame that is too large")
 		}
 		if w.Waiting() != 0 {
-			t.Errorf("%d bytes of it wait", w.Waiting())
+			t.Errorf("%d bytes of the frame are buffered", w.Waiting())
 		}
 		write(t, w, body(100))
 		if b, err := link.NewReader(peer, 100).Next(); err != nil || len(b) != 100 {
@@ -152,10 +152,10 @@ func TestWriterFrameTooLarge(t *testing.T) {
 	})
 }
 
-// A stream that takes nothing is given up with a reason, and so are all who wait for room.
+// A stuck stream is aborted with a timeout, and blocked callers fail with the same error.
 func TestWriterStuck(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{Buffer: 10, Timeout: 3 * time.Second}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{Buffer: 10, Timeout: 3 * time.Second}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		write(t, w, body(100))
 		synctest.Wait()
 		write(t, w, body(100))
@@ -164,7 +164,7 @@ func TestWriterStuck(t *testing.T) {
 			t.Errorf("write that waited for room: got %v, want a timeout", err)
 		}
 		if took := time.Since(start); took != 3*time.Second {
-			t.Errorf("gave up after %v, want 3s", took)
+			t.Errorf("timed out after %v, want 3s", took)
 		}
 		<-w.Done()
 		if _, _, code := p.state(); code != link.CodeTimeout {
@@ -176,10 +176,10 @@ func TestWriterStuck(t *testing.T) {
 	})
 }
 
-// A stream that is slow but moves is not stuck, however much waits for it.
+// A slow stream that makes progress does not time out, regardless of the backlog.
 func TestWriterSlow(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{MaxFrame: 2 << 20, Timeout: 3 * time.Second}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{MaxFrame: 2 << 20, Timeout: 3 * time.Second}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		write(t, w, body(1<<20))
 		got := 0
 		for got < 1<<20 {
@@ -191,14 +191,14 @@ func TestWriterSlow(t *testing.T) {
 			}
 		}
 		if w.Err() != nil {
-			t.Errorf("the writer ended: %v", w.Err())
+			t.Errorf("the writer failed: %v", w.Err())
 		}
 	})
 }
 
 func TestWriterClose(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		write(t, w, []byte("one"))
 		write(t, w, []byte("two"))
 		closed := make(chan error, 2)
@@ -210,7 +210,7 @@ func TestWriterClose(t *testing.T) {
 			t.Errorf("write after Close: got %v, want ErrClosed", err)
 		}
 		if w.TryAppend(func(dst []byte) []byte { return dst }) {
-			t.Error("TryAppend after Close took a frame")
+			t.Error("TryAppend after Close accepted a frame")
 		}
 		r := link.NewReader(peer, maxFrame)
 		for _, want := range []string{"one", "two"} {
@@ -223,35 +223,35 @@ func TestWriterClose(t *testing.T) {
 				t.Errorf("Close: %v", err)
 			}
 		}
-		if _, ended, _ := p.state(); !ended || w.Err() != nil {
-			t.Errorf("after Close: writing ended %v, error %v", ended, w.Err())
+		if _, writeClosed, _ := p.state(); !writeClosed || w.Err() != nil {
+			t.Errorf("after Close: CloseWrite called: %v, error %v", writeClosed, w.Err())
 		}
 	})
 }
 
-// Close waits no longer than it is told to.
-func TestWriterCloseImpatient(t *testing.T) {
+// Close returns when its context is done.
+func TestWriterCloseTimeout(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		write(t, w, []byte("this is not read"))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		start := time.Now()
 		if err := w.Close(ctx); link.CodeOf(err) != link.CodeCancelled {
-			t.Errorf("Close: got %v, want cancelled", err)
+			t.Errorf("Close: got %v, want CodeCancelled", err)
 		}
 		if took := time.Since(start); took != time.Second {
 			t.Errorf("Close took %v, want a second", took)
 		}
-		if _, ended, code := p.state(); ended || code != link.CodeCancelled {
-			t.Errorf("writing ended in order %v, aborted with %v", ended, code)
+		if _, writeClosed, code := p.state(); writeClosed || code != link.CodeCancelled {
+			t.Errorf("CloseWrite called: %v, aborted with %v", writeClosed, code)
 		}
 	})
 }
 
 func TestWriterAbort(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{Buffer: 10}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{Buffer: 10}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		write(t, w, body(100))
 		synctest.Wait()
 		write(t, w, body(100))
@@ -262,7 +262,7 @@ func TestWriterAbort(t *testing.T) {
 		select {
 		case <-w.Done():
 		default:
-			t.Error("Abort returned before the writer's goroutine ended")
+			t.Error("Abort returned before the writer's goroutine exited")
 		}
 		if err := <-waiting; link.CodeOf(err) != link.CodeStreamTooSlow {
 			t.Errorf("a write that waited: got %v", err)
@@ -277,10 +277,10 @@ func TestWriterAbort(t *testing.T) {
 	})
 }
 
-// The writer ends with the reason that the other side gave.
-func TestWriterBroken(t *testing.T) {
+// The writer fails with the code that the peer sent.
+func TestWriterAbortedByPeer(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		write(t, w, body(100))
 		synctest.Wait()
 		p.abort(&link.CloseError{Code: link.CodeOverloaded, Remote: true})
@@ -290,34 +290,34 @@ func TestWriterBroken(t *testing.T) {
 			t.Errorf("got %v, want overloaded by the peer", w.Err())
 		}
 		if err := w.Close(t.Context()); link.CodeOf(err) != link.CodeOverloaded {
-			t.Errorf("Close: got %v, want why the writer ended", err)
+			t.Errorf("Close: got %v, want the error of the writer", err)
 		}
 	})
 }
 
-// A writer that sent much at one time and sends little now gives the memory back.
+// The writer releases its large buffers when the traffic drops.
 func TestWriterShrinks(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		go io.Copy(io.Discard, peer)
-		var most int
+		var peak int
 		for _, size := range []int{maxFrame, maxFrame, 100} {
 			for range 20 {
 				write(t, w, body(size))
 				synctest.Wait()
-				most = max(most, w.Held())
+				peak = max(peak, w.BufferCap())
 			}
 		}
-		if most < maxFrame {
-			t.Errorf("a busy writer holds %d bytes: it should keep its buffers", most)
+		if peak < maxFrame {
+			t.Errorf("a busy writer holds %d bytes: it should keep its buffers", peak)
 		}
-		if w.Held() > 128<<10 {
-			t.Errorf("a quiet writer holds %d bytes", w.Held())
+		if w.BufferCap() > 128<<10 {
+			t.Errorf("an idle writer holds %d bytes", w.BufferCap())
 		}
 	})
 }
 
-// Frames of one caller arrive in its order, whole, whatever others do.
+// The frames of each caller arrive intact and in order.
 func TestWriterConcurrently(t *testing.T) {
 	t.Parallel()
 	const callers, each = 8, 500
@@ -358,7 +358,7 @@ func TestWriterConcurrently(t *testing.T) {
 	}
 }
 
-// A frame of 64 bytes into a stream that costs nothing: what the link itself costs.
+// BenchmarkWriter measures the overhead of a 64-byte frame on a stream that discards its data.
 func BenchmarkWriter(b *testing.B) {
 	w := link.NewWriter(discard{}, link.WriterConfig{MaxFrame: maxFrame})
 	frame := body(64)
@@ -384,25 +384,25 @@ func (discard) CloseWrite() error                { return nil }
 func (discard) Close() error                     { return nil }
 func (discard) Abort(link.Code) error            { return nil }
 
-// source has a number of frames, each with a long run of bytes if it is to.
+// source produces a number of frames, each followed by an optional payload.
 type source struct {
-	name   string
-	frames int
-	run    []byte
+	name    string
+	frames  int
+	payload []byte
 }
 
 func (s *source) Fill(b *link.Batch) (more bool) {
 	b.Frame(func(dst []byte) []byte { return append(dst, s.name...) })
 	b.Extend([]byte("+"))
-	b.Extend(s.run)
+	b.Extend(s.payload)
 	s.frames--
 	return s.frames > 0
 }
 
-// Sources take turns, their frames are whole, and Close waits for all of them.
+// Sources are served round-robin, their frames arrive intact, and Close waits for all of them.
 func TestWriterSources(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		write(t, w, []byte("first"))
 		synctest.Wait()
 		long := body(200 << 10)
@@ -423,10 +423,10 @@ func TestWriterSources(t *testing.T) {
 	})
 }
 
-// A frame does not wait until each of many sources has had its turn.
+// An appended frame does not wait for a full round of many sources.
 func TestWriterFramesBetweenSources(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		long := body(40 << 10)
 		for range 100 {
 			w.Enlist(&source{"long", 3, long})
@@ -452,20 +452,20 @@ func TestWriterFramesBetweenSources(t *testing.T) {
 	})
 }
 
-// A peer that does not read frames that must not be lost is given up, without waiting.
+// Control aborts the stream instead of blocking when the peer does not read.
 func TestWriterControl(t *testing.T) {
 	t.Parallel()
-	inBubble(t, link.WriterConfig{Buffer: 100}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
+	withWriter(t, link.WriterConfig{Buffer: 100}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		control := func() bool { return w.Control(func(dst []byte) []byte { return append(dst, body(96)...) }) }
 		if !control() {
-			t.Error("the first was refused")
+			t.Error("the first control frame was rejected")
 		}
 		synctest.Wait()
 		if !control() || w.TryAppend(func(dst []byte) []byte { return dst }) || !control() {
-			t.Error("there is no room left for frames that must not be lost, or for others")
+			t.Error("a full buffer must accept control frames and reject other frames")
 		}
 		if control() {
-			t.Error("the fourth was not refused")
+			t.Error("the fourth control frame was accepted")
 		}
 		if _, _, code := p.state(); code != link.CodeOverloaded {
 			t.Errorf("the stream was aborted with %v, want overloaded", code)

@@ -1,4 +1,4 @@
-// Package logqueue keeps a log that blocks, such as a full pipe that nothing reads, from blocking the code that logs.
+// Package logqueue decouples logging from a handler that may block, such as a handler that writes to a full pipe.
 package logqueue
 
 import (
@@ -9,47 +9,48 @@ import (
 )
 
 const (
-	// most is how many records wait for the handler. Half of the places are for warnings and errors.
-	most = 1024
-	// patience is how long the caller of a warning or an error waits until the handler has it, so that the reason is in
-	// the log of a program that ends because of it.
-	patience = 50 * time.Millisecond
-	// flushLimit bounds Flush.
-	flushLimit = time.Second
+	// maxQueued is the capacity of the queue in records. Half of it is reserved for warnings and errors.
+	maxQueued = 1024
+	// deliveryTimeout limits how long logging a warning or an error waits for the handler. The wait ensures that the
+	// record is in the log if the program exits right afterwards.
+	deliveryTimeout = 50 * time.Millisecond
+	// flushTimeout limits Flush.
+	flushTimeout = time.Second
 )
 
-// Queue passes records on to a handler one by one, in their order. Records that find no place, since the handler blocks
-// or is too slow, are dropped and counted. Behind the last one that waited a warning says how many they were.
+// Queue passes records to a handler one at a time, in order. If the handler blocks or is too slow and the queue fills
+// up, further records are dropped. When the queue has drained, a warning reports their number.
 //
-// A goroutine runs while there are records. It ends with the last one, or when a handler that blocks returns.
+// A goroutine runs while records are queued. It cannot exit while the handler blocks.
 type Queue struct {
-	base    slog.Handler // for the warning about dropped records
-	dropped func()
+	base   slog.Handler // receives the warning about dropped records
+	onDrop func()
 
-	mu      sync.Mutex
-	waiting []item
-	missing int           // records dropped of which no warning tells yet
-	behind  bool          // a caller has waited in vain: none waits until the queue is empty
-	empty   chan struct{} // closed when the handler has all records; nil: it has them now
+	// mu guards the following fields.
+	mu         sync.Mutex
+	queued     []item
+	unreported int           // number of dropped records that have not been reported yet
+	slow       bool          // a caller has timed out, so callers do not wait until the queue has drained
+	drained    chan struct{} // closed when the queue has drained; nil if the goroutine is not running
 }
 
-// item is a record that waits, with the handler that has its attributes and groups.
+// item is a queued record, with the handler that holds its attributes and groups.
 type item struct {
-	ctx    context.Context
-	to     slog.Handler
-	record slog.Record
-	passed chan struct{} // closed when the handler has the record; nil: no caller waits
+	ctx     context.Context
+	handler slog.Handler
+	record  slog.Record
+	handled chan struct{} // closed when the handler has returned; nil if no caller is waiting
 }
 
-// New returns a queue in front of a handler. dropped is called for each record that is dropped; nil: not.
+// New returns a queue in front of a handler. If dropped is not nil, it is called for each dropped record.
 func New(next slog.Handler, dropped func()) *Queue {
 	if dropped == nil {
 		dropped = func() {}
 	}
-	return &Queue{base: next, dropped: dropped}
+	return &Queue{base: next, onDrop: dropped}
 }
 
-// Handler returns the handler to log to. It asks the handler behind the queue at once which levels are enabled.
+// Handler returns the handler that writes to the queue. Its Enabled method calls the underlying handler directly.
 func (q *Queue) Handler() slog.Handler { return handler{q, q.base} }
 
 type handler struct {
@@ -65,47 +66,47 @@ func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 }
 func (h handler) WithGroup(name string) slog.Handler { return handler{h.queue, h.next.WithGroup(name)} }
 
-// Handle never returns the error of the handler behind the queue.
+// Handle queues the record. It does not return errors of the underlying handler.
 func (h handler) Handle(ctx context.Context, r slog.Record) error {
-	i := item{ctx: context.WithoutCancel(ctx), to: h.next, record: r.Clone()}
-	if !h.queue.add(&i) || i.passed == nil {
+	i := item{ctx: context.WithoutCancel(ctx), handler: h.next, record: r.Clone()}
+	if !h.queue.add(&i) || i.handled == nil {
 		return nil
 	}
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(deliveryTimeout)
 	defer timer.Stop()
 	select {
-	case <-i.passed:
+	case <-i.handled:
 	case <-timer.C:
-		h.queue.fellBehind()
+		h.queue.markSlow()
 	}
 	return nil
 }
 
-// add queues a record, and reports whether there was a place for it.
+// add queues a record. It returns false if the record was dropped.
 func (q *Queue) add(i *item) bool {
 	urgent := i.record.Level >= slog.LevelWarn
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.waiting) >= most || len(q.waiting) >= most/2 && !urgent {
-		q.missing++
-		q.dropped()
+	if len(q.queued) >= maxQueued || len(q.queued) >= maxQueued/2 && !urgent {
+		q.unreported++
+		q.onDrop()
 		return false
 	}
-	if urgent && !q.behind {
-		i.passed = make(chan struct{})
+	if urgent && !q.slow {
+		i.handled = make(chan struct{})
 	}
-	q.waiting = append(q.waiting, *i)
-	if q.empty == nil {
-		q.empty = make(chan struct{})
+	q.queued = append(q.queued, *i)
+	if q.drained == nil {
+		q.drained = make(chan struct{})
 		go q.run()
 	}
 	return true
 }
 
-func (q *Queue) fellBehind() {
+func (q *Queue) markSlow() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.behind = q.empty != nil
+	q.slow = q.drained != nil
 }
 
 func (q *Queue) run() {
@@ -114,48 +115,48 @@ func (q *Queue) run() {
 		if !ok {
 			return
 		}
-		i.to.Handle(i.ctx, i.record)
-		if i.passed != nil {
-			close(i.passed)
+		i.handler.Handle(i.ctx, i.record)
+		if i.handled != nil {
+			close(i.handled)
 		}
 	}
 }
 
-// next takes the next record out of the queue, or makes the warning about dropped ones. It reports false when there is
-// none, which ends the goroutine.
+// next dequeues a record, or creates the warning about dropped records. It returns false if there is nothing to log, in
+// which case the goroutine must exit.
 func (q *Queue) next() (item, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
-	case len(q.waiting) > 0:
-	case q.missing > 0:
+	case len(q.queued) > 0:
+	case q.unreported > 0:
 		r := slog.NewRecord(time.Now(), slog.LevelWarn, "log lines dropped: the log blocked or was too slow", 0)
-		r.AddAttrs(slog.Int("lines", q.missing))
-		q.missing = 0
-		return item{ctx: context.Background(), to: q.base, record: r}, true
+		r.AddAttrs(slog.Int("lines", q.unreported))
+		q.unreported = 0
+		return item{ctx: context.Background(), handler: q.base, record: r}, true
 	default:
-		close(q.empty)
-		q.empty, q.waiting, q.behind = nil, nil, false
+		close(q.drained)
+		q.drained, q.queued, q.slow = nil, nil, false
 		return item{}, false
 	}
-	i := q.waiting[0]
-	q.waiting[0] = item{}
-	q.waiting = q.waiting[1:]
+	i := q.queued[0]
+	q.queued[0] = item{}
+	q.queued = q.queued[1:]
 	return i, true
 }
 
-// Flush waits until the handler has all records, a second at most.
+// Flush waits up to a second for the queue to drain. It does nothing on a nil Queue.
 func (q *Queue) Flush() {
 	if q == nil {
 		return
 	}
 	q.mu.Lock()
-	empty := q.empty
+	empty := q.drained
 	q.mu.Unlock()
 	if empty == nil {
 		return
 	}
-	timer := time.NewTimer(flushLimit)
+	timer := time.NewTimer(flushTimeout)
 	defer timer.Stop()
 	select {
 	case <-empty:

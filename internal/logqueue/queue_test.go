@@ -11,24 +11,26 @@ import (
 	"time"
 )
 
-// valve is a handler that writes text, and waits while it is shut, as a pipe that nothing reads.
-type valve struct {
+// gatedHandler is a text handler that blocks, like a full pipe, until its gate is opened.
+type gatedHandler struct {
 	slog.Handler
-	open chan struct{} // closed: it writes
+	open chan struct{} // close it to unblock the handler
 }
 
-func (v valve) Handle(ctx context.Context, r slog.Record) error {
+func (v gatedHandler) Handle(ctx context.Context, r slog.Record) error {
 	<-v.open
 	return v.Handler.Handle(ctx, r)
 }
 
-func (v valve) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return valve{v.Handler.WithAttrs(attrs), v.open}
+func (v gatedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return gatedHandler{v.Handler.WithAttrs(attrs), v.open}
 }
-func (v valve) WithGroup(name string) slog.Handler { return valve{v.Handler.WithGroup(name), v.open} }
+func (v gatedHandler) WithGroup(name string) slog.Handler {
+	return gatedHandler{v.Handler.WithGroup(name), v.open}
+}
 
-// newValve returns a handler that is shut, and what it has written, without times.
-func newValve() (valve, *bytes.Buffer) {
+// newGatedHandler returns a blocked handler and its output, which omits timestamps.
+func newGatedHandler() (gatedHandler, *bytes.Buffer) {
 	out := new(bytes.Buffer)
 	noTime := func(groups []string, a slog.Attr) slog.Attr {
 		if len(groups) == 0 && a.Key == slog.TimeKey {
@@ -36,14 +38,15 @@ func newValve() (valve, *bytes.Buffer) {
 		}
 		return a
 	}
-	return valve{slog.NewTextHandler(out, &slog.HandlerOptions{ReplaceAttr: noTime}), make(chan struct{})}, out
+	return gatedHandler{slog.NewTextHandler(out, &slog.HandlerOptions{ReplaceAttr: noTime}), make(chan struct{})}, out
 }
 
-// Lines keep their order, attributes and groups. A warning is written when the call returns, others after Flush.
+// Records keep their order, attributes and groups. A warning has been written when the call returns, and other records
+// after Flush.
 func TestLinesInOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		v, out := newValve()
+		v, out := newGatedHandler()
 		close(v.open)
 		q := New(v, nil)
 		log := slog.New(q.Handler())
@@ -64,28 +67,28 @@ func TestLinesInOrder(t *testing.T) {
 	})
 }
 
-// A handler that blocks holds up one warning, for a moment, and nothing else. What does not fit is dropped, warnings
-// last, and the log tells how much when it is read again.
+// A blocked handler briefly delays one warning and nothing else. Excess records are dropped, warnings last, and their
+// number is logged when the handler unblocks.
 func TestBlockedHandler(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		v, out := newValve()
+		v, out := newGatedHandler()
 		dropped := 0
 		q := New(v, func() { dropped++ })
 		log := slog.New(q.Handler())
-		begin := time.Now()
+		start := time.Now()
 		for i := range 2000 {
 			log.Info("info", "i", i)
 			if i == 0 {
-				synctest.Wait() // the handler has the first
+				synctest.Wait() // the handler has received the first record
 			}
 		}
 		for i := range 100 {
 			log.Warn("warn", "i", i)
 		}
 		q.Flush()
-		if took := time.Since(begin); took > patience+flushLimit {
-			t.Errorf("the log holds its callers up for %v", took)
+		if took := time.Since(start); took > deliveryTimeout+flushTimeout {
+			t.Errorf("logging blocked for %v", took)
 		}
 		close(v.open)
 		q.Flush()
@@ -101,12 +104,12 @@ func TestBlockedHandler(t *testing.T) {
 		if strings.Join(lines[:last], "\n") != strings.Join(want, "\n") {
 			t.Errorf("%d lines, not the first %d and all warnings", last, len(want))
 		}
-		if dropped != 2000-1-most/2 || !strings.HasSuffix(lines[last], fmt.Sprint("lines=", dropped)) {
+		if dropped != 2000-1-maxQueued/2 || !strings.HasSuffix(lines[last], fmt.Sprint("lines=", dropped)) {
 			t.Errorf("%d lines were dropped, and the last line is %q", dropped, lines[last])
 		}
 		log.Warn("as before")
 		if !strings.HasSuffix(out.String(), "msg=\"as before\"\n") {
-			t.Error("a warning is not written at once after the log was read again")
+			t.Error("a warning is not written synchronously after the handler unblocked")
 		}
 	})
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// Usage is the memory of the process at one moment.
+// Usage is a snapshot of the memory usage of the process.
 type Usage struct {
-	Live   uint64 // bytes of the heap that the latest garbage collection found in use
-	Peak   uint64 // bytes that the heap needs until the next garbage collection
+	Live   uint64 // live heap after the last garbage collection, in bytes
+	Peak   uint64 // heap size at which the next garbage collection runs, in bytes
 	Limit  uint64 // bytes; zero if no limit is known
-	Source string // of the limit: "GOMEMLIMIT", "cgroup" or "physical memory"
+	Source string // origin of Limit: "GOMEMLIMIT", "cgroup" or "physical memory"
 }
 
 // Read returns the current usage. It is safe for concurrent use. Only the first call reads files.

@@ -1,6 +1,7 @@
-// Package metric makes and registers the series of a node's parts, such as mosaik_discovery_catalog_syncs_total.
+// Package metric creates and registers the Prometheus metrics of a node's subsystems, such as
+// mosaik_discovery_catalog_syncs_total.
 //
-// Nodes of one network in a process that share a registerer share their series too, which then add up.
+// Nodes in one process that share a network and a registerer also share their series, so their values add up.
 package metric
 
 import (
@@ -14,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// Part makes the series of one part of a node. All have the constant label network. It is for one goroutine; what it
-// makes is for any.
+// Subsystem creates the metrics of one subsystem of a node. All of them have the constant label "network". A Subsystem
+// is not safe for concurrent use, but its metrics are.
 type Part struct {
 	reg    prometheus.Registerer
 	prefix string
@@ -23,57 +24,58 @@ type Part struct {
 	errs   []error
 }
 
-// Of returns the part whose series are called mosaik_name_ and what they count. Their label network is what [Label]
-// makes of the network's name. Without a registerer the series are kept, but not shown.
+// New returns a subsystem whose metric names start with mosaik_<name>_. network is the label value; see [Label]. If reg
+// is nil, the metrics work but are not exported.
 func Of(reg prometheus.Registerer, name, network string) *Part {
 	return &Part{reg: reg, prefix: "mosaik_" + name + "_", labels: prometheus.Labels{"network": network}}
 }
 
-// Label returns what people call a thing: its name, if it has one, or the beginning of its id.
-func Label(name string, of id.ID) string {
-	return cmp.Or(names.Clean(name), of.Short())
+// Label returns the label value for an object: its name, or its short id if it has no name.
+func Label(name string, objectID id.ID) string {
+	return cmp.Or(names.Clean(name), objectID.Short())
 }
 
-// Counter makes a counter without labels of its own.
+// Counter creates a counter without variable labels.
 func (p *Part) Counter(name, help string) prometheus.Counter {
 	return Register(p, prometheus.NewCounter(prometheus.CounterOpts{Name: p.prefix + name, Help: help, ConstLabels: p.labels}))
 }
 
-// CounterVec makes counters that differ in labels.
+// CounterVec creates a counter with the given variable labels.
 func (p *Part) CounterVec(name, help string, labels ...string) *prometheus.CounterVec {
 	return Register(p, prometheus.NewCounterVec(prometheus.CounterOpts{Name: p.prefix + name, Help: help, ConstLabels: p.labels}, labels))
 }
 
-// Gauge makes a gauge without labels of its own. Nodes that share it must add to it, rather than set it.
+// Gauge creates a gauge without variable labels. Nodes that share it must use Add instead of Set.
 func (p *Part) Gauge(name, help string) prometheus.Gauge {
 	return Register(p, prometheus.NewGauge(prometheus.GaugeOpts{Name: p.prefix + name, Help: help, ConstLabels: p.labels}))
 }
 
-// GaugeVec makes gauges that differ in labels.
+// GaugeVec creates a gauge with the given variable labels.
 func (p *Part) GaugeVec(name, help string, labels ...string) *prometheus.GaugeVec {
 	return Register(p, prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: p.prefix + name, Help: help, ConstLabels: p.labels}, labels))
 }
 
-// Histogram makes a histogram with buckets of these upper bounds.
+// Histogram creates a histogram with the given upper bounds.
 func (p *Part) Histogram(name, help string, buckets []float64) prometheus.Histogram {
 	return Register(p, prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: p.prefix + name, Help: help, ConstLabels: p.labels, Buckets: buckets,
 	}))
 }
 
-// HistogramVec makes histograms with buckets of these upper bounds that differ in labels.
+// HistogramVec creates a histogram with the given upper bounds and variable labels.
 func (p *Part) HistogramVec(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 	return Register(p, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: p.prefix + name, Help: help, ConstLabels: p.labels, Buckets: buckets,
 	}, labels))
 }
 
-// Desc describes a series that a collector of the part shows.
+// Desc returns a descriptor for a custom collector of the subsystem.
 func (p *Part) Desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc(p.prefix+name, help, labels, p.labels)
 }
 
-// Register registers a collector, or returns the equal one that is registered already.
+// Register registers c and returns it. If an equal collector is already registered, it returns that collector instead.
+// [Subsystem.Err] reports failures.
 func Register[C prometheus.Collector](p *Part, c C) C {
 	if p.reg == nil {
 		return c
@@ -90,7 +92,7 @@ func Register[C prometheus.Collector](p *Part, c C) C {
 	return c
 }
 
-// Err says which series the registerer has refused, nil if none: something else in the program has their names.
+// Err returns the registration errors, or nil. Registration fails if the program already uses a metric's name.
 func (p *Part) Err() error {
 	if err := errors.Join(p.errs...); err != nil {
 		return fmt.Errorf("metrics: %w", err)

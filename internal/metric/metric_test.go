@@ -14,8 +14,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// all makes one of each.
-func all(p *metric.Part) (prometheus.Counter, prometheus.Gauge) {
+// createAll creates a metric of each type.
+func createAll(p *metric.Part) (prometheus.Counter, prometheus.Gauge) {
 	c, g := p.Counter("syncs", "Syncs."), p.Gauge("peers", "Peers.")
 	p.CounterVec("refused", "Refusals.", "reason").WithLabelValues("busy").Inc()
 	p.GaugeVec("consumers", "Consumers.", "stream").WithLabelValues("s").Add(2)
@@ -23,13 +23,13 @@ func all(p *metric.Part) (prometheus.Counter, prometheus.Gauge) {
 	return c, g
 }
 
-// Two nodes of one network add up to one set of series, with full names and the network; another network has its own.
+// Two nodes of one network share a set of series. Another network has a separate set.
 func TestNodesShareSeries(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
 	for _, network := range []string{"one", "one", "two"} {
 		p := metric.Of(reg, "part", network)
-		c, g := all(p)
+		c, g := createAll(p)
 		c.Inc()
 		g.Add(3)
 		if err := p.Err(); err != nil {
@@ -66,11 +66,11 @@ func TestNodesShareSeries(t *testing.T) {
 	}
 }
 
-// Metrics work without a registry, and a name that is taken is reported.
-func TestRefusedSeries(t *testing.T) {
+// Metrics work without a registerer, and a name collision is reported.
+func TestNameCollision(t *testing.T) {
 	t.Parallel()
 	p := metric.Of(nil, "part", "one")
-	c, _ := all(p)
+	c, _ := createAll(p)
 	c.Inc()
 	if err := p.Err(); err != nil {
 		t.Errorf("without a registerer: %v", err)
@@ -78,10 +78,10 @@ func TestRefusedSeries(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.NewCounter(prometheus.CounterOpts{Name: "mosaik_part_syncs", Help: "Something else."}))
 	p = metric.Of(reg, "part", "one")
-	c, _ = all(p)
+	c, _ = createAll(p)
 	c.Inc()
 	if err := p.Err(); err == nil || !strings.Contains(err.Error(), "mosaik_part_syncs") {
-		t.Errorf("a name that is taken: %v", err)
+		t.Errorf("a name collision: %v", err)
 	}
 	families, err := reg.Gather()
 	if err != nil {
@@ -92,30 +92,31 @@ func TestRefusedSeries(t *testing.T) {
 		found = found || f.GetName() == "mosaik_part_peers"
 	}
 	if !found {
-		t.Error("the other series are not there")
+		t.Error("the other series are missing")
 	}
 }
 
-// thing has a counter and a gauge.
-type thing struct{ sent, open metric.Number }
+// object has a counter and a gauge.
+type object struct{ sent, open metric.Number }
 
-// Things of one label add up, over all nodes that share the registerer, and the series end with the last of them.
-func TestSetFollowsItsThings(t *testing.T) {
+// Objects with the same key add up across all nodes that share the registerer. Their series disappear with the last
+// object.
+func TestSetAddAndRemove(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
-	set := func() *metric.Set[thing] {
-		part := metric.Of(reg, "things", "net")
-		s := metric.NewSet[thing](part, "name")
-		s.Counter("sent", "Sent.", func(x *thing) *metric.Number { return &x.sent })
-		s.Gauge("open", "Open.", func(x *thing) *metric.Number { return &x.open })
-		s = metric.Register(part, s)
-		if err := part.Err(); err != nil {
+	set := func() *metric.Set[object] {
+		sub := metric.Of(reg, "things", "net")
+		s := metric.NewSet[object](sub, "name")
+		s.Counter("sent", "Sent.", func(x *object) *metric.Number { return &x.sent })
+		s.Gauge("open", "Open.", func(x *object) *metric.Number { return &x.open })
+		s = metric.Register(sub, s)
+		if err := sub.Err(); err != nil {
 			t.Fatal(err)
 		}
 		return s
 	}
 	one, two := set(), set()
-	var a, b, other thing
+	var a, b, other object
 	one.Add(metric.Thing{Name: "x", ID: "1"}, &a)
 	two.Add(metric.Thing{Name: "x", ID: "1"}, &b)
 	two.Add(metric.Thing{Name: "y", ID: "1"}, &other)
@@ -145,22 +146,21 @@ func TestSetFollowsItsThings(t *testing.T) {
 	}
 }
 
-// Of things of one name and id the largest number can be shown instead of the sum, what is computed then, and series with labels
-// of their own.
-func TestSetShowsLargestAndOthers(t *testing.T) {
+// A set can export the maximum instead of the sum, computed values, and series with additional labels.
+func TestSetMaxComputedAndExtraSeries(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
-	part := metric.Of(reg, "things", "net")
-	s := metric.NewSet[thing](part, "name")
-	s.Largest("open", "Open.", func(x *thing) *metric.Number { return &x.open })
-	s.Computed("twice", "Twice.", func(x *thing) int { return 2 * int(x.open.Get()) })
+	sub := metric.Of(reg, "things", "net")
+	s := metric.NewSet[object](sub, "name")
+	s.Largest("open", "Open.", func(x *object) *metric.Number { return &x.open })
+	s.Computed("twice", "Twice.", func(x *object) int { return 2 * int(x.open.Get()) })
 	count := s.Desc("count", "How many.", "kind")
-	s.Each = func(what metric.Thing, things []*thing, out chan<- prometheus.Metric) {
-		out <- prometheus.MustNewConstMetric(count, prometheus.GaugeValue, float64(len(things)), what.Name, what.ID, "all")
+	s.Each = func(key metric.Thing, objects []*object, out chan<- prometheus.Metric) {
+		out <- prometheus.MustNewConstMetric(count, prometheus.GaugeValue, float64(len(objects)), key.Name, key.ID, "all")
 	}
-	metric.Register(part, s)
+	metric.Register(sub, s)
 	for _, open := range []int64{3, 5, 4} {
-		x := new(thing)
+		x := new(object)
 		x.open.Set(open)
 		s.Add(metric.Thing{Name: "x", ID: "1"}, x)
 	}

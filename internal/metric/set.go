@@ -7,118 +7,119 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Number is a counter, or a gauge of whole numbers. The zero value is ready for use.
+// Number is an integer counter or gauge. It is safe for concurrent use, and the zero value is ready to use.
 type Number struct{ v atomic.Int64 }
 
-// Add adds to the number.
+// Add adds x to the value.
 func (n *Number) Add(x int) { n.v.Add(int64(x)) }
 
 // Inc adds one.
 func (n *Number) Inc() { n.v.Add(1) }
 
-// Set replaces the number.
+// Set replaces the value.
 func (n *Number) Set(x int64) { n.v.Store(x) }
 
-// Get returns the number.
+// Get returns the value.
 func (n *Number) Get() int64 { return n.v.Load() }
 
-// Set shows the numbers of things that come and go, such as the streams of a node. Each has a name and an id, which are
-// labels. Things of one name and id, which several networks in a process may have, share their series, and those end with
-// the last of them. It is registered as any collector, see [Register].
+// Set exports the metrics of objects that are added and removed at run time, such as the streams of a node. Each object
+// has a name and an id, which become labels. Objects with the same [Key] share their series, which disappear when the
+// last of them is removed. A Set is a collector; register it with [Register].
 //
-// A thing costs its numbers and an entry in a map: what prometheus needs is made when the series are read.
+// An object costs only its numbers and a map entry, because the Prometheus metrics are created during a scrape.
 type Set[T any] struct {
-	part   *Part
-	label  string
-	series []series[T]
-	others []*prometheus.Desc
+	subsystem  *Part
+	label      string
+	series     []series[T]
+	extraDescs []*prometheus.Desc
 
-	// Each, if set, shows the series of Desc, of all things of one name and id. Set it before the first Add.
-	Each func(what Thing, things []*T, out chan<- prometheus.Metric)
+	// CollectExtra, if not nil, emits the series declared with Desc for all objects of one key. Set it before the first
+	// Add.
+	Each func(key Thing, objects []*T, out chan<- prometheus.Metric)
 
-	// Ended, if set, is called when the last thing of a name and id is removed, to end other series about it. It
-	// must not use the set. Set it before the first Add.
+	// OnRemove, if not nil, is called when the last object of a key is removed, so that the owner can delete related
+	// series. It must not use the set. Set it before the first Add.
 	Ended func(Thing)
 
-	mu     sync.Mutex // guards the following field
-	things map[*T]Thing
+	mu      sync.Mutex // guards the following field
+	objects map[*T]Thing
 }
 
-// Thing is what a series is about.
+// Key identifies the object that a series describes.
 type Thing struct{ Name, ID string }
 
-// series is a number that every thing has.
+// series is a metric that every object has.
 type series[T any] struct {
-	desc    *prometheus.Desc
-	kind    prometheus.ValueType
-	largest bool // of several things, the largest number counts and not the sum
-	of      func(*T) int64
+	desc   *prometheus.Desc
+	kind   prometheus.ValueType
+	useMax bool // export the maximum of all objects with the same key instead of the sum
+	value  func(*T) int64
 }
 
-// NewSet returns a set without series. The labels are what a thing is, and that with _id: stream and stream_id.
-func NewSet[T any](part *Part, label string) *Set[T] {
-	return &Set[T]{part: part, label: label, things: make(map[*T]Thing)}
+// NewSet returns a set without series. Its labels are label and label_id, for example stream and stream_id.
+func NewSet[T any](sub *Part, label string) *Set[T] {
+	return &Set[T]{subsystem: sub, label: label, objects: make(map[*T]Thing)}
 }
 
-// Counter adds a series that only grows while a thing exists. The numbers of several things are added up.
-func (s *Set[T]) Counter(name, help string, of func(*T) *Number) {
-	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.CounterValue, false, kept(of)})
+// Counter adds a counter. The values of objects with the same key are summed.
+func (s *Set[T]) Counter(name, help string, field func(*T) *Number) {
+	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.CounterValue, false, loadNumber(field)})
 }
 
-// Gauge adds a series that goes up and down. The numbers of several things are added up.
-func (s *Set[T]) Gauge(name, help string, of func(*T) *Number) {
-	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, false, kept(of)})
+// Gauge adds a gauge. The values of objects with the same key are summed.
+func (s *Set[T]) Gauge(name, help string, field func(*T) *Number) {
+	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, false, loadNumber(field)})
 }
 
-// Largest adds a series that goes up and down. Of several things it shows the largest number.
-func (s *Set[T]) Largest(name, help string, of func(*T) *Number) {
-	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, true, kept(of)})
+// MaxGauge adds a gauge that exports the maximum value of the objects with the same key.
+func (s *Set[T]) Largest(name, help string, field func(*T) *Number) {
+	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, true, loadNumber(field)})
 }
 
-// Computed adds a series that goes up and down and is computed when the series are read, so that it costs nothing until
-// then. of must be safe for concurrent use, also after Remove. The numbers of several things are added up.
-func (s *Set[T]) Computed(name, help string, of func(*T) int) {
-	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, false, func(x *T) int64 { return int64(of(x)) }})
+// GaugeFunc adds a gauge that is computed during a scrape. The values of objects with the same key are summed. value
+// must be safe for concurrent use, even after Remove.
+func (s *Set[T]) Computed(name, help string, value func(*T) int) {
+	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, false, func(x *T) int64 { return int64(value(x)) }})
 }
 
-// kept reads a number that things keep.
-func kept[T any](of func(*T) *Number) func(*T) int64 {
-	return func(x *T) int64 { return of(x).Get() }
+// loadNumber adapts the accessor of a Number to a function that returns its value.
+func loadNumber[T any](field func(*T) *Number) func(*T) int64 {
+	return func(x *T) int64 { return field(x).Get() }
 }
 
-// Desc describes a series that Each shows. Its labels come after those of the thing.
+// Desc declares a series that CollectExtra emits. The given labels follow the name and id labels.
 func (s *Set[T]) Desc(name, help string, labels ...string) *prometheus.Desc {
 	d := s.desc(name, help, labels...)
-	s.others = append(s.others, d)
+	s.extraDescs = append(s.extraDescs, d)
 	return d
 }
 
 func (s *Set[T]) desc(name, help string, labels ...string) *prometheus.Desc {
-	return s.part.Desc(name, help, append([]string{s.label, s.label + "_id"}, labels...)...)
+	return s.subsystem.Desc(name, help, append([]string{s.label, s.label + "_id"}, labels...)...)
 }
 
-// Add shows the numbers of a thing until Remove.
-func (s *Set[T]) Add(what Thing, thing *T) {
+// Add exports the metrics of an object until Remove is called.
+func (s *Set[T]) Add(key Thing, obj *T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.things[thing] = what
+	s.objects[obj] = key
 }
 
-// Remove ends what Add began. It is idempotent.
-func (s *Set[T]) Remove(thing *T) {
+// Remove stops exporting the metrics of an object. It is idempotent.
+func (s *Set[T]) Remove(obj *T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	what, there := s.things[thing]
-	delete(s.things, thing)
-	if !there || s.Ended == nil {
+	key, ok := s.objects[obj]
+	delete(s.objects, obj)
+	if !ok || s.Ended == nil {
 		return
 	}
-	for _, other := range s.things {
-		if other == what {
+	for _, other := range s.objects {
+		if other == key {
 			return
 		}
 	}
-	s.Ended(what)
+	s.Ended(key)
 }
 
 // Describe implements [prometheus.Collector].
@@ -126,7 +127,7 @@ func (s *Set[T]) Describe(out chan<- *prometheus.Desc) {
 	for _, x := range s.series {
 		out <- x.desc
 	}
-	for _, d := range s.others {
+	for _, d := range s.extraDescs {
 		out <- d
 	}
 }
@@ -134,25 +135,25 @@ func (s *Set[T]) Describe(out chan<- *prometheus.Desc) {
 // Collect implements [prometheus.Collector].
 func (s *Set[T]) Collect(out chan<- prometheus.Metric) {
 	s.mu.Lock()
-	same := make(map[Thing][]*T, len(s.things))
-	for thing, what := range s.things {
-		same[what] = append(same[what], thing)
+	byKey := make(map[Thing][]*T, len(s.objects))
+	for obj, key := range s.objects {
+		byKey[key] = append(byKey[key], obj)
 	}
 	s.mu.Unlock()
-	for what, things := range same {
+	for key, objects := range byKey {
 		for _, x := range s.series {
 			value := int64(0)
-			for _, thing := range things {
-				if n := x.of(thing); x.largest {
+			for _, obj := range objects {
+				if n := x.value(obj); x.useMax {
 					value = max(value, n)
 				} else {
 					value += n
 				}
 			}
-			out <- prometheus.MustNewConstMetric(x.desc, x.kind, float64(value), what.Name, what.ID)
+			out <- prometheus.MustNewConstMetric(x.desc, x.kind, float64(value), key.Name, key.ID)
 		}
 		if s.Each != nil {
-			s.Each(what, things, out)
+			s.Each(key, objects, out)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package monotime has a clock that cannot be set, and runs on while the system is suspended. The monotonic clock of
-// package time stops then on some systems.
+// Package monotime provides a monotonic clock that keeps running while the system is suspended. On some systems, the
+// monotonic clock of package time stops during a suspend.
 package monotime
 
 import (
@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// Clock is one such clock. All methods are safe for concurrent use.
+// Clock is a monotonic clock that includes suspended time. All methods are safe for concurrent use.
 type Clock struct {
-	start time.Duration                     // shown when now shows nothing and the system was never suspended
-	now   func() (time.Duration, time.Time) // monotonic, and the wall clock
-	slept func() time.Duration              // for how long the system was suspended in all; it costs system calls
+	base      time.Duration                     // added to the monotonic time and the suspended time
+	now       func() (time.Duration, time.Time) // reads the monotonic clock and the wall clock
+	suspended func() time.Duration              // returns the total suspended time; it makes system calls
 
-	seen atomic.Pointer[sleep]
-	mu   sync.Mutex // held while seen is replaced
+	cached atomic.Pointer[suspendSample]
+	mu     sync.Mutex // serializes updates of cached
 }
 
-// sleep is for how long the system was suspended as of some moment. As long as the wall clock keeps its distance from
-// the monotonic one, it was not suspended again.
-type sleep struct{ total, distance time.Duration }
+// suspendSample caches the total suspended time, with the offset between the wall clock and the monotonic clock at that
+// moment. While the offset stays the same, the system has not been suspended again.
+type suspendSample struct{ total, wallOffset time.Duration }
 
-// precise is how exactly the clocks are read. What differs by less does not count.
-const precise = time.Millisecond
+// tolerance is the precision of clock readings. Smaller differences are ignored.
+const tolerance = time.Millisecond
 
-// New returns a clock that shows start now.
+// New returns a clock whose current reading is start.
 func New(start time.Duration) *Clock {
 	begin := time.Now()
 	return newClock(start, func() (time.Duration, time.Time) {
@@ -35,36 +35,36 @@ func New(start time.Duration) *Clock {
 }
 
 func newClock(start time.Duration, now func() (time.Duration, time.Time), slept func() time.Duration) *Clock {
-	c := &Clock{now: now, slept: slept}
-	passed, wall := now()
+	c := &Clock{now: now, suspended: slept}
+	elapsed, wall := now()
 	total := slept()
-	c.start = start - passed - total
-	c.seen.Store(&sleep{total, distance(passed, wall)})
+	c.base = start - elapsed - total
+	c.cached.Store(&suspendSample{total, wallOffset(elapsed, wall)})
 	return c
 }
 
-func distance(passed time.Duration, wall time.Time) time.Duration {
-	return time.Duration(wall.UnixNano()) - passed
+func wallOffset(elapsed time.Duration, wall time.Time) time.Duration {
+	return time.Duration(wall.UnixNano()) - elapsed
 }
 
-// Read returns what the clock shows, and the wall clock at the same moment.
+// Read returns the clock's reading and the wall clock time at the same moment.
 func (c *Clock) Read() (time.Duration, time.Time) {
-	passed, wall := c.now()
-	seen, now := c.seen.Load(), distance(passed, wall)
-	if moved := now - seen.distance; moved > precise || moved < -precise {
-		seen = c.look(now)
+	elapsed, wall := c.now()
+	sample, now := c.cached.Load(), wallOffset(elapsed, wall)
+	if moved := now - sample.wallOffset; moved > tolerance || moved < -tolerance {
+		sample = c.resample(now)
 	}
-	return c.start + passed + seen.total, wall
+	return c.base + elapsed + sample.total, wall
 }
 
-// look finds out whether the system was suspended, or only the wall clock was set.
-func (c *Clock) look(distance time.Duration) *sleep {
+// resample determines whether the offset changed because of a suspend or because the wall clock was set.
+func (c *Clock) resample(offset time.Duration) *suspendSample {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now := &sleep{c.seen.Load().total, distance}
-	if total := c.slept(); total > now.total+precise {
+	now := &suspendSample{c.cached.Load().total, offset}
+	if total := c.suspended(); total > now.total+tolerance {
 		now.total = total
 	}
-	c.seen.Store(now)
+	c.cached.Store(now)
 	return now
 }

@@ -10,23 +10,23 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// machine has a monotonic clock that stops while it is suspended, and a wall clock.
-type machine struct {
+// fakeSystem has a wall clock and a monotonic clock that stops during a suspend.
+type fakeSystem struct {
 	awake, slept, set time.Duration
-	looks             int
+	queries           int
 }
 
-func (m *machine) now() (time.Duration, time.Time) {
+func (m *fakeSystem) now() (time.Duration, time.Time) {
 	return m.awake, time.Unix(1e9, 0).Add(m.awake + m.slept + m.set)
 }
 
-func (m *machine) suspended() time.Duration { m.looks++; return m.slept }
+func (m *fakeSystem) suspended() time.Duration { m.queries++; return m.slept }
 
-// The clock counts what passes while the system is suspended, and not what the wall clock is set by. It asks the system
-// only after either.
+// The clock includes suspended time and ignores adjustments of the wall clock. It queries the system only after one of
+// these events.
 func TestSuspended(t *testing.T) {
 	t.Parallel()
-	m := &machine{awake: time.Hour, slept: time.Hour}
+	m := &fakeSystem{awake: time.Hour, slept: time.Hour}
 	c := newClock(time.Second, m.now, m.suspended)
 	want := time.Second
 	for _, step := range []struct {
@@ -47,14 +47,14 @@ func TestSuspended(t *testing.T) {
 		m.slept += step.slept
 		m.set += step.set
 		want += step.awake + step.slept
-		if got, wall := c.Read(); got != want || wall != time.Unix(1e9, 0).Add(m.awake+m.slept+m.set) || m.looks != step.looks {
-			t.Errorf("%s: %v after %d looks, want %v after %d", step.name, got, m.looks, want, step.looks)
+		if got, wall := c.Read(); got != want || wall != time.Unix(1e9, 0).Add(m.awake+m.slept+m.set) || m.queries != step.looks {
+			t.Errorf("%s: %v after %d queries, want %v after %d", step.name, got, m.queries, want, step.looks)
 		}
 	}
 }
 
-// On this machine it never falls, whichever goroutine reads it.
-func TestNeverFalls(t *testing.T) {
+// The real clock never goes backward in any goroutine.
+func TestMonotonic(t *testing.T) {
 	t.Parallel()
 	c := New(time.Second)
 	var wg sync.WaitGroup

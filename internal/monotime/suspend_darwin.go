@@ -6,5 +6,5 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// suspended returns for how long the system has been suspended since it was started.
-func suspended() time.Duration { return between(unix.CLOCK_UPTIME_RAW, unix.CLOCK_MONOTONIC_RAW) }
+// suspended returns the total time that the system has been suspended since boot.
+func suspended() time.Duration { return clockOffset(unix.CLOCK_UPTIME_RAW, unix.CLOCK_MONOTONIC_RAW) }

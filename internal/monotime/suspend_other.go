@@ -4,5 +4,6 @@ package monotime
 
 import "time"
 
-// suspended returns zero: the monotonic clock of package time runs on, as on Windows, or there is no other.
+// suspended returns zero. Either the monotonic clock of package time includes suspended time, as on Windows, or no
+// better clock is available.
 func suspended() time.Duration { return 0 }

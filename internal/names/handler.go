@@ -7,14 +7,13 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Handler passes records on to another handler. It shows attributes that are peer ids as [Table.Describe] does, and
-// other ids in their short form.
+// Handler wraps a log handler. It formats peer ids with [Table.Describe] and other ids in their short form.
 type Handler struct {
 	next  slog.Handler
 	table *Table
 }
 
-// NewHandler returns a handler that shows peers by the names of the table.
+// NewHandler returns a handler that takes the names of peers from table.
 func NewHandler(next slog.Handler, table *Table) *Handler { return &Handler{next, table} }
 
 // Enabled implements [slog.Handler].
@@ -26,7 +25,7 @@ func (h *Handler) Enabled(ctx context.Context, level slog.Level) bool {
 func (h *Handler) Handle(ctx context.Context, r slog.Record) error {
 	out := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	r.Attrs(func(a slog.Attr) bool {
-		out.AddAttrs(h.show(a))
+		out.AddAttrs(h.format(a))
 		return true
 	})
 	return h.next.Handle(ctx, out)
@@ -34,11 +33,11 @@ func (h *Handler) Handle(ctx context.Context, r slog.Record) error {
 
 // WithAttrs implements [slog.Handler].
 func (h *Handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	shown := make([]slog.Attr, len(attrs))
+	formatted := make([]slog.Attr, len(attrs))
 	for i, a := range attrs {
-		shown[i] = h.show(a)
+		formatted[i] = h.format(a)
 	}
-	return &Handler{h.next.WithAttrs(shown), h.table}
+	return &Handler{h.next.WithAttrs(formatted), h.table}
 }
 
 // WithGroup implements [slog.Handler].
@@ -46,7 +45,7 @@ func (h *Handler) WithGroup(name string) slog.Handler {
 	return &Handler{h.next.WithGroup(name), h.table}
 }
 
-func (h *Handler) show(a slog.Attr) slog.Attr {
+func (h *Handler) format(a slog.Attr) slog.Attr {
 	switch x := a.Value.Any().(type) {
 	case id.PeerID:
 		a.Value = slog.StringValue(h.table.Describe(x))

@@ -47,7 +47,7 @@ func FuzzClean(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		got := Clean(text)
 		if !Valid(got) || !utf8.ValidString(got) || Clean(got) != got {
-			t.Errorf("Clean(%q) = %q, which is no name", text, got)
+			t.Errorf("Clean(%q) = %q, which is not a valid name", text, got)
 		}
 	})
 }
@@ -62,30 +62,30 @@ func TestTable(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if table.Describe(a) == table.Describe(b) {
-		t.Error("two peers of one name look the same")
+		t.Error("two peers with the same name have the same description")
 	}
 	table.Set(a, "")
 	if got, want := table.Describe(a), "a100000000"; got != want {
 		t.Errorf("without a name: got %q, want %q", got, want)
 	}
-	for i := range tableMax + 10 {
+	for i := range maxTableSize + 10 {
 		table.Set(id.PeerID{byte(i), byte(i >> 8), byte(i >> 16), 1}, "x")
 	}
-	if len(table.names) != tableMax {
-		t.Errorf("%d names are remembered, want %d", len(table.names), tableMax)
+	if len(table.names) != maxTableSize {
+		t.Errorf("%d names are remembered, want %d", len(table.names), maxTableSize)
 	}
-	// Peers that come and go do not take the names of those that stay.
+	// Peer churn does not evict the names of peers that are still present.
 	table = NewTable()
 	table.Set(a, "db1/prices")
 	table.Left(a)
-	table.Set(a, "db1/prices") // it is back
-	for i := range 3 * tableMax {
+	table.Set(a, "db1/prices") // the peer rejoins
+	for i := range 3 * maxTableSize {
 		p := id.PeerID{byte(i), byte(i >> 8), byte(i >> 16), 1}
 		table.Set(p, "x")
 		table.Left(p)
 	}
-	if got := table.Name(a); got != "db1/prices" || len(table.names) != tableMax || len(table.left) >= tableMax {
-		t.Errorf("the peer that stayed is called %q; %d names, %d of peers that left", got, len(table.names), len(table.left))
+	if got := table.Name(a); got != "db1/prices" || len(table.names) != maxTableSize || len(table.departed) >= maxTableSize {
+		t.Errorf("the peer that stayed is called %q; %d names, %d of peers that left", got, len(table.names), len(table.departed))
 	}
 	var none *Table
 	none.Set(a, "x")

@@ -6,42 +6,42 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// tableMax bounds how many names a node remembers. Beyond it another name is forgotten, one of a peer that left if
-// there is any, and its peer is shown by its id.
-const tableMax = 1 << 15
+// maxTableSize limits the number of names in a table. When the table is full, a name is evicted, preferably the name of
+// a departed peer. That peer is then shown by its id only.
+const maxTableSize = 1 << 15
 
-// Table is what a node knows of the names of peers, those that left included, since logs and errors still speak of
-// them. It is safe for concurrent use; a nil table knows none.
+// Table maps peer ids to names. It keeps the names of departed peers, because logs and errors still mention them. It is
+// safe for concurrent use. A nil Table is empty and ignores updates.
 type Table struct {
-	mu    sync.RWMutex
-	names map[id.PeerID]string
-	left  map[id.PeerID]struct{} // those of names whose peers left
+	mu       sync.RWMutex
+	names    map[id.PeerID]string
+	departed map[id.PeerID]struct{} // the keys of names whose peers have departed
 }
 
 // NewTable returns an empty table.
 func NewTable() *Table {
-	return &Table{names: make(map[id.PeerID]string), left: make(map[id.PeerID]struct{})}
+	return &Table{names: make(map[id.PeerID]string), departed: make(map[id.PeerID]struct{})}
 }
 
-// Set takes over the name that a peer gives itself.
+// Set records the name that a peer has announced. An empty name deletes the entry.
 func (t *Table) Set(p id.PeerID, name string) {
 	if t == nil {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.left, p)
+	delete(t.departed, p)
 	if name == "" {
 		delete(t.names, p)
 		return
 	}
-	if _, known := t.names[p]; !known && len(t.names) >= tableMax {
-		t.forgetLocked()
+	if _, known := t.names[p]; !known && len(t.names) >= maxTableSize {
+		t.evictLocked()
 	}
 	t.names[p] = name
 }
 
-// Left says that a peer is no longer on the network. Its name stays while there is room.
+// MarkDeparted records that a peer has left the network. Its name remains until it is evicted.
 func (t *Table) Left(p id.PeerID) {
 	if t == nil {
 		return
@@ -49,13 +49,13 @@ func (t *Table) Left(p id.PeerID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, known := t.names[p]; known {
-		t.left[p] = struct{}{}
+		t.departed[p] = struct{}{}
 	}
 }
 
-func (t *Table) forgetLocked() {
-	for p := range t.left {
-		delete(t.left, p)
+func (t *Table) evictLocked() {
+	for p := range t.departed {
+		delete(t.departed, p)
 		delete(t.names, p)
 		return
 	}
@@ -65,7 +65,7 @@ func (t *Table) forgetLocked() {
 	}
 }
 
-// Name returns the name of a peer; empty: not known.
+// Name returns the name of a peer, or "" if it is unknown.
 func (t *Table) Name(p id.PeerID) string {
 	if t == nil {
 		return ""
@@ -75,10 +75,10 @@ func (t *Table) Name(p id.PeerID) string {
 	return t.names[p]
 }
 
-// Describe returns how the peer is shown to people: its name and short id, or the short id alone.
+// Describe formats a peer for display, as its name and short id, or as the short id alone.
 func (t *Table) Describe(p id.PeerID) string { return Label(t.Name(p), p.Short()) }
 
-// Label returns how something is shown that has a name, perhaps, and a short id.
+// Label formats an optional name and a short id for display.
 func Label(name, short string) string {
 	if name == "" {
 		return short

@@ -16,16 +16,17 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// protocolBackup is the protocol by which a process asks a node for the state of one of its groups. The request is a
-// [backupRequest] in JSON. The answer is a line with a [backupAnswer] in JSON and then, if that has no error, the backup.
+// protocolBackup is the protocol for requesting a backup of a group from a node. The request is a [backupRequest] in
+// JSON. The response is a line with a [responseHeader] in JSON, followed by the backup unless the header has an error.
 //
-// The state of a group is for those that know its key. A process of the same user on the same host could read that from
-// the node's memory or files anyway; it shows who it is by a proof, see [local.Registry.Prove]. No one else is answered.
+// The state of a group is normally restricted to holders of its key. The node serves only processes of the same user on
+// the same host, which could read the state from its memory or files anyway. They authenticate with a proof; see
+// [local.Registry.Prove].
 const protocolBackup = "backup/1"
 
 const (
-	maxBackupLine = 4 << 10          // bytes of a request, or of the answer's first line
-	backupStall   = 30 * time.Second // time for the other side to take or send something
+	maxHeaderSize = 4 << 10          // maximum size of a request or a response header, in bytes
+	stallTimeout  = 30 * time.Second // time allowed for the peer to make progress
 )
 
 type backupRequest struct {
@@ -33,61 +34,61 @@ type backupRequest struct {
 	Group id.ID  `json:"group"`
 }
 
-type backupAnswer struct {
+type responseHeader struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Keeper is a service that can write the state of what it runs, such as a group.
+// Backuper is a service that can write a backup of one of its groups.
 type Keeper interface {
 	Backup(ctx context.Context, what id.ID, w io.Writer) error
 }
 
-// giveBackup answers a request.
-func (n *Node) giveBackup(s transport.Stream) {
+// serveBackup handles a backup request.
+func (n *Node) serveBackup(s transport.Stream) {
 	var q backupRequest
 	err := readRequest(s, &q)
 	if err != nil {
 		s.Abort(link.CodeProtocolViolation)
 		return
 	}
-	out := &answering{s: s}
+	out := &responseWriter{s: s}
 	if err = n.backup(q, out); err == nil {
 		s.Close()
 		return
 	}
-	n.Logger.Debug("backup not given", "peer", s.Peer(), "err", err)
-	if out.begun {
-		s.Abort(link.CodeCancelled) // the asking side rejects what is incomplete
+	n.Logger.Debug("failed to serve a backup", "peer", s.Peer(), "err", err)
+	if out.wroteHeader {
+		s.Abort(link.CodeCancelled) // the client rejects an incomplete backup
 		return
 	}
-	if out.line(backupAnswer{Error: err.Error()}) != nil {
+	if out.writeHeader(responseHeader{Error: err.Error()}) != nil {
 		s.Abort(link.CodeCancelled)
 		return
 	}
 	s.Close()
 }
 
-// readRequest reads a request in JSON, up to the end of the stream.
+// readRequest reads the stream until EOF and decodes it as JSON.
 func readRequest(s transport.Stream, request any) error {
-	s.SetReadDeadline(time.Now().Add(answerTimeout))
-	body, err := io.ReadAll(io.LimitReader(s, maxBackupLine+1))
+	s.SetReadDeadline(time.Now().Add(ioTimeout))
+	body, err := io.ReadAll(io.LimitReader(s, maxHeaderSize+1))
 	if err != nil {
 		return err
 	}
-	if len(body) > maxBackupLine {
-		return errors.New("too long")
+	if len(body) > maxHeaderSize {
+		return errors.New("request too large")
 	}
 	return json.Unmarshal(body, request)
 }
 
 func (n *Node) backup(q backupRequest, w io.Writer) error {
-	if !n.proven(q.Proof) {
-		return errors.New("the node gives backups only to processes of its user on its host")
+	if !n.verifyProof(q.Proof) {
+		return errors.New("the node serves backups only to processes of its user on its host")
 	}
-	if !n.saving.TryLock() {
-		return errors.New("the node makes another backup now")
+	if !n.backupMu.TryLock() {
+		return errors.New("another backup is in progress on the node")
 	}
-	defer n.saving.Unlock()
+	defer n.backupMu.Unlock()
 	n.mu.Lock()
 	services := n.services
 	n.mu.Unlock()
@@ -99,8 +100,8 @@ func (n *Node) backup(q backupRequest, w io.Writer) error {
 	return errors.New("the node has no groups")
 }
 
-// proven reports whether a proof was made on this host by the user of this process.
-func (n *Node) proven(proof string) bool {
+// verifyProof reports whether a proof was created on this host by the user of this process.
+func (n *Node) verifyProof(proof string) bool {
 	for _, dir := range local.Dirs() {
 		if r, err := local.Open(dir, n.Network, n.ID()); err == nil && r.Proven(proof) {
 			return true
@@ -109,44 +110,45 @@ func (n *Node) proven(proof string) bool {
 	return false
 }
 
-// answering writes a backup behind the first line of an answer. A receiver that takes nothing for backupStall ends it.
-type answering struct {
-	s     transport.Stream
-	begun bool
+// responseWriter writes a response header followed by the body. A write fails if the peer does not read it within
+// stallTimeout.
+type responseWriter struct {
+	s           transport.Stream
+	wroteHeader bool
 }
 
-func (a *answering) Write(p []byte) (int, error) {
-	if !a.begun {
-		if err := a.line(backupAnswer{}); err != nil {
+func (a *responseWriter) Write(p []byte) (int, error) {
+	if !a.wroteHeader {
+		if err := a.writeHeader(responseHeader{}); err != nil {
 			return 0, err
 		}
 	}
-	a.s.SetWriteDeadline(time.Now().Add(backupStall))
+	a.s.SetWriteDeadline(time.Now().Add(stallTimeout))
 	return a.s.Write(p)
 }
 
-func (a *answering) line(v backupAnswer) error {
-	a.begun = true
-	if len(v.Error) > maxBackupLine/8 { // in JSON a byte takes six at most
-		v.Error = v.Error[:maxBackupLine/8]
+func (a *responseWriter) writeHeader(v responseHeader) error {
+	a.wroteHeader = true
+	if len(v.Error) > maxHeaderSize/8 { // JSON escaping expands a byte to at most six
+		v.Error = v.Error[:maxHeaderSize/8]
 	}
 	text, err := json.Marshal(v)
 	if err == nil {
-		a.s.SetWriteDeadline(time.Now().Add(answerTimeout))
+		a.s.SetWriteDeadline(time.Now().Add(ioTimeout))
 		_, err = a.s.Write(append(text, '\n'))
 	}
 	return err
 }
 
-// BackupOf writes the state of a group to w that a node of this user on this host has. If it fails, what was written is
-// no backup.
+// BackupOf requests a backup of a group from a node of the same user on this host and writes it to w. If it fails, the
+// caller must discard the output.
 func (n *Node) BackupOf(ctx context.Context, peer id.PeerID, group id.ID, w io.Writer) error {
 	q := &backupRequest{Group: group}
-	return n.requestLocal(ctx, peer, protocolBackup, q, &q.Proof, w, "gives no backups")
+	return n.requestLocal(ctx, peer, protocolBackup, q, &q.Proof, w, "does not support backups")
 }
 
-// requestLocal sends a request to a node of this user on this host, and copies the body of the response to w. It sets
-// *proof, a field of the request, first. unsupported describes a node that does not know the protocol.
+// requestLocal sends a request to a node of the same user on this host and copies the response body to w. It first sets
+// *proof, which is a field of the request. unsupported completes the error for a node that lacks the protocol.
 func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string, q any, proof *string, w io.Writer, unsupported string) error {
 	for _, dir := range local.Dirs() {
 		r, err := local.Open(dir, n.Network, n.ID())
@@ -172,18 +174,18 @@ func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string
 	if err = errors.Join(err, s.CloseWrite()); err != nil {
 		return err
 	}
-	in := bufio.NewReaderSize(stalling{s}, 64<<10)
+	in := bufio.NewReaderSize(timeoutReader{s}, 64<<10)
 	line, err := in.ReadSlice('\n')
-	var a backupAnswer
+	var a responseHeader
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case link.CodeOf(err) == link.CodeUnknownProtocol:
-		return fmt.Errorf("%s runs a program of a version that %s", n.Names.Describe(peer), unsupported)
+		return fmt.Errorf("%s runs a version that %s", n.Names.Describe(peer), unsupported)
 	case err != nil:
 		return err
-	case len(line) > maxBackupLine || json.Unmarshal(bytes.TrimSpace(line), &a) != nil:
-		return errors.New("the answer makes no sense")
+	case len(line) > maxHeaderSize || json.Unmarshal(bytes.TrimSpace(line), &a) != nil:
+		return errors.New("malformed response")
 	case a.Error != "":
 		return fmt.Errorf("%s: %s", n.Names.Describe(peer), a.Error)
 	}
@@ -193,10 +195,11 @@ func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string
 	return err
 }
 
-// stalling fails a read that gets nothing for a while. A node may need as long to prepare a state.
-type stalling struct{ s transport.Stream }
+// timeoutReader fails a read that receives no data for twice stallTimeout. A node may need that long to prepare a
+// snapshot.
+type timeoutReader struct{ s transport.Stream }
 
-func (r stalling) Read(p []byte) (int, error) {
-	r.s.SetReadDeadline(time.Now().Add(2 * backupStall))
+func (r timeoutReader) Read(p []byte) (int, error) {
+	r.s.SetReadDeadline(time.Now().Add(2 * stallTimeout))
 	return r.s.Read(p)
 }

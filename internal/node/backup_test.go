@@ -15,10 +15,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
-// keeper is a service with a state.
-type keeper struct{ *service }
+// fakeGroups is a service that supports backups and merges.
+type fakeGroups struct{ *service }
 
-func (keeper) Backup(_ context.Context, what id.ID, w io.Writer) error {
+func (fakeGroups) Backup(_ context.Context, what id.ID, w io.Writer) error {
 	if what != id.Of("held") {
 		return errors.New("there is none")
 	}
@@ -26,12 +26,12 @@ func (keeper) Backup(_ context.Context, what id.ID, w io.Writer) error {
 	return err
 }
 
-func (keeper) Merge(context.Context, id.ID, string) error { return nil }
+func (fakeGroups) Merge(context.Context, id.ID, string) error { return nil }
 
-// A node gives the state of its groups to processes of its user on its host, and to no others.
+// A node serves backups and merges only for processes of its own user on its own host.
 func TestBackupOf(t *testing.T) {
 	t.Setenv(local.Env, t.TempDir()+"/registry")
-	fabric, d := simnet.New(simnet.Options{}), new(diary)
+	fabric, d := simnet.New(simnet.Options{}), new(eventLog)
 	open := func(key string) *node.Node {
 		cfg := config(fabric, d)
 		cfg.Key, cfg.Listen = keyOf(key), nil
@@ -43,7 +43,7 @@ func TestBackupOf(t *testing.T) {
 		return n
 	}
 	n, other := open("one"), open("other")
-	if _, err := node.Attach(n, "keeper", func(*node.Node) (keeper, error) { return keeper{&service{name: "keeper", diary: d}}, nil }); err != nil {
+	if _, err := node.Attach(n, "keeper", func(*node.Node) (fakeGroups, error) { return fakeGroups{&service{name: "keeper", events: d}}, nil }); err != nil {
 		t.Fatal(err)
 	}
 	other.Host.Learn(n.Host.Addr())
@@ -52,7 +52,7 @@ func TestBackupOf(t *testing.T) {
 		t.Errorf("got %q: %v", &got, err)
 	}
 	if err := other.BackupOf(t.Context(), n.ID(), id.Of("other"), &got); err == nil || !strings.Contains(err.Error(), "there is none") {
-		t.Errorf("a group that is not there: %v", err)
+		t.Errorf("an unknown group: %v", err)
 	}
 	if err := other.MergeOn(t.Context(), n.ID(), id.Of("held"), "history"); err != nil {
 		t.Errorf("merge: %v", err)
@@ -63,8 +63,8 @@ func TestBackupOf(t *testing.T) {
 	}
 	merge.Write([]byte("{}"))
 	merge.CloseWrite()
-	if answer, err := io.ReadAll(merge); !bytes.Contains(answer, []byte("only for processes of its user")) {
-		t.Errorf("merge without a proof: %q, %v", answer, err)
+	if response, err := io.ReadAll(merge); !bytes.Contains(response, []byte("only for processes of its user")) {
+		t.Errorf("merge without a proof: %q, %v", response, err)
 	}
 	for _, proof := range []string{"", "../../x", strings.Repeat("A", 26), "ABCDEFGHIJKLMNOPQRSTUVWXY2"} {
 		s, err := other.Host.Open(t.Context(), n.ID(), "backup/1")
@@ -74,9 +74,9 @@ func TestBackupOf(t *testing.T) {
 		request, _ := json.Marshal(map[string]any{"proof": proof, "group": id.Of("held")})
 		s.Write(request)
 		s.CloseWrite()
-		answer, err := io.ReadAll(s)
-		if !bytes.Contains(answer, []byte("only to processes of its user")) || bytes.Contains(answer, []byte("the state")) {
-			t.Errorf("proof %q: %q, %v", proof, answer, err)
+		response, err := io.ReadAll(s)
+		if !bytes.Contains(response, []byte("only to processes of its user")) || bytes.Contains(response, []byte("the state")) {
+			t.Errorf("proof %q: %q, %v", proof, response, err)
 		}
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// protocolMerge is the protocol by which a process asks a node to merge two conflicting histories of a group. The
-// request is a [mergeRequest] in JSON. Authorization and response are those of [protocolBackup], without a body.
+// protocolMerge is the protocol for asking a node to merge two conflicting histories of a group. The request is a
+// [mergeRequest] in JSON. Authorization and the response work as in [protocolBackup], but the response has no body.
 const protocolMerge = "merge/1"
 
-// mergeTimeout limits a merge. It is shorter than the time for which the client waits for the response.
-const mergeTimeout = 2*backupStall - answerTimeout
+// mergeTimeout limits a merge. It is shorter than the client's timeout for the response.
+const mergeTimeout = 2*stallTimeout - ioTimeout
 
 type mergeRequest struct {
 	Proof   string `json:"proof"`
@@ -23,23 +23,23 @@ type mergeRequest struct {
 	History string `json:"history"`
 }
 
-// Merger is a service that can merge the history of a group with a conflicting one, given by its short name.
+// Merger is a service that can merge a group's history with a conflicting history, identified by its short name.
 type Merger interface {
 	Merge(ctx context.Context, group id.ID, history string) error
 }
 
-// serveMerge handles a request.
+// serveMerge handles a merge request.
 func (n *Node) serveMerge(s transport.Stream) {
 	var q mergeRequest
 	if readRequest(s, &q) != nil {
 		s.Abort(link.CodeProtocolViolation)
 		return
 	}
-	var response backupAnswer
+	var response responseHeader
 	if err := n.merge(q); err != nil {
 		response.Error = err.Error()
 	}
-	if (&answering{s: s}).line(response) != nil {
+	if (&responseWriter{s: s}).writeHeader(response) != nil {
 		s.Abort(link.CodeCancelled)
 		return
 	}
@@ -47,7 +47,7 @@ func (n *Node) serveMerge(s transport.Stream) {
 }
 
 func (n *Node) merge(q mergeRequest) error {
-	if !n.proven(q.Proof) {
+	if !n.verifyProof(q.Proof) {
 		return errors.New("the node merges histories only for processes of its user on its host")
 	}
 	n.mu.Lock()
@@ -63,8 +63,8 @@ func (n *Node) merge(q mergeRequest) error {
 	return errors.New("the node has no groups")
 }
 
-// MergeOn asks a node of this user on this host to merge its history of a group with a conflicting one, and waits until
-// it has. The merge may continue after ctx has ended.
+// MergeOn asks a node of the same user on this host to merge its history of a group with a conflicting history, and
+// waits for the result. The merge may continue after ctx is done.
 func (n *Node) MergeOn(ctx context.Context, peer id.PeerID, group id.ID, history string) error {
 	q := &mergeRequest{Group: group, History: history}
 	return n.requestLocal(ctx, peer, protocolMerge, q, &q.Proof, io.Discard, "cannot merge on request")

@@ -1,6 +1,5 @@
-// Package node is what a running node is made of: its transport, its discovery and the services attached to it. The
-// public package mosaik wraps it; streams and groups reach the node through it. Programs outside this module cannot
-// name it.
+// Package node implements a running node: its transport, its discovery and the services attached to it. Package mosaik
+// wraps it as the public Network type, and services such as streams and groups access it through [Of].
 package node
 
 import (
@@ -32,67 +31,67 @@ import (
 // ErrClosed reports that the node is closed.
 var ErrClosed = sentinel.New(sentinel.Closed, "mosaik: network closed")
 
-// ErrLastCopy reports that a service held the last copy of something that others still wanted. Package groups returns it;
-// it is here for test networks, which end all nodes at once.
+// ErrLastCopy reports that a service held the last copy of state that other nodes still needed. Package groups returns
+// it. It is defined here so that package testnet, which closes all nodes at once, can ignore it.
 var ErrLastCopy = errors.New("groups: the last member that had the state has left")
 
-// Config is everything a node is opened with. The functional options of package mosaik fill it in.
+// Config configures a node. The options of package mosaik populate it.
 type Config struct {
 	Network   id.ID
-	Called    string       // the text that the network's id comes from; empty if unknown
-	Name      string       // of the node, readable
-	Names     *names.Table // what peers call themselves; nil: made by Open
+	Called    string       // name from which Network is derived; empty if unknown
+	Name      string       // display name of the node
+	Names     *names.Table // names of peers; if nil, Open creates a table
 	Key       ed25519.PrivateKey
-	Ephemeral bool // Key was made for this node and is nowhere else
+	Ephemeral bool // Key was generated for this node and is not stored
 	Reach     transport.Reach
 	Listen    []string
 	Advertise []string
 	Bootstrap []id.PeerAddr
-	Peers     []string // addresses to contact; nil: none were given
+	Peers     []string // peer addresses without ids; nil if none were configured
 	Tags      []string
 	Secret    string
-	Storage   logstore.Store    // nil: groups live in memory
-	Book      agent.AddressBook // nil: the addresses of peers are kept in durable stores alone
-	Logger    *slog.Logger      // never nil after defaults
-	LogQueue  *logqueue.Queue   // behind Logger; nil: none
+	Storage   logstore.Store    // nil keeps the logs of groups in memory
+	Book      agent.AddressBook // if nil, peer addresses are saved only in a durable store
+	Logger    *slog.Logger      // must not be nil
+	LogQueue  *logqueue.Queue   // the queue that Logger writes to; may be nil
 	Metrics   prometheus.Registerer
-	Tracing   trace.TracerProvider // nil: the node does not trace
+	Tracing   trace.TracerProvider // nil disables tracing
 	Discovery discovery.Config
 
-	// GivenSecret is the secret before it was cleaned. Nodes of earlier versions prove to know that.
+	// RawSecret is Secret before normalization. Nodes of earlier versions use this form in their proofs.
 	GivenSecret string
 
-	TicketFiles []string // with tickets for the node's entry
+	TicketFiles []string // paths of files with tickets for the node's peer entry
 
-	FormerSecrets []string // that also let peers in, while the network changes its secret
+	FormerSecrets []string // also accepted from peers during a secret rotation
 
-	WithoutRelaying    bool // lead no connections of others
-	WithoutPortMapping bool // ask no router to pass ports on
+	WithoutRelaying    bool // do not relay connections for other peers
+	WithoutPortMapping bool // do not request port mappings from a router
 
-	Heartbeat, DeadAfter time.Duration // of connections; zero: the transport's defaults
+	Heartbeat, DeadAfter time.Duration // for connections; zero means the transport's defaults
 
-	Memory transport.Memory // of the node's last incarnation; nil: none
-	Clock  func() time.Time // the wall clock; nil: time.Now
+	Memory transport.Memory // persists the node's incarnation; may be nil
+	Clock  func() time.Time // the wall clock; nil means time.Now
 
 	// NewHost opens the transport. Package mosaik sets it to the libp2p host; test networks replace it.
 	NewHost func(transport.Config) (transport.Host, error)
-	// Registry says whether the same-host registry is used.
+	// Registry enables the same-host registry.
 	Registry bool
-	// DHTRouters are nodes of the DHT to begin with; empty: well-known public ones.
+	// DHTRouters lists the bootstrap nodes of the DHT. If it is empty, well-known public routers are used.
 	DHTRouters []string
-	// WithoutDHT keeps a node that the internet may know of out of the DHT.
+	// WithoutDHT disables the DHT for a node with reach Internet.
 	WithoutDHT bool
 	// WithoutMDNS turns Multicast DNS off.
 	WithoutMDNS bool
-	// Sources are other ways to find peers than the registry. Each belongs to this node alone.
+	// Sources discover peers in addition to the registry. They must not be shared with other nodes.
 	Sources []agent.Source
-	// Unlisted keeps the node out of the catalogs of others: it sees them, and offers nothing.
+	// Unlisted keeps the node out of the catalogs of its peers. The node sees its peers but offers no services.
 	Unlisted bool
-	// Passing is for commands, which dial others and need not be dialled: the node leaves port 4001 to services, and does
-	// not warn that it listens on loopback only. Unlisted nodes are like that, too.
+	// Transient marks a short-lived command that dials peers and does not need to be dialed. The node leaves port 4001
+	// to long-running services and does not warn if it listens only on loopback. Unlisted implies Transient.
 	Passing bool
-	// ShutdownGrace bounds how long Close waits for services and discovery to depart in order; three quarters of it are
-	// for the services. A service that comes after one that used them up still has a tenth.
+	// ShutdownGrace limits how long Close waits for a graceful shutdown. The services share three quarters of it, and
+	// discovery gets the rest. Each service gets at least a tenth, even if earlier services have used up their share.
 	ShutdownGrace time.Duration
 }
 
@@ -100,32 +99,34 @@ type Config struct {
 type Node struct {
 	Config
 	Host   transport.Host
-	Disc   *discovery.Discovery // what programs see of discovery
-	Agent  agent.Agent          // what the node and its services see of it
-	Tracer *tracing.Tracer      // nil: the node does not trace
+	Disc   *discovery.Discovery // the public side of discovery
+	Agent  agent.Agent          // the side of discovery that the node and its services use
+	Tracer *tracing.Tracer      // nil if tracing is disabled
 
-	count   *metrics
-	answers *answers   // to questions for the node's status
-	saving  sync.Mutex // held while a backup is given
+	metrics       *metrics
+	statusLimiter *statusLimiter // to questions for the node's status
+	backupMu      sync.Mutex     // held while a backup is being served
 
+	// mu guards services and closing.
 	mu       sync.Mutex
 	services []attached // in order of attachment
 	closing  bool
 
-	ended    chan struct{} // closed when Close or Kill is done
-	closeErr error         // of later calls; written before ended is closed
+	done     chan struct{} // closed when Close or Kill has finished
+	closeErr error         // returned by later calls of Close; written before done is closed
 }
 
-// Of returns the node of a *mosaik.Network. Package mosaik sets it: the packages of this module reach the node this
-// way, and programs see no method for it.
+// Of returns the node of a *mosaik.Network. Package mosaik sets this variable, so that other packages of the module can
+// access the node without a public method.
 var Of func(network any) *Node
 
-// Service is a subsystem that lives on a node. Close departs in order, within ctx, and waits; Kill stops at once
-// without a word to anyone, as if the process had died, and waits too. Each is called at most once. Describe adds what
-// the service does to the node's status, at any time, also after its end.
+// Service is a subsystem that is attached to a node. The node calls Close or Kill at most once.
 type Service interface {
+	// Describe adds the service's state to the node's status. It may be called at any time, even after Close.
 	Describe(*status.Node)
+	// Close shuts the service down gracefully within ctx and waits for its goroutines.
 	Close(ctx context.Context) error
+	// Kill stops the service without notifying peers, as if the process had crashed, and waits for its goroutines.
 	Kill()
 }
 
@@ -134,7 +135,7 @@ type attached struct {
 	service Service
 }
 
-// Open starts the transport and discovery. It does not wait for the outside world.
+// Open starts the transport and discovery. It does not wait for peers.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -146,12 +147,12 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Passing && len(cfg.Listen) == 0 && cfg.Reach != transport.ReachHost {
 		cfg.Listen = []string{":0"}
 	}
-	count, err := newMetrics(&cfg)
+	m, err := newMetrics(&cfg)
 	if err != nil {
 		cfg.LogQueue.Flush()
 		return nil, fmt.Errorf("mosaik: open: %w", err)
 	}
-	n := &Node{Config: cfg, count: count, answers: newAnswers(), ended: make(chan struct{})}
+	n := &Node{Config: cfg, metrics: m, statusLimiter: newStatusLimiter(), done: make(chan struct{})}
 	host, err := cfg.NewHost(transport.Config{
 		Network:     cfg.Network,
 		Called:      cfg.Called,
@@ -206,14 +207,14 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		cfg.LogQueue.Flush()
 		return nil, err
 	}
-	n.count.opened(n.Disc.Catalog().Local().StartedAt())
+	n.metrics.opened(n.Disc.Catalog().Local().StartedAt())
 	if !cfg.Unlisted {
-		host.Handle(protocolStatus, n.answer)
-		host.Handle(protocolBackup, n.giveBackup)
+		host.Handle(protocolStatus, n.serveStatus)
+		host.Handle(protocolBackup, n.serveBackup)
 		host.Handle(protocolMerge, n.serveMerge)
 	}
-	if n.lostPort() {
-		_, _ = Attach(n, "port check", startPortCheck) // fails on a closed node only
+	if n.missedDefaultPort() {
+		_, _ = Attach(n, "port check", startPortCheck) // fails only on a closed node
 	}
 	return n, nil
 }
@@ -221,8 +222,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 // ID returns the node's identity.
 func (n *Node) ID() id.PeerID { return n.Host.ID() }
 
-// Attach returns the service of the given name, starting it with start if it is not there yet. start runs under a lock:
-// it must not block and must not attach. After Close it fails with [ErrClosed].
+// Attach returns the service with the given name, and calls start to create it on first use. start runs under the
+// node's lock, so it must not block or call Attach. After Close, Attach fails with [ErrClosed].
 func Attach[S Service](n *Node, name string, start func(*Node) (S, error)) (S, error) {
 	var none S
 	n.mu.Lock()
@@ -243,26 +244,27 @@ func Attach[S Service](n *Node, name string, start func(*Node) (S, error)) (S, e
 	return s, nil
 }
 
-// Close departs in order: services in reverse order of attachment, then discovery, then the transport. It waits for all
-// goroutines of the node and is idempotent; every caller waits for the one close.
+// Close shuts the node down gracefully: first the services in reverse order of attachment, then discovery, then the
+// transport. It is idempotent, and every call waits until all goroutines of the node have exited.
 func (n *Node) Close() error {
 	services, first := n.stopAttaching()
 	if !first {
-		<-n.ended
+		<-n.done
 		return n.closeErr
 	}
-	defer close(n.ended)
-	end := time.Now().Add(n.ShutdownGrace * 3 / 4) // of the services
+	defer close(n.done)
+	deadline := time.Now().Add(n.ShutdownGrace * 3 / 4) // shared by all services
 	var errs []error
 	for _, a := range services {
-		// A function may run until the end, and the locks that it needed are to be free soon after it.
-		ctx, cancel := context.WithTimeout(context.Background(), max(time.Until(end), n.ShutdownGrace/10))
+		// A running function may use up the whole deadline. Its locks must still be released promptly afterwards.
+		ctx, cancel := context.WithTimeout(context.Background(), max(time.Until(deadline), n.ShutdownGrace/10))
 		if err := a.service.Close(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("close %s: %w", a.name, err))
 		}
 		cancel()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), n.ShutdownGrace/4) // whatever the services needed
+	// regardless of how long the services took
+	ctx, cancel := context.WithTimeout(context.Background(), n.ShutdownGrace/4)
 	defer cancel()
 	if err := n.Agent.Close(ctx); err != nil {
 		errs = append(errs, fmt.Errorf("close discovery: %w", err))
@@ -270,35 +272,36 @@ func (n *Node) Close() error {
 	if err := n.Host.Close(); err != nil {
 		errs = append(errs, fmt.Errorf("close transport: %w", err))
 	}
-	n.count.closed()
+	n.metrics.closed()
 	n.Tracer.Flush()
 	n.LogQueue.Flush()
 	n.closeErr = errors.Join(errs...)
 	return n.closeErr
 }
 
-// Kill ends the node without a goodbye, as if its process had died: connections break, nothing departs. It waits for all
-// goroutines of the node.
+// Kill stops the node as if its process had crashed: connections break and no departure is announced. It waits until
+// all goroutines of the node have exited.
 func (n *Node) Kill() {
 	services, first := n.stopAttaching()
 	if !first {
-		<-n.ended
+		<-n.done
 		return
 	}
-	defer close(n.ended)
+	defer close(n.done)
 	n.Host.Kill()
 	for _, a := range services {
 		a.service.Kill()
 	}
 	n.Agent.Kill()
-	n.count.closed()
+	n.metrics.closed()
 	n.Tracer.Flush()
 	n.LogQueue.Flush()
 	n.closeErr = ErrClosed
 }
 
-// stopAttaching refuses further services and returns those there are, last attached first. Only the first call ends the
-// node; the others wait for it, on a channel, so that they do not hold up virtual time in tests.
+// stopAttaching rejects further services and returns the existing services in reverse order of attachment. first is
+// true for the call that must shut the node down. Other callers wait on a channel, because a mutex would stall virtual
+// time in tests.
 func (n *Node) stopAttaching() (services []attached, first bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -24,34 +24,34 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// diary is what happened, in order.
-type diary struct {
+// eventLog records events in order.
+type eventLog struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-func (d *diary) note(line string) {
+func (d *eventLog) add(line string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lines = append(d.lines, line)
 }
 
-func (d *diary) want(t *testing.T, lines ...string) {
+func (d *eventLog) want(t *testing.T, lines ...string) {
 	t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !slices.Equal(d.lines, lines) {
-		t.Errorf("what happened was %q, want %q", d.lines, lines)
+		t.Errorf("got the events %q, want %q", d.lines, lines)
 	}
 }
 
-// service writes its end into a diary.
+// service records its shutdown in an event log.
 type service struct {
-	name  string
-	diary *diary
-	node  *node.Node
-	err   error // of Close
-	hang  bool  // Close waits for its context
+	name   string
+	events *eventLog
+	node   *node.Node
+	err    error // returned by Close
+	hang   bool  // Close waits for its context
 }
 
 func (s *service) Close(ctx context.Context) error {
@@ -60,40 +60,40 @@ func (s *service) Close(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	if err := s.node.Host.Connect(ctx, s.node.Host.Addr()); !errors.Is(err, transport.ErrSelf) {
-		s.diary.note("the transport was closed before " + s.name)
+		s.events.add("the transport was closed before " + s.name)
 	}
 	if ctx.Err() != nil {
-		s.diary.note("there was no time left for " + s.name)
+		s.events.add("there was no time left for " + s.name)
 	}
-	s.diary.note("close " + s.name)
+	s.events.add("close " + s.name)
 	return s.err
 }
 
 func (s *service) Describe(st *status.Node) { st.Notes = append(st.Notes, "described by "+s.name) }
 
-func (s *service) Kill() { s.diary.note("kill " + s.name) }
+func (s *service) Kill() { s.events.add("kill " + s.name) }
 
-// host notes when a transport ends.
+// host records the shutdown of a transport.
 type host struct {
 	transport.Host
-	diary *diary
+	events *eventLog
 }
 
 func (h *host) Close() error {
-	h.diary.note("close host")
+	h.events.add("close host")
 	return h.Host.Close()
 }
 
 func (h *host) Kill() {
-	h.diary.note("kill host")
+	h.events.add("kill host")
 	h.Host.Kill()
 }
 
-// inBubble runs fn with a node on a simulated network.
-func inBubble(t *testing.T, fn func(t *testing.T, n *node.Node, d *diary)) {
+// withNode runs fn in virtual time with a node on a simulated network.
+func withNode(t *testing.T, fn func(t *testing.T, n *node.Node, d *eventLog)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		d := new(diary)
+		d := new(eventLog)
 		n, err := node.Open(t.Context(), config(simnet.New(simnet.Options{}), d))
 		if err != nil {
 			t.Fatal(err)
@@ -103,7 +103,7 @@ func inBubble(t *testing.T, fn func(t *testing.T, n *node.Node, d *diary)) {
 	})
 }
 
-func config(f *simnet.Fabric, d *diary) node.Config {
+func config(f *simnet.Fabric, d *eventLog) node.Config {
 	seed := id.Of("node")
 	return node.Config{
 		Network:       id.Of("net"),
@@ -122,8 +122,8 @@ func config(f *simnet.Fabric, d *diary) node.Config {
 	}
 }
 
-// Commands leave the default port to services, whatever reach the environment sets, unless they are told where to listen.
-func TestCommandsTakeFreePorts(t *testing.T) {
+// Commands leave the default port to services regardless of their reach, unless a listen address is set.
+func TestTransientNodesUseFreePorts(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		what              string
@@ -132,7 +132,7 @@ func TestCommandsTakeFreePorts(t *testing.T) {
 	}{
 		{"service", false, false, nil, nil},
 		{"command", true, false, nil, []string{":0"}},
-		{"command that looks", false, true, nil, []string{":0"}},
+		{"unlisted command", false, true, nil, []string{":0"}},
 		{"command with an address", true, false, []string{":4001"}, []string{":4001"}},
 	} {
 		var got []string
@@ -152,7 +152,7 @@ func TestCommandsTakeFreePorts(t *testing.T) {
 	}
 }
 
-// attach attaches a service of the name.
+// attach attaches s under its name.
 func attach(t *testing.T, n *node.Node, s *service) {
 	t.Helper()
 	got, err := node.Attach(n, s.name, func(n *node.Node) (*service, error) {
@@ -166,23 +166,23 @@ func attach(t *testing.T, n *node.Node, s *service) {
 
 func TestAttach(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, n *node.Node, d *diary) {
-		first := &service{name: "a", diary: d}
+	withNode(t, func(t *testing.T, n *node.Node, d *eventLog) {
+		first := &service{name: "a", events: d}
 		attach(t, n, first)
 		again, err := node.Attach(n, "a", func(*node.Node) (*service, error) {
-			t.Error("a service that is there was started again")
+			t.Error("an attached service was started again")
 			return nil, nil
 		})
 		if err != nil || again != first {
 			t.Errorf("second attach: %v, %v", again, err)
 		}
 
-		// What fails to start is not there, and can be tried again.
+		// A service that fails to start is not attached and can be started again.
 		broken := errors.New("broken")
 		if _, err := node.Attach(n, "b", func(*node.Node) (*service, error) { return nil, broken }); err != broken {
 			t.Errorf("got %v, want the error of the start", err)
 		}
-		attach(t, n, &service{name: "b", diary: d})
+		attach(t, n, &service{name: "b", events: d})
 
 		n.Close()
 		if _, err := node.Attach(n, "a", func(*node.Node) (*service, error) { return nil, nil }); err != node.ErrClosed {
@@ -193,14 +193,14 @@ func TestAttach(t *testing.T) {
 
 func TestAttachConcurrently(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, n *node.Node, d *diary) {
+	withNode(t, func(t *testing.T, n *node.Node, d *eventLog) {
 		var wg sync.WaitGroup
 		started := 0
 		for range 20 {
 			wg.Go(func() {
 				s, err := node.Attach(n, "a", func(n *node.Node) (*service, error) {
 					started++
-					return &service{name: "a", diary: d, node: n}, nil
+					return &service{name: "a", events: d, node: n}, nil
 				})
 				if err != nil || s == nil {
 					t.Errorf("attach: %v, %v", s, err)
@@ -214,13 +214,13 @@ func TestAttachConcurrently(t *testing.T) {
 	})
 }
 
-// The end comes from the top down, and one who fails does not keep the others from departing.
+// Close shuts down the services in reverse order and then the transport. A failing service does not stop the shutdown.
 func TestClose(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, n *node.Node, d *diary) {
-		attach(t, n, &service{name: "groups", diary: d})
-		attach(t, n, &service{name: "streams", diary: d, err: errors.New("spilled")})
-		attach(t, n, &service{name: "top", diary: d})
+	withNode(t, func(t *testing.T, n *node.Node, d *eventLog) {
+		attach(t, n, &service{name: "groups", events: d})
+		attach(t, n, &service{name: "streams", events: d, err: errors.New("spilled")})
+		attach(t, n, &service{name: "top", events: d})
 		errs := make(chan error, 3)
 		for range 3 {
 			go func() { errs <- n.Close() }()
@@ -231,7 +231,7 @@ func TestClose(t *testing.T) {
 			}
 		}
 		d.want(t, "close top", "close streams", "close groups", "close host")
-		n.Kill() // too late
+		n.Kill() // has no effect after Close
 		d.want(t, "close top", "close streams", "close groups", "close host")
 		if err := n.Disc.AddTags("x"); !errors.Is(err, discovery.ErrClosed) {
 			t.Errorf("discovery after Close: got %v, want ErrClosed", err)
@@ -239,17 +239,16 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// A service that hangs is given most of the grace and no more; the others still have time, and the transport says
-// goodbye.
-func TestCloseInTime(t *testing.T) {
+// A hanging service gets most of the grace period. The other services and the transport still close gracefully.
+func TestCloseLimitsHangingService(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, n *node.Node, d *diary) {
-		attach(t, n, &service{name: "good", diary: d})
-		attach(t, n, &service{name: "hangs", diary: d, hang: true})
+	withNode(t, func(t *testing.T, n *node.Node, d *eventLog) {
+		attach(t, n, &service{name: "good", events: d})
+		attach(t, n, &service{name: "hangs", events: d, hang: true})
 		start := time.Now()
 		err := n.Close()
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "close hangs") {
-			t.Errorf("Close: got %v, want to hear who hung", err)
+			t.Errorf("Close: got %v, want a timeout that names the service", err)
 		}
 		if took := time.Since(start); took < 7*time.Second || took > 10*time.Second {
 			t.Errorf("Close took %v, want less than the grace of 10s", took)
@@ -260,9 +259,9 @@ func TestCloseInTime(t *testing.T) {
 
 func TestKill(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, n *node.Node, d *diary) {
-		attach(t, n, &service{name: "groups", diary: d})
-		attach(t, n, &service{name: "streams", diary: d})
+	withNode(t, func(t *testing.T, n *node.Node, d *eventLog) {
+		attach(t, n, &service{name: "groups", events: d})
+		attach(t, n, &service{name: "streams", events: d})
 		n.Kill()
 		n.Kill()
 		d.want(t, "kill host", "kill streams", "kill groups")
@@ -275,11 +274,11 @@ func TestKill(t *testing.T) {
 func TestOpenErrors(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		d, f := new(diary), simnet.New(simnet.Options{})
-		cancelled, cancel := context.WithCancel(t.Context())
+		d, f := new(eventLog), simnet.New(simnet.Options{})
+		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := node.Open(cancelled, config(f, d)); !errors.Is(err, context.Canceled) {
-			t.Errorf("with a cancelled context: got %v", err)
+		if _, err := node.Open(canceled, config(f, d)); !errors.Is(err, context.Canceled) {
+			t.Errorf("with a canceled context: got %v", err)
 		}
 
 		cfg := config(f, d)

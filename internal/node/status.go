@@ -10,10 +10,10 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Status describes the node, what it knows of others, and its services.
+// Status describes the node, its peers and its services.
 func (n *Node) Status() status.Node { return n.describe(true) }
 
-// describe is Status; without all peers it has only those that this node cannot reach.
+// describe builds the status. If allPeers is false, it lists only the peers that this node cannot reach.
 func (n *Node) describe(allPeers bool) status.Node {
 	disc, catalog := n.Disc.Status(), n.Disc.Catalog()
 	me := catalog.Local()
@@ -27,9 +27,9 @@ func (n *Node) describe(allPeers bool) status.Node {
 	if out.At = time.Now(); n.Clock != nil {
 		out.At = n.Clock()
 	}
-	over := make(map[id.PeerID]discovery.ConnectionStatus)
+	conns := make(map[id.PeerID]discovery.ConnectionStatus)
 	for _, c := range disc.Connections {
-		over[c.Peer] = c
+		conns[c.Peer] = c
 		link := status.Connection{Peer: c.Peer, Transport: c.Transport, Relay: c.Relay, Since: c.Since}
 		if p, ok := catalog.Get(c.Peer); ok {
 			link.RTT = roundTrip(p)
@@ -38,14 +38,14 @@ func (n *Node) describe(allPeers bool) status.Node {
 	}
 	if allPeers {
 		for p := range catalog.Peers() {
-			out.Peers = append(out.Peers, describePeer(p, over[p.ID()]))
+			out.Peers = append(out.Peers, describePeer(p, conns[p.ID()]))
 		}
 	}
 	for p := range catalog.Lost() {
-		out.Peers = append(out.Peers, describePeer(p, over[p.ID()]))
+		out.Peers = append(out.Peers, describePeer(p, conns[p.ID()]))
 	}
 	n.mu.Lock()
-	services := n.services // only ever appended to
+	services := n.services // append-only, so it can be read without the lock
 	n.mu.Unlock()
 	for _, a := range services {
 		a.service.Describe(&out)
@@ -53,10 +53,10 @@ func (n *Node) describe(allPeers bool) status.Node {
 	return out
 }
 
-func describePeer(p discovery.PeerInfo, over discovery.ConnectionStatus) status.Peer {
+func describePeer(p discovery.PeerInfo, conn discovery.ConnectionStatus) status.Peer {
 	out := status.Peer{
 		ID: p.ID(), Name: p.Name(), Addrs: append([]string{}, p.Addr().Addrs...), Tags: []string{},
-		Started: p.StartedAt(), Seen: p.SeenAt(), Transport: over.Transport, Relay: over.Relay,
+		Started: p.StartedAt(), Seen: p.SeenAt(), Transport: conn.Transport, Relay: conn.Relay,
 	}
 	for _, t := range p.Tags() {
 		out.Tags = append(out.Tags, cmp.Or(p.NameOf(t), t.String()))

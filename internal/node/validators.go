@@ -20,8 +20,8 @@ type validatorWarnings struct {
 	logged map[string]bool
 }
 
-// UseValidators logs the warnings of the validators, see [tickets.Warner], and adds them to the node's status until release
-// is called. release is idempotent.
+// UseValidators logs the warnings of the validators (see [tickets.Warner]) and adds them to the node's status until
+// release is called. release is idempotent.
 func (n *Node) UseValidators(validators []tickets.Validator) (release func()) {
 	var warners []tickets.Warner
 	for _, v := range validators {
@@ -48,7 +48,7 @@ func (n *Node) UseValidators(validators []tickets.Validator) (release func()) {
 	}
 }
 
-// add records a use, and returns those of its warnings that were not logged yet.
+// add records a use of validators and returns the warnings that have not been logged yet.
 func (s *validatorWarnings) add(use *[]tickets.Warner, warnings []string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,13 +8,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// VersionOf returns the latest protocol version of a peer, which may be this node. It connects to the peer if necessary,
-// and gives up after 10 s if ctx has no deadline.
+// VersionOf returns the latest protocol version of a peer, which may be this node. It connects to the peer if
+// necessary. If ctx has no deadline, it times out after 10 s.
 func (n *Node) VersionOf(ctx context.Context, peer id.PeerID) (uint8, error) {
 	if peer == n.Host.ID() {
 		return transport.Spoken.Max, nil
 	}
-	s, err := n.Host.Open(ctx, peer, protocolStatus) // The peer never sees a stream that ends before its first byte.
+	// the peer never sees a stream that is aborted before its first byte
+	s, err := n.Host.Open(ctx, peer, protocolStatus)
 	if err != nil {
 		return 0, err
 	}

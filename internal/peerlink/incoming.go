@@ -7,9 +7,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// incomingMost is the maximum number of links that a peer may open to a service. A peer needs more than one only
+// maxIncoming is the maximum number of links that a peer may open to a service. A peer needs more than one link only
 // until a dead link is detected.
-const incomingMost = 4
+const maxIncoming = 4
 
 // Incoming holds the links that peers have opened to a service. The zero value is empty. The service's lock
 // guards it.
@@ -30,12 +30,12 @@ func (in *Incoming) Add(l *Link) {
 		in.links = make(map[*Link]struct{})
 	}
 	in.links[l] = struct{}{}
-	if n >= incomingMost {
+	if n >= maxIncoming {
 		oldest.Abort(link.CodeOverloaded)
 	}
 }
 
-// Remove removes a link that has ended.
+// Remove removes a closed link.
 func (in *Incoming) Remove(l *Link) { delete(in.links, l) }
 
 // KeepAlive sends pings on idle links. It returns false if there are no links.

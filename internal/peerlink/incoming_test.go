@@ -12,9 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
-// A peer that opens more than four links loses the oldest ones.
+// When a peer opens more than four links, its oldest links are closed.
 func TestIncomingLimit(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
 		var mu sync.Mutex
 		var in peerlink.Incoming
@@ -38,7 +38,7 @@ func TestIncomingLimit(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer s.Abort(link.CodeSuccess)
-			if _, err := s.Write([]byte{0}); err != nil { // the peer hears of a stream with its first byte
+			if _, err := s.Write([]byte{0}); err != nil { // the peer sees a stream only after its first byte
 				t.Fatal(err)
 			}
 			streams = append(streams, s)

@@ -1,8 +1,8 @@
-// Package peerlink manages one link to each peer of a service: a stream that carries the frames of all its
+// Package peerlink maintains one link per peer for a service. The link carries the frames of all of the service's
 // groups, subscriptions or calls with that peer.
 //
-// A [Table] dials the peers that the service needs, with back-off, keeps the links alive, and closes idle
-// ones. Each service has its own stream to a peer, so that a slow service does not delay the others.
+// A [Table] dials the peers that the service needs, with backoff, keeps the links alive and closes idle links. Each
+// service has a separate stream to a peer, so that a slow service does not delay the others.
 package peerlink
 
 import (
@@ -21,22 +21,22 @@ import (
 
 // Timeouts of a link.
 const (
-	pingAfter   = 5 * time.Second  // without a sent frame, the link sends a ping
-	silentAfter = 15 * time.Second // without a received frame, the link is closed, even if its connection is alive
-	flushGrace  = time.Second      // limit for Close to send the buffered frames
+	pingInterval = 5 * time.Second  // a link sends a ping if it has sent no frame for this long
+	readTimeout  = 15 * time.Second // a link is closed if it receives nothing for this long, even on a live connection
+	flushTimeout = time.Second      // limits how long Close sends buffered frames
 )
 
 // Frames describes the frames of a protocol.
 type Frames struct {
 	MaxSent     int                     // maximum size of a sent frame, in bytes
 	MaxReceived int                     // maximum size of a received frame, in bytes
-	Buffer      int                     // size of the send buffer, in bytes; zero: the default of package link
+	Buffer      int                     // size of the send buffer, in bytes; zero means link.DefaultBuffer
 	Gather      bool                    // see link.WriterConfig
 	Ping        func(dst []byte) []byte // appends a ping
 }
 
-// Link is a stream of frames to a peer. Its methods are safe for concurrent use. In is for the goroutine that
-// reads the link.
+// Link is a stream of frames to a peer. Its methods are safe for concurrent use. Only the goroutine that reads the link
+// may use In.
 type Link struct {
 	Peer   id.PeerID
 	Stream transport.Stream
@@ -46,7 +46,7 @@ type Link struct {
 	Since  time.Time
 
 	ping    func([]byte) []byte
-	orderly atomic.Bool // Close was called: Abort must not discard its last frames
+	closing atomic.Bool // Close was called, so Abort must not discard the last frames
 }
 
 // New returns a link on a stream. The caller must call [Link.Run], which also closes the link.
@@ -59,27 +59,27 @@ func New(s transport.Stream, f Frames) *Link {
 		Since:  time.Now(),
 		ping:   f.Ping,
 	}
-	l.In.LimitIdle(s, silentAfter)
+	l.In.LimitIdle(s, readTimeout)
 	return l
 }
 
-// links counts all links, to distinguish their tags.
-var links atomic.Uint64
+// linkCount makes the protection tag of each link unique.
+var linkCount atomic.Uint64
 
-// Run calls serve, which reads and handles frames until the link fails, and then closes the link. It returns
-// the error of serve. It logs a peer that violates the protocol.
+// Run calls serve, which reads and handles frames until the link fails. It then closes the link and returns the error
+// of serve. Protocol violations are logged as warnings.
 func (l *Link) Run(host transport.Host, log *slog.Logger, serve func() error) error {
-	tag := fmt.Sprint(l.Stream.Protocol(), " ", links.Add(1)) // there can be several links to a peer for a short time
+	tag := fmt.Sprint(l.Stream.Protocol(), " ", linkCount.Add(1)) // there can be several links to a peer for a short time
 	host.Protect(l.Peer, tag)
 	err := serve()
 	host.Unprotect(l.Peer, tag)
 	if errors.Is(err, &link.CloseError{Code: link.CodeProtocolViolation}) {
 		log.Warn("closed a link", "protocol", l.Stream.Protocol(), "peer", l.Peer, "err", err)
 	} else {
-		log.Debug("a link ended", "protocol", l.Stream.Protocol(), "peer", l.Peer, "err", err)
+		log.Debug("link closed", "protocol", l.Stream.Protocol(), "peer", l.Peer, "err", err)
 	}
 	switch {
-	case l.orderly.Load():
+	case l.closing.Load():
 	case errors.Is(err, io.EOF):
 		l.Close()
 	default:
@@ -90,16 +90,16 @@ func (l *Link) Run(host transport.Host, log *slog.Logger, serve func() error) er
 
 // KeepAlive sends a ping if no frame was sent recently.
 func (l *Link) KeepAlive() {
-	if l.Quiet() > pingAfter {
+	if l.Quiet() > pingInterval {
 		l.Control(l.ping)
 	}
 }
 
 // Close sends the buffered frames and closes the link. It takes at most a second.
 func (l *Link) Close() error {
-	l.orderly.Store(true)
-	late := time.AfterFunc(flushGrace, func() { l.Stream.Abort(link.CodeShutdown) })
-	defer late.Stop()
+	l.closing.Store(true)
+	timer := time.AfterFunc(flushTimeout, func() { l.Stream.Abort(link.CodeShutdown) })
+	defer timer.Stop()
 	if err := l.Writer.Close(context.Background()); err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (l *Link) Close() error {
 
 // Abort closes the link immediately, unless Close was called. It does not block.
 func (l *Link) Abort(code link.Code) {
-	if !l.orderly.Load() {
+	if !l.closing.Load() {
 		l.Stream.Abort(code)
 	}
 }

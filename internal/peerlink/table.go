@@ -16,25 +16,25 @@ import (
 
 // Timeouts and limits of a table.
 const (
-	dialTimeout = 5 * time.Second
-	maxDials    = 16               // maximum number of concurrent dials
-	yieldTime   = time.Second      // delay before the larger identity dials a shared link, which the smaller one should dial
-	steadyAfter = 10 * time.Second // a link that ends earlier counts as a failed attempt
-	idleAfter   = 30 * time.Second // an unneeded link is closed after this time
+	dialTimeout       = 5 * time.Second
+	maxDials          = 16               // maximum number of concurrent dials
+	sharedDialDelay   = time.Second      // how long the node with the larger id waits for its peer to dial a shared link
+	minStableLifetime = 10 * time.Second // a link that closes earlier counts as a failed attempt
+	idleTimeout       = 30 * time.Second // an unneeded link is closed after this time
 )
 
-var pauses = backoff.Exponential(250*time.Millisecond, 15*time.Second)
+var dialBackoff = backoff.Exponential(250*time.Millisecond, 15*time.Second)
 
 // ErrReplaced reports that the peer has opened another link, which replaces this one.
 var ErrReplaced = errors.New("another link to the peer took over")
 
-// User is the service's handler of one link.
+// Handler is the service's handler for one link.
 type User interface {
 	// Serve reads and handles frames until the link fails, and returns the error.
 	Serve() error
 
-	// Ended reports that the link is no longer in the table. The service's lock is held.
-	Ended(why error)
+	// OnClose is called with the service's lock held when the link has been removed from the table.
+	Ended(cause error)
 }
 
 // Config configures a table.
@@ -44,18 +44,17 @@ type Config[U User] struct {
 	Logger   *slog.Logger
 	Protocol string
 
-	// Shared makes both peers use the same link, whichever dialed it. The node with the smaller identity
-	// dials; the other one dials only if it gets no link within a second. If both dial at once, the link of
-	// the smaller identity remains. A dial that completes after the peer's link was accepted is dropped.
-	// Doubled is the close code of replaced and dropped links.
+	// Shared makes both peers use the same link, regardless of which peer dialed it. The node with the smaller id
+	// dials. The other node dials only if no link arrives within a second. If both dial simultaneously, the link of the
+	// smaller id wins. A dial that completes after the peer's link was accepted is dropped.
 	Shared  bool
 	Doubled link.Code
 
 	// Open returns the handler of a new link. The service's lock is held.
 	Open func(*Link) U
 
-	// Changed is called when a link was opened or closed, a dial has failed, or a peer can be reached again.
-	// The service should then call Need, Keep and Tend again. Changed must not block.
+	// Changed is called when a link was opened or closed, a dial has failed, or a peer has reconnected. The service
+	// should then call Need, Keep and Tick again. Changed must not block.
 	Changed func()
 }
 
@@ -77,13 +76,13 @@ type Table[U User] struct {
 
 // peer is a node to which a link is open, needed, or was recently needed.
 type peer[U User] struct {
-	id      id.PeerID
-	link    *Link // nil: none
-	user    U
-	dialing bool
-	needed  time.Time // latest call of Need or Keep
-	missed  time.Time // since when a needed link is missing; zero if none is
-	failure Failure
+	id           id.PeerID
+	link         *Link // nil if there is no link
+	handler      U
+	dialing      bool
+	neededAt     time.Time // time of the last call of Need or Keep
+	missingSince time.Time // when a needed link was first found missing; zero if it is not missing
+	failure      Failure
 }
 
 // Failure describes the failed attempts to reach a peer since the last link.
@@ -92,7 +91,8 @@ type Failure struct {
 	Err error // error of the latest attempt
 }
 
-// Open returns a table, which must be closed. If its links are shared, it handles the protocol on the host.
+// Open returns a table, which the caller must close. If links are shared, the table registers itself as the host's
+// handler for the protocol.
 func Open[U User](lock sync.Locker, cfg Config[U]) *Table[U] {
 	t := &Table[U]{cfg: cfg, lock: lock, peers: make(map[id.PeerID]*peer[U])}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -104,45 +104,45 @@ func Open[U User](lock sync.Locker, cfg Config[U]) *Table[U] {
 }
 
 // Get returns the handler of the link to a peer. ok is false if there is no link.
-func (t *Table[U]) Get(who id.PeerID) (user U, ok bool) {
-	if p := t.peers[who]; p != nil && p.link != nil {
-		return p.user, true
+func (t *Table[U]) Get(peerID id.PeerID) (h U, ok bool) {
+	if p := t.peers[peerID]; p != nil && p.link != nil {
+		return p.handler, true
 	}
-	return user, false
+	return h, false
 }
 
 // All returns the handlers of all links.
 func (t *Table[U]) All() iter.Seq[U] {
 	return func(yield func(U) bool) {
 		for _, p := range t.peers {
-			if p.link != nil && !yield(p.user) {
+			if p.link != nil && !yield(p.handler) {
 				return
 			}
 		}
 	}
 }
 
-// Need reports that a link to the peer is needed now. If there is none, Need dials in the background, or
-// returns the time at which it may: the caller must then call it again.
-func (t *Table[U]) Need(who id.PeerID, now time.Time) (due time.Time) {
-	p := t.peer(who)
-	p.needed = now
+// Need records that a link to the peer is needed. If there is no link, Need dials in the background. If it is too early
+// to dial, Need returns the time at which the caller must call it again.
+func (t *Table[U]) Need(peerID id.PeerID, now time.Time) (due time.Time) {
+	p := t.peer(peerID)
+	p.neededAt = now
 	if p.link != nil || p.dialing || t.closed {
 		return time.Time{}
 	}
-	if p.missed.IsZero() {
-		p.missed = now
+	if p.missingSince.IsZero() {
+		p.missingSince = now
 	}
 	due = p.failure.NextAttempt
-	if t.cfg.Shared && t.cfg.Host.ID().Compare(who) > 0 {
-		if yield := p.missed.Add(yieldTime); due.Before(yield) {
+	if t.cfg.Shared && t.cfg.Host.ID().Compare(peerID) > 0 {
+		if yield := p.missingSince.Add(sharedDialDelay); due.Before(yield) {
 			due = yield
 		}
 	}
 	if now.Before(due) {
 		return due
 	}
-	if t.dials < maxDials { // otherwise the caller tries again when a dial ends and calls Changed
+	if t.dials < maxDials { // otherwise the caller retries after Changed reports a finished dial
 		p.dialing = true
 		t.dials++
 		t.wg.Go(func() { t.dial(p) })
@@ -150,46 +150,46 @@ func (t *Table[U]) Need(who id.PeerID, now time.Time) (due time.Time) {
 	return time.Time{}
 }
 
-// Keep reports that an existing link to the peer is needed now. It does not dial.
-func (t *Table[U]) Keep(who id.PeerID, now time.Time) {
-	if p := t.peers[who]; p != nil {
-		p.needed = now
+// Keep records that an existing link to the peer is still needed. It does not dial.
+func (t *Table[U]) Keep(peerID id.PeerID, now time.Time) {
+	if p := t.peers[peerID]; p != nil {
+		p.neededAt = now
 	}
 }
 
-// Retry resets the back-off for a peer.
-func (t *Table[U]) Retry(who id.PeerID) {
-	if p := t.peers[who]; p != nil {
+// Retry resets the backoff for a peer.
+func (t *Table[U]) Retry(peerID id.PeerID) {
+	if p := t.peers[peerID]; p != nil {
 		p.failure = Failure{}
 	}
 }
 
 // Failure returns the failed attempts to reach a peer. ok is false if there is a link or no attempt has
 // failed.
-func (t *Table[U]) Failure(who id.PeerID) (f Failure, ok bool) {
-	if p := t.peers[who]; p != nil && p.link == nil {
+func (t *Table[U]) Failure(peerID id.PeerID) (f Failure, ok bool) {
+	if p := t.peers[peerID]; p != nil && p.link == nil {
 		f = p.failure
 	}
 	return f, f.Failures > 0
 }
 
-// Tend sends pings, closes idle links and forgets unneeded peers. Call it after Need and Keep for all needed
-// peers, with the same time. If it returns true, call it again in about a second.
+// Tick sends pings, closes idle links and removes unneeded peers. Call it after Need and Keep for all needed peers,
+// with the same time. If it returns true, call it again in about a second.
 func (t *Table[U]) Tend(now time.Time) (again bool) {
-	for who, p := range t.peers {
+	for peerID, p := range t.peers {
 		switch {
-		case p.link != nil && now.Sub(p.needed) > idleAfter:
+		case p.link != nil && now.Sub(p.neededAt) > idleTimeout:
 			idle := p.link
 			p.failure = Failure{}
 			p.drop(&link.CloseError{Code: link.CodeSuccess})
 			idle.Abort(link.CodeSuccess)
 		case p.link != nil:
 			p.link.KeepAlive()
-		case p.dialing || p.needed.Equal(now):
-		case now.Before(p.failure.NextAttempt): // it may be needed again soon
-			p.missed = time.Time{}
+		case p.dialing || p.neededAt.Equal(now):
+		case now.Before(p.failure.NextAttempt): // keep the backoff, in case the peer is needed again soon
+			p.missingSince = time.Time{}
 		default:
-			delete(t.peers, who)
+			delete(t.peers, peerID)
 		}
 	}
 	return len(t.peers) > 0
@@ -222,16 +222,16 @@ func (t *Table[U]) Close(flush bool) {
 	t.wg.Wait()
 }
 
-func (t *Table[U]) peer(who id.PeerID) *peer[U] {
-	p := t.peers[who]
+func (t *Table[U]) peer(peerID id.PeerID) *peer[U] {
+	p := t.peers[peerID]
 	if p == nil {
-		p = &peer[U]{id: who}
-		t.peers[who] = p
+		p = &peer[U]{id: peerID}
+		t.peers[peerID] = p
 	}
 	return p
 }
 
-// watch resets the back-off for a peer that has connected.
+// watch resets the backoff for a peer that has connected.
 func (t *Table[U]) watch(ev transport.Event) {
 	if ev.Kind == transport.Connected {
 		t.lock.Lock()
@@ -249,7 +249,7 @@ func (t *Table[U]) dial(p *peer[U]) {
 	p.dialing = false
 	t.dials--
 	if err != nil {
-		p.failed(err, time.Now())
+		p.recordFailure(err, time.Now())
 		t.lock.Unlock()
 		if t.ctx.Err() == nil {
 			t.cfg.Logger.Debug("cannot open a link", "protocol", t.cfg.Protocol, "peer", p.id, "err", err)
@@ -266,7 +266,7 @@ func (t *Table[U]) accept(s transport.Stream) {
 	t.run(t.peer(s.Peer()), s, false)
 }
 
-// run adds a stream as the link to its peer, unless it must be refused, and serves it until it ends. The
+// run adds a stream as the link to its peer, unless it must be rejected, and serves the link until it closes. The
 // caller holds the lock, and run releases it.
 func (t *Table[U]) run(p *peer[U], s transport.Stream, dialed bool) {
 	code := t.admitLocked(p, dialed)
@@ -277,17 +277,17 @@ func (t *Table[U]) run(p *peer[U], s transport.Stream, dialed bool) {
 	}
 	l := New(s, t.cfg.Frames)
 	l.Dialed = dialed
-	user := t.cfg.Open(l)
-	p.link, p.user, p.missed, p.needed = l, user, time.Time{}, l.Since
+	h := t.cfg.Open(l)
+	p.link, p.handler, p.missingSince, p.neededAt = l, h, time.Time{}, l.Since
 	t.lock.Unlock()
 	t.cfg.Changed()
 
 	l.Run(t.cfg.Host, t.cfg.Logger, func() error {
-		err := user.Serve()
+		err := h.Serve()
 		t.lock.Lock()
 		if p.link == l {
-			if now := time.Now(); now.Sub(l.Since) < steadyAfter {
-				p.failed(err, now)
+			if now := time.Now(); now.Sub(l.Since) < minStableLifetime {
+				p.recordFailure(err, now)
 			} else {
 				p.failure = Failure{}
 			}
@@ -299,8 +299,8 @@ func (t *Table[U]) run(p *peer[U], s transport.Stream, dialed bool) {
 	})
 }
 
-// admitLocked removes an existing link in favour of a new one, or returns the code to refuse the new one
-// with.
+// admitLocked decides whether a new link may be added, and removes the existing link if so. It returns zero, or the
+// code with which to reject the new link.
 func (t *Table[U]) admitLocked(p *peer[U], dialed bool) link.Code {
 	if t.closed {
 		return link.CodeShutdown
@@ -309,10 +309,10 @@ func (t *Table[U]) admitLocked(p *peer[U], dialed bool) link.Code {
 	if old == nil {
 		return 0
 	}
-	// A link that this node has dialed is dropped if the peer's link was accepted first: the peer has not seen the new
-	// one. Of two links that the peer has seen, the preferred one remains. If the peer dialed both, the later one
-	// remains: the peer dialed again because the older one is dead.
-	preferred := t.cfg.Host.ID().Compare(p.id) < 0 // the one that this node dials
+	// A link that this node has dialed is dropped if the peer's link was accepted first, because the peer has not seen
+	// the new link yet. If the peer has seen both links, the link dialed by the smaller id wins. If the peer dialed
+	// both, the newer link wins, because the peer redials only when the older link is dead.
+	preferred := t.cfg.Host.ID().Compare(p.id) < 0 // links that this node dials win
 	if dialed || old.Dialed && preferred {
 		return t.cfg.Doubled
 	}
@@ -321,16 +321,16 @@ func (t *Table[U]) admitLocked(p *peer[U], dialed bool) link.Code {
 	return 0
 }
 
-// drop removes the link from the peer and informs its handler.
-func (p *peer[U]) drop(why error) {
+// drop removes the link from the peer and notifies its handler.
+func (p *peer[U]) drop(cause error) {
 	var none U
-	user := p.user
-	p.link, p.user = nil, none
-	user.Ended(why)
+	h := p.handler
+	p.link, p.handler = nil, none
+	h.Ended(cause)
 }
 
-// failed records a failed dial, or a link that ended too early.
-func (p *peer[U]) failed(err error, now time.Time) {
+// recordFailure records a failed dial or a link that closed too early.
+func (p *peer[U]) recordFailure(err error, now time.Time) {
 	p.failure.Err = err
-	p.failure.RecordFailure(pauses, now)
+	p.failure.RecordFailure(dialBackoff, now)
 }

@@ -15,14 +15,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
-// Two nodes that need each other have one link, which the smaller identity dials.
+// Two nodes that need each other share one link, which the node with the smaller id dials.
 func TestSharedLink(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
 		s0, s1 := w.serve(h0, true), w.serve(h1, true)
 		s1.need(h0)
 		s0.need(h1)
-		time.Sleep(5 * time.Minute) // which only pings keep alive
+		time.Sleep(5 * time.Minute) // only pings keep the link alive
 		s0.expect("up dialed=true", "hello")
 		s1.expect("up dialed=false", "hello")
 		s0.send(h1, "a")
@@ -33,9 +33,9 @@ func TestSharedLink(t *testing.T) {
 	})
 }
 
-// The larger identity dials when the smaller one does not.
-func TestLargerDialsAlone(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+// The node with the larger id dials if its peer does not.
+func TestLargerIDDialsAfterDelay(t *testing.T) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
 		s0, s1 := w.serve(h0, true), w.serve(h1, true)
 		s1.need(h0)
@@ -47,61 +47,61 @@ func TestLargerDialsAlone(t *testing.T) {
 	})
 }
 
-// If both sides dial at once, the link of the smaller identity stays on both.
-func TestCrossingDials(t *testing.T) {
-	// Dialling takes longer than the larger identity waits.
-	inWorld(t, simnet.Options{Link: simnet.Link{Delay: 450 * time.Millisecond}}, func(t *testing.T, w *world) {
+// If both sides dial simultaneously, both keep the link that the smaller id dialed.
+func TestSimultaneousDials(t *testing.T) {
+	// A dial takes longer than sharedDialDelay.
+	withFixture(t, simnet.Options{Link: simnet.Link{Delay: 450 * time.Millisecond}}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
 		s0, s1 := w.serve(h0, true), w.serve(h1, true)
 		s0.need(h1)
 		s1.need(h0)
 		time.Sleep(20 * time.Second)
 		synctest.Wait()
-		kept0, kept1 := s0.to(h1), s1.to(h0)
+		kept0, kept1 := s0.linkTo(h1), s1.linkTo(h0)
 		if kept0 == nil || !kept0.Dialed || kept1 == nil || kept1.Dialed {
-			t.Fatal("the link of the larger identity stayed, or none")
+			t.Fatal("the link that the smaller id dialed was not kept")
 		}
 		time.Sleep(time.Minute)
-		if s0.to(h1) != kept0 || s1.to(h0) != kept1 {
-			t.Error("the links do not settle")
+		if s0.linkTo(h1) != kept0 || s1.linkTo(h0) != kept1 {
+			t.Error("the link was replaced again")
 		}
 	})
 }
 
-// slowHost opens streams only when it may.
+// slowHost blocks in Open until release is closed.
 type slowHost struct {
 	transport.Host
-	goOn chan struct{}
+	release chan struct{}
 }
 
 func (h slowHost) Open(ctx context.Context, p id.PeerID, protocol string) (transport.Stream, error) {
 	select {
-	case <-h.goOn:
+	case <-h.release:
 		return h.Host.Open(ctx, p, protocol)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// A dial that ends when the peer's link is there is given up, whichever is preferred.
+// A dial that completes after the peer's link was accepted is dropped, even if it comes from the smaller id.
 func TestLateDial(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
-		goOn := make(chan struct{})
-		s0, s1 := w.serve(slowHost{h0, goOn}, true), w.serve(h1, true)
+		release := make(chan struct{})
+		s0, s1 := w.serve(slowHost{h0, release}, true), w.serve(h1, true)
 		s0.need(h1)
 		s1.need(h0)
 		time.Sleep(3 * time.Second)
-		close(goOn)
+		close(release)
 		time.Sleep(time.Minute)
 		s0.expect("up dialed=false", "hello")
 		s1.expect("up dialed=true", "hello")
 	})
 }
 
-// A peer that opens another link has lost the old one, which ends first.
+// A new link from the same peer replaces the old link, which is closed first.
 func TestReplacedLink(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
 		s0 := w.serve(h0, true)
 		for range 2 {
@@ -116,9 +116,9 @@ func TestReplacedLink(t *testing.T) {
 	})
 }
 
-// Attempts to reach a peer become rare, and are made at once when there is a connection again.
+// Dials back off, and resume immediately when the peer reconnects.
 func TestRetries(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
 		s0, s1 := w.serve(h0, true), w.serve(h1, true)
 		w.Isolate(h1.ID())
@@ -140,14 +140,14 @@ func TestRetries(t *testing.T) {
 	})
 }
 
-// A link that ends soon after it began is a failure; one that lived is dialled again at once.
+// A short-lived link counts as a failure. A link that was stable is redialed immediately.
 func TestShortLinks(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
-		var opened, life atomic.Int64
+		var opened, lifetime atomic.Int64
 		h1.Handle(protocol, func(s transport.Stream) {
 			opened.Add(1)
-			time.Sleep(time.Duration(life.Load()))
+			time.Sleep(time.Duration(lifetime.Load()))
 			s.Abort(link.CodeOverloaded)
 		})
 		s0 := w.serve(h0, false)
@@ -161,7 +161,7 @@ func TestShortLinks(t *testing.T) {
 			t.Errorf("failure: %+v", f)
 		}
 		opened.Store(0)
-		life.Store(int64(12 * time.Second))
+		lifetime.Store(int64(12 * time.Second))
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		if n := opened.Load(); n < 22 {
@@ -170,9 +170,9 @@ func TestShortLinks(t *testing.T) {
 	})
 }
 
-// Few dials are made at a time, and all peers have their turn.
-func TestManyDials(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+// The number of concurrent dials is limited, and every peer is dialed eventually.
+func TestConcurrentDialsAreLimited(t *testing.T) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0 := w.host()
 		var all []transport.Host
 		for range 40 {
@@ -185,29 +185,29 @@ func TestManyDials(t *testing.T) {
 		s0.need(all...)
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if counting.most != 16 {
-			t.Errorf("%d dials at a time, want 16", counting.most)
+		if counting.peak != 16 {
+			t.Errorf("%d dials at a time, want 16", counting.peak)
 		}
 		for i, h := range all {
-			if s0.to(h) == nil {
+			if s0.linkTo(h) == nil {
 				t.Errorf("no link to peer %d", i)
 			}
 		}
 	})
 }
 
-// countingHost counts the dials under way.
+// countingHost records the maximum number of concurrent dials.
 type countingHost struct {
 	transport.Host
 	mu          sync.Mutex // guards all following fields
-	dials, most int
+	dials, peak int
 }
 
 func (h *countingHost) count(n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.dials += n
-	h.most = max(h.most, h.dials)
+	h.peak = max(h.peak, h.dials)
 }
 
 func (h *countingHost) Open(ctx context.Context, p id.PeerID, protocol string) (transport.Stream, error) {
@@ -217,9 +217,9 @@ func (h *countingHost) Open(ctx context.Context, p id.PeerID, protocol string) (
 	return h.Host.Open(ctx, p, protocol)
 }
 
-// A link that is not needed any more is closed after a while, and its peer is forgotten.
+// An unneeded link is closed after idleTimeout, and its peer is removed.
 func TestIdleLink(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
 		s0, s1 := w.serve(h0, true), w.serve(h1, true)
 		s0.need(h1)
@@ -228,15 +228,15 @@ func TestIdleLink(t *testing.T) {
 		s1.expect("up dialed=false", "hello", "down: closed: success", "up dialed=false", "hello")
 		s0.need()
 		time.Sleep(time.Minute)
-		if s0.to(h1) != nil || s1.to(h0) != nil || s0.tend() || s1.tend() {
-			t.Error("a link that is not needed stays, or its peer is remembered")
+		if s0.linkTo(h1) != nil || s1.linkTo(h0) != nil || s0.tick() || s1.tick() {
+			t.Error("an unneeded link or its peer remains in the table")
 		}
 	})
 }
 
-// A link that is closed because it is not needed is not handed out any more.
-func TestIdleLinkIsNotHandedOut(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+// Get does not return a link that was closed as idle.
+func TestGetOmitsIdleLink(t *testing.T) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
 		s0 := w.serve(h0, true)
 		w.serve(h1, true)
@@ -252,9 +252,9 @@ func TestIdleLinkIsNotHandedOut(t *testing.T) {
 	})
 }
 
-// A peer that is silent, though its connection lives, is given up.
+// A link to a silent peer times out even though the connection is alive.
 func TestSilentPeer(t *testing.T) {
-	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
+	withFixture(t, simnet.Options{}, func(t *testing.T, w *fixture) {
 		h0, h1 := w.host(), w.host()
 		h1.Handle(protocol, func(s transport.Stream) { io.Copy(io.Discard, s) })
 		s0 := w.serve(h0, true)
@@ -269,24 +269,24 @@ func TestSilentPeer(t *testing.T) {
 	})
 }
 
-// What waits is sent before a link is closed in order, and not when there is no time for that.
+// Close sends the buffered frames only if flush is set.
 func TestClose(t *testing.T) {
 	for _, flush := range []bool{true, false} {
-		t.Run(map[bool]string{true: "in order", false: "at once"}[flush], func(t *testing.T) {
-			inWorld(t, simnet.Options{Link: simnet.Link{Delay: 50 * time.Millisecond}}, func(t *testing.T, w *world) {
+		t.Run(map[bool]string{true: "flush", false: "abort"}[flush], func(t *testing.T) {
+			withFixture(t, simnet.Options{Link: simnet.Link{Delay: 50 * time.Millisecond}}, func(t *testing.T, w *fixture) {
 				h0, h1 := w.host(), w.host()
 				s0, s1 := w.serve(h0, true), w.serve(h1, true)
 				s0.need(h1)
 				time.Sleep(time.Second)
 				s1.expect("up dialed=false", "hello")
-				s0.send(h1, "last words")
+				s0.send(h1, "last frame")
 				s0.table.Close(flush)
-				if s0.to(h1) != nil {
+				if s0.linkTo(h1) != nil {
 					t.Error("the link is there after Close")
 				}
 				time.Sleep(time.Second)
 				if flush {
-					s1.expect("last words", "down: EOF")
+					s1.expect("last frame", "down: EOF")
 				} else {
 					s1.expect("down: closed by peer: cancelled")
 				}

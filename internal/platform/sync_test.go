@@ -29,6 +29,6 @@ func TestDirectoriesAreSynced(t *testing.T) {
 	broken := errors.New("broken")
 	syncDir = func(string) error { return broken }
 	if err := RenameSynced(whole, part); !errors.Is(err, broken) {
-		t.Errorf("a failed sync gives %v", err)
+		t.Errorf("a failed sync returns %v", err)
 	}
 }

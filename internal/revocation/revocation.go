@@ -1,5 +1,5 @@
-// Package revocation reads and extends the files that list revoked tokens and nodes. Validators read them, and the command
-// adds to them.
+// Package revocation reads and extends files that list revoked tokens and nodes. Validators read these files, and the
+// mosaik command appends to them.
 package revocation
 
 import (
@@ -23,10 +23,10 @@ const maxBytes = 1 << 20
 
 // List is the content of a file.
 type List struct {
-	// IDs has the first word of each line. Node ids are also present in the form of [NodeID].
+	// IDs contains the first word of each line. Node ids are also included in the form that [NodeID] returns.
 	IDs map[string]bool
-	// Ignored has the full node ids that are not revoked because they are not the first word of their line, for example in
-	// the second column of a table. Comments do not count.
+	// Ignored lists the full node ids that are not revoked because they are not the first word of their line, for
+	// example in the second column of a table. Ids in comments are not listed.
 	Ignored []string
 }
 
@@ -46,9 +46,9 @@ func Parse(text []byte) (List, error) {
 		line, _, _ = strings.Cut(line, "#")
 		for word := range strings.FieldsSeq(line) {
 			if !strings.ContainsFunc(word, alphanumeric) {
-				continue // the dash of a list
+				continue // a list bullet
 			}
-			list.IDs[input.Setting(word)] = true // also an id with a comma
+			list.IDs[input.Setting(word)] = true // in case the id contains a comma
 			first := strings.FieldsFunc(word, func(r rune) bool { return r == ',' || r == ';' })[0]
 			list.IDs[input.Setting(first)] = true
 			if node, ok := NodeID(first); ok {
@@ -79,8 +79,8 @@ func NodeID(word string) (string, bool) {
 	return word, true
 }
 
-// Add appends a result of [NodeID] to an existing file, in the encoding and with the line ends of the file. It reports false
-// if the file lists the node already. Concurrent calls do not lose each other's lines.
+// Add appends a result of [NodeID] to an existing file, using the file's encoding and line endings. It returns false if
+// the file already lists the node. Concurrent calls do not lose each other's lines.
 func Add(path, node string) (added bool, err error) {
 	text, err := input.ReadFile(path, maxBytes)
 	if err != nil {
@@ -93,7 +93,7 @@ func Add(path, node string) (added bool, err error) {
 	if list.IDs[node] {
 		return false, nil
 	}
-	line := lineAfter(string(text), node)
+	line := encodeLine(string(text), node)
 	if len(text)+len(line) > maxBytes {
 		return false, fmt.Errorf("%s would exceed %d bytes: remove the ids of expired tickets", path, maxBytes)
 	}
@@ -106,8 +106,8 @@ func Add(path, node string) (added bool, err error) {
 	return err == nil, err
 }
 
-// lineAfter returns the bytes that add a line to a text.
-func lineAfter(text, line string) string {
+// encodeLine returns the bytes to append to text in order to add a line.
+func encodeLine(text, line string) string {
 	encode := func(s string) string { return s }
 	for bom, order := range map[string]binary.AppendByteOrder{"\xff\xfe": binary.LittleEndian, "\xfe\xff": binary.BigEndian} {
 		if strings.HasPrefix(text, bom) {
@@ -120,12 +120,12 @@ func lineAfter(text, line string) string {
 			}
 		}
 	}
-	end := "\n"
+	newline := "\n"
 	if strings.Contains(text, encode("\r\n")) {
-		end = "\r\n"
+		newline = "\r\n"
 	}
 	if text != "" && !strings.HasSuffix(text, encode("\n")) {
-		line = end + line
+		line = newline + line
 	}
-	return encode(line + end)
+	return encode(line + newline)
 }

@@ -13,7 +13,7 @@ import (
 
 var node = id.PeerID(id.Of("node"))
 
-// A node id is recognized in the forms in which commands print it and people save it.
+// A node id is recognized in the forms in which commands print it and users save it.
 func TestNodeIDs(t *testing.T) {
 	t.Parallel()
 	full := node.String()
@@ -34,7 +34,7 @@ func TestNodeIDs(t *testing.T) {
 	}
 }
 
-// Add keeps the entries, the encoding and the line ends of a file.
+// Add preserves the entries, the encoding and the line endings of a file.
 func TestAdd(t *testing.T) {
 	t.Parallel()
 	short := node.Short()

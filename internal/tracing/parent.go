@@ -12,11 +12,11 @@ import (
 // Parent is the trace context that a message carries to another node. It has a valid span context, baggage, or both.
 type Parent struct {
 	trace.SpanContext
-	Baggage string // in the form of the W3C header; empty if there is none
+	Baggage string // in the format of the W3C header; empty if there is none
 }
 
 const (
-	// ParentMin is the minimum size of an encoded Parent, in bytes.
+	// MinParentSize is the minimum size of an encoded Parent, in bytes.
 	ParentMin = 16 + 8 + 1 + 1
 
 	// MaxBaggage is the size limit of the W3C header, in bytes. Larger baggage is not propagated.
@@ -25,8 +25,8 @@ const (
 	maxTraceState = 512 // bytes; a larger trace state is not propagated
 )
 
-// Parent returns the trace context of ctx, whether or not its span is sampled: a node that did not learn of the decision
-// would start a trace of its own. It returns nil if ctx has neither a span nor baggage, or if the node does not trace.
+// Parent returns the trace context of ctx even if its span is not sampled, because the receiving node would otherwise
+// start a new trace. It returns nil if ctx has neither a span nor baggage, or if tracing is disabled.
 func (t *Tracer) Parent(ctx context.Context) *Parent {
 	if t == nil {
 		return nil
@@ -54,7 +54,8 @@ func (p *Parent) Context(ctx context.Context) context.Context {
 	return p.WithBaggage(ctx)
 }
 
-// WithBaggage returns ctx with the baggage in place of its own. It returns ctx if the baggage is empty or malformed.
+// WithBaggage returns ctx with its baggage replaced by p.Baggage. It returns ctx unchanged if p.Baggage is empty or
+// malformed.
 func (p *Parent) WithBaggage(ctx context.Context) context.Context {
 	if p.Baggage == "" {
 		return ctx

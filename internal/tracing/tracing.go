@@ -1,7 +1,8 @@
-// Package tracing makes the OpenTelemetry spans of a node, and has the form in which messages name spans of other nodes.
+// Package tracing creates the OpenTelemetry spans of a node and encodes the trace context that messages carry between
+// nodes.
 //
-// A call is traced if its context has a span that is sampled. So the program's sampler decides once, where the trace
-// begins, and all nodes follow it.
+// A call is traced if its context has a sampled span. The program's sampler therefore decides once, at the root of the
+// trace, and all nodes follow that decision.
 package tracing
 
 import (
@@ -14,31 +15,31 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Attributes of the semantic conventions of OpenTelemetry.
+// Attribute keys and schema of the OpenTelemetry semantic conventions.
 const (
 	ErrorType = attribute.Key("error.type")
 
 	schema = "https://opentelemetry.io/schemas/1.45.0"
 )
 
-// Tracer makes the spans of one node. A nil Tracer traces nothing. It is safe for concurrent use.
+// Tracer creates the spans of one node. A nil Tracer traces nothing. It is safe for concurrent use.
 type Tracer struct {
-	spans trace.Tracer
-	log   *slog.Logger
+	tracer trace.Tracer
+	log    *slog.Logger
 
 	mu      sync.Mutex // guards all following fields
-	waiting []Past
-	missing int           // spans dropped of which the log does not tell yet
-	empty   chan struct{} // closed when all of waiting are recorded; nil: they are now
+	queued  []Past
+	dropped int           // number of dropped spans that have not been logged yet
+	drained chan struct{} // closed when the queue has drained; nil if the goroutine is not running
 }
 
-// New returns the tracer of a node, whose scope names the network and the node. It is nil if the provider is.
+// New returns a tracer whose instrumentation scope names the network and the node. It returns nil if p is nil.
 func New(p trace.TracerProvider, network, node string, log *slog.Logger) *Tracer {
 	if p == nil {
 		return nil
 	}
 	scope := trace.WithInstrumentationAttributes(attribute.String("mosaik.network", network), attribute.String("mosaik.node", node))
-	return &Tracer{spans: p.Tracer("github.com/mosaik-go/mosaik", scope, trace.WithSchemaURL(schema)), log: log}
+	return &Tracer{tracer: p.Tracer("github.com/mosaik-go/mosaik", scope, trace.WithSchemaURL(schema)), log: log}
 }
 
 // Traces reports whether a call with this context is traced.
@@ -49,13 +50,13 @@ func sampled(ctx context.Context) bool {
 	return s.IsRecording() || s.SpanContext().IsSampled()
 }
 
-// Start begins a span, which is a child of the one in ctx. The caller must end it. It is for contexts that Traces is true
-// of, and for those of other nodes' spans, see [Parent.Context].
-func (t *Tracer) Start(ctx context.Context, name string, kind trace.SpanKind, with ...trace.SpanStartOption) (context.Context, trace.Span) {
-	return t.spans.Start(ctx, name, append(with, trace.WithSpanKind(kind))...)
+// Start starts a child of the span in ctx. The caller must end the span. Call Start only if Traces returns true for
+// ctx, or if ctx comes from [Parent.Context].
+func (t *Tracer) Start(ctx context.Context, name string, kind trace.SpanKind, opts ...trace.SpanStartOption) (context.Context, trace.Span) {
+	return t.tracer.Start(ctx, name, append(opts, trace.WithSpanKind(kind))...)
 }
 
-// Fail notes in a span that what it is about has failed. kind is one of few texts for this sort of error.
+// Fail marks a span as failed. kind is a low-cardinality value for the error.type attribute.
 func Fail(s trace.Span, kind, text string) {
 	s.SetAttributes(ErrorType.String(kind))
 	s.SetStatus(codes.Error, text)
@@ -63,22 +64,21 @@ func Fail(s trace.Span, kind, text string) {
 
 type operationKey struct{}
 
-// operation is what a part of the library does for another one, which has the better name for it.
+// operation is the span name and the attributes that a higher layer has chosen for a call to a lower layer.
 type operation struct {
 	name  string
 	attrs []attribute.KeyValue
 }
 
-// WithOperation names what is done with ctx: the next part of the library that traces a call gives its span this name, and
-// the attributes besides its own.
+// WithOperation returns a context that overrides the span name of the next traced call and adds attributes to its span.
 func WithOperation(ctx context.Context, name string, attrs ...attribute.KeyValue) context.Context {
 	return context.WithValue(ctx, operationKey{}, &operation{name, attrs})
 }
 
-// Operation returns what WithOperation has set, or the name that it is given.
-func Operation(ctx context.Context, otherwise string) (name string, attrs []attribute.KeyValue) {
+// Operation returns the name and the attributes set by WithOperation, or defaultName if there are none.
+func Operation(ctx context.Context, defaultName string) (name string, attrs []attribute.KeyValue) {
 	if o, ok := ctx.Value(operationKey{}).(*operation); ok {
 		return o.name, o.attrs
 	}
-	return otherwise, nil
+	return defaultName, nil
 }

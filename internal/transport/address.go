@@ -10,36 +10,35 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// DefaultPort is the port of an address without one. Nodes that other machines can reach listen there unless they are
-// told otherwise or the port is taken.
+// DefaultPort is used for addresses without a port. Nodes that are reachable from other hosts listen on it, unless they
+// are configured otherwise or the port is in use.
 const DefaultPort = 4001
 
-// Site is the addresses of one machine under which one node may answer, as in [id.PeerAddr]: over TCP and QUIC, for
-// example.
+// Site lists alternative multiaddrs of one endpoint, for example for TCP and QUIC. At most one node listens at a site.
 type Site []string
 
-// OtherPeerError reports that another peer answers at an address than the one that was looked for.
+// OtherPeerError reports that a different peer than expected listens at an address.
 type OtherPeerError struct {
-	Peer id.PeerID // who answers
+	Peer id.PeerID // the peer that responded
 	Addr string
 }
 
 func (e *OtherPeerError) Error() string {
-	return fmt.Sprintf("peer %s answers at %s", e.Peer.Short(), e.Addr)
+	return fmt.Sprintf("peer %s responds at %s", e.Peer.Short(), e.Addr)
 }
 
-// ErrNoZone reports a link-local address that does not say on which link it is.
-var ErrNoZone = errors.New("a link-local IPv6 address (fe80::/10) needs the name of this machine's interface to that link, such as fe80::1%eth0")
+// ErrNoZone reports a link-local address without a zone.
+var ErrNoZone = errors.New("a link-local IPv6 address (fe80::/10) needs the name of this host's interface to that link, such as fe80::1%eth0")
 
-// ErrLinkLocal reports a link-local address where one is needed that others can use.
-var ErrLinkLocal = errors.New("a link-local IPv6 address (fe80::/10) means nothing on another machine: use an IPv4 or another IPv6 address")
+// ErrLinkLocal reports a link-local address where other hosts must be able to dial the address.
+var ErrLinkLocal = errors.New("a link-local IPv6 address (fe80::/10) is not valid on another host: use an IPv4 or another IPv6 address")
 
-// ErrUnspecified reports 0.0.0.0 or :: where others are to dial.
-var ErrUnspecified = errors.New("every node has it: want one that others can dial")
+// ErrUnspecified reports 0.0.0.0 or :: where other nodes must be able to dial the address.
+var ErrUnspecified = errors.New("the address is unspecified: want an address that others can dial")
 
-// SplitAddress returns the host, an IP address or a DNS name, and the port of an address to dial as people write it:
-// 10.0.0.5:4001, node-1.example, ::1 or [::1]:4001. Without a port it is [DefaultPort]. For what [IsService] the port means
-// nothing.
+// SplitAddress splits an address to dial, such as 10.0.0.5:4001, node-1.example, ::1 or [::1]:4001, into an IP address
+// or DNS name and a port. The port defaults to [DefaultPort]. It has no meaning if [IsService] returns true for the
+// host.
 func SplitAddress(text string) (host string, port int, err error) {
 	host, port, err = SplitHostPort(text)
 	if err == nil && port >= 0 && IsService(host) {
@@ -49,7 +48,7 @@ func SplitAddress(text string) (host string, port int, err error) {
 		port = DefaultPort
 	}
 	if err == nil {
-		err = checkDialled(host, port)
+		err = checkDialable(host, port)
 	}
 	if err != nil {
 		return "", 0, fmt.Errorf("address %q: %w", text, err)
@@ -57,23 +56,23 @@ func SplitAddress(text string) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// IsService reports whether an address to dial is the name of a service, such as _mosaik._tcp.example.com: its SRV records
-// in DNS (RFC 2782) have the hosts and their ports.
+// IsService reports whether an address is a service name, such as _mosaik._tcp.example.com. The SRV records of the name
+// (RFC 2782) list the hosts and their ports.
 func IsService(text string) bool {
 	labels := strings.SplitN(text, ".", 3)
 	return len(labels) == 3 && strings.HasPrefix(labels[0], "_") &&
-		(strings.EqualFold(labels[1], "_tcp") || strings.EqualFold(labels[1], "_udp")) && !strings.Contains(labels[2], ":") && isName(text)
+		(strings.EqualFold(labels[1], "_tcp") || strings.EqualFold(labels[1], "_udp")) && !strings.Contains(labels[2], ":") && isDNSName(text)
 }
 
-// SplitAdvertised is [SplitAddress] for an address that others are told. The port is not left to a default, since it is
-// often another than the node listens on.
+// SplitAdvertised is like [SplitAddress] for an advertised address. It requires a port, because the advertised port
+// often differs from the listening port.
 func SplitAdvertised(text string) (host string, port int, err error) {
 	host, port, err = SplitHostPort(text)
 	if err == nil && port < 0 {
 		err = NoPort(host)
 	}
 	if err == nil {
-		err = checkDialled(host, port)
+		err = checkDialable(host, port)
 	}
 	if ip, bad := netip.ParseAddr(host); err == nil && bad == nil && LinkLocal(ip) {
 		err = ErrLinkLocal
@@ -81,34 +80,34 @@ func SplitAdvertised(text string) (host string, port int, err error) {
 	return host, port, err
 }
 
-// LinkLocal reports whether an address is one of IPv6 that is valid on one link only. Those of IPv4 need no zone.
+// LinkLocal reports whether ip is a link-local IPv6 address. Link-local IPv4 addresses are excluded because they need
+// no zone.
 func LinkLocal(ip netip.Addr) bool { return ip.Is6() && ip.IsLinkLocalUnicast() }
 
-// ThroughRelay stands at the end of an address that leads through a relay: the relay's own address, /p2p/ and its identity,
-// and this.
+// RelaySuffix is the last component of a relayed address: <relay address>/p2p/<relay id>/p2p-circuit.
 const ThroughRelay = "/p2p-circuit"
 
-// shared are the addresses between the NAT of an internet provider and its customers (RFC 6598). VPNs use them too.
-var shared = netip.MustParsePrefix("100.64.0.0/10")
+// sharedAddressSpace is the range for carrier-grade NAT (RFC 6598). VPNs also use it.
+var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
 
-// Private reports whether an address is one that many networks have, each for a machine of its own. Loopback and link-local
-// ones are not among them.
-func Private(ip netip.Addr) bool { return ip.IsPrivate() || shared.Contains(ip) }
+// Private reports whether ip is in a private range or in the shared address space. Loopback and link-local addresses
+// are not included.
+func Private(ip netip.Addr) bool { return ip.IsPrivate() || sharedAddressSpace.Contains(ip) }
 
-func checkDialled(host string, port int) error {
+func checkDialable(host string, port int) error {
 	ip, err := netip.ParseAddr(host)
 	switch {
 	case host == "":
-		return errors.New("the host is missing: want one such as 10.0.0.5:4001")
+		return errors.New("the host is missing: want an address such as 10.0.0.5:4001")
 	case port == 0:
-		return errors.New("the port is 0: want one from 1 to 65535")
+		return errors.New("the port is 0: want a port from 1 to 65535")
 	case err == nil && ip.IsUnspecified():
 		return ErrUnspecified
 	}
 	return nil
 }
 
-// NoPort is the error of an address without a port where one is needed.
+// MissingPortError returns the error for an address that lacks a required port.
 func NoPort(host string) error {
 	if strings.Contains(host, ":") {
 		host = "[" + host + "]"
@@ -116,11 +115,11 @@ func NoPort(host string) error {
 	return fmt.Errorf("the port is missing: write %s:%d", host, DefaultPort)
 }
 
-// SplitHostPort takes an address apart that is not a multiaddr. The host is an IP address, a DNS name or, for all
-// interfaces, empty; the port is -1 if there is none. Errors do not repeat the text, and say what to write instead.
+// SplitHostPort splits an address that is not a multiaddr. The host is an IP address, a DNS name, or empty for all
+// interfaces. The port is -1 if it is missing. Errors suggest a correction and do not repeat the input.
 func SplitHostPort(text string) (host string, port int, err error) {
 	if strings.ContainsAny(text, "${}") {
-		return "", 0, errors.New("it has a variable or placeholder that nothing has replaced by its value")
+		return "", 0, errors.New("it contains an unexpanded variable or placeholder")
 	}
 	if scheme, rest, ok := strings.Cut(text, "://"); ok {
 		return "", 0, fmt.Errorf("it is a URL: write %s, without %s://", strings.TrimRight(rest, "/"), scheme)
@@ -130,13 +129,13 @@ func SplitHostPort(text string) (host string, port int, err error) {
 	if _, err := netip.ParseAddr(text); err == nil {
 		if last >= 0 && isPort(text[last+1:]) {
 			if _, err := netip.ParseAddr(text[:last]); err == nil {
-				return "", 0, fmt.Errorf("an IPv6 address with a port needs brackets: write [%s]:%s, or [%s] if %s is no port",
+				return "", 0, fmt.Errorf("an IPv6 address with a port needs brackets: write [%s]:%s, or [%s] if %s is not a port",
 					text[:last], text[last+1:], text, text[last+1:])
 			}
 		}
 	} else if last >= 0 && !strings.HasSuffix(text, "]") {
 		if host = text[:last]; !isPort(text[last+1:]) {
-			return "", 0, fmt.Errorf("the port %q is no number up to 65535", text[last+1:])
+			return "", 0, fmt.Errorf("the port %q is not a number up to 65535", text[last+1:])
 		}
 		port, _ = strconv.Atoi(text[last+1:])
 	}
@@ -149,12 +148,12 @@ func SplitHostPort(text string) (host string, port int, err error) {
 		return "", 0, ErrNoZone
 	case err == nil && ip.Is4In6():
 		return ip.Unmap().String(), port, nil
-	case err == nil || host == "" && port >= 0 || isName(host):
+	case err == nil || host == "" && port >= 0 || isDNSName(host):
 		return host, port, nil
 	case text == "":
 		return "", 0, errors.New("it is empty")
 	case isPort(text):
-		return "", 0, errors.New("the host is missing: want one such as 10.0.0.5:" + text)
+		return "", 0, errors.New("the host is missing: want an address such as 10.0.0.5:" + text)
 	}
 	return "", 0, fmt.Errorf("%q is neither an IP address nor a DNS name", host)
 }
@@ -164,9 +163,9 @@ func isPort(text string) bool {
 	return err == nil
 }
 
-// isName reports whether a text has the form of a DNS name. The last label of a name is not a number (RFC 3696, section
-// 2), so that an IPv4 address with a digit too many is none.
-func isName(host string) bool {
+// isDNSName reports whether host is syntactically a DNS name. The last label must not be numeric (RFC 3696, section 2),
+// so a mistyped IPv4 address is not accepted as a name.
+func isDNSName(host string) bool {
 	labels := strings.Split(strings.TrimSuffix(host, "."), ".")
 	for _, l := range labels {
 		if len(l) < 1 || len(l) > 63 || strings.ContainsFunc(l, func(r rune) bool {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Each way to write an address is read as what it means.
+// SplitAddress accepts all supported notations.
 func TestSplitAddress(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]struct {
@@ -39,7 +39,7 @@ func TestSplitAddress(t *testing.T) {
 	}
 }
 
-// What leads nowhere is refused, and the error has the text and what is wrong with it.
+// An invalid address is rejected with an error that explains the problem.
 func TestBadAddress(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
@@ -86,7 +86,7 @@ func TestBadAddress(t *testing.T) {
 		}
 	}
 	if _, _, err := SplitAdvertised("[fe80::1%eth0]:4001"); err != ErrLinkLocal {
-		t.Errorf("a link-local address that others are told: %v", err)
+		t.Errorf("an advertised link-local address: %v", err)
 	}
 	if _, _, err := SplitAdvertised("fd00::5"); err == nil || !strings.Contains(err.Error(), "write [fd00::5]:4001") {
 		t.Errorf("an advertised address without a port: %v", err)

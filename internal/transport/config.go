@@ -14,52 +14,52 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// Config is what a [Host] is opened with.
+// Config configures a [Host].
 type Config struct {
 	Network id.ID
-	Called  string // the network's name, for metrics; empty if unknown
+	Called  string // used in metrics; empty if unknown
 	Key     ed25519.PrivateKey
 	Reach   Reach
-	Listen  []string // multiaddrs or host:port pairs; empty means what Reach implies, on free ports
-	Secret  string   // non-empty: peers must prove that they know it
+	Listen  []string // multiaddrs or host:port pairs; empty means the default for Reach
+	Secret  string   // if not empty, peers must prove that they know it
 
-	// GivenSecret is the secret as the user has written it, if that is not Secret. Earlier versions take it as it is.
+	// RawSecret is Secret before normalization. Nodes of earlier versions use this form.
 	GivenSecret string
 
-	// FormerSecrets also let peers in, while a network changes its secret. There are FormerSecretsMost at most.
-	// [NoSecret] among them admits peers without a secret.
+	// FormerSecrets lists up to MaxFormerSecrets secrets that are also accepted during a secret rotation. If it
+	// contains [NoSecret], peers without a secret are accepted.
 	FormerSecrets []string
 
-	// Advertise is where others can reach the host besides what it listens on: multiaddrs or host:port pairs. They come
-	// first in Addr.
+	// Advertise lists multiaddrs or host:port pairs at which the host is reachable in addition to its listen addresses.
+	// They come first in Addr.
 	Advertise []string
 
-	// Passing says that no other peer needs to dial the host: it looks for no relays. It dials through those of others with
-	// every reach.
+	// Transient means that no peer needs to dial the host, so it makes no relay reservations. With any reach, it can
+	// dial peers through their relays.
 	Passing bool
 
-	// WithoutRelaying says that the host leads no connections of others. By default one does that others can reach, if its
-	// reach is [ReachInternet].
+	// WithoutRelaying stops the host from relaying connections for other peers. By default, a host with [ReachInternet]
+	// relays if it is publicly reachable.
 	WithoutRelaying bool
-	// WithoutPortMapping says that the host asks no router to pass ports on.
+	// WithoutPortMapping stops the host from requesting port mappings from a router.
 	WithoutPortMapping bool
 
-	Speaks Versions // zero: [Spoken]; for tests
+	Speaks Versions // for tests; zero means [SupportedVersions]
 
-	Memory Memory           // of the last incarnation; nil: the peers' has to do
-	Clock  func() time.Time // the wall clock; nil: time.Now
+	Memory Memory           // persists the incarnation; if nil, the host relies on its peers to remember it
+	Clock  func() time.Time // the wall clock; nil means time.Now
 
-	Names   *names.Table // of peers, for errors; nil: they show ids
+	Names   *names.Table // names of peers, for errors; if nil, errors show ids
 	Logger  *slog.Logger
-	Metrics prometheus.Registerer // nil: metrics are kept but not exported
+	Metrics prometheus.Registerer // if nil, metrics are not exported
 
-	// Heartbeat is the time between pings, default 2 s; a connection on which nothing at all arrived for DeadAfter,
-	// default 6 s or, if that is more, three heartbeats, is closed. The two sides of a connection need not agree, since
-	// each answers the other's pings.
+	// Heartbeat is the interval between pings; the default is 2 s. A connection is closed if nothing arrives on it for
+	// DeadAfter; the default is 6 s or three heartbeats, whichever is longer. The two sides of a connection may use
+	// different values, because each side responds to the other's pings.
 	Heartbeat, DeadAfter time.Duration
 }
 
-// FormerSecretsMost bounds the secrets that a host accepts beside its own.
+// MaxFormerSecrets is the maximum number of secrets that a host accepts in addition to its current secret.
 const FormerSecretsMost = 3
 
 // NoSecret is the secret of an open network. As a former secret it makes the host's secret optional.
@@ -68,14 +68,14 @@ const NoSecret = ""
 // SecretOptional reports whether a host with these former secrets accepts peers without a secret.
 func SecretOptional(former []string) bool { return slices.Contains(former, NoSecret) }
 
-// The defaults of the heartbeat.
+// Defaults of Config.Heartbeat and Config.DeadAfter.
 const (
 	DefaultHeartbeat = 2 * time.Second
 	DefaultDeadAfter = 6 * time.Second
 )
 
-// Beats returns the heartbeat and the time after which a silent connection is closed, with their defaults. It fails when
-// a ping and its answer would not fit.
+// HeartbeatTimings returns Heartbeat and DeadAfter with defaults applied. It fails if they leave too little time for a
+// ping and its response.
 func (c *Config) Beats() (every, dead time.Duration, err error) {
 	every, dead = c.Heartbeat, c.DeadAfter
 	if every == 0 {
@@ -85,20 +85,20 @@ func (c *Config) Beats() (every, dead time.Duration, err error) {
 		dead = max(DefaultDeadAfter, 3*every)
 	}
 	if every < 10*time.Millisecond || dead < 2*every {
-		return 0, 0, fmt.Errorf("a heartbeat of %v with %v of silence: want at least 10ms, and twice the heartbeat of silence", every, dead)
+		return 0, 0, fmt.Errorf("heartbeat interval %v with timeout %v: want an interval of at least 10ms and a timeout of at least twice the interval", every, dead)
 	}
 	return every, dead, nil
 }
 
-// Reach says how far a node makes itself known.
+// Reach determines where a node listens and looks for peers.
 type Reach uint8
 
 const (
-	// ReachHost keeps to this machine: loopback addresses only.
+	// ReachHost uses only loopback addresses.
 	ReachHost Reach = iota + 1
 	// ReachLAN listens on all interfaces.
 	ReachLAN
-	// ReachInternet is for nodes that must be reached from anywhere. It listens like ReachLAN.
+	// ReachInternet is for nodes that must be reachable from anywhere. It listens like ReachLAN.
 	ReachInternet
 )
 
@@ -116,7 +116,7 @@ func (r Reach) String() string {
 	}
 }
 
-// ParseReach reads what [Reach.String] prints, in capitals too.
+// ParseReach parses the result of [Reach.String], ignoring case.
 func ParseReach(text string) (Reach, error) {
 	for _, r := range []Reach{ReachHost, ReachLAN, ReachInternet} {
 		if strings.EqualFold(r.String(), text) {

@@ -33,12 +33,12 @@ func TestReach(t *testing.T) {
 	}
 }
 
-func TestBeats(t *testing.T) {
+func TestHeartbeatTimings(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		heartbeat, deadAfter time.Duration // as configured
-		every, dead          time.Duration // zero: refused
+		every, dead          time.Duration // zero if the configuration is invalid
 	}{
 		{0, 0, 2 * time.Second, 6 * time.Second},
 		{time.Second, 0, time.Second, 6 * time.Second},

@@ -10,7 +10,7 @@ import (
 )
 
 // Endpoint returns the host and port of a multiaddr in the form that messages use, such as 10.0.0.5:4001 or
-// [fe80::1%eth0]:4001. It returns any other text unchanged.
+// [fe80::1%eth0]:4001. It returns any other string unchanged.
 func Endpoint(addr string) string {
 	parts, zone := strings.Split(addr, "/"), ""
 	if len(parts) >= 7 && parts[1] == "ip6zone" {
@@ -31,8 +31,8 @@ func IPOf(addr string) netip.Addr {
 	return at.Addr()
 }
 
-// DirectSites groups multiaddrs by their [Endpoint], in the order given. It omits addresses that lead through a relay, and
-// loopback addresses unless there are no others.
+// DirectSites groups multiaddrs by their [Endpoint], in the order given. It omits relayed addresses, and omits loopback
+// addresses unless there are no others.
 func DirectSites(addrs []string) (sites []Site) {
 	for _, a := range addrs {
 		if strings.Contains(a, ThroughRelay) {
@@ -60,8 +60,8 @@ func Endpoints(addrs []string) string {
 	return strings.Join(out, ", ")
 }
 
-// DialProblem says in one clause why no node was reached at an endpoint. err is the error of the dial, or nil if the dial
-// is still in flight.
+// DialProblem describes in one clause why no node was reached at an endpoint. err is the error of the dial, or nil if
+// the dial is still in flight.
 func DialProblem(endpoint string, err error) string {
 	if other, ok := errors.AsType[*OtherPeerError](err); ok {
 		return endpoint + " belongs to another node, " + other.Peer.Short()

@@ -8,11 +8,11 @@ import (
 // Listener is a socket on which a host accepts connections.
 type Listener struct {
 	Transport string     // "tcp" or "quic"
-	IP        netip.Addr // unspecified: of all interfaces, for its family
+	IP        netip.Addr // unspecified means all interfaces of that address family
 	Port      uint16
 }
 
-// Multiaddr returns the beginning of the multiaddrs at an IP address, such as /ip4/10.0.0.5 or /ip6zone/eth0/ip6/fe80::1.
+// Multiaddr returns the multiaddr prefix for an IP address, such as /ip4/10.0.0.5 or /ip6zone/eth0/ip6/fe80::1.
 func Multiaddr(ip netip.Addr) string {
 	switch ip = ip.Unmap(); {
 	case ip.Is4():
@@ -24,8 +24,8 @@ func Multiaddr(ip netip.Addr) string {
 	}
 }
 
-// SiteOf returns the site at an IP address with these ports, of which zero means none. A link-local IPv6 address has its
-// zone, the name of this machine's interface: the site can be dialled from here and means nothing elsewhere.
+// SiteOf returns the site for an IP address and its TCP and QUIC ports. A zero port is omitted. A link-local IPv6
+// address keeps its zone, which names a local interface, so such a site is valid only on this host.
 func SiteOf(ip netip.Addr, tcp, quic uint16) (s Site) {
 	host := Multiaddr(ip)
 	if tcp != 0 {

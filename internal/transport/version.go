@@ -6,31 +6,32 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// Versions are the versions of the protocols that a node speaks, from the oldest to the latest. Each side of a connection
-// tells the other its own in the hello. Nodes without a common version refuse each other, and both say which versions met.
+// Versions is the range of protocol versions that a node supports. Both sides of a connection send their range in the
+// hello. Nodes without a common version reject each other, and both report the two ranges.
 //
-// When to raise them, in [Spoken]:
+// Update [SupportedVersions] as follows:
 //
-//   - Max: with the first change after a release that adds a protocol, or changes the name, the frames or the meaning of one.
-//   - Min: with a change after which nodes of the oldest version cannot work with this one any more.
+//   - Raise Max with the first change after a release that adds a protocol or changes the name, frames or meaning of a
+//     protocol.
+//   - Raise Min with a change that breaks interoperation with nodes of the oldest version.
 //
-// A protocol that keeps its name is understood by nodes of all versions from Min on.
+// A protocol that keeps its name must be understood by nodes of all versions from Min on.
 type Versions struct{ Min, Max uint8 }
 
-// Spoken is what this release speaks.
+// SupportedVersions is the range of this release.
 var Spoken = Versions{Min: 1, Max: 5}
 
-// VersionTraced is the first version whose functions/1 and streams/1 have frames that name spans.
+// VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
 
-// VersionBaggage is the first version whose functions/1 and streams/1 have frames with baggage.
+// VersionBaggage is the first version in which functions/1 and streams/1 carry baggage.
 const VersionBaggage = 5
 
 // VersionQuota is the first version whose collections can store a quota.
 const VersionQuota = 5
 
-// Protocols has all protocols that nodes speak, each with the version that brought it. A test compares them with the
-// source. The hello, which tells the versions, stays as it is.
+// Protocols maps each protocol to the version that introduced it. A test compares it with the source code. The hello
+// must never change, because it carries the versions.
 var Protocols = map[string]uint8{
 	"hello/1":            1,
 	"discovery/gossip/4": 1,
@@ -59,25 +60,25 @@ func (v Versions) String() string {
 	return fmt.Sprintf("versions %d to %d", v.Min, v.Max)
 }
 
-// Meet returns the latest version that both sides speak, or the reason to refuse the peer.
+// Negotiate returns the latest version that both sides support, or the error with which to reject the peer.
 func (v Versions) Meet(theirs Versions) (common uint8, err *link.CloseError) {
 	common = min(v.Max, theirs.Max)
 	if common < v.Min || common < theirs.Min || theirs.Min > theirs.Max {
-		return 0, &link.CloseError{Code: link.CodeIncompatibleVersion, Detail: v.beside(theirs)}
+		return 0, &link.CloseError{Code: link.CodeIncompatibleVersion, Detail: v.mismatchDetail(theirs)}
 	}
 	return common, nil
 }
 
-// Unknown returns the reason why the peer has refused a stream of a protocol. It has a detail if that is a matter of
-// versions, and not of a service that does not run there.
+// UnknownProtocolError returns the error for a stream that the peer rejected as an unknown protocol. The error has a
+// detail if the peer's version is too old for the protocol, and none if the service is just not running there.
 func (v Versions) Unknown(protocol string, theirs Versions) *link.CloseError {
-	why := &link.CloseError{Code: link.CodeUnknownProtocol, Remote: true}
+	err := &link.CloseError{Code: link.CodeUnknownProtocol, Remote: true}
 	if Protocols[protocol] > theirs.Max {
-		why.Detail = v.beside(theirs)
+		err.Detail = v.mismatchDetail(theirs)
 	}
-	return why
+	return err
 }
 
-func (v Versions) beside(theirs Versions) string {
+func (v Versions) mismatchDetail(theirs Versions) string {
 	return fmt.Sprintf("the peer speaks %v of mosaik's protocols, this node %v: update the older program", theirs, v)
 }

@@ -8,21 +8,21 @@ import (
 	"slices"
 )
 
-// pieceSize is how many bytes of a message [Write] and [Read] hold at a time, unless a field is longer.
+// chunkSize is the number of bytes that [Write] and [Read] buffer, unless a single field is larger.
 const pieceSize = 64 << 10
 
-// stream is where a message goes to or comes from in pieces.
+// stream is the destination or source of a message that is processed in chunks.
 type stream struct {
 	to   io.Writer
 	size int64 // bytes written
 
 	from  io.Reader
-	piece []byte // the latest; the cursor reads its end
-	err   error  // of from; io.EOF and io.ErrUnexpectedEOF: there is nothing more
+	piece []byte // the current chunk; Cursor.b is its unread suffix
+	err   error  // error of from; io.EOF and io.ErrUnexpectedEOF mean that the input is exhausted
 }
 
-// Write writes a message that may be too large to be in memory as bytes, and returns the number of bytes written. Its
-// long lists are of [Each].
+// Write encodes a message in chunks, so that the encoding need not fit into memory, and returns the number of bytes
+// written. The message must use [Each] for its large lists.
 func Write(to io.Writer, m Message) (int64, error) {
 	c := &Cursor{writes: true, stream: &stream{to: to}}
 	m.Fields(c)
@@ -30,8 +30,8 @@ func Write(to io.Writer, m Message) (int64, error) {
 	return c.stream.size, c.err
 }
 
-// Read reads what [Write] wrote into a message that has its zero value. It may read on behind the message. Where from
-// fails, the error is that of from. The message must not have a [Cursor.Part] or a [Cursor.Rest].
+// Read decodes the output of [Write] into m, which must be a zero value. It may read past the end of the message. If
+// the reader fails, Read returns the reader's error. The message must not use [Cursor.Part] or [Cursor.Rest].
 func Read(from io.Reader, m Message) error {
 	c := &Cursor{stream: &stream{from: from}}
 	m.Fields(c)
@@ -41,11 +41,11 @@ func Read(from io.Reader, m Message) error {
 	return c.err
 }
 
-// Each is a list whose elements are not in a slice. Written, these are the n elements of all. Read, each is passed to add,
-// which must not keep the pointer.
+// Each encodes or decodes a list whose elements are not stored in a slice. When encoding, it writes the n elements of
+// all. When decoding, it passes each element to add, which must not retain the pointer.
 func Each[T any](c *Cursor, n int, all iter.Seq[T], each func(*T, *Cursor), add func(*T)) {
 	n = c.Length(n, math.MaxInt, 1)
-	var x, zero T // one for all: it is passed to functions that the compiler does not know
+	var x, zero T // reused for all elements, because x escapes to the heap
 	if c.writes {
 		for x = range all {
 			each(&x, c)
@@ -67,7 +67,7 @@ func Each[T any](c *Cursor, n int, all iter.Seq[T], each func(*T, *Cursor), add 
 	}
 }
 
-// flush writes the piece.
+// flush writes the buffered chunk.
 func (c *Cursor) flush() {
 	if c.err == nil {
 		var n int
@@ -77,7 +77,7 @@ func (c *Cursor) flush() {
 	c.b = c.b[:0]
 }
 
-// more reads on until the piece has n bytes. It reports whether it has.
+// fill reads from the stream until n bytes are buffered, and reports whether it succeeded.
 func (c *Cursor) more(n int) bool {
 	s := c.stream
 	if s == nil || len(c.b) >= n || s.err != nil || c.err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// names is a message with a list that is not a slice while it is written.
+// names is a message that encodes its list with Each.
 type names struct {
 	title string
 	list  []string
@@ -28,7 +28,7 @@ func (m *names) Fields(c *wirefmt.Cursor) {
 	})
 }
 
-// many has more bytes than are in memory at once, and a field that is longer than that itself.
+// largeMessage returns a message that spans many chunks and has a field larger than a chunk.
 func many() *names {
 	m := &names{title: "many"}
 	for i := range 30_000 {
@@ -38,7 +38,7 @@ func many() *names {
 	return m
 }
 
-// A message in pieces has the same bytes as one in memory, and is read however the bytes arrive.
+// Write produces the same bytes as Append, and Read decodes them regardless of how they are split across reads.
 func TestPieces(t *testing.T) {
 	t.Parallel()
 	m, largest := many(), 0
@@ -52,13 +52,13 @@ func TestPieces(t *testing.T) {
 		t.Fatalf("%d bytes, %v; want %d, and the same as in memory", n, err, len(whole))
 	}
 	if largest > 300_000 {
-		t.Errorf("a piece of %d bytes", largest)
+		t.Errorf("a chunk of %d bytes", largest)
 	}
 	for name, from := range map[string]io.Reader{
-		"whole":             bytes.NewReader(whole),
-		"byte by byte":      iotest.OneByteReader(bytes.NewReader(whole)),
-		"end with the data": iotest.DataErrReader(bytes.NewReader(whole)),
-		"a failure behind":  io.MultiReader(bytes.NewReader(whole), iotest.ErrReader(io.ErrClosedPipe)),
+		"whole":                bytes.NewReader(whole),
+		"byte by byte":         iotest.OneByteReader(bytes.NewReader(whole)),
+		"end with the data":    iotest.DataErrReader(bytes.NewReader(whole)),
+		"a failure afterwards": io.MultiReader(bytes.NewReader(whole), iotest.ErrReader(io.ErrClosedPipe)),
 	} {
 		var got names
 		if err := wirefmt.Read(from, &got); err != nil || got.title != m.title || !slices.Equal(got.list, m.list) {
@@ -71,7 +71,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// What ends a message early is reported, and nothing is written or read after it.
+// I/O and decoding errors are reported, and processing stops at the first error.
 func TestPiecesFail(t *testing.T) {
 	t.Parallel()
 	m, broken, calls := many(), errors.New("broken"), 0
@@ -96,15 +96,15 @@ func TestPiecesFail(t *testing.T) {
 	wrong := names{list: []string{"right", "wrong", "right"}}
 	for name, read := range map[string]func([]byte, wirefmt.Message) error{
 		"in memory": wirefmt.Decode,
-		"in pieces": func(b []byte, m wirefmt.Message) error { return wirefmt.Read(bytes.NewReader(b), m) },
+		"in chunks": func(b []byte, m wirefmt.Message) error { return wirefmt.Read(bytes.NewReader(b), m) },
 	} {
 		var got names
 		if err := read(wirefmt.Append(nil, &wrong), &got); fmt.Sprint(err) != "malformed message: a wrong name" || len(got.list) != 2 {
 			t.Errorf("%s: %q, %v", name, got.list, err)
 		}
 	}
-	endless := append([]byte{0}, "\xff\xff\xff\xff\x7f"...) // announces a list of 34 billion names
+	endless := append([]byte{0}, "\xff\xff\xff\xff\x7f"...) // declares a list of 34 billion names
 	if err := wirefmt.Read(bytes.NewReader(endless), new(names)); !errors.Is(err, wirefmt.ErrMalformed) {
-		t.Errorf("a list that is not there: %v", err)
+		t.Errorf("a truncated list: %v", err)
 	}
 }

@@ -1,16 +1,17 @@
-// Package wirefmt writes messages as bytes and reads them again, by one description.
+// Package wirefmt encodes and decodes messages from a single description.
 //
-// The description is a method that names the fields of a message in their order:
+// The description is a method that visits the fields of a message in order:
 //
-//	func (m *Greeting) Fields(c *fields.Cursor) {
-//		fields.Uint(c, &m.Sent)
+//	func (m *Greeting) Fields(c *wirefmt.Cursor) {
+//		wirefmt.Uint(c, &m.Sent)
 //		c.Text(&m.Name, maxName)
 //	}
 //
-// [Append] and [Decode] use it, and [Write] and [Read] for messages that are too large to be in memory as bytes.
+// [Append] and [Decode] call it for messages in memory. [Write] and [Read] stream messages whose encoding is too large
+// for that.
 //
-// Integers are unsigned varints in their shortest form. Texts and lists have their length in front. Each length is compared
-// with its limit and with what is left before anything is allocated.
+// Integers are unsigned varints in their shortest form. Strings and lists are prefixed with their length. The decoder
+// checks each length against its limit and against the remaining input before it allocates.
 package wirefmt
 
 import (
@@ -22,13 +23,13 @@ import (
 	"sync"
 )
 
-// ErrMalformed reports bytes that are not what a message is written as.
+// ErrMalformed reports input that is not a valid encoding of the message.
 var ErrMalformed = errors.New("malformed message")
 
-// Message describes its fields.
+// Message is a value that describes its fields to a [Cursor].
 type Message interface{ Fields(c *Cursor) }
 
-// cursors saves an allocation for each message: they go through an interface.
+// cursors avoids an allocation per message. A cursor escapes to the heap because Fields is an interface method.
 var cursors = sync.Pool{New: func() any { return new(Cursor) }}
 
 // Append appends a message to dst.
@@ -42,7 +43,7 @@ func Append(dst []byte, m Message) []byte {
 	return dst
 }
 
-// Decode reads a message, which must have its zero value. Bytes that are left are an error.
+// Decode decodes src into m, which must be a zero value. Trailing bytes are an error.
 func Decode(src []byte, m Message) error {
 	rest, err := DecodeFirst(src, m)
 	if err == nil && len(rest) > 0 {
@@ -51,7 +52,7 @@ func Decode(src []byte, m Message) error {
 	return err
 }
 
-// DecodeFirst reads a message, which must have its zero value, and returns what follows it.
+// DecodeFirst decodes a prefix of src into m, which must be a zero value, and returns the remaining bytes.
 func DecodeFirst(src []byte, m Message) (rest []byte, err error) {
 	c := cursors.Get().(*Cursor)
 	*c = From(src)
@@ -66,12 +67,12 @@ func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrMalformed, fmt.Sprintf(format, args...))
 }
 
-// Cursor writes fields behind each other, or reads them. The zero value reads an empty message.
+// Cursor encodes or decodes a sequence of fields. The zero value decodes an empty message.
 type Cursor struct {
-	b      []byte // what was written, or what is left to read
+	b      []byte // the output so far, or the remaining input
 	writes bool
-	err    error   // of reading; then nothing is left, and further fields keep their values
-	stream *stream // of [Write] and [Read], where b is a piece of the message
+	err    error   // the first error; afterwards there is no input left
+	stream *stream // set by [Write] and [Read], in which case b is one chunk
 }
 
 // To returns a Cursor that appends to dst.
@@ -80,13 +81,13 @@ func To(dst []byte) Cursor { return Cursor{b: dst, writes: true} }
 // From returns a Cursor that reads src.
 func From(src []byte) Cursor { return Cursor{b: src} }
 
-// Writes reports whether the cursor writes.
+// Writes reports whether the cursor encodes.
 func (c *Cursor) Writes() bool { return c.writes }
 
-// Written returns the slice of [To] with what was appended.
+// Written returns the slice passed to [To] with the encoded fields appended.
 func (c *Cursor) Written() []byte { return c.b }
 
-// End returns the error of reading. Bytes that are left are one.
+// End returns the decoding error, if any. Trailing bytes are an error.
 func (c *Cursor) End() error {
 	if c.err == nil && len(c.b) > 0 {
 		c.Fail("%d bytes too many", len(c.b))
@@ -94,7 +95,7 @@ func (c *Cursor) End() error {
 	return c.err
 }
 
-// Left returns how many bytes are left to read.
+// Remaining returns the number of unread bytes.
 func (c *Cursor) Left() int {
 	if c.writes {
 		return 0
@@ -102,24 +103,24 @@ func (c *Cursor) Left() int {
 	return len(c.b)
 }
 
-// Err returns the error of reading, nil so far if there is none.
+// Err returns the first decoding error, or nil.
 func (c *Cursor) Err() error { return c.err }
 
-// Fail ends the reading with an error that wraps [ErrMalformed], unless it has failed before.
+// Fail stops decoding with an error that wraps [ErrMalformed], unless decoding has already failed.
 func (c *Cursor) Fail(format string, args ...any) {
 	if c.err == nil && !c.writes {
 		c.FailWith(malformed(format, args...))
 	}
 }
 
-// FailWith ends the reading with an error, unless it has failed before. Writing does not fail.
+// FailWith stops decoding with err, unless decoding has already failed. It has no effect when encoding.
 func (c *Cursor) FailWith(err error) {
 	if c.err == nil && !c.writes {
 		c.err, c.b = err, nil
 	}
 }
 
-// Uint is an integer.
+// Uint encodes or decodes an unsigned integer.
 func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](c *Cursor, v *T) {
 	if c.writes {
 		c.b = binary.AppendUvarint(c.b, uint64(*v))
@@ -132,7 +133,7 @@ func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](c *Cursor, v *T) {
 	}
 }
 
-// Int is an integer from 0 to most.
+// Int encodes or decodes an integer from 0 to limit.
 func Int[T ~int | ~int64](c *Cursor, v *T, most T) {
 	x := uint64(*v)
 	if Uint(c, &x); c.writes {
@@ -145,7 +146,7 @@ func Int[T ~int | ~int64](c *Cursor, v *T, most T) {
 	*v = T(x)
 }
 
-// number reads an integer.
+// readUvarint decodes a varint and rejects overlong encodings.
 func (c *Cursor) number() uint64 {
 	if len(c.b) > 0 && c.b[0] < 0x80 {
 		x := uint64(c.b[0])
@@ -157,14 +158,14 @@ func (c *Cursor) number() uint64 {
 	}
 	x, n := binary.Uvarint(c.b)
 	if n <= 0 || n > 1 && c.b[n-1] == 0 {
-		c.Fail("a number is cut off, or longer than it needs to be")
+		c.Fail("a number is truncated, or longer than it needs to be")
 		return 0
 	}
 	c.b = c.b[n:]
 	return x
 }
 
-// Byte is a byte.
+// Byte encodes or decodes a single byte.
 func Byte[T ~uint8](c *Cursor, v *T) {
 	if c.writes {
 		c.b = append(c.b, byte(*v))
@@ -173,7 +174,7 @@ func Byte[T ~uint8](c *Cursor, v *T) {
 	}
 }
 
-// Fixed64 is an integer in eight bytes, the highest first.
+// Fixed64 encodes or decodes an integer as eight big-endian bytes.
 func (c *Cursor) Fixed64(v *uint64) {
 	if c.writes {
 		c.b = binary.BigEndian.AppendUint64(c.b, *v)
@@ -182,7 +183,7 @@ func (c *Cursor) Fixed64(v *uint64) {
 	}
 }
 
-// Fixed32 is an integer in four bytes, the highest first.
+// Fixed32 encodes or decodes an integer as four big-endian bytes.
 func (c *Cursor) Fixed32(v *uint32) {
 	if c.writes {
 		c.b = binary.BigEndian.AppendUint32(c.b, *v)
@@ -191,7 +192,7 @@ func (c *Cursor) Fixed32(v *uint32) {
 	}
 }
 
-// Bool is a byte, 0 or 1.
+// Bool encodes or decodes a Boolean as the byte 0 or 1.
 func (c *Cursor) Bool(v *bool) {
 	if c.writes {
 		x := byte(0)
@@ -206,7 +207,7 @@ func (c *Cursor) Bool(v *bool) {
 	}
 }
 
-// Array is an id, or other bytes of which there is always the same number.
+// Array encodes or decodes a fixed number of bytes, such as an id.
 func (c *Cursor) Array(v []byte) {
 	if c.writes {
 		c.b = append(c.b, v...)
@@ -215,7 +216,7 @@ func (c *Cursor) Array(v []byte) {
 	}
 }
 
-// Text is a string of at most so many bytes.
+// Text encodes or decodes a string of at most limit bytes.
 func (c *Cursor) Text(v *string, most int) {
 	if c.writes {
 		c.b = append(binary.AppendUvarint(c.b, uint64(len(*v))), *v...)
@@ -224,7 +225,7 @@ func (c *Cursor) Text(v *string, most int) {
 	*v = string(c.take(c.length(most, 1)))
 }
 
-// Bytes is a byte string of at most so many bytes. Read, it is a copy.
+// Bytes encodes or decodes a byte slice of at most limit bytes. The decoded slice is a copy.
 func (c *Cursor) Bytes(v *[]byte, most int) {
 	if c.writes {
 		c.b = append(binary.AppendUvarint(c.b, uint64(len(*v))), *v...)
@@ -233,7 +234,7 @@ func (c *Cursor) Bytes(v *[]byte, most int) {
 	*v = bytes.Clone(c.take(c.length(most, 1)))
 }
 
-// Part is a byte string. Read, it is part of what the cursor reads; see [Cursor.Own].
+// Part encodes or decodes a byte slice. The decoded slice aliases the input; see [Cursor.CloneInput].
 func (c *Cursor) Part(v *[]byte) {
 	if c.writes {
 		c.b = append(binary.AppendUvarint(c.b, uint64(len(*v))), *v...)
@@ -242,14 +243,14 @@ func (c *Cursor) Part(v *[]byte) {
 	*v = c.take(c.length(math.MaxInt, 1))
 }
 
-// Own has the cursor read on in a copy of what is left, so that a message can keep parts of it.
+// CloneInput replaces the remaining input with a copy, so that the message can retain slices of it.
 func (c *Cursor) Own() {
 	if !c.writes {
 		c.b = bytes.Clone(c.b)
 	}
 }
 
-// Rest is all bytes up to the end. Read, it is part of the slice of [From].
+// Rest encodes or decodes all bytes up to the end of the message. The decoded slice aliases the input.
 func (c *Cursor) Rest(v *[]byte) {
 	if c.writes {
 		c.b = append(c.b, *v...)
@@ -258,7 +259,8 @@ func (c *Cursor) Rest(v *[]byte) {
 	*v, c.b = c.b, nil
 }
 
-// List is at most so many elements. Each takes at least size bytes, which must not be zero.
+// List encodes or decodes a list of at most limit elements. size is the minimum encoded size of an element and must not
+// be zero.
 func List[T any](c *Cursor, v *[]T, most, size int, each func(*T, *Cursor)) {
 	n := c.Length(len(*v), most, size)
 	if !c.writes {
@@ -274,7 +276,7 @@ func List[T any](c *Cursor, v *[]T, most, size int, each func(*T, *Cursor)) {
 	}
 }
 
-// Ascending refuses a list that was read if its elements are not in strictly ascending order.
+// Ascending fails decoding unless the elements of list are in strictly ascending order.
 func Ascending[T any](c *Cursor, list []T, compare func(a, b T) int) {
 	for i := 1; i < len(list) && !c.writes; i++ {
 		if compare(list[i-1], list[i]) >= 0 {
@@ -284,8 +286,8 @@ func Ascending[T any](c *Cursor, list []T, compare func(a, b T) int) {
 	}
 }
 
-// Length is the length of a list whose elements follow, for lists that List does not fit. It writes n, or returns what it
-// has read, as in List.
+// Length encodes or decodes the length of a list, for cases that [List] does not cover. When encoding, it writes and
+// returns n. When decoding, it returns the length after the same checks as in List.
 func (c *Cursor) Length(n, most, size int) int {
 	if c.writes {
 		c.b = binary.AppendUvarint(c.b, uint64(n))
@@ -294,7 +296,7 @@ func (c *Cursor) Length(n, most, size int) int {
 	return c.length(most, size)
 }
 
-// length reads the length of something whose elements take at least size bytes.
+// readLength decodes and validates the length of a sequence whose elements have at least size bytes.
 func (c *Cursor) length(most, size int) int {
 	n := c.number()
 	if n > uint64(most) || n > uint64(len(c.b)/size) && c.stream == nil {
@@ -304,7 +306,7 @@ func (c *Cursor) length(most, size int) int {
 	return int(n)
 }
 
-// take reads n bytes. It returns nil if they are not there.
+// next consumes n bytes. It fails and returns nil if the input is too short.
 func (c *Cursor) take(n int) []byte {
 	if n > len(c.b) && !c.more(n) {
 		c.Fail("%d bytes too few", n-len(c.b))

@@ -34,7 +34,7 @@ func (m *all) Fields(c *wirefmt.Cursor) {
 	c.Rest(&m.Rest)
 }
 
-// What is written is read as it was. What is cut off is not read.
+// A message survives a round trip, and every truncated encoding is rejected.
 func TestFields(t *testing.T) {
 	t.Parallel()
 	m := all{200, 1 << 30, 1 << 60, 7, true, [3]byte{1, 2, 3}, "name", []uint32{1, 300}, []byte("rest")}
@@ -50,7 +50,7 @@ func TestFields(t *testing.T) {
 	}
 }
 
-// one is a message with one field.
+// messageFunc adapts a function to wirefmt.Message.
 type one func(*wirefmt.Cursor)
 
 func (f one) Fields(c *wirefmt.Cursor) { f(c) }
@@ -76,7 +76,7 @@ func TestMalformed(t *testing.T) {
 			wirefmt.Ascending(c, list, cmp.Compare[uint64])
 		}, "not strictly ascending"},
 		{"overlong", "\x81\x00", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "longer than it needs to be"},
-		{"endless", strings.Repeat("\xff", 11), func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "cut off"},
+		{"endless", strings.Repeat("\xff", 11), func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "truncated"},
 		{"no bool", "\x02", func(c *wirefmt.Cursor) { c.Bool(&is) }, "neither true nor false"},
 		{"long text", "\x03abc", func(c *wirefmt.Cursor) { c.Text(&text, 2) }, "length of 3"},
 		{"announced text", "\x03ab", func(c *wirefmt.Cursor) { c.Text(&text, 99) }, "length of 3"},
@@ -92,7 +92,7 @@ func TestMalformed(t *testing.T) {
 	}
 }
 
-// A message whose type is known is written and read without allocations.
+// Using a cursor directly does not allocate.
 func TestAllocations(t *testing.T) {
 	m := all{Large: 5}
 	buf := make([]byte, 0, 64)
@@ -104,7 +104,7 @@ func TestAllocations(t *testing.T) {
 		wirefmt.Uint(&c, &m.Large)
 		c.Array(m.ID[:])
 		if c.End() != nil {
-			t.Fatal("not read")
+			t.Fatal("decoding failed")
 		}
 	}); n != 0 {
 		t.Errorf("%v allocations", n)

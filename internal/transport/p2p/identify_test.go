@@ -85,7 +85,7 @@ func TestDialFailureMessage(t *testing.T) {
 	h, other := openHost(t, network, ""), openHost(t, network, "")
 	for want, addrs := range map[string][]string{
 		"connection refused": {"/ip4/127.0.0.1/tcp/1"}, // No other test gets this port.
-		"peer " + other.ID().Short() + " answers at 127.0.0.1:": other.Addr().Addrs,
+		"peer " + other.ID().Short() + " responds at 127.0.0.1:": other.Addr().Addrs,
 	} {
 		// Use a new key for each case, because a host remembers a peer's addresses.
 		_, key, err := ed25519.GenerateKey(nil)

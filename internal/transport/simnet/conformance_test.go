@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// The suite runs in real time, on one fabric, so that its tests disturb each other if they can.
+// The suite runs in real time on a single fabric, so that interference between its tests would show.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	transporttest.Run(t, simnet.New(simnet.Options{Seed: 1}).NewHost)

@@ -10,64 +10,65 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// conn is a connection: two ends that know each other.
+// conn is a connection. It holds both endpoints.
 type conn struct {
-	number            uint64
-	dialler, acceptor end
+	number           uint64
+	dialer, acceptor endpoint
 }
 
-// state of an end. The acceptor starts idle, the dialler greeting.
+// state is the state of an endpoint. The acceptor starts as idle and the dialer as handshaking.
 type state uint8
 
 const (
-	idle     state = iota // the dial has not arrived
-	greeting              // the hello is under way
+	idle        state = iota // the dial has not arrived yet
+	handshaking              // the hello is in progress
 	usable
 	closed
 )
 
-// maxStreams is how many streams the other side may have open on one connection; more are aborted with CodeOverloaded.
+// maxStreams is the number of streams that the peer may have open on one connection. Further streams are aborted with
+// CodeOverloaded.
 const maxStreams = 1024
 
-// end is one side of a connection. Everything it sends to the other goes through its lane, so it arrives in order.
-type end struct {
+// endpoint is one side of a connection. It sends all messages through its pipe, so they arrive in order.
+type endpoint struct {
 	f     *Fabric
 	conn  *conn
 	host  *host // nil while idle
-	dial  *dial // of a dialler
+	dial  *dial // nil for the acceptor
 	self  id.PeerID
 	peer  id.PeerID
-	other *end
-	out   lane
+	other *endpoint
+	out   pipe
 
-	state       state
-	incarnation transport.Incarnation // of the peer
-	speaks      transport.Versions    // likewise
-	since       time.Time             // when it became usable
-	heard       time.Time             // when something last arrived
-	rtt         time.Duration
-	streams     map[uint64]*stream
-	opened      uint64 // streams opened from this side
-	accepted    int    // streams opened by the other side that are still open
+	state        state
+	incarnation  transport.Incarnation // the peer's incarnation
+	versions     transport.Versions    // the peer's protocol versions
+	since        time.Time             // when the endpoint became usable
+	lastReceived time.Time             // when the last message arrived
+	rtt          time.Duration
+	streams      map[uint64]*stream
+	opened       uint64 // number of streams that this side has opened
+	accepted     int    // number of open streams that the peer opened
 }
 
-// connect makes a connection whose dial has not left yet.
-func (f *Fabric) connect(d *dial) *end {
+// connect creates a connection for a dial that has not been sent yet, and returns the dialer's endpoint.
+func (f *Fabric) connect(d *dial) *endpoint {
 	h, peer := d.host, d.peer
-	c := &conn{number: f.number()}
-	c.dialler = end{f: f, conn: c, host: h, dial: d, self: h.id, peer: peer, other: &c.acceptor, state: greeting}
-	c.acceptor = end{f: f, conn: c, self: peer, peer: h.id, other: &c.dialler}
-	for _, e := range []*end{&c.dialler, &c.acceptor} {
-		e.out = lane{f: f, dir: direction{e.self, e.peer}}
+	c := &conn{number: f.nextSeq()}
+	c.dialer = endpoint{f: f, conn: c, host: h, dial: d, self: h.id, peer: peer, other: &c.acceptor, state: handshaking}
+	c.acceptor = endpoint{f: f, conn: c, self: peer, peer: h.id, other: &c.dialer}
+	for _, e := range []*endpoint{&c.dialer, &c.acceptor} {
+		e.out = pipe{f: f, dir: direction{e.self, e.peer}}
 		e.streams = make(map[uint64]*stream)
 	}
 	f.conns[c.number] = c
-	return &c.dialler
+	return &c.dialer
 }
 
-// send has fn run when a message of the given size has reached the other side, if this side is open now and the other
-// then.
-func (e *end) send(size int, fn func()) {
+// send delivers a message of the given size by running fn on arrival. The message is dropped if this side is closed now
+// or the other side is closed on arrival.
+func (e *endpoint) send(size int, fn func()) {
 	if e.state == closed {
 		return
 	}
@@ -75,19 +76,19 @@ func (e *end) send(size int, fn func()) {
 		if e.other.state == closed {
 			return
 		}
-		e.other.heard = time.Now()
+		e.other.lastReceived = time.Now()
 		fn()
 	})
 }
 
-// up makes the end usable: its hello is done.
-func (e *end) up(rtt time.Duration) {
+// establish marks the endpoint as usable after a successful hello.
+func (e *endpoint) establish(rtt time.Duration) {
 	h := e.host
 	e.state = usable
 	e.since = time.Now()
-	e.heard = e.since
+	e.lastReceived = e.since
 	e.rtt = rtt
-	h.supersede(e.peer, e.incarnation, e.heard)
+	h.supersede(e.peer, e.incarnation, e.lastReceived)
 	h.conns[e.peer] = append(h.conns[e.peer], e)
 	if len(h.conns[e.peer]) == 1 {
 		h.emit(transport.Event{Kind: transport.Connected, Peer: e.peer, Incarnation: e.incarnation})
@@ -95,18 +96,19 @@ func (e *end) up(rtt time.Duration) {
 	if d := h.dials[e.peer]; d != nil {
 		d.finish(nil)
 	}
-	e.f.after(e.host.heartbeat, e.beat)
+	e.f.after(e.host.heartbeat, e.heartbeat)
 }
 
-// beat pings the other side and gives up when it has been silent too long. It runs until the end is closed.
-func (e *end) beat() {
+// heartbeat pings the peer, or closes the connection if the peer has been silent for too long. It reschedules itself
+// until the endpoint is closed.
+func (e *endpoint) heartbeat() {
 	if e.state != usable {
 		return
 	}
 	now := time.Now()
 	next := now.Add(e.host.heartbeat)
 	if !e.f.paused[e.self] {
-		dead := e.heard.Add(e.host.deadAfter)
+		dead := e.lastReceived.Add(e.host.deadAfter)
 		if !now.Before(dead) {
 			e.close(link.CodeTimeout)
 			return
@@ -118,53 +120,53 @@ func (e *end) beat() {
 			e.other.send(controlSize, func() { e.rtt = time.Since(now) })
 		})
 	}
-	e.f.at(next, e.beat)
+	e.f.at(next, e.heartbeat)
 }
 
-// close ends the connection from this side, with a code that the other side learns.
-func (e *end) close(code link.Code) {
+// close closes the connection and sends the code to the peer.
+func (e *endpoint) close(code link.Code) {
 	if e.state == closed {
 		return
 	}
 	var newest transport.Incarnation
-	var quiet time.Duration
+	var silence time.Duration
 	if code == link.CodeSupplanted {
-		newest, quiet = e.host.newest[e.peer].incarnation, e.host.quiet(e.peer)
+		newest, silence = e.host.newest[e.peer].incarnation, e.host.silence(e.peer)
 	}
 	sent := time.Now()
 	e.send(controlSize, func() {
 		if code == link.CodeSupplanted {
-			if e.other.state != usable { // else the refusal is about a life that has just begun
-				quiet += time.Since(sent)
+			if e.other.state != usable { // the rejected incarnation has just started, so the transit time matters
+				silence += time.Since(sent)
 			}
-			e.other.host.supplanted(newest, quiet)
+			e.other.host.handleSupplanted(newest, silence)
 		}
-		why := e.other.because(code)
-		why.Remote = true
-		e.other.broken(why)
+		cause := e.other.closeError(code)
+		cause.Remote = true
+		e.other.closeLocal(cause)
 	})
-	e.broken(e.because(code))
+	e.closeLocal(e.closeError(code))
 }
 
-// broken ends this side of the connection only.
-func (e *end) broken(why *link.CloseError) {
+// closeLocal closes this endpoint without notifying the peer.
+func (e *endpoint) closeLocal(cause *link.CloseError) {
 	was := e.state
 	if was == closed {
 		return
 	}
 	e.state = closed
 	for _, n := range slices.Sorted(maps.Keys(e.streams)) {
-		e.streams[n].cut(why)
+		e.streams[n].connectionLost(cause)
 	}
 	clear(e.streams)
 	if was == usable {
-		e.host.lost(e, why)
+		e.host.removeConn(e, cause)
 	} else {
-		if why.Remote && why.Code != link.CodeUnexpectedClose && why.Code != link.CodeShutdown {
-			e.refused(why)
+		if cause.Remote && cause.Code != link.CodeUnexpectedClose && cause.Code != link.CodeShutdown {
+			e.reportRejection(cause)
 		}
 		if e.dial != nil {
-			e.dial.failed(why)
+			e.dial.attemptFailed(cause)
 		}
 	}
 	if o := e.other; o.state == closed || o.state == idle {
@@ -174,15 +176,15 @@ func (e *end) broken(why *link.CloseError) {
 	}
 }
 
-// wakeAll lets every call on a stream look again.
-func (e *end) wakeAll() {
+// wakeAll wakes all blocked calls on the endpoint's streams.
+func (e *endpoint) wakeAll() {
 	for _, s := range e.streams {
 		s.wake()
 	}
 }
 
-// incoming is a stream that the other side opened.
-func (e *end) incoming(number uint64, protocol string) {
+// handleOpen handles a stream that the peer has opened.
+func (e *endpoint) handleOpen(number uint64, protocol string) {
 	if e.state != usable {
 		return
 	}
@@ -192,23 +194,23 @@ func (e *end) incoming(number uint64, protocol string) {
 		handler, code = nil, link.CodeOverloaded
 	}
 	if handler == nil {
-		e.send(controlSize, func() { e.other.aborted(number, code) })
+		e.send(controlSize, func() { e.other.handleAbort(number, code) })
 		return
 	}
 	s := newStream(e, number, protocol)
-	s.announced, s.foreign = true, true
+	s.announced, s.inbound = true, true
 	e.accepted++
 	e.streams[number] = s
 	e.host.wg.Go(func() { handler(s) })
 }
 
-// aborted is the other side's abort of a stream.
-func (e *end) aborted(number uint64, code link.Code) {
+// handleAbort handles the peer's abort of a stream.
+func (e *endpoint) handleAbort(number uint64, code link.Code) {
 	if s := e.streams[number]; s != nil {
-		why := &link.CloseError{Code: code, Remote: true}
+		cause := &link.CloseError{Code: code, Remote: true}
 		if code == link.CodeUnknownProtocol {
-			why = e.host.cfg.Speaks.Unknown(s.protocol, e.other.host.cfg.Speaks)
+			cause = e.host.cfg.Speaks.Unknown(s.protocol, e.other.host.cfg.Speaks)
 		}
-		s.fail(why)
+		s.fail(cause)
 	}
 }

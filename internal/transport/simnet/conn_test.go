@@ -17,7 +17,7 @@ import (
 func TestOrderUnderJitter(t *testing.T) {
 	t.Parallel()
 	opts := simnet.Options{Seed: 3, Link: simnet.Link{Delay: time.Millisecond, Jitter: 100 * time.Millisecond, Loss: 0.1}}
-	inBubbleWith(t, opts, func(t *testing.T, w world) {
+	withFabricOptions(t, opts, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		if err := a.Connect(t.Context(), b.Addr()); err != nil {
 			t.Fatal(err)
@@ -46,7 +46,7 @@ func TestOrderUnderJitter(t *testing.T) {
 
 func TestTooManyStreams(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		var open []transport.Stream
@@ -56,7 +56,7 @@ func TestTooManyStreams(t *testing.T) {
 			open = append(open, s)
 		}
 		extra := w.stream(a, b)
-		if err := ask(extra, "one more"); !errors.Is(err, &link.CloseError{Code: link.CodeOverloaded}) {
+		if err := echo(extra, "one more"); !errors.Is(err, &link.CloseError{Code: link.CodeOverloaded}) {
 			t.Errorf("stream 1025: %v, want overloaded", err)
 		}
 		for _, s := range open {
@@ -65,16 +65,16 @@ func TestTooManyStreams(t *testing.T) {
 		w.settle()
 		s := w.stream(a, b)
 		defer s.Close()
-		if err := ask(s, "room again"); err != nil {
+		if err := echo(s, "room again"); err != nil {
 			t.Errorf("after the others are closed: %v", err)
 		}
 	})
 }
 
-// What was written and closed in order survives the end of the connection, once it has arrived.
+// Data that has arrived on a gracefully closed stream can be read after the connection has closed.
 func TestDataOutlivesConnection(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		got := make(chan []byte)
 		b.Handle("sink", func(s transport.Stream) {
@@ -106,10 +106,10 @@ func TestDataOutlivesConnection(t *testing.T) {
 	})
 }
 
-// A side that has closed discards what still comes, so that the other side does not hang in Write.
+// A closed stream discards incoming data, so that the peer does not block in Write.
 func TestWriteToClosedReader(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		wrote := make(chan struct{})
 		b.Handle("source", func(s transport.Stream) {
@@ -135,7 +135,7 @@ func TestWriteToClosedReader(t *testing.T) {
 	})
 }
 
-func TestPeerJudgedAgainWhenHelloEnds(t *testing.T) {
+func TestPeerIsRecheckedAfterHello(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
@@ -146,18 +146,18 @@ func TestPeerJudgedAgainWhenHelloEnds(t *testing.T) {
 		{"superseded", func(h, d transport.Host) { h.Supersede(d.ID(), d.Incarnation()+1, 0) }, link.CodeSupplanted},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, w world) {
+			withFabric(t, func(t *testing.T, w fixture) {
 				a, b := w.host("a"), w.host("b")
 				go a.Connect(t.Context(), b.Addr())
-				time.Sleep(15 * time.Millisecond) // the hello has been accepted, the end of it has not arrived
+				time.Sleep(15 * time.Millisecond) // the hello was accepted, but its last message has not arrived
 				c.change(b, a)
 				events := w.events(b)
 				time.Sleep(20 * time.Millisecond)
 				if b.Connected(a.ID()) {
-					t.Error("connected all the same")
+					t.Error("the peer was accepted")
 				}
 				if got := events(); len(got) != 1 || got[0] != "15ms 3 "+c.code.String() {
-					t.Errorf("events %v, want one refusal: %v", got, c.code)
+					t.Errorf("events %v, want one rejection: %v", got, c.code)
 				}
 			})
 		})
@@ -166,7 +166,7 @@ func TestPeerJudgedAgainWhenHelloEnds(t *testing.T) {
 
 func TestCallsShareOneDial(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		a.Learn(b.Addr())
 		errs := make(chan error)
@@ -185,12 +185,12 @@ func TestCallsShareOneDial(t *testing.T) {
 	})
 }
 
-// A dial that knows a stale address and a good one takes the good one without waiting for the other.
+// A dial uses a working address without waiting for a stale address to time out.
 func TestDialTriesAllAddresses(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b, c := w.host("a"), w.host("b"), w.host("c")
-		w.Isolate(c.ID()) // a dial to c's address gets no answer
+		w.Isolate(c.ID()) // a dial to c's address gets no response
 		addr := b.Addr()
 		addr.Addrs = slices.Concat(c.Addr().Addrs, []string{"/memory/999", "nonsense"}, addr.Addrs)
 		start := time.Now()
@@ -203,15 +203,15 @@ func TestDialTriesAllAddresses(t *testing.T) {
 	})
 }
 
-// When every host is gone the fabric holds nothing of them that grows.
-func TestNothingLeft(t *testing.T) {
+// The fabric retains no connections after all hosts have closed.
+func TestClosedHostsLeaveNoConnections(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b, c := w.host("a"), w.host("b"), w.host("c")
 		w.connect(a, b)
 		w.connect(b, c)
 		s := w.stream(a, b)
-		if err := ask(s, "x"); err != nil {
+		if err := echo(s, "x"); err != nil {
 			t.Fatal(err)
 		}
 		b.Kill()
@@ -224,10 +224,10 @@ func TestNothingLeft(t *testing.T) {
 	})
 }
 
-// An event that had happened before cancel, but was not handed out yet, does not come after it.
-func TestCancelDropsWhatIsQueued(t *testing.T) {
+// A queued event is not delivered after cancel.
+func TestCancelDropsQueuedEvents(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		release := make(chan struct{})
 		a.Watch(func(transport.Event) { <-release })

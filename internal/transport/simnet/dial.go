@@ -12,26 +12,26 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// hello is what each side shows the other before anything else. A real transport sends a proof of the secret; here the
-// secret itself stands for it.
+// hello is the first message of each side. It carries the secrets themselves, where a real transport sends a proof.
 type hello struct {
 	network     id.ID
-	speaks      transport.Versions
+	versions    transport.Versions
 	incarnation transport.Incarnation
 	secrets     []string // transport.NoSecret in an open network
 }
 
-// dial is a host's attempt to reach a peer, shared by all calls that wait for it. All addresses are tried at once.
+// dial is a host's attempt to connect to a peer, shared by all calls that wait for it. It tries all addresses
+// concurrently.
 type dial struct {
-	host    *host
-	peer    id.PeerID
-	tried   []string
-	said    transport.Incarnation // in the latest hello
-	pending int
-	refused error // the last typed refusal
-	other   error // another peer answers
-	done    chan struct{}
-	err     error // valid after done is closed
+	host            *host
+	peer            id.PeerID
+	tried           []string
+	sentIncarnation transport.Incarnation // the incarnation in the latest hello
+	pending         int
+	rejection       error // the last rejection with a close code
+	otherPeer       error // set if a different peer responded
+	done            chan struct{}
+	err             error // valid after done is closed
 }
 
 func (h *host) Connect(ctx context.Context, addr id.PeerAddr) error {
@@ -47,7 +47,7 @@ func (h *host) Connect(ctx context.Context, addr id.PeerAddr) error {
 	}
 }
 
-// dial returns the attempt to wait for, or nil when there is a connection.
+// dial returns the attempt to wait for, or nil if the host is already connected.
 func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*dial, error) {
 	if addr.ID == h.id {
 		return nil, transport.ErrSelf
@@ -78,13 +78,13 @@ func (h *host) dial(ctx context.Context, addr id.PeerAddr) (*dial, error) {
 	}
 	d := h.dials[addr.ID]
 	if d == nil {
-		if len(addr.Addrs)+len(h.book[addr.ID]) == 0 {
+		if len(addr.Addrs)+len(h.addrBook[addr.ID]) == 0 {
 			return nil, fmt.Errorf("simnet: connect to %s: %w", addr.ID.Short(), transport.ErrNoAddress)
 		}
 		d = &dial{host: h, peer: addr.ID, done: make(chan struct{})}
 		h.dials[addr.ID] = d
 	}
-	for _, a := range slices.Concat(addr.Addrs, h.book[addr.ID]) {
+	for _, a := range slices.Concat(addr.Addrs, h.addrBook[addr.ID]) {
 		d.try(a)
 	}
 	return d, nil
@@ -100,10 +100,10 @@ func (d *dial) try(addr string) {
 	h, f := d.host, d.host.f
 	e := f.connect(d)
 	mine, sent := h.hello(), time.Now()
-	d.said = mine.incarnation
-	e.send(controlSize, func() { e.other.dialled(addr, mine, sent) })
+	d.sentIncarnation = mine.incarnation
+	e.send(controlSize, func() { e.other.handleDial(addr, mine, sent) })
 	f.after(f.opts.DialTimeout, func() {
-		if e.state == greeting {
+		if e.state == handshaking {
 			e.close(link.CodeTimeout)
 		}
 	})
@@ -121,117 +121,117 @@ func (h *host) hello() hello {
 	return hello{h.cfg.Network, h.cfg.Speaks, h.Incarnation(), h.secrets()}
 }
 
-// failed records that a connection of this dial ended before it was usable.
-func (d *dial) failed(why *link.CloseError) {
-	if why.Remote && why.Code == link.CodeSupplanted && d.said < d.host.Incarnation() && !d.host.closed {
+// attemptFailed records that a connection of this dial closed before it became usable.
+func (d *dial) attemptFailed(cause *link.CloseError) {
+	if cause.Remote && cause.Code == link.CodeSupplanted && d.sentIncarnation < d.host.Incarnation() && !d.host.closed {
 		again := d.tried
 		d.tried = nil
 		for _, a := range again {
 			d.try(a)
 		}
 	}
-	if why.Code != link.CodeTimeout && why.Code != link.CodeUnexpectedClose {
-		d.refused = why
+	if cause.Code != link.CodeTimeout && cause.Code != link.CodeUnexpectedClose {
+		d.rejection = cause
 	}
 	if d.pending--; d.pending > 0 {
 		return
 	}
-	err := d.refused
+	err := d.rejection
 	if err == nil {
-		err = fmt.Errorf("%w: %w", transport.ErrUnreachable, cmp.Or(d.other, error(why)))
+		err = fmt.Errorf("%w: %w", transport.ErrUnreachable, cmp.Or(d.otherPeer, error(cause)))
 	}
 	d.finish(fmt.Errorf("simnet: connect to %s: %w", d.peer.Short(), err))
 }
 
-// errUnreachable ends a dial to an address where the peer is not.
+// errUnreachable is the result of dialing an address at which the peer does not listen.
 var errUnreachable = &link.CloseError{Code: link.CodeUnexpectedClose, Remote: true}
 
-// dialled is the arrival of a dial at an address. e is the acceptor, still idle.
-func (e *end) dialled(addr string, theirs hello, sent time.Time) {
-	p := e.f.places[addr]
+// handleDial handles a dial that arrives at an address. e is the idle acceptor.
+func (e *endpoint) handleDial(addr string, theirs hello, sent time.Time) {
+	p := e.f.bindings[addr]
 	if p == nil || p.host == nil || p.host.id != e.self {
-		e.state = greeting
+		e.state = handshaking
 		var other *transport.OtherPeerError
 		if p != nil && p.host != nil {
 			other = &transport.OtherPeerError{Peer: p.host.id, Addr: addr}
 		}
 		e.send(controlSize, func() {
 			if other != nil {
-				e.other.dial.other = other
+				e.other.dial.otherPeer = other
 			}
-			e.other.broken(errUnreachable)
+			e.other.closeLocal(errUnreachable)
 		})
-		e.broken(errUnreachable)
+		e.closeLocal(errUnreachable)
 		return
 	}
 	h := p.host
-	e.host, e.state, e.incarnation, e.speaks = h, greeting, theirs.incarnation, theirs.speaks
-	if code, ok := h.judge(e.peer, theirs); !ok {
-		e.refuse(code)
+	e.host, e.state, e.incarnation, e.versions = h, handshaking, theirs.incarnation, theirs.versions
+	if code, ok := h.checkHello(e.peer, theirs); !ok {
+		e.reject(code)
 		return
 	}
 	mine, replied := h.hello(), time.Now()
 	e.f.after(e.f.opts.DialTimeout, func() {
-		if e.state == greeting {
+		if e.state == handshaking {
 			e.close(link.CodeTimeout)
 		}
 	})
-	e.send(controlSize, func() { e.other.greeted(mine, sent, replied) })
+	e.send(controlSize, func() { e.other.handleHello(mine, sent, replied) })
 }
 
-// greeted is the arrival of the acceptor's hello at the dialler e.
-func (e *end) greeted(theirs hello, sent, replied time.Time) {
-	e.incarnation, e.speaks = theirs.incarnation, theirs.speaks
-	if code, ok := e.host.judge(e.peer, theirs); !ok {
-		e.refuse(code)
+// handleHello handles the acceptor's hello. e is the dialer.
+func (e *endpoint) handleHello(theirs hello, sent, replied time.Time) {
+	e.incarnation, e.versions = theirs.incarnation, theirs.versions
+	if code, ok := e.host.checkHello(e.peer, theirs); !ok {
+		e.reject(code)
 		return
 	}
 	e.send(controlSize, func() {
-		if o := e.other; o.state == greeting {
-			// What was learned since the hello was judged counts too.
-			if code, ok := o.host.judgePeer(o.peer, o.incarnation); !ok {
-				o.refuse(code)
+		if o := e.other; o.state == handshaking {
+			// The peer may have been banned or superseded since its hello was checked.
+			if code, ok := o.host.checkPeer(o.peer, o.incarnation); !ok {
+				o.reject(code)
 				return
 			}
-			o.up(time.Since(replied))
+			o.establish(time.Since(replied))
 		}
 	})
-	e.up(time.Since(sent))
+	e.establish(time.Since(sent))
 }
 
-// refuse turns the other side away.
-func (e *end) refuse(code link.Code) {
-	e.refused(e.because(code))
+// reject rejects the peer during the hello.
+func (e *endpoint) reject(code link.Code) {
+	e.reportRejection(e.closeError(code))
 	e.close(code)
 }
 
-// because returns the reason for a code, as this side sees it.
-func (e *end) because(code link.Code) *link.CloseError {
+// closeError returns this side's error for a close code.
+func (e *endpoint) closeError(code link.Code) *link.CloseError {
 	if code == link.CodeIncompatibleVersion {
-		_, why := e.host.cfg.Speaks.Meet(e.other.host.cfg.Speaks)
-		return why
+		_, cause := e.host.cfg.Speaks.Meet(e.other.host.cfg.Speaks)
+		return cause
 	}
 	return &link.CloseError{Code: code}
 }
 
-// refused reports that one of the two sides turned the other away.
-func (e *end) refused(why *link.CloseError) {
-	e.host.log.Info("peer refused", "peer", e.peer, "reason", why.Reason())
-	e.host.emit(transport.Event{Kind: transport.Refused, Peer: e.peer, Code: why.Code, Detail: why.Detail, Incarnation: e.incarnation})
+// reportRejection logs and emits a rejection by either side.
+func (e *endpoint) reportRejection(cause *link.CloseError) {
+	e.host.log.Info("peer rejected", "peer", e.peer, "reason", cause.Reason())
+	e.host.emit(transport.Event{Kind: transport.Refused, Peer: e.peer, Code: cause.Code, Detail: cause.Detail, Incarnation: e.incarnation})
 }
 
-// judge decides on a hello. It returns the code to refuse it with, or true.
-func (h *host) judge(peer id.PeerID, theirs hello) (link.Code, bool) {
+// checkHello returns true if a hello is acceptable, or else the code with which to reject it.
+func (h *host) checkHello(peer id.PeerID, theirs hello) (link.Code, bool) {
 	switch {
 	case theirs.network != h.cfg.Network:
 		return link.CodeDifferentNetwork, false
-	case !h.knows(theirs.secrets):
+	case !h.sharesSecret(theirs.secrets):
 		return link.CodeBadProof, false
 	}
-	if _, err := h.cfg.Speaks.Meet(theirs.speaks); err != nil {
+	if _, err := h.cfg.Speaks.Meet(theirs.versions); err != nil {
 		return err.Code, false
 	}
-	return h.judgePeer(peer, theirs.incarnation)
+	return h.checkPeer(peer, theirs.incarnation)
 }
 
 func (h *host) secrets() []string {
@@ -241,12 +241,12 @@ func (h *host) secrets() []string {
 	return append([]string{h.cfg.Secret}, h.cfg.FormerSecrets...)
 }
 
-// knows reports whether the host shares a secret with a peer, or both accept peers without one.
-func (h *host) knows(theirs []string) bool {
+// sharesSecret reports whether the host has a secret in common with a peer, or both accept peers without a secret.
+func (h *host) sharesSecret(theirs []string) bool {
 	return slices.ContainsFunc(h.secrets(), func(s string) bool { return slices.Contains(theirs, s) })
 }
 
-func (h *host) judgePeer(peer id.PeerID, incarnation transport.Incarnation) (link.Code, bool) {
+func (h *host) checkPeer(peer id.PeerID, incarnation transport.Incarnation) (link.Code, bool) {
 	switch {
 	case h.isBanned(peer):
 		return link.CodeBanned, false

@@ -1,6 +1,6 @@
 package simnet
 
-// Conns returns how many connections have an end that is not closed.
+// Conns returns the number of connections with at least one open endpoint.
 func (f *Fabric) Conns() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -1,17 +1,21 @@
-// Package simnet is a network in memory: a [Fabric] connects hosts that implement transport.Host, under delays, losses,
-// partitions, crashes and pauses that a test chooses.
+// Package simnet is an in-memory network for tests. A [Fabric] connects hosts that implement transport.Host and injects
+// delays, packet loss, partitions, crashes and pauses.
 //
-// Nothing in it does real I/O. All waiting is on channels, condition variables and timers, so it works inside a
-// testing/synctest bubble, where hours pass in milliseconds, as well as outside. A Fabric starts no goroutine of its own;
-// each host waits on Close for those it started.
+// The package does no real I/O. It blocks only on channels, condition variables and timers, so it works both in real
+// time and in a testing/synctest bubble. A Fabric has no long-running goroutines, and each host waits for its
+// goroutines in Close.
 //
-// The model is a reliable transport such as TCP. Packets that are lost or that run into a partition are not gone: the
-// connection stalls, and resumes when they get through. Only heartbeats, a reset or a crash end a connection. So the
-// code above sees what it would see on a real network: silence first, an error later.
+// The model is a reliable transport such as TCP. Packet loss and partitions stall a connection, and it resumes when the
+// packets get through. Only a heartbeat timeout, a reset or a crash breaks a connection. As on a real network, higher
+// layers therefore see silence first and an error later.
 //
-//	dial      hello ──delay──▶ judge       Each connection has one ordered lane for each direction. What is sent takes
-//	          usable ◀─delay── hello       the lane's delay; while the direction is blocked, the lane holds everything back.
-//	          done ───delay──▶ usable
+// Each connection has one ordered pipe per direction. A pipe delays each message, and holds all messages while its
+// direction is blocked. The handshake takes three messages:
+//
+//	dialer               acceptor
+//	hello   ──delay──▶   check
+//	usable  ◀──delay──   hello
+//	done    ──delay──▶   usable
 package simnet
 
 import (
@@ -24,21 +28,21 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Options is what a [Fabric] is made with. Zero fields take the documented defaults.
+// Options configures a [Fabric]. Zero fields select the documented defaults.
 type Options struct {
-	// Seed of all randomness: jitter and loss.
+	// Seed determines jitter and loss.
 	Seed uint64
-	// Link is the quality of every direction that SetLink does not change. The zero value means 1 ms of delay with up
+	// Link is the quality of every direction that SetLink has not changed. The zero value means 1 ms of delay with up
 	// to 0.5 ms of jitter.
 	Link Link
 	// Heartbeat is the interval of pings on an idle connection; zero means 2 s.
 	Heartbeat time.Duration
 	// DeadAfter is the silence after which a connection is closed; zero means 6 s.
 	DeadAfter time.Duration
-	// DialTimeout bounds one attempt to connect, hello included; zero means 3 s.
+	// DialTimeout limits one connection attempt, including the hello; zero means 3 s.
 	DialTimeout time.Duration
-	// Window is how many bytes of one direction of a stream may be written and not yet read; zero means 256 KiB. A
-	// Write that finds it full waits.
+	// Window is the maximum number of unread bytes in each direction of a stream; zero means 256 KiB. Write blocks
+	// while the window is full.
 	Window int
 }
 
@@ -62,32 +66,33 @@ func (o Options) withDefaults() Options {
 }
 
 // Fabric connects hosts. All methods are safe for concurrent use. A Fabric that is used in a synctest bubble must be
-// created in it. It needs no closing: when its hosts are closed nothing of it runs.
+// created in that bubble. It does not need to be closed, because it stops once its hosts are closed.
 //
-// One mutex guards the fabric, its hosts, connections and streams; nothing blocks or calls out while holding it.
+// One mutex guards the fabric and its hosts, connections and streams. The fabric never blocks or calls user code while
+// it holds the mutex.
 type Fabric struct {
 	opts Options
 
 	mu     sync.Mutex
-	seq    uint64 // orders events of the same instant, and numbers connections
+	seq    uint64 // orders simultaneous events and numbers connections
 	events eventQueue
 	timer  *time.Timer // runs the earliest event
-	wake   time.Time   // when timer is set to fire; zero: it is not set
+	wakeAt time.Time   // when timer fires; zero if it is not set
 
-	places  map[string]*place   // by address, dead hosts included
-	names   map[string][]string // addresses by DNS name
-	ports   uint64
-	born    map[id.PeerID]birth // the latest life of each identity
-	conns   map[uint64]*conn    // those with an end that is not closed
-	links   map[direction]*linkState
-	blocked map[direction]bool
-	side    map[id.PeerID]int // side of the partition; absent peers are together on side zero
-	alone   map[id.PeerID]bool
-	paused  map[id.PeerID]bool
+	bindings map[string]*binding // by address, including closed hosts
+	names    map[string][]string // addresses by DNS name
+	ports    uint64
+	starts   map[id.PeerID]startRecord // the latest start of each peer
+	conns    map[uint64]*conn          // connections with at least one open endpoint
+	links    map[direction]*linkState
+	blocked  map[direction]bool
+	side     map[id.PeerID]int // side of the partition for each peer; unlisted peers are on side zero
+	isolated map[id.PeerID]bool
+	paused   map[id.PeerID]bool
 }
 
-// place is an address, who has it, and, while it lives, the host there.
-type place struct {
+// binding assigns an address to a peer. host is nil if the peer has stopped listening there.
+type binding struct {
 	peer id.PeerID
 	host *host
 }
@@ -95,33 +100,33 @@ type place struct {
 // New returns a fabric without hosts.
 func New(opts Options) *Fabric {
 	return &Fabric{
-		opts:    opts.withDefaults(),
-		places:  make(map[string]*place),
-		names:   make(map[string][]string),
-		born:    make(map[id.PeerID]birth),
-		conns:   make(map[uint64]*conn),
-		links:   make(map[direction]*linkState),
-		blocked: make(map[direction]bool),
-		side:    make(map[id.PeerID]int),
-		alone:   make(map[id.PeerID]bool),
-		paused:  make(map[id.PeerID]bool),
+		opts:     opts.withDefaults(),
+		bindings: make(map[string]*binding),
+		names:    make(map[string][]string),
+		starts:   make(map[id.PeerID]startRecord),
+		conns:    make(map[uint64]*conn),
+		links:    make(map[direction]*linkState),
+		blocked:  make(map[direction]bool),
+		side:     make(map[id.PeerID]int),
+		isolated: make(map[id.PeerID]bool),
+		paused:   make(map[id.PeerID]bool),
 	}
 }
 
-// number returns a number that was not returned before.
-func (f *Fabric) number() uint64 {
+// nextSeq returns a unique, increasing number.
+func (f *Fabric) nextSeq() uint64 {
 	f.seq++
 	return f.seq
 }
 
-// event is something that the fabric does at a time.
+// event is an action that is scheduled for a point in time.
 type event struct {
 	at  time.Time
 	seq uint64
-	run func() // with the fabric locked
+	run func() // called with the fabric's mutex held
 }
 
-// eventQueue is a heap of events, earliest first. Its size is bounded by the connections: each has a few events pending.
+// eventQueue is a heap of events, earliest first. Each connection has only a few pending events, which bounds its size.
 type eventQueue []event
 
 func (q eventQueue) Len() int { return len(q) }
@@ -141,9 +146,10 @@ func (q *eventQueue) Pop() any {
 	return e
 }
 
-// at runs fn at the given time with the fabric locked. Functions of the same time run in the order of the calls.
+// at schedules fn to run at t with the fabric's mutex held. Functions with the same time run in the order in which they
+// were scheduled.
 func (f *Fabric) at(t time.Time, fn func()) {
-	heap.Push(&f.events, event{at: t, seq: f.number(), run: fn})
+	heap.Push(&f.events, event{at: t, seq: f.nextSeq(), run: fn})
 	f.setTimer()
 }
 
@@ -154,10 +160,10 @@ func (f *Fabric) setTimer() {
 		return
 	}
 	next := f.events[0].at
-	if !f.wake.IsZero() && !next.Before(f.wake) {
+	if !f.wakeAt.IsZero() && !next.Before(f.wakeAt) {
 		return
 	}
-	f.wake = next
+	f.wakeAt = next
 	if f.timer == nil {
 		f.timer = time.AfterFunc(time.Until(next), f.runDue)
 	} else {
@@ -165,18 +171,18 @@ func (f *Fabric) setTimer() {
 	}
 }
 
-// runDue runs all events whose time has come.
+// runDue runs all events that are due.
 func (f *Fabric) runDue() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.wake = time.Time{}
+	f.wakeAt = time.Time{}
 	for len(f.events) > 0 && !f.events[0].at.After(time.Now()) {
 		heap.Pop(&f.events).(event).run()
 	}
 	f.setTimer()
 }
 
-// wait waits for a broadcast on c, whose lock is the fabric's, or until the deadline if there is one.
+// wait waits for a broadcast on c or for the deadline, if it is not zero. c must use the fabric's mutex.
 func (f *Fabric) wait(c *sync.Cond, deadline time.Time) {
 	if deadline.IsZero() {
 		c.Wait()
@@ -191,11 +197,11 @@ func (f *Fabric) wait(c *sync.Cond, deadline time.Time) {
 	t.Stop()
 }
 
-// ends returns the ends of all connections in the order in which they were made.
-func (f *Fabric) ends() []*end {
-	var out []*end
+// endpoints returns the endpoints of all connections in order of creation.
+func (f *Fabric) endpoints() []*endpoint {
+	var out []*endpoint
 	for _, n := range slices.Sorted(maps.Keys(f.conns)) {
-		out = append(out, &f.conns[n].dialler, &f.conns[n].acceptor)
+		out = append(out, &f.conns[n].dialer, &f.conns[n].acceptor)
 	}
 	return out
 }

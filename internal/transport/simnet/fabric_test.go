@@ -17,7 +17,7 @@ import (
 
 func TestWindow(t *testing.T) {
 	t.Parallel()
-	inBubbleWith(t, simnet.Options{Window: 1000}, func(t *testing.T, w world) {
+	withFabricOptions(t, simnet.Options{Window: 1000}, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		read := make(chan int)
 		b.Handle("sink", func(s transport.Stream) {
@@ -49,14 +49,14 @@ func TestWindow(t *testing.T) {
 
 func TestListen(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a := w.hostAt("a", "/memory/1")
 		b := w.host("b") // must not get the same address
 		if got := a.Addr().Addrs; !slices.Equal(got, []string{"/memory/1"}) {
 			t.Errorf("address is %v", got)
 		}
 		if b.Addr().Addrs[0] == "/memory/1" {
-			t.Error("an address was given out twice")
+			t.Error("an address was assigned twice")
 		}
 		for _, listen := range [][]string{{"/memory/1"}, {"/ip4/127.0.0.1/tcp/1"}, {"/memory/x"}, {"/memory/7", "/memory/8"}} {
 			seed := id.Of("c")
@@ -65,7 +65,7 @@ func TestListen(t *testing.T) {
 				t.Errorf("listening on %v succeeded", listen)
 			}
 		}
-		// A restarted node can have its address back.
+		// A restarted node can reuse its address.
 		w.connect(b, a)
 		a.Close()
 		again := w.hostAt("a", "/memory/1")
@@ -75,7 +75,7 @@ func TestListen(t *testing.T) {
 
 func TestReaddress(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b, c := w.host("a"), w.host("b"), w.host("c")
 		w.connect(b, a)
 		old := a.Addr()
@@ -98,10 +98,10 @@ func TestReaddress(t *testing.T) {
 	})
 }
 
-// Two incarnations that open within one virtual millisecond still have an order.
-func TestIncarnationsRise(t *testing.T) {
+// Two incarnations that start in the same virtual millisecond are still ordered.
+func TestIncarnationsIncrease(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		x, y := w.host("a"), w.host("a")
 		if x.Incarnation() >= y.Incarnation() {
 			t.Errorf("incarnations %d and %d", x.Incarnation(), y.Incarnation())
@@ -109,11 +109,11 @@ func TestIncarnationsRise(t *testing.T) {
 	})
 }
 
-// A full mesh that idles for ten minutes: heartbeats keep it up and nothing happens.
+// Heartbeats keep an idle full mesh connected for ten minutes, without any events.
 func TestIdleMesh(t *testing.T) {
 	t.Parallel()
 	const n = 10
-	inBubbleWith(t, simnet.Options{Seed: 7}, func(t *testing.T, w world) {
+	withFabricOptions(t, simnet.Options{Seed: 7}, func(t *testing.T, w fixture) {
 		var hosts []transport.Host
 		var events []func() []string
 		for i := range n {
@@ -139,19 +139,19 @@ func TestIdleMesh(t *testing.T) {
 	})
 }
 
-// With one goroutine at work, one seed gives one history.
+// With a single goroutine, the seed determines all timings.
 func TestSeedReplays(t *testing.T) {
 	t.Parallel()
 	run := func(seed uint64) (history []time.Duration) {
 		opts := simnet.Options{Seed: seed, Link: simnet.Link{Delay: time.Millisecond, Jitter: 5 * time.Millisecond, Loss: 0.1}}
-		inBubbleWith(t, opts, func(t *testing.T, w world) {
+		withFabricOptions(t, opts, func(t *testing.T, w fixture) {
 			a, b := w.host("a"), w.host("b")
 			w.connect(a, b)
 			s := w.stream(a, b)
 			defer s.Close()
 			start := time.Now()
 			for range 50 {
-				if err := ask(s, "x"); err != nil {
+				if err := echo(s, "x"); err != nil {
 					t.Fatal(err)
 				}
 				history = append(history, time.Since(start))
@@ -161,9 +161,9 @@ func TestSeedReplays(t *testing.T) {
 	}
 	first := run(1)
 	if again := run(1); !slices.Equal(first, again) {
-		t.Errorf("one seed, two histories:\n%v\n%v", first, again)
+		t.Errorf("the same seed produced different timings:\n%v\n%v", first, again)
 	}
 	if other := run(2); slices.Equal(first, other) {
-		t.Error("two seeds, one history")
+		t.Error("different seeds produced the same timings")
 	}
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// SetLink sets the quality of the direction from one peer to another. It holds for what is sent from now on. The peers
-// need not exist yet, and keep their links over restarts.
+// SetLink sets the quality of the direction from one peer to another, for messages that are sent afterwards. The peers
+// need not exist yet, and the setting survives their restarts.
 func (f *Fabric) SetLink(from, to id.PeerID, l Link) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.linkOf(direction{from, to}).link = l
 }
 
-// SetLinks sets the quality of all directions, present and future ones.
+// SetLinks sets the quality of all current and future directions.
 func (f *Fabric) SetLinks(l Link) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -25,15 +25,15 @@ func (f *Fabric) SetLinks(l Link) {
 	}
 }
 
-// Block stalls one direction: what is sent is held back, as if every packet was lost, until Unblock or Heal. Blocking
-// only one of the two directions makes an asymmetric partition.
+// Block stalls one direction until Unblock or Heal, as if every packet were lost. Blocking only one of the two
+// directions creates an asymmetric partition.
 func (f *Fabric) Block(from, to id.PeerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.blocked[direction{from, to}] = true
 }
 
-// Unblock ends Block.
+// Unblock reverts Block.
 func (f *Fabric) Unblock(from, to id.PeerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -41,9 +41,9 @@ func (f *Fabric) Unblock(from, to id.PeerID) {
 	f.release()
 }
 
-// Partition splits the network: traffic between different groups stalls, in both directions. Peers named in no group,
-// those that start later included, form one more group. It replaces an earlier partition and leaves blocked directions
-// and isolated peers as they are.
+// Partition splits the network, so that traffic between different groups stalls in both directions. Unlisted peers,
+// including peers that start later, form an additional group. Partition replaces any earlier partition and does not
+// affect blocked directions or isolated peers.
 func (f *Fabric) Partition(groups ...[]id.PeerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -60,48 +60,48 @@ func (f *Fabric) Partition(groups ...[]id.PeerID) {
 func (f *Fabric) Isolate(p id.PeerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.alone[p] = true
+	f.isolated[p] = true
 }
 
-// Rejoin ends Isolate.
+// Rejoin reverts Isolate.
 func (f *Fabric) Rejoin(p id.PeerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.alone, p)
+	delete(f.isolated, p)
 	f.release()
 }
 
-// Heal ends every partition, isolation and block. Paused peers stay paused.
+// Heal reverts all partitions, isolations and blocks. Paused peers stay paused.
 func (f *Fabric) Heal() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	clear(f.side)
-	clear(f.alone)
+	clear(f.isolated)
 	clear(f.blocked)
 	f.release()
 }
 
-// Reset breaks all connections between two peers at once, as when each side gets a TCP reset.
+// Reset immediately breaks all connections between two peers, as if both had received a TCP reset.
 func (f *Fabric) Reset(a, b id.PeerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, e := range f.ends() {
+	for _, e := range f.endpoints() {
 		if e.self == a && e.peer == b || e.self == b && e.peer == a {
-			e.broken(&link.CloseError{Code: link.CodeUnexpectedClose, Remote: true})
+			e.closeLocal(&link.CloseError{Code: link.CodeUnexpectedClose, Remote: true})
 		}
 	}
 }
 
-// Pause freezes a peer's transport, as far as SIGSTOP can be played inside one process: nothing leaves it or reaches it,
-// and calls of its own program on streams wait, deadlines notwithstanding, until Resume. Goroutines of the program that
-// do something else keep running. Others notice the silence after a while, the peer itself does not.
+// Pause approximates SIGSTOP. Until Resume, the peer sends and receives nothing, and its calls on streams block
+// regardless of deadlines. Its other goroutines keep running. Other peers eventually time out, but the paused peer does
+// not.
 func (f *Fabric) Pause(p id.PeerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.paused[p] = true
 }
 
-// Resume ends Pause.
+// Resume reverts Pause.
 func (f *Fabric) Resume(p id.PeerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,13 +113,13 @@ func (f *Fabric) resume(p id.PeerID) {
 		return
 	}
 	delete(f.paused, p)
-	for _, e := range f.ends() {
+	for _, e := range f.endpoints() {
 		if e.self == p {
-			e.heard = time.Now() // a process that wakes up first reads what has queued up
+			e.lastReceived = time.Now() // a resumed process first reads its queued input
 			e.wakeAll()
 		}
 	}
-	for _, pl := range f.places {
+	for _, pl := range f.bindings {
 		if pl.peer == p && pl.host != nil {
 			close(pl.host.resumed)
 			pl.host.resumed = make(chan struct{})
@@ -128,15 +128,15 @@ func (f *Fabric) resume(p id.PeerID) {
 	f.release()
 }
 
-// isBlocked reports whether nothing gets through now.
+// isBlocked reports whether a direction is currently stalled.
 func (f *Fabric) isBlocked(d direction) bool {
-	return f.paused[d.from] || f.paused[d.to] || f.alone[d.from] || f.alone[d.to] ||
+	return f.paused[d.from] || f.paused[d.to] || f.isolated[d.from] || f.isolated[d.to] ||
 		f.side[d.from] != f.side[d.to] || f.blocked[d]
 }
 
-// release resumes lanes that are no longer blocked.
+// release resumes the pipes that are not blocked.
 func (f *Fabric) release() {
-	for _, e := range f.ends() {
+	for _, e := range f.endpoints() {
 		e.out.release()
 	}
 }

@@ -21,7 +21,7 @@ import (
 
 func TestDelays(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		start := time.Now()
 		if err := a.Connect(t.Context(), b.Addr()); err != nil {
@@ -31,7 +31,7 @@ func TestDelays(t *testing.T) {
 			t.Errorf("connect took %v, want one round trip of 20ms", took)
 		}
 		if b.Connected(a.ID()) {
-			t.Error("the acceptor calls the connection usable before the dialler has agreed")
+			t.Error("the acceptor reports the connection as usable before the dialer has agreed")
 		}
 		time.Sleep(10 * time.Millisecond)
 		synctest.Wait()
@@ -41,7 +41,7 @@ func TestDelays(t *testing.T) {
 		s := w.stream(a, b)
 		defer s.Close()
 		start = time.Now()
-		if err := ask(s, "hello"); err != nil {
+		if err := echo(s, "hello"); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(start); took != 20*time.Millisecond {
@@ -62,14 +62,14 @@ func TestDelays(t *testing.T) {
 
 func TestBandwidth(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		w.SetLink(a.ID(), b.ID(), simnet.Link{Delay: 10 * time.Millisecond, Bandwidth: 1 << 20})
 		s := w.stream(a, b)
 		defer s.Close()
 		start := time.Now()
-		if err := ask(s, strings.Repeat("x", 200<<10)); err != nil {
+		if err := echo(s, strings.Repeat("x", 200<<10)); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(start); took < 200*time.Millisecond || took > 250*time.Millisecond {
@@ -80,7 +80,7 @@ func TestBandwidth(t *testing.T) {
 
 func TestLossStalls(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		w.SetLinks(simnet.Link{Delay: 10 * time.Millisecond, Loss: 0.3})
@@ -89,37 +89,37 @@ func TestLossStalls(t *testing.T) {
 		slow := 0
 		for i := range 100 {
 			start := time.Now()
-			if err := ask(s, fmt.Sprint("message ", i)); err != nil {
+			if err := echo(s, fmt.Sprint("message ", i)); err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
 			if took := time.Since(start); took >= 220*time.Millisecond {
 				slow++
 			} else if took != 20*time.Millisecond {
-				t.Errorf("message %d took %v, neither lost nor not", i, took)
+				t.Errorf("message %d took %v, want 20ms, or at least 220ms after a loss", i, took)
 			}
 		}
-		// Both directions must get through: 51 in 100 are expected to be slow.
+		// An exchange is slow if either direction loses a packet, which has a probability of 51%.
 		if slow < 30 || slow > 70 {
 			t.Errorf("%d of 100 exchanges were slow", slow)
 		}
 	})
 }
 
-// A partition is silence. Who is silent for less than DeadAfter keeps the connection, and nothing is lost.
+// A partition shorter than DeadAfter closes no connection and loses no data.
 func TestShortPartition(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		events := w.events(a)
 		s := w.stream(a, b)
 		defer s.Close()
-		if err := ask(s, "before"); err != nil {
+		if err := echo(s, "before"); err != nil {
 			t.Fatal(err)
 		}
 		w.Partition([]id.PeerID{a.ID()}, []id.PeerID{b.ID()})
 		if _, err := s.Write([]byte("during")); err != nil {
-			t.Fatalf("a write into the silence fails: %v", err)
+			t.Fatalf("write during the partition: %v", err)
 		}
 		s.SetReadDeadline(time.Now().Add(3 * time.Second))
 		if _, err := s.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -133,7 +133,7 @@ func TestShortPartition(t *testing.T) {
 			t.Fatalf("after healing: %q, %v", got, err)
 		}
 		if took := time.Since(start); took != 20*time.Millisecond {
-			t.Errorf("what was held back took %v after healing, want 20ms", took)
+			t.Errorf("the stalled data took %v after healing, want 20ms", took)
 		}
 		if e := events(); len(e) != 0 {
 			t.Errorf("events %v, want none", e)
@@ -143,17 +143,17 @@ func TestShortPartition(t *testing.T) {
 
 func TestLongPartition(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b, c := w.host("a"), w.host("b"), w.host("c")
 		for _, p := range [][2]transport.Host{{a, b}, {b, c}, {a, c}} {
 			w.connect(p[0], p[1])
 		}
 		s := w.stream(a, b)
-		if err := ask(s, "before"); err != nil {
+		if err := echo(s, "before"); err != nil {
 			t.Fatal(err)
 		}
 		start := time.Now()
-		w.Partition([]id.PeerID{b.ID()}) // a and c are together in the rest
+		w.Partition([]id.PeerID{b.ID()}) // a and c stay together
 		_, err := s.Read(make([]byte, 1))
 		if !errors.Is(err, &link.CloseError{Code: link.CodeTimeout}) {
 			t.Errorf("read: %v, want a timeout", err)
@@ -175,34 +175,33 @@ func TestLongPartition(t *testing.T) {
 			t.Errorf("connect across the partition: %v, want ErrUnreachable", err)
 		}
 		if took := time.Since(start); took != 3*time.Second {
-			t.Errorf("the dial gave up after %v, want 3s", took)
+			t.Errorf("the dial timed out after %v, want 3s", took)
 		}
 		w.Heal()
 		w.connect(a, b)
 	})
 }
 
-// When only a's packets are lost, b hears nothing and gives up; a learns of it, because b's packets get through.
-// A host's own heartbeat is stronger than the fabric's.
-func TestHeartbeatOfHost(t *testing.T) {
+// The heartbeat settings of a host override the fabric's settings.
+func TestHostHeartbeatOverridesFabric(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		seed := id.Of("hasty")
-		hasty, err := w.NewHost(transport.Config{
+		fast, err := w.NewHost(transport.Config{
 			Network: id.Of("test"), Key: ed25519.NewKeyFromSeed(seed[:]), Heartbeat: 100 * time.Millisecond, DeadAfter: time.Second,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer hasty.Close()
+		defer fast.Close()
 		b := w.host("b")
-		w.connect(hasty, b)
+		w.connect(fast, b)
 		time.Sleep(time.Minute)
-		events, ofB := w.events(hasty), w.events(b)
+		events, ofB := w.events(fast), w.events(b)
 		w.Isolate(b.ID())
 		time.Sleep(2 * time.Second)
 		if got := events(); len(got) != 1 || !strings.HasSuffix(got[0], "2 timeout") {
-			t.Errorf("the hasty host saw %v, want a timeout", got)
+			t.Errorf("the host with the short timeout saw %v, want a timeout", got)
 		}
 		if got := ofB(); len(got) != 0 {
 			t.Errorf("the other host saw %v already", got)
@@ -212,14 +211,14 @@ func TestHeartbeatOfHost(t *testing.T) {
 			t.Errorf("the other host saw %v, want a timeout", got)
 		}
 		if _, err := w.NewHost(transport.Config{Key: ed25519.NewKeyFromSeed(seed[:]), Heartbeat: time.Second, DeadAfter: time.Second}); err == nil {
-			t.Error("a heartbeat without time for an answer was accepted")
+			t.Error("a heartbeat without time for a response was accepted")
 		}
 	})
 }
 
 func TestAsymmetricPartition(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		ea, eb := w.events(a), w.events(b)
@@ -229,7 +228,7 @@ func TestAsymmetricPartition(t *testing.T) {
 			t.Errorf("b's events: %v, want one timeout", got)
 		}
 		if got := ea(); len(got) != 1 || !strings.HasSuffix(got[0], "2 timeout") {
-			t.Errorf("a's events: %v, want one timeout, told by b", got)
+			t.Errorf("a's events: %v, want one timeout, reported by b", got)
 		}
 		if err := b.Connect(t.Context(), a.Addr()); !errors.Is(err, transport.ErrUnreachable) {
 			t.Errorf("connect while one direction is blocked: %v", err)
@@ -241,7 +240,7 @@ func TestAsymmetricPartition(t *testing.T) {
 
 func TestIsolate(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		w.Isolate(b.ID())
@@ -256,7 +255,7 @@ func TestIsolate(t *testing.T) {
 
 func TestReset(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		ea, eb := w.events(a), w.events(b)
@@ -273,10 +272,10 @@ func TestReset(t *testing.T) {
 	})
 }
 
-// The kernel of a killed process resets its connections; a machine that loses power cannot.
+// The kernel resets the connections of a killed process. A host that loses power only becomes silent.
 func TestKillAndPowerLoss(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b, c := w.host("a"), w.host("b"), w.host("c")
 		w.connect(a, b)
 		w.connect(a, c)
@@ -291,7 +290,7 @@ func TestKillAndPowerLoss(t *testing.T) {
 		}
 		start := time.Now()
 		if err := a.Connect(t.Context(), b.Addr()); !errors.Is(err, transport.ErrUnreachable) {
-			t.Errorf("connect to the dead: %v", err)
+			t.Errorf("connect to a killed host: %v", err)
 		}
 		if took := time.Since(start); took != 20*time.Millisecond {
 			t.Errorf("a closed port refused after %v, want one round trip", took)
@@ -301,18 +300,18 @@ func TestKillAndPowerLoss(t *testing.T) {
 
 func TestPause(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		events := w.events(b)
 		mine, theirs := w.stream(a, b), w.stream(b, a)
-		if err := errors.Join(ask(mine, "hello"), ask(theirs, "hello")); err != nil {
+		if err := errors.Join(echo(mine, "hello"), echo(theirs, "hello")); err != nil {
 			t.Fatal(err)
 		}
 		w.Pause(b.ID())
 		start := time.Now()
 		took := make(chan time.Duration, 3)
-		go func() { // a frozen process does not see its deadlines pass
+		go func() { // a paused process does not notice its deadlines
 			theirs.SetReadDeadline(time.Now().Add(time.Second))
 			theirs.Read(make([]byte, 1))
 			took <- time.Since(start)
@@ -327,46 +326,46 @@ func TestPause(t *testing.T) {
 		}()
 		time.Sleep(10 * time.Second)
 		if a.Connected(b.ID()) {
-			t.Error("the peer is frozen, and still counts as connected")
+			t.Error("the paused peer is still connected")
 		}
 		if !b.Connected(a.ID()) {
-			t.Error("the frozen peer noticed something")
+			t.Error("the paused peer noticed the disconnect")
 		}
 		w.Resume(b.ID())
 		for range 3 {
 			if d := <-took; d != 10*time.Second {
-				t.Errorf("a call of the frozen peer returned after %v, want 10s", d)
+				t.Errorf("a call of the paused peer returned after %v, want 10s", d)
 			}
 		}
 		w.settle()
 		if got := events(); len(got) != 1 || !strings.HasSuffix(got[0], "2 timeout") {
-			t.Errorf("events of the one that was frozen: %v, want that it was given up", got)
+			t.Errorf("events of the paused peer: %v, want one timeout", got)
 		}
 	})
 }
 
 func TestShortPause(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		s := w.stream(a, b)
 		defer s.Close()
 		w.Pause(b.ID())
-		answered := make(chan error)
-		go func() { answered <- ask(s, "hello") }()
+		done := make(chan error)
+		go func() { done <- echo(s, "hello") }()
 		time.Sleep(4 * time.Second)
 		w.Resume(b.ID())
-		if err := <-answered; err != nil {
+		if err := <-done; err != nil {
 			t.Errorf("exchange over a short pause: %v", err)
 		}
 	})
 }
 
-// A frozen process can be killed, and its next life is not frozen.
+// A paused process can be killed, and is not paused after a restart.
 func TestKillPaused(t *testing.T) {
 	t.Parallel()
-	inBubble(t, func(t *testing.T, w world) {
+	withFabric(t, func(t *testing.T, w fixture) {
 		a, b := w.host("a"), w.host("b")
 		w.connect(a, b)
 		w.Pause(b.ID())

@@ -18,44 +18,44 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// openTimeout bounds Open when its context has no deadline.
+// openTimeout limits Open if its context has no deadline.
 const openTimeout = 10 * time.Second
 
-// maxLearned is how many addresses a host remembers of one peer; the oldest go first.
+// maxLearned is the number of addresses that a host keeps per peer. The oldest addresses are evicted first.
 const maxLearned = 16
 
 // host is a transport.Host on a fabric.
 type host struct {
-	f         *Fabric
-	cfg       transport.Config
-	id        id.PeerID
-	life      *transport.Life
-	log       *slog.Logger
-	heartbeat time.Duration
-	deadAfter time.Duration
-	moved     chan struct{} // AddrsChanged
+	f            *Fabric
+	cfg          transport.Config
+	id           id.PeerID
+	counter      *transport.Life
+	log          *slog.Logger
+	heartbeat    time.Duration
+	deadAfter    time.Duration
+	addrsChanged chan struct{} // returned by AddrsChanged
 
-	wg sync.WaitGroup // handlers and the dispatch of events
+	wg sync.WaitGroup // stream handlers and the event dispatcher
 
 	// Guarded by the fabric's mutex.
 	addr     string
 	closed   bool
 	resumed  chan struct{} // closed by Fabric.Resume, then replaced
 	handlers map[string]func(transport.Stream)
-	book     map[id.PeerID][]string
-	conns    map[id.PeerID][]*end // the usable ones; no empty slices
+	addrBook map[id.PeerID][]string
+	conns    map[id.PeerID][]*endpoint // usable endpoints; the slices are never empty
 	dials    map[id.PeerID]*dial
-	newest   map[id.PeerID]lastLife
+	newest   map[id.PeerID]peerIncarnation
 	banned   map[id.PeerID]time.Time
 	tags     map[id.PeerID]map[string]bool
-	watch    watch
+	events   dispatcher
 }
 
 var _ transport.Host = (*host)(nil)
 
-// NewHost opens a host on the fabric. It fits node.Config.NewHost. Listen may name one address of the form
-// /memory/<number>; without it the host gets the next free one. Reach and Metrics have no effect, and a heartbeat that
-// the configuration does not set is the fabric's.
+// NewHost opens a host on the fabric. It can be used as node.Config.NewHost. Listen may contain one address of the form
+// /memory/<number>; by default the host gets the next free address. Reach and Metrics are ignored. If cfg has no
+// heartbeat settings, the fabric's settings apply.
 func (f *Fabric) NewHost(cfg transport.Config) (transport.Host, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -77,67 +77,67 @@ func (f *Fabric) NewHost(cfg transport.Config) (transport.Host, error) {
 		heartbeat: heartbeat,
 		deadAfter: deadAfter,
 
-		moved:    make(chan struct{}, 1),
-		resumed:  make(chan struct{}),
-		handlers: make(map[string]func(transport.Stream)),
-		book:     make(map[id.PeerID][]string),
-		conns:    make(map[id.PeerID][]*end),
-		dials:    make(map[id.PeerID]*dial),
-		newest:   make(map[id.PeerID]lastLife),
-		banned:   make(map[id.PeerID]time.Time),
-		tags:     make(map[id.PeerID]map[string]bool),
+		addrsChanged: make(chan struct{}, 1),
+		resumed:      make(chan struct{}),
+		handlers:     make(map[string]func(transport.Stream)),
+		addrBook:     make(map[id.PeerID][]string),
+		conns:        make(map[id.PeerID][]*endpoint),
+		dials:        make(map[id.PeerID]*dial),
+		newest:       make(map[id.PeerID]peerIncarnation),
+		banned:       make(map[id.PeerID]time.Time),
+		tags:         make(map[id.PeerID]map[string]bool),
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.place(h, cfg.Listen); err != nil {
+	if err := f.bind(h, cfg.Listen); err != nil {
 		return nil, fmt.Errorf("simnet: open host: %w", err)
 	}
 	if cfg.Memory == nil {
-		cfg.Memory = standstill{f.born, h.id}
+		cfg.Memory = sameInstantStore{f.starts, h.id}
 	}
-	h.life = transport.NewLife(&cfg, h.log)
+	h.counter = transport.NewLife(&cfg, h.log)
 	return h, nil
 }
 
-// lastLife is the newest incarnation of a peer and when it last gave a sign of life.
-type lastLife struct {
+// peerIncarnation is the highest known incarnation of a peer and the time at which it was last heard from.
+type peerIncarnation struct {
 	incarnation transport.Incarnation
 	seen        time.Time
-	over        bool // it has ended, unless it has a connection
+	exited      bool // the incarnation has exited, unless it has a connection
 }
 
-// standstill keeps two lives that begin at the same moment apart. Unlike real clocks, virtual ones stand still between
-// two openings. Nothing else is remembered.
-type standstill struct {
-	born map[id.PeerID]birth
-	self id.PeerID
+// sameInstantStore is an IncarnationStore that orders two starts at the same instant, which happens because virtual
+// time does not advance between them. It remembers nothing once the time has advanced.
+type sameInstantStore struct {
+	starts map[id.PeerID]startRecord
+	self   id.PeerID
 }
 
-type birth struct {
+type startRecord struct {
 	incarnation transport.Incarnation
 	at          time.Time
 }
 
-func (s standstill) Load() (transport.Incarnation, error) {
-	if b := s.born[s.self]; b.at.Equal(time.Now()) {
+func (s sameInstantStore) Load() (transport.Incarnation, error) {
+	if b := s.starts[s.self]; b.at.Equal(time.Now()) {
 		return b.incarnation, nil
 	}
 	return 0, nil
 }
 
-func (s standstill) Save(i transport.Incarnation) error {
-	s.born[s.self] = birth{i, time.Now()}
+func (s sameInstantStore) Save(i transport.Incarnation) error {
+	s.starts[s.self] = startRecord{i, time.Now()}
 	return nil
 }
 
-// place gives the host an address.
-func (f *Fabric) place(h *host, listen []string) error {
+// bind assigns an address to the host.
+func (f *Fabric) bind(h *host, listen []string) error {
 	if len(listen) > 1 {
 		return errors.New("a simulated host has one address")
 	}
 	for len(listen) == 0 {
 		f.ports++
-		if addr := "/memory/" + strconv.FormatUint(f.ports, 10); f.places[addr] == nil {
+		if addr := "/memory/" + strconv.FormatUint(f.ports, 10); f.bindings[addr] == nil {
 			listen = []string{addr}
 		}
 	}
@@ -146,30 +146,30 @@ func (f *Fabric) place(h *host, listen []string) error {
 	if _, err := strconv.ParseUint(number, 10, 64); !ok || err != nil {
 		return fmt.Errorf("listen on %q: want /memory/<number>", addr)
 	}
-	if p := f.places[addr]; p != nil && p.host != nil {
+	if p := f.bindings[addr]; p != nil && p.host != nil {
 		return fmt.Errorf("listen on %s: address in use", addr)
 	}
-	f.places[addr] = &place{peer: h.id, host: h}
+	f.bindings[addr] = &binding{peer: h.id, host: h}
 	h.addr = addr
 	return nil
 }
 
-// Readdress moves a live peer to a new address, as when a laptop changes networks. Its connections stay; dials to the
-// old address are refused.
+// Readdress moves a running peer to a new address, as when a laptop changes networks. Existing connections stay open,
+// and dials to the old address fail.
 func (f *Fabric) Readdress(p id.PeerID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, pl := range f.places {
+	for _, pl := range f.bindings {
 		if pl.peer != p || pl.host == nil {
 			continue
 		}
 		h := pl.host
 		pl.host = nil
-		if err := f.place(h, nil); err != nil {
-			panic("simnet: no free address: " + err.Error()) // there are 2^64
+		if err := f.bind(h, nil); err != nil {
+			panic("simnet: no free address: " + err.Error()) // there are 2^64 addresses
 		}
 		select {
-		case h.moved <- struct{}{}:
+		case h.addrsChanged <- struct{}{}:
 		default:
 		}
 		return
@@ -177,9 +177,9 @@ func (f *Fabric) Readdress(p id.PeerID) {
 }
 
 func (h *host) ID() id.PeerID                      { return h.id }
-func (h *host) Incarnation() transport.Incarnation { return h.life.Incarnation() }
-func (h *host) AddrsChanged() <-chan struct{}      { return h.moved }
-func (h *host) Listeners() []transport.Listener    { return nil } // it has no sockets
+func (h *host) Incarnation() transport.Incarnation { return h.counter.Incarnation() }
+func (h *host) AddrsChanged() <-chan struct{}      { return h.addrsChanged }
+func (h *host) Listeners() []transport.Listener    { return nil } // a simulated host has no sockets
 
 func (h *host) Addr() id.PeerAddr {
 	h.f.mu.Lock()
@@ -200,7 +200,7 @@ func (h *host) Handle(protocol string, handler func(transport.Stream)) {
 func (h *host) Learn(addr id.PeerAddr) {
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
-	known := h.book[addr.ID]
+	known := h.addrBook[addr.ID]
 	for _, a := range addr.Addrs {
 		if !slices.Contains(known, a) {
 			known = append(known, a)
@@ -209,7 +209,7 @@ func (h *host) Learn(addr id.PeerAddr) {
 	if extra := len(known) - maxLearned; extra > 0 {
 		known = slices.Clone(known[extra:])
 	}
-	h.book[addr.ID] = known
+	h.addrBook[addr.ID] = known
 }
 
 func (h *host) Open(ctx context.Context, peer id.PeerID, protocol string) (transport.Stream, error) {
@@ -218,7 +218,7 @@ func (h *host) Open(ctx context.Context, peer id.PeerID, protocol string) (trans
 		ctx, cancel = context.WithTimeout(ctx, openTimeout)
 		defer cancel()
 	}
-	// The connection can break between Connect and here, so this is tried twice.
+	// The connection can break between Connect and newStream, so try twice.
 	for range 2 {
 		if err := h.Connect(ctx, id.PeerAddr{ID: peer}); err != nil {
 			return nil, err
@@ -239,7 +239,7 @@ func (h *host) newStream(peer id.PeerID, protocol string) transport.Stream {
 	e := h.conns[peer][0]
 	e.opened++
 	number := e.opened << 1
-	if e == &e.conn.dialler {
+	if e == &e.conn.dialer {
 		number |= 1
 	}
 	s := newStream(e, number, protocol)
@@ -292,23 +292,23 @@ func (h *host) disconnect(peer id.PeerID, code link.Code) {
 	}
 }
 
-func (h *host) Ended(peer id.PeerID, life transport.Incarnation) {
+func (h *host) Ended(peer id.PeerID, incarnation transport.Incarnation) {
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
-	h.emit(transport.Event{Kind: transport.PeerEnded, Peer: peer, Incarnation: life})
+	h.emit(transport.Event{Kind: transport.PeerEnded, Peer: peer, Incarnation: incarnation})
 	for _, e := range slices.Clone(h.conns[peer]) {
-		if e.incarnation == life {
+		if e.incarnation == incarnation {
 			e.close(link.CodeProcessEnded)
 		}
 	}
 }
 
-func (h *host) Supersede(peer id.PeerID, newest transport.Incarnation, quiet time.Duration) {
+func (h *host) Supersede(peer id.PeerID, newest transport.Incarnation, silence time.Duration) {
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
-	h.supersede(peer, newest, time.Now().Add(-quiet))
-	if last := h.newest[peer]; quiet == transport.Over && newest == last.incarnation {
-		last.over = true
+	h.supersede(peer, newest, time.Now().Add(-silence))
+	if last := h.newest[peer]; silence == transport.Over && newest == last.incarnation {
+		last.exited = true
 		h.newest[peer] = last
 	}
 }
@@ -318,7 +318,7 @@ func (h *host) supersede(peer id.PeerID, newest transport.Incarnation, seen time
 	if newest < last.incarnation || newest == last.incarnation && !seen.After(last.seen) {
 		return
 	}
-	h.newest[peer] = lastLife{newest, seen, false}
+	h.newest[peer] = peerIncarnation{newest, seen, false}
 	for _, e := range slices.Clone(h.conns[peer]) {
 		if e.incarnation < newest {
 			e.close(link.CodeSupplanted)
@@ -334,37 +334,37 @@ func (h *host) Forget(peer id.PeerID) {
 	}
 }
 
-// quiet returns how long ago the newest life of a peer gave a sign of life.
-func (h *host) quiet(peer id.PeerID) time.Duration {
+// silence returns the time since the highest incarnation of a peer was last heard from.
+func (h *host) silence(peer id.PeerID) time.Duration {
 	last := h.newest[peer]
 	for _, e := range h.conns[peer] {
-		if e.incarnation == last.incarnation && e.heard.After(last.seen) {
-			last.seen, last.over = e.heard, false
+		if e.incarnation == last.incarnation && e.lastReceived.After(last.seen) {
+			last.seen, last.exited = e.lastReceived, false
 		}
 	}
-	if last.over {
+	if last.exited {
 		return transport.Over
 	}
 	return time.Since(last.seen)
 }
 
-func (h *host) Outlive(known transport.Incarnation, quiet time.Duration) bool {
+func (h *host) Outlive(known transport.Incarnation, silence time.Duration) bool {
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
-	return h.outlive(known, quiet)
+	return h.exceedIncarnation(known, silence)
 }
 
-func (h *host) outlive(known transport.Incarnation, quiet time.Duration) bool {
-	raised, rival := h.life.Outlive(known, quiet)
+func (h *host) exceedIncarnation(known transport.Incarnation, silence time.Duration) bool {
+	raised, duplicate := h.counter.Outlive(known, silence)
 	if raised {
 		h.emit(transport.Event{Kind: transport.IncarnationRaised, Peer: h.id, Incarnation: h.Incarnation()})
 	}
-	return !rival
+	return !duplicate
 }
 
-// supplanted is told by a peer that knows a newer life of this identity.
-func (h *host) supplanted(newest transport.Incarnation, quiet time.Duration) {
-	if !h.closed && !h.outlive(newest, quiet) {
+// handleSupplanted handles a peer's report of a higher incarnation of this host's identity.
+func (h *host) handleSupplanted(newest transport.Incarnation, silence time.Duration) {
+	if !h.closed && !h.exceedIncarnation(newest, silence) {
 		h.emit(transport.Event{Kind: transport.DuplicateIdentity, Peer: h.id})
 	}
 }
@@ -378,7 +378,7 @@ func (h *host) Ban(peer id.PeerID, d time.Duration) {
 
 func (h *host) isBanned(peer id.PeerID) bool { return time.Now().Before(h.banned[peer]) }
 
-// Protect records the tag. Nothing is ever trimmed on a fabric.
+// Protect only records the tag, because a fabric never closes idle connections.
 func (h *host) Protect(peer id.PeerID, tag string) {
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
@@ -397,39 +397,39 @@ func (h *host) Unprotect(peer id.PeerID, tag string) {
 	}
 }
 
-// lost is called when a usable connection of the host is gone.
-func (h *host) lost(e *end, why *link.CloseError) {
-	rest := slices.DeleteFunc(h.conns[e.peer], func(x *end) bool { return x == e })
+// removeConn removes a usable connection that has closed.
+func (h *host) removeConn(e *endpoint, cause *link.CloseError) {
+	rest := slices.DeleteFunc(h.conns[e.peer], func(x *endpoint) bool { return x == e })
 	if len(rest) > 0 {
 		h.conns[e.peer] = rest
 	} else {
 		delete(h.conns, e.peer)
-		h.emit(transport.Event{Kind: transport.Disconnected, Peer: e.peer, Incarnation: e.incarnation, Code: why.Code})
+		h.emit(transport.Event{Kind: transport.Disconnected, Peer: e.peer, Incarnation: e.incarnation, Code: cause.Code})
 	}
-	if last := h.newest[e.peer]; e.incarnation == last.incarnation && e.heard.After(last.seen) {
-		h.newest[e.peer] = lastLife{e.incarnation, e.heard, last.over}
+	if last := h.newest[e.peer]; e.incarnation == last.incarnation && e.lastReceived.After(last.seen) {
+		h.newest[e.peer] = peerIncarnation{e.incarnation, e.lastReceived, last.exited}
 	}
 }
 
 func (h *host) Close() error {
-	h.shut(link.CodeShutdown)
+	h.shutdown(link.CodeShutdown)
 	return nil
 }
 
-func (h *host) Kill() { h.shut(link.CodeUnexpectedClose) }
+func (h *host) Kill() { h.shutdown(link.CodeUnexpectedClose) }
 
-// shut ends the host with a code that peers see, and waits for its goroutines.
-func (h *host) shut(code link.Code) {
+// shutdown closes all connections with the given code and waits for the host's goroutines.
+func (h *host) shutdown(code link.Code) {
 	h.f.mu.Lock()
 	if !h.closed {
 		h.closed = true
-		h.watch.stop()
+		h.events.stop()
 		h.f.resume(h.id)
-		h.f.places[h.addr].host = nil
+		h.f.bindings[h.addr].host = nil
 		for _, d := range h.dials {
 			d.finish(transport.ErrClosed)
 		}
-		for _, e := range h.f.ends() {
+		for _, e := range h.f.endpoints() {
 			if e.host == h {
 				e.close(code)
 			}

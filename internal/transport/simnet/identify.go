@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// SetName makes a DNS name stand for addresses of hosts; without any it ceases to exist.
+// SetName sets the addresses to which a DNS name resolves. Without addresses, lookups of the name fail.
 func (f *Fabric) SetName(name string, addrs ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -39,24 +39,24 @@ func (h *host) Resolve(ctx context.Context, address string) (sites []transport.S
 func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, error) {
 	ctx, cancel := context.WithTimeout(ctx, h.f.opts.DialTimeout)
 	defer cancel()
-	answers := make(chan id.PeerID, len(site))
+	responses := make(chan id.PeerID, len(site))
 	h.f.mu.Lock()
 	closed := h.closed
 	until := time.Now().Add(h.f.opts.DialTimeout)
 	refusals := make(chan struct{}, len(site))
 	for _, a := range site {
-		p := h.f.places[a]
+		p := h.f.bindings[a]
 		if p == nil {
 			refusals <- struct{}{}
 			continue
 		}
-		h.f.pass(direction{h.id, p.peer}, until, func() {
-			there := p.host
-			h.f.pass(direction{p.peer, h.id}, until, func() {
-				if there == nil {
+		h.f.sendPacket(direction{h.id, p.peer}, until, func() {
+			remote := p.host
+			h.f.sendPacket(direction{p.peer, h.id}, until, func() {
+				if remote == nil {
 					refusals <- struct{}{}
 				} else {
-					answers <- there.id
+					responses <- remote.id
 				}
 			})
 		})
@@ -67,7 +67,7 @@ func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, er
 	}
 	for refused := 0; refused < len(site); {
 		select {
-		case p := <-answers:
+		case p := <-responses:
 			return p, nil
 		case <-refusals:
 			refused++
@@ -78,13 +78,13 @@ func (h *host) Identify(ctx context.Context, site transport.Site) (id.PeerID, er
 	return id.PeerID{}, fmt.Errorf("simnet: identify %v: %w: connection refused", site, transport.ErrUnreachable)
 }
 
-// pass runs fn when a packet has got from one peer to another. While the way is blocked the packet is sent again, until
-// it is too late.
-func (f *Fabric) pass(d direction, until time.Time, fn func()) {
+// sendPacket runs fn when a packet has traveled from one peer to another. While the direction is blocked, it
+// retransmits the packet until the deadline.
+func (f *Fabric) sendPacket(d direction, until time.Time, fn func()) {
 	switch {
 	case time.Now().After(until):
 	case f.isBlocked(d):
-		f.after(firstRetransmit, func() { f.pass(d, until, fn) })
+		f.after(firstRetransmit, func() { f.sendPacket(d, until, fn) })
 	default:
 		f.at(f.linkOf(d).arrival(time.Now(), controlSize), fn)
 	}

@@ -12,71 +12,71 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// errStreamClosed is the error of reading or writing a direction that this side has closed.
+// errStreamClosed is returned for a read or write in a direction that this side has closed.
 var errStreamClosed = errors.New("simnet: stream closed on this side")
 
 // stream is one side of a stream.
 type stream struct {
-	end      *end
+	endpoint *endpoint
 	number   uint64
 	protocol string
-	foreign  bool // opened by the other side
+	inbound  bool // the peer opened the stream
 
-	announced bool // the other side was told of the stream
+	announced bool // the peer has been notified of the stream
 	aborted   bool
 
 	readable     sync.Cond
 	readErr      *link.CloseError
 	readDeadline time.Time
-	in           []byte // arrived and not read
-	ended        bool   // all that will arrive has arrived
-	deaf         bool   // this side has closed reading
-	consumed     int    // read since the last credit was sent
+	in           []byte // received but unread data
+	remoteClosed bool   // the peer has closed its write direction
+	readClosed   bool   // this side has closed its read direction
+	consumed     int    // bytes read since the last window update
 
 	writable      sync.Cond
 	writeErr      *link.CloseError
 	writeDeadline time.Time
 	window        int // bytes that may be written
-	finished      bool
+	writeClosed   bool
 }
 
-func newStream(e *end, number uint64, protocol string) *stream {
-	s := &stream{end: e, number: number, protocol: protocol, window: e.f.opts.Window}
+func newStream(e *endpoint, number uint64, protocol string) *stream {
+	s := &stream{endpoint: e, number: number, protocol: protocol, window: e.f.opts.Window}
 	s.readable.L = &e.f.mu
 	s.writable.L = &e.f.mu
 	return s
 }
 
-func (s *stream) Peer() id.PeerID   { return s.end.peer }
+func (s *stream) Peer() id.PeerID   { return s.endpoint.peer }
 func (s *stream) Protocol() string  { return s.protocol }
 func (s *stream) Transport() string { return "sim" }
 
 func (s *stream) Incarnation() transport.Incarnation {
-	s.end.f.mu.Lock()
-	defer s.end.f.mu.Unlock()
-	return s.end.incarnation
+	s.endpoint.f.mu.Lock()
+	defer s.endpoint.f.mu.Unlock()
+	return s.endpoint.incarnation
 }
 
 func (s *stream) Speaks() transport.Versions {
-	s.end.f.mu.Lock()
-	defer s.end.f.mu.Unlock()
-	return s.end.speaks
+	s.endpoint.f.mu.Lock()
+	defer s.endpoint.f.mu.Unlock()
+	return s.endpoint.versions
 }
 
-// Read waits for data, the end, an error or the read deadline. Data that is there is returned even when the deadline has
-// passed.
+// Read blocks until there is data, EOF or an error, or until the read deadline. It returns buffered data even after the
+// deadline.
 func (s *stream) Read(p []byte) (int, error) {
-	f := s.end.f
+	f := s.endpoint.f
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for {
 		switch {
-		case f.paused[s.end.self] && s.readErr == nil:
+		case f.paused[s.endpoint.self] && s.readErr == nil:
 			s.readable.Wait()
 			continue
 		case s.readErr != nil:
 			return 0, s.readErr
-		case s.deaf:
+		case s.readClosed:
 			return 0, errStreamClosed
 		case len(p) == 0:
 			return 0, nil
@@ -85,7 +85,7 @@ func (s *stream) Read(p []byte) (int, error) {
 			s.in = s.in[n:]
 			s.credit(n)
 			return n, nil
-		case s.ended:
+		case s.remoteClosed:
 			return 0, io.EOF
 		case expired(s.readDeadline):
 			return 0, os.ErrDeadlineExceeded
@@ -94,20 +94,20 @@ func (s *stream) Read(p []byte) (int, error) {
 	}
 }
 
-// Write waits until all of p has found room in the window, which the other side opens by reading.
+// Write blocks until all of p fits into the window, which grows as the peer reads.
 func (s *stream) Write(p []byte) (int, error) {
-	f := s.end.f
+	f := s.endpoint.f
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	written := 0
 	for {
 		switch {
-		case f.paused[s.end.self] && s.writeErr == nil:
+		case f.paused[s.endpoint.self] && s.writeErr == nil:
 			s.writable.Wait()
 			continue
 		case s.writeErr != nil:
 			return written, s.writeErr
-		case s.finished:
+		case s.writeClosed:
 			return written, errStreamClosed
 		case expired(s.writeDeadline):
 			return written, os.ErrDeadlineExceeded
@@ -118,7 +118,7 @@ func (s *stream) Write(p []byte) (int, error) {
 			data := append([]byte(nil), p[written:written+n]...)
 			s.window -= n
 			written += n
-			s.toTwin(n, func(t *stream) { t.arrived(data) })
+			s.sendToRemote(n, func(t *stream) { t.receive(data) })
 		}
 		if written == len(p) {
 			return written, nil
@@ -129,28 +129,28 @@ func (s *stream) Write(p []byte) (int, error) {
 
 func expired(deadline time.Time) bool { return !deadline.IsZero() && !time.Now().Before(deadline) }
 
-// announce tells the other side of the stream, before anything else about it is sent.
+// announce notifies the peer of the stream. It must precede all other messages of the stream.
 func (s *stream) announce() {
 	if !s.announced {
 		s.announced = true
-		number, protocol, o := s.number, s.protocol, s.end.other
-		s.end.send(controlSize+len(protocol), func() { o.incoming(number, protocol) })
+		number, protocol, o := s.number, s.protocol, s.endpoint.other
+		s.endpoint.send(controlSize+len(protocol), func() { o.handleOpen(number, protocol) })
 	}
 }
 
-// toTwin runs fn on the other side of the stream when a message of the given size has got there.
-func (s *stream) toTwin(size int, fn func(*stream)) {
-	number, o := s.number, s.end.other
-	s.end.send(controlSize+size, func() {
+// sendToRemote runs fn on the peer's side of the stream when a message of the given size arrives there.
+func (s *stream) sendToRemote(size int, fn func(*stream)) {
+	number, o := s.number, s.endpoint.other
+	s.endpoint.send(controlSize+size, func() {
 		if t := o.streams[number]; t != nil {
 			fn(t)
 		}
 	})
 }
 
-// arrived takes in data from the other side.
-func (s *stream) arrived(data []byte) {
-	if s.deaf {
+// receive buffers data from the peer.
+func (s *stream) receive(data []byte) {
+	if s.readClosed {
 		s.credit(len(data))
 		return
 	}
@@ -158,117 +158,118 @@ func (s *stream) arrived(data []byte) {
 	s.readable.Broadcast()
 }
 
-// credit lets the other side write more after n bytes have been consumed.
+// credit records that n bytes were consumed, and sends a window update once a quarter of the window is free.
 func (s *stream) credit(n int) {
 	s.consumed += n
-	if give := s.consumed; give*4 >= s.end.f.opts.Window && !s.ended {
+	if increment := s.consumed; increment*4 >= s.endpoint.f.opts.Window && !s.remoteClosed {
 		s.consumed = 0
-		s.toTwin(0, func(t *stream) {
-			t.window += give
+		s.sendToRemote(0, func(t *stream) {
+			t.window += increment
 			t.writable.Broadcast()
 		})
 	}
 }
 
 func (s *stream) SetReadDeadline(t time.Time) error {
-	s.end.f.mu.Lock()
-	defer s.end.f.mu.Unlock()
+	s.endpoint.f.mu.Lock()
+	defer s.endpoint.f.mu.Unlock()
 	s.readDeadline = t
 	s.readable.Broadcast()
 	return nil
 }
 
 func (s *stream) SetWriteDeadline(t time.Time) error {
-	s.end.f.mu.Lock()
-	defer s.end.f.mu.Unlock()
+	s.endpoint.f.mu.Lock()
+	defer s.endpoint.f.mu.Unlock()
 	s.writeDeadline = t
 	s.writable.Broadcast()
 	return nil
 }
 
 func (s *stream) CloseWrite() error {
-	s.end.f.mu.Lock()
-	defer s.end.f.mu.Unlock()
+	s.endpoint.f.mu.Lock()
+	defer s.endpoint.f.mu.Unlock()
 	if s.writeErr != nil {
 		return s.writeErr
 	}
-	s.finish()
+	s.closeWrite()
 	return nil
 }
 
-// finish ends this side's writing in order.
-func (s *stream) finish() {
-	if s.finished {
+// closeWrite closes the write direction gracefully.
+func (s *stream) closeWrite() {
+	if s.writeClosed {
 		return
 	}
-	s.finished = true
+	s.writeClosed = true
 	s.writable.Broadcast()
 	s.announce()
-	s.toTwin(0, func(t *stream) {
-		t.ended = true
+	s.sendToRemote(0, func(t *stream) {
+		t.remoteClosed = true
 		t.readable.Broadcast()
-		t.forgetIfDone()
+		t.removeIfDone()
 	})
-	s.forgetIfDone()
+	s.removeIfDone()
 }
 
 func (s *stream) Close() error {
-	s.end.f.mu.Lock()
-	defer s.end.f.mu.Unlock()
-	if s.deaf {
+	s.endpoint.f.mu.Lock()
+	defer s.endpoint.f.mu.Unlock()
+	if s.readClosed {
 		return nil
 	}
-	s.deaf = true
+	s.readClosed = true
 	s.readable.Broadcast()
 	unread := len(s.in)
 	s.in = nil
 	switch {
 	case s.writeErr != nil:
-	case !s.announced: // the peer does not know of it
-		s.finished = true
-		s.forget()
+	case !s.announced: // the peer has not seen the stream
+		s.writeClosed = true
+		s.remove()
 	default:
 		s.credit(unread)
-		s.finish()
+		s.closeWrite()
 	}
 	return nil
 }
 
 func (s *stream) Abort(code link.Code) error {
-	s.end.f.mu.Lock()
-	defer s.end.f.mu.Unlock()
+	s.endpoint.f.mu.Lock()
+	defer s.endpoint.f.mu.Unlock()
 	if s.aborted {
 		return nil
 	}
 	if s.announced {
-		number, o := s.number, s.end.other
-		s.end.send(controlSize, func() { o.aborted(number, code) })
+		number, o := s.number, s.endpoint.other
+		s.endpoint.send(controlSize, func() { o.handleAbort(number, code) })
 	}
 	s.fail(&link.CloseError{Code: code})
 	return nil
 }
 
-// fail ends all calls on this side with the error of an abort; what has arrived is lost.
-func (s *stream) fail(why *link.CloseError) {
+// fail makes all calls on this side return the error of an abort, and discards unread data.
+func (s *stream) fail(cause *link.CloseError) {
 	s.aborted = true
 	s.in = nil
 	if s.readErr == nil {
-		s.readErr = why
+		s.readErr = cause
 	}
 	if s.writeErr == nil {
-		s.writeErr = why
+		s.writeErr = cause
 	}
 	s.wake()
-	s.forget()
+	s.remove()
 }
 
-// cut ends all calls on this side because the connection is gone; only what has arrived as a whole can still be read.
-func (s *stream) cut(why *link.CloseError) {
+// connectionLost makes all calls on this side fail. Unread data remains readable only if the peer had closed its write
+// direction.
+func (s *stream) connectionLost(cause *link.CloseError) {
 	if s.writeErr == nil {
-		s.writeErr = why
+		s.writeErr = cause
 	}
-	if s.readErr == nil && !s.ended {
-		s.readErr = why
+	if s.readErr == nil && !s.remoteClosed {
+		s.readErr = cause
 		s.in = nil
 	}
 	s.wake()
@@ -279,19 +280,19 @@ func (s *stream) wake() {
 	s.writable.Broadcast()
 }
 
-// forgetIfDone takes the stream off its connection once both directions have ended in order. What has arrived can still
-// be read.
-func (s *stream) forgetIfDone() {
-	if s.finished && s.ended {
-		s.forget()
+// removeIfDone removes the stream from its connection once both write directions are closed. Unread data remains
+// readable.
+func (s *stream) removeIfDone() {
+	if s.writeClosed && s.remoteClosed {
+		s.remove()
 	}
 }
 
-func (s *stream) forget() {
-	if s.end.streams[s.number] == s {
-		delete(s.end.streams, s.number)
-		if s.foreign {
-			s.end.accepted--
+func (s *stream) remove() {
+	if s.endpoint.streams[s.number] == s {
+		delete(s.endpoint.streams, s.number)
+		if s.inbound {
+			s.endpoint.accepted--
 		}
 	}
 }

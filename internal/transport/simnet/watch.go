@@ -7,60 +7,60 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// watch hands a host's events to those who asked for them, in order, from a goroutine that exists only while there are
-// events. Watchers do not block, so the queue is as long as a burst of connections at most. The fabric's mutex guards it.
-type watch struct {
+// dispatcher delivers a host's events to its watchers, in order, from a goroutine that runs only while events are
+// queued. Watchers do not block, so the queue holds at most one burst of events. The fabric's mutex guards it.
+type dispatcher struct {
 	stopped  bool
 	running  bool
-	queue    []queued
+	queue    []queuedEvent
 	watchers []*watcher
 }
 
-// queued is an event and those who were watching when it happened.
-type queued struct {
+// queuedEvent is an event with the watchers that were registered when it occurred.
+type queuedEvent struct {
 	event    transport.Event
 	watchers []*watcher
 }
 
 type watcher struct {
-	mu        sync.Mutex // held during fn
-	fn        func(transport.Event)
-	cancelled bool
+	mu       sync.Mutex // held during fn
+	fn       func(transport.Event)
+	canceled bool
 }
 
 func (w *watcher) call(e transport.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.cancelled {
+	if !w.canceled {
 		w.fn(e)
 	}
 }
 
-// Watch calls fn for each event from now on. When cancel returns, fn is not running and will not be called again.
+// Watch calls fn for each future event. When cancel returns, fn is not running and will not be called again.
 func (h *host) Watch(fn func(transport.Event)) (cancel func()) {
 	w := &watcher{fn: fn}
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
-	// Events in the queue keep the list that they were queued with, so it is never changed in place.
-	h.watch.watchers = append(slices.Clone(h.watch.watchers), w)
+	// Queued events share the slice, so it is copied on write.
+	h.events.watchers = append(slices.Clone(h.events.watchers), w)
 	return func() {
 		h.f.mu.Lock()
-		rest := slices.Clone(h.watch.watchers)
-		h.watch.watchers = slices.DeleteFunc(rest, func(x *watcher) bool { return x == w })
+		rest := slices.Clone(h.events.watchers)
+		h.events.watchers = slices.DeleteFunc(rest, func(x *watcher) bool { return x == w })
 		h.f.mu.Unlock()
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.cancelled = true
+		w.canceled = true
 	}
 }
 
 // emit queues an event for the watchers.
 func (h *host) emit(e transport.Event) {
-	w := &h.watch
+	w := &h.events
 	if w.stopped || len(w.watchers) == 0 {
 		return
 	}
-	w.queue = append(w.queue, queued{e, w.watchers})
+	w.queue = append(w.queue, queuedEvent{e, w.watchers})
 	if !w.running {
 		w.running = true
 		h.wg.Go(h.dispatch)
@@ -70,13 +70,13 @@ func (h *host) emit(e transport.Event) {
 func (h *host) dispatch() {
 	for {
 		h.f.mu.Lock()
-		if len(h.watch.queue) == 0 {
-			h.watch.running = false
+		if len(h.events.queue) == 0 {
+			h.events.running = false
 			h.f.mu.Unlock()
 			return
 		}
-		q := h.watch.queue[0]
-		h.watch.queue = h.watch.queue[1:]
+		q := h.events.queue[0]
+		h.events.queue = h.events.queue[1:]
 		h.f.mu.Unlock()
 		for _, w := range q.watchers {
 			w.call(q.event)
@@ -84,8 +84,8 @@ func (h *host) dispatch() {
 	}
 }
 
-// stop drops what is queued and ignores further events.
-func (w *watch) stop() {
+// stop discards queued events and ignores further events.
+func (w *dispatcher) stop() {
 	w.stopped = true
 	w.queue = nil
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-func testEcho(_ *testing.T, b *bench) {
+func testEcho(_ *testing.T, b *fixture) {
 	from, to := b.pair()
 	handleEcho(to, "echo")
 	handleEcho(from, "echo")
@@ -28,32 +28,32 @@ func testEcho(_ *testing.T, b *bench) {
 	}
 }
 
-func testLazyOpen(t *testing.T, b *bench) {
+func testLazyOpen(t *testing.T, b *fixture) {
 	from, to := b.host(), b.host()
-	taken := make(chan transport.Stream, 1)
+	accepted := make(chan transport.Stream, 1)
 	to.Handle("p", func(s transport.Stream) {
-		taken <- s
+		accepted <- s
 		s.Close()
 	})
 	from.Learn(to.Addr())
-	s := b.stream(from, to, "p") // connects by itself
+	s := b.stream(from, to, "p") // connects implicitly
 	if s.Peer() != to.ID() || s.Protocol() != "p" || s.Transport() == "" {
-		t.Errorf("stream says peer %v, protocol %q, transport %q", s.Peer(), s.Protocol(), s.Transport())
+		t.Errorf("stream reports peer %v, protocol %q, transport %q", s.Peer(), s.Protocol(), s.Transport())
 	}
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatalf("write: %v", err)
 	}
-	r := receive(b, "the handler gets the stream", taken)
+	r := receive(b, "the handler gets the stream", accepted)
 	if r.Peer() != from.ID() || r.Protocol() != "p" || r.Transport() != s.Transport() {
-		t.Errorf("accepted stream says peer %v, protocol %q, transport %q", r.Peer(), r.Protocol(), r.Transport())
+		t.Errorf("accepted stream reports peer %v, protocol %q, transport %q", r.Peer(), r.Protocol(), r.Transport())
 	}
 }
 
-func testHalfClose(t *testing.T, b *bench) {
+func testHalfClose(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	to.Handle("count", func(s transport.Stream) {
 		defer s.Close()
-		data, err := io.ReadAll(s) // returns only at the end
+		data, err := io.ReadAll(s) // returns at EOF
 		fmt.Fprintf(s, "%d %v", len(data), err)
 	})
 	s := b.stream(from, to, "count")
@@ -66,14 +66,14 @@ func testHalfClose(t *testing.T, b *bench) {
 	if _, err := s.Write([]byte("more")); err == nil {
 		t.Error("a write after CloseWrite succeeded")
 	}
-	s.SetReadDeadline(time.Now().Add(patience))
+	s.SetReadDeadline(time.Now().Add(waitTimeout))
 	got, err := io.ReadAll(s)
 	if err != nil || string(got) != "5000 <nil>" {
-		t.Errorf("answer after half close: got %q and %v, want \"5000 <nil>\"", got, err)
+		t.Errorf("response after half close: got %q and %v, want \"5000 <nil>\"", got, err)
 	}
 }
 
-func testCloseInOrder(t *testing.T, b *bench) {
+func testGracefulStreamClose(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	got := make(chan []byte, 1)
 	to.Handle("sink", func(s transport.Stream) {
@@ -96,7 +96,7 @@ func testCloseInOrder(t *testing.T, b *bench) {
 		t.Errorf("got %d bytes, want the %d that were written", len(data), len(want))
 	}
 	if _, err := s.Read(make([]byte, 1)); err == nil || err == io.EOF {
-		t.Errorf("read after Close: got %v, want an error that is not the end", err)
+		t.Errorf("read after Close: got %v, want an error other than io.EOF", err)
 	}
 	if _, err := s.Write([]byte("x")); err == nil {
 		t.Error("a write after Close succeeded")
@@ -108,7 +108,7 @@ func testCloseInOrder(t *testing.T, b *bench) {
 
 func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
 
-func testReadDeadline(t *testing.T, b *bench) {
+func testReadDeadline(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	handleEcho(to, "echo")
 	s := b.stream(from, to, "echo")
@@ -117,30 +117,30 @@ func testReadDeadline(t *testing.T, b *bench) {
 	if n, err := s.Read(buf); !isTimeout(err) {
 		t.Fatalf("read of nothing: got %d bytes and %v, want os.ErrDeadlineExceeded", n, err)
 	}
-	// The stream is as good as before.
+	// The stream remains usable.
 	s.SetReadDeadline(time.Time{})
 	if _, err := s.Write([]byte("late")); err != nil {
 		t.Fatalf("write: %v", err)
 	}
-	s.SetReadDeadline(time.Now().Add(patience))
+	s.SetReadDeadline(time.Now().Add(waitTimeout))
 	if n, err := s.Read(buf); err != nil || string(buf[:n]) != "late" {
 		t.Fatalf("read after a deadline: got %q and %v", buf[:n], err)
 	}
-	// A deadline also ends a read that waits already.
+	// A deadline also applies to a pending read.
 	s.SetReadDeadline(time.Time{})
 	failed := make(chan error, 1)
 	go func() {
 		_, err := s.Read(make([]byte, 1))
 		failed <- err
 	}()
-	time.Sleep(20 * time.Millisecond) // most times the read waits by now; if not, the test is only weaker
+	time.Sleep(20 * time.Millisecond) // usually enough for the read to block; if not, the test is only weaker
 	s.SetReadDeadline(time.Now())
-	if err := receive(b, "the pending read ends", failed); !isTimeout(err) {
+	if err := receive(b, "the pending read returns", failed); !isTimeout(err) {
 		t.Errorf("pending read: got %v, want os.ErrDeadlineExceeded", err)
 	}
 }
 
-func testWriteDeadline(t *testing.T, b *bench) {
+func testWriteDeadline(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	b.handleSilent(to, "silent")
 	s := b.stream(from, to, "silent")
@@ -161,16 +161,16 @@ func (zeros) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func testAbort(t *testing.T, b *bench) {
+func testAbort(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	for _, aborter := range []string{"opener", "handler"} {
 		protocol := "abort by " + aborter
-		taken := b.handleSilent(to, protocol)
+		accepted := b.handleSilent(to, protocol)
 		here := b.stream(from, to, protocol)
 		if _, err := here.Write([]byte("x")); err != nil {
 			t.Fatalf("write: %v", err)
 		}
-		there := receive(b, "the handler gets the stream", taken)
+		there := receive(b, "the handler gets the stream", accepted)
 		local, remote := here, there
 		if aborter == "handler" {
 			local, remote = there, here
@@ -179,7 +179,7 @@ func testAbort(t *testing.T, b *bench) {
 			t.Errorf("abort: %v", err)
 		}
 		check := func(side string, s transport.Stream, wantRemote bool) {
-			s.SetReadDeadline(time.Now().Add(patience))
+			s.SetReadDeadline(time.Now().Add(waitTimeout))
 			var readErr error
 			for readErr == nil {
 				_, readErr = s.Read(make([]byte, 64))
@@ -187,11 +187,11 @@ func testAbort(t *testing.T, b *bench) {
 			b.wantCode(side+" read", readErr, link.CodeStreamTooSlow)
 			var c *link.CloseError
 			if errors.As(readErr, &c) && c.Remote != wantRemote {
-				t.Errorf("%s: the error says remote %v, want %v", side, c.Remote, wantRemote)
+				t.Errorf("%s: Remote is %v, want %v", side, c.Remote, wantRemote)
 			}
-			// Writing learns of it too, if not with the first write.
+			// Writes fail too, although the first write may still succeed.
 			var writeErr error
-			s.SetWriteDeadline(time.Now().Add(patience))
+			s.SetWriteDeadline(time.Now().Add(waitTimeout))
 			for writeErr == nil {
 				_, writeErr = s.Write([]byte("x"))
 			}
@@ -201,17 +201,17 @@ func testAbort(t *testing.T, b *bench) {
 		check("other side", remote, true)
 	}
 	handleEcho(to, "echo")
-	b.echo(from, to, "echo", "the connection lives")
+	b.echo(from, to, "echo", "the connection is still usable")
 }
 
-func testAbortPending(t *testing.T, b *bench) {
+func testAbortPending(t *testing.T, b *fixture) {
 	from, to := b.pair()
-	taken := b.handleSilent(to, "silent")
+	accepted := b.handleSilent(to, "silent")
 	s := b.stream(from, to, "silent")
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(b, "the handler gets the stream", taken)
+	there := receive(b, "the handler gets the stream", accepted)
 	errs := make(chan error, 4)
 	go func() {
 		_, err := s.Read(make([]byte, 1))
@@ -221,17 +221,17 @@ func testAbortPending(t *testing.T, b *bench) {
 		_, err := io.Copy(s, zeros{})
 		errs <- err
 	}()
-	time.Sleep(50 * time.Millisecond) // most times both wait by now; if not, the test is only weaker
+	time.Sleep(50 * time.Millisecond) // usually enough for both calls to block; if not, the test is only weaker
 	there.Abort(link.CodeOverloaded)
 	for range 2 {
-		b.wantCode("pending call", receive(b, "the pending calls end", errs), link.CodeOverloaded)
+		b.wantCode("pending call", receive(b, "the pending calls return", errs), link.CodeOverloaded)
 	}
 }
 
-// A stream that its opener closes before it says anything never comes to be.
-func testUnusedStream(t *testing.T, b *bench) {
+// The peer never sees a stream that is closed before its first write.
+func testUnusedStream(t *testing.T, b *fixture) {
 	from, to := b.pair()
-	taken := b.handleSilent(to, "silent")
+	accepted := b.handleSilent(to, "silent")
 	for range 20 {
 		s := b.stream(from, to, "silent")
 		if err := s.Close(); err != nil {
@@ -242,22 +242,22 @@ func testUnusedStream(t *testing.T, b *bench) {
 		}
 	}
 	s := b.stream(from, to, "silent")
-	if err := s.CloseWrite(); err != nil { // this one says that it says nothing
+	if err := s.CloseWrite(); err != nil { // CloseWrite announces the stream even without data
 		t.Fatalf("close write: %v", err)
 	}
-	there := receive(b, "the handler gets the stream", taken)
-	there.SetReadDeadline(time.Now().Add(patience))
+	there := receive(b, "the handler gets the stream", accepted)
+	there.SetReadDeadline(time.Now().Add(waitTimeout))
 	if n, err := there.Read(make([]byte, 1)); n != 0 || err != io.EOF {
 		t.Errorf("read: got %d bytes and %v, want io.EOF", n, err)
 	}
 	select {
-	case <-taken:
-		t.Error("a stream that was never used came to the handler")
+	case <-accepted:
+		t.Error("the handler received an unused stream")
 	default:
 	}
 }
 
-func testUnknownProtocol(t *testing.T, b *bench) {
+func testUnknownProtocol(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	handleEcho(to, "echo")
 	s, err := from.Open(b.ctx(), to.ID(), "unknown protocol")
@@ -266,51 +266,51 @@ func testUnknownProtocol(t *testing.T, b *bench) {
 	}
 	defer s.Close()
 	s.Write([]byte("hello"))
-	s.SetReadDeadline(time.Now().Add(patience))
+	s.SetReadDeadline(time.Now().Add(waitTimeout))
 	_, err = s.Read(make([]byte, 16))
 	b.wantCode("read from an unknown protocol", err, link.CodeUnknownProtocol)
-	b.echo(from, to, "echo", "the connection lives")
+	b.echo(from, to, "echo", "the connection is still usable")
 }
 
-func testHandlerReplaced(t *testing.T, b *bench) {
+func testHandlerReplaced(t *testing.T, b *fixture) {
 	from, to := b.pair()
-	answer := func(text string) func(transport.Stream) {
+	respondWith := func(text string) func(transport.Stream) {
 		return func(s transport.Stream) {
 			defer s.Close()
 			io.Copy(io.Discard, s)
 			io.WriteString(s, text)
 		}
 	}
-	ask := func() string {
+	request := func() string {
 		s, err := from.Open(b.ctx(), to.ID(), "p")
 		if err != nil {
-			return "refused"
+			return "rejected"
 		}
 		defer s.Close()
 		s.Write([]byte("?"))
 		s.CloseWrite()
-		s.SetReadDeadline(time.Now().Add(patience))
+		s.SetReadDeadline(time.Now().Add(waitTimeout))
 		got, err := io.ReadAll(s)
 		if err != nil {
-			return "refused"
+			return "rejected"
 		}
 		return string(got)
 	}
 	for _, step := range []struct {
 		handler func(transport.Stream)
 		want    string
-	}{{answer("one"), "one"}, {answer("two"), "two"}, {nil, "refused"}, {answer("three"), "three"}} {
+	}{{respondWith("one"), "one"}, {respondWith("two"), "two"}, {nil, "rejected"}, {respondWith("three"), "three"}} {
 		to.Handle("p", step.handler)
-		if got := ask(); got != step.want {
+		if got := request(); got != step.want {
 			t.Errorf("got %q, want %q", got, step.want)
 		}
 	}
 }
 
-func testThousandStreams(t *testing.T, b *bench) {
+func testThousandStreams(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	handleEcho(to, "echo")
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout)
 	defer cancel()
 	var done atomic.Int64
 	var wg sync.WaitGroup
@@ -332,7 +332,7 @@ func testThousandStreams(t *testing.T, b *bench) {
 	}
 }
 
-func testStalledReader(t *testing.T, b *bench) {
+func testStalledReader(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	b.handleSilent(to, "silent")
 	handleEcho(to, "echo")
@@ -342,7 +342,7 @@ func testStalledReader(t *testing.T, b *bench) {
 		t.Fatalf("filling the window: %v", err)
 	}
 	for range 20 {
-		b.echo(from, to, "echo", "not in the way")
+		b.echo(from, to, "echo", "not blocked")
 	}
 	b.echo(from, to, "echo", strings.Repeat("x", 1<<20))
 }

@@ -1,5 +1,5 @@
-// Package transporttest checks that a transport.Host does what its documentation says. The tests of every
-// implementation run the same suite, so that code tested on the simulated network meets no surprises on the real one.
+// Package transporttest is the conformance suite for transport.Host. Every implementation runs it, so that code behaves
+// the same on the simulated and on the real network.
 package transporttest
 
 import (
@@ -18,22 +18,22 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// patience bounds everything that should happen soon. It is generous: the suite also runs under the race detector on a
-// busy machine.
-const patience = time.Minute
+// waitTimeout limits every wait in the suite. It is generous because the suite also runs with the race detector on busy
+// hosts.
+const waitTimeout = time.Minute
 
-// noticeWithin is how fast the silent death of a peer must be seen with the default heartbeats (2 s, dead after 6 s).
-// The documented limit is 7 s; the rest is for a busy machine.
-const noticeWithin = 45 * time.Second
+// crashDetectionTimeout limits the time to detect a silent peer with the default heartbeat settings. The documented
+// limit is 7 s; the rest is slack for busy hosts.
+const crashDetectionTimeout = 45 * time.Second
 
-// Opener opens a host as its package's constructor does.
+// Opener is the constructor of a transport.
 type Opener func(transport.Config) (transport.Host, error)
 
-// Run runs the suite. Hosts are opened for loopback and closed by the suite.
+// Run runs the suite. It opens hosts on loopback and closes them.
 func Run(t *testing.T, open Opener) {
 	for _, c := range []struct {
 		name string
-		run  func(*testing.T, *bench)
+		run  func(*testing.T, *fixture)
 	}{
 		{"identity", testIdentity},
 		{"connect", testConnect},
@@ -43,7 +43,7 @@ func Run(t *testing.T, open Opener) {
 		{"echo", testEcho},
 		{"lazy open", testLazyOpen},
 		{"half close", testHalfClose},
-		{"close in order", testCloseInOrder},
+		{"graceful stream close", testGracefulStreamClose},
 		{"read deadline", testReadDeadline},
 		{"write deadline", testWriteDeadline},
 		{"abort reaches both sides", testAbort},
@@ -60,40 +60,40 @@ func Run(t *testing.T, open Opener) {
 		{"change of secret", testFormerSecret},
 		{"optional secret", testOptionalSecret},
 		{"disconnect", testDisconnect},
-		{"process ended", testEnded},
+		{"process exit", testReportExit},
 		{"ban", testBan},
 		{"newer incarnation", testNewerIncarnation},
 		{"older incarnation", testOlderIncarnation},
-		{"newer life is over", testNewerLifeIsOver},
+		{"newer incarnation has exited", testNewerIncarnationExited},
 		{"supersede", testSupersede},
-		{"former life", testFormerLife},
+		{"clock was ahead", testClockWasAhead},
 		{"forget", testForget},
 		{"events", testEvents},
 		{"watch cancel", testWatchCancel},
 		{"close waits for handlers", testCloseWaits},
-		{"close says goodbye", testCloseSaysGoodbye},
+		{"close announces shutdown", testCloseAnnouncesShutdown},
 		{"close lets others read", testCloseLetsOthersRead},
 		{"use after close", testUseAfterClose},
 		{"kill is noticed", testKill},
-		{"reconnect after death", testReconnect},
+		{"reconnect after crash", testReconnect},
 		{"rtt", testRTT},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			c.run(t, &bench{t: t, open: open, network: id.Random()})
+			c.run(t, &fixture{t: t, open: open, network: id.Random()})
 		})
 	}
 }
 
-// bench is what one test works with: hosts on a network of its own.
-type bench struct {
+// fixture opens the hosts of one test, on a separate network.
+type fixture struct {
 	t       *testing.T
 	open    Opener
 	network id.ID
 }
 
 // host opens a host with a new identity.
-func (b *bench) host(change ...func(*transport.Config)) transport.Host {
+func (b *fixture) host(change ...func(*transport.Config)) transport.Host {
 	b.t.Helper()
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -119,8 +119,8 @@ func withSecret(s string) func(*transport.Config) {
 	return func(c *transport.Config) { c.Secret = s }
 }
 
-// newKey returns a key to open several hosts with.
-func (b *bench) newKey() ed25519.PrivateKey {
+// newKey returns a key that several hosts can share.
+func (b *fixture) newKey() ed25519.PrivateKey {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		b.t.Fatal(err)
@@ -129,15 +129,15 @@ func (b *bench) newKey() ed25519.PrivateKey {
 }
 
 // pair opens two hosts and connects the first to the second.
-func (b *bench) pair() (from, to transport.Host) {
+func (b *fixture) pair() (from, to transport.Host) {
 	b.t.Helper()
 	from, to = b.host(), b.host()
 	b.connect(from, to)
 	return from, to
 }
 
-// connect connects and waits until both sides list the other.
-func (b *bench) connect(from, to transport.Host) {
+// connect dials and waits until both sides are connected.
+func (b *fixture) connect(from, to transport.Host) {
 	b.t.Helper()
 	if err := b.dial(from, to); err != nil {
 		b.t.Fatalf("connect: %v", err)
@@ -147,25 +147,25 @@ func (b *bench) connect(from, to transport.Host) {
 	})
 }
 
-// dial connects, and tries again when a machine that is busy with other things was too slow for a dial or a hello.
-func (b *bench) dial(from, to transport.Host) error {
+// dial connects, and retries if the dial or the hello timed out on a busy host.
+func (b *fixture) dial(from, to transport.Host) error {
 	for start := time.Now(); ; {
 		err := from.Connect(b.ctx(), to.Addr())
 		slow := errors.Is(err, transport.ErrUnreachable) || link.CodeOf(err) == link.CodeTimeout
-		if err == nil || !slow || time.Since(start) > patience {
+		if err == nil || !slow || time.Since(start) > waitTimeout {
 			return err
 		}
 	}
 }
 
-func (b *bench) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
+func (b *fixture) ctx() context.Context {
+	ctx, cancel := context.WithTimeout(b.t.Context(), waitTimeout)
 	b.t.Cleanup(cancel)
 	return ctx
 }
 
 // stream opens a stream.
-func (b *bench) stream(from, to transport.Host, protocol string) transport.Stream {
+func (b *fixture) stream(from, to transport.Host, protocol string) transport.Stream {
 	b.t.Helper()
 	s, err := from.Open(b.ctx(), to.ID(), protocol)
 	if err != nil {
@@ -175,7 +175,7 @@ func (b *bench) stream(from, to transport.Host, protocol string) transport.Strea
 	return s
 }
 
-// handleEcho answers each stream of the protocol with what it says.
+// handleEcho registers a handler that echoes each stream of the protocol.
 func handleEcho(h transport.Host, protocol string) {
 	h.Handle(protocol, func(s transport.Stream) {
 		defer s.Close()
@@ -183,24 +183,24 @@ func handleEcho(h transport.Host, protocol string) {
 	})
 }
 
-// handleSilent takes streams of the protocol and does nothing with them until the test ends or the host closes.
-func (b *bench) handleSilent(h transport.Host, protocol string) <-chan transport.Stream {
-	taken := make(chan transport.Stream, 16)
+// handleSilent registers a handler that passes streams to the returned channel and holds them until the test finishes.
+func (b *fixture) handleSilent(h transport.Host, protocol string) <-chan transport.Stream {
+	accepted := make(chan transport.Stream, 16)
 	done := make(chan struct{})
 	b.t.Cleanup(func() { close(done) }) // runs before the host is closed
 	h.Handle(protocol, func(s transport.Stream) {
 		defer s.Abort(link.CodeCancelled)
 		select {
-		case taken <- s:
+		case accepted <- s:
 		case <-done:
 		}
 		<-done
 	})
-	return taken
+	return accepted
 }
 
-// echo sends text on a new stream and checks the answer.
-func (b *bench) echo(from, to transport.Host, protocol, text string) {
+// echo sends text on a new stream and checks the response.
+func (b *fixture) echo(from, to transport.Host, protocol, text string) {
 	b.t.Helper()
 	if err := echo(b.ctx(), from, to, protocol, text); err != nil {
 		b.t.Fatal(err)
@@ -217,7 +217,7 @@ func echo(ctx context.Context, from, to transport.Host, protocol, text string) e
 	if err := errors.Join(s.SetReadDeadline(deadline), s.SetWriteDeadline(deadline)); err != nil {
 		return fmt.Errorf("set deadlines: %w", err)
 	}
-	// A long text does not fit into the buffers of both directions, so writing and reading overlap.
+	// A large message does not fit into the buffers of both directions, so write and read concurrently.
 	wrote := make(chan error, 1)
 	go func() {
 		_, err := io.WriteString(s, text)
@@ -234,12 +234,12 @@ func echo(ctx context.Context, from, to transport.Host, protocol, text string) e
 }
 
 // eventually waits until the condition holds.
-func (b *bench) eventually(what string, cond func() bool) {
+func (b *fixture) eventually(what string, cond func() bool) {
 	b.t.Helper()
-	b.within(patience, what, cond)
+	b.within(waitTimeout, what, cond)
 }
 
-func (b *bench) within(limit time.Duration, what string, cond func() bool) {
+func (b *fixture) within(limit time.Duration, what string, cond func() bool) {
 	b.t.Helper()
 	for start := time.Now(); !cond(); time.Sleep(5 * time.Millisecond) {
 		if time.Since(start) > limit {
@@ -249,19 +249,19 @@ func (b *bench) within(limit time.Duration, what string, cond func() bool) {
 }
 
 // receive waits for a value on a channel.
-func receive[T any](b *bench, what string, c <-chan T) T {
+func receive[T any](b *fixture, what string, c <-chan T) T {
 	b.t.Helper()
 	select {
 	case v := <-c:
 		return v
-	case <-time.After(patience):
-		b.t.Fatalf("not within %v: %s", patience, what)
+	case <-time.After(waitTimeout):
+		b.t.Fatalf("not within %v: %s", waitTimeout, what)
 		panic("not reached")
 	}
 }
 
 // wantCode checks that an error carries a close code.
-func (b *bench) wantCode(what string, err error, want link.Code) {
+func (b *fixture) wantCode(what string, err error, want link.Code) {
 	b.t.Helper()
 	if !errors.Is(err, &link.CloseError{Code: want}) {
 		b.t.Errorf("%s: got error %v, want one that carries %q", what, err, want)
@@ -274,7 +274,7 @@ type recorder struct {
 	events []transport.Event
 }
 
-func (b *bench) record(h transport.Host) *recorder {
+func (b *fixture) record(h transport.Host) *recorder {
 	r := &recorder{}
 	b.t.Cleanup(h.Watch(func(e transport.Event) {
 		r.mu.Lock()
@@ -290,7 +290,7 @@ func (r *recorder) all() []transport.Event {
 	return append([]transport.Event(nil), r.events...)
 }
 
-// has reports whether an event of the kind about the peer was seen; code zero matches any.
+// has reports whether an event of the kind was recorded for the peer. Code zero matches any code.
 func (r *recorder) has(kind transport.EventKind, peer id.PeerID, code link.Code) bool {
 	for _, e := range r.all() {
 		if e.Kind == kind && e.Peer == peer && (code == 0 || e.Code == code) {

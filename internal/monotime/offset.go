@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// between returns by how much one of the system's clocks is ahead of another, zero if they cannot be read.
-func between(behind, ahead int32) time.Duration {
+// clockOffset returns how far the system clock ahead is in front of the clock behind, or zero if they cannot be read.
+func clockOffset(behind, ahead int32) time.Duration {
 	var from, to unix.Timespec
 	if unix.ClockGettime(behind, &from) != nil || unix.ClockGettime(ahead, &to) != nil {
 		return 0

@@ -15,28 +15,28 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/simnet"
 )
 
-// world is a fabric in a bubble, with hosts that echo.
-type world struct {
+// fixture is a fabric in virtual time whose hosts serve an echo protocol.
+type fixture struct {
 	*testing.T
 	*simnet.Fabric
 }
 
-// inBubble runs fn in virtual time on links of exactly 10 ms.
-func inBubble(t *testing.T, fn func(t *testing.T, w world)) {
-	inBubbleWith(t, simnet.Options{Link: simnet.Link{Delay: 10 * time.Millisecond}}, fn)
+// withFabric runs fn in virtual time, with a link delay of exactly 10 ms.
+func withFabric(t *testing.T, fn func(t *testing.T, w fixture)) {
+	withFabricOptions(t, simnet.Options{Link: simnet.Link{Delay: 10 * time.Millisecond}}, fn)
 }
 
-func inBubbleWith(t *testing.T, opts simnet.Options, fn func(t *testing.T, w world)) {
+func withFabricOptions(t *testing.T, opts simnet.Options, fn func(t *testing.T, w fixture)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { fn(t, world{t, simnet.New(opts)}) })
+	synctest.Test(t, func(t *testing.T) { fn(t, fixture{t, simnet.New(opts)}) })
 }
 
-func (w world) host(name string) transport.Host {
+func (w fixture) host(name string) transport.Host {
 	w.Helper()
 	return w.hostAt(name, "")
 }
 
-func (w world) hostAt(name, listen string) transport.Host {
+func (w fixture) hostAt(name, listen string) transport.Host {
 	w.Helper()
 	seed := id.Of(name)
 	cfg := transport.Config{Network: id.Of("test"), Key: ed25519.NewKeyFromSeed(seed[:])}
@@ -55,7 +55,7 @@ func (w world) hostAt(name, listen string) transport.Host {
 	return h
 }
 
-func (w world) connect(from, to transport.Host) {
+func (w fixture) connect(from, to transport.Host) {
 	w.Helper()
 	if err := from.Connect(w.Context(), to.Addr()); err != nil {
 		w.Fatalf("connect: %v", err)
@@ -63,13 +63,13 @@ func (w world) connect(from, to transport.Host) {
 	w.settle()
 }
 
-// settle lets what is under way arrive: less than a heartbeat passes.
-func (w world) settle() {
+// settle waits for messages in flight to arrive. It takes less than a heartbeat interval.
+func (w fixture) settle() {
 	time.Sleep(100 * time.Millisecond)
 	synctest.Wait()
 }
 
-func (w world) stream(from, to transport.Host) transport.Stream {
+func (w fixture) stream(from, to transport.Host) transport.Stream {
 	w.Helper()
 	s, err := from.Open(w.Context(), to.ID(), "echo")
 	if err != nil {
@@ -78,8 +78,8 @@ func (w world) stream(from, to transport.Host) transport.Stream {
 	return s
 }
 
-// ask sends text over the stream and waits for the echo.
-func ask(s transport.Stream, text string) error {
+// echo sends text over the stream and waits for the echo.
+func echo(s transport.Stream, text string) error {
 	if _, err := s.Write([]byte(text)); err != nil {
 		return err
 	}
@@ -93,8 +93,8 @@ func ask(s transport.Stream, text string) error {
 	return nil
 }
 
-// events lists a host's events with their times since now.
-func (w world) events(h transport.Host) func() []string {
+// events records a host's events. The returned function lists them with their times relative to this call.
+func (w fixture) events(h transport.Host) func() []string {
 	var mu sync.Mutex
 	var out []string
 	start := time.Now()

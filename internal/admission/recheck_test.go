@@ -18,11 +18,11 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// owner judges its peers whenever a task reports a change, and when Tend asks for it.
+// owner checks its peers whenever a task reports a change, and at the time that Tick returns.
 type owner struct {
 	*testing.T
 	*admission.Controller
-	kick  chan struct{}
+	wake  chan struct{}
 	tasks sync.WaitGroup
 
 	mu       sync.Mutex // guards all following fields
@@ -32,13 +32,13 @@ type owner struct {
 	passes   int
 }
 
-func own(t *testing.T, v tickets.Validator) *owner {
-	o := &owner{T: t, kick: make(chan struct{}, 1), peers: make(map[string]discovery.PeerInfo),
+func newOwner(t *testing.T, v tickets.Validator) *owner {
+	o := &owner{T: t, wake: make(chan struct{}, 1), peers: make(map[string]discovery.PeerInfo),
 		verdicts: make(map[string]admission.Verdict), losses: make(map[string]time.Time)}
 	o.Controller = admission.New(admission.Policy{Validators: []tickets.Validator{v}}, func(task func(context.Context) bool) {
 		o.tasks.Go(func() {
 			if task(t.Context()) {
-				o.nudge()
+				o.notify()
 			}
 		})
 	})
@@ -46,12 +46,12 @@ func own(t *testing.T, v tickets.Validator) *owner {
 	o.tasks.Go(func() {
 		for ctx.Err() == nil {
 			var timer <-chan time.Time
-			if next := o.pass(time.Now()); !next.IsZero() {
+			if next := o.checkAll(time.Now()); !next.IsZero() {
 				timer = time.After(time.Until(next))
 			}
 			select {
 			case <-timer:
-			case <-o.kick:
+			case <-o.wake:
 			case <-ctx.Done():
 			}
 		}
@@ -63,14 +63,14 @@ func own(t *testing.T, v tickets.Validator) *owner {
 	return o
 }
 
-func (o *owner) nudge() {
+func (o *owner) notify() {
 	select {
-	case o.kick <- struct{}{}:
+	case o.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (o *owner) pass(now time.Time) time.Time {
+func (o *owner) checkAll(now time.Time) time.Time {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.passes++
@@ -84,17 +84,17 @@ func (o *owner) pass(now time.Time) time.Time {
 	return o.Tend(now)
 }
 
-// carry gives a peer other tickets, and waits for the verdict.
-func (o *owner) carry(name string, data ...string) {
+// setTicketsAndWait replaces the tickets of a peer and waits for the verdict.
+func (o *owner) setTicketsAndWait(name string, data ...string) {
 	o.Helper()
-	o.put(name, data...)
-	o.nudge()
+	o.setTickets(name, data...)
+	o.notify()
 	synctest.Wait()
 }
 
-func (o *owner) put(name string, data ...string) {
+func (o *owner) setTickets(name string, data ...string) {
 	o.Helper()
-	time.Sleep(time.Nanosecond) // for another version
+	time.Sleep(time.Nanosecond) // produces a new version
 	e := discovery.NewEntry(id.Of("network"), id.PeerAddr{ID: id.PeerID(id.Of(name))})
 	for _, text := range data {
 		var err error
@@ -107,8 +107,8 @@ func (o *owner) put(name string, data ...string) {
 	o.mu.Unlock()
 }
 
-// allowed checks which peers are allowed now.
-func (o *owner) allowed(want ...string) {
+// expectAllowed checks which peers are currently allowed.
+func (o *owner) expectAllowed(want ...string) {
 	o.Helper()
 	synctest.Wait()
 	o.mu.Lock()
@@ -120,21 +120,22 @@ func (o *owner) allowed(want ...string) {
 		}
 	}
 	if slices.Sort(got); !slices.Equal(got, want) {
-		o.Errorf("allowed are %v, want %v: %+v", got, want, o.verdicts)
+		o.Errorf("allowed peers are %v, want %v: %+v", got, want, o.verdicts)
 	}
 }
 
-// uninterrupted checks that no peers but the given ones were cut off.
-func (o *owner) uninterrupted(but ...string) {
+// expectInterrupted checks that exactly the given peers have lost access at some point.
+func (o *owner) expectInterrupted(want ...string) {
 	o.Helper()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if got := slices.Sorted(maps.Keys(o.losses)); !slices.Equal(got, but) {
-		o.Errorf("cut off: %v, want %v", got, but)
+	if got := slices.Sorted(maps.Keys(o.losses)); !slices.Equal(got, want) {
+		o.Errorf("interrupted peers are %v, want %v", got, want)
 	}
 }
 
-// period accepts tickets that hold two durations after start: the times from which and until which they are valid.
+// period returns a validator for tickets whose data is two offsets from start: the start and the end of the validity
+// period.
 func period(start time.Time, wrap func(from time.Time, err error) error) validator {
 	return func(_ context.Context, data string) (e tickets.Expiration, err error) {
 		var from, until time.Duration
@@ -157,24 +158,24 @@ func period(start time.Time, wrap func(from time.Time, err error) error) validat
 	}
 }
 
-// A renewed ticket that is not accepted when it arrives takes over when the older one expires, if it is valid by then,
-// even if that is at the same moment.
+// A spare ticket that is not yet valid on arrival takes over when the older ticket expires, provided that it is valid
+// at that instant.
 func TestSpareTicket(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o := own(t, period(time.Now(), func(_ time.Time, err error) error { return err }))
+		o := newOwner(t, period(time.Now(), func(_ time.Time, err error) error { return err }))
 		for name, spare := range map[string]string{"early": "10s 60s", "at once": "20s 60s", "late": "20100ms 60s", "never": "90s 99s"} {
-			o.carry(name, "0s 20s", spare)
+			o.setTicketsAndWait(name, "0s 20s", spare)
 		}
-		o.carry("one", "0s 20s")
-		o.allowed("at once", "early", "late", "never", "one")
+		o.setTicketsAndWait("one", "0s 20s")
+		o.expectAllowed("at once", "early", "late", "never", "one")
 		time.Sleep(20 * time.Second)
 		synctest.Wait()
 		time.Sleep(time.Second)
-		o.allowed("at once", "early")
+		o.expectAllowed("at once", "early")
 		time.Sleep(30 * time.Second)
-		o.allowed("at once", "early", "late")
-		o.uninterrupted("late", "never", "one")
+		o.expectAllowed("at once", "early", "late")
+		o.expectInterrupted("late", "never", "one")
 		for name, at := range o.losses {
 			if late := time.Since(at) - 31*time.Second; late.Abs() > time.Millisecond {
 				t.Errorf("%s is denied %v after its ticket expired", name, -late)
@@ -183,39 +184,39 @@ func TestSpareTicket(t *testing.T) {
 	})
 }
 
-// A ticket that becomes valid at a known time is accepted then.
-func TestNotYet(t *testing.T) {
+// A ticket with a known start time is accepted at that time.
+func TestTicketAcceptedWhenValid(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o := own(t, period(time.Now(), func(at time.Time, err error) error { return &tickets.NotYetError{At: at, Err: err} }))
-		o.carry("a", "3s 1h")
-		o.carry("b", "50s 1h", "7s 1h", "5h 1h")
+		o := newOwner(t, period(time.Now(), func(at time.Time, err error) error { return &tickets.NotYetError{At: at, Err: err} }))
+		o.setTicketsAndWait("a", "3s 1h")
+		o.setTicketsAndWait("b", "50s 1h", "7s 1h", "5h 1h")
 		time.Sleep(3*time.Second - time.Millisecond)
-		o.allowed()
+		o.expectAllowed()
 		time.Sleep(2 * time.Millisecond)
-		o.allowed("a")
+		o.expectAllowed("a")
 		time.Sleep(4 * time.Second)
-		o.allowed("a", "b")
+		o.expectAllowed("a", "b")
 	})
 }
 
-// office accepts the tickets that are not revoked, for ever.
-type office struct {
+// revokingValidator accepts all tickets that are not revoked. They never expire.
+type revokingValidator struct {
 	validator
 	revoked atomic.Pointer[string]
 	changes atomic.Uint64
 	checked atomic.Int32
 }
 
-func (o *office) Revision() uint64 { return o.changes.Load() }
+func (o *revokingValidator) Revision() uint64 { return o.changes.Load() }
 
-func (o *office) revoke(data string) {
+func (o *revokingValidator) revoke(data string) {
 	o.revoked.Store(&data)
 	o.changes.Add(1)
 }
 
-func newOffice() *office {
-	o := new(office)
+func newRevokingValidator() *revokingValidator {
+	o := new(revokingValidator)
 	o.revoke("")
 	o.validator = func(_ context.Context, data string) (e tickets.Expiration, err error) {
 		if o.checked.Add(1); data == *o.revoked.Load() {
@@ -226,21 +227,21 @@ func newOffice() *office {
 	return o
 }
 
-// When a validator revises its judgement, all peers are checked again, and only those are cut off that it rejects.
-func TestRevised(t *testing.T) {
+// When the revision of a validator changes, all peers are checked again. Only the rejected peers lose access.
+func TestNewRevisionRechecksPeers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const peers = 1000
-		v := newOffice()
+		v := newRevokingValidator()
 		v.revoke("n7")
-		o := own(t, v)
+		o := newOwner(t, v)
 		for i := range peers {
-			o.put(fmt.Sprint("n", i), fmt.Sprint("n", i))
+			o.setTickets(fmt.Sprint("n", i), fmt.Sprint("n", i))
 		}
-		o.nudge()
+		o.notify()
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if got := v.checked.Load(); got != peers+2 { // n7 twice more
+		if got := v.checked.Load(); got != peers+2 { // n7 is rechecked twice
 			t.Errorf("%d checks of %d peers", got, peers)
 		}
 		o.mu.Lock()
@@ -251,28 +252,28 @@ func TestRevised(t *testing.T) {
 		synctest.Wait()
 		o.mu.Lock()
 		if a, b := o.verdicts["n1"], o.verdicts["n7"]; a.Decision != admission.Denied || a.Reason == "" || b.Decision != admission.Allowed {
-			t.Errorf("revoked: %+v, not any more: %+v", a, b)
+			t.Errorf("revoked: %+v, reinstated: %+v", a, b)
 		}
 		if got := o.passes - before; got > 20 {
-			t.Errorf("the owner judged its peers %d times", got)
+			t.Errorf("the owner checked its peers %d times", got)
 		}
 		o.mu.Unlock()
-		o.uninterrupted("n1")
+		o.expectInterrupted("n1")
 	})
 }
 
-// A renewed ticket is checked before the older one expires, since that can take some time.
+// A spare ticket is checked before the older ticket expires, because validation can be slow.
 func TestSpareTicketWithSlowValidator(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		v := period(time.Now(), func(_ time.Time, err error) error { return err })
-		o := own(t, validator(func(ctx context.Context, data string) (tickets.Expiration, error) {
+		o := newOwner(t, validator(func(ctx context.Context, data string) (tickets.Expiration, error) {
 			time.Sleep(2 * time.Second)
 			return v(ctx, data)
 		}))
-		o.carry("a", "0s 40s", "20s 1h")
+		o.setTicketsAndWait("a", "0s 40s", "20s 1h")
 		time.Sleep(time.Minute)
-		o.allowed("a")
-		o.uninterrupted()
+		o.expectAllowed("a")
+		o.expectInterrupted()
 	})
 }

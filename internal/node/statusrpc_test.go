@@ -22,25 +22,25 @@ import (
 
 const protocolStatus = "status/1"
 
-// crowded has many groups.
-type crowded struct {
+// manyGroups is a service that reports many groups.
+type manyGroups struct {
 	*service
 	groups int
 }
 
-func (c crowded) Describe(st *status.Node) {
+func (c manyGroups) Describe(st *status.Node) {
 	for n := range c.groups {
 		st.Groups = append(st.Groups, status.Group{ID: id.ID{byte(n), byte(n >> 8)}, Reason: strings.Repeat("why ", 100)})
 	}
 }
 
-// inWorld runs a test with an ordinary node and two bare hosts that know its address on a simulated network.
-func inWorld(t *testing.T, test func(t *testing.T, n *node.Node, other, third transport.Host)) {
+// withNodeAndHosts runs a test on a simulated network with a node and two bare hosts that know its address.
+func withNodeAndHosts(t *testing.T, test func(t *testing.T, n *node.Node, other, third transport.Host)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		fabric := simnet.New(simnet.Options{})
-		cfg := config(fabric, new(diary))
+		cfg := config(fabric, new(eventLog))
 		n, err := node.Open(t.Context(), cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -61,9 +61,8 @@ func inWorld(t *testing.T, test func(t *testing.T, n *node.Node, other, third tr
 	})
 }
 
-// A node that gets nonsense for an answer returns an error, in bounded time and memory, and nothing in it reaches a
-// terminal as it is.
-func TestHostileAnswers(t *testing.T) {
+// An invalid response causes an error, within bounded time and memory. Control characters in a response are removed.
+func TestInvalidStatusResponses(t *testing.T) {
 	write := func(body string) func(transport.Stream, status.Node) {
 		return func(s transport.Stream, _ status.Node) {
 			s.Write([]byte(body))
@@ -80,12 +79,12 @@ func TestHostileAnswers(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		answer func(transport.Stream, status.Node)
-		want   string // part of the error; empty: there is none
+		want   string // substring of the error; empty if no error is expected
 	}{
 		"honest":       {encoded(func(*status.Node) {}), ""},
-		"nothing":      {write(""), "makes no sense"},
-		"wrong type":   {write(`{"groups": 7}`), "makes no sense"},
-		"deep":         {write(strings.Repeat("[", 1<<20)), "makes no sense"},
+		"nothing":      {write(""), "malformed"},
+		"wrong type":   {write(`{"groups": 7}`), "malformed"},
+		"deep":         {write(strings.Repeat("[", 1<<20)), "malformed"},
 		"another node": {encoded(func(st *status.Node) { st.ID = id.PeerID{1} }), "describes another node"},
 		"escape sequences": {encoded(func(st *status.Node) {
 			st.Name, st.Notes = "\x1b[2Jroot", []string{"a\nb\u202e", strings.Repeat("x", 1<<20)}
@@ -106,11 +105,11 @@ func TestHostileAnswers(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}, "deadline"},
-		"silent":  {func(s transport.Stream, _ status.Node) { s.Read(make([]byte, 10)); time.Sleep(time.Minute); s.Abort(0) }, "deadline"},
-		"refused": {func(s transport.Stream, _ status.Node) { s.Abort(link.CodeOverloaded) }, "overloaded"},
+		"silent":   {func(s transport.Stream, _ status.Node) { s.Read(make([]byte, 10)); time.Sleep(time.Minute); s.Abort(0) }, "deadline"},
+		"rejected": {func(s transport.Stream, _ status.Node) { s.Abort(link.CodeOverloaded) }, "overloaded"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, n *node.Node, other, _ transport.Host) {
+			withNodeAndHosts(t, func(t *testing.T, n *node.Node, other, _ transport.Host) {
 				honest := status.Node{ID: other.ID(), Network: n.Network}
 				other.Handle(protocolStatus, func(s transport.Stream) { c.answer(s, honest) })
 				start := time.Now()
@@ -121,19 +120,19 @@ func TestHostileAnswers(t *testing.T) {
 				if took := time.Since(start); took > 11*time.Second {
 					t.Errorf("it took %v", took)
 				}
-				type bare status.Node // without its String
+				type bare status.Node // has no String method
 				text := fmt.Sprintf("%+v", bare(st))
 				if strings.ContainsAny(text, "\x1b\x07\n\u202e") || len(text) > 10_000 {
-					t.Errorf("%d bytes are shown as they came: %.1000q", len(text), text)
+					t.Errorf("the status of %d bytes is not sanitized: %.1000q", len(text), text)
 				}
 			})
 		})
 	}
 }
 
-// A node answers many at once, turns away those beyond a limit, and is there for the next.
-func TestManyQuestions(t *testing.T) {
-	inWorld(t, func(t *testing.T, n *node.Node, other, _ transport.Host) {
+// A node serves concurrent requests up to a limit, rejects the rest, and recovers afterwards.
+func TestStatusRequestsAreLimited(t *testing.T) {
+	withNodeAndHosts(t, func(t *testing.T, n *node.Node, other, _ transport.Host) {
 		ask := func() error {
 			s, err := other.Open(t.Context(), n.ID(), protocolStatus)
 			if err != nil {
@@ -145,22 +144,22 @@ func TestManyQuestions(t *testing.T) {
 		}
 		var mu sync.Mutex
 		var wg sync.WaitGroup
-		answered, refused := 0, 0
+		served, rejected := 0, 0
 		for range 200 {
 			wg.Go(func() {
 				err := ask()
 				mu.Lock()
 				defer mu.Unlock()
 				if err == nil {
-					answered++
+					served++
 				} else {
-					refused++
+					rejected++
 				}
 			})
 		}
 		wg.Wait()
-		if answered == 0 || refused == 0 {
-			t.Errorf("of 200 questions at once %d were answered and %d refused", answered, refused)
+		if served == 0 || rejected == 0 {
+			t.Errorf("of 200 concurrent requests, %d were served and %d rejected", served, rejected)
 		}
 		time.Sleep(10 * time.Second)
 		if err := ask(); err != nil {
@@ -169,11 +168,11 @@ func TestManyQuestions(t *testing.T) {
 	})
 }
 
-// A peer that asks without end, or does not read the answers, does not hide the node from others.
-func TestOneAskerLeavesRoom(t *testing.T) {
-	inWorld(t, func(t *testing.T, n *node.Node, other, third transport.Host) {
-		if _, err := node.Attach(n, "groups", func(*node.Node) (crowded, error) {
-			return crowded{&service{name: "groups", diary: new(diary)}, 2000}, nil
+// A peer that floods the node with requests and does not read the responses does not starve other peers.
+func TestStatusFloodDoesNotStarveOtherPeers(t *testing.T) {
+	withNodeAndHosts(t, func(t *testing.T, n *node.Node, other, third transport.Host) {
+		if _, err := node.Attach(n, "groups", func(*node.Node) (manyGroups, error) {
+			return manyGroups{&service{name: "groups", events: new(eventLog)}, 2000}, nil
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -200,7 +199,7 @@ func TestOneAskerLeavesRoom(t *testing.T) {
 			}
 			s.CloseWrite()
 			if err := json.NewDecoder(s).Decode(new(status.Node)); err != nil {
-				t.Errorf("another peer is not answered: %v", err)
+				t.Errorf("the request of another peer failed: %v", err)
 			}
 			s.Abort(0)
 			time.Sleep(time.Second)
@@ -208,13 +207,13 @@ func TestOneAskerLeavesRoom(t *testing.T) {
 	})
 }
 
-// What does not fit into an answer is left out, and counted.
-func TestLongStatusIsCut(t *testing.T) {
+// Groups that do not fit into a response are omitted and counted.
+func TestLargeStatusIsTruncated(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		fabric := simnet.New(simnet.Options{})
 		open := func(key string) *node.Node {
-			cfg := config(fabric, new(diary))
+			cfg := config(fabric, new(eventLog))
 			cfg.Key, cfg.Listen = keyOf(key), nil
 			n, err := node.Open(t.Context(), cfg)
 			if err != nil {
@@ -225,8 +224,8 @@ func TestLongStatusIsCut(t *testing.T) {
 		a, b := open("a"), open("b")
 		defer a.Kill()
 		defer b.Kill()
-		if _, err := node.Attach(b, "groups", func(*node.Node) (crowded, error) {
-			return crowded{&service{name: "groups", diary: new(diary)}, 20_000}, nil
+		if _, err := node.Attach(b, "groups", func(*node.Node) (manyGroups, error) {
+			return manyGroups{&service{name: "groups", events: new(eventLog)}, 20_000}, nil
 		}); err != nil {
 			t.Fatal(err)
 		}

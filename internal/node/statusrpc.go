@@ -16,41 +16,42 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// protocolStatus is the protocol by which one node asks another for its status. The side that asks only ends its half
-// of the stream; the other side answers with a [status.Node] in JSON.
+// protocolStatus is the protocol for requesting the status of a node. The client closes its write direction without
+// sending data, and the server responds with a [status.Node] in JSON.
 const protocolStatus = "status/1"
 
-// Limits of questions and answers.
+// Limits of responses.
 const (
-	maxAnswer     = 4 << 20 // bytes
-	answerTimeout = 5 * time.Second
+	maxStatusSize = 4 << 20 // bytes
+	ioTimeout     = 5 * time.Second
 )
 
-// answer tells a peer the status of this node.
-func (n *Node) answer(s transport.Stream) {
-	if !n.answers.begin(s.Peer(), time.Now()) {
+// serveStatus handles a status request.
+func (n *Node) serveStatus(s transport.Stream) {
+	if !n.statusLimiter.acquire(s.Peer(), time.Now()) {
 		s.Abort(link.CodeOverloaded)
 		return
 	}
-	defer n.answers.end(s.Peer())
-	body, err := encodeAnswer(n.describe(false), maxAnswer)
+	defer n.statusLimiter.release(s.Peer())
+	body, err := encodeStatus(n.describe(false), maxStatusSize)
 	if err == nil {
-		s.SetWriteDeadline(time.Now().Add(answerTimeout))
+		s.SetWriteDeadline(time.Now().Add(ioTimeout))
 		_, err = s.Write(body)
 	}
 	if err != nil {
-		n.Logger.Debug("status not told", "peer", s.Peer(), "err", err)
+		n.Logger.Debug("failed to send the status", "peer", s.Peer(), "err", err)
 		s.Abort(link.CodeOf(err))
 		return
 	}
 	s.Close()
 }
 
-// encodeAnswer returns the status in JSON, with as many groups, streams and peers as fit.
-func encodeAnswer(st status.Node, most int) ([]byte, error) {
+// encodeStatus encodes st as JSON in at most limit bytes. It omits peers, groups, streams, functions and connections
+// until the result fits.
+func encodeStatus(st status.Node, limit int) ([]byte, error) {
 	for {
 		body, err := json.Marshal(st)
-		if err != nil || len(body) <= most {
+		if err != nil || len(body) <= limit {
 			return body, err
 		}
 		parts := func() int { return len(st.Peers) + len(st.Groups) + len(st.Streams) + len(st.Functions) }
@@ -59,7 +60,7 @@ func encodeAnswer(st status.Node, most int) ([]byte, error) {
 		st.Functions, st.Connections = half(st.Functions), half(st.Connections)
 		left := parts()
 		if left == before && connections == 0 {
-			return nil, fmt.Errorf("the status has %d bytes, at most %d allowed", len(body), most)
+			return nil, fmt.Errorf("the status has %d bytes, at most %d allowed", len(body), limit)
 		}
 		st.Omitted += before - left
 	}
@@ -67,12 +68,12 @@ func encodeAnswer(st status.Node, most int) ([]byte, error) {
 
 func half[T any](list []T) []T { return list[:len(list)/2] }
 
-// StatusOf asks another node for its status.
+// StatusOf requests the status of a node, which may be this node.
 func (n *Node) StatusOf(ctx context.Context, peer id.PeerID) (status.Node, error) {
 	if peer == n.ID() {
 		return n.Status(), nil
 	}
-	st, err := n.ask(ctx, peer)
+	st, err := n.requestStatus(ctx, peer)
 	if err != nil {
 		return status.Node{}, fmt.Errorf("mosaik: status of %s: %w", n.Names.Describe(peer), err)
 	}
@@ -98,16 +99,16 @@ func StatusFailure(err error, timeout time.Duration) reason.Reason {
 	return reason.New(status.CodeStatusFailed, err.Error())
 }
 
-func (n *Node) ask(ctx context.Context, peer id.PeerID) (st status.Node, err error) {
-	body, err := transport.Ask(ctx, n.Host, peer, protocolStatus, nil, maxAnswer)
+func (n *Node) requestStatus(ctx context.Context, peer id.PeerID) (st status.Node, err error) {
+	body, err := transport.Ask(ctx, n.Host, peer, protocolStatus, nil, maxStatusSize)
 	if err != nil {
 		return st, err
 	}
 	if err := json.Unmarshal(body, &st); err != nil {
-		return st, fmt.Errorf("the answer makes no sense: %w", err)
+		return st, fmt.Errorf("malformed response: %w", err)
 	}
 	if st.ID != peer || st.Network != n.Network {
-		return st, fmt.Errorf("the answer describes another node")
+		return st, fmt.Errorf("the response describes another node")
 	}
 	diagnose.InferCodes(&st)
 	for i := range st.Streams {

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-func testCloseWaits(t *testing.T, b *bench) {
+func testCloseWaits(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	var running atomic.Int32
 	started := make(chan struct{}, 10)
@@ -23,7 +23,7 @@ func testCloseWaits(t *testing.T, b *bench) {
 		defer s.Abort(link.CodeCancelled)
 		started <- struct{}{}
 		io.Copy(io.Discard, s)            // fails when the host closes
-		time.Sleep(50 * time.Millisecond) // and takes a while to clean up
+		time.Sleep(50 * time.Millisecond) // simulates a slow cleanup
 	})
 	for range 10 {
 		if _, err := b.stream(from, to, "slow").Write([]byte("x")); err != nil {
@@ -34,7 +34,7 @@ func testCloseWaits(t *testing.T, b *bench) {
 		receive(b, "the handlers run", started)
 	}
 	closed := make(chan error, 2)
-	for range 2 { // each caller waits for the one close
+	for range 2 { // both calls must wait for the shutdown
 		go func() {
 			err := to.Close()
 			if n := running.Load(); n != 0 {
@@ -50,33 +50,33 @@ func testCloseWaits(t *testing.T, b *bench) {
 	}
 }
 
-func testCloseSaysGoodbye(t *testing.T, b *bench) {
+func testCloseAnnouncesShutdown(t *testing.T, b *fixture) {
 	from, to := b.pair()
-	taken := b.handleSilent(from, "silent")
+	accepted := b.handleSilent(from, "silent")
 	s := b.stream(to, from, "silent")
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(b, "the handler gets the stream", taken)
+	there := receive(b, "the handler gets the stream", accepted)
 	seen := b.record(from)
 	to.Close()
-	b.eventually("the goodbye is reported", func() bool {
+	b.eventually("the shutdown is reported", func() bool {
 		return seen.has(transport.Disconnected, to.ID(), link.CodeShutdown)
 	})
-	there.SetReadDeadline(time.Now().Add(patience))
+	there.SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := io.Copy(io.Discard, there); err == nil || isTimeout(err) {
 		t.Errorf("read on a stream of a closed host: got %v, want an error", err)
 	}
 }
 
-// What a host wrote and ended in order before it closed is still read on the other side, although the goodbye overtakes
-// slow readers, as long as they are not slower than the moment that Close gives them.
-func testCloseLetsOthersRead(t *testing.T, b *bench) {
-	const moment = 300 * time.Millisecond
-	want := strings.Repeat("farewell ", 1000)
+// Data that a host wrote before it closed can still be read by the peer, even after the peer has seen the shutdown,
+// provided that it reads within the grace period.
+func testCloseLetsOthersRead(t *testing.T, b *fixture) {
+	const grace = 300 * time.Millisecond
+	want := strings.Repeat("final data ", 1000)
 	for start := time.Now(); ; {
 		from, to := b.pair()
-		taken := b.handleSilent(from, "silent")
+		accepted := b.handleSilent(from, "silent")
 		s := b.stream(to, from, "silent")
 		if _, err := io.WriteString(s, want); err != nil {
 			t.Fatalf("write: %v", err)
@@ -84,34 +84,34 @@ func testCloseLetsOthersRead(t *testing.T, b *bench) {
 		if err := s.CloseWrite(); err != nil {
 			t.Fatalf("close write: %v", err)
 		}
-		there := receive(b, "the handler gets the stream", taken)
-		goodbye := make(chan struct{}, 1)
+		there := receive(b, "the handler gets the stream", accepted)
+		shutdown := make(chan struct{}, 1)
 		from.Watch(func(e transport.Event) {
 			if e.Kind == transport.Disconnected && e.Code == link.CodeShutdown {
-				goodbye <- struct{}{}
+				shutdown <- struct{}{}
 			}
 		})
 		closed := make(chan error, 1)
-		said := time.Now() // or a bit later; the report of it can come much later
+		closedAt := time.Now() // a lower bound; the event can arrive much later
 		go func() { closed <- to.Close() }()
-		receive(b, "the goodbye is reported", goodbye)
-		there.SetReadDeadline(time.Now().Add(patience))
+		receive(b, "the shutdown is reported", shutdown)
+		there.SetReadDeadline(time.Now().Add(waitTimeout))
 		text, err := io.ReadAll(there)
-		took := time.Since(said)
+		took := time.Since(closedAt)
 		if err := receive(b, "Close returns", closed); err != nil {
 			t.Errorf("close: %v", err)
 		}
 		if err == nil && string(text) == want {
 			return
 		}
-		if took < moment || time.Since(start) > patience {
-			t.Fatalf("read %d bytes of %d and %v, %v after the goodbye", len(text), len(want), err, took)
+		if took < grace || time.Since(start) > waitTimeout {
+			t.Fatalf("read %d bytes of %d and %v, %v after the shutdown", len(text), len(want), err, took)
 		}
-		// This machine is so busy that the moment was over before the reader had its turn.
+		// The host is so busy that the grace period expired before the reader ran. Try again.
 	}
 }
 
-func testUseAfterClose(t *testing.T, b *bench) {
+func testUseAfterClose(t *testing.T, b *fixture) {
 	from, to := b.pair()
 	s := b.stream(from, to, "p")
 	if err := from.Close(); err != nil {
@@ -145,38 +145,38 @@ func testUseAfterClose(t *testing.T, b *bench) {
 	from.Kill()
 }
 
-func testKill(t *testing.T, b *bench) {
+func testKill(t *testing.T, b *fixture) {
 	h, victim, bystander := b.host(), b.host(), b.host()
 	b.connect(victim, h)
 	b.connect(bystander, h)
-	taken := b.handleSilent(h, "silent")
+	accepted := b.handleSilent(h, "silent")
 	handleEcho(h, "echo")
 	s := b.stream(victim, h, "silent")
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(b, "the handler gets the stream", taken)
+	there := receive(b, "the handler gets the stream", accepted)
 	seen := b.record(h)
 	start := time.Now()
 	victim.Kill()
-	b.within(noticeWithin, "the death is reported", func() bool {
+	b.within(crashDetectionTimeout, "the crash is reported", func() bool {
 		return seen.has(transport.Disconnected, victim.ID(), 0)
 	})
 	t.Logf("noticed after %v", time.Since(start).Round(time.Millisecond))
 	if seen.has(transport.Disconnected, victim.ID(), link.CodeShutdown) {
-		t.Error("a killed host said goodbye")
+		t.Error("a killed host announced a shutdown")
 	}
-	there.SetReadDeadline(time.Now().Add(patience))
+	there.SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := io.Copy(io.Discard, there); err == nil || isTimeout(err) {
 		t.Errorf("read on a stream of a dead peer: got %v, want an error", err)
 	}
 	if h.Connected(victim.ID()) {
-		t.Error("still connected to the dead")
+		t.Error("still connected to the killed host")
 	}
-	b.echo(bystander, h, "echo", "others are unharmed")
+	b.echo(bystander, h, "echo", "other peers are not affected")
 }
 
-func testReconnect(t *testing.T, b *bench) {
+func testReconnect(t *testing.T, b *fixture) {
 	h := b.host()
 	handleEcho(h, "echo")
 	key := b.newKey()
@@ -184,13 +184,13 @@ func testReconnect(t *testing.T, b *bench) {
 	handleEcho(first, "echo")
 	b.connect(h, first)
 	first.Kill()
-	later()
+	advanceIncarnation()
 	second := b.host(withKey(key))
 	handleEcho(second, "echo")
 	b.connect(second, h)
 	b.echo(second, h, "echo", "hello")
 	b.echo(h, second, "echo", "hello")
 	if got := h.Peers(); len(got) != 1 || got[0] != (id.PeerIDOf(key)) {
-		t.Errorf("peers are %v, want the restarted one only", got)
+		t.Errorf("peers are %v, want only the restarted peer", got)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// written returns a text as shells, editors and other systems save it.
-func written(text string) map[string]string {
+// encodings returns the variants in which shells, editors and operating systems save a string.
+func encodings(text string) map[string]string {
 	wide := []byte{0xff, 0xfe}
 	for _, u := range utf16.Encode([]rune(text + "\r\n")) {
 		wide = binary.LittleEndian.AppendUint16(wide, u)
@@ -33,13 +33,13 @@ func written(text string) map[string]string {
 	}
 }
 
-// Nodes with one secret meet, however it was saved.
-func TestSecretAsWritten(t *testing.T) {
+// Nodes with the same secret connect, regardless of how the secret was saved.
+func TestSecretIsNormalized(t *testing.T) {
 	t.Parallel()
 	const secret = "café 7391 correct horse"
-	first := hermit(t, "written secret", mosaik.WithSecret(secret))
-	for how, text := range written(secret) {
-		second := hermit(t, "written secret", mosaik.WithSecret(text))
+	first := openUnregistered(t, "written secret", mosaik.WithSecret(secret))
+	for how, text := range encodings(secret) {
+		second := openUnregistered(t, "written secret", mosaik.WithSecret(text))
 		if err := second.Discovery().Dial(t.Context(), first.Addr()); err != nil {
 			t.Errorf("%s: %q: %v", how, text, err)
 		}
@@ -48,18 +48,18 @@ func TestSecretAsWritten(t *testing.T) {
 	for _, none := range []string{"\n", "\ufeff\r\n", `""`} {
 		if net, err := mosaik.New(t.Context(), "written secret", mosaik.WithSecret(none), mosaik.WithoutRegistry()); err == nil {
 			net.Close()
-			t.Errorf("the secret %q was taken", none)
+			t.Errorf("the secret %q was accepted", none)
 		}
 	}
 }
 
-// A network, a tag and a node are the same, however their names were saved. The log has a note, since nodes of earlier
-// versions take the names as they are.
-func TestNamesAsWritten(t *testing.T) {
+// Network names, tags and node names are normalized. The node logs a warning because nodes of earlier versions do not
+// normalize them.
+func TestNamesAreNormalized(t *testing.T) {
 	t.Parallel()
-	for how, text := range written("café orders") {
+	for how, text := range encodings("café orders") {
 		var log syncBuffer
-		net := hermit(t, text, mosaik.WithTags(text), mosaik.WithName(text), mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		net := openUnregistered(t, text, mosaik.WithTags(text), mosaik.WithName(text), mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		if net.NetworkID() != id.Of("café orders") {
 			t.Errorf("%s: %q is another network", how, text)
 		}
@@ -74,21 +74,21 @@ func TestNamesAsWritten(t *testing.T) {
 	}
 	if net, err := mosaik.New(t.Context(), " \n", mosaik.WithoutRegistry()); err == nil {
 		net.Close()
-		t.Error("a name of white space was taken")
+		t.Error("a name of white space was accepted")
 	}
 }
 
-// A variable that is set and has no secret in it does not open the network in silence. The test is not parallel: it sets
-// the environment.
+// An empty MOSAIK_SECRET causes a warning, and a blank value is an error. The test is not parallel because it sets the
+// environment.
 func TestEmptySecretInEnvironment(t *testing.T) {
 	var log syncBuffer
 	logger := mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil)))
 	t.Setenv(mosaik.SecretEnv, "")
-	hermit(t, "empty secret", logger, mosaik.WithSecret("from the program")).Close()
+	openUnregistered(t, "empty secret", logger, mosaik.WithSecret("from the program")).Close()
 	if strings.Contains(log.String(), mosaik.SecretEnv) {
 		t.Errorf("a node with a secret warns: %s", &log)
 	}
-	hermit(t, "empty secret", logger).Close()
+	openUnregistered(t, "empty secret", logger).Close()
 	if !strings.Contains(log.String(), "open to all") {
 		t.Errorf("the log has %s", &log)
 	}
@@ -98,26 +98,26 @@ func TestEmptySecretInEnvironment(t *testing.T) {
 	}
 }
 
-// Key files and lists of peers are read, however they were saved.
-func TestFilesAsWritten(t *testing.T) {
+// Key files and peer lists are accepted regardless of how they were saved.
+func TestFilesAreNormalized(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "node.key")
-	first := hermit(t, "written files", mosaik.WithKeyFile(path))
+	first := openUnregistered(t, "written files", mosaik.WithKeyFile(path))
 	first.Close()
 	key, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	other := hermit(t, "written files")
+	other := openUnregistered(t, "written files")
 	peers := "127.0.0.1:" + portOf(t, other) + ", localhost:" + portOf(t, other)
-	texts := written(string(key))
+	texts := encodings(string(key))
 	texts["copied from YAML"] = strings.ReplaceAll("\n"+string(key), "\n", "\n    ")
 	texts["old Mac line ends"] = strings.ReplaceAll(string(key), "\n", "\r")
 	for how, text := range texts {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		list, ok := written(peers)[how]
+		list, ok := encodings(peers)[how]
 		if !ok {
 			list = strings.ReplaceAll(peers, ", ", ";\r")
 		}

@@ -9,16 +9,17 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Mark is when something happened, on the wall clock. The zero value says that it has not. It is safe for concurrent use.
+// Mark records the wall clock time at which an event first occurred. The zero value is unset. It is safe for concurrent
+// use.
 type Mark struct{ at atomic.Int64 }
 
-// Set notes that it happens now, if it did not happen before.
+// Set records the current time, unless the mark is already set.
 func (m *Mark) Set() { m.SetAt(time.Now()) }
 
-// SetAt is Set with a time.
+// SetAt is like Set with a given time.
 func (m *Mark) SetAt(t time.Time) { m.at.CompareAndSwap(0, t.UnixNano()) }
 
-// Time returns when it happened, the zero time if it has not.
+// Time returns the recorded time, or the zero time if the mark is unset.
 func (m *Mark) Time() time.Time {
 	if at := m.at.Load(); at != 0 {
 		return time.Unix(0, at)
@@ -26,13 +27,13 @@ func (m *Mark) Time() time.Time {
 	return time.Time{}
 }
 
-// Event is something that happened within a span.
+// Event is an event within a span.
 type Event struct {
 	Name string
-	At   time.Time // zero: it did not happen
+	At   time.Time // zero if the event did not occur
 }
 
-// AddEvents adds the events that happened to a span.
+// AddEvents adds the events that have occurred to a span.
 func AddEvents(s trace.Span, events ...Event) {
 	for _, e := range events {
 		if !e.At.IsZero() {
@@ -41,7 +42,7 @@ func AddEvents(s trace.Span, events ...Event) {
 	}
 }
 
-// Past is a span that has ended already.
+// FinishedSpan describes a span that is recorded after it has finished.
 type Past struct {
 	Parent     trace.SpanContext
 	Name       string
@@ -52,24 +53,24 @@ type Past struct {
 }
 
 const (
-	pastsMost  = 4096        // that wait to be recorded
-	flushLimit = time.Second // bounds Flush
+	maxQueuedSpans = 4096        // maximum number of spans waiting to be recorded
+	flushTimeout   = time.Second // limits Flush
 )
 
-// Record records a span without waiting, for goroutines that must not: what the program does with spans, such as to export
-// them, may block. Then up to 4,096 wait, and further ones are dropped, of which the log tells.
+// Record queues a span without blocking. It is meant for goroutines that must not wait for the program's span processor
+// or exporter. If 4,096 spans are queued, further spans are dropped and their number is logged.
 //
-// A goroutine runs while there are spans to record. It ends with the last one, or when what blocks returns.
+// A goroutine runs while spans are queued. It cannot exit while the exporter blocks.
 func (t *Tracer) Record(p Past) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.waiting) >= pastsMost {
-		t.missing++
+	if len(t.queued) >= maxQueuedSpans {
+		t.dropped++
 		return
 	}
-	t.waiting = append(t.waiting, p)
-	if t.empty == nil {
-		t.empty = make(chan struct{})
+	t.queued = append(t.queued, p)
+	if t.drained == nil {
+		t.drained = make(chan struct{})
 		go t.run()
 	}
 }
@@ -77,11 +78,11 @@ func (t *Tracer) Record(p Past) {
 func (t *Tracer) run() {
 	for {
 		t.mu.Lock()
-		next, missing := t.waiting, t.missing
-		t.waiting, t.missing = nil, 0
+		next, dropped := t.queued, t.dropped
+		t.queued, t.dropped = nil, 0
 		if len(next) == 0 {
-			close(t.empty)
-			t.empty = nil
+			close(t.drained)
+			t.drained = nil
 			t.mu.Unlock()
 			return
 		}
@@ -89,8 +90,8 @@ func (t *Tracer) run() {
 		for i := range next {
 			t.record(&next[i])
 		}
-		if missing > 0 {
-			t.log.Warn("spans dropped: their exporter blocked or was too slow", "spans", missing)
+		if dropped > 0 {
+			t.log.Warn("spans dropped: the exporter blocked or was too slow", "spans", dropped)
 		}
 	}
 }
@@ -102,18 +103,18 @@ func (t *Tracer) record(p *Past) {
 	s.End(trace.WithTimestamp(p.End))
 }
 
-// Flush waits until all spans of Record are recorded, a second at most.
+// Flush waits up to a second until all queued spans have been recorded.
 func (t *Tracer) Flush() {
 	if t == nil {
 		return
 	}
 	t.mu.Lock()
-	empty := t.empty
+	empty := t.drained
 	t.mu.Unlock()
 	if empty == nil {
 		return
 	}
-	timer := time.NewTimer(flushLimit)
+	timer := time.NewTimer(flushTimeout)
 	defer timer.Stop()
 	select {
 	case <-empty:

@@ -25,21 +25,21 @@ const protocol = "test/1"
 
 var frames = peerlink.Frames{MaxSent: 1 << 20, MaxReceived: 1 << 20, Ping: func(dst []byte) []byte { return append(dst, "ping"...) }}
 
-// world is a simulated network in virtual time.
-type world struct {
+// fixture is a simulated network in virtual time.
+type fixture struct {
 	*testing.T
 	*simnet.Fabric
 	hosts []transport.Host
 }
 
-func inWorld(t *testing.T, opts simnet.Options, fn func(*testing.T, *world)) {
+func withFixture(t *testing.T, opts simnet.Options, fn func(*testing.T, *fixture)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) { fn(t, &world{T: t, Fabric: simnet.New(opts)}) })
+	synctest.Test(t, func(t *testing.T) { fn(t, &fixture{T: t, Fabric: simnet.New(opts)}) })
 }
 
-// host opens a host that knows those before and is known to them. The first has the smallest identity.
-func (w *world) host() transport.Host {
+// host opens a host and exchanges addresses with all earlier hosts. The first host has the smallest id.
+func (w *fixture) host() transport.Host {
 	w.Helper()
 	for seed := 0; ; seed++ {
 		digest := id.Of(fmt.Sprintf("%s %d %d", w.Name(), len(w.hosts), seed))
@@ -61,39 +61,39 @@ func (w *world) host() transport.Host {
 	}
 }
 
-// service needs links to some peers and notes what happens to them.
+// service needs links to some peers and records their events.
 type service struct {
-	*world
+	*fixture
 	host  transport.Host
-	kick  chan struct{}
-	table *peerlink.Table[*user]
+	wake  chan struct{}
+	table *peerlink.Table[*handler]
 
 	mu     sync.Mutex // guards the table and all following fields
 	needs  []id.PeerID
 	events []string
 }
 
-// user is the service's part of one link.
-type user struct {
+// handler is the service's handler for one link.
+type handler struct {
 	*peerlink.Link
 	svc *service
 }
 
-// serve opens a service on a host, which runs until the end of the test.
-func (w *world) serve(h transport.Host, shared bool) *service {
-	s := &service{world: w, host: h, kick: make(chan struct{}, 1)}
+// serve starts a service on a host. It runs until the test finishes.
+func (w *fixture) serve(h transport.Host, shared bool) *service {
+	s := &service{fixture: w, host: h, wake: make(chan struct{}, 1)}
 	s.mu.Lock()
-	s.table = peerlink.Open(&s.mu, peerlink.Config[*user]{
+	s.table = peerlink.Open(&s.mu, peerlink.Config[*handler]{
 		Frames: frames, Host: h, Logger: slog.New(slog.DiscardHandler), Protocol: protocol,
 		Shared: shared, Doubled: link.CodeUnneeded,
-		Open: func(l *peerlink.Link) *user {
+		Open: func(l *peerlink.Link) *handler {
 			s.events = append(s.events, fmt.Sprintf("up dialed=%v", l.Dialed))
 			l.Control(func(dst []byte) []byte { return append(dst, "hello"...) })
-			return &user{l, s}
+			return &handler{l, s}
 		},
 		Changed: func() {
 			select {
-			case s.kick <- struct{}{}:
+			case s.wake <- struct{}{}:
 			default:
 			}
 		},
@@ -103,9 +103,9 @@ func (w *world) serve(h transport.Host, shared bool) *service {
 	go func() {
 		defer close(stopped)
 		for {
-			s.tend()
+			s.tick()
 			select {
-			case <-s.kick:
+			case <-s.wake:
 			case <-time.After(250 * time.Millisecond):
 			case <-stop:
 				return
@@ -120,7 +120,7 @@ func (w *world) serve(h transport.Host, shared bool) *service {
 	return s
 }
 
-func (s *service) tend() (again bool) {
+func (s *service) tick() (again bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -137,10 +137,10 @@ func (s *service) need(peers ...transport.Host) {
 		s.needs = append(s.needs, p.ID())
 	}
 	s.mu.Unlock()
-	s.tend()
+	s.tick()
 }
 
-func (u *user) Serve() error {
+func (u *handler) Serve() error {
 	for {
 		body, err := u.In.Next()
 		if err != nil {
@@ -154,9 +154,9 @@ func (u *user) Serve() error {
 	}
 }
 
-func (u *user) Ended(why error) { u.svc.events = append(u.svc.events, "down: "+why.Error()) }
+func (u *handler) Ended(cause error) { u.svc.events = append(u.svc.events, "down: "+cause.Error()) }
 
-func (s *service) to(peer transport.Host) *user {
+func (s *service) linkTo(peer transport.Host) *handler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u, _ := s.table.Get(peer.ID())
@@ -170,7 +170,7 @@ func (s *service) failure(peer transport.Host) peerlink.Failure {
 	return f
 }
 
-// expect checks what has happened since the last call.
+// expect checks the events since the last call.
 func (s *service) expect(want ...string) {
 	s.Helper()
 	synctest.Wait()
@@ -182,10 +182,10 @@ func (s *service) expect(want ...string) {
 	s.events = nil
 }
 
-// send sends a text to a peer.
+// send sends a frame to a peer.
 func (s *service) send(peer transport.Host, text string) {
 	s.Helper()
-	if u := s.to(peer); u == nil || !u.TryAppend(func(dst []byte) []byte { return append(dst, text...) }) {
+	if u := s.linkTo(peer); u == nil || !u.TryAppend(func(dst []byte) []byte { return append(dst, text...) }) {
 		s.Errorf("%q was not sent", text)
 	}
 }

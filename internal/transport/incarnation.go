@@ -1,0 +1,116 @@
+package transport
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// Incarnation orders the runs of a node with the same identity: a higher incarnation supersedes a lower incarnation. It
+// starts as the wall clock time in milliseconds since the Unix epoch, and is raised above any earlier incarnation that
+// a peer or the [IncarnationStore] remembers. A wrong clock is therefore harmless.
+type Incarnation int64
+
+// maxIncarnation is the highest incarnation that peers can make a node exceed. It prevents an overflow.
+const maxIncarnation Incarnation = 1 << 49
+
+// SilentForever is the silence reported for an incarnation that is known to have exited. It is longer than the uptime
+// of any other incarnation.
+const Over = 100 * 365 * 24 * time.Hour
+
+// Rate limit for raises that peers cause. Correct peers cause one raise for each earlier incarnation that was higher.
+const (
+	raiseBurst    = 8
+	raiseInterval = 10 * time.Second
+)
+
+// IncarnationStore persists the last incarnation of a node across restarts.
+type Memory interface {
+	Load() (Incarnation, error) // returns zero if no incarnation is stored
+	Save(Incarnation) error
+}
+
+// IncarnationCounter holds the incarnation of a running host. All methods are safe for concurrent use.
+type Life struct {
+	startedAt time.Time // start of this run, with a monotonic clock reading
+	store     Memory
+	log       *slog.Logger
+
+	// mu guards the following fields.
+	mu      sync.Mutex
+	current Incarnation
+	limiter *rate.Limiter
+}
+
+// NewIncarnationCounter returns a counter that starts above the last incarnation in the configured store.
+func NewLife(cfg *Config, log *slog.Logger) *Life {
+	clock := cfg.Clock
+	if clock == nil {
+		clock = time.Now
+	}
+	l := &Life{
+		startedAt: time.Now(),
+		store:     cfg.Memory,
+		log:       log,
+		current:   min(max(Incarnation(clock().UnixMilli()), 1), maxIncarnation),
+		limiter:   rate.NewLimiter(rate.Every(raiseInterval), raiseBurst),
+	}
+	if l.store != nil {
+		last, err := l.store.Load()
+		if err != nil {
+			log.Warn("failed to read the last incarnation; relying on peers to report it", "err", err)
+		}
+		l.current = max(l.current, last+1)
+		l.warnIfUnsaved(l.save())
+	}
+	return l
+}
+
+// Incarnation returns the current incarnation.
+func (l *Life) Incarnation() Incarnation {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.current
+}
+
+// Exceed handles a peer's report of another incarnation of this identity, which has been silent for the given time. If
+// that incarnation is higher and was last heard from before this run started, Exceed raises the current incarnation
+// above it and returns raised.
+//
+// If it was heard from later, another node is running with the same key. Exceed then returns duplicate and keeps the
+// current incarnation, so two live nodes never outbid each other. The result is the same if known exceeds
+// maxIncarnation or the rate limit is reached.
+func (l *Life) Outlive(known Incarnation, silence time.Duration) (raised, duplicate bool) {
+	l.mu.Lock()
+	before := l.current
+	switch {
+	case known <= l.current:
+		l.mu.Unlock()
+		return false, false
+	case silence < time.Since(l.startedAt), known > maxIncarnation, !l.limiter.Allow():
+		l.mu.Unlock()
+		return false, true
+	}
+	l.current = known + 1
+	err := l.save()
+	l.mu.Unlock() // a log handler may use the network
+	l.log.Info("incarnation raised: a peer remembers a higher incarnation of this node; the clock of this host may have been wrong",
+		"from", before, "to", known+1)
+	l.warnIfUnsaved(err)
+	return true, false
+}
+
+func (l *Life) save() error {
+	if l.store == nil {
+		return nil
+	}
+	return l.store.Save(l.current)
+}
+
+func (l *Life) warnIfUnsaved(err error) {
+	if err != nil {
+		l.log.Warn("failed to save the incarnation; after a restart the node relies on peers to report it", "err", err)
+	}
+}

@@ -1,0 +1,138 @@
+package simnet
+
+import (
+	"encoding/binary"
+	"math/rand/v2"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// Link is the quality of one direction between two hosts.
+type Link struct {
+	// Delay is the one-way delay.
+	Delay time.Duration
+	// Jitter is the maximum random addition to the delay. Messages on one connection stay in order.
+	Jitter time.Duration
+	// Bandwidth is the rate in bytes per second that all connections of the direction share. Zero means unlimited.
+	Bandwidth int
+	// Loss is the probability, from 0 to 1, that a packet is lost. As in TCP, a lost packet is retransmitted after 200
+	// ms, then 400 ms and so on, and delays the packets behind it.
+	Loss float64
+}
+
+const (
+	firstRetransmit = 200 * time.Millisecond
+	maxRetransmits  = 8        // per packet
+	controlSize     = 64       // size of a control message, in bytes
+	maxSegment      = 64 << 10 // maximum size of a data message, in bytes
+)
+
+// direction is an ordered pair of peers.
+type direction struct{ from, to id.PeerID }
+
+// linkState is the state of one direction. Each direction has a separate random source, so that its random values do
+// not depend on the traffic in other directions.
+type linkState struct {
+	link      Link
+	rng       *rand.Rand
+	busyUntil time.Time // when the previous packet has been transmitted
+}
+
+func (f *Fabric) linkOf(d direction) *linkState {
+	s := f.links[d]
+	if s == nil {
+		var seed [32]byte
+		binary.LittleEndian.PutUint64(seed[:], f.opts.Seed)
+		for i := range d.from {
+			seed[i] ^= d.from[i]
+			seed[i] ^= d.to[i]<<1 | d.to[i]>>7
+		}
+		s = &linkState{link: f.opts.Link, rng: rand.New(rand.NewChaCha8(seed))}
+		f.links[d] = s
+	}
+	return s
+}
+
+// arrival returns a randomized arrival time for a packet that is sent now.
+func (s *linkState) arrival(now time.Time, size int) time.Time {
+	leaves := now
+	if s.link.Bandwidth > 0 {
+		if s.busyUntil.After(leaves) {
+			leaves = s.busyUntil
+		}
+		leaves = leaves.Add(time.Duration(size) * time.Second / time.Duration(s.link.Bandwidth))
+		s.busyUntil = leaves
+	}
+	d := s.link.Delay
+	if s.link.Jitter > 0 {
+		d += time.Duration(s.rng.Int64N(int64(s.link.Jitter)))
+	}
+	if s.link.Loss > 0 {
+		again := firstRetransmit
+		for range maxRetransmits {
+			if s.rng.Float64() >= s.link.Loss {
+				break
+			}
+			d += again
+			again *= 2
+		}
+	}
+	return leaves.Add(d)
+}
+
+// pipe delivers messages from one endpoint to the other, in order. The windows of the connection's streams bound its
+// size.
+type pipe struct {
+	f         *Fabric
+	dir       direction
+	queue     []message
+	scheduled bool // the delivery of the first message is scheduled
+}
+
+// message is a message in flight. It is delivered when it is due and all earlier messages have been delivered.
+type message struct {
+	due    time.Time
+	arrive func() // called with the fabric's mutex held
+}
+
+func (l *pipe) send(size int, arrive func()) {
+	due := l.f.linkOf(l.dir).arrival(time.Now(), size)
+	l.queue = append(l.queue, message{due, arrive})
+	l.schedule()
+}
+
+func (l *pipe) schedule() {
+	if !l.scheduled && len(l.queue) > 0 && !l.f.isBlocked(l.dir) {
+		l.scheduled = true
+		l.f.at(l.queue[0].due, l.deliver)
+	}
+}
+
+func (l *pipe) deliver() {
+	l.scheduled = false
+	for len(l.queue) > 0 && !l.queue[0].due.After(time.Now()) && !l.f.isBlocked(l.dir) {
+		arrive := l.queue[0].arrive
+		l.queue[0] = message{}
+		l.queue = l.queue[1:]
+		arrive()
+	}
+	l.schedule()
+}
+
+// release retransmits the messages that were held while the direction was blocked.
+func (l *pipe) release() {
+	if len(l.queue) == 0 || l.scheduled || l.f.isBlocked(l.dir) {
+		return
+	}
+	earliest := l.f.linkOf(l.dir).arrival(time.Now(), controlSize)
+	for i := range l.queue {
+		if l.queue[i].due.Before(earliest) {
+			l.queue[i].due = earliest
+		}
+	}
+	l.schedule()
+}
+
+// drop discards all messages in flight.
+func (l *pipe) drop() { l.queue = nil }
