@@ -48,11 +48,11 @@ func WithKeyFile(path string) Option {
 		if err != nil {
 			return fmt.Errorf("WithKeyFile: %w", err)
 		}
-		c.Book = peerFile(path)
+		c.AddressBook = peerFile(path)
 		if err := setIdentity(c, "WithKeyFile", key); err != nil {
 			return err
 		}
-		c.Memory = incarnationFile(path + ".incarnation")
+		c.IncarnationStore = incarnationFile(path + ".incarnation")
 		return nil
 	}
 }

@@ -46,7 +46,7 @@ func configureLogger(c *config, network string, self PeerID) error {
 	if c.Logger != nil {
 		h = c.Logger.Handler()
 	}
-	part := metric.Of(c.Metrics, "log", metric.Label(c.Called, c.Network))
+	part := metric.New(c.Metrics, "log", metric.Label(c.NetworkName, c.Network))
 	dropped := part.Counter("lines_dropped_total", "Log lines that were dropped because the log handler blocked or was too slow.")
 	if err := part.Err(); err != nil {
 		return err

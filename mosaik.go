@@ -141,7 +141,7 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	}
 	cfg := node.Config{
 		Network:       id.Of(network),
-		Called:        network,
+		NetworkName:   network,
 		Name:          defaultName(),
 		Reach:         transport.ReachHost,
 		Registry:      true,
@@ -192,9 +192,9 @@ func New(ctx context.Context, network string, opts ...Option) (*Network, error) 
 	if err := configureLogger(&cfg, network, self); err != nil {
 		return nil, fmt.Errorf("mosaik: open: %w", err)
 	}
-	input.Tell(cfg.Logger, "network", given, network)
+	input.WarnIfNormalized(cfg.Logger, "network", given, network)
 	for _, tag := range cfg.Tags {
-		input.Tell(cfg.Logger, "tag", tag, input.Setting(tag))
+		input.WarnIfNormalized(cfg.Logger, "tag", tag, input.Setting(tag))
 	}
 	warnIfOpen(&cfg)
 	cfg.Sources = append(cfg.Sources, sources(&cfg)...)

@@ -205,7 +205,7 @@ func WithSecret(secret string) Option {
 		if clean == "" {
 			return fmt.Errorf("WithSecret: the secret is empty; omit the option for an open network")
 		}
-		c.Secret, c.GivenSecret = clean, secret
+		c.Secret, c.RawSecret = clean, secret
 		return nil
 	}
 }
@@ -223,8 +223,8 @@ func WithFormerSecret(secret string) Option {
 		if clean == "" {
 			return fmt.Errorf("WithFormerSecret: the secret is empty")
 		}
-		if len(c.FormerSecrets) >= transport.FormerSecretsMost {
-			return fmt.Errorf("WithFormerSecret: more than %d former secrets", transport.FormerSecretsMost)
+		if len(c.FormerSecrets) >= transport.MaxFormerSecrets {
+			return fmt.Errorf("WithFormerSecret: more than %d former secrets", transport.MaxFormerSecrets)
 		}
 		c.FormerSecrets = append(c.FormerSecrets, clean)
 		return nil
@@ -303,7 +303,7 @@ func WithDiscovery(cfg discovery.Config) Option {
 func WithHeartbeat(every, deadAfter time.Duration) Option {
 	return func(c *node.Config) error {
 		check := transport.Config{Heartbeat: every, DeadAfter: deadAfter}
-		if _, _, err := check.Beats(); err != nil {
+		if _, _, err := check.HeartbeatTimings(); err != nil {
 			return fmt.Errorf("WithHeartbeat: %w", err)
 		}
 		c.Heartbeat, c.DeadAfter = every, deadAfter

@@ -29,7 +29,7 @@ func TestWithoutRelaying(t *testing.T) {
 	relay := openUnregistered(t, network, relayingTransport, mosaik.WithListen("127.0.0.1:0"))
 	// This node's packets come from 127.0.0.1, where it does not listen.
 	hidden := openUnregistered(t, network, relayingTransport, mosaik.WithListen("/ip4/127.0.0.2/tcp/0"))
-	reachability := func(n *mosaik.Network) transport.Outlook { return inner.Of(n).Host.Outlook() }
+	reachability := func(n *mosaik.Network) transport.Reachability { return inner.Of(n).Host.Reachability() }
 	dial := func(n *mosaik.Network) {
 		t.Helper()
 		if err := hidden.Discovery().Dial(t.Context(), n.Addr()); err != nil {

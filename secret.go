@@ -32,8 +32,8 @@ func WithSecretOptional() Option {
 		if transport.SecretOptional(c.FormerSecrets) {
 			return nil
 		}
-		if len(c.FormerSecrets) >= transport.FormerSecretsMost {
-			return fmt.Errorf("WithSecretOptional: the node already has %d former secrets", transport.FormerSecretsMost)
+		if len(c.FormerSecrets) >= transport.MaxFormerSecrets {
+			return fmt.Errorf("WithSecretOptional: the node already has %d former secrets", transport.MaxFormerSecrets)
 		}
 		c.FormerSecrets = append(c.FormerSecrets, transport.NoSecret)
 		return nil

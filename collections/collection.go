@@ -110,7 +110,7 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 	if err != nil {
 		return nil, fmt.Errorf("collections: %s %q: %w", k.name, name, err)
 	}
-	input.Tell(node.Of(net).Logger, k.name, rawName, name)
+	input.WarnIfNormalized(node.Of(net).Logger, k.name, rawName, name)
 	c := &collection{
 		name: name, kind: k, reader: reader, capacity: o.capacity, types: t, priorityTypes: priorities,
 		instance: own, group: g, maxAttempts: o.maxAttempts, tracer: node.Of(net).Tracer,

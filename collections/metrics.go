@@ -51,11 +51,11 @@ func (n *instanceMetrics) recordWrite(w *result, err error) {
 const scrapeTimeout = 100 * time.Millisecond
 
 // newMetricSet describes the metrics of collections.
-func newMetricSet(part *metric.Part) *metric.Set[instance] {
+func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	s := metric.NewSet[instance](part, "collection")
-	s.Largest("elements", "Number of elements in the local replica.", func(i *instance) *metric.Number { return &i.metrics.elements })
-	s.Largest("size_bytes", "Total size of the encoded keys, priorities and values in the local replica.", func(i *instance) *metric.Number { return &i.usage.size })
-	s.Largest("quota_bytes", "Limit on size_bytes; zero if there is none.", func(i *instance) *metric.Number { return &i.usage.quota })
+	s.MaxGauge("elements", "Number of elements in the local replica.", func(i *instance) *metric.Number { return &i.metrics.elements })
+	s.MaxGauge("size_bytes", "Total size of the encoded keys, priorities and values in the local replica.", func(i *instance) *metric.Number { return &i.usage.size })
+	s.MaxGauge("quota_bytes", "Limit on size_bytes; zero if there is none.", func(i *instance) *metric.Number { return &i.usage.quota })
 	s.Gauge("watchers", "Number of active Watch loops.", func(i *instance) *metric.Number { return &i.metrics.watchers })
 	s.Counter("watch_resets_total", "Number of times a Watch loop missed changes and was reset to the current elements.",
 		func(i *instance) *metric.Number { return &i.metrics.resets })
@@ -64,7 +64,7 @@ func newMetricSet(part *metric.Part) *metric.Set[instance] {
 	jobs := s.Desc("jobs", "Number of queue entries, by job state.", "state")
 	held := s.Desc("lock_held", "1 while this node holds the lock.")
 	waiting := s.Desc("lock_waiting", "Number of calls on this node that are waiting for the lock.")
-	s.Each = func(is metric.Thing, all []*instance, out chan<- prometheus.Metric) {
+	s.CollectExtra = func(is metric.Key, all []*instance, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, of func(*instance) *metric.Number, labels ...string) {
 			sum := int64(0)
 			for _, i := range all {

@@ -160,7 +160,7 @@ func TestQuotaWaitsForUpgrade(t *testing.T) {
 		previous := net.Add(func(c *node.Config) error {
 			open := c.NewHost
 			c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-				cfg.Speaks = transport.Versions{Min: 1, Max: transport.VersionQuota - 1}
+				cfg.Versions = transport.Versions{Min: 1, Max: transport.VersionQuota - 1}
 				return open(cfg)
 			}
 			return nil

@@ -23,7 +23,7 @@ type nodeService struct {
 // serviceOf returns the service of a node. It is attached after the groups service, so it is closed first.
 func serviceOf(net *mosaik.Network) (*nodeService, error) {
 	return node.Attach(node.Of(net), "collections", func(n *node.Node) (*nodeService, error) {
-		part := metric.Of(n.Metrics, "collections", metric.Label(n.Called, n.Network))
+		part := metric.New(n.Metrics, "collections", metric.Label(n.NetworkName, n.Network))
 		s := &nodeService{groups: make(map[id.ID]*instance), metrics: metric.Register(part, newMetricSet(part))}
 		if err := part.Err(); err != nil {
 			return nil, fmt.Errorf("collections: %w", err)
@@ -37,7 +37,7 @@ func (s *nodeService) register(i *instance, group id.ID) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
 	s.groups[group] = i
-	s.metrics.Add(metric.Thing{Name: metric.Label(i.kind.name+" "+i.name, group), ID: group.Short()}, i)
+	s.metrics.Add(metric.Key{Name: metric.Label(i.kind.name+" "+i.name, group), ID: group.Short()}, i)
 }
 
 // unregister removes a collection from the node's status and metrics, unless another handle has been opened in the

@@ -70,7 +70,7 @@ func (d *Discovery) propagate(out catalog.Outcome, from PeerID, r *forwardBudget
 		return
 	}
 	if gone := out.Forward.Departure; gone != nil {
-		d.host.Supersede(gone.Peer, transport.Incarnation(gone.Start), transport.Over)
+		d.host.Supersede(gone.Peer, transport.Incarnation(gone.Start), transport.SilentForever)
 	}
 	if a := out.After; a != nil && out.WasLost && !out.Lost {
 		// the incarnation is alive after all
@@ -87,7 +87,7 @@ func (d *Discovery) propagate(out catalog.Outcome, from PeerID, r *forwardBudget
 		d.neighbors.onEntry(addr)
 	}
 	if out.Verdict == catalog.Departed {
-		d.env.Names.Left(out.Forward.Peer())
+		d.env.Names.MarkDeparted(out.Forward.Peer())
 		d.neighbors.onDeparture(out.Forward.Peer())
 	}
 	if out.Verdict == catalog.Refreshed {

@@ -99,7 +99,7 @@ func (c *connMonitor) cancelRedialLocked(p PeerID) {
 func (c *connMonitor) onEvent(e transport.Event) {
 	switch e.Kind {
 	case transport.Connected, transport.Disconnected, transport.DuplicateIdentity:
-	case transport.Refused:
+	case transport.Rejected:
 		c.onRejectedHandshake(e)
 		return
 	case transport.IncarnationRaised:

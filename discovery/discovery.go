@@ -151,8 +151,8 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 	}
 	d.loopCtx, d.stopLoops = context.WithCancel(context.Background())
 	if env.Unlisted {
-		d.host.Handle(protocolGossip, transport.Refuse)
-		d.host.Handle(protocolSync, transport.Refuse)
+		d.host.Handle(protocolGossip, transport.Reject)
+		d.host.Handle(protocolSync, transport.Reject)
 	} else {
 		d.host.Handle(protocolGossip, d.serveGossip)
 		d.host.Handle(protocolSync, d.serveSync)
@@ -277,8 +277,8 @@ func (d nodeAgent) Kill() {
 
 // stopAccepting stops the background loops and rejects new streams. Open streams are not affected.
 func (d *Discovery) stopAccepting() {
-	d.host.Handle(protocolGossip, transport.Refuse)
-	d.host.Handle(protocolSync, transport.Refuse)
+	d.host.Handle(protocolGossip, transport.Reject)
+	d.host.Handle(protocolSync, transport.Reject)
 	d.stopLoops()
 	d.loops.Wait()
 }

@@ -16,9 +16,9 @@ func (d *Discovery) handleConflict(u wire.Update) (duplicate bool) {
 		known++ // the other run had the same incarnation
 	}
 	if u.Departure != nil {
-		age = transport.Over
+		age = transport.SilentForever
 	}
-	if d.host.Outlive(known, age) {
+	if d.host.ExceedIncarnation(known, age) {
 		return false
 	}
 	d.reportDuplicate(u.Start())
@@ -73,7 +73,7 @@ func (d *Discovery) presumeDead(l peerInstance, delay time.Duration) {
 		return
 	}
 	if d.store.isLost(l) {
-		d.host.Supersede(l.peer, l.incarnation, transport.Over)
+		d.host.Supersede(l.peer, l.incarnation, transport.SilentForever)
 	}
 }
 

@@ -211,7 +211,7 @@ func isTimeout(err error) bool {
 func (d *Discovery) runLink(n *neighbor, r *link.Reader) {
 	d.host.Protect(n.peer, protocolGossip)
 	d.log.Debug("neighbor up", "peer", n.peer, "dialled", n.dialed)
-	r.LimitIdle(n.stream, linkIdleTimeout)
+	r.SetIdleTimeout(n.stream, linkIdleTimeout)
 	err := d.readLink(n, r)
 	if errors.Is(err, io.EOF) {
 		ctx, cancel := context.WithTimeout(context.Background(), linkCloseTimeout)

@@ -118,7 +118,7 @@ func (w *simNetwork) start(o nodeOptions) *testNode {
 		o.network = w.network
 	}
 	host, err := w.fabric.NewHost(transport.Config{
-		Network: o.network, Key: o.key, Clock: o.clock, Secret: o.secret, Speaks: o.speaks, Listen: slices.DeleteFunc([]string{o.listen}, func(a string) bool { return a == "" }),
+		Network: o.network, Key: o.key, Clock: o.clock, Secret: o.secret, Versions: o.speaks, Listen: slices.DeleteFunc([]string{o.listen}, func(a string) bool { return a == "" }),
 	})
 	if err != nil {
 		w.t.Fatal(err)

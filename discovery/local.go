@@ -69,7 +69,7 @@ func (d *Discovery) AddTags(names ...string) error {
 		if clean == "" {
 			return errors.New("discovery: add tags: a tag is empty")
 		}
-		input.Tell(d.log, "tag", name, clean)
+		input.WarnIfNormalized(d.log, "tag", name, clean)
 	}
 	return d.updateLocal("add tags", addTags(names))
 }

@@ -26,7 +26,7 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
-	part := metric.Of(reg, "discovery", network)
+	part := metric.New(reg, "discovery", network)
 	gauge := func(name, help string) *gaugeShare { return &gaugeShare{gauge: part.Gauge(name, help)} }
 	m := &metrics{
 		catalogSize: gauge("catalog_size", "Peers in the catalog, excluding this node."),

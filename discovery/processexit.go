@@ -84,7 +84,7 @@ func (e *exitWatcher) remove(l peerInstance) {
 // onProcessExit marks a peer as lost after its process has exited. The peer stays in the catalog briefly, because
 // services may still have to read its last messages.
 func (d *Discovery) onProcessExit(l peerInstance) {
-	d.host.Ended(l.peer, l.incarnation)
+	d.host.ReportExit(l.peer, l.incarnation)
 	select {
 	case <-time.After(inboundGrace):
 	case <-d.loopCtx.Done():

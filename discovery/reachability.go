@@ -10,8 +10,8 @@ import (
 
 // describeReachability explains in one sentence whether and how other nodes can reach this node. It returns an empty
 // string on a simulated network.
-func describeReachability(o transport.Outlook, table *names.Table) string {
-	at := strings.Join(o.At, " and ")
+func describeReachability(o transport.Reachability, table *names.Table) string {
+	at := strings.Join(o.Observed, " and ")
 	blocker := "a firewall blocks inbound connections"
 	if o.Translated {
 		blocker = "a router blocks inbound connections"

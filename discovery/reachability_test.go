@@ -14,18 +14,18 @@ func TestDescribeReachability(t *testing.T) {
 	table, relay := names.NewTable(), PeerID{7}
 	table.Set(relay, "db1")
 	const internet = transport.ReachInternet
-	for want, o := range map[string]transport.Outlook{
+	for want, o := range map[string]transport.Reachability{
 		"only nodes on this host can": {Reach: transport.ReachHost},
 		"this host's networks can":    {Reach: transport.ReachLAN},
 		"is not known":                {Reach: internet},
-		"directly, at 192.0.2.1:4001": {Reach: internet, Known: true, Open: true, At: []string{"192.0.2.1:4001"}},
+		"directly, at 192.0.2.1:4001": {Reach: internet, Known: true, Open: true, Observed: []string{"192.0.2.1:4001"}},
 		"private network can reach this node directly, at 10.0.0.5:4001; whether others can is not known": {
-			Reach: internet, Known: true, Open: true, Private: true, At: []string{"10.0.0.5:4001"},
+			Reach: internet, Known: true, Open: true, Private: true, Observed: []string{"10.0.0.5:4001"},
 		},
 		"it relays for 2 peers":           {Reach: internet, Known: true, Open: true, Relayed: 2},
 		"address reach it through db1":    {Reach: internet, Known: true, Open: true, Relays: []PeerID{relay}},
 		"through db1 (07":                 {Reach: internet, Known: true, Translated: true, Relays: []PeerID{relay}},
-		"where a router blocks":           {Reach: internet, Known: true, Translated: true, At: []string{"192.0.2.1"}},
+		"where a router blocks":           {Reach: internet, Known: true, Translated: true, Observed: []string{"192.0.2.1"}},
 		"where a firewall blocks":         {Reach: internet, Known: true},
 		"no peer relays for it. Open the": {Reach: internet, Known: true},
 	} {

@@ -61,7 +61,7 @@ func (d *Discovery) warnIncompatible(p PeerID, versions string) {
 // same incarnation.
 func (d *Discovery) raiseIncarnation() {
 	if !d.closed() {
-		d.host.Outlive(transport.Incarnation(d.store.local().Start()+1), transport.Over)
+		d.host.ExceedIncarnation(transport.Incarnation(d.store.local().Start()+1), transport.SilentForever)
 	}
 }
 

@@ -190,7 +190,7 @@ func (d *Discovery) Status() Status {
 		Strangers: d.mismatches.status(time.Now()),
 	}
 	d.describeUnreachable(&out, c)
-	outlook := d.host.Outlook()
+	outlook := d.host.Reachability()
 	out.Reach = describeReachability(outlook, d.env.Names)
 	out.unreachableSelf = outlook.Known && !outlook.Open && len(outlook.Relays) == 0 && !d.env.Transient
 	for _, c := range d.host.Connections() {
@@ -217,7 +217,7 @@ func (d *Discovery) Status() Status {
 	out.AloneSince, _ = ns.core.Alone()
 	for p, n := range ns.links {
 		l, _ := ns.core.Get(p)
-		out.Neighbours = append(out.Neighbours, NeighbourStatus{p, l.Dialed, l.Since, n.w.Waiting()})
+		out.Neighbours = append(out.Neighbours, NeighbourStatus{p, l.Dialed, l.Since, n.w.Buffered()})
 	}
 	slices.SortFunc(out.Neighbours, func(a, b NeighbourStatus) int { return a.Peer.Compare(b.Peer) })
 	out.Contacts = ns.contactStatusLocked()
@@ -334,22 +334,22 @@ func (s Status) notes() (out reason.List) {
 	if len(silent) > 0 && s.Peers == 0 { // with other peers present, the silent peers may simply have been replaced
 		c := silent[0]
 		out.Addf(status.CodeAlone, "no heartbeat from %s, such as %s, last seen %s",
-			humanize.Count(len(silent), "peer"), s.names.Describe(c.Addr.ID), humanize.Moment(c.Seen))
+			humanize.Count(len(silent), "peer"), s.names.Describe(c.Addr.ID), humanize.Timestamp(c.Seen))
 	}
 	out = append(out, s.unreachableNotes()...)
 	if len(s.Strangers) > 0 {
 		x := slices.MaxFunc(s.Strangers, func(a, b StrangerStatus) int { return a.Last.Compare(b.Last) })
-		out.Addf(status.CodeSecretMismatch, "%s; the latest was %s at %s", mismatchNote(len(s.Strangers)), s.names.Describe(x.Peer), humanize.Moment(x.Last))
+		out.Addf(status.CodeSecretMismatch, "%s; the latest was %s at %s", mismatchNote(len(s.Strangers)), s.names.Describe(x.Peer), humanize.Timestamp(x.Last))
 	}
 	if s.Drift != nil {
 		side := "behind"
 		if s.Drift.Ahead {
 			side = "ahead of"
 		}
-		out.Addf(status.CodeClockSkew, "the clock of peer %s is %s %s this node's", s.names.Describe(s.Drift.Peer), humanize.Span(s.Drift.Off), side)
+		out.Addf(status.CodeClockSkew, "the clock of peer %s is %s %s this node's", s.names.Describe(s.Drift.Peer), humanize.Duration(s.Drift.Off), side)
 	}
 	if s.Duplicate != nil {
-		out.Addf(status.CodeDuplicateKey, "%s; last noticed at %s", duplicateNote, humanize.Moment(s.Duplicate.At))
+		out.Addf(status.CodeDuplicateKey, "%s; last noticed at %s", duplicateNote, humanize.Timestamp(s.Duplicate.At))
 	}
 	if len(s.Self.Addrs) == 0 {
 		out.Add(status.CodeNoAddress, noAddressNote)

@@ -231,7 +231,7 @@ func (d *Discovery) expire() {
 		return n
 	})
 	for _, x := range expired {
-		d.env.Names.Left(x.Entry.Peer)
+		d.env.Names.MarkDeparted(x.Entry.Peer)
 	}
 	d.neighbors.remember(expired)
 	for _, p := range forgotten {

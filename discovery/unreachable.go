@@ -182,7 +182,7 @@ func sameHost(own, peer []string) (same bool) {
 			continue
 		}
 		ip := transport.IPOf(a)
-		same = ip.IsValid() && !strings.Contains(a, transport.ThroughRelay) &&
+		same = ip.IsValid() && !strings.Contains(a, transport.RelaySuffix) &&
 			slices.ContainsFunc(sites, func(s transport.Site) bool { return transport.IPOf(s[0]) == ip })
 		if !same {
 			return false

@@ -118,7 +118,7 @@ func TestSameHost(t *testing.T) {
 	t.Parallel()
 	const (
 		loopback, private, server = "/ip4/127.0.0.1/tcp/4002", "/ip4/192.168.1.10/tcp/4002", "/ip4/198.51.100.7/tcp/4001"
-		relayed                   = server + "/p2p/relay" + transport.ThroughRelay
+		relayed                   = server + "/p2p/relay" + transport.RelaySuffix
 	)
 	own := []string{"/ip4/127.0.0.1/tcp/4001", "/ip4/192.168.1.10/tcp/4001", relayed}
 	for name, c := range map[string]struct {

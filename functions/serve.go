@@ -172,7 +172,7 @@ func cleaned(net *mosaik.Network, name string) (string, error) {
 	if clean == "" {
 		return "", errors.New("functions: the name is empty")
 	}
-	input.Tell(node.Of(net).Logger, "function", name, clean)
+	input.WarnIfNormalized(node.Of(net).Logger, "function", name, clean)
 	return clean, nil
 }
 

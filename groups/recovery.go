@@ -86,7 +86,7 @@ func (p Plan) String() string {
 	for _, m := range p.Missing {
 		fmt.Fprintf(&b, "\n  %s is missing: %s", p.names.Describe(m.Peer), m.Why)
 		if !m.Seen.IsZero() {
-			fmt.Fprintf(&b, ", last seen %s ago", humanize.Span(time.Since(m.Seen)))
+			fmt.Fprintf(&b, ", last seen %s ago", humanize.Duration(time.Since(m.Seen)))
 		}
 	}
 	return b.String()

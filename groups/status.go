@@ -294,12 +294,12 @@ func (m Member) String() string {
 	case !m.Reachable:
 		b.WriteString(" is not reachable")
 		if !m.LastSeen.IsZero() {
-			fmt.Fprintf(&b, ", last seen %s ago", humanize.Span(time.Since(m.LastSeen)))
+			fmt.Fprintf(&b, ", last seen %s ago", humanize.Duration(time.Since(m.LastSeen)))
 		}
 	case m.Leader:
 		b.WriteString(" leads")
 	case !m.Stalled.IsZero():
-		fmt.Fprintf(&b, " is connected, and its disk has confirmed no writes for %s", humanize.Span(time.Since(m.Stalled)))
+		fmt.Fprintf(&b, " is connected, and its disk has confirmed no writes for %s", humanize.Duration(time.Since(m.Stalled)))
 	}
 	return b.String()
 }
@@ -313,7 +313,7 @@ func (s Status) String() string {
 	fmt.Fprintf(&b, "group %s on %s: ", names.Label(s.Name, s.Group.Short()), s.names.Describe(s.Self))
 	role, since := cmp.Or(s.role, s.Role.String()), ""
 	if !s.Since.IsZero() {
-		since = " for " + humanize.Span(time.Since(s.Since))
+		since = " for " + humanize.Duration(time.Since(s.Since))
 	}
 	switch {
 	case s.Failed != nil:

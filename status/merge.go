@@ -243,7 +243,7 @@ func lastSeenSuffix(at time.Time) string {
 	if at.IsZero() {
 		return ""
 	}
-	return ", last seen at " + humanize.Moment(at)
+	return ", last seen at " + humanize.Timestamp(at)
 }
 
 // noteSplitBrain adds a note to each group that has several histories.

@@ -80,7 +80,7 @@ func (c Channel) String() string {
 	}
 	s := c.Stats()
 	if s.Connected {
-		state += " for " + humanize.Span(s.Uptime)
+		state += " for " + humanize.Duration(s.Uptime)
 	}
 	if keys := c.Keys(); len(keys) > 0 {
 		state += ", " + humanize.Count(len(keys), "key")
@@ -114,7 +114,7 @@ type Stats struct {
 func (s Stats) String() string {
 	up := "not connected"
 	if s.Connected {
-		up = "up for " + humanize.Span(s.Uptime)
+		up = "up for " + humanize.Duration(s.Uptime)
 	}
 	return up + ", " + s.counts()
 }

@@ -87,4 +87,4 @@ const (
 )
 
 // String describes the reason.
-func (r Reason) String() string { return link.Code(r).Words() }
+func (r Reason) String() string { return link.Code(r).Description() }

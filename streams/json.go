@@ -77,7 +77,7 @@ func (t *jsonType) encode(item json.RawMessage) ([]byte, error) {
 func (t *jsonType) encodeText(text string) ([]byte, error) {
 	isBytes := t.Description == "[]u8" || t.Codec == "raw/1"
 	if !isBytes {
-		text = string(input.WithoutMark([]byte(text)))
+		text = string(input.StripBOM([]byte(text)))
 	}
 	if t.Codec == texts.Name() && t.Fingerprint == texts.Fingerprint() {
 		if err := input.CheckUTF8([]byte(text)); err != nil {

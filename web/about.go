@@ -22,5 +22,5 @@ func aboutRoutes() []*route {
 
 func getAbout(_ context.Context, c *call) (response, error) {
 	s := c.net.Status()
-	return response{value: about{Network: node.Of(c.net).Called, Node: s.Label(), Version: s.Version, ReadOnly: c.options.readOnly}}, nil
+	return response{value: about{Network: node.Of(c.net).NetworkName, Node: s.Label(), Version: s.Version, ReadOnly: c.options.readOnly}}, nil
 }

@@ -49,7 +49,7 @@ func publish(ctx context.Context, c *call) (response, error) {
 			err = p.Send(ctx, text)
 		}
 	default:
-		err = p.Send(ctx, input.WithoutMark(c.body))
+		err = p.Send(ctx, input.StripBOM(c.body))
 	}
 	if err != nil {
 		if s := p.Status(); ctx.Err() != nil && s.Reason != "" {

@@ -69,7 +69,7 @@ func (c *call) inferTypes() (jsoncollection.Opener, error) {
 }
 
 // trimmedBody returns the request body without a byte-order mark and surrounding white space.
-func (c *call) trimmedBody() []byte { return bytes.TrimSpace(input.WithoutMark(c.body)) }
+func (c *call) trimmedBody() []byte { return bytes.TrimSpace(input.StripBOM(c.body)) }
 
 func isString(text []byte) bool { return json.Valid(text) && text[0] == '"' }
 

@@ -48,7 +48,7 @@ func (c *call) bodyAs(typ string) (collections.JSON, error) {
 	case kind == "string" && c.binary:
 		return jsonString(string(c.body))
 	}
-	text := input.WithoutMark(c.body)
+	text := input.StripBOM(c.body)
 	if c.plain && (kind == "string" || !json.Valid(text)) {
 		return jsonString(string(text))
 	}

@@ -40,7 +40,7 @@ func (f *networkFlags) options() ([]mosaik.Option, error) {
 		return nil, err
 	}
 	opts = append(opts, func(c *node.Config) error {
-		c.Passing = f.reach == "" // with --reach, other nodes must be able to discover this node
+		c.Transient = f.reach == "" // with --reach, other nodes must be able to discover this node
 		return nil
 	})
 	if f.reach != "" {

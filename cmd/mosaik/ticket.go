@@ -361,7 +361,7 @@ func printToken(out io.Writer, t *jwt.Token, now time.Time) {
 		line("for", "%q, which is not a node id: only validators that bind by the audience or another claim can accept it", t.Subject)
 	}
 	if t.NotBefore.After(now) {
-		line("valid", "from %s, in %s", t.NotBefore.Format(time.RFC3339), humanize.Span(t.NotBefore.Sub(now)))
+		line("valid", "from %s, in %s", t.NotBefore.Format(time.RFC3339), humanize.Duration(t.NotBefore.Sub(now)))
 	}
 	line("valid", "%s", describeExpiry(t.Expires, now))
 	if t.Issuer != "" || !t.IssuedAt.IsZero() {
@@ -404,8 +404,8 @@ func describeExpiry(at, now time.Time) string {
 	case at.IsZero():
 		return "without expiry"
 	case left <= 0:
-		return fmt.Sprintf("until %s: it expired %s ago", at.Format(time.RFC3339), humanize.Span(-left))
+		return fmt.Sprintf("until %s: it expired %s ago", at.Format(time.RFC3339), humanize.Duration(-left))
 	default:
-		return fmt.Sprintf("until %s, for another %s", at.Format(time.RFC3339), humanize.Span(left))
+		return fmt.Sprintf("until %s, for another %s", at.Format(time.RFC3339), humanize.Duration(left))
 	}
 }

@@ -148,7 +148,7 @@ func (s *stranger) attempt(ctx context.Context, addr string, hello, proof []byte
 // helloTo returns a valid hello for the network.
 func helloTo(network id.ID) []byte {
 	b := append([]byte{1}, network[:]...)
-	b = append(b, transport.Spoken.Min, transport.Spoken.Max)
+	b = append(b, transport.SupportedVersions.Min, transport.SupportedVersions.Max)
 	b = binary.BigEndian.AppendUint64(b, uint64(time.Now().UnixMilli())) // incarnation
 	b = binary.BigEndian.AppendUint64(b, 1)                              // connection sequence number
 	return append(b, randomBytes(32)...)

@@ -105,7 +105,7 @@ func New(p Policy, start func(task func(context.Context) (changed bool))) *Contr
 
 // Check returns the verdict for a peer and its current entry. It does not block; if necessary, it starts validating the
 // peer's tickets in the background. If the decision is not Allowed, the owner must revoke the peer's existing access.
-func (c *Controller) Judge(p discovery.PeerInfo, now time.Time) Verdict {
+func (c *Controller) Check(p discovery.PeerInfo, now time.Time) Verdict {
 	for _, require := range c.policy.Require {
 		if err := checkRequirement(require, p); err != nil {
 			return Verdict{Reason: err.Error()}
@@ -133,7 +133,7 @@ func (c *Controller) Judge(p discovery.PeerInfo, now time.Time) Verdict {
 
 // Tick starts the checks that are due. It returns when it must be called again, or zero if that is not necessary before
 // the next call of Check. The owner calls Tick after it has called Check for its peers.
-func (c *Controller) Tend(now time.Time) (next time.Time) {
+func (c *Controller) Tick(now time.Time) (next time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.sweepLocked(now)

@@ -72,7 +72,7 @@ func (d *fixture) peer(name, ticket string) discovery.PeerInfo {
 // expect checks the current verdict.
 func (d *fixture) expect(p discovery.PeerInfo, want admission.Decision, reason string) {
 	d.Helper()
-	if v := d.Judge(p, time.Now()); v.Decision != want || !strings.Contains(v.Reason, reason) {
+	if v := d.Check(p, time.Now()); v.Decision != want || !strings.Contains(v.Reason, reason) {
 		d.Errorf("verdict %+v, want decision %d with reason %q", v, want, reason)
 	}
 }
@@ -80,7 +80,7 @@ func (d *fixture) expect(p discovery.PeerInfo, want admission.Decision, reason s
 // expectAfterCheck starts a check, waits for it, and then checks the verdict.
 func (d *fixture) expectAfterCheck(p discovery.PeerInfo, want admission.Decision, reason string) {
 	d.Helper()
-	d.Judge(p, time.Now())
+	d.Check(p, time.Now())
 	synctest.Wait()
 	d.expect(p, want, reason)
 }
@@ -148,7 +148,7 @@ func TestExpiry(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d := newFixture(t, admission.Policy{Validators: []tickets.Validator{validator(untilDate)}})
-		if at := d.Tend(time.Now()); !at.IsZero() {
+		if at := d.Tick(time.Now()); !at.IsZero() {
 			t.Errorf("expiry %v without peers", at)
 		}
 		d.expectAfterCheck(d.peer("long", in(time.Hour)), admission.Allowed, "")
@@ -158,11 +158,11 @@ func TestExpiry(t *testing.T) {
 		time.Sleep(50 * time.Second)
 		p = d.peer("a", in(time.Minute))
 		d.expectAfterCheck(p, admission.Allowed, "")
-		if left := time.Until(d.Tend(time.Now())); left < 58*time.Second || left > time.Minute {
+		if left := time.Until(d.Tick(time.Now())); left < 58*time.Second || left > time.Minute {
 			t.Errorf("the first ticket expires in %v", left)
 		}
 		time.Sleep(time.Minute)
-		if left := time.Until(d.Tend(time.Now())); left < 50*time.Minute {
+		if left := time.Until(d.Tick(time.Now())); left < 50*time.Minute {
 			t.Errorf("an expired ticket is due in %v", left)
 		}
 		d.expect(p, admission.Pending, "expired")

@@ -75,13 +75,13 @@ func (o *owner) checkAll(now time.Time) time.Time {
 	defer o.mu.Unlock()
 	o.passes++
 	for name, p := range o.peers {
-		v := o.Judge(p, now)
+		v := o.Check(p, now)
 		if o.verdicts[name].Decision == admission.Allowed && v.Decision != admission.Allowed {
 			o.losses[name] = now
 		}
 		o.verdicts[name] = v
 	}
-	return o.Tend(now)
+	return o.Tick(now)
 }
 
 // setTicketsAndWait replaces the tickets of a peer and waits for the verdict.

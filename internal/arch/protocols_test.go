@@ -42,8 +42,8 @@ func TestProtocolsAreListed(t *testing.T) {
 		t.Errorf("the source has the protocols %v, transport.Protocols has %v: see transport.Versions", got, listed)
 	}
 	for name, since := range transport.Protocols {
-		if since < 1 || since > transport.Spoken.Max {
-			t.Errorf("%s came with version %d, and the latest is %d", name, since, transport.Spoken.Max)
+		if since < 1 || since > transport.SupportedVersions.Max {
+			t.Errorf("%s came with version %d, and the latest is %d", name, since, transport.SupportedVersions.Max)
 		}
 	}
 }

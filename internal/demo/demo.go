@@ -92,7 +92,7 @@ func (d *demo) play(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	d.view.say("all %d see each other, %s after the last one started", d.Nodes, humanize.Span(time.Since(begin)))
+	d.view.say("all %d see each other, %s after the last one started", d.Nodes, humanize.Duration(time.Since(begin)))
 
 	first, err := d.waitLeader(ctx, "the group to form", func(all []state, _ *state) bool {
 		return every(all, func(s state) bool {
@@ -141,7 +141,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 		return err
 	}
 	d.result.takeover = time.Since(killed)
-	d.view.say("%s leads now; all survivors agreed after %s", next.name, humanize.Span(d.result.takeover))
+	d.view.say("%s leads now; all survivors agreed after %s", next.name, humanize.Duration(d.result.takeover))
 	return nil
 }
 
@@ -207,7 +207,7 @@ func (d *demo) wait(ctx context.Context, what string, limit time.Duration, done 
 		select {
 		case <-d.changed:
 		case <-timer.C:
-			return fmt.Errorf("%w waiting for %s after %s%s", errStep, what, humanize.Span(limit), reasons(all))
+			return fmt.Errorf("%w waiting for %s after %s%s", errStep, what, humanize.Duration(limit), reasons(all))
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

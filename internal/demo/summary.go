@@ -80,8 +80,8 @@ func (s *summary) print(out io.Writer) {
 	row("all", "", acked, held)
 	fmt.Fprintf(out, "\ncommands acknowledged  %s, each of which adds 1 to %d to the sum\n", humanize.Number(calls), maxAmount)
 	fmt.Fprintf(out, "latency p50 / p99      %s / %s, of the slowest process\n", milliseconds(p50), milliseconds(p99))
-	fmt.Fprintf(out, "kill to new leader     %s, until the last survivor reported it; calls resume earlier\n", humanize.Span(s.takeover))
-	fmt.Fprintf(out, "longest pause          %s without an acknowledgement at a survivor\n\n", humanize.Span(time.Duration(gap)*time.Millisecond))
+	fmt.Fprintf(out, "kill to new leader     %s, until the last survivor reported it; calls resume earlier\n", humanize.Duration(s.takeover))
+	fmt.Fprintf(out, "longest pause          %s without an acknowledgement at a survivor\n\n", humanize.Duration(time.Duration(gap)*time.Millisecond))
 	if s.verdict() == nil {
 		fmt.Fprintln(out, "Every acknowledged command is in the group, once. Unconfirmed is what a process\n"+
 			"added without a known answer; if it was killed, in the last 0.1s before.")

@@ -37,11 +37,11 @@ func Number[N ~int | ~int64 | ~uint64](n N) string {
 
 // Timestamp formats a time in UTC, because the reader may be in another time zone: "2030-01-02 15:04:05 UTC". The web
 // page converts this format to the reader's time zone.
-func Moment(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
+func Timestamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
 // Duration formats a duration with limited precision. Below one second it uses milliseconds. Otherwise it uses the
 // largest nonzero unit of days, hours, minutes and seconds, followed by the next smaller unit unless that is zero.
-func Span(d time.Duration) string {
+func Duration(d time.Duration) string {
 	if d = max(0, d); d < time.Second {
 		if ms := d.Round(time.Millisecond).Milliseconds(); ms > 0 && ms < 1000 {
 			return fmt.Sprintf("%dms", ms)

@@ -47,7 +47,7 @@ func TestDuration(t *testing.T) {
 		2*time.Hour + 5*time.Minute:    "2h 5m",
 		50*time.Hour + 59*time.Minute:  "2d 2h",
 	} {
-		if got := Span(d); got != want {
+		if got := Duration(d); got != want {
 			t.Errorf("%v: got %q, want %q", d, got, want)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func Reader(r io.Reader) io.Reader { return &reader{in: r} }
 
 // StripBOM is like [Reader] for a byte slice. It returns text itself if there is no byte-order mark.
-func WithoutMark(text []byte) []byte {
+func StripBOM(text []byte) []byte {
 	if len(text) == 0 || !startsBOM(text[0]) {
 		return text
 	}

@@ -112,7 +112,7 @@ func (c Code) Label() string {
 }
 
 // Description returns the code's name for use in messages, without a prefix such as "stream: ".
-func (c Code) Words() string {
+func (c Code) Description() string {
 	switch c {
 	case CodeUnexpectedClose:
 		return "connection lost"
@@ -130,17 +130,17 @@ func (c Code) Words() string {
 func (c Code) Explain(detail string) string {
 	switch {
 	case detail == "":
-		return c.Words()
+		return c.Description()
 	case c == CodeSuccess, c == CodeUnexpectedClose, c == CodeTimeout, c == CodeGroupTimeout:
 		return detail
 	default:
-		return c.Words() + ": " + detail
+		return c.Description() + ": " + detail
 	}
 }
 
 // DisconnectReason describes why two peers are not connected. If the code is a rejection, the result names the side
 // that rejected the other.
-func (c Code) Apart(detail string, remote bool) string {
+func (c Code) DisconnectReason(detail string, remote bool) string {
 	text := c.Explain(detail)
 	switch c {
 	case CodeUnexpectedClose, CodeTimeout, CodeGroupTimeout, CodeSuccess, CodeShutdown, CodeUnneeded, CodeCancelled, CodeDeparted, CodeProcessEnded, CodeSupplanted:

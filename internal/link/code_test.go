@@ -73,7 +73,7 @@ func TestDisconnectReason(t *testing.T) {
 		{link.CodeGroupSchemaMismatch, "", false, "refused here: schema mismatch"},
 		{link.Code(7), "", true, "refused by the peer: code 7"},
 	} {
-		if got := c.code.Apart(c.detail, c.remote); got != c.want {
+		if got := c.code.DisconnectReason(c.detail, c.remote); got != c.want {
 			t.Errorf("%v: got %q, want %q", c.code, got, c.want)
 		}
 	}

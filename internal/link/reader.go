@@ -38,7 +38,7 @@ func NewReader(src io.Reader, maxFrame int) *Reader {
 
 // SetIdleTimeout makes reads fail if no bytes arrive for d. The timeout may fire up to d/4 early, so that a busy link
 // does not have to set a deadline for each frame.
-func (r *Reader) LimitIdle(s Stream, d time.Duration) {
+func (r *Reader) SetIdleTimeout(s Stream, d time.Duration) {
 	r.setDeadline, r.idleTimeout = s.SetReadDeadline, d
 }
 

@@ -188,7 +188,7 @@ func TestReaderIdle(t *testing.T) {
 		const idle = 8 * time.Second
 		s, peer := newPipe(t)
 		r := link.NewReader(s, 1<<20)
-		r.LimitIdle(s, idle)
+		r.SetIdleTimeout(s, idle)
 		go func() {
 			for range 5 {
 				time.Sleep(idle / 2)

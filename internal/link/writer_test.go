@@ -47,8 +47,8 @@ func TestWriterBatches(t *testing.T) {
 		for i := range 1000 {
 			write(t, w, binary.BigEndian.AppendUint64(nil, uint64(i)))
 		}
-		if want := 1000 * (8 + link.HeaderSize); w.Waiting() != want {
-			t.Errorf("%d bytes are buffered, want %d", w.Waiting(), want)
+		if want := 1000 * (8 + link.HeaderSize); w.Buffered() != want {
+			t.Errorf("%d bytes are buffered, want %d", w.Buffered(), want)
 		}
 		r := link.NewReader(peer, maxFrame)
 		if b, err := r.Next(); err != nil || string(b) != "first" {
@@ -64,8 +64,8 @@ func TestWriterBatches(t *testing.T) {
 		if len(writes) != 2 {
 			t.Errorf("1001 frames took writes of %v bytes, want two writes", writes)
 		}
-		if w.Waiting() != 0 {
-			t.Errorf("%d bytes are buffered after all was read", w.Waiting())
+		if w.Buffered() != 0 {
+			t.Errorf("%d bytes are buffered after all was read", w.Buffered())
 		}
 	})
 }
@@ -93,8 +93,8 @@ func TestWriterFull(t *testing.T) {
 		if took := time.Since(start); took != time.Second {
 			t.Errorf("waited %v for room, want one second", took)
 		}
-		if w.Waiting() != 1000 {
-			t.Errorf("%d bytes are buffered, want 1000: a rejected frame must not be sent", w.Waiting())
+		if w.Buffered() != 1000 {
+			t.Errorf("%d bytes are buffered, want 1000: a rejected frame must not be sent", w.Buffered())
 		}
 
 		done := make(chan error, 1)
@@ -142,8 +142,8 @@ func TestWriterFrameTooLarge(t *testing.T) {
 		if w.TryAppend(func(dst []byte) []byte { return append(dst, body(101)...) }) {
 			t.Error("TryAppend accepted a frame that is too large")
 		}
-		if w.Waiting() != 0 {
-			t.Errorf("%d bytes of the frame are buffered", w.Waiting())
+		if w.Buffered() != 0 {
+			t.Errorf("%d bytes of the frame are buffered", w.Buffered())
 		}
 		write(t, w, body(100))
 		if b, err := link.NewReader(peer, 100).Next(); err != nil || len(b) != 100 {
@@ -406,8 +406,8 @@ func TestWriterSources(t *testing.T) {
 		write(t, w, []byte("first"))
 		synctest.Wait()
 		long := body(200 << 10)
-		w.Enlist(&source{"a", 3, nil})
-		w.Enlist(&source{"b", 2, long})
+		w.AddSource(&source{"a", 3, nil})
+		w.AddSource(&source{"b", 2, long})
 		write(t, w, []byte("second"))
 		closed := make(chan error, 1)
 		go func() { closed <- w.Close(t.Context()) }()
@@ -429,7 +429,7 @@ func TestWriterFramesBetweenSources(t *testing.T) {
 	withWriter(t, link.WriterConfig{}, func(t *testing.T, w *link.Writer, p *pipe, peer net.Conn) {
 		long := body(40 << 10)
 		for range 100 {
-			w.Enlist(&source{"long", 3, long})
+			w.AddSource(&source{"long", 3, long})
 		}
 		r := link.NewReader(peer, maxFrame)
 		next := func() string {

@@ -15,7 +15,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // createAll creates a metric of each type.
-func createAll(p *metric.Part) (prometheus.Counter, prometheus.Gauge) {
+func createAll(p *metric.Subsystem) (prometheus.Counter, prometheus.Gauge) {
 	c, g := p.Counter("syncs", "Syncs."), p.Gauge("peers", "Peers.")
 	p.CounterVec("refused", "Refusals.", "reason").WithLabelValues("busy").Inc()
 	p.GaugeVec("consumers", "Consumers.", "stream").WithLabelValues("s").Add(2)
@@ -28,7 +28,7 @@ func TestNodesShareSeries(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
 	for _, network := range []string{"one", "one", "two"} {
-		p := metric.Of(reg, "part", network)
+		p := metric.New(reg, "part", network)
 		c, g := createAll(p)
 		c.Inc()
 		g.Add(3)
@@ -69,7 +69,7 @@ func TestNodesShareSeries(t *testing.T) {
 // Metrics work without a registerer, and a name collision is reported.
 func TestNameCollision(t *testing.T) {
 	t.Parallel()
-	p := metric.Of(nil, "part", "one")
+	p := metric.New(nil, "part", "one")
 	c, _ := createAll(p)
 	c.Inc()
 	if err := p.Err(); err != nil {
@@ -77,7 +77,7 @@ func TestNameCollision(t *testing.T) {
 	}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(prometheus.NewCounter(prometheus.CounterOpts{Name: "mosaik_part_syncs", Help: "Something else."}))
-	p = metric.Of(reg, "part", "one")
+	p = metric.New(reg, "part", "one")
 	c, _ = createAll(p)
 	c.Inc()
 	if err := p.Err(); err == nil || !strings.Contains(err.Error(), "mosaik_part_syncs") {
@@ -105,7 +105,7 @@ func TestSetAddAndRemove(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
 	set := func() *metric.Set[object] {
-		sub := metric.Of(reg, "things", "net")
+		sub := metric.New(reg, "things", "net")
 		s := metric.NewSet[object](sub, "name")
 		s.Counter("sent", "Sent.", func(x *object) *metric.Number { return &x.sent })
 		s.Gauge("open", "Open.", func(x *object) *metric.Number { return &x.open })
@@ -117,9 +117,9 @@ func TestSetAddAndRemove(t *testing.T) {
 	}
 	one, two := set(), set()
 	var a, b, other object
-	one.Add(metric.Thing{Name: "x", ID: "1"}, &a)
-	two.Add(metric.Thing{Name: "x", ID: "1"}, &b)
-	two.Add(metric.Thing{Name: "y", ID: "1"}, &other)
+	one.Add(metric.Key{Name: "x", ID: "1"}, &a)
+	two.Add(metric.Key{Name: "x", ID: "1"}, &b)
+	two.Add(metric.Key{Name: "y", ID: "1"}, &other)
 	a.sent.Add(2)
 	b.sent.Add(3)
 	b.open.Add(1)
@@ -150,19 +150,19 @@ func TestSetAddAndRemove(t *testing.T) {
 func TestSetMaxComputedAndExtraSeries(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
-	sub := metric.Of(reg, "things", "net")
+	sub := metric.New(reg, "things", "net")
 	s := metric.NewSet[object](sub, "name")
-	s.Largest("open", "Open.", func(x *object) *metric.Number { return &x.open })
-	s.Computed("twice", "Twice.", func(x *object) int { return 2 * int(x.open.Get()) })
+	s.MaxGauge("open", "Open.", func(x *object) *metric.Number { return &x.open })
+	s.GaugeFunc("twice", "Twice.", func(x *object) int { return 2 * int(x.open.Get()) })
 	count := s.Desc("count", "How many.", "kind")
-	s.Each = func(key metric.Thing, objects []*object, out chan<- prometheus.Metric) {
+	s.CollectExtra = func(key metric.Key, objects []*object, out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(count, prometheus.GaugeValue, float64(len(objects)), key.Name, key.ID, "all")
 	}
 	metric.Register(sub, s)
 	for _, open := range []int64{3, 5, 4} {
 		x := new(object)
 		x.open.Set(open)
-		s.Add(metric.Thing{Name: "x", ID: "1"}, x)
+		s.Add(metric.Key{Name: "x", ID: "1"}, x)
 	}
 	const want = `# HELP mosaik_things_count How many.
 # TYPE mosaik_things_count gauge

@@ -28,25 +28,25 @@ func (n *Number) Get() int64 { return n.v.Load() }
 //
 // An object costs only its numbers and a map entry, because the Prometheus metrics are created during a scrape.
 type Set[T any] struct {
-	subsystem  *Part
+	subsystem  *Subsystem
 	label      string
 	series     []series[T]
 	extraDescs []*prometheus.Desc
 
 	// CollectExtra, if not nil, emits the series declared with Desc for all objects of one key. Set it before the first
 	// Add.
-	Each func(key Thing, objects []*T, out chan<- prometheus.Metric)
+	CollectExtra func(key Key, objects []*T, out chan<- prometheus.Metric)
 
 	// OnRemove, if not nil, is called when the last object of a key is removed, so that the owner can delete related
 	// series. It must not use the set. Set it before the first Add.
-	Ended func(Thing)
+	OnRemove func(Key)
 
 	mu      sync.Mutex // guards the following field
-	objects map[*T]Thing
+	objects map[*T]Key
 }
 
 // Key identifies the object that a series describes.
-type Thing struct{ Name, ID string }
+type Key struct{ Name, ID string }
 
 // series is a metric that every object has.
 type series[T any] struct {
@@ -57,8 +57,8 @@ type series[T any] struct {
 }
 
 // NewSet returns a set without series. Its labels are label and label_id, for example stream and stream_id.
-func NewSet[T any](sub *Part, label string) *Set[T] {
-	return &Set[T]{subsystem: sub, label: label, objects: make(map[*T]Thing)}
+func NewSet[T any](sub *Subsystem, label string) *Set[T] {
+	return &Set[T]{subsystem: sub, label: label, objects: make(map[*T]Key)}
 }
 
 // Counter adds a counter. The values of objects with the same key are summed.
@@ -72,13 +72,13 @@ func (s *Set[T]) Gauge(name, help string, field func(*T) *Number) {
 }
 
 // MaxGauge adds a gauge that exports the maximum value of the objects with the same key.
-func (s *Set[T]) Largest(name, help string, field func(*T) *Number) {
+func (s *Set[T]) MaxGauge(name, help string, field func(*T) *Number) {
 	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, true, loadNumber(field)})
 }
 
 // GaugeFunc adds a gauge that is computed during a scrape. The values of objects with the same key are summed. value
 // must be safe for concurrent use, even after Remove.
-func (s *Set[T]) Computed(name, help string, value func(*T) int) {
+func (s *Set[T]) GaugeFunc(name, help string, value func(*T) int) {
 	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, false, func(x *T) int64 { return int64(value(x)) }})
 }
 
@@ -99,7 +99,7 @@ func (s *Set[T]) desc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 // Add exports the metrics of an object until Remove is called.
-func (s *Set[T]) Add(key Thing, obj *T) {
+func (s *Set[T]) Add(key Key, obj *T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.objects[obj] = key
@@ -111,7 +111,7 @@ func (s *Set[T]) Remove(obj *T) {
 	defer s.mu.Unlock()
 	key, ok := s.objects[obj]
 	delete(s.objects, obj)
-	if !ok || s.Ended == nil {
+	if !ok || s.OnRemove == nil {
 		return
 	}
 	for _, other := range s.objects {
@@ -119,7 +119,7 @@ func (s *Set[T]) Remove(obj *T) {
 			return
 		}
 	}
-	s.Ended(key)
+	s.OnRemove(key)
 }
 
 // Describe implements [prometheus.Collector].
@@ -135,7 +135,7 @@ func (s *Set[T]) Describe(out chan<- *prometheus.Desc) {
 // Collect implements [prometheus.Collector].
 func (s *Set[T]) Collect(out chan<- prometheus.Metric) {
 	s.mu.Lock()
-	byKey := make(map[Thing][]*T, len(s.objects))
+	byKey := make(map[Key][]*T, len(s.objects))
 	for obj, key := range s.objects {
 		byKey[key] = append(byKey[key], obj)
 	}
@@ -152,8 +152,8 @@ func (s *Set[T]) Collect(out chan<- prometheus.Metric) {
 			}
 			out <- prometheus.MustNewConstMetric(x.desc, x.kind, float64(value), key.Name, key.ID)
 		}
-		if s.Each != nil {
-			s.Each(key, objects, out)
+		if s.CollectExtra != nil {
+			s.CollectExtra(key, objects, out)
 		}
 	}
 }

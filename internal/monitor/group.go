@@ -141,7 +141,7 @@ func (v *view) memberFindings(g *Group, m *status.Member) (out []finding) {
 	case m.Answered && m.Online && g.Online && float64(m.Behind) > maxLagSeconds*g.Rate && m.Behind > 0:
 		why := "the leader applies " + formatRate(g.Rate) + " commands per second"
 		if g.Rate > 0 {
-			why += ", so the lag is " + humanize.Span(time.Duration(float64(m.Behind)/g.Rate*float64(time.Second)))
+			why += ", so the lag is " + humanize.Duration(time.Duration(float64(m.Behind)/g.Rate*float64(time.Second)))
 		}
 		if rtt := v.roundTrip(g, m); rtt != "" {
 			why += "; " + rtt
@@ -157,13 +157,13 @@ func (v *view) memberFindings(g *Group, m *status.Member) (out []finding) {
 	case !m.Answered && node == nil && !m.Reachable:
 		why := "it has left the network"
 		if !m.Seen.IsZero() {
-			why += ", and was last seen at " + humanize.Moment(m.Seen)
+			why += ", and was last seen at " + humanize.Timestamp(m.Seen)
 		}
 		add("member-gone", diagnose.Warn, 2*shortGrace, status.CodeMemberGone, who+", a member of "+group+", is gone", why)
 	}
 	if !m.Stalled.IsZero() && (m.Answered || m.Reachable) {
 		f := add("disk-stalled", diagnose.Error, 0, status.CodeDiskStalled, "the disk of "+who+" is stalled",
-			"since "+humanize.Moment(m.Stalled)+", in "+group)
+			"since "+humanize.Timestamp(m.Stalled)+", in "+group)
 		f.plural, f.resolved = "disks are stalled", "the disk of "+who+" has recovered"
 	}
 	return out

@@ -168,7 +168,7 @@ func (v *view) partitions() (out []finding) {
 		f := finding{subject: v.nodeName(v.Nodes[i].ID, ""), plural: "nodes are unreachable for other nodes", delay: shortGrace, resolveDelay: shortGrace}
 		f.Kind, f.Level, f.About, f.discriminator = "apart", diagnose.Warn, g.groupFinding, aboutNode(v.Nodes[i].ID)
 		f.Text = joinNames(g.names) + " cannot reach " + f.subject
-		v.setCause(&f, status.CodeUnreachable, "the connection has been down since "+humanize.Moment(g.since))
+		v.setCause(&f, status.CodeUnreachable, "the connection has been down since "+humanize.Timestamp(g.since))
 		out = append(out, f)
 	}
 	return out

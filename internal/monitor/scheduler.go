@@ -66,7 +66,7 @@ func (p *scheduler) refresh(now time.Time, own status.Node, exited func(*status.
 		}
 		t.peer = peer
 		if !peer.Lost.IsZero() {
-			why := reason.New(status.CodeUnreachable, "it has been unreachable since "+humanize.Moment(peer.Lost))
+			why := reason.New(status.CodeUnreachable, "it has been unreachable since "+humanize.Timestamp(peer.Lost))
 			if exited(&peer) {
 				why = ProcessExited
 			}

@@ -141,7 +141,7 @@ func (w *Watcher) run(ctx context.Context) {
 			}
 		}
 		if p.stateDue(now) {
-			s := analyzer.Update(p.round(now, w.node.Called))
+			s := analyzer.Update(p.round(now, w.node.NetworkName))
 			w.publish(s)
 			p.prioritize(now, analyzer.Urgent(s))
 		}

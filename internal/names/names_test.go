@@ -77,12 +77,12 @@ func TestTable(t *testing.T) {
 	// Peer churn does not evict the names of peers that are still present.
 	table = NewTable()
 	table.Set(a, "db1/prices")
-	table.Left(a)
+	table.MarkDeparted(a)
 	table.Set(a, "db1/prices") // the peer rejoins
 	for i := range 3 * maxTableSize {
 		p := id.PeerID{byte(i), byte(i >> 8), byte(i >> 16), 1}
 		table.Set(p, "x")
-		table.Left(p)
+		table.MarkDeparted(p)
 	}
 	if got := table.Name(a); got != "db1/prices" || len(table.names) != maxTableSize || len(table.departed) >= maxTableSize {
 		t.Errorf("the peer that stayed is called %q; %d names, %d of peers that left", got, len(table.names), len(table.departed))

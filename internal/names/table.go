@@ -42,7 +42,7 @@ func (t *Table) Set(p id.PeerID, name string) {
 }
 
 // MarkDeparted records that a peer has left the network. Its name remains until it is evicted.
-func (t *Table) Left(p id.PeerID) {
+func (t *Table) MarkDeparted(p id.PeerID) {
 	if t == nil {
 		return
 	}

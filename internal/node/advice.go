@@ -4,7 +4,7 @@ import "github.com/mosaik-go/mosaik/internal/transport"
 
 // DiscoveryAdvice returns what an operator should check if this node does not discover other running nodes by the
 // network name.
-func (n *Node) Apart() string {
+func (n *Node) DiscoveryAdvice() string {
 	const compare = "compare the network's name and secret (MOSAIK_SECRET) on both hosts"
 	switch n.Reach {
 	case transport.ReachHost:

@@ -39,7 +39,7 @@ type responseHeader struct {
 }
 
 // Backuper is a service that can write a backup of one of its groups.
-type Keeper interface {
+type Backuper interface {
 	Backup(ctx context.Context, what id.ID, w io.Writer) error
 }
 
@@ -93,7 +93,7 @@ func (n *Node) backup(q backupRequest, w io.Writer) error {
 	services := n.services
 	n.mu.Unlock()
 	for _, a := range services {
-		if k, ok := a.service.(Keeper); ok {
+		if k, ok := a.service.(Backuper); ok {
 			return k.Backup(context.Background(), q.Group, w)
 		}
 	}

@@ -17,7 +17,7 @@ type metrics struct {
 }
 
 func newMetrics(cfg *Config) (*metrics, error) {
-	part := metric.Of(cfg.Metrics, "node", metric.Label(cfg.Called, cfg.Network))
+	part := metric.New(cfg.Metrics, "node", metric.Label(cfg.NetworkName, cfg.Network))
 	m := &metrics{
 		info:   part.GaugeVec("info", "Always 1 for each node in the process. The labels hold its name, short id, reach and mosaik version.", "node", "node_id", "reach", "version"),
 		start:  part.Gauge("start_time_seconds", "Start time of the node in seconds since the Unix epoch. With several nodes in a process, the latest start."),

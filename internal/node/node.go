@@ -37,29 +37,29 @@ var ErrLastCopy = errors.New("groups: the last member that had the state has lef
 
 // Config configures a node. The options of package mosaik populate it.
 type Config struct {
-	Network   id.ID
-	Called    string       // name from which Network is derived; empty if unknown
-	Name      string       // display name of the node
-	Names     *names.Table // names of peers; if nil, Open creates a table
-	Key       ed25519.PrivateKey
-	Ephemeral bool // Key was generated for this node and is not stored
-	Reach     transport.Reach
-	Listen    []string
-	Advertise []string
-	Bootstrap []id.PeerAddr
-	Peers     []string // peer addresses without ids; nil if none were configured
-	Tags      []string
-	Secret    string
-	Storage   logstore.Store    // nil keeps the logs of groups in memory
-	Book      agent.AddressBook // if nil, peer addresses are saved only in a durable store
-	Logger    *slog.Logger      // must not be nil
-	LogQueue  *logqueue.Queue   // the queue that Logger writes to; may be nil
-	Metrics   prometheus.Registerer
-	Tracing   trace.TracerProvider // nil disables tracing
-	Discovery discovery.Config
+	Network     id.ID
+	NetworkName string       // name from which Network is derived; empty if unknown
+	Name        string       // display name of the node
+	Names       *names.Table // names of peers; if nil, Open creates a table
+	Key         ed25519.PrivateKey
+	Ephemeral   bool // Key was generated for this node and is not stored
+	Reach       transport.Reach
+	Listen      []string
+	Advertise   []string
+	Bootstrap   []id.PeerAddr
+	Peers       []string // peer addresses without ids; nil if none were configured
+	Tags        []string
+	Secret      string
+	Storage     logstore.Store    // nil keeps the logs of groups in memory
+	AddressBook agent.AddressBook // if nil, peer addresses are saved only in a durable store
+	Logger      *slog.Logger      // must not be nil
+	LogQueue    *logqueue.Queue   // the queue that Logger writes to; may be nil
+	Metrics     prometheus.Registerer
+	Tracing     trace.TracerProvider // nil disables tracing
+	Discovery   discovery.Config
 
 	// RawSecret is Secret before normalization. Nodes of earlier versions use this form in their proofs.
-	GivenSecret string
+	RawSecret string
 
 	TicketFiles []string // paths of files with tickets for the node's peer entry
 
@@ -70,8 +70,8 @@ type Config struct {
 
 	Heartbeat, DeadAfter time.Duration // for connections; zero means the transport's defaults
 
-	Memory transport.Memory // persists the node's incarnation; may be nil
-	Clock  func() time.Time // the wall clock; nil means time.Now
+	IncarnationStore transport.IncarnationStore // persists the node's incarnation; may be nil
+	Clock            func() time.Time           // the wall clock; nil means time.Now
 
 	// NewHost opens the transport. Package mosaik sets it to the libp2p host; test networks replace it.
 	NewHost func(transport.Config) (transport.Host, error)
@@ -89,7 +89,7 @@ type Config struct {
 	Unlisted bool
 	// Transient marks a short-lived command that dials peers and does not need to be dialed. The node leaves port 4001
 	// to long-running services and does not warn if it listens only on loopback. Unlisted implies Transient.
-	Passing bool
+	Transient bool
 	// ShutdownGrace limits how long Close waits for a graceful shutdown. The services share three quarters of it, and
 	// discovery gets the rest. Each service gets at least a tenth, even if earlier services have used up their share.
 	ShutdownGrace time.Duration
@@ -143,8 +143,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.Names == nil {
 		cfg.Names = names.NewTable()
 	}
-	cfg.Passing = cfg.Passing || cfg.Unlisted
-	if cfg.Passing && len(cfg.Listen) == 0 && cfg.Reach != transport.ReachHost {
+	cfg.Transient = cfg.Transient || cfg.Unlisted
+	if cfg.Transient && len(cfg.Listen) == 0 && cfg.Reach != transport.ReachHost {
 		cfg.Listen = []string{":0"}
 	}
 	m, err := newMetrics(&cfg)
@@ -155,39 +155,39 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{Config: cfg, metrics: m, statusLimiter: newStatusLimiter(), done: make(chan struct{})}
 	host, err := cfg.NewHost(transport.Config{
 		Network:     cfg.Network,
-		Called:      cfg.Called,
+		NetworkName: cfg.NetworkName,
 		Key:         cfg.Key,
 		Reach:       cfg.Reach,
 		Listen:      cfg.Listen,
 		Secret:      cfg.Secret,
-		GivenSecret: cfg.GivenSecret,
+		RawSecret:   cfg.RawSecret,
 		Names:       cfg.Names,
 		Logger:      cfg.Logger,
 		Metrics:     cfg.Metrics,
 
 		FormerSecrets: cfg.FormerSecrets,
 
-		Passing:            cfg.Passing,
+		Transient:          cfg.Transient,
 		WithoutRelaying:    cfg.WithoutRelaying,
 		WithoutPortMapping: cfg.WithoutPortMapping,
 
-		Heartbeat: cfg.Heartbeat,
-		DeadAfter: cfg.DeadAfter,
-		Advertise: cfg.Advertise,
-		Memory:    cfg.Memory,
-		Clock:     cfg.Clock,
+		Heartbeat:        cfg.Heartbeat,
+		DeadAfter:        cfg.DeadAfter,
+		Advertise:        cfg.Advertise,
+		IncarnationStore: cfg.IncarnationStore,
+		Clock:            cfg.Clock,
 	})
 	if err != nil {
 		cfg.LogQueue.Flush()
 		return nil, fmt.Errorf("mosaik: open transport: %w", err)
 	}
 	n.Host = host
-	n.Tracer = tracing.New(cfg.Tracing, metric.Label(cfg.Called, cfg.Network), cfg.Names.Describe(host.ID()), cfg.Logger)
+	n.Tracer = tracing.New(cfg.Tracing, metric.Label(cfg.NetworkName, cfg.Network), cfg.Names.Describe(host.ID()), cfg.Logger)
 	n.Disc, n.Agent, err = agent.Start[*discovery.Discovery](agent.Env{
 		Host:        host,
 		Key:         cfg.Key,
 		Network:     cfg.Network,
-		NetworkName: cfg.Called,
+		NetworkName: cfg.NetworkName,
 		Name:        cfg.Name,
 		Names:       cfg.Names,
 		Bootstrap:   cfg.Bootstrap,
@@ -196,8 +196,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		Registry:    cfg.Registry,
 		Sources:     cfg.Sources,
 		Unlisted:    cfg.Unlisted,
-		Transient:   cfg.Passing,
-		Book:        cfg.Book,
+		Transient:   cfg.Transient,
+		Book:        cfg.AddressBook,
 		Logger:      cfg.Logger,
 		Metrics:     cfg.Metrics,
 		Clock:       cfg.Clock,

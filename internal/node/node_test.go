@@ -138,7 +138,7 @@ func TestTransientNodesUseFreePorts(t *testing.T) {
 		var got []string
 		stop := errors.New("no host")
 		cfg := config(nil, nil)
-		cfg.Reach, cfg.Listen, cfg.Passing, cfg.Unlisted = transport.ReachLAN, c.listen, c.passing, c.unlisted
+		cfg.Reach, cfg.Listen, cfg.Transient, cfg.Unlisted = transport.ReachLAN, c.listen, c.passing, c.unlisted
 		cfg.NewHost = func(cfg transport.Config) (transport.Host, error) {
 			got = cfg.Listen
 			return nil, stop

@@ -85,7 +85,7 @@ func (n *Node) StatusOf(ctx context.Context, peer id.PeerID) (status.Node, error
 func StatusFailure(err error, timeout time.Duration) reason.Reason {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), link.CodeOf(err) == link.CodeTimeout:
-		return reason.New(status.CodeUnreachable, "timed out after "+humanize.Span(timeout))
+		return reason.New(status.CodeUnreachable, "timed out after "+humanize.Duration(timeout))
 	case errors.Is(err, transport.ErrUnreachable), errors.Is(err, transport.ErrNoAddress):
 		return reason.New(status.CodeUnreachable, "it is unreachable from this node")
 	case link.CodeOf(err) == link.CodeUnknownProtocol:
@@ -100,7 +100,7 @@ func StatusFailure(err error, timeout time.Duration) reason.Reason {
 }
 
 func (n *Node) requestStatus(ctx context.Context, peer id.PeerID) (st status.Node, err error) {
-	body, err := transport.Ask(ctx, n.Host, peer, protocolStatus, nil, maxStatusSize)
+	body, err := transport.Request(ctx, n.Host, peer, protocolStatus, nil, maxStatusSize)
 	if err != nil {
 		return st, err
 	}

@@ -12,7 +12,7 @@ import (
 // necessary. If ctx has no deadline, it times out after 10 s.
 func (n *Node) VersionOf(ctx context.Context, peer id.PeerID) (uint8, error) {
 	if peer == n.Host.ID() {
-		return transport.Spoken.Max, nil
+		return transport.SupportedVersions.Max, nil
 	}
 	// the peer never sees a stream that is aborted before its first byte
 	s, err := n.Host.Open(ctx, peer, protocolStatus)
@@ -20,5 +20,5 @@ func (n *Node) VersionOf(ctx context.Context, peer id.PeerID) (uint8, error) {
 		return 0, err
 	}
 	defer s.Abort(link.CodeCancelled)
-	return s.Speaks().Max, nil
+	return s.PeerVersions().Max, nil
 }

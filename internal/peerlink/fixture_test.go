@@ -85,7 +85,7 @@ func (w *fixture) serve(h transport.Host, shared bool) *service {
 	s.mu.Lock()
 	s.table = peerlink.Open(&s.mu, peerlink.Config[*handler]{
 		Frames: frames, Host: h, Logger: slog.New(slog.DiscardHandler), Protocol: protocol,
-		Shared: shared, Doubled: link.CodeUnneeded,
+		Shared: shared, DuplicateCode: link.CodeUnneeded,
 		Open: func(l *peerlink.Link) *handler {
 			s.events = append(s.events, fmt.Sprintf("up dialed=%v", l.Dialed))
 			l.Control(func(dst []byte) []byte { return append(dst, "hello"...) })
@@ -127,7 +127,7 @@ func (s *service) tick() (again bool) {
 	for _, p := range s.needs {
 		s.table.Need(p, now)
 	}
-	return s.table.Tend(now)
+	return s.table.Tick(now)
 }
 
 func (s *service) need(peers ...transport.Host) {
@@ -154,7 +154,7 @@ func (u *handler) Serve() error {
 	}
 }
 
-func (u *handler) Ended(cause error) { u.svc.events = append(u.svc.events, "down: "+cause.Error()) }
+func (u *handler) OnClose(cause error) { u.svc.events = append(u.svc.events, "down: "+cause.Error()) }
 
 func (s *service) linkTo(peer transport.Host) *handler {
 	s.mu.Lock()

@@ -31,7 +31,7 @@ type Frames struct {
 	MaxSent     int                     // maximum size of a sent frame, in bytes
 	MaxReceived int                     // maximum size of a received frame, in bytes
 	Buffer      int                     // size of the send buffer, in bytes; zero means link.DefaultBuffer
-	Gather      bool                    // see link.WriterConfig
+	Coalesce    bool                    // see link.WriterConfig
 	Ping        func(dst []byte) []byte // appends a ping
 }
 
@@ -54,12 +54,12 @@ func New(s transport.Stream, f Frames) *Link {
 	l := &Link{
 		Peer:   s.Peer(),
 		Stream: s,
-		Writer: link.NewWriter(s, link.WriterConfig{MaxFrame: f.MaxSent, Buffer: f.Buffer, Gather: f.Gather}),
+		Writer: link.NewWriter(s, link.WriterConfig{MaxFrame: f.MaxSent, Buffer: f.Buffer, Coalesce: f.Coalesce}),
 		In:     link.NewReader(s, f.MaxReceived),
 		Since:  time.Now(),
 		ping:   f.Ping,
 	}
-	l.In.LimitIdle(s, readTimeout)
+	l.In.SetIdleTimeout(s, readTimeout)
 	return l
 }
 
@@ -90,7 +90,7 @@ func (l *Link) Run(host transport.Host, log *slog.Logger, serve func() error) er
 
 // KeepAlive sends a ping if no frame was sent recently.
 func (l *Link) KeepAlive() {
-	if l.Quiet() > pingInterval {
+	if l.IdleTime() > pingInterval {
 		l.Control(l.ping)
 	}
 }

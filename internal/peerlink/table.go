@@ -29,16 +29,16 @@ var dialBackoff = backoff.Exponential(250*time.Millisecond, 15*time.Second)
 var ErrReplaced = errors.New("another link to the peer took over")
 
 // Handler is the service's handler for one link.
-type User interface {
+type Handler interface {
 	// Serve reads and handles frames until the link fails, and returns the error.
 	Serve() error
 
 	// OnClose is called with the service's lock held when the link has been removed from the table.
-	Ended(cause error)
+	OnClose(cause error)
 }
 
 // Config configures a table.
-type Config[U User] struct {
+type Config[U Handler] struct {
 	Frames
 	Host     transport.Host
 	Logger   *slog.Logger
@@ -47,8 +47,8 @@ type Config[U User] struct {
 	// Shared makes both peers use the same link, regardless of which peer dialed it. The node with the smaller id
 	// dials. The other node dials only if no link arrives within a second. If both dial simultaneously, the link of the
 	// smaller id wins. A dial that completes after the peer's link was accepted is dropped.
-	Shared  bool
-	Doubled link.Code
+	Shared        bool
+	DuplicateCode link.Code
 
 	// Open returns the handler of a new link. The service's lock is held.
 	Open func(*Link) U
@@ -60,7 +60,7 @@ type Config[U User] struct {
 
 // Table holds the links of a service. The service's lock, which is passed to [Open], guards the table: the
 // caller must hold it for all methods except Close.
-type Table[U User] struct {
+type Table[U Handler] struct {
 	cfg  Config[U]
 	lock sync.Locker
 
@@ -75,7 +75,7 @@ type Table[U User] struct {
 }
 
 // peer is a node to which a link is open, needed, or was recently needed.
-type peer[U User] struct {
+type peer[U Handler] struct {
 	id           id.PeerID
 	link         *Link // nil if there is no link
 	handler      U
@@ -93,7 +93,7 @@ type Failure struct {
 
 // Open returns a table, which the caller must close. If links are shared, the table registers itself as the host's
 // handler for the protocol.
-func Open[U User](lock sync.Locker, cfg Config[U]) *Table[U] {
+func Open[U Handler](lock sync.Locker, cfg Config[U]) *Table[U] {
 	t := &Table[U]{cfg: cfg, lock: lock, peers: make(map[id.PeerID]*peer[U])}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	if cfg.Shared {
@@ -175,7 +175,7 @@ func (t *Table[U]) Failure(peerID id.PeerID) (f Failure, ok bool) {
 
 // Tick sends pings, closes idle links and removes unneeded peers. Call it after Need and Keep for all needed peers,
 // with the same time. If it returns true, call it again in about a second.
-func (t *Table[U]) Tend(now time.Time) (again bool) {
+func (t *Table[U]) Tick(now time.Time) (again bool) {
 	for peerID, p := range t.peers {
 		switch {
 		case p.link != nil && now.Sub(p.neededAt) > idleTimeout:
@@ -210,7 +210,7 @@ func (t *Table[U]) Close(flush bool) {
 	t.unwatch()
 	t.cancel()
 	if t.cfg.Shared {
-		t.cfg.Host.Handle(t.cfg.Protocol, transport.Refuse)
+		t.cfg.Host.Handle(t.cfg.Protocol, transport.Reject)
 	}
 	for _, l := range links {
 		if flush {
@@ -314,10 +314,10 @@ func (t *Table[U]) admitLocked(p *peer[U], dialed bool) link.Code {
 	// both, the newer link wins, because the peer redials only when the older link is dead.
 	preferred := t.cfg.Host.ID().Compare(p.id) < 0 // links that this node dials win
 	if dialed || old.Dialed && preferred {
-		return t.cfg.Doubled
+		return t.cfg.DuplicateCode
 	}
 	p.drop(ErrReplaced)
-	old.Abort(t.cfg.Doubled)
+	old.Abort(t.cfg.DuplicateCode)
 	return 0
 }
 
@@ -326,7 +326,7 @@ func (p *peer[U]) drop(cause error) {
 	var none U
 	h := p.handler
 	p.link, p.handler = nil, none
-	h.Ended(cause)
+	h.OnClose(cause)
 }
 
 // recordFailure records a failed dial or a link that closed too early.

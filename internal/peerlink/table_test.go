@@ -245,7 +245,7 @@ func TestGetOmitsIdleLink(t *testing.T) {
 		s0.mu.Lock()
 		defer s0.mu.Unlock()
 		s0.needs = nil
-		s0.table.Tend(time.Now().Add(time.Minute))
+		s0.table.Tick(time.Now().Add(time.Minute))
 		if _, ok := s0.table.Get(h1.ID()); ok {
 			t.Error("the link is still there")
 		}

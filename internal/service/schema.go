@@ -34,7 +34,7 @@ func (p SchemaProtocol[S]) Request(ctx context.Context, host transport.Host, pee
 		}
 		return schema, p.NotFound
 	}
-	body, err := transport.Ask(ctx, host, peer, p.ID, key[:], p.MaxSize)
+	body, err := transport.Request(ctx, host, peer, p.ID, key[:], p.MaxSize)
 	if err != nil {
 		return schema, err
 	}
@@ -47,7 +47,7 @@ func (p SchemaProtocol[S]) Request(ctx context.Context, host transport.Host, pee
 
 // Serve handles one incoming request and closes the stream.
 func (p SchemaProtocol[S]) Serve(stream transport.Stream) {
-	transport.Answer(stream, func(key id.ID) []byte {
+	transport.Respond(stream, func(key id.ID) []byte {
 		schema, ok := p.Lookup(key)
 		if !ok {
 			return nil

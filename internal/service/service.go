@@ -94,7 +94,7 @@ func (r *Runtime) RunCheck(check func(context.Context) bool) {
 // StopServing replaces the handlers with a handler that rejects new streams. Open streams are not affected.
 func (r *Runtime) StopServing() {
 	for protocol := range r.handlers {
-		r.node.Host.Handle(protocol, transport.Refuse)
+		r.node.Host.Handle(protocol, transport.Reject)
 	}
 }
 

@@ -17,7 +17,7 @@ type Parent struct {
 
 const (
 	// MinParentSize is the minimum size of an encoded Parent, in bytes.
-	ParentMin = 16 + 8 + 1 + 1
+	MinParentSize = 16 + 8 + 1 + 1
 
 	// MaxBaggage is the size limit of the W3C header, in bytes. Larger baggage is not propagated.
 	MaxBaggage = 8192

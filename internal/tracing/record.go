@@ -43,11 +43,11 @@ func AddEvents(s trace.Span, events ...Event) {
 }
 
 // FinishedSpan describes a span that is recorded after it has finished.
-type Past struct {
+type FinishedSpan struct {
 	Parent     trace.SpanContext
 	Name       string
 	Kind       trace.SpanKind
-	Begin, End time.Time
+	Start, End time.Time
 	Events     []Event
 	Attributes []attribute.KeyValue
 }
@@ -61,7 +61,7 @@ const (
 // or exporter. If 4,096 spans are queued, further spans are dropped and their number is logged.
 //
 // A goroutine runs while spans are queued. It cannot exit while the exporter blocks.
-func (t *Tracer) Record(p Past) {
+func (t *Tracer) Record(p FinishedSpan) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.queued) >= maxQueuedSpans {
@@ -96,9 +96,9 @@ func (t *Tracer) run() {
 	}
 }
 
-func (t *Tracer) record(p *Past) {
+func (t *Tracer) record(p *FinishedSpan) {
 	ctx := trace.ContextWithSpanContext(context.Background(), p.Parent)
-	_, s := t.Start(ctx, p.Name, p.Kind, trace.WithTimestamp(p.Begin), trace.WithAttributes(p.Attributes...))
+	_, s := t.Start(ctx, p.Name, p.Kind, trace.WithTimestamp(p.Start), trace.WithAttributes(p.Attributes...))
 	AddEvents(s, p.Events...)
 	s.End(trace.WithTimestamp(p.End))
 }

@@ -28,7 +28,7 @@ type Tracer struct {
 	log    *slog.Logger
 
 	mu      sync.Mutex // guards all following fields
-	queued  []Past
+	queued  []FinishedSpan
 	dropped int           // number of dropped spans that have not been logged yet
 	drained chan struct{} // closed when the queue has drained; nil if the goroutine is not running
 }

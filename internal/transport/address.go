@@ -69,7 +69,7 @@ func IsService(text string) bool {
 func SplitAdvertised(text string) (host string, port int, err error) {
 	host, port, err = SplitHostPort(text)
 	if err == nil && port < 0 {
-		err = NoPort(host)
+		err = MissingPortError(host)
 	}
 	if err == nil {
 		err = checkDialable(host, port)
@@ -85,7 +85,7 @@ func SplitAdvertised(text string) (host string, port int, err error) {
 func LinkLocal(ip netip.Addr) bool { return ip.Is6() && ip.IsLinkLocalUnicast() }
 
 // RelaySuffix is the last component of a relayed address: <relay address>/p2p/<relay id>/p2p-circuit.
-const ThroughRelay = "/p2p-circuit"
+const RelaySuffix = "/p2p-circuit"
 
 // sharedAddressSpace is the range for carrier-grade NAT (RFC 6598). VPNs also use it.
 var sharedAddressSpace = netip.MustParsePrefix("100.64.0.0/10")
@@ -108,7 +108,7 @@ func checkDialable(host string, port int) error {
 }
 
 // MissingPortError returns the error for an address that lacks a required port.
-func NoPort(host string) error {
+func MissingPortError(host string) error {
 	if strings.Contains(host, ":") {
 		host = "[" + host + "]"
 	}

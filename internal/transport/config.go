@@ -16,15 +16,15 @@ import (
 
 // Config configures a [Host].
 type Config struct {
-	Network id.ID
-	Called  string // used in metrics; empty if unknown
-	Key     ed25519.PrivateKey
-	Reach   Reach
-	Listen  []string // multiaddrs or host:port pairs; empty means the default for Reach
-	Secret  string   // if not empty, peers must prove that they know it
+	Network     id.ID
+	NetworkName string // used in metrics; empty if unknown
+	Key         ed25519.PrivateKey
+	Reach       Reach
+	Listen      []string // multiaddrs or host:port pairs; empty means the default for Reach
+	Secret      string   // if not empty, peers must prove that they know it
 
 	// RawSecret is Secret before normalization. Nodes of earlier versions use this form.
-	GivenSecret string
+	RawSecret string
 
 	// FormerSecrets lists up to MaxFormerSecrets secrets that are also accepted during a secret rotation. If it
 	// contains [NoSecret], peers without a secret are accepted.
@@ -36,7 +36,7 @@ type Config struct {
 
 	// Transient means that no peer needs to dial the host, so it makes no relay reservations. With any reach, it can
 	// dial peers through their relays.
-	Passing bool
+	Transient bool
 
 	// WithoutRelaying stops the host from relaying connections for other peers. By default, a host with [ReachInternet]
 	// relays if it is publicly reachable.
@@ -44,10 +44,10 @@ type Config struct {
 	// WithoutPortMapping stops the host from requesting port mappings from a router.
 	WithoutPortMapping bool
 
-	Speaks Versions // for tests; zero means [SupportedVersions]
+	Versions Versions // for tests; zero means [SupportedVersions]
 
-	Memory Memory           // persists the incarnation; if nil, the host relies on its peers to remember it
-	Clock  func() time.Time // the wall clock; nil means time.Now
+	IncarnationStore IncarnationStore // persists the incarnation; if nil, the host relies on its peers to remember it
+	Clock            func() time.Time // the wall clock; nil means time.Now
 
 	Names   *names.Table // names of peers, for errors; if nil, errors show ids
 	Logger  *slog.Logger
@@ -60,7 +60,7 @@ type Config struct {
 }
 
 // MaxFormerSecrets is the maximum number of secrets that a host accepts in addition to its current secret.
-const FormerSecretsMost = 3
+const MaxFormerSecrets = 3
 
 // NoSecret is the secret of an open network. As a former secret it makes the host's secret optional.
 const NoSecret = ""
@@ -76,7 +76,7 @@ const (
 
 // HeartbeatTimings returns Heartbeat and DeadAfter with defaults applied. It fails if they leave too little time for a
 // ping and its response.
-func (c *Config) Beats() (every, dead time.Duration, err error) {
+func (c *Config) HeartbeatTimings() (every, dead time.Duration, err error) {
 	every, dead = c.Heartbeat, c.DeadAfter
 	if every == 0 {
 		every = DefaultHeartbeat

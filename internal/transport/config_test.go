@@ -52,7 +52,7 @@ func TestHeartbeatTimings(t *testing.T) {
 		{0, -time.Second, 0, 0},
 	} {
 		cfg := transport.Config{Heartbeat: c.heartbeat, DeadAfter: c.deadAfter}
-		every, dead, err := cfg.Beats()
+		every, dead, err := cfg.HeartbeatTimings()
 		if every != c.every || dead != c.dead || (err == nil) != (c.every != 0) {
 			t.Errorf("%v and %v: got %v, %v and %v", c.heartbeat, c.deadAfter, every, dead, err)
 		}

@@ -35,7 +35,7 @@ func IPOf(addr string) netip.Addr {
 // addresses unless there are no others.
 func DirectSites(addrs []string) (sites []Site) {
 	for _, a := range addrs {
-		if strings.Contains(a, ThroughRelay) {
+		if strings.Contains(a, RelaySuffix) {
 			continue
 		}
 		if i := slices.IndexFunc(sites, func(s Site) bool { return Endpoint(s[0]) == Endpoint(a) }); i >= 0 {

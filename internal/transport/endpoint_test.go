@@ -26,7 +26,7 @@ func TestEndpoint(t *testing.T) {
 func TestDirectSites(t *testing.T) {
 	t.Parallel()
 	const tcp, quic, six = "/ip4/10.0.0.5/tcp/4001", "/ip4/10.0.0.5/udp/4001/quic-v1", "/ip6/fd00::5/tcp/4001"
-	got := transport.DirectSites([]string{"/ip4/127.0.0.1/tcp/4001", tcp, six, "/ip4/10.0.0.9/tcp/4001/p2p/relay" + transport.ThroughRelay, quic})
+	got := transport.DirectSites([]string{"/ip4/127.0.0.1/tcp/4001", tcp, six, "/ip4/10.0.0.9/tcp/4001/p2p/relay" + transport.RelaySuffix, quic})
 	if want := []transport.Site{{tcp, quic}, {six}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -18,7 +18,7 @@ const maxIncarnation Incarnation = 1 << 49
 
 // SilentForever is the silence reported for an incarnation that is known to have exited. It is longer than the uptime
 // of any other incarnation.
-const Over = 100 * 365 * 24 * time.Hour
+const SilentForever = 100 * 365 * 24 * time.Hour
 
 // Rate limit for raises that peers cause. Correct peers cause one raise for each earlier incarnation that was higher.
 const (
@@ -27,15 +27,15 @@ const (
 )
 
 // IncarnationStore persists the last incarnation of a node across restarts.
-type Memory interface {
+type IncarnationStore interface {
 	Load() (Incarnation, error) // returns zero if no incarnation is stored
 	Save(Incarnation) error
 }
 
 // IncarnationCounter holds the incarnation of a running host. All methods are safe for concurrent use.
-type Life struct {
+type IncarnationCounter struct {
 	startedAt time.Time // start of this run, with a monotonic clock reading
-	store     Memory
+	store     IncarnationStore
 	log       *slog.Logger
 
 	// mu guards the following fields.
@@ -45,14 +45,14 @@ type Life struct {
 }
 
 // NewIncarnationCounter returns a counter that starts above the last incarnation in the configured store.
-func NewLife(cfg *Config, log *slog.Logger) *Life {
+func NewIncarnationCounter(cfg *Config, log *slog.Logger) *IncarnationCounter {
 	clock := cfg.Clock
 	if clock == nil {
 		clock = time.Now
 	}
-	l := &Life{
+	l := &IncarnationCounter{
 		startedAt: time.Now(),
-		store:     cfg.Memory,
+		store:     cfg.IncarnationStore,
 		log:       log,
 		current:   min(max(Incarnation(clock().UnixMilli()), 1), maxIncarnation),
 		limiter:   rate.NewLimiter(rate.Every(raiseInterval), raiseBurst),
@@ -69,7 +69,7 @@ func NewLife(cfg *Config, log *slog.Logger) *Life {
 }
 
 // Incarnation returns the current incarnation.
-func (l *Life) Incarnation() Incarnation {
+func (l *IncarnationCounter) Incarnation() Incarnation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.current
@@ -82,7 +82,7 @@ func (l *Life) Incarnation() Incarnation {
 // If it was heard from later, another node is running with the same key. Exceed then returns duplicate and keeps the
 // current incarnation, so two live nodes never outbid each other. The result is the same if known exceeds
 // maxIncarnation or the rate limit is reached.
-func (l *Life) Outlive(known Incarnation, silence time.Duration) (raised, duplicate bool) {
+func (l *IncarnationCounter) Exceed(known Incarnation, silence time.Duration) (raised, duplicate bool) {
 	l.mu.Lock()
 	before := l.current
 	switch {
@@ -102,14 +102,14 @@ func (l *Life) Outlive(known Incarnation, silence time.Duration) (raised, duplic
 	return true, false
 }
 
-func (l *Life) save() error {
+func (l *IncarnationCounter) save() error {
 	if l.store == nil {
 		return nil
 	}
 	return l.store.Save(l.current)
 }
 
-func (l *Life) warnIfUnsaved(err error) {
+func (l *IncarnationCounter) warnIfUnsaved(err error) {
 	if err != nil {
 		l.log.Warn("failed to save the incarnation; after a restart the node relies on peers to report it", "err", err)
 	}

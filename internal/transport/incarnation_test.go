@@ -29,8 +29,8 @@ func TestIncarnationCounter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		now := transport.Incarnation(time.Now().UnixMilli())
-		newCounter := func(m transport.Memory, clock time.Time) *transport.Life {
-			return transport.NewLife(&transport.Config{Memory: m, Clock: func() time.Time { return clock }}, slog.New(slog.DiscardHandler))
+		newCounter := func(m transport.IncarnationStore, clock time.Time) *transport.IncarnationCounter {
+			return transport.NewIncarnationCounter(&transport.Config{IncarnationStore: m, Clock: func() time.Time { return clock }}, slog.New(slog.DiscardHandler))
 		}
 		for _, c := range []struct {
 			last  transport.Incarnation
@@ -66,13 +66,13 @@ func TestIncarnationCounter(t *testing.T) {
 			{"another earlier run", now + 100, time.Hour, true, false, now + 101},
 			{"above the maximum", 1 << 62, time.Hour, false, true, now + 101},
 		} {
-			raised, duplicate := l.Outlive(c.known, c.quiet)
+			raised, duplicate := l.Exceed(c.known, c.quiet)
 			if raised != c.raised || duplicate != c.rival || l.Incarnation() != c.after || m.last != c.after {
 				t.Errorf("%s: raised %v, duplicate %v, now %d, saved %d", c.name, raised, duplicate, l.Incarnation(), m.last)
 			}
 		}
 		for range 100 { // false reports are rate limited
-			l.Outlive(l.Incarnation()+1, time.Hour)
+			l.Exceed(l.Incarnation()+1, time.Hour)
 		}
 		if got := l.Incarnation(); got > now+150 {
 			t.Errorf("raised by %d after 100 false reports", got-now)

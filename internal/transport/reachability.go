@@ -3,7 +3,7 @@ package transport
 import "github.com/mosaik-go/mosaik/id"
 
 // Reachability describes whether and how peers can reach a host.
-type Outlook struct {
+type Reachability struct {
 	Reach Reach // the host's reach; the other fields are set only for [ReachInternet]
 
 	// Known reports whether peers have tried to dial the host. Open reports whether they succeeded at every address at
@@ -11,7 +11,7 @@ type Outlook struct {
 	Known, Open bool
 	// Observed lists the IP addresses at which peers observe the host, public addresses first. If Open is set, it lists
 	// the addresses and ports at which peers could dial the host.
-	At []string
+	Observed []string
 	// Private reports whether all observed addresses are private, and therefore unusable from other networks.
 	Private bool
 	// Translated reports whether an observed address belongs to a NAT instead of this host.

@@ -18,7 +18,7 @@ const (
 
 // Request sends a request to a peer on a new stream and returns the response, which may have at most limit bytes. It
 // times out after 10 seconds.
-func Ask(ctx context.Context, h Host, peer id.PeerID, protocol string, request []byte, limit int) ([]byte, error) {
+func Request(ctx context.Context, h Host, peer id.PeerID, protocol string, request []byte, limit int) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	s, err := h.Open(ctx, peer, protocol)
@@ -48,7 +48,7 @@ func Ask(ctx context.Context, h Host, peer id.PeerID, protocol string, request [
 }
 
 // Respond serves a [Request] whose body is an id. It writes the result of handle as the response.
-func Answer(s Stream, handle func(id.ID) []byte) {
+func Respond(s Stream, handle func(id.ID) []byte) {
 	deadline := time.Now().Add(respondTimeout)
 	s.SetReadDeadline(deadline)
 	s.SetWriteDeadline(deadline)

@@ -38,12 +38,12 @@ type Stream interface {
 	Protocol() string
 	Transport() string        // "tcp", "quic" or "sim"
 	Incarnation() Incarnation // the peer's incarnation
-	Speaks() Versions         // the protocol versions that the peer supports
+	PeerVersions() Versions   // the protocol versions that the peer supports
 }
 
 // Reject is a handler that aborts streams with [link.CodeShutdown]. A service installs it when it closes, so that peers
 // that have not seen the node's departure yet do not conclude that the protocol is unsupported.
-func Refuse(s Stream) { s.Abort(link.CodeShutdown) }
+func Reject(s Stream) { s.Abort(link.CodeShutdown) }
 
 // Host is a node's network endpoint. All methods are safe for concurrent use.
 type Host interface {
@@ -57,13 +57,13 @@ type Host interface {
 	// ExceedIncarnation reports another incarnation of this host's identity, which has been silent for the given time.
 	// If it belongs to an earlier run, the host raises its incarnation above it. The result is false if it belongs to a
 	// live duplicate; see [IncarnationCounter.Exceed].
-	Outlive(known Incarnation, silence time.Duration) bool
+	ExceedIncarnation(known Incarnation, silence time.Duration) bool
 
 	// Addr returns the node's id and the addresses that peers can currently dial.
 	Addr() id.PeerAddr
 
 	// Reachability reports whether and how peers can reach the host.
-	Outlook() Outlook
+	Reachability() Reachability
 
 	// AddrsChanged returns a channel with capacity one that receives a value when the addresses change.
 	AddrsChanged() <-chan struct{}
@@ -117,7 +117,7 @@ type Host interface {
 	// ReportExit informs the host that the process of the peer's incarnation has exited. The host emits [PeerExited]
 	// and soon closes the connections of that incarnation with [link.CodeProcessEnded]. It leaves TCP connections to
 	// the operating system, which closes them.
-	Ended(peer id.PeerID, life Incarnation)
+	ReportExit(peer id.PeerID, life Incarnation)
 
 	// Supersede records an incarnation of the peer that has been silent for the given time. Until Forget is called, the
 	// host closes connections and rejects hellos of lower incarnations with [link.CodeSupplanted]. If silence is
@@ -175,12 +175,12 @@ const (
 	// Disconnected reports that the last usable connection to the peer has closed.
 	Disconnected
 	// Rejected reports that either side rejected the other during the hello.
-	Refused
+	Rejected
 	// DuplicateIdentity reports that another live node uses this node's private key.
 	DuplicateIdentity
 	// IncarnationRaised reports that this host has raised its incarnation.
 	IncarnationRaised
 	// PeerExited reports that the process of the peer's incarnation has exited; see [Host].ReportExit. It precedes any
 	// resulting Disconnected event.
-	PeerEnded
+	PeerExited
 )

@@ -19,7 +19,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var Spoken = Versions{Min: 1, Max: 5}
+var SupportedVersions = Versions{Min: 1, Max: 5}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -61,7 +61,7 @@ func (v Versions) String() string {
 }
 
 // Negotiate returns the latest version that both sides support, or the error with which to reject the peer.
-func (v Versions) Meet(theirs Versions) (common uint8, err *link.CloseError) {
+func (v Versions) Negotiate(theirs Versions) (common uint8, err *link.CloseError) {
 	common = min(v.Max, theirs.Max)
 	if common < v.Min || common < theirs.Min || theirs.Min > theirs.Max {
 		return 0, &link.CloseError{Code: link.CodeIncompatibleVersion, Detail: v.mismatchDetail(theirs)}
@@ -71,7 +71,7 @@ func (v Versions) Meet(theirs Versions) (common uint8, err *link.CloseError) {
 
 // UnknownProtocolError returns the error for a stream that the peer rejected as an unknown protocol. The error has a
 // detail if the peer's version is too old for the protocol, and none if the service is just not running there.
-func (v Versions) Unknown(protocol string, theirs Versions) *link.CloseError {
+func (v Versions) UnknownProtocolError(protocol string, theirs Versions) *link.CloseError {
 	err := &link.CloseError{Code: link.CodeUnknownProtocol, Remote: true}
 	if Protocols[protocol] > theirs.Max {
 		err.Detail = v.mismatchDetail(theirs)

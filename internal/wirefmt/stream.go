@@ -9,7 +9,7 @@ import (
 )
 
 // chunkSize is the number of bytes that [Write] and [Read] buffer, unless a single field is larger.
-const pieceSize = 64 << 10
+const chunkSize = 64 << 10
 
 // stream is the destination or source of a message that is processed in chunks.
 type stream struct {
@@ -17,7 +17,7 @@ type stream struct {
 	size int64 // bytes written
 
 	from  io.Reader
-	piece []byte // the current chunk; Cursor.b is its unread suffix
+	chunk []byte // the current chunk; Cursor.b is its unread suffix
 	err   error  // error of from; io.EOF and io.ErrUnexpectedEOF mean that the input is exhausted
 }
 
@@ -49,7 +49,7 @@ func Each[T any](c *Cursor, n int, all iter.Seq[T], each func(*T, *Cursor), add 
 	if c.writes {
 		for x = range all {
 			each(&x, c)
-			if c.stream != nil && len(c.b) >= pieceSize {
+			if c.stream != nil && len(c.b) >= chunkSize {
 				c.flush()
 			}
 			if c.err != nil {
@@ -78,14 +78,14 @@ func (c *Cursor) flush() {
 }
 
 // fill reads from the stream until n bytes are buffered, and reports whether it succeeded.
-func (c *Cursor) more(n int) bool {
+func (c *Cursor) fill(n int) bool {
 	s := c.stream
 	if s == nil || len(c.b) >= n || s.err != nil || c.err != nil {
 		return len(c.b) >= n
 	}
-	s.piece = slices.Grow(append(s.piece[:0], c.b...), max(n, pieceSize)-len(c.b))
+	s.chunk = slices.Grow(append(s.chunk[:0], c.b...), max(n, chunkSize)-len(c.b))
 	var k int
-	k, s.err = io.ReadAtLeast(s.from, s.piece[len(c.b):cap(s.piece)], n-len(c.b))
-	c.b = s.piece[:len(c.b)+k]
+	k, s.err = io.ReadAtLeast(s.from, s.chunk[len(c.b):cap(s.chunk)], n-len(c.b))
+	c.b = s.chunk[:len(c.b)+k]
 	return len(c.b) >= n
 }

@@ -29,7 +29,7 @@ func (m *names) Fields(c *wirefmt.Cursor) {
 }
 
 // largeMessage returns a message that spans many chunks and has a field larger than a chunk.
-func many() *names {
+func largeMessage() *names {
 	m := &names{title: "many"}
 	for i := range 30_000 {
 		m.list = append(m.list, strings.Repeat("x", i%300))
@@ -39,9 +39,9 @@ func many() *names {
 }
 
 // Write produces the same bytes as Append, and Read decodes them regardless of how they are split across reads.
-func TestPieces(t *testing.T) {
+func TestChunkedRoundTrip(t *testing.T) {
 	t.Parallel()
-	m, largest := many(), 0
+	m, largest := largeMessage(), 0
 	whole := wirefmt.Append(nil, m)
 	var out bytes.Buffer
 	n, err := wirefmt.Write(writerFunc(func(p []byte) (int, error) {
@@ -72,9 +72,9 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 // I/O and decoding errors are reported, and processing stops at the first error.
-func TestPiecesFail(t *testing.T) {
+func TestChunkedErrors(t *testing.T) {
 	t.Parallel()
-	m, broken, calls := many(), errors.New("broken"), 0
+	m, broken, calls := largeMessage(), errors.New("broken"), 0
 	n, err := wirefmt.Write(writerFunc(func(p []byte) (int, error) {
 		if calls++; calls == 3 {
 			return 5, broken

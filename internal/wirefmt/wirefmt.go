@@ -96,7 +96,7 @@ func (c *Cursor) End() error {
 }
 
 // Remaining returns the number of unread bytes.
-func (c *Cursor) Left() int {
+func (c *Cursor) Remaining() int {
 	if c.writes {
 		return 0
 	}
@@ -126,7 +126,7 @@ func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](c *Cursor, v *T) {
 		c.b = binary.AppendUvarint(c.b, uint64(*v))
 		return
 	}
-	if x := c.number(); uint64(T(x)) == x {
+	if x := c.readUvarint(); uint64(T(x)) == x {
 		*v = T(x)
 	} else {
 		c.Fail("the number %d is too large", x)
@@ -134,12 +134,12 @@ func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](c *Cursor, v *T) {
 }
 
 // Int encodes or decodes an integer from 0 to limit.
-func Int[T ~int | ~int64](c *Cursor, v *T, most T) {
+func Int[T ~int | ~int64](c *Cursor, v *T, limit T) {
 	x := uint64(*v)
 	if Uint(c, &x); c.writes {
 		return
 	}
-	if x > uint64(most) {
+	if x > uint64(limit) {
 		c.Fail("the number %d is too large", x)
 		return
 	}
@@ -147,14 +147,14 @@ func Int[T ~int | ~int64](c *Cursor, v *T, most T) {
 }
 
 // readUvarint decodes a varint and rejects overlong encodings.
-func (c *Cursor) number() uint64 {
+func (c *Cursor) readUvarint() uint64 {
 	if len(c.b) > 0 && c.b[0] < 0x80 {
 		x := uint64(c.b[0])
 		c.b = c.b[1:]
 		return x
 	}
 	if c.stream != nil {
-		c.more(binary.MaxVarintLen64)
+		c.fill(binary.MaxVarintLen64)
 	}
 	x, n := binary.Uvarint(c.b)
 	if n <= 0 || n > 1 && c.b[n-1] == 0 {
@@ -169,7 +169,7 @@ func (c *Cursor) number() uint64 {
 func Byte[T ~uint8](c *Cursor, v *T) {
 	if c.writes {
 		c.b = append(c.b, byte(*v))
-	} else if x := c.take(1); x != nil {
+	} else if x := c.next(1); x != nil {
 		*v = T(x[0])
 	}
 }
@@ -178,7 +178,7 @@ func Byte[T ~uint8](c *Cursor, v *T) {
 func (c *Cursor) Fixed64(v *uint64) {
 	if c.writes {
 		c.b = binary.BigEndian.AppendUint64(c.b, *v)
-	} else if x := c.take(8); x != nil {
+	} else if x := c.next(8); x != nil {
 		*v = binary.BigEndian.Uint64(x)
 	}
 }
@@ -187,7 +187,7 @@ func (c *Cursor) Fixed64(v *uint64) {
 func (c *Cursor) Fixed32(v *uint32) {
 	if c.writes {
 		c.b = binary.BigEndian.AppendUint32(c.b, *v)
-	} else if x := c.take(4); x != nil {
+	} else if x := c.next(4); x != nil {
 		*v = binary.BigEndian.Uint32(x)
 	}
 }
@@ -200,7 +200,7 @@ func (c *Cursor) Bool(v *bool) {
 			x = 1
 		}
 		c.b = append(c.b, x)
-	} else if x := c.take(1); x != nil {
+	} else if x := c.next(1); x != nil {
 		if *v = x[0] == 1; x[0] > 1 {
 			c.Fail("%d is neither true nor false", x[0])
 		}
@@ -212,26 +212,26 @@ func (c *Cursor) Array(v []byte) {
 	if c.writes {
 		c.b = append(c.b, v...)
 	} else {
-		copy(v, c.take(len(v)))
+		copy(v, c.next(len(v)))
 	}
 }
 
 // Text encodes or decodes a string of at most limit bytes.
-func (c *Cursor) Text(v *string, most int) {
+func (c *Cursor) Text(v *string, limit int) {
 	if c.writes {
 		c.b = append(binary.AppendUvarint(c.b, uint64(len(*v))), *v...)
 		return
 	}
-	*v = string(c.take(c.length(most, 1)))
+	*v = string(c.next(c.readLength(limit, 1)))
 }
 
 // Bytes encodes or decodes a byte slice of at most limit bytes. The decoded slice is a copy.
-func (c *Cursor) Bytes(v *[]byte, most int) {
+func (c *Cursor) Bytes(v *[]byte, limit int) {
 	if c.writes {
 		c.b = append(binary.AppendUvarint(c.b, uint64(len(*v))), *v...)
 		return
 	}
-	*v = bytes.Clone(c.take(c.length(most, 1)))
+	*v = bytes.Clone(c.next(c.readLength(limit, 1)))
 }
 
 // Part encodes or decodes a byte slice. The decoded slice aliases the input; see [Cursor.CloneInput].
@@ -240,11 +240,11 @@ func (c *Cursor) Part(v *[]byte) {
 		c.b = append(binary.AppendUvarint(c.b, uint64(len(*v))), *v...)
 		return
 	}
-	*v = c.take(c.length(math.MaxInt, 1))
+	*v = c.next(c.readLength(math.MaxInt, 1))
 }
 
 // CloneInput replaces the remaining input with a copy, so that the message can retain slices of it.
-func (c *Cursor) Own() {
+func (c *Cursor) CloneInput() {
 	if !c.writes {
 		c.b = bytes.Clone(c.b)
 	}
@@ -261,8 +261,8 @@ func (c *Cursor) Rest(v *[]byte) {
 
 // List encodes or decodes a list of at most limit elements. size is the minimum encoded size of an element and must not
 // be zero.
-func List[T any](c *Cursor, v *[]T, most, size int, each func(*T, *Cursor)) {
-	n := c.Length(len(*v), most, size)
+func List[T any](c *Cursor, v *[]T, limit, size int, each func(*T, *Cursor)) {
+	n := c.Length(len(*v), limit, size)
 	if !c.writes {
 		*v = nil
 		if n > 0 {
@@ -288,18 +288,18 @@ func Ascending[T any](c *Cursor, list []T, compare func(a, b T) int) {
 
 // Length encodes or decodes the length of a list, for cases that [List] does not cover. When encoding, it writes and
 // returns n. When decoding, it returns the length after the same checks as in List.
-func (c *Cursor) Length(n, most, size int) int {
+func (c *Cursor) Length(n, limit, size int) int {
 	if c.writes {
 		c.b = binary.AppendUvarint(c.b, uint64(n))
 		return n
 	}
-	return c.length(most, size)
+	return c.readLength(limit, size)
 }
 
 // readLength decodes and validates the length of a sequence whose elements have at least size bytes.
-func (c *Cursor) length(most, size int) int {
-	n := c.number()
-	if n > uint64(most) || n > uint64(len(c.b)/size) && c.stream == nil {
+func (c *Cursor) readLength(limit, size int) int {
+	n := c.readUvarint()
+	if n > uint64(limit) || n > uint64(len(c.b)/size) && c.stream == nil {
 		c.Fail("a length of %d", n)
 		return 0
 	}
@@ -307,8 +307,8 @@ func (c *Cursor) length(most, size int) int {
 }
 
 // next consumes n bytes. It fails and returns nil if the input is too short.
-func (c *Cursor) take(n int) []byte {
-	if n > len(c.b) && !c.more(n) {
+func (c *Cursor) next(n int) []byte {
+	if n > len(c.b) && !c.fill(n) {
 		c.Fail("%d bytes too few", n-len(c.b))
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-type all struct {
+type allFields struct {
 	Small  uint8
 	Middle uint32
 	Large  uint64
@@ -22,7 +22,7 @@ type all struct {
 	Rest   []byte
 }
 
-func (m *all) Fields(c *wirefmt.Cursor) {
+func (m *allFields) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &m.Small)
 	wirefmt.Uint(c, &m.Middle)
 	wirefmt.Uint(c, &m.Large)
@@ -37,23 +37,23 @@ func (m *all) Fields(c *wirefmt.Cursor) {
 // A message survives a round trip, and every truncated encoding is rejected.
 func TestFields(t *testing.T) {
 	t.Parallel()
-	m := all{200, 1 << 30, 1 << 60, 7, true, [3]byte{1, 2, 3}, "name", []uint32{1, 300}, []byte("rest")}
+	m := allFields{200, 1 << 30, 1 << 60, 7, true, [3]byte{1, 2, 3}, "name", []uint32{1, 300}, []byte("rest")}
 	body := wirefmt.Append([]byte("before"), &m)[len("before"):]
-	var got all
+	var got allFields
 	if err := wirefmt.Decode(body, &got); err != nil || !reflect.DeepEqual(got, m) {
 		t.Errorf("%+v is read as %+v, %v", m, got, err)
 	}
 	for n := range len(body) - len(m.Rest) {
-		if err := wirefmt.Decode(body[:n], new(all)); !errors.Is(err, wirefmt.ErrMalformed) {
+		if err := wirefmt.Decode(body[:n], new(allFields)); !errors.Is(err, wirefmt.ErrMalformed) {
 			t.Errorf("the first %d bytes: %v", n, err)
 		}
 	}
 }
 
 // messageFunc adapts a function to wirefmt.Message.
-type one func(*wirefmt.Cursor)
+type messageFunc func(*wirefmt.Cursor)
 
-func (f one) Fields(c *wirefmt.Cursor) { f(c) }
+func (f messageFunc) Fields(c *wirefmt.Cursor) { f(c) }
 
 func TestMalformed(t *testing.T) {
 	t.Parallel()
@@ -61,16 +61,16 @@ func TestMalformed(t *testing.T) {
 	var is bool
 	var text string
 	var list []uint64
-	var most int64
+	var limit int64
 	number := func(v *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, v) }
 	for _, c := range []struct {
 		name, body string
-		read       one
+		read       messageFunc
 		want       string
 	}{
 		{"too large", "\x80\x02", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "256 is too large"},
-		{"above its limit", "\x0b", func(c *wirefmt.Cursor) { wirefmt.Int(c, &most, 10) }, "11 is too large"},
-		{"negative", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", func(c *wirefmt.Cursor) { wirefmt.Int(c, &most, 1<<62) }, "is too large"},
+		{"above its limit", "\x0b", func(c *wirefmt.Cursor) { wirefmt.Int(c, &limit, 10) }, "11 is too large"},
+		{"negative", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", func(c *wirefmt.Cursor) { wirefmt.Int(c, &limit, 1<<62) }, "is too large"},
 		{"out of order", "\x02\x05\x05", func(c *wirefmt.Cursor) {
 			wirefmt.List(c, &list, 2, 1, number)
 			wirefmt.Ascending(c, list, cmp.Compare[uint64])
@@ -94,7 +94,7 @@ func TestMalformed(t *testing.T) {
 
 // Using a cursor directly does not allocate.
 func TestAllocations(t *testing.T) {
-	m := all{Large: 5}
+	m := allFields{Large: 5}
 	buf := make([]byte, 0, 64)
 	if n := testing.AllocsPerRun(100, func() {
 		c := wirefmt.To(buf)

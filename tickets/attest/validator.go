@@ -142,15 +142,15 @@ func (v *validator) current(p *Proof, now time.Time) error {
 	switch {
 	case age < -maxAhead:
 		return &tickets.NotYetError{At: p.Issued.Add(-maxAhead),
-			Err: fmt.Errorf("the ticket was issued at %s, in %s: the clock of the peer or of this node is wrong", stamp(p.Issued), humanize.Span(-age))}
+			Err: fmt.Errorf("the ticket was issued at %s, in %s: the clock of the peer or of this node is wrong", stamp(p.Issued), humanize.Duration(-age))}
 	case v.maxAge > 0 && age > v.maxAge:
-		return fmt.Errorf("the ticket was issued %s ago, want at most %s", humanize.Span(age), humanize.Span(v.maxAge))
+		return fmt.Errorf("the ticket was issued %s ago, want at most %s", humanize.Duration(age), humanize.Duration(v.maxAge))
 	case !v.notBefore.IsZero() && p.Issued.Before(v.notBefore):
 		return fmt.Errorf("the ticket was issued at %s, want %s or later", stamp(p.Issued), stamp(v.notBefore))
 	case v.maxLifetime > 0 && life > v.maxLifetime:
-		return fmt.Errorf("the ticket is valid for %s, want at most %s", humanize.Span(life), humanize.Span(v.maxLifetime))
+		return fmt.Errorf("the ticket is valid for %s, want at most %s", humanize.Duration(life), humanize.Duration(v.maxLifetime))
 	case !now.Before(p.Expires):
-		return fmt.Errorf("the ticket expired at %s, %s ago", stamp(p.Expires), humanize.Span(now.Sub(p.Expires)))
+		return fmt.Errorf("the ticket expired at %s, %s ago", stamp(p.Expires), humanize.Duration(now.Sub(p.Expires)))
 	}
 	return nil
 }

@@ -238,7 +238,7 @@ func list(texts []string) string {
 
 // current checks the times of the token.
 func (v *validator) current(t *Token, now time.Time) error {
-	until := func(at time.Time) string { return humanize.Span(at.Sub(now).Abs()) }
+	until := func(at time.Time) string { return humanize.Duration(at.Sub(now).Abs()) }
 	if begin := t.NotBefore; now.Add(v.leeway).Before(begin) {
 		return &tickets.NotYetError{At: begin.Add(-v.leeway),
 			Err: fmt.Errorf("nbf is %s, in %s: the token is not valid yet", stamp(begin), until(begin))}
@@ -259,7 +259,7 @@ func (v *validator) current(t *Token, now time.Time) error {
 			begin = now.Add(v.leeway)
 		}
 		if life := t.Expires.Sub(begin); life > v.maxLifetime {
-			return fmt.Errorf("exp is %s after the token was issued, want at most %s", humanize.Span(life), humanize.Span(v.maxLifetime))
+			return fmt.Errorf("exp is %s after the token was issued, want at most %s", humanize.Duration(life), humanize.Duration(v.maxLifetime))
 		}
 	}
 	if v.maxAge > 0 {
@@ -267,7 +267,7 @@ func (v *validator) current(t *Token, now time.Time) error {
 			return errors.New("iat is missing: the token does not say how old it is")
 		}
 		if age := now.Sub(t.IssuedAt); age > v.maxAge+v.leeway {
-			return fmt.Errorf("iat is %s ago, want at most %s", humanize.Span(age), humanize.Span(v.maxAge))
+			return fmt.Errorf("iat is %s ago, want at most %s", humanize.Duration(age), humanize.Duration(v.maxAge))
 		}
 	}
 	return nil

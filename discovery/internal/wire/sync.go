@@ -69,7 +69,7 @@ func (o *Open) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &buckets)
 	if !c.Writes() {
 		n := 1 << min(buckets, 31)
-		if n < minBuckets || n > MaxBuckets || 8*n > c.Left() {
+		if n < minBuckets || n > MaxBuckets || 8*n > c.Remaining() {
 			c.Fail("invalid bucket count %d", n)
 			return
 		}
@@ -78,7 +78,7 @@ func (o *Open) Fields(c *wirefmt.Cursor) {
 	for i := range o.Digests {
 		c.Fixed64(&o.Digests[i])
 	}
-	if o.Self.Entry == nil && c.Left() == 0 {
+	if o.Self.Entry == nil && c.Remaining() == 0 {
 		return
 	}
 	if o.Self.Fields(c); o.Self.Entry == nil {

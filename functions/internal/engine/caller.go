@@ -84,7 +84,7 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 	s.callers[c] = struct{}{}
 	s.mu.Unlock()
 	label := metric.Label(cfg.Name, cfg.Function)
-	s.metrics.callers.Add(metric.Thing{Name: label, ID: cfg.Function.Short()}, &c.numbers)
+	s.metrics.callers.Add(metric.Key{Name: label, ID: cfg.Function.Short()}, &c.numbers)
 	c.took = s.metrics.calls.WithLabelValues(label)
 	c.update(time.Now())
 	return c, nil
@@ -130,9 +130,9 @@ func (c *Caller) update(now time.Time) {
 			return
 		}
 		if c.admission != nil {
-			if v := c.admission.Judge(info, now); v.Decision != admission.Allowed {
+			if v := c.admission.Check(info, now); v.Decision != admission.Allowed {
 				if !v.Since.IsZero() {
-					denied[info.ID()] = reason.NewError(status.CodeNotAllowed, link.CodeFunctionNotAllowed.Apart(v.Reason, false))
+					denied[info.ID()] = reason.NewError(status.CodeNotAllowed, link.CodeFunctionNotAllowed.DisconnectReason(v.Reason, false))
 				}
 				return
 			}

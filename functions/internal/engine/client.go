@@ -16,7 +16,7 @@ import (
 // idleLink is how long a link without calls stays open.
 const idleLink = 5 * time.Minute
 
-// client is the link to a peer with functions. It implements peerlink.User.
+// client is the link to a peer with functions. It implements peerlink.Handler.
 type client struct {
 	*peerlink.Link
 	svc     *Service
@@ -47,7 +47,7 @@ type bound struct {
 // openClient returns the user of a new link. The service's lock is held.
 func (s *Service) openClient(l *peerlink.Link) *client {
 	l.Control((&wire.Frame{Kind: wire.KindPreface, Network: s.node.Network}).Append)
-	return &client{Link: l, svc: s, version: l.Stream.Speaks().Max, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*bound), used: time.Now()}
+	return &client{Link: l, svc: s, version: l.Stream.PeerVersions().Max, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*bound), used: time.Now()}
 }
 
 // busy reports whether the link has calls or had one recently.
@@ -145,7 +145,7 @@ func (c *client) took(number, size uint64) {
 	c.Control((&wire.Frame{Kind: wire.KindCredit, Call: number, Size: size}).Append)
 }
 
-// Serve implements peerlink.User.
+// Serve implements peerlink.Handler.
 func (c *client) Serve() error {
 	var f wire.Frame
 	for {
@@ -207,8 +207,8 @@ func (c *client) handle(f *wire.Frame) error {
 	return err
 }
 
-// Ended implements peerlink.User. It ends all calls in progress.
-func (c *client) Ended(error) {
+// OnClose implements peerlink.Handler. It ends all calls in progress.
+func (c *client) OnClose(error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.calls {

@@ -83,7 +83,7 @@ func TestCallOnIdleLink(t *testing.T) {
 		}
 		p := services[0].pending()
 		services[0].mu.Lock()
-		services[0].links.Tend(time.Now().Add(3 * time.Second))
+		services[0].links.Tick(time.Now().Add(3 * time.Second))
 		_, err = c.begin(t.Context(), unique.Make(signature{}), p, nil)
 		services[0].mu.Unlock()
 		if err != nil {

@@ -84,7 +84,7 @@ func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 		return h.gate.running, h.gate.waiting
 	}
 	label := metric.Label(cfg.Name, cfg.Function)
-	s.metrics.handlers.Add(metric.Thing{Name: label, ID: cfg.Function.Short()}, &h.numbers)
+	s.metrics.handlers.Add(metric.Key{Name: label, ID: cfg.Function.Short()}, &h.numbers)
 	h.took = s.metrics.took.WithLabelValues(label)
 	h.releaseValidators = s.node.UseValidators(cfg.Policy.Validators)
 	s.handlers[cfg.Function] = h
@@ -210,7 +210,7 @@ func (h *Handler) admit(caller id.PeerID) *wire.Failure {
 	if !known {
 		return refusal(wire.Busy, link.CodeUnknownPeer, "")
 	}
-	v := h.admission.Judge(info, time.Now())
+	v := h.admission.Check(info, time.Now())
 	f := refusal(wire.Busy, link.CodeFunctionNotAllowed, v.Reason)
 	f.Detail = uint64(info.Version().Update)
 	switch v.Decision {

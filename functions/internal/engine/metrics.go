@@ -39,15 +39,15 @@ type callerNumbers struct{ answered, failed, retried, unknown metric.Number }
 var buckets = []float64{50e-6, 100e-6, 200e-6, 500e-6, 1e-3, 2e-3, 5e-3, 10e-3, 50e-3, 0.2, 1, 5, 30}
 
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
-	part := metric.Of(reg, "functions", network)
+	part := metric.New(reg, "functions", network)
 	h := metric.NewSet[handlerNumbers](part, "function")
 	h.Counter("handler_calls_served_total", "Calls that this node's function has answered.", func(n *handlerNumbers) *metric.Number { return &n.served })
 	h.Counter("handler_calls_failed_total", "Calls that ended with an error of the function, panics included.", func(n *handlerNumbers) *metric.Number { return &n.failed })
 	h.Counter("handler_calls_refused_total", "Calls that were turned away: not allowed, or too many.", func(n *handlerNumbers) *metric.Number { return &n.refused })
-	h.Computed("handler_calls_running", "Calls that the function works on now.", func(n *handlerNumbers) int { running, _ := n.load(); return running })
-	h.Computed("handler_calls_waiting", "Calls that wait, since as many run as may.", func(n *handlerNumbers) int { _, waiting := n.load(); return waiting })
+	h.GaugeFunc("handler_calls_running", "Calls that the function works on now.", func(n *handlerNumbers) int { running, _ := n.load(); return running })
+	h.GaugeFunc("handler_calls_waiting", "Calls that wait, since as many run as may.", func(n *handlerNumbers) int { _, waiting := n.load(); return waiting })
 	failures := h.Desc("handler_errors_total", "Calls that ended with an error of the function, by its code.", "code")
-	h.Each = func(f metric.Thing, all []*handlerNumbers, out chan<- prometheus.Metric) {
+	h.CollectExtra = func(f metric.Key, all []*handlerNumbers, out chan<- prometheus.Metric) {
 		for code := range wire.Codes {
 			sum := int64(0)
 			for _, n := range all {
@@ -65,8 +65,8 @@ func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 	c.Counter("caller_attempts_repeated_total", "Attempts after the first one of a call.", func(n *callerNumbers) *metric.Number { return &n.retried })
 	took := part.HistogramVec("handler_call_seconds", "How long functions of this node ran.", buckets, "function")
 	calls := part.HistogramVec("caller_call_seconds", "How long calls of this node took, attempts and waiting included.", buckets, "function")
-	h.Ended = func(f metric.Thing) { took.DeleteLabelValues(f.Name) }
-	c.Ended = func(f metric.Thing) { calls.DeleteLabelValues(f.Name) }
+	h.OnRemove = func(f metric.Key) { took.DeleteLabelValues(f.Name) }
+	c.OnRemove = func(f metric.Key) { calls.DeleteLabelValues(f.Name) }
 	m := &metrics{handlers: metric.Register(part, h), callers: metric.Register(part, c), took: took, calls: calls}
 	return m, part.Err()
 }

@@ -50,7 +50,7 @@ func sendMessage(ctx context.Context, l *peerlink.Link, f *wire.Frame, message [
 		return nil, err
 	}
 	m := &remainder{call: f.Call, rest: rest, waiting: waiting, gone: make(chan struct{})}
-	l.Enlist(m)
+	l.AddSource(m)
 	return m, nil
 }
 

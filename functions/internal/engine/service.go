@@ -65,7 +65,7 @@ type Service struct {
 
 // Start starts the service of a node. It is called by node.Attach.
 func Start(n *node.Node) (*Service, error) {
-	count, err := newMetrics(n.Metrics, metric.Label(n.Called, n.Network))
+	count, err := newMetrics(n.Metrics, metric.Label(n.NetworkName, n.Network))
 	if err != nil {
 		return nil, fmt.Errorf("functions: %w", err)
 	}
@@ -91,7 +91,7 @@ func Start(n *node.Node) (*Service, error) {
 }
 
 var frames = peerlink.Frames{
-	MaxSent: wire.MaxFrame, MaxReceived: wire.MaxFrame, Gather: true,
+	MaxSent: wire.MaxFrame, MaxReceived: wire.MaxFrame, Coalesce: true,
 	Ping: (&wire.Frame{Kind: wire.KindPing}).Append,
 }
 
@@ -106,7 +106,7 @@ func (s *Service) reconcile() time.Time {
 			s.links.Keep(c.Peer, now)
 		}
 	}
-	busy := s.links.Tend(now)
+	busy := s.links.Tick(now)
 	busy = s.served.KeepAlive() || busy
 	callers := make([]*Caller, 0, len(s.callers))
 	for c := range s.callers {
@@ -117,7 +117,7 @@ func (s *Service) reconcile() time.Time {
 		if a == nil {
 			return
 		}
-		if due := a.Tend(now); !due.IsZero() && (next.IsZero() || due.Before(next)) {
+		if due := a.Tick(now); !due.IsZero() && (next.IsZero() || due.Before(next)) {
 			next = due
 		}
 	}

@@ -33,14 +33,14 @@ func (m *Mesh) admitLocked(l *localGroup, now time.Time) {
 	if l.admission == nil {
 		return
 	}
-	defer l.admission.Tend(now) // the next call follows within reconcileInterval
+	defer l.admission.Tick(now) // the next call follows within reconcileInterval
 	for _, e := range l.listed {
 		m.admitPeerLocked(l, e, now)
 	}
 	if !l.self.HasGroup(l.Group) {
 		return
 	}
-	v := l.admission.Judge(l.self, now)
+	v := l.admission.Check(l.self, now)
 	if v.Decision == admission.Pending {
 		return
 	}
@@ -54,7 +54,7 @@ func (m *Mesh) admitLocked(l *localGroup, now time.Time) {
 // admitPeerLocked responds to a hello that was waiting for a verdict on the peer, and closes the bond if the peer is no
 // longer allowed.
 func (m *Mesh) admitPeerLocked(l *localGroup, e discovery.PeerInfo, now time.Time) {
-	v := l.admission.Judge(e, now)
+	v := l.admission.Check(e, now)
 	if r := l.rejected[e.ID()]; v.Decision == admission.Allowed && r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote {
 		r.NextAttempt = time.Time{} // the cause of the rejection is gone
 	}
@@ -91,7 +91,7 @@ func (l *localGroup) denialsLocked(now time.Time) (out []PeerRejection) {
 		return nil
 	}
 	for _, e := range l.listed {
-		if v := l.admission.Judge(e, now); v.Decision != admission.Allowed && !v.Since.IsZero() {
+		if v := l.admission.Check(e, now); v.Decision != admission.Allowed && !v.Since.IsZero() {
 			r := Rejection{Code: link.CodeGroupNotAllowed, Reason: truncateReason(v.Reason)}
 			out = append(out, PeerRejection{Rejection: r, Peer: e.ID(), State: backoff.State{Since: v.Since, NextAttempt: v.Retry}})
 		}

@@ -115,7 +115,7 @@ func (f *proofFrame) Fields(c *wirefmt.Cursor) {
 	c.Array(f.commands.Fingerprint[:])
 	c.Text(&f.commands.Codec, maxCodecName)
 	c.Text(&f.commands.Type, MaxType)
-	if !c.Writes() && c.Left() > 0 || f.secondMAC != (handshake.Proof{}) {
+	if !c.Writes() && c.Remaining() > 0 || f.secondMAC != (handshake.Proof{}) {
 		c.Array(f.secondMAC[:])
 	}
 }

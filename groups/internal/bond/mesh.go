@@ -93,14 +93,14 @@ func Start(env Env) *Mesh {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.links = peerlink.Open(&m.mu, peerlink.Config[*mux]{
-		Frames:   peerlink.Frames{MaxSent: maxFrame, MaxReceived: maxFrame, Buffer: sendBuffer, Ping: pingFrame{}.append},
-		Host:     env.Host,
-		Logger:   env.Logger,
-		Protocol: Protocol,
-		Shared:   true,
-		Doubled:  link.CodeGroupAlreadyBonded,
-		Open:     m.open,
-		Changed:  m.wake,
+		Frames:        peerlink.Frames{MaxSent: maxFrame, MaxReceived: maxFrame, Buffer: sendBuffer, Ping: pingFrame{}.append},
+		Host:          env.Host,
+		Logger:        env.Logger,
+		Protocol:      Protocol,
+		Shared:        true,
+		DuplicateCode: link.CodeGroupAlreadyBonded,
+		Open:          m.open,
+		Changed:       m.wake,
 	})
 	m.wg.Go(m.loop)
 	return m
@@ -213,7 +213,7 @@ func (m *Mesh) loop() {
 
 // onTransportEvent notifies all groups when a peer's process has exited.
 func (m *Mesh) onTransportEvent(ev transport.Event) {
-	if ev.Kind != transport.PeerEnded {
+	if ev.Kind != transport.PeerExited {
 		return
 	}
 	m.mu.Lock()
@@ -247,7 +247,7 @@ func (m *Mesh) reconcile(now time.Time, relist, force bool) {
 			m.links.Keep(x.Peer, now)
 		}
 	}
-	m.links.Tend(now)
+	m.links.Tick(now)
 }
 
 // dueLocked returns the peers for which a bond is missing and an attempt is due.
@@ -330,7 +330,7 @@ func (m *Mesh) attemptDueLocked(l *localGroup, peer id.PeerID, now time.Time) bo
 		return true
 	}
 	e, _ := l.listed.find(peer)
-	return l.admission.Judge(e, now).Decision == admission.Allowed
+	return l.admission.Check(e, now).Decision == admission.Allowed
 }
 
 // bondLocked returns the group's bond to a peer, even during the handshake, or nil if there is none.

@@ -49,8 +49,8 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 	return x
 }
 
-// Ended implements peerlink.User.
-func (x *mux) Ended(why error) {
+// OnClose implements peerlink.Handler.
+func (x *mux) OnClose(why error) {
 	x.closed = true
 	closed := link.CodeOf(why) != link.CodeTimeout && why != peerlink.ErrReplaced
 	for _, b := range x.bonds {
@@ -91,7 +91,7 @@ func (x *mux) setLocked(group id.ID, b *Bond) {
 	}
 }
 
-// Serve implements peerlink.User.
+// Serve implements peerlink.Handler.
 func (x *mux) Serve() error {
 	body, err := x.In.Next()
 	if err != nil {

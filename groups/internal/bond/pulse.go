@@ -68,7 +68,7 @@ func (x *mux) sendPulses(k frameKind, p *pulseFrame) {
 // onPulses delivers pulses to their groups and sends the responses in one frame.
 func (x *mux) onPulses(body []byte) error {
 	var responses pulseFrame
-	for c := wirefmt.From(body); c.Left() > 0; {
+	for c := wirefmt.From(body); c.Remaining() > 0; {
 		var channel uint32
 		var pulse wire.Pulse
 		wirefmt.Uint(&c, &channel)
@@ -93,7 +93,7 @@ func (x *mux) onPulses(body []byte) error {
 
 // onPulsed delivers pulse responses to their groups.
 func (x *mux) onPulsed(body []byte) error {
-	for c := wirefmt.From(body); c.Left() > 0; {
+	for c := wirefmt.From(body); c.Remaining() > 0; {
 		var channel uint32
 		var response wire.Pulsed
 		wirefmt.Uint(&c, &channel)

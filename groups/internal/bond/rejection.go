@@ -20,7 +20,7 @@ func (r Rejection) String() string {
 	if r.Code == link.CodeGroupFailed && r.Remote {
 		return "the group failed on that node"
 	}
-	return r.Code.Apart(r.Reason, r.Remote)
+	return r.Code.DisconnectReason(r.Reason, r.Remote)
 }
 
 // Permanent reports whether the rejection lasts until one of the nodes gets different settings or a different ticket.

@@ -22,7 +22,7 @@ func (l *loop) checkIsolation(now time.Duration) {
 	}
 	if now-l.isolatedSince >= isolationWarnDelay {
 		l.svc.isolationWarning.Do(func() {
-			l.log.Warn("this node has found no peers, and a group is waiting for more members: "+l.svc.node.Apart(), "reason", s.Reason)
+			l.log.Warn("this node has found no peers, and a group is waiting for more members: "+l.svc.node.DiscoveryAdvice(), "reason", s.Reason)
 		})
 	}
 }

@@ -27,7 +27,7 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
-	part := metric.Of(reg, "groups", network)
+	part := metric.New(reg, "groups", network)
 	m := &metrics{
 		active:          part.Gauge("active", "Groups that this process is a member of."),
 		quiescent:       part.Gauge("resting", "Idle groups of this process, for which only shared heartbeats are exchanged."),
@@ -42,7 +42,7 @@ func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 // group registers and returns the metrics of a group. They are exported until unregister is called.
 func (m *metrics) group(name string, group id.ID) *groupMetrics {
 	g := new(groupMetrics)
-	m.groups.Add(metric.Thing{Name: metric.Label(name, group), ID: group.Short()}, g)
+	m.groups.Add(metric.Key{Name: metric.Label(name, group), ID: group.Short()}, g)
 	return g
 }
 
@@ -208,28 +208,28 @@ func (h *histogram) observe(d, first time.Duration) {
 }
 
 // groupSeries describes the series that every group has.
-func groupSeries(part *metric.Part) *metric.Set[groupMetrics] {
+func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s := metric.NewSet[groupMetrics](part, "group")
-	s.Largest("bonds", "Peers with an established bond in the group.", func(m *groupMetrics) *metric.Number { return &m.bonds })
-	s.Largest("applied_index", "Index of the last command applied on this member.", func(m *groupMetrics) *metric.Number { return &m.committed })
-	s.Largest("voters", "Voting members.", func(m *groupMetrics) *metric.Number { return &m.voters })
-	s.Largest("voters_expendable", "Voters that can fail before the group loses its quorum.", func(m *groupMetrics) *metric.Number { return &m.expendable })
-	s.Largest("learners", "Members without a vote.", func(m *groupMetrics) *metric.Number { return &m.nonVoters })
-	s.Largest("members", "Members.", func(m *groupMetrics) *metric.Number { return &m.size })
-	s.Largest("members_expected", "Expected number of members in the group's policy; 1 by default.", func(m *groupMetrics) *metric.Number { return &m.expected })
-	s.Largest("online", "1 while the group accepts commands on this member.", func(m *groupMetrics) *metric.Number { return &m.online })
-	s.Largest("leads", "1 while this member leads the group.", func(m *groupMetrics) *metric.Number { return &m.leads })
-	s.Largest("entries_behind", "Log entries that the leader has committed and this member has not applied, as of a second ago.", func(m *groupMetrics) *metric.Number { return &m.behind })
-	s.Largest("failed", "1 if the group has failed on this node and the program still has a handle to it.", func(m *groupMetrics) *metric.Number { return &m.groupFailed })
-	s.Largest("log_entries", "Entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logEntries })
-	s.Largest("log_bytes", "Bytes of the entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logBytes })
-	s.Largest("quorum_lost", "1 while the group has no quorum.", func(m *groupMetrics) *metric.Number { return &m.quorumLost })
-	s.Largest("stuck", "1 while this member cannot fetch the state of the group.", func(m *groupMetrics) *metric.Number { return &m.stuck })
-	s.Largest("machine_slow_seconds", "Duration of the state machine call in progress; 0 unless it exceeds 5 s.", func(m *groupMetrics) *metric.Number { return &m.slow })
-	s.Largest("disk_stalled_seconds", "Time for which pending writes to the group's log have gone unconfirmed; 0 unless it exceeds 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
-	s.Largest("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.ownTicketRejected })
-	s.Largest("upgrade_unfinished", "1 while members with an older program prevent the group from accepting all commands of the newest program.", func(m *groupMetrics) *metric.Number { return &m.upgradeBlocked })
-	s.Largest("history_conflicts", "Connected histories of the group that were bootstrapped separately on disk and do not merge.", func(m *groupMetrics) *metric.Number { return &m.conflicts })
+	s.MaxGauge("bonds", "Peers with an established bond in the group.", func(m *groupMetrics) *metric.Number { return &m.bonds })
+	s.MaxGauge("applied_index", "Index of the last command applied on this member.", func(m *groupMetrics) *metric.Number { return &m.committed })
+	s.MaxGauge("voters", "Voting members.", func(m *groupMetrics) *metric.Number { return &m.voters })
+	s.MaxGauge("voters_expendable", "Voters that can fail before the group loses its quorum.", func(m *groupMetrics) *metric.Number { return &m.expendable })
+	s.MaxGauge("learners", "Members without a vote.", func(m *groupMetrics) *metric.Number { return &m.nonVoters })
+	s.MaxGauge("members", "Members.", func(m *groupMetrics) *metric.Number { return &m.size })
+	s.MaxGauge("members_expected", "Expected number of members in the group's policy; 1 by default.", func(m *groupMetrics) *metric.Number { return &m.expected })
+	s.MaxGauge("online", "1 while the group accepts commands on this member.", func(m *groupMetrics) *metric.Number { return &m.online })
+	s.MaxGauge("leads", "1 while this member leads the group.", func(m *groupMetrics) *metric.Number { return &m.leads })
+	s.MaxGauge("entries_behind", "Log entries that the leader has committed and this member has not applied, as of a second ago.", func(m *groupMetrics) *metric.Number { return &m.behind })
+	s.MaxGauge("failed", "1 if the group has failed on this node and the program still has a handle to it.", func(m *groupMetrics) *metric.Number { return &m.groupFailed })
+	s.MaxGauge("log_entries", "Entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logEntries })
+	s.MaxGauge("log_bytes", "Bytes of the entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logBytes })
+	s.MaxGauge("quorum_lost", "1 while the group has no quorum.", func(m *groupMetrics) *metric.Number { return &m.quorumLost })
+	s.MaxGauge("stuck", "1 while this member cannot fetch the state of the group.", func(m *groupMetrics) *metric.Number { return &m.stuck })
+	s.MaxGauge("machine_slow_seconds", "Duration of the state machine call in progress; 0 unless it exceeds 5 s.", func(m *groupMetrics) *metric.Number { return &m.slow })
+	s.MaxGauge("disk_stalled_seconds", "Time for which pending writes to the group's log have gone unconfirmed; 0 unless it exceeds 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
+	s.MaxGauge("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.ownTicketRejected })
+	s.MaxGauge("upgrade_unfinished", "1 while members with an older program prevent the group from accepting all commands of the newest program.", func(m *groupMetrics) *metric.Number { return &m.upgradeBlocked })
+	s.MaxGauge("history_conflicts", "Connected histories of the group that were bootstrapped separately on disk and do not merge.", func(m *groupMetrics) *metric.Number { return &m.conflicts })
 	s.Counter("messages_sent_total", "Group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sent })
 	s.Counter("messages_received_total", "Group messages received.", func(m *groupMetrics) *metric.Number { return &m.received })
 	s.Counter("sent_bytes_total", "Bytes of group messages sent.", func(m *groupMetrics) *metric.Number { return &m.sentBytes })
@@ -254,7 +254,7 @@ func groupSeries(part *metric.Part) *metric.Set[groupMetrics] {
 	snapshots := s.Desc("snapshots_written_total", "Snapshots written, by outcome.", "outcome")
 	rejected := s.Desc("bonds_refused_total", "Rejected bonds, by reason.", "reason")
 	ahead := s.Desc("time_ahead_seconds", "Offset of the group's time from this node's clock; negative if the group's time is behind.")
-	s.Each = func(is metric.Thing, ms []*groupMetrics, out chan<- prometheus.Metric) {
+	s.CollectExtra = func(is metric.Key, ms []*groupMetrics, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 			out <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{is.Name, is.ID}, labels...)...)
 		}
@@ -309,7 +309,7 @@ func sumRejections(ms []*groupMetrics) map[string]uint64 {
 	return sum
 }
 
-func histogramOf(desc *prometheus.Desc, first time.Duration, is metric.Thing, ms []*groupMetrics, of func(*groupMetrics) *histogram) prometheus.Metric {
+func histogramOf(desc *prometheus.Desc, first time.Duration, is metric.Key, ms []*groupMetrics, of func(*groupMetrics) *histogram) prometheus.Metric {
 	bounds := make(map[float64]uint64, buckets)
 	var count uint64
 	var sum time.Duration

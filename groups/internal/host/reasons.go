@@ -60,7 +60,7 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 	}
 	faults.Add(status.CodeStateMachineSlow, g.DescribeSlowCalls(s))
 	if s.DiskStalled != 0 {
-		faults.Addf(status.CodeDiskStalled, "the disk has confirmed no write for %s", humanize.Span(g.svc.now()-s.DiskStalled))
+		faults.Addf(status.CodeDiskStalled, "the disk has confirmed no write for %s", humanize.Duration(g.svc.now()-s.DiskStalled))
 	}
 	parts := append([]string{primary.Text}, faults.Texts()...)
 	for i, r := range rejected {
@@ -163,7 +163,7 @@ func (g *Group) quorumReason(s *State, rejected []bond.PeerRejection) reason.Rea
 		}
 		fmt.Fprintf(&b, "%s, %s", g.svc.node.Names.Describe(m.Peer), m.Reason)
 		if m.LastContact > 0 {
-			fmt.Fprintf(&b, ", last seen %s ago", humanize.Span(g.svc.now()-m.LastContact))
+			fmt.Fprintf(&b, ", last seen %s ago", humanize.Duration(g.svc.now()-m.LastContact))
 		}
 	}
 	if next.Text != "" {
@@ -225,7 +225,7 @@ func (g *Group) notes(s *State) reason.List {
 	}
 	if u := s.SnapshotFailure; u != nil {
 		notes.Addf(status.CodeSnapshotFailed, "this member cannot write a snapshot for other members (failing for %s): %v",
-			humanize.Span(g.svc.now()-u.Since), u.Err)
+			humanize.Duration(g.svc.now()-u.Since), u.Err)
 	}
 	notes.Add(status.CodeNameReused, g.nameClashNote())
 	notes.Add(status.CodeMembersOutdated, g.upgradeNote(s))
@@ -401,7 +401,7 @@ func (l *loop) knownObstacles() []core.Obstacle {
 			rejected[len(rejected)-1].Ticket = r.Code == link.CodeGroupNotAllowed
 		default:
 			add(false, true, "member %s cannot be reached; unless it returns, its peer entry expires at %s",
-				disc.Describe(p.ID()), humanize.Moment(disc.ExpiresAt(p)))
+				disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
 		}
 	})
 	all := append(rejected, silent...)

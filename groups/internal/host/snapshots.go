@@ -159,7 +159,7 @@ func (l *loop) fetchFinished(ev *transfer.Event) {
 		}
 	default:
 		l.metrics.fetchTime.observe(ev.Took, firstFetchBucket)
-		text := fmt.Sprintf("%.1f MiB from %s in %s", float64(ev.Size)/(1<<20), humanize.Count(ev.Sources, "member"), humanize.Span(ev.Took))
+		text := fmt.Sprintf("%.1f MiB from %s in %s", float64(ev.Size)/(1<<20), humanize.Count(ev.Sources, "member"), humanize.Duration(ev.Took))
 		l.events.emit(Event{Kind: StateFetched, Reason: text})
 		l.log.Info("fetched the state of the group", "what", text)
 	}

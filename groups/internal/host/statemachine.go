@@ -163,7 +163,7 @@ func (l *loop) checkSlowCalls(now time.Duration) {
 func (g *Group) DescribeSlowCalls(s *State) string {
 	var texts []string
 	for _, x := range s.SlowCalls {
-		texts = append(texts, fmt.Sprintf("%s for %s", x.What, humanize.Span(g.svc.now()-x.Since)))
+		texts = append(texts, fmt.Sprintf("%s for %s", x.What, humanize.Duration(g.svc.now()-x.Since)))
 	}
 	return strings.Join(texts, "; ")
 }

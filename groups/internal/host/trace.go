@@ -166,8 +166,8 @@ func (l *loop) updateTraces() {
 // recordTrace records the leader's span for a forwarded call.
 func (l *loop) recordTrace(t *wire.Trace, end string) {
 	start, now := t.Received.Time(), time.Now()
-	l.svc.node.Tracer.Record(tracing.Past{
-		Parent: t.SpanContext, Name: "commit " + l.cfg.label(), Kind: trace.SpanKindServer, Begin: start, End: now,
+	l.svc.node.Tracer.Record(tracing.FinishedSpan{
+		Parent: t.SpanContext, Name: "commit " + l.cfg.label(), Kind: trace.SpanKindServer, Start: start, End: now,
 		Events:     []tracing.Event{{Name: "proposed", At: t.Proposed.Time()}, {Name: end, At: now}},
 		Attributes: []attribute.KeyValue{attribute.String("mosaik.group", l.cfg.label())},
 	})

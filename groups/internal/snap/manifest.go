@@ -46,7 +46,7 @@ func (m *Manifest) Fields(c *wirefmt.Cursor) {
 	wirefmt.Int(c, &m.Size, 1<<62)
 	c.Bytes(&m.Engine, MaxManifestSize)
 	if !c.Writes() {
-		n := c.Left() / len(Hash{})
+		n := c.Remaining() / len(Hash{})
 		if m.Chunk < 1 || int64(n) != (m.Size+int64(m.Chunk)-1)/int64(m.Chunk) {
 			c.Fail("%d hashes for %d bytes in chunks of %d", n, m.Size, m.Chunk)
 			return

@@ -54,7 +54,7 @@ func (b *Server) Close() {
 	b.mu.Lock()
 	b.closed = true
 	b.mu.Unlock()
-	b.host.Handle(snap.Protocol, transport.Refuse)
+	b.host.Handle(snap.Protocol, transport.Reject)
 	b.cancel()
 	b.wg.Wait()
 }

@@ -40,7 +40,7 @@ func (s *Stuck) String() string { return s.Describe("") }
 // Describe is like String but omits the facts that already appear in preceding, the message shown before it.
 func (s *Stuck) Describe(preceding string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "no progress for %s", humanize.Span(s.driver.Now()-s.Since))
+	fmt.Fprintf(&b, "no progress for %s", humanize.Duration(s.driver.Now()-s.Since))
 	if s.disk && preceding == "" {
 		b.WriteString("; its disk is stalled")
 	}

@@ -177,7 +177,7 @@ func (m *Left) Fields(c *wirefmt.Cursor) { (*Removed)(m).Fields(c) }
 
 // Fields implements [wirefmt.Message].
 func (m *Forward) Fields(c *wirefmt.Cursor) {
-	c.Own()
+	c.CloneInput()
 	c.Array(m.HistoryID[:])
 	wirefmt.Uint(c, &m.Member)
 	wirefmt.Uint(c, &m.Session)

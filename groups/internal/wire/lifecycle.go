@@ -256,7 +256,7 @@ func (m *Verdict) Fields(c *wirefmt.Cursor) {
 
 // Fields implements [wirefmt.Message].
 func (m *Repropose) Fields(c *wirefmt.Cursor) {
-	c.Own()
+	c.CloneInput()
 	c.Array(m.HistoryID[:])
 	c.Array(m.From[:])
 	wirefmt.Uint(c, &m.Attempt)

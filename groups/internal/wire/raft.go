@@ -168,7 +168,7 @@ func entries(c *wirefmt.Cursor, m *raftpb.Message) {
 		c.Fail("invalid range of %d entries after index %d", n, m.GetIndex())
 		return
 	}
-	c.Own()
+	c.CloneInput()
 	var block []decodedEntry
 	if n == 1 {
 		one := new(singleEntry)

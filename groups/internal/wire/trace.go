@@ -55,7 +55,7 @@ func (m *Forward) traces(c *wirefmt.Cursor) {
 			}
 		}
 	}
-	wirefmt.List(c, &list, len(m.Items), 1+tracing.ParentMin, (*tracedItem).Fields)
+	wirefmt.List(c, &list, len(m.Items), 1+tracing.MinParentSize, (*tracedItem).Fields)
 	wirefmt.Ascending(c, list, func(a, b tracedItem) int { return cmp.Compare(a.item, b.item) })
 	if c.Err() != nil {
 		return // the list may be unsorted

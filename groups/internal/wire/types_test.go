@@ -81,7 +81,7 @@ func FuzzTypes(f *testing.F) {
 		if types(&c, &list); c.Err() != nil {
 			return
 		}
-		if list != Types(encoded) || c.Left() > 0 || list != "" && !list.Has(list.Last()) {
+		if list != Types(encoded) || c.Remaining() > 0 || list != "" && !list.Has(list.Last()) {
 			t.Fatalf("%q decoded as %q, with current type %q", encoded, list, list.Last())
 		}
 		head, commands := CutHead(payload)

@@ -57,7 +57,7 @@ func TestMay(t *testing.T) {
 // A node announces the ports at which others can dial it, and leaves word if there is none.
 func TestPorts(t *testing.T) {
 	t.Parallel()
-	circuit := "/ip4/8.8.8.8/udp/4001/quic-v1/p2p/x" + transport.ThroughRelay
+	circuit := "/ip4/8.8.8.8/udp/4001/quic-v1/p2p/x" + transport.RelaySuffix
 	for _, c := range []struct {
 		addrs []string
 		ports []uint16
@@ -69,7 +69,7 @@ func TestPorts(t *testing.T) {
 		{[]string{"/ip4/10.0.0.1/tcp/7", "/ip4/8.8.8.8/tcp/4001"}, []uint16{4001}, false},
 		{[]string{"/ip4/10.0.0.1/tcp/7", "/ip6/fd00::1/tcp/8"}, []uint16{7}, false}, // as in a cloud
 		{[]string{"/ip4/127.0.0.1/tcp/4001", "/ip6/2a00:1450::1/tcp/9", "/ip4/x/tcp/1", "/memory/x", ""}, nil, false},
-		{[]string{"/ip4/10.0.0.1/tcp/4001", circuit, "/ip4/10.0.0.1/tcp/1/p2p/x" + transport.ThroughRelay}, nil, true},
+		{[]string{"/ip4/10.0.0.1/tcp/4001", circuit, "/ip4/10.0.0.1/tcp/1/p2p/x" + transport.RelaySuffix}, nil, true},
 	} {
 		if got := portsOf(c.addrs, families[0], public); !slices.Equal(got, c.ports) {
 			t.Errorf("%q: ports %v, want %v", c.addrs, got, c.ports)
@@ -88,7 +88,7 @@ func TestPorts(t *testing.T) {
 	}
 	many := id.PeerAddr{ID: stranger}
 	for i := range 20 {
-		many.Addrs = append(many.Addrs, fmt.Sprintf("/ip4/8.8.8.%d/udp/4001/quic-v1/p2p/%0140d%s", i, i, transport.ThroughRelay))
+		many.Addrs = append(many.Addrs, fmt.Sprintf("/ip4/8.8.8.%d/udp/4001/quic-v1/p2p/%0140d%s", i, i, transport.RelaySuffix))
 	}
 	data, ok := wordOf(many, public)
 	if got, read := readWord(data, public); !ok || !read || len(data) > wordMost || len(got.Addrs) < 4 {
@@ -97,7 +97,7 @@ func TestPorts(t *testing.T) {
 }
 
 func FuzzReadWord(f *testing.F) {
-	data, _ := wordOf(id.PeerAddr{ID: stranger, Addrs: []string{"/ip4/8.8.8.8/tcp/1/p2p/x" + transport.ThroughRelay}}, public)
+	data, _ := wordOf(id.PeerAddr{ID: stranger, Addrs: []string{"/ip4/8.8.8.8/tcp/1/p2p/x" + transport.RelaySuffix}}, public)
 	f.Add(data)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		a, ok := readWord(data, public)

@@ -263,7 +263,7 @@ func TestWordIsRepeated(t *testing.T) {
 		}
 		check("first reader", relayed)
 
-		other := "/ip4/127.0.0.8/udp/7/quic-v1/p2p/y" + transport.ThroughRelay
+		other := "/ip4/127.0.0.8/udp/7/quic-v1/p2p/y" + transport.RelaySuffix
 		box.mu.Lock()
 		box.self.Addrs = []string{other}
 		box.mu.Unlock()

@@ -77,7 +77,7 @@ func portsOf(addrs []string, f family, s scope) []uint16 {
 	relayed := false
 	for _, text := range addrs {
 		parts := strings.Split(text, "/")
-		through := strings.Contains(text, transport.ThroughRelay)
+		through := strings.Contains(text, transport.RelaySuffix)
 		relayed = relayed || through
 		if through || len(parts) < 5 {
 			continue

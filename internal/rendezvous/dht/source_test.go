@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-const relayed = "/ip4/127.0.0.1/udp/7/quic-v1/p2p/x" + transport.ThroughRelay
+const relayed = "/ip4/127.0.0.1/udp/7/quic-v1/p2p/x" + transport.RelaySuffix
 
 // A node that cannot be dialled is found through the word that it leaves, one that only looks is not.
 func TestWords(t *testing.T) {

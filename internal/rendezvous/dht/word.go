@@ -30,7 +30,7 @@ func (w *word) Fields(c *wirefmt.Cursor) {
 func wordOf(self id.PeerAddr, s scope) (data []byte, ok bool) {
 	w := word{id.PeerAddr{ID: self.ID}}
 	for _, a := range self.Addrs {
-		if !strings.Contains(a, transport.ThroughRelay) || !leads(a, s) || len(a) > wordAddr || len(w.Addrs) == wordAddrs {
+		if !strings.Contains(a, transport.RelaySuffix) || !leads(a, s) || len(a) > wordAddr || len(w.Addrs) == wordAddrs {
 			continue
 		}
 		w.Addrs = append(w.Addrs, a)
@@ -51,7 +51,7 @@ func readWord(data []byte, s scope) (id.PeerAddr, bool) {
 	}
 	addrs := w.Addrs[:0]
 	for _, a := range w.Addrs {
-		if strings.Contains(a, transport.ThroughRelay) && leads(a, s) {
+		if strings.Contains(a, transport.RelaySuffix) && leads(a, s) {
 			addrs = append(addrs, a)
 		}
 	}

@@ -33,7 +33,7 @@ func speaksUpTo(version uint8) mosaik.Option {
 	return func(c *node.Config) error {
 		open := c.NewHost
 		c.NewHost = func(cfg transport.Config) (transport.Host, error) {
-			cfg.Speaks = transport.Versions{Min: 1, Max: version}
+			cfg.Versions = transport.Versions{Min: 1, Max: version}
 			return open(cfg)
 		}
 		return nil

@@ -54,8 +54,8 @@ func TestParent(t *testing.T) {
 		if err := wirefmt.Decode(body, &got); err != nil || !got.Equal(spanContext(t, trace.FlagsSampled, c.want)) {
 			t.Errorf("%v is read as %v, %v", p, got, err)
 		}
-		if c.state == "" && len(body) != tracing.ParentMin {
-			t.Errorf("%d bytes, want %d", len(body), tracing.ParentMin)
+		if c.state == "" && len(body) != tracing.MinParentSize {
+			t.Errorf("%d bytes, want %d", len(body), tracing.MinParentSize)
 		}
 	}
 	state := strings.Repeat("\x01", 24) + "\x01" + "\x03=,="
@@ -63,7 +63,7 @@ func TestParent(t *testing.T) {
 	if err := wirefmt.Decode([]byte(state), &got); err != nil || got.TraceState().Len() != 0 || !got.IsSampled() {
 		t.Errorf("with additions that cannot be read: %v, %v", got, err)
 	}
-	if err := wirefmt.Decode(make([]byte, tracing.ParentMin), new(tracing.Parent)); !errors.Is(err, wirefmt.ErrMalformed) {
+	if err := wirefmt.Decode(make([]byte, tracing.MinParentSize), new(tracing.Parent)); !errors.Is(err, wirefmt.ErrMalformed) {
 		t.Errorf("a span without ids: %v", err)
 	}
 }
@@ -78,7 +78,7 @@ func TestRecord(t *testing.T) {
 	tr := tracing.New(sdk.NewTracerProvider(sdk.WithSpanProcessor(gated{blocks, open})), "net", "node", slog.New(slog.NewTextHandler(&log, nil)))
 	parent := spanContext(t, trace.FlagsSampled, "")
 	began := time.Now().Add(-time.Minute)
-	p := tracing.Past{Parent: parent, Name: "commit", Kind: trace.SpanKindServer, Begin: began, End: began.Add(time.Second),
+	p := tracing.FinishedSpan{Parent: parent, Name: "commit", Kind: trace.SpanKindServer, Start: began, End: began.Add(time.Second),
 		Events: []tracing.Event{{Name: "did", At: began}, {Name: "did not"}}, Attributes: []attribute.KeyValue{attribute.Bool("a", true)}}
 	const many = 20_000
 	for range many {

@@ -243,7 +243,7 @@ func (m *Manager) Addrs() (external []ExternalAddr, relayed []string) {
 }
 
 // Status reports how peers can reach the host. It sets all fields except Reach.
-func (m *Manager) Status() (out transport.Outlook) {
+func (m *Manager) Status() (out transport.Reachability) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	addrs := m.observed.addrs()
@@ -252,12 +252,12 @@ func (m *Manager) Status() (out transport.Outlook) {
 	for _, a := range addrs {
 		out.Translated = out.Translated || !a.local
 		if !out.Open {
-			out.At = append(out.At, a.ip.String())
+			out.Observed = append(out.Observed, a.ip.String())
 			continue
 		}
 		for _, p := range a.ports {
-			if endpoint := netip.AddrPortFrom(a.ip, p.Number).String(); !slices.Contains(out.At, endpoint) {
-				out.At = append(out.At, endpoint)
+			if endpoint := netip.AddrPortFrom(a.ip, p.Number).String(); !slices.Contains(out.Observed, endpoint) {
+				out.Observed = append(out.Observed, endpoint)
 			}
 		}
 	}

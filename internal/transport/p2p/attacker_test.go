@@ -37,7 +37,7 @@ func newVictim(t *testing.T, listen, secret string) *victim {
 	v.host = openHost(t, v.network, listen, withSecret(secret), func(c *transport.Config) { c.Metrics = v.metrics })
 	v.honest = openHost(t, v.network, listen, withSecret(secret))
 	t.Cleanup(v.Watch(func(e transport.Event) {
-		if e.Kind == transport.Refused {
+		if e.Kind == transport.Rejected {
 			select {
 			case v.rejected <- e:
 			default:
@@ -148,7 +148,7 @@ func framed(body []byte) []byte {
 // validHello returns a hello that the network accepts.
 func validHello(network id.ID) hello {
 	return hello{
-		network: network, versions: transport.Spoken,
+		network: network, versions: transport.SupportedVersions,
 		incarnation: transport.Incarnation(time.Now().UnixMilli()), dialSeq: 1, nonce: handshake.NewNonce(),
 	}
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport/nat/relay"
 )
 
-var circuitListenAddr = ma.StringCast(transport.ThroughRelay)
+var circuitListenAddr = ma.StringCast(transport.RelaySuffix)
 
 // circuitTransport is a libp2p transport for relayed connections; see package relay. They use the same TLS and stream
 // multiplexer as TCP connections.
@@ -219,7 +219,7 @@ func formatCircuitAddr(relayID id.PeerID, relayAddr string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return relayAddr + "/p2p/" + p.String() + transport.ThroughRelay, nil
+	return relayAddr + "/p2p/" + p.String() + transport.RelaySuffix, nil
 }
 
 // splitCircuitAddr returns the relay in a circuit address, and the relay's own address.
@@ -232,7 +232,7 @@ func splitCircuitAddr(a ma.Multiaddr) (relayID id.PeerID, addr string, err error
 		relayID, err = fromLibp2pID(p)
 		return relayID, a[:n-2].String(), err
 	}
-	return relayID, "", fmt.Errorf("address %s: want a relay address followed by /p2p/, the relay's identity and %s", a, transport.ThroughRelay)
+	return relayID, "", fmt.Errorf("address %s: want a relay address followed by /p2p/, the relay's identity and %s", a, transport.RelaySuffix)
 }
 
 // parseCircuit parses and validates a circuit address.

@@ -106,7 +106,7 @@ func TestCommandDialsThroughRelay(t *testing.T) {
 	relay, target := openHost(t, network, "127.0.0.1:0", reachInternet), openHost(t, network, "", behindNAT)
 	connect(t, target, relay)
 	at := waitForRelays(t, target, 1)
-	command := openHost(t, network, "127.0.0.1:0", func(c *transport.Config) { c.Reach, c.Passing = transport.ReachHost, true })
+	command := openHost(t, network, "127.0.0.1:0", func(c *transport.Config) { c.Reach, c.Transient = transport.ReachHost, true })
 	connect(t, command, relay)
 	connectTo(t, command, at)
 	if err := echo(t.Context(), command, target.ID(), "status"); err != nil {
@@ -235,15 +235,15 @@ func TestWithoutRelaying(t *testing.T) {
 	target := openHost(t, network, "", behindNAT)
 	connect(t, target, unwilling)
 	eventually(t, "only one of the hosts is reachable", func() bool {
-		a, b := unwilling.Outlook(), target.Outlook()
-		return a.Known && a.Open && len(a.At) > 0 && b.Known && !b.Open
+		a, b := unwilling.Reachability(), target.Reachability()
+		return a.Known && a.Open && len(a.Observed) > 0 && b.Known && !b.Open
 	})
 	connect(t, target, willing)
 	waitForRelays(t, target, 1)
-	if relays := target.Outlook().Relays; len(relays) != 1 || relays[0] != willing.ID() {
+	if relays := target.Reachability().Relays; len(relays) != 1 || relays[0] != willing.ID() {
 		t.Errorf("the relays are %v", relays)
 	}
-	if n := willing.Outlook().Relayed; n != 1 {
+	if n := willing.Reachability().Relayed; n != 1 {
 		t.Errorf("%d peers are reached through the relay", n)
 	}
 }

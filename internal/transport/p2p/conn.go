@@ -297,7 +297,7 @@ func (h *host) detachConn(c *conn, reason *link.CloseError) (msg string, level s
 		}
 	case isRejection(reason.Code):
 		h.metrics.countRejection(reason)
-		h.emitLocked(transport.Event{Kind: transport.Refused, Peer: c.peer, Code: reason.Code, Detail: reason.Detail})
+		h.emitLocked(transport.Event{Kind: transport.Rejected, Peer: c.peer, Code: reason.Code, Detail: reason.Detail})
 		// A hello timeout can be caused by load, so it does not count against the address.
 		if !c.dialed && !reason.Remote && reason.Code != link.CodeTimeout {
 			h.acceptLimiter.recordRejection(sourceIP(c.raw), time.Now())

@@ -23,7 +23,7 @@ func (s *stream) translate(err error) error {
 	typed := closeError(err)
 	if e, ok := errors.AsType[*network.StreamError](err); ok && e.ErrorCode != 0 {
 		if e.Remote && link.CodeOf(typed) == link.CodeUnknownProtocol {
-			return s.conn.host.cfg.Speaks.Unknown(s.protocol, s.conn.versions)
+			return s.conn.host.cfg.Versions.UnknownProtocolError(s.protocol, s.conn.versions)
 		}
 		return typed
 	}

@@ -52,7 +52,7 @@ func (h *host) emitLocked(e transport.Event) {
 	if ev.stopped || len(ev.watchers) == 0 {
 		return
 	}
-	if len(ev.queue) >= maxQueuedEvents && (e.Kind == transport.Refused || e.Kind == transport.DuplicateIdentity) {
+	if len(ev.queue) >= maxQueuedEvents && (e.Kind == transport.Rejected || e.Kind == transport.DuplicateIdentity) {
 		return
 	}
 	ev.queue = append(ev.queue, queuedEvent{e, ev.watchers})

@@ -36,7 +36,7 @@ const (
 	helloTimeout      = 5 * time.Second // for the whole hello, from when the connection is established
 	closePollInterval = 5 * time.Millisecond
 
-	maxProofs = 1 + transport.FormerSecretsMost
+	maxProofs = 1 + transport.MaxFormerSecrets
 
 	proofPurpose = "mosaik network secret v1"
 )
@@ -229,7 +229,7 @@ func (ctl *control) read() ([]byte, error) {
 	switch {
 	case len(b) == supplantedFrameSize && reason.Code == link.CodeSupplanted:
 		newest, sinceSeen := binary.BigEndian.Uint64(b[closeFrameSize:]), binary.BigEndian.Uint64(b[closeFrameSize+8:])
-		if newest > math.MaxInt64 || sinceSeen > uint64(transport.Over.Milliseconds()) {
+		if newest > math.MaxInt64 || sinceSeen > uint64(transport.SilentForever.Milliseconds()) {
 			return nil, errBadFrame
 		}
 		ctl.conn.host.handleSupplanted(ctl.conn.peer, transport.Incarnation(newest), time.Duration(sinceSeen)*time.Millisecond+ctl.conn.maxTransitTime())
@@ -306,7 +306,7 @@ func (ctl *control) explainWriteError(err error) error {
 // localHello returns this side's hello, and records its incarnation and the send time.
 func (ctl *control) localHello() hello {
 	c := ctl.conn
-	m := hello{network: c.host.cfg.Network, versions: c.host.cfg.Speaks, incarnation: c.host.Incarnation(), nonce: handshake.NewNonce()}
+	m := hello{network: c.host.cfg.Network, versions: c.host.cfg.Versions, incarnation: c.host.Incarnation(), nonce: handshake.NewNonce()}
 	c.sentIncarnation.Store(int64(m.incarnation))
 	c.helloSentAt.Store(monoNow())
 	if c.dialed {
@@ -321,7 +321,7 @@ func (ctl *control) checkHello(m hello) error {
 	if m.network != h.cfg.Network {
 		return &link.CloseError{Code: link.CodeDifferentNetwork}
 	}
-	if _, err := h.cfg.Speaks.Meet(m.versions); err != nil {
+	if _, err := h.cfg.Versions.Negotiate(m.versions); err != nil {
 		return err
 	}
 	h.mu.Lock()

@@ -37,7 +37,7 @@ type host struct {
 	pingInterval     time.Duration // heartbeat interval
 	heartbeatTimeout time.Duration // a connection that receives nothing for this long is closed
 	self             id.PeerID
-	life             *transport.Life // this node's incarnation
+	life             *transport.IncarnationCounter // this node's incarnation
 	secrets          *secrets
 	log              *slog.Logger
 	logLimiter       *rate.Limiter // limits the log lines that unauthenticated peers can cause
@@ -88,8 +88,8 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	cfg.Speaks = cmp.Or(cfg.Speaks, transport.Spoken)
-	every, dead, err := cfg.Beats()
+	cfg.Versions = cmp.Or(cfg.Versions, transport.SupportedVersions)
+	every, dead, err := cfg.HeartbeatTimings()
 	if err != nil {
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
@@ -115,8 +115,8 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 	if h.advertised, err = advertisedAddrs(cfg.Advertise); err != nil {
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
-	h.life = transport.NewLife(&cfg, h.log)
-	if h.metrics, err = newMetrics(cfg.Metrics, metric.Label(cfg.Called, cfg.Network)); err != nil {
+	h.life = transport.NewIncarnationCounter(&cfg, h.log)
+	if h.metrics, err = newMetrics(cfg.Metrics, metric.Label(cfg.NetworkName, cfg.Network)); err != nil {
 		return nil, fmt.Errorf("p2p: %w", err)
 	}
 	h.secrets = newSecrets(&cfg)
@@ -128,7 +128,7 @@ func open(cfg transport.Config, t tuning) (*host, error) {
 	h.stack.swarm.SetStreamHandler(h.handleStream)
 	h.stack.swarm.Notify(&network.NotifyBundle{ConnectedF: h.connected, DisconnectedF: h.disconnected})
 	// A command on a relay's host can then reach the peers behind that relay.
-	if cfg.Reach != transport.ReachHost || cfg.Passing {
+	if cfg.Reach != transport.ReachHost || cfg.Transient {
 		if err := h.addCircuitTransport(); err != nil {
 			h.cancel()
 			return nil, fmt.Errorf("p2p: relays: %w", errors.Join(err, h.stack.close()))
@@ -239,10 +239,10 @@ func (h *host) Disconnect(p id.PeerID, code link.Code) {
 // exitGrace is how long a connection to an exited process stays open, so that pending data can be read.
 const exitGrace = 250 * time.Millisecond
 
-func (h *host) Ended(p id.PeerID, incarnation transport.Incarnation) {
+func (h *host) ReportExit(p id.PeerID, incarnation transport.Incarnation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.emitLocked(transport.Event{Kind: transport.PeerEnded, Peer: p, Incarnation: incarnation})
+	h.emitLocked(transport.Event{Kind: transport.PeerExited, Peer: p, Incarnation: incarnation})
 	st := h.peers[p]
 	if st == nil {
 		return

@@ -85,7 +85,7 @@ func expandListen(addr string) ([]listenAddr, error) {
 		return nil, err
 	}
 	if port < 0 {
-		return nil, transport.NoPort(host)
+		return nil, transport.MissingPortError(host)
 	}
 	if host == "" {
 		four, err := listenOn(netip.IPv4Unspecified(), port, false)

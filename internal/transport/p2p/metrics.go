@@ -20,7 +20,7 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
-	part := metric.Of(reg, "network", network)
+	part := metric.New(reg, "network", network)
 	usable := part.GaugeVec("connections", "Connections that have completed the hello, by transport.", "transport")
 	m := &metrics{
 		usable:   map[string]prometheus.Gauge{"tcp": usable.WithLabelValues("tcp"), "quic": usable.WithLabelValues("quic")},

@@ -63,7 +63,7 @@ func parseAddr(addr string) (ma.Multiaddr, error) {
 
 // parseDialAddr parses a multiaddr and checks that it can be dialed.
 func parseDialAddr(addr string) (ma.Multiaddr, error) {
-	if strings.HasSuffix(addr, transport.ThroughRelay) {
+	if strings.HasSuffix(addr, transport.RelaySuffix) {
 		return parseCircuit(addr)
 	}
 	a, err := parseAddr(addr)

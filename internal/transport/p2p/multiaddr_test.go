@@ -19,7 +19,7 @@ func TestParseDialAddr(t *testing.T) {
 	}
 	const relay = "/p2p/12D3KooWK99VoVxNE7XzyBwXEzW7xhK7Gpv85r9F3V3fyKSUKPH5"
 	for _, text := range []string{"/ip4/10.0.0.5/tcp/4001", "/ip6/fd00::5/udp/4001/quic-v1"} {
-		text += relay + transport.ThroughRelay
+		text += relay + transport.RelaySuffix
 		if a, err := parseDialAddr(text); err != nil || a.String() != text {
 			t.Errorf("%q: %v, %v", text, a, err)
 		}
@@ -28,10 +28,10 @@ func TestParseDialAddr(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"/p2p-circuit":                                         "want a relay address",
-		"/ip4/10.0.0.5/tcp/4001/p2p-circuit":                   "want a relay address",
-		"/ip4/10.0.0.5/tcp/0" + relay + transport.ThroughRelay: "with the port",
-		"/ip4/10.0.0.5/tcp/1" + relay + transport.ThroughRelay + relay + transport.ThroughRelay: "another",
+		"/p2p-circuit":                                        "want a relay address",
+		"/ip4/10.0.0.5/tcp/4001/p2p-circuit":                  "want a relay address",
+		"/ip4/10.0.0.5/tcp/0" + relay + transport.RelaySuffix: "with the port",
+		"/ip4/10.0.0.5/tcp/1" + relay + transport.RelaySuffix + relay + transport.RelaySuffix: "another",
 		"/ip4/10.0.0.5/tcp/4001/p2p/12D3": "write /ip4/10.0.0.5/tcp/4001",
 		"/ip4/10.0.0.5":                   "want /ip4/10.0.0.5/tcp/4001",
 		"/ip4/10.0.0.5/udp/4001":          "/udp/4001/quic-v1",

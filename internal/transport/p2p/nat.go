@@ -27,7 +27,7 @@ func (h *host) newNATManager() *nat.Manager {
 	return nat.NewManager(h.ctx, natHost{h}, nat.Config{
 		Logger:             h.log,
 		Metrics:            h.metrics.nat,
-		Transient:          h.cfg.Passing,
+		Transient:          h.cfg.Transient,
 		Advertised:         len(h.advertised) > 0,
 		WithoutRelaying:    h.cfg.WithoutRelaying,
 		WithoutPortMapping: h.cfg.WithoutPortMapping,
@@ -37,8 +37,8 @@ func (h *host) newNATManager() *nat.Manager {
 // NAT returns the host's NAT manager, or nil if it has none. The tests of package nat use it.
 func (h *host) NAT() *nat.Manager { return h.nat }
 
-// Outlook implements [transport.Host].
-func (h *host) Outlook() (out transport.Outlook) {
+// Reachability implements [transport.Host].
+func (h *host) Reachability() (out transport.Reachability) {
 	if h.nat != nil {
 		out = h.nat.Status()
 	}

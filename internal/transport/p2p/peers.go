@@ -229,7 +229,7 @@ func (h *host) RTT(p id.PeerID) (time.Duration, bool) {
 func (h *host) Supersede(p id.PeerID, newest transport.Incarnation, sinceSeen time.Duration) {
 	h.mu.Lock()
 	old := h.supersedeLocked(p, newest, monoNow()-int64(sinceSeen))
-	if st := h.peers[p]; sinceSeen == transport.Over && newest == st.newest {
+	if st := h.peers[p]; sinceSeen == transport.SilentForever && newest == st.newest {
 		st.exited = true
 	}
 	h.mu.Unlock()
@@ -273,7 +273,7 @@ func (h *host) newestOf(p id.PeerID) (newest transport.Incarnation, sinceSeen ti
 		}
 	}
 	if exited {
-		return st.newest, transport.Over
+		return st.newest, transport.SilentForever
 	}
 	return st.newest, time.Duration(max(0, monoNow()-seen))
 }
@@ -286,8 +286,8 @@ func (h *host) Forget(p id.PeerID) {
 	}
 }
 
-func (h *host) Outlive(known transport.Incarnation, sinceSeen time.Duration) bool {
-	raised, rival := h.life.Outlive(known, sinceSeen)
+func (h *host) ExceedIncarnation(known transport.Incarnation, sinceSeen time.Duration) bool {
+	raised, rival := h.life.Exceed(known, sinceSeen)
 	if raised {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -298,7 +298,7 @@ func (h *host) Outlive(known transport.Incarnation, sinceSeen time.Duration) boo
 
 // handleSupplanted handles a peer's report that it knows a newer incarnation of this node's identity.
 func (h *host) handleSupplanted(reporter id.PeerID, newest transport.Incarnation, sinceSeen time.Duration) {
-	if h.isClosing() || h.Outlive(newest, sinceSeen) {
+	if h.isClosing() || h.ExceedIncarnation(newest, sinceSeen) {
 		return
 	}
 	h.mu.Lock()

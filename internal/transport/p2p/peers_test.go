@@ -332,7 +332,7 @@ func TestEventsAreBounded(t *testing.T) {
 	})
 	h.mu.Lock()
 	for range 3 * maxQueuedEvents {
-		h.emitLocked(transport.Event{Kind: transport.Refused})
+		h.emitLocked(transport.Event{Kind: transport.Rejected})
 	}
 	h.emitLocked(transport.Event{Kind: transport.Connected})
 	n := len(h.events.queue)

@@ -72,7 +72,7 @@ func newSecrets(cfg *transport.Config) *secrets {
 		return s
 	}
 	s.keys = append(s.keys, handshake.KeyOf(cfg.Secret, cfg.Network))
-	s.rawKeys = append(s.rawKeys, handshake.KeyOf(cmp.Or(cfg.GivenSecret, cfg.Secret), cfg.Network))
+	s.rawKeys = append(s.rawKeys, handshake.KeyOf(cmp.Or(cfg.RawSecret, cfg.Secret), cfg.Network))
 	for _, secret := range cfg.FormerSecrets {
 		if secret != transport.NoSecret {
 			s.keys = append(s.keys, handshake.KeyOf(secret, cfg.Network))

@@ -15,8 +15,8 @@ func TestOlderPeersGetUnnormalizedSecret(t *testing.T) {
 	t.Parallel()
 	const clean, given = "open sesame", "open sesame\n"
 	network := id.Random()
-	cleaned := func(c *transport.Config) { c.Secret, c.GivenSecret = clean, given }
-	earlier, latest := transport.Versions{Min: 1, Max: versionCleanSecrets - 1}, transport.Spoken
+	cleaned := func(c *transport.Config) { c.Secret, c.RawSecret = clean, given }
+	earlier, latest := transport.Versions{Min: 1, Max: versionCleanSecrets - 1}, transport.SupportedVersions
 	for _, c := range []struct {
 		name   string
 		speaks transport.Versions
@@ -30,7 +30,7 @@ func TestOlderPeersGetUnnormalizedSecret(t *testing.T) {
 		for _, dials := range []bool{true, false} {
 			t.Run(c.name, func(t *testing.T) {
 				t.Parallel()
-				h, other := openHost(t, network, overTCP, cleaned), openHost(t, network, overTCP, withSecret(c.secret), func(cfg *transport.Config) { cfg.Speaks = c.speaks })
+				h, other := openHost(t, network, overTCP, cleaned), openHost(t, network, overTCP, withSecret(c.secret), func(cfg *transport.Config) { cfg.Versions = c.speaks })
 				from, to := h, other
 				if !dials {
 					from, to = other, h
@@ -50,7 +50,7 @@ func TestOlderPeersGetUnnormalizedSecret(t *testing.T) {
 func TestFormerSecretOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	network := id.Random()
-	earlier := func(c *transport.Config) { c.Speaks = transport.Versions{Min: 1, Max: versionCleanSecrets - 1} }
+	earlier := func(c *transport.Config) { c.Versions = transport.Versions{Min: 1, Max: versionCleanSecrets - 1} }
 	h := openHost(t, network, overTCP, withSecret("new"), func(c *transport.Config) { c.FormerSecrets = []string{"old"} })
 	stranger, other := openHost(t, network, overTCP, withSecret("another"), earlier), openHost(t, network, overTCP, withSecret("old"), earlier)
 	for range 40 {
@@ -72,7 +72,7 @@ func TestOptionalSecretWithEarlierVersions(t *testing.T) {
 	h := openHost(t, network, overTCP, withSecret("new"), func(c *transport.Config) { c.FormerSecrets = []string{transport.NoSecret} })
 	for _, version := range []uint8{versionCleanSecrets - 1, versionOptionalSecret - 1} {
 		speaks := transport.Versions{Min: 1, Max: version}
-		earlier := func(c *transport.Config) { c.Speaks = speaks }
+		earlier := func(c *transport.Config) { c.Versions = speaks }
 		open, private := openHost(t, network, overTCP, earlier), openHost(t, network, overTCP, withSecret("new"), earlier)
 		if offered := h.secrets.offered(open.ID(), speaks); len(offered.keys) != 0 || !offered.open {
 			t.Errorf("version %d gets %d keys, and the zero proof: %v", version, len(offered.keys), offered.open)

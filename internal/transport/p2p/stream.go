@@ -94,7 +94,7 @@ func (s *stream) Protocol() string  { return s.protocol }
 func (s *stream) Transport() string { return s.conn.transport }
 
 func (s *stream) Incarnation() transport.Incarnation { return s.conn.incarnation }
-func (s *stream) Speaks() transport.Versions         { return s.conn.versions }
+func (s *stream) PeerVersions() transport.Versions   { return s.conn.versions }
 
 // Read returns either data or an error. libp2p may return both, for example if it fails to send a window update, and
 // the caller must not lose the data in that case.

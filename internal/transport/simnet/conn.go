@@ -209,7 +209,7 @@ func (e *endpoint) handleAbort(number uint64, code link.Code) {
 	if s := e.streams[number]; s != nil {
 		cause := &link.CloseError{Code: code, Remote: true}
 		if code == link.CodeUnknownProtocol {
-			cause = e.host.cfg.Speaks.Unknown(s.protocol, e.other.host.cfg.Speaks)
+			cause = e.host.cfg.Versions.UnknownProtocolError(s.protocol, e.other.host.cfg.Versions)
 		}
 		s.fail(cause)
 	}

@@ -118,7 +118,7 @@ func (d *dial) finish(err error) {
 }
 
 func (h *host) hello() hello {
-	return hello{h.cfg.Network, h.cfg.Speaks, h.Incarnation(), h.secrets()}
+	return hello{h.cfg.Network, h.cfg.Versions, h.Incarnation(), h.secrets()}
 }
 
 // attemptFailed records that a connection of this dial closed before it became usable.
@@ -208,7 +208,7 @@ func (e *endpoint) reject(code link.Code) {
 // closeError returns this side's error for a close code.
 func (e *endpoint) closeError(code link.Code) *link.CloseError {
 	if code == link.CodeIncompatibleVersion {
-		_, cause := e.host.cfg.Speaks.Meet(e.other.host.cfg.Speaks)
+		_, cause := e.host.cfg.Versions.Negotiate(e.other.host.cfg.Versions)
 		return cause
 	}
 	return &link.CloseError{Code: code}
@@ -217,7 +217,7 @@ func (e *endpoint) closeError(code link.Code) *link.CloseError {
 // reportRejection logs and emits a rejection by either side.
 func (e *endpoint) reportRejection(cause *link.CloseError) {
 	e.host.log.Info("peer rejected", "peer", e.peer, "reason", cause.Reason())
-	e.host.emit(transport.Event{Kind: transport.Refused, Peer: e.peer, Code: cause.Code, Detail: cause.Detail, Incarnation: e.incarnation})
+	e.host.emit(transport.Event{Kind: transport.Rejected, Peer: e.peer, Code: cause.Code, Detail: cause.Detail, Incarnation: e.incarnation})
 }
 
 // checkHello returns true if a hello is acceptable, or else the code with which to reject it.
@@ -228,7 +228,7 @@ func (h *host) checkHello(peer id.PeerID, theirs hello) (link.Code, bool) {
 	case !h.sharesSecret(theirs.secrets):
 		return link.CodeBadProof, false
 	}
-	if _, err := h.cfg.Speaks.Meet(theirs.versions); err != nil {
+	if _, err := h.cfg.Versions.Negotiate(theirs.versions); err != nil {
 		return err.Code, false
 	}
 	return h.checkPeer(peer, theirs.incarnation)

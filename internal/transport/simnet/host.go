@@ -29,7 +29,7 @@ type host struct {
 	f            *Fabric
 	cfg          transport.Config
 	id           id.PeerID
-	counter      *transport.Life
+	counter      *transport.IncarnationCounter
 	log          *slog.Logger
 	heartbeat    time.Duration
 	deadAfter    time.Duration
@@ -60,11 +60,11 @@ func (f *Fabric) NewHost(cfg transport.Config) (transport.Host, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	cfg.Speaks = cmp.Or(cfg.Speaks, transport.Spoken)
+	cfg.Versions = cmp.Or(cfg.Versions, transport.SupportedVersions)
 	heartbeat, deadAfter := f.opts.Heartbeat, f.opts.DeadAfter
 	if cfg.Heartbeat != 0 || cfg.DeadAfter != 0 {
 		var err error
-		if heartbeat, deadAfter, err = cfg.Beats(); err != nil {
+		if heartbeat, deadAfter, err = cfg.HeartbeatTimings(); err != nil {
 			return nil, fmt.Errorf("simnet: open host: %w", err)
 		}
 	}
@@ -92,10 +92,10 @@ func (f *Fabric) NewHost(cfg transport.Config) (transport.Host, error) {
 	if err := f.bind(h, cfg.Listen); err != nil {
 		return nil, fmt.Errorf("simnet: open host: %w", err)
 	}
-	if cfg.Memory == nil {
-		cfg.Memory = sameInstantStore{f.starts, h.id}
+	if cfg.IncarnationStore == nil {
+		cfg.IncarnationStore = sameInstantStore{f.starts, h.id}
 	}
-	h.counter = transport.NewLife(&cfg, h.log)
+	h.counter = transport.NewIncarnationCounter(&cfg, h.log)
 	return h, nil
 }
 
@@ -269,7 +269,7 @@ func (h *host) Connections() (out []transport.Connection) {
 	return out
 }
 
-func (h *host) Outlook() transport.Outlook { return transport.Outlook{} }
+func (h *host) Reachability() transport.Reachability { return transport.Reachability{} }
 
 func (h *host) RTT(peer id.PeerID) (time.Duration, bool) {
 	h.f.mu.Lock()
@@ -292,10 +292,10 @@ func (h *host) disconnect(peer id.PeerID, code link.Code) {
 	}
 }
 
-func (h *host) Ended(peer id.PeerID, incarnation transport.Incarnation) {
+func (h *host) ReportExit(peer id.PeerID, incarnation transport.Incarnation) {
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
-	h.emit(transport.Event{Kind: transport.PeerEnded, Peer: peer, Incarnation: incarnation})
+	h.emit(transport.Event{Kind: transport.PeerExited, Peer: peer, Incarnation: incarnation})
 	for _, e := range slices.Clone(h.conns[peer]) {
 		if e.incarnation == incarnation {
 			e.close(link.CodeProcessEnded)
@@ -307,7 +307,7 @@ func (h *host) Supersede(peer id.PeerID, newest transport.Incarnation, silence t
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
 	h.supersede(peer, newest, time.Now().Add(-silence))
-	if last := h.newest[peer]; silence == transport.Over && newest == last.incarnation {
+	if last := h.newest[peer]; silence == transport.SilentForever && newest == last.incarnation {
 		last.exited = true
 		h.newest[peer] = last
 	}
@@ -343,19 +343,19 @@ func (h *host) silence(peer id.PeerID) time.Duration {
 		}
 	}
 	if last.exited {
-		return transport.Over
+		return transport.SilentForever
 	}
 	return time.Since(last.seen)
 }
 
-func (h *host) Outlive(known transport.Incarnation, silence time.Duration) bool {
+func (h *host) ExceedIncarnation(known transport.Incarnation, silence time.Duration) bool {
 	h.f.mu.Lock()
 	defer h.f.mu.Unlock()
 	return h.exceedIncarnation(known, silence)
 }
 
 func (h *host) exceedIncarnation(known transport.Incarnation, silence time.Duration) bool {
-	raised, duplicate := h.counter.Outlive(known, silence)
+	raised, duplicate := h.counter.Exceed(known, silence)
 	if raised {
 		h.emit(transport.Event{Kind: transport.IncarnationRaised, Peer: h.id, Incarnation: h.Incarnation()})
 	}

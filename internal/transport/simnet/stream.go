@@ -57,7 +57,7 @@ func (s *stream) Incarnation() transport.Incarnation {
 	return s.endpoint.incarnation
 }
 
-func (s *stream) Speaks() transport.Versions {
+func (s *stream) PeerVersions() transport.Versions {
 	s.endpoint.f.mu.Lock()
 	defer s.endpoint.f.mu.Unlock()
 	return s.endpoint.versions

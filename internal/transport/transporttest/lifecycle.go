@@ -137,7 +137,7 @@ func testUseAfterClose(t *testing.T, b *fixture) {
 	from.Ban(to.ID(), time.Second)
 	from.Supersede(to.ID(), 1, 0)
 	from.Forget(to.ID())
-	from.Outlive(1, 0)
+	from.ExceedIncarnation(1, 0)
 	from.Protect(to.ID(), "tag")
 	from.Unprotect(to.ID(), "tag")
 	from.Handle("p", nil)

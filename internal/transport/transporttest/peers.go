@@ -154,8 +154,8 @@ func testForeignNetwork(t *testing.T, b *fixture) {
 		seen := [2]*recorder{b.record(d[0]), b.record(d[1])}
 		b.wantCode("connect to another network", b.dial(d[0], d[1]), link.CodeDifferentNetwork)
 		b.eventually("both sides report the rejection", func() bool {
-			return seen[0].has(transport.Refused, d[1].ID(), link.CodeDifferentNetwork) &&
-				seen[1].has(transport.Refused, d[0].ID(), link.CodeDifferentNetwork)
+			return seen[0].has(transport.Rejected, d[1].ID(), link.CodeDifferentNetwork) &&
+				seen[1].has(transport.Rejected, d[0].ID(), link.CodeDifferentNetwork)
 		})
 		if seen[0].has(transport.Connected, d[1].ID(), 0) || seen[1].has(transport.Connected, d[0].ID(), 0) {
 			t.Error("a host of another network was reported as connected")
@@ -173,7 +173,7 @@ func testForeignNetwork(t *testing.T, b *fixture) {
 // connect.
 func testOtherVersions(t *testing.T, b *fixture) {
 	withVersions := func(oldest, latest uint8) transport.Host {
-		return b.host(func(c *transport.Config) { c.Speaks = transport.Versions{Min: oldest, Max: latest} })
+		return b.host(func(c *transport.Config) { c.Versions = transport.Versions{Min: oldest, Max: latest} })
 	}
 	h, newer, old := withVersions(2, 4), withVersions(5, 6), withVersions(1, 1)
 	for _, other := range []transport.Host{newer, old} {
@@ -181,7 +181,7 @@ func testOtherVersions(t *testing.T, b *fixture) {
 			seen := [2]*recorder{b.record(d[0]), b.record(d[1])}
 			reports := func(i int) bool {
 				return slices.ContainsFunc(seen[i].all(), func(e transport.Event) bool {
-					return e.Kind == transport.Refused && e.Peer == d[1-i].ID() && strings.Contains(e.Detail, "versions 2 to 4") &&
+					return e.Kind == transport.Rejected && e.Peer == d[1-i].ID() && strings.Contains(e.Detail, "versions 2 to 4") &&
 						(strings.Contains(e.Detail, "versions 5 to 6") || strings.Contains(e.Detail, "version 1"))
 				})
 			}
@@ -207,7 +207,7 @@ func testOtherVersions(t *testing.T, b *fixture) {
 		t.Fatal(err)
 	}
 	there := receive(b, "the stream", accepted)
-	if got, want := [2]transport.Versions{s.Speaks(), there.Speaks()}, [2]transport.Versions{{Min: 2, Max: 4}, {Min: 4, Max: 9}}; got != want {
+	if got, want := [2]transport.Versions{s.PeerVersions(), there.PeerVersions()}, [2]transport.Versions{{Min: 2, Max: 4}, {Min: 4, Max: 9}}; got != want {
 		t.Errorf("the two sides of the stream report the peer versions %v, want %v", got, want)
 	}
 }
@@ -220,8 +220,8 @@ func testWrongSecret(t *testing.T, b *fixture) {
 			seen := [2]*recorder{b.record(d[0]), b.record(d[1])}
 			b.wantCode("connect with secret "+secret, b.dial(d[0], d[1]), link.CodeBadProof)
 			b.eventually("both sides report the rejection", func() bool {
-				return seen[0].has(transport.Refused, d[1].ID(), link.CodeBadProof) &&
-					seen[1].has(transport.Refused, d[0].ID(), link.CodeBadProof)
+				return seen[0].has(transport.Rejected, d[1].ID(), link.CodeBadProof) &&
+					seen[1].has(transport.Rejected, d[0].ID(), link.CodeBadProof)
 			})
 			if d[0].Connected(d[1].ID()) || d[1].Connected(d[0].ID()) {
 				t.Errorf("connected with secret %q", secret)
@@ -313,15 +313,15 @@ func testReportExit(t *testing.T, b *fixture) {
 		t.Errorf("the stream is of incarnation %v, the peer has %v", s.Incarnation(), to.Incarnation())
 	}
 	seen := b.record(from)
-	from.Ended(to.ID(), to.Incarnation()-1)
-	b.eventually("the exit of an earlier incarnation is reported", func() bool { return seen.has(transport.PeerEnded, to.ID(), 0) })
+	from.ReportExit(to.ID(), to.Incarnation()-1)
+	b.eventually("the exit of an earlier incarnation is reported", func() bool { return seen.has(transport.PeerExited, to.ID(), 0) })
 	if _, err := s.Write([]byte("x")); err != nil || !from.Connected(to.ID()) {
 		t.Errorf("the current incarnation was disconnected: %v", err)
 	}
 	if s.Transport() == "tcp" {
 		return
 	}
-	from.Ended(to.ID(), to.Incarnation())
+	from.ReportExit(to.ID(), to.Incarnation())
 	b.eventually("the connection is closed", func() bool {
 		return seen.has(transport.Disconnected, to.ID(), link.CodeProcessEnded)
 	})
@@ -416,7 +416,7 @@ func testNewerIncarnationExited(t *testing.T, b *fixture) {
 	newer.Kill()
 	b.eventually("the newer incarnation is disconnected", func() bool { return !h.Connected(newer.ID()) })
 	b.wantCode("connect before the exit is known", b.dial(old, h), link.CodeSupplanted)
-	h.Supersede(newer.ID(), newer.Incarnation(), transport.Over)
+	h.Supersede(newer.ID(), newer.Incarnation(), transport.SilentForever)
 	if err := b.dial(old, h); err != nil {
 		t.Fatalf("connect after the exit is known: %v", err)
 	}

@@ -30,7 +30,7 @@ type Refusal struct {
 func (r Refusal) String() string {
 	text := r.Detail
 	if r.Code != 0 {
-		text = r.Code.Apart(r.Detail, r.Remote)
+		text = r.Code.DisconnectReason(r.Detail, r.Remote)
 	}
 	if r.Failures > 1 {
 		text += fmt.Sprintf(" (%s times)", humanize.Number(r.Failures))

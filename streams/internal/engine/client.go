@@ -22,7 +22,7 @@ type client struct {
 	retries map[id.ID]struct{} // streams that the peer says should be tried again
 }
 
-// Serve implements peerlink.User: it handles what the producer's side sends.
+// Serve implements peerlink.Handler: it handles what the producer's side sends.
 func (c *client) Serve() error { return each(c.In, c.handle) }
 
 func (c *client) handle(kind wire.Kind, body []byte) error {

@@ -90,7 +90,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 		s.sever(t, link.CodeSuccess, "the producer does not announce the stream any more")
 		delete(src.subs, t.peer)
 	}
-	plan.at(src.admission.Tend(plan.now))
+	plan.at(src.admission.Tick(plan.now))
 }
 
 // consider makes the subscription to a producer, and judges it.
@@ -108,7 +108,7 @@ func (s *Service) consider(src *Source, p discovery.PeerInfo, plan *schedule) {
 		s.links.Retry(p.ID())
 		s.mu.Unlock()
 	}
-	verdict := src.admission.Judge(p, plan.now)
+	verdict := src.admission.Check(p, plan.now)
 	t.denied = verdict.Reason
 	if verdict.Decision != admission.Allowed && t.state != subIdle {
 		s.sever(t, link.CodeStreamNotAllowed, verdict.Reason)

@@ -111,7 +111,7 @@ func (in *consumerSide) consumed(size int) {
 		return
 	}
 	if !in.listed.Swap(true) {
-		in.client.Enlist(in)
+		in.client.AddSource(in)
 	}
 }
 

@@ -25,7 +25,7 @@ func (s *Service) denied(k *Sink, consumer id.PeerID) {
 		}
 		s.whys[key] = true
 		s.rt.Tasks.Go(func() {
-			answer, err := transport.Ask(s.rt.Context(), s.host, consumer, wire.DeniedProtocol, key.stream[:], wire.MaxDetail)
+			answer, err := transport.Request(s.rt.Context(), s.host, consumer, wire.DeniedProtocol, key.stream[:], wire.MaxDetail)
 			s.post(func() {
 				delete(s.whys, key)
 				if err != nil || len(answer) == 0 {
@@ -44,7 +44,7 @@ const deniedDetail = "the consumer does not accept the tickets or tags of this n
 
 // serveDenied answers denied: why this node's consumers do not allow the peer.
 func (s *Service) serveDenied(c transport.Stream) {
-	transport.Answer(c, func(stream id.ID) (reason []byte) {
+	transport.Respond(c, func(stream id.ID) (reason []byte) {
 		s.inLoop(func() {
 			_, sources := s.everything()
 			for _, src := range sources {

@@ -23,13 +23,13 @@ func (s *Sink) waitReason() reason.Reason {
 		if c, at := s.LastEnded(); c != nil {
 			code, detail := c.Reason()
 			r.Text += fmt.Sprintf("; the channel to %s was closed %s ago: %s",
-				s.svc.node.Names.Describe(c.Consumer), humanize.Span(time.Since(at)), code.Explain(detail))
+				s.svc.node.Names.Describe(c.Consumer), humanize.Duration(time.Since(at)), code.Explain(detail))
 		}
 		return r
 	}
 	if c, since := s.WaitsFor(); c != nil {
 		return reason.Newf(status.CodeBackpressure, "blocked by %s, which has consumed nothing for %s",
-			s.svc.node.Names.Describe(c.Consumer), humanize.Span(time.Since(since)))
+			s.svc.node.Names.Describe(c.Consumer), humanize.Duration(time.Since(since)))
 	}
 	return reason.Reason{}
 }

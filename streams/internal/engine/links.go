@@ -40,8 +40,8 @@ func (s *Service) measure(peer id.PeerID) {
 	}
 }
 
-// Ended implements peerlink.User: all subscriptions end with the link.
-func (c *client) Ended(why error) {
+// OnClose implements peerlink.Handler: all subscriptions end with the link.
+func (c *client) OnClose(why error) {
 	c.mu.Lock()
 	subs := c.subs
 	c.subs = nil
@@ -97,7 +97,7 @@ func (s *Service) tend(plan *schedule) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	served := s.served.KeepAlive()
-	if s.links.Tend(plan.now) || served {
+	if s.links.Tick(plan.now) || served {
 		plan.soon()
 	}
 }

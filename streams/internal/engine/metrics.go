@@ -20,12 +20,12 @@ type metrics struct {
 }
 
 // thing names a stream in its series.
-func thing(name string, stream id.ID) metric.Thing {
-	return metric.Thing{Name: metric.Label(name, stream), ID: stream.Short()}
+func thing(name string, stream id.ID) metric.Key {
+	return metric.Key{Name: metric.Label(name, stream), ID: stream.Short()}
 }
 
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
-	part := metric.Of(reg, "streams", network)
+	part := metric.New(reg, "streams", network)
 	m := &metrics{
 		producers: part.Gauge("producers", "Producers on this node."),
 		accepted:  part.Counter("subscriptions_accepted_total", "Subscriptions accepted."),
@@ -48,7 +48,7 @@ type sinkMetrics struct {
 	waiting func() int // items at the moment; safe for concurrent use
 }
 
-func sinkSeries(part *metric.Part) *metric.Set[sinkMetrics] {
+func sinkSeries(part *metric.Subsystem) *metric.Set[sinkMetrics] {
 	s := metric.NewSet[sinkMetrics](part, "stream")
 	s.Gauge("producer_consumers", "Subscriptions to a producer.", func(m *sinkMetrics) *metric.Number { return &m.consumers })
 	s.Counter("producer_consumers_accepted_total", "Subscriptions that a producer accepted.", func(m *sinkMetrics) *metric.Number { return &m.accepted })
@@ -58,7 +58,7 @@ func sinkSeries(part *metric.Part) *metric.Set[sinkMetrics] {
 	s.Counter("producer_sent_bytes_total", "Encoded bytes of these items.", func(m *sinkMetrics) *metric.Number { return &m.bytes })
 	s.Counter("producer_items_dropped_total", "Items not sent because a consumer lagged, counted once for each consumer.", func(m *sinkMetrics) *metric.Number { return &m.dropped })
 	s.Counter("producer_items_undelivered_total", "Items that went into no consumer's queue.", func(m *sinkMetrics) *metric.Number { return &m.undelivered })
-	s.Computed("producer_items_waiting", "Items that wait for consumers, counted once for each consumer.", func(m *sinkMetrics) int { return m.waiting() })
+	s.GaugeFunc("producer_items_waiting", "Items that wait for consumers, counted once for each consumer.", func(m *sinkMetrics) int { return m.waiting() })
 	return s
 }
 
@@ -74,12 +74,12 @@ type sourceMetrics struct {
 	waiting func() int // items at the moment; safe for concurrent use
 }
 
-func sourceSeries(part *metric.Part) *metric.Set[sourceMetrics] {
+func sourceSeries(part *metric.Subsystem) *metric.Set[sourceMetrics] {
 	s := metric.NewSet[sourceMetrics](part, "stream")
 	s.Gauge("consumer_producers", "Producers that consumers on this node receive from.", func(m *sourceMetrics) *metric.Number { return &m.producers })
 	s.Counter("consumer_items_received_total", "Items taken by the program.", func(m *sourceMetrics) *metric.Number { return &m.items })
 	s.Counter("consumer_received_bytes_total", "Encoded bytes of these items.", func(m *sourceMetrics) *metric.Number { return &m.bytes })
 	s.Counter("consumer_items_missed_total", "Items that consumers were told they missed.", func(m *sourceMetrics) *metric.Number { return &m.missed })
-	s.Computed("consumer_items_waiting", "Items that have arrived and wait for the program.", func(m *sourceMetrics) int { return m.waiting() })
+	s.GaugeFunc("consumer_items_waiting", "Items that have arrived and wait for the program.", func(m *sourceMetrics) int { return m.waiting() })
 	return s
 }

@@ -92,7 +92,7 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 		s.park(k, r, link.CodeStreamNoCapacity)
 		return true
 	}
-	switch verdict := k.admission.Judge(info, now); verdict.Decision {
+	switch verdict := k.admission.Check(info, now); verdict.Decision {
 	case admission.Pending:
 		if now.Sub(r.since) < checkPending {
 			return false
@@ -269,7 +269,7 @@ func (s *Service) review(k *Sink, catalog discovery.Catalog, plan *schedule) {
 		if !known {
 			continue // its connection tells when it is gone
 		}
-		if verdict := k.admission.Judge(info, plan.now); verdict.Decision != admission.Allowed {
+		if verdict := k.admission.Check(info, plan.now); verdict.Decision != admission.Allowed {
 			s.note(k.cfg.Stream, Refusal{Peer: info.ID(), Code: link.CodeStreamNotAllowed, Detail: verdict.Reason})
 			o.cut(link.CodeStreamNotAllowed, verdict.Reason)
 			r := &request{peer: info.ID(), sub: wire.Subscribe{Stream: k.cfg.Stream}}
@@ -312,7 +312,7 @@ func (s *Service) review(k *Sink, catalog discovery.Catalog, plan *schedule) {
 			retry = k.schema.Codec != ""
 		default:
 			info, known := catalog.Get(p.peer)
-			retry = known && k.admission.Judge(info, plan.now).Decision == admission.Allowed
+			retry = known && k.admission.Check(info, plan.now).Decision == admission.Allowed
 		}
 		if retry {
 			p.notify()
@@ -320,5 +320,5 @@ func (s *Service) review(k *Sink, catalog discovery.Catalog, plan *schedule) {
 			k.parked = append(k.parked, p)
 		}
 	}
-	plan.at(k.admission.Tend(plan.now))
+	plan.at(k.admission.Tick(plan.now))
 }

@@ -55,7 +55,7 @@ func newProducerSide(s *Sink, ch *Channel, number uint32, window fan.Limits, p p
 	queue.Items += s.cfg.History
 	var version uint8
 	if v, remote := p.(*server); remote {
-		version = v.Stream.Speaks().Max
+		version = v.Stream.PeerVersions().Max
 	}
 	o := &producerSide{
 		version: version,

@@ -21,7 +21,7 @@ type server struct {
 }
 
 // ready implements port.
-func (v *server) ready(o *producerSide) { v.Enlist(o) }
+func (v *server) ready(o *producerSide) { v.AddSource(o) }
 
 // read handles what the consumer's side sends until the link ends.
 func (v *server) read() error {

@@ -63,7 +63,7 @@ type Service struct {
 
 // Start opens the service of a node. It is meant for node.Attach.
 func Start(n *node.Node) (*Service, error) {
-	count, err := newMetrics(n.Metrics, metric.Label(n.Called, n.Network))
+	count, err := newMetrics(n.Metrics, metric.Label(n.NetworkName, n.Network))
 	if err != nil {
 		return nil, fmt.Errorf("streams: %w", err)
 	}

@@ -18,7 +18,7 @@ type Traces struct {
 // Fields implements [wirefmt.Message].
 func (f *Traces) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &f.Channel)
-	wirefmt.List(c, &f.Items, fan.MaxTraces, 1+tracing.ParentMin, func(t *fan.Trace, c *wirefmt.Cursor) {
+	wirefmt.List(c, &f.Items, fan.MaxTraces, 1+tracing.MinParentSize, func(t *fan.Trace, c *wirefmt.Cursor) {
 		wirefmt.Int(c, &t.Item, MaxWindow)
 		if !c.Writes() {
 			t.Of = new(tracing.Parent)

@@ -59,5 +59,5 @@ func (r *Reminder) Remind(key, model string, until, now time.Time) {
 		return
 	}
 	slog.Warn("the collateral for "+r.Name+" expires soon, and then all tickets by attestation are rejected: fetch a new one",
-		"file", r.Path, "model", model, "expires", Stamp(until), "left", humanize.Span(until.Sub(now)))
+		"file", r.Path, "model", model, "expires", Stamp(until), "left", humanize.Duration(until.Sub(now)))
 }

@@ -79,7 +79,7 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, h handl
 			return fmt.Errorf("no program in network %q serves a %s %q: %s", c.Network, k.Name, c.Name, o.alternatives(k.Name))
 		case !o.found && o.nodes > 0 && !logged:
 			logged = true
-			fmt.Fprintf(c.Log, "mosaik: waiting %s for the %s %q: network %q does not have it; %s\n", humanize.Span(c.Wait), k.Name, c.Name, c.Network, o.alternatives(k.Name))
+			fmt.Fprintf(c.Log, "mosaik: waiting %s for the %s %q: network %q does not have it; %s\n", humanize.Duration(c.Wait), k.Name, c.Name, c.Network, o.alternatives(k.Name))
 		}
 	}
 }

@@ -22,7 +22,7 @@ func Jobs(ctx context.Context, c Config) error {
 		for j := range h.(*jsoncollection.Queue).Jobs() {
 			until := ""
 			if !j.Until.IsZero() {
-				until = "in " + humanize.Span(time.Until(j.Until))
+				until = "in " + humanize.Duration(time.Until(j.Until))
 			}
 			t.Row(string(j.Entry.Priority), string(j.Entry.Key), j.State.String(), strconv.Itoa(j.Attempts), j.Worker, until)
 		}

@@ -77,7 +77,7 @@ func peerAddresses(addrs []string) []string {
 	out := []string{}
 	for _, a := range addrs {
 		parts := strings.Split(a, "/")
-		if len(parts) < 5 || strings.Contains(a, transport.ThroughRelay) || !strings.HasPrefix(parts[1], "ip") && !strings.HasPrefix(parts[1], "dns") {
+		if len(parts) < 5 || strings.Contains(a, transport.RelaySuffix) || !strings.HasPrefix(parts[1], "ip") && !strings.HasPrefix(parts[1], "dns") {
 			continue
 		}
 		host, port := parts[2], parts[4]

@@ -98,7 +98,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		opts = append(opts, mosaik.WithStorage(store), mosaik.WithKeyFile(filepath.Join(cfg.Data, "node.key")))
 	}
 	opts = append(opts, func(c *node.Config) error {
-		c.Passing = false // other nodes must be able to discover this node
+		c.Transient = false // other nodes must be able to discover this node
 		d.nodeConfig = c
 		return nil
 	})

@@ -86,7 +86,7 @@ func (c *dhtCheck) results(remote bool) []Result {
 			return []Result{{failed, check, found, remedy(status.CodeDHTUnresolved)}}
 		}
 		if errors.Is(c.err, context.DeadlineExceeded) {
-			found = "no DHT node responds within " + humanize.Span(dhtTimeout)
+			found = "no DHT node responds within " + humanize.Duration(dhtTimeout)
 		}
 		return []Result{{failed, check, found, openUDP}}
 	}
@@ -107,7 +107,7 @@ func (c *dhtCheck) results(remote bool) []Result {
 func (c *dhtCheck) unreachable() (problems []string) {
 	for _, e := range c.entries {
 		problem := transport.DialProblem(transport.Endpoint(e.addr), e.err)
-		if strings.Contains(e.addr, transport.ThroughRelay) {
+		if strings.Contains(e.addr, transport.RelaySuffix) {
 			problem = "a node behind the relay " + transport.Endpoint(e.addr) + " does not respond"
 		}
 		switch {

@@ -32,7 +32,7 @@ type lanCheck struct {
 
 // checkLAN waits for announcements on the LAN, and finds those whose address does not respond.
 func (p *checker) checkLAN(ctx context.Context) *lanCheck {
-	c := &lanCheck{heard: p.awaitAnnouncement(ctx), hint: node.Of(p.net).Apart()}
+	c := &lanCheck{heard: p.awaitAnnouncement(ctx), hint: node.Of(p.net).DiscoveryAdvice()}
 	if c.heard {
 		select {
 		case <-time.After(lanDialTime):

@@ -181,7 +181,7 @@ func (p *checker) checkAdmission() (out []Result) {
 
 // notFound returns the result for a network in which no node was found. An earlier result may explain that.
 func (p *checker) notFound(before []Result) Result {
-	r := Result{Problem, "nodes", fmt.Sprintf("no node of network %q was found within %s", p.cfg.Network, humanize.Span(p.cfg.Wait)), ""}
+	r := Result{Problem, "nodes", fmt.Sprintf("no node of network %q was found within %s", p.cfg.Network, humanize.Duration(p.cfg.Wait)), ""}
 	switch {
 	case slices.ContainsFunc(before, func(r Result) bool { return r.State == Problem }):
 		r.Remedy = "Solve the problems above first."
@@ -212,7 +212,7 @@ func (p *checker) checkNodes(own status.Node, responses []status.Node, remote bo
 				side = "ahead of"
 			}
 			out = append(out, Result{Problem, "clocks", fmt.Sprintf("the clock of %s is %s %s this host's, so tickets may be rejected",
-				who, humanize.Span(off.Abs()), side), remedy(status.CodeClockSkew)})
+				who, humanize.Duration(off.Abs()), side), remedy(status.CodeClockSkew)})
 		}
 		for _, lost := range n.Peers { // A response lists only unreachable peers.
 			if unresponsive[lost.ID] == "" && lost.ID != p.net.ID() && !lost.Lost.IsZero() {
@@ -251,7 +251,7 @@ func unresponsiveRemedy(n status.Peer) string {
 	if at := transport.Endpoints(n.Addrs); at != "" {
 		text += " The node listens at " + at + "."
 	}
-	if slices.ContainsFunc(n.Addrs, func(a string) bool { return strings.Contains(a, transport.ThroughRelay) }) {
+	if slices.ContainsFunc(n.Addrs, func(a string) bool { return strings.Contains(a, transport.RelaySuffix) }) {
 		return text + " Its relays cannot reach it either."
 	}
 	return text + " It has no relay. If a NAT is in between, or if the hosts have no common network or IP version, " +
@@ -267,7 +267,7 @@ func (p *checker) checkGroups(own status.Node, responses []status.Node) (out []R
 		advice := diagnose.For(g.Code)
 		text := advice.Action
 		if advice.Connectivity {
-			text += " If the members are running, " + node.Of(p.net).Apart() + "."
+			text += " If the members are running, " + node.Of(p.net).DiscoveryAdvice() + "."
 		}
 		for _, m := range g.Members {
 			if m.Role == "failed" {

@@ -15,7 +15,7 @@ import (
 // node has searched, and what to check.
 func NotFound(net *mosaik.Network, wait time.Duration) error {
 	n := node.Of(net)
-	text := fmt.Sprintf("no node of network %q was found within %s", n.Called, humanize.Span(wait))
+	text := fmt.Sprintf("no node of network %q was found within %s", n.NetworkName, humanize.Duration(wait))
 	notes := net.Status().Notes
 	if pending := n.Agent.FirstRoundPending(); pending != "" && len(notes) == 0 {
 		notes = []string{"discovery is still waiting for " + pending}

@@ -221,7 +221,7 @@ func uptime(n status.Network, p *status.Peer) string {
 	if !p.Answered {
 		return none
 	}
-	return humanize.Span(n.At.Sub(p.Started))
+	return humanize.Duration(n.At.Sub(p.Started))
 }
 
 func heading(n status.Network, what string) string {

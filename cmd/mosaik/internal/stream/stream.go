@@ -156,7 +156,7 @@ func (c Config) waitContext(ctx context.Context) (context.Context, context.Cance
 	if c.Wait == 0 {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeoutCause(ctx, c.Wait, fmt.Errorf("no consumer within %s", humanize.Span(c.Wait)))
+	return context.WithTimeoutCause(ctx, c.Wait, fmt.Errorf("no consumer within %s", humanize.Duration(c.Wait)))
 }
 
 func (c Config) unknownFormat() error {
