@@ -1,8 +1,10 @@
 package testnet_test
 
 import (
+	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
@@ -51,4 +53,16 @@ func counterSurvivesPartition(t *testing.T) {
 func ExampleSimulated() {
 	var t *testing.T // go test passes it to the test function
 	counterSurvivesPartition(t)
+}
+
+// A schedule lists faults for Sim.Play. Faults of different categories may overlap.
+func ExampleSchedule() {
+	schedule := testnet.Schedule{
+		{At: 5 * time.Second, For: 20 * time.Second, Kind: testnet.Split, Nodes: []int{0, 1}},
+		{At: 10 * time.Second, For: 5 * time.Second, Kind: testnet.Freeze, Nodes: []int{2}},
+	}
+	fmt.Print(schedule)
+	// Output:
+	// at 5s for 20s: split [0 1]
+	// at 10s for 5s: freeze [2]
 }

@@ -48,8 +48,8 @@ type Link struct {
 	Jitter time.Duration
 	// Bandwidth is the rate in bytes per second. Zero means unlimited.
 	Bandwidth int
-	// Loss is the probability, from 0 to 1, that a packet is lost. As in TCP, a lost packet is retransmitted after 200
-	// ms, then 400 ms and so on, and delays the packets behind it.
+	// Loss is the probability, from 0 to 1, that a packet is lost. As in TCP, a lost packet is retransmitted after
+	// 200 ms, then 400 ms and so on, and delays the packets behind it.
 	Loss float64
 }
 

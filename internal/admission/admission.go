@@ -66,7 +66,7 @@ type Controller struct {
 	revisers  []tickets.Reviser // the validators that report a revision
 	firstPoll sync.Once         // polls the revisers before the first check
 
-	mu       sync.Mutex // guards all following fields, and those of record
+	mu       sync.Mutex // guards the following fields and all records
 	peers    map[id.PeerID]*record
 	sweptAt  time.Time // when unused records were last deleted
 	queue    []*record // records waiting to be checked

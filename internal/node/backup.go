@@ -45,14 +45,14 @@ type Backuper interface {
 
 // serveBackup handles a backup request.
 func (n *Node) serveBackup(s transport.Stream) {
-	var q backupRequest
-	err := readRequest(s, &q)
+	var req backupRequest
+	err := readRequest(s, &req)
 	if err != nil {
 		s.Abort(link.CodeProtocolViolation)
 		return
 	}
 	out := &responseWriter{s: s}
-	if err = n.backup(q, out); err == nil {
+	if err = n.backup(req, out); err == nil {
 		s.Close()
 		return
 	}
@@ -81,8 +81,8 @@ func readRequest(s transport.Stream, request any) error {
 	return json.Unmarshal(body, request)
 }
 
-func (n *Node) backup(q backupRequest, w io.Writer) error {
-	if !n.verifyProof(q.Proof) {
+func (n *Node) backup(req backupRequest, w io.Writer) error {
+	if !n.verifyProof(req.Proof) {
 		return errors.New("the node serves backups only to processes of its user on its host")
 	}
 	if !n.backupMu.TryLock() {
@@ -94,7 +94,7 @@ func (n *Node) backup(q backupRequest, w io.Writer) error {
 	n.mu.Unlock()
 	for _, a := range services {
 		if k, ok := a.service.(Backuper); ok {
-			return k.Backup(context.Background(), q.Group, w)
+			return k.Backup(context.Background(), req.Group, w)
 		}
 	}
 	return errors.New("the node has no groups")
@@ -117,25 +117,25 @@ type responseWriter struct {
 	wroteHeader bool
 }
 
-func (a *responseWriter) Write(p []byte) (int, error) {
-	if !a.wroteHeader {
-		if err := a.writeHeader(responseHeader{}); err != nil {
+func (w *responseWriter) Write(p []byte) (int, error) {
+	if !w.wroteHeader {
+		if err := w.writeHeader(responseHeader{}); err != nil {
 			return 0, err
 		}
 	}
-	a.s.SetWriteDeadline(time.Now().Add(stallTimeout))
-	return a.s.Write(p)
+	w.s.SetWriteDeadline(time.Now().Add(stallTimeout))
+	return w.s.Write(p)
 }
 
-func (a *responseWriter) writeHeader(v responseHeader) error {
-	a.wroteHeader = true
+func (w *responseWriter) writeHeader(v responseHeader) error {
+	w.wroteHeader = true
 	if len(v.Error) > maxHeaderSize/8 { // JSON escaping expands a byte to at most six
 		v.Error = v.Error[:maxHeaderSize/8]
 	}
 	text, err := json.Marshal(v)
 	if err == nil {
-		a.s.SetWriteDeadline(time.Now().Add(ioTimeout))
-		_, err = a.s.Write(append(text, '\n'))
+		w.s.SetWriteDeadline(time.Now().Add(ioTimeout))
+		_, err = w.s.Write(append(text, '\n'))
 	}
 	return err
 }
@@ -143,13 +143,13 @@ func (a *responseWriter) writeHeader(v responseHeader) error {
 // BackupOf requests a backup of a group from a node of the same user on this host and writes it to w. If it fails, the
 // caller must discard the output.
 func (n *Node) BackupOf(ctx context.Context, peer id.PeerID, group id.ID, w io.Writer) error {
-	q := &backupRequest{Group: group}
-	return n.requestLocal(ctx, peer, protocolBackup, q, &q.Proof, w, "does not support backups")
+	req := &backupRequest{Group: group}
+	return n.requestLocal(ctx, peer, protocolBackup, req, &req.Proof, w, "does not support backups")
 }
 
 // requestLocal sends a request to a node of the same user on this host and copies the response body to w. It first sets
 // *proof, which is a field of the request. unsupported completes the error for a node that lacks the protocol.
-func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string, q any, proof *string, w io.Writer, unsupported string) error {
+func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string, req any, proof *string, w io.Writer, unsupported string) error {
 	for _, dir := range local.Dirs() {
 		r, err := local.Open(dir, n.Network, n.ID())
 		if err != nil {
@@ -167,7 +167,7 @@ func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string
 	}
 	defer s.Abort(link.CodeSuccess)
 	defer context.AfterFunc(ctx, func() { s.Abort(link.CodeCancelled) })()
-	request, err := json.Marshal(q)
+	request, err := json.Marshal(req)
 	if err == nil {
 		_, err = s.Write(request)
 	}
@@ -176,7 +176,7 @@ func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string
 	}
 	in := bufio.NewReaderSize(timeoutReader{s}, 64<<10)
 	line, err := in.ReadSlice('\n')
-	var a responseHeader
+	var header responseHeader
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -184,10 +184,10 @@ func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string
 		return fmt.Errorf("%s runs a version that %s", n.Names.Describe(peer), unsupported)
 	case err != nil:
 		return err
-	case len(line) > maxHeaderSize || json.Unmarshal(bytes.TrimSpace(line), &a) != nil:
+	case len(line) > maxHeaderSize || json.Unmarshal(bytes.TrimSpace(line), &header) != nil:
 		return errors.New("malformed response")
-	case a.Error != "":
-		return fmt.Errorf("%s: %s", n.Names.Describe(peer), a.Error)
+	case header.Error != "":
+		return fmt.Errorf("%s: %s", n.Names.Describe(peer), header.Error)
 	}
 	if _, err = io.Copy(w, in); ctx.Err() != nil {
 		err = context.Cause(ctx)

@@ -28,7 +28,7 @@ func (fakeGroups) Backup(_ context.Context, what id.ID, w io.Writer) error {
 
 func (fakeGroups) Merge(context.Context, id.ID, string) error { return nil }
 
-// A node serves backups and merges only for processes of its own user on its own host.
+// A node serves backups and merges only for processes of the same user on the same host.
 func TestBackupOf(t *testing.T) {
 	t.Setenv(local.Env, t.TempDir()+"/registry")
 	fabric, d := simnet.New(simnet.Options{}), new(eventLog)

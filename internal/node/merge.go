@@ -30,13 +30,13 @@ type Merger interface {
 
 // serveMerge handles a merge request.
 func (n *Node) serveMerge(s transport.Stream) {
-	var q mergeRequest
-	if readRequest(s, &q) != nil {
+	var req mergeRequest
+	if readRequest(s, &req) != nil {
 		s.Abort(link.CodeProtocolViolation)
 		return
 	}
 	var response responseHeader
-	if err := n.merge(q); err != nil {
+	if err := n.merge(req); err != nil {
 		response.Error = err.Error()
 	}
 	if (&responseWriter{s: s}).writeHeader(response) != nil {
@@ -46,8 +46,8 @@ func (n *Node) serveMerge(s transport.Stream) {
 	s.Close()
 }
 
-func (n *Node) merge(q mergeRequest) error {
-	if !n.verifyProof(q.Proof) {
+func (n *Node) merge(req mergeRequest) error {
+	if !n.verifyProof(req.Proof) {
 		return errors.New("the node merges histories only for processes of its user on its host")
 	}
 	n.mu.Lock()
@@ -57,7 +57,7 @@ func (n *Node) merge(q mergeRequest) error {
 	defer cancel()
 	for _, a := range services {
 		if m, ok := a.service.(Merger); ok {
-			return m.Merge(ctx, q.Group, q.History)
+			return m.Merge(ctx, req.Group, req.History)
 		}
 	}
 	return errors.New("the node has no groups")
@@ -66,6 +66,6 @@ func (n *Node) merge(q mergeRequest) error {
 // MergeOn asks a node of the same user on this host to merge its history of a group with a conflicting history, and
 // waits for the result. The merge may continue after ctx is done.
 func (n *Node) MergeOn(ctx context.Context, peer id.PeerID, group id.ID, history string) error {
-	q := &mergeRequest{Group: group, History: history}
-	return n.requestLocal(ctx, peer, protocolMerge, q, &q.Proof, io.Discard, "cannot merge on request")
+	req := &mergeRequest{Group: group, History: history}
+	return n.requestLocal(ctx, peer, protocolMerge, req, &req.Proof, io.Discard, "cannot merge on request")
 }

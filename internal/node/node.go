@@ -104,7 +104,7 @@ type Node struct {
 	Tracer *tracing.Tracer      // nil if tracing is disabled
 
 	metrics       *metrics
-	statusLimiter *statusLimiter // to questions for the node's status
+	statusLimiter *statusLimiter // limits incoming status requests
 	backupMu      sync.Mutex     // held while a backup is being served
 
 	// mu guards services and closing.

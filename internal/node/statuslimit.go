@@ -39,33 +39,33 @@ func newStatusLimiter() *statusLimiter {
 }
 
 // acquire reports whether a request from p may be served now. If it returns true, the caller must call release.
-func (a *statusLimiter) acquire(p id.PeerID, now time.Time) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	k := a.peers[p]
-	if k == nil {
-		if len(a.peers) >= maxLimitedPeers {
-			maps.DeleteFunc(a.peers, func(_ id.PeerID, k *peerLimiter) bool {
-				return k.running == 0 && k.limiter.TokensAt(now) >= statusBurstPerPeer
+func (l *statusLimiter) acquire(p id.PeerID, now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	peer := l.peers[p]
+	if peer == nil {
+		if len(l.peers) >= maxLimitedPeers {
+			maps.DeleteFunc(l.peers, func(_ id.PeerID, peer *peerLimiter) bool {
+				return peer.running == 0 && peer.limiter.TokensAt(now) >= statusBurstPerPeer
 			})
 		}
-		if len(a.peers) >= maxLimitedPeers {
+		if len(l.peers) >= maxLimitedPeers {
 			return false
 		}
-		k = &peerLimiter{limiter: rate.NewLimiter(statusRatePerPeer, statusBurstPerPeer)}
-		a.peers[p] = k
+		peer = &peerLimiter{limiter: rate.NewLimiter(statusRatePerPeer, statusBurstPerPeer)}
+		l.peers[p] = peer
 	}
-	if k.running >= maxConcurrentStatusPerPeer || a.running >= maxConcurrentStatus || !k.limiter.AllowN(now, 1) || !a.limiter.AllowN(now, 1) {
+	if peer.running >= maxConcurrentStatusPerPeer || l.running >= maxConcurrentStatus || !peer.limiter.AllowN(now, 1) || !l.limiter.AllowN(now, 1) {
 		return false
 	}
-	k.running++
-	a.running++
+	peer.running++
+	l.running++
 	return true
 }
 
-func (a *statusLimiter) release(p id.PeerID) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.peers[p].running--
-	a.running--
+func (l *statusLimiter) release(p id.PeerID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.peers[p].running--
+	l.running--
 }

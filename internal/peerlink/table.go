@@ -47,7 +47,9 @@ type Config[U Handler] struct {
 	// Shared makes both peers use the same link, regardless of which peer dialed it. The node with the smaller id
 	// dials. The other node dials only if no link arrives within a second. If both dial simultaneously, the link of the
 	// smaller id wins. A dial that completes after the peer's link was accepted is dropped.
-	Shared        bool
+	Shared bool
+
+	// DuplicateCode is the close code for replaced and dropped links.
 	DuplicateCode link.Code
 
 	// Open returns the handler of a new link. The service's lock is held.

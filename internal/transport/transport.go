@@ -121,7 +121,7 @@ type Host interface {
 
 	// Supersede records an incarnation of the peer that has been silent for the given time. Until Forget is called, the
 	// host closes connections and rejects hellos of lower incarnations with [link.CodeSupplanted]. If silence is
-	// [SilentForever], the incarnation has exited, and a lower incarnation that is still running is told to exceed it.
+	// [SilentForever], the incarnation has exited, and a lower incarnation that is still running is asked to exceed it.
 	Supersede(peer id.PeerID, newest Incarnation, silence time.Duration)
 
 	// Forget lets the peer reconnect with any incarnation. It has no effect while the peer is connected.

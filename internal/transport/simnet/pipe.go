@@ -16,8 +16,8 @@ type Link struct {
 	Jitter time.Duration
 	// Bandwidth is the rate in bytes per second that all connections of the direction share. Zero means unlimited.
 	Bandwidth int
-	// Loss is the probability, from 0 to 1, that a packet is lost. As in TCP, a lost packet is retransmitted after 200
-	// ms, then 400 ms and so on, and delays the packets behind it.
+	// Loss is the probability, from 0 to 1, that a packet is lost. As in TCP, a lost packet is retransmitted after
+	// 200 ms, then 400 ms and so on, and delays the packets behind it.
 	Loss float64
 }
 
@@ -56,29 +56,29 @@ func (f *Fabric) linkOf(d direction) *linkState {
 
 // arrival returns a randomized arrival time for a packet that is sent now.
 func (s *linkState) arrival(now time.Time, size int) time.Time {
-	leaves := now
+	departure := now
 	if s.link.Bandwidth > 0 {
-		if s.busyUntil.After(leaves) {
-			leaves = s.busyUntil
+		if s.busyUntil.After(departure) {
+			departure = s.busyUntil
 		}
-		leaves = leaves.Add(time.Duration(size) * time.Second / time.Duration(s.link.Bandwidth))
-		s.busyUntil = leaves
+		departure = departure.Add(time.Duration(size) * time.Second / time.Duration(s.link.Bandwidth))
+		s.busyUntil = departure
 	}
 	d := s.link.Delay
 	if s.link.Jitter > 0 {
 		d += time.Duration(s.rng.Int64N(int64(s.link.Jitter)))
 	}
 	if s.link.Loss > 0 {
-		again := firstRetransmit
+		backoff := firstRetransmit
 		for range maxRetransmits {
 			if s.rng.Float64() >= s.link.Loss {
 				break
 			}
-			d += again
-			again *= 2
+			d += backoff
+			backoff *= 2
 		}
 	}
-	return leaves.Add(d)
+	return departure.Add(d)
 }
 
 // pipe delivers messages from one endpoint to the other, in order. The windows of the connection's streams bound its
@@ -96,43 +96,43 @@ type message struct {
 	arrive func() // called with the fabric's mutex held
 }
 
-func (l *pipe) send(size int, arrive func()) {
-	due := l.f.linkOf(l.dir).arrival(time.Now(), size)
-	l.queue = append(l.queue, message{due, arrive})
-	l.schedule()
+func (p *pipe) send(size int, arrive func()) {
+	due := p.f.linkOf(p.dir).arrival(time.Now(), size)
+	p.queue = append(p.queue, message{due, arrive})
+	p.schedule()
 }
 
-func (l *pipe) schedule() {
-	if !l.scheduled && len(l.queue) > 0 && !l.f.isBlocked(l.dir) {
-		l.scheduled = true
-		l.f.at(l.queue[0].due, l.deliver)
+func (p *pipe) schedule() {
+	if !p.scheduled && len(p.queue) > 0 && !p.f.isBlocked(p.dir) {
+		p.scheduled = true
+		p.f.at(p.queue[0].due, p.deliver)
 	}
 }
 
-func (l *pipe) deliver() {
-	l.scheduled = false
-	for len(l.queue) > 0 && !l.queue[0].due.After(time.Now()) && !l.f.isBlocked(l.dir) {
-		arrive := l.queue[0].arrive
-		l.queue[0] = message{}
-		l.queue = l.queue[1:]
+func (p *pipe) deliver() {
+	p.scheduled = false
+	for len(p.queue) > 0 && !p.queue[0].due.After(time.Now()) && !p.f.isBlocked(p.dir) {
+		arrive := p.queue[0].arrive
+		p.queue[0] = message{}
+		p.queue = p.queue[1:]
 		arrive()
 	}
-	l.schedule()
+	p.schedule()
 }
 
 // release retransmits the messages that were held while the direction was blocked.
-func (l *pipe) release() {
-	if len(l.queue) == 0 || l.scheduled || l.f.isBlocked(l.dir) {
+func (p *pipe) release() {
+	if len(p.queue) == 0 || p.scheduled || p.f.isBlocked(p.dir) {
 		return
 	}
-	earliest := l.f.linkOf(l.dir).arrival(time.Now(), controlSize)
-	for i := range l.queue {
-		if l.queue[i].due.Before(earliest) {
-			l.queue[i].due = earliest
+	earliest := p.f.linkOf(p.dir).arrival(time.Now(), controlSize)
+	for i := range p.queue {
+		if p.queue[i].due.Before(earliest) {
+			p.queue[i].due = earliest
 		}
 	}
-	l.schedule()
+	p.schedule()
 }
 
 // drop discards all messages in flight.
-func (l *pipe) drop() { l.queue = nil }
+func (p *pipe) drop() { p.queue = nil }

@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-func testCloseWaits(t *testing.T, b *fixture) {
-	from, to := b.pair()
+func testCloseWaits(t *testing.T, f *fixture) {
+	from, to := f.pair()
 	var running atomic.Int32
 	started := make(chan struct{}, 10)
 	to.Handle("slow", func(s transport.Stream) {
@@ -26,12 +26,12 @@ func testCloseWaits(t *testing.T, b *fixture) {
 		time.Sleep(50 * time.Millisecond) // simulates a slow cleanup
 	})
 	for range 10 {
-		if _, err := b.stream(from, to, "slow").Write([]byte("x")); err != nil {
+		if _, err := f.stream(from, to, "slow").Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for range 10 {
-		receive(b, "the handlers run", started)
+		receive(f, "the handlers run", started)
 	}
 	closed := make(chan error, 2)
 	for range 2 { // both calls must wait for the shutdown
@@ -44,23 +44,23 @@ func testCloseWaits(t *testing.T, b *fixture) {
 		}()
 	}
 	for range 2 {
-		if err := receive(b, "Close returns", closed); err != nil {
+		if err := receive(f, "Close returns", closed); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-func testCloseAnnouncesShutdown(t *testing.T, b *fixture) {
-	from, to := b.pair()
-	accepted := b.handleSilent(from, "silent")
-	s := b.stream(to, from, "silent")
+func testCloseAnnouncesShutdown(t *testing.T, f *fixture) {
+	from, to := f.pair()
+	accepted := f.handleSilent(from, "silent")
+	s := f.stream(to, from, "silent")
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(b, "the handler gets the stream", accepted)
-	seen := b.record(from)
+	there := receive(f, "the handler gets the stream", accepted)
+	seen := f.record(from)
 	to.Close()
-	b.eventually("the shutdown is reported", func() bool {
+	f.eventually("the shutdown is reported", func() bool {
 		return seen.has(transport.Disconnected, to.ID(), link.CodeShutdown)
 	})
 	there.SetReadDeadline(time.Now().Add(waitTimeout))
@@ -71,20 +71,20 @@ func testCloseAnnouncesShutdown(t *testing.T, b *fixture) {
 
 // Data that a host wrote before it closed can still be read by the peer, even after the peer has seen the shutdown,
 // provided that it reads within the grace period.
-func testCloseLetsOthersRead(t *testing.T, b *fixture) {
+func testCloseLetsOthersRead(t *testing.T, f *fixture) {
 	const grace = 300 * time.Millisecond
 	want := strings.Repeat("final data ", 1000)
 	for start := time.Now(); ; {
-		from, to := b.pair()
-		accepted := b.handleSilent(from, "silent")
-		s := b.stream(to, from, "silent")
+		from, to := f.pair()
+		accepted := f.handleSilent(from, "silent")
+		s := f.stream(to, from, "silent")
 		if _, err := io.WriteString(s, want); err != nil {
 			t.Fatalf("write: %v", err)
 		}
 		if err := s.CloseWrite(); err != nil {
 			t.Fatalf("close write: %v", err)
 		}
-		there := receive(b, "the handler gets the stream", accepted)
+		there := receive(f, "the handler gets the stream", accepted)
 		shutdown := make(chan struct{}, 1)
 		from.Watch(func(e transport.Event) {
 			if e.Kind == transport.Disconnected && e.Code == link.CodeShutdown {
@@ -94,11 +94,11 @@ func testCloseLetsOthersRead(t *testing.T, b *fixture) {
 		closed := make(chan error, 1)
 		closedAt := time.Now() // a lower bound; the event can arrive much later
 		go func() { closed <- to.Close() }()
-		receive(b, "the shutdown is reported", shutdown)
+		receive(f, "the shutdown is reported", shutdown)
 		there.SetReadDeadline(time.Now().Add(waitTimeout))
 		text, err := io.ReadAll(there)
 		took := time.Since(closedAt)
-		if err := receive(b, "Close returns", closed); err != nil {
+		if err := receive(f, "Close returns", closed); err != nil {
 			t.Errorf("close: %v", err)
 		}
 		if err == nil && string(text) == want {
@@ -111,19 +111,19 @@ func testCloseLetsOthersRead(t *testing.T, b *fixture) {
 	}
 }
 
-func testUseAfterClose(t *testing.T, b *fixture) {
-	from, to := b.pair()
-	s := b.stream(from, to, "p")
+func testUseAfterClose(t *testing.T, f *fixture) {
+	from, to := f.pair()
+	s := f.stream(from, to, "p")
 	if err := from.Close(); err != nil {
 		t.Fatalf("close: %v", err)
 	}
 	if err := from.Close(); err != nil {
 		t.Errorf("second close: %v", err)
 	}
-	if err := from.Connect(b.ctx(), to.Addr()); !errors.Is(err, transport.ErrClosed) {
+	if err := from.Connect(f.ctx(), to.Addr()); !errors.Is(err, transport.ErrClosed) {
 		t.Errorf("connect: got %v, want ErrClosed", err)
 	}
-	if _, err := from.Open(b.ctx(), to.ID(), "p"); !errors.Is(err, transport.ErrClosed) {
+	if _, err := from.Open(f.ctx(), to.ID(), "p"); !errors.Is(err, transport.ErrClosed) {
 		t.Errorf("open: got %v, want ErrClosed", err)
 	}
 	if _, err := s.Write([]byte("x")); err == nil {
@@ -145,21 +145,21 @@ func testUseAfterClose(t *testing.T, b *fixture) {
 	from.Kill()
 }
 
-func testKill(t *testing.T, b *fixture) {
-	h, victim, bystander := b.host(), b.host(), b.host()
-	b.connect(victim, h)
-	b.connect(bystander, h)
-	accepted := b.handleSilent(h, "silent")
+func testKill(t *testing.T, f *fixture) {
+	h, victim, bystander := f.host(), f.host(), f.host()
+	f.connect(victim, h)
+	f.connect(bystander, h)
+	accepted := f.handleSilent(h, "silent")
 	handleEcho(h, "echo")
-	s := b.stream(victim, h, "silent")
+	s := f.stream(victim, h, "silent")
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(b, "the handler gets the stream", accepted)
-	seen := b.record(h)
+	there := receive(f, "the handler gets the stream", accepted)
+	seen := f.record(h)
 	start := time.Now()
 	victim.Kill()
-	b.within(crashDetectionTimeout, "the crash is reported", func() bool {
+	f.within(crashDetectionTimeout, "the crash is reported", func() bool {
 		return seen.has(transport.Disconnected, victim.ID(), 0)
 	})
 	t.Logf("noticed after %v", time.Since(start).Round(time.Millisecond))
@@ -173,23 +173,23 @@ func testKill(t *testing.T, b *fixture) {
 	if h.Connected(victim.ID()) {
 		t.Error("still connected to the killed host")
 	}
-	b.echo(bystander, h, "echo", "other peers are not affected")
+	f.echo(bystander, h, "echo", "other peers are not affected")
 }
 
-func testReconnect(t *testing.T, b *fixture) {
-	h := b.host()
+func testReconnect(t *testing.T, f *fixture) {
+	h := f.host()
 	handleEcho(h, "echo")
-	key := b.newKey()
-	first := b.host(withKey(key))
+	key := f.newKey()
+	first := f.host(withKey(key))
 	handleEcho(first, "echo")
-	b.connect(h, first)
+	f.connect(h, first)
 	first.Kill()
 	advanceIncarnation()
-	second := b.host(withKey(key))
+	second := f.host(withKey(key))
 	handleEcho(second, "echo")
-	b.connect(second, h)
-	b.echo(second, h, "echo", "hello")
-	b.echo(h, second, "echo", "hello")
+	f.connect(second, h)
+	f.echo(second, h, "echo", "hello")
+	f.echo(h, second, "echo", "hello")
 	if got := h.Peers(); len(got) != 1 || got[0] != (id.PeerIDOf(key)) {
 		t.Errorf("peers are %v, want only the restarted peer", got)
 	}

@@ -17,46 +17,46 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-func testEcho(_ *testing.T, b *fixture) {
-	from, to := b.pair()
+func testEcho(_ *testing.T, f *fixture) {
+	from, to := f.pair()
 	handleEcho(to, "echo")
 	handleEcho(from, "echo")
 	for _, size := range []int{0, 1, 4 << 10, 1 << 20} {
 		text := strings.Repeat("x", size)
-		b.echo(from, to, "echo", text)
-		b.echo(to, from, "echo", text) // the accepting side can open too
+		f.echo(from, to, "echo", text)
+		f.echo(to, from, "echo", text) // the accepting side can open too
 	}
 }
 
-func testLazyOpen(t *testing.T, b *fixture) {
-	from, to := b.host(), b.host()
+func testLazyOpen(t *testing.T, f *fixture) {
+	from, to := f.host(), f.host()
 	accepted := make(chan transport.Stream, 1)
 	to.Handle("p", func(s transport.Stream) {
 		accepted <- s
 		s.Close()
 	})
 	from.Learn(to.Addr())
-	s := b.stream(from, to, "p") // connects implicitly
+	s := f.stream(from, to, "p") // connects implicitly
 	if s.Peer() != to.ID() || s.Protocol() != "p" || s.Transport() == "" {
 		t.Errorf("stream reports peer %v, protocol %q, transport %q", s.Peer(), s.Protocol(), s.Transport())
 	}
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatalf("write: %v", err)
 	}
-	r := receive(b, "the handler gets the stream", accepted)
+	r := receive(f, "the handler gets the stream", accepted)
 	if r.Peer() != from.ID() || r.Protocol() != "p" || r.Transport() != s.Transport() {
 		t.Errorf("accepted stream reports peer %v, protocol %q, transport %q", r.Peer(), r.Protocol(), r.Transport())
 	}
 }
 
-func testHalfClose(t *testing.T, b *fixture) {
-	from, to := b.pair()
+func testHalfClose(t *testing.T, f *fixture) {
+	from, to := f.pair()
 	to.Handle("count", func(s transport.Stream) {
 		defer s.Close()
 		data, err := io.ReadAll(s) // returns at EOF
 		fmt.Fprintf(s, "%d %v", len(data), err)
 	})
-	s := b.stream(from, to, "count")
+	s := f.stream(from, to, "count")
 	if _, err := s.Write(make([]byte, 5000)); err != nil {
 		t.Fatalf("write: %v", err)
 	}
@@ -73,8 +73,8 @@ func testHalfClose(t *testing.T, b *fixture) {
 	}
 }
 
-func testGracefulStreamClose(t *testing.T, b *fixture) {
-	from, to := b.pair()
+func testGracefulStreamClose(t *testing.T, f *fixture) {
+	from, to := f.pair()
 	got := make(chan []byte, 1)
 	to.Handle("sink", func(s transport.Stream) {
 		defer s.Close()
@@ -85,14 +85,14 @@ func testGracefulStreamClose(t *testing.T, b *fixture) {
 		got <- data
 	})
 	want := bytes.Repeat([]byte("mosaik"), 10000)
-	s := b.stream(from, to, "sink")
+	s := f.stream(from, to, "sink")
 	if _, err := s.Write(want); err != nil {
 		t.Fatalf("write: %v", err)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatalf("close: %v", err)
 	}
-	if data := receive(b, "all that was written before Close", got); !bytes.Equal(data, want) {
+	if data := receive(f, "all that was written before Close", got); !bytes.Equal(data, want) {
 		t.Errorf("got %d bytes, want the %d that were written", len(data), len(want))
 	}
 	if _, err := s.Read(make([]byte, 1)); err == nil || err == io.EOF {
@@ -108,10 +108,10 @@ func testGracefulStreamClose(t *testing.T, b *fixture) {
 
 func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
 
-func testReadDeadline(t *testing.T, b *fixture) {
-	from, to := b.pair()
+func testReadDeadline(t *testing.T, f *fixture) {
+	from, to := f.pair()
 	handleEcho(to, "echo")
-	s := b.stream(from, to, "echo")
+	s := f.stream(from, to, "echo")
 	s.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	buf := make([]byte, 16)
 	if n, err := s.Read(buf); !isTimeout(err) {
@@ -135,15 +135,15 @@ func testReadDeadline(t *testing.T, b *fixture) {
 	}()
 	time.Sleep(20 * time.Millisecond) // usually enough for the read to block; if not, the test is only weaker
 	s.SetReadDeadline(time.Now())
-	if err := receive(b, "the pending read returns", failed); !isTimeout(err) {
+	if err := receive(f, "the pending read returns", failed); !isTimeout(err) {
 		t.Errorf("pending read: got %v, want os.ErrDeadlineExceeded", err)
 	}
 }
 
-func testWriteDeadline(t *testing.T, b *fixture) {
-	from, to := b.pair()
-	b.handleSilent(to, "silent")
-	s := b.stream(from, to, "silent")
+func testWriteDeadline(t *testing.T, f *fixture) {
+	from, to := f.pair()
+	f.handleSilent(to, "silent")
+	s := f.stream(from, to, "silent")
 	s.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
 	n, err := io.Copy(s, io.LimitReader(zeros{}, 1<<30))
 	if !isTimeout(err) {
@@ -161,16 +161,16 @@ func (zeros) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func testAbort(t *testing.T, b *fixture) {
-	from, to := b.pair()
+func testAbort(t *testing.T, f *fixture) {
+	from, to := f.pair()
 	for _, aborter := range []string{"opener", "handler"} {
 		protocol := "abort by " + aborter
-		accepted := b.handleSilent(to, protocol)
-		here := b.stream(from, to, protocol)
+		accepted := f.handleSilent(to, protocol)
+		here := f.stream(from, to, protocol)
 		if _, err := here.Write([]byte("x")); err != nil {
 			t.Fatalf("write: %v", err)
 		}
-		there := receive(b, "the handler gets the stream", accepted)
+		there := receive(f, "the handler gets the stream", accepted)
 		local, remote := here, there
 		if aborter == "handler" {
 			local, remote = there, here
@@ -184,7 +184,7 @@ func testAbort(t *testing.T, b *fixture) {
 			for readErr == nil {
 				_, readErr = s.Read(make([]byte, 64))
 			}
-			b.wantCode(side+" read", readErr, link.CodeStreamTooSlow)
+			f.wantCode(side+" read", readErr, link.CodeStreamTooSlow)
 			var c *link.CloseError
 			if errors.As(readErr, &c) && c.Remote != wantRemote {
 				t.Errorf("%s: Remote is %v, want %v", side, c.Remote, wantRemote)
@@ -195,23 +195,23 @@ func testAbort(t *testing.T, b *fixture) {
 			for writeErr == nil {
 				_, writeErr = s.Write([]byte("x"))
 			}
-			b.wantCode(side+" write", writeErr, link.CodeStreamTooSlow)
+			f.wantCode(side+" write", writeErr, link.CodeStreamTooSlow)
 		}
 		check("side that aborted", local, false)
 		check("other side", remote, true)
 	}
 	handleEcho(to, "echo")
-	b.echo(from, to, "echo", "the connection is still usable")
+	f.echo(from, to, "echo", "the connection is still usable")
 }
 
-func testAbortPending(t *testing.T, b *fixture) {
-	from, to := b.pair()
-	accepted := b.handleSilent(to, "silent")
-	s := b.stream(from, to, "silent")
+func testAbortPending(t *testing.T, f *fixture) {
+	from, to := f.pair()
+	accepted := f.handleSilent(to, "silent")
+	s := f.stream(from, to, "silent")
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(b, "the handler gets the stream", accepted)
+	there := receive(f, "the handler gets the stream", accepted)
 	errs := make(chan error, 4)
 	go func() {
 		_, err := s.Read(make([]byte, 1))
@@ -224,16 +224,16 @@ func testAbortPending(t *testing.T, b *fixture) {
 	time.Sleep(50 * time.Millisecond) // usually enough for both calls to block; if not, the test is only weaker
 	there.Abort(link.CodeOverloaded)
 	for range 2 {
-		b.wantCode("pending call", receive(b, "the pending calls return", errs), link.CodeOverloaded)
+		f.wantCode("pending call", receive(f, "the pending calls return", errs), link.CodeOverloaded)
 	}
 }
 
 // The peer never sees a stream that is closed before its first write.
-func testUnusedStream(t *testing.T, b *fixture) {
-	from, to := b.pair()
-	accepted := b.handleSilent(to, "silent")
+func testUnusedStream(t *testing.T, f *fixture) {
+	from, to := f.pair()
+	accepted := f.handleSilent(to, "silent")
 	for range 20 {
-		s := b.stream(from, to, "silent")
+		s := f.stream(from, to, "silent")
 		if err := s.Close(); err != nil {
 			t.Errorf("close: %v", err)
 		}
@@ -241,11 +241,11 @@ func testUnusedStream(t *testing.T, b *fixture) {
 			t.Errorf("close again: %v", err)
 		}
 	}
-	s := b.stream(from, to, "silent")
+	s := f.stream(from, to, "silent")
 	if err := s.CloseWrite(); err != nil { // CloseWrite announces the stream even without data
 		t.Fatalf("close write: %v", err)
 	}
-	there := receive(b, "the handler gets the stream", accepted)
+	there := receive(f, "the handler gets the stream", accepted)
 	there.SetReadDeadline(time.Now().Add(waitTimeout))
 	if n, err := there.Read(make([]byte, 1)); n != 0 || err != io.EOF {
 		t.Errorf("read: got %d bytes and %v, want io.EOF", n, err)
@@ -257,10 +257,10 @@ func testUnusedStream(t *testing.T, b *fixture) {
 	}
 }
 
-func testUnknownProtocol(t *testing.T, b *fixture) {
-	from, to := b.pair()
+func testUnknownProtocol(t *testing.T, f *fixture) {
+	from, to := f.pair()
 	handleEcho(to, "echo")
-	s, err := from.Open(b.ctx(), to.ID(), "unknown protocol")
+	s, err := from.Open(f.ctx(), to.ID(), "unknown protocol")
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}
@@ -268,12 +268,12 @@ func testUnknownProtocol(t *testing.T, b *fixture) {
 	s.Write([]byte("hello"))
 	s.SetReadDeadline(time.Now().Add(waitTimeout))
 	_, err = s.Read(make([]byte, 16))
-	b.wantCode("read from an unknown protocol", err, link.CodeUnknownProtocol)
-	b.echo(from, to, "echo", "the connection is still usable")
+	f.wantCode("read from an unknown protocol", err, link.CodeUnknownProtocol)
+	f.echo(from, to, "echo", "the connection is still usable")
 }
 
-func testHandlerReplaced(t *testing.T, b *fixture) {
-	from, to := b.pair()
+func testHandlerReplaced(t *testing.T, f *fixture) {
+	from, to := f.pair()
 	respondWith := func(text string) func(transport.Stream) {
 		return func(s transport.Stream) {
 			defer s.Close()
@@ -282,7 +282,7 @@ func testHandlerReplaced(t *testing.T, b *fixture) {
 		}
 	}
 	request := func() string {
-		s, err := from.Open(b.ctx(), to.ID(), "p")
+		s, err := from.Open(f.ctx(), to.ID(), "p")
 		if err != nil {
 			return "rejected"
 		}
@@ -307,8 +307,8 @@ func testHandlerReplaced(t *testing.T, b *fixture) {
 	}
 }
 
-func testThousandStreams(t *testing.T, b *fixture) {
-	from, to := b.pair()
+func testThousandStreams(t *testing.T, f *fixture) {
+	from, to := f.pair()
 	handleEcho(to, "echo")
 	ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout)
 	defer cancel()
@@ -332,17 +332,17 @@ func testThousandStreams(t *testing.T, b *fixture) {
 	}
 }
 
-func testStalledReader(t *testing.T, b *fixture) {
-	from, to := b.pair()
-	b.handleSilent(to, "silent")
+func testStalledReader(t *testing.T, f *fixture) {
+	from, to := f.pair()
+	f.handleSilent(to, "silent")
 	handleEcho(to, "echo")
-	stalled := b.stream(from, to, "silent")
+	stalled := f.stream(from, to, "silent")
 	stalled.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
 	if _, err := io.Copy(stalled, zeros{}); !isTimeout(err) {
 		t.Fatalf("filling the window: %v", err)
 	}
 	for range 20 {
-		b.echo(from, to, "echo", "not blocked")
+		f.echo(from, to, "echo", "not blocked")
 	}
-	b.echo(from, to, "echo", strings.Repeat("x", 1<<20))
+	f.echo(from, to, "echo", strings.Repeat("x", 1<<20))
 }

@@ -93,21 +93,21 @@ type fixture struct {
 }
 
 // host opens a host with a new identity.
-func (b *fixture) host(change ...func(*transport.Config)) transport.Host {
-	b.t.Helper()
+func (f *fixture) host(change ...func(*transport.Config)) transport.Host {
+	f.t.Helper()
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		b.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	cfg := transport.Config{Network: b.network, Key: key, Reach: transport.ReachHost}
+	cfg := transport.Config{Network: f.network, Key: key, Reach: transport.ReachHost}
 	for _, c := range change {
 		c(&cfg)
 	}
-	h, err := b.open(cfg)
+	h, err := f.open(cfg)
 	if err != nil {
-		b.t.Fatalf("open host: %v", err)
+		f.t.Fatalf("open host: %v", err)
 	}
-	b.t.Cleanup(func() { h.Close() })
+	f.t.Cleanup(func() { h.Close() })
 	return h
 }
 
@@ -120,37 +120,37 @@ func withSecret(s string) func(*transport.Config) {
 }
 
 // newKey returns a key that several hosts can share.
-func (b *fixture) newKey() ed25519.PrivateKey {
+func (f *fixture) newKey() ed25519.PrivateKey {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		b.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return key
 }
 
 // pair opens two hosts and connects the first to the second.
-func (b *fixture) pair() (from, to transport.Host) {
-	b.t.Helper()
-	from, to = b.host(), b.host()
-	b.connect(from, to)
+func (f *fixture) pair() (from, to transport.Host) {
+	f.t.Helper()
+	from, to = f.host(), f.host()
+	f.connect(from, to)
 	return from, to
 }
 
 // connect dials and waits until both sides are connected.
-func (b *fixture) connect(from, to transport.Host) {
-	b.t.Helper()
-	if err := b.dial(from, to); err != nil {
-		b.t.Fatalf("connect: %v", err)
+func (f *fixture) connect(from, to transport.Host) {
+	f.t.Helper()
+	if err := f.dial(from, to); err != nil {
+		f.t.Fatalf("connect: %v", err)
 	}
-	b.eventually("both sides are connected", func() bool {
+	f.eventually("both sides are connected", func() bool {
 		return from.Connected(to.ID()) && to.Connected(from.ID())
 	})
 }
 
 // dial connects, and retries if the dial or the hello timed out on a busy host.
-func (b *fixture) dial(from, to transport.Host) error {
+func (f *fixture) dial(from, to transport.Host) error {
 	for start := time.Now(); ; {
-		err := from.Connect(b.ctx(), to.Addr())
+		err := from.Connect(f.ctx(), to.Addr())
 		slow := errors.Is(err, transport.ErrUnreachable) || link.CodeOf(err) == link.CodeTimeout
 		if err == nil || !slow || time.Since(start) > waitTimeout {
 			return err
@@ -158,20 +158,20 @@ func (b *fixture) dial(from, to transport.Host) error {
 	}
 }
 
-func (b *fixture) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(b.t.Context(), waitTimeout)
-	b.t.Cleanup(cancel)
+func (f *fixture) ctx() context.Context {
+	ctx, cancel := context.WithTimeout(f.t.Context(), waitTimeout)
+	f.t.Cleanup(cancel)
 	return ctx
 }
 
 // stream opens a stream.
-func (b *fixture) stream(from, to transport.Host, protocol string) transport.Stream {
-	b.t.Helper()
-	s, err := from.Open(b.ctx(), to.ID(), protocol)
+func (f *fixture) stream(from, to transport.Host, protocol string) transport.Stream {
+	f.t.Helper()
+	s, err := from.Open(f.ctx(), to.ID(), protocol)
 	if err != nil {
-		b.t.Fatalf("open %s: %v", protocol, err)
+		f.t.Fatalf("open %s: %v", protocol, err)
 	}
-	b.t.Cleanup(func() { s.Abort(link.CodeCancelled) })
+	f.t.Cleanup(func() { s.Abort(link.CodeCancelled) })
 	return s
 }
 
@@ -184,10 +184,10 @@ func handleEcho(h transport.Host, protocol string) {
 }
 
 // handleSilent registers a handler that passes streams to the returned channel and holds them until the test finishes.
-func (b *fixture) handleSilent(h transport.Host, protocol string) <-chan transport.Stream {
+func (f *fixture) handleSilent(h transport.Host, protocol string) <-chan transport.Stream {
 	accepted := make(chan transport.Stream, 16)
 	done := make(chan struct{})
-	b.t.Cleanup(func() { close(done) }) // runs before the host is closed
+	f.t.Cleanup(func() { close(done) }) // runs before the host is closed
 	h.Handle(protocol, func(s transport.Stream) {
 		defer s.Abort(link.CodeCancelled)
 		select {
@@ -200,10 +200,10 @@ func (b *fixture) handleSilent(h transport.Host, protocol string) <-chan transpo
 }
 
 // echo sends text on a new stream and checks the response.
-func (b *fixture) echo(from, to transport.Host, protocol, text string) {
-	b.t.Helper()
-	if err := echo(b.ctx(), from, to, protocol, text); err != nil {
-		b.t.Fatal(err)
+func (f *fixture) echo(from, to transport.Host, protocol, text string) {
+	f.t.Helper()
+	if err := echo(f.ctx(), from, to, protocol, text); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
@@ -234,37 +234,37 @@ func echo(ctx context.Context, from, to transport.Host, protocol, text string) e
 }
 
 // eventually waits until the condition holds.
-func (b *fixture) eventually(what string, cond func() bool) {
-	b.t.Helper()
-	b.within(waitTimeout, what, cond)
+func (f *fixture) eventually(what string, cond func() bool) {
+	f.t.Helper()
+	f.within(waitTimeout, what, cond)
 }
 
-func (b *fixture) within(limit time.Duration, what string, cond func() bool) {
-	b.t.Helper()
+func (f *fixture) within(limit time.Duration, what string, cond func() bool) {
+	f.t.Helper()
 	for start := time.Now(); !cond(); time.Sleep(5 * time.Millisecond) {
 		if time.Since(start) > limit {
-			b.t.Fatalf("not within %v: %s", limit, what)
+			f.t.Fatalf("not within %v: %s", limit, what)
 		}
 	}
 }
 
 // receive waits for a value on a channel.
-func receive[T any](b *fixture, what string, c <-chan T) T {
-	b.t.Helper()
+func receive[T any](f *fixture, what string, c <-chan T) T {
+	f.t.Helper()
 	select {
 	case v := <-c:
 		return v
 	case <-time.After(waitTimeout):
-		b.t.Fatalf("not within %v: %s", waitTimeout, what)
+		f.t.Fatalf("not within %v: %s", waitTimeout, what)
 		panic("not reached")
 	}
 }
 
 // wantCode checks that an error carries a close code.
-func (b *fixture) wantCode(what string, err error, want link.Code) {
-	b.t.Helper()
+func (f *fixture) wantCode(what string, err error, want link.Code) {
+	f.t.Helper()
 	if !errors.Is(err, &link.CloseError{Code: want}) {
-		b.t.Errorf("%s: got error %v, want one that carries %q", what, err, want)
+		f.t.Errorf("%s: got error %v, want one that carries %q", what, err, want)
 	}
 }
 
@@ -274,9 +274,9 @@ type recorder struct {
 	events []transport.Event
 }
 
-func (b *fixture) record(h transport.Host) *recorder {
+func (f *fixture) record(h transport.Host) *recorder {
 	r := &recorder{}
-	b.t.Cleanup(h.Watch(func(e transport.Event) {
+	f.t.Cleanup(h.Watch(func(e transport.Event) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.events = append(r.events, e)
