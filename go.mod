@@ -17,6 +17,7 @@ require (
 	github.com/libp2p/go-libp2p v0.52.0 // connections, only in internal/transport/p2p: TCP and QUIC behind one interface, limits for each peer
 	github.com/libp2p/go-yamux/v5 v5.1.0 // settings of the multiplexer that libp2p uses on TCP
 	github.com/multiformats/go-multiaddr v0.16.1 // libp2p's type for addresses
+	github.com/netresearch/go-cron v0.15.1 // collections.Cron: the maintained fork of robfig/cron, with no dependencies
 	github.com/prometheus/client_golang v1.25.0 // metrics on the program's registerer
 	github.com/quic-go/quic-go v0.64.1 // keys for the QUIC that libp2p uses
 	github.com/rogpeppe/go-internal v1.16.0 // indirect

@@ -8,12 +8,13 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// ErrQueueFull reports that a [Bounded] queue has no room for a new entry, because all its entries are jobs that are
-// taken or have failed. Such an error also matches [ErrNotApplied].
+// ErrQueueFull reports that a [Bounded] queue has no room for a new entry. [PriorityQueue.Push] fails with it only if no
+// entry can be evicted, and [PriorityQueue.Enqueue] whenever the queue is full. Such an error also matches
+// [ErrNotApplied].
 var ErrQueueFull = errors.New("the queue is full of jobs that are taken or have failed")
 
-// A replica evicts the lowest row of a full queue regardless of its job state, and this cannot change because replicas
-// of all releases must agree. The pushing node therefore protects taken and failed jobs: if such a job is at risk, the
+// Unless a queue is managed, a replica evicts the lowest row of a full queue regardless of its job state, because
+// replicas of all releases must agree. The pushing node therefore protects taken and failed jobs: if such a job is at risk, the
 // node uses a transaction to choose the row to evict.
 
 // pushMargin is the assumed maximum number of pushes by other nodes that the local replica has not yet applied.
@@ -60,7 +61,7 @@ func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *result, 
 			all = appendPush(all, op)
 		}
 		a, version, err = c.apply(ctx, c.command(all...))
-		return a, false, version, err
+		return a, a.Problem == replica.QueueFull, version, err
 	}
 	for confirmed := false; ; confirmed = true {
 		written, attempts := false, 0
@@ -118,6 +119,10 @@ func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *result, 
 		a, _, err := c.apply(ctx, c.command(appendPush(nil, op)...))
 		if err != nil {
 			return new(result), false, err
+		}
+		if a.Problem == replica.QueueFull {
+			sum.Evicted, full = true, true
+			continue
 		}
 		a.Added, a.Evicted = a.Added+sum.Added, a.Evicted || sum.Evicted
 		sum = a

@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -39,7 +40,7 @@ type claimer struct {
 	serving bool
 	// held contains the jobs that this handle holds, by claim token.
 	held map[uint64]replica.JobRef
-	// handlers holds the cancel function of each running Work handler.
+	// handlers holds the cancel function of each running handler.
 	handlers map[*job]func()
 	closed   bool
 	// wg tracks the serve goroutine and the goroutines that settle jobs.
@@ -206,7 +207,7 @@ func (t *claimer) serveBatch(batch []*claimRequest) (served int) {
 	case err == nil:
 	case t.claimCtx.Err() != nil:
 		err = notApplied(ErrClosed)
-	case errors.Is(err, groups.ErrOffline), errors.Is(err, groups.ErrOverloaded), errors.Is(err, ErrOutcomeUnknown):
+	case isTransient(err):
 		err = nil // Take keeps waiting
 	}
 	var requeue []*claimRequest
@@ -404,9 +405,9 @@ type future struct {
 	err  error
 }
 
-// settle sends a command that completes or releases a job. The command continues for up to settleTimeout after the
-// caller stops waiting, so that a canceled worker still reports the outcome of its job.
-func (t *claimer) settle(op replica.Op) *future {
+// settle sends a command that settles a job. The command continues for up to settleTimeout even if ctx is done, so that
+// a canceled worker still reports the outcome of its job.
+func (t *claimer) settle(ctx context.Context, ops []replica.Op) *future {
 	s := &future{done: make(chan struct{})}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -417,27 +418,42 @@ func (t *claimer) settle(op replica.Op) *future {
 	}
 	t.wg.Go(func() {
 		defer close(s.done)
-		ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 		defer cancel()
-		s.err = t.send(ctx, op)
+		s.err = t.send(ctx, ops...)
 	})
 	return s
 }
 
-// send executes an operation on a job of this handle. It fails with [ErrLost] if another worker holds the job or the
-// job no longer exists.
-func (t *claimer) send(ctx context.Context, op replica.Op) error {
-	a, _, err := t.c.apply(ctx, t.c.command(op))
+// send executes a command whose first operation refers to a job of this handle. It fails with [ErrLost] if another
+// worker holds the job, or if the job was replaced or removed.
+func (t *claimer) send(ctx context.Context, ops ...replica.Op) error {
+	a, _, err := t.c.apply(ctx, t.c.command(ops...))
 	if err != nil {
 		return err
 	}
-	if op.Act != replica.Extend || !a.OK {
-		t.untrack(op.ClaimToken())
+	err = claimError(a, ops)
+	if stillHeld := err == errSuperseded || err == errNoRoom || err == nil && ops[0].Act == replica.Extend; !stillHeld {
+		t.untrack(ops[0].ClaimToken())
 	}
-	if !a.OK {
-		return notApplied(ErrLost)
+	return notApplied(err)
+}
+
+// errSuperseded reports a claim that a managed queue keeps until the worker settles it; see replica.ClaimSuperseded.
+var errSuperseded = fmt.Errorf("%w: the job was replaced or removed", ErrLost)
+
+// claimError returns why a command on a claimed job had no effect, or nil if it had an effect.
+func claimError(a *result, ops []replica.Op) error {
+	switch {
+	case a.Problem == replica.QueueFull:
+		return errNoRoom
+	case a.Problem == replica.Superseded:
+		return errSuperseded
+	case a.Problem == replica.ClaimLost, len(ops) == 1 && !a.OK:
+		return ErrLost
+	default:
+		return nil
 	}
-	return nil
 }
 
 // shutdown stops claiming jobs and releases the jobs that the handle holds.

@@ -102,7 +102,7 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 	if net == nil {
 		return nil, fmt.Errorf("collections: %s %q: the network is nil", k.name, name)
 	}
-	own := &instance{kind: k, name: name, secret: o.secret, tickets: o.tickets}
+	own := &instance{kind: k, name: name, secret: o.secret, tickets: o.tickets, node: node.Of(net), describe: net.Discovery().Describe}
 	own.observer.Store(!votes)
 	logger := node.Of(net).Logger.With("collection", name, "kind", k.name)
 	own.memory.log = logger
@@ -138,9 +138,9 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 	if k.prioritized && !reader {
 		c.claimer = newClaimer(net, c)
 	}
-	if o.quota != nil && !reader && k != kindLock {
+	if o.quota != nil && !reader && !k.isLock() {
 		c.pendingQuota.Store(o.quota)
-		c.tasks.Go(func() { c.storeQuota(node.Of(net), *o.quota, logger) })
+		c.tasks.Go(func() { c.storeQuota(*o.quota, logger) })
 	}
 	c.tasks.Go(func() {
 		err := c.when().Online(c.lifetime)
@@ -179,7 +179,7 @@ func (c *collection) now() int64 { return c.group.Time().UnixNano() }
 
 func (c *collection) length() (n int) {
 	c.inspect(func(m *stateMachine) {
-		if n = m.data.Len(); m.data.NextDue() != 0 {
+		if n = m.data.Len(); c.kind.rows != replica.KindQueue && m.data.NextDue() != 0 {
 			n -= m.data.Table().Overdue(c.now())
 		}
 	})
@@ -243,8 +243,15 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result,
 		t.fail(errWrongHandle)
 		return new(result), 0, notApplied(errWrongHandle)
 	}
-	if err := c.ensureDeclared(ctx); err != nil {
-		return new(result), 0, err
+	if cmd.Type != 0 || !cmd.V4 { // a policy can be set before any writer has declared the types
+		if err := c.ensureDeclared(ctx); err != nil {
+			return new(result), 0, err
+		}
+	}
+	if cmd.V4 {
+		if err := c.checkManageable(ctx); err != nil {
+			return new(result), 0, err
+		}
 	}
 	if err := c.preserveOverfull(ctx, &cmd); err != nil {
 		return new(result), 0, err
@@ -255,6 +262,10 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result,
 	}
 	defer c.instance.usage.release(reserved)
 	ctx = c.withSpanName(ctx, &cmd)
+	if c.kind.prioritized {
+		c.noteOwnReplacement(ctx, &cmd)
+		c.attachTrace(ctx, &cmd)
+	}
 	for {
 		newer := cmd.V3 || cmd.Turn != 0
 		if newer && !c.group.Takes(replica.Command{V3: true}) {
@@ -274,6 +285,9 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result,
 		}
 		switch w := res.Value; w.Problem {
 		case replica.UnknownTypes:
+			if c.kind.isLock() && cmd.Type != c.types.digest() { // a detached lease cannot exist without its type
+				return w, res.Index, nil
+			}
 		case replica.Undecodable:
 			return new(result), 0, notApplied(errUndecodable)
 		default:

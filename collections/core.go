@@ -75,12 +75,18 @@ type core interface {
 	entry(key any) *row     // returns nil if the key is missing
 	peek(highest bool) *row // returns nil if the queue is empty
 	queue(descending bool, yield func(*row) bool)
-	jobs(yield func(*row, replica.Job) bool)
+	jobs(onlyFailed bool, yield func(*row, *replica.JobRow) bool)
 	pop(context.Context, replica.Action) (*row, Version, error) // returns nil if no entry is ready
 	removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error)
 	push(ctx context.Context, r request, value any) (Outcome[empty], error) // decodes the replaced value into value
 	claim(ctx context.Context, lease time.Duration) (*job, error)
-	runJob(ctx context.Context, j *job, do func(context.Context) error)
+	enqueue(context.Context, []jobRequest) (Outcome[int], error)
+	runPool(context.Context, Pool, takeFunc) error
+	runPeriodic(ctx context.Context, p Periodic, build func(tick time.Time) []jobRequest) error
+	policy() JobPolicy
+	setPolicy(context.Context, JobPolicy) (Version, error)
+	applyToFailed(context.Context, replica.Action) (Outcome[int], error)
+	applyToLease(context.Context, LeaseToken, func(replica.JobRef) replica.Op) error
 }
 
 // request is an operation whose key, priority and value are not yet encoded.

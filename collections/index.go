@@ -116,7 +116,7 @@ const indexMissRatio = 16
 // handles have no index, because different JSON strings can denote the same key.
 func (c *collection) recordIndexMiss(rows int) {
 	t := c.types
-	if t.json || t.misses.Add(1) <= int64(rows/indexMissRatio) || !t.indexing.CompareAndSwap(false, true) {
+	if t.json || !c.kind.indexed || t.misses.Add(1) <= int64(rows/indexMissRatio) || !t.indexing.CompareAndSwap(false, true) {
 		return
 	}
 	if !c.background(c.buildIndex) {

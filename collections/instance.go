@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // instance is the state that all handles of one collection share on a node. It outlives the state machine, which is
@@ -14,6 +16,9 @@ import (
 type instance struct {
 	kind kind
 	name string
+	node *node.Node
+	// describe returns the name of a peer.
+	describe func(id.PeerID) string
 	// secret reports whether the collection was opened with a secret.
 	secret bool
 	// tickets reports whether the collection was opened with [RequireTicket].
@@ -26,6 +31,9 @@ type instance struct {
 	metrics instanceMetrics
 	usage   usage
 	memory  memoryWatch
+	keys    keyWatchers
+	// managed reports whether the local replica is a managed queue.
+	managed atomic.Bool
 	// pushesInFlight is the number of rows that this node is pushing to a queue.
 	pushesInFlight atomic.Int64
 	// claimSem serializes the claims of all handles; see claimer.execute.
@@ -104,6 +112,9 @@ func (i *instance) inUse() bool {
 func (m *stateMachine) publish() {
 	for _, v := range typesOrNil(m.instance.handleTypes.Load()) {
 		v.adoptSchema(m.data.Schema())
+	}
+	if m.kind.prioritized {
+		m.instance.managed.Store(m.data.Managed())
 	}
 	m.instance.observeToken(m.data.Token())
 	m.instance.metrics.elements.Set(int64(m.data.Len()))

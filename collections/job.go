@@ -12,7 +12,7 @@ import (
 
 // MaxAttempts limits how often a job of a [PriorityQueue] can be claimed. After n attempts without [Job.Done], the job
 // becomes a dead letter: it stays in the state [JobFailed] until [PriorityQueue.Retry] is called. By default there is
-// no limit. The limit of the handle that last claimed the job applies.
+// no limit. The limit of the handle that last claimed the job applies, unless the queue's [JobPolicy] sets a limit.
 func MaxAttempts(n int) Option {
 	return func(o *options) error {
 		if n < 1 {
@@ -33,7 +33,7 @@ type Job[P cmp.Ordered, K comparable, V any] struct {
 // Take claims the ready job with the highest priority, and waits if no job is ready. The job is hidden from other
 // workers for the duration of the lease, which must be at least 100 ms. Call [Job.Done] to complete it. If the lease
 // expires first, because the worker has crashed or is too slow, the job becomes ready again, so each job is processed
-// at least once. [PriorityQueue.Work] runs these steps in a loop.
+// at least once. [PriorityQueue.RunPool] runs these steps in a loop.
 //
 // Waiting calls on one handle are served in FIFO order. If ctx is done first, the error wraps [ErrNotApplied] and no
 // job is claimed. Take waits while the queue is offline. It fails with groups.ErrNotKnownYet while a member runs a
@@ -107,19 +107,33 @@ type JobInfo[P cmp.Ordered, K comparable, V any] struct {
 	// Until is when a delayed job becomes ready or the lease of a taken job expires, on the group's clock. It is zero
 	// in other states.
 	Until time.Time
+
+	// Only a managed queue records the following fields. Times are on the group's clock.
+
+	// Enqueued is when the job was pushed, or when the queue became managed if that was later.
+	Enqueued time.Time
+	// LastError describes the latest failed attempt, in at most 1,024 bytes. It is empty if no attempt has failed.
+	LastError string
+	// FailedAt is when a dead letter failed. It is zero in other states.
+	FailedAt time.Time
 }
 
 // Jobs returns all entries in the order in which Take considers them, as of the start of the loop.
-func (r *PriorityQueueReader[P, K, V]) Jobs() iter.Seq[JobInfo[P, K, V]] {
+func (r *PriorityQueueReader[P, K, V]) Jobs() iter.Seq[JobInfo[P, K, V]] { return r.jobInfos(false) }
+
+func (r *PriorityQueueReader[P, K, V]) jobInfos(onlyFailed bool) iter.Seq[JobInfo[P, K, V]] {
 	return func(yield func(JobInfo[P, K, V]) bool) {
-		r.core.jobs(func(x *row, job replica.Job) bool {
+		r.core.jobs(onlyFailed, func(x *row, j *replica.JobRow) bool {
 			e, ok := r.entry(x)
 			if !ok {
 				return true
 			}
-			info := JobInfo[P, K, V]{Entry: e, State: JobState(job.State), Attempts: int(job.Attempts), Worker: job.Worker}
-			if job.Until != 0 {
-				info.Until = time.Unix(0, job.Until).UTC()
+			info := JobInfo[P, K, V]{
+				Entry: e, State: JobState(j.Job.State), Attempts: int(j.Job.Attempts), Worker: j.Job.Worker,
+				Until: timeOrZero(j.Job.Until), Enqueued: timeOrZero(j.Origin.EnqueuedAt), LastError: j.Job.LastError,
+			}
+			if info.State == JobFailed {
+				info.FailedAt = timeOrZero(j.Job.Since)
 			}
 			return yield(info)
 		})

@@ -131,16 +131,24 @@ func TestCloseAfterTransactions(t *testing.T) {
 	})
 }
 
-// If a handler panics, its job becomes ready again when the lease expires.
-func TestWorkPanics(t *testing.T) {
+// A panic in the handler is a failed attempt: Work continues, and the job is retried after the backoff.
+func TestWorkRecoversPanics(t *testing.T) {
 	t.Parallel()
 	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 		qs := openAllJobs(t, net.Net)
 		mustWrite[int](t)(qs[0].Push(t.Context(), 1, "a", 1))
-		func() {
-			defer func() { _ = recover() }()
-			_ = qs[0].Work(t.Context(), time.Second, func(context.Context, *collections.Job[int, string, int]) error { panic("bad job") })
-		}()
-		mustTake(t, qs[1], time.Second)
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		start := time.Now()
+		_ = qs[0].Work(ctx, time.Minute, func(_ context.Context, job *intJob) error {
+			if job.Attempt() == 1 {
+				panic("bad job")
+			}
+			stop()
+			return nil
+		})
+		if elapsed := time.Since(start); elapsed < time.Second || elapsed > 2*time.Second || qs[0].Len() != 0 {
+			t.Errorf("the second attempt ran after %v, and the queue has %s", elapsed, jobStates(qs[0]))
+		}
 	})
 }

@@ -5,26 +5,34 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
-// job is the untyped part of a [Job]: a queue entry that this process has claimed. A worker settles a job by completing
-// it (Done) or by releasing it (Return).
+// job is the untyped part of a [Job]: a queue entry that this process has claimed. A worker settles a job by completing,
+// failing, releasing or detaching it.
 type job struct {
 	coll core
 	// row is the entry at the time of the claim.
 	row     *row
 	attempt int
 	token   uint64
-	// lease is the duration for which Work renews the lease.
+	// lease is the duration for which a leaseKeeper renews the lease.
 	lease time.Duration
+	// origin and lastError are zero unless the queue is managed.
+	origin    replica.Origin
+	lastError string
+	// replacedItself is set once the job's handler has started a write that may replace or remove the job.
+	replacedItself atomic.Bool
 
 	// extendSem serializes calls of Extend, because concurrent responses would not show which extension was applied
 	// last.
 	extendSem chan struct{}
+	// credential is set by the first call of Detach. extendSem guards it.
+	credential *leaseCredential
 
 	// mu guards the following fields.
 	mu sync.Mutex
@@ -32,7 +40,7 @@ type job struct {
 	deadline time.Duration
 	// shortened is closed and replaced when deadline decreases.
 	shortened chan struct{}
-	// settlement is the result of the command that settles the job, and settleAct is its action. settlement is nil
+	// settlement is the result of the command that settles the job, and settleAct is its last action. settlement is nil
 	// until such a command is sent, and again after it has failed with an error other than ErrLost.
 	settlement *future
 	settleAct  replica.Action
@@ -63,6 +71,11 @@ func (c *collection) claim(ctx context.Context, lease time.Duration) (*job, erro
 			coll: c, row: c.resultRow(&a.result), attempt: a.Count, token: a.Token, lease: lease,
 			extendSem: make(chan struct{}, 1), deadline: leaseDeadline(a.sentAt, lease), shortened: make(chan struct{}),
 		}
+		c.inspect(func(m *stateMachine) {
+			if q := m.data.Queue(); q.Managed() && q.ClaimState(j.ref()) == replica.ClaimHeld {
+				j.origin, j.lastError = q.Origin(a.Key), q.Job(a.Key).LastError
+			}
+		})
 		if j.ensureLease(ctx) == nil {
 			return j, nil
 		}
@@ -117,6 +130,12 @@ func checkLease(lease time.Duration) error {
 // Attempt returns the number of the current attempt, starting at 1.
 func (j *job) Attempt() int { return j.attempt }
 
+// Enqueued returns when the job was pushed, on the group's clock. It is zero unless the queue is managed.
+func (j *job) Enqueued() time.Time { return timeOrZero(j.origin.EnqueuedAt) }
+
+// LastError describes the job's latest failed attempt. It is empty if no attempt has failed or the queue is not managed.
+func (j *job) LastError() string { return j.lastError }
+
 // Done completes the job and removes it from the queue. It succeeds even after the lease has expired, unless another
 // worker has claimed or completed the job, or the entry was replaced or removed. In those cases the error wraps
 // [ErrLost].
@@ -137,6 +156,13 @@ func (j *job) Return(ctx context.Context, after time.Duration) error {
 	return j.settle(ctx, replica.ReleaseOp(j.ref(), max(after, 0)))
 }
 
+// Fail records a failed attempt with the text of cause, and makes the queue managed; see [PriorityQueue]. The queue
+// retries the job according to its [JobPolicy]. An error from [Permanent] or [Snooze] has its documented effect instead.
+// Fail reports the same errors as Done.
+func (j *job) Fail(ctx context.Context, cause error) error {
+	return j.settle(ctx, failureOp(j.ref(), cause))
+}
+
 // releaseUntried releases the job without counting the attempt.
 func (j *job) releaseUntried(ctx context.Context) error {
 	return j.settle(ctx, replica.ReleaseUntriedOp(j.ref(), 0))
@@ -145,6 +171,11 @@ func (j *job) releaseUntried(ctx context.Context) error {
 // Extend makes the lease expire after the given duration from now, unless it is extended again. If the error wraps
 // [ErrLost], the worker no longer holds the job and should stop working on it.
 func (j *job) Extend(ctx context.Context, lease time.Duration) error {
+	return j.extend(ctx, lease, replica.ExtendOp)
+}
+
+// extend implements Extend with the operation that newOp returns.
+func (j *job) extend(ctx context.Context, lease time.Duration, newOp func(replica.JobRef, time.Duration) replica.Op) error {
 	if err := checkLease(lease); err != nil {
 		return err
 	}
@@ -158,37 +189,42 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 	sentAt, _ := j.claimer().clock.Read()
 	until := leaseDeadline(sentAt, lease)
 	j.mu.Lock()
+	if j.settlement != nil && j.settleAct == replica.Detach {
+		j.mu.Unlock()
+		return notApplied(errors.New("the job's lease is detached"))
+	}
 	if until < j.deadline { // the command may be applied even if its response is lost
 		close(j.shortened)
 		j.deadline, j.shortened = until, make(chan struct{})
 	}
 	j.mu.Unlock()
-	if err := j.claimer().send(ctx, replica.ExtendOp(j.ref(), lease)); err != nil {
-		return err
+	op := newOp(j.ref(), lease)
+	err := j.claimer().send(ctx, op)
+	if err == nil || errors.Is(err, errSuperseded) && op.IsRenewal() {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.deadline = until
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.deadline = until
-	return nil
+	return err
 }
 
 func (j *job) ref() replica.JobRef { return replica.JobRef{Key: j.row.key, Token: j.token} }
 
-// settle sends the command that completes or releases the job and waits for its result. Repeated calls share one
-// command.
-func (j *job) settle(ctx context.Context, op replica.Op) error {
-	c := j.coll.(*collection)
+// settle sends the command that settles the job and waits for its result. The first operation refers to the job.
+// Repeated calls share one command.
+func (j *job) settle(ctx context.Context, ops ...replica.Op) error {
+	c, act := j.coll.(*collection), ops[len(ops)-1].Act
 	if t := c.txnOf(ctx); t != nil {
-		return c.settleInTxn(t, j, op)
+		return c.settleInTxn(t, j, ops)
 	}
 	j.mu.Lock()
 	if j.settlement == nil {
-		j.settlement, j.settleAct = c.claimer.settle(op), op.Act
+		j.settlement, j.settleAct = c.claimer.settle(ctx, ops), act
 	}
-	settlement, same := j.settlement, j.settleAct == op.Act
+	settlement, same := j.settlement, j.settleAct == act
 	j.mu.Unlock()
 	if !same {
-		return notApplied(errors.New("cannot call both Done and Return on a job"))
+		return notApplied(errors.New("the job was already settled in a different way"))
 	}
 	select {
 	case <-settlement.done:
@@ -210,32 +246,32 @@ func (j *job) settle(ctx context.Context, op replica.Op) error {
 }
 
 // settleInTxn settles a job as part of a transaction.
-func (c *collection) settleInTxn(t *txn, j *job, op replica.Op) error {
-	cmd := c.command(op)
+func (c *collection) settleInTxn(t *txn, j *job, ops []replica.Op) error {
+	cmd := c.command(ops...)
 	a, err := t.apply(&cmd, c.now())
-	if err == nil && !a.OK {
-		t.fail(ErrLost)
-		err = notApplied(ErrLost)
+	if cause := claimError(&a, ops); err == nil && cause != nil {
+		t.fail(cause)
+		err = notApplied(cause)
 	}
 	t.onCommit = append(t.onCommit, func() {
 		s := &future{done: make(chan struct{})}
 		close(s.done)
 		j.mu.Lock()
-		j.settlement, j.settleAct = s, op.Act
+		j.settlement, j.settleAct = s, ops[len(ops)-1].Act
 		j.mu.Unlock()
 		c.claimer.untrack(j.token)
 	})
 	return err
 }
 
-// settleStarted reports whether Done or Return has been called.
+// settleStarted reports whether the worker has started to settle the job.
 func (j *job) settleStarted() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.settlement != nil
 }
 
-// settleStatus reports whether a Done or Return is in flight, and whether such a call has succeeded.
+// settleStatus reports whether a settlement is in flight, and whether a settlement has succeeded.
 func (j *job) settleStatus() (inFlight, succeeded bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

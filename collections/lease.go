@@ -11,12 +11,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
-// Lease is the right to hold a [Lock] until the lease is released or expires. Its methods are safe for concurrent use.
+// Lease is the right to hold a [Lock], or a key of a [KeyedLock], until the lease is released or expires. Its methods are safe for concurrent use.
 type Lease struct {
-	lock  *Lock
+	lock *lock
+	// key is the encoded key. It is empty for a Lock.
+	key   replica.Text
 	token uint64
 	stop  context.CancelFunc
 	done  chan struct{}
+	// stopped is closed when keepAlive has returned.
+	stopped chan struct{}
 
 	// mu guards the following fields.
 	mu sync.Mutex
@@ -28,6 +32,8 @@ type Lease struct {
 	release *future
 	// reported is set once Release has returned the result of that command.
 	reported bool
+	// detached is set once Detach has stopped the renewals.
+	detached bool
 }
 
 // ErrLost reports that the lease of a lock or a job is no longer held, for example because it has expired.
@@ -47,9 +53,12 @@ const (
 func initialLease(ttl time.Duration) time.Duration { return max(ttl/4, min(ttl, minInitialLease)) }
 
 // startLease starts renewing a lease that was granted for ttl. sentAt is the clock reading before the request was sent.
-func (l *Lock) startLease(token uint64, sentAt, ttl time.Duration) (*Lease, error) {
+func (l *lock) startLease(key replica.Text, token uint64, sentAt, ttl time.Duration) (*Lease, error) {
 	ctx, stop := context.WithCancel(l.lifetime)
-	e := &Lease{lock: l, token: token, stop: stop, done: make(chan struct{}), deadline: leaseDeadline(sentAt, ttl)}
+	e := &Lease{
+		lock: l, key: key, token: token, stop: stop, done: make(chan struct{}), stopped: make(chan struct{}),
+		deadline: leaseDeadline(sentAt, ttl),
+	}
 	l.leaseMu.Lock()
 	closed := l.acquireCtx.Err() != nil || !l.background(func() { e.keepAlive(ctx, min(l.ttl/3, firstRenewalDelay)) })
 	if !closed {
@@ -102,7 +111,7 @@ func (e *Lease) closeDoneLocked() {
 // node, as long as some member remembers those tokens; see [Lock.RaiseToken].
 func (e *Lease) Token() uint64 { return e.token }
 
-// Done returns a channel that is closed when the lease is released or could not be renewed in time. While the process
+// Done returns a channel that is closed when the lease is released or detached, or could not be renewed in time. While the process
 // is running, the channel is closed before another caller can acquire the lock. Done also checks the clock, so the
 // first call after the process was suspended past the deadline returns a closed channel.
 func (e *Lease) Done() <-chan struct{} {
@@ -112,6 +121,7 @@ func (e *Lease) Done() <-chan struct{} {
 
 // keepAlive renews the lease until it is lost or released. The first renewal happens after delay.
 func (e *Lease) keepAlive(ctx context.Context, delay time.Duration) {
+	defer close(e.stopped)
 	defer e.finish()
 	for next := time.Now().Add(delay); ; {
 		if !e.lock.sleep(ctx, min(time.Until(next), e.remaining(), e.lock.ttl/10)) || e.remaining() == 0 {
@@ -138,7 +148,7 @@ func (e *Lease) finish() {
 	}
 }
 
-func (l *Lock) removeLease(e *Lease) {
+func (l *lock) removeLease(e *Lease) {
 	l.leaseMu.Lock()
 	defer l.leaseMu.Unlock()
 	if _, held := l.leases[e]; held {
@@ -157,14 +167,9 @@ func (e *Lease) renew(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	cmd := e.lock.command(replica.Op{Act: replica.Put, Value: row, TTL: int64(e.lock.ttl)})
-	cmd.If = []replica.Check{{Value: &row}}
-	a, _, err := e.lock.apply(ctx, cmd)
-	if err != nil {
-		return sentinel.IsExactly(err, ErrClosed)
-	}
-	if a.Problem != replica.None {
-		return true
+	put := replica.Op{Act: replica.Put, Key: e.key, Value: row, TTL: int64(e.lock.ttl)}
+	if err := e.lock.applyIfRow(ctx, e.lock.types.digest(), row, put); err != nil {
+		return sentinel.IsExactly(err, ErrClosed) || errors.Is(err, ErrLost)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -174,7 +179,7 @@ func (e *Lease) renew(ctx context.Context) bool {
 
 // Release releases the lock. If ctx is done first, or was already done, the release continues in the background and the
 // error wraps [ErrOutcomeUnknown]; closing the lock or the network waits for that release. The error wraps [ErrLost] if
-// the lease had already expired or been released. If the group is unreachable, the lock becomes free after the
+// the lease had already expired or been released or detached. If the group is unreachable, the lock becomes free after the
 // [LeaseTime].
 func (e *Lease) Release(ctx context.Context) error {
 	release := e.startRelease()
@@ -221,7 +226,7 @@ func (e *Lease) startRelease() *future {
 		<-e.done // wait for keepAlive, so that no renewal follows the release
 		ctx, cancel := context.WithTimeout(e.lock.lifetime, max(e.lock.ttl, settleTimeout))
 		defer cancel()
-		f.err = e.lock.releaseToken(ctx, e.token)
+		f.err = e.lock.releaseToken(ctx, e.key, e.token)
 	}) {
 		f.err = notApplied(ErrClosed)
 		close(f.done)

@@ -62,7 +62,10 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 
 	writes := s.Desc("writes_total", "Writes sent by this node, by outcome.", "outcome")
 	jobs := s.Desc("jobs", "Number of queue entries, by job state.", "state")
-	held := s.Desc("lock_held", "1 while this node holds the lock.")
+	oldestReady := s.Desc("oldest_ready_job_seconds", "Time for which the longest-waiting ready job has been ready.")
+	completed := s.Desc("jobs_completed_total", "Jobs of a managed queue that any worker has completed.")
+	failedAttempts := s.Desc("job_attempts_failed_total", "Attempts of a managed queue that ended with an error, a panic or an expired lease.")
+	held := s.Desc("lock_held", "Number of leases of the lock that this node holds: at most 1, or one per key of a keyed lock.")
 	waiting := s.Desc("lock_waiting", "Number of calls on this node that are waiting for the lock.")
 	s.CollectExtra = func(is metric.Key, all []*instance, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, of func(*instance) *metric.Number, labels ...string) {
@@ -76,11 +79,18 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 			show(writes, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.writes[o] }, name)
 		}
 		switch all[0].kind.name {
-		case kindLock.name:
+		case kindLock.name, kindKeyedLock.name:
 			show(held, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.metrics.held })
 			show(waiting, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.metrics.waiting })
 		case kindQueue.name: // all replicas report the same counts
-			for state, n := range all[0].jobs() {
+			stats, ok := all[0].jobStats()
+			if !ok {
+				return
+			}
+			out <- prometheus.MustNewConstMetric(oldestReady, prometheus.GaugeValue, stats.OldestReady.Seconds(), is.Name, is.ID)
+			out <- prometheus.MustNewConstMetric(completed, prometheus.CounterValue, float64(stats.Completed), is.Name, is.ID)
+			out <- prometheus.MustNewConstMetric(failedAttempts, prometheus.CounterValue, float64(stats.FailedAttempts), is.Name, is.ID)
+			for state, n := range []int{JobReady: stats.Ready, JobDelayed: stats.Delayed, JobTaken: stats.Taken, JobFailed: stats.Failed} {
 				out <- prometheus.MustNewConstMetric(jobs, prometheus.GaugeValue, float64(n), is.Name, is.ID, JobState(state).String())
 			}
 		}
@@ -88,21 +98,20 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	return s
 }
 
-// jobs returns the number of jobs in each state. It returns nil if the state machine is busy.
-func (i *instance) jobs() (states []int) {
+// jobStats summarizes the jobs of a queue. It returns false if the state machine is busy.
+func (i *instance) jobStats() (JobStats, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	i.mu.Lock()
 	all := slices.Collect(maps.Keys(i.open))
 	i.mu.Unlock()
 	for _, h := range all {
+		var stats JobStats
 		now := h.now()
-		if h.runQuery(ctx, queryFunc(func(m *stateMachine) {
-			n := m.data.Queue().States(now)
-			states = n[:]
-		}), groups.Weak) == nil {
-			break // on error, the handle was just closed; try the next handle
+		if h.runQuery(ctx, queryFunc(func(m *stateMachine) { stats = jobStatsOf(m.data.Queue(), now) }), groups.Weak) == nil {
+			return stats, true
 		}
+		// The handle may just have been closed, so try the next handle.
 	}
-	return states
+	return JobStats{}, false
 }

@@ -178,7 +178,8 @@ func WithGroup(opts ...groups.Option) Option {
 // this handle requested a different limit. Other collections ignore the option.
 //
 // A push to a full queue evicts the newest entry of the lowest priority, which may be the pushed entry; see
-// [PriorityQueue.Push]. Taken and failed jobs count toward the limit but are not evicted; see docs/jobs.md.
+// [PriorityQueue.Push]. Taken and failed jobs are not evicted. Failed jobs count toward the limit only if the queue is
+// not managed; see docs/jobs.md.
 //
 // Adding an element to a full list evicts the first element, or the last element if the new element is added at the
 // front. A list that v0.2 filled beyond the limit evicts nothing while it is larger than the limit.

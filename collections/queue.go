@@ -23,8 +23,17 @@ type PriorityQueueReader[P cmp.Ordered, K comparable, V any] struct{ handle }
 // PriorityQueue is a replicated priority queue that this node reads and writes. Entries can be popped from both ends
 // and looked up by key. Entries of equal priority are in FIFO order.
 //
-// To use it as a job queue, see [PriorityQueue.Take]. Reads show all entries, while PopMin and PopMax skip jobs that
-// are taken, delayed or failed.
+// To use it as a job queue, see [PriorityQueue.Enqueue] and [PriorityQueue.RunPool]. Reads show all entries, while PopMin
+// and PopMax skip jobs that are taken, delayed or failed.
+//
+// # Managed queues
+//
+// The first call that needs more than v0.3 offers makes the queue managed, permanently; the documentation of such a call
+// says so. It fails with groups.ErrNotKnownYet while a member runs an earlier release or is unreachable, and earlier
+// releases cannot open a managed queue. For all writers, a managed queue:
+//   - applies its [JobPolicy], and records the enqueue time, trace context and last error of each job;
+//   - delays a job that replaces a taken job until the old job is settled or its lease expires;
+//   - does not count dead letters toward [Bounded].
 type PriorityQueue[P cmp.Ordered, K comparable, V any] struct{ PriorityQueueReader[P, K, V] }
 
 // NewPriorityQueue opens the queue with this name for reading and writing; see [NewMap]. [Bounded] limits its

@@ -79,14 +79,20 @@ func (c *collection) queue(descending bool, yield func(*row) bool) {
 }
 
 // jobs implements core.
-func (c *collection) jobs(yield func(*row, replica.Job) bool) {
+func (c *collection) jobs(onlyFailed bool, yield func(*row, *replica.JobRow) bool) {
 	f := c.frozen()
 	if f == nil {
 		return
 	}
-	now := c.now()
-	for x, job := range f.Queue().Jobs() {
-		if !yield(c.queueRow(f.Schema(), x), job.AsOf(now)) {
+	now, rows := c.now(), f.Queue().Jobs()
+	if onlyFailed {
+		rows = f.Queue().FailedJobs(now)
+	}
+	for x := range rows {
+		if x.Job = x.Job.AsOf(now); !f.Managed() {
+			x.Origin, x.Job.Since, x.Job.LastError = replica.Origin{}, 0, ""
+		}
+		if !yield(c.queueRow(f.Schema(), x.Row), &x) {
 			return
 		}
 	}

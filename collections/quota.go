@@ -10,7 +10,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/metric"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
@@ -146,9 +145,9 @@ func (c *collection) effectiveQuota() int64 {
 }
 
 // storeQuota stores the handle's quota in the collection. It retries until it succeeds or the handle closes.
-func (c *collection) storeQuota(n *node.Node, quota int64, logger *slog.Logger) {
+func (c *collection) storeQuota(quota int64, logger *slog.Logger) {
 	for warned := false; ; {
-		err := c.tryStoreQuota(n, quota, logger)
+		err := c.tryStoreQuota(quota, logger)
 		if err == nil {
 			c.pendingQuota.Store(nil)
 			return
@@ -165,21 +164,16 @@ func (c *collection) storeQuota(n *node.Node, quota int64, logger *slog.Logger) 
 
 var errQuotaDeferred = errors.New("a member may not support quotas")
 
-func (c *collection) tryStoreQuota(n *node.Node, quota int64, logger *slog.Logger) error {
+func (c *collection) tryStoreQuota(quota int64, logger *slog.Logger) error {
 	err := c.strong(c.lifetime)
 	stored := c.instance.usage.quota.Get()
 	if err != nil || stored == quota {
 		return err
 	}
 	// Replicas of v0.3 cannot restore a snapshot that has a quota, so the first quota waits until they are upgraded.
-	for _, m := range c.group.Members() {
-		if stored != 0 {
-			break
-		}
-		if version, err := n.VersionOf(c.lifetime, m.Peer); err != nil {
-			return fmt.Errorf("%w: %s cannot be reached: %w", errQuotaDeferred, m.Peer.Short(), err)
-		} else if version < transport.VersionQuota {
-			return fmt.Errorf("%w: %s runs v0.3 or earlier", errQuotaDeferred, m.Peer.Short())
+	if stored == 0 {
+		if err := c.checkMemberVersions(c.lifetime, transport.VersionQuota); err != nil {
+			return fmt.Errorf("%w: %w", errQuotaDeferred, err)
 		}
 	}
 	_, err = c.group.Execute(c.lifetime, replica.NewCommand(0, replica.SetQuotaOp(quota)))

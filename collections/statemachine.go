@@ -48,11 +48,15 @@ var (
 	kindLock  = kind{name: "lock", rows: replica.KindTable, indexed: true, valued: true}
 	kindVec   = kind{name: "vec", rows: replica.KindList, valued: true}
 	kindQueue = kind{name: "queue", rows: replica.KindQueue, keyed: true, prioritized: true, valued: true}
+
+	kindKeyedLock = kind{name: "keyedlock", rows: replica.KindKeyedLock, keyed: true, valued: true}
 )
+
+func (k kind) isLock() bool { return k == kindLock || k == kindKeyedLock }
 
 func newStateMachine(k kind, i *instance) *stateMachine {
 	m := &stateMachine{kind: k, data: replica.New(k.rows), instance: i}
-	m.target.stateMachine = m
+	m.target.stateMachine, m.data.Notify = m, i.keys.notify
 	if k.indexed {
 		m.data.Sink = m.updateIndexes
 	}

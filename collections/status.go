@@ -10,7 +10,7 @@ import (
 // Status is the state of a collection on this node.
 type Status struct {
 	Name       string
-	Kind       string // "map", "set", "vec", "cell", "once", "queue" or "lock"
+	Kind       string // "map", "set", "vec", "cell", "once", "queue", "lock" or "keyedlock"
 	Reader     bool   // whether the handle is read-only
 	Online     bool   // whether the collection accepts writes
 	Reason     string // why the collection is offline or this handle cannot use it; otherwise empty
@@ -24,6 +24,7 @@ type Status struct {
 	Bound      int      // capacity of a queue or a list; zero means unlimited
 	Refused    string   // time (UTC) and reason of the latest rejected type declaration; usually empty
 	Note       string   // which option of this handle is not in effect, and why; usually empty
+	Jobs       JobStats // only for queues
 	Group      groups.Status
 }
 
@@ -33,7 +34,11 @@ func (c *collection) status() Status {
 	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
 	var schema replica.Schema
 	var overfull bool
-	c.inspect(func(m *stateMachine) { schema, overfull = *m.data.Schema(), m.data.Overfull() })
+	c.inspect(func(m *stateMachine) {
+		if schema, overfull = *m.data.Schema(), m.data.Overfull(); c.kind.prioritized {
+			s.Jobs = jobStatsOf(m.data.Queue(), c.now())
+		}
+	})
 	s.Keys, s.Priorities, s.Values, s.Bound = schema.Key, schema.Priority, schema.Types, int(schema.Capacity)
 	if !s.Online && s.Group.History == "" && c.instance.observer.Load() {
 		s.Reason = "waiting for the first writer: " + s.Reason

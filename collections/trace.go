@@ -24,6 +24,8 @@ var operationNames = map[replica.Action]string{
 	replica.Truncate: "truncate", replica.Push: "push", replica.PopMin: "pop min", replica.PopMax: "pop max", replica.SetPriority: "rank",
 	replica.SetValue: "revalue", replica.Schedule: "schedule", replica.Claim: "take", replica.Complete: "finish", replica.Extend: "extend",
 	replica.Release: "return", replica.Retry: "retry", replica.Add: "add", replica.Edit: "put",
+	replica.Activate: "activate", replica.Enqueue: "enqueue", replica.Fail: "fail", replica.Detach: "detach", replica.SetPolicy: "set policy",
+	replica.RetryFailed: "retry failed", replica.PurgeFailed: "purge failed", replica.RegisterSchedule: "register schedule", replica.Tick: "tick",
 }
 
 // operationName returns the name of a command in spans.

@@ -142,7 +142,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 	queued := false
 	defer func() {
 		if queued {
-			c.abandonTurn(turn)
+			c.abandonTurn(queuedTurn{turn: turn})
 		}
 	}()
 	for {

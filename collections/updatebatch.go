@@ -125,7 +125,7 @@ func (c *collection) runUpdates(key replica.Text) {
 		calls := c.updates.drain(key)
 		if len(calls) == 0 {
 			if queued {
-				c.abandonTurn(turn)
+				c.abandonTurn(queuedTurn{turn: turn})
 			}
 			return
 		}
@@ -141,7 +141,7 @@ func (c *collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 	checks := []replica.Check{{Key: key}}
 	row, _ := c.readRow(checks)
 	if err := c.expectRow(&checks[0], row); err != nil {
-		c.abandonTurn(turn)
+		c.abandonTurn(queuedTurn{turn: turn})
 		finishUpdates(calls, nil, 0, err)
 		return false
 	}
@@ -164,7 +164,7 @@ func (c *collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 		return c.commitUpdatesSingly(key, turn, calls)
 	}
 	if err != nil {
-		c.abandonTurn(turn)
+		c.abandonTurn(queuedTurn{turn: turn})
 	}
 	finishUpdates(calls, steps, version, err)
 	return false

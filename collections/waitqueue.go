@@ -22,15 +22,24 @@ type turns struct {
 	last atomic.Uint64
 
 	// releaseGrant releases a lock that was granted to a caller that has given up. It is nil for other kinds.
-	releaseGrant func(ctx context.Context, token uint64)
+	releaseGrant func(ctx context.Context, key replica.Text, token uint64)
+	// activeKeys returns the keys that callers of a lock are waiting for. It is nil for other kinds.
+	activeKeys func() []replica.Text
 
 	// mu guards the following fields.
 	mu sync.Mutex
 	// abandoned holds the turns that may still be in the wait queue. A goroutine removes them while the slice is not
 	// empty.
-	abandoned []uint64
+	abandoned []queuedTurn
 	// overflow is set when more than maxAbandoned turns were abandoned.
 	overflow bool
+}
+
+// queuedTurn is a turn in a wait queue.
+type queuedTurn struct {
+	turn uint64
+	// key selects the wait queue of a keyed lock. It is empty for other kinds.
+	key replica.Text
 }
 
 // newTurn returns a turn behind all callers that are already waiting.
@@ -58,6 +67,12 @@ const (
 func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command, busy func(*stateMachine) int64) error {
 	var first uint64    // turn of the first caller ahead
 	var since time.Time // when that caller became able to proceed
+	var keyEvents <-chan struct{}
+	if c.kind == kindKeyedLock { // the commands on other keys must not wake every waiter
+		events, stop := c.instance.keys.watch(string(cmd.Do[0].Key))
+		defer stop()
+		keyEvents = events
+	}
 	for {
 		committed := c.group.When().Committed()
 		var until int64
@@ -92,6 +107,12 @@ func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command, busy f
 				return nil
 			}
 		}
+		if keyEvents != nil {
+			if sleep(ctx, min(left, pollInterval), keyEvents); ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			continue
+		}
 		wait, cancel := context.WithTimeout(ctx, left)
 		_, err := committed.Changed(wait)
 		cancel()
@@ -107,7 +128,7 @@ const maxAbandoned = 4096
 
 // abandonTurn removes a turn from the wait queue in the background. It retries until the group responds, because the
 // handle's other callers keep all of its turns alive, and an abandoned turn would block the wait queue.
-func (c *collection) abandonTurn(turn uint64) {
+func (c *collection) abandonTurn(turn queuedTurn) {
 	t := &c.turns
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,27 +149,20 @@ func (c *collection) removeAbandoned() {
 		batch, overflow := slices.Clone(t.abandoned), t.overflow
 		t.overflow = false
 		t.mu.Unlock()
-		cmds := make([]replica.Command, len(batch))
-		for i, turn := range batch {
-			cmds[i].Turn = turn
-		}
+		leaving := batch
 		if overflow {
-			cmds = append(cmds, replica.Command{Turn: replica.NewTurn(0, t.handle)})
+			keys := []replica.Text{""}
+			if c.kind == kindKeyedLock {
+				keys = t.activeKeys()
+			}
+			for _, key := range keys {
+				leaving = append(leaving, queuedTurn{replica.NewTurn(0, t.handle), key})
+			}
 		}
-		if !c.retry(c.lifetime, func(ctx context.Context) error {
-			// The group applies a node's commands in order, so the callers' commands are applied before these or never.
-			res, err := c.group.ExecuteMany(ctx, cmds...)
-			if errors.Is(err, groups.ErrNotKnownYet) { // v0.2 has no wait queue
-				return nil
+		for chunk := range slices.Chunk(leaving, maxLeaveBatch) {
+			if !c.retry(c.lifetime, func(ctx context.Context) error { return c.leaveWaitQueues(ctx, chunk) }) {
+				return
 			}
-			for i, a := range res.Values {
-				if a.Token != 0 && a.Turn == cmds[i].Turn && t.releaseGrant != nil {
-					t.releaseGrant(ctx, a.Token)
-				}
-			}
-			return err
-		}) {
-			return
 		}
 		t.mu.Lock()
 		if t.abandoned = t.abandoned[len(batch):]; t.overflow && len(t.abandoned) == 0 {
@@ -159,8 +173,30 @@ func (c *collection) removeAbandoned() {
 	}
 }
 
+// maxLeaveBatch keeps the commands of leaveWaitQueues within the size limit of a call, even with the longest lock keys.
+const maxLeaveBatch = 100
+
+// leaveWaitQueues removes turns from their wait queues, and releases the locks that were granted to them.
+func (c *collection) leaveWaitQueues(ctx context.Context, turns []queuedTurn) error {
+	cmds := make([]replica.Command, len(turns))
+	for i, t := range turns {
+		cmds[i] = replica.LeaveCommand(t.turn, t.key)
+	}
+	// The group applies a node's commands in order, so the callers' commands are applied before these or never.
+	res, err := c.group.ExecuteMany(ctx, cmds...)
+	if errors.Is(err, groups.ErrNotKnownYet) { // v0.2 has no wait queue
+		return nil
+	}
+	for i, a := range res.Values {
+		if a.Token != 0 && a.Turn == turns[i].turn && c.turns.releaseGrant != nil {
+			c.turns.releaseGrant(ctx, turns[i].key, a.Token)
+		}
+	}
+	return err
+}
+
 // pending returns the abandoned turns that may still be in the wait queue.
-func (t *turns) pending() []uint64 {
+func (t *turns) pending() []queuedTurn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.abandoned)

@@ -19,7 +19,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 5}
+var SupportedVersions = Versions{Min: 1, Max: 6}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -29,6 +29,9 @@ const VersionBaggage = 5
 
 // VersionQuota is the first version whose collections can store a quota.
 const VersionQuota = 5
+
+// VersionManagedQueues is the first version whose queues can be managed.
+const VersionManagedQueues = 6
 
 // Protocols maps each protocol to the version that introduced it. A test compares it with the source code. The hello
 // must never change, because it carries the versions.

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// Codec returns the codec of commands. It writes and reads the same bytes as codec.For.
+// Codec returns the codec of commands. Except for [Command.V4], it writes and reads the same bytes as codec.For.
 var Codec = sync.OnceValue(func() codec.Codec[Command] { return commandCodec{codec.Must(codec.For[Command]())} })
 
 // commandCodec has a handwritten fast path for the most common commands, which have one operation and no checks.
@@ -25,7 +25,11 @@ func (c commandCodec) Resolve(description string) (codec.Decoder[Command], error
 // Append implements codec.Codec.
 func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 	if len(v.If) > 0 || len(v.Do) != 1 {
-		return c.Codec.Append(dst, v)
+		dst, err := c.Codec.Append(dst, v)
+		if err == nil {
+			dst[len(dst)-1] = v.level()
+		}
+		return dst, err
 	}
 	dst = binary.AppendUvarint(dst, v.Type)
 	dst = binary.AppendUvarint(dst, v.Since)
@@ -41,10 +45,36 @@ func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 	dst = binary.AppendUvarint(dst, uint64(op.TTL)<<1^uint64(op.TTL>>63))
 	dst = binary.AppendUvarint(dst, v.History)
 	dst = binary.AppendUvarint(dst, v.Turn)
-	if v.V3 {
-		return append(dst, 1), nil
+	return append(dst, v.level()), nil
+}
+
+// The last byte of an encoded command is its level. The generic codec knows only the first two, as the field V3.
+const (
+	levelV2 byte = iota
+	levelV3
+	levelV4
+)
+
+func (c *Command) level() byte {
+	switch {
+	case c.V4:
+		return levelV4
+	case c.V3:
+		return levelV3
+	default:
+		return levelV2
 	}
-	return append(dst, 0), nil
+}
+
+// decodeGeneric decodes a command with the generic codec.
+func (c commandCodec) decodeGeneric(src []byte, v *Command) error {
+	v4 := len(src) > 0 && src[len(src)-1] == levelV4
+	if v4 {
+		src = append(src[:len(src)-1:len(src)-1], levelV3)
+	}
+	err := c.Codec.Decode(src, v)
+	v.V4 = v4
+	return err
 }
 
 // Decode implements codec.Codec. The strings of a command share one allocation.
@@ -52,7 +82,7 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 	r := commandReader{all: src, rest: src}
 	typ, since := r.uvarint(), r.uvarint()
 	if r.byte() != 0 || r.byte() != 1 || r.bad {
-		return c.Codec.Decode(src, v)
+		return c.decodeGeneric(src, v)
 	}
 	act := r.byte()
 	var texts [3]struct{ from, to int }
@@ -60,9 +90,9 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 		texts[i].from, texts[i].to = r.text()
 	}
 	at, with, ttl := r.uvarint(), r.uvarint(), r.uvarint()
-	history, turn, v3 := r.uvarint(), r.uvarint(), r.byte()
-	if r.bad || v3 > 1 || len(r.rest) > 0 {
-		return c.Codec.Decode(src, v) // the generic codec reports the error
+	history, turn, level := r.uvarint(), r.uvarint(), r.byte()
+	if r.bad || level > levelV4 || len(r.rest) > 0 {
+		return c.decodeGeneric(src, v) // the generic codec reports the error
 	}
 	first := texts[0].from
 	all := Text(src[first:texts[2].to])
@@ -72,7 +102,7 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 	for i, text := range []*Text{&op.Key, &op.To, &op.Value} {
 		*text = all[texts[i].from-first : texts[i].to-first]
 	}
-	*v = Command{Type: typ, Since: since, History: history, Turn: turn, V3: v3 == 1, Do: do}
+	*v = Command{Type: typ, Since: since, History: history, Turn: turn, V3: level >= levelV3, V4: level == levelV4, Do: do}
 	return nil
 }
 

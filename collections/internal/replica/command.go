@@ -49,6 +49,20 @@ const (
 
 	// SetQuota stores the quota of a collection of any kind; see [SetQuotaOp]. Replicas of v0.3 ignore it.
 	SetQuota Action = 25
+
+	lastV3 = SetQuota // later actions need Command.V4
+
+	// Operations on managed queues.
+	Activate         Action = 26 // has no effect other than that of Command.V4
+	Enqueue          Action = 27 // see EnqueueOp
+	Fail             Action = 28 // see FailOp
+	Detach           Action = 29 // see DetachOp
+	SetPolicy        Action = 30 // see SetPolicyOp
+	SetTrace         Action = 31 // Value: the Origin.Trace of the rows that the rest of the command pushes
+	RetryFailed      Action = 32 // see FailedJobsOp
+	PurgeFailed      Action = 33 // see FailedJobsOp
+	RegisterSchedule Action = 34 // Key: the name of a periodic schedule
+	Tick             Action = 35 // see TickOp
 )
 
 // Last is the index after the last element for Insert, and the index of the last element for Remove.
@@ -78,18 +92,29 @@ type Command struct {
 	// V3 is set if the command needs version 3 of the replica: the actions after lastV2, the preservation of fields
 	// that the writer's type lacks (see [Replica.preserveFields]), and the capacity of lists. Version 2 replicas do not
 	// have this field. The group rejects such a command with groups.ErrNotKnownYet until all members support it, so no
-	// member executes it differently. A later version must add another field.
+	// member executes it differently.
 	V3 bool
+
+	// V4 is set if the command needs a managed queue, and makes the queue managed. It implies V3.
+	//
+	// V4 is not part of the codec's description, because the group would then lock earlier releases out of every
+	// collection as soon as all members are upgraded. It is encoded as an invalid value of V3 instead, so a replica of an
+	// earlier release stops at such a command rather than ignoring it. Writers check the members' releases first.
+	V4 bool `mosaik:"-"`
 }
 
-// NewCommand returns a command with the operations and sets V3 if they need it. typ is the [Command.Type].
+// NewCommand returns a command with the operations and sets V3 and V4 if they need them. typ is the [Command.Type].
 func NewCommand(typ uint64, ops ...Op) Command {
 	c := Command{Type: typ, Do: ops}
 	for i := range ops {
 		c.V3 = c.V3 || ops[i].Act > lastV2 || ops[i].Act.overwrites()
+		c.V4 = c.V4 || ops[i].Act > lastV3
 	}
 	return c
 }
+
+// Pushes reports whether an action adds a row to a queue or replaces one.
+func (a Action) Pushes() bool { return a == Push || a == Schedule || a == Enqueue }
 
 // overwrites reports whether an action may replace an existing value.
 func (a Action) overwrites() bool {
@@ -173,6 +198,9 @@ const (
 	MustWait                // another caller is ahead in the wait queue; see Command.Turn
 	NotNumbers              // the values of an Add are not numbers
 	Overflow                // the sum of an Add does not fit the type
+	QueueFull               // a managed queue has no room for the command's new rows
+	ClaimLost               // the claim of a Complete is not held, so the command's other operations were not executed
+	Superseded              // the job of an Extend or a Detach was replaced or removed; see ClaimSuperseded
 )
 
 // Result is the result of a command. For a command with several operations, only the counts are meaningful.

@@ -9,7 +9,8 @@ import (
 // applies in the same way.
 
 // TopPriority is higher than every encoded priority. A command assigns it to a row so that the following Claim selects
-// that row, and then sets the real priority. No row has it between commands.
+// that row, and then sets the real priority. This imports a failed job; a managed queue recognizes the priority and
+// marks the row as failed directly. No row has this priority between commands.
 var TopPriority = Text(strings.Repeat("\xff", 16))
 
 // Overfull reports whether a list exceeds its capacity. Only commands without [Command.V3] cause that, and an Insert
@@ -40,15 +41,16 @@ func (r *Replica) Claimable(now int64, digest uint64, limit int) (n int, next in
 		}
 		return n < limit
 	}
-	q.available().Scan(func(_, key string) bool {
-		p, _ := q.keys.Get(key)
-		return count(p)
-	})
-	q.jobs.due.Scan(func(k string, _ struct{}) bool {
-		at, key := splitDue(k)
-		p, _ := q.keys.Get(key)
-		return n < limit && at <= now && (p.job.nextState() != JobReady || count(p))
-	})
+	for row := range q.ready().ascend("") {
+		if !count(row.queueItem()) {
+			break
+		}
+	}
+	for p := range q.overdue(now) {
+		if n >= limit || p.job.nextState() == JobReady && !count(p) {
+			break
+		}
+	}
 	return min(n, limit), next, unreadable
 }
 
@@ -56,8 +58,8 @@ func (r *Replica) Claimable(now int64, digest uint64, limit int) (n int, next in
 // decode.
 func (r *Replica) Blocking(digest uint64) (n int) {
 	q := r.Queue()
-	for key := range claimOrder(q.available()) {
-		if p, _ := q.keys.Get(key); r.Readable(p.Value, digest) {
+	for row := range q.ready().claimOrder() {
+		if r.Readable(row.queueItem().Value, digest) {
 			break
 		}
 		n++
@@ -68,45 +70,19 @@ func (r *Replica) Blocking(digest uint64) (n int) {
 // ClaimedSince returns the token and key of each job whose latest claim was made by worker after a log position.
 func (q *Queue) ClaimedSince(worker string, since LogPosition) iter.Seq2[uint64, string] {
 	return func(yield func(uint64, string) bool) {
-		q.keys.Scan(func(key string, p queueItem) bool {
-			j := p.job
-			return j == nil || j.Token == 0 || j.Worker != worker || !tokenAfter(j.Token, since) || yield(j.Token, key)
+		q.jobs.Scan(func(key string, j *Job) bool {
+			return j.Token == 0 || j.Worker != worker || !tokenAfter(j.Token, since) || yield(j.Token, key)
 		})
 	}
 }
 
 // protected reports whether a row must not be evicted at the given time, because it is a taken or failed job.
-func (p queueItem) protected(now int64) bool {
+func (p *queueItem) protected(now int64) bool {
 	if p.job == nil {
 		return false
 	}
 	state := p.job.AsOf(now).State
 	return state == JobTaken || state == JobFailed
-}
-
-// evictionOrder returns the rows in the order in which a full queue evicts them: from the lowest priority to the
-// highest, and newest first within a priority.
-func (q *Queue) evictionOrder() iter.Seq2[string, queueItem] {
-	return func(yield func(string, queueItem) bool) {
-		first, _, ok := q.order.Min()
-		for more := true; ok && more; {
-			priority := priorityOf(first)
-			end := priority + "\xff\xff\xff\xff\xff\xff\xff\xff"
-			q.order.Descend(end, func(text, key string) bool {
-				if priorityOf(text) != priority {
-					return false
-				}
-				p, _ := q.keys.Get(key)
-				more = yield(key, p)
-				return more
-			})
-			ok = false
-			q.order.Ascend(end+"\x00", func(text, _ string) bool {
-				first, ok = text, true
-				return false
-			})
-		}
-	}
 }
 
 // Admission describes how to add a row to a queue without evicting a taken or failed job.
@@ -125,13 +101,14 @@ const (
 // delete.
 func (r *Replica) Admission(key, priority string, now int64) (a Admission, victim string) {
 	q := r.Queue()
-	if _, replaces := q.keys.Get(key); replaces || r.schema.Capacity == 0 || uint64(q.Len()) < r.schema.Capacity {
+	if q.Managed() || q.keys.get(key) != "" || r.schema.Capacity == 0 || uint64(q.Len()) < r.schema.Capacity {
 		return Admit, ""
 	}
 	first, lowest := true, false
-	for k, p := range q.evictionOrder() {
+	for row := range q.all().evictionOrder() {
+		p, _ := q.unpack(row)
 		if first {
-			lowest = priority <= p.priority
+			lowest = priority <= p.priority()
 		}
 		switch {
 		case p.protected(now):
@@ -140,10 +117,10 @@ func (r *Replica) Admission(key, priority string, now int64) (a Admission, victi
 			return SelfEvict, ""
 		case first:
 			return Admit, ""
-		case priority <= p.priority:
+		case priority <= p.priority():
 			return Drop, ""
 		default:
-			return Displace, k
+			return Displace, p.key
 		}
 	}
 	return Full, ""
@@ -154,18 +131,19 @@ func (r *Replica) Admission(key, priority string, now int64) (a Admission, victi
 // first.
 func (r *Replica) NeedsAdmission(priority string, n, margin int) bool {
 	q, bound := r.Queue(), r.schema.Capacity
-	protected := q.jobs.byState[JobTaken] + q.jobs.byState[JobFailed]
+	protected := q.byState[JobTaken].len + q.byState[JobFailed].len
 	room := bound - min(bound, uint64(q.Len()))
 	switch {
-	case bound == 0:
+	case bound == 0, q.Managed(): // a managed queue protects its jobs itself
 		return false
 	case protected == 0: // a worker may be claiming the first row, which is evicted last
 		return bound <= uint64(n)
 	case protected == q.Len() && room < uint64(n):
 		return true
 	}
-	for _, p := range q.evictionOrder() {
-		if room >= uint64(n+margin) || priority <= p.priority {
+	for row := range q.all().evictionOrder() {
+		p, _ := q.unpack(row)
+		if room >= uint64(n+margin) || priority <= p.priority() {
 			break
 		}
 		if p.protected(0) {

@@ -3,10 +3,7 @@ package replica
 import (
 	"iter"
 	"math"
-
-	"github.com/tidwall/btree"
-
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
+	"strings"
 )
 
 // JobState is the state of a queue row as a job.
@@ -17,7 +14,7 @@ const (
 	JobReady   JobState = iota // available to Claim, PopMin and PopMax
 	JobDelayed                 // becomes ready at Job.Until
 	JobTaken                   // claimed by a worker; the lease expires at Job.Until
-	JobFailed                  // claimed Job.MaxAttempts times without a Complete; only Retry makes it ready
+	JobFailed                  // claimed Job.MaxAttempts times without a Complete; only a retry makes it ready
 
 	numJobStates
 )
@@ -36,12 +33,27 @@ type Job struct {
 	Token uint64
 	// Worker is the name of the node that last claimed the row.
 	Worker string
+
+	// The following fields are stored only in a managed queue.
+
+	// Since is when a ready or failed job entered that state, in Unix nanoseconds. Zero means when it was pushed.
+	Since int64
+	// LastError describes the latest failed attempt. It is empty if no attempt has failed.
+	LastError string
+	// Proof is the hash of the secret in the lease token of a detached claim. It is empty for other claims.
+	Proof string
 }
+
+// LeaseExpired is the LastError of a job whose worker neither settled it nor renewed its lease.
+const LeaseExpired = "the lease expired before the worker reported a result"
 
 // AsOf returns the job's state at a time, which may be later than the last command.
 func (j Job) AsOf(now int64) Job {
 	if (j.State == JobDelayed || j.State == JobTaken) && j.Until <= now {
-		j.State, j.Until = j.nextState(), 0
+		if j.State == JobTaken {
+			j.LastError = LeaseExpired
+		}
+		j.State, j.Since, j.Until = j.nextState(), j.Until, 0
 	}
 	return j
 }
@@ -54,66 +66,102 @@ func (j *Job) nextState() JobState {
 	return JobReady
 }
 
-// jobIndex tracks which rows of a queue can be claimed. It is the zero value while no row has a Job.
-type jobIndex struct {
-	// count is the number of rows with a Job.
-	count int
-	// byState counts those rows by state.
-	byState [numJobStates]int
-	// ready is the subset of Queue.order that can be claimed. Nil means all rows.
-	ready *btree.Map[string, string]
-	// due holds the dueKey of each delayed or taken row.
-	due btree.Map[string, struct{}]
+// release ends the current claim. The job fails if it has used all attempts, and is otherwise ready after delay
+// nanoseconds.
+func (j *Job) release(r *Replica, delay int64) {
+	j.Token, j.Proof = 0, ""
+	j.State, j.Since, j.Until = j.nextState(), max(r.applied.Time, 0), 0
+	if j.State == JobReady && delay > 0 {
+		j.State, j.Since, j.Until = JobDelayed, 0, r.deadline(delay)
+	}
 }
 
-// available returns the rows that can be claimed, in the form of Queue.order.
-func (q *Queue) available() *btree.Map[string, string] {
-	if q.jobs.ready != nil {
-		return q.jobs.ready
+// overdue returns the delayed and taken rows whose time has come at now. The next command changes their state.
+func (q *Queue) overdue(now int64) iter.Seq[queueItem] {
+	return func(yield func(queueItem) bool) {
+		q.due.Scan(func(k string, _ struct{}) bool {
+			at, key := splitDue(k)
+			if at > now {
+				return false
+			}
+			p, _ := q.item(key)
+			return yield(p)
+		})
 	}
-	return &q.order
+}
+
+// nextDueAfter returns the first time after now at which a delay or lease expires, or zero if there is none.
+func (q *Queue) nextDueAfter(now int64) (next int64) {
+	q.due.Ascend(dueKey(now+1, ""), func(k string, _ struct{}) bool {
+		next, _ = splitDue(k)
+		return false
+	})
+	return next
 }
 
 // Available returns the number of rows that can be claimed at now, and the next time at which a delay or lease expires.
 // next is zero if there is no such time.
 func (q *Queue) Available(now int64) (n int, next int64) {
-	n = q.available().Len()
-	q.jobs.due.Scan(func(k string, _ struct{}) bool {
-		at, key := splitDue(k)
-		if at > now {
-			next = at
-			return false
-		}
-		if p, _ := q.keys.Get(key); p.job.nextState() == JobReady {
-			n++
-		}
-		return true
-	})
-	return n, next
+	return q.States(now)[JobReady], q.nextDueAfter(now)
 }
 
 // States returns how many rows are in each [JobState] at a time.
-func (q *Queue) States(now int64) [numJobStates]int {
-	n := q.jobs.byState
-	n[JobReady] += q.keys.Len() - q.jobs.count
-	q.jobs.due.Scan(func(k string, _ struct{}) bool {
-		at, key := splitDue(k)
-		if at > now {
-			return false
-		}
-		p, _ := q.keys.Get(key)
+func (q *Queue) States(now int64) (n [numJobStates]int) {
+	for state := range n {
+		n[state] = q.byState[state].len
+	}
+	for p := range q.overdue(now) {
 		n[p.job.State]--
 		n[p.job.nextState()]++
-		return true
-	})
+	}
 	return n
 }
 
-// Jobs returns the rows and their job states, from the highest priority to the lowest.
-func (q *Queue) Jobs() iter.Seq2[Row, Job] {
-	return func(yield func(Row, Job) bool) {
-		for row := range q.Descend() {
-			if !yield(row, q.Job(row.Key)) {
+// OldestReady returns since when the longest-waiting ready row has been ready, in Unix nanoseconds. The time may be up
+// to a second early. It is zero if no row is ready at now.
+func (q *Queue) OldestReady(now int64) int64 {
+	second, _, _ := q.readySince.Min()
+	for p := range q.overdue(now) {
+		if p.job.nextState() == JobReady {
+			return earlier(second*1e9, p.job.Until)
+		}
+	}
+	return second * 1e9
+}
+
+// JobRow is a row of a queue with all that is known about it as a job.
+type JobRow struct {
+	Row
+	Job    Job
+	Origin Origin
+}
+
+func (q *Queue) jobRow(p *queueItem) JobRow { return JobRow{p.asRow(), p.jobOrZero(), q.originOf(p)} }
+
+// Jobs returns the rows from the highest priority to the lowest.
+func (q *Queue) Jobs() iter.Seq[JobRow] {
+	return func(yield func(JobRow) bool) {
+		for row := range q.all().claimOrder() {
+			if p, _ := q.unpack(row); !yield(q.jobRow(&p)) {
+				return
+			}
+		}
+	}
+}
+
+// FailedJobs returns the rows that are failed at now, in the order in which they failed. A queue that is not managed
+// does not record that order, and uses key order instead.
+func (q *Queue) FailedJobs(now int64) iter.Seq[JobRow] {
+	return func(yield func(JobRow) bool) {
+		more := true
+		q.failed.Scan(func(k string, _ struct{}) bool {
+			_, key := splitDue(k)
+			p, _ := q.item(key)
+			more = yield(q.jobRow(&p))
+			return more
+		})
+		for p := range q.overdue(now) {
+			if !more || p.job.nextState() == JobFailed && !yield(q.jobRow(&p)) {
 				return
 			}
 		}
@@ -122,142 +170,123 @@ func (q *Queue) Jobs() iter.Seq2[Row, Job] {
 
 // Job returns the job state of the row with a key.
 func (q *Queue) Job(key string) Job {
-	if p, _ := q.keys.Get(key); p.job != nil {
-		return *p.job
+	if j, ok := q.jobs.Get(key); ok {
+		return *j
 	}
 	return Job{}
 }
 
-// link adds a row to the priority order and the job index. The row must already be in q.keys.
-func (q *Queue) link(key string, p queueItem) {
-	q.order.Set(p.orderKey(), key)
-	if p.job == nil {
-		if q.jobs.ready != nil {
-			q.jobs.ready.Set(p.orderKey(), key)
-		}
-		return
+// Origin returns the origin of the row with a key, or the zero value if the key is missing.
+func (q *Queue) Origin(key string) Origin {
+	if p, ok := q.item(key); ok {
+		return q.originOf(&p)
 	}
-	q.jobs.count++
-	q.jobs.byState[p.job.State]++
-	if q.jobs.ready == nil {
-		q.jobs.ready = q.order.Copy()
-	}
-	if p.job.State == JobReady {
-		q.jobs.ready.Set(p.orderKey(), key)
-	} else {
-		q.jobs.ready.Delete(p.orderKey())
-	}
-	if p.job.Until != 0 {
-		q.jobs.due.Set(dueKey(p.job.Until, key), struct{}{})
-	}
-}
-
-// unlink removes a row from the priority order and the job index.
-func (q *Queue) unlink(key string, p queueItem) {
-	q.order.Delete(p.orderKey())
-	if q.jobs.ready != nil {
-		q.jobs.ready.Delete(p.orderKey())
-	}
-	if p.job == nil {
-		return
-	}
-	if p.job.Until != 0 {
-		q.jobs.due.Delete(dueKey(p.job.Until, key))
-	}
-	q.jobs.byState[p.job.State]--
-	if q.jobs.count--; q.jobs.count == 0 {
-		q.jobs = jobIndex{}
-	}
+	return Origin{}
 }
 
 // setJob replaces the job state of a row. This affects the results of later operations, so it counts as a change of the
 // collection for Command.Since, although it emits no Change.
-func (q *Queue) setJob(r *Replica, key string, p queueItem, j Job) {
-	q.unlink(key, p)
-	p.job = &j
-	if j == (Job{}) {
+func (q *Queue) setJob(r *Replica, p *queueItem, j Job) {
+	if q.managed == nil {
+		j.Since, j.LastError = 0, ""
+	}
+	q.unlink(p)
+	if p.job = &j; j == (Job{}) {
 		p.job = nil
 	}
-	q.keys.Set(key, p)
-	q.link(key, p)
+	q.link(p)
 	r.changed = r.applied.Version
 }
 
-// applyJobOp executes an operation on a job.
-func (q *Queue) applyJobOp(r *Replica, op *operation, typ uint16, a *Result) {
-	if op.act == Claim {
-		q.claim(r, op, typ, a)
-		return
-	}
-	p, ok := q.keys.Get(op.key)
-	if !ok || p.job == nil {
-		return
-	}
-	j := *p.job
-	if op.act == Retry {
-		if a.OK = j.State == JobFailed || j.State == JobDelayed; a.OK {
-			q.setJob(r, op.key, p, Job{})
+// retry makes a failed or delayed row ready and resets its attempts.
+func (q *Queue) retry(r *Replica, key string, a *Result) {
+	if p, ok := q.item(key); ok && p.job != nil {
+		if a.OK = p.state() == JobFailed || p.state() == JobDelayed; a.OK {
+			j := q.freshJob(r, key, 0)
+			j.LastError = p.job.LastError
+			q.setJob(r, &p, j)
 		}
+	}
+}
+
+// applyClaimOp executes a worker's operation on the job that it has claimed.
+func (q *Queue) applyClaimOp(r *Replica, op *operation, a *Result) {
+	if q.ClaimState(op.claim()) != ClaimHeld {
+		q.applySupersededOp(r, op, a)
 		return
 	}
-	if token := op.claimToken(); token == 0 || token != j.Token {
-		return
-	}
+	p, _ := q.item(op.key)
+	j := *p.job
 	a.OK = true
 	switch op.act {
 	case Complete:
-		q.remove(r, op.key, ChangeDeleted, a)
-	case Extend:
-		j.State, j.Until = JobTaken, r.deadline(op.ttl)
-		q.setJob(r, op.key, p, j)
+		q.complete(r, &p, a)
+		return
+	case Extend, Detach:
+		j.State, j.Since, j.Until = JobTaken, 0, r.deadline(op.ttl)
+		if op.act == Detach && len(op.value) == ProofSize {
+			j.Proof = strings.Clone(op.value)
+		}
+	case Fail:
+		q.fail(r, op, &j)
 	case Release:
-		j.Token = 0
 		if op.untried() && j.Attempts > 0 {
 			j.Attempts--
 		}
-		j.State, j.Until = j.nextState(), 0
-		if j.State == JobReady && op.ttl > 0 {
-			j.State, j.Until = JobDelayed, r.deadline(op.ttl)
+		if j.release(r, op.ttl); j.State == JobReady && j.Attempts == 0 {
+			j = Job{Since: j.Since, LastError: j.LastError}
 		}
-		if j.State == JobReady && j.Attempts == 0 {
-			j = Job{}
+	}
+	q.setJob(r, &p, j)
+}
+
+func (q *Queue) complete(r *Replica, p *queueItem, a *Result) {
+	q.remove(r, p.key, ChangeDeleted, a)
+	if m := q.managed; m != nil {
+		if m.totals.Completed++; p.UniqueFor > 0 {
+			m.completed.set(p.key, max(r.applied.Time, 0), r.deadline(p.UniqueFor))
 		}
-		q.setJob(r, op.key, p, j)
 	}
 }
 
 // claim assigns the oldest ready row of the highest priority to a worker.
 func (q *Queue) claim(r *Replica, op *operation, typ uint16, a *Result) {
-	key, ok := highest(q.available())
-	if !ok {
-		return
-	}
-	p, _ := q.keys.Get(key)
-	if !r.schema.canDecode(p.Value, typ, a) {
-		return
-	}
-	var j Job
-	if p.job != nil {
-		j = *p.job
-	}
-	j = Job{
-		State: JobTaken, Attempts: j.Attempts + 1, MaxAttempts: op.maxAttempts(),
-		Until: r.deadline(op.ttl), Token: r.newClaimToken(), Worker: op.worker(),
-	}
-	q.setJob(r, key, p, j)
-	a.OK, a.Value, a.Key, a.Priority, a.Token, a.Count = true, p.Value, key, p.priority, j.Token, int(min(j.Attempts, math.MaxInt))
-}
-
-// expire updates the jobs whose delay or lease has expired.
-func (q *Queue) expire(r *Replica, now int64) {
-	for {
-		k, _, ok := q.jobs.due.Min()
-		at, key := splitDue(k)
-		if !ok || at > now {
+	maxAttempts := op.maxAttempts()
+	if m := q.managed; m != nil {
+		if op.worker() == "" { // part of the import of a failed job, which push has already handled; see TopPriority
 			return
 		}
-		p, _ := q.keys.Get(key)
-		q.setJob(r, key, p, p.job.AsOf(now))
+		if m.policy.MaxAttempts != 0 {
+			maxAttempts = m.policy.MaxAttempts
+		}
+	}
+	p, ok := q.unpack(q.ready().highest())
+	if !ok || !r.schema.canDecode(p.Value, typ, a) {
+		return
+	}
+	j := p.jobOrZero()
+	j = Job{
+		State: JobTaken, Attempts: j.Attempts + 1, MaxAttempts: maxAttempts,
+		Until: r.deadline(op.ttl), Token: r.newClaimToken(), Worker: op.worker(), LastError: j.LastError,
+	}
+	q.setJob(r, &p, j)
+	a.OK, a.Value, a.Key, a.Priority, a.Token, a.Count = true, p.Value, p.key, p.priority(), j.Token, int(min(j.Attempts, math.MaxInt))
+}
+
+// expire updates the jobs whose delay or lease has expired, and enforces the retention limits of a managed queue.
+func (q *Queue) expire(r *Replica, now int64) {
+	m := q.managed
+	for at, key := earliest(&q.due); at != 0 && at <= now; at, key = earliest(&q.due) {
+		p, _ := q.item(key)
+		if m != nil && p.state() == JobTaken {
+			m.recordFailure(LeaseExpired, at)
+		}
+		q.setJob(r, &p, p.job.AsOf(now))
+	}
+	if m != nil {
+		m.superseded.expire(now)
+		m.completed.expire(now)
+		q.enforceRetention(r)
 	}
 }
 
@@ -291,37 +320,4 @@ func tokenAfter(token uint64, at LogPosition) bool {
 	}
 	ahead := (token - floor) & versionMask // the version bits can wrap around
 	return ahead > 0 && ahead <= versionMask/2
-}
-
-// jobFields reads or writes the job states, which follow the rows in a snapshot.
-func (q *Queue) jobFields(c *wirefmt.Cursor) {
-	type row struct {
-		key string
-		Job
-	}
-	all := func(yield func(row) bool) {
-		q.keys.Scan(func(key string, p queueItem) bool { return p.job == nil || yield(row{key, *p.job}) })
-	}
-	last := ""
-	wirefmt.Each(c, q.jobs.count, all, func(r *row, c *wirefmt.Cursor) {
-		c.Text(&r.key, maxTextSize)
-		wirefmt.Uint(c, &r.State)
-		wirefmt.Uint(c, &r.Attempts)
-		wirefmt.Uint(c, &r.MaxAttempts)
-		timeField(c, &r.Until)
-		wirefmt.Uint(c, &r.Token)
-		c.Text(&r.Worker, maxTextSize)
-	}, func(r *row) {
-		p, ok := q.keys.Get(r.key)
-		timed := r.State == JobDelayed || r.State == JobTaken
-		if !ok || q.jobs.count > 0 && r.key <= last || r.State >= numJobStates || r.Job == (Job{}) || timed != (r.Until > 0) {
-			c.Fail("invalid job %q", r.key)
-			return
-		}
-		last = r.key
-		q.unlink(r.key, p)
-		p.job = new(r.Job)
-		q.keys.Set(r.key, p)
-		q.link(r.key, p)
-	})
 }

@@ -154,8 +154,8 @@ func TestJobsMatchModel(t *testing.T) {
 			})
 			var got, want []string
 			ready := 0
-			for row, j := range r.Freeze().Queue().Jobs() {
-				got = append(got, fmt.Sprint(row.Key, row.Priority, j))
+			for row := range r.Freeze().Queue().Jobs() {
+				got = append(got, fmt.Sprint(row.Key, row.Priority, row.Job))
 			}
 			for _, j := range q {
 				want = append(want, fmt.Sprint(j.key, j.priority, j.Job))

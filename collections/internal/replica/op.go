@@ -3,6 +3,8 @@ package replica
 import (
 	"math"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // All actions share the fields of Op, whose encoding is fixed. This file is the only place that knows what At and With
@@ -15,8 +17,13 @@ import (
 //	list actions      index                     second index of a Swap
 //	Push              1: import as a failed job
 //	Claim             attempt limit
-//	Complete, Extend                            claim token
+//	Complete, Detach                            claim token
+//	Extend            not zero: a renewal       claim token
 //	Release           not zero: not an attempt  claim token
+//	Fail              not zero: permanent       claim token
+//	Enqueue           not zero: unique          window in nanoseconds
+//	Tick                                        time of the tick
+//	FailedJobsOp                                latest failure time
 
 // DeclareOp returns an operation that adds a writer's types to the schema. The first declaration also sets the
 // capacity of a queue or a list; zero means unlimited.
@@ -78,8 +85,60 @@ func ReleaseUntriedOp(j JobRef, delay time.Duration) Op {
 	return op
 }
 
-// ClaimToken returns the token of a Complete, Extend or Release.
+// RenewOp is like ExtendOp, but also extends a superseded claim. The worker must settle the job when it has stopped.
+func RenewOp(j JobRef, lease time.Duration) Op {
+	op := ExtendOp(j, lease)
+	op.At = 1
+	return op
+}
+
+// DetachOp is like ExtendOp, and also stores the [Job.Proof].
+func DetachOp(j JobRef, lease time.Duration, proof string) Op {
+	return Op{Act: Detach, Key: Text(j.Key), With: j.Token, TTL: int64(lease), Value: Text(proof)}
+}
+
+// FailOp returns an operation that records a failed attempt. The job is retried according to the queue's policy, unless
+// the failure is permanent.
+func FailOp(j JobRef, message string, permanent bool) Op {
+	op := Op{Act: Fail, Key: Text(j.Key), With: j.Token, Value: Text(message)}
+	if permanent {
+		op.At = 1
+	}
+	return op
+}
+
+// EnqueueOp turns a Push or a Schedule into an Enqueue, which never evicts a row: its whole command fails with
+// [QueueFull] instead. A unique Enqueue does nothing if its key is live, or was completed within window.
+func EnqueueOp(push Op, unique bool, window time.Duration) Op {
+	if push.Act = Enqueue; unique {
+		push.At, push.With = 1, uint64(window)
+	}
+	return push
+}
+
+// SetPolicyOp returns an operation that replaces the policy of a queue.
+func SetPolicyOp(p Policy) Op { return Op{Act: SetPolicy, Value: Text(wirefmt.Append(nil, &p))} }
+
+// FailedJobsOp returns a RetryFailed or a PurgeFailed. It applies to the oldest [FailedBatchSize] jobs that failed at or
+// before a time in Unix nanoseconds.
+func FailedJobsOp(act Action, failedBy int64) Op { return Op{Act: act, With: uint64(failedBy)} }
+
+// TickOp returns an operation that records a tick of a periodic schedule, given in Unix nanoseconds. Its whole command
+// fails with [CheckFailed] unless the schedule is registered and the tick is due and later than its last tick.
+func TickOp(name string, tick int64) Op { return Op{Act: Tick, Key: Text(name), With: uint64(tick)} }
+
+// IsRenewal reports whether an Extend was created by RenewOp.
+func (o *Op) IsRenewal() bool { return o.At != 0 }
+
+// ClaimToken returns the token of an operation on a claimed job.
 func (o *Op) ClaimToken() uint64 { return o.With }
+
+// MayRemove reports whether an operation on a queue may replace or remove the taken row with a key, other than by
+// settling it.
+func (o *Op) MayRemove(key string) bool {
+	replaces := o.Act == Push || o.Act == Schedule || o.Act == Enqueue && o.At == 0
+	return o.Act == Clear || o.Act == DeleteRange || (replaces || o.Act == Delete) && string(o.Key) == key
+}
 
 // MarkFailed marks a Push whose row should be a failed job. Replicas ignore the mark, so the writer must translate such
 // a Push to other operations.
@@ -112,5 +171,10 @@ func (o *operation) otherIndex() uint64  { return o.with }
 func (o *operation) priority() string    { return o.to }
 func (o *operation) worker() string      { return o.to }
 func (o *operation) maxAttempts() uint64 { return o.at }
-func (o *operation) claimToken() uint64  { return o.with }
+func (o *operation) claim() JobRef       { return JobRef{o.key, o.with} }
+func (o *operation) renewal() bool       { return o.at != 0 }
+func (o *operation) permanent() bool     { return o.at != 0 }
+func (o *operation) unique() bool        { return o.at != 0 }
+func (o *operation) uniqueFor() int64    { return int64(min(o.with, math.MaxInt64)) }
+func (o *operation) instant() int64      { return int64(min(o.with, math.MaxInt64)) }
 func (o *operation) untried() bool       { return o.at != 0 }

@@ -1,273 +1,319 @@
 package replica
 
 import (
-	"encoding/binary"
 	"iter"
 
 	"github.com/tidwall/btree"
-
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Queue holds rows with a key and a priority. Rows of equal priority are in FIFO order.
 type Queue struct {
-	keys  btree.Map[string, queueItem]
-	order btree.Map[string, string] // maps queueItem.orderKey to the row's key
-	jobs  jobIndex
+	queueRows
+	// managed is nil until the first command with V4.
+	managed *managedState
+	// restoredAt is the time of the snapshot that is being restored. It stands in for enqueue times that it lacks.
+	restoredAt int64
 }
 
-// queueItem is the value of a row and its position in the queue.
-type queueItem struct {
-	Value
-	priority string
-	seq      uint64 // Replica.sequence of the operation that set the priority
-	job      *Job   // nil if the row is ready and was never claimed
+// queueRows holds the rows of a queue and their indexes.
+type queueRows struct {
+	// keys holds all rows in key order.
+	keys tree
+	// byState holds each row in the tree of its job state, sorted by order key.
+	byState [numJobStates]tree
+	// jobs holds queueItem.job by key, for the rows that have one.
+	jobs btree.Map[string, *Job]
+	// due holds the dueKey of each delayed or taken row.
+	due btree.Map[string, struct{}]
+	// failed holds a dueKey with Job.Since for each failed row.
+	failed btree.Map[string, struct{}]
+	// readySince counts the ready rows by the Unix second in which they became ready.
+	readySince btree.Map[int64, int]
 }
 
-func (p queueItem) orderKey() string {
-	return p.priority + string(binary.BigEndian.AppendUint64(nil, p.seq))
+func newQueueRows() (rows queueRows) {
+	for i := range rows.byState {
+		rows.byState[i].byOrderKey = true
+	}
+	return rows
 }
 
-// priorityOf returns the priority in a queueItem.orderKey.
-func priorityOf(orderKey string) string { return orderKey[:len(orderKey)-8] }
+// all, ready and waiting return all rows, the ready rows, and the ready or delayed rows.
+func (q *queueRows) all() order     { return q.byState[:] }
+func (q *queueRows) ready() order   { return q.byState[:JobReady+1] }
+func (q *queueRows) waiting() order { return q.byState[:JobDelayed+1] }
 
-func (q *Queue) len() int { return q.keys.Len() }
+// item returns the row with a key.
+func (q *queueRows) item(key string) (queueItem, bool) { return q.unpack(q.keys.get(key)) }
+
+// unpack returns a row with its job state. It returns false if row is empty.
+func (q *queueRows) unpack(row packed) (queueItem, bool) {
+	if row == "" {
+		return queueItem{}, false
+	}
+	p := row.queueItem()
+	p.job, _ = q.jobs.Get(p.key)
+	return p, true
+}
+
+// link adds a row to the indexes other than keys.
+func (q *queueRows) link(p *queueItem) {
+	q.byState[p.state()].set(p.orderKey, p.row)
+	switch p.state() {
+	case JobReady:
+		q.countReady(p, 1)
+	case JobFailed:
+		q.failed.Set(dueKey(p.job.Since, p.key), struct{}{})
+	default:
+		q.due.Set(dueKey(p.job.Until, p.key), struct{}{})
+	}
+	if p.job != nil {
+		q.jobs.Set(p.key, p.job)
+	}
+}
+
+// unlink removes a row from the indexes other than keys.
+func (q *queueRows) unlink(p *queueItem) {
+	q.byState[p.state()].remove(p.orderKey)
+	switch p.state() {
+	case JobReady:
+		q.countReady(p, -1)
+	case JobFailed:
+		q.failed.Delete(dueKey(p.job.Since, p.key))
+	default:
+		q.due.Delete(dueKey(p.job.Until, p.key))
+	}
+	if p.job != nil {
+		q.jobs.Delete(p.key)
+	}
+}
+
+func (q *queueRows) countReady(p *queueItem, delta int) {
+	second := p.since() / 1e9
+	if n, _ := q.readySince.Get(second); n+delta == 0 {
+		q.readySince.Delete(second)
+	} else {
+		q.readySince.Set(second, n+delta)
+	}
+}
+
+// put packs a row and stores it. A previous row with the same key must have been unlinked.
+func (q *queueRows) put(p *queueItem) {
+	p.pack()
+	q.keys.set(p.key, p.row)
+	q.link(p)
+}
+
+func (q *Queue) len() int { return q.keys.len }
 
 // Len returns the number of rows.
-func (q *Queue) Len() int { return q.keys.Len() }
+func (q *Queue) Len() int { return q.keys.len }
+
+// unpackRow unpacks a row. It returns false if row is empty.
+func unpackRow(row packed) (Row, bool) {
+	if row == "" {
+		return Row{}, false
+	}
+	p := row.queueItem()
+	return p.asRow(), true
+}
+
+func unpackRows(rows iter.Seq[packed]) iter.Seq[Row] {
+	return func(yield func(Row) bool) {
+		for row := range rows {
+			if r, _ := unpackRow(row); !yield(r) {
+				return
+			}
+		}
+	}
+}
 
 // Get returns the row with a key.
-func (q *Queue) Get(key string) (Row, bool) {
-	p, ok := q.keys.Get(key)
-	return Row{Key: key, Priority: p.priority, Value: p.Value}, ok
-}
+func (q *Queue) Get(key string) (Row, bool) { return unpackRow(q.keys.get(key)) }
 
 // Min returns the oldest row of the lowest priority.
-func (q *Queue) Min() (Row, bool) {
-	_, key, ok := q.order.Min()
-	if !ok {
-		return Row{}, false
-	}
-	return q.Get(key)
-}
+func (q *Queue) Min() (Row, bool) { return unpackRow(q.all().first("")) }
 
 // Max returns the oldest row of the highest priority.
-func (q *Queue) Max() (Row, bool) {
-	key, ok := highest(&q.order)
-	if !ok {
-		return Row{}, false
-	}
-	return q.Get(key)
-}
-
-// highest returns the key of the oldest row of the highest priority.
-func highest(order *btree.Map[string, string]) (key string, ok bool) {
-	top, _, ok := order.Max()
-	if ok {
-		order.Ascend(priorityOf(top), func(_, k string) bool {
-			key = k
-			return false
-		})
-	}
-	return key, ok
-}
+func (q *Queue) Max() (Row, bool) { return unpackRow(q.all().highest()) }
 
 // Ascend returns the rows from the lowest priority to the highest.
-func (q *Queue) Ascend() iter.Seq[Row] {
-	return func(yield func(Row) bool) {
-		q.order.Scan(func(_, key string) bool {
-			row, _ := q.Get(key)
-			return yield(row)
-		})
-	}
-}
+func (q *Queue) Ascend() iter.Seq[Row] { return unpackRows(q.all().ascend("")) }
 
 // Descend returns the rows from the highest priority to the lowest. Rows of equal priority are in FIFO order.
-func (q *Queue) Descend() iter.Seq[Row] {
-	return func(yield func(Row) bool) {
-		for key := range claimOrder(&q.order) {
-			if row, _ := q.Get(key); !yield(row) {
-				return
-			}
-		}
-	}
-}
-
-// claimOrder returns the keys in order from the highest priority to the lowest, and in FIFO order within a priority.
-func claimOrder(order *btree.Map[string, string]) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		top, _, ok := order.Max()
-		for ok {
-			priority, more := priorityOf(top), true
-			order.Ascend(priority, func(text, key string) bool {
-				if priorityOf(text) != priority {
-					return false
-				}
-				more = yield(key)
-				return more
-			})
-			if !more {
-				return
-			}
-			ok = false
-			order.Descend(priority, func(text, _ string) bool { // the last row of the next lower priority
-				top, ok = text, true
-				return false
-			})
-		}
-	}
-}
+func (q *Queue) Descend() iter.Seq[Row] { return unpackRows(q.all().claimOrder()) }
 
 func (q *Queue) has(key string) (Value, bool) {
-	p, ok := q.keys.Get(key)
-	return p.Value, ok
+	row, ok := q.Get(key)
+	return row.Value, ok
 }
 
 func (q *Queue) apply(r *Replica, op *operation, typ uint16, a *Result) {
 	switch op.act {
 	case Push, Schedule:
-		q.push(r, op, Value{op.value, typ}, a)
-	case PopMin, PopMax:
-		_, key, ok := q.available().Min()
-		if op.act == PopMax {
-			key, ok = highest(q.available())
+		if grew := q.push(r, op, Value{op.value, typ}, a); grew {
+			q.evict(r, op.key, a)
 		}
-		if row, _ := q.Get(key); ok && r.schema.canDecode(row.Value, typ, a) {
+	case PopMin, PopMax:
+		next := q.ready().first("")
+		if op.act == PopMax {
+			next = q.ready().highest()
+		}
+		if row, ok := unpackRow(next); ok && r.schema.canDecode(row.Value, typ, a) {
 			q.remove(r, row.Key, ChangeDeleted, a)
 			a.Key, a.Priority = row.Key, row.Priority
 		}
 	case Delete:
-		q.remove(r, op.key, ChangeDeleted, a)
+		q.cancel(r, op.key, a)
 	case SetPriority, SetValue:
-		p, ok := q.keys.Get(op.key)
-		if !ok {
-			break
-		}
-		item, old := p, p.Value
-		if op.act == SetPriority {
-			item.priority, item.seq = op.priority(), r.sequence()
-		} else {
-			item.Value = r.preserveFields(op.key, old, Value{op.value, typ})
-		}
-		q.unlink(op.key, p)
-		q.put(op.key, item)
-		a.OK, a.Value = true, old
-		a.Count++
-		r.emit(Change{Kind: ChangePut, Key: op.key, Priority: item.priority, OldPriority: p.priority, New: item.Value, Old: old})
+		q.modify(r, op, typ, a)
 	case DeleteRange:
 		var keys []string
-		q.order.Ascend(op.key, func(text, key string) bool {
-			if op.to != "" && priorityOf(text) >= op.to {
-				return false
+		for row := range q.all().ascend(op.key) {
+			if op.to != "" && priorityOf(row.orderKey()) >= op.to {
+				break
 			}
-			keys = append(keys, key)
-			return true
-		})
-		for _, k := range keys {
-			q.remove(r, k, ChangeDeleted, a)
+			keys = append(keys, row.key())
+		}
+		for _, key := range keys {
+			q.cancel(r, key, a)
 		}
 	case Clear:
-		if q.keys.Len() > 0 {
-			a.Count += q.keys.Len()
-			*q = Queue{}
-			r.emit(Change{Kind: ChangeCleared})
+		q.clear(r, a)
+	case Claim:
+		q.claim(r, op, typ, a)
+	case Retry:
+		q.retry(r, op.key, a)
+	case Complete, Extend, Release:
+		q.applyClaimOp(r, op, a)
+	default:
+		if q.managed != nil {
+			q.applyManagedOp(r, op, typ, a)
 		}
-	case Claim, Complete, Extend, Release, Retry:
-		q.applyJobOp(r, op, typ, a)
 	}
 }
 
-func (q *Queue) put(key string, p queueItem) {
-	q.keys.Set(key, p)
-	q.link(key, p)
-}
-
-// push adds a row or replaces the row with the same key. It then evicts rows beyond the capacity, starting with the
-// newest row of the lowest priority.
-func (q *Queue) push(r *Replica, op *operation, v Value, a *Result) {
-	old, had := q.keys.Get(op.key)
-	v = r.preserveFields(op.key, old.Value, v)
-	item := queueItem{Value: v, priority: op.priority(), seq: r.sequence()}
-	if op.act == Schedule && op.ttl > 0 {
-		item.job = &Job{State: JobDelayed, Until: r.deadline(op.ttl)}
+// push adds a row or replaces the row with the same key. It reports whether more rows may now count toward the capacity.
+func (q *Queue) push(r *Replica, op *operation, v Value, a *Result) (grew bool) {
+	old, had := q.item(op.key)
+	p := queueItem{
+		key: op.key, orderKey: orderKeyOf(op.priority(), r.sequence()), Value: r.preserveFields(op.key, old.Value, v),
+		Origin: Origin{EnqueuedAt: max(r.applied.Time, 0), Trace: r.trace},
 	}
+	if op.act == Enqueue {
+		p.UniqueFor = op.uniqueFor()
+	}
+	oldPriority := ""
 	if had {
-		q.unlink(op.key, old)
-		if old.priority == item.priority {
-			item.seq = old.seq // the row keeps its position
+		q.supersede(r, &old)
+		q.unlink(&old)
+		if oldPriority = old.priority(); oldPriority == op.priority() {
+			p.orderKey = old.orderKey // the row keeps its position
 		}
 	} else {
 		a.Added++
 	}
-	q.put(op.key, item)
+	var due int64
+	if op.act != Push && op.ttl > 0 {
+		due = r.deadline(op.ttl)
+	}
+	switch j := q.freshJob(r, op.key, due); {
+	case q.managed != nil && op.priority() == string(TopPriority):
+		p.job = &Job{State: JobFailed, Attempts: 1, MaxAttempts: 1, Since: p.EnqueuedAt}
+	case j.State != JobReady:
+		p.job = new(j)
+	}
+	q.put(&p)
 	a.OK, a.Value = had, old.Value
 	a.Count++
-	r.emit(Change{Kind: ChangePut, Key: op.key, Priority: op.priority(), OldPriority: old.priority, New: v, Old: old.Value})
-	for r.schema.Capacity > 0 && uint64(q.keys.Len()) > r.schema.Capacity {
+	r.emit(Change{Kind: ChangePut, Key: p.key, Priority: p.priority(), OldPriority: oldPriority, New: p.Value, Old: old.Value})
+	return q.managed == nil || p.state() != JobFailed && (!had || old.state() == JobFailed)
+}
+
+// evict enforces the capacity after a push, starting with the newest row of the lowest priority.
+//
+// A managed queue does not count failed rows and never evicts a taken row. Retry can fill it beyond its capacity, so it
+// evicts only as many rows as the push has added.
+func (q *Queue) evict(r *Replica, pushed string, a *Result) {
+	evictFrom := func(rows order) {
 		var ignored Result
-		victim := q.evictionCandidate()
-		a.Evicted = a.Evicted || victim == op.key
+		victim := rows.evictionCandidate().key()
+		a.Evicted = a.Evicted || victim == pushed
 		q.remove(r, victim, ChangeEvicted, &ignored)
+	}
+	switch capacity := r.schema.Capacity; {
+	case capacity == 0:
+	case q.managed == nil:
+		for uint64(q.Len()) > capacity {
+			evictFrom(q.all())
+		}
+	case uint64(q.live()) > capacity:
+		evictFrom(q.waiting())
 	}
 }
 
-// evictionCandidate returns the key of the newest row of the lowest priority.
-func (q *Queue) evictionCandidate() string {
-	first, key, _ := q.order.Min()
-	priority := priorityOf(first)
-	q.order.Descend(priority+"\xff\xff\xff\xff\xff\xff\xff\xff", func(text, k string) bool {
-		key = k
-		return false
-	})
-	return key
+// modify executes a SetPriority or a SetValue. The row keeps its job state.
+func (q *Queue) modify(r *Replica, op *operation, typ uint16, a *Result) {
+	old, ok := q.item(op.key)
+	if !ok {
+		return
+	}
+	p := old
+	if op.act == SetPriority {
+		p.orderKey = orderKeyOf(op.priority(), r.sequence())
+	} else {
+		p.Value = r.preserveFields(op.key, old.Value, Value{op.value, typ})
+	}
+	q.unlink(&old)
+	q.put(&p)
+	a.OK, a.Value = true, old.Value
+	a.Count++
+	r.emit(Change{Kind: ChangePut, Key: p.key, Priority: p.priority(), OldPriority: old.priority(), New: p.Value, Old: old.Value})
+}
+
+// cancel removes a row on behalf of a caller that is not its worker.
+func (q *Queue) cancel(r *Replica, key string, a *Result) {
+	if p, ok := q.item(key); ok {
+		q.supersede(r, &p)
+		q.remove(r, key, ChangeDeleted, a)
+	}
 }
 
 // remove removes the row with a key if it exists.
 func (q *Queue) remove(r *Replica, key string, kind ChangeKind, a *Result) {
-	p, ok := q.keys.Delete(key)
+	p, ok := q.unpack(q.keys.remove(key))
 	if !ok {
 		return
 	}
-	q.unlink(key, p)
+	q.unlink(&p)
 	a.OK, a.Value = true, p.Value
 	a.Count++
-	r.emit(Change{Kind: kind, Key: key, OldPriority: p.priority, Old: p.Value})
+	r.emit(Change{Kind: kind, Key: key, OldPriority: p.priority(), Old: p.Value})
+}
+
+func (q *Queue) clear(r *Replica, a *Result) {
+	if q.Len() == 0 {
+		return
+	}
+	q.byState[JobTaken].ascend("", func(row packed) bool {
+		p, _ := q.unpack(row)
+		q.supersede(r, &p)
+		return true
+	})
+	a.Count += q.Len()
+	q.queueRows = newQueueRows()
+	r.emit(Change{Kind: ChangeCleared})
 }
 
 func (q *Queue) frozen() rows {
-	f := &Queue{*q.keys.Copy(), *q.order.Copy(), jobIndex{count: q.jobs.count, byState: q.jobs.byState, due: *q.jobs.due.Copy()}}
-	if q.jobs.ready != nil {
-		f.jobs.ready = q.jobs.ready.Copy()
+	f := &Queue{queueRows: queueRows{
+		keys: q.keys.copy(), jobs: *q.jobs.Copy(), due: *q.due.Copy(), failed: *q.failed.Copy(), readySince: *q.readySince.Copy(),
+	}}
+	for i := range q.byState {
+		f.byState[i] = q.byState[i].copy()
+	}
+	if q.managed != nil {
+		f.managed = q.managed.copy()
 	}
 	return f
-}
-
-func (q *Queue) fields(c *wirefmt.Cursor) {
-	type row struct {
-		place, key string
-		Value
-	}
-	all := func(yield func(row) bool) {
-		q.order.Scan(func(place, key string) bool {
-			p, _ := q.keys.Get(key)
-			return yield(row{place, key, p.Value})
-		})
-	}
-	last := ""
-	wirefmt.Each(c, q.order.Len(), all, func(r *row, c *wirefmt.Cursor) {
-		c.Text(&r.place, maxTextSize)
-		c.Text(&r.key, maxTextSize)
-		r.Value.fields(c)
-	}, func(r *row) {
-		if len(r.place) < 8 || r.place <= last {
-			c.Fail("order key %q is invalid or not above %q", r.place, last)
-			return
-		}
-		last = r.place
-		p := queueItem{Value: r.Value, priority: priorityOf(r.place), seq: binary.BigEndian.Uint64([]byte(r.place[len(r.place)-8:]))}
-		if _, twice := q.keys.Set(r.key, p); twice {
-			c.Fail("duplicate key %q", r.key)
-		}
-		q.order.Load(r.place, r.key)
-	})
 }

@@ -20,6 +20,7 @@ const (
 	KindTable Kind = iota + 1
 	KindList
 	KindQueue
+	KindKeyedLock // a table with a wait queue per key
 )
 
 // Value is an encoded value.
@@ -64,6 +65,8 @@ type Replica struct {
 	// waiters is the wait queue, ordered by turn. The slice is immutable, because snapshots share it.
 	waiters   []waiter
 	lastGrant lastGrant
+	// keyQueues replaces waiters and lastGrant in a keyed lock.
+	keyQueues expiringMap[keyQueue]
 
 	changes changeLog
 	// history is nil until SetHistory is called.
@@ -73,23 +76,27 @@ type Replica struct {
 	op      operation
 	result  Result
 	v3      bool           // Command.V3 of the current command
+	trace   string         // set by a SetTrace of the current command
 	removed []removedValue // values that the current command removed; see preserveFields
 
 	// Sink is called by Apply for each change, in order. It may be nil. It must not retain or modify the
 	// change.
 	Sink func(*Change)
+	// Notify is called by Apply with the key of a taken job that is replaced or removed, and with a free key of a keyed
+	// lock whose waiters may have to act. It may be nil.
+	Notify func(key string)
 }
 
 // New returns an empty collection.
 func New(kind Kind) *Replica {
 	r := &Replica{kind: kind}
 	switch kind {
-	case KindTable:
+	case KindTable, KindKeyedLock:
 		r.rows = new(Table)
 	case KindList:
 		r.rows = new(List)
 	case KindQueue:
-		r.rows = new(Queue)
+		r.rows = &Queue{queueRows: newQueueRows()}
 	default:
 		panic("replica: unknown kind") // callers pass constants
 	}
@@ -114,12 +121,28 @@ func (r *Replica) Token() uint64 { return r.token }
 // Len returns the number of rows. It includes expired rows that no command has removed yet.
 func (r *Replica) Len() int { return r.rows.len() }
 
-// NextDue returns the earliest expiry of a row, or zero if there is none. Only rows of tables expire.
+// NextDue returns the earliest time at which a command would remove expired state, or zero if nothing expires.
 func (r *Replica) NextDue() int64 {
-	if t, ok := r.rows.(*Table); ok {
-		return t.NextDue()
+	switch rows := r.rows.(type) {
+	case *Table:
+		return earlier(rows.NextDue(), r.keyQueues.nextDue())
+	case *Queue:
+		return rows.nextDue()
+	default:
+		return 0
 	}
-	return 0
+}
+
+// Managed reports whether the collection is a managed queue.
+func (r *Replica) Managed() bool {
+	q, ok := r.rows.(*Queue)
+	return ok && q.Managed()
+}
+
+func (r *Replica) notify(key string) {
+	if r.Notify != nil {
+		r.Notify(key)
+	}
 }
 
 // Value returns the value of the row with a key.
@@ -147,6 +170,14 @@ func (r *Replica) Apply(at LogPosition, c *Command) Result {
 	if at.Time > 0 {
 		r.rows.expire(r, at.Time)
 	}
+	switch {
+	case r.kind == KindKeyedLock:
+		if r.keyQueues.expire(at.Time); c.Turn != 0 {
+			return r.executeInKeyTurn(c)
+		}
+	case r.kind == KindQueue && c.V4 && !r.Managed():
+		r.Queue().activate(r)
+	}
 	if c.Turn != 0 {
 		return r.executeInTurn(c)
 	}
@@ -164,10 +195,16 @@ func (r *Replica) execute(c *Command) Result {
 	if c.Since != 0 && r.changedSince(c) {
 		return Result{Problem: VersionConflict}
 	}
-	r.result, r.v3, r.removed = Result{}, c.V3, nil
+	r.result, r.v3, r.trace, r.removed = Result{}, c.V3, "", nil
 	for i := range c.If {
 		if !r.evalCheck(&c.If[i], typ, &r.result) {
 			return r.result
+		}
+	}
+	managed := r.kind == KindQueue && r.Managed()
+	if managed {
+		if problem := r.Queue().precheck(r, c); problem != None {
+			return Result{Problem: problem}
 		}
 	}
 	for i := range c.Do {
@@ -181,6 +218,9 @@ func (r *Replica) execute(c *Command) Result {
 			r.rows.apply(r, &r.op, typ, &r.result)
 		}
 		r.step++
+	}
+	if managed {
+		r.Queue().enforceRetention(r)
 	}
 	return r.result
 }
@@ -208,6 +248,9 @@ func (r *Replica) emit(c Change) {
 	kept := r.changes.add(c)
 	if r.Sink != nil {
 		r.Sink(kept)
+	}
+	if r.kind == KindKeyedLock && (c.Kind == ChangeDeleted || c.Kind == ChangeExpired) {
+		r.keyFreed(c.Key)
 	}
 }
 

@@ -21,6 +21,9 @@ func (r *Replica) Freeze() *Frozen {
 		kind: r.kind, applied: r.applied, createdAt: r.createdAt, changed: r.changed, token: r.token,
 		size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history, waiters: r.waiters,
 	}}
+	if r.kind == KindKeyedLock {
+		f.keyQueues = r.keyQueues.copy()
+	}
 	f.schema.Types = f.schema.Types[:len(r.schema.Types):len(r.schema.Types)]
 	return f
 }
@@ -59,6 +62,7 @@ const (
 	snapshotV1 uint8 = 1
 	snapshotV2 uint8 = 2 // adds the job states of a queue and the wait queue after the rows
 	snapshotV3 uint8 = 3 // adds the quota after the wait queue
+	snapshotV4 uint8 = 4 // a managed queue or a keyed lock
 )
 
 // WriteTo writes the collection. Equal collections are written as equal bytes.
@@ -80,14 +84,20 @@ func (r *Replica) Restore(from io.Reader) error {
 // Fields implements [wirefmt.Message]. It defines the snapshot format.
 func (r *Replica) Fields(c *wirefmt.Cursor) {
 	version, kind := snapshotV1, r.kind
-	if q, ok := r.rows.(*Queue); ok && q.jobs.count > 0 || len(r.waiters) > 0 {
+	q, isQueue := r.rows.(*Queue)
+	if isQueue && q.jobs.Len() > 0 || len(r.waiters) > 0 {
 		version = snapshotV2
 	}
 	if r.quota != 0 {
 		version = snapshotV3
 	}
+	if r.Managed() || r.kind == KindKeyedLock {
+		version = snapshotV4
+	}
 	wirefmt.Uint(c, &version)
-	if wirefmt.Uint(c, &kind); version < snapshotV1 || version > snapshotV3 || kind != r.kind {
+	supported := version >= snapshotV1 && version <= snapshotV3 && r.kind != KindKeyedLock ||
+		version == snapshotV4 && (isQueue || r.kind == KindKeyedLock)
+	if wirefmt.Uint(c, &kind); !supported || kind != r.kind {
 		c.Fail("unexpected version %d or kind %d", version, kind)
 	}
 	wirefmt.Uint(c, &r.applied.Version)
@@ -96,14 +106,25 @@ func (r *Replica) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &r.changed)
 	wirefmt.Uint(c, &r.token)
 	r.schema.fields(c)
+	if isQueue && !c.Writes() {
+		if q.restoredAt = r.applied.Time; version == snapshotV4 {
+			q.managed = new(managedState)
+		}
+	}
+	if r.Managed() {
+		q.managed.fields(c)
+	}
 	if r.rows.fields(c); version == snapshotV1 {
 		return
 	}
-	if q, ok := r.rows.(*Queue); ok {
+	if isQueue {
 		q.jobFields(c)
 	}
-	if r.waitQueueFields(c); version >= snapshotV3 {
+	if waitQueueFields(c, &r.waiters); version >= snapshotV3 {
 		wirefmt.Int(c, &r.quota, math.MaxInt64)
+	}
+	if r.kind == KindKeyedLock {
+		r.keyQueues.fields(c, (*keyQueue).fields)
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 //	8 bytes  expiry, if the row expires
 //	         value
 //
-// A packed row is never empty. The format is used only in memory.
+// Rows of queues also start with the key; see queueItem.pack. A packed row is never empty. The formats are used only in
+// memory.
 type packed string
 
 // cell is the value and expiry of a row.
@@ -82,6 +83,16 @@ type tree struct {
 	root  *node // nil if there are no rows
 	owner *owner
 	len   int
+	// byOrderKey is set if the tree holds the rows of a queue and sorts them by order key.
+	byOrderKey bool
+}
+
+// keyOf returns the key by which the tree sorts a row.
+func (t *tree) keyOf(row packed) string {
+	if t.byOrderKey {
+		return row.orderKey()
+	}
+	return row.key()
 }
 
 // owner identifies the tree that may modify a node. Other trees copy the node first.
@@ -102,8 +113,11 @@ const (
 	maxChildren = 64 // maximum number of children of an inner node
 )
 
-// find returns the index of the first row whose key is at least key, and whether the keys are equal.
-func (n *node) find(key string) (int, bool) {
+// find returns the index of the first row in a leaf whose key is at least key, and whether the keys are equal.
+func (t *tree) find(n *node, key string) (int, bool) {
+	if t.byOrderKey {
+		return slices.BinarySearchFunc(n.rows, key, func(row packed, key string) int { return strings.Compare(row.orderKey(), key) })
+	}
 	low, high := 0, len(n.rows)
 	for low < high {
 		if middle := int(uint(low+high) / 2); n.rows[middle].key() < key {
@@ -133,7 +147,7 @@ func (t *tree) get(key string) packed {
 	for n.children != nil {
 		n = n.children[n.child(key)]
 	}
-	if i, found := n.find(key); found {
+	if i, found := t.find(n, key); found {
 		return n.rows[i]
 	}
 	return ""
@@ -142,13 +156,13 @@ func (t *tree) get(key string) packed {
 // ascend calls yield for the rows from a key on, until it returns false.
 func (t *tree) ascend(from string, yield func(packed) bool) {
 	if t.root != nil {
-		t.root.ascend(from, yield)
+		t.ascendNode(t.root, from, yield)
 	}
 }
 
-func (n *node) ascend(from string, yield func(packed) bool) bool {
+func (t *tree) ascendNode(n *node, from string, yield func(packed) bool) bool {
 	if n.children == nil {
-		i, _ := n.find(from)
+		i, _ := t.find(n, from)
 		for _, p := range n.rows[i:] {
 			if !yield(p) {
 				return false
@@ -157,17 +171,58 @@ func (n *node) ascend(from string, yield func(packed) bool) bool {
 		return true
 	}
 	for _, child := range n.children[n.child(from):] {
-		if !child.ascend(from, yield) {
+		if !t.ascendNode(child, from, yield) {
 			return false
 		}
 	}
 	return true
 }
 
+// first returns the first row whose key is at least from, or an empty string if there is none.
+func (t *tree) first(from string) (first packed) {
+	t.ascend(from, func(row packed) bool {
+		first = row
+		return false
+	})
+	return first
+}
+
+// last returns the last row whose key is less than *below, or the last of all rows if below is nil. It returns an empty
+// string if there is none.
+func (t *tree) last(below *string) packed {
+	if t.root == nil {
+		return ""
+	}
+	return t.lastIn(t.root, below)
+}
+
+func (t *tree) lastIn(n *node, below *string) packed {
+	if n.children == nil {
+		end := len(n.rows)
+		if below != nil {
+			end, _ = t.find(n, *below)
+		}
+		if end == 0 {
+			return ""
+		}
+		return n.rows[end-1]
+	}
+	i := len(n.children) - 1
+	if below != nil {
+		i = n.child(*below)
+	}
+	for ; i >= 0; i-- {
+		if row := t.lastIn(n.children[i], below); row != "" {
+			return row
+		}
+	}
+	return ""
+}
+
 // copy returns an independent copy, which may be read concurrently with changes of its origin.
 func (t *tree) copy() tree {
 	t.owner = new(owner)
-	return tree{root: t.root, owner: new(owner), len: t.len}
+	return tree{root: t.root, owner: new(owner), len: t.len, byOrderKey: t.byOrderKey}
 }
 
 // owned returns n, or a copy of it if the tree may not modify n.
@@ -193,7 +248,7 @@ func (t *tree) set(key string, row packed) (old packed) {
 	t.root = t.owned(t.root)
 	old, sibling := t.insert(t.root, key, row)
 	if sibling != nil {
-		t.root = &node{owner: t.owner, keys: []string{"", sibling.separator()}, children: []*node{t.root, sibling}}
+		t.root = &node{owner: t.owner, keys: []string{"", t.separator(sibling)}, children: []*node{t.root, sibling}}
 	}
 	if old == "" {
 		t.len++
@@ -212,7 +267,7 @@ func (t *tree) insert(n *node, key string, row packed) (old packed, sibling *nod
 	if sibling == nil {
 		return old, nil
 	}
-	n.keys, n.children = slices.Insert(n.keys, at+1, sibling.separator()), slices.Insert(n.children, at+1, sibling)
+	n.keys, n.children = slices.Insert(n.keys, at+1, t.separator(sibling)), slices.Insert(n.children, at+1, sibling)
 	if len(n.children) <= maxChildren {
 		return old, nil
 	}
@@ -224,7 +279,7 @@ func (t *tree) insert(n *node, key string, row packed) (old packed, sibling *nod
 }
 
 func (t *tree) insertRow(n *node, key string, row packed) (old packed, sibling *node) {
-	i, found := n.find(key)
+	i, found := t.find(n, key)
 	if found {
 		old, n.rows[i] = n.rows[i], row
 		return old, nil
@@ -255,9 +310,9 @@ func splitSlice[T any](s []T, at, capacity int) (second, first []T) {
 }
 
 // separator returns the key that represents n in its parent.
-func (n *node) separator() string {
+func (t *tree) separator(n *node) string {
 	if n.children == nil {
-		return strings.Clone(n.rows[0].key()) // the clone does not keep the value alive
+		return strings.Clone(t.keyOf(n.rows[0])) // the clone does not keep the value alive
 	}
 	return n.keys[0]
 }
@@ -282,7 +337,7 @@ func (t *tree) remove(key string) (old packed) {
 // delete removes an existing row from a node that the tree owns.
 func (t *tree) delete(n *node, key string) (old packed) {
 	if n.children == nil {
-		i, _ := n.find(key)
+		i, _ := t.find(n, key)
 		old = n.rows[i]
 		n.rows = slices.Delete(n.rows, i, i+1)
 		return old

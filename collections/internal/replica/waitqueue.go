@@ -27,8 +27,8 @@ type waiter struct {
 	probedAt int64
 }
 
-// lastGrant is the latest grant to a caller with a Turn. It is not stored in snapshots, so a restored replica does not
-// know it until the next grant.
+// lastGrant is the latest grant to a caller with a Turn. Only a keyed lock stores it in snapshots. Another restored replica
+// does not know it until the next grant.
 type lastGrant struct{ turn, token uint64 }
 
 // maxTokenFloor limits the token floor that a caller can request, so that a higher token always exists. Tokens are
@@ -105,14 +105,15 @@ type WaitStatus struct {
 
 // WaitStatus returns the waiters that must go before a command. A command without a Turn goes last.
 func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
-	if len(r.waiters) == 0 {
+	waiters := r.waitersFor(c)
+	if len(waiters) == 0 {
 		return a
 	}
 	deps := c.deps()
 	var seen []uint64
 	responded := c.Turn == 0 // set if no response is needed or another caller responds
-	for i := range r.waiters {
-		w := &r.waiters[i]
+	for i := range waiters {
+		w := &waiters[i]
 		if !responded && w.probedAt != 0 && sameHandle(w.turn, c.Turn) {
 			if responded = true; w.turn == c.Turn {
 				a.RespondAt = w.probedAt + probeTimeout/2
@@ -235,12 +236,12 @@ func (r *Replica) removeWaiter(turn uint64) {
 	}
 }
 
-// waitQueueFields reads or writes the wait queue.
-func (r *Replica) waitQueueFields(c *wirefmt.Cursor) {
-	wirefmt.List(c, &r.waiters, maxWaiters, 3, func(w *waiter, c *wirefmt.Cursor) {
+// waitQueueFields reads or writes a wait queue.
+func waitQueueFields(c *wirefmt.Cursor, waiters *[]waiter) {
+	wirefmt.List(c, waiters, maxWaiters, 3, func(w *waiter, c *wirefmt.Cursor) {
 		wirefmt.Uint(c, &w.turn)
 		timeField(c, &w.probedAt)
 		wirefmt.List(c, &w.deps, maxDeps+1, 1, func(key *uint64, c *wirefmt.Cursor) { wirefmt.Uint(c, key) })
 	})
-	wirefmt.Ascending(c, r.waiters, func(a, b waiter) int { return cmp.Compare(a.turn, b.turn) })
+	wirefmt.Ascending(c, *waiters, func(a, b waiter) int { return cmp.Compare(a.turn, b.turn) })
 }

@@ -1,0 +1,45 @@
+package collections
+
+import (
+	"context"
+	"iter"
+	"math"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// FailedJobs returns the dead letters as of the start of the loop. A managed queue returns them in the order in which
+// they failed.
+func (r *PriorityQueueReader[P, K, V]) FailedJobs() iter.Seq[JobInfo[P, K, V]] {
+	return r.jobInfos(true)
+}
+
+// RetryFailed makes all dead letters ready and resets their attempts, even if that fills a [Bounded] queue beyond its
+// capacity. It makes the queue managed; see [PriorityQueue].
+//
+// Outcome.Value is the number of jobs. They are changed in atomic batches of 4,096, and after an error Outcome.Value
+// counts the completed batches. Jobs that fail after the first batch are not included.
+func (q *PriorityQueue[P, K, V]) RetryFailed(ctx context.Context) (Outcome[int], error) {
+	return q.core.applyToFailed(ctx, replica.RetryFailed)
+}
+
+// PurgeFailed removes all dead letters. Like [PriorityQueue.RetryFailed], it works in batches and makes the queue
+// managed.
+func (q *PriorityQueue[P, K, V]) PurgeFailed(ctx context.Context) (Outcome[int], error) {
+	return q.core.applyToFailed(ctx, replica.PurgeFailed)
+}
+
+// applyToFailed implements core.
+func (c *collection) applyToFailed(ctx context.Context, act replica.Action) (Outcome[int], error) {
+	total, version, failedBy := 0, c.version(), int64(math.MaxInt64)
+	for {
+		a, v, err := c.apply(ctx, replica.NewCommand(0, replica.FailedJobsOp(act, failedBy)))
+		if err != nil {
+			return countOutcome(total, version), err
+		}
+		if total, version = total+a.Count, v; a.Count < replica.FailedBatchSize {
+			return countOutcome(total, version), nil
+		}
+		c.inspect(func(m *stateMachine) { failedBy = min(failedBy, m.data.Applied().Time) })
+	}
+}

@@ -1,0 +1,122 @@
+package replica
+
+import (
+	"encoding/binary"
+	"strings"
+)
+
+// queueItem is a row of a queue, with its job state.
+type queueItem struct {
+	key string
+	// orderKey is the priority followed by the 8-byte Replica.sequence of the operation that set it.
+	orderKey string
+	Value
+	Origin
+	// job is nil if the row is ready and has been ready since it was pushed.
+	job *Job
+	// row is the packed form of all fields except job. Their strings share its memory.
+	row packed
+}
+
+// Origin is what a queue records about the push of a job. It is replicated only in a managed queue.
+type Origin struct {
+	// EnqueuedAt is the group's time of the push in Unix nanoseconds, rounded down to a millisecond.
+	EnqueuedAt int64
+	// UniqueFor is how long the queue remembers the key after the job is completed, in nanoseconds.
+	UniqueFor int64
+	// Trace is the encoded trace context of the push. It is empty if the push was not traced.
+	Trace string
+}
+
+const millisecond = 1e6
+
+func (p *queueItem) priority() string { return priorityOf(p.orderKey) }
+
+// state returns the row's job state as of the latest command.
+func (p *queueItem) state() JobState {
+	if p.job == nil {
+		return JobReady
+	}
+	return p.job.State
+}
+
+// jobOrZero returns a copy of the row's job state.
+func (p *queueItem) jobOrZero() Job {
+	if p.job == nil {
+		return Job{}
+	}
+	return *p.job
+}
+
+// since returns when a ready or failed row entered that state, in Unix nanoseconds.
+func (p *queueItem) since() int64 {
+	if p.job != nil && p.job.Since != 0 {
+		return p.job.Since
+	}
+	return p.EnqueuedAt
+}
+
+func (p *queueItem) asRow() Row { return Row{Key: p.key, Priority: p.priority(), Value: p.Value} }
+
+const sequenceSize = 8
+
+func orderKeyOf(priority string, sequence uint64) string {
+	return priority + string(binary.BigEndian.AppendUint64(make([]byte, 0, sequenceSize), sequence))
+}
+
+// priorityOf returns the priority in an order key.
+func priorityOf(orderKey string) string { return orderKey[:len(orderKey)-sequenceSize] }
+
+// endOfPriority returns a string above all order keys of a priority and below those of higher priorities.
+func endOfPriority(priority string) string { return priority + "\xff\xff\xff\xff\xff\xff\xff\xff\x00" }
+
+// pack sets p.row from the other fields. One allocation then holds the whole row, and all indexes share it:
+//
+//	uvarint  length of the key, then the key
+//	uvarint  length of the order key, then the order key
+//	uvarint  Value.Type
+//	uvarint  Origin.EnqueuedAt in milliseconds
+//	uvarint  Origin.UniqueFor
+//	uvarint  length of Origin.Trace, then the trace context
+//	         value
+func (p *queueItem) pack() {
+	var scratch [128]byte
+	head := append(binary.AppendUvarint(scratch[:0], uint64(len(p.key))), p.key...)
+	head = append(binary.AppendUvarint(head, uint64(len(p.orderKey))), p.orderKey...)
+	head = binary.AppendUvarint(head, uint64(p.Type))
+	head = binary.AppendUvarint(head, uint64(p.EnqueuedAt/millisecond))
+	head = binary.AppendUvarint(head, uint64(p.UniqueFor))
+	head = append(binary.AppendUvarint(head, uint64(len(p.Trace))), p.Trace...)
+	var b strings.Builder
+	b.Grow(len(head) + len(p.Data))
+	b.Write(head)
+	b.WriteString(p.Data)
+	job := p.job
+	*p = packed(b.String()).queueItem()
+	p.job = job
+}
+
+// queueItem unpacks a row of a queue. The result has no job state.
+func (p packed) queueItem() queueItem {
+	item := queueItem{row: p}
+	item.key, p = p.cutString()
+	item.orderKey, p = p.cutString()
+	typ, p := p.uvarint()
+	enqueued, p := p.uvarint()
+	unique, p := p.uvarint()
+	item.Trace, p = p.cutString()
+	item.Value, item.EnqueuedAt, item.UniqueFor = Value{string(p), uint16(typ)}, int64(enqueued)*millisecond, int64(unique)
+	return item
+}
+
+// orderKey returns the order key of a queue's row.
+func (p packed) orderKey() string {
+	_, rest := p.cutString()
+	return rest.key()
+}
+
+// cutString reads a leading length-prefixed string and returns it with the remaining bytes.
+func (p packed) cutString() (string, packed) {
+	n, rest := p.uvarint()
+	return string(rest[:n]), rest[n:]
+}

@@ -1,0 +1,99 @@
+package replica
+
+import (
+	"math"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// fields reads or writes the rows in priority order. Restore adds them as ready rows, and jobFields sets their states.
+func (q *Queue) fields(c *wirefmt.Cursor) {
+	all := func(yield func(queueItem) bool) {
+		for row := range q.all().ascend("") {
+			p := row.queueItem()
+			if p.Origin = q.originOf(&p); !yield(p) {
+				return
+			}
+		}
+	}
+	last := ""
+	wirefmt.Each(c, q.Len(), all, func(p *queueItem, c *wirefmt.Cursor) {
+		c.Text(&p.orderKey, maxTextSize)
+		c.Text(&p.key, maxTextSize)
+		if p.Value.fields(c); q.managed != nil {
+			timeField(c, &p.EnqueuedAt)
+			wirefmt.Int(c, &p.UniqueFor, math.MaxInt64)
+			c.Text(&p.Trace, MaxTraceSize)
+		}
+	}, func(p *queueItem) {
+		switch {
+		case len(p.orderKey) < sequenceSize || p.orderKey <= last:
+			c.Fail("order key %q is invalid or not above %q", p.orderKey, last)
+		case q.keys.get(p.key) != "":
+			c.Fail("duplicate key %q", p.key)
+		case p.EnqueuedAt%millisecond != 0 || q.managed != nil && p.EnqueuedAt < q.managed.since:
+			c.Fail("invalid enqueue time of %q", p.key)
+		default:
+			item := *p
+			if last = p.orderKey; q.managed == nil {
+				item.EnqueuedAt = q.restoredAt
+			}
+			q.put(&item)
+		}
+	})
+}
+
+// jobFields reads or writes the job states, which follow the rows in a snapshot.
+func (q *Queue) jobFields(c *wirefmt.Cursor) {
+	type entry struct {
+		key string
+		Job
+	}
+	all := func(yield func(entry) bool) {
+		q.jobs.Scan(func(key string, j *Job) bool { return yield(entry{key, *j}) })
+	}
+	last := ""
+	wirefmt.Each(c, q.jobs.Len(), all, func(e *entry, c *wirefmt.Cursor) {
+		c.Text(&e.key, maxTextSize)
+		wirefmt.Uint(c, &e.State)
+		wirefmt.Uint(c, &e.Attempts)
+		wirefmt.Uint(c, &e.MaxAttempts)
+		timeField(c, &e.Until)
+		wirefmt.Uint(c, &e.Token)
+		if c.Text(&e.Worker, maxTextSize); q.managed != nil {
+			timeField(c, &e.Since)
+			c.Text(&e.LastError, MaxErrorSize)
+			c.Text(&e.Proof, ProofSize)
+		}
+	}, func(e *entry) {
+		p, ok := q.item(e.key)
+		timed := e.State == JobDelayed || e.State == JobTaken
+		if !ok || q.jobs.Len() > 0 && e.key <= last || e.State >= numJobStates || e.Job == (Job{}) || timed != (e.Until > 0) {
+			c.Fail("invalid job %q", e.key)
+			return
+		}
+		last = e.key
+		q.unlink(&p)
+		p.job = new(e.Job)
+		q.link(&p)
+	})
+}
+
+// fields reads or writes the state of a managed queue, which precedes the rows in a snapshot.
+func (m *managedState) fields(c *wirefmt.Cursor) {
+	if timeField(c, &m.since); m.since%millisecond != 0 {
+		c.Fail("invalid activation time")
+	}
+	m.policy.Fields(c)
+	wirefmt.Uint(c, &m.totals.Completed)
+	wirefmt.Uint(c, &m.totals.FailedAttempts)
+	c.Text(&m.totals.LastError, MaxErrorSize)
+	timeField(c, &m.totals.LastErrorAt)
+	m.superseded.fields(c, func(s *supersededClaim, c *wirefmt.Cursor) {
+		wirefmt.Uint(c, &s.token)
+		c.Text(&s.proof, ProofSize)
+		timeField(c, &s.replacementDue)
+	})
+	m.completed.fields(c, func(at *int64, c *wirefmt.Cursor) { timeField(c, at) })
+	m.ticks.fields(c, func(at *int64, c *wirefmt.Cursor) { timeField(c, at) })
+}

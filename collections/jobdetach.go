@@ -1,0 +1,83 @@
+package collections
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// Detach hands the job's lease over to the bearer of the returned token, and makes the queue managed; see
+// [PriorityQueue]. The lease expires after the given duration, which must be at least 100 ms, even if this node stops or
+// closes the queue. Any node can use the token with [PriorityQueue.ExtendLease], [PriorityQueue.CompleteLease],
+// [PriorityQueue.FailLease] and [PriorityQueue.ReleaseLease].
+//
+// Afterwards this Job can neither be extended nor settled, and a worker pool leaves it alone. Detach reports the same
+// errors as [Job.Done]. A repeated call returns the same token.
+func (j *job) Detach(ctx context.Context, lease time.Duration) (LeaseToken, error) {
+	if err := checkLease(lease); err != nil {
+		return "", err
+	}
+	if c := j.coll.(*collection); c.txnOf(ctx) != nil {
+		return "", notApplied(errors.New("a job cannot be detached within a transaction"))
+	}
+	select { // a renewal in flight must not be applied after the Detach
+	case j.extendSem <- struct{}{}:
+		defer func() { <-j.extendSem }()
+	case <-ctx.Done():
+		return "", notApplied(context.Cause(ctx))
+	}
+	if j.credential == nil {
+		j.credential = newLeaseCredential(j.row.key, j.token)
+	}
+	proof := j.credential.proof()
+	if err := j.settle(ctx, replica.DetachOp(j.ref(), min(lease, maxLease), string(proof[:]))); err != nil {
+		return "", err
+	}
+	return j.credential.token(), nil
+}
+
+// ExtendLease is [Job.Extend] for a detached lease. If the token is malformed or its job is lost, the error wraps
+// [ErrLost].
+func (q *PriorityQueue[P, K, V]) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
+	if err := checkLease(lease); err != nil {
+		return err
+	}
+	return q.core.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ExtendOp(j, min(lease, maxLease)) })
+}
+
+// CompleteLease is [Job.Done] for a detached lease; see [PriorityQueue.ExtendLease].
+func (q *PriorityQueue[P, K, V]) CompleteLease(ctx context.Context, token LeaseToken) error {
+	return q.core.applyToLease(ctx, token, replica.CompleteOp)
+}
+
+// FailLease is [Job.Fail] for a detached lease; see [PriorityQueue.ExtendLease].
+func (q *PriorityQueue[P, K, V]) FailLease(ctx context.Context, token LeaseToken, cause error) error {
+	return q.core.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return failureOp(j, cause) })
+}
+
+// ReleaseLease is [Job.Return] for a detached lease; see [PriorityQueue.ExtendLease].
+func (q *PriorityQueue[P, K, V]) ReleaseLease(ctx context.Context, token LeaseToken, after time.Duration) error {
+	return q.core.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ReleaseOp(j, max(after, 0)) })
+}
+
+// applyToLease implements core.
+func (c *collection) applyToLease(ctx context.Context, token LeaseToken, op func(replica.JobRef) replica.Op) error {
+	credential, err := parseLeaseToken(token)
+	if err != nil {
+		return err
+	}
+	claim := replica.JobRef{Key: credential.key, Token: credential.number}
+	if err := c.verifyLease(ctx, func(m *stateMachine) bool {
+		_, proof := m.data.Queue().ClaimProof(claim)
+		return credential.matches([]byte(proof))
+	}); err != nil {
+		return err
+	}
+	a, _, err := c.apply(ctx, c.command(op(claim)))
+	if err == nil && !a.OK {
+		return c.reject(ErrLost)
+	}
+	return err
+}

@@ -1,0 +1,168 @@
+package collections
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
+)
+
+const (
+	// minRenewalInterval is the minimum time between two renewals of a job's lease.
+	minRenewalInterval = 10 * time.Millisecond
+	// keeperDelay is how long a handler runs before its leaseKeeper starts its goroutines. Short jobs never need them. A
+	// job starts with at least half of minLease remaining, which is well above this delay.
+	keeperDelay = 10 * time.Millisecond
+)
+
+// leaseKeeper renews the lease of a job while its handler runs, and cancels the handler when the job is lost.
+type leaseKeeper struct {
+	job           *job
+	cancelHandler context.CancelCauseFunc
+	// ctx is canceled when the handler has returned or the claim is gone.
+	ctx    context.Context
+	cancel context.CancelFunc
+	// superseded is set once the job is known to be replaced or removed. The keeper continues to renew the claim, so that
+	// a replacement does not start before the handler has returned.
+	superseded atomic.Bool
+	start      *time.Timer
+	wg         sync.WaitGroup
+}
+
+// startLeaseKeeper returns a running keeper, or nil if the handle is closed.
+func startLeaseKeeper(j *job, cancelHandler context.CancelCauseFunc) *leaseKeeper {
+	k := &leaseKeeper{job: j, cancelHandler: cancelHandler}
+	k.ctx, k.cancel = context.WithCancel(context.Background())
+	if !j.claimer().cancelOnClose(j, k.lose) {
+		k.cancel()
+		return nil
+	}
+	k.wg.Add(1)
+	k.start = time.AfterFunc(keeperDelay, func() {
+		defer k.wg.Done()
+		k.wg.Go(k.renew)
+		k.watch()
+	})
+	return k
+}
+
+// stop stops the keeper and returns the state of the claim, as far as the keeper knows it.
+func (k *leaseKeeper) stop() replica.ClaimState {
+	gone := k.ctx.Err() != nil
+	k.job.claimer().cancelOnClose(k.job, nil)
+	k.cancel()
+	if k.start.Stop() {
+		k.wg.Done()
+	}
+	k.wg.Wait()
+	switch {
+	case k.superseded.Load():
+		return replica.ClaimSuperseded
+	case gone:
+		return replica.ClaimGone
+	default:
+		return replica.ClaimHeld
+	}
+}
+
+// lose cancels the handler and stops renewing.
+func (k *leaseKeeper) lose() {
+	k.cancelHandler(ErrLost)
+	k.cancel()
+}
+
+// observe acts on a claim that is not held. It ignores the worker's own settlement.
+func (k *leaseKeeper) observe(state replica.ClaimState) {
+	if inFlight, settled := k.job.settleStatus(); inFlight || settled {
+		return
+	}
+	switch state {
+	case replica.ClaimSuperseded:
+		k.superseded.Store(true)
+		k.cancelHandler(ErrLost)
+	case replica.ClaimGone:
+		k.lose()
+	}
+}
+
+// watch cancels the handler when its lease may have expired, or when the local replica shows that its job was replaced
+// or removed. It does not depend on the network.
+func (k *leaseKeeper) watch() {
+	j := k.job
+	c := j.coll.(*collection)
+	events, stop := c.instance.keys.watch(j.row.key)
+	defer stop()
+	for changed := true; k.ctx.Err() == nil; {
+		left, shortened := j.remaining()
+		if left == 0 {
+			if _, settled := j.settleStatus(); !settled {
+				k.lose()
+			}
+			return
+		}
+		if changed && !j.replacedItself.Load() {
+			ctx, cancel := context.WithTimeout(k.ctx, left) // the state machine may be busy
+			state := replica.ClaimHeld
+			if c.runQuery(ctx, queryFunc(func(m *stateMachine) { state = m.data.Queue().ClaimState(j.ref()) }), groups.Weak) == nil {
+				k.observe(state)
+			}
+			cancel()
+			changed = false
+			continue
+		}
+		timer := time.NewTimer(min(left, j.lease/10)) // timers stop while the host is suspended, but the lease does not
+		select {
+		case <-events:
+			changed = true
+		case <-shortened:
+		case <-timer.C:
+		case <-k.ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+// renew extends the lease after each quarter of its duration, until the keeper stops or the worker has settled the job.
+func (k *leaseKeeper) renew() {
+	j := k.job
+	for retry := false; ; {
+		left, shortened := j.remaining()
+		wait := left - (leaseDeadline(0, j.lease) - j.lease/4)
+		if retry {
+			wait = left / 3
+		}
+		sleep(k.ctx, max(min(wait, j.lease/4), minRenewalInterval), shortened)
+		inFlight, settled := j.settleStatus()
+		if k.ctx.Err() != nil || settled {
+			return
+		}
+		if retry = inFlight; retry { // the settlement can still fail
+			continue
+		}
+		switch err := j.extend(k.ctx, j.lease, replica.RenewOp); {
+		case errors.Is(err, errSuperseded):
+			k.observe(replica.ClaimSuperseded)
+		case errors.Is(err, ErrLost), sentinel.IsExactly(err, ErrClosed):
+			k.observe(replica.ClaimGone)
+			retry = true
+		default:
+			retry = err != nil
+		}
+	}
+}
+
+// sleep waits until d has passed, ctx is done or wake is ready.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	case <-wake:
+	}
+}

@@ -1,0 +1,137 @@
+package collections
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// detachedHolding is the row of a lock whose lease is detached. It is a later version of the type holding, so nodes of
+// all releases can read it. Its field names are part of the schema.
+type detachedHolding struct {
+	Token  [8]byte
+	Holder string
+	Proof  [replica.ProofSize]byte // see leaseCredential.proof
+}
+
+var detachedCodec = sync.OnceValue(func() codec.Codec[detachedHolding] { return codec.Must(codec.For[detachedHolding]()) })
+
+// detachedType returns the lock's row type with detachedHolding as its value.
+func (l *lock) detachedType() replica.RowType {
+	t := l.types.current.Load().row
+	t.Value = replica.TypeString(detachedCodec().Name(), codec.Description(detachedCodec()))
+	return t
+}
+
+// Detach hands the lease over to the bearer of the returned token. The lock then stays held for the given duration,
+// which must be at least 100 ms, even if this node stops or closes the lock. Any node can extend or release the lease
+// with the ExtendLease and ReleaseLease methods of the lock. The fencing token stays the same.
+//
+// This node stops renewing the lease and closes the channel of Done, so the bearer must track the expiry itself. The
+// lock is held for at least 95% of the duration, less 15 ms, from the start of the call.
+//
+// The error wraps [ErrLost] if the lease has expired or was released or detached. After any error, call
+// [Lease.Release], because the lock may still be held.
+func (e *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, error) {
+	if err := checkLease(lease); err != nil {
+		return "", err
+	}
+	l := e.lock
+	lost := fmt.Errorf("collections: lock %q: %w", l.name, ErrLost)
+	if e.remaining() == 0 {
+		return "", lost
+	}
+	typ := l.detachedType()
+	known := false
+	l.inspect(func(m *stateMachine) { known = m.data.Schema().Knows(typ.Digest()) })
+	if !known {
+		if _, _, err := l.apply(ctx, replica.Command{Do: []replica.Op{replica.DeclareOp(typ, 0)}}); err != nil {
+			return "", err
+		}
+	}
+
+	// The group applies a node's commands in order, so no renewal is applied after the command below.
+	e.mu.Lock()
+	unavailable := e.detached || e.release != nil
+	e.detached = true
+	e.mu.Unlock()
+	if unavailable {
+		return "", lost
+	}
+	e.stop()
+	<-e.stopped
+
+	credential := newLeaseCredential(string(e.key), e.token)
+	row := detachedHolding{Holder: l.self}
+	binary.BigEndian.PutUint64(row.Token[:], e.token)
+	before, err := detachedCodec().Append(nil, &row)
+	if err != nil {
+		return "", notApplied(err)
+	}
+	row.Proof = credential.proof()
+	after, err := detachedCodec().Append(nil, &row)
+	if err == nil {
+		put := replica.Op{Act: replica.Put, Key: e.key, Value: replica.Text(after), TTL: int64(min(lease, maxLease))}
+		err = l.applyIfRow(ctx, typ.Digest(), replica.Text(before), put)
+	}
+	if err != nil {
+		return "", err
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.release == nil { // Release must not free the lock any more
+		e.release = &future{done: make(chan struct{}), err: lost}
+		close(e.release.done)
+	}
+	return credential.token(), nil
+}
+
+// ExtendLease makes a detached lease expire after the given duration from now, which must be at least 100 ms; see
+// [Lease.Detach]. If the token is malformed or its lease has expired or was released, the error wraps [ErrLost].
+func (l *Lock) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
+	return l.extendDetached(ctx, token, lease)
+}
+
+// ReleaseLease releases a detached lease. It reports the same errors as [Lock.ExtendLease].
+func (l *Lock) ReleaseLease(ctx context.Context, token LeaseToken) error {
+	return l.applyToDetached(ctx, token, replica.Delete, 0)
+}
+
+func (l *lock) extendDetached(ctx context.Context, token LeaseToken, lease time.Duration) error {
+	if err := checkLease(lease); err != nil {
+		return err
+	}
+	return l.applyToDetached(ctx, token, replica.Put, min(lease, maxLease))
+}
+
+// applyToDetached verifies a token, and then renews its row with a Put or removes it with a Delete.
+func (l *lock) applyToDetached(ctx context.Context, token LeaseToken, act replica.Action, lease time.Duration) error {
+	credential, err := parseLeaseToken(token)
+	if err != nil {
+		return err
+	}
+	typ := l.detachedType()
+	var stored replica.Value
+	if err := l.verifyLease(ctx, func(m *stateMachine) bool {
+		var row detachedHolding
+		stored, _ = m.data.Value(credential.key)
+		return m.data.Schema().Type(stored.Type) == typ.Value &&
+			detachedCodec().Decode([]byte(stored.Data), &row) == nil && credential.matches(row.Proof[:])
+	}); err != nil {
+		return err
+	}
+	op := replica.Op{Act: act, Key: replica.Text(credential.key), TTL: int64(lease)}
+	if act == replica.Put {
+		op.Value = replica.Text(stored.Data)
+	}
+	if err = l.applyIfRow(ctx, typ.Digest(), replica.Text(stored.Data), op); errors.Is(err, ErrLost) {
+		return notApplied(ErrLost)
+	}
+	return err
+}

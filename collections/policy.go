@@ -1,0 +1,105 @@
+package collections
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// JobPolicy describes how a [PriorityQueue] retries jobs and how long it keeps dead letters. It is stored in the queue,
+// so it applies to all workers. A zero field selects its default.
+type JobPolicy struct {
+	// MaxAttempts is the number of attempts after which a job becomes a dead letter. By default, the [MaxAttempts] option
+	// of the worker's handle applies, and without that option there is no limit.
+	MaxAttempts int
+
+	// Backoff is the delay after the first failed attempt. The default is 1 s, and the minimum is 1 ms.
+	Backoff time.Duration
+	// MaxBackoff limits the delay before jitter is applied. The default is 5 min or Backoff, whichever is longer. The
+	// maximum is 365 days.
+	MaxBackoff time.Duration
+	// Multiplier is the factor by which the delay grows with each attempt, from 1 to 100. The default is 2.
+	Multiplier float64
+	// Jitter is the fraction by which a delay deviates at random in either direction, up to 1. The default is 0.25. A
+	// negative value disables jitter. Multiplier and Jitter are rounded to two decimal places.
+	Jitter float64
+
+	// FailedTTL is how long a dead letter is kept after its last attempt. By default there is no limit.
+	FailedTTL time.Duration
+	// MaxFailed is the number of dead letters that are kept; the oldest are removed first. The default is the capacity of
+	// a [Bounded] queue, and no limit otherwise.
+	MaxFailed int
+}
+
+// resolve validates the policy and fills in its defaults.
+func (p JobPolicy) resolve() (replica.Policy, error) {
+	defaults := jobPolicyOf(replica.DefaultPolicy)
+	p.Backoff = cmp.Or(p.Backoff, defaults.Backoff)
+	p.MaxBackoff = cmp.Or(p.MaxBackoff, max(defaults.MaxBackoff, p.Backoff))
+	p.Multiplier = cmp.Or(p.Multiplier, defaults.Multiplier)
+	p.Jitter = max(cmp.Or(p.Jitter, defaults.Jitter), 0)
+
+	var err error
+	switch {
+	case p.MaxAttempts < 0:
+		err = fmt.Errorf("MaxAttempts %d is negative", p.MaxAttempts)
+	case p.Backoff < replica.MinBackoff || p.Backoff > replica.MaxBackoff:
+		err = fmt.Errorf("Backoff %v is not between 1ms and 365 days", p.Backoff)
+	case p.MaxBackoff < p.Backoff || p.MaxBackoff > replica.MaxBackoff:
+		err = fmt.Errorf("MaxBackoff %v is not between Backoff (%v) and 365 days", p.MaxBackoff, p.Backoff)
+	case !(p.Multiplier >= 1 && p.Multiplier*100 <= replica.MaxFactorPercent):
+		err = fmt.Errorf("Multiplier %v is not between 1 and 100", p.Multiplier)
+	case !(p.Jitter <= 1):
+		err = fmt.Errorf("Jitter %v is not at most 1", p.Jitter)
+	case p.FailedTTL < 0:
+		err = fmt.Errorf("FailedTTL %v is negative", p.FailedTTL)
+	case p.MaxFailed < 0:
+		err = fmt.Errorf("MaxFailed %d is negative", p.MaxFailed)
+	}
+	if err != nil {
+		return replica.Policy{}, fmt.Errorf("invalid job policy: %w", err)
+	}
+	return replica.Policy{
+		MaxAttempts: uint64(p.MaxAttempts), InitialBackoff: p.Backoff, MaxBackoff: p.MaxBackoff,
+		FactorPercent: int(math.Round(p.Multiplier * 100)), JitterPercent: int(math.Round(p.Jitter * 100)),
+		FailedTTL: p.FailedTTL, MaxFailed: uint64(p.MaxFailed),
+	}, nil
+}
+
+func jobPolicyOf(p replica.Policy) JobPolicy {
+	return JobPolicy{
+		MaxAttempts: int(min(p.MaxAttempts, math.MaxInt)), Backoff: p.InitialBackoff, MaxBackoff: p.MaxBackoff,
+		Multiplier: float64(p.FactorPercent) / 100, Jitter: cmp.Or(float64(p.JitterPercent)/100, -1),
+		FailedTTL: p.FailedTTL, MaxFailed: int(min(p.MaxFailed, math.MaxInt)),
+	}
+}
+
+// Policy returns the queue's policy in the local replica, with the defaults for the backoff filled in.
+func (r *PriorityQueueReader[P, K, V]) Policy() JobPolicy { return r.core.policy() }
+
+// SetPolicy replaces the queue's policy and makes the queue managed; see [PriorityQueue]. The new attempt limit and
+// backoff apply from each job's next claim or failure on. Dead letters beyond the new limits are removed immediately.
+func (q *PriorityQueue[P, K, V]) SetPolicy(ctx context.Context, p JobPolicy) (Version, error) {
+	return q.core.setPolicy(ctx, p)
+}
+
+// policy implements core.
+func (c *collection) policy() JobPolicy {
+	p := replica.DefaultPolicy
+	c.inspect(func(m *stateMachine) { p = m.data.Queue().Policy() })
+	return jobPolicyOf(p)
+}
+
+// setPolicy implements core.
+func (c *collection) setPolicy(ctx context.Context, p JobPolicy) (Version, error) {
+	resolved, err := p.resolve()
+	if err != nil {
+		return 0, c.reject(err)
+	}
+	_, version, err := c.apply(ctx, replica.NewCommand(0, replica.SetPolicyOp(resolved)))
+	return version, err
+}
