@@ -12,54 +12,55 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-// link is a call of a chain: the function calls itself on another node until More is zero.
-type link struct {
-	ID   uint64
-	More int
+// chainCall is the argument of the chain function, which calls itself on another node until Remaining is zero.
+type chainCall struct {
+	ID        uint64
+	Remaining int
 }
 
-// Times of chains. The last function runs until the first caller has given up.
+// The last function of a chain runs until the first caller cancels the call.
 const (
-	chainMost = 40 * time.Second // after which a call that was not told of that ends by itself
-	chainLate = 30 * time.Second // a broken connection and a process that was stopped take a part of that
+	chainMaxRuntime    = 40 * time.Second // after this time the function returns even if it was not canceled
+	chainCancelTimeout = 30 * time.Second // cancellation must arrive within this time; allows for broken connections and SIGSTOP
 )
 
-// serveChain serves the function, and returns a caller of it. Each node calls others only.
-func serveChain(net *mosaik.Network, say func(reply)) (*functions.Caller[link, int], error) {
+// serveChain serves the chain function and returns a caller that only calls other nodes.
+func serveChain(net *mosaik.Network, emit func(reply)) (*functions.Caller[chainCall, int], error) {
 	others := functions.Require(func(p discovery.PeerInfo) bool { return p.ID() != net.ID() })
-	next, err := functions.NewCaller[link, int](net, "chain", others)
+	next, err := functions.NewCaller[chainCall, int](net, "chain", others)
 	if err != nil {
 		return nil, err
 	}
-	_, err = functions.Serve(net, "chain", func(ctx context.Context, l link) (int, error) {
-		if l.More > 0 {
-			return next.Call(ctx, link{l.ID, l.More - 1})
+	_, err = functions.Serve(net, "chain", func(ctx context.Context, l chainCall) (int, error) {
+		if l.Remaining > 0 {
+			return next.Call(ctx, chainCall{l.ID, l.Remaining - 1})
 		}
-		say(reply{Ran: l.ID})
-		began := time.Now()
+		emit(reply{Ran: l.ID})
+		start := time.Now()
 		select {
 		case <-ctx.Done():
-		case <-time.After(chainMost):
+		case <-time.After(chainMaxRuntime):
 		}
-		if took := time.Since(began); took > chainLate {
-			say(reply{Event: orphaned + fmt.Sprintf(": %v", took)})
+		if took := time.Since(start); took > chainCancelTimeout {
+			emit(reply{Event: eventNotCanceled + fmt.Sprintf(": %v", took)})
 		}
 		return 0, ctx.Err()
 	})
 	return next, err
 }
 
-// Events of chains, which must not be.
+// Events that report a violation in a call chain.
 const (
-	orphaned = "a function ran on when its caller had given up"
-	repeated = "a function ran twice for one call"
+	eventNotCanceled = "a function kept running after its caller canceled"
+	eventRanTwice    = "a function ran twice for one call"
 )
 
-// callChain calls a chain of three, and gives up after a while, without a deadline that the functions would know.
-func callChain(ctx context.Context, c *functions.Caller[link, int], q request) error {
+// callChain calls a chain of three functions and cancels the call after q.CancelAfter. It sets no deadline, so the
+// functions must learn of the cancellation from their callers.
+func callChain(ctx context.Context, c *functions.Caller[chainCall, int], q request) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer time.AfterFunc(q.Pause, cancel).Stop()
-	_, err := c.Call(ctx, link{q.Command.ID, 2})
+	defer time.AfterFunc(q.CancelAfter, cancel).Stop()
+	_, err := c.Call(ctx, chainCall{q.Command.ID, 2})
 	return err
 }

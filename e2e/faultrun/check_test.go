@@ -18,43 +18,43 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// verdict is what a check found.
-type verdict struct {
-	lost, doubled, risen, invented, misplaced, wrong int // commands
-	reported                                         int // acknowledged, not in the state, and told as diverged
-	histories                                        int // checked by porcupine
-	violations                                       []string
+// checkResult collects the violations that the checks find.
+type checkResult struct {
+	lost, duplicated, rejectedButApplied, neverSent, outOfOrder, wrongResult int // numbers of commands, by violation
+	reported                                                                 int // acknowledged commands that are missing but were reported as diverged
+	histories                                                                int // number of histories checked by porcupine
+	violations                                                               []string
 }
 
-func (v *verdict) violate(count *int, format string, args ...any) {
+func (v *checkResult) violate(count *int, format string, args ...any) {
 	if count != nil {
 		if *count++; *count > 5 {
-			return // of a kind, a few are enough to read
+			return // five examples of each kind are enough
 		}
 	}
 	v.violations = append(v.violations, fmt.Sprintf(format, args...))
 }
 
-// books asks all nodes for their states, once all have the same, and returns them. They must not be under load: what
-// still comes then is commands of calls that have ended with an unknown outcome.
-func (c *cluster) books() (out []*book, err error) {
-	out = make([]*book, len(c.names))
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+// finalStates waits until all nodes have the same state and returns the state of each group. The workload must have
+// stopped, so that only commands with an unknown outcome can still be applied.
+func (c *cluster) finalStates() (out []*groupState, err error) {
+	out = make([]*groupState, len(c.names))
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	quiet := time.Now().Add(limit / 3)
+	deadline := time.Now().Add(testTimeout / 3)
 	for k, name := range c.names {
 		for again := true; again; {
-			if out[k], err = c.book(ctx, 0, k); err != nil {
+			if out[k], err = c.fetchState(ctx, 0, k); err != nil {
 				return out, err
 			}
 			again = false
 			for i := 1; i < len(c.nodes) && !again; i++ {
-				b, err := c.book(ctx, i, k)
+				b, err := c.fetchState(ctx, i, k)
 				if err != nil {
 					return out, err
 				}
 				again = !slices.Equal(b.Log, out[k].Log) || !maps.Equal(b.Cells, out[k].Cells)
-				if again && time.Now().After(quiet) {
+				if again && time.Now().After(deadline) {
 					return out, fmt.Errorf("%s: nodes 0 and %d differ: %d and %d commands", name, i, len(out[k].Log), len(b.Log))
 				}
 			}
@@ -63,134 +63,135 @@ func (c *cluster) books() (out []*book, err error) {
 	return out, nil
 }
 
-// book asks a node for the state of a group.
-func (c *cluster) book(ctx context.Context, i, group int) (*book, error) {
-	p := c.nodes[i].living()
+// fetchState returns the state of a group on node i.
+func (c *cluster) fetchState(ctx context.Context, i, group int) (*groupState, error) {
+	p := c.nodes[i].process()
 	if p == nil {
 		return nil, fmt.Errorf("node %d is dead", i)
 	}
 	for {
-		r, err := p.ask(ctx, request{Ask: "all", Group: group, Within: 20 * time.Second})
+		r, err := p.send(ctx, request{Kind: "all", Group: group, Timeout: 20 * time.Second})
 		if err != nil {
-			return nil, fmt.Errorf("node %d does not show its %s: %w", i, c.names[group], err)
+			return nil, fmt.Errorf("read state of node %d, group %s: %w", i, c.names[group], err)
 		}
-		if r.Answer.All != nil {
-			return r.Answer.All, nil
+		if r.Response.All != nil {
+			return r.Response.All, nil
 		}
 	}
 }
 
-// check holds a history against what the nodes have in the end. With forked, histories of the groups may have diverged:
-// what was acknowledged is there once, or was told as diverged, and nothing else is promised.
-func (c *cluster) check(history []*op, final []*book, forked bool) *verdict {
-	v := new(verdict)
+// check verifies a client history against the final states. If forked is set, the groups may have had a split brain.
+// Then the only guarantee is that each acknowledged command is in the log once or was reported as diverged.
+func (c *cluster) check(history []*op, final []*groupState, forked bool) *checkResult {
+	v := new(checkResult)
 	c.mu.Lock()
-	told := c.diverged
+	reported := c.diverged
 	c.mu.Unlock()
-	var all [kinds][]*op
+	var all [numKinds][]*op
 	for _, o := range history {
 		all[o.Group] = append(all[o.Group], o)
 	}
-	for k := range kinds {
-		if !forked || !c.settings.Surface || k != counter {
-			told[k] = nil // the others take everything over
+	for k := range numKinds {
+		if !forked || !c.settings.Surface || k != counterGroup {
+			reported[k] = nil // the other groups reapply all commands when they merge
 		}
-		v.account(k, all[k], final[k], told[k], forked)
+		v.checkLog(k, all[k], final[k], reported[k], forked)
 		if !forked {
-			v.linearize(k, all[k], final[k], time.Since(c.began))
+			v.checkCells(k, all[k], final[k], time.Since(c.startTime))
 		}
 	}
 	return v
 }
 
-// account looks for each command in the log.
-func (v *verdict) account(group int, history []*op, b *book, told map[uint64]bool, forked bool) {
+// checkLog verifies the final log of a group against the commands that clients sent.
+func (v *checkResult) checkLog(group int, history []*op, b *groupState, reported map[uint64]bool, forked bool) {
 	name := kindNames[group]
-	at := make(map[uint64]int) // place in the log, from one
+	at := make(map[uint64]int) // 1-based position in the log
 	sent := make(map[uint64]*op)
 	for _, o := range history {
-		if !o.read() {
+		if !o.isRead() {
 			sent[o.Command.ID] = o
 		}
 	}
 	cells := make(map[uint32]int64)
-	latest := make(map[uint64]uint64) // of each life of each client
-	for i, what := range b.Log {
-		o := sent[what]
+	latest := make(map[uint64]uint64) // last command id, by client and incarnation
+	for i, cmdID := range b.Log {
+		o := sent[cmdID]
 		if o == nil {
-			v.violate(&v.invented, "%s: command %x at %d was never sent", name, what, i+1)
+			v.violate(&v.neverSent, "%s: command %x at %d was never sent", name, cmdID, i+1)
 			continue
 		}
-		if at[what] > 0 {
-			v.violate(&v.doubled, "%s: %+v is in the log twice, at %d and %d", name, *o, at[what], i+1)
+		if at[cmdID] > 0 {
+			v.violate(&v.duplicated, "%s: %+v is in the log twice, at %d and %d", name, *o, at[cmdID], i+1)
 		}
-		at[what] = i + 1
-		if last := latest[what>>32]; last >= what && !forked {
-			v.violate(&v.misplaced, "%s: %+v at %d comes after %x of the same caller", name, *o, i+1, last)
+		at[cmdID] = i + 1
+		if last := latest[cmdID>>32]; last >= cmdID && !forked {
+			v.violate(&v.outOfOrder, "%s: %+v at %d comes after %x of the same caller", name, *o, i+1, last)
 		}
-		latest[what>>32] = what
-		var answer int64
-		cells[o.Key], answer = o.Command.do(cells[o.Key])
+		latest[cmdID>>32] = cmdID
+		var want int64
+		cells[o.Key], want = o.Command.apply(cells[o.Key])
 		if cells[o.Key] == 0 {
 			delete(cells, o.Key)
 		}
-		if o.Outcome == yes && !forked && (answer != o.Value || o.Index != uint64(i+1)) {
-			v.violate(&v.wrong, "%s: %+v is at %d and should have been answered %d", name, *o, i+1, answer)
+		if o.Outcome == outcomeOK && !forked && (want != o.Value || o.Index != uint64(i+1)) {
+			v.violate(&v.wrongResult, "%s: %+v is at %d and should have returned %d", name, *o, i+1, want)
 		}
 	}
 	if !maps.Equal(cells, b.Cells) {
-		v.violate(nil, "%s: the cells do not follow from the log", name)
+		v.violate(nil, "%s: the cells differ from a replay of the log", name)
 	}
-	for what, o := range sent {
+	for cmdID, o := range sent {
 		switch {
-		case o.Outcome == yes && at[what] == 0 && told[what]:
+		case o.Outcome == outcomeOK && at[cmdID] == 0 && reported[cmdID]:
 			v.reported++
-		case o.Outcome == yes && at[what] == 0:
-			v.violate(&v.lost, "%s: %+v was acknowledged and is not in the log", name, *o)
-		case o.Outcome == no && at[what] > 0:
-			v.violate(&v.risen, "%s: %+v was said to have no effect and is in the log at %d", name, *o, at[what])
+		case o.Outcome == outcomeOK && at[cmdID] == 0:
+			v.violate(&v.lost, "%s: %+v was acknowledged but is not in the log", name, *o)
+		case o.Outcome == outcomeNotApplied && at[cmdID] > 0:
+			v.violate(&v.rejectedButApplied, "%s: %+v was reported to have no effect but is in the log at %d", name, *o, at[cmdID])
 		}
 	}
 }
 
-// event is an operation as the model sees it.
-type event struct {
+// cellOp is an operation of cellModel.
+type cellOp struct {
 	read  bool
 	do    command
-	known bool // what it answered
+	known bool // whether value holds the result
 	value int64
 }
 
-// model is one cell.
-var model = porcupine.Model{
+// cellModel is the sequential specification of one cell.
+var cellModel = porcupine.Model{
 	Init: func() any { return int64(0) },
 	Step: func(state, in, _ any) (bool, any) {
-		e, now := in.(event), state.(int64)
+		e, now := in.(cellOp), state.(int64)
 		answer := now
 		if !e.read {
-			now, answer = e.do.do(now)
+			now, answer = e.do.apply(now)
 		}
 		return !e.known || e.value == answer, now
 	},
 	DescribeOperation: func(in, _ any) string { return fmt.Sprintf("%+v", in) },
 }
 
-// linearize gives the history of each cell to porcupine. A command whose outcome is unknown may have taken effect at
-// any time after it began, if it is in the log; else it never did. What is there in the end is one more read.
-func (v *verdict) linearize(group int, history []*op, b *book, end time.Duration) {
+// checkCells checks the history of each cell for linearizability. A command with an unknown outcome may have taken
+// effect at any time after its start if it is in the log, and is ignored otherwise. The final value of the cell is
+// added as a last read.
+func (v *checkResult) checkCells(group int, history []*op, b *groupState, end time.Duration) {
 	in := make(map[uint64]bool, len(b.Log))
-	for _, what := range b.Log {
-		in[what] = true
+	for _, cmdID := range b.Log {
+		in[cmdID] = true
 	}
 	cells := make(map[uint32][]porcupine.Operation)
 	for _, o := range history {
 		x := porcupine.Operation{
-			ClientId: o.Client, Call: int64(o.Begin), Return: int64(o.End),
-			Input: event{read: o.read(), do: o.Command, known: o.Outcome == yes, value: o.Value},
+			ClientId: o.Client, Call: int64(o.Start), Return: int64(o.End),
+			Input: cellOp{read: o.isRead(), do: o.Command, known: o.Outcome == outcomeOK, value: o.Value},
 		}
 		switch {
-		case o.Outcome == yes:
-		case o.read() || !in[o.Command.ID]:
+		case o.Outcome == outcomeOK:
+		case o.isRead() || !in[o.Command.ID]:
 			continue
 		default:
 			x.Return = int64(end)
@@ -198,27 +199,27 @@ func (v *verdict) linearize(group int, history []*op, b *book, end time.Duration
 		cells[o.Key] = append(cells[o.Key], x)
 	}
 	for _, key := range slices.Sorted(maps.Keys(cells)) {
-		ops := append(cells[key], porcupine.Operation{Call: int64(end), Return: int64(end + 1), Input: event{read: true, known: true, value: b.Cells[key]}})
-		v.porcupine(fmt.Sprintf("%s, cell %d", kindNames[group], key), model, ops)
+		ops := append(cells[key], porcupine.Operation{Call: int64(end), Return: int64(end + 1), Input: cellOp{read: true, known: true, value: b.Cells[key]}})
+		v.checkLinearizable(fmt.Sprintf("%s, cell %d", kindNames[group], key), cellModel, ops)
 	}
 }
 
-// porcupine checks a history, in any order.
-func (v *verdict) porcupine(name string, m porcupine.Model, ops []porcupine.Operation) {
+// checkLinearizable runs porcupine on ops, which need not be sorted.
+func (v *checkResult) checkLinearizable(name string, m porcupine.Model, ops []porcupine.Operation) {
 	slices.SortFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 	v.histories++
-	switch porcupine.CheckOperationsTimeout(m, ops, limit) {
+	switch porcupine.CheckOperationsTimeout(m, ops, testTimeout) {
 	case porcupine.Illegal:
-		v.violate(nil, "%s: the history is not linearizable%s", name, obstacle(m, ops))
+		v.violate(nil, "%s: the history is not linearizable%s", name, explainFailure(m, ops))
 	case porcupine.Unknown:
-		v.violate(nil, "%s: the history, %d operations, was not decided in %v", name, len(ops), limit)
+		v.violate(nil, "%s: checking %d operations timed out after %v", name, len(ops), testTimeout)
 	}
 }
 
-// obstacle tells where a history stops being linearizable: the end of the longest order of calls that the model allows, and
-// the calls of which one should come next.
-func obstacle(m porcupine.Model, ops []porcupine.Operation) string {
-	_, info := porcupine.CheckOperationsVerbose(m, ops, limit)
+// explainFailure describes where a history stops being linearizable. It lists the end of the longest valid order,
+// followed by the operations that could come next but do not fit.
+func explainFailure(m porcupine.Model, ops []porcupine.Operation) string {
+	_, info := porcupine.CheckOperationsVerbose(m, ops, testTimeout)
 	var longest []int
 	for _, part := range info.PartialLinearizations() {
 		for _, order := range part {
@@ -242,15 +243,15 @@ func obstacle(m porcupine.Model, ops []porcupine.Operation) string {
 	next := slices.MinFunc(left, func(a, b porcupine.Operation) int { return cmp.Compare(a.Return, b.Return) }).Return
 	for _, o := range left {
 		if o.Call <= next {
-			fmt.Fprintf(&b, "\n  no place for %s", m.DescribeOperation(o.Input, nil))
+			fmt.Fprintf(&b, "\n  cannot linearize %s", m.DescribeOperation(o.Input, nil))
 		}
 	}
 	return b.String()
 }
 
-// save keeps a history for those who look into a failure or a pause.
-func (c *cluster) save(history []*op, final []*book) error {
-	f, err := os.Create(filepath.Join(c.out, "history.jsonl"))
+// saveHistory writes the history and the final states to history.jsonl, for debugging a failure or a stall.
+func (c *cluster) saveHistory(history []*op, final []*groupState) error {
+	f, err := os.Create(filepath.Join(c.artifactDir, "history.jsonl"))
 	if err != nil {
 		return err
 	}
@@ -260,7 +261,7 @@ func (c *cluster) save(history []*op, final []*book) error {
 	}
 	for k, b := range final {
 		if b != nil {
-			err = errors.Join(err, out.Encode(map[string]any{"Final": c.names[k], "Book": b}))
+			err = errors.Join(err, out.Encode(map[string]any{"Final": c.names[k], "State": b}))
 		}
 	}
 	return errors.Join(err, f.Close())

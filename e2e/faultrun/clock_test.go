@@ -17,26 +17,25 @@ import (
 	"time"
 )
 
-// A process has no wall clock of its own that could be stepped, and the machine's must not be. But each process has its
-// own copy of the code with which it reads the clock, in the page that the kernel maps into it (vDSO). stepClock puts
-// code in there that adds a number of seconds to the wall clock and leaves the monotonic clock alone, as a step of the
-// real clock does.
+// Linux has no per-process wall clock, and tests must not change the host's clock. However, each process reads the
+// clock through its private mapping of the vDSO. stepClock patches that mapping to add an offset to the wall clock. As
+// with a real clock step, the monotonic clock is not affected.
 
-// clockCode asks the kernel for the time, and adds what is stored behind it when it was asked for the wall clock:
+// clockCode calls clock_gettime. For the wall clock, it adds the number of seconds that is stored after the code:
 //
 //	mov eax, 228; syscall; test edi, edi; jne end; mov rcx, [seconds]; add [rsi], rcx; end: ret
 var clockCode = []byte{
 	0xb8, 228, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 10, 0x48, 0x8b, 0x0d, 6, 0, 0, 0, 0x48, 0x01, 0x0e, 0xc3, 0xcc, 0xcc,
 }
 
-const clockBase = 33 // AT_SYSINFO_EHDR
+const auxvVDSO = 33 // AT_SYSINFO_EHDR
 
-var errNoClock = errors.New("the clock of a process cannot be stepped here")
+var errClockUnsupported = errors.New("stepping a process's clock is not supported on this host")
 
-// stepClock sets by how much the wall clock of a process, which must be stopped, is off from now on, in whole seconds.
+// stepClock sets the wall clock offset of a stopped process, in whole seconds.
 func stepClock(pid int, by time.Duration) error {
 	if runtime.GOARCH != "amd64" {
-		return errNoClock
+		return errClockUnsupported
 	}
 	proc := "/proc/" + strconv.Itoa(pid)
 	aux, err := os.ReadFile(proc + "/auxv")
@@ -45,19 +44,19 @@ func stepClock(pid int, by time.Duration) error {
 	}
 	var base int64
 	for ; len(aux) >= 16; aux = aux[16:] {
-		if binary.LittleEndian.Uint64(aux) == clockBase {
+		if binary.LittleEndian.Uint64(aux) == auxvVDSO {
 			base = int64(binary.LittleEndian.Uint64(aux[8:]))
 		}
 	}
 	mem, err := os.OpenFile(proc+"/mem", os.O_RDWR, 0)
 	if err != nil || base == 0 {
-		return errors.Join(errNoClock, err)
+		return errors.Join(errClockUnsupported, err)
 	}
 	defer mem.Close()
 	image := make([]byte, 4096*2)
 	n, err := mem.ReadAt(image, base)
 	if n < 4096 {
-		return fmt.Errorf("%w: %w", errNoClock, err)
+		return fmt.Errorf("%w: %w", errClockUnsupported, err)
 	}
 	f, err := elf.NewFile(bytes.NewReader(image))
 	if err != nil {
@@ -67,29 +66,29 @@ func stepClock(pid int, by time.Duration) error {
 	if err != nil {
 		return err
 	}
-	var clock, room int64 // where the code is that Go calls, and code that it never calls
+	var clock, scratch int64 // offsets of the function that Go calls and of unused code to overwrite
 	for _, s := range symbols {
 		switch {
 		case s.Name == "__vdso_clock_gettime":
 			clock = int64(s.Value)
 		case s.Name == "__vdso_gettimeofday" && int(s.Size) >= len(clockCode)+16:
-			room = int64(s.Value+7) &^ 7
+			scratch = int64(s.Value+7) &^ 7
 		}
 	}
-	if clock == 0 || room == 0 {
-		return errNoClock
+	if clock == 0 || scratch == 0 {
+		return errClockUnsupported
 	}
 	code := binary.LittleEndian.AppendUint64(bytes.Clone(clockCode), uint64(int64(by/time.Second)))
-	if _, err := mem.WriteAt(code, base+room); err != nil {
-		return fmt.Errorf("%w: %w", errNoClock, err)
+	if _, err := mem.WriteAt(code, base+scratch); err != nil {
+		return fmt.Errorf("%w: %w", errClockUnsupported, err)
 	}
-	jump := binary.LittleEndian.AppendUint32([]byte{0xe9}, uint32(int32(room-clock-5)))
+	jump := binary.LittleEndian.AppendUint32([]byte{0xe9}, uint32(int32(scratch-clock-5)))
 	_, err = mem.WriteAt(jump, base+clock)
 	return err
 }
 
-// startWithClock starts a process whose wall clock is off from its first instruction on: it is traced, so the kernel
-// stops it when the program is loaded.
+// startWithClock starts a process whose wall clock has an offset from its first instruction. The process is traced, so
+// that the kernel stops it as soon as the program is loaded.
 func startWithClock(cmd *exec.Cmd, start func() error, by time.Duration) error {
 	if by == 0 {
 		return start()
@@ -104,7 +103,7 @@ func startWithClock(cmd *exec.Cmd, start func() error, by time.Duration) error {
 	var status syscall.WaitStatus
 	_, err := syscall.Wait4(pid, &status, 0, nil)
 	if err == nil && !status.Stopped() {
-		err = fmt.Errorf("the process does not stop when it starts: %#x", status)
+		err = fmt.Errorf("traced process did not stop after exec: %#x", status)
 	}
 	if err == nil {
 		err = stepClock(pid, by)
@@ -114,16 +113,16 @@ func startWithClock(cmd *exec.Cmd, start func() error, by time.Duration) error {
 
 // awaitStopped waits until all threads of a process that was sent SIGSTOP are stopped.
 func awaitStopped(pid int) error {
-	for deadline := time.Now().Add(limit); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
 		threads, err := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/stat")
 		if err != nil || len(threads) == 0 {
-			return fmt.Errorf("process %d has ended: %w", pid, os.ErrProcessDone)
+			return fmt.Errorf("process %d has exited: %w", pid, os.ErrProcessDone)
 		}
 		all := true
 		for _, path := range threads {
 			stat, err := os.ReadFile(path)
 			if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-				continue // the thread has ended
+				continue // the thread has exited
 			} else if err != nil {
 				return err
 			}
@@ -134,5 +133,5 @@ func awaitStopped(pid int) error {
 			return nil
 		}
 	}
-	return errors.New("the process does not stop")
+	return errors.New("timed out waiting for the process to stop")
 }

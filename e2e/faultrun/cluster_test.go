@@ -18,37 +18,37 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 )
 
-// cluster is nodes, each a process in a namespace of its own.
+// cluster is a set of nodes. Each node is a process in a separate network namespace.
 type cluster struct {
-	t        testing.TB
-	name     string
-	names    []string // of the groups
-	durable  bool
-	settings settings
-	net      *netlab.Network // nil: all on loopback, in this process's namespace
-	dir      string
-	out      string // directory of what is to be kept
-	began    time.Time
-	nodes    []*node
-	camera   camera
+	t           testing.TB
+	name        string
+	names       []string // group names
+	durable     bool
+	settings    settings
+	net         *netlab.Network // nil if all nodes run on loopback in this process's namespace
+	dir         string
+	artifactDir string // artifact directory
+	startTime   time.Time
+	nodes       []*node
+	topology    topologyLog
 
 	mu       sync.Mutex // guards all following fields
 	timeline *os.File
-	diverged [kinds]map[uint64]bool // commands that merges did not take over, as the nodes told
+	diverged [numKinds]map[uint64]bool // commands that nodes reported as dropped by a merge
 	events   map[string]int
-	ran      map[uint64]int // how often the last function of a chain has begun for each call
+	ran      map[uint64]int // how often the last function of a chain started, by call id
 }
 
-// limit is for what should take a moment, and may take long on a machine that is slow and has other things to do.
-const limit = 3 * time.Minute
+// testTimeout bounds operations that are normally fast but can be slow on a loaded host.
+const testTimeout = 3 * time.Minute
 
-// newCluster makes a cluster whose nodes are not started yet. The stores of durable nodes are on small disks, if the
-// machine lets us have some.
+// newCluster creates a cluster without starting its nodes. If mount namespaces are available, each durable node gets a
+// small tmpfs as its disk.
 func newCluster(t testing.TB, n int, durable bool, set settings) *cluster {
 	t.Helper()
 	c := &cluster{
 		t: t, name: fmt.Sprintf("%s %x", t.Name(), rand.Uint64()), durable: durable, settings: set,
-		dir: t.TempDir(), out: t.ArtifactDir(), began: time.Now(), events: make(map[string]int), ran: make(map[uint64]int), names: kindNames[:],
+		dir: t.TempDir(), artifactDir: t.ArtifactDir(), startTime: time.Now(), events: make(map[string]int), ran: make(map[uint64]int), names: kindNames[:],
 	}
 	if set.Collections {
 		c.names = collectionNames[:]
@@ -57,14 +57,14 @@ func newCluster(t testing.TB, n int, durable bool, set settings) *cluster {
 		c.diverged[k] = make(map[uint64]bool)
 	}
 	var err error
-	if c.timeline, err = os.Create(filepath.Join(c.out, "timeline.txt")); err != nil {
+	if c.timeline, err = os.Create(filepath.Join(c.artifactDir, "timeline.txt")); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.timeline.Close() })
 	if netlab.Private() {
-		c.net = makeNetwork(t, n+1) // one more, for clones
+		c.net = newNetwork(t, n+1) // the extra host is for clones
 	} else {
-		t.Log("this machine gives no namespaces: all nodes are on loopback, and networks and disks do not fail")
+		t.Log("namespaces are not available: running on loopback, without network and disk faults")
 	}
 	for i := range n {
 		c.nodes = append(c.nodes, &node{c: c, index: i, seed: fmt.Sprint(c.name, " node ", i)})
@@ -77,7 +77,7 @@ func newCluster(t testing.TB, n int, durable bool, set settings) *cluster {
 			t.Fatal(err)
 		}
 		if netlab.Private() {
-			if err := syscall.Mount("tmpfs", c.disk(i), "tmpfs", 0, roomy); err != nil {
+			if err := syscall.Mount("tmpfs", c.disk(i), "tmpfs", 0, diskSizeOption); err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { syscall.Unmount(c.disk(i), syscall.MNT_DETACH) })
@@ -91,8 +91,8 @@ func newCluster(t testing.TB, n int, durable bool, set settings) *cluster {
 	return c
 }
 
-// makeNetwork makes a network that ends with the test.
-func makeNetwork(t testing.TB, n int) *netlab.Network {
+// newNetwork creates a network of n hosts that is closed when the test finishes.
+func newNetwork(t testing.TB, n int) *netlab.Network {
 	t.Helper()
 	w, err := netlab.New(n)
 	if err != nil {
@@ -105,11 +105,11 @@ func makeNetwork(t testing.TB, n int) *netlab.Network {
 func (c *cluster) disk(i int) string  { return filepath.Join(c.dir, fmt.Sprint("disk", i)) }
 func (c *cluster) store(i int) string { return filepath.Join(c.disk(i), "store") }
 
-// note writes a line into the timeline.
-func (c *cluster) note(format string, args ...any) {
+// logf appends a line to the timeline.
+func (c *cluster) logf(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	fmt.Fprintf(c.timeline, "%8.3f %s\n", time.Since(c.began).Seconds(), fmt.Sprintf(format, args...))
+	fmt.Fprintf(c.timeline, "%8.3f %s\n", time.Since(c.startTime).Seconds(), fmt.Sprintf(format, args...))
 }
 
 // peer returns the identity of a node.
@@ -118,7 +118,7 @@ func (c *cluster) peer(i int) id.PeerID {
 	return id.PeerIDOf(ed25519.NewKeyFromSeed(digest[:]))
 }
 
-// startAll starts nodes and waits until their groups are whole.
+// startAll starts all nodes and waits until the cluster is healthy.
 func (c *cluster) startAll() {
 	c.t.Helper()
 	for _, n := range c.nodes {
@@ -126,71 +126,71 @@ func (c *cluster) startAll() {
 			c.t.Fatal(err)
 		}
 	}
-	c.mustBeWhole()
+	c.mustBeHealthy()
 }
 
-// mustBeWhole waits until the cluster is whole.
-func (c *cluster) mustBeWhole() {
+// mustBeHealthy waits until the cluster is healthy, and fails the test on timeout.
+func (c *cluster) mustBeHealthy() {
 	c.t.Helper()
-	if err := c.awaitWhole(c.t.Context(), limit); err != nil {
+	if err := c.awaitHealthy(c.t.Context(), testTimeout); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// leader returns the node that leads a group, as one that leads says, or -1.
+// leader returns the node that claims to lead the group in the highest term, or -1.
 func (c *cluster) leader(group int) int {
 	best, term := -1, uint64(0)
 	for i, n := range c.nodes {
-		if st := n.status(); st != nil && st[group].Leads && st[group].Term > term {
+		if st := n.status(); st != nil && st[group].IsLeader && st[group].Term > term {
 			best, term = i, st[group].Term
 		}
 	}
 	return best
 }
 
-// awaitLeader returns the node that leads a group, as soon as there is one.
+// awaitLeader waits until the group has a leader and returns that node.
 func (c *cluster) awaitLeader(group int) int {
 	c.t.Helper()
-	for deadline := time.Now().Add(limit); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		if i := c.leader(group); i >= 0 {
 			return i
 		}
 	}
-	c.t.Fatalf("no node leads the %s", c.names[group])
+	c.t.Fatalf("group %s has no leader", c.names[group])
 	return -1
 }
 
-// whole says in what the cluster differs from one in which all members of all groups vote, in one history; nil: in
-// nothing.
-func (c *cluster) whole() error {
+// checkHealthy returns nil if every group is online, has all nodes as voters, and has the same history and leader on
+// all nodes. Otherwise it describes the first difference.
+func (c *cluster) checkHealthy() error {
 	var first []groupStatus
 	for i, n := range c.nodes {
 		st := n.status()
 		if st == nil {
-			return fmt.Errorf("node %d does not answer", i)
+			return fmt.Errorf("node %d does not respond", i)
 		}
 		if first == nil {
 			first = st
 		}
 		for k, g := range st {
-			if !g.Online || g.Genesis != first[k].Genesis || g.Leader != first[k].Leader || g.Voters != len(c.nodes) || g.Members != len(c.nodes) {
-				return fmt.Errorf("%s on node %d: %d of %d members vote\n%s\nthe same on node 0:\n%s", c.names[k], i, g.Voters, g.Members, g.Text, first[k].Text)
+			if !g.Online || g.History != first[k].History || g.Leader != first[k].Leader || g.Voters != len(c.nodes) || g.Members != len(c.nodes) {
+				return fmt.Errorf("%s on node %d: %d of %d members vote\n%s\non node 0:\n%s", c.names[k], i, g.Voters, g.Members, g.Text, first[k].Text)
 			}
 		}
 	}
 	return nil
 }
 
-// awaitWhole waits until the cluster is whole.
-func (c *cluster) awaitWhole(ctx context.Context, within time.Duration) error {
-	deadline := time.Now().Add(within)
+// awaitHealthy waits until checkHealthy succeeds.
+func (c *cluster) awaitHealthy(ctx context.Context, timeout time.Duration) error {
+	deadline := time.Now().Add(timeout)
 	for {
-		err := c.whole()
+		err := c.checkHealthy()
 		if err == nil {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("not whole after %v: %w", within, err)
+			return fmt.Errorf("cluster not healthy after %v: %w", timeout, err)
 		}
 		select {
 		case <-time.After(100 * time.Millisecond):

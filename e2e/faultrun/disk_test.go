@@ -17,10 +17,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/record"
 )
 
-// roomy is the size of a disk.
-const roomy = "size=512m"
+// diskSizeOption is the tmpfs mount option for a disk with free space.
+const diskSizeOption = "size=512m"
 
-// fillDisk leaves no room on the disk of a node: it becomes as small as what is on it.
+// fillDisk shrinks the disk of node i to the space that is in use.
 func (c *cluster) fillDisk(i int) error {
 	for {
 		var st syscall.Statfs_t
@@ -29,27 +29,27 @@ func (c *cluster) fillDisk(i int) error {
 		}
 		used := max(st.Blocks-st.Bfree, 1) * uint64(st.Bsize)
 		err := syscall.Mount("tmpfs", c.disk(i), "tmpfs", syscall.MS_REMOUNT, fmt.Sprint("size=", used))
-		if !errors.Is(err, syscall.EINVAL) { // which is that more was written meanwhile
+		if !errors.Is(err, syscall.EINVAL) { // EINVAL means that the node wrote more in the meantime
 			return err
 		}
 	}
 }
 
 func (c *cluster) freeDisk(i int) error {
-	return syscall.Mount("tmpfs", c.disk(i), "tmpfs", syscall.MS_REMOUNT, roomy)
+	return syscall.Mount("tmpfs", c.disk(i), "tmpfs", syscall.MS_REMOUNT, diskSizeOption)
 }
 
-// Kinds of damage to the log of a database.
+// Kinds of corruption of the database's write-ahead log (WAL).
 const (
-	tear = iota // what follows the last record is not zero, as if a write had been cut off: no damage at all
-	cut         // the end of what was synced is missing
-	flip        // some byte of what was synced is another one
+	corruptTorn      = iota // garbage follows the last record, as after an interrupted write; no data is lost
+	corruptTruncated        // the end of the synced data is missing
+	corruptFlipped          // one byte of the synced data is changed
 )
 
-var damageNames = [...]string{"torn tail", "cut tail", "flipped byte"}
+var corruptionNames = [...]string{"torn tail", "truncated tail", "flipped byte"}
 
-// damage does harm to the newest log of the database of a node that is dead. It reports what it did.
-func (c *cluster) damage(i, how int, rng *rand.Rand) (string, error) {
+// corrupt corrupts the newest WAL of node i, which must not be running. It returns a description of the change.
+func (c *cluster) corrupt(i, how int, rng *rand.Rand) (string, error) {
 	path, number, err := newestLog(c.store(i))
 	if err != nil {
 		return "", err
@@ -63,17 +63,17 @@ func (c *cluster) damage(i, how int, rng *rand.Rand) (string, error) {
 		return "", err
 	}
 	defer f.Close()
-	what := fmt.Sprintf("%s of %s, which holds %d bytes", damageNames[how], filepath.Base(path), end)
+	what := fmt.Sprintf("%s of %s, which holds %d bytes", corruptionNames[how], filepath.Base(path), end)
 	switch {
-	case how == tear:
+	case how == corruptTorn:
 		junk := make([]byte, 1+rng.IntN(3000))
 		for k := range junk {
 			junk[k] = byte(rng.Uint32())
 		}
 		_, err = f.WriteAt(junk, end)
 	case end == 0:
-		return what + ": nothing to damage", nil
-	case how == cut:
+		return what + ": nothing to corrupt", nil
+	case how == corruptTruncated:
 		less := 1 + rng.Int64N(min(end, 3000))
 		what = fmt.Sprintf("%s, by %d", what, less)
 		err = f.Truncate(end - less)
@@ -89,9 +89,9 @@ func (c *cluster) damage(i, how int, rng *rand.Rand) (string, error) {
 	return what, err
 }
 
-// unsynced is called when syncs hang on the disk of a node. It returns what takes away all that the node writes from
-// now on, once the node is dead, as a loss of power does.
-func (c *cluster) unsynced(i int) (lose func() error, err error) {
+// preparePowerLoss must be called while syncs hang on node i. It returns a function that simulates a power loss by
+// discarding everything that the node writes after this call. Call that function after killing the node.
+func (c *cluster) preparePowerLoss(i int) (losePower func() error, err error) {
 	path, number, err := newestLog(c.store(i))
 	if err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func (c *cluster) unsynced(i int) (lose func() error, err error) {
 	}, err
 }
 
-// newestLog returns the log of a database that was written last, and its number.
+// newestLog returns the path and number of the newest WAL in dir.
 func newestLog(dir string) (string, uint64, error) {
 	logs, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil || len(logs) == 0 {
@@ -124,15 +124,15 @@ func newestLog(dir string) (string, uint64, error) {
 	return path, number, err
 }
 
-// endOfLog returns where the last record of a log ends. What follows are zeros, or records of an older log whose file
-// is used again.
+// endOfLog returns the offset after the last record of a WAL. The rest of the file holds zeros, or stale records if the
+// file was recycled.
 func endOfLog(path string, number uint64) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, err
 	}
 	defer f.Close()
-	in := readLog(record.NewReader, f, number)
+	in := newLogReader(record.NewReader, f, number)
 	end := int64(0)
 	for {
 		r, err := in.Next()
@@ -140,16 +140,16 @@ func endOfLog(path string, number uint64) (int64, error) {
 			_, err = io.Copy(io.Discard, r)
 		}
 		if err != nil {
-			return end, nil // that is how a log ends
+			return end, nil // any read error marks the end of the log
 		}
 		end = in.Offset()
 	}
 }
 
-// readLog makes a reader of a log. The type of the number has no name outside the database.
-func readLog[N ~uint64](newReader func(io.Reader, N) *record.Reader, f io.Reader, number uint64) *record.Reader {
+// newLogReader calls newReader. It is generic because the type of the log number is internal to pebble.
+func newLogReader[N ~uint64](newReader func(io.Reader, N) *record.Reader, f io.Reader, number uint64) *record.Reader {
 	return newReader(f, N(number))
 }
 
-// wipe gives a dead node an empty disk.
+// wipe deletes the store of node i, which must not be running.
 func (c *cluster) wipe(i int) error { return os.RemoveAll(c.store(i)) }

@@ -15,177 +15,178 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// noRoom is what a node says that meets a full disk.
-var noRoom = syscall.ENOSPC.Error()
+// noSpace is the error message for a full disk.
+var noSpace = syscall.ENOSPC.Error()
 
-// diskFull leaves a node no room until its groups have failed, and starts it again with room. Sometimes it is started
-// before there is room again, and may come up or not.
-func diskFull(h *harm, ctx context.Context, rng *rand.Rand) error {
-	i := h.victim(rng)
-	release, err := h.take(i)
+// diskFull fills a node's disk until its groups fail, then frees the disk and restarts the node. Sometimes it first
+// restarts the node on the full disk, which may or may not succeed.
+func diskFull(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	i := fi.victim(rng)
+	release, err := fi.reserve(i)
 	if err != nil {
 		return err
 	}
 	defer release()
-	n := h.c.nodes[i]
-	said, err := h.fill(ctx, n, rng.IntN(kinds), 30*time.Second)
-	h.c.note("all groups of node %d have failed: %t, %v", i, said, err)
-	if said {
-		h.tally("disk full, noticed by the groups")
-		h.pause(ctx, between(rng, 0, 2*time.Second))
+	n := fi.c.nodes[i]
+	failed, err := fi.fill(ctx, n, rng.IntN(numKinds), 30*time.Second)
+	fi.c.logf("all groups of node %d have failed: %t, %v", i, failed, err)
+	if failed {
+		fi.countOutcome("disk full, detected by the groups")
+		fi.sleep(ctx, randDuration(rng, 0, 2*time.Second))
 	}
 	n.kill()
-	if said && rng.IntN(3) == 0 {
+	if failed && rng.IntN(3) == 0 {
 		first := n.start()
 		if first == nil {
-			h.tally("disk full, and the node comes up again")
-			h.pause(ctx, between(rng, 0, 2*time.Second))
+			fi.countOutcome("disk full, restart succeeded")
+			fi.sleep(ctx, randDuration(rng, 0, 2*time.Second))
 			n.kill()
-		} else if h.tally("disk full, and the node does not come up again"); !strings.Contains(first.Error(), noRoom) {
+		} else if fi.countOutcome("disk full, restart failed"); !strings.Contains(first.Error(), noSpace) {
 			err = errors.Join(err, first)
 		}
 	}
-	return errors.Join(err, h.c.freeDisk(i), n.start())
+	return errors.Join(err, fi.c.freeDisk(i), n.start())
 }
 
-// fill makes the disk of a node full, and has the node write until all its groups have failed, which it reports, or it
-// was long enough. The store takes room for its log by some 18 MiB at a time, and writes into that at first, so a
-// client of the node sends long commands to a group.
-func (h *harm) fill(ctx context.Context, n *node, group int, within time.Duration) (said bool, err error) {
-	p, client := n.living(), h.load.client()
+// fill fills a node's disk and makes the node write until all its groups have failed or the timeout expires. It reports
+// whether they failed. The store preallocates its WAL in steps of about 18 MiB, so fill sends large commands to use up
+// that space.
+func (fi *faultInjector) fill(ctx context.Context, n *node, group int, timeout time.Duration) (failed bool, err error) {
+	p, client := n.process(), fi.load.newClientID()
 	if p == nil {
 		return false, nil
 	}
-	h.c.note("the disk of node %d is full", n.index)
-	n.setIll(true)
+	fi.c.logf("the disk of node %d is full", n.index)
+	n.setDegraded(true)
 	number := uint64(0)
-	for deadline := time.Now().Add(within); time.Now().Before(deadline) && h.pause(ctx, time.Millisecond); {
-		if err := h.c.fillDisk(n.index); err != nil { // again, since files are removed as well
+	for deadline := time.Now().Add(timeout); time.Now().Before(deadline) && fi.sleep(ctx, time.Millisecond); {
+		if err := fi.c.fillDisk(n.index); err != nil { // repeated because the store also deletes files
 			return false, err
 		}
 		number++
-		h.load.long(client, p, number, group, 64<<10)
+		fi.load.sendLarge(client, p, number, group, 64<<10)
 		st := n.status()
-		said = st != nil
+		failed = st != nil
 		for _, g := range st {
-			said = said && g.Failed != ""
-			if g.Failed != "" && !strings.Contains(g.Failed, noRoom) {
-				return said, fmt.Errorf("node %d has failed, but not for want of room: %s", n.index, g.Failed)
+			failed = failed && g.Failed != ""
+			if g.Failed != "" && !strings.Contains(g.Failed, noSpace) {
+				return failed, fmt.Errorf("node %d failed for a reason other than a full disk: %s", n.index, g.Failed)
 			}
 		}
-		if said {
+		if failed {
 			break
 		}
 	}
-	return said, nil
+	return failed, nil
 }
 
-// tornTail kills a node, and its last write was cut off.
-func tornTail(h *harm, ctx context.Context, rng *rand.Rand) error {
-	i := h.victim(rng)
-	release, err := h.take(i)
+// tornTail kills a node and simulates an interrupted last write.
+func tornTail(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	i := fi.victim(rng)
+	release, err := fi.reserve(i)
 	if err != nil {
 		return err
 	}
 	defer release()
-	h.c.nodes[i].kill()
-	what, err := h.c.damage(i, tear, rng)
+	fi.c.nodes[i].kill()
+	what, err := fi.c.corrupt(i, corruptTorn, rng)
 	if err != nil {
 		return err
 	}
-	h.c.note("node %d: %s", i, what)
-	h.pause(ctx, between(rng, 0, 2*time.Second))
-	return h.c.nodes[i].start()
+	fi.c.logf("node %d: %s", i, what)
+	fi.sleep(ctx, randDuration(rng, 0, 2*time.Second))
+	return fi.c.nodes[i].start()
 }
 
-// damaged kills a node whose disk then loses what was synced, which no promise survives but that of the other members.
-// So it happens only when all are well, and the node comes back when the others have everything that was acknowledged.
-// The end of the run does not shorten it.
-func damaged(how int) func(h *harm, ctx context.Context, rng *rand.Rand) error {
-	return func(h *harm, ctx context.Context, rng *rand.Rand) error {
+// corruptLog returns a fault that kills a node and corrupts its synced data. Only the other members' copies can make up
+// for that loss. The fault therefore requires a healthy cluster, and restarts the node only after the others have all
+// acknowledged commands. It runs to completion even if the run stops.
+func corruptLog(how int) func(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	return func(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
 		ctx = context.WithoutCancel(ctx)
-		i := h.victim(rng)
-		n := h.c.nodes[i]
+		i := fi.victim(rng)
+		n := fi.c.nodes[i]
 		n.kill()
-		what, err := h.c.damage(i, how, rng)
+		what, err := fi.c.corrupt(i, how, rng)
 		if err != nil {
 			return err
 		}
-		h.c.note("node %d: %s", i, what)
-		return h.startForgetful(ctx, n, damageNames[how])
+		fi.c.logf("node %d: %s", i, what)
+		return fi.startAfterDataLoss(ctx, n, corruptionNames[how])
 	}
 }
 
-// startForgetful starts a node that no longer has all that it acknowledged, once the others have it. If the node
-// notices, it gets an empty disk.
-func (h *harm) startForgetful(ctx context.Context, n *node, what string) error {
-	if err := h.othersAgree(ctx, n.index); err != nil {
+// startAfterDataLoss starts a node that has lost acknowledged data, once the other nodes have caught up. If the node
+// detects the loss, it is restarted with an empty disk.
+func (fi *faultInjector) startAfterDataLoss(ctx context.Context, n *node, what string) error {
+	if err := fi.awaitOthersCaughtUp(ctx, n.index); err != nil {
 		return errors.Join(err, n.start())
 	}
 	err := n.start()
-	outcome := ", not noticed"
+	outcome := ", not detected"
 	if errors.Is(err, errCorrupt) {
-		outcome = ", noticed by the store"
-	} else if err == nil && !h.wholeOrFailed(ctx, n) {
-		outcome, err = ", noticed by a group", errCorrupt
+		outcome = ", detected by the store"
+	} else if err == nil && !fi.awaitHealthyOrCorrupt(ctx, n) {
+		outcome, err = ", detected by a group", errCorrupt
 	}
 	if errors.Is(err, errCorrupt) {
 		n.kill()
-		err = errors.Join(h.c.wipe(n.index), n.start())
+		err = errors.Join(fi.c.wipe(n.index), n.start())
 	}
-	h.tally(what + outcome)
+	fi.countOutcome(what + outcome)
 	if err == nil {
-		h.awaitWhole(ctx)
+		fi.awaitHealthy(ctx)
 	}
 	return err
 }
 
-// wholeOrFailed waits until the cluster is whole, or a group on the node has failed because it lost what it had
-// acknowledged.
-func (h *harm) wholeOrFailed(ctx context.Context, n *node) bool {
-	for deadline := time.Now().Add(wholeWithin); time.Now().Before(deadline); {
+// awaitHealthyOrCorrupt waits until the cluster is healthy or a group on n fails with ErrCorrupt. It returns false in
+// the second case.
+func (fi *faultInjector) awaitHealthyOrCorrupt(ctx context.Context, n *node) bool {
+	for deadline := time.Now().Add(recoveryTimeout); time.Now().Before(deadline); {
 		for _, g := range n.status() {
 			if strings.Contains(g.Failed, logstore.ErrCorrupt.Error()) {
 				return false
 			}
 		}
-		if h.c.whole() == nil || !h.pause(ctx, 100*time.Millisecond) {
+		if fi.c.checkHealthy() == nil || !fi.sleep(ctx, 100*time.Millisecond) {
 			break
 		}
 	}
-	return true // or what is not whole is found out by the next who needs it to be
+	return true // on timeout, the next health check reports the failure
 }
 
-// othersAgree waits until all nodes but one have a leader among them, and what that leader had committed by then.
-func (h *harm) othersAgree(ctx context.Context, but int) error {
-	for deadline := time.Now().Add(wholeWithin); time.Now().Before(deadline) && h.pause(ctx, 100*time.Millisecond); {
-		var least [kinds]uint64
-		for k := range kinds {
-			l := h.c.leader(k)
-			if l < 0 || l == but {
+// awaitOthersCaughtUp waits until each group has a leader other than the excluded node, and all other nodes have
+// reached that leader's commit index.
+func (fi *faultInjector) awaitOthersCaughtUp(ctx context.Context, excluded int) error {
+	for deadline := time.Now().Add(recoveryTimeout); time.Now().Before(deadline) && fi.sleep(ctx, 100*time.Millisecond); {
+		var target [numKinds]uint64
+		for k := range numKinds {
+			l := fi.c.leader(k)
+			if l < 0 || l == excluded {
 				break
 			}
-			if st := h.c.nodes[l].status(); st != nil && st[k].Online && st[k].Leads {
-				least[k] = st[k].Committed + 1
+			if st := fi.c.nodes[l].status(); st != nil && st[k].Online && st[k].IsLeader {
+				target[k] = st[k].Committed + 1
 			}
 		}
-		agree := !slices.Contains(least[:], 0)
+		agree := !slices.Contains(target[:], 0)
 		for wait := 50; agree && wait > 0; wait-- {
 			behind := false
-			for i, n := range h.c.nodes {
-				if i == but {
+			for i, n := range fi.c.nodes {
+				if i == excluded {
 					continue
 				}
 				st := n.status()
-				for k := range least {
-					behind = behind || st == nil || !st[k].Online || st[k].Committed+1 < least[k]
+				for k := range target {
+					behind = behind || st == nil || !st[k].Online || st[k].Committed+1 < target[k]
 				}
 			}
 			if !behind {
 				return nil
 			}
-			h.pause(ctx, 100*time.Millisecond)
+			fi.sleep(ctx, 100*time.Millisecond)
 		}
 	}
-	return fmt.Errorf("the other nodes do not agree without node %d", but)
+	return fmt.Errorf("the nodes other than %d did not catch up", excluded)
 }

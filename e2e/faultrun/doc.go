@@ -1,4 +1,8 @@
-// Package faultrun has no code of its own. Its tests run nodes as processes, each in a network namespace, inject faults,
-// and compare what their clients were told with what the nodes have in the end. See
-// docs/fault-tests.md.
+// Package faultrun contains only tests. They run each node as a process in a separate network namespace, inject faults,
+// and verify the results that clients received against the final state of the nodes. See docs/fault-tests.md.
+//
+// A mix (mix_test.go) names a cluster configuration and a list of faults. During a run, a workload calls the nodes and
+// records a history while a faultInjector applies the faults. The checks in check_test.go and collections_check_test.go
+// then verify the history, and stall_test.go measures availability. node_test.go is the program that each node runs,
+// and process_test.go controls it from the test.
 package faultrun

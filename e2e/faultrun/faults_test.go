@@ -13,42 +13,42 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 )
 
-// split cuts a random part off from the rest, in both directions or in one.
-func split(both bool) func(h *harm, ctx context.Context, rng *rand.Rand) error {
-	return func(h *harm, ctx context.Context, rng *rand.Rand) error {
-		if err := h.cutOff(both, rng); err != nil {
+// partition returns a fault that separates a random set of nodes from the rest, in both directions or in one.
+func partition(both bool) func(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	return func(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+		if err := fi.partition(both, rng); err != nil {
 			return err
 		}
-		return h.untilMended(ctx, aWhile(rng))
+		return fi.healAfter(ctx, faultDuration(rng))
 	}
 }
 
-// longSplit lasts until both sides have forgotten each other.
-func longSplit(h *harm, ctx context.Context, rng *rand.Rand) error {
-	if err := h.cutOff(true, rng); err != nil {
+// longPartition lasts until both sides have purged each other's peer entries.
+func longPartition(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	if err := fi.partition(true, rng); err != nil {
 		return err
 	}
-	return h.untilMended(ctx, h.c.settings.PurgeAfter+between(rng, 3*time.Second, 15*time.Second))
+	return fi.healAfter(ctx, fi.c.settings.PurgeAfter+randDuration(rng, 3*time.Second, 15*time.Second))
 }
 
-func (h *harm) cutOff(both bool, rng *rand.Rand) error {
-	side := h.some(rng, len(h.c.nodes)-1)
+func (fi *faultInjector) partition(both bool, rng *rand.Rand) error {
+	side := fi.randomNodes(rng, len(fi.c.nodes)-1)
 	if rng.IntN(2) == 0 {
-		side = []int{h.victim(rng)}
+		side = []int{fi.victim(rng)}
 	}
-	away := rng.IntN(2) == 0
-	h.c.note("%v against the rest, both ways: %t, outwards: %t", side, both, away)
-	for i := range h.c.nodes {
+	outbound := rng.IntN(2) == 0
+	fi.c.logf("nodes %v partitioned from the rest, both directions: %t, outbound: %t", side, both, outbound)
+	for i := range fi.c.nodes {
 		for _, j := range side {
 			if slices.Contains(side, i) {
 				continue
 			}
 			var err error
-			if both || away {
-				err = errors.Join(err, h.c.net.Cut(j, i))
+			if both || outbound {
+				err = errors.Join(err, fi.c.net.Cut(j, i))
 			}
-			if both || !away {
-				err = errors.Join(err, h.c.net.Cut(i, j))
+			if both || !outbound {
+				err = errors.Join(err, fi.c.net.Cut(i, j))
 			}
 			if err != nil {
 				return err
@@ -58,190 +58,190 @@ func (h *harm) cutOff(both bool, rng *rand.Rand) error {
 	return nil
 }
 
-// partial cuts single pairs, or single directions of them.
-func partial(h *harm, ctx context.Context, rng *rand.Rand) error {
-	for range 1 + rng.IntN(len(h.c.nodes)-1) {
-		p := rng.Perm(len(h.c.nodes))
-		err := h.c.net.Cut(p[0], p[1])
+// partialPartition blocks traffic between random pairs of nodes, in both directions or in one.
+func partialPartition(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	for range 1 + rng.IntN(len(fi.c.nodes)-1) {
+		p := rng.Perm(len(fi.c.nodes))
+		err := fi.c.net.Cut(p[0], p[1])
 		if rng.IntN(3) > 0 {
-			err = errors.Join(err, h.c.net.Cut(p[1], p[0]))
+			err = errors.Join(err, fi.c.net.Cut(p[1], p[0]))
 		}
 		if err != nil {
 			return err
 		}
-		h.c.note("between %d and %d", p[0], p[1])
+		fi.c.logf("traffic blocked between nodes %d and %d", p[0], p[1])
 	}
-	return h.untilMended(ctx, aWhile(rng))
+	return fi.healAfter(ctx, faultDuration(rng))
 }
 
-func unplug(h *harm, ctx context.Context, rng *rand.Rand) error {
-	i := h.victim(rng)
-	h.c.note("node %d", i)
-	if err := h.c.net.Unplug(i); err != nil {
+func unplug(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	i := fi.victim(rng)
+	fi.c.logf("node %d is unplugged", i)
+	if err := fi.c.net.Unplug(i); err != nil {
 		return err
 	}
-	return h.untilMended(ctx, aWhile(rng))
+	return fi.healAfter(ctx, faultDuration(rng))
 }
 
-// slowLinks gives one or more nodes links of 1 to 10 Mbit/s with 25 to 100 ms in each direction, and the groups more
-// to do than these can carry. Such nodes still count as connected.
-func slowLinks(h *harm, ctx context.Context, rng *rand.Rand) error {
-	for _, i := range h.some(rng, len(h.c.nodes)) {
-		rate, delay := 1e6+9e6*rng.Float64(), between(rng, 25*time.Millisecond, 100*time.Millisecond)
-		h.c.note("the link of node %d has %.1f Mbit/s and %v", i, rate/1e6, delay)
-		if err := h.c.net.Slow(i, rate, delay); errors.Is(err, netlab.ErrNoTun) {
-			h.c.note("%v", err)
-			return errNotNow
+// slowLinks limits the links of one or more nodes to 1 to 10 Mbit/s, with a delay of 25 to 100 ms in each direction,
+// and then saturates them. Stall detection still counts these nodes as connected.
+func slowLinks(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	for _, i := range fi.randomNodes(rng, len(fi.c.nodes)) {
+		rate, delay := 1e6+9e6*rng.Float64(), randDuration(rng, 25*time.Millisecond, 100*time.Millisecond)
+		fi.c.logf("the link of node %d has %.1f Mbit/s and %v", i, rate/1e6, delay)
+		if err := fi.c.net.Slow(i, rate, delay); errors.Is(err, netlab.ErrNoTun) {
+			fi.c.logf("%v", err)
+			return errSkipped
 		} else if err != nil {
 			return err
 		}
 	}
-	wait, cancel := context.WithTimeout(ctx, 2*aWhile(rng))
+	wait, cancel := context.WithTimeout(ctx, 2*faultDuration(rng))
 	defer cancel()
-	h.flood(wait, h.c.nodes[rng.IntN(len(h.c.nodes))], 16<<10) // more than the links can carry
+	fi.flood(wait, fi.c.nodes[rng.IntN(len(fi.c.nodes))], 16<<10) // more than the links can carry
 	<-wait.Done()
-	return h.untilMended(ctx, 0)
+	return fi.healAfter(ctx, 0)
 }
 
-// untilMended waits and makes the network whole again.
-func (h *harm) untilMended(ctx context.Context, d time.Duration) error {
-	h.c.look()
-	defer h.c.look()
-	h.pause(ctx, d)
-	h.c.note("mended")
-	return h.c.net.Mend()
+// healAfter waits for d and then removes all network faults.
+func (fi *faultInjector) healAfter(ctx context.Context, d time.Duration) error {
+	fi.c.recordTopology()
+	defer fi.c.recordTopology()
+	fi.sleep(ctx, d)
+	fi.c.logf("healed")
+	return fi.c.net.Mend()
 }
 
-// killed kills nodes and starts them again.
-func (h *harm) killed(ctx context.Context, rng *rand.Rand, nodes ...int) error {
-	release, err := h.take(nodes...)
+// killAndRestart kills the given nodes and restarts them after a random delay.
+func (fi *faultInjector) killAndRestart(ctx context.Context, rng *rand.Rand, nodes ...int) error {
+	release, err := fi.reserve(nodes...)
 	if err != nil {
 		return err
 	}
 	defer release()
 	var wg sync.WaitGroup
 	for _, i := range nodes {
-		wg.Go(h.c.nodes[i].kill)
+		wg.Go(fi.c.nodes[i].kill)
 	}
 	wg.Wait()
-	h.pause(ctx, between(rng, 0, 3*time.Second))
+	fi.sleep(ctx, randDuration(rng, 0, 3*time.Second))
 	errs := make([]error, len(nodes))
 	for k, i := range nodes {
-		wg.Go(func() { errs[k] = h.c.nodes[i].start() })
+		wg.Go(func() { errs[k] = fi.c.nodes[i].start() })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
 }
 
-func killOne(h *harm, ctx context.Context, rng *rand.Rand) error {
-	return h.killed(ctx, rng, h.victim(rng))
+func killOne(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	return fi.killAndRestart(ctx, rng, fi.victim(rng))
 }
 
-func killMany(h *harm, ctx context.Context, rng *rand.Rand) error {
-	return h.killed(ctx, rng, h.some(rng, len(h.c.nodes))...)
+func killMany(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	return fi.killAndRestart(ctx, rng, fi.randomNodes(rng, len(fi.c.nodes))...)
 }
 
-func killAll(h *harm, ctx context.Context, rng *rand.Rand) error {
-	return h.killed(ctx, rng, rng.Perm(len(h.c.nodes))...)
+func killAll(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	return fi.killAndRestart(ctx, rng, rng.Perm(len(fi.c.nodes))...)
 }
 
-// killMinority kills as many as volatile members can stand. Nothing more may be killed until the members are whole
-// again, which is what being alone sees to; networks may fail again at once.
-func killMinority(h *harm, ctx context.Context, rng *rand.Rand) error {
-	nodes := []int{h.victim(rng)}
+// killMinority kills at most a minority, which is the most that a volatile group tolerates. No other node may be killed
+// until the cluster is healthy again, so the fault must set needsHealthy. Network faults may continue.
+func killMinority(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	nodes := []int{fi.victim(rng)}
 	if rng.IntN(3) == 0 {
-		nodes = h.some(rng, (len(h.c.nodes)-1)/2)
+		nodes = fi.randomNodes(rng, (len(fi.c.nodes)-1)/2)
 	}
-	return h.killed(ctx, rng, nodes...)
+	return fi.killAndRestart(ctx, rng, nodes...)
 }
 
-// restart closes a node in order and opens it again.
-func restart(h *harm, ctx context.Context, rng *rand.Rand) error {
-	i := h.victim(rng)
-	release, err := h.take(i)
+// restart shuts a node down gracefully and starts it again.
+func restart(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	i := fi.victim(rng)
+	release, err := fi.reserve(i)
 	if err != nil {
 		return err
 	}
 	defer release()
-	if err := h.c.nodes[i].shut(); err != nil {
+	if err := fi.c.nodes[i].shutdown(); err != nil {
 		return err
 	}
-	h.pause(ctx, between(rng, 0, 2*time.Second))
-	return h.c.nodes[i].start()
+	fi.sleep(ctx, randDuration(rng, 0, 2*time.Second))
+	return fi.c.nodes[i].start()
 }
 
-// halt stops nodes and lets them go on.
-func halt(h *harm, ctx context.Context, rng *rand.Rand) error {
-	nodes := []int{h.victim(rng)}
+// suspendNodes sends SIGSTOP to nodes, and SIGCONT after a random delay.
+func suspendNodes(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	nodes := []int{fi.victim(rng)}
 	if rng.IntN(4) == 0 {
-		nodes = h.some(rng, len(h.c.nodes))
+		nodes = fi.randomNodes(rng, len(fi.c.nodes))
 	}
-	release, err := h.take(nodes...)
+	release, err := fi.reserve(nodes...)
 	if err != nil {
 		return err
 	}
 	defer release()
 	for _, i := range nodes {
-		h.c.nodes[i].stop()
+		fi.c.nodes[i].suspend()
 	}
-	h.pause(ctx, aWhile(rng))
+	fi.sleep(ctx, faultDuration(rng))
 	for _, i := range nodes {
-		h.c.nodes[i].resume()
+		fi.c.nodes[i].resume()
 	}
 	return nil
 }
 
-// churn has leadership change hands a few times.
-func churn(h *harm, ctx context.Context, rng *rand.Rand) error {
+// transferLeadership requests several leadership transfers.
+func transferLeadership(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
 	for range 3 + rng.IntN(8) {
-		if p := h.c.nodes[rng.IntN(len(h.c.nodes))].living(); p != nil {
+		if p := fi.c.nodes[rng.IntN(len(fi.c.nodes))].process(); p != nil {
 			short, cancel := context.WithTimeout(ctx, 4*time.Second)
-			q := request{Ask: "transfer", Group: rng.IntN(kinds), To: h.c.peer(rng.IntN(len(h.c.nodes))), Within: 3 * time.Second}
-			p.ask(short, q) // it may be refused
+			q := request{Kind: "transfer", Group: rng.IntN(numKinds), To: fi.c.peer(rng.IntN(len(fi.c.nodes))), Timeout: 3 * time.Second}
+			p.send(short, q) // the transfer may be rejected
 			cancel()
 		}
-		if !h.pause(ctx, between(rng, 0, 300*time.Millisecond)) {
+		if !fi.sleep(ctx, randDuration(rng, 0, 300*time.Millisecond)) {
 			break
 		}
 	}
 	return nil
 }
 
-// step steps the wall clock of a node, once or several times, and back.
-func step(h *harm, ctx context.Context, rng *rand.Rand) error {
-	i := rng.IntN(len(h.c.nodes))
-	release, err := h.take(i)
+// jumpClock steps a node's wall clock up to three times and then resets it.
+func jumpClock(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	i := rng.IntN(len(fi.c.nodes))
+	release, err := fi.reserve(i)
 	if err != nil {
 		return err
 	}
 	defer release()
 	for range 1 + rng.IntN(3) {
-		by := between(rng, -25*time.Second, 25*time.Second)
+		by := randDuration(rng, -25*time.Second, 25*time.Second)
 		if rng.IntN(5) == 0 {
-			by = between(rng, -time.Hour, time.Hour)
+			by = randDuration(rng, -time.Hour, time.Hour)
 		}
-		if err := h.c.nodes[i].stepClock(by); errors.Is(err, errNoClock) {
-			h.c.note("%v", err)
-			return errNotNow
+		if err := fi.c.nodes[i].stepClock(by); errors.Is(err, errClockUnsupported) {
+			fi.c.logf("%v", err)
+			return errSkipped
 		} else if err != nil {
 			return err
 		}
-		if !h.pause(ctx, between(rng, 0, 6*time.Second)) {
+		if !fi.sleep(ctx, randDuration(rng, 0, 6*time.Second)) {
 			break
 		}
 	}
-	return h.c.nodes[i].stepClock(0)
+	return fi.c.nodes[i].stepClock(0)
 }
 
-// stepClock sets by how much the wall clock of a node is off.
+// stepClock sets the offset of the node's wall clock.
 func (n *node) stepClock(by time.Duration) error {
-	p := n.living()
+	p := n.process()
 	if p == nil {
 		return nil
 	}
-	n.stop()
+	n.suspend()
 	defer n.resume()
-	n.c.note("the clock of node %d is off by %v", n.index, by.Round(time.Second))
+	n.c.logf("the clock of node %d is off by %v", n.index, by.Round(time.Second))
 	if err := awaitStopped(p.Pid()); err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 )
 
-// nodeEnv makes the test binary the process of a node.
+// nodeEnv is the environment variable that makes the test binary run as a node. It holds a nodeSpec in JSON.
 const nodeEnv = "MOSAIK_FAULTRUN_NODE"
 
 func TestMain(m *testing.M) {

@@ -20,30 +20,30 @@ import (
 )
 
 var (
-	runFor   = flag.Duration("faultrun.for", 0, "how long each mix of faults lasts; zero: 6 s in the default tier, else 30 s")
-	runMix   = flag.String("faultrun.mix", "", "only the mixes whose names begin with this; empty: the first, or all in the long tier")
-	runPause = flag.Duration("faultrun.pause", 15*time.Second, "longest time in which a group may acknowledge no command while a majority is well and connected")
-	runFault = flag.String("faultrun.fault", "", "only the faults whose names begin with this")
-	runSeed  = flag.Uint64("faultrun.seed", 0, "of what happens; zero: a random one")
+	runFor   = flag.Duration("faultrun.for", 0, "duration of each mix (default 6 s in the default tier, otherwise 30 s)")
+	runMix   = flag.String("faultrun.mix", "", "name prefix of the mixes to run (default: the first mix, or all mixes in the long tier)")
+	maxStall = flag.Duration("faultrun.pause", 15*time.Second, "longest time a group may acknowledge no command while a quorum is healthy and connected")
+	runFault = flag.String("faultrun.fault", "", "name prefix of the faults to inject")
+	runSeed  = flag.Uint64("faultrun.seed", 0, "seed for faults and clients (default random)")
 )
 
-// mix is a kind of run.
+// mix is a cluster configuration together with the faults to inject.
 type mix struct {
 	name     string
 	nodes    int
 	durable  bool
 	settings settings
-	rest     time.Duration // longest pause between faults
-	one      bool          // fault of processes at a time, so that a majority is well as long as the network is
+	maxDelay time.Duration // maximum delay between two faults
+	serial   bool          // one process fault at a time, so that only network faults can cause quorum loss
 	faults   []*fault
 }
 
 var (
 	netFaults = []*fault{
-		{name: "split", network: true, do: split(true)},
-		{name: "split, one way", network: true, do: split(false)},
-		{name: "partial split", network: true, do: partial},
-		{name: "wire unplugged", network: true, do: unplug},
+		{name: "split", network: true, do: partition(true)},
+		{name: "split, one way", network: true, do: partition(false)},
+		{name: "partial split", network: true, do: partialPartition},
+		{name: "cable unplugged", network: true, do: unplug},
 	}
 	killFaults = []*fault{
 		{name: "SIGKILL", do: killOne},
@@ -51,97 +51,97 @@ var (
 		{name: "SIGKILL of all", do: killAll},
 	}
 	volatileKills = []*fault{
-		{name: "SIGKILL", whole: true, do: killMinority},
-		{name: "restart", whole: true, do: restart},
+		{name: "SIGKILL", needsHealthy: true, do: killMinority},
+		{name: "restart", needsHealthy: true, do: restart},
 	}
-	haltFault    = &fault{name: "SIGSTOP", do: halt}
-	churnFault   = &fault{name: "leadership moved about", do: churn}
-	clockFault   = &fault{name: "clock stepped", do: step}
-	restartFault = &fault{name: "restart", do: restart}
-	diskFaults   = []*fault{
-		{name: "disk full", wrapped: true, do: diskFull},
+	suspendFault  = &fault{name: "SIGSTOP", do: suspendNodes}
+	transferFault = &fault{name: "leadership transfers", do: transferLeadership}
+	clockFault    = &fault{name: "clock stepped", do: jumpClock}
+	restartFault  = &fault{name: "restart", do: restart}
+	diskFaults    = []*fault{
+		{name: "disk full", needsNamespaces: true, do: diskFull},
 		{name: "torn tail", do: tornTail},
-		{name: "cut tail", alone: true, do: damaged(cut)},
-		{name: "flipped byte", alone: true, do: damaged(flip)},
+		{name: "truncated tail", exclusive: true, do: corruptLog(corruptTruncated)},
+		{name: "flipped byte", exclusive: true, do: corruptLog(corruptFlipped)},
 	}
 	syncFaults = []*fault{
-		{name: "disk hangs", do: badSyncs(true)},
-		{name: "disk slow", do: badSyncs(false)},
+		{name: "disk hangs", do: syncFault(true)},
+		{name: "disk slow", do: syncFault(false)},
 	}
-	longSplitFault = &fault{name: "split, longer than PurgeAfter", network: true, do: longSplit}
-	slowLinkFault  = &fault{name: "slow links", network: true, do: slowLinks}
-	machineFaults  = []*fault{
+	longPartitionFault = &fault{name: "split, longer than PurgeAfter", network: true, do: longPartition}
+	slowLinkFault      = &fault{name: "slow links", network: true, do: slowLinks}
+	hostFaults         = []*fault{
 		{name: "started with a wrong clock", do: wrongClock},
-		{name: "machine replaced", wrapped: true, whole: true, do: replace},
-		{name: "machine cloned", wrapped: true, alone: true, do: clone},
-		{name: "old copy of the store", alone: true, do: oldCopy},
+		{name: "host replaced", needsNamespaces: true, needsHealthy: true, do: replaceHost},
+		{name: "host cloned", needsNamespaces: true, exclusive: true, do: cloneHost},
+		{name: "old copy of the store", exclusive: true, do: rollBackDisk},
 	}
 )
 
-var restoreFault = &fault{name: "restored from backups", alone: true, do: restoreAll}
+var restoreFault = &fault{name: "restored from backups", exclusive: true, do: restoreAll}
 
 func join(lists ...[]*fault) []*fault { return slices.Concat(lists...) }
 
 var mixes = []mix{
 	{
-		name: "durable-5", nodes: 5, durable: true, rest: 3 * time.Second,
-		settings: settings{Expect: 5, Images: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second},
-		faults:   join(netFaults, killFaults, diskFaults, []*fault{haltFault, churnFault, clockFault, restartFault}),
+		name: "durable-5", nodes: 5, durable: true, maxDelay: 3 * time.Second,
+		settings: settings{Expect: 5, Snapshots: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second},
+		faults:   join(netFaults, killFaults, diskFaults, []*fault{suspendFault, transferFault, clockFault, restartFault}),
 	},
 	{
-		name: "volatile-5", nodes: 5, rest: 2 * time.Second,
-		settings: settings{Expect: 5, Images: true, Patience: 4 * time.Second},
-		faults:   join(netFaults[2:3], volatileKills, volatileKills, []*fault{churnFault, haltFault}),
+		name: "volatile-5", nodes: 5, maxDelay: 2 * time.Second,
+		settings: settings{Expect: 5, Snapshots: true, Patience: 4 * time.Second},
+		faults:   join(netFaults[2:3], volatileKills, volatileKills, []*fault{transferFault, suspendFault}),
 	},
 	{
-		name: "available-3", nodes: 3, rest: 4 * time.Second,
+		name: "available-3", nodes: 3, maxDelay: 4 * time.Second,
 		settings: settings{Expect: 3, Available: 3 * time.Second, Surface: true, Patience: 4 * time.Second},
-		faults:   join(netFaults, netFaults, []*fault{haltFault}),
+		faults:   join(netFaults, netFaults, []*fault{suspendFault}),
 	},
 	{
-		name: "collections-5", nodes: 5, durable: true, rest: 3 * time.Second,
-		settings: settings{Expect: 5, Images: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, Collections: true},
-		faults:   join(netFaults, killFaults, []*fault{haltFault, haltFault, restartFault}),
+		name: "collections-5", nodes: 5, durable: true, maxDelay: 3 * time.Second,
+		settings: settings{Expect: 5, Snapshots: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, Collections: true},
+		faults:   join(netFaults, killFaults, []*fault{suspendFault, suspendFault, restartFault}),
 	},
 	{
-		name: "service-5", nodes: 5, durable: true, rest: 3 * time.Second,
-		settings: settings{Expect: 5, Images: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, Collections: true, Chains: true},
-		faults:   join(netFaults, killFaults, []*fault{haltFault, restartFault, restoreFault}),
+		name: "service-5", nodes: 5, durable: true, maxDelay: 3 * time.Second,
+		settings: settings{Expect: 5, Snapshots: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, Collections: true, Chains: true},
+		faults:   join(netFaults, killFaults, []*fault{suspendFault, restartFault, restoreFault}),
 	},
 	{
-		name: "collections-volatile-5", nodes: 5, rest: 2 * time.Second,
-		settings: settings{Expect: 5, Images: true, Patience: 4 * time.Second, Collections: true},
-		faults:   join(netFaults[2:3], volatileKills, []*fault{haltFault, haltFault, clockFault}),
+		name: "collections-volatile-5", nodes: 5, maxDelay: 2 * time.Second,
+		settings: settings{Expect: 5, Snapshots: true, Patience: 4 * time.Second, Collections: true},
+		faults:   join(netFaults[2:3], volatileKills, []*fault{suspendFault, suspendFault, clockFault}),
 	},
 	{
-		name: "available-durable-5", nodes: 5, durable: true, rest: 4 * time.Second,
+		name: "available-durable-5", nodes: 5, durable: true, maxDelay: 4 * time.Second,
 		settings: settings{Expect: 5, Available: 3 * time.Second, Patience: 4 * time.Second},
-		faults:   join(netFaults, netFaults, killFaults, []*fault{haltFault, restartFault}),
+		faults:   join(netFaults, netFaults, killFaults, []*fault{suspendFault, restartFault}),
 	},
 	{
-		name: "durable-3", nodes: 3, durable: true, rest: 3 * time.Second,
+		name: "durable-3", nodes: 3, durable: true, maxDelay: 3 * time.Second,
 		settings: settings{Expect: 3, Patience: 4 * time.Second},
-		faults:   join(killFaults, diskFaults, []*fault{restartFault, haltFault}),
+		faults:   join(killFaults, diskFaults, []*fault{restartFault, suspendFault}),
 	},
 	{
-		name: "volatile-3", nodes: 3, rest: 3 * time.Second,
+		name: "volatile-3", nodes: 3, maxDelay: 3 * time.Second,
 		settings: settings{Expect: 3, Patience: 4 * time.Second},
-		faults:   join(netFaults, []*fault{churnFault, clockFault, haltFault}),
+		faults:   join(netFaults, []*fault{transferFault, clockFault, suspendFault}),
 	},
 	{
-		name: "leases-5", nodes: 5, durable: true, rest: 2 * time.Second,
-		settings: settings{Expect: 5, Leases: 100 * time.Millisecond, Images: true, Patience: 4 * time.Second},
-		faults:   join(netFaults, killFaults, []*fault{churnFault, churnFault, haltFault, restartFault, clockFault}),
+		name: "leases-5", nodes: 5, durable: true, maxDelay: 2 * time.Second,
+		settings: settings{Expect: 5, Leases: 100 * time.Millisecond, Snapshots: true, Patience: 4 * time.Second},
+		faults:   join(netFaults, killFaults, []*fault{transferFault, transferFault, suspendFault, restartFault, clockFault}),
 	},
 	{
-		name: "fleet-5", nodes: 5, durable: true, rest: 3 * time.Second,
-		settings: settings{Expect: 5, Images: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, PurgeAfter: 20 * time.Second},
-		faults:   join(syncFaults, machineFaults, killFaults[:2], []*fault{longSplitFault, slowLinkFault, restartFault}),
+		name: "fleet-5", nodes: 5, durable: true, maxDelay: 3 * time.Second,
+		settings: settings{Expect: 5, Snapshots: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, PurgeAfter: 20 * time.Second},
+		faults:   join(syncFaults, hostFaults, killFaults[:2], []*fault{longPartitionFault, slowLinkFault, restartFault}),
 	},
 	{
-		name: "fleet-3", nodes: 3, durable: true, one: true, rest: 3 * time.Second,
-		settings: settings{Expect: 3, Images: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, PurgeAfter: 20 * time.Second},
-		faults:   join(syncFaults, machineFaults, []*fault{longSplitFault, slowLinkFault}),
+		name: "fleet-3", nodes: 3, durable: true, serial: true, maxDelay: 3 * time.Second,
+		settings: settings{Expect: 3, Snapshots: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, PurgeAfter: 20 * time.Second},
+		faults:   join(syncFaults, hostFaults, []*fault{longPartitionFault, slowLinkFault}),
 	},
 }
 
@@ -156,11 +156,11 @@ func TestMixes(t *testing.T) {
 		chosen = slices.DeleteFunc(slices.Clone(mixes), func(m mix) bool { return !strings.HasPrefix(m.name, *runMix) })
 	}
 	if len(chosen) == 0 {
-		t.Fatalf("there is no mix %q", *runMix)
+		t.Fatalf("no mix matches %q", *runMix)
 	}
 	for _, m := range chosen {
 		t.Run(m.name, func(t *testing.T) {
-			if *runFor == 0 { // a long run has the machine to itself
+			if *runFor == 0 { // runs with an explicit duration do not share the host
 				t.Parallel()
 			}
 			seed := *runSeed
@@ -173,98 +173,98 @@ func TestMixes(t *testing.T) {
 	}
 }
 
-// run is one run.
+// run runs the mix once and checks the results.
 func (m *mix) run(t *testing.T, length time.Duration, seed uint64) {
 	c := newCluster(t, m.nodes, m.durable, m.settings)
 	c.startAll()
-	h := &harm{c: c, load: startClients(c, time.Duration(m.nodes*len(c.names))*time.Second/400, seed), rest: m.rest, one: m.one, count: make(map[string]int)}
+	fi := &faultInjector{c: c, load: startClients(c, time.Duration(m.nodes*len(c.names))*time.Second/400, seed), maxDelay: m.maxDelay, serial: m.serial, count: make(map[string]int)}
 	for _, f := range m.faults {
-		if (netlab.Private() || !f.wrapped) && strings.HasPrefix(f.name, *runFault) {
-			h.kinds = append(h.kinds, f)
+		if (netlab.Private() || !f.needsNamespaces) && strings.HasPrefix(f.name, *runFault) {
+			fi.faults = append(fi.faults, f)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), length)
 	defer cancel()
-	h.run(ctx, seed)
-	c.note("the faults are over")
-	h.awaitWhole(t.Context())
-	if err := h.load.finish(); err != nil {
-		h.errs = append(h.errs, err)
+	fi.run(ctx, seed)
+	c.logf("all faults have stopped")
+	fi.awaitHealthy(t.Context())
+	if err := fi.load.finish(); err != nil {
+		fi.errs = append(fi.errs, err)
 	}
-	v := new(verdict)
-	final, err := c.books()
+	v := new(checkResult)
+	final, err := c.finalStates()
 	if err != nil {
-		h.errs = append(h.errs, err)
+		fi.errs = append(fi.errs, err)
 	} else if m.settings.Collections {
-		v = c.checkCollections(h.load.history, final)
+		v = c.checkCollections(fi.load.history, final)
 		if err := c.countDiverged(); err != nil {
 			t.Error(err)
 		}
 		for i, n := range c.nodes {
-			if r, err := n.living().ask(t.Context(), request{Ask: "followed", Within: limit}); err != nil || r.Err != "" {
+			if r, err := n.process().send(t.Context(), request{Kind: "mirror", Timeout: testTimeout}); err != nil || r.Err != "" {
 				t.Errorf("node %d: %s %v", i, r.Err, err)
 			}
 		}
 	} else {
-		v = c.check(h.load.history, final, m.settings.Available > 0)
+		v = c.check(fi.load.history, final, m.settings.Available > 0)
 	}
-	for _, text := range v.report(t, c, h) {
+	for _, text := range v.report(t, c, fi) {
 		t.Error(text)
 	}
-	for _, err := range h.errs {
+	for _, err := range fi.errs {
 		t.Error(err)
 	}
-	if err := c.save(h.load.history, final); err != nil {
+	if err := c.saveHistory(fi.load.history, final); err != nil {
 		t.Error(err)
 	}
 	if t.Failed() {
-		t.Logf("seed %d; histories and what happened when are in %s, which only -artifacts keeps", seed, c.out)
+		t.Logf("seed %d; the history and the timeline are in %s (use -artifacts to keep them)", seed, c.artifactDir)
 	}
 }
 
-// report logs what was done and returns what is wrong.
-func (v *verdict) report(t *testing.T, c *cluster, h *harm) []string {
+// report logs a summary of the run and returns all violations.
+func (v *checkResult) report(t *testing.T, c *cluster, fi *faultInjector) []string {
 	var b strings.Builder
 	var commands, reads, slowest = map[string]int{}, map[string]int{}, time.Duration(0)
-	for _, o := range h.load.history {
-		if o.read() {
+	for _, o := range fi.load.history {
+		if o.isRead() {
 			reads[o.Outcome]++
 		} else {
 			commands[o.Outcome]++
 		}
-		if o.Outcome == yes {
-			slowest = max(slowest, o.End-o.Begin)
+		if o.Outcome == outcomeOK {
+			slowest = max(slowest, o.End-o.Start)
 		}
 	}
-	took := time.Since(c.began)
-	fmt.Fprintf(&b, "%v: %d calls, %.0f/s; commands: %d acknowledged, %d without effect, %d unknown; strong reads: %d answered, %d not; slowest answer %v\n",
-		took.Round(time.Second), len(h.load.history), float64(len(h.load.history))/took.Seconds(),
-		commands[yes], commands[no], commands[unknown], reads[yes], reads[no]+reads[unknown], slowest.Round(time.Millisecond))
-	for _, name := range slices.Sorted(maps.Keys(h.count)) {
-		fmt.Fprintf(&b, "  %4d %s\n", h.count[name], name)
+	took := time.Since(c.startTime)
+	fmt.Fprintf(&b, "%v: %d calls, %.0f/s; commands: %d acknowledged, %d not applied, %d unknown; strong reads: %d succeeded, %d failed; slowest call %v\n",
+		took.Round(time.Second), len(fi.load.history), float64(len(fi.load.history))/took.Seconds(),
+		commands[outcomeOK], commands[outcomeNotApplied], commands[outcomeUnknown], reads[outcomeOK], reads[outcomeNotApplied]+reads[outcomeUnknown], slowest.Round(time.Millisecond))
+	for _, name := range slices.Sorted(maps.Keys(fi.count)) {
+		fmt.Fprintf(&b, "  %4d %s\n", fi.count[name], name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.events)) {
-		fmt.Fprintf(&b, "  %4d times told: %s\n", c.events[name], name)
+		fmt.Fprintf(&b, "  %4d events: %s\n", c.events[name], name)
 	}
-	fmt.Fprintf(&b, "%d histories checked by porcupine; commands lost %d, doubled %d, never sent %d, without effect and there %d, out of order %d, wrongly answered %d; "+
-		"acknowledged and told as diverged %d", v.histories, v.lost, v.doubled, v.invented, v.risen, v.misplaced, v.wrong, v.reported)
-	for k, p := range h.load.pauses() {
-		fmt.Fprintf(&b, "\nlongest pause of the %s: %v", c.names[k], p)
-		if p.length > *runPause {
-			v.violate(nil, "%s: no command was acknowledged for %v, although a majority was well and connected", c.names[k], p)
+	fmt.Fprintf(&b, "%d histories checked by porcupine; commands lost %d, duplicated %d, never sent %d, rejected but applied %d, out of order %d, wrong result %d; "+
+		"acknowledged but reported as diverged %d", v.histories, v.lost, v.duplicated, v.neverSent, v.rejectedButApplied, v.outOfOrder, v.wrongResult, v.reported)
+	for k, p := range fi.load.longestStalls() {
+		fmt.Fprintf(&b, "\nlongest stall of group %s: %v", c.names[k], p)
+		if p.length > *maxStall {
+			v.violate(nil, "%s: no command was acknowledged for %v, although a quorum was healthy and connected", c.names[k], p)
 		}
 	}
 	t.Log(b.String())
-	for _, what := range []string{orphaned, repeated} {
+	for _, what := range []string{eventNotCanceled, eventRanTwice} {
 		if n := c.events[what]; n > 0 {
 			v.violate(nil, "%d times %s", n, what)
 		}
 	}
 	if n := c.events[groups.StateDiverged.String()]; n > 0 {
-		v.violate(nil, "%d times a member wrote its state as other bytes than the group had agreed on", n)
+		v.violate(nil, "%d times a member wrote a snapshot that differs from the group's", n)
 	}
-	if commands[yes] == 0 || reads[yes] == 0 {
-		v.violate(nil, "no command or no read was answered")
+	if commands[outcomeOK] == 0 || reads[outcomeOK] == 0 {
+		v.violate(nil, "no command or no read succeeded")
 	}
 	return v.violations
 }

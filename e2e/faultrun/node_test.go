@@ -21,125 +21,125 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
-// This file is what runs in the process of a node: requests come in as lines of JSON, and are answered as soon as they
-// are done.
+// This file is the program of a node's process. It reads requests as JSON lines from stdin, handles them concurrently,
+// and writes each reply to stdout when it is ready.
 
-// spec says to a process which node it is.
-type spec struct {
-	Network  string
-	Seed     string   // of its identity
-	Store    string   // directory; empty: in memory
-	Listen   string   // empty: loopback, and peers are found in the registry
-	Peers    []string // that it is told of
-	Settings settings
-	Follow   string // file of the follower of the map; empty: there is none
+// nodeSpec configures the process of a node.
+type nodeSpec struct {
+	Network    string
+	Seed       string   // seed of the node's identity
+	Store      string   // store directory; empty for a volatile node
+	Listen     string   // listen address; if empty, the node uses loopback and the local registry
+	Peers      []string // addresses of the initial peers
+	Settings   settings
+	MirrorFile string // state file of the map's mirror; empty disables the mirror
 }
 
-// Entries that groups with images keep of their logs.
-const keptLeast, keptMost = 200, 2000
+// Log retention of groups with snapshots, in entries.
+const minLogEntries, maxLogEntries = 200, 2000
 
-// settings are those of the groups.
+// settings configures the groups of a cluster.
 type settings struct {
-	Images             bool          // the counter and the map write out their state, and their logs are cut early
+	Snapshots          bool          // the counter and the map take snapshots and compact their logs early
 	Available          time.Duration // AvailabilityFirst
-	Surface            bool          // the counter's merges do not propose again
-	RemoveAfter        time.Duration // zero: the default
-	RemoveDurableAfter time.Duration // likewise
-	Patience           time.Duration // likewise
+	Surface            bool          // the counter uses MergeSurface, so merges do not reapply its commands
+	RemoveAfter        time.Duration // zero selects the default
+	RemoveDurableAfter time.Duration // zero selects the default
+	Patience           time.Duration // zero selects the default
 	Expect             int           // ExpectMembers
-	Leases             time.Duration // WithLeaseReads; zero: without
-	Collections        bool          // instead of the three machines
-	Chains             bool          // chains of functions, too
-	PurgeAfter         time.Duration // of discovery, zero: the default. If it is set nodes are told of one other only, once
+	Leases             time.Duration // WithLeaseReads; zero disables lease reads
+	Collections        bool          // run collections instead of the three state machines
+	Chains             bool          // also run call chains
+	PurgeAfter         time.Duration // discovery's PurgeAfter; if set, each node is introduced to only one peer, once
 }
 
-// request is a line to a process.
+// request is one line of input to a node's process.
 type request struct {
-	N       uint64
-	Ask     string // do, read, all, status, transfer, disk, backup, followed, chain, close
-	Group   int
-	Command command       `json:",omitzero"`
-	Key     uint32        `json:",omitempty"`
-	Pad     int           `json:",omitempty"` // bytes that make the command long
-	Within  time.Duration `json:",omitempty"`
-	To      mosaik.PeerID `json:",omitzero"`
-	Sync    time.Duration `json:",omitempty"` // how long syncs take from now on, see badDisk
-	Path    string        `json:",omitempty"` // where a backup goes
-	Pause   time.Duration `json:",omitempty"` // after which the caller of a chain gives up
+	N           uint64
+	Kind        string // do, read, all, status, transfer, disk, backup, mirror, chain or close
+	Group       int
+	Command     command       `json:",omitzero"`
+	Key         uint32        `json:",omitempty"`
+	Pad         int           `json:",omitempty"` // bytes of padding for the command
+	Timeout     time.Duration `json:",omitempty"`
+	To          mosaik.PeerID `json:",omitzero"`
+	SyncDelay   time.Duration `json:",omitempty"` // new sync delay; see faultyDisk
+	Path        string        `json:",omitempty"` // backup directory
+	CancelAfter time.Duration `json:",omitempty"` // when the caller of a chain cancels
 }
 
 // Outcomes of requests.
 const (
-	yes     = "yes"
-	no      = "no"      // no effect, now or later
-	unknown = "unknown" // perhaps
+	outcomeOK         = "yes"
+	outcomeNotApplied = "no"      // the request had no effect and never will
+	outcomeUnknown    = "unknown" // the request may have had an effect
 )
 
-// reply is a line from a process: the answer to request N, or, if N is zero, news.
+// reply is one line of output from a node's process. It is the response to request N, or a notification if N is zero.
 type reply struct {
-	N       uint64        `json:",omitempty"`
-	Outcome string        `json:",omitempty"`
-	Err     string        `json:",omitempty"`
-	Answer  answer        `json:",omitzero"`
-	Index   groups.Index  `json:",omitempty"`
-	Status  []groupStatus `json:",omitempty"`
-	Clock   time.Time     `json:",omitzero"`  // with the status: what time it is there
-	Began   time.Time     `json:",omitzero"`  // likewise: and when the process began
-	Peers   int           `json:",omitempty"` // likewise: how many peers it knows
-	Twin    bool          `json:",omitempty"` // likewise: another node uses this one's identity
+	N         uint64        `json:",omitempty"`
+	Outcome   string        `json:",omitempty"`
+	Err       string        `json:",omitempty"`
+	Response  response      `json:",omitzero"`
+	Index     groups.Index  `json:",omitempty"`
+	Status    []groupStatus `json:",omitempty"`
+	Clock     time.Time     `json:",omitzero"`  // status: the node's wall clock
+	Started   time.Time     `json:",omitzero"`  // status: the wall clock when the process started
+	Peers     int           `json:",omitempty"` // status: the number of known peers
+	Duplicate bool          `json:",omitempty"` // status: another node uses this node's identity
 
-	Up       bool          `json:",omitempty"` // the node is open
+	Up       bool          `json:",omitempty"` // the node has started
 	ID       mosaik.PeerID `json:",omitzero"`
-	Corrupt  bool          `json:",omitempty"` // the store is damaged, and the process ends
-	Group    int           `json:",omitempty"` // of what follows
-	Diverged []uint64      `json:",omitempty"` // commands that a merge did not take over
+	Corrupt  bool          `json:",omitempty"` // the store is corrupt, and the process exits
+	Group    int           `json:",omitempty"` // the group that Diverged and Event refer to
+	Diverged []uint64      `json:",omitempty"` // commands that a merge dropped
 	Event    string        `json:",omitempty"`
-	Ran      uint64        `json:",omitempty"` // the last function of a chain has begun for this call
+	Ran      uint64        `json:",omitempty"` // id of a call for which the last function of a chain has started
 }
 
-// groupStatus is what the driver wants to know of a group.
+// groupStatus is the part of a group's status that the tests use.
 type groupStatus struct {
 	Online    bool
-	Leads     bool
+	IsLeader  bool
 	Leader    mosaik.PeerID
 	Term      uint64
-	Genesis   string
+	History   string
 	Voters    int
 	Members   int
 	Voting    []mosaik.PeerID
 	Committed uint64
 	Failed    string
-	LogCut    bool
-	Lossy     bool // some ancestor is
+	Compacted bool
+	Lossy     bool // an ancestor history is lossy
 	Forks     int
 	Merges    int
 	Text      string
 }
 
-type group = groups.Group[command, question, answer]
+type group = groups.Group[command, query, response]
 
-// nodeMain runs a node until its input ends, or until it is told to close.
+// nodeMain runs a node until stdin is closed or a close request arrives. It returns the exit code.
 func nodeMain(text string) int {
 	out := json.NewEncoder(os.Stdout)
 	var mu sync.Mutex
-	say := func(r reply) {
+	emit := func(r reply) {
 		mu.Lock()
 		defer mu.Unlock()
 		out.Encode(r)
 	}
-	var s spec
+	var s nodeSpec
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	if err := serve(&s, say); err != nil {
-		say(reply{Err: err.Error(), Corrupt: errors.Is(err, logstore.ErrCorrupt)})
+	if err := serve(&s, emit); err != nil {
+		emit(reply{Err: err.Error(), Corrupt: errors.Is(err, logstore.ErrCorrupt)})
 		return 1
 	}
 	return 0
 }
 
-func serve(s *spec, say func(reply)) (err error) {
+func serve(s *nodeSpec, emit func(reply)) (err error) {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	opts := []mosaik.Option{mosaik.WithSeed(s.Seed), mosaik.WithLogger(log)}
 	if s.Listen != "" {
@@ -158,7 +158,7 @@ func serve(s *spec, say func(reply)) (err error) {
 	} else {
 		opts = append(opts, mosaik.WithBootstrap(peers...))
 	}
-	disk := newBadDisk()
+	disk := newFaultyDisk()
 	if s.Store != "" {
 		store, err := pebble.Open(s.Store, pebble.WithLogger(log))
 		if err != nil {
@@ -177,23 +177,23 @@ func serve(s *spec, say func(reply)) (err error) {
 	if s.Settings.PurgeAfter > 0 {
 		go introduce(ctx, net, peers)
 	}
-	n := &server{say: say, net: net, disk: disk}
+	n := &server{emit: emit, net: net, disk: disk}
 	if s.Settings.Collections {
-		if n.shelf, err = s.openShelf(net); err != nil {
+		if n.collections, err = s.openCollections(net); err != nil {
 			return err
 		}
-		if s.Follow != "" {
-			n.follower = &follower{path: s.Follow}
-			go n.follower.follow(ctx, n.shelf.cells)
+		if s.MirrorFile != "" {
+			n.mirror = &mirror{path: s.MirrorFile}
+			go n.mirror.run(ctx, n.collections.cells)
 		}
 	}
 	if s.Settings.Chains {
-		if n.chain, err = serveChain(net, say); err != nil {
+		if n.chain, err = serveChain(net, emit); err != nil {
 			return err
 		}
 	}
-	for kind := range kinds {
-		if n.shelf != nil {
+	for kind := range numKinds {
+		if n.collections != nil {
 			break
 		}
 		g, err := s.join(net, kind)
@@ -203,7 +203,7 @@ func serve(s *spec, say func(reply)) (err error) {
 		n.groups = append(n.groups, g)
 		go n.watch(ctx, kind, g)
 	}
-	say(reply{Up: true, ID: net.ID()})
+	emit(reply{Up: true, ID: net.ID()})
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -211,9 +211,9 @@ func serve(s *spec, say func(reply)) (err error) {
 		if err := json.Unmarshal(lines.Bytes(), &q); err != nil {
 			return err
 		}
-		if q.Ask == "close" {
+		if q.Kind == "close" {
 			err := net.Close()
-			say(reply{N: q.N, Outcome: yes})
+			emit(reply{N: q.N, Outcome: outcomeOK})
 			return err
 		}
 		go n.serve(ctx, q)
@@ -221,12 +221,12 @@ func serve(s *spec, say func(reply)) (err error) {
 	return nil
 }
 
-// introduce tells a node of peers until it has met one. Unlike peers that it is given as contacts it forgets them as
-// all others.
+// introduce syncs with peers until the node has a neighbor. Unlike bootstrap peers, these peers are purged like any
+// other.
 func introduce(ctx context.Context, net *mosaik.Network, peers []mosaik.PeerAddr) {
 	for ctx.Err() == nil && len(net.Discovery().Status().Neighbours) == 0 {
 		for _, p := range peers {
-			net.Discovery().SyncWith(ctx, p) // it is tried again if it fails
+			net.Discovery().SyncWith(ctx, p) // the loop retries on failure
 		}
 		select {
 		case <-time.After(500 * time.Millisecond):
@@ -235,8 +235,8 @@ func introduce(ctx context.Context, net *mosaik.Network, peers []mosaik.PeerAddr
 	}
 }
 
-// options are those of all groups.
-func (s *spec) options() []groups.Option {
+// options returns the options that all groups share.
+func (s *nodeSpec) options() []groups.Option {
 	set := &s.Settings
 	opts := []groups.Option{
 		groups.ExpectMembers(max(1, set.Expect)),
@@ -250,45 +250,45 @@ func (s *spec) options() []groups.Option {
 	if set.Leases > 0 {
 		opts = append(opts, groups.WithLeaseReads(set.Leases))
 	}
-	if set.Images && set.Collections {
-		opts = append(opts, groups.WithRetention(shortLogs))
+	if set.Snapshots && set.Collections {
+		opts = append(opts, groups.WithRetention(shortRetention))
 	}
 	return opts
 }
 
-// shortLogs has logs cut early.
-var shortLogs = groups.Retention{Keep: keptLeast, MaxEntries: keptMost, Chunk: 16 << 10}
+// shortRetention makes groups compact their logs early.
+var shortRetention = groups.Retention{Keep: minLogEntries, MaxEntries: maxLogEntries, Chunk: 16 << 10}
 
-// join joins the group of a machine.
-func (s *spec) join(net *mosaik.Network, kind int) (*group, error) {
+// join joins the group of the given state machine.
+func (s *nodeSpec) join(net *mosaik.Network, kind int) (*group, error) {
 	set, opts := &s.Settings, s.options()
-	if set.Surface && kind == counter {
+	if set.Surface && kind == counterGroup {
 		opts = append(opts, groups.MergeSurface())
 	}
 	key := groups.KeyFrom("the key of the " + kindNames[kind] + " of " + s.Network)
-	if set.Images && kind != register {
-		opts = append(opts, groups.WithRetention(shortLogs))
-		return groups.Join(net, key, newImaged(kind), opts...)
+	if set.Snapshots && kind != registerGroup {
+		opts = append(opts, groups.WithRetention(shortRetention))
+		return groups.Join(net, key, newSnapshotter(kind), opts...)
 	}
-	return groups.Join(net, key, newMachine(kind), opts...)
+	return groups.Join(net, key, newStateMachine(kind), opts...)
 }
 
-// processBegan is one of the first things that a process does.
-var processBegan = time.Now()
+// processStart is the wall clock time at which the process was initialized.
+var processStart = time.Now()
 
-// server answers requests.
+// server handles requests.
 type server struct {
-	say    func(reply)
-	net    *mosaik.Network
-	disk   *badDisk
-	groups []*group
-	shelf  *shelf // nil if there are groups
+	emit        func(reply)
+	net         *mosaik.Network
+	disk        *faultyDisk
+	groups      []*group
+	collections *collectionSet // nil unless Settings.Collections is set
 
-	follower *follower                    // of the shelf's map
-	chain    *functions.Caller[link, int] // nil: there are no chains
+	mirror *mirror                           // mirror of the map collection
+	chain  *functions.Caller[chainCall, int] // nil unless Settings.Chains is set
 }
 
-// watch tells of what happens to a group. Commands that a merge did not take over are told with their ids.
+// watch forwards a group's events to the test, including the ids of commands that a merge dropped.
 func (n *server) watch(ctx context.Context, kind int, g *group) {
 	for ev := range g.Events(ctx) {
 		r := reply{Group: kind, Event: ev.Kind.String()}
@@ -312,66 +312,66 @@ func (n *server) watch(ctx context.Context, kind int, g *group) {
 				}
 			}
 		}
-		n.say(r)
+		n.emit(r)
 	}
 }
 
 func (n *server) serve(ctx context.Context, q request) {
-	if q.Within > 0 {
+	if q.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, q.Within)
+		ctx, cancel = context.WithTimeout(ctx, q.Timeout)
 		defer cancel()
 	}
-	r := reply{N: q.N, Outcome: yes}
+	r := reply{N: q.N, Outcome: outcomeOK}
 	var err error
-	switch q.Ask {
+	switch q.Kind {
 	case "disk":
-		n.disk.set(q.Sync)
+		n.disk.setSyncDelay(q.SyncDelay)
 	case "backup":
-		err = n.shelf.backupAll(ctx, q.Path)
-	case "followed":
-		err = n.follower.compare(ctx, n.shelf.cells)
+		err = n.collections.backupAll(ctx, q.Path)
+	case "mirror":
+		err = n.mirror.compare(ctx, n.collections.cells)
 	case "chain":
 		err = callChain(ctx, n.chain, q)
 	case "status":
-		r.Clock, r.Began = time.Now(), processBegan
+		r.Clock, r.Started = time.Now(), processStart
 		known := n.net.Discovery().Status()
-		r.Peers, r.Twin = known.Peers, known.Duplicate != nil
-		if n.shelf != nil {
-			r.Status = n.shelf.statuses()
+		r.Peers, r.Duplicate = known.Peers, known.Duplicate != nil
+		if n.collections != nil {
+			r.Status = n.collections.statuses()
 		}
 		for _, g := range n.groups {
 			r.Status = append(r.Status, statusOf(g.Status()))
 		}
 	default:
 		call := n.call
-		if n.shelf != nil {
-			call = n.shelf.call
+		if n.collections != nil {
+			call = n.collections.call
 		}
-		r.Answer, r.Index, err = call(ctx, q)
+		r.Response, r.Index, err = call(ctx, q)
 	}
 	if err != nil {
 		r.Err = err.Error()
-		if r.Outcome = unknown; errors.Is(err, groups.ErrNotApplied) {
-			r.Outcome = no
+		if r.Outcome = outcomeUnknown; errors.Is(err, groups.ErrNotApplied) {
+			r.Outcome = outcomeNotApplied
 		}
 	}
-	n.say(r)
+	n.emit(r)
 }
 
-// call makes a call of a group.
-func (n *server) call(ctx context.Context, q request) (answer, groups.Index, error) {
-	var res groups.Result[answer]
+// call executes a request on a group.
+func (n *server) call(ctx context.Context, q request) (response, groups.Index, error) {
+	var res groups.Result[response]
 	var err error
 	g := n.groups[q.Group]
-	switch q.Ask {
+	switch q.Kind {
 	case "do":
 		q.Command.Pad = make([]byte, q.Pad)
 		res, err = g.Execute(ctx, q.Command)
 	case "read":
-		res, err = g.Query(ctx, question{Key: q.Key}, groups.Strong)
+		res, err = g.Query(ctx, query{Key: q.Key}, groups.Strong)
 	case "all":
-		res, err = g.Query(ctx, question{All: true}, groups.Strong)
+		res, err = g.Query(ctx, query{All: true}, groups.Strong)
 	case "transfer":
 		err = g.LeadershipTransfer(ctx, q.To)
 	}
@@ -380,8 +380,8 @@ func (n *server) call(ctx context.Context, q request) (answer, groups.Index, err
 
 func statusOf(st groups.Status) groupStatus {
 	out := groupStatus{
-		Online: st.Online, Leads: st.Leader == st.Self, Leader: st.Leader, Term: st.Term, Genesis: st.History, Voters: st.Voters,
-		Members: len(st.Members), Committed: uint64(st.Committed), LogCut: st.LogCut, Text: st.String(),
+		Online: st.Online, IsLeader: st.Leader == st.Self, Leader: st.Leader, Term: st.Term, History: st.History, Voters: st.Voters,
+		Members: len(st.Members), Committed: uint64(st.Committed), Compacted: st.LogCut, Text: st.String(),
 	}
 	if st.Failed != nil {
 		out.Failed = st.Failed.Error()

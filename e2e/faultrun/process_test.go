@@ -17,44 +17,44 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
-// node is one of them, in all its lives.
+// node is a member of the cluster. It outlives its processes.
 type node struct {
-	c     *cluster
-	index int
-	busy  sync.Mutex    // held by who does something to it
-	wrong time.Duration // by how much the wall clock is off when the process starts
+	c           *cluster
+	index       int
+	busy        sync.Mutex    // held by the fault that is using the node
+	clockOffset time.Duration // wall clock offset for the next start
 
-	mu      sync.Mutex // guards all following fields
-	proc    *process   // nil while it is dead
-	lives   int
-	seed    string // of which its identity is made
-	stopped bool
-	ill     bool // the disk is not good
+	mu           sync.Mutex // guards all following fields
+	proc         *process   // nil while the node is not running
+	incarnations int
+	seed         string // seed of the node's identity
+	stopped      bool
+	degraded     bool // the disk has a fault, or the node is cloned or shutting down
 }
 
-// process is one life of a node.
+// process is one incarnation of a node.
 type process struct {
-	n    *node
-	life int
+	n           *node
+	incarnation int
 	*proctest.Process
-	up chan reply // capacity one: the first news, which say that it is open or why not
+	up chan reply // capacity one; receives the notification that the node has started or failed to start
 
-	mu    sync.Mutex // guards all following fields
-	last  uint64
-	asked map[uint64]chan reply
+	mu      sync.Mutex // guards all following fields
+	last    uint64
+	pending map[uint64]chan reply
 }
 
 var (
-	errDead    = errors.New("the process has ended")
-	errCorrupt = errors.New("the store says that it is damaged")
+	errExited  = errors.New("process exited")
+	errCorrupt = errors.New("store is corrupt")
 )
 
-// start gives a node a new life and waits until it is open.
+// start starts a new process for the node and waits until it is ready.
 func (n *node) start() error {
 	c := n.c
-	s := spec{Network: c.name, Seed: n.identity(), Settings: c.settings}
+	s := nodeSpec{Network: c.name, Seed: n.identity(), Settings: c.settings}
 	if c.settings.Collections {
-		s.Follow = filepath.Join(c.dir, fmt.Sprint("follower", n.index))
+		s.MirrorFile = filepath.Join(c.dir, fmt.Sprint("mirror", n.index))
 	}
 	if c.durable {
 		s.Store = c.store(n.index)
@@ -67,7 +67,7 @@ func (n *node) start() error {
 			}
 			s.Peers = append(s.Peers, id.PeerAddr{ID: c.peer(i), Addrs: []string{"/ip4/" + c.net.Addr(i) + "/tcp/4001", "/ip4/" + c.net.Addr(i) + "/udp/4001/quic-v1"}}.String())
 			if c.settings.PurgeAfter > 0 {
-				break // it has to learn of the others, and to remember them
+				break // the node must discover and remember the others itself
 			}
 		}
 	}
@@ -75,41 +75,41 @@ func (n *node) start() error {
 	if err != nil {
 		return err
 	}
-	log, err := os.OpenFile(filepath.Join(c.out, fmt.Sprintf("node%d.log", n.index)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(filepath.Join(c.artifactDir, fmt.Sprintf("node%d.log", n.index)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
 	n.mu.Lock()
-	n.lives++
-	p := &process{n: n, life: n.lives, up: make(chan reply, 1), asked: make(map[uint64]chan reply)}
+	n.incarnations++
+	p := &process{n: n, incarnation: n.incarnations, up: make(chan reply, 1), pending: make(map[uint64]chan reply)}
 	n.mu.Unlock()
-	fmt.Fprintf(log, "--- life %d\n", p.life)
+	fmt.Fprintf(log, "--- incarnation %d\n", p.incarnation)
 	cmd := proctest.Self(nodeEnv+"="+string(text), "MOSAIK_REGISTRY="+filepath.Join(c.dir, "registry"))
 	cmd.Stderr = log
 	p.Process, err = proctest.TryStart(c.t, cmd, proctest.OnLine(p.receive), proctest.Via(func(start func() error) error {
-		return c.net.Inside(n.index, func() error { return startWithClock(cmd, start, n.wrong) })
+		return c.net.Inside(n.index, func() error { return startWithClock(cmd, start, n.clockOffset) })
 	}))
 	if err != nil {
 		return err
 	}
-	c.note("node %d starts, life %d", n.index, p.life)
+	c.logf("node %d starts, incarnation %d", n.index, p.incarnation)
 	failed := func(err error) error {
 		p.Kill()
-		c.note("node %d did not come up: %v", n.index, err)
+		c.logf("node %d failed to start: %v", n.index, err)
 		return fmt.Errorf("node %d: %w", n.index, err)
 	}
 	var first reply
 	select {
 	case first = <-p.up:
-	case <-p.Exited(): // perhaps with last words
+	case <-p.Exited(): // it may have reported an error first
 		select {
 		case first = <-p.up:
 		default:
-			return failed(errDead)
+			return failed(errExited)
 		}
-	case <-time.After(limit):
-		return failed(fmt.Errorf("not open after %v", limit))
+	case <-time.After(testTimeout):
+		return failed(fmt.Errorf("not ready after %v", testTimeout))
 	}
 	if first.Corrupt {
 		return failed(fmt.Errorf("%w: %s", errCorrupt, first.Err))
@@ -118,10 +118,10 @@ func (n *node) start() error {
 		return failed(errors.New(first.Err))
 	}
 	n.mu.Lock()
-	n.proc, n.ill = p, false
+	n.proc, n.degraded = p, false
 	n.mu.Unlock()
-	c.look()
-	c.note("node %d is open", n.index)
+	c.recordTopology()
+	c.logf("node %d is ready", n.index)
 	return nil
 }
 
@@ -129,29 +129,29 @@ func (n *node) start() error {
 func (p *process) receive(line string) {
 	var r reply
 	if err := json.Unmarshal([]byte(line), &r); err != nil { // A kill can truncate the last line.
-		p.n.c.note("node %d, life %d, printed an invalid line: %v", p.n.index, p.life, err)
+		p.n.c.logf("node %d, incarnation %d, printed an invalid line: %v", p.n.index, p.incarnation, err)
 		return
 	}
 	if r.N == 0 {
-		p.news(r)
+		p.handleNotification(r)
 		return
 	}
 	p.mu.Lock()
-	ch := p.asked[r.N]
-	delete(p.asked, r.N)
+	ch := p.pending[r.N]
+	delete(p.pending, r.N)
 	p.mu.Unlock()
 	if ch != nil {
 		ch <- r
 	}
 }
 
-func (p *process) news(r reply) {
+func (p *process) handleNotification(r reply) {
 	c := p.n.c
 	if r.Ran != 0 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.ran[r.Ran]++; c.ran[r.Ran] > 1 {
-			c.events[repeated]++
+			c.events[eventRanTwice]++
 		}
 		return
 	}
@@ -159,21 +159,21 @@ func (p *process) news(r reply) {
 		select {
 		case p.up <- r:
 		default:
-			c.note("node %d says: %s", p.n.index, r.Err)
+			c.logf("node %d reports: %s", p.n.index, r.Err)
 		}
 		return
 	}
-	c.note("node %d, %s: %s", p.n.index, c.names[r.Group], r.Event)
+	c.logf("node %d, %s: %s", p.n.index, c.names[r.Group], r.Event)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, what := range r.Diverged {
-		c.diverged[r.Group][what] = true
+	for _, cmdID := range r.Diverged {
+		c.diverged[r.Group][cmdID] = true
 	}
-	c.events[kind(r.Event)]++
+	c.events[eventKind(r.Event)]++
 }
 
-// kind is the first words of an event.
-func kind(event string) string {
+// eventKind returns the part of an event before its details.
+func eventKind(event string) string {
 	for i, x := range event {
 		if x == ':' || x == '(' {
 			return event[:i]
@@ -182,13 +182,13 @@ func kind(event string) string {
 	return event
 }
 
-// ask sends a request and waits for the answer, or for the end of the process.
-func (p *process) ask(ctx context.Context, q request) (reply, error) {
+// send sends a request and waits for the reply. It returns errExited if the process exits first.
+func (p *process) send(ctx context.Context, q request) (reply, error) {
 	ch := make(chan reply, 1)
 	p.mu.Lock()
 	p.last++
 	q.N = p.last
-	p.asked[q.N] = ch
+	p.pending[q.N] = ch
 	p.mu.Unlock()
 	line, err := json.Marshal(q)
 	if err != nil {
@@ -196,7 +196,7 @@ func (p *process) ask(ctx context.Context, q request) (reply, error) {
 	}
 	if _, err := p.Write(append(line, '\n')); err != nil {
 		<-p.Exited()
-		return reply{}, errDead
+		return reply{}, errExited
 	}
 	select {
 	case r := <-ch:
@@ -206,21 +206,21 @@ func (p *process) ask(ctx context.Context, q request) (reply, error) {
 		case r := <-ch:
 			return r, nil
 		default:
-			return reply{}, errDead
+			return reply{}, errExited
 		}
 	case <-ctx.Done():
 		return reply{}, ctx.Err()
 	}
 }
 
-// living returns the present process, nil if there is none.
-func (n *node) living() *process {
+// process returns the node's current process, or nil if the node is not running.
+func (n *node) process() *process {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.proc
 }
 
-// kill ends the process with SIGKILL and takes down what it had said.
+// kill sends SIGKILL to the process and waits until its remaining output has been handled.
 func (n *node) kill() {
 	n.mu.Lock()
 	p := n.proc
@@ -229,86 +229,86 @@ func (n *node) kill() {
 	if p == nil {
 		return
 	}
-	n.c.look()
-	n.c.note("node %d is killed", n.index)
+	n.c.recordTopology()
+	n.c.logf("node %d is killed", n.index)
 	p.Kill()
 }
 
-// shut closes a node in order.
-func (n *node) shut() error {
-	p := n.living()
+// shutdown stops the node gracefully.
+func (n *node) shutdown() error {
+	p := n.process()
 	if p == nil {
 		return nil
 	}
-	n.c.note("node %d is closed", n.index)
-	n.setIll(true)
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	n.c.logf("node %d shuts down", n.index)
+	n.setDegraded(true)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	_, err := p.ask(ctx, request{Ask: "close"})
+	_, err := p.send(ctx, request{Kind: "close"})
 	if err != nil {
 		err = fmt.Errorf("close node %d: %w", n.index, err)
 	}
 	n.mu.Lock()
 	n.proc = nil
 	n.mu.Unlock()
-	n.c.look()
+	n.c.recordTopology()
 	if err == nil {
 		select {
 		case <-p.Exited():
 		case <-ctx.Done():
-			err = fmt.Errorf("node %d: closed, and does not end", n.index)
+			err = fmt.Errorf("node %d: process did not exit after Close", n.index)
 		}
 	}
 	p.Kill()
 	return err
 }
 
-// stop and resume send SIGSTOP and SIGCONT.
-func (n *node) stop() {
-	defer n.c.look()
+// suspend sends SIGSTOP to the process. resume sends SIGCONT.
+func (n *node) suspend() {
+	defer n.c.recordTopology()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.proc != nil {
-		n.c.note("node %d is stopped", n.index)
+		n.c.logf("node %d is stopped", n.index)
 		n.stopped = true
 		n.proc.Signal(syscall.SIGSTOP)
 	}
 }
 
 func (n *node) resume() {
-	defer n.c.look()
+	defer n.c.recordTopology()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.proc != nil && n.stopped {
-		n.c.note("node %d continues", n.index)
+		n.c.logf("node %d continues", n.index)
 		n.stopped = false
 		n.proc.Signal(syscall.SIGCONT)
 	}
 }
 
-// identity returns the text that a node's identity is made of.
+// identity returns the seed of the node's identity.
 func (n *node) identity() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.seed
 }
 
-// good reports whether a node runs, on a good disk.
-func (n *node) good() bool {
+// healthy reports whether the node is running and is neither suspended nor degraded.
+func (n *node) healthy() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.proc != nil && !n.stopped && !n.ill
+	return n.proc != nil && !n.stopped && !n.degraded
 }
 
-// setIll notes whether the disk of a node is bad. The next process finds a good one.
-func (n *node) setIll(ill bool) {
+// setDegraded sets whether stall detection treats the node as unhealthy. A restart clears the flag.
+func (n *node) setDegraded(degraded bool) {
 	n.mu.Lock()
-	n.ill = ill
+	n.degraded = degraded
 	n.mu.Unlock()
-	n.c.look()
+	n.c.recordTopology()
 }
 
-// status returns what a node says of its groups, nil if it says nothing.
+// status returns the status of the node's groups, or nil if the node does not respond.
 func (n *node) status() []groupStatus { return n.statusWithin(15 * time.Second) }
 
 func (n *node) statusWithin(d time.Duration) []groupStatus {
@@ -320,7 +320,7 @@ func (n *node) statusWithin(d time.Duration) []groupStatus {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
-	r, err := p.ask(ctx, request{Ask: "status"})
+	r, err := p.send(ctx, request{Kind: "status"})
 	if err != nil {
 		return nil
 	}

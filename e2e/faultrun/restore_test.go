@@ -18,13 +18,11 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-type writer = io.Writer
-
 func backupFile(dir string, group int) string {
 	return filepath.Join(dir, fmt.Sprint(group, ".backup"))
 }
 
-// writeFile writes a new file.
+// writeFile creates a file and fills it by calling write.
 func writeFile(path string, write func(io.Writer) error) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -33,50 +31,50 @@ func writeFile(path string, write func(io.Writer) error) error {
 	return errors.Join(write(f), f.Close())
 }
 
-// restoreAll backs up all collections while no client calls, and has all nodes lose their disks. The groups begin with the
-// backups, on a majority of the nodes or on more. Nothing is lost, and followers go on.
-func restoreAll(h *harm, ctx context.Context, rng *rand.Rand) error {
-	defer h.load.hush()()
-	dir, err := os.MkdirTemp(h.c.dir, "backup")
+// restoreAll suspends the clients, backs up all collections, and wipes every disk. It then restores the backups on at
+// least a quorum of the nodes and restarts all nodes. No data may be lost, and the mirrors must resume.
+func restoreAll(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
+	defer fi.load.suspend()()
+	dir, err := os.MkdirTemp(fi.c.dir, "backup")
 	if err != nil {
 		return err
 	}
-	nodes := rng.Perm(len(h.c.nodes))
-	r, err := h.c.nodes[nodes[0]].living().ask(ctx, request{Ask: "backup", Path: dir, Within: limit})
+	nodes := rng.Perm(len(fi.c.nodes))
+	r, err := fi.c.nodes[nodes[0]].process().send(ctx, request{Kind: "backup", Path: dir, Timeout: testTimeout})
 	switch {
 	case ctx.Err() != nil:
-		return errNotNow // the run is over
+		return errSkipped // the run has finished
 	case err != nil:
 		return err
 	}
 	if r.Err != "" {
 		return errors.New(r.Err)
 	}
-	for _, n := range h.c.nodes {
+	for _, n := range fi.c.nodes {
 		n.kill()
-		if err := os.RemoveAll(h.c.store(n.index)); err != nil {
+		if err := os.RemoveAll(fi.c.store(n.index)); err != nil {
 			return err
 		}
 	}
 	with := len(nodes)/2 + 1 + rng.IntN(len(nodes)/2+1)
-	h.c.note("nodes %v get the backups", nodes[:with])
+	fi.c.logf("nodes %v get the backups", nodes[:with])
 	for _, i := range nodes[:with] {
-		if err := h.c.restore(i, dir); err != nil {
+		if err := fi.c.restore(i, dir); err != nil {
 			return err
 		}
 	}
 	var errs []error
 	for _, i := range nodes {
-		h.pause(ctx, between(rng, 0, time.Second))
-		errs = append(errs, h.c.nodes[i].start())
+		fi.sleep(ctx, randDuration(rng, 0, time.Second))
+		errs = append(errs, fi.c.nodes[i].start())
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	return h.c.awaitWhole(context.WithoutCancel(ctx), limit)
+	return fi.c.awaitHealthy(context.WithoutCancel(ctx), testTimeout)
 }
 
-// restore puts the backups of all groups into the empty store of a node.
+// restore loads the backups of all groups into the empty store of node i.
 func (c *cluster) restore(i int, dir string) error {
 	store, err := pebble.Open(c.store(i))
 	if err != nil {

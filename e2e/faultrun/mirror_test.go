@@ -15,26 +15,27 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 )
 
-// follower keeps a copy of the map by its changes alone. It stops and resumes all the time, also in the next process.
-type follower struct {
+// mirror maintains a copy of the map from Watch events alone. It constantly stops and resumes the watch, and saves its
+// position in a file so that it also resumes after a restart.
+type mirror struct {
 	path string
 
-	mu    sync.Mutex // guards all following fields
-	Cells map[uint32]int64
-	Place collections.Version
+	mu       sync.Mutex // guards all following fields
+	Cells    map[uint32]int64
+	Position collections.Version
 }
 
-// follow runs until ctx ends.
-func (f *follower) follow(ctx context.Context, m *collections.Map[uint32, int64]) {
+// run updates the mirror until ctx is canceled.
+func (f *mirror) run(ctx context.Context, m *collections.Map[uint32, int64]) {
 	if text, err := os.ReadFile(f.path); err == nil {
-		json.Unmarshal(text, f) // a file that is not whole is one that was not renamed
+		json.Unmarshal(text, f) // the file is replaced by a rename, so it is complete
 	}
 	if f.Cells == nil {
 		f.Cells = make(map[uint32]int64)
 	}
 	for ctx.Err() == nil {
-		within, cancel := context.WithTimeout(ctx, time.Duration(1+rand.Int64N(int64(time.Second))))
-		for c := range m.Watch(within, f.Place) {
+		timeout, cancel := context.WithTimeout(ctx, time.Duration(1+rand.Int64N(int64(time.Second))))
+		for c := range m.Watch(timeout, f.Position) {
 			f.mu.Lock()
 			switch c.Kind {
 			case collections.Reset, collections.Cleared:
@@ -44,7 +45,7 @@ func (f *follower) follow(ctx context.Context, m *collections.Map[uint32, int64]
 			default:
 				delete(f.Cells, c.Key)
 			}
-			f.Place = c.Resume
+			f.Position = c.Resume
 			f.mu.Unlock()
 		}
 		cancel()
@@ -57,8 +58,8 @@ func (f *follower) follow(ctx context.Context, m *collections.Map[uint32, int64]
 	}
 }
 
-// compare waits until the copy is as the map, which has to be soon when there are no writes.
-func (f *follower) compare(ctx context.Context, m *collections.Map[uint32, int64]) error {
+// compare waits until the mirror equals the map. It must be called after writes have stopped.
+func (f *mirror) compare(ctx context.Context, m *collections.Map[uint32, int64]) error {
 	if err := m.Strong(ctx); err != nil {
 		return err
 	}
@@ -71,7 +72,7 @@ func (f *follower) compare(ctx context.Context, m *collections.Map[uint32, int64
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("a follower has %d entries, the map %d others", have, len(now))
+			return fmt.Errorf("mirror (%d entries) differs from map (%d entries)", have, len(now))
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// A split that lasts longer than PurgeAfter leaves no node with a peer of the other side, and the network finds
-// together again.
-func TestLongSplit(t *testing.T) {
+// During a partition that outlasts PurgeAfter, the nodes purge all peers on the other side. They must still reconnect
+// after it heals.
+func TestReconnectAfterLongPartition(t *testing.T) {
 	if !netlab.Private() {
 		tier.Unavailable(t, "network namespaces are not available")
 	}
@@ -29,8 +29,8 @@ func TestLongSplit(t *testing.T) {
 		}
 	}
 	for i, want := range []int{1, 0, 1} {
-		for deadline := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
-			r, err := c.nodes[i].living().ask(t.Context(), request{Ask: "status"})
+		for deadline := time.Now().Add(testTimeout); ; time.Sleep(50 * time.Millisecond) {
+			r, err := c.nodes[i].process().send(t.Context(), request{Kind: "status"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -42,28 +42,28 @@ func TestLongSplit(t *testing.T) {
 			}
 		}
 	}
-	c.note("all peers of the other side are forgotten")
+	c.logf("all peers of the other side are purged")
 	if err := c.net.Mend(); err != nil {
 		t.Fatal(err)
 	}
-	c.mustBeWhole()
+	c.mustBeHealthy()
 }
 
-// Another machine in the place of a lost one is another member, and the lost one is removed.
-func TestReplacedMachine(t *testing.T) {
+// A replacement host joins as a new member, and the lost member is removed.
+func TestReplacedHostJoinsAsNewMember(t *testing.T) {
 	if !netlab.Private() {
 		tier.Unavailable(t, "network namespaces are not available")
 	}
 	t.Parallel()
 	c := newCluster(t, 3, true, settings{Expect: 3, RemoveAfter: 2 * time.Second, RemoveDurableAfter: 2 * time.Second})
 	c.startAll()
-	h := &harm{c: c}
+	fi := &faultInjector{c: c}
 	for seed := range uint64(2) {
 		was := []any{c.peer(0), c.peer(1), c.peer(2)}
-		if err := replace(h, t.Context(), rand.New(rand.NewPCG(seed, 0))); err != nil {
+		if err := replaceHost(fi, t.Context(), rand.New(rand.NewPCG(seed, 0))); err != nil {
 			t.Fatal(err)
 		}
-		c.mustBeWhole()
+		c.mustBeHealthy()
 		others := 0
 		for i, peer := range was {
 			if c.peer(i) != peer {
@@ -71,35 +71,35 @@ func TestReplacedMachine(t *testing.T) {
 			}
 		}
 		if others != 1 {
-			t.Errorf("%d machines were replaced, want 1", others)
+			t.Errorf("%d hosts were replaced, want 1", others)
 		}
 	}
 }
 
-// A clone and its original are told of each other, and a member whose store is an old copy is refused by its group.
-func TestCopiedDisks(t *testing.T) {
+// A clone or its original detects the duplicate identity, and a group rejects a member whose store was rolled back.
+func TestClonedAndRolledBackDisksAreDetected(t *testing.T) {
 	if !netlab.Private() {
 		tier.Unavailable(t, "network namespaces are not available")
 	}
 	t.Parallel()
 	c := newCluster(t, 3, true, settings{Expect: 3})
 	c.startAll()
-	h := &harm{c: c, load: startClients(c, 10*time.Millisecond, 1), count: make(map[string]int)}
-	if err := h.clone(t.Context(), c.nodes[0], time.Second, 1); err != nil {
+	fi := &faultInjector{c: c, load: startClients(c, 10*time.Millisecond, 1), count: make(map[string]int)}
+	if err := fi.clone(t.Context(), c.nodes[0], time.Second, 1); err != nil {
 		t.Error(err)
 	}
-	follower := (c.awaitLeader(register) + 1) % 3 // whose leader knows what it had acknowledged
-	if err := h.oldCopy(t.Context(), c.nodes[follower], time.Second); err != nil {
+	follower := (c.awaitLeader(registerGroup) + 1) % 3 // its leader knows what it has acknowledged
+	if err := fi.rollBack(t.Context(), c.nodes[follower], time.Second); err != nil {
 		t.Error(err)
 	}
 	told := 0
-	for what, n := range h.count {
+	for what, n := range fi.count {
 		if strings.HasPrefix(what, "clone, ") {
 			told += n
 		}
 	}
-	if told != 1 || h.count["old copy restored, noticed by a group"] != 1 {
-		t.Errorf("what came of a clone and an old copy: %v", h.count)
+	if told != 1 || fi.count["old copy restored, detected by a group"] != 1 {
+		t.Errorf("unexpected outcomes of a clone and a rollback: %v", fi.count)
 	}
-	h.settle(t)
+	fi.finishAndCheck(t)
 }
