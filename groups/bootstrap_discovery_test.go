@@ -60,7 +60,7 @@ func TestBootstrapWaitsForDiscovery(t *testing.T) {
 		if got, want := second.Status().History, first.Status().History; got != want {
 			t.Errorf("the second member has history %s, want %s", got, want)
 		}
-		if lines := log.lines(t, "no group founded"); len(lines) > 0 {
+		if lines := log.lines(t, "bootstrap blocked"); len(lines) > 0 {
 			t.Errorf("a normal start logs %v", lines)
 		}
 	})

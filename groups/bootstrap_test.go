@@ -45,7 +45,7 @@ func TestSilentBootstrapPeerBlocksBootstrap(t *testing.T) {
 		g := join(t, net.Node(1), key)
 		time.Sleep(time.Hour)
 		wantBootstrapBlocked(t, g.Status(), "bootstrap peer "+first.ID().Short()+" has not responded")
-		if n := len(log.lines(t, "no group founded")); n != 1 {
+		if n := len(log.lines(t, "bootstrap blocked")); n != 1 {
 			t.Errorf("%d warnings, want one", n)
 		}
 

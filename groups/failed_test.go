@@ -223,6 +223,6 @@ func TestExpendableVoters(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		equal(t, "with two", metric(t, reg, "mosaik_groups_voters_expendable"), 0)
 		equal(t, "online", gs[2].Status().Online, true)
-		equal(t, "log lines about the lost member", log.count("member cannot be reached", net.Node(0).ID().Short()), 1)
+		equal(t, "log lines about the lost member", log.count("member unreachable", net.Node(0).ID().Short()), 1)
 	})
 }

@@ -71,7 +71,7 @@ func TestQuorumLossIsLoggedOnce(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		mu.Lock()
 		defer mu.Unlock()
-		if len(text) != 2 || text[0] != "the group has no majority" || text[1] != text[0] {
+		if len(text) != 2 || text[0] != "the group has no quorum" || text[1] != text[0] {
 			t.Errorf("warnings of the two nodes: %q", text)
 		}
 	})
@@ -112,7 +112,7 @@ func TestAloneIsLoggedOnce(t *testing.T) {
 		for range 2 {
 			join(t, net.Node(0), groups.RandomKey(), groups.ExpectMembers(2))
 		}
-		const text = "this node has found no other, and a group waits for more members"
+		const text = "this node has found no peers, and a group is waiting for more members"
 		time.Sleep(20 * time.Second)
 		equal(t, "warnings of a node that has just started", log.count(text), 0)
 		time.Sleep(2 * time.Minute)

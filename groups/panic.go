@@ -69,7 +69,7 @@ func panicAttrs(cause error) (attrs []any) {
 	return attrs
 }
 
-// Blame implements host.Machine.
+// LocatePanic implements host.StateMachine.
 func (a *adapter[C, Q, R]) LocatePanic(failure error, items []core.Item) core.Index {
 	index, count, command := a.panickedCommand(items)
 	if p, ok := errors.AsType[*PanicError](failure); ok {

@@ -31,7 +31,7 @@ func TestRemoveMember(t *testing.T) {
 		}
 		refused(0, net.Node(1).ID(), "is connected")
 		refused(0, net.Node(0).ID(), "Leave")
-		refused(0, groups.PeerID{1}, "no member")
+		refused(0, groups.PeerID{1}, "not a member")
 		equal(t, "members", len(gs[0].Members()), 4)
 
 		leader := leaderOf(t, gs)
@@ -55,7 +55,7 @@ func TestRemoveMember(t *testing.T) {
 			t.Error("the peer is still a member after RemoveMember returned")
 		}
 		net.WaitFor("the remaining three members vote", func() bool { return gs[leader].Status().Voters == 3 })
-		refused(asked, net.Node(away).ID(), "no member")
+		refused(asked, net.Node(away).ID(), "not a member")
 		execute(t, gs[asked], 7)
 		net.Heal()
 		net.WaitFor("the peer rejoins as a new member", func() bool {

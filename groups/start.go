@@ -99,7 +99,7 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (
 		if err := m.(Snapshotter).Restore(in); errors.Is(err, ErrBadBackup) {
 			return nil, err
 		} else if err != nil {
-			return nil, fmt.Errorf("the machine's Restore: %w", err)
+			return nil, fmt.Errorf("the state machine's Restore: %w", err)
 		}
 	}
 	if x, ok := m.(Historian); ok && h.From != nil {

@@ -60,7 +60,7 @@ func TestWorkersDoNotVote(t *testing.T) {
 		}
 		execute(t, left, 2)
 		equal(t, "sum", query(t, left, groups.Strong).Value, 7)
-		equal(t, "warnings of votes", log.count(`"level":"WARN"`, "has a vote beside members on disk"), 0)
+		equal(t, "warnings of votes", log.count(`"level":"WARN"`, "votes alongside durable members"), 0)
 	})
 }
 
@@ -102,7 +102,7 @@ func TestVoteInMemory(t *testing.T) {
 			within(t, time.Minute, "online", gs[i].When().Online)
 		}
 		waitForRoles(t, net.Net, gs, "follower", "follower", "follower")
-		equal(t, "warnings", log.count(`"level":"WARN"`, "has a vote beside members on disk", net.Node(2).ID().Short()), 2)
+		equal(t, "warnings", log.count(`"level":"WARN"`, "votes alongside durable members", net.Node(2).ID().Short()), 2)
 	})
 }
 

@@ -85,7 +85,7 @@ func TestStoreBackupRestoreDelete(t *testing.T) {
 	must("name       snapshotCounter", "check", file)
 	fails("already exists", "backup", first, group[:10], file)
 	fails("has no group", "backup", first, "nothing", file+"2")
-	fails("the store has the group already", "restore", first, file)
+	fails("the store already has the group", "restore", first, file)
 
 	second := filepath.Join(t.TempDir(), "new", "store")
 	node := filepath.Dir(second)
@@ -103,7 +103,7 @@ func TestStoreBackupRestoreDelete(t *testing.T) {
 	if _, err := run(t, "node", "net", "--data", second); err == nil || !strings.Contains(err.Error(), "this node's store is in "+filepath.Join(second, "store")) {
 		t.Errorf("--data is a store directory: got %v", err)
 	}
-	fails("the store has the group already", "restore", second, file)
+	fails("the store already has the group", "restore", second, file)
 	must("name       snapshotCounter\n  begins     with a backup of group "+group[:10]+" after 8 commands", "list", second)
 	if last, _ := execute(second, 100); last.Value != 136 || last.Index != 9 {
 		t.Errorf("after the restore: got %+v, want value 136 at index 9", last)

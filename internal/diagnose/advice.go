@@ -19,7 +19,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeQuorumLost: {
 		Action: "Restart the missing voters with their keys and data. If they are permanently lost, stop the member with " +
-			`the most commands and run "mosaik group recover DIR" on its host. The command reports what may be lost.`,
+			`the most commands and run "mosaik store recover DIR" on its host. The command reports what may be lost.`,
 		Connectivity: true,
 	},
 	status.CodeRecovering: wait,
@@ -32,7 +32,7 @@ var advice = map[status.Code]Advice{
 		Connectivity: true,
 	},
 	status.CodeLogConflict: {
-		Action: `Back up the store of this member. Then delete its log with "mosaik group delete" and restart the node.`,
+		Action: `Back up the store of this member. Then delete its log with "mosaik store delete" and restart the node.`,
 	},
 	status.CodeDiskStalled: {
 		Action: "Check the disk of the affected host: its free space, its load and the kernel log. Replace the host if " +
@@ -95,7 +95,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeMerging: wait,
 	status.CodeMergeBlocked: {
-		Action: `Start the missing members of this history. If they are permanently lost, recover it with "mosaik group ` +
+		Action: `Start the missing members of this history. If they are permanently lost, recover it with "mosaik store ` +
 			`recover DIR".`,
 	},
 	status.CodeTransferStalled: {
@@ -124,7 +124,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeUnjoinedGroups: {
 		Action: "No action is needed if the program is still starting. Otherwise stop the node and list the groups with " +
-			`"mosaik group list".`,
+			`"mosaik store list".`,
 	},
 	status.CodeNameReused: {
 		Action: "If the group's secret or ticket validators were changed, pass the original values to CreatedWith.",

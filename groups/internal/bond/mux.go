@@ -23,7 +23,7 @@ type mux struct {
 	level atomic.Uint32 // protocol level of the peer, which precedes its first hello; see wire.Level
 
 	// Mesh.mu guards the following fields.
-	closed  bool
+	closed  bool // whether the link is closed
 	bonds   map[id.ID]*Bond
 	numbers map[id.ID]uint32 // channel number of each group that has ever used this link
 	// waiting holds the hellos that are waiting for a ticket check.

@@ -12,7 +12,7 @@ import (
 
 // A strong read needs a commit index that is at least as recent as the start of the read, from a member that was still
 // the leader at that time. The leader confirms its leadership with a round of heartbeats to a quorum (ReadIndex;
-// Ongaro, Consensus: Bridging Theory and Practice, §6.4). It first waits until an entry of its own term is committed,
+// Ongaro, Consensus: Bridging Theory and Practice, §6.4). It first waits until an entry of the current term is committed,
 // because until then it does not know what earlier leaders committed. One round serves all waiting reads, and rounds
 // are never reused.
 
@@ -24,10 +24,10 @@ type Reads struct {
 	requested   []*readBatch  // requests in flight, oldest first
 	requestedAt time.Duration // time at which the last request was sent
 	path        Path          // path on which it was sent
-	lastID      uint64
+	lastID      uint64        // ID of the last request
 
 	// The following fields are used on the leader.
-	queue   []readWaiter
+	queue   []readWaiter // requests waiting for the next round
 	round   []readWaiter // requests of the round in flight
 	context uint64       // identifies that round
 	Rounds  uint64       // rounds started since this member became the leader

@@ -38,10 +38,10 @@ type Session struct {
 type pendingCall struct {
 	call          *Call // nil once the driver has the outcome
 	item          wire.Item
-	feed          bool
-	sent          bool // whether the call was ever sent to a leader
-	sentElsewhere bool // whether a history that this member has left may have accepted it
-	since         time.Duration
+	feed          bool          // see Call.Feed
+	sent          bool          // whether the call was ever sent to a leader
+	sentElsewhere bool          // whether a history that this member has left may have accepted it
+	since         time.Duration // start of its timeout
 }
 
 // NewSession returns a session with the given ID.

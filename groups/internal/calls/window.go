@@ -22,7 +22,7 @@ type sendWindow struct {
 	full        bool          // whether the limit has delayed calls since the last sample
 	sampleSeq   uint64        // sequence number of the call being timed; zero if none
 	sampleStart time.Duration // time at which that call was sent
-	minLatency  time.Duration
+	minLatency  time.Duration // lowest commit latency seen; zero before the first sample
 }
 
 func (f *sendWindow) size() int {

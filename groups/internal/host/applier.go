@@ -12,9 +12,9 @@ import (
 
 // applyTask is a unit of work for the applier: a reset of the state machine, a batch of commands or a function call.
 type applyTask struct {
-	reset      bool
+	reset      bool                 // reset the state machine instead of applying run
 	finalState *transfer.FinalState // for a reset: if not nil, captures the state before the reset
-	epoch      uint64
+	epoch      uint64               // see applyQueue.epoch
 	run        core.Apply
 	fetched    *transfer.Prepared // the snapshot that run installs, if any
 	call       *applierCall       // if not nil, replaces run
@@ -297,9 +297,9 @@ func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 // applierCall is a function that the applier calls between two batches of commands.
 type applierCall struct {
 	do      func()
-	err     error // set if do panicked
-	claimed atomic.Bool
-	done    chan struct{}
+	err     error         // set if do panicked
+	claimed atomic.Bool   // set by the applier to run do, or by the caller to abandon it
+	done    chan struct{} // closed after do has returned
 }
 
 // run calls do unless the caller has stopped waiting.

@@ -105,13 +105,13 @@ type Read struct {
 	core.Read
 	Span *Span // nil if the read is not traced
 
-	ok        bool
-	cause     error // reason why ok is false; nil if unknown
-	start     time.Duration
-	raftIndex uint64
+	ok        bool          // whether the read was confirmed
+	cause     error         // reason why ok is false; nil if unknown
+	start     time.Duration // time at which the read started
+	raftIndex uint64        // index that must be applied before the read is served
 	round     uint64        // direct round that waits for the caller to resume; zero if none
 	done      chan struct{} // buffered; receives a value once the outcome is set
-	completed atomic.Bool
+	completed atomic.Bool   // the goroutine that sets this flag sets the outcome
 }
 
 // NewRead returns a new Read.

@@ -25,10 +25,10 @@ type directReads struct {
 
 	// Group.mu guards the following fields.
 
-	reads    []*Read // reads of the round in flight; empty if there is none
-	next     []*Read // reads waiting for the next round
-	resuming int     // callers served by the last round that have not resumed yet
-	request  *wire.Raft
+	reads    []*Read       // reads of the round in flight; empty if there is none
+	next     []*Read       // reads waiting for the next round
+	resuming int           // callers served by the last round that have not resumed yet
+	request  *wire.Raft    // heartbeat of the round in flight
 	bond     *bond.Bond    // bond on which request was sent
 	rounds   uint64        // number of rounds started
 	index    uint64        // raft index that the reads must wait for

@@ -21,11 +21,11 @@ func roundMessage(typ raftpb.MessageType, round uint64) *wire.Raft {
 // effect.
 func TestDirectReadTimeoutFallsBackToEngine(t *testing.T) {
 	t.Parallel()
-	asked := make(chan *core.Read, 2)
+	received := make(chan *core.Read, 2)
 	e := &fakeEngine{}
 	e.before = func(*core.Output) {
 		for _, r := range e.reads {
-			asked <- r
+			received <- r
 		}
 	}
 	g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
@@ -37,12 +37,12 @@ func TestDirectReadTimeoutFallsBackToEngine(t *testing.T) {
 	g.expireRound(due - 1) // the timer of an earlier round
 	g.expireRound(due)
 	g.expireRound(due)
-	if got := <-asked; got != &r.Read || !got.DirectTimedOut {
+	if got := <-received; got != &r.Read || !got.DirectTimedOut {
 		t.Errorf("the engine received %+v", got)
 	}
 	<-r.done
-	if !r.ok || len(asked) > 0 {
-		t.Errorf("the read was served: %v; duplicate reads in the engine: %d", r.ok, len(asked))
+	if !r.ok || len(received) > 0 {
+		t.Errorf("the read was served: %v; duplicate reads in the engine: %d", r.ok, len(received))
 	}
 }
 
@@ -56,16 +56,16 @@ func TestDirectResponseServesRead(t *testing.T) {
 		"with others": {roundMessage(raftpb.MsgAppResp, 0), response},
 	} {
 		g := newTestGroup(t, &fakeEngine{}, &sumMachine{}, GroupConfig{})
-		r, asked := NewRead(), new(bond.Bond)
+		r, received := NewRead(), new(bond.Bond)
 		g.mu.Lock()
-		g.direct.reads, g.direct.request, g.direct.bond = []*Read{r}, roundMessage(raftpb.MsgHeartbeat, 2), asked
+		g.direct.reads, g.direct.request, g.direct.bond = []*Read{r}, roundMessage(raftpb.MsgHeartbeat, 2), received
 		g.mu.Unlock()
-		g.Receive(asked, []wire.Message{before}, 1)
+		g.Receive(received, []wire.Message{before}, 1)
 		g.Receive(new(bond.Bond), []wire.Message{response}, 1)
 		if r.completed.Load() {
 			t.Errorf("%s: the read was served without its response", name)
 		}
-		g.Receive(asked, msgs, 1)
+		g.Receive(received, msgs, 1)
 		if !r.completed.Load() || !r.ok {
 			t.Errorf("%s: the response did not serve the read", name)
 		}
@@ -80,11 +80,11 @@ func TestReadWaitsForNextDirectRound(t *testing.T) {
 		"all callers resume": func(g *Group) { g.callerResumed(2) },
 		"a caller cancels":   func(g *Group) { g.expireRound(g.direct.deadline) },
 	} {
-		asked := make(chan *core.Read, 1)
+		received := make(chan *core.Read, 1)
 		e := &fakeEngine{}
 		e.before = func(*core.Output) {
 			for _, r := range e.reads {
-				asked <- r
+				received <- r
 			}
 		}
 		g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
@@ -106,7 +106,7 @@ func TestReadWaitsForNextDirectRound(t *testing.T) {
 		}
 		g.mu.Unlock()
 		end(g)
-		if got := <-asked; got != &late.Read || got.DirectTimedOut { // this engine allows no direct rounds
+		if got := <-received; got != &late.Read || got.DirectTimedOut { // this engine allows no direct rounds
 			t.Errorf("%s: the engine received %+v", name, got)
 		}
 	}

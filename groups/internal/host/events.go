@@ -103,7 +103,7 @@ type eventHub struct {
 
 type subscriber struct {
 	queue  []Event
-	missed int
+	missed int           // events dropped since the last Lagged event
 	ready  chan struct{} // buffered; signaled when an event is queued or the hub is closed
 }
 

@@ -53,13 +53,13 @@ func stepWaitsForMutex() bool {
 // HeartbeatState, so nothing may be sent. It does not run in parallel, because it inspects all goroutines.
 func TestHeartbeatStateIsInstalledBeforeSending(t *testing.T) {
 	var g *Group
-	beats, locked := leaderHeartbeatState(t), make(chan struct{})
+	heartbeats, locked := leaderHeartbeatState(t), make(chan struct{})
 	e := &fakeEngine{}
 	e.before = func(out *core.Output) {
 		if len(e.reads) == 0 {
 			return
 		}
-		out.Heartbeats, out.Send = beats, []core.Envelope{{To: id.PeerID{2}, Message: &wire.Raft{}}}
+		out.Heartbeats, out.Send = heartbeats, []core.Envelope{{To: id.PeerID{2}, Message: &wire.Raft{}}}
 		g.mu.Lock()
 		close(locked)
 	}

@@ -26,9 +26,9 @@ const outageLogDelay = time.Second
 
 // outage is a period of quorum loss. The zero value means that there is a quorum.
 type outage struct {
-	since  time.Duration
+	since  time.Duration // start of the quorum loss
 	reason string
-	logged bool
+	logged bool // whether the warning was logged
 }
 
 // checkOutage runs on each tick and logs lasting quorum loss.

@@ -68,7 +68,7 @@ func (g *Group) depart(ctx context.Context, how departure) error {
 			g.log.Warn("closed without transferring leadership", "err", context.Cause(ctx))
 			return nil
 		default:
-			g.log.Warn("left the group without an acknowledgement", "err", context.Cause(ctx))
+			g.log.Warn("left the group without an acknowledgment", "err", context.Cause(ctx))
 			return fmt.Errorf("groups: leave %s: not acknowledged: %w", g.cfg.label(), context.Cause(ctx))
 		}
 	}
@@ -340,7 +340,7 @@ func (s *Service) Close(ctx context.Context) error {
 				return
 			}
 			err := s.closeGroup(ctx, m, m.group.closeMode())
-			// the application did not ask to leave
+			// Ignore errNotLeft, because the application did not ask to leave.
 			if err != nil && (!errors.Is(err, errNotLeft) || errors.Is(err, ErrMachineBusy)) {
 				mu.Lock()
 				errs = append(errs, err)
@@ -392,12 +392,12 @@ func (s *Service) Kill() {
 // closeWorkers closes the worker pool. It waits for the workers unless one of them is blocked in application code.
 func (s *Service) closeWorkers() {
 	s.mu.Lock()
-	linger := false
+	lingering := false
 	for _, m := range s.groups {
-		linger = linger || m.lingering
+		lingering = lingering || m.lingering
 	}
 	s.mu.Unlock()
-	s.workers.close(!linger)
+	s.workers.close(!lingering)
 }
 
 // startClosing rejects further joins and returns all memberships.
@@ -445,7 +445,7 @@ func (g *Group) Remove(ctx context.Context, done <-chan struct{}, peer id.PeerID
 			return false, errors.New("the peer is not a member")
 		}
 		_, err := g.Request(ctx, done, &core.Request{Kind: core.RequestRemove, Peer: peer})
-		if _, unanswered := errors.AsType[*NoResponseError](err); unanswered {
+		if _, noResponse := errors.AsType[*NoResponseError](err); noResponse {
 			return true, err
 		}
 		retry := time.NewTimer(removeRetryInterval)

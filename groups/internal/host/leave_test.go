@@ -22,22 +22,22 @@ func TestRemoveRetriesAcrossHistoryChange(t *testing.T) {
 			{Role: core.RoleFollower, HistoryID: core.HistoryID{2}, Online: true, Members: with},
 			{Role: core.RoleFollower, HistoryID: core.HistoryID{2}, Online: true},
 		}
-		asked := 0
+		received := 0
 		e := &fakeEngine{status: &core.Status{Role: core.RoleFollower, HistoryID: core.HistoryID{1}, Online: true, Members: with}}
 		e.before = func(out *core.Output) {
 			for i := range out.Responses {
 				out.Responses[i].Failure = ""
-				if asked < len(then) {
-					e.status = &then[asked]
+				if received < len(then) {
+					e.status = &then[received]
 				}
-				asked++
+				received++
 			}
 		}
 		g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
 		g.tick(0, new(bond.PulseBatch))
 		synctest.Wait()
-		if sent, err := g.Remove(t.Context(), nil, peer); !sent || err != nil || asked != len(then) {
-			t.Errorf("after %d requests: sent %v, %v", asked, sent, err)
+		if sent, err := g.Remove(t.Context(), nil, peer); !sent || err != nil || received != len(then) {
+			t.Errorf("after %d requests: sent %v, %v", received, sent, err)
 		}
 	})
 }

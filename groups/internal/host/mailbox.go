@@ -130,8 +130,8 @@ type batch struct {
 	persisted  uint64 // sequence number of the last durable log batch; zero if unchanged
 	persistErr error  // reason why later log batches will not become durable
 	tick       bool
-	wake       bool // flush the engine, because of its deadline or the applier's progress
-	departure  departure
+	wake       bool      // flush the engine, because of its deadline or the applier's progress
+	departure  departure // requested departure; zero if none
 	fence      bool
 	stop       bool
 }

@@ -137,7 +137,7 @@ func (l *loop) checkNameClash(now time.Duration) {
 	text := "this member found no existing data and starts empty, while " + l.describeNameClash(w.found) + ": " + nameClashAdvice
 	if l.cfg.Named {
 		l.clashWarning.Store(&clashWarning{text, now + clashWarningTTL})
-	} else if _, again := l.svc.groupNames.warned.LoadOrStore(l.cfg.Name, true); again {
+	} else if _, warned := l.svc.groupNames.warned.LoadOrStore(l.cfg.Name, true); warned {
 		return // all groups with the same state machine type share this name
 	}
 	l.log.Warn(text)

@@ -58,7 +58,7 @@ type incarnationID struct {
 type peerProcess struct {
 	incarnation transport.Incarnation
 	nonces      []uint64 // boot nonces of its engines, one for each time it joined the group
-	exited      bool
+	exited      bool     // whether the process is known to have exited
 }
 
 const (

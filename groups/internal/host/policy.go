@@ -167,13 +167,13 @@ func (g *Group) NextType(s *State) (next string) {
 
 // UpgradeBlocker returns the reason why a member prevents the group from accepting commands of type next, or an empty
 // string if it does not.
-func (g *Group) UpgradeBlocker(s *State, who id.PeerID, next string) string {
+func (g *Group) UpgradeBlocker(s *State, peer id.PeerID, next string) string {
 	if next == "" {
 		return ""
 	}
 	c, own := &g.cfg.Engine, g.cfg.Engine.Type
-	if who != c.Self {
-		i := slices.IndexFunc(s.Bonds, func(b BondInfo) bool { return b.Peer == who })
+	if peer != c.Self {
+		i := slices.IndexFunc(s.Bonds, func(b BondInfo) bool { return b.Peer == peer })
 		if i < 0 {
 			return "is disconnected"
 		}

@@ -100,9 +100,9 @@ func TestSavedSnapshotIsInstalledBeforeReset(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cutter := snap.NewChunker(w, 100, savedState().Encode())
-	io.WriteString(cutter, "state")
-	manifest, err := cutter.Manifest()
+	chunker := snap.NewChunker(w, 100, savedState().Encode())
+	io.WriteString(chunker, "state")
+	manifest, err := chunker.Manifest()
 	if err == nil {
 		err = w.Commit(manifest.Encode())
 	}

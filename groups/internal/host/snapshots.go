@@ -234,7 +234,7 @@ func (g *Group) expireQueuedLocked(now time.Duration) (expired []*Call, failure 
 		if g.mailbox.window.lastCommit > before {
 			return nil, 0, nil
 		}
-		return g.mailbox.window.expire(before, nil), overloaded, nil
+		return g.mailbox.window.expire(before, nil), core.FailedOverloaded, nil
 	}
 	s := g.State().Stuck
 	if s == nil || s.Since > before {

@@ -104,9 +104,9 @@ type SlowCall struct {
 // slowCallMonitor samples a CallTracker.
 type slowCallMonitor struct {
 	tracker *CallTracker
-	word    uint64
-	since   time.Duration
-	logged  bool
+	word    uint64        // last sampled value of the tracker
+	since   time.Duration // time at which that value was first sampled
+	logged  bool          // whether that call was reported as slow
 }
 
 // sample returns the slow call in progress, or nil. logged reports whether an earlier sample has already returned that

@@ -3,24 +3,16 @@ package host
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
-	"maps"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/humanize"
-	"github.com/mosaik-go/mosaik/internal/names"
 )
 
 // persistNotifier forwards the durability notifications of a log to its group. It buffers them until the group exists,
@@ -134,171 +126,6 @@ func (l *loop) reportStalls(before, after *State) {
 			l.log.Warn("the disk of a member does not confirm writes: it neither leads nor votes until it does", "peer", m.Peer, "since", l.Time(m.Stalled))
 		}
 	}
-}
-
-// Changing the key, the state machine signature or the validators creates a new, empty group, while the store keeps the
-// data of the old group. An inventory detects such orphaned groups.
-
-// orphanDelay is how long an application has after its first Join to join all groups in a store. The remaining groups
-// are then reported as orphans. A group that is new to the store reports them immediately.
-const orphanDelay = 30 * time.Second
-
-// inventory lists the groups that a durable store held when the node first used it.
-type inventory struct {
-	store        logstore.Store
-	since        time.Time
-	groups       []inventoryEntry
-	joined       map[id.ID]bool
-	keepsTypedID map[id.ID]bool // results of Service.KeepsTypedID
-}
-
-// inventoryEntry is a group in a store, with its note.
-type inventoryEntry struct {
-	id   id.ID
-	note Note
-}
-
-func (h inventoryEntry) String() string {
-	return names.Label(h.note.Name, cmp.Or(h.note.ID, h.id).Short())
-}
-
-// orphans returns the groups that this node has not joined.
-func (v *inventory) orphans() (out []inventoryEntry) {
-	for _, g := range v.groups {
-		if !v.joined[g.id] {
-			out = append(out, g)
-		}
-	}
-	return out
-}
-
-// inventories holds the inventories of a node's stores. There is rarely more than one.
-type inventories struct {
-	mu  sync.Mutex
-	all []*inventory
-}
-
-// open returns the inventory of a store, or nil if the store cannot list its groups. first reports whether this is the
-// first use of the store. The caller must hold mu.
-func (v *inventories) open(store logstore.Store) (inv *inventory, first bool, err error) {
-	l, ok := store.(logstore.Lister)
-	if !ok || !store.Durable() || !reflect.TypeOf(store).Comparable() {
-		return nil, false, nil
-	}
-	if inv = v.find(store); inv != nil {
-		return inv, false, nil
-	}
-	all, err := l.Groups()
-	if err != nil {
-		return nil, false, err
-	}
-	inv = &inventory{store: store, since: time.Now(), joined: make(map[id.ID]bool)}
-	for _, g := range all {
-		note, err := ReadNote(store, g)
-		if err != nil {
-			return nil, false, err
-		}
-		inv.groups = append(inv.groups, inventoryEntry{g, note})
-	}
-	v.all = append(v.all, inv)
-	return inv, true, nil
-}
-
-// lookupResult describes what a store held of a group when the node joined it.
-type lookupResult struct {
-	former  []Former         // earlier IDs under which the store may hold the group
-	first   bool             // this is the first group that the node has joined in this store
-	fresh   bool             // the store had no data of the group
-	orphans []inventoryEntry // if fresh is set, the stored groups that the node has not joined
-}
-
-// join marks a group and its predecessor, if any, as joined. former is GroupConfig.Former.
-func (v *inventories) join(store logstore.Store, group, predecessor id.ID, former func(held, old []id.ID) []Former) (x lookupResult, err error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	var inv *inventory
-	if inv, x.first, err = v.open(store); err != nil {
-		return lookupResult{}, err
-	}
-	var all, old []id.ID
-	if inv != nil {
-		all = slices.AppendSeq(make([]id.ID, 0, len(inv.groups)), maps.Keys(inv.joined))
-		for _, g := range inv.groups {
-			if all = append(all, g.id); g.note == (Note{}) && !inv.joined[g.id] {
-				old = append(old, g.id)
-			}
-		}
-	}
-	if former != nil && store.Durable() {
-		x.former = former(all, old)
-	}
-	if inv == nil {
-		return x, nil
-	}
-	inv.joined[predecessor] = true
-	x.fresh = true
-	for _, g := range allIDs(group, x.former) {
-		inv.joined[g] = true
-		x.fresh = x.fresh && !slices.ContainsFunc(inv.groups, func(h inventoryEntry) bool { return h.id == g })
-	}
-	if x.fresh {
-		x.orphans = inv.orphans()
-	}
-	return x, nil
-}
-
-// orphans returns the groups in a store that this node has not joined, and whether orphanDelay has passed.
-func (v *inventories) orphans(store logstore.Store) (orphans []inventoryEntry, delayPassed bool) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if inv := v.find(store); inv != nil {
-		return inv.orphans(), time.Since(inv.since) >= orphanDelay
-	}
-	return nil, false
-}
-
-func (v *inventories) find(store logstore.Store) *inventory {
-	for _, inv := range v.all {
-		if inv.store == store {
-			return inv
-		}
-	}
-	return nil
-}
-
-// warnOrphans waits for orphanDelay and then logs the groups in a store that this node has not joined.
-func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
-	timer := time.NewTimer(orphanDelay)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-		return
-	}
-	if orphans, _ := s.stores.orphans(store); len(orphans) > 0 {
-		s.log.Warn("the store holds "+describeOrphans(orphans), "groups", orphans)
-	}
-}
-
-// orphanNote describes the stored groups that this node has not joined. It does so immediately if this group is new to
-// the store, and after orphanDelay otherwise.
-func (g *Group) orphanNote() string {
-	others, delayPassed := g.svc.stores.orphans(g.cfg.Storage)
-	if len(others) == 0 || !g.fresh && !delayPassed {
-		return ""
-	}
-	if !g.fresh {
-		return "the store holds " + describeOrphans(others)
-	}
-	return "the store has no log of this group, but holds " + describeOrphans(others)
-}
-
-// describeOrphans describes groups that this node has not joined and what to do about them.
-func describeOrphans(orphans []inventoryEntry) string {
-	return fmt.Sprintf("%s that this node has not joined, such as %s: the group ID depends on the key, the state machine's signature and the ticket validators. "+
-		"To keep a group when its secret or validators change, pass the original values to CreatedWith. "+
-		"With the node stopped, mosaik store list shows these groups, and mosaik store delete removes an unneeded group",
-		humanize.Count(len(orphans), "group"), orphans[0])
 }
 
 // A group's ID depends on its key and on the rule that derives IDs. If either changes, the store still holds the group
@@ -435,87 +262,4 @@ func (g *Group) deleteLeftovers() {
 	if err != nil {
 		g.log.Warn("cannot delete all stored data of a group that was left", "err", err)
 	}
-}
-
-// OpenOffline reads the log of a stopped member. It does not delete unreadable snapshots.
-func OpenOffline(log logstore.Log) (*core.Offline, error) { return readOffline(log, nil) }
-
-func readOffline(log logstore.Log, onApply func(*core.Apply, *transfer.Saved) error) (*core.Offline, error) {
-	saved, err := transfer.OpenSaved(readOnlyImages{log.Images()}, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return nil, err
-	}
-	defer saved.Close()
-	if onApply == nil {
-		return core.OpenOffline(log, saved.Engine(), random(), nil)
-	}
-	return core.OpenOffline(log, saved.Engine(), random(), func(a *core.Apply) error { return onApply(a, saved) })
-}
-
-// ReadOffline is like OpenOffline but also replays the state of the group. It calls start once with the snapshot and
-// the index and time of its last command, or with a nil reader if there is no snapshot. It then calls call for each
-// later item.
-func ReadOffline(log logstore.Log, start func(state io.Reader, index core.Index, at clock.Time) error, call func(it *core.Item, term uint64) error) (*core.Offline, error) {
-	started := false
-	return readOffline(log, func(a *core.Apply, saved *transfer.Saved) error {
-		if in := a.Install; in != nil {
-			state := saved.Open(in.Saved)
-			if started || state == nil {
-				return errors.New("the snapshot that the log continues from is missing")
-			}
-			started = true
-			return start(state, in.UserIndex, in.Time)
-		}
-		if !started {
-			started = true
-			if err := start(nil, 0, 0); err != nil {
-				return err
-			}
-		}
-		for i := range a.Items {
-			if err := call(&a.Items[i], a.Term); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-// readOnlyImages is a snapshot store that ignores deletions.
-type readOnlyImages struct{ logstore.Images }
-
-func (readOnlyImages) Drop(uint64) error { return nil }
-
-// ErrNotEmpty reports that a store already holds data of a group.
-var ErrNotEmpty = errors.New("the store already has the group")
-
-// Restore returns a writer for the backup that a group will start from. The node must be stopped.
-func Restore(log logstore.Log) (logstore.ImageWriter, error) {
-	images := log.Images()
-	if !images.Lasting() {
-		return nil, errors.New("the store is not durable")
-	}
-	list, err := images.List()
-	if err != nil {
-		return nil, err
-	}
-	if len(log.Record()) > 0 || len(list) > 0 {
-		return nil, ErrNotEmpty
-	}
-	return images.Create(transfer.Backup)
-}
-
-// Forget deletes all data of a group from the store of a stopped node and closes the log. It deletes the membership
-// record first.
-func Forget(log logstore.Log) error {
-	images := log.Images()
-	b := logstore.Forget()
-	b.Schema = []byte{}
-	if _, _, err := log.Submit(b); err != nil {
-		return err
-	}
-	if err := log.Close(); err != nil { // waits for the batch
-		return err
-	}
-	return transfer.Forget(images)
 }

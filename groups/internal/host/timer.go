@@ -7,16 +7,17 @@ import (
 
 // wakeTimer calls a function at a deadline, such as [core.Output].FlushAt. The engine sets a deadline for each strong
 // read and almost always clears it soon afterward. Resetting a timer that often is expensive, so a running timer is
-// left alone and checks the latest deadline when it fires.
+// left alone and checks the latest deadline when it fires. A deadline that is postponed is therefore exact, but an earlier
+// deadline waits for the running timer.
 type wakeTimer struct {
-	now  func() time.Duration
-	wake func() // called on the timer's goroutine
+	now  func() time.Duration // monotonic clock
+	wake func()               // called on the timer's goroutine
 
 	mu       sync.Mutex    // guards all following fields
 	deadline time.Duration // time of the next wakeup; zero if there is none
 	timer    *time.Timer   // nil until the first deadline is set
 	running  bool          // whether timer is running
-	stopped  bool
+	stopped  bool          // set by stop
 }
 
 // set replaces the deadline. Zero clears it.

@@ -48,15 +48,15 @@ func TestWakeTimerFiresAtLatestDeadline(t *testing.T) {
 func TestEngineIsFlushedAtDeadline(t *testing.T) {
 	t.Parallel()
 	var g *Group
-	asked := time.Duration(0)
+	received := time.Duration(0)
 	again := make(chan time.Duration, 1)
 	e := &fakeEngine{before: func(out *core.Output) {
 		switch now := g.svc.now(); {
-		case asked == 0:
-			asked = now + 5*time.Millisecond
-			out.FlushAt = asked
-		case now < asked:
-			out.FlushAt = asked
+		case received == 0:
+			received = now + 5*time.Millisecond
+			out.FlushAt = received
+		case now < received:
+			out.FlushAt = received
 		default:
 			select {
 			case again <- now:

@@ -13,12 +13,12 @@ type window struct {
 	maxCalls int
 	maxBytes int
 
-	calls   int
-	bytes   int
-	head    *Call // unordered list of the calls in flight
-	queue   []*Call
-	first   int  // index of the first waiting call in queue
-	blocked bool // no calls are admitted, because the member is stuck
+	calls   int     // number of calls in flight
+	bytes   int     // total size of their payloads
+	head    *Call   // unordered list of the calls in flight
+	queue   []*Call // calls waiting for room
+	first   int     // index of the first waiting call in queue
+	blocked bool    // no calls are admitted, because the member is stuck
 
 	detached   core.Load     // released calls that the engine's session still holds
 	lastCommit time.Duration // time at which calls were last committed

@@ -65,8 +65,8 @@ func (x *twoHistories) stayApart() {
 	x.Until(20*time.Second, func() bool {
 		for i, n := range x.nodes[:4] {
 			if want := []core.HistoryID{x.first, x.second}[i/2]; n.Status.HistoryID != want || len(n.Log) != 2-i/2 ||
-				strings.Contains(n.Status.Note, "commands are paused") {
-				x.t.Fatalf("%v is in history %x with %d commands: %s", n, n.Status.HistoryID[:5], len(n.Log), n.Status.Note)
+				strings.Contains(n.Status.Notes.String(), "commands are paused") {
+				x.t.Fatalf("%v is in history %x with %d commands: %s", n, n.Status.HistoryID[:5], len(n.Log), n.Status.Notes.String())
 			}
 		}
 		return false
@@ -75,8 +75,8 @@ func (x *twoHistories) stayApart() {
 
 func (x *twoHistories) reportsConflict(n *Node, with core.HistoryID) {
 	x.t.Helper()
-	if s := n.Status; len(s.Conflicts) != 1 || s.Conflicts[0].HistoryID != with || !strings.HasPrefix(s.Note, "history conflict") {
-		x.t.Fatalf("%v has the conflicts %v and the note %q", n, s.Conflicts, s.Note)
+	if s := n.Status; len(s.Conflicts) != 1 || s.Conflicts[0].HistoryID != with || !strings.HasPrefix(s.Notes.String(), "history conflict") {
+		x.t.Fatalf("%v has the conflicts %v and the note %q", n, s.Conflicts, s.Notes.String())
 	}
 }
 

@@ -277,7 +277,7 @@ func (r *splitRun) describe() []string {
 	out := s.describe()
 	for _, n := range r.w.nodes {
 		if n.Status != nil {
-			out = append(out, fmt.Sprintf("n%d in %x applied %d note %q", n.Index, n.Status.HistoryID[:4], len(n.Log), n.Status.Note))
+			out = append(out, fmt.Sprintf("n%d in %x applied %d note %q", n.Index, n.Status.HistoryID[:4], len(n.Log), n.Status.Notes.String()))
 		}
 	}
 	return out

@@ -66,11 +66,11 @@ func (l Limits) withDefaults() Limits {
 type source struct {
 	peer        id.PeerID
 	leader      bool
-	reachable   bool // whether the member is reachable
-	banned      bool
-	inFlight    *Request // request in flight, or nil
-	since       time.Duration
-	backoff     time.Duration
+	reachable   bool          // whether the member is reachable
+	banned      bool          // whether it has sent wrong data
+	inFlight    *Request      // request in flight, or nil
+	since       time.Duration // time at which inFlight was sent
+	backoff     time.Duration // current backoff; zero after a success
 	retryAt     time.Duration // end of the backoff
 	lastFailure string        // description of the last failure
 }

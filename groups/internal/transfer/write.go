@@ -104,9 +104,9 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 // boundedWriter writes a snapshot until it exceeds a limit, and then discards all of it.
 type boundedWriter struct {
 	to    logstore.ImageWriter
-	limit int // in bytes; zero means no limit
-	size  int
-	full  bool
+	limit int  // in bytes; zero means no limit
+	size  int  // bytes written so far
+	full  bool // whether size has exceeded limit
 }
 
 func (w *boundedWriter) Write(p []byte) (int, error) {

@@ -1,0 +1,182 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/names"
+)
+
+// Changing the key, the state machine signature or the validators creates a new, empty group, while the store keeps the
+// data of the old group. An inventory detects such orphaned groups.
+
+// orphanDelay is how long an application has after its first Join to join all groups in a store. The remaining groups
+// are then reported as orphans. A group that is new to the store reports them immediately.
+const orphanDelay = 30 * time.Second
+
+// inventory lists the groups that a durable store held when the node first used it.
+type inventory struct {
+	store        logstore.Store
+	since        time.Time // time of the first use
+	groups       []inventoryEntry
+	joined       map[id.ID]bool // IDs that the node has joined, including former IDs and predecessors
+	keepsTypedID map[id.ID]bool // results of Service.KeepsTypedID
+}
+
+// inventoryEntry is a group in a store, with its note.
+type inventoryEntry struct {
+	id   id.ID
+	note Note
+}
+
+func (h inventoryEntry) String() string {
+	return names.Label(h.note.Name, cmp.Or(h.note.ID, h.id).Short())
+}
+
+// orphans returns the groups that this node has not joined.
+func (v *inventory) orphans() (out []inventoryEntry) {
+	for _, g := range v.groups {
+		if !v.joined[g.id] {
+			out = append(out, g)
+		}
+	}
+	return out
+}
+
+// inventories holds the inventories of a node's stores. There is rarely more than one.
+type inventories struct {
+	mu  sync.Mutex
+	all []*inventory
+}
+
+// open returns the inventory of a store, or nil if the store cannot list its groups. first reports whether this is the
+// first use of the store. The caller must hold mu.
+func (v *inventories) open(store logstore.Store) (inv *inventory, first bool, err error) {
+	l, ok := store.(logstore.Lister)
+	if !ok || !store.Durable() || !reflect.TypeOf(store).Comparable() {
+		return nil, false, nil
+	}
+	if inv = v.find(store); inv != nil {
+		return inv, false, nil
+	}
+	all, err := l.Groups()
+	if err != nil {
+		return nil, false, err
+	}
+	inv = &inventory{store: store, since: time.Now(), joined: make(map[id.ID]bool)}
+	for _, g := range all {
+		note, err := ReadNote(store, g)
+		if err != nil {
+			return nil, false, err
+		}
+		inv.groups = append(inv.groups, inventoryEntry{g, note})
+	}
+	v.all = append(v.all, inv)
+	return inv, true, nil
+}
+
+// lookupResult describes what a store held of a group when the node joined it.
+type lookupResult struct {
+	former  []Former         // earlier IDs under which the store may hold the group
+	first   bool             // this is the first group that the node has joined in this store
+	fresh   bool             // the store had no data of the group
+	orphans []inventoryEntry // if fresh is set, the stored groups that the node has not joined
+}
+
+// join marks a group and its predecessor, if any, as joined. former is GroupConfig.Former.
+func (v *inventories) join(store logstore.Store, group, predecessor id.ID, former func(held, old []id.ID) []Former) (x lookupResult, err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	var inv *inventory
+	if inv, x.first, err = v.open(store); err != nil {
+		return lookupResult{}, err
+	}
+	var all, old []id.ID
+	if inv != nil {
+		all = slices.AppendSeq(make([]id.ID, 0, len(inv.groups)), maps.Keys(inv.joined))
+		for _, g := range inv.groups {
+			if all = append(all, g.id); g.note == (Note{}) && !inv.joined[g.id] {
+				old = append(old, g.id)
+			}
+		}
+	}
+	if former != nil && store.Durable() {
+		x.former = former(all, old)
+	}
+	if inv == nil {
+		return x, nil
+	}
+	inv.joined[predecessor] = true
+	x.fresh = true
+	for _, g := range allIDs(group, x.former) {
+		inv.joined[g] = true
+		x.fresh = x.fresh && !slices.ContainsFunc(inv.groups, func(h inventoryEntry) bool { return h.id == g })
+	}
+	if x.fresh {
+		x.orphans = inv.orphans()
+	}
+	return x, nil
+}
+
+// orphans returns the groups in a store that this node has not joined, and whether orphanDelay has passed.
+func (v *inventories) orphans(store logstore.Store) (orphans []inventoryEntry, delayPassed bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if inv := v.find(store); inv != nil {
+		return inv.orphans(), time.Since(inv.since) >= orphanDelay
+	}
+	return nil, false
+}
+
+func (v *inventories) find(store logstore.Store) *inventory {
+	for _, inv := range v.all {
+		if inv.store == store {
+			return inv
+		}
+	}
+	return nil
+}
+
+// warnOrphans waits for orphanDelay and then logs the groups in a store that this node has not joined.
+func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
+	timer := time.NewTimer(orphanDelay)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+		return
+	}
+	if orphans, _ := s.stores.orphans(store); len(orphans) > 0 {
+		s.log.Warn("the store holds "+describeOrphans(orphans), "groups", orphans)
+	}
+}
+
+// orphanNote describes the stored groups that this node has not joined. It does so immediately if this group is new to
+// the store, and after orphanDelay otherwise.
+func (g *Group) orphanNote() string {
+	others, delayPassed := g.svc.stores.orphans(g.cfg.Storage)
+	if len(others) == 0 || !g.fresh && !delayPassed {
+		return ""
+	}
+	if !g.fresh {
+		return "the store holds " + describeOrphans(others)
+	}
+	return "the store has no log of this group, but holds " + describeOrphans(others)
+}
+
+// describeOrphans describes groups that this node has not joined and what to do about them.
+func describeOrphans(orphans []inventoryEntry) string {
+	return fmt.Sprintf("%s that this node has not joined, such as %s: the group ID depends on the key, the state machine's signature and the ticket validators. "+
+		"To keep a group when its secret or validators change, pass the original values to CreatedWith. "+
+		"With the node stopped, mosaik store list shows these groups, and mosaik store delete removes an unneeded group",
+		humanize.Count(len(orphans), "group"), orphans[0])
+}

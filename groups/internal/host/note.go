@@ -1,0 +1,103 @@
+package host
+
+import (
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// A store identifies groups by ID. To show their names, it keeps a note for each group that the node has joined:
+//
+//	version:1 online:1 id:32 name
+//
+// The version is 1. Releases up to v0.2 write no notes.
+
+// Note is the metadata that a store keeps about a group outside its log.
+type Note struct {
+	Name   string
+	ID     id.ID // current ID of the group; the store may hold it under a former ID
+	Online bool  // whether the group has been online on this node under that ID
+}
+
+const noteHeaderSize = 1 + 1 + id.Size
+
+func (n *Note) encode() []byte {
+	b := make([]byte, 2, noteHeaderSize+len(n.Name))
+	b[0] = 1
+	if n.Online {
+		b[1] = 1
+	}
+	return append(append(b, n.ID[:]...), n.Name...)
+}
+
+// ReadNote returns the note of a group, or the zero value if the store has no note that this version can read.
+func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
+	book, ok := store.(logstore.Notebook)
+	if !ok {
+		return n, nil
+	}
+	b, err := book.LoadNote(group)
+	if err != nil || len(b) < noteHeaderSize || b[0] != 1 {
+		return n, err
+	}
+	return Note{Name: string(b[noteHeaderSize:]), ID: id.ID(b[2:noteHeaderSize]), Online: b[1] == 1}, nil
+}
+
+// WriteNote stores the note of a group, if the store supports notes.
+func WriteNote(store logstore.Store, group id.ID, n Note) error {
+	return saveNote(store, group, n.encode())
+}
+
+// ForgetNote deletes the note of a group.
+func ForgetNote(store logstore.Store, group id.ID) error { return saveNote(store, group, nil) }
+
+func saveNote(store logstore.Store, group id.ID, note []byte) error {
+	if book, ok := store.(logstore.Notebook); ok && store.Durable() {
+		return book.SaveNote(group, note)
+	}
+	return nil
+}
+
+// updateNote stores the group's name and ID if they have changed.
+func (g *Group) updateNote() {
+	was, err := ReadNote(g.cfg.Storage, g.storedAs)
+	if err != nil {
+		g.log.Warn("cannot read the group's note from the store", "err", err)
+		return
+	}
+	now := Note{Name: g.cfg.Name, ID: g.cfg.ID, Online: was.Online && was.ID == g.cfg.ID}
+	g.idChanged.Store(g.storedAs != g.cfg.ID && !now.Online)
+	if now != was {
+		g.writeNoteAsync(now)
+	}
+}
+
+// writeNoteAsync writes the note in the background, because the disk may be slow.
+func (g *Group) writeNoteAsync(n Note) {
+	g.note.Store(&n)
+	g.svc.background(func() {
+		g.noteMu.Lock()
+		defer g.noteMu.Unlock()
+		if err := WriteNote(g.cfg.Storage, g.storedAs, *g.note.Load()); err != nil {
+			g.log.Info("cannot write the group's note to the store", "err", err)
+		}
+	})
+}
+
+// A rolling restart with a new key, or with a release that derives IDs differently, changes the group ID. Restarted
+// nodes and the remaining nodes then share a history but cannot bond. The restarted nodes wait until they form a
+// quorum.
+
+// finishIDChange records that the group is online under its current ID.
+func (l *loop) finishIDChange() {
+	if l.idChanged.CompareAndSwap(true, false) {
+		l.writeNoteAsync(Note{Name: l.cfg.Name, ID: l.cfg.ID, Online: true})
+	}
+}
+
+// awaitsIDChange reports whether the group is offline because most nodes still use its former ID.
+func (g *Group) awaitsIDChange(s *State) bool {
+	return g.idChanged.Load() && !s.Online && s.Err == nil && len(s.Missing) > 0
+}
+
+const idChangedReason = "the group id has changed on this node because of a new key or release; the group continues here when " +
+	"most voters have the new id, so restart the next node; until then the other nodes accept commands"

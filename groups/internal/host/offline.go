@@ -1,0 +1,95 @@
+package host
+
+import (
+	"errors"
+	"io"
+	"log/slog"
+
+	"github.com/mosaik-go/mosaik/groups/internal/clock"
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/transfer"
+	"github.com/mosaik-go/mosaik/groups/logstore"
+)
+
+// OpenOffline reads the log of a stopped member. It does not delete unreadable snapshots.
+func OpenOffline(log logstore.Log) (*core.Offline, error) { return readOffline(log, nil) }
+
+func readOffline(log logstore.Log, onApply func(*core.Apply, *transfer.Saved) error) (*core.Offline, error) {
+	saved, err := transfer.OpenSaved(readOnlyImages{log.Images()}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, err
+	}
+	defer saved.Close()
+	if onApply == nil {
+		return core.OpenOffline(log, saved.Engine(), random(), nil)
+	}
+	return core.OpenOffline(log, saved.Engine(), random(), func(a *core.Apply) error { return onApply(a, saved) })
+}
+
+// ReadOffline is like OpenOffline but also replays the state of the group. It calls start once with the snapshot and
+// the index and time of its last command, or with a nil reader if there is no snapshot. It then calls call for each
+// later item.
+func ReadOffline(log logstore.Log, start func(state io.Reader, index core.Index, at clock.Time) error, call func(it *core.Item, term uint64) error) (*core.Offline, error) {
+	started := false
+	return readOffline(log, func(a *core.Apply, saved *transfer.Saved) error {
+		if in := a.Install; in != nil {
+			state := saved.Open(in.Saved)
+			if started || state == nil {
+				return errors.New("the snapshot that the log continues from is missing")
+			}
+			started = true
+			return start(state, in.UserIndex, in.Time)
+		}
+		if !started {
+			started = true
+			if err := start(nil, 0, 0); err != nil {
+				return err
+			}
+		}
+		for i := range a.Items {
+			if err := call(&a.Items[i], a.Term); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// readOnlyImages is a snapshot store that ignores deletions.
+type readOnlyImages struct{ logstore.Images }
+
+func (readOnlyImages) Drop(uint64) error { return nil }
+
+// ErrNotEmpty reports that a store already holds data of a group.
+var ErrNotEmpty = errors.New("the store already has the group")
+
+// Restore returns a writer for the backup that a group will start from. The node must be stopped.
+func Restore(log logstore.Log) (logstore.ImageWriter, error) {
+	images := log.Images()
+	if !images.Lasting() {
+		return nil, errors.New("the store is not durable")
+	}
+	list, err := images.List()
+	if err != nil {
+		return nil, err
+	}
+	if len(log.Record()) > 0 || len(list) > 0 {
+		return nil, ErrNotEmpty
+	}
+	return images.Create(transfer.Backup)
+}
+
+// Forget deletes all data of a group from the store of a stopped node and closes the log. It deletes the membership
+// record first.
+func Forget(log logstore.Log) error {
+	images := log.Images()
+	b := logstore.Forget()
+	b.Schema = []byte{}
+	if _, _, err := log.Submit(b); err != nil {
+		return err
+	}
+	if err := log.Close(); err != nil { // waits for the batch
+		return err
+	}
+	return transfer.Forget(images)
+}
