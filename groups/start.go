@@ -139,7 +139,7 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (
 		return nil, fmt.Errorf("the machine's Snapshot: %w", err)
 	}
 	if view == nil {
-		return nil, errors.New("the machine's Snapshot returned no view")
+		return nil, errors.New("the state machine's Snapshot returned no view")
 	}
 	return &transfer.InitialState{View: view, ID: h.ID, Index: in.Last(), Time: latest}, nil
 }
