@@ -135,12 +135,12 @@ func TestStoreBackupRestoreDelete(t *testing.T) {
 	if err := os.WriteFile(file, data[:len(data)-3], 0o600); err != nil {
 		t.Fatal(err)
 	}
-	fails("cut off", "check", file)
-	fails("cut off", "restore", second, file)
+	fails("truncated", "check", file)
+	fails("truncated", "restore", second, file)
 	must("holds no groups", "list", second)
 	fails("no such file", "list", filepath.Join(second, "none"))
 	third := filepath.Join(t.TempDir(), "new", "store")
-	fails("cut off", "restore", third, file)
+	fails("truncated", "restore", third, file)
 	fails("is a directory", "restore", third, filepath.Dir(file))
 	if _, err := os.Stat(filepath.Dir(third)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("restoring a corrupt backup created a directory: %v", err)

@@ -29,7 +29,7 @@ func TestProblems(t *testing.T) {
 			g.Role, g.Online, g.Leader = "follower", false, id.PeerID{}
 			g.Reason = "no quorum: 1 of 3 voters reachable, 2 needed; the group continues when enough voters return; if they are permanently lost, call Recover"
 			g.Code = status.CodeQuorumLost
-		}, 0, "error: orders is offline; no quorum", "mosaik group recover"},
+		}, 0, "error: orders is offline; no quorum", "mosaik store recover"},
 		"a member has failed": {func(s *fixture) {
 			s.node("db2").Groups[0].Failed = "groups: the state machine panicked at command 7: oops"
 			s.node("db2").Groups[0].Code = status.CodeStateMachineFailed
