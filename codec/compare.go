@@ -56,11 +56,9 @@ func (c *Comparison) Check(value []byte) error {
 		return nil
 	}
 	r := reader{buf: value}
-	if _, err := r.skip(c.root, MaxDepth); err != nil {
-		return r.explain("what another type wrote", err)
-	}
-	if r.left() > 0 {
-		return r.explain("what another type wrote", errTrailing)
+	_, err := r.skip(c.root, MaxDepth)
+	if err = r.finish(err); err != nil {
+		return r.explain("value of the writer's type", err)
 	}
 	return nil
 }

@@ -36,6 +36,14 @@ func (k kind) includes(other kind) bool {
 	return a.signed == b.signed && a.bits >= b.bits || a.signed && a.bits > b.bits
 }
 
+// encodedBits returns the width of an integer kind in the encoding, where int and uint have 64 bits on every platform.
+func (k kind) encodedBits() int {
+	if k == kInt || k == kUint {
+		return 64
+	}
+	return integers[k].bits
+}
+
 // number is an integer of any kind.
 type number struct {
 	bits     uint64 // as an int64 if negative
@@ -55,11 +63,7 @@ func (r *reader) number(k kind) (number, error) {
 		}
 		return number{uint64(b), false}, nil
 	}
-	width := kind.bits
-	if k == kInt || k == kUint {
-		width = 64 // on every machine
-	}
-	v, err := r.uvarint(math.MaxUint64 >> (64 - width))
+	v, err := r.uvarint(math.MaxUint64 >> (64 - k.encodedBits()))
 	if err != nil || !kind.signed {
 		return number{v, false}, err
 	}

@@ -2,10 +2,8 @@ package codec
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 )
 
@@ -103,11 +101,8 @@ func (c *Converter) Append(dst, value []byte) ([]byte, error) {
 	if c.root == nil {
 		return append(dst, value...), nil
 	}
-	w := conversion{Converter: c, reader: reader{buf: value}, out: dst, most: len(dst) + maxZeros + maxInflation*len(value)}
-	err := w.value(c.root, MaxDepth)
-	if err == nil && w.left() > 0 {
-		err = errTrailing
-	}
+	w := c.newConversion(dst, value)
+	err := w.finish(w.value(c.root, MaxDepth))
 	switch {
 	case errors.Is(err, ErrValue):
 		return dst, err
@@ -124,6 +119,11 @@ type conversion struct {
 	out  []byte
 	most int  // maximum length of out
 	key  bool // inside a map key
+}
+
+// newConversion returns a conversion that reads value and appends to dst.
+func (c *Converter) newConversion(dst, value []byte) conversion {
+	return conversion{Converter: c, reader: reader{buf: value}, out: dst, most: len(dst) + maxZeros + maxInflation*len(value)}
 }
 
 // value converts the next value. s is a shape of a resolver.
@@ -146,7 +146,7 @@ func (w *conversion) value(s *shape, depth int) error {
 		if err == nil && w.key {
 			err = checkFloatKey(f)
 		}
-		w.out = binary.LittleEndian.AppendUint64(w.out, math.Float64bits(f))
+		w.out = appendFloat(w.out, f, 8)
 		return err
 	case kOption, kSome, kOrZero, kSlice, kMap, kUnion:
 		if depth == 0 {
@@ -154,13 +154,12 @@ func (w *conversion) value(s *shape, depth int) error {
 		}
 		return w.nested(s, depth-1)
 	default: // copy it
-		start := w.pos
-		_, err := w.skip(s, depth)
+		raw, err := w.next(s, depth)
 		if err == nil && w.key && (s.kind == kF32 || s.kind == kF64) {
-			f, _ := (&reader{buf: w.buf, pos: start}).readFloat(s.min)
+			f, _ := (&reader{buf: raw}).readFloat(s.min)
 			err = checkFloatKey(f)
 		}
-		w.out = append(w.out, w.buf[start:w.pos]...)
+		w.out = append(w.out, raw...)
 		return err
 	}
 }
@@ -255,10 +254,7 @@ func (w *conversion) structure(s *shape, depth int) error {
 
 // mapping converts a map. It sorts the entries again, because the order of converted keys can differ.
 func (w *conversion) mapping(s *shape, depth int) error {
-	n, err := w.count(s.key.min + s.elem.min)
-	if err == nil && s.key.min == 0 && n > 1 {
-		err = errTwice
-	}
+	n, err := w.mapLen(s)
 	w.out = appendUvarint(w.out, uint64(n))
 	if err != nil || n == 0 {
 		return err

@@ -10,6 +10,7 @@ import (
 	"math/bits"
 	"reflect"
 	"time"
+	"unicode/utf8"
 	"unsafe"
 
 	"google.golang.org/protobuf/proto"
@@ -55,11 +56,7 @@ func (c *program) decode(src []byte, p unsafe.Pointer) error {
 
 // read reads the value at p from all that r has.
 func (c *program) read(r *reader, p unsafe.Pointer) error {
-	err := r.steps(c.steps, p, MaxDepth)
-	if err == nil && r.pos < len(r.buf) {
-		err = errTrailing
-	}
-	if err != nil {
+	if err := r.finish(r.steps(c.steps, p, MaxDepth)); err != nil {
 		return r.explain(c.typ, err)
 	}
 	return nil
@@ -205,7 +202,9 @@ func (r *reader) composite(s *step, p unsafe.Pointer, depth int) error {
 	case kF32Key, kF64Key:
 		return r.floatKey(s.kind, p)
 	case kTime:
-		return r.time(p)
+		t, err := r.time()
+		*(*time.Time)(p) = t
+		return err
 	case kBigInt:
 		return r.bigInt((*big.Int)(p))
 	case kBigRat:
@@ -389,20 +388,19 @@ func checkFloatKey(f float64) error {
 	return nil
 }
 
-func (r *reader) time(p unsafe.Pointer) error {
+func (r *reader) time() (time.Time, error) {
 	seconds, err := r.uvarint(math.MaxUint64)
 	if err != nil {
-		return err
+		return time.Time{}, err
 	}
 	nanos, err := r.uvarint(math.MaxUint32)
 	if err != nil {
-		return err
+		return time.Time{}, err
 	}
 	if nanos >= 1e9 {
-		return errNanos
+		return time.Time{}, errNanos
 	}
-	*(*time.Time)(p) = time.Unix(unzigzag(seconds), int64(nanos)).UTC()
-	return nil
+	return time.Unix(unzigzag(seconds), int64(nanos)).UTC(), nil
 }
 
 // uvarint reads a number up to max in the fewest bytes that it fits in.
@@ -432,3 +430,20 @@ func (r *reader) longUvarint(max uint64) (uint64, error) {
 }
 
 func unzigzag(v uint64) int64 { return int64(v>>1) ^ -int64(v&1) }
+
+// finish returns err, or errTrailing if err is nil and the input has unread bytes.
+func (r *reader) finish(err error) error {
+	if err == nil && r.pos < len(r.buf) {
+		return errTrailing
+	}
+	return err
+}
+
+// readBlob reads the bytes of a length-prefixed value of shape s, and validates them if the value is a string.
+func (r *reader) readBlob(s *shape) ([]byte, error) {
+	raw, err := r.prefixed()
+	if err == nil && s.kind == kString && !utf8.Valid(raw) {
+		err = errUTF8
+	}
+	return raw, err
+}

@@ -87,12 +87,12 @@ func appendSteps(dst []byte, steps []step, base unsafe.Pointer, depth int) ([]by
 
 func appendComposite(dst []byte, s *step, p unsafe.Pointer, depth int) ([]byte, error) {
 	switch s.kind {
-	case kF32Key, kF64Key:
-		return appendFloatKey(dst, s.kind, p)
+	case kF32Key:
+		return appendFloatKey(dst, float64(*(*float32)(p)), 4)
+	case kF64Key:
+		return appendFloatKey(dst, *(*float64)(p), 8)
 	case kTime:
-		t := (*time.Time)(p)
-		dst = appendUvarint(dst, zigzag(t.Unix()))
-		return appendUvarint(dst, uint64(t.Nanosecond())), nil
+		return appendTime(dst, *(*time.Time)(p)), nil
 	case kBigInt:
 		return appendBigInt(dst, (*big.Int)(p)), nil
 	case kBigRat:
@@ -151,23 +151,27 @@ func appendElems(dst []byte, elem *shape, p unsafe.Pointer, n, depth int) (_ []b
 
 // appendFloatKey encodes a float in a map key. Keys that are equal must have the same bytes, so -0 is written as +0;
 // NaN equals no key, not even itself, so it cannot be found again and is refused.
-func appendFloatKey(dst []byte, k kind, p unsafe.Pointer) ([]byte, error) {
-	var f float64
-	if k == kF32Key {
-		f = float64(*(*float32)(p))
-	} else {
-		f = *(*float64)(p)
-	}
+func appendFloatKey(dst []byte, f float64, size int) ([]byte, error) {
 	switch {
 	case f != f:
 		return dst, errNaN
 	case f == 0:
 		f = 0 // not -0
 	}
-	if k == kF32Key {
-		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(f))), nil
+	return appendFloat(dst, f, size), nil
+}
+
+// appendFloat encodes f as a float of size bytes, which is 4 or 8.
+func appendFloat(dst []byte, f float64, size int) []byte {
+	if size == 4 {
+		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(f)))
 	}
-	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), nil
+	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f))
+}
+
+// appendTime encodes the seconds and nanoseconds of t since the Unix epoch.
+func appendTime(dst []byte, t time.Time) []byte {
+	return appendUvarint(appendUvarint(dst, zigzag(t.Unix())), uint64(t.Nanosecond()))
 }
 
 // appendPrefixed encodes a value by its own methods, with the length in front.

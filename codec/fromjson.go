@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/base64"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"math"
 	"math/big"
 	"slices"
 	"strconv"
@@ -57,7 +55,7 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 		if err != nil {
 			return s.wants(v, path)
 		}
-		w.out = appendUvarint(appendUvarint(w.out, zigzag(t.Unix())), uint64(t.Nanosecond()))
+		w.out = appendTime(w.out, t)
 		return nil
 	case kBigInt:
 		n, _ := v.(json.Number)
@@ -263,18 +261,11 @@ func (w *fromJSON) float(s *shape, v any, path string) error {
 		return s.wants(v, path)
 	}
 	if w.key {
-		switch {
-		case f != f:
-			return errNaN
-		case f == 0:
-			f = 0 // not -0
-		}
+		var err error
+		w.out, err = appendFloatKey(w.out, f, s.min)
+		return err
 	}
-	if s.min == 4 {
-		w.out = binary.LittleEndian.AppendUint32(w.out, math.Float32bits(float32(f)))
-	} else {
-		w.out = binary.LittleEndian.AppendUint64(w.out, math.Float64bits(f))
-	}
+	w.out = appendFloat(w.out, f, s.min)
 	return nil
 }
 
@@ -306,7 +297,7 @@ func (w *fromJSON) zero(s *shape, path string) error {
 		w.out = prefix(w.out, start)
 		return err
 	case kTime:
-		w.out = append(appendUvarint(w.out, zigzag(time.Time{}.Unix())), 0)
+		w.out = appendTime(w.out, time.Time{})
 	case kBigRat:
 		w.out, _ = appendBigRat(w.out, new(big.Rat))
 	default:

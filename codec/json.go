@@ -103,10 +103,7 @@ func (c jsonCodec) Decode(src []byte, v *json.RawMessage) error {
 	default:
 		err = w.value(c.root, MaxDepth)
 	}
-	if err == nil && w.left() > 0 {
-		err = errTrailing
-	}
-	if err != nil {
+	if err = w.finish(err); err != nil {
 		return w.explain(c.description, err)
 	}
 	*v = w.out

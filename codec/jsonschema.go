@@ -105,16 +105,8 @@ func (w *schemaWriter) mapping(s *shape) object {
 }
 
 func integerSchema(k kind) object {
-	bits, signed := 64, k >= kI8
-	switch k {
-	case kU8, kI8:
-		bits = 8
-	case kU16, kI16:
-		bits = 16
-	case kU32, kI32:
-		bits = 32
-	}
-	if signed {
+	bits := k.encodedBits()
+	if integers[k].signed {
 		return object{"type": "integer", "minimum": int64(math.MinInt64) >> (64 - bits), "maximum": int64(math.MaxInt64) >> (64 - bits)}
 	}
 	return object{"type": "integer", "minimum": 0, "maximum": uint64(math.MaxUint64) >> (64 - bits)}

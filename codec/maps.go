@@ -108,12 +108,9 @@ func compareKeys(buf []byte, a, b mapEntry) int {
 
 // readMap decodes a map.
 func (r *reader) readMap(s *shape, p unsafe.Pointer, depth int) error {
-	n, err := r.count(s.key.min + s.elem.min)
+	n, err := r.mapLen(s)
 	if err != nil {
 		return err
-	}
-	if s.key.min == 0 && n > 1 {
-		return errTwice // there is only one key without bytes
 	}
 	*(*unsafe.Pointer)(p) = nil
 	if n == 0 {
@@ -147,4 +144,13 @@ func (r *reader) readMap(s *shape, p unsafe.Pointer, depth int) error {
 	}
 	*(*unsafe.Pointer)(p) = table.UnsafePointer()
 	return nil
+}
+
+// mapLen reads the number of entries in a map of shape s.
+func (r *reader) mapLen(s *shape) (int, error) {
+	n, err := r.count(s.key.min + s.elem.min)
+	if err == nil && s.key.min == 0 && n > 1 {
+		err = errTwice // A key type with an empty encoding has only one value.
+	}
+	return n, err
 }

@@ -137,11 +137,9 @@ func pointed(old []byte) []byte {
 
 // single converts a value that there is no other for.
 func (c *Converter) single(dst []byte, s *shape, value []byte, depth int, key bool) ([]byte, error) {
-	w := conversion{Converter: c, reader: reader{buf: value}, out: dst, most: len(dst) + maxZeros + maxInflation*len(value), key: key}
-	err := w.value(s, depth)
-	if err == nil && w.left() > 0 {
-		err = errTrailing
-	}
+	w := c.newConversion(dst, value)
+	w.key = key
+	err := w.finish(w.value(s, depth))
 	return w.out, err
 }
 

@@ -81,10 +81,7 @@ func (o *Ordering) Restore(dst, ordered []byte) ([]byte, error) {
 
 // end returns out if err is nil and the input was read to its end, and dst otherwise.
 func (o *Ordering) end(r *reader, dst, out []byte, err error) ([]byte, error) {
-	if err == nil && r.left() > 0 {
-		err = errTrailing
-	}
-	if err != nil {
+	if err = r.finish(err); err != nil {
 		return dst, r.explain(o.description, err)
 	}
 	return out, nil
@@ -268,13 +265,10 @@ func (r *reader) restoreFloat(dst []byte, size int) ([]byte, error) {
 		return dst, errNaN
 	case raw == signBit:
 		return dst, errZero
-	case size == 8:
-		return binary.LittleEndian.AppendUint64(dst, raw), nil
-	case float64(float32(f)) != f:
+	case size == 4 && float64(float32(f)) != f:
 		return dst, errRange
-	default:
-		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(f))), nil
 	}
+	return appendFloat(dst, f, size), nil
 }
 
 // appendOrderedText appends bytes and a terminating 0. It escapes the bytes 0 and 1 as 1 1 and 1 2.

@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"math/big"
-	"time"
-	"unicode/utf8"
-	"unsafe"
 )
 
 // skipFields reads fields that the reader does not have.
@@ -41,14 +38,10 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 	case kF32, kF32Key, kF64, kF64Key, kRaw:
 		return r.skipFixed(s.min)
 	case kString, kBytes, kBinary, kProto:
-		raw, err := r.prefixed()
-		if err == nil && s.kind == kString && !utf8.Valid(raw) {
-			err = errUTF8
-		}
+		raw, err := r.readBlob(s)
 		return len(raw) == 0, err
 	case kTime:
-		var t time.Time
-		err := r.time(unsafe.Pointer(&t))
+		t, err := r.time()
 		return t.IsZero(), err
 	case kBigInt:
 		var x big.Int
@@ -110,7 +103,11 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 	case kMap:
 		return r.skipMap(s, depth)
 	case kUnion:
-		return false, r.skipUnion(s, depth)
+		c, err := r.member(s)
+		if err == nil {
+			_, err = r.skip(c.payload, depth)
+		}
+		return false, err
 	default:
 		return false, fmt.Errorf("kind %d cannot be skipped", s.kind)
 	}
@@ -141,10 +138,7 @@ func (r *reader) skipAll(n int, elem *shape, depth int) (zero bool, err error) {
 }
 
 func (r *reader) skipMap(s *shape, depth int) (zero bool, err error) {
-	n, err := r.count(s.key.min + s.elem.min)
-	if err == nil && s.key.min == 0 && n > 1 {
-		err = errTwice
-	}
+	n, err := r.mapLen(s)
 	var last []byte
 	for i := 0; i < n && err == nil; i++ {
 		start := r.pos
@@ -159,12 +153,4 @@ func (r *reader) skipMap(s *shape, depth int) (zero bool, err error) {
 		_, err = r.skip(s.elem, depth)
 	}
 	return n == 0, err
-}
-
-func (r *reader) skipUnion(s *shape, depth int) error {
-	c, err := r.member(s)
-	if err == nil {
-		_, err = r.skip(c.payload, depth)
-	}
-	return err
 }

@@ -12,8 +12,6 @@ import (
 	"net/url"
 	"strconv"
 	"time"
-	"unicode/utf8"
-	"unsafe"
 
 	"github.com/fxamacker/cbor/v2"
 )
@@ -46,12 +44,10 @@ func (w *toJSON) value(s *shape, depth int) error {
 		if s.kind == kBytes && s.elem.kind == kI8 {
 			return w.list(s, depth)
 		}
-		raw, err := w.prefixed()
+		raw, err := w.readBlob(s)
 		switch {
 		case err != nil:
 			return err
-		case s.kind == kString && !utf8.Valid(raw):
-			return errUTF8
 		case s.kind == kString:
 			w.out = appendQuoted(w.out, string(raw))
 		default:
@@ -61,8 +57,7 @@ func (w *toJSON) value(s *shape, depth int) error {
 	case kRaw, kArray:
 		return w.elems(s.elem, s.len, depth)
 	case kTime:
-		var t time.Time
-		err := w.time(unsafe.Pointer(&t))
+		t, err := w.time()
 		w.out = append(t.AppendFormat(append(w.out, '"'), time.RFC3339Nano), '"')
 		return err
 	case kBigInt:
@@ -148,10 +143,7 @@ func (w *toJSON) elems(elem *shape, n, depth int) error {
 }
 
 func (w *toJSON) mapping(s *shape, depth int) error {
-	n, err := w.count(s.key.min + s.elem.min)
-	if err == nil && s.key.min == 0 && n > 1 {
-		err = errTwice
-	}
+	n, err := w.mapLen(s)
 	if err != nil {
 		return err
 	}
