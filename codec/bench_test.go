@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// The payloads are those that the formats were compared with before one was chosen.
+// These payloads were also used to compare candidate formats.
 
 type benchSmall struct {
 	ID    uint64
@@ -85,7 +85,7 @@ func commandCodec(tb testing.TB) codec.Codec[benchCommand] {
 	return c
 }
 
-// handWritten does for one type what For does for all, as a yardstick.
+// handWritten is a codec written for a single type. It is the baseline for the codecs from For.
 type handWritten struct{ codec.Codec[benchSmall] }
 
 func (handWritten) Append(dst []byte, v *benchSmall) ([]byte, error) {
@@ -154,8 +154,8 @@ func benchmark[T any](b *testing.B, name string, c codec.Codec[T], v T) {
 	})
 }
 
-// BenchmarkResolved reads what an earlier version of the type has written: with a field less, one more, and a smaller
-// number.
+// BenchmarkResolved decodes the output of an older version of the type, which has one extra field, one missing field
+// and a narrower integer.
 func BenchmarkResolved(b *testing.B) {
 	type earlier struct {
 		Gone  string

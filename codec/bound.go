@@ -5,9 +5,11 @@ import (
 	"unsafe"
 )
 
-// AppendBound appends the ordered form of v to dst, as a bound for a range of keys. Unlike [Codec].Append it takes
-// strings that are not UTF-8. No key has the result then, but it has its place among the keys. c is a codec from [Key],
-// and o the ordering for its keys.
+// AppendBound appends the ordered form of v to dst, for use as a bound of a key range. c must be a codec from [Key],
+// and o must be the ordering for its keys.
+//
+// Unlike [Codec].Append, AppendBound accepts strings that are not valid UTF-8. Such a bound equals no key, but it sorts
+// correctly among the keys.
 func AppendBound[K comparable](dst []byte, c Codec[K], o *Ordering, v *K) ([]byte, error) {
 	p, ok := c.(*postcard[K])
 	if !ok {
@@ -21,22 +23,22 @@ func AppendBound[K comparable](dst []byte, c Codec[K], o *Ordering, v *K) ([]byt
 }
 
 func (c *program) appendBound(dst []byte, o *Ordering, v unsafe.Pointer) ([]byte, error) {
-	encoded, err := appendAnyText(nil, c.steps, v)
+	encoded, err := appendBoundSteps(nil, c.steps, v)
 	if err != nil {
 		return dst, fmt.Errorf("%w: %v: %w", ErrValue, c.typ, err)
 	}
-	r := reader{buf: encoded, anyText: true}
-	out, err := r.order(dst, o.root)
-	return o.end(&r, dst, out, err)
+	r := reader{buf: encoded, allowInvalidUTF8: true}
+	out, err := r.appendOrdered(dst, o.root)
+	return o.result(&r, dst, out, err)
 }
 
-// EndsInText reports whether keys end in a string, or in bytes that a type's own methods write. Without its last byte, the
-// ordered form of such a key is the beginning of the forms of all keys whose text begins with the key's.
+// EndsInText reports whether keys end in a string or in the output of a type's binary methods. If so, the ordered form
+// of a key without its last byte is a prefix of the ordered forms of all keys that extend that string.
 func (o *Ordering) EndsInText() bool {
 	s := o.root
 	for {
 		switch {
-		case o.whole || s.kind == kString || s.kind == kBinary:
+		case o.unprefixed || s.kind == kString || s.kind == kBinary:
 			return true
 		case s.kind == kArray && s.len > 0:
 			s = s.elem
@@ -48,8 +50,8 @@ func (o *Ordering) EndsInText() bool {
 	}
 }
 
-// appendAnyText is appendSteps for keys, whose strings may have any bytes.
-func appendAnyText(dst []byte, steps []step, base unsafe.Pointer) (_ []byte, err error) {
+// appendBoundSteps is like appendSteps for a key, but accepts strings that are not valid UTF-8.
+func appendBoundSteps(dst []byte, steps []step, base unsafe.Pointer) (_ []byte, err error) {
 	for i := 0; i < len(steps) && err == nil; i++ {
 		s := &steps[i]
 		p := unsafe.Add(base, s.offset)
@@ -60,7 +62,7 @@ func appendAnyText(dst []byte, steps []step, base unsafe.Pointer) (_ []byte, err
 		case kArray:
 			elem := s.shape.elem
 			for k := 0; k < s.shape.len && err == nil; k++ {
-				dst, err = appendAnyText(dst, elem.steps, unsafe.Add(p, uintptr(k)*elem.typ.Size()))
+				dst, err = appendBoundSteps(dst, elem.steps, unsafe.Add(p, uintptr(k)*elem.typ.Size()))
 			}
 		default:
 			dst, err = appendSteps(dst, steps[i:i+1], base, MaxDepth)

@@ -11,28 +11,28 @@ import (
 	"pgregory.net/rapid"
 )
 
-// place is a key with strings in all places where a key can have them.
-type place struct {
+// boundKey is a key with a string in every position where a key can have one.
+type boundKey struct {
 	N     int32
 	Names [2]string
 	In    struct{ Zone string }
 	F     float32
 }
 
-// A bound with any strings has its place among the keys, and that of a key is its ordered form.
+// Bounds sort correctly even if their strings are not valid UTF-8. The bound of a valid key is its ordered form.
 func TestAppendBound(t *testing.T) {
 	t.Parallel()
-	c := Must(Key[place]())
+	c := Must(Key[boundKey]())
 	o, err := OrderingOf(c.Name(), Description(c))
 	if err != nil {
 		t.Fatal(err)
 	}
 	texts := rapid.SampledFrom([]string{"", "a", "a\x00", "a\xff", "ab", "\xc3", "é", "\xff\xff", "\U0010ffff"})
 	rapid.Check(t, func(t *rapid.T) {
-		var v [2]place
+		var v [2]boundKey
 		var forms [2][]byte
 		for i := range v {
-			v[i] = place{N: rapid.Int32Range(-1, 1).Draw(t, "n"), Names: [2]string{texts.Draw(t, "first"), texts.Draw(t, "second")}, F: rapid.Float32Range(-1, 1).Draw(t, "f")}
+			v[i] = boundKey{N: rapid.Int32Range(-1, 1).Draw(t, "n"), Names: [2]string{texts.Draw(t, "first"), texts.Draw(t, "second")}, F: rapid.Float32Range(-1, 1).Draw(t, "f")}
 			v[i].In.Zone = texts.Draw(t, "zone")
 			var err error
 			if forms[i], err = AppendBound([]byte{'x'}, c, o, &v[i]); err != nil {
@@ -52,8 +52,8 @@ func TestAppendBound(t *testing.T) {
 	})
 }
 
-// A type with an encoding of its own gives bounds that are keys. NaN compares with nothing.
-func TestAppendBoundOfOthers(t *testing.T) {
+// For a type with binary methods, the bound is the ordered form of the key. NaN is not a valid bound.
+func TestAppendBoundOfBinaryAndNaNKeys(t *testing.T) {
 	t.Parallel()
 	addr := netip.MustParseAddr("10.0.0.1")
 	o, encoded := keyOf(t, addr)

@@ -11,31 +11,37 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// CBOR returns a codec for types that are expected to change, or that programs in other languages read: CBOR
-// (RFC 8949) in core deterministic encoding, structs as maps with the names of the fields, or as the field tags of
-// github.com/fxamacker/cbor/v2 say. The two ends may have different types: fields that are missing keep their zero
-// value, fields that are unknown are ignored, and a field that was renamed loses its value silently. The fingerprint
-// is zero.
+// CBOR returns a codec for types that programs in other languages read, or that are expected to change. It uses the
+// core deterministic encoding of CBOR (RFC 8949). Structs are encoded as maps keyed by field name, unless the field
+// tags of github.com/fxamacker/cbor/v2 specify otherwise.
 //
-// The error, an [ErrType], names the field that would not come back as it was and says what to do: unexported fields that
-// are not left out by the tag `cbor:"-"`, embedded pointers without a name, interfaces, pointers to slices, fields that
-// the tags `json:"-"` or `mosaik:"-"` leave out for one codec and not for the other.
+// The fingerprint is zero, so the writer and the reader may use different types. Missing fields keep their zero value,
+// unknown fields are ignored, and a renamed field silently loses its value.
 //
-// The same value gives the same bytes. Decode accepts other encodings of it too, so bytes that were received should
-// not be compared; nil and empty slices are different values. Both directions refuse what is nested deeper than
-// [MaxDepth]. Append refuses strings that are not UTF-8.
+// CBOR returns an [ErrType] if values of T would not survive a round trip. The error names the field and suggests a
+// fix. The rejected fields are:
+//
+//   - unexported fields without the tag `cbor:"-"`,
+//   - embedded pointers without a name in their tag,
+//   - interfaces and pointers to slices,
+//   - fields that the tag `json:"-"` or `mosaik:"-"` excludes from only one of [For] and CBOR.
+//
+// Append always encodes a value to the same bytes, and distinguishes nil from empty slices. Decode also accepts other
+// encodings of a value, so do not compare received bytes. Both reject values that are nested deeper than [MaxDepth].
+// Append rejects strings that are not valid UTF-8.
 func CBOR[T any]() (Codec[T], error) {
 	c, err := checkCBOR(reflect.TypeFor[T]())
 	if err != nil {
 		return nil, err
 	}
-	if !c.values {
+	if !c.checkValues {
 		return cborCodec[T]{}, nil
 	}
 	return cborCodec[T]{c}, nil
 }
 
-// The modes are made on first use. What runs at start stays in all programs, here with the whole library.
+// The CBOR modes are created on first use. Creating them during package initialization would link the whole CBOR
+// library into every program.
 var (
 	cborEncoding struct {
 		once sync.Once
@@ -53,7 +59,7 @@ func marshalCBORTo(b *bytes.Buffer, v any) error {
 		opts.Time, opts.TimeTag = cbor.TimeRFC3339NanoUTC, cbor.EncTagRequired
 		mode, err := opts.UserBufferEncMode()
 		if err != nil {
-			panic(err) // the options are constants
+			panic(err) // The options are constant.
 		}
 		cborEncoding.mode = mode
 	})
@@ -66,14 +72,14 @@ func unmarshalCBORFrom(b []byte, v any) error {
 			DupMapKey:         cbor.DupMapKeyEnforcedAPF,
 			FieldNameMatching: cbor.FieldNameMatchingCaseSensitive,
 			IndefLength:       cbor.IndefLengthForbidden,
-			UTF8:              cbor.UTF8DecodeInvalid, // earlier versions have encoded it
+			UTF8:              cbor.UTF8DecodeInvalid, // Existing data may contain invalid UTF-8.
 			MaxNestedLevels:   MaxDepth,
-			// The whole input is checked before memory is taken, so its length is limit enough.
+			// The library validates the whole input before it allocates, so the input length is a sufficient limit.
 			MaxArrayElements: math.MaxInt32,
 			MaxMapPairs:      math.MaxInt32,
 		}.DecMode()
 		if err != nil {
-			panic(err) // the options are constants
+			panic(err) // The options are constant.
 		}
 		cborDecoding.mode = mode
 	})
@@ -81,10 +87,11 @@ func unmarshalCBORFrom(b []byte, v any) error {
 }
 
 type cborCodec[T any] struct {
-	types *cborTypes // nil if all values come back
+	// types validates each value before it is encoded. It is nil if all values of T survive a round trip.
+	types *cborChecker
 }
 
-// cborBuffers holds the buffers that values are encoded in before they are copied to where they belong.
+// cborBuffers is a pool of scratch buffers. Append encodes into a scratch buffer and copies the result to dst.
 var cborBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 // Name implements [Codec].
@@ -102,7 +109,7 @@ func (c cborCodec[T]) Append(dst []byte, v *T) ([]byte, error) {
 	}
 	b := cborBuffers.Get().(*bytes.Buffer)
 	defer func() {
-		if b.Cap() <= keptScratch {
+		if b.Cap() <= maxScratchBytes {
 			b.Reset()
 			cborBuffers.Put(b)
 		}
@@ -117,15 +124,15 @@ func (c cborCodec[T]) Append(dst []byte, v *T) ([]byte, error) {
 	return append(dst, b.Bytes()...), nil
 }
 
-// validCBORText reports whether all text in an encoding is UTF-8, which the library does not check. The encoding is
-// well-formed and has no indefinite lengths. Arrays, maps and tags are followed by their contents, so it is enough to
-// read one head after the other.
+// validCBORText reports whether all text strings in b are valid UTF-8, which the library does not check. b must be
+// well-formed and must not contain indefinite lengths. The contents of arrays, maps and tags directly follow their
+// heads, so one linear scan of the heads is sufficient.
 func validCBORText(b []byte) bool {
 	for i := 0; i < len(b); {
 		const bytes, text = 2, 3
 		kind, n := b[i]>>5, int(b[i]&31)
 		i++
-		if n >= 24 { // the number is in the next 1, 2, 4 or 8 bytes
+		if n >= 24 { // The argument is in the next 1, 2, 4 or 8 bytes.
 			size := 1 << (n - 24)
 			n = 0
 			for _, x := range b[i : i+size] {

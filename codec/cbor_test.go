@@ -29,7 +29,7 @@ func TestCBOR(t *testing.T) {
 	}
 	v := account{"x", -3, map[string]string{"b": "2", "a": "1"}, time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC)}
 	raw, err := c.Append([]byte("head"), &v)
-	// Keys are sorted by their bytes; the time is text, because 64-bit floats are too short for nanoseconds.
+	// Keys are sorted bytewise. The time is a string, because a float64 cannot hold nanosecond precision.
 	want := "68656164" + "a4" + "64546167" + "73" + "a2" + "6161" + "6131" + "6162" + "6132" + "646e616d65" + "6178" +
 		"6553696e6365" + "c0" + "781e" + hex.EncodeToString([]byte("2026-01-02T03:04:05.000000006Z")) + "6762616c616e6365" + "22"
 	if err != nil || hex.EncodeToString(raw) != want {
@@ -41,8 +41,8 @@ func TestCBOR(t *testing.T) {
 	}
 }
 
-// Types may differ: fields that are missing are zero, unknown ones are ignored.
-func TestCBORTolerates(t *testing.T) {
+// Missing fields decode as zero, and unknown fields are ignored.
+func TestCBORToleratesChangedFields(t *testing.T) {
 	t.Parallel()
 	type newer struct {
 		Name  string `cbor:"name"`
@@ -70,29 +70,28 @@ func TestCBORTolerates(t *testing.T) {
 func TestCBORMalformed(t *testing.T) {
 	t.Parallel()
 	for name, raw := range map[string]string{
-		"empty":                "",
-		"trailing":             "a000",
-		"field twice":          "a2646e616d656161646e616d656162",
-		"indefinite length":    "bfff",
-		"a list":               "80",
-		"short":                "a1646e616d65",
-		"33 levels":            "a16454616773" + strings.Repeat("81", 33) + "00",
-		"a tag on a wrong one": "a16553696e6365c06101",
+		"empty":             "",
+		"trailing":          "a000",
+		"duplicate field":   "a2646e616d656161646e616d656162",
+		"indefinite length": "bfff",
+		"a list":            "80",
+		"short":             "a1646e616d65",
+		"33 levels":         "a16454616773" + strings.Repeat("81", 33) + "00",
+		"wrong tag content": "a16553696e6365c06101",
 	} {
 		src, _ := hex.DecodeString(raw)
 		if err := codec.Must(codec.CBOR[account]()).Decode(src, new(account)); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	// A name in other letters is another name.
+	// Field names are case-sensitive.
 	var v account
 	src, _ := hex.DecodeString("a1644e414d456178")
 	if err := codec.Must(codec.CBOR[account]()).Decode(src, &v); err != nil || v.Name != "" {
-		t.Errorf("other letters: %+v, %v", v, err)
+		t.Errorf("name in upper case: %+v, %v", v, err)
 	}
 }
 
-// What is encoded is decoded.
 func TestCBORRoundTrips(t *testing.T) {
 	t.Parallel()
 	cborRoundTrip(t, make([]int64, 200_000))
@@ -143,11 +142,11 @@ func cborRoundTrip[T any](t *testing.T, v T) {
 		err = c.Decode(raw, &back)
 	}
 	if err != nil || !same(back, v) {
-		t.Errorf("%T came back as %+v, %v", v, back, err)
+		t.Errorf("%T decoded as %+v, %v", v, back, err)
 	}
 }
 
-func cborRefused[T any](t *testing.T, want string) {
+func checkCBORRejected[T any](t *testing.T, want string) {
 	t.Helper()
 	c, err := codec.CBOR[T]()
 	if c != nil || !errors.Is(err, codec.ErrType) || !strings.Contains(err.Error(), want) {
@@ -168,28 +167,28 @@ type embedsCBOR struct {
 	B int
 }
 
-// What the library would drop without a word.
-func TestCBORRefusedTypes(t *testing.T) {
+// CBOR rejects types with fields that the library would silently drop.
+func TestCBORRejectedTypes(t *testing.T) {
 	t.Parallel()
-	cborRefused[chan int](t, "chan int has no encoding")
-	cborRefused[[]func()](t, "[]: func() has no encoding")
-	cborRefused[struct{ A map[string]*complex128 }](t, "A[]: complex128 has no encoding")
-	cborRefused[error](t, "interface error cannot be decoded")
-	cborRefused[hidden](t, "hidden: is not exported")
-	cborRefused[struct{ H hidden }](t, "H.hidden: is not exported")
-	cborRefused[struct{ hidden }](t, "hidden.hidden: is not exported")
-	cborRefused[struct{ *inner }](t, "inner: is not exported")
-	cborRefused[map[*int]int](t, "*int is no map key")
-	cborRefused[map[chan int]int](t, "[key]: chan int")
-	cborRefused[embedsTime](t, "embedded field Time")
-	cborRefused[embedsCBOR](t, "embedded field overridesCBOR")
-	cborRefused[onlyMarshals](t, "has MarshalBinary and no UnmarshalBinary")
-	cborRefused[onlyUnmarshals](t, "has UnmarshalCBOR and no MarshalCBOR")
-	cborRefused[struct {
+	checkCBORRejected[chan int](t, "chan int has no encoding")
+	checkCBORRejected[[]func()](t, "[]: func() has no encoding")
+	checkCBORRejected[struct{ A map[string]*complex128 }](t, "A[]: complex128 has no encoding")
+	checkCBORRejected[error](t, "interface error cannot be decoded")
+	checkCBORRejected[hidden](t, "hidden: is not exported")
+	checkCBORRejected[struct{ H hidden }](t, "H.hidden: is not exported")
+	checkCBORRejected[struct{ hidden }](t, "hidden.hidden: is not exported")
+	checkCBORRejected[struct{ *inner }](t, "inner: is not exported")
+	checkCBORRejected[map[*int]int](t, "*int is not a valid map key")
+	checkCBORRejected[map[chan int]int](t, "[key]: chan int")
+	checkCBORRejected[embedsTime](t, "embedded field Time")
+	checkCBORRejected[embedsCBOR](t, "embedded field overridesCBOR")
+	checkCBORRejected[onlyMarshals](t, "has MarshalBinary but not UnmarshalBinary")
+	checkCBORRejected[onlyUnmarshals](t, "has UnmarshalCBOR but not MarshalCBOR")
+	checkCBORRejected[struct {
 		inner
 		A int
 	}](t, "A: has the same name")
-	cborRefused[struct {
+	checkCBORRejected[struct {
 		A int `cbor:"x"`
 		B int `json:"x"`
 	}](t, "B: has the same name")
@@ -199,16 +198,16 @@ func TestCBORCycles(t *testing.T) {
 	t.Parallel()
 	r := &ring{}
 	r.Next = r
-	cborNoEncoding(t, r)
+	checkCBORUnencodable(t, r)
 	d := dictionary{}
 	d["self"] = d
-	cborNoEncoding(t, d)
+	checkCBORUnencodable(t, d)
 	l := list{nil}
 	l[0] = l
-	cborNoEncoding(t, l)
-	cborNoEncoding(t, cbor.RawMessage{0xff, 0xff})
+	checkCBORUnencodable(t, l)
+	checkCBORUnencodable(t, cbor.RawMessage{0xff, 0xff})
 
-	// What is left out may lead back.
+	// A cycle through an excluded field is allowed.
 	type child struct {
 		Name   string
 		Others []child
@@ -217,13 +216,13 @@ func TestCBORCycles(t *testing.T) {
 	c := child{Name: "c"}
 	c.parent = &c
 	if raw, err := codec.Must(codec.CBOR[child]()).Append(nil, &c); err != nil {
-		t.Errorf("cycle through a field that is left out: %x, %v", raw, err)
+		t.Errorf("cycle through an excluded field: %x, %v", raw, err)
 	}
 }
 
-// CBOR text is UTF-8, and readers in other languages refuse anything else. Bytes that an earlier version has encoded are
-// still read.
-func TestCBORText(t *testing.T) {
+// Append rejects invalid UTF-8, because CBOR decoders in other languages reject it. Decode accepts it, because existing
+// data may contain it.
+func TestCBORInvalidUTF8(t *testing.T) {
 	t.Parallel()
 	type deep struct {
 		Floats []float64
@@ -241,10 +240,10 @@ func TestCBORText(t *testing.T) {
 		}
 	}
 	null := cbor.RawMessage{0xf6}
-	cborNoEncoding(t, "a\xff")
-	cborNoEncoding(t, deep{Raw: null, Names: map[string][]string{"\xff": nil}})
-	cborNoEncoding(t, deep{Raw: null, Names: map[string][]string{"a": {"b", long + "\xff"}}})
-	cborNoEncoding(t, deep{Raw: cbor.RawMessage{0x81, 0x61, 0xff}})
+	checkCBORUnencodable(t, "a\xff")
+	checkCBORUnencodable(t, deep{Raw: null, Names: map[string][]string{"\xff": nil}})
+	checkCBORUnencodable(t, deep{Raw: null, Names: map[string][]string{"a": {"b", long + "\xff"}}})
+	checkCBORUnencodable(t, deep{Raw: cbor.RawMessage{0x81, 0x61, 0xff}})
 
 	var s string
 	if err := codec.Must(codec.CBOR[string]()).Decode([]byte("\x62a\xff"), &s); err != nil || s != "a\xff" {
@@ -252,7 +251,7 @@ func TestCBORText(t *testing.T) {
 	}
 }
 
-// Some values of a type come back and some would not.
+// For some types, only some of the values survive a round trip. Append rejects the other values.
 func TestCBORChecksValues(t *testing.T) {
 	t.Parallel()
 	type timed struct {
@@ -260,11 +259,11 @@ func TestCBORChecksValues(t *testing.T) {
 		Link  url.URL
 	}
 	cborRoundTrip(t, timed{map[string]*time.Time{"a": new(time.Unix(1, 0).UTC()), "b": nil}, url.URL{Scheme: "x", Opaque: "a"}})
-	cborNoEncoding(t, timed{Until: map[string]*time.Time{"a": {}}})
-	cborNoEncoding(t, timed{Link: url.URL{Scheme: "x", Path: "a"}})
+	checkCBORUnencodable(t, timed{Until: map[string]*time.Time{"a": {}}})
+	checkCBORUnencodable(t, timed{Link: url.URL{Scheme: "x", Path: "a"}})
 }
 
-func cborNoEncoding[T any](t *testing.T, v T) {
+func checkCBORUnencodable[T any](t *testing.T, v T) {
 	t.Helper()
 	out, err := codec.Must(codec.CBOR[T]()).Append([]byte("head"), &v)
 	if !errors.Is(err, codec.ErrValue) || string(out) != "head" {

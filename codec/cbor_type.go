@@ -13,8 +13,9 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// CBOR's library drops without an error what it cannot encode, and encodes some values as it encodes others. So types
-// are checked before the first value is encoded, and values if their type cannot tell.
+// The CBOR library silently drops fields that it cannot encode, and gives some distinct values the same encoding. This
+// file therefore validates each type before its first value is encoded. If the type alone does not guarantee a round
+// trip, it also validates each value.
 
 var (
 	marshalCBOR = method{"MarshalCBOR", reflect.TypeFor[cbor.Marshaler](),
@@ -22,11 +23,11 @@ var (
 	unmarshalCBOR = method{"UnmarshalCBOR", reflect.TypeFor[cbor.Unmarshaler](),
 		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("UnmarshalCBOR") }}
 
-	errZeroTime = errors.New("a pointer to the zero time would come back as nil")
+	errZeroTime = errors.New("a pointer to the zero time would decode as nil")
 )
 
-// cborKnows reports whether the library knows a type by name.
-func cborKnows(t reflect.Type) bool {
+// isCBORBuiltin reports whether the CBOR library has built-in support for t.
+func isCBORBuiltin(t reflect.Type) bool {
 	switch t {
 	case timeType, reflect.TypeFor[big.Int](), reflect.TypeFor[cbor.RawTag](), reflect.TypeFor[cbor.RawMessage](),
 		reflect.TypeFor[cbor.ByteString](), reflect.TypeFor[cbor.SimpleValue]():
@@ -35,18 +36,24 @@ func cborKnows(t reflect.Type) bool {
 	return false
 }
 
-// cborTypes checks a type, and keeps what is needed to check its values.
-type cborTypes struct {
-	done   map[shapeKey]bool
-	within map[reflect.Type]bool  // types that are being checked
-	opaque map[reflect.Type]bool  // types that encode themselves, or that the library knows
-	fields map[reflect.Type][]int // fields that are encoded
-	values bool                   // there are values of the type that do not come back
+// cborChecker validates a type and holds the information needed to validate its values. It is read-only once checkCBOR
+// has returned.
+type cborChecker struct {
+	// done is the set of types that have been visited.
+	done map[shapeKey]bool
+	// active is the set of types whose check is in progress.
+	active map[reflect.Type]bool
+	// opaque is the set of types that encode themselves or are built into the library.
+	opaque map[reflect.Type]bool
+	// fields holds the indices of the encoded fields of each struct type.
+	fields map[reflect.Type][]int
+	// checkValues is true if some values of the type do not survive a round trip.
+	checkValues bool
 }
 
-// checkCBOR returns an error if values of a type would not come back as they were.
-func checkCBOR(t reflect.Type) (*cborTypes, error) {
-	c := &cborTypes{done: map[shapeKey]bool{}, within: map[reflect.Type]bool{},
+// checkCBOR returns a checker for t, or an error if values of t would not survive a round trip.
+func checkCBOR(t reflect.Type) (*cborChecker, error) {
+	c := &cborChecker{done: map[shapeKey]bool{}, active: map[reflect.Type]bool{},
 		opaque: map[reflect.Type]bool{}, fields: map[reflect.Type][]int{}}
 	if err := c.check(t, false, ""); err != nil {
 		return nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
@@ -54,23 +61,23 @@ func checkCBOR(t reflect.Type) (*cborTypes, error) {
 	return c, nil
 }
 
-func (c *cborTypes) check(t reflect.Type, key bool, path string) error {
-	if c.within[t] {
-		c.values = true // they can be nested without end
+func (c *cborChecker) check(t reflect.Type, key bool, path string) error {
+	if c.active[t] {
+		c.checkValues = true // Values of a recursive type can be nested without limit.
 	}
 	if c.done[shapeKey{t, key}] {
 		return nil
 	}
-	c.done[shapeKey{t, key}], c.within[t] = true, true
-	defer delete(c.within, t)
-	switch own, err := ownCBOR(t); {
+	c.done[shapeKey{t, key}], c.active[t] = true, true
+	defer delete(c.active, t)
+	switch hasMethods, err := hasCBORMethods(t); {
 	case err != nil:
-		return refuse(path, "%w", err)
+		return pathError(path, "%w", err)
 	case key && (t == timeType || t == urlType || t.Kind() == reflect.Pointer):
-		return notKey(path, t)
-	case own || cborKnows(t):
+		return invalidKeyError(path, t)
+	case hasMethods || isCBORBuiltin(t):
 		c.opaque[t] = true
-		c.values = c.values || t == urlType
+		c.checkValues = c.checkValues || t == urlType
 		return nil
 	}
 	switch t.Kind() {
@@ -87,49 +94,49 @@ func (c *cborTypes) check(t reflect.Type, key bool, path string) error {
 		return c.checkPointer(t.Elem(), path)
 	case reflect.Interface:
 		if t.NumMethod() > 0 {
-			return refuse(path, "interface %v cannot be decoded; For with WithUnion can", t)
+			return pathError(path, "interface %v cannot be decoded; use For with WithUnion", t)
 		}
-		return refuse(path, "what is in %v comes back as another type, an int as a uint64 and a struct as a map; "+
+		return pathError(path, "a value in %v decodes as a different type (an int as a uint64, a struct as a map); "+
 			"use For with WithUnion, or cbor.RawMessage", t)
 	case reflect.Chan, reflect.Func, reflect.Complex64, reflect.Complex128, reflect.UnsafePointer, reflect.Uintptr:
-		return refuse(path, "%v has no encoding", t)
+		return pathError(path, "%v has no encoding", t)
 	default:
 		return nil
 	}
 }
 
-func (c *cborTypes) checkPointer(elem reflect.Type, path string) error {
+func (c *cborChecker) checkPointer(elem reflect.Type, path string) error {
 	if err := c.check(elem, false, path); err != nil {
 		return err
 	}
 	switch elem.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
-		if !c.opaque[elem] || cborKnows(elem) {
-			return refuse(path, "a pointer to a nil %v would come back as nil; use %v", elem, elem)
+		if !c.opaque[elem] || isCBORBuiltin(elem) {
+			return pathError(path, "a pointer to a nil %v would decode as nil; use %v", elem, elem)
 		}
 	}
-	c.values = c.values || elem == timeType
+	c.checkValues = c.checkValues || elem == timeType
 	return nil
 }
 
-// checkStruct checks the fields, and those of embedded structs, which are encoded as if they were t's own.
-func (c *cborTypes) checkStruct(t reflect.Type, key bool, path string, names map[string]string) error {
+// checkStruct checks the fields of t. The fields of embedded structs are encoded as if t declared them.
+func (c *cborChecker) checkStruct(t reflect.Type, key bool, path string, names map[string]string) error {
 	c.fields[t] = nil
 	for f := range t.Fields() {
-		at := join(path, f.Name)
+		at := joinPath(path, f.Name)
 		tag, err := readCBORTag(f)
 		if err != nil {
-			return refuse(at, "%w", err)
+			return pathError(at, "%w", err)
 		}
 		if tag.skip {
 			if key && f.Name != "_" {
-				return refuse(at, "a field that is left out makes different map keys equal")
+				return pathError(at, "an excluded field makes different map keys equal")
 			}
 			continue
 		}
 		c.fields[t] = append(c.fields[t], f.Index[0])
-		if f.Anonymous && !tag.named && f.Type.Kind() == reflect.Struct && !cborKnows(f.Type) {
-			if own, _ := ownCBOR(f.Type); !own {
+		if f.Anonymous && !tag.named && f.Type.Kind() == reflect.Struct && !isCBORBuiltin(f.Type) {
+			if hasMethods, _ := hasCBORMethods(f.Type); !hasMethods {
 				if err := c.checkStruct(f.Type, key, at, names); err != nil {
 					return err
 				}
@@ -138,13 +145,13 @@ func (c *cborTypes) checkStruct(t reflect.Type, key bool, path string, names map
 		}
 		switch elem := f.Type; {
 		case !f.IsExported():
-			return refuse(at, "is not exported; export it, leave it out with the tag `cbor:\"-\"`, "+
+			return pathError(at, "is not exported; export it, exclude it with the tag `cbor:\"-\"`, "+
 				"or give %v the methods MarshalBinary and UnmarshalBinary", t)
 		case f.Anonymous && !tag.named && (elem.Kind() == reflect.Struct || elem.Kind() == reflect.Pointer && elem.Elem().Kind() == reflect.Struct):
-			return refuse(at, "%v is embedded, and its value would be lost; give it the tag `cbor:%q`", elem, f.Name)
+			return pathError(at, "%v is embedded, and its value would be lost; give it the tag `cbor:%q`", elem, f.Name)
 		}
 		if other, ok := names[tag.name]; ok {
-			return refuse(at, "has the same name %q as %s, and both would be dropped", tag.name, other)
+			return pathError(at, "has the same name %q as %s, and both would be dropped", tag.name, other)
 		}
 		names[tag.name] = at
 		if err := c.check(f.Type, key, at); err != nil {
@@ -154,32 +161,35 @@ func (c *cborTypes) checkStruct(t reflect.Type, key bool, path string, names map
 	return nil
 }
 
-// cborTag is what the tags of a field say.
+// cborTag is the parsed tag of a struct field.
 type cborTag struct {
-	name  string
-	named bool // by the tag
-	skip  bool
+	// name is the key under which the field is encoded.
+	name string
+	// named is true if the tag sets the name.
+	named bool
+	// skip is true if the field is not encoded.
+	skip bool
 }
 
-// readCBORTag reads a field's tags as the library does, which follows the tag json where there is no tag cbor, and
-// does not know the tag mosaik. It returns an error where the field would be encoded and For leaves it out, or the
-// other way round, or where a name that the tag mosaik gives would not be used.
+// readCBORTag parses the tags of a field as the library does: it uses the json tag if there is no cbor tag, and ignores
+// the mosaik tag. It returns an error if CBOR and For would disagree on whether the field is encoded, or if CBOR would
+// ignore a name that the mosaik tag sets.
 func readCBORTag(f reflect.StructField) (cborTag, error) {
-	tag, own := f.Tag.Get("cbor"), f.Tag.Get("mosaik")
+	tag, hasMethods := f.Tag.Get("cbor"), f.Tag.Get("mosaik")
 	if f.Name == "_" || tag == "-" {
 		return cborTag{skip: true}, nil
 	}
 	if tag == "" {
 		tag = f.Tag.Get("json")
 	}
-	seen := f.IsExported() || f.Anonymous
+	visible := f.IsExported() || f.Anonymous
 	switch {
-	case own == "-" && seen && tag != "-":
-		return cborTag{}, errors.New("is left out by the tag `mosaik:\"-\"`, which CBOR does not know; add the tag `cbor:\"-\"`")
-	case own == "-":
+	case hasMethods == "-" && visible && tag != "-":
+		return cborTag{}, errors.New("is excluded by the tag `mosaik:\"-\"`, which CBOR ignores; add the tag `cbor:\"-\"`")
+	case hasMethods == "-":
 		return cborTag{skip: true}, nil
-	case tag == "-" && seen:
-		return cborTag{}, fmt.Errorf("would be left out because of the tag `json:\"-\"`; "+
+	case tag == "-" && visible:
+		return cborTag{}, fmt.Errorf("would be excluded by the tag `json:\"-\"`; "+
 			"add the tag `cbor:%q` to encode it, or `cbor:\"-\"`", f.Name)
 	}
 	name, options, _ := strings.Cut(tag, ",")
@@ -187,22 +197,22 @@ func readCBORTag(f reflect.StructField) (cborTag, error) {
 	if !named {
 		name = f.Name
 	}
-	if own != "" && own != name {
-		return cborTag{}, fmt.Errorf("is called %q by the tag mosaik, which CBOR does not know; add the tag `cbor:%q`", own, own)
+	if hasMethods != "" && hasMethods != name {
+		return cborTag{}, fmt.Errorf("is renamed to %q by the mosaik tag, which CBOR ignores; add the tag `cbor:%q`", hasMethods, hasMethods)
 	}
 	if strings.Contains(","+options+",", ",keyasint,") {
 		n, err := strconv.Atoi(name)
 		if err != nil {
-			return cborTag{}, fmt.Errorf("has the option keyasint, and %q is no number", name)
+			return cborTag{}, fmt.Errorf("has the option keyasint, but %q is not a number", name)
 		}
-		name = strconv.Itoa(n) + ",keyasint" // apart from text of the same digits
+		name = strconv.Itoa(n) + ",keyasint" // An integer key differs from a string key with the same digits.
 	}
 	return cborTag{name: name, named: named}, nil
 }
 
-// ownCBOR reports whether a type encodes and decodes itself.
-func ownCBOR(t reflect.Type) (bool, error) {
-	if cborKnows(t) || t.Kind() == reflect.Interface {
+// hasCBORMethods reports whether t has methods that encode and decode it.
+func hasCBORMethods(t reflect.Type) (bool, error) {
+	if isCBORBuiltin(t) || t.Kind() == reflect.Interface {
 		return false, nil
 	}
 	for _, pair := range [][2]method{{marshalCBOR, unmarshalCBOR}, {marshalBinary, unmarshalBinary}} {
@@ -211,19 +221,20 @@ func ownCBOR(t reflect.Type) (bool, error) {
 			continue
 		}
 		if encodes && decodes {
-			return true, notPromoted(t, pair[:]...)
+			return true, checkNotPromoted(t, pair[:]...)
 		}
 		if encodes {
-			return true, fmt.Errorf("%v has %s and no %s", t, pair[0].name, pair[1].name)
+			return true, fmt.Errorf("%v has %s but not %s", t, pair[0].name, pair[1].name)
 		}
-		return true, fmt.Errorf("%v has %s and no %s", t, pair[1].name, pair[0].name)
+		return true, fmt.Errorf("%v has %s but not %s", t, pair[1].name, pair[0].name)
 	}
 	return false, nil
 }
 
-// checkValue returns an error if a value would not come back: it is cyclic or nested deeper than is decoded again, or
-// has a URL or a pointer to a time that would become another. Levels counts arrays, maps and structs.
-func (c *cborTypes) checkValue(v reflect.Value, levels int) error {
+// checkValue returns an error if v would not survive a round trip. That is the case if v is cyclic, is nested too
+// deeply to be decoded, or contains a URL or a time pointer that would decode to a different value. levels is the
+// number of enclosing arrays, maps and structs.
+func (c *cborChecker) checkValue(v reflect.Value, levels int) error {
 	if levels > MaxDepth {
 		return errDepth
 	}

@@ -8,51 +8,54 @@ import (
 	"unsafe"
 )
 
-// Codec turns values of type T into bytes and back. Codecs are values to be made once, when a stream, group or
-// collection is opened, and used from any number of goroutines.
+// Codec encodes and decodes values of type T. Create a codec once, when a stream, group or collection is opened. A
+// codec is safe for concurrent use.
 type Codec[T any] interface {
-	// Name says which format the bytes have, and its version: "postcard/1", "cbor/1". It is short. Two ends must use
-	// the same.
+	// Name returns a short name for the format and its version, such as "postcard/1" or "cbor/1". The writer and the
+	// reader must use the same format.
 	Name() string
 
-	// Fingerprint identifies what both ends must agree on besides the format: a BLAKE3 digest of the canonical
-	// description of T. Zero means that the format is tolerant, and the types at the two ends may differ.
+	// Fingerprint identifies the type on which the writer and the reader must agree. It is the BLAKE3 digest of the
+	// canonical description of T. A zero fingerprint means that the format tolerates different types.
 	Fingerprint() [32]byte
 
-	// Append encodes the value and appends the bytes to dst. The same value gives the same bytes. On error it
-	// returns dst as it was; the error is an [ErrValue].
+	// Append appends the encoding of v to dst. A value always has the same encoding. On failure, Append returns dst
+	// unchanged and an error that wraps [ErrValue].
 	Append(dst []byte, v *T) ([]byte, error)
 
-	// Decode reads a value from all of src. It keeps no reference to src, and refuses trailing bytes. What *v holds
-	// should be zero before, and must not be used after an error; the error is an [ErrMalformed].
+	// Decode decodes src into v, which should point to a zero value. It rejects trailing bytes and does not retain src.
+	// On failure, it returns an error that wraps [ErrMalformed], and *v must not be used.
 	Decode(src []byte, v *T) error
 }
 
 var (
-	// ErrType is wrapped by errors of constructors: values of this type would not survive the way there and back.
+	// ErrType is wrapped by the error of a constructor if values of the type would not survive a round trip.
 	ErrType = errors.New("codec: unsuitable type")
-	// ErrValue is wrapped by errors of Append: this value has no encoding.
+	// ErrValue is wrapped by the error of Append if the value cannot be encoded.
 	ErrValue = errors.New("codec: value has no encoding")
-	// ErrMalformed is wrapped by errors of Decode: these bytes are no encoding of a value.
+	// ErrMalformed is wrapped by the error of Decode if the input is not a valid encoding.
 	ErrMalformed = errors.New("codec: malformed input")
 )
 
-// MaxDepth is how many pointers, slices, maps and union values may be nested in each other, in values that are encoded
-// and in bytes that are decoded. It also ends the encoding of cyclic values.
+// MaxDepth is the maximum nesting depth of pointers, slices, maps and unions, for both encoding and decoding. It also
+// makes the encoding of a cyclic value fail.
 const MaxDepth = 32
 
-// Option changes what [For] returns.
+// Option configures the codec that [For] returns.
 type Option func(*config) error
 
 type config struct {
-	unions   map[reflect.Type]*union
+	// unions holds the members of each interface type that was passed to WithUnion.
+	unions map[reflect.Type]*union
+	// anyOrder is true if Decode accepts map entries in any order.
 	anyOrder bool
-	key      bool // values are map keys
+	// key is true if the values are map keys.
+	key bool
 }
 
-// AnyMapOrder makes Decode accept map entries in any order, as programs in other languages write them, and still
-// refuse the same key twice. Without it only the order that Append writes is accepted, so that one value has one
-// encoding. Append and the fingerprint are the same with it and without.
+// AnyMapOrder makes Decode accept map entries in any order, as programs in other languages may write them. Duplicate
+// keys are still rejected. By default, Decode accepts only the order that Append writes, so that each value has exactly
+// one encoding. The option affects neither Append nor the fingerprint.
 func AnyMapOrder() Option {
 	return func(c *config) error {
 		c.anyOrder = true
@@ -60,21 +63,23 @@ func AnyMapOrder() Option {
 	}
 }
 
-// compiled holds the programs for types that need no options, by type.
-var compiled sync.Map // reflect.Type -> *program
+// programCache caches the programs that were compiled without options.
+var programCache sync.Map // reflect.Type -> *program
 
-// For returns the codec for a type: for protobuf messages what [Proto] returns; for types whose pointers have
-// AppendBinary (or MarshalBinary) and UnmarshalBinary of their own, the bytes of these methods; for all other types the
-// postcard format, see the package comment.
+// For returns the default codec for T. It uses the first of these formats that applies:
 //
-// The error, an [ErrType], names the field that cannot be encoded and why. For is meant to be called once per stream,
-// group or collection; what it compiles for a type is kept for the next call.
+//   - [Proto], if T is a protobuf message,
+//   - the type's binary methods, if *T declares UnmarshalBinary and either AppendBinary or MarshalBinary,
+//   - postcard, which the package documentation describes.
+//
+// If T cannot be encoded, For returns an [ErrType] that names the field and the reason. Call For once for each stream,
+// group or collection. The compiled form of a type is cached if there are no options.
 func For[T any](opts ...Option) (Codec[T], error) {
 	p, o, err := formatFor(reflect.TypeFor[T](), opts)
 	return typed[T](p, o, err)
 }
 
-// formatFor returns the format for a type: a program, or an external one. The other result is nil.
+// formatFor returns either a postcard program or an external format for t.
 func formatFor(t reflect.Type, opts []Option) (*program, *external, error) {
 	var cfg config
 	for _, o := range opts {
@@ -88,18 +93,18 @@ func formatFor(t reflect.Type, opts []Option) (*program, *external, error) {
 	case ok:
 		return nil, protoFormat(name), nil
 	}
-	switch own, err := ownBinary(t); {
+	switch hasMethods, err := hasBinaryMethods(t); {
 	case err != nil:
 		return nil, nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
-	case own:
+	case hasMethods:
 		return nil, binaryFormat(t), nil
 	}
 	p, err := programFor(t, cfg)
 	return p, nil, err
 }
 
-// typed gives a format its type. All that depends on the type is in its methods: they are compiled for each type of a
-// program.
+// typed wraps a format in a Codec[T]. The wrappers are kept small, because the compiler instantiates their methods for
+// each T.
 func typed[T any](p *program, o *external, err error) (Codec[T], error) {
 	switch {
 	case err != nil:
@@ -111,10 +116,11 @@ func typed[T any](p *program, o *external, err error) (Codec[T], error) {
 	}
 }
 
-// Key returns the codec for values that are used as the keys of Go maps are: what [For] returns, but that the float NaN
-// is an error and -0 is written as +0, so that keys are equal where their bytes are. An [ErrType] says why a type
-// cannot be a key: one with pointers, interfaces, fields that are left out, time.Time or url.URL in it. See [Ordering]
-// for the order of keys.
+// Key returns a codec for map keys. It is like [For], but it rejects NaN and encodes -0 as +0, so that two keys are
+// equal exactly if their encodings are equal.
+//
+// Key returns an [ErrType] if K contains a pointer, an interface, an excluded field, a time.Time or a url.URL. See
+// [Ordering] for the sort order of keys.
 func Key[K comparable]() (Codec[K], error) {
 	t := reflect.TypeFor[K]()
 	p, err := programFor(t, config{key: true})
@@ -124,7 +130,7 @@ func Key[K comparable]() (Codec[K], error) {
 	return typed[K](p, nil, err)
 }
 
-// Must returns the codec, and panics if there is an error. It is for package variables and tests.
+// Must returns c, and panics if err is not nil. It is intended for package-level variables and tests.
 func Must[T any](c Codec[T], err error) Codec[T] {
 	if err != nil {
 		panic(err)
@@ -133,9 +139,9 @@ func Must[T any](c Codec[T], err error) Codec[T] {
 }
 
 func programFor(t reflect.Type, cfg config) (*program, error) {
-	plain := len(cfg.unions) == 0 && !cfg.anyOrder && !cfg.key
-	if plain {
-		if p, ok := compiled.Load(t); ok {
+	cacheable := len(cfg.unions) == 0 && !cfg.anyOrder && !cfg.key
+	if cacheable {
+		if p, ok := programCache.Load(t); ok {
 			return p.(*program), nil
 		}
 	}
@@ -143,14 +149,14 @@ func programFor(t reflect.Type, cfg config) (*program, error) {
 	if err != nil {
 		return nil, err
 	}
-	if plain {
-		kept, _ := compiled.LoadOrStore(t, p)
-		return kept.(*program), nil
+	if cacheable {
+		cached, _ := programCache.LoadOrStore(t, p)
+		return cached.(*program), nil
 	}
 	return p, nil
 }
 
-// postcard is a program with its type.
+// postcard is the Codec for a program.
 type postcard[T any] program
 
 // Name implements [Codec].
@@ -159,7 +165,7 @@ func (*postcard[T]) Name() string { return "postcard/1" }
 // Fingerprint implements [Codec].
 func (c *postcard[T]) Fingerprint() [32]byte { return c.fingerprint }
 
-// String returns the description that the fingerprint is made of.
+// String returns the description from which the fingerprint is computed.
 func (c *postcard[T]) String() string { return c.description }
 
 // Append implements [Codec].

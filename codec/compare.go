@@ -2,31 +2,33 @@ package codec
 
 import "fmt"
 
-// Comparison tells which values of a writer's type a reader's type can hold. It is safe for concurrent use.
+// Comparison reports which values of a writer's type a reader's type can represent. It is safe for concurrent use.
 type Comparison struct {
-	root *shape // how the reader reads the writer's values; nil if the types are the same
-	loss error  // see Loss
+	// root reads the writer's values as the reader's type. It is nil if the types are equal.
+	root *shape
+	// loss is the result of Loss.
+	loss error
 }
 
 // Compare compares two types, given their descriptions. It fails with [ErrIncompatible] if [Resolve] would.
 //
-//	c, err := codec.Compare(mine, theirs)  // I write, they read
-//	if c.Loss() == nil { … }               // their type can hold every value of mine
-//	if c.Check(encoded) == nil { … }       // their type can hold this value
+//	c, err := codec.Compare(writer, reader)
+//	if c.Loss() == nil { … }       // the reader's type can represent every value
+//	if c.Check(encoded) == nil { … } // the reader's type can represent this value
 func Compare(writer, reader string) (*Comparison, error) {
 	if writer == reader {
 		return &Comparison{}, nil
 	}
-	root, x, err := relate(writer, reader)
+	root, x, err := resolveDescriptions(writer, reader)
 	if err != nil {
 		return nil, err
 	}
 	return &Comparison{root, x.loss}, nil
 }
 
-// relate parses both descriptions and returns the shape that reads values of the writer's type as the
-// reader's.
-func relate(writer, reader string) (*shape, *resolver, error) {
+// resolveDescriptions parses both descriptions and returns the shape that reads values of the writer's type as the
+// reader's type.
+func resolveDescriptions(writer, reader string) (*shape, *resolver, error) {
 	from, err := parse(writer)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
@@ -36,21 +38,23 @@ func relate(writer, reader string) (*shape, *resolver, error) {
 		return nil, nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
 	x := &resolver{done: map[match]*shape{}}
-	root, err := x.of(match{from, to, false}, "")
+	root, err := x.build(match{from, to, false}, "")
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
 	return root, x, nil
 }
 
-// Loss returns nil if the reader's type can hold every value of the writer's. Otherwise it returns an
-// [ErrLoss] that names a part it cannot hold.
+// Loss returns nil if the reader's type can represent every value of the writer's type. Otherwise it returns an
+// [ErrLoss] that names an affected field.
 func (c *Comparison) Loss() error { return c.loss }
 
-// Check returns nil if the reader's type can hold an encoded value of the writer's: fields that the reader
-// does not have are zero, integers are in the reader's range, and the reader has the members of unions.
-// Otherwise it returns an [ErrLoss] that names the first part that would be lost, or an [ErrMalformed]. It
-// takes constant memory, and less time than Decode.
+// Check returns nil if the reader's type can represent value, which is an encoded value of the writer's type. This
+// requires that all fields that the reader lacks are zero, that all integers are in the reader's range, and that the
+// reader has all union members that occur. Otherwise Check returns an [ErrLoss] that names the first field that would
+// be lost, or an [ErrMalformed].
+//
+// Check uses constant memory and is faster than Decode.
 func (c *Comparison) Check(value []byte) error {
 	if c.loss == nil {
 		return nil
@@ -58,7 +62,7 @@ func (c *Comparison) Check(value []byte) error {
 	r := reader{buf: value}
 	_, err := r.skip(c.root, MaxDepth)
 	if err = r.finish(err); err != nil {
-		return r.explain("value of the writer's type", err)
+		return r.wrapError("value of the writer's type", err)
 	}
 	return nil
 }

@@ -10,16 +10,22 @@ import (
 // Converter converts encoded values of one type to encoded values of another, without a Go type for either.
 // It is safe for concurrent use.
 type Converter struct {
-	from  string               // description of the source type, for errors
-	root  *shape               // nil if values are copied
-	parts map[*shape][]part    // fields of the target type, by struct
-	zeros map[*shape]zeroValue // values that replace nil, by kOrZero shape
+	// from is the description of the source type, for error messages.
+	from string
+	// root reads the source type as the target type. It is nil if values are copied unchanged.
+	root *shape
+	// targetFields holds the fields of the target type for each struct shape.
+	targetFields map[*shape][]targetField
+	// zeros holds the value that replaces nil for each kOrZero shape.
+	zeros map[*shape]zeroValue
 }
 
-// part is a field of the target type.
-type part struct {
-	read int       // index of the source field; -1 if there is none
-	zero zeroValue // written if there is no source field
+// targetField is a struct field of the target type.
+type targetField struct {
+	// source is the index of the source field, or -1 if there is none.
+	source int
+	// zero is written if there is no source field.
+	zero zeroValue
 }
 
 // zeroValue is the encoded zero value of a type, or the reason why it has none.
@@ -30,73 +36,77 @@ type zeroValue struct {
 
 func zeroOf(s *shape, path string) zeroValue {
 	var w fromJSON
-	if err := w.zero(s, path); err != nil {
+	if err := w.appendZero(s, path); err != nil {
 		return zeroValue{err: fmt.Errorf("%w: %w", ErrValue, err)}
 	}
 	return zeroValue{raw: w.out}
 }
 
-// maxZeros limits the total size of a converter's zero values, in bytes.
-const maxZeros = 64 << 10
+// maxZeroBytes limits the total size of a converter's zero values.
+const maxZeroBytes = 64 << 10
 
-var errLong = errors.New("the converted value would be too long for so short an input")
+var errConvertedSize = errors.New("converted value is too large for the size of the input")
 
-// Convert returns a converter between two types of the codec with this name, given the [Description] of both.
-// The rules and the errors are those of [Resolve]: missing fields are zero, unknown ones are dropped, and
-// integers may change size. If both types are the same, values are copied without validation.
+// Convert returns a converter between two types, given the name of their codec and the [Description] of each type. It
+// follows the rules of [Resolve] and returns the same errors: missing fields become zero, unknown fields are dropped,
+// and integers may change size. If the types are equal, the converter copies values without validating them.
 func Convert(name, from, to string) (*Converter, error) {
 	if from == to {
 		return &Converter{}, nil
 	}
 	if name != "postcard/1" {
-		return nil, fmt.Errorf("%w: the codec %.40q writes %.100q and %.100q", ErrIncompatible, name, from, to)
+		return nil, fmt.Errorf("%w: codec %.40q cannot convert %.100q to %.100q", ErrIncompatible, name, from, to)
 	}
-	root, x, err := relate(from, to)
+	root, x, err := resolveDescriptions(from, to)
 	if err != nil {
 		return nil, err
 	}
 	return x.converter(from, root)
 }
 
-// converter returns a converter for values of the type from, which root reads.
+// converter returns a converter for values of the type from. root must have been built by x.
 func (x *resolver) converter(from string, root *shape) (*Converter, error) {
-	c := &Converter{from: from, root: root, parts: map[*shape][]part{}, zeros: map[*shape]zeroValue{}}
+	c := &Converter{from: from, root: root, targetFields: map[*shape][]targetField{}, zeros: map[*shape]zeroValue{}}
 	size := 0
 	for m, s := range x.done {
 		if s.kind == kOrZero {
 			size += m.to.min
 		}
 		if s.kind == kStruct {
-			parts := make([]part, len(m.to.fields))
+			parts := make([]targetField, len(m.to.fields))
 			for i, f := range m.to.fields {
-				parts[i].read = slices.IndexFunc(s.fields, func(g field) bool { return g.name == f.name })
-				if parts[i].read < 0 {
+				parts[i].source = slices.IndexFunc(s.fields, func(g field) bool { return g.name == f.name })
+				if parts[i].source < 0 {
 					size += f.shape.min
 				}
 			}
-			c.parts[s] = parts
+			c.targetFields[s] = parts
 		}
 	}
-	if size > maxZeros {
-		return nil, fmt.Errorf("%w: what is read and not written takes more than %d bytes", ErrIncompatible, maxZeros)
+	if size > maxZeroBytes {
+		return nil, fmt.Errorf("%w: the fields that are read but not written take more than %d bytes", ErrIncompatible, maxZeroBytes)
 	}
 	for m, s := range x.done {
 		if s.kind == kOrZero {
 			c.zeros[s] = zeroOf(m.to, "")
 		}
-		for i, p := range c.parts[s] {
-			if p.read < 0 {
-				c.parts[s][i].zero = zeroOf(m.to.fields[i].shape, m.to.fields[i].name)
+		for i, p := range c.targetFields[s] {
+			if p.source < 0 {
+				c.targetFields[s][i].zero = zeroOf(m.to.fields[i].shape, m.to.fields[i].name)
 			}
 		}
 	}
 	return c, nil
 }
 
-// Append converts an encoded value and appends the result to dst. On error it returns dst unchanged. The
-// error is an [ErrMalformed]; an [ErrLoss], see [Resolve]; or an [ErrValue] if a missing field has no known
-// zero encoding: a union, or a type with binary methods outside the standard library. Output of binary
-// methods is copied.
+// Append converts an encoded value and appends the result to dst. The output of binary methods is copied unchanged.
+//
+// On failure, Append returns dst unchanged and one of these errors:
+//
+//   - [ErrMalformed] if value is not a valid encoding,
+//   - [ErrLoss] if the target type cannot represent the value (see [Resolve]),
+//   - [ErrValue] if a missing field has no known zero value. This applies to unions, and to types with binary methods
+//     outside the standard library.
 func (c *Converter) Append(dst, value []byte) ([]byte, error) {
 	if c.root == nil {
 		return append(dst, value...), nil
@@ -107,38 +117,40 @@ func (c *Converter) Append(dst, value []byte) ([]byte, error) {
 	case errors.Is(err, ErrValue):
 		return dst, err
 	case err != nil:
-		return dst, w.explain(c.from, err)
+		return dst, w.wrapError(c.from, err)
 	}
 	return w.out, nil
 }
 
-// conversion converts one value.
+// conversion holds the state for converting one value.
 type conversion struct {
 	*Converter
 	reader
-	out  []byte
-	most int  // maximum length of out
-	key  bool // inside a map key
+	out []byte
+	// maxLen is the maximum length of out.
+	maxLen int
+	// key is true while a map key is converted.
+	key bool
 }
 
 // newConversion returns a conversion that reads value and appends to dst.
 func (c *Converter) newConversion(dst, value []byte) conversion {
-	return conversion{Converter: c, reader: reader{buf: value}, out: dst, most: len(dst) + maxZeros + maxInflation*len(value)}
+	return conversion{Converter: c, reader: reader{buf: value}, out: dst, maxLen: len(dst) + maxZeroBytes + maxInflation*len(value)}
 }
 
-// value converts the next value. s is a shape of a resolver.
+// value converts the next value. s must have been built by a resolver.
 func (w *conversion) value(s *shape, depth int) error {
-	if len(w.out) > w.most {
-		return errLong
+	if len(w.out) > w.maxLen {
+		return errConvertedSize
 	}
 	switch s.kind {
 	case kStruct:
-		return w.structure(s, depth)
+		return w.convertStruct(s, depth)
 	case kArray:
-		return w.elems(s.elem, s.len, depth)
+		return w.convertElems(s.elem, s.len, depth)
 	case kCast:
 		if s.elem.kind != kF32 {
-			n, err := w.fitting(s)
+			n, err := w.readCastInteger(s)
 			w.out = appendNumber(w.out, s.to, n)
 			return err
 		}
@@ -152,9 +164,9 @@ func (w *conversion) value(s *shape, depth int) error {
 		if depth == 0 {
 			return errDepth
 		}
-		return w.nested(s, depth-1)
-	default: // copy it
-		raw, err := w.next(s, depth)
+		return w.convertNested(s, depth-1)
+	default: // The encoding is the same in both types.
+		raw, err := w.nextValue(s, depth)
 		if err == nil && w.key && (s.kind == kF32 || s.kind == kF64) {
 			f, _ := (&reader{buf: raw}).readFloat(s.min)
 			err = checkFloatKey(f)
@@ -164,13 +176,13 @@ func (w *conversion) value(s *shape, depth int) error {
 	}
 }
 
-func (w *conversion) nested(s *shape, depth int) error {
+func (w *conversion) convertNested(s *shape, depth int) error {
 	switch s.kind {
 	case kSome:
 		w.out = append(w.out, 1)
 		return w.value(s.elem, depth)
 	case kOption:
-		present, err := w.flag(errOption)
+		present, err := w.readFlag(errOption)
 		if err != nil || !present {
 			w.out = append(w.out, 0)
 			return err
@@ -178,7 +190,7 @@ func (w *conversion) nested(s *shape, depth int) error {
 		w.out = append(w.out, 1)
 		return w.value(s.elem, depth)
 	case kOrZero:
-		present, err := w.flag(errOption)
+		present, err := w.readFlag(errOption)
 		switch {
 		case err != nil:
 			return err
@@ -189,16 +201,16 @@ func (w *conversion) nested(s *shape, depth int) error {
 		w.out = append(w.out, zero.raw...)
 		return zero.err
 	case kSlice:
-		n, err := w.count(s.elem.min)
+		n, err := w.readCount(s.elem.min)
 		if err != nil {
 			return err
 		}
 		w.out = appendUvarint(w.out, uint64(n))
-		return w.elems(s.elem, n, depth)
+		return w.convertElems(s.elem, n, depth)
 	case kMap:
-		return w.mapping(s, depth)
+		return w.convertMap(s, depth)
 	default:
-		c, err := w.member(s)
+		c, err := w.readMember(s)
 		if err != nil {
 			return err
 		}
@@ -207,21 +219,21 @@ func (w *conversion) nested(s *shape, depth int) error {
 	}
 }
 
-func (w *conversion) elems(elem *shape, n, depth int) error {
+func (w *conversion) convertElems(elem *shape, n, depth int) error {
 	for range n {
-		read, written := w.pos, len(w.out)
+		readPos, written := w.pos, len(w.out)
 		if err := w.value(elem, depth); err != nil {
 			return err
 		}
-		if w.pos == read && len(w.out) == written {
-			break // elements without bytes: the others have none either
+		if w.pos == readPos && len(w.out) == written {
+			break // All elements have an empty encoding.
 		}
 	}
 	return nil
 }
 
-// structure converts the fields in the source order and then rearranges them in the target order.
-func (w *conversion) structure(s *shape, depth int) error {
+// convertStruct converts the fields in source order and then rearranges them in target order.
+func (w *conversion) convertStruct(s *shape, depth int) error {
 	start := len(w.out)
 	ends := make([]int, 1, 16)
 	ends[0] = start
@@ -238,23 +250,23 @@ func (w *conversion) structure(s *shape, depth int) error {
 		ends = append(ends, len(w.out))
 	}
 	end := len(w.out)
-	for _, p := range w.parts[s] {
-		if p.read < 0 {
+	for _, p := range w.targetFields[s] {
+		if p.source < 0 {
 			if p.zero.err != nil {
 				return p.zero.err
 			}
 			w.out = append(w.out, p.zero.raw...)
 			continue
 		}
-		w.out = append(w.out, w.out[ends[p.read]:ends[p.read+1]]...)
+		w.out = append(w.out, w.out[ends[p.source]:ends[p.source+1]]...)
 	}
 	w.out = append(w.out[:start], w.out[end:]...)
 	return nil
 }
 
-// mapping converts a map. It sorts the entries again, because the order of converted keys can differ.
-func (w *conversion) mapping(s *shape, depth int) error {
-	n, err := w.mapLen(s)
+// convertMap converts a map. It sorts the entries again, because converted keys may sort differently.
+func (w *conversion) convertMap(s *shape, depth int) error {
+	n, err := w.readMapLen(s)
 	w.out = appendUvarint(w.out, uint64(n))
 	if err != nil || n == 0 {
 		return err
@@ -271,7 +283,7 @@ func (w *conversion) mapping(s *shape, depth int) error {
 		}
 		key := w.buf[start:w.pos]
 		if i > 0 && bytes.Compare(last, key) >= 0 {
-			return errOrder
+			return errKeyOrder
 		}
 		last, e.value = key, len(w.out)
 		if err := w.value(s.elem, depth); err != nil {

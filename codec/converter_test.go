@@ -13,15 +13,16 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A value is converted to the bytes that come from decoding it as the other type and encoding that. What cannot be
-// decoded cannot be converted, for the same reason.
+// convertProperty checks that converting a value gives the same bytes as decoding it as the target type and encoding
+// the result. If decoding fails, conversion must fail for the same reason.
 func convertProperty(t *rapid.T) {
 	w := drawProgram(t)
 	r := must(compile(evolve(t, w.typ, false), config{}))
 	v := reflect.New(w.typ)
 	drawValue(t, v.Elem())
 	raw := must(w.append(nil, v.UnsafePointer()))
-	opaque := strings.Contains(w.description, "binary(") // what methods wrote is not looked at
+	// The converter does not validate the output of binary methods.
+	opaque := strings.Contains(w.description, "binary(")
 	if rapid.IntRange(0, 3).Draw(t, "malformed") == 0 && len(raw) > 0 && !opaque {
 		raw[rapid.IntRange(0, len(raw)-1).Draw(t, "at")] = rapid.Byte().Draw(t, "byte")
 	}
@@ -32,7 +33,7 @@ func convertProperty(t *rapid.T) {
 	c, err := Convert("postcard/1", w.description, r.description)
 	if errResolve != nil {
 		if !errors.Is(err, ErrIncompatible) && !strings.Contains(errResolve.Error(), "bytes of memory") {
-			t.Fatalf("%v cannot be read as %v: %v, and it can be converted", w.typ, r.typ, errResolve)
+			t.Fatalf("%v cannot be read as %v: %v, but Convert succeeds", w.typ, r.typ, errResolve)
 		}
 		return
 	}
@@ -40,9 +41,9 @@ func convertProperty(t *rapid.T) {
 		t.Fatalf("%v is not converted to %v: %v", w.typ, r.typ, err)
 	}
 	got, err := c.Append([]byte("x"), raw)
-	decoded, errDecode := p.decoded(raw)
+	decoded, errDecode := p.decodeNew(raw)
 	if strconv.IntSize == 32 && errors.Is(errDecode, ErrLoss) && !errors.Is(err, ErrLoss) {
-		return // an int of this machine holds less than its description says, which is all that a converter knows
+		return // The converter knows only the description, in which an int has 64 bits.
 	}
 	if errDecode != nil {
 		if errors.Is(err, ErrLoss) != errors.Is(errDecode, ErrLoss) || string(got) != "x" {
@@ -63,7 +64,7 @@ func TestConvert(t *testing.T) {
 
 func FuzzConvert(f *testing.F) { f.Fuzz(rapid.MakeFuzz(convertProperty)) }
 
-func converted[W, R any](t *testing.T, v W, want R, opts ...Option) {
+func checkConverted[W, R any](t *testing.T, v W, want R, opts ...Option) {
 	t.Helper()
 	w, r := Must(For[W](opts...)), Must(For[R](opts...))
 	c, err := Convert(w.Name(), Description(w), Description(r))
@@ -85,14 +86,14 @@ func TestConvertUnionsAndZeros(t *testing.T) {
 		A int64
 	}
 	union := WithUnion(Member[any, small](1), Member[any, large](3))
-	converted[any, any](t, small{7}, small{7}, union)
-	converted(t, struct{ V []any }{[]any{small{7}, large{"x", -1}}}, struct {
+	checkConverted[any, any](t, small{7}, small{7}, union)
+	checkConverted(t, struct{ V []any }{[]any{small{7}, large{"x", -1}}}, struct {
 		N int
 		V []any
 	}{0, []any{small{7}, large{"x", -1}}}, union)
-	converted(t, map[int8]string{-1: "a", 1: "b", 100: "c"}, map[int64]string{-1: "a", 1: "b", 100: "c"})
-	converted(t, map[float32]uint8{-1: 1, 2.5: 2}, map[float64]int{-1: 1, 2.5: 2})
-	converted(t, small{7}, struct {
+	checkConverted(t, map[int8]string{-1: "a", 1: "b", 100: "c"}, map[int64]string{-1: "a", 1: "b", 100: "c"})
+	checkConverted(t, map[float32]uint8{-1: 1, 2.5: 2}, map[float64]int{-1: 1, 2.5: 2})
+	checkConverted(t, small{7}, struct {
 		A int
 		E struct {
 			At netip.AddrPort
@@ -126,14 +127,15 @@ func TestConvertUnionsAndZeros(t *testing.T) {
 	fails("cbor/1", "u16", "u8", "", ErrIncompatible)
 	fails("binary/1", "binary(a.A)", "binary(b.B)", "", ErrIncompatible)
 	fails("postcard/1", "{a u8}", "{a u8, b [65537]u8}", "", ErrIncompatible)
-	fails("postcard/1", "[]{a u8}", "[]{a u8, b [60000]u8}", "\x64"+strings.Repeat("\x00", 100), ErrMalformed) // too long
+	// output too large
+	fails("postcard/1", "[]{a u8}", "[]{a u8, b [60000]u8}", "\x64"+strings.Repeat("\x00", 100), ErrMalformed)
 	fails("postcard/1", "[]{}", "[]{a u8}", "\xff\xff\xff\xff\x07", ErrMalformed)
 	fails("postcard/1", "map[f32]u8", "map[f64]u8", "\x01\x00\x00\x00\x80\x00", ErrMalformed)  // -0
 	fails("postcard/1", "map[f32]u8", "map[f32]u16", "\x01\x00\x00\xc0\x7f\x00", ErrMalformed) // NaN
 
 	same, err := Convert("cbor/1", "", "")
 	if out, errAppend := same.Append([]byte("x"), []byte("y")); err != nil || errAppend != nil || string(out) != "xy" {
-		t.Errorf("one type: %q, %v, %v", out, err, errAppend)
+		t.Errorf("equal types: %q, %v, %v", out, err, errAppend)
 	}
 }
 

@@ -16,78 +16,82 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// maxEmpty is how many elements a slice may have whose elements take neither memory nor bytes.
-const maxEmpty = math.MaxInt32
+// maxEmptyElems is the maximum length of a slice whose elements have an empty encoding and use no memory.
+const maxEmptyElems = math.MaxInt32
 
 var (
-	errUTF8     = errors.New("string is not UTF-8")
-	errDepth    = fmt.Errorf("nested deeper than %d", MaxDepth)
-	errEmpty    = fmt.Errorf("more than %d elements without bytes", maxEmpty)
-	errNaN      = errors.New("NaN is no map key")
-	errShort    = errors.New("input ends early")
-	errTrailing = errors.New("bytes are left over")
-	errVarint   = errors.New("varint is longer than needed")
-	errRange    = errors.New("number is too large for its type")
-	errBool     = errors.New("bool is neither 0 nor 1")
-	errOption   = errors.New("option is neither 0 nor 1")
-	errNanos    = errors.New("time has more than 999999999 nanoseconds")
-	errZero     = errors.New("-0 is no map key")
-	errOrder    = errors.New("map keys do not ascend")
-	errTwice    = errors.New("map has a key twice")
-	errTag      = errors.New("union has no member with this tag")
+	errUTF8         = errors.New("string is not UTF-8")
+	errDepth        = fmt.Errorf("nested deeper than %d", MaxDepth)
+	errTooManyEmpty = fmt.Errorf("more than %d zero-size elements", maxEmptyElems)
+	errNaN          = errors.New("NaN is not a valid map key")
+	errTruncated    = errors.New("unexpected end of input")
+	errTrailing     = errors.New("trailing bytes")
+	errVarint       = errors.New("varint is longer than needed")
+	errRange        = errors.New("number is too large for its type")
+	errBool         = errors.New("bool is neither 0 nor 1")
+	errOption       = errors.New("option is neither 0 nor 1")
+	errNanos        = errors.New("time has more than 999999999 nanoseconds")
+	errNegativeZero = errors.New("-0 is not a valid map key")
+	errKeyOrder     = errors.New("map keys are not in ascending order")
+	errDuplicateKey = errors.New("duplicate map key")
+	errUnknownTag   = errors.New("union has no member with this tag")
 )
 
-// reader is the input and how much of it was read.
+// reader is a cursor over an encoded value.
 type reader struct {
 	buf []byte
 	pos int
-	// promised is how many bytes the elements will take at least that were counted and not yet read. Lists within
-	// lists cannot claim the same bytes, so all memory that is taken is in proportion to the input.
-	promised int
+	// reserved is the minimum number of bytes needed by elements that have been counted but not yet read. It prevents
+	// nested slices from counting the same bytes twice, which keeps allocations proportional to the input.
+	reserved int
+	// anyOrder is true if map entries may be in any order.
 	anyOrder bool
-	anyText  bool // of order: strings may have any bytes
-	lent     bool // a []byte in the value may be a part of buf
+	// allowInvalidUTF8 is true if appendOrdered accepts strings that are not valid UTF-8.
+	allowInvalidUTF8 bool
+	// alias is true if a decoded []byte may point into buf.
+	alias bool
 }
 
-// decode reads the value at p.
+// decode decodes src into the value at p.
 func (c *program) decode(src []byte, p unsafe.Pointer) error {
 	return c.read(&reader{buf: src, anyOrder: c.anyOrder}, p)
 }
 
-// read reads the value at p from all that r has.
+// read decodes the whole input of r into the value at p.
 func (c *program) read(r *reader, p unsafe.Pointer) error {
-	if err := r.finish(r.steps(c.steps, p, MaxDepth)); err != nil {
-		return r.explain(c.typ, err)
+	if err := r.finish(r.readSteps(c.steps, p, MaxDepth)); err != nil {
+		return r.wrapError(c.typ, err)
 	}
 	return nil
 }
 
-// explain says where the input is malformed. What is the type or the like that was to be read.
-func (r *reader) explain(what any, err error) error {
+// wrapError wraps err in an ErrMalformed that includes the position in the input. what describes the expected type. An
+// ErrLoss is returned unchanged.
+func (r *reader) wrapError(what any, err error) error {
 	if errors.Is(err, ErrLoss) {
 		return err
 	}
 	return fmt.Errorf("%w: %v: byte %d of %d: %w", ErrMalformed, what, r.pos, len(r.buf), err)
 }
 
-// left returns the number of bytes that are not read.
-func (r *reader) left() int { return len(r.buf) - r.pos }
+// remaining returns the number of unread bytes.
+func (r *reader) remaining() int { return len(r.buf) - r.pos }
 
-// steps decodes what lies at base.
-func (r *reader) steps(steps []step, base unsafe.Pointer, depth int) error {
+// readSteps decodes into the value at base.
+func (r *reader) readSteps(steps []step, base unsafe.Pointer, depth int) error {
 	for i := range steps {
 		s := &steps[i]
 		p := unsafe.Add(base, s.offset)
 		switch s.kind {
 		case kBool:
-			b, err := r.flag(errBool)
+			b, err := r.readFlag(errBool)
 			if err != nil {
 				return err
 			}
 			*(*bool)(p) = b
 		case kU8, kI8:
 			if r.pos >= len(r.buf) {
-				return errShort
+				return errTruncated
 			}
 			*(*byte)(p) = r.buf[r.pos]
 			r.pos++
@@ -115,7 +119,7 @@ func (r *reader) steps(steps []step, base unsafe.Pointer, depth int) error {
 				return err
 			}
 			if uint64(uint(v)) != v {
-				return number{v, false}.outside(kUint)
+				return number{v, false}.overflowError(kUint)
 			}
 			*(*uint)(p) = uint(v)
 		case kI16:
@@ -143,23 +147,23 @@ func (r *reader) steps(steps []step, base unsafe.Pointer, depth int) error {
 			}
 			i := unzigzag(v)
 			if int64(int(i)) != i {
-				return number{uint64(i), i < 0}.outside(kInt)
+				return number{uint64(i), i < 0}.overflowError(kInt)
 			}
 			*(*int)(p) = int(i)
 		case kF32:
-			if r.left() < 4 {
-				return errShort
+			if r.remaining() < 4 {
+				return errTruncated
 			}
 			*(*float32)(p) = math.Float32frombits(binary.LittleEndian.Uint32(r.buf[r.pos:]))
 			r.pos += 4
 		case kF64:
-			if r.left() < 8 {
-				return errShort
+			if r.remaining() < 8 {
+				return errTruncated
 			}
 			*(*float64)(p) = math.Float64frombits(binary.LittleEndian.Uint64(r.buf[r.pos:]))
 			r.pos += 8
 		case kString:
-			raw, err := r.prefixed()
+			raw, err := r.readPrefixed()
 			if err != nil {
 				return err
 			}
@@ -169,12 +173,12 @@ func (r *reader) steps(steps []step, base unsafe.Pointer, depth int) error {
 			}
 			*(*string)(p) = v
 		case kBytes:
-			raw, err := r.prefixed()
+			raw, err := r.readPrefixed()
 			if err != nil {
 				return err
 			}
 			var v []byte // nil if empty
-			if r.lent && len(raw) > 0 {
+			if r.alias && len(raw) > 0 {
 				v = raw
 			} else if len(raw) > 0 {
 				v = make([]byte, len(raw))
@@ -183,13 +187,13 @@ func (r *reader) steps(steps []step, base unsafe.Pointer, depth int) error {
 			*(*[]byte)(p) = v
 		case kRaw:
 			n := s.shape.len
-			if r.left() < n {
-				return errShort
+			if r.remaining() < n {
+				return errTruncated
 			}
 			copy(unsafe.Slice((*byte)(p), n), r.buf[r.pos:])
 			r.pos += n
 		default:
-			if err := r.composite(s, p, depth); err != nil {
+			if err := r.readComposite(s, p, depth); err != nil {
 				return err
 			}
 		}
@@ -197,34 +201,34 @@ func (r *reader) steps(steps []step, base unsafe.Pointer, depth int) error {
 	return nil
 }
 
-func (r *reader) composite(s *step, p unsafe.Pointer, depth int) error {
+func (r *reader) readComposite(s *step, p unsafe.Pointer, depth int) error {
 	switch s.kind {
 	case kF32Key, kF64Key:
-		return r.floatKey(s.kind, p)
+		return r.readFloatKey(s.kind, p)
 	case kTime:
-		t, err := r.time()
+		t, err := r.readTime()
 		*(*time.Time)(p) = t
 		return err
 	case kBigInt:
-		return r.bigInt((*big.Int)(p))
+		return r.readBigInt((*big.Int)(p))
 	case kBigRat:
-		return r.bigRat((*big.Rat)(p))
+		return r.readBigRat((*big.Rat)(p))
 	case kArray:
-		return r.elems(s.shape.elem, p, s.shape.len, depth)
+		return r.readElems(s.shape.elem, p, s.shape.len, depth)
 	case kBinary:
-		raw, err := r.prefixed()
+		raw, err := r.readPrefixed()
 		if err != nil {
 			return err
 		}
-		return decodeOwn(raw, reflect.NewAt(s.shape.typ, p).Interface())
+		return unmarshalWithMethod(raw, reflect.NewAt(s.shape.typ, p).Interface())
 	case kProto:
-		raw, err := r.prefixed()
+		raw, err := r.readPrefixed()
 		if err != nil {
 			return err
 		}
 		return unmarshalProto.Unmarshal(raw, reflect.NewAt(s.shape.typ, p).Interface().(proto.Message))
 	case kCast:
-		return r.cast(s.shape, p)
+		return r.readCast(s.shape, p)
 	case kSkip:
 		return r.skipFields(s.shape, depth)
 	}
@@ -233,32 +237,32 @@ func (r *reader) composite(s *step, p unsafe.Pointer, depth int) error {
 	}
 	switch s.kind {
 	case kOption:
-		return r.option(s.shape, p, depth-1)
+		return r.readOption(s.shape, p, depth-1)
 	case kSome:
-		return r.some(s.shape, p, depth-1)
+		return r.readPointee(s.shape, p, depth-1)
 	case kOrZero:
-		return r.orZero(s.shape, p, depth-1)
+		return r.readOrZero(s.shape, p, depth-1)
 	case kSlice:
-		return r.slice(s.shape, p, depth-1)
+		return r.readSlice(s.shape, p, depth-1)
 	case kMap:
 		return r.readMap(s.shape, p, depth-1)
 	case kUnion:
-		return r.union(s.shape, p, depth-1)
+		return r.readUnion(s.shape, p, depth-1)
 	default:
 		return fmt.Errorf("kind %d has no decoder", s.kind)
 	}
 }
 
-// decodeOwn calls the method of v, a pointer.
-func decodeOwn(src []byte, v any) error {
+// unmarshalWithMethod calls the UnmarshalBinary method of v, which must be a pointer.
+func unmarshalWithMethod(src []byte, v any) error {
 	if err := v.(encoding.BinaryUnmarshaler).UnmarshalBinary(src); err != nil {
 		return err
 	}
-	return checkExact(v, src)
+	return checkCanonical(v, src)
 }
 
-func (r *reader) option(s *shape, p unsafe.Pointer, depth int) error {
-	present, err := r.flag(errOption)
+func (r *reader) readOption(s *shape, p unsafe.Pointer, depth int) error {
+	present, err := r.readFlag(errOption)
 	if err != nil {
 		return err
 	}
@@ -266,21 +270,21 @@ func (r *reader) option(s *shape, p unsafe.Pointer, depth int) error {
 		*(*unsafe.Pointer)(p) = nil
 		return nil
 	}
-	return r.some(s, p, depth)
+	return r.readPointee(s, p, depth)
 }
 
-// some makes the value that the pointer at p points to.
-func (r *reader) some(s *shape, p unsafe.Pointer, depth int) error {
-	if r.left()-r.promised < s.elem.min {
-		return errShort
+// readPointee allocates and decodes a value, and stores its address in the pointer at p.
+func (r *reader) readPointee(s *shape, p unsafe.Pointer, depth int) error {
+	if r.remaining()-r.reserved < s.elem.min {
+		return errTruncated
 	}
 	elem := reflect.New(s.elem.typ).UnsafePointer()
 	*(*unsafe.Pointer)(p) = elem
-	return r.steps(s.elem.steps, elem, depth)
+	return r.readSteps(s.elem.steps, elem, depth)
 }
 
-func (r *reader) slice(s *shape, p unsafe.Pointer, depth int) error {
-	n, err := r.count(s.elem.min)
+func (r *reader) readSlice(s *shape, p unsafe.Pointer, depth int) error {
+	n, err := r.readCount(s.elem.min)
 	if err != nil {
 		return err
 	}
@@ -294,38 +298,39 @@ func (r *reader) slice(s *shape, p unsafe.Pointer, depth int) error {
 	if s.elem.min == 0 {
 		return nil
 	}
-	return r.elems(s.elem, v.UnsafePointer(), n, depth)
+	return r.readElems(s.elem, v.UnsafePointer(), n, depth)
 }
 
-func (r *reader) elems(elem *shape, p unsafe.Pointer, n, depth int) error {
+func (r *reader) readElems(elem *shape, p unsafe.Pointer, n, depth int) error {
 	size := elem.typ.Size()
-	r.promised += n * elem.min
+	r.reserved += n * elem.min
 	for i := range n {
-		r.promised -= elem.min
-		if err := r.steps(elem.steps, unsafe.Add(p, uintptr(i)*size), depth); err != nil {
+		r.reserved -= elem.min
+		if err := r.readSteps(elem.steps, unsafe.Add(p, uintptr(i)*size), depth); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// count reads a number of elements and checks that the input can hold them, before memory is taken for them.
-func (r *reader) count(min int) (int, error) {
+// readCount reads an element count and checks that the remaining input can hold that many elements of at least min
+// bytes each. Callers may then allocate memory for the elements.
+func (r *reader) readCount(min int) (int, error) {
 	n, err := r.uvarint(math.MaxUint64)
 	switch {
 	case err != nil:
 		return 0, err
-	case min == 0 && n > maxEmpty:
-		return 0, errEmpty
-	case min > 0 && n > uint64(max(0, r.left()-r.promised)/min):
-		return 0, errShort
+	case min == 0 && n > maxEmptyElems:
+		return 0, errTooManyEmpty
+	case min > 0 && n > uint64(max(0, r.remaining()-r.reserved)/min):
+		return 0, errTruncated
 	}
 	return int(n), nil
 }
 
-// prefixed returns the bytes that follow their number. They are part of the input.
-func (r *reader) prefixed() ([]byte, error) {
-	n, err := r.count(1)
+// readPrefixed reads length-prefixed bytes. The result points into the input.
+func (r *reader) readPrefixed() ([]byte, error) {
+	n, err := r.readCount(1)
 	if err != nil {
 		return nil, err
 	}
@@ -334,19 +339,19 @@ func (r *reader) prefixed() ([]byte, error) {
 	return raw, nil
 }
 
-func (r *reader) flag(otherwise error) (bool, error) {
+func (r *reader) readFlag(errInvalid error) (bool, error) {
 	if r.pos >= len(r.buf) {
-		return false, errShort
+		return false, errTruncated
 	}
 	b := r.buf[r.pos]
 	if b > 1 {
-		return false, otherwise
+		return false, errInvalid
 	}
 	r.pos++
 	return b == 1, nil
 }
 
-func (r *reader) floatKey(k kind, p unsafe.Pointer) error {
+func (r *reader) readFloatKey(k kind, p unsafe.Pointer) error {
 	if k == kF32Key {
 		f, err := r.readFloat(4)
 		if err != nil {
@@ -365,8 +370,8 @@ func (r *reader) floatKey(k kind, p unsafe.Pointer) error {
 
 // readFloat reads a float of 4 or 8 bytes.
 func (r *reader) readFloat(size int) (f float64, err error) {
-	if r.left() < size {
-		return 0, errShort
+	if r.remaining() < size {
+		return 0, errTruncated
 	}
 	if size == 4 {
 		f = float64(math.Float32frombits(binary.LittleEndian.Uint32(r.buf[r.pos:])))
@@ -377,18 +382,18 @@ func (r *reader) readFloat(size int) (f float64, err error) {
 	return f, nil
 }
 
-// checkFloatKey refuses the encodings of floats that appendFloatKey does not write.
+// checkFloatKey rejects the floats that appendFloatKey never writes.
 func checkFloatKey(f float64) error {
 	switch {
 	case f != f:
 		return errNaN
 	case f == 0 && math.Signbit(f):
-		return errZero
+		return errNegativeZero
 	}
 	return nil
 }
 
-func (r *reader) time() (time.Time, error) {
+func (r *reader) readTime() (time.Time, error) {
 	seconds, err := r.uvarint(math.MaxUint64)
 	if err != nil {
 		return time.Time{}, err
@@ -403,7 +408,7 @@ func (r *reader) time() (time.Time, error) {
 	return time.Unix(unzigzag(seconds), int64(nanos)).UTC(), nil
 }
 
-// uvarint reads a number up to max in the fewest bytes that it fits in.
+// uvarint reads a varint that must be minimally encoded and must not exceed max.
 func (r *reader) uvarint(max uint64) (uint64, error) {
 	if r.pos < len(r.buf) && r.buf[r.pos] < 0x80 {
 		v := uint64(r.buf[r.pos])
@@ -417,7 +422,7 @@ func (r *reader) longUvarint(max uint64) (uint64, error) {
 	v, n := binary.Uvarint(r.buf[r.pos:])
 	switch {
 	case n == 0:
-		return 0, errShort
+		return 0, errTruncated
 	case n < 0:
 		return 0, errRange
 	case n > 1 && n > (bits.Len64(v)+6)/7:
@@ -441,7 +446,7 @@ func (r *reader) finish(err error) error {
 
 // readBlob reads the bytes of a length-prefixed value of shape s, and validates them if the value is a string.
 func (r *reader) readBlob(s *shape) ([]byte, error) {
-	raw, err := r.prefixed()
+	raw, err := r.readPrefixed()
 	if err == nil && s.kind == kString && !utf8.Valid(raw) {
 		err = errUTF8
 	}

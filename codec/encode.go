@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The functions below read values through pointers at known offsets, which is several times faster than package
-// reflect. A pointer is only ever moved within the value it points to, and always keeps that value alive.
+// The functions in this file read values through pointers at known offsets, which is several times faster than package
+// reflect. A pointer never moves outside the value that it points to, and always keeps that value alive.
 
 // append encodes the value at p.
 func (c *program) append(dst []byte, p unsafe.Pointer) ([]byte, error) {
@@ -28,7 +28,8 @@ func (c *program) append(dst []byte, p unsafe.Pointer) ([]byte, error) {
 	return out, nil
 }
 
-// appendSteps encodes what lies at base. Depth is how many more levels of pointers, slices, maps and unions may follow.
+// appendSteps encodes the value at base. depth is the number of levels of pointers, slices, maps and unions that may
+// still follow.
 func appendSteps(dst []byte, steps []step, base unsafe.Pointer, depth int) ([]byte, error) {
 	for i := range steps {
 		s := &steps[i]
@@ -118,8 +119,8 @@ func appendComposite(dst []byte, s *step, p unsafe.Pointer, depth int) ([]byte, 
 		v := (*sliceHeader)(p)
 		dst = appendUvarint(dst, uint64(v.len))
 		if s.shape.elem.min == 0 {
-			if v.len > maxEmpty {
-				return dst, errEmpty
+			if v.len > maxEmptyElems {
+				return dst, errTooManyEmpty
 			}
 			return dst, nil
 		}
@@ -133,7 +134,7 @@ func appendComposite(dst []byte, s *step, p unsafe.Pointer, depth int) ([]byte, 
 	}
 }
 
-// sliceHeader is how Go lays out a slice of any type.
+// sliceHeader is the memory layout of a slice of any type.
 type sliceHeader struct {
 	data     unsafe.Pointer
 	len, cap int
@@ -149,8 +150,8 @@ func appendElems(dst []byte, elem *shape, p unsafe.Pointer, n, depth int) (_ []b
 	return dst, nil
 }
 
-// appendFloatKey encodes a float in a map key. Keys that are equal must have the same bytes, so -0 is written as +0;
-// NaN equals no key, not even itself, so it cannot be found again and is refused.
+// appendFloatKey encodes a float of size bytes in a map key. Equal keys must have equal encodings, so it writes -0 as
+// +0. It rejects NaN, which is not equal to itself and could never be looked up.
 func appendFloatKey(dst []byte, f float64, size int) ([]byte, error) {
 	switch {
 	case f != f:
@@ -174,18 +175,18 @@ func appendTime(dst []byte, t time.Time) []byte {
 	return appendUvarint(appendUvarint(dst, zigzag(t.Unix())), uint64(t.Nanosecond()))
 }
 
-// appendPrefixed encodes a value by its own methods, with the length in front.
+// appendPrefixed encodes a value with its binary methods and adds a length prefix.
 func appendPrefixed(dst []byte, t reflect.Type, p unsafe.Pointer) ([]byte, error) {
 	start := len(dst)
-	out, err := appendOwn(dst, reflect.NewAt(t, p).Interface())
+	out, err := appendWithMethod(dst, reflect.NewAt(t, p).Interface())
 	if err != nil {
 		return dst, err
 	}
-	return prefix(out, start), nil
+	return insertLength(out, start), nil
 }
 
-// appendOwn calls the methods of v, a pointer.
-func appendOwn(dst []byte, v any) ([]byte, error) {
+// appendWithMethod encodes v, which must be a pointer, with its AppendBinary or MarshalBinary method.
+func appendWithMethod(dst []byte, v any) ([]byte, error) {
 	if u, ok := v.(*url.URL); ok {
 		if err := checkURL(u); err != nil {
 			return dst, err
@@ -198,7 +199,7 @@ func appendOwn(dst []byte, v any) ([]byte, error) {
 	}
 	out, err := a.AppendBinary(dst)
 	if err == nil && len(out) < len(dst) {
-		return dst, fmt.Errorf("AppendBinary of %T took bytes away", v)
+		return dst, fmt.Errorf("AppendBinary of %T truncated the buffer", v)
 	}
 	return out, err
 }
@@ -209,11 +210,11 @@ func appendProto(dst []byte, t reflect.Type, p unsafe.Pointer) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	return prefix(out, start), nil
+	return insertLength(out, start), nil
 }
 
-// prefix puts the length of buf[start:] in front of it.
-func prefix(buf []byte, start int) []byte {
+// insertLength inserts the length of buf[start:] at start, as a varint.
+func insertLength(buf []byte, start int) []byte {
 	var head [binary.MaxVarintLen64]byte
 	n := binary.PutUvarint(head[:], uint64(len(buf)-start))
 	return slices.Insert(buf, start, head[:n]...)
@@ -228,7 +229,7 @@ func appendUvarint(dst []byte, v uint64) []byte {
 
 func zigzag(v int64) uint64 { return uint64(v)<<1 ^ uint64(v>>63) }
 
-// validString reports whether s is UTF-8. Most strings are short and ASCII, and quicker looked at here.
+// validString reports whether s is valid UTF-8. It has a fast path for short ASCII strings, which are the common case.
 func validString(s string) bool {
 	if len(s) > 32 {
 		return utf8.ValidString(s)

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-type reading struct {
+type resolvedEntry struct {
 	Sensor  string
 	Celsius float64
 	Alarm   *string
@@ -16,19 +16,19 @@ type reading struct {
 }
 
 func ExampleFor() {
-	c, err := codec.For[reading]()
+	c, err := codec.For[resolvedEntry]()
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	raw, err := c.Append(nil, &reading{Sensor: "hall", Celsius: 21.5, Tags: map[string]uint16{"floor": 300}})
+	raw, err := c.Append(nil, &resolvedEntry{Sensor: "hall", Celsius: 21.5, Tags: map[string]uint16{"floor": 300}})
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	fmt.Printf("%x\n", raw)
 
-	var back reading
+	var back resolvedEntry
 	err = c.Decode(raw, &back)
 	fmt.Println(back.Sensor, back.Celsius, back.Alarm == nil, back.Tags, err)
 	// Output:
@@ -36,8 +36,8 @@ func ExampleFor() {
 	// hall 21.5 true map[floor:300] <nil>
 }
 
-// Types that would lose something on the way are refused before the first value is sent.
-func ExampleFor_refused() {
+// For rejects a type whose values would not survive a round trip, before the first value is sent.
+func ExampleFor_rejected() {
 	type job struct {
 		Name string
 		Done chan struct{}
@@ -48,7 +48,7 @@ func ExampleFor_refused() {
 
 	type fixed struct {
 		Name string
-		Done chan struct{} `mosaik:"-"` // stays here
+		Done chan struct{} `mosaik:"-"` // not encoded
 	}
 	c, err := codec.For[fixed]()
 	fmt.Println(c, err)
@@ -58,7 +58,7 @@ func ExampleFor_refused() {
 	// {Name string} <nil>
 }
 
-// Event is one of several types: what Rust calls an enum.
+// Event is a union of several types, like an enum in Rust.
 type Event interface{ event() }
 
 type (
@@ -106,7 +106,7 @@ func ExampleWithUnion() {
 	// {Owner string, Events []<0 {Account string}, 1 {From string, To string, Amount u64}>} <nil>
 }
 
-// Programs of different age understand each other as far as they can.
+// With CBOR, an old program ignores the fields that it does not know.
 func ExampleCBOR() {
 	type old struct{ Name string }
 	type current struct {
@@ -126,7 +126,7 @@ func ExampleCBOR() {
 	// Output: ann <nil>
 }
 
-// Two ends can see beforehand whether they mean the same type.
+// Fingerprints show whether a writer and a reader have the same type.
 func ExampleCodec() {
 	type here struct{ Amount, Account uint64 }
 	type there struct{ Account, Amount uint64 }
@@ -140,7 +140,7 @@ func ExampleCodec() {
 	// {Account u64, Amount u64}
 }
 
-// Keys of a sorted index are compared as bytes, by programs that may not have their type.
+// A sorted index can compare keys as bytes, without having their Go type.
 func ExampleOrdering() {
 	type seat struct {
 		Hall string
@@ -174,7 +174,7 @@ func ExampleOrdering() {
 	// <nil> <nil> {east 300}
 }
 
-// A store brings what an earlier version of a program wrote to the present form, and needs neither version's Go type.
+// A store converts a value from an old version of a type to the current version, without having either Go type.
 func ExampleConvert() {
 	c, err := codec.Convert("postcard/1", "{Name string, Age u8}", "{Age u32, Name string, Email string}")
 	if err != nil {
@@ -184,4 +184,33 @@ func ExampleConvert() {
 	converted, err := c.Append(nil, []byte("\x03ann\x2a"))
 	fmt.Printf("%q %v\n", converted, err)
 	// Output: "*\x03ann\x00" <nil>
+}
+
+// A reader decodes the output of an older version of its type, given the writer's description.
+func ExampleResolve() {
+	type userV1 struct {
+		Name string
+		Age  uint8
+	}
+	type userV2 struct {
+		Age   int
+		Name  string
+		Email string
+	}
+	writer := codec.Must(codec.For[userV1]())
+	raw, err := writer.Append(nil, &userV1{"ann", 42})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+
+	decoder, err := codec.Resolve(codec.Must(codec.For[userV2]()), codec.Description(writer))
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	var u userV2
+	err = decoder.Decode(raw, &u)
+	fmt.Printf("%+v %v\n", u, err)
+	// Output: {Age:42 Name:ann Email:} <nil>
 }

@@ -2,8 +2,8 @@ package codec
 
 import "fmt"
 
-// Description returns the readable text whose digest is the fingerprint of a codec. It is empty for codecs
-// without one: tolerant codecs and those of other packages.
+// Description returns the human-readable type description whose digest is the fingerprint of c. It returns an empty
+// string for codecs without a description, such as [CBOR], [Raw] and codecs from other packages.
 func Description[T any](c Codec[T]) string { return descriptionOf(c) }
 
 func descriptionOf(c interface{ Fingerprint() [32]byte }) string {
@@ -15,20 +15,20 @@ func descriptionOf(c interface{ Fingerprint() [32]byte }) string {
 	return ""
 }
 
-// Extends reports whether the type now can read every value of the type before without conversion, given
-// their descriptions: the two are equal except for additional members of unions. A description that cannot be
-// parsed extends only itself.
-func Extends(now, before string) bool {
-	if now == before {
+// Extends reports whether the type described by newer can decode every value of the type described by older without
+// conversion. This is the case if the types are equal, except that unions in newer may have additional members. A
+// description that cannot be parsed extends only itself.
+func Extends(newer, older string) bool {
+	if newer == older {
 		return true
 	}
-	a, errA := parse(now)
-	b, errB := parse(before)
+	a, errA := parse(newer)
+	b, errB := parse(older)
 	return errA == nil && errB == nil && a.extends(b, map[[2]*shape]bool{})
 }
 
-// extends compares two graphs of shapes. assumed has the pairs that are being compared, because graphs can
-// have cycles.
+// extends reports whether s extends b. Shape graphs can be cyclic, so the pairs in assumed, which have already been
+// visited, are assumed to match.
 func (s *shape) extends(b *shape, assumed map[[2]*shape]bool) bool {
 	pair := [2]*shape{s, b}
 	if assumed[pair] {
@@ -45,7 +45,7 @@ func (s *shape) extends(b *shape, assumed map[[2]*shape]bool) bool {
 		}
 	}
 	for _, c := range b.cases {
-		if mine := s.caseOf(c.tag); mine == nil || !mine.payload.extends(c.payload, assumed) {
+		if readerCase := s.caseOf(c.tag); readerCase == nil || !readerCase.payload.extends(c.payload, assumed) {
 			return false
 		}
 	}

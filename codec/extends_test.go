@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The languages of two versions of a program, which need each other's unions.
+// These types form two mutually recursive unions.
 type (
 	term  interface{ isTerm() }
 	order interface{ isOrder() }
@@ -29,9 +29,9 @@ func (note) isTerm()    {}
 func (assign) isOrder() {}
 func (note) isOrder()   {}
 
-func terms(cases ...Case[term]) Option    { return WithUnion(cases...) }
-func orders(cases ...Case[order]) Option  { return WithUnion(cases...) }
-func textOf[T any](opts ...Option) string { return Description(Must(For[T](opts...))) }
+func terms(cases ...Case[term]) Option          { return WithUnion(cases...) }
+func orders(cases ...Case[order]) Option        { return WithUnion(cases...) }
+func describeType[T any](opts ...Option) string { return Description(Must(For[T](opts...))) }
 
 func TestExtends(t *testing.T) {
 	t.Parallel()
@@ -50,29 +50,29 @@ func TestExtends(t *testing.T) {
 		now, before string
 		want        bool
 	}{
-		{"the same", textOf[record](), textOf[record](), true},
-		{"a field more", textOf[longer](), textOf[record](), false},
-		{"a field less", textOf[record](), textOf[longer](), false},
-		{"another name", textOf[renamed](), textOf[record](), false},
-		{"another type", textOf[struct{ A uint }](), textOf[record](), false},
-		{"a scalar", textOf[int](), textOf[string](), false},
-		{"longer arrays", textOf[[3]int](), textOf[[2]int](), false},
-		{"a list for an array", textOf[[]int](), textOf[[2]int](), false},
-		{"other keys", textOf[map[string]int](), textOf[map[int]int](), false},
-		{"other binary methods", textOf[netip.Addr](), textOf[netip.Prefix](), false},
-		{"a member more", textOf[term](terms(Member[term, literal](0), Member[term, both](1), Member[term, note](2))), textOf[term](plain), true},
-		{"a member less", textOf[term](plain), textOf[term](terms(Member[term, literal](0), Member[term, both](1), Member[term, note](2))), false},
-		{"another tag", textOf[term](terms(Member[term, literal](2), Member[term, both](1))), textOf[term](plain), false},
-		{"another payload", textOf[term](terms(Member[term, note](0), Member[term, both](1))), textOf[term](plain), false},
-		{"a member between", textOf[term](second...), textOf[term](first...), true},
-		{"and back", textOf[term](first...), textOf[term](second...), false},
-		{"within a map of lists", textOf[map[netip.Addr][]*[2]order](second...), textOf[map[netip.Addr][]*[2]order](first...), true},
-		{"within a struct", textOf[wrapped](second...), textOf[wrapped](first...), true},
-		{"within a struct, and back", textOf[wrapped](first...), textOf[wrapped](second...), false},
-		{"one of two unions", textOf[order](second...), textOf[order](first...), true},
-		{"a union of another kind", textOf[order](second...), textOf[term](first...), false},
-		{"nothing", textOf[record](), "", false},
-		{"no description", "a text", "another text", false},
+		{"equal", describeType[record](), describeType[record](), true},
+		{"added field", describeType[longer](), describeType[record](), false},
+		{"removed field", describeType[record](), describeType[longer](), false},
+		{"renamed field", describeType[renamed](), describeType[record](), false},
+		{"another type", describeType[struct{ A uint }](), describeType[record](), false},
+		{"a scalar", describeType[int](), describeType[string](), false},
+		{"longer arrays", describeType[[3]int](), describeType[[2]int](), false},
+		{"slice instead of array", describeType[[]int](), describeType[[2]int](), false},
+		{"other keys", describeType[map[string]int](), describeType[map[int]int](), false},
+		{"other binary methods", describeType[netip.Addr](), describeType[netip.Prefix](), false},
+		{"added member", describeType[term](terms(Member[term, literal](0), Member[term, both](1), Member[term, note](2))), describeType[term](plain), true},
+		{"removed member", describeType[term](plain), describeType[term](terms(Member[term, literal](0), Member[term, both](1), Member[term, note](2))), false},
+		{"another tag", describeType[term](terms(Member[term, literal](2), Member[term, both](1))), describeType[term](plain), false},
+		{"another payload", describeType[term](terms(Member[term, note](0), Member[term, both](1))), describeType[term](plain), false},
+		{"inserted member", describeType[term](second...), describeType[term](first...), true},
+		{"inserted member, reversed", describeType[term](first...), describeType[term](second...), false},
+		{"within a map of lists", describeType[map[netip.Addr][]*[2]order](second...), describeType[map[netip.Addr][]*[2]order](first...), true},
+		{"within a struct", describeType[wrapped](second...), describeType[wrapped](first...), true},
+		{"within a struct, reversed", describeType[wrapped](first...), describeType[wrapped](second...), false},
+		{"one of two unions", describeType[order](second...), describeType[order](first...), true},
+		{"unrelated union", describeType[order](second...), describeType[term](first...), false},
+		{"empty description", describeType[record](), "", false},
+		{"invalid descriptions", "a text", "another text", false},
 	} {
 		if c.now == "" || Extends(c.now, c.before) != c.want {
 			t.Errorf("%s: %q extends %q: %v", c.name, c.now, c.before, !c.want)
@@ -80,7 +80,7 @@ func TestExtends(t *testing.T) {
 	}
 }
 
-// What has no fingerprint of its own text has no description.
+// A codec has a description only if its fingerprint is the digest of its String.
 func TestDescription(t *testing.T) {
 	t.Parallel()
 	type record struct{ A int }
@@ -100,8 +100,8 @@ type foreign struct{ Codec[struct{ A int }] }
 func (foreign) Fingerprint() [32]byte { return [32]byte{1} }
 func (foreign) String() string        { return "{A i64}" }
 
-// The description of any type is read, and is that of this type only.
-func TestAnyDescriptionIsRead(t *testing.T) {
+// The description of any type can be parsed, and does not extend an unrelated type.
+func TestEveryDescriptionParses(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		p, q := drawProgram(t), drawProgram(t)
@@ -119,7 +119,7 @@ func TestAnyDescriptionIsRead(t *testing.T) {
 	})
 }
 
-// Descriptions come from disks.
+// Descriptions are read from disk, so they may be corrupt.
 func FuzzExtends(f *testing.F) {
 	f.Add("<0 {}, 1 f64, 2 {Side u32, Name string}, 3 {From {X i32, Y i32}, To #4}, 4 []#0>", "<0 {}, 4 []#0>")
 	f.Add("{Name string, Children []#0, Index map[string]#0, Parent ?#0}", "?#0")

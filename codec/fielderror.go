@@ -2,19 +2,21 @@ package codec
 
 import "fmt"
 
-// FieldError says which part of a JSON text does not fit the type. The [ErrValue] that a codec from [JSON] returns wraps it.
+// FieldError identifies the part of a JSON value that does not match the type. It is wrapped by the [ErrValue] that a
+// codec from [JSON] returns.
 type FieldError struct {
-	Field string // path to the part, such as price.currency or lines[2].sku; empty: the whole value
+	// Field is the path of the field, such as price.currency or lines[2].sku. It is empty for the top-level value.
+	Field string
 	err   error
 }
 
-// Error implements error. The text has the field.
+// Error implements error. The message includes the field.
 func (e *FieldError) Error() string { return e.err.Error() }
 
-// Unwrap returns the reason, if there is one of its own.
+// Unwrap returns the underlying error.
 func (e *FieldError) Unwrap() error { return e.err }
 
-// fieldError returns an error whose text begins with the field at a path.
+// fieldError returns a FieldError whose message starts with the field at path.
 func fieldError(path, format string, args ...any) error {
 	return &FieldError{path, fmt.Errorf("%s "+format, append([]any{subject(path)}, args...)...)}
 }

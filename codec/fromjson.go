@@ -13,19 +13,20 @@ import (
 	"time"
 )
 
-// fromJSON writes a JSON value as a shape says.
+// fromJSON encodes a parsed JSON value as postcard, according to a shape.
 type fromJSON struct {
 	out []byte
-	key bool // within the key of a map
+	// key is true while a map key is encoded.
+	key bool
 }
 
-// value appends a value. The path leads to it from the root, for errors.
+// value appends the encoding of v. path is the location of v, for error messages.
 func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 	switch s.kind {
 	case kBool:
 		b, ok := v.(bool)
 		if !ok {
-			return s.wants(v, path)
+			return s.mismatchError(v, path)
 		}
 		w.out = append(w.out, 0)
 		if b {
@@ -33,27 +34,27 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 		}
 		return nil
 	case kU8, kU16, kU32, kU64, kUint, kI8, kI16, kI32, kI64, kInt:
-		return w.integer(s, v, path)
+		return w.appendInteger(s, v, path)
 	case kF32, kF32Key, kF64, kF64Key:
-		return w.float(s, v, path)
+		return w.appendFloat(s, v, path)
 	case kString:
 		text, ok := v.(string)
 		if !ok {
-			return s.wants(v, path)
+			return s.mismatchError(v, path)
 		}
 		w.out = append(appendUvarint(w.out, uint64(len(text))), text...)
 		return nil
 	case kBinary, kProto:
 		start := len(w.out)
 		if w.out, err = appendOpaque(w.out, s, v, path); err == nil {
-			w.out = prefix(w.out, start)
+			w.out = insertLength(w.out, start)
 		}
 		return err
 	case kTime:
 		text, _ := v.(string)
 		t, err := time.Parse(time.RFC3339Nano, text)
 		if err != nil {
-			return s.wants(v, path)
+			return s.mismatchError(v, path)
 		}
 		w.out = appendTime(w.out, t)
 		return nil
@@ -61,7 +62,7 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 		n, _ := v.(json.Number)
 		x, ok := new(big.Int).SetString(n.String(), 10)
 		if !ok {
-			return s.wants(v, path)
+			return s.mismatchError(v, path)
 		}
 		w.out = appendBigInt(w.out, x)
 		return nil
@@ -72,18 +73,18 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 			_, ok = x.SetString(text)
 		}
 		if !ok {
-			return s.wants(v, path)
+			return s.mismatchError(v, path)
 		}
 		w.out, err = appendBigRat(w.out, x)
 		return err
 	case kRaw, kArray:
 		list, ok := v.([]any)
 		if !ok || len(list) != s.len {
-			return s.wants(v, path)
+			return s.mismatchError(v, path)
 		}
-		return w.list(s.elem, list, path, depth)
+		return w.appendElems(s.elem, list, path, depth)
 	case kStruct:
-		return w.object(s, v, path, depth)
+		return w.appendStruct(s, v, path, depth)
 	}
 	if depth == 0 {
 		return errDepth
@@ -98,7 +99,7 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 		if s.elem.kind == kOption {
 			list, ok := v.([]any)
 			if !ok || len(list) != 1 {
-				return s.wants(v, path)
+				return s.mismatchError(v, path)
 			}
 			v = list[0]
 		}
@@ -108,19 +109,19 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 		if text, ok := v.(string); ok && s.kind == kBytes && s.elem.kind == kU8 {
 			raw, err := base64.StdEncoding.DecodeString(text)
 			if err != nil {
-				return fieldError(path, "is to be Base64: %w", err)
+				return fieldError(path, "must be Base64: %w", err)
 			}
 			w.out = append(appendUvarint(w.out, uint64(len(raw))), raw...)
 			return nil
 		}
 		list, ok := v.([]any)
 		if !ok && v != nil {
-			return s.wants(v, path)
+			return s.mismatchError(v, path)
 		}
 		w.out = appendUvarint(w.out, uint64(len(list)))
-		return w.list(s.elem, list, path, depth)
+		return w.appendElems(s.elem, list, path, depth)
 	case kMap:
-		return w.mapping(s, v, path, depth)
+		return w.appendMap(s, v, path, depth)
 	case kUnion:
 		object, _ := v.(map[string]any)
 		for tag, payload := range object {
@@ -130,19 +131,19 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 				break
 			}
 			w.out = appendUvarint(w.out, n)
-			return w.value(c.payload, payload, join(path, "("+tag+")"), depth)
+			return w.value(c.payload, payload, joinPath(path, "("+tag+")"), depth)
 		}
 		var tags []string
 		for _, c := range s.cases {
 			tags = append(tags, strconv.Quote(strconv.FormatUint(uint64(c.tag), 10)))
 		}
-		return fieldError(path, "is to be an object with one of the keys %s, not %s", some(tags), brief(v))
+		return fieldError(path, "must be an object with one of the keys %s, not %s", joinNames(tags), summarize(v))
 	default:
-		return fmt.Errorf("kind %d has no JSON", s.kind)
+		return fmt.Errorf("kind %d has no JSON form", s.kind)
 	}
 }
 
-func (w *fromJSON) list(elem *shape, list []any, path string, depth int) error {
+func (w *fromJSON) appendElems(elem *shape, list []any, path string, depth int) error {
 	for i, v := range list {
 		if err := w.value(elem, v, fmt.Sprintf("%s[%d]", path, i), depth); err != nil {
 			return err
@@ -151,17 +152,17 @@ func (w *fromJSON) list(elem *shape, list []any, path string, depth int) error {
 	return nil
 }
 
-func (w *fromJSON) object(s *shape, v any, path string, depth int) error {
+func (w *fromJSON) appendStruct(s *shape, v any, path string, depth int) error {
 	object, ok := v.(map[string]any)
 	if !ok {
-		return s.wants(v, path)
+		return s.mismatchError(v, path)
 	}
 	found := 0
 	for _, f := range s.fields {
-		at := join(path, f.name)
-		part, there := object[f.name]
-		if !there {
-			if err := w.zero(f.shape, at); err != nil {
+		at := joinPath(path, f.name)
+		part, present := object[f.name]
+		if !present {
+			if err := w.appendZero(f.shape, at); err != nil {
 				return err
 			}
 			continue
@@ -178,17 +179,17 @@ func (w *fromJSON) object(s *shape, v any, path string, depth int) error {
 		delete(object, f.name)
 	}
 	for name := range object {
-		return &FieldError{join(path, name), fmt.Errorf("there is no field %.40q in %s; it has %s", name, subject(path), s.fieldNames())}
+		return &FieldError{joinPath(path, name), fmt.Errorf("unknown field %.40q in %s; valid fields are %s", name, subject(path), s.fieldNames())}
 	}
 	return nil
 }
 
-func (w *fromJSON) mapping(s *shape, v any, path string, depth int) error {
+func (w *fromJSON) appendMap(s *shape, v any, path string, depth int) error {
 	var entries []mapEntry
 	pairs, isList := v.([]any)
 	object, isObject := v.(map[string]any)
-	if v != nil && !(isList && !s.key.isText() || isObject && s.key.isText()) {
-		return s.wants(v, path)
+	if v != nil && !(isList && !s.key.isObjectKey() || isObject && s.key.isObjectKey()) {
+		return s.mismatchError(v, path)
 	}
 	for text, value := range object {
 		key := any(text)
@@ -201,7 +202,7 @@ func (w *fromJSON) mapping(s *shape, v any, path string, depth int) error {
 	for _, p := range pairs {
 		pair, _ := p.([]any)
 		if len(pair) != 2 {
-			return fieldError(path, "is to be a list of pairs, not of %s", brief(p))
+			return fieldError(path, "must be a list of pairs, but contains %s", summarize(p))
 		}
 		e, outer := mapEntry{key: len(w.out)}, w.key
 		w.key = true
@@ -226,39 +227,39 @@ func (w *fromJSON) mapping(s *shape, v any, path string, depth int) error {
 	return nil
 }
 
-func (w *fromJSON) integer(s *shape, v any, path string) error {
+func (w *fromJSON) appendInteger(s *shape, v any, path string) error {
 	text, ok := v.(json.Number)
 	if !ok {
-		return s.wants(v, path)
+		return s.mismatchError(v, path)
 	}
 	var n number
 	if i, err := strconv.ParseInt(text.String(), 10, 64); err == nil {
 		n = number{uint64(i), i < 0}
 	} else if n.bits, err = strconv.ParseUint(text.String(), 10, 64); err != nil {
-		return s.wants(v, path)
+		return s.mismatchError(v, path)
 	}
-	if !n.in(s.kind) {
-		return s.wants(v, path)
+	if !n.fits(s.kind) {
+		return s.mismatchError(v, path)
 	}
 	w.out = appendNumber(w.out, s.kind, n)
 	return nil
 }
 
-func (w *fromJSON) float(s *shape, v any, path string) error {
+func (w *fromJSON) appendFloat(s *shape, v any, path string) error {
 	var f float64
 	switch v := v.(type) {
 	case string:
 		var ok bool
 		if f, ok = jsonFloats[v]; !ok {
-			return s.wants(v, path)
+			return s.mismatchError(v, path)
 		}
 	case json.Number:
 		var err error
 		if f, err = strconv.ParseFloat(v.String(), s.min*8); err != nil {
-			return s.wants(v, path)
+			return s.mismatchError(v, path)
 		}
 	default:
-		return s.wants(v, path)
+		return s.mismatchError(v, path)
 	}
 	if w.key {
 		var err error
@@ -269,32 +270,32 @@ func (w *fromJSON) float(s *shape, v any, path string) error {
 	return nil
 }
 
-// zero appends the zero value of a field that is not in the text.
-func (w *fromJSON) zero(s *shape, path string) error {
+// appendZero appends the zero value of a field that is missing from the JSON input.
+func (w *fromJSON) appendZero(s *shape, path string) error {
 	switch s.kind {
 	case kStruct:
 		for _, f := range s.fields {
-			if err := w.zero(f.shape, join(path, f.name)); err != nil {
+			if err := w.appendZero(f.shape, joinPath(path, f.name)); err != nil {
 				return err
 			}
 		}
 	case kArray:
 		for range s.len {
-			if err := w.zero(s.elem, path); err != nil || s.elem.min == 0 {
+			if err := w.appendZero(s.elem, path); err != nil || s.elem.min == 0 {
 				return err
 			}
 		}
 	case kUnion:
 		return fieldError(path, "is missing")
 	case kBinary:
-		v := standardText(s)
+		v := newStandardValue(s)
 		if v == nil {
 			return fieldError(path, "is missing")
 		}
 		start := len(w.out)
 		var err error
-		w.out, err = appendOwn(w.out, v)
-		w.out = prefix(w.out, start)
+		w.out, err = appendWithMethod(w.out, v)
+		w.out = insertLength(w.out, start)
 		return err
 	case kTime:
 		w.out = appendTime(w.out, time.Time{})
@@ -306,52 +307,53 @@ func (w *fromJSON) zero(s *shape, path string) error {
 	return nil
 }
 
-// appendOpaque appends the bytes that a type's own methods would write.
+// appendOpaque appends the bytes that the binary methods of the type would write for v.
 func appendOpaque(dst []byte, s *shape, v any, path string) ([]byte, error) {
 	text, ok := v.(string)
 	if !ok {
-		return dst, s.wants(v, path)
+		return dst, s.mismatchError(v, path)
 	}
 	raw, err := base64.StdEncoding.DecodeString(text)
-	if standardText(s) == nil {
+	if newStandardValue(s) == nil {
 		if err != nil {
-			return dst, fieldError(path, "is to be Base64: %w", err)
+			return dst, fieldError(path, "must be Base64: %w", err)
 		}
 		return append(dst, raw...), nil
 	}
-	fromText, errText := fromText(s, text)
+	binary, errText := binaryFromText(s, text)
 	switch {
 	case errText == nil:
-		return append(dst, fromText...), nil
-	case err == nil && standardText(s).UnmarshalBinary(raw) == nil: // a value without a text, such as an invalid address with a port
+		return append(dst, binary...), nil
+	// The value has no text form, like an invalid address with a port.
+	case err == nil && newStandardValue(s).UnmarshalBinary(raw) == nil:
 		return append(dst, raw...), nil
 	default:
-		return dst, fieldError(path, "is to be %s: %w", s.name, errText)
+		return dst, fieldError(path, "must be %s: %w", s.name, errText)
 	}
 }
 
-// fromText returns the bytes of a value of a standard type, given its text.
-func fromText(s *shape, text string) ([]byte, error) {
-	x := standardText(s)
-	read := x.UnmarshalBinary // of a URL that is its text
+// binaryFromText converts the text form of a standard library value to its binary form.
+func binaryFromText(s *shape, text string) ([]byte, error) {
+	x := newStandardValue(s)
+	read := x.UnmarshalBinary // The binary form of a URL is its text form.
 	if t, ok := x.(encoding.TextUnmarshaler); ok {
 		read = t.UnmarshalText
 	}
 	if err := read([]byte(text)); err != nil {
 		return nil, err
 	}
-	return appendOwn(nil, x)
+	return appendWithMethod(nil, x)
 }
 
-// appendCBOR encodes a JSON value with the closest types.
+// appendCBOR encodes a parsed JSON value as the closest CBOR types.
 func appendCBOR(dst []byte, v any) ([]byte, error) {
 	var b bytes.Buffer
-	err := marshalCBORTo(&b, numbers(v))
+	err := marshalCBORTo(&b, convertNumbers(v))
 	return append(dst, b.Bytes()...), err
 }
 
-// numbers replaces numbers in digits by integers, where they are some, or floats.
-func numbers(v any) any {
+// convertNumbers replaces each json.Number in v with an integer if possible, and with a float otherwise.
+func convertNumbers(v any) any {
 	switch v := v.(type) {
 	case json.Number:
 		if i, err := strconv.ParseInt(v.String(), 10, 64); err == nil {
@@ -364,32 +366,32 @@ func numbers(v any) any {
 		return f
 	case map[string]any:
 		for name := range v {
-			v[name] = numbers(v[name])
+			v[name] = convertNumbers(v[name])
 		}
 	case []any:
 		for i := range v {
-			v[i] = numbers(v[i])
+			v[i] = convertNumbers(v[i])
 		}
 	}
 	return v
 }
 
-// wants says what a value is to be and what it is.
-func (s *shape) wants(v any, path string) error {
-	want := s.words()
+// mismatchError returns the error for a JSON value v that does not match s.
+func (s *shape) mismatchError(v any, path string) error {
+	want := s.goSyntax()
 	if s.kind == kStruct && len(s.fields) > 0 {
-		want = "an object with " + s.fieldNames()
+		want = "an object with the fields " + s.fieldNames()
 	}
-	return fieldError(path, "is to be %s, not %s", want, brief(v))
+	return fieldError(path, "must be %s, not %s", want, summarize(v))
 }
 
-// brief returns the beginning of a JSON value.
-func brief(v any) string {
+// summarize returns a short description of a JSON value, for error messages.
+func summarize(v any) string {
 	switch v := v.(type) {
 	case map[string]any:
 		return "an object"
 	case []any:
-		return "a list of " + strconv.Itoa(len(v))
+		return "a list of length " + strconv.Itoa(len(v))
 	case string:
 		return fmt.Sprintf("%.40q", v)
 	case nil:
@@ -404,14 +406,14 @@ func (s *shape) fieldNames() string {
 	for i, f := range s.fields {
 		names[i] = f.name
 	}
-	return some(names)
+	return joinNames(names)
 }
 
-// some lists the first of many names.
-func some(names []string) string {
-	const most = 12
-	if len(names) > most {
-		names = append(slices.Clone(names[:most]), "…")
+// joinNames joins names with commas, and truncates a long list.
+func joinNames(names []string) string {
+	const maxNames = 12
+	if len(names) > maxNames {
+		names = append(slices.Clone(names[:maxNames]), "…")
 	}
 	return strings.Join(names, ", ")
 }

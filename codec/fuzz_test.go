@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// canonical returns a check that what a codec accepts is what it writes.
-func canonical[T any](c codec.Codec[T]) func(*testing.T, []byte) {
+// checkCanonical returns a function that checks that c encodes each accepted input back to the same bytes.
+func checkCanonical[T any](c codec.Codec[T]) func(*testing.T, []byte) {
 	return func(t *testing.T, src []byte) {
 		var v T
 		if c.Decode(src, &v) != nil {
@@ -25,27 +25,27 @@ func canonical[T any](c codec.Codec[T]) func(*testing.T, []byte) {
 	}
 }
 
-// Any bytes are either refused or the only encoding of a value, of whatever type they are taken for.
+// For every type, an input is either rejected or is the only encoding of a value.
 func FuzzDecode(f *testing.F) {
-	u := codec.WithUnion(shapes()...)
+	u := codec.WithUnion(shapeBuilder()...)
 	checks := []func(*testing.T, []byte){
-		canonical(codec.Must(codec.For[mixed](u))),
-		canonical(codec.Must(codec.For[everything]())),
-		canonical(codec.Must(codec.For[[]drawing](u))),
-		canonical(codec.Must(codec.For[shape](u))),
-		canonical(codec.Must(codec.For[expr](language()...))),
-		canonical(codec.Must(codec.For[tree]())),
-		canonical(codec.Must(codec.For[dictionary]())),
-		canonical(codec.Must(codec.For[map[float64]map[[2]string]*time.Time]())),
-		canonical(codec.Must(codec.For[[]map[int16]bool]())),
-		canonical(codec.Must(codec.For[string]())),
-		canonical(codec.Must(codec.For[[]uint64]())),
-		canonical(codec.Must(codec.For[[]big.Int]())),
-		canonical(codec.Must(codec.For[big.Rat]())),
-		canonical(codec.Must(codec.For[url.URL]())),
-		canonical(codec.Must(codec.For[[]netip.Addr]())),
-		canonical(codec.Must(codec.For[netip.AddrPort]())),
-		canonical(codec.Must(codec.For[netip.Prefix]())),
+		checkCanonical(codec.Must(codec.For[mixed](u))),
+		checkCanonical(codec.Must(codec.For[everything]())),
+		checkCanonical(codec.Must(codec.For[[]drawing](u))),
+		checkCanonical(codec.Must(codec.For[shape](u))),
+		checkCanonical(codec.Must(codec.For[expr](language()...))),
+		checkCanonical(codec.Must(codec.For[tree]())),
+		checkCanonical(codec.Must(codec.For[dictionary]())),
+		checkCanonical(codec.Must(codec.For[map[float64]map[[2]string]*time.Time]())),
+		checkCanonical(codec.Must(codec.For[[]map[int16]bool]())),
+		checkCanonical(codec.Must(codec.For[string]())),
+		checkCanonical(codec.Must(codec.For[[]uint64]())),
+		checkCanonical(codec.Must(codec.For[[]big.Int]())),
+		checkCanonical(codec.Must(codec.For[big.Rat]())),
+		checkCanonical(codec.Must(codec.For[url.URL]())),
+		checkCanonical(codec.Must(codec.For[[]netip.Addr]())),
+		checkCanonical(codec.Must(codec.For[netip.AddrPort]())),
+		checkCanonical(codec.Must(codec.For[netip.Prefix]())),
 	}
 	v := mixedValue()
 	raw, err := codec.Must(codec.For[mixed](u)).Append(nil, &v)
@@ -69,7 +69,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, which byte, src []byte) { checks[int(which)%len(checks)](t, src) })
 }
 
-// Any value comes back.
+// Every value survives a round trip.
 func FuzzRoundTrip(f *testing.F) {
 	f.Add(uint64(0), int64(0), 0.0, "", []byte(nil), true, uint32(0))
 	f.Add(uint64(math.MaxUint64), int64(math.MinInt64), math.Inf(1), "héllo", []byte{0, 255}, false, uint32(999_999_999))
@@ -90,7 +90,7 @@ func FuzzRoundTrip(f *testing.F) {
 		M [2]uint16
 		N map[int32]*bool
 	}
-	c := codec.Must(codec.For[value](codec.WithUnion(shapes()...)))
+	c := codec.Must(codec.For[value](codec.WithUnion(shapeBuilder()...)))
 	f.Fuzz(func(t *testing.T, a uint64, b int64, x float64, d string, e []byte, flag bool, g uint32) {
 		v := value{A: a, B: b, C: x, D: d, E: e, F: flag, G: g, H: time.Unix(b, int64(g%1e9)).UTC(), M: [2]uint16{uint16(a), uint16(g)},
 			N: map[int32]*bool{int32(b): nil, int32(g): &flag}}
@@ -119,18 +119,18 @@ func FuzzRoundTrip(f *testing.F) {
 		}
 		again, err := c.Append(nil, &back)
 		if err != nil || !bytes.Equal(again, raw) {
-			t.Fatalf("%+v came back as %+v, %v", v, back, err)
+			t.Fatalf("%+v decoded as %+v, %v", v, back, err)
 		}
 		if len(v.E) == 0 {
 			v.E = nil
 		}
 		if x == x && !same(back, v) {
-			t.Fatalf("%+v came back as %+v", v, back)
+			t.Fatalf("%+v decoded as %+v", v, back)
 		}
 	})
 }
 
-// CBOR reads foreign encodings too, but what it writes it reads back to the same bytes.
+// CBOR also accepts non-canonical input, but its own output is stable across a round trip.
 func FuzzCBOR(f *testing.F) {
 	c := codec.Must(codec.CBOR[account]())
 	v := account{"x", -3, map[string]string{"b": "2", "a": "1"}, time.Unix(1, 2).UTC()}
@@ -147,10 +147,10 @@ func FuzzCBOR(f *testing.F) {
 		}
 		raw, err := c.Append(nil, &v)
 		if err != nil {
-			return // a year that RFC 3339 cannot say
+			return // RFC 3339 cannot represent the year.
 		}
 		if err := c.Decode(raw, &back); err != nil {
-			t.Fatalf("%x is read as %+v, written as %x and not read: %v", src, v, raw, err)
+			t.Fatalf("%x decodes to %+v, whose encoding %x is rejected: %v", src, v, raw, err)
 		}
 		if again, err := c.Append(nil, &back); err != nil || !bytes.Equal(again, raw) {
 			t.Fatalf("%x and %x, %v", raw, again, err)

@@ -75,7 +75,7 @@ func (*square) isShape() {}
 func (segment) isShape() {}
 func (group) isShape()   {}
 
-func shapes() []codec.Case[shape] {
+func shapeBuilder() []codec.Case[shape] {
 	return []codec.Case[shape]{
 		codec.Member[shape, nothing](0),
 		codec.Member[shape, circle](1),
@@ -120,7 +120,7 @@ type everything struct {
 	W unit
 }
 
-// golden checks that a value has these bytes, and that they are read as that value.
+// golden checks that v encodes to want, and that want decodes to v.
 func golden[T any](t *testing.T, name, want string, v T, opts ...codec.Option) {
 	t.Helper()
 	c, err := codec.For[T](opts...)
@@ -150,7 +150,7 @@ func golden[T any](t *testing.T, name, want string, v T, opts ...codec.Option) {
 	}
 }
 
-// same compares values; NaN is the same as NaN of the same bits.
+// same reports whether two values are deeply equal. Top-level floats are compared by their bits, so NaN can equal NaN.
 func same[T any](a, b T) bool {
 	switch x := any(a).(type) {
 	case float32:
@@ -276,17 +276,17 @@ func TestGoldenSequences(t *testing.T) {
 	golden(t, "BTreeMap<(u8, u8), ()>", "0201020103", map[[2]uint8]struct{}{{1, 2}: {}, {1, 3}: {}})
 }
 
-// A BTreeMap orders integers by value and strings by their text, which is not the order of the encoded keys.
+// A BTreeMap orders integers numerically and strings lexically, which differs from the order of the encoded keys.
 func TestGoldenMapOrder(t *testing.T) {
 	t.Parallel()
-	foreign[map[uint16]string](t, "BTreeMap<u16, String>",
+	checkForeignOrder[map[uint16]string](t, "BTreeMap<u16, String>",
 		"0601036f6e65020374776f7f016180010162ac0201648080010163",
 		"0601036f6e65020374776f7f0161800101628080010163ac020164")
-	foreign[map[string]uint32](t, "BTreeMap<String, u32>", "03016101026161020162ac02", "030161010162ac0202616102")
+	checkForeignOrder[map[string]uint32](t, "BTreeMap<String, u32>", "03016101026161020162ac02", "030161010162ac0202616102")
 }
 
-// foreign checks that bytes are refused unless map entries may have any order, and that Append writes them in ours.
-func foreign[T any](t *testing.T, name, theirs, ours string) {
+// checkForeignOrder checks that theirs is accepted only with AnyMapOrder, and that Append encodes the result as ours.
+func checkForeignOrder[T any](t *testing.T, name, theirs, ours string) {
 	t.Helper()
 	raw, err := hex.DecodeString(theirs)
 	if err != nil {
@@ -295,7 +295,7 @@ func foreign[T any](t *testing.T, name, theirs, ours string) {
 	var v T
 	strict := codec.Must(codec.For[T]())
 	if err := strict.Decode(raw, &v); err == nil {
-		t.Errorf("%s: keys that do not ascend are accepted", name)
+		t.Errorf("%s: unsorted keys are accepted", name)
 	}
 	tolerant := codec.Must(codec.For[T](codec.AnyMapOrder()))
 	if err := tolerant.Decode(raw, &v); err != nil {
@@ -351,7 +351,7 @@ func TestGoldenEnums(t *testing.T) {
 	golden(t, "Color", "02", blue)
 	golden(t, "Vec<Color>", "020100", []color{green, red})
 
-	u := codec.WithUnion(shapes()...)
+	u := codec.WithUnion(shapeBuilder()...)
 	golden[shape](t, "Shape::Empty", "00", nothing{}, u)
 	golden[shape](t, "Shape::Circle", "01000000000000f83f", circle(1.5), u)
 	golden[shape](t, "Shape::Square", "02ac02027371", &square{300, "sq"}, u)
@@ -379,7 +379,7 @@ func TestGoldenTimes(t *testing.T) {
 	golden(t, "(i64, u32)", "01ff93ebdc03", time.Unix(-1, 999999999).UTC())
 	golden(t, "i64", "80bcc1960b", 1500*time.Millisecond)
 
-	// The zone and the monotonic clock are left behind.
+	// The zone and the monotonic clock reading are dropped.
 	c := codec.Must(codec.For[time.Time]())
 	now := time.Now().In(time.FixedZone("here", 3600))
 	raw, err := c.Append(nil, &now)
@@ -388,18 +388,18 @@ func TestGoldenTimes(t *testing.T) {
 		err = c.Decode(raw, &back)
 	}
 	if err != nil || back != now.Round(0).UTC() {
-		t.Errorf("%v came back as %v, %v", now, back, err)
+		t.Errorf("%v decoded as %v, %v", now, back, err)
 	}
 	// The zero time stays zero.
 	var zero time.Time
 	raw, _ = c.Append(nil, &zero)
 	if err := c.Decode(raw, &back); err != nil || !back.IsZero() {
-		t.Errorf("zero time came back as %v, %v", back, err)
+		t.Errorf("zero time decoded as %v, %v", back, err)
 	}
 }
 
-// Nil and empty are one value.
-func TestEmpty(t *testing.T) {
+// Nil and empty slices and maps have the same encoding.
+func TestNilAndEmptyEncodeEqually(t *testing.T) {
 	t.Parallel()
 	type lists struct {
 		A []byte
@@ -416,7 +416,7 @@ func TestEmpty(t *testing.T) {
 	if err := c.Decode(raw, &v); err != nil || !reflect.DeepEqual(v, lists{}) {
 		t.Errorf("decoded as %#v, %v", v, err)
 	}
-	// What was there before does not stay.
+	// Decode overwrites previous contents.
 	v = lists{A: []byte{1}, B: []string{"x"}, C: map[string]int{"x": 1}, D: make([]struct{}, 2)}
 	if err := c.Decode(raw, &v); err != nil || !reflect.DeepEqual(v, lists{}) {
 		t.Errorf("decoded over old values as %#v, %v", v, err)

@@ -7,31 +7,33 @@ import (
 	"math"
 )
 
-// FormatResolver is implemented by codecs that read what codecs of other names have written, too.
+// FormatResolver is implemented by codecs that can also decode the formats of other codecs.
 type FormatResolver[T any] interface {
-	// ResolveFormat returns a decoder for what the codec with this name and description has written.
+	// ResolveFormat returns a decoder for the output of the codec with the given name and description.
 	ResolveFormat(name, description string) (Decoder[T], error)
 }
 
-// JSON returns a codec for a type that the program does not have: of a stream, for instance, whose producer has told
-// the name and the [Description] of its codec. Values are JSON texts, the bytes are those of that codec, as are name
-// and fingerprint.
+// JSON returns a codec for a type that the program knows only by a codec name and a [Description], such as the item
+// type that the producer of a stream announces. The values of the returned codec are JSON documents. Its encoding, name
+// and fingerprint are the same as in the described codec.
 //
-// The JSON is that of encoding/json for a Go type with fields of these names, with these differences:
+// The JSON matches what encoding/json produces for a Go type with the same field names, with these exceptions:
 //
-//   - a member of a union is an object with its tag as the only key: {"1": …},
-//   - a map whose keys are neither strings nor integers is a list of pairs: [[key, value], …],
-//   - a pointer to a pointer is in a list: null, [null] or [[value]]; so there is only one text for one value,
-//   - floats that JSON does not have are "NaN", "+Inf" and "-Inf",
-//   - what methods of a type or protobuf have written is Base64, but for url.URL and the types of net/netip, which are
-//     their text if they have one,
-//   - a JSON value without a further type, which "mosaik stream pub --format json" sends, is itself.
+//   - A union member is an object whose only key is the tag: {"1": …}.
+//   - A map whose keys are neither strings nor integers is a list of pairs: [[key, value], …].
+//   - A pointer to a pointer is wrapped in a list, as in null, [null] or [value], so that distinct values have distinct
+//     JSON.
+//   - Non-finite floats are the strings "NaN", "+Inf" and "-Inf".
+//   - Protobuf messages and the output of binary methods are Base64. However, url.URL and the types of net/netip use
+//     their text form if they have one.
+//   - Untyped JSON, which "mosaik stream pub --format json" sends, is passed through unchanged.
 //
-// Append returns an [ErrValue] that names the field, what it is and what the text has, see [FieldError]. Fields that are not in the text
-// are zero. Decode takes at most a constant times the length of the input and of the description.
+// Append encodes fields that are missing from the JSON as zero. If the JSON does not match the type, Append returns an
+// [ErrValue] that names the field, the expected type and the actual value; see [FieldError]. The output of Decode is at
+// most proportional to the length of the input and the description.
 func JSON(name, description string) (Codec[json.RawMessage], error) {
-	if name == "binary/1" && description == anyJSON {
-		return jsonValues{}, nil
+	if name == "binary/1" && description == untypedJSON {
+		return untypedJSONCodec{}, nil
 	}
 	c := jsonCodec{name: name, description: description}
 	switch name {
@@ -46,7 +48,7 @@ func JSON(name, description string) (Codec[json.RawMessage], error) {
 	case "raw/1":
 		c.root = &shape{kind: kBinary, min: 1}
 	default:
-		return nil, fmt.Errorf("%w: there is no JSON for what the codec %.40q writes", ErrType, name)
+		return nil, fmt.Errorf("%w: codec %.40q has no JSON form", ErrType, name)
 	}
 	return c, nil
 }
@@ -54,7 +56,8 @@ func JSON(name, description string) (Codec[json.RawMessage], error) {
 type jsonCodec struct {
 	name, description string
 	fingerprint       [32]byte
-	root              *shape // nil for CBOR
+	// root is the parsed description. It is nil for CBOR.
+	root *shape
 }
 
 // Name implements [Codec].
@@ -76,7 +79,7 @@ func (c jsonCodec) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
 	switch {
 	case c.root == nil:
 		out, err = appendCBOR(dst, value)
-	case c.name != "postcard/1": // a whole value has no length in front
+	case c.name != "postcard/1": // A top-level value has no length prefix.
 		out, err = appendOpaque(dst, c.root, value, "")
 	default:
 		w := fromJSON{out: dst}
@@ -91,7 +94,7 @@ func (c jsonCodec) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
 
 // Decode implements [Codec].
 func (c jsonCodec) Decode(src []byte, v *json.RawMessage) error {
-	w := toJSON{reader: reader{buf: src}, most: maxInflation*(len(src)+1) + 2*len(c.description)}
+	w := toJSON{reader: reader{buf: src}, maxLen: maxInflation*(len(src)+1) + 2*len(c.description)}
 	var err error
 	switch {
 	case c.root == nil:
@@ -99,18 +102,18 @@ func (c jsonCodec) Decode(src []byte, v *json.RawMessage) error {
 		return err
 	case c.name != "postcard/1":
 		w.pos = len(src)
-		w.out = opaqueText(c.root, src)
+		w.out = opaqueJSON(c.root, src)
 	default:
 		err = w.value(c.root, MaxDepth)
 	}
 	if err = w.finish(err); err != nil {
-		return w.explain(c.description, err)
+		return w.wrapError(c.description, err)
 	}
 	*v = w.out
 	return nil
 }
 
-var errLongJSON = errors.New("the JSON would be too long for so short an input")
+var errJSONSize = errors.New("JSON output is too large for the size of the input")
 
-// jsonFloats are the floats that JSON does not have.
+// jsonFloats maps the strings that stand for non-finite floats to their values.
 var jsonFloats = map[string]float64{"NaN": math.NaN(), "+Inf": math.Inf(1), "-Inf": math.Inf(-1)}

@@ -12,8 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The JSON of a value, made by description alone, is turned into the same bytes, and is what encoding/json has where
-// that can have the value.
+// jsonProperty checks that a value survives a round trip through JSON, using only the description of its type.
 func jsonProperty(t *rapid.T) {
 	p := drawProgram(t)
 	v := reflect.New(p.typ)
@@ -34,7 +33,7 @@ func jsonProperty(t *rapid.T) {
 		t.Fatalf("%v: %s is encoded as %x, want %x: %v", p.typ, text, again, raw, err)
 	}
 	if len(raw) > 0 && c.Decode(raw[:len(raw)-1], new(json.RawMessage)) == nil {
-		t.Fatalf("%v: a part of %x is accepted", p.typ, raw)
+		t.Fatalf("%v: a prefix of %x is accepted", p.typ, raw)
 	}
 }
 
@@ -65,8 +64,8 @@ func sampleJSON(t *testing.T) (Codec[jsonSample], Codec[json.RawMessage]) {
 	return typed, c
 }
 
-// The JSON is what encoding/json writes, but for unions.
-func TestJSONIsUsual(t *testing.T) {
+// Except for unions, the JSON is compatible with encoding/json.
+func TestJSONMatchesEncodingJSON(t *testing.T) {
 	t.Parallel()
 	typed, c := sampleJSON(t)
 	v := jsonSample{Name: "a\"\n\x01ü<", Price: 1e-7, Count: 7, Data: []byte{1, 2}, At: time.Unix(1, 5).UTC(), Tags: map[string]int{"b": 1, "a": -2}, Ways: []term{}}
@@ -84,7 +83,7 @@ func TestJSONIsUsual(t *testing.T) {
 	}
 }
 
-// The errors say which field is wrong, for programs.
+// FieldError.Field identifies the invalid field.
 func TestFieldError(t *testing.T) {
 	t.Parallel()
 	_, c := sampleJSON(t)
@@ -105,7 +104,7 @@ func TestFieldError(t *testing.T) {
 	}
 }
 
-// Characters that are escaped are what they stand for.
+// Escape sequences decode to the characters that they represent.
 func TestJSONEscapes(t *testing.T) {
 	t.Parallel()
 	c, err := JSON("postcard/1", "string")
@@ -120,7 +119,7 @@ func TestJSONEscapes(t *testing.T) {
 	}
 }
 
-// What is wrong with a text is said, and where.
+// Error messages name the problem and the field.
 func TestJSONErrors(t *testing.T) {
 	t.Parallel()
 	_, c := sampleJSON(t)
@@ -128,22 +127,22 @@ func TestJSONErrors(t *testing.T) {
 		`{"Name":"x"`:               "not JSON",
 		`{} {}`:                     "more than one value",
 		"{\"Name\":\"M\xfcller\"}":  "byte 11 is 0xfc; in Windows-1252 or Latin-1 it is ü",
-		`{"Name":"\ud83d"}`:         `half of a character: \ud83d`,
-		`{"Name":"\ud83d\ud83d"}`:   `half of a character: \ud83d`,
-		`{"Name":"\\\udc00x"}`:      `half of a character: \udc00`,
-		`[]`:                        "the value is to be an object with Name, Price, Count",
-		`{"Nam":"x"}`:               `there is no field "Nam" in the value; it has Name, Price`,
-		`{"Name":5}`:                "field Name is to be string, not 5",
-		`{"Price":"5"}`:             `field Price is to be float64, not "5"`,
-		`{"Count":70000}`:           "field Count is to be uint16, not 70000",
-		`{"Count":-1}`:              "field Count is to be uint16, not -1",
-		`{"Count":1.5}`:             "field Count is to be uint16, not 1.5",
-		`{"At":"yesterday"}`:        `field At is to be time.Time, not "yesterday"`,
-		`{"Data":"?"}`:              "field Data is to be Base64",
-		`{"Tags":{"a":1,"b":"2"}}`:  `field Tags[b] is to be int64, not "2"`,
-		`{"Next":{"Next":{"X":1}}}`: `there is no field "X" in field Next.Next`,
-		`{"Ways":[{"2":{}}]}`:       `field Ways[0] is to be an object with one of the keys "0", "3", not an object`,
-		`{"Ways":[{"0":1},5]}`:      `field Ways[1] is to be an object with one of the keys "0", "3", not 5`,
+		`{"Name":"\ud83d"}`:         `unpaired surrogate: \ud83d`,
+		`{"Name":"\ud83d\ud83d"}`:   `unpaired surrogate: \ud83d`,
+		`{"Name":"\\\udc00x"}`:      `unpaired surrogate: \udc00`,
+		`[]`:                        "the value must be an object with the fields Name, Price, Count",
+		`{"Nam":"x"}`:               `unknown field "Nam" in the value; valid fields are Name, Price`,
+		`{"Name":5}`:                "field Name must be string, not 5",
+		`{"Price":"5"}`:             `field Price must be float64, not "5"`,
+		`{"Count":70000}`:           "field Count must be uint16, not 70000",
+		`{"Count":-1}`:              "field Count must be uint16, not -1",
+		`{"Count":1.5}`:             "field Count must be uint16, not 1.5",
+		`{"At":"yesterday"}`:        `field At must be time.Time, not "yesterday"`,
+		`{"Data":"?"}`:              "field Data must be Base64",
+		`{"Tags":{"a":1,"b":"2"}}`:  `field Tags[b] must be int64, not "2"`,
+		`{"Next":{"Next":{"X":1}}}`: `unknown field "X" in field Next.Next`,
+		`{"Ways":[{"2":{}}]}`:       `field Ways[0] must be an object with one of the keys "0", "3", not an object`,
+		`{"Ways":[{"0":1},5]}`:      `field Ways[1] must be an object with one of the keys "0", "3", not 5`,
 	} {
 		raw := json.RawMessage(text)
 		if _, err := c.Append(nil, &raw); !errors.Is(err, ErrValue) || !strings.Contains(err.Error(), want) {
@@ -152,7 +151,7 @@ func TestJSONErrors(t *testing.T) {
 	}
 }
 
-// What other codecs write is printed as far as it is known.
+// The formats other than postcard also have a JSON form.
 func TestJSONOfOtherCodecs(t *testing.T) {
 	t.Parallel()
 	show := func(name, description string, raw []byte) string {
@@ -190,11 +189,11 @@ func TestJSONOfOtherCodecs(t *testing.T) {
 		}
 	}
 	if _, err := JSON("other/1", ""); !errors.Is(err, ErrType) {
-		t.Errorf("another codec: %v", err)
+		t.Errorf("unknown codec: %v", err)
 	}
 }
 
-// A short input makes no long text, whatever the description says.
+// A small input cannot produce large JSON, whatever the description is.
 func TestHostileJSON(t *testing.T) {
 	t.Parallel()
 	for _, description := range []string{"[]{}", "[][99999999]{}", "[][][]{" + strings.Repeat("x", 30000) + " u8}", "[]" + strings.Repeat("{a ", 90) + "{}" + strings.Repeat("}", 90)} {
@@ -210,8 +209,8 @@ func TestHostileJSON(t *testing.T) {
 	}
 }
 
-// A JSON value without a further type is its text, as it is written.
-func TestJSONValues(t *testing.T) {
+// Untyped JSON is passed through unchanged.
+func TestUntypedJSON(t *testing.T) {
 	t.Parallel()
 	c, err := JSON("binary/1", "binary(stream.document)")
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// readJSON reads one JSON value, with numbers as they are written. It refuses text that encoding/json would replace by
-// U+FFFD, since different keys could become one.
+// readJSON parses a single JSON value and keeps numbers as json.Number. It rejects input that encoding/json would
+// replace with U+FFFD, because distinct keys could otherwise become equal.
 func readJSON(text []byte) (v any, err error) {
 	if err := input.CheckUTF8(text); err != nil {
 		return nil, err
@@ -23,13 +23,13 @@ func readJSON(text []byte) (v any, err error) {
 		return nil, fmt.Errorf("not JSON: %w", err)
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return nil, errors.New("not JSON: there is more than one value")
+		return nil, errors.New("not JSON: input has more than one value")
 	}
 	return v, checkSurrogates(text)
 }
 
-// checkSurrogates fails if a string of a JSON value has one half of a character that is escaped in two: programs that cut
-// strings leave those.
+// checkSurrogates returns an error if the valid JSON in text contains an unpaired UTF-16 surrogate escape. Programs
+// that truncate strings can produce these.
 func checkSurrogates(text []byte) error {
 	for {
 		at := bytes.IndexByte(text, '\\')
@@ -39,16 +39,16 @@ func checkSurrogates(text []byte) error {
 		text = text[at:]
 		switch half := surrogate(text); {
 		case half == 0:
-			text = text[2:] // there is more: the value is valid
+			text = text[2:] // The JSON is valid, so a character follows the backslash.
 		case half < 0xdc00 && surrogate(text[6:]) >= 0xdc00:
 			text = text[12:]
 		default:
-			return fmt.Errorf("a string has half of a character: %s", text[:6])
+			return fmt.Errorf("string contains an unpaired surrogate: %s", text[:6])
 		}
 	}
 }
 
-// surrogate returns the half of a character that a text begins with, as an escape sequence; zero: it does not.
+// surrogate returns the UTF-16 surrogate that is escaped at the start of text, or zero if there is none.
 func surrogate(text []byte) uint64 {
 	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
 		return 0

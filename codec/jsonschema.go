@@ -7,18 +7,20 @@ import (
 	"strconv"
 )
 
-// JSONSchema returns a JSON Schema, draft 2020-12, of the texts that the codec from [JSON] with this name and description
-// writes. It has no references. A type that contains itself is described once, and may be anything within that. So may all
-// that follows after some thousand parts. What is {} may be any JSON value.
+// JSONSchema returns a JSON Schema (draft 2020-12) for the documents that the codec from [JSON] produces for the given
+// name and description.
+//
+// The schema contains no references. A recursive type is described once, and its nested occurrences have the empty
+// schema {}, which matches any value. The empty schema is also used for everything after the first 5000 subschemas.
 func JSONSchema(name, description string) (json.RawMessage, error) {
 	c, err := JSON(name, description)
 	if err != nil {
 		return nil, err
 	}
-	s := schemaWriter{within: make(map[*shape]bool), left: schemaParts}
+	s := schemaWriter{active: make(map[*shape]bool), budget: maxSubschemas}
 	var out any = map[string]any{}
 	if c, ok := c.(jsonCodec); ok && c.root != nil {
-		out = s.of(c.root)
+		out = s.schemaOf(c.root)
 	}
 	text, err := json.Marshal(out)
 	if err != nil {
@@ -27,22 +29,24 @@ func JSONSchema(name, description string) (json.RawMessage, error) {
 	return text, nil
 }
 
-const schemaParts = 5000
+const maxSubschemas = 5000
 
 type schemaWriter struct {
-	within map[*shape]bool // structs and unions that this place is in
-	left   int             // parts that may follow
+	// active is the set of shapes that enclose the current position.
+	active map[*shape]bool
+	// budget is the number of subschemas that may still be written.
+	budget int
 }
 
 // object is a JSON object.
 type object = map[string]any
 
-func (w *schemaWriter) of(s *shape) object {
-	if w.left--; w.left < 0 || w.within[s] {
+func (w *schemaWriter) schemaOf(s *shape) object {
+	if w.budget--; w.budget < 0 || w.active[s] {
 		return object{}
 	}
-	w.within[s] = true
-	defer delete(w.within, s)
+	w.active[s] = true
+	defer delete(w.active, s)
 	switch s.kind {
 	case kBool:
 		return object{"type": "boolean"}
@@ -61,7 +65,7 @@ func (w *schemaWriter) of(s *shape) object {
 	case kBinary, kProto:
 		return opaqueSchema(s)
 	case kOption:
-		inner := w.of(s.elem)
+		inner := w.schemaOf(s.elem)
 		if s.elem.kind == kOption {
 			inner = object{"type": "array", "items": inner, "minItems": 1, "maxItems": 1}
 		}
@@ -70,22 +74,22 @@ func (w *schemaWriter) of(s *shape) object {
 		if s.elem.kind == kU8 {
 			return object{"type": "string", "contentEncoding": "base64"}
 		}
-		return object{"type": "array", "items": w.of(s.elem)}
+		return object{"type": "array", "items": w.schemaOf(s.elem)}
 	case kArray, kRaw:
-		return object{"type": "array", "items": w.of(s.elem), "minItems": s.len, "maxItems": s.len}
+		return object{"type": "array", "items": w.schemaOf(s.elem), "minItems": s.len, "maxItems": s.len}
 	case kMap:
-		return w.mapping(s)
+		return w.mapSchema(s)
 	case kStruct:
 		fields := object{}
 		for _, f := range s.fields {
-			fields[f.name] = w.of(f.shape)
+			fields[f.name] = w.schemaOf(f.shape)
 		}
 		return object{"type": "object", "properties": fields, "additionalProperties": false}
 	case kUnion:
 		members := []object{}
 		for _, c := range s.cases {
 			tag := strconv.FormatUint(uint64(c.tag), 10)
-			members = append(members, object{"type": "object", "properties": object{tag: w.of(c.payload)}, "required": []string{tag}, "additionalProperties": false})
+			members = append(members, object{"type": "object", "properties": object{tag: w.schemaOf(c.payload)}, "required": []string{tag}, "additionalProperties": false})
 		}
 		return object{"oneOf": members}
 	default:
@@ -93,14 +97,14 @@ func (w *schemaWriter) of(s *shape) object {
 	}
 }
 
-func (w *schemaWriter) mapping(s *shape) object {
+func (w *schemaWriter) mapSchema(s *shape) object {
 	switch {
 	case s.key.isInteger():
-		return object{"type": "object", "propertyNames": object{"pattern": "^-?[0-9]+$"}, "additionalProperties": w.of(s.elem)}
-	case s.key.isText():
-		return object{"type": "object", "additionalProperties": w.of(s.elem)}
+		return object{"type": "object", "propertyNames": object{"pattern": "^-?[0-9]+$"}, "additionalProperties": w.schemaOf(s.elem)}
+	case s.key.isObjectKey():
+		return object{"type": "object", "additionalProperties": w.schemaOf(s.elem)}
 	}
-	pair := object{"type": "array", "prefixItems": []object{w.of(s.key), w.of(s.elem)}, "minItems": 2, "maxItems": 2}
+	pair := object{"type": "array", "prefixItems": []object{w.schemaOf(s.key), w.schemaOf(s.elem)}, "minItems": 2, "maxItems": 2}
 	return object{"type": "array", "items": pair}
 }
 
@@ -112,12 +116,12 @@ func integerSchema(k kind) object {
 	return object{"type": "integer", "minimum": 0, "maximum": uint64(math.MaxUint64) >> (64 - bits)}
 }
 
-// opaqueSchema describes what a type's own methods write.
+// opaqueSchema returns the schema for a protobuf message or a type with binary methods.
 func opaqueSchema(s *shape) object {
 	switch {
 	case s.kind == kBinary && s.name == "url.URL":
 		return object{"type": "string", "format": "uri-reference"}
-	case standardText(s) != nil:
+	case newStandardValue(s) != nil:
 		return object{"type": "string", "description": s.name}
 	case s.name == "":
 		return object{"type": "string", "contentEncoding": "base64"}

@@ -37,11 +37,11 @@ func TestJSONSchema(t *testing.T) {
 		t.Errorf("CBOR: got %s, %v", got, err)
 	}
 	if _, err := JSONSchema("postcard/1", "{"); err == nil {
-		t.Error("a description that cannot be read has a schema")
+		t.Error("JSONSchema accepted an invalid description")
 	}
 }
 
-// A short description can stand for a type whose parts double with each line.
+// A short description can describe a type whose size doubles with each field.
 func TestJSONSchemaIsBounded(t *testing.T) {
 	t.Parallel()
 	var b strings.Builder

@@ -2,13 +2,14 @@ package codec
 
 import "unsafe"
 
-// DecodeLent is Decode, but each []byte in the value is a part of src: it is valid as long as src is, and must not be
-// changed. Strings are copied. Package streams calls it for consumers that use the memory of items again.
+// DecodeLent is like Decode, but each []byte in the value aliases src. These slices are valid as long as src is, and
+// must not be modified. Strings are copied. Package streams calls DecodeLent for consumers that reuse the memory of
+// items.
 func (c *postcard[T]) DecodeLent(src []byte, v *T) error {
-	return (*program)(c).read(&reader{buf: src, anyOrder: c.anyOrder, lent: true}, unsafe.Pointer(v))
+	return (*program)(c).read(&reader{buf: src, anyOrder: c.anyOrder, alias: true}, unsafe.Pointer(v))
 }
 
-// DecodeLent is Decode, but the value is src.
+// DecodeLent is like Decode, but the value aliases src.
 func (rawCodec[T]) DecodeLent(src []byte, v *T) error {
 	if *v = nil; len(src) > 0 {
 		*v = src[:len(src):len(src)]

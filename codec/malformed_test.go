@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// malformed checks that bytes are refused, and why.
-func malformed[T any](t *testing.T, raw, why string, opts ...codec.Option) {
+// checkMalformed checks that Decode rejects the hex input raw with an error that contains why.
+func checkMalformed[T any](t *testing.T, raw, why string, opts ...codec.Option) {
 	t.Helper()
 	src, err := hex.DecodeString(raw)
 	if err != nil {
@@ -25,68 +25,68 @@ func malformed[T any](t *testing.T, raw, why string, opts ...codec.Option) {
 	}
 }
 
-// A value has one encoding: these are others, or none at all.
+// Decode rejects invalid and non-canonical encodings.
 func TestMalformed(t *testing.T) {
 	t.Parallel()
 	const (
-		short, long, large = "ends early", "longer than needed", "too large"
+		short, long, large = "unexpected end of input", "longer than needed", "too large"
 	)
-	malformed[bool](t, "", short)
-	malformed[bool](t, "02", "bool is neither")
-	malformed[uint8](t, "", short)
-	malformed[uint8](t, "0102", "left over")
-	malformed[uint16](t, "80", short)
-	malformed[uint16](t, "8000", long)
-	malformed[uint16](t, "808000", long)
-	malformed[uint16](t, "808004", large)
-	malformed[uint16](t, "80808000", long)
-	malformed[int16](t, "ffff04", large)
-	malformed[uint32](t, "ffffffff10", large)
-	malformed[uint32](t, "ffffffff8f00", long)
-	malformed[int32](t, "ffffffff1f", large)
-	malformed[uint64](t, "ffffffffffffffffff02", large)
-	malformed[uint64](t, "ffffffffffffffffffff01", large)
-	malformed[uint64](t, "80808080808080808000", long)
-	malformed[uint64](t, strings.Repeat("80", 100), large)
-	malformed[int64](t, "ffffffffffffffffff03", large)
-	malformed[float32](t, "000000", short)
-	malformed[float64](t, "00000000000000", short)
+	checkMalformed[bool](t, "", short)
+	checkMalformed[bool](t, "02", "bool is neither")
+	checkMalformed[uint8](t, "", short)
+	checkMalformed[uint8](t, "0102", "trailing bytes")
+	checkMalformed[uint16](t, "80", short)
+	checkMalformed[uint16](t, "8000", long)
+	checkMalformed[uint16](t, "808000", long)
+	checkMalformed[uint16](t, "808004", large)
+	checkMalformed[uint16](t, "80808000", long)
+	checkMalformed[int16](t, "ffff04", large)
+	checkMalformed[uint32](t, "ffffffff10", large)
+	checkMalformed[uint32](t, "ffffffff8f00", long)
+	checkMalformed[int32](t, "ffffffff1f", large)
+	checkMalformed[uint64](t, "ffffffffffffffffff02", large)
+	checkMalformed[uint64](t, "ffffffffffffffffffff01", large)
+	checkMalformed[uint64](t, "80808080808080808000", long)
+	checkMalformed[uint64](t, strings.Repeat("80", 100), large)
+	checkMalformed[int64](t, "ffffffffffffffffff03", large)
+	checkMalformed[float32](t, "000000", short)
+	checkMalformed[float64](t, "00000000000000", short)
 
-	malformed[string](t, "0261", short)
-	malformed[string](t, "8100", long)
-	malformed[string](t, "01ff", "not UTF-8")
-	malformed[string](t, "03eda080", "not UTF-8") // a surrogate
-	malformed[string](t, "02c080", "not UTF-8")   // NUL in two bytes
-	malformed[string](t, "21"+strings.Repeat("61", 32)+"80", "not UTF-8")
-	malformed[[]byte](t, "0261", short)
-	malformed[[3]byte](t, "0102", short)
-	malformed[[]uint32](t, "0301", short)
-	malformed[[2]uint16](t, "01", short)
+	checkMalformed[string](t, "0261", short)
+	checkMalformed[string](t, "8100", long)
+	checkMalformed[string](t, "01ff", "not UTF-8")
+	checkMalformed[string](t, "03eda080", "not UTF-8") // a surrogate
+	checkMalformed[string](t, "02c080", "not UTF-8")   // NUL in two bytes
+	checkMalformed[string](t, "21"+strings.Repeat("61", 32)+"80", "not UTF-8")
+	checkMalformed[[]byte](t, "0261", short)
+	checkMalformed[[3]byte](t, "0102", short)
+	checkMalformed[[]uint32](t, "0301", short)
+	checkMalformed[[2]uint16](t, "01", short)
 
-	malformed[*uint8](t, "02", "option is neither")
-	malformed[*uint8](t, "01", short)
-	malformed[time.Time](t, "008094ebdc03", "more than 999999999 nanoseconds")
-	malformed[time.Time](t, "00", short)
+	checkMalformed[*uint8](t, "02", "option is neither")
+	checkMalformed[*uint8](t, "01", short)
+	checkMalformed[time.Time](t, "008094ebdc03", "more than 999999999 nanoseconds")
+	checkMalformed[time.Time](t, "00", short)
 
-	malformed[map[uint8]uint8](t, "0202000100", "do not ascend")
-	malformed[map[uint8]uint8](t, "0201000100", "do not ascend")
-	malformed[map[uint8]uint8](t, "0201000100", "key twice", codec.AnyMapOrder())
-	malformed[map[struct{}]uint8](t, "020102", "key twice")
-	malformed[map[struct{}]struct{}](t, "02", "key twice")
-	malformed[map[float64]uint8](t, "01000000000000008000", "-0 is no map key")
-	malformed[map[float64]uint8](t, "01010000000000f87f00", "NaN is no map key")
-	malformed[map[float32]uint8](t, "010000008000", "-0 is no map key")
-	malformed[map[float32]uint8](t, "010000c07f00", "NaN is no map key")
-	malformed[map[string]uint8](t, "0101ff00", "not UTF-8")
+	checkMalformed[map[uint8]uint8](t, "0202000100", "not in ascending order")
+	checkMalformed[map[uint8]uint8](t, "0201000100", "not in ascending order")
+	checkMalformed[map[uint8]uint8](t, "0201000100", "duplicate map key", codec.AnyMapOrder())
+	checkMalformed[map[struct{}]uint8](t, "020102", "duplicate map key")
+	checkMalformed[map[struct{}]struct{}](t, "02", "duplicate map key")
+	checkMalformed[map[float64]uint8](t, "01000000000000008000", "-0 is not a valid map key")
+	checkMalformed[map[float64]uint8](t, "01010000000000f87f00", "NaN is not a valid map key")
+	checkMalformed[map[float32]uint8](t, "010000008000", "-0 is not a valid map key")
+	checkMalformed[map[float32]uint8](t, "010000c07f00", "NaN is not a valid map key")
+	checkMalformed[map[string]uint8](t, "0101ff00", "not UTF-8")
 
-	malformed[shape](t, "05", "no member with this tag", codec.WithUnion(shapes()...))
-	malformed[shape](t, "8000", long, codec.WithUnion(shapes()...))
-	malformed[shape](t, "ffffffff1f", large, codec.WithUnion(shapes()...))
-	malformed[shape](t, "01000000", short, codec.WithUnion(shapes()...))
+	checkMalformed[shape](t, "05", "no member with this tag", codec.WithUnion(shapeBuilder()...))
+	checkMalformed[shape](t, "8000", long, codec.WithUnion(shapeBuilder()...))
+	checkMalformed[shape](t, "ffffffff1f", large, codec.WithUnion(shapeBuilder()...))
+	checkMalformed[shape](t, "01000000", short, codec.WithUnion(shapeBuilder()...))
 }
 
-// noEncoding checks that a value is refused, that the error says why, and that the buffer stays as it was.
-func noEncoding[T any](t *testing.T, v T, why string, opts ...codec.Option) {
+// checkUnencodable checks that Append rejects v with an error that contains why, and leaves the buffer unchanged.
+func checkUnencodable[T any](t *testing.T, v T, why string, opts ...codec.Option) {
 	t.Helper()
 	c := codec.Must(codec.For[T](opts...))
 	out, err := c.Append([]byte("head"), &v)
@@ -97,40 +97,40 @@ func noEncoding[T any](t *testing.T, v T, why string, opts ...codec.Option) {
 
 type ring struct{ Next *ring }
 
-func TestNoEncoding(t *testing.T) {
+func TestUnencodableValues(t *testing.T) {
 	t.Parallel()
-	noEncoding(t, "\xff", "not UTF-8")
-	noEncoding(t, []string{"ok", "\xed\xa0\x80"}, "not UTF-8")
-	noEncoding(t, map[string]int{"\xc0": 1}, "not UTF-8")
-	noEncoding(t, map[float64]int{math.NaN(): 1}, "NaN is no map key")
-	noEncoding(t, map[float32]int{float32(math.NaN()): 1}, "NaN is no map key")
-	noEncoding(t, map[lossyKey]int{{1}: 1, {2}: 2}, "key twice")
+	checkUnencodable(t, "\xff", "not UTF-8")
+	checkUnencodable(t, []string{"ok", "\xed\xa0\x80"}, "not UTF-8")
+	checkUnencodable(t, map[string]int{"\xc0": 1}, "not UTF-8")
+	checkUnencodable(t, map[float64]int{math.NaN(): 1}, "NaN is not a valid map key")
+	checkUnencodable(t, map[float32]int{float32(math.NaN()): 1}, "NaN is not a valid map key")
+	checkUnencodable(t, map[lossyKey]int{{1}: 1, {2}: 2}, "duplicate map key")
 
 	r := &ring{}
 	r.Next = r
-	noEncoding(t, r, "nested deeper than 32")
+	checkUnencodable(t, r, "nested deeper than 32")
 	d := dictionary{}
 	d["self"] = d
-	noEncoding(t, d, "nested deeper than 32")
+	checkUnencodable(t, d, "nested deeper than 32")
 	l := list{nil}
 	l[0] = l
-	noEncoding(t, l, "nested deeper than 32")
+	checkUnencodable(t, l, "nested deeper than 32")
 	p := new(pointer)
 	*p = p
-	noEncoding(t, *p, "nested deeper than 32")
+	checkUnencodable(t, *p, "nested deeper than 32")
 	g := group{nil}
 	g[0] = g
-	noEncoding[shape](t, g, "nested deeper than 32", codec.WithUnion(shapes()...))
+	checkUnencodable[shape](t, g, "nested deeper than 32", codec.WithUnion(shapeBuilder()...))
 
-	noEncoding[shape](t, nil, "nil codec_test.shape", codec.WithUnion(shapes()...))
-	noEncoding[shape](t, (*square)(nil), "nil *codec_test.square in codec_test.shape", codec.WithUnion(shapes()...))
-	noEncoding[any](t, "text", "string is no member of union interface {}", codec.WithUnion(codec.Member[any, int](0)))
-	noEncoding(t, failing{}, "will not")
-	noEncoding(t, []failing{{}}, "will not")
-	noEncoding(t, shrinking{}, "took bytes away")
+	checkUnencodable[shape](t, nil, "nil codec_test.shape", codec.WithUnion(shapeBuilder()...))
+	checkUnencodable[shape](t, (*square)(nil), "nil *codec_test.square in codec_test.shape", codec.WithUnion(shapeBuilder()...))
+	checkUnencodable[any](t, "text", "string is not a member of union interface {}", codec.WithUnion(codec.Member[any, int](0)))
+	checkUnencodable(t, failing{}, "encoding failed")
+	checkUnencodable(t, []failing{{}}, "encoding failed")
+	checkUnencodable(t, shrinking{}, "truncated the buffer")
 }
 
-// Encoded alike though not equal.
+// lossyKey gives all its values the same encoding.
 type lossyKey struct{ N int }
 
 func (lossyKey) AppendBinary(b []byte) ([]byte, error) { return append(b, 1), nil }
@@ -139,17 +139,17 @@ func (*lossyKey) UnmarshalBinary([]byte) error         { return nil }
 type failing struct{}
 
 func (failing) AppendBinary(b []byte) ([]byte, error) {
-	return append(b, "half"...), errors.New("will not")
+	return append(b, "half"...), errors.New("encoding failed")
 }
-func (*failing) UnmarshalBinary([]byte) error { return errors.New("will not either") }
+func (*failing) UnmarshalBinary([]byte) error { return errors.New("decoding failed") }
 
 type shrinking struct{}
 
 func (shrinking) AppendBinary(b []byte) ([]byte, error) { return b[:0], nil }
 func (*shrinking) UnmarshalBinary([]byte) error         { return nil }
 
-// Errors say where.
-func TestErrorsSayWhere(t *testing.T) {
+// Decoding errors include the type and the position.
+func TestDecodeErrorsIncludePosition(t *testing.T) {
 	t.Parallel()
 	type record struct {
 		A string
@@ -167,7 +167,7 @@ func TestErrorsSayWhere(t *testing.T) {
 	}
 }
 
-// -0 and +0 are one map key, so they have one encoding in it.
+// -0 and +0 are the same map key, so they have the same encoding in a key.
 func TestNegativeZeroKey(t *testing.T) {
 	t.Parallel()
 	c := codec.Must(codec.For[map[float64]bool]())

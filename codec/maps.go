@@ -7,15 +7,15 @@ import (
 	"unsafe"
 )
 
-// mapScratch is what encoding or decoding a map needs besides the map.
+// mapScratch is the scratch space for encoding or decoding a map.
 type mapScratch struct {
-	iter            reflect.MapIter
-	all, key, value variable
-	entries         []mapEntry
-	sorted          []byte
+	iter              reflect.MapIter
+	table, key, value variable
+	entries           []mapEntry
+	sorted            []byte
 }
 
-// variable is a place for a value, zero between uses.
+// variable is an addressable value that is reset to zero between uses.
 type variable struct {
 	reflect.Value
 	p unsafe.Pointer
@@ -26,45 +26,45 @@ func newVariable(t reflect.Type) variable {
 	return variable{v.Elem(), v.UnsafePointer()}
 }
 
-// mapEntry is where an entry lies in the output.
+// mapEntry holds the offsets of an encoded map entry in the output.
 type mapEntry struct{ key, value, end int }
 
-// keptScratch is how many bytes of scratch space are kept for the next map.
-const keptScratch = 64 << 10
+// maxScratchBytes is the size of the largest scratch buffer that is returned to a pool.
+const maxScratchBytes = 64 << 10
 
 func (s *shape) mapScratch() *mapScratch {
 	if m, ok := s.scratch.Get().(*mapScratch); ok {
 		return m
 	}
-	return &mapScratch{all: newVariable(s.typ), key: newVariable(s.key.typ), value: newVariable(s.elem.typ)}
+	return &mapScratch{table: newVariable(s.typ), key: newVariable(s.key.typ), value: newVariable(s.elem.typ)}
 }
 
 func (s *shape) release(m *mapScratch) {
 	m.iter.Reset(reflect.Value{})
-	m.all.SetZero()
+	m.table.SetZero()
 	m.key.SetZero()
 	m.value.SetZero()
-	if cap(m.sorted) > keptScratch || cap(m.entries) > keptScratch/int(unsafe.Sizeof(mapEntry{})) {
+	if cap(m.sorted) > maxScratchBytes || cap(m.entries) > maxScratchBytes/int(unsafe.Sizeof(mapEntry{})) {
 		m.sorted, m.entries = nil, nil
 	}
 	s.scratch.Put(m)
 }
 
-// appendMap encodes the entries as they come and then sorts them by the bytes of their keys.
+// appendMap encodes the entries in iteration order and then sorts them by their encoded keys.
 func appendMap(dst []byte, s *shape, p unsafe.Pointer, depth int) (_ []byte, err error) {
-	// A map is a pointer, and reflect's variable that holds it is quicker had from the pool than made anew.
+	// A map is a pointer. Storing it in a pooled reflect.Value is faster than creating a new Value.
 	table := *(*unsafe.Pointer)(p)
 	if table == nil {
 		return append(dst, 0), nil
 	}
 	m := s.mapScratch()
 	defer s.release(m)
-	*(*unsafe.Pointer)(m.all.p) = table
+	*(*unsafe.Pointer)(m.table.p) = table
 	m.entries = m.entries[:0]
-	if dst = appendUvarint(dst, uint64(m.all.Len())); m.all.Len() == 0 {
+	if dst = appendUvarint(dst, uint64(m.table.Len())); m.table.Len() == 0 {
 		return dst, nil
 	}
-	for m.iter.Reset(m.all.Value); m.iter.Next(); {
+	for m.iter.Reset(m.table.Value); m.iter.Next(); {
 		m.key.SetIterKey(&m.iter)
 		m.value.SetIterValue(&m.iter)
 		e := mapEntry{key: len(dst)}
@@ -81,7 +81,7 @@ func appendMap(dst []byte, s *shape, p unsafe.Pointer, depth int) (_ []byte, err
 	return m.sort(dst)
 }
 
-// sort brings the entries, which are the end of dst, into order.
+// sort sorts the entries, which form the end of dst, by their encoded keys.
 func (m *mapScratch) sort(dst []byte) ([]byte, error) {
 	start, inOrder := m.entries[0].key, true
 	for i := 1; i < len(m.entries) && inOrder; i++ {
@@ -94,7 +94,7 @@ func (m *mapScratch) sort(dst []byte) ([]byte, error) {
 	m.sorted = m.sorted[:0]
 	for i, e := range m.entries {
 		if i > 0 && compareKeys(dst, m.entries[i-1], e) == 0 {
-			return dst, errTwice // keys with methods of their own that give both the same bytes
+			return dst, errDuplicateKey // Binary methods gave two keys the same encoding.
 		}
 		m.sorted = append(m.sorted, dst[e.key:e.end]...)
 	}
@@ -108,7 +108,7 @@ func compareKeys(buf []byte, a, b mapEntry) int {
 
 // readMap decodes a map.
 func (r *reader) readMap(s *shape, p unsafe.Pointer, depth int) error {
-	n, err := r.mapLen(s)
+	n, err := r.readMapLen(s)
 	if err != nil {
 		return err
 	}
@@ -120,37 +120,37 @@ func (r *reader) readMap(s *shape, p unsafe.Pointer, depth int) error {
 	m := s.mapScratch()
 	defer s.release(m)
 	var last []byte
-	r.promised += n * (s.key.min + s.elem.min)
+	r.reserved += n * (s.key.min + s.elem.min)
 	for i := range n {
-		r.promised -= s.key.min + s.elem.min
+		r.reserved -= s.key.min + s.elem.min
 		m.key.SetZero()
 		m.value.SetZero()
 		start := r.pos
-		if err := r.steps(s.key.steps, m.key.p, depth); err != nil {
+		if err := r.readSteps(s.key.steps, m.key.p, depth); err != nil {
 			return err
 		}
 		raw := r.buf[start:r.pos]
 		if i > 0 && !r.anyOrder && bytes.Compare(last, raw) >= 0 {
-			return errOrder
+			return errKeyOrder
 		}
 		last = raw
-		if err := r.steps(s.elem.steps, m.value.p, depth); err != nil {
+		if err := r.readSteps(s.elem.steps, m.value.p, depth); err != nil {
 			return err
 		}
 		table.SetMapIndex(m.key.Value, m.value.Value)
 	}
 	if table.Len() != n {
-		return errTwice
+		return errDuplicateKey
 	}
 	*(*unsafe.Pointer)(p) = table.UnsafePointer()
 	return nil
 }
 
-// mapLen reads the number of entries in a map of shape s.
-func (r *reader) mapLen(s *shape) (int, error) {
-	n, err := r.count(s.key.min + s.elem.min)
+// readMapLen reads the number of entries in a map of shape s.
+func (r *reader) readMapLen(s *shape) (int, error) {
+	n, err := r.readCount(s.key.min + s.elem.min)
 	if err == nil && s.key.min == 0 && n > 1 {
-		err = errTwice // A key type with an empty encoding has only one value.
+		err = errDuplicateKey // A key type with an empty encoding has only one value.
 	}
 	return n, err
 }

@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A value that a program has read and writes back unchanged changes nothing, whatever its type lacks. One that it has
-// changed is read back as it was written.
+// mergeProperty checks two properties. Reading a value and writing it back unchanged preserves all fields, including
+// those that the source type lacks. A modified value reads back as it was written.
 func mergeProperty(t *rapid.T) {
 	w := drawProgram(t)
 	r := must(compile(evolve(t, w.typ, false), config{}))
@@ -28,7 +28,7 @@ func mergeProperty(t *rapid.T) {
 	}
 	back, err := Convert("postcard/1", r.description, w.description)
 	if err != nil {
-		t.Fatalf("%v and %v can be merged and not converted: %v", w.typ, r.typ, err)
+		t.Fatalf("%v and %v can be merged but not converted: %v", w.typ, r.typ, err)
 	}
 	if seen, err := back.Append(nil, stored); err == nil {
 		got, err := m.Append([]byte("x"), seen, stored)
@@ -39,7 +39,7 @@ func mergeProperty(t *rapid.T) {
 	fits := must(Compare(w.description, r.description)).Check(written)
 	got, err := m.Append([]byte("x"), written, stored)
 	if err == nil && fits != nil {
-		return // a nil pointer has become zero
+		return // A nil pointer became zero.
 	}
 	if err != nil {
 		if string(got) != "x" || !errors.Is(err, ErrLoss) && !errors.Is(err, ErrValue) {
@@ -60,67 +60,67 @@ func TestMerge(t *testing.T) {
 func FuzzMerge(f *testing.F) { f.Fuzz(rapid.MakeFuzz(mergeProperty)) }
 
 type (
-	lineOne  struct{ SKU string }
-	lineTwo  struct{ SKU, Note string }
-	orderOne struct {
+	lineV1  struct{ SKU string }
+	lineV2  struct{ SKU, Note string }
+	orderV1 struct {
 		ID    int32
-		Lines []lineOne
-		By    map[string]lineOne
-		To    *lineOne
+		Lines []lineV1
+		By    map[string]lineV1
+		To    *lineV1
 		Paid  int
 	}
-	orderTwo struct {
+	orderV2 struct {
 		Note  string
-		By    map[string]lineTwo
+		By    map[string]lineV2
 		ID    int64
-		Lines []lineTwo
-		To    *lineTwo
+		Lines []lineV2
+		To    *lineV2
 		Paid  *int
 	}
 )
 
-// What a program does not know stays with what it belongs to.
-func TestMergeKeeps(t *testing.T) {
+// Unknown fields stay with the struct, map entry or slice element that they belong to.
+func TestMergePreservesUnknownFields(t *testing.T) {
 	t.Parallel()
-	one, two := Must(For[orderOne]()), Must(For[orderTwo]())
+	one, two := Must(For[orderV1]()), Must(For[orderV2]())
 	m, err := Merge(one.Name(), Description(one), Description(two))
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines := func(text string) (out []lineTwo) {
+	lines := func(text string) (out []lineV2) {
 		for _, x := range strings.Fields(text) {
 			sku, note, _ := strings.Cut(x, "/")
-			out = append(out, lineTwo{sku, note})
+			out = append(out, lineV2{sku, note})
 		}
 		return out
 	}
 	for _, test := range []struct{ was, now, want string }{
 		{"a/1 b/2 c/3", "a b c", "a/1 b/2 c/3"},
-		{"a/1 b/2 c/3", "a x c", "a/1 x/2 c/3"},     // changed in its place
+		{"a/1 b/2 c/3", "a x c", "a/1 x/2 c/3"},     // modified in place
 		{"a/1 b/2 c/3", "a b c d", "a/1 b/2 c/3 d"}, // added
 		{"a/1 b/2 c/3", "a n b c", "a/1 n b/2 c/3"}, // inserted
 		{"a/1 b/2 c/3", "b c", "b/2 c/3"},           // removed
 		{"a/1 b/2 c/3", "c a b", "c/3 a/1 b/2"},     // moved
 		{"a/1 b/2 c/3", "c x a", "c/3 x a/1"},       // moved, and replaced
-		{"a/1 b/2 c/3", "x b y z", "x/1 b/2 y z"},   // changed, and replaced by more
-		{"a/1 a/2 a/3", "a a", "a/1 a/2"},           // equal ones
+		{"a/1 b/2 c/3", "x b y z", "x/1 b/2 y z"},   // modified, and replaced by two elements
+		{"a/1 a/2 a/3", "a a", "a/1 a/2"},           // duplicates
 		{"", "a", "a"},
 		{"a/1", "", ""},
 	} {
 		seven := 7
-		old := orderTwo{Note: "n", By: map[string]lineTwo{"k": {"a", "1"}, "gone": {"b", "2"}}, ID: 1, Lines: lines(test.was), To: &lineTwo{"t", "3"}, Paid: &seven}
-		now := orderOne{ID: 2, By: map[string]lineOne{"k": {"c"}, "new": {"d"}}, To: &lineOne{"u"}}
+		old := orderV2{Note: "n", By: map[string]lineV2{"k": {"a", "1"}, "gone": {"b", "2"}}, ID: 1, Lines: lines(test.was), To: &lineV2{"t", "3"}, Paid: &seven}
+		now := orderV1{ID: 2, By: map[string]lineV1{"k": {"c"}, "new": {"d"}}, To: &lineV1{"u"}}
 		for _, x := range lines(test.now) {
-			now.Lines = append(now.Lines, lineOne{x.SKU})
+			now.Lines = append(now.Lines, lineV1{x.SKU})
 		}
 		zero := 0
-		want := orderTwo{Note: "n", By: map[string]lineTwo{"k": {"c", "1"}, "new": {"d", ""}}, ID: 2, Lines: lines(test.want), To: &lineTwo{"u", "3"}, Paid: &zero}
+		want := orderV2{Note: "n", By: map[string]lineV2{"k": {"c", "1"}, "new": {"d", ""}}, ID: 2, Lines: lines(test.want), To: &lineV2{"u", "3"}, Paid: &zero}
 		if test.now == "" {
-			old.Paid, want.Paid = nil, nil // was read as zero
+			old.Paid, want.Paid = nil, nil // The source program read nil as zero.
 		}
 		got, err := m.Append(nil, must(one.Append(nil, &now)), must(two.Append(nil, &old)))
 		if err != nil || !bytes.Equal(got, must(two.Append(nil, &want))) {
-			var have orderTwo
+			var have orderV2
 			_ = two.Decode(got, &have)
 			t.Errorf("%q over %q: %+v, %v; want %+v", test.now, test.was, have, err, want)
 		}

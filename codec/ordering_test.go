@@ -15,11 +15,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-// compareKeysOfGo compares two values as <, or as the first part that differs says.
-func compareKeysOfGo(a, b reflect.Value) int {
-	if own, _ := ownBinary(a.Type()); own {
-		x, _ := appendOwn(nil, a.Addr().Interface())
-		y, _ := appendOwn(nil, b.Addr().Interface())
+// compareGoKeys is the reference order. It compares scalars like the < operator, and composites by their first
+// difference.
+func compareGoKeys(a, b reflect.Value) int {
+	if hasMethods, _ := hasBinaryMethods(a.Type()); hasMethods {
+		x, _ := appendWithMethod(nil, a.Addr().Interface())
+		y, _ := appendWithMethod(nil, b.Addr().Interface())
 		return bytes.Compare(x, y)
 	}
 	parts := 0
@@ -47,21 +48,21 @@ func compareKeysOfGo(a, b reflect.Value) int {
 		return cmp.Compare(a.Uint(), b.Uint())
 	}
 	for i := range parts {
-		if c := compareKeysOfGo(part(a, i), part(b, i)); c != 0 {
+		if c := compareGoKeys(part(a, i), part(b, i)); c != 0 {
 			return c
 		}
 	}
 	return 0
 }
 
-// vary draws another value for one part of a key, so that keys often begin alike.
-func vary(t *rapid.T, v reflect.Value) {
-	own, _ := ownBinary(v.Type())
+// mutateKey redraws one part of a key, so that keys often share a prefix.
+func mutateKey(t *rapid.T, v reflect.Value) {
+	hasMethods, _ := hasBinaryMethods(v.Type())
 	switch {
-	case !own && v.Kind() == reflect.Struct && v.NumField() > 0:
-		vary(t, v.Field(rapid.IntRange(0, v.NumField()-1).Draw(t, "field")))
+	case !hasMethods && v.Kind() == reflect.Struct && v.NumField() > 0:
+		mutateKey(t, v.Field(rapid.IntRange(0, v.NumField()-1).Draw(t, "field")))
 	case v.Kind() == reflect.Array && v.Len() > 0:
-		vary(t, v.Index(rapid.IntRange(0, v.Len()-1).Draw(t, "index")))
+		mutateKey(t, v.Index(rapid.IntRange(0, v.Len()-1).Draw(t, "index")))
 	case v.Kind() == reflect.String:
 		few := rapid.SampledFrom([]string{"", "\x00", "\x01", "\x02", "a", "\x7f", "é"})
 		v.SetString(v.String()[:0] + few.Draw(t, "first") + few.Draw(t, "second") + few.Draw(t, "third"))
@@ -70,7 +71,7 @@ func vary(t *rapid.T, v reflect.Value) {
 	}
 }
 
-// Ordered forms compare as the keys do, and give the encoded keys back.
+// orderingProperty checks that ordered forms compare like their keys, and that Restore recovers the encoded keys.
 func orderingProperty(t *rapid.T) {
 	p, err := compile(drawType(t, 3, true), config{key: true})
 	if err != nil {
@@ -83,7 +84,7 @@ func orderingProperty(t *rapid.T) {
 	a, b := reflect.New(p.typ), reflect.New(p.typ)
 	drawValue(t, a.Elem())
 	b.Elem().Set(a.Elem())
-	vary(t, b.Elem())
+	mutateKey(t, b.Elem())
 	var forms [2][]byte
 	for i, v := range []reflect.Value{a, b} {
 		raw, err := p.append(nil, v.UnsafePointer())
@@ -97,15 +98,15 @@ func orderingProperty(t *rapid.T) {
 		forms[i] = form[1:]
 		back, err := o.Restore([]byte("y"), form[1:])
 		if err != nil || !bytes.Equal(back[1:], raw) {
-			t.Fatalf("%v: %x became %x, and that %x, %v", p.typ, raw, form[1:], back, err)
+			t.Fatalf("%v: %x has the ordered form %x, which restores to %x, %v", p.typ, raw, form[1:], back, err)
 		}
 	}
-	want := compareKeysOfGo(a.Elem(), b.Elem())
+	want := compareGoKeys(a.Elem(), b.Elem())
 	if got := bytes.Compare(forms[0], forms[1]); got != want {
 		t.Fatalf("%v: %+v and %+v compare as %d, their forms %x and %x as %d", p.typ, a.Elem(), b.Elem(), want, forms[0], forms[1], got)
 	}
 	if want != 0 && (bytes.HasPrefix(forms[0], forms[1]) || bytes.HasPrefix(forms[1], forms[0])) {
-		t.Fatalf("%v: one of %x and %x is the beginning of the other", p.typ, forms[0], forms[1])
+		t.Fatalf("%v: one of %x and %x is a prefix of the other", p.typ, forms[0], forms[1])
 	}
 }
 
@@ -130,7 +131,7 @@ func keyOf[K comparable](t testing.TB, v K) (*Ordering, []byte) {
 	return o, raw
 }
 
-func hasForm[K comparable](t *testing.T, v K, want string) {
+func checkOrderedForm[K comparable](t *testing.T, v K, want string) {
 	t.Helper()
 	o, raw := keyOf(t, v)
 	form, err := o.Append(nil, raw)
@@ -138,49 +139,49 @@ func hasForm[K comparable](t *testing.T, v K, want string) {
 		t.Errorf("%T %v has the ordered form %s, %v; want %s", v, v, got, err, want)
 	}
 	if back, err := o.Restore(nil, form); !bytes.Equal(back, raw) || err != nil {
-		t.Errorf("%T %v came back as %x, %v; want %x", v, v, back, err, raw)
+		t.Errorf("%T %v was restored as %x, %v; want %x", v, v, back, err, raw)
 	}
 }
 
-// The forms are on disks and in logs, so they stay as they are. Numbers have the same in all types that have them.
+// Ordered forms are stored on disk and in logs, so they must not change. A number has the same form in every type.
 func TestOrderedForms(t *testing.T) {
 	t.Parallel()
-	hasForm(t, false, "00")
-	hasForm(t, true, "01")
-	hasForm(t, uint8(0), "14")
-	hasForm(t, 0, "14")
-	hasForm(t, uint8(255), "15ff")
-	hasForm(t, int16(255), "15ff")
-	hasForm(t, uint64(255), "15ff")
-	hasForm(t, int32(256), "160100")
-	hasForm(t, uint64(math.MaxUint64), "1cffffffffffffffff")
-	hasForm(t, int8(-1), "13fe")
-	hasForm(t, -1, "13fe")
-	hasForm(t, -255, "1300")
-	hasForm(t, -256, "12feff")
-	hasForm(t, int64(-5551212), "11ab4b93") // the example of FoundationDB's document
-	hasForm(t, int64(math.MinInt64), "0c7fffffffffffffff")
-	hasForm(t, 1.5, "bff8000000000000")
-	hasForm(t, float32(1.5), "bff8000000000000")
-	hasForm(t, -1.5, "4007ffffffffffff")
-	hasForm(t, math.Copysign(0, -1), "8000000000000000")
-	hasForm(t, math.Inf(1), "fff0000000000000")
-	hasForm(t, "", "00")
-	hasForm(t, "ab", "616200")
-	hasForm(t, "a\x00b\x01c\x02", "6101016201026302"+"00")
-	hasForm(t, [3]uint8{0, 1, 2}, "000102")
-	hasForm(t, [3]int8{-128, -1, 0}, "007f80")
-	hasForm(t, struct {
+	checkOrderedForm(t, false, "00")
+	checkOrderedForm(t, true, "01")
+	checkOrderedForm(t, uint8(0), "14")
+	checkOrderedForm(t, 0, "14")
+	checkOrderedForm(t, uint8(255), "15ff")
+	checkOrderedForm(t, int16(255), "15ff")
+	checkOrderedForm(t, uint64(255), "15ff")
+	checkOrderedForm(t, int32(256), "160100")
+	checkOrderedForm(t, uint64(math.MaxUint64), "1cffffffffffffffff")
+	checkOrderedForm(t, int8(-1), "13fe")
+	checkOrderedForm(t, -1, "13fe")
+	checkOrderedForm(t, -255, "1300")
+	checkOrderedForm(t, -256, "12feff")
+	checkOrderedForm(t, int64(-5551212), "11ab4b93") // the example from the FoundationDB documentation
+	checkOrderedForm(t, int64(math.MinInt64), "0c7fffffffffffffff")
+	checkOrderedForm(t, 1.5, "bff8000000000000")
+	checkOrderedForm(t, float32(1.5), "bff8000000000000")
+	checkOrderedForm(t, -1.5, "4007ffffffffffff")
+	checkOrderedForm(t, math.Copysign(0, -1), "8000000000000000")
+	checkOrderedForm(t, math.Inf(1), "fff0000000000000")
+	checkOrderedForm(t, "", "00")
+	checkOrderedForm(t, "ab", "616200")
+	checkOrderedForm(t, "a\x00b\x01c\x02", "6101016201026302"+"00")
+	checkOrderedForm(t, [3]uint8{0, 1, 2}, "000102")
+	checkOrderedForm(t, [3]int8{-128, -1, 0}, "007f80")
+	checkOrderedForm(t, struct {
 		A string
 		_ int
 		B struct{}
 		C [2]int
 	}{"x", 0, struct{}{}, [2]int{1, -1}}, "7800"+"1501"+"13fe")
-	hasForm(t, netip.MustParseAddr("10.0.0.1"), "0a010101010102"+"00")
-	hasForm(t, [1]netip.Addr{netip.MustParseAddr("10.0.0.1")}, "0a010101010102"+"00")
+	checkOrderedForm(t, netip.MustParseAddr("10.0.0.1"), "0a010101010102"+"00")
+	checkOrderedForm(t, [1]netip.Addr{netip.MustParseAddr("10.0.0.1")}, "0a010101010102"+"00")
 }
 
-func TestNoOrder(t *testing.T) {
+func TestOrderingOfRejectsNonKeyTypes(t *testing.T) {
 	t.Parallel()
 	for name, descriptions := range map[string][]string{
 		"postcard/1": {"", "[]u8", "[]{}", "time", "bigint", "bigrat", "?u8", "map[u8]u8", "{a u8, b {c time}}", "<0 u8>", "proto(x.Y)", "{a #0}", "u8 "},
@@ -196,7 +197,7 @@ func TestNoOrder(t *testing.T) {
 	}
 }
 
-func noKey[K comparable](t *testing.T, want string) {
+func checkInvalidKey[K comparable](t *testing.T, want string) {
 	t.Helper()
 	if c, err := Key[K](); c != nil || !errors.Is(err, ErrType) || !strings.Contains(err.Error(), want) {
 		t.Errorf("Key[%v]: %v, %v; want an error with %q", reflect.TypeFor[K](), c, err, want)
@@ -205,15 +206,15 @@ func noKey[K comparable](t *testing.T, want string) {
 
 func TestKey(t *testing.T) {
 	t.Parallel()
-	noKey[time.Time](t, "time.Time is no map key")
-	noKey[struct{ At time.Time }](t, "At: time.Time is no map key")
-	noKey[*int](t, "*int is no map key")
-	noKey[any](t, "interface {} is no map key")
-	noKey[chan int](t, "chan int has no encoding")
-	noKey[struct {
+	checkInvalidKey[time.Time](t, "time.Time is not a valid map key")
+	checkInvalidKey[struct{ At time.Time }](t, "At: time.Time is not a valid map key")
+	checkInvalidKey[*int](t, "*int is not a valid map key")
+	checkInvalidKey[any](t, "interface {} is not a valid map key")
+	checkInvalidKey[chan int](t, "chan int has no encoding")
+	checkInvalidKey[struct {
 		A int
 		B int `mosaik:"-"`
-	}](t, "B: a field that is left out makes different map keys equal")
+	}](t, "B: an excluded field makes different map keys equal")
 
 	c, nan, zero := Must(Key[[1]float64]()), [1]float64{math.NaN()}, [1]float64{math.Copysign(0, -1)}
 	if _, err := c.Append(nil, &nan); !errors.Is(err, ErrValue) {
@@ -228,7 +229,7 @@ func TestKey(t *testing.T) {
 	}
 	raw, err := plain.Append(nil, &nan)
 	if err != nil {
-		t.Errorf("the codec for values was taken for that of keys: %v", err)
+		t.Errorf("For returned the codec for keys: %v", err)
 	}
 	o, _ := keyOf(t, [1]float64{})
 	if out, err := o.Append([]byte("x"), raw); string(out) != "x" || !errors.Is(err, ErrMalformed) {
@@ -236,7 +237,7 @@ func TestKey(t *testing.T) {
 	}
 }
 
-// Whatever bytes are accepted in one form have one other form that gives them back.
+// Append and Restore are inverses for every input that they accept.
 func FuzzOrderingHostile(f *testing.F) {
 	descriptions := []string{"bool", "u8", "i8", "u16", "i32", "u64", "i64", "f32", "f64", "string", "[3]u8", "[3]i8", "binary(a.B)",
 		"{a string, b {c i16, d [2]{e f32, f {}}}, g bool, h binary(netip.Addr)}", "[1000000000]{}", "[2][2]string"}
@@ -265,10 +266,10 @@ func FuzzOrderingHostile(f *testing.F) {
 		}
 		back, err := o.Restore(nil, form)
 		if err != nil {
-			t.Fatalf("%s: %x has the form %x, which is refused: %v", d, src, form, err)
+			t.Fatalf("%s: %x has the form %x, which is rejected: %v", d, src, form, err)
 		}
-		if again, err := o.Append(nil, back); err != nil || !bytes.Equal(again, form) { // -0 comes back as +0
-			t.Errorf("%s: %x has the form %x, and came back as %x", d, src, form, back)
+		if again, err := o.Append(nil, back); err != nil || !bytes.Equal(again, form) { // -0 is restored as +0.
+			t.Errorf("%s: %x has the form %x, which restores to %x", d, src, form, back)
 		}
 	})
 }

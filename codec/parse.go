@@ -8,62 +8,67 @@ import (
 	"strings"
 )
 
-// MaxDescription is the longest description, in bytes, that [Resolve], [Compare] and [ParseSchema] read. They may come
-// from a peer.
+// MaxDescription is the maximum length in bytes of a description that [Resolve], [Compare] and the other functions of
+// this package accept. Descriptions may come from untrusted peers.
 const MaxDescription = 64 << 10
 
 const (
-	maxBrackets = 1000    // brackets within each other in a description
-	maxLeast    = 1 << 24 // bytes that the shortest value of a described type may take
+	// maxParseDepth is the maximum nesting depth of a description.
+	maxParseDepth = 1000
+	// maxDescribedMinSize limits the size in bytes of the smallest value of a described type.
+	maxDescribedMinSize = 1 << 24
 )
 
-// parse reads a description. The shapes that it returns have no Go type.
+// parse parses a description. The returned shapes have no Go type.
 func parse(text string) (*shape, error) {
 	if len(text) > MaxDescription {
-		return nil, fmt.Errorf("the description of a type has %d bytes, more than %d", len(text), MaxDescription)
+		return nil, fmt.Errorf("type description has %d bytes; the limit is %d", len(text), MaxDescription)
 	}
 	p := parser{rest: text}
 	root, err := p.shape()
 	if err == nil && p.rest != "" {
-		err = errors.New("there is more after its end")
+		err = errors.New("trailing characters")
 	}
 	if err == nil {
 		err = measureAll(root)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the description of a type cannot be read at byte %d: %w", len(text)-len(p.rest), err)
+		return nil, fmt.Errorf("invalid type description at byte %d: %w", len(text)-len(p.rest), err)
 	}
 	return root, nil
 }
 
-// measureAll computes the least lengths of all that is in a shape.
+// measureAll computes the minimum encoded size of every shape that is reachable from root.
 func measureAll(root *shape) error {
 	heights := map[*shape]int{}
 	for _, s := range reachable(root, nil, map[*shape]bool{}) {
 		if err := s.measure(heights); err != nil {
 			return err
 		}
-		if s.min > maxLeast {
-			return fmt.Errorf("its shortest value takes more than %d bytes", maxLeast)
+		if s.min > maxDescribedMinSize {
+			return fmt.Errorf("the smallest value takes more than %d bytes", maxDescribedMinSize)
 		}
 	}
 	return nil
 }
 
-// parser reads what classes.write wrote.
+// parser parses the descriptions that describer.write produces.
 type parser struct {
-	rest   string
-	opened []*shape // composites, in the order in which they opened
-	depth  int
+	// rest is the unparsed input.
+	rest string
+	// opened holds the composite shapes in the order in which they were opened. References index into it.
+	opened []*shape
+	// depth is the current nesting depth.
+	depth int
 }
 
-// take skips a token, if it comes next.
-func (p *parser) take(token string) (ok bool) {
+// accept consumes token if the input starts with it, and reports whether it did.
+func (p *parser) accept(token string) (ok bool) {
 	p.rest, ok = strings.CutPrefix(p.rest, token)
 	return ok
 }
 
-// until returns what comes before a token, and skips both.
+// until consumes the input up to and including token, and returns the part before token.
 func (p *parser) until(token string) (string, error) {
 	s, rest, ok := strings.Cut(p.rest, token)
 	if !ok || s == "" {
@@ -80,37 +85,37 @@ func (p *parser) open(k kind) *shape {
 }
 
 func (p *parser) shape() (*shape, error) {
-	if p.depth++; p.depth > maxBrackets {
-		return nil, fmt.Errorf("more than %d brackets are open", maxBrackets)
+	if p.depth++; p.depth > maxParseDepth {
+		return nil, fmt.Errorf("nested deeper than %d", maxParseDepth)
 	}
 	defer func() { p.depth-- }()
 	switch {
-	case p.take("#"):
+	case p.accept("#"):
 		return p.reference()
-	case p.take("?"):
+	case p.accept("?"):
 		return p.elem(p.open(kOption))
-	case p.take("map["):
-		return p.mapping(p.open(kMap))
-	case p.take("[]"):
+	case p.accept("map["):
+		return p.mapType(p.open(kMap))
+	case p.accept("[]"):
 		return p.elem(p.open(kSlice))
-	case p.take("["):
+	case p.accept("["):
 		return p.array(p.open(kArray))
-	case p.take("{"):
+	case p.accept("{"):
 		s, seen := p.open(kStruct), map[string]bool{}
 		return s, p.members("}", func(name string, part *shape) error {
 			if seen[name] {
-				return fmt.Errorf("two fields are called %q", name)
+				return fmt.Errorf("duplicate field %q", name)
 			}
 			seen[name] = true
 			s.fields = append(s.fields, field{name: name, shape: part})
 			return nil
 		})
-	case p.take("<"):
+	case p.accept("<"):
 		s := p.open(kUnion)
 		return s, p.members(">", func(name string, part *shape) error {
 			tag, err := strconv.ParseUint(name, 10, 32)
 			if n := len(s.cases); err != nil || n > 0 && s.cases[n-1].tag >= uint32(tag) {
-				return fmt.Errorf("the tag %q is no number or not in order", name)
+				return fmt.Errorf("tag %q is not a number or is out of order", name)
 			}
 			s.cases = append(s.cases, branch{&member{tag: uint32(tag)}, part})
 			return nil
@@ -123,13 +128,13 @@ func (p *parser) reference() (*shape, error) {
 	n := len(p.rest) - len(strings.TrimLeft(p.rest, "0123456789"))
 	i, err := strconv.Atoi(p.rest[:n])
 	if err != nil || i >= len(p.opened) {
-		return nil, fmt.Errorf("there is no part %q", p.rest[:n])
+		return nil, fmt.Errorf("invalid reference %q", p.rest[:n])
 	}
 	p.rest = p.rest[n:]
 	return p.opened[i], nil
 }
 
-// elem reads the element. Lists of bytes are of another kind.
+// elem parses the element type of s. Slices and arrays of bytes have separate kinds.
 func (p *parser) elem(s *shape) (_ *shape, err error) {
 	if s.elem, err = p.shape(); err != nil || !isByte(s.elem) {
 		return s, err
@@ -149,25 +154,25 @@ func (p *parser) array(s *shape) (*shape, error) {
 		return nil, err
 	}
 	if s.len, err = strconv.Atoi(n); err != nil || s.len < 0 {
-		return nil, fmt.Errorf("an array has the length %q", n)
+		return nil, fmt.Errorf("invalid array length %q", n)
 	}
 	return p.elem(s)
 }
 
-func (p *parser) mapping(s *shape) (_ *shape, err error) {
+func (p *parser) mapType(s *shape) (_ *shape, err error) {
 	if s.key, err = p.shape(); err != nil {
 		return nil, err
 	}
-	if !p.take("]") {
-		return nil, errors.New("a key does not end")
+	if !p.accept("]") {
+		return nil, errors.New("unterminated map key")
 	}
 	s.elem, err = p.shape()
 	return s, err
 }
 
-// members reads the fields of a struct, or the members of a union.
+// members parses the fields of a struct or the members of a union.
 func (p *parser) members(end string, add func(name string, part *shape) error) error {
-	if p.take(end) {
+	if p.accept(end) {
 		return nil
 	}
 	for {
@@ -182,16 +187,16 @@ func (p *parser) members(end string, add func(name string, part *shape) error) e
 		if err := add(name, part); err != nil {
 			return err
 		}
-		if p.take(end) {
+		if p.accept(end) {
 			return nil
 		}
-		if !p.take(", ") {
-			return fmt.Errorf("neither %q nor a further part follows", end)
+		if !p.accept(", ") {
+			return fmt.Errorf("expected %q or a comma", end)
 		}
 	}
 }
 
-// leaf reads a shape without parts. The names of types in it may have brackets.
+// leaf parses a shape that has no children. The type name in binary(…) or proto(…) may contain parentheses.
 func (p *parser) leaf() (*shape, error) {
 	for _, k := range []kind{kBinary, kProto} {
 		if !strings.HasPrefix(p.rest, kindNames[k]+"(") {
@@ -210,7 +215,7 @@ func (p *parser) leaf() (*shape, error) {
 				}
 			}
 		}
-		return nil, errors.New("the name of a type does not end")
+		return nil, errors.New("unterminated type name")
 	}
 	n := strings.IndexAny(p.rest, ",}>]")
 	if n < 0 {
@@ -218,7 +223,7 @@ func (p *parser) leaf() (*shape, error) {
 	}
 	k := slices.Index(kindNames[:kOption], p.rest[:n])
 	if k < 0 {
-		return nil, fmt.Errorf("%.20q is no type", p.rest[:n])
+		return nil, fmt.Errorf("unknown type %.20q", p.rest[:n])
 	}
 	p.rest = p.rest[n:]
 	return &shape{kind: kind(k)}, nil

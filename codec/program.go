@@ -6,7 +6,7 @@ import (
 	"reflect"
 )
 
-// program encodes and decodes the values of one type.
+// program is the compiled encoder and decoder for one type. All fields except resolved are immutable.
 type program struct {
 	typ         reflect.Type
 	root        *shape
@@ -14,11 +14,12 @@ type program struct {
 	anyOrder    bool
 	description string
 	fingerprint [32]byte
-	readers     readers // of what other types write
+	// resolved caches the programs that decode other versions of the type.
+	resolved resolvedCache
 }
 
-// step encodes or decodes the part of a value that lies at an offset. Structs within structs are flattened into the
-// steps of the outermost, so most steps are numbers and strings, and a struct costs one pass over a slice.
+// step encodes or decodes the part of a value at an offset. Nested structs are flattened into the steps of the
+// outermost struct, so most steps handle a number or a string, and a struct needs one pass over a slice.
 type step struct {
 	kind   kind
 	offset uintptr
@@ -27,8 +28,8 @@ type step struct {
 
 // compile builds the program for a type.
 func compile(t reflect.Type, cfg config) (*program, error) {
-	b := shapes{cfg: cfg, done: map[shapeKey]*shape{}}
-	root, err := b.of(t, cfg.key, "")
+	b := shapeBuilder{cfg: cfg, done: map[shapeKey]*shape{}}
+	root, err := b.build(t, cfg.key, "")
 	if err != nil {
 		return nil, fmt.Errorf("%w %v: %w", ErrType, t, err)
 	}
@@ -47,40 +48,41 @@ func compile(t reflect.Type, cfg config) (*program, error) {
 	return p, nil
 }
 
-// link makes the steps of shapes whose least lengths are known.
+// link builds the steps of all shapes, whose minimum sizes must be known. It fails if a shape exceeds maxInflation.
 func link[K comparable](all map[K]*shape) error {
 	for _, s := range all {
 		s.steps = s.flatten(0, nil)
 	}
 	for _, s := range all {
-		if part := s.inflates(); part != nil {
-			return fmt.Errorf("%v in %v takes %d bytes of memory and can be encoded in %d, more than %d times less",
+		if part := s.inflatedChild(); part != nil {
+			return fmt.Errorf("%v in %v takes %d bytes of memory and can be encoded in %d; the maximum ratio is %d",
 				part.typ, s.typ, part.typ.Size(), part.min, maxInflation)
 		}
 	}
 	return nil
 }
 
-// maxInflation is how many bytes of memory a byte of input may make Decode take. Strings, lists and pointers stay below
-// 25; only fields that are left out, or that another type does not write, can take much memory and no bytes.
+// maxInflation is the maximum number of bytes that Decode may allocate for each byte of input. Strings, slices and
+// pointers stay below 25. Only fields that are excluded, or that the writer's type lacks, can use much memory without
+// using input.
 const maxInflation = 1024
 
-// inflates returns the part of s for which Decode would take too much memory, or nil.
-func (s *shape) inflates() *shape {
+// inflatedChild returns the child of s for which Decode would allocate too much memory, or nil.
+func (s *shape) inflatedChild() *shape {
 	var parts []*shape
-	frame := 0 // bytes that come with each part
+	overhead := 0 // the number of additional input bytes for each child
 	switch s.kind {
 	case kSlice, kSome:
 		parts = []*shape{s.elem}
 	case kMap:
-		if s.key.takesMore(s.elem.min) {
+		if s.key.exceedsInflation(s.elem.min) {
 			return s.key
 		}
-		parts, frame = []*shape{s.elem}, s.key.min
+		parts, overhead = []*shape{s.elem}, s.key.min
 	case kOption:
-		parts, frame = []*shape{s.elem}, 1
+		parts, overhead = []*shape{s.elem}, 1
 	case kUnion:
-		frame = 1
+		overhead = 1
 		for _, c := range s.cases {
 			if c.payload != nil {
 				parts = append(parts, c.payload)
@@ -88,18 +90,21 @@ func (s *shape) inflates() *shape {
 		}
 	}
 	for _, p := range parts {
-		if p.takesMore(frame) {
+		if p.exceedsInflation(overhead) {
 			return p
 		}
 	}
 	return nil
 }
 
-// takesMore reports whether a value takes more memory than its encoding and so many bytes more allow.
-func (s *shape) takesMore(frame int) bool { return s.typ.Size() > uintptr(frame+s.min)*maxInflation }
+// exceedsInflation reports whether a value of s uses more memory than maxInflation allows for its smallest encoding
+// plus overhead bytes.
+func (s *shape) exceedsInflation(overhead int) bool {
+	return s.typ.Size() > uintptr(overhead+s.min)*maxInflation
+}
 
-// flatten appends the steps for a value at an offset; none if it has no bytes. It ends, because no Go type is a part of
-// itself by value.
+// flatten appends the steps for a value at offset, or nothing if its encoding is empty. The recursion terminates
+// because no Go type contains itself by value.
 func (s *shape) flatten(offset uintptr, out []step) []step {
 	if s.min == 0 {
 		return out
@@ -114,12 +119,15 @@ func (s *shape) flatten(offset uintptr, out []step) []step {
 }
 
 const (
-	maxMinimum = 1 << 29 // what shape.min is at most; no input is as long
-	maxHeight  = 100     // structs and arrays within each other, without a pointer, list or map between
+	// maxMinSize caps shape.min. It is larger than any input.
+	maxMinSize = 1 << 29
+	// maxHeight is the maximum depth of structs and arrays that are nested without a pointer, slice or map in between.
+	maxHeight = 100
 )
 
-// measure sets s.min, and before it that of the parts that lie within s. Heights has the shapes that are done; zero
-// stands for one that is under way. A description from elsewhere may say that a struct is a part of itself.
+// measure sets s.min, after measuring the shapes that s contains by value. heights holds the height of each measured
+// shape, or zero while its measurement is in progress. This detects an untrusted description in which a struct contains
+// itself.
 func (s *shape) measure(heights map[*shape]int) error {
 	if height, seen := heights[s]; seen {
 		if height == 0 {
@@ -128,26 +136,26 @@ func (s *shape) measure(heights map[*shape]int) error {
 		return nil
 	}
 	heights[s] = 0
-	within := s.fields
+	contained := s.fields
 	if s.kind == kArray || s.kind == kRaw {
-		within = []field{{shape: s.elem}}
+		contained = []field{{shape: s.elem}}
 	}
 	height := 1
-	for _, f := range within {
+	for _, f := range contained {
 		if err := f.shape.measure(heights); err != nil {
 			return err
 		}
 		height = max(height, 1+heights[f.shape])
 	}
 	if height > maxHeight {
-		return fmt.Errorf("more than %d structs are nested in each other", maxHeight)
+		return fmt.Errorf("structs are nested deeper than %d", maxHeight)
 	}
-	heights[s], s.min = height, s.minimum()
+	heights[s], s.min = height, s.minSize()
 	return nil
 }
 
-// minimum returns the fewest bytes that an encoding takes, from those of the parts.
-func (s *shape) minimum() int {
+// minSize computes the minimum encoded size of s from the minimum sizes of its children.
+func (s *shape) minSize() int {
 	switch s.kind {
 	case kF32, kF32Key:
 		return 4
@@ -158,14 +166,14 @@ func (s *shape) minimum() int {
 	case kBigRat:
 		return 5
 	case kRaw, kArray:
-		if s.elem.min > 0 && s.len > maxMinimum/s.elem.min {
-			return maxMinimum
+		if s.elem.min > 0 && s.len > maxMinSize/s.elem.min {
+			return maxMinSize
 		}
 		return s.len * s.elem.min
 	case kStruct, kSkip:
 		n := 0
 		for _, f := range s.fields {
-			n = min(n+f.shape.min, maxMinimum)
+			n = min(n+f.shape.min, maxMinSize)
 		}
 		return n
 	default:

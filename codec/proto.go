@@ -13,13 +13,15 @@ var (
 	unmarshalProto = proto.UnmarshalOptions{RecursionLimit: MaxDepth}
 )
 
-// Proto returns the codec for a protobuf message type, as the generated code has it: a pointer to a struct. [For]
-// returns it by itself for such types.
+// Proto returns the codec for a protobuf message type. M must be a pointer to a generated message struct. [For] returns
+// the same codec for such types.
 //
-// Fields may be added, as protobuf's rules say: the fingerprint is that of the message's full name, which keeps other
-// messages out, and not of its fields. The same value gives the same bytes in programs built with the same version of
-// the protobuf module; protobuf does not promise more, so bytes made by one program should not be compared with those
-// made by another. Decode accepts at most [MaxDepth] messages within each other.
+// The fingerprint covers only the full name of the message. It therefore distinguishes message types, but lets fields
+// evolve according to the protobuf rules.
+//
+// Protobuf guarantees a deterministic encoding only among programs that are built with the same version of the protobuf
+// module, so do not compare bytes from different programs. Decode accepts messages that are nested at most [MaxDepth]
+// deep.
 func Proto[M proto.Message]() (Codec[M], error) {
 	t := reflect.TypeFor[M]()
 	name, ok, err := messageName(t)
@@ -38,16 +40,16 @@ var (
 		func(t reflect.Type) (reflect.Method, bool) { return t.MethodByName("ProtoReflect") }}
 )
 
-// messageName returns the full name of the message that a pointer type is.
+// messageName returns the full protobuf name of t, if t is a pointer to a message.
 func messageName(t reflect.Type) (name string, ok bool, err error) {
 	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Struct || !t.Implements(protoMessage) {
 		return "", false, nil
 	}
 	if protoReflect.promotedFrom(t.Elem()) != "" {
-		return "", false, nil // the message is a field
+		return "", false, nil // The message is an embedded field.
 	}
 	defer func() {
-		if recover() != nil { // a message whose fields are known only at run time has no descriptor yet
+		if recover() != nil { // A nil dynamic message has no descriptor.
 			name, ok, err = "", false, errNoDescriptor
 		}
 	}()
@@ -57,12 +59,12 @@ func messageName(t reflect.Type) (name string, ok bool, err error) {
 
 var errNoDescriptor = errors.New("a protobuf message without generated code")
 
-// protoFormat is that of the messages with this name.
+// protoFormat returns the format for the messages with the given full name.
 func protoFormat(name string) *external {
 	return &external{name: "proto/1", description: "proto(" + name + ")", append: appendMessage, decode: decodeMessage}
 }
 
-// appendMessage appends a message. v points to a pointer to it.
+// appendMessage appends the encoding of a message. v points to the message pointer.
 func appendMessage(dst []byte, v any) ([]byte, error) {
 	m := reflect.ValueOf(v).Elem().Interface().(proto.Message)
 	if !m.ProtoReflect().IsValid() {
@@ -75,7 +77,7 @@ func appendMessage(dst []byte, v any) ([]byte, error) {
 	return out, nil
 }
 
-// decodeMessage sets the pointer that v points to.
+// decodeMessage decodes a new message and stores it in the message pointer that v points to.
 func decodeMessage(src []byte, v any) error {
 	at := reflect.ValueOf(v).Elem()
 	m := at.Interface().(proto.Message).ProtoReflect().New().Interface()

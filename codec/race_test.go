@@ -2,5 +2,6 @@
 
 package codec_test
 
-// raceDetector is on: pools then drop things at random, and allocations say nothing.
+// raceDetector is true if the race detector is enabled. Pools then drop items at random, so allocation counts are
+// meaningless.
 const raceDetector = true

@@ -16,7 +16,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The tests in this file draw types as well as values, so that every kind stands within every other.
+// The tests in this file generate random types as well as random values, so that every kind is nested in every other
+// kind.
 
 var scalarTypes = []reflect.Type{
 	reflect.TypeFor[bool](), reflect.TypeFor[string](), reflect.TypeFor[[]byte](), timeType,
@@ -29,7 +30,7 @@ var scalarTypes = []reflect.Type{
 
 func isKeyType(t reflect.Type) bool { return t.Comparable() && t != timeType && t != urlType }
 
-// drawType draws a type, with at most so many levels in it.
+// drawType draws a type that is nested at most levels deep.
 func drawType(t *rapid.T, levels int, key bool) reflect.Type {
 	kinds := []reflect.Kind{reflect.Bool, reflect.Struct, reflect.Array}
 	if !key {
@@ -59,8 +60,8 @@ func drawType(t *rapid.T, levels int, key bool) reflect.Type {
 	}
 }
 
-// drawValue fills a variable. It draws neither empty lists, which come back as nil, nor NaN, which is not equal to
-// itself.
+// drawValue sets v to a random value. It draws neither empty slices, which decode as nil, nor NaN, which is not equal
+// to itself.
 func drawValue(t *rapid.T, v reflect.Value) {
 	if draw := standardValues[v.Type()]; draw != nil {
 		v.Set(reflect.ValueOf(draw(t)))
@@ -120,7 +121,7 @@ func drawValue(t *rapid.T, v reflect.Value) {
 // standardValues draws values of types with unexported fields.
 var standardValues = map[reflect.Type]func(*rapid.T) any{
 	timeType: func(t *rapid.T) any {
-		const year0, year9999 = -62167219200, 253402300799 // what RFC 3339 can say
+		const year0, year9999 = -62167219200, 253402300799 // the range of RFC 3339
 		seconds, nanos := rapid.Int64Range(year0, year9999).Draw(t, "seconds"), rapid.Int64Range(0, 999999999).Draw(t, "nanoseconds")
 		return time.Unix(seconds, nanos).UTC()
 	},
@@ -186,13 +187,14 @@ func drawProgram(t *rapid.T) *program {
 	return p
 }
 
-// decoded returns a new variable with the value that src encodes.
-func (c *program) decoded(src []byte) (reflect.Value, error) {
+// decodeNew decodes src into a new variable.
+func (c *program) decodeNew(src []byte) (reflect.Value, error) {
 	v := reflect.New(c.typ)
 	return v, c.decode(src, v.UnsafePointer())
 }
 
-// A value comes back as it was, from bytes that are its only encoding and do not depend on the order of a map.
+// roundTripProperty checks that a value survives a round trip, that its encoding does not depend on map iteration
+// order, and that truncated or extended input is rejected.
 func roundTripProperty(t *rapid.T) {
 	p := drawProgram(t)
 	v := reflect.New(p.typ)
@@ -201,28 +203,28 @@ func roundTripProperty(t *rapid.T) {
 	if err != nil {
 		t.Fatalf("encode %v: %v", p.typ, err)
 	}
-	back, err := p.decoded(raw)
-	if err != nil || !alike(back.Elem(), v.Elem()) {
-		t.Fatalf("%v: %+v came back as %+v, %v", p.typ, v.Elem(), back.Elem(), err)
+	back, err := p.decodeNew(raw)
+	if err != nil || !equivalent(back.Elem(), v.Elem()) {
+		t.Fatalf("%v: %+v decoded as %+v, %v", p.typ, v.Elem(), back.Elem(), err)
 	}
 	lent := reflect.New(p.typ)
-	if err := p.read(&reader{buf: raw, anyOrder: p.anyOrder, lent: true}, lent.UnsafePointer()); err != nil || !alike(lent.Elem(), v.Elem()) {
-		t.Fatalf("%v: with parts of the input, %+v came back as %+v, %v", p.typ, v.Elem(), lent.Elem(), err)
+	if err := p.read(&reader{buf: raw, anyOrder: p.anyOrder, alias: true}, lent.UnsafePointer()); err != nil || !equivalent(lent.Elem(), v.Elem()) {
+		t.Fatalf("%v: with aliasing, %+v decoded as %+v, %v", p.typ, v.Elem(), lent.Elem(), err)
 	}
 	if again, err := p.append([]byte("x"), back.UnsafePointer()); err != nil || !bytes.Equal(again[1:], raw) {
-		t.Fatalf("%v: encoded as %x, and what that decodes to as %x, %v", p.typ, raw, again, err)
+		t.Fatalf("%v: encoded as %x, but after a round trip as %x, %v", p.typ, raw, again, err)
 	}
 	if len(raw) > 0 {
-		if _, err := p.decoded(raw[:rapid.IntRange(0, len(raw)-1).Draw(t, "cut")]); err == nil {
-			t.Fatalf("%v: a part of %x is accepted", p.typ, raw)
+		if _, err := p.decodeNew(raw[:rapid.IntRange(0, len(raw)-1).Draw(t, "cut")]); err == nil {
+			t.Fatalf("%v: a prefix of %x is accepted", p.typ, raw)
 		}
 	}
-	if _, err := p.decoded(append(raw, 0)); err == nil {
-		t.Fatalf("%v: %x is accepted with a byte more", p.typ, raw)
+	if _, err := p.decodeNew(append(raw, 0)); err == nil {
+		t.Fatalf("%v: %x is accepted with a trailing byte", p.typ, raw)
 	}
 }
 
-// What is accepted at all is the encoding of what it decodes to.
+// canonicalProperty checks that any accepted input is the encoding of the value that it decodes to.
 func canonicalProperty(t *rapid.T) {
 	p := drawProgram(t)
 	v := reflect.New(p.typ)
@@ -244,7 +246,7 @@ func canonicalProperty(t *rapid.T) {
 			}
 		}
 	}
-	back, err := p.decoded(raw)
+	back, err := p.decodeNew(raw)
 	if err != nil {
 		return
 	}
@@ -267,8 +269,7 @@ func FuzzRandomRoundTrip(f *testing.F) { f.Fuzz(rapid.MakeFuzz(roundTripProperty
 
 func FuzzRandomCanonical(f *testing.F) { f.Fuzz(rapid.MakeFuzz(canonicalProperty)) }
 
-// The bytes of a value are the same wherever the value is, also in the layout of slices and strings that is taken for
-// granted.
+// The package depends on the memory layout of slices, maps and interface values, which this test verifies.
 func TestLayout(t *testing.T) {
 	t.Parallel()
 	s := make([]uint64, 3, 5)
@@ -278,12 +279,12 @@ func TestLayout(t *testing.T) {
 	}
 	m := map[int]int{1: 2}
 	if *(*unsafe.Pointer)(unsafe.Pointer(&m)) != reflect.ValueOf(m).UnsafePointer() || unsafe.Sizeof(m) != unsafe.Sizeof(h) {
-		t.Error("a map is no pointer")
+		t.Error("a map is not a pointer")
 	}
 	type inner struct{ V *int }
 	var i any = &inner{new(7)}
 	p := Member[any, *inner](0).borrow(unsafe.Pointer(&i))
 	if (*inner)(p).V != i.(*inner).V {
-		t.Error("the payload of a pointer is not what it points to")
+		t.Error("borrow did not return the pointer stored in the interface")
 	}
 }

@@ -1,7 +1,7 @@
 package codec
 
-// Raw returns the codec that leaves bytes as they are, without the length that [For] puts in front. It is for payloads
-// that are encoded already.
+// Raw returns a codec that passes bytes through unchanged, without the length prefix that [For] adds. Use it for
+// payloads that are already encoded.
 func Raw[T ~[]byte]() Codec[T] { return rawCodec[T]{} }
 
 type rawCodec[T ~[]byte] struct{}

@@ -9,45 +9,44 @@ import (
 	"unsafe"
 )
 
-// Decoder reads values of type T. Every [Codec] is one.
+// Decoder decodes values of type T. Every [Codec] is a Decoder.
 type Decoder[T any] interface {
-	// Decode decodes a value from all of src, see [Codec].
+	// Decode decodes all of src into v, as described for [Codec].
 	Decode(src []byte, v *T) error
 }
 
-// Resolver is implemented by codecs that can decode values of other types that a codec with the same name has
-// encoded.
+// Resolver is implemented by codecs that can decode other types that were encoded in the same format.
 type Resolver[T any] interface {
-	// Resolve returns a decoder for values of the type with this description.
+	// Resolve returns a decoder for values of the type with the given description.
 	Resolve(description string) (Decoder[T], error)
 }
 
 var (
-	// ErrIncompatible reports two types that cannot be converted: [Resolve] and [Compare] fail with it. The
-	// text names the field and both types.
+	// ErrIncompatible is returned by [Resolve] and [Compare] if one type cannot be converted to the other. The message
+	// names the field and both types.
 	ErrIncompatible = errors.New("codec: incompatible types")
-	// ErrLoss reports a valid value that the reading type cannot hold. It is an error of [Comparison] and of
-	// decoders that [Resolve] returns, and on 32-bit machines of all that read an int or uint.
+	// ErrLoss reports a valid value that the reader's type cannot represent. It is returned by [Comparison] and by the
+	// decoders from [Resolve]. On 32-bit platforms, any decoder that reads an int or a uint can return it.
 	ErrLoss = errors.New("codec: the reading type cannot hold the value")
 )
 
-// Resolve returns a decoder for values that a program with another version of type T has encoded. description
-// is the result of [Description] in that program, for a codec with the same name. It may be untrusted. If it
-// is c's own, Resolve returns c.
+// Resolve returns a decoder for values that were encoded by a program with another version of type T. description is
+// the result of [Description] in that program, for a codec with the same name, and may be untrusted. If it equals the
+// description of c, Resolve returns c.
 //
-// Types are matched by the names in the description, through all levels:
+// The two types are matched recursively:
 //
-//   - fields of structs by name: a missing field is zero, an unknown one is skipped,
-//   - members of unions by tag,
-//   - integers of any size and sign, and float32 as float64; T as *T, and *T as T, with zero for nil,
-//   - elements of lists, maps, and arrays of the same length likewise.
+//   - Struct fields are matched by name. A missing field is zero, and an unknown field is skipped.
+//   - Union members are matched by tag.
+//   - An integer can be read as an integer of any size and sign, and a float32 as a float64.
+//   - T can be read as *T, and *T as T. A nil pointer is read as zero.
+//   - The same rules apply to the elements of slices, maps, and arrays of equal length.
 //
-// All other differences are an [ErrIncompatible]. So are structs without a common field, unions without a
-// common member, and map keys with a field that T does not have. Decoding fails with [ErrLoss] if an integer
-// is out of T's range or T does not have the member of a union; the decoder remains usable. The limits are
-// those of the codec.
+// Resolve returns an [ErrIncompatible] for any other difference, for structs without a common field, for unions without
+// a common member, and for map keys with a field that T lacks.
 //
-// Decoding costs about as much as with the codec itself. The latest decoders are cached by their description.
+// The decoder returns an [ErrLoss] if an integer is out of range for T or if T lacks a union member, and remains usable
+// afterwards. It has the same limits as c and is about as fast. The most recent decoders are cached by description.
 func Resolve[T any](c Codec[T], description string) (Decoder[T], error) {
 	if Description(c) == description {
 		return c, nil
@@ -70,7 +69,7 @@ func (c *postcard[T]) Resolve(description string) (Decoder[T], error) {
 	return (*resolved[T])(p), nil
 }
 
-// resolved is a Decoder for a program that decodes another type's values.
+// resolved is the Decoder for a program that decodes the values of another type.
 type resolved[T any] program
 
 // Decode implements [Decoder].
@@ -78,25 +77,26 @@ func (c *resolved[T]) Decode(src []byte, v *T) error {
 	return (*program)(c).decode(src, unsafe.Pointer(v))
 }
 
-// readers caches the latest programs by description.
-type readers struct {
-	mu  sync.Mutex
-	all []reading // the oldest first
+// resolvedCache caches the most recently resolved programs by description.
+type resolvedCache struct {
+	mu sync.Mutex
+	// entries is ordered from oldest to newest. It is guarded by mu.
+	entries []resolvedEntry
 }
 
-type reading struct {
+type resolvedEntry struct {
 	description string
 	program     *program
 }
 
-// maxReaders is the size of the cache for each type.
-const maxReaders = 16
+// maxResolved is the number of entries in a resolvedCache.
+const maxResolved = 16
 
 func (c *program) resolve(description string) (*program, error) {
-	c.readers.mu.Lock()
-	defer c.readers.mu.Unlock()
-	all := &c.readers.all
-	if i := slices.IndexFunc(*all, func(r reading) bool { return r.description == description }); i >= 0 {
+	c.resolved.mu.Lock()
+	defer c.resolved.mu.Unlock()
+	all := &c.resolved.entries
+	if i := slices.IndexFunc(*all, func(r resolvedEntry) bool { return r.description == description }); i >= 0 {
 		return (*all)[i].program, nil
 	}
 	w, err := parse(description)
@@ -104,7 +104,7 @@ func (c *program) resolve(description string) (*program, error) {
 		return nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
 	x := resolver{done: map[match]*shape{}}
-	root, err := x.of(match{w, c.root, false}, "")
+	root, err := x.build(match{w, c.root, false}, "")
 	if err == nil {
 		err = link(x.done)
 	}
@@ -112,46 +112,49 @@ func (c *program) resolve(description string) (*program, error) {
 		return nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
 	p := &program{typ: c.typ, steps: root.flatten(0, nil), anyOrder: c.anyOrder}
-	if len(*all) == maxReaders {
+	if len(*all) == maxResolved {
 		*all = slices.Delete(*all, 0, 1)
 	}
-	*all = append(*all, reading{description, p})
+	*all = append(*all, resolvedEntry{description, p})
 	return p, nil
 }
 
 // match is a pair of shapes: values are written as from and read as to.
 type match struct {
 	from, to *shape
-	key      bool // inside a map key
+	// key is true inside a map key.
+	key bool
 }
 
 // maxMatches limits the number of shapes that are compiled for one description.
 const maxMatches = 1 << 16
 
-// resolver builds the shapes that decode another type's values. They have the Go types of the reader, and the
-// field order and minimum lengths of the writer.
+// resolver builds the shapes that decode the values of another type. These shapes have the reader's Go types, and the
+// writer's field order and minimum sizes.
 type resolver struct {
+	// done holds the shapes that have been built or are being built.
 	done map[match]*shape
-	loss error // names the first part that the reader's type cannot always hold
+	// loss names the first field that the reader's type cannot always represent. It is nil if there is none.
+	loss error
 }
 
-func (x *resolver) of(m match, path string) (*shape, error) {
-	if m.alike() {
+func (x *resolver) build(m match, path string) (*shape, error) {
+	if m.sameLeaf() {
 		return m.to, nil
 	}
 	if s, ok := x.done[m]; ok {
 		return s, nil
 	}
 	if len(x.done) == maxMatches {
-		return nil, fmt.Errorf("there are more than %d ways to read a part of the one as a part of the other", maxMatches)
+		return nil, fmt.Errorf("resolving the types needs more than %d pairs of subtypes", maxMatches)
 	}
 	s := &shape{kind: m.to.kind, typ: m.to.typ, len: m.to.len, min: m.from.min}
 	x.done[m] = s
 	return s, x.fill(s, m, path)
 }
 
-// alike reports whether both shapes are the same leaf type.
-func (m match) alike() bool {
+// sameLeaf reports whether both shapes are the same leaf type.
+func (m match) sameLeaf() bool {
 	switch m.to.kind {
 	case kOption, kSlice, kArray, kMap, kStruct, kUnion:
 		return false
@@ -168,42 +171,42 @@ func (x *resolver) fill(s *shape, m match, path string) (err error) {
 	case from.isInteger() && to.isInteger(), from.kind == kF32 && (to.kind == kF64 || to.kind == kF64Key):
 		s.kind, s.elem, s.to = kCast, from, to.kind
 		if !to.kind.includes(from.kind) {
-			x.lose(path, "is written as %s and read as %s", from.words(), to.words())
+			x.recordLoss(path, "is written as %s and read as %s", from.goSyntax(), to.goSyntax())
 		}
 		return nil
 	case isList(from) && isList(to):
 		s.kind = kSlice
 	case isArray(from) && isArray(to):
 		if s.kind = kArray; from.len != to.len {
-			return m.mismatch(path)
+			return m.mismatchError(path)
 		}
 	case optional && from.kind != kOption && to.elem.kind != kOption && from.min > 0:
 		s.kind = kSome
-		s.elem, err = x.of(match{from, to.elem, false}, path)
+		s.elem, err = x.build(match{from, to.elem, false}, path)
 		return err
 	case !optional && from.kind == kOption && from.elem.kind != kOption:
 		s.kind = kOrZero
-		x.lose(path, "can be nil and is read as %s", to.words())
-		s.elem, err = x.of(match{from.elem, to, false}, path)
+		x.recordLoss(path, "can be nil and is read as %s", to.goSyntax())
+		s.elem, err = x.build(match{from.elem, to, false}, path)
 		return err
 	case from.kind != to.kind:
-		return m.mismatch(path)
+		return m.mismatchError(path)
 	}
 	switch s.kind {
 	case kOption:
-		s.elem, err = x.of(match{from.elem, to.elem, m.key}, path)
+		s.elem, err = x.build(match{from.elem, to.elem, m.key}, path)
 	case kSlice, kArray:
-		s.elem, err = x.of(match{from.elem, to.elem, m.key}, path+"[]")
+		s.elem, err = x.build(match{from.elem, to.elem, m.key}, path+"[]")
 	case kMap:
-		if s.key, err = x.of(match{from.key, to.key, true}, path+"[key]"); err == nil {
-			s.elem, err = x.of(match{from.elem, to.elem, false}, path+"[]")
+		if s.key, err = x.build(match{from.key, to.key, true}, path+"[key]"); err == nil {
+			s.elem, err = x.build(match{from.elem, to.elem, false}, path+"[]")
 		}
 	case kStruct:
 		err = x.fillStruct(s, m, path)
 	case kUnion:
 		err = x.fillUnion(s, m, path)
 	default:
-		err = m.mismatch(path)
+		err = m.mismatchError(path)
 	}
 	return err
 }
@@ -211,35 +214,35 @@ func (x *resolver) fill(s *shape, m match, path string) (err error) {
 func isList(s *shape) bool  { return s.kind == kSlice || s.kind == kBytes }
 func isArray(s *shape) bool { return s.kind == kArray || s.kind == kRaw }
 
-// fillStruct matches the fields in the order of the writer. Adjacent unknown fields are skipped together.
+// fillStruct matches the fields in the writer's order. Adjacent unknown fields are skipped in one step.
 func (x *resolver) fillStruct(s *shape, m match, path string) error {
 	var skipped *shape
 	common := false
 	for _, f := range m.from.fields {
-		at := join(path, f.name)
+		at := joinPath(path, f.name)
 		i := slices.IndexFunc(m.to.fields, func(g field) bool { return g.name == f.name })
 		if i < 0 {
 			if m.key {
 				return fmt.Errorf("field %s is written and not read, which makes different map keys equal", at)
 			}
-			x.lose(at, "is written and not read")
+			x.recordLoss(at, "is written and not read")
 			if skipped == nil {
 				skipped = &shape{kind: kSkip, name: path}
 				s.fields = append(s.fields, field{shape: skipped})
 			}
 			skipped.fields = append(skipped.fields, f)
-			skipped.min = skipped.minimum()
+			skipped.min = skipped.minSize()
 			continue
 		}
 		common, skipped = true, nil
-		inner, err := x.of(match{f.shape, m.to.fields[i].shape, m.key}, at)
+		inner, err := x.build(match{f.shape, m.to.fields[i].shape, m.key}, at)
 		if err != nil {
 			return err
 		}
 		s.fields = append(s.fields, field{f.name, m.to.fields[i].offset, inner})
 	}
 	if !common && len(m.from.fields) > 0 && len(m.to.fields) > 0 {
-		return m.strangers(path, "field")
+		return m.disjointError(path, "field")
 	}
 	return nil
 }
@@ -247,38 +250,38 @@ func (x *resolver) fillStruct(s *shape, m match, path string) error {
 func (x *resolver) fillUnion(s *shape, m match, path string) error {
 	common := false
 	for _, c := range m.from.cases {
-		at := join(path, fmt.Sprintf("(%d)", c.tag))
-		mine := m.to.caseOf(c.tag)
-		if mine == nil {
-			x.lose(at, "is a member that the reader does not have")
+		at := joinPath(path, fmt.Sprintf("(%d)", c.tag))
+		readerCase := m.to.caseOf(c.tag)
+		if readerCase == nil {
+			x.recordLoss(at, "is a member that the reader does not have")
 			s.cases = append(s.cases, branch{c.member, nil})
 			continue
 		}
 		common = true
-		payload, err := x.of(match{c.payload, mine.payload, false}, at)
+		payload, err := x.build(match{c.payload, readerCase.payload, false}, at)
 		if err != nil {
 			return err
 		}
-		s.cases = append(s.cases, branch{mine.member, payload})
+		s.cases = append(s.cases, branch{readerCase.member, payload})
 	}
 	if !common {
-		return m.strangers(path, "member")
+		return m.disjointError(path, "member")
 	}
 	return nil
 }
 
-// lose records a part that the reader's type cannot always hold.
-func (x *resolver) lose(path, format string, args ...any) {
+// recordLoss records a field that the reader's type cannot always represent, unless a loss is already recorded.
+func (x *resolver) recordLoss(path, format string, args ...any) {
 	if x.loss == nil {
 		x.loss = fmt.Errorf("%w: %s "+format, append([]any{ErrLoss, subject(path)}, args...)...)
 	}
 }
 
-func (m match) mismatch(path string) error {
-	return fmt.Errorf("%s is written as %s and read as %s", subject(path), m.from.words(), m.to.words())
+func (m match) mismatchError(path string) error {
+	return fmt.Errorf("%s is written as %s and read as %s", subject(path), m.from.goSyntax(), m.to.goSyntax())
 }
 
-func (m match) strangers(path, part string) error {
+func (m match) disjointError(path, part string) error {
 	return fmt.Errorf("%s is written and read as types without a %s in common", subject(path), part)
 }
 
@@ -290,24 +293,24 @@ func subject(path string) string {
 	return "field " + path
 }
 
-// words returns the type in Go syntax.
-func (s *shape) words() string {
+// goSyntax returns the type of s in Go syntax, for error messages.
+func (s *shape) goSyntax() string {
 	switch s.kind {
 	case kOption:
-		return "*" + s.elem.word()
+		return "*" + s.elem.shortName()
 	case kSlice, kBytes:
-		return "[]" + s.elem.word()
+		return "[]" + s.elem.shortName()
 	case kArray, kRaw:
-		return "[" + strconv.Itoa(s.len) + "]" + s.elem.word()
+		return "[" + strconv.Itoa(s.len) + "]" + s.elem.shortName()
 	case kMap:
-		return "map[" + s.key.word() + "]" + s.elem.word()
+		return "map[" + s.key.shortName() + "]" + s.elem.shortName()
 	default:
-		return s.word()
+		return s.shortName()
 	}
 }
 
-// word is words without the element types of elements, which can be infinite.
-func (s *shape) word() string {
+// shortName is like goSyntax, but omits element types, which can be infinitely recursive.
+func (s *shape) shortName() string {
 	switch s.kind {
 	case kBinary, kProto:
 		return s.name

@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The model of reading another type's values: a value is turned into maps of names, and another type is filled from
-// these.
+// The reference model of Resolve converts a value to generic maps keyed by field name, and fills a value of the other
+// type from these maps.
 
 type (
 	modelStruct  map[string]any
@@ -21,10 +21,10 @@ type (
 	modelPointer struct{ to any } // nil for the nil pointer
 )
 
-var errModel = errors.New("no place")
+var errModel = errors.New("value out of range")
 
-// named returns a value as maps of names, lists, and numbers of the widest types.
-func named(v reflect.Value) any {
+// toModel converts v to maps keyed by field name, slices, and numbers of the widest types.
+func toModel(v reflect.Value) any {
 	if standardValues[v.Type()] != nil {
 		return v.Interface()
 	}
@@ -32,24 +32,24 @@ func named(v reflect.Value) any {
 	case reflect.Struct:
 		m := modelStruct{}
 		for i := range v.NumField() {
-			m[v.Type().Field(i).Name] = named(v.Field(i))
+			m[v.Type().Field(i).Name] = toModel(v.Field(i))
 		}
 		return m
 	case reflect.Pointer:
 		if v.IsNil() {
 			return modelPointer{}
 		}
-		return modelPointer{named(v.Elem())}
+		return modelPointer{toModel(v.Elem())}
 	case reflect.Slice, reflect.Array:
 		list := make([]any, v.Len())
 		for i := range list {
-			list[i] = named(v.Index(i))
+			list[i] = toModel(v.Index(i))
 		}
 		return list
 	case reflect.Map:
 		var m modelMap
 		for it := v.MapRange(); it.Next(); {
-			m = append(m, modelPair{named(it.Key()), named(it.Value())})
+			m = append(m, modelPair{toModel(it.Key()), toModel(it.Value())})
 		}
 		return m
 	case reflect.Float32, reflect.Float64:
@@ -67,8 +67,8 @@ func named(v reflect.Value) any {
 	}
 }
 
-// fill sets a variable to what named returned for a value of another type.
-func fill(v reflect.Value, from any) error {
+// fromModel sets v from the result of toModel for a value of another type.
+func fromModel(v reflect.Value, from any) error {
 	if p, ok := from.(modelPointer); ok {
 		if p.to == nil {
 			return nil
@@ -77,13 +77,13 @@ func fill(v reflect.Value, from any) error {
 	}
 	if v.Kind() == reflect.Pointer {
 		v.Set(reflect.New(v.Type().Elem()))
-		return fill(v.Elem(), from)
+		return fromModel(v.Elem(), from)
 	}
 	switch from := from.(type) {
 	case modelStruct:
 		for name, part := range from {
 			if f := v.FieldByName(name); f.IsValid() {
-				if err := fill(f, part); err != nil {
+				if err := fromModel(f, part); err != nil {
 					return err
 				}
 			}
@@ -96,7 +96,7 @@ func fill(v reflect.Value, from any) error {
 			v.Set(reflect.MakeSlice(v.Type(), len(from), len(from)))
 		}
 		for i, part := range from {
-			if err := fill(v.Index(i), part); err != nil {
+			if err := fromModel(v.Index(i), part); err != nil {
 				return err
 			}
 		}
@@ -107,7 +107,7 @@ func fill(v reflect.Value, from any) error {
 		v.Set(reflect.MakeMap(v.Type()))
 		for _, part := range from {
 			key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
-			if err := errors.Join(fill(key, part.key), fill(value, part.value)); err != nil {
+			if err := errors.Join(fromModel(key, part.key), fromModel(value, part.value)); err != nil {
 				return err
 			}
 			v.SetMapIndex(key, value)
@@ -134,7 +134,7 @@ func fill(v reflect.Value, from any) error {
 	return nil
 }
 
-// readable reports whether values of one type can be read as another: the rules in the comment of Resolve.
+// readable reports whether values of type from can be read as type to, by the rules in the documentation of Resolve.
 func readable(from, to reflect.Type, key bool) bool {
 	if standardValues[from] != nil || standardValues[to] != nil {
 		if from.Kind() != reflect.Pointer && to.Kind() != reflect.Pointer {
@@ -148,7 +148,7 @@ func readable(from, to reflect.Type, key bool) bool {
 	case from.Kind() == reflect.Float32 && to.Kind() == reflect.Float64:
 		return true
 	case to.Kind() == reflect.Pointer && from.Kind() != reflect.Pointer:
-		return to.Elem().Kind() != reflect.Pointer && !empty(from) && readable(from, to.Elem(), false)
+		return to.Elem().Kind() != reflect.Pointer && !hasEmptyEncoding(from) && readable(from, to.Elem(), false)
 	case from.Kind() == reflect.Pointer && to.Kind() != reflect.Pointer:
 		return from.Elem().Kind() != reflect.Pointer && readable(from.Elem(), to, false)
 	case from.Kind() != to.Kind():
@@ -176,8 +176,8 @@ func readable(from, to reflect.Type, key bool) bool {
 	}
 }
 
-// empty reports whether values of a type take no bytes.
-func empty(t reflect.Type) bool { return must(compile(t, config{})).root.min == 0 }
+// hasEmptyEncoding reports whether values of t encode to zero bytes.
+func hasEmptyEncoding(t reflect.Type) bool { return must(compile(t, config{})).root.min == 0 }
 
 func must[T any](v T, err error) T {
 	if err != nil {
@@ -228,7 +228,8 @@ func evolve(t *rapid.T, typ reflect.Type, key bool) reflect.Type {
 	}
 }
 
-// What one version of a type writes, another one reads as the model does. What the reader has no place for is noticed.
+// resolveProperty checks that Resolve decodes another version of a type like the model does, and that it reports values
+// that the reader cannot represent.
 func resolveProperty(t *rapid.T) {
 	w := drawProgram(t)
 	r := must(compile(evolve(t, w.typ, false), config{}))
@@ -253,25 +254,25 @@ func resolveProperty(t *rapid.T) {
 		t.Fatal(err)
 	}
 	want := reflect.New(r.typ)
-	errWant := fill(want.Elem(), named(v.Elem()))
-	got, err := p.decoded(raw)
+	errWant := fromModel(want.Elem(), toModel(v.Elem()))
+	got, err := p.decodeNew(raw)
 	switch {
 	case errWant != nil:
 		if !errors.Is(err, ErrLoss) || !errors.Is(c.Loss(), ErrLoss) || !errors.Is(c.Check(raw), ErrLoss) {
 			t.Fatalf("%v %+v is read as %v: %v, loss: %v, %v", w.typ, v.Elem(), r.typ, err, c.Loss(), c.Check(raw))
 		}
 		return
-	case err != nil || !alike(got.Elem(), want.Elem()):
+	case err != nil || !equivalent(got.Elem(), want.Elem()):
 		t.Fatalf("%v %+v is read as\n%v %+v, want\n%+v: %v", w.typ, v.Elem(), r.typ, got.Elem(), want.Elem(), err)
 	}
-	// What loses nothing comes back when it is read as the first type again.
+	// If Check reports no loss, converting back to the writer's type must restore the value.
 	back := reflect.New(w.typ)
-	if err := fill(back.Elem(), named(got.Elem())); c.Check(raw) == nil && (err != nil || !alike(back.Elem(), v.Elem())) {
-		t.Fatalf("nothing of %v %+v is lost as %v, and it comes back as %+v: %v", w.typ, v.Elem(), r.typ, back.Elem(), err)
+	if err := fromModel(back.Elem(), toModel(got.Elem())); c.Check(raw) == nil && (err != nil || !equivalent(back.Elem(), v.Elem())) {
+		t.Fatalf("Check reports no loss for %v %+v as %v, but it converts back to %+v: %v", w.typ, v.Elem(), r.typ, back.Elem(), err)
 	}
 	if cut := rapid.IntRange(0, max(0, len(raw)-1)).Draw(t, "cut"); cut < len(raw) {
-		if _, err := p.decoded(raw[:cut]); !errors.Is(err, ErrMalformed) {
-			t.Fatalf("a part of %x is accepted: %v", raw, err)
+		if _, err := p.decodeNew(raw[:cut]); !errors.Is(err, ErrMalformed) {
+			t.Fatalf("a prefix of %x is accepted: %v", raw, err)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// kind says how a value is encoded.
+// kind specifies how a value is encoded.
 type kind uint8
 
 const (
@@ -41,29 +41,43 @@ const (
 	kBinary
 	kProto
 
-	// Only in what a resolver makes:
-	kCast   // number of another kind
-	kSome   // pointer to what was written without one
-	kOrZero // what a pointer was written to, zero for nil
+	// The following kinds occur only in shapes that a resolver builds.
+	kCast   // number that was written as another kind
+	kSome   // pointer to a value that was written without a pointer
+	kOrZero // value that was written as a pointer; nil is read as zero
 	kSkip   // fields that the reader does not have
 )
 
-// shape is what the codec knows of a Go type. The shapes of a type are a graph, with cycles where the type has some.
+// shape describes how a type is encoded. The shapes of a type form a graph, which is cyclic if the type is recursive. A
+// shape is immutable once its program is compiled.
 type shape struct {
-	kind   kind
-	typ    reflect.Type
-	fields []field  // kStruct, kSkip
-	key    *shape   // kMap
-	elem   *shape   // kOption, kSlice, kArray, kMap, kBytes, kRaw, kSome, kOrZero; kCast: the number as it is written
-	len    int      // kArray, kRaw: number of elements
-	cases  []branch // kUnion
-	union  *union   // kUnion, of a Go type
-	name   string   // kBinary, kProto: of the format; kSkip: path of the struct
-	to     kind     // kCast: of the variable
+	kind kind
+	// typ is the Go type. It is nil for a shape that was parsed from a description.
+	typ reflect.Type
+	// fields holds the fields of a kStruct or kSkip.
+	fields []field
+	// key is the key of a kMap.
+	key *shape
+	// elem is the element of a kOption, kSlice, kArray, kMap, kBytes, kRaw, kSome or kOrZero. For a kCast it is the
+	// number as it was written.
+	elem *shape
+	// len is the number of elements of a kArray or kRaw.
+	len int
+	// cases holds the members of a kUnion, sorted by tag.
+	cases []branch
+	// union describes the interface of a kUnion that has a Go type.
+	union *union
+	// name is the type name of a kBinary or kProto. For a kSkip it is the path of the enclosing struct.
+	name string
+	// to is the kind of the destination variable of a kCast.
+	to kind
 
-	min     int       // the fewest bytes that an encoding takes; 0 if none ever takes any
-	steps   []step    // encodes and decodes a value of the type at its address
-	scratch sync.Pool // kMap: *mapScratch
+	// min is the minimum encoded size in bytes. It is zero only if every value has an empty encoding.
+	min int
+	// steps encodes and decodes a value, given its address.
+	steps []step
+	// scratch is a pool of *mapScratch for a kMap.
+	scratch sync.Pool
 }
 
 type field struct {
@@ -72,14 +86,15 @@ type field struct {
 	shape  *shape
 }
 
-// branch is a member of a union and the shape of its payload, which is nil if the reader does not have the member.
+// branch is a union member and the shape of its payload. payload is nil if the reader does not have the member.
 type branch struct {
 	*member
 	payload *shape
 }
 
-// shapes builds the graph. Keys of maps have shapes of their own, because floats are encoded differently in them.
-type shapes struct {
+// shapeBuilder builds the shape graph of a Go type. Map keys get separate shapes, because floats are encoded
+// differently in keys.
+type shapeBuilder struct {
 	cfg  config
 	done map[shapeKey]*shape
 }
@@ -95,8 +110,8 @@ var scalars = map[reflect.Kind]kind{
 	reflect.Int8: kI8, reflect.Int16: kI16, reflect.Int32: kI32, reflect.Int64: kI64, reflect.Int: kInt,
 }
 
-// of returns the shape of a type. The path leads to it from the root, for errors.
-func (b *shapes) of(t reflect.Type, key bool, path string) (*shape, error) {
+// build returns the shape of t. path is the location of t, for error messages.
+func (b *shapeBuilder) build(t reflect.Type, key bool, path string) (*shape, error) {
 	if s, ok := b.done[shapeKey{t, key}]; ok {
 		return s, nil
 	}
@@ -108,27 +123,27 @@ func (b *shapes) of(t reflect.Type, key bool, path string) (*shape, error) {
 	return s, nil
 }
 
-func (b *shapes) fill(s *shape, key bool, path string) error {
+func (b *shapeBuilder) fill(s *shape, key bool, path string) error {
 	t := s.typ
 	switch name, ok, err := messageName(reflect.PointerTo(t)); {
 	case err != nil:
-		return refuse(path, "%w", err)
+		return pathError(path, "%w", err)
 	case ok:
 		s.kind, s.name = kProto, name
 		return nil
 	}
-	switch own, err := ownBinary(t); {
+	switch hasMethods, err := hasBinaryMethods(t); {
 	case err != nil:
-		return refuse(path, "%w", err)
+		return pathError(path, "%w", err)
 	case key && t == urlType:
-		return notKey(path, t)
-	case own:
+		return invalidKeyError(path, t)
+	case hasMethods:
 		s.kind, s.name = kBinary, t.String()
 		return nil
 	}
 	if k, ok := standardKind(t); ok {
 		if key {
-			return notKey(path, t)
+			return invalidKeyError(path, t)
 		}
 		s.kind = k
 		return nil
@@ -155,45 +170,45 @@ func (b *shapes) fill(s *shape, key bool, path string) error {
 		return b.fillMap(s, path)
 	case reflect.Pointer:
 		if key {
-			return notKey(path, t)
+			return invalidKeyError(path, t)
 		}
 		s.kind = kOption
 		return b.fillElem(s, key, path)
 	case reflect.Interface:
 		return b.fillUnion(s, key, path)
 	default:
-		return refuse(path, "%v has no encoding", t)
+		return pathError(path, "%v has no encoding", t)
 	}
 }
 
-func (b *shapes) fillElem(s *shape, key bool, path string) (err error) {
-	s.elem, err = b.of(s.typ.Elem(), key, path)
+func (b *shapeBuilder) fillElem(s *shape, key bool, path string) (err error) {
+	s.elem, err = b.build(s.typ.Elem(), key, path)
 	return err
 }
 
-func (b *shapes) fillStruct(s *shape, key bool, path string) error {
+func (b *shapeBuilder) fillStruct(s *shape, key bool, path string) error {
 	names := map[string]string{}
 	for f := range s.typ.Fields() {
 		name, skip, err := fieldName(f)
-		at := join(path, f.Name)
+		at := joinPath(path, f.Name)
 		switch {
 		case err != nil:
-			return refuse(at, "%w", err)
+			return pathError(at, "%w", err)
 		case !skip && !f.IsExported():
-			return refuse(at, "is not exported; export it, leave it out with the tag `mosaik:\"-\"`, "+
+			return pathError(at, "is not exported; export it, exclude it with the tag `mosaik:\"-\"`, "+
 				"or give %v the methods AppendBinary and UnmarshalBinary", s.typ)
 		}
 		if skip {
 			if key && f.Name != "_" {
-				return refuse(at, "a field that is left out makes different map keys equal")
+				return pathError(at, "an excluded field makes different map keys equal")
 			}
 			continue
 		}
 		if other, ok := names[name]; ok {
-			return refuse(at, "has the same name as field %s", other)
+			return pathError(at, "has the same name as field %s", other)
 		}
 		names[name] = f.Name
-		inner, err := b.of(f.Type, key, at)
+		inner, err := b.build(f.Type, key, at)
 		if err != nil {
 			return err
 		}
@@ -202,7 +217,7 @@ func (b *shapes) fillStruct(s *shape, key bool, path string) error {
 	return nil
 }
 
-// fieldName reads a field's tag.
+// fieldName returns the name of a field in the description, and whether the field is excluded.
 func fieldName(f reflect.StructField) (name string, skip bool, err error) {
 	tag, tagged := f.Tag.Lookup("mosaik")
 	switch {
@@ -211,7 +226,7 @@ func fieldName(f reflect.StructField) (name string, skip bool, err error) {
 	case !tagged:
 		return f.Name, false, nil
 	case tag == "" || strings.ContainsFunc(tag, func(r rune) bool { return !isNameRune(r) }):
-		return "", false, fmt.Errorf("tag `mosaik:%q`: a name has letters, digits, _ and - only", tag)
+		return "", false, fmt.Errorf("tag `mosaik:%q`: a name may contain only letters, digits, _ and -", tag)
 	default:
 		return tag, false, nil
 	}
@@ -221,7 +236,7 @@ func isNameRune(r rune) bool {
 	return r == '_' || r == '-' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
 }
 
-func (b *shapes) fillArray(s *shape, key bool, path string) error {
+func (b *shapeBuilder) fillArray(s *shape, key bool, path string) error {
 	s.kind, s.len = kArray, s.typ.Len()
 	if err := b.fillElem(s, key, path+"[]"); err != nil {
 		return err
@@ -232,7 +247,7 @@ func (b *shapes) fillArray(s *shape, key bool, path string) error {
 	return nil
 }
 
-func (b *shapes) fillSlice(s *shape, path string) error {
+func (b *shapeBuilder) fillSlice(s *shape, path string) error {
 	s.kind = kSlice
 	if err := b.fillElem(s, false, path+"[]"); err != nil {
 		return err
@@ -245,26 +260,26 @@ func (b *shapes) fillSlice(s *shape, path string) error {
 
 func isByte(s *shape) bool { return s.kind == kU8 || s.kind == kI8 }
 
-func (b *shapes) fillMap(s *shape, path string) (err error) {
+func (b *shapeBuilder) fillMap(s *shape, path string) (err error) {
 	s.kind = kMap
-	if s.key, err = b.of(s.typ.Key(), true, path+"[key]"); err != nil {
+	if s.key, err = b.build(s.typ.Key(), true, path+"[key]"); err != nil {
 		return err
 	}
 	return b.fillElem(s, false, path+"[]")
 }
 
-func (b *shapes) fillUnion(s *shape, key bool, path string) error {
+func (b *shapeBuilder) fillUnion(s *shape, key bool, path string) error {
 	if key {
-		return refuse(path, "interface %v is no map key", s.typ)
+		return pathError(path, "interface %v is not a valid map key", s.typ)
 	}
 	u, ok := b.cfg.unions[s.typ]
 	if !ok {
-		return refuse(path, "interface %v has no encoding; list its members with WithUnion", s.typ)
+		return pathError(path, "interface %v has no encoding; list its members with WithUnion", s.typ)
 	}
 	s.kind, s.union = kUnion, u
 	for i := range u.members {
 		m := &u.members[i]
-		payload, err := b.of(m.payload, false, fmt.Sprintf("%s.(%v)", path, m.typ))
+		payload, err := b.build(m.payload, false, fmt.Sprintf("%s.(%v)", path, m.typ))
 		if err != nil {
 			return err
 		}
@@ -273,20 +288,21 @@ func (b *shapes) fillUnion(s *shape, key bool, path string) error {
 	return nil
 }
 
-func join(path, name string) string {
+func joinPath(path, name string) string {
 	if path == "" {
 		return name
 	}
 	return path + "." + name
 }
 
-// notKey refuses a type with pointers, such as the location of a time: == compares addresses.
-func notKey(path string, t reflect.Type) error {
-	return refuse(path, "%v is no map key: what is the same value can differ for ==", t)
+// invalidKeyError returns the error for a key type that contains a pointer, such as the location of a time.Time. The ==
+// operator compares the addresses in such keys.
+func invalidKeyError(path string, t reflect.Type) error {
+	return pathError(path, "%v is not a valid map key: equal values can differ under ==", t)
 }
 
-// refuse says what is wrong with which part of a type.
-func refuse(path, format string, args ...any) error {
+// pathError returns an error that is prefixed with the path of the offending field.
+func pathError(path, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	if path == "" {
 		return err

@@ -6,7 +6,7 @@ import (
 	"math/big"
 )
 
-// skipFields reads fields that the reader does not have.
+// skipFields skips fields that the reader does not have.
 func (r *reader) skipFields(s *shape, depth int) error {
 	for _, f := range s.fields {
 		if _, err := r.skip(f.shape, depth); err != nil {
@@ -16,24 +16,24 @@ func (r *reader) skipFields(s *shape, depth int) error {
 	return nil
 }
 
-// skip reads a value without keeping it, and reports whether it is the zero value of its type. In shapes that a
-// resolver has made, it returns an ErrLoss where the reader has no place for something.
+// skip validates and discards a value, and reports whether it is the zero value of its type. If s was built by a
+// resolver, skip returns an ErrLoss for a value that the reader's type cannot represent.
 func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 	if s.min == 0 {
-		return true, nil // however many parts it has
+		return true, nil // The encoding is empty, regardless of the number of children.
 	}
 	switch s.kind {
 	case kBool:
-		b, err := r.flag(errBool)
+		b, err := r.readFlag(errBool)
 		return !b, err
 	case kU8, kU16, kU32, kU64, kUint, kI8, kI16, kI32, kI64, kInt:
-		n, err := r.number(s.kind)
+		n, err := r.readNumber(s.kind)
 		return n.bits == 0, err
 	case kCast:
 		if s.elem.kind == kF32 {
 			return r.skip(s.elem, depth)
 		}
-		n, err := r.fitting(s)
+		n, err := r.readCastInteger(s)
 		return n.bits == 0, err
 	case kF32, kF32Key, kF64, kF64Key, kRaw:
 		return r.skipFixed(s.min)
@@ -41,18 +41,18 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 		raw, err := r.readBlob(s)
 		return len(raw) == 0, err
 	case kTime:
-		t, err := r.time()
+		t, err := r.readTime()
 		return t.IsZero(), err
 	case kBigInt:
 		var x big.Int
-		err := r.bigInt(&x)
+		err := r.readBigInt(&x)
 		return x.Sign() == 0, err
 	case kBigRat:
 		var x big.Rat
-		err := r.bigRat(&x)
+		err := r.readBigRat(&x)
 		return x.Sign() == 0, err
 	case kArray:
-		return r.skipAll(s.len, s.elem, depth)
+		return r.skipElems(s.len, s.elem, depth)
 	case kStruct:
 		zero = true
 		for _, f := range s.fields {
@@ -67,7 +67,7 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 		for _, f := range s.fields {
 			zero, err := r.skip(f.shape, depth)
 			if err == nil && !zero {
-				err = fmt.Errorf("%w: %s is not zero, and the reader has no such field", ErrLoss, subject(join(s.name, f.name)))
+				err = fmt.Errorf("%w: %s is not zero, and the reader has no such field", ErrLoss, subject(joinPath(s.name, f.name)))
 			}
 			if err != nil {
 				return false, err
@@ -84,9 +84,9 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 		_, err := r.skip(s.elem, depth)
 		return false, err
 	case kOption, kOrZero:
-		present, err := r.flag(errOption)
+		present, err := r.readFlag(errOption)
 		if err == nil && !present && s.kind == kOrZero {
-			err = errNil
+			err = errNilPointer
 		}
 		if err != nil || !present {
 			return true, err
@@ -94,16 +94,16 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 		_, err = r.skip(s.elem, depth)
 		return false, err
 	case kSlice:
-		n, err := r.count(s.elem.min)
+		n, err := r.readCount(s.elem.min)
 		if err != nil || s.elem.min == 0 {
 			return n == 0, err
 		}
-		_, err = r.skipAll(n, s.elem, depth)
+		_, err = r.skipElems(n, s.elem, depth)
 		return n == 0, err
 	case kMap:
 		return r.skipMap(s, depth)
 	case kUnion:
-		c, err := r.member(s)
+		c, err := r.readMember(s)
 		if err == nil {
 			_, err = r.skip(c.payload, depth)
 		}
@@ -114,8 +114,8 @@ func (r *reader) skip(s *shape, depth int) (zero bool, err error) {
 }
 
 func (r *reader) skipFixed(n int) (zero bool, err error) {
-	if r.left() < n {
-		return false, errShort
+	if r.remaining() < n {
+		return false, errTruncated
 	}
 	zero = true
 	for _, b := range r.buf[r.pos : r.pos+n] {
@@ -125,7 +125,7 @@ func (r *reader) skipFixed(n int) (zero bool, err error) {
 	return zero, nil
 }
 
-func (r *reader) skipAll(n int, elem *shape, depth int) (zero bool, err error) {
+func (r *reader) skipElems(n int, elem *shape, depth int) (zero bool, err error) {
 	zero = true
 	for range n {
 		z, err := r.skip(elem, depth)
@@ -138,7 +138,7 @@ func (r *reader) skipAll(n int, elem *shape, depth int) (zero bool, err error) {
 }
 
 func (r *reader) skipMap(s *shape, depth int) (zero bool, err error) {
-	n, err := r.mapLen(s)
+	n, err := r.readMapLen(s)
 	var last []byte
 	for i := 0; i < n && err == nil; i++ {
 		start := r.pos
@@ -147,7 +147,7 @@ func (r *reader) skipMap(s *shape, depth int) (zero bool, err error) {
 		}
 		key := r.buf[start:r.pos]
 		if i > 0 && !r.anyOrder && bytes.Compare(last, key) >= 0 {
-			return false, errOrder
+			return false, errKeyOrder
 		}
 		last = key
 		_, err = r.skip(s.elem, depth)

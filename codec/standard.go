@@ -12,15 +12,16 @@ import (
 	"time"
 )
 
-// Types of the standard library whose values are in unexported fields, or whose own methods change some values.
+// This file handles standard library types that keep their value in unexported fields, or whose binary methods alter
+// some values.
 
 var (
 	timeType = reflect.TypeFor[time.Time]()
 	urlType  = reflect.TypeFor[url.URL]()
 )
 
-// standard lists the types that have a kind of their own.
-var standard = []struct {
+// standardTypes lists the standard library types that have a dedicated kind.
+var standardTypes = []struct {
 	typ  reflect.Type
 	kind kind
 }{
@@ -29,10 +30,10 @@ var standard = []struct {
 	{reflect.TypeFor[big.Rat](), kBigRat},
 }
 
-// standardKind returns the kind of a standard type, or of one that is defined as such: type Amount big.Int. Those have
-// the same layout and none of the methods.
+// standardKind returns the kind of a type in standardTypes, or of a type that is defined from one, such as type Amount
+// big.Int. A defined type has the same layout, but none of the methods.
 func standardKind(t reflect.Type) (kind, bool) {
-	for _, s := range standard {
+	for _, s := range standardTypes {
 		if t.Kind() == reflect.Struct && t.ConvertibleTo(s.typ) {
 			return s.kind, true
 		}
@@ -40,23 +41,23 @@ func standardKind(t reflect.Type) (kind, bool) {
 	return 0, false
 }
 
-// maxRatBits limits both parts of a fraction. To check that it is reduced takes time in proportion to the square of its
-// length.
+// maxRatBits limits the numerator and the denominator of a big.Rat. Checking that a fraction is reduced takes quadratic
+// time.
 const maxRatBits = 1 << 14
 
 var (
-	errSign     = errors.New("sign of a big.Int is not -1, 0 or 1, or not that of its digits")
-	errDigits   = errors.New("big.Int has a leading zero digit")
-	errRatBits  = fmt.Errorf("big.Rat has a part of more than %d bits", maxRatBits)
-	errReduced  = errors.New("big.Rat is not reduced")
-	errOtherURL = errors.New("url.URL has fields that its text does not have or that do not belong together")
-	errExact    = errors.New("not the encoding of its value")
+	errSign         = errors.New("sign of a big.Int is not -1, 0 or 1, or does not match its digits")
+	errDigits       = errors.New("big.Int has a leading zero digit")
+	errRatBits      = fmt.Errorf("big.Rat has a numerator or denominator of more than %d bits", maxRatBits)
+	errNotReduced   = errors.New("big.Rat is not reduced")
+	errURLRoundTrip = errors.New("url.URL does not survive a round trip through String and Parse")
+	errNotCanonical = errors.New("encoding is not canonical")
 )
 
-// wordDigits is how many digits of 32 bits a word has.
+// wordDigits is the number of 32-bit digits in a big.Word.
 const wordDigits = bits.UintSize / 32
 
-// appendBigInt encodes the sign and the digits to base 2³², lowest first, as num_bigint::BigInt in Rust.
+// appendBigInt encodes the sign and the base 2³² digits, least significant first, like num_bigint::BigInt in Rust.
 func appendBigInt(dst []byte, x *big.Int) []byte {
 	words, digits := x.Bits(), (x.BitLen()+31)/32
 	dst = appendUvarint(append(dst, byte(x.Sign())), uint64(digits))
@@ -66,13 +67,13 @@ func appendBigInt(dst []byte, x *big.Int) []byte {
 	return dst
 }
 
-func (r *reader) bigInt(x *big.Int) error {
+func (r *reader) readBigInt(x *big.Int) error {
 	if r.pos >= len(r.buf) {
-		return errShort
+		return errTruncated
 	}
 	sign := int8(r.buf[r.pos])
 	r.pos++
-	digits, err := r.count(1)
+	digits, err := r.readCount(1)
 	if err != nil {
 		return err
 	}
@@ -99,7 +100,7 @@ func (r *reader) bigInt(x *big.Int) error {
 	return nil
 }
 
-// appendBigRat encodes the numerator and the denominator, as num_rational::BigRational in Rust.
+// appendBigRat encodes the numerator and the denominator, like num_rational::BigRational in Rust.
 func appendBigRat(dst []byte, x *big.Rat) ([]byte, error) {
 	if max(x.Num().BitLen(), x.Denom().BitLen()) > maxRatBits {
 		return dst, errRatBits
@@ -107,25 +108,25 @@ func appendBigRat(dst []byte, x *big.Rat) ([]byte, error) {
 	return appendBigInt(appendBigInt(dst, x.Num()), x.Denom()), nil
 }
 
-func (r *reader) bigRat(x *big.Rat) error {
+func (r *reader) readBigRat(x *big.Rat) error {
 	var a, b big.Int
-	if err := r.bigInt(&a); err != nil {
+	if err := r.readBigInt(&a); err != nil {
 		return err
 	}
-	if err := r.bigInt(&b); err != nil {
+	if err := r.readBigInt(&b); err != nil {
 		return err
 	}
 	if max(a.BitLen(), b.BitLen()) > maxRatBits {
 		return errRatBits
 	}
 	if b.Sign() <= 0 || x.SetFrac(&a, &b).Denom().Cmp(&b) != 0 {
-		return errReduced
+		return errNotReduced
 	}
 	return nil
 }
 
-// checkURL returns an error if url.Parse would make another URL of the text: one without scheme or host whose path
-// begins like a scheme or a host, for instance.
+// checkURL returns an error if parsing the string form of u would yield a different URL. An example is a URL without a
+// scheme or host whose path looks like a scheme or host.
 func checkURL(u *url.URL) error {
 	text := u.String()
 	v, err := url.Parse(text)
@@ -134,22 +135,22 @@ func checkURL(u *url.URL) error {
 	}
 	if v.String() != text || v.Scheme != u.Scheme || v.Opaque != u.Opaque || v.Host != u.Host || v.Path != u.Path ||
 		v.RawQuery != u.RawQuery || v.Fragment != u.Fragment || (v.User == nil) != (u.User == nil) || v.User != nil && *v.User != *u.User {
-		return errOtherURL
+		return errURLRoundTrip
 	}
 	return nil
 }
 
-// checkExact returns an error if src is another encoding of the value v than the one that v's methods make, for the
-// standard types that accept others.
-func checkExact(v any, src []byte) error {
+// checkCanonical returns an error if src is not the canonical encoding of v. It covers the standard library types whose
+// UnmarshalBinary method accepts several encodings of a value.
+func checkCanonical(v any, src []byte) error {
 	switch v := v.(type) {
 	case *url.URL:
 		if v.String() != string(src) {
-			return errExact
+			return errNotCanonical
 		}
 	case *netip.Prefix:
 		if v.Addr().BitLen()/8+1 != len(src) || byte(v.Bits()) != src[len(src)-1] {
-			return errExact // it has a zone, or more bits than the address
+			return errNotCanonical // The prefix has a zone, or more bits than its address.
 		}
 	}
 	return nil

@@ -17,12 +17,12 @@ func bigInt(t *testing.T, text string) *big.Int {
 	t.Helper()
 	n, ok := new(big.Int).SetString(text, 10)
 	if !ok {
-		t.Fatalf("%q is no number", text)
+		t.Fatalf("%q is not a number", text)
 	}
 	return n
 }
 
-// Written by Rust, with num-bigint 0.4 and num-rational 0.4.
+// The expected bytes were written by Rust programs with num-bigint 0.4 and num-rational 0.4.
 func TestGoldenBigNumbers(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
@@ -48,7 +48,7 @@ func TestGoldenBigNumbers(t *testing.T) {
 	golden(t, "BigRational", "0101010103000001", *new(big.Rat).SetFrac(big.NewInt(1), bigInt(t, "18446744073709551616")))
 	golden(t, "BigRational", "0000010101", *new(big.Rat).SetInt64(0))
 	golden(t, "BigRational", "010101010101", *big.NewRat(1, 1))
-	// The zero value has no denominator, and is 0.
+	// The zero big.Rat has no denominator and represents 0.
 	if raw, err := codec.Must(codec.For[big.Rat]()).Append(nil, new(big.Rat)); err != nil || string(raw) != "\x00\x00\x01\x01\x01" {
 		t.Errorf("zero value: %x, %v", raw, err)
 	}
@@ -68,56 +68,56 @@ func TestGoldenAddresses(t *testing.T) {
 	golden(t, "url::Url", "0114"+hex.EncodeToString([]byte("http://user:p%40@12/")), []url.URL{{Scheme: "http", User: url.UserPassword("user", "p@"), Host: "12", Path: "/"}})
 }
 
-// A standard type has one encoding for each value too.
+// Standard library types also have exactly one encoding for each value.
 func TestMalformedStandardTypes(t *testing.T) {
 	t.Parallel()
-	const exact, sign = "not the encoding of its value", "sign of a big.Int"
-	malformed[big.Int](t, "", "ends early")
-	malformed[big.Int](t, "01", "ends early")
-	malformed[big.Int](t, "0100", sign)
-	malformed[big.Int](t, "ff00", sign)
-	malformed[big.Int](t, "000101", sign)
-	malformed[big.Int](t, "020101", sign)
-	malformed[big.Int](t, "010100", "leading zero digit")
-	malformed[big.Int](t, "01020100", "leading zero digit")
-	malformed[big.Int](t, "0101ffffffff10", "too large")
-	malformed[big.Int](t, "0102800001", "longer than needed")
+	const exact, sign = "not canonical", "sign of a big.Int"
+	checkMalformed[big.Int](t, "", "unexpected end of input")
+	checkMalformed[big.Int](t, "01", "unexpected end of input")
+	checkMalformed[big.Int](t, "0100", sign)
+	checkMalformed[big.Int](t, "ff00", sign)
+	checkMalformed[big.Int](t, "000101", sign)
+	checkMalformed[big.Int](t, "020101", sign)
+	checkMalformed[big.Int](t, "010100", "leading zero digit")
+	checkMalformed[big.Int](t, "01020100", "leading zero digit")
+	checkMalformed[big.Int](t, "0101ffffffff10", "too large")
+	checkMalformed[big.Int](t, "0102800001", "longer than needed")
 
-	malformed[big.Rat](t, "0101020000", "not reduced")   // 2/0
-	malformed[big.Rat](t, "010102ff0103", "not reduced") // 2/-3
-	malformed[big.Rat](t, "010102010104", "not reduced")
-	malformed[big.Rat](t, "0000010102", "not reduced")
+	checkMalformed[big.Rat](t, "0101020000", "not reduced")   // 2/0
+	checkMalformed[big.Rat](t, "010102ff0103", "not reduced") // 2/-3
+	checkMalformed[big.Rat](t, "010102010104", "not reduced")
+	checkMalformed[big.Rat](t, "0000010102", "not reduced")
 
-	malformed[[]netip.Addr](t, "010101", "unexpected slice size")
-	malformed[[]netip.Prefix](t, "0105c000020021", exact)                       // 33 bits
-	malformed[[]netip.Prefix](t, "0112"+strings.Repeat("00", 16)+"6180", exact) // a zone
-	malformed[netip.Prefix](t, "01", exact)                                     // bits of no address
-	malformed[[]url.URL](t, "010568545450"+"3a", exact)                         // a scheme in capitals
-	malformed[url.URL](t, "2f20", exact)                                        // a space
-	malformed[url.URL](t, "3a", "missing protocol scheme")
+	checkMalformed[[]netip.Addr](t, "010101", "unexpected slice size")
+	checkMalformed[[]netip.Prefix](t, "0105c000020021", exact)                       // 33 bits
+	checkMalformed[[]netip.Prefix](t, "0112"+strings.Repeat("00", 16)+"6180", exact) // a zone
+	checkMalformed[netip.Prefix](t, "01", exact)                                     // bits without an address
+	checkMalformed[[]url.URL](t, "010568545450"+"3a", exact)                         // an upper-case scheme
+	checkMalformed[url.URL](t, "2f20", exact)                                        // a space
+	checkMalformed[url.URL](t, "3a", "missing protocol scheme")
 
-	const other = "fields that its text does not have"
-	noEncoding(t, url.URL{Scheme: "x", Path: "a"}, other)
-	noEncoding(t, []url.URL{{Host: "h", Path: "a"}}, other)
-	noEncoding(t, url.URL{Scheme: "HTTP", Host: "h"}, other)
-	noEncoding(t, &url.URL{Host: "a b"}, "invalid URL escape")
+	const other = "does not survive a round trip"
+	checkUnencodable(t, url.URL{Scheme: "x", Path: "a"}, other)
+	checkUnencodable(t, []url.URL{{Host: "h", Path: "a"}}, other)
+	checkUnencodable(t, url.URL{Scheme: "HTTP", Host: "h"}, other)
+	checkUnencodable(t, &url.URL{Host: "a b"}, "invalid URL escape")
 }
 
-// The work for a fraction is limited, and the memory for a number is in proportion to its digits.
+// The size of a big.Rat is limited, and the memory for a big.Int is proportional to its encoded digits.
 func TestHostileNumbers(t *testing.T) {
-	hostile(t, "2^30 digits", append([]byte{1}, claim(1<<30, 1, 2, 3)...), codec.Must(codec.For[big.Int]()))
-	hostile(t, "2^64-1 digits", append([]byte{1}, claim(math.MaxUint64)...), codec.Must(codec.For[[]big.Int]()))
+	checkHostileInput(t, "2^30 digits", append([]byte{1}, withLength(1<<30, 1, 2, 3)...), codec.Must(codec.For[big.Int]()))
+	checkHostileInput(t, "2^64-1 digits", append([]byte{1}, withLength(math.MaxUint64)...), codec.Must(codec.For[[]big.Int]()))
 
 	long := big.NewRat(1, 1)
 	long.SetFrac(big.NewInt(1), new(big.Int).Lsh(big.NewInt(1), 1<<14-1))
 	roundTrip(t, *long)
 	tooLong := new(big.Rat).SetFrac(big.NewInt(1), new(big.Int).Lsh(big.NewInt(1), 1<<14))
-	noEncoding(t, tooLong, "more than 16384 bits")
+	checkUnencodable(t, tooLong, "more than 16384 bits")
 	raw, err := codec.Must(codec.For[[2]big.Int]()).Append(nil, &[2]big.Int{*tooLong.Num(), *tooLong.Denom()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := codec.Must(codec.For[big.Rat]()).Decode(raw, new(big.Rat)); !errors.Is(err, codec.ErrMalformed) {
-		t.Errorf("a long fraction is accepted: %v", err)
+		t.Errorf("an oversized fraction is accepted: %v", err)
 	}
 }

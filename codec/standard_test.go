@@ -21,7 +21,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Types as they stand in the messages of real programs.
+// These types resemble the messages of real programs.
 type (
 	wei       struct{ *big.Int }
 	taggedWei struct {
@@ -56,15 +56,15 @@ type (
 	}
 	Base struct{ Number, Time uint64 }
 
-	jsonLeavesOut struct {
+	jsonExcludes struct {
 		A int
 		B int `json:"-"`
 	}
-	jsonLeavesOutUnexported struct {
+	jsonExcludesUnexported struct {
 		A int
-		b func() `json:"-"` //lint:ignore U1000 it is there to be refused
+		b func() `json:"-"` //lint:ignore U1000 the test expects this field to be rejected
 	}
-	jsonLeavesOutBase struct {
+	jsonExcludesBase struct {
 		Base `json:"-"`
 		A    int
 	}
@@ -72,14 +72,14 @@ type (
 		A int
 		B int `json:"-" cbor:"B"`
 	}
-	mosaikLeavesOut struct {
+	mosaikExcludes struct {
 		A int
 		B int `mosaik:"-"`
 	}
-	bothLeaveOut struct {
+	bothExclude struct {
 		A      int
 		B      int    `mosaik:"-" cbor:"-"`
-		hidden func() `mosaik:"-"` //lint:ignore U1000 it is there to be left out
+		hidden func() `mosaik:"-"` //lint:ignore U1000 the test expects this field to be excluded
 	}
 	mosaikRenames struct {
 		Total int `mosaik:"amount"`
@@ -128,113 +128,113 @@ type (
 	pointerKey struct{ A *int }
 )
 
-// Either a type is refused where the codec is made, or each of its values comes back as it was.
-func TestEveryValueComesBack(t *testing.T) {
+// Either the constructor of a codec rejects a type, or every value of the type survives a round trip.
+func TestAcceptedTypesRoundTrip(t *testing.T) {
 	t.Parallel()
-	const hidden, promoted = "is not exported", "is that of the embedded field"
+	const hidden, promoted = "is not exported", "is promoted from the embedded field"
 
-	comesBack[wei](t, "", `give it the tag `+"`"+`cbor:"Int"`)
-	comesBack[taggedWei](t, "", "")
-	comesBack[struct{ V wei }](t, "", "V.Int: ")
-	comesBack[big.Int](t, "", "")
-	comesBack[*big.Int](t, "", "")
-	comesBack[map[string][]*big.Int](t, "", "")
-	comesBack[amount](t, "", hidden)
-	comesBack[big.Rat](t, "", hidden)
-	comesBack[[]*big.Rat](t, "", hidden)
-	comesBack[big.Float](t, hidden, hidden)
-	comesBack[transfer](t, "", "")
-	comesBack[block](t, "", "")
+	checkBothCodecs[wei](t, "", `give it the tag `+"`"+`cbor:"Int"`)
+	checkBothCodecs[taggedWei](t, "", "")
+	checkBothCodecs[struct{ V wei }](t, "", "V.Int: ")
+	checkBothCodecs[big.Int](t, "", "")
+	checkBothCodecs[*big.Int](t, "", "")
+	checkBothCodecs[map[string][]*big.Int](t, "", "")
+	checkBothCodecs[amount](t, "", hidden)
+	checkBothCodecs[big.Rat](t, "", hidden)
+	checkBothCodecs[[]*big.Rat](t, "", hidden)
+	checkBothCodecs[big.Float](t, hidden, hidden)
+	checkBothCodecs[transfer](t, "", "")
+	checkBothCodecs[block](t, "", "")
 
-	comesBack[time.Duration](t, "", "")
-	comesBack[time.Month](t, "", "")
-	comesBack[time.Time](t, "", "")
-	comesBack[[]*time.Time](t, "", "")
-	comesBack[stamp](t, "", hidden)
-	comesBack[timestamp](t, "", promoted)
-	comesBack[event](t, "", promoted)
-	comesBack[time.Location](t, hidden, hidden)
+	checkBothCodecs[time.Duration](t, "", "")
+	checkBothCodecs[time.Month](t, "", "")
+	checkBothCodecs[time.Time](t, "", "")
+	checkBothCodecs[[]*time.Time](t, "", "")
+	checkBothCodecs[stamp](t, "", hidden)
+	checkBothCodecs[timestamp](t, "", promoted)
+	checkBothCodecs[event](t, "", promoted)
+	checkBothCodecs[time.Location](t, hidden, hidden)
 
-	comesBack[netip.Addr](t, "", "")
-	comesBack[[]netip.Addr](t, "", "")
-	comesBack[netip.AddrPort](t, "", "")
-	comesBack[[]netip.Prefix](t, "", "")
-	comesBack[map[netip.Prefix]netip.Addr](t, "", "")
-	comesBack[endpoint](t, "", `cbor:"Addr"`)
-	comesBack[net.IP](t, "", "")
-	comesBack[net.IPNet](t, "", "")
-	comesBack[net.TCPAddr](t, "", "")
-	comesBack[net.Addr](t, "has no encoding", "cannot be decoded")
-	comesBack[url.URL](t, "", "")
-	comesBack[[]url.URL](t, "", "")
-	comesBack[*url.URL](t, "", "")
-	comesBack[url.Values](t, "", "")
+	checkBothCodecs[netip.Addr](t, "", "")
+	checkBothCodecs[[]netip.Addr](t, "", "")
+	checkBothCodecs[netip.AddrPort](t, "", "")
+	checkBothCodecs[[]netip.Prefix](t, "", "")
+	checkBothCodecs[map[netip.Prefix]netip.Addr](t, "", "")
+	checkBothCodecs[endpoint](t, "", `cbor:"Addr"`)
+	checkBothCodecs[net.IP](t, "", "")
+	checkBothCodecs[net.IPNet](t, "", "")
+	checkBothCodecs[net.TCPAddr](t, "", "")
+	checkBothCodecs[net.Addr](t, "has no encoding", "cannot be decoded")
+	checkBothCodecs[url.URL](t, "", "")
+	checkBothCodecs[[]url.URL](t, "", "")
+	checkBothCodecs[*url.URL](t, "", "")
+	checkBothCodecs[url.Values](t, "", "")
 
-	comesBack[uuid](t, "", "")
-	comesBack[map[uuid][20]byte](t, "", "")
-	comesBack[json.RawMessage](t, "", "")
-	comesBack[json.Number](t, "", "")
-	comesBack[sql.NullString](t, "", "")
-	comesBack[sql.NullTime](t, "", "")
-	comesBack[sql.Null[*big.Int]](t, "", "")
-	comesBack[generic[[]wei]](t, "", "Value[].Int: ")
+	checkBothCodecs[uuid](t, "", "")
+	checkBothCodecs[map[uuid][20]byte](t, "", "")
+	checkBothCodecs[json.RawMessage](t, "", "")
+	checkBothCodecs[json.Number](t, "", "")
+	checkBothCodecs[sql.NullString](t, "", "")
+	checkBothCodecs[sql.NullTime](t, "", "")
+	checkBothCodecs[sql.Null[*big.Int]](t, "", "")
+	checkBothCodecs[generic[[]wei]](t, "", "Value[].Int: ")
 
-	comesBack[atomic.Int64](t, hidden, hidden)
-	comesBack[struct{ N atomic.Pointer[int] }](t, hidden, hidden)
-	comesBack[sync.Mutex](t, hidden, hidden)
-	comesBack[regexp.Regexp](t, hidden, hidden)
-	comesBack[bytes.Buffer](t, hidden, hidden)
-	comesBack[error](t, "has no encoding", "cannot be decoded")
-	comesBack[any](t, "has no encoding", "comes back as another type")
-	comesBack[map[string]any](t, "has no encoding", "comes back as another type")
-	comesBack[cbor.Tag](t, "has no encoding", "comes back as another type")
+	checkBothCodecs[atomic.Int64](t, hidden, hidden)
+	checkBothCodecs[struct{ N atomic.Pointer[int] }](t, hidden, hidden)
+	checkBothCodecs[sync.Mutex](t, hidden, hidden)
+	checkBothCodecs[regexp.Regexp](t, hidden, hidden)
+	checkBothCodecs[bytes.Buffer](t, hidden, hidden)
+	checkBothCodecs[error](t, "has no encoding", "cannot be decoded")
+	checkBothCodecs[any](t, "has no encoding", "decodes as a different type")
+	checkBothCodecs[map[string]any](t, "has no encoding", "decodes as a different type")
+	checkBothCodecs[cbor.Tag](t, "has no encoding", "decodes as a different type")
 
-	comesBack[jsonLeavesOut](t, "", "json:\"-\"")
-	comesBack[jsonLeavesOutUnexported](t, hidden, hidden)
-	comesBack[jsonLeavesOutBase](t, "", "json:\"-\"")
-	comesBack[keptForCBOR](t, "", "")
-	comesBack[mosaikLeavesOut](t, "", "add the tag `cbor:\"-\"`")
-	comesBack[bothLeaveOut](t, "", "")
-	comesBack[mosaikRenames](t, "", "cbor:\"amount\"")
-	comesBack[bothRename](t, "", "")
-	comesBack[omits](t, "", "")
-	comesBack[asArray](t, "", "")
-	comesBack[embedsPointer](t, "", `cbor:"Base"`)
-	comesBack[numbered](t, "", "")
-	comesBack[numberedTwice](t, "", "same name")
-	comesBack[misnumbered](t, "", "is no number")
+	checkBothCodecs[jsonExcludes](t, "", "json:\"-\"")
+	checkBothCodecs[jsonExcludesUnexported](t, hidden, hidden)
+	checkBothCodecs[jsonExcludesBase](t, "", "json:\"-\"")
+	checkBothCodecs[keptForCBOR](t, "", "")
+	checkBothCodecs[mosaikExcludes](t, "", "add the tag `cbor:\"-\"`")
+	checkBothCodecs[bothExclude](t, "", "")
+	checkBothCodecs[mosaikRenames](t, "", "cbor:\"amount\"")
+	checkBothCodecs[bothRename](t, "", "")
+	checkBothCodecs[omits](t, "", "")
+	checkBothCodecs[asArray](t, "", "")
+	checkBothCodecs[embedsPointer](t, "", `cbor:"Base"`)
+	checkBothCodecs[numbered](t, "", "")
+	checkBothCodecs[numberedTwice](t, "", "same name")
+	checkBothCodecs[misnumbered](t, "", "is not a number")
 
-	comesBack[**int](t, "", "come back as nil")
-	comesBack[*[]int](t, "", "come back as nil")
-	comesBack[[]*map[string]int](t, "", "come back as nil")
-	comesBack[*cbor.RawMessage](t, "", "come back as nil")
-	comesBack[map[time.Time]int](t, "time.Time is no map key", "time.Time is no map key")
-	comesBack[map[pointerKey]int](t, "*int is no map key", "*int is no map key")
-	comesBack[map[flaggedKey]int](t, "makes different map keys equal", "makes different map keys equal")
-	comesBack[map[[2]int16]generic[float32]](t, "", "")
-	comesBack[map[Base]string](t, "", "")
+	checkBothCodecs[**int](t, "", "decode as nil")
+	checkBothCodecs[*[]int](t, "", "decode as nil")
+	checkBothCodecs[[]*map[string]int](t, "", "decode as nil")
+	checkBothCodecs[*cbor.RawMessage](t, "", "decode as nil")
+	checkBothCodecs[map[time.Time]int](t, "time.Time is not a valid map key", "time.Time is not a valid map key")
+	checkBothCodecs[map[pointerKey]int](t, "*int is not a valid map key", "*int is not a valid map key")
+	checkBothCodecs[map[flaggedKey]int](t, "makes different map keys equal", "makes different map keys equal")
+	checkBothCodecs[map[[2]int16]generic[float32]](t, "", "")
+	checkBothCodecs[map[Base]string](t, "", "")
 }
 
-// comesBack checks both codecs for a type. The texts are what the errors say that refuse it; none is in place of an
-// error.
-func comesBack[T any](t *testing.T, byFor, byCBOR string) {
+// checkBothCodecs checks For and CBOR for T. forErr and cborErr are fragments of the expected errors; an empty string
+// means that the codec must accept T.
+func checkBothCodecs[T any](t *testing.T, forErr, cborErr string) {
 	t.Helper()
 	plain, err := For[T]()
-	survives(t, "For", plain, err, byFor)
+	checkCodec(t, "For", plain, err, forErr)
 	tolerant, err := CBOR[T]()
-	survives(t, "CBOR", tolerant, err, byCBOR)
+	checkCodec(t, "CBOR", tolerant, err, cborErr)
 }
 
-func survives[T any](t *testing.T, by string, c Codec[T], err error, refusal string) {
+func checkCodec[T any](t *testing.T, codecName string, c Codec[T], err error, wantErr string) {
 	t.Helper()
 	typ := reflect.TypeFor[T]()
-	if refusal != "" || err != nil {
-		if refusal == "" || err == nil || !strings.Contains(err.Error(), refusal) {
-			t.Errorf("%s[%v]: %v; want an error with %q", by, typ, err, refusal)
+	if wantErr != "" || err != nil {
+		if wantErr == "" || err == nil || !strings.Contains(err.Error(), wantErr) {
+			t.Errorf("%s[%v]: %v; want an error with %q", codecName, typ, err, wantErr)
 		}
 		return
 	}
-	t.Run(by+" "+typ.String(), func(t *testing.T) {
+	t.Run(codecName+" "+typ.String(), func(t *testing.T) {
 		rapid.Check(t, func(t *rapid.T) {
 			var v, back T
 			drawValue(t, reflect.ValueOf(&v).Elem())
@@ -242,16 +242,17 @@ func survives[T any](t *testing.T, by string, c Codec[T], err error, refusal str
 			if err == nil {
 				err = c.Decode(raw, &back)
 			}
-			if err != nil || !alike(reflect.ValueOf(&v).Elem(), reflect.ValueOf(&back).Elem()) {
-				t.Fatalf("%+v came back as %+v, %v", v, back, err)
+			if err != nil || !equivalent(reflect.ValueOf(&v).Elem(), reflect.ValueOf(&back).Elem()) {
+				t.Fatalf("%+v decoded as %+v, %v", v, back, err)
 			}
 		})
 	})
 }
 
-// alike is what "comes back as it was" means: equal in depth, where NaN equals NaN, and nil equals an empty slice or
-// map. Times and numbers of package math/big are compared by value, URLs without their hints for escaping.
-func alike(a, b reflect.Value) bool {
+// equivalent reports whether two values are equal for the purpose of a round trip. It is like reflect.DeepEqual, but
+// NaN equals NaN, and nil equals an empty slice or map. Times and math/big numbers are compared by value, and URLs
+// without their escaping hints.
+func equivalent(a, b reflect.Value) bool {
 	switch x := a.Addr().Interface().(type) {
 	case *big.Int:
 		return x.Cmp(b.Addr().Interface().(*big.Int)) == 0
@@ -266,25 +267,25 @@ func alike(a, b reflect.Value) bool {
 		if x.EscapedPath() != y.EscapedPath() || x.EscapedFragment() != y.EscapedFragment() {
 			return false
 		}
-		x.RawPath, x.RawFragment, y.RawPath, y.RawFragment = "", "", "", "" // hints that Parse makes
+		x.RawPath, x.RawFragment, y.RawPath, y.RawFragment = "", "", "", "" // Parse sets these hints.
 		return reflect.DeepEqual(x, y)
 	case *float32:
-		return alike64(float64(*x), b.Float())
+		return equivalentFloats(float64(*x), b.Float())
 	case *float64:
-		return alike64(*x, b.Float())
+		return equivalentFloats(*x, b.Float())
 	}
 	if standardValues[a.Type()] != nil {
 		return reflect.DeepEqual(a.Interface(), b.Interface())
 	}
 	switch a.Kind() {
 	case reflect.Pointer:
-		return a.IsNil() == b.IsNil() && (a.IsNil() || alike(a.Elem(), b.Elem()))
+		return a.IsNil() == b.IsNil() && (a.IsNil() || equivalent(a.Elem(), b.Elem()))
 	case reflect.Slice, reflect.Array:
 		if a.Len() != b.Len() {
 			return false
 		}
 		for i := range a.Len() {
-			if !alike(a.Index(i), b.Index(i)) {
+			if !equivalent(a.Index(i), b.Index(i)) {
 				return false
 			}
 		}
@@ -301,14 +302,14 @@ func alike(a, b reflect.Value) bool {
 			}
 			x.Set(it.Value())
 			y.Set(other)
-			if !alike(x, y) {
+			if !equivalent(x, y) {
 				return false
 			}
 		}
 		return true
 	case reflect.Struct:
 		for i := range a.NumField() {
-			if a.Type().Field(i).IsExported() && !alike(a.Field(i), b.Field(i)) {
+			if a.Type().Field(i).IsExported() && !equivalent(a.Field(i), b.Field(i)) {
 				return false
 			}
 		}
@@ -318,4 +319,4 @@ func alike(a, b reflect.Value) bool {
 	}
 }
 
-func alike64(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }
+func equivalentFloats(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }

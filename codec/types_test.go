@@ -20,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// refused checks that For has no codec for a type, and that the error names what is wrong.
-func refused[T any](t *testing.T, want string, opts ...codec.Option) {
+// checkRejected checks that For rejects T with an error that contains want.
+func checkRejected[T any](t *testing.T, want string, opts ...codec.Option) {
 	t.Helper()
 	c, err := codec.For[T](opts...)
 	if c != nil || !errors.Is(err, codec.ErrType) || !strings.Contains(err.Error(), want) {
@@ -66,7 +66,7 @@ type embedsMessage struct {
 
 type hidden struct {
 	Shown  int
-	hidden int //lint:ignore U1000 it is there to be refused
+	hidden int //lint:ignore U1000 the test expects this field to be rejected
 }
 
 type inflated struct {
@@ -80,58 +80,58 @@ type looped struct {
 	}
 }
 
-func TestRefusedTypes(t *testing.T) {
+func TestRejectedTypes(t *testing.T) {
 	t.Parallel()
-	refused[chan int](t, "chan int has no encoding")
-	refused[func()](t, "func() has no encoding")
-	refused[complex64](t, "complex64 has no encoding")
-	refused[complex128](t, "complex128 has no encoding")
-	refused[uintptr](t, "uintptr has no encoding")
-	refused[unsafe.Pointer](t, "unsafe.Pointer has no encoding")
-	refused[any](t, "interface {} has no encoding; list its members with WithUnion")
-	refused[error](t, "interface error has no encoding")
-	refused[struct{ R io.Reader }](t, "R: interface io.Reader has no encoding")
-	refused[looped](t, "Inner.List[][]: chan int has no encoding")
-	refused[map[string]func()](t, "[]: func() has no encoding")
-	refused[sync.Mutex](t, "is not exported")
+	checkRejected[chan int](t, "chan int has no encoding")
+	checkRejected[func()](t, "func() has no encoding")
+	checkRejected[complex64](t, "complex64 has no encoding")
+	checkRejected[complex128](t, "complex128 has no encoding")
+	checkRejected[uintptr](t, "uintptr has no encoding")
+	checkRejected[unsafe.Pointer](t, "unsafe.Pointer has no encoding")
+	checkRejected[any](t, "interface {} has no encoding; list its members with WithUnion")
+	checkRejected[error](t, "interface error has no encoding")
+	checkRejected[struct{ R io.Reader }](t, "R: interface io.Reader has no encoding")
+	checkRejected[looped](t, "Inner.List[][]: chan int has no encoding")
+	checkRejected[map[string]func()](t, "[]: func() has no encoding")
+	checkRejected[sync.Mutex](t, "is not exported")
 
-	refused[hidden](t, "hidden: is not exported; export it, leave it out with the tag")
-	refused[struct{ hidden }](t, "hidden: is not exported")
-	refused[struct {
+	checkRejected[hidden](t, "hidden: is not exported; export it, exclude it with the tag")
+	checkRejected[struct{ hidden }](t, "hidden: is not exported")
+	checkRejected[struct {
 		A int `mosaik:""`
 	}](t, "A: tag")
-	refused[struct {
+	checkRejected[struct {
 		A int `mosaik:"a b"`
 	}](t, "A: tag")
-	refused[struct {
+	checkRejected[struct {
 		A int `mosaik:"B"`
 		B int
 	}](t, "B: has the same name as field A")
 
-	refused[embedsInterface](t, "binaryValue: is not exported")
-	refused[*dynamicpb.Message](t, "a protobuf message without generated code")
+	checkRejected[embedsInterface](t, "binaryValue: is not exported")
+	checkRejected[*dynamicpb.Message](t, "a protobuf message without generated code")
 
-	// Keys must be equal exactly if their bytes are.
-	refused[map[*int]int](t, "*int is no map key")
-	refused[map[time.Time]int](t, "time.Time is no map key")
-	refused[map[struct{ T time.Time }]int](t, "[key].T: time.Time is no map key")
-	refused[map[any]int](t, "interface {} is no map key")
-	refused[map[any]int](t, "interface {} is no map key", codec.WithUnion(codec.Member[any, int](0)))
-	refused[map[struct {
+	// Keys must be equal exactly if their encodings are equal.
+	checkRejected[map[*int]int](t, "*int is not a valid map key")
+	checkRejected[map[time.Time]int](t, "time.Time is not a valid map key")
+	checkRejected[map[struct{ T time.Time }]int](t, "[key].T: time.Time is not a valid map key")
+	checkRejected[map[any]int](t, "interface {} is not a valid map key")
+	checkRejected[map[any]int](t, "interface {} is not a valid map key", codec.WithUnion(codec.Member[any, int](0)))
+	checkRejected[map[struct {
 		A int
 		B int `mosaik:"-"`
-	}]int](t, "[key].B: a field that is left out makes different map keys equal")
+	}]int](t, "[key].B: an excluded field makes different map keys equal")
 
-	// Nothing in the input would bound the memory for these.
-	refused[[]struct {
+	// The size of the input would not bound the memory for these types.
+	checkRejected[[]struct {
 		A [64]int64 `mosaik:"-"`
 	}](t, "takes 512 bytes of memory and can be encoded in 0")
-	refused[[]*inflated](t, "codec_test.inflated in *codec_test.inflated takes 4104 bytes of memory and can be encoded in 1")
-	refused[map[string]inflated](t, "codec_test.inflated in map[string]codec_test.inflated")
-	refused[any](t, "codec_test.inflated in interface {}", codec.WithUnion(codec.Member[any, inflated](0)))
+	checkRejected[[]*inflated](t, "codec_test.inflated in *codec_test.inflated takes 4104 bytes of memory and can be encoded in 1")
+	checkRejected[map[string]inflated](t, "codec_test.inflated in map[string]codec_test.inflated")
+	checkRejected[any](t, "codec_test.inflated in interface {}", codec.WithUnion(codec.Member[any, inflated](0)))
 }
 
-// Explicit methods count even if an embedded field has some of the same name.
+// overrides declares binary methods that shadow the methods of its embedded field.
 type overrides struct {
 	time.Time
 	X byte
@@ -147,7 +147,7 @@ func (o *overrides) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-// Only one of two methods is its own.
+// halfOverrides declares only one of the two binary methods.
 type halfOverrides struct {
 	time.Time
 	X byte
@@ -155,7 +155,7 @@ type halfOverrides struct {
 
 func (o halfOverrides) AppendBinary(b []byte) ([]byte, error) { return append(b, o.X), nil }
 
-// SmallBinary has methods that are inlined into those that the compiler makes for the structs that embed it.
+// SmallBinary has methods that the compiler inlines into the wrappers that it generates for embedding structs.
 type SmallBinary struct{ B byte }
 
 func (s SmallBinary) AppendBinary(b []byte) ([]byte, error) { return append(b, s.B), nil }
@@ -174,14 +174,14 @@ type embedsSmallPointer struct {
 func TestPromotedMethods(t *testing.T) {
 	t.Parallel()
 	if c, err := codec.For[overrides](); err != nil || c.Name() != "binary/1" {
-		t.Errorf("own methods over embedded ones: %v, %v", c, err)
+		t.Errorf("declared methods that shadow promoted methods: %v, %v", c, err)
 	}
-	refused[halfOverrides](t, "method UnmarshalBinary of codec_test.halfOverrides is that of the embedded field Time")
+	checkRejected[halfOverrides](t, "method UnmarshalBinary of codec_test.halfOverrides is promoted from the embedded field Time")
 	if c, err := codec.For[ownGeneric[int]](); err != nil || c.Name() != "binary/1" {
-		t.Errorf("own methods of a generic type over embedded ones: %v, %v", c, err)
+		t.Errorf("declared methods of a generic type that shadow promoted methods: %v, %v", c, err)
 	}
 
-	// Methods of embedded fields would encode these fields only, so they are not used.
+	// Promoted methods would encode only the embedded field, so they are not used.
 	when := time.Unix(1, 2).UTC()
 	roundTrip(t, embedsTime{when, 3})
 	roundTrip(t, embedsTimePointer{3, &when})
@@ -189,7 +189,7 @@ func TestPromotedMethods(t *testing.T) {
 	roundTrip(t, embedsSmall{SmallBinary{1}, 2})
 	roundTrip(t, embedsSmallPointer{&SmallBinary{1}, 2})
 	roundTrip(t, embedsGeneric[string]{when, "x"})
-	described[embedsMessage](t, "{Timestamp ?proto(google.protobuf.Timestamp), X i64}")
+	checkDescription[embedsMessage](t, "{Timestamp ?proto(google.protobuf.Timestamp), X i64}")
 }
 
 type ownGeneric[T any] struct {
@@ -205,7 +205,8 @@ type embedsGeneric[T any] struct {
 	V T
 }
 
-// roundTrip checks that a value comes back, in a codec of its own and between other fields.
+// roundTrip checks that v survives a round trip, both as a top-level value and between other fields. It returns the
+// top-level encoding.
 func roundTrip[T any](t *testing.T, v T, opts ...codec.Option) []byte {
 	t.Helper()
 	c, err := codec.For[T](opts...)
@@ -217,11 +218,11 @@ func roundTrip[T any](t *testing.T, v T, opts ...codec.Option) []byte {
 		t.Fatalf("encode %+v: %v", v, err)
 	}
 	if string(raw[:4]) != "head" {
-		t.Fatalf("what was in the buffer became %q", raw[:4])
+		t.Fatalf("the buffer's prefix was overwritten with %q", raw[:4])
 	}
 	var back T
 	if err := c.Decode(raw[4:], &back); err != nil || !same(back, v) {
-		t.Fatalf("%+v came back as %+v, %v", v, back, err)
+		t.Fatalf("%+v decoded as %+v, %v", v, back, err)
 	}
 
 	type within struct {
@@ -241,7 +242,7 @@ func roundTrip[T any](t *testing.T, v T, opts ...codec.Option) []byte {
 	}
 	var backOuter within
 	if err := w.Decode(rawOuter, &backOuter); err != nil || !same(backOuter, outer) {
-		t.Fatalf("%+v came back as %+v, %v", outer, backOuter, err)
+		t.Fatalf("%+v decoded as %+v, %v", outer, backOuter, err)
 	}
 	return raw[4:]
 }
@@ -259,7 +260,7 @@ type (
 	pointer    *pointer
 )
 
-// mutual recursion, by value on one way and by pointer on the other
+// first and second are mutually recursive, by value in one direction and by pointer in the other.
 type first struct {
 	Second second
 	N      int
@@ -307,8 +308,8 @@ func TestAcceptedTypes(t *testing.T) {
 	roundTrip(t, fmt.Sprintf("%c", 0x10ffff))
 }
 
-// What has no bytes takes no time.
-func TestHugeArrayOfNothing(t *testing.T) {
+// Elements with an empty encoding take no time to encode or decode.
+func TestHugeArrayOfEmptyStructs(t *testing.T) {
 	t.Parallel()
 	type huge [1 << 30]struct{}
 	c := codec.Must(codec.For[[]huge]())
@@ -319,12 +320,12 @@ func TestHugeArrayOfNothing(t *testing.T) {
 		err = c.Decode(raw, &back)
 	}
 	if err != nil || len(back) != len(v) {
-		t.Errorf("%d came back, %v", len(back), err)
+		t.Errorf("decoded %d elements, %v", len(back), err)
 	}
 }
 
-// Fields that are left out keep nothing.
-func TestLeftOutFields(t *testing.T) {
+// Excluded fields are not encoded and decode as zero.
+func TestExcludedFields(t *testing.T) {
 	t.Parallel()
 	type record struct {
 		A     int
@@ -344,14 +345,14 @@ func TestLeftOutFields(t *testing.T) {
 	}
 }
 
-// The program for a type is made once.
-func TestForIsCheapTheSecondTime(t *testing.T) {
+// The program for a type is compiled only once.
+func TestForCachesPrograms(t *testing.T) {
 	type once struct{ A, B []map[string]int }
 	if _, err := codec.For[once](); err != nil {
 		t.Fatal(err)
 	}
 	if n := testing.AllocsPerRun(100, func() { codec.For[once]() }); n > 4 {
-		t.Errorf("For takes %v allocations when the type is known", n)
+		t.Errorf("For takes %v allocations for a cached type", n)
 	}
 }
 

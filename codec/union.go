@@ -9,14 +9,15 @@ import (
 	"unsafe"
 )
 
-// Case is a member of a union: a type that implements the interface I, and the tag that stands for it on the wire.
+// Case is a member of a union. It pairs a type that implements the interface I with the tag that identifies the type in
+// the encoding.
 type Case[I any] struct{ member }
 
-// Member makes a case. The tag must stay the same for as long as there are old bytes or old programs; a tag that was
-// given up should not be used again. In Rust terms it is the index of the enum's variant, and the payload is what
-// follows: the fields of T in order.
+// Member returns the union case for type T with the given tag. The tag must not change while old data or old programs
+// exist, and a retired tag should not be reused. In Rust terms, the tag is the index of the enum variant, and the
+// fields of T are its payload.
 //
-// T may be a pointer type. Its nil has no encoding, and takes no byte to tell apart.
+// T may be a pointer type. The pointer adds no byte to the encoding, so a nil T cannot be encoded.
 func Member[I, T any](tag uint32) Case[I] {
 	t := reflect.TypeFor[T]()
 	m := member{tag: tag, typ: t, payload: t, iface: reflect.TypeFor[I]()}
@@ -39,7 +40,7 @@ func Member[I, T any](tag uint32) Case[I] {
 		}
 		return unsafe.Pointer(v)
 	}
-	m.giveBack = func(payload unsafe.Pointer) {
+	m.release = func(payload unsafe.Pointer) {
 		v := (*T)(payload)
 		*v = *new(T)
 		pool.Put(v)
@@ -50,37 +51,42 @@ func Member[I, T any](tag uint32) Case[I] {
 	return Case[I]{m}
 }
 
-// member is a case without its type parameters.
+// member is a Case without type parameters.
 type member struct {
-	tag     uint32
-	typ     reflect.Type
-	payload reflect.Type // typ, or what it points to
+	tag uint32
+	typ reflect.Type
+	// payload is the encoded type: typ, or its element type if typ is a pointer.
+	payload reflect.Type
 	iface   reflect.Type
 
-	// borrow returns the address of the payload in the interface at p; for value types that is a copy, to be given
-	// back. If p is nil it returns the address of a zero value.
+	// borrow returns the address of the payload of the interface value at p. For a non-pointer type it returns a pooled
+	// copy, which the caller must release. If p is nil, borrow returns the address of a zero value.
 	borrow func(p unsafe.Pointer) unsafe.Pointer
-	// giveBack ends the use of a copy. It is nil for pointer types.
-	giveBack func(payload unsafe.Pointer)
-	// store puts a payload into the interface at p.
+	// release returns a copy to the pool. It is nil for pointer types.
+	release func(payload unsafe.Pointer)
+	// store assigns a payload to the interface value at p.
 	store func(p, payload unsafe.Pointer)
 }
 
-// union is an interface type with its members.
+// union is an interface type and its members.
 type union struct {
-	members []member // by tag
-	typeOf  func(p unsafe.Pointer) reflect.Type
+	// members is sorted by tag.
+	members []member
+	// typeOf returns the dynamic type of the interface value at p.
+	typeOf func(p unsafe.Pointer) reflect.Type
 }
 
-// Union returns the codec for an interface type with a known set of members. It is short for [For] with one
-// [WithUnion]; the members may hold values of the interface themselves.
+// Union returns the codec for an interface type with a fixed set of members. It is shorthand for [For] with a single
+// [WithUnion]. The members may themselves contain values of the interface.
 func Union[I any](cases ...Case[I]) (Codec[I], error) {
 	return For[I](WithUnion(cases...))
 }
 
-// WithUnion makes [For] accept the interface type I, at the top or anywhere within a type, and says which types such a
-// value may have. It can be given several times, for different interfaces. A nil interface value has no encoding; use
-// a member without fields, or a pointer to the interface, where there may be nothing.
+// WithUnion lists the concrete types of the interface I, so that [For] accepts I as the top-level type or anywhere
+// inside it. Pass the option once for each interface.
+//
+// A nil interface value cannot be encoded. For an optional value, use a member without fields or a pointer to the
+// interface.
 func WithUnion[I any](cases ...Case[I]) Option {
 	return func(c *config) error {
 		t := reflect.TypeFor[I]()
@@ -105,14 +111,14 @@ func WithUnion[I any](cases ...Case[I]) Option {
 
 func checkUnion[I any](t reflect.Type, cases []Case[I]) error {
 	if t.Kind() != reflect.Interface {
-		return fmt.Errorf("a union needs an interface type, %v is none", t)
+		return fmt.Errorf("a union needs an interface type, not %v", t)
 	}
 	if len(cases) == 0 {
 		return fmt.Errorf("union %v has no members", t)
 	}
 	for i, m := range cases {
 		if m.typ == nil {
-			return fmt.Errorf("union %v: member %d was not made by Member", t, i)
+			return fmt.Errorf("union %v: member %d was not created by Member", t, i)
 		}
 		if m.typ.Kind() == reflect.Interface || !m.typ.Implements(t) {
 			return fmt.Errorf("union %v: %v does not implement it", t, m.typ)
@@ -129,7 +135,7 @@ func checkUnion[I any](t reflect.Type, cases []Case[I]) error {
 	return nil
 }
 
-// caseOf returns the member of a union with a tag, or nil.
+// caseOf returns the union member with the given tag, or nil.
 func (s *shape) caseOf(tag uint32) *branch {
 	i, ok := slices.BinarySearchFunc(s.cases, tag, func(c branch, tag uint32) int { return cmp.Compare(c.tag, tag) })
 	if !ok {
@@ -150,41 +156,41 @@ func appendUnion(dst []byte, s *shape, p unsafe.Pointer, depth int) ([]byte, err
 			return dst, fmt.Errorf("nil %v in %v", t, s.typ)
 		}
 		dst, err := appendSteps(appendUvarint(dst, uint64(c.tag)), c.payload.steps, payload, depth)
-		if c.giveBack != nil {
-			c.giveBack(payload)
+		if c.release != nil {
+			c.release(payload)
 		}
 		return dst, err
 	}
 	if t == nil {
 		return dst, fmt.Errorf("nil %v", s.typ)
 	}
-	return dst, fmt.Errorf("%v is no member of union %v", t, s.typ)
+	return dst, fmt.Errorf("%v is not a member of union %v", t, s.typ)
 }
 
-func (r *reader) union(s *shape, p unsafe.Pointer, depth int) error {
-	c, err := r.member(s)
+func (r *reader) readUnion(s *shape, p unsafe.Pointer, depth int) error {
+	c, err := r.readMember(s)
 	if err != nil {
 		return err
 	}
-	if c.giveBack == nil {
+	if c.release == nil {
 		payload := reflect.New(c.payload.typ).UnsafePointer()
-		if err := r.steps(c.payload.steps, payload, depth); err != nil {
+		if err := r.readSteps(c.payload.steps, payload, depth); err != nil {
 			return err
 		}
 		c.store(p, payload)
 		return nil
 	}
 	payload := c.borrow(nil)
-	defer c.giveBack(payload)
-	if err := r.steps(c.payload.steps, payload, depth); err != nil {
+	defer c.release(payload)
+	if err := r.readSteps(c.payload.steps, payload, depth); err != nil {
 		return err
 	}
 	c.store(p, payload)
 	return nil
 }
 
-// member reads which member follows.
-func (r *reader) member(s *shape) (*branch, error) {
+// readMember reads a union tag and returns the corresponding member.
+func (r *reader) readMember(s *shape) (*branch, error) {
 	tag, err := r.uvarint(1<<32 - 1)
 	if err != nil {
 		return nil, err
@@ -192,11 +198,11 @@ func (r *reader) member(s *shape) (*branch, error) {
 	c := s.caseOf(uint32(tag))
 	switch {
 	case c == nil:
-		return nil, errTag
+		return nil, errUnknownTag
 	case c.payload == nil:
-		return nil, errMember
-	case r.left()-r.promised < c.payload.min:
-		return nil, errShort
+		return nil, errUnknownMember
+	case r.remaining()-r.reserved < c.payload.min:
+		return nil, errTruncated
 	}
 	return c, nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// expr and stmt are two unions that need each other.
+// expr and stmt are mutually recursive unions.
 type (
 	expr interface{ expr() }
 	stmt interface{ stmt() }
@@ -52,18 +52,18 @@ func TestUnions(t *testing.T) {
 	roundTrip(t, program, language()...)
 	roundTrip[stmt](t, let{"y", number(0)}, language()...)
 	roundTrip(t, []expr{number(1)}, language()...)
-	roundTrip(t, new(expr(number(1))), language()...) // an expr that may be missing
+	roundTrip(t, new(expr(number(1))), language()...) // an optional expr
 	roundTrip(t, (*expr)(nil), language()...)
 }
 
-// The codec of Union is that of For.
-func TestUnionIsShort(t *testing.T) {
+// Union is equivalent to For with WithUnion.
+func TestUnionEqualsForWithUnion(t *testing.T) {
 	t.Parallel()
-	short, err := codec.Union(shapes()...)
+	short, err := codec.Union(shapeBuilder()...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	long := codec.Must(codec.For[shape](codec.WithUnion(shapes()...)))
+	long := codec.Must(codec.For[shape](codec.WithUnion(shapeBuilder()...)))
 	if short.Name() != long.Name() || short.Fingerprint() != long.Fingerprint() {
 		t.Errorf("%v and %v", short, long)
 	}
@@ -78,22 +78,22 @@ func TestUnionIsShort(t *testing.T) {
 	}
 }
 
-func TestRefusedUnions(t *testing.T) {
+func TestRejectedUnions(t *testing.T) {
 	t.Parallel()
-	refused[shape](t, "has no members", codec.WithUnion[shape]())
-	refused[shape](t, "does not implement it", codec.WithUnion(codec.Member[shape, int](0)))
-	refused[shape](t, "codec_test.square does not implement it", codec.WithUnion(codec.Member[shape, square](0)))
-	refused[shape](t, "does not implement it", codec.WithUnion(codec.Member[shape, shape](0)))
-	refused[shape](t, "was not made by Member", codec.WithUnion(codec.Case[shape]{}))
-	refused[shape](t, "same tag 1", codec.WithUnion(codec.Member[shape, circle](1), codec.Member[shape, nothing](1)))
-	refused[shape](t, "two tags, 1 and 2", codec.WithUnion(codec.Member[shape, circle](1), codec.Member[shape, circle](2)))
-	refused[int](t, "needs an interface type, int is none", codec.WithUnion(codec.Member[int, int](0)))
-	refused[shape](t, "given twice", codec.WithUnion(shapes()...), codec.WithUnion(shapes()...))
-	refused[expr](t, ".(codec_test.block).Steps[]: interface codec_test.stmt has no encoding", language()[0])
-	refused[any](t, ".(chan int): chan int has no encoding", codec.WithUnion(codec.Member[any, chan int](0)))
+	checkRejected[shape](t, "has no members", codec.WithUnion[shape]())
+	checkRejected[shape](t, "does not implement it", codec.WithUnion(codec.Member[shape, int](0)))
+	checkRejected[shape](t, "codec_test.square does not implement it", codec.WithUnion(codec.Member[shape, square](0)))
+	checkRejected[shape](t, "does not implement it", codec.WithUnion(codec.Member[shape, shape](0)))
+	checkRejected[shape](t, "was not created by Member", codec.WithUnion(codec.Case[shape]{}))
+	checkRejected[shape](t, "same tag 1", codec.WithUnion(codec.Member[shape, circle](1), codec.Member[shape, nothing](1)))
+	checkRejected[shape](t, "two tags, 1 and 2", codec.WithUnion(codec.Member[shape, circle](1), codec.Member[shape, circle](2)))
+	checkRejected[int](t, "needs an interface type, not int", codec.WithUnion(codec.Member[int, int](0)))
+	checkRejected[shape](t, "given twice", codec.WithUnion(shapeBuilder()...), codec.WithUnion(shapeBuilder()...))
+	checkRejected[expr](t, ".(codec_test.block).Steps[]: interface codec_test.stmt has no encoding", language()[0])
+	checkRejected[any](t, ".(chan int): chan int has no encoding", codec.WithUnion(codec.Member[any, chan int](0)))
 }
 
-// A member that is no pointer is copied into the interface: what is decoded next does not show in it.
+// A non-pointer member is copied into the interface, so a later Decode does not overwrite it.
 func TestUnionValuesAreCopies(t *testing.T) {
 	t.Parallel()
 	c, err := codec.Union(codec.Member[any, benchSet](0), codec.Member[any, []string](1))
@@ -116,10 +116,10 @@ func TestUnionValuesAreCopies(t *testing.T) {
 	}
 }
 
-// A codec may be used from many goroutines, also where it keeps scratch space.
+// A codec is safe for concurrent use, including its pooled scratch space.
 func TestConcurrentUse(t *testing.T) {
 	t.Parallel()
-	c := codec.Must(codec.For[mixed](codec.WithUnion(shapes()...)))
+	c := codec.Must(codec.For[mixed](codec.WithUnion(shapeBuilder()...)))
 	var wg sync.WaitGroup
 	for g := range 8 {
 		wg.Go(func() {
@@ -133,7 +133,7 @@ func TestConcurrentUse(t *testing.T) {
 					err = c.Decode(raw, &back)
 				}
 				if err != nil || !same(back, v) {
-					t.Errorf("%+v came back as %+v, %v", v, back, err)
+					t.Errorf("%+v decoded as %+v, %v", v, back, err)
 					return
 				}
 			}

@@ -210,7 +210,7 @@ func TestChangedCommands(t *testing.T) {
 	}
 	typeChange[before, wider]{
 		old: old, asNew: wider{"a", 5, 0.5}, compatible: wider{"b", 6, 0.5}, asOld: before{"b", 6, 0.5},
-		newOnly: wider{"b", 1 << 40, 0.5}, wantErr: "1099511627776 is no uint32",
+		newOnly: wider{"b", 1 << 40, 0.5}, wantErr: "1099511627776 overflows uint32",
 	}.test(t, "a wider integer")
 	type double struct {
 		To    string

@@ -118,8 +118,8 @@ func TestJSONWrongValue(t *testing.T) {
 		produce[offer](t, net.Node(0), streams.Named("s"))
 		p := produceJSON(t, net.Node(0), "s")
 		for item, says := range map[string]string{
-			`{"Symbol":"ETH","Cents":"5"}`: `field Cents is to be int64, not "5"`,
-			`{"Price":5}`:                  `there is no field "Price"`,
+			`{"Symbol":"ETH","Cents":"5"}`: `field Cents must be int64, not "5"`,
+			`{"Price":5}`:                  `unknown field "Price"`,
 			`{`:                            "not JSON",
 			"":                             "not JSON",
 			`"` + strings.Repeat("x", streams.MaxItemBytes) + `"`: "not",

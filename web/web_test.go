@@ -131,8 +131,8 @@ func TestMaps(t *testing.T) {
 	c.want(200, `{"Amount":5,"Currency":"EUR"}`, "GET", "api/maps/prices/10?strong", "")
 	c.want(200, `"ok":false`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currency":"USD"}`, "Content-Type", "application/json")
 	c.want(200, `{"entries":[{"key":10,`, "GET", "api/maps/prices?after=9", "")
-	c.want(400, `"message":"field Currency is to be string, not 7","effect":"none","field":"Currency"`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currency":7}`, "Content-Type", "application/json")
-	c.want(400, `there is no field \"Currencey\"`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currencey":"EUR"}`)
+	c.want(400, `"message":"field Currency must be string, not 7","effect":"none","field":"Currency"`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currency":7}`, "Content-Type", "application/json")
+	c.want(400, `unknown field \"Currencey\"`, "PUT", "api/maps/prices/9", `{"Amount":1,"Currencey":"EUR"}`)
 }
 
 // Writes honor If-Match and If-None-Match, and reads honor If-None-Match.

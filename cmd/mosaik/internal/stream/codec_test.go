@@ -89,8 +89,8 @@ func TestPublishStructs(t *testing.T) {
 	}
 	for _, want := range []string{
 		"items are {Symbol string, Cents i64, Venue ?string}",
-		`skipped line 2: codec: value has no encoding: there is no field "Price" in the value; it has Symbol, Cents, Venue`,
-		`skipped line 3: codec: value has no encoding: field Cents is to be int64, not "5"`,
+		`skipped line 2: codec: value has no encoding: unknown field "Price" in the value; valid fields are Symbol, Cents, Venue`,
+		`skipped line 3: codec: value has no encoding: field Cents must be int64, not "5"`,
 	} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the publisher's log does not contain %q:\n%s", want, log)

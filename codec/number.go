@@ -7,14 +7,14 @@ import (
 	"unsafe"
 )
 
-// Decoding steps that are only needed for values of another type.
+// This file contains the integer model and the decoding steps that are needed only for values of another type.
 
 var (
-	errMember = fmt.Errorf("%w: it has a member of a union that the reader does not have", ErrLoss)
-	errNil    = fmt.Errorf("%w: it has a nil pointer where the reader has none", ErrLoss)
+	errUnknownMember = fmt.Errorf("%w: it has a union member that the reader does not have", ErrLoss)
+	errNilPointer    = fmt.Errorf("%w: it has a nil pointer where the reader does not have a pointer", ErrLoss)
 )
 
-// integer describes an integer kind: its size in memory and whether it is signed.
+// integer describes an integer kind by its width in memory and its signedness.
 type integer struct {
 	bits   int
 	signed bool
@@ -27,7 +27,7 @@ var integers = [...]integer{
 
 func (s *shape) isInteger() bool { return s.kind >= kU8 && s.kind <= kInt }
 
-// includes reports whether a number kind can hold all values of another.
+// includes reports whether the numeric kind k can represent all values of other.
 func (k kind) includes(other kind) bool {
 	if other == kF32 {
 		return k == kF64 || k == kF64Key
@@ -46,15 +46,16 @@ func (k kind) encodedBits() int {
 
 // number is an integer of any kind.
 type number struct {
-	bits     uint64 // as an int64 if negative
+	// bits is the value. It holds an int64 if negative is true.
+	bits     uint64
 	negative bool
 }
 
-func (r *reader) number(k kind) (number, error) {
+func (r *reader) readNumber(k kind) (number, error) {
 	kind := integers[k]
 	if kind.bits == 8 {
 		if r.pos >= len(r.buf) {
-			return number{}, errShort
+			return number{}, errTruncated
 		}
 		b := r.buf[r.pos]
 		r.pos++
@@ -71,8 +72,8 @@ func (r *reader) number(k kind) (number, error) {
 	return number{uint64(i), i < 0}, nil
 }
 
-// in reports whether kind k can hold the number.
-func (n number) in(k kind) bool {
+// fits reports whether kind k can represent n.
+func (n number) fits(k kind) bool {
 	to := integers[k]
 	switch {
 	case !to.signed:
@@ -84,16 +85,17 @@ func (n number) in(k kind) bool {
 	}
 }
 
-// outside is the error of a number that kind k cannot hold, such as one of 64 bits that a 32-bit machine reads as an int.
-func (n number) outside(k kind) error {
+// overflowError returns the error for a number that kind k cannot represent, such as a 64-bit value that is decoded
+// into an int on a 32-bit platform.
+func (n number) overflowError(k kind) error {
 	name := "uint"
 	if integers[k].signed {
 		name = "int"
 	}
-	return fmt.Errorf("%w: %s is no %s%d", ErrLoss, n.text(), name, integers[k].bits)
+	return fmt.Errorf("%w: %s overflows %s%d", ErrLoss, n.decimal(), name, integers[k].bits)
 }
 
-// appendNumber encodes a number as kind k, which must be able to hold it.
+// appendNumber encodes n as kind k, which must be able to represent it.
 func appendNumber(dst []byte, k kind, n number) []byte {
 	switch to := integers[k]; {
 	case to.bits == 8:
@@ -105,16 +107,16 @@ func appendNumber(dst []byte, k kind, n number) []byte {
 	}
 }
 
-// text returns the number in decimal.
-func (n number) text() string {
+// decimal formats n in base 10.
+func (n number) decimal() string {
 	if n.negative {
 		return fmt.Sprint(int64(n.bits))
 	}
 	return fmt.Sprint(n.bits)
 }
 
-// cast decodes a number of the writer's kind into a variable of the reader's kind.
-func (r *reader) cast(s *shape, p unsafe.Pointer) error {
+// readCast decodes a number of the writer's kind into a variable of the reader's kind.
+func (r *reader) readCast(s *shape, p unsafe.Pointer) error {
 	if s.elem.kind == kF32 {
 		f, err := r.readFloat(4)
 		if err == nil && s.to == kF64Key {
@@ -123,7 +125,7 @@ func (r *reader) cast(s *shape, p unsafe.Pointer) error {
 		*(*float64)(p) = f
 		return err
 	}
-	n, err := r.fitting(s)
+	n, err := r.readCastInteger(s)
 	if err != nil {
 		return err
 	}
@@ -140,21 +142,21 @@ func (r *reader) cast(s *shape, p unsafe.Pointer) error {
 	return nil
 }
 
-// fitting decodes an integer and checks that the reader's kind can hold it.
-func (r *reader) fitting(s *shape) (number, error) {
-	n, err := r.number(s.elem.kind)
-	if err == nil && !n.in(s.to) {
-		err = n.outside(s.to)
+// readCastInteger decodes an integer and checks that the reader's kind can represent it.
+func (r *reader) readCastInteger(s *shape) (number, error) {
+	n, err := r.readNumber(s.elem.kind)
+	if err == nil && !n.fits(s.to) {
+		err = n.overflowError(s.to)
 	}
 	return n, err
 }
 
-// orZero decodes an optional value of the writer into a variable that is no pointer. It leaves the variable
-// zero if there is no value.
-func (r *reader) orZero(s *shape, p unsafe.Pointer, depth int) error {
-	present, err := r.flag(errOption)
+// readOrZero decodes an optional value into a variable that is not a pointer. It leaves the variable zero if the value
+// is absent.
+func (r *reader) readOrZero(s *shape, p unsafe.Pointer, depth int) error {
+	present, err := r.readFlag(errOption)
 	if err != nil || !present {
 		return err
 	}
-	return r.steps(s.elem.steps, p, depth)
+	return r.readSteps(s.elem.steps, p, depth)
 }

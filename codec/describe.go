@@ -8,7 +8,7 @@ import (
 	"github.com/zeebo/blake3"
 )
 
-// fingerprintDomain keeps fingerprints apart from every other use of BLAKE3 in this module.
+// fingerprintDomain separates fingerprints from all other uses of BLAKE3 in this module.
 const fingerprintDomain = "mosaik-go 2026 codec schema v1"
 
 func fingerprint(description string) (sum [32]byte) {
@@ -18,8 +18,9 @@ func fingerprint(description string) (sum [32]byte) {
 	return sum
 }
 
-// The description of a type is the same for all types that are encoded alike and have the same names in them, however
-// the Go types are called and shared:
+// describer writes the description of a type. Types have the same description if they have the same encoding and the
+// same field names, regardless of how their Go types are named and shared. Descriptions are part of the protocol, and
+// have this syntax:
 //
 //	bool u8 u16 u32 u64 i8 i16 i32 i64 f32 f64 string time bigint bigrat
 //	?X             pointer to X
@@ -27,35 +28,39 @@ func fingerprint(description string) (sum [32]byte) {
 //	map[K]V
 //	{a X, b Y}     struct
 //	<0 X, 1 Y>     union, with tags
-//	binary(name)   bytes made by the type's own methods
+//	binary(name)   output of the type's binary methods
 //	proto(name)    protobuf message
-//	#n             the composite that opened as n-th in this text, from 0: a struct or union that was written before,
-//	               or any composite that this place is within
+//	#n             reference to the n-th composite of the description, counted from 0 in the order of opening:
+//	               an earlier struct or union, or any composite that encloses the reference
 //
-// Two types can differ and be encoded alike, and a type can refer to itself. So the shapes are first divided into
-// classes: all of one kind and with the same names start in one class, and classes are split until members of a class
-// have their parts in the same classes. What is left together cannot be told apart by any encoding.
-type classes struct {
-	of     map[*shape]int
-	opened int         // composites written so far
-	number map[int]int // by class, of those that can be referred to
-	text   strings.Builder
+// Distinct Go types can have the same encoding, and types can be recursive. The describer therefore first groups the
+// shapes into equivalence classes by partition refinement. Shapes with the same kind and names start in one class, and
+// classes are split until the children of all shapes in a class are in the same classes. No encoding can distinguish
+// the shapes that remain together.
+type describer struct {
+	// class maps each shape to its equivalence class.
+	class map[*shape]int
+	// opened is the number of composites that have been written.
+	opened int
+	// refs maps each class that can be referenced to its reference number.
+	refs map[int]int
+	text strings.Builder
 }
 
 func describe(root *shape) string {
-	c := classes{of: map[*shape]int{}, number: map[int]int{}}
+	c := describer{class: map[*shape]int{}, refs: map[int]int{}}
 	all := reachable(root, nil, map[*shape]bool{})
 	for count := 1; ; {
 		names := map[string]int{}
 		next := make(map[*shape]int, len(all))
 		for _, s := range all {
-			key := c.key(s)
+			key := c.signature(s)
 			if _, ok := names[key]; !ok {
 				names[key] = len(names)
 			}
 			next[s] = names[key]
 		}
-		c.of = next
+		c.class = next
 		if len(names) == count {
 			break
 		}
@@ -71,14 +76,14 @@ func reachable(s *shape, out []*shape, seen map[*shape]bool) []*shape {
 	}
 	seen[s] = true
 	out = append(out, s)
-	for p := range s.parts() {
+	for p := range s.children() {
 		out = reachable(p, out, seen)
 	}
 	return out
 }
 
-// parts yields the shapes that s is made of, in order.
-func (s *shape) parts() func(yield func(*shape) bool) {
+// children yields the direct children of s, in order.
+func (s *shape) children() func(yield func(*shape) bool) {
 	return func(yield func(*shape) bool) {
 		if s.key != nil && !yield(s.key) || s.elem != nil && !yield(s.elem) {
 			return
@@ -96,19 +101,19 @@ func (s *shape) parts() func(yield func(*shape) bool) {
 	}
 }
 
-// key tells shapes apart that are of different kind, or have parts in different classes. The class itself is in it,
-// so that classes are only ever split.
-func (c *classes) key(s *shape) string {
+// signature returns a string that differs for shapes of different kinds and for shapes whose children are in different
+// classes. It includes the current class of s, so classes are split but never merged.
+func (c *describer) signature(s *shape) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d %s %d %s", c.of[s], kindNames[s.kind], s.len, s.name)
+	fmt.Fprintf(&b, "%d %s %d %s", c.class[s], kindNames[s.kind], s.len, s.name)
 	for _, f := range s.fields {
 		b.WriteString(" " + f.name)
 	}
 	for _, m := range s.cases {
 		fmt.Fprintf(&b, " %d", m.tag)
 	}
-	for p := range s.parts() {
-		fmt.Fprintf(&b, " %d", c.of[p])
+	for p := range s.children() {
+		fmt.Fprintf(&b, " %d", c.class[p])
 	}
 	return b.String()
 }
@@ -122,14 +127,14 @@ var kindNames = [...]string{
 	kOption: "?", kSlice: "[]", kBytes: "[]", kArray: "[n]", kRaw: "[n]", kMap: "map", kStruct: "{}", kUnion: "<>",
 }
 
-func (c *classes) write(s *shape) {
-	t, class := &c.text, c.of[s]
-	if n, ok := c.number[class]; ok {
+func (c *describer) write(s *shape) {
+	t, class := &c.text, c.class[s]
+	if n, ok := c.refs[class]; ok {
 		t.WriteString("#" + strconv.Itoa(n))
 		return
 	}
 	if s.elem != nil || s.kind == kStruct || s.kind == kUnion {
-		c.number[class] = c.opened
+		c.refs[class] = c.opened
 		c.opened++
 	}
 	switch s.kind {
@@ -149,7 +154,7 @@ func (c *classes) write(s *shape) {
 		c.write(s.elem)
 	case kStruct:
 		c.writeFields(s)
-		return // stays in c.number
+		return // Structs and unions stay in c.refs.
 	case kUnion:
 		c.writeCases(s)
 		return
@@ -158,10 +163,10 @@ func (c *classes) write(s *shape) {
 	default:
 		t.WriteString(kindNames[s.kind])
 	}
-	delete(c.number, class)
+	delete(c.refs, class)
 }
 
-func (c *classes) writeFields(s *shape) {
+func (c *describer) writeFields(s *shape) {
 	c.text.WriteString("{")
 	for i, f := range s.fields {
 		if i > 0 {
@@ -173,7 +178,7 @@ func (c *classes) writeFields(s *shape) {
 	c.text.WriteString("}")
 }
 
-func (c *classes) writeCases(s *shape) {
+func (c *describer) writeCases(s *shape) {
 	c.text.WriteString("<")
 	for i, m := range s.cases {
 		if i > 0 {

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// described checks the text that the fingerprint is made of.
-func described[T any](t *testing.T, want string, opts ...codec.Option) {
+// checkDescription checks the description of T.
+func checkDescription[T any](t *testing.T, want string, opts ...codec.Option) {
 	t.Helper()
 	c, err := codec.For[T](opts...)
 	if err != nil {
@@ -27,43 +27,43 @@ func described[T any](t *testing.T, want string, opts ...codec.Option) {
 
 func TestDescriptions(t *testing.T) {
 	t.Parallel()
-	described[bool](t, "bool")
-	described[int](t, "i64")
-	described[uint](t, "u64")
-	described[int8](t, "i8")
-	described[time.Duration](t, "i64")
-	described[time.Time](t, "time")
-	described[color](t, "u32")
-	described[[]byte](t, "[]u8")
-	described[[4]int8](t, "[4]i8")
-	described[[][2]*string](t, "[][2]?string")
-	described[map[float32][]float64](t, "map[f32][]f64")
-	described[struct{}](t, "{}")
-	described[point](t, "{X i32, Y i32}")
-	described[line](t, "{From {X i32, Y i32}, To #1, Name ?string}")
-	described[*big.Int](t, "?bigint")
-	described[struct{ A map[string]big.Rat }](t, "{A map[string]bigrat}")
-	described[netip.Addr](t, "binary(netip.Addr)")
-	described[[]netip.Addr](t, "[]binary(netip.Addr)")
-	described[[]*timestamppb.Timestamp](t, "[]?proto(google.protobuf.Timestamp)")
-	described[struct {
+	checkDescription[bool](t, "bool")
+	checkDescription[int](t, "i64")
+	checkDescription[uint](t, "u64")
+	checkDescription[int8](t, "i8")
+	checkDescription[time.Duration](t, "i64")
+	checkDescription[time.Time](t, "time")
+	checkDescription[color](t, "u32")
+	checkDescription[[]byte](t, "[]u8")
+	checkDescription[[4]int8](t, "[4]i8")
+	checkDescription[[][2]*string](t, "[][2]?string")
+	checkDescription[map[float32][]float64](t, "map[f32][]f64")
+	checkDescription[struct{}](t, "{}")
+	checkDescription[point](t, "{X i32, Y i32}")
+	checkDescription[line](t, "{From {X i32, Y i32}, To #1, Name ?string}")
+	checkDescription[*big.Int](t, "?bigint")
+	checkDescription[struct{ A map[string]big.Rat }](t, "{A map[string]bigrat}")
+	checkDescription[netip.Addr](t, "binary(netip.Addr)")
+	checkDescription[[]netip.Addr](t, "[]binary(netip.Addr)")
+	checkDescription[[]*timestamppb.Timestamp](t, "[]?proto(google.protobuf.Timestamp)")
+	checkDescription[struct {
 		A int    `mosaik:"x"`
 		B func() `mosaik:"-"`
 	}](t, "{x i64}")
 
-	described[shape](t, "<0 {}, 1 f64, 2 {Side u32, Name string}, 3 {From {X i32, Y i32}, To #4}, 4 []#0>",
-		codec.WithUnion(shapes()...))
-	described[ring](t, "{Next ?#0}")
-	described[tree](t, "{Name string, Children []#0, Index map[string]#0, Parent ?#0}")
-	described[list](t, "[]#0")
-	described[pointer](t, "?#0")
-	described[dictionary](t, "map[string]#0")
-	described[first](t, "{Second {First ?#0}, N i64}")
-	described[struct{ A, B []list }](t, "{A []#1, B []#2}")
+	checkDescription[shape](t, "<0 {}, 1 f64, 2 {Side u32, Name string}, 3 {From {X i32, Y i32}, To #4}, 4 []#0>",
+		codec.WithUnion(shapeBuilder()...))
+	checkDescription[ring](t, "{Next ?#0}")
+	checkDescription[tree](t, "{Name string, Children []#0, Index map[string]#0, Parent ?#0}")
+	checkDescription[list](t, "[]#0")
+	checkDescription[pointer](t, "?#0")
+	checkDescription[dictionary](t, "map[string]#0")
+	checkDescription[first](t, "{Second {First ?#0}, N i64}")
+	checkDescription[struct{ A, B []list }](t, "{A []#1, B []#2}")
 }
 
-// The Go types' names, and which of them are shared, are no part of the fingerprint.
-func TestFingerprintIsOfTheStructure(t *testing.T) {
+// The fingerprint depends neither on the names of Go types nor on which types are shared.
+func TestFingerprintIsStructural(t *testing.T) {
 	t.Parallel()
 	type otherPoint struct{ X, Y int32 }
 	type otherLine struct {
@@ -71,26 +71,26 @@ func TestFingerprintIsOfTheStructure(t *testing.T) {
 		To   otherPoint
 		Name *string
 	}
-	equalPrints[line, otherLine](t)
+	checkEqualFingerprints[line, otherLine](t)
 
-	// A list that is unrolled once is the same list.
+	// Unrolling a recursive type once does not change it.
 	type unrolled struct {
 		Value byte
 		Next  *node
 	}
-	equalPrints[node, unrolled](t)
-	equalPrints[list, []list](t)
-	equalPrints[struct{ N node }, struct{ N unrolled }](t)
-	equalPrints[map[[2]float64]int, map[[2]float64]int64](t)
+	checkEqualFingerprints[node, unrolled](t)
+	checkEqualFingerprints[list, []list](t)
+	checkEqualFingerprints[struct{ N node }, struct{ N unrolled }](t)
+	checkEqualFingerprints[map[[2]float64]int, map[[2]float64]int64](t)
 
 	type oldName struct{ Amount int }
 	type newName struct {
 		Total int `mosaik:"Amount"`
 	}
-	equalPrints[oldName, newName](t)
+	checkEqualFingerprints[oldName, newName](t)
 }
 
-func equalPrints[A, B any](t *testing.T) {
+func checkEqualFingerprints[A, B any](t *testing.T) {
 	t.Helper()
 	a, b := codec.Must(codec.For[A]()), codec.Must(codec.For[B]())
 	if a.Fingerprint() != b.Fingerprint() {
@@ -98,7 +98,7 @@ func equalPrints[A, B any](t *testing.T) {
 	}
 }
 
-// Whatever changes the bytes or the names changes the fingerprint.
+// Any change to the encoding or to a field name changes the fingerprint.
 func TestFingerprintsDiffer(t *testing.T) {
 	t.Parallel()
 	seen := map[[32]byte]string{}
@@ -147,27 +147,27 @@ func TestFingerprintsDiffer(t *testing.T) {
 	add(codec.Must(codec.For[any](codec.WithUnion(codec.Member[any, int](1)))))
 	add(codec.Must(codec.For[any](codec.WithUnion(codec.Member[any, string](1)))))
 	add(codec.Must(codec.For[any](codec.WithUnion(codec.Member[any, string](1), codec.Member[any, int](0)))))
-	// Three types in a circle, and the same with one link to another place.
-	add(codec.Must(codec.For[circleA]()))
-	add(codec.Must(codec.For[circleX]()))
+	// These are two cycles of three types that differ in the target of one pointer.
+	add(codec.Must(codec.For[cycleA]()))
+	add(codec.Must(codec.For[cycleX]()))
 }
 
 type (
-	circleA struct{ Next *circleB }
-	circleB struct{ Next *circleC }
-	circleC struct {
-		Next *circleA
+	cycleA struct{ Next *cycleB }
+	cycleB struct{ Next *cycleC }
+	cycleC struct {
+		Next *cycleA
 		N    int
 	}
-	circleX struct{ Next *circleY }
-	circleY struct{ Next *circleZ }
-	circleZ struct {
-		Next *circleY
+	cycleX struct{ Next *cycleY }
+	cycleY struct{ Next *cycleZ }
+	cycleZ struct {
+		Next *cycleY
 		N    int
 	}
 )
 
-// The order in which members are listed is no part of a union.
+// The order in which members are listed does not affect the fingerprint.
 func TestUnionOrder(t *testing.T) {
 	t.Parallel()
 	a, err1 := codec.Union(codec.Member[any, int](0), codec.Member[any, string](5))
@@ -177,22 +177,22 @@ func TestUnionOrder(t *testing.T) {
 	}
 }
 
-// Programs of different age compare fingerprints, so the same type has this one forever.
+// Programs of different releases compare fingerprints, so the fingerprint of a type must never change.
 func TestGoldenFingerprint(t *testing.T) {
 	t.Parallel()
-	printed(t, codec.Must(codec.For[everything]()),
+	checkFingerprint(t, codec.Must(codec.For[everything]()),
 		"a130c74a3ebbf5c63255864ecbec7a09892d220619dc15afa646fbddce74e3fc")
-	printed(t, codec.Must(codec.For[tree]()),
+	checkFingerprint(t, codec.Must(codec.For[tree]()),
 		"f6f776e17e6a1e7e5f5022618ecaf34226319d068e2d191fd584b192400563db")
-	printed(t, codec.Must(codec.For[drawing](codec.WithUnion(shapes()...))),
+	checkFingerprint(t, codec.Must(codec.For[drawing](codec.WithUnion(shapeBuilder()...))),
 		"0db4dc4b48c296d32b6cdf4795e6613b896981e445f3af93f54e8adc01e6ab1d")
-	printed(t, codec.Must(codec.For[netip.Addr]()),
+	checkFingerprint(t, codec.Must(codec.For[netip.Addr]()),
 		"e6afff2fe75436580ab7b985a4315f6207b99ae2f633e70a1b5da378439d6983")
-	printed(t, codec.Must(codec.For[int64]()),
+	checkFingerprint(t, codec.Must(codec.For[int64]()),
 		"dd8c97b98e55b1ce1358ea18a12bc4def6c9122392549f013e8757e6a9ea802f")
 }
 
-func printed[T any](t *testing.T, c codec.Codec[T], want string) {
+func checkFingerprint[T any](t *testing.T, c codec.Codec[T], want string) {
 	t.Helper()
 	if f := c.Fingerprint(); hex.EncodeToString(f[:]) != want {
 		t.Errorf("%v has fingerprint %x, want %s", c, f, want)

@@ -15,17 +15,17 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// marshals has no AppendBinary, like types older than that.
-type marshals struct{ text string }
+// marshalOnly has MarshalBinary but not AppendBinary, like types that predate encoding.BinaryAppender.
+type marshalOnly struct{ text string }
 
-func (m *marshals) MarshalBinary() ([]byte, error) {
+func (m *marshalOnly) MarshalBinary() ([]byte, error) {
 	if m.text == "bad" {
 		return nil, errors.New("is bad")
 	}
 	return []byte(m.text), nil
 }
 
-func (m *marshals) UnmarshalBinary(b []byte) error {
+func (m *marshalOnly) UnmarshalBinary(b []byte) error {
 	if string(b) == "bad" {
 		return errors.New("is bad")
 	}
@@ -35,18 +35,18 @@ func (m *marshals) UnmarshalBinary(b []byte) error {
 
 func TestBinaryMethods(t *testing.T) {
 	t.Parallel()
-	if raw := roundTrip(t, marshals{"hello"}); string(raw) != "hello" {
-		t.Errorf("at the top: %q", raw)
+	if raw := roundTrip(t, marshalOnly{"hello"}); string(raw) != "hello" {
+		t.Errorf("top-level value: %q", raw)
 	}
-	roundTrip(t, marshals{strings.Repeat("x", 300)})
-	c := codec.Must(codec.For[[]marshals]())
-	if raw, err := c.Append(nil, &[]marshals{{"a"}, {"bc"}}); err != nil || string(raw) != "\x02\x01a\x02bc" {
+	roundTrip(t, marshalOnly{strings.Repeat("x", 300)})
+	c := codec.Must(codec.For[[]marshalOnly]())
+	if raw, err := c.Append(nil, &[]marshalOnly{{"a"}, {"bc"}}); err != nil || string(raw) != "\x02\x01a\x02bc" {
 		t.Errorf("in a slice: %q, %v", raw, err)
 	}
-	noEncoding(t, marshals{"bad"}, "is bad")
-	noEncoding(t, []marshals{{"bad"}}, "is bad")
-	malformed[[]marshals](t, "0103"+hex.EncodeToString([]byte("bad")), "is bad")
-	malformed[marshals](t, hex.EncodeToString([]byte("bad")), "is bad")
+	checkUnencodable(t, marshalOnly{"bad"}, "is bad")
+	checkUnencodable(t, []marshalOnly{{"bad"}}, "is bad")
+	checkMalformed[[]marshalOnly](t, "0103"+hex.EncodeToString([]byte("bad")), "is bad")
+	checkMalformed[marshalOnly](t, hex.EncodeToString([]byte("bad")), "is bad")
 
 	top := codec.Must(codec.For[netip.Addr]())
 	if top.Name() != "binary/1" || top.Fingerprint() == ([32]byte{}) ||
@@ -55,20 +55,20 @@ func TestBinaryMethods(t *testing.T) {
 	}
 }
 
-// The input of UnmarshalBinary ends where the value does, also for append.
+// The slice passed to UnmarshalBinary has no spare capacity, so appending to it cannot overwrite the next value.
 func TestBinaryInputIsClipped(t *testing.T) {
 	t.Parallel()
-	c := codec.Must(codec.For[[]appends]())
-	var v []appends
+	c := codec.Must(codec.For[[]appendsToInput]())
+	var v []appendsToInput
 	if err := c.Decode([]byte("\x02\x01a\x01b"), &v); err != nil || v[0].text != "a!" || v[1].text != "b!" {
 		t.Errorf("%v, %v", v, err)
 	}
 }
 
-type appends struct{ text string }
+type appendsToInput struct{ text string }
 
-func (a appends) AppendBinary(b []byte) ([]byte, error) { return append(b, a.text...), nil }
-func (a *appends) UnmarshalBinary(b []byte) error       { a.text = string(append(b, '!')); return nil }
+func (a appendsToInput) AppendBinary(b []byte) ([]byte, error) { return append(b, a.text...), nil }
+func (a *appendsToInput) UnmarshalBinary(b []byte) error       { a.text = string(append(b, '!')); return nil }
 
 func TestRaw(t *testing.T) {
 	t.Parallel()
@@ -83,14 +83,14 @@ func TestRaw(t *testing.T) {
 		t.Fatalf("%q, %v", back, err)
 	}
 	if src[0] = 'X'; back[0] != 'b' {
-		t.Error("Decode keeps the input")
+		t.Error("Decode retains its input")
 	}
 	if err := c.Decode(nil, &back); err != nil || back != nil {
 		t.Errorf("empty: %q, %v", back, err)
 	}
 }
 
-// Decode keeps nothing of its input.
+// Decoded values do not alias the input.
 func TestDecodeCopies(t *testing.T) {
 	t.Parallel()
 	type record struct {
@@ -98,10 +98,10 @@ func TestDecodeCopies(t *testing.T) {
 		B []byte
 		C [2]byte
 		D map[string][]byte
-		E appends
+		E appendsToInput
 	}
 	c := codec.Must(codec.For[record]())
-	raw, err := c.Append(nil, &record{"text", []byte("bytes"), [2]byte{1, 2}, map[string][]byte{"k": {3}}, appends{"own"}})
+	raw, err := c.Append(nil, &record{"text", []byte("bytes"), [2]byte{1, 2}, map[string][]byte{"k": {3}}, appendsToInput{"own"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func TestDecodeCopies(t *testing.T) {
 	for i := range raw {
 		raw[i] = 0xff
 	}
-	want := record{"text", []byte("bytes"), [2]byte{1, 2}, map[string][]byte{"k": {3}}, appends{"own!"}}
+	want := record{"text", []byte("bytes"), [2]byte{1, 2}, map[string][]byte{"k": {3}}, appendsToInput{"own!"}}
 	if !same(v, want) {
 		t.Errorf("the value changed with the input: %+v", v)
 	}
@@ -150,7 +150,7 @@ func TestProto(t *testing.T) {
 		t.Errorf("struct with an embedded message: %v, %v", c, err)
 	}
 
-	// Messages nested in each other have a limit too.
+	// The nesting depth of messages is limited too.
 	deep := structpb.NewNullValue()
 	for range 100 {
 		deep = structpb.NewListValue(&structpb.ListValue{Values: []*structpb.Value{deep}})
@@ -161,7 +161,7 @@ func TestProto(t *testing.T) {
 	}
 }
 
-func TestProtoWithin(t *testing.T) {
+func TestProtoNestedInStruct(t *testing.T) {
 	t.Parallel()
 	type event struct {
 		Name string
@@ -179,21 +179,21 @@ func TestProtoWithin(t *testing.T) {
 		!proto.Equal(back.More[0], v.More[0]) || back.More[1] != nil || !proto.Equal(back.More[2], v.More[2]) {
 		t.Errorf("%v, %v", back, err)
 	}
-	malformed[event](t, "000101ff00", "proto")
+	checkMalformed[event](t, "000101ff00", "proto")
 	type wrong struct{ V *structpb.Value }
 	bad := &structpb.Value{Kind: &structpb.Value_StringValue{StringValue: "\xff"}}
-	noEncoding(t, wrong{bad}, "UTF-8")
+	checkUnencodable(t, wrong{bad}, "UTF-8")
 	if _, err := codec.Must(codec.Proto[*structpb.Value]()).Append(nil, &bad); !errors.Is(err, codec.ErrValue) {
-		t.Errorf("bad text in a message: %v", err)
+		t.Errorf("invalid UTF-8 in a message: %v", err)
 	}
 }
 
-// All codecs give the buffer back as it was, or with the value behind it.
-func TestAppendKeepsTheBuffer(t *testing.T) {
+// Append preserves the existing contents of the buffer.
+func TestAppendPreservesBuffer(t *testing.T) {
 	t.Parallel()
 	buf := append(make([]byte, 0, 1024), "head"...)
 	v := mixedValue()
-	c := codec.Must(codec.For[mixed](codec.WithUnion(shapes()...)))
+	c := codec.Must(codec.For[mixed](codec.WithUnion(shapeBuilder()...)))
 	alone, err1 := c.Append(nil, &v)
 	behind, err2 := c.Append(buf, &v)
 	if err1 != nil || err2 != nil || !bytes.Equal(behind, append([]byte("head"), alone...)) {

@@ -7,24 +7,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// anyJSON describes the type whose values are JSON texts without a further type. Its bytes are the text. The command
-// mosaik writes it with --format json, and its name is that of the command's type.
-const anyJSON = "binary(stream.document)"
+// untypedJSON is the description of values that are arbitrary JSON documents, stored as they are. The mosaik command
+// writes them with --format json. The name comes from a Go type in that command and is part of the protocol.
+const untypedJSON = "binary(stream.document)"
 
-// jsonValues is the codec of such values.
-type jsonValues struct{}
+// untypedJSONCodec is the codec for untypedJSON.
+type untypedJSONCodec struct{}
 
 // Name implements [Codec].
-func (jsonValues) Name() string { return "binary/1" }
+func (untypedJSONCodec) Name() string { return "binary/1" }
 
 // Fingerprint implements [Codec].
-func (jsonValues) Fingerprint() [32]byte { return fingerprint(anyJSON) }
+func (untypedJSONCodec) Fingerprint() [32]byte { return fingerprint(untypedJSON) }
 
 // String returns the description.
-func (jsonValues) String() string { return anyJSON }
+func (untypedJSONCodec) String() string { return untypedJSON }
 
 // Append implements [Codec].
-func (jsonValues) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
+func (untypedJSONCodec) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
 	if err := checkJSON(*v); err != nil {
 		return dst, fmt.Errorf("%w: %w", ErrValue, err)
 	}
@@ -32,7 +32,7 @@ func (jsonValues) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
 }
 
 // Decode implements [Codec].
-func (jsonValues) Decode(src []byte, v *json.RawMessage) error {
+func (untypedJSONCodec) Decode(src []byte, v *json.RawMessage) error {
 	if err := checkJSON(src); err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
