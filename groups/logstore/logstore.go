@@ -1,5 +1,11 @@
-// Package logstore is where groups keep their logs: the interface, and a store in memory. Package logstore/pebble has
-// one on disk.
+// Package logstore defines the storage interface for the Raft logs and snapshot images of groups, and implements it in
+// memory. Package [github.com/mosaik-go/mosaik/groups/logstore/pebble] implements it on disk.
+//
+// Most programs only pass a [Store] to mosaik.WithStorage or groups.WithStorage. The other interfaces are for
+// implementers of stores.
+//
+// In this package, a write is safe once it is as durable as the store can make it. For a store on disk, this means that
+// the write has been synced.
 package logstore
 
 import (
@@ -12,123 +18,130 @@ import (
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
-// Reasons why a store, or a log in it, cannot be used. Stores wrap them.
+// Stores wrap these errors to report why a store or a log cannot be used.
 var (
-	// ErrCorrupt reports that what the store holds is damaged: bytes that do not match their checksum, or a log with
-	// something missing in its middle. What else was acknowledged may be missing too, so a member must not continue
-	// with such a log; see docs/durability.md for what to do.
-	ErrCorrupt = errors.New("logstore: the store is corrupt: the disk is damaged, an old copy of the directory was put back, or a copy of it ran " +
-		"elsewhere; if a majority of each group is there without it, move the directory away and start with an empty one: the members on it " +
-		"then get everything from the others")
+	// ErrCorrupt reports a checksum mismatch or a gap in a log. Other acknowledged writes may be missing too, so a
+	// member must not continue with such a log. The error message and docs/durability.md describe how to recover.
+	ErrCorrupt = errors.New("logstore: the store is corrupt: the disk is damaged, an old copy of the directory was restored, " +
+		"or a copy of it was used elsewhere; if each group has a quorum without this node, move the directory away " +
+		"and start with an empty one, and the node will fetch its data from the other members")
 
-	// ErrLocked reports that another process, or another store in this one, has the directory open.
+	// ErrLocked reports that the directory is open in another process, or in another store of this process.
 	ErrLocked = errors.New("logstore: the store is in use")
 
-	// ErrOtherNode reports that the store holds the logs of a node with another identity.
+	// ErrOtherNode reports that the store holds the logs of a node with a different identity.
 	ErrOtherNode = errors.New("logstore: the store belongs to another node")
 
-	// ErrOpen reports that the log is open already.
-	ErrOpen = errors.New("logstore: the log is open already")
+	// ErrOpen reports that the log is already open.
+	ErrOpen = errors.New("logstore: the log is already open")
 
 	// ErrClosed reports that the store or the log was closed.
 	ErrClosed = sentinel.New(sentinel.Closed, "logstore: closed")
 )
 
-// Store keeps the logs of all groups of a node. It is safe for concurrent use.
+// Store holds the logs of all groups of a node. It is safe for concurrent use.
 type Store interface {
-	// Durable reports whether what the store says is safe survives the process and the machine.
+	// Durable reports whether safe writes survive a crash of the process or the host.
 	Durable() bool
 
-	// Claim says whose logs the store is to keep. A durable store belongs to the first node that claims it, for good, and
-	// fails with [ErrOtherNode] for any other: a member's log is useless, and dangerous, under another identity.
+	// Claim binds the store to a node. A durable store belongs permanently to the first node that claims it, and
+	// returns [ErrOtherNode] for any other node, because using a member's log under another identity is unsafe.
 	Claim(node id.PeerID) error
 
-	// Open returns the log of a group, empty if there is none yet. It reads from disk and may write, so it blocks. A log
-	// is open once at a time, [ErrOpen] otherwise.
+	// Open returns the log of a group, which is empty if the group is new. It may block on disk I/O. It fails with
+	// [ErrOpen] if the log is already open.
 	//
-	// notify reports that all batches up to the sequence number are safe, or, with an error, that they may never be and
-	// that no later one will. It is called from a goroutine of the store, in order, never concurrently for one log and
-	// never after the log's Close has returned; it must not block and must not call the store.
+	// The store calls notify to report that all batches up to seq are safe. If err is not nil, pending batches may
+	// never become safe, and no later batch will. The store calls notify from its own goroutines, in order, never
+	// concurrently for one log, and never after the log's Close has returned. notify must not block or call the store.
 	Open(group id.ID, notify func(seq uint64, err error)) (Log, error)
 
-	// Close closes the store once everything submitted is safe, or cannot be. Its logs must not be used afterwards.
+	// Close waits until all submitted batches are safe or have failed, and closes the store. Its logs must not be used
+	// afterwards.
 	Close() error
 }
 
-// Lister is an optional interface of a [Store] that can tell what it holds.
+// Lister is an optional interface of a [Store] that can list its groups.
 type Lister interface {
-	// Groups returns the groups of which the store has a log that is not empty, or an image, by id.
+	// Groups returns the sorted ids of the groups that have a non-empty log or an image in the store.
 	Groups() ([]id.ID, error)
 }
 
-// AddressBook is an optional interface of a durable [Store] that also keeps where the peers of the node are, so that the
-// node finds them again after a restart.
+// AddressBook is an optional interface of a durable [Store] that also stores the addresses of the node's peers, so that
+// the node can find them after a restart.
 type AddressBook interface {
-	// LoadPeers returns what was last saved for the network, nothing if nothing was.
+	// LoadPeers returns the data that was last saved for the network, or an empty slice if there is none.
 	LoadPeers(network id.ID) ([]byte, error)
-	// SavePeers replaces it, and returns when that is safe.
+	// SavePeers replaces the data for the network, and blocks until the write is safe.
 	SavePeers(network id.ID, data []byte) error
 }
 
-// Notebook is an optional interface of a durable [Store] that also keeps a note about each group, for those who look into
-// the store of a stopped node. It means nothing to the store, and does not make it have the group.
+// Notebook is an optional interface of a durable [Store] that also stores a note for each group, for tools that inspect
+// the store of a stopped node. Notes are opaque to the store. A note alone does not make [Lister] list its group.
 type Notebook interface {
-	// LoadNote returns what was last saved for the group, nothing if nothing was.
+	// LoadNote returns the note that was last saved for the group, or an empty slice if there is none.
 	LoadNote(group id.ID) ([]byte, error)
-	// SaveNote replaces it, and returns when that is safe. An empty note is deleted.
+	// SaveNote replaces the note, and blocks until the write is safe. An empty note deletes the stored note.
 	SaveNote(group id.ID, note []byte) error
 }
 
-// Batch is a change of a log, made as one: after a crash all of it is there or nothing.
+// Batch is an atomic change to a log. After a crash, a batch is either complete or absent.
 type Batch struct {
-	// Begin, if it is not nil, first makes the log empty behind a position: the one at which a history begins, or that of
-	// a snapshot whose content is elsewhere. Its last position is that one, and older positions are gone.
+	// Begin, if not nil, resets the log before the rest of the batch is applied. All entries are removed, and Begin
+	// becomes the last position of the log. It is either the start of a history or the position of a snapshot that is
+	// stored elsewhere.
 	Begin *raftpb.SnapshotMetadata
 
-	State   *raftpb.HardState // nil: as it was
-	Entries []*raftpb.Entry   // may replace the log's tail
-	Record  []byte            // nil: as it was; empty: none
-	Schema  []byte            // nil: as it was; empty: none
+	// State replaces the hard state. Nil leaves it unchanged.
+	State *raftpb.HardState
+	// Entries are appended to the log. They replace all existing entries from their first index on.
+	Entries []*raftpb.Entry
+	// Record replaces the record. Nil leaves it unchanged, and an empty slice clears it.
+	Record []byte
+	// Schema replaces the schema. Nil leaves it unchanged, and an empty slice clears it.
+	Schema []byte
 }
 
-// Forget is the batch after which a log is as if it had never been used, but for its schema.
+// Forget returns a batch that resets a log to its initial, empty state. Only the schema is kept.
 func Forget() Batch {
 	return Batch{Begin: new(raftpb.SnapshotMetadata), State: new(raftpb.HardState), Record: []byte{}}
 }
 
-// Log is the log of one group, read by the raft library and written by the group's engine. Its methods are called from
-// one goroutine at a time. Entries are shared, not copied, and must not be changed by anyone.
+// Log is the log of one group. The Raft library reads it, and the group's engine writes it. Its methods must not be
+// called concurrently. Entries are shared rather than copied, and must not be modified.
 //
-// Reads show every batch that was submitted, whether it is safe yet or not.
+// Reads reflect every submitted batch, whether or not it is safe yet.
 type Log interface {
 	raft.Storage
 
-	// Submit makes a change. Batches become safe in the order in which they were submitted, and count up seq. If safe is
-	// true this one needs no waiting: it is as safe as the store can make it, or is one that may be lost in a crash
-	// without harm, which is so of a state that differs in its commit index alone. Otherwise the notify function of Open
-	// reports it. After an error the log takes nothing more.
+	// Submit applies a batch and returns its sequence number. Sequence numbers increase, and batches become safe in the
+	// order of submission.
 	//
-	// Submit blocks while too much waits to be written.
+	// If safe is true, the caller does not need to wait. The batch is then either safe already or harmless to lose in a
+	// crash, like a change to only the commit index. Otherwise, the notify function that was passed to Open reports
+	// when the batch is safe. After an error, the log accepts no more batches.
+	//
+	// Submit blocks while too much data is waiting to be written.
 	Submit(b Batch) (seq uint64, safe bool, err error)
 
-	// Compact gives up the entries up to and including an index, whose term stays known. It does nothing if they are gone
-	// already. Their memory, or space, is given back soon, if not at once.
+	// Compact discards the entries up to and including upTo, but keeps the term of upTo. It does nothing if those
+	// entries are already compacted. Their memory or disk space may be reclaimed after a short delay.
 	Compact(upTo uint64) error
 
-	// Size returns the bytes that the entries take, about.
+	// Size returns the approximate size of all entries in bytes.
 	Size() int64
 
 	// Images returns the snapshot images of the group.
 	Images() Images
 
-	// Record returns the engine's own durable record, empty if there is none.
+	// Record returns the engine's persistent record, or an empty slice if there is none.
 	Record() []byte
 
-	// Schema returns what the user of the log has written about the commands in it, empty if nothing. It means nothing
-	// to the store.
+	// Schema returns the stored description of the log's commands, or an empty slice if there is none. It is opaque to
+	// the store.
 	Schema() []byte
 
-	// Close ends the use of the log once all that was submitted is safe, or cannot be.
+	// Close waits until all submitted batches are safe or have failed, and closes the log.
 	Close() error
 }
 

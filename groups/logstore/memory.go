@@ -9,13 +9,13 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Memory returns a store that keeps logs and images in memory, while they are open.
+// Memory returns a store that keeps logs and images in memory. The contents of a log are lost when it is closed.
 func Memory() Store { return memoryStore{} }
 
 type memoryStore struct{}
 
 func (memoryStore) Open(id.ID, func(uint64, error)) (Log, error) {
-	l := &memoryLog{state: new(raftpb.HardState), begin: new(raftpb.SnapshotMetadata)}
+	l := &memoryLog{state: new(raftpb.HardState), base: new(raftpb.SnapshotMetadata)}
 	l.entries.reset(1)
 	return l, nil
 }
@@ -24,19 +24,21 @@ func (memoryStore) Durable() bool         { return false }
 func (memoryStore) Claim(id.PeerID) error { return nil }
 func (memoryStore) Close() error          { return nil }
 
-// memoryLog is a log in memory.
+// memoryLog implements Log in memory. Every batch is safe as soon as it is submitted.
 type memoryLog struct {
-	state   *raftpb.HardState
-	begin   *raftpb.SnapshotMetadata // position before the first entry
+	state *raftpb.HardState
+	// base is the position before the first entry.
+	base    *raftpb.SnapshotMetadata
 	entries segments
 	record  []byte
 	schema  []byte
-	seq     uint64
-	images  memoryImages
+	// seq is the sequence number of the last batch.
+	seq    uint64
+	images memoryImages
 }
 
 func (l *memoryLog) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
-	members := l.begin.ConfState
+	members := l.base.ConfState
 	if members == nil {
 		members = new(raftpb.ConfState)
 	}
@@ -54,11 +56,11 @@ func (l *memoryLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 }
 
 func (l *memoryLog) Term(i uint64) (uint64, error) {
-	switch begin := l.begin.GetIndex(); {
+	switch begin := l.base.GetIndex(); {
 	case i < begin:
 		return 0, raft.ErrCompacted
 	case i == begin:
-		return l.begin.GetTerm(), nil
+		return l.base.GetTerm(), nil
 	case i >= l.entries.next:
 		return 0, raft.ErrUnavailable
 	default:
@@ -70,14 +72,14 @@ func (l *memoryLog) LastIndex() (uint64, error) { return l.entries.next - 1, nil
 
 func (l *memoryLog) FirstIndex() (uint64, error) { return l.entries.first, nil }
 
-// Snapshot has nothing to give: the engine knows which images there are.
+// Snapshot never returns a snapshot, because the engine manages the images itself.
 func (l *memoryLog) Snapshot() (*raftpb.Snapshot, error) {
 	return nil, raft.ErrSnapshotTemporarilyUnavailable
 }
 
 func (l *memoryLog) Submit(b Batch) (seq uint64, safe bool, err error) {
 	if b.Begin != nil {
-		l.begin = b.Begin
+		l.base = b.Begin
 		l.entries.reset(b.Begin.GetIndex() + 1)
 	}
 	if b.State != nil {
@@ -92,7 +94,7 @@ func (l *memoryLog) Submit(b Batch) (seq uint64, safe bool, err error) {
 	if len(b.Entries) > 0 {
 		at := b.Entries[0].GetIndex()
 		if at < l.entries.first || at > l.entries.next {
-			return 0, false, fmt.Errorf("logstore: append at %d to a log of %d to %d", at, l.entries.first, l.entries.next-1)
+			return 0, false, fmt.Errorf("logstore: cannot append at index %d to a log with entries %d to %d", at, l.entries.first, l.entries.next-1)
 		}
 		l.entries.truncate(at)
 		l.entries.append(b.Entries)
@@ -107,9 +109,9 @@ func (l *memoryLog) Compact(upTo uint64) error {
 	}
 	term, err := l.Term(upTo)
 	if err != nil {
-		return fmt.Errorf("logstore: compact a log of %d to %d at %d: %w", l.entries.first, l.entries.next-1, upTo, err)
+		return fmt.Errorf("logstore: compact a log with entries %d to %d at index %d: %w", l.entries.first, l.entries.next-1, upTo, err)
 	}
-	l.begin = &raftpb.SnapshotMetadata{Index: &upTo, Term: &term, ConfState: l.begin.ConfState}
+	l.base = &raftpb.SnapshotMetadata{Index: &upTo, Term: &term, ConfState: l.base.ConfState}
 	l.entries.compact(upTo)
 	return nil
 }

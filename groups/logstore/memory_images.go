@@ -8,16 +8,17 @@ import (
 	"sync"
 )
 
-// memoryImages keeps images in memory.
+// memoryImages implements Images in memory.
 type memoryImages struct {
-	mu     sync.Mutex
+	mu sync.Mutex
+	// images holds the committed images by index. It is guarded by mu.
 	images map[uint64]*memoryImage
 }
 
-// imageBlock is the size of the blocks that images are kept in.
-const imageBlock = 1 << 20
+// imageBlockSize is the size in bytes of the blocks in which images are stored.
+const imageBlockSize = 1 << 20
 
-// memoryImage is an image; it does not change once it is committed. All blocks but the last are full.
+// memoryImage is an image that is immutable once it is committed. All blocks except the last are full.
 type memoryImage struct {
 	blocks [][]byte
 	size   int64
@@ -55,7 +56,8 @@ func (s *memoryImages) Lasting() bool { return false }
 type memoryImageWriter struct {
 	store *memoryImages
 	index uint64
-	image *memoryImage // nil after the end
+	// image is the image that is being written. It is nil after Commit or Abort.
+	image *memoryImage
 }
 
 func (w *memoryImageWriter) Write(p []byte) (int, error) {
@@ -66,14 +68,15 @@ func (w *memoryImageWriter) Write(p []byte) (int, error) {
 	n := len(p)
 	for len(p) > 0 {
 		last := len(m.blocks) - 1
-		if last < 0 || len(m.blocks[last]) == imageBlock {
+		if last < 0 || len(m.blocks[last]) == imageBlockSize {
 			m.blocks = append(m.blocks, nil)
 			last++
 		}
 		b := m.blocks[last]
-		part := p[:min(len(p), imageBlock-len(b))]
+		part := p[:min(len(p), imageBlockSize-len(b))]
 		if last > 0 && b == nil {
-			b = make([]byte, 0, imageBlock) // small images stay small, large ones are not copied as they grow
+			// Only the first block grows gradually. Small images stay small, and large images are not copied.
+			b = make([]byte, 0, imageBlockSize)
 		}
 		m.blocks[last] = append(b, part...)
 		p = p[len(part):]
@@ -101,11 +104,11 @@ func (w *memoryImageWriter) Abort() { w.image = nil }
 
 func (m *memoryImage) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 {
-		return 0, fmt.Errorf("logstore: read of an image at %d", off)
+		return 0, fmt.Errorf("logstore: negative image offset %d", off)
 	}
 	n := 0
 	for n < len(p) && off < m.size {
-		k := copy(p[n:], m.blocks[off/imageBlock][off%imageBlock:])
+		k := copy(p[n:], m.blocks[off/imageBlockSize][off%imageBlockSize:])
 		n += k
 		off += int64(k)
 	}

@@ -21,18 +21,18 @@ func entry(index, term uint64, size int) *raftpb.Entry {
 	return &raftpb.Entry{Index: &index, Term: &term, Data: make([]byte, size)}
 }
 
-// filled returns a log of entries 1 to n of term 1.
-func filled(t testing.TB, n uint64) Log {
+// newFilledLog returns a log with the entries 1 to n in term 1.
+func newFilledLog(t testing.TB, n uint64) Log {
 	t.Helper()
 	l, err := Memory().Open(id.Of("a log"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	add(t, l, 1, n, 1)
+	appendEntries(t, l, 1, n, 1)
 	return l
 }
 
-func add(t testing.TB, l Log, from, to, term uint64) {
+func appendEntries(t testing.TB, l Log, from, to, term uint64) {
 	t.Helper()
 	var entries []*raftpb.Entry
 	for i := from; i <= to; i++ {
@@ -46,7 +46,7 @@ func add(t testing.TB, l Log, from, to, term uint64) {
 func submit(l Log, state *raftpb.HardState, entries []*raftpb.Entry) error {
 	_, safe, err := l.Submit(Batch{State: state, Entries: entries})
 	if err == nil && !safe {
-		return errors.New("memory is never safe later than at once")
+		return errors.New("the memory log did not report the batch as safe")
 	}
 	return err
 }
@@ -58,8 +58,8 @@ func compact(t testing.TB, l Log, upTo uint64) {
 	}
 }
 
-// holds checks which entries the log has, and the term of its last.
-func holds(t testing.TB, l Log, first, last, lastTerm uint64) {
+// checkRange checks the first and last index of the log, and the term of its last entry.
+func checkRange(t testing.TB, l Log, first, last, lastTerm uint64) {
 	t.Helper()
 	f, _ := l.FirstIndex()
 	have, _ := l.LastIndex()
@@ -71,35 +71,37 @@ func holds(t testing.TB, l Log, first, last, lastTerm uint64) {
 
 // spec: groups/storage/prune_prefix_basic, prune_prefix_last_unchanged
 func TestCompact(t *testing.T) {
-	l := filled(t, 5)
+	l := newFilledLog(t, 5)
 	compact(t, l, 2)
-	holds(t, l, 3, 5, 1)
+	checkRange(t, l, 3, 5, 1)
 	if _, err := l.Entries(2, 4, math.MaxUint64); !errors.Is(err, raft.ErrCompacted) {
-		t.Errorf("a dropped entry: %v", err)
+		t.Errorf("a compacted entry: %v", err)
 	}
 	if _, err := l.Term(1); !errors.Is(err, raft.ErrCompacted) {
-		t.Errorf("the term of a dropped entry: %v", err)
+		t.Errorf("the term of a compacted entry: %v", err)
 	}
 	if term, err := l.Term(2); term != 1 || err != nil {
-		t.Errorf("the term of the last dropped entry: %d, %v", term, err)
+		t.Errorf("the term of the last compacted entry: %d, %v", term, err)
 	}
 	got, err := l.Entries(3, 6, math.MaxUint64)
 	if err != nil || len(got) != 3 || got[0].GetIndex() != 3 || got[2].GetIndex() != 5 {
-		t.Errorf("what is left: %v, %v", got, err)
+		t.Errorf("remaining entries: %v, %v", got, err)
 	}
 }
 
 // spec: groups/storage/prune_prefix_then_append
 func TestCompactThenAppend(t *testing.T) {
-	l := filled(t, 3)
+	l := newFilledLog(t, 3)
 	compact(t, l, 2)
-	add(t, l, 4, 4, 2)
-	holds(t, l, 3, 4, 2)
+	appendEntries(t, l, 4, 4, 2)
+	checkRange(t, l, 3, 4, 2)
 }
 
-// spec: groups/storage/prune_prefix_get_range: raft wants an error where the reference answers with less
+// Raft requires an error for a partly compacted range, where the reference implementation returns fewer entries.
+//
+// spec: groups/storage/prune_prefix_get_range
 func TestCompactThenRange(t *testing.T) {
-	l := filled(t, 6)
+	l := newFilledLog(t, 6)
 	compact(t, l, 2)
 	for _, c := range []struct {
 		lo, hi uint64
@@ -115,25 +117,25 @@ func TestCompactThenRange(t *testing.T) {
 
 // spec: groups/storage/prune_prefix_then_truncate
 func TestCompactThenReplaceTail(t *testing.T) {
-	l := filled(t, 6)
+	l := newFilledLog(t, 6)
 	compact(t, l, 2)
 	held, _ := l.Entries(3, 7, math.MaxUint64)
-	add(t, l, 5, 5, 2)
-	holds(t, l, 3, 5, 2)
+	appendEntries(t, l, 5, 5, 2)
+	checkRange(t, l, 3, 5, 2)
 	if held[2].GetTerm() != 1 || held[3].GetIndex() != 6 {
-		t.Error("what a reader held has changed")
+		t.Error("entries returned by an earlier read have changed")
 	}
 }
 
 // spec: groups/storage/prune_prefix_idempotent, prune_prefix_zero_is_noop
-func TestCompactAgain(t *testing.T) {
-	l := filled(t, 5)
+func TestCompactIsIdempotent(t *testing.T) {
+	l := newFilledLog(t, 5)
 	compact(t, l, 0)
-	holds(t, l, 1, 5, 1)
+	checkRange(t, l, 1, 5, 1)
 	compact(t, l, 3)
 	compact(t, l, 2)
 	compact(t, l, 3)
-	holds(t, l, 4, 5, 1)
+	checkRange(t, l, 4, 5, 1)
 	if err := l.Compact(6); err == nil {
 		t.Error("compacted beyond the end")
 	}
@@ -141,30 +143,30 @@ func TestCompactAgain(t *testing.T) {
 
 // spec: groups/storage/prune_prefix_all_entries
 func TestCompactAll(t *testing.T) {
-	l := filled(t, 3)
+	l := newFilledLog(t, 3)
 	compact(t, l, 3)
-	holds(t, l, 4, 3, 1)
-	add(t, l, 4, 4, 1)
-	holds(t, l, 4, 4, 1)
+	checkRange(t, l, 4, 3, 1)
+	appendEntries(t, l, 4, 4, 1)
+	checkRange(t, l, 4, 4, 1)
 }
 
-// A log is never cut behind what was dropped: the reference clears the rest instead.
+// Appending at a compacted index fails. The reference implementation clears the rest of the log instead.
 //
 // spec: groups/storage/truncate_at_pruned_boundary
 func TestAppendIntoCompacted(t *testing.T) {
-	l := filled(t, 5)
+	l := newFilledLog(t, 5)
 	compact(t, l, 3)
 	if err := submit(l, nil, []*raftpb.Entry{entry(2, 2, 1)}); err == nil {
-		t.Error("appended at a dropped position")
+		t.Error("appended at a compacted index")
 	}
-	holds(t, l, 4, 5, 1)
+	checkRange(t, l, 4, 5, 1)
 	if err := submit(l, nil, []*raftpb.Entry{entry(7, 2, 1)}); err == nil {
 		t.Error("appended with a gap")
 	}
 }
 
-func TestInstall(t *testing.T) {
-	l := filled(t, 5)
+func TestBeginResetsLog(t *testing.T) {
+	l := newFilledLog(t, 5)
 	vote := uint64(7)
 	if err := submit(l, &raftpb.HardState{Vote: &vote}, nil); err != nil {
 		t.Fatal(err)
@@ -174,7 +176,7 @@ func TestInstall(t *testing.T) {
 	if _, _, err := l.Submit(Batch{Begin: begin}); err != nil {
 		t.Fatal(err)
 	}
-	holds(t, l, 21, 20, 3)
+	checkRange(t, l, 21, 20, 3)
 	if l.Size() != 0 {
 		t.Errorf("%d bytes are left", l.Size())
 	}
@@ -182,39 +184,39 @@ func TestInstall(t *testing.T) {
 	if state.GetVote() != 7 || !slices.Equal(members.Voters, []uint64{1, 2}) {
 		t.Errorf("state %v, members %v", state, members)
 	}
-	add(t, l, 21, 22, 4)
-	holds(t, l, 21, 22, 4)
+	appendEntries(t, l, 21, 22, 4)
+	checkRange(t, l, 21, 22, 4)
 }
 
-// What was compacted is given back to the process.
+// Compaction frees the memory of the discarded entries.
 //
 // defects: 35
-func TestCompactFrees(t *testing.T) {
-	l := filled(t, 0)
+func TestCompactFreesMemory(t *testing.T) {
+	l := newFilledLog(t, 0)
 	for i := uint64(1); i <= 64; i++ {
 		if err := submit(l, nil, []*raftpb.Entry{entry(i, 1, 1<<20)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	before := heap()
+	before := heapBytes()
 	compact(t, l, 60)
-	if after := heap(); before-after < 50<<20 {
+	if after := heapBytes(); before-after < 50<<20 {
 		t.Errorf("heap of %d MiB after dropping 60 of 64 MiB, %d before", after>>20, before>>20)
 	}
 	if size := l.Size(); size > 8<<20 {
 		t.Errorf("size %d", size)
 	}
-	holds(t, l, 61, 64, 1)
+	checkRange(t, l, 61, 64, 1)
 }
 
-func heap() int64 {
+func heapBytes() int64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }
 
-// TestLogAgainstModel does random things to a log and to a plain slice.
+// TestLogAgainstModel applies random operations to a log and to a plain slice, and compares them.
 func TestLogAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l, _ := Memory().Open(id.Of("a log"), nil)
@@ -263,14 +265,14 @@ func TestLogAgainstModel(t *testing.T) {
 				}
 				lo := rapid.IntRange(0, len(model)-1).Draw(t, "lo")
 				hi := rapid.IntRange(lo, len(model)).Draw(t, "hi")
-				most := rapid.SampledFrom([]uint64{0, 1000, 1 << 20, math.MaxUint64}).Draw(t, "most")
-				got, err := l.Entries(first+uint64(lo), first+uint64(hi), most)
+				maxSize := rapid.SampledFrom([]uint64{0, 1000, 1 << 20, math.MaxUint64}).Draw(t, "most")
+				got, err := l.Entries(first+uint64(lo), first+uint64(hi), maxSize)
 				if err != nil {
 					t.Fatal(err)
 				}
 				want, size := 0, uint64(0)
 				for _, m := range model[lo:hi] {
-					if size += uint64(m.size) + entryOverhead; size > most && want > 0 {
+					if size += uint64(m.size) + entryOverhead; size > maxSize && want > 0 {
 						break
 					}
 					want++
@@ -297,7 +299,7 @@ func TestLogAgainstModel(t *testing.T) {
 				for _, m := range model {
 					size += int64(m.size) + entryOverhead
 				}
-				if l.Size() < size || l.Size() > size+segmentBytes+100<<10 {
+				if l.Size() < size || l.Size() > size+maxSegmentBytes+100<<10 {
 					t.Fatalf("size %d for %d bytes", l.Size(), size)
 				}
 			},
@@ -306,12 +308,12 @@ func TestLogAgainstModel(t *testing.T) {
 }
 
 func TestImages(t *testing.T) {
-	images := filled(t, 0).Images()
+	images := newFilledLog(t, 0).Images()
 	if _, err := images.Open(3); !errors.Is(err, ErrNoImage) {
-		t.Fatalf("open of nothing: %v", err)
+		t.Fatalf("opening a missing image: %v", err)
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
-	data := make([]byte, 3*imageBlock+12345)
+	data := make([]byte, 3*imageBlockSize+12345)
 	for i := range data {
 		data[i] = byte(rng.Uint32())
 	}
@@ -320,16 +322,16 @@ func TestImages(t *testing.T) {
 		t.Fatal(err)
 	}
 	for rest := data; len(rest) > 0; {
-		n := min(1+rng.IntN(imageBlock), len(rest))
+		n := min(1+rng.IntN(imageBlockSize), len(rest))
 		if k, err := w.Write(rest[:n]); k != n || err != nil {
 			t.Fatal(k, err)
 		}
 		rest = rest[n:]
 	}
 	if _, err := images.Open(3); !errors.Is(err, ErrNoImage) {
-		t.Fatalf("an image is there before it is committed: %v", err)
+		t.Fatalf("an image is visible before it is committed: %v", err)
 	}
-	if err := w.Commit([]byte("what it is")); err != nil {
+	if err := w.Commit([]byte("metadata")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.Write([]byte{1}); err == nil {
@@ -337,22 +339,22 @@ func TestImages(t *testing.T) {
 	}
 	w.Abort()
 	im, err := images.Open(3)
-	if err != nil || im.Size() != int64(len(data)) || string(im.Meta()) != "what it is" {
+	if err != nil || im.Size() != int64(len(data)) || string(im.Meta()) != "metadata" {
 		t.Fatal(err)
 	}
 	if got, err := io.ReadAll(io.NewSectionReader(im, 0, im.Size())); err != nil || !bytes.Equal(got, data) {
 		t.Fatalf("read back %d bytes, %v", len(got), err)
 	}
 	part := make([]byte, 100)
-	if n, err := im.ReadAt(part, 2*imageBlock-50); n != 100 || err != nil || !bytes.Equal(part, data[2*imageBlock-50:][:100]) {
-		t.Error("a part across blocks", n, err)
+	if n, err := im.ReadAt(part, 2*imageBlockSize-50); n != 100 || err != nil || !bytes.Equal(part, data[2*imageBlockSize-50:][:100]) {
+		t.Error("read across a block boundary:", n, err)
 	}
 	if n, err := im.ReadAt(part, int64(len(data))-1); n != 1 || err != io.EOF {
-		t.Error("at the end", n, err)
+		t.Error("read at the end:", n, err)
 	}
-	gone, _ := images.Create(4)
-	gone.Write([]byte("x"))
-	gone.Abort()
+	aborted, _ := images.Create(4)
+	aborted.Write([]byte("x"))
+	aborted.Abort()
 	if list, err := images.List(); err != nil || !slices.Equal(list, []uint64{3}) {
 		t.Fatal(list, err)
 	}
@@ -360,9 +362,9 @@ func TestImages(t *testing.T) {
 		t.Fatal(err)
 	}
 	if list, _ := images.List(); len(list) != 0 {
-		t.Error("still there", list)
+		t.Error("images remain after Drop:", list)
 	}
 	if _, err := im.ReadAt(part, 0); err != nil {
-		t.Error("an open image ends when it is dropped:", err)
+		t.Error("an open image is unreadable after Drop:", err)
 	}
 }

@@ -4,37 +4,40 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// segments is a run of log entries with consecutive indices, kept in pieces: dropping the front frees the memory of whole
-// pieces, and appending never moves what is there. Slices that were handed out stay as they are.
+// segments is a sequence of log entries with consecutive indices, stored in segments. Compaction frees whole segments,
+// and appending never moves existing segments. Slices that were returned to readers are never modified.
 type segments struct {
-	first uint64 // index of the first entry that counts; those before it in the first piece are dropped
-	next  uint64 // index after the last
+	// first is the index of the first live entry. Earlier entries in the first segment are compacted.
+	first uint64
+	// next is the index after the last entry.
+	next  uint64
 	parts []segment
-	bytes int64 // of all pieces
+	// bytes is the total size of all segments.
+	bytes int64
 }
 
-// segment is one piece.
+// segment holds consecutive entries, starting at index first.
 type segment struct {
 	first   uint64
 	entries []*raftpb.Entry
 	bytes   int64
 }
 
-// Bounds of a piece.
+// A new segment is started when the last one reaches either limit.
 const (
-	segmentEntries = 512
-	segmentBytes   = 4 << 20
+	maxSegmentEntries = 512
+	maxSegmentBytes   = 4 << 20
 )
 
-// entryOverhead is what an entry counts beside its data when sizes are limited.
+// entryOverhead is the number of bytes that each entry counts toward size limits, in addition to its data.
 const entryOverhead = 16
 
 func entrySize(e *raftpb.Entry) int64 { return int64(len(e.Data)) + entryOverhead }
 
-// reset empties the run; the next entry will have the given index.
+// reset removes all entries and sets the index of the next entry.
 func (s *segments) reset(next uint64) { *s = segments{first: next, next: next} }
 
-// find returns the piece with the entry of the index, which must exist.
+// find returns the position in s.parts of the segment that contains index. The entry must exist.
 func (s *segments) find(index uint64) int {
 	lo, hi := 0, len(s.parts)
 	for hi-lo > 1 {
@@ -52,7 +55,8 @@ func (s *segments) at(index uint64) *raftpb.Entry {
 	return p.entries[index-p.first]
 }
 
-// slice returns the entries from lo up to, not including, hi, or as many of them as fit into maxSize bytes, at least one.
+// slice returns the entries in [lo, hi), limited to maxSize bytes. It returns at least one entry if the range is not
+// empty.
 func (s *segments) slice(lo, hi, maxSize uint64) []*raftpb.Entry {
 	if lo == hi {
 		return nil
@@ -84,11 +88,11 @@ func (s *segments) slice(lo, hi, maxSize uint64) []*raftpb.Entry {
 	return out
 }
 
-// append adds entries behind the last one.
+// append adds entries after the last entry.
 func (s *segments) append(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		last := len(s.parts) - 1
-		if last < 0 || len(s.parts[last].entries) >= segmentEntries || s.parts[last].bytes >= segmentBytes {
+		if last < 0 || len(s.parts[last].entries) >= maxSegmentEntries || s.parts[last].bytes >= maxSegmentBytes {
 			s.parts = append(s.parts, segment{first: s.next})
 			last++
 		}
@@ -100,7 +104,7 @@ func (s *segments) append(entries []*raftpb.Entry) {
 	}
 }
 
-// truncate drops the entries from the index on, which must not be below the first.
+// truncate removes the entries from index on. index must not be less than s.first.
 func (s *segments) truncate(index uint64) {
 	for len(s.parts) > 0 && index < s.next {
 		last := len(s.parts) - 1
@@ -117,12 +121,12 @@ func (s *segments) truncate(index uint64) {
 			s.bytes -= entrySize(e)
 		}
 		kept := index - p.first
-		p.entries = p.entries[:kept:kept] // readers may hold the tail that is replaced
+		p.entries = p.entries[:kept:kept] // Readers may still hold the replaced entries.
 		s.next = index
 	}
 }
 
-// compact drops the entries up to and including the index, which must exist.
+// compact removes the entries up to and including index, which must exist.
 func (s *segments) compact(index uint64) {
 	s.first = index + 1
 	n := 0
@@ -135,7 +139,7 @@ func (s *segments) compact(index uint64) {
 	}
 }
 
-// sizeFrom returns the bytes of the entries from the index on, which must exist.
+// sizeFrom returns the size in bytes of the entries from index on. The entry at index must exist.
 func (s *segments) sizeFrom(index uint64) (size int64) {
 	i := s.find(index)
 	for _, e := range s.parts[i].entries[index-s.parts[i].first:] {

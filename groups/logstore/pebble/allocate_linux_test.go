@@ -9,22 +9,22 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// The database's log has its full size from the second write on, so that a sync has no new size to make safe. What is
-// there after the process was killed, zeros at the end included, opens with all that was written.
+// The WAL has its full size from the second write on, so a sync does not have to persist a new size. After a kill, the
+// store opens with all writes despite the trailing zeros.
 func TestLogIsAllocated(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if f, err := os.Create(filepath.Join(t.TempDir(), "probe")); err != nil {
 		t.Fatal(err)
 	} else if err := syscall.Fallocate(int(f.Fd()), 0, 0, 1); err != nil {
-		t.Skip("the file system does not reserve room: ", err)
+		t.Skip("the file system does not support fallocate: ", err)
 	} else {
 		closeAll(t, f)
 	}
 	s := open(t, dir)
 	l, n := openLog(t, s, group)
 	size := func() int64 {
-		path, _ := walOf(t, dir)
+		path, _ := latestWAL(t, dir)
 		info, err := os.Stat(path)
 		if err != nil {
 			t.Fatal(err)
@@ -42,7 +42,7 @@ func TestLogIsAllocated(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeAll(t, l, s)
-	for range 2 { // the second time after it was closed
+	for range 2 { // The second iteration opens the store after a clean Close.
 		s = open(t, left)
 		l, _ = openLog(t, s, group)
 		if last, err := l.LastIndex(); last != 500 || err != nil {

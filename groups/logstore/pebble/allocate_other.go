@@ -4,5 +4,5 @@ package pebble
 
 import "github.com/cockroachdb/pebble/v2/vfs"
 
-// allocated is a file that has its full size as soon as room is reserved in it, where the system can do that.
-type allocated struct{ vfs.File }
+// preallocatedFile extends the file size in Preallocate on Linux. On other systems it has no effect.
+type preallocatedFile struct{ vfs.File }

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// BenchmarkSubmit writes entries of 1 KiB to logs of several groups at once, each of which waits until its entry is safe
-// before the next.
+// BenchmarkSubmit writes entries of 1 KiB to the logs of several groups concurrently. Each group waits until its entry
+// is safe before it writes the next.
 func BenchmarkSubmit(b *testing.B) {
 	for _, n := range []int{1, 16, 256} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
@@ -22,12 +22,12 @@ func BenchmarkSubmit(b *testing.B) {
 			var wg sync.WaitGroup
 			b.ResetTimer()
 			for i := range n {
-				l, news := openLog(b, s, id.Of(fmt.Sprint(i)))
+				l, notified := openLog(b, s, id.Of(fmt.Sprint(i)))
 				wg.Go(func() {
 					for k := uint64(1); k <= uint64((b.N+n-1)/n); k++ {
 						seq, _, err := l.Submit(logstore.Batch{Entries: []*raftpb.Entry{entry(k, 1, string(data))}})
 						if err == nil {
-							err = news.wait(seq)
+							err = notified.wait(seq)
 						}
 						if err != nil {
 							b.Error(err)

@@ -29,7 +29,7 @@ func putKeys(t *testing.T, m *collections.Map[int, int], value int, keys ...int)
 	return last
 }
 
-// mirror is a program that keeps a copy of a map with Watch. It keeps its position from one call of update to the next.
+// mirror maintains a copy of a map with Watch. It keeps its position between calls of update.
 type mirror struct {
 	entries  map[int]int
 	position collections.Version
@@ -57,8 +57,8 @@ func (c *mirror) update(t *testing.T, m *collections.Map[int, int]) {
 	t.Errorf("the copy has %v, the map has %v", c.entries, want)
 }
 
-// A map is restored from a backup, and then has other changes at the versions that a watcher has seen. The watcher gets a
-// Reset.
+// After a map is restored from a backup, it reuses versions that a watcher has already seen for different changes. The
+// watcher must receive a Reset.
 func TestWatchAfterRestore(t *testing.T) {
 	t.Parallel()
 	disk, fresh := open(t, t.TempDir()), open(t, t.TempDir())

@@ -47,8 +47,8 @@ func conflictsMetric(t *testing.T, reg *prometheus.Registry) float64 {
 func TestInstallationsStayApart(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs four nodes on disk")
 	t.Parallel()
-	tm := &team{t: t, net: testnet.Loopback(t, 0), key: groups.RandomKey(), groups: make([]*journalGroup, 4)}
-	tm.opts = []groups.Option{hurried, groups.ExpectMembers(2)}
+	cl := &cluster{t: t, net: testnet.Loopback(t, 0), key: groups.RandomKey(), groups: make([]*journalGroup, 4)}
+	cl.opts = []groups.Option{fastBootstrap, groups.ExpectMembers(2)}
 	reg, logged := prometheus.NewRegistry(), new(conflictLines)
 	for i := range 4 {
 		s := open(t, t.TempDir())
@@ -56,44 +56,44 @@ func TestInstallationsStayApart(t *testing.T) {
 		if i == 0 {
 			opts = append(opts, mosaik.WithMetrics(reg), mosaik.WithLogger(slog.New(slog.NewTextHandler(logged, &slog.HandlerOptions{Level: slog.LevelError}))))
 		}
-		tm.net.Add(opts...)
+		cl.net.Add(opts...)
 		t.Cleanup(func() {
-			tm.net.Close(i)
+			cl.net.Close(i)
 			s.Close()
 		})
-		tm.join(i)
+		cl.join(i)
 	}
-	tm.meet(0, 1)
-	tm.meet(2, 3)
-	tm.online(0, 1, 2, 3)
-	tm.write(0, "production")
-	tm.write(2, "staging")
-	histories := []string{tm.groups[0].Status().History, tm.groups[2].Status().History}
+	cl.connect(0, 1)
+	cl.connect(2, 3)
+	cl.waitOnline(0, 1, 2, 3)
+	cl.write(0, "production")
+	cl.write(2, "staging")
+	histories := []string{cl.groups[0].Status().History, cl.groups[2].Status().History}
 
-	tm.meet(0, 2)
-	for i, g := range tm.groups {
-		tm.net.WaitFor("the conflict in the status", func() bool {
+	cl.connect(0, 2)
+	for i, g := range cl.groups {
+		cl.net.WaitFor("the conflict in the status", func() bool {
 			s := g.Status()
 			return slices.Equal(s.Conflicts, []string{histories[1-i/2]}) && strings.Contains(s.Note, "history conflict") && len(s.Bonds) == 3
 		})
 	}
-	tm.net.WaitFor("the conflict in log and metrics", func() bool { return logged.Load() > 0 && conflictsMetric(t, reg) == 1 })
-	tm.write(1, "more")
-	tm.reads([]string{"production", "more"}, 0, 1)
-	tm.reads([]string{"staging"}, 2, 3)
+	cl.net.WaitFor("the conflict in log and metrics", func() bool { return logged.Load() > 0 && conflictsMetric(t, reg) == 1 })
+	cl.write(1, "more")
+	cl.checkLines([]string{"production", "more"}, 0, 1)
+	cl.checkLines([]string{"staging"}, 2, 3)
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := tm.groups[3].Merge(ctx, histories[1]); !errors.Is(err, groups.ErrNotApplied) || !strings.Contains(err.Error(), histories[0]) {
-		t.Errorf("a merge with the own history: %v", err)
+	if err := cl.groups[3].Merge(ctx, histories[1]); !errors.Is(err, groups.ErrNotApplied) || !strings.Contains(err.Error(), histories[0]) {
+		t.Errorf("a merge with its own history: %v", err)
 	}
-	if err := tm.groups[3].Merge(ctx, histories[0]); err != nil {
+	if err := cl.groups[3].Merge(ctx, histories[0]); err != nil {
 		t.Fatal(err)
 	}
-	tm.net.WaitFor("one history", func() bool {
-		return !slices.ContainsFunc(tm.groups, func(g *journalGroup) bool { return len(g.Members()) != 4 }) && conflictsMetric(t, reg) == 0
+	cl.net.WaitFor("one history", func() bool {
+		return !slices.ContainsFunc(cl.groups, func(g *journalGroup) bool { return len(g.Members()) != 4 }) && conflictsMetric(t, reg) == 0
 	})
-	res, err := tm.groups[0].Query(ctx, struct{}{}, groups.Strong)
+	res, err := cl.groups[0].Query(ctx, struct{}{}, groups.Strong)
 	if slices.Sort(res.Value); err != nil || !slices.Equal(res.Value, []string{"more", "production", "staging"}) {
 		t.Errorf("after the merge: %q, %v", res.Value, err)
 	}

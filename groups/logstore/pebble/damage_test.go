@@ -20,8 +20,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// flushed returns the files of a store that has written tables, and has been opened before, as a crash leaves them.
-func flushed(t testing.TB, w *load) *vfs.MemFS {
+// crashedWithTables returns the files of a crashed store that has flushed tables and has been reopened before.
+func crashedWithTables(t testing.TB, w *workload) *vfs.MemFS {
 	t.Helper()
 	mem := vfs.NewCrashableMem()
 	for {
@@ -32,13 +32,13 @@ func flushed(t testing.TB, w *load) *vfs.MemFS {
 		}
 		left := mem.CrashClone(vfs.CrashCloneCfg{})
 		closeAll(t, l, s)
-		if len(w.seqs) == 180 {
+		if len(w.lastIndices) == 180 {
 			return left
 		}
 	}
 }
 
-func contentOf(t *testing.T, fs vfs.FS, path string) []byte {
+func readFile(t *testing.T, fs vfs.FS, path string) []byte {
 	t.Helper()
 	f, err := fs.Open(path)
 	if err != nil {
@@ -56,17 +56,17 @@ func contentOf(t *testing.T, fs vfs.FS, path string) []byte {
 	return b
 }
 
-// Each file of the database is removed, cut off and changed, one at a time: the store is there with all that it held,
-// or says that it is corrupt. It is never opened with less, and never as a new one.
+// Each file of the database is removed, truncated or modified in turn. The store must either open with all its data or
+// report ErrCorrupt. It must never open with less data or as a new store.
 func TestDamagedFile(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
-	if !isLonely() {
-		runLonely(t) // a database that finds damage stands still and is left behind
+	if !inSubprocess() {
+		runInSubprocess(t) // Pebble hangs when it finds corruption, which leaks goroutines.
 		return
 	}
-	w := &load{rng: rand.New(rand.NewPCG(1, 20))}
-	fs := flushed(t, w)
+	w := &workload{rng: rand.New(rand.NewPCG(1, 20))}
+	fs := crashedWithTables(t, w)
 	names, err := fs.List("store")
 	if err != nil {
 		t.Fatal(err)
@@ -79,11 +79,11 @@ func TestDamagedFile(t *testing.T) {
 		}
 	}
 	for _, n := range names {
-		t.Log(n, len(contentOf(t, fs, "store/"+n)))
+		t.Log(n, len(readFile(t, fs, "store/"+n)))
 	}
-	var trials sync.WaitGroup // side by side, since a store that fails waits for its database for a while
+	var trials sync.WaitGroup // Trials run in parallel, because a failed store waits for its database for a while.
 	defer trials.Wait()
-	room := make(chan struct{}, 50)
+	slots := make(chan struct{}, 50)
 	try := func(name, how string, damage func(fs vfs.FS, path string)) {
 		t.Helper()
 		bad := vfs.NewMem()
@@ -91,10 +91,10 @@ func TestDamagedFile(t *testing.T) {
 			t.Fatal(ok, err)
 		}
 		damage(bad, "store/"+name)
-		room <- struct{}{}
+		slots <- struct{}{}
 		trials.Go(func() {
-			defer func() { <-room }()
-			tryDamaged(t, bad, name+" "+how, w.last)
+			defer func() { <-slots }()
+			checkDamagedStore(t, bad, name+" "+how, w.last)
 		})
 	}
 	rewrite := func(content []byte) func(vfs.FS, string) {
@@ -119,12 +119,12 @@ func TestDamagedFile(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		whole := contentOf(t, fs, "store/"+name)
+		whole := readFile(t, fs, "store/"+name)
 		if name == latest || len(whole) == 0 {
-			continue // what a damaged end of the latest log means is for TestTornTail and TestGarbled
+			continue // TestTornTail and TestCorruptWAL cover damage to the latest WAL.
 		}
 		for _, size := range []int{0, len(whole) / 3, len(whole) - 1} {
-			try(name, "cut off", rewrite(whole[:size]))
+			try(name, "truncated", rewrite(whole[:size]))
 		}
 		positions := []int{0, len(whole) - 1}
 		if strings.HasPrefix(name, "MANIFEST") {
@@ -144,8 +144,9 @@ func TestDamagedFile(t *testing.T) {
 	}
 }
 
-// tryDamaged opens a store whose log should reach an index.
-func tryDamaged(t *testing.T, fs vfs.FS, what string, last uint64) {
+// checkDamagedStore opens a damaged store, which must either report ErrCorrupt or have a log that reaches the index
+// last.
+func checkDamagedStore(t *testing.T, fs vfs.FS, what string, last uint64) {
 	s, err := pebble.Open("store", pebble.WithFS(fs), pebble.WithMemTable(64<<10))
 	if err == nil {
 		defer s.Close()
@@ -164,13 +165,14 @@ func tryDamaged(t *testing.T, fs vfs.FS, what string, last uint64) {
 	t.Logf("%s: %v", what, err)
 }
 
-// The last record of the manifest is damaged when a table is about to be written: the write-ahead log that the record
-// before needs may be in use for another one by then. Each group has voted once, which no gap between entries would
-// show.
+// The last record of the manifest is damaged just before a table is written. By then, the WAL that the previous record
+// needs may have been recycled. Each group has only a vote and no entries, so the loss cannot be detected as a gap in a
+// log.
 func TestDamagedEndOfManifest(t *testing.T) {
+	tier.Need(t, tier.CI, "it opens many damaged stores in a subprocess")
 	t.Parallel()
-	if !isLonely() {
-		runLonely(t)
+	if !inSubprocess() {
+		runInSubprocess(t)
 		return
 	}
 	type crash struct {
@@ -178,7 +180,7 @@ func TestDamagedEndOfManifest(t *testing.T) {
 		last int
 	}
 	mem := vfs.NewCrashableMem()
-	var mu sync.Mutex // guards the two below
+	var mu sync.Mutex // guards crashes and acknowledged
 	var crashes []crash
 	var acknowledged int
 	s := open(t, "store", pebble.WithMemTable(64<<10), pebble.WithFS(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -212,7 +214,7 @@ func TestDamagedEndOfManifest(t *testing.T) {
 				latest = max(latest, name)
 			}
 		}
-		b := contentOf(t, c.fs, "store/"+latest)
+		b := readFile(t, c.fs, "store/"+latest)
 		b[len(b)-1] ^= 1
 		f, err := c.fs.Create("store/"+latest, vfs.WriteCategoryUnspecified)
 		if err != nil {
@@ -234,7 +236,7 @@ func TestDamagedEndOfManifest(t *testing.T) {
 			for k := range c.last {
 				l, _ := openLog(t, s, voted(k))
 				if st, _, _ := l.InitialState(); st.GetVote() != 7 {
-					t.Errorf("crash %d: the vote of group %d of %d is forgotten, without an error", i, k, c.last)
+					t.Errorf("crash %d: the vote of group %d of %d is lost, without an error", i, k, c.last)
 				}
 				closeAll(t, l)
 			}
@@ -242,21 +244,21 @@ func TestDamagedEndOfManifest(t *testing.T) {
 	}
 }
 
-// TestGarbled damages what was written long before the end: that must be noticed, never answered with less.
-func TestGarbled(t *testing.T) {
+// TestCorruptWAL corrupts the WAL well before its end. The store must report this instead of opening with less data.
+func TestCorruptWAL(t *testing.T) {
 	t.Parallel()
-	t.Run("large", func(t *testing.T) { testGarbled(t, 200) })
-	t.Run("six", func(t *testing.T) { testGarbled(t, 6) })
-	t.Run("within one block", func(t *testing.T) { testGarbled(t, 4) })
+	t.Run("large", func(t *testing.T) { testCorruptWAL(t, tier.Pick(40, 200, 200)) })
+	t.Run("six", func(t *testing.T) { testCorruptWAL(t, 6) })
+	t.Run("within one block", func(t *testing.T) { testCorruptWAL(t, 4) })
 }
 
-func testGarbled(t *testing.T, batches int) {
+func testCorruptWAL(t *testing.T, batches int) {
 	t.Parallel()
-	w := &load{rng: rand.New(rand.NewPCG(5, 6))}
-	dir := written(t, w, batches)
-	path, whole := walOf(t, dir)
+	w := &workload{rng: rand.New(rand.NewPCG(5, 6))}
+	dir := killedStore(t, w, batches)
+	path, whole := latestWAL(t, dir)
 	rng := rand.New(rand.NewPCG(7, 8))
-	times := tier.Pick(10, 40, 300)
+	times := tier.Pick(3, 40, 300)
 	for range times {
 		bad := append([]byte(nil), whole...)
 		at := rng.IntN(len(bad) / 2)
@@ -275,16 +277,16 @@ func testGarbled(t *testing.T, batches int) {
 			continue
 		}
 		if rng.IntN(2) == 0 {
-			bad = append(bad, make([]byte, rng.IntN(100_000))...) // zeroes that it is filled up with
+			bad = append(bad, make([]byte, rng.IntN(100_000))...) // preallocated space
 		}
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s, err := pebble.Open("store", pebble.WithFS(inMemory(t, dir)))
+		s, err := pebble.Open("store", pebble.WithFS(copyToMemory(t, dir)))
 		if err == nil {
 			var l logstore.Log
 			if l, err = s.Open(group, func(uint64, error) {}); err == nil {
-				v := lookAt(t, l, math.MaxUint64)
+				v := dumpLog(t, l, math.MaxUint64)
 				closeAll(t, l, s)
 				if v.last != w.last {
 					t.Fatalf("damage at %d of %d, kind %d: the log ends at %d instead of %d, without an error", at, len(whole), kind, v.last, w.last)

@@ -9,12 +9,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// disk is the file system of the machine. Its locks hold under all names of a directory: those of the system do not
-// keep a process from itself, and the database adds only a list of the names that it was given. What root makes belongs
-// to the owner of the directory.
-type disk struct{ vfs.FS }
+// diskFS is the host's file system, with two additions.
+//
+// Lock resolves symbolic links, so that a lock holds under every path of a directory. Operating system locks do not
+// exclude the process that holds them, and Pebble detects a second lock in the same process only by comparing paths.
+//
+// Files and directories that root creates are assigned to the owner of the parent directory.
+type diskFS struct{ vfs.FS }
 
-func (d disk) Lock(name string) (io.Closer, error) {
+func (d diskFS) Lock(name string) (io.Closer, error) {
 	dir, err := filepath.EvalSymlinks(filepath.Dir(name))
 	if err != nil {
 		return nil, err
@@ -24,28 +27,28 @@ func (d disk) Lock(name string) (io.Closer, error) {
 	fresh := errors.Is(err, os.ErrNotExist)
 	l, err := d.FS.Lock(name)
 	if err == nil && fresh {
-		inherit(name)
+		inheritOwner(name)
 	}
 	return l, err
 }
 
-func (d disk) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (d diskFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := d.FS.Create(name, c)
 	if err != nil {
 		return nil, err
 	}
-	inherit(name)
-	return allocated{f}, nil
+	inheritOwner(name)
+	return preallocatedFile{f}, nil
 }
 
-func (d disk) MkdirAll(dir string, mode os.FileMode) error {
+func (d diskFS) MkdirAll(dir string, mode os.FileMode) error {
 	fresh := missingDirs(dir, func(dir string) bool {
 		_, err := os.Stat(dir)
 		return errors.Is(err, os.ErrNotExist)
 	})
 	err := d.FS.MkdirAll(dir, mode)
 	for i := len(fresh) - 1; i >= 0 && err == nil; i-- {
-		inherit(fresh[i])
+		inheritOwner(fresh[i])
 	}
 	return err
 }
@@ -64,4 +67,4 @@ func missingDirs(dir string, missing func(string) bool) (dirs []string) {
 	return dirs
 }
 
-func (d disk) Unwrap() vfs.FS { return d.FS }
+func (d diskFS) Unwrap() vfs.FS { return d.FS }

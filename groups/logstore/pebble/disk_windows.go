@@ -10,7 +10,7 @@ import (
 
 // Open opens a file so that it can be removed or replaced while it is open, as logstore.Images requires. The default file
 // system prevents both on Windows.
-func (disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+func (diskFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := platform.Open(name)
 	if err != nil {
 		return nil, err
@@ -22,8 +22,8 @@ func (disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return file, nil
 }
 
-func (disk) Rename(from, to string) error { return platform.Rename(from, to) }
-func (disk) Remove(name string) error     { return platform.Remove(name) }
+func (diskFS) Rename(from, to string) error { return platform.Rename(from, to) }
+func (diskFS) Remove(name string) error     { return platform.Remove(name) }
 
 // readOnlyFile adapts a file that is open for reading to vfs.File.
 type readOnlyFile struct{ *os.File }

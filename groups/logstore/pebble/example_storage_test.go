@@ -37,14 +37,15 @@ func ExampleOpen_restart() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		defer store.Close() // after the network
+		defer store.Close() // after the network is closed
 		net, err := mosaik.New(ctx, "warehouse", mosaik.WithKeyFile(filepath.Join(dir, "node.key")), mosaik.WithoutRegistry())
 		if err != nil {
 			log.Fatal(err)
 		}
 		defer net.Close()
 
-		alone := groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond}) // No other member will come.
+		// No other member will join.
+		alone := groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})
 		group, err := groups.Join(net, groups.KeyFrom("stock keepers"), NewStock,
 			groups.WithStorage(store), groups.ExpectMembers(1), alone)
 		if err != nil {
@@ -54,7 +55,7 @@ func ExampleOpen_restart() {
 		fmt.Println(res.Value, "apples", err)
 	}
 	run(5)
-	run(-2) // another start of the program
+	run(-2) // the second start of the program
 	// Output:
 	// 5 apples <nil>
 	// 3 apples <nil>

@@ -11,7 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
-// One store holds the logs of all groups of a node. It belongs to the node's identity, so that is kept beside it.
+// One store holds the logs of all groups of a node. The store is bound to the node's identity, so keep the key file
+// next to it.
 func ExampleOpen() {
 	dir, err := os.MkdirTemp("", "ledger-") // usually a fixed directory, such as /var/lib/ledger
 	if err != nil {
@@ -23,14 +24,14 @@ func ExampleOpen() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer store.Close() // after the network
+	defer store.Close() // after the network is closed
 	net, err := mosaik.New(context.Background(), "ledger",
 		mosaik.WithStorage(store), mosaik.WithKeyFile(filepath.Join(dir, "node.key")), mosaik.WithoutRegistry())
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer net.Close()
-	// groups.Join(net, …) keeps its log in the store.
+	// Groups that are joined on net keep their logs in the store.
 
 	_, err = pebble.Open(filepath.Join(dir, "store"))
 	fmt.Println("opened twice:", err != nil, "durable:", store.Durable())

@@ -29,9 +29,9 @@ func (s *sink) Query(struct{}) uint64 { return s.n }
 
 type sinkGroup = groups.Group[payload, struct{}, uint64]
 
-// durableTeam returns three members of a group whose logs are on disk, the leader first. All three stores are on one
-// disk, so each command is synced three times there.
-func durableTeam(b *testing.B) []*sinkGroup {
+// durableSinks returns the three members of a group with logs on disk, with the leader first. All stores share one
+// disk, so each command causes three syncs on it.
+func durableSinks(b *testing.B) []*sinkGroup {
 	b.Helper()
 	net, key := nodesOnDisk(b, 3), groups.RandomKey()
 	var gs []*sinkGroup
@@ -56,7 +56,7 @@ func durableTeam(b *testing.B) []*sinkGroup {
 
 // BenchmarkDurableExecute is BenchmarkExecute with logs on disk, synced before anything is acknowledged.
 func BenchmarkDurableExecute(b *testing.B) {
-	gs := durableTeam(b)
+	gs := durableSinks(b)
 	for i, member := range []string{"leader", "follower"} {
 		for _, proposers := range []int{1, 16, 256} {
 			b.Run(fmt.Sprintf("%s/%d", member, proposers), func(b *testing.B) {
@@ -69,9 +69,9 @@ func BenchmarkDurableExecute(b *testing.B) {
 	}
 }
 
-// BenchmarkDurableExecuteMany has batches of 100 commands.
+// BenchmarkDurableExecuteMany executes batches of 100 commands.
 func BenchmarkDurableExecuteMany(b *testing.B) {
-	gs := durableTeam(b)
+	gs := durableSinks(b)
 	batch := make([]payload, 100)
 	for _, proposers := range []int{1, 16} {
 		b.Run(fmt.Sprint("leader/", proposers), func(b *testing.B) {

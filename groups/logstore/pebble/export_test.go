@@ -12,17 +12,17 @@ import (
 // WithFS replaces the file system.
 func WithFS(fs vfs.FS) Option { return func(c *config) { c.fs = fs } }
 
-// WithTail sets how many bytes of each log's end are kept in memory.
-func WithTail(n int) Option { return func(c *config) { c.tail = n } }
+// WithTail sets how many bytes of entries each log caches in memory.
+func WithTail(n int) Option { return func(c *config) { c.maxTailBytes = n } }
 
-// WithSlow sets how long one batch may take until a warning says that the disk is slow.
-func WithSlow(d time.Duration) Option { return func(c *config) { c.slow = d } }
+// WithSlow sets the duration of a commit that is logged as slow.
+func WithSlow(d time.Duration) Option { return func(c *config) { c.slowThreshold = d } }
 
-// WithMemTable sets after how many bytes the database writes a table.
-func WithMemTable(n int) Option { return func(c *config) { c.memTable = n } }
+// WithMemTable sets the number of bytes after which Pebble flushes a table.
+func WithMemTable(n int) Option { return func(c *config) { c.memTableSize = n } }
 
 // WithFileWait sets how long the store waits for a file descriptor.
-func WithFileWait(d time.Duration) Option { return func(c *config) { c.fileWait = d } }
+func WithFileWait(d time.Duration) Option { return func(c *config) { c.fdTimeout = d } }
 
 // OpenImage opens an image of a store that is not open.
 func OpenImage(fs vfs.FS, dir string, group id.ID, index uint64) (logstore.Image, error) {

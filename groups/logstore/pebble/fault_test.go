@@ -24,15 +24,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// load writes to a log until stop returns true, and remembers everything. Entries say with which batch they came.
-type load struct {
-	rng    *rand.Rand
-	last   uint64
-	seqs   []uint64 // last index after each batch
-	states []uint64 // vote after each batch
+// workload generates random batches and records the expected state of the log after each batch.
+type workload struct {
+	rng         *rand.Rand
+	last        uint64
+	lastIndices []uint64 // last index after each batch
+	votes       []uint64 // vote after each batch
 }
 
-func (w *load) batch() logstore.Batch {
+func (w *workload) batch() logstore.Batch {
 	n := 1 + w.rng.Uint64N(8)
 	vote := w.rng.Uint64N(5)
 	b := logstore.Batch{
@@ -40,46 +40,46 @@ func (w *load) batch() logstore.Batch {
 		State:   state(1, vote, w.last),
 	}
 	w.last += n
-	w.seqs = append(w.seqs, w.last)
-	w.states = append(w.states, vote)
+	w.lastIndices = append(w.lastIndices, w.last)
+	w.votes = append(w.votes, vote)
 	return b
 }
 
-// mustHold checks that the log holds exactly the first so many batches, at least as many as were acknowledged.
-func (w *load) mustHold(t testing.TB, l logstore.Log, acknowledged int) {
+// checkLog checks that the log holds a prefix of the batches, which includes at least the acknowledged batches.
+func (w *workload) checkLog(t testing.TB, l logstore.Log, acknowledged int) {
 	t.Helper()
-	v := lookAt(t, l, math.MaxUint64)
+	v := dumpLog(t, l, math.MaxUint64)
 	if v.last == 0 && acknowledged == 0 {
 		return
 	}
-	for n, last := range w.seqs {
+	for n, last := range w.lastIndices {
 		if last != v.last {
 			continue
 		}
 		st, _, _ := l.InitialState()
 		switch {
 		case n+1 < acknowledged:
-			t.Fatalf("%d batches were acknowledged, %d are there", acknowledged, n+1)
-		case st.GetVote() != w.states[n]:
-			t.Fatalf("batch %d and its state are torn apart: vote %d, want %d", n+1, st.GetVote(), w.states[n])
+			t.Fatalf("%d batches were acknowledged, but only %d are stored", acknowledged, n+1)
+		case st.GetVote() != w.votes[n]:
+			t.Fatalf("batch %d was stored without its state: vote %d, want %d", n+1, st.GetVote(), w.votes[n])
 		}
 		return
 	}
-	t.Fatalf("the log ends at %d, in the middle of a batch, or is gone; %d batches were acknowledged", v.last, acknowledged)
+	t.Fatalf("the log ends at %d, in the middle of a batch, or is empty; %d batches were acknowledged", v.last, acknowledged)
 }
 
-// TestCrash stops the machine at random moments: what was acknowledged must be there, batches as wholes, in order.
+// TestCrash simulates a power loss at random points. All acknowledged batches must survive, complete and in order.
 //
 // defects: 9
 func TestCrash(t *testing.T) {
 	t.Parallel()
-	for seed := range tier.Pick[uint64](10, 60, 60) {
+	for seed := range tier.Pick[uint64](4, 60, 60) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		fs := vfs.NewCrashableMem()
 		table := pebble.WithMemTable(64 << (10 + 8*(seed%2)))
 		s := open(t, "store", pebble.WithFS(fs), table)
 		l, n := openLog(t, s, group)
-		w := &load{rng: rng}
+		w := &workload{rng: rng}
 		var acknowledged int
 		for range 1 + rng.IntN(200) {
 			seq, _, err := l.Submit(w.batch())
@@ -100,12 +100,13 @@ func TestCrash(t *testing.T) {
 
 		s = open(t, "store", pebble.WithFS(left), table)
 		l, _ = openLog(t, s, group)
-		w.mustHold(t, l, acknowledged)
+		w.checkLog(t, l, acknowledged)
 		closeAll(t, l, s)
 	}
 }
 
-// TestCrashInNewDirectories stops the machine after the first write to a store whose parent directories are new, too.
+// TestCrashInNewDirectories simulates a power loss after the first write to a store whose parent directories are also
+// new.
 func TestCrashInNewDirectories(t *testing.T) {
 	t.Parallel()
 	const dir = "lib/ledger/store"
@@ -124,13 +125,13 @@ func TestCrashInNewDirectories(t *testing.T) {
 	closeAll(t, l, s)
 }
 
-// TestCrashWhileOpened stops the machine again while the store recovers, at each step of that.
-func TestCrashWhileOpened(t *testing.T) {
+// TestCrashDuringRecovery simulates a second power loss at each step of the recovery from the first.
+func TestCrashDuringRecovery(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 12))
-	w := &load{rng: rng}
-	mem := flushed(t, w)
+	w := &workload{rng: rng}
+	mem := crashedWithTables(t, w)
 	var mu sync.Mutex // guards all following variables
 	var crashed []*vfs.MemFS
 	opened := false
@@ -142,7 +143,7 @@ func TestCrashWhileOpened(t *testing.T) {
 			return nil
 		}
 		if !opened {
-			// The database needs a directory whose changes survive in order, as with a journal.
+			// Pebble requires that directory changes persist in order, as on a journaling file system.
 			crashed = append(crashed, mem.CrashClone(vfs.CrashCloneCfg{}), mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rng}))
 		}
 		return nil
@@ -158,13 +159,13 @@ func TestCrashWhileOpened(t *testing.T) {
 			t.Fatalf("crash %d: %v", i, err)
 		}
 		l, _ := openLog(t, s, group)
-		w.mustHold(t, l, len(w.seqs))
+		w.checkLog(t, l, len(w.lastIndices))
 		closeAll(t, l, s)
 	}
 }
 
-// written returns a directory as it stands after so many acknowledged batches, the process gone without closing.
-func written(t testing.TB, w *load, batches int) string {
+// killedStore returns the directory of a store whose process was killed after the given number of acknowledged batches.
+func killedStore(t testing.TB, w *workload, batches int) string {
 	t.Helper()
 	dir, copied := t.TempDir(), t.TempDir()
 	s := open(t, dir)
@@ -179,12 +180,12 @@ func written(t testing.TB, w *load, batches int) string {
 	return copied
 }
 
-// walOf returns the database's newest log file, without the zeroes that it is filled up with.
-func walOf(t testing.TB, dir string) (path string, content []byte) {
+// latestWAL returns the path and the contents of the latest WAL, without its trailing zeros.
+func latestWAL(t testing.TB, dir string) (path string, content []byte) {
 	t.Helper()
 	all, _ := filepath.Glob(filepath.Join(dir, "*.log"))
 	if len(all) == 0 {
-		t.Fatal("there is no log file")
+		t.Fatal("no WAL file found")
 	}
 	path = all[len(all)-1]
 	content, err := os.ReadFile(path)
@@ -197,40 +198,41 @@ func walOf(t testing.TB, dir string) (path string, content []byte) {
 	return path, content
 }
 
-// TestTornTail cuts the last write off at every kind of place: the store opens, and all but that write is there.
+// TestTornTail truncates the last write at random offsets. The store must open with all earlier writes.
 func TestTornTail(t *testing.T) {
 	t.Parallel()
-	w := &load{rng: rand.New(rand.NewPCG(1, 2))}
+	w := &workload{rng: rand.New(rand.NewPCG(1, 2))}
 	const batches = 30
-	dir := written(t, w, batches)
-	path, whole := walOf(t, dir)
+	dir := killedStore(t, w, batches)
+	path, whole := latestWAL(t, dir)
 	rng := rand.New(rand.NewPCG(3, 4))
-	times := tier.Pick(10, 40, 300)
+	times := tier.Pick(4, 40, 300)
 	for i := range times {
 		cut := 1 + rng.IntN(min(len(whole), 1500))
 		torn := whole[:len(whole)-cut]
 		if i%2 == 0 {
-			torn = append(append([]byte(nil), torn...), make([]byte, cut+rng.IntN(100_000))...) // zeroes where it would have been
+			// zeros in place of the lost bytes
+			torn = append(append([]byte(nil), torn...), make([]byte, cut+rng.IntN(100_000))...)
 		}
 		if err := os.WriteFile(path, torn, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		fs := inMemory(t, dir)
+		fs := copyToMemory(t, dir)
 		s, err := pebble.Open("store", pebble.WithFS(fs))
 		if err != nil {
-			t.Fatalf("the last %d bytes are gone: %v", cut, err)
+			t.Fatalf("after truncating %d bytes: %v", cut, err)
 		}
 		l, _ := openLog(t, s, group)
-		w.mustHold(t, l, 0)
-		if v := lookAt(t, l, math.MaxUint64); cut < 100 && v.last < w.seqs[batches-2] {
-			t.Fatalf("the last %d bytes are gone, and entries from %d", cut, v.last+1)
+		w.checkLog(t, l, 0)
+		if v := dumpLog(t, l, math.MaxUint64); cut < 100 && v.last < w.lastIndices[batches-2] {
+			t.Fatalf("truncating %d bytes lost the entries from %d on", cut, v.last+1)
 		}
 		closeAll(t, l, s)
 	}
 }
 
-// inMemory copies a directory to a file system in memory, which is faster than the disk to open.
-func inMemory(t testing.TB, dir string) *vfs.MemFS {
+// copyToMemory copies a directory to an in-memory file system, where a store opens faster than on disk.
+func copyToMemory(t testing.TB, dir string) *vfs.MemFS {
 	t.Helper()
 	fs := vfs.NewMem()
 	ok, err := vfs.Clone(vfs.Default, fs, dir, "store")
@@ -240,18 +242,18 @@ func inMemory(t testing.TB, dir string) *vfs.MemFS {
 	return fs
 }
 
-// faults fails what matches, from a chosen moment on.
+// faults injects err into the operations that match, once it is switched on.
 type faults struct {
-	on    atomic.Bool
-	after atomic.Int64 // so many more operations succeed
-	err   error
-	match func(errorfs.Op) bool
-	met   atomic.Bool // some operation has failed
+	on       atomic.Bool
+	after    atomic.Int64 // the number of matching operations that still succeed
+	err      error
+	match    func(errorfs.Op) bool
+	injected atomic.Bool // true once an operation has failed
 }
 
 func (f *faults) MaybeError(op errorfs.Op) error {
 	if f.on.Load() && f.match(op) && f.after.Add(-1) < 0 {
-		f.met.Store(true)
+		f.injected.Store(true)
 		return f.err
 	}
 	return nil
@@ -259,13 +261,13 @@ func (f *faults) MaybeError(op errorfs.Op) error {
 
 func (f *faults) String() string { return "chosen faults" }
 
-// TestDiskFault lets the disk fail in all the ways there are: the store reports it to all callers, at once and for
-// good, and what it acknowledged is there when it is opened again. It does not wait for a log that nothing reads.
+// TestDiskFault injects each kind of disk failure. The store must report the failure to all callers immediately and
+// permanently, and must have all acknowledged writes when it is reopened. A blocked logger must not block the store.
 func TestDiskFault(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	if os.Getenv(lonely) == "" {
-		runLonely(t) // a failed database stands still and is left behind
+	if os.Getenv(subprocessEnv) == "" {
+		runInSubprocess(t) // A failed database hangs, which leaks goroutines.
 		return
 	}
 	file := func(suffix string, kinds ...errorfs.OpKind) func(errorfs.Op) bool {
@@ -309,18 +311,18 @@ func diskFault(t *testing.T, cause error, match func(errorfs.Op) bool, seed uint
 	}
 	s := open(t, "store", pebble.WithFS(errorfs.Wrap(mem, f)), pebble.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 	l, n := openLog(t, s, group)
-	idle, idleNews := openLog(t, s, otherGroup)
-	w := &load{rng: rng}
+	idle, idleNotifications := openLog(t, s, otherGroup)
+	w := &workload{rng: rng}
 	for range 10 + rng.IntN(100) {
 		put(t, l, n, w.batch())
 	}
 	f.after.Store(int64(rng.IntN(5)))
 	f.on.Store(true)
-	acknowledged := len(w.seqs)
+	acknowledged := len(w.lastIndices)
 	big := strings.Repeat("y", 1<<20)
 	for begin := time.Now(); ; {
 		b := w.batch()
-		b.Entries[0].Data = append(b.Entries[0].Data, big...) // so that memory fills up and tables are written
+		b.Entries[0].Data = append(b.Entries[0].Data, big...) // Large entries fill the memtable and force flushes.
 		seq, _, err := l.Submit(b)
 		if err == nil {
 			err = n.wait(seq)
@@ -332,13 +334,13 @@ func diskFault(t *testing.T, cause error, match func(errorfs.Op) bool, seed uint
 			t.Logf("seed %d: %v", seed, err)
 			break
 		}
-		acknowledged = len(w.seqs)
+		acknowledged = len(w.lastIndices)
 		if time.Since(begin) > time.Minute {
 			t.Fatalf("seed %d: nothing failed", seed)
 		}
 	}
-	if err := idleNews.wait(1); !errors.Is(err, cause) {
-		t.Errorf("the other group was told %v", err)
+	if err := idleNotifications.wait(1); !errors.Is(err, cause) {
+		t.Errorf("the other group was notified with %v", err)
 	}
 	if _, _, err := idle.Submit(w.batch()); !errors.Is(err, cause) {
 		t.Errorf("a write after the failure: %v", err)
@@ -354,20 +356,20 @@ func diskFault(t *testing.T, cause error, match func(errorfs.Op) bool, seed uint
 	for where, fs := range map[string]vfs.FS{"after a crash": left, "when opened again": mem} {
 		s = open(t, "store", pebble.WithFS(fs))
 		l, _ = openLog(t, s, group)
-		if v := lookAt(t, l, math.MaxUint64); v.last < w.seqs[acknowledged-1] {
-			t.Errorf("seed %d, %s: entries to %d were acknowledged, %d are there", seed, where, w.seqs[acknowledged-1], v.last)
+		if v := dumpLog(t, l, math.MaxUint64); v.last < w.lastIndices[acknowledged-1] {
+			t.Errorf("seed %d, %s: entries to %d were acknowledged, but the log ends at %d", seed, where, w.lastIndices[acknowledged-1], v.last)
 		}
 		closeAll(t, l, s)
 	}
 }
 
-// A database that has a log to recover from writes while it is opened, and may find no room at any of these writes: the
-// store reports it, lets go of the directory, and has everything that was acknowledged as soon as there is room again.
-func TestOpenWithoutRoom(t *testing.T) {
+// Pebble writes while it recovers from a WAL, and the disk may be full at any of these writes. The store must report
+// the error and release the directory. Once space is available, it must open with all acknowledged writes.
+func TestOpenOnFullDisk(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	if os.Getenv(lonely) == "" {
-		runLonely(t) // some of the databases stand still and are left behind
+	if os.Getenv(subprocessEnv) == "" {
+		runInSubprocess(t) // Some of the databases hang, which leaks goroutines.
 		return
 	}
 	for _, match := range []string{".sst", "MANIFEST", ".log", "OPTIONS", "marker", ""} {
@@ -378,7 +380,7 @@ func TestOpenWithoutRoom(t *testing.T) {
 				mem := vfs.NewCrashableMem()
 				s := open(t, "store", pebble.WithFS(mem))
 				l, n := openLog(t, s, group)
-				w := &load{rng: rng}
+				w := &workload{rng: rng}
 				for range 10 + rng.IntN(100) {
 					put(t, l, n, w.batch())
 				}
@@ -392,18 +394,18 @@ func TestOpenWithoutRoom(t *testing.T) {
 				f.after.Store(int64(after))
 				f.on.Store(true)
 				s, err := pebble.Open("store", pebble.WithFS(errorfs.Wrap(left, f)))
-				if !f.met.Load() && err != nil || err != nil && !errors.Is(err, syscall.ENOSPC) {
+				if !f.injected.Load() && err != nil || err != nil && !errors.Is(err, syscall.ENOSPC) {
 					t.Fatalf("%d operations succeed: %v", after, err)
 				}
-				if err == nil { // it did not need so many, or can do without
+				if err == nil { // Open needed fewer operations, or tolerated the failure.
 					s.Close()
 				}
 				f.on.Store(false)
 				s = open(t, "store", pebble.WithFS(left))
 				l, _ = openLog(t, s, group)
-				w.mustHold(t, l, len(w.seqs))
+				w.checkLog(t, l, len(w.lastIndices))
 				closeAll(t, l, s)
-				if !f.met.Load() {
+				if !f.injected.Load() {
 					break
 				}
 			}
@@ -411,7 +413,7 @@ func TestOpenWithoutRoom(t *testing.T) {
 	}
 }
 
-// A store that cannot be opened says why, and lets go of the directory.
+// If Open fails, it reports the cause and releases the directory.
 func TestOpenFails(t *testing.T) {
 	t.Parallel()
 	mem := vfs.NewMem()
@@ -465,13 +467,13 @@ func TestImages(t *testing.T) {
 		t.Fatal(err)
 	}
 	half.Write([]byte("half"))
-	gone, err := images.Create(78)
+	aborted, err := images.Create(78)
 	if err != nil {
 		t.Fatal(err)
 	}
-	gone.Abort()
-	if err := gone.Commit(nil); err == nil {
-		t.Error("an image was committed after it was given up")
+	aborted.Abort()
+	if err := aborted.Commit(nil); err == nil {
+		t.Error("an image was committed after Abort")
 	}
 	if err := images.Drop(1); err != nil {
 		t.Fatal(err)
@@ -489,10 +491,10 @@ func TestImages(t *testing.T) {
 		t.Errorf("images %v, %v", all, err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "images", "*", "*.new")); len(left) > 0 {
-		t.Errorf("left over: %v", left)
+		t.Errorf("temporary files remain: %v", left)
 	}
 	if !images.Lasting() {
-		t.Error("images on disk do not last")
+		t.Error("Lasting is false for images on disk")
 	}
 	for i, data := range contents {
 		im, err := images.Open(i)
@@ -517,7 +519,7 @@ func TestImages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 200 {
+	for range tier.Pick(20, 200, 200) {
 		bad := append([]byte(nil), whole...)
 		bad[rng.IntN(len(bad))] ^= 1 << rng.IntN(8)
 		if rng.IntN(4) == 0 {

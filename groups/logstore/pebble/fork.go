@@ -11,26 +11,28 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// A fork of a history begins where the old one did and takes its entries over, all but a few as they are. What is there
-// already is not written again: a log may be larger than a batch should be, and the batch is what makes it one step.
+// A forked history starts at the same position as the old history and reuses all but a few of its entries. The fork
+// must be written as one atomic batch, but a log may be too large for one batch. This file therefore finds the entries
+// that differ, so that only those are written.
 
-// keeps reports whether a batch begins the log where it begins already.
-func (l *log) keeps(b *logstore.Batch) bool {
-	return b.Begin != nil && len(b.Entries) > 0 && b.Begin.GetIndex() == l.begin.GetIndex() && b.Entries[0].GetIndex() == l.begin.GetIndex()+1
+// keepsBase reports whether b resets the log to its current base and supplies entries from there on.
+func (l *log) keepsBase(b *logstore.Batch) bool {
+	return b.Begin != nil && len(b.Entries) > 0 && b.Begin.GetIndex() == l.base.GetIndex() && b.Entries[0].GetIndex() == l.base.GetIndex()+1
 }
 
-// changed returns those of the entries, which begin with the first of the log, that the log does not hold as they are.
-func (l *log) changed(entries []*raftpb.Entry) (out []*raftpb.Entry, err error) {
+// changedEntries returns the entries that differ from the log or extend it. entries must start at the first index of
+// the log.
+func (l *log) changedEntries(entries []*raftpb.Entry) (out []*raftpb.Entry, err error) {
 	first := entries[0].GetIndex()
-	written := entries[:min(uint64(len(entries)), l.from-first)] // the others are in memory, or new
+	written := entries[:min(uint64(len(entries)), l.tailFirst-first)] // The other entries are in the tail or are new.
 	if len(written) > 0 {
-		if out, err = l.differing(written); err != nil {
-			return nil, l.unreadable(err)
+		if out, err = l.changedOnDisk(written); err != nil {
+			return nil, l.failRead(err)
 		}
 	}
 	for _, e := range entries[len(written):] {
 		if index := e.GetIndex(); index < l.next {
-			old := l.tail[index-l.from]
+			old := l.tail[index-l.tailFirst]
 			if old == e || old.GetType() == e.GetType() && old.GetTerm() == e.GetTerm() && bytes.Equal(old.Data, e.Data) {
 				continue
 			}
@@ -40,9 +42,9 @@ func (l *log) changed(entries []*raftpb.Entry) (out []*raftpb.Entry, err error) 
 	return out, nil
 }
 
-// differing compares entries with those in the database.
-func (l *log) differing(entries []*raftpb.Entry) (out []*raftpb.Entry, err error) {
-	done, err := l.store.reading()
+// changedOnDisk returns the entries that differ from their counterparts in the database.
+func (l *log) changedOnDisk(entries []*raftpb.Entry) (out []*raftpb.Entry, err error) {
+	done, err := l.store.startRead()
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +67,7 @@ func (l *log) differing(entries []*raftpb.Entry) (out []*raftpb.Entry, err error
 		if err != nil {
 			return nil, classify(err)
 		}
-		if !holds(v, e) {
+		if !entryEqual(v, e) {
 			out = append(out, e)
 		}
 		n++
@@ -79,8 +81,8 @@ func (l *log) differing(entries []*raftpb.Entry) (out []*raftpb.Entry, err error
 	return out, nil
 }
 
-// holds reports whether a value is what putEntry writes for an entry.
-func holds(v []byte, e *raftpb.Entry) bool {
-	return len(v) == entryHead+len(e.Data) && v[0] == byte(e.GetType()) && binary.BigEndian.Uint64(v[1:]) == e.GetTerm() &&
-		bytes.Equal(v[entryHead:], e.Data)
+// entryEqual reports whether v is the encoding of e.
+func entryEqual(v []byte, e *raftpb.Entry) bool {
+	return len(v) == entryHeaderSize+len(e.Data) && v[0] == byte(e.GetType()) && binary.BigEndian.Uint64(v[1:]) == e.GetTerm() &&
+		bytes.Equal(v[entryHeaderSize:], e.Data)
 }

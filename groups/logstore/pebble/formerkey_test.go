@@ -11,104 +11,105 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// Nodes are restarted with another key, one after the other. They continue with what they have stored under the old
-// one, and a node that leaves keeps nothing of it.
-func TestAnotherKey(t *testing.T) {
+// Nodes get a new key in a rolling restart. They continue with the data that is stored under the old key, and a node
+// that leaves deletes that data.
+func TestRollingKeyChangeKeepsData(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	tm := newTeam(t, 3)
-	tm.online(0, 1, 2)
-	tm.voters(0, 3)
-	tm.write(0, "one")
-	old := tm.key
-	tm.key = groups.RandomKey().Formerly(groups.RandomKey().Formerly(old))
-	tm.net.Kill(0)
-	tm.write(1, "two") // which node 0 lacks
-	tm.restart(0)
-	tm.net.WaitFor("the roll-out to continue", func() bool { return tm.groups[0].Status().Ready })
-	if st := tm.groups[0].Status(); st.Online || !strings.Contains(st.Reason, "continue with the next") || strings.Contains(st.Reason, "Recover") {
+	cl := newCluster(t, 3)
+	cl.waitOnline(0, 1, 2)
+	cl.waitVoters(0, 3)
+	cl.write(0, "one")
+	old := cl.key
+	cl.key = groups.RandomKey().Formerly(groups.RandomKey().Formerly(old))
+	cl.net.Kill(0)
+	cl.write(1, "two") // Node 0 misses this command.
+	cl.restart(0)
+	cl.net.WaitFor("the roll-out to continue", func() bool { return cl.groups[0].Status().Ready })
+	if st := cl.groups[0].Status(); st.Online || !strings.Contains(st.Reason, "continue with the next") || strings.Contains(st.Reason, "Recover") {
 		t.Errorf("alone with the new key: %v", st)
 	}
-	tm.net.Kill(1)
-	tm.restart(1)
-	tm.online(0, 1)
-	tm.reads([]string{"one", "two"}, 0, 1)
-	tm.net.Kill(2)
-	tm.restart(2)
-	tm.online(2)
-	tm.write(2, "three")
-	tm.reads([]string{"one", "two", "three"}, 0, 1, 2)
+	cl.net.Kill(1)
+	cl.restart(1)
+	cl.waitOnline(0, 1)
+	cl.checkLines([]string{"one", "two"}, 0, 1)
+	cl.net.Kill(2)
+	cl.restart(2)
+	cl.waitOnline(2)
+	cl.write(2, "three")
+	cl.checkLines([]string{"one", "two", "three"}, 0, 1, 2)
 	for i := range 3 {
-		tm.net.Kill(i)
+		cl.net.Kill(i)
 	}
-	if s := stored(t, tm.stores[1]); s.Name != "journal" || s.Known != tm.groups[1].ID() || s.Known == s.Group {
+	if s := inspectOnlyGroup(t, cl.stores[1]); s.Name != "journal" || s.Known != cl.groups[1].ID() || s.Known == s.Group {
 		t.Errorf("the store has %q as %s, known as %s", s.Name, s.Group, s.Known)
 	}
-	tm.restart(0)
-	tm.net.WaitFor("the reason", func() bool { return strings.Contains(tm.groups[0].Status().Reason, "no quorum") })
-	if st := tm.groups[0].Status(); st.Ready || strings.Contains(st.Reason, "the next") {
-		t.Errorf("without a majority after the roll-out: %v", st)
+	cl.restart(0)
+	cl.net.WaitFor("the reason", func() bool { return strings.Contains(cl.groups[0].Status().Reason, "no quorum") })
+	if st := cl.groups[0].Status(); st.Ready || strings.Contains(st.Reason, "the next") {
+		t.Errorf("without a quorum after the rollout: %v", st)
 	}
-	tm.restart(1)
-	tm.restart(2)
-	tm.online(0, 1, 2)
+	cl.restart(1)
+	cl.restart(2)
+	cl.waitOnline(0, 1, 2)
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := tm.groups[2].Leave(ctx); err != nil {
+	if err := cl.groups[2].Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if held, err := tm.stores[2].(logstore.Lister).Groups(); err != nil || len(held) != 0 {
+	if held, err := cl.stores[2].(logstore.Lister).Groups(); err != nil || len(held) != 0 {
 		t.Errorf("left on disk: %v, %v", held, err)
 	}
 }
 
-// A program that did not find its log has begun a group without commands beside it. The one with commands counts, until
-// both have some: then it is the present one.
-func TestBegunBesideALog(t *testing.T) {
+// A program that does not find its log under a new key bootstraps an empty group next to it. Once the program names the
+// former key, the group that has commands wins. If both groups have commands, the group of the current key wins.
+func TestFormerKeySelectsGroupWithCommands(t *testing.T) {
 	t.Parallel()
-	tm := newTeam(t, 1)
-	tm.write(0, "one")
-	old := tm.key
-	tm.key = groups.RandomKey()
+	cl := newCluster(t, 1)
+	cl.write(0, "one")
+	old := cl.key
+	cl.key = groups.RandomKey()
 	restart := func(k groups.Key) {
-		tm.key = k
-		tm.net.Kill(0)
-		tm.restart(0)
-		tm.online(0)
+		cl.key = k
+		cl.net.Kill(0)
+		cl.restart(0)
+		cl.waitOnline(0)
 	}
-	key := tm.key
+	key := cl.key
 	restart(key)
-	tm.reads(nil, 0)
+	cl.checkLines(nil, 0)
 	restart(key.Formerly(old))
-	tm.reads([]string{"one"}, 0)
+	cl.checkLines([]string{"one"}, 0)
 	restart(key)
-	tm.write(0, "another")
+	cl.write(0, "another")
 	restart(key.Formerly(old))
-	tm.reads([]string{"another"}, 0)
+	cl.checkLines([]string{"another"}, 0)
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := tm.groups[0].Leave(ctx); err != nil {
+	if err := cl.groups[0].Leave(ctx); err != nil {
 		t.Fatal(err)
 	}
-	tm.join(0)
-	tm.online(0)
-	tm.reads(nil, 0) // and not what was there before
+	cl.join(0)
+	cl.waitOnline(0)
+	cl.checkLines(nil, 0) // The data under the former key is gone too.
 }
 
-// A key file that ends with a newline gave another key in earlier versions. What is stored under that opens.
-func TestStoredUnderAnUncleanedKey(t *testing.T) {
+// Earlier releases derived a different key from a secret with a trailing newline. Data stored under that key still
+// opens.
+func TestKeyWithTrailingNewlineStillOpens(t *testing.T) {
 	t.Parallel()
-	tm := newTeam(t, 1)
+	cl := newCluster(t, 1)
 	for i, key := range []groups.Key{groups.KeyFrom("secret\n").Former()[0], groups.KeyFrom("secret\n")} {
-		tm.key = key
-		tm.net.Kill(0)
-		tm.restart(0)
-		tm.online(0)
+		cl.key = key
+		cl.net.Kill(0)
+		cl.restart(0)
+		cl.waitOnline(0)
 		if i == 0 {
-			tm.write(0, "one")
+			cl.write(0, "one")
 		}
 	}
-	tm.reads([]string{"one"}, 0)
+	cl.checkLines([]string{"one"}, 0)
 }

@@ -13,23 +13,23 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// shelf is a machine whose state can be written out: numbers by name.
-type shelf struct {
+// counters is a state machine that counts commands by name. It supports snapshots.
+type counters struct {
 	Sums    map[string]int
-	applied int // here, which is not part of the state
+	applied int // commands applied by this instance; not part of the snapshot
 }
 
-func newShelf() *shelf { return &shelf{Sums: make(map[string]int)} }
+func newCounters() *counters { return &counters{Sums: make(map[string]int)} }
 
-func (*shelf) Signature() id.ID { return id.Of("shelf v1") }
+func (*counters) Signature() id.ID { return id.Of("shelf v1") }
 
-func (s *shelf) Apply(_ groups.ApplyContext, name string) map[string]int {
+func (s *counters) Apply(_ groups.ApplyContext, name string) map[string]int {
 	s.Sums[name]++
 	s.applied++
 	return nil
 }
 
-func (s *shelf) Query(name string) map[string]int {
+func (s *counters) Query(name string) map[string]int {
 	if name != "" {
 		return map[string]int{name: s.Sums[name]}
 	}
@@ -40,36 +40,35 @@ func (s *shelf) Query(name string) map[string]int {
 	return map[string]int{"total": total, "applied": s.applied}
 }
 
-func (s *shelf) Snapshot() (groups.View, error) {
+func (s *counters) Snapshot() (groups.View, error) {
 	b, err := json.Marshal(s) // sorts the keys of maps
 	return groups.BytesView(b), err
 }
 
-func (s *shelf) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(s) }
+func (s *counters) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(s) }
 
-type shelfGroup = groups.Group[string, string, map[string]int]
+type countersGroup = groups.Group[string, string, map[string]int]
 
-// A member whose log was cut comes back from the image of its state and what follows it in the log, and applies only
-// that.
-func TestComesBackFromImage(t *testing.T) {
+// A member with a compacted log restarts from its snapshot image, and applies only the entries that follow the image.
+func TestRestartFromImage(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	tm := newTeam(t, 3)
-	tm.online(0, 1, 2)
+	cl := newCluster(t, 3)
+	cl.waitOnline(0, 1, 2)
 	key := groups.RandomKey()
-	var shelves [3]*shelfGroup
+	var members [3]*countersGroup
 	join := func(i int) {
-		g, err := groups.Join(tm.net.Node(i), key, newShelf,
-			groups.WithRetention(groups.Retention{Keep: 20, MaxEntries: 100}), hurried, groups.ExpectMembers(3))
+		g, err := groups.Join(cl.net.Node(i), key, newCounters,
+			groups.WithRetention(groups.Retention{Keep: 20, MaxEntries: 100}), fastBootstrap, groups.ExpectMembers(3))
 		if err != nil {
 			t.Fatal(err)
 		}
-		shelves[i] = g
+		members[i] = g
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	online := func() {
-		for _, g := range shelves {
+		for _, g := range members {
 			if err := g.When().Online(ctx); err != nil {
 				t.Fatalf("%v\n%s", err, g.Status())
 			}
@@ -81,33 +80,33 @@ func TestComesBackFromImage(t *testing.T) {
 	online()
 	total := 0
 	for round := range 3 {
-		for cut := false; !cut; {
+		for compacted := false; !compacted; {
 			for range 100 {
-				if _, err := shelves[total%3].Execute(ctx, fmt.Sprint("item ", total%50)); err != nil {
+				if _, err := members[total%3].Execute(ctx, fmt.Sprint("item ", total%50)); err != nil {
 					t.Fatal(err)
 				}
 				total++
 			}
-			time.Sleep(1100 * time.Millisecond) // the status is up to a second behind with the log
-			cut = true
-			for _, g := range shelves {
+			time.Sleep(1100 * time.Millisecond) // The status can lag the log by up to a second.
+			compacted = true
+			for _, g := range members {
 				st := g.Status()
-				cut = cut && st.LogCut && st.LogEntries < total/2
+				compacted = compacted && st.LogCut && st.LogEntries < total/2
 			}
 			if ctx.Err() != nil {
-				t.Fatalf("the logs are not cut: %+v", shelves[0].Status())
+				t.Fatalf("the logs were not compacted: %+v", members[0].Status())
 			}
 		}
-		history := shelves[0].Status().History
+		history := members[0].Status().History
 		for i := range 3 {
-			tm.net.Kill(i)
+			cl.net.Kill(i)
 		}
 		for i := range 3 {
-			tm.net.Restart(i)
+			cl.net.Restart(i)
 			join(i)
 		}
 		online()
-		for i, g := range shelves {
+		for i, g := range members {
 			res, err := g.Query(ctx, "", groups.Strong)
 			if err != nil {
 				t.Fatal(err)
@@ -119,7 +118,7 @@ func TestComesBackFromImage(t *testing.T) {
 				t.Errorf("round %d: node %d applied %d of %d commands again", round, i, res.Value["applied"], total)
 			}
 			if g.Status().History != history {
-				t.Errorf("another history")
+				t.Errorf("the history changed")
 			}
 		}
 	}

@@ -18,41 +18,44 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Images are files beside the database: images/<group>/<index>. A file is blocks of imageBlock bytes, the last one
-// shorter, each followed by its checksum (CRC-32C), then the description with its checksum, and a footer:
+// Images are stored next to the database, in the files images/<group>/<index>. A file has this layout:
 //
-//	size of the content, size of the description, 8 bytes each, their checksum, magic
+//	blocks     imageBlockSize bytes each (the last may be smaller), each followed by its checksum
+//	metadata   followed by its checksum
+//	footer     content size (8 bytes), metadata size (8 bytes), the checksum of both, imageMagic
+//
+// All checksums are CRC-32C.
 const (
-	imagesDir   = "images"
-	imageBlock  = 64 << 10
-	sumSize     = 4
-	footerSize  = 8 + 8 + sumSize + 8
-	unfinished  = ".new"
-	imageMagic  = "mosaikIm"
-	metaMaximum = 64 << 20
+	imagesDir      = "images"
+	imageBlockSize = 64 << 10
+	checksumSize   = 4
+	footerSize     = 8 + 8 + checksumSize + 8
+	tempSuffix     = ".new"
+	imageMagic     = "mosaikIm"
+	maxMetaSize    = 64 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func appendSum(b, of []byte) []byte {
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(of, castagnoli))
+func appendChecksum(b, data []byte) []byte {
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(data, castagnoli))
 }
 
-// sweepImages removes what a process left that ended while it wrote.
-func (s *store) sweepImages() error {
+// removeTempImages removes the incomplete images that a crashed process left behind.
+func (s *store) removeTempImages() error {
 	root := s.fs.PathJoin(s.dir, imagesDir)
-	groups, err := list(s.fs, root)
+	groups, err := listDir(s.fs, root)
 	if err != nil {
 		return err
 	}
 	for _, g := range groups {
 		dir := s.fs.PathJoin(root, g)
-		names, err := list(s.fs, dir)
+		names, err := listDir(s.fs, dir)
 		if err != nil {
 			return err
 		}
 		for _, n := range names {
-			if strings.HasSuffix(n, unfinished) {
+			if strings.HasSuffix(n, tempSuffix) {
 				if err := s.fs.Remove(s.fs.PathJoin(dir, n)); err != nil {
 					return err
 				}
@@ -62,9 +65,9 @@ func (s *store) sweepImages() error {
 	return nil
 }
 
-// pictured returns the groups that have images.
-func (s *store) pictured() (out []id.ID, err error) {
-	names, err := list(s.fs, s.fs.PathJoin(s.dir, imagesDir))
+// groupsWithImages returns the groups that have at least one image.
+func (s *store) groupsWithImages() (out []id.ID, err error) {
+	names, err := listDir(s.fs, s.fs.PathJoin(s.dir, imagesDir))
 	if err != nil {
 		return nil, err
 	}
@@ -82,8 +85,8 @@ func (s *store) pictured() (out []id.ID, err error) {
 	return out, nil
 }
 
-// list returns what is in a directory, nothing if it is not there.
-func list(fs vfs.FS, dir string) ([]string, error) {
+// listDir returns the names in a directory, or nil if the directory does not exist.
+func listDir(fs vfs.FS, dir string) ([]string, error) {
 	names, err := fs.List(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -91,13 +94,16 @@ func list(fs vfs.FS, dir string) ([]string, error) {
 	return names, err
 }
 
-// images is the images of one group.
+// images implements logstore.Images for one group.
 type images struct {
-	fs    vfs.FS
-	root  string // for syncing that there is a directory
-	dir   string
-	mu    sync.Mutex // guards all following fields
-	count int        // images ever begun, for names
+	fs vfs.FS
+	// root is the parent of dir. It is synced to persist the creation of dir.
+	root string
+	// dir holds the images of the group.
+	dir string
+	mu  sync.Mutex // guards all following fields
+	// count is the number of Create calls. It makes the names of temporary files unique.
+	count int
 }
 
 func newImages(s *store, group id.ID) *images {
@@ -119,18 +125,18 @@ func (m *images) Create(index uint64) (logstore.ImageWriter, error) {
 	}
 	m.mu.Lock()
 	m.count++
-	path := m.path(index) + "." + strconv.Itoa(m.count) + unfinished
+	path := m.path(index) + "." + strconv.Itoa(m.count) + tempSuffix
 	m.mu.Unlock()
 	f, err := m.fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, fmt.Errorf("pebble: image %d: %w", index, err)
 	}
-	return &imageWriter{images: m, index: index, path: path, file: f, block: make([]byte, 0, imageBlock+sumSize)}, nil
+	return &imageWriter{images: m, index: index, path: path, file: f, block: make([]byte, 0, imageBlockSize+checksumSize)}, nil
 }
 
 // List implements logstore.Images.
 func (m *images) List() ([]uint64, error) {
-	names, err := list(m.fs, m.dir)
+	names, err := listDir(m.fs, m.dir)
 	if err != nil {
 		return nil, fmt.Errorf("pebble: list images: %w", err)
 	}
@@ -170,14 +176,17 @@ func (m *images) Open(index uint64) (logstore.Image, error) {
 	return im, nil
 }
 
-// imageWriter writes a file under another name until it is complete.
+// imageWriter writes an image to a temporary file, and renames the file on Commit.
 type imageWriter struct {
 	images *images
 	index  uint64
 	path   string
-	file   vfs.File // nil after the end
-	block  []byte
-	size   uint64
+	// file is the temporary file. It is nil after Commit or Abort.
+	file vfs.File
+	// block buffers the current block.
+	block []byte
+	// size is the number of content bytes written.
+	size uint64
 }
 
 func (w *imageWriter) Write(p []byte) (int, error) {
@@ -186,10 +195,10 @@ func (w *imageWriter) Write(p []byte) (int, error) {
 	}
 	n := len(p)
 	for len(p) > 0 {
-		part := p[:min(len(p), imageBlock-len(w.block))]
+		part := p[:min(len(p), imageBlockSize-len(w.block))]
 		w.block = append(w.block, part...)
 		p = p[len(part):]
-		if len(w.block) == imageBlock {
+		if len(w.block) == imageBlockSize {
 			if err := w.flush(); err != nil {
 				return 0, err
 			}
@@ -203,7 +212,7 @@ func (w *imageWriter) flush() error {
 	if len(w.block) == 0 {
 		return nil
 	}
-	_, err := w.file.Write(appendSum(w.block, w.block))
+	_, err := w.file.Write(appendChecksum(w.block, w.block))
 	w.block = w.block[:0]
 	return err
 }
@@ -223,11 +232,11 @@ func (w *imageWriter) finish(meta []byte) error {
 	if err := w.flush(); err != nil {
 		return err
 	}
-	b := appendSum(append([]byte(nil), meta...), meta)
+	b := appendChecksum(append([]byte(nil), meta...), meta)
 	at := len(b)
 	b = binary.BigEndian.AppendUint64(b, w.size)
 	b = binary.BigEndian.AppendUint64(b, uint64(len(meta)))
-	b = append(appendSum(b, b[at:]), imageMagic...)
+	b = append(appendChecksum(b, b[at:]), imageMagic...)
 	if _, err := w.file.Write(b); err != nil {
 		return err
 	}
@@ -263,10 +272,10 @@ func (w *imageWriter) Abort() {
 		w.file.Close()
 		w.file = nil
 	}
-	w.images.fs.Remove(w.path) // gone if it was committed, and swept up at the next start otherwise
+	w.images.fs.Remove(w.path) // This is a no-op after Commit. If it fails, the next start removes the file.
 }
 
-// image is a complete file. It can be read after it was dropped, as files can.
+// image is a committed image file. It stays readable after it is dropped, because the file is open.
 type image struct {
 	index uint64
 	file  vfs.File
@@ -282,59 +291,59 @@ func (im *image) load() error {
 	total := info.Size()
 	foot := make([]byte, footerSize)
 	if total < footerSize {
-		return fmt.Errorf("%w: a file of %d bytes", logstore.ErrCorrupt, total)
+		return fmt.Errorf("%w: file has only %d bytes", logstore.ErrCorrupt, total)
 	}
 	if _, err := im.file.ReadAt(foot, total-footerSize); err != nil {
 		return err
 	}
 	size, meta := binary.BigEndian.Uint64(foot), binary.BigEndian.Uint64(foot[8:])
 	if string(foot[footerSize-8:]) != imageMagic || binary.BigEndian.Uint32(foot[16:]) != crc32.Checksum(foot[:16], castagnoli) {
-		return fmt.Errorf("%w: the end of the file", logstore.ErrCorrupt)
+		return fmt.Errorf("%w: invalid footer", logstore.ErrCorrupt)
 	}
-	blocks := (size + imageBlock - 1) / imageBlock
-	if meta > metaMaximum || uint64(total) != size+blocks*sumSize+meta+sumSize+footerSize {
-		return fmt.Errorf("%w: %d bytes of content and %d of description in a file of %d", logstore.ErrCorrupt, size, meta, total)
+	blocks := (size + imageBlockSize - 1) / imageBlockSize
+	if meta > maxMetaSize || uint64(total) != size+blocks*checksumSize+meta+checksumSize+footerSize {
+		return fmt.Errorf("%w: footer declares %d bytes of content and %d of metadata, but the file has %d", logstore.ErrCorrupt, size, meta, total)
 	}
 	im.size = int64(size)
-	im.meta = make([]byte, meta+sumSize)
+	im.meta = make([]byte, meta+checksumSize)
 	if _, err := im.file.ReadAt(im.meta, total-footerSize-int64(len(im.meta))); err != nil {
 		return err
 	}
-	im.meta, err = checked(im.meta)
+	im.meta, err = verifyChecksum(im.meta)
 	return err
 }
 
-// checked returns what comes before a checksum, if that is right.
-func checked(b []byte) ([]byte, error) {
-	n := len(b) - sumSize
+// verifyChecksum verifies the checksum at the end of b and returns the bytes before it.
+func verifyChecksum(b []byte) ([]byte, error) {
+	n := len(b) - checksumSize
 	if binary.BigEndian.Uint32(b[n:]) != crc32.Checksum(b[:n], castagnoli) {
-		return nil, fmt.Errorf("%w: a checksum does not match", logstore.ErrCorrupt)
+		return nil, fmt.Errorf("%w: checksum mismatch", logstore.ErrCorrupt)
 	}
 	return b[:n:n], nil
 }
 
-// ReadAt implements io.ReaderAt. It reads and checks whole blocks.
+// ReadAt implements io.ReaderAt. It reads and verifies whole blocks.
 func (im *image) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 {
-		return 0, fmt.Errorf("pebble: read of image %d at %d", im.index, off)
+		return 0, fmt.Errorf("pebble: image %d: negative offset %d", im.index, off)
 	}
 	var buf []byte
 	n := 0
 	for n < len(p) && off < im.size {
-		number := off / imageBlock
-		length := min(imageBlock, im.size-number*imageBlock)
+		number := off / imageBlockSize
+		length := min(imageBlockSize, im.size-number*imageBlockSize)
 		if buf == nil {
-			buf = make([]byte, imageBlock+sumSize)
+			buf = make([]byte, imageBlockSize+checksumSize)
 		}
-		b := buf[:length+sumSize]
-		if _, err := im.file.ReadAt(b, number*(imageBlock+sumSize)); err != nil {
+		b := buf[:length+checksumSize]
+		if _, err := im.file.ReadAt(b, number*(imageBlockSize+checksumSize)); err != nil {
 			return n, fmt.Errorf("pebble: image %d: %w", im.index, err)
 		}
-		b, err := checked(b)
+		b, err := verifyChecksum(b)
 		if err != nil {
 			return n, fmt.Errorf("pebble: image %d, block %d: %w", im.index, number, err)
 		}
-		k := copy(p[n:], b[off-number*imageBlock:])
+		k := copy(p[n:], b[off-number*imageBlockSize:])
 		n += k
 		off += int64(k)
 	}

@@ -21,18 +21,21 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// The database checks the content of its files, but not that all of them are there. Without the file that names its
-// manifest it starts a new database, without a write-ahead log it has less, and a manifest is read up to the first
-// record that is damaged: what the later records say is in the database is then deleted. An inventory of the
-// write-ahead logs proves such a loss. It is the value of a marker, as the database has them for its manifest: an empty
-// file with the value in its name.
+// Pebble verifies the contents of its files, but not that all files are present. Without the marker that names its
+// manifest, it creates a new database. Without a write-ahead log (WAL), it silently loses writes. It reads a manifest
+// only up to the first damaged record, and then deletes the tables that later records added.
+//
+// An inventory of the WALs detects these losses. It is stored as a marker, the mechanism that Pebble uses for its
+// manifest: an empty file with the value in its name.
 
-// inventory is which write-ahead logs there are.
+// inventory records which WALs exist.
 type inventory struct {
-	mu      sync.Mutex // guards all following fields
-	marker  *atomicfs.Marker
-	removed uint64   // the highest number of a log that was removed, as its content is in tables
-	present []uint64 // numbers of the others, lowest first
+	mu     sync.Mutex // guards all following fields
+	marker *atomicfs.Marker
+	// removed is the highest number of a WAL that was removed after it was flushed to tables, or zero if there is none.
+	removed uint64
+	// present holds the numbers of the remaining WALs in ascending order.
+	present []uint64
 }
 
 const inventoryMarker = "logs"
@@ -44,7 +47,7 @@ func openInventory(fs vfs.FS, dir string) (*inventory, error) {
 		return nil, err
 	}
 	v := &inventory{marker: marker}
-	_ = marker.RemoveObsolete() // what is left of moves that did not end; it does no harm
+	_ = marker.RemoveObsolete() // Interrupted moves leave obsolete markers, which are harmless.
 	if err := v.parse(value); err != nil {
 		marker.Close()
 		return nil, err
@@ -54,7 +57,7 @@ func openInventory(fs vfs.FS, dir string) (*inventory, error) {
 
 func (v *inventory) parse(value string) error {
 	if value == "" {
-		return nil // a new directory
+		return nil // The directory is new.
 	}
 	for i, part := range strings.Split(value, "-") {
 		n, err := strconv.ParseUint(part, 10, 64)
@@ -70,30 +73,30 @@ func (v *inventory) parse(value string) error {
 	return nil
 }
 
-// save returns once the inventory is on disk.
+// save writes the inventory and blocks until it is on disk. The caller must hold v.mu.
 func (v *inventory) save() (err error) {
 	b := strconv.AppendUint(nil, v.removed, 10)
 	for _, n := range v.present {
 		b = strconv.AppendUint(append(b, '-'), n, 10)
 	}
 	defer func() {
-		if p := recover(); p != nil { // how a marker reports a failed sync
+		if p := recover(); p != nil { // A marker panics if a sync fails.
 			err = fmt.Errorf("marker %s: %v", inventoryMarker, p)
 		}
 	}()
 	return v.marker.Move(string(b))
 }
 
-// created notes a log that was created and whose directory was synced.
-func (v *inventory) created(number uint64) error {
+// recordCreated records a new WAL. Its directory must already be synced.
+func (v *inventory) recordCreated(number uint64) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.present = append(v.present, number)
 	return v.save()
 }
 
-// removing notes that a file is about to be removed, or used for another log, if it is a log.
-func (v *inventory) removing(name string) error {
+// recordRemoval records that a WAL is about to be removed or recycled. It ignores other files.
+func (v *inventory) recordRemoval(name string) error {
 	num, _, ok := wal.ParseLogFilename(name)
 	if !ok {
 		return nil
@@ -107,8 +110,8 @@ func (v *inventory) removing(name string) error {
 
 func (v *inventory) close() error { return v.marker.Close() }
 
-// check fails with [logstore.ErrCorrupt] if files of the database are missing, or its manifest has lost records that
-// counted.
+// check fails with [logstore.ErrCorrupt] if database files are missing, or if the manifest has lost records that are
+// needed.
 func (v *inventory) check(fs vfs.FS, dir string) error {
 	names, err := fs.List(dir)
 	if err != nil {
@@ -120,14 +123,14 @@ func (v *inventory) check(fs vfs.FS, dir string) error {
 	}
 	if !db.Exists {
 		for _, n := range names {
-			// The manifest comes before all of these, and is named before them.
+			// Pebble writes the manifest and its marker before any of these files.
 			if _, _, log := wal.ParseLogFilename(n); log || strings.HasSuffix(n, ".sst") || strings.HasPrefix(n, "OPTIONS-") || n == imagesDir {
-				return fmt.Errorf("%w: marker.manifest is missing, and %s is there", logstore.ErrCorrupt, n)
+				return fmt.Errorf("%w: marker.manifest is missing, but %s exists", logstore.ErrCorrupt, n)
 			}
 		}
 		return nil
 	}
-	needed, err := neededLogs(fs, db.ManifestFilename)
+	needed, err := minUnflushedWAL(fs, db.ManifestFilename)
 	if err != nil {
 		return err
 	}
@@ -143,16 +146,16 @@ func (v *inventory) check(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// Fields of the records of a manifest that come before all others. Each is a number, but for the first, which is a
-// string.
+// These are the tags of the fields that come first in a manifest record. The comparer is a string, and the WAL number
+// is a varint.
 const (
 	manifestComparer = 1
 	manifestLog      = 2
 )
 
-// neededLogs returns the lowest number of a write-ahead log whose content is not in tables, as far as the manifest can
-// be read.
-func neededLogs(fs vfs.FS, manifest string) (needed uint64, err error) {
+// minUnflushedWAL returns the lowest number of a WAL that has not been flushed to tables, according to the readable
+// part of the manifest.
+func minUnflushedWAL(fs vfs.FS, manifest string) (needed uint64, err error) {
 	f, err := fs.Open(manifest)
 	if errors.Is(err, os.ErrNotExist) {
 		return 0, fmt.Errorf("%w: %s is missing", logstore.ErrCorrupt, fs.PathBase(manifest))
@@ -170,20 +173,20 @@ func neededLogs(fs vfs.FS, manifest string) (needed uint64, err error) {
 		}
 		switch {
 		case (err == io.EOF || record.IsInvalidRecord(err)) && n > 0:
-			return needed, nil // as the database sees it, which may be the end of a write that was cut off
+			return needed, nil // Pebble also stops here, because this may be a torn write.
 		case err == io.EOF || record.IsInvalidRecord(err):
 			return 0, fmt.Errorf("%w: %s cannot be read", logstore.ErrCorrupt, fs.PathBase(manifest))
 		case err != nil:
 			return 0, err
 		}
-		if log := logNumber(b); log != 0 {
+		if log := recordWALNumber(b); log != 0 {
 			needed = log
 		}
 	}
 }
 
-// logNumber returns the number of a log that a record of a manifest has, zero if it has none.
-func logNumber(b []byte) uint64 {
+// recordWALNumber returns the WAL number in a manifest record, or zero if the record has none.
+func recordWALNumber(b []byte) uint64 {
 	next := func() uint64 {
 		v, n := binary.Uvarint(b)
 		b = b[max(n, 0):]
@@ -200,9 +203,9 @@ func logNumber(b []byte) uint64 {
 	return next()
 }
 
-// damaged makes a failure to open the database match [logstore.ErrCorrupt], unless the system reported it: then the
-// cause is the device, or the process, and not what is in the files.
-func damaged(err error) error {
+// classifyOpenError wraps an error from opening the database in [logstore.ErrCorrupt]. System errors other than ENOENT
+// are returned unchanged, because their cause is the device or the process rather than the contents of the files.
+func classifyOpenError(err error) error {
 	var errno syscall.Errno
 	if err == nil || errors.Is(err, logstore.ErrCorrupt) || errors.As(err, &errno) && errno != syscall.ENOENT {
 		return err

@@ -11,31 +11,31 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// What is in the database. The first byte of a key says whose it is:
+// The database has the following keys. The first byte is 1 for the data of the store and 2 for the data of a group.
 //
 //	1 'v'              version of this layout, one byte
-//	1 'o'              identity of the node
-//	1 'p' network      where the peers of the node are, see logstore.AddressBook
-//	2 group 'b'        position at which the log begins, raftpb.SnapshotMetadata
-//	2 group 'h'        term, vote and commit index, 8 bytes each
-//	2 group 'n'        a note about the group, see logstore.Notebook
+//	1 'o'              identity of the node that owns the store
+//	1 'p' network      peer addresses, see logstore.AddressBook
+//	2 group 'b'        position before the first entry, as a raftpb.SnapshotMetadata
+//	2 group 'h'        hard state: term, vote and commit index, 8 bytes each
+//	2 group 'n'        note, see logstore.Notebook
 //	2 group 'r'        the engine's record
-//	2 group 's'        what the commands are, written by the user of the log
-//	2 group 'e' index  an entry: type, term, data
+//	2 group 's'        schema of the commands
+//	2 group 'e' index  log entry: type, term, data
 //
-// Integers in keys are big-endian, so that entries are in order. The database has checksums over all of it.
+// Integers in keys are big-endian, so entries sort by index. Pebble checksums all keys and values.
 const (
 	storeSpace byte = 1
 	groupSpace byte = 2
 
-	beginField  byte = 'b'
+	baseField   byte = 'b'
 	entryField  byte = 'e'
 	noteField   byte = 'n'
 	recordField byte = 'r'
 	schemaField byte = 's'
 	stateField  byte = 'h'
 
-	layout byte = 1
+	layoutVersion byte = 1
 )
 
 var (
@@ -45,7 +45,7 @@ var (
 
 func peersKey(network id.ID) []byte { return append([]byte{storeSpace, 'p'}, network[:]...) }
 
-// fieldKeySize and entryKeySize are the lengths of keys of a group.
+// fieldKeySize and entryKeySize are the lengths in bytes of the keys of a group.
 const (
 	fieldKeySize = 1 + id.Size + 1
 	entryKeySize = fieldKeySize + 8
@@ -61,7 +61,7 @@ func entryKey(group id.ID, index uint64) []byte {
 	return binary.BigEndian.AppendUint64(fieldKey(group, entryField), index)
 }
 
-// entriesEnd is behind all entries of a group.
+// entriesEnd returns the exclusive upper bound of the entry keys of a group.
 func entriesEnd(group id.ID) []byte { return fieldKey(group, entryField+1) }
 
 func indexOf(key []byte) uint64 { return binary.BigEndian.Uint64(key[fieldKeySize:]) }
@@ -82,40 +82,40 @@ func decodeState(b []byte) (*raftpb.HardState, error) {
 	return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}, nil
 }
 
-func encodeBegin(m *raftpb.SnapshotMetadata) ([]byte, error) { return proto.Marshal(m) }
+func encodeBase(m *raftpb.SnapshotMetadata) ([]byte, error) { return proto.Marshal(m) }
 
-func decodeBegin(b []byte) (*raftpb.SnapshotMetadata, error) {
+func decodeBase(b []byte) (*raftpb.SnapshotMetadata, error) {
 	m := new(raftpb.SnapshotMetadata)
 	if err := proto.Unmarshal(b, m); err != nil {
-		return nil, fmt.Errorf("%w: beginning of a log: %v", logstore.ErrCorrupt, err)
+		return nil, fmt.Errorf("%w: start position of the log: %v", logstore.ErrCorrupt, err)
 	}
 	return m, nil
 }
 
-// entryHead is what comes before an entry's data.
-const entryHead = 1 + 8
+// entryHeaderSize is the size of the type and term that precede the data of an entry.
+const entryHeaderSize = 1 + 8
 
 func putEntry(b []byte, e *raftpb.Entry) {
 	b[0] = byte(e.GetType())
 	binary.BigEndian.PutUint64(b[1:], e.GetTerm())
-	copy(b[entryHead:], e.Data)
+	copy(b[entryHeaderSize:], e.Data)
 }
 
-// decodeEntry reads an entry. It keeps nothing of b.
+// decodeEntry decodes an entry. It does not retain b.
 func decodeEntry(index uint64, b []byte) (*raftpb.Entry, error) {
-	if len(b) < entryHead {
+	if len(b) < entryHeaderSize {
 		return nil, fmt.Errorf("%w: entry %d has %d bytes", logstore.ErrCorrupt, index, len(b))
 	}
 	t, term := raftpb.EntryType(b[0]), binary.BigEndian.Uint64(b[1:])
 	e := &raftpb.Entry{Type: &t, Term: &term, Index: &index}
-	if len(b) > entryHead {
-		e.Data = append([]byte(nil), b[entryHead:]...)
+	if len(b) > entryHeaderSize {
+		e.Data = append([]byte(nil), b[entryHeaderSize:]...)
 	}
 	return e, nil
 }
 
 func termOf(index uint64, b []byte) (uint64, error) {
-	if len(b) < entryHead {
+	if len(b) < entryHeaderSize {
 		return 0, fmt.Errorf("%w: entry %d has %d bytes", logstore.ErrCorrupt, index, len(b))
 	}
 	return binary.BigEndian.Uint64(b[1:]), nil

@@ -50,7 +50,7 @@ func TestLargeCommandsAreCompacted(t *testing.T) {
 	net := testnet.Loopback(t, 0)
 	net.Add(mosaik.WithStorage(store))
 	openMap := func() *collections.Map[int, string] {
-		m, err := collections.NewMap[int, string](net.Node(0), "one", collections.WithGroup(hurried, groups.WithRetention(groups.Retention{MaxBytes: limit})))
+		m, err := collections.NewMap[int, string](net.Node(0), "one", collections.WithGroup(fastBootstrap, groups.WithRetention(groups.Retention{MaxBytes: limit})))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,6 +71,6 @@ func TestLargeCommandsAreCompacted(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, _ := m.Get(0); got != value {
-		t.Errorf("after a restart the value has %d bytes and begins with %.1q", len(got), got)
+		t.Errorf("after a restart the value has %d bytes and starts with %.1q", len(got), got)
 	}
 }

@@ -4,5 +4,5 @@ package pebble
 
 import "syscall"
 
-// errHeld is the error for a lock that another process has.
-const errHeld = syscall.EAGAIN
+// errLockHeld is the error for a lock that another process holds.
+const errLockHeld = syscall.EAGAIN

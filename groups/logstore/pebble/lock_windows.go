@@ -2,5 +2,5 @@ package pebble
 
 import "golang.org/x/sys/windows"
 
-// errHeld is the error for a lock file that another process has open.
-const errHeld = windows.ERROR_SHARING_VIOLATION
+// errLockHeld is the error for a lock file that another process has open.
+const errLockHeld = windows.ERROR_SHARING_VIOLATION

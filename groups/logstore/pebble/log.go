@@ -14,38 +14,56 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// log is the log of one group. Its end is kept in memory, at least what is not written yet, so that in ordinary work
-// nothing is read from the database: what raft reads is what was just appended.
+// log implements logstore.Log for one group. It caches its most recent entries in memory, including all entries that
+// are not yet written. Raft mostly reads entries that were just appended, so normal operation does not read from the
+// database.
 type log struct {
 	store  *store
 	group  id.ID
 	notify func(uint64, error)
 	images *images
 
-	safe    atomic.Uint64 // batches up to here are written
-	written uint64        // the same while the writer hands out the news; the writer's own
+	// safeSeq is the sequence number of the last batch that is synced.
+	safeSeq atomic.Uint64
+	// writtenSeq is the highest sequence number in the current commit. It is owned by the writer goroutine, which uses
+	// it to notify the log only once for each commit.
+	writtenSeq uint64
 
-	telling sync.Mutex // held while notify is called
-	closed  bool       // guarded by telling; written by the group's goroutine, which may read it freely
+	// notifyMu is held while notify is called.
+	notifyMu sync.Mutex
+	// closed is guarded by notifyMu. Only the group's goroutine writes it, so that goroutine may read it without the
+	// mutex.
+	closed bool
 
-	// Owned by the group's goroutine, like all methods.
-	begin   *raftpb.SnapshotMetadata
-	state   *raftpb.HardState
-	lazy    bool // state was not submitted
-	record  []byte
-	schema  []byte
-	next    uint64 // index after the last entry
-	sizes   sizes  // of all entries
-	seq     uint64
-	tail    []*raftpb.Entry // up to the last entry
-	from    uint64          // index of the first in tail
-	size    int             // bytes of tail
-	pending []pending       // batches not known to be written, oldest first
-	kept    uint64          // entries up to here are written
+	// The remaining fields are owned by the group's goroutine, which calls all methods except report.
+
+	// base is the position before the first entry.
+	base  *raftpb.SnapshotMetadata
+	state *raftpb.HardState
+	// stateDirty is true if state has a commit index that has not been queued for writing.
+	stateDirty bool
+	record     []byte
+	schema     []byte
+	// next is the index after the last entry.
+	next uint64
+	// sizes tracks the sizes of all entries.
+	sizes sizes
+	// seq is the sequence number of the last submitted batch.
+	seq uint64
+	// tail caches the entries from tailFirst to the end of the log.
+	tail []*raftpb.Entry
+	// tailFirst is the index of tail[0].
+	tailFirst uint64
+	// tailBytes is the size of tail.
+	tailBytes int
+	// pending holds the batches that are not yet known to be written, oldest first.
+	pending []pendingBatch
+	// writtenIndex is the index of the last entry that is known to be in the database.
+	writtenIndex uint64
 }
 
-// pending is a batch that is on its way: once it is written, so is the entry at last.
-type pending struct{ seq, last uint64 }
+// pendingBatch is a batch in flight. Once the batch seq is written, so are all entries up to the index last.
+type pendingBatch struct{ seq, last uint64 }
 
 // Open implements logstore.Store.
 func (s *store) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
@@ -67,19 +85,19 @@ func (s *store) Open(group id.ID, notify func(uint64, error)) (logstore.Log, err
 		err = *p
 	}
 	if err != nil {
-		s.forget(l)
+		s.removeLog(l)
 		return nil, fmt.Errorf("pebble: log of group %s: %w", group.Short(), err)
 	}
 	return l, nil
 }
 
-func (s *store) forget(l *log) {
+func (s *store) removeLog(l *log) {
 	s.mu.Lock()
 	delete(s.open, l.group)
 	s.mu.Unlock()
 }
 
-// load reads what the database has of the log, and makes sure that nothing is missing in it.
+// load reads the log from the database and verifies that it has no gaps.
 func (l *log) load() error {
 	get := func(field byte) (v []byte, err error) { return l.store.get(fieldKey(l.group, field)) }
 	v, err := get(recordField)
@@ -90,12 +108,12 @@ func (l *log) load() error {
 	if l.schema, err = get(schemaField); err != nil {
 		return err
 	}
-	l.begin = new(raftpb.SnapshotMetadata)
-	if v, err = get(beginField); err != nil {
+	l.base = new(raftpb.SnapshotMetadata)
+	if v, err = get(baseField); err != nil {
 		return err
 	}
 	if v != nil {
-		if l.begin, err = decodeBegin(v); err != nil {
+		if l.base, err = decodeBase(v); err != nil {
 			return err
 		}
 	}
@@ -111,14 +129,14 @@ func (l *log) load() error {
 	return l.scan()
 }
 
-// scan reads all entries once, which has the database check them, and keeps the last ones.
+// scan reads every entry once, so that Pebble verifies the checksums, and fills the tail.
 func (l *log) scan() error {
-	done, err := l.store.reading()
+	done, err := l.store.startRead()
 	if err != nil {
 		return err
 	}
 	defer done()
-	first := l.begin.GetIndex() + 1
+	first := l.base.GetIndex() + 1
 	it, err := l.store.db.NewIter(&pebble.IterOptions{
 		LowerBound: entryKey(l.group, 0), UpperBound: entriesEnd(l.group),
 	})
@@ -126,11 +144,11 @@ func (l *log) scan() error {
 		return classify(err)
 	}
 	defer it.Close()
-	l.next, l.from = first, first
+	l.next, l.tailFirst = first, first
 	for ok := it.First(); ok; ok = it.Next() {
 		index := indexOf(it.Key())
 		if index < first {
-			return fmt.Errorf("%w: entry %d before the beginning at %d", logstore.ErrCorrupt, index, first)
+			return fmt.Errorf("%w: entry %d precedes the first index %d", logstore.ErrCorrupt, index, first)
 		}
 		if index != l.next {
 			return fmt.Errorf("%w: entries %d to %d are missing", logstore.ErrCorrupt, l.next, index-1)
@@ -146,22 +164,22 @@ func (l *log) scan() error {
 		l.next++
 		l.sizes.add(index, len(v))
 		l.tail = append(l.tail, e)
-		l.size += len(v)
-		l.kept = index
-		l.shorten()
+		l.tailBytes += len(v)
+		l.writtenIndex = index
+		l.trimTail()
 	}
 	if err := it.Error(); err != nil {
 		return classify(err)
 	}
 	if l.state.GetCommit() >= l.next {
-		return fmt.Errorf("%w: %d entries are committed and only %d are here", logstore.ErrCorrupt, l.state.GetCommit(), l.next-1)
+		return fmt.Errorf("%w: the commit index is %d, but the last entry is %d", logstore.ErrCorrupt, l.state.GetCommit(), l.next-1)
 	}
 	return nil
 }
 
 // InitialState implements raft.Storage.
 func (l *log) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
-	members := l.begin.ConfState
+	members := l.base.ConfState
 	if members == nil {
 		members = new(raftpb.ConfState)
 	}
@@ -169,12 +187,12 @@ func (l *log) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 }
 
 // FirstIndex implements raft.Storage.
-func (l *log) FirstIndex() (uint64, error) { return l.begin.GetIndex() + 1, nil }
+func (l *log) FirstIndex() (uint64, error) { return l.base.GetIndex() + 1, nil }
 
 // LastIndex implements raft.Storage.
 func (l *log) LastIndex() (uint64, error) { return l.next - 1, nil }
 
-// Snapshot implements raft.Storage. The engine knows which images there are.
+// Snapshot implements raft.Storage. It never returns a snapshot, because the engine manages the images itself.
 func (l *log) Snapshot() (*raftpb.Snapshot, error) {
 	return nil, raft.ErrSnapshotTemporarilyUnavailable
 }
@@ -182,62 +200,63 @@ func (l *log) Snapshot() (*raftpb.Snapshot, error) {
 // Term implements raft.Storage.
 func (l *log) Term(i uint64) (uint64, error) {
 	switch {
-	case i < l.begin.GetIndex():
+	case i < l.base.GetIndex():
 		return 0, raft.ErrCompacted
-	case i == l.begin.GetIndex():
-		return l.begin.GetTerm(), nil
+	case i == l.base.GetIndex():
+		return l.base.GetTerm(), nil
 	case i >= l.next:
 		return 0, raft.ErrUnavailable
-	case i >= l.from:
-		return l.tail[i-l.from].GetTerm(), nil
+	case i >= l.tailFirst:
+		return l.tail[i-l.tailFirst].GetTerm(), nil
 	}
 	v, err := l.store.get(entryKey(l.group, i))
 	if err == nil && v == nil {
 		err = fmt.Errorf("%w: entry %d is missing", logstore.ErrCorrupt, i)
 	}
 	if err != nil {
-		return 0, l.unreadable(err)
+		return 0, l.failRead(err)
 	}
 	return termOf(i, v)
 }
 
 // Entries implements raft.Storage.
 func (l *log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	if lo <= l.begin.GetIndex() {
+	if lo <= l.base.GetIndex() {
 		return nil, raft.ErrCompacted
 	}
 	if hi > l.next || lo > hi {
 		return nil, raft.ErrUnavailable
 	}
-	if lo >= l.from {
-		part := l.tail[lo-l.from : hi-l.from]
-		part = part[:fitting(part, 0, maxSize)]
+	if lo >= l.tailFirst {
+		part := l.tail[lo-l.tailFirst : hi-l.tailFirst]
+		part = part[:countFitting(part, 0, maxSize)]
 		return part[:len(part):len(part)], nil
 	}
-	out, size, err := l.read(lo, min(hi, l.from), maxSize)
+	out, size, err := l.read(lo, min(hi, l.tailFirst), maxSize)
 	if err != nil {
-		return nil, l.unreadable(err)
+		return nil, l.failRead(err)
 	}
-	if hi > l.from && lo+uint64(len(out)) == l.from {
-		part := l.tail[:hi-l.from]
-		out = append(out, part[:fitting(part, size, maxSize)]...)
+	if hi > l.tailFirst && lo+uint64(len(out)) == l.tailFirst {
+		part := l.tail[:hi-l.tailFirst]
+		out = append(out, part[:countFitting(part, size, maxSize)]...)
 	}
 	return out, nil
 }
 
-// fitting returns how many entries fit into maxSize bytes of which have are taken: at least one, if none are.
-func fitting(entries []*raftpb.Entry, have, maxSize uint64) int {
+// countFitting returns how many entries fit into maxSize bytes, of which used bytes are already taken. If used is zero,
+// the first entry always fits.
+func countFitting(entries []*raftpb.Entry, used, maxSize uint64) int {
 	for n, e := range entries {
-		if have += entryHead + uint64(len(e.Data)); have > maxSize && (n > 0 || have > entryHead+uint64(len(e.Data))) {
+		if used += entryHeaderSize + uint64(len(e.Data)); used > maxSize && (n > 0 || used > entryHeaderSize+uint64(len(e.Data))) {
 			return n
 		}
 	}
 	return len(entries)
 }
 
-// read reads entries from the database.
+// read reads the entries in [lo, hi) from the database, limited to maxSize bytes.
 func (l *log) read(lo, hi, maxSize uint64) (out []*raftpb.Entry, size uint64, err error) {
-	done, err := l.store.reading()
+	done, err := l.store.startRead()
 	if err != nil {
 		return nil, 0, err
 	}
@@ -278,8 +297,9 @@ func (l *log) read(lo, hi, maxSize uint64) (out []*raftpb.Entry, size uint64, er
 	return out, size, nil
 }
 
-// unreadable stops the store when it cannot read, since the group cannot continue and others will fail too.
-func (l *log) unreadable(err error) error {
+// failRead fails the store after a read error and returns err. The group cannot continue, and other groups would fail
+// as well.
+func (l *log) failRead(err error) error {
 	if errors.Is(err, logstore.ErrClosed) {
 		return err
 	}
@@ -295,32 +315,32 @@ func (l *log) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 	if p := l.store.failure.Load(); p != nil {
 		return 0, false, *p
 	}
-	l.settle()
-	j := &job{log: l, begin: b.Begin, clear: b.Begin != nil, record: b.Record, schema: b.Schema, entries: b.Entries}
-	if l.keeps(&b) {
-		if j.entries, err = l.changed(b.Entries); err != nil {
+	l.advanceWritten()
+	j := &job{log: l, base: b.Begin, clear: b.Begin != nil, record: b.Record, schema: b.Schema, entries: b.Entries}
+	if l.keepsBase(&b) {
+		if j.entries, err = l.changedEntries(b.Entries); err != nil {
 			return 0, false, err
 		}
 		j.clear = false
 	}
-	was := l.next
+	oldNext := l.next
 	if b.Begin != nil {
-		l.begin = b.Begin
-		l.next, l.from = b.Begin.GetIndex()+1, b.Begin.GetIndex()+1
-		l.tail, l.size, l.sizes = nil, 0, sizes{}
-		l.forgetPending(l.next)
+		l.base = b.Begin
+		l.next, l.tailFirst = b.Begin.GetIndex()+1, b.Begin.GetIndex()+1
+		l.tail, l.tailBytes, l.sizes = nil, 0, sizes{}
+		l.invalidateFrom(l.next)
 	}
 	if len(b.Entries) > 0 {
-		if j.cut, err = l.append(b.Entries); err != nil {
+		if j.deleted, err = l.append(b.Entries); err != nil {
 			return 0, false, err
 		}
 	}
 	if b.Begin != nil && !j.clear {
-		j.cut = span{l.next, was}
+		j.deleted = span{l.next, oldNext}
 	}
-	lazy := b.Begin == nil && b.Record == nil && b.Schema == nil && len(b.Entries) == 0
+	commitOnly := b.Begin == nil && b.Record == nil && b.Schema == nil && len(b.Entries) == 0
 	if b.State != nil {
-		lazy = lazy && b.State.GetTerm() == l.state.GetTerm() && b.State.GetVote() == l.state.GetVote()
+		commitOnly = commitOnly && b.State.GetTerm() == l.state.GetTerm() && b.State.GetVote() == l.state.GetVote()
 		l.state = b.State
 	}
 	if b.Record != nil {
@@ -330,90 +350,91 @@ func (l *log) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 		l.schema = b.Schema
 	}
 	l.seq++
-	if lazy {
-		l.lazy = l.lazy || b.State != nil
+	if commitOnly {
+		l.stateDirty = l.stateDirty || b.State != nil
 		return l.seq, true, nil
 	}
-	j.state, l.lazy = l.state, false
+	j.state, l.stateDirty = l.state, false
 	j.seq = l.seq
-	l.pending = append(l.pending, pending{l.seq, l.next - 1})
+	l.pending = append(l.pending, pendingBatch{l.seq, l.next - 1})
 	if !l.store.queue.put(j) {
-		return 0, false, l.store.reason()
+		return 0, false, l.store.stopError()
 	}
 	return l.seq, false, nil
 }
 
-// append takes entries into memory and returns which indices nothing stands at any more.
-func (l *log) append(entries []*raftpb.Entry) (cut span, err error) {
-	at, first := entries[0].GetIndex(), l.begin.GetIndex()+1
+// append adds entries to the tail. It returns the range of old entries beyond the new end of the log, which must be
+// deleted.
+func (l *log) append(entries []*raftpb.Entry) (deleted span, err error) {
+	at, first := entries[0].GetIndex(), l.base.GetIndex()+1
 	if at < first || at > l.next {
-		return cut, fmt.Errorf("pebble: append at %d to a log of %d to %d", at, first, l.next-1)
+		return deleted, fmt.Errorf("pebble: cannot append at index %d to a log with entries %d to %d", at, first, l.next-1)
 	}
 	if at < l.next {
-		l.forgetPending(at)
+		l.invalidateFrom(at)
 		l.sizes.truncate(at)
-		if at < l.from {
-			l.tail, l.from, l.size = nil, at, 0
+		if at < l.tailFirst {
+			l.tail, l.tailFirst, l.tailBytes = nil, at, 0
 		} else {
-			for _, e := range l.tail[at-l.from:] {
-				l.size -= entryHead + len(e.Data)
+			for _, e := range l.tail[at-l.tailFirst:] {
+				l.tailBytes -= entryHeaderSize + len(e.Data)
 			}
-			n := at - l.from
-			l.tail = l.tail[:n:n] // readers may hold what is replaced
+			n := at - l.tailFirst
+			l.tail = l.tail[:n:n] // Readers may still hold the replaced entries.
 		}
 	}
 	l.tail = append(l.tail, entries...)
 	for i, e := range entries {
-		l.size += entryHead + len(e.Data)
-		l.sizes.add(at+uint64(i), entryHead+len(e.Data))
+		l.tailBytes += entryHeaderSize + len(e.Data)
+		l.sizes.add(at+uint64(i), entryHeaderSize+len(e.Data))
 	}
-	was := l.next
+	oldNext := l.next
 	l.next = at + uint64(len(entries))
-	l.shorten()
-	return span{l.next, was}, nil
+	l.trimTail()
+	return span{l.next, oldNext}, nil
 }
 
-// settle notes which entries are written by now.
-func (l *log) settle() {
-	safe := l.safe.Load()
+// advanceWritten removes the batches that have become safe from pending, and advances writtenIndex.
+func (l *log) advanceWritten() {
+	safe := l.safeSeq.Load()
 	n := 0
 	for ; n < len(l.pending) && l.pending[n].seq <= safe; n++ {
-		l.kept = l.pending[n].last
+		l.writtenIndex = l.pending[n].last
 	}
 	if n > 0 {
 		rest := copy(l.pending, l.pending[n:])
 		l.pending = l.pending[:rest]
-		l.shorten()
+		l.trimTail()
 	}
 }
 
-// forgetPending notes that the entries from the index on are not, or no longer, in the database.
-func (l *log) forgetPending(index uint64) {
-	l.kept = min(l.kept, index-1)
+// invalidateFrom records that the database does not hold valid entries from index on.
+func (l *log) invalidateFrom(index uint64) {
+	l.writtenIndex = min(l.writtenIndex, index-1)
 	for i := range l.pending {
 		l.pending[i].last = min(l.pending[i].last, index-1)
 	}
 }
 
-// shorten drops the older half of the tail when it is too large, except what is not written.
-func (l *log) shorten() {
-	if l.size <= l.store.tail {
+// trimTail shrinks the tail to half of its limit once it exceeds the limit. It keeps entries that are not yet written.
+func (l *log) trimTail() {
+	if l.tailBytes <= l.store.maxTailBytes {
 		return
 	}
 	n := 0
-	for n < len(l.tail)-1 && l.size > l.store.tail/2 && l.from+uint64(n) <= l.kept {
-		l.size -= entryHead + len(l.tail[n].Data)
+	for n < len(l.tail)-1 && l.tailBytes > l.store.maxTailBytes/2 && l.tailFirst+uint64(n) <= l.writtenIndex {
+		l.tailBytes -= entryHeaderSize + len(l.tail[n].Data)
 		n++
 	}
 	if n > 0 {
 		l.tail = append(make([]*raftpb.Entry, 0, 2*(len(l.tail)-n)), l.tail[n:]...)
-		l.from += uint64(n)
+		l.tailFirst += uint64(n)
 	}
 }
 
-// Compact implements logstore.Log. What it gives up is free for use some seconds later, when the database has seen to it.
+// Compact implements logstore.Log. Pebble reclaims the disk space a few seconds later.
 func (l *log) Compact(upTo uint64) error {
-	first := l.begin.GetIndex() + 1
+	first := l.base.GetIndex() + 1
 	if upTo < first {
 		return nil
 	}
@@ -422,23 +443,23 @@ func (l *log) Compact(upTo uint64) error {
 	}
 	term, err := l.Term(upTo)
 	if err != nil {
-		return fmt.Errorf("pebble: compact a log of %d to %d at %d: %w", first, l.next-1, upTo, err)
+		return fmt.Errorf("pebble: compact a log with entries %d to %d at index %d: %w", first, l.next-1, upTo, err)
 	}
-	l.settle()
+	l.advanceWritten()
 	l.sizes.compact(upTo)
-	l.begin = &raftpb.SnapshotMetadata{Index: &upTo, Term: &term, ConfState: l.begin.ConfState}
-	if upTo >= l.from {
-		n := upTo + 1 - l.from
+	l.base = &raftpb.SnapshotMetadata{Index: &upTo, Term: &term, ConfState: l.base.ConfState}
+	if upTo >= l.tailFirst {
+		n := upTo + 1 - l.tailFirst
 		for _, e := range l.tail[:n] {
-			l.size -= entryHead + len(e.Data)
+			l.tailBytes -= entryHeaderSize + len(e.Data)
 		}
 		l.tail = append([]*raftpb.Entry(nil), l.tail[n:]...)
-		l.from = upTo + 1
+		l.tailFirst = upTo + 1
 	}
-	if !l.store.queue.put(&job{log: l, begin: l.begin, cut: span{0, upTo + 1}, state: l.state}) {
-		return l.store.reason()
+	if !l.store.queue.put(&job{log: l, base: l.base, deleted: span{0, upTo + 1}, state: l.state}) {
+		return l.store.stopError()
 	}
-	l.lazy = false
+	l.stateDirty = false
 	return nil
 }
 
@@ -457,13 +478,13 @@ func (l *log) Record() []byte { return l.record }
 // Schema implements logstore.Log.
 func (l *log) Schema() []byte { return l.schema }
 
-// tell reports to the group, unless the log is closed.
-func (l *log) tell(seq uint64, err error) {
+// report calls notify, unless the log is closed.
+func (l *log) report(seq uint64, err error) {
 	if err == nil {
-		l.safe.Store(seq)
+		l.safeSeq.Store(seq)
 	}
-	l.telling.Lock()
-	defer l.telling.Unlock()
+	l.notifyMu.Lock()
+	defer l.notifyMu.Unlock()
 	if !l.closed {
 		l.notify(seq, err)
 	}
@@ -475,13 +496,13 @@ func (l *log) Close() error {
 		return nil
 	}
 	j := &job{log: l}
-	if l.lazy {
+	if l.stateDirty {
 		j.state = l.state
 	}
-	err := l.store.do(j) // everything submitted before is written when this is
-	l.telling.Lock()
+	err := l.store.writeSync(j) // Jobs are written in order, so this waits for all earlier batches.
+	l.notifyMu.Lock()
 	l.closed = true
-	l.telling.Unlock()
-	l.store.forget(l)
+	l.notifyMu.Unlock()
+	l.store.removeLog(l)
 	return err
 }

@@ -6,9 +6,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics are the series of one store.
+// metrics holds the Prometheus metrics of one store.
 type metrics struct {
-	registry prometheus.Registerer // nil: no metrics
+	// registry is nil if metrics are disabled.
+	registry prometheus.Registerer
 	all      []prometheus.Collector
 
 	batches prometheus.Counter
@@ -28,8 +29,8 @@ func newMetrics(reg prometheus.Registerer, s *store) *metrics {
 	m := &metrics{
 		registry: reg,
 		batches:  counter("batches_total", "Batches written and synced."),
-		jobs:     counter("writes_total", "Writes of groups; several go into one batch."),
-		bytes:    counter("written_bytes_total", "Bytes of all batches."),
+		jobs:     counter("writes_total", "Writes submitted by groups. One batch can contain several writes."),
+		bytes:    counter("written_bytes_total", "Bytes written in all batches."),
 		latency: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "mosaik_logstore_batch_duration_seconds", Help: "Time to write and sync one batch.", ConstLabels: labels,
 			Buckets: prometheus.ExponentialBuckets(50e-6, 2, 18),
@@ -37,55 +38,55 @@ func newMetrics(reg prometheus.Registerer, s *store) *metrics {
 	}
 	m.all = []prometheus.Collector{
 		m.batches, m.jobs, m.bytes, m.latency,
-		gauge("queue_bytes", "Bytes that wait to be written.", func() float64 { return float64(s.queue.waiting()) }),
-		gauge("failed", "1 once the store has failed and takes nothing more.", func() float64 {
+		gauge("queue_bytes", "Bytes waiting to be written.", func() float64 { return float64(s.queue.queuedBytes()) }),
+		gauge("failed", "1 if the store has failed and rejects all writes.", func() float64 {
 			if s.failure.Load() != nil {
 				return 1
 			}
 			return 0
 		}),
-		gauge("disk_bytes", "Space that the database takes, without images.", func() float64 {
+		gauge("disk_bytes", "Disk space used by the database, excluding snapshot images.", func() float64 {
 			if s.failure.Load() != nil {
 				return 0
 			}
-			return float64(s.used.Load())
+			return float64(s.diskUsage.Load())
 		}),
 	}
 	if reg != nil {
 		for _, c := range m.all {
-			reg.Register(c) // fails only if the directory is registered already, which its lock forbids
+			reg.Register(c) // This fails only for a duplicate directory, which the directory lock prevents.
 		}
 	}
 	return m
 }
 
-// measureEvery is how often the store asks the database how much space it takes.
-const measureEvery = 10 * time.Second
+// diskUsageInterval is the interval at which the store samples the disk usage of the database.
+const diskUsageInterval = 10 * time.Second
 
-// measure keeps the size of the database at hand. The database says it only when it is not writing its manifest, so a
-// disk that hangs then would hold up the collector of the metrics.
-func (s *store) measure() {
-	ticker := time.NewTicker(measureEvery)
+// sampleDiskUsage periodically stores the disk usage of the database in s.diskUsage. Pebble blocks this query while it
+// writes its manifest, so querying during a scrape would block the scrape if the disk hangs.
+func (s *store) sampleDiskUsage() {
+	ticker := time.NewTicker(diskUsageInterval)
 	defer ticker.Stop()
 	for {
-		done, err := s.reading()
+		done, err := s.startRead()
 		if err != nil {
 			return
 		}
-		s.used.Store(s.db.Metrics().DiskSpaceUsage())
+		s.diskUsage.Store(s.db.Metrics().DiskSpaceUsage())
 		done()
 		select {
 		case <-ticker.C:
 		case <-s.closed:
 			return
-		case <-s.broken:
+		case <-s.failed:
 			return
 		}
 	}
 }
 
-// forget unregisters the series.
-func (m *metrics) forget() {
+// unregister removes the metrics from the registry.
+func (m *metrics) unregister() {
 	if m.registry == nil {
 		return
 	}
@@ -94,8 +95,8 @@ func (m *metrics) forget() {
 	}
 }
 
-// wrote counts a batch.
-func (m *metrics) wrote(jobs, bytes int, took time.Duration) {
+// observeBatch records a committed batch.
+func (m *metrics) observeBatch(jobs, bytes int, took time.Duration) {
 	m.batches.Inc()
 	m.jobs.Add(float64(jobs))
 	m.bytes.Add(float64(bytes))

@@ -2,4 +2,4 @@
 
 package pebble
 
-func inherit(string) {}
+func inheritOwner(string) {}

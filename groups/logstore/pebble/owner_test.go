@@ -12,11 +12,11 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// What root writes into the directory of a service, or makes beside it, belongs to the user of the service.
+// Files and directories that root creates in the directory of a service belong to the user of that service.
 func TestRootKeepsTheOwner(t *testing.T) {
 	t.Parallel()
 	if os.Geteuid() != 0 {
-		t.Skip("only root can give files away")
+		t.Skip("only root can change the owner of a file")
 	}
 	const service = 10001
 	home := t.TempDir()

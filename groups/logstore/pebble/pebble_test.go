@@ -2,6 +2,7 @@ package pebble_test
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"math"
 	"os"
@@ -34,8 +35,12 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	if os.Getenv(lonely) != "" {
+	if os.Getenv(subprocessEnv) != "" {
 		os.Exit(m.Run())
+	}
+	// The default tier runs fewer random trials. A -rapid.checks flag on the command line overrides this.
+	if tier.Current() == tier.Default {
+		flag.Set("rapid.checks", "20")
 	}
 	parallel.Tests(12)
 	os.Exit(leak.Check(m.Run()))
@@ -58,25 +63,25 @@ func state(term, vote, commit uint64) *raftpb.HardState {
 	return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}
 }
 
-func begin(index, term uint64) *raftpb.SnapshotMetadata {
+func position(index, term uint64) *raftpb.SnapshotMetadata {
 	return &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{7}}}
 }
 
-// news is what a log reported.
-type news struct {
+// notifications records the calls of a log's notify function.
+type notifications struct {
 	mu     sync.Mutex
 	change sync.Cond
 	seq    uint64
 	err    error
 }
 
-func newNews() *news {
-	n := new(news)
+func newNotifications() *notifications {
+	n := new(notifications)
 	n.change.L = &n.mu
 	return n
 }
 
-func (n *news) notify(seq uint64, err error) {
+func (n *notifications) notify(seq uint64, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.seq = max(n.seq, seq)
@@ -86,8 +91,8 @@ func (n *news) notify(seq uint64, err error) {
 	n.change.Broadcast()
 }
 
-// wait returns once the batch is safe or the log has failed.
-func (n *news) wait(seq uint64) error {
+// wait blocks until the batch seq is safe or the log has failed.
+func (n *notifications) wait(seq uint64) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for n.seq < seq && n.err == nil {
@@ -105,9 +110,9 @@ func open(t testing.TB, dir string, opts ...pebble.Option) logstore.Store {
 	return s
 }
 
-func openLog(t testing.TB, s logstore.Store, group id.ID) (logstore.Log, *news) {
+func openLog(t testing.TB, s logstore.Store, group id.ID) (logstore.Log, *notifications) {
 	t.Helper()
-	n := newNews()
+	n := newNotifications()
 	l, err := s.Open(group, n.notify)
 	if err != nil {
 		t.Fatal(err)
@@ -125,7 +130,7 @@ func closeAll(t testing.TB, closers ...interface{ Close() error }) {
 }
 
 // put submits a batch and waits until it is safe.
-func put(t testing.TB, l logstore.Log, n *news, b logstore.Batch) {
+func put(t testing.TB, l logstore.Log, n *notifications, b logstore.Batch) {
 	t.Helper()
 	seq, safe, err := l.Submit(b)
 	if err == nil && !safe {
@@ -136,8 +141,8 @@ func put(t testing.TB, l logstore.Log, n *news, b logstore.Batch) {
 	}
 }
 
-// look is everything that can be read of a log.
-type look struct {
+// logDump holds everything that can be read from a log.
+type logDump struct {
 	state       string
 	voters      []uint64
 	first, last uint64
@@ -147,7 +152,7 @@ type look struct {
 	schema      string
 }
 
-func lookAt(t testing.TB, l logstore.Log, maxSize uint64) (v look) {
+func dumpLog(t testing.TB, l logstore.Log, maxSize uint64) (v logDump) {
 	t.Helper()
 	check := func(err error) {
 		if err != nil {
@@ -183,21 +188,22 @@ func lookAt(t testing.TB, l logstore.Log, maxSize uint64) (v look) {
 	return v
 }
 
-func (v look) String() string {
+func (v logDump) String() string {
 	return fmt.Sprintf("state %s, voters %v, %d to %d after term %d, record %q, schema %q: %q", v.state, v.voters, v.first, v.last, v.before, v.record, v.schema, v.entries)
 }
 
-// TestLikeMemory does random things to a log on disk, closing and opening it in between, and to one in memory, and
-// compares them.
-func TestLikeMemory(t *testing.T) {
+// TestMatchesMemoryLog applies the same random operations to a log on disk and to a log in memory, and compares them.
+// It also reopens the log on disk at random.
+func TestMatchesMemoryLog(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		fs := vfs.NewMem()
 		opts := []pebble.Option{pebble.WithFS(fs), pebble.WithTail(rapid.SampledFrom([]int{1, 200, 1 << 20}).Draw(rt, "tail"))}
 		s := open(t, "store", opts...)
 		l, n := openLog(t, s, group)
-		other, otherNews := openLog(t, s, id.Of("another group"))
-		rt.Cleanup(func() { closeAll(t, l, other, s) }) // also when rapid replays an old failure and stops in the middle
+		other, otherNotifications := openLog(t, s, id.Of("another group"))
+		// This also runs if rapid aborts the replay of a recorded failure.
+		rt.Cleanup(func() { closeAll(t, l, other, s) })
 		want, _ := logstore.Memory().Open(group, nil)
 		term := uint64(1)
 		both := func(b logstore.Batch) {
@@ -247,7 +253,7 @@ func TestLikeMemory(t *testing.T) {
 					t.Fatal(err)
 				}
 				before, _ := want.Term(first - 1)
-				b := logstore.Batch{Begin: begin(first-1, before), State: state(term, 0, last), Entries: slices.Clone(old), Record: []byte("fork")}
+				b := logstore.Batch{Begin: position(first-1, before), State: state(term, 0, last), Entries: slices.Clone(old), Record: []byte("fork")}
 				for _, i := range rapid.SliceOfN(rapid.IntRange(0, len(old)-1), 0, 3).Draw(rt, "changed") {
 					b.Entries[i] = entries(first+uint64(i), first+uint64(i), old[i].GetTerm(), "forked")[0]
 				}
@@ -263,7 +269,7 @@ func TestLikeMemory(t *testing.T) {
 			"forget": func(rt *rapid.T) { both(logstore.Forget()) },
 			"begin": func(rt *rapid.T) {
 				at := rapid.Uint64Range(1, 1000).Draw(rt, "at")
-				both(logstore.Batch{Begin: begin(at, term), State: state(term, 0, at)})
+				both(logstore.Batch{Begin: position(at, term), State: state(term, 0, at)})
 			},
 			"compact": func(rt *rapid.T) {
 				st, _, _ := want.InitialState()
@@ -274,17 +280,17 @@ func TestLikeMemory(t *testing.T) {
 				}
 			},
 			"elsewhere": func(rt *rapid.T) {
-				put(t, other, otherNews, logstore.Batch{Entries: entries(1, 3, 1, "other")})
+				put(t, other, otherNotifications, logstore.Batch{Entries: entries(1, 3, 1, "other")})
 			},
 			"reopen": func(rt *rapid.T) {
 				closeAll(t, l, other, s)
 				s = open(t, "store", opts...)
 				l, n = openLog(t, s, group)
-				other, otherNews = openLog(t, s, id.Of("another group"))
+				other, otherNotifications = openLog(t, s, id.Of("another group"))
 			},
 			"": func(rt *rapid.T) {
 				size := rapid.SampledFrom([]uint64{0, 60, math.MaxUint64}).Draw(rt, "size")
-				if have, want := lookAt(t, l, size).String(), lookAt(t, want, math.MaxUint64).String(); have != want {
+				if have, want := dumpLog(t, l, size).String(), dumpLog(t, want, math.MaxUint64).String(); have != want {
 					rt.Fatalf("on disk %s\nin memory %s", have, want)
 				}
 			},
@@ -292,8 +298,8 @@ func TestLikeMemory(t *testing.T) {
 	})
 }
 
-// A state that differs in its commit index alone needs no sync; all else does.
-func TestWhatNeedsWaiting(t *testing.T) {
+// Every batch needs a sync, unless it changes only the commit index.
+func TestOnlyCommitIndexSkipsSync(t *testing.T) {
 	t.Parallel()
 	s := open(t, t.TempDir())
 	l, n := openLog(t, s, group)
@@ -302,7 +308,7 @@ func TestWhatNeedsWaiting(t *testing.T) {
 		b    logstore.Batch
 		safe bool
 	}{
-		{"begin", logstore.Batch{Begin: begin(1, 1), State: state(1, 0, 1), Record: []byte("r")}, false},
+		{"begin", logstore.Batch{Begin: position(1, 1), State: state(1, 0, 1), Record: []byte("r")}, false},
 		{"entries", logstore.Batch{Entries: entries(2, 3, 1, "")}, false},
 		{"commit", logstore.Batch{State: state(1, 0, 3)}, true},
 		{"nothing", logstore.Batch{}, true},
@@ -321,7 +327,7 @@ func TestWhatNeedsWaiting(t *testing.T) {
 		}
 	}
 	if _, _, err := l.Submit(logstore.Batch{Entries: entries(9, 9, 1, "")}); err == nil {
-		t.Error("a gap was taken")
+		t.Error("a batch with a gap was accepted")
 	}
 	closeAll(t, l)
 	if _, _, err := l.Submit(logstore.Batch{Record: []byte("x")}); !errors.Is(err, logstore.ErrClosed) {
@@ -339,7 +345,7 @@ func TestWhatNeedsWaiting(t *testing.T) {
 	}
 }
 
-func TestInUse(t *testing.T) {
+func TestOpenTwiceFails(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := open(t, dir)
@@ -356,8 +362,8 @@ func TestInUse(t *testing.T) {
 	closeAll(t, open(t, dir))
 }
 
-// A store is locked under all names of its directory. The system's lock does not keep a process from itself.
-func TestInUseUnderAnotherName(t *testing.T) {
+// The lock holds under every path of the directory, although an operating system lock does not exclude its own process.
+func TestLockHoldsUnderEveryPath(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(filepath.Dir(dir))
 	link := filepath.Join(t.TempDir(), "link")
@@ -377,7 +383,7 @@ func TestInUseUnderAnotherName(t *testing.T) {
 	closeAll(t, open(t, link))
 }
 
-func TestProgramChangesItsDirectory(t *testing.T) {
+func TestStoreSurvivesChdir(t *testing.T) {
 	t.Chdir(t.TempDir())
 	s := open(t, "store", pebble.WithMemTable(64<<10))
 	there, err := os.Getwd()
@@ -385,7 +391,7 @@ func TestProgramChangesItsDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Chdir(t.TempDir())
-	for i := range 8 { // more than one file
+	for i := range 8 { // Write enough to create new files.
 		if err := s.(logstore.AddressBook).SavePeers(id.Of(fmt.Sprint(i)), make([]byte, 32<<10)); err != nil {
 			t.Fatal(err)
 		}
@@ -425,7 +431,7 @@ func TestGroups(t *testing.T) {
 		g := id.Of(fmt.Sprint("group ", i))
 		l, n := openLog(t, s, g)
 		if i%3 != 0 {
-			put(t, l, n, logstore.Batch{Begin: begin(1, 1), State: state(1, 0, 1), Record: []byte("r"), Entries: entries(2, 5, 1, "x")})
+			put(t, l, n, logstore.Batch{Begin: position(1, 1), State: state(1, 0, 1), Record: []byte("r"), Entries: entries(2, 5, 1, "x")})
 		}
 		if i%3 == 2 {
 			put(t, l, n, logstore.Forget())
@@ -442,7 +448,7 @@ func TestGroups(t *testing.T) {
 	closeAll(t, s)
 }
 
-// Logs of many groups share batches.
+// Concurrent writes of many groups share batches.
 func TestManyGroupsFewSyncs(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
@@ -487,7 +493,7 @@ func TestManyGroupsFewSyncs(t *testing.T) {
 	}
 }
 
-// Space that Compact gives up is used again.
+// The disk space of compacted entries is reclaimed.
 //
 // defects: 35
 func TestCompactFreesSpace(t *testing.T) {
@@ -506,7 +512,7 @@ func TestCompactFreesSpace(t *testing.T) {
 		for range 40 {
 			index++
 			for k := range 1 << 14 {
-				data[k*64] = byte(index + uint64(k)) // so that it does not compress to nothing
+				data[k*64] = byte(index + uint64(k)) // Keep the data from compressing too well.
 			}
 			put(t, l, n, logstore.Batch{Entries: []*raftpb.Entry{entry(index, 1, string(data))}, State: state(1, 0, index)})
 		}
@@ -516,21 +522,21 @@ func TestCompactFreesSpace(t *testing.T) {
 		if l.Size() > 3<<20 {
 			t.Errorf("round %d: one entry of 1 MiB is left, and the size is %d", round, l.Size())
 		}
-		peak = max(peak, usage(t, dir, "*"))
+		peak = max(peak, diskUsage(t, dir, "*"))
 	}
 	deadline := time.Now().Add(60 * time.Second)
-	for usage(t, dir, "*.sst") > 20<<20 {
+	for diskUsage(t, dir, "*.sst") > 20<<20 {
 		if time.Now().After(deadline) {
-			t.Fatalf("tables take %d MiB for a log of 1 MiB", usage(t, dir, "*.sst")>>20)
+			t.Fatalf("tables take %d MiB for a log of 1 MiB", diskUsage(t, dir, "*.sst")>>20)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	// The database keeps up to five write-ahead logs of 17.6 MiB for reuse: the more, the further its flushes fell behind.
-	if got := usage(t, dir, "*"); got > 128<<20 {
+	// Pebble keeps up to five WALs of 17.6 MiB for reuse, depending on how far its flushes fell behind.
+	if got := diskUsage(t, dir, "*"); got > 128<<20 {
 		t.Errorf("%d MiB are in use for a log of 1 MiB", got>>20)
 	}
-	t.Logf("240 MiB were written, %d MiB were in use at most, and %d in the end", peak>>20, usage(t, dir, "*")>>20)
-	if v := lookAt(t, l, math.MaxUint64); v.first != index || v.last != index {
+	t.Logf("240 MiB were written, %d MiB were in use at most, and %d in the end", peak>>20, diskUsage(t, dir, "*")>>20)
+	if v := dumpLog(t, l, math.MaxUint64); v.first != index || v.last != index {
 		t.Errorf("%d to %d are left", v.first, v.last)
 	}
 	closeAll(t, l, s)
@@ -543,7 +549,7 @@ func TestEntriesBelowTheTail(t *testing.T) {
 	put(t, l, n, logstore.Batch{Entries: entries(1, 200, 1, "first")})
 	put(t, l, n, logstore.Batch{Entries: entries(201, 300, 1, "second")})
 	put(t, l, n, logstore.Batch{Entries: entries(100, 120, 2, "replaced")}) // far below the tail
-	v := lookAt(t, l, 100)
+	v := dumpLog(t, l, 100)
 	if v.last != 120 || !slices.Contains(v.entries, "EntryNormal 1 first-99-1") || v.entries[99] != "EntryNormal 2 replaced-100-2" {
 		t.Errorf("%v", v)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// The store keeps where the peers of each network are.
+// The store keeps the peer addresses of each network.
 func TestAddressBook(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -15,16 +15,16 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// shelf2 is the machine that comes after a shelf.
-type shelf2 struct{ shelf }
+// countersV2 is the successor of the counters state machine.
+type countersV2 struct{ counters }
 
-func (*shelf2) Signature() id.ID { return id.Of("shelf v2") }
+func (*countersV2) Signature() id.ID { return id.Of("shelf v2") }
 
-func newShelf2() *shelf2 { return &shelf2{*newShelf()} }
+func newCountersV2() *countersV2 { return &countersV2{*newCounters()} }
 
-// Durable nodes are killed and restarted with a new machine, one after the other, and then all of them again: nothing
-// is lost, and the earlier group is not joined any more.
-func TestRollOutOnDisk(t *testing.T) {
+// Durable nodes get a new state machine in a rolling restart, and are then all restarted again. No command is lost, and
+// the nodes do not join the predecessor group again.
+func TestRolloutOnDisk(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -36,14 +36,14 @@ func TestRollOutOnDisk(t *testing.T) {
 		t.Cleanup(func() { stores[i].Close() })
 		net.Add(mosaik.WithStorage(stores[i]))
 	}
-	t.Cleanup(func() { // before the stores
+	t.Cleanup(func() { // This runs before the stores are closed.
 		for _, i := range net.Up() {
 			net.Close(i)
 		}
 	})
 	net.DiscoverAll(ctx)
-	gs := make([]*shelfGroup, 3)
-	join := func(i int, g *shelfGroup, err error) {
+	gs := make([]*countersGroup, 3)
+	join := func(i int, g *countersGroup, err error) {
 		t.Helper()
 		if gs[i] = g; err != nil {
 			t.Fatal(err)
@@ -57,7 +57,7 @@ func TestRollOutOnDisk(t *testing.T) {
 		}
 	}
 	for i := range 3 {
-		g, err := groups.Join(net.Node(i), key, newShelf, hurried, groups.ExpectMembers(3))
+		g, err := groups.Join(net.Node(i), key, newCounters, fastBootstrap, groups.ExpectMembers(3))
 		join(i, g, err)
 	}
 	net.WaitFor("three voters", func() bool { return gs[0].Status().Voters == 3 && gs[2].Status().Online })
@@ -69,7 +69,7 @@ func TestRollOutOnDisk(t *testing.T) {
 	next := func(i int) {
 		t.Helper()
 		net.Kill(i)
-		g, err := groups.Join(net.Restart(i), key, newShelf2, hurried, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newShelf)))
+		g, err := groups.Join(net.Restart(i), key, newCountersV2, fastBootstrap, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newCounters)))
 		join(i, g, err)
 	}
 	next(0)
@@ -88,7 +88,7 @@ func TestRollOutOnDisk(t *testing.T) {
 		net.Kill(i)
 	}
 	for i := range 3 {
-		g, err := groups.Join(net.Restart(i), key, newShelf2, hurried, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newShelf)))
+		g, err := groups.Join(net.Restart(i), key, newCountersV2, fastBootstrap, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newCounters)))
 		join(i, g, err)
 	}
 	for i := range 3 {
@@ -102,21 +102,21 @@ func TestRollOutOnDisk(t *testing.T) {
 	if err != nil || len(all) != 2 {
 		t.Fatalf("%d groups in the store, %v", len(all), err)
 	}
-	for _, s := range all { // a recovery of all groups leaves the earlier one alone
+	for _, s := range all { // A recovery of all groups must skip the predecessor.
 		if replaced := strings.HasPrefix(s.Why, "another group has taken over the state"); replaced == (s.Group == gs[0].ID()) {
 			t.Errorf("group %s: %q", s.Group.Short(), s.Why)
 		}
 	}
 	for i := 1; i < 3; i++ {
-		if in := net.Node(i).Discovery().Me().Groups(); len(in) != 1 {
-			t.Errorf("node %d is in %d groups", i, len(in))
+		if memName := net.Node(i).Discovery().Me().Groups(); len(memName) != 1 {
+			t.Errorf("node %d is in %d groups", i, len(memName))
 		}
 	}
 }
 
-// A node that was away while another machine was rolled out comes back with the earlier program. It says that the
-// others run, and have left its group: nothing is lost, so it does not advise to recover the group.
-func TestAwayDuringRollOut(t *testing.T) {
+// A node is down during the rollout of a new state machine, and returns with the old program. Its status reports that
+// the other nodes have moved to another group. No data is lost, so the status does not recommend a recovery.
+func TestNodeDownDuringRollout(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -127,35 +127,35 @@ func TestAwayDuringRollOut(t *testing.T) {
 		t.Cleanup(func() { s.Close() })
 		net.Add(mosaik.WithStorage(s))
 	}
-	t.Cleanup(func() { // before the stores
+	t.Cleanup(func() { // This runs before the stores are closed.
 		for _, i := range net.Up() {
 			net.Close(i)
 		}
 	})
 	net.DiscoverAll(ctx)
-	gs := make([]*shelfGroup, 3)
-	join := func(i int, g *shelfGroup, err error) {
+	gs := make([]*countersGroup, 3)
+	join := func(i int, g *countersGroup, err error) {
 		t.Helper()
 		if gs[i] = g; err != nil {
 			t.Fatal(err)
 		}
 	}
 	for i := range gs {
-		g, err := groups.Join(net.Node(i), key, newShelf, hurried, groups.ExpectMembers(3))
+		g, err := groups.Join(net.Node(i), key, newCounters, fastBootstrap, groups.ExpectMembers(3))
 		join(i, g, err)
 	}
 	net.WaitFor("three voters", func() bool { return gs[2].Status().Voters == 3 && gs[2].Status().Online })
 	net.Kill(2)
-	for range 2 { // the second time the earlier group is not joined any more
+	for range 2 { // On the second restart, the nodes do not join the predecessor group.
 		for i := range 2 {
 			net.Close(i)
-			g, err := groups.Join(net.Restart(i), key, newShelf2, hurried, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newShelf)))
+			g, err := groups.Join(net.Restart(i), key, newCountersV2, fastBootstrap, groups.ExpectMembers(3), groups.StartFrom(groups.Predecessor(newCounters)))
 			join(i, g, err)
 			net.WaitFor("ready", func() bool { return g.Status().Ready })
 		}
 		net.WaitFor("the new group", func() bool { return gs[0].Status().Online && gs[1].Status().Online })
 	}
-	g, err := groups.Join(net.Restart(2), key, newShelf, hurried, groups.ExpectMembers(3))
+	g, err := groups.Join(net.Restart(2), key, newCounters, fastBootstrap, groups.ExpectMembers(3))
 	join(2, g, err)
 	net.WaitFor("the reason", func() bool {
 		return strings.Contains(g.Status().Reason, "a later version of the program may have replaced this group")

@@ -26,56 +26,58 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// The tests in this file run every node as a process of its own, this test binary again, so that it can be killed. Each
-// process runs calls all the time and writes down what comes of them, line by line: what it has written is known even if
-// it is killed in the next moment.
+// The tests in this file run each node in a separate process of this test binary, so that nodes can be killed. Each
+// process executes calls continuously and prints the outcome of each call on a line, so the test knows the outcome even
+// if the process is killed immediately afterwards.
 
-// tally is the machine: how often each id was applied.
+// tally is a state machine that counts how often each id was applied.
 type tally struct{ count map[uint64]uint32 }
 
 func newTally() *tally { return &tally{make(map[uint64]uint32)} }
 
 func (*tally) Signature() id.ID { return id.Of("tally v1") }
 
-func (m *tally) Apply(_ groups.ApplyContext, what uint64) []byte {
-	m.count[what]++
+func (m *tally) Apply(_ groups.ApplyContext, callID uint64) []byte {
+	m.count[callID]++
 	return nil
 }
 
 // Query returns all ids and their counts, 12 bytes each.
 func (m *tally) Query(struct{}) []byte {
 	b := make([]byte, 0, 12*len(m.count))
-	for what, n := range m.count {
-		b = binary.BigEndian.AppendUint64(b, what)
+	for callID, n := range m.count {
+		b = binary.BigEndian.AppendUint64(b, callID)
 		b = binary.BigEndian.AppendUint32(b, n)
 	}
 	return b
 }
 
-// nodeSpec says to a process which node it is.
+// nodeSpec tells a process which node to run.
 type nodeSpec struct {
-	Network string
-	Index   int
-	Life    int
-	Dir     string
-	Members int
-	Workers int
+	Network     string
+	Index       int
+	Incarnation int
+	Dir         string
+	Members     int
+	Workers     int
 }
 
 const nodeEnv = "MOSAIK_TEST_NODE"
 
-// Lines that a process writes: a letter, and an id for those that are about a call.
+// A process prints lines that consist of one of these letters and a number. For calls, the number is the id of the
+// call.
 const (
-	lineOnline  = 'O' // the group is online here
-	lineQuiet   = 'Q' // no call is under way, nor will be
-	lineClosed  = 'C' // closed in order
-	lineStarted = 'S' // a call begins
-	lineApplied = 'A' // it was acknowledged
-	lineNever   = 'N' // it had and will have no effect
-	lineUnknown = 'U'
+	lineOnline     = 'O' // the group is online on this node
+	lineQuiet      = 'Q' // all workers have stopped
+	lineClosed     = 'C' // the node has shut down gracefully
+	lineStarted    = 'S' // a call has started
+	lineApplied    = 'A' // a call was acknowledged
+	lineNotApplied = 'N' // a call failed with ErrNotApplied
+	lineUnknown    = 'U' // the outcome of a call is unknown
 )
 
-// nodeMain is the process of one node. It ends on SIGTERM, in order.
+// nodeMain runs one node. SIGUSR1 stops its workers, SIGUSR2 dumps its state to a file, and SIGTERM shuts it down
+// gracefully.
 func nodeMain(text string) error {
 	var spec nodeSpec
 	if err := json.Unmarshal([]byte(text), &spec); err != nil {
@@ -96,17 +98,17 @@ func nodeMain(text string) error {
 		return err
 	}
 	var out sync.Mutex
-	say := func(letter byte, what uint64) {
+	emit := func(letter byte, callID uint64) {
 		out.Lock()
 		defer out.Unlock()
-		fmt.Printf("%c %d\n", letter, what)
+		fmt.Printf("%c %d\n", letter, callID)
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for g.When().Online(ctx) == nil {
-			say(lineOnline, uint64(g.Committed()))
+			emit(lineOnline, uint64(g.Committed()))
 			if g.When().Offline(ctx) != nil {
 				return
 			}
@@ -114,20 +116,20 @@ func nodeMain(text string) error {
 	})
 	for w := range spec.Workers {
 		wg.Go(func() {
-			first := uint64(spec.Index)<<56 | uint64(spec.Life)<<40 | uint64(w)<<32
+			first := uint64(spec.Index)<<56 | uint64(spec.Incarnation)<<40 | uint64(w)<<32
 			for n := uint64(1); ctx.Err() == nil; n++ {
-				what := first | n
-				say(lineStarted, what)
-				_, err := g.Execute(context.Background(), what)
+				callID := first | n
+				emit(lineStarted, callID)
+				_, err := g.Execute(context.Background(), callID)
 				switch {
 				case err == nil:
-					say(lineApplied, what)
+					emit(lineApplied, callID)
 				case errors.Is(err, groups.ErrNotApplied):
-					fmt.Fprintf(os.Stderr, "node %d: %d: %v\n", spec.Index, what, err)
-					say(lineNever, what)
+					fmt.Fprintf(os.Stderr, "node %d: %d: %v\n", spec.Index, callID, err)
+					emit(lineNotApplied, callID)
 				default:
-					fmt.Fprintf(os.Stderr, "node %d: %d: %v\n", spec.Index, what, err)
-					say(lineUnknown, what)
+					fmt.Fprintf(os.Stderr, "node %d: %d: %v\n", spec.Index, callID, err)
+					emit(lineUnknown, callID)
 				}
 				if errors.Is(err, groups.ErrClosed) {
 					return
@@ -145,7 +147,7 @@ func nodeMain(text string) error {
 		if s == syscall.SIGUSR1 {
 			stop()
 			wg.Wait()
-			say(lineQuiet, 0)
+			emit(lineQuiet, 0)
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -159,21 +161,21 @@ func nodeMain(text string) error {
 			return err
 		}
 	}
-	err = errors.Join(net.Close(), store.Close()) // with calls under way
+	err = errors.Join(net.Close(), store.Close()) // Calls may still be in flight.
 	stop()
 	wg.Wait()
-	say(lineClosed, 0)
+	emit(lineClosed, 0)
 	return err
 }
 
-// fleet is nodes, each a process.
+// fleet is a set of nodes that each run in a separate process.
 type fleet struct {
 	t     *testing.T
 	spec  nodeSpec
 	dirs  []string
 	nodes []*nodeProcess
 
-	registry string // directory in which the nodes find each other
+	registry string // directory through which the nodes discover each other
 
 	mu    sync.Mutex // guards all following fields
 	state map[uint64]byte
@@ -183,12 +185,12 @@ type fleet struct {
 
 type nodeProcess struct {
 	*proctest.Process
-	life    int
-	online  chan struct{} // closed with the first line of the kind
-	quiet   chan struct{} // likewise
-	closing bool
-	closed  bool
-	once    sync.Once
+	incarnation int
+	online      chan struct{} // closed on the first lineOnline
+	quiet       chan struct{} // closed on lineQuiet
+	closing     bool
+	closed      bool
+	once        sync.Once
 }
 
 func newFleet(t *testing.T, n, workers int) *fleet {
@@ -208,26 +210,26 @@ func newFleet(t *testing.T, n, workers int) *fleet {
 	return f
 }
 
-// start runs a node, again if it ran before.
+// start starts or restarts node i.
 func (f *fleet) start(i int) {
 	f.t.Helper()
-	p := &nodeProcess{online: make(chan struct{}), quiet: make(chan struct{}), life: 1}
+	p := &nodeProcess{online: make(chan struct{}), quiet: make(chan struct{}), incarnation: 1}
 	if old := f.nodes[i]; old != nil {
-		p.life = old.life + 1
+		p.incarnation = old.incarnation + 1
 	}
 	spec := f.spec
-	spec.Index, spec.Life, spec.Dir = i, p.life, f.dirs[i]
+	spec.Index, spec.Incarnation, spec.Dir = i, p.incarnation, f.dirs[i]
 	text, _ := json.Marshal(spec)
 	p.Process = proctest.Start(f.t, proctest.Self(nodeEnv+"="+string(text), local.Env+"="+f.registry),
 		proctest.OnLine(func(line string) { f.record(p, line) }))
 	f.nodes[i] = p
 }
 
-// record notes a line that a process has printed.
+// record processes a line that a node has printed.
 func (f *fleet) record(p *nodeProcess, line string) {
 	var letter byte
-	var what uint64
-	if _, err := fmt.Sscanf(line, "%c %d", &letter, &what); err != nil {
+	var callID uint64
+	if _, err := fmt.Sscanf(line, "%c %d", &letter, &callID); err != nil {
 		return
 	}
 	f.mu.Lock()
@@ -239,23 +241,23 @@ func (f *fleet) record(p *nodeProcess, line string) {
 	case lineClosed:
 		p.closed = true
 	default:
-		f.state[what] = letter
+		f.state[callID] = letter
 		f.calls[letter]++
-		if (letter == lineNever || letter == lineUnknown) && !p.closing {
+		if (letter == lineNotApplied || letter == lineUnknown) && !p.closing {
 			f.bad = append(f.bad, line)
 		}
 	}
 	f.mu.Unlock()
 }
 
-// kill ends a node with SIGKILL, if it runs, and takes down all it wrote before.
+// kill sends SIGKILL to node i if it is running, and records its remaining output.
 func (f *fleet) kill(i int) {
 	if p := f.nodes[i]; p != nil {
 		p.Kill()
 	}
 }
 
-// stop ends a node in order.
+// stop shuts node i down gracefully.
 func (f *fleet) stop(i int) {
 	f.t.Helper()
 	p := f.nodes[i]
@@ -280,18 +282,18 @@ func (f *fleet) wait(i int, what string, line <-chan struct{}) {
 	case <-time.After(time.Minute):
 		f.t.Fatalf("node %d is not %s", i, what)
 	case <-f.nodes[i].Exited():
-		f.t.Fatalf("node %d has ended", i)
+		f.t.Fatalf("node %d has exited", i)
 	}
 }
 
 func (f *fleet) counts() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return fmt.Sprintf("%d calls begun, %d acknowledged, %d without effect, %d unknown",
-		f.calls[lineStarted], f.calls[lineApplied], f.calls[lineNever], f.calls[lineUnknown])
+	return fmt.Sprintf("%d calls started, %d acknowledged, %d without effect, %d unknown",
+		f.calls[lineStarted], f.calls[lineApplied], f.calls[lineNotApplied], f.calls[lineUnknown])
 }
 
-// check compares what the nodes have with what the callers were told.
+// check compares the state of each node with the outcomes that the callers saw.
 func (f *fleet) check() {
 	f.t.Helper()
 	var all []map[uint64]uint32
@@ -310,7 +312,7 @@ func (f *fleet) check() {
 		b, err := os.ReadFile(path)
 		for ; err != nil; b, err = os.ReadFile(path) {
 			if time.Now().After(deadline) {
-				f.t.Fatalf("node %d does not answer: %v", i, err)
+				f.t.Fatalf("node %d did not dump its state: %v", i, err)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
@@ -326,36 +328,36 @@ func (f *fleet) check() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, have := range all {
-		lost, doubled, risen, invented := 0, 0, 0, 0
-		for what, letter := range f.state {
-			n := have[what]
+		lost, doubled, unexpected, invented := 0, 0, 0, 0
+		for callID, letter := range f.state {
+			n := have[callID]
 			switch {
 			case n > 1:
 				doubled++
 			case n == 0 && letter == lineApplied:
 				lost++
-			case n == 1 && letter == lineNever:
-				risen++
+			case n == 1 && letter == lineNotApplied:
+				unexpected++
 			}
 		}
-		for what := range have {
-			if _, ok := f.state[what]; !ok {
+		for callID := range have {
+			if _, ok := f.state[callID]; !ok {
 				invented++
 			}
 		}
-		if lost+doubled+risen+invented > 0 {
-			f.t.Errorf("node %d: %d acknowledged and lost, %d applied twice, %d applied though they were said not to be, %d never sent",
-				i, lost, doubled, risen, invented)
+		if lost+doubled+unexpected+invented > 0 {
+			f.t.Errorf("node %d: %d acknowledged and lost, %d applied twice, %d applied despite ErrNotApplied, %d never sent",
+				i, lost, doubled, unexpected, invented)
 		}
 	}
 }
 
-func length(short, long time.Duration) time.Duration {
+func testDuration(short, long time.Duration) time.Duration {
 	return tier.Pick(short, short, long)
 }
 
-// TestKilledProcesses kills one node, or all at once, at random moments under load: everything acknowledged is there
-// afterwards, once.
+// TestKilledProcesses kills one node or all nodes at random times under load. Afterwards, every acknowledged command
+// must be applied exactly once.
 //
 // defects: 9
 func TestKilledProcesses(t *testing.T) {
@@ -369,7 +371,7 @@ func TestKilledProcesses(t *testing.T) {
 		f.waitOnline(i)
 	}
 	kills, blackouts := 0, 0
-	for end := time.Now().Add(length(6*time.Second, 12*time.Second)); time.Now().Before(end); {
+	for end := time.Now().Add(testDuration(6*time.Second, 12*time.Second)); time.Now().Before(end); {
 		time.Sleep(rand.N(1500 * time.Millisecond))
 		if rand.N(3) == 0 {
 			for i := range f.nodes {
@@ -403,8 +405,8 @@ func TestKilledProcesses(t *testing.T) {
 	t.Logf("%d nodes killed, %d times all at once; %s", kills, blackouts, f.counts())
 }
 
-// TestRollingRestart restarts five nodes one after the other, in order, under load: no call fails on a node that was not
-// being stopped, and none is left in doubt on one that was.
+// TestRollingRestart gracefully restarts five nodes in turn under load. No call may fail on a running node, and no call
+// on a stopping node may have an unknown outcome.
 func TestRollingRestart(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -415,7 +417,7 @@ func TestRollingRestart(t *testing.T) {
 	for i := range f.nodes {
 		f.waitOnline(i)
 	}
-	time.Sleep(3 * time.Second) // until all vote
+	time.Sleep(3 * time.Second) // Wait until all nodes are voters.
 	for i := range f.nodes {
 		f.stop(i)
 		f.start(i)
@@ -424,7 +426,7 @@ func TestRollingRestart(t *testing.T) {
 	}
 	f.mu.Lock()
 	if len(f.bad) > 0 || f.calls[lineUnknown] > 0 {
-		t.Errorf("%d calls failed on nodes that ran: %.20q; %d in doubt", len(f.bad), f.bad, f.calls[lineUnknown])
+		t.Errorf("%d calls failed on running nodes: %.20q; %d unknown outcomes", len(f.bad), f.bad, f.calls[lineUnknown])
 	}
 	f.mu.Unlock()
 	f.check()

@@ -9,66 +9,78 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// job is one thing to write. Only the fields that are set count, and they count in the order in which they stand here.
+// job is one queued write. Fields with a zero value are ignored, and fill applies the others.
 type job struct {
-	log  *log
-	pair *pair
+	// log is the log to which the remaining fields apply. It is nil if the job writes only kv.
+	log *log
+	// kv is a key that does not belong to a log.
+	kv *keyValue
 
-	begin   *raftpb.SnapshotMetadata
-	clear   bool // all entries
-	cut     span // entries given up, after clear and before entries
+	// base replaces the position before the first entry.
+	base *raftpb.SnapshotMetadata
+	// clear deletes all entries.
+	clear bool
+	// deleted is a range of entries to delete, after clear and before entries are written.
+	deleted span
 	state   *raftpb.HardState
 	record  []byte
 	schema  []byte
 	entries []*raftpb.Entry
 
-	seq  uint64     // told to the log, if not zero
-	done chan error // capacity one, nil if no caller waits
+	// seq, if not zero, is reported to the log once the job is synced.
+	seq uint64
+	// done receives the result. It has capacity one, and is nil if no caller waits.
+	done chan error
+	// size is the approximate size of the job in bytes.
 	size int
 }
 
-// pair is a value of the database, which is deleted if it is empty.
-type pair struct{ key, value []byte }
+// keyValue is a key to write. An empty value deletes the key.
+type keyValue struct{ key, value []byte }
 
-// span is entries from, and up to but not including.
+// span is the range of entry indices [from, to).
 type span struct{ from, to uint64 }
 
-// jobOverhead is what a job counts beside its entries.
+// jobOverhead is the number of bytes that each job counts in addition to its data.
 const jobOverhead = 256
 
-func (j *job) measure() {
+func (j *job) computeSize() {
 	j.size = jobOverhead + len(j.record) + len(j.schema)
-	if j.pair != nil {
-		j.size += len(j.pair.value)
+	if j.kv != nil {
+		j.size += len(j.kv.value)
 	}
 	for _, e := range j.entries {
-		j.size += len(e.Data) + entryHead + entryKeySize
+		j.size += len(e.Data) + entryHeaderSize + entryKeySize
 	}
 }
 
-// queue is what waits for the writer, of all groups, in order. When it holds more than queueMax bytes those who have
-// something to write wait.
+// queue holds the jobs of all groups in order, until the writer takes them. It applies backpressure: put blocks while
+// the queue holds more than maxQueueBytes.
 type queue struct {
-	mu      sync.Mutex
-	change  sync.Cond
+	// mu guards jobs, bytes and stopped.
+	mu sync.Mutex
+	// changed is signaled when the queue becomes non-empty, has room again, or is stopped.
+	changed sync.Cond
 	jobs    []*job
 	bytes   int
-	stopped bool          // nothing more is taken
-	ended   chan struct{} // closed when the writer has returned
+	// stopped is true once put rejects new jobs.
+	stopped bool
+	// writerDone is closed when the writer has returned.
+	writerDone chan struct{}
 }
 
 func (q *queue) init() {
-	q.change.L = &q.mu
-	q.ended = make(chan struct{})
+	q.changed.L = &q.mu
+	q.writerDone = make(chan struct{})
 }
 
-// put adds a job. It blocks while there is no room, and returns false if the queue was stopped.
+// put adds a job. It blocks while the queue is full, and returns false if the queue is stopped.
 func (q *queue) put(j *job) bool {
-	j.measure()
+	j.computeSize()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.bytes > queueMax && !q.stopped {
-		q.change.Wait()
+	for q.bytes > maxQueueBytes && !q.stopped {
+		q.changed.Wait()
 	}
 	if q.stopped {
 		return false
@@ -76,21 +88,21 @@ func (q *queue) put(j *job) bool {
 	q.jobs = append(q.jobs, j)
 	q.bytes += j.size
 	if len(q.jobs) == 1 {
-		q.change.Broadcast()
+		q.changed.Broadcast()
 	}
 	return true
 }
 
-// take appends what waits, up to batchMax bytes and at least one job, to out. It blocks until there is something, and
-// returns nothing if the queue was stopped and is empty.
-func (q *queue) take(out []*job) []*job {
+// dequeue moves jobs from the queue to out: at least one, and otherwise up to maxBatchBytes. It blocks while the queue
+// is empty. Once the queue is stopped and empty, it returns out unchanged.
+func (q *queue) dequeue(out []*job) []*job {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.jobs) == 0 && !q.stopped {
-		q.change.Wait()
+		q.changed.Wait()
 	}
 	n, bytes := 0, 0
-	for n < len(q.jobs) && (n == 0 || bytes+q.jobs[n].size <= batchMax) {
+	for n < len(q.jobs) && (n == 0 || bytes+q.jobs[n].size <= maxBatchBytes) {
 		bytes += q.jobs[n].size
 		n++
 	}
@@ -98,8 +110,8 @@ func (q *queue) take(out []*job) []*job {
 	rest := copy(q.jobs, q.jobs[n:])
 	clear(q.jobs[rest:])
 	q.jobs = q.jobs[:rest]
-	if q.bytes > queueMax {
-		q.change.Broadcast()
+	if q.bytes > maxQueueBytes {
+		q.changed.Broadcast()
 	}
 	q.bytes -= bytes
 	return out
@@ -108,57 +120,57 @@ func (q *queue) take(out []*job) []*job {
 func (q *queue) stop() {
 	q.mu.Lock()
 	q.stopped = true
-	q.change.Broadcast()
+	q.changed.Broadcast()
 	q.mu.Unlock()
 }
 
-// waiting returns the bytes in the queue.
-func (q *queue) waiting() int {
+// queuedBytes returns the total size of the queued jobs.
+func (q *queue) queuedBytes() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bytes
 }
 
-// write is the writer: it takes all that waits, of all groups, writes and syncs it as one batch, and tells those who
-// wait.
-func (s *store) write() {
-	defer close(s.queue.ended)
-	// The database watches the disk only where it is given no file system of one's own.
-	slow := time.AfterFunc(s.slow, func() {
+// runWriter is the writer goroutine. It repeatedly dequeues the jobs of all groups, commits them as one synced batch,
+// and notifies their logs and callers.
+func (s *store) runWriter() {
+	defer close(s.queue.writerDone)
+	// Pebble's own disk health check is active only with its default file system.
+	slow := time.AfterFunc(s.slowThreshold, func() {
 		if s.failure.Load() == nil {
-			s.log.Warn("the disk is slow: a write has not ended", "for", s.slow)
+			s.log.Warn("the disk is slow: a write is still in progress", "for", s.slowThreshold)
 		}
 	})
 	slow.Stop()
 	var jobs []*job
 	for {
-		jobs = s.queue.take(jobs[:0])
+		jobs = s.queue.dequeue(jobs[:0])
 		if len(jobs) == 0 {
 			return
 		}
-		begin := time.Now()
-		slow.Reset(s.slow)
+		start := time.Now()
+		slow.Reset(s.slowThreshold)
 		bytes, err := s.commit(jobs)
 		if !slow.Stop() && err == nil {
-			s.log.Info("the slow write has ended", "took", time.Since(begin).Round(time.Millisecond))
+			s.log.Info("the slow write has finished", "took", time.Since(start).Round(time.Millisecond))
 		}
 		if p := s.failure.Load(); p != nil {
 			err = *p
 		}
 		if err == nil {
-			s.metrics.wrote(len(jobs), bytes, time.Since(begin))
+			s.metrics.observeBatch(len(jobs), bytes, time.Since(start))
 		}
 		for _, j := range jobs {
 			if j.seq != 0 {
-				j.log.written = j.seq
+				j.log.writtenSeq = j.seq
 			}
 		}
 		for _, j := range jobs {
 			if j.done != nil {
 				j.done <- err
 			}
-			if j.seq != 0 && j.seq == j.log.written && err == nil {
-				j.log.tell(j.seq, nil)
+			if j.seq != 0 && j.seq == j.log.writtenSeq && err == nil {
+				j.log.report(j.seq, nil)
 			}
 		}
 		clear(jobs)
@@ -168,7 +180,7 @@ func (s *store) write() {
 	}
 }
 
-// commit writes jobs as one batch and returns when it is synced.
+// commit writes jobs as one batch and blocks until the batch is synced.
 func (s *store) commit(jobs []*job) (bytes int, err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -192,7 +204,7 @@ func (s *store) commit(jobs []*job) (bytes int, err error) {
 }
 
 func (s *store) fill(b *pebble.Batch, j *job) error {
-	if p := j.pair; p != nil && len(p.value) == 0 {
+	if p := j.kv; p != nil && len(p.value) == 0 {
 		if err := b.Delete(p.key, nil); err != nil {
 			return err
 		}
@@ -210,17 +222,17 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 			return err
 		}
 	}
-	if j.begin != nil {
-		v, err := encodeBegin(j.begin)
+	if j.base != nil {
+		v, err := encodeBase(j.base)
 		if err != nil {
 			return err
 		}
-		if err := b.Set(fieldKey(group, beginField), v, nil); err != nil {
+		if err := b.Set(fieldKey(group, baseField), v, nil); err != nil {
 			return err
 		}
 	}
-	if j.cut.from < j.cut.to {
-		if err := b.DeleteRange(entryKey(group, j.cut.from), entryKey(group, j.cut.to), nil); err != nil {
+	if j.deleted.from < j.deleted.to {
+		if err := b.DeleteRange(entryKey(group, j.deleted.from), entryKey(group, j.deleted.to), nil); err != nil {
 			return err
 		}
 	}
@@ -243,7 +255,7 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 		}
 	}
 	for _, e := range j.entries {
-		op := b.SetDeferred(entryKeySize, entryHead+len(e.Data))
+		op := b.SetDeferred(entryKeySize, entryHeaderSize+len(e.Data))
 		copy(op.Key, entryKey(group, e.GetIndex()))
 		putEntry(op.Value, e)
 		if err := op.Finish(); err != nil {

@@ -13,18 +13,20 @@ import (
 	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
-// ReadOnly has [Open] leave the directory as it is: what the store writes, and the database has to write when it is
-// opened, stays in memory until the store is closed. So it works on a full disk, too. It is for looking into the store
-// of a stopped node, not for running one.
+// ReadOnly makes [Open] leave the directory unchanged. All writes, including Pebble's own writes during recovery, go to
+// memory and are discarded when the store is closed, so the store also opens on a full disk. Use this option to inspect
+// the store of a stopped node, not to run a node.
 func ReadOnly() Option { return func(c *config) { c.readOnly = true } }
 
-// overlay is a file system that reads from another one, and keeps in memory what is written.
+// overlay is a copy-on-write file system. It reads from the underlying file system and keeps all changes in memory.
 type overlay struct {
 	vfs.FS
 	mem vfs.FS
 
-	mu    sync.Mutex        // guards all following fields
-	files map[string]string // what was written since: names in mem, empty for what was removed
+	mu sync.Mutex // guards all following fields
+	// files maps each changed path to its name in mem, or to an empty string if the file was removed.
+	files map[string]string
+	// count is the number of files created in mem. It provides their names.
 	count int
 }
 
@@ -32,48 +34,48 @@ func newOverlay(disk vfs.FS) *overlay {
 	return &overlay{FS: disk, mem: vfs.NewMem(), files: make(map[string]string)}
 }
 
-func (o *overlay) notThere(op, name string) error {
+func (o *overlay) errNotExist(op, name string) error {
 	return &os.PathError{Op: op, Path: name, Err: os.ErrNotExist}
 }
 
-// find returns the name in mem of a file that was written, and whether it was written or removed at all.
-func (o *overlay) find(name string) (in string, changed bool) {
+// find returns the name in mem of a file, and whether the file was written or removed.
+func (o *overlay) find(name string) (memName string, changed bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	in, changed = o.files[name]
-	return in, changed
+	memName, changed = o.files[name]
+	return memName, changed
 }
 
-func (o *overlay) set(name, in string) {
+func (o *overlay) set(name, memName string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.files[name] = in
+	o.files[name] = memName
 }
 
 func (o *overlay) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	o.mu.Lock()
 	o.count++
-	in := fmt.Sprint(o.count)
-	o.files[name] = in
+	memName := fmt.Sprint(o.count)
+	o.files[name] = memName
 	o.mu.Unlock()
-	return o.mem.Create(in, c)
+	return o.mem.Create(memName, c)
 }
 
 func (o *overlay) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	switch in, changed := o.find(name); {
-	case in != "":
-		return o.mem.Open(in, opts...)
+	switch memName, changed := o.find(name); {
+	case memName != "":
+		return o.mem.Open(memName, opts...)
 	case changed:
-		return nil, o.notThere("open", name)
+		return nil, o.errNotExist("open", name)
 	default:
 		return o.FS.Open(name, opts...)
 	}
 }
 
-// copyUp has mem contain a file.
-func (o *overlay) copyUp(name string) (in string, err error) {
-	if in, _ = o.find(name); in != "" {
-		return in, nil
+// copyUp copies a file to mem if it is not there yet, and returns its name in mem.
+func (o *overlay) copyUp(name string) (memName string, err error) {
+	if memName, _ = o.find(name); memName != "" {
+		return memName, nil
 	}
 	from, err := o.Open(name)
 	if err != nil {
@@ -87,22 +89,22 @@ func (o *overlay) copyUp(name string) (in string, err error) {
 	if _, err = io.Copy(to, from); err != nil {
 		return "", errors.Join(err, to.Close())
 	}
-	in, _ = o.find(name)
-	return in, to.Close()
+	memName, _ = o.find(name)
+	return memName, to.Close()
 }
 
 func (o *overlay) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
-	in, err := o.copyUp(name)
+	memName, err := o.copyUp(name)
 	if errors.Is(err, os.ErrNotExist) {
 		return o.Create(name, c)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return o.mem.OpenReadWrite(in, c, opts...)
+	return o.mem.OpenReadWrite(memName, c, opts...)
 }
 
-// OpenDir returns something to sync.
+// OpenDir returns a directory in mem, because callers only sync it.
 func (o *overlay) OpenDir(string) (vfs.File, error) { return o.mem.OpenDir("/") }
 
 func (o *overlay) Remove(name string) error {
@@ -127,9 +129,9 @@ func (o *overlay) RemoveAll(name string) error {
 }
 
 func (o *overlay) Rename(from, to string) error {
-	in, err := o.copyUp(from)
+	memName, err := o.copyUp(from)
 	if err == nil {
-		o.set(to, in)
+		o.set(to, memName)
 		o.set(from, "")
 	}
 	return err
@@ -139,9 +141,9 @@ func (o *overlay) Link(from, to string) error {
 	if _, err := o.Stat(to); err == nil {
 		return &os.LinkError{Op: "link", Old: from, New: to, Err: os.ErrExist}
 	}
-	in, err := o.copyUp(from)
+	memName, err := o.copyUp(from)
 	if err == nil {
-		o.set(to, in)
+		o.set(to, memName)
 	}
 	return err
 }
@@ -155,7 +157,7 @@ func (o *overlay) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.F
 
 func (o *overlay) MkdirAll(string, os.FileMode) error { return nil }
 
-// Lock keeps nodes from using the directory meanwhile. Where nothing can be written none does.
+// Lock prevents nodes from using the directory. No node can use a read-only file system, so no lock is needed there.
 func (o *overlay) Lock(name string) (io.Closer, error) {
 	l, err := o.FS.Lock(name)
 	if platform.IsReadOnlyFS(err) {
@@ -172,8 +174,8 @@ func (o *overlay) List(dir string) ([]string, error) {
 		_, changed := o.files[o.PathJoin(dir, n)]
 		return changed
 	})
-	for name, in := range o.files {
-		if in != "" && o.PathDir(name) == dir {
+	for name, memName := range o.files {
+		if memName != "" && o.PathDir(name) == dir {
 			names, err = append(names, o.PathBase(name)), nil
 		}
 	}
@@ -181,11 +183,11 @@ func (o *overlay) List(dir string) ([]string, error) {
 }
 
 func (o *overlay) Stat(name string) (vfs.FileInfo, error) {
-	switch in, changed := o.find(name); {
-	case in != "":
-		return o.mem.Stat(in)
+	switch memName, changed := o.find(name); {
+	case memName != "":
+		return o.mem.Stat(memName)
 	case changed:
-		return nil, o.notThere("stat", name)
+		return nil, o.errNotExist("stat", name)
 	default:
 		return o.FS.Stat(name)
 	}

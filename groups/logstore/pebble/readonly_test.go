@@ -17,8 +17,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
-// content returns all files below a directory.
-func content(t *testing.T, dir string) map[string]string {
+// readTree returns the contents of all files below a directory, by path.
+func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	out := make(map[string]string)
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
@@ -35,8 +35,7 @@ func content(t *testing.T, dir string) map[string]string {
 	return out
 }
 
-// A store that is opened to be read leaves its directory as it is, whatever is done with it, and needs no room on the
-// disk.
+// A read-only store never changes its directory, even if it is written to, and needs no free disk space.
 func TestReadOnly(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -55,7 +54,7 @@ func TestReadOnly(t *testing.T) {
 		t.Errorf("a store in use: %v", err)
 	}
 	closeAll(t, l, s)
-	before := content(t, dir)
+	before := readTree(t, dir)
 
 	full := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpLock {
@@ -83,7 +82,7 @@ func TestReadOnly(t *testing.T) {
 		t.Errorf("images %v, %v", list, err)
 	}
 	closeAll(t, im, l, s)
-	if after := content(t, dir); !maps.Equal(before, after) {
+	if after := readTree(t, dir); !maps.Equal(before, after) {
 		t.Errorf("files %v have become %v", sizes(before), sizes(after))
 	}
 	s = open(t, dir)

@@ -24,19 +24,19 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// testdata/046b4a3.tar.gz has stores of v0.1, whose nodes were killed:
+// testdata/046b4a3.tar.gz contains the stores of v0.1 nodes that were killed:
 //
-//	plain/0 to 2   a journal with lines 0 to 8, default settings, three members expected
-//	cut/0 to 2     a shelf with 100 items in 7 places, other settings, whose log was cut behind a snapshot
-//	forked/0       a shelf with 65 items whose node was told to continue without the other voter after 60 of them
+//	plain/0 to 2   a journal with lines 0 to 8, default settings, three expected members
+//	cut/0 to 2     counters with 100 commands on 7 names, custom settings, and a compacted log
+//	forked/0       counters with 65 commands, recovered without the other voter after 60 commands
 //
 // The keys of the nodes have the seeds "046b4a3 plain 0" and so on.
 
 // releasedKey is the key of all groups in the archive.
 var releasedKey = groups.KeyFrom("released in 046b4a3")
 
-// released unpacks the stores of one name.
-func released(t testing.TB, name string) (dir string) {
+// unpackReleased unpacks the stores with the given name from the archive.
+func unpackReleased(t testing.TB, name string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	f, err := os.Open("testdata/046b4a3.tar.gz")
@@ -68,7 +68,7 @@ func released(t testing.TB, name string) (dir string) {
 	}
 }
 
-// safeBuffer is a buffer that several goroutines write.
+// safeBuffer is a buffer that is safe for concurrent use.
 type safeBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -86,10 +86,11 @@ func (s *safeBuffer) String() string {
 	return s.b.String()
 }
 
-// releasedNodes starts nodes on the stores of one name. All warnings and errors that they log go to the buffer.
+// releasedNodes starts n nodes on the archived stores with the given name. The buffer receives their warnings and
+// errors.
 func releasedNodes(t *testing.T, name string, n int) (*testnet.Net, []logstore.Store, *safeBuffer) {
 	t.Helper()
-	dir, logged := released(t, name), new(safeBuffer)
+	dir, logged := unpackReleased(t, name), new(safeBuffer)
 	net := testnet.Loopback(t, 0, testnet.Nodes(mosaik.WithLogger(slog.New(slog.NewTextHandler(logged, &slog.HandlerOptions{Level: slog.LevelWarn})))))
 	var stores []logstore.Store
 	for i := range n {
@@ -98,7 +99,7 @@ func releasedNodes(t *testing.T, name string, n int) (*testnet.Net, []logstore.S
 		stores = append(stores, s)
 		net.Add(mosaik.WithStorage(s), mosaik.WithSeed(fmt.Sprint("046b4a3 ", name, " ", i)))
 	}
-	t.Cleanup(func() { // before the stores
+	t.Cleanup(func() { // This runs before the stores are closed.
 		for _, i := range net.Up() {
 			net.Close(i)
 		}
@@ -109,10 +110,10 @@ func releasedNodes(t *testing.T, name string, n int) (*testnet.Net, []logstore.S
 	return net, stores, logged
 }
 
-// joinReleased joins a shelf with the settings that those of the archive have.
-func joinReleased(t *testing.T, n *mosaik.Network, expect int) *shelfGroup {
+// joinReleased joins a counters group with the settings of the archived groups.
+func joinReleased(t *testing.T, n *mosaik.Network, expect int) *countersGroup {
 	t.Helper()
-	g, err := groups.Join(n, releasedKey, newShelf, groups.ExpectMembers(expect), groups.MergeSurface(),
+	g, err := groups.Join(n, releasedKey, newCounters, groups.ExpectMembers(expect), groups.MergeSurface(),
 		groups.WithConsensus(groups.Consensus{BootstrapDelay: 300 * time.Millisecond, Patience: time.Minute, MaxVoters: 3}),
 		groups.WithRetention(groups.Retention{Keep: 4, MaxEntries: 16, Chunk: 64}))
 	if err != nil {
@@ -121,8 +122,8 @@ func joinReleased(t *testing.T, n *mosaik.Network, expect int) *shelfGroup {
 	return g
 }
 
-// Nodes with stores of v0.1 are restarted with this release one after the other. The group is back with the second
-// of three, with everything that it had, and continues.
+// Nodes with v0.1 stores are started with this release in turn. Once two of the three are running, the group has all
+// its data and accepts commands.
 func TestStoresOfFormat1(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -154,8 +155,8 @@ func TestStoresOfFormat1(t *testing.T) {
 	}
 }
 
-// The state is in a snapshot, and the log behind it was cut. A member whose newest snapshot is gone makes it again from
-// the one before and the log, and finds what the group had agreed on.
+// The state is in a snapshot, and the log is compacted. A member whose newest snapshot is missing rebuilds it from the
+// previous snapshot and the log, and the result matches the snapshot on which the group agreed.
 func TestSnapshotsOfFormat1(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
@@ -175,11 +176,11 @@ func TestSnapshotsOfFormat1(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeAll(t, l)
-	gs := make([]*shelfGroup, 3)
+	gs := make([]*countersGroup, 3)
 	for i := range gs {
 		gs[i] = joinReleased(t, net.Node(i), 3)
 	}
-	for k := range 30 { // so that there are snapshots of this release, too
+	for k := range 30 { // Create snapshots with this release too.
 		if _, err := gs[k%3].Execute(ctx, fmt.Sprint("item ", k%7)); err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +194,7 @@ func TestSnapshotsOfFormat1(t *testing.T) {
 	if text := logged.String(); text != "" {
 		t.Errorf("warnings:\n%s", text)
 	}
-	fresh := net.Add() // gets the state from the others
+	fresh := net.Add() // The new node fetches the state from the others.
 	net.DiscoverAll(ctx)
 	g := joinReleased(t, fresh, 3)
 	if res, err := g.Query(ctx, "", groups.Strong); err != nil || res.Value["total"] != 130 || res.Value["applied"] > 130-50 {
@@ -201,14 +202,14 @@ func TestSnapshotsOfFormat1(t *testing.T) {
 	}
 }
 
-// A node that had left a lost majority behind continues, also if the program has other settings by now: those of the
-// group stay what they were. What its store holds can be told, and backed up, before that.
+// A v0.1 node that was recovered after a quorum loss continues with this release. The group keeps its stored settings
+// even if the program passes different ones. The store can be inspected and backed up beforehand.
 func TestForkOfFormat1(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	net, stores, logged := releasedNodes(t, "forked", 1)
-	s := stored(t, stores[0])
+	s := inspectOnlyGroup(t, stores[0])
 	if s.Commands != 65 || len(s.Lineage) != 1 || s.Lineage[0].How != groups.ForkedByOrder || s.Backup != nil {
 		t.Errorf("the store has %+v", s)
 	}
@@ -216,7 +217,7 @@ func TestForkOfFormat1(t *testing.T) {
 	if last, err := groups.BackupStore(ctx, stores[0], s.Group, &backup); err != nil || last != 65 {
 		t.Errorf("backed up to %d, %v", last, err)
 	}
-	g, err := groups.Join(net.Node(0), releasedKey, newShelf, groups.ExpectMembers(5), groups.MergeRepropose(), groups.AvailabilityFirst(time.Hour),
+	g, err := groups.Join(net.Node(0), releasedKey, newCounters, groups.ExpectMembers(5), groups.MergeRepropose(), groups.AvailabilityFirst(time.Hour),
 		groups.WithConsensus(groups.Consensus{BootstrapDelay: 300 * time.Millisecond, RemoveAfter: time.Minute}))
 	if err != nil {
 		t.Fatal(err)
@@ -235,13 +236,13 @@ func TestForkOfFormat1(t *testing.T) {
 	}
 }
 
-// A stopped node of v0.1 is told to continue without the others, and then does so as a node of this release.
+// The store of a stopped v0.1 node is recovered, and the node then continues alone with this release.
 func TestRecoverStoreOfFormat1(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	net, stores, _ := releasedNodes(t, "cut", 1)
-	if err := groups.RecoverStore(ctx, stores[0], stored(t, stores[0])); err != nil {
+	if err := groups.RecoverStore(ctx, stores[0], inspectOnlyGroup(t, stores[0])); err != nil {
 		t.Fatal(err)
 	}
 	g := joinReleased(t, net.Node(0), 3)
@@ -253,8 +254,8 @@ func TestRecoverStoreOfFormat1(t *testing.T) {
 	}
 }
 
-// A group whose log cannot be read does not begin without it.
-func TestUnreadableLogOfAnotherKey(t *testing.T) {
+// Join fails if the stored log is unreadable, rather than starting without it.
+func TestJoinFailsOnUnreadableLog(t *testing.T) {
 	t.Parallel()
 	net, stores, _ := releasedNodes(t, "plain", 1)
 	held, err := stores[0].(logstore.Lister).Groups()

@@ -15,49 +15,49 @@ import (
 func TestRotateKeyOnDisk(t *testing.T) {
 	tier.Need(t, tier.CI, "it restarts many nodes in real time")
 	t.Parallel()
-	tm := newTeam(t, 3, groups.WithName("journal"))
-	tm.online(0, 1, 2)
-	tm.voters(0, 3)
+	cl := newCluster(t, 3, groups.WithName("journal"))
+	cl.waitOnline(0, 1, 2)
+	cl.waitVoters(0, 3)
 	var lines []string
 	roll := func(key groups.Key) {
 		t.Helper()
-		tm.key = key
+		cl.key = key
 		for i := range 3 {
-			tm.net.Close(i)
+			cl.net.Close(i)
 			lines = append(lines, fmt.Sprint(len(lines)))
-			tm.write((i+1)%3, lines[len(lines)-1])
-			tm.restart(i)
-			tm.online(i)
+			cl.write((i+1)%3, lines[len(lines)-1])
+			cl.restart(i)
+			cl.waitOnline(i)
 		}
-		tm.reads(lines, 0, 1, 2)
+		cl.checkLines(lines, 0, 1, 2)
 	}
-	a, b, c := tm.key, groups.RandomKey(), groups.RandomKey()
+	a, b, c := cl.key, groups.RandomKey(), groups.RandomKey()
 	roll(a.Changing(b))
 	roll(a.Changed(b))
 
 	for i := range 3 {
-		tm.net.Close(i)
+		cl.net.Close(i)
 	}
-	tm.key = b.Changing(c)
+	cl.key = b.Changing(c)
 	for range 2 {
-		tm.restart(0)
-		tm.restart(1)
-		tm.net.WaitFor("the reason", func() bool {
-			return strings.Contains(tm.groups[0].Status().Reason, "the secret is being changed, but the store has journal")
+		cl.restart(0)
+		cl.restart(1)
+		cl.net.WaitFor("the reason", func() bool {
+			return strings.Contains(cl.groups[0].Status().Reason, "the secret is being changed, but the store has journal")
 		})
-		tm.net.Close(0)
-		tm.net.Close(1)
+		cl.net.Close(0)
+		cl.net.Close(1)
 	}
 
-	tm.opts = append(slices.Clip(tm.opts), groups.CreatedWith(a))
+	cl.opts = append(slices.Clip(cl.opts), groups.CreatedWith(a))
 	for i := range 3 {
-		tm.restart(i)
+		cl.restart(i)
 	}
-	tm.online(0, 1, 2)
+	cl.waitOnline(0, 1, 2)
 	roll(c)
 
-	tm.net.Close(2)
-	tm.key = b
-	tm.restart(2)
-	tm.net.WaitFor("the refusal", func() bool { return strings.Contains(tm.groups[2].Status().Reason, "a secret in common") })
+	cl.net.Close(2)
+	cl.key = b
+	cl.restart(2)
+	cl.net.WaitFor("the rejection", func() bool { return strings.Contains(cl.groups[2].Status().Reason, "a secret in common") })
 }

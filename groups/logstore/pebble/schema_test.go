@@ -18,21 +18,22 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// tape is a machine for commands of any type, always with the same signature. It remembers what they look like.
-type tape[C any] struct{ lines []string }
+// recorder is a state machine for commands of any type, with a fixed signature. It records the printed form of each
+// command.
+type recorder[C any] struct{ lines []string }
 
-func newTape[C any]() *tape[C] { return new(tape[C]) }
+func newRecorder[C any]() *recorder[C] { return new(recorder[C]) }
 
-func (*tape[C]) Signature() id.ID { return id.Of("tape") }
+func (*recorder[C]) Signature() id.ID { return id.Of("tape") }
 
-func (m *tape[C]) Apply(_ groups.ApplyContext, cmd C) []string {
+func (m *recorder[C]) Apply(_ groups.ApplyContext, cmd C) []string {
 	m.lines = append(m.lines, fmt.Sprint(cmd))
 	return nil
 }
 
-func (m *tape[C]) Query(struct{}) []string { return slices.Clone(m.lines) }
+func (m *recorder[C]) Query(struct{}) []string { return slices.Clone(m.lines) }
 
-// Versions of a program's commands.
+// These types are versions of a program's commands.
 type (
 	move     struct{ From, To, Amount uint32 }
 	transfer struct {
@@ -58,16 +59,16 @@ func actions(cases ...codec.Case[action]) groups.Option {
 	return groups.WithCodec(codec.Must(codec.Union(cases...)))
 }
 
-// desk is a node with a store, that joins one group as different programs would.
-type desk struct {
+// schemaNode is a node with a store. It joins one group with different command types, as different programs would.
+type schemaNode struct {
 	t     *testing.T
 	net   *testnet.Net
 	store logstore.Store
 	key   groups.Key
 }
 
-func newDesk(t *testing.T) *desk {
-	s := &desk{t: t, net: testnet.Loopback(t, 0), key: groups.RandomKey(), store: open(t, t.TempDir())}
+func newSchemaNode(t *testing.T) *schemaNode {
+	s := &schemaNode{t: t, net: testnet.Loopback(t, 0), key: groups.RandomKey(), store: open(t, t.TempDir())}
 	t.Cleanup(func() {
 		if len(s.net.Up()) > 0 {
 			s.net.Close(0)
@@ -78,22 +79,22 @@ func newDesk(t *testing.T) *desk {
 	return s
 }
 
-func (s *desk) context() context.Context {
+func (s *schemaNode) context() context.Context {
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	s.t.Cleanup(cancel)
 	return ctx
 }
 
-func joinTape[C any](s *desk, opts ...groups.Option) (*groups.Group[C, struct{}, []string], error) {
+func joinRecorder[C any](s *schemaNode, opts ...groups.Option) (*groups.Group[C, struct{}, []string], error) {
 	opts = append([]groups.Option{groups.WithConsensus(groups.Consensus{BootstrapDelay: 200 * time.Millisecond, Patience: time.Minute})}, opts...)
-	return groups.Join(s.net.Node(0), s.key, newTape[C], opts...)
+	return groups.Join(s.net.Node(0), s.key, newRecorder[C], opts...)
 }
 
-// runs has a program of that version join, which must work and find what was written before, and write something more.
-func runs[C any](s *desk, had []string, cmd C, opts ...groups.Option) {
+// checkRuns joins with the command type C, executes cmd, and checks that the state consists of had followed by cmd.
+func checkRuns[C any](s *schemaNode, had []string, cmd C, opts ...groups.Option) {
 	s.t.Helper()
 	ctx := s.context()
-	g, err := joinTape[C](s, opts...)
+	g, err := joinRecorder[C](s, opts...)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -106,28 +107,30 @@ func runs[C any](s *desk, had []string, cmd C, opts ...groups.Option) {
 	}
 }
 
-// refusedAs has a program of that version join, which must fail and change nothing. The error says what differs.
-func refusedAs[C any](s *desk, says []string, opts ...groups.Option) {
+// checkRejected checks that joining with the command type C fails and leaves the store unchanged. The error must
+// contain all strings in wantInErr.
+func checkRejected[C any](s *schemaNode, wantInErr []string, opts ...groups.Option) {
 	s.t.Helper()
-	before := stored(s.t, s.store)
-	_, err := joinTape[C](s, opts...)
+	before := inspectOnlyGroup(s.t, s.store)
+	_, err := joinRecorder[C](s, opts...)
 	if !errors.Is(err, groups.ErrSchemaMismatch) {
 		s.t.Fatalf("%T: %v", *new(C), err)
 	}
-	for _, x := range says {
+	for _, x := range wantInErr {
 		if !strings.Contains(err.Error(), x) {
-			s.t.Errorf("%q does not say %q", err, x)
+			s.t.Errorf("%q does not contain %q", err, x)
 		}
 	}
-	if after := stored(s.t, s.store); !reflect.DeepEqual(after, before) {
+	if after := inspectOnlyGroup(s.t, s.store); !reflect.DeepEqual(after, before) {
 		s.t.Errorf("the store had %+v, and then %+v", before, after)
 	}
 }
 
-// outdated has a program of that version join, which is too old for what the log has, and fails with that reason.
-func outdated[C any](s *desk, lacks string, opts ...groups.Option) {
+// checkOutdated joins with a command type C that is older than the commands in the log, and checks that the group fails
+// for that reason.
+func checkOutdated[C any](s *schemaNode, lacks string, opts ...groups.Option) {
 	s.t.Helper()
-	g, err := joinTape[C](s, opts...)
+	g, err := joinRecorder[C](s, opts...)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -138,67 +141,66 @@ func outdated[C any](s *desk, lacks string, opts ...groups.Option) {
 	}
 }
 
-// Fields of commands may change places, and new ones come. A program that lacks one which the group uses does not apply
-// anything.
+// Fields of commands may be reordered and added. A program that lacks a field that the group uses applies no commands.
 func TestCommandsOnDiskMayChange(t *testing.T) {
 	t.Parallel()
-	s := newDesk(t)
-	runs(s, nil, move{1, 2, 3})
-	runs(s, []string{"{2 1 3}"}, moveBack{5, 4, 6})
-	runs(s, []string{"{1 2 3}", "{4 5 6}"}, move{7, 8, 9})
-	runs(s, []string{"{1 2 3 }", "{4 5 6 }", "{7 8 9 }"}, moveWithNote{10, 11, 12, "lunch"})
-	outdated[move](s, "field Note")
+	s := newSchemaNode(t)
+	checkRuns(s, nil, move{1, 2, 3})
+	checkRuns(s, []string{"{2 1 3}"}, moveBack{5, 4, 6})
+	checkRuns(s, []string{"{1 2 3}", "{4 5 6}"}, move{7, 8, 9})
+	checkRuns(s, []string{"{1 2 3 }", "{4 5 6 }", "{7 8 9 }"}, moveWithNote{10, 11, 12, "lunch"})
+	checkOutdated[move](s, "field Note")
 	s.net.Close(0)
 	s.net.Restart(0)
-	outdated[moveBack](s, "field Note")
-	runs(s, []string{"{1 2 3 }", "{4 5 6 }", "{7 8 9 }", "{10 11 12 lunch}"}, moveWithNote{13, 14, 15, ""})
+	checkOutdated[moveBack](s, "field Note")
+	checkRuns(s, []string{"{1 2 3 }", "{4 5 6 }", "{7 8 9 }", "{10 11 12 lunch}"}, moveWithNote{13, 14, 15, ""})
 }
 
-// A log is not read with a command type that does not fit, though the signature is the same; the program with
-// the right one continues with it, whatever its types are called.
-func TestAnotherCommandTypeIsRefused(t *testing.T) {
+// A log cannot be opened with an incompatible command type, even if the signature is the same. A program with a
+// compatible type can continue, whatever its Go types are named.
+func TestIncompatibleCommandTypeIsRejected(t *testing.T) {
 	t.Parallel()
-	s := newDesk(t)
-	runs(s, nil, move{1, 2, 3})
-	if got := stored(t, s.store).Schema; got != "postcard/1 {From u32, To u32, Amount u32}" {
-		t.Errorf("the store says %q", got)
+	s := newSchemaNode(t)
+	checkRuns(s, nil, move{1, 2, 3})
+	if got := inspectOnlyGroup(t, s.store).Schema; got != "postcard/1 {From u32, To u32, Amount u32}" {
+		t.Errorf("the stored schema is %q", got)
 	}
-	refusedAs[[3]uint32](s, []string{"{From u32, To u32, Amount u32}", "[3]u32", "another Signature"}) // the same bytes
-	refusedAs[string](s, []string{"string"})
-	refusedAs[move](s, []string{"cbor/1"}, groups.WithCodec(codec.Must(codec.CBOR[move]())))
+	checkRejected[[3]uint32](s, []string{"{From u32, To u32, Amount u32}", "[3]u32", "another Signature"}) // the same bytes
+	checkRejected[string](s, []string{"string"})
+	checkRejected[move](s, []string{"cbor/1"}, groups.WithCodec(codec.Must(codec.CBOR[move]())))
 	s.net.Close(0)
 	s.net.Restart(0)
-	refusedAs[string](s, nil)
-	runs(s, []string{"{1 2 3}"}, transfer{4, 5, 6})
-	runs(s, []string{"{1 2 3}", "{4 5 6}"}, move{7, 8, 9})
+	checkRejected[string](s, nil)
+	checkRuns(s, []string{"{1 2 3}"}, transfer{4, 5, 6})
+	checkRuns(s, []string{"{1 2 3}", "{4 5 6}"}, move{7, 8, 9})
 }
 
-// A union may get more members, but not lose them or change what they are.
+// A union may gain members, but existing members must not be removed or changed.
 func TestUnionsOfCommandsMayGrow(t *testing.T) {
 	t.Parallel()
-	s := newDesk(t)
+	s := newSchemaNode(t)
 	sets := codec.Member[action, set](0)
-	runs[action](s, nil, set{"a", "1"}, actions(sets))
-	runs[action](s, []string{"{a 1}"}, unset{"a"}, actions(sets, codec.Member[action, unset](4)))
-	outdated[action](s, "", actions(sets))
-	refusedAs[action](s, nil, actions(sets, codec.Member[action, unset](5)))
-	runs[action](s, []string{"{a 1}", "{a}"}, unset{"b"}, actions(sets, codec.Member[action, unset](4)))
+	checkRuns[action](s, nil, set{"a", "1"}, actions(sets))
+	checkRuns[action](s, []string{"{a 1}"}, unset{"a"}, actions(sets, codec.Member[action, unset](4)))
+	checkOutdated[action](s, "", actions(sets))
+	checkRejected[action](s, nil, actions(sets, codec.Member[action, unset](5)))
+	checkRuns[action](s, []string{"{a 1}", "{a}"}, unset{"b"}, actions(sets, codec.Member[action, unset](4)))
 }
 
-// A tolerant codec is one whose types may change.
+// With a tolerant codec, the command type may change freely.
 func TestTolerantCommandsMayChange(t *testing.T) {
 	t.Parallel()
-	s := newDesk(t)
-	runs(s, nil, move{1, 2, 3}, groups.WithCodec(codec.Must(codec.CBOR[move]())))
-	runs(s, []string{"{1 2 3 }"}, moveWithNote{4, 5, 6, "for lunch"}, groups.WithCodec(codec.Must(codec.CBOR[moveWithNote]())))
-	refusedAs[move](s, []string{"the log has cbor/1,", "postcard/1 {"})
+	s := newSchemaNode(t)
+	checkRuns(s, nil, move{1, 2, 3}, groups.WithCodec(codec.Must(codec.CBOR[move]())))
+	checkRuns(s, []string{"{1 2 3 }"}, moveWithNote{4, 5, 6, "for lunch"}, groups.WithCodec(codec.Must(codec.CBOR[moveWithNote]())))
+	checkRejected[move](s, []string{"the log has cbor/1,", "postcard/1 {"})
 }
 
-// Who leaves a group leaves no log behind, and so nothing that must be read.
+// Leave deletes the log, so the node can then join with any command type.
 func TestLeftGroupMayChange(t *testing.T) {
 	t.Parallel()
-	s := newDesk(t)
-	g, err := joinTape[move](s)
+	s := newSchemaNode(t)
+	g, err := joinRecorder[move](s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,34 +210,34 @@ func TestLeftGroupMayChange(t *testing.T) {
 	if err := g.Leave(s.context()); err != nil {
 		t.Fatal(err)
 	}
-	runs(s, nil, "a line")
+	checkRuns(s, nil, "a line")
 }
 
-// forgetful is a store of a version that did not write down what the commands are.
-type forgetful struct{ logstore.Store }
+// schemalessStore simulates a release that did not store the schema of commands.
+type schemalessStore struct{ logstore.Store }
 
-func (s forgetful) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
+func (s schemalessStore) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
 	l, err := s.Store.Open(group, notify)
-	return forgetfulLog{l}, err
+	return schemalessLog{l}, err
 }
 
-type forgetfulLog struct{ logstore.Log }
+type schemalessLog struct{ logstore.Log }
 
-func (l forgetfulLog) Schema() []byte { return nil }
+func (l schemalessLog) Schema() []byte { return nil }
 
-func (l forgetfulLog) Submit(b logstore.Batch) (uint64, bool, error) {
+func (l schemalessLog) Submit(b logstore.Batch) (uint64, bool, error) {
 	b.Schema = nil
 	return l.Log.Submit(b)
 }
 
-// A log of before schemas were written down is that of the program that opens it first.
+// A log without a schema gets the schema of the first program that opens it.
 func TestLogsWithoutSchemaGetOne(t *testing.T) {
 	t.Parallel()
-	s := newDesk(t)
-	runs(s, nil, move{1, 2, 3}, groups.WithStorage(forgetful{s.store}))
-	if got := stored(t, s.store).Schema; got != "" {
-		t.Errorf("the store says %q", got)
+	s := newSchemaNode(t)
+	checkRuns(s, nil, move{1, 2, 3}, groups.WithStorage(schemalessStore{s.store}))
+	if got := inspectOnlyGroup(t, s.store).Schema; got != "" {
+		t.Errorf("the stored schema is %q", got)
 	}
-	runs(s, []string{"{1 2 3}"}, move{4, 5, 6})
-	refusedAs[string](s, nil)
+	checkRuns(s, []string{"{1 2 3}"}, move{4, 5, 6})
+	checkRejected[string](s, nil)
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// Who has the disk of a node has the data of its groups, but neither the secret of the network nor the keys of the groups.
+// The disk of a node contains the data of its groups, but neither the network secret nor the group keys.
 func TestStoreHasNoSecrets(t *testing.T) {
 	t.Parallel()
-	const network, key, said = "the secret of the network", "the secret of the group", "what a member wrote"
+	const network, key, command = "the secret of the network", "the secret of the group", "what a member wrote"
 	dir := t.TempDir()
 	s := open(t, dir)
 	net, err := mosaik.New(t.Context(), "no secrets", mosaik.WithoutRegistry(), mosaik.WithStorage(s), mosaik.WithSecret(network),
@@ -25,13 +25,13 @@ func TestStoreHasNoSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer net.Close()
-	g, err := groups.Join(net, groups.KeyFrom(key), newJournal, hurried)
+	g, err := groups.Join(net, groups.KeyFrom(key), newJournal, fastBootstrap)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if _, err := g.Execute(ctx, said); err != nil {
+	if _, err := g.Execute(ctx, command); err != nil {
 		t.Fatal(err)
 	}
 	net.Close()
@@ -42,12 +42,12 @@ func TestStoreHasNoSecrets(t *testing.T) {
 			return err
 		}
 		text, err := os.ReadFile(path)
-		for _, what := range []string{network, key, said} {
+		for _, what := range []string{network, key, command} {
 			found[what] = found[what] || bytes.Contains(text, []byte(what))
 		}
 		return err
 	})
-	if err != nil || found[network] || found[key] || !found[said] {
+	if err != nil || found[network] || found[key] || !found[command] {
 		t.Errorf("found %v, %v", found, err)
 	}
 }

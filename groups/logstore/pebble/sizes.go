@@ -2,23 +2,25 @@ package pebble
 
 import "slices"
 
-// maxRunBytes limits the size of a run with more than one entry, and so the error of sizes.
+// maxRunBytes limits the size of a run with more than one entry, and therefore the error of the estimates of sizes.
 const maxRunBytes = 256 << 10
 
 // sizes tracks how the bytes of a log are distributed over its entries, without memory for each entry. Consecutive
 // entries form runs, and the entries of one run count as equally large. The zero value describes an empty log.
 type sizes struct {
-	runs  []run // oldest first, none empty
-	total int64 // bytes of all runs
+	// runs holds the runs, oldest first. No run is empty.
+	runs []run
+	// total is the size of all runs in bytes.
+	total int64
 }
 
-// run is the entries from first up to, not including, next.
+// run describes the entries in [first, next).
 type run struct {
 	first, next uint64
 	bytes       int64
 }
 
-// from returns the bytes of the run's entries from an index on.
+// from returns the estimated size of the run's entries from index on.
 func (r run) from(index uint64) int64 {
 	if index <= r.first {
 		return r.bytes
@@ -37,7 +39,7 @@ func (s *sizes) add(index uint64, bytes int) {
 	s.total += int64(bytes)
 }
 
-// from returns the bytes of the entries from an index on.
+// from returns the estimated size of the entries from index on.
 func (s *sizes) from(index uint64) (bytes int64) {
 	for _, r := range slices.Backward(s.runs) {
 		if r.next <= index {

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
-// gate holds up syncs of the write-ahead log while it is shut.
+// gate blocks syncs of the WAL while it is shut.
 type gate struct {
 	shut atomic.Bool
 	open chan struct{}
@@ -30,7 +30,7 @@ func (g *gate) MaybeError(op errorfs.Op) error {
 
 func (*gate) String() string { return "gate" }
 
-// lines passes log lines on.
+// lines is a log writer that sends each line to a channel.
 type lines chan string
 
 func (l lines) Write(p []byte) (int, error) {
@@ -38,7 +38,7 @@ func (l lines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A disk that does not finish a write is reported while that lasts, and once more when it ends.
+// A slow write is logged while it is in progress, and again when it finishes.
 func TestSlowDiskIsReported(t *testing.T) {
 	t.Parallel()
 	g, log := &gate{open: make(chan struct{})}, make(lines, 100)
@@ -59,16 +59,16 @@ func TestSlowDiskIsReported(t *testing.T) {
 		}
 	}
 	g.shut.Store(true)
-	seq, safe, err := l.Submit(logstore.Batch{Begin: begin(1, 1), Entries: entries(2, 5, 1, "x"), State: state(1, 7, 1)})
+	seq, safe, err := l.Submit(logstore.Batch{Begin: position(1, 1), Entries: entries(2, 5, 1, "x"), State: state(1, 7, 1)})
 	if err != nil || safe {
 		t.Fatalf("submit: safe=%v, %v", safe, err)
 	}
-	wait("a write has not ended")
+	wait("a write is still in progress")
 	g.shut.Store(false)
 	close(g.open)
 	if err := n.wait(seq); err != nil {
 		t.Fatal(err)
 	}
-	wait("the slow write has ended")
+	wait("the slow write has finished")
 	closeAll(t, l, s)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// Maps that v0.2 stored under several spellings of a name stay separate. A map that is the only one of its name gets the
-// normalized id, under which other nodes look for it.
+// Maps that v0.2 stored under several spellings of a name stay separate. A map with only one stored spelling gets the
+// normalized id, which other nodes use to find it.
 func TestSpellingsStaySeparate(t *testing.T) {
 	tier.Need(t, tier.CI, "it restarts a node in real time")
 	t.Parallel()
@@ -22,13 +22,13 @@ func TestSpellingsStaySeparate(t *testing.T) {
 	for _, secret := range []string{"", "secret"} {
 		t.Run(fmt.Sprintf("secret %q", secret), func(t *testing.T) {
 			t.Parallel()
-			tm := newTeam(t, 1)
+			cl := newCluster(t, 1)
 			open := func(name string, opts ...collections.Option) *collections.Map[string, string] {
 				t.Helper()
 				if secret != "" {
 					opts = append(opts, collections.WithSecret(secret))
 				}
-				m, err := collections.NewMap[string, string](tm.net.Node(0), name, append(opts, quick)...)
+				m, err := collections.NewMap[string, string](cl.net.Node(0), name, append(opts, quick)...)
 				if err == nil {
 					err = m.Strong(t.Context())
 				}
@@ -51,9 +51,9 @@ func TestSpellingsStaySeparate(t *testing.T) {
 			}
 			ids := make(map[string]id.ID)
 			for _, opts := range [][]collections.Option{nil, nil, {collections.CreatedWith(secretOption(secret)...)}} {
-				tm.net.Close(0)
-				tm.net.Restart(0)
-				for _, name := range append(names, names...) { // the second handle shares the group of the first
+				cl.net.Close(0)
+				cl.net.Restart(0)
+				for _, name := range append(names, names...) { // The second handle shares the group of the first.
 					m := open(name, opts...)
 					group := m.Status().Group.Group
 					if owner, _ := m.Get("owner"); owner != name || !ids[name].IsZero() && ids[name] != group {

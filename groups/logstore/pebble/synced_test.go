@@ -17,8 +17,8 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Each kind of write is on disk when the store reports it, also by itself: a vote, a record or an owner that a crash
-// takes back has been given to others already.
+// Each kind of write is on disk when the store reports it as safe, even if it is the only write in its batch. Other
+// nodes may already rely on a vote, a record or an owner, so a crash must not undo it.
 func TestEachWriteIsSynced(t *testing.T) {
 	t.Parallel()
 	owner := id.PeerID{7}
@@ -36,7 +36,7 @@ func TestEachWriteIsSynced(t *testing.T) {
 		}},
 		"record": {logstore.Batch{Record: []byte("new")}, func(l logstore.Log) bool { return string(l.Record()) == "new" }},
 		"schema": {logstore.Batch{Schema: []byte("new")}, func(l logstore.Log) bool { return string(l.Schema()) == "new" }},
-		"begin": {logstore.Batch{Begin: begin(9, 1)}, func(l logstore.Log) bool {
+		"begin": {logstore.Batch{Begin: position(9, 1)}, func(l logstore.Log) bool {
 			first, _ := l.FirstIndex()
 			return first == 10
 		}},
@@ -65,7 +65,7 @@ func TestEachWriteIsSynced(t *testing.T) {
 			s = open(t, "store", pebble.WithFS(left))
 			l, _ = openLog(t, s, group)
 			if x.there != nil && !x.there(l) {
-				t.Error("it is gone after a crash")
+				t.Error("the write was lost in a crash")
 			}
 			if err := s.Claim(id.PeerID{8}); x.there == nil && !errors.Is(err, logstore.ErrOtherNode) {
 				t.Errorf("another node's claim after a crash: %v", err)
@@ -75,8 +75,9 @@ func TestEachWriteIsSynced(t *testing.T) {
 	}
 }
 
-// A crash at any step of writing an image leaves all of it or nothing, and all of it once Commit has returned.
-func TestImageIsOneStep(t *testing.T) {
+// A crash at any step of writing an image leaves either the complete image or none. After Commit has returned, it
+// leaves the complete image.
+func TestImageCommitIsAtomic(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 30))
 	content := make([]byte, 150_000)
@@ -99,7 +100,7 @@ func TestImageIsOneStep(t *testing.T) {
 	s := open(t, "store", pebble.WithFS(fs))
 	l, _ := openLog(t, s, group)
 	mu.Lock()
-	crashed = nil // of opening
+	crashed = nil // Ignore the writes of Open.
 	mu.Unlock()
 	w, err := l.Images().Create(5)
 	if err != nil {

@@ -14,55 +14,56 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// A durable group that is joined with another key is another group, which is said, until the old one is joined too.
+// Joining a durable group with another key creates a different group. The status notes this until the node also joins
+// the old group.
 func TestChangedKeyIsNoticed(t *testing.T) {
 	t.Parallel()
-	tm := newTeam(t, 1)
-	tm.online(0)
-	tm.write(0, "one")
-	if s := tm.groups[0].Status(); s.Note != "" {
-		t.Errorf("the first life has the note %q", s.Note)
+	cl := newCluster(t, 1)
+	cl.waitOnline(0)
+	cl.write(0, "one")
+	if s := cl.groups[0].Status(); s.Note != "" {
+		t.Errorf("the first start has the note %q", s.Note)
 	}
-	first, key := tm.groups[0].ID(), tm.key
-	tm.net.Close(0)
+	first, key := cl.groups[0].ID(), cl.key
+	cl.net.Close(0)
 
-	tm.key = groups.RandomKey()
-	changed := tm.restart(0)
-	tm.online(0)
-	tm.reads(nil, 0)
+	cl.key = groups.RandomKey()
+	changed := cl.restart(0)
+	cl.waitOnline(0)
+	cl.checkLines(nil, 0)
 	if s := changed.Status(); !strings.Contains(s.Note, "holds 1 group that this node has not joined") || !strings.Contains(s.Note, first.Short()) {
 		t.Errorf("the note is %q, want one of group %s", s.Note, first.Short())
 	}
-	tm.key = key
-	if old := tm.join(0); old.Status().Note != "" || old.ID() != first {
+	cl.key = key
+	if old := cl.join(0); old.Status().Note != "" || old.ID() != first {
 		t.Errorf("the note of the old group is %q", old.Status().Note)
 	}
-	tm.online(0)
-	tm.reads([]string{"one"}, 0)
+	cl.waitOnline(0)
+	cl.checkLines([]string{"one"}, 0)
 	if s := changed.Status(); s.Note != "" {
 		t.Errorf("with both groups joined the note is %q", s.Note)
 	}
 	changed.Close()
-	if s := tm.join(0).Status(); s.Note != "" {
+	if s := cl.join(0).Status(); s.Note != "" {
 		t.Errorf("a further handle has the note %q", s.Note)
 	}
 }
 
-// journal2 is the journal's next version: it takes over what the one before had, once, and numbers nothing but what is
-// new.
-type journal2 struct {
+// journalV2 is the next version of journal. It imports the state of its predecessor at most once, and returns the lines
+// that a command added.
+type journalV2 struct {
 	journal
 	imported bool
 }
 
-type note struct {
+type journalCommand struct {
 	Import bool
 	Lines  []string
 }
 
-func (*journal2) Signature() id.ID { return id.Of("journal v2") }
+func (*journalV2) Signature() id.ID { return id.Of("journal v2") }
 
-func (j *journal2) Apply(_ groups.ApplyContext, e note) []string {
+func (j *journalV2) Apply(_ groups.ApplyContext, e journalCommand) []string {
 	if e.Import && j.imported {
 		return nil
 	}
@@ -71,109 +72,109 @@ func (j *journal2) Apply(_ groups.ApplyContext, e note) []string {
 	return e.Lines
 }
 
-// All nodes join the old and the new group; two of them bring the state over at once, and it arrives once. Then the old
-// one is left and its logs are gone.
+// All nodes join both the old and the new group. Two nodes import the old state, and only one import takes effect. The
+// nodes then leave the old group, which deletes its logs.
 func TestMoveToAnotherSignature(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()
-	tm := newTeam(t, 3)
-	tm.online(0, 1, 2)
-	tm.voters(0, 3)
-	tm.write(0, "one")
-	tm.write(1, "two")
+	cl := newCluster(t, 3)
+	cl.waitOnline(0, 1, 2)
+	cl.waitVoters(0, 3)
+	cl.write(0, "one")
+	cl.write(1, "two")
 	for i := range 3 {
-		tm.net.Close(i)
+		cl.net.Close(i)
 	}
 	for i := range 3 {
-		tm.restart(i)
+		cl.restart(i)
 		for j := range i {
-			tm.meet(i, j)
+			cl.connect(i, j)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	var news []*groups.Group[note, struct{}, []string]
+	var newGroups []*groups.Group[journalCommand, struct{}, []string]
 	for i := range 3 {
-		g, err := groups.Join(tm.net.Node(i), tm.key, func() *journal2 { return new(journal2) }, groups.ExpectMembers(3))
+		g, err := groups.Join(cl.net.Node(i), cl.key, func() *journalV2 { return new(journalV2) }, groups.ExpectMembers(3))
 		if err != nil {
 			t.Fatal(err)
 		}
-		news = append(news, g)
+		newGroups = append(newGroups, g)
 	}
-	took := 0
+	imports := 0
 	for i := range 2 {
-		old, err := tm.groups[i].Query(ctx, struct{}{}, groups.Strong)
+		old, err := cl.groups[i].Query(ctx, struct{}{}, groups.Strong)
 		if err != nil {
 			t.Fatal(err)
 		}
-		done, err := news[i].Execute(ctx, note{Import: true, Lines: old.Value})
+		done, err := newGroups[i].Execute(ctx, journalCommand{Import: true, Lines: old.Value})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if done.Value != nil {
-			took++
+			imports++
 		}
 	}
-	if took != 1 {
-		t.Errorf("the state was taken over %d times", took)
+	if imports != 1 {
+		t.Errorf("the state was imported %d times", imports)
 	}
-	if _, err := news[2].Execute(ctx, note{Lines: []string{"three"}}); err != nil {
+	if _, err := newGroups[2].Execute(ctx, journalCommand{Lines: []string{"three"}}); err != nil {
 		t.Fatal(err)
 	}
-	for i, g := range news {
+	for i, g := range newGroups {
 		res, err := g.Query(ctx, struct{}{}, groups.Strong)
 		if want := []string{"one", "two", "three"}; err != nil || !slices.Equal(res.Value, want) {
 			t.Errorf("node %d has %q, %v, want %q", i, res.Value, err, want)
 		}
-		if err := tm.groups[i].Leave(ctx); err != nil {
+		if err := cl.groups[i].Leave(ctx); err != nil {
 			t.Errorf("leave the old group: %v", err)
 		}
 	}
 	for i := range 3 {
-		tm.net.Close(i)
-		if held, err := groups.InspectStore(ctx, tm.stores[i]); err != nil || len(held) != 1 || held[0].Group != news[i].ID() {
+		cl.net.Close(i)
+		if held, err := groups.InspectStore(ctx, cl.stores[i]); err != nil || len(held) != 1 || held[0].Group != newGroups[i].ID() {
 			t.Errorf("node %d holds %v, %v", i, held, err)
 		}
 	}
 }
 
-// fragile is a journal whose first version cannot take a certain line.
+// fragile is a journal that panics on one line unless it is fixed.
 type fragile struct {
 	journal
-	mended bool
+	fixed bool
 }
 
 func (f *fragile) Apply(ctx groups.ApplyContext, line string) []string {
 	if line == "poison" {
-		if !f.mended {
-			panic("cannot take poison")
+		if !f.fixed {
+			panic("poison command")
 		}
-		line = "(left out)"
+		line = "(skipped)"
 	}
 	return f.journal.Apply(ctx, line)
 }
 
-// A command at which Apply panics stops the group at every start, until a version comes that takes it. That one has the
-// same signature: no member has applied the command.
+// A command that makes Apply panic fails the group at every start, until a fixed version handles it. The fixed version
+// keeps the signature, because no member has applied the command.
 func TestPoisonCommand(t *testing.T) {
 	t.Parallel()
 	s := open(t, t.TempDir())
 	defer s.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	tm := newTeam(t, 0)
-	start := func(mended bool) (*groups.Group[string, struct{}, []string], func()) {
-		if len(tm.net.Up()) == 0 && len(tm.groups) == 0 {
-			tm.net.Add(mosaik.WithStorage(s))
-			tm.groups = append(tm.groups, nil)
+	cl := newCluster(t, 0)
+	start := func(fixed bool) (*groups.Group[string, struct{}, []string], func()) {
+		if len(cl.net.Up()) == 0 && len(cl.groups) == 0 {
+			cl.net.Add(mosaik.WithStorage(s))
+			cl.groups = append(cl.groups, nil)
 		} else {
-			tm.net.Restart(0)
+			cl.net.Restart(0)
 		}
-		g, err := groups.Join(tm.net.Node(0), tm.key, func() *fragile { return &fragile{mended: mended} }, tm.opts...)
+		g, err := groups.Join(cl.net.Node(0), cl.key, func() *fragile { return &fragile{fixed: fixed} }, cl.opts...)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return g, func() { tm.net.Close(0) }
+		return g, func() { cl.net.Close(0) }
 	}
 	var panicked *groups.PanicError
 	g, stop := start(false)
@@ -185,28 +186,28 @@ func TestPoisonCommand(t *testing.T) {
 	}
 	stop()
 	g, stop = start(false)
-	tm.net.WaitFor("it fails again", func() bool { return errors.As(g.Status().Failed, &panicked) })
+	cl.net.WaitFor("it fails again", func() bool { return errors.As(g.Status().Failed, &panicked) })
 	stop()
 	g, stop = start(true)
 	defer stop()
 	if _, err := g.Execute(ctx, "two"); err != nil {
 		t.Fatal(err)
 	}
-	if res, err := g.Query(ctx, struct{}{}, groups.Strong); err != nil || !slices.Equal(res.Value, []string{"one", "(left out)", "two"}) {
-		t.Fatalf("the mended machine has %q, %v", res.Value, err)
+	if res, err := g.Query(ctx, struct{}{}, groups.Strong); err != nil || !slices.Equal(res.Value, []string{"one", "(skipped)", "two"}) {
+		t.Fatalf("the fixed state machine has %q, %v", res.Value, err)
 	}
 }
 
-// A durable member that is started with another preference has that from then on.
-func TestChangedPreferenceCounts(t *testing.T) {
+// A durable member that restarts with a different preference uses the new preference.
+func TestChangedPreferenceTakesEffect(t *testing.T) {
 	t.Parallel()
-	tm := newTeam(t, 1)
-	tm.online(0)
-	opts := tm.opts
-	tm.net.Close(0)
-	tm.opts = append(opts[:len(opts):len(opts)], groups.WithPreference(groups.Reluctant))
-	g := tm.restart(0)
-	tm.online(0)
+	cl := newCluster(t, 1)
+	cl.waitOnline(0)
+	opts := cl.opts
+	cl.net.Close(0)
+	cl.opts = append(opts[:len(opts):len(opts)], groups.WithPreference(groups.Reluctant))
+	g := cl.restart(0)
+	cl.waitOnline(0)
 	if m := g.Members(); len(m) != 1 || m[0].Preference != groups.Reluctant {
 		t.Errorf("the members are %+v", m)
 	}

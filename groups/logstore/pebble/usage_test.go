@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// usage returns the bytes of the files in a directory whose names match a pattern.
-func usage(t testing.TB, dir, pattern string) (n int64) {
+// diskUsage returns the total size of the files below dir whose names match pattern.
+func diskUsage(t testing.TB, dir, pattern string) (n int64) {
 	t.Helper()
 	filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {

@@ -13,28 +13,37 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
-// The database's latest write-ahead log may end anywhere, where a crash cut it off. What is damaged before that end
-// looks the same at first: something that cannot be read. The difference is what comes after it. The store's writer
-// begins a record only when the one before is safe on disk, so the beginning of a record behind the damage proves that
-// the damaged place was once whole. The database has a check of its own, by the sync offsets in its chunks, but it
-// looks only from the next block of 32 KiB on, and not in the first log of a new database. This one looks at each byte.
-// It trusts nothing but whole chunks of the same log, so it never takes a cut-off end for damage. Damage of the very
-// last record cannot be told from one.
+// A crash can truncate the latest WAL at any point. Corruption in the middle of the WAL initially looks the same,
+// namely like an unreadable chunk. The two cases differ in what follows. The store's writer starts a record only after
+// the previous record is synced, so a valid record start after the unreadable chunk proves that the chunk was once
+// intact.
+//
+// Pebble has a similar check based on the sync offsets in its chunks, but it searches only from the next 32 KiB block
+// on, and does not cover the first WAL of a new database. The check in this file searches at every byte offset. It
+// trusts only complete chunks of the same WAL, so it never mistakes a torn write for corruption. Corruption of the very
+// last record cannot be distinguished from a torn write.
 
-// The format of a chunk, as in the database's package record: checksum of what follows the length (4 bytes), length of
-// the payload (2), kind (1), number of the log (4), for kinds from walSynced on bytes that were safe (8), payload. No
-// chunk crosses the end of a block; what is left of a block and too small for a chunk is zero.
+// These constants describe the chunk format of Pebble's package record. A chunk consists of:
+//
+//	4 bytes   checksum of everything after the length
+//	2 bytes   payload length
+//	1 byte    kind
+//	4 bytes   WAL number
+//	8 bytes   sync offset, only for kinds from walKindSynced on
+//	          payload
+//
+// A chunk never crosses a block boundary. If the rest of a block is too small for a chunk, it is filled with zeros.
 const (
-	walBlock  = 32 << 10
-	walHeader = 4 + 2 + 1 + 4
+	walBlockSize  = 32 << 10
+	walHeaderSize = 4 + 2 + 1 + 4
 
-	// In each format there are four kinds: a whole record, its first, middle and last part.
-	walNumbered = 5
-	walSynced   = 9
-	walKinds    = 4
+	// Each format has four kinds: a full record, and the first, middle and last fragment of a record.
+	walKindRecyclable = 5
+	walKindSynced     = 9
+	walKinds          = 4
 )
 
-// checkWAL fails with [logstore.ErrCorrupt] if the latest log of a database is proven to be damaged before its end.
+// checkWAL fails with [logstore.ErrCorrupt] if the latest WAL is provably corrupt before its end.
 func checkWAL(fs vfs.FS, dir string) error {
 	names, err := fs.List(dir)
 	if err != nil {
@@ -60,14 +69,14 @@ func checkWAL(fs vfs.FS, dir string) error {
 		return err
 	}
 	if at, proof := walDamage(data, uint32(latest)); proof > 0 {
-		return fmt.Errorf("%w: %s cannot be read at %d, and a write that came later is whole at %d", logstore.ErrCorrupt, name, at, proof)
+		return fmt.Errorf("%w: %s is unreadable at offset %d, but a later write is intact at offset %d", logstore.ErrCorrupt, name, at, proof)
 	}
 	return nil
 }
 
-// readWAL returns the content of a log without the blocks of zeros at its end, which are room that nothing was written to.
+// readWAL returns the contents of a WAL without its trailing blocks of zeros, which are unused preallocated space.
 func readWAL(f io.Reader) (log []byte, err error) {
-	block := make([]byte, walBlock)
+	block := make([]byte, walBlockSize)
 	for empty := 0; ; {
 		n, err := io.ReadFull(f, block)
 		if err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
@@ -85,7 +94,8 @@ func readWAL(f io.Reader) (log []byte, err error) {
 	}
 }
 
-// walDamage returns where a log cannot be read, and where behind that a record begins, zero if none does.
+// walDamage returns the offset at which a WAL becomes unreadable, and the offset of the next valid record start after
+// it. proof is zero if there is no such record.
 func walDamage(log []byte, number uint32) (at, proof int) {
 	for at < len(log) {
 		size, _ := walChunk(log, at, number)
@@ -93,12 +103,12 @@ func walDamage(log []byte, number uint32) (at, proof int) {
 			break
 		}
 		at += size
-		if left := walBlock - at%walBlock; left < walHeader || left < walHeader+8 && isZero(log[at:min(at+left, len(log))]) {
+		if left := walBlockSize - at%walBlockSize; left < walHeaderSize || left < walHeaderSize+8 && isZero(log[at:min(at+left, len(log))]) {
 			at += left
 		}
 	}
 	for p := at + 1; p < len(log); p++ {
-		if _, begins := walChunk(log, p, number); begins {
+		if _, startsRecord := walChunk(log, p, number); startsRecord {
 			return at, p
 		}
 	}
@@ -114,19 +124,19 @@ func isZero(b []byte) bool {
 	return true
 }
 
-// walChunk returns the size of the chunk at a place, with its header, and whether a record begins there. The size is zero
-// if there is no whole chunk of this log.
-func walChunk(log []byte, at int, number uint32) (size int, begins bool) {
-	block := log[at:min(len(log), at-at%walBlock+walBlock)]
-	if len(block) < walHeader || binary.LittleEndian.Uint32(block[7:]) != number {
+// walChunk returns the size of the chunk at an offset, including its header, and whether the chunk starts a record. The
+// size is zero if there is no complete chunk of this WAL at the offset.
+func walChunk(log []byte, at int, number uint32) (size int, startsRecord bool) {
+	block := log[at:min(len(log), at-at%walBlockSize+walBlockSize)]
+	if len(block) < walHeaderSize || binary.LittleEndian.Uint32(block[7:]) != number {
 		return 0, false
 	}
 	kind := block[6]
-	if kind < walNumbered || kind >= walSynced+walKinds {
+	if kind < walKindRecyclable || kind >= walKindSynced+walKinds {
 		return 0, false
 	}
-	size = walHeader + int(binary.LittleEndian.Uint16(block[4:]))
-	if kind >= walSynced {
+	size = walHeaderSize + int(binary.LittleEndian.Uint16(block[4:]))
+	if kind >= walKindSynced {
 		size += 8
 	}
 	if size > len(block) {
@@ -136,5 +146,5 @@ func walChunk(log []byte, at int, number uint32) (size int, begins bool) {
 	if sum != binary.LittleEndian.Uint32(block) {
 		return 0, false
 	}
-	return size, (kind-walNumbered)%walKinds < 2
+	return size, (kind-walKindRecyclable)%walKinds < 2
 }

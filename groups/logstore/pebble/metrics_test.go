@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// All metrics of a node with a store have names that promtool accepts, and have the names that users gave as labels.
+// All metric names of a node with a store pass promtool's linter, and user-defined names appear as labels.
 func TestMetricNames(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
@@ -27,7 +27,7 @@ func TestMetricNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer net.Close()
-	group, err := groups.Join(net, groups.RandomKey(), func() *adder { return new(adder) }, groups.WithName("tallies"), hurried)
+	group, err := groups.Join(net, groups.RandomKey(), func() *adder { return new(adder) }, groups.WithName("tallies"), fastBootstrap)
 	if err != nil {
 		t.Fatal(err)
 	}

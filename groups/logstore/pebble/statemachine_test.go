@@ -46,7 +46,7 @@ func panicOnPoison(amount int64) {
 
 func joinAdder(t *testing.T, node *mosaik.Network, key groups.Key, hook func(int64)) *adderGroup {
 	t.Helper()
-	g, err := groups.Join(node, key, func() *adder { return &adder{hook: hook} }, hurried)
+	g, err := groups.Join(node, key, func() *adder { return &adder{hook: hook} }, fastBootstrap)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,9 +87,9 @@ func nodesOnDisk(t testing.TB, n int) *testnet.Net {
 	return net
 }
 
-// A restarted member fails again at the same command, and reports how far it came. It continues once the state machine is
+// A restarted member fails again at the same command and reports its progress. It continues once the state machine is
 // fixed.
-func TestRestartIntoPoison(t *testing.T) {
+func TestRestartFailsAtSameCommand(t *testing.T) {
 	t.Parallel()
 	net, key := nodesOnDisk(t, 1), groups.RandomKey()
 	const before = 60
@@ -139,8 +139,8 @@ func TestLeaveAfterFailure(t *testing.T) {
 	wantSum(t, joinAdder(t, net.Node(0), key, nil), 0)
 }
 
-// A node and then its store are closed while a command is being applied. After both are opened again the command is
-// there, whether or not the old Apply has returned.
+// A node and then its store are closed while a command is being applied. After both are reopened, the command is still
+// applied, whether or not the old Apply call has returned.
 func TestCloseDurableWhileApplying(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	t.Parallel()

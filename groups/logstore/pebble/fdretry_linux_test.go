@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
-// logWatch is a writer of logs that closes a channel with the first line that has a text.
+// logWatch is a log writer that closes seen when a line first contains text.
 type logWatch struct {
 	text string
 	once sync.Once
@@ -26,12 +26,12 @@ func (s *logWatch) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A process reaches its limit of open files while its store needs one more. The store waits, and continues when one is
-// free.
+// The process reaches its open file limit while the store needs another file. The store waits, and continues once a
+// descriptor is free.
 func TestProcessOutOfDescriptors(t *testing.T) {
 	t.Parallel()
-	if !isLonely() {
-		runLonely(t) // the limit is that of the process
+	if !inSubprocess() {
+		runInSubprocess(t) // The limit applies to the whole process.
 		return
 	}
 	out := &logWatch{text: "no file descriptor is free", seen: make(chan struct{})}

@@ -19,31 +19,31 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
-// every fails one kind of operation, each time or each other time.
-type every struct {
-	kind  errorfs.OpKind
-	err   error
-	other bool
-	met   atomic.Int64
+// opFault fails one kind of operation, either every time or every other time.
+type opFault struct {
+	kind      errorfs.OpKind
+	err       error
+	alternate bool
+	calls     atomic.Int64
 }
 
-func (f *every) MaybeError(op errorfs.Op) error {
-	if op.Kind != f.kind || f.met.Add(1)%2 == 0 && f.other {
+func (f *opFault) MaybeError(op errorfs.Op) error {
+	if op.Kind != f.kind || f.calls.Add(1)%2 == 0 && f.alternate {
 		return nil
 	}
 	return f.err
 }
 
-func (*every) String() string { return "every" }
+func (*opFault) String() string { return "opFault" }
 
-// Errors that cost nothing but time do not end the store: no room to reserve ahead, a signal in a system call.
+// Harmless errors, such as a failed preallocation or an interrupted system call, do not fail the store.
 func TestHarmlessErrors(t *testing.T) {
 	t.Parallel()
-	for name, f := range map[string]*every{
-		"no room to reserve":               {kind: errorfs.OpFilePreallocate, err: syscall.ENOSPC},
-		"a signal while space is reserved": {kind: errorfs.OpFilePreallocate, err: syscall.EINTR},
-		"a signal while room is asked for": {kind: errorfs.OpGetDiskUsage, err: syscall.EINTR},
-		"a signal while data is synced":    {kind: errorfs.OpFileSyncData, err: syscall.EINTR, other: true},
+	for name, f := range map[string]*opFault{
+		"ENOSPC in preallocation":   {kind: errorfs.OpFilePreallocate, err: syscall.ENOSPC},
+		"EINTR in preallocation":    {kind: errorfs.OpFilePreallocate, err: syscall.EINTR},
+		"EINTR in disk usage query": {kind: errorfs.OpGetDiskUsage, err: syscall.EINTR},
+		"EINTR in sync":             {kind: errorfs.OpFileSyncData, err: syscall.EINTR, alternate: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -54,24 +54,24 @@ func TestHarmlessErrors(t *testing.T) {
 				put(t, l, n, logstore.Batch{Entries: entries(i, i, 1, text), State: state(1, 0, i-1)})
 			}
 			closeAll(t, l, s)
-			if f.met.Load() == 0 {
-				t.Error("the error was not met")
+			if f.calls.Load() == 0 {
+				t.Error("the error was never injected")
 			}
 		})
 	}
 }
 
-// hung holds up the next sync of the manifest, and then fails it.
-type hung struct {
+// hangingManifest blocks the next sync of the manifest and then fails it.
+type hangingManifest struct {
 	armed   atomic.Bool
 	once    sync.Once
 	reached chan struct{}
 	release chan struct{}
 }
 
-func (*hung) String() string { return "hung" }
+func (*hangingManifest) String() string { return "hangingManifest" }
 
-func (h *hung) MaybeError(op errorfs.Op) error {
+func (h *hangingManifest) MaybeError(op errorfs.Op) error {
 	if h.armed.Load() && strings.Contains(op.Path, "MANIFEST") && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
 		h.once.Do(func() { close(h.reached) })
 		<-h.release
@@ -80,14 +80,14 @@ func (h *hung) MaybeError(op errorfs.Op) error {
 	return nil
 }
 
-// While a disk hangs metrics can be collected, and when it then fails the groups are told.
+// Metrics can be scraped while the disk hangs. When the disk then fails, the logs are notified.
 func TestMetricsWhileTheDiskHangs(t *testing.T) {
 	t.Parallel()
-	if !isLonely() {
-		runLonely(t) // a failed database stands still and is left behind
+	if !inSubprocess() {
+		runInSubprocess(t) // A failed database hangs, which leaks goroutines.
 		return
 	}
-	h, reg := &hung{reached: make(chan struct{}), release: make(chan struct{})}, prometheus.NewRegistry()
+	h, reg := &hangingManifest{reached: make(chan struct{}), release: make(chan struct{})}, prometheus.NewRegistry()
 	s := open(t, "store", pebble.WithFS(errorfs.Wrap(vfs.NewMem(), h)), pebble.WithMemTable(256<<10), pebble.WithMetrics(reg))
 	l, n := openLog(t, s, group)
 	h.armed.Store(true)
@@ -102,7 +102,7 @@ func TestMetricsWhileTheDiskHangs(t *testing.T) {
 		}
 	}()
 	<-h.reached
-	soon := func(what string, do func()) {
+	mustNotHang := func(what string, do func()) {
 		t.Helper()
 		done := make(chan struct{})
 		go func() { defer close(done); do() }()
@@ -112,18 +112,18 @@ func TestMetricsWhileTheDiskHangs(t *testing.T) {
 			t.Fatal(what + " hangs")
 		}
 	}
-	soon("a scrape", func() { reg.Gather() })
+	mustNotHang("a scrape", func() { reg.Gather() })
 	close(h.release)
-	soon("the news of the failure", func() {
+	mustNotHang("the failure notification", func() {
 		if err := n.wait(math.MaxUint64); !errors.Is(err, syscall.EIO) {
-			t.Errorf("told %v", err)
+			t.Errorf("notified with %v", err)
 		}
 	})
 	<-ended
-	soon("Close", func() { s.Close() })
+	mustNotHang("Close", func() { s.Close() })
 }
 
-// What a process left that ended while it noted a write-ahead log is removed.
+// Open removes the obsolete markers of a process that crashed while it updated the WAL inventory.
 func TestLeftoverMarkers(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewMem()
@@ -153,12 +153,12 @@ func TestLeftoverMarkers(t *testing.T) {
 	}
 }
 
-// A store that is closed before those who use it fails their reads and writes.
+// If a store is closed before its logs, their reads and writes fail with ErrClosed.
 func TestClosedBeforeItsLogs(t *testing.T) {
 	t.Parallel()
 	s := open(t, t.TempDir(), pebble.WithTail(1))
 	l, n := openLog(t, s, group)
-	put(t, l, n, logstore.Batch{Begin: begin(1, 1), Entries: entries(2, 200, 1, strings.Repeat("x", 1000)), State: state(1, 7, 1)})
+	put(t, l, n, logstore.Batch{Begin: position(1, 1), Entries: entries(2, 200, 1, strings.Repeat("x", 1000)), State: state(1, 7, 1)})
 	put(t, l, n, logstore.Batch{Entries: entries(201, 201, 1, "x")})
 	reading, end := make(chan struct{}), make(chan error)
 	go func() {
@@ -177,7 +177,7 @@ func TestClosedBeforeItsLogs(t *testing.T) {
 		t.Error(err)
 	}
 	if err := <-end; !errors.Is(err, logstore.ErrClosed) {
-		t.Errorf("a read behind Close: %v", err)
+		t.Errorf("a read after Close: %v", err)
 	}
 	for what, err := range map[string]error{
 		"Term": func() error { _, err := l.Term(3); return err }(), "Compact": l.Compact(3), "Close": l.Close(),
@@ -185,7 +185,7 @@ func TestClosedBeforeItsLogs(t *testing.T) {
 		"Submit": func() error { _, _, err := l.Submit(logstore.Batch{Entries: entries(202, 202, 1, "x")}); return err }(),
 	} {
 		if !errors.Is(err, logstore.ErrClosed) {
-			t.Errorf("%s behind Close: %v", what, err)
+			t.Errorf("%s after Close: %v", what, err)
 		}
 	}
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// shelfBackup returns a backup of a shelf after some commands.
-func shelfBackup(t testing.TB, net *testnet.Net, commands int) []byte {
+// countersBackup returns a backup of a counters group after the given number of commands.
+func countersBackup(t testing.TB, net *testnet.Net, commands int) []byte {
 	t.Helper()
-	g, err := groups.Join(net.Node(0), groups.RandomKey(), newShelf, hurried, groups.WithStorage(logstore.Memory()))
+	g, err := groups.Join(net.Node(0), groups.RandomKey(), newCounters, fastBootstrap, groups.WithStorage(logstore.Memory()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,13 +39,13 @@ func shelfBackup(t testing.TB, net *testnet.Net, commands int) []byte {
 	return out.Bytes()
 }
 
-// A node that loses its power at any step of beginning a group with a backup comes back without the group, and begins
-// it then, or in the group with all of the state. It never has an empty group.
-func TestCrashWhileGroupBegins(t *testing.T) {
+// A node loses power at each step of bootstrapping a group from a backup. It restarts either without the group, which
+// it then bootstraps again, or with the complete state. It never has an empty group.
+func TestCrashDuringBootstrapFromBackup(t *testing.T) {
 	t.Parallel()
 	const commands = 20
 	net := testnet.Loopback(t, 1)
-	data := shelfBackup(t, net, commands)
+	data := countersBackup(t, net, commands)
 	from := groups.StartFrom(groups.BackupFrom(func(context.Context) (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(data)), nil
 	}))
@@ -62,12 +62,12 @@ func TestCrashWhileGroupBegins(t *testing.T) {
 	}))
 	s := open(t, "store", pebble.WithFS(fs))
 	mu.Lock()
-	crashed = nil // of opening
+	crashed = nil // Ignore the writes of Open.
 	mu.Unlock()
 	key := groups.RandomKey()
-	begin := func(s logstore.Store) *shelfGroup {
+	bootstrap := func(s logstore.Store) *countersGroup {
 		t.Helper()
-		g, err := groups.Join(net.Node(0), key, newShelf, hurried, groups.WithStorage(s), from)
+		g, err := groups.Join(net.Node(0), key, newCounters, fastBootstrap, groups.WithStorage(s), from)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,37 +77,37 @@ func TestCrashWhileGroupBegins(t *testing.T) {
 		}
 		return g
 	}
-	begin(s)
+	bootstrap(s)
 	net.Kill(0)
 	mu.Lock()
 	all := crashed
 	mu.Unlock()
 	closeAll(t, s)
 
-	blank, begun := -1, -1 // the last and the first of their kind
+	lastWithoutGroup, firstWithGroup := -1, -1 // the last crash without the group, and the first crash with it
 	for i, left := range all {
 		s := open(t, "store", pebble.WithFS(left.CrashClone(vfs.CrashCloneCfg{})))
-		in, err := groups.InspectStore(t.Context(), s)
+		memName, err := groups.InspectStore(t.Context(), s)
 		if err != nil {
 			t.Fatal(err)
 		}
 		closeAll(t, s)
 		switch {
-		case len(in) == 0 || in[0].Err == nil && in[0].History == "":
-			blank = i
-		case in[0].Err != nil || in[0].Committed < commands:
-			t.Fatalf("after a crash at step %d of %d: %+v", i, len(all), in[0])
-		case begun < 0:
-			begun = i
+		case len(memName) == 0 || memName[0].Err == nil && memName[0].History == "":
+			lastWithoutGroup = i
+		case memName[0].Err != nil || memName[0].Committed < commands:
+			t.Fatalf("after a crash at step %d of %d: %+v", i, len(all), memName[0])
+		case firstWithGroup < 0:
+			firstWithGroup = i
 		}
 	}
-	if blank < 0 || begun < 0 {
-		t.Fatalf("of %d steps the last without the group is %d, the first with it %d", len(all), blank, begun)
+	if lastWithoutGroup < 0 || firstWithGroup < 0 {
+		t.Fatalf("of %d steps the last without the group is %d, the first with it %d", len(all), lastWithoutGroup, firstWithGroup)
 	}
-	for _, i := range []int{blank, begun} {
+	for _, i := range []int{lastWithoutGroup, firstWithGroup} {
 		net.Restart(0)
 		s := open(t, "store", pebble.WithFS(all[i]))
-		g := begin(s)
+		g := bootstrap(s)
 		total, err := g.Query(t.Context(), "", groups.Strong)
 		if err != nil || total.Index != commands+1 {
 			t.Errorf("after a crash at step %d: %+v, %v", i, total, err)

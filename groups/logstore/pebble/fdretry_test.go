@@ -18,8 +18,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
-// takesDescriptor reports whether an operation fails when no file descriptor is free.
-func takesDescriptor(op errorfs.Op) bool {
+// needsDescriptor reports whether an operation fails when no file descriptor is free.
+func needsDescriptor(op errorfs.Op) bool {
 	switch op.Kind {
 	case errorfs.OpCreate, errorfs.OpOpen, errorfs.OpOpenDir, errorfs.OpReuseForWrite, errorfs.OpList, errorfs.OpLock:
 		return true
@@ -27,23 +27,22 @@ func takesDescriptor(op errorfs.Op) bool {
 	return false
 }
 
-// Each operation on a new file finds no file descriptor free twice: nothing fails, neither while the store is opened
-// nor when it writes logs, tables and images.
-func TestShortOfDescriptors(t *testing.T) {
+// Each operation that needs a file descriptor fails twice. The store still opens and writes WALs, tables and images.
+func TestDescriptorShortageIsRetried(t *testing.T) {
 	t.Parallel()
 	for _, none := range []error{syscall.EMFILE, syscall.ENFILE} {
 		t.Run(none.Error(), func(t *testing.T) {
 			t.Parallel()
 			var mu sync.Mutex // guards met
-			met := make(map[string]int)
+			attempts := make(map[string]int)
 			fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-				if !takesDescriptor(op) {
+				if !needsDescriptor(op) {
 					return nil
 				}
 				mu.Lock()
 				defer mu.Unlock()
 				at := fmt.Sprint(op.Kind, op.Path)
-				if met[at]++; met[at] <= 2 {
+				if attempts[at]++; attempts[at] <= 2 {
 					return &os.PathError{Op: "open", Path: op.Path, Err: none}
 				}
 				return nil
@@ -68,20 +67,20 @@ func TestShortOfDescriptors(t *testing.T) {
 				}
 				closeAll(t, im, l, s)
 			}
-			if len(met) < 20 {
-				t.Errorf("only %d operations took a descriptor", len(met))
+			if len(attempts) < 20 {
+				t.Errorf("only %d operations took a descriptor", len(attempts))
 			}
 		})
 	}
 }
 
-// A store that gets no file descriptor for long reports that, and not that another process has it.
+// If no file descriptor becomes free, Open reports that error rather than ErrLocked or ErrCorrupt.
 func TestOutOfDescriptors(t *testing.T) {
 	t.Parallel()
 	var none atomic.Bool
 	none.Store(true)
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if none.Load() && takesDescriptor(op) {
+		if none.Load() && needsDescriptor(op) {
 			return &os.PathError{Op: "open", Path: op.Path, Err: syscall.EMFILE}
 		}
 		return nil
@@ -94,7 +93,7 @@ func TestOutOfDescriptors(t *testing.T) {
 	closeAll(t, open(t, "store", pebble.WithFS(fs)))
 }
 
-// heldFS has its lock held by another process for a while.
+// heldFS simulates a lock that another process holds until a given time.
 type heldFS struct {
 	vfs.FS
 	until time.Time
@@ -107,7 +106,7 @@ func (f heldFS) Lock(name string) (io.Closer, error) {
 	return f.FS.Lock(name)
 }
 
-// A process that was killed has its store for a moment longer. The next one waits for that.
+// A killed process holds the lock for a moment longer, so Open waits for it.
 func TestLockOfKilledProcess(t *testing.T) {
 	t.Parallel()
 	closeAll(t, open(t, "store", pebble.WithFS(heldFS{vfs.NewMem(), time.Now().Add(200 * time.Millisecond)})))

@@ -1,0 +1,24 @@
+package pebble_test
+
+import (
+	"os"
+	"testing"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+)
+
+// subprocessEnv marks a process that runs a single test and may leak goroutines.
+const subprocessEnv = "MOSAIK_TEST_LONELY"
+
+var otherGroup = id.Of("an idle group")
+
+func inSubprocess() bool { return os.Getenv(subprocessEnv) != "" }
+
+// runInSubprocess runs the current test in a separate process. After some failures, Pebble hangs and cannot be closed.
+func runInSubprocess(t *testing.T) {
+	t.Helper()
+	cmd := proctest.Self(subprocessEnv + "=1")
+	cmd.Args = append(cmd.Args, "-test.run=^"+t.Name()+"$", "-test.v")
+	t.Log(proctest.MustRun(t, cmd))
+}
