@@ -13,7 +13,7 @@ type Comparison struct {
 // Compare compares two types, given their descriptions. It fails with [ErrIncompatible] if [Resolve] would.
 //
 //	c, err := codec.Compare(writer, reader)
-//	if c.Loss() == nil { … }       // the reader's type can represent every value
+//	if c.Loss() == nil { … }         // the reader's type can represent every value
 //	if c.Check(encoded) == nil { … } // the reader's type can represent this value
 func Compare(writer, reader string) (*Comparison, error) {
 	if writer == reader {

@@ -14,7 +14,7 @@ import (
 )
 
 // The bytes in this file were written by Rust programs with serde 1.0 and postcard 1.1 (to_stdvec). The comment or the
-// name says the Rust type; the Rust types that are not in Rust's library are:
+// name gives the Rust type. These types are not part of the Rust standard library:
 //
 //	struct Unit;
 //	struct Meters(f64);

@@ -52,7 +52,7 @@ func (m *tally) Query(struct{}) []byte {
 	return b
 }
 
-// nodeSpec tells a process which node to run.
+// nodeSpec specifies the node that a process runs.
 type nodeSpec struct {
 	Network     string
 	Index       int
