@@ -501,13 +501,13 @@ func TestSilentStreamEndsWithTheTicket(t *testing.T) {
 		net.WaitFor("both run", func() bool { return h.Stats().Running == 1 && slow.Stats().Running == 1 })
 		began := time.Now()
 		net.Node(1).Discovery().RemoveTicketsOf(i.Class())
-		if own, ok := errors.AsType[*functions.Error](<-stream); !ok || own.Code != functions.PermissionDenied || !strings.Contains(own.Error(), "carries none") {
+		if own, ok := errors.AsType[*functions.Error](<-stream); !ok || own.Code != functions.PermissionDenied || !strings.Contains(own.Error(), "has no ticket of class") {
 			t.Errorf("the stream ended with %v", own)
 		}
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("the stream ended after %v", took)
 		}
-		if s := h.Status(); len(s.Refused) != 1 || !strings.Contains(fmt.Sprint(s.Refused[net.Node(1).ID()]), "carries none") {
+		if s := h.Status(); len(s.Refused) != 1 || !strings.Contains(fmt.Sprint(s.Refused[net.Node(1).ID()]), "has no ticket of class") {
 			t.Errorf("the handler says %+v", s)
 		}
 		if err := <-call; err != nil {
@@ -524,7 +524,7 @@ func TestHandlersWithoutTicket(t *testing.T) {
 		c := caller[string, string](t, net.Node(1), "f", functions.RequireTicket(i))
 		net.WaitFor("the reason", func() bool {
 			s := c.Status()
-			return !s.Online && strings.Contains(s.Reason, "carries none") && s.Refused[net.Node(0).ID()] != nil
+			return !s.Online && strings.Contains(s.Reason, "has no ticket of class") && s.Refused[net.Node(0).ID()] != nil
 		})
 		i.Give(t, time.Hour, net.Node(0))
 		net.WaitFor("the handler", func() bool { s := c.Status(); return s.Online && len(s.Refused) == 0 })

@@ -53,8 +53,8 @@ func TestRejectedVoterIsNotUnreachable(t *testing.T) {
 		}
 		net.WaitFor("the status reports why the other is missing", func() bool {
 			st := gs[0].Status()
-			return !st.Online && strings.Contains(st.Reason, "no bond to "+net.Node(1).Discovery().Describe(net.Node(1).ID())+": ") && strings.Contains(st.Reason, "carries none") &&
-				len(st.Missing) == 1 && strings.Contains(st.Missing[0].Why, "carries none")
+			return !st.Online && strings.Contains(st.Reason, "no bond to "+net.Node(1).Discovery().Describe(net.Node(1).ID())+": ") && strings.Contains(st.Reason, "has no ticket of class") &&
+				len(st.Missing) == 1 && strings.Contains(st.Missing[0].Why, "has no ticket of class")
 		})
 	})
 }

@@ -66,7 +66,7 @@ func TestRequireTicket(t *testing.T) {
 		wantBonds(t, gs, 1, 1, 0, 0, 0, 0)
 		want := map[groups.PeerID]string{
 			net.Node(2).ID(): "the token has expired",
-			net.Node(3).ID(): "carries none",
+			net.Node(3).ID(): "has no ticket of class",
 			net.Node(4).ID(): "signed with another key",
 			net.Node(5).ID(): "bound to another peer",
 		}
@@ -158,7 +158,7 @@ func TestRejectedTicketBlocksBootstrap(t *testing.T) {
 		v.Give(t, time.Hour, net.Node(0), net.Node(1))
 		gs := joinWithTickets(t, net, v)
 		time.Sleep(time.Minute)
-		wantBootstrapBlockedBy(t, gs[2].Status(), "reject this node's ticket", "carries none", "this node needs a valid ticket")
+		wantBootstrapBlockedBy(t, gs[2].Status(), "reject this node's ticket", "has no ticket of class", "this node needs a valid ticket")
 		if why := gs[2].Status().Reason; strings.Contains(why, "FoundAlone") {
 			t.Errorf("the reason advises a group that no other node can join: %s", why)
 		}
@@ -183,7 +183,7 @@ func TestRejectedTicketWithFoundAlone(t *testing.T) {
 			gs = append(gs, join(t, node, groups.KeyOf(v), groups.RequireTicket(v), groups.FoundAlone()))
 		}
 		refused := func(text string) bool {
-			return strings.Contains(text, "the group's validators reject its ticket") && strings.Contains(text, "carries none")
+			return strings.Contains(text, "the group's validators reject its ticket") && strings.Contains(text, "has no ticket of class")
 		}
 		net.WaitFor("the reason", func() bool { return refused(gs[2].Status().Reason) })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

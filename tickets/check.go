@@ -7,20 +7,22 @@ import (
 	"time"
 )
 
-// ErrInvalid is wrapped by the errors of [Check] and [CheckAll]: the peer carries no ticket that the validator accepts.
+// ErrInvalid is wrapped by the errors of [Check] and [CheckAll]. It means that the validator accepts none of the peer's
+// tickets.
 var ErrInvalid = errors.New("tickets: no valid ticket")
 
-// Check asks a validator about all tickets of its class that a peer carries, and returns the latest expiration among
-// those that it accepts. Without one the error wraps [ErrInvalid]. It says why the first of the tickets that become valid
-// later is not valid yet, see [NotYetError], or else why the ticket that meets most conditions was rejected. Check waits
-// for the validator, and passes ctx on to it.
+// Check validates all of the peer's tickets that have the validator's class, and returns the latest expiration among
+// the accepted tickets. It passes ctx to the validator and blocks while the validator does.
+//
+// If no ticket is accepted, the error wraps [ErrInvalid] and the most useful rejection: the earliest [NotYetError], or
+// otherwise the error for the ticket that met the most conditions.
 func Check(ctx context.Context, v Validator, s Subject) (Expiration, error) {
 	class := v.Class()
 	var latest Expiration
 	found := false
-	reason := fmt.Errorf("%w: the peer carries none of class %s", ErrInvalid, class.Short())
-	var next *NotYetError // the ticket that becomes valid first
-	var closest error     // of the others
+	reason := fmt.Errorf("%w: the peer has no ticket of class %s", ErrInvalid, class.Short())
+	var next *NotYetError // rejection of the ticket that becomes valid first
+	var closest error     // rejection that is reported
 	for _, t := range s.Entry.Tickets() {
 		if t.Class != class {
 			continue
@@ -36,7 +38,7 @@ func Check(ctx context.Context, v Validator, s Subject) (Expiration, error) {
 				continue
 			}
 			next, closest = early, err
-			reason = fmt.Errorf("%w: one of class %s was not accepted: %w", ErrInvalid, class.Short(), err)
+			reason = fmt.Errorf("%w: a ticket of class %s was not accepted: %w", ErrInvalid, class.Short(), err)
 		case !found:
 			latest, found = expires, true
 		default:
@@ -49,13 +51,14 @@ func Check(ctx context.Context, v Validator, s Subject) (Expiration, error) {
 	return latest, nil
 }
 
-// ranked is an error that says how many conditions a ticket met, and when it expires or did. Those of package jwt do.
+// rankedError is a rejection that reports how many conditions the ticket met, and its expiry time. The errors of
+// package jwt implement it.
 type ranked interface {
 	error
 	Rank() (conditions int, expires time.Time)
 }
 
-// closer reports whether a ticket was closer to being accepted than another one, by the errors for them.
+// outranks reports whether the ticket rejected with err was closer to acceptance than the ticket rejected with other.
 func closer(err, other error) bool {
 	a, ok := errors.AsType[ranked](err)
 	if !ok {
@@ -70,8 +73,8 @@ func closer(err, other error) bool {
 	return n > m || n == m && expires.After(before)
 }
 
-// CheckAll asks several validators, all of which must accept the peer, and returns the earliest of their expirations. No
-// validators accept all peers, for ever.
+// CheckAll runs [Check] for each validator and returns the earliest expiration. All validators must accept the peer.
+// With no validators, every peer is accepted without expiration.
 func CheckAll(ctx context.Context, validators []Validator, s Subject) (Expiration, error) {
 	var earliest Expiration
 	for _, v := range validators {

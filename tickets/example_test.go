@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// Office accepts tickets that an office has signed for one peer on one network. All peers can read a ticket, so it is
-// bound to its peer.
+// Office is a validator that accepts tickets signed by an office. All peers can read a ticket, so each ticket is bound
+// to one peer on one network.
 type Office struct{ Key ed25519.PublicKey }
 
 func (Office) Class() id.ID       { return id.Of("office ticket v1") }
@@ -24,10 +24,10 @@ func (o Office) Validate(_ context.Context, data []byte, s tickets.Subject) (tic
 	if !ed25519.Verify(o.Key, message(s.Network, s.Peer), data) {
 		return tickets.Expiration{}, errors.New("not signed by the office")
 	}
-	return tickets.Expiration{}, nil // valid for ever
+	return tickets.Expiration{}, nil // The ticket never expires.
 }
 
-// Issue signs a ticket. Only the office has the key.
+// Issue signs a ticket with the office's private key.
 func Issue(key ed25519.PrivateKey, network id.ID, peer id.PeerID) tickets.Ticket {
 	return tickets.Ticket{Class: Office{}.Class(), Data: ed25519.Sign(key, message(network, peer))}
 }
@@ -37,7 +37,8 @@ func message(network id.ID, peer id.PeerID) []byte {
 	return m[:]
 }
 
-// A stream that only nodes with a ticket of the office may consume. Groups take validators with groups.RequireTicket.
+// This example restricts a stream to consumers that have a ticket from the office. Groups accept the same validator
+// through groups.RequireTicket.
 func ExampleValidator() {
 	ctx := context.Background()
 	public, private, err := ed25519.GenerateKey(nil)

@@ -1,5 +1,9 @@
-// Package tickets holds the credentials that peers carry in their entries and the interface by which streams and
-// groups judge them. A ticket is opaque here: its class says which validator understands it.
+// Package tickets defines the credentials that peers publish in their peer entries, and the [Validator] interface with
+// which groups, streams and functions authorize peers.
+//
+// A ticket is opaque to this package; its class identifies the validators that understand it. Package
+// [github.com/mosaik-go/mosaik/tickets/jwt] implements tickets as JSON Web Tokens, and package
+// [github.com/mosaik-go/mosaik/tickets/attest] implements remote attestation.
 package tickets
 
 import (
@@ -9,17 +13,17 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Ticket is one credential of a peer. All nodes of the network can read it, so its data must prove something about the
-// peer it is bound to rather than be a secret.
+// Ticket is a credential of a peer. Every node of the network can read it, so it must not be a bearer secret: its data
+// must be bound to the peer.
 type Ticket struct {
 	Class id.ID
 	Data  []byte
 }
 
-// ID returns the identifier of the ticket: equal class and data give equal ids.
+// ID returns the identifier of the ticket. Tickets with equal class and data have equal ids.
 func (t Ticket) ID() id.ID { return t.Class.Derive([]byte("ticket"), t.Data) }
 
-// Entry is what a validator sees of the peer entry that carries the ticket.
+// Entry is the part of a peer entry that a validator can inspect.
 type Entry interface {
 	ID() id.PeerID
 	Tags() []id.ID
@@ -28,20 +32,20 @@ type Entry interface {
 	StartedAt() time.Time
 }
 
-// Subject is the peer whose ticket is judged.
+// Subject is the peer whose ticket is being validated.
 type Subject struct {
 	Peer    id.PeerID
 	Network id.ID
 	Entry   Entry
 }
 
-// Expiration is the time at which an accepted ticket stops being valid. The zero value never expires.
+// Expiration is the time at which an accepted ticket expires. The zero value never expires.
 type Expiration struct{ At time.Time }
 
 // Never reports whether there is no expiration.
 func (e Expiration) Never() bool { return e.At.IsZero() }
 
-// Earlier returns whichever of e and o comes first.
+// Earlier returns the earlier of e and o.
 func (e Expiration) Earlier(o Expiration) Expiration {
 	if e.Never() || (!o.Never() && o.At.Before(e.At)) {
 		return o
@@ -49,7 +53,7 @@ func (e Expiration) Earlier(o Expiration) Expiration {
 	return e
 }
 
-// Later returns whichever of e and o comes last.
+// Later returns the later of e and o.
 func (e Expiration) Later(o Expiration) Expiration {
 	if e.Never() || (!o.Never() && e.At.After(o.At)) {
 		return e
@@ -57,50 +61,53 @@ func (e Expiration) Later(o Expiration) Expiration {
 	return o
 }
 
-// Expired reports whether the time has come.
+// Expired reports whether e has been reached at the time now.
 func (e Expiration) Expired(now time.Time) bool { return !e.Never() && !now.Before(e.At) }
 
-// Validator judges tickets of one class. Implementations must be safe for concurrent use.
+// Validator validates tickets of one class. Implementations must be safe for concurrent use.
 type Validator interface {
 	// Class returns the class of tickets that the validator understands.
 	Class() id.ID
-	// Signature identifies the validator and all its settings: equal signatures must mean equal judgement. It becomes
-	// part of the identity of groups that require the validator.
+	// Signature identifies the validator and its settings. Validators with equal signatures must accept the same
+	// tickets. The signature is part of the id of each group that requires the validator.
 	Signature() id.ID
-	// Validate accepts the ticket data for the peer, until the returned expiration, or says why not.
+	// Validate checks the ticket data for the peer. It returns the time until which the ticket is accepted, or the
+	// reason for rejecting it.
 	Validate(ctx context.Context, data []byte, peer Subject) (Expiration, error)
 }
 
-// Reviser is an optional interface of validators whose judgement on a ticket can change before the ticket expires, for
-// example because a key is replaced or a ticket is revoked. Nodes then validate the tickets of all connected peers again,
-// and disconnect only those that are rejected. Without this interface a peer is checked again only when its entry changes,
-// when its ticket expires, and from time to time while it is rejected.
+// Reviser is an optional interface for validators whose decision can change before a ticket expires, for example after
+// a key rotation or a revocation. When the revision changes, nodes revalidate all connected peers and disconnect the
+// rejected peers. Without this interface, a peer is revalidated only when its entry changes, when its ticket expires,
+// and periodically while it is rejected.
 type Reviser interface {
-	// Revision returns a number that differs from the previous one after the judgement may have changed. The numbers
-	// need no order. Validate must apply the change before Revision reports it.
+	// Revision returns a number that changes whenever the validator's decisions may have changed. The numbers need not
+	// be ordered. A change must be visible to Validate before Revision reports it.
 	//
-	// Each user of the validator calls Revision several times a second, also concurrently. It can read memory or a small
-	// local file. It must not wait for a network: keep what a service has answered, and count the changes.
+	// Each user of the validator calls Revision several times per second, possibly concurrently. It may read memory or
+	// a small local file, but must not block on the network. To use a remote service, cache its responses and count the
+	// changes.
 	Revision() uint64
 }
 
-// Warner is an optional interface of validators that can be configured in an unsafe way, or depend on files. While a group,
-// stream or function uses the validator, the notes in the status of its node contain the warnings. The node also logs the
-// warnings that exist when the use begins.
+// Warner is an optional interface for validators that can be configured unsafely or that depend on files. While a
+// group, stream or function uses the validator, its warnings appear in the notes of the node's status. The node also
+// logs the warnings that exist when it starts to use the validator.
 type Warner interface {
-	// Warnings returns the current problems, each as one line that identifies the validator. It is called for each status of
-	// the node, also concurrently. It can read memory or a small local file, and must not wait for a network.
+	// Warnings returns the current problems, each as one line that identifies the validator. It is called for each
+	// status request, possibly concurrently. It may read memory or a small local file, but must not block on the
+	// network.
 	Warnings() []string
 }
 
-// NotYetError is the error of a validator for a ticket that becomes valid later. The peer is checked again then; after
-// other errors it can take 30 s.
+// NotYetError is returned by a validator for a ticket that is not valid yet. The peer is revalidated at the time At.
+// After any other error, revalidation can take up to 30 s.
 type NotYetError struct {
-	At  time.Time // when the ticket can be accepted
-	Err error     // why it is rejected until then
+	At  time.Time // At is the time at which the ticket becomes valid.
+	Err error     // Err is the reason for the rejection.
 }
 
-// Error returns the text of Err.
+// Error returns the message of Err.
 func (e *NotYetError) Error() string { return e.Err.Error() }
 
 // Unwrap returns Err.

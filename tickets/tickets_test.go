@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// clerk accepts tickets that hold a number of hours, or "never".
+// durationValidator accepts tickets that contain a duration or "never".
 type clerk struct{ class string }
 
 var errNoHours = errors.New("no hours")
@@ -40,7 +40,7 @@ func (c clerk) Validate(ctx context.Context, data []byte, s tickets.Subject) (ti
 	return tickets.Expiration{At: day.Add(d)}, nil
 }
 
-// carrier returns a peer that carries tickets, given as class and content in turn.
+// subjectWith returns a peer with tickets, given as alternating classes and contents.
 func carrier(t *testing.T, of ...string) tickets.Subject {
 	t.Helper()
 	e := discovery.NewEntry(id.Of("network"), discovery.PeerAddr{ID: id.PeerID{1}})
@@ -57,7 +57,7 @@ func at(h int) tickets.Expiration {
 	return tickets.Expiration{At: day.Add(time.Duration(h) * time.Hour)}
 }
 
-// Of several tickets of one class the one that lasts longest counts.
+// Check returns the latest expiration among the valid tickets of the validator's class.
 func TestCheck(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
@@ -66,14 +66,14 @@ func TestCheck(t *testing.T) {
 		want    tickets.Expiration
 		reason  string
 	}{
-		"one":                      {[]string{"a", "1h"}, at(1), ""},
-		"the longest of three":     {[]string{"a", "1h", "a", "3h", "a", "2h"}, at(3), ""},
-		"never is longest":         {[]string{"a", "1h", "a", "never", "a", "2h"}, tickets.Expiration{}, ""},
-		"bad ones do not matter":   {[]string{"a", "x", "a", "1h", "a", "y"}, at(1), ""},
-		"other classes neither":    {[]string{"b", "9h", "a", "1h"}, at(1), ""},
-		"none":                     {nil, tickets.Expiration{}, "carries none"},
-		"only of another class":    {[]string{"b", "1h"}, tickets.Expiration{}, "carries none"},
-		"only one that is no good": {[]string{"a", "x"}, tickets.Expiration{}, "not accepted"},
+		"one":                     {[]string{"a", "1h"}, at(1), ""},
+		"the longest of three":    {[]string{"a", "1h", "a", "3h", "a", "2h"}, at(3), ""},
+		"never is longest":        {[]string{"a", "1h", "a", "never", "a", "2h"}, tickets.Expiration{}, ""},
+		"invalid tickets ignored": {[]string{"a", "x", "a", "1h", "a", "y"}, at(1), ""},
+		"other classes ignored":   {[]string{"b", "9h", "a", "1h"}, at(1), ""},
+		"none":                    {nil, tickets.Expiration{}, "has no ticket of class"},
+		"only of another class":   {[]string{"b", "1h"}, tickets.Expiration{}, "has no ticket of class"},
+		"only an invalid ticket":  {[]string{"a", "x"}, tickets.Expiration{}, "not accepted"},
 	} {
 		got, err := tickets.Check(ctx, clerk{"a"}, carrier(t, c.carries...))
 		if c.reason == "" {
@@ -91,7 +91,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// Of several validators all must accept, and the earliest expiration counts.
+// CheckAll requires all validators to accept the peer, and returns the earliest expiration.
 func TestCheckAll(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
@@ -103,7 +103,7 @@ func TestCheckAll(t *testing.T) {
 		t.Errorf("two: %v, %v", got, err)
 	}
 	if got, err := tickets.CheckAll(ctx, both, carrier(t, "a", "never", "b", "1h")); err != nil || got != at(1) {
-		t.Errorf("one for ever: %v, %v", got, err)
+		t.Errorf("one never expires: %v, %v", got, err)
 	}
 	if _, err := tickets.CheckAll(ctx, both, carrier(t, "a", "2h")); !errors.Is(err, tickets.ErrInvalid) {
 		t.Errorf("one is missing: %v", err)
@@ -137,7 +137,7 @@ func TestTicketID(t *testing.T) {
 	}
 	for _, o := range []tickets.Ticket{{Class: id.Of("b"), Data: []byte("x")}, {Class: id.Of("a"), Data: []byte("y")}, {Class: id.Of("a")}} {
 		if o.ID() == a.ID() {
-			t.Errorf("%v and %v have one id", a, o)
+			t.Errorf("%v and %v have the same id", a, o)
 		}
 	}
 }

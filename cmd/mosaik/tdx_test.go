@@ -98,7 +98,7 @@ func TestTDXCollateral(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := run(t, "tdx", "inspect", realTDX+"tdx_quote", "--collateral", path)
-	if err != nil || !strings.Contains(out, "rejected        the collateral of this node expired at 2025-07-19") {
+	if err != nil || !strings.Contains(out, "rejected        this node's collateral expired at 2025-07-19") {
 		t.Errorf("%s, %v", out, err)
 	}
 	before, err := os.ReadFile(path)
@@ -168,7 +168,7 @@ func TestTDXMeasure(t *testing.T) {
 		"does not have acpi=off": append([]string{"--acpi", "off"}, files...),
 		"use \"mosaik tdx learn": {"--acpi", "measured", "--firmware", "none"}, // checked before any file is read
 		`unknown policy "on"`:    {"--acpi", "on", "--firmware", "none"},
-		"no description for TDX": {"--firmware", realTDX + "tdx_quote", "--kernel", realTDX + "tdx_quote", "--initrd", realTDX + "tdx_quote"},
+		"no TDX metadata": {"--firmware", realTDX + "tdx_quote", "--kernel", realTDX + "tdx_quote", "--initrd", realTDX + "tdx_quote"},
 	} {
 		if _, err := run(t, append([]string{"tdx", "measure", "x"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

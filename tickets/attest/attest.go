@@ -1,26 +1,27 @@
-// Package attest issues and validates tickets that prove which program a node runs. The proof comes from the hardware of
-// a confidential virtual machine: it measures what the machine has booted, and signs that together with a ticket.
+// Package attest issues and validates tickets that prove which program a node runs, by remote attestation. The hardware
+// of a confidential VM measures what the guest has booted, and signs the measurements together with a digest of the
+// ticket.
 //
 // Attestation is experimental: it has never run on real hardware.
 //
-// On the node that proves its program:
+// On the attesting node:
 //
-//	attester, err := tdx.NewAttester() // package tickets/tdx: Intel TDX; tickets/snp has AMD SEV-SNP
+//	attester, err := tdx.NewAttester() // Intel TDX; use package snp for AMD SEV-SNP
 //	if err != nil {
-//		return err // wraps ErrUnavailable on a machine without that hardware
+//		return err // wraps ErrUnavailable on a host without the hardware
 //	}
 //	go attest.Keep(ctx, net, attester, time.Hour)
 //
-// On the nodes that demand the proof:
+// On the verifying nodes:
 //
 //	verifier, err := tdx.NewVerifier(tdx.Collateral("collateral.json"))
 //	proven, err := attest.Require(verifier, attest.Profiles("profiles"), attest.Publisher(key))
 //	out, err := streams.Produce[Order](net, streams.RequireTicket(proven))
 //
-// A [Profile] says which measurements a program has. Package tickets/attest/fake has an attester for tests on machines
-// without such hardware.
+// A [Profile] holds the expected measurements of a program. Package [github.com/mosaik-go/mosaik/tickets/attest/fake]
+// provides an attester for tests without the hardware.
 //
-// docs/attestation.md says what the proof covers and what not.
+// See docs/attestation.md for the threat model.
 package attest
 
 import (
@@ -33,67 +34,75 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// ErrUnavailable is wrapped by errors of attesters: this machine cannot attest, or its service for that does not answer.
-var ErrUnavailable = errors.New("attest: not available on this machine")
+// ErrUnavailable is wrapped by the errors of an attester if the host does not support attestation, or if its quoting
+// service does not respond.
+var ErrUnavailable = errors.New("attest: not available on this host")
 
 var class = id.Of("mosaik.tickets.attest.v1")
 
 // Class returns the class of all tickets of this package.
 func Class() id.ID { return class }
 
-// Evidence is what the hardware says about a machine, in its own format.
+// Evidence is the hardware's signed statement about a guest, in the vendor's format.
 type Evidence struct {
-	Kind  string // the format: "tdx" or "snp"
-	Quote []byte // the measurements, signed by the hardware
-	Log   []byte // what was measured, step by step; empty if there is no log. It explains the measurements
+	Kind  string // Kind is the format: "tdx" or "snp".
+	Quote []byte // Quote holds the measurements, signed by the hardware.
+	Log   []byte // Log is the event log that explains the measurements. It may be empty.
 }
 
-// Attester gets evidence from the hardware of this machine. It must be safe for concurrent use.
+// Attester obtains evidence from the local hardware. It must be safe for concurrent use.
 type Attester interface {
-	// Attest returns evidence that contains the report. The error wraps [ErrUnavailable] if the machine cannot attest.
-	// Attest can block until ctx ends.
+	// Attest returns evidence that contains the 64 bytes of report data. It may block until ctx is done. The error
+	// wraps [ErrUnavailable] if the host cannot attest.
 	Attest(ctx context.Context, report [64]byte) (Evidence, error)
 }
 
-// Verifier decides whether evidence is genuine. It must be safe for concurrent use. If its judgement can change, because
-// it reads files again, it also implements [tickets.Reviser].
+// Verifier checks that evidence is authentic. It must be safe for concurrent use. A verifier whose decisions can
+// change, for example because it reloads files, also implements [tickets.Reviser].
 type Verifier interface {
-	// Verify returns what the evidence proves at the time now. It fails if the evidence is not signed by the hardware's
-	// vendor, does not contain the report, or comes from a machine that does not protect its memory. It must not block.
+	// Verify returns the claims that the evidence proves at the time now. It fails if the evidence does not chain to
+	// the hardware vendor, does not contain the report data, or comes from a guest whose memory is not protected. It
+	// must not block.
 	Verify(e Evidence, report [64]byte, now time.Time) (Claims, error)
-	// Signature identifies the verifier and its settings, like the signature of a [tickets.Validator].
+	// Signature identifies the verifier and its settings, like [tickets.Validator.Signature].
 	Signature() id.ID
 }
 
-// Claims is what evidence proves.
+// Claims are the facts that verified evidence proves.
 type Claims struct {
-	Registers  map[string]Digest // the measurements, by name of the register
-	Events     []Event           // all steps that lead to the registers, checked against them; none for registers without a log
-	Level      string            // how current the firmware of the machine is, in the vendor's terms
-	Machine    string            // id of the machine, which stays the same after a restart
-	Advisories []string          // the vendor's security advisories that concern the machine
-	Until      time.Time         // when the verifier needs newer data to decide; zero: never
+	// Registers holds the measurements by register name.
+	Registers map[string]Digest
+	// Events is the event log, verified against Registers. It has no events for registers without a log.
+	Events []Event
+	// Level is the firmware (TCB) level of the host, in the vendor's terms.
+	Level string
+	// Machine identifies the host. It is stable across restarts.
+	Machine string
+	// Advisories lists the vendor's security advisories that apply to the host.
+	Advisories []string
+	// Until is the time at which the verifier's certificates or collateral expire. Zero means never.
+	Until time.Time
 }
 
-// Event is one step of a measurement: something was loaded, and its digest added to a register.
+// Event is one entry of an event log: a component was loaded, and a register was extended with its digest.
 type Event struct {
 	Register string `json:"register"`
-	Name     string `json:"name"` // what was measured, such as "kernel"
+	Name     string `json:"name"` // the measured component, such as "kernel"
 	Digest   Digest `json:"digest"`
 }
 
-// Digest is a measurement. As text it has two hexadecimal digits for each byte.
+// Digest is a measurement. Its text form is hexadecimal.
 type Digest []byte
 
 const (
 	maxDigest   = 64
-	shortDigest = 8 // bytes that errors show
+	shortDigest = 8 // bytes shown in error messages
 )
 
-// String returns all digits.
+// String returns the digest in hexadecimal.
 func (d Digest) String() string { return hex.EncodeToString(d) }
 
-// short returns the first digits, which are enough to find the digest in a file.
+// short returns a prefix of the digest for error messages.
 func (d Digest) short() string {
 	if len(d) <= shortDigest {
 		return d.String()
@@ -108,10 +117,10 @@ func (d Digest) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d),
 func (d *Digest) UnmarshalText(text []byte) error {
 	b, err := hex.DecodeString(string(text))
 	if err == nil && (len(b) == 0 || len(b) > maxDigest) {
-		err = fmt.Errorf("it has %d bytes, want 1 to %d", len(b), maxDigest)
+		err = fmt.Errorf("%d bytes, want 1 to %d", len(b), maxDigest)
 	}
 	if err != nil {
-		return fmt.Errorf("attest: a digest is hexadecimal digits: %w", err)
+		return fmt.Errorf("attest: invalid hexadecimal digest: %w", err)
 	}
 	*d = b
 	return nil

@@ -17,14 +17,14 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// shelf is a node that only has tickets.
+// fakeNode is a node that only stores tickets.
 type shelf struct {
-	given bool // its key was given to it
+	given bool // whether the node's key was supplied to it
 	mu    sync.Mutex
 	all   []tickets.Ticket
 }
 
-// now returns the tickets that the node has.
+// tickets returns the node's current tickets.
 func (s *shelf) now() []tickets.Ticket {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,18 +53,18 @@ func (s *shelf) RemoveTicket(ticket id.ID) error {
 	return nil
 }
 
-// moody is an attester that sometimes is not available.
-type moody struct{ out, calls atomic.Int32 }
+// flakyAttester fails while unavailable is nonzero.
+type moody struct{ unavailable, calls atomic.Int32 }
 
 func (m *moody) Attest(ctx context.Context, report [64]byte) (attest.Evidence, error) {
 	m.calls.Add(1)
-	if m.out.Load() != 0 {
+	if m.unavailable.Load() != 0 {
 		return attest.Evidence{}, fmt.Errorf("no quote: %w", attest.ErrUnavailable)
 	}
 	return guest.Attest(ctx, report)
 }
 
-// There is a valid ticket at any time, also when the hardware does not answer for some time.
+// The node always has a valid ticket, even during an outage of the attester.
 //
 // defects: 89
 func TestKeep(t *testing.T) {
@@ -78,7 +78,8 @@ func TestKeep(t *testing.T) {
 		for minute := range 300 {
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			m.out.Store(int32(minute / 100 % 2 * (minute % 100 / 80))) // 20 minutes of the second hundred
+			// The outage lasts from minute 180 to minute 199.
+			m.unavailable.Store(int32(minute / 100 % 2 * (minute % 100 / 80)))
 			all := s.now()
 			e, err := v.Validate(t.Context(), all[len(all)-1].Data, subject)
 			if err != nil || time.Until(e.At) < 9*time.Minute || len(all) > 2 {
@@ -90,7 +91,7 @@ func TestKeep(t *testing.T) {
 		}
 		cancel(over)
 		if err := <-done; !errors.Is(err, over) {
-			t.Errorf("it ended with %v", err)
+			t.Errorf("Keep returned %v", err)
 		}
 	})
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
-// Policy sets a condition of the validator that [Require] returns.
+// Policy is an option of [Require].
 type Policy func(*policy)
 
 type policy struct {
-	err error // the first that an option has caused
+	err error // first error of an option
 
 	accepted  []Profile
 	folder    string
@@ -30,10 +30,10 @@ type policy struct {
 	notBefore           time.Time
 }
 
-// published is what the files of profiles contain.
+// profileSet is the parsed content of the profile files.
 type published struct {
 	profiles []Profile
-	unsigned []string // files without the publisher's signature
+	unsigned []string // names of the files that lack the publisher's signature
 }
 
 func (p *policy) fail(option string, err error) {
@@ -42,12 +42,12 @@ func (p *policy) fail(option string, err error) {
 	}
 }
 
-// Accept accepts peers whose measurements fit one of these profiles. The profiles are part of the validator's signature:
-// groups that accept other profiles have other ids. Use [Profiles] for programs that get new versions.
+// Accept accepts peers whose measurements match one of the profiles. The profiles are part of the validator's
+// signature, so changing them changes the id of a group. Use [Profiles] for programs that are upgraded.
 func Accept(profiles ...Profile) Policy {
 	return func(p *policy) {
 		if len(profiles) == 0 {
-			p.fail("Accept", errors.New("there is no profile"))
+			p.fail("Accept", errors.New("no profile"))
 		}
 		for _, one := range profiles {
 			if err := one.check(); err != nil {
@@ -58,39 +58,41 @@ func Accept(profiles ...Profile) Policy {
 	}
 }
 
-// Profiles accepts peers whose measurements fit one of the profiles in a folder, or in one file. Of a folder it reads all
-// files whose names end in .json, up to 1 MiB. Changes apply within a second: add a file before you start a new version of
-// the program, and delete the file of a version to disconnect the peers that run it. If a file becomes unreadable, its previous
-// content remains in use, and so do all previous profiles if none is left; a warning is logged with [slog.Default].
+// Profiles accepts peers whose measurements match one of the profiles in a directory or a single file. In a directory,
+// it reads all *.json files, up to 1 MiB in total.
 //
-// The path and the profiles are not part of the validator's signature, so that groups continue when the program gets a new
-// version. Give all nodes the same profiles.
+// Changes apply within a second. Add a file before starting a new version of the program, and delete a file to
+// disconnect the peers that run its version. If a file becomes unreadable, its previous content remains in use. If no
+// profile is left, all previous profiles remain in use. Both cases log a warning with [slog.Default].
+//
+// The path and the profiles are not part of the validator's signature, so groups keep their ids across upgrades. Give
+// all nodes the same profiles.
 func Profiles(path string) Policy {
 	return func(p *policy) {
 		if p.folder != "" || path == "" {
-			p.fail("Profiles", errors.New("there must be one path"))
+			p.fail("Profiles", errors.New("exactly one path is required"))
 		}
 		p.folder = path
 	}
 }
 
-// Publisher restricts [Profiles] to those that the owner of this key has signed with [Profile.Sign]. The key is part of the
-// validator's signature.
+// Publisher restricts [Profiles] to the profiles that were signed with this key by [Profile.Sign]. The key is part of
+// the validator's signature.
 func Publisher(key ed25519.PublicKey) Policy {
 	return func(p *policy) {
 		if len(key) != ed25519.PublicKeySize {
 			p.fail("Publisher", fmt.Errorf("the key has %d bytes, want %d", len(key), ed25519.PublicKeySize))
 		}
 		if p.publisher != nil {
-			p.fail("Publisher", errors.New("there can be one"))
+			p.fail("Publisher", errors.New("the option can be set only once"))
 		}
 		p.publisher = slices.Clone(key)
 	}
 }
 
-// Machines accepts only machines with these ids, see [Claims]. Upper and lower case are equal. Attestation alone accepts
-// every machine of the vendor, also one whose owner has extracted its keys with access to the hardware. The ids are part
-// of the validator's signature.
+// Machines accepts only the hosts with these ids, which are case-insensitive; see [Claims.Machine]. Without this
+// option, any of the vendor's processors is accepted, including a processor whose keys were extracted with physical
+// access. The ids are part of the validator's signature.
 func Machines(ids ...string) Policy {
 	return func(p *policy) {
 		if len(ids) == 0 || slices.Contains(ids, "") {
@@ -102,8 +104,7 @@ func Machines(ids ...string) Policy {
 	}
 }
 
-// AllowAnyACPI accepts profiles that do not say what they do about ACPI tables. The owner of the machine can then change
-// the program while it runs, see [ACPI].
+// AllowAnyACPI accepts profiles without an [ACPI] policy. The owner of the host can then modify the running program.
 func AllowAnyACPI() Policy {
 	return func(p *policy) { p.anyACPI = true }
 }
@@ -116,7 +117,7 @@ func MaxAge(d time.Duration) Policy {
 	}
 }
 
-// MaxLifetime rejects tickets that are valid for longer than d from their issue.
+// MaxLifetime rejects tickets whose lifetime, from issue to expiry, exceeds d.
 func MaxLifetime(d time.Duration) Policy {
 	return func(p *policy) {
 		p.positive("MaxLifetime", d)
@@ -135,13 +136,13 @@ func NotBefore(t time.Time) Policy {
 	return func(p *policy) { p.notBefore = t }
 }
 
-// open checks the options together, and reads the profiles.
+// load validates the combination of options and reads the profile files.
 func (p *policy) open() error {
 	switch {
 	case p.err != nil:
 		return p.err
 	case len(p.accepted) == 0 && p.folder == "":
-		return errors.New("attest: require: it would accept every program; give it Profiles or Accept")
+		return errors.New("attest: require: the validator would accept every program; set Profiles or Accept")
 	case p.publisher != nil && p.folder == "":
 		return errors.New("attest: require: Publisher needs Profiles")
 	}
@@ -160,16 +161,16 @@ func (p *policy) open() error {
 	return nil
 }
 
-// judge checks what a profile says about ACPI.
+// checkACPI rejects a profile without an ACPI policy, unless [AllowAnyACPI] is set.
 func (p *policy) judge(one *Profile) error {
 	if one.ACPI == "" && !p.anyACPI {
-		return fmt.Errorf(`profile %s does not say what it does about ACPI tables, with which the owner of the machine can change the program; `+
+		return fmt.Errorf(`profile %s has no ACPI policy, so the owner of the host could modify the program through ACPI tables; `+
 			`set "acpi", or use AllowAnyACPI`, one.Name)
 	}
 	return nil
 }
 
-// parse reads the files of [Profiles].
+// parseProfiles parses the files of [Profiles].
 func (p *policy) parse(pages []fileutil.File) (out published, err error) {
 	for _, page := range pages {
 		one, err := ParseProfile([]byte(page.Text))
@@ -186,15 +187,15 @@ func (p *policy) parse(pages []fileutil.File) (out published, err error) {
 		out.profiles = append(out.profiles, one)
 	}
 	if len(out.profiles) > maxProfiles {
-		return out, fmt.Errorf("there are more than %d profiles", maxProfiles)
+		return out, fmt.Errorf("more than %d profiles", maxProfiles)
 	}
 	if len(out.profiles) == 0 {
-		return out, fmt.Errorf("there is no profile%s", out.ignored())
+		return out, fmt.Errorf("no profile%s", out.ignored())
 	}
 	return out, nil
 }
 
-// ignored names the files without the publisher's signature.
+// unsignedNote returns a suffix for error messages that names the unsigned files, or "" if there are none.
 func (s *published) ignored() string {
 	const most = 3
 	names := s.unsigned
@@ -207,7 +208,7 @@ func (s *published) ignored() string {
 	return fmt.Sprintf("; without the signature of the publisher: %s", strings.Join(names, ", "))
 }
 
-// signature identifies the conditions, in whatever order they were given.
+// signature identifies the policy. It does not depend on the order of the options.
 func (p *policy) signature(v Verifier) id.ID {
 	var profiles []string
 	for _, one := range p.accepted {

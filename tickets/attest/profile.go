@@ -16,49 +16,52 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// Profile says which measurements a program has. Its JSON form is the content of a profile file.
+// Profile holds the expected measurements of a program. A profile file contains its JSON encoding.
 type Profile struct {
-	Name string `json:"name"` // of the program and its version, such as "orders 1.4.2"; errors show it
-	Kind string `json:"kind"` // of the evidence: "tdx" or "snp"
+	// Name identifies the program and its version in error messages, such as "orders 1.4.2".
+	Name string `json:"name"`
+	// Kind is the kind of evidence: "tdx" or "snp".
+	Kind string `json:"kind"`
 
-	// Registers has the expected measurements by name of the register. All must be equal. Registers that are not in it can
-	// have any value.
+	// Registers holds the expected measurements by register name. All of them must match. Unlisted registers may have
+	// any value.
 	Registers map[string]Digest `json:"registers"`
 
-	// Steps are what machines must have measured at given places of registers whose other steps can differ, such as the
-	// ACPI tables of machines with different processors. Such a register is not in Registers. To check the steps, the
-	// verifier needs the machine's event log: a ticket whose evidence has none is rejected.
+	// Steps are required events in registers whose other events may vary, such as the ACPI tables of guests with
+	// different processors. Such a register is not listed in Registers. Steps are checked against the event log, so
+	// evidence without a log is rejected.
 	Steps []Step `json:"steps,omitempty"`
 
-	// Parts are the steps that lead to the registers, in their order. They decide nothing: if a register differs, errors
-	// name the part that differs.
+	// Parts are the events that produce the registers, in order. They do not affect validation; they only let error
+	// messages name the component that differs.
 	Parts []Event `json:"parts,omitempty"`
 
-	// ACPI says what keeps the owner of the machine from changing the program through ACPI tables.
+	// ACPI states how the guest is protected from code in its ACPI tables.
 	ACPI ACPI `json:"acpi,omitempty"`
 
-	// Signature is the publisher's, see [Profile.Sign].
+	// Signature is the publisher's signature; see [Profile.Sign].
 	Signature []byte `json:"signature,omitempty"`
 }
 
-// Step is an event at a place of its register.
+// Step is an event at a fixed position in the log of its register.
 type Step struct {
 	Event
-	Place int `json:"place"` // number of events before it in the register
+	Place int `json:"place"` // zero-based index among the register's events
 }
 
-// ACPI says why the ACPI tables of a virtual machine cannot change its program. The owner of the machine supplies these
-// tables, they can contain code, and an ordinary kernel runs that code with access to all memory.
+// ACPI is a policy that prevents ACPI tables from modifying the program in a guest. The owner of the host supplies
+// these tables. They can contain code, which an ordinary kernel runs with access to all memory.
 type ACPI string
 
 const (
-	// ACPIOff: the measured command line of the kernel has acpi=off, so the kernel ignores the tables. A guest with Intel TDX
-	// gets no timer interrupts then.
+	// ACPIOff means that the measured kernel command line contains acpi=off, so the kernel ignores the tables. An Intel
+	// TDX guest then receives no timer interrupts.
 	ACPIOff ACPI = "off"
-	// ACPIConfined: the measured kernel does not run the code in the tables, or keeps that code from accessing its memory.
+	// ACPIConfined means that the measured kernel does not run the code in the tables, or denies it access to its
+	// memory.
 	ACPIConfined ACPI = "confined"
-	// ACPIMeasured: the tables are measured, and the profile has them as steps, or the register that they are in.
-	// SEV-SNP does not measure them, so profiles of kind "snp" cannot have this value.
+	// ACPIMeasured means that the tables are measured, and that the profile contains them as steps or contains their
+	// register. SEV-SNP does not measure the tables, so this value is invalid for the kind "snp".
 	ACPIMeasured ACPI = "measured"
 )
 
@@ -70,8 +73,8 @@ const (
 	snpDigest    = 48  // bytes
 )
 
-// ParseProfile reads the JSON form of a profile. It fails if there is a field that this version does not know, because the
-// field could restrict what the profile accepts. It does not check the signature, see [Profile.SignedBy].
+// ParseProfile decodes and validates a profile in JSON. It rejects unknown fields, because they could be restrictions
+// added by a later version. It does not check the signature; see [Profile.SignedBy].
 func ParseProfile(text []byte) (Profile, error) {
 	var p Profile
 	dec := json.NewDecoder(strings.NewReader(input.Text(string(text))))
@@ -79,7 +82,7 @@ func ParseProfile(text []byte) (Profile, error) {
 	err := dec.Decode(&p)
 	if err == nil {
 		if _, more := dec.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("there is more text behind it")
+			err = errors.New("trailing data after the JSON object")
 		}
 	}
 	if err == nil {
@@ -91,24 +94,25 @@ func ParseProfile(text []byte) (Profile, error) {
 	return p, nil
 }
 
+// validate rejects malformed profiles, and profiles that would match every program.
 func (p *Profile) check() error {
 	unfit := func(s string) bool { return s == "" || len(s) > maxName || input.Text(s) != s }
 	switch {
 	case unfit(p.Name):
-		return fmt.Errorf("name is %q, want a text of 1 to %d bytes", p.Name, maxName)
+		return fmt.Errorf("name is %q, want a string of 1 to %d bytes", p.Name, maxName)
 	case unfit(p.Kind):
 		return fmt.Errorf(`kind is %q, want the kind of evidence, such as "tdx"`, p.Kind)
 	case len(p.Registers) == 0:
-		return fmt.Errorf("%s: registers is empty: every program would fit", p.Name)
+		return fmt.Errorf("%s: registers is empty: every program would match", p.Name)
 	case len(p.Registers) > maxRegisters, len(p.Steps) > maxParts, len(p.Parts) > maxParts:
-		return fmt.Errorf("%s: it has more than %d registers, or more than %d steps or parts", p.Name, maxRegisters, maxParts)
+		return fmt.Errorf("%s: more than %d registers, or more than %d steps or parts", p.Name, maxRegisters, maxParts)
 	case p.ACPI != "" && p.ACPI != ACPIOff && p.ACPI != ACPIConfined && p.ACPI != ACPIMeasured:
 		return fmt.Errorf("%s: acpi is %q, want %q, %q or %q", p.Name, p.ACPI, ACPIOff, ACPIConfined, ACPIMeasured)
 	case p.ACPI == ACPIMeasured && p.Kind == "snp":
 		return fmt.Errorf("%s: acpi is %q, but SEV-SNP does not measure ACPI tables; want %q or %q", p.Name, p.ACPI, ACPIOff, ACPIConfined)
 	case p.Kind == "snp" && len(p.Registers["measurement"]) != snpDigest && len(p.Registers["id_key_digest"]) != snpDigest &&
 		len(p.Registers["author_key_digest"]) != snpDigest:
-		return fmt.Errorf(`%s: registers has no "measurement" of %d bytes, nor the digest of a key that has signed it: every program would fit`, p.Name, snpDigest)
+		return fmt.Errorf(`%s: registers has no "measurement" of %d bytes, nor the digest of a key that has signed it: every program would match`, p.Name, snpDigest)
 	}
 	for _, name := range []string{"rtmr1", "rtmr2"} {
 		if d := p.Registers[name]; p.Kind == "tdx" && len(d) > 0 && len(bytes.Trim(d, "\x00")) == 0 {
@@ -118,7 +122,7 @@ func (p *Profile) check() error {
 	}
 	for name, want := range p.Registers {
 		if unfit(name) || len(want) == 0 || len(want) > maxDigest {
-			return fmt.Errorf("%s: register %q has no name, or no digest", p.Name, name)
+			return fmt.Errorf("%s: register %q has no name or no digest", p.Name, name)
 		}
 	}
 	for _, step := range p.Steps {
@@ -128,13 +132,14 @@ func (p *Profile) check() error {
 	}
 	for _, part := range p.Parts {
 		if unfit(part.Name) || len(part.Digest) == 0 || len(part.Digest) > maxDigest {
-			return fmt.Errorf("%s: part %q has no name, or no digest", p.Name, part.Name)
+			return fmt.Errorf("%s: part %q has no name or no digest", p.Name, part.Name)
 		}
 	}
 	return nil
 }
 
-// Sign returns the profile with the signature of a publisher, in place of another one. See [Publisher].
+// Sign returns a copy of the profile signed with the publisher's key, replacing any previous signature. See
+// [Publisher].
 func (p Profile) Sign(key ed25519.PrivateKey) (Profile, error) {
 	if err := p.check(); err != nil {
 		return Profile{}, fmt.Errorf("attest: sign a profile: %w", err)
@@ -146,25 +151,26 @@ func (p Profile) Sign(key ed25519.PrivateKey) (Profile, error) {
 	return p, nil
 }
 
-// SignedBy reports whether the signature of the profile is by this key.
+// SignedBy reports whether the profile has a valid signature by the publisher.
 func (p Profile) SignedBy(publisher ed25519.PublicKey) bool {
 	return len(publisher) == ed25519.PublicKeySize && ed25519.Verify(publisher, p.signed(), p.Signature)
 }
 
-// signed returns what a publisher signs: all fields but the signature. Fields that later versions add must be left out
-// while they are empty.
+// signedBytes returns the message that a publisher signs, which covers all fields except the signature. New fields must
+// be omitted when empty, so that existing signatures remain valid.
 func (p Profile) signed() []byte {
 	p.Signature = nil
 	text, err := json.Marshal(p)
 	if err != nil {
-		panic(fmt.Sprintf("attest: a profile has no JSON form: %v", err)) // it has texts and bytes only
+		// It contains only strings, integers and bytes.
+		panic(fmt.Sprintf("attest: cannot encode a profile: %v", err))
 	}
 	return append([]byte("mosaik profile 1\n"), text...)
 }
 
-// Learn returns a profile of the program that this process is part of, from an attestation of its own machine. The profile
-// has the registers that are named, or all of them if none is. Use it for groups whose members all run the same program.
-// Learn does not fill in what the profile says about ACPI.
+// Learn attests the local guest and returns the profile of the running program. The profile contains the named
+// registers, or all registers if none is named. Use it for groups whose members all run the same program. Learn does
+// not set [Profile.ACPI].
 func Learn(ctx context.Context, a Attester, v Verifier, name string, registers ...string) (Profile, error) {
 	fail := func(err error) (Profile, error) { return Profile{}, fmt.Errorf("attest: learn a profile: %w", err) }
 	switch {
@@ -188,7 +194,7 @@ func Learn(ctx context.Context, a Attester, v Verifier, name string, registers .
 	p := Profile{Name: name, Kind: e.Kind, Registers: make(map[string]Digest)}
 	for _, r := range registers {
 		if len(c.Registers[r]) == 0 {
-			return fail(fmt.Errorf("there is no register %q; there are %s", r, strings.Join(slices.Sorted(maps.Keys(c.Registers)), ", ")))
+			return fail(fmt.Errorf("unknown register %q; want one of %s", r, strings.Join(slices.Sorted(maps.Keys(c.Registers)), ", ")))
 		}
 		p.Registers[r] = c.Registers[r]
 	}
@@ -203,8 +209,8 @@ func Learn(ctx context.Context, a Attester, v Verifier, name string, registers .
 	return p, nil
 }
 
-// Compare returns nil if the claims of evidence of this kind fit the profile. Otherwise the error names the part of the
-// program that differs, or the register if the parts are not known.
+// Compare returns nil if claims from evidence of the given kind match the profile. Otherwise the error names the
+// component that differs, or the register if the components are unknown.
 func (p Profile) Compare(kind string, c Claims) error {
 	if _, err := p.compare(kind, &c); err != nil {
 		return fmt.Errorf("the program is not %s: %w", p.Name, err)
@@ -212,8 +218,8 @@ func (p Profile) Compare(kind string, c Claims) error {
 	return nil
 }
 
-// compare returns nil if the measurements fit the profile. Otherwise it returns the first difference, and how many
-// registers are equal.
+// compare returns the number of matching registers and the first mismatch, if any. The number is -1 if the kinds
+// differ.
 func (p *Profile) compare(kind string, c *Claims) (equal int, err error) {
 	if p.Kind != kind {
 		return -1, fmt.Errorf("the evidence is of kind %q, want %q", kind, p.Kind)
@@ -233,16 +239,16 @@ func (p *Profile) compare(kind string, c *Claims) (equal int, err error) {
 	return equal, err
 }
 
-// compare returns nil if the machine has measured the step at its place.
+// compare returns nil if the event log contains the step at its position.
 func (s *Step) compare(c *Claims) error {
 	events := eventsOf(c.Events, s.Register)
 	switch {
 	case len(events) == 0:
-		return fmt.Errorf("%s cannot be checked: the ticket has no event log that leads to %s", s.Name, s.Register)
+		return fmt.Errorf("%s cannot be checked: the ticket has no event log for %s", s.Name, s.Register)
 	case len(events) <= s.Place:
 		return fmt.Errorf("%s is missing, want %s", s.Name, s.Digest.short())
 	case !bytes.Equal(events[s.Place].Digest, s.Digest):
-		return fmt.Errorf("%s differs: it is %s, want %s", s.Name, events[s.Place].Digest.short(), s.Digest.short())
+		return fmt.Errorf("%s differs: got %s, want %s", s.Name, events[s.Place].Digest.short(), s.Digest.short())
 	}
 	return nil
 }
@@ -257,7 +263,8 @@ func eventsOf(all []Event, register string) (out []Event) {
 	return out
 }
 
-// explain returns what differs in a register: a part if both sides have the parts, or else the register.
+// describeMismatch returns the error for a register that differs. It names the component if both the profile and the
+// claims have events for the register.
 func (p *Profile) explain(register string, c *Claims) error {
 	want, is := eventsOf(p.Parts, register), eventsOf(c.Events, register)
 	if len(is) > 0 {
@@ -266,11 +273,11 @@ func (p *Profile) explain(register string, c *Claims) error {
 				return fmt.Errorf("%s is missing, want %s", part.Name, part.Digest.short())
 			}
 			if !bytes.Equal(part.Digest, is[i].Digest) {
-				return fmt.Errorf("%s differs: it is %s, want %s", part.Name, is[i].Digest.short(), part.Digest.short())
+				return fmt.Errorf("%s differs: got %s, want %s", part.Name, is[i].Digest.short(), part.Digest.short())
 			}
 		}
 		if len(want) > 0 && len(is) > len(want) {
-			return fmt.Errorf("there is more than expected: %s, %s", is[len(want)].Name, is[len(want)].Digest.short())
+			return fmt.Errorf("unexpected additional measurement: %s, %s", is[len(want)].Name, is[len(want)].Digest.short())
 		}
 	}
 	parts := ""
@@ -281,5 +288,5 @@ func (p *Profile) explain(register string, c *Claims) error {
 		}
 		parts = " (" + strings.Join(names, ", ") + ")"
 	}
-	return fmt.Errorf("%s%s differs: it is %s, want %s", register, parts, c.Registers[register].short(), p.Registers[register].short())
+	return fmt.Errorf("%s%s differs: got %s, want %s", register, parts, c.Registers[register].short(), p.Registers[register].short())
 }

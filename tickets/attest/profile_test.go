@@ -25,7 +25,7 @@ func publisher(name string) ed25519.PrivateKey {
 
 func public(key ed25519.PrivateKey) ed25519.PublicKey { return key.Public().(ed25519.PublicKey) }
 
-// signed returns the profile file of a guest.
+// signedProfile returns the content of a signed profile file for a guest.
 func signed(t *testing.T, g fake.Guest, key ed25519.PrivateKey) string {
 	t.Helper()
 	p, err := g.Profile().Sign(key)
@@ -39,7 +39,7 @@ func signed(t *testing.T, g fake.Guest, key ed25519.PrivateKey) string {
 	return string(text)
 }
 
-// folder returns a folder with profile files 0.json, 1.json and so on.
+// profileDir returns a directory with the profile files 0.json, 1.json and so on.
 func folder(t *testing.T, texts ...string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -56,7 +56,7 @@ func save(t *testing.T, dir string, i int, text string) {
 	}
 }
 
-// A signature covers every field, and survives editors.
+// The signature covers every field, and remains valid when the file is reformatted.
 func TestSignedProfile(t *testing.T) {
 	t.Parallel()
 	key := publisher("ops")
@@ -96,12 +96,12 @@ func TestParseProfile(t *testing.T) {
 		"":   "EOF",
 		"{}": "name is",
 		`{"name": "x", "kind": "tdx", "registers": {}}`:                                                                                     "registers is empty",
-		`{"name": "x", "kind": "tdx", "registers": {"mrtd": ""}}`:                                                                           "it has 0 bytes",
+		`{"name": "x", "kind": "tdx", "registers": {"mrtd": ""}}`:                                                                           "0 bytes, want 1",
 		`{"name": "x", "kind": "tdx", "registers": {"mrtd": "0g"}}`:                                                                         "hexadecimal",
 		`{"name": "x", "kind": "tdx", "registers": {"mrtd": "00"}, "acpi": "on"}`:                                                           "acpi is",
 		`{"name": "x", "kind": "tdx", "registers": {"mrtd": "00"}, "level": "high"}`:                                                        `unknown field "level"`,
-		`{"name": "x", "kind": "tdx", "registers": {"mrtd": "00"}} {}`:                                                                      "more text",
-		`{"name": "x", "kind": "snp", "registers": {"host_data": "00"}}`:                                                                    "every program would fit",
+		`{"name": "x", "kind": "tdx", "registers": {"mrtd": "00"}} {}`:                                                                      "trailing data",
+		`{"name": "x", "kind": "snp", "registers": {"host_data": "00"}}`:                                                                    "every program would match",
 		`{"name": "x", "kind": "snp", "registers": {"measurement": "` + strings.Repeat("00", 48) + `"}}`:                                    "",
 		`{"name": "x", "registers": {"mrtd": "00"}}`:                                                                                        "kind is",
 		`{"name": "x", "kind": "tdx", "registers": {"mrtd": "00"}, "parts": [{}]}`:                                                          "has no name",
@@ -119,7 +119,7 @@ func TestParseProfile(t *testing.T) {
 	}
 }
 
-// withoutLog is a guest whose evidence has no event log.
+// withoutLog is a verifier that drops the event log from the claims.
 type withoutLog struct{ attest.Verifier }
 
 func (v withoutLog) Verify(e attest.Evidence, report [64]byte, now time.Time) (attest.Claims, error) {
@@ -128,12 +128,12 @@ func (v withoutLog) Verify(e attest.Evidence, report [64]byte, now time.Time) (a
 	return c, err
 }
 
-// A profile can demand single steps of a register whose other steps differ.
+// A profile can require individual events in a register whose other events vary.
 func TestSteps(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := guest.Profile()
-		all := p.Parts // kernel; command line and program in a register
+		all := p.Parts // the kernel, then the command line and the program, which share a register
 		delete(p.Registers, "system")
 		p.Parts = nil
 		steps := func(place int) attest.Policy {
@@ -145,18 +145,18 @@ func TestSteps(t *testing.T) {
 		changed.CommandLine = "acpi=off debug"
 		ticket := issue(t, changed, time.Hour)
 		want(t, require(t, steps(1)), ticket, subject, time.Hour, "")
-		want(t, require(t, steps(0)), ticket, subject, 0, "program differs: it is ")
+		want(t, require(t, steps(0)), ticket, subject, 0, "program differs: got ")
 		want(t, require(t, steps(2)), ticket, subject, 0, "program is missing")
-		want(t, require(t, steps(1)), issue(t, other, time.Hour), subject, 0, "program differs: it is ")
+		want(t, require(t, steps(1)), issue(t, other, time.Hour), subject, 0, "program differs: got ")
 		v, err := attest.Require(withoutLog{fake.NewVerifier()}, steps(1))
 		if err != nil {
 			t.Fatal(err)
 		}
-		want(t, v, ticket, subject, 0, "no event log that leads to system")
+		want(t, v, ticket, subject, 0, "no event log for system")
 	})
 }
 
-// A release is added and withdrawn by a file, without a change of the validator's identity.
+// Adding and deleting profile files admits and rejects program versions while the validator is in use.
 func TestProfilesChange(t *testing.T) {
 	t.Parallel()
 	key := publisher("ops")

@@ -17,32 +17,32 @@ import (
 )
 
 const (
-	maxTicket   = 16 << 10 // bytes of any ticket on the entry of a node
-	maxUnpacked = 64 << 10 // bytes of the content of a ticket
+	maxTicket   = 16 << 10 // limit for any ticket in a peer entry, in bytes
+	maxUnpacked = 64 << 10 // limit for a decompressed ticket, in bytes
 	maxKind     = 64
-	binding     = "mosaik attest 1" // begins what the report is the digest of
+	binding     = "mosaik attest 1" // domain separator of the report data
 )
 
-// Proof is the content of a ticket.
+// Proof is the decoded content of an attestation ticket.
 type Proof struct {
-	Network  id.ID     // the ticket is valid on this network only
-	Peer     id.PeerID // and for this peer only
-	Issued   time.Time // by the clock of the peer's machine
+	Network  id.ID     // Network is the only network on which the ticket is valid.
+	Peer     id.PeerID // Peer is the only peer for which the ticket is valid.
+	Issued   time.Time // Issued and Expires are based on the peer's clock.
 	Expires  time.Time
 	Evidence Evidence
 }
 
-// Issue returns a ticket that proves what the machine of this process runs. It is valid on one network, for one peer and
-// for the duration life, counted in milliseconds. The error wraps [ErrUnavailable] if the machine cannot attest.
+// Issue returns a ticket that attests the local guest. The ticket is valid for one peer on one network, for the
+// duration life, which is truncated to milliseconds. The error wraps [ErrUnavailable] if the host cannot attest.
 //
-// Issue only for a peer whose private key never leaves the memory of this machine: with the key, the ticket can be used
-// elsewhere. [Keep] checks that.
+// The peer's private key must never leave the guest's memory, because anyone with the key can use the ticket elsewhere.
+// [Keep] enforces this.
 func Issue(ctx context.Context, a Attester, network id.ID, peer id.PeerID, life time.Duration) (tickets.Ticket, error) {
 	if a == nil {
 		return tickets.Ticket{}, errors.New("attest: issue a ticket: the attester is nil")
 	}
 	if life < time.Millisecond {
-		return tickets.Ticket{}, fmt.Errorf("attest: issue a ticket: its life is %v, want at least 1ms", life)
+		return tickets.Ticket{}, fmt.Errorf("attest: issue a ticket: the lifetime is %v, want at least 1ms", life)
 	}
 	now := time.UnixMilli(time.Now().UnixMilli())
 	p := Proof{Network: network, Peer: peer, Issued: now, Expires: now.Add(life)}
@@ -53,7 +53,7 @@ func Issue(ctx context.Context, a Attester, network id.ID, peer id.PeerID, life 
 	p.Evidence = e
 	data, err := p.pack()
 	if errors.Is(err, errTooLarge) && len(e.Log) > 0 {
-		p.Evidence.Log = nil // it only explains
+		p.Evidence.Log = nil // The log is optional.
 		data, err = p.pack()
 	}
 	if err != nil {
@@ -62,16 +62,16 @@ func Issue(ctx context.Context, a Attester, network id.ID, peer id.PeerID, life 
 	return tickets.Ticket{Class: class, Data: data}, nil
 }
 
-// Read decodes a ticket. It does not check the evidence: use the result to show the ticket, and a validator to decide on
-// access.
+// Read decodes a ticket without verifying its evidence. Use the result only for display; use a validator for
+// authorization.
 func Read(t tickets.Ticket) (Proof, error) {
 	if t.Class != class {
-		return Proof{}, fmt.Errorf("attest: read a ticket: it is of class %s, want %s", t.Class.Short(), class.Short())
+		return Proof{}, fmt.Errorf("attest: read a ticket: the class is %s, want %s", t.Class.Short(), class.Short())
 	}
 	return unpack(t.Data)
 }
 
-// Report returns what evidence for this ticket must contain: a digest of the network, the peer and the times.
+// Report returns the report data that binds evidence to this ticket: a digest of the network, the peer and the times.
 func (p *Proof) Report() (report [64]byte) {
 	c := wirefmt.To(nil)
 	label := binding
@@ -83,7 +83,7 @@ func (p *Proof) Report() (report [64]byte) {
 	return report
 }
 
-// bound describes the fields that the evidence is bound to.
+// boundFields encodes or decodes the fields to which the evidence is bound.
 func (p *Proof) bound(c *wirefmt.Cursor) {
 	c.Array(p.Network[:])
 	c.Array(p.Peer[:])
@@ -91,7 +91,7 @@ func (p *Proof) bound(c *wirefmt.Cursor) {
 	moment(c, &p.Expires)
 }
 
-// moment is a time in milliseconds since 1970.
+// timeField encodes or decodes a time as Unix milliseconds.
 func moment(c *wirefmt.Cursor, t *time.Time) {
 	const most = 1 << 48 // the year 10889
 	ms := t.UnixMilli()
@@ -101,7 +101,7 @@ func moment(c *wirefmt.Cursor, t *time.Time) {
 	}
 }
 
-// content is a proof in a ticket.
+// wireProof is the wire encoding of a Proof, before compression.
 type content Proof
 
 // Fields implements wirefmt.Message.
@@ -112,7 +112,7 @@ func (p *content) Fields(c *wirefmt.Cursor) {
 	c.Bytes(&p.Evidence.Log, maxUnpacked)
 }
 
-var errTooLarge = fmt.Errorf("the evidence does not fit into a ticket, which has at most %d bytes", maxTicket)
+var errTooLarge = fmt.Errorf("the evidence does not fit into a ticket of at most %d bytes", maxTicket)
 
 func (p *Proof) pack() ([]byte, error) {
 	text := wirefmt.Append(nil, (*content)(p))
@@ -145,14 +145,14 @@ func unpack(data []byte) (p Proof, err error) {
 	text, err := io.ReadAll(io.LimitReader(r, maxUnpacked+1))
 	switch {
 	case err != nil:
-		return p, fmt.Errorf("the ticket is damaged: %w", err)
+		return p, fmt.Errorf("the ticket is malformed: %w", err)
 	case len(text) > maxUnpacked:
 		return p, fmt.Errorf("the content of the ticket has more than %d bytes", maxUnpacked)
 	case in.Len() > 0:
-		return p, errors.New("the ticket is damaged: there are bytes behind its end")
+		return p, errors.New("the ticket is malformed: trailing data after its end")
 	}
 	if err := wirefmt.Decode(text, (*content)(&p)); err != nil {
-		return Proof{}, fmt.Errorf("the ticket is damaged: %w", err)
+		return Proof{}, fmt.Errorf("the ticket is malformed: %w", err)
 	}
 	return p, nil
 }

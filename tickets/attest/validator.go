@@ -13,10 +13,10 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// maxAhead is how far the clock of a peer's machine may be ahead of this node's.
+// maxClockSkew is how far a peer's clock may be ahead of the local clock.
 const maxAhead = 30 * time.Second
 
-// validator implements tickets.Validator. Only the content of files changes.
+// validator implements tickets.Validator. It is immutable, except for the reloaded profile files.
 type validator struct {
 	*policy
 	verifier  Verifier
@@ -28,18 +28,18 @@ var (
 	_ tickets.Reviser   = (*validator)(nil)
 )
 
-// Require returns a validator that accepts peers which prove that they run a given program. It needs [Profiles] or [Accept],
-// which say what programs these are. It accepts a ticket if
+// Require returns a validator that accepts peers that attest to running an expected program. Either [Profiles] or
+// [Accept] must specify the programs. A ticket is accepted if
 //
-//   - the verifier accepts its evidence, and the evidence was made for this ticket,
-//   - the measurements fit one of the profiles,
-//   - the ticket is for this peer on this network,
-//   - it has not expired, and was not issued in the future (30 s are tolerated),
-//   - the conditions of all other options are met.
+//   - the verifier accepts its evidence, and the evidence is bound to this ticket,
+//   - the measurements match one of the profiles,
+//   - it is bound to this peer and this network,
+//   - it has not expired, and was issued at most 30 s in the future, and
+//   - it meets the conditions of all other options.
 //
-// The error for a rejected ticket names the part of the program that differs, or the condition.
+// The error for a rejected ticket names the component that differs, or the condition that failed.
 //
-// The validator is a [tickets.Reviser]: peers whose profile is deleted are disconnected within a second.
+// The validator is a [tickets.Reviser]: peers are disconnected within a second after their profile is deleted.
 func Require(v Verifier, opts ...Policy) (tickets.Validator, error) {
 	if v == nil {
 		return nil, errors.New("attest: require: the verifier is nil")
@@ -66,7 +66,7 @@ func (v *validator) Revision() (revision uint64) {
 		revision = r.Revision()
 	}
 	if v.files != nil {
-		const prime = 1099511628211 // of the FNV hash
+		const prime = 1099511628211 // 64-bit FNV prime
 		revision = revision*prime + v.files.Revision(time.Now())
 	}
 	return revision
@@ -87,7 +87,7 @@ func (v *validator) Validate(_ context.Context, data []byte, peer tickets.Subjec
 		return e, err
 	}
 	if len(v.machines) > 0 && !slices.Contains(v.machines, strings.ToLower(c.Machine)) {
-		return e, fmt.Errorf("the machine %s is not among those that are accepted", c.Machine)
+		return e, fmt.Errorf("the host %s is not on the list of accepted hosts", c.Machine)
 	}
 	if p.Peer != peer.Peer {
 		return e, fmt.Errorf("the ticket is bound to another peer: %s, want %s", p.Peer.Short(), peer.Peer.Short())
@@ -100,12 +100,12 @@ func (v *validator) Validate(_ context.Context, data []byte, peer tickets.Subjec
 	}
 	e = tickets.Expiration{At: p.Expires}.Earlier(tickets.Expiration{At: c.Until})
 	if v.maxAge > 0 {
-		e = e.Earlier(tickets.Expiration{At: p.Issued.Add(v.maxAge + 1)}) // an age equal to the maximum is accepted
+		e = e.Earlier(tickets.Expiration{At: p.Issued.Add(v.maxAge + 1)}) // MaxAge is inclusive.
 	}
 	return e, nil
 }
 
-// program compares the measurements with all profiles. The error is about the profile that is closest.
+// matchProfiles returns nil if the claims match any profile. Otherwise the error describes the closest profile.
 func (v *validator) program(kind string, c *Claims, now time.Time) error {
 	var files published
 	var unread error
@@ -113,7 +113,7 @@ func (v *validator) program(kind string, c *Claims, now time.Time) error {
 		files, unread = v.files.Load(now)
 	}
 	all := slices.Concat(v.accepted, files.profiles)
-	closest, most := errors.New("there is no profile"), -2
+	closest, most := errors.New("no profile"), -2
 	for i := range all {
 		equal, err := all[i].compare(kind, c)
 		if err == nil {
@@ -124,7 +124,7 @@ func (v *validator) program(kind string, c *Claims, now time.Time) error {
 		}
 	}
 	if len(all) > 1 {
-		closest = fmt.Errorf("%w; the other profiles fit no better", closest)
+		closest = fmt.Errorf("%w; no other profile matches either", closest)
 	}
 	if note := files.ignored(); note != "" {
 		closest = fmt.Errorf("%w%s", closest, note)
@@ -135,14 +135,14 @@ func (v *validator) program(kind string, c *Claims, now time.Time) error {
 	return closest
 }
 
-// current checks the times of the ticket.
+// checkTimes checks the issue time, the lifetime and the expiry of the ticket.
 func (v *validator) current(p *Proof, now time.Time) error {
 	stamp := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	age, life := now.Sub(p.Issued), p.Expires.Sub(p.Issued)
 	switch {
 	case age < -maxAhead:
 		return &tickets.NotYetError{At: p.Issued.Add(-maxAhead),
-			Err: fmt.Errorf("the ticket was issued at %s, in %s: the clock of the peer or of this node is wrong", stamp(p.Issued), humanize.Duration(-age))}
+			Err: fmt.Errorf("the ticket was issued at %s, in %s: the peer's clock or the local clock is wrong", stamp(p.Issued), humanize.Duration(-age))}
 	case v.maxAge > 0 && age > v.maxAge:
 		return fmt.Errorf("the ticket was issued %s ago, want at most %s", humanize.Duration(age), humanize.Duration(v.maxAge))
 	case !v.notBefore.IsZero() && p.Issued.Before(v.notBefore):

@@ -45,7 +45,8 @@ func issue(t *testing.T, a attest.Attester, life time.Duration) tickets.Ticket {
 	return ticket
 }
 
-// want checks the validator's answer: for how long it accepts, or part of the reason why not.
+// checkValidate checks that the ticket is accepted for the duration life or, if reason is not empty, that it is
+// rejected with an error that contains reason.
 func want(t *testing.T, v tickets.Validator, ticket tickets.Ticket, s tickets.Subject, life time.Duration, reason string) {
 	t.Helper()
 	e, err := v.Validate(t.Context(), ticket.Data, s)
@@ -57,8 +58,8 @@ func want(t *testing.T, v tickets.Validator, ticket tickets.Ticket, s tickets.Su
 	}
 }
 
-// The evidence is checked first, then the program, the machine, the peer, the network and the times. An error names the
-// part that differs.
+// The validator checks the evidence, then the program, the host, the peer, the network and the times. Its error names
+// the component that differs.
 //
 // defects: 90
 func TestRequire(t *testing.T) {
@@ -71,7 +72,7 @@ func TestRequire(t *testing.T) {
 
 		changed := guest
 		changed.Kernel = "linux 6.13"
-		want(t, v, issue(t, changed, time.Hour), subject, 0, "the program is not orders 1 (fake): kernel differs: it is ")
+		want(t, v, issue(t, changed, time.Hour), subject, 0, "the program is not orders 1 (fake): kernel differs: got ")
 		changed = guest
 		changed.CommandLine = ""
 		want(t, v, issue(t, changed, time.Hour), subject, 0, "command line differs")
@@ -85,7 +86,7 @@ func TestRequire(t *testing.T) {
 		stranger.Network = elsewhere.Network
 		want(t, v, ticket, stranger, 0, "bound to another peer")
 		want(t, v, issue(t, other, time.Hour), stranger, 0, "program differs")
-		want(t, require(t, ours, attest.Machines("rack-8")), ticket, stranger, 0, "the machine rack-7 is not")
+		want(t, require(t, ours, attest.Machines("rack-8")), ticket, stranger, 0, "the host rack-7 is not")
 		want(t, require(t, ours, attest.Machines("rack-8", "RACK-7")), ticket, subject, time.Hour, "")
 
 		want(t, require(t, ours, attest.MaxLifetime(time.Hour)), ticket, subject, time.Hour, "")
@@ -106,7 +107,7 @@ func TestRequire(t *testing.T) {
 	})
 }
 
-// A ticket that breaks all conditions is rejected for the first one, then for the next, and so on.
+// A ticket that violates all conditions is rejected for each of them in turn as the earlier violations are fixed.
 func TestOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -119,7 +120,7 @@ func TestOrder(t *testing.T) {
 			mend   func()
 		}{
 			{"program differs", func() { opts[0] = attest.Accept(other.Profile()) }},
-			{"the machine rack-8", func() { opts[1] = attest.Machines("rack-8") }},
+			{"the host rack-8", func() { opts[1] = attest.Machines("rack-8") }},
 			{"another peer", func() { s.Peer = subject.Peer }},
 			{"another network", func() { s.Network = subject.Network }},
 			{"issued 2h ago", func() { opts[2] = attest.MaxAge(3 * time.Hour) }},
@@ -133,7 +134,7 @@ func TestOrder(t *testing.T) {
 	})
 }
 
-// aheadBy is a guest whose clock was ahead when it issued its ticket.
+// issueAhead returns a ticket that was issued by a guest whose clock was ahead by d.
 func aheadBy(t *testing.T, d time.Duration) (ticket tickets.Ticket) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -143,7 +144,7 @@ func aheadBy(t *testing.T, d time.Duration) (ticket tickets.Ticket) {
 	return ticket
 }
 
-// A ticket from the future can be accepted later.
+// A ticket that was issued in the future is rejected with a NotYetError, unless it is within the tolerated clock skew.
 func TestTicketFromTheFuture(t *testing.T) {
 	t.Parallel()
 	near, far := aheadBy(t, 30*time.Second), aheadBy(t, time.Minute)
@@ -153,12 +154,12 @@ func TestTicketFromTheFuture(t *testing.T) {
 		_, err := v.Validate(t.Context(), far.Data, subject)
 		early, ok := errors.AsType[*tickets.NotYetError](err)
 		if !ok || time.Until(early.At) != 30*time.Second {
-			t.Errorf("a ticket of a minute from now: %v", err)
+			t.Errorf("ticket issued a minute ahead: %v", err)
 		}
 	})
 }
 
-// The evidence is made for all that the ticket says: a change of any byte is found.
+// The evidence is bound to every field of the ticket, so changing any byte invalidates it.
 func TestTamperedTicket(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -194,7 +195,7 @@ func TestTamperedTicket(t *testing.T) {
 	})
 }
 
-// Equal settings have equal signatures, and others others. Files and the publisher's profiles are not part of them.
+// Validators have equal signatures if and only if their settings are equal. The content of profile files is excluded.
 func TestSignature(t *testing.T) {
 	t.Parallel()
 	a, b := attest.Accept(guest.Profile()), attest.Accept(other.Profile())
@@ -215,7 +216,7 @@ func TestSignature(t *testing.T) {
 	} {
 		s := require(t, opts...).Signature()
 		if j, twice := seen[s]; twice {
-			t.Errorf("settings %d and %d have one signature", j, i)
+			t.Errorf("settings %d and %d have the same signature", j, i)
 		}
 		seen[s] = i
 	}
@@ -231,7 +232,7 @@ func TestRequireRefusesSettings(t *testing.T) {
 		"Publisher needs Profiles": {ours, attest.Publisher(public(publisher("ops")))},
 		"the key has 3 bytes":      {ours, attest.Publisher(ed25519.PublicKey("abc"))},
 		"use AllowAnyACPI":         {attest.Accept(silent)},
-		"there is no profile":      {attest.Accept()},
+		"Accept: no profile":       {attest.Accept()},
 		"registers is empty":       {attest.Accept(attest.Profile{Name: "x", Kind: "fake"})},
 		"no such file":             {attest.Profiles("/nonexistent")},
 		"one path":                 {attest.Profiles("a"), attest.Profiles("b")},
@@ -244,12 +245,12 @@ func TestRequireRefusesSettings(t *testing.T) {
 		}
 	}
 	if _, err := attest.Require(nil, ours); err == nil {
-		t.Error("no verifier is accepted")
+		t.Error("a nil verifier was accepted")
 	}
 	require(t, attest.Accept(silent), attest.AllowAnyACPI())
 }
 
-// large is an attester whose log or quote is too large for a ticket.
+// largeAttester returns incompressible evidence with a quote and a log of the given sizes.
 type large struct{ quote, log int }
 
 func (l large) Attest(context.Context, [64]byte) (attest.Evidence, error) {
@@ -261,12 +262,12 @@ func (l large) Attest(context.Context, [64]byte) (attest.Evidence, error) {
 	return attest.Evidence{Kind: "large", Quote: noise[:l.quote], Log: noise[l.quote:]}, nil
 }
 
-// A log that does not fit into the ticket is left out.
+// An event log that does not fit into the ticket is dropped.
 func TestLargeEvidence(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		large
-		kept int // bytes of the log
+		kept int // expected size of the log
 	}{{large{5000, 5000}, 5000}, {large{5000, 20_000}, 0}, {large{5000, 100_000}, 0}} {
 		p, err := attest.Read(issue(t, c.large, time.Hour))
 		if err != nil || len(p.Evidence.Quote) != c.quote || len(p.Evidence.Log) != c.kept {
@@ -279,11 +280,11 @@ func TestLargeEvidence(t *testing.T) {
 		}
 	}
 	if _, err := attest.Issue(t.Context(), guest, subject.Network, subject.Peer, 0); err == nil {
-		t.Error("a ticket without a life is issued")
+		t.Error("a ticket with zero lifetime was issued")
 	}
 }
 
-// Learn returns what the own machine runs.
+// Learn returns the profile of the local guest.
 func TestLearn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -305,7 +306,7 @@ func TestLearn(t *testing.T) {
 	})
 }
 
-// A constructor that fails returns nil, and each function that gets this nil returns an error.
+// A failed constructor returns nil, so each function must reject a nil attester or verifier.
 func TestNilAttesterOrVerifier(t *testing.T) {
 	t.Parallel()
 	check := func(err error, want string) {
@@ -325,7 +326,7 @@ func TestNilAttesterOrVerifier(t *testing.T) {
 	check(err, "attest: require: the verifier is nil")
 }
 
-// fixed is an attester that always returns the same.
+// fixedAttester always returns the same evidence.
 type fixed struct{}
 
 func (fixed) Attest(context.Context, [64]byte) (attest.Evidence, error) {
@@ -334,11 +335,11 @@ func (fixed) Attest(context.Context, [64]byte) (attest.Evidence, error) {
 
 const (
 	goldenReport = "cd88bed3c532cddd4838903bbc7cc7778d03651b677c1f3ff7b16c5bd311c0a60097f33a10aa623b9940e44391fb58cbaa6f6f9ad7ba4e4e3b50c72bd138501f"
-	// goldenTicket is of fixed, at the beginning of the year 2000, for an hour.
+	// goldenTicket was issued by fixedAttester at the start of the year 2000, for one hour.
 	goldenTicket = "9a7d3d50bcff172bafd8db823def273dcd8872bf912b6723f5d2f5e78698a2885d671919f083861bfbae1d936ed83aebc63169c66cd6c2d2fc9254e69cfc7440000000ffff"
 )
 
-// The bytes of tickets and what evidence is bound to stay as they are: nodes of other versions read them.
+// The ticket encoding and the report data must not change, because nodes of other versions read them.
 func TestGolden(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// A workload token names its peer in the audience or in a private claim. Only a validator that asks for that accepts it, and
-// only from that peer.
+// A workload token names its peer in the audience or in a private claim. It is accepted only from that peer, and only
+// by a validator that enables the binding.
 func TestBinding(t *testing.T) {
 	t.Parallel()
 	const account = "system:serviceaccount:shop:node"
@@ -19,34 +19,34 @@ func TestBinding(t *testing.T) {
 	for name, c := range map[string]struct {
 		claims claims
 		opts   []Option
-		reason string // empty: accepted
+		reason string // empty if the token is accepted
 	}{
-		"one audience":           {claims{"aud": "orders/" + self}, byAudience, ""},
-		"two audiences":          {claims{"aud": []string{"orders", self}}, byAudience, ""},
-		"audience is a URL":      {claims{"aud": "spiffe://shop/orders/" + self}, []Option{Audience("spiffe://shop/orders"), BindByAudience()}, ""},
-		"no Audience":            {claims{"aud": self}, []Option{BindByAudience()}, ""},
-		"id without application": {claims{"aud": self}, byAudience, `want "orders"`},
-		"application without id": {claims{"aud": "orders"}, byAudience, `not bound to this peer: aud is "orders", want "orders/` + self},
-		"another application":    {claims{"aud": "canteen/" + self}, byAudience, "not bound to this peer"},
-		"mixed applications":     {claims{"aud": []string{"orders", "canteen/" + self}}, byAudience, "not bound to this peer"},
-		"audience of another":    {claims{"aud": []string{"orders/" + other, self}}, byAudience, `want "orders"`},
-		"not asked for":          {claims{"aud": []string{"orders", self}}, []Option{Audience("orders")}, "requires BindByAudience or BindByClaim"},
-		"audience, not a claim":  {claims{"aud": "orders/" + self}, byClaim, "node is missing"},
-		"claim":                  {claims{"aud": "orders", "node": strings.ToUpper(self)}, byClaim, ""},
-		"claim, a list":          {claims{"aud": "orders", "node": []string{self}}, byClaim, ""},
-		"claim, an object":       {claims{"aud": "orders", "node": claims{"id": self}}, byClaim, "not bound to this peer"},
-		"another claim":          {claims{"aud": "orders", "name": self}, byClaim, "not bound to this peer"},
-		"claim, no audience":     {claims{"node": self}, byClaim, "aud is missing"},
-		"cnf comes first":        {claims{"aud": "orders/" + self, "cnf": claims{"jkt": "of another key"}}, byAudience, "bound to another peer: cnf"},
-		"sub still binds":        {claims{"aud": "orders", "sub": self}, byAudience, ""},
-		"another workload":       {claims{"aud": "orders/" + self}, append([]Option{Subject("other")}, byAudience...), `want "other"`},
+		"one audience":             {claims{"aud": "orders/" + self}, byAudience, ""},
+		"two audiences":            {claims{"aud": []string{"orders", self}}, byAudience, ""},
+		"audience is a URL":        {claims{"aud": "spiffe://shop/orders/" + self}, []Option{Audience("spiffe://shop/orders"), BindByAudience()}, ""},
+		"no Audience":              {claims{"aud": self}, []Option{BindByAudience()}, ""},
+		"id without application":   {claims{"aud": self}, byAudience, `want "orders"`},
+		"application without id":   {claims{"aud": "orders"}, byAudience, `not bound to this peer: aud is "orders", want "orders/` + self},
+		"another application":      {claims{"aud": "canteen/" + self}, byAudience, "not bound to this peer"},
+		"mixed applications":       {claims{"aud": []string{"orders", "canteen/" + self}}, byAudience, "not bound to this peer"},
+		"audience of another peer": {claims{"aud": []string{"orders/" + other, self}}, byAudience, `want "orders"`},
+		"binding not enabled":      {claims{"aud": []string{"orders", self}}, []Option{Audience("orders")}, "requires BindByAudience or BindByClaim"},
+		"audience, not a claim":    {claims{"aud": "orders/" + self}, byClaim, "node is missing"},
+		"claim":                    {claims{"aud": "orders", "node": strings.ToUpper(self)}, byClaim, ""},
+		"claim, a list":            {claims{"aud": "orders", "node": []string{self}}, byClaim, ""},
+		"claim, an object":         {claims{"aud": "orders", "node": claims{"id": self}}, byClaim, "not bound to this peer"},
+		"another claim":            {claims{"aud": "orders", "name": self}, byClaim, "not bound to this peer"},
+		"claim, no audience":       {claims{"node": self}, byClaim, "aud is missing"},
+		"cnf comes first":          {claims{"aud": "orders/" + self, "cnf": claims{"jkt": "of another key"}}, byAudience, "bound to another peer: cnf"},
+		"sub still binds":          {claims{"aud": "orders", "sub": self}, byAudience, ""},
+		"another workload":         {claims{"aud": "orders/" + self}, append([]Option{Subject("other")}, byAudience...), `want "other"`},
 	} {
 		c.claims["exp"] = noon.Add(time.Hour).Unix()
 		if c.claims["sub"] == nil {
 			c.claims["sub"] = account
 		}
 		v, data := newValidator(t, append(c.opts, Keys(k))...), sign(t, k, nil, c.claims)
-		if _, err := v.validate(t.Context(), data, thief, noon); err == nil && name != "audience of another" {
+		if _, err := v.validate(t.Context(), data, thief, noon); err == nil && name != "audience of another peer" {
 			t.Errorf("%s: accepted from another peer", name)
 		}
 		_, err := v.validate(t.Context(), data, holder, noon)
@@ -64,7 +64,7 @@ func TestBinding(t *testing.T) {
 	}
 }
 
-// A token without an id, as SPIFFE and Google issue it, passes a revocation list until its peer is listed.
+// A token without jti, as issued by SPIFFE and Google, is accepted until its peer is on the revocation list.
 func TestRevokeWorkload(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "EdDSA")
@@ -79,8 +79,8 @@ func TestRevokeWorkload(t *testing.T) {
 	refused(t, newValidator(t, Keys(k), Revoked(&idList{})), plain, holder, noon, "jti is missing")
 }
 
-// A key of a SPIFFE bundle names no algorithm, and verifies all of its type. A key that names one verifies only that one, and
-// the keys of certificate authorities verify nothing.
+// An RSA key without alg, as in a SPIFFE bundle, verifies all RSA algorithms. A key with alg verifies only that
+// algorithm, and the keys of certificate authorities verify nothing.
 func TestSPIFFEBundle(t *testing.T) {
 	t.Parallel()
 	rsaKey, authority := rsaTestKey(t), newKeyFor(t, "ES256").WithID("")
@@ -117,7 +117,8 @@ func TestSPIFFEBundle(t *testing.T) {
 		}
 		if alg != "RS256" {
 			refused(t, named, issue(t, rsaKey, time.Hour).Data, holder, noon, "the keys are for "+alg)
-			refused(t, fixed, token, holder, noon, "the keys are for RS256") // as its signature says
+			// The validator's signature covers only RS256.
+			refused(t, fixed, token, holder, noon, "the keys are for RS256")
 		}
 	}
 	modulus, err := PrivateKey("HS256", jwkOf(rsaKey.k.public).N)

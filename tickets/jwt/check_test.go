@@ -11,13 +11,12 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// Of several rejected tickets the one is reported that was meant for the validator: the latest that has expired, and not
-// those of others.
+// Among several rejected tickets, Check reports the ticket that was meant for the validator and expired most recently.
 func TestReportedTicket(t *testing.T) {
 	t.Parallel()
 	a, stranger := randomAuthority(t, "EdDSA", jwt.Issuer("a"), jwt.Audience("ledger")), randomAuthority(t, "EdDSA")
 	peer := id.PeerID{1}
-	for range 20 { // entries have their tickets in the order of their random ids
+	for range 20 { // An entry sorts its tickets by their random ids.
 		entry := discovery.NewEntry(id.Of("network"), discovery.PeerAddr{ID: peer})
 		for _, c := range []struct {
 			by   authority

@@ -6,8 +6,8 @@ import (
 	"encoding/asn1"
 )
 
-// Package x509 knows neither secp256k1 nor points in their short form. These are the structures in which openssl writes
-// such keys: RFC 5280 for public ones, RFC 5208 and RFC 5915 for private ones.
+// Package x509 supports neither secp256k1 nor compressed points. These are the ASN.1 structures in which OpenSSL writes
+// such keys: RFC 5280 for public keys, and RFC 5208 and RFC 5915 for private keys.
 type (
 	spki struct {
 		Algorithm pkix.AlgorithmIdentifier
@@ -26,12 +26,12 @@ type (
 	}
 )
 
-// curveAlgorithms are those of curves, by the identifier of the curve.
+// curveAlgorithms maps the OID of a curve to its signature algorithm.
 var curveAlgorithms = map[string]string{"1.2.840.10045.3.1.7": "ES256", "1.3.132.0.34": "ES384", "1.3.132.0.35": "ES512", "1.3.132.0.10": "ES256K"}
 
-// fromDER returns the key in a structure of ASN.1, or nil if there is none.
+// parseDER returns the key in a DER structure, or nil if there is none.
 func fromDER(der []byte) any {
-	if len(der) == 0 || der[0] != 0x30 { // a sequence
+	if len(der) == 0 || der[0] != 0x30 { // ASN.1 SEQUENCE
 		return nil
 	}
 	if k, err := x509.ParsePKIXPublicKey(der); err == nil {
@@ -52,7 +52,7 @@ func fromDER(der []byte) any {
 	return pointFromDER(der)
 }
 
-// pointFromDER reads the keys of elliptic curves that package x509 does not.
+// parseECDER parses the elliptic curve keys that package x509 does not support.
 func pointFromDER(der []byte) any {
 	var public spki
 	if whole(der, &public) {
@@ -73,7 +73,7 @@ func pointFromDER(der []byte) any {
 	if alg == "" {
 		alg = curveAlgorithms[inner.Curve.String()]
 	}
-	if alg != "ES256K" { // x509 has refused it for a good reason
+	if alg != "ES256K" { // Package x509 supports the other curves, so the key is invalid.
 		return nil
 	}
 	if k, err := privateOf(alg, inner.Private); err == nil {

@@ -9,7 +9,7 @@ import (
 	jose "github.com/golang-jwt/jwt/v5"
 )
 
-// es256k is ECDSA with secp256k1 and SHA-256 (RFC 8812), which golang-jwt does not have.
+// es256k implements ECDSA with secp256k1 and SHA-256 (RFC 8812), which golang-jwt lacks.
 type es256k struct{}
 
 var _ jose.SigningMethod = es256k{}
@@ -23,7 +23,7 @@ func (es256k) Sign(text string, key any) ([]byte, error) {
 		return nil, jose.ErrInvalidKeyType
 	}
 	hash := sha256.Sum256([]byte(text))
-	return ecdsa.SignCompact(k, hash[:], true)[1:], nil // the first byte is for the recovery of the key
+	return ecdsa.SignCompact(k, hash[:], true)[1:], nil // Drop the recovery byte.
 }
 
 func (es256k) Verify(text string, signature []byte, key any) error {
@@ -45,7 +45,7 @@ func (es256k) Verify(text string, signature []byte, key any) error {
 func privateK256(b []byte) (*secp256k1.PrivateKey, error) {
 	var n secp256k1.ModNScalar
 	if len(b) != secp256k1.PrivKeyBytesLen || n.SetByteSlice(b) || n.IsZero() {
-		return nil, errors.New("no private key of secp256k1")
+		return nil, errors.New("invalid secp256k1 private key")
 	}
 	return secp256k1.NewPrivateKey(&n), nil
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// An office issues a ticket for an hour, and only nodes with such a ticket may consume the stream. Errors are left out.
+// This example issues a ticket for one hour, and restricts a stream to consumers with such a ticket. Most error
+// handling is omitted.
 func Example() {
 	ctx := context.Background()
-	private, _ := jwt.GenerateKey("EdDSA") // or jwt.ParseKey of a file; only the office has it
+	private, _ := jwt.GenerateKey("EdDSA") // Or load a key with jwt.ParseKey. Only the issuer has it.
 	public, _ := private.Public()
 	net, err := mosaik.New(ctx, "salaries", mosaik.WithoutRegistry())
 	if err != nil {
@@ -30,7 +31,7 @@ func Example() {
 	ticket, _ := office.Issue(net.ID(), time.Hour)
 	net.Discovery().AddTicket(ticket)
 
-	out.Send(ctx, "secret") // waits until the consumer is let in
+	out.Send(ctx, "secret") // Send blocks until the consumer is accepted.
 	fmt.Println(in.Recv(ctx))
 	// Output: secret <nil>
 }

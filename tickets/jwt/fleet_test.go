@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// The tickets of many peers are renewed and expire at random. No peer is disconnected while it has a valid ticket, and none
-// stays connected for more than a second without one.
+// The tickets of many peers are renewed and expire at random times. No peer is disconnected while it has a valid
+// ticket, and no peer stays connected for more than a second without a valid ticket.
 func TestRandomRenewals(t *testing.T) {
 	t.Parallel()
 	peers := tier.Pick(8, 8, 100)
@@ -27,9 +27,9 @@ func TestRandomRenewals(t *testing.T) {
 		}
 		type peer struct {
 			carries []id.ID
-			expires time.Time // of the latest ticket
-			next    time.Time // when the next one is issued
-			was     bool      // connected with a valid ticket
+			expires time.Time // expiry of the latest ticket
+			next    time.Time // time of the next renewal
+			was     bool      // whether it was connected with a valid ticket at the last check
 			cut     int
 		}
 		all := make([]peer, peers+1)

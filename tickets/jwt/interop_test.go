@@ -9,8 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Tokens that PyJWT and jose have signed are accepted, with their keys as they write them. The scripts in testdata made
-// them.
+// Tokens and keys that PyJWT and jose produced are accepted. The scripts in testdata generated them.
 func TestOtherLibraries(t *testing.T) {
 	t.Parallel()
 	peer, err := id.ParsePeerID("5ec77b1c8e4d7b0f8e0fb9b3d8a6f4c1e2d3c4b5a69788796a5b4c3d2e1f0a0b")

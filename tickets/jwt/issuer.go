@@ -14,14 +14,14 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// Signer issues tickets, see [NewIssuer]. It is safe for concurrent use.
+// Signer issues tickets. Create it with [NewIssuer]. It is safe for concurrent use.
 type Signer struct {
 	key      Key
 	settings *settings
 }
 
-// NewIssuer returns a [Signer] with a private key. The options [Issuer], [Audience], [Subject] and [Claim] apply to all
-// its tickets.
+// NewIssuer returns a [Signer] that signs with a private key. The options [Issuer], [Audience], [Subject] and [Claim]
+// apply to all of its tickets.
 func NewIssuer(key Key, opts ...Option) (*Signer, error) {
 	if !key.IsPrivate() {
 		return nil, fmt.Errorf("jwt: new issuer: %s cannot sign, want a private key", key)
@@ -33,11 +33,11 @@ func NewIssuer(key Key, opts ...Option) (*Signer, error) {
 	return &Signer{key, s}, nil
 }
 
-// Issue returns a ticket for a peer that expires after life, counted from the start of the current second. A life of
-// zero means that it never expires; validators reject it without [AllowNonExpiring]. A negative life gives an expired
-// ticket.
+// Issue returns a ticket for a peer. It expires after the duration life, counted from the start of the current second.
+// If life is zero, the ticket never expires, and validators reject it unless [AllowNonExpiring] is set. A negative life
+// yields an expired ticket.
 //
-// The options apply to this ticket only. [Issuer] and [Subject] replace those of [NewIssuer], and [Audience] and
+// The options apply to this ticket only. [Issuer] and [Subject] replace the values given to [NewIssuer]; [Audience] and
 // [Claim] add to them.
 func (s *Signer) Issue(peer id.PeerID, life time.Duration, opts ...Option) (tickets.Ticket, error) {
 	o, err := s.settings.with(opts)
@@ -63,7 +63,7 @@ func (s *Signer) Issue(peer id.PeerID, life time.Duration, opts ...Option) (tick
 	switch len(o.audiences) {
 	case 0:
 	case 1:
-		claims["aud"] = o.audiences[0] // some libraries do not read lists
+		claims["aud"] = o.audiences[0] // Some libraries do not accept a list.
 	default:
 		claims["aud"] = o.audiences
 	}
@@ -86,7 +86,7 @@ func (s *Signer) Issue(peer id.PeerID, life time.Duration, opts ...Option) (tick
 		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: %w", err)
 	}
 	if len(text) > maxBytes {
-		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: it has %s, at most %s are allowed", humanize.Count(len(text), "byte"), humanize.Number(maxBytes))
+		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: the token has %s, at most %s are allowed", humanize.Count(len(text), "byte"), humanize.Number(maxBytes))
 	}
 	return tickets.Ticket{Class: class, Data: []byte(text)}, nil
 }

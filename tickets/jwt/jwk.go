@@ -17,7 +17,7 @@ import (
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 )
 
-// octets is a binary value of a JWK. It is written with the URL alphabet and without padding, and read in any base64.
+// octets is a binary JWK member. It is encoded as unpadded base64url, and decoded from any variant of base64.
 type octets []byte
 
 func (o octets) MarshalText() ([]byte, error) {
@@ -35,16 +35,16 @@ func (o *octets) UnmarshalText(text []byte) error {
 
 var urlAlphabet = strings.NewReplacer("+", "-", "/", "_")
 
-// unbase64 decodes base64 with either alphabet, with or without padding.
+// decodeBase64 decodes base64 with either alphabet, with or without padding.
 func unbase64(text string) ([]byte, bool) {
 	b, err := base64.RawURLEncoding.DecodeString(urlAlphabet.Replace(strings.TrimRight(text, "=")))
 	if err != nil {
-		return nil, false // not the part before the error
+		return nil, false // Discard the partial result.
 	}
 	return b, true
 }
 
-// jwk is a key as JSON (RFC 7517, RFC 7518 section 6, RFC 8037).
+// jwk is a JSON Web Key (RFC 7517, RFC 7518 section 6, RFC 8037).
 type jwk struct {
 	Type       string   `json:"kty"`
 	Curve      string   `json:"crv,omitempty"`
@@ -65,11 +65,11 @@ type jwk struct {
 	Operations []string `json:"key_ops,omitempty"`
 }
 
-// jwkCurves are the names of curves in JWK, by algorithm.
+// jwkCurves maps an algorithm to the name of its curve in a JWK.
 var jwkCurves = map[string]string{"ES256": "P-256", "ES384": "P-384", "ES512": "P-521", "ES256K": "secp256k1", "EdDSA": "Ed25519"}
 
-// signs reports whether the key can be used for signatures, by its members use and key_ops. A SPIFFE bundle marks its
-// keys for tokens with "jwt-svid".
+// isSigningKey reports whether the members use and key_ops permit signatures. SPIFFE bundles mark their JWT keys with
+// "jwt-svid".
 func (j *jwk) signs() bool {
 	return (j.Use == "" || j.Use == "sig" || j.Use == "jwt-svid") &&
 		(len(j.Operations) == 0 || slices.Contains(j.Operations, "sign") || slices.Contains(j.Operations, "verify"))
@@ -151,9 +151,9 @@ func (j *jwk) rsa() (any, error) {
 	return k, nil
 }
 
-// jwkOf returns the public part of a key, or a secret.
+// jwkOf returns the JWK of a public key or an HMAC secret.
 func jwkOf(public any) *jwk {
-	point := func(curve string, b []byte) *jwk { // one byte that says that both coordinates follow
+	point := func(curve string, b []byte) *jwk { // b is an uncompressed point: 0x04, X, Y.
 		size := len(b) / 2
 		return &jwk{Type: "EC", Curve: curve, X: b[1 : 1+size], Y: b[1+size:]}
 	}
@@ -163,7 +163,7 @@ func jwkOf(public any) *jwk {
 	case *ecdsa.PublicKey:
 		b, err := k.Bytes()
 		if err != nil {
-			panic(fmt.Sprintf("jwt: a key that was checked has no bytes: %v", err))
+			panic(fmt.Sprintf("jwt: cannot encode a validated key: %v", err))
 		}
 		return point(k.Params().Name, b)
 	case *secp256k1.PublicKey:
@@ -173,14 +173,14 @@ func jwkOf(public any) *jwk {
 	case *rsa.PublicKey:
 		return &jwk{Type: "RSA", N: k.N.Bytes(), E: big.NewInt(int64(k.E)).Bytes()}
 	}
-	panic(fmt.Sprintf("jwt: a key of type %T passed the checks", public))
+	panic(fmt.Sprintf("jwt: unexpected key type %T", public))
 }
 
-// canonical encodes the members that identify a key, as RFC 7638 defines.
+// canonical returns the canonical encoding of the members that identify the key (RFC 7638).
 func (j *jwk) canonical() []byte {
 	j = &jwk{Type: j.Type, Curve: j.Curve, X: j.X, Y: j.Y, N: j.N, E: j.E, K: j.K}
 	text, err := json.Marshal(j)
-	var members map[string]string // which are written in the order of their names
+	var members map[string]string // json.Marshal sorts the keys of a map.
 	if err == nil {
 		err = json.Unmarshal(text, &members)
 	}
@@ -198,8 +198,8 @@ func (j *jwk) thumbprint() string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// JWK encodes the key as JSON (RFC 7517), including its private part. [ParseKey] decodes it. {"keys": […]} with several
-// of them is a file for [KeyFile].
+// JWK encodes the key as a JSON Web Key (RFC 7517), including its private part. [ParseKey] decodes it. To create a file
+// for [KeyFile], put several JWKs into a set: {"keys": […]}.
 func (k Key) JWK() ([]byte, error) {
 	if k.k == nil {
 		return nil, errNoKey

@@ -42,7 +42,7 @@ func newValidator(t testing.TB, opts ...Option) *validator {
 	return v.(*validator)
 }
 
-// issue returns a ticket of noon.
+// issue returns a ticket for holder that was issued at noon.
 func issue(t testing.TB, k Key, life time.Duration, opts ...Option) tickets.Ticket {
 	t.Helper()
 	s, err := NewIssuer(k)
@@ -56,7 +56,7 @@ func issue(t testing.TB, k Key, life time.Duration, opts ...Option) tickets.Tick
 	return ticket
 }
 
-// sign returns a token with any header and claims.
+// sign returns a token with an arbitrary header and arbitrary claims.
 func sign(t testing.TB, k Key, header map[string]any, claims any) []byte {
 	t.Helper()
 	h := map[string]any{"alg": k.k.alg}
@@ -78,20 +78,20 @@ func encode(t testing.TB, v any) string {
 	return base64.RawURLEncoding.EncodeToString(text)
 }
 
-// refused checks that a token is turned down for the reason, and that the reason does not have the token in it.
+// checkRejected checks that a token is rejected with an error that contains reason and does not leak the token.
 func refused(t testing.TB, v *validator, token []byte, peer id.PeerID, now time.Time, reason string) {
 	t.Helper()
 	e, err := v.validate(t.Context(), token, peer, now)
 	if err == nil || !strings.Contains(err.Error(), reason) {
-		t.Errorf("accepted until %v or refused with %v, want the reason %q", e, err, reason)
+		t.Errorf("accepted until %v or rejected with %v, want the reason %q", e, err, reason)
 	}
 	if parts := strings.Split(string(token), "."); err != nil && len(parts[len(parts)-1]) > 10 && strings.Contains(err.Error(), parts[len(parts)-1]) {
 		t.Errorf("the reason shows the token: %v", err)
 	}
 }
 
-// A ticket is good for its peer until it expires, with each algorithm; not for another, not with another key, and not
-// when one bit of it has changed.
+// With each algorithm, a ticket is valid for its peer until it expires. It is rejected for another peer, with another
+// key, and after a bit flip.
 //
 // defects: 91, 92
 func TestAlgorithms(t *testing.T) {
@@ -119,21 +119,21 @@ func TestAlgorithms(t *testing.T) {
 			refused(t, newValidator(t, Keys(newKeyFor(t, alg))), ticket.Data, holder, noon, "no key for "+alg+" has this id")
 			refused(t, newValidator(t, Keys(newKeyFor(t, alg).WithID(""))), ticket.Data, holder, noon, "the signature is wrong")
 
-			step := max(1, len(ticket.Data)/50) // signatures with RSA and P-521 are slow
+			step := max(1, len(ticket.Data)/50) // RSA and P-521 are slow.
 			for i := 0; i < len(ticket.Data); i += step {
 				changed := []byte(string(ticket.Data))
-				if changed[i] ^= 1; changed[i] == '/' { // the dots
+				if changed[i] ^= 1; changed[i] == '/' { // Skip the separating dots.
 					continue
 				}
 				if _, err := v.validate(t.Context(), changed, holder, noon); err == nil {
-					t.Errorf("still valid with another byte %d", i)
+					t.Errorf("still valid after changing byte %d", i)
 				}
 			}
 		})
 	}
 }
 
-// No token chooses how it is checked: the key does.
+// The key, not the token, determines how the signature is verified.
 //
 // defects: 91
 func TestConfusion(t *testing.T) {
@@ -154,7 +154,7 @@ func TestConfusion(t *testing.T) {
 		zeros := append(empty, base64.RawURLEncoding.EncodeToString(make([]byte, 64))...)
 		refused(t, v, zeros, holder, noon, "the signature is wrong")
 
-		// What is public of a key is no secret to sign with.
+		// Public key material must not be usable as an HMAC secret.
 		for _, secret := range [][]byte{jwkOf(k.k.public).canonical(), jwkOf(k.k.public).X, jwkOf(k.k.public).N} {
 			if len(secret) < 32 || alg[:2] == "HS" {
 				continue
@@ -165,7 +165,7 @@ func TestConfusion(t *testing.T) {
 			}
 			refused(t, v, sign(t, shared, nil, claims), holder, noon, `alg is "HS256", and the keys are for `+alg)
 		}
-		// Neither does a token bring its own key.
+		// A key that is embedded in the token must be ignored.
 		own := newKeyFor(t, "EdDSA")
 		public, err := own.Public()
 		if err != nil {
@@ -183,7 +183,7 @@ func TestConfusion(t *testing.T) {
 	}
 }
 
-// One RSA key is for one of its algorithms.
+// An RSA key verifies only the algorithm that it is configured for.
 func TestRSAIsForOneAlgorithm(t *testing.T) {
 	t.Parallel()
 	rs := newKeyFor(t, "RS256")
@@ -209,7 +209,7 @@ func TestRSAIsForOneAlgorithm(t *testing.T) {
 	}
 }
 
-// golang-jwt reads our tokens: they are nothing special.
+// The issued tokens are standard JWTs that golang-jwt can parse.
 func TestOtherReader(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "ES256")

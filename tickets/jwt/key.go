@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
-// minRSA is the least length of an RSA key in bits (RFC 7518, section 3.3).
+// minRSABits is the minimum size of an RSA key (RFC 7518, section 3.3).
 const minRSA = 2048
 
 // methods maps the names of algorithms to their implementations.
@@ -38,13 +38,13 @@ func isRSA(alg string) bool {
 	return false
 }
 
-// curves are those of package elliptic.
+// curves maps the ECDSA algorithms to their NIST curves.
 var curves = map[string]elliptic.Curve{"ES256": elliptic.P256(), "ES384": elliptic.P384(), "ES512": elliptic.P521()}
 
-// secretBytes is the least length of the secrets of HMAC (RFC 7518, section 3.2).
+// secretBytes maps the HMAC algorithms to their minimum secret size (RFC 7518, section 3.2).
 var secretBytes = map[string]int{"HS256": 32, "HS384": 48, "HS512": 64}
 
-// algorithmName maps the name that RFC 9864 gives to EdDSA with Ed25519 to the older one.
+// algorithmName normalizes "Ed25519", the name from RFC 9864, to "EdDSA".
 func algorithmName(alg string) string {
 	if alg == "Ed25519" {
 		return "EdDSA"
@@ -52,22 +52,22 @@ func algorithmName(alg string) string {
 	return alg
 }
 
-// Key is a private key, a public key or a shared secret, for one algorithm. It can have an id. The zero value is not a
-// key. A Key is immutable and safe for concurrent use.
+// Key is a private key, a public key or a shared secret for one algorithm, with an optional id. The zero value is not a
+// valid key. A Key is immutable and safe for concurrent use.
 type Key struct{ k *key }
 
 type key struct {
 	alg     string
-	id      string // kid in tokens and in JWK; may be empty
-	private any    // what the method signs with; nil in a public key
-	public  any    // what it verifies with; the secret itself if the algorithm is HMAC
-	anyRSA  bool   // an RSA key of a key file whose JWK names no algorithm
+	id      string // kid in tokens and JWKs; may be empty
+	private any    // signing key; nil for a public key
+	public  any    // verification key; for HMAC, the secret itself
+	anyRSA  bool   // set for an RSA JWK without alg in a key file
 }
 
 // verifies reports whether the key can verify tokens with this algorithm.
 func (k *key) verifies(alg string) bool { return alg == k.alg || k.anyRSA && isRSA(alg) }
 
-// GenerateKey returns a new private key for an algorithm, with an id.
+// GenerateKey returns a new private key for an algorithm, with a random id.
 func GenerateKey(alg string) (Key, error) {
 	alg = algorithmName(alg)
 	var private any
@@ -75,7 +75,7 @@ func GenerateKey(alg string) (Key, error) {
 	switch {
 	case secretBytes[alg] > 0:
 		secret := make([]byte, secretBytes[alg])
-		rand.Read(secret) // never fails, by its contract
+		rand.Read(secret) // Read never fails.
 		private = secret
 	case curves[alg] != nil:
 		private, err = ecdsa.GenerateKey(curves[alg], rand.Reader)
@@ -106,7 +106,7 @@ func PrivateKey(alg string, private []byte) (Key, error) {
 	return build(algorithmName(alg), private, privateOf)
 }
 
-// build decodes a key with read and checks it.
+// decodeKey decodes a raw key with read and validates it.
 func build(alg string, b []byte, read func(string, []byte) (any, error)) (k Key, err error) {
 	raw, err := read(alg, b)
 	if err == nil {
@@ -144,10 +144,10 @@ func privateOf(alg string, b []byte) (any, error) {
 
 // PublicKey returns the public key with the given bytes:
 //
-//   - ES256, ES384, ES512, ES256K: the point (SEC 1), compressed or not.
+//   - ES256, ES384, ES512, ES256K: the point (SEC 1), compressed or uncompressed.
 //   - EdDSA: the 32 bytes of an [ed25519.PublicKey].
 //
-// RSA keys have no such form; use [ParseKey]. Secrets are not public; use [PrivateKey].
+// RSA keys have no raw form; use [ParseKey]. For HMAC secrets, use [PrivateKey].
 func PublicKey(alg string, public []byte) (Key, error) {
 	return build(algorithmName(alg), public, publicOf)
 }
@@ -170,12 +170,12 @@ func publicOf(alg string, b []byte) (any, error) {
 	return nil, unknownAlgorithm(alg)
 }
 
-// pointOf decodes a point, compressed or not.
+// parsePoint decodes a compressed or uncompressed point.
 func pointOf(curve elliptic.Curve, b []byte) (*ecdsa.PublicKey, error) {
 	if len(b) > 0 && (b[0] == 2 || b[0] == 3) {
 		x, y := elliptic.UnmarshalCompressed(curve, b)
 		if x == nil {
-			return nil, fmt.Errorf("%s that are no compressed point of %s", humanize.Count(len(b), "byte"), curve.Params().Name)
+			return nil, fmt.Errorf("%s are not a compressed point on %s", humanize.Count(len(b), "byte"), curve.Params().Name)
 		}
 		size := (curve.Params().BitSize + 7) / 8
 		b = append([]byte{4}, make([]byte, 2*size)...)
@@ -185,7 +185,8 @@ func pointOf(curve elliptic.Curve, b []byte) (*ecdsa.PublicKey, error) {
 	return ecdsa.ParseUncompressedPublicKey(curve, b)
 }
 
-// newKey checks a private key, a public key or a secret. An empty alg stands for the usual algorithm of the key's type.
+// newKey validates a private key, a public key or a secret. An empty alg selects the default algorithm of the key's
+// type.
 func newKey(alg string, k any) (Key, error) {
 	out := &key{alg: alg}
 	switch k := k.(type) {
@@ -215,7 +216,7 @@ func newKey(alg string, k any) (Key, error) {
 	return Key{out}, nil
 }
 
-// usualAlgorithm returns the algorithm of a key that does not name one.
+// defaultAlgorithm returns the algorithm for a key that does not specify an algorithm.
 func usualAlgorithm(public any) (string, error) {
 	switch k := public.(type) {
 	case []byte:
@@ -242,10 +243,11 @@ func usualAlgorithm(public any) (string, error) {
 		}
 		return "RS256", nil
 	}
-	return "", fmt.Errorf("a key of type %T signs no tokens", public)
+	return "", fmt.Errorf("unsupported key type %T", public)
 }
 
-// fits returns an error if the key's type does not suit its algorithm.
+// checkAlgorithm returns an error if the key cannot be used with k.alg. defaultAlg is the default algorithm of its
+// type.
 func (k *key) fits(usual string) error {
 	secret, shared := k.public.([]byte)
 	switch need := secretBytes[k.alg]; {
@@ -275,8 +277,8 @@ func (k Key) Algorithm() string {
 	return k.k.alg
 }
 
-// ID returns the id of the key (kid), empty if it has none. Tokens name the id of the key that signed them, and
-// validators then try no key with another id.
+// ID returns the id of the key (kid), or "" if it has none. A token names the id of its signing key, and validators
+// skip keys with a different id.
 func (k Key) ID() string {
 	if k.k == nil {
 		return ""
@@ -284,7 +286,7 @@ func (k Key) ID() string {
 	return k.k.id
 }
 
-// WithID returns the key with another id.
+// WithID returns a copy of the key with the given id.
 func (k Key) WithID(id string) Key {
 	if k.k == nil {
 		return k
@@ -294,8 +296,8 @@ func (k Key) WithID(id string) Key {
 	return Key{&out}
 }
 
-// WithAlgorithm returns the key with another algorithm that suits its type: RS256, RS384, RS512, PS256, PS384 or PS512
-// for an RSA key, and HS256, HS384 or HS512 for a secret that is long enough. Keys of other types have only one algorithm.
+// WithAlgorithm returns a copy of the key for another algorithm. An RSA key supports RS256, RS384, RS512, PS256, PS384
+// and PS512. A secret of sufficient size supports HS256, HS384 and HS512. Other keys support only one algorithm.
 func (k Key) WithAlgorithm(alg string) (Key, error) {
 	if k.k == nil {
 		return k, errNoKey
@@ -315,7 +317,7 @@ func (k Key) WithAlgorithm(alg string) (Key, error) {
 // IsPrivate reports whether the key can sign.
 func (k Key) IsPrivate() bool { return k.k != nil && k.k.private != nil }
 
-// Public returns the public part of the key. It fails for secrets, which have none.
+// Public returns the public part of the key. It fails for HMAC secrets.
 func (k Key) Public() (Key, error) {
 	if k.k == nil {
 		return k, errNoKey
@@ -328,8 +330,8 @@ func (k Key) Public() (Key, error) {
 	return Key{&out}, nil
 }
 
-// Crypto returns the key as the standard library has it, for other uses of the key: an [ed25519.PrivateKey], an
-// [*ecdsa.PublicKey] and so on. A secret is a []byte. Do not change it. Crypto returns nil for the zero value.
+// Crypto returns the underlying key, such as an [ed25519.PrivateKey], an [*ecdsa.PublicKey], or a []byte for a secret.
+// The caller must not modify it. Crypto returns nil for the zero value.
 func (k Key) Crypto() any {
 	switch {
 	case k.k == nil:
@@ -357,5 +359,5 @@ func (k Key) String() string {
 	return strings.Join(append(parts, "for", k.k.alg), " ")
 }
 
-// GoString does the same for %#v.
+// GoString describes the key without its secret parts, for the %#v verb.
 func (k Key) GoString() string { return "jwt.Key(" + k.String() + ")" }

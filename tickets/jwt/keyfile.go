@@ -12,32 +12,33 @@ import (
 	"github.com/mosaik-go/mosaik/internal/fileutil"
 )
 
-// emptyGrace is how long a key file can be empty before its keys are removed. A shell truncates the file when
-// "curl URL >keys.json" starts, and the keys arrive later.
+// emptyGrace is how long a key file may be empty before its keys are removed. With "curl URL >keys.json", the shell
+// truncates the file before the new keys arrive.
 const emptyGrace = 10 * time.Second
 
-// structuredEndings are the endings of files that are expected to hold PEM or JWK, and never a passphrase.
+// structuredExtensions are the extensions of files that are expected to contain PEM or JWK, never a passphrase.
 var structuredEndings = []string{".pub", ".pem", ".json", ".jwk", ".jwks"}
 
-// KeyFile sets a file with keys that verify tokens: a JWK set (RFC 7517), a SPIFFE bundle, several PEM blocks, or one key
-// in any form that [ParseKey] reads. An RSA key in a JWK without alg verifies all RSA algorithms. [NewValidator] fails if
-// the file has no usable key.
+// KeyFile reads the verification keys from a file: a JWK set (RFC 7517), a SPIFFE bundle, several PEM blocks, or one
+// key in any format that [ParseKey] accepts. An RSA JWK without alg verifies all RSA algorithms. [NewValidator] fails
+// if the file has no usable key.
 //
-// Changes of the file apply within a second: peers whose key is gone are disconnected, and those that wait for a new key
-// are accepted. A set without usable keys or a file with only comments removes all keys. So does a file that stays empty
-// for 10 s. If the file is deleted or cannot be parsed, the previous keys remain in use, and the log and the node's status
-// have a warning.
+// Changes to the file apply within a second: peers whose key was removed are disconnected, and peers whose key was
+// added are accepted. All keys are removed if the file contains a set without usable keys, contains only comments, or
+// stays empty for 10 s. If the file is deleted or cannot be parsed, the previous keys remain in use, and a warning
+// appears in the log and in the node's status.
 //
-// A note in the file can have the length of a secret. Text with spaces is therefore not accepted as a secret in a file whose
-// name ends in .pub, .pem, .json, .jwk or .jwks, and causes a warning in other files.
+// Any string of 32, 48 or 64 bytes is a valid HMAC secret, so a note in the file could be mistaken for a secret. Text
+// with spaces is therefore rejected in a file whose name ends in .pub, .pem, .json, .jwk or .jwks, and causes a warning
+// in other files. A running validator whose file had public keys accepts a secret only as a JWK.
 //
-// The path and the keys are not part of the validator's signature, so that groups continue when keys change. Give all
-// nodes the same keys.
+// The path and the keys are not part of the validator's signature, so groups keep their ids across key rotations. Give
+// all nodes the same keys.
 func KeyFile(path string) Option {
 	return func(s *settings) {
 		s.only(validating, "KeyFile")
 		if s.file != nil {
-			s.fail("KeyFile", errors.New("there can be one"))
+			s.fail("KeyFile", errors.New("the option can be set only once"))
 		}
 		parser := &keyFileParser{path: path}
 		s.file = &fileutil.Reloader[parsedKeys]{Path: path, EmptyGrace: emptyGrace, Parse: fileutil.ParseSingle(parser.parse)}
@@ -54,12 +55,13 @@ type keyFileParser struct {
 	hadPublic bool // an earlier version had public keys
 }
 
-// parse returns the keys of the next version. After the first version, a file without keys is valid. A file that had public
-// keys can later have a secret only as a JWK: if a known text came there by mistake, others could issue tickets with it.
+// parse returns the keys in a new version of the file. Only the first version must contain keys. A file that had public
+// keys may switch to a secret only as a JWK: if guessable text were written to it by mistake, anyone could issue
+// tickets with that text.
 func (p *keyFileParser) parse(text []byte) (parsedKeys, error) {
 	all, err := parseKeys(text)
 	if _, none := errors.AsType[noKeysError](err); none && p.hadKeys {
-		slog.Warn("the key file of a ticket validator has no keys any more", "file", p.path, "reason", err)
+		slog.Warn("the key file of a ticket validator has lost all of its keys", "file", p.path, "reason", err)
 		return parsedKeys{unusable: fmt.Errorf("the key file %s has no keys: %w", p.path, err)}, nil
 	}
 	if err != nil {
@@ -68,9 +70,9 @@ func (p *keyFileParser) parse(text []byte) (parsedKeys, error) {
 	_, secret := secretBytes[all.keys[0].k.alg]
 	switch {
 	case p.hadPublic && secret && all.bare:
-		return parsedKeys{}, errors.New("it had public keys, and a text that could be a secret is now in their place; write secrets as JWK")
+		return parsedKeys{}, errors.New("its public keys were replaced by text that could be a secret; write secrets as JWK")
 	case all.prose && slices.Contains(structuredEndings, strings.ToLower(filepath.Ext(p.path))):
-		return parsedKeys{}, errors.New("it has text that is neither PEM nor JWK; begin a comment with #, and write a secret as JWK or in hexadecimal digits")
+		return parsedKeys{}, errors.New("the content is neither PEM nor JWK; start a comment with #, and write a secret as JWK or in hexadecimal")
 	}
 	p.hadKeys, p.hadPublic = true, p.hadPublic || !secret
 	return all, nil

@@ -44,7 +44,7 @@ func rsaTestKey(t *testing.T) Key {
 	return k
 }
 
-// However an operator removes the last key from a file, its tokens are rejected and peers are checked again.
+// Every way of removing the last key from a file rejects its tokens and changes the revision.
 func TestLastKeyRemoved(t *testing.T) {
 	t.Parallel()
 	k, err := ParseKey([]byte(opensslFile(t, "ed.pem")))
@@ -82,8 +82,8 @@ func TestLastKeyRemoved(t *testing.T) {
 	}
 }
 
-// A file that a shell has truncated keeps its keys for a moment. The time counts from the truncation, also if nothing has
-// read the file since.
+// A truncated file keeps its keys during the grace period. The period starts at the truncation, even if the file has
+// not been read since.
 func TestEmptyKeyFile(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "EdDSA")
@@ -102,7 +102,7 @@ func TestEmptyKeyFile(t *testing.T) {
 	refused(t, idle, token, holder, noon.Add(emptyGrace), "has no keys: it is empty")
 }
 
-// Notes that have the length of a secret, as they are or as base64, do not silently become one.
+// A note that has the length of a secret, literally or as base64, does not silently become a secret.
 func TestNoteIsNoSecret(t *testing.T) {
 	t.Parallel()
 	for _, note := range []string{
@@ -115,10 +115,10 @@ func TestNoteIsNoSecret(t *testing.T) {
 	for _, note := range []string{
 		"key removed, stolen on 3rd March", "Schlüssel entfernt am 13. März", "the key was stolen on 3 March and removed by Ann Smith", utf16Of("key is gone\r\n\r\n"),
 	} {
-		if _, err := NewValidator(KeyFile(keyFileWith(t, "ops.key.pub", note))); err == nil || !strings.Contains(err.Error(), "begin a comment with #") {
+		if _, err := NewValidator(KeyFile(keyFileWith(t, "ops.key.pub", note))); err == nil || !strings.Contains(err.Error(), "start a comment with #") {
 			t.Errorf("%q in a file for public keys: %v", note, err)
 		}
-		v := newValidator(t, KeyFile(keyFileWith(t, "secret", note)), Audience("orders")) // it can be a passphrase
+		v := newValidator(t, KeyFile(keyFileWith(t, "secret", note)), Audience("orders")) // It could be a passphrase.
 		if got := v.Warnings(); len(got) != 1 || !strings.Contains(got[0], "as an HMAC secret") {
 			t.Errorf("%q: the warnings are %q", note, got)
 		}

@@ -15,11 +15,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/fileutil"
 )
 
-// Option configures an issuer or a validator. [Issuer], [Audience], [Subject] and [Claim] are for both, [TokenID],
-// [NotBefore] and [IssuedAt] for issuers, and all others for validators.
+// Option configures an issuer or a validator. [Issuer], [Audience], [Subject] and [Claim] apply to both. [TokenID],
+// [NotBefore] and [IssuedAt] apply to issuers, and all other options apply to validators.
 type Option func(*settings)
 
-// side is what the options configure.
+// role is the kind of object that options configure. Its value appears in error messages.
 type side string
 
 const (
@@ -27,18 +27,19 @@ const (
 	validating side = "a validator"
 )
 
+// settings holds the options of an issuer or a validator. It is immutable once the options are applied.
 type settings struct {
 	side side
-	err  error // the first that an option has caused
+	err  error // first error of an option
 
 	issuers   []string
 	audiences []string
-	subject   []string                   // none or one
-	claims    map[string]json.RawMessage // by name, see canonical
+	subject   []string                   // at most one element
+	claims    map[string]json.RawMessage // required or issued claims, as canonical JSON
 
 	keys        []Key
 	file        *fileutil.Reloader[parsedKeys]
-	binding     []string // claims that can bind a token to its peer, besides sub and cnf
+	binding     []string // claims other than sub and cnf that can bind a token to its peer
 	revoked     []revocations
 	maxLifetime time.Duration
 	maxAge      time.Duration
@@ -68,16 +69,17 @@ func (s *settings) fail(option string, err error) {
 	}
 }
 
-// only fails if the option is given to the other side.
+// requireRole records an error if the option does not apply to the object being configured.
 func (s *settings) only(of side, option string) {
 	if s.side != of {
-		s.fail(option, fmt.Errorf("this is an option of %s, not of %s", of, s.side))
+		s.fail(option, fmt.Errorf("the option applies to %s, not to %s", of, s.side))
 	}
 }
 
+// addStrings appends the new values to a list. It records an error if there are no values or a value is empty.
 func (s *settings) texts(option string, to *[]string, all []string) {
 	if len(all) == 0 || slices.Contains(all, "") {
-		s.fail(option, errors.New("a text is missing or empty"))
+		s.fail(option, errors.New("a value is missing or empty"))
 	}
 	for _, text := range all {
 		if !slices.Contains(*to, text) {
@@ -92,8 +94,8 @@ func (s *settings) positive(option string, d time.Duration) {
 	}
 }
 
-// Issuer sets the issuer of tokens (iss). A validator accepts several, and rejects tokens with another one or none.
-// Without this option it accepts all.
+// Issuer sets the issuer of tokens (iss). A validator may list several issuers, and rejects tokens that name none of
+// them. Without this option, it accepts any issuer.
 func Issuer(names ...string) Option {
 	return func(s *settings) {
 		if s.side == issuing {
@@ -105,16 +107,16 @@ func Issuer(names ...string) Option {
 	}
 }
 
-// Audience sets the audiences of tokens (aud), such as a service or the id of a network. A validator rejects tokens
-// that have none of its audiences. Always set it: without this option a validator also accepts tokens that were issued
-// for other applications, and reports a warning. The audiences are part of the validator's signature.
+// Audience sets the audiences of tokens (aud), such as a service name or a network id. A validator rejects tokens that
+// have none of its audiences. Always set this option: without it, a validator also accepts tokens that were issued for
+// other applications, and reports a warning. The audiences are part of the validator's signature.
 func Audience(names ...string) Option {
 	return func(s *settings) { s.texts("Audience", &s.audiences, names) }
 }
 
-// Subject sets the subject of tokens (sub), such as a user or an account. Without it an issuer writes the id of the
-// peer, and a validator accepts any subject. Tokens with a subject of their own are bound to their peer by the
-// confirmation (cnf), which the issuer adds.
+// Subject sets the subject of tokens (sub), such as a user or an account. By default, an issuer writes the peer's id,
+// and a validator accepts any subject. An issuer with this option binds each token to its peer with a confirmation
+// claim (cnf).
 func Subject(name string) Option {
 	return func(s *settings) {
 		s.subject = nil
@@ -122,14 +124,14 @@ func Subject(name string) Option {
 	}
 }
 
-// registered maps the claims that [Claim] does not take to the reason.
+// registered maps the claims that [Claim] rejects to a hint for the error message.
 var registered = map[string]string{
 	"iss": "use Issuer", "aud": "use Audience", "sub": "use Subject", "jti": "use TokenID", "nbf": "use NotBefore", "iat": "use IssuedAt",
-	"exp": "follows from the life of the ticket", "cnf": "follows from the peer",
+	"exp": "is derived from the ticket's lifetime", "cnf": "is derived from the peer's id",
 }
 
-// Claim sets any other claim to a value, which [json.Marshal] encodes. A validator rejects tokens in which the claim is
-// missing or has another value. The order of members in objects does not matter, and 1.0 equals 1.
+// Claim sets a private claim to a value, which is encoded with [json.Marshal]. A validator rejects tokens in which the
+// claim is missing or has a different value. The comparison ignores the order of object members, and 1.0 equals 1.
 func Claim(name string, value any) Option {
 	return func(s *settings) {
 		if why := registered[name]; why != "" {
@@ -143,8 +145,8 @@ func Claim(name string, value any) Option {
 	}
 }
 
-// Keys adds keys that verify tokens. They are part of the validator's signature, so groups with other keys have other
-// ids. Use [KeyFile] for keys that change.
+// Keys adds verification keys. They are part of the validator's signature, so changing them changes the id of a group.
+// Use [KeyFile] for keys that are rotated.
 func Keys(keys ...Key) Option {
 	return func(s *settings) {
 		s.only(validating, "Keys")
@@ -159,8 +161,9 @@ func Keys(keys ...Key) Option {
 	}
 }
 
-// MaxLifetime rejects tokens whose lifetime, from iat to exp, exceeds d, and tokens that never expire. Without iat the
-// lifetime counts from now: the last part of a longer one is accepted. [MaxAge] requires iat.
+// MaxLifetime rejects tokens whose lifetime, from iat to exp, exceeds d, and tokens that never expire. If iat is
+// missing, the lifetime counts from the current time, so a long-lived token is accepted shortly before it expires. Use
+// [MaxAge] to require iat.
 func MaxLifetime(d time.Duration) Option {
 	return func(s *settings) {
 		s.only(validating, "MaxLifetime")
@@ -186,8 +189,8 @@ func AllowNonExpiring() Option {
 	}
 }
 
-// Leeway is the difference between clocks that is tolerated: tokens are accepted d before nbf and until d after exp.
-// The default is 0. The leeway is not part of the validator's signature.
+// Leeway sets the tolerated clock skew: tokens are accepted from d before nbf until d after exp. The default is 0. The
+// leeway is not part of the validator's signature.
 func Leeway(d time.Duration) Option {
 	return func(s *settings) {
 		s.only(validating, "Leeway")
@@ -197,11 +200,11 @@ func Leeway(d time.Duration) Option {
 	}
 }
 
-// Check adds a condition of the program's own. fn is called for each token that meets all other conditions, and its error
-// rejects the token. It can block until ctx ends, and must be safe for concurrent use.
+// Check adds a custom condition. The validator calls fn for each token that meets all other conditions, and rejects the
+// token if fn returns an error. fn may block until ctx is done, and must be safe for concurrent use.
 //
-// A peer is checked when it connects and when its entry changes. A change in what fn returns does not disconnect it
-// before: use [Revoked] or [RevokedFile] for revoked tokens. fn is not part of the validator's signature.
+// A peer is validated when it connects and when its entry changes, so a change in fn's result does not disconnect it
+// immediately. Use [Revoked] or [RevokedFile] for revocation. fn is not part of the validator's signature.
 func Check(fn func(ctx context.Context, t Token) error) Option {
 	return func(s *settings) {
 		s.only(validating, "Check")
@@ -220,7 +223,7 @@ func TokenID(id string) Option {
 	}
 }
 
-// NotBefore sets the time at which a token becomes valid (nbf). The default is none: it is valid at once.
+// NotBefore sets the time at which a token becomes valid (nbf). By default, it is valid immediately.
 func NotBefore(t time.Time) Option {
 	return func(s *settings) {
 		s.only(issuing, "NotBefore")
@@ -228,7 +231,7 @@ func NotBefore(t time.Time) Option {
 	}
 }
 
-// IssuedAt sets the time at which a token was issued (iat), from which its life counts. The default is now.
+// IssuedAt sets the issue time of a token (iat), from which its lifetime counts. The default is the current time.
 func IssuedAt(t time.Time) Option {
 	return func(s *settings) {
 		s.only(issuing, "IssuedAt")
@@ -236,7 +239,7 @@ func IssuedAt(t time.Time) Option {
 	}
 }
 
-// canonical encodes a value as JSON, equal values as equal texts.
+// canonicalJSON encodes a value as JSON, such that equal values have identical encodings.
 func canonical(value any) (json.RawMessage, error) {
 	text, err := json.Marshal(value)
 	if err != nil {
@@ -248,10 +251,10 @@ func canonical(value any) (json.RawMessage, error) {
 	if err := dec.Decode(&v); err != nil {
 		return nil, err
 	}
-	return json.Marshal(oneForm(v)) // which sorts the members of objects
+	return json.Marshal(oneForm(v)) // Marshal sorts object members.
 }
 
-// oneForm writes equal numbers equally: 1.0 and 1e0 as 1.
+// normalizeNumbers rewrites all numbers in v to one form, for example 1.0 and 1e0 to 1.
 func oneForm(v any) any {
 	switch v := v.(type) {
 	case json.Number:

@@ -18,23 +18,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// maxKeys bounds the keys of a file and of a validator: a token that names no key is tried with all of them.
+// maxKeys limits the number of keys in a file and in the Keys option, because a token without kid is tried with every
+// key.
 const maxKeys = 100
 
-// ParseKey decodes one private key, public key or secret, in one of these forms:
+// ParseKey decodes one private key, public key or secret in any of these formats:
 //
-//   - PEM: PKCS #8, PKCS #1, SEC 1 or SPKI, with or without other text around it; or DER, also as base64. RSA keys get
-//     the algorithm RS256, see [Key.WithAlgorithm].
-//   - JWK, or a set with one JWK, with or without other text around it.
+//   - PEM (PKCS #8, PKCS #1, SEC 1 or SPKI), optionally surrounded by other text; or DER, optionally in base64. RSA
+//     keys get the algorithm RS256; see [Key.WithAlgorithm].
+//   - A JWK or a JWK set with one key, optionally surrounded by other text.
 //   - A secret of 32, 48 or 64 bytes, for HS256, HS384 or HS512.
-//   - A public point of P-256, P-384 or P-521, compressed or not, for ES256, ES384 or ES512.
+//   - A compressed or uncompressed public point on P-256, P-384 or P-521, for ES256, ES384 or ES512.
 //
-// Secrets and points can be hexadecimal digits, base64 or plain bytes. 32 bytes are always taken as a secret: decode a
-// bare Ed25519 key with [PublicKey] or [PrivateKey], never with ParseKey. Use PrivateKey also for a secret that other
-// programs use as text.
+// Secrets and points can be hexadecimal, base64 or raw bytes. A value of 32 bytes is always interpreted as a secret, so
+// decode a raw Ed25519 key with [PublicKey] or [PrivateKey], never with ParseKey. Also use PrivateKey for a secret that
+// other programs use as a literal string.
 //
-// A byte-order mark, UTF-16, line ends of any kind, and white space and quotes around the text are ignored. So are
-// comments: lines that begin with # or //.
+// ParseKey accepts UTF-16 and any line endings. It ignores a byte-order mark, surrounding white space and quotes, and
+// comment lines that start with # or //.
 func ParseKey(data []byte) (Key, error) {
 	all, err := parseKeys(data)
 	if err == nil && len(all.keys) != 1 {
@@ -44,22 +45,22 @@ func ParseKey(data []byte) (Key, error) {
 		return Key{}, fmt.Errorf("jwt: parse a key: %w", err)
 	}
 	k := all.keys[0]
-	k.k.anyRSA = false // the algorithm of a key is part of the signature of a validator that has it in Keys
+	k.k.anyRSA = false // The signature of a validator with this key in Keys covers one algorithm.
 	return k, nil
 }
 
-// parsedKeys are the keys of a text.
+// parsedKeys is the result of parsing a key file.
 type parsedKeys struct {
-	keys     []Key // parseKeys returns at least one
-	unusable error // why a key of a set was ignored although it is meant for signatures, or why there are no keys
+	keys     []Key // parseKeys returns at least one key
+	unusable error // why a signing key in a set was skipped, or why there are no keys
 	bare     bool  // the key was neither PEM nor JWK
-	prose    bool  // the key is a secret made of words, which may be a passphrase or a note
+	prose    bool  // the key is a secret that consists of words: a passphrase or a note
 }
 
-// noKeysError is the error for a well-formed text without usable keys, in contrast to a damaged or incomplete text.
+// noKeysError reports well-formed input without usable keys, as opposed to malformed or truncated input.
 type noKeysError struct{ error }
 
-// parseKeys decodes one key or several, in any of the forms.
+// parseKeys decodes one or more keys in any format that [ParseKey] accepts.
 func parseKeys(data []byte) (parsedKeys, error) {
 	whole := input.Setting(string(data))
 	text := withoutComments(whole)
@@ -88,8 +89,8 @@ func parseKeys(data []byte) (parsedKeys, error) {
 	return parsedKeys{keys: []Key{k}, bare: true, prose: isProse(k, text)}, nil
 }
 
-// withoutComments removes the lines that begin with # or //, so that neither a note nor a key that is commented out is read
-// as a key. It keeps binary data, a generated password that begins with #, and lines of base64 that begin with //.
+// withoutComments removes the lines that start with # or //, so that neither a note nor a commented-out key is parsed
+// as a key. It preserves binary data, a generated password that starts with #, and base64 lines that start with //.
 func withoutComments(text string) string {
 	if !isText(text) || secretLength(len(text)) && !strings.ContainsFunc(text, unicode.IsSpace) {
 		return text
@@ -110,10 +111,10 @@ func isText(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
 }
 
-// isProse reports whether the key is a secret that was read from words, and not from random bytes, hexadecimal digits or
+// isProse reports whether the key is a secret that was read from words, rather than from random bytes, hexadecimal or
 // wrapped base64.
 func isProse(k Key, text string) bool {
-	const minWrap = 16 // characters in a line of wrapped base64
+	const minWrap = 16 // minimum line length of wrapped base64
 	fields := strings.Fields(text)
 	if secretBytes[k.k.alg] == 0 || !isText(text) || len(fields) < 2 {
 		return false
@@ -125,7 +126,7 @@ func isProse(k Key, text string) bool {
 	return !encoded || slices.ContainsFunc(fields[:len(fields)-1], func(f string) bool { return len(f) < minWrap })
 }
 
-// objectIn returns the JSON of a text, empty if it has none. Comments and the fences of Markdown can be around a JWK.
+// extractJSON returns the JSON in text, or "" if there is none. A JWK may be surrounded by comments or Markdown fences.
 func objectIn(text string) string {
 	begin, end := strings.IndexByte(text, '{'), strings.LastIndexByte(text, '}')
 	switch {
@@ -137,7 +138,7 @@ func objectIn(text string) string {
 	return ""
 }
 
-// printable reports whether data looks like text and not like random bytes.
+// isPrintableASCII reports whether data is ASCII text, as opposed to random bytes.
 func printable(data []byte) bool {
 	for _, b := range data {
 		if b < ' ' && b != '\n' && b != '\r' && b != '\t' || b > '~' {
@@ -149,7 +150,8 @@ func printable(data []byte) bool {
 
 var compact = strings.NewReplacer("\n", "", " ", "", "\t", "", ":", "")
 
-// fromText decodes hexadecimal digits or base64, on one line or several. Other text with the length of a secret is one.
+// fromText decodes a key in hexadecimal or base64, possibly on several lines. Any other string with the length of a
+// secret is used as a literal secret.
 func fromText(text string) (Key, error) {
 	decoded, err := fromHex(text)
 	if err != nil {
@@ -160,7 +162,7 @@ func fromText(text string) (Key, error) {
 		return newKey("", []byte(text))
 	}
 	if err != nil {
-		return Key{}, fmt.Errorf("the text is neither PEM nor JWK, and as hexadecimal digits or base64 %w", err)
+		return Key{}, fmt.Errorf("the text is neither PEM nor JWK, and when decoded as hexadecimal or base64, %w", err)
 	}
 	return k, nil
 }
@@ -192,8 +194,8 @@ func fromBytes(b []byte) (Key, error) {
 	return Key{}, fmt.Errorf("it has %s; a secret has 32, 48 or 64", humanize.Count(len(b), "byte"))
 }
 
-// fromPEM decodes all keys of a text. Lines can be indented, as in YAML, or joined with \n, as in environment
-// variables.
+// fromPEM decodes all PEM blocks in text. Lines may be indented, as in YAML, or joined with a literal \n, as in
+// environment variables.
 func fromPEM(text string) (keys []Key, err error) {
 	lines := strings.Split(strings.ReplaceAll(text, `\n`, "\n"), "\n")
 	for i := range lines {
@@ -205,7 +207,7 @@ func fromPEM(text string) (keys []Key, err error) {
 		if block, rest = pem.Decode(rest); block == nil {
 			break
 		}
-		if block.Type == "EC PARAMETERS" { // which openssl writes before a key
+		if block.Type == "EC PARAMETERS" { // OpenSSL writes this block before a key.
 			continue
 		}
 		k, err := fromBlock(block)
@@ -217,14 +219,14 @@ func fromPEM(text string) (keys []Key, err error) {
 		}
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("the PEM block is damaged or not complete")
+		return nil, errors.New("the PEM block is malformed or incomplete")
 	}
 	return keys, nil
 }
 
-var errTooMany = fmt.Errorf("there are more than %d keys", maxKeys)
+var errTooMany = fmt.Errorf("more than %d keys", maxKeys)
 
-var errOpenSSH = errors.New("this is a key of OpenSSH, want PEM or JWK; `openssl genpkey -algorithm ed25519` makes one")
+var errOpenSSH = errors.New("this is an OpenSSH key, want PEM or JWK; generate a key with `openssl genpkey -algorithm ed25519`")
 
 func fromBlock(block *pem.Block) (Key, error) {
 	switch {
@@ -237,18 +239,18 @@ func fromBlock(block *pem.Block) (Key, error) {
 	}
 	k := fromDER(block.Bytes)
 	if k == nil {
-		return Key{}, fmt.Errorf("the PEM block %s has no key of a known kind, which are EC, Ed25519 and RSA", quote(block.Type))
+		return Key{}, fmt.Errorf("the PEM block %s has no key of a supported type; want EC, Ed25519 or RSA", quote(block.Type))
 	}
 	return newKey("", k)
 }
 
-// keySet is a set of keys, or a single one.
+// keySet is a JWK set, or a single JWK if Keys is nil.
 type keySet struct {
 	jwk
-	Keys json.RawMessage `json:"keys"` // a list; Go programs write an empty one as null
+	Keys json.RawMessage `json:"keys"` // a list, or null, which Go programs write for an empty list
 }
 
-// fromJSON decodes one or more JWKs or sets. A file has several if public key files were concatenated.
+// fromJSON decodes a sequence of JWKs or JWK sets, such as concatenated public key files.
 func fromJSON(text []byte) (all parsedKeys, err error) {
 	var empty error
 	for dec := json.NewDecoder(bytes.NewReader(text)); ; {
@@ -256,7 +258,7 @@ func fromJSON(text []byte) (all parsedKeys, err error) {
 		if err := dec.Decode(&value); err == io.EOF {
 			break
 		} else if err != nil {
-			return parsedKeys{}, fmt.Errorf("the JSON is no JWK: %w", err)
+			return parsedKeys{}, fmt.Errorf("the JSON is not a JWK: %w", err)
 		}
 		some, err := fromJSONValue(value)
 		if _, ok := errors.AsType[noKeysError](err); ok {
@@ -270,16 +272,16 @@ func fromJSON(text []byte) (all parsedKeys, err error) {
 		}
 	}
 	if len(all.keys) == 0 {
-		return parsedKeys{}, cmp.Or(empty, errors.New("the JSON is no JWK"))
+		return parsedKeys{}, cmp.Or(empty, errors.New("the JSON is not a JWK"))
 	}
 	return all, nil
 }
 
-// fromJSONValue decodes a JWK or a set. Unusable keys of a set are ignored (RFC 7517, section 5).
+// fromJSONValue decodes one JWK or JWK set. It skips the unusable keys of a set (RFC 7517, section 5).
 func fromJSONValue(text []byte) (parsedKeys, error) {
 	var set keySet
 	if err := json.Unmarshal(text, &set); err != nil {
-		return parsedKeys{}, fmt.Errorf("the JSON is no JWK: %w", err)
+		return parsedKeys{}, fmt.Errorf("the JSON is not a JWK: %w", err)
 	}
 	if set.Keys == nil {
 		k, err := set.key()
@@ -287,7 +289,7 @@ func fromJSONValue(text []byte) (parsedKeys, error) {
 	}
 	var members []json.RawMessage
 	if err := json.Unmarshal(set.Keys, &members); err != nil {
-		return parsedKeys{}, fmt.Errorf("the JSON is no JWK set: %w", err)
+		return parsedKeys{}, fmt.Errorf("the JSON is not a JWK set: %w", err)
 	}
 	var all parsedKeys
 	var last error
@@ -310,7 +312,7 @@ func fromJSONValue(text []byte) (parsedKeys, error) {
 		}
 	}
 	if len(all.keys) == 0 && last != nil {
-		return parsedKeys{}, noKeysError{fmt.Errorf("no key of the set can be used; the last: %w", last)}
+		return parsedKeys{}, noKeysError{fmt.Errorf("the set has no usable key; last error: %w", last)}
 	}
 	if len(all.keys) == 0 {
 		return parsedKeys{}, noKeysError{errors.New("the set has no keys")}

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// utf16Of returns a text as PowerShell saves it.
+// utf16Of encodes a string as PowerShell saves it.
 func utf16Of(s string) string {
 	b := []byte{0xff, 0xfe}
 	for _, u := range utf16.Encode([]rune(s)) {
@@ -26,24 +26,24 @@ func utf16Of(s string) string {
 	return string(b)
 }
 
-// saved returns a text as editors, shells and people save it.
+// savedVariants returns the variants of text that editors and shells produce, by name.
 func saved(text string) map[string]string {
 	lines := strings.TrimSpace(text) + "\n"
 	return map[string]string{
-		"as it is":          text,
-		"no line end":       strings.TrimSpace(text),
-		"CRLF":              strings.ReplaceAll(lines, "\n", "\r\n"),
-		"CR":                strings.ReplaceAll(lines, "\n", "\r"),
-		"byte-order mark":   "\ufeff" + lines,
-		"UTF-16":            utf16Of(strings.ReplaceAll(lines, "\n", "\r\n")),
-		"blank lines":       "\n\n" + lines + "\n\n",
-		"quotes":            `"` + strings.TrimSpace(text) + `"`,
-		"indented":          "    " + strings.ReplaceAll(lines, "\n", "\n    "),
-		"invisible letters": "\u200b" + lines,
+		"unchanged":        text,
+		"no line end":      strings.TrimSpace(text),
+		"CRLF":             strings.ReplaceAll(lines, "\n", "\r\n"),
+		"CR":               strings.ReplaceAll(lines, "\n", "\r"),
+		"byte-order mark":  "\ufeff" + lines,
+		"UTF-16":           utf16Of(strings.ReplaceAll(lines, "\n", "\r\n")),
+		"blank lines":      "\n\n" + lines + "\n\n",
+		"quotes":           `"` + strings.TrimSpace(text) + `"`,
+		"indented":         "    " + strings.ReplaceAll(lines, "\n", "\n    "),
+		"zero-width space": "\u200b" + lines,
 	}
 }
 
-// same reports whether two keys are one, with the same parts.
+// sameKey reports whether two keys have the same JWK encoding.
 func same(t *testing.T, a, b Key) bool {
 	t.Helper()
 	x, err := a.JWK()
@@ -57,14 +57,14 @@ func same(t *testing.T, a, b Key) bool {
 	return bytes.Equal(x, y)
 }
 
-// Keys that openssl has written are read in each of its formats, however they were saved since.
+// Keys in all OpenSSL formats are parsed, in all variants that editors produce.
 func TestParsePEM(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/openssl/*.pem")
 	if err != nil || len(files) != 22 {
 		t.Fatalf("%d files, %v", len(files), err)
 	}
-	first := make(map[string]Key) // by what the key is called, and whether it is private
+	first := make(map[string]Key) // by key name and by whether it is private
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
@@ -91,7 +91,7 @@ func TestParsePEM(t *testing.T) {
 				name += " private"
 			}
 			if before, has := first[name]; has && !same(t, k, before) {
-				t.Errorf("%s, %s: another key than before", file, how)
+				t.Errorf("%s, %s: differs from the other formats", file, how)
 			}
 			first[name] = k
 		}
@@ -103,7 +103,7 @@ func TestParsePEM(t *testing.T) {
 		}
 		half, err := private.Public()
 		if err != nil || !same(t, half, public) {
-			t.Errorf("%s: the two halves do not belong together: %v", name, err)
+			t.Errorf("%s: the private and public keys do not match: %v", name, err)
 		}
 	}
 }
@@ -118,12 +118,12 @@ func lastBlock(text []byte) (last *pem.Block) {
 	}
 }
 
-// Secrets and points are read from digits, base64 and bytes.
+// Secrets and points are parsed from hexadecimal, base64 and raw bytes.
 func TestParseText(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{32, 48, 64} {
 		alg := map[int]string{32: "HS256", 48: "HS384", 64: "HS512"}[n]
-		secret := bytes.Repeat([]byte{0xfb, 0xef, 0x01}, n)[:n] // has + and / in base64
+		secret := bytes.Repeat([]byte{0xfb, 0xef, 0x01}, n)[:n] // Its base64 encoding contains + and /.
 		digits := hex.EncodeToString(secret)
 		want, err := PrivateKey(alg, secret)
 		if err != nil {
@@ -168,7 +168,7 @@ func TestParseText(t *testing.T) {
 	}
 }
 
-// All keys come back from JSON, also when a browser or an editor has saved it.
+// All keys survive a round trip through JWK, including variants that browsers and editors produce.
 func TestParseJWK(t *testing.T) {
 	t.Parallel()
 	for _, alg := range algorithms {
@@ -185,7 +185,7 @@ func TestParseJWK(t *testing.T) {
 			forms := saved(string(text))
 			delete(forms, "quotes")
 			forms["set"] = `{"keys": [` + string(text) + `]}`
-			forms["fences of Markdown"] = "```json\n" + string(text) + "\n```\n"
+			forms["Markdown fences"] = "```json\n" + string(text) + "\n```\n"
 			forms["comment"] = "// the key of staging\n" + string(text)
 			for how, form := range forms {
 				if got, err := ParseKey([]byte(form)); err != nil || !same(t, got, k) || got.IsPrivate() != k.IsPrivate() {
@@ -194,7 +194,7 @@ func TestParseJWK(t *testing.T) {
 			}
 		}
 	}
-	// Of a set, what is of no use here is left out.
+	// Unusable keys in a set are skipped.
 	one, two := newKeyFor(t, "ES256"), newKeyFor(t, "EdDSA")
 	a, _ := one.JWK()
 	b, _ := two.JWK()
@@ -209,7 +209,7 @@ func TestParseJWK(t *testing.T) {
 	}
 }
 
-// What cannot be read is refused with the cause, and without showing the key.
+// Invalid keys are rejected with an error that states the cause and does not leak the key.
 func TestParseKeyErrors(t *testing.T) {
 	t.Parallel()
 	read := func(name string) string {
@@ -230,8 +230,8 @@ func TestParseKeyErrors(t *testing.T) {
 		" \r\n":                                 "it is empty",
 		"secret":                                "it has 4 bytes; a secret has 32, 48 or 64",
 		"{}":                                    "the type (kty) is missing",
-		"[]":                                    "the JSON is no JWK",
-		`{"kty":`:                               "the JSON is no JWK",
+		"[]":                                    "the JSON is not a JWK",
+		`{"kty":`:                               "the JSON is not a JWK",
 		`{"keys":[]}`:                           "the set has no keys",
 		`{"kty":"oct","k":"c2hvcnQ"}`:           "the secret has 5 bytes, want at least 32",
 		`{"kty":"oct","k":"!"}`:                 "not base64",
@@ -242,10 +242,10 @@ func TestParseKeyErrors(t *testing.T) {
 		strings.Replace(string(one), "ES256", "HS256", 1):      "a key for ES256 cannot be used for HS256",
 		strings.Replace(ed, "PRIVATE KEY", "CERTIFICATE", 2):   "openssl x509 -pubkey",
 		strings.Replace(ed, "PRIVATE", "ENCRYPTED PRIVATE", 2): "the key is encrypted",
-		strings.Replace(ed, "PRIVATE", "OPENSSH PRIVATE", 2):   "a key of OpenSSH",
-		"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ a@b":           "a key of OpenSSH",
-		ed[:90]: "damaged or not complete",
-		"-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----": "no key of a known kind",
+		strings.Replace(ed, "PRIVATE", "OPENSSH PRIVATE", 2):   "an OpenSSH key",
+		"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ a@b":           "an OpenSSH key",
+		ed[:90]: "malformed or incomplete",
+		"-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----": "no key of a supported type",
 		ed + read("ed.pub.pem"):             "2 keys, want one",
 		"\x04" + strings.Repeat("\x01", 64): "neither PEM nor JWK",
 	} {
@@ -289,7 +289,7 @@ func TestParseKeyErrors(t *testing.T) {
 	}
 }
 
-// Tokens are read as people save them, too.
+// Tokens are parsed in all variants that editors and shells produce.
 func TestParseTicket(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "ES256")
@@ -322,7 +322,7 @@ func TestParseTicket(t *testing.T) {
 	}
 }
 
-// Whatever is in a file, reading it ends with a key that works or with an error.
+// Parsing arbitrary input yields either working keys or an error.
 func FuzzParseKey(f *testing.F) {
 	for _, name := range []string{"ed.pem", "ec-secp256k1.pkcs8.pem", "ec-secp521r1.pubc.pem", "rsa.pub1.pem"} {
 		text, err := os.ReadFile("testdata/openssl/" + name)
@@ -352,7 +352,7 @@ func FuzzParseKey(f *testing.F) {
 				t.Fatalf("%v: %v", k, err)
 			}
 			if again, err := ParseKey(text); err != nil || !same(t, again, k) {
-				t.Fatalf("%s comes back as %v, %v", text, again, err)
+				t.Fatalf("%s was parsed as %v, %v", text, again, err)
 			}
 			if k.IsPrivate() {
 				if _, err := newValidator(t, Keys(k)).validate(t.Context(), issue(t, k, time.Hour).Data, holder, noon); err != nil {
@@ -363,7 +363,7 @@ func FuzzParseKey(f *testing.F) {
 	})
 }
 
-// No token makes a validator panic, and none is accepted that was not signed.
+// No token causes a panic, and no unsigned token is accepted.
 func FuzzValidate(f *testing.F) {
 	secret, err := PrivateKey("HS256", holder[:])
 	if err != nil {
@@ -382,7 +382,7 @@ func FuzzValidate(f *testing.F) {
 		if _, err := v.validate(t.Context(), token, id.PeerID{}, noon); err == nil {
 			t.Errorf("accepted %q for the zero peer", token)
 		}
-		// The claims by themselves, as if they were signed.
+		// Also use the input as the claims of a token with a valid signature.
 		s := &signed{text: "." + base64.RawURLEncoding.EncodeToString(token)}
 		if said, err := s.token(); err == nil {
 			if e := v.expires(&said); v.judge(&said, holder, noon) == nil && e.Expired(noon) {

@@ -10,32 +10,32 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/internal/renewal"
 )
 
-// Carrier is where the tickets of a node are: a *discovery.Discovery.
+// Carrier holds the tickets of a node. It is implemented by *discovery.Discovery.
 type Carrier interface {
 	AddTicket(tickets.Ticket) error
 	RemoveTicket(ticket id.ID) error
 }
 
-// Node is the node whose ticket [Renew] renews: a *mosaik.Network.
+// Node is the node whose ticket [Renew] renews. It is implemented by *mosaik.Network.
 type Node[C Carrier] interface {
 	ID() id.PeerID
 	Discovery() C
 }
 
-// Renew keeps a valid ticket on a node. It blocks until ctx ends, and returns the cause; run it in a goroutine:
+// Renew keeps a valid ticket on a node. It blocks until ctx is done and returns the cause, so run it in a goroutine:
 //
 //	go jwt.Renew(ctx, net, func(context.Context) (tickets.Ticket, error) {
 //		return signer.Issue(net.ID(), time.Hour)
 //	}, 10*time.Minute)
 //
-// Renew calls issue at once, and then each time before the latest ticket expires: by the duration before, or by half of
-// the ticket's lifetime if that is less. It also calls issue when the clock was set back to before the latest ticket. issue
-// can call a service, see [ParseTicket]; its context ends after 30 s. If
-// issue fails or returns an unusable ticket, Renew logs a warning with [slog.Default] and retries after 1 s, then after
-// growing pauses of up to 30 s.
+// Renew calls issue immediately, and again whenever the remaining lifetime of the latest ticket drops to before, or to
+// half of its lifetime if that is shorter. It also calls issue if the clock is set back past the latest ticket's issue
+// time. issue may call a remote service (see [ParseTicket]); its context has a timeout of 30 s. If issue fails or
+// returns an unusable ticket, Renew logs a warning with [slog.Default] and retries with exponential backoff from 1 s to
+// 30 s.
 //
-// The node keeps the latest two tickets: peers that do not have the latest keys yet can still accept the older one. The
-// tickets remain when Renew returns. End ctx before you close the node.
+// The node retains the latest two tickets, so that peers without the latest keys can still accept the older ticket. The
+// tickets remain on the node when Renew returns. Cancel ctx before closing the node.
 func Renew[C Carrier](ctx context.Context, net Node[C], issue func(context.Context) (tickets.Ticket, error), before time.Duration) error {
 	if issue == nil || before < 0 {
 		return errors.New("jwt: renew: issue is nil, or before is negative")

@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// logged is what the tests of this package log.
+// logged captures the output of the default logger.
 var logged lockedBuffer
 
 type lockedBuffer struct {
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	os.Exit(leak.Check(m.Run()))
 }
 
-// shelf is a node that only has tickets.
+// fakeNode is a node that only stores tickets.
 type shelf struct {
 	mu  sync.Mutex
 	all []tickets.Ticket
@@ -68,7 +68,7 @@ func (s *shelf) latest() tickets.Ticket {
 	return s.all[len(s.all)-1]
 }
 
-// left returns how long the best ticket is still valid, and how many tickets there are.
+// remaining returns the longest remaining lifetime among the tickets, and the number of tickets.
 func (s *shelf) left(v *validator) (longest time.Duration, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,7 +80,7 @@ func (s *shelf) left(v *validator) (longest time.Duration, n int) {
 	return longest, len(s.all)
 }
 
-// office issues tickets as long as nothing is wrong.
+// fakeIssuer issues valid tickets unless override is set.
 type office struct {
 	*Signer
 	life  time.Duration
@@ -98,7 +98,7 @@ func (o *office) issue(ctx context.Context) (tickets.Ticket, error) {
 	return o.Issue(holder, o.life)
 }
 
-// renewing runs Renew in a bubble, and ends it after the test.
+// runRenew runs a test in a synctest bubble while Renew is running.
 func renewing(t *testing.T, life, before time.Duration, test func(*testing.T, *office, *shelf, *validator)) {
 	t.Helper()
 	k := newKeyFor(t, "EdDSA")
@@ -116,19 +116,19 @@ func renewing(t *testing.T, life, before time.Duration, test func(*testing.T, *o
 		over := errors.New("over")
 		cancel(over)
 		if err := <-done; !errors.Is(err, over) {
-			t.Errorf("Renew ended with %v", err)
+			t.Errorf("Renew returned %v", err)
 		}
 	})
 }
 
-// There is a valid ticket at any time, the next one comes early enough, and old ones do not pile up.
+// The node always has a valid ticket, renewals are on time, and old tickets are removed.
 //
 // defects: 89
 func TestRenew(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		life, before, least time.Duration
-		calls               int32 // in ten hours
+		calls               int32 // expected calls in ten hours
 	}{
 		{time.Hour, 10 * time.Minute, 10 * time.Minute, 12},
 		{time.Hour, time.Hour, 30 * time.Minute, 20},
@@ -142,7 +142,7 @@ func TestRenew(t *testing.T) {
 					t.Fatalf("%+v: %d tickets, valid for %v", c, n, left)
 				}
 				time.Sleep(time.Minute)
-				synctest.Wait() // a renewal can be due now, and it adds a ticket before it removes one
+				synctest.Wait() // A renewal may be due now, and it adds a ticket before it removes the oldest.
 			}
 			if n := o.calls.Load(); n != c.calls {
 				t.Errorf("%+v: issue was called %d times", c, n)
@@ -151,18 +151,18 @@ func TestRenew(t *testing.T) {
 	}
 }
 
-// While no ticket can be had the old one stays, attempts have pauses, and the first success is enough.
+// While issuing fails, the old ticket is retained and retries back off. One success restores normal operation.
 func TestRenewFails(t *testing.T) {
 	t.Parallel()
 	renewing(t, time.Hour, 30*time.Minute, func(t *testing.T, o *office, s *shelf, v *validator) {
 		first := s.latest()
 		for name, wrong := range map[string]issueFunc{
-			"error":         func(context.Context) (tickets.Ticket, error) { return tickets.Ticket{}, errors.New("no answer") },
-			"other class":   func(context.Context) (tickets.Ticket, error) { return tickets.Ticket{Data: first.Data}, nil },
-			"other peer":    func(context.Context) (tickets.Ticket, error) { return o.Issue(thief, time.Hour) },
-			"expired":       func(context.Context) (tickets.Ticket, error) { return o.Issue(holder, -time.Hour) },
-			"the same":      func(context.Context) (tickets.Ticket, error) { return s.latest(), nil },
-			"does not come": func(ctx context.Context) (tickets.Ticket, error) { <-ctx.Done(); return tickets.Ticket{}, ctx.Err() },
+			"error":       func(context.Context) (tickets.Ticket, error) { return tickets.Ticket{}, errors.New("no response") },
+			"other class": func(context.Context) (tickets.Ticket, error) { return tickets.Ticket{Data: first.Data}, nil },
+			"other peer":  func(context.Context) (tickets.Ticket, error) { return o.Issue(thief, time.Hour) },
+			"expired":     func(context.Context) (tickets.Ticket, error) { return o.Issue(holder, -time.Hour) },
+			"unchanged":   func(context.Context) (tickets.Ticket, error) { return s.latest(), nil },
+			"timeout":     func(ctx context.Context) (tickets.Ticket, error) { <-ctx.Done(); return tickets.Ticket{}, ctx.Err() },
 		} {
 			_, before := s.left(v)
 			calls := o.calls.Load()
@@ -183,9 +183,9 @@ func TestRenewFails(t *testing.T) {
 	})
 	logged.Lock()
 	defer logged.Unlock()
-	for _, reason := range []string{"no answer", "of class", "bound to another peer", "expired at", "no new ticket", "deadline exceeded"} {
+	for _, reason := range []string{"no response", "of class", "bound to another peer", "expired at", "no new ticket", "deadline exceeded"} {
 		if !strings.Contains(logged.String(), reason) {
-			t.Errorf("the log does not say %q", reason)
+			t.Errorf("the log does not contain %q", reason)
 		}
 	}
 	if err := Renew(t.Context(), new(shelf), nil, 0); err == nil {
@@ -193,7 +193,7 @@ func TestRenewFails(t *testing.T) {
 	}
 }
 
-// Two servers that keep what they issue answer in turn: none of their tickets is taken away while it is the latest.
+// Two caching issuers respond alternately. A ticket that is returned again must not be removed while it is the latest.
 func TestRenewInTurns(t *testing.T) {
 	t.Parallel()
 	renewing(t, 2*time.Hour, time.Hour, func(t *testing.T, o *office, s *shelf, v *validator) {
@@ -209,7 +209,7 @@ func TestRenewInTurns(t *testing.T) {
 		o.wrong.Store(&inTurns)
 		time.Sleep(110 * time.Minute)
 		if left, _ := s.left(v); left != 10*time.Minute {
-			t.Errorf("after %d answers the ticket is valid for %v, want 10m", turn, left)
+			t.Errorf("after %d responses the ticket is valid for %v, want 10m", turn, left)
 		}
 	})
 }

@@ -12,30 +12,30 @@ import (
 	"github.com/mosaik-go/mosaik/internal/revocation"
 )
 
-// revocations is a list of revoked tokens and peers.
+// revocationSource is a revocation file or a [List].
 type revocations struct {
 	has     func(entry string, now time.Time) bool
-	version func(now time.Time) any    // comparable; differs after each change of the list
-	warning func(now time.Time) string // what is wrong with the list; empty if nothing is
+	version func(now time.Time) any    // returns a comparable value that changes with the list
+	warning func(now time.Time) string // describes a problem with the list, or returns ""
 }
 
-// RevokedFile rejects the peers and the tokens that are listed in a file, one id on a line:
+// RevokedFile rejects the peers and tokens that are listed in a file, one id per line:
 //
-//   - The id of a peer revokes all its tokens, including future ones. It has 64 hexadecimal digits, or the first 10, as logs
-//     show it. Use this form to remove a node: after a renewal the node carries two valid tokens.
-//   - The id of a token (jti) revokes that token only. It can be removed from the file when the token has expired.
+//   - A peer id revokes all tokens of the peer, including future tokens. Use the full 64 hexadecimal digits, or the
+//     first 10 as shown in logs. Use this form to lock out a node, because a node has two valid tokens after a renewal.
+//   - A token id (jti) revokes only that token. It can be removed from the file after the token has expired.
 //
-// What follows the id after a space, comma or semicolon is ignored, and so is everything after a #. The file can be empty,
-// and have up to 1 MiB. Tokens without an id are rejected, unless the validator has [BindByAudience] or [BindByClaim].
+// Anything after a # is ignored, as is anything that follows the id after a space, comma or semicolon. The file may be
+// empty; its maximum size is 1 MiB. Tokens without an id are rejected, unless [BindByAudience] or [BindByClaim] is set.
 //
-// Changes of the file apply within a second: connected peers whose tokens are revoked are disconnected.
+// Changes to the file apply within a second, and revoked peers are disconnected.
 //
-// [NewValidator] fails if the file cannot be read, so that a restart does not let revoked tokens in. If the file becomes
-// unreadable later, the ids that were read last remain revoked, all other tokens remain valid, a warning is logged with
-// [slog.Default], and the status of the node has a note.
+// [NewValidator] fails if the file cannot be read, so that a restart cannot readmit revoked tokens. If the file becomes
+// unreadable later, the last version remains in effect, a warning is logged with [slog.Default], and the node's status
+// has a note. The status also has a note if a peer id is ignored because it is not at the start of its line.
 //
-// The option can be repeated. The path and the ids are not part of the validator's signature, so that groups continue
-// when tokens are revoked. Give all nodes the same ids, or use [Revoked] with a replicated set.
+// The option can be repeated. The path and the ids are not part of the validator's signature, so revocations do not
+// change the id of a group. Give all nodes the same file, or use [Revoked] with a replicated set.
 func RevokedFile(path string) Option {
 	return func(s *settings) {
 		s.only(validating, "RevokedFile")
@@ -62,21 +62,21 @@ func RevokedFile(path string) Option {
 	}
 }
 
-// List is a list of peer ids and token ids that changes while it is used, such as a *collections.Set[string]. Both methods are called
-// concurrently and must return at once.
+// List is a mutable set of revoked peer ids and token ids, such as a *collections.Set[string]. Its methods must be safe
+// for concurrent use and must not block.
 type List[Version comparable] interface {
 	Has(id string) bool
-	Version() Version // differs from the previous one after each change
+	Version() Version // Version returns a different value after each change.
 }
 
-// Revoked is like [RevokedFile] for a list of the program. A peer is listed by its [id.PeerID.String] or [id.PeerID.Short]:
+// Revoked is like [RevokedFile], but takes a [List]. List a peer by its [id.PeerID.String] or [id.PeerID.Short]:
 //
 //	revoked, err := collections.NewSet[string](net, "revoked tickets")
 //	valid, err := jwt.NewValidator(jwt.KeyFile("keys.json"), jwt.Audience("orders"), jwt.Revoked(revoked))
 //
-// Changes of the list apply within a second: connected peers whose tokens are revoked are disconnected. A replicated set
-// is empty on a node that has just started. Wait until it is online before you use the validator, or peers with revoked
-// tokens can connect for that time.
+// Changes to the list apply within a second, and revoked peers are disconnected. A replicated set is empty on a node
+// that has just started. Wait until the set is online before using the validator; otherwise revoked peers can connect
+// in the meantime.
 //
 // The option can be repeated. The list is not part of the validator's signature.
 func Revoked[Version comparable](list List[Version]) Option {
@@ -94,14 +94,14 @@ func Revoked[Version comparable](list List[Version]) Option {
 	}
 }
 
-// notRevoked returns an error if the peer or its token is revoked, or if the token needs an id and has none.
+// checkRevocation returns an error if the peer or its token is revoked, or if a required token id is missing.
 func (s *settings) notRevoked(tokenID string, peer id.PeerID, now time.Time) error {
 	for _, r := range s.revoked {
 		switch {
 		case r.has(peer.String(), now), r.has(peer.Short(), now):
 			return fmt.Errorf("the peer %s is revoked", peer.Short())
 		case tokenID == "" && len(s.binding) == 0:
-			return errors.New("jti is missing: the token could not be revoked")
+			return errors.New("jti is missing, so the token cannot be revoked")
 		case tokenID != "" && r.has(tokenID, now):
 			return fmt.Errorf("jti is %s: the token is revoked", quote(tokenID))
 		}

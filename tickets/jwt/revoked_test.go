@@ -51,8 +51,8 @@ func keySet(t *testing.T, keys ...jwt.Key) string {
 	return string(text)
 }
 
-// A revoked token or node, or a token whose key is removed, ends what the node takes part in within a second, on both sides,
-// and both say why. The other nodes stay connected. What is withdrawn from the file is accepted again within a second.
+// Revoking a token or a node, or removing its key, disconnects the node from all services within a second, and both
+// sides report the reason. Other nodes stay connected. Undoing the change readmits the node within a second.
 func TestRevocationDisconnects(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -118,7 +118,7 @@ func TestRevocationDisconnects(t *testing.T) {
 						}
 						for side, status := range u.status() {
 							if !strings.Contains(status, c.reason) {
-								t.Errorf("%s: node %d does not say why: %s", u.name, side, status)
+								t.Errorf("%s: node %d does not report the reason: %s", u.name, side, status)
 							}
 						}
 					}
@@ -137,12 +137,12 @@ func TestRevocationDisconnects(t *testing.T) {
 	}
 }
 
-// A node that has renewed a workload token carries two valid ones, and can get more. Revoking the node, or removing the only
-// key, locks it out nevertheless.
+// A node that has renewed its workload token has two valid tokens and can request more. Revoking the node or removing
+// the only key still locks it out.
 func TestRevocationAfterRenewal(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		file, text string // PEER stands for the id of the node
+		file, text string // PEER in text is replaced by the node's id.
 		within     time.Duration
 	}{
 		"node": {"revoked", "PEER # stolen", time.Second}, "empty set": {"keys", `{"keys": []}`, time.Second}, "empty file": {"keys", "", 11 * time.Second},
@@ -183,14 +183,14 @@ func TestRevocationAfterRenewal(t *testing.T) {
 	}
 }
 
-// use is one way in which node 0 works with the others.
+// service is a stream, group, collection or function that node 0 shares with the other nodes.
 type use struct {
 	name      string
 	connected func(node int) bool
-	status    func() map[int]string // what the nodes say that should know why node 2 is not connected
+	status    func() map[int]string // returns the status of the nodes that should report why node 2 is rejected
 }
 
-// everyUse has node 0 require tickets of all others in each way that there is.
+// startServices starts one service of each kind, with node 0 requiring tickets from the other nodes.
 func everyUse(t *testing.T, net *testnet.Sim, valid []tickets.Validator) []use {
 	t.Helper()
 	must := func(err error) {

@@ -7,21 +7,12 @@ import (
 	"sync"
 	"testing"
 	"time"
-	"unicode/utf16"
 
 	"github.com/mosaik-go/mosaik/internal/fileutil"
 	"github.com/mosaik-go/mosaik/internal/revocation"
 )
 
-func asUTF16(s string) string {
-	b := []byte{0xff, 0xfe}
-	for _, u := range utf16.Encode([]rune(s)) {
-		b = append(b, byte(u), byte(u>>8))
-	}
-	return string(b)
-}
-
-// The file of revoked ids is read as people save it.
+// The revocation file is parsed in all variants that editors and spreadsheets produce.
 func TestRevokedFileForms(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "EdDSA")
@@ -29,7 +20,7 @@ func TestRevokedFileForms(t *testing.T) {
 	for _, text := range []string{
 		"one", "one\n", "\ufeffone\r\nthree\r\n", "# stolen in March\n\n  one  \n", "three\none # laptop of Ann\n", "one laptop of Ann\n", "one#\n",
 		"jti,holder\r\none,laptop of Ann\r\n", `"one","laptop of Ann"`, "one;three\n", "- three\n- one\n",
-		"three\rone\r", `"one"`, asUTF16("three\r\none\r\n"), "\tone\x00",
+		"three\rone\r", `"one"`, utf16Of("three\r\none\r\n"), "\tone\x00",
 	} {
 		path := filepath.Join(t.TempDir(), "revoked")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -43,8 +34,7 @@ func TestRevokedFileForms(t *testing.T) {
 	}
 }
 
-// A validator is not created without the file. If the file becomes unreadable later, the ids that were read last remain
-// revoked and other tokens valid.
+// NewValidator fails without the file. If the file becomes unreadable later, its last version remains in effect.
 func TestRevokedFileUnreadable(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "EdDSA")
@@ -68,7 +58,7 @@ func TestRevokedFileUnreadable(t *testing.T) {
 	}
 	write("one\n")
 	v := newValidator(t, Keys(k), RevokedFile(path))
-	v.settings.leeway = time.Since(noon).Abs() + 24*time.Hour // the tokens are of noon
+	v.settings.leeway = time.Since(noon).Abs() + 24*time.Hour // The tokens were issued at noon.
 	one, two := issue(t, k, time.Hour, TokenID("one")).Data, issue(t, k, time.Hour, TokenID("two")).Data
 	now := time.Now()
 	step := func(revoked, valid []byte) {
@@ -90,7 +80,7 @@ func TestRevokedFileUnreadable(t *testing.T) {
 	step(two, one)
 }
 
-// idList is a list of a program.
+// idList is an in-memory revocation list.
 type idList struct {
 	mu      sync.Mutex
 	ids     map[string]bool
@@ -135,6 +125,6 @@ func TestRevokedList(t *testing.T) {
 	}
 	refused(t, v, two.Data, holder, noon, "the token is revoked")
 	if _, err := NewValidator(Keys(k), Revoked[int](nil)); err == nil {
-		t.Error("no list is accepted")
+		t.Error("a nil list was accepted")
 	}
 }

@@ -10,11 +10,10 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// joe is the claims of most examples: {"iss":"joe", "exp":1300819380, "http://example.com/is_root":true}.
+// joe is the payload of most examples: {"iss":"joe", "exp":1300819380, "http://example.com/is_root":true}.
 const joe = "eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ"
 
-// The signatures in the appendices of the RFCs verify, and changed ones do not. All of these tokens are bound to no
-// peer.
+// The test vectors from the RFCs verify, and modified signatures do not. None of the tokens is bound to a peer.
 func TestVectors(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ key, text, signature string }{
@@ -58,7 +57,8 @@ func TestVectors(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if alg := key.Algorithm(); key.IsPrivate() && (alg == "HS256" || alg == "EdDSA") { // which leave nothing to chance
+		// These algorithms are deterministic.
+		if alg := key.Algorithm(); key.IsPrivate() && (alg == "HS256" || alg == "EdDSA") {
 			b, err := methods[alg].Sign(c.text, key.k.private)
 			if err != nil || base64.RawURLEncoding.EncodeToString(b) != c.signature {
 				t.Errorf("%s: signed as %x, %v", name, b, err)
@@ -77,7 +77,7 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-// RFC 7638 section 3.1 and RFC 8037 A.3.
+// The test vectors are from RFC 7638, section 3.1, and RFC 8037, appendix A.3.
 func TestThumbprints(t *testing.T) {
 	t.Parallel()
 	peer, err := base64.RawURLEncoding.DecodeString("11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo")

@@ -20,7 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// authority issues tickets, and has a validator for them.
+// authority is an issuer together with a validator for its tickets.
 type authority struct {
 	tickets.Validator
 	*jwt.Signer
@@ -59,7 +59,7 @@ func (a authority) give(t *testing.T, net *mosaik.Network, life time.Duration) {
 	}
 }
 
-// bubble runs a test on n simulated nodes that know each other, in virtual time.
+// simulate runs a test in virtual time on n simulated nodes that have discovered each other.
 func bubble(t *testing.T, n int, test func(*testing.T, *testnet.Sim)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -69,14 +69,15 @@ func bubble(t *testing.T, n int, test func(*testing.T, *testnet.Sim)) {
 	})
 }
 
-// pair is the two ends of a stream: node 0 is one, and asks for tickets; the other is on another node.
+// pair is the producer and the consumer of a stream. One of them is on node 0, which requires tickets.
 type pair struct {
 	t   *testing.T
 	out *streams.Producer[string]
 	in  *streams.Consumer[string]
 }
 
-// join makes the ends of one stream on all nodes. Node 0 produces or consumes, and the others do the opposite.
+// openPairs opens a stream on all nodes. Node 0 produces or consumes with the given options, and the other nodes do the
+// opposite.
 func join(t *testing.T, net *testnet.Sim, producing bool, ask ...streams.Option) (pairs []pair) {
 	t.Helper()
 	var first pair
@@ -104,10 +105,10 @@ func join(t *testing.T, net *testnet.Sim, producing bool, ask ...streams.Option)
 	return pairs
 }
 
-// connected reports whether each end has the other.
+// connected reports whether the producer and the consumer both have a connection.
 func (p pair) connected() bool { return len(p.out.Consumers()) > 0 && len(p.in.Producers()) > 0 }
 
-// flows checks that an item arrives.
+// checkDelivery checks that the consumer receives an item from the producer.
 func (p pair) flows() {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), 10*time.Second)
@@ -120,7 +121,7 @@ func (p pair) flows() {
 	}
 }
 
-// onlyFirst checks that of all others only the first is connected to node 0, and that items reach it.
+// checkOnlyFirstConnected checks that only the first pair is connected, and that it delivers items.
 func onlyFirst(t *testing.T, pairs []pair) {
 	t.Helper()
 	time.Sleep(5 * time.Second)
@@ -204,7 +205,7 @@ func TestES256Tickets(t *testing.T) {
 	})
 }
 
-// The key of RFC 7515, appendix A.3.
+// This key pair is from RFC 7515, appendix A.3.
 const (
 	privateHex = "8e9b109e719098bf980487df1f5d77e9cb29606ebed2263b5f57c213df84f4b2"
 	publicHex  = "037fcdce2770f6c45d4183cbee6fdb4b7b580733357be9ef13bacf6e3c7bd15445"
@@ -263,7 +264,7 @@ func TestES256DeclaredStream(t *testing.T) {
 	})
 }
 
-// A stream lasts while its ticket is renewed and the key that signs it changes, and ends when renewal does.
+// A stream stays connected across ticket renewals and key rotations, and disconnects when the renewals stop.
 //
 // defects: 80, 89
 func TestStreamOutlivesTicketsAndKeys(t *testing.T) {
@@ -274,7 +275,7 @@ func TestStreamOutlivesTicketsAndKeys(t *testing.T) {
 		bubble(t, 2, func(t *testing.T, net *testnet.Sim) {
 			var signer atomic.Pointer[jwt.Signer]
 			var former []byte
-			rotate := func() { // the key before stays in the file until its last ticket has expired
+			rotate := func() { // The previous key stays in the file until its last ticket has expired.
 				k, err := jwt.GenerateKey("EdDSA")
 				if err != nil {
 					t.Fatal(err)
@@ -311,7 +312,7 @@ func TestStreamOutlivesTicketsAndKeys(t *testing.T) {
 				synctest.Wait()
 				rotate()
 				if !channel.IsConnected() {
-					t.Fatalf("the stream has ended: %v", channel)
+					t.Fatalf("the stream was disconnected: %v", channel)
 				}
 			}
 			p.flows()
@@ -319,7 +320,7 @@ func TestStreamOutlivesTicketsAndKeys(t *testing.T) {
 			<-ended
 			time.Sleep(21 * time.Second)
 			if p.connected() {
-				t.Error("the stream lasts without a valid ticket")
+				t.Error("the stream is connected without a valid ticket")
 			}
 		})
 	})

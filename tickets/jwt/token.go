@@ -18,27 +18,28 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// Token is the content of a token. Fields are zero if the claim is missing.
+// Token is a decoded JSON Web Token. The field for a missing claim is zero.
 type Token struct {
-	Algorithm string    // alg, of the header
-	KeyID     string    // kid, of the header
+	Algorithm string    // alg in the header
+	KeyID     string    // kid in the header
 	ID        string    // jti
 	Issuer    string    // iss
-	Subject   string    // sub: the id of the peer, or another name
+	Subject   string    // sub: the peer's id or another name
 	Audience  []string  // aud
 	IssuedAt  time.Time // iat
 	NotBefore time.Time // nbf
-	Expires   time.Time // exp; zero: never
+	Expires   time.Time // exp; zero if the token never expires
 
-	// Confirms is the thumbprint of the key that cnf names, see [Thumbprint]. It is empty if cnf has only unknown members.
+	// Confirms is the [Thumbprint] of the key that cnf names. It is empty if cnf is missing or has only unknown
+	// members.
 	Confirms string
 
-	// Claims has all claims as JSON, including those above.
+	// Claims holds all claims as JSON, including the claims above.
 	Claims map[string]json.RawMessage
 }
 
-// Read decodes a ticket. It checks neither the signature nor the claims: use the result to show the ticket, and a
-// validator to decide on access.
+// Read decodes a ticket without checking its signature or its claims. Use the result only for display; use a validator
+// for authorization.
 func Read(t tickets.Ticket) (Token, error) {
 	if t.Class != class {
 		return Token{}, fmt.Errorf("jwt: the ticket is of class %s, not a JSON Web Token", t.Class.Short())
@@ -54,9 +55,9 @@ func Read(t tickets.Ticket) (Token, error) {
 	return out, nil
 }
 
-// ParseTicket returns the ticket with a token that an identity provider has issued, as it is saved in a file or an
-// environment variable. White space, line ends, quotes, a byte-order mark, UTF-16 and a leading "Bearer" are ignored.
-// The signature and the claims are not checked.
+// ParseTicket converts a token from an identity provider, as stored in a file or an environment variable, into a
+// ticket. It accepts UTF-16, and ignores white space, line breaks, quotes, a byte-order mark and a leading "Bearer". It
+// does not check the signature or the claims.
 func ParseTicket(text []byte) (tickets.Ticket, error) {
 	clean := input.Setting(string(text))
 	if first, rest, ok := strings.Cut(clean, " "); ok && strings.EqualFold(first, "Bearer") {
@@ -69,14 +70,14 @@ func ParseTicket(text []byte) (tickets.Ticket, error) {
 	return t, nil
 }
 
-// signed is a token whose header is decoded.
+// signedToken is a token whose header and signature are decoded, but whose claims are not.
 type signed struct {
-	text      string // what is signed: header and claims
+	text      string // encoded header and claims, joined by a dot
 	signature []byte
 	alg, kid  string
 }
 
-// split decodes the header and the signature of a token.
+// splitToken decodes the header and the signature of a token.
 func split(data []byte) (*signed, error) {
 	if len(data) > maxBytes {
 		return nil, fmt.Errorf("the token has %s, at most %s are allowed", humanize.Count(len(data), "byte"), humanize.Number(maxBytes))
@@ -88,7 +89,7 @@ func split(data []byte) (*signed, error) {
 	case data[0] == '{':
 		return nil, errors.New("this is JSON, want a token in its compact form: three parts with dots between them")
 	case len(parts) == 5:
-		return nil, errors.New("the token is encrypted (JWE), want a signed one")
+		return nil, errors.New("the token is encrypted (JWE), want a signed token")
 	case len(parts) != 3:
 		return nil, fmt.Errorf("the token has %s, want 3 with dots between them", humanize.Count(len(parts), "part"))
 	}
@@ -108,21 +109,22 @@ func split(data []byte) (*signed, error) {
 	}
 	s.alg = algorithmName(s.alg)
 	if _, has := header["crit"]; has {
-		return nil, errors.New("the header has extensions that must be understood (crit), and none is known here")
+		return nil, errors.New("the header has critical extensions (crit), which are not supported")
 	}
 	return s, nil
 }
 
-// segment decodes a part of a token. It accepts only the canonical encoding, so that each token has one form.
+// decodeSegment decodes one segment of a token. It accepts only the canonical encoding, so that each token has a single
+// representation.
 func segment(text, what string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if err != nil || strings.ContainsAny(text, "\r\n") {
-		return nil, fmt.Errorf("the %s of the token is not base64 with the URL alphabet and without padding", what)
+		return nil, fmt.Errorf("the %s of the token is not base64url without padding", what)
 	}
 	return b, nil
 }
 
-// members is a JSON object.
+// jsonObject is a JSON object with undecoded values.
 type members map[string]json.RawMessage
 
 func object(text, what string) (members, error) {
@@ -132,22 +134,22 @@ func object(text, what string) (members, error) {
 	}
 	var m members
 	if err := json.Unmarshal(b, &m); err != nil || m == nil {
-		return nil, fmt.Errorf("the %s of the token is no JSON object", what)
+		return nil, fmt.Errorf("the %s of the token is not a JSON object", what)
 	}
 	return m, nil
 }
 
 func (m members) text(name string) (s string, err error) {
 	if raw, has := m[name]; has && json.Unmarshal(raw, &s) != nil {
-		err = fmt.Errorf("%s is %s, want a text", name, quoteJSON(raw))
+		err = fmt.Errorf("%s is %s, want a string", name, quoteJSON(raw))
 	}
 	return s, err
 }
 
-// lastSecond is the end of the year 9999. Greater numbers are mistakes, such as milliseconds.
+// maxUnixSeconds is the end of the year 9999. Larger values are mistakes, such as times in milliseconds.
 const lastSecond = 253402300799
 
-// time decodes a number of seconds, which can have a fraction.
+// getTime decodes a member that holds Unix seconds, possibly with a fraction.
 func (m members) time(name string) (time.Time, error) {
 	raw, has := m[name]
 	if !has || string(raw) == "null" {
@@ -161,7 +163,7 @@ func (m members) time(name string) (time.Time, error) {
 	return time.Unix(int64(whole), int64(part*1e9)).UTC(), nil
 }
 
-// texts decodes one text or a list.
+// getStrings decodes a member that holds a string or a list of strings.
 func (m members) texts(name string) (list []string, err error) {
 	raw, has := m[name]
 	if !has || string(raw) == "null" {
@@ -172,15 +174,15 @@ func (m members) texts(name string) (list []string, err error) {
 		return []string{one}, nil
 	}
 	if json.Unmarshal(raw, &list) != nil {
-		return nil, fmt.Errorf("%s is %s, want a text or a list of texts", name, quoteJSON(raw))
+		return nil, fmt.Errorf("%s is %s, want a string or a list of strings", name, quoteJSON(raw))
 	}
 	return list, nil
 }
 
-// token decodes the claims.
+// decodeClaims decodes the claims of the token.
 func (s *signed) token() (t Token, err error) {
 	_, claims, _ := strings.Cut(s.text, ".")
-	m, err := object(claims, "middle part")
+	m, err := object(claims, "payload")
 	if err != nil {
 		return Token{}, err
 	}
@@ -197,8 +199,8 @@ func (s *signed) token() (t Token, err error) {
 	return t, cmp.Or(wrong[:]...)
 }
 
-// confirms returns the thumbprint of the key that the confirmation names: in jkt (RFC 9449), by the whole key in jwk,
-// or as its id (RFC 7800). Other members are ignored (RFC 7800, section 3.1), so the result can be empty.
+// confirmation returns the thumbprint of the key that cnf names in jkt (RFC 9449), or in jwk or kid (RFC 7800). It
+// ignores other members (RFC 7800, section 3.1), so the result can be empty.
 func (m members) confirms() (string, error) {
 	raw, has := m["cnf"]
 	if !has {
@@ -215,7 +217,7 @@ func (m members) confirms() (string, error) {
 	named := cmp.Or(cnf.Thumbprint, cnf.ID)
 	if cnf.Key != nil {
 		if cnf.Key.Type != "OKP" || cnf.Key.Curve != "Ed25519" || len(cnf.Key.X) != id.Size {
-			return "", errors.New("cnf has a key that is not Ed25519, as the keys of peers are")
+			return "", errors.New("the key in cnf is not Ed25519, so it cannot be a peer's key")
 		}
 		whole := Thumbprint(id.PeerID(cnf.Key.X))
 		if cnf.Thumbprint != "" && cnf.Thumbprint != whole {
@@ -226,10 +228,10 @@ func (m members) confirms() (string, error) {
 	return named, nil
 }
 
-// maxQuoted bounds what messages show of a token: it comes from strangers.
+// maxQuoted limits how many bytes of an untrusted value appear in a message.
 const maxQuoted = 80
 
-// quote returns a text in quotes, shortened.
+// quote truncates s and quotes it.
 func quote(s string) string {
 	if len(s) > maxQuoted {
 		s = s[:maxQuoted] + "…"
@@ -237,7 +239,7 @@ func quote(s string) string {
 	return strconv.Quote(s)
 }
 
-// quoteJSON returns a value as it is in a token, shortened and without what could steer a terminal.
+// quoteJSON truncates a JSON value and replaces its non-printable characters, to prevent terminal escape injection.
 func quoteJSON(raw json.RawMessage) string {
 	text := string(raw)
 	if len(text) > maxQuoted {

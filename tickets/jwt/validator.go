@@ -16,11 +16,10 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// maxAhead is how far the clock of an issuer may be ahead of this node's. Package discovery warns at the same
-// difference.
+// maxClockSkew is how far an issuer's clock may be ahead of the local clock. Package discovery warns at the same skew.
 const maxAhead = 30 * time.Second
 
-// validator implements tickets.Validator. Only the content of its files and lists changes.
+// validator implements tickets.Validator. It is immutable, except for the content of its files and revocation lists.
 type validator struct {
 	*settings
 	signature id.ID
@@ -32,34 +31,34 @@ var (
 	_ tickets.Warner    = (*validator)(nil)
 )
 
-// NewValidator returns a validator of tickets. It needs [Keys] or a [KeyFile]. It accepts a token if
+// NewValidator returns a validator of JWT tickets. It requires [Keys] or [KeyFile]. A token is accepted if
 //
-//   - one of the keys verifies the signature,
-//   - the token is bound to the peer, see [Token.BoundTo], [BindByAudience] and [BindByClaim],
-//   - it has not expired (exp), and has an expiry unless [AllowNonExpiring] is given,
-//   - it is valid already (nbf), and was not issued in the future (iat; 30 s are tolerated),
-//   - the conditions of all other options are met.
+//   - one of the keys verifies its signature,
+//   - it is bound to the peer (see [Token.BoundTo], [BindByAudience] and [BindByClaim]),
+//   - it has an expiry (exp), unless [AllowNonExpiring] is set, and has not expired,
+//   - it is already valid (nbf), and was issued (iat) at most 30 s in the future, and
+//   - it meets the conditions of all other options.
 //
 // The error for a rejected token names the claim, its value and the expected value.
 //
-// The validator is a [tickets.Reviser]: peers whose key is removed from the [KeyFile], or that are revoked, are
-// disconnected within a second. It is also a [tickets.Warner]: the log and the status of a node that uses it have a warning
-// if it has no [Audience], and while one of its files is unusable.
+// The validator is a [tickets.Reviser]: peers are disconnected within a second after they are revoked or their key is
+// removed from the [KeyFile]. It is also a [tickets.Warner]: a warning appears in the node's log and status if the
+// validator has no [Audience], and while one of its files is unusable.
 func NewValidator(opts ...Option) (tickets.Validator, error) {
 	s, err := (&settings{side: validating}).with(opts)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(s.keys) == 0 && s.file == nil:
-		return nil, errors.New("jwt: new validator: it has no keys; give it Keys or a KeyFile")
+		return nil, errors.New("jwt: new validator: no keys; set Keys or KeyFile")
 	case s.eternal && s.maxLifetime > 0:
 		return nil, errors.New("jwt: new validator: AllowNonExpiring and MaxLifetime contradict each other")
 	}
 	return &validator{s, s.signature()}, nil
 }
 
-// signature identifies the settings, in whatever order they were given. The content of a key file and the leeway are
-// not part of it, see docs/decisions/0008-keys-rotate.md.
+// signature identifies the settings, regardless of the order of the options. It excludes the content of the key file
+// and the leeway; see docs/decisions/0008-keys-rotate.md.
 func (s *settings) signature() id.ID {
 	var keys, claims []string
 	for _, k := range s.keys {
@@ -77,7 +76,7 @@ func (s *settings) signature() id.ID {
 		out = out.Derive(parts...)
 	}
 	out = out.Derive(fmt.Append(nil, s.file != nil, s.eternal, int64(s.maxLifetime), int64(s.maxAge)))
-	// Settings that were added after v0.3 count only when they are used, so that existing groups keep their ids.
+	// Bindings contribute only if they are set, so that groups created by v0.3 keep their ids.
 	for _, claim := range slices.Sorted(slices.Values(s.binding)) {
 		out = out.Derive([]byte("binding"), []byte(claim))
 	}
@@ -104,7 +103,7 @@ func (v *validator) Revision() uint64 {
 	return all.Sum64()
 }
 
-var seed = maphash.MakeSeed() // of revisions, which only this process compares
+var seed = maphash.MakeSeed() // Revisions are compared only within this process.
 
 // Validate implements tickets.Validator.
 func (v *validator) Validate(ctx context.Context, data []byte, peer tickets.Subject) (tickets.Expiration, error) {
@@ -134,8 +133,8 @@ func (v *validator) validate(ctx context.Context, data []byte, peer id.PeerID, n
 	return v.expires(&t), nil
 }
 
-// judge checks the claims, and returns the first error. What the token is for comes before its time: of several tickets
-// the one that was meant for this validator is reported.
+// checkClaims returns the first error in the claims. It checks issuer, subject, binding and audience before the times,
+// so that [tickets.Check] reports the ticket that was meant for this validator.
 func (v *validator) judge(t *Token, peer id.PeerID, now time.Time) error {
 	for i, err := range []error{
 		oneOf("iss", v.issuers, t.Issuer), oneOf("sub", v.subject, t.Subject), v.checkBinding(t, peer), v.checkAudience(t, peer),
@@ -148,19 +147,19 @@ func (v *validator) judge(t *Token, peer id.PeerID, now time.Time) error {
 	return nil
 }
 
-// rejection is the error for a token with a valid signature.
+// rejection is the error for a token that has a valid signature but unacceptable claims.
 type rejection struct {
 	error
-	met     int // number of conditions
+	met     int // number of conditions that the token met
 	expires time.Time
 }
 
 func (r *rejection) Unwrap() error { return r.error }
 
-// Rank tells [tickets.Check] which of several rejected tickets to report.
+// Rank lets [tickets.Check] choose which of several rejections to report.
 func (r *rejection) Rank() (conditions int, expires time.Time) { return r.met, r.expires }
 
-// verify checks the signature with each key that has the token's algorithm and no other id than the token names.
+// verify checks the signature with each key that has the token's algorithm and no conflicting key id.
 func (v *validator) verify(s *signed, now time.Time) error {
 	keys, ignored, err := v.keys, error(nil), error(nil)
 	if v.file != nil {
@@ -169,7 +168,7 @@ func (v *validator) verify(s *signed, now time.Time) error {
 		keys, ignored = slices.Concat(keys, more.keys), more.unusable
 	}
 	if len(keys) == 0 {
-		return ignored // says that the file has no keys
+		return ignored // The error reports that the file has no keys.
 	}
 	algs := make(map[string]bool)
 	tried, named := false, false
@@ -205,7 +204,7 @@ func (v *validator) verify(s *signed, now time.Time) error {
 	return reason
 }
 
-// oneOf checks that a claim has one of the wanted values. An empty want accepts everything.
+// oneOf checks that a claim has one of the wanted values. If want is empty, any value is accepted.
 func oneOf(claim string, want []string, is ...string) error {
 	if len(want) == 0 || slices.ContainsFunc(is, func(s string) bool { return slices.Contains(want, s) }) {
 		return nil
@@ -217,7 +216,7 @@ func oneOf(claim string, want []string, is ...string) error {
 	return fmt.Errorf("%s is %s, want %s%s", claim, list(is), one, list(want))
 }
 
-// list quotes the first texts and counts the others.
+// quoteList quotes the first few values and counts the rest.
 func list(texts []string) string {
 	const most = 5
 	var out []string
@@ -236,7 +235,7 @@ func list(texts []string) string {
 	return strings.Join(out, ", ")
 }
 
-// current checks the times of the token.
+// checkTimes checks nbf, exp and iat.
 func (v *validator) current(t *Token, now time.Time) error {
 	until := func(at time.Time) string { return humanize.Duration(at.Sub(now).Abs()) }
 	if begin := t.NotBefore; now.Add(v.leeway).Before(begin) {
@@ -251,7 +250,7 @@ func (v *validator) current(t *Token, now time.Time) error {
 	}
 	if at, ahead := t.IssuedAt, max(v.leeway, maxAhead); at.After(now.Add(ahead)) {
 		return &tickets.NotYetError{At: at.Add(-ahead),
-			Err: fmt.Errorf("iat is %s, in %s: the clock of the issuer or of this node is wrong", stamp(at), until(at))}
+			Err: fmt.Errorf("iat is %s, in %s: the issuer's clock or the local clock is wrong", stamp(at), until(at))}
 	}
 	if v.maxLifetime > 0 {
 		begin := t.IssuedAt
@@ -264,7 +263,7 @@ func (v *validator) current(t *Token, now time.Time) error {
 	}
 	if v.maxAge > 0 {
 		if t.IssuedAt.IsZero() {
-			return errors.New("iat is missing: the token does not say how old it is")
+			return errors.New("iat is missing, so the age of the token is unknown")
 		}
 		if age := now.Sub(t.IssuedAt); age > v.maxAge+v.leeway {
 			return fmt.Errorf("iat is %s ago, want at most %s", humanize.Duration(age), humanize.Duration(v.maxAge))
@@ -275,7 +274,7 @@ func (v *validator) current(t *Token, now time.Time) error {
 
 func stamp(t time.Time) string { return t.Format(time.RFC3339) }
 
-// claimed checks the claims of the option Claim.
+// checkCustomClaims checks the claims that the Claim option requires.
 func (v *validator) claimed(t *Token) error {
 	for _, name := range slices.Sorted(maps.Keys(v.claims)) {
 		raw, has := t.Claims[name]
@@ -295,7 +294,7 @@ func (v *validator) expires(t *Token) (e tickets.Expiration) {
 		e.At = t.Expires.Add(v.leeway)
 	}
 	if v.maxAge > 0 {
-		e = e.Earlier(tickets.Expiration{At: t.IssuedAt.Add(v.maxAge + v.leeway + 1)}) // an age equal to the maximum is accepted
+		e = e.Earlier(tickets.Expiration{At: t.IssuedAt.Add(v.maxAge + v.leeway + 1)}) // MaxAge is inclusive.
 	}
 	return e
 }

@@ -19,7 +19,7 @@ import (
 
 type claims = map[string]any
 
-// Each check, at its boundary, and the words in which it refuses.
+// TestClaims tests each check at its boundary, and the error message of each rejection.
 //
 // defects: 91, 92
 func TestClaims(t *testing.T) {
@@ -28,20 +28,20 @@ func TestClaims(t *testing.T) {
 	at := func(d time.Duration) float64 { return float64(noon.Add(d).UnixMilli()) / 1000 }
 	print := Thumbprint(holder)
 	for name, c := range map[string]struct {
-		claims claims // besides sub and exp, or instead of them; nil removes one
+		claims claims // adds to or overrides sub and exp; a nil value removes a claim
 		opts   []Option
-		reason string // empty: accepted
+		reason string // empty if the token is accepted
 		until  time.Duration
 	}{
 		"minimal":        {until: time.Hour},
 		"sub upper case": {claims: claims{"sub": strings.ToUpper(holder.String())}, until: time.Hour},
 
-		"issuer":            {claims{"iss": "a"}, []Option{Issuer("a")}, "", time.Hour},
-		"one of two":        {claims{"iss": "b"}, []Option{Issuer("a"), Issuer("b")}, "", time.Hour},
-		"another issuer":    {claims{"iss": "c"}, []Option{Issuer("a", "b")}, `iss is "c", want one of "a", "b"`, 0},
-		"beginning of it":   {claims{"iss": "a"}, []Option{Issuer("a,b")}, `iss is "a", want "a,b"`, 0},
-		"no issuer":         {nil, []Option{Issuer("a")}, `iss is missing, want "a"`, 0},
-		"issuer not a text": {claims{"iss": 7}, nil, `iss is 7, want a text`, 0},
+		"issuer":             {claims{"iss": "a"}, []Option{Issuer("a")}, "", time.Hour},
+		"one of two":         {claims{"iss": "b"}, []Option{Issuer("a"), Issuer("b")}, "", time.Hour},
+		"another issuer":     {claims{"iss": "c"}, []Option{Issuer("a", "b")}, `iss is "c", want one of "a", "b"`, 0},
+		"issuer prefix":      {claims{"iss": "a"}, []Option{Issuer("a,b")}, `iss is "a", want "a,b"`, 0},
+		"no issuer":          {nil, []Option{Issuer("a")}, `iss is missing, want "a"`, 0},
+		"issuer is a number": {claims{"iss": 7}, nil, `iss is 7, want a string`, 0},
 
 		"audience":           {claims{"aud": "a"}, []Option{Audience("a")}, "", time.Hour},
 		"several audiences":  {claims{"aud": []string{"x", "b"}}, []Option{Audience("a", "b")}, "", time.Hour},
@@ -49,7 +49,7 @@ func TestClaims(t *testing.T) {
 		"no audience":        {nil, []Option{Audience("a")}, `aud is missing, want "a"`, 0},
 		"empty audience":     {claims{"aud": []string{}}, []Option{Audience("a")}, `aud is missing`, 0},
 		"unwanted audience":  {claims{"aud": "a"}, nil, "", time.Hour},
-		"audience, a number": {claims{"aud": 1}, nil, `aud is 1, want a text or a list of texts`, 0},
+		"audience, a number": {claims{"aud": 1}, nil, `aud is 1, want a string or a list of strings`, 0},
 
 		"another peer":          {claims{"sub": thief.String()}, nil, "bound to another peer: sub is " + thief.Short() + ", want " + holder.Short(), 0},
 		"no peer":               {claims{"sub": "alice"}, nil, `bound to no peer: sub is "alice"`, 0},
@@ -64,36 +64,36 @@ func TestClaims(t *testing.T) {
 		"two keys":              {claims{"cnf": claims{"jkt": print, "jwk": claims{"kty": "OKP", "crv": "Ed25519", "x": octets(thief[:])}}}, nil, "cnf has two different keys", 0},
 		"key of another kind":   {claims{"cnf": claims{"jwk": claims{"kty": "EC", "crv": "P-256", "x": octets(holder[:])}}}, nil, "not Ed25519", 0},
 		"unknown confirmation":  {claims{"cnf": claims{"x5t#S256": print}}, nil, "", time.Hour},
-		"unknown one alone":     {claims{"sub": "x", "cnf": claims{"x5t#S256": print}}, nil, "bound to no peer", 0},
-		"confirmation, a text":  {claims{"cnf": print}, nil, "want an object with jkt or jwk", 0},
+		"only unknown cnf":      {claims{"sub": "x", "cnf": claims{"x5t#S256": print}}, nil, "bound to no peer", 0},
+		"cnf is a string":       {claims{"cnf": print}, nil, "want an object with jkt or jwk", 0},
 
 		"expires next moment":     {claims{"exp": at(time.Millisecond)}, nil, "", time.Millisecond},
 		"expires now":             {claims{"exp": at(0)}, nil, "exp is 2030-01-01T12:00:00Z, 0s ago: the token has expired", 0},
 		"expired":                 {claims{"exp": at(-time.Hour)}, nil, "1h ago: the token has expired", 0},
 		"expired within leeway":   {claims{"exp": at(-9 * time.Second)}, []Option{Leeway(10 * time.Second)}, "", time.Second},
 		"expired with leeway":     {claims{"exp": at(-10 * time.Second)}, []Option{Leeway(10 * time.Second)}, "has expired", 0},
-		"no end":                  {claims{"exp": nil}, nil, "exp is missing", 0},
-		"no end, allowed":         {claims{"exp": nil}, []Option{AllowNonExpiring()}, "", 0},
-		"end, though none needed": {claims{"exp": at(0)}, []Option{AllowNonExpiring()}, "has expired", 0},
-		"end in milliseconds":     {claims{"exp": noon.Add(time.Hour).UnixMilli()}, nil, "exp is 1893502800000, want seconds since 1970", 0},
-		"end before time":         {claims{"exp": int64(-62135596800)}, nil, "want seconds since 1970", 0},
-		"end, a text":             {claims{"exp": "tomorrow"}, nil, `exp is "tomorrow", want seconds since 1970`, 0},
-		"end, very large":         {claims{"exp": json.Number("1e400")}, nil, "want seconds since 1970", 0},
+		"no exp":                  {claims{"exp": nil}, nil, "exp is missing", 0},
+		"no exp, allowed":         {claims{"exp": nil}, []Option{AllowNonExpiring()}, "", 0},
+		"optional exp has passed": {claims{"exp": at(0)}, []Option{AllowNonExpiring()}, "has expired", 0},
+		"exp in milliseconds":     {claims{"exp": noon.Add(time.Hour).UnixMilli()}, nil, "exp is 1893502800000, want seconds since 1970", 0},
+		"negative exp":            {claims{"exp": int64(-62135596800)}, nil, "want seconds since 1970", 0},
+		"exp is a string":         {claims{"exp": "tomorrow"}, nil, `exp is "tomorrow", want seconds since 1970`, 0},
+		"exp overflows":           {claims{"exp": json.Number("1e400")}, nil, "want seconds since 1970", 0},
 
-		"begins now":           {claims{"nbf": at(0)}, nil, "", time.Hour},
-		"begins next moment":   {claims{"nbf": at(time.Millisecond)}, nil, "the token is not valid yet", 0},
-		"begins within leeway": {claims{"nbf": at(time.Second)}, []Option{Leeway(time.Second)}, "", time.Hour + time.Second},
-		"begins in an hour":    {claims{"nbf": at(time.Hour)}, []Option{Leeway(time.Minute)}, "nbf is 2030-01-01T13:00:00Z, in 1h", 0},
+		"nbf now":           {claims{"nbf": at(0)}, nil, "", time.Hour},
+		"nbf in 1ms":        {claims{"nbf": at(time.Millisecond)}, nil, "the token is not valid yet", 0},
+		"nbf within leeway": {claims{"nbf": at(time.Second)}, []Option{Leeway(time.Second)}, "", time.Hour + time.Second},
+		"nbf in an hour":    {claims{"nbf": at(time.Hour)}, []Option{Leeway(time.Minute)}, "nbf is 2030-01-01T13:00:00Z, in 1h", 0},
 
 		"issued a bit ahead":     {claims{"iat": at(30 * time.Second)}, nil, "", time.Hour},
-		"issued in the future":   {claims{"iat": at(31 * time.Second)}, nil, "the clock of the issuer or of this node is wrong", 0},
+		"issued in the future":   {claims{"iat": at(31 * time.Second)}, nil, "the issuer's clock or the local clock is wrong", 0},
 		"ahead within leeway":    {claims{"iat": at(time.Minute)}, []Option{Leeway(time.Minute)}, "", time.Hour + time.Minute},
-		"longest life":           {claims{"iat": at(0)}, []Option{MaxLifetime(time.Hour)}, "", time.Hour},
-		"too long a life":        {claims{"iat": at(-time.Second)}, []Option{MaxLifetime(time.Hour)}, "want at most 1h", 0},
-		"life since now":         {nil, []Option{MaxLifetime(time.Hour)}, "", time.Hour},
-		"too long since now":     {claims{"exp": at(time.Hour + time.Second)}, []Option{MaxLifetime(time.Hour)}, "exp is 1h after the token was issued", 0},
-		"endless life":           {claims{"exp": nil}, []Option{MaxLifetime(time.Hour)}, "exp is missing", 0},
-		"greatest age":           {claims{"iat": at(-time.Minute)}, []Option{MaxAge(time.Minute)}, "", 1},
+		"maximum lifetime":       {claims{"iat": at(0)}, []Option{MaxLifetime(time.Hour)}, "", time.Hour},
+		"lifetime too long":      {claims{"iat": at(-time.Second)}, []Option{MaxLifetime(time.Hour)}, "want at most 1h", 0},
+		"lifetime without iat":   {nil, []Option{MaxLifetime(time.Hour)}, "", time.Hour},
+		"too long without iat":   {claims{"exp": at(time.Hour + time.Second)}, []Option{MaxLifetime(time.Hour)}, "exp is 1h after the token was issued", 0},
+		"unlimited lifetime":     {claims{"exp": nil}, []Option{MaxLifetime(time.Hour)}, "exp is missing", 0},
+		"maximum age":            {claims{"iat": at(-time.Minute)}, []Option{MaxAge(time.Minute)}, "", 1},
 		"too old":                {claims{"iat": at(-2 * time.Minute)}, []Option{MaxAge(time.Minute)}, "iat is 2m ago, want at most 1m", 0},
 		"becomes too old":        {claims{"iat": at(0)}, []Option{MaxAge(time.Minute)}, "", time.Minute + 1},
 		"expires before too old": {claims{"iat": at(0)}, []Option{MaxAge(2 * time.Hour)}, "", time.Hour},
@@ -134,7 +134,7 @@ func TestClaims(t *testing.T) {
 	}
 }
 
-// What is no token is refused by its form, and the message says what it looks like.
+// Malformed tokens are rejected with an error that describes the problem.
 func TestForm(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "HS256")
@@ -151,22 +151,22 @@ func TestForm(t *testing.T) {
 		"\n" + token:                    "header of the token is not base64",
 		token + "\n":                    "signature of the token is not base64",
 		token + "=":                     "signature of the token is not base64",
-		"W10." + rest:                   "header of the token is no JSON object",
-		"bnVsbA." + rest:                "header of the token is no JSON object",
+		"W10." + rest:                   "header of the token is not a JSON object",
+		"bnVsbA." + rest:                "header of the token is not a JSON object",
 		strings.Repeat("x", maxBytes+1): "16,385 bytes, at most 16,384 are allowed",
 	} {
 		refused(t, v, []byte(text), holder, noon, reason)
 	}
 	for _, payload := range []any{"text", 1, nil, []int{1}} {
-		refused(t, v, sign(t, k, nil, payload), holder, noon, "middle part of the token is no JSON object")
+		refused(t, v, sign(t, k, nil, payload), holder, noon, "payload of the token is not a JSON object")
 	}
 	if _, err := Read(tickets.Ticket{Class: id.Of("other"), Data: []byte(token)}); err == nil {
 		t.Error("a ticket of another class was read")
 	}
 }
 
-// Groups have the signature in their id: it must not change with the order of options or between versions, and what
-// differs in meaning must differ in it.
+// The signature is part of group ids. It must not depend on the order of options or on the version of mosaik, and
+// settings with different meanings must have different signatures.
 func TestSignature(t *testing.T) {
 	t.Parallel()
 	a, err := PublicKey("EdDSA", holder[:])
@@ -204,7 +204,7 @@ func TestSignature(t *testing.T) {
 		for _, opts := range same {
 			s := newValidator(t, opts...).Signature()
 			if before, has := seen[s]; has && before != i {
-				t.Errorf("settings %d and %d have one signature", before, i)
+				t.Errorf("settings %d and %d have the same signature", before, i)
 			}
 			seen[s] = i
 		}
@@ -217,7 +217,7 @@ func TestSignature(t *testing.T) {
 	}
 }
 
-// writeKeys returns a file with a set of keys.
+// writeKeys writes a JWK set to a temporary file and returns its path.
 func writeKeys(t testing.TB, keys ...Key) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "keys.json")
@@ -225,7 +225,7 @@ func writeKeys(t testing.TB, keys ...Key) string {
 	return path
 }
 
-// replaceKeys puts another file in the place of one, as editors and Kubernetes do.
+// replaceKeys replaces a key file by renaming a new file over it, as editors and Kubernetes do.
 func replaceKeys(t testing.TB, path string, keys ...Key) {
 	t.Helper()
 	var set struct {
@@ -250,8 +250,8 @@ func replaceKeys(t testing.TB, path string, keys ...Key) {
 	}
 }
 
-// Keys rotate while the validator is in use: a new key counts at once, and one that is gone does not. A file that
-// cannot be read changes nothing, but the refusals name it.
+// Keys can be rotated while the validator is in use. An unreadable file does not change the keys, but rejections
+// mention it.
 func TestKeyFile(t *testing.T) {
 	t.Parallel()
 	old, next := newKeyFor(t, "ES256"), newKeyFor(t, "EdDSA")
@@ -263,7 +263,7 @@ func TestKeyFile(t *testing.T) {
 	step := func(accepted []byte, other []byte, reason string) {
 		t.Helper()
 		now = now.Add(fileutil.ReloadInterval)
-		v.settings.leeway = now.Sub(noon).Abs() + 24*time.Hour // the tokens are of noon
+		v.settings.leeway = now.Sub(noon).Abs() + 24*time.Hour // The tokens were issued at noon.
 		if _, err := v.validate(t.Context(), accepted, holder, now); err != nil {
 			t.Error(err)
 		}
@@ -291,11 +291,11 @@ func TestKeyFile(t *testing.T) {
 	replaceKeys(t, path, old)
 	step(byOld, byNext, "the keys are for ES256")
 	if v.Signature() != signature {
-		t.Error("the signature follows the keys in the file")
+		t.Error("the signature depends on the keys in the file")
 	}
 }
 
-// A ticket can have a subject of its own, and is bound to its peer all the same.
+// A ticket with a custom subject is still bound to its peer.
 //
 // defects: 92
 func TestSubject(t *testing.T) {
@@ -310,7 +310,7 @@ func TestSubject(t *testing.T) {
 	}
 }
 
-// A check of the program's own sees what is valid otherwise, and its reason is the refusal.
+// A custom check is called only for otherwise valid tokens, and its error is the reason for the rejection.
 //
 // defects: 93
 func TestCheck(t *testing.T) {
@@ -333,7 +333,7 @@ func TestCheck(t *testing.T) {
 	}
 	refused(t, v, old.Data, holder, noon, "has expired")
 	if !slices.Equal(asked, []string{"1", "2"}) {
-		t.Errorf("asked about %v", asked)
+		t.Errorf("the check was called for %v", asked)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -342,33 +342,33 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// Options that cannot be meant are refused by name.
+// Invalid options are rejected with an error that names the option.
 func TestOptions(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "ES256")
 	for reason, opts := range map[string][]Option{
-		"no keys":                       nil,
-		"Keys: a key is the zero value": {Keys(Key{})},
-		"KeyFile: open":                 {KeyFile(filepath.Join(t.TempDir(), "none"))},
-		"KeyFile: there can be one":     {KeyFile(writeKeys(t, k)), KeyFile(writeKeys(t, k))},
-		"contradict each other":         {Keys(k), AllowNonExpiring(), MaxLifetime(1)},
-		"MaxAge: 0s, want more than 0":  {Keys(k), MaxAge(0)},
-		"Check: the function is nil":    {Keys(k), Check(nil)},
-		"Leeway: -1ns":                  {Keys(k), Leeway(-1)},
-		"Issuer: a text is missing":     {Keys(k), Issuer()},
-		"Audience: a text is missing":   {Keys(k), Audience("")},
-		"Subject: a text is missing":    {Keys(k), Subject("")},
-		`Claim: "iss": use Issuer`:      {Keys(k), Claim("iss", "x")},
-		`Claim: "x": json`:              {Keys(k), Claim("x", func() {})},
-		"TokenID: this is an option of an issuer, not of a validator": {Keys(k), TokenID("x")},
+		"no keys":                             nil,
+		"Keys: a key is the zero value":       {Keys(Key{})},
+		"KeyFile: open":                       {KeyFile(filepath.Join(t.TempDir(), "none"))},
+		"KeyFile: the option can be set only": {KeyFile(writeKeys(t, k)), KeyFile(writeKeys(t, k))},
+		"contradict each other":               {Keys(k), AllowNonExpiring(), MaxLifetime(1)},
+		"MaxAge: 0s, want more than 0":        {Keys(k), MaxAge(0)},
+		"Check: the function is nil":          {Keys(k), Check(nil)},
+		"Leeway: -1ns":                        {Keys(k), Leeway(-1)},
+		"Issuer: a value is missing":          {Keys(k), Issuer()},
+		"Audience: a value is missing":        {Keys(k), Audience("")},
+		"Subject: a value is missing":         {Keys(k), Subject("")},
+		`Claim: "iss": use Issuer`:            {Keys(k), Claim("iss", "x")},
+		`Claim: "x": json`:                    {Keys(k), Claim("x", func() {})},
+		"TokenID: the option applies to an issuer, not to a validator": {Keys(k), TokenID("x")},
 	} {
 		if _, err := NewValidator(opts...); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("%v, want %q", err, reason)
 		}
 	}
 	for reason, opt := range map[string]Option{
-		"Issuer: an issuer has one name":                             Issuer("a", "b"),
-		"MaxAge: this is an option of a validator, not of an issuer": MaxAge(time.Hour),
+		"Issuer: an issuer has one name":                              Issuer("a", "b"),
+		"MaxAge: the option applies to a validator, not to an issuer": MaxAge(time.Hour),
 	} {
 		if _, err := NewIssuer(k, opt); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("%v, want %q", err, reason)
@@ -382,7 +382,7 @@ func TestOptions(t *testing.T) {
 		t.Error("a ticket for the zero id is issued")
 	}
 	if _, err := s.Issue(holder, time.Hour, Claim("long", strings.Repeat("x", maxBytes))); err == nil {
-		t.Error("a ticket that no entry has room for")
+		t.Error("an oversized ticket was issued")
 	}
 	ticket, err := s.Issue(holder, 0, Issuer("b"), Audience("y"), Claim("m", 2), TokenID("7"), NotBefore(noon), IssuedAt(noon))
 	if err != nil {
@@ -396,11 +396,11 @@ func TestOptions(t *testing.T) {
 	if again, err := s.Issue(holder, time.Hour); err != nil {
 		t.Error(err)
 	} else if got, err := Read(again); err != nil || got.Issuer != "a" || len(got.Audience) != 1 || got.ID == "7" {
-		t.Errorf("options of one ticket stay: %+v, %v", got, err)
+		t.Errorf("the options of one ticket affected the next: %+v, %v", got, err)
 	}
 }
 
-// What a message shows of a token cannot steer a terminal.
+// Error messages contain no control characters from the token.
 func TestMessagesArePrintable(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "EdDSA")
@@ -418,7 +418,8 @@ func TestMessagesArePrintable(t *testing.T) {
 	}
 }
 
-// A key of a set that cannot be used is ignored, and named when a token is rejected. Keys that sign nothing are not.
+// An unusable signing key in a set is skipped, and mentioned when a token is rejected. Encryption keys are not
+// mentioned.
 func TestUnusableKeyOfSet(t *testing.T) {
 	t.Parallel()
 	one, two := newKeyFor(t, "EdDSA").WithID("one"), newKeyFor(t, "EdDSA").WithID("two")

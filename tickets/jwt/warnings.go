@@ -36,7 +36,7 @@ func (v *validator) Warnings() (out []string) {
 	return out
 }
 
-// label identifies the validator for an operator.
+// label identifies the validator in warnings.
 func (v *validator) label() string {
 	switch {
 	case v.file != nil:

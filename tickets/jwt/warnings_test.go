@@ -54,7 +54,7 @@ func countNotes(notes []string, phrase string) int {
 
 func echo(_ context.Context, n int) (int, error) { return n, nil }
 
-// A node logs once that a validator has no audience, and has a note in its status for as long as anything uses the validator.
+// A node logs once that a validator has no audience, and has a note in its status while the validator is in use.
 func TestWarningWithoutAudience(t *testing.T) {
 	t.Parallel()
 	const phrase = "has no Audience"
@@ -81,7 +81,7 @@ func TestWarningWithoutAudience(t *testing.T) {
 		} {
 			check := func(when string, want int) {
 				t.Helper()
-				time.Sleep(time.Second) // status requests are rate limited
+				time.Sleep(time.Second) // Status requests are rate limited.
 				remote := must(net.Node(0).StatusOf(t.Context(), node.ID()))
 				if countNotes(node.Status().Notes, phrase) != want || countNotes(remote.Notes, phrase) != want {
 					t.Errorf("%s, %s: the notes are %q, want %d about the audience", name, when, remote.Notes, want)
@@ -103,7 +103,7 @@ func TestWarningWithoutAudience(t *testing.T) {
 	})
 }
 
-// The status of a node says so while a key or a node cannot be revoked because a file is unusable.
+// The status of a node has a note while an unusable file prevents the revocation of a key or a node.
 func TestWarningsAboutFiles(t *testing.T) {
 	t.Parallel()
 	keys, revoked := filepath.Join(t.TempDir(), "keys.json"), filepath.Join(t.TempDir(), "revoked")

@@ -13,21 +13,22 @@ import (
 )
 
 const (
-	provider = "sev_guest" // the kernel's module
+	provider = "sev_guest" // name of the kernel module
 
-	// The host's certificate table begins with entries of a GUID, an offset and a length. An entry of zeros ends them.
+	// The host's certificate table starts with entries that consist of a GUID, an offset and a length. An all-zero
+	// entry terminates the list.
 	entrySize = 24
 	guidVCEK  = "\x63\xda\x75\x8d\xe6\x64\x45\x64\xad\xc5\xf4\xb9\x3b\xe8\xac\xcd"
 )
 
-// NewAttester returns the attester of this machine. The error wraps [attest.ErrUnavailable] if the machine is not a guest
-// with SEV-SNP, or its kernel cannot attest: that takes Linux 6.7 with the modules configfs, tsm and sev-guest, and configfs
-// mounted at /sys/kernel/config. The program needs the right to create folders in /sys/kernel/config/tsm/report, which only
-// root has by default.
+// NewAttester returns an attester for the local guest. The error wraps [attest.ErrUnavailable] outside an SEV-SNP
+// guest, or if the kernel cannot attest. Attestation requires Linux 6.7 or later with the modules configfs, tsm and
+// sev-guest, and configfs mounted at /sys/kernel/config. The process must be able to create directories in
+// /sys/kernel/config/tsm/report, which by default requires root.
 //
-// The evidence has the VCEK if the host passes it on. Otherwise verifiers need it in their [Collateral].
+// The evidence includes the VCEK if the host provides it. Otherwise verifiers need the VCEK in their [Collateral].
 //
-// Attest waits for the kernel, and the kernel for the host, whatever the context says.
+// Canceling the context does not interrupt Attest while the kernel waits for the host.
 func NewAttester() (attest.Attester, error) {
 	a := newAttester(tsm.System{})
 	if err := a.device.Probe(); err != nil {
@@ -41,7 +42,7 @@ type attester struct{ device *tsm.Device }
 
 func newAttester(files tsm.Files) *attester {
 	return &attester{&tsm.Device{Files: files, Provider: provider, Aux: true, Name: "SEV-SNP", Noun: "report",
-		Remedy: "the guest must run at VMPL 0, and the host must answer its requests"}}
+		Remedy: "the guest must run at VMPL 0, and the host must respond to its requests"}}
 }
 
 // Attest implements [attest.Attester].
@@ -67,7 +68,7 @@ func (a *attester) Attest(ctx context.Context, data [64]byte) (e attest.Evidence
 	return attest.Evidence{Kind: Kind, Quote: slices.Concat(r[:], key)}, nil
 }
 
-// vcekIn returns the VCEK in a certificate table as DER, or nil if there is none.
+// findVCEK returns the DER-encoded VCEK in a certificate table, or nil if there is none.
 func vcekIn(table []byte) ([]byte, error) {
 	for e := table; len(e) >= entrySize && !zero(e[:entrySize]); e = e[entrySize:] {
 		if string(e[:16]) != guidVCEK {

@@ -19,7 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/internal/tsm/tsmtest"
 )
 
-// guest returns an attester on the vendor's machine as it is now.
+// guest returns an attester for a snapshot of the vendor's host.
 func (v *vendor) guest() *attester {
 	machine := *v
 	machine.body = bytes.Clone(v.body)
@@ -30,24 +30,24 @@ func (v *vendor) guest() *attester {
 	return newAttester(k)
 }
 
-// The evidence is the report, with the VCEK if the host's table has a readable one.
+// The evidence consists of the report, followed by the VCEK if the host's table contains a valid VCEK.
 func TestAttest(t *testing.T) {
 	t.Parallel()
 	quote := recorded(t, "genoa")
 	report, key := quote[:reportSize], quote[reportSize:]
 	for name, c := range map[string]struct{ table, want []byte }{
-		"DER":       {table(key), quote},
-		"PEM":       {table(asPEM("CERTIFICATE", key)), quote},
-		"no table":  {[]byte{}, report},
-		"zeros":     {make([]byte, 4096), report},
-		"cut table": {table(key)[:2000], report},
-		"cut VCEK":  {table(key[:500]), report},
-		"no VCEK":   {table(nil), report},
+		"DER":             {table(key), quote},
+		"PEM":             {table(asPEM("CERTIFICATE", key)), quote},
+		"no table":        {[]byte{}, report},
+		"zeros":           {make([]byte, 4096), report},
+		"truncated table": {table(key)[:2000], report},
+		"truncated VCEK":  {table(key[:500]), report},
+		"no VCEK":         {table(nil), report},
 	} {
 		k := &tsmtest.Kernel{Provider: provider, Sign: func([64]byte) []byte { return report }, Aux: c.table}
 		e, err := newAttester(k).Attest(t.Context(), [64]byte(report[0x50:]))
 		if err != nil || e.Kind != "snp" || !bytes.Equal(e.Quote, c.want) || len(k.Requests) > 0 {
-			t.Errorf("%s: %d bytes, want %d; %d folders are left; %v", name, len(e.Quote), len(c.want), len(k.Requests), err)
+			t.Errorf("%s: %d bytes, want %d; %d request directories remain; %v", name, len(e.Quote), len(c.want), len(k.Requests), err)
 		}
 	}
 	sign := func(data [64]byte) []byte {
@@ -59,17 +59,17 @@ func TestAttest(t *testing.T) {
 	}
 }
 
-// Machines that cannot attest say why.
+// The attester's error states why the host cannot attest.
 func TestAttestFails(t *testing.T) {
 	t.Parallel()
 	for want, k := range map[string]*tsmtest.Kernel{
-		"offers no attestation":            {Refusal: fs.ErrNotExist},
+		"does not support attestation":     {Refusal: fs.ErrNotExist},
 		"with tdx_guest, not with SEV-SNP": {Provider: "tdx_guest"},
 		"the report is empty":              {Provider: provider},
 	} {
 		_, err := newAttester(k).Attest(t.Context(), ours)
 		if !errors.Is(err, attest.ErrUnavailable) || !strings.Contains(err.Error(), want) || len(k.Requests) > 0 {
-			t.Errorf("got %v, want %q; %d folders are left", err, want, len(k.Requests))
+			t.Errorf("got %v, want %q; %d request directories remain", err, want, len(k.Requests))
 		}
 	}
 	v := newVendor("Milan")
@@ -81,12 +81,12 @@ func TestAttestFails(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := v.guest().Attest(ctx, ours); !errors.Is(err, context.Canceled) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("with a canceled context: %v", err)
 	}
 }
 
-// A consumer with a learned and signed profile accepts the producer that runs the program on a listed machine, and its
-// status has the reason for each other one. It disconnects the producer when the ASK is revoked.
+// A consumer with a learned and signed profile accepts the producer that runs the program on a listed host. Its status
+// reports why the other producers are rejected. It disconnects the producer when the ASK is revoked.
 func TestNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -105,7 +105,7 @@ func TestNodes(t *testing.T) {
 		}
 
 		profile := must(attest.Learn(t.Context(), guests[0], check, "orders 1", "measurement"))
-		for acpi, want := range map[attest.ACPI]string{"": "does not say what it does about ACPI", attest.ACPIMeasured: "SEV-SNP does not measure ACPI"} {
+		for acpi, want := range map[attest.ACPI]string{"": "has no ACPI policy", attest.ACPIMeasured: "SEV-SNP does not measure ACPI"} {
 			profile.ACPI = acpi
 			_, err := attest.Require(check, attest.Accept(profile))
 			expect(t, "acpi", err, want)
@@ -124,11 +124,11 @@ func TestNodes(t *testing.T) {
 			go attest.Keep(ctx, net.Node(i+1), guest, time.Minute)
 			must(streams.Produce[string](net.Node(i + 1)))
 		}
-		time.Sleep(70 * time.Second) // the first tickets have expired
+		time.Sleep(70 * time.Second) // Wait until the first tickets have expired.
 		if p := in.Producers(); len(p) != 1 || p[0].Producer() != net.Node(1).ID() {
 			t.Fatalf("connected to %v: %s", p, in.Status())
 		}
-		for _, want := range []string{"measurement differs", "is not among those that are accepted", "ucodeSPL=200"} {
+		for _, want := range []string{"measurement differs", "is not on the list of accepted hosts", "ucodeSPL=200"} {
 			if status := in.Status().String(); !strings.Contains(status, want) {
 				t.Errorf("the status lacks %q: %s", want, status)
 			}

@@ -3,7 +3,7 @@ package snp
 import (
 	"bytes"
 	"crypto/x509"
-	_ "embed" // AMD's certificates
+	_ "embed" // for AMD's certificates
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -16,35 +16,39 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/internal/expiry"
 )
 
-// service is the address of AMD's key distribution service. Errors name it; this package never contacts it.
+// kdsURL is the base URL of AMD's Key Distribution Service. It appears in error messages; this package never contacts
+// it.
 const service = "https://kdsintf.amd.com/vcek/v1/"
 
-// amd has the ASK and the ARK of Milan, Genoa and Turin, which the service has as PRODUCT/cert_chain. The first expires in
-// October 2045.
+// amdCertificates holds the ASKs and ARKs of Milan, Genoa and Turin, from PRODUCT/cert_chain at [kdsURL]. The earliest
+// expiry is in October 2045.
 //
 //go:embed amd.pem
 var amd []byte
 
-// endings are those of the files that are read in a folder.
+// collateralExtensions are the extensions of the files that are read from a collateral directory.
 var endings = []string{".crl", ".pem", ".der", ".crt", ".cer"}
 
-// authority is an ASK, and the ARK that has signed it.
+// authority is an ASK and the ARK that signed it.
 type authority struct{ ask, ark *x509.Certificate }
 
-// productOf returns the line of processors that an ARK is for.
+// productOf returns the processor product line of an ARK.
 func productOf(ark *x509.Certificate) string {
 	return strings.TrimPrefix(ark.Subject.CommonName, "ARK-")
 }
 
-// collateral is what a verifier knows of AMD's keys.
+// collateral holds the AMD certificates and revocation lists that a verifier knows.
 type collateral struct {
-	roots       []*x509.Certificate
-	authorities []authority                     // the latest first: it replaces a revoked certificate for the same key
-	lists       map[string]*x509.RevocationList // the latest for each product, with a checked signature
-	keys        map[keyID][]*vcek
+	roots []*x509.Certificate
+	// authorities is sorted newest first, so that a reissued certificate supersedes a revoked certificate for the same
+	// key.
+	authorities []authority
+	// crls holds the latest revocation list of each product. The signatures are verified.
+	lists map[string]*x509.RevocationList
+	keys  map[keyID][]*vcek
 }
 
-// builtIn returns the collateral that consists of these ARKs and ASKs.
+// newCollateral returns collateral that consists of the given ARKs and ASKs.
 func builtIn(certificates []*x509.Certificate) (c collateral, err error) {
 	c.roots = slices.DeleteFunc(slices.Clone(certificates), func(one *x509.Certificate) bool { return !bytes.Equal(one.RawIssuer, one.RawSubject) })
 	for _, one := range certificates {
@@ -53,7 +57,7 @@ func builtIn(certificates []*x509.Certificate) (c collateral, err error) {
 	return c, err
 }
 
-// addAuthority adds an ASK. It ignores the roots, because AMD publishes both in one file.
+// addAuthority adds an ASK. It ignores known roots, because AMD publishes the ASK and the ARK in one file.
 func (c *collateral) addAuthority(ask *x509.Certificate) error {
 	if slices.ContainsFunc(c.roots, ask.Equal) {
 		return nil
@@ -71,14 +75,14 @@ func (c *collateral) addAuthority(ask *x509.Certificate) error {
 // add adds a revocation list, an ASK or a VCEK.
 func (c *collateral) add(der []byte) error {
 	if list, err := x509.ParseRevocationList(der); err == nil {
-		if len(list.Raw) < len(der) { // the parser ignores them, and they may be a newer list
-			return errors.New("there are bytes behind the revocation list: a DER file holds one")
+		if len(list.Raw) < len(der) { // The parser ignores trailing data, which may be a newer list.
+			return errors.New("trailing data after the revocation list; a DER file must hold only one list")
 		}
 		return c.addList(list)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return fmt.Errorf("it is neither a revocation list nor a certificate, or it is not complete: %w", err)
+		return fmt.Errorf("not a revocation list or a certificate, or incomplete: %w", err)
 	}
 	if cert.IsCA {
 		return c.addAuthority(cert)
@@ -102,8 +106,8 @@ func (c *collateral) addList(list *x509.RevocationList) error {
 	return fmt.Errorf("the revocation list of %.64q is not signed by a root certificate of AMD", list.Issuer.CommonName)
 }
 
-// parseCollateral returns a parser that adds files to the built-in certificates. It demands a revocation list for each
-// product with a minimum, and refuses a list that is older than the one in use.
+// collateralParser returns a parser that adds the content of files to the built-in certificates. The parser requires a
+// revocation list for each product with a minimum TCB, and rejects a list that is older than the list in use.
 func (s *settings) parseCollateral(base collateral) func([]fileutil.File) (collateral, error) {
 	var inUse map[string]*x509.RevocationList
 	return func(pages []fileutil.File) (collateral, error) {
@@ -123,7 +127,7 @@ func (s *settings) parseCollateral(base collateral) func([]fileutil.File) (colla
 			case list == nil:
 				return c, fmt.Errorf("there is no revocation list for %s: save %s%[1]s/crl as %[1]s.crl", product, service)
 			case before != nil && list.ThisUpdate.Before(before.ThisUpdate):
-				return c, fmt.Errorf("the revocation list for %s is of %s, older than the one in use", product, expiry.Stamp(list.ThisUpdate))
+				return c, fmt.Errorf("the revocation list for %s was issued at %s and is older than the list in use", product, expiry.Stamp(list.ThisUpdate))
 			}
 		}
 		inUse = c.lists
@@ -131,23 +135,23 @@ func (s *settings) parseCollateral(base collateral) func([]fileutil.File) (colla
 	}
 }
 
-// split returns the DER in a file: the file itself, or each of its PEM blocks.
+// splitDER returns the DER values in a file: either the whole file, or the content of each PEM block.
 func split(file []byte) (all [][]byte, err error) {
-	if len(file) > 1 && file[0] == 0x30 && file[1] > 0x80 { // a sequence of more than 127 bytes
+	if len(file) > 1 && file[0] == 0x30 && file[1] > 0x80 { // ASN.1 SEQUENCE of more than 127 bytes
 		return [][]byte{file}, nil
 	}
 	var text []byte
 	for line := range strings.Lines(input.Text(string(file))) {
-		text = append(text, strings.TrimLeft(line, " \t")...) // indented, as in YAML
+		text = append(text, strings.TrimLeft(line, " \t")...) // PEM may be indented, as in YAML.
 	}
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		all = append(all, block.Bytes)
 	}
 	switch begun := bytes.Count(text, []byte("-----BEGIN")); {
 	case begun == 0:
-		return nil, fmt.Errorf("it is neither PEM nor DER: it begins with %.40q", file)
+		return nil, fmt.Errorf("the content is neither PEM nor DER: it starts with %.40q", file)
 	case begun != len(all):
-		return nil, errors.New("a PEM block is damaged or not complete")
+		return nil, errors.New("a PEM block is malformed or incomplete")
 	}
 	return all, nil
 }

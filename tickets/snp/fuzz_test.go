@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// frugal fails the test if a parser allocates too much for its input.
+// checkAllocs fails the test if a parser allocates too much memory for the size of its input.
 func frugal(t *testing.T, input []byte, parse func()) {
 	t.Helper()
 	if err := alloc.Check(len(input), parse); err != nil {
@@ -20,7 +20,7 @@ func frugal(t *testing.T, input []byte, parse func()) {
 	}
 }
 
-// expensive returns a certificate with many empty names, each of which is an element of a slice.
+// expensiveCertificate returns a certificate with many empty names, each of which allocates a slice element.
 func expensive(names int) []byte {
 	v := newVendor("Milan")
 	value := must(asn1.Marshal(asn1.RawValue{Tag: asn1.TagSequence, IsCompound: true, Bytes: bytes.Repeat([]byte{0x82, 0}, names)}))
@@ -57,7 +57,7 @@ func FuzzVCEK(f *testing.F) {
 		var err error
 		frugal(t, text, func() { k, err = parseVCEK(text) })
 		if err == nil && len(k.id.machine()) != 2*len(extension(k.Certificate, 4)) {
-			t.Errorf("the machine is %s", k.id.machine())
+			t.Errorf("the chip id is %s", k.id.machine())
 		}
 	})
 }
@@ -86,7 +86,7 @@ func FuzzCollateral(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var c collateral
 		var err error
-		// The input counts twice: a list has 866 bytes, and crypto/rsa allocates about 60 KB to check its signature.
+		// The input is counted twice, because crypto/rsa allocates about 60 KB to verify a list of 866 bytes.
 		frugal(t, slices.Concat(text, text), func() { c, err = s.parseCollateral(base)([]fileutil.File{{Text: string(text)}}) })
 		if err == nil && !bytes.Contains(list, c.lists["Milan"].RawTBSRevocationList) {
 			t.Error("a list that AMD has not signed is accepted")

@@ -18,10 +18,11 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// The folders in testdata have data of real machines, each with the licence of its origin:
+// readTestdata returns a file from testdata. The directories contain data from real hosts, each with its original
+// license:
 //
 //	go-sev-guest                    verify/testdata of github.com/google/go-sev-guest v0.15.0
-//	steward                         cut from crates/attestation/src/snp/milan.signed.crl.csr of github.com/enarx/steward, bb0ea54f
+//	steward                         extracted from crates/attestation/src/snp/milan.signed.crl.csr of github.com/enarx/steward, bb0ea54f
 //	tee-attestation-verification    tests/test_data of github.com/microsoft/TEE-Attestation-Verification, 220ffb3b
 func read(t testing.TB, path string) []byte {
 	t.Helper()
@@ -32,7 +33,7 @@ func read(t testing.TB, path string) []byte {
 	return text
 }
 
-// recorded returns the quote of a real machine: "milan", "genoa" or "turin".
+// recordedQuote returns the quote of a real host with the product "milan", "genoa" or "turin".
 func recorded(t testing.TB, product string) []byte {
 	path := "tee-attestation-verification/" + product
 	return slices.Concat(read(t, path+"_attestation_report.bin"), must(split(read(t, path+"_vcek.pem")))[0])
@@ -49,12 +50,12 @@ func newVerifier(t testing.TB, opts ...Option) *verifier {
 	return v.(*verifier)
 }
 
-// verify verifies a quote for the data that it contains.
+// verify verifies a quote against the report data that it contains.
 func verify(v *verifier, quote []byte, now time.Time) (attest.Claims, error) {
 	return v.Verify(attest.Evidence{Kind: Kind, Quote: quote}, [64]byte(quote[0x50:]), now)
 }
 
-// expect checks that the error has the wanted text, or that there is none if the text is empty.
+// checkError checks that err contains want, or that err is nil if want is empty.
 func expect(t testing.TB, name string, err error, want string) {
 	t.Helper()
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -62,7 +63,7 @@ func expect(t testing.TB, name string, err error, want string) {
 	}
 }
 
-// The built-in certificates change only on purpose.
+// The digest guards against accidental changes to the built-in certificates.
 func TestBuiltInCertificates(t *testing.T) {
 	t.Parallel()
 	const want = "834fdbb2ab4d4c4e9c2bfc29dd7f972ebdbed34227d5a364ffc31f480e22b70c"
@@ -71,7 +72,7 @@ func TestBuiltInCertificates(t *testing.T) {
 	}
 }
 
-// Reports of each product are accepted, and without the VCEK the error says where AMD has it.
+// Real reports from each product are accepted. If the VCEK is missing, the error contains its URL.
 func TestRealReports(t *testing.T) {
 	t.Parallel()
 	v := newVerifier(t, ChainOnly())
@@ -98,14 +99,14 @@ func TestRealReports(t *testing.T) {
 	expect(t, "version 2 without a VCEK", err, "/{Milan,Genoa}/3ac3fe21")
 }
 
-// A report is accepted while AMD's revocation list of its day is valid, and only then. The VCEK is in the collateral.
+// A report whose VCEK is in the collateral is accepted only while the matching revocation list is valid.
 func TestRealCollateral(t *testing.T) {
 	t.Parallel()
 	v := newVerifier(t, Collateral("testdata/steward"), MinTCB("Milan", TCB{Bootloader: 2, SNP: 6, Microcode: 93}), MinTCB("Genoa", TCB{SNP: 1}))
 	report, until := read(t, "steward/report.bin"), time.Date(2023, 5, 9, 23, 0, 0, 0, time.UTC)
 	for when, want := range map[time.Time]string{
 		until.Add(-100 * day): "",
-		until:                 "Milan/crl: the collateral of this node expired at 2023-05-09",
+		until:                 "Milan/crl: this node's collateral expired at 2023-05-09",
 		until.Add(-300 * day): "SEV-VCEK is valid from 2022-09-29",
 	} {
 		c, err := verify(v, report, when)
@@ -116,7 +117,7 @@ func TestRealCollateral(t *testing.T) {
 	}
 }
 
-// No byte of a report or its VCEK can be changed.
+// Changing any byte of a report or its VCEK invalidates the evidence.
 func TestFlippedBytes(t *testing.T) {
 	t.Parallel()
 	v, quote := newVerifier(t, ChainOnly()), recorded(t, "turin")

@@ -13,20 +13,20 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// Offsets in a report, the structure ATTESTATION_REPORT of AMD's publication 56860. Numbers are little-endian.
+// Offsets in the ATTESTATION_REPORT structure of AMD publication 56860. Integers are little-endian.
 const (
 	atPolicy       = 0x008
 	atVMPL         = 0x030
 	atAlgorithm    = 0x034
 	atCurrentTCB   = 0x038
-	atSigner       = 0x048 // bits 2 to 4: the kind of key
+	atSigner       = 0x048 // bits 2 to 4 select the signing key
 	atData         = 0x050
 	atReportedTCB  = 0x180
-	atFamily       = 0x188 // of the processor, followed by its model; from version 3 on
+	atFamily       = 0x188 // CPU family, followed by the model; since version 3
 	atChip         = 0x1a0
 	atCommittedTCB = 0x1e0
 	atLaunchTCB    = 0x1f0
-	atSignature    = 0x2a0 // of all bytes before it: two numbers, and zeros
+	atSignature    = 0x2a0 // R, S and zero padding; covers all preceding bytes
 	numberSize     = 72
 	reportSize     = 0x4a0
 
@@ -34,10 +34,10 @@ const (
 	policyDebug     = 1 << 19
 )
 
-// report is what the firmware of a processor says about a guest.
+// report is an attestation report, in which the processor's firmware describes a guest.
 type report [reportSize]byte
 
-// parseReport checks the form of a report, and returns the bytes behind it.
+// parseReport checks the format of a report, but not its signature. It also returns the bytes that follow the report.
 func parseReport(text []byte) (r *report, rest []byte, err error) {
 	if len(text) < reportSize {
 		return nil, nil, fmt.Errorf("the report has %d bytes, want %d", len(text), reportSize)
@@ -45,17 +45,17 @@ func parseReport(text []byte) (r *report, rest []byte, err error) {
 	r = (*report)(text)
 	switch version, signer := r.number(0), r.number(atSigner)>>2&7; {
 	case version < 2 || version > 5:
-		err = fmt.Errorf("the report has version %d, want 2 to 5: a later one needs a later mosaik", version)
+		err = fmt.Errorf("the report has version %d, want 2 to 5: later versions need a newer mosaik", version)
 	case signer == 1:
-		err = errors.New("the report is signed with a VLEK, a key of a cloud provider, which is not supported: use a host that signs with its VCEK")
+		err = errors.New("the report is signed with a VLEK, a cloud provider's key, which is not supported: use a host that signs with its VCEK")
 	case signer != 0:
 		err = errors.New("the report is not signed with a VCEK: turn MaskChipKey off on the host")
 	case r.number(atAlgorithm) != 1:
 		err = fmt.Errorf("the report is signed with algorithm %d, want 1, ECDSA with P-384", r.number(atAlgorithm))
 	case !zero(r[atSignature+2*numberSize:]):
-		err = errors.New("the report is damaged: there are bytes behind its signature")
+		err = errors.New("the report is malformed: trailing data after its signature")
 	case zero(r[atChip:][:64]):
-		err = errors.New("the report has no id of the processor: turn MaskChipId off on the host")
+		err = errors.New("the report has no chip id: turn MaskChipId off on the host")
 	default:
 		return r, text[reportSize:], nil
 	}
@@ -67,7 +67,7 @@ func zero(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }
 func (r *report) number(at int) uint32 { return binary.LittleEndian.Uint32(r[at:]) }
 func (r *report) data() [64]byte       { return [64]byte(r[atData:]) }
 
-// signer returns which VCEK must have signed the report.
+// signer returns the id of the VCEK that must have signed the report.
 func (r *report) signer() keyID { return keyID{[64]byte(r[atChip:]), [8]byte(r[atReportedTCB:])} }
 
 func (r *report) registers() map[string]attest.Digest {
@@ -88,7 +88,8 @@ func (r *report) signedBy(key *ecdsa.PublicKey) bool {
 	return ecdsa.Verify(key, digest[:], number(atSignature), number(atSignature+numberSize))
 }
 
-// address returns where AMD publishes the VCEK for the report. It is for errors only, because the report is not verified.
+// vcekURL returns the URL at which AMD publishes the report's VCEK. It is derived from unverified data, so use it only
+// in error messages.
 func (r *report) address() string {
 	k, product, fmc := r.signer(), "Genoa", ""
 	t := k.level(k.tcb)

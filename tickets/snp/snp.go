@@ -1,20 +1,21 @@
-// Package snp proves and verifies which program runs in a virtual machine with AMD SEV-SNP, for tickets of package
-// tickets/attest. It knows the processors Milan, Genoa and Turin.
+// Package snp implements attestation with AMD SEV-SNP for package [github.com/mosaik-go/mosaik/tickets/attest]. It
+// supports Milan, Genoa and Turin processors.
 //
 // Attestation is experimental: it has never run on real hardware.
 //
 //	verifier, err := snp.NewVerifier(snp.Collateral("amd"), snp.MinTCB("Genoa", snp.TCB{Bootloader: 10, SNP: 23, Microcode: 84}))
 //	proven, err := attest.Require(verifier, attest.Profiles("profiles"), attest.Publisher(key))
 //
-// A processor signs reports with its VCEK, a key that depends on the processor and on the versions of its firmware, the
-// [TCB]. AMD certifies the VCEK with an intermediate key, the ASK, and the ASK with a root key, the ARK. Verifying needs no
-// special hardware and no network: the ASKs and ARKs are built in, and AMD's revocation lists are in files.
+// A processor signs reports with its VCEK, a key that is derived from the chip and its firmware versions, the [TCB].
+// AMD certifies the VCEK with an intermediate key, the ASK, and certifies the ASK with a root key, the ARK.
+// Verification needs no special hardware and no network access: the ASKs and ARKs are built in, and AMD's revocation
+// lists are read from files.
 //
-// The measurements have these names in profiles:
+// Profiles use these register names:
 //
-//	measurement    the firmware of the guest and the first state of its processors;
-//	               kernel, command line and initrd only if QEMU runs with kernel-hashes=on
-//	policy         what the guest permits the host, such as SMT: 8 bytes, the lowest first
+//	measurement    the guest's firmware and the initial state of its processors;
+//	               includes kernel, command line and initrd only if QEMU runs with kernel-hashes=on
+//	policy         what the guest permits the host, such as SMT: 8 bytes, little-endian
 //	host_data, family_id, image_id, id_key_digest, author_key_digest
-//	               chosen by the owner of the machine
+//	               chosen by the owner of the host
 package snp

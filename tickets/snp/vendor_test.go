@@ -39,7 +39,7 @@ var serials atomic.Int64
 
 func newKey(c elliptic.Curve) *ecdsa.PrivateKey { return must(ecdsa.GenerateKey(c, rand.Reader)) }
 
-// certify returns a certificate that is valid for a year. One without extensions is an authority's.
+// certify returns a certificate that is valid for a year. Without extensions, it is a CA certificate.
 func certify(name string, key *ecdsa.PrivateKey, from time.Time, by *signer, extensions ...pkix.Extension) signer {
 	c := &x509.Certificate{SerialNumber: big.NewInt(serials.Add(1)), Subject: pkix.Name{CommonName: name},
 		NotBefore: from, NotAfter: from.Add(365 * day), ExtraExtensions: extensions}
@@ -52,23 +52,23 @@ func certify(name string, key *ecdsa.PrivateKey, from time.Time, by *signer, ext
 	return signer{must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, c, by.Certificate, key.Public(), by.key)))), key}
 }
 
-// vendor is a made-up AMD with one machine. Its authorities have keys of P-256, which are cheap to make; the real reports
-// cover RSA. It has its own numbers for the layout of reports, so that a wrong constant in the package fails a test.
+// vendor simulates AMD and one host. Its CAs use P-256 keys, which are fast to generate; the real reports cover RSA. It
+// hard-codes the report layout, so that a wrong constant in the package fails a test.
 type vendor struct {
 	product  string
 	now      time.Time
 	ark, ask signer
-	key      *ecdsa.PrivateKey // of the processor
+	key      *ecdsa.PrivateKey // the processor's key
 
-	body       []byte         // of reports
-	chip       []byte         // in the VCEK
-	versions   map[int]int    // in the VCEK, by number of the extension
-	from       time.Time      // of the VCEK
-	listFrom   time.Time      // of the revocation list, which is valid for 30 days
-	revoked    []signer       // in that list
-	withholds  bool           // the host passes no VCEK on
-	collateral [][]byte       // more files
-	minimum    map[string]TCB // of the verifier
+	body       []byte         // signed part of each report
+	chip       []byte         // chip id in the VCEK
+	versions   map[int]int    // TCB in the VCEK, by extension number
+	from       time.Time      // start of the VCEK's validity
+	listFrom   time.Time      // issue time of the revocation list, which is valid for 30 days
+	revoked    []signer       // certificates on the revocation list
+	withholds  bool           // whether the host withholds the VCEK from guests
+	collateral [][]byte       // additional collateral files
+	minimum    map[string]TCB // minimum TCB of the verifier
 }
 
 func newVendor(product string) *vendor {
@@ -128,7 +128,7 @@ func (v *vendor) list() []byte {
 
 func (v *vendor) roots() Option { return Roots(v.ark.Certificate, v.ask.Certificate) }
 
-// options writes the collateral to a folder, and returns the options for it without the roots.
+// options writes the collateral to a directory, and returns the verifier's options except for Roots.
 func (v *vendor) options(t testing.TB) (opts []Option, dir string) {
 	dir = t.TempDir()
 	write(t, dir, "list.crl", v.list())
@@ -152,7 +152,7 @@ func asPEM(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }
 
-// table returns a host's certificate table with another certificate, the VCEK, and padding.
+// certTable returns a host's certificate table that contains an unrelated certificate, the VCEK and padding.
 func table(vcek []byte) []byte {
 	le, other := binary.LittleEndian, make([]byte, 1600)
 	out := le.AppendUint32(le.AppendUint32(bytes.Repeat([]byte{1}, 16), 72), 1600)

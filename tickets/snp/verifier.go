@@ -14,80 +14,67 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/internal/expiry"
+	"github.com/mosaik-go/mosaik/tickets/internal/verifyopt"
 )
 
-// Kind is the kind of the evidence. Its quote is a report, followed by the VCEK as DER if the host has passed it on.
+// Kind is the kind of SEV-SNP evidence. The quote is a report, followed by the DER-encoded VCEK if the host provides
+// it.
 const Kind = "snp"
 
 // Option configures a verifier.
 type Option func(*settings)
 
+// settings holds the options of a verifier. It is immutable after NewVerifier returns.
 type settings struct {
-	err       error // the first that an option has caused
-	path      string
-	chainOnly bool
-	minimum   map[string]TCB      // by product
-	roots     []*x509.Certificate // nil: AMD's
+	verifyopt.Settings
+
+	// minimum is the minimum TCB of each accepted product.
+	minimum map[string]TCB
 }
 
-func (s *settings) fail(option string, err error) {
-	if s.err == nil {
-		s.err = fmt.Errorf("snp: %s: %w", option, err)
-	}
-}
-
-// Collateral sets the folder, or the one file, with what AMD publishes: the revocation list (CRL) of each product of
-// [MinTCB], the VCEKs of hosts that do not pass theirs on to guests, and ASKs that are newer than this package. Files are PEM
-// or DER. Of a folder those are read whose names end in .crl, .pem, .der, .crt or .cer, up to 1 MiB.
+// Collateral sets the directory or file that holds AMD's published data: the revocation list (CRL) of each product with
+// a [MinTCB], the VCEKs of hosts that do not provide them to guests, and any ASKs that are newer than this package.
+// Files are PEM or DER. In a directory, the verifier reads the files whose names end in .crl, .pem, .der, .crt or .cer,
+// up to 1 MiB in total, which is about 700 VCEKs in DER.
 //
-// Changes of the files apply within a second. A week before a revocation list expires, a warning is logged each day with
-// [slog.Default]. When it has expired, all evidence of its product is rejected. If a file becomes unreadable, or a list is
-// missing or older than the one in use, the previous content remains in use, with a warning.
+// Changes to the files apply within a second. During the last week of a revocation list, a daily warning is logged with
+// [slog.Default]. After the list expires, all evidence from its product is rejected. If a file becomes unreadable, or a
+// list is missing or older than the list in use, the previous content remains in use and a warning is logged.
 func Collateral(path string) Option {
-	return func(s *settings) {
-		if s.path != "" || path == "" {
-			s.fail("Collateral", errors.New("there must be one path"))
-		}
-		s.path = path
-	}
+	return func(s *settings) { s.SetCollateral(path) }
 }
 
-// MinTCB accepts machines of a product, "Milan", "Genoa" or "Turin", if no part of their firmware is older than least.
-// Machines of products without a minimum are rejected. AMD does not sign which level is current: take it from AMD's
-// security bulletins, and raise it after each that concerns you.
+// MinTCB accepts hosts of a product ("Milan", "Genoa" or "Turin") if no firmware component is older than in least.
+// Products without a minimum are rejected. All models of a product share the minimum, although their microcode versions
+// differ. AMD does not sign which level is current, so take the minimum from AMD's security bulletins, and raise it
+// after each relevant bulletin.
 //
-// The minimum is not part of the verifier's signature, so that groups continue while you raise it on one node after the
-// other. Give all nodes the same.
+// The minimum is not part of the verifier's signature, so groups keep their ids during a rolling update of the minimum.
+// Give all nodes the same minimum.
 func MinTCB(product string, least TCB) Option {
 	return func(s *settings) {
 		switch _, twice := s.minimum[product]; {
 		case twice:
-			s.fail("MinTCB", fmt.Errorf("there are two for %s, want one", product))
+			s.Fail("MinTCB", fmt.Errorf("the option is set twice for %s", product))
 		case least == TCB{}:
-			s.fail("MinTCB", fmt.Errorf("all versions for %s are 0, which accepts any firmware; use ChainOnly for trials", product))
+			s.Fail("MinTCB", fmt.Errorf("all versions for %s are 0, which accepts any firmware; use ChainOnly for trials", product))
 		case least.FMC > 0 && product != turin:
-			s.fail("MinTCB", fmt.Errorf("FMC is %d for %s, want 0: only Turin has it", least.FMC, product))
+			s.Fail("MinTCB", fmt.Errorf("FMC is %d for %s, want 0: only Turin has it", least.FMC, product))
 		}
 		s.minimum[product] = least
 	}
 }
 
-// ChainOnly verifies signatures up to AMD's root certificates and nothing else: the verifier needs no collateral and no
-// minimum, and accepts machines whose firmware has known faults and machines whose keys are revoked. Hosts must pass their
-// VCEK on. Use it for trials.
-func ChainOnly() Option { return func(s *settings) { s.chainOnly = true } }
+// ChainOnly verifies only the signature chain to AMD's root certificates. The verifier then needs no collateral and no
+// minimum, and accepts vulnerable firmware and revoked keys. Hosts must provide their VCEK. Use it only for trials.
+func ChainOnly() Option { return func(s *settings) { s.ChainOnly = true } }
 
-// Roots replaces AMD's ARKs and ASKs, for tests with another vendor. The common name of an ARK is "ARK-" and its product.
+// Roots replaces AMD's ARKs and ASKs, for tests. The common name of an ARK must be "ARK-" followed by its product.
 func Roots(certificates ...*x509.Certificate) Option {
-	return func(s *settings) {
-		if len(certificates) == 0 || slices.Contains(certificates, nil) {
-			s.fail("Roots", errors.New("a certificate is missing"))
-		}
-		s.roots = certificates
-	}
+	return func(s *settings) { s.SetRoots(certificates) }
 }
 
-// verifier implements attest.Verifier. Only the content of the collateral changes.
+// verifier implements attest.Verifier. It is immutable, except for the reloaded collateral.
 type verifier struct {
 	*settings
 	base     collateral                     // the built-in certificates
@@ -100,33 +87,34 @@ var (
 	_ tickets.Reviser = (*verifier)(nil)
 )
 
-// NewVerifier returns a verifier of SEV-SNP reports. It needs [Collateral] and [MinTCB], or [ChainOnly] instead. It accepts a
-// report if
+// NewVerifier returns a verifier of SEV-SNP reports. It requires either [Collateral] and [MinTCB], or [ChainOnly]. A
+// report is accepted if
 //
-//   - it is signed by the VCEK for its processor and its TCB, the VCEK leads to a root certificate of AMD, and the ASK is not
-//     revoked (AMD does not revoke single VCEKs),
-//   - the firmware of the machine has at least the minimum, had it when the guest started, and cannot be rolled back
-//     below it,
-//   - the guest cannot be debugged, can have no migration agent, and has requested the report at VMPL 0, the highest
-//     privilege,
+//   - it is signed by the VCEK for its processor and TCB, the VCEK chains to an AMD root certificate, and the ASK is
+//     not revoked (AMD does not revoke individual VCEKs),
+//   - the host's firmware meets the minimum, met it when the guest started, and cannot be rolled back below it,
+//   - the guest's policy allows neither debugging nor a migration agent,
+//   - the guest requested the report at VMPL 0, the highest privilege level, and
 //   - it contains the 64 bytes that bind it to the ticket.
 //
-// The verifier is a [tickets.Reviser]: peers that new collateral excludes are disconnected within a second.
+// The verifier does not check the platform information or the mitigation vectors in the report.
+//
+// The verifier is a [tickets.Reviser]: peers are disconnected within a second after new collateral excludes them.
 func NewVerifier(opts ...Option) (attest.Verifier, error) {
 	s := &settings{minimum: make(map[string]TCB)}
 	for _, o := range opts {
 		o(s)
 	}
 	switch {
-	case s.err != nil:
-		return nil, s.err
-	case s.chainOnly && (s.path != "" || len(s.minimum) > 0):
+	case s.Err != nil:
+		return nil, fmt.Errorf("snp: %w", s.Err)
+	case s.ChainOnly && (s.CollateralPath != "" || len(s.minimum) > 0):
 		return nil, errors.New("snp: new verifier: ChainOnly contradicts Collateral and MinTCB")
-	case !s.chainOnly && (s.path == "" || len(s.minimum) == 0):
-		return nil, errors.New("snp: new verifier: it cannot know which keys are revoked and which firmware is current; " +
-			"give it Collateral and MinTCB, or ChainOnly for trials")
+	case !s.ChainOnly && (s.CollateralPath == "" || len(s.minimum) == 0):
+		return nil, errors.New("snp: new verifier: cannot check revocations and firmware versions; " +
+			"set Collateral and MinTCB, or ChainOnly for trials")
 	}
-	v := &verifier{settings: s, reminder: expiry.Reminder{Name: "SEV-SNP", Path: s.path}}
+	v := &verifier{settings: s, reminder: expiry.Reminder{Name: "SEV-SNP", Path: s.CollateralPath}}
 	certificates, err := s.certificates()
 	if err == nil {
 		v.base, err = builtIn(certificates)
@@ -143,8 +131,8 @@ func NewVerifier(opts ...Option) (attest.Verifier, error) {
 			return nil, fmt.Errorf("snp: MinTCB: the product is %q, want one of %s", product, strings.Join(products, ", "))
 		}
 	}
-	if s.path != "" {
-		v.files = &fileutil.Reloader[collateral]{Path: s.path, AllowDir: true, Extensions: endings, Parse: s.parseCollateral(v.base)}
+	if s.CollateralPath != "" {
+		v.files = &fileutil.Reloader[collateral]{Path: s.CollateralPath, AllowDir: true, Extensions: endings, Parse: s.parseCollateral(v.base)}
 		if _, err := v.files.Load(time.Now()); err != nil {
 			return nil, fmt.Errorf("snp: Collateral: %w", err)
 		}
@@ -152,10 +140,10 @@ func NewVerifier(opts ...Option) (attest.Verifier, error) {
 	return v, nil
 }
 
-// certificates returns those of [Roots], or AMD's.
+// certificates returns the certificates given to [Roots], or AMD's built-in certificates.
 func (s *settings) certificates() ([]*x509.Certificate, error) {
-	if s.roots != nil {
-		return s.roots, nil
+	if s.Roots != nil {
+		return s.Roots, nil
 	}
 	all, err := split(amd)
 	if err != nil {
@@ -164,13 +152,10 @@ func (s *settings) certificates() ([]*x509.Certificate, error) {
 	return x509.ParseCertificates(slices.Concat(all...))
 }
 
-// Signature implements [attest.Verifier]. AMD's certificates are not part of it, so that it stays when a product is added.
+// Signature implements [attest.Verifier]. It excludes the built-in certificates, so that it does not change when a
+// product is added.
 func (v *verifier) Signature() id.ID {
-	out := id.Of("mosaik snp verifier 1")
-	for _, root := range v.roots {
-		out = out.Derive(root.Raw)
-	}
-	return out.Derive(fmt.Append(nil, v.chainOnly))
+	return v.DeriveID("mosaik snp verifier 1").Derive(fmt.Append(nil, v.ChainOnly))
 }
 
 // Revision implements tickets.Reviser.
@@ -206,19 +191,19 @@ func (v *verifier) Verify(e attest.Evidence, data [64]byte, now time.Time) (c at
 	current, committed := k.level([8]byte(r[atCurrentTCB:])), k.level([8]byte(r[atCommittedTCB:]))
 	switch least, listed := v.minimum[product]; {
 	case r.number(atPolicy)&policyDebug != 0:
-		return c, errors.New("the guest can be debugged: the owner of the machine can read its memory; start it without bit 19 in its policy")
+		return c, errors.New("the guest can be debugged: the owner of the host can read its memory; start it without bit 19 in its policy")
 	case r.number(atPolicy)&policyMigration != 0:
-		return c, errors.New("the guest can be moved to another machine, with its memory: start it without bit 18 in its policy")
+		return c, errors.New("the guest can be migrated to another host: start it without bit 18 in its policy")
 	case r.number(atVMPL) != 0:
 		return c, fmt.Errorf("the report was requested at VMPL %d, want 0: run the guest without an SVSM or a paravisor", r.number(atVMPL))
 	case r.data() != data:
-		return c, errors.New("the report was made for another ticket")
-	case !listed && !v.chainOnly:
-		return c, fmt.Errorf("this node has no MinTCB for %s: add one to accept the machine, which has %v", product, level)
+		return c, errors.New("the report is bound to another ticket")
+	case !listed && !v.ChainOnly:
+		return c, fmt.Errorf("this node has no MinTCB for %s: set it to accept the host, which has %v", product, level)
 	case level.below(least):
-		return c, fmt.Errorf("the firmware of the machine is %s %v, want at least %v: update it", product, level, least)
+		return c, fmt.Errorf("the host's firmware is %s %v, want at least %v: update it", product, level, least)
 	case current.below(least):
-		return c, fmt.Errorf("the machine runs firmware %s %v, want at least %v: update it", product, current, least)
+		return c, fmt.Errorf("the host runs firmware %s %v, want at least %v: update it", product, current, least)
 	case committed.below(least):
 		return c, fmt.Errorf("the firmware is provisional and can be rolled back to %s %v, want at least %v: commit it", product, committed, least)
 	case launch.below(least):
@@ -227,11 +212,11 @@ func (v *verifier) Verify(e attest.Evidence, data [64]byte, now time.Time) (c at
 	return attest.Claims{Registers: r.registers(), Machine: k.machine(), Level: fmt.Sprint(product, " ", level), Until: until}, nil
 }
 
-// authentic checks the signature of a report. The VCEK is the one that the host has passed on, or else one in the
-// collateral: that of the host can be out of date.
+// verifySignature checks the signature of a report. It tries the VCEK from the host first, and then the VCEKs in the
+// collateral, because the host's VCEK can be outdated.
 func (v *verifier) authentic(c *collateral, r *report, passed []byte, now time.Time) (product string, until time.Time, err error) {
 	keys := c.keys[r.signer()]
-	err = errors.New("the host passes no VCEK on")
+	err = errors.New("the host provides no VCEK")
 	if len(passed) > 0 {
 		var k *vcek
 		if k, err = parseVCEK(passed); err == nil && k.id == r.signer() {
@@ -241,13 +226,13 @@ func (v *verifier) authentic(c *collateral, r *report, passed []byte, now time.T
 		}
 	}
 	if len(keys) == 0 {
-		return "", until, fmt.Errorf("%w: save %s as a file *.der in the collateral", err, r.address())
+		return "", until, fmt.Errorf("%w: save %s as a *.der file in the collateral", err, r.address())
 	}
 	for _, k := range keys {
 		if product, until, err = v.trust(c, k, now); err != nil {
 			continue
 		}
-		if !r.signedBy(k.key) { // all certificates for a processor and a TCB have one key
+		if !r.signedBy(k.key) { // All certificates for one processor and TCB have the same key.
 			err = errors.New("the signature of the report is wrong")
 		}
 		break
@@ -255,7 +240,8 @@ func (v *verifier) authentic(c *collateral, r *report, passed []byte, now time.T
 	return product, until, err
 }
 
-// trust checks that a VCEK leads to a root certificate at the time now, and returns until when it does.
+// verifyChain checks that a VCEK chains to a root certificate at the time now. It returns the product, and the time at
+// which the chain or the revocation list expires.
 func (v *verifier) trust(c *collateral, k *vcek, now time.Time) (product string, until time.Time, err error) {
 	i := slices.IndexFunc(c.authorities, func(a authority) bool {
 		return bytes.Equal(k.RawIssuer, a.ask.RawSubject) && k.CheckSignatureFrom(a.ask) == nil
@@ -267,12 +253,12 @@ func (v *verifier) trust(c *collateral, k *vcek, now time.Time) (product string,
 	chain := []*x509.Certificate{k.Certificate, a.ask, a.ark}
 	for _, one := range chain {
 		if now.Before(one.NotBefore) || !now.Before(one.NotAfter) {
-			return "", until, fmt.Errorf("the certificate %s is valid from %s to %s: check the clock of this node, or fetch a new one",
+			return "", until, fmt.Errorf("the certificate %s is valid from %s to %s: check the local clock, or fetch a new certificate",
 				one.Subject.CommonName, expiry.Stamp(one.NotBefore), expiry.Stamp(one.NotAfter))
 		}
 	}
 	product, until = productOf(a.ark), expiry.Earliest(chain)
-	if _, listed := v.minimum[product]; !listed { // Verify rejects it, unless it has ChainOnly
+	if _, listed := v.minimum[product]; !listed { // Verify rejects the product unless ChainOnly is set.
 		return product, until, nil
 	}
 	list := c.lists[product]

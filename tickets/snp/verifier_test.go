@@ -18,7 +18,7 @@ import (
 
 var ours = [64]byte{1, 2, 3}
 
-// Each property of a machine and of the collateral counts, and each rejection has its reason.
+// TestVerify changes one property of the host or the collateral at a time, and checks the reason for each rejection.
 func TestVerify(t *testing.T) {
 	t.Parallel()
 	raise := func(change func(*TCB)) func(*vendor) {
@@ -34,14 +34,14 @@ func TestVerify(t *testing.T) {
 		change func(*vendor)
 		want   string
 	}{
-		"as it is":          {func(*vendor) {}, ""},
+		"unchanged":         {func(*vendor) {}, ""},
 		"version 1":         {func(v *vendor) { v.body[0] = 1 }, "has version 1"},
 		"version 2":         {func(v *vendor) { v.body[0] = 2 }, ""},
 		"version 4":         {func(v *vendor) { v.body[0] = 4 }, ""},
 		"version 5":         {func(v *vendor) { v.body[0] = 5 }, ""},
 		"version 6":         {func(v *vendor) { v.body[0] = 6 }, "has version 6"},
 		"debug":             {func(v *vendor) { v.body[10] |= 8 }, "can be debugged"},
-		"migration":         {func(v *vendor) { v.body[10] |= 4 }, "moved to another machine"},
+		"migration":         {func(v *vendor) { v.body[10] |= 4 }, "migrated to another host"},
 		"VMPL 1":            {func(v *vendor) { v.body[0x30] = 1 }, "at VMPL 1"},
 		"VMPL, high byte":   {func(v *vendor) { v.body[0x33] = 0xff }, "at VMPL 4278190080"},
 		"algorithm":         {func(v *vendor) { v.body[0x34] = 2 }, "algorithm 2"},
@@ -51,21 +51,21 @@ func TestVerify(t *testing.T) {
 		"no processor id":   {func(v *vendor) { clear(v.body[0x1a0:0x1e0]) }, "MaskChipId"},
 		"other processor":   {func(v *vendor) { v.chip[len(v.chip)-1]++ }, "for another processor or TCB"},
 		"VCEK of older TCB": {func(v *vendor) { v.versions[3]-- }, "for another processor or TCB"},
-		"VCEK without id":   {func(v *vendor) { v.chip = nil }, "no id of a processor"},
-		"VCEK, long id":     {func(v *vendor) { v.chip = append(v.chip, 0) }, "no id of a processor"},
+		"VCEK without id":   {func(v *vendor) { v.chip = nil }, "no chip id"},
+		"VCEK, long id":     {func(v *vendor) { v.chip = append(v.chip, 0) }, "no chip id"},
 		"VCEK without TCB":  {func(v *vendor) { delete(v.versions, 8) }, "has no TCB"},
 		"VCEK, version 456": {func(v *vendor) { v.versions[8] += 256 }, "has no TCB"},
-		"VCEK of P-256":     {func(v *vendor) { v.key = newKey(elliptic.P256()) }, "not of P-384"},
+		"VCEK of P-256":     {func(v *vendor) { v.key = newKey(elliptic.P256()) }, "not on P-384"},
 		"huge VCEK":         {func(v *vendor) { v.chip = make([]byte, maxVCEK) }, "want at most 4096"},
 		"expired VCEK":      {func(v *vendor) { v.from = v.now.Add(-365 * day) }, "SEV-VCEK is valid from"},
 		"future VCEK":       {func(v *vendor) { v.from = v.now.Add(time.Second) }, "check the clock"},
 
-		"no VCEK":                   {func(v *vendor) { v.withholds = true }, "passes no VCEK on: save https://"},
-		"VCEK in the collateral":    {func(v *vendor) { keep(v); v.withholds = true }, ""},
-		"host has one of older TCB": {func(v *vendor) { keep(v); v.versions[3]-- }, ""},
-		"host has an expired one":   {func(v *vendor) { keep(v); v.from = v.now.Add(-400 * day) }, ""},
-		"other key":                 {func(v *vendor) { keep(v); v.withholds, v.key = true, newKey(elliptic.P384()) }, "signature of the report is wrong"},
-		"forged in the collateral":  {func(v *vendor) { v.ask = newVendor(v.product).ask; keep(v); v.withholds = true }, "not signed by a known ASK"},
+		"no VCEK":                  {func(v *vendor) { v.withholds = true }, "provides no VCEK: save https://"},
+		"VCEK in the collateral":   {func(v *vendor) { keep(v); v.withholds = true }, ""},
+		"host VCEK for older TCB":  {func(v *vendor) { keep(v); v.versions[3]-- }, ""},
+		"host VCEK expired":        {func(v *vendor) { keep(v); v.from = v.now.Add(-400 * day) }, ""},
+		"other key":                {func(v *vendor) { keep(v); v.withholds, v.key = true, newKey(elliptic.P384()) }, "signature of the report is wrong"},
+		"forged in the collateral": {func(v *vendor) { v.ask = newVendor(v.product).ask; keep(v); v.withholds = true }, "not signed by a known ASK"},
 
 		"unknown ASK":           {newASK, "not signed by a known ASK"},
 		"ASK in the collateral": {func(v *vendor) { newASK(v); v.collateral = [][]byte{v.ask.Raw, v.ark.Raw} }, ""},
@@ -78,8 +78,8 @@ func TestVerify(t *testing.T) {
 			v.ask = certify("SEV-old", newKey(elliptic.P256()), v.now.Add(-400*day), &v.ark)
 			v.collateral = [][]byte{v.ask.Raw}
 		}, "SEV-old is valid from"},
-		"expired list": {func(v *vendor) { v.listFrom = v.now.Add(-30 * day) }, "the collateral of this node expired"},
-		"future list":  {func(v *vendor) { v.listFrom = v.now.Add(time.Second) }, "the clock of this node is wrong"},
+		"expired list": {func(v *vendor) { v.listFrom = v.now.Add(-30 * day) }, "this node's collateral expired"},
+		"future list":  {func(v *vendor) { v.listFrom = v.now.Add(time.Second) }, "the local clock is wrong"},
 		"the later of two lists": {func(v *vendor) {
 			v.revoked, v.listFrom = []signer{v.ask}, v.now
 			v.collateral, v.revoked, v.listFrom = [][]byte{v.list()}, nil, v.from
@@ -90,7 +90,7 @@ func TestVerify(t *testing.T) {
 		"old TEE":                      {raise(func(m *TCB) { m.TEE++ }), "update it"},
 		"old SNP":                      {raise(func(m *TCB) { m.SNP++ }), "update it"},
 		"old microcode":                {raise(func(m *TCB) { m.Microcode++; m.Bootloader-- }), "update it"},
-		"old when running":             {func(v *vendor) { v.body[0x03f]-- }, "the machine runs firmware"},
+		"old when running":             {func(v *vendor) { v.body[0x03f]-- }, "the host runs firmware"},
 		"provisional":                  {func(v *vendor) { v.body[0x1e7]-- }, "can be rolled back"},
 		"provisional, both new enough": {func(v *vendor) { v.body[0x03f]++ }, ""},
 		"old at the start":             {func(v *vendor) { v.body[0x1f7]-- }, "restart the guest"},
@@ -114,7 +114,7 @@ func TestProducts(t *testing.T) {
 	opts, _ := milan.options(t)
 	opts = append(opts, Roots(milan.ark.Certificate, milan.ask.Certificate, turin.ask.Certificate, turin.ark.Certificate))
 	for want, more := range map[string][]Option{
-		"no MinTCB for Turin: add one to accept the machine, which has {FMC: 2, Bootloader: 3": nil,
+		"no MinTCB for Turin: set it to accept the host, which has {FMC: 2, Bootloader: 3": nil,
 		"want at least {FMC: 3,": {MinTCB("Turin", TCB{FMC: 3})},
 		"":                       {MinTCB("Turin", TCB{FMC: 2})},
 	} {
@@ -145,12 +145,12 @@ func TestEvidence(t *testing.T) {
 		other := ours
 		other[i]++
 		_, err := check.Verify(attest.Evidence{Kind: Kind, Quote: quote}, other, v.now)
-		expect(t, "other data", err, "made for another ticket")
+		expect(t, "other data", err, "bound to another ticket")
 	}
 	for want, e := range map[string]attest.Evidence{
-		`of kind "tdx"`:       {Kind: "tdx", Quote: quote},
-		"has 1183 bytes":      {Kind: Kind, Quote: quote[:reportSize-1]},
-		"the VCEK is damaged": {Kind: Kind, Quote: append(bytes.Clone(quote), 0)},
+		`of kind "tdx"`:         {Kind: "tdx", Quote: quote},
+		"has 1183 bytes":        {Kind: Kind, Quote: quote[:reportSize-1]},
+		"the VCEK is malformed": {Kind: Kind, Quote: append(bytes.Clone(quote), 0)},
 	} {
 		_, err := check.Verify(e, ours, v.now)
 		expect(t, "evidence", err, want)
@@ -167,13 +167,13 @@ func TestOptions(t *testing.T) {
 		opts []Option
 		want string
 	}{
-		{nil, "give it Collateral and MinTCB"},
-		{[]Option{files}, "give it Collateral and MinTCB"},
-		{[]Option{milan}, "give it Collateral and MinTCB"},
+		{nil, "set Collateral and MinTCB"},
+		{[]Option{files}, "set Collateral and MinTCB"},
+		{[]Option{milan}, "set Collateral and MinTCB"},
 		{[]Option{ChainOnly(), files}, "contradicts"},
 		{[]Option{ChainOnly(), milan}, "contradicts"},
 		{[]Option{files, files, milan}, "one path"},
-		{[]Option{files, milan, milan}, "two for Milan"},
+		{[]Option{files, milan, milan}, "twice for Milan"},
 		{[]Option{files, MinTCB("Milan", TCB{})}, "accepts any firmware"},
 		{[]Option{files, MinTCB("Milan", TCB{FMC: 1})}, "only Turin"},
 		{[]Option{files, MinTCB("milan", least)}, "want one of Milan, Genoa, Turin"},
@@ -195,7 +195,7 @@ func TestOptions(t *testing.T) {
 	}
 }
 
-// Files work as people save them, or the error names the file and the cause.
+// Collateral files are parsed in all variants that editors produce. Otherwise the error names the file and the cause.
 func TestFiles(t *testing.T) {
 	t.Parallel()
 	v, other := newVendor("Milan"), newVendor("Milan")
@@ -212,11 +212,11 @@ func TestFiles(t *testing.T) {
 		"UTF-16":           {wide, ""},
 		"indented":         {"  " + strings.ReplaceAll(text, "\n", "\n  "), ""},
 		"with a comment":   {"0 revoked\n" + text + "end", ""},
-		"empty":            {"", "all.pem: it is neither PEM nor DER"},
-		"error page":       {"<html>429 Too Many Requests", `it begins with "<html>429`},
-		"cut PEM":          {text[:len(text)-40], "not complete"},
-		"two lists as DER": {string(v.list()) + string(v.list()), "bytes behind the revocation list"},
-		"cut DER":          {string(v.list()[:100]), "not complete"},
+		"empty":            {"", "all.pem: the content is neither PEM nor DER"},
+		"error page":       {"<html>429 Too Many Requests", `it starts with "<html>429`},
+		"truncated PEM":    {text[:len(text)-40], "incomplete"},
+		"two lists as DER": {string(v.list()) + string(v.list()), "trailing data after the revocation list"},
+		"truncated DER":    {string(v.list()[:100]), "incomplete"},
 		"foreign list":     {string(other.list()), `list of "ARK-Milan" is not signed by a root`},
 		"foreign root":     {string(other.ark.Raw), `certificate "ARK-Milan" is not signed by a root`},
 		"foreign ASK":      {string(other.ask.Raw), `certificate "SEV-Milan" is not signed by a root`},
@@ -232,7 +232,7 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// New files apply. A damaged, an older or a missing list does not undo a revocation.
+// New collateral files take effect. A corrupt, older or missing list does not undo a revocation.
 func TestCollateralChanges(t *testing.T) {
 	var log bytes.Buffer
 	defer slog.SetDefault(slog.Default())
@@ -250,11 +250,11 @@ func TestCollateralChanges(t *testing.T) {
 			_, err := verify(check, v.report(ours), time.Now())
 			expect(t, name, err, want)
 		}
-		step("at first", "passes no VCEK on")
+		step("at first", "provides no VCEK")
 		write(t, dir, "host.der", v.vcek())
 		step("with the VCEK", "")
 		time.Sleep(23 * day)
-		step("six days before the end", "")
+		step("six days before the expiry", "")
 		if n := strings.Count(log.String(), "SEV-SNP expires soon"); n != 1 {
 			t.Errorf("there are %d reminders, want 1:\n%s", n, &log)
 		}
@@ -265,7 +265,7 @@ func TestCollateralChanges(t *testing.T) {
 		if check.Revision() == before {
 			t.Error("the revision has not changed")
 		}
-		for want, text := range map[string][]byte{"older than the one in use": old, "not complete": old[:50]} {
+		for want, text := range map[string][]byte{"older than the list in use": old, "incomplete": old[:50]} {
 			write(t, dir, "list.crl", text)
 			step(want, want)
 			step(want, "is revoked")

@@ -17,14 +17,13 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// Inputs that are made to be expensive do not make the parsers allocate much. All are signed by keys that are not
-// trusted.
+// Crafted inputs do not cause excessive allocations in the parsers. All inputs are signed by untrusted keys.
 func TestAllocations(t *testing.T) {
 	v := newVendor()
 	check := newVerifier(t, ChainOnly())
 	le := binary.LittleEndian
 
-	// A field of the extension takes 7 bytes.
+	// Each field of the extension takes 7 bytes.
 	extension := sequence(bytes.Repeat([]byte{0x30, 5, 6, 1, 42, 5, 0}, 9000))
 	v.pck = certify("PCK Certificate", v.now, &v.authority, false, pkix.Extension{Id: oidProcessor, Value: extension[:8000]},
 		pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: sequence(bytes.Repeat([]byte{0x82, 0}, 9000))}) // empty names
@@ -51,19 +50,19 @@ func TestAllocations(t *testing.T) {
 		text  []byte
 		parse func([]byte)
 	}{
-		"fields of a processor":   {extension, func(b []byte) { _, _ = parseProcessor(b) }},
-		"certificates in a quote": {quote, func(b []byte) { _, _ = check.Verify(attest.Evidence{Kind: Kind, Quote: b}, ours, v.now) }},
-		"a quote to read":         {quote, func(b []byte) { _, _ = Read(b) }},
-		"many events":             {log, func(b []byte) { _, _, _ = parseLog(b) }},
-		"a long text in the log":  {text, func(b []byte) { _, _, _ = parseLog(b) }},
-		"levels of firmware":      {must(json.Marshal(levels)), func(b []byte) { _, _ = check.readCollateral(b) }},
-		"revoked keys":            {must(json.Marshal(keys)), func(b []byte) { _, _ = check.readCollateral(b) }},
+		"fields of a processor":    {extension, func(b []byte) { _, _ = parseProcessor(b) }},
+		"certificates in a quote":  {quote, func(b []byte) { _, _ = check.Verify(attest.Evidence{Kind: Kind, Quote: b}, ours, v.now) }},
+		"a quote to read":          {quote, func(b []byte) { _, _ = Read(b) }},
+		"many events":              {log, func(b []byte) { _, _, _ = parseLog(b) }},
+		"a long string in the log": {text, func(b []byte) { _, _, _ = parseLog(b) }},
+		"levels of firmware":       {must(json.Marshal(levels)), func(b []byte) { _, _ = check.readCollateral(b) }},
+		"revoked keys":             {must(json.Marshal(keys)), func(b []byte) { _, _ = check.readCollateral(b) }},
 	} {
 		t.Run(name, func(t *testing.T) { frugal(t, c.text, func() { c.parse(c.text) }) })
 	}
 }
 
-// sequence returns the elements as one value of ASN.1.
+// sequence wraps the elements in an ASN.1 SEQUENCE.
 func sequence(elements []byte) []byte {
 	return must(asn1.Marshal(asn1.RawValue{Tag: asn1.TagSequence, IsCompound: true, Bytes: elements}))
 }

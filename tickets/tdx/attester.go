@@ -12,15 +12,16 @@ import (
 
 const (
 	logFile  = "/sys/firmware/acpi/tables/data/CCEL"
-	provider = "tdx_guest" // the kernel's module
+	provider = "tdx_guest" // name of the kernel module
 )
 
-// NewAttester returns the attester of this machine. The error wraps [attest.ErrUnavailable] if the machine is not a guest
-// with TDX, or its kernel cannot attest: that takes Linux 6.7 with the modules configfs, tsm and tdx-guest, and configfs
-// mounted at /sys/kernel/config. The program needs the right to create folders in /sys/kernel/config/tsm/report, which only
-// root has by default.
+// NewAttester returns an attester for the local guest. The error wraps [attest.ErrUnavailable] outside a TDX guest, or
+// if the kernel cannot attest. Attestation requires Linux 6.7 or later with the modules configfs, tsm and tdx-guest,
+// and configfs mounted at /sys/kernel/config. Only Linux 6.9 and later measure the command line and the initrd. The
+// process must be able to create directories in /sys/kernel/config/tsm/report, which by default requires root.
 //
-// Attest waits for the kernel, which waits up to 30 s for a service of the machine's owner, whatever the context says.
+// Canceling the context does not interrupt Attest while the kernel waits for the host's quoting service, which can take
+// up to 30 s.
 func NewAttester() (attest.Attester, error) {
 	a := newAttester(tsm.System{})
 	if err := a.device.Probe(); err != nil {
@@ -34,7 +35,7 @@ type attester struct{ device *tsm.Device }
 
 func newAttester(files tsm.Files) *attester {
 	return &attester{&tsm.Device{Files: files, Provider: provider, Name: "TDX", Noun: "quote",
-		Remedy: "the machine's owner must run a service that signs quotes"}}
+		Remedy: "the host must run a quote generation service"}}
 }
 
 // Attest implements [attest.Attester].
@@ -48,7 +49,7 @@ func (a *attester) Attest(ctx context.Context, report [64]byte) (e attest.Eviden
 		q, err = parseQuote(text)
 	}
 	if err == nil && q.body.report != report {
-		err = errors.New("the kernel returned a quote for another report")
+		err = errors.New("the kernel returned a quote for other report data")
 	}
 	if err != nil {
 		return e, fmt.Errorf("tdx: get a quote: %w", err)
@@ -56,7 +57,7 @@ func (a *attester) Attest(ctx context.Context, report [64]byte) (e attest.Eviden
 	return attest.Evidence{Kind: Kind, Quote: bytes.TrimRight(text, "\x00"), Log: a.log()}, nil
 }
 
-// log returns the event log without its padding, or nil. There is none if the kernel ignores ACPI tables.
+// eventLog returns the event log without its padding, or nil. There is no log if the kernel ignores ACPI tables.
 func (a *attester) log() []byte {
 	text, err := a.device.Files.ReadFile(logFile)
 	if err != nil {

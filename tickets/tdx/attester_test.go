@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/internal/tsm/tsmtest"
 )
 
-// A guest gets a ticket, and another node accepts it.
+// The attester returns evidence that a verifier accepts and that fits into a ticket.
 func TestAttest(t *testing.T) {
 	t.Parallel()
 	v := newVendor()
@@ -46,28 +46,28 @@ func TestAttest(t *testing.T) {
 		t.Errorf("a ticket has %d bytes", len(ticket.Data))
 	}
 	if len(k.Requests) > 0 {
-		t.Errorf("left in the kernel's folder: %q", slices.Collect(maps.Keys(k.Requests)))
+		t.Errorf("request directories were not removed: %q", slices.Collect(maps.Keys(k.Requests)))
 	}
 }
 
-// Machines that cannot attest say why.
+// The attester's error states why the host cannot attest.
 func TestAttestUnavailable(t *testing.T) {
 	t.Parallel()
 	for want, k := range map[string]*tsmtest.Kernel{
-		"offers no attestation":   {Refusal: fs.ErrNotExist},
-		"no such device":          {Refusal: syscall.ENXIO},
-		"run the program as root": {Refusal: syscall.EACCES},
-		"attests with sev_guest":  {Provider: "sev_guest"},
-		"the quote is empty":      {Provider: provider},
+		"does not support attestation": {Refusal: fs.ErrNotExist},
+		"no such device":               {Refusal: syscall.ENXIO},
+		"run the program as root":      {Refusal: syscall.EACCES},
+		"attests with sev_guest":       {Provider: "sev_guest"},
+		"the quote is empty":           {Provider: provider},
 	} {
 		_, err := newAttester(k).Attest(t.Context(), ours)
 		if !errors.Is(err, attest.ErrUnavailable) || !strings.Contains(err.Error(), want) || len(k.Requests) > 0 {
-			t.Errorf("got %v, want %q; %d folders are left", err, want, len(k.Requests))
+			t.Errorf("got %v, want %q; %d request directories remain", err, want, len(k.Requests))
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := newAttester(new(tsmtest.Kernel)).Attest(ctx, ours); !errors.Is(err, context.Canceled) {
-		t.Errorf("after the end: %v", err)
+		t.Errorf("with a canceled context: %v", err)
 	}
 }

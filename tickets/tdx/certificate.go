@@ -6,7 +6,7 @@ import (
 	"crypto/elliptic"
 	"crypto/sha256"
 	"crypto/x509"
-	_ "embed" // Intel's certificate
+	_ "embed" // for Intel's certificate
 	"encoding/asn1"
 	"encoding/hex"
 	"encoding/pem"
@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// intelRoot is the certificate with which Intel signs all others for TDX, "Intel SGX Root CA". It expires at the end of 2049.
+// intelRoot is the root certificate for TDX, "Intel SGX Root CA". It expires at the end of 2049.
 //
 //go:embed intel.pem
 var intelRoot []byte
@@ -29,10 +29,10 @@ func parseRoot(text []byte) (*x509.Certificate, error) {
 	return x509.ParseCertificate(block.Bytes)
 }
 
-// maxChain is the greatest number of certificates in a chain: the signer's, an authority's and the root's.
+// maxChain is the maximum length of a certificate chain: leaf, intermediate and root.
 const maxChain = 3
 
-// parseChain reads certificates as PEM.
+// parseChain parses a PEM certificate chain, leaf first.
 func parseChain(text []byte) (chain []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
@@ -40,11 +40,11 @@ func parseChain(text []byte) (chain []*x509.Certificate, err error) {
 			break
 		}
 		if len(chain) == maxChain {
-			return nil, fmt.Errorf("there are more than %d certificates", maxChain)
+			return nil, fmt.Errorf("more than %d certificates", maxChain)
 		}
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err == nil {
-			_, err = keyOf(cert) // signatures of huge keys of other kinds would take long to check
+			_, err = keyOf(cert) // Reject other key types, because verifying a signature with a huge key is slow.
 		}
 		if err != nil {
 			return nil, err
@@ -52,19 +52,19 @@ func parseChain(text []byte) (chain []*x509.Certificate, err error) {
 		chain = append(chain, cert)
 	}
 	if len(bytes.Trim(text, "\r\n\x00")) > 0 {
-		return nil, errors.New("there is other text behind the certificates")
+		return nil, errors.New("trailing data after the certificates")
 	}
 	if len(chain) < 2 {
-		return nil, fmt.Errorf("there are %d certificates, want 2 or %d", len(chain), maxChain)
+		return nil, fmt.Errorf("the chain has %d certificates, want 2 or %d", len(chain), maxChain)
 	}
 	return chain, nil
 }
 
-// trust checks that each certificate is signed by the next one and the last one is a root, at the time now. It returns the
-// root.
+// verifyChain checks that each certificate is signed by the next, and that the last certificate is a trusted root, at
+// the time now. It returns the root.
 func (s *settings) trust(chain []*x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	roots, between := x509.NewCertPool(), x509.NewCertPool()
-	for _, root := range s.roots {
+	for _, root := range s.Roots {
 		roots.AddCert(root)
 	}
 	for _, c := range chain[1 : len(chain)-1] {
@@ -78,10 +78,10 @@ func (s *settings) trust(chain []*x509.Certificate, now time.Time) (*x509.Certif
 	if root := chain[len(chain)-1]; len(found[0]) == len(chain) && found[0][len(chain)-1].Equal(root) {
 		return root, nil
 	}
-	return nil, errors.New("they do not end with the root certificate")
+	return nil, errors.New("the chain does not end with the root certificate")
 }
 
-// signedBy checks a signature of ECDSA with P-256 and SHA-256: two numbers with 32 bytes each.
+// signedBy verifies an ECDSA P-256 signature with SHA-256. The signature consists of R and S, 32 bytes each.
 func signedBy(key *ecdsa.PublicKey, text, signature []byte) bool {
 	if len(signature) != 64 {
 		return false
@@ -90,33 +90,33 @@ func signedBy(key *ecdsa.PublicKey, text, signature []byte) bool {
 	return ecdsa.Verify(key, digest[:], new(big.Int).SetBytes(signature[:32]), new(big.Int).SetBytes(signature[32:]))
 }
 
-// keyOf returns the key of a certificate.
+// p256Key returns the public key of a certificate, which must be on P-256.
 func keyOf(c *x509.Certificate) (*ecdsa.PublicKey, error) {
 	key, ok := c.PublicKey.(*ecdsa.PublicKey)
 	if !ok || key.Curve != elliptic.P256() {
-		return nil, fmt.Errorf("the key of %s is not of P-256", c.Subject.CommonName)
+		return nil, fmt.Errorf("the key of %s is not on P-256", c.Subject.CommonName)
 	}
 	return key, nil
 }
 
-// processor is what the certificate of a processor's key says.
+// processor holds the SGX extension of a PCK certificate, which certifies the key of one processor.
 type processor struct {
-	model   string // FMSPC: family, model, stepping and so on, 12 digits
-	pce     string // id of the enclave that issued the key, 4 digits
-	machine string // id of the processor, 32 digits
+	model   string // FMSPC (family, model, stepping and platform), 12 hex digits
+	pce     string // id of the provisioning certification enclave, 4 hex digits
+	machine string // platform provisioning id (PPID), 32 hex digits
 	svn     [16]int
 	pceSVN  int
 }
 
 var (
-	oidProcessor = asn1.ObjectIdentifier{1, 2, 840, 113741, 1, 13, 1} // of the extension; its fields are below it
+	oidProcessor = asn1.ObjectIdentifier{1, 2, 840, 113741, 1, 13, 1} // The OIDs of the fields extend this OID.
 	fieldMachine = 1
-	fieldLevel   = 2 // fields 1 to 16: svn; field 17: pceSVN
+	fieldLevel   = 2 // Subfields 1 to 16 are svn, and subfield 17 is pceSVN.
 	fieldPCE     = 3
 	fieldModel   = 4
 )
 
-// field is a field of the extension.
+// field is one field of the SGX extension.
 type field struct {
 	ID    asn1.ObjectIdentifier
 	Value asn1.RawValue
@@ -129,7 +129,7 @@ func (f *field) number() int {
 	return f.ID[len(f.ID)-1]
 }
 
-var errNoProcessor = errors.New("the certificate is not for the key of a processor")
+var errNoProcessor = errors.New("the certificate is not a PCK certificate")
 
 func processorOf(c *x509.Certificate) (p processor, err error) {
 	for _, e := range c.Extensions {
@@ -140,7 +140,7 @@ func processorOf(c *x509.Certificate) (p processor, err error) {
 	return p, errNoProcessor
 }
 
-// parseProcessor reads the extension.
+// parseProcessor parses the SGX extension.
 func parseProcessor(text []byte) (p processor, err error) {
 	var all []field
 	if rest, err := asn1.Unmarshal(text, &all); err != nil || len(rest) > 0 {

@@ -15,17 +15,18 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// collateral is what Intel publishes about one model of processor, with checked signatures.
+// collateral is Intel's published data for one processor model. Its signatures are verified.
 type collateral struct {
-	from, until time.Time // when it is valid
+	from, until time.Time // intersection of the validity periods of all parts
 	tcb         tcbInfo
 	qe          qeIdentity
-	authority   *x509.Certificate // that issues the keys of processors
+	authority   *x509.Certificate // CA that issues the PCK certificates
 	revoked     []*x509.RevocationList
-	signer      *x509.Certificate // of tcb and qe
+	signer      *x509.Certificate // signer of tcb and qe
 }
 
-// collateralFile is the JSON form of collateral. Texts that are signed are in it as texts.
+// collateralFile is the JSON encoding of collateral. Signed documents are embedded as strings, which preserves their
+// bytes.
 type collateralFile struct {
 	TCBInfo            string `json:"tcb_info"`
 	TCBInfoSignature   string `json:"tcb_info_signature"`
@@ -38,19 +39,19 @@ type collateralFile struct {
 	RootCRL            string `json:"root_ca_crl"`
 }
 
-// tcbInfo says which versions of firmware are current.
+// tcbInfo is Intel's TCB Info document, which rates firmware versions.
 type tcbInfo struct {
 	ID                      string
 	Version                 int
 	IssueDate, NextUpdate   time.Time
 	FMSPC, PCEID            string
 	TCBEvaluationDataNumber int
-	TDXModule               module // of version 1.0, which has no identity of its own
+	TDXModule               module // module version 1.0, which is not in TDXModuleIdentities
 	TDXModuleIdentities     []module
 	TCBLevels               []level
 }
 
-// module is a version of the TDX module, the firmware that runs guests.
+// module identifies a version of the TDX module, the firmware that runs guests.
 type module struct {
 	ID                                   string
 	MRSigner, Attributes, AttributesMask attest.Digest
@@ -69,7 +70,7 @@ type qeIdentity struct {
 	TCBLevels                  []level
 }
 
-// level is a set of versions and what Intel says about them.
+// level is a TCB level: a set of security versions and Intel's rating of them.
 type level struct {
 	TCB struct {
 		SGX    []component `json:"sgxtcbcomponents"`
@@ -83,12 +84,13 @@ type level struct {
 
 type component struct{ SVN int }
 
-// parseCollateral returns a parser that checks all signatures. It refuses a file that is older than one it has read.
+// collateralParser returns a parser that verifies all signatures. The parser rejects collateral that is older than
+// collateral it has already accepted.
 func (s *settings) parseCollateral() func([]fileutil.File) ([]collateral, error) {
 	newest := make(map[string]int)
 	return func(pages []fileutil.File) (all []collateral, err error) {
 		if len(pages) == 0 {
-			return nil, errors.New("there is no collateral")
+			return nil, errors.New("no collateral found")
 		}
 		for _, page := range pages {
 			c, err := s.readCollateral([]byte(page.Text))
@@ -99,7 +101,7 @@ func (s *settings) parseCollateral() func([]fileutil.File) ([]collateral, error)
 		}
 		for i, c := range all {
 			if now, before := c.tcb.TCBEvaluationDataNumber, newest[c.key()]; now < before {
-				return nil, pages[i].Wrap(fmt.Errorf("the collateral for model %s has number %d, older than %d, which is in use", c.tcb.FMSPC, now, before))
+				return nil, pages[i].Wrap(fmt.Errorf("the collateral for model %s has the evaluation number %d, but %d is already in use", c.tcb.FMSPC, now, before))
 			}
 		}
 		for _, c := range all {
@@ -109,13 +111,13 @@ func (s *settings) parseCollateral() func([]fileutil.File) ([]collateral, error)
 	}
 }
 
-// key identifies which processors the collateral is for.
+// key identifies the processors to which the collateral applies.
 func (c *collateral) key() string { return c.tcb.FMSPC + c.authority.Subject.CommonName }
 
 func (s *settings) readCollateral(text []byte) (*collateral, error) {
 	var f collateralFile
 	if err := json.Unmarshal([]byte(input.Text(string(text))), &f); err != nil {
-		return nil, fmt.Errorf("it is no collateral: %w", err)
+		return nil, fmt.Errorf("invalid collateral: %w", err)
 	}
 	c := &collateral{until: time.Unix(1<<40, 0)}
 	signer, err := s.signedJSON(c, f.TCBInfoChain, f.TCBInfo, f.TCBInfoSignature, &c.tcb)
@@ -131,7 +133,7 @@ func (s *settings) readCollateral(text []byte) (*collateral, error) {
 		err = c.qe.check()
 	}
 	if err == nil && !signer.Equal(c.signer) {
-		err = errors.New("it is not signed like tcb_info")
+		err = errors.New("its signer differs from the signer of tcb_info")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("qe_identity: %w", err)
@@ -157,7 +159,7 @@ func (s *settings) readCollateral(text []byte) (*collateral, error) {
 	return c, nil
 }
 
-// valid restricts when the collateral is valid.
+// narrowValidity intersects the validity period of the collateral with the given period.
 func (c *collateral) valid(from, until time.Time) {
 	if from.After(c.from) {
 		c.from = from
@@ -167,10 +169,11 @@ func (c *collateral) valid(from, until time.Time) {
 	}
 }
 
-// trusted checks a chain that signs a part of the collateral, at the time when it did, and returns the root.
+// verifyIssuerChain verifies the chain that signed a part of the collateral, as of the signing time, and returns the
+// root.
 func (s *settings) trusted(c *collateral, chain []*x509.Certificate, at time.Time) (*x509.Certificate, error) {
 	if len(chain) != 2 {
-		return nil, fmt.Errorf("there are %d certificates, want 2", len(chain))
+		return nil, fmt.Errorf("the chain has %d certificates, want 2", len(chain))
 	}
 	for _, cert := range chain {
 		c.valid(cert.NotBefore, cert.NotAfter)
@@ -178,7 +181,7 @@ func (s *settings) trusted(c *collateral, chain []*x509.Certificate, at time.Tim
 	return s.trust(chain, at)
 }
 
-// signedJSON decodes a signed text and returns its signer.
+// decodeSignedJSON verifies and decodes a signed JSON document, and returns its signer.
 func (s *settings) signedJSON(c *collateral, pemChain, text, signature string, to any) (*x509.Certificate, error) {
 	chain, err := parseChain([]byte(pemChain))
 	if err != nil {
@@ -190,7 +193,7 @@ func (s *settings) signedJSON(c *collateral, pemChain, text, signature string, t
 	}
 	sig, err := hex.DecodeString(signature)
 	if err != nil || !signedBy(key, []byte(text), sig) {
-		return nil, errors.New("the signature is wrong: the text was changed")
+		return nil, errors.New("the signature is wrong: the document was modified")
 	}
 	var head struct{ IssueDate time.Time }
 	if err := json.Unmarshal([]byte(text), &head); err != nil {
@@ -200,12 +203,12 @@ func (s *settings) signedJSON(c *collateral, pemChain, text, signature string, t
 		return nil, err
 	}
 	if chain[0].IsCA {
-		return nil, fmt.Errorf("%s must not sign it", chain[0].Subject.CommonName)
+		return nil, fmt.Errorf("the CA %s must not sign it", chain[0].Subject.CommonName)
 	}
-	return chain[0], json.Unmarshal([]byte(text), to) // now that the signer is known: a small text can have many levels
+	return chain[0], json.Unmarshal([]byte(text), to) // Decode last, because a small document can allocate many levels.
 }
 
-// revocations decodes a list of revoked certificates, as hexadecimal digits.
+// addCRL verifies a hex-encoded revocation list and adds it to the collateral.
 func (c *collateral) revocations(text string, issuer *x509.Certificate) (*x509.RevocationList, error) {
 	der, err := hex.DecodeString(strings.TrimSpace(text))
 	if err != nil {
@@ -223,7 +226,7 @@ func (c *collateral) revocations(text string, issuer *x509.Certificate) (*x509.R
 	return list, nil
 }
 
-// isRevoked reports whether a certificate is in the list of its issuer.
+// isRevoked reports whether a certificate is in its issuer's revocation list.
 func (c *collateral) isRevoked(cert *x509.Certificate) bool {
 	for _, list := range c.revoked {
 		if !bytes.Equal(list.RawIssuer, cert.RawIssuer) {
@@ -240,7 +243,7 @@ func (c *collateral) isRevoked(cert *x509.Certificate) bool {
 
 func (t *tcbInfo) check() error {
 	if t.ID != "TDX" || t.Version != 3 {
-		return fmt.Errorf("it has id %q and version %d, want TDX and 3", t.ID, t.Version)
+		return fmt.Errorf("got id %q and version %d, want TDX and 3", t.ID, t.Version)
 	}
 	t.FMSPC, t.PCEID = strings.ToLower(t.FMSPC), strings.ToLower(t.PCEID)
 	for _, l := range t.TCBLevels {
@@ -257,7 +260,7 @@ func (t *tcbInfo) check() error {
 
 func (q *qeIdentity) check() error {
 	if q.ID != "TD_QE" || q.Version != 2 {
-		return fmt.Errorf("it has id %q and version %d, want TD_QE and 2", q.ID, q.Version)
+		return fmt.Errorf("got id %q and version %d, want TD_QE and 2", q.ID, q.Version)
 	}
 	return known(q.TCBLevels)
 }

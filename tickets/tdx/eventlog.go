@@ -15,18 +15,18 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/internal/measure"
 )
 
-// The event log of a guest (CCEL) has the format of the TCG for firmware with several hash algorithms. The first event has
-// an older form, and describes the log. Each other event has
+// A guest's event log (CCEL) uses the TCG crypto-agile format. The first event has a legacy layout and describes the
+// log. All other events have this layout:
 //
 //	4 bytes      register: 1 to 4 for rtmr0 to rtmr3
-//	4 bytes      type of event
+//	4 bytes      event type
 //	4 bytes      number of digests
-//	2+n bytes    for each: algorithm and digest
-//	4+n bytes    what was measured, or its name
+//	2+n bytes    algorithm and digest, for each digest
+//	4+n bytes    the measured data, or its name
 const (
-	firstEvent = 32 // bytes of the first event without its data
+	firstEvent = 32 // size of the first event without its data
 	maxEvents  = 1000
-	sha384     = 0x0c // algorithm; TDX has no other
+	sha384     = 0x0c // id of the only algorithm that TDX uses
 
 	eventNoAction     = 0x3 // not measured
 	eventSeparator    = 0x4
@@ -39,12 +39,12 @@ const (
 	eventAction       = 0x80000007
 	eventAuthority    = 0x800000e0
 	maxEventName      = 60
-	variableNameStart = 32 // in the data of a variable: 16 bytes id, 8 bytes length of the name, 8 bytes length of the value
+	variableNameStart = 32 // follows the GUID (16 bytes), the name length (8) and the value length (8)
 )
 
-var errLog = errors.New("the event log is damaged")
+var errLog = errors.New("the event log is malformed")
 
-// parseLog reads an event log up to its padding, and returns how many bytes are before that.
+// parseLog parses an event log, and returns its events and its size without the padding.
 func parseLog(text []byte) (events []attest.Event, size int, err error) {
 	c := &cursor{b: text}
 	c.cut(firstEvent - 4)
@@ -73,7 +73,7 @@ func parseLog(text []byte) (events []attest.Event, size int, err error) {
 	return events, size, nil
 }
 
-// eventName says what was measured.
+// eventName names the measured component. The names are stored in signed profiles, so they must not change.
 func eventName(kind uint32, data []byte) string {
 	switch kind {
 	case eventSeparator:
@@ -82,7 +82,7 @@ func eventName(kind uint32, data []byte) string {
 		if bytes.HasPrefix(data, []byte("ACPI")) {
 			return "ACPI tables"
 		}
-	case eventTag: // by the kernel, before it starts
+	case eventTag: // measured by the kernel's EFI stub
 		switch {
 		case bytes.Contains(data, []byte("LoadOptions")):
 			return "command line"
@@ -90,7 +90,8 @@ func eventName(kind uint32, data []byte) string {
 			return "initrd"
 		}
 	case eventApplication:
-		if bytes.Contains(data, []byte("k\x00e\x00r\x00n\x00e\x00l\x00")) { // a kernel that the owner of the machine gives to the firmware
+		// a kernel that the host passes to the firmware
+		if bytes.Contains(data, []byte("k\x00e\x00r\x00n\x00e\x00l\x00")) {
 			return "kernel"
 		}
 		return "EFI application"
@@ -115,7 +116,7 @@ func fromUTF16(b []byte) string {
 	return string(utf16.Decode(units))
 }
 
-// printable returns the beginning of a text without control characters.
+// printable truncates s and replaces its non-printable characters.
 func printable(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -129,12 +130,12 @@ func printable(s string) string {
 	return s
 }
 
-// explain returns the events that lead to the registers of a quote. Registers to which the guest has added something since
-// it was booted are left out.
+// verifiedEvents returns the events of the registers that the log reproduces. It omits registers that the guest has
+// extended since it booted.
 func explain(log []byte, registers map[string]attest.Digest) []attest.Event {
 	events, _, err := parseLog(log)
 	if err != nil {
-		return nil // the registers decide
+		return nil // The log is optional; the registers are authoritative.
 	}
 	found := measure.Registers(events)
 	return slices.DeleteFunc(events, func(e attest.Event) bool { return !bytes.Equal(found[e.Register], registers[e.Register]) })

@@ -9,7 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// The log of a real boot leads to the registers of the quote from the same boot. Both are test data of go-tdx-guest.
+// The event log of a real boot reproduces the registers in the quote from the same boot. Both files are test data of
+// go-tdx-guest.
 func TestEventLog(t *testing.T) {
 	t.Parallel()
 	quote, log := read(t, "go-tdx-guest/cos-113-tdx-quote.dat"), read(t, "go-tdx-guest/ccel_data_unpadded.dat")
@@ -30,7 +31,7 @@ func TestEventLog(t *testing.T) {
 	if err != nil || len(c.Events) != len(events) {
 		t.Errorf("%d events, %v", len(c.Events), err)
 	}
-	log[bytes.Index(log, []byte("grub_cmd"))-10] ^= 1 // a digest of rtmr2
+	log[bytes.Index(log, []byte("grub_cmd"))-10] ^= 1 // Corrupt a digest of rtmr2.
 	if left := explain(log, q.body.registers); len(left) == 0 || slices.ContainsFunc(left, func(e attest.Event) bool { return e.Register == "rtmr2" }) {
 		t.Errorf("with a flipped bit there are %d events", len(left))
 	}

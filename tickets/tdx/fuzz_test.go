@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/internal/measure"
 )
 
-// frugal fails the test if a parser allocates too much for its input.
+// checkAllocs fails the test if a parser allocates too much memory for the size of its input.
 func frugal(t *testing.T, input []byte, parse func()) {
 	t.Helper()
 	if err := alloc.Check(len(input), parse); err != nil {
@@ -37,7 +37,7 @@ func FuzzQuote(f *testing.F) {
 	})
 }
 
-// Certificates are read before their signatures are checked.
+// Certificates are parsed before their signatures are verified, so the parser sees untrusted input.
 func FuzzProcessor(f *testing.F) {
 	f.Add(newVendor().extension().Value)
 	f.Fuzz(func(t *testing.T, text []byte) {
@@ -67,7 +67,7 @@ func FuzzCollateral(f *testing.F) {
 	})
 }
 
-// Whatever a vendor signs, machines can be compared with it.
+// Assessing a host never panics, whatever the signed collateral contains.
 func FuzzAssess(f *testing.F) {
 	v := newVendor()
 	f.Add([]byte(must(json.Marshal(v.tcb))), []byte(must(json.Marshal(v.qe))), v.body, v.report)

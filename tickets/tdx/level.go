@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// status is what Intel says about the firmware of a machine, in its own terms.
+// status is Intel's TCB status, the rating of a firmware level.
 type status string
 
 const (
@@ -23,11 +23,11 @@ const (
 	revoked                      status = "Revoked"
 )
 
-// statuses are all that there are. Only the last one cannot be allowed.
+// statuses lists all known statuses. AllowLevel accepts all except the last.
 var statuses = []status{upToDate, hardeningNeeded, configurationNeeded, configurationHardeningNeeded, outOfDate,
 	outOfDateConfigurationNeeded, revoked}
 
-// known checks that all levels have a known status.
+// checkStatuses returns an error if a level has an unknown status.
 func known(all ...[]level) error {
 	for _, l := range slices.Concat(all...) {
 		if !slices.Contains(statuses, l.TCBStatus) {
@@ -37,8 +37,8 @@ func known(all ...[]level) error {
 	return nil
 }
 
-// with combines the status of a machine with that of the TDX module or of the quoting enclave, by Intel's rules: a part
-// cannot improve the status, and only a part that is out of date or revoked makes it worse.
+// combine merges the status of the platform with the status of the TDX module or the quoting enclave. By Intel's rules,
+// a component never improves the status, and worsens it only if the component is out of date or revoked.
 func (s status) with(part status) status {
 	switch {
 	case s == revoked || part == revoked:
@@ -53,7 +53,7 @@ func (s status) with(part status) status {
 	return s
 }
 
-// assessment is the combined status of a machine.
+// assessment is the combined status of a host, with the advisories that apply to it.
 type assessment struct {
 	status     status
 	advisories []string
@@ -68,11 +68,11 @@ func (a *assessment) add(l *level) {
 	a.advisories = append(a.advisories, l.AdvisoryIDs...)
 }
 
-// assess finds the levels of processor, TDX module and quoting enclave.
+// assess combines the levels of the processor, the TDX module and the quoting enclave.
 func (c *collateral) assess(q *quote, p *processor) (a assessment, err error) {
 	platform := c.tcb.platform(q.body.svn, p)
 	if platform == nil {
-		return a, errors.New("the firmware of the processor is older than all that Intel lists")
+		return a, errors.New("the firmware of the processor is older than all levels that Intel lists")
 	}
 	a.add(platform)
 	module, err := c.tcb.module(&q.body)
@@ -92,11 +92,11 @@ func (c *collateral) assess(q *quote, p *processor) (a assessment, err error) {
 	return a, nil
 }
 
-// platform returns the first level whose versions the processor has. The levels begin with the latest.
+// platformLevel returns the first level whose versions the processor meets, or nil. The levels are sorted newest first.
 func (t *tcbInfo) platform(svn []byte, p *processor) *level {
 	first := 0
 	if svn[1] > 0 {
-		first = 2 // the first two are the version of the TDX module, which has levels of its own
+		first = 2 // The first two bytes are the version of the TDX module, which has separate levels.
 	}
 	atLeast := func(l *level) bool {
 		for i, want := range l.TCB.SGX {
@@ -119,7 +119,8 @@ func (t *tcbInfo) platform(svn []byte, p *processor) *level {
 	return nil
 }
 
-// module checks who has signed the TDX module, and returns its level. Version 1.0 has none.
+// moduleLevel checks the signer of the TDX module and returns its level. It returns nil for version 1.0, which has no
+// levels.
 func (t *tcbInfo) module(b *body) (*level, error) {
 	m := &t.TDXModule
 	if b.svn[1] > 0 {
@@ -139,7 +140,7 @@ func (t *tcbInfo) module(b *body) (*level, error) {
 	return byVersion(m.TCBLevels, int(b.svn[0]), "the TDX module")
 }
 
-// level checks that a report is of Intel's quoting enclave, and returns its level.
+// level checks that the report comes from Intel's quoting enclave, and returns the enclave's level.
 func (q *qeIdentity) level(r *report) (*level, error) {
 	if !bytes.Equal(r.signer, q.MRSigner) || r.product != q.ISVProdID || !masked(r.misc, q.MiscSelect, q.MiscSelectMask) ||
 		!masked(r.attributes, q.Attributes, q.AttributesMask) {
@@ -154,10 +155,10 @@ func byVersion(levels []level, svn int, what string) (*level, error) {
 			return &levels[i], nil
 		}
 	}
-	return nil, fmt.Errorf("%s has version %d, older than all that Intel lists", what, svn)
+	return nil, fmt.Errorf("%s has version %d, older than all levels that Intel lists", what, svn)
 }
 
-// masked reports whether the bits of the mask are as wanted.
+// equalMasked reports whether got and want are equal in the bits that are set in mask.
 func masked(is []byte, want, mask attest.Digest) bool {
 	if len(is) != len(want) || len(is) != len(mask) {
 		return false

@@ -9,19 +9,19 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// A quote has these parts, with integers in little-endian order:
+// A quote has the following layout. Integers are little-endian.
 //
-//	 48 bytes  header: version, type of key, type of machine, vendor of the quoting enclave
-//	  6 bytes  in version 5 only: type and size of the body
-//	584 bytes  body: measurements, attributes and the report; in version 5 up to 1024 bytes
-//	  4 bytes  size of the rest
-//	 64 bytes  signature of all before the size, with the quoting enclave's key for this machine
-//	 64 bytes  that key
-//	  6 bytes  type and size of the rest
-//	384 bytes  report of the quoting enclave, which has a digest of the key
-//	 64 bytes  signature of the report, with the processor's key
-//	2+n bytes  data that is in the digest too
-//	6+n bytes  certificates of the processor's key, as PEM
+//	 48 bytes  header: version, key type, TEE type, vendor of the quoting enclave
+//	  6 bytes  type and size of the body (version 5 only)
+//	584 bytes  body: measurements, attributes and report data; up to 1024 bytes in version 5
+//	  4 bytes  size of the remainder
+//	 64 bytes  signature of the header and the body, by the attestation key
+//	 64 bytes  attestation key of the quoting enclave
+//	  6 bytes  type and size of the remainder
+//	384 bytes  report of the quoting enclave, which contains a digest of the attestation key
+//	 64 bytes  signature of that report, by the processor's key (PCK)
+//	2+n bytes  authentication data, which the digest also covers
+//	6+n bytes  PCK certificate chain, in PEM
 const (
 	headerSize  = 48
 	bodySize    = 584
@@ -29,50 +29,50 @@ const (
 	reportSize  = 384
 	maxQuote    = 64 << 10
 
-	keyP256      = 2    // type of key: ECDSA with P-256
-	teeTDX       = 0x81 // type of machine
-	certReport   = 6    // type of certification data: a report of the quoting enclave
-	certChain    = 5    // type of certification data: certificates as PEM
-	quoteVersion = 4    // the lower of the two versions
+	keyP256      = 2    // key type: ECDSA with P-256
+	teeTDX       = 0x81 // TEE type
+	certReport   = 6    // certification data type: report of the quoting enclave
+	certChain    = 5    // certification data type: PEM certificate chain
+	quoteVersion = 4    // the lower of the two supported versions
 )
 
-// intelQE is the id of Intel as the vendor of the quoting enclave.
+// intelQE is Intel's vendor id in the quote header.
 var intelQE = []byte{0x93, 0x9a, 0x72, 0x33, 0xf7, 0x9c, 0x4c, 0xa9, 0x94, 0x0a, 0x0d, 0xb3, 0x95, 0x7f, 0x06, 0x07}
 
-// quote is a parsed quote. It shares memory with what it was parsed from.
+// quote is a parsed quote. Its slices alias the input.
 type quote struct {
 	version   uint16
 	signed    []byte // header and body
 	body      body
-	signature []byte // of signed
-	key       []byte // that made it
+	signature []byte // signature of signed
+	key       []byte // attestation key that made the signature
 
 	qe          report
-	qeSigned    []byte // the bytes of qe
+	qeSigned    []byte // raw bytes of qe
 	qeSignature []byte
-	qeData      []byte // what qe has the digest of, besides key
+	qeData      []byte // authentication data; qe contains the digest of key and qeData
 	chain       []byte
 }
 
-// body is what the processor says about the guest.
+// body is the processor's report about the guest.
 type body struct {
-	svn              []byte // versions of the TDX module and of the processor's firmware for TDX
+	svn              []byte // security versions of the TDX module and of the processor's TDX firmware
 	moduleSigner     []byte
 	moduleAttributes []byte
-	attributes       uint64 // of the guest
+	attributes       uint64 // attributes of the guest
 	registers        map[string]attest.Digest
 	report           [64]byte
-	serviceTD        bool // MRSERVICETD, which only version 5 has, is not zero
+	serviceTD        bool // whether MRSERVICETD (version 5 only) is nonzero
 }
 
-// report is what the processor says about the quoting enclave.
+// enclaveReport is the processor's report about the quoting enclave.
 type report struct {
 	misc, attributes, signer []byte
 	product, svn             uint16
 	data                     []byte
 }
 
-// cursor cuts parts from a byte string. After the first part that is missing all others are empty.
+// cursor reads consecutive fields from a byte slice. After the first short read, it sets truncated and returns zeros.
 type cursor struct {
 	b       []byte
 	missing bool
@@ -91,7 +91,7 @@ func (c *cursor) cut(n int) []byte {
 func (c *cursor) uint16() uint16 { return binary.LittleEndian.Uint16(c.cut(2)) }
 func (c *cursor) uint32() uint32 { return binary.LittleEndian.Uint32(c.cut(4)) }
 
-// sized cuts a part that has its size in front.
+// nextPrefixed reads a field that is prefixed with its 32-bit length.
 func (c *cursor) sized() []byte {
 	n := c.uint32()
 	if c.missing || uint64(n) > uint64(len(c.b)) {
@@ -101,9 +101,9 @@ func (c *cursor) sized() []byte {
 	return c.cut(int(n))
 }
 
-var errShort = errors.New("the quote is damaged: it is too short")
+var errShort = errors.New("the quote is malformed: too short")
 
-// parseQuote checks the form of a quote and none of its signatures.
+// parseQuote checks the format of a quote, but none of its signatures.
 func parseQuote(text []byte) (*quote, error) {
 	if len(text) > maxQuote {
 		return nil, fmt.Errorf("the quote has %d bytes, want at most %d", len(text), maxQuote)
@@ -120,17 +120,17 @@ func parseQuote(text []byte) (*quote, error) {
 	case q.version != quoteVersion && q.version != quoteVersion+1:
 		return nil, fmt.Errorf("the quote has version %d, want %d or %d", q.version, quoteVersion, quoteVersion+1)
 	case tee != teeTDX:
-		return nil, fmt.Errorf("the quote is of machine type %#x, want %#x for TDX", tee, teeTDX)
+		return nil, fmt.Errorf("the quote has TEE type %#x, want %#x for TDX", tee, teeTDX)
 	case key != keyP256:
 		return nil, fmt.Errorf("the quote is signed with a key of type %d, want %d for P-256", key, keyP256)
 	case !bytes.Equal(vendor, intelQE):
-		return nil, fmt.Errorf("the quoting enclave is of vendor %x, want Intel's %x", vendor, intelQE)
+		return nil, fmt.Errorf("the quoting enclave has vendor %x, want Intel's %x", vendor, intelQE)
 	}
 	size := bodySize
 	if q.version > quoteVersion {
 		kind := c.uint16()
 		if size = int(c.uint32()); kind < 2 || kind > 4 || size < bodySize || size > maxBodySize {
-			return nil, fmt.Errorf("the quote has a body of type %d with %d bytes, want one of a TDX guest", kind, size)
+			return nil, fmt.Errorf("the quote has a body of type %d with %d bytes, want a TD report", kind, size)
 		}
 	}
 	guest := c.cut(size)
@@ -140,21 +140,21 @@ func parseQuote(text []byte) (*quote, error) {
 		return nil, errShort
 	}
 	if len(bytes.Trim(c.b, "\x00")) > 0 {
-		return nil, errors.New("the quote is damaged: there are bytes behind its end")
+		return nil, errors.New("the quote is malformed: trailing data after its end")
 	}
 	q.body = parseBody(guest)
 	return q, q.parseSignatures(rest)
 }
 
-// parseBody reads a body with at least bodySize bytes.
+// parseBody parses a body of at least bodySize bytes.
 func parseBody(b []byte) body {
 	c := &cursor{b: b}
 	out := body{registers: make(map[string]attest.Digest)}
 	out.svn = c.cut(16)
-	c.cut(48) // measurement of the TDX module; its version and signer are checked
+	c.cut(48) // MRSEAM; the module's version and signer are checked instead
 	out.moduleSigner, out.moduleAttributes = c.cut(48), c.cut(8)
 	out.attributes = binary.LittleEndian.Uint64(c.cut(8))
-	c.cut(8) // features of the processor that the guest can use
+	c.cut(8) // XFAM, the processor features available to the guest
 	for _, name := range []string{"mrtd", "mrconfigid", "mrowner", "mrownerconfig", "rtmr0", "rtmr1", "rtmr2", "rtmr3"} {
 		out.registers[name] = bytes.Clone(c.cut(48))
 	}
@@ -164,7 +164,7 @@ func parseBody(b []byte) body {
 	return out
 }
 
-// parseSignatures reads what follows the body.
+// parseSignatures parses the signature data that follows the body.
 func (q *quote) parseSignatures(c *cursor) error {
 	q.signature, q.key = c.cut(64), c.cut(64)
 	kind := c.uint16()
@@ -182,7 +182,7 @@ func (q *quote) parseSignatures(c *cursor) error {
 	case kind != certChain:
 		return fmt.Errorf("the quote has certificates of type %d, want %d for PEM", kind, certChain)
 	case len(c.b) > 0, len(inner.b) > 0:
-		return errors.New("the quote is damaged: its sizes do not fit")
+		return errors.New("the quote is malformed: inconsistent sizes")
 	}
 	q.qe = parseReport(q.qeSigned)
 	return nil

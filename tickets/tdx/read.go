@@ -2,18 +2,25 @@ package tdx
 
 import "github.com/mosaik-go/mosaik/tickets/attest"
 
-// Quote is what a quote says.
+// Quote is the decoded content of a TDX quote.
 type Quote struct {
-	Version   int
-	Registers map[string]attest.Digest // see the package comment
-	Report    [64]byte                 // what the quote was made for
-	Debug     bool                     // the owner of the machine can read the guest's memory
-	Model     string                   // of the processor (FMSPC): collateral is for one model
-	Machine   string                   // id of the processor
-	Authority string                   // who issued the processor's key: "Intel SGX PCK Platform CA" or "… Processor CA"
+	Version int
+	// Registers holds the measurements; the package documentation lists their names.
+	Registers map[string]attest.Digest
+	// Report is the report data that the guest supplied.
+	Report [64]byte
+	// Debug is true if the owner of the host can read the guest's memory.
+	Debug bool
+	// Model is the processor model (FMSPC), which selects the collateral.
+	Model string
+	// Machine is the id of the processor.
+	Machine string
+	// Authority is the issuer of the PCK certificate: "Intel SGX PCK Platform CA" or "Intel SGX PCK Processor CA".
+	Authority string
 }
 
-// Read decodes a quote. It checks no signature: use the result to show the quote, and a verifier to decide on access.
+// Read decodes a quote without checking its signatures. Use the result only for display; use a verifier for
+// authorization.
 func Read(text []byte) (Quote, error) {
 	q, err := parseQuote(text)
 	if err != nil {

@@ -34,7 +34,7 @@ func newVerifier(t testing.TB, opts ...Option) *verifier {
 	return v.(*verifier)
 }
 
-// reportOf returns the report in a quote.
+// reportOf returns the report data in a quote.
 func reportOf(t testing.TB, text []byte) [64]byte {
 	t.Helper()
 	q, err := parseQuote(text)
@@ -44,18 +44,19 @@ func reportOf(t testing.TB, text []byte) [64]byte {
 	return q.body.report
 }
 
-// realQuotes are of real machines, with Intel's collateral of the day. They are test data of the crate dcap-qvl 0.7.1.
+// realQuotes are quotes from real hosts, each with matching Intel collateral. They are test data of the crate dcap-qvl
+// 0.7.1.
 var realQuotes = []struct {
 	file  string
 	when  time.Time
-	level string // or why it is rejected
+	level string // expected level, or the reason for the rejection
 }{
 	{"tdx_quote", time.Date(2025, 6, 20, 0, 0, 0, 0, time.UTC), "UpToDate"},
 	{"tdx_quote_outdated", time.Date(2026, 2, 20, 0, 0, 0, 0, time.UTC), "older than all"},
 	{"tdx_quote_td15ex", time.Date(2026, 10, 10, 0, 0, 0, 0, time.UTC), "UpToDate"},
 }
 
-// Quotes of real machines are accepted while their collateral is valid, and only then.
+// Real quotes are accepted only while their collateral is valid.
 func TestRealQuotes(t *testing.T) {
 	t.Parallel()
 	for _, q := range realQuotes {
@@ -74,7 +75,7 @@ func TestRealQuotes(t *testing.T) {
 			t.Errorf("%s: valid until %v", q.file, c.Until)
 		}
 		for when, want := range map[time.Time]string{
-			c.Until: "the collateral of this node expired", c.Until.Add(-time.Second): "", q.when.Add(-10 * 24 * time.Hour): "the clock of this node",
+			c.Until: "this node's collateral expired", c.Until.Add(-time.Second): "", q.when.Add(-10 * 24 * time.Hour): "the local clock",
 		} {
 			if _, err := v.Verify(e, report, when); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 				t.Errorf("%s at %v: %v, want %q", q.file, when, err, want)
@@ -83,12 +84,12 @@ func TestRealQuotes(t *testing.T) {
 	}
 }
 
-// Quotes without collateral of their day are accepted by their signatures. They are test data of go-tdx-guest.
+// Real quotes without matching collateral are verified with ChainOnly. They are test data of go-tdx-guest.
 func TestRecordedQuotes(t *testing.T) {
 	t.Parallel()
 	v := newVerifier(t, ChainOnly())
 	recorded := read(t, "go-tdx-guest/tdx_prod_quote_SPR_E4.dat")
-	end := bytes.Index(recorded, []byte("\nextra bytes")) // which that package adds
+	end := bytes.Index(recorded, []byte("\nextra bytes")) // go-tdx-guest appends this marker.
 	verify := func(text []byte) (attest.Claims, error) {
 		return v.Verify(attest.Evidence{Kind: Kind, Quote: text}, reportOf(t, text), time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC))
 	}
@@ -99,12 +100,12 @@ func TestRecordedQuotes(t *testing.T) {
 	if _, err := verify(recorded[:end]); err == nil || !strings.Contains(err.Error(), "lacks the attribute SEPT_VE_DISABLE") {
 		t.Errorf("an early guest: %v", err)
 	}
-	if _, err := parseQuote(recorded); err == nil || !strings.Contains(err.Error(), "bytes behind its end") {
+	if _, err := parseQuote(recorded); err == nil || !strings.Contains(err.Error(), "trailing data after its end") {
 		t.Errorf("with other bytes at the end: %v", err)
 	}
 }
 
-// No byte of a quote can be changed, but for the padding at its end.
+// Changing any byte of a quote invalidates it.
 func TestFlippedBytes(t *testing.T) {
 	t.Parallel()
 	text := read(t, "dcap-qvl/tdx_quote")

@@ -22,21 +22,21 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// vendor makes processors, and publishes collateral about them, as Intel does. All its keys are made in the test.
+// vendor simulates Intel and one host. It generates all keys, signs quotes and publishes collateral.
 type vendor struct {
 	now                                   time.Time
 	root, authority, signer, pck, quoting identity
 
-	issuer    *identity // of pck; nil: authority
+	issuer    *identity // issuer of pck; nil means authority
 	tcb       tcbInfo
 	qe        qeIdentity
 	revoked   []*x509.Certificate
 	crlUntil  time.Time
 	processor processor
-	body      []byte // of a quote
+	body      []byte // quote body
 	version   uint16
-	bodyKind  uint16 // in version 5
-	report    []byte // of the quoting enclave
+	bodyKind  uint16 // body type in version 5
+	report    []byte // report of the quoting enclave
 	qeData    []byte
 }
 
@@ -53,7 +53,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// certify makes a key and its certificate. Without an issuer it signs itself.
+// certify generates a key and its certificate, which is self-signed if issuer is nil.
 func certify(name string, now time.Time, issuer *identity, ca bool, more ...pkix.Extension) identity {
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	c := &x509.Certificate{
@@ -71,7 +71,7 @@ func certify(name string, now time.Time, issuer *identity, ca bool, more ...pkix
 	return identity{must(x509.ParseCertificate(der)), key}
 }
 
-// newVendor returns a vendor with one machine that is up to date.
+// newVendor returns a vendor with one up-to-date host.
 func newVendor() *vendor {
 	v := &vendor{now: time.Date(2030, 5, 1, 0, 0, 0, 0, time.UTC), version: 4, bodyKind: 3}
 	v.root = certify("Root CA", v.now, nil, true)
@@ -110,16 +110,16 @@ func newVendor() *vendor {
 
 	v.body = make([]byte, bodySize)
 	copy(v.body, []byte{5, 1, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3})
-	v.body[123] = 0x10 // the attribute that all Linux guests have
+	v.body[123] = 0x10 // SEPT_VE_DISABLE, which all Linux guests have
 	v.report = make([]byte, reportSize)
-	v.report[48] = 0x15 // one bit of it is not in the mask
+	v.report[48] = 0x15 // One of these bits is outside the mask.
 	copy(v.report[128:], enclave)
 	v.report[256], v.report[258] = 2, 4
 	v.qeData = []byte("some data")
 	return v
 }
 
-// extension returns the fields of the processor in its certificate.
+// extension returns the SGX extension of the PCK certificate.
 func (v *vendor) extension() pkix.Extension {
 	entry := func(value any, number ...int) asn1.RawValue {
 		oid := append(slices.Clone(oidProcessor), number...)
@@ -139,7 +139,7 @@ func (v *vendor) extension() pkix.Extension {
 	return pkix.Extension{Id: oidProcessor, Value: must(asn1.Marshal(all))}
 }
 
-// sign returns a signature as two numbers.
+// sign returns a signature that consists of R and S.
 func (i identity) sign(text []byte) []byte {
 	digest := sha256.Sum256(text)
 	r, s, err := ecdsa.Sign(rand.Reader, i.key, digest[:])
@@ -156,7 +156,7 @@ func chainOf(all ...identity) (text []byte) {
 	return text
 }
 
-// crl returns the list of what an authority has revoked.
+// crl returns the hex-encoded revocation list of a CA.
 func (v *vendor) crl(by identity) string {
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: v.now.Add(-24 * time.Hour), NextUpdate: v.crlUntil}
 	for _, c := range v.revoked {
@@ -185,7 +185,7 @@ func save(t testing.TB, path string, f collateralFile) {
 	}
 }
 
-// file returns the collateral as a file.
+// file writes the collateral to a temporary file and returns its path.
 func (v *vendor) file(t testing.TB) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "collateral.json")
@@ -193,7 +193,7 @@ func (v *vendor) file(t testing.TB) string {
 	return path
 }
 
-// quote returns a quote of the machine.
+// quote returns a quote from the host that contains the report data.
 func (v *vendor) quote(report [64]byte) []byte {
 	if v.issuer == nil {
 		v.issuer = &v.authority

@@ -18,15 +18,16 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/attest"
 	"github.com/mosaik-go/mosaik/tickets/internal/expiry"
+	"github.com/mosaik-go/mosaik/tickets/internal/verifyopt"
 )
 
-// Kind is the kind of the evidence.
+// Kind is the kind of TDX evidence.
 const Kind = "tdx"
 
 const (
-	attributeDebug     = 0xff    // one of these bits: the owner of the machine can read the guest's memory, or watch it run
+	attributeDebug     = 0xff    // any of these bits lets the host read the guest's memory or profile it
 	attributeNoVE      = 1 << 28 // SEPT_VE_DISABLE: the host cannot cause exceptions in the guest by unmapping its pages
-	attributeMigration = 1 << 29 // the guest's memory can move to another machine
+	attributeMigration = 1 << 29 // the guest can migrate to another host
 
 	// attributesKnown are the bits that an accepted guest may have: SEPT_VE_DISABLE, PKS, KL and PERFMON.
 	attributesKnown uint64 = attributeNoVE | 1<<30 | 1<<31 | 1<<63
@@ -35,48 +36,37 @@ const (
 // Option configures a verifier.
 type Option func(*settings)
 
+// settings holds the options of a verifier. It is immutable after NewVerifier returns.
 type settings struct {
-	err       error // the first that an option has caused
-	path      string
-	chainOnly bool
-	allowed   []status
-	roots     []*x509.Certificate
+	verifyopt.Settings
+
+	// allowed lists the accepted TCB statuses.
+	allowed []status
 }
 
-func (s *settings) fail(option string, err error) {
-	if s.err == nil {
-		s.err = fmt.Errorf("tdx: %s: %w", option, err)
-	}
-}
-
-// Collateral sets the file with what Intel says about a model of processor: which firmware is current, and which keys are
-// revoked. It has the JSON form that the tools of Intel and others share. For several models, path is a folder, and all
-// its files whose names end in .json are read.
+// Collateral sets the file with Intel's data for one processor model: the status of its firmware versions and the
+// revoked keys. The file has the JSON format that the tools of Intel and others share. For several models, pass a
+// directory; the verifier reads all *.json files in it.
 //
-// Intel publishes new collateral at least every 30 days, and the previous one expires. Changes of the file apply within a
-// second. A week before the collateral expires, a warning is logged each day with [slog.Default]. When it has expired, all
-// evidence is rejected. A file with older collateral than the one in use is ignored, with a warning.
+// Intel's collateral is valid for 30 days. Changes to the file apply within a second. During the last week of the
+// collateral, a daily warning is logged with [slog.Default]. After it expires, all evidence from its model is rejected.
+// A file with older collateral than the collateral in use is ignored, and a warning is logged.
 func Collateral(path string) Option {
-	return func(s *settings) {
-		if s.path != "" || path == "" {
-			s.fail("Collateral", errors.New("there must be one path"))
-		}
-		s.path = path
-	}
+	return func(s *settings) { s.SetCollateral(path) }
 }
 
-// ChainOnly verifies signatures up to Intel's root certificate and nothing else: the verifier needs no collateral, and
-// accepts machines whose firmware has known faults and machines whose keys are revoked. Use it for trials.
-func ChainOnly() Option { return func(s *settings) { s.chainOnly = true } }
+// ChainOnly verifies only the signature chain to Intel's root certificate. The verifier then needs no collateral, and
+// accepts vulnerable firmware and revoked keys. Use it only for trials.
+func ChainOnly() Option { return func(s *settings) { s.ChainOnly = true } }
 
-// AllowLevel accepts machines whose firmware is not current, in addition to those that are UpToDate. Levels are in Intel's
-// terms: SWHardeningNeeded, ConfigurationNeeded, ConfigurationAndSWHardeningNeeded, OutOfDate and
+// AllowLevel accepts hosts with the given TCB statuses in addition to UpToDate. The valid values are Intel's
+// SWHardeningNeeded, ConfigurationNeeded, ConfigurationAndSWHardeningNeeded, OutOfDate and
 // OutOfDateConfigurationNeeded.
 func AllowLevel(levels ...string) Option {
 	return func(s *settings) {
 		for _, l := range levels {
 			if l := status(l); l == revoked || !slices.Contains(statuses, l) {
-				s.fail("AllowLevel", fmt.Errorf("%q is not a level that can be allowed, which are %s", l, list(statuses[1:len(statuses)-1])))
+				s.Fail("AllowLevel", fmt.Errorf("%q is not a level that can be allowed; want one of %s", l, list(statuses[1:len(statuses)-1])))
 			}
 			s.allowed = append(s.allowed, status(l))
 		}
@@ -91,17 +81,12 @@ func list(all []status) string {
 	return strings.Join(out, ", ")
 }
 
-// Roots replaces Intel's root certificate, for tests with another vendor.
+// Roots replaces Intel's root certificate, for tests.
 func Roots(certificates ...*x509.Certificate) Option {
-	return func(s *settings) {
-		if len(certificates) == 0 || slices.Contains(certificates, nil) {
-			s.fail("Roots", errors.New("a certificate is missing"))
-		}
-		s.roots = certificates
-	}
+	return func(s *settings) { s.SetRoots(certificates) }
 }
 
-// verifier implements attest.Verifier. Only the content of the collateral changes.
+// verifier implements attest.Verifier. It is immutable, except for the reloaded collateral.
 type verifier struct {
 	*settings
 	files    *fileutil.Reloader[[]collateral] // nil with ChainOnly
@@ -113,39 +98,39 @@ var (
 	_ tickets.Reviser = (*verifier)(nil)
 )
 
-// NewVerifier returns a verifier of TDX quotes. It needs [Collateral], or [ChainOnly] instead. It accepts a quote if
+// NewVerifier returns a verifier of TDX quotes. It requires either [Collateral] or [ChainOnly]. A quote is accepted if
 //
-//   - its signatures lead to Intel's root certificate, and none of the keys is revoked,
+//   - its signatures chain to Intel's root certificate, and no key in the chain is revoked,
 //   - the quoting enclave and the TDX module are Intel's,
-//   - the firmware of the machine is UpToDate, or has a level of [AllowLevel],
-//   - the guest cannot be debugged, and cannot be moved to another machine,
-//   - the guest has the attribute SEPT_VE_DISABLE, no unknown attribute, and no service TD,
-//   - it contains the report.
+//   - the host's firmware is UpToDate, or has a status that [AllowLevel] permits,
+//   - the guest can be neither debugged nor migrated,
+//   - the guest has the attribute SEPT_VE_DISABLE, no unknown attribute and no service TD, and
+//   - it contains the 64 bytes that bind it to the ticket.
 //
-// The verifier is a [tickets.Reviser]: peers that new collateral excludes are disconnected within a second.
+// The verifier is a [tickets.Reviser]: peers are disconnected within a second after new collateral excludes them.
 func NewVerifier(opts ...Option) (attest.Verifier, error) {
 	s := &settings{allowed: []status{upToDate}}
 	for _, o := range opts {
 		o(s)
 	}
 	switch {
-	case s.err != nil:
-		return nil, s.err
-	case s.path == "" && !s.chainOnly:
-		return nil, errors.New("tdx: new verifier: it cannot know which firmware is current; give it Collateral, or ChainOnly for trials")
-	case s.path != "" && s.chainOnly:
+	case s.Err != nil:
+		return nil, fmt.Errorf("tdx: %w", s.Err)
+	case s.CollateralPath == "" && !s.ChainOnly:
+		return nil, errors.New("tdx: new verifier: cannot check firmware versions; set Collateral, or ChainOnly for trials")
+	case s.CollateralPath != "" && s.ChainOnly:
 		return nil, errors.New("tdx: new verifier: Collateral and ChainOnly contradict each other")
 	}
-	if s.roots == nil {
+	if s.Roots == nil {
 		root, err := parseRoot(intelRoot)
 		if err != nil {
 			return nil, fmt.Errorf("tdx: new verifier: %w", err)
 		}
-		s.roots = []*x509.Certificate{root}
+		s.Roots = []*x509.Certificate{root}
 	}
-	v := &verifier{settings: s, reminder: expiry.Reminder{Name: "TDX", Path: s.path}}
-	if s.path != "" {
-		v.files = &fileutil.Reloader[[]collateral]{Path: s.path, AllowDir: true, Parse: s.parseCollateral()}
+	v := &verifier{settings: s, reminder: expiry.Reminder{Name: "TDX", Path: s.CollateralPath}}
+	if s.CollateralPath != "" {
+		v.files = &fileutil.Reloader[[]collateral]{Path: s.CollateralPath, AllowDir: true, Parse: s.parseCollateral()}
 		if _, err := v.files.Load(time.Now()); err != nil {
 			return nil, fmt.Errorf("tdx: Collateral: %w", err)
 		}
@@ -153,14 +138,10 @@ func NewVerifier(opts ...Option) (attest.Verifier, error) {
 	return v, nil
 }
 
-// Signature implements [attest.Verifier]. The collateral is not part of it.
+// Signature implements [attest.Verifier]. It excludes the collateral.
 func (v *verifier) Signature() id.ID {
-	out := id.Of("mosaik tdx verifier 1")
-	for _, root := range v.roots {
-		out = out.Derive(root.Raw)
-	}
 	allowed := slices.Compact(slices.Sorted(slices.Values(v.allowed)))
-	return out.Derive([]byte(list(allowed)), fmt.Append(nil, v.chainOnly))
+	return v.DeriveID("mosaik tdx verifier 1").Derive([]byte(list(allowed)), fmt.Append(nil, v.ChainOnly))
 }
 
 // Revision implements tickets.Reviser.
@@ -198,17 +179,17 @@ func (v *verifier) Verify(e attest.Evidence, report [64]byte, now time.Time) (c 
 	}
 	switch {
 	case q.body.attributes&attributeDebug != 0:
-		return c, errors.New("the guest can be debugged: the owner of the machine can read its memory")
+		return c, errors.New("the guest can be debugged: the owner of the host can read its memory")
 	case q.body.attributes&attributeMigration != 0:
-		return c, errors.New("the guest can be moved to another machine, with its memory")
+		return c, errors.New("the guest can be migrated to another host")
 	case q.body.attributes&^attributesKnown != 0:
-		return c, fmt.Errorf("the guest has attributes that this version does not know: %#x", q.body.attributes&^attributesKnown)
+		return c, fmt.Errorf("the guest has unknown attributes: %#x", q.body.attributes&^attributesKnown)
 	case q.body.attributes&attributeNoVE == 0:
 		return c, errors.New("the guest lacks the attribute SEPT_VE_DISABLE: start it with sept-ve-disable=on")
 	case q.body.serviceTD:
 		return c, errors.New("a service TD is bound to the guest, and may be able to read its state")
 	case q.body.report != report:
-		return c, errors.New("the quote was made for another ticket")
+		return c, errors.New("the quote is bound to another ticket")
 	}
 	c = attest.Claims{Registers: q.body.registers, Machine: p.machine, Level: "unknown", Until: expiry.Earliest(chain)}
 	if len(e.Log) > 0 {
@@ -228,11 +209,12 @@ func (v *verifier) Verify(e attest.Evidence, report [64]byte, now time.Time) (c 
 	return c, nil
 }
 
-// authentic checks the signatures of a quote. It returns the certificates of the processor's key, and what they say.
+// verifySignatures checks all signatures of a quote. It returns the PCK certificate chain and the processor that it
+// describes.
 func (v *verifier) authentic(q *quote, now time.Time) (chain []*x509.Certificate, p *processor, err error) {
 	chain, err = parseChain(q.chain)
 	if err == nil && len(chain) != maxChain {
-		err = fmt.Errorf("there are %d certificates, want %d", len(chain), maxChain)
+		err = fmt.Errorf("the chain has %d certificates, want %d", len(chain), maxChain)
 	}
 	if err == nil {
 		_, err = v.trust(chain, now)
@@ -262,7 +244,7 @@ func (v *verifier) authentic(q *quote, now time.Time) (chain []*x509.Certificate
 	return chain, &about, nil
 }
 
-// assess compares the machine with the collateral.
+// assess checks the host against the collateral. It also returns the time at which the collateral expires.
 func (v *verifier) assess(q *quote, chain []*x509.Certificate, p *processor, now time.Time) (a assessment, until time.Time, err error) {
 	all, unread := v.files.Load(now)
 	var c *collateral
@@ -273,7 +255,7 @@ func (v *verifier) assess(q *quote, chain []*x509.Certificate, p *processor, now
 		}
 	}
 	if c == nil {
-		err = fmt.Errorf("there is no collateral for processors of model %s with keys of %s", p.model, chain[1].Subject.CommonName)
+		err = fmt.Errorf("no collateral for processor model %s and CA %s", p.model, chain[1].Subject.CommonName)
 	} else {
 		err = expiry.Check(c.from, c.until, now)
 	}
@@ -297,7 +279,7 @@ func (v *verifier) assess(q *quote, chain []*x509.Certificate, p *processor, now
 		if len(a.advisories) > 0 {
 			why = "; see " + strings.Join(a.advisories, ", ")
 		}
-		return a, until, fmt.Errorf("the firmware of the machine is %s, want %s%s", a.status, list(v.allowed), why)
+		return a, until, fmt.Errorf("the host's firmware is %s, want %s%s", a.status, list(v.allowed), why)
 	}
 	return a, c.until, nil
 }

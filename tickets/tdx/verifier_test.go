@@ -15,7 +15,7 @@ import (
 
 var ours = [64]byte{1, 2, 3}
 
-// verify checks the answer: the level, or part of the reason why the evidence is rejected, see answers.
+// checkVerify verifies a quote and compares the result with want; see resultMatches.
 func verify(t *testing.T, name string, v *verifier, quote []byte, now time.Time, want string) attest.Claims {
 	t.Helper()
 	c, err := v.Verify(attest.Evidence{Kind: Kind, Quote: quote}, ours, now)
@@ -25,8 +25,8 @@ func verify(t *testing.T, name string, v *verifier, quote []byte, now time.Time,
 	return c
 }
 
-// answers reports whether evidence was accepted with the wanted level, which is one word, or rejected for the wanted
-// reason, which has several words. A reason can name the wanted level too.
+// resultMatches reports whether a verification had the wanted result. A single word is the level of accepted evidence,
+// and several words are a substring of the error.
 func answers(c attest.Claims, err error, want string) bool {
 	if strings.Contains(want, " ") {
 		return err != nil && strings.Contains(err.Error(), want)
@@ -34,7 +34,7 @@ func answers(c attest.Claims, err error, want string) bool {
 	return err == nil && c.Level == want
 }
 
-// Each property of a machine and of the collateral counts, and each rejection has its reason.
+// TestVerify changes one property of the host or the collateral at a time, and checks the reason for each rejection.
 //
 // defects: 88
 func TestVerify(t *testing.T) {
@@ -54,10 +54,10 @@ func TestVerify(t *testing.T) {
 		"debug":                 {func(v *vendor) { v.body[120] = 1 }, nil, "can be debugged"},
 		"profiling":             {func(v *vendor) { v.body[120] = 0x20 }, nil, "can be debugged"},
 		"no SEPT_VE_DISABLE":    {func(v *vendor) { v.body[123] = 0 }, nil, "lacks the attribute SEPT_VE_DISABLE"},
-		"reserved attribute":    {func(v *vendor) { v.body[121] = 2 }, nil, "does not know: 0x200"},
+		"reserved attribute":    {func(v *vendor) { v.body[121] = 2 }, nil, "unknown attributes: 0x200"},
 		"harmless attributes":   {func(v *vendor) { v.body[123], v.body[127] = 0xd0, 0x80 }, nil, "UpToDate"},
 		"service TD":            {func(v *vendor) { v.version, v.body = 5, append(v.body, make([]byte, 64)...); v.body[647] = 1 }, nil, "service TD"},
-		"migration":             {func(v *vendor) { v.body[123] |= 0x20 }, nil, "moved to another machine"},
+		"migration":             {func(v *vendor) { v.body[123] |= 0x20 }, nil, "migrated to another host"},
 		"old processor":         {func(v *vendor) { v.processor.svn[7] = 2 }, nil, "SWHardeningNeeded, want UpToDate; see SA-SWHardeningNeeded"},
 		"old processor allowed": {func(v *vendor) { v.processor.svn[7] = 2 }, []Option{any}, "SWHardeningNeeded"},
 		"old PCE":               {func(v *vendor) { v.processor.pceSVN = 5 }, []Option{any}, "OutOfDate"},
@@ -82,17 +82,17 @@ func TestVerify(t *testing.T) {
 		"revoked key":                       {func(v *vendor) { v.quote(ours); v.revoked = append(v.revoked, v.pck.Certificate) }, []Option{any}, "of PCK Certificate is revoked"},
 		"revoked authority":                 {func(v *vendor) { v.revoked = append(v.revoked, v.authority.Certificate) }, []Option{any}, "of PCK Platform CA is revoked"},
 		"revoked signer":                    {func(v *vendor) { v.revoked = append(v.revoked, v.signer.Certificate) }, []Option{any}, "of TCB Signing is revoked"},
-		"other model":                       {func(v *vendor) { v.tcb.FMSPC = "00B06F000000" }, nil, "no collateral for processors of model 00a06f000000"},
+		"other model":                       {func(v *vendor) { v.tcb.FMSPC = "00B06F000000" }, nil, "no collateral for processor model 00a06f000000"},
 		"other authority": {func(v *vendor) {
 			other := certify("PCK Processor CA", v.now, &v.root, true)
 			v.issuer = &other
-		}, nil, "with keys of PCK Processor CA"},
-		"expired revocations": {func(v *vendor) { v.crlUntil = v.now }, nil, "the collateral of this node expired at 2030-05-01"},
-		"expired identity":    {func(v *vendor) { v.qe.NextUpdate = v.now }, nil, "the collateral of this node expired"},
-		"future collateral":   {func(v *vendor) { v.tcb.IssueDate = v.now.Add(time.Second) }, nil, "the clock of this node is wrong"},
+		}, nil, "and CA PCK Processor CA"},
+		"expired revocations": {func(v *vendor) { v.crlUntil = v.now }, nil, "this node's collateral expired at 2030-05-01"},
+		"expired identity":    {func(v *vendor) { v.qe.NextUpdate = v.now }, nil, "this node's collateral expired"},
+		"future collateral":   {func(v *vendor) { v.tcb.IssueDate = v.now.Add(time.Second) }, nil, "the local clock is wrong"},
 		"key without processor": {func(v *vendor) {
 			v.pck = certify("PCK Certificate", v.now, &v.authority, false)
-		}, nil, "not for the key of a processor"},
+		}, nil, "not a PCK certificate"},
 		"expired key": {func(v *vendor) {
 			v.pck = certify("PCK Certificate", v.now.Add(-2*365*24*time.Hour), &v.authority, false, v.extension())
 		}, nil, "the certificates in the quote"},
@@ -107,7 +107,7 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-// What is wrong with signatures is found without collateral too.
+// Invalid signatures and malformed quotes are detected without collateral.
 func TestSignatures(t *testing.T) {
 	t.Parallel()
 	v := newVendor()
@@ -126,25 +126,25 @@ func TestSignatures(t *testing.T) {
 		quote []byte
 		want  string
 	}{
-		"version":         {change(0), "body of type 261"},
-		"type of key":     {change(2), "a key of type 3"},
-		"type of machine": {change(4), "machine type 0x80"},
-		"vendor":          {change(12), "the quoting enclave is of vendor"},
-		"user data":       {change(30), "the signature of the quote is wrong"},
-		"measurement":     {change(headerSize + 136), "the signature of the quote is wrong"},
-		"size":            {change(behind - 4), "is damaged"},
-		"signature":       {change(behind), "the signature of the quote is wrong"},
-		"key":             {change(behind + 64), "the key of the quote is not the quoting enclave's"},
-		"report":          {change(behind + 134), "not signed by the processor's key"},
-		"data":            {change(behind + 134 + reportSize + 66), "the key of the quote is not the quoting enclave's"},
-		"type of rest":    {change(behind + 128), "certification data of type 7"},
-		"short":           {good[:len(good)-1], "too short"},
-		"empty":           {nil, "too short"},
-		"padding":         {append(good[:len(good):len(good)], 0, 0), "unknown"},
-		"more":            {append(good[:len(good):len(good)], 0, 1), "bytes behind its end"},
-		"large":           {make([]byte, maxQuote+1), "at most"},
-		"another ticket":  {v.quote([64]byte{9}), "made for another ticket"},
-		"another vendor":  {newVendor().quote(ours), "the certificates in the quote"},
+		"version":        {change(0), "body of type 261"},
+		"type of key":    {change(2), "a key of type 3"},
+		"TEE type":       {change(4), "TEE type 0x80"},
+		"vendor":         {change(12), "the quoting enclave has vendor"},
+		"user data":      {change(30), "the signature of the quote is wrong"},
+		"measurement":    {change(headerSize + 136), "the signature of the quote is wrong"},
+		"size":           {change(behind - 4), "is malformed"},
+		"signature":      {change(behind), "the signature of the quote is wrong"},
+		"key":            {change(behind + 64), "the key of the quote is not the quoting enclave's"},
+		"report":         {change(behind + 134), "not signed by the processor's key"},
+		"data":           {change(behind + 134 + reportSize + 66), "the key of the quote is not the quoting enclave's"},
+		"type of rest":   {change(behind + 128), "certification data of type 7"},
+		"short":          {good[:len(good)-1], "too short"},
+		"empty":          {nil, "too short"},
+		"padding":        {append(good[:len(good):len(good)], 0, 0), "unknown"},
+		"more":           {append(good[:len(good):len(good)], 0, 1), "trailing data after its end"},
+		"large":          {make([]byte, maxQuote+1), "at most"},
+		"another ticket": {v.quote([64]byte{9}), "bound to another ticket"},
+		"another vendor": {newVendor().quote(ours), "the certificates in the quote"},
 	} {
 		verify(t, name, trial, c.quote, v.now, c.want)
 	}
@@ -154,7 +154,7 @@ func TestSignatures(t *testing.T) {
 	verify(t, "Intel", newVerifier(t, ChainOnly()), good, v.now, "the certificates in the quote")
 }
 
-// Collateral that is not Intel's, or was changed, is refused as a whole.
+// Collateral that Intel has not signed, or that was modified, is rejected entirely.
 func TestCollateralRefused(t *testing.T) {
 	t.Parallel()
 	v := newVendor()
@@ -172,12 +172,12 @@ func TestCollateralRefused(t *testing.T) {
 		"rogue root list": {func(f *collateralFile) { f.RootCRL = rogue.publish().RootCRL }, "root_ca_crl"},
 		"lists exchanged": {func(f *collateralFile) { f.RootCRL = f.AuthorityCRL }, "root_ca_crl"},
 		"list is no hex":  {func(f *collateralFile) { f.RootCRL = "x" }, "root_ca_crl"},
-		"no certificates": {func(f *collateralFile) { f.TCBInfoChain = "" }, "there are 0 certificates"},
+		"no certificates": {func(f *collateralFile) { f.TCBInfoChain = "" }, "has 0 certificates"},
 		"signed by a key of a processor": {func(f *collateralFile) {
 			v.quote(ours)
 			f.TCBInfoSignature = attest.Digest(v.pck.sign([]byte(f.TCBInfo))).String()
 			f.TCBInfoChain = string(chainOf(v.pck, v.authority, v.root))
-		}, "there are 3 certificates, want 2"},
+		}, "has 3 certificates, want 2"},
 		"signed by an authority": {func(f *collateralFile) {
 			f.TCBInfoSignature = attest.Digest(v.authority.sign([]byte(f.TCBInfo))).String()
 			f.TCBInfoChain = string(chainOf(v.authority, v.root))
@@ -197,7 +197,7 @@ func TestCollateralRefused(t *testing.T) {
 	}
 }
 
-// New collateral applies at once, and older collateral does not replace it.
+// New collateral takes effect, and older collateral does not replace it.
 func TestCollateralChanges(t *testing.T) {
 	t.Parallel()
 	v := newVendor()
@@ -226,8 +226,8 @@ func TestCollateralChanges(t *testing.T) {
 	verify(t, "removed", check, quote, now.Add(2*fileutil.ReloadInterval), "is OutOfDate")
 }
 
-// Each day there is one reminder for each model whose collateral expires soon.
-func TestReminders(t *testing.T) { // not in parallel: it replaces the default logger
+// One warning per day is logged for each model whose collateral expires soon.
+func TestReminders(t *testing.T) { // Not parallel, because it replaces the default logger.
 	before := slog.Default()
 	defer slog.SetDefault(before)
 	var log bytes.Buffer
@@ -245,7 +245,7 @@ func TestReminders(t *testing.T) { // not in parallel: it replaces the default l
 	check := newVerifier(t, Collateral(dir), Roots(v.root.Certificate))
 	for _, c := range []struct {
 		after time.Duration
-		want  int // reminders of each model
+		want  int // expected warnings per model
 	}{{0, 1}, {23 * time.Hour, 0}, {24 * time.Hour, 1}} {
 		log.Reset()
 		for range 2 {
@@ -264,14 +264,14 @@ func TestReminders(t *testing.T) { // not in parallel: it replaces the default l
 func TestNewVerifierRefuses(t *testing.T) {
 	t.Parallel()
 	for reason, opts := range map[string][]Option{
-		"it cannot know which firmware": nil,
-		"contradict":                    {ChainOnly(), Collateral("x")},
-		"no such file":                  {Collateral("/nonexistent")},
-		"one path":                      {Collateral("")},
-		`"Revoked" is not a level`:      {ChainOnly(), AllowLevel("Revoked")},
-		`"new" is not a level`:          {ChainOnly(), AllowLevel("new")},
-		"a certificate is missing":      {ChainOnly(), Roots()},
-		"there is no collateral":        {Collateral(t.TempDir())},
+		"cannot check firmware versions": nil,
+		"contradict":                     {ChainOnly(), Collateral("x")},
+		"no such file":                   {Collateral("/nonexistent")},
+		"one path":                       {Collateral("")},
+		`"Revoked" is not a level`:       {ChainOnly(), AllowLevel("Revoked")},
+		`"new" is not a level`:           {ChainOnly(), AllowLevel("new")},
+		"a certificate is missing":       {ChainOnly(), Roots()},
+		"no collateral found":            {Collateral(t.TempDir())},
 	} {
 		if _, err := NewVerifier(opts...); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("got %v, want %q", err, reason)
@@ -279,6 +279,6 @@ func TestNewVerifierRefuses(t *testing.T) {
 	}
 	a, b := newVerifier(t, ChainOnly(), AllowLevel("OutOfDate")), newVerifier(t, ChainOnly(), AllowLevel("OutOfDate", "OutOfDate"))
 	if a.Signature() != b.Signature() || a.Signature() == newVerifier(t, ChainOnly()).Signature() {
-		t.Error("the signature does not follow from the levels")
+		t.Error("the signature does not depend on exactly the levels")
 	}
 }

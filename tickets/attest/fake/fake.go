@@ -1,5 +1,5 @@
-// Package fake has an attester for tests and trials on machines that cannot attest. Its evidence proves nothing: every
-// program can claim to be any other. Verifiers for real hardware reject it.
+// Package fake provides an attester for tests and trials on hosts without attestation hardware. Its evidence proves
+// nothing, because any program can claim to be any other. Verifiers for real hardware reject it.
 //
 //	guest := fake.Guest{Program: "orders 1.4.2"}
 //	go attest.Keep(ctx, net, guest, time.Hour)
@@ -19,18 +19,18 @@ import (
 )
 
 const (
-	// Kind is the kind of the evidence, and the level of all machines.
+	// Kind is the kind of the evidence. It is also the level in all claims.
 	Kind = "fake"
 
 	maxText = 1 << 10
 )
 
-// Guest is a virtual machine that only exists by name. Each text stands for what the machine would measure, so guests with
-// another kernel, command line or program have other measurements. It implements [attest.Attester].
+// Guest is a simulated confidential VM. Its strings stand for the components that hardware would measure, so guests
+// that differ in kernel, command line or program have different measurements. It implements [attest.Attester].
 type Guest struct {
 	Kernel, CommandLine, Program string
 
-	Machine string // id of the machine; part of no measurement
+	Machine string // Machine is the id of the host. It is not measured.
 }
 
 var _ attest.Attester = Guest{}
@@ -41,7 +41,7 @@ type quote struct {
 	report [64]byte
 }
 
-// Fields describes the evidence.
+// Fields implements [wirefmt.Message].
 func (q *quote) Fields(c *wirefmt.Cursor) {
 	for _, text := range []*string{&q.Kernel, &q.CommandLine, &q.Program, &q.Machine} {
 		c.Text(text, maxText)
@@ -60,7 +60,7 @@ func (g Guest) Profile() attest.Profile {
 	return attest.Profile{Name: g.Program + " (fake)", Kind: Kind, Registers: measure.Registers(events), Parts: events, ACPI: attest.ACPIOff}
 }
 
-// events returns what hardware would measure.
+// events returns the event log of the guest.
 func (g Guest) events() []attest.Event {
 	return []attest.Event{
 		{Register: "boot", Name: "kernel", Digest: measure.Digest([]byte(g.Kernel))},
@@ -84,10 +84,10 @@ func (verifier) Verify(e attest.Evidence, report [64]byte, _ time.Time) (attest.
 	}
 	var q quote
 	if err := wirefmt.Decode(e.Quote, &q); err != nil {
-		return attest.Claims{}, fmt.Errorf("fake attestation: the evidence is damaged: %w", err)
+		return attest.Claims{}, fmt.Errorf("fake attestation: the evidence is malformed: %w", err)
 	}
 	if q.report != report {
-		return attest.Claims{}, errors.New("fake attestation: the evidence was made for another ticket")
+		return attest.Claims{}, errors.New("fake attestation: the evidence is bound to another ticket")
 	}
 	events := q.events()
 	return attest.Claims{Registers: measure.Registers(events), Events: events, Level: Kind, Machine: q.Machine}, nil

@@ -21,8 +21,8 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
-// fleet runs a test on four nodes in virtual time. Nodes 0 and 1 run the expected program, node 2 another one, and node 3
-// has no ticket. All tickets are renewed.
+// runOnNodes runs a test on four nodes in virtual time. Nodes 0 and 1 attest the expected program, node 2 attests a
+// different program, and node 3 has no ticket. The tickets are renewed throughout the test.
 func fleet(t *testing.T, test func(*testing.T, *testnet.Sim, tickets.Validator)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -42,8 +42,8 @@ func fleet(t *testing.T, test func(*testing.T, *testnet.Sim, tickets.Validator))
 	})
 }
 
-// Of two producers with tickets a consumer accepts the one with the expected program, also after the first ticket has
-// expired. The status names the part that differs.
+// A consumer accepts only the producer that attests the expected program, even after the first ticket has expired. Its
+// status names the component that differs.
 //
 // spec: tickets/tdx/stream_consumer
 func TestStream(t *testing.T) {
@@ -90,7 +90,7 @@ func TestFunction(t *testing.T) {
 	})
 }
 
-// A map that requires the program is a group that requires it.
+// A map replicates only to the nodes that attest the expected program.
 func TestMap(t *testing.T) {
 	fleet(t, func(t *testing.T, net *testnet.Sim, v tickets.Validator) {
 		open := func(node *mosaik.Network) *collections.Map[string, int] {

@@ -1,4 +1,4 @@
-// Package expiry has what verifiers of attestations need for the validity times of certificates and collateral.
+// Package expiry checks the validity periods of certificates and collateral for attestation verifiers.
 package expiry
 
 import (
@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	remindBefore = 7 * 24 * time.Hour // the log asks for new collateral from then on
+	remindBefore = 7 * 24 * time.Hour // how long before the expiry the warnings start
 	remindEvery  = 24 * time.Hour
 )
 
-// Stamp returns a time as errors show it.
+// Format formats a time for error messages.
 func Stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// Earliest returns when the first certificate expires.
+// Earliest returns the earliest expiry time in a certificate chain, which must not be empty.
 func Earliest(chain []*x509.Certificate) time.Time {
 	t := chain[0].NotAfter
 	for _, c := range chain[1:] {
@@ -30,26 +30,27 @@ func Earliest(chain []*x509.Certificate) time.Time {
 	return t
 }
 
-// Check returns an error if collateral is not valid at the time now.
+// Check returns an error if now is outside the validity period of collateral.
 func Check(from, until, now time.Time) error {
 	switch {
 	case now.Before(from):
-		return fmt.Errorf("the collateral is valid from %s on: the clock of this node is wrong", Stamp(from))
+		return fmt.Errorf("the collateral is not valid before %s: the local clock is wrong", Stamp(from))
 	case !now.Before(until):
-		return fmt.Errorf("the collateral of this node expired at %s: fetch a new one", Stamp(until))
+		return fmt.Errorf("this node's collateral expired at %s: fetch new collateral", Stamp(until))
 	}
 	return nil
 }
 
-// Reminder warns of collateral that expires soon. It is safe for concurrent use.
+// Reminder logs warnings about collateral that expires soon. It is safe for concurrent use.
 type Reminder struct {
-	Name string // of the technology: "TDX"
-	Path string // of the collateral
+	Name string // Name is the technology, such as "TDX".
+	Path string // Path is the collateral's file or directory.
 
-	last sync.Map // key of a collateral, and when the log last asked for a new one, as time.Time
+	last sync.Map // maps a collateral key to the time.Time of its last warning
 }
 
-// Remind logs a warning with [slog.Default] if the collateral expires within a week: once a day for each key.
+// Remind logs a warning with [slog.Default] if the collateral expires within a week. It logs at most once a day per
+// key.
 func (r *Reminder) Remind(key, model string, until, now time.Time) {
 	if until.Sub(now) > remindBefore {
 		return
@@ -58,6 +59,6 @@ func (r *Reminder) Remind(key, model string, until, now time.Time) {
 	if before && (now.Sub(last.(time.Time)) < remindEvery || !r.last.CompareAndSwap(key, last, now)) {
 		return
 	}
-	slog.Warn("the collateral for "+r.Name+" expires soon, and then all tickets by attestation are rejected: fetch a new one",
+	slog.Warn("the collateral for "+r.Name+" expires soon; fetch new collateral, or attestation tickets will be rejected",
 		"file", r.Path, "model", model, "expires", Stamp(until), "left", humanize.Duration(until.Sub(now)))
 }

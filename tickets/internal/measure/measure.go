@@ -1,4 +1,4 @@
-// Package measure computes the registers of confidential virtual machines.
+// Package measure computes the measurement registers of confidential VMs.
 package measure
 
 import (
@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// Registers returns the registers that events lead to. Each begins with zeros, and each event replaces it by the digest of
-// its value and the event's.
+// Registers replays an event log and returns the resulting registers. A register starts as zeros, and each event
+// extends it: the new value is the digest of the old value and the event's digest.
 func Registers(events []attest.Event) map[string]attest.Digest {
 	registers := make(map[string]attest.Digest)
 	for _, e := range events {
@@ -22,7 +22,7 @@ func Registers(events []attest.Event) map[string]attest.Digest {
 	return registers
 }
 
-// Digest returns the digest that the hardware uses, SHA-384.
+// Digest returns the SHA-384 digest of b, which is the hash that the hardware uses.
 func Digest(b []byte) attest.Digest {
 	d := sha512.Sum384(b)
 	return d[:]

@@ -1,4 +1,4 @@
-// Package renewal keeps a valid ticket on a node, whatever issues it.
+// Package renewal implements the ticket renewal loop of packages jwt and attest.
 package renewal
 
 import (
@@ -13,35 +13,39 @@ import (
 )
 
 const (
-	issueTimeout = 30 * time.Second // for one call of Issue
-	lookAgain    = 10 * time.Second // the wall clock may be set, and the machine suspended
-	maxAhead     = 30 * time.Second // how far in the future a peer accepts the issue of a ticket
+	// issueTimeout limits one call of Issue.
+	issueTimeout = 30 * time.Second
+	// clockCheckInterval limits each sleep, because the wall clock can be changed and the host can be suspended.
+	lookAgain = 10 * time.Second
+	// maxClockSkew is how far in the future peers accept the issue time of a ticket.
+	maxAhead = 30 * time.Second
 )
 
-// pauses are between calls of Issue that fail.
+// retryBackoff applies after a failed renewal.
 var pauses = backoff.Exponential(time.Second, 30*time.Second)
 
-// Carrier is where the tickets of a node are.
+// Carrier holds the tickets of a node.
 type Carrier interface {
 	AddTicket(tickets.Ticket) error
 	RemoveTicket(ticket id.ID) error
 }
 
-// Renewal says whose tickets are renewed, and how.
+// Renewal renews the ticket of one node. The goroutine that calls Run owns all fields.
 type Renewal struct {
-	Peer   id.PeerID
-	On     Carrier
-	Before time.Duration // how long before a ticket expires the next one is issued; at most half of its life
+	Peer id.PeerID
+	On   Carrier
+	// Before is how long before its expiry a ticket is renewed. It is capped at half of the ticket's lifetime.
+	Before time.Duration
 
-	// Issue returns a new ticket for the peer and when it expires, zero for never.
+	// Issue returns a new ticket for the peer and its expiry time, which is zero if it never expires.
 	Issue func(context.Context) (t tickets.Ticket, expires time.Time, err error)
 
-	latest, former id.ID     // zero: none
-	added          time.Time // when the latest was
-	expires        time.Time // when the latest does; zero: never, or there is none
+	latest, former id.ID     // ids of the two retained tickets; zero if absent
+	added          time.Time // when the latest ticket was added
+	expires        time.Time // expiry of the latest ticket; zero if it has none
 }
 
-// Run renews the ticket until ctx ends, and returns the cause. The node keeps the latest two tickets.
+// Run renews the ticket until ctx is done, and returns the cause. The node retains the latest two tickets.
 func (r *Renewal) Run(ctx context.Context) error {
 	var failed backoff.State
 	for {
@@ -49,7 +53,7 @@ func (r *Renewal) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		due, since := r.due(), r.added.Round(0).Add(-maxAhead) // by the wall clock
+		due, since := r.due(), r.added.Round(0).Add(-maxAhead) // Round(0) selects the wall clock.
 		if err == nil {
 			failed = backoff.State{}
 		} else {
@@ -63,7 +67,7 @@ func (r *Renewal) Run(ctx context.Context) error {
 	}
 }
 
-// next adds a new ticket to the node, and removes the one before the latest.
+// renew adds a new ticket to the node, and removes the ticket that is then the third newest.
 func (r *Renewal) next(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, issueTimeout)
 	defer cancel()
@@ -76,20 +80,20 @@ func (r *Renewal) next(ctx context.Context) error {
 		return fmt.Errorf("the new ticket expired at %s", expires.Format(time.RFC3339))
 	}
 	if t.ID() == r.latest {
-		return fmt.Errorf("there is no new ticket, only the one that expires at %s", expires.Format(time.RFC3339))
+		return fmt.Errorf("no new ticket was issued; the current ticket expires at %s", expires.Format(time.RFC3339))
 	}
 	if err := r.On.AddTicket(t); err != nil {
 		return err
 	}
 	old := r.former
 	r.former, r.latest, r.added, r.expires = r.latest, t.ID(), now, expires
-	if old.IsZero() || old == r.latest { // the service may issue a ticket again
+	if old.IsZero() || old == r.latest { // The issuer may return an earlier ticket again.
 		return nil
 	}
 	return r.On.RemoveTicket(old)
 }
 
-// due returns when to renew the latest ticket, zero for never.
+// due returns the renewal time of the latest ticket, or zero if it never expires.
 func (r *Renewal) due() time.Time {
 	if r.expires.IsZero() {
 		return time.Time{}
@@ -97,9 +101,9 @@ func (r *Renewal) due() time.Time {
 	return r.expires.Add(-min(r.Before, r.expires.Sub(r.added)/2))
 }
 
-// sleepUntil waits until the wall clock shows due, for ever if due is zero. It returns earlier if the clock is set back to
-// before since: a ticket that this node issued until then appears to be from the future, and peers reject it. It returns
-// false if ctx has ended.
+// sleepUntil blocks until the wall clock reaches due, or indefinitely if due is zero. It returns early if the clock is
+// set back to before since, because peers then reject the latest ticket as issued in the future. It returns false if
+// ctx is done.
 func sleepUntil(ctx context.Context, due, since time.Time) bool {
 	for now := time.Now(); (due.IsZero() || now.Before(due)) && !now.Round(0).Before(since); now = time.Now() {
 		pause := lookAgain

@@ -1,5 +1,5 @@
-// Package tsm gets signed reports from the kernel of a confidential virtual machine. Linux has one interface for all
-// vendors, in configfs.
+// Package tsm requests signed attestation reports through configfs-tsm, the vendor-neutral interface of Linux in
+// confidential VMs.
 package tsm
 
 import (
@@ -16,12 +16,12 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-// Folder is where the kernel takes requests. A folder that is made in it has files at once.
+// ReportDir is the configfs directory for requests. The kernel populates each directory that is created in it.
 const Folder = "/sys/kernel/config/tsm/report"
 
 const maxFile = 1 << 20
 
-// Files are the operations on the kernel's files.
+// Files abstracts the file operations on configfs, so that tests can replace the kernel.
 type Files interface {
 	Mkdir(path string) error
 	ReadFile(path string) ([]byte, error)
@@ -29,7 +29,7 @@ type Files interface {
 	Remove(path string) error
 }
 
-// System implements [Files] with the files of this machine.
+// System implements [Files] with the operating system's file system.
 type System struct{}
 
 func (System) Mkdir(path string) error                  { return os.Mkdir(path, 0o700) }
@@ -37,33 +37,33 @@ func (System) ReadFile(path string) ([]byte, error)     { return input.ReadFile(
 func (System) WriteFile(path string, data []byte) error { return os.WriteFile(path, data, 0o200) }
 func (System) Remove(path string) error                 { return os.Remove(path) }
 
-// Device is the interface of one vendor. It is safe for concurrent use.
+// Device is the configfs-tsm provider of one vendor. It is safe for concurrent use.
 type Device struct {
 	Files    Files
-	Provider string // the kernel's module: "tdx_guest"
-	Aux      bool   // the provider has the file auxblob
+	Provider string // name of the kernel module, such as "tdx_guest"
+	Aux      bool   // whether the provider has an auxblob file
 
-	// For errors:
-	Name   string // of the technology: "TDX"
-	Noun   string // the vendor's term for a signed report: "quote"
-	Remedy string // what to do if the kernel returns none
+	// The following fields are used in error messages.
+	Name   string // name of the technology, such as "TDX"
+	Noun   string // the vendor's term for a signed report, such as "quote"
+	Remedy string // advice for the case that the kernel returns no report
 
-	mu sync.Mutex // one request at a time, as in the kernel
+	mu sync.Mutex // serializes requests, as the kernel does
 }
 
-// Probe checks that the kernel can attest. The error wraps [attest.ErrUnavailable] if it cannot.
+// Probe returns an error that wraps [attest.ErrUnavailable] if the kernel cannot attest.
 func (d *Device) Probe() error {
 	return d.request(func(string) error { return nil })
 }
 
-// Get returns a signed report for the data, and what the host has added to it. It does not check either.
+// Get returns a signed report that contains data, and the auxiliary data from the host. It verifies neither.
 func (d *Device) Get(data [64]byte) (out, aux []byte, err error) {
 	err = d.request(func(dir string) (err error) {
 		if err := d.Files.WriteFile(filepath.Join(dir, "inblob"), data[:]); err != nil {
 			return err
 		}
 		out, err = d.Files.ReadFile(filepath.Join(dir, "outblob"))
-		if err == nil && len(out) == 0 { // some kernels report no error
+		if err == nil && len(out) == 0 { // Some kernels return no error.
 			err = fmt.Errorf("the %s is empty", d.Noun)
 		}
 		if err != nil {
@@ -77,7 +77,7 @@ func (d *Device) Get(data [64]byte) (out, aux []byte, err error) {
 	return out, aux, err
 }
 
-// request makes a folder for one request, and deletes it afterwards.
+// request creates a request directory, calls use with its path, and removes it.
 func (d *Device) request(use func(dir string) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -85,13 +85,13 @@ func (d *Device) request(use func(dir string) error) error {
 	err := d.Files.Mkdir(dir)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%w: %w; run the program as root, or give its user the folder", attest.ErrUnavailable, err)
+		return fmt.Errorf("%w: %w; run the program as root, or give its user write access to the directory", attest.ErrUnavailable, err)
 	case err != nil:
-		return fmt.Errorf("%w: the kernel offers no attestation: %w", attest.ErrUnavailable, err)
+		return fmt.Errorf("%w: the kernel does not support attestation: %w", attest.ErrUnavailable, err)
 	}
 	who, err := d.Files.ReadFile(filepath.Join(dir, "provider"))
 	if name := strings.TrimSpace(string(who)); err == nil && name != d.Provider {
-		err = fmt.Errorf("%w: this machine attests with %s, not with %s", attest.ErrUnavailable, name, d.Name)
+		err = fmt.Errorf("%w: this guest attests with %s, not with %s", attest.ErrUnavailable, name, d.Name)
 	}
 	if err == nil {
 		err = use(dir)

@@ -13,14 +13,14 @@ import (
 const (
 	maxFirmware = 64 << 20 // bytes
 	page        = 4096
-	chunk       = 256 // bytes that one step of the measurement takes
+	chunk       = 256 // bytes measured by one MR.EXTEND operation
 
-	sectionExtend = 1 << 0 // the content is measured, not only the address
-	sectionLate   = 1 << 1 // added after the measurement
+	sectionExtend = 1 << 0 // the content is measured in addition to the address
+	sectionLate   = 1 << 1 // the section is added after the measurement is final
 	maxSections   = 64
 )
 
-// guid returns the bytes of an identifier as firmware stores it.
+// guid returns a GUID in the mixed-endian encoding of UEFI.
 func guid(a uint32, b, c uint16, rest ...byte) []byte {
 	out := binary.LittleEndian.AppendUint32(nil, a)
 	out = binary.LittleEndian.AppendUint16(binary.LittleEndian.AppendUint16(out, b), c)
@@ -32,16 +32,17 @@ var (
 	tdxMetadata = guid(0xe47a6535, 0x984a, 0x4798, 0x86, 0x5e, 0x46, 0x85, 0xa7, 0xbf, 0x8e, 0xc2)
 )
 
-var errNoTDX = errors.New("the firmware has no description for TDX: use OVMF from Debian 13 or later")
+var errNoTDX = errors.New("the firmware has no TDX metadata: use OVMF from Debian 13 or later")
 
-// section is a part of the guest's memory at its start.
+// section is a region of the guest's initial memory.
 type section struct {
-	Offset, Size        uint32 // in the file
+	Offset, Size        uint32 // location in the firmware file
 	Address, MemorySize uint64
 	Kind, Attributes    uint32
 }
 
-// sections reads the description for TDX (TDVF). A table at the end of the firmware has its place.
+// sections parses the TDX metadata (TDVF descriptor), which it locates through the GUID table at the end of the
+// firmware.
 func sections(firmware []byte) ([]section, error) {
 	const behind = 0x20 // bytes after the table
 	if len(firmware) > maxFirmware {
@@ -50,8 +51,8 @@ func sections(firmware []byte) ([]section, error) {
 	if len(firmware) < page || !bytes.Equal(firmware[len(firmware)-behind-16:len(firmware)-behind], tableFooter) {
 		return nil, errNoTDX
 	}
-	// Each entry is its data, two bytes with the length of all three, and its identifier. The last one is the footer, whose
-	// length is that of the table.
+	// An entry consists of its data, its total length (2 bytes) and its GUID. The last entry is the footer, whose
+	// length covers the whole table.
 	end := len(firmware) - behind - 18
 	size := int(binary.LittleEndian.Uint16(firmware[end:]))
 	if size < 18 || size > end {
@@ -87,8 +88,8 @@ func parseSections(b []byte) ([]section, error) {
 	return all, binary.Read(bytes.NewReader(b[header:]), binary.LittleEndian, all)
 }
 
-// measureFirmware returns the register mrtd of a guest with this firmware: what the TDX module computes while the host adds
-// the firmware to the guest's memory, page by page.
+// measureFirmware returns the mrtd register of a guest with this firmware. The TDX module computes mrtd while the host
+// adds the firmware to the guest's memory, page by page.
 func measureFirmware(firmware []byte) (attest.Digest, error) {
 	all, err := sections(firmware)
 	if err != nil {
@@ -108,7 +109,7 @@ func measureFirmware(firmware []byte) (attest.Digest, error) {
 		}
 		if s.MemorySize%page != 0 || s.MemorySize > maxFirmware || uint64(s.Offset)+uint64(s.Size) > uint64(len(firmware)) ||
 			s.Attributes&sectionExtend != 0 && uint64(s.Size) != s.MemorySize {
-			return nil, fmt.Errorf("the firmware's description for TDX has an impossible section at %#x", s.Address)
+			return nil, fmt.Errorf("the firmware's TDX metadata has an invalid section at %#x", s.Address)
 		}
 		for at := uint64(0); at < s.MemorySize; at += page {
 			step("MEM.PAGE.ADD", s.Address+at, nil)

@@ -1,11 +1,11 @@
-// Package image computes what a virtual machine with Intel TDX measures when it boots, from the files that it is started
-// with. So the profile of a program, see package tickets/attest, can be made without such a machine.
+// Package image computes the boot measurements of an Intel TDX guest from its firmware, kernel, initrd and command
+// line. It creates an [attest.Profile] without TDX hardware.
 //
 // Attestation is experimental: it has never run on real hardware.
 //
-// The result is for machines that QEMU starts directly with a kernel, an initrd and a command line, with the firmware OVMF
-// of Debian 13 or later. The formulas are tested with firmware and kernels of Debian, and with logs of real machines. No
-// machine with TDX has confirmed them together: compare one with "mosaik tdx check" first.
+// The result applies to guests that QEMU boots directly from a kernel, with the OVMF firmware of Debian 13 or later.
+// The computations are tested against Debian's firmware and kernels, and against event logs of real guests. They have
+// not been confirmed end to end on TDX hardware, so first compare a real guest with "mosaik tdx check".
 package image
 
 import (
@@ -19,18 +19,18 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/tdx"
 )
 
-// maxCommandLine is the greatest length of a command line that the kernel reads, in bytes.
+// maxCommandLine is the maximum length of a kernel command line, in bytes.
 const maxCommandLine = 2047
 
-// Files are what QEMU gets: -bios, -kernel, -initrd and -append.
+// Files holds the inputs of QEMU's options -bios, -kernel, -initrd and -append.
 type Files struct {
 	Firmware, Kernel, Initrd []byte
-	CommandLine              string // in ASCII, without "initrd=initrd", which the firmware adds
+	CommandLine              string // ASCII, without the "initrd=initrd" that the firmware adds
 }
 
-// Measure returns the profile of a machine that is booted with these files. The name is of the program and its version. The
-// profile has the registers mrtd, rtmr1 and rtmr2, and all parts. It says [attest.ACPIOff] if the command line has acpi=off,
-// and nothing about ACPI otherwise.
+// Measure returns the profile of a guest that boots from these files. The name identifies the program and its version.
+// The profile contains the registers mrtd, rtmr1 and rtmr2, and all their parts. Its ACPI policy is [attest.ACPIOff] if
+// the command line contains acpi=off, and is empty otherwise.
 func Measure(name string, f Files) (attest.Profile, error) {
 	fail := func(err error) (attest.Profile, error) {
 		return attest.Profile{}, fmt.Errorf("image: measure %s: %w", name, err)
@@ -77,14 +77,15 @@ func Measure(name string, f Files) (attest.Profile, error) {
 	return p, nil
 }
 
-// parameter matches one parameter of a kernel's command line. Spaces between double quotes do not end it.
+// kernelParameter matches one parameter of a kernel command line, which may contain spaces between double quotes.
 var parameter = regexp.MustCompile(`(?:[^\s"]|"[^"]*"?)+`)
 
-// IgnoresACPI reports whether the kernel ignores ACPI tables: the command line has acpi=off and no other value for acpi.
+// IgnoresACPI reports whether a kernel with this command line ignores ACPI tables, which is the case if it contains
+// acpi=off and no other value for acpi.
 func IgnoresACPI(commandLine string) bool {
 	off := false
 	for _, word := range parameter.FindAllString(commandLine, -1) {
-		if word == "--" || word == `"--"` { // the rest is for the first process
+		if word == "--" || word == `"--"` { // The remaining arguments are for the init process.
 			break
 		}
 		if strings.HasPrefix(strings.TrimPrefix(word, `"`), "acpi=") {

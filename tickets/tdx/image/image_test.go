@@ -18,7 +18,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// firmware returns a small firmware in the form of OVMF: 8 KiB of code, whose volume has a text, and the table at its end.
+// testFirmware returns an 8 KiB firmware in the layout of OVMF, with one volume that contains text and a GUID table at
+// the end.
 func firmware(t testing.TB, text string) []byte {
 	t.Helper()
 	const size = 2 * page
@@ -35,7 +36,7 @@ func firmware(t testing.TB, text string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := 64 // a section
+	at := 64 // offset of the section
 	out[at+3] = sectionGuided
 	copy(out[at+4:], lzmaSection)
 	le.PutUint16(out[at+20:], 24)
@@ -61,14 +62,14 @@ func firmware(t testing.TB, text string) []byte {
 	return out
 }
 
-// kernel returns a small EFI program with two sections and a signature.
+// testKernel returns a small EFI executable with two sections and a signature.
 func kernel() []byte {
 	le := binary.LittleEndian
 	out := make([]byte, 0x400)
 	copy(out, "MZ")
 	le.PutUint32(out[0x3c:], 0x40)
 	copy(out[0x40:], "PE\x00\x00")
-	le.PutUint16(out[0x46:], 2)   // sections
+	le.PutUint16(out[0x46:], 2)   // number of sections
 	le.PutUint16(out[0x54:], 240) // size of the optional header
 	optional := out[0x58:]
 	le.PutUint16(optional, 0x20b)
@@ -76,7 +77,7 @@ func kernel() []byte {
 	le.PutUint32(optional[64:], 0x12345678)
 	le.PutUint32(optional[112+4*8:], 0x3c0)
 	le.PutUint32(optional[112+4*8+4:], 0x40)
-	for i, begin := range []uint32{0x300, 0x200} { // not in the order of the file
+	for i, begin := range []uint32{0x300, 0x200} { // The sections are not in file order.
 		s := optional[240+i*40:]
 		le.PutUint32(s[16:], 0x80)
 		le.PutUint32(s[20:], begin)
@@ -91,7 +92,7 @@ func files(t testing.TB) Files {
 	return Files{Firmware: firmware(t, "volume\x00initrd=initrd \x00"), Kernel: kernel(), Initrd: []byte("initrd"), CommandLine: "console=ttyS0 acpi=off"}
 }
 
-// The small firmware and kernel are also files, for tests of other packages.
+// The test firmware and kernel are also stored in testdata, for the tests of other packages.
 func TestFiles(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string][]byte{"firmware.fd": firmware(t, "volume\x00initrd=initrd \x00"), "kernel": kernel()} {
@@ -102,12 +103,12 @@ func TestFiles(t *testing.T) {
 			got = want
 		}
 		if err != nil || !bytes.Equal(got, want) {
-			t.Errorf("%s is not what this test makes, %v: set UPDATE=1 to write it", path, err)
+			t.Errorf("%s is out of date (%v); set UPDATE=1 to regenerate it", path, err)
 		}
 	}
 }
 
-// Each part is in the profile, and only what is measured changes it.
+// The profile contains every component, and only measured bytes affect it.
 func TestMeasure(t *testing.T) {
 	t.Parallel()
 	p, err := Measure("x", files(t))
@@ -121,14 +122,15 @@ func TestMeasure(t *testing.T) {
 	if got := p.Parts[5]; got.Name != "command line" || !bytes.Equal(got.Digest, line[:]) {
 		t.Errorf("the command line is %+v", got)
 	}
-	for i, want := range []string{"77a0dab2312b", "394341b7182c", "214b0bef1379", "0a2e01c85dea"} { // as in the logs of real machines
+	// from the logs of real guests
+	for i, want := range []string{"77a0dab2312b", "394341b7182c", "214b0bef1379", "0a2e01c85dea"} {
 		if got := p.Parts[i+1]; !strings.HasPrefix(got.Digest.String(), want) {
 			t.Errorf("%s has the digest %s, want %s…", got.Name, got.Digest, want)
 		}
 	}
 	for name, c := range map[string]struct {
 		change func(*Files)
-		want   string // what differs
+		want   string // expected mismatch
 	}{
 		"nothing":      {func(*Files) {}, ""},
 		"firmware":     {func(f *Files) { f.Firmware[3000]++ }, "mrtd differs"},
@@ -154,7 +156,7 @@ func TestMeasure(t *testing.T) {
 	older := files(t)
 	older.Firmware = firmware(t, "volume initrd=initrd\x00")
 	if q, err := Measure("x", older); err != nil || bytes.Equal(q.Parts[5].Digest, p.Parts[5].Digest) {
-		t.Errorf("older firmware puts the initrd behind the command line: %v", err)
+		t.Errorf("the digest does not reflect that older firmware appends initrd=initrd: %v", err)
 	}
 }
 
@@ -173,15 +175,15 @@ func TestIgnoresACPI(t *testing.T) {
 func TestMeasureRefuses(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Files){
-		"no description for TDX": func(f *Files) { f.Firmware = f.Firmware[:page] },
-		"no description": func(f *Files) { // a table with no length
+		"no TDX metadata": func(f *Files) { f.Firmware = f.Firmware[:page] },
+		"has no TDX metadata": func(f *Files) { // The table has length zero.
 			f.Firmware[len(f.Firmware)-0x20-18], f.Firmware[len(f.Firmware)-0x20-17] = 0, 0
 		},
-		"impossible section":            func(f *Files) { f.Firmware[len(f.Firmware)-1024+16]++ },
-		"how it starts a kernel":        func(f *Files) { f.Firmware = firmware(t, "volume") },
-		"no EFI program":                func(f *Files) { f.Kernel = []byte("\x7fELF") },
-		"the initrd is empty":           func(f *Files) { f.Initrd = nil },
-		"the command line is not ASCII": func(f *Files) { f.CommandLine = "ü" },
+		"invalid section":                  func(f *Files) { f.Firmware[len(f.Firmware)-1024+16]++ },
+		"how the firmware starts a kernel": func(f *Files) { f.Firmware = firmware(t, "volume") },
+		"not an EFI executable":            func(f *Files) { f.Kernel = []byte("\x7fELF") },
+		"the initrd is empty":              func(f *Files) { f.Initrd = nil },
+		"the command line is not ASCII":    func(f *Files) { f.CommandLine = "ü" },
 	} {
 		f := files(t)
 		change(&f)
@@ -191,8 +193,8 @@ func TestMeasureRefuses(t *testing.T) {
 	}
 }
 
-// MOSAIK_DEBIAN is a folder into which packages of Debian are unpacked: ovmf 2025.02-8+deb13u1, and the cloud kernel
-// 6.12.117-1. Their measurements are the same as those of gce-tcb-verifier and of the firmware itself under emulation.
+// MOSAIK_DEBIAN names a directory with the unpacked Debian packages ovmf 2025.02-8+deb13u1 and the cloud kernel
+// 6.12.117-1. The expected digests come from gce-tcb-verifier and from the firmware itself under emulation.
 func TestDebian(t *testing.T) {
 	t.Parallel()
 	root := os.Getenv("MOSAIK_DEBIAN")
@@ -216,7 +218,7 @@ func TestDebian(t *testing.T) {
 	}
 }
 
-// volumes returns a firmware with many sections that have the same content.
+// firmwareWithVolumes returns a firmware with many sections that share the same content.
 func volumes(content []byte) []byte {
 	var packed bytes.Buffer
 	w, err := lzma.WriterConfig{Size: int64(len(content)), DictCap: 16 << 20}.NewWriter(&packed)
@@ -238,11 +240,11 @@ func volumes(content []byte) []byte {
 	return append(out, packed.Bytes()...)
 }
 
-// A small file cannot make the parsers allocate much.
+// A small file cannot cause excessive allocations in the parsers.
 func TestAllocations(t *testing.T) {
 	executable := kernel()
 	binary.LittleEndian.PutUint16(executable[0x46:], 1<<16-1)
-	executable = append(executable, bytes.Repeat([]byte{1, 0, 0, 0}, 10<<16)...) // each section is a byte
+	executable = append(executable, bytes.Repeat([]byte{1, 0, 0, 0}, 10<<16)...) // Each section has one byte.
 	for name, c := range map[string]struct {
 		text  []byte
 		parse func([]byte)

@@ -11,16 +11,16 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-var errNoKernel = errors.New("the kernel is no EFI program: use a kernel for x86-64 that can be booted by EFI, such as Debian's")
+var errNoKernel = errors.New("the kernel is not an EFI executable: use an x86-64 kernel with an EFI stub, such as Debian's")
 
-// measureKernel returns the digest that firmware measures when it starts the kernel: the Authenticode hash, which leaves out
-// the checksum and the signatures of the file.
+// measureKernel returns the digest that the firmware measures when it starts the kernel. This is the Authenticode hash,
+// which excludes the checksum and the signatures of the PE file.
 func measureKernel(kernel []byte) (attest.Digest, error) {
 	const (
-		checksum     = 64  // in the optional header, 4 bytes
-		headerSize   = 60  // in the optional header
-		directories  = 112 // in the optional header: places of tables, 8 bytes each
-		signatures   = 4   // number of the directory
+		checksum     = 64  // offset of CheckSum (4 bytes) in the optional header
+		headerSize   = 60  // offset of SizeOfHeaders in the optional header
+		directories  = 112 // offset of the data directories (8 bytes each) in the optional header
+		signatures   = 4   // index of the certificate table among the data directories
 		sectionSize  = 40
 		optionalSize = directories + (signatures+1)*8
 	)
@@ -38,7 +38,7 @@ func measureKernel(kernel []byte) (attest.Digest, error) {
 	table := optional + uint64(le.Uint16(kernel[coff+16:]))
 	count := uint64(le.Uint16(kernel[coff+2:]))
 	directory := optional + directories + signatures*8
-	signed := uint64(le.Uint32(kernel[directory+4:])) // bytes of signatures at the end of the file
+	signed := uint64(le.Uint32(kernel[directory+4:])) // size of the signatures at the end of the file
 	if headers > size || headers < directory+8 || table+count*sectionSize > size || signed > size {
 		return nil, errNoKernel
 	}
@@ -71,7 +71,7 @@ func measureKernel(kernel []byte) (attest.Digest, error) {
 	return h.Sum(nil), nil
 }
 
-// utf16 returns a text as firmware passes it to the kernel, with a final zero.
+// utf16 encodes an ASCII string as null-terminated UTF-16LE, as the firmware passes it to the kernel.
 func utf16(s string) []byte {
 	out := new(bytes.Buffer)
 	for _, r := range []byte(s) {

@@ -9,29 +9,30 @@ import (
 	"github.com/ulikunitz/xz/lzma"
 )
 
-// Most of a firmware is in a volume that is compressed with LZMA. It is the content of a section:
+// Most of the firmware is in an LZMA-compressed volume, which is the content of a GUID-defined section with this
+// header:
 //
 //	3 bytes   size, or ff ff ff
 //	1 byte    type
-//	4 bytes   size, in sections with ff ff ff in front
-//	16 bytes  identifier: how the content is compressed
-//	2 bytes   offset of the content from the beginning of the section
+//	4 bytes   extended size, only if the size is ff ff ff
+//	16 bytes  GUID of the compression format
+//	2 bytes   offset of the content from the start of the section
 //	2 bytes   attributes
 const (
-	sectionGuided = 2 // type of section
+	sectionGuided = 2 // type of a GUID-defined section
 
 	maxVolumes = 4  // Debian's firmware has one
-	maxRatio   = 16 // between the size of all volumes and that of the firmware; Debian's has 4
+	maxRatio   = 16 // limits the size of all volumes relative to the firmware; Debian's ratio is 4
 	parameters = 0x5d
 )
 
 var lzmaSection = guid(0xee4e5898, 0x3914, 0x4259, 0x9d, 0x6e, 0xdc, 0x7b, 0xd7, 0x94, 0x03, 0xcf)
 
-// initrdFirst reports whether the firmware puts "initrd=initrd" in front of the kernel's command line, and not behind it.
-// The text is in a volume, with a space on the side of the command line.
+// initrdFirst reports whether the firmware prepends "initrd=initrd" to the kernel command line, rather than appending
+// it. It finds the string in a volume, where it has a space on the side of the command line.
 func initrdFirst(firmware []byte) (bool, error) {
 	left := maxRatio * uint64(len(firmware))
-	for at, tried := 0, 0; len(firmware) >= page && tried < maxVolumes; { // to try one takes some memory
+	for at, tried := 0, 0; len(firmware) >= page && tried < maxVolumes; { // Each attempt allocates a decompressor.
 		i := bytes.Index(firmware[at:], lzmaSection)
 		if i < 0 {
 			break
@@ -50,10 +51,11 @@ func initrdFirst(firmware []byte) (bool, error) {
 			return false, nil
 		}
 	}
-	return false, errors.New("the firmware does not show how it starts a kernel: use OVMF from Debian 13 or later")
+	return false, errors.New("cannot determine how the firmware starts a kernel: use OVMF from Debian 13 or later")
 }
 
-// compressed returns the firmware from the content of a section on, or nil if the identifier is not that of a section.
+// sectionContent returns the firmware from the start of a section's content, given the offset of the section's GUID. It
+// returns nil if the GUID is not part of a section header.
 func compressed(firmware []byte, identifier int) []byte {
 	begin, rest := identifier-4, firmware[identifier+len(lzmaSection):]
 	if identifier >= 8 && bytes.Equal(firmware[identifier-8:identifier-4], []byte{0xff, 0xff, 0xff, sectionGuided}) {
@@ -71,9 +73,10 @@ func compressed(firmware []byte, identifier int) []byte {
 	return firmware[begin:]
 }
 
-// unpack decompresses a volume of at most that many bytes. It returns nil if there is none.
+// openVolume returns a decompressing reader for a volume of at most maxSize bytes, or nil if b does not start with such
+// a volume.
 func unpack(b []byte, most uint64) (volume io.Reader, size uint64) {
-	const header = 13 // 1 byte parameters, 4 bytes size of the dictionary, 8 bytes size of the content
+	const header = 13 // properties (1 byte), dictionary size (4), uncompressed size (8)
 	if len(b) < header || b[0] != parameters {
 		return nil, 0
 	}
@@ -87,9 +90,9 @@ func unpack(b []byte, most uint64) (volume io.Reader, size uint64) {
 	return r, size
 }
 
-// find returns which of some short texts is the first in a volume, or -1 if there is none.
+// findFirst returns the index of the pattern that it finds first in a volume, or -1 if it finds none.
 func find(volume io.Reader, texts ...string) int {
-	const overlap = 32 // bytes, more than each text has
+	const overlap = 32 // must exceed the length of each pattern
 	window, kept := make([]byte, 16<<10), 0
 	for {
 		n, err := volume.Read(window[kept:])

@@ -12,9 +12,9 @@ import (
 	"strings"
 )
 
-// entry is a file, folder or device of an initrd.
+// entry is a file, directory or device node in an initrd.
 type entry struct {
-	path    string // without a slash in front
+	path    string // without a leading slash
 	mode    uint32
 	content []byte
 	device  [2]uint32 // major and minor number
@@ -23,11 +23,12 @@ type entry struct {
 const (
 	modeFile   = 0o100000
 	modeFolder = 0o040000
-	modeDevice = 0o020000 // of characters
-	modeKind   = 0o170000 // the bits of these
+	modeDevice = 0o020000 // character device
+	modeKind   = 0o170000 // mask of the file type bits
 )
 
-// writeArchive writes an initrd: entries in the form "newc" of cpio, not compressed, so that the result depends on them only.
+// writeCPIO writes an initrd as a cpio archive in the "newc" format. It does not compress the archive, so the output
+// depends only on the entries.
 func writeArchive(w io.Writer, entries []entry) error {
 	var size int
 	write := func(b []byte) error {
@@ -59,10 +60,10 @@ func writeArchive(w io.Writer, entries []entry) error {
 	return pad(512)
 }
 
-// maxPackage is the greatest size of a file in a package, in bytes.
+// maxMemberSize is the maximum size of an ar member in a Debian package, in bytes.
 const maxPackage = 1 << 30
 
-// readPackage reads the files of a Debian package that are wanted. Their names have no "./" in front.
+// readPackage returns the files of a Debian package for which want returns true. Their names have no leading "./".
 func readPackage(path string, want func(name string) bool) (map[string][]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -80,9 +81,10 @@ func readPackage(path string, want func(name string) bool) (map[string][]byte, e
 	return files, nil
 }
 
-var errNoDeb = errors.New("it is no Debian package")
+var errNoDeb = errors.New("not a Debian package")
 
-// readDeb reads a package of that many bytes: an archive of ar, in which data.tar has the files.
+// readDeb reads a Debian package of fileSize bytes. The package is an ar archive whose member data.tar contains the
+// files.
 func readDeb(r io.Reader, file int64, want func(name string) bool) (map[string][]byte, error) {
 	const head, begin = 60, "!<arch>\n"
 	start := make([]byte, len(begin))
@@ -116,7 +118,7 @@ func readDeb(r io.Reader, file int64, want func(name string) bool) (map[string][
 			return readTar(newUnpacked(z, file), want)
 		default:
 			if strings.HasPrefix(name, "data.tar") {
-				return nil, fmt.Errorf("its content is %s, want .xz or .gz: unpack it with dpkg-deb -x, and give the files", name)
+				return nil, fmt.Errorf("unsupported compression in %s, want .xz or .gz: unpack the package with dpkg-deb -x and pass the files", name)
 			}
 		}
 		if _, err := io.CopyN(io.Discard, r, size+size%2); err != nil {

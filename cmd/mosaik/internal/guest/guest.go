@@ -1,5 +1,5 @@
-// Package guest builds images of virtual machines that run one program and can prove it: a kernel, an initrd with the program,
-// the firmware, and the profile of what they measure. The same input gives the same bytes.
+// Package guest builds reproducible VM images that run one program and can attest it. An image consists of a kernel, an
+// initrd with the program, the firmware, and the profile of their measurements.
 package guest
 
 import (
@@ -22,38 +22,47 @@ import (
 )
 
 const (
-	// CommandLine is the default command line of the kernel. An image with it boots only under emulation.
+	// CommandLine is the default kernel command line. An image that uses it boots only under emulation.
 	CommandLine = "console=ttyS0 acpi=off panic=-1"
 
 	// BaseCommandLine is the default command line for [Spec.Confined].
 	BaseCommandLine = "console=ttyS0 panic=-1"
 
-	// confine skips acpi_init, the only function that loads the code (AML) in the ACPI tables. Linux has read the static
-	// tables with the interrupt controllers before that. The PCI bus is described in AML, so the kernel must probe for it.
+	// confineParameters skips acpi_init, the only function that loads the code (AML) in the ACPI tables. By then, Linux
+	// has read the static tables that describe the interrupt controllers. The PCI bus is described in AML, so the
+	// kernel must probe for it.
 	confine = "initcall_blacklist=acpi_init pci=lastbus=1"
 )
 
-const maxInput = 1 << 30 // bytes of a kernel or a firmware
+const maxInput = 1 << 30 // limit for a kernel or firmware file, in bytes
 
-// Spec is what an image is made of.
+// Spec describes the inputs of an image.
 type Spec struct {
-	Name          string // of the program and its version
-	Program, Init []byte // static executables
-	Args, Env     []string
-	Files         map[string][]byte // more files, by their path in the guest
-	Kernel        string            // path of a Debian package linux-image-*, or of a kernel that needs no modules
-	Firmware      string            // path of the Debian package ovmf, or of a firmware
-	CommandLine   string
-	Confined      bool // extend CommandLine so that the kernel does not run the code in ACPI tables
+	// Name identifies the program and its version in the profile.
+	Name string
+	// Program and Init are static executables for linux/amd64.
+	Program, Init []byte
+	// Args and Env are passed to the program. The elements of Env have the form NAME=VALUE.
+	Args, Env []string
+	// Files holds additional files by their path in the guest.
+	Files map[string][]byte
+	// Kernel is the path of a Debian package linux-image-*, or of a kernel that needs no modules.
+	Kernel string
+	// Firmware is the path of the Debian package ovmf, or of a firmware file.
+	Firmware string
+	// CommandLine is the kernel command line.
+	CommandLine string
+	// Confined extends CommandLine so that the kernel does not run the code in ACPI tables.
+	Confined bool
 }
 
-// Image is what QEMU is started with.
+// Image holds the files that QEMU boots, and their profile.
 type Image struct {
 	image.Files
 	Profile attest.Profile
 }
 
-// Build makes an image.
+// Build builds an image in memory. Equal inputs yield identical bytes.
 func Build(s Spec) (*Image, error) {
 	for name, text := range map[string][]byte{"program": s.Program, "init": s.Init} {
 		if err := static(text); err != nil {
@@ -103,25 +112,26 @@ func Build(s Spec) (*Image, error) {
 	return out, err
 }
 
-// static checks that a file runs in a guest, which has no libraries.
+// checkStatic returns an error unless exe is a static x86-64 executable. The guest has no shared libraries.
 func static(text []byte) error {
 	f, err := elf.NewFile(bytes.NewReader(text))
 	if err != nil {
-		return fmt.Errorf("it is no executable for Linux: %w", err)
+		return fmt.Errorf("not a Linux executable: %w", err)
 	}
 	defer f.Close()
 	if f.Machine != elf.EM_X86_64 || f.Type != elf.ET_EXEC && f.Type != elf.ET_DYN {
-		return fmt.Errorf("it is a %v for %v, want an executable for x86-64", f.Type, f.Machine)
+		return fmt.Errorf("ELF type %v for %v, want an x86-64 executable", f.Type, f.Machine)
 	}
 	for _, p := range f.Progs {
 		if p.Type == elf.PT_INTERP {
-			return errors.New("it needs shared libraries, which the guest does not have: link it statically, with Go by CGO_ENABLED=0")
+			return errors.New("the executable needs shared libraries, which the guest lacks: link it statically (CGO_ENABLED=0 in Go)")
 		}
 	}
 	return nil
 }
 
-// fromPackage reads files of a package. Another file stands for the one that is named.
+// readInput returns the wanted files of a Debian package, which must contain a file with the prefix name. If from is
+// not a package, readInput returns its content under name.
 func fromPackage(from, name string, want func(string) bool) (map[string][]byte, error) {
 	if strings.HasSuffix(from, ".deb") {
 		files, err := readPackage(from, want)
@@ -134,7 +144,7 @@ func fromPackage(from, name string, want func(string) bool) (map[string][]byte, 
 	return map[string][]byte{name: text}, err
 }
 
-// one returns the file whose name begins so, the last one if there are several.
+// lastWithPrefix returns the content of the last file, in name order, whose name has the prefix, or nil.
 func one(files map[string][]byte, prefix string) (text []byte) {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		if strings.HasPrefix(name, prefix) {
@@ -144,7 +154,7 @@ func one(files map[string][]byte, prefix string) (text []byte) {
 	return text
 }
 
-// entries returns all of the initrd but the modules.
+// entries returns the entries of the initrd, except for the kernel modules.
 func (s *Spec) entries() ([]entry, error) {
 	config, err := json.Marshal(map[string]any{"args": s.Args, "env": s.Env, "confined": s.Confined})
 	if err != nil {
@@ -159,7 +169,7 @@ func (s *Spec) entries() ([]entry, error) {
 	for _, name := range slices.Sorted(maps.Keys(s.Files)) {
 		clean := strings.TrimPrefix(path.Clean("/"+name), "/")
 		if clean == "" || slices.ContainsFunc(all, func(e entry) bool { return e.path == clean }) {
-			return nil, fmt.Errorf("%s cannot be a file of the guest", name)
+			return nil, fmt.Errorf("guest path %s is invalid or already in use", name)
 		}
 		for dir := path.Dir(clean); dir != "."; dir = path.Dir(dir) {
 			folders[dir] = true
@@ -167,15 +177,15 @@ func (s *Spec) entries() ([]entry, error) {
 		all = append(all, entry{path: clean, mode: modeFile | 0o555, content: s.Files[name]})
 	}
 	var out []entry
-	for _, dir := range slices.Sorted(maps.Keys(folders)) { // a folder is before what is in it
+	for _, dir := range slices.Sorted(maps.Keys(folders)) { // Sorting puts a directory before its content.
 		out = append(out, entry{path: dir, mode: modeFolder | 0o755})
 	}
 	out = append(out, entry{path: "dev/console", mode: modeDevice | 0o600, device: [2]uint32{5, 1}})
 	return append(out, all...), nil
 }
 
-// Write writes the image into a folder: kernel, initrd, firmware.fd, profile.json, run.sh, and build.lock with the digests of
-// all and of the sources.
+// Write writes the files kernel, initrd, firmware.fd, profile.json and run.sh into dir. It also writes build.lock,
+// which lists the digests of these files and of the sources.
 func (i *Image) Write(dir string, profile []byte, sources map[string][]byte) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -200,7 +210,7 @@ func (i *Image) Write(dir string, profile []byte, sources map[string][]byte) err
 	return os.WriteFile(filepath.Join(dir, "build.lock"), lock.Bytes(), 0o644)
 }
 
-// runScript starts the image with QEMU.
+// runScript returns the shell script that starts the image in QEMU.
 func runScript(commandLine string) []byte {
 	emulated := "-machine q35,pic=off,smm=off" // QEMU omits these devices from a TDX guest.
 	if image.IgnoresACPI(commandLine) {

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// object returns a small ELF file, with a section .modinfo.
+// testELF returns a small ELF file with a .modinfo section.
 func object(t testing.TB, kind elf.Type, machine elf.Machine, info string, programs ...elf.Prog64) []byte {
 	t.Helper()
 	const names = "\x00.modinfo\x00.shstrtab\x00"
@@ -59,7 +59,7 @@ func packed(t testing.TB, text []byte) []byte {
 	return out.Bytes()
 }
 
-// deb returns a Debian package.
+// testDeb returns a Debian package that contains the files.
 func deb(t testing.TB, files map[string][]byte) []byte {
 	t.Helper()
 	var data bytes.Buffer
@@ -97,7 +97,7 @@ func testdata(t testing.TB, name string) []byte {
 	return text
 }
 
-// spec returns a spec whose packages are in a folder of the test.
+// testSpec returns a spec whose packages are in a temporary directory.
 func spec(t testing.TB) Spec {
 	t.Helper()
 	dir := t.TempDir()
@@ -125,7 +125,7 @@ func spec(t testing.TB) Spec {
 	}
 }
 
-// listed returns the paths in an initrd, by its own format.
+// listCPIO returns the paths in an initrd.
 func listed(t *testing.T, initrd []byte) (paths []string) {
 	t.Helper()
 	for at := 0; ; {
@@ -146,8 +146,8 @@ func listed(t *testing.T, initrd []byte) (paths []string) {
 	}
 }
 
-// Two builds give the same bytes. Modules are behind those that they need. The builder takes packages as files and downloads
-// nothing.
+// Two builds yield identical bytes, and each kernel module follows its dependencies. The builder reads Debian packages
+// from files and does not download them.
 //
 // defects: 94
 func TestBuild(t *testing.T) {
@@ -188,16 +188,16 @@ func TestBuild(t *testing.T) {
 func TestBuildRefuses(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Spec){
-		"program: it is no executable": func(s *Spec) { s.Program = []byte("#!/bin/sh") },
-		"init: it is a ET_REL":         func(s *Spec) { s.Init = object(t, elf.ET_REL, elf.EM_X86_64, "") },
-		"for EM_AARCH64":               func(s *Spec) { s.Program = object(t, elf.ET_EXEC, elf.EM_AARCH64, "") },
-		"it needs shared libraries": func(s *Spec) {
+		"program: not a Linux executable": func(s *Spec) { s.Program = []byte("#!/bin/sh") },
+		"init: ELF type ET_REL":           func(s *Spec) { s.Init = object(t, elf.ET_REL, elf.EM_X86_64, "") },
+		"for EM_AARCH64":                  func(s *Spec) { s.Program = object(t, elf.ET_EXEC, elf.EM_AARCH64, "") },
+		"needs shared libraries": func(s *Spec) {
 			s.Program = object(t, elf.ET_DYN, elf.EM_X86_64, "", elf.Prog64{Type: uint32(elf.PT_INTERP)})
 		},
 		"the package has no boot/vmlinuz-": func(s *Spec) { s.Kernel = s.Firmware },
 		"the package has no usr/share":     func(s *Spec) { s.Firmware = s.Kernel },
 		"no such file":                     func(s *Spec) { s.Kernel = "none.deb" },
-		"cannot be a file of the guest":    func(s *Spec) { s.Files = map[string][]byte{"../init": nil} },
+		"is invalid or already in use":     func(s *Spec) { s.Files = map[string][]byte{"../init": nil} },
 	} {
 		s := spec(t)
 		change(&s)
@@ -211,7 +211,7 @@ func readAll(deb []byte) (map[string][]byte, error) {
 	return readDeb(bytes.NewReader(deb), int64(len(deb)), func(string) bool { return true })
 }
 
-// A small package cannot make the builder allocate much.
+// A small package cannot cause excessive allocations in the builder.
 func TestAllocations(t *testing.T) {
 	noise := make([]byte, 128<<10)
 	rand.NewChaCha8([32]byte{}).Read(noise)

@@ -12,14 +12,14 @@ import (
 	"github.com/ulikunitz/xz"
 )
 
-// modules are what a guest may need besides what is built into the kernel: network cards, and attestation. Of those that a
-// kernel does not have as files it is assumed that they are built in.
+// guestModules are the kernel modules that a guest needs for networking and attestation. A module that is missing from
+// the kernel package is assumed to be built in.
 var modules = []string{"virtio_pci", "virtio_net", "configfs", "tsm", "tdx-guest", "vsock", "vmw_vsock_virtio_transport"}
 
-// maxModule is the greatest size of a module without compression, in bytes.
+// maxModuleSize is the maximum uncompressed size of a module, in bytes.
 const maxModule = 64 << 20
 
-// moduleName returns the name of a module by its file, or "" for other files.
+// moduleName returns the name of the module in a file, or "" if the file is not a module.
 func moduleName(file string) string {
 	name, _, ok := strings.Cut(path.Base(file), ".ko")
 	if !ok {
@@ -28,7 +28,7 @@ func moduleName(file string) string {
 	return strings.ReplaceAll(name, "-", "_")
 }
 
-// order returns the files of the modules and of those that they depend on, each behind its dependencies.
+// loadOrder returns the files of guestModules and their dependencies, with each module after its dependencies.
 func order(files map[string][]byte) ([]string, error) {
 	byName := make(map[string]string)
 	for file := range files {

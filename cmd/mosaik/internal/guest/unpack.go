@@ -7,20 +7,20 @@ import (
 	"github.com/ulikunitz/xz"
 )
 
-// The content of a package is bounded by the size of its file, so that a small file cannot fill the memory.
+// These limits guard against decompression bombs, by bounding the content of a package relative to its file size.
 const (
-	maxRatio      = 10      // between content and file; packages of kernels and firmware have up to 4
-	maxDictionary = 8       // times the file
-	smallest      = 4 << 10 // bytes that smaller files count as
+	maxRatio      = 10      // content size to file size; real packages reach 4
+	maxDictionary = 8       // xz dictionary size to file size
+	smallest      = 4 << 10 // smaller files are treated as having this many bytes
 	maxContent    = 1 << 30 // bytes
 )
 
-var errRatio = errors.New("it unpacks to much more than a kernel or a firmware does")
+var errRatio = errors.New("the package's compression ratio is too high for a kernel or firmware")
 
-// unpacked is the content of a package.
+// limitedContent reads the decompressed content of a package, and fails if it exceeds the limits.
 type unpacked struct {
 	io.Reader
-	left int64 // bytes that can still be read
+	left int64 // remaining bytes
 }
 
 func newUnpacked(content io.Reader, file int64) *unpacked {
@@ -36,8 +36,8 @@ func (u *unpacked) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// newXZ reads a part of a file that is compressed with xz. It fails if the part needs a dictionary that is much larger than
-// the file.
+// newXZReader decompresses a member of a package. It fails if the member needs a dictionary that is much larger than
+// the package.
 func newXZ(part io.Reader, file int64) (io.Reader, error) {
 	return xz.ReaderConfig{DictCap: int(min(maxDictionary*max(file, smallest), 1<<27))}.NewReader(part)
 }

@@ -1,4 +1,4 @@
-// Package tsmtest has a stand-in for the kernel of a confidential virtual machine, for tests of attesters.
+// Package tsmtest provides a fake configfs-tsm kernel interface for tests of attesters.
 package tsmtest
 
 import (
@@ -12,12 +12,12 @@ import (
 // Kernel implements [tsm.Files] in memory. It is not safe for concurrent use.
 type Kernel struct {
 	Provider string
-	Refusal  error                      // of Mkdir
-	Sign     func(data [64]byte) []byte // returns the content of outblob; nil: it is empty
-	Aux      []byte                     // content of auxblob; nil: there is no such file
-	Others   map[string][]byte          // files outside the folder for requests, by path
+	Refusal  error                      // error that Mkdir returns, if not nil
+	Sign     func(data [64]byte) []byte // returns the content of outblob; if nil, outblob is empty
+	Aux      []byte                     // content of auxblob; if nil, the file does not exist
+	Others   map[string][]byte          // files outside the report directory, by path
 
-	Requests map[string][]byte // folders that exist, and what was written to their inblob
+	Requests map[string][]byte // maps each existing request directory to its inblob
 }
 
 func (k *Kernel) Mkdir(path string) error {

@@ -9,8 +9,8 @@ import (
 	"unsafe"
 )
 
-// checkConfined fails if the kernel has started its ACPI interpreter, which registers this bus. A kernel without
-// CONFIG_KALLSYMS ignores the parameter that prevents that.
+// checkConfined returns an error if the kernel has started its ACPI interpreter, which registers /sys/bus/acpi. A
+// kernel without CONFIG_KALLSYMS ignores the parameter that disables the interpreter.
 func checkConfined() error {
 	if _, err := os.Stat("/sys/bus/acpi"); !errors.Is(err, os.ErrNotExist) {
 		return errors.New("the kernel has ignored initcall_blacklist=acpi_init and runs the code in ACPI tables; use a kernel with CONFIG_KALLSYMS")
@@ -20,8 +20,8 @@ func checkConfined() error {
 
 // pollConsole makes the kernel poll the serial port. Without an 8259, only the ACPI interpreter could route its interrupt.
 func pollConsole() error {
-	const irq = 3        // index of the field in struct serial_struct
-	var serial [18]int32 // that struct
+	const irq = 3        // index of the irq field
+	var serial [18]int32 // struct serial_struct
 	for _, call := range []uintptr{syscall.TIOCGSERIAL, syscall.TIOCSSERIAL} {
 		if _, _, code := syscall.Syscall(syscall.SYS_IOCTL, os.Stdout.Fd(), call, uintptr(unsafe.Pointer(&serial))); code != 0 {
 			return code

@@ -1,8 +1,10 @@
 //go:build linux && amd64
 
-// Command init is the first process of a guest that "mosaik tdx build" makes. It loads the kernel's modules, gets an address
-// for the network, runs the program, and ends the machine when the program ends. It uses the standard library only, because
-// the builder compiles it without a module.
+// Command init is the init process of a guest that "mosaik tdx build" creates. It loads the kernel modules, configures
+// the network by DHCP, runs the program, and stops the guest when the program exits.
+//
+// The builder compiles it as a separate module, so it must not import other packages of mosaik. After changing its
+// dependencies, regenerate init.mod and init.sum in the parent directory.
 package main
 
 import (
@@ -16,30 +18,30 @@ import (
 	"unsafe"
 )
 
-// config is the file /config.json of the guest.
+// config is the content of /config.json in the guest.
 type config struct {
-	Args []string `json:"args"` // of the program
-	Env  []string `json:"env"`  // NAME=VALUE
+	Args []string `json:"args"` // arguments of the program
+	Env  []string `json:"env"`  // environment of the program, as NAME=VALUE
 
-	Confined bool `json:"confined"` // the kernel must not have started its ACPI interpreter
+	Confined bool `json:"confined"` // whether to verify that the kernel has not started its ACPI interpreter
 }
 
-// Package syscall does not have these numbers.
+// Package syscall does not define these constants.
 const (
 	sysFinitModule = 313
-	drainTerminal  = 0x5409 // TCSBRK; with the argument 1 it waits until all output has been sent
+	drainTerminal  = 0x5409 // TCSBRK, which with the argument 1 waits until all output is sent
 )
 
 func main() {
 	if os.Getpid() != 1 {
-		fmt.Fprintln(os.Stderr, "init: this is the first process of a guest, see \"mosaik tdx build --help\"")
+		fmt.Fprintln(os.Stderr, "init: this program must run as PID 1 of a guest; see \"mosaik tdx build --help\"")
 		os.Exit(2)
 	}
 	if err := run(); err != nil {
 		logf("%v", err)
 	}
 	syscall.Syscall(syscall.SYS_IOCTL, os.Stdout.Fd(), drainTerminal, 1)
-	// Where the kernel ignores ACPI tables it cannot turn the machine off. QEMU ends with -no-reboot.
+	// Without ACPI the kernel cannot power off, so reboot instead. QEMU then exits because of -no-reboot.
 	syscall.Sync()
 	if err := syscall.Reboot(syscall.LINUX_REBOOT_CMD_RESTART); err != nil {
 		logf("restart: %v", err)
@@ -75,14 +77,14 @@ func run() error {
 	}
 	loadModules()
 	if err := mount("configfs", "/sys/kernel/config"); err != nil {
-		logf("no attestation: %v", err)
+		logf("attestation is unavailable: %v", err)
 	}
 	if err := startNetwork(); err != nil {
-		logf("no network: %v", err)
+		logf("the network is unavailable: %v", err)
 	}
-	const most = 1 << 20 // files and connections
+	const most = 1 << 20
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: most, Max: most}); err != nil {
-		logf("limit of open files: %v", err)
+		logf("raise the open file limit: %v", err)
 	}
 	return supervise(&c)
 }
@@ -97,9 +99,9 @@ func mount(kind, path string) error {
 	return nil
 }
 
-// loadModules loads the modules in /modules in the order of their names. Modules for devices that are not there fail.
+// loadModules loads the modules in /modules in name order. It ignores errors for modules whose device is absent.
 func loadModules() {
-	const compressed = 4 // flag: the kernel decompresses the file
+	const compressed = 4 // MODULE_INIT_COMPRESSED_FILE
 	files, _ := filepath.Glob("/modules/*")
 	slices.Sort(files)
 	none := []byte{0}
@@ -117,7 +119,7 @@ func loadModules() {
 	}
 }
 
-// supervise runs the program, and waits for it and for processes that it leaves behind.
+// supervise runs the program until it exits, and reaps orphaned processes in the meantime.
 func supervise(c *config) error {
 	env := append([]string{"PATH=/", "HOME=/run", "TMPDIR=/tmp"}, c.Env...)
 	program, err := os.StartProcess("/program", append([]string{"/program"}, c.Args...), &os.ProcAttr{Env: env, Files: []*os.File{os.Stdin, os.Stdout, os.Stderr}})
@@ -132,7 +134,7 @@ func supervise(c *config) error {
 		case err != nil:
 			return fmt.Errorf("wait for the program: %w", err)
 		case pid == program.Pid:
-			logf("the program ended with code %d", status.ExitStatus())
+			logf("the program exited with code %d", status.ExitStatus())
 			return nil
 		}
 	}
