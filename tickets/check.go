@@ -34,7 +34,7 @@ func Check(ctx context.Context, v Validator, s Subject) (Expiration, error) {
 		switch {
 		case err != nil:
 			early, ok := errors.AsType[*NotYetError](err)
-			if next != nil && (!ok || !early.At.Before(next.At)) || !ok && closest != nil && !closer(err, closest) {
+			if next != nil && (!ok || !early.At.Before(next.At)) || !ok && closest != nil && !outranks(err, closest) {
 				continue
 			}
 			next, closest = early, err
@@ -53,24 +53,24 @@ func Check(ctx context.Context, v Validator, s Subject) (Expiration, error) {
 
 // rankedError is a rejection that reports how many conditions the ticket met, and its expiry time. The errors of
 // package jwt implement it.
-type ranked interface {
+type rankedError interface {
 	error
 	Rank() (conditions int, expires time.Time)
 }
 
 // outranks reports whether the ticket rejected with err was closer to acceptance than the ticket rejected with other.
-func closer(err, other error) bool {
-	a, ok := errors.AsType[ranked](err)
+func outranks(err, other error) bool {
+	a, ok := errors.AsType[rankedError](err)
 	if !ok {
 		return false
 	}
-	b, ok := errors.AsType[ranked](other)
+	b, ok := errors.AsType[rankedError](other)
 	if !ok {
 		return true
 	}
 	n, expires := a.Rank()
-	m, before := b.Rank()
-	return n > m || n == m && expires.After(before)
+	m, otherExpires := b.Rank()
+	return n > m || n == m && expires.After(otherExpires)
 }
 
 // CheckAll runs [Check] for each validator and returns the earliest expiration. All validators must accept the peer.

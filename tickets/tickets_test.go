@@ -17,16 +17,16 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // durationValidator accepts tickets that contain a duration or "never".
-type clerk struct{ class string }
+type durationValidator struct{ class string }
 
-var errNoHours = errors.New("no hours")
+var errBadDuration = errors.New("no hours")
 
 var day = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func (c clerk) Class() id.ID     { return id.Of(c.class) }
-func (c clerk) Signature() id.ID { return id.Of("clerk " + c.class) }
+func (c durationValidator) Class() id.ID     { return id.Of(c.class) }
+func (c durationValidator) Signature() id.ID { return id.Of("clerk " + c.class) }
 
-func (c clerk) Validate(ctx context.Context, data []byte, s tickets.Subject) (tickets.Expiration, error) {
+func (c durationValidator) Validate(ctx context.Context, data []byte, s tickets.Subject) (tickets.Expiration, error) {
 	switch {
 	case s.Peer != s.Entry.ID() || s.Network.IsZero():
 		return tickets.Expiration{}, errors.New("not the subject that was asked about")
@@ -35,13 +35,13 @@ func (c clerk) Validate(ctx context.Context, data []byte, s tickets.Subject) (ti
 	}
 	d, err := time.ParseDuration(string(data))
 	if err != nil {
-		return tickets.Expiration{}, errNoHours
+		return tickets.Expiration{}, errBadDuration
 	}
 	return tickets.Expiration{At: day.Add(d)}, nil
 }
 
 // subjectWith returns a peer with tickets, given as alternating classes and contents.
-func carrier(t *testing.T, of ...string) tickets.Subject {
+func subjectWith(t *testing.T, of ...string) tickets.Subject {
 	t.Helper()
 	e := discovery.NewEntry(id.Of("network"), discovery.PeerAddr{ID: id.PeerID{1}})
 	for i := 0; i < len(of); i += 2 {
@@ -58,7 +58,7 @@ func at(h int) tickets.Expiration {
 }
 
 // Check returns the latest expiration among the valid tickets of the validator's class.
-func TestCheck(t *testing.T) {
+func TestCheckReturnsLatestExpiration(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
 	for name, c := range map[string]struct {
@@ -75,7 +75,7 @@ func TestCheck(t *testing.T) {
 		"only of another class":   {[]string{"b", "1h"}, tickets.Expiration{}, "has no ticket of class"},
 		"only an invalid ticket":  {[]string{"a", "x"}, tickets.Expiration{}, "not accepted"},
 	} {
-		got, err := tickets.Check(ctx, clerk{"a"}, carrier(t, c.carries...))
+		got, err := tickets.Check(ctx, durationValidator{"a"}, subjectWith(t, c.carries...))
 		if c.reason == "" {
 			if err != nil || got != c.want {
 				t.Errorf("%s: %v, %v, want %v", name, got, err, c.want)
@@ -85,27 +85,27 @@ func TestCheck(t *testing.T) {
 		if !errors.Is(err, tickets.ErrInvalid) || !strings.Contains(err.Error(), c.reason) {
 			t.Errorf("%s: %v", name, err)
 		}
-		if errors.Is(err, errNoHours) != (c.reason == "not accepted") {
+		if errors.Is(err, errBadDuration) != (c.reason == "not accepted") {
 			t.Errorf("%s: the validator's reason is lost in %v", name, err)
 		}
 	}
 }
 
 // CheckAll requires all validators to accept the peer, and returns the earliest expiration.
-func TestCheckAll(t *testing.T) {
+func TestCheckAllReturnsEarliestExpiration(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
-	both := []tickets.Validator{clerk{"a"}, clerk{"b"}}
-	if got, err := tickets.CheckAll(ctx, nil, carrier(t)); err != nil || !got.Never() {
+	both := []tickets.Validator{durationValidator{"a"}, durationValidator{"b"}}
+	if got, err := tickets.CheckAll(ctx, nil, subjectWith(t)); err != nil || !got.Never() {
 		t.Errorf("no validators: %v, %v", got, err)
 	}
-	if got, err := tickets.CheckAll(ctx, both, carrier(t, "a", "2h", "b", "1h")); err != nil || got != at(1) {
+	if got, err := tickets.CheckAll(ctx, both, subjectWith(t, "a", "2h", "b", "1h")); err != nil || got != at(1) {
 		t.Errorf("two: %v, %v", got, err)
 	}
-	if got, err := tickets.CheckAll(ctx, both, carrier(t, "a", "never", "b", "1h")); err != nil || got != at(1) {
+	if got, err := tickets.CheckAll(ctx, both, subjectWith(t, "a", "never", "b", "1h")); err != nil || got != at(1) {
 		t.Errorf("one never expires: %v, %v", got, err)
 	}
-	if _, err := tickets.CheckAll(ctx, both, carrier(t, "a", "2h")); !errors.Is(err, tickets.ErrInvalid) {
+	if _, err := tickets.CheckAll(ctx, both, subjectWith(t, "a", "2h")); !errors.Is(err, tickets.ErrInvalid) {
 		t.Errorf("one is missing: %v", err)
 	}
 }

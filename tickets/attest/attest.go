@@ -95,8 +95,8 @@ type Event struct {
 type Digest []byte
 
 const (
-	maxDigest   = 64
-	shortDigest = 8 // bytes shown in error messages
+	maxDigestSize   = 64
+	shortDigestSize = 8 // bytes shown in error messages
 )
 
 // String returns the digest in hexadecimal.
@@ -104,10 +104,10 @@ func (d Digest) String() string { return hex.EncodeToString(d) }
 
 // short returns a prefix of the digest for error messages.
 func (d Digest) short() string {
-	if len(d) <= shortDigest {
+	if len(d) <= shortDigestSize {
 		return d.String()
 	}
-	return hex.EncodeToString(d[:shortDigest]) + "…"
+	return hex.EncodeToString(d[:shortDigestSize]) + "…"
 }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -116,8 +116,8 @@ func (d Digest) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, d),
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Digest) UnmarshalText(text []byte) error {
 	b, err := hex.DecodeString(string(text))
-	if err == nil && (len(b) == 0 || len(b) > maxDigest) {
-		err = fmt.Errorf("%d bytes, want 1 to %d", len(b), maxDigest)
+	if err == nil && (len(b) == 0 || len(b) > maxDigestSize) {
+		err = fmt.Errorf("%d bytes, want 1 to %d", len(b), maxDigestSize)
 	}
 	if err != nil {
 		return fmt.Errorf("attest: invalid hexadecimal digest: %w", err)

@@ -47,7 +47,7 @@ func Keep[C Carrier](ctx context.Context, net Node[C], a Attester, life time.Dur
 		return errors.New("attest: keep a ticket: the node did not generate its key, so the key may exist elsewhere; " +
 			"open the node without WithKeyFile, WithSeed and WithPrivateKey")
 	}
-	r := renewal.Renewal{Peer: net.ID(), On: net.Discovery(), Before: life / 2}
+	r := renewal.Renewal{Peer: net.ID(), Carrier: net.Discovery(), Before: life / 2}
 	r.Issue = func(ctx context.Context) (t tickets.Ticket, expires time.Time, err error) {
 		if t, err = Issue(ctx, a, net.NetworkID(), r.Peer, life); err != nil {
 			return t, expires, err

@@ -19,19 +19,19 @@ type Policy func(*policy)
 type policy struct {
 	err error // first error of an option
 
-	accepted  []Profile
-	folder    string
-	files     *fileutil.Reloader[published]
-	publisher ed25519.PublicKey
-	machines  []string
-	anyACPI   bool
+	accepted    []Profile
+	profilePath string
+	files       *fileutil.Reloader[profileSet]
+	publisher   ed25519.PublicKey
+	machines    []string
+	anyACPI     bool
 
 	maxAge, maxLifetime time.Duration
 	notBefore           time.Time
 }
 
 // profileSet is the parsed content of the profile files.
-type published struct {
+type profileSet struct {
 	profiles []Profile
 	unsigned []string // names of the files that lack the publisher's signature
 }
@@ -49,8 +49,8 @@ func Accept(profiles ...Profile) Policy {
 		if len(profiles) == 0 {
 			p.fail("Accept", errors.New("no profile"))
 		}
-		for _, one := range profiles {
-			if err := one.check(); err != nil {
+		for _, profile := range profiles {
+			if err := profile.validate(); err != nil {
 				p.fail("Accept", err)
 			}
 		}
@@ -69,10 +69,10 @@ func Accept(profiles ...Profile) Policy {
 // all nodes the same profiles.
 func Profiles(path string) Policy {
 	return func(p *policy) {
-		if p.folder != "" || path == "" {
+		if p.profilePath != "" || path == "" {
 			p.fail("Profiles", errors.New("exactly one path is required"))
 		}
-		p.folder = path
+		p.profilePath = path
 	}
 }
 
@@ -98,8 +98,8 @@ func Machines(ids ...string) Policy {
 		if len(ids) == 0 || slices.Contains(ids, "") {
 			p.fail("Machines", errors.New("an id is missing or empty"))
 		}
-		for _, one := range ids {
-			p.machines = append(p.machines, strings.ToLower(one))
+		for _, machine := range ids {
+			p.machines = append(p.machines, strings.ToLower(machine))
 		}
 	}
 }
@@ -112,7 +112,7 @@ func AllowAnyACPI() Policy {
 // MaxAge rejects tickets that were issued more than d ago.
 func MaxAge(d time.Duration) Policy {
 	return func(p *policy) {
-		p.positive("MaxAge", d)
+		p.requirePositive("MaxAge", d)
 		p.maxAge = d
 	}
 }
@@ -120,12 +120,12 @@ func MaxAge(d time.Duration) Policy {
 // MaxLifetime rejects tickets whose lifetime, from issue to expiry, exceeds d.
 func MaxLifetime(d time.Duration) Policy {
 	return func(p *policy) {
-		p.positive("MaxLifetime", d)
+		p.requirePositive("MaxLifetime", d)
 		p.maxLifetime = d
 	}
 }
 
-func (p *policy) positive(option string, d time.Duration) {
+func (p *policy) requirePositive(option string, d time.Duration) {
 	if d <= 0 {
 		p.fail(option, fmt.Errorf("%v, want more than 0", d))
 	}
@@ -137,24 +137,24 @@ func NotBefore(t time.Time) Policy {
 }
 
 // load validates the combination of options and reads the profile files.
-func (p *policy) open() error {
+func (p *policy) load() error {
 	switch {
 	case p.err != nil:
 		return p.err
-	case len(p.accepted) == 0 && p.folder == "":
+	case len(p.accepted) == 0 && p.profilePath == "":
 		return errors.New("attest: require: the validator would accept every program; set Profiles or Accept")
-	case p.publisher != nil && p.folder == "":
+	case p.publisher != nil && p.profilePath == "":
 		return errors.New("attest: require: Publisher needs Profiles")
 	}
-	for _, one := range p.accepted {
-		if err := p.judge(&one); err != nil {
+	for _, profile := range p.accepted {
+		if err := p.checkACPI(&profile); err != nil {
 			return fmt.Errorf("attest: Accept: %w", err)
 		}
 	}
-	if p.folder == "" {
+	if p.profilePath == "" {
 		return nil
 	}
-	p.files = &fileutil.Reloader[published]{Path: p.folder, AllowDir: true, Parse: p.parse}
+	p.files = &fileutil.Reloader[profileSet]{Path: p.profilePath, AllowDir: true, Parse: p.parseProfiles}
 	if _, err := p.files.Load(time.Now()); err != nil {
 		return fmt.Errorf("attest: Profiles: %w", err)
 	}
@@ -162,47 +162,47 @@ func (p *policy) open() error {
 }
 
 // checkACPI rejects a profile without an ACPI policy, unless [AllowAnyACPI] is set.
-func (p *policy) judge(one *Profile) error {
-	if one.ACPI == "" && !p.anyACPI {
+func (p *policy) checkACPI(profile *Profile) error {
+	if profile.ACPI == "" && !p.anyACPI {
 		return fmt.Errorf(`profile %s has no ACPI policy, so the owner of the host could modify the program through ACPI tables; `+
-			`set "acpi", or use AllowAnyACPI`, one.Name)
+			`set "acpi", or use AllowAnyACPI`, profile.Name)
 	}
 	return nil
 }
 
 // parseProfiles parses the files of [Profiles].
-func (p *policy) parse(pages []fileutil.File) (out published, err error) {
-	for _, page := range pages {
-		one, err := ParseProfile([]byte(page.Text))
+func (p *policy) parseProfiles(files []fileutil.File) (out profileSet, err error) {
+	for _, file := range files {
+		profile, err := ParseProfile([]byte(file.Text))
 		if err != nil {
-			return out, page.Wrap(err)
+			return out, file.Wrap(err)
 		}
-		if p.publisher != nil && !one.SignedBy(p.publisher) {
-			out.unsigned = append(out.unsigned, page.Name)
+		if p.publisher != nil && !profile.SignedBy(p.publisher) {
+			out.unsigned = append(out.unsigned, file.Name)
 			continue
 		}
-		if err := p.judge(&one); err != nil {
-			return out, page.Wrap(err)
+		if err := p.checkACPI(&profile); err != nil {
+			return out, file.Wrap(err)
 		}
-		out.profiles = append(out.profiles, one)
+		out.profiles = append(out.profiles, profile)
 	}
 	if len(out.profiles) > maxProfiles {
 		return out, fmt.Errorf("more than %d profiles", maxProfiles)
 	}
 	if len(out.profiles) == 0 {
-		return out, fmt.Errorf("no profile%s", out.ignored())
+		return out, fmt.Errorf("no profile%s", out.unsignedNote())
 	}
 	return out, nil
 }
 
 // unsignedNote returns a suffix for error messages that names the unsigned files, or "" if there are none.
-func (s *published) ignored() string {
-	const most = 3
+func (s *profileSet) unsignedNote() string {
+	const maxNames = 3
 	names := s.unsigned
 	switch {
 	case len(names) == 0:
 		return ""
-	case len(names) > most:
+	case len(names) > maxNames:
 		return fmt.Sprintf("; %s without the signature of the publisher", humanize.Count(len(names), "file"))
 	}
 	return fmt.Sprintf("; without the signature of the publisher: %s", strings.Join(names, ", "))
@@ -211,8 +211,8 @@ func (s *published) ignored() string {
 // signature identifies the policy. It does not depend on the order of the options.
 func (p *policy) signature(v Verifier) id.ID {
 	var profiles []string
-	for _, one := range p.accepted {
-		profiles = append(profiles, string(one.signed()))
+	for _, profile := range p.accepted {
+		profiles = append(profiles, string(profile.signedBytes()))
 	}
 	verifier := v.Signature()
 	out := class.Derive([]byte("validator v1"), verifier[:], p.publisher)
@@ -227,5 +227,5 @@ func (p *policy) signature(v Verifier) id.ID {
 	if !p.notBefore.IsZero() {
 		since = p.notBefore.UnixMilli()
 	}
-	return out.Derive(fmt.Append(nil, p.folder != "", p.anyACPI, int64(p.maxAge), int64(p.maxLifetime), since))
+	return out.Derive(fmt.Append(nil, p.profilePath != "", p.anyACPI, int64(p.maxAge), int64(p.maxLifetime), since))
 }

@@ -66,11 +66,11 @@ const (
 )
 
 const (
-	maxProfiles  = 1000
-	maxRegisters = 64
-	maxParts     = 256
-	maxName      = 200 // bytes
-	snpDigest    = 48  // bytes
+	maxProfiles   = 1000
+	maxRegisters  = 64
+	maxParts      = 256
+	maxName       = 200 // bytes
+	snpDigestSize = 48  // bytes
 )
 
 // ParseProfile decodes and validates a profile in JSON. It rejects unknown fields, because they could be restrictions
@@ -86,7 +86,7 @@ func ParseProfile(text []byte) (Profile, error) {
 		}
 	}
 	if err == nil {
-		err = p.check()
+		err = p.validate()
 	}
 	if err != nil {
 		return Profile{}, fmt.Errorf("attest: read a profile: %w", err)
@@ -95,12 +95,12 @@ func ParseProfile(text []byte) (Profile, error) {
 }
 
 // validate rejects malformed profiles, and profiles that would match every program.
-func (p *Profile) check() error {
-	unfit := func(s string) bool { return s == "" || len(s) > maxName || input.Text(s) != s }
+func (p *Profile) validate() error {
+	invalid := func(s string) bool { return s == "" || len(s) > maxName || input.Text(s) != s }
 	switch {
-	case unfit(p.Name):
+	case invalid(p.Name):
 		return fmt.Errorf("name is %q, want a string of 1 to %d bytes", p.Name, maxName)
-	case unfit(p.Kind):
+	case invalid(p.Kind):
 		return fmt.Errorf(`kind is %q, want the kind of evidence, such as "tdx"`, p.Kind)
 	case len(p.Registers) == 0:
 		return fmt.Errorf("%s: registers is empty: every program would match", p.Name)
@@ -110,9 +110,9 @@ func (p *Profile) check() error {
 		return fmt.Errorf("%s: acpi is %q, want %q, %q or %q", p.Name, p.ACPI, ACPIOff, ACPIConfined, ACPIMeasured)
 	case p.ACPI == ACPIMeasured && p.Kind == "snp":
 		return fmt.Errorf("%s: acpi is %q, but SEV-SNP does not measure ACPI tables; want %q or %q", p.Name, p.ACPI, ACPIOff, ACPIConfined)
-	case p.Kind == "snp" && len(p.Registers["measurement"]) != snpDigest && len(p.Registers["id_key_digest"]) != snpDigest &&
-		len(p.Registers["author_key_digest"]) != snpDigest:
-		return fmt.Errorf(`%s: registers has no "measurement" of %d bytes, nor the digest of a key that has signed it: every program would match`, p.Name, snpDigest)
+	case p.Kind == "snp" && len(p.Registers["measurement"]) != snpDigestSize && len(p.Registers["id_key_digest"]) != snpDigestSize &&
+		len(p.Registers["author_key_digest"]) != snpDigestSize:
+		return fmt.Errorf(`%s: registers has no "measurement" of %d bytes, nor the digest of a key that has signed it: every program would match`, p.Name, snpDigestSize)
 	}
 	for _, name := range []string{"rtmr1", "rtmr2"} {
 		if d := p.Registers[name]; p.Kind == "tdx" && len(d) > 0 && len(bytes.Trim(d, "\x00")) == 0 {
@@ -121,17 +121,17 @@ func (p *Profile) check() error {
 		}
 	}
 	for name, want := range p.Registers {
-		if unfit(name) || len(want) == 0 || len(want) > maxDigest {
+		if invalid(name) || len(want) == 0 || len(want) > maxDigestSize {
 			return fmt.Errorf("%s: register %q has no name or no digest", p.Name, name)
 		}
 	}
 	for _, step := range p.Steps {
-		if unfit(step.Register) || unfit(step.Name) || len(step.Digest) == 0 || len(step.Digest) > maxDigest || step.Place < 0 {
+		if invalid(step.Register) || invalid(step.Name) || len(step.Digest) == 0 || len(step.Digest) > maxDigestSize || step.Place < 0 {
 			return fmt.Errorf("%s: step %q has no register, no name or no digest, or a negative place", p.Name, step.Name)
 		}
 	}
 	for _, part := range p.Parts {
-		if unfit(part.Name) || len(part.Digest) == 0 || len(part.Digest) > maxDigest {
+		if invalid(part.Name) || len(part.Digest) == 0 || len(part.Digest) > maxDigestSize {
 			return fmt.Errorf("%s: part %q has no name or no digest", p.Name, part.Name)
 		}
 	}
@@ -141,24 +141,24 @@ func (p *Profile) check() error {
 // Sign returns a copy of the profile signed with the publisher's key, replacing any previous signature. See
 // [Publisher].
 func (p Profile) Sign(key ed25519.PrivateKey) (Profile, error) {
-	if err := p.check(); err != nil {
+	if err := p.validate(); err != nil {
 		return Profile{}, fmt.Errorf("attest: sign a profile: %w", err)
 	}
 	if len(key) != ed25519.PrivateKeySize {
 		return Profile{}, fmt.Errorf("attest: sign a profile: the key has %d bytes, want %d", len(key), ed25519.PrivateKeySize)
 	}
-	p.Signature = ed25519.Sign(key, p.signed())
+	p.Signature = ed25519.Sign(key, p.signedBytes())
 	return p, nil
 }
 
 // SignedBy reports whether the profile has a valid signature by the publisher.
 func (p Profile) SignedBy(publisher ed25519.PublicKey) bool {
-	return len(publisher) == ed25519.PublicKeySize && ed25519.Verify(publisher, p.signed(), p.Signature)
+	return len(publisher) == ed25519.PublicKeySize && ed25519.Verify(publisher, p.signedBytes(), p.Signature)
 }
 
 // signedBytes returns the message that a publisher signs, which covers all fields except the signature. New fields must
 // be omitted when empty, so that existing signatures remain valid.
-func (p Profile) signed() []byte {
+func (p Profile) signedBytes() []byte {
 	p.Signature = nil
 	text, err := json.Marshal(p)
 	if err != nil {
@@ -203,7 +203,7 @@ func Learn(ctx context.Context, a Attester, v Verifier, name string, registers .
 			p.Parts = append(p.Parts, event)
 		}
 	}
-	if err := p.check(); err != nil {
+	if err := p.validate(); err != nil {
 		return fail(err)
 	}
 	return p, nil
@@ -228,7 +228,7 @@ func (p *Profile) compare(kind string, c *Claims) (equal int, err error) {
 		if bytes.Equal(c.Registers[name], p.Registers[name]) {
 			equal++
 		} else if err == nil {
-			err = p.explain(name, c)
+			err = p.describeMismatch(name, c)
 		}
 	}
 	for i := range p.Steps {
@@ -265,19 +265,19 @@ func eventsOf(all []Event, register string) (out []Event) {
 
 // describeMismatch returns the error for a register that differs. It names the component if both the profile and the
 // claims have events for the register.
-func (p *Profile) explain(register string, c *Claims) error {
-	want, is := eventsOf(p.Parts, register), eventsOf(c.Events, register)
-	if len(is) > 0 {
+func (p *Profile) describeMismatch(register string, c *Claims) error {
+	want, got := eventsOf(p.Parts, register), eventsOf(c.Events, register)
+	if len(got) > 0 {
 		for i, part := range want {
-			if i == len(is) {
+			if i == len(got) {
 				return fmt.Errorf("%s is missing, want %s", part.Name, part.Digest.short())
 			}
-			if !bytes.Equal(part.Digest, is[i].Digest) {
-				return fmt.Errorf("%s differs: got %s, want %s", part.Name, is[i].Digest.short(), part.Digest.short())
+			if !bytes.Equal(part.Digest, got[i].Digest) {
+				return fmt.Errorf("%s differs: got %s, want %s", part.Name, got[i].Digest.short(), part.Digest.short())
 			}
 		}
-		if len(want) > 0 && len(is) > len(want) {
-			return fmt.Errorf("unexpected additional measurement: %s, %s", is[len(want)].Name, is[len(want)].Digest.short())
+		if len(want) > 0 && len(got) > len(want) {
+			return fmt.Errorf("unexpected additional measurement: %s, %s", got[len(want)].Name, got[len(want)].Digest.short())
 		}
 	}
 	parts := ""

@@ -26,7 +26,7 @@ func publisher(name string) ed25519.PrivateKey {
 func public(key ed25519.PrivateKey) ed25519.PublicKey { return key.Public().(ed25519.PublicKey) }
 
 // signedProfile returns the content of a signed profile file for a guest.
-func signed(t *testing.T, g fake.Guest, key ed25519.PrivateKey) string {
+func signedProfile(t *testing.T, g fake.Guest, key ed25519.PrivateKey) string {
 	t.Helper()
 	p, err := g.Profile().Sign(key)
 	if err != nil {
@@ -40,16 +40,16 @@ func signed(t *testing.T, g fake.Guest, key ed25519.PrivateKey) string {
 }
 
 // profileDir returns a directory with the profile files 0.json, 1.json and so on.
-func folder(t *testing.T, texts ...string) string {
+func profileDir(t *testing.T, texts ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for i, text := range texts {
-		save(t, dir, i, text)
+		writeProfile(t, dir, i, text)
 	}
 	return dir
 }
 
-func save(t *testing.T, dir string, i int, text string) {
+func writeProfile(t *testing.T, dir string, i int, text string) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(dir, fmt.Sprint(i, ".json")), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func save(t *testing.T, dir string, i int, text string) {
 func TestSignedProfile(t *testing.T) {
 	t.Parallel()
 	key := publisher("ops")
-	text := signed(t, guest, key)
+	text := signedProfile(t, guest, key)
 	compact := new(bytes.Buffer)
 	if err := json.Compact(compact, []byte(text)); err != nil {
 		t.Fatal(err)
@@ -129,7 +129,7 @@ func (v withoutLog) Verify(e attest.Evidence, report [64]byte, now time.Time) (a
 }
 
 // A profile can require individual events in a register whose other events vary.
-func TestSteps(t *testing.T) {
+func TestProfileSteps(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := guest.Profile()
@@ -144,25 +144,25 @@ func TestSteps(t *testing.T) {
 		changed := guest
 		changed.CommandLine = "acpi=off debug"
 		ticket := issue(t, changed, time.Hour)
-		want(t, require(t, steps(1)), ticket, subject, time.Hour, "")
-		want(t, require(t, steps(0)), ticket, subject, 0, "program differs: got ")
-		want(t, require(t, steps(2)), ticket, subject, 0, "program is missing")
-		want(t, require(t, steps(1)), issue(t, other, time.Hour), subject, 0, "program differs: got ")
+		checkValidate(t, newValidator(t, steps(1)), ticket, subject, time.Hour, "")
+		checkValidate(t, newValidator(t, steps(0)), ticket, subject, 0, "program differs: got ")
+		checkValidate(t, newValidator(t, steps(2)), ticket, subject, 0, "program is missing")
+		checkValidate(t, newValidator(t, steps(1)), issue(t, other, time.Hour), subject, 0, "program differs: got ")
 		v, err := attest.Require(withoutLog{fake.NewVerifier()}, steps(1))
 		if err != nil {
 			t.Fatal(err)
 		}
-		want(t, v, ticket, subject, 0, "no event log for system")
+		checkValidate(t, v, ticket, subject, 0, "no event log for system")
 	})
 }
 
 // Adding and deleting profile files admits and rejects program versions while the validator is in use.
-func TestProfilesChange(t *testing.T) {
+func TestProfilesAreReloaded(t *testing.T) {
 	t.Parallel()
 	key := publisher("ops")
-	dir := folder(t, signed(t, guest, key))
+	dir := profileDir(t, signedProfile(t, guest, key))
 	synctest.Test(t, func(t *testing.T) {
-		v := require(t, attest.Profiles(dir), attest.Publisher(public(key)))
+		v := newValidator(t, attest.Profiles(dir), attest.Publisher(public(key)))
 		revision := v.(tickets.Reviser).Revision
 		one, two := issue(t, guest, time.Hour), issue(t, other, time.Hour)
 		next := func(changes bool) {
@@ -176,29 +176,29 @@ func TestProfilesChange(t *testing.T) {
 				t.Errorf("the revision changed: %v, want %v", changed, changes)
 			}
 		}
-		want(t, v, one, subject, time.Hour, "")
-		want(t, v, two, subject, 0, "program differs")
+		checkValidate(t, v, one, subject, time.Hour, "")
+		checkValidate(t, v, two, subject, 0, "program differs")
 
-		save(t, dir, 1, signed(t, other, publisher("dev")))
+		writeProfile(t, dir, 1, signedProfile(t, other, publisher("dev")))
 		next(true)
-		want(t, v, two, subject, 0, "without the signature of the publisher: 1.json")
-		save(t, dir, 1, signed(t, other, key))
+		checkValidate(t, v, two, subject, 0, "without the signature of the publisher: 1.json")
+		writeProfile(t, dir, 1, signedProfile(t, other, key))
 		next(true)
-		want(t, v, two, subject, time.Hour-600*time.Millisecond, "")
-		want(t, v, one, subject, time.Hour-600*time.Millisecond, "")
+		checkValidate(t, v, two, subject, time.Hour-600*time.Millisecond, "")
+		checkValidate(t, v, one, subject, time.Hour-600*time.Millisecond, "")
 
-		save(t, dir, 1, "{")
+		writeProfile(t, dir, 1, "{")
 		next(true)
-		want(t, v, two, subject, time.Hour-900*time.Millisecond, "")
+		checkValidate(t, v, two, subject, time.Hour-900*time.Millisecond, "")
 		third := other
 		third.Program = "orders 3"
-		want(t, v, issue(t, third, time.Hour), subject, 0, "new profiles could not be read")
+		checkValidate(t, v, issue(t, third, time.Hour), subject, 0, "new profiles could not be read")
 
 		if err := os.Remove(filepath.Join(dir, "1.json")); err != nil {
 			t.Fatal(err)
 		}
 		next(true)
-		want(t, v, two, subject, 0, "program differs")
+		checkValidate(t, v, two, subject, 0, "program differs")
 	})
 }
 
@@ -222,9 +222,9 @@ func FuzzParseProfile(f *testing.F) {
 // A TDX register that is zero was never extended, so it matches every kernel or initrd.
 func TestUnmeasuredRegister(t *testing.T) {
 	t.Parallel()
-	for register, refused := range map[string]bool{"rtmr1": true, "rtmr2": true, "rtmr3": false} {
+	for register, rejected := range map[string]bool{"rtmr1": true, "rtmr2": true, "rtmr3": false} {
 		text := fmt.Sprintf(`{"name": "x", "kind": "tdx", "registers": {"mrtd": "01", %q: "%096d"}}`, register, 0)
-		if _, err := attest.ParseProfile([]byte(text)); (err != nil) != refused || refused && !strings.Contains(err.Error(), register+" is all zeros") {
+		if _, err := attest.ParseProfile([]byte(text)); (err != nil) != rejected || rejected && !strings.Contains(err.Error(), register+" is all zeros") {
 			t.Errorf("%s: %v", register, err)
 		}
 	}

@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	maxTicket   = 16 << 10 // limit for any ticket in a peer entry, in bytes
-	maxUnpacked = 64 << 10 // limit for a decompressed ticket, in bytes
-	maxKind     = 64
-	binding     = "mosaik attest 1" // domain separator of the report data
+	maxTicketSize       = 16 << 10 // limit for any ticket in a peer entry, in bytes
+	maxUncompressedSize = 64 << 10 // limit for a decompressed ticket, in bytes
+	maxKind             = 64
+	reportDomain        = "mosaik attest 1" // domain separator of the report data
 )
 
 // Proof is the decoded content of an attestation ticket.
@@ -51,10 +51,10 @@ func Issue(ctx context.Context, a Attester, network id.ID, peer id.PeerID, life 
 		return tickets.Ticket{}, fmt.Errorf("attest: issue a ticket: %w", err)
 	}
 	p.Evidence = e
-	data, err := p.pack()
+	data, err := p.marshal()
 	if errors.Is(err, errTooLarge) && len(e.Log) > 0 {
 		p.Evidence.Log = nil // The log is optional.
-		data, err = p.pack()
+		data, err = p.marshal()
 	}
 	if err != nil {
 		return tickets.Ticket{}, fmt.Errorf("attest: issue a ticket: %w", err)
@@ -68,15 +68,15 @@ func Read(t tickets.Ticket) (Proof, error) {
 	if t.Class != class {
 		return Proof{}, fmt.Errorf("attest: read a ticket: the class is %s, want %s", t.Class.Short(), class.Short())
 	}
-	return unpack(t.Data)
+	return unmarshal(t.Data)
 }
 
 // Report returns the report data that binds evidence to this ticket: a digest of the network, the peer and the times.
 func (p *Proof) Report() (report [64]byte) {
 	c := wirefmt.To(nil)
-	label := binding
-	c.Text(&label, len(binding))
-	p.bound(&c)
+	label := reportDomain
+	c.Text(&label, len(reportDomain))
+	p.boundFields(&c)
 	h := blake3.New()
 	_, _ = h.Write(c.Written())
 	_, _ = h.Digest().Read(report[:])
@@ -84,39 +84,39 @@ func (p *Proof) Report() (report [64]byte) {
 }
 
 // boundFields encodes or decodes the fields to which the evidence is bound.
-func (p *Proof) bound(c *wirefmt.Cursor) {
+func (p *Proof) boundFields(c *wirefmt.Cursor) {
 	c.Array(p.Network[:])
 	c.Array(p.Peer[:])
-	moment(c, &p.Issued)
-	moment(c, &p.Expires)
+	timeField(c, &p.Issued)
+	timeField(c, &p.Expires)
 }
 
 // timeField encodes or decodes a time as Unix milliseconds.
-func moment(c *wirefmt.Cursor, t *time.Time) {
-	const most = 1 << 48 // the year 10889
+func timeField(c *wirefmt.Cursor, t *time.Time) {
+	const maxMillis = 1 << 48 // the year 10889
 	ms := t.UnixMilli()
-	wirefmt.Int(c, &ms, most)
+	wirefmt.Int(c, &ms, maxMillis)
 	if !c.Writes() {
 		*t = time.UnixMilli(ms)
 	}
 }
 
 // wireProof is the wire encoding of a Proof, before compression.
-type content Proof
+type wireProof Proof
 
 // Fields implements wirefmt.Message.
-func (p *content) Fields(c *wirefmt.Cursor) {
-	(*Proof)(p).bound(c)
+func (p *wireProof) Fields(c *wirefmt.Cursor) {
+	(*Proof)(p).boundFields(c)
 	c.Text(&p.Evidence.Kind, maxKind)
-	c.Bytes(&p.Evidence.Quote, maxUnpacked)
-	c.Bytes(&p.Evidence.Log, maxUnpacked)
+	c.Bytes(&p.Evidence.Quote, maxUncompressedSize)
+	c.Bytes(&p.Evidence.Log, maxUncompressedSize)
 }
 
-var errTooLarge = fmt.Errorf("the evidence does not fit into a ticket of at most %d bytes", maxTicket)
+var errTooLarge = fmt.Errorf("the evidence does not fit into a ticket of at most %d bytes", maxTicketSize)
 
-func (p *Proof) pack() ([]byte, error) {
-	text := wirefmt.Append(nil, (*content)(p))
-	if len(text) > maxUnpacked {
+func (p *Proof) marshal() ([]byte, error) {
+	raw := wirefmt.Append(nil, (*wireProof)(p))
+	if len(raw) > maxUncompressedSize {
 		return nil, errTooLarge
 	}
 	var out bytes.Buffer
@@ -124,34 +124,34 @@ func (p *Proof) pack() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := w.Write(text); err != nil {
+	if _, err := w.Write(raw); err != nil {
 		return nil, err
 	}
 	if err := w.Close(); err != nil {
 		return nil, err
 	}
-	if out.Len() > maxTicket {
+	if out.Len() > maxTicketSize {
 		return nil, errTooLarge
 	}
 	return out.Bytes(), nil
 }
 
-func unpack(data []byte) (p Proof, err error) {
-	if len(data) > maxTicket {
-		return p, fmt.Errorf("the ticket has %d bytes, want at most %d", len(data), maxTicket)
+func unmarshal(data []byte) (p Proof, err error) {
+	if len(data) > maxTicketSize {
+		return p, fmt.Errorf("the ticket has %d bytes, want at most %d", len(data), maxTicketSize)
 	}
 	in := bytes.NewReader(data)
 	r := flate.NewReader(in)
-	text, err := io.ReadAll(io.LimitReader(r, maxUnpacked+1))
+	raw, err := io.ReadAll(io.LimitReader(r, maxUncompressedSize+1))
 	switch {
 	case err != nil:
 		return p, fmt.Errorf("the ticket is malformed: %w", err)
-	case len(text) > maxUnpacked:
-		return p, fmt.Errorf("the content of the ticket has more than %d bytes", maxUnpacked)
+	case len(raw) > maxUncompressedSize:
+		return p, fmt.Errorf("the content of the ticket has more than %d bytes", maxUncompressedSize)
 	case in.Len() > 0:
 		return p, errors.New("the ticket is malformed: trailing data after its end")
 	}
-	if err := wirefmt.Decode(text, (*content)(&p)); err != nil {
+	if err := wirefmt.Decode(raw, (*wireProof)(&p)); err != nil {
 		return Proof{}, fmt.Errorf("the ticket is malformed: %w", err)
 	}
 	return p, nil

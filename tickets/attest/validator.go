@@ -14,7 +14,7 @@ import (
 )
 
 // maxClockSkew is how far a peer's clock may be ahead of the local clock.
-const maxAhead = 30 * time.Second
+const maxClockSkew = 30 * time.Second
 
 // validator implements tickets.Validator. It is immutable, except for the reloaded profile files.
 type validator struct {
@@ -48,7 +48,7 @@ func Require(v Verifier, opts ...Policy) (tickets.Validator, error) {
 	for _, o := range opts {
 		o(p)
 	}
-	if err := p.open(); err != nil {
+	if err := p.load(); err != nil {
 		return nil, err
 	}
 	return &validator{p, v, p.signature(v)}, nil
@@ -75,7 +75,7 @@ func (v *validator) Revision() (revision uint64) {
 // Validate implements tickets.Validator.
 func (v *validator) Validate(_ context.Context, data []byte, peer tickets.Subject) (e tickets.Expiration, err error) {
 	now := time.Now()
-	p, err := unpack(data)
+	p, err := unmarshal(data)
 	if err != nil {
 		return e, err
 	}
@@ -83,7 +83,7 @@ func (v *validator) Validate(_ context.Context, data []byte, peer tickets.Subjec
 	if err != nil {
 		return e, err
 	}
-	if err := v.program(p.Evidence.Kind, &c, now); err != nil {
+	if err := v.matchProfiles(p.Evidence.Kind, &c, now); err != nil {
 		return e, err
 	}
 	if len(v.machines) > 0 && !slices.Contains(v.machines, strings.ToLower(c.Machine)) {
@@ -95,7 +95,7 @@ func (v *validator) Validate(_ context.Context, data []byte, peer tickets.Subjec
 	if p.Network != peer.Network {
 		return e, fmt.Errorf("the ticket is bound to another network: %s, want %s", p.Network.Short(), peer.Network.Short())
 	}
-	if err := v.current(&p, now); err != nil {
+	if err := v.checkTimes(&p, now); err != nil {
 		return e, err
 	}
 	e = tickets.Expiration{At: p.Expires}.Earlier(tickets.Expiration{At: c.Until})
@@ -106,42 +106,42 @@ func (v *validator) Validate(_ context.Context, data []byte, peer tickets.Subjec
 }
 
 // matchProfiles returns nil if the claims match any profile. Otherwise the error describes the closest profile.
-func (v *validator) program(kind string, c *Claims, now time.Time) error {
-	var files published
-	var unread error
+func (v *validator) matchProfiles(kind string, c *Claims, now time.Time) error {
+	var files profileSet
+	var loadErr error
 	if v.files != nil {
-		files, unread = v.files.Load(now)
+		files, loadErr = v.files.Load(now)
 	}
 	all := slices.Concat(v.accepted, files.profiles)
-	closest, most := errors.New("no profile"), -2
+	closest, mostEqual := errors.New("no profile"), -2
 	for i := range all {
 		equal, err := all[i].compare(kind, c)
 		if err == nil {
 			return nil
 		}
-		if equal >= most {
-			closest, most = fmt.Errorf("the program is not %s: %w", all[i].Name, err), equal
+		if equal >= mostEqual {
+			closest, mostEqual = fmt.Errorf("the program is not %s: %w", all[i].Name, err), equal
 		}
 	}
 	if len(all) > 1 {
 		closest = fmt.Errorf("%w; no other profile matches either", closest)
 	}
-	if note := files.ignored(); note != "" {
+	if note := files.unsignedNote(); note != "" {
 		closest = fmt.Errorf("%w%s", closest, note)
 	}
-	if unread != nil {
-		closest = fmt.Errorf("%w; new profiles could not be read: %w", closest, unread)
+	if loadErr != nil {
+		closest = fmt.Errorf("%w; new profiles could not be read: %w", closest, loadErr)
 	}
 	return closest
 }
 
 // checkTimes checks the issue time, the lifetime and the expiry of the ticket.
-func (v *validator) current(p *Proof, now time.Time) error {
+func (v *validator) checkTimes(p *Proof, now time.Time) error {
 	stamp := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	age, life := now.Sub(p.Issued), p.Expires.Sub(p.Issued)
 	switch {
-	case age < -maxAhead:
-		return &tickets.NotYetError{At: p.Issued.Add(-maxAhead),
+	case age < -maxClockSkew:
+		return &tickets.NotYetError{At: p.Issued.Add(-maxClockSkew),
 			Err: fmt.Errorf("the ticket was issued at %s, in %s: the peer's clock or the local clock is wrong", stamp(p.Issued), humanize.Duration(-age))}
 	case v.maxAge > 0 && age > v.maxAge:
 		return fmt.Errorf("the ticket was issued %s ago, want at most %s", humanize.Duration(age), humanize.Duration(v.maxAge))

@@ -27,7 +27,7 @@ var (
 	subject = tickets.Subject{Peer: id.PeerID{1}, Network: id.Of("network")}
 )
 
-func require(t *testing.T, opts ...attest.Policy) tickets.Validator {
+func newValidator(t *testing.T, opts ...attest.Policy) tickets.Validator {
 	t.Helper()
 	v, err := attest.Require(fake.NewVerifier(), opts...)
 	if err != nil {
@@ -47,7 +47,7 @@ func issue(t *testing.T, a attest.Attester, life time.Duration) tickets.Ticket {
 
 // checkValidate checks that the ticket is accepted for the duration life or, if reason is not empty, that it is
 // rejected with an error that contains reason.
-func want(t *testing.T, v tickets.Validator, ticket tickets.Ticket, s tickets.Subject, life time.Duration, reason string) {
+func checkValidate(t *testing.T, v tickets.Validator, ticket tickets.Ticket, s tickets.Subject, life time.Duration, reason string) {
 	t.Helper()
 	e, err := v.Validate(t.Context(), ticket.Data, s)
 	switch {
@@ -62,53 +62,53 @@ func want(t *testing.T, v tickets.Validator, ticket tickets.Ticket, s tickets.Su
 // the component that differs.
 //
 // defects: 90
-func TestRequire(t *testing.T) {
+func TestValidatorConditions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ours := attest.Accept(guest.Profile())
-		v := require(t, ours)
+		expected := attest.Accept(guest.Profile())
+		v := newValidator(t, expected)
 		ticket := issue(t, guest, time.Hour)
-		want(t, v, ticket, subject, time.Hour, "")
+		checkValidate(t, v, ticket, subject, time.Hour, "")
 
 		changed := guest
 		changed.Kernel = "linux 6.13"
-		want(t, v, issue(t, changed, time.Hour), subject, 0, "the program is not orders 1 (fake): kernel differs: got ")
+		checkValidate(t, v, issue(t, changed, time.Hour), subject, 0, "the program is not orders 1 (fake): kernel differs: got ")
 		changed = guest
 		changed.CommandLine = ""
-		want(t, v, issue(t, changed, time.Hour), subject, 0, "command line differs")
-		want(t, v, issue(t, other, time.Hour), subject, 0, "program differs")
-		want(t, require(t, attest.Accept(other.Profile()), ours), ticket, subject, time.Hour, "")
+		checkValidate(t, v, issue(t, changed, time.Hour), subject, 0, "command line differs")
+		checkValidate(t, v, issue(t, other, time.Hour), subject, 0, "program differs")
+		checkValidate(t, newValidator(t, attest.Accept(other.Profile()), expected), ticket, subject, time.Hour, "")
 
-		stranger, elsewhere := subject, subject
-		stranger.Peer, elsewhere.Network = id.PeerID{2}, id.Of("another")
-		want(t, v, ticket, stranger, 0, "bound to another peer")
-		want(t, v, ticket, elsewhere, 0, "bound to another network")
-		stranger.Network = elsewhere.Network
-		want(t, v, ticket, stranger, 0, "bound to another peer")
-		want(t, v, issue(t, other, time.Hour), stranger, 0, "program differs")
-		want(t, require(t, ours, attest.Machines("rack-8")), ticket, stranger, 0, "the host rack-7 is not")
-		want(t, require(t, ours, attest.Machines("rack-8", "RACK-7")), ticket, subject, time.Hour, "")
+		otherPeer, otherNetwork := subject, subject
+		otherPeer.Peer, otherNetwork.Network = id.PeerID{2}, id.Of("another")
+		checkValidate(t, v, ticket, otherPeer, 0, "bound to another peer")
+		checkValidate(t, v, ticket, otherNetwork, 0, "bound to another network")
+		otherPeer.Network = otherNetwork.Network
+		checkValidate(t, v, ticket, otherPeer, 0, "bound to another peer")
+		checkValidate(t, v, issue(t, other, time.Hour), otherPeer, 0, "program differs")
+		checkValidate(t, newValidator(t, expected, attest.Machines("rack-8")), ticket, otherPeer, 0, "the host rack-7 is not")
+		checkValidate(t, newValidator(t, expected, attest.Machines("rack-8", "RACK-7")), ticket, subject, time.Hour, "")
 
-		want(t, require(t, ours, attest.MaxLifetime(time.Hour)), ticket, subject, time.Hour, "")
-		want(t, require(t, ours, attest.MaxLifetime(time.Hour-time.Millisecond)), ticket, subject, 0, "valid for 1h")
-		want(t, require(t, ours, attest.NotBefore(time.Now())), ticket, subject, time.Hour, "")
-		want(t, require(t, ours, attest.NotBefore(time.Now().Add(time.Millisecond))), ticket, subject, 0, "or later")
-		young := require(t, ours, attest.MaxAge(10*time.Minute))
-		want(t, young, ticket, subject, 10*time.Minute, "")
+		checkValidate(t, newValidator(t, expected, attest.MaxLifetime(time.Hour)), ticket, subject, time.Hour, "")
+		checkValidate(t, newValidator(t, expected, attest.MaxLifetime(time.Hour-time.Millisecond)), ticket, subject, 0, "valid for 1h")
+		checkValidate(t, newValidator(t, expected, attest.NotBefore(time.Now())), ticket, subject, time.Hour, "")
+		checkValidate(t, newValidator(t, expected, attest.NotBefore(time.Now().Add(time.Millisecond))), ticket, subject, 0, "or later")
+		young := newValidator(t, expected, attest.MaxAge(10*time.Minute))
+		checkValidate(t, young, ticket, subject, 10*time.Minute, "")
 		time.Sleep(10 * time.Minute)
-		want(t, young, ticket, subject, 0, "")
+		checkValidate(t, young, ticket, subject, 0, "")
 		time.Sleep(time.Millisecond)
-		want(t, young, ticket, subject, 0, "issued 10m ago, want at most 10m")
+		checkValidate(t, young, ticket, subject, 0, "issued 10m ago, want at most 10m")
 		time.Sleep(50*time.Minute - 2*time.Millisecond)
-		want(t, v, ticket, subject, time.Millisecond, "")
+		checkValidate(t, v, ticket, subject, time.Millisecond, "")
 		time.Sleep(time.Millisecond)
-		want(t, v, ticket, subject, 0, "the ticket expired at")
-		want(t, require(t, attest.Accept(other.Profile())), ticket, stranger, 0, "program differs")
+		checkValidate(t, v, ticket, subject, 0, "the ticket expired at")
+		checkValidate(t, newValidator(t, attest.Accept(other.Profile())), ticket, otherPeer, 0, "program differs")
 	})
 }
 
 // A ticket that violates all conditions is rejected for each of them in turn as the earlier violations are fixed.
-func TestOrder(t *testing.T) {
+func TestRejectionOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ticket := issue(t, other, time.Hour)
@@ -117,7 +117,7 @@ func TestOrder(t *testing.T) {
 		opts := []attest.Policy{attest.Accept(guest.Profile()), attest.Machines("x"), attest.MaxAge(time.Minute), attest.NotBefore(time.Now()), attest.MaxLifetime(time.Minute)}
 		for _, c := range []struct {
 			reason string
-			mend   func()
+			fix    func()
 		}{
 			{"program differs", func() { opts[0] = attest.Accept(other.Profile()) }},
 			{"the host rack-8", func() { opts[1] = attest.Machines("rack-8") }},
@@ -128,14 +128,14 @@ func TestOrder(t *testing.T) {
 			{"valid for 1h", func() { opts[4] = attest.MaxLifetime(time.Hour) }},
 			{"the ticket expired", func() {}},
 		} {
-			want(t, require(t, opts...), ticket, s, 0, c.reason)
-			c.mend()
+			checkValidate(t, newValidator(t, opts...), ticket, s, 0, c.reason)
+			c.fix()
 		}
 	})
 }
 
 // issueAhead returns a ticket that was issued by a guest whose clock was ahead by d.
-func aheadBy(t *testing.T, d time.Duration) (ticket tickets.Ticket) {
+func issueAhead(t *testing.T, d time.Duration) (ticket tickets.Ticket) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(d)
@@ -147,10 +147,10 @@ func aheadBy(t *testing.T, d time.Duration) (ticket tickets.Ticket) {
 // A ticket that was issued in the future is rejected with a NotYetError, unless it is within the tolerated clock skew.
 func TestTicketFromTheFuture(t *testing.T) {
 	t.Parallel()
-	near, far := aheadBy(t, 30*time.Second), aheadBy(t, time.Minute)
+	near, far := issueAhead(t, 30*time.Second), issueAhead(t, time.Minute)
 	synctest.Test(t, func(t *testing.T) {
-		v := require(t, attest.Accept(guest.Profile()))
-		want(t, v, near, subject, time.Hour+30*time.Second, "")
+		v := newValidator(t, attest.Accept(guest.Profile()))
+		checkValidate(t, v, near, subject, time.Hour+30*time.Second, "")
 		_, err := v.Validate(t.Context(), far.Data, subject)
 		early, ok := errors.AsType[*tickets.NotYetError](err)
 		if !ok || time.Until(early.At) != 30*time.Second {
@@ -164,7 +164,7 @@ func TestTamperedTicket(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ticket := issue(t, guest, time.Hour)
-		v := require(t, attest.Accept(guest.Profile()))
+		v := newValidator(t, attest.Accept(guest.Profile()))
 		p, err := attest.Read(ticket)
 		if err != nil {
 			t.Fatal(err)
@@ -199,12 +199,12 @@ func TestTamperedTicket(t *testing.T) {
 func TestSignature(t *testing.T) {
 	t.Parallel()
 	a, b := attest.Accept(guest.Profile()), attest.Accept(other.Profile())
-	if require(t, a, b).Signature() != require(t, b, a, a).Signature() {
+	if newValidator(t, a, b).Signature() != newValidator(t, b, a, a).Signature() {
 		t.Error("the order of profiles is part of the signature")
 	}
 	key, another := publisher("ops"), publisher("dev")
-	one, two := folder(t, signed(t, guest, key)), folder(t, signed(t, other, key))
-	if require(t, attest.Profiles(one)).Signature() != require(t, attest.Profiles(two)).Signature() {
+	one, two := profileDir(t, signedProfile(t, guest, key)), profileDir(t, signedProfile(t, other, key))
+	if newValidator(t, attest.Profiles(one)).Signature() != newValidator(t, attest.Profiles(two)).Signature() {
 		t.Error("the content of files is part of the signature")
 	}
 	seen := make(map[id.ID]int)
@@ -212,9 +212,9 @@ func TestSignature(t *testing.T) {
 		{a}, {b}, {a, b}, {a, attest.AllowAnyACPI()}, {a, attest.Machines("x")}, {a, attest.Machines("x", "y")},
 		{a, attest.MaxAge(time.Hour)}, {a, attest.MaxLifetime(time.Hour)}, {a, attest.NotBefore(time.Unix(1, 0))},
 		{attest.Profiles(one)}, {attest.Profiles(one), attest.Publisher(public(key))},
-		{attest.Profiles(folder(t, signed(t, guest, another))), attest.Publisher(public(another))},
+		{attest.Profiles(profileDir(t, signedProfile(t, guest, another))), attest.Publisher(public(another))},
 	} {
-		s := require(t, opts...).Signature()
+		s := newValidator(t, opts...).Signature()
 		if j, twice := seen[s]; twice {
 			t.Errorf("settings %d and %d have the same signature", j, i)
 		}
@@ -222,38 +222,38 @@ func TestSignature(t *testing.T) {
 	}
 }
 
-func TestRequireRefusesSettings(t *testing.T) {
+func TestRequireRejectsInvalidOptions(t *testing.T) {
 	t.Parallel()
-	ours := attest.Accept(guest.Profile())
-	silent := guest.Profile()
-	silent.ACPI = ""
+	expected := attest.Accept(guest.Profile())
+	noACPI := guest.Profile()
+	noACPI.ACPI = ""
 	for reason, opts := range map[string][]attest.Policy{
 		"accept every program":     nil,
-		"Publisher needs Profiles": {ours, attest.Publisher(public(publisher("ops")))},
-		"the key has 3 bytes":      {ours, attest.Publisher(ed25519.PublicKey("abc"))},
-		"use AllowAnyACPI":         {attest.Accept(silent)},
+		"Publisher needs Profiles": {expected, attest.Publisher(public(publisher("ops")))},
+		"the key has 3 bytes":      {expected, attest.Publisher(ed25519.PublicKey("abc"))},
+		"use AllowAnyACPI":         {attest.Accept(noACPI)},
 		"Accept: no profile":       {attest.Accept()},
 		"registers is empty":       {attest.Accept(attest.Profile{Name: "x", Kind: "fake"})},
 		"no such file":             {attest.Profiles("/nonexistent")},
 		"one path":                 {attest.Profiles("a"), attest.Profiles("b")},
-		"an id is missing":         {ours, attest.Machines()},
-		"MaxAge: 0s":               {ours, attest.MaxAge(0)},
-		"MaxLifetime: -1s":         {ours, attest.MaxLifetime(-time.Second)},
+		"an id is missing":         {expected, attest.Machines()},
+		"MaxAge: 0s":               {expected, attest.MaxAge(0)},
+		"MaxLifetime: -1s":         {expected, attest.MaxLifetime(-time.Second)},
 	} {
 		if _, err := attest.Require(fake.NewVerifier(), opts...); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("got %v, want %q", err, reason)
 		}
 	}
-	if _, err := attest.Require(nil, ours); err == nil {
+	if _, err := attest.Require(nil, expected); err == nil {
 		t.Error("a nil verifier was accepted")
 	}
-	require(t, attest.Accept(silent), attest.AllowAnyACPI())
+	newValidator(t, attest.Accept(noACPI), attest.AllowAnyACPI())
 }
 
 // largeAttester returns incompressible evidence with a quote and a log of the given sizes.
-type large struct{ quote, log int }
+type largeAttester struct{ quote, log int }
 
-func (l large) Attest(context.Context, [64]byte) (attest.Evidence, error) {
+func (l largeAttester) Attest(context.Context, [64]byte) (attest.Evidence, error) {
 	noise := make([]byte, l.quote+l.log)
 	for i, x := 0, uint32(1); i < len(noise); i++ {
 		x = x*1664525 + 1013904223
@@ -266,15 +266,15 @@ func (l large) Attest(context.Context, [64]byte) (attest.Evidence, error) {
 func TestLargeEvidence(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		large
+		largeAttester
 		kept int // expected size of the log
-	}{{large{5000, 5000}, 5000}, {large{5000, 20_000}, 0}, {large{5000, 100_000}, 0}} {
-		p, err := attest.Read(issue(t, c.large, time.Hour))
+	}{{largeAttester{5000, 5000}, 5000}, {largeAttester{5000, 20_000}, 0}, {largeAttester{5000, 100_000}, 0}} {
+		p, err := attest.Read(issue(t, c.largeAttester, time.Hour))
 		if err != nil || len(p.Evidence.Quote) != c.quote || len(p.Evidence.Log) != c.kept {
 			t.Errorf("%+v: %d and %d bytes, %v", c, len(p.Evidence.Quote), len(p.Evidence.Log), err)
 		}
 	}
-	for _, l := range []large{{20_000, 0}, {100_000, 5000}} {
+	for _, l := range []largeAttester{{20_000, 0}, {100_000, 5000}} {
 		if _, err := attest.Issue(t.Context(), l, subject.Network, subject.Peer, time.Hour); err == nil || !strings.Contains(err.Error(), "does not fit") {
 			t.Errorf("%+v: %v", l, err)
 		}
@@ -294,9 +294,9 @@ func TestLearn(t *testing.T) {
 		}
 		changed := guest
 		changed.Kernel = "linux 6.13"
-		v := require(t, attest.Accept(p), attest.AllowAnyACPI())
-		want(t, v, issue(t, changed, time.Hour), subject, time.Hour, "")
-		want(t, v, issue(t, other, time.Hour), subject, 0, "the program is not mine: program differs")
+		v := newValidator(t, attest.Accept(p), attest.AllowAnyACPI())
+		checkValidate(t, v, issue(t, changed, time.Hour), subject, time.Hour, "")
+		checkValidate(t, v, issue(t, other, time.Hour), subject, 0, "the program is not mine: program differs")
 		if _, err := attest.Learn(t.Context(), guest, fake.NewVerifier(), "mine", "rtmr9"); err == nil || !strings.Contains(err.Error(), "boot, system") {
 			t.Errorf("an unknown register: %v", err)
 		}
@@ -321,15 +321,15 @@ func TestNilAttesterOrVerifier(t *testing.T) {
 	check(err, "attest: learn a profile: the verifier is nil")
 	_, err = attest.Issue(t.Context(), nil, subject.Network, subject.Peer, time.Hour)
 	check(err, "attest: issue a ticket: the attester is nil")
-	check(attest.Keep(t.Context(), new(shelf), nil, time.Hour), "attest: keep a ticket: the attester is nil")
+	check(attest.Keep(t.Context(), new(fakeNode), nil, time.Hour), "attest: keep a ticket: the attester is nil")
 	_, err = attest.Require(nil, attest.Accept(guest.Profile()))
 	check(err, "attest: require: the verifier is nil")
 }
 
 // fixedAttester always returns the same evidence.
-type fixed struct{}
+type fixedAttester struct{}
 
-func (fixed) Attest(context.Context, [64]byte) (attest.Evidence, error) {
+func (fixedAttester) Attest(context.Context, [64]byte) (attest.Evidence, error) {
 	return attest.Evidence{Kind: "k", Quote: []byte("quote"), Log: []byte("log")}, nil
 }
 
@@ -340,7 +340,7 @@ const (
 )
 
 // The ticket encoding and the report data must not change, because nodes of other versions read them.
-func TestGolden(t *testing.T) {
+func TestGoldenTicket(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		now := time.Now()
@@ -352,7 +352,7 @@ func TestGolden(t *testing.T) {
 		data, _ := hex.DecodeString(goldenTicket)
 		q, err := attest.Read(tickets.Ticket{Class: attest.Class(), Data: data})
 		if err != nil || q.Report() != report || q.Evidence.Kind != "k" || string(q.Evidence.Quote) != "quote" || string(q.Evidence.Log) != "log" {
-			t.Errorf("read %+v, %v; a new ticket is %x", q, err, issue(t, fixed{}, time.Hour).Data)
+			t.Errorf("read %+v, %v; a new ticket is %x", q, err, issue(t, fixedAttester{}, time.Hour).Data)
 		}
 	})
 }

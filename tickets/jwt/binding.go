@@ -38,8 +38,8 @@ func BindByClaim(name string) Option {
 }
 
 func (s *settings) bindBy(option, claim string) {
-	s.only(validating, option)
-	s.texts(option, &s.binding, []string{claim})
+	s.requireRole(roleValidator, option)
+	s.addStrings(option, &s.binding, []string{claim})
 }
 
 // BoundTo returns an error unless the subject (sub) or the confirmation (cnf) binds the token to this peer. It checks
@@ -55,7 +55,7 @@ func (t *Token) BoundTo(peer id.PeerID) error {
 		return fmt.Errorf("the token is bound to another peer: sub is %s, want %s", holder.Short(), peer.Short())
 	}
 	return fmt.Errorf("the token is bound to no peer: sub is %s, want the id of the peer, or cnf with the thumbprint of its key",
-		list([]string{t.Subject}))
+		quoteList([]string{t.Subject}))
 }
 
 // UsableBy returns an error unless some validator could accept the token as bound to this peer, either by
@@ -81,7 +81,7 @@ func (t *Token) UsableBy(peer id.PeerID) error {
 
 // hasPeer reports whether a claim is the id of the peer, or a list that contains it.
 func (t *Token) hasPeer(claim string, peer id.PeerID) bool {
-	values, _ := members(t.Claims).texts(claim) // Values of other types name no peer.
+	values, _ := jsonObject(t.Claims).getStrings(claim) // Values of other types name no peer.
 	return slices.ContainsFunc(values, func(v string) bool { return isPeer(v, peer) })
 }
 
@@ -134,6 +134,6 @@ func (s *settings) checkBinding(t *Token, peer id.PeerID) error {
 	if claim == "aud" && len(s.audiences) > 0 {
 		want = s.audiences[0] + "/" + want
 	}
-	values, _ := members(t.Claims).texts(claim)
-	return fmt.Errorf("the token is not bound to this peer: %s is %s, want %q", claim, list(values), want)
+	values, _ := jsonObject(t.Claims).getStrings(claim)
+	return fmt.Errorf("the token is not bound to this peer: %s is %s, want %q", claim, quoteList(values), want)
 }

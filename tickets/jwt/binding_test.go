@@ -76,7 +76,7 @@ func TestRevokeWorkload(t *testing.T) {
 		}
 	}
 	plain := sign(t, k, nil, claims{"sub": holder.String(), "exp": noon.Add(time.Hour).Unix()})
-	refused(t, newValidator(t, Keys(k), Revoked(&idList{})), plain, holder, noon, "jti is missing")
+	checkRejected(t, newValidator(t, Keys(k), Revoked(&idList{})), plain, holder, noon, "jti is missing")
 }
 
 // An RSA key without alg, as in a SPIFFE bundle, verifies all RSA algorithms. A key with alg verifies only that
@@ -102,7 +102,7 @@ func TestSPIFFEBundle(t *testing.T) {
 		t.Fatal(err)
 	}
 	fromFile, fixed := newValidator(t, KeyFile(keyFileWith(t, "bundle.json", string(text)))), newValidator(t, Keys(parsed))
-	refused(t, fromFile, issue(t, authority, time.Hour).Data, holder, noon, `alg is "ES256"`)
+	checkRejected(t, fromFile, issue(t, authority, time.Hour).Data, holder, noon, `alg is "ES256"`)
 	for _, alg := range []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"} {
 		k, err := rsaKey.WithAlgorithm(alg)
 		if err != nil {
@@ -116,14 +116,14 @@ func TestSPIFFEBundle(t *testing.T) {
 			}
 		}
 		if alg != "RS256" {
-			refused(t, named, issue(t, rsaKey, time.Hour).Data, holder, noon, "the keys are for "+alg)
+			checkRejected(t, named, issue(t, rsaKey, time.Hour).Data, holder, noon, "the keys are for "+alg)
 			// The validator's signature covers only RS256.
-			refused(t, fixed, token, holder, noon, "the keys are for RS256")
+			checkRejected(t, fixed, token, holder, noon, "the keys are for RS256")
 		}
 	}
 	modulus, err := PrivateKey("HS256", jwkOf(rsaKey.k.public).N)
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused(t, fromFile, issue(t, modulus, time.Hour).Data, holder, noon, `alg is "HS256"`)
+	checkRejected(t, fromFile, issue(t, modulus, time.Hour).Data, holder, noon, `alg is "HS256"`)
 }

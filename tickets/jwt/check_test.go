@@ -12,7 +12,7 @@ import (
 )
 
 // Among several rejected tickets, Check reports the ticket that was meant for the validator and expired most recently.
-func TestReportedTicket(t *testing.T) {
+func TestCheckReportsClosestTicket(t *testing.T) {
 	t.Parallel()
 	a, stranger := randomAuthority(t, "EdDSA", jwt.Issuer("a"), jwt.Audience("ledger")), randomAuthority(t, "EdDSA")
 	peer := id.PeerID{1}

@@ -30,7 +30,7 @@ type (
 var curveAlgorithms = map[string]string{"1.2.840.10045.3.1.7": "ES256", "1.3.132.0.34": "ES384", "1.3.132.0.35": "ES512", "1.3.132.0.10": "ES256K"}
 
 // parseDER returns the key in a DER structure, or nil if there is none.
-func fromDER(der []byte) any {
+func parseDER(der []byte) any {
 	if len(der) == 0 || der[0] != 0x30 { // ASN.1 SEQUENCE
 		return nil
 	}
@@ -49,25 +49,25 @@ func fromDER(der []byte) any {
 	if k, err := x509.ParsePKCS1PublicKey(der); err == nil {
 		return k
 	}
-	return pointFromDER(der)
+	return parseECDER(der)
 }
 
 // parseECDER parses the elliptic curve keys that package x509 does not support.
-func pointFromDER(der []byte) any {
+func parseECDER(der []byte) any {
 	var public spki
-	if whole(der, &public) {
-		if k, err := publicOf(curveOf(public.Algorithm), public.Public.RightAlign()); err == nil {
+	if unmarshalExact(der, &public) {
+		if k, err := parseRawPublic(curveOf(public.Algorithm), public.Public.RightAlign()); err == nil {
 			return k
 		}
 		return nil
 	}
 	var outer pkcs8
 	alg := ""
-	if whole(der, &outer) {
+	if unmarshalExact(der, &outer) {
 		der, alg = outer.Private, curveOf(outer.Algorithm)
 	}
 	var inner sec1
-	if !whole(der, &inner) {
+	if !unmarshalExact(der, &inner) {
 		return nil
 	}
 	if alg == "" {
@@ -76,20 +76,20 @@ func pointFromDER(der []byte) any {
 	if alg != "ES256K" { // Package x509 supports the other curves, so the key is invalid.
 		return nil
 	}
-	if k, err := privateOf(alg, inner.Private); err == nil {
+	if k, err := parseRawPrivate(alg, inner.Private); err == nil {
 		return k
 	}
 	return nil
 }
 
-func whole(der []byte, into any) bool {
+func unmarshalExact(der []byte, into any) bool {
 	rest, err := asn1.Unmarshal(der, into)
 	return err == nil && len(rest) == 0
 }
 
 func curveOf(a pkix.AlgorithmIdentifier) string {
 	var curve asn1.ObjectIdentifier
-	if !whole(a.Parameters.FullBytes, &curve) {
+	if !unmarshalExact(a.Parameters.FullBytes, &curve) {
 		return ""
 	}
 	return curveAlgorithms[curve.String()]

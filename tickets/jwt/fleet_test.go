@@ -18,7 +18,7 @@ import (
 func TestRandomRenewals(t *testing.T) {
 	t.Parallel()
 	peers := tier.Pick(8, 8, 100)
-	bubble(t, peers+1, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, peers+1, func(t *testing.T, net *testnet.Sim) {
 		a := randomAuthority(t, "EdDSA")
 		random := rand.New(rand.NewPCG(net.Seed(), 0))
 		out, err := streams.Produce[string](net.Node(0), streams.RequireTicket(a))
@@ -88,12 +88,12 @@ func TestRandomRenewals(t *testing.T) {
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
-		cut := 0
+		expiries := 0
 		for _, p := range all {
-			cut += p.cut
+			expiries += p.cut
 		}
-		if late := slices.IndexFunc(all[1:], func(p peer) bool { return len(p.carries) == 0 }); late >= 0 || cut < peers {
-			t.Errorf("%d expiries; node %d never had a ticket", cut, late+1)
+		if late := slices.IndexFunc(all[1:], func(p peer) bool { return len(p.carries) == 0 }); late >= 0 || expiries < peers {
+			t.Errorf("%d expiries; node %d never had a ticket", expiries, late+1)
 		}
 	})
 }

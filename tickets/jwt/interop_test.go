@@ -10,7 +10,7 @@ import (
 )
 
 // Tokens and keys that PyJWT and jose produced are accepted. The scripts in testdata generated them.
-func TestOtherLibraries(t *testing.T) {
+func TestAcceptsTokensOfOtherLibraries(t *testing.T) {
 	t.Parallel()
 	peer, err := id.ParsePeerID("5ec77b1c8e4d7b0f8e0fb9b3d8a6f4c1e2d3c4b5a69788796a5b4c3d2e1f0a0b")
 	if err != nil {
@@ -42,7 +42,7 @@ func TestOtherLibraries(t *testing.T) {
 			if e, err := v.validate(t.Context(), ticket.Data, peer, noon); err != nil || !e.At.Equal(time.Unix(4102444800, 0)) {
 				t.Errorf("%s: %s: until %v, %v", file, alg, e, err)
 			}
-			refused(t, v, ticket.Data, holder, noon, "bound to another peer")
+			checkRejected(t, v, ticket.Data, holder, noon, "bound to another peer")
 		}
 	}
 }

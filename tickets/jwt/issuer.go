@@ -26,7 +26,7 @@ func NewIssuer(key Key, opts ...Option) (*Signer, error) {
 	if !key.IsPrivate() {
 		return nil, fmt.Errorf("jwt: new issuer: %s cannot sign, want a private key", key)
 	}
-	s, err := (&settings{side: issuing}).with(opts)
+	s, err := (&settings{role: roleIssuer}).with(opts)
 	if err != nil {
 		return nil, err
 	}
@@ -85,8 +85,8 @@ func (s *Signer) Issue(peer id.PeerID, life time.Duration, opts ...Option) (tick
 	if err != nil {
 		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: %w", err)
 	}
-	if len(text) > maxBytes {
-		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: the token has %s, at most %s are allowed", humanize.Count(len(text), "byte"), humanize.Number(maxBytes))
+	if len(text) > maxTokenSize {
+		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: the token has %s, at most %s are allowed", humanize.Count(len(text), "byte"), humanize.Number(maxTokenSize))
 	}
 	return tickets.Ticket{Class: class, Data: []byte(text)}, nil
 }

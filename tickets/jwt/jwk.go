@@ -25,7 +25,7 @@ func (o octets) MarshalText() ([]byte, error) {
 }
 
 func (o *octets) UnmarshalText(text []byte) error {
-	b, ok := unbase64(string(text))
+	b, ok := decodeBase64(string(text))
 	if !ok {
 		return errors.New("a value is not base64")
 	}
@@ -36,7 +36,7 @@ func (o *octets) UnmarshalText(text []byte) error {
 var urlAlphabet = strings.NewReplacer("+", "-", "/", "_")
 
 // decodeBase64 decodes base64 with either alphabet, with or without padding.
-func unbase64(text string) ([]byte, bool) {
+func decodeBase64(text string) ([]byte, bool) {
 	b, err := base64.RawURLEncoding.DecodeString(urlAlphabet.Replace(strings.TrimRight(text, "=")))
 	if err != nil {
 		return nil, false // Discard the partial result.
@@ -70,14 +70,14 @@ var jwkCurves = map[string]string{"ES256": "P-256", "ES384": "P-384", "ES512": "
 
 // isSigningKey reports whether the members use and key_ops permit signatures. SPIFFE bundles mark their JWT keys with
 // "jwt-svid".
-func (j *jwk) signs() bool {
+func (j *jwk) isSigningKey() bool {
 	return (j.Use == "" || j.Use == "sig" || j.Use == "jwt-svid") &&
 		(len(j.Operations) == 0 || slices.Contains(j.Operations, "sign") || slices.Contains(j.Operations, "verify"))
 }
 
 // key returns the key that the JWK describes.
 func (j *jwk) key() (Key, error) {
-	if !j.signs() {
+	if !j.isSigningKey() {
 		return Key{}, fmt.Errorf("the key %s is not for signatures", quote(j.ID))
 	}
 	raw, err := j.parse()
@@ -112,11 +112,11 @@ func (j *jwk) parse() (any, error) {
 		if j.Type == "EC" {
 			point = slices.Concat([]byte{4}, j.X, j.Y)
 		}
-		public, err := publicOf(alg, point)
+		public, err := parseRawPublic(alg, point)
 		if err != nil || len(j.D) == 0 {
 			return public, err
 		}
-		private, err := privateOf(alg, j.D)
+		private, err := parseRawPrivate(alg, j.D)
 		if err != nil {
 			return nil, err
 		}
@@ -126,7 +126,7 @@ func (j *jwk) parse() (any, error) {
 		}
 		return private, err
 	}
-	return nil, fmt.Errorf("the type (kty) is %s, want EC, OKP, RSA or oct", list([]string{j.Type}))
+	return nil, fmt.Errorf("the type (kty) is %s, want EC, OKP, RSA or oct", quoteList([]string{j.Type}))
 }
 
 func (j *jwk) rsa() (any, error) {

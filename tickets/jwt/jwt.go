@@ -30,7 +30,7 @@ package jwt
 import "github.com/mosaik-go/mosaik/id"
 
 // maxTokenSize is the maximum size of a token in bytes. It equals the limit for any ticket in a peer entry.
-const maxBytes = 16 << 10
+const maxTokenSize = 16 << 10
 
 var class = id.Of("mosaik.tickets.jwt.v1")
 

@@ -79,7 +79,7 @@ func encode(t testing.TB, v any) string {
 }
 
 // checkRejected checks that a token is rejected with an error that contains reason and does not leak the token.
-func refused(t testing.TB, v *validator, token []byte, peer id.PeerID, now time.Time, reason string) {
+func checkRejected(t testing.TB, v *validator, token []byte, peer id.PeerID, now time.Time, reason string) {
 	t.Helper()
 	e, err := v.validate(t.Context(), token, peer, now)
 	if err == nil || !strings.Contains(err.Error(), reason) {
@@ -115,9 +115,9 @@ func TestAlgorithms(t *testing.T) {
 			if e, err := v.validate(t.Context(), ticket.Data, holder, noon); err != nil || !e.At.Equal(noon.Add(time.Hour)) {
 				t.Fatalf("%v, %v", e, err)
 			}
-			refused(t, v, ticket.Data, thief, noon, "bound to another peer")
-			refused(t, newValidator(t, Keys(newKeyFor(t, alg))), ticket.Data, holder, noon, "no key for "+alg+" has this id")
-			refused(t, newValidator(t, Keys(newKeyFor(t, alg).WithID(""))), ticket.Data, holder, noon, "the signature is wrong")
+			checkRejected(t, v, ticket.Data, thief, noon, "bound to another peer")
+			checkRejected(t, newValidator(t, Keys(newKeyFor(t, alg))), ticket.Data, holder, noon, "no key for "+alg+" has this id")
+			checkRejected(t, newValidator(t, Keys(newKeyFor(t, alg).WithID(""))), ticket.Data, holder, noon, "the signature is wrong")
 
 			step := max(1, len(ticket.Data)/50) // RSA and P-521 are slow.
 			for i := 0; i < len(ticket.Data); i += step {
@@ -136,7 +136,7 @@ func TestAlgorithms(t *testing.T) {
 // The key, not the token, determines how the signature is verified.
 //
 // defects: 91
-func TestConfusion(t *testing.T) {
+func TestAlgorithmConfusion(t *testing.T) {
 	t.Parallel()
 	claims := map[string]any{"sub": holder.String(), "exp": noon.Add(time.Hour).Unix()}
 	for _, alg := range algorithms {
@@ -147,12 +147,12 @@ func TestConfusion(t *testing.T) {
 		}
 		for _, none := range []any{"none", "None", "NONE", "", nil, 1, []string{alg}, strings.ToLower(alg) + " "} {
 			unsigned := []byte(encode(t, map[string]any{"alg": none}) + "." + encode(t, claims) + ".")
-			refused(t, v, unsigned, holder, noon, "alg is ")
+			checkRejected(t, v, unsigned, holder, noon, "alg is ")
 		}
 		empty := []byte(encode(t, map[string]any{"alg": alg}) + "." + encode(t, claims) + ".")
-		refused(t, v, empty, holder, noon, "the signature is wrong")
+		checkRejected(t, v, empty, holder, noon, "the signature is wrong")
 		zeros := append(empty, base64.RawURLEncoding.EncodeToString(make([]byte, 64))...)
-		refused(t, v, zeros, holder, noon, "the signature is wrong")
+		checkRejected(t, v, zeros, holder, noon, "the signature is wrong")
 
 		// Public key material must not be usable as an HMAC secret.
 		for _, secret := range [][]byte{jwkOf(k.k.public).canonical(), jwkOf(k.k.public).X, jwkOf(k.k.public).N} {
@@ -163,7 +163,7 @@ func TestConfusion(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			refused(t, v, sign(t, shared, nil, claims), holder, noon, `alg is "HS256", and the keys are for `+alg)
+			checkRejected(t, v, sign(t, shared, nil, claims), holder, noon, `alg is "HS256", and the keys are for `+alg)
 		}
 		// A key that is embedded in the token must be ignored.
 		own := newKeyFor(t, "EdDSA")
@@ -179,7 +179,7 @@ func TestConfusion(t *testing.T) {
 		if _, err := v.validate(t.Context(), brought, holder, noon); err == nil {
 			t.Errorf("%s: a key in the token was used", alg)
 		}
-		refused(t, v, sign(t, k, map[string]any{"crit": []string{"exp"}}, claims), holder, noon, "crit")
+		checkRejected(t, v, sign(t, k, map[string]any{"crit": []string{"exp"}}, claims), holder, noon, "crit")
 	}
 }
 
@@ -191,7 +191,7 @@ func TestRSAIsForOneAlgorithm(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	refused(t, newValidator(t, Keys(rs)), issue(t, ps, time.Hour).Data, holder, noon, `alg is "PS256", and the keys are for RS256`)
+	checkRejected(t, newValidator(t, Keys(rs)), issue(t, ps, time.Hour).Data, holder, noon, `alg is "PS256", and the keys are for RS256`)
 	if _, err := newValidator(t, Keys(rs, ps)).validate(t.Context(), issue(t, ps, time.Hour).Data, holder, noon); err != nil {
 		t.Error(err)
 	}
@@ -210,7 +210,7 @@ func TestRSAIsForOneAlgorithm(t *testing.T) {
 }
 
 // The issued tokens are standard JWTs that golang-jwt can parse.
-func TestOtherReader(t *testing.T) {
+func TestTokensParseWithGolangJWT(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "ES256")
 	ticket := issue(t, k, time.Hour, Issuer("ops"), Audience("a", "b"), Claim("role", "db"), Subject("alice"))

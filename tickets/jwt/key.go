@@ -18,7 +18,7 @@ import (
 )
 
 // minRSABits is the minimum size of an RSA key (RFC 7518, section 3.3).
-const minRSA = 2048
+const minRSABits = 2048
 
 // methods maps the names of algorithms to their implementations.
 var methods = map[string]jose.SigningMethod{
@@ -84,7 +84,7 @@ func GenerateKey(alg string) (Key, error) {
 	case alg == "EdDSA":
 		_, private, err = ed25519.GenerateKey(rand.Reader)
 	case isRSA(alg):
-		private, err = rsa.GenerateKey(rand.Reader, minRSA)
+		private, err = rsa.GenerateKey(rand.Reader, minRSABits)
 	default:
 		err = unknownAlgorithm(alg)
 	}
@@ -103,11 +103,11 @@ func GenerateKey(alg string) (Key, error) {
 //
 // RSA keys have no such form; use [ParseKey].
 func PrivateKey(alg string, private []byte) (Key, error) {
-	return build(algorithmName(alg), private, privateOf)
+	return decodeKey(algorithmName(alg), private, parseRawPrivate)
 }
 
 // decodeKey decodes a raw key with read and validates it.
-func build(alg string, b []byte, read func(string, []byte) (any, error)) (k Key, err error) {
+func decodeKey(alg string, b []byte, read func(string, []byte) (any, error)) (k Key, err error) {
 	raw, err := read(alg, b)
 	if err == nil {
 		k, err = newKey(alg, raw)
@@ -118,7 +118,7 @@ func build(alg string, b []byte, read func(string, []byte) (any, error)) (k Key,
 	return k, nil
 }
 
-func privateOf(alg string, b []byte) (any, error) {
+func parseRawPrivate(alg string, b []byte) (any, error) {
 	switch {
 	case secretBytes[alg] > 0:
 		return bytes.Clone(b), nil
@@ -149,13 +149,13 @@ func privateOf(alg string, b []byte) (any, error) {
 //
 // RSA keys have no raw form; use [ParseKey]. For HMAC secrets, use [PrivateKey].
 func PublicKey(alg string, public []byte) (Key, error) {
-	return build(algorithmName(alg), public, publicOf)
+	return decodeKey(algorithmName(alg), public, parseRawPublic)
 }
 
-func publicOf(alg string, b []byte) (any, error) {
+func parseRawPublic(alg string, b []byte) (any, error) {
 	switch {
 	case curves[alg] != nil:
-		return pointOf(curves[alg], b)
+		return parsePoint(curves[alg], b)
 	case alg == "ES256K":
 		return secp256k1.ParsePubKey(b)
 	case alg == "EdDSA" && len(b) == ed25519.PublicKeySize:
@@ -171,7 +171,7 @@ func publicOf(alg string, b []byte) (any, error) {
 }
 
 // parsePoint decodes a compressed or uncompressed point.
-func pointOf(curve elliptic.Curve, b []byte) (*ecdsa.PublicKey, error) {
+func parsePoint(curve elliptic.Curve, b []byte) (*ecdsa.PublicKey, error) {
 	if len(b) > 0 && (b[0] == 2 || b[0] == 3) {
 		x, y := elliptic.UnmarshalCompressed(curve, b)
 		if x == nil {
@@ -203,21 +203,21 @@ func newKey(alg string, k any) (Key, error) {
 	default:
 		out.public = k
 	}
-	usual, err := usualAlgorithm(out.public)
+	defaultAlg, err := defaultAlgorithm(out.public)
 	if err != nil {
 		return Key{}, err
 	}
 	if out.alg == "" {
-		out.alg = usual
+		out.alg = defaultAlg
 	}
-	if err := out.fits(usual); err != nil {
+	if err := out.checkAlgorithm(defaultAlg); err != nil {
 		return Key{}, err
 	}
 	return Key{out}, nil
 }
 
 // defaultAlgorithm returns the algorithm for a key that does not specify an algorithm.
-func usualAlgorithm(public any) (string, error) {
+func defaultAlgorithm(public any) (string, error) {
 	switch k := public.(type) {
 	case []byte:
 		for _, alg := range []string{"HS512", "HS384", "HS256"} {
@@ -238,8 +238,8 @@ func usualAlgorithm(public any) (string, error) {
 	case ed25519.PublicKey:
 		return "EdDSA", nil
 	case *rsa.PublicKey:
-		if n := k.N.BitLen(); n < minRSA {
-			return "", fmt.Errorf("the RSA key has %d bits, want at least %d", n, minRSA)
+		if n := k.N.BitLen(); n < minRSABits {
+			return "", fmt.Errorf("the RSA key has %d bits, want at least %d", n, minRSABits)
 		}
 		return "RS256", nil
 	}
@@ -248,7 +248,7 @@ func usualAlgorithm(public any) (string, error) {
 
 // checkAlgorithm returns an error if the key cannot be used with k.alg. defaultAlg is the default algorithm of its
 // type.
-func (k *key) fits(usual string) error {
+func (k *key) checkAlgorithm(defaultAlg string) error {
 	secret, shared := k.public.([]byte)
 	switch need := secretBytes[k.alg]; {
 	case methods[k.alg] == nil:
@@ -257,9 +257,9 @@ func (k *key) fits(usual string) error {
 		if len(secret) < need {
 			return fmt.Errorf("the secret has %s, want at least %d for %s", humanize.Count(len(secret), "byte"), need, k.alg)
 		}
-	case isRSA(usual) && isRSA(k.alg), usual == k.alg:
+	case isRSA(defaultAlg) && isRSA(k.alg), defaultAlg == k.alg:
 	default:
-		return fmt.Errorf("a key for %s cannot be used for %s", usual, k.alg)
+		return fmt.Errorf("a key for %s cannot be used for %s", defaultAlg, k.alg)
 	}
 	return nil
 }
@@ -304,9 +304,9 @@ func (k Key) WithAlgorithm(alg string) (Key, error) {
 	}
 	out := *k.k
 	out.alg = algorithmName(alg)
-	usual, err := usualAlgorithm(out.public)
+	defaultAlg, err := defaultAlgorithm(out.public)
 	if err == nil {
-		err = out.fits(usual)
+		err = out.checkAlgorithm(defaultAlg)
 	}
 	if err != nil {
 		return Key{}, fmt.Errorf("jwt: %w", err)

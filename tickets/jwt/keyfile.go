@@ -17,7 +17,7 @@ import (
 const emptyGrace = 10 * time.Second
 
 // structuredExtensions are the extensions of files that are expected to contain PEM or JWK, never a passphrase.
-var structuredEndings = []string{".pub", ".pem", ".json", ".jwk", ".jwks"}
+var structuredExtensions = []string{".pub", ".pem", ".json", ".jwk", ".jwks"}
 
 // KeyFile reads the verification keys from a file: a JWK set (RFC 7517), a SPIFFE bundle, several PEM blocks, or one
 // key in any format that [ParseKey] accepts. An RSA JWK without alg verifies all RSA algorithms. [NewValidator] fails
@@ -36,7 +36,7 @@ var structuredEndings = []string{".pub", ".pem", ".json", ".jwk", ".jwks"}
 // all nodes the same keys.
 func KeyFile(path string) Option {
 	return func(s *settings) {
-		s.only(validating, "KeyFile")
+		s.requireRole(roleValidator, "KeyFile")
 		if s.file != nil {
 			s.fail("KeyFile", errors.New("the option can be set only once"))
 		}
@@ -71,7 +71,7 @@ func (p *keyFileParser) parse(text []byte) (parsedKeys, error) {
 	switch {
 	case p.hadPublic && secret && all.bare:
 		return parsedKeys{}, errors.New("its public keys were replaced by text that could be a secret; write secrets as JWK")
-	case all.prose && slices.Contains(structuredEndings, strings.ToLower(filepath.Ext(p.path))):
+	case all.prose && slices.Contains(structuredExtensions, strings.ToLower(filepath.Ext(p.path))):
 		return parsedKeys{}, errors.New("the content is neither PEM nor JWK; start a comment with #, and write a secret as JWK or in hexadecimal")
 	}
 	p.hadKeys, p.hadPublic = true, p.hadPublic || !secret

@@ -69,7 +69,7 @@ func TestLastKeyRemoved(t *testing.T) {
 		before := v.file.Revision(noon)
 		overwrite(t, path, text)
 		t.Log(name)
-		refused(t, v, token, holder, noon.Add(fileutil.ReloadInterval), "the key file "+path+" has no keys")
+		checkRejected(t, v, token, holder, noon.Add(fileutil.ReloadInterval), "the key file "+path+" has no keys")
 		if v.file.Revision(noon.Add(2*fileutil.ReloadInterval)) == before {
 			t.Errorf("%s: the revision has not changed", name)
 		}
@@ -98,12 +98,12 @@ func TestEmptyKeyFile(t *testing.T) {
 			t.Errorf("after %v: %v", after, err)
 		}
 	}
-	refused(t, busy, token, holder, noon.Add(emptyGrace), "has no keys: it is empty")
-	refused(t, idle, token, holder, noon.Add(emptyGrace), "has no keys: it is empty")
+	checkRejected(t, busy, token, holder, noon.Add(emptyGrace), "has no keys: it is empty")
+	checkRejected(t, idle, token, holder, noon.Add(emptyGrace), "has no keys: it is empty")
 }
 
 // A note that has the length of a secret, literally or as base64, does not silently become a secret.
-func TestNoteIsNoSecret(t *testing.T) {
+func TestNoteIsNotParsedAsSecret(t *testing.T) {
 	t.Parallel()
 	for _, note := range []string{
 		"# key removed, stolen on 3 March\n", "// key removed: stolen on 3 Mar.", "\ufeff# key removed on 3 March 2030", utf16Of("# key removed\r\n"),

@@ -20,16 +20,16 @@ import (
 type Option func(*settings)
 
 // role is the kind of object that options configure. Its value appears in error messages.
-type side string
+type role string
 
 const (
-	issuing    side = "an issuer"
-	validating side = "a validator"
+	roleIssuer    role = "an issuer"
+	roleValidator role = "a validator"
 )
 
 // settings holds the options of an issuer or a validator. It is immutable once the options are applied.
 type settings struct {
-	side side
+	role role
 	err  error // first error of an option
 
 	issuers   []string
@@ -37,15 +37,15 @@ type settings struct {
 	subject   []string                   // at most one element
 	claims    map[string]json.RawMessage // required or issued claims, as canonical JSON
 
-	keys        []Key
-	file        *fileutil.Reloader[parsedKeys]
-	binding     []string // claims other than sub and cnf that can bind a token to its peer
-	revoked     []revocations
-	maxLifetime time.Duration
-	maxAge      time.Duration
-	leeway      time.Duration
-	eternal     bool
-	checks      []func(context.Context, Token) error
+	keys             []Key
+	file             *fileutil.Reloader[parsedKeys]
+	binding          []string // claims other than sub and cnf that can bind a token to its peer
+	revoked          []revocationSource
+	maxLifetime      time.Duration
+	maxAge           time.Duration
+	leeway           time.Duration
+	allowNonExpiring bool
+	checks           []func(context.Context, Token) error
 
 	tokenID             string
 	issuedAt, notBefore time.Time
@@ -70,14 +70,14 @@ func (s *settings) fail(option string, err error) {
 }
 
 // requireRole records an error if the option does not apply to the object being configured.
-func (s *settings) only(of side, option string) {
-	if s.side != of {
-		s.fail(option, fmt.Errorf("the option applies to %s, not to %s", of, s.side))
+func (s *settings) requireRole(want role, option string) {
+	if s.role != want {
+		s.fail(option, fmt.Errorf("the option applies to %s, not to %s", want, s.role))
 	}
 }
 
 // addStrings appends the new values to a list. It records an error if there are no values or a value is empty.
-func (s *settings) texts(option string, to *[]string, all []string) {
+func (s *settings) addStrings(option string, to *[]string, all []string) {
 	if len(all) == 0 || slices.Contains(all, "") {
 		s.fail(option, errors.New("a value is missing or empty"))
 	}
@@ -88,7 +88,7 @@ func (s *settings) texts(option string, to *[]string, all []string) {
 	}
 }
 
-func (s *settings) positive(option string, d time.Duration) {
+func (s *settings) requirePositive(option string, d time.Duration) {
 	if d <= 0 {
 		s.fail(option, fmt.Errorf("%v, want more than 0", d))
 	}
@@ -98,10 +98,10 @@ func (s *settings) positive(option string, d time.Duration) {
 // them. Without this option, it accepts any issuer.
 func Issuer(names ...string) Option {
 	return func(s *settings) {
-		if s.side == issuing {
+		if s.role == roleIssuer {
 			s.issuers = nil
 		}
-		if s.texts("Issuer", &s.issuers, names); s.side == issuing && len(s.issuers) > 1 {
+		if s.addStrings("Issuer", &s.issuers, names); s.role == roleIssuer && len(s.issuers) > 1 {
 			s.fail("Issuer", errors.New("an issuer has one name"))
 		}
 	}
@@ -111,7 +111,7 @@ func Issuer(names ...string) Option {
 // have none of its audiences. Always set this option: without it, a validator also accepts tokens that were issued for
 // other applications, and reports a warning. The audiences are part of the validator's signature.
 func Audience(names ...string) Option {
-	return func(s *settings) { s.texts("Audience", &s.audiences, names) }
+	return func(s *settings) { s.addStrings("Audience", &s.audiences, names) }
 }
 
 // Subject sets the subject of tokens (sub), such as a user or an account. By default, an issuer writes the peer's id,
@@ -120,7 +120,7 @@ func Audience(names ...string) Option {
 func Subject(name string) Option {
 	return func(s *settings) {
 		s.subject = nil
-		s.texts("Subject", &s.subject, []string{name})
+		s.addStrings("Subject", &s.subject, []string{name})
 	}
 }
 
@@ -137,7 +137,7 @@ func Claim(name string, value any) Option {
 		if why := registered[name]; why != "" {
 			s.fail("Claim", fmt.Errorf("%s: %s", quote(name), why))
 		}
-		text, err := canonical(value)
+		text, err := canonicalJSON(value)
 		if err != nil {
 			s.fail("Claim", fmt.Errorf("%s: %w", quote(name), err))
 		}
@@ -149,14 +149,14 @@ func Claim(name string, value any) Option {
 // Use [KeyFile] for keys that are rotated.
 func Keys(keys ...Key) Option {
 	return func(s *settings) {
-		s.only(validating, "Keys")
+		s.requireRole(roleValidator, "Keys")
 		for _, k := range keys {
 			if k.k == nil {
 				s.fail("Keys", errors.New("a key is the zero value"))
 			}
 		}
 		if s.keys = append(slices.Clip(s.keys), keys...); len(s.keys) > maxKeys {
-			s.fail("Keys", errTooMany)
+			s.fail("Keys", errTooManyKeys)
 		}
 	}
 }
@@ -166,8 +166,8 @@ func Keys(keys ...Key) Option {
 // [MaxAge] to require iat.
 func MaxLifetime(d time.Duration) Option {
 	return func(s *settings) {
-		s.only(validating, "MaxLifetime")
-		s.positive("MaxLifetime", d)
+		s.requireRole(roleValidator, "MaxLifetime")
+		s.requirePositive("MaxLifetime", d)
 		s.maxLifetime = d
 	}
 }
@@ -175,8 +175,8 @@ func MaxLifetime(d time.Duration) Option {
 // MaxAge rejects tokens that were issued (iat) more than d ago, and tokens without iat.
 func MaxAge(d time.Duration) Option {
 	return func(s *settings) {
-		s.only(validating, "MaxAge")
-		s.positive("MaxAge", d)
+		s.requireRole(roleValidator, "MaxAge")
+		s.requirePositive("MaxAge", d)
 		s.maxAge = d
 	}
 }
@@ -184,8 +184,8 @@ func MaxAge(d time.Duration) Option {
 // AllowNonExpiring accepts tokens without an expiry (exp).
 func AllowNonExpiring() Option {
 	return func(s *settings) {
-		s.only(validating, "AllowNonExpiring")
-		s.eternal = true
+		s.requireRole(roleValidator, "AllowNonExpiring")
+		s.allowNonExpiring = true
 	}
 }
 
@@ -193,7 +193,7 @@ func AllowNonExpiring() Option {
 // leeway is not part of the validator's signature.
 func Leeway(d time.Duration) Option {
 	return func(s *settings) {
-		s.only(validating, "Leeway")
+		s.requireRole(roleValidator, "Leeway")
 		if s.leeway = d; d < 0 {
 			s.fail("Leeway", fmt.Errorf("%v, want 0 or more", d))
 		}
@@ -207,7 +207,7 @@ func Leeway(d time.Duration) Option {
 // immediately. Use [Revoked] or [RevokedFile] for revocation. fn is not part of the validator's signature.
 func Check(fn func(ctx context.Context, t Token) error) Option {
 	return func(s *settings) {
-		s.only(validating, "Check")
+		s.requireRole(roleValidator, "Check")
 		if fn == nil {
 			s.fail("Check", errors.New("the function is nil"))
 		}
@@ -218,7 +218,7 @@ func Check(fn func(ctx context.Context, t Token) error) Option {
 // TokenID sets the id of a token (jti). The default is a random id.
 func TokenID(id string) Option {
 	return func(s *settings) {
-		s.only(issuing, "TokenID")
+		s.requireRole(roleIssuer, "TokenID")
 		s.tokenID = id
 	}
 }
@@ -226,7 +226,7 @@ func TokenID(id string) Option {
 // NotBefore sets the time at which a token becomes valid (nbf). By default, it is valid immediately.
 func NotBefore(t time.Time) Option {
 	return func(s *settings) {
-		s.only(issuing, "NotBefore")
+		s.requireRole(roleIssuer, "NotBefore")
 		s.notBefore = t
 	}
 }
@@ -234,13 +234,13 @@ func NotBefore(t time.Time) Option {
 // IssuedAt sets the issue time of a token (iat), from which its lifetime counts. The default is the current time.
 func IssuedAt(t time.Time) Option {
 	return func(s *settings) {
-		s.only(issuing, "IssuedAt")
+		s.requireRole(roleIssuer, "IssuedAt")
 		s.issuedAt = t
 	}
 }
 
 // canonicalJSON encodes a value as JSON, such that equal values have identical encodings.
-func canonical(value any) (json.RawMessage, error) {
+func canonicalJSON(value any) (json.RawMessage, error) {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return nil, err
@@ -251,11 +251,11 @@ func canonical(value any) (json.RawMessage, error) {
 	if err := dec.Decode(&v); err != nil {
 		return nil, err
 	}
-	return json.Marshal(oneForm(v)) // Marshal sorts object members.
+	return json.Marshal(normalizeNumbers(v)) // Marshal sorts object members.
 }
 
 // normalizeNumbers rewrites all numbers in v to one form, for example 1.0 and 1e0 to 1.
-func oneForm(v any) any {
+func normalizeNumbers(v any) any {
 	switch v := v.(type) {
 	case json.Number:
 		if f, err := v.Float64(); err == nil && strings.ContainsAny(v.String(), ".eE") {
@@ -263,11 +263,11 @@ func oneForm(v any) any {
 		}
 	case []any:
 		for i := range v {
-			v[i] = oneForm(v[i])
+			v[i] = normalizeNumbers(v[i])
 		}
 	case map[string]any:
 		for name := range v {
-			v[name] = oneForm(v[name])
+			v[name] = normalizeNumbers(v[name])
 		}
 	}
 	return v

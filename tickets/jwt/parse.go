@@ -67,10 +67,10 @@ func parseKeys(data []byte) (parsedKeys, error) {
 	if text == "" && whole != "" {
 		return parsedKeys{}, noKeysError{errors.New("it has only comments")}
 	}
-	if k, err := fromBytes(data); err == nil && !printable(data) && whole != "" {
+	if k, err := fromBytes(data); err == nil && !isPrintableASCII(data) && whole != "" {
 		return parsedKeys{keys: []Key{k}, bare: true, prose: isProse(k, text)}, nil
 	}
-	object := objectIn(text)
+	object := extractJSON(text)
 	switch {
 	case text == "":
 		return parsedKeys{}, noKeysError{errors.New("it is empty")}
@@ -92,13 +92,13 @@ func parseKeys(data []byte) (parsedKeys, error) {
 // withoutComments removes the lines that start with # or //, so that neither a note nor a commented-out key is parsed
 // as a key. It preserves binary data, a generated password that starts with #, and base64 lines that start with //.
 func withoutComments(text string) string {
-	if !isText(text) || secretLength(len(text)) && !strings.ContainsFunc(text, unicode.IsSpace) {
+	if !isText(text) || isSecretLength(len(text)) && !strings.ContainsFunc(text, unicode.IsSpace) {
 		return text
 	}
 	var kept strings.Builder
 	for line := range strings.Lines(text) {
 		trimmed := strings.TrimSpace(line)
-		_, encoded := unbase64(strings.TrimRight(trimmed, `",`))
+		_, encoded := decodeBase64(strings.TrimRight(trimmed, `",`))
 		if !strings.HasPrefix(trimmed, "#") && (encoded || !strings.HasPrefix(trimmed, "//")) {
 			kept.WriteString(line)
 		}
@@ -122,24 +122,24 @@ func isProse(k Key, text string) bool {
 	if _, err := fromHex(text); err == nil {
 		return false
 	}
-	_, encoded := unbase64(compact.Replace(text))
+	_, encoded := decodeBase64(stripSeparators.Replace(text))
 	return !encoded || slices.ContainsFunc(fields[:len(fields)-1], func(f string) bool { return len(f) < minWrap })
 }
 
 // extractJSON returns the JSON in text, or "" if there is none. A JWK may be surrounded by comments or Markdown fences.
-func objectIn(text string) string {
-	begin, end := strings.IndexByte(text, '{'), strings.LastIndexByte(text, '}')
+func extractJSON(text string) string {
+	start, end := strings.IndexByte(text, '{'), strings.LastIndexByte(text, '}')
 	switch {
 	case strings.HasPrefix(text, "{"), strings.HasPrefix(text, "["):
 		return text
-	case begin >= 0 && begin < end && strings.Contains(text[begin:end], `"kty"`):
-		return text[begin : end+1]
+	case start >= 0 && start < end && strings.Contains(text[start:end], `"kty"`):
+		return text[start : end+1]
 	}
 	return ""
 }
 
 // isPrintableASCII reports whether data is ASCII text, as opposed to random bytes.
-func printable(data []byte) bool {
+func isPrintableASCII(data []byte) bool {
 	for _, b := range data {
 		if b < ' ' && b != '\n' && b != '\r' && b != '\t' || b > '~' {
 			return false
@@ -148,17 +148,17 @@ func printable(data []byte) bool {
 	return true
 }
 
-var compact = strings.NewReplacer("\n", "", " ", "", "\t", "", ":", "")
+var stripSeparators = strings.NewReplacer("\n", "", " ", "", "\t", "", ":", "")
 
 // fromText decodes a key in hexadecimal or base64, possibly on several lines. Any other string with the length of a
 // secret is used as a literal secret.
 func fromText(text string) (Key, error) {
 	decoded, err := fromHex(text)
 	if err != nil {
-		decoded, _ = unbase64(compact.Replace(text))
+		decoded, _ = decodeBase64(stripSeparators.Replace(text))
 	}
 	k, err := fromBytes(decoded)
-	if err != nil && secretLength(len(text)) {
+	if err != nil && isSecretLength(len(text)) {
 		return newKey("", []byte(text))
 	}
 	if err != nil {
@@ -168,23 +168,23 @@ func fromText(text string) (Key, error) {
 }
 
 func fromHex(text string) ([]byte, error) {
-	return hex.DecodeString(strings.TrimPrefix(strings.TrimPrefix(compact.Replace(text), "0x"), "0X"))
+	return hex.DecodeString(strings.TrimPrefix(strings.TrimPrefix(stripSeparators.Replace(text), "0x"), "0X"))
 }
 
-func secretLength(n int) bool { return n == 32 || n == 48 || n == 64 }
+func isSecretLength(n int) bool { return n == 32 || n == 48 || n == 64 }
 
 // fromBytes decodes DER, a secret or a point.
 func fromBytes(b []byte) (Key, error) {
-	if k := fromDER(b); k != nil {
+	if k := parseDER(b); k != nil {
 		return newKey("", k)
 	}
-	if secretLength(len(b)) {
+	if isSecretLength(len(b)) {
 		return newKey("", append([]byte(nil), b...))
 	}
 	for alg, curve := range curves {
 		size := (curve.Params().BitSize + 7) / 8
 		if len(b) == 1+size && (b[0] == 2 || b[0] == 3) || len(b) == 1+2*size && b[0] == 4 {
-			k, err := publicOf(alg, b)
+			k, err := parseRawPublic(alg, b)
 			if err != nil {
 				return Key{}, err
 			}
@@ -215,7 +215,7 @@ func fromPEM(text string) (keys []Key, err error) {
 			return nil, err
 		}
 		if keys = append(keys, k); len(keys) > maxKeys {
-			return nil, errTooMany
+			return nil, errTooManyKeys
 		}
 	}
 	if len(keys) == 0 {
@@ -224,7 +224,7 @@ func fromPEM(text string) (keys []Key, err error) {
 	return keys, nil
 }
 
-var errTooMany = fmt.Errorf("more than %d keys", maxKeys)
+var errTooManyKeys = fmt.Errorf("more than %d keys", maxKeys)
 
 var errOpenSSH = errors.New("this is an OpenSSH key, want PEM or JWK; generate a key with `openssl genpkey -algorithm ed25519`")
 
@@ -237,7 +237,7 @@ func fromBlock(block *pem.Block) (Key, error) {
 	case block.Type == "ENCRYPTED PRIVATE KEY", block.Headers["DEK-Info"] != "":
 		return Key{}, errors.New("the key is encrypted; `openssl pkey -in FILE` writes it without its password")
 	}
-	k := fromDER(block.Bytes)
+	k := parseDER(block.Bytes)
 	if k == nil {
 		return Key{}, fmt.Errorf("the PEM block %s has no key of a supported type; want EC, Ed25519 or RSA", quote(block.Type))
 	}
@@ -268,7 +268,7 @@ func fromJSON(text []byte) (all parsedKeys, err error) {
 		}
 		all.keys, all.unusable = append(all.keys, some.keys...), cmp.Or(all.unusable, some.unusable)
 		if len(all.keys) > maxKeys {
-			return parsedKeys{}, errTooMany
+			return parsedKeys{}, errTooManyKeys
 		}
 	}
 	if len(all.keys) == 0 {
@@ -296,7 +296,7 @@ func fromJSONValue(text []byte) (parsedKeys, error) {
 	for _, text := range members {
 		var j jwk
 		err := json.Unmarshal(text, &j)
-		signs := err != nil || j.signs()
+		signs := err != nil || j.isSigningKey()
 		var k Key
 		if err == nil {
 			k, err = j.key()
@@ -308,7 +308,7 @@ func fromJSONValue(text []byte) (parsedKeys, error) {
 			continue
 		}
 		if all.keys = append(all.keys, k); len(all.keys) > maxKeys {
-			return parsedKeys{}, errTooMany
+			return parsedKeys{}, errTooManyKeys
 		}
 	}
 	if len(all.keys) == 0 && last != nil {

@@ -27,7 +27,7 @@ func utf16Of(s string) string {
 }
 
 // savedVariants returns the variants of text that editors and shells produce, by name.
-func saved(text string) map[string]string {
+func savedVariants(text string) map[string]string {
 	lines := strings.TrimSpace(text) + "\n"
 	return map[string]string{
 		"unchanged":        text,
@@ -44,7 +44,7 @@ func saved(text string) map[string]string {
 }
 
 // sameKey reports whether two keys have the same JWK encoding.
-func same(t *testing.T, a, b Key) bool {
+func sameKey(t *testing.T, a, b Key) bool {
 	t.Helper()
 	x, err := a.JWK()
 	if err != nil {
@@ -70,7 +70,7 @@ func TestParsePEM(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		forms := saved(string(text))
+		forms := savedVariants(string(text))
 		forms["joined"] = strings.ReplaceAll(string(text), "\n", `\n`)
 		forms["text around"] = "the key of staging:\n\n" + string(text) + "\nbest regards\n"
 		if block := lastBlock(text); block != nil && !strings.Contains(file, "sec1") {
@@ -90,7 +90,7 @@ func TestParsePEM(t *testing.T) {
 			if k.IsPrivate() {
 				name += " private"
 			}
-			if before, has := first[name]; has && !same(t, k, before) {
+			if before, has := first[name]; has && !sameKey(t, k, before) {
 				t.Errorf("%s, %s: differs from the other formats", file, how)
 			}
 			first[name] = k
@@ -102,7 +102,7 @@ func TestParsePEM(t *testing.T) {
 			t.Errorf("%s is read as %v and %v", name, private, public)
 		}
 		half, err := private.Public()
-		if err != nil || !same(t, half, public) {
+		if err != nil || !sameKey(t, half, public) {
 			t.Errorf("%s: the private and public keys do not match: %v", name, err)
 		}
 	}
@@ -135,9 +135,9 @@ func TestParseText(t *testing.T) {
 			"base64": base64.StdEncoding.EncodeToString(secret), "no padding": base64.RawStdEncoding.EncodeToString(secret),
 			"URL alphabet": base64.RawURLEncoding.EncodeToString(secret), "URL alphabet, padding": base64.URLEncoding.EncodeToString(secret),
 		}
-		maps.Copy(forms, saved(digits))
+		maps.Copy(forms, savedVariants(digits))
 		for how, form := range forms {
-			if k, err := ParseKey([]byte(form)); err != nil || !same(t, k, want) {
+			if k, err := ParseKey([]byte(form)); err != nil || !sameKey(t, k, want) {
 				t.Errorf("%d bytes, %s: %v, %v", n, how, k, err)
 			}
 		}
@@ -157,11 +157,11 @@ func TestParseText(t *testing.T) {
 		}
 		for _, point := range [][]byte{long, short} {
 			for _, form := range []string{string(point), hex.EncodeToString(point), base64.StdEncoding.EncodeToString(point)} {
-				if got, err := ParseKey([]byte(form)); err != nil || !same(t, got, want) {
+				if got, err := ParseKey([]byte(form)); err != nil || !sameKey(t, got, want) {
 					t.Errorf("%s, %d bytes: %v, %v", alg, len(form), got, err)
 				}
 			}
-			if got, err := PublicKey(alg, point); err != nil || !same(t, got, want) {
+			if got, err := PublicKey(alg, point); err != nil || !sameKey(t, got, want) {
 				t.Errorf("%s, %d bytes: %v, %v", alg, len(point), got, err)
 			}
 		}
@@ -182,13 +182,13 @@ func TestParseJWK(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			forms := saved(string(text))
+			forms := savedVariants(string(text))
 			delete(forms, "quotes")
 			forms["set"] = `{"keys": [` + string(text) + `]}`
 			forms["Markdown fences"] = "```json\n" + string(text) + "\n```\n"
 			forms["comment"] = "// the key of staging\n" + string(text)
 			for how, form := range forms {
-				if got, err := ParseKey([]byte(form)); err != nil || !same(t, got, k) || got.IsPrivate() != k.IsPrivate() {
+				if got, err := ParseKey([]byte(form)); err != nil || !sameKey(t, got, k) || got.IsPrivate() != k.IsPrivate() {
 					t.Errorf("%v, %s: %v, %v", k, how, got, err)
 				}
 			}
@@ -201,7 +201,7 @@ func TestParseJWK(t *testing.T) {
 	set := `{"keys": [{"kty":"EC","crv":"P-256K"}, ` + string(a) + `, {"kty":"RSA","alg":"RSA-OAEP","n":"AQAB","e":"AQAB"},
 		{"kty":"oct","k":"c2hvcnQ"}, ` + strings.Replace(string(a), `{`, `{"use":"enc",`, 1) + `, 7, {}, ` + string(b) + `]}`
 	all, err := parseKeys([]byte(set))
-	if err != nil || len(all.keys) != 2 || !same(t, all.keys[0], one) || !same(t, all.keys[1], two) {
+	if err != nil || len(all.keys) != 2 || !sameKey(t, all.keys[0], one) || !sameKey(t, all.keys[1], two) {
 		t.Errorf("%v, %v", all, err)
 	}
 	if _, err := ParseKey([]byte(set)); err == nil || !strings.Contains(err.Error(), "2 keys, want one") {
@@ -296,7 +296,7 @@ func TestParseTicket(t *testing.T) {
 	v := newValidator(t, Keys(k))
 	want := issue(t, k, time.Hour)
 	token := string(want.Data)
-	forms := saved(token)
+	forms := savedVariants(token)
 	forms["bearer"] = "bearer " + token
 	forms["wrapped"] = token[:76] + "\r\n" + token[76:152] + "\r\n " + token[152:]
 	for how, form := range forms {
@@ -351,7 +351,7 @@ func FuzzParseKey(f *testing.F) {
 			if err != nil {
 				t.Fatalf("%v: %v", k, err)
 			}
-			if again, err := ParseKey(text); err != nil || !same(t, again, k) {
+			if again, err := ParseKey(text); err != nil || !sameKey(t, again, k) {
 				t.Fatalf("%s was parsed as %v, %v", text, again, err)
 			}
 			if k.IsPrivate() {
@@ -383,9 +383,9 @@ func FuzzValidate(f *testing.F) {
 			t.Errorf("accepted %q for the zero peer", token)
 		}
 		// Also use the input as the claims of a token with a valid signature.
-		s := &signed{text: "." + base64.RawURLEncoding.EncodeToString(token)}
-		if said, err := s.token(); err == nil {
-			if e := v.expires(&said); v.judge(&said, holder, noon) == nil && e.Expired(noon) {
+		s := &signedToken{signingInput: "." + base64.RawURLEncoding.EncodeToString(token)}
+		if decoded, err := s.decodeClaims(); err == nil {
+			if e := v.expires(&decoded); v.checkClaims(&decoded, holder, noon) == nil && e.Expired(noon) {
 				t.Errorf("%s is accepted until %v", token, e)
 			}
 		}

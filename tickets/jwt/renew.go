@@ -40,7 +40,7 @@ func Renew[C Carrier](ctx context.Context, net Node[C], issue func(context.Conte
 	if issue == nil || before < 0 {
 		return errors.New("jwt: renew: issue is nil, or before is negative")
 	}
-	r := renewal.Renewal{Peer: net.ID(), On: net.Discovery(), Before: before}
+	r := renewal.Renewal{Peer: net.ID(), Carrier: net.Discovery(), Before: before}
 	r.Issue = func(ctx context.Context) (t tickets.Ticket, expires time.Time, err error) {
 		if t, err = issue(ctx); err != nil {
 			return t, expires, err

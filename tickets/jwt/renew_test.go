@@ -38,15 +38,15 @@ func TestMain(m *testing.M) {
 }
 
 // fakeNode is a node that only stores tickets.
-type shelf struct {
+type fakeNode struct {
 	mu  sync.Mutex
 	all []tickets.Ticket
 }
 
-func (s *shelf) ID() id.PeerID     { return holder }
-func (s *shelf) Discovery() *shelf { return s }
+func (s *fakeNode) ID() id.PeerID        { return holder }
+func (s *fakeNode) Discovery() *fakeNode { return s }
 
-func (s *shelf) AddTicket(t tickets.Ticket) error {
+func (s *fakeNode) AddTicket(t tickets.Ticket) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !slices.ContainsFunc(s.all, func(o tickets.Ticket) bool { return o.ID() == t.ID() }) {
@@ -55,21 +55,21 @@ func (s *shelf) AddTicket(t tickets.Ticket) error {
 	return nil
 }
 
-func (s *shelf) RemoveTicket(ticket id.ID) error {
+func (s *fakeNode) RemoveTicket(ticket id.ID) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all = slices.DeleteFunc(s.all, func(t tickets.Ticket) bool { return t.ID() == ticket })
 	return nil
 }
 
-func (s *shelf) latest() tickets.Ticket {
+func (s *fakeNode) latest() tickets.Ticket {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.all[len(s.all)-1]
 }
 
 // remaining returns the longest remaining lifetime among the tickets, and the number of tickets.
-func (s *shelf) left(v *validator) (longest time.Duration, n int) {
+func (s *fakeNode) remaining(v *validator) (longest time.Duration, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.all {
@@ -81,25 +81,25 @@ func (s *shelf) left(v *validator) (longest time.Duration, n int) {
 }
 
 // fakeIssuer issues valid tickets unless override is set.
-type office struct {
+type fakeIssuer struct {
 	*Signer
-	life  time.Duration
-	calls atomic.Int32
-	wrong atomic.Pointer[issueFunc]
+	life     time.Duration
+	calls    atomic.Int32
+	override atomic.Pointer[issueFunc]
 }
 
 type issueFunc func(context.Context) (tickets.Ticket, error)
 
-func (o *office) issue(ctx context.Context) (tickets.Ticket, error) {
+func (o *fakeIssuer) issue(ctx context.Context) (tickets.Ticket, error) {
 	o.calls.Add(1)
-	if wrong := o.wrong.Load(); wrong != nil {
+	if wrong := o.override.Load(); wrong != nil {
 		return (*wrong)(ctx)
 	}
 	return o.Issue(holder, o.life)
 }
 
 // runRenew runs a test in a synctest bubble while Renew is running.
-func renewing(t *testing.T, life, before time.Duration, test func(*testing.T, *office, *shelf, *validator)) {
+func runRenew(t *testing.T, life, before time.Duration, test func(*testing.T, *fakeIssuer, *fakeNode, *validator)) {
 	t.Helper()
 	k := newKeyFor(t, "EdDSA")
 	synctest.Test(t, func(t *testing.T) {
@@ -107,15 +107,15 @@ func renewing(t *testing.T, life, before time.Duration, test func(*testing.T, *o
 		if err != nil {
 			t.Fatal(err)
 		}
-		o, s := &office{Signer: signer, life: life}, new(shelf)
+		o, s := &fakeIssuer{Signer: signer, life: life}, new(fakeNode)
 		ctx, cancel := context.WithCancelCause(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- Renew(ctx, s, o.issue, before) }()
 		synctest.Wait()
 		test(t, o, s, newValidator(t, Keys(k)))
-		over := errors.New("over")
-		cancel(over)
-		if err := <-done; !errors.Is(err, over) {
+		errStop := errors.New("over")
+		cancel(errStop)
+		if err := <-done; !errors.Is(err, errStop) {
 			t.Errorf("Renew returned %v", err)
 		}
 	})
@@ -124,7 +124,7 @@ func renewing(t *testing.T, life, before time.Duration, test func(*testing.T, *o
 // The node always has a valid ticket, renewals are on time, and old tickets are removed.
 //
 // defects: 89
-func TestRenew(t *testing.T) {
+func TestRenewKeepsValidTicket(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		life, before, least time.Duration
@@ -135,10 +135,10 @@ func TestRenew(t *testing.T) {
 		{time.Hour, 0, 0, 10},
 		{0, time.Minute, 0, 1}, // never expires
 	} {
-		renewing(t, c.life, c.before, func(t *testing.T, o *office, s *shelf, v *validator) {
-			v.eternal = true
+		runRenew(t, c.life, c.before, func(t *testing.T, o *fakeIssuer, s *fakeNode, v *validator) {
+			v.allowNonExpiring = true
 			for range 10*60 - 1 {
-				if left, n := s.left(v); left < c.least || n > 2 || n == 0 {
+				if left, n := s.remaining(v); left < c.least || n > 2 || n == 0 {
 					t.Fatalf("%+v: %d tickets, valid for %v", c, n, left)
 				}
 				time.Sleep(time.Minute)
@@ -152,11 +152,11 @@ func TestRenew(t *testing.T) {
 }
 
 // While issuing fails, the old ticket is retained and retries back off. One success restores normal operation.
-func TestRenewFails(t *testing.T) {
+func TestRenewRetriesAfterFailure(t *testing.T) {
 	t.Parallel()
-	renewing(t, time.Hour, 30*time.Minute, func(t *testing.T, o *office, s *shelf, v *validator) {
+	runRenew(t, time.Hour, 30*time.Minute, func(t *testing.T, o *fakeIssuer, s *fakeNode, v *validator) {
 		first := s.latest()
-		for name, wrong := range map[string]issueFunc{
+		for name, failing := range map[string]issueFunc{
 			"error":       func(context.Context) (tickets.Ticket, error) { return tickets.Ticket{}, errors.New("no response") },
 			"other class": func(context.Context) (tickets.Ticket, error) { return tickets.Ticket{Data: first.Data}, nil },
 			"other peer":  func(context.Context) (tickets.Ticket, error) { return o.Issue(thief, time.Hour) },
@@ -164,19 +164,19 @@ func TestRenewFails(t *testing.T) {
 			"unchanged":   func(context.Context) (tickets.Ticket, error) { return s.latest(), nil },
 			"timeout":     func(ctx context.Context) (tickets.Ticket, error) { <-ctx.Done(); return tickets.Ticket{}, ctx.Err() },
 		} {
-			_, before := s.left(v)
+			_, before := s.remaining(v)
 			calls := o.calls.Load()
-			o.wrong.Store(&wrong)
+			o.override.Store(&failing)
 			time.Sleep(45 * time.Minute)
-			if left, n := s.left(v); left < 13*time.Minute || n != before {
+			if left, n := s.remaining(v); left < 13*time.Minute || n != before {
 				t.Errorf("%s: %d tickets, valid for %v", name, n, left)
 			}
 			if n := o.calls.Load() - calls; n < 10 || n > 50 {
 				t.Errorf("%s: %d calls in a quarter of an hour", name, n)
 			}
-			o.wrong.Store(nil)
+			o.override.Store(nil)
 			time.Sleep(80 * time.Second)
-			if left, _ := s.left(v); left < 58*time.Minute {
+			if left, _ := s.remaining(v); left < 58*time.Minute {
 				t.Errorf("%s: a minute later the ticket is valid for %v", name, left)
 			}
 		}
@@ -188,15 +188,15 @@ func TestRenewFails(t *testing.T) {
 			t.Errorf("the log does not contain %q", reason)
 		}
 	}
-	if err := Renew(t.Context(), new(shelf), nil, 0); err == nil {
+	if err := Renew(t.Context(), new(fakeNode), nil, 0); err == nil {
 		t.Error("renewed without issue")
 	}
 }
 
 // Two caching issuers respond alternately. A ticket that is returned again must not be removed while it is the latest.
-func TestRenewInTurns(t *testing.T) {
+func TestRenewWithAlternatingIssuers(t *testing.T) {
 	t.Parallel()
-	renewing(t, 2*time.Hour, time.Hour, func(t *testing.T, o *office, s *shelf, v *validator) {
+	runRenew(t, 2*time.Hour, time.Hour, func(t *testing.T, o *fakeIssuer, s *fakeNode, v *validator) {
 		other, err := o.Issue(holder, 100*time.Minute)
 		if err != nil {
 			t.Fatal(err)
@@ -206,9 +206,9 @@ func TestRenewInTurns(t *testing.T) {
 			turn++
 			return both[turn%2], nil
 		}
-		o.wrong.Store(&inTurns)
+		o.override.Store(&inTurns)
 		time.Sleep(110 * time.Minute)
-		if left, _ := s.left(v); left != 10*time.Minute {
+		if left, _ := s.remaining(v); left != 10*time.Minute {
 			t.Errorf("after %d responses the ticket is valid for %v, want 10m", turn, left)
 		}
 	})

@@ -13,7 +13,7 @@ import (
 )
 
 // revocationSource is a revocation file or a [List].
-type revocations struct {
+type revocationSource struct {
 	has     func(entry string, now time.Time) bool
 	version func(now time.Time) any    // returns a comparable value that changes with the list
 	warning func(now time.Time) string // describes a problem with the list, or returns ""
@@ -38,12 +38,12 @@ type revocations struct {
 // change the id of a group. Give all nodes the same file, or use [Revoked] with a replicated set.
 func RevokedFile(path string) Option {
 	return func(s *settings) {
-		s.only(validating, "RevokedFile")
+		s.requireRole(roleValidator, "RevokedFile")
 		f := &fileutil.Reloader[revocation.List]{Path: path, Parse: fileutil.ParseSingle(revocation.Parse)}
 		if _, err := f.Load(time.Now()); err != nil {
 			s.fail("RevokedFile", err)
 		}
-		s.revoked = append(slices.Clip(s.revoked), revocations{
+		s.revoked = append(slices.Clip(s.revoked), revocationSource{
 			has: func(entry string, now time.Time) bool {
 				list, _ := f.Load(now)
 				return list.IDs[input.Text(entry)]
@@ -81,12 +81,12 @@ type List[Version comparable] interface {
 // The option can be repeated. The list is not part of the validator's signature.
 func Revoked[Version comparable](list List[Version]) Option {
 	return func(s *settings) {
-		s.only(validating, "Revoked")
+		s.requireRole(roleValidator, "Revoked")
 		if list == nil {
 			s.fail("Revoked", errors.New("the list is nil"))
 			return
 		}
-		s.revoked = append(slices.Clip(s.revoked), revocations{
+		s.revoked = append(slices.Clip(s.revoked), revocationSource{
 			has:     func(entry string, _ time.Time) bool { return list.Has(entry) },
 			version: func(time.Time) any { return list.Version() },
 			warning: func(time.Time) string { return "" },
@@ -95,7 +95,7 @@ func Revoked[Version comparable](list List[Version]) Option {
 }
 
 // checkRevocation returns an error if the peer or its token is revoked, or if a required token id is missing.
-func (s *settings) notRevoked(tokenID string, peer id.PeerID, now time.Time) error {
+func (s *settings) checkRevocation(tokenID string, peer id.PeerID, now time.Time) error {
 	for _, r := range s.revoked {
 		switch {
 		case r.has(peer.String(), now), r.has(peer.Short(), now):

@@ -24,7 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-func write(t *testing.T, path, text string) {
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -59,14 +59,14 @@ func TestRevocationDisconnects(t *testing.T) {
 		revoke func(t *testing.T, dir, otherKeys string, node id.PeerID)
 		reason string
 	}{
-		"token": {func(t *testing.T, dir, _ string, _ id.PeerID) { write(t, dir+"/revoked", "token-2 # stolen\n") }, "the token is revoked"},
-		"key":   {func(t *testing.T, dir, others string, _ id.PeerID) { write(t, dir+"/keys", others) }, "no key for EdDSA has this id"},
-		"node":  {func(t *testing.T, dir, _ string, node id.PeerID) { write(t, dir+"/revoked", node.String()) }, "is revoked"},
+		"token": {func(t *testing.T, dir, _ string, _ id.PeerID) { writeFile(t, dir+"/revoked", "token-2 # stolen\n") }, "the token is revoked"},
+		"key":   {func(t *testing.T, dir, others string, _ id.PeerID) { writeFile(t, dir+"/keys", others) }, "no key for EdDSA has this id"},
+		"node":  {func(t *testing.T, dir, _ string, node id.PeerID) { writeFile(t, dir+"/revoked", node.String()) }, "is revoked"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			bubble(t, 3, func(t *testing.T, net *testnet.Sim) {
+			simulate(t, 3, func(t *testing.T, net *testnet.Sim) {
 				var keys []jwt.Key
 				for i := range 3 {
 					k, err := jwt.GenerateKey("EdDSA")
@@ -87,8 +87,8 @@ func TestRevocationDisconnects(t *testing.T) {
 					keys = append(keys, k)
 				}
 				all, others := keySet(t, keys...), keySet(t, keys[:2]...)
-				write(t, dir+"/keys", all)
-				write(t, dir+"/revoked", "")
+				writeFile(t, dir+"/keys", all)
+				writeFile(t, dir+"/revoked", "")
 				var valid []tickets.Validator
 				for range 3 {
 					v, err := jwt.NewValidator(jwt.KeyFile(dir+"/keys"), jwt.RevokedFile(dir+"/revoked"))
@@ -98,7 +98,7 @@ func TestRevocationDisconnects(t *testing.T) {
 					valid = append(valid, v)
 				}
 
-				uses := everyUse(t, net, valid)
+				uses := startServices(t, net, valid)
 				for _, u := range uses {
 					net.WaitFor(u.name+": both connected", func() bool { return u.connected(1) && u.connected(2) })
 				}
@@ -122,8 +122,8 @@ func TestRevocationDisconnects(t *testing.T) {
 							}
 						}
 					}
-					write(t, dir+"/keys", all)
-					write(t, dir+"/revoked", "\n")
+					writeFile(t, dir+"/keys", all)
+					writeFile(t, dir+"/revoked", "\n")
 					time.Sleep(time.Second)
 					synctest.Wait()
 					for _, u := range uses {
@@ -150,16 +150,16 @@ func TestRevocationAfterRenewal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir, key := t.TempDir(), must(jwt.GenerateKey("EdDSA"))
-			bubble(t, 1, func(t *testing.T, net *testnet.Sim) {
+			simulate(t, 1, func(t *testing.T, net *testnet.Sim) {
 				node := net.Add(mosaik.WithTicketFile(dir + "/node.jwt"))
 				net.DiscoverAll(t.Context())
 				renew := func() {
 					claims := jose.MapClaims{"sub": "shop", "aud": "orders/" + node.ID().String(), "exp": time.Now().Add(time.Hour).Unix()}
-					write(t, dir+"/node.jwt", must(jose.NewWithClaims(jose.SigningMethodEdDSA, claims).SignedString(key.Crypto())))
+					writeFile(t, dir+"/node.jwt", must(jose.NewWithClaims(jose.SigningMethodEdDSA, claims).SignedString(key.Crypto())))
 					time.Sleep(2 * time.Second)
 				}
-				write(t, dir+"/keys", keySet(t, key))
-				write(t, dir+"/revoked", "")
+				writeFile(t, dir+"/keys", keySet(t, key))
+				writeFile(t, dir+"/revoked", "")
 				valid := must(jwt.NewValidator(jwt.KeyFile(dir+"/keys"), jwt.RevokedFile(dir+"/revoked"), jwt.Audience("orders"), jwt.BindByAudience(), jwt.Subject("shop")))
 				must(functions.Serve(net.Node(0), "echo", echo, functions.RequireCallerTicket(valid)))
 				caller := must(functions.NewCaller[int, int](node, "echo", functions.Timeout(100*time.Millisecond)))
@@ -170,7 +170,7 @@ func TestRevocationAfterRenewal(t *testing.T) {
 				if n := len(node.Discovery().Me().Tickets()); n != 2 {
 					t.Errorf("the node has %d tickets", n)
 				}
-				write(t, dir+"/"+c.file, strings.ReplaceAll(c.text, "PEER", node.ID().String()))
+				writeFile(t, dir+"/"+c.file, strings.ReplaceAll(c.text, "PEER", node.ID().String()))
 				time.Sleep(c.within)
 				if call() == nil {
 					t.Error("the node is still accepted")
@@ -184,14 +184,14 @@ func TestRevocationAfterRenewal(t *testing.T) {
 }
 
 // service is a stream, group, collection or function that node 0 shares with the other nodes.
-type use struct {
+type service struct {
 	name      string
 	connected func(node int) bool
 	status    func() map[int]string // returns the status of the nodes that should report why node 2 is rejected
 }
 
 // startServices starts one service of each kind, with node 0 requiring tickets from the other nodes.
-func everyUse(t *testing.T, net *testnet.Sim, valid []tickets.Validator) []use {
+func startServices(t *testing.T, net *testnet.Sim, valid []tickets.Validator) []service {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -227,7 +227,7 @@ func everyUse(t *testing.T, net *testnet.Sim, valid []tickets.Validator) []use {
 	bonded := func(status groups.Status, i int) bool {
 		return slices.ContainsFunc(status.Bonds, func(b groups.Bond) bool { return b.Peer == net.Node(i).ID() })
 	}
-	return []use{{
+	return []service{{
 		"producer",
 		func(i int) bool { return len(ins[i].Producers()) == 1 },
 		func() map[int]string { return map[int]string{0: out.Status().String(), 2: ins[2].Status().String()} },

@@ -13,7 +13,7 @@ import (
 )
 
 // The revocation file is parsed in all variants that editors and spreadsheets produce.
-func TestRevokedFileForms(t *testing.T) {
+func TestRevokedFileFormats(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "EdDSA")
 	one, two := issue(t, k, time.Hour, TokenID("one")), issue(t, k, time.Hour, TokenID("two"))
@@ -27,7 +27,7 @@ func TestRevokedFileForms(t *testing.T) {
 			t.Fatal(err)
 		}
 		v := newValidator(t, Keys(k), RevokedFile(path))
-		refused(t, v, one.Data, holder, noon, `jti is "one": the token is revoked`)
+		checkRejected(t, v, one.Data, holder, noon, `jti is "one": the token is revoked`)
 		if _, err := v.validate(t.Context(), two.Data, holder, noon); err != nil {
 			t.Errorf("%q: %v", text, err)
 		}
@@ -64,7 +64,7 @@ func TestRevokedFileUnreadable(t *testing.T) {
 	step := func(revoked, valid []byte) {
 		t.Helper()
 		now = now.Add(fileutil.ReloadInterval)
-		refused(t, v, revoked, holder, now, "the token is revoked")
+		checkRejected(t, v, revoked, holder, now, "the token is revoked")
 		if _, err := v.validate(t.Context(), valid, holder, now); err != nil {
 			t.Error(err)
 		}
@@ -109,7 +109,7 @@ func TestRevokedList(t *testing.T) {
 		t.Error("the list is part of the signature")
 	}
 	one, two := issue(t, k, time.Hour, TokenID("one")), issue(t, k, time.Hour, TokenID("two"))
-	refused(t, v, one.Data, holder, noon, "the token is revoked")
+	checkRejected(t, v, one.Data, holder, noon, "the token is revoked")
 	if _, err := v.validate(t.Context(), two.Data, holder, noon); err != nil {
 		t.Error(err)
 	}
@@ -123,7 +123,7 @@ func TestRevokedList(t *testing.T) {
 	if v.Revision() == before {
 		t.Error("the revision does not show a change of the list")
 	}
-	refused(t, v, two.Data, holder, noon, "the token is revoked")
+	checkRejected(t, v, two.Data, holder, noon, "the token is revoked")
 	if _, err := NewValidator(Keys(k), Revoked[int](nil)); err == nil {
 		t.Error("a nil list was accepted")
 	}

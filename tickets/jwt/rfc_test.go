@@ -14,7 +14,7 @@ import (
 const joe = "eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ"
 
 // The test vectors from the RFCs verify, and modified signatures do not. None of the tokens is bound to a peer.
-func TestVectors(t *testing.T) {
+func TestRFCVectors(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ key, text, signature string }{
 		"RFC 7515 A.1, RFC 7519 3.1": {
@@ -49,7 +49,7 @@ func TestVectors(t *testing.T) {
 			continue
 		}
 		v := newValidator(t, Keys(key))
-		s, err := split([]byte(c.text + "." + c.signature))
+		s, err := splitToken([]byte(c.text + "." + c.signature))
 		if err == nil {
 			err = v.verify(s, time.Now())
 		}

@@ -48,7 +48,7 @@ func randomAuthority(t *testing.T, alg string, opts ...jwt.Option) authority {
 	return newAuthority(t, k, k, opts...)
 }
 
-func (a authority) give(t *testing.T, net *mosaik.Network, life time.Duration) {
+func (a authority) addTicket(t *testing.T, net *mosaik.Network, life time.Duration) {
 	t.Helper()
 	ticket, err := a.Issue(net.ID(), life)
 	if err == nil {
@@ -60,7 +60,7 @@ func (a authority) give(t *testing.T, net *mosaik.Network, life time.Duration) {
 }
 
 // simulate runs a test in virtual time on n simulated nodes that have discovered each other.
-func bubble(t *testing.T, n int, test func(*testing.T, *testnet.Sim)) {
+func simulate(t *testing.T, n int, test func(*testing.T, *testnet.Sim)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, n)
@@ -78,13 +78,13 @@ type pair struct {
 
 // openPairs opens a stream on all nodes. Node 0 produces or consumes with the given options, and the other nodes do the
 // opposite.
-func join(t *testing.T, net *testnet.Sim, producing bool, ask ...streams.Option) (pairs []pair) {
+func openPairs(t *testing.T, net *testnet.Sim, producing bool, nodeZeroOpts ...streams.Option) (pairs []pair) {
 	t.Helper()
 	var first pair
 	for i := range net.Len() {
 		var opts []streams.Option
 		if i == 0 {
-			opts = ask
+			opts = nodeZeroOpts
 		}
 		p := first
 		var err error
@@ -109,7 +109,7 @@ func join(t *testing.T, net *testnet.Sim, producing bool, ask ...streams.Option)
 func (p pair) connected() bool { return len(p.out.Consumers()) > 0 && len(p.in.Producers()) > 0 }
 
 // checkDelivery checks that the consumer receives an item from the producer.
-func (p pair) flows() {
+func (p pair) checkDelivery() {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), 10*time.Second)
 	defer cancel()
@@ -122,7 +122,7 @@ func (p pair) flows() {
 }
 
 // checkOnlyFirstConnected checks that only the first pair is connected, and that it delivers items.
-func onlyFirst(t *testing.T, pairs []pair) {
+func checkOnlyFirstConnected(t *testing.T, pairs []pair) {
 	t.Helper()
 	time.Sleep(5 * time.Second)
 	for i, p := range pairs {
@@ -130,10 +130,10 @@ func onlyFirst(t *testing.T, pairs []pair) {
 			t.Errorf("node %d: connected is %v: %v", i+1, i != 0, p.in.Status())
 		}
 	}
-	pairs[0].flows()
+	pairs[0].checkDelivery()
 }
 
-func sides(t *testing.T, test func(t *testing.T, producing bool)) {
+func forBothSides(t *testing.T, test func(t *testing.T, producing bool)) {
 	for _, producing := range []bool{false, true} {
 		t.Run(map[bool]string{false: "consumer", true: "producer"}[producing], func(t *testing.T) {
 			t.Parallel()
@@ -145,12 +145,12 @@ func sides(t *testing.T, test func(t *testing.T, producing bool)) {
 // tickets: jwt/stream_consumer, jwt/stream_producer
 func TestStream(t *testing.T) {
 	t.Parallel()
-	sides(t, func(t *testing.T, producing bool) {
-		bubble(t, 4, func(t *testing.T, net *testnet.Sim) {
+	forBothSides(t, func(t *testing.T, producing bool) {
+		simulate(t, 4, func(t *testing.T, net *testnet.Sim) {
 			a := randomAuthority(t, "HS256", jwt.Issuer("a"))
-			a.give(t, net.Node(1), time.Hour)
-			a.give(t, net.Node(2), -time.Hour)
-			onlyFirst(t, join(t, net, producing, streams.RequireTicket(a)))
+			a.addTicket(t, net.Node(1), time.Hour)
+			a.addTicket(t, net.Node(2), -time.Hour)
+			checkOnlyFirstConnected(t, openPairs(t, net, producing, streams.RequireTicket(a)))
 		})
 	})
 }
@@ -158,14 +158,14 @@ func TestStream(t *testing.T) {
 // tickets: jwt/stream_consumer_multiple_validators, jwt/stream_producer_multiple_validators
 func TestStreamMultipleValidators(t *testing.T) {
 	t.Parallel()
-	sides(t, func(t *testing.T, producing bool) {
-		bubble(t, 4, func(t *testing.T, net *testnet.Sim) {
+	forBothSides(t, func(t *testing.T, producing bool) {
+		simulate(t, 4, func(t *testing.T, net *testnet.Sim) {
 			a, b := randomAuthority(t, "HS256", jwt.Issuer("a")), randomAuthority(t, "EdDSA", jwt.Issuer("b"))
-			a.give(t, net.Node(1), time.Hour)
-			b.give(t, net.Node(1), time.Hour)
-			a.give(t, net.Node(2), time.Hour)
-			b.give(t, net.Node(3), time.Hour)
-			onlyFirst(t, join(t, net, producing, streams.RequireTicket(a), streams.RequireTicket(b)))
+			a.addTicket(t, net.Node(1), time.Hour)
+			b.addTicket(t, net.Node(1), time.Hour)
+			a.addTicket(t, net.Node(2), time.Hour)
+			b.addTicket(t, net.Node(3), time.Hour)
+			checkOnlyFirstConnected(t, openPairs(t, net, producing, streams.RequireTicket(a), streams.RequireTicket(b)))
 		})
 	})
 }
@@ -173,12 +173,12 @@ func TestStreamMultipleValidators(t *testing.T) {
 // tickets: jwt/stream_consumer_ticket_expiry, jwt/stream_producer_ticket_expiry
 func TestStreamTicketExpiry(t *testing.T) {
 	t.Parallel()
-	sides(t, func(t *testing.T, producing bool) {
-		bubble(t, 2, func(t *testing.T, net *testnet.Sim) {
+	forBothSides(t, func(t *testing.T, producing bool) {
+		simulate(t, 2, func(t *testing.T, net *testnet.Sim) {
 			a := randomAuthority(t, "EdDSA")
-			a.give(t, net.Node(1), 3*time.Second)
-			p := join(t, net, producing, streams.RequireTicket(a))[0]
-			p.flows()
+			a.addTicket(t, net.Node(1), 3*time.Second)
+			p := openPairs(t, net, producing, streams.RequireTicket(a))[0]
+			p.checkDelivery()
 			time.Sleep(5 * time.Second)
 			if p.connected() || len(p.out.Consumers())+len(p.in.Producers()) > 0 {
 				t.Errorf("connected with an expired ticket: %v", p.in.Status())
@@ -190,7 +190,7 @@ func TestStreamTicketExpiry(t *testing.T) {
 // tickets: jwt/es256_asymmetric_tickets
 func TestES256Tickets(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, 3, func(t *testing.T, net *testnet.Sim) {
 		private, err := jwt.GenerateKey("ES256")
 		if err != nil {
 			t.Fatal(err)
@@ -200,8 +200,8 @@ func TestES256Tickets(t *testing.T) {
 			t.Fatal(err)
 		}
 		a := newAuthority(t, private, public)
-		a.give(t, net.Node(1), time.Hour)
-		onlyFirst(t, join(t, net, true, streams.RequireTicket(a)))
+		a.addTicket(t, net.Node(1), time.Hour)
+		checkOnlyFirstConnected(t, openPairs(t, net, true, streams.RequireTicket(a)))
 	})
 }
 
@@ -231,20 +231,20 @@ func fixedAuthority(t *testing.T, opts ...jwt.Option) authority {
 // tickets: jwt/es256_hex_const_key
 func TestES256HexKey(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, 3, func(t *testing.T, net *testnet.Sim) {
 		a := fixedAuthority(t)
-		a.give(t, net.Node(1), time.Hour)
-		onlyFirst(t, join(t, net, true, streams.RequireTicket(a)))
+		a.addTicket(t, net.Node(1), time.Hour)
+		checkOnlyFirstConnected(t, openPairs(t, net, true, streams.RequireTicket(a)))
 	})
 }
 
 // tickets: jwt/es256_stream_macro_hex_key
 func TestES256DeclaredStream(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, 3, func(t *testing.T, net *testnet.Sim) {
 		a := fixedAuthority(t, jwt.Audience(net.Node(0).NetworkID().String()))
 		prices := streams.Define[string]("prices", streams.WhenConsuming(streams.RequireTicket(a)))
-		a.give(t, net.Node(1), time.Hour)
+		a.addTicket(t, net.Node(1), time.Hour)
 		in, err := prices.Consume(net.Node(0))
 		if err != nil {
 			t.Fatal(err)
@@ -257,7 +257,7 @@ func TestES256DeclaredStream(t *testing.T) {
 			}
 			pairs = append(pairs, pair{t, out, in})
 		}
-		onlyFirst(t, pairs)
+		checkOnlyFirstConnected(t, pairs)
 		if n := len(in.Producers()); n != 1 {
 			t.Errorf("%d producers, want 1", n)
 		}
@@ -270,9 +270,9 @@ func TestES256DeclaredStream(t *testing.T) {
 func TestStreamOutlivesTicketsAndKeys(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "keys.json")
-	sides(t, func(t *testing.T, producing bool) {
+	forBothSides(t, func(t *testing.T, producing bool) {
 		file := file + t.Name()[len(t.Name())-8:]
-		bubble(t, 2, func(t *testing.T, net *testnet.Sim) {
+		simulate(t, 2, func(t *testing.T, net *testnet.Sim) {
 			var signer atomic.Pointer[jwt.Signer]
 			var former []byte
 			rotate := func() { // The previous key stays in the file until its last ticket has expired.
@@ -304,8 +304,8 @@ func TestStreamOutlivesTicketsAndKeys(t *testing.T) {
 					return signer.Load().Issue(net.Node(1).ID(), 20*time.Second)
 				}, 10*time.Second)
 			}()
-			p := join(t, net, producing, streams.RequireTicket(valid))[0]
-			p.flows()
+			p := openPairs(t, net, producing, streams.RequireTicket(valid))[0]
+			p.checkDelivery()
 			channel := p.in.Producers()[0]
 			for range 6 {
 				time.Sleep(20 * time.Second)
@@ -315,7 +315,7 @@ func TestStreamOutlivesTicketsAndKeys(t *testing.T) {
 					t.Fatalf("the stream was disconnected: %v", channel)
 				}
 			}
-			p.flows()
+			p.checkDelivery()
 			cancel()
 			<-ended
 			time.Sleep(21 * time.Second)

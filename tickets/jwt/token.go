@@ -44,11 +44,11 @@ func Read(t tickets.Ticket) (Token, error) {
 	if t.Class != class {
 		return Token{}, fmt.Errorf("jwt: the ticket is of class %s, not a JSON Web Token", t.Class.Short())
 	}
-	s, err := split(t.Data)
+	s, err := splitToken(t.Data)
 	if err != nil {
 		return Token{}, fmt.Errorf("jwt: %w", err)
 	}
-	out, err := s.token()
+	out, err := s.decodeClaims()
 	if err != nil {
 		return Token{}, fmt.Errorf("jwt: %w", err)
 	}
@@ -71,16 +71,16 @@ func ParseTicket(text []byte) (tickets.Ticket, error) {
 }
 
 // signedToken is a token whose header and signature are decoded, but whose claims are not.
-type signed struct {
-	text      string // encoded header and claims, joined by a dot
-	signature []byte
-	alg, kid  string
+type signedToken struct {
+	signingInput string // encoded header and claims, joined by a dot
+	signature    []byte
+	alg, kid     string
 }
 
 // splitToken decodes the header and the signature of a token.
-func split(data []byte) (*signed, error) {
-	if len(data) > maxBytes {
-		return nil, fmt.Errorf("the token has %s, at most %s are allowed", humanize.Count(len(data), "byte"), humanize.Number(maxBytes))
+func splitToken(data []byte) (*signedToken, error) {
+	if len(data) > maxTokenSize {
+		return nil, fmt.Errorf("the token has %s, at most %s are allowed", humanize.Count(len(data), "byte"), humanize.Number(maxTokenSize))
 	}
 	parts := strings.Split(string(data), ".")
 	switch {
@@ -93,18 +93,18 @@ func split(data []byte) (*signed, error) {
 	case len(parts) != 3:
 		return nil, fmt.Errorf("the token has %s, want 3 with dots between them", humanize.Count(len(parts), "part"))
 	}
-	header, err := object(parts[0], "header")
+	header, err := decodeObject(parts[0], "header")
 	if err != nil {
 		return nil, err
 	}
-	s := &signed{text: parts[0] + "." + parts[1]}
-	if s.signature, err = segment(parts[2], "signature"); err != nil {
+	s := &signedToken{signingInput: parts[0] + "." + parts[1]}
+	if s.signature, err = decodeSegment(parts[2], "signature"); err != nil {
 		return nil, err
 	}
-	if s.alg, err = header.text("alg"); err != nil {
+	if s.alg, err = header.getString("alg"); err != nil {
 		return nil, err
 	}
-	if s.kid, err = header.text("kid"); err != nil {
+	if s.kid, err = header.getString("kid"); err != nil {
 		return nil, err
 	}
 	s.alg = algorithmName(s.alg)
@@ -116,7 +116,7 @@ func split(data []byte) (*signed, error) {
 
 // decodeSegment decodes one segment of a token. It accepts only the canonical encoding, so that each token has a single
 // representation.
-func segment(text, what string) ([]byte, error) {
+func decodeSegment(text, what string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if err != nil || strings.ContainsAny(text, "\r\n") {
 		return nil, fmt.Errorf("the %s of the token is not base64url without padding", what)
@@ -125,21 +125,21 @@ func segment(text, what string) ([]byte, error) {
 }
 
 // jsonObject is a JSON object with undecoded values.
-type members map[string]json.RawMessage
+type jsonObject map[string]json.RawMessage
 
-func object(text, what string) (members, error) {
-	b, err := segment(text, what)
+func decodeObject(text, what string) (jsonObject, error) {
+	b, err := decodeSegment(text, what)
 	if err != nil {
 		return nil, err
 	}
-	var m members
+	var m jsonObject
 	if err := json.Unmarshal(b, &m); err != nil || m == nil {
 		return nil, fmt.Errorf("the %s of the token is not a JSON object", what)
 	}
 	return m, nil
 }
 
-func (m members) text(name string) (s string, err error) {
+func (m jsonObject) getString(name string) (s string, err error) {
 	if raw, has := m[name]; has && json.Unmarshal(raw, &s) != nil {
 		err = fmt.Errorf("%s is %s, want a string", name, quoteJSON(raw))
 	}
@@ -147,16 +147,16 @@ func (m members) text(name string) (s string, err error) {
 }
 
 // maxUnixSeconds is the end of the year 9999. Larger values are mistakes, such as times in milliseconds.
-const lastSecond = 253402300799
+const maxUnixSeconds = 253402300799
 
 // getTime decodes a member that holds Unix seconds, possibly with a fraction.
-func (m members) time(name string) (time.Time, error) {
+func (m jsonObject) getTime(name string) (time.Time, error) {
 	raw, has := m[name]
 	if !has || string(raw) == "null" {
 		return time.Time{}, nil
 	}
 	f, err := strconv.ParseFloat(string(raw), 64)
-	if err != nil || f < 0 || f > lastSecond {
+	if err != nil || f < 0 || f > maxUnixSeconds {
 		return time.Time{}, fmt.Errorf("%s is %s, want seconds since 1970", name, quoteJSON(raw))
 	}
 	whole, part := math.Modf(f)
@@ -164,7 +164,7 @@ func (m members) time(name string) (time.Time, error) {
 }
 
 // getStrings decodes a member that holds a string or a list of strings.
-func (m members) texts(name string) (list []string, err error) {
+func (m jsonObject) getStrings(name string) (list []string, err error) {
 	raw, has := m[name]
 	if !has || string(raw) == "null" {
 		return nil, nil
@@ -180,28 +180,28 @@ func (m members) texts(name string) (list []string, err error) {
 }
 
 // decodeClaims decodes the claims of the token.
-func (s *signed) token() (t Token, err error) {
-	_, claims, _ := strings.Cut(s.text, ".")
-	m, err := object(claims, "payload")
+func (s *signedToken) decodeClaims() (t Token, err error) {
+	_, claims, _ := strings.Cut(s.signingInput, ".")
+	m, err := decodeObject(claims, "payload")
 	if err != nil {
 		return Token{}, err
 	}
 	t = Token{Algorithm: s.alg, KeyID: s.kid, Claims: m}
-	var wrong [8]error
-	t.ID, wrong[0] = m.text("jti")
-	t.Issuer, wrong[1] = m.text("iss")
-	t.Subject, wrong[2] = m.text("sub")
-	t.IssuedAt, wrong[3] = m.time("iat")
-	t.NotBefore, wrong[4] = m.time("nbf")
-	t.Expires, wrong[5] = m.time("exp")
-	t.Audience, wrong[6] = m.texts("aud")
-	t.Confirms, wrong[7] = m.confirms()
-	return t, cmp.Or(wrong[:]...)
+	var errs [8]error
+	t.ID, errs[0] = m.getString("jti")
+	t.Issuer, errs[1] = m.getString("iss")
+	t.Subject, errs[2] = m.getString("sub")
+	t.IssuedAt, errs[3] = m.getTime("iat")
+	t.NotBefore, errs[4] = m.getTime("nbf")
+	t.Expires, errs[5] = m.getTime("exp")
+	t.Audience, errs[6] = m.getStrings("aud")
+	t.Confirms, errs[7] = m.confirmation()
+	return t, cmp.Or(errs[:]...)
 }
 
 // confirmation returns the thumbprint of the key that cnf names in jkt (RFC 9449), or in jwk or kid (RFC 7800). It
 // ignores other members (RFC 7800, section 3.1), so the result can be empty.
-func (m members) confirms() (string, error) {
+func (m jsonObject) confirmation() (string, error) {
 	raw, has := m["cnf"]
 	if !has {
 		return "", nil

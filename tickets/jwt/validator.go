@@ -17,7 +17,7 @@ import (
 )
 
 // maxClockSkew is how far an issuer's clock may be ahead of the local clock. Package discovery warns at the same skew.
-const maxAhead = 30 * time.Second
+const maxClockSkew = 30 * time.Second
 
 // validator implements tickets.Validator. It is immutable, except for the content of its files and revocation lists.
 type validator struct {
@@ -45,13 +45,13 @@ var (
 // removed from the [KeyFile]. It is also a [tickets.Warner]: a warning appears in the node's log and status if the
 // validator has no [Audience], and while one of its files is unusable.
 func NewValidator(opts ...Option) (tickets.Validator, error) {
-	s, err := (&settings{side: validating}).with(opts)
+	s, err := (&settings{role: roleValidator}).with(opts)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(s.keys) == 0 && s.file == nil:
 		return nil, errors.New("jwt: new validator: no keys; set Keys or KeyFile")
-	case s.eternal && s.maxLifetime > 0:
+	case s.allowNonExpiring && s.maxLifetime > 0:
 		return nil, errors.New("jwt: new validator: AllowNonExpiring and MaxLifetime contradict each other")
 	}
 	return &validator{s, s.signature()}, nil
@@ -75,7 +75,7 @@ func (s *settings) signature() id.ID {
 		}
 		out = out.Derive(parts...)
 	}
-	out = out.Derive(fmt.Append(nil, s.file != nil, s.eternal, int64(s.maxLifetime), int64(s.maxAge)))
+	out = out.Derive(fmt.Append(nil, s.file != nil, s.allowNonExpiring, int64(s.maxLifetime), int64(s.maxAge)))
 	// Bindings contribute only if they are set, so that groups created by v0.3 keep their ids.
 	for _, claim := range slices.Sorted(slices.Values(s.binding)) {
 		out = out.Derive([]byte("binding"), []byte(claim))
@@ -111,18 +111,18 @@ func (v *validator) Validate(ctx context.Context, data []byte, peer tickets.Subj
 }
 
 func (v *validator) validate(ctx context.Context, data []byte, peer id.PeerID, now time.Time) (e tickets.Expiration, err error) {
-	s, err := split(data)
+	s, err := splitToken(data)
 	if err != nil {
 		return e, err
 	}
 	if err := v.verify(s, now); err != nil {
 		return e, err
 	}
-	t, err := s.token()
+	t, err := s.decodeClaims()
 	if err != nil {
 		return e, err
 	}
-	if err := v.judge(&t, peer, now); err != nil {
+	if err := v.checkClaims(&t, peer, now); err != nil {
 		return e, err
 	}
 	for _, check := range v.checks {
@@ -135,10 +135,10 @@ func (v *validator) validate(ctx context.Context, data []byte, peer id.PeerID, n
 
 // checkClaims returns the first error in the claims. It checks issuer, subject, binding and audience before the times,
 // so that [tickets.Check] reports the ticket that was meant for this validator.
-func (v *validator) judge(t *Token, peer id.PeerID, now time.Time) error {
+func (v *validator) checkClaims(t *Token, peer id.PeerID, now time.Time) error {
 	for i, err := range []error{
 		oneOf("iss", v.issuers, t.Issuer), oneOf("sub", v.subject, t.Subject), v.checkBinding(t, peer), v.checkAudience(t, peer),
-		v.claimed(t), v.current(t, now), v.notRevoked(t.ID, peer, now),
+		v.checkCustomClaims(t), v.checkTimes(t, now), v.checkRevocation(t.ID, peer, now),
 	} {
 		if err != nil {
 			return &rejection{err, 1 + i, t.Expires}
@@ -160,7 +160,7 @@ func (r *rejection) Unwrap() error { return r.error }
 func (r *rejection) Rank() (conditions int, expires time.Time) { return r.met, r.expires }
 
 // verify checks the signature with each key that has the token's algorithm and no conflicting key id.
-func (v *validator) verify(s *signed, now time.Time) error {
+func (v *validator) verify(s *signedToken, now time.Time) error {
 	keys, ignored, err := v.keys, error(nil), error(nil)
 	if v.file != nil {
 		var more parsedKeys
@@ -182,7 +182,7 @@ func (v *validator) verify(s *signed, now time.Time) error {
 			continue
 		}
 		tried = true
-		if methods[s.alg].Verify(s.text, s.signature, k.k.public) == nil {
+		if methods[s.alg].Verify(s.signingInput, s.signature, k.k.public) == nil {
 			return nil
 		}
 	}
@@ -205,24 +205,24 @@ func (v *validator) verify(s *signed, now time.Time) error {
 }
 
 // oneOf checks that a claim has one of the wanted values. If want is empty, any value is accepted.
-func oneOf(claim string, want []string, is ...string) error {
-	if len(want) == 0 || slices.ContainsFunc(is, func(s string) bool { return slices.Contains(want, s) }) {
+func oneOf(claim string, want []string, got ...string) error {
+	if len(want) == 0 || slices.ContainsFunc(got, func(s string) bool { return slices.Contains(want, s) }) {
 		return nil
 	}
 	one := ""
 	if len(want) > 1 {
 		one = "one of "
 	}
-	return fmt.Errorf("%s is %s, want %s%s", claim, list(is), one, list(want))
+	return fmt.Errorf("%s is %s, want %s%s", claim, quoteList(got), one, quoteList(want))
 }
 
 // quoteList quotes the first few values and counts the rest.
-func list(texts []string) string {
-	const most = 5
+func quoteList(values []string) string {
+	const maxShown = 5
 	var out []string
-	for i, text := range texts {
-		if i == most {
-			out = append(out, fmt.Sprintf("%d more", len(texts)-most))
+	for i, text := range values {
+		if i == maxShown {
+			out = append(out, fmt.Sprintf("%d more", len(values)-maxShown))
 			break
 		}
 		if text != "" {
@@ -236,28 +236,28 @@ func list(texts []string) string {
 }
 
 // checkTimes checks nbf, exp and iat.
-func (v *validator) current(t *Token, now time.Time) error {
+func (v *validator) checkTimes(t *Token, now time.Time) error {
 	until := func(at time.Time) string { return humanize.Duration(at.Sub(now).Abs()) }
-	if begin := t.NotBefore; now.Add(v.leeway).Before(begin) {
-		return &tickets.NotYetError{At: begin.Add(-v.leeway),
-			Err: fmt.Errorf("nbf is %s, in %s: the token is not valid yet", stamp(begin), until(begin))}
+	if start := t.NotBefore; now.Add(v.leeway).Before(start) {
+		return &tickets.NotYetError{At: start.Add(-v.leeway),
+			Err: fmt.Errorf("nbf is %s, in %s: the token is not valid yet", formatTime(start), until(start))}
 	}
-	if t.Expires.IsZero() && !v.eternal {
+	if t.Expires.IsZero() && !v.allowNonExpiring {
 		return errors.New("exp is missing: the token never expires")
 	}
 	if end := t.Expires; !end.IsZero() && !now.Before(end.Add(v.leeway)) {
-		return fmt.Errorf("exp is %s, %s ago: the token has expired", stamp(end), until(end))
+		return fmt.Errorf("exp is %s, %s ago: the token has expired", formatTime(end), until(end))
 	}
-	if at, ahead := t.IssuedAt, max(v.leeway, maxAhead); at.After(now.Add(ahead)) {
+	if at, ahead := t.IssuedAt, max(v.leeway, maxClockSkew); at.After(now.Add(ahead)) {
 		return &tickets.NotYetError{At: at.Add(-ahead),
-			Err: fmt.Errorf("iat is %s, in %s: the issuer's clock or the local clock is wrong", stamp(at), until(at))}
+			Err: fmt.Errorf("iat is %s, in %s: the issuer's clock or the local clock is wrong", formatTime(at), until(at))}
 	}
 	if v.maxLifetime > 0 {
-		begin := t.IssuedAt
-		if begin.IsZero() {
-			begin = now.Add(v.leeway)
+		start := t.IssuedAt
+		if start.IsZero() {
+			start = now.Add(v.leeway)
 		}
-		if life := t.Expires.Sub(begin); life > v.maxLifetime {
+		if life := t.Expires.Sub(start); life > v.maxLifetime {
 			return fmt.Errorf("exp is %s after the token was issued, want at most %s", humanize.Duration(life), humanize.Duration(v.maxLifetime))
 		}
 	}
@@ -272,16 +272,16 @@ func (v *validator) current(t *Token, now time.Time) error {
 	return nil
 }
 
-func stamp(t time.Time) string { return t.Format(time.RFC3339) }
+func formatTime(t time.Time) string { return t.Format(time.RFC3339) }
 
 // checkCustomClaims checks the claims that the Claim option requires.
-func (v *validator) claimed(t *Token) error {
+func (v *validator) checkCustomClaims(t *Token) error {
 	for _, name := range slices.Sorted(maps.Keys(v.claims)) {
 		raw, has := t.Claims[name]
 		if !has {
 			return fmt.Errorf("%s is missing, want %s", quote(name), quoteJSON(v.claims[name]))
 		}
-		if is, err := canonical(raw); err != nil || string(is) != string(v.claims[name]) {
+		if got, err := canonicalJSON(raw); err != nil || string(got) != string(v.claims[name]) {
 			return fmt.Errorf("%s is %s, want %s", quote(name), quoteJSON(raw), quoteJSON(v.claims[name]))
 		}
 	}

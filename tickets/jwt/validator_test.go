@@ -135,30 +135,30 @@ func TestClaims(t *testing.T) {
 }
 
 // Malformed tokens are rejected with an error that describes the problem.
-func TestForm(t *testing.T) {
+func TestMalformedTokens(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "HS256")
 	v := newValidator(t, Keys(k))
 	token := string(issue(t, k, time.Hour).Data)
 	header, rest, _ := strings.Cut(token, ".")
 	for text, reason := range map[string]string{
-		"":                              "empty",
-		"a.b":                           "2 parts, want 3",
-		"a.b.c.d.e":                     "encrypted",
-		`{"payload":"x"}`:               "JSON",
-		"!!." + rest:                    "header of the token is not base64",
-		header + "=." + rest:            "header of the token is not base64",
-		"\n" + token:                    "header of the token is not base64",
-		token + "\n":                    "signature of the token is not base64",
-		token + "=":                     "signature of the token is not base64",
-		"W10." + rest:                   "header of the token is not a JSON object",
-		"bnVsbA." + rest:                "header of the token is not a JSON object",
-		strings.Repeat("x", maxBytes+1): "16,385 bytes, at most 16,384 are allowed",
+		"":                                  "empty",
+		"a.b":                               "2 parts, want 3",
+		"a.b.c.d.e":                         "encrypted",
+		`{"payload":"x"}`:                   "JSON",
+		"!!." + rest:                        "header of the token is not base64",
+		header + "=." + rest:                "header of the token is not base64",
+		"\n" + token:                        "header of the token is not base64",
+		token + "\n":                        "signature of the token is not base64",
+		token + "=":                         "signature of the token is not base64",
+		"W10." + rest:                       "header of the token is not a JSON object",
+		"bnVsbA." + rest:                    "header of the token is not a JSON object",
+		strings.Repeat("x", maxTokenSize+1): "16,385 bytes, at most 16,384 are allowed",
 	} {
-		refused(t, v, []byte(text), holder, noon, reason)
+		checkRejected(t, v, []byte(text), holder, noon, reason)
 	}
 	for _, payload := range []any{"text", 1, nil, []int{1}} {
-		refused(t, v, sign(t, k, nil, payload), holder, noon, "payload of the token is not a JSON object")
+		checkRejected(t, v, sign(t, k, nil, payload), holder, noon, "payload of the token is not a JSON object")
 	}
 	if _, err := Read(tickets.Ticket{Class: id.Of("other"), Data: []byte(token)}); err == nil {
 		t.Error("a ticket of another class was read")
@@ -252,7 +252,7 @@ func replaceKeys(t testing.TB, path string, keys ...Key) {
 
 // Keys can be rotated while the validator is in use. An unreadable file does not change the keys, but rejections
 // mention it.
-func TestKeyFile(t *testing.T) {
+func TestKeyFileRotation(t *testing.T) {
 	t.Parallel()
 	old, next := newKeyFor(t, "ES256"), newKeyFor(t, "EdDSA")
 	path := writeKeys(t, old)
@@ -268,7 +268,7 @@ func TestKeyFile(t *testing.T) {
 			t.Error(err)
 		}
 		if other != nil {
-			refused(t, v, other, holder, now, reason)
+			checkRejected(t, v, other, holder, now, reason)
 		}
 	}
 	step(byOld, byNext, `alg is "EdDSA", and the keys are for ES256`)
@@ -298,7 +298,7 @@ func TestKeyFile(t *testing.T) {
 // A ticket with a custom subject is still bound to its peer.
 //
 // defects: 92
-func TestSubject(t *testing.T) {
+func TestCustomSubjectIsBound(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "EdDSA")
 	ticket := issue(t, k, time.Hour, Subject("alice"))
@@ -306,14 +306,14 @@ func TestSubject(t *testing.T) {
 		if _, err := v.validate(t.Context(), ticket.Data, holder, noon); err != nil {
 			t.Error(err)
 		}
-		refused(t, v, ticket.Data, thief, noon, "bound to another peer")
+		checkRejected(t, v, ticket.Data, thief, noon, "bound to another peer")
 	}
 }
 
 // A custom check is called only for otherwise valid tokens, and its error is the reason for the rejection.
 //
 // defects: 93
-func TestCheck(t *testing.T) {
+func TestCustomCheck(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "EdDSA")
 	revoked := errors.New("revoked")
@@ -331,7 +331,7 @@ func TestCheck(t *testing.T) {
 	if _, err := v.validate(t.Context(), two.Data, holder, noon); !errors.Is(err, revoked) {
 		t.Errorf("a revoked ticket: %v", err)
 	}
-	refused(t, v, old.Data, holder, noon, "has expired")
+	checkRejected(t, v, old.Data, holder, noon, "has expired")
 	if !slices.Equal(asked, []string{"1", "2"}) {
 		t.Errorf("the check was called for %v", asked)
 	}
@@ -343,7 +343,7 @@ func TestCheck(t *testing.T) {
 }
 
 // Invalid options are rejected with an error that names the option.
-func TestOptions(t *testing.T) {
+func TestInvalidOptions(t *testing.T) {
 	t.Parallel()
 	k := newKeyFor(t, "ES256")
 	for reason, opts := range map[string][]Option{
@@ -381,7 +381,7 @@ func TestOptions(t *testing.T) {
 	if _, err := s.Issue(id.PeerID{}, time.Hour); err == nil {
 		t.Error("a ticket for the zero id is issued")
 	}
-	if _, err := s.Issue(holder, time.Hour, Claim("long", strings.Repeat("x", maxBytes))); err == nil {
+	if _, err := s.Issue(holder, time.Hour, Claim("long", strings.Repeat("x", maxTokenSize))); err == nil {
 		t.Error("an oversized ticket was issued")
 	}
 	ticket, err := s.Issue(holder, 0, Issuer("b"), Audience("y"), Claim("m", 2), TokenID("7"), NotBefore(noon), IssuedAt(noon))
@@ -420,7 +420,7 @@ func TestMessagesArePrintable(t *testing.T) {
 
 // An unusable signing key in a set is skipped, and mentioned when a token is rejected. Encryption keys are not
 // mentioned.
-func TestUnusableKeyOfSet(t *testing.T) {
+func TestUnusableKeyInSet(t *testing.T) {
 	t.Parallel()
 	one, two := newKeyFor(t, "EdDSA").WithID("one"), newKeyFor(t, "EdDSA").WithID("two")
 	a, _ := one.JWK()

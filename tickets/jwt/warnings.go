@@ -42,7 +42,7 @@ func (v *validator) label() string {
 	case v.file != nil:
 		return "the ticket validator with the key file " + v.file.Path
 	case len(v.issuers) > 0:
-		return "the ticket validator for the issuer " + list(v.issuers)
+		return "the ticket validator for the issuer " + quoteList(v.issuers)
 	}
 	return "the ticket validator with the signature " + v.signature.Short()
 }

@@ -59,7 +59,7 @@ func TestWarningWithoutAudience(t *testing.T) {
 	t.Parallel()
 	const phrase = "has no Audience"
 	key := must(jwt.GenerateKey("EdDSA"))
-	bubble(t, 1, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, 1, func(t *testing.T, net *testnet.Sim) {
 		var log logBuffer
 		node := net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		net.DiscoverAll(t.Context())
@@ -108,9 +108,9 @@ func TestWarningsAboutFiles(t *testing.T) {
 	t.Parallel()
 	keys, revoked := filepath.Join(t.TempDir(), "keys.json"), filepath.Join(t.TempDir(), "revoked")
 	set := keySet(t, must(jwt.GenerateKey("EdDSA")))
-	bubble(t, 1, func(t *testing.T, net *testnet.Sim) {
-		write(t, keys, set)
-		write(t, revoked, "")
+	simulate(t, 1, func(t *testing.T, net *testnet.Sim) {
+		writeFile(t, keys, set)
+		writeFile(t, revoked, "")
 		valid := must(jwt.NewValidator(jwt.KeyFile(keys), jwt.RevokedFile(revoked), jwt.Audience("orders"), jwt.BindByAudience()))
 		must(functions.Serve(net.Node(0), "echo", echo, functions.RequireCallerTicket(valid)))
 		expect := func(phrases ...string) {
@@ -124,13 +124,13 @@ func TestWarningsAboutFiles(t *testing.T) {
 		}
 		const anyClient = "accepts every client of the identity provider"
 		expect(anyClient)
-		write(t, keys, "key removed")
+		writeFile(t, keys, "key removed")
 		must(0, os.Remove(revoked))
 		expect(anyClient, "the previous keys remain valid", "new revocations do not apply")
-		write(t, keys, set)
-		write(t, revoked, "laptop of Ann,"+net.Node(0).ID().String())
+		writeFile(t, keys, set)
+		writeFile(t, revoked, "laptop of Ann,"+net.Node(0).ID().String())
 		expect(anyClient, "ignores the node id")
-		write(t, revoked, "")
+		writeFile(t, revoked, "")
 		expect(anyClient)
 	})
 }

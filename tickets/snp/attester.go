@@ -50,10 +50,10 @@ func (a *attester) Attest(ctx context.Context, data [64]byte) (e attest.Evidence
 	if err := ctx.Err(); err != nil {
 		return e, err
 	}
-	text, table, err := a.device.Get(data)
+	raw, table, err := a.device.Get(data)
 	var r *report
 	if err == nil {
-		r, _, err = parseReport(text)
+		r, _, err = parseReport(raw)
 	}
 	if err == nil && r.data() != data {
 		err = errors.New("the kernel returned a report for other data")
@@ -61,7 +61,7 @@ func (a *attester) Attest(ctx context.Context, data [64]byte) (e attest.Evidence
 	if err != nil {
 		return e, fmt.Errorf("snp: get a report: %w", err)
 	}
-	key, err := vcekIn(table)
+	key, err := findVCEK(table)
 	if err != nil {
 		slog.Warn("the certificate table of the host cannot be read: other nodes need the VCEK in their collateral", "error", err)
 	}
@@ -69,8 +69,8 @@ func (a *attester) Attest(ctx context.Context, data [64]byte) (e attest.Evidence
 }
 
 // findVCEK returns the DER-encoded VCEK in a certificate table, or nil if there is none.
-func vcekIn(table []byte) ([]byte, error) {
-	for e := table; len(e) >= entrySize && !zero(e[:entrySize]); e = e[entrySize:] {
+func findVCEK(table []byte) ([]byte, error) {
+	for e := table; len(e) >= entrySize && !allZero(e[:entrySize]); e = e[entrySize:] {
 		if string(e[:16]) != guidVCEK {
 			continue
 		}
@@ -78,7 +78,7 @@ func vcekIn(table []byte) ([]byte, error) {
 		if at+size > uint64(len(table)) {
 			return nil, fmt.Errorf("the VCEK ends at byte %d, but the table has %d", at+size, len(table))
 		}
-		all, err := split(table[at : at+size])
+		all, err := splitDER(table[at : at+size])
 		if err != nil {
 			return nil, fmt.Errorf("the VCEK: %w", err)
 		}

@@ -24,8 +24,8 @@ func (v *vendor) guest() *attester {
 	machine := *v
 	machine.body = bytes.Clone(v.body)
 	k := &tsmtest.Kernel{Provider: "sev_guest", Sign: machine.report, Aux: []byte{}}
-	if !v.withholds {
-		k.Aux = table(v.vcek())
+	if !v.withholdsVCEK {
+		k.Aux = certTable(v.vcek())
 	}
 	return newAttester(k)
 }
@@ -33,16 +33,16 @@ func (v *vendor) guest() *attester {
 // The evidence consists of the report, followed by the VCEK if the host's table contains a valid VCEK.
 func TestAttest(t *testing.T) {
 	t.Parallel()
-	quote := recorded(t, "genoa")
+	quote := recordedQuote(t, "genoa")
 	report, key := quote[:reportSize], quote[reportSize:]
 	for name, c := range map[string]struct{ table, want []byte }{
-		"DER":             {table(key), quote},
-		"PEM":             {table(asPEM("CERTIFICATE", key)), quote},
+		"DER":             {certTable(key), quote},
+		"PEM":             {certTable(asPEM("CERTIFICATE", key)), quote},
 		"no table":        {[]byte{}, report},
 		"zeros":           {make([]byte, 4096), report},
-		"truncated table": {table(key)[:2000], report},
-		"truncated VCEK":  {table(key[:500]), report},
-		"no VCEK":         {table(nil), report},
+		"truncated table": {certTable(key)[:2000], report},
+		"truncated VCEK":  {certTable(key[:500]), report},
+		"no VCEK":         {certTable(nil), report},
 	} {
 		k := &tsmtest.Kernel{Provider: provider, Sign: func([64]byte) []byte { return report }, Aux: c.table}
 		e, err := newAttester(k).Attest(t.Context(), [64]byte(report[0x50:]))
@@ -53,7 +53,7 @@ func TestAttest(t *testing.T) {
 	sign := func(data [64]byte) []byte {
 		return bytes.Replace(report, report[0x50:0xc0], append(data[:], report[0x90:0xc0]...), 1)
 	}
-	ticket, err := attest.Issue(t.Context(), newAttester(&tsmtest.Kernel{Provider: provider, Sign: sign, Aux: table(key)}), id.ID{}, id.PeerID{}, time.Hour)
+	ticket, err := attest.Issue(t.Context(), newAttester(&tsmtest.Kernel{Provider: provider, Sign: sign, Aux: certTable(key)}), id.ID{}, id.PeerID{}, time.Hour)
 	if err != nil || len(ticket.Data) > 2500 {
 		t.Errorf("a ticket has %d bytes, %v", len(ticket.Data), err)
 	}
@@ -63,31 +63,31 @@ func TestAttest(t *testing.T) {
 func TestAttestFails(t *testing.T) {
 	t.Parallel()
 	for want, k := range map[string]*tsmtest.Kernel{
-		"does not support attestation":     {Refusal: fs.ErrNotExist},
+		"does not support attestation":     {MkdirErr: fs.ErrNotExist},
 		"with tdx_guest, not with SEV-SNP": {Provider: "tdx_guest"},
 		"the report is empty":              {Provider: provider},
 	} {
-		_, err := newAttester(k).Attest(t.Context(), ours)
+		_, err := newAttester(k).Attest(t.Context(), testReportData)
 		if !errors.Is(err, attest.ErrUnavailable) || !strings.Contains(err.Error(), want) || len(k.Requests) > 0 {
 			t.Errorf("got %v, want %q; %d request directories remain", err, want, len(k.Requests))
 		}
 	}
 	v := newVendor("Milan")
-	_, err := newAttester(&tsmtest.Kernel{Provider: provider, Aux: []byte{}, Sign: func([64]byte) []byte { return v.report([64]byte{}) }}).Attest(t.Context(), ours)
-	expect(t, "other data", err, "a report for other data")
+	_, err := newAttester(&tsmtest.Kernel{Provider: provider, Aux: []byte{}, Sign: func([64]byte) []byte { return v.report([64]byte{}) }}).Attest(t.Context(), testReportData)
+	checkError(t, "other data", err, "a report for other data")
 	v.body[0x48] = 1 << 2
-	_, err = v.guest().Attest(t.Context(), ours)
-	expect(t, "VLEK", err, "signed with a VLEK")
+	_, err = v.guest().Attest(t.Context(), testReportData)
+	checkError(t, "VLEK", err, "signed with a VLEK")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := v.guest().Attest(ctx, ours); !errors.Is(err, context.Canceled) {
+	if _, err := v.guest().Attest(ctx, testReportData); !errors.Is(err, context.Canceled) {
 		t.Errorf("with a canceled context: %v", err)
 	}
 }
 
 // A consumer with a learned and signed profile accepts the producer that runs the program on a listed host. Its status
 // reports why the other producers are rejected. It disconnects the producer when the ASK is revoked.
-func TestNodes(t *testing.T) {
+func TestAttestationBetweenNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		v := newVendor("Genoa")
@@ -98,7 +98,7 @@ func TestNodes(t *testing.T) {
 		for _, change := range []func(){
 			func() { v.body[0x90]++ },
 			func() { v.body[0x90]--; v.body[0x1a0]++; v.chip[0]++ },
-			func() { v.withholds = true },
+			func() { v.withholdsVCEK = true },
 		} {
 			change()
 			guests = append(guests, v.guest())
@@ -108,7 +108,7 @@ func TestNodes(t *testing.T) {
 		for acpi, want := range map[attest.ACPI]string{"": "has no ACPI policy", attest.ACPIMeasured: "SEV-SNP does not measure ACPI"} {
 			profile.ACPI = acpi
 			_, err := attest.Require(check, attest.Accept(profile))
-			expect(t, "acpi", err, want)
+			checkError(t, "acpi", err, want)
 		}
 		profile.ACPI = attest.ACPIOff
 		publisher := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
@@ -133,8 +133,8 @@ func TestNodes(t *testing.T) {
 				t.Errorf("the status lacks %q: %s", want, status)
 			}
 		}
-		v.revoked, v.listFrom = []signer{v.ask}, time.Now()
-		write(t, dir, "list.crl", v.list())
+		v.revoked, v.crlFrom = []signer{v.ask}, time.Now()
+		write(t, dir, "list.crl", v.crl())
 		time.Sleep(time.Second)
 		if p := in.Producers(); len(p) != 0 {
 			t.Errorf("after the revocation it is connected to %v", p)

@@ -18,16 +18,16 @@ import (
 
 // kdsURL is the base URL of AMD's Key Distribution Service. It appears in error messages; this package never contacts
 // it.
-const service = "https://kdsintf.amd.com/vcek/v1/"
+const kdsURL = "https://kdsintf.amd.com/vcek/v1/"
 
 // amdCertificates holds the ASKs and ARKs of Milan, Genoa and Turin, from PRODUCT/cert_chain at [kdsURL]. The earliest
 // expiry is in October 2045.
 //
 //go:embed amd.pem
-var amd []byte
+var amdCertificates []byte
 
 // collateralExtensions are the extensions of the files that are read from a collateral directory.
-var endings = []string{".crl", ".pem", ".der", ".crt", ".cer"}
+var collateralExtensions = []string{".crl", ".pem", ".der", ".crt", ".cer"}
 
 // authority is an ASK and the ARK that signed it.
 type authority struct{ ask, ark *x509.Certificate }
@@ -44,15 +44,15 @@ type collateral struct {
 	// key.
 	authorities []authority
 	// crls holds the latest revocation list of each product. The signatures are verified.
-	lists map[string]*x509.RevocationList
-	keys  map[keyID][]*vcek
+	crls map[string]*x509.RevocationList
+	keys map[keyID][]*vcek
 }
 
 // newCollateral returns collateral that consists of the given ARKs and ASKs.
-func builtIn(certificates []*x509.Certificate) (c collateral, err error) {
-	c.roots = slices.DeleteFunc(slices.Clone(certificates), func(one *x509.Certificate) bool { return !bytes.Equal(one.RawIssuer, one.RawSubject) })
-	for _, one := range certificates {
-		err = errors.Join(err, c.addAuthority(one))
+func newCollateral(certificates []*x509.Certificate) (c collateral, err error) {
+	c.roots = slices.DeleteFunc(slices.Clone(certificates), func(cert *x509.Certificate) bool { return !bytes.Equal(cert.RawIssuer, cert.RawSubject) })
+	for _, cert := range certificates {
+		err = errors.Join(err, c.addAuthority(cert))
 	}
 	return c, err
 }
@@ -78,7 +78,7 @@ func (c *collateral) add(der []byte) error {
 		if len(list.Raw) < len(der) { // The parser ignores trailing data, which may be a newer list.
 			return errors.New("trailing data after the revocation list; a DER file must hold only one list")
 		}
-		return c.addList(list)
+		return c.addCRL(list)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -94,11 +94,11 @@ func (c *collateral) add(der []byte) error {
 	return err
 }
 
-func (c *collateral) addList(list *x509.RevocationList) error {
+func (c *collateral) addCRL(list *x509.RevocationList) error {
 	for _, ark := range c.roots {
 		if bytes.Equal(list.RawIssuer, ark.RawSubject) && list.CheckSignatureFrom(ark) == nil {
-			if other := c.lists[productOf(ark)]; other == nil || list.ThisUpdate.After(other.ThisUpdate) {
-				c.lists[productOf(ark)] = list
+			if other := c.crls[productOf(ark)]; other == nil || list.ThisUpdate.After(other.ThisUpdate) {
+				c.crls[productOf(ark)] = list
 			}
 			return nil
 		}
@@ -108,35 +108,35 @@ func (c *collateral) addList(list *x509.RevocationList) error {
 
 // collateralParser returns a parser that adds the content of files to the built-in certificates. The parser requires a
 // revocation list for each product with a minimum TCB, and rejects a list that is older than the list in use.
-func (s *settings) parseCollateral(base collateral) func([]fileutil.File) (collateral, error) {
+func (s *settings) collateralParser(base collateral) func([]fileutil.File) (collateral, error) {
 	var inUse map[string]*x509.RevocationList
-	return func(pages []fileutil.File) (collateral, error) {
+	return func(files []fileutil.File) (collateral, error) {
 		c := base
-		c.lists, c.keys = make(map[string]*x509.RevocationList), make(map[keyID][]*vcek)
-		for _, page := range pages {
-			all, err := split([]byte(page.Text))
+		c.crls, c.keys = make(map[string]*x509.RevocationList), make(map[keyID][]*vcek)
+		for _, file := range files {
+			all, err := splitDER([]byte(file.Text))
 			for i := 0; err == nil && i < len(all); i++ {
 				err = c.add(all[i])
 			}
 			if err != nil {
-				return c, page.Wrap(err)
+				return c, file.Wrap(err)
 			}
 		}
 		for _, product := range slices.Sorted(maps.Keys(s.minimum)) {
-			switch list, before := c.lists[product], inUse[product]; {
+			switch list, before := c.crls[product], inUse[product]; {
 			case list == nil:
-				return c, fmt.Errorf("there is no revocation list for %s: save %s%[1]s/crl as %[1]s.crl", product, service)
+				return c, fmt.Errorf("there is no revocation list for %s: save %s%[1]s/crl as %[1]s.crl", product, kdsURL)
 			case before != nil && list.ThisUpdate.Before(before.ThisUpdate):
-				return c, fmt.Errorf("the revocation list for %s was issued at %s and is older than the list in use", product, expiry.Stamp(list.ThisUpdate))
+				return c, fmt.Errorf("the revocation list for %s was issued at %s and is older than the list in use", product, expiry.Format(list.ThisUpdate))
 			}
 		}
-		inUse = c.lists
+		inUse = c.crls
 		return c, nil
 	}
 }
 
 // splitDER returns the DER values in a file: either the whole file, or the content of each PEM block.
-func split(file []byte) (all [][]byte, err error) {
+func splitDER(file []byte) (all [][]byte, err error) {
 	if len(file) > 1 && file[0] == 0x30 && file[1] > 0x80 { // ASN.1 SEQUENCE of more than 127 bytes
 		return [][]byte{file}, nil
 	}
@@ -147,10 +147,10 @@ func split(file []byte) (all [][]byte, err error) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		all = append(all, block.Bytes)
 	}
-	switch begun := bytes.Count(text, []byte("-----BEGIN")); {
-	case begun == 0:
+	switch headers := bytes.Count(text, []byte("-----BEGIN")); {
+	case headers == 0:
 		return nil, fmt.Errorf("the content is neither PEM nor DER: it starts with %.40q", file)
-	case begun != len(all):
+	case headers != len(all):
 		return nil, errors.New("a PEM block is malformed or incomplete")
 	}
 	return all, nil

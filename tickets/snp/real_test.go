@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 //	go-sev-guest                    verify/testdata of github.com/google/go-sev-guest v0.15.0
 //	steward                         extracted from crates/attestation/src/snp/milan.signed.crl.csr of github.com/enarx/steward, bb0ea54f
 //	tee-attestation-verification    tests/test_data of github.com/microsoft/TEE-Attestation-Verification, 220ffb3b
-func read(t testing.TB, path string) []byte {
+func readTestdata(t testing.TB, path string) []byte {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", path))
 	if err != nil {
@@ -34,9 +34,9 @@ func read(t testing.TB, path string) []byte {
 }
 
 // recordedQuote returns the quote of a real host with the product "milan", "genoa" or "turin".
-func recorded(t testing.TB, product string) []byte {
+func recordedQuote(t testing.TB, product string) []byte {
 	path := "tee-attestation-verification/" + product
-	return slices.Concat(read(t, path+"_attestation_report.bin"), must(split(read(t, path+"_vcek.pem")))[0])
+	return slices.Concat(readTestdata(t, path+"_attestation_report.bin"), must(splitDER(readTestdata(t, path+"_vcek.pem")))[0])
 }
 
 var recordedAt = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
@@ -56,7 +56,7 @@ func verify(v *verifier, quote []byte, now time.Time) (attest.Claims, error) {
 }
 
 // checkError checks that err contains want, or that err is nil if want is empty.
-func expect(t testing.TB, name string, err error, want string) {
+func checkError(t testing.TB, name string, err error, want string) {
 	t.Helper()
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 		t.Errorf("%s: got %v, want %q", name, err, want)
@@ -67,7 +67,7 @@ func expect(t testing.TB, name string, err error, want string) {
 func TestBuiltInCertificates(t *testing.T) {
 	t.Parallel()
 	const want = "834fdbb2ab4d4c4e9c2bfc29dd7f972ebdbed34227d5a364ffc31f480e22b70c"
-	if got := fmt.Sprintf("%x", sha256.Sum256(slices.Concat(must(split(amd))...))); got != want {
+	if got := fmt.Sprintf("%x", sha256.Sum256(slices.Concat(must(splitDER(amdCertificates))...))); got != want {
 		t.Errorf("their digest is %s, want %s", got, want)
 	}
 }
@@ -85,32 +85,32 @@ func TestRealReports(t *testing.T) {
 		{"Genoa", "{Bootloader: 10, TEE: 0, SNP: 23, Microcode: 84}", "b1e24a27", 128, "blSPL=10&teeSPL=0&snpSPL=23&ucodeSPL=84"},
 		{"Turin", "{FMC: 1, Bootloader: 1, TEE: 1, SNP: 4, Microcode: 81}", "59790fb1", 16, "fmcSPL=1&blSPL=1&teeSPL=1&snpSPL=4&ucodeSPL=81"},
 	} {
-		quote := recorded(t, strings.ToLower(c.product))
+		quote := recordedQuote(t, strings.ToLower(c.product))
 		got, err := verify(v, quote, recordedAt)
 		if err != nil || got.Level != c.product+" "+c.level || !strings.HasPrefix(got.Machine, c.machine) || len(got.Machine) != c.digits || got.Until.Year() != 2033 {
 			t.Errorf("%s: %+v, %v", c.product, got, err)
 		}
 		_, err = verify(v, quote[:reportSize], recordedAt)
-		expect(t, c.product, err, "https://kdsintf.amd.com/vcek/v1/"+c.product+"/"+got.Machine+"?"+c.query+" ")
+		checkError(t, c.product, err, "https://kdsintf.amd.com/vcek/v1/"+c.product+"/"+got.Machine+"?"+c.query+" ")
 	}
-	_, err := verify(v, slices.Concat(read(t, "go-sev-guest/attestation.bin"), read(t, "go-sev-guest/vcek.testcer")), recordedAt)
-	expect(t, "a guest for debugging", err, "can be debugged")
-	_, err = verify(v, read(t, "go-sev-guest/attestation.bin"), recordedAt)
-	expect(t, "version 2 without a VCEK", err, "/{Milan,Genoa}/3ac3fe21")
+	_, err := verify(v, slices.Concat(readTestdata(t, "go-sev-guest/attestation.bin"), readTestdata(t, "go-sev-guest/vcek.testcer")), recordedAt)
+	checkError(t, "a guest for debugging", err, "can be debugged")
+	_, err = verify(v, readTestdata(t, "go-sev-guest/attestation.bin"), recordedAt)
+	checkError(t, "version 2 without a VCEK", err, "/{Milan,Genoa}/3ac3fe21")
 }
 
 // A report whose VCEK is in the collateral is accepted only while the matching revocation list is valid.
 func TestRealCollateral(t *testing.T) {
 	t.Parallel()
 	v := newVerifier(t, Collateral("testdata/steward"), MinTCB("Milan", TCB{Bootloader: 2, SNP: 6, Microcode: 93}), MinTCB("Genoa", TCB{SNP: 1}))
-	report, until := read(t, "steward/report.bin"), time.Date(2023, 5, 9, 23, 0, 0, 0, time.UTC)
+	report, until := readTestdata(t, "steward/report.bin"), time.Date(2023, 5, 9, 23, 0, 0, 0, time.UTC)
 	for when, want := range map[time.Time]string{
 		until.Add(-100 * day): "",
 		until:                 "Milan/crl: this node's collateral expired at 2023-05-09",
 		until.Add(-300 * day): "SEV-VCEK is valid from 2022-09-29",
 	} {
 		c, err := verify(v, report, when)
-		expect(t, when.String(), err, want)
+		checkError(t, when.String(), err, want)
 		if err == nil && !c.Until.Equal(until) {
 			t.Errorf("valid until %v, want %v", c.Until, until)
 		}
@@ -120,7 +120,7 @@ func TestRealCollateral(t *testing.T) {
 // Changing any byte of a report or its VCEK invalidates the evidence.
 func TestFlippedBytes(t *testing.T) {
 	t.Parallel()
-	v, quote := newVerifier(t, ChainOnly()), recorded(t, "turin")
+	v, quote := newVerifier(t, ChainOnly()), recordedQuote(t, "turin")
 	for i := 0; i < len(quote); i++ {
 		changed := bytes.Clone(quote)
 		changed[i] ^= 1

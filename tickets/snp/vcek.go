@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	turin   = "Turin"
-	maxVCEK = 4 << 10 // in bytes; AMD's certificates have about 1,350
+	turin       = "Turin"
+	maxVCEKSize = 4 << 10 // in bytes; AMD's certificates have about 1,350
 )
 
 // TCB is the firmware level of a host: the security version of each component of its trusted computing base. AMD's
@@ -42,19 +42,19 @@ type keyID struct {
 	tcb  [8]byte
 }
 
-func (k keyID) turin() bool { return zero(k.chip[8:]) }
+func (k keyID) isTurin() bool { return allZero(k.chip[8:]) }
 
 // chipID returns the id of the processor in AMD's hexadecimal form.
-func (k keyID) machine() string {
-	if k.turin() {
+func (k keyID) chipID() string {
+	if k.isTurin() {
 		return hex.EncodeToString(k.chip[:8])
 	}
 	return hex.EncodeToString(k.chip[:])
 }
 
 // decodeTCB decodes a TCB from a report of this processor. The layout depends on the product.
-func (k keyID) level(b [8]byte) TCB {
-	if k.turin() {
+func (k keyID) decodeTCB(b [8]byte) TCB {
+	if k.isTurin() {
 		return TCB{FMC: b[0], Bootloader: b[1], TEE: b[2], SNP: b[3], Microcode: b[7]}
 	}
 	return TCB{Bootloader: b[0], TEE: b[1], SNP: b[6], Microcode: b[7]}
@@ -69,8 +69,8 @@ type vcek struct {
 
 // parseVCEK parses a DER certificate with the extensions of AMD publication 57230.
 func parseVCEK(der []byte) (*vcek, error) {
-	if len(der) > maxVCEK {
-		return nil, fmt.Errorf("the VCEK has %d bytes, want at most %d", len(der), maxVCEK)
+	if len(der) > maxVCEKSize {
+		return nil, fmt.Errorf("the VCEK has %d bytes, want at most %d", len(der), maxVCEKSize)
 	}
 	c, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -81,11 +81,11 @@ func parseVCEK(der []byte) (*vcek, error) {
 		return nil, fmt.Errorf("the certificate %.64q is not a VCEK: its key is not on P-384", c.Subject.CommonName)
 	}
 	chip := extension(c, 4) // raw bytes, not ASN.1
-	if copy(k.id.chip[:], chip); len(chip) != len(k.id.machine())/2 {
+	if copy(k.id.chip[:], chip); len(chip) != len(k.id.chipID())/2 {
 		return nil, fmt.Errorf("the certificate %.64q is not a VCEK: it has no chip id", c.Subject.CommonName)
 	}
 	parts := [8]int{1, 2, 4, 5, 6, 7, 3, 8} // the extension number for each byte of a TCB
-	if k.id.turin() {
+	if k.id.isTurin() {
 		parts = [8]int{9, 1, 2, 3, 5, 6, 7, 8}
 	}
 	for i, part := range parts {
@@ -99,8 +99,8 @@ func parseVCEK(der []byte) (*vcek, error) {
 }
 
 // extension returns the value of the extension with the given suffix under AMD's OID, or nil.
-func extension(c *x509.Certificate, below ...int) []byte {
-	oid := slices.Concat([]int{1, 3, 6, 1, 4, 1, 3704, 1}, below)
+func extension(c *x509.Certificate, suffix ...int) []byte {
+	oid := slices.Concat([]int{1, 3, 6, 1, 4, 1, 3704, 1}, suffix)
 	for _, e := range c.Extensions {
 		if e.Id.Equal(oid) {
 			return e.Value

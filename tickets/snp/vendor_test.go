@@ -60,20 +60,20 @@ type vendor struct {
 	ark, ask signer
 	key      *ecdsa.PrivateKey // the processor's key
 
-	body       []byte         // signed part of each report
-	chip       []byte         // chip id in the VCEK
-	versions   map[int]int    // TCB in the VCEK, by extension number
-	from       time.Time      // start of the VCEK's validity
-	listFrom   time.Time      // issue time of the revocation list, which is valid for 30 days
-	revoked    []signer       // certificates on the revocation list
-	withholds  bool           // whether the host withholds the VCEK from guests
-	collateral [][]byte       // additional collateral files
-	minimum    map[string]TCB // minimum TCB of the verifier
+	body          []byte         // signed part of each report
+	chip          []byte         // chip id in the VCEK
+	versions      map[int]int    // TCB in the VCEK, by extension number
+	from          time.Time      // start of the VCEK's validity
+	crlFrom       time.Time      // issue time of the revocation list, which is valid for 30 days
+	revoked       []signer       // certificates on the revocation list
+	withholdsVCEK bool           // whether the host withholds the VCEK from guests
+	collateral    [][]byte       // additional collateral files
+	minimum       map[string]TCB // minimum TCB of the verifier
 }
 
 func newVendor(product string) *vendor {
 	v := &vendor{product: product, now: time.Now().Truncate(time.Second), key: newKey(elliptic.P384()), body: make([]byte, 672)}
-	v.from, v.listFrom = v.now.Add(-day), v.now.Add(-day)
+	v.from, v.crlFrom = v.now.Add(-day), v.now.Add(-day)
 	v.ark = certify("ARK-"+product, newKey(elliptic.P256()), v.from, nil)
 	v.ask = certify("SEV-"+product, newKey(elliptic.P256()), v.from, &v.ark)
 	v.chip, v.versions = bytes.Repeat([]byte{0xab}, 64), map[int]int{1: 3, 2: 4, 3: 5, 4: 0, 5: 0, 6: 0, 7: 0, 8: 200}
@@ -112,16 +112,16 @@ func (v *vendor) report(data [64]byte) []byte {
 }
 
 func (v *vendor) quote(data [64]byte) []byte {
-	if v.withholds {
+	if v.withholdsVCEK {
 		return v.report(data)
 	}
 	return append(v.report(data), v.vcek()...)
 }
 
-func (v *vendor) list() []byte {
-	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: v.listFrom, NextUpdate: v.listFrom.Add(30 * day)}
+func (v *vendor) crl() []byte {
+	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: v.crlFrom, NextUpdate: v.crlFrom.Add(30 * day)}
 	for _, s := range v.revoked {
-		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: s.SerialNumber, RevocationTime: v.listFrom})
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: s.SerialNumber, RevocationTime: v.crlFrom})
 	}
 	return must(x509.CreateRevocationList(rand.Reader, list, v.ark.Certificate, v.ark.key))
 }
@@ -131,7 +131,7 @@ func (v *vendor) roots() Option { return Roots(v.ark.Certificate, v.ask.Certific
 // options writes the collateral to a directory, and returns the verifier's options except for Roots.
 func (v *vendor) options(t testing.TB) (opts []Option, dir string) {
 	dir = t.TempDir()
-	write(t, dir, "list.crl", v.list())
+	write(t, dir, "list.crl", v.crl())
 	for i, text := range v.collateral {
 		write(t, dir, string(rune('a'+i))+".der", text)
 	}
@@ -153,7 +153,7 @@ func asPEM(kind string, der []byte) []byte {
 }
 
 // certTable returns a host's certificate table that contains an unrelated certificate, the VCEK and padding.
-func table(vcek []byte) []byte {
+func certTable(vcek []byte) []byte {
 	le, other := binary.LittleEndian, make([]byte, 1600)
 	out := le.AppendUint32(le.AppendUint32(bytes.Repeat([]byte{1}, 16), 72), 1600)
 	out = append(out, 0x63, 0xda, 0x75, 0x8d, 0xe6, 0x64, 0x45, 0x64, 0xad, 0xc5, 0xf4, 0xb9, 0x3b, 0xe8, 0xac, 0xcd)

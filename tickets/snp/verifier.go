@@ -117,7 +117,7 @@ func NewVerifier(opts ...Option) (attest.Verifier, error) {
 	v := &verifier{settings: s, reminder: expiry.Reminder{Name: "SEV-SNP", Path: s.CollateralPath}}
 	certificates, err := s.certificates()
 	if err == nil {
-		v.base, err = builtIn(certificates)
+		v.base, err = newCollateral(certificates)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("snp: Roots: %w", err)
@@ -132,7 +132,7 @@ func NewVerifier(opts ...Option) (attest.Verifier, error) {
 		}
 	}
 	if s.CollateralPath != "" {
-		v.files = &fileutil.Reloader[collateral]{Path: s.CollateralPath, AllowDir: true, Extensions: endings, Parse: s.parseCollateral(v.base)}
+		v.files = &fileutil.Reloader[collateral]{Path: s.CollateralPath, AllowDir: true, Extensions: collateralExtensions, Parse: s.collateralParser(v.base)}
 		if _, err := v.files.Load(time.Now()); err != nil {
 			return nil, fmt.Errorf("snp: Collateral: %w", err)
 		}
@@ -145,7 +145,7 @@ func (s *settings) certificates() ([]*x509.Certificate, error) {
 	if s.Roots != nil {
 		return s.Roots, nil
 	}
-	all, err := split(amd)
+	all, err := splitDER(amdCertificates)
 	if err != nil {
 		return nil, err
 	}
@@ -171,31 +171,31 @@ func (v *verifier) Verify(e attest.Evidence, data [64]byte, now time.Time) (c at
 	if e.Kind != Kind {
 		return c, fmt.Errorf("the evidence is of kind %q, want %q", e.Kind, Kind)
 	}
-	r, passed, err := parseReport(e.Quote)
+	r, hostVCEK, err := parseReport(e.Quote)
 	if err != nil {
 		return c, err
 	}
-	known, unread := v.base, error(nil)
+	known, loadErr := v.base, error(nil)
 	if v.files != nil {
-		known, unread = v.files.Load(now)
+		known, loadErr = v.files.Load(now)
 	}
-	product, until, err := v.authentic(&known, r, passed, now)
-	if err != nil && unread != nil {
-		err = fmt.Errorf("%w; new collateral could not be read: %w", err, unread)
+	product, until, err := v.verifySignature(&known, r, hostVCEK, now)
+	if err != nil && loadErr != nil {
+		err = fmt.Errorf("%w; new collateral could not be read: %w", err, loadErr)
 	}
 	if err != nil {
 		return c, err
 	}
 	k := r.signer()
-	level, launch := k.level(k.tcb), k.level([8]byte(r[atLaunchTCB:]))
-	current, committed := k.level([8]byte(r[atCurrentTCB:])), k.level([8]byte(r[atCommittedTCB:]))
+	level, launch := k.decodeTCB(k.tcb), k.decodeTCB([8]byte(r[offsetLaunchTCB:]))
+	current, committed := k.decodeTCB([8]byte(r[offsetCurrentTCB:])), k.decodeTCB([8]byte(r[offsetCommittedTCB:]))
 	switch least, listed := v.minimum[product]; {
-	case r.number(atPolicy)&policyDebug != 0:
+	case r.uint32At(offsetPolicy)&policyDebug != 0:
 		return c, errors.New("the guest can be debugged: the owner of the host can read its memory; start it without bit 19 in its policy")
-	case r.number(atPolicy)&policyMigration != 0:
+	case r.uint32At(offsetPolicy)&policyMigration != 0:
 		return c, errors.New("the guest can be migrated to another host: start it without bit 18 in its policy")
-	case r.number(atVMPL) != 0:
-		return c, fmt.Errorf("the report was requested at VMPL %d, want 0: run the guest without an SVSM or a paravisor", r.number(atVMPL))
+	case r.uint32At(offsetVMPL) != 0:
+		return c, fmt.Errorf("the report was requested at VMPL %d, want 0: run the guest without an SVSM or a paravisor", r.uint32At(offsetVMPL))
 	case r.data() != data:
 		return c, errors.New("the report is bound to another ticket")
 	case !listed && !v.ChainOnly:
@@ -209,27 +209,27 @@ func (v *verifier) Verify(e attest.Evidence, data [64]byte, now time.Time) (c at
 	case launch.below(least):
 		return c, fmt.Errorf("the guest was started on firmware %s %v, want at least %v: restart the guest", product, launch, least)
 	}
-	return attest.Claims{Registers: r.registers(), Machine: k.machine(), Level: fmt.Sprint(product, " ", level), Until: until}, nil
+	return attest.Claims{Registers: r.registers(), Machine: k.chipID(), Level: fmt.Sprint(product, " ", level), Until: until}, nil
 }
 
 // verifySignature checks the signature of a report. It tries the VCEK from the host first, and then the VCEKs in the
 // collateral, because the host's VCEK can be outdated.
-func (v *verifier) authentic(c *collateral, r *report, passed []byte, now time.Time) (product string, until time.Time, err error) {
+func (v *verifier) verifySignature(c *collateral, r *report, hostVCEK []byte, now time.Time) (product string, until time.Time, err error) {
 	keys := c.keys[r.signer()]
 	err = errors.New("the host provides no VCEK")
-	if len(passed) > 0 {
+	if len(hostVCEK) > 0 {
 		var k *vcek
-		if k, err = parseVCEK(passed); err == nil && k.id == r.signer() {
+		if k, err = parseVCEK(hostVCEK); err == nil && k.id == r.signer() {
 			keys = append([]*vcek{k}, keys...)
 		} else if err == nil {
 			err = errors.New("the VCEK of the host is for another processor or TCB than the report")
 		}
 	}
 	if len(keys) == 0 {
-		return "", until, fmt.Errorf("%w: save %s as a *.der file in the collateral", err, r.address())
+		return "", until, fmt.Errorf("%w: save %s as a *.der file in the collateral", err, r.vcekURL())
 	}
 	for _, k := range keys {
-		if product, until, err = v.trust(c, k, now); err != nil {
+		if product, until, err = v.verifyChain(c, k, now); err != nil {
 			continue
 		}
 		if !r.signedBy(k.key) { // All certificates for one processor and TCB have the same key.
@@ -242,7 +242,7 @@ func (v *verifier) authentic(c *collateral, r *report, passed []byte, now time.T
 
 // verifyChain checks that a VCEK chains to a root certificate at the time now. It returns the product, and the time at
 // which the chain or the revocation list expires.
-func (v *verifier) trust(c *collateral, k *vcek, now time.Time) (product string, until time.Time, err error) {
+func (v *verifier) verifyChain(c *collateral, k *vcek, now time.Time) (product string, until time.Time, err error) {
 	i := slices.IndexFunc(c.authorities, func(a authority) bool {
 		return bytes.Equal(k.RawIssuer, a.ask.RawSubject) && k.CheckSignatureFrom(a.ask) == nil
 	})
@@ -251,19 +251,19 @@ func (v *verifier) trust(c *collateral, k *vcek, now time.Time) (product string,
 	}
 	a := c.authorities[i]
 	chain := []*x509.Certificate{k.Certificate, a.ask, a.ark}
-	for _, one := range chain {
-		if now.Before(one.NotBefore) || !now.Before(one.NotAfter) {
+	for _, cert := range chain {
+		if now.Before(cert.NotBefore) || !now.Before(cert.NotAfter) {
 			return "", until, fmt.Errorf("the certificate %s is valid from %s to %s: check the local clock, or fetch a new certificate",
-				one.Subject.CommonName, expiry.Stamp(one.NotBefore), expiry.Stamp(one.NotAfter))
+				cert.Subject.CommonName, expiry.Format(cert.NotBefore), expiry.Format(cert.NotAfter))
 		}
 	}
 	product, until = productOf(a.ark), expiry.Earliest(chain)
 	if _, listed := v.minimum[product]; !listed { // Verify rejects the product unless ChainOnly is set.
 		return product, until, nil
 	}
-	list := c.lists[product]
+	list := c.crls[product]
 	if err := expiry.Check(list.ThisUpdate, list.NextUpdate, now); err != nil {
-		return "", until, fmt.Errorf("%s%s/crl: %w", service, product, err)
+		return "", until, fmt.Errorf("%s%s/crl: %w", kdsURL, product, err)
 	}
 	v.reminder.Remind(product, product, list.NextUpdate, now)
 	if slices.ContainsFunc(list.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(a.ask.SerialNumber) == 0 }) {

@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-var ours = [64]byte{1, 2, 3}
+var testReportData = [64]byte{1, 2, 3}
 
 // TestVerify changes one property of the host or the collateral at a time, and checks the reason for each rejection.
 func TestVerify(t *testing.T) {
@@ -56,16 +56,16 @@ func TestVerify(t *testing.T) {
 		"VCEK without TCB":  {func(v *vendor) { delete(v.versions, 8) }, "has no TCB"},
 		"VCEK, version 456": {func(v *vendor) { v.versions[8] += 256 }, "has no TCB"},
 		"VCEK of P-256":     {func(v *vendor) { v.key = newKey(elliptic.P256()) }, "not on P-384"},
-		"huge VCEK":         {func(v *vendor) { v.chip = make([]byte, maxVCEK) }, "want at most 4096"},
+		"huge VCEK":         {func(v *vendor) { v.chip = make([]byte, maxVCEKSize) }, "want at most 4096"},
 		"expired VCEK":      {func(v *vendor) { v.from = v.now.Add(-365 * day) }, "SEV-VCEK is valid from"},
 		"future VCEK":       {func(v *vendor) { v.from = v.now.Add(time.Second) }, "check the clock"},
 
-		"no VCEK":                  {func(v *vendor) { v.withholds = true }, "provides no VCEK: save https://"},
-		"VCEK in the collateral":   {func(v *vendor) { keep(v); v.withholds = true }, ""},
+		"no VCEK":                  {func(v *vendor) { v.withholdsVCEK = true }, "provides no VCEK: save https://"},
+		"VCEK in the collateral":   {func(v *vendor) { keep(v); v.withholdsVCEK = true }, ""},
 		"host VCEK for older TCB":  {func(v *vendor) { keep(v); v.versions[3]-- }, ""},
 		"host VCEK expired":        {func(v *vendor) { keep(v); v.from = v.now.Add(-400 * day) }, ""},
-		"other key":                {func(v *vendor) { keep(v); v.withholds, v.key = true, newKey(elliptic.P384()) }, "signature of the report is wrong"},
-		"forged in the collateral": {func(v *vendor) { v.ask = newVendor(v.product).ask; keep(v); v.withholds = true }, "not signed by a known ASK"},
+		"other key":                {func(v *vendor) { keep(v); v.withholdsVCEK, v.key = true, newKey(elliptic.P384()) }, "signature of the report is wrong"},
+		"forged in the collateral": {func(v *vendor) { v.ask = newVendor(v.product).ask; keep(v); v.withholdsVCEK = true }, "not signed by a known ASK"},
 
 		"unknown ASK":           {newASK, "not signed by a known ASK"},
 		"ASK in the collateral": {func(v *vendor) { newASK(v); v.collateral = [][]byte{v.ask.Raw, v.ark.Raw} }, ""},
@@ -78,11 +78,11 @@ func TestVerify(t *testing.T) {
 			v.ask = certify("SEV-old", newKey(elliptic.P256()), v.now.Add(-400*day), &v.ark)
 			v.collateral = [][]byte{v.ask.Raw}
 		}, "SEV-old is valid from"},
-		"expired list": {func(v *vendor) { v.listFrom = v.now.Add(-30 * day) }, "this node's collateral expired"},
-		"future list":  {func(v *vendor) { v.listFrom = v.now.Add(time.Second) }, "the local clock is wrong"},
+		"expired list": {func(v *vendor) { v.crlFrom = v.now.Add(-30 * day) }, "this node's collateral expired"},
+		"future list":  {func(v *vendor) { v.crlFrom = v.now.Add(time.Second) }, "the local clock is wrong"},
 		"the later of two lists": {func(v *vendor) {
-			v.revoked, v.listFrom = []signer{v.ask}, v.now
-			v.collateral, v.revoked, v.listFrom = [][]byte{v.list()}, nil, v.from
+			v.revoked, v.crlFrom = []signer{v.ask}, v.now
+			v.collateral, v.revoked, v.crlFrom = [][]byte{v.crl()}, nil, v.from
 		}, "is revoked"},
 
 		"newer firmware":               {raise(func(m *TCB) { m.SNP-- }), ""},
@@ -100,17 +100,17 @@ func TestVerify(t *testing.T) {
 			roots := v.roots()
 			c.change(v)
 			opts, _ := v.options(t)
-			_, err := verify(newVerifier(t, append(opts, roots)...), v.quote(ours), v.now)
-			expect(t, product+", "+name, err, c.want)
+			_, err := verify(newVerifier(t, append(opts, roots)...), v.quote(testReportData), v.now)
+			checkError(t, product+", "+name, err, c.want)
 		}
 	}
 }
 
 // Each product has its own minimum and its own revocation list.
-func TestProducts(t *testing.T) {
+func TestMinimumAndCRLPerProduct(t *testing.T) {
 	t.Parallel()
 	milan, turin := newVendor("Milan"), newVendor("Turin")
-	milan.revoked, milan.collateral = []signer{turin.ask}, [][]byte{turin.list()}
+	milan.revoked, milan.collateral = []signer{turin.ask}, [][]byte{turin.crl()}
 	opts, _ := milan.options(t)
 	opts = append(opts, Roots(milan.ark.Certificate, milan.ask.Certificate, turin.ask.Certificate, turin.ark.Certificate))
 	for want, more := range map[string][]Option{
@@ -118,12 +118,12 @@ func TestProducts(t *testing.T) {
 		"want at least {FMC: 3,": {MinTCB("Turin", TCB{FMC: 3})},
 		"":                       {MinTCB("Turin", TCB{FMC: 2})},
 	} {
-		_, err := verify(newVerifier(t, slices.Concat(opts, more)...), turin.quote(ours), turin.now)
-		expect(t, "Turin", err, want)
+		_, err := verify(newVerifier(t, slices.Concat(opts, more)...), turin.quote(testReportData), turin.now)
+		checkError(t, "Turin", err, want)
 	}
 }
 
-func TestEvidence(t *testing.T) {
+func TestClaimsAndBinding(t *testing.T) {
 	t.Parallel()
 	v := newVendor("Genoa")
 	fields := map[string][2]int{"policy": {8, 16}, "family_id": {16, 32}, "image_id": {32, 48}, "measurement": {144, 192},
@@ -131,7 +131,7 @@ func TestEvidence(t *testing.T) {
 	for _, span := range fields {
 		v.body[span[0]], v.body[span[1]-1] = byte(span[0]/8), byte(span[1]/8)
 	}
-	check, quote := newVerifier(t, ChainOnly(), v.roots()), v.quote(ours)
+	check, quote := newVerifier(t, ChainOnly(), v.roots()), v.quote(testReportData)
 	c, err := verify(check, quote, v.now)
 	if err != nil || len(c.Registers) != len(fields) {
 		t.Fatalf("%v, %v", c.Registers, err)
@@ -141,25 +141,25 @@ func TestEvidence(t *testing.T) {
 			t.Errorf("%s is %s, want %x", name, c.Registers[name], want)
 		}
 	}
-	for i := range ours {
-		other := ours
+	for i := range testReportData {
+		other := testReportData
 		other[i]++
 		_, err := check.Verify(attest.Evidence{Kind: Kind, Quote: quote}, other, v.now)
-		expect(t, "other data", err, "bound to another ticket")
+		checkError(t, "other data", err, "bound to another ticket")
 	}
 	for want, e := range map[string]attest.Evidence{
 		`of kind "tdx"`:         {Kind: "tdx", Quote: quote},
 		"has 1183 bytes":        {Kind: Kind, Quote: quote[:reportSize-1]},
 		"the VCEK is malformed": {Kind: Kind, Quote: append(bytes.Clone(quote), 0)},
 	} {
-		_, err := check.Verify(e, ours, v.now)
-		expect(t, "evidence", err, want)
+		_, err := check.Verify(e, testReportData, v.now)
+		checkError(t, "evidence", err, want)
 	}
 	_, err = verify(newVerifier(t, ChainOnly()), quote, v.now)
-	expect(t, "with AMD's roots", err, "not signed by a known ASK")
+	checkError(t, "with AMD's roots", err, "not signed by a known ASK")
 }
 
-func TestOptions(t *testing.T) {
+func TestInvalidOptions(t *testing.T) {
 	t.Parallel()
 	v, least := newVendor("Milan"), TCB{SNP: 1}
 	files, milan := Collateral("testdata/steward"), MinTCB("Milan", least)
@@ -184,7 +184,7 @@ func TestOptions(t *testing.T) {
 		{[]Option{ChainOnly(), Roots(v.ask.Certificate)}, "not signed by a root"},
 	} {
 		_, err := NewVerifier(c.opts...)
-		expect(t, "options", err, c.want)
+		checkError(t, "options", err, c.want)
 	}
 	strict, trial := newVerifier(t, files, milan).Signature(), newVerifier(t, ChainOnly()).Signature()
 	if strict == trial || trial == newVerifier(t, ChainOnly(), v.roots()).Signature() {
@@ -196,10 +196,10 @@ func TestOptions(t *testing.T) {
 }
 
 // Collateral files are parsed in all variants that editors produce. Otherwise the error names the file and the cause.
-func TestFiles(t *testing.T) {
+func TestCollateralFileFormats(t *testing.T) {
 	t.Parallel()
 	v, other := newVendor("Milan"), newVendor("Milan")
-	list := string(asPEM("X509 CRL", v.list()))
+	list := string(asPEM("X509 CRL", v.crl()))
 	text := list + string(asPEM("CERTIFICATE", v.vcek()))
 	wide := "\xff\xfe"
 	for _, c := range text {
@@ -215,9 +215,9 @@ func TestFiles(t *testing.T) {
 		"empty":            {"", "all.pem: the content is neither PEM nor DER"},
 		"error page":       {"<html>429 Too Many Requests", `it starts with "<html>429`},
 		"truncated PEM":    {text[:len(text)-40], "incomplete"},
-		"two lists as DER": {string(v.list()) + string(v.list()), "trailing data after the revocation list"},
-		"truncated DER":    {string(v.list()[:100]), "incomplete"},
-		"foreign list":     {string(other.list()), `list of "ARK-Milan" is not signed by a root`},
+		"two lists as DER": {string(v.crl()) + string(v.crl()), "trailing data after the revocation list"},
+		"truncated DER":    {string(v.crl()[:100]), "incomplete"},
+		"foreign list":     {string(other.crl()), `list of "ARK-Milan" is not signed by a root`},
 		"foreign root":     {string(other.ark.Raw), `certificate "ARK-Milan" is not signed by a root`},
 		"foreign ASK":      {string(other.ask.Raw), `certificate "SEV-Milan" is not signed by a root`},
 	} {
@@ -226,14 +226,14 @@ func TestFiles(t *testing.T) {
 		write(t, dir, "README", []byte("not read"))
 		check, err := NewVerifier(Collateral(dir), MinTCB("Milan", TCB{SNP: 1}), v.roots())
 		if err == nil {
-			_, err = verify(check.(*verifier), v.report(ours), v.now)
+			_, err = verify(check.(*verifier), v.report(testReportData), v.now)
 		}
-		expect(t, name, err, c.want)
+		checkError(t, name, err, c.want)
 	}
 }
 
 // New collateral files take effect. A corrupt, older or missing list does not undo a revocation.
-func TestCollateralChanges(t *testing.T) {
+func TestCollateralIsReloaded(t *testing.T) {
 	var log bytes.Buffer
 	defer slog.SetDefault(slog.Default())
 	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
@@ -247,8 +247,8 @@ func TestCollateralChanges(t *testing.T) {
 				time.Sleep(fileutil.ReloadInterval)
 				check.Revision()
 			}
-			_, err := verify(check, v.report(ours), time.Now())
-			expect(t, name, err, want)
+			_, err := verify(check, v.report(testReportData), time.Now())
+			checkError(t, name, err, want)
 		}
 		step("at first", "provides no VCEK")
 		write(t, dir, "host.der", v.vcek())
@@ -258,9 +258,9 @@ func TestCollateralChanges(t *testing.T) {
 		if n := strings.Count(log.String(), "SEV-SNP expires soon"); n != 1 {
 			t.Errorf("there are %d reminders, want 1:\n%s", n, &log)
 		}
-		old, before := v.list(), check.Revision()
-		v.revoked, v.listFrom = []signer{v.ask}, time.Now()
-		write(t, dir, "list.crl", v.list())
+		old, before := v.crl(), check.Revision()
+		v.revoked, v.crlFrom = []signer{v.ask}, time.Now()
+		write(t, dir, "list.crl", v.crl())
 		step("revoked", "is revoked")
 		if check.Revision() == before {
 			t.Error("the revision has not changed")

@@ -43,10 +43,10 @@ func (a *attester) Attest(ctx context.Context, report [64]byte) (e attest.Eviden
 	if err := ctx.Err(); err != nil {
 		return e, err
 	}
-	text, _, err := a.device.Get(report)
+	raw, _, err := a.device.Get(report)
 	var q *quote
 	if err == nil {
-		q, err = parseQuote(text)
+		q, err = parseQuote(raw)
 	}
 	if err == nil && q.body.report != report {
 		err = errors.New("the kernel returned a quote for other report data")
@@ -54,17 +54,17 @@ func (a *attester) Attest(ctx context.Context, report [64]byte) (e attest.Eviden
 	if err != nil {
 		return e, fmt.Errorf("tdx: get a quote: %w", err)
 	}
-	return attest.Evidence{Kind: Kind, Quote: bytes.TrimRight(text, "\x00"), Log: a.log()}, nil
+	return attest.Evidence{Kind: Kind, Quote: bytes.TrimRight(raw, "\x00"), Log: a.eventLog()}, nil
 }
 
 // eventLog returns the event log without its padding, or nil. There is no log if the kernel ignores ACPI tables.
-func (a *attester) log() []byte {
-	text, err := a.device.Files.ReadFile(logFile)
+func (a *attester) eventLog() []byte {
+	raw, err := a.device.Files.ReadFile(logFile)
 	if err != nil {
 		return nil
 	}
-	if _, n, err := parseLog(text); err == nil {
-		return text[:n]
+	if _, n, err := parseLog(raw); err == nil {
+		return raw[:n]
 	}
 	return nil
 }

@@ -21,21 +21,21 @@ import (
 func TestAttest(t *testing.T) {
 	t.Parallel()
 	v := newVendor()
-	log := read(t, "go-eventlog/CCEL_unpadded.data.bin")
+	log := readTestdata(t, "go-eventlog/CCEL_unpadded.data.bin")
 	k := &tsmtest.Kernel{
-		Provider: provider,
-		Sign:     func(report [64]byte) []byte { return append(v.quote(report), make([]byte, 100)...) },
-		Others:   map[string][]byte{logFile: slices.Concat(log, bytes.Repeat([]byte{0xff}, 1000))},
+		Provider:   provider,
+		Sign:       func(report [64]byte) []byte { return append(v.quote(report), make([]byte, 100)...) },
+		OtherFiles: map[string][]byte{logFile: slices.Concat(log, bytes.Repeat([]byte{0xff}, 1000))},
 	}
 	a := newAttester(k)
 	if err := a.device.Probe(); err != nil {
 		t.Fatal(err)
 	}
-	e, err := a.Attest(t.Context(), ours)
+	e, err := a.Attest(t.Context(), testReportData)
 	if err != nil || !bytes.Equal(e.Log, log) {
 		t.Fatalf("%d bytes of log, %v", len(e.Log), err)
 	}
-	verify(t, "quote", newVerifier(t, Collateral(v.file(t)), Roots(v.root.Certificate)), e.Quote, v.now, "UpToDate")
+	checkVerify(t, "quote", newVerifier(t, Collateral(v.file(t)), Roots(v.root.Certificate)), e.Quote, v.now, "UpToDate")
 
 	s := tickets.Subject{Peer: id.PeerID{1}, Network: id.Of("network")}
 	ticket, err := attest.Issue(t.Context(), a, s.Network, s.Peer, 1e9)
@@ -54,20 +54,20 @@ func TestAttest(t *testing.T) {
 func TestAttestUnavailable(t *testing.T) {
 	t.Parallel()
 	for want, k := range map[string]*tsmtest.Kernel{
-		"does not support attestation": {Refusal: fs.ErrNotExist},
-		"no such device":               {Refusal: syscall.ENXIO},
-		"run the program as root":      {Refusal: syscall.EACCES},
+		"does not support attestation": {MkdirErr: fs.ErrNotExist},
+		"no such device":               {MkdirErr: syscall.ENXIO},
+		"run the program as root":      {MkdirErr: syscall.EACCES},
 		"attests with sev_guest":       {Provider: "sev_guest"},
 		"the quote is empty":           {Provider: provider},
 	} {
-		_, err := newAttester(k).Attest(t.Context(), ours)
+		_, err := newAttester(k).Attest(t.Context(), testReportData)
 		if !errors.Is(err, attest.ErrUnavailable) || !strings.Contains(err.Error(), want) || len(k.Requests) > 0 {
 			t.Errorf("got %v, want %q; %d request directories remain", err, want, len(k.Requests))
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := newAttester(new(tsmtest.Kernel)).Attest(ctx, ours); !errors.Is(err, context.Canceled) {
+	if _, err := newAttester(new(tsmtest.Kernel)).Attest(ctx, testReportData); !errors.Is(err, context.Canceled) {
 		t.Errorf("with a canceled context: %v", err)
 	}
 }

@@ -21,8 +21,8 @@ import (
 //go:embed intel.pem
 var intelRoot []byte
 
-func parseRoot(text []byte) (*x509.Certificate, error) {
-	block, _ := pem.Decode(text)
+func parseRoot(data []byte) (*x509.Certificate, error) {
+	block, _ := pem.Decode(data)
 	if block == nil {
 		return nil, errors.New("the root certificate is not PEM")
 	}
@@ -33,10 +33,10 @@ func parseRoot(text []byte) (*x509.Certificate, error) {
 const maxChain = 3
 
 // parseChain parses a PEM certificate chain, leaf first.
-func parseChain(text []byte) (chain []*x509.Certificate, err error) {
+func parseChain(data []byte) (chain []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
+		if block, data = pem.Decode(data); block == nil {
 			break
 		}
 		if len(chain) == maxChain {
@@ -44,14 +44,14 @@ func parseChain(text []byte) (chain []*x509.Certificate, err error) {
 		}
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err == nil {
-			_, err = keyOf(cert) // Reject other key types, because verifying a signature with a huge key is slow.
+			_, err = p256Key(cert) // Reject other key types, because verifying a signature with a huge key is slow.
 		}
 		if err != nil {
 			return nil, err
 		}
 		chain = append(chain, cert)
 	}
-	if len(bytes.Trim(text, "\r\n\x00")) > 0 {
+	if len(bytes.Trim(data, "\r\n\x00")) > 0 {
 		return nil, errors.New("trailing data after the certificates")
 	}
 	if len(chain) < 2 {
@@ -62,15 +62,15 @@ func parseChain(text []byte) (chain []*x509.Certificate, err error) {
 
 // verifyChain checks that each certificate is signed by the next, and that the last certificate is a trusted root, at
 // the time now. It returns the root.
-func (s *settings) trust(chain []*x509.Certificate, now time.Time) (*x509.Certificate, error) {
-	roots, between := x509.NewCertPool(), x509.NewCertPool()
+func (s *settings) verifyChain(chain []*x509.Certificate, now time.Time) (*x509.Certificate, error) {
+	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
 	for _, root := range s.Roots {
 		roots.AddCert(root)
 	}
 	for _, c := range chain[1 : len(chain)-1] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
-	found, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: now,
+	found, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: now,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	if err != nil {
 		return nil, err
@@ -82,16 +82,16 @@ func (s *settings) trust(chain []*x509.Certificate, now time.Time) (*x509.Certif
 }
 
 // signedBy verifies an ECDSA P-256 signature with SHA-256. The signature consists of R and S, 32 bytes each.
-func signedBy(key *ecdsa.PublicKey, text, signature []byte) bool {
+func signedBy(key *ecdsa.PublicKey, message, signature []byte) bool {
 	if len(signature) != 64 {
 		return false
 	}
-	digest := sha256.Sum256(text)
+	digest := sha256.Sum256(message)
 	return ecdsa.Verify(key, digest[:], new(big.Int).SetBytes(signature[:32]), new(big.Int).SetBytes(signature[32:]))
 }
 
 // p256Key returns the public key of a certificate, which must be on P-256.
-func keyOf(c *x509.Certificate) (*ecdsa.PublicKey, error) {
+func p256Key(c *x509.Certificate) (*ecdsa.PublicKey, error) {
 	key, ok := c.PublicKey.(*ecdsa.PublicKey)
 	if !ok || key.Curve != elliptic.P256() {
 		return nil, fmt.Errorf("the key of %s is not on P-256", c.Subject.CommonName)
@@ -141,9 +141,9 @@ func processorOf(c *x509.Certificate) (p processor, err error) {
 }
 
 // parseProcessor parses the SGX extension.
-func parseProcessor(text []byte) (p processor, err error) {
+func parseProcessor(der []byte) (p processor, err error) {
 	var all []field
-	if rest, err := asn1.Unmarshal(text, &all); err != nil || len(rest) > 0 {
+	if rest, err := asn1.Unmarshal(der, &all); err != nil || len(rest) > 0 {
 		return p, errNoProcessor
 	}
 	levels := 0

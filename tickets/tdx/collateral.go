@@ -21,7 +21,7 @@ type collateral struct {
 	tcb         tcbInfo
 	qe          qeIdentity
 	authority   *x509.Certificate // CA that issues the PCK certificates
-	revoked     []*x509.RevocationList
+	crls        []*x509.RevocationList
 	signer      *x509.Certificate // signer of tcb and qe
 }
 
@@ -86,22 +86,22 @@ type component struct{ SVN int }
 
 // collateralParser returns a parser that verifies all signatures. The parser rejects collateral that is older than
 // collateral it has already accepted.
-func (s *settings) parseCollateral() func([]fileutil.File) ([]collateral, error) {
+func (s *settings) collateralParser() func([]fileutil.File) ([]collateral, error) {
 	newest := make(map[string]int)
-	return func(pages []fileutil.File) (all []collateral, err error) {
-		if len(pages) == 0 {
+	return func(files []fileutil.File) (all []collateral, err error) {
+		if len(files) == 0 {
 			return nil, errors.New("no collateral found")
 		}
-		for _, page := range pages {
-			c, err := s.readCollateral([]byte(page.Text))
+		for _, file := range files {
+			c, err := s.readCollateral([]byte(file.Text))
 			if err != nil {
-				return nil, page.Wrap(err)
+				return nil, file.Wrap(err)
 			}
 			all = append(all, *c)
 		}
 		for i, c := range all {
 			if now, before := c.tcb.TCBEvaluationDataNumber, newest[c.key()]; now < before {
-				return nil, pages[i].Wrap(fmt.Errorf("the collateral for model %s has the evaluation number %d, but %d is already in use", c.tcb.FMSPC, now, before))
+				return nil, files[i].Wrap(fmt.Errorf("the collateral for model %s has the evaluation number %d, but %d is already in use", c.tcb.FMSPC, now, before))
 			}
 		}
 		for _, c := range all {
@@ -120,7 +120,7 @@ func (s *settings) readCollateral(text []byte) (*collateral, error) {
 		return nil, fmt.Errorf("invalid collateral: %w", err)
 	}
 	c := &collateral{until: time.Unix(1<<40, 0)}
-	signer, err := s.signedJSON(c, f.TCBInfoChain, f.TCBInfo, f.TCBInfoSignature, &c.tcb)
+	signer, err := s.decodeSignedJSON(c, f.TCBInfoChain, f.TCBInfo, f.TCBInfoSignature, &c.tcb)
 	if err == nil {
 		err = c.tcb.check()
 	}
@@ -128,8 +128,8 @@ func (s *settings) readCollateral(text []byte) (*collateral, error) {
 		return nil, fmt.Errorf("tcb_info: %w", err)
 	}
 	c.signer = signer
-	c.valid(c.tcb.IssueDate, c.tcb.NextUpdate)
-	if signer, err = s.signedJSON(c, f.QEIdentityChain, f.QEIdentity, f.QEIdentitySig, &c.qe); err == nil {
+	c.narrowValidity(c.tcb.IssueDate, c.tcb.NextUpdate)
+	if signer, err = s.decodeSignedJSON(c, f.QEIdentityChain, f.QEIdentity, f.QEIdentitySig, &c.qe); err == nil {
 		err = c.qe.check()
 	}
 	if err == nil && !signer.Equal(c.signer) {
@@ -138,29 +138,29 @@ func (s *settings) readCollateral(text []byte) (*collateral, error) {
 	if err != nil {
 		return nil, fmt.Errorf("qe_identity: %w", err)
 	}
-	c.valid(c.qe.IssueDate, c.qe.NextUpdate)
+	c.narrowValidity(c.qe.IssueDate, c.qe.NextUpdate)
 
 	chain, err := parseChain([]byte(f.AuthorityCRLIssuer))
 	if err != nil {
 		return nil, fmt.Errorf("pck_crl_issuer_chain: %w", err)
 	}
 	c.authority = chain[0]
-	authority, err := c.revocations(f.AuthorityCRL, c.authority)
+	authority, err := c.addCRL(f.AuthorityCRL, c.authority)
 	var root *x509.Certificate
 	if err == nil {
-		root, err = s.trusted(c, chain, authority.ThisUpdate)
+		root, err = s.verifyIssuerChain(c, chain, authority.ThisUpdate)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("pck_crl: %w", err)
 	}
-	if _, err = c.revocations(f.RootCRL, root); err != nil {
+	if _, err = c.addCRL(f.RootCRL, root); err != nil {
 		return nil, fmt.Errorf("root_ca_crl: %w", err)
 	}
 	return c, nil
 }
 
 // narrowValidity intersects the validity period of the collateral with the given period.
-func (c *collateral) valid(from, until time.Time) {
+func (c *collateral) narrowValidity(from, until time.Time) {
 	if from.After(c.from) {
 		c.from = from
 	}
@@ -171,23 +171,23 @@ func (c *collateral) valid(from, until time.Time) {
 
 // verifyIssuerChain verifies the chain that signed a part of the collateral, as of the signing time, and returns the
 // root.
-func (s *settings) trusted(c *collateral, chain []*x509.Certificate, at time.Time) (*x509.Certificate, error) {
+func (s *settings) verifyIssuerChain(c *collateral, chain []*x509.Certificate, at time.Time) (*x509.Certificate, error) {
 	if len(chain) != 2 {
 		return nil, fmt.Errorf("the chain has %d certificates, want 2", len(chain))
 	}
 	for _, cert := range chain {
-		c.valid(cert.NotBefore, cert.NotAfter)
+		c.narrowValidity(cert.NotBefore, cert.NotAfter)
 	}
-	return s.trust(chain, at)
+	return s.verifyChain(chain, at)
 }
 
 // decodeSignedJSON verifies and decodes a signed JSON document, and returns its signer.
-func (s *settings) signedJSON(c *collateral, pemChain, text, signature string, to any) (*x509.Certificate, error) {
+func (s *settings) decodeSignedJSON(c *collateral, pemChain, text, signature string, to any) (*x509.Certificate, error) {
 	chain, err := parseChain([]byte(pemChain))
 	if err != nil {
 		return nil, err
 	}
-	key, err := keyOf(chain[0])
+	key, err := p256Key(chain[0])
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +199,7 @@ func (s *settings) signedJSON(c *collateral, pemChain, text, signature string, t
 	if err := json.Unmarshal([]byte(text), &head); err != nil {
 		return nil, err
 	}
-	if _, err := s.trusted(c, chain, head.IssueDate); err != nil {
+	if _, err := s.verifyIssuerChain(c, chain, head.IssueDate); err != nil {
 		return nil, err
 	}
 	if chain[0].IsCA {
@@ -209,7 +209,7 @@ func (s *settings) signedJSON(c *collateral, pemChain, text, signature string, t
 }
 
 // addCRL verifies a hex-encoded revocation list and adds it to the collateral.
-func (c *collateral) revocations(text string, issuer *x509.Certificate) (*x509.RevocationList, error) {
+func (c *collateral) addCRL(text string, issuer *x509.Certificate) (*x509.RevocationList, error) {
 	der, err := hex.DecodeString(strings.TrimSpace(text))
 	if err != nil {
 		return nil, err
@@ -221,14 +221,14 @@ func (c *collateral) revocations(text string, issuer *x509.Certificate) (*x509.R
 	if err != nil {
 		return nil, err
 	}
-	c.valid(list.ThisUpdate, list.NextUpdate)
-	c.revoked = append(c.revoked, list)
+	c.narrowValidity(list.ThisUpdate, list.NextUpdate)
+	c.crls = append(c.crls, list)
 	return list, nil
 }
 
 // isRevoked reports whether a certificate is in its issuer's revocation list.
 func (c *collateral) isRevoked(cert *x509.Certificate) bool {
-	for _, list := range c.revoked {
+	for _, list := range c.crls {
 		if !bytes.Equal(list.RawIssuer, cert.RawIssuer) {
 			continue
 		}
@@ -255,12 +255,12 @@ func (t *tcbInfo) check() error {
 	for _, m := range t.TDXModuleIdentities {
 		all = append(all, m.TCBLevels)
 	}
-	return known(all...)
+	return checkStatuses(all...)
 }
 
 func (q *qeIdentity) check() error {
 	if q.ID != "TD_QE" || q.Version != 2 {
 		return fmt.Errorf("got id %q and version %d, want TD_QE and 2", q.ID, q.Version)
 	}
-	return known(q.TCBLevels)
+	return checkStatuses(q.TCBLevels)
 }

@@ -24,9 +24,9 @@ import (
 //	2+n bytes    algorithm and digest, for each digest
 //	4+n bytes    the measured data, or its name
 const (
-	firstEvent = 32 // size of the first event without its data
-	maxEvents  = 1000
-	sha384     = 0x0c // id of the only algorithm that TDX uses
+	firstEventSize = 32 // size of the first event without its data
+	maxEvents      = 1000
+	sha384         = 0x0c // id of the only algorithm that TDX uses
 
 	eventNoAction     = 0x3 // not measured
 	eventSeparator    = 0x4
@@ -45,11 +45,11 @@ const (
 var errLog = errors.New("the event log is malformed")
 
 // parseLog parses an event log, and returns its events and its size without the padding.
-func parseLog(text []byte) (events []attest.Event, size int, err error) {
-	c := &cursor{b: text}
-	c.cut(firstEvent - 4)
-	c.sized()
-	for size = len(text) - len(c.b); len(c.b) > 0 && !c.missing; size = len(text) - len(c.b) {
+func parseLog(raw []byte) (events []attest.Event, size int, err error) {
+	c := &cursor{b: raw}
+	c.next(firstEventSize - 4)
+	c.nextPrefixed()
+	for size = len(raw) - len(c.b); len(c.b) > 0 && !c.truncated; size = len(raw) - len(c.b) {
 		register := c.uint32()
 		if register == 0 || register == 1<<32-1 { // padding
 			break
@@ -59,15 +59,15 @@ func parseLog(text []byte) (events []attest.Event, size int, err error) {
 			return nil, 0, errLog
 		}
 		algorithm := c.uint16()
-		digest, data := c.cut(sha512.Size384), c.sized()
-		if c.missing || algorithm != sha384 || len(events) == maxEvents {
+		digest, data := c.next(sha512.Size384), c.nextPrefixed()
+		if c.truncated || algorithm != sha384 || len(events) == maxEvents {
 			return nil, 0, errLog
 		}
 		if kind != eventNoAction {
 			events = append(events, attest.Event{Register: fmt.Sprint("rtmr", register-1), Name: eventName(kind, data), Digest: bytes.Clone(digest)})
 		}
 	}
-	if c.missing {
+	if c.truncated {
 		return nil, 0, errLog
 	}
 	return events, size, nil
@@ -132,7 +132,7 @@ func printable(s string) string {
 
 // verifiedEvents returns the events of the registers that the log reproduces. It omits registers that the guest has
 // extended since it booted.
-func explain(log []byte, registers map[string]attest.Digest) []attest.Event {
+func verifiedEvents(log []byte, registers map[string]attest.Digest) []attest.Event {
 	events, _, err := parseLog(log)
 	if err != nil {
 		return nil // The log is optional; the registers are authoritative.

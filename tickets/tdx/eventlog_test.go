@@ -13,17 +13,17 @@ import (
 // go-tdx-guest.
 func TestEventLog(t *testing.T) {
 	t.Parallel()
-	quote, log := read(t, "go-tdx-guest/cos-113-tdx-quote.dat"), read(t, "go-tdx-guest/ccel_data_unpadded.dat")
+	quote, log := readTestdata(t, "go-tdx-guest/cos-113-tdx-quote.dat"), readTestdata(t, "go-tdx-guest/ccel_data_unpadded.dat")
 	q, err := parseQuote(quote)
 	if err != nil {
 		t.Fatal(err)
 	}
-	events := explain(log, q.body.registers)
+	events := verifiedEvents(log, q.body.registers)
 	if len(events) != 43 {
 		t.Errorf("%d events of the boot: %+v", len(events), events)
 	}
 	padded := append(bytes.Clone(log), bytes.Repeat([]byte{0xff}, 100)...)
-	if again := explain(padded, q.body.registers); len(again) != len(events) {
+	if again := verifiedEvents(padded, q.body.registers); len(again) != len(events) {
 		t.Errorf("with padding there are %d events", len(again))
 	}
 	v := newVerifier(t, ChainOnly())
@@ -32,14 +32,14 @@ func TestEventLog(t *testing.T) {
 		t.Errorf("%d events, %v", len(c.Events), err)
 	}
 	log[bytes.Index(log, []byte("grub_cmd"))-10] ^= 1 // Corrupt a digest of rtmr2.
-	if left := explain(log, q.body.registers); len(left) == 0 || slices.ContainsFunc(left, func(e attest.Event) bool { return e.Register == "rtmr2" }) {
+	if left := verifiedEvents(log, q.body.registers); len(left) == 0 || slices.ContainsFunc(left, func(e attest.Event) bool { return e.Register == "rtmr2" }) {
 		t.Errorf("with a flipped bit there are %d events", len(left))
 	}
 }
 
 func TestEventNames(t *testing.T) {
 	t.Parallel()
-	events, _, err := parseLog(read(t, "go-eventlog/CCEL_unpadded.data.bin"))
+	events, _, err := parseLog(readTestdata(t, "go-eventlog/CCEL_unpadded.data.bin"))
 	if err != nil {
 		t.Fatal(err)
 	}

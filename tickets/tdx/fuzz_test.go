@@ -11,7 +11,7 @@ import (
 )
 
 // checkAllocs fails the test if a parser allocates too much memory for the size of its input.
-func frugal(t *testing.T, input []byte, parse func()) {
+func checkAllocs(t *testing.T, input []byte, parse func()) {
 	t.Helper()
 	if err := alloc.Check(len(input), parse); err != nil {
 		t.Error(err)
@@ -20,14 +20,14 @@ func frugal(t *testing.T, input []byte, parse func()) {
 
 func FuzzQuote(f *testing.F) {
 	for _, q := range realQuotes {
-		f.Add(read(f, "dcap-qvl/"+q.file))
+		f.Add(readTestdata(f, "dcap-qvl/"+q.file))
 	}
 	v := newVendor()
-	f.Add(v.quote(ours))
+	f.Add(v.quote(testReportData))
 	check := newVerifier(f, ChainOnly())
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var err error
-		frugal(t, text, func() { _, err = check.Verify(attest.Evidence{Kind: Kind, Quote: text}, ours, v.now) })
+		checkAllocs(t, text, func() { _, err = check.Verify(attest.Evidence{Kind: Kind, Quote: text}, testReportData, v.now) })
 		if err == nil {
 			t.Error("a quote without Intel's signature is accepted")
 		}
@@ -43,7 +43,7 @@ func FuzzProcessor(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var p processor
 		var err error
-		frugal(t, text, func() { p, err = parseProcessor(text) })
+		checkAllocs(t, text, func() { p, err = parseProcessor(text) })
 		if err == nil && len(p.model) != 12 {
 			t.Errorf("the model is %q", p.model)
 		}
@@ -53,14 +53,14 @@ func FuzzProcessor(f *testing.F) {
 func FuzzCollateral(f *testing.F) {
 	v := newVendor()
 	for _, q := range realQuotes {
-		f.Add(read(f, "dcap-qvl/"+q.file+"_collateral.json"))
+		f.Add(readTestdata(f, "dcap-qvl/"+q.file+"_collateral.json"))
 	}
 	f.Add([]byte(must(json.Marshal(v.publish()))))
 	s := newVerifier(f, ChainOnly()).settings
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var c *collateral
 		var err error
-		frugal(t, text, func() { c, err = s.readCollateral(text) })
+		checkAllocs(t, text, func() { c, err = s.readCollateral(text) })
 		if err == nil && c.until.Before(time.Unix(0, 0)) {
 			t.Error("the collateral was never valid")
 		}
@@ -77,16 +77,16 @@ func FuzzAssess(f *testing.F) {
 			len(guest) < bodySize || len(enclave) < reportSize {
 			return
 		}
-		if a, err := c.assess(&quote{body: parseBody(guest), qe: parseReport(enclave)}, &v.processor); err == nil && a.status == "" {
+		if a, err := c.assess(&quote{body: parseBody(guest), qe: parseEnclaveReport(enclave)}, &v.processor); err == nil && a.status == "" {
 			t.Error("there is no status")
 		}
 	})
 }
 
 func FuzzEventLog(f *testing.F) {
-	f.Add(read(f, "go-eventlog/CCEL_unpadded.data.bin"))
+	f.Add(readTestdata(f, "go-eventlog/CCEL_unpadded.data.bin"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		frugal(t, text, func() {
+		checkAllocs(t, text, func() {
 			if events, _, err := parseLog(text); err == nil {
 				measure.Registers(events)
 			}

@@ -28,7 +28,7 @@ var statuses = []status{upToDate, hardeningNeeded, configurationNeeded, configur
 	outOfDateConfigurationNeeded, revoked}
 
 // checkStatuses returns an error if a level has an unknown status.
-func known(all ...[]level) error {
+func checkStatuses(all ...[]level) error {
 	for _, l := range slices.Concat(all...) {
 		if !slices.Contains(statuses, l.TCBStatus) {
 			return fmt.Errorf("a level has the unknown status %q", l.TCBStatus)
@@ -39,7 +39,7 @@ func known(all ...[]level) error {
 
 // combine merges the status of the platform with the status of the TDX module or the quoting enclave. By Intel's rules,
 // a component never improves the status, and worsens it only if the component is out of date or revoked.
-func (s status) with(part status) status {
+func (s status) combine(part status) status {
 	switch {
 	case s == revoked || part == revoked:
 		return revoked
@@ -63,19 +63,19 @@ func (a *assessment) add(l *level) {
 	if a.status == "" {
 		a.status = l.TCBStatus
 	} else {
-		a.status = a.status.with(l.TCBStatus)
+		a.status = a.status.combine(l.TCBStatus)
 	}
 	a.advisories = append(a.advisories, l.AdvisoryIDs...)
 }
 
 // assess combines the levels of the processor, the TDX module and the quoting enclave.
 func (c *collateral) assess(q *quote, p *processor) (a assessment, err error) {
-	platform := c.tcb.platform(q.body.svn, p)
+	platform := c.tcb.platformLevel(q.body.svn, p)
 	if platform == nil {
 		return a, errors.New("the firmware of the processor is older than all levels that Intel lists")
 	}
 	a.add(platform)
-	module, err := c.tcb.module(&q.body)
+	module, err := c.tcb.moduleLevel(&q.body)
 	if err != nil {
 		return a, err
 	}
@@ -93,7 +93,7 @@ func (c *collateral) assess(q *quote, p *processor) (a assessment, err error) {
 }
 
 // platformLevel returns the first level whose versions the processor meets, or nil. The levels are sorted newest first.
-func (t *tcbInfo) platform(svn []byte, p *processor) *level {
+func (t *tcbInfo) platformLevel(svn []byte, p *processor) *level {
 	first := 0
 	if svn[1] > 0 {
 		first = 2 // The first two bytes are the version of the TDX module, which has separate levels.
@@ -121,7 +121,7 @@ func (t *tcbInfo) platform(svn []byte, p *processor) *level {
 
 // moduleLevel checks the signer of the TDX module and returns its level. It returns nil for version 1.0, which has no
 // levels.
-func (t *tcbInfo) module(b *body) (*level, error) {
+func (t *tcbInfo) moduleLevel(b *body) (*level, error) {
 	m := &t.TDXModule
 	if b.svn[1] > 0 {
 		id := fmt.Sprintf("TDX_%02X", b.svn[1])
@@ -131,25 +131,25 @@ func (t *tcbInfo) module(b *body) (*level, error) {
 		}
 		m = &t.TDXModuleIdentities[i]
 	}
-	if !bytes.Equal(b.moduleSigner, m.MRSigner) || !masked(b.moduleAttributes, m.Attributes, m.AttributesMask) {
+	if !bytes.Equal(b.moduleSigner, m.MRSigner) || !equalMasked(b.moduleAttributes, m.Attributes, m.AttributesMask) {
 		return nil, errors.New("the TDX module is not signed by Intel, or has other attributes")
 	}
 	if b.svn[1] == 0 {
 		return nil, nil
 	}
-	return byVersion(m.TCBLevels, int(b.svn[0]), "the TDX module")
+	return levelForSVN(m.TCBLevels, int(b.svn[0]), "the TDX module")
 }
 
 // level checks that the report comes from Intel's quoting enclave, and returns the enclave's level.
-func (q *qeIdentity) level(r *report) (*level, error) {
-	if !bytes.Equal(r.signer, q.MRSigner) || r.product != q.ISVProdID || !masked(r.misc, q.MiscSelect, q.MiscSelectMask) ||
-		!masked(r.attributes, q.Attributes, q.AttributesMask) {
+func (q *qeIdentity) level(r *enclaveReport) (*level, error) {
+	if !bytes.Equal(r.signer, q.MRSigner) || r.product != q.ISVProdID || !equalMasked(r.misc, q.MiscSelect, q.MiscSelectMask) ||
+		!equalMasked(r.attributes, q.Attributes, q.AttributesMask) {
 		return nil, errors.New("the quoting enclave is not Intel's")
 	}
-	return byVersion(q.TCBLevels, int(r.svn), "the quoting enclave")
+	return levelForSVN(q.TCBLevels, int(r.svn), "the quoting enclave")
 }
 
-func byVersion(levels []level, svn int, what string) (*level, error) {
+func levelForSVN(levels []level, svn int, what string) (*level, error) {
 	for i := range levels {
 		if levels[i].TCB.ISVSVN <= svn {
 			return &levels[i], nil
@@ -159,12 +159,12 @@ func byVersion(levels []level, svn int, what string) (*level, error) {
 }
 
 // equalMasked reports whether got and want are equal in the bits that are set in mask.
-func masked(is []byte, want, mask attest.Digest) bool {
-	if len(is) != len(want) || len(is) != len(mask) {
+func equalMasked(got []byte, want, mask attest.Digest) bool {
+	if len(got) != len(want) || len(got) != len(mask) {
 		return false
 	}
-	for i := range is {
-		if is[i]&mask[i] != want[i]&mask[i] {
+	for i := range got {
+		if got[i]&mask[i] != want[i]&mask[i] {
 			return false
 		}
 	}

@@ -23,11 +23,11 @@ import (
 //	2+n bytes  authentication data, which the digest also covers
 //	6+n bytes  PCK certificate chain, in PEM
 const (
-	headerSize  = 48
-	bodySize    = 584
-	maxBodySize = 1024
-	reportSize  = 384
-	maxQuote    = 64 << 10
+	headerSize   = 48
+	bodySize     = 584
+	maxBodySize  = 1024
+	reportSize   = 384
+	maxQuoteSize = 64 << 10
 
 	keyP256      = 2    // key type: ECDSA with P-256
 	teeTDX       = 0x81 // TEE type
@@ -47,7 +47,7 @@ type quote struct {
 	signature []byte // signature of signed
 	key       []byte // attestation key that made the signature
 
-	qe          report
+	qe          enclaveReport
 	qeSigned    []byte // raw bytes of qe
 	qeSignature []byte
 	qeData      []byte // authentication data; qe contains the digest of key and qeData
@@ -66,7 +66,7 @@ type body struct {
 }
 
 // enclaveReport is the processor's report about the quoting enclave.
-type report struct {
+type enclaveReport struct {
 	misc, attributes, signer []byte
 	product, svn             uint16
 	data                     []byte
@@ -74,13 +74,13 @@ type report struct {
 
 // cursor reads consecutive fields from a byte slice. After the first short read, it sets truncated and returns zeros.
 type cursor struct {
-	b       []byte
-	missing bool
+	b         []byte
+	truncated bool
 }
 
-func (c *cursor) cut(n int) []byte {
-	if c.missing || n < 0 || n > len(c.b) {
-		c.missing = true
+func (c *cursor) next(n int) []byte {
+	if c.truncated || n < 0 || n > len(c.b) {
+		c.truncated = true
 		return make([]byte, min(max(n, 0), maxBodySize))
 	}
 	part := c.b[:n:n]
@@ -88,34 +88,34 @@ func (c *cursor) cut(n int) []byte {
 	return part
 }
 
-func (c *cursor) uint16() uint16 { return binary.LittleEndian.Uint16(c.cut(2)) }
-func (c *cursor) uint32() uint32 { return binary.LittleEndian.Uint32(c.cut(4)) }
+func (c *cursor) uint16() uint16 { return binary.LittleEndian.Uint16(c.next(2)) }
+func (c *cursor) uint32() uint32 { return binary.LittleEndian.Uint32(c.next(4)) }
 
 // nextPrefixed reads a field that is prefixed with its 32-bit length.
-func (c *cursor) sized() []byte {
+func (c *cursor) nextPrefixed() []byte {
 	n := c.uint32()
-	if c.missing || uint64(n) > uint64(len(c.b)) {
-		c.missing = true
+	if c.truncated || uint64(n) > uint64(len(c.b)) {
+		c.truncated = true
 		return nil
 	}
-	return c.cut(int(n))
+	return c.next(int(n))
 }
 
 var errShort = errors.New("the quote is malformed: too short")
 
 // parseQuote checks the format of a quote, but none of its signatures.
-func parseQuote(text []byte) (*quote, error) {
-	if len(text) > maxQuote {
-		return nil, fmt.Errorf("the quote has %d bytes, want at most %d", len(text), maxQuote)
+func parseQuote(raw []byte) (*quote, error) {
+	if len(raw) > maxQuoteSize {
+		return nil, fmt.Errorf("the quote has %d bytes, want at most %d", len(raw), maxQuoteSize)
 	}
-	c := &cursor{b: text}
-	header := &cursor{b: c.cut(headerSize)}
+	c := &cursor{b: raw}
+	header := &cursor{b: c.next(headerSize)}
 	q := &quote{version: header.uint16()}
 	key, tee := header.uint16(), header.uint32()
-	header.cut(4)
-	vendor := header.cut(len(intelQE))
+	header.next(4)
+	vendor := header.next(len(intelQE))
 	switch {
-	case c.missing:
+	case c.truncated:
 		return nil, errShort
 	case q.version != quoteVersion && q.version != quoteVersion+1:
 		return nil, fmt.Errorf("the quote has version %d, want %d or %d", q.version, quoteVersion, quoteVersion+1)
@@ -133,10 +133,10 @@ func parseQuote(text []byte) (*quote, error) {
 			return nil, fmt.Errorf("the quote has a body of type %d with %d bytes, want a TD report", kind, size)
 		}
 	}
-	guest := c.cut(size)
-	q.signed = text[:len(text)-len(c.b)]
-	rest := &cursor{b: c.sized()}
-	if c.missing {
+	guest := c.next(size)
+	q.signed = raw[:len(raw)-len(c.b)]
+	rest := &cursor{b: c.nextPrefixed()}
+	if c.truncated {
 		return nil, errShort
 	}
 	if len(bytes.Trim(c.b, "\x00")) > 0 {
@@ -150,46 +150,46 @@ func parseQuote(text []byte) (*quote, error) {
 func parseBody(b []byte) body {
 	c := &cursor{b: b}
 	out := body{registers: make(map[string]attest.Digest)}
-	out.svn = c.cut(16)
-	c.cut(48) // MRSEAM; the module's version and signer are checked instead
-	out.moduleSigner, out.moduleAttributes = c.cut(48), c.cut(8)
-	out.attributes = binary.LittleEndian.Uint64(c.cut(8))
-	c.cut(8) // XFAM, the processor features available to the guest
+	out.svn = c.next(16)
+	c.next(48) // MRSEAM; the module's version and signer are checked instead
+	out.moduleSigner, out.moduleAttributes = c.next(48), c.next(8)
+	out.attributes = binary.LittleEndian.Uint64(c.next(8))
+	c.next(8) // XFAM, the processor features available to the guest
 	for _, name := range []string{"mrtd", "mrconfigid", "mrowner", "mrownerconfig", "rtmr0", "rtmr1", "rtmr2", "rtmr3"} {
-		out.registers[name] = bytes.Clone(c.cut(48))
+		out.registers[name] = bytes.Clone(c.next(48))
 	}
-	copy(out.report[:], c.cut(64))
-	c.cut(16) // current version of the TDX module
-	out.serviceTD = len(bytes.Trim(c.cut(48), "\x00")) > 0
+	copy(out.report[:], c.next(64))
+	c.next(16) // current version of the TDX module
+	out.serviceTD = len(bytes.Trim(c.next(48), "\x00")) > 0
 	return out
 }
 
 // parseSignatures parses the signature data that follows the body.
 func (q *quote) parseSignatures(c *cursor) error {
-	q.signature, q.key = c.cut(64), c.cut(64)
+	q.signature, q.key = c.next(64), c.next(64)
 	kind := c.uint16()
-	inner := &cursor{b: c.sized()}
-	if !c.missing && kind != certReport {
+	inner := &cursor{b: c.nextPrefixed()}
+	if !c.truncated && kind != certReport {
 		return fmt.Errorf("the quote has certification data of type %d, want %d", kind, certReport)
 	}
-	q.qeSigned, q.qeSignature = inner.cut(reportSize), inner.cut(64)
-	q.qeData = inner.cut(int(inner.uint16()))
+	q.qeSigned, q.qeSignature = inner.next(reportSize), inner.next(64)
+	q.qeData = inner.next(int(inner.uint16()))
 	kind = inner.uint16()
-	q.chain = inner.sized()
+	q.chain = inner.nextPrefixed()
 	switch {
-	case c.missing, inner.missing:
+	case c.truncated, inner.truncated:
 		return errShort
 	case kind != certChain:
 		return fmt.Errorf("the quote has certificates of type %d, want %d for PEM", kind, certChain)
 	case len(c.b) > 0, len(inner.b) > 0:
 		return errors.New("the quote is malformed: inconsistent sizes")
 	}
-	q.qe = parseReport(q.qeSigned)
+	q.qe = parseEnclaveReport(q.qeSigned)
 	return nil
 }
 
-func parseReport(b []byte) report {
-	return report{
+func parseEnclaveReport(b []byte) enclaveReport {
+	return enclaveReport{
 		misc: b[16:20], attributes: b[48:64], signer: b[128:160],
 		product: binary.LittleEndian.Uint16(b[256:]), svn: binary.LittleEndian.Uint16(b[258:]),
 		data: b[320:384],

@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func read(t testing.TB, path string) []byte {
+func readTestdata(t testing.TB, path string) []byte {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", path))
 	if err != nil {
@@ -60,12 +60,12 @@ var realQuotes = []struct {
 func TestRealQuotes(t *testing.T) {
 	t.Parallel()
 	for _, q := range realQuotes {
-		text := read(t, "dcap-qvl/"+q.file)
+		text := readTestdata(t, "dcap-qvl/"+q.file)
 		v := newVerifier(t, Collateral("testdata/dcap-qvl/"+q.file+"_collateral.json"))
 		report := reportOf(t, text)
 		e := attest.Evidence{Kind: Kind, Quote: text}
 		c, err := v.Verify(e, report, q.when)
-		if !answers(c, err, q.level) {
+		if !resultMatches(c, err, q.level) {
 			t.Errorf("%s: %s %v, %v", q.file, c.Level, c.Advisories, err)
 		}
 		if err != nil {
@@ -85,15 +85,15 @@ func TestRealQuotes(t *testing.T) {
 }
 
 // Real quotes without matching collateral are verified with ChainOnly. They are test data of go-tdx-guest.
-func TestRecordedQuotes(t *testing.T) {
+func TestRealQuotesWithoutCollateral(t *testing.T) {
 	t.Parallel()
 	v := newVerifier(t, ChainOnly())
-	recorded := read(t, "go-tdx-guest/tdx_prod_quote_SPR_E4.dat")
+	recorded := readTestdata(t, "go-tdx-guest/tdx_prod_quote_SPR_E4.dat")
 	end := bytes.Index(recorded, []byte("\nextra bytes")) // go-tdx-guest appends this marker.
 	verify := func(text []byte) (attest.Claims, error) {
 		return v.Verify(attest.Evidence{Kind: Kind, Quote: text}, reportOf(t, text), time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC))
 	}
-	if c, err := verify(read(t, "go-tdx-guest/cos-113-tdx-quote.dat")); err != nil || c.Level != "unknown" || len(c.Registers["mrtd"]) != 48 {
+	if c, err := verify(readTestdata(t, "go-tdx-guest/cos-113-tdx-quote.dat")); err != nil || c.Level != "unknown" || len(c.Registers["mrtd"]) != 48 {
 		t.Errorf("with its padding: %+v, %v", c, err)
 	}
 	// The attributes are checked after the signatures.
@@ -108,7 +108,7 @@ func TestRecordedQuotes(t *testing.T) {
 // Changing any byte of a quote invalidates it.
 func TestFlippedBytes(t *testing.T) {
 	t.Parallel()
-	text := read(t, "dcap-qvl/tdx_quote")
+	text := readTestdata(t, "dcap-qvl/tdx_quote")
 	v := newVerifier(t, ChainOnly())
 	report, now := reportOf(t, text), realQuotes[0].when
 	step := tier.Pick(37, 37, 1)

@@ -66,14 +66,14 @@ func AllowLevel(levels ...string) Option {
 	return func(s *settings) {
 		for _, l := range levels {
 			if l := status(l); l == revoked || !slices.Contains(statuses, l) {
-				s.Fail("AllowLevel", fmt.Errorf("%q is not a level that can be allowed; want one of %s", l, list(statuses[1:len(statuses)-1])))
+				s.Fail("AllowLevel", fmt.Errorf("%q is not a level that can be allowed; want one of %s", l, joinStatuses(statuses[1:len(statuses)-1])))
 			}
 			s.allowed = append(s.allowed, status(l))
 		}
 	}
 }
 
-func list(all []status) string {
+func joinStatuses(all []status) string {
 	var out []string
 	for _, s := range all {
 		out = append(out, string(s))
@@ -130,7 +130,7 @@ func NewVerifier(opts ...Option) (attest.Verifier, error) {
 	}
 	v := &verifier{settings: s, reminder: expiry.Reminder{Name: "TDX", Path: s.CollateralPath}}
 	if s.CollateralPath != "" {
-		v.files = &fileutil.Reloader[[]collateral]{Path: s.CollateralPath, AllowDir: true, Parse: s.parseCollateral()}
+		v.files = &fileutil.Reloader[[]collateral]{Path: s.CollateralPath, AllowDir: true, Parse: s.collateralParser()}
 		if _, err := v.files.Load(time.Now()); err != nil {
 			return nil, fmt.Errorf("tdx: Collateral: %w", err)
 		}
@@ -141,7 +141,7 @@ func NewVerifier(opts ...Option) (attest.Verifier, error) {
 // Signature implements [attest.Verifier]. It excludes the collateral.
 func (v *verifier) Signature() id.ID {
 	allowed := slices.Compact(slices.Sorted(slices.Values(v.allowed)))
-	return v.DeriveID("mosaik tdx verifier 1").Derive([]byte(list(allowed)), fmt.Append(nil, v.ChainOnly))
+	return v.DeriveID("mosaik tdx verifier 1").Derive([]byte(joinStatuses(allowed)), fmt.Append(nil, v.ChainOnly))
 }
 
 // Revision implements tickets.Reviser.
@@ -173,7 +173,7 @@ func (v *verifier) Verify(e attest.Evidence, report [64]byte, now time.Time) (c 
 	if err != nil {
 		return c, err
 	}
-	chain, p, err := v.authentic(q, now)
+	chain, p, err := v.verifySignatures(q, now)
 	if err != nil {
 		return c, err
 	}
@@ -193,7 +193,7 @@ func (v *verifier) Verify(e attest.Evidence, report [64]byte, now time.Time) (c 
 	}
 	c = attest.Claims{Registers: q.body.registers, Machine: p.machine, Level: "unknown", Until: expiry.Earliest(chain)}
 	if len(e.Log) > 0 {
-		c.Events = explain(e.Log, q.body.registers)
+		c.Events = verifiedEvents(e.Log, q.body.registers)
 	}
 	if v.files == nil {
 		return c, nil
@@ -211,22 +211,22 @@ func (v *verifier) Verify(e attest.Evidence, report [64]byte, now time.Time) (c 
 
 // verifySignatures checks all signatures of a quote. It returns the PCK certificate chain and the processor that it
 // describes.
-func (v *verifier) authentic(q *quote, now time.Time) (chain []*x509.Certificate, p *processor, err error) {
+func (v *verifier) verifySignatures(q *quote, now time.Time) (chain []*x509.Certificate, p *processor, err error) {
 	chain, err = parseChain(q.chain)
 	if err == nil && len(chain) != maxChain {
 		err = fmt.Errorf("the chain has %d certificates, want %d", len(chain), maxChain)
 	}
 	if err == nil {
-		_, err = v.trust(chain, now)
+		_, err = v.verifyChain(chain, now)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("the certificates in the quote: %w", err)
 	}
-	about, err := processorOf(chain[0])
+	proc, err := processorOf(chain[0])
 	if err != nil {
 		return nil, nil, err
 	}
-	key, err := keyOf(chain[0])
+	key, err := p256Key(chain[0])
 	if err != nil {
 		return nil, nil, err
 	}
@@ -237,21 +237,21 @@ func (v *verifier) authentic(q *quote, now time.Time) (chain []*x509.Certificate
 	if !bytes.Equal(q.qe.data, append(digest[:], make([]byte, 32)...)) {
 		return nil, nil, errors.New("the key of the quote is not the quoting enclave's")
 	}
-	own, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), append([]byte{4}, q.key...))
-	if err != nil || !signedBy(own, q.signed, q.signature) {
+	attestationKey, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), append([]byte{4}, q.key...))
+	if err != nil || !signedBy(attestationKey, q.signed, q.signature) {
 		return nil, nil, errors.New("the signature of the quote is wrong")
 	}
-	return chain, &about, nil
+	return chain, &proc, nil
 }
 
 // assess checks the host against the collateral. It also returns the time at which the collateral expires.
 func (v *verifier) assess(q *quote, chain []*x509.Certificate, p *processor, now time.Time) (a assessment, until time.Time, err error) {
-	all, unread := v.files.Load(now)
+	all, loadErr := v.files.Load(now)
 	var c *collateral
 	for i := range all {
-		if one := &all[i]; one.tcb.FMSPC == p.model && one.tcb.PCEID == p.pce && bytes.Equal(one.authority.RawSubjectPublicKeyInfo, chain[1].RawSubjectPublicKeyInfo) &&
-			(c == nil || one.tcb.TCBEvaluationDataNumber > c.tcb.TCBEvaluationDataNumber) {
-			c = one
+		if candidate := &all[i]; candidate.tcb.FMSPC == p.model && candidate.tcb.PCEID == p.pce && bytes.Equal(candidate.authority.RawSubjectPublicKeyInfo, chain[1].RawSubjectPublicKeyInfo) &&
+			(c == nil || candidate.tcb.TCBEvaluationDataNumber > c.tcb.TCBEvaluationDataNumber) {
+			c = candidate
 		}
 	}
 	if c == nil {
@@ -259,8 +259,8 @@ func (v *verifier) assess(q *quote, chain []*x509.Certificate, p *processor, now
 	} else {
 		err = expiry.Check(c.from, c.until, now)
 	}
-	if err != nil && unread != nil {
-		err = fmt.Errorf("%w; new collateral could not be read: %w", err, unread)
+	if err != nil && loadErr != nil {
+		err = fmt.Errorf("%w; new collateral could not be read: %w", err, loadErr)
 	}
 	if err != nil {
 		return a, until, err
@@ -279,7 +279,7 @@ func (v *verifier) assess(q *quote, chain []*x509.Certificate, p *processor, now
 		if len(a.advisories) > 0 {
 			why = "; see " + strings.Join(a.advisories, ", ")
 		}
-		return a, until, fmt.Errorf("the host's firmware is %s, want %s%s", a.status, list(v.allowed), why)
+		return a, until, fmt.Errorf("the host's firmware is %s, want %s%s", a.status, joinStatuses(v.allowed), why)
 	}
 	return a, c.until, nil
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/attest"
 )
 
-var ours = [64]byte{1, 2, 3}
+var testReportData = [64]byte{1, 2, 3}
 
 // checkVerify verifies a quote and compares the result with want; see resultMatches.
-func verify(t *testing.T, name string, v *verifier, quote []byte, now time.Time, want string) attest.Claims {
+func checkVerify(t *testing.T, name string, v *verifier, quote []byte, now time.Time, want string) attest.Claims {
 	t.Helper()
-	c, err := v.Verify(attest.Evidence{Kind: Kind, Quote: quote}, ours, now)
-	if !answers(c, err, want) {
+	c, err := v.Verify(attest.Evidence{Kind: Kind, Quote: quote}, testReportData, now)
+	if !resultMatches(c, err, want) {
 		t.Errorf("%s: %q, %v, want %q", name, c.Level, err, want)
 	}
 	return c
@@ -27,7 +27,7 @@ func verify(t *testing.T, name string, v *verifier, quote []byte, now time.Time,
 
 // resultMatches reports whether a verification had the wanted result. A single word is the level of accepted evidence,
 // and several words are a substring of the error.
-func answers(c attest.Claims, err error, want string) bool {
+func resultMatches(c attest.Claims, err error, want string) bool {
 	if strings.Contains(want, " ") {
 		return err != nil && strings.Contains(err.Error(), want)
 	}
@@ -39,7 +39,7 @@ func answers(c attest.Claims, err error, want string) bool {
 // defects: 88
 func TestVerify(t *testing.T) {
 	t.Parallel()
-	any := AllowLevel("SWHardeningNeeded", "OutOfDate", "ConfigurationNeeded", "ConfigurationAndSWHardeningNeeded", "OutOfDateConfigurationNeeded")
+	allowAll := AllowLevel("SWHardeningNeeded", "OutOfDate", "ConfigurationNeeded", "ConfigurationAndSWHardeningNeeded", "OutOfDateConfigurationNeeded")
 	for name, c := range map[string]struct {
 		change func(*vendor)
 		opts   []Option
@@ -50,7 +50,7 @@ func TestVerify(t *testing.T) {
 		"version 5, old body":   {func(v *vendor) { v.version, v.bodyKind = 5, 2 }, nil, "UpToDate"},
 		"SGX enclave":           {func(v *vendor) { v.version, v.bodyKind = 5, 1 }, nil, "body of type 1"},
 		"module 1.0":            {func(v *vendor) { v.body[0], v.body[1] = 3, 0 }, nil, "UpToDate"},
-		"module 1.0, old":       {func(v *vendor) { v.body[0], v.body[1] = 1, 0 }, []Option{any}, "OutOfDate"},
+		"module 1.0, old":       {func(v *vendor) { v.body[0], v.body[1] = 1, 0 }, []Option{allowAll}, "OutOfDate"},
 		"debug":                 {func(v *vendor) { v.body[120] = 1 }, nil, "can be debugged"},
 		"profiling":             {func(v *vendor) { v.body[120] = 0x20 }, nil, "can be debugged"},
 		"no SEPT_VE_DISABLE":    {func(v *vendor) { v.body[123] = 0 }, nil, "lacks the attribute SEPT_VE_DISABLE"},
@@ -59,29 +59,29 @@ func TestVerify(t *testing.T) {
 		"service TD":            {func(v *vendor) { v.version, v.body = 5, append(v.body, make([]byte, 64)...); v.body[647] = 1 }, nil, "service TD"},
 		"migration":             {func(v *vendor) { v.body[123] |= 0x20 }, nil, "migrated to another host"},
 		"old processor":         {func(v *vendor) { v.processor.svn[7] = 2 }, nil, "SWHardeningNeeded, want UpToDate; see SA-SWHardeningNeeded"},
-		"old processor allowed": {func(v *vendor) { v.processor.svn[7] = 2 }, []Option{any}, "SWHardeningNeeded"},
-		"old PCE":               {func(v *vendor) { v.processor.pceSVN = 5 }, []Option{any}, "OutOfDate"},
-		"old firmware for TDX":  {func(v *vendor) { v.body[15] = 1 }, []Option{any}, "OutOfDate"},
-		"older than all":        {func(v *vendor) { v.processor.svn[0] = 0 }, []Option{any}, "the processor is older"},
+		"old processor allowed": {func(v *vendor) { v.processor.svn[7] = 2 }, []Option{allowAll}, "SWHardeningNeeded"},
+		"old PCE":               {func(v *vendor) { v.processor.pceSVN = 5 }, []Option{allowAll}, "OutOfDate"},
+		"old firmware for TDX":  {func(v *vendor) { v.body[15] = 1 }, []Option{allowAll}, "OutOfDate"},
+		"older than all":        {func(v *vendor) { v.processor.svn[0] = 0 }, []Option{allowAll}, "the processor is older"},
 		"old module":            {func(v *vendor) { v.body[0] = 4 }, nil, "is OutOfDate, want UpToDate"},
-		"revoked module":        {func(v *vendor) { v.body[0] = 2 }, []Option{any}, "is Revoked"},
-		"module older than all": {func(v *vendor) { v.body[0] = 0 }, []Option{any}, "the TDX module has version 0"},
+		"revoked module":        {func(v *vendor) { v.body[0] = 2 }, []Option{allowAll}, "is Revoked"},
+		"module older than all": {func(v *vendor) { v.body[0] = 0 }, []Option{allowAll}, "the TDX module has version 0"},
 		"unknown module":        {func(v *vendor) { v.body[1] = 9 }, nil, "the TDX module TDX_09 is not in"},
 		"foreign module":        {func(v *vendor) { v.body[64] = 1 }, nil, "the TDX module is not signed by Intel"},
 		"attributes of module":  {func(v *vendor) { v.body[112] = 1 }, nil, "other attributes"},
 		"old module, current processor that needs configuration": {func(v *vendor) {
 			v.body[0], v.tcb.TCBLevels[0].TCBStatus = 4, configurationNeeded
-		}, []Option{any}, "OutOfDateConfigurationNeeded"},
-		"revoked processor, current module": {func(v *vendor) { v.tcb.TCBLevels[0].TCBStatus = revoked }, []Option{any}, "is Revoked"},
+		}, []Option{allowAll}, "OutOfDateConfigurationNeeded"},
+		"revoked processor, current module": {func(v *vendor) { v.tcb.TCBLevels[0].TCBStatus = revoked }, []Option{allowAll}, "is Revoked"},
 		"old quoting enclave":               {func(v *vendor) { v.report[258] = 3 }, nil, "is OutOfDate"},
-		"older quoting enclave":             {func(v *vendor) { v.report[258] = 1 }, []Option{any}, "the quoting enclave has version 1"},
+		"older quoting enclave":             {func(v *vendor) { v.report[258] = 1 }, []Option{allowAll}, "the quoting enclave has version 1"},
 		"signer of quoting enclave":         {func(v *vendor) { v.report[128]++ }, nil, "the quoting enclave is not Intel's"},
 		"product of quoting enclave":        {func(v *vendor) { v.report[256]++ }, nil, "the quoting enclave is not Intel's"},
 		"debug quoting enclave":             {func(v *vendor) { v.report[48] |= 2 }, nil, "the quoting enclave is not Intel's"},
 		"selection of quoting enclave":      {func(v *vendor) { v.report[16] = 1 }, nil, "the quoting enclave is not Intel's"},
-		"revoked key":                       {func(v *vendor) { v.quote(ours); v.revoked = append(v.revoked, v.pck.Certificate) }, []Option{any}, "of PCK Certificate is revoked"},
-		"revoked authority":                 {func(v *vendor) { v.revoked = append(v.revoked, v.authority.Certificate) }, []Option{any}, "of PCK Platform CA is revoked"},
-		"revoked signer":                    {func(v *vendor) { v.revoked = append(v.revoked, v.signer.Certificate) }, []Option{any}, "of TCB Signing is revoked"},
+		"revoked key":                       {func(v *vendor) { v.quote(testReportData); v.revoked = append(v.revoked, v.pck.Certificate) }, []Option{allowAll}, "of PCK Certificate is revoked"},
+		"revoked authority":                 {func(v *vendor) { v.revoked = append(v.revoked, v.authority.Certificate) }, []Option{allowAll}, "of PCK Platform CA is revoked"},
+		"revoked signer":                    {func(v *vendor) { v.revoked = append(v.revoked, v.signer.Certificate) }, []Option{allowAll}, "of TCB Signing is revoked"},
 		"other model":                       {func(v *vendor) { v.tcb.FMSPC = "00B06F000000" }, nil, "no collateral for processor model 00a06f000000"},
 		"other authority": {func(v *vendor) {
 			other := certify("PCK Processor CA", v.now, &v.root, true)
@@ -101,8 +101,8 @@ func TestVerify(t *testing.T) {
 			t.Parallel()
 			v := newVendor()
 			c.change(v)
-			quote := v.quote(ours)
-			verify(t, name, newVerifier(t, append(c.opts, Collateral(v.file(t)), Roots(v.root.Certificate))...), quote, v.now, c.want)
+			quote := v.quote(testReportData)
+			checkVerify(t, name, newVerifier(t, append(c.opts, Collateral(v.file(t)), Roots(v.root.Certificate))...), quote, v.now, c.want)
 		})
 	}
 }
@@ -112,8 +112,8 @@ func TestSignatures(t *testing.T) {
 	t.Parallel()
 	v := newVendor()
 	trial := newVerifier(t, ChainOnly(), Roots(v.root.Certificate))
-	good := v.quote(ours)
-	if c := verify(t, "good", trial, good, v.now, "unknown"); c.Machine != v.processor.machine || !c.Until.Equal(v.pck.NotAfter) {
+	good := v.quote(testReportData)
+	if c := checkVerify(t, "good", trial, good, v.now, "unknown"); c.Machine != v.processor.machine || !c.Until.Equal(v.pck.NotAfter) {
 		t.Errorf("claims are %+v", c)
 	}
 	change := func(i int) []byte {
@@ -121,7 +121,7 @@ func TestSignatures(t *testing.T) {
 		out[i] ^= 1
 		return out
 	}
-	const behind = headerSize + bodySize + 4
+	const signatureOffset = headerSize + bodySize + 4
 	for name, c := range map[string]struct {
 		quote []byte
 		want  string
@@ -132,30 +132,30 @@ func TestSignatures(t *testing.T) {
 		"vendor":         {change(12), "the quoting enclave has vendor"},
 		"user data":      {change(30), "the signature of the quote is wrong"},
 		"measurement":    {change(headerSize + 136), "the signature of the quote is wrong"},
-		"size":           {change(behind - 4), "is malformed"},
-		"signature":      {change(behind), "the signature of the quote is wrong"},
-		"key":            {change(behind + 64), "the key of the quote is not the quoting enclave's"},
-		"report":         {change(behind + 134), "not signed by the processor's key"},
-		"data":           {change(behind + 134 + reportSize + 66), "the key of the quote is not the quoting enclave's"},
-		"type of rest":   {change(behind + 128), "certification data of type 7"},
+		"size":           {change(signatureOffset - 4), "is malformed"},
+		"signature":      {change(signatureOffset), "the signature of the quote is wrong"},
+		"key":            {change(signatureOffset + 64), "the key of the quote is not the quoting enclave's"},
+		"report":         {change(signatureOffset + 134), "not signed by the processor's key"},
+		"data":           {change(signatureOffset + 134 + reportSize + 66), "the key of the quote is not the quoting enclave's"},
+		"type of rest":   {change(signatureOffset + 128), "certification data of type 7"},
 		"short":          {good[:len(good)-1], "too short"},
 		"empty":          {nil, "too short"},
 		"padding":        {append(good[:len(good):len(good)], 0, 0), "unknown"},
 		"more":           {append(good[:len(good):len(good)], 0, 1), "trailing data after its end"},
-		"large":          {make([]byte, maxQuote+1), "at most"},
+		"large":          {make([]byte, maxQuoteSize+1), "at most"},
 		"another ticket": {v.quote([64]byte{9}), "bound to another ticket"},
-		"another vendor": {newVendor().quote(ours), "the certificates in the quote"},
+		"another vendor": {newVendor().quote(testReportData), "the certificates in the quote"},
 	} {
-		verify(t, name, trial, c.quote, v.now, c.want)
+		checkVerify(t, name, trial, c.quote, v.now, c.want)
 	}
-	if _, err := trial.Verify(attest.Evidence{Kind: "fake", Quote: good}, ours, v.now); err == nil || !strings.Contains(err.Error(), `of kind "fake"`) {
+	if _, err := trial.Verify(attest.Evidence{Kind: "fake", Quote: good}, testReportData, v.now); err == nil || !strings.Contains(err.Error(), `of kind "fake"`) {
 		t.Errorf("other evidence: %v", err)
 	}
-	verify(t, "Intel", newVerifier(t, ChainOnly()), good, v.now, "the certificates in the quote")
+	checkVerify(t, "Intel", newVerifier(t, ChainOnly()), good, v.now, "the certificates in the quote")
 }
 
 // Collateral that Intel has not signed, or that was modified, is rejected entirely.
-func TestCollateralRefused(t *testing.T) {
+func TestInvalidCollateralIsRejected(t *testing.T) {
 	t.Parallel()
 	v := newVendor()
 	rogue := newVendor()
@@ -174,7 +174,7 @@ func TestCollateralRefused(t *testing.T) {
 		"list is no hex":  {func(f *collateralFile) { f.RootCRL = "x" }, "root_ca_crl"},
 		"no certificates": {func(f *collateralFile) { f.TCBInfoChain = "" }, "has 0 certificates"},
 		"signed by a key of a processor": {func(f *collateralFile) {
-			v.quote(ours)
+			v.quote(testReportData)
 			f.TCBInfoSignature = attest.Digest(v.pck.sign([]byte(f.TCBInfo))).String()
 			f.TCBInfoChain = string(chainOf(v.pck, v.authority, v.root))
 		}, "has 3 certificates, want 2"},
@@ -198,19 +198,19 @@ func TestCollateralRefused(t *testing.T) {
 }
 
 // New collateral takes effect, and older collateral does not replace it.
-func TestCollateralChanges(t *testing.T) {
+func TestCollateralIsReloaded(t *testing.T) {
 	t.Parallel()
 	v := newVendor()
-	quote, path := v.quote(ours), v.file(t)
+	quote, path := v.quote(testReportData), v.file(t)
 	check := newVerifier(t, Collateral(path), Roots(v.root.Certificate))
 	before, first := v.publish(), check.Revision()
-	verify(t, "before", check, quote, v.now, "UpToDate")
+	checkVerify(t, "before", check, quote, v.now, "UpToDate")
 
 	v.tcb.TCBEvaluationDataNumber++
 	v.tcb.TCBLevels[0].TCBStatus = outOfDate
 	save(t, path, v.publish())
 	now := v.now.Add(fileutil.ReloadInterval)
-	verify(t, "after", check, quote, now, "is OutOfDate")
+	checkVerify(t, "after", check, quote, now, "is OutOfDate")
 	for end := time.Now().Add(10 * time.Second); check.Revision() == first && time.Now().Before(end); {
 		time.Sleep(fileutil.ReloadInterval)
 	}
@@ -219,15 +219,15 @@ func TestCollateralChanges(t *testing.T) {
 	}
 	save(t, path, before)
 	now = now.Add(2 * fileutil.ReloadInterval)
-	verify(t, "older", check, quote, now, "is OutOfDate")
+	checkVerify(t, "older", check, quote, now, "is OutOfDate")
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	verify(t, "removed", check, quote, now.Add(2*fileutil.ReloadInterval), "is OutOfDate")
+	checkVerify(t, "removed", check, quote, now.Add(2*fileutil.ReloadInterval), "is OutOfDate")
 }
 
 // One warning per day is logged for each model whose collateral expires soon.
-func TestReminders(t *testing.T) { // Not parallel, because it replaces the default logger.
+func TestExpiryWarnings(t *testing.T) { // Not parallel, because it replaces the default logger.
 	before := slog.Default()
 	defer slog.SetDefault(before)
 	var log bytes.Buffer
@@ -240,7 +240,7 @@ func TestReminders(t *testing.T) { // Not parallel, because it replaces the defa
 	for _, model := range []string{"00a06f000000", "00b06f000000"} {
 		v.processor.model, v.tcb.FMSPC, v.pck = model, model, identity{}
 		save(t, filepath.Join(dir, model+".json"), v.publish())
-		quotes = append(quotes, v.quote(ours))
+		quotes = append(quotes, v.quote(testReportData))
 	}
 	check := newVerifier(t, Collateral(dir), Roots(v.root.Certificate))
 	for _, c := range []struct {
@@ -250,7 +250,7 @@ func TestReminders(t *testing.T) { // Not parallel, because it replaces the defa
 		log.Reset()
 		for range 2 {
 			for _, q := range quotes {
-				verify(t, "quote", check, q, v.now.Add(c.after), "UpToDate")
+				checkVerify(t, "quote", check, q, v.now.Add(c.after), "UpToDate")
 			}
 		}
 		for _, model := range []string{"00a06f000000", "00b06f000000"} {
@@ -261,7 +261,7 @@ func TestReminders(t *testing.T) { // Not parallel, because it replaces the defa
 	}
 }
 
-func TestNewVerifierRefuses(t *testing.T) {
+func TestInvalidOptions(t *testing.T) {
 	t.Parallel()
 	for reason, opts := range map[string][]Option{
 		"cannot check firmware versions": nil,

@@ -23,18 +23,18 @@ func TestMain(m *testing.M) { os.Exit(leak.Check(m.Run())) }
 
 // runOnNodes runs a test on four nodes in virtual time. Nodes 0 and 1 attest the expected program, node 2 attests a
 // different program, and node 3 has no ticket. The tickets are renewed throughout the test.
-func fleet(t *testing.T, test func(*testing.T, *testnet.Sim, tickets.Validator)) {
+func runOnNodes(t *testing.T, test func(*testing.T, *testnet.Sim, tickets.Validator)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 4)
 		net.DiscoverAll(t.Context())
-		ours, theirs := fake.Guest{Program: "orders 1"}, fake.Guest{Program: "orders 1, changed"}
+		expected, modified := fake.Guest{Program: "orders 1"}, fake.Guest{Program: "orders 1, changed"}
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		for i, guest := range []fake.Guest{ours, ours, theirs} {
+		for i, guest := range []fake.Guest{expected, expected, modified} {
 			go attest.Keep(ctx, net.Node(i), guest, time.Minute)
 		}
-		v, err := attest.Require(fake.NewVerifier(), attest.Accept(ours.Profile()))
+		v, err := attest.Require(fake.NewVerifier(), attest.Accept(expected.Profile()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -46,8 +46,8 @@ func fleet(t *testing.T, test func(*testing.T, *testnet.Sim, tickets.Validator))
 // status names the component that differs.
 //
 // spec: tickets/tdx/stream_consumer
-func TestStream(t *testing.T) {
-	fleet(t, func(t *testing.T, net *testnet.Sim, v tickets.Validator) {
+func TestStreamRequiresAttestation(t *testing.T) {
+	runOnNodes(t, func(t *testing.T, net *testnet.Sim, v tickets.Validator) {
 		in, err := streams.Consume[string](net.Node(0), streams.RequireTicket(v))
 		if err != nil {
 			t.Fatal(err)
@@ -69,8 +69,8 @@ func TestStream(t *testing.T) {
 	})
 }
 
-func TestFunction(t *testing.T) {
-	fleet(t, func(t *testing.T, net *testnet.Sim, v tickets.Validator) {
+func TestFunctionRequiresAttestation(t *testing.T) {
+	runOnNodes(t, func(t *testing.T, net *testnet.Sim, v tickets.Validator) {
 		echo := func(_ context.Context, s string) (string, error) { return s, nil }
 		if _, err := functions.Serve(net.Node(0), "echo", echo, functions.RequireCallerTicket(v)); err != nil {
 			t.Fatal(err)
@@ -91,8 +91,8 @@ func TestFunction(t *testing.T) {
 }
 
 // A map replicates only to the nodes that attest the expected program.
-func TestMap(t *testing.T) {
-	fleet(t, func(t *testing.T, net *testnet.Sim, v tickets.Validator) {
+func TestMapRequiresAttestation(t *testing.T) {
+	runOnNodes(t, func(t *testing.T, net *testnet.Sim, v tickets.Validator) {
 		open := func(node *mosaik.Network) *collections.Map[string, int] {
 			m, err := collections.NewMap[string, int](node, "prices", collections.RequireTicket(v))
 			if err != nil {

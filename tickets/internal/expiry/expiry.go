@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	remindBefore = 7 * 24 * time.Hour // how long before the expiry the warnings start
-	remindEvery  = 24 * time.Hour
+	remindBefore   = 7 * 24 * time.Hour // how long before the expiry the warnings start
+	remindInterval = 24 * time.Hour
 )
 
 // Format formats a time for error messages.
-func Stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func Format(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // Earliest returns the earliest expiry time in a certificate chain, which must not be empty.
 func Earliest(chain []*x509.Certificate) time.Time {
@@ -34,9 +34,9 @@ func Earliest(chain []*x509.Certificate) time.Time {
 func Check(from, until, now time.Time) error {
 	switch {
 	case now.Before(from):
-		return fmt.Errorf("the collateral is not valid before %s: the local clock is wrong", Stamp(from))
+		return fmt.Errorf("the collateral is not valid before %s: the local clock is wrong", Format(from))
 	case !now.Before(until):
-		return fmt.Errorf("this node's collateral expired at %s: fetch new collateral", Stamp(until))
+		return fmt.Errorf("this node's collateral expired at %s: fetch new collateral", Format(until))
 	}
 	return nil
 }
@@ -55,10 +55,10 @@ func (r *Reminder) Remind(key, model string, until, now time.Time) {
 	if until.Sub(now) > remindBefore {
 		return
 	}
-	last, before := r.last.LoadOrStore(key, now)
-	if before && (now.Sub(last.(time.Time)) < remindEvery || !r.last.CompareAndSwap(key, last, now)) {
+	last, loaded := r.last.LoadOrStore(key, now)
+	if loaded && (now.Sub(last.(time.Time)) < remindInterval || !r.last.CompareAndSwap(key, last, now)) {
 		return
 	}
 	slog.Warn("the collateral for "+r.Name+" expires soon; fetch new collateral, or attestation tickets will be rejected",
-		"file", r.Path, "model", model, "expires", Stamp(until), "left", humanize.Duration(until.Sub(now)))
+		"file", r.Path, "model", model, "expires", Format(until), "left", humanize.Duration(until.Sub(now)))
 }

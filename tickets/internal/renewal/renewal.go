@@ -16,13 +16,13 @@ const (
 	// issueTimeout limits one call of Issue.
 	issueTimeout = 30 * time.Second
 	// clockCheckInterval limits each sleep, because the wall clock can be changed and the host can be suspended.
-	lookAgain = 10 * time.Second
+	clockCheckInterval = 10 * time.Second
 	// maxClockSkew is how far in the future peers accept the issue time of a ticket.
-	maxAhead = 30 * time.Second
+	maxClockSkew = 30 * time.Second
 )
 
 // retryBackoff applies after a failed renewal.
-var pauses = backoff.Exponential(time.Second, 30*time.Second)
+var retryBackoff = backoff.Exponential(time.Second, 30*time.Second)
 
 // Carrier holds the tickets of a node.
 type Carrier interface {
@@ -32,32 +32,32 @@ type Carrier interface {
 
 // Renewal renews the ticket of one node. The goroutine that calls Run owns all fields.
 type Renewal struct {
-	Peer id.PeerID
-	On   Carrier
+	Peer    id.PeerID
+	Carrier Carrier
 	// Before is how long before its expiry a ticket is renewed. It is capped at half of the ticket's lifetime.
 	Before time.Duration
 
 	// Issue returns a new ticket for the peer and its expiry time, which is zero if it never expires.
 	Issue func(context.Context) (t tickets.Ticket, expires time.Time, err error)
 
-	latest, former id.ID     // ids of the two retained tickets; zero if absent
-	added          time.Time // when the latest ticket was added
-	expires        time.Time // expiry of the latest ticket; zero if it has none
+	latest, previous id.ID     // ids of the two retained tickets; zero if absent
+	added            time.Time // when the latest ticket was added
+	expires          time.Time // expiry of the latest ticket; zero if it has none
 }
 
 // Run renews the ticket until ctx is done, and returns the cause. The node retains the latest two tickets.
 func (r *Renewal) Run(ctx context.Context) error {
 	var failed backoff.State
 	for {
-		err := r.next(ctx)
+		err := r.renew(ctx)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		due, since := r.due(), r.added.Round(0).Add(-maxAhead) // Round(0) selects the wall clock.
+		due, since := r.due(), r.added.Round(0).Add(-maxClockSkew) // Round(0) selects the wall clock.
 		if err == nil {
 			failed = backoff.State{}
 		} else {
-			failed.RecordFailure(pauses, time.Now())
+			failed.RecordFailure(retryBackoff, time.Now())
 			due, since = failed.NextAttempt, time.Time{}
 			slog.Warn("cannot renew the ticket of this node", "node", r.Peer.Short(), "error", err, "expires", r.expires, "retry", due)
 		}
@@ -68,7 +68,7 @@ func (r *Renewal) Run(ctx context.Context) error {
 }
 
 // renew adds a new ticket to the node, and removes the ticket that is then the third newest.
-func (r *Renewal) next(ctx context.Context) error {
+func (r *Renewal) renew(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, issueTimeout)
 	defer cancel()
 	t, expires, err := r.Issue(limited)
@@ -82,15 +82,15 @@ func (r *Renewal) next(ctx context.Context) error {
 	if t.ID() == r.latest {
 		return fmt.Errorf("no new ticket was issued; the current ticket expires at %s", expires.Format(time.RFC3339))
 	}
-	if err := r.On.AddTicket(t); err != nil {
+	if err := r.Carrier.AddTicket(t); err != nil {
 		return err
 	}
-	old := r.former
-	r.former, r.latest, r.added, r.expires = r.latest, t.ID(), now, expires
+	old := r.previous
+	r.previous, r.latest, r.added, r.expires = r.latest, t.ID(), now, expires
 	if old.IsZero() || old == r.latest { // The issuer may return an earlier ticket again.
 		return nil
 	}
-	return r.On.RemoveTicket(old)
+	return r.Carrier.RemoveTicket(old)
 }
 
 // due returns the renewal time of the latest ticket, or zero if it never expires.
@@ -106,12 +106,12 @@ func (r *Renewal) due() time.Time {
 // ctx is done.
 func sleepUntil(ctx context.Context, due, since time.Time) bool {
 	for now := time.Now(); (due.IsZero() || now.Before(due)) && !now.Round(0).Before(since); now = time.Now() {
-		pause := lookAgain
+		delay := clockCheckInterval
 		if !due.IsZero() {
-			pause = min(pause, due.Sub(now))
+			delay = min(delay, due.Sub(now))
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(delay):
 		case <-ctx.Done():
 			return false
 		}

@@ -17,9 +17,9 @@ import (
 )
 
 // ReportDir is the configfs directory for requests. The kernel populates each directory that is created in it.
-const Folder = "/sys/kernel/config/tsm/report"
+const ReportDir = "/sys/kernel/config/tsm/report"
 
-const maxFile = 1 << 20
+const maxFileSize = 1 << 20
 
 // Files abstracts the file operations on configfs, so that tests can replace the kernel.
 type Files interface {
@@ -33,7 +33,7 @@ type Files interface {
 type System struct{}
 
 func (System) Mkdir(path string) error                  { return os.Mkdir(path, 0o700) }
-func (System) ReadFile(path string) ([]byte, error)     { return input.ReadFile(path, maxFile) }
+func (System) ReadFile(path string) ([]byte, error)     { return input.ReadFile(path, maxFileSize) }
 func (System) WriteFile(path string, data []byte) error { return os.WriteFile(path, data, 0o200) }
 func (System) Remove(path string) error                 { return os.Remove(path) }
 
@@ -81,7 +81,7 @@ func (d *Device) Get(data [64]byte) (out, aux []byte, err error) {
 func (d *Device) request(use func(dir string) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	dir := filepath.Join(Folder, "mosaik-"+rand.Text())
+	dir := filepath.Join(ReportDir, "mosaik-"+rand.Text())
 	err := d.Files.Mkdir(dir)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
@@ -89,8 +89,8 @@ func (d *Device) request(use func(dir string) error) error {
 	case err != nil:
 		return fmt.Errorf("%w: the kernel does not support attestation: %w", attest.ErrUnavailable, err)
 	}
-	who, err := d.Files.ReadFile(filepath.Join(dir, "provider"))
-	if name := strings.TrimSpace(string(who)); err == nil && name != d.Provider {
+	provider, err := d.Files.ReadFile(filepath.Join(dir, "provider"))
+	if name := strings.TrimSpace(string(provider)); err == nil && name != d.Provider {
 		err = fmt.Errorf("%w: this guest attests with %s, not with %s", attest.ErrUnavailable, name, d.Name)
 	}
 	if err == nil {

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	maxFirmware = 64 << 20 // bytes
-	page        = 4096
-	chunk       = 256 // bytes measured by one MR.EXTEND operation
+	maxFirmwareSize = 64 << 20 // bytes
+	pageSize        = 4096
+	chunkSize       = 256 // bytes measured by one MR.EXTEND operation
 
 	sectionExtend = 1 << 0 // the content is measured in addition to the address
 	sectionLate   = 1 << 1 // the section is added after the measurement is final
@@ -44,16 +44,16 @@ type section struct {
 // sections parses the TDX metadata (TDVF descriptor), which it locates through the GUID table at the end of the
 // firmware.
 func sections(firmware []byte) ([]section, error) {
-	const behind = 0x20 // bytes after the table
-	if len(firmware) > maxFirmware {
-		return nil, fmt.Errorf("the firmware has %d bytes, want at most %d", len(firmware), maxFirmware)
+	const trailerSize = 0x20 // bytes after the table
+	if len(firmware) > maxFirmwareSize {
+		return nil, fmt.Errorf("the firmware has %d bytes, want at most %d", len(firmware), maxFirmwareSize)
 	}
-	if len(firmware) < page || !bytes.Equal(firmware[len(firmware)-behind-16:len(firmware)-behind], tableFooter) {
+	if len(firmware) < pageSize || !bytes.Equal(firmware[len(firmware)-trailerSize-16:len(firmware)-trailerSize], tableFooter) {
 		return nil, errNoTDX
 	}
 	// An entry consists of its data, its total length (2 bytes) and its GUID. The last entry is the footer, whose
 	// length covers the whole table.
-	end := len(firmware) - behind - 18
+	end := len(firmware) - trailerSize - 18
 	size := int(binary.LittleEndian.Uint16(firmware[end:]))
 	if size < 18 || size > end {
 		return nil, errNoTDX
@@ -107,17 +107,17 @@ func measureFirmware(firmware []byte) (attest.Digest, error) {
 		if s.Attributes&sectionLate != 0 {
 			continue
 		}
-		if s.MemorySize%page != 0 || s.MemorySize > maxFirmware || uint64(s.Offset)+uint64(s.Size) > uint64(len(firmware)) ||
+		if s.MemorySize%pageSize != 0 || s.MemorySize > maxFirmwareSize || uint64(s.Offset)+uint64(s.Size) > uint64(len(firmware)) ||
 			s.Attributes&sectionExtend != 0 && uint64(s.Size) != s.MemorySize {
 			return nil, fmt.Errorf("the firmware's TDX metadata has an invalid section at %#x", s.Address)
 		}
-		for at := uint64(0); at < s.MemorySize; at += page {
+		for at := uint64(0); at < s.MemorySize; at += pageSize {
 			step("MEM.PAGE.ADD", s.Address+at, nil)
 			if s.Attributes&sectionExtend == 0 {
 				continue
 			}
-			for in := at; in < at+page; in += chunk {
-				step("MR.EXTEND", s.Address+in, firmware[uint64(s.Offset)+in:][:chunk])
+			for in := at; in < at+pageSize; in += chunkSize {
+				step("MR.EXTEND", s.Address+in, firmware[uint64(s.Offset)+in:][:chunkSize])
 			}
 		}
 	}

@@ -78,13 +78,13 @@ func Measure(name string, f Files) (attest.Profile, error) {
 }
 
 // kernelParameter matches one parameter of a kernel command line, which may contain spaces between double quotes.
-var parameter = regexp.MustCompile(`(?:[^\s"]|"[^"]*"?)+`)
+var kernelParameter = regexp.MustCompile(`(?:[^\s"]|"[^"]*"?)+`)
 
 // IgnoresACPI reports whether a kernel with this command line ignores ACPI tables, which is the case if it contains
 // acpi=off and no other value for acpi.
 func IgnoresACPI(commandLine string) bool {
 	off := false
-	for _, word := range parameter.FindAllString(commandLine, -1) {
+	for _, word := range kernelParameter.FindAllString(commandLine, -1) {
 		if word == "--" || word == `"--"` { // The remaining arguments are for the init process.
 			break
 		}

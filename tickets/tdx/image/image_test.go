@@ -20,9 +20,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // testFirmware returns an 8 KiB firmware in the layout of OVMF, with one volume that contains text and a GUID table at
 // the end.
-func firmware(t testing.TB, text string) []byte {
+func testFirmware(t testing.TB, text string) []byte {
 	t.Helper()
-	const size = 2 * page
+	const size = 2 * pageSize
 	le := binary.LittleEndian
 	out := make([]byte, size)
 	var packed bytes.Buffer
@@ -44,8 +44,8 @@ func firmware(t testing.TB, text string) []byte {
 
 	sections := []section{
 		{0, size, 0xffffe000, size, 0, sectionExtend},
-		{0, 0, 0x800000, page, 2, 0},
-		{0, 0, 0x900000, page, 3, sectionLate},
+		{0, 0, 0x800000, pageSize, 2, 0},
+		{0, 0, 0x900000, pageSize, 3, sectionLate},
 	}
 	description := []byte("TDVF\x00\x00\x00\x00\x01\x00\x00\x00\x03\x00\x00\x00")
 	if description, err = binary.Append(description, le, sections); err != nil {
@@ -63,7 +63,7 @@ func firmware(t testing.TB, text string) []byte {
 }
 
 // testKernel returns a small EFI executable with two sections and a signature.
-func kernel() []byte {
+func testKernel() []byte {
 	le := binary.LittleEndian
 	out := make([]byte, 0x400)
 	copy(out, "MZ")
@@ -88,14 +88,14 @@ func kernel() []byte {
 	return out
 }
 
-func files(t testing.TB) Files {
-	return Files{Firmware: firmware(t, "volume\x00initrd=initrd \x00"), Kernel: kernel(), Initrd: []byte("initrd"), CommandLine: "console=ttyS0 acpi=off"}
+func testFiles(t testing.TB) Files {
+	return Files{Firmware: testFirmware(t, "volume\x00initrd=initrd \x00"), Kernel: testKernel(), Initrd: []byte("initrd"), CommandLine: "console=ttyS0 acpi=off"}
 }
 
 // The test firmware and kernel are also stored in testdata, for the tests of other packages.
-func TestFiles(t *testing.T) {
+func TestTestdataIsCurrent(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string][]byte{"firmware.fd": firmware(t, "volume\x00initrd=initrd \x00"), "kernel": kernel()} {
+	for name, want := range map[string][]byte{"firmware.fd": testFirmware(t, "volume\x00initrd=initrd \x00"), "kernel": testKernel()} {
 		path := filepath.Join("testdata", name)
 		got, err := os.ReadFile(path)
 		if os.Getenv("UPDATE") != "" {
@@ -111,7 +111,7 @@ func TestFiles(t *testing.T) {
 // The profile contains every component, and only measured bytes affect it.
 func TestMeasure(t *testing.T) {
 	t.Parallel()
-	p, err := Measure("x", files(t))
+	p, err := Measure("x", testFiles(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func TestMeasure(t *testing.T) {
 		"command line": {func(f *Files) { f.CommandLine += " debug" }, "command line differs"},
 		"initrd":       {func(f *Files) { f.Initrd = []byte("x") }, "initrd differs"},
 	} {
-		f := files(t)
+		f := testFiles(t)
 		c.change(&f)
 		q, err := Measure("x", f)
 		if err != nil {
@@ -153,8 +153,8 @@ func TestMeasure(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}
-	older := files(t)
-	older.Firmware = firmware(t, "volume initrd=initrd\x00")
+	older := testFiles(t)
+	older.Firmware = testFirmware(t, "volume initrd=initrd\x00")
 	if q, err := Measure("x", older); err != nil || bytes.Equal(q.Parts[5].Digest, p.Parts[5].Digest) {
 		t.Errorf("the digest does not reflect that older firmware appends initrd=initrd: %v", err)
 	}
@@ -172,20 +172,20 @@ func TestIgnoresACPI(t *testing.T) {
 	}
 }
 
-func TestMeasureRefuses(t *testing.T) {
+func TestMeasureRejectsInvalidFiles(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Files){
-		"no TDX metadata": func(f *Files) { f.Firmware = f.Firmware[:page] },
+		"no TDX metadata": func(f *Files) { f.Firmware = f.Firmware[:pageSize] },
 		"has no TDX metadata": func(f *Files) { // The table has length zero.
 			f.Firmware[len(f.Firmware)-0x20-18], f.Firmware[len(f.Firmware)-0x20-17] = 0, 0
 		},
 		"invalid section":                  func(f *Files) { f.Firmware[len(f.Firmware)-1024+16]++ },
-		"how the firmware starts a kernel": func(f *Files) { f.Firmware = firmware(t, "volume") },
+		"how the firmware starts a kernel": func(f *Files) { f.Firmware = testFirmware(t, "volume") },
 		"not an EFI executable":            func(f *Files) { f.Kernel = []byte("\x7fELF") },
 		"the initrd is empty":              func(f *Files) { f.Initrd = nil },
 		"the command line is not ASCII":    func(f *Files) { f.CommandLine = "ü" },
 	} {
-		f := files(t)
+		f := testFiles(t)
 		change(&f)
 		if _, err := Measure("x", f); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -195,7 +195,7 @@ func TestMeasureRefuses(t *testing.T) {
 
 // MOSAIK_DEBIAN names a directory with the unpacked Debian packages ovmf 2025.02-8+deb13u1 and the cloud kernel
 // 6.12.117-1. The expected digests come from gce-tcb-verifier and from the firmware itself under emulation.
-func TestDebian(t *testing.T) {
+func TestDebianMeasurements(t *testing.T) {
 	t.Parallel()
 	root := os.Getenv("MOSAIK_DEBIAN")
 	if root == "" {
@@ -219,7 +219,7 @@ func TestDebian(t *testing.T) {
 }
 
 // firmwareWithVolumes returns a firmware with many sections that share the same content.
-func volumes(content []byte) []byte {
+func firmwareWithVolumes(content []byte) []byte {
 	var packed bytes.Buffer
 	w, err := lzma.WriterConfig{Size: int64(len(content)), DictCap: 16 << 20}.NewWriter(&packed)
 	if err == nil {
@@ -242,16 +242,16 @@ func volumes(content []byte) []byte {
 
 // A small file cannot cause excessive allocations in the parsers.
 func TestAllocations(t *testing.T) {
-	executable := kernel()
+	executable := testKernel()
 	binary.LittleEndian.PutUint16(executable[0x46:], 1<<16-1)
 	executable = append(executable, bytes.Repeat([]byte{1, 0, 0, 0}, 10<<16)...) // Each section has one byte.
 	for name, c := range map[string]struct {
 		text  []byte
 		parse func([]byte)
 	}{
-		"real firmware":       {firmware(t, "volume initrd=initrd\x00"), func(b []byte) { _, _ = initrdFirst(b) }},
-		"zeros in a firmware": {volumes(make([]byte, 90<<10)), func(b []byte) { _, _ = initrdFirst(b) }},
-		"too many zeros":      {volumes(make([]byte, 4<<20)), func(b []byte) { _, _ = initrdFirst(b) }},
+		"real firmware":       {testFirmware(t, "volume initrd=initrd\x00"), func(b []byte) { _, _ = initrdFirst(b) }},
+		"zeros in a firmware": {firmwareWithVolumes(make([]byte, 90<<10)), func(b []byte) { _, _ = initrdFirst(b) }},
+		"too many zeros":      {firmwareWithVolumes(make([]byte, 4<<20)), func(b []byte) { _, _ = initrdFirst(b) }},
 		"sections":            {executable, func(b []byte) { _, _ = measureKernel(b) }},
 	} {
 		if err := alloc.Check(len(c.text), func() { c.parse(c.text) }); err != nil {
@@ -261,7 +261,7 @@ func TestAllocations(t *testing.T) {
 }
 
 func FuzzFirmware(f *testing.F) {
-	f.Add(firmware(f, "volume initrd=initrd\x00"))
+	f.Add(testFirmware(f, "volume initrd=initrd\x00"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if err := alloc.Check(len(text), func() {
 			_, _ = measureFirmware(text)
@@ -273,7 +273,7 @@ func FuzzFirmware(f *testing.F) {
 }
 
 func FuzzKernel(f *testing.F) {
-	f.Add(kernel())
+	f.Add(testKernel())
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if err := alloc.Check(len(text), func() { _, _ = measureKernel(text) }); err != nil {
 			t.Error(err)

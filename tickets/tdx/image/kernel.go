@@ -47,7 +47,7 @@ func measureKernel(kernel []byte) (attest.Digest, error) {
 	h.Write(kernel[optional+checksum+4 : directory])
 	h.Write(kernel[directory+8 : headers])
 
-	type part struct{ begin, size uint64 }
+	type part struct{ offset, size uint64 }
 	var parts []part
 	for i := range count {
 		s := kernel[table+i*sectionSize:]
@@ -55,13 +55,13 @@ func measureKernel(kernel []byte) (attest.Digest, error) {
 			parts = append(parts, p)
 		}
 	}
-	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.begin, b.begin) })
+	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.offset, b.offset) })
 	hashed := headers
 	for _, p := range parts {
-		if p.begin+p.size > size || hashed+p.size > size {
+		if p.offset+p.size > size || hashed+p.size > size {
 			return nil, errNoKernel
 		}
-		h.Write(kernel[p.begin : p.begin+p.size])
+		h.Write(kernel[p.offset : p.offset+p.size])
 		hashed += p.size
 	}
 	if hashed+signed > size {

@@ -21,15 +21,15 @@ type entry struct {
 }
 
 const (
-	modeFile   = 0o100000
-	modeFolder = 0o040000
-	modeDevice = 0o020000 // character device
-	modeKind   = 0o170000 // mask of the file type bits
+	modeFile     = 0o100000
+	modeDir      = 0o040000
+	modeDevice   = 0o020000 // character device
+	modeTypeMask = 0o170000 // mask of the file type bits
 )
 
 // writeCPIO writes an initrd as a cpio archive in the "newc" format. It does not compress the archive, so the output
 // depends only on the entries.
-func writeArchive(w io.Writer, entries []entry) error {
+func writeCPIO(w io.Writer, entries []entry) error {
 	var size int
 	write := func(b []byte) error {
 		n, err := w.Write(b)
@@ -39,7 +39,7 @@ func writeArchive(w io.Writer, entries []entry) error {
 	pad := func(to int) error { return write(make([]byte, (to-size%to)%to)) }
 	for i, e := range append(entries, entry{path: "TRAILER!!!"}) {
 		links := 1
-		if e.mode&modeKind == modeFolder {
+		if e.mode&modeTypeMask == modeDir {
 			links = 2
 		}
 		inode := i + 1
@@ -61,7 +61,7 @@ func writeArchive(w io.Writer, entries []entry) error {
 }
 
 // maxMemberSize is the maximum size of an ar member in a Debian package, in bytes.
-const maxPackage = 1 << 30
+const maxMemberSize = 1 << 30
 
 // readPackage returns the files of a Debian package for which want returns true. Their names have no leading "./".
 func readPackage(path string, want func(name string) bool) (map[string][]byte, error) {
@@ -81,48 +81,48 @@ func readPackage(path string, want func(name string) bool) (map[string][]byte, e
 	return files, nil
 }
 
-var errNoDeb = errors.New("not a Debian package")
+var errNotDeb = errors.New("not a Debian package")
 
 // readDeb reads a Debian package of fileSize bytes. The package is an ar archive whose member data.tar contains the
 // files.
-func readDeb(r io.Reader, file int64, want func(name string) bool) (map[string][]byte, error) {
-	const head, begin = 60, "!<arch>\n"
-	start := make([]byte, len(begin))
-	if _, err := io.ReadFull(r, start); err != nil || string(start) != begin {
-		return nil, errNoDeb
+func readDeb(r io.Reader, fileSize int64, want func(name string) bool) (map[string][]byte, error) {
+	const headerSize, magic = 60, "!<arch>\n"
+	start := make([]byte, len(magic))
+	if _, err := io.ReadFull(r, start); err != nil || string(start) != magic {
+		return nil, errNotDeb
 	}
 	for {
-		h := make([]byte, head)
+		h := make([]byte, headerSize)
 		if _, err := io.ReadFull(r, h); err != nil || h[58] != '`' {
-			return nil, errNoDeb
+			return nil, errNotDeb
 		}
 		size, err := strconv.ParseInt(strings.TrimSpace(string(h[48:58])), 10, 64)
-		if err != nil || size < 0 || size > maxPackage {
-			return nil, errNoDeb
+		if err != nil || size < 0 || size > maxMemberSize {
+			return nil, errNotDeb
 		}
-		part := io.LimitReader(r, size)
+		member := io.LimitReader(r, size)
 		switch name := strings.TrimRight(string(h[:16]), " /"); name {
 		case "data.tar":
-			return readTar(part, want)
+			return readTar(member, want)
 		case "data.tar.gz":
-			z, err := gzip.NewReader(part)
+			z, err := gzip.NewReader(member)
 			if err != nil {
 				return nil, err
 			}
-			return readTar(newUnpacked(z, file), want)
+			return readTar(limitContent(z, fileSize), want)
 		case "data.tar.xz":
-			z, err := newXZ(part, file)
+			z, err := newXZReader(member, fileSize)
 			if err != nil {
 				return nil, err
 			}
-			return readTar(newUnpacked(z, file), want)
+			return readTar(limitContent(z, fileSize), want)
 		default:
 			if strings.HasPrefix(name, "data.tar") {
 				return nil, fmt.Errorf("unsupported compression in %s, want .xz or .gz: unpack the package with dpkg-deb -x and pass the files", name)
 			}
 		}
 		if _, err := io.CopyN(io.Discard, r, size+size%2); err != nil {
-			return nil, errNoDeb
+			return nil, errNotDeb
 		}
 	}
 }
@@ -141,10 +141,10 @@ func readTar(r io.Reader, want func(name string) bool) (map[string][]byte, error
 		if h.Typeflag != tar.TypeReg || !want(name) {
 			continue
 		}
-		var text bytes.Buffer
-		if _, err := io.Copy(&text, io.LimitReader(t, h.Size)); err != nil {
+		var content bytes.Buffer
+		if _, err := io.Copy(&content, io.LimitReader(t, h.Size)); err != nil {
 			return nil, err
 		}
-		files[name] = text.Bytes()
+		files[name] = content.Bytes()
 	}
 }

@@ -31,10 +31,10 @@ const (
 	// confineParameters skips acpi_init, the only function that loads the code (AML) in the ACPI tables. By then, Linux
 	// has read the static tables that describe the interrupt controllers. The PCI bus is described in AML, so the
 	// kernel must probe for it.
-	confine = "initcall_blacklist=acpi_init pci=lastbus=1"
+	confineParameters = "initcall_blacklist=acpi_init pci=lastbus=1"
 )
 
-const maxInput = 1 << 30 // limit for a kernel or firmware file, in bytes
+const maxInputSize = 1 << 30 // limit for a kernel or firmware file, in bytes
 
 // Spec describes the inputs of an image.
 type Spec struct {
@@ -64,8 +64,8 @@ type Image struct {
 
 // Build builds an image in memory. Equal inputs yield identical bytes.
 func Build(s Spec) (*Image, error) {
-	for name, text := range map[string][]byte{"program": s.Program, "init": s.Init} {
-		if err := static(text); err != nil {
+	for name, exe := range map[string][]byte{"program": s.Program, "init": s.Init} {
+		if err := checkStatic(exe); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -74,24 +74,24 @@ func Build(s Spec) (*Image, error) {
 		if image.IgnoresACPI(s.CommandLine) {
 			return nil, errors.New("the command line has acpi=off, which contradicts --acpi confined")
 		}
-		out.CommandLine = strings.TrimSpace(confine + " " + s.CommandLine) // The kernel ignores what follows "--".
+		out.CommandLine = strings.TrimSpace(confineParameters + " " + s.CommandLine) // The kernel ignores what follows "--".
 	}
-	files, err := fromPackage(s.Kernel, "boot/vmlinuz-", func(name string) bool {
+	files, err := readInput(s.Kernel, "boot/vmlinuz-", func(name string) bool {
 		return strings.HasPrefix(name, "boot/vmlinuz-") || moduleName(name) != ""
 	})
 	if err != nil {
 		return nil, err
 	}
-	names, err := order(files)
+	names, err := loadOrder(files)
 	if err != nil {
 		return nil, err
 	}
-	out.Kernel = one(files, "boot/vmlinuz-")
-	firmware, err := fromPackage(s.Firmware, "usr/share/ovmf/OVMF.fd", func(name string) bool { return name == "usr/share/ovmf/OVMF.fd" })
+	out.Kernel = lastWithPrefix(files, "boot/vmlinuz-")
+	firmware, err := readInput(s.Firmware, "usr/share/ovmf/OVMF.fd", func(name string) bool { return name == "usr/share/ovmf/OVMF.fd" })
 	if err != nil {
 		return nil, err
 	}
-	out.Firmware = one(firmware, "usr/share/ovmf/OVMF.fd")
+	out.Firmware = lastWithPrefix(firmware, "usr/share/ovmf/OVMF.fd")
 
 	entries, err := s.entries()
 	if err != nil {
@@ -101,7 +101,7 @@ func Build(s Spec) (*Image, error) {
 		entries = append(entries, entry{path: fmt.Sprintf("modules/%02d-%s", i, path.Base(name)), mode: modeFile | 0o444, content: files[name]})
 	}
 	var initrd bytes.Buffer
-	if err := writeArchive(&initrd, entries); err != nil {
+	if err := writeCPIO(&initrd, entries); err != nil {
 		return nil, err
 	}
 	out.Initrd = initrd.Bytes()
@@ -113,8 +113,8 @@ func Build(s Spec) (*Image, error) {
 }
 
 // checkStatic returns an error unless exe is a static x86-64 executable. The guest has no shared libraries.
-func static(text []byte) error {
-	f, err := elf.NewFile(bytes.NewReader(text))
+func checkStatic(exe []byte) error {
+	f, err := elf.NewFile(bytes.NewReader(exe))
 	if err != nil {
 		return fmt.Errorf("not a Linux executable: %w", err)
 	}
@@ -132,26 +132,26 @@ func static(text []byte) error {
 
 // readInput returns the wanted files of a Debian package, which must contain a file with the prefix name. If from is
 // not a package, readInput returns its content under name.
-func fromPackage(from, name string, want func(string) bool) (map[string][]byte, error) {
+func readInput(from, name string, want func(string) bool) (map[string][]byte, error) {
 	if strings.HasSuffix(from, ".deb") {
 		files, err := readPackage(from, want)
-		if err == nil && one(files, name) == nil {
+		if err == nil && lastWithPrefix(files, name) == nil {
 			err = fmt.Errorf("%s: the package has no %s", from, name)
 		}
 		return files, err
 	}
-	text, err := input.ReadFile(from, maxInput)
-	return map[string][]byte{name: text}, err
+	content, err := input.ReadFile(from, maxInputSize)
+	return map[string][]byte{name: content}, err
 }
 
 // lastWithPrefix returns the content of the last file, in name order, whose name has the prefix, or nil.
-func one(files map[string][]byte, prefix string) (text []byte) {
+func lastWithPrefix(files map[string][]byte, prefix string) (content []byte) {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		if strings.HasPrefix(name, prefix) {
-			text = files[name]
+			content = files[name]
 		}
 	}
-	return text
+	return content
 }
 
 // entries returns the entries of the initrd, except for the kernel modules.
@@ -165,20 +165,20 @@ func (s *Spec) entries() ([]entry, error) {
 		{path: "program", mode: modeFile | 0o555, content: s.Program},
 		{path: "config.json", mode: modeFile | 0o444, content: config},
 	}
-	folders := map[string]bool{"dev": true, "etc": true, "modules": true}
+	dirs := map[string]bool{"dev": true, "etc": true, "modules": true}
 	for _, name := range slices.Sorted(maps.Keys(s.Files)) {
 		clean := strings.TrimPrefix(path.Clean("/"+name), "/")
 		if clean == "" || slices.ContainsFunc(all, func(e entry) bool { return e.path == clean }) {
 			return nil, fmt.Errorf("guest path %s is invalid or already in use", name)
 		}
 		for dir := path.Dir(clean); dir != "."; dir = path.Dir(dir) {
-			folders[dir] = true
+			dirs[dir] = true
 		}
 		all = append(all, entry{path: clean, mode: modeFile | 0o555, content: s.Files[name]})
 	}
 	var out []entry
-	for _, dir := range slices.Sorted(maps.Keys(folders)) { // Sorting puts a directory before its content.
-		out = append(out, entry{path: dir, mode: modeFolder | 0o755})
+	for _, dir := range slices.Sorted(maps.Keys(dirs)) { // Sorting puts a directory before its content.
+		out = append(out, entry{path: dir, mode: modeDir | 0o755})
 	}
 	out = append(out, entry{path: "dev/console", mode: modeDevice | 0o600, device: [2]uint32{5, 1}})
 	return append(out, all...), nil

@@ -25,17 +25,17 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // testELF returns a small ELF file with a .modinfo section.
-func object(t testing.TB, kind elf.Type, machine elf.Machine, info string, programs ...elf.Prog64) []byte {
+func testELF(t testing.TB, kind elf.Type, machine elf.Machine, info string, programs ...elf.Prog64) []byte {
 	t.Helper()
 	const names = "\x00.modinfo\x00.shstrtab\x00"
-	begin := uint64(64 + 56*len(programs))
+	dataOffset := uint64(64 + 56*len(programs))
 	head := elf.Header64{Type: uint16(kind), Machine: uint16(machine), Version: 1, Phoff: 64, Phentsize: 56, Phnum: uint16(len(programs)),
-		Shoff: begin + uint64(len(info)+len(names)), Ehsize: 64, Shentsize: 64, Shnum: 3, Shstrndx: 2}
+		Shoff: dataOffset + uint64(len(info)+len(names)), Ehsize: 64, Shentsize: 64, Shnum: 3, Shstrndx: 2}
 	copy(head.Ident[:], "\x7fELF\x02\x01\x01")
 	var out bytes.Buffer
 	for _, part := range []any{head, programs, []byte(info + names), []elf.Section64{{},
-		{Name: 1, Type: uint32(elf.SHT_PROGBITS), Off: begin, Size: uint64(len(info))},
-		{Name: 10, Type: uint32(elf.SHT_STRTAB), Off: begin + uint64(len(info)), Size: uint64(len(names))}}} {
+		{Name: 1, Type: uint32(elf.SHT_PROGBITS), Off: dataOffset, Size: uint64(len(info))},
+		{Name: 10, Type: uint32(elf.SHT_STRTAB), Off: dataOffset + uint64(len(info)), Size: uint64(len(names))}}} {
 		if err := binary.Write(&out, binary.LittleEndian, part); err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +43,7 @@ func object(t testing.TB, kind elf.Type, machine elf.Machine, info string, progr
 	return out.Bytes()
 }
 
-func packed(t testing.TB, text []byte) []byte {
+func compressXZ(t testing.TB, text []byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	w, err := xz.WriterConfig{DictCap: min(8<<20, max(4<<10, len(text)/2))}.NewWriter(&out)
@@ -60,7 +60,7 @@ func packed(t testing.TB, text []byte) []byte {
 }
 
 // testDeb returns a Debian package that contains the files.
-func deb(t testing.TB, files map[string][]byte) []byte {
+func testDeb(t testing.TB, files map[string][]byte) []byte {
 	t.Helper()
 	var data bytes.Buffer
 	w := tar.NewWriter(&data)
@@ -79,7 +79,7 @@ func deb(t testing.TB, files map[string][]byte) []byte {
 	for _, part := range []struct {
 		name string
 		text []byte
-	}{{"debian-binary", []byte("2.0\n")}, {"control.tar.xz", []byte("odd")}, {"data.tar.xz", packed(t, data.Bytes())}} {
+	}{{"debian-binary", []byte("2.0\n")}, {"control.tar.xz", []byte("odd")}, {"data.tar.xz", compressXZ(t, data.Bytes())}} {
 		out = fmt.Appendf(out, "%-16s%-12d%-6d%-6d%-8s%-10d`\n", part.name, 0, 0, 0, "100644", len(part.text))
 		if out = append(out, part.text...); len(part.text)%2 == 1 {
 			out = append(out, '\n')
@@ -98,18 +98,18 @@ func testdata(t testing.TB, name string) []byte {
 }
 
 // testSpec returns a spec whose packages are in a temporary directory.
-func spec(t testing.TB) Spec {
+func testSpec(t testing.TB) Spec {
 	t.Helper()
 	dir := t.TempDir()
 	save := func(name string, files map[string][]byte) string {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, deb(t, files), 0o600); err != nil {
+		if err := os.WriteFile(path, testDeb(t, files), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		return path
 	}
-	module := func(info string) []byte { return packed(t, object(t, elf.ET_REL, elf.EM_X86_64, info)) }
-	program := object(t, elf.ET_EXEC, elf.EM_X86_64, "")
+	module := func(info string) []byte { return compressXZ(t, testELF(t, elf.ET_REL, elf.EM_X86_64, info)) }
+	program := testELF(t, elf.ET_EXEC, elf.EM_X86_64, "")
 	return Spec{Name: "orders 1", Program: program, Init: program, Args: []string{"-x"}, CommandLine: CommandLine,
 		Files: map[string][]byte{"/etc/ssl/certs/ca.pem": []byte("ca")},
 		Kernel: save("linux.deb", map[string][]byte{
@@ -126,7 +126,7 @@ func spec(t testing.TB) Spec {
 }
 
 // listCPIO returns the paths in an initrd.
-func listed(t *testing.T, initrd []byte) (paths []string) {
+func listCPIO(t *testing.T, initrd []byte) (paths []string) {
 	t.Helper()
 	for at := 0; ; {
 		number := func(i int) (n int) {
@@ -150,13 +150,13 @@ func listed(t *testing.T, initrd []byte) (paths []string) {
 // from files and does not download them.
 //
 // defects: 94
-func TestBuild(t *testing.T) {
+func TestBuildIsReproducible(t *testing.T) {
 	t.Parallel()
-	one, err := Build(spec(t))
+	one, err := Build(testSpec(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	two, err := Build(spec(t))
+	two, err := Build(testSpec(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,7 +168,7 @@ func TestBuild(t *testing.T) {
 	}
 	want := []string{"dev", "etc", "etc/ssl", "etc/ssl/certs", "modules", "dev/console", "init", "program", "config.json", "etc/ssl/certs/ca.pem",
 		"modules/00-failover.ko.xz", "modules/01-net_failover.ko.xz", "modules/02-virtio_net.ko.xz", "modules/03-tsm.ko.xz", "modules/04-tdx-guest.ko.xz"}
-	if got := listed(t, one.Initrd); !slices.Equal(got, want) {
+	if got := listCPIO(t, one.Initrd); !slices.Equal(got, want) {
 		t.Errorf("the initrd has %q", got)
 	}
 
@@ -179,27 +179,27 @@ func TestBuild(t *testing.T) {
 	if sum, err := exec.LookPath("sha256sum"); err == nil {
 		check := exec.Command(sum, "-c", "--strict", "build.lock")
 		check.Dir = dir
-		if said, err := check.CombinedOutput(); err != nil || strings.Count(string(said), "OK") != 5 {
-			t.Errorf("build.lock: %v\n%s", err, said)
+		if output, err := check.CombinedOutput(); err != nil || strings.Count(string(output), "OK") != 5 {
+			t.Errorf("build.lock: %v\n%s", err, output)
 		}
 	}
 }
 
-func TestBuildRefuses(t *testing.T) {
+func TestBuildRejectsInvalidInput(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Spec){
 		"program: not a Linux executable": func(s *Spec) { s.Program = []byte("#!/bin/sh") },
-		"init: ELF type ET_REL":           func(s *Spec) { s.Init = object(t, elf.ET_REL, elf.EM_X86_64, "") },
-		"for EM_AARCH64":                  func(s *Spec) { s.Program = object(t, elf.ET_EXEC, elf.EM_AARCH64, "") },
+		"init: ELF type ET_REL":           func(s *Spec) { s.Init = testELF(t, elf.ET_REL, elf.EM_X86_64, "") },
+		"for EM_AARCH64":                  func(s *Spec) { s.Program = testELF(t, elf.ET_EXEC, elf.EM_AARCH64, "") },
 		"needs shared libraries": func(s *Spec) {
-			s.Program = object(t, elf.ET_DYN, elf.EM_X86_64, "", elf.Prog64{Type: uint32(elf.PT_INTERP)})
+			s.Program = testELF(t, elf.ET_DYN, elf.EM_X86_64, "", elf.Prog64{Type: uint32(elf.PT_INTERP)})
 		},
 		"the package has no boot/vmlinuz-": func(s *Spec) { s.Kernel = s.Firmware },
 		"the package has no usr/share":     func(s *Spec) { s.Firmware = s.Kernel },
 		"no such file":                     func(s *Spec) { s.Kernel = "none.deb" },
 		"is invalid or already in use":     func(s *Spec) { s.Files = map[string][]byte{"../init": nil} },
 	} {
-		s := spec(t)
+		s := testSpec(t)
 		change(&s)
 		if _, err := Build(s); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -230,7 +230,7 @@ func TestAllocations(t *testing.T) {
 		"many zeros":      {map[string][]byte{"a": noise, "b": make([]byte, 11*len(noise))}, false},
 		"long names":      {names, false},
 	} {
-		text := deb(t, c.files)
+		text := testDeb(t, c.files)
 		var err error
 		if err := alloc.Check(len(text), func() { _, err = readAll(text) }); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -242,7 +242,7 @@ func TestAllocations(t *testing.T) {
 }
 
 func FuzzPackage(f *testing.F) {
-	f.Add(deb(f, map[string][]byte{"a": []byte("b")}))
+	f.Add(testDeb(f, map[string][]byte{"a": []byte("b")}))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var files map[string][]byte
 		var err error
@@ -256,14 +256,14 @@ func FuzzPackage(f *testing.F) {
 }
 
 func FuzzModule(f *testing.F) {
-	f.Add(object(f, elf.ET_REL, elf.EM_X86_64, "depends=a,b\x00"))
+	f.Add(testELF(f, elf.ET_REL, elf.EM_X86_64, "depends=a,b\x00"))
 	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = dependencies("x.ko", text) })
 }
 
 // A confined image is emulated with the devices of a TDX guest, and its measured command line disables the ACPI interpreter.
-func TestConfined(t *testing.T) {
+func TestConfinedImage(t *testing.T) {
 	t.Parallel()
-	s := spec(t)
+	s := testSpec(t)
 	s.Confined = true
 	if _, err := Build(s); err == nil || !strings.Contains(err.Error(), "acpi=off") {
 		t.Errorf("with acpi=off: %v", err)

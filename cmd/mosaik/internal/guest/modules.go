@@ -14,10 +14,10 @@ import (
 
 // guestModules are the kernel modules that a guest needs for networking and attestation. A module that is missing from
 // the kernel package is assumed to be built in.
-var modules = []string{"virtio_pci", "virtio_net", "configfs", "tsm", "tdx-guest", "vsock", "vmw_vsock_virtio_transport"}
+var guestModules = []string{"virtio_pci", "virtio_net", "configfs", "tsm", "tdx-guest", "vsock", "vmw_vsock_virtio_transport"}
 
 // maxModuleSize is the maximum uncompressed size of a module, in bytes.
-const maxModule = 64 << 20
+const maxModuleSize = 64 << 20
 
 // moduleName returns the name of the module in a file, or "" if the file is not a module.
 func moduleName(file string) string {
@@ -29,7 +29,7 @@ func moduleName(file string) string {
 }
 
 // loadOrder returns the files of guestModules and their dependencies, with each module after its dependencies.
-func order(files map[string][]byte) ([]string, error) {
+func loadOrder(files map[string][]byte) ([]string, error) {
 	byName := make(map[string]string)
 	for file := range files {
 		if name := moduleName(file); name != "" {
@@ -60,7 +60,7 @@ func order(files map[string][]byte) ([]string, error) {
 		}
 		return nil
 	}
-	for _, name := range modules {
+	for _, name := range guestModules {
 		if err := add(name, 0); err != nil {
 			return nil, err
 		}
@@ -69,17 +69,17 @@ func order(files map[string][]byte) ([]string, error) {
 }
 
 // dependencies returns the names of the modules that a module needs.
-func dependencies(file string, text []byte) ([]string, error) {
+func dependencies(file string, content []byte) ([]string, error) {
 	if strings.HasSuffix(file, ".xz") {
-		r, err := xz.NewReader(bytes.NewReader(text))
+		r, err := xz.NewReader(bytes.NewReader(content))
 		if err != nil {
 			return nil, err
 		}
-		if text, err = io.ReadAll(io.LimitReader(r, maxModule)); err != nil {
+		if content, err = io.ReadAll(io.LimitReader(r, maxModuleSize)); err != nil {
 			return nil, err
 		}
 	}
-	f, err := elf.NewFile(bytes.NewReader(text))
+	f, err := elf.NewFile(bytes.NewReader(content))
 	if err != nil {
 		return nil, err
 	}

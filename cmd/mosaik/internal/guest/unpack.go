@@ -11,26 +11,26 @@ import (
 const (
 	maxRatio      = 10      // content size to file size; real packages reach 4
 	maxDictionary = 8       // xz dictionary size to file size
-	smallest      = 4 << 10 // smaller files are treated as having this many bytes
+	minFileSize   = 4 << 10 // smaller files are treated as having this many bytes
 	maxContent    = 1 << 30 // bytes
 )
 
 var errRatio = errors.New("the package's compression ratio is too high for a kernel or firmware")
 
 // limitedContent reads the decompressed content of a package, and fails if it exceeds the limits.
-type unpacked struct {
+type limitedContent struct {
 	io.Reader
-	left int64 // remaining bytes
+	remaining int64 // remaining bytes
 }
 
-func newUnpacked(content io.Reader, file int64) *unpacked {
-	return &unpacked{content, min(maxRatio*max(file, smallest), maxContent)}
+func limitContent(content io.Reader, fileSize int64) *limitedContent {
+	return &limitedContent{content, min(maxRatio*max(fileSize, minFileSize), maxContent)}
 }
 
 // Read implements io.Reader.
-func (u *unpacked) Read(p []byte) (int, error) {
+func (u *limitedContent) Read(p []byte) (int, error) {
 	n, err := u.Reader.Read(p)
-	if u.left -= int64(n); u.left < 0 {
+	if u.remaining -= int64(n); u.remaining < 0 {
 		return 0, errRatio
 	}
 	return n, err
@@ -38,6 +38,6 @@ func (u *unpacked) Read(p []byte) (int, error) {
 
 // newXZReader decompresses a member of a package. It fails if the member needs a dictionary that is much larger than
 // the package.
-func newXZ(part io.Reader, file int64) (io.Reader, error) {
-	return xz.ReaderConfig{DictCap: int(min(maxDictionary*max(file, smallest), 1<<27))}.NewReader(part)
+func newXZReader(member io.Reader, fileSize int64) (io.Reader, error) {
+	return xz.ReaderConfig{DictCap: int(min(maxDictionary*max(fileSize, minFileSize), 1<<27))}.NewReader(member)
 }

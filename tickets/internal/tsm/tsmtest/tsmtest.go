@@ -11,20 +11,20 @@ import (
 
 // Kernel implements [tsm.Files] in memory. It is not safe for concurrent use.
 type Kernel struct {
-	Provider string
-	Refusal  error                      // error that Mkdir returns, if not nil
-	Sign     func(data [64]byte) []byte // returns the content of outblob; if nil, outblob is empty
-	Aux      []byte                     // content of auxblob; if nil, the file does not exist
-	Others   map[string][]byte          // files outside the report directory, by path
+	Provider   string
+	MkdirErr   error                      // error that Mkdir returns, if not nil
+	Sign       func(data [64]byte) []byte // returns the content of outblob; if nil, outblob is empty
+	Aux        []byte                     // content of auxblob; if nil, the file does not exist
+	OtherFiles map[string][]byte          // files outside the report directory, by path
 
 	Requests map[string][]byte // maps each existing request directory to its inblob
 }
 
 func (k *Kernel) Mkdir(path string) error {
-	if k.Refusal != nil {
-		return &fs.PathError{Op: "mkdir", Path: path, Err: k.Refusal}
+	if k.MkdirErr != nil {
+		return &fs.PathError{Op: "mkdir", Path: path, Err: k.MkdirErr}
 	}
-	if filepath.Dir(path) != tsm.Folder || k.Requests[path] != nil {
+	if filepath.Dir(path) != tsm.ReportDir || k.Requests[path] != nil {
 		return fs.ErrExist
 	}
 	if k.Requests == nil {
@@ -35,7 +35,7 @@ func (k *Kernel) Mkdir(path string) error {
 }
 
 func (k *Kernel) ReadFile(path string) ([]byte, error) {
-	if text, ok := k.Others[path]; ok {
+	if text, ok := k.OtherFiles[path]; ok {
 		return bytes.Clone(text), nil
 	}
 	data, ok := k.Requests[filepath.Dir(path)]

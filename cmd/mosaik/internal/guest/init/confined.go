@@ -23,8 +23,8 @@ func pollConsole() error {
 	const irq = 3        // index of the irq field
 	var serial [18]int32 // struct serial_struct
 	for _, call := range []uintptr{syscall.TIOCGSERIAL, syscall.TIOCSSERIAL} {
-		if _, _, code := syscall.Syscall(syscall.SYS_IOCTL, os.Stdout.Fd(), call, uintptr(unsafe.Pointer(&serial))); code != 0 {
-			return code
+		if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, os.Stdout.Fd(), call, uintptr(unsafe.Pointer(&serial))); errno != 0 {
+			return errno
 		}
 		serial[irq] = 0
 	}

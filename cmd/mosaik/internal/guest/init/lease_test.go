@@ -13,8 +13,8 @@ import (
 // leaseWithTimes returns the lease for an ACK whose options have the given values in seconds.
 func leaseWithTimes(options map[dhcpv4.OptionCode]time.Duration) *lease {
 	ack := new(dhcpv4.DHCPv4)
-	for code, seconds := range options {
-		ack.UpdateOption(dhcpv4.Option{Code: code, Value: dhcpv4.Duration(seconds * time.Second)})
+	for errno, seconds := range options {
+		ack.UpdateOption(dhcpv4.Option{Code: errno, Value: dhcpv4.Duration(seconds * time.Second)})
 	}
 	return newLease(ack, time.Time{})
 }

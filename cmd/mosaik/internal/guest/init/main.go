@@ -59,12 +59,12 @@ func run() error {
 			return err
 		}
 	}
-	text, err := os.ReadFile("/config.json")
+	data, err := os.ReadFile("/config.json")
 	if err != nil {
 		return err
 	}
 	var c config
-	if err := json.Unmarshal(text, &c); err != nil {
+	if err := json.Unmarshal(data, &c); err != nil {
 		return fmt.Errorf("/config.json: %w", err)
 	}
 	if c.Confined {
@@ -82,8 +82,8 @@ func run() error {
 	if err := startNetwork(); err != nil {
 		logf("the network is unavailable: %v", err)
 	}
-	const most = 1 << 20
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: most, Max: most}); err != nil {
+	const maxOpenFiles = 1 << 20
+	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: maxOpenFiles, Max: maxOpenFiles}); err != nil {
 		logf("raise the open file limit: %v", err)
 	}
 	return supervise(&c)
@@ -111,10 +111,10 @@ func loadModules() {
 			logf("%v", err)
 			continue
 		}
-		_, _, code := syscall.Syscall(sysFinitModule, f.Fd(), uintptr(unsafe.Pointer(&none[0])), compressed)
+		_, _, errno := syscall.Syscall(sysFinitModule, f.Fd(), uintptr(unsafe.Pointer(&none[0])), compressed)
 		f.Close()
-		if code != 0 && code != syscall.EEXIST && code != syscall.ENODEV {
-			logf("module %s: %v", filepath.Base(path), code)
+		if errno != 0 && errno != syscall.EEXIST && errno != syscall.ENODEV {
+			logf("module %s: %v", filepath.Base(path), errno)
 		}
 	}
 }
