@@ -58,7 +58,7 @@ func TestVerify(t *testing.T) {
 		"VCEK of P-256":     {func(v *vendor) { v.key = newKey(elliptic.P256()) }, "not on P-384"},
 		"huge VCEK":         {func(v *vendor) { v.chip = make([]byte, maxVCEKSize) }, "want at most 4096"},
 		"expired VCEK":      {func(v *vendor) { v.from = v.now.Add(-365 * day) }, "SEV-VCEK is valid from"},
-		"future VCEK":       {func(v *vendor) { v.from = v.now.Add(time.Second) }, "check the clock"},
+		"future VCEK":       {func(v *vendor) { v.from = v.now.Add(time.Second) }, "check the local clock"},
 
 		"no VCEK":                  {func(v *vendor) { v.withholdsVCEK = true }, "provides no VCEK: save https://"},
 		"VCEK in the collateral":   {func(v *vendor) { keep(v); v.withholdsVCEK = true }, ""},
