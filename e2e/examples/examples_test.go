@@ -20,7 +20,7 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-// The bank loses no transfer, in a first run and in a run that finds the stores of the first.
+// The bank loses no transfer, both in a fresh run and in a run that reuses the stores.
 func TestTown(t *testing.T) {
 	h, dir := newHost(t), t.TempDir()
 	verdict := regexp.MustCompile(`(?s)^three nodes are online, .*\nkilled node \d; .*` +
@@ -51,7 +51,7 @@ func TestChat(t *testing.T) {
 	bob.Finish()
 }
 
-// What is typed in one terminal shows in all, also after one of them has exited.
+// Input in one terminal appears in all terminals, even after one of them has exited.
 func TestTerminals(t *testing.T) {
 	h := newHost(t)
 	a, b, c := h.start("counter", "sums"), h.start("counter", "sums"), h.start("counter", "sums")
@@ -70,26 +70,27 @@ func TestTerminals(t *testing.T) {
 	a.Expect(`^= 42 .*strong read`)
 }
 
-// Each line about the death of a leader names its successor, and no node leads after its death.
+// Each killed leader has exactly one successor, and a killed node never leads again.
 func TestEveryDeathHasOneSuccessor(t *testing.T) {
 	const deaths = 2
 	out := newHost(t).run("election")
 	first := regexp.MustCompile(`(?m)^(\w+) leads$`).FindStringSubmatch(out)
 	turns := regexp.MustCompile(`(?m)^(\w+) was killed; (\w+) leads, all survivors agreed after`).FindAllStringSubmatch(out, -1)
 	if first == nil || len(turns) != deaths {
-		t.Fatalf("not the expected lines:\n%s", out)
+		t.Fatalf("unexpected output:\n%s", out)
 	}
 	leader, dead := first[1], make(map[string]bool)
 	for _, turn := range turns {
 		dead[leader] = true
 		if turn[1] != leader || dead[turn[2]] {
-			t.Errorf("after %s had led:\n%s", leader, out)
+			t.Errorf("wrong successor of leader %s:\n%s", leader, out)
 		}
 		leader = turn[2]
 	}
 }
 
-// All processes show what one adds. A process that starts later continues from the same sum, also after the first has exited.
+// All processes see each addition. A process that starts later continues from the same sum, even after the first
+// process has exited.
 func TestTheSumIsShared(t *testing.T) {
 	h := newHost(t)
 	a, b := h.start("first"), h.start("first")
@@ -109,7 +110,8 @@ func TestOrdersMeet(t *testing.T) {
 	}
 }
 
-// Each consumer receives every price that it wants, or both sides count it as missed; the slow one misses some.
+// Each price that a consumer subscribes to is either received or counted as missed by both sides. The slow consumer
+// misses some prices.
 func TestPricesAddUp(t *testing.T) {
 	const count = 1000
 	out := newHost(t).run("prices")
@@ -118,9 +120,9 @@ func TestPricesAddUp(t *testing.T) {
 		return n
 	}
 	if !strings.HasPrefix(out, "the exchange published 3000 prices\n") {
-		t.Error("the first line does not say what was published")
+		t.Error("the first line does not report the number of published prices")
 	}
-	sent := make(map[string][2]int) // by consumer: items and drops, as the producer has them
+	sent := make(map[string][2]int) // items sent and dropped per consumer, as the producer reports them
 	for _, m := range regexp.MustCompile(`(?m)^  to (.{12}) sent +(\d+), dropped +(\d+)$`).FindAllStringSubmatch(out, -1) {
 		sent[m[1]] = [2]int{number(m[2]), number(m[3])}
 	}
@@ -140,16 +142,16 @@ func TestPricesAddUp(t *testing.T) {
 			t.Errorf("%s received %d of SOL", want.name, sol)
 		}
 		if strings.TrimSpace(l[1]) != want.name || received+missed != want.symbols*count || sent[l[1]] != [2]int{received, missed} {
-			t.Errorf("%q received %d and missed %d, of %d; the producer has %v", l[1], received, missed, want.symbols*count, sent[l[1]])
+			t.Errorf("%q received %d and missed %d, of %d; the producer reports %v", l[1], received, missed, want.symbols*count, sent[l[1]])
 		}
 		if want.slow && missed == 0 {
-			t.Error("the slow one missed nothing")
+			t.Error("the slow consumer missed nothing")
 		}
 	}
 }
 
-// A receiver that runs the expected program gets messages, and the sender reports why it rejects another receiver. All
-// lines say that the proof is a fake.
+// A receiver that runs the expected program gets messages, and the sender reports why it rejects another receiver.
+// Every line states that the proof is fake.
 func TestOnlyProvenReceive(t *testing.T) {
 	h := newHost(t)
 	sender, good, bad := h.start("proven", "-send"), h.start("proven", "-program", "proven 1"), h.start("proven", "-program", "changed")
@@ -170,7 +172,7 @@ func TestOnlyProvenReceive(t *testing.T) {
 	}
 }
 
-// A client gets exactly its limit in each second, on all nodes together.
+// A client gets exactly its rate limit in each second, summed over all nodes.
 func TestLimit(t *testing.T) {
 	out := newHost(t).run("ratelimit")
 	// The run lasts three seconds, so it covers a part of a fourth. That part may be too short to use the limit.

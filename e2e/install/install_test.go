@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// release is the name under which the tests publish the working tree.
+// release is the module version under which the tests publish the working tree.
 var release = module.Version{Path: "github.com/mosaik-go/mosaik", Version: "v0.99.0"}
 
 // block returns the first code block of a page that contains the text.
@@ -49,15 +49,16 @@ func write(t *testing.T, file, text string) {
 	}
 }
 
-// user has a module cache and a git configuration of its own. It gets other modules from the cache of the user who runs
-// the tests, which go mod tidy has filled, and so needs no network.
+// user simulates a user with a separate module cache and git configuration. Dependencies come from the real module
+// cache, which go mod tidy has filled, so the tests need no network.
 type user struct {
 	t   *testing.T
 	dir string // working directory
 	env []string
 }
 
-// newUser returns a user whose module cache does not contain mosaik. proxies are tried before the other modules' source.
+// newUser returns a user whose module cache does not contain mosaik. The proxies are tried before the real module
+// cache.
 func newUser(t *testing.T, cache string, proxies ...string) *user {
 	t.Helper()
 	for _, dir := range []string{"github.com/mosaik-go", "cache/download/github.com/mosaik-go"} {
@@ -88,8 +89,8 @@ func (u *user) runFirstProgram(setup string) {
 	if !ok {
 		t.Fatal("the README's steps do not end with go run")
 	}
-	// Building first keeps the compiler's time out of the wait for the program. The wrapper tells the test which process
-	// to interrupt, because go run does not forward signals.
+	// Building first excludes compile time from the wait for the program. The wrapper prints the pid to interrupt,
+	// because go run does not forward signals.
 	proctest.MustRun(t, u.shell(setup+steps+"go build -o /dev/null ."))
 	p := proctest.Start(t, u.shell(`exec go run -exec 'sh -c "echo $$; exec $0"' .`))
 	program, err := strconv.Atoi(p.Next())
@@ -108,7 +109,7 @@ func (u *user) runFirstProgram(setup string) {
 	p.Finish()
 }
 
-// publishZip returns the URL of a module proxy that has the working tree.
+// publishZip returns the URL of a module proxy that serves the working tree.
 func publishZip(t *testing.T) string {
 	t.Helper()
 	proxy := t.TempDir()
@@ -127,7 +128,7 @@ func publishZip(t *testing.T) string {
 	return "file://" + proxy
 }
 
-// publishGit returns the path of a git repository that has the working tree.
+// publishGit returns the path of a git repository that contains the working tree.
 func publishGit(u *user) string {
 	u.t.Helper()
 	repository := u.t.TempDir()
@@ -174,8 +175,8 @@ import (
 	})
 }
 
-// The README's way to install the command works on a host without a C compiler, and skips the C sources of zstd on a host
-// that has one.
+// The README's install command works on a host without a C compiler. On a host with a compiler, it skips the C sources
+// of zstd.
 func TestCommandNeedsNoCompiler(t *testing.T) {
 	install := regexp.MustCompile(`(?m)^go install (.*?) *#`).FindStringSubmatch(block(t, "README.md", "go install"))
 	if install == nil {

@@ -10,7 +10,8 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// A browser that knows no tag gets from the list of service types to the address of a node, with one query for each step.
+// A DNS-SD browser that knows no tag can resolve a node's address from the list of service types, with one query per
+// step.
 func TestBrowse(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 2)

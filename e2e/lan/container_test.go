@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// Containers on two hosts have the same address, as Docker gives the first one of each host. They reach each other at the
-// published ports of the machines.
+// Containers on two hosts have the same private address, as the first Docker container on each host does. They reach
+// each other through the hosts' published ports.
 func TestContainersWithOneAddress(t *testing.T) {
 	t.Parallel()
 	if !netlab.Private() {
@@ -38,14 +38,14 @@ func TestContainersWithOneAddress(t *testing.T) {
 	a := start(t, machines, 0, spec{Network: network, Advertise: machines.Addr(0) + ":4001"})
 	b := start(t, machines, 1, spec{Network: network, Advertise: machines.Addr(1) + ":4001", Peers: []string{machines.Addr(0)}})
 	for _, n := range []*node{a, b} {
-		n.until(20*time.Second, "the other one answers", reaches(1))
+		n.until(20*time.Second, "the peer responds", reaches(1))
 		if r := n.report(); len(r.Notes) > 0 {
 			t.Errorf("notes: %q", r.Notes)
 		}
 	}
-	// The one that knew no address finds the other again at what it was told.
+	// The node without a seed address reconnects after its peer restarts.
 	b.kill()
-	a.until(20*time.Second, "the other one is gone", reaches(0))
+	a.until(20*time.Second, "the peer stops responding", reaches(0))
 	start(t, machines, 1, spec{Network: network, Advertise: machines.Addr(1) + ":4001", Peers: []string{machines.Addr(0)}})
-	a.until(20*time.Second, "the other one is back", reaches(1))
+	a.until(20*time.Second, "the peer responds again", reaches(1))
 }

@@ -1,3 +1,3 @@
-// Package lan runs nodes as processes on a switch between network namespaces, where they find each other by
-// Multicast DNS.
+// Package lan tests discovery through Multicast DNS. It runs nodes as processes in network namespaces that share a
+// virtual switch.
 package lan

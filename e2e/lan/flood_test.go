@@ -19,9 +19,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
 )
 
-// A neighbour sends whatever it can: packets that are no messages, the largest there are, questions, nodes of other
-// networks, and peers that do not exist, at its own addresses and at others. Nodes find each other all the same, and do not
-// spend much on it.
+// A hostile neighbor floods the LAN with malformed packets, oversized packets, queries, nodes of other networks, and
+// nonexistent peers at its own and other addresses. Honest nodes must still find each other and use little CPU.
 func TestFlood(t *testing.T) {
 	t.Parallel()
 	const network = "flooded"
@@ -41,7 +40,7 @@ func TestFlood(t *testing.T) {
 			}
 			from = append(from, c)
 		}
-		silent, err = net.Listen("tcp4", ":4001") // takes connections and says nothing
+		silent, err = net.Listen("tcp4", ":4001") // accepts connections but never responds
 		return err
 	})
 	if err != nil {
@@ -63,20 +62,20 @@ func TestFlood(t *testing.T) {
 	began, before := time.Now(), cpuTime(t, a.process.Pid())
 	b := start(t, s, 1, spec{Network: network})
 	b.ready()
-	took := b.until(5*time.Second, "the honest one is found", reaches(1))
-	a.until(time.Second, "the honest one is found", reaches(1))
-	time.Sleep(time.Until(began.Add(3 * time.Second))) // of attack
+	took := b.until(5*time.Second, "the honest peer is found", reaches(1))
+	a.until(time.Second, "the honest peer is found", reaches(1))
+	time.Sleep(time.Until(began.Add(3 * time.Second))) // let the flood run for 3 s
 	share := float64(cpuTime(t, a.process.Pid())-before) / float64(time.Since(began))
-	t.Logf("found after %v; the attacked node used %.0f%% of a processor", took, 100*share)
+	t.Logf("found after %v; the attacked node used %.0f%% of a CPU", took, 100*share)
 	if share > 0.5 {
-		t.Errorf("the attacked node used %.0f%% of a processor", 100*share)
+		t.Errorf("the attacked node used %.0f%% of a CPU", 100*share)
 	}
 	if r := a.report(); len(r.Known) != 1 {
-		t.Errorf("it knows %v", r.Known)
+		t.Errorf("catalog holds %v, want only the honest peer", r.Known)
 	}
 }
 
-// flood sends some thousand packets a second.
+// flood sends a few thousand packets per second until ctx is canceled.
 func flood(ctx context.Context, t *testing.T, from []*net.UDPConn, network id.ID) {
 	to := netip.MustParseAddrPort("224.0.0.251:5353")
 	question, err := mdns.Question(network)
@@ -100,7 +99,7 @@ func flood(ctx context.Context, t *testing.T, from []*net.UDPConn, network id.ID
 		case 3:
 			packet, err = mdns.FalseNotice(id.Random(), peer, own, 4001)
 		case 4:
-			packet, err = mdns.FalseNotice(network, peer, netip.MustParseAddr("10.0.0.200"), 4001) // no host has it
+			packet, err = mdns.FalseNotice(network, peer, netip.MustParseAddr("10.0.0.200"), 4001) // an unused address
 		default:
 			packet, err = mdns.FalseNotice(network, peer, own, 4001)
 		}
@@ -108,21 +107,21 @@ func flood(ctx context.Context, t *testing.T, from []*net.UDPConn, network id.ID
 			t.Error(err)
 			return
 		}
-		from[at].WriteToUDPAddrPort(packet, to) // what does not fit into a queue is lost
+		from[at].WriteToUDPAddrPort(packet, to) // packets may be dropped
 		if n%20 == 0 {
 			time.Sleep(5 * time.Millisecond)
 		}
 	}
 }
 
-// cpuTime returns how much processor time a process has used.
+// cpuTime returns the CPU time that a process has used.
 func cpuTime(t *testing.T, pid int) time.Duration {
 	t.Helper()
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, _ := strings.Cut(string(stat), ") ") // proc_pid_stat(5): from the third field on
+	_, rest, _ := strings.Cut(string(stat), ") ") // rest starts at field 3 of proc_pid_stat(5)
 	fields := strings.Fields(rest)
 	ticks := 0
 	for _, f := range fields[11:13] {

@@ -19,10 +19,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// nodeEnv makes the test binary the process of a node, which it describes.
+// nodeEnv is the environment variable that makes the test binary run as a node. It holds a nodeSpec in JSON.
 const nodeEnv = "MOSAIK_LAN_TEST_NODE"
 
-// spec is what a node is opened with.
+// nodeSpec configures a node.
 type spec struct {
 	Network   string
 	Secret    string   `json:",omitempty"`
@@ -34,18 +34,18 @@ type spec struct {
 	Internet  bool     `json:",omitempty"` // reach Internet, without the DHT
 }
 
-// report is what a node says several times a second.
+// report is the state that a node prints every 50 ms.
 type report struct {
 	ID    string
 	Known []string // peers in its catalog
-	// Peers have answered a question within the last moment. What each has here are the addresses, of this node and the
-	// peer, that were in the catalog when it was asked.
+	// Peers holds the peers that responded to a status request within the last 300 ms. Each value lists the addresses
+	// of this node and of the peer at the time of the request.
 	Peers map[string]string
-	Addrs []string // of its entry
+	Addrs []string // addresses in the node's peer entry
 	Notes []string
 }
 
-// nodeMain runs a node until its input ends.
+// nodeMain runs a node until stdin is closed, and returns the exit code.
 func nodeMain(text string) int {
 	if err := runNode(text); err != nil {
 		fmt.Fprintln(os.Stderr, "node:", err)
@@ -131,7 +131,7 @@ func runNode(text string) error {
 	return nil
 }
 
-// node is the process of a node on a host of a switch.
+// node is the process of a node.
 type node struct {
 	t       *testing.T
 	spec    spec
@@ -142,12 +142,12 @@ type node struct {
 	latest report // guarded by mu
 }
 
-// hosts are namespaces.
+// hosts is a set of network namespaces.
 type hosts interface {
 	Inside(i int, do func() error) error
 }
 
-// start starts a node on a host, which ends with the test.
+// start starts a node on a host. The node is stopped when the test finishes.
 func start(t *testing.T, on hosts, host int, s spec) *node {
 	t.Helper()
 	text, err := json.Marshal(s)
@@ -189,13 +189,13 @@ func (n *node) report() report {
 	return n.latest
 }
 
-// until waits until a report is as wanted, and returns how long that took.
+// await waits until the node's report satisfies cond, and returns the elapsed time.
 func (n *node) until(most time.Duration, what string, wanted func(report) bool) time.Duration {
 	n.t.Helper()
 	began := time.Now()
 	for !wanted(n.report()) {
 		if time.Since(began) > most {
-			n.t.Fatalf("not within %v: %s; the node says %+v", most, what, n.report())
+			n.t.Fatalf("timed out after %v waiting until %s; last report: %+v", most, what, n.report())
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
@@ -209,17 +209,18 @@ func (n *node) ready() string {
 	return n.report().ID
 }
 
-// noted reports whether a note has a text in it.
+// hasNote returns a condition that holds if a note contains text.
 func noted(text string) func(report) bool {
 	return func(r report) bool { return strings.Contains(strings.Join(r.Notes, "\n"), text) }
 }
 
-// reaches reports whether a node gets answers from so many peers.
+// reaches returns a condition that holds if exactly count peers respond.
 func reaches(count int) func(report) bool {
 	return func(r report) bool { return len(r.Peers) == count }
 }
 
-// reachesFrom reports whether a node gets answers from so many peers since all know an address, of it or of them.
+// reachesFrom returns a condition that holds if exactly count peers respond while addr is an address of the node or of
+// that peer.
 func reachesFrom(addr string, count int) func(report) bool {
 	return func(r report) bool {
 		n := 0
@@ -232,7 +233,7 @@ func reachesFrom(addr string, count int) func(report) bool {
 	}
 }
 
-// newSwitch connects hosts to each other and gives them the addresses 10.0.0.1/24 and so on.
+// newSwitch connects hosts and gives them the addresses 10.0.0.1/24, 10.0.0.2/24 and so on.
 func newSwitch(t *testing.T, hosts int) *netlab.Switch {
 	t.Helper()
 	if !netlab.Private() {

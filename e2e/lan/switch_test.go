@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 )
 
-// Two hosts on a switch find each other with nothing but the network's name, in less than a second. A machine that is busy
-// with other tests gets several attempts.
+// Two hosts on a switch find each other within a second by the network name alone. The test allows several attempts,
+// because the host may be busy.
 func TestTwoHosts(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 2)
@@ -29,7 +29,7 @@ func TestTwoHosts(t *testing.T) {
 	})
 }
 
-// fast runs something until it takes less than it should.
+// assertFast fails the test unless one of five calls of run returns less than limit.
 func fast(t *testing.T, most time.Duration, run func() time.Duration) {
 	t.Helper()
 	var all []time.Duration
@@ -43,7 +43,7 @@ func fast(t *testing.T, most time.Duration, run func() time.Duration) {
 	t.Errorf("it took %v, want less than %v", all, most)
 }
 
-// Only nodes with a secret in common find each other, also while a network changes its secret.
+// Nodes find each other only if they share a secret, including during a secret rotation.
 func TestSecretOnLAN(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 4)
@@ -55,14 +55,14 @@ func TestSecretOnLAN(t *testing.T) {
 	}
 	between := start(t, s, 3, spec{Network: "secrets", Secret: "the new one", Former: "the old one"})
 	between.until(20*time.Second, "the nodes with either secret are found", reaches(2))
-	before.until(20*time.Second, "it is found with the former secret", func(r report) bool { return len(r.Peers) > 0 })
-	after.until(20*time.Second, "it is found with the present secret", func(r report) bool { return len(r.Peers) > 0 })
+	before.until(20*time.Second, "the node with the former secret has a peer", func(r report) bool { return len(r.Peers) > 0 })
+	after.until(20*time.Second, "the node with the current secret has a peer", func(r report) bool { return len(r.Peers) > 0 })
 	if r := open.report(); len(r.Known) > 0 || noted("secret")(r) {
 		t.Errorf("a node without the secret knows %v: %q", r.Known, r.Notes)
 	}
 }
 
-// A node with an optional secret finds open nodes and those with the secret.
+// A node with an optional secret finds nodes both with and without the secret.
 func TestFirstSecretOnLAN(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 3)
@@ -79,11 +79,11 @@ func TestWithoutMDNS(t *testing.T) {
 	s := newSwitch(t, 4)
 	quiet := spec{Network: "two installations", NoMDNS: true, Peers: []string{"10.0.0.1"}}
 	all := []*node{start(t, s, 0, quiet), start(t, s, 1, quiet)}
-	all[1].until(20*time.Second, "the listed peer answers", reaches(1))
+	all[1].until(20*time.Second, "the listed peer responds", reaches(1))
 	all = append(all, start(t, s, 2, spec{Network: quiet.Network}), start(t, s, 3, spec{Network: quiet.Network}))
 	for i, n := range all {
 		partner := all[i^1].ready()
-		n.until(20*time.Second, "its partner answers", func(r report) bool { return r.Peers[partner] != "" })
+		n.until(20*time.Second, "its partner responds", func(r report) bool { return r.Peers[partner] != "" })
 	}
 	for i, n := range all {
 		if r := n.report(); len(r.Known) != 1 {
@@ -103,7 +103,7 @@ func TestWithoutMDNS(t *testing.T) {
 	}
 }
 
-// A host gets another address from its DHCP server.
+// Peers reconnect after a host gets a new address, as from a DHCP server.
 func TestAddressChanges(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 3)
@@ -121,36 +121,36 @@ func TestAddressChanges(t *testing.T) {
 		addr = fmt.Sprintf("10.0.0.%d", 70+n)
 		configure(t, s, 1, "addr del "+old+"/24 dev eth0", "addr add "+addr+"/24 dev eth0")
 		began := time.Now()
-		nodes[1].until(30*time.Second, "the others answer at the new address", reachesFrom(addr, 2))
-		nodes[0].until(30*time.Second, "it answers at the new address", reachesFrom(addr, 1))
-		nodes[2].until(30*time.Second, "it answers at the new address", reachesFrom(addr, 1))
+		nodes[1].until(30*time.Second, "the moved node reaches its peers", reachesFrom(addr, 2))
+		nodes[0].until(30*time.Second, "the node responds at the new address", reachesFrom(addr, 1))
+		nodes[2].until(30*time.Second, "the node responds at the new address", reachesFrom(addr, 1))
 		return time.Since(began)
 	})
 }
 
-// A node that starts without a network has a note about it, and finds the others soon after there is one.
+// A node that starts without a network reports this in a note, and finds its peers soon after the interface comes up.
 func TestInterfaceComes(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 2)
 	configure(t, s, 1, "link set eth0 down")
 	a, b := start(t, s, 0, spec{Network: "later"}), start(t, s, 1, spec{Network: "later"})
 	a.ready()
-	b.until(20*time.Second, "it says what is missing", noted("no network interface is up"))
+	b.until(20*time.Second, "a note reports the missing interface", noted("no network interface is up"))
 	configure(t, s, 1, "link set eth0 up")
 	b.until(20*time.Second, "the other host is found", reaches(1))
 	b.until(20*time.Second, "the note is gone", func(r report) bool { return !noted("no network interface")(r) })
-	// The cable: the addresses stay.
+	// Unplugging the cable keeps the addresses configured.
 	for _, in := range []bool{false, true} {
 		if err := s.Plug(1, in); err != nil {
 			t.Fatal(err)
 		}
-		b.until(30*time.Second, "the other host comes and goes with the cable", reaches(map[bool]int{true: 1}[in]))
-		b.until(30*time.Second, "it says whether there is a cable", func(r report) bool { return noted("is connected (eth0)")(r) != in })
+		b.until(30*time.Second, "reachability matches the cable state", reaches(map[bool]int{true: 1}[in]))
+		b.until(30*time.Second, "the note matches the cable state", func(r report) bool { return noted("is connected (eth0)")(r) != in })
 	}
 }
 
-// Where multicast is not possible, the status names the remedy, which works. The host that all know is down while the
-// others restart, none of them with anything on disk, and comes back with nothing but its address.
+// Without multicast, the status recommends WithPeers, and that remedy works. The seed node is down while the other
+// nodes restart without any stored state. It then restarts at the same address and is found again.
 func TestWithoutMulticast(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 3)
@@ -159,7 +159,7 @@ func TestWithoutMulticast(t *testing.T) {
 	}
 	known := spec{Network: "no multicast", Peers: []string{"10.0.0.1"}}
 	first := start(t, s, 0, known)
-	first.until(20*time.Second, "it says what is missing", noted("WithPeers"))
+	first.until(20*time.Second, "a note recommends WithPeers", noted("WithPeers"))
 	second, third := start(t, s, 1, known), start(t, s, 2, known)
 	for _, n := range []*node{first, second, third} {
 		n.until(20*time.Second, "all are connected", reaches(2))
@@ -167,12 +167,12 @@ func TestWithoutMulticast(t *testing.T) {
 	first.kill()
 	second.stop()
 	second = start(t, s, 1, second.spec)
-	second.until(30*time.Second, "the third finds it", reaches(1))
+	second.until(30*time.Second, "the third node finds the second", reaches(1))
 	third.stop()
 	third = start(t, s, 2, third.spec)
-	third.until(30*time.Second, "the second finds it", reaches(1))
+	third.until(30*time.Second, "the second node finds the third", reaches(1))
 	first = start(t, s, 0, first.spec)
-	first.until(30*time.Second, "it is found at its address", reaches(2))
+	first.until(30*time.Second, "both peers find the seed node", reaches(2))
 }
 
 func configure(t *testing.T, s *netlab.Switch, host int, commands ...string) {
@@ -182,7 +182,7 @@ func configure(t *testing.T, s *netlab.Switch, host int, commands ...string) {
 	}
 }
 
-// Hosts that have nothing but link-local addresses reach each other, all of them.
+// Hosts with only link-local addresses all reach each other.
 func TestLinkLocalOnly(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 3)
@@ -192,14 +192,14 @@ func TestLinkLocalOnly(t *testing.T) {
 		nodes = append(nodes, start(t, s, i, spec{Network: "link-local"}))
 	}
 	for _, n := range nodes {
-		n.until(20*time.Second, "all others answer", reaches(2))
+		n.until(20*time.Second, "all peers respond", reaches(2))
 		if text := strings.Join(n.report().Addrs, " "); strings.Contains(text, "fe80") {
-			t.Errorf("others are told %s", text)
+			t.Errorf("the peer entry contains a link-local address: %s", text)
 		}
 	}
 }
 
-// Another program on the port of Multicast DNS, such as Avahi, still gets what is sent to it alone.
+// Another program on the mDNS port, such as Avahi, still receives its unicast packets.
 func TestPortIsShared(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 2)
@@ -214,7 +214,7 @@ func TestPortIsShared(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
-	daemon := listen(0, "udp4", "224.0.0.251:5353") // on all addresses, and others may share the port
+	daemon := listen(0, "udp4", "224.0.0.251:5353") // binds to the wildcard address and allows port sharing
 	a, b := start(t, s, 0, spec{Network: "shared"}), start(t, s, 1, spec{Network: "shared"})
 	for _, n := range []*node{a, b} {
 		n.until(20*time.Second, "the other host is found", reaches(1))
@@ -228,7 +228,7 @@ func TestPortIsShared(t *testing.T) {
 	for {
 		n, _, err := daemon.ReadFrom(buf)
 		if err != nil {
-			t.Fatal("the daemon does not get its packet: ", err)
+			t.Fatal("the daemon did not receive its packet: ", err)
 		}
 		if string(buf[:n]) == "for the daemon" {
 			return
@@ -236,7 +236,8 @@ func TestPortIsShared(t *testing.T) {
 	}
 }
 
-// A program that does not share the port keeps nodes from looking, which the status says, until it ends.
+// A program that binds the mDNS port exclusively blocks discovery until it closes the port. The status reports the
+// cause.
 func TestPortIsTaken(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 2)
@@ -249,16 +250,16 @@ func TestPortIsTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer greedy.Close()
-	configure(t, s, 0, "addr flush dev eth0 scope link") // of IPv6, where the port is free
+	configure(t, s, 0, "addr flush dev eth0 scope link") // disable IPv6, where the port is still free
 	a, b := start(t, s, 0, spec{Network: "taken"}), start(t, s, 1, spec{Network: "taken"})
 	b.ready()
-	a.until(20*time.Second, "it says what is wrong", noted("UDP port 5353 on eth0: address already in use"))
+	a.until(20*time.Second, "a note reports the port conflict", noted("UDP port 5353 on eth0: address already in use"))
 	greedy.Close()
 	a.until(20*time.Second, "the other host is found", reaches(1))
 	a.until(20*time.Second, "the note is gone", func(r report) bool { return !noted("5353")(r) })
 }
 
-// A host on two LANs is found on both, on each at its address there.
+// A host on two LANs is found on each LAN at its address there.
 func TestTwoLANs(t *testing.T) {
 	t.Parallel()
 	one, two := newSwitch(t, 2), newSwitch(t, 1)
@@ -270,13 +271,13 @@ func TestTwoLANs(t *testing.T) {
 	middle := start(t, one, 0, spec{Network: "two LANs"})
 	middle.ready()
 	left, right := start(t, one, 1, spec{Network: "two LANs"}), start(t, two, 0, spec{Network: "two LANs"})
-	middle.until(20*time.Second, "the hosts on both are found", reaches(2))
+	middle.until(20*time.Second, "the hosts on both LANs are found", reaches(2))
 	for _, n := range []*node{left, right} {
-		n.until(20*time.Second, "the host on both is found", func(r report) bool { return r.Peers[middle.report().ID] != "" })
+		n.until(20*time.Second, "the host with two interfaces is found", func(r report) bool { return r.Peers[middle.report().ID] != "" })
 	}
 }
 
-// Without multicast a link-local address does, if it says through which interface it is reached.
+// Without multicast, a link-local seed address works if it includes the interface name.
 func TestLinkLocalAddressOfPeer(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 2)
@@ -286,6 +287,6 @@ func TestLinkLocalAddressOfPeer(t *testing.T) {
 	a := start(t, s, 0, spec{Network: "link-local peer"})
 	b := start(t, s, 1, spec{Network: "link-local peer", Peers: []string{"fe80::1%eth0"}})
 	for _, n := range []*node{a, b} {
-		n.until(20*time.Second, "the other host answers", reaches(1))
+		n.until(20*time.Second, "the other host responds", reaches(1))
 	}
 }

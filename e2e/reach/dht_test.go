@@ -38,7 +38,7 @@ func TestDHTRelayAddress(t *testing.T) {
 	cloud := l.server("server", wanLink{})
 	cloud.nft("table ip wall { chain output { type filter hook output priority 0; ip daddr 45.0.0.0/8 drop; }; }")
 	server, a := cloud.member(), l.home("first", routerConfig{}).member(withPeers(cloud.addr))
-	a.awaitLog("left word.*nodes=[1-9]")
+	a.awaitLog("published relay addresses.*nodes=[1-9]")
 	l.awaitConnected(shortTimeout, server, a, l.home("second", routerConfig{}).member())
 }
 

@@ -14,41 +14,41 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Times of announcements.
+// Announcement timing.
 const (
-	renewEvery   = 10 * time.Minute // nodes of the DHT forget a peer after half an hour or more
+	renewEvery   = 10 * time.Minute // DHT nodes keep a peer for half an hour or more
 	renewAfter   = renewEvery * 9 / 10
-	wordFor      = 2 * renewEvery   // how long the word of another node is left in its slot
-	addressEvery = 10 * time.Second // between checks of the public address of an announced node
+	wordFor      = 2 * renewEvery   // how long another node's relay record keeps its slot
+	addressEvery = 10 * time.Second // how often an announced node checks its public address
 )
 
 // errNotAccepted reports that lookups work, but other nodes cannot find this one.
 var errNotAccepted = reason.NewError(status.CodeDHTNotAnnounced,
 	"no DHT node accepts this node's announcement, so other nodes cannot find it in the DHT")
 
-// announcement is a port that one node of the DHT stores for a target.
+// announcement identifies a port that one DHT node stores for a target.
 type announcement struct {
 	target krpc.ID
 	keeper netip.AddrPort
 	port   uint16
 }
 
-// receipt records when something was stored, and with which token or content.
+// receipt records when data was stored. Its content is the write token of an announcement, or the encoded relay record.
 type receipt struct {
 	at   time.Time
 	with string
 }
 
-// covers reports whether storing the same thing again is unnecessary.
+// covers reports whether the same content was stored so recently that it needs no renewal.
 func (r receipt) covers(with []byte) bool {
 	return r.with == string(with) && time.Since(r.at) < renewAfter
 }
 
-// announce sends the node's ports to each keeper of a lookup that does not have them. It reports whether a keeper accepted
-// them for the first time, and fails if no keeper has them.
+// announce sends the node's ports to each storage node of a search that lacks them. It reports whether any storage node
+// accepted them for the first time, and returns errNotAccepted if no storage node has them.
 //
-// A keeper derives its token from the sender's IP address. So a changed token also causes an announcement: the public address
-// may have changed.
+// A storage node derives its write token from the sender's IP address. A changed token therefore also triggers an
+// announcement, because the public address may have changed.
 func (d *side) announce(ctx context.Context, c *client, s *search) (added bool, err error) {
 	maps.DeleteFunc(d.announced, func(_ announcement, r receipt) bool { return time.Since(r.at) > wordFor })
 	for _, port := range d.ports {
@@ -75,8 +75,8 @@ func (d *side) announce(ctx context.Context, c *client, s *search) (added bool, 
 	return added, err
 }
 
-// leaveWord says through which nodes this one can be reached, unless another node has the slot: it is enough that one of the
-// network is found. The word is written again when the relays change.
+// publishRelayRecord stores the node's relay addresses in its slot. It does nothing if another node has a recent record
+// there, because one reachable node is enough to join the network. The record is rewritten when the relays change.
 func (d *side) leaveWord(ctx context.Context, c *client, r *rendezvous, self id.PeerAddr) error {
 	data, ok := wordOf(self, c.scope)
 	if !ok || d.words[r.target].covers(data) {
@@ -91,10 +91,10 @@ func (d *side) leaveWord(ctx context.Context, c *client, r *rendezvous, self id.
 			d.words[r.target] = receipt{time.Now(), string(data)}
 			return nil
 		}
-		seq = max(seq, old.Seq+1) // after the highest number there is none
+		seq = max(seq, old.Seq+1) // on overflow, the current time wins
 	}
 	kept := len(c.store(ctx, search.target, search.keepers(), krpc.Message{Method: krpc.Put, Item: krpc.NewItem(r.key, salt(slot), data, seq)}))
-	d.s.cfg.Logger.Debug("left word in the DHT", "slot", slot, "nodes", kept)
+	d.s.cfg.Logger.Debug("published relay addresses in the DHT", "slot", slot, "nodes", kept)
 	if kept == 0 {
 		return errNotAccepted
 	}
@@ -102,8 +102,8 @@ func (d *side) leaveWord(ctx context.Context, c *client, r *rendezvous, self id.
 	return nil
 }
 
-// addressChanged pings one node of the DHT, and reports whether that node sees this host at another IP address than the last
-// lookup did. A NAT router changes its public address without any sign on the hosts behind it.
+// addressChanged pings a DHT node and reports whether this host's public IP address has changed since the last lookup.
+// Hosts behind a NAT get no other signal when the router's public address changes.
 func (d *side) addressChanged(ctx context.Context) bool {
 	known := d.begins.known
 	if len(known) == 0 {

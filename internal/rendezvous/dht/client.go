@@ -14,27 +14,27 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// answerWithin is how long a node of the DHT has to answer. Most of those that do need a tenth of it.
+// queryTimeout is how long a DHT node has to respond. Most responses take a tenth of this time.
 const answerWithin = 2 * time.Second
 
-// errSilent reports that a node of the DHT did not answer.
-var errSilent = errors.New("no answer")
+// errQueryTimeout reports that a DHT node did not respond.
+var errSilent = errors.New("no response")
 
-// client asks nodes of one family. It answers no queries, and marks its own as read-only, so that nodes do not
-// pass its address on.
+// client sends queries to DHT nodes of one address family. It serves no queries, and marks its own queries as read-only
+// (BEP 43) so that other nodes do not add it to their routing tables.
 type client struct {
 	sock   krpc.Socket
 	id     krpc.ID
 	family family
 	scope  scope
-	ended  chan struct{} // closed when run has ended
+	ended  chan struct{} // closed when run has returned
 
-	// brief says that lookups start at nodes near the target, so a response without nodes needs no second query. It is set
-	// only between lookups.
+	// nearTarget is set if lookups start at nodes near the target. A response without nodes then needs no follow-up
+	// query. The field is written only between lookups.
 	brief bool
 
 	mu    sync.Mutex
-	calls map[string]call // that wait for an answer, by transaction
+	calls map[string]call // queries in flight, by transaction id; guarded by mu
 }
 
 type call struct {
@@ -42,11 +42,11 @@ type call struct {
 	answer chan krpc.Message // capacity one
 }
 
-// listen opens a UDP socket for nodes of these kinds.
+// listen opens a UDP socket for the given address family and scope.
 func listen(f family, s scope) (krpc.Socket, error) {
-	var at *net.UDPAddr // any
+	var at *net.UDPAddr // nil selects any address
 	if s == loopback {
-		at = &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)} // from there the system sends nowhere else
+		at = &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)} // packets from this address cannot leave the host
 		if f.six {
 			at.IP = net.IPv6loopback
 		}
@@ -54,7 +54,7 @@ func listen(f family, s scope) (krpc.Socket, error) {
 	return net.ListenUDP(f.udp, at)
 }
 
-// open returns a client for the DHT of the routers, which must have been resolved. The caller closes it.
+// open returns a new client. The routers must have been resolved. The caller must close the client.
 func (b *begins) open() (*client, error) {
 	var sock krpc.Socket
 	var err error
@@ -72,7 +72,7 @@ func (b *begins) open() (*client, error) {
 	return c, nil
 }
 
-// may reports whether a node can have the address. No packet goes to others.
+// allowed reports whether a is in the family and scope of this DHT. The client sends no packets to other addresses.
 func (c *client) may(a netip.AddrPort) bool { return c.family.has(a.Addr()) && c.scope.has(a) }
 
 func (c *client) close() {
@@ -80,7 +80,7 @@ func (c *client) close() {
 	<-c.ended
 }
 
-// run hands answers to those who wait for them. Everything else is dropped before it is copied.
+// run delivers responses to the waiting queries. It drops all other packets without copying them.
 func (c *client) run() {
 	defer close(c.ended)
 	buf := make([]byte, krpc.MaxPacket+1)
@@ -89,7 +89,7 @@ func (c *client) run() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		} else if err != nil {
-			continue // about a packet that was sent, or one that is longer than any answer
+			continue // an ICMP error for an earlier packet, or an oversized packet
 		}
 		m, err := krpc.Decode(buf[:n])
 		if err != nil || m.Kind == krpc.Query {
@@ -108,12 +108,12 @@ func (c *client) run() {
 	}
 }
 
-// ask sends a query to a node and returns its answer. A refusal is an error.
+// query sends q to a node and waits for the response. A KRPC error response is returned as an error.
 func (c *client) ask(ctx context.Context, to netip.AddrPort, q krpc.Message) (krpc.Message, error) {
 	if !c.may(to) {
-		return krpc.Message{}, fmt.Errorf("%s is no address of a node in this DHT", to)
+		return krpc.Message{}, fmt.Errorf("address %s is outside the scope of this DHT", to)
 	}
-	var transaction [8]byte // cannot be guessed without seeing the query
+	var transaction [8]byte // random, so that off-path attackers cannot forge a response
 	rand.Read(transaction[:])
 	q.Transaction, q.Kind, q.ReadOnly, q.ID = string(transaction[:]), krpc.Query, true, c.id
 	k := call{to, make(chan krpc.Message, 1)}
@@ -133,7 +133,7 @@ func (c *client) ask(ctx context.Context, to netip.AddrPort, q krpc.Message) (kr
 	select {
 	case m := <-k.answer:
 		if m.Kind == krpc.Refuse {
-			return m, fmt.Errorf("%s refused %s: %q (%d)", to, q.Method, m.Reason, m.Code)
+			return m, fmt.Errorf("%s rejected %s: %q (%d)", to, q.Method, m.Reason, m.Code)
 		}
 		return m, nil
 	case <-ctx.Done():

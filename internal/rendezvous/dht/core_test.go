@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// The places where networks meet are the same for all versions.
+// Rendezvous targets must be the same in all releases.
 func TestRendezvous(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ secret, target, slot string }{
@@ -21,7 +21,7 @@ func TestRendezvous(t *testing.T) {
 	} {
 		r := rendezvousOf(id.Of("orders"), c.secret)
 		if r.target.String() != c.target || r.slot(3).String() != c.slot {
-			t.Errorf("secret %q: nodes meet at %s and leave word at %s, want %s and %s", c.secret, r.target, r.slot(3), c.target, c.slot)
+			t.Errorf("secret %q: target %s and slot %s, want %s and %s", c.secret, r.target, r.slot(3), c.target, c.slot)
 		}
 	}
 }
@@ -41,7 +41,7 @@ func TestKinds(t *testing.T) {
 	}
 }
 
-// A DHT on loopback, and one of the internet, have no nodes of other kinds.
+// A search queries only addresses in the scope of its DHT.
 func TestMay(t *testing.T) {
 	t.Parallel()
 	all := []netip.AddrPort{at("127.0.0.1:1"), at("8.8.8.8:1"), at("10.0.0.1:1"), at("0.0.0.0:1"), at("[::1]:1"), at("127.0.0.1:0"), at("8.8.8.8:0")}
@@ -49,12 +49,12 @@ func TestMay(t *testing.T) {
 		c := client{family: families[0], scope: s}
 		search := newSearch(krpc.ID{}, c.may, all)
 		if a, ok := search.next(time.Now()); !ok || a != want || len(search.list) != 1 {
-			t.Errorf("of %v the nodes %v may be asked, want %v", all, search.list, want)
+			t.Errorf("candidates from %v = %v, want %v", all, search.list, want)
 		}
 	}
 }
 
-// A node announces the ports at which others can dial it, and leaves word if there is none.
+// A node announces its dialable ports. If it has none, it publishes a relay record.
 func TestPorts(t *testing.T) {
 	t.Parallel()
 	circuit := "/ip4/8.8.8.8/udp/4001/quic-v1/p2p/x" + transport.RelaySuffix
@@ -77,13 +77,13 @@ func TestPorts(t *testing.T) {
 		self := id.PeerAddr{ID: stranger, Addrs: c.addrs}
 		data, ok := wordOf(self, public)
 		if ok != c.word {
-			t.Errorf("%q: word is left: %v, want %v", c.addrs, ok, c.word)
+			t.Errorf("%q: has relay record = %v, want %v", c.addrs, ok, c.word)
 		}
 		if got, ok := readWord(data, public); ok != c.word || ok && (got.ID != self.ID || !slices.Equal(got.Addrs, []string{circuit})) {
-			t.Errorf("%q: the word is read as %v, %v", c.addrs, got, ok)
+			t.Errorf("%q: relay record decodes as %v, %v", c.addrs, got, ok)
 		}
 		if _, ok := readWord(data, loopback); ok {
-			t.Errorf("%q: a word from elsewhere is accepted", c.addrs)
+			t.Errorf("%q: accepted a relay record from another scope", c.addrs)
 		}
 	}
 	many := id.PeerAddr{ID: stranger}
@@ -92,7 +92,7 @@ func TestPorts(t *testing.T) {
 	}
 	data, ok := wordOf(many, public)
 	if got, read := readWord(data, public); !ok || !read || len(data) > wordMost || len(got.Addrs) < 4 {
-		t.Errorf("of 20 long addresses %d are left in %d bytes", len(got.Addrs), len(data))
+		t.Errorf("record holds %d of 20 long addresses in %d bytes", len(got.Addrs), len(data))
 	}
 }
 
@@ -102,12 +102,12 @@ func FuzzReadWord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		a, ok := readWord(data, public)
 		if ok && (len(a.Addrs) == 0 || len(a.Addrs) > wordAddrs) {
-			t.Errorf("%q is read as %v", data, a)
+			t.Errorf("%q decodes as %v", data, a)
 		}
 	})
 }
 
-// An address is dialed again after a backoff, or after ten minutes while its peer is present. Their number is bounded.
+// An address is redialed after a backoff, or after ten minutes while its peer is present. The history is bounded.
 func TestTried(t *testing.T) {
 	t.Parallel()
 	var all tried
@@ -117,7 +117,7 @@ func TestTried(t *testing.T) {
 		return all.claim(a, now.Add(after), func(id.PeerID) bool { return present })
 	}
 	if !claim(a, 0) || claim(a, time.Minute) {
-		t.Error("an address is not dialed exactly once at a time")
+		t.Error("want exactly one dial in flight per address")
 	}
 	for i := range 10 {
 		if all.finish(a, id.PeerID{}, now); claim(a, time.Second) || !claim(a, 13*time.Second) {
@@ -125,44 +125,45 @@ func TestTried(t *testing.T) {
 		}
 	}
 	if all.finish(a, stranger, now); claim(a, time.Minute) {
-		t.Error("the address of a peer that is present is dialed")
+		t.Error("redialed the address of a present peer")
 	}
 	if present = false; !claim(a, time.Minute) {
-		t.Error("the address of a peer that has gone is not dialed")
+		t.Error("did not redial the address of a lost peer")
 	}
 	for i := range triedKept {
 		claim(netip.AddrPortFrom(a.Addr(), uint16(i+2)), 0)
 	}
 	if b := at("8.8.4.4:1"); claim(b, 0) || len(all.all) > triedKept {
-		t.Errorf("more than %d addresses are tried", triedKept)
+		t.Errorf("history holds more than %d addresses", triedKept)
 	} else if !claim(b, triedFor) || len(all.all) > 2 {
-		t.Errorf("%d old attempts are kept", len(all.all))
+		t.Errorf("%d expired attempts remain", len(all.all))
 	}
 }
 
-// Peers that most nodes know come first, and one of each machine before the others of any. Of many some are left out.
+// Peers that most DHT nodes list come first, and one address per IP comes before any second address. The result is
+// bounded.
 func TestPick(t *testing.T) {
 	t.Parallel()
 	seen := map[netip.AddrPort]int{at("8.8.8.8:1"): 8, at("8.8.4.4:1"): 7}
 	for i := range 1000 {
-		seen[netip.AddrPortFrom(netip.MustParseAddr("1.1.1.1"), uint16(i+1))] = 8 // announced by one machine
+		seen[netip.AddrPortFrom(netip.MustParseAddr("1.1.1.1"), uint16(i+1))] = 8 // all announced by one host
 		seen[netip.AddrPortFrom(netip.AddrFrom4([4]byte{9, 9, byte(i >> 8), byte(i)}), 1)] = 2
 	}
 	got := pick(krpc.ID{}, seen)
 	if len(got) != triedMost || len(slices.Compact(slices.SortedFunc(slices.Values(got), netip.AddrPort.Compare))) != triedMost {
-		t.Errorf("%d peers are tried, want %d different ones", len(got), triedMost)
+		t.Errorf("picked %d peers, want %d distinct peers", len(got), triedMost)
 	}
 	for _, honest := range []string{"8.8.8.8:1", "8.8.4.4:1"} {
 		if i := slices.Index(got, at(honest)); i < 0 || i > 5 {
-			t.Errorf("%s comes at place %d", honest, i)
+			t.Errorf("honest peer %s is at position %d", honest, i)
 		}
 	}
 	if got := pick(krpc.ID{}, nil); len(got) > 0 {
-		t.Errorf("of no peers %v are tried", got)
+		t.Errorf("picked %v from no peers", got)
 	}
 }
 
-// A search asks ever nearer nodes, goes round slow ones, and ends.
+// A search converges on the target, routes around slow nodes, and terminates.
 func TestSearch(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
@@ -181,12 +182,12 @@ func TestSearch(t *testing.T) {
 			break
 		}
 		if asked[a] {
-			t.Fatalf("%s is asked twice", a)
+			t.Fatalf("%s was queried twice", a)
 		}
 		asked[a] = true
 		n := int(a.Addr().As4()[3])
 		if n%3 == 0 {
-			continue // never answers
+			continue // this node never responds
 		}
 		m := krpc.Message{ID: krpc.ID{byte(n)}, Token: []byte("x")}
 		for i := 1; i <= 8; i++ { // halfway to the target
@@ -201,14 +202,15 @@ func TestSearch(t *testing.T) {
 		ids = append(ids, k.ID[0])
 	}
 	if want := []byte{1, 2, 4, 5, 7, 8}; len(ids) != nearest || !slices.Equal(ids[:len(want)], want) {
-		t.Errorf("the nearest are %v, want %v and two more", ids, want)
+		t.Errorf("the closest nodes are %v, want %v and two more", ids, want)
 	}
 	if len(asked) > 40 {
-		t.Errorf("%d nodes were asked", len(asked))
+		t.Errorf("%d nodes were queried", len(asked))
 	}
 }
 
-// A search does not wait for slow nodes if others have answered. The first answer may take as long as any.
+// A search does not wait for slow nodes once another node has responded. It waits the full timeout for the first
+// response.
 func TestSlowAnswers(t *testing.T) {
 	t.Parallel()
 	for _, answers := range []bool{false, true} {
@@ -227,7 +229,7 @@ func TestSlowAnswers(t *testing.T) {
 			want = lateAfter
 		}
 		if took := end.Sub(begin); took != want {
-			t.Errorf("the search takes %v, want %v; an answer: %v", took, want, answers)
+			t.Errorf("search took %v, want %v (responded: %v)", took, want, answers)
 		}
 	}
 }

@@ -12,17 +12,17 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// Limits of dialing the addresses that the DHT lists.
+// Limits on dialing the addresses that the DHT lists.
 const (
 	dialGap     = 100 * time.Millisecond // between the starts of two dials
 	dialTimeout = 5 * time.Second
 	maxDials    = triedMost // in flight
 	maxRedials  = 4         // per tick
-	enough      = 3         // peers that are met after a lookup, from which the node learns of all others
+	enough      = 3         // dialing stops after meeting this many peers; gossip supplies the rest
 )
 
-// dialNew dials the addresses of a lookup that were not dialed recently, at most triedMost, so that a node gets past any
-// number of false addresses. It reports whether such addresses remain.
+// dialNew dials up to maxCandidates addresses from a lookup that were not dialed recently. Successive calls thus work
+// through any number of false addresses. It reports whether undialed addresses remain and more peers are needed.
 func (d *side) dialNew(ctx context.Context, node agent.Node, target krpc.ID, seen map[netip.AddrPort]int) (more bool) {
 	d.listed = append(d.listed, pick(target, seen)...)
 	now := time.Now()
@@ -40,13 +40,13 @@ func (d *side) dialNew(ctx context.Context, node agent.Node, target krpc.ID, see
 	return len(seen) > len(fresh) && d.met(node) < enough
 }
 
-// redial dials a few addresses of the last lookup whose backoff has ended.
+// redial dials a few addresses from the last lookup whose backoff has expired.
 func (d *side) redial(ctx context.Context, node agent.Node) {
 	d.dial(ctx, node, d.listed, maxRedials)
 }
 
-// dial finds out who is at the addresses, until it has started limit dials or the node has met enough peers. It does not
-// wait for the results.
+// dial identifies the peers at addrs and reports them to the node. It returns once it has started limit dials or the
+// node has met enough peers, and does not wait for the results.
 func (d *side) dial(ctx context.Context, node agent.Node, addrs []netip.AddrPort, limit int) {
 	if len(addrs) == 0 || !node.Alone() && d.met(node) >= enough {
 		return
@@ -57,7 +57,7 @@ func (d *side) dial(ctx context.Context, node agent.Node, addrs []netip.AddrPort
 		if !s.tried.claim(a, time.Now(), present) {
 			continue
 		}
-		s.flight <- struct{}{} // every dial ends within dialTimeout, and with ctx
+		s.flight <- struct{}{} // a slot frees up within dialTimeout, or when ctx is canceled
 		// Behind a NAT without hairpinning, the dial to the node's own announcement always times out.
 		awaited := d.starting && !d.isOwn(a)
 		if awaited {
@@ -73,7 +73,7 @@ func (d *side) dial(ctx context.Context, node agent.Node, addrs []netip.AddrPort
 			who, err := node.Identify(ctx, siteOf(a))
 			s.tried.finish(a, who, time.Now())
 			if err != nil {
-				s.cfg.Logger.Debug("a peer from the DHT does not answer", "addr", a, "err", err)
+				s.cfg.Logger.Debug("dial to a peer from the DHT failed", "addr", a, "err", err)
 			} else if !present(who) {
 				node.Found(id.PeerAddr{ID: who, Addrs: siteOf(a)})
 			}
@@ -84,12 +84,12 @@ func (d *side) dial(ctx context.Context, node agent.Node, addrs []netip.AddrPort
 	}
 }
 
-// isOwn reports whether the address is the one that this node announces.
+// isOwn reports whether a is an address that this node announces.
 func (d *side) isOwn(a netip.AddrPort) bool {
 	return a.Addr() == d.own && slices.Contains(d.ports, a.Port())
 }
 
-// met returns how many addresses of the last lookup led to a peer that is in the catalog.
+// numMet returns how many addresses from the last lookup belong to a peer in the catalog.
 func (d *side) met(node agent.Node) (n int) {
 	now := time.Now()
 	for _, a := range d.listed {
@@ -100,7 +100,7 @@ func (d *side) met(node agent.Node) (n int) {
 	return n
 }
 
-// connecting reports whether an address of the last lookup is being dialed, or has led to another peer.
+// connecting reports whether an address from the last lookup is being dialed or belongs to another peer.
 func (d *side) connecting(self id.PeerID) bool {
 	now := time.Now()
 	return slices.ContainsFunc(d.listed, func(a netip.AddrPort) bool {

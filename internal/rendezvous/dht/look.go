@@ -15,25 +15,26 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// View is what the DHT holds for a network.
+// View is the content of the DHT for one network.
 type View struct {
-	Entries  []Entry // those that most nodes of the DHT know first
-	Asked    int     // nodes of the DHT
-	Answered int     // of them
+	Entries  []Entry // sorted by StoredBy, highest first
+	Asked    int     // number of DHT nodes queried
+	Answered int     // number of DHT nodes that responded
 
-	// Echo is the addresses under which this machine announced itself for a test, at a random place, as another search
-	// found them. If it is empty, others cannot find what this machine announces.
+	// Echo lists this host's addresses as found by a self-test, which announces the host under a random target and
+	// looks it up again. If Echo is empty, other nodes cannot find this host's announcements.
 	Echo []netip.Addr
 }
 
-// Entry is a node of the network, or a machine that claims to be one.
+// Entry is an unverified announcement or relay record.
 type Entry struct {
-	id.PeerAddr           // without an identity if it announced itself: who is there is learned from the answer
-	Keepers     int       // nodes of the DHT that have the entry
-	Left        time.Time // when the word was left, by the clock of who left it; zero for an announcement
+	id.PeerAddr           // the ID is zero for an announcement, which carries only an address
+	Keepers     int       // number of DHT nodes that store the entry
+	Left        time.Time // when a relay record was written, by the publisher's clock; zero for an announcement
 }
 
-// Look searches the DHT for a network, from the places of all its secrets. It fails if no node of the DHT answers.
+// Inspect looks up a network under each of its secrets and runs the self-test for View.Echo. It fails if no DHT node
+// responds.
 func Look(ctx context.Context, cfg Config) (View, error) {
 	ctx, cancel := context.WithTimeout(ctx, visitWithin)
 	defer cancel()
@@ -64,12 +65,12 @@ func Look(ctx context.Context, cfg Config) (View, error) {
 		}
 	}
 	if errs[0] == errNoRouter {
-		return View{}, errs[1] // which may say more
+		return View{}, errs[1] // the IPv6 error may have more detail
 	}
 	return View{}, errs[0]
 }
 
-// look searches the DHT of one family.
+// inspectFamily inspects the DHT of one address family.
 func look(ctx context.Context, from begins, places []rendezvous) (v View, err error) {
 	if err := from.resolve(ctx); err != nil {
 		return View{}, err
@@ -79,7 +80,7 @@ func look(ctx context.Context, from begins, places []rendezvous) (v View, err er
 		return View{}, err
 	}
 	defer c.close()
-	asked := make(map[netip.AddrPort]bool) // and whether it answered
+	asked := make(map[netip.AddrPort]bool) // true if the node responded
 	count := func(s *search) {
 		for _, p := range s.list {
 			if p.state != fresh {
@@ -98,7 +99,7 @@ func look(ctx context.Context, from begins, places []rendezvous) (v View, err er
 		from.learn(s)
 		count(s)
 		if v.Answered == 0 {
-			return View{}, fmt.Errorf("%w over %s: there is no connection to it, or a firewall blocks UDP", errAllSilent, from.family.udp)
+			return View{}, fmt.Errorf("%w over %s: the DHT is unreachable, or a firewall blocks UDP", errAllSilent, from.family.udp)
 		}
 		for _, a := range pick(r.target, seen) {
 			v.Entries = append(v.Entries, Entry{PeerAddr: id.PeerAddr{Addrs: siteOf(a)}, Keepers: seen[a]})
@@ -114,10 +115,11 @@ func look(ctx context.Context, from begins, places []rendezvous) (v View, err er
 	return v, nil
 }
 
-// echoPort is announced for a test.
+// echoPort is the port that the self-test announces.
 const echoPort = 4001
 
-// echo announces this machine at a random place, and looks for that from another socket.
+// echo announces this host under a random target, looks the target up from another socket, and returns the addresses
+// found.
 func (c *client) echo(ctx context.Context, from begins) (found []netip.Addr) {
 	var target krpc.ID
 	rand.Read(target[:])
@@ -130,7 +132,7 @@ func (c *client) echo(ctx context.Context, from begins) (found []netip.Addr) {
 	defer other.close()
 	all, _ := other.peers(ctx, target, from.at)
 	for a, keepers := range all {
-		if kept > 0 && keepers >= min(2, kept) { // one alone may have made it up
+		if kept > 0 && keepers >= min(2, kept) { // a single node could have forged the address
 			found = append(found, a.Addr())
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// peersInAnswer bounds the peers that are taken from one node of the DHT.
+// maxPeersPerResponse limits the peers that are accepted from one DHT node.
 const peersInAnswer = 100
 
-// find asks for what belongs to the target of a query, ever nearer to it, beginning with the given nodes. heed sees each
-// answer, one after the other.
+// find runs an iterative lookup of q's target, starting at the seed nodes. It calls handle for each response, on the
+// calling goroutine.
 func (c *client) find(ctx context.Context, q krpc.Message, begin []netip.AddrPort, heed func(krpc.Message)) *search {
 	type reply struct {
 		from netip.AddrPort
@@ -34,7 +34,8 @@ func (c *client) find(ctx context.Context, q krpc.Message, begin []netip.AddrPor
 		for to, ok := s.next(now); ok; to, ok = s.next(now) {
 			asking.Go(func() {
 				m, err := c.ask(ctx, to, q)
-				if err == nil && len(m.Nodes) == 0 && (!c.brief || q.Method != krpc.GetPeers) { // some nodes name others only if they have nothing else to say
+				// some nodes omit closer nodes when they return values
+				if err == nil && len(m.Nodes) == 0 && (!c.brief || q.Method != krpc.GetPeers) {
 					more, _ := c.ask(ctx, to, krpc.Message{Method: krpc.FindNode, Target: q.Target})
 					m.Nodes = more.Nodes
 				}
@@ -61,7 +62,7 @@ func (c *client) find(ctx context.Context, q krpc.Message, begin []netip.AddrPor
 	}
 }
 
-// peers looks for nodes that announced themselves at the target, and returns how many nodes of the DHT know each.
+// lookupPeers looks up the peers announced under target. It returns how many DHT nodes list each peer.
 func (c *client) peers(ctx context.Context, target krpc.ID, begin []netip.AddrPort) (map[netip.AddrPort]int, *search) {
 	seen := make(map[netip.AddrPort]int)
 	s := c.find(ctx, krpc.Message{Method: krpc.GetPeers, Target: target}, begin, func(m krpc.Message) {
@@ -76,7 +77,7 @@ func (c *client) peers(ctx context.Context, target krpc.ID, begin []netip.AddrPo
 	return seen, s
 }
 
-// item looks for what was left in a slot, and returns the latest, or nil, and how many nodes of the DHT have it.
+// lookupItem returns the newest valid item in a slot, or nil, and the number of DHT nodes that store it.
 func (c *client) item(ctx context.Context, r *rendezvous, slot int, begin []netip.AddrPort) (latest *krpc.Item, keepers int, s *search) {
 	at := r.slot(slot)
 	s = c.find(ctx, krpc.Message{Method: krpc.Get, Target: at}, begin, func(m krpc.Message) {
@@ -96,15 +97,15 @@ func (c *client) item(ctx context.Context, r *rendezvous, slot int, begin []neti
 	return latest, keepers, s
 }
 
-// left is a word and how it was found.
+// slotResult is the result of looking up one slot.
 type left struct {
-	id.PeerAddr // zero if the slot has none
+	id.PeerAddr // zero if the slot holds no relay record
 	at          time.Time
 	keepers     int
 	search      *search
 }
 
-// words looks into all slots of a rendezvous.
+// lookupRelayRecords looks up all slots of a rendezvous concurrently.
 func (c *client) words(ctx context.Context, r *rendezvous, from *begins) (all [slots]left) {
 	var searches sync.WaitGroup
 	for slot := range all {
@@ -124,7 +125,7 @@ func (c *client) words(ctx context.Context, r *rendezvous, from *begins) (all [s
 	return all
 }
 
-// store asks keepers of the target to store something, and returns those that accepted it.
+// store sends the write query q to the storage nodes and returns the nodes that accepted it.
 func (c *client) store(ctx context.Context, target krpc.ID, keepers []place, q krpc.Message) (accepted []place) {
 	errs := make([]error, len(keepers))
 	var asking sync.WaitGroup

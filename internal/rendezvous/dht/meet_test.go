@@ -18,7 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	parallel.Tests(16) // they wait for seconds to pass
+	parallel.Tests(16) // the tests mostly wait
 	os.Exit(leak.Check(m.Run()))
 }
 
@@ -33,7 +33,7 @@ func startDHT(t *testing.T) *dhttest.DHT {
 	return d
 }
 
-// through has a node of this machine find others through the DHT alone.
+// viaDHT makes d the only discovery source of a node.
 func through(d *dhttest.DHT, network string) mosaik.Option {
 	return func(c *node.Config) error {
 		c.Registry = false
@@ -42,8 +42,8 @@ func through(d *dhttest.DHT, network string) mosaik.Option {
 	}
 }
 
-// Nodes that know nothing but the name of their network all see all others within 10 s on an idle host, which
-// only the long tier assumes.
+// Nodes that know only the network name all find each other. On an idle host, which only the long tier assumes, this
+// takes at most 10 s.
 func TestMeet(t *testing.T) {
 	sizes := tier.Pick([]int{2}, []int{2, 5, 15}, []int{2, 3, 5, 10, 15, 35})
 	within := tier.Pick(time.Minute, time.Minute, 10*time.Second)

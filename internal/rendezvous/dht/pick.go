@@ -11,20 +11,21 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// triedMost bounds the peers that are tried after one lookup.
+// maxCandidates limits the addresses that are dialed after one lookup.
 const triedMost = 32
 
-// pick puts the peers that a lookup found in the order in which to try them, and leaves out all but some. seen says how many
-// nodes of the DHT know each.
+// pick selects up to maxCandidates addresses from a lookup, in dialing order. seen holds the number of DHT nodes that
+// list each address.
 //
-// A machine can announce any number of peers. So those come first that as many nodes know as an honest peer's, and from
-// each IP address one before all others. Half of them are in an order that is the same for all nodes of the network, so
-// that they meet at the same few; the others are drawn at random, since that order can be exploited.
+// One host can announce any number of addresses. Addresses that many DHT nodes list therefore rank first, and among
+// them the first address of each IP ranks before any second address. Half of the result follows an order that all nodes
+// of the network share, so that they meet at the same few peers. The other half is random, because an attacker can
+// exploit a fixed order.
 func pick(target krpc.ID, seen map[netip.AddrPort]int) []netip.AddrPort {
 	type peer struct {
 		netip.AddrPort
-		doubtful bool // few nodes know it
-		nth      int  // of those with its IP address
+		doubtful bool // few DHT nodes list the address
+		nth      int  // rank among the addresses with the same IP
 		order    [sha1.Size]byte
 	}
 	most := 0
@@ -58,7 +59,7 @@ func pick(target krpc.ID, seen map[netip.AddrPort]int) []netip.AddrPort {
 	return out
 }
 
-// less orders false before true.
+// compareBool orders false before true.
 func less(a, b bool) int {
 	switch {
 	case a == b:

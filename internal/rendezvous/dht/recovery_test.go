@@ -19,10 +19,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// recoverWithin is the time in which nodes must find each other after a fault has ended.
+// recoveryTimeout is how soon nodes must find each other after a fault is repaired.
 const recoverWithin = 30 * time.Second
 
-// internet is a DHT and some hosts in virtual time. Like the public routers, its router stores nothing and gives no token.
+// internet simulates a DHT and some hosts in virtual time. Like the public routers, its router stores nothing and
+// issues no write tokens.
 type internet struct {
 	world
 	t      *testing.T
@@ -111,7 +112,7 @@ func (n *internet) serve(name string, x uint32) *host {
 	return h
 }
 
-// route makes the host reachable at a public address and no other; at none if x is 0.
+// route makes the host reachable only at public address x, or unreachable if x is 0.
 func (n *internet) route(h *host, x uint32) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -131,7 +132,7 @@ func (n *internet) within(limit time.Duration, what string, is func() bool) {
 	n.t.Helper()
 	for begin := time.Now(); !is(); time.Sleep(100 * time.Millisecond) {
 		if time.Since(begin) > limit {
-			n.t.Fatalf("not within %v: %s", limit, what)
+			n.t.Fatalf("timed out after %v waiting until %s", limit, what)
 		}
 	}
 }
@@ -141,8 +142,8 @@ func (n *internet) finds(a, b *host) {
 	n.within(recoverWithin, "the nodes find each other", func() bool { return a.Knows(b.self.ID) })
 }
 
-// befriend gives the node a peer on its own LAN.
-func (p *peer) befriend() { p.Found(id.PeerAddr{ID: id.PeerID(id.Of("neighbour"))}) }
+// addLANPeer gives the node a peer on its LAN.
+func (p *peer) befriend() { p.Found(id.PeerAddr{ID: id.PeerID(id.Of("neighbor"))}) }
 
 // lose removes a peer from the node's catalog, as after a heartbeat timeout.
 func (p *peer) lose(who id.PeerID) {
@@ -158,11 +159,11 @@ func (p *peer) troubled() error {
 	return p.trouble
 }
 
-// aloneOrNot runs a test with nodes that have no other peer, and with nodes that have one on their LAN.
+// withAndWithoutLANPeer runs a test twice: with isolated nodes, and with nodes that have a peer on their LAN.
 func aloneOrNot(t *testing.T, test func(t *testing.T, n *internet, prepare func(*host) *host)) {
 	t.Parallel()
 	for _, company := range []bool{false, true} {
-		t.Run(fmt.Sprint("company=", company), func(t *testing.T) {
+		t.Run(fmt.Sprint("lanPeer=", company), func(t *testing.T) {
 			onInternet(t, func(t *testing.T, n *internet) {
 				test(t, n, func(h *host) *host {
 					if company {
@@ -192,7 +193,7 @@ func TestServerComesBack(t *testing.T) {
 	})
 }
 
-// A site that has looked in vain for a long time still finds a server that starts.
+// A node that has searched for a long time without success still finds a server that starts later.
 func TestServerStartsLate(t *testing.T) {
 	aloneOrNot(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
 		laptop := prepare(n.start("laptop", 2))
@@ -230,7 +231,7 @@ func TestAnnouncementIsRepeated(t *testing.T) {
 			aloneOrNot(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
 				n.set(c.fault)
 				server := prepare(n.serve("server", 1))
-				n.within(20*time.Second, "the first round ends", server.roundDone.Load)
+				n.within(20*time.Second, "the first round completes", server.roundDone.Load)
 				if err := server.troubled(); err != c.want {
 					t.Errorf("the status reports %v, want %v", err, c.want)
 				}
@@ -243,7 +244,7 @@ func TestAnnouncementIsRepeated(t *testing.T) {
 	}
 }
 
-// A node behind a NAT writes its relays again if no node accepted them, and when they change.
+// A node behind a NAT republishes its relay record if no DHT node accepted it, and when its relays change.
 func TestWordIsRepeated(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		n.set(func(_ *dhttest.Node, q krpc.Message, _ netip.AddrPort) ([][]byte, bool) {
@@ -256,7 +257,7 @@ func TestWordIsRepeated(t *testing.T) {
 		check := func(name, want string) {
 			time.Sleep(recoverWithin - 5*time.Second)
 			reader := n.start(name, 2)
-			n.within(10*time.Second, "the first round ends", reader.roundDone.Load)
+			n.within(10*time.Second, "the first round completes", reader.roundDone.Load)
 			if reader.stop(); len(reader.found) != 1 || reader.found[0].Addrs[0] != want {
 				t.Errorf("the %s finds %v, want %s", name, reader.found, want)
 			}
@@ -272,8 +273,8 @@ func TestWordIsRepeated(t *testing.T) {
 	})
 }
 
-// A name that never resolves delays neither the other routers nor the first round by more than the resolver's timeout. A
-// slow name is used if the fast ones lead nowhere.
+// A router name that never resolves does not delay the other routers, and delays the first round by at most the
+// resolver's timeout. A slow name is used if the routers that resolve quickly do not respond.
 func TestSlowRouterNames(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ delay, limit time.Duration }{
@@ -299,7 +300,7 @@ func TestSlowRouterNames(t *testing.T) {
 				}
 				laptop := n.start("laptop", 2)
 				n.within(c.limit, "the server is found", func() bool { return laptop.Knows(server.self.ID) })
-				n.within(10*time.Second, "the first round ends", laptop.roundDone.Load)
+				n.within(10*time.Second, "the first round completes", laptop.roundDone.Load)
 			})
 		})
 	}
@@ -310,7 +311,7 @@ func TestNoRouterResolves(t *testing.T) {
 		n.cfg.Routers = []string{"router.test"}
 		n.cfg.LookupIP = func(context.Context, string, string) ([]netip.Addr, error) { return nil, errors.New("no such host") }
 		h := n.start("offline", 1)
-		n.within(4*time.Second, "the first round ends", h.roundDone.Load)
+		n.within(4*time.Second, "the first round completes", h.roundDone.Load)
 		if err := h.troubled(); err != errUnresolved {
 			t.Errorf("the status reports %v", err)
 		}
@@ -342,8 +343,8 @@ func TestNodesBehindOneAddressAreNotBanned(t *testing.T) {
 	})
 }
 
-// When the first round ends, a node has found the nodes that were announced before, although most of the DHT is silent and
-// most announcements are stale.
+// By the end of its first round, a node has found the nodes that were announced earlier, even if most DHT nodes do not
+// respond and most announcements are stale.
 func TestFirstRoundFindsAnnouncedNode(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		n.set(func(x *dhttest.Node, _ krpc.Message, _ netip.AddrPort) ([][]byte, bool) {
@@ -359,23 +360,23 @@ func TestFirstRoundFindsAnnouncedNode(t *testing.T) {
 			h.stop()
 		}
 		laptop := n.start("laptop", 2)
-		n.within(40*time.Second, "the first round ends", laptop.roundDone.Load)
+		n.within(40*time.Second, "the first round completes", laptop.roundDone.Load)
 		if !laptop.Knows(server.self.ID) {
-			t.Error("the first round ended without the server")
+			t.Error("the first round completed without the server")
 		}
 	})
 }
 
-// Of two nodes that start at the same instant, one finds the other in its first round. Neither waits for the dial to its own
-// announcement.
+// If two nodes start simultaneously, at least one finds the other in its first round. A node does not wait for the dial
+// to its own announcement.
 func TestFirstRoundOfSimultaneousNodes(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		a, b := n.serve("a", 1), n.serve("b", 2)
-		n.within(10*time.Second, "a first round ends", func() bool { return a.roundDone.Load() || b.roundDone.Load() })
+		n.within(10*time.Second, "a first round completes", func() bool { return a.roundDone.Load() || b.roundDone.Load() })
 		if !a.Knows(b.self.ID) && !b.Knows(a.self.ID) {
-			t.Error("the first round ended before the nodes found each other")
+			t.Error("the first round completed before the nodes found each other")
 		}
 		n.cfg.Network = id.Of("another network")
-		n.within(dialTimeout, "the first round of a lone node behind a NAT ends", n.start("lone", 3).roundDone.Load)
+		n.within(dialTimeout, "the first round of a lone node behind a NAT completes", n.start("lone", 3).roundDone.Load)
 	})
 }

@@ -8,19 +8,19 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// slots is how many nodes that cannot be dialled directly can leave word at a rendezvous. One that is found is enough to
-// learn of all others.
+// numSlots is the number of relay records that a rendezvous holds. One reachable node is enough to learn of all others.
 const slots = 4
 
-// rendezvous is where the nodes of a network meet in the DHT. The same name and secret lead to the same place.
+// rendezvous is the location in the DHT at which the nodes of a network meet. It depends only on the network id and
+// secret.
 type rendezvous struct {
-	target krpc.ID            // where nodes that can be dialled announce themselves
-	key    ed25519.PrivateKey // signs what the others leave
+	target krpc.ID            // the info hash under which dialable nodes announce themselves
+	key    ed25519.PrivateKey // signs the relay records
 }
 
-// rendezvousOf returns the rendezvous of a network with a secret, or without one if that is empty. The nodes of the DHT see
-// the target. From that the name of the network cannot be read, only guessed, and a guess of the secret costs as much as
-// with a proof of it, see [handshake.KeyOf].
+// rendezvousOf returns the rendezvous of a network. An empty secret means that the network has none. DHT nodes see the
+// target, but can only guess the network name from it. Testing a guess of the secret is as expensive as testing it
+// against a handshake proof; see [handshake.KeyOf].
 func rendezvousOf(network id.ID, secret string) rendezvous {
 	if secret != "" {
 		network = id.ID(handshake.KeyOf(secret, network))
@@ -29,11 +29,11 @@ func rendezvousOf(network id.ID, secret string) rendezvous {
 	return rendezvous{krpc.ID(target[:]), ed25519.NewKeyFromSeed(seed[:])}
 }
 
-// Place returns where nodes of a network with this secret, or without one if that is empty, announce themselves. It is for
-// tests.
+// Target returns the info hash under which the nodes of a network announce themselves. An empty secret means that the
+// network has none. Target is intended for tests.
 func Place(network id.ID, secret string) krpc.ID { return rendezvousOf(network, secret).target }
 
-// salt tells the items of the slots apart.
+// salt returns the BEP 44 salt of a slot.
 func salt(slot int) []byte { return []byte{'0' + byte(slot)} }
 
 func (r *rendezvous) slot(n int) krpc.ID {

@@ -15,27 +15,27 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// publicRouters are nodes of the public DHT that their owners run for others to begin with.
+// publicRouters are well-known bootstrap nodes of the public DHT.
 var publicRouters = []string{
 	"dht.libtorrent.org:25401",
 	"dht.transmissionbt.com:6881",
 	"router.bt.ouinet.work:6881",
 }
 
-// routerPort is the port of a router without one.
+// routerPort is the default port of a router.
 const routerPort = 6881
 
-// Times of using routers.
+// Router timing.
 const (
-	resolveWithin = 5 * time.Second        // for all names
-	resolveGrace  = 300 * time.Millisecond // for the remaining names, after one has a usable address
-	routersEvery  = time.Minute            // between lookups that start at the routers although enough nodes are known
+	resolveWithin = 5 * time.Second        // for resolving all names
+	resolveGrace  = 300 * time.Millisecond // for the remaining names, once one name has resolved to a usable address
+	routersEvery  = time.Minute            // how often a lookup includes the routers even if enough nodes are known
 )
 
-// errNoRouter reports that no router has an address of the family that can be used.
-var errNoRouter = errors.New("no router of the DHT has an address that can be used")
+// errNoRouter reports that no router has a usable address in the address family.
+var errNoRouter = errors.New("no DHT router has a usable address")
 
-// CheckRouter says what is wrong with the address of a router: want host:port or host.
+// CheckRouter returns an error unless addr has the form host:port or host.
 func CheckRouter(text string) error {
 	host, port, err := transport.SplitHostPort(text)
 	if err == nil && (host == "" || port == 0) {
@@ -47,32 +47,32 @@ func CheckRouter(text string) error {
 	return nil
 }
 
-// begins is where searches in the DHT of one family begin.
+// bootstrapper provides the seed nodes for lookups in the DHT of one address family. It is not safe for concurrent use.
 type begins struct {
-	routers  []string // empty: those of the public DHT
+	routers  []string // router names; empty selects publicRouters
 	family   family
-	listen   func() (krpc.Socket, error)                                           // nil: a UDP socket
-	lookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error) // nil: the system's resolver
+	listen   func() (krpc.Socket, error)                                           // nil selects a UDP socket
+	lookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error) // nil selects the system's resolver
 
-	scope  scope            // the kinds of addresses in this DHT; 0 until a router was found
-	at     []netip.AddrPort // the routers
-	known  []netip.AddrPort // nodes that answered last with a token
-	routed time.Time        // when a lookup last started at the routers
-	failed bool             // the last lookup reached no such node
+	scope  scope            // the scope of this DHT; zero until a router is resolved
+	at     []netip.AddrPort // resolved addresses of the routers
+	known  []netip.AddrPort // nodes that returned a write token in the last lookup
+	routed time.Time        // when a lookup last included the routers
+	failed bool             // no node returned a write token in the last lookup
 }
 
-// knownMost bounds the nodes that are remembered from one search for the next.
+// maxKnown limits the nodes that are remembered from one lookup for the next.
 const knownMost = 12
 
-// resolve finds the addresses of the routers, unless they are known and led into the DHT. All names are resolved concurrently.
-// A slow name is waited for only if the routers that resolved quickly have failed, or if there are none.
+// resolve resolves the router names concurrently. It does nothing if they are already resolved and the last lookup
+// succeeded. It waits for a slow name only if no other name resolves or the last lookup failed.
 func (b *begins) resolve(ctx context.Context) error {
 	if len(b.at) > 0 && !b.failed {
 		return nil
 	}
 	names, may := b.routers, public|private|loopback
 	if len(names) == 0 {
-		names, may = publicRouters, public // whatever a name server says of them
+		names, may = publicRouters, public // ignore DNS results that are not public addresses
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveWithin)
 	defer cancel()
@@ -99,7 +99,7 @@ func (b *begins) resolve(ctx context.Context) error {
 	if len(at) > 0 {
 		b.at = at
 	}
-	if len(b.at) > 0 { // while the name server is down, the earlier addresses are used
+	if len(b.at) > 0 { // keep the previous addresses while DNS is down
 		return nil
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -112,7 +112,7 @@ func (b *begins) resolve(ctx context.Context) error {
 func (b *begins) lookup(ctx context.Context, router string, may scope) (at []netip.AddrPort, err error) {
 	host, port, err := transport.SplitHostPort(router)
 	if err != nil {
-		return nil, err // CheckRouter has seen it
+		return nil, err // CheckRouter rejects such addresses earlier
 	}
 	if port < 0 {
 		port = routerPort
@@ -129,7 +129,7 @@ func (b *begins) lookup(ctx context.Context, router string, may scope) (at []net
 		switch a := netip.AddrPortFrom(ip.Unmap(), uint16(port)); {
 		case !b.family.has(a.Addr()):
 		case kindOf(a.Addr()) == 0:
-			err = errors.Join(err, fmt.Errorf("%s is in a range that is reserved, such as for documentation and tests, where the DHT has no nodes", ip))
+			err = errors.Join(err, fmt.Errorf("%s is in a reserved address range, which cannot contain DHT nodes", ip))
 		case may.has(a):
 			at = append(at, a)
 		}
@@ -137,10 +137,10 @@ func (b *begins) lookup(ctx context.Context, router string, may scope) (at []net
 	return at, err
 }
 
-// warm reports whether the next lookup can do without the routers, which all nodes of all networks share.
+// warm reports whether the next lookup can skip the routers, which are shared by all users of the DHT.
 func (b *begins) warm() bool { return len(b.known) >= nearest && time.Since(b.routed) < routersEvery }
 
-// nodes returns where to begin: with the nodes that answered before, and with the routers unless these are enough.
+// seeds returns the nodes at which the next lookup starts: the known nodes, plus the routers unless b is warm.
 func (b *begins) nodes() []netip.AddrPort {
 	if b.warm() {
 		return b.known
@@ -149,8 +149,8 @@ func (b *begins) nodes() []netip.AddrPort {
 	return slices.Concat(b.known, b.at)
 }
 
-// share returns where the i-th of n concurrent lookups begins. They divide the known nodes among them, so that no node gets
-// all their queries.
+// seedShare returns the seed nodes for the i-th of n concurrent lookups. The lookups divide the known nodes among
+// themselves, so that no node receives all their queries.
 func (b *begins) share(i, n int) (out []netip.AddrPort) {
 	if len(b.known) < nearest {
 		return b.nodes()
@@ -161,7 +161,8 @@ func (b *begins) share(i, n int) (out []netip.AddrPort) {
 	return out
 }
 
-// learn remembers the nodes that answered in a search with a token. If there are none, the routers are resolved again.
+// learn remembers the nodes that returned a write token in s. If there are none, the next call of resolve resolves the
+// routers again.
 func (b *begins) learn(s *search) {
 	b.known = nil
 	for _, p := range s.list {

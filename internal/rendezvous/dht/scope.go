@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// scope is a set of kinds of addresses. A DHT knows nodes and peers of the kinds that its routers have, and no others: that
-// of the internet cannot make a node send packets into its own LAN, and one on loopback stays on the machine.
+// scope is a set of address classes. A client accepts only nodes and peers in the same classes as its routers. The
+// public DHT therefore cannot make a node send packets into its LAN, and a DHT on loopback stays on the host.
 type scope uint8
 
 const (
@@ -19,7 +19,7 @@ const (
 	loopback
 )
 
-// special are addresses that look public and are not.
+// reserved lists special-purpose ranges that would otherwise count as public.
 var special = []netip.Prefix{
 	netip.MustParsePrefix("0.0.0.0/8"),
 	netip.MustParsePrefix("192.0.0.0/24"),
@@ -39,7 +39,7 @@ var special = []netip.Prefix{
 	netip.MustParsePrefix("fec0::/10"),
 }
 
-// kindOf returns the kind of an address, or 0 if no single machine is there.
+// scopeOf returns the class of an address, or 0 if the address does not identify a single host.
 func kindOf(a netip.Addr) scope {
 	a = a.Unmap()
 	switch {
@@ -56,10 +56,10 @@ func kindOf(a netip.Addr) scope {
 
 func (s scope) has(a netip.AddrPort) bool { return a.Port() > 0 && s&kindOf(a.Addr()) != 0 }
 
-// family is one of the two DHTs: nodes with IPv4 addresses know each other, and those with IPv6 addresses.
+// family is an address family. IPv4 and IPv6 nodes form separate DHTs.
 type family struct {
-	udp string // name of the network for package net
-	ip  string // the same for looking up names
+	udp string // network name for sockets
+	ip  string // network name for DNS lookups
 	six bool
 }
 
@@ -67,11 +67,11 @@ var families = []family{{"udp4", "ip4", false}, {"udp6", "ip6", true}}
 
 func (f family) has(a netip.Addr) bool { return a.Unmap().Is6() == f.six }
 
-// portsOf returns the ports to announce for a node in the DHT of this family and kind, TCP's first. There are two at most: a
-// node that listens on more is found all the same.
+// portsOf returns the ports that a node announces in a DHT of the given family and scope, TCP first. It returns at most
+// two ports, which is enough to reach the node.
 //
-// A node without a public address may still be one that others can dial: clouds give machines public addresses that these do
-// not see, and a router may forward the port. So it is announced, unless it has found out that it needs relays.
+// A node without a public address may still be dialable, because clouds map public addresses to private ones and
+// routers forward ports. Such a node is therefore announced unless it has determined that it needs relays.
 func portsOf(addrs []string, f family, s scope) []uint16 {
 	var ports, inner []uint16
 	relayed := false
@@ -104,5 +104,5 @@ func portsOf(addrs []string, f family, s scope) []uint16 {
 	return out
 }
 
-// siteOf returns the addresses under which a node that announced itself may answer.
+// siteOf returns the TCP and QUIC addresses at which an announced node may listen.
 func siteOf(a netip.AddrPort) transport.Site { return transport.SiteOf(a.Addr(), a.Port(), a.Port()) }

@@ -8,45 +8,45 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// Limits of a search. They bound what hostile nodes can make of it.
+// Limits of a search. They bound the work that hostile nodes can cause.
 const (
-	nearest    = 8   // nodes that keep what belongs to a target
-	askedMost  = 100 // nodes in one search
-	askedAtHis = 2   // of them at one IP address
-	fromAnswer = 16  // nodes that are taken from one answer
-	atATime    = 6   // answers that are waited for
+	nearest    = 8   // number of nodes that store the data for a target (Kademlia's k)
+	askedMost  = 100 // nodes queried in one search
+	askedAtHis = 2   // candidates with the same IP address
+	fromAnswer = 16  // candidates accepted from one response
+	atATime    = 6   // queries in flight, not counting slow ones (Kademlia's alpha)
 
-	slowAfter = 500 * time.Millisecond // then others are asked too
-	lateAfter = time.Second            // then the search may end without the answer
+	slowAfter = 500 * time.Millisecond // after this time, other nodes are queried too
+	lateAfter = time.Second            // after this time, the search may finish without the response
 )
 
-// search finds the nodes that are nearest to a target, by asking those that it knows for nearer ones. It decides which
-// node to ask next, and does no I/O.
+// search is the state of an iterative Kademlia lookup, which finds the nodes closest to a target. It decides which node
+// to query next and does no I/O.
 type search struct {
 	target krpc.ID
 	may    func(netip.AddrPort) bool
-	list   []place // nearest first; before them those whose ids are not known
+	list   []place // nodes with unknown ids first, then by distance from the target
 	asked  int
-	at     map[netip.Addr]int // how many of the list have the IP address
+	at     map[netip.Addr]int // number of candidates per IP address
 }
 
-// place is a node in a search.
+// candidate is a DHT node that a search knows of.
 type place struct {
 	krpc.Node
-	named bool // the id is known
+	named bool // whether ID is known
 	state placeState
-	since time.Time // when it was asked
-	slow  bool      // it did not answer soon
+	since time.Time // when the query was sent
+	slow  bool      // the query has been in flight for longer than slowAfter
 	token []byte
-	sees  netip.Addr // the address at which it sees this host; invalid: it did not say
+	sees  netip.Addr // this host's address as the node sees it; invalid if not reported
 	from  *giver
 }
 
-// giver is a node that named others, and how many of these answered.
+// referrer counts how many of the candidates from one response have responded (good) or not (bad).
 type giver struct{ good, bad int }
 
-// doubtful reports whether so few answered that the others are left out. A hostile node can name any number of nodes that
-// do not exist, each nearer to the target than all honest ones.
+// suspect reports whether so few of the referrer's candidates responded that the rest should be skipped. A hostile node
+// can list any number of nonexistent nodes that are closer to the target than all honest nodes.
 func (g *giver) doubtful() bool { return g.bad >= 4 && g.bad > 2*g.good }
 
 type placeState uint8
@@ -66,7 +66,7 @@ func newSearch(target krpc.ID, may func(netip.AddrPort) bool, begin []netip.Addr
 	return s
 }
 
-// add takes note of a node, unless there are enough at its address.
+// add inserts a candidate unless it is out of scope, is a duplicate, or exceeds the limit for its IP address.
 func (s *search) add(p place) {
 	ip := p.Addr.Addr()
 	if !s.may(p.Addr) || s.at[ip] >= askedAtHis || s.find(p.Addr) != nil {
@@ -98,7 +98,7 @@ func (s *search) find(a netip.AddrPort) *place {
 	return &s.list[i]
 }
 
-// next returns a node to ask now, if there is one. Those that are slow do not hold up the others.
+// next returns a node to query now, if there is one. Slow nodes do not count against the concurrency limit.
 func (s *search) next(now time.Time) (a netip.AddrPort, ok bool) {
 	near, busy := 0, 0
 	for i := range s.list {
@@ -131,8 +131,8 @@ func (s *search) next(now time.Time) (a netip.AddrPort, ok bool) {
 	return netip.AddrPort{}, false
 }
 
-// forgive makes the nodes of doubtful givers eligible again, and reports whether there are any. It is the last resort of a
-// search with too few responses: honest nodes also name many nodes that have left the DHT.
+// retrySuspects makes the candidates of suspect referrers eligible again and reports whether there were any. It is the
+// last resort of a search with too few responses, because honest nodes also list many nodes that have left the DHT.
 func (s *search) forgive() (some bool) {
 	for _, p := range s.list {
 		if p.state == fresh && p.from.doubtful() {
@@ -142,11 +142,11 @@ func (s *search) forgive() (some bool) {
 	return some
 }
 
-// pending returns when to call next again if no answer arrives before; zero: the search is over.
+// nextDeadline returns when to call next again if no response arrives first. Zero means that the search has finished.
 func (s *search) pending(now time.Time) (next time.Time) {
 	late := lateAfter
 	if s.answers() == 0 {
-		late = answerWithin // without any answer the node pauses for seconds
+		late = answerWithin // wait longer, because a failed search costs seconds of backoff
 	}
 	for _, p := range s.list {
 		at := p.since.Add(slowAfter)
@@ -160,7 +160,7 @@ func (s *search) pending(now time.Time) (next time.Time) {
 	return next
 }
 
-// heard records an answer.
+// onResponse records a response and adds the nodes that it lists.
 func (s *search) heard(from netip.AddrPort, m krpc.Message) {
 	i := slices.IndexFunc(s.list, func(p place) bool { return p.Addr == from })
 	p := s.list[i]
@@ -169,7 +169,7 @@ func (s *search) heard(from netip.AddrPort, m krpc.Message) {
 	if p.slow {
 		p.from.bad--
 	}
-	p.ID, p.named = m.ID, true // what others said of it does not count
+	p.ID, p.named = m.ID, true // the node's own id overrides the id that its referrer gave
 	s.list = slices.Delete(s.list, i, i+1)
 	at, _ := slices.BinarySearchFunc(s.list, p, s.order)
 	s.list = slices.Insert(s.list, at, p)
@@ -179,7 +179,7 @@ func (s *search) heard(from netip.AddrPort, m krpc.Message) {
 	}
 }
 
-// missed records that there was no answer.
+// onFailure records that a query failed or timed out.
 func (s *search) missed(from netip.AddrPort) {
 	p := s.find(from)
 	p.state = silent
@@ -188,7 +188,7 @@ func (s *search) missed(from netip.AddrPort) {
 	}
 }
 
-// keepers returns the nearest nodes that answered with a token: those that keep what belongs to the target.
+// storageNodes returns the closest nodes that responded with a write token. These nodes store the data for the target.
 func (s *search) keepers() (out []place) {
 	for _, p := range s.list {
 		if p.state == answered && len(p.token) > 0 && len(out) < nearest {
@@ -198,7 +198,8 @@ func (s *search) keepers() (out []place) {
 	return out
 }
 
-// sparse reports whether the search found too few keepers although the DHT has more nodes. Its result is then unreliable.
+// sparse reports whether the search found too few storage nodes although the DHT has more nodes. Its result is then
+// unreliable.
 func (s *search) sparse() bool {
 	return len(s.keepers()) < nearest && slices.ContainsFunc(s.list, func(p place) bool { return p.named && p.state != answered })
 }
@@ -216,7 +217,7 @@ func (s *search) seenAt() (best netip.Addr) {
 	return best
 }
 
-// answers returns how many nodes answered.
+// numResponses returns how many nodes have responded.
 func (s *search) answers() (n int) {
 	for _, p := range s.list {
 		if p.state == answered {

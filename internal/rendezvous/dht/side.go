@@ -14,59 +14,60 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// side is a source's part in the DHT of one family. Its goroutine owns it, but for what the source guards.
+// worker searches the DHT of one address family and announces the node there. Its goroutine owns all fields unless
+// noted otherwise.
 type side struct {
 	s      *Source
 	begins begins
-	kick   chan struct{}  // capacity one: the addresses of the node changed
-	first  sync.WaitGroup // the first round and its dials
+	kick   chan struct{}  // capacity one; signals that the node's addresses changed
+	first  sync.WaitGroup // waits for the first round and its dials
 
-	// Guarded by the source.
-	fails int   // visits in a row that failed
-	err   error // of the last visit
-	works bool  // the last visit succeeded
+	// The following three fields are guarded by source.mu.
+	fails int   // consecutive failed refreshes
+	err   error // error of the last refresh
+	works bool  // whether the last refresh succeeded
 
-	starting  bool             // the first round is in progress
-	own       netip.Addr       // at which the DHT sees this host; invalid: not known
-	ports     []uint16         // that the node announces
-	listed    []netip.AddrPort // the most credible addresses of the last visit
+	starting  bool             // whether the first round is in progress
+	own       netip.Addr       // this host's address as the DHT sees it; invalid if unknown
+	ports     []uint16         // ports that the node announces
+	listed    []netip.AddrPort // the most credible addresses from the last refresh
 	announced map[announcement]receipt
-	words     map[krpc.ID]receipt // by the target of the rendezvous
+	words     map[krpc.ID]receipt // published relay records, by rendezvous target
 }
 
 // Limits of the first round.
 const (
 	maxFirstVisits = 4
-	maxFails       = 3 // visits in a row, after which the DHT counts as unusable
+	maxFails       = 3 // consecutive failed refreshes after which the DHT counts as unusable
 	firstRetry     = time.Second
 )
 
-// Times of reading words, which takes one lookup for each slot.
+// Timing of relay record lookups. They are expensive, because each slot needs a separate lookup.
 const (
-	wordsAfter       = 3 * time.Second // for the dials to announced nodes, which make the words unnecessary if they succeed
+	wordsAfter       = 3 * time.Second // time for dials to announced nodes, whose success makes the lookup unnecessary
 	minWordsInterval = 10 * time.Second
 	maxWordsInterval = 2 * time.Minute
 )
 
 var (
-	// offline is the backoff after failed visits.
+	// offlineBackoff is the backoff after failed refreshes.
 	offline = backoff.Exponential(2*time.Second, 8*time.Second)
-	// unused replaces it while the DHT of the other family works, as on a host without IPv6.
+	// unusedFamilyBackoff replaces offlineBackoff while the other family works, as on a host without IPv6.
 	unused = backoff.Exponential(5*time.Second, 5*time.Minute)
 )
 
-// firstRound looks for the network until the result is reliable, or until the DHT has proved unusable. It returns the error
-// of its last visit.
+// firstRound searches for the network until the result is reliable or the DHT proves unusable. It returns the error of
+// its last refresh.
 //
-// There are at least two visits, and the last one follows the node's announcement. Of two nodes that start at the same time,
-// at least one therefore finds the other.
+// It refreshes at least twice, and the last refresh follows the node's announcement. If two nodes start simultaneously,
+// at least one of them therefore finds the other.
 func (d *side) firstRound(ctx context.Context, node agent.Node) error {
 	d.starting = true
 	defer func() { d.starting = false }()
 	if !sleep(ctx, visitTick) || !node.Alone() && !chosen(node.NumPeers()) {
 		return nil
 	}
-	var dialed time.Time // when the first dials had started
+	var dialed time.Time // when the first dials started
 	for visits, fails, again := 0, 0, true; visits < 2 || again && visits < maxFirstVisits; {
 		var err error
 		again, err = d.visit(ctx, node)
@@ -93,14 +94,14 @@ func (d *side) firstRound(ctx context.Context, node agent.Node) error {
 	return d.readWords(ctx, node)
 }
 
-// run does the first round, and then visits the DHT whenever that is due.
+// run performs the first round and then refreshes on schedule until ctx is canceled.
 func (d *side) run(ctx context.Context, node agent.Node) {
-	since := time.Now() // the last event after which other nodes are likely to appear in the DHT
+	since := time.Now() // time of the last event that makes new nodes in the DHT likely
 	err := d.firstRound(ctx, node)
 	d.first.Done()
 
 	var failures backoff.State
-	var last time.Time // when the last visit ended
+	var last time.Time // when the last refresh finished
 	var vary float64
 	finish := func(err error) {
 		last, vary = time.Now(), 2./3+rand.Float64()*2/3
@@ -114,9 +115,9 @@ func (d *side) run(ctx context.Context, node agent.Node) {
 		}
 	}
 	finish(err)
-	read, checked := last, last // when words were last read, and when the public address was last checked
+	read, checked := last, last // times of the last relay record lookup and the last address check
 	alone, lost := node.Alone(), node.NumLost()
-	moved := false // the node's entries in the DHT may be out of date
+	moved := false // whether the node's entries in the DHT may be out of date
 	tick := time.NewTicker(visitTick)
 	defer tick.Stop()
 	for {
@@ -172,11 +173,12 @@ func (d *side) run(ctx context.Context, node agent.Node) {
 	}
 }
 
-// errAllSilent reports that no node of the DHT answers.
+// errNoResponse reports that no DHT node responded.
 var errAllSilent = errors.New("no DHT node responds")
 
-// visit looks for other nodes, announces this node where that is due, and dials the new addresses. It fails if it reaches no
-// keeper, or if no keeper has the announcement. again reports that another visit may find more at once.
+// refresh looks up other nodes, renews this node's announcement if necessary, and dials new addresses. It fails if it
+// reaches no storage node or if no storage node has the announcement. again reports that an immediate second refresh
+// may find more peers.
 func (d *side) visit(run context.Context, node agent.Node) (again bool, err error) {
 	ctx, cancel := context.WithTimeout(run, visitWithin)
 	defer cancel()
@@ -215,7 +217,7 @@ func (d *side) visit(run context.Context, node agent.Node) (again bool, err erro
 	return again, err
 }
 
-// readWords looks for nodes that can only be reached through others. It follows a visit.
+// readRelayRecords looks up nodes that are reachable only through relays. It must follow a refresh.
 func (d *side) readWords(ctx context.Context, node agent.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, visitWithin)
 	defer cancel()

@@ -1,11 +1,11 @@
-// Package dht lets nodes of a network find each other across the internet by the network's name alone. They meet in the
-// mainline DHT, which has millions of nodes and no owner.
+// Package dht lets the nodes of a network find each other across the internet by the network name alone. It uses
+// BitTorrent's mainline DHT, which has millions of nodes and no operator.
 //
-// Nodes that can be dialled directly announce their port at a place that follows from the network's id and secret (BEP 5).
-// Nodes that cannot leave word there through which other nodes they are reached (BEP 44). Any machine can write there, so
-// what is found is a hint: a few addresses are tried, and the peers there must prove to belong to the network.
+// The network id and secret determine a rendezvous in the DHT. Dialable nodes announce their port there (BEP 5). Other
+// nodes publish a relay record, which lists their relay addresses (BEP 44). The DHT is untrusted, so all results are
+// only hints: a node dials a limited number of addresses, and each peer must prove that it belongs to the network.
 //
-// [Source] does this for a node. [Look] shows what the DHT holds.
+// [Source] is the discovery source for a node. [Inspect] returns the DHT's content for diagnostics.
 package dht
 
 import (
@@ -25,13 +25,13 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Config says where the nodes of a network meet.
+// Config identifies a network and the DHT in which its nodes meet.
 type Config struct {
 	Network id.ID
-	Secret  string       // empty: the network has none
-	Former  []string     // secrets that other nodes may still have
-	Routers []string     // addresses of nodes of the DHT to begin with, see [CheckRouter]; empty: well-known public ones
-	Logger  *slog.Logger // nil: none
+	Secret  string       // empty if the network has no secret
+	Former  []string     // former secrets that other nodes may still use
+	Routers []string     // bootstrap nodes (see [CheckRouter]); empty selects well-known public routers
+	Logger  *slog.Logger // nil disables logging
 
 	// Listen and LookupIP replace the system's UDP sockets and its resolver in tests. Both may be nil.
 	Listen   func() (krpc.Socket, error)
@@ -42,7 +42,7 @@ func (c *Config) begins(f family) begins {
 	return begins{routers: c.Routers, family: f, listen: c.Listen, lookupIP: c.LookupIP}
 }
 
-// places returns all rendezvous of the network, that of its present secret first.
+// allRendezvous returns the rendezvous for each secret, starting with the current secret.
 func (c *Config) places() (out []rendezvous) {
 	for _, secret := range append([]string{c.Secret}, c.Former...) {
 		out = append(out, rendezvousOf(c.Network, secret))
@@ -50,14 +50,14 @@ func (c *Config) places() (out []rendezvous) {
 	return out
 }
 
-// Times of a source.
+// Refresh scheduling.
 const (
 	visitWithin = 30 * time.Second
-	visitTick   = time.Second // between looks at whether a visit is due
-	announcers  = 16          // nodes of a large network that keep themselves announced
+	visitTick   = time.Second // how often a worker checks whether a refresh is due
+	announcers  = 16          // expected number of nodes that refresh on behalf of a large network
 
-	// minPause is the shortest time between two visits after the first round. libtorrent ignores an IP address for five
-	// minutes once it has received 50 packets from it within ten seconds, and several nodes may share that address.
+	// minRefreshInterval is the shortest time between two refreshes after the first round. libtorrent ignores an IP
+	// address for five minutes after 50 packets within ten seconds, and several nodes may share that address.
 	minPause = 3 * time.Second
 )
 
@@ -67,13 +67,13 @@ type Source struct {
 	places []rendezvous
 	tried  tried
 	dials  sync.WaitGroup
-	flight chan struct{} // holds a token for each attempt under way
+	flight chan struct{} // semaphore for dials in flight
 
-	mu    sync.Mutex // guards the trouble of the sides
+	mu    sync.Mutex // guards the workers' fails, err and works fields
 	sides []*side
 }
 
-// New returns a source. It does nothing until a node runs it.
+// New returns a source. The source does nothing until Run is called.
 func New(cfg Config) *Source {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -93,7 +93,7 @@ func (s *Source) Name() string { return "dht" }
 
 // Run implements [agent.Source].
 func (s *Source) Run(ctx context.Context, node agent.Node) {
-	s.places = s.cfg.places() // slow with a secret
+	s.places = s.cfg.places() // key derivation is slow if there is a secret
 	var all sync.WaitGroup
 	for _, d := range s.sides {
 		d.first.Add(1)
@@ -121,7 +121,7 @@ func (s *Source) Run(ctx context.Context, node agent.Node) {
 	s.dials.Wait()
 }
 
-// Errors for the status of a node.
+// Errors that appear in the node's status.
 var (
 	errUnreachable = reason.NewError(status.CodeDHTUnreachable,
 		"no DHT node responds: there is no connection to the internet, or a firewall blocks UDP")
@@ -129,7 +129,8 @@ var (
 		"no DHT router resolves to a usable address: there is no connection to the internet, or DNS does not work")
 )
 
-// report tells the node how a visit went. A short interruption is no trouble, nor is a machine without IPv6.
+// report records the result of a refresh. It reports an error to the node only after maxFailures consecutive failures
+// in every address family, so a brief outage or a host without IPv6 causes no error.
 func (s *Source) report(node agent.Node, d *side, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +139,7 @@ func (s *Source) report(node agent.Node, d *side, err error) {
 		node.SetError(nil)
 		return
 	}
-	s.cfg.Logger.Debug("a visit to the DHT failed", "network", d.begins.family.udp, "err", err)
+	s.cfg.Logger.Debug("DHT refresh failed", "network", d.begins.family.udp, "err", err)
 	d.fails++
 	trouble := errUnresolved
 	for _, o := range s.sides {
@@ -154,7 +155,7 @@ func (s *Source) report(node agent.Node, d *side, err error) {
 	node.SetError(trouble)
 }
 
-// otherWorks reports whether the last visit to the DHT of the other family succeeded.
+// otherWorks reports whether the last refresh in the other address family succeeded.
 func (s *Source) otherWorks(d *side) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,9 +173,9 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// pause returns the time between visits to the DHT for a node that has had no neighbour for so long, or has had one. A lone
-// node may wait for another that is about to start. One with company looks whether there is another part of the network,
-// which is likely only in the beginning, or after it has lost a peer.
+// refreshInterval returns the time between refreshes, given how long the node has been alone or connected. A node that
+// is alone refreshes often, because another node may be about to start. A connected node only looks for other
+// partitions of the network, which are likely just after startup or after the loss of a peer.
 func pause(alone bool, since time.Duration) time.Duration {
 	if alone {
 		return min(max(since/4, minPause), searchPause(0))
@@ -182,9 +183,9 @@ func pause(alone bool, since time.Duration) time.Duration {
 	return min(max(since/4, 5*time.Second), renewEvery)
 }
 
-// searchPause is the longest time between visits for a node with n peers that has met none of them through the DHT. They may
-// all be on its own site, so together they keep looking as often as one lone node.
+// maxSearchInterval returns the longest refresh interval for a node that has n peers but met none of them through the
+// DHT. The peers may all be at one site, so together they search as often as a single isolated node.
 func searchPause(n int) time.Duration { return 10 * time.Second * time.Duration(min(n+1, announcers)) }
 
-// chosen reports whether this node is one of those that visit the DHT for a network of n peers.
+// sampled randomly decides whether a node with n peers performs a refresh, so that about numAnnouncers nodes do.
 func chosen(n int) bool { return rand.IntN(max(n, 1)) < announcers }

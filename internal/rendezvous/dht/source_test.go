@@ -20,15 +20,15 @@ import (
 
 const relayed = "/ip4/127.0.0.1/udp/7/quic-v1/p2p/x" + transport.RelaySuffix
 
-// A node that cannot be dialled is found through the word that it leaves, one that only looks is not.
+// A node that is not dialable is found through its relay record. An unlisted node is not found.
 func TestWords(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
-		behind, looks, silent := n.add("behind a NAT", relayed), n.add("looks"), n.add("silent", site(9))
+		behind, looks, silent := n.add("behind a NAT", relayed), n.add("reader"), n.add("unlisted", site(9))
 		silent.silent = true
 		run(t, n.cfg, behind, looks, silent)
-		await(t, "the word of a node is read", func() bool { return looks.Knows(behind.self.ID) && silent.Knows(behind.self.ID) })
+		await(t, "the relay record is read", func() bool { return looks.Knows(behind.self.ID) && silent.Knows(behind.self.ID) })
 		if looks.Knows(silent.self.ID) || behind.Knows(silent.self.ID) {
-			t.Error("a silent node was announced")
+			t.Error("an unlisted node was announced")
 		}
 		looks.mu.Lock()
 		defer looks.mu.Unlock()
@@ -38,7 +38,7 @@ func TestWords(t *testing.T) {
 	})
 }
 
-// Nodes with the secret, or with one that the other still has, meet; others do not.
+// Nodes meet only if they share a current or former secret.
 func TestSecrets(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		old, both, open := n.add("old", site(1)), n.add("both", site(2)), n.add("open", site(3))
@@ -49,13 +49,13 @@ func TestSecrets(t *testing.T) {
 		run(t, n.cfg, both)
 		await(t, "nodes with a common secret meet", func() bool { return old.Knows(both.self.ID) && both.Knows(old.self.ID) })
 		if open.NumPeers() > 0 || old.Knows(open.self.ID) {
-			t.Error("a node without the secret meets those with it")
+			t.Error("a node without the secret met nodes that have it")
 		}
 	})
 }
 
-// Nodes are found though the six nodes of the DHT that are nearest to the rendezvous are hostile, and what these can make a
-// node do is bounded.
+// Nodes find each other even if the six DHT nodes closest to the rendezvous are hostile. The work that hostile nodes
+// can cause is bounded.
 //
 // defects: 64
 func TestHostileDHT(t *testing.T) {
@@ -64,23 +64,23 @@ func TestHostileDHT(t *testing.T) {
 	silent, crowd := holes(100, true), holes(20, false)
 	for name, answer := range map[string]func(n *dhttest.Node, q krpc.Message, a krpc.Message) [][]byte{
 		"false peers": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
-			for range 300 { // they are not dialled: the peers of this test live in a map
+			for range 300 { // never dialed for real, because the test's peers are entries in a map
 				ip := netip.AddrFrom4([4]byte{127, byte(rand.Int()), byte(rand.Int()), byte(rand.Int())})
 				a.Peers = append(a.Peers, netip.AddrPortFrom(ip, uint16(rand.IntN(65535)+1)))
 			}
 			return [][]byte{a.Append(nil)}
 		},
-		"strangers": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
+		"foreign peers": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
 			for port := range 200 {
 				a.Peers = append(a.Peers, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(20000+port)))
 			}
 			return [][]byte{a.Append(nil)}
 		},
-		"long packets": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
+		"oversized packets": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
 			a.Token = make([]byte, 60_000)
 			return [][]byte{a.Append(nil), make([]byte, 60_000)}
 		},
-		"no fields": func(_ *dhttest.Node, q, a krpc.Message) [][]byte {
+		"missing fields": func(_ *dhttest.Node, q, a krpc.Message) [][]byte {
 			t := fmt.Sprintf("1:t%d:%s", len(q.Transaction), q.Transaction)
 			key := strings.Repeat("k", 32)
 			return [][]byte{
@@ -90,12 +90,12 @@ func TestHostileDHT(t *testing.T) {
 		"no sender": func(_ *dhttest.Node, q, _ krpc.Message) [][]byte {
 			return [][]byte{[]byte("d1:rde1:t8:" + q.Transaction + "1:y1:re")}
 		},
-		"other's name": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
+		"wrong transaction id": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
 			a.Transaction = "x"
 			return [][]byte{a.Append(nil), []byte("d")}
 		},
-		"silence": func(*dhttest.Node, krpc.Message, krpc.Message) [][]byte { return nil },
-		"refusals": func(_ *dhttest.Node, q, _ krpc.Message) [][]byte {
+		"no responses": func(*dhttest.Node, krpc.Message, krpc.Message) [][]byte { return nil },
+		"error responses": func(_ *dhttest.Node, q, _ krpc.Message) [][]byte {
 			a := krpc.Message{Kind: krpc.Refuse, Transaction: q.Transaction, Code: 202, Reason: "no"}
 			return [][]byte{a.Append(nil)}
 		},
@@ -105,12 +105,12 @@ func TestHostileDHT(t *testing.T) {
 			return [][]byte{a.Append(nil)}
 		},
 		"loops": func(n *dhttest.Node, q, a krpc.Message) [][]byte {
-			for i, hole := range crowd { // ever nearer, at many ports of one machine
+			for i, hole := range crowd { // ever closer nodes, on many ports of one host
 				a.Nodes = append(a.Nodes, krpc.Node{ID: near(q.Target, byte(i)), Addr: hole}, n.Node)
 			}
 			return [][]byte{a.Append(nil)}
 		},
-		"endless ways": func(_ *dhttest.Node, q, a krpc.Message) [][]byte {
+		"endless referrals": func(_ *dhttest.Node, q, a krpc.Message) [][]byte {
 			for range 30 {
 				a.Nodes = append(a.Nodes, krpc.Node{ID: near(q.Target, byte(rand.Int())), Addr: silent[rand.IntN(len(silent))]})
 			}
@@ -142,17 +142,17 @@ func TestHostileDHT(t *testing.T) {
 				for _, p := range []*peer{a, b, behind} {
 					p.mu.Lock()
 					if most := visits * triedMost; len(p.asked) > most {
-						t.Errorf("%d addresses were tried in %d visits, want %d at most", len(p.asked), visits, most)
+						t.Errorf("%d addresses were dialed in %d refreshes, want %d at most", len(p.asked), visits, most)
 					}
 					for _, s := range p.asked {
 						if !strings.HasPrefix(s, "/ip4/127.") {
-							t.Errorf("%s was tried", s)
+							t.Errorf("%s was dialed", s)
 						}
 					}
 					p.mu.Unlock()
 				}
 				if most := 3 * visits * (askedMost + nearest) * 2; d.Queries() > most {
-					t.Errorf("%d queries in %d visits, want %d at most", d.Queries(), visits, most)
+					t.Errorf("%d queries in %d refreshes, want %d at most", d.Queries(), visits, most)
 				}
 				t.Log("the nodes met after", time.Since(begin))
 			})
@@ -160,22 +160,22 @@ func TestHostileDHT(t *testing.T) {
 	}
 }
 
-// A router whose address no node of a DHT can have is refused with the reason.
+// A router in a reserved address range is rejected with an explanation.
 func TestReservedRouter(t *testing.T) {
 	t.Parallel()
 	routers := []string{"198.51.100.10:4001"}
 	for _, f := range families {
 		if err := (&begins{routers: routers, family: f}).resolve(t.Context()); !errors.Is(err, errNoRouter) {
-			t.Fatalf("%s: got %v", f.udp, err) // a search would send to it
+			t.Fatalf("%s: got %v", f.udp, err) // stop here, because Inspect would send packets to the address
 		}
 	}
 	_, err := Look(t.Context(), Config{Routers: routers})
-	if !errors.Is(err, errNoRouter) || !strings.Contains(err.Error(), "198.51.100.10 is in a range that is reserved") {
+	if !errors.Is(err, errNoRouter) || !strings.Contains(err.Error(), "198.51.100.10 is in a reserved address range") {
 		t.Errorf("got %v", err)
 	}
 }
 
-// Look finds what this machine announces, too, in a DHT whose nodes keep no items and refuse to look for them.
+// The self-test of Inspect works in a DHT that does not support BEP 44.
 func TestLookWithoutItems(t *testing.T) {
 	t.Parallel()
 	d := new(dhttest.DHT)
@@ -183,7 +183,7 @@ func TestLookWithoutItems(t *testing.T) {
 	for i := range byte(4) {
 		_, err := d.Add(krpc.ID{i + 1}, func(n *dhttest.Node, q krpc.Message, from netip.AddrPort) [][]byte {
 			if q.Method == krpc.Get {
-				q.Method = "" // unknown
+				q.Method = "" // an unknown method
 			}
 			return n.Honest(q, from)
 		})
@@ -217,11 +217,11 @@ func TestPause(t *testing.T) {
 		}
 	}
 	if visits < 80 || visits > 280 || !chosen(0) || !chosen(announcers) {
-		t.Errorf("of 10,000 chances to visit, a node of 1,000 takes %d, want about 160", visits)
+		t.Errorf("a node with 1,000 peers performed %d of 10,000 refreshes, want about 160", visits)
 	}
 }
 
-// A node that has found others and is about to reach them does not also search for words: that takes four searches.
+// A node that is still dialing announced peers does not look up relay records, which takes four lookups.
 func TestWordsWait(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		n.start("undialable", 1)
@@ -235,8 +235,8 @@ func TestWordsWait(t *testing.T) {
 		})
 		n.start("alone", 2)
 		if time.Sleep(visitTick + wordsAfter); read.Load() {
-			t.Error("words were read while a dial was in flight")
+			t.Error("relay records were read while a dial was in flight")
 		}
-		n.within(2*time.Second, "words are read", read.Load)
+		n.within(2*time.Second, "relay records are read", read.Load)
 	})
 }

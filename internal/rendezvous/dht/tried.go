@@ -10,16 +10,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
-// Limits of attempts. What the DHT says may be meant to send many nodes to the address of a victim.
+// Limits of the dial history. An attacker could use the DHT to direct many nodes at a victim's address.
 const (
-	triedFor  = 10 * time.Minute // an attempt is remembered for this long
-	triedKept = 8192             // addresses within that time; then no others are tried
+	triedFor  = 10 * time.Minute // how long an attempt is remembered
+	triedKept = 8192             // while the history is full, no new addresses are dialed
 )
 
-// redialBackoff is the time between the end of an attempt that led to no peer of the network and the next attempt.
+// redialBackoff is the delay before redialing an address at which no peer of the network was found.
 var redialBackoff = backoff.Exponential(2*time.Second, 10*time.Second)
 
-// tried remembers which addresses were dialed, and who responded. It is safe for concurrent use.
+// dialHistory records which addresses were dialed and which peers responded. It is safe for concurrent use.
 type tried struct {
 	mu  sync.Mutex
 	all map[netip.AddrPort]attempt
@@ -30,11 +30,11 @@ type attempt struct {
 	count    int
 	inFlight bool
 	retry    time.Time // end of the backoff
-	who      id.PeerID // zero: no response
+	who      id.PeerID // zero if the dial failed
 }
 
-// claim reports whether to dial an address now. If so, the caller must call finish. An address whose peer is still present is
-// dialed again after triedFor, and any other address after its backoff.
+// claim reports whether addr may be dialed now. If so, the caller must call finish. An address whose peer is still
+// present is redialed after dialHistoryTTL, and any other address after its backoff.
 func (t *tried) claim(addr netip.AddrPort, now time.Time, present func(id.PeerID) bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -59,7 +59,7 @@ func (t *tried) claim(addr netip.AddrPort, now time.Time, present func(id.PeerID
 	return true
 }
 
-// finish records who responded at an address: zero if the dial failed.
+// finish records the peer that responded at addr. A zero peer means that the dial failed.
 func (t *tried) finish(addr netip.AddrPort, who id.PeerID, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,7 +68,7 @@ func (t *tried) finish(addr netip.AddrPort, who id.PeerID, now time.Time) {
 	t.all[addr] = a
 }
 
-// last returns the latest attempt at an address, and false if there was none within triedFor.
+// last returns the latest attempt for addr, and false if there was none within dialHistoryTTL.
 func (t *tried) last(addr netip.AddrPort, now time.Time) (attempt, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -10,15 +10,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Limits of what a node leaves at a rendezvous.
+// Limits of a relay record.
 const (
 	wordAddrs = 6
-	wordAddr  = 200                // bytes of an address
-	wordMost  = krpc.MaxValue - 10 // bytes in all, without what BEP 44 adds
+	wordAddr  = 200                // bytes per address
+	wordMost  = krpc.MaxValue - 10 // total bytes, leaving room for the bencoding
 )
 
-// word is what a node that cannot be dialled directly leaves at a rendezvous: who it is, and through which others it can be
-// reached.
+// relayRecord is the BEP 44 item that a node publishes if it is not directly dialable. It holds the node's id and relay
+// addresses.
 type word struct{ id.PeerAddr }
 
 func (w *word) Fields(c *wirefmt.Cursor) {
@@ -26,7 +26,7 @@ func (w *word) Fields(c *wirefmt.Cursor) {
 	wirefmt.List(c, &w.Addrs, wordAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, wordAddr) })
 }
 
-// wordOf returns the word of a node, or false if nothing leads to it from outside.
+// encodeRelayRecord returns the relay record of a node, or false if the node has no relay address in the scope.
 func wordOf(self id.PeerAddr, s scope) (data []byte, ok bool) {
 	w := word{id.PeerAddr{ID: self.ID}}
 	for _, a := range self.Addrs {
@@ -43,7 +43,7 @@ func wordOf(self id.PeerAddr, s scope) (data []byte, ok bool) {
 	return data, len(data) > 0
 }
 
-// readWord reads what was left in a slot. Addresses that lead elsewhere than to other nodes of this kind of DHT are dropped.
+// decodeRelayRecord decodes the content of a slot. It drops addresses that are not relay addresses in the scope.
 func readWord(data []byte, s scope) (id.PeerAddr, bool) {
 	var w word
 	if err := wirefmt.Decode(data, &w); err != nil {
@@ -59,7 +59,7 @@ func readWord(data []byte, s scope) (id.PeerAddr, bool) {
 	return w.PeerAddr, len(addrs) > 0 && !w.ID.IsZero()
 }
 
-// leads reports whether a multiaddr begins with an IP address of the kind.
+// inScope reports whether a multiaddr starts with an IP address in the scope.
 func leads(addr string, s scope) bool {
 	parts := strings.SplitN(addr, "/", 4)
 	if len(parts) < 4 || parts[0] != "" || parts[1] != "ip4" && parts[1] != "ip6" {

@@ -16,15 +16,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// world is who answers at which address of the machine. Its peers are no real nodes: they show what a source does with one.
+// fakeNetwork maps addresses to the fake nodes that listen there.
 type world struct {
-	drops bool // dials to other addresses time out instead of being refused
+	drops bool // dials to unknown addresses time out instead of failing immediately
 
 	mu    sync.Mutex
 	sites map[string]id.PeerID
 }
 
-// peer is the node of a source in a world.
+// fakeNode implements agent.Node and records what a source does with it.
 type peer struct {
 	w      *world
 	self   id.PeerAddr
@@ -35,12 +35,12 @@ type peer struct {
 	roundDone atomic.Bool
 
 	mu      sync.Mutex
-	asked   []string // sites that were to be identified
+	asked   []string // addresses passed to Identify
 	found   []id.PeerAddr
 	trouble error
 }
 
-// add returns a peer with these addresses. Who dials the first of them meets it.
+// add returns a node with the given addresses. The node is dialable at the first address.
 func (w *world) add(name string, addrs ...string) *peer {
 	p := &peer{w: w, self: id.PeerAddr{ID: id.PeerID(id.Of(name)), Addrs: addrs}}
 	w.mu.Lock()
@@ -82,7 +82,7 @@ func (p *peer) Knows(who id.PeerID) bool {
 	return slices.ContainsFunc(p.found, func(a id.PeerAddr) bool { return a.ID == who })
 }
 
-// Found takes peers of this world for members of the network, and all others for strangers.
+// Found adds any peer except foreignPeer to the node's catalog.
 func (p *peer) Found(a id.PeerAddr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -91,7 +91,7 @@ func (p *peer) Found(a id.PeerAddr) {
 	}
 }
 
-// stranger is a peer of another network.
+// foreignPeer is a peer of another network.
 var stranger = id.PeerID(id.Of("stranger"))
 
 func (p *peer) Identify(ctx context.Context, site transport.Site) (id.PeerID, error) {
@@ -117,7 +117,7 @@ func (p *peer) SetError(err error) {
 	p.trouble = err
 }
 
-// run has sources work for peers until the test ends.
+// runSources runs a source for each node until the test finishes.
 func run(t *testing.T, cfg Config, peers ...*peer) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -131,17 +131,17 @@ func run(t *testing.T, cfg Config, peers ...*peer) {
 	})
 }
 
-// await waits until something is true.
+// await waits until cond returns true.
 func await(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for begin := time.Now(); !is(); time.Sleep(5 * time.Millisecond) {
 		if time.Since(begin) > time.Minute {
-			t.Fatal("not in time:", what)
+			t.Fatal("timed out waiting until", what)
 		}
 	}
 }
 
-// holes returns addresses at which nothing listens, each with an IP address of its own or all with one.
+// deadAddrs returns addresses at which nothing listens. They share one IP address unless distinctIPs is set.
 func holes(n int, apart bool) (out []netip.AddrPort) {
 	for i := range n {
 		ip := [4]byte{127, 0, 3, 1}
@@ -153,7 +153,7 @@ func holes(n int, apart bool) (out []netip.AddrPort) {
 	return out
 }
 
-// near returns an id that is as near to a target as the number is small.
+// near returns the id at XOR distance n from target.
 func near(target krpc.ID, n byte) krpc.ID {
 	target[len(target)-1] ^= n
 	return target

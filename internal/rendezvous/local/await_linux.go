@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// await returns when the process has ended, as soon as the kernel reports it, when ctx ends, or at once where the kernel
-// does not report it: before Linux 5.3, and in sandboxes that do not allow to ask for it.
+// await blocks until the process exits or ctx is canceled. It returns immediately if pidfd_open is unavailable, as
+// before Linux 5.3 and in some sandboxes.
 func (p process) await(ctx context.Context) {
 	fd, err := unix.PidfdOpen(p.PID, 0)
 	if err != nil {
@@ -18,10 +18,10 @@ func (p process) await(ctx context.Context) {
 		unix.Close(fd)
 		return
 	}
-	file := os.NewFile(uintptr(fd), "pidfd") // non-blocking, so the runtime's poller waits for it and no thread does
+	file := os.NewFile(uintptr(fd), "pidfd") // non-blocking, so the runtime's poller waits instead of a thread
 	defer file.Close()
 	if p.gone() {
-		return // the number belongs to another process now, which the descriptor then stands for
+		return // the pid may have been reused, so the descriptor may refer to another process
 	}
 	defer context.AfterFunc(ctx, func() { file.Close() })()
 	raw, err := file.SyscallConn()

@@ -7,15 +7,16 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// claims are the files that nodes of this process write: the process alone does not tell two of its nodes apart.
+// claims maps each file that a node of this process has claimed to its owner. The pid in a file cannot distinguish two
+// nodes in one process.
 var claims struct {
 	mu sync.Mutex
 	by map[string]*Registry
 }
 
-// Claim takes this node's place in the registry for r, until Release. If another node has it that is known to live, in
-// this process or another, it returns the number of the process and false. It is to be called before Publish. Until then
-// the node's file has no addresses, and List leaves it out.
+// Claim reserves the node's identity in the registry until Release. If a live node in any process already holds the
+// identity, Claim returns that process's pid and false. Call Claim before Publish. Until Publish, the node's file has
+// no addresses and List skips it.
 func (r *Registry) Claim() (holder int, ok bool) {
 	claims.mu.Lock()
 	defer claims.mu.Unlock()
@@ -23,11 +24,11 @@ func (r *Registry) Claim() (holder int, ok bool) {
 	if o := claims.by[path]; o != nil && o != r {
 		return os.Getpid(), false
 	}
-	defer lock(r.base)() // two processes that start at once must not both find the place free
+	defer lock(r.base)() // two processes that start simultaneously must not both succeed
 	if f, err := r.read(r.self.String()); err == nil && f.process != thisProcess() && f.process.lives() {
 		return f.process.PID, false
 	}
-	r.Publish(id.PeerAddr{ID: r.self}, 0) // what fails now is reported when the addresses are published
+	r.Publish(id.PeerAddr{ID: r.self}, 0) // the caller's next Publish reports any error
 	if claims.by == nil {
 		claims.by = make(map[string]*Registry)
 	}
@@ -35,7 +36,7 @@ func (r *Registry) Claim() (holder int, ok bool) {
 	return 0, true
 }
 
-// Release gives up what Claim took, and does nothing if that is not r's. The file stays: it goes with Withdraw.
+// Release releases the claim if r holds it. It does not remove the file; see Withdraw.
 func (r *Registry) Release() {
 	claims.mu.Lock()
 	defer claims.mu.Unlock()

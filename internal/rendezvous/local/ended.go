@@ -5,21 +5,20 @@ import (
 	"time"
 )
 
-// pollEvery is the time between looks at a process whose end the system does not report.
+// pollInterval is how often a process is polled if the system does not report its exit.
 const pollEvery = 250 * time.Millisecond
 
-// Watchable reports whether the end of the process that wrote the file can be seen from here. It cannot if the process
-// runs in another process namespace, as in another container, on systems that do not say when a process was started,
-// and for this process itself.
+// Watchable reports whether AwaitExit can observe the process that wrote the entry. It returns false for this process,
+// for a process in another PID namespace such as a container, and on systems that do not report process start times.
 func (f Found) Watchable() bool {
 	return f.process.Born != "" && f.process.local() && f.process != thisProcess()
 }
 
-// Gone reports whether the process that wrote the file is known to have ended.
+// Exited reports whether the process that wrote the entry is known to have exited.
 func (f Found) Gone() bool { return f.process.gone() }
 
-// Ended waits until the process that wrote the file has ended. It returns false if ctx ends first, or if the file is not
-// Watchable. A process that has another one's number does not count as that one.
+// AwaitExit waits until the process that wrote the entry has exited. It returns false if ctx is canceled first or the
+// entry is not Watchable. It is not misled by pid reuse.
 func (f Found) Ended(ctx context.Context) bool {
 	if !f.Watchable() {
 		return false

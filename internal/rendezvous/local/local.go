@@ -1,17 +1,17 @@
-// Package local lets processes of one user on one machine find each other through files, with nothing running.
+// Package local lets the processes of one user on one host find each other through files, without a daemon.
 //
-// Each node keeps one small file, named after its peer id, in a directory of its network:
+// Each node keeps one small file, named after its peer id, in a directory for its network:
 //
 //	<base>/<hash of the network id>/<peer id>
 //
-// Bases are the user's runtime directory and a directory of the user's among the temporary files, see [Dirs].
+// [Dirs] returns the default base directories.
 //
-// A node writes its file before it reads those of others, so of two nodes that start at the same time at least one sees
-// the other. What is in a file is a hint and no more: the node that answers at the addresses has to prove the identity
-// to the transport. Files outlive crashes; a node that finds one whose process is gone removes it.
+// A node writes its own file before it reads the others, so if two nodes start simultaneously, at least one sees the
+// other. A file is only a hint: the node at the listed addresses must still prove its identity to the transport. A
+// crash leaves a stale file, which the next reader removes once the process is known to have exited.
 //
-// The directories must belong to the user and be closed to all others, and files are read only if they are plain,
-// small and the user's own. If that is not so, the registry refuses to work.
+// The directories must belong to the user and be inaccessible to others; otherwise [Open] fails. Files are read only if
+// they are small regular files that belong to the user.
 package local
 
 import (
@@ -31,59 +31,60 @@ import (
 	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
-// Limits of what is read.
+// Limits on reading the registry.
 const (
-	maxFile  = 16 << 10 // bytes of one file
-	maxFiles = 4096     // of one network
+	maxFile  = 16 << 10 // bytes
+	maxFiles = 4096     // per network
 	maxAddrs = 32
 )
 
-// tempAge is how old a temporary file must be before it counts as left over.
+// tempMaxAge is the age at which a temporary file counts as abandoned.
 const tempAge = time.Minute
 
-// orphanAge is how long a file whose process cannot be looked up must not have been touched before it may be removed.
+// orphanAge is how long a file must be untouched before Unreachable may remove it. This covers files whose process
+// cannot be inspected.
 const orphanAge = 2 * time.Minute
 
-// tempPrefix begins the names of temporary files.
+// tempPrefix is the name prefix of temporary files.
 const tempPrefix = ".new-"
 
-// Registry is a node's place in the registry of one network. Its methods are not safe for concurrent use.
+// Registry is one node's handle on the registry of a network. It is not safe for concurrent use.
 type Registry struct {
 	base, dir string
 	self      id.PeerID
 }
 
-// Found is what a file says.
+// Entry is the content of a node's file.
 type Found struct {
 	Addr    id.PeerAddr
-	Life    int64 // the incarnation of the node that wrote it
+	Life    int64 // incarnation of the node that wrote the file
 	process process
 	touched time.Time
 }
 
-// record is the content of a file.
+// record is the JSON format of a file.
 type record struct {
 	Addr    id.PeerAddr `json:"addr"`
 	Life    int64       `json:"life,omitempty"`
 	Process process     `json:"process"`
 }
 
-// process names the process that wrote a file.
+// process identifies the process that wrote a file.
 type process struct {
 	PID   int    `json:"pid"`
-	Born  string `json:"born,omitempty"`  // tells apart processes that had the same number
-	Space string `json:"space,omitempty"` // where the number means something
+	Born  string `json:"born,omitempty"`  // distinguishes processes with the same pid; empty if unknown
+	Space string `json:"space,omitempty"` // the boot and PID namespace in which PID is valid; empty if unknown
 }
 
-// Env is the environment variable that names the one directory to keep registries in, as an absolute path. Processes see
-// each other only if they agree in it.
+// Env is the environment variable that overrides the base directory. Its value must be an absolute path. Processes find
+// each other only if they use the same value.
 const Env = "MOSAIK_REGISTRY"
 
-// Dirs returns the directories in which registries are kept by default: what [Env] says, or else mosaik in
-// $XDG_RUNTIME_DIR, if that is set, and mosaik-<uid> in the directory of temporary files. A node uses both, because a
-// service and a login session of one user often differ in the former.
+// Dirs returns the default base directories. If [Env] is set, it is the only one. Otherwise they are
+// $XDG_RUNTIME_DIR/mosaik, if that variable is set, and mosaik-<uid> in the temporary directory. A node uses both,
+// because a service and a login session of the same user often have different runtime directories.
 func Dirs() []string {
-	if dir := strings.TrimSpace(os.Getenv(Env)); dir != "" { // files of settings from Windows end lines with CR
+	if dir := strings.TrimSpace(os.Getenv(Env)); dir != "" { // environment files from Windows leave a trailing CR
 		return []string{dir}
 	}
 	var out []string
@@ -93,7 +94,8 @@ func Dirs() []string {
 	return append(out, filepath.Join(os.TempDir(), fmt.Sprintf("mosaik-%d", os.Getuid())))
 }
 
-// Open makes sure that the network's directory below base exists and is the user's alone. It writes nothing into it.
+// Open creates the network's directory under base if necessary, and checks that it is private to the user. It writes no
+// files.
 func Open(base string, network id.ID, self id.PeerID) (*Registry, error) {
 	if !filepath.IsAbs(base) {
 		return nil, fmt.Errorf("registry: open: %q is not an absolute path", base)
@@ -106,12 +108,12 @@ func Open(base string, network id.ID, self id.PeerID) (*Registry, error) {
 	return r, nil
 }
 
-// removals is how often in a row a directory may be removed while it is prepared.
+// maxPrepareAttempts limits the attempts of retryIfRemoved.
 const removals = 100
 
-// inSpiteOfRemoval calls prepare again while it fails because a directory is missing: the last node of the network
-// removes the directory when it closes, which may be between two steps of prepare. os.MkdirAll reports that as
-// fs.ErrExist if it found the directory and then did not. Windows denies access while the removal is pending.
+// retryIfRemoved calls prepare until it does not fail because of a missing directory. The last node of a network
+// removes the directory when it closes, possibly between two steps of prepare. os.MkdirAll reports that race as
+// fs.ErrExist. Windows denies access while the removal is pending.
 func inSpiteOfRemoval(prepare func() error) (err error) {
 	for range removals {
 		if err = platform.RetryInUse(prepare); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
@@ -121,7 +123,7 @@ func inSpiteOfRemoval(prepare func() error) (err error) {
 	return err
 }
 
-// ready makes sure that the directories exist and are the user's alone.
+// ensureDirs creates the directories if necessary and checks that they are private.
 func (r *Registry) ready() error {
 	for _, d := range []string{r.base, r.dir} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
@@ -134,7 +136,7 @@ func (r *Registry) ready() error {
 	return nil
 }
 
-// private says what is wrong with a directory.
+// checkPrivate returns an error unless dir is a directory that only the current user can access.
 func private(dir string) error {
 	info, err := os.Lstat(dir)
 	switch {
@@ -145,7 +147,7 @@ func private(dir string) error {
 	case !owned(info):
 		return fmt.Errorf("%s belongs to another user", dir)
 	case exposed(info):
-		return fmt.Errorf("%s is open to other users (mode %v)", dir, info.Mode().Perm())
+		return fmt.Errorf("%s is accessible to other users (mode %v)", dir, info.Mode().Perm())
 	}
 	return nil
 }
@@ -153,8 +155,7 @@ func private(dir string) error {
 // Path returns the network's directory.
 func (r *Registry) Path() string { return r.dir }
 
-// Publish writes the file of this node in its present incarnation, in one step for readers. If the directory is gone,
-// it is made again.
+// Publish atomically writes this node's file. It recreates the directory if necessary.
 func (r *Registry) Publish(addr id.PeerAddr, life int64) error {
 	if addr.ID != r.self {
 		return fmt.Errorf("registry: publish: %s is not this node", addr.ID.Short())
@@ -176,14 +177,15 @@ func (r *Registry) Publish(addr id.PeerAddr, life int64) error {
 	return nil
 }
 
-// Touch says that this node's file is still valid. It reports false if the file is gone.
+// Touch updates the modification time of this node's file to show that it is still valid. It returns false if the file
+// is missing.
 func (r *Registry) Touch() bool {
 	now := time.Now()
 	return os.Chtimes(r.file(r.self), now, now) == nil
 }
 
-// Withdraw removes this node's file, unless another process has written it since, and the network's directory with the
-// last file of it.
+// Withdraw removes this node's file unless another process has overwritten it. It also removes the network's directory
+// if that is then empty.
 func (r *Registry) Withdraw() error {
 	if f, err := r.read(r.self.String()); err == nil && f.process != thisProcess() {
 		return nil
@@ -192,15 +194,15 @@ func (r *Registry) Withdraw() error {
 		return fmt.Errorf("registry: withdraw: %w", err)
 	}
 	if found, err := r.List(); err == nil && len(found) == 0 {
-		os.Remove(r.dir) // fails if there is a file that List does not know, or a new one
+		os.Remove(r.dir) // fails if the directory is not empty
 	}
 	return nil
 }
 
 func (r *Registry) file(p id.PeerID) string { return filepath.Join(r.dir, p.String()) }
 
-// List returns what the files of other nodes say, in the order of peer ids. It removes files whose processes are known to
-// be gone, and what crashed writers left behind. Files that make no sense are skipped.
+// List returns the entries of all other nodes, sorted by peer id. It skips invalid files. It removes the files of
+// processes that are known to have exited, and abandoned temporary files.
 func (r *Registry) List() ([]Found, error) {
 	d, err := os.Open(r.dir)
 	if err != nil {
@@ -226,7 +228,7 @@ func (r *Registry) List() ([]Found, error) {
 		case err != nil:
 		case f.process.gone():
 			os.Remove(r.file(f.Addr.ID))
-		case len(f.Addr.Addrs) == 0: // claimed, see Claim
+		case len(f.Addr.Addrs) == 0: // claimed but not yet published
 		default:
 			out = append(out, f)
 		}
@@ -234,13 +236,13 @@ func (r *Registry) List() ([]Found, error) {
 	return out, nil
 }
 
-// Find returns what the file of another node says, and false if there is none that can be used.
+// Find returns the entry of a peer, or false if the peer has no valid file.
 func (r *Registry) Find(p id.PeerID) (Found, bool) {
 	f, err := r.read(p.String())
 	return f, err == nil
 }
 
-// read reads one file.
+// read reads and validates one file.
 func (r *Registry) read(name string) (Found, error) {
 	peer, err := id.ParsePeerID(name)
 	if err != nil {
@@ -254,7 +256,7 @@ func (r *Registry) read(name string) (Found, error) {
 	if !before.Mode().IsRegular() || !owned(before) || before.Size() > maxFile {
 		return Found{}, fmt.Errorf("%s is not a registry file", path)
 	}
-	f, err := platform.Open(path) // the owner may replace or remove the file meanwhile
+	f, err := platform.Open(path) // allows the owner to replace or remove the file while it is open
 	if err != nil {
 		return Found{}, err
 	}
@@ -278,7 +280,8 @@ func (r *Registry) read(name string) (Found, error) {
 	return found, nil
 }
 
-// Unreachable says that no node answered at the addresses of a file. The file is removed if it is old.
+// Unreachable reports that the peer did not respond at its listed addresses. The peer's file is removed if it is older
+// than orphanAge.
 func (r *Registry) Unreachable(p id.PeerID) {
 	f, err := r.read(p.String())
 	if err == nil && time.Since(f.touched) > orphanAge {
@@ -286,7 +289,7 @@ func (r *Registry) Unreachable(p id.PeerID) {
 	}
 }
 
-// sweep removes a temporary file that a crashed writer left behind.
+// removeIfAbandoned removes a temporary file that is older than tempMaxAge.
 func (r *Registry) sweep(name string) {
 	path := filepath.Join(r.dir, name)
 	if info, err := os.Lstat(path); err == nil && time.Since(info.ModTime()) > tempAge {

@@ -80,7 +80,7 @@ func TestPublishAndList(t *testing.T) {
 		t.Fatal(err)
 	}
 	if found, err := a.List(); err != nil || len(found) != 1 || found[0].Addr.Addrs[0] != moved.Addrs[0] {
-		t.Errorf("after it moved: %v, %v", found, err)
+		t.Errorf("after an address change: %v, %v", found, err)
 	}
 	other, err := Open(dir, id.Of("another"), peer(3))
 	if err != nil {
@@ -90,7 +90,7 @@ func TestPublishAndList(t *testing.T) {
 		t.Errorf("another network lists %v", got)
 	}
 	if strings.Contains(a.Path(), network.String()) {
-		t.Error("the directory gives the network id away")
+		t.Error("the directory name reveals the network id")
 	}
 	if err := a.Publish(addrOf(2), 1); err == nil {
 		t.Error("published as another node")
@@ -99,17 +99,17 @@ func TestPublishAndList(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := b.Withdraw(); err != nil {
-		t.Errorf("withdrawn twice: %v", err)
+		t.Errorf("second Withdraw: %v", err)
 	}
 	if got := listed(t, a); got != nil {
-		t.Errorf("after it withdrew: %v", got)
+		t.Errorf("listed after Withdraw: %v", got)
 	}
 	if left, err := filepath.Glob(filepath.Join(a.Path(), tempPrefix+"*")); err != nil || left != nil {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("temporary files remain: %v, %v", left, err)
 	}
 }
 
-// A node is claimed once in a process, whether or not its file is there, until the claim is released.
+// Within a process, only one registry can claim an identity until it releases the claim.
 func TestClaim(t *testing.T) {
 	t.Parallel()
 	dir := base(t)
@@ -131,14 +131,14 @@ func TestClaim(t *testing.T) {
 		if pid, ok := again.Claim(); ok || pid != os.Getpid() {
 			t.Errorf("claimed twice: %d, %v", pid, ok)
 		}
-		again.Release() // is not its own
+		again.Release() // no effect, because a holds the claim
 		if err := a.Publish(addrOf(1), 1); err != nil {
 			t.Fatal(err)
 		}
 	}
 	a.Release()
 	if pid, ok := again.Claim(); !ok {
-		t.Errorf("after its release, with its file still there: held by %d", pid)
+		t.Errorf("Claim after Release failed: held by %d", pid)
 	}
 	again.Release()
 }
@@ -152,18 +152,18 @@ func TestTouch(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !a.Touch() {
-		t.Fatal("the file is gone")
+		t.Fatal("Touch did not find the file")
 	}
 	if info, err := os.Stat(a.file(peer(1))); err != nil || time.Since(info.ModTime()) > time.Minute {
 		t.Errorf("touched at %v, %v", info.ModTime(), err)
 	}
 	a.Withdraw()
 	if a.Touch() {
-		t.Error("touched what is not there")
+		t.Error("Touch succeeded after Withdraw")
 	}
 }
 
-// A file that was not touched for long is deleted when its node does not answer. One that was touched stays.
+// Unreachable removes a stale file but keeps a recently touched file.
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
 	dir := base(t)
@@ -177,16 +177,16 @@ func TestUnreachable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := listed(t, a); len(got) != 1 {
-		t.Error("an old file of a living process was removed")
+		t.Error("an old file of a live process was removed")
 	}
 	a.Unreachable(peer(2))
-	a.Unreachable(peer(3)) // there is none
+	a.Unreachable(peer(3)) // this peer has no file
 	if got := listed(t, a); got != nil {
 		t.Errorf("still listed: %v", got)
 	}
 }
 
-// Files that make no sense are skipped and left alone; they are not ours to judge.
+// Invalid files are skipped but not removed.
 func TestOddFiles(t *testing.T) {
 	t.Parallel()
 	dir := base(t)
@@ -215,7 +215,7 @@ func TestOddFiles(t *testing.T) {
 		write("README", []byte("hello")),
 		write(peer(2).String(), []byte("{")),
 		write(peer(3).String(), tooMany),
-		write(peer(4).String(), valid), // says it is another
+		write(peer(4).String(), valid), // holds another peer's id
 		write(peer(5).String(), nil),
 		write(peer(6).String(), append(valid, bytes.Repeat([]byte(" "), maxFile)...)),
 	}
@@ -244,11 +244,11 @@ func TestOddFiles(t *testing.T) {
 		t.Error("a temporary file that may be in use was removed")
 	}
 	if _, err := os.Lstat(stale); err == nil {
-		t.Error("a temporary file that was left behind is still there")
+		t.Error("an abandoned temporary file was not removed")
 	}
 }
 
-// A directory that others can write to could be filled by them, so it is not used.
+// A directory that other users can access is rejected, because they could plant files in it.
 func TestOpenRefuses(t *testing.T) {
 	t.Parallel()
 	open := base(t)
@@ -270,10 +270,10 @@ func TestOpenRefuses(t *testing.T) {
 	}
 	fresh := filepath.Join(base(t), "a", "b")
 	if _, err := Open(fresh, network, peer(1)); err != nil {
-		t.Errorf("a directory that is not there yet: %v", err)
+		t.Errorf("Open of a new directory: %v", err)
 	}
 	if info, err := os.Stat(fresh); err != nil || info.Mode().Perm() != 0o700 {
-		t.Errorf("made with mode %v, %v", info.Mode(), err)
+		t.Errorf("created with mode %v, %v", info.Mode(), err)
 	}
 }
 
@@ -284,17 +284,17 @@ func TestListOfALostDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := a.List(); err == nil {
-		t.Error("a directory that is gone was listed")
+		t.Error("List succeeded on a removed directory")
 	}
 	if err := a.Publish(addrOf(1), 1); err != nil {
-		t.Errorf("published in a directory that is gone: %v", err)
+		t.Errorf("Publish after the directory was removed: %v", err)
 	}
 	if b := publish(t, a.base, 2); len(listed(t, b)) != 1 {
-		t.Error("what was published again is not listed")
+		t.Error("the republished entry is not listed")
 	}
 }
 
-// The last node of a network takes the directory with it.
+// The last node of a network removes the directory.
 func TestLastOneRemovesTheDirectory(t *testing.T) {
 	t.Parallel()
 	dir := base(t)
@@ -303,17 +303,17 @@ func TestLastOneRemovesTheDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(listed(t, a)) != 1 {
-		t.Error("the other one is not listed any more")
+		t.Error("the remaining node is not listed")
 	}
 	if err := b.Withdraw(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Lstat(a.Path()); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the directory is left: %v", err)
+		t.Errorf("the directory still exists: %v", err)
 	}
 }
 
-// Nodes can open the registry and publish themselves while the last other node of their network leaves.
+// Open and Publish succeed while the last other node of the network removes the directory.
 func TestOpenWhileTheLastOneLeaves(t *testing.T) {
 	t.Parallel()
 	dir := base(t)
@@ -350,7 +350,7 @@ func TestDirs(t *testing.T) {
 	}
 	t.Setenv("XDG_RUNTIME_DIR", "relative")
 	if got := Dirs(); len(got) != 1 || !strings.HasPrefix(got[0], "/somewhere/mosaik-") {
-		t.Errorf("without one: %v", got)
+		t.Errorf("without a runtime directory: %v", got)
 	}
 	t.Setenv(Env, "/mine")
 	if got := Dirs(); !slices.Equal(got, []string{"/mine"}) {

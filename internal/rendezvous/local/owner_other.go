@@ -4,6 +4,6 @@ package local
 
 import "io/fs"
 
-// Where files have no owner and mode of this kind, the directory of temporary files is already the user's own.
+// These systems have no Unix owners and modes, and their temporary directory is already private to the user.
 func owned(fs.FileInfo) bool   { return true }
 func exposed(fs.FileInfo) bool { return false }

@@ -14,5 +14,5 @@ func owned(info fs.FileInfo) bool {
 	return ok && int(s.Uid) == os.Getuid()
 }
 
-// exposed reports whether others may look into a directory or write to it.
+// exposed reports whether other users have any access to a directory.
 func exposed(info fs.FileInfo) bool { return info.Mode().Perm()&0o077 != 0 }

@@ -7,16 +7,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// zombie is the state SZOMB of a process that has ended and was not waited for.
+// zombie is the process state SZOMB: the process has exited but has not been reaped.
 const zombie = 5
 
-// space names what the numbers of processes mean something in: one boot of the machine.
+// pidNamespace identifies the scope in which pids are valid, which is one boot of the host.
 func space() string {
 	boot, _ := unix.Sysctl("kern.bootsessionuuid")
 	return boot
 }
 
-// look reports whether a process has ended and was merely not waited for, and when it was started.
+// inspect reports whether a process is a zombie, and returns its start time.
 func look(pid int) (ended bool, born string, err error) {
 	info, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
 	if err != nil {
@@ -26,5 +26,5 @@ func look(pid int) (ended bool, born string, err error) {
 	return info.Proc.P_stat == zombie, strconv.FormatInt(at.Nano(), 10), nil
 }
 
-// await returns at once: the end of the process is found by looking for it.
+// await returns immediately. The caller polls for the exit instead.
 func (p process) await(context.Context) {}

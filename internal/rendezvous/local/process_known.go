@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// thisProcess names the running process.
+// thisProcess identifies the current process.
 var thisProcess = sync.OnceValue(func() process {
 	p := process{PID: os.Getpid(), Space: space()}
 	if p.Space != "" {
@@ -19,7 +19,7 @@ var thisProcess = sync.OnceValue(func() process {
 	return p
 })
 
-// gone reports whether the process is known to have ended. When in doubt it has not.
+// exited reports whether the process is known to have exited. It returns false if that is uncertain.
 func (p process) gone() bool {
 	if !p.local() {
 		return false
@@ -31,7 +31,7 @@ func (p process) gone() bool {
 	return err == nil && (ended || p.Born != "" && born != p.Born)
 }
 
-// lives reports whether the process is known to run. When in doubt it does not.
+// running reports whether the process is known to be running. It returns false if that is uncertain.
 func (p process) lives() bool {
 	if !p.local() || p.Born == "" {
 		return false
@@ -40,13 +40,14 @@ func (p process) lives() bool {
 	return err == nil && !ended && born == p.Born
 }
 
-// local reports whether the number of the process means something here.
+// local reports whether the pid is valid in this process's PID namespace.
 func (p process) local() bool { return p.PID > 0 && p.Space != "" && p.Space == thisProcess().Space }
 
-// lockWait bounds the wait for a lock, which is held for a moment, unless its process was stopped in that moment.
+// lockTimeout bounds the wait for a directory lock. The lock is held only briefly unless its holder is suspended.
 const lockWait = time.Second
 
-// lock keeps other processes from locking the directory until unlock is called. If it cannot be locked there is no lock.
+// lock takes an advisory lock on dir until unlock is called. It is best effort: after an error or a timeout, the caller
+// proceeds without the lock.
 func lock(dir string) (unlock func()) {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -55,7 +56,7 @@ func lock(dir string) (unlock func()) {
 	for end := time.Now().Add(lockWait); ; time.Sleep(time.Millisecond) {
 		err := syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if err != syscall.EWOULDBLOCK && err != syscall.EINTR || time.Now().After(end) {
-			return func() { d.Close() } // which unlocks it
+			return func() { d.Close() } // closing releases the lock
 		}
 	}
 }

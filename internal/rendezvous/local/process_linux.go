@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// space names what the numbers of processes mean something in: one boot of the machine and one process namespace.
+// pidNamespace identifies the scope in which pids are valid, which is one PID namespace during one boot of the host.
 func space() string {
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	ns, _ := os.Readlink("/proc/self/ns/pid")
@@ -17,10 +17,10 @@ func space() string {
 	return strings.TrimSpace(string(boot)) + " " + ns
 }
 
-// look reports whether a process has ended and was merely not waited for, and when it was started, in clock ticks since
-// boot. That is in the fields 3, 20 and 22 of its stat file: the state, the number of threads, of which the first may
-// end before the others, and the time. The second field, the name, may contain anything, so fields are counted from the
-// closing parenthesis.
+// inspect reports whether a process is a zombie, and returns its start time in clock ticks since boot. It reads fields
+// 3 (state), 20 (thread count) and 22 (start time) of the stat file. The thread count matters because the main thread
+// can exit before the others. Field 2 (name) may contain any character, so fields are counted from its closing
+// parenthesis.
 func look(pid int) (ended bool, born string, err error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
 )
 
-// childEnv makes this test binary a process that waits until its input ends.
+// childEnv makes the test binary wait until its stdin is closed.
 const childEnv = "MOSAIK_REGISTRY_TEST_CHILD"
 
 func init() {
@@ -23,7 +23,7 @@ func init() {
 	}
 }
 
-// writeAs writes the file of a peer as if a process had.
+// writeAs writes the file of peer n as if process p had written it.
 func writeAs(t *testing.T, r *Registry, n byte, p process) {
 	t.Helper()
 	data, err := json.Marshal(record{addrOf(n), 1, p})
@@ -35,7 +35,7 @@ func writeAs(t *testing.T, r *Registry, n byte, p process) {
 	}
 }
 
-// startChild starts a process that lives until the test ends, unless it is killed.
+// startChild starts a process that runs until it is killed or the test finishes.
 func startChild(t *testing.T) (*proctest.Process, process) {
 	t.Helper()
 	child := proctest.Start(t, proctest.Self(childEnv+"=1"), proctest.KeepZombie())
@@ -48,53 +48,53 @@ func startChild(t *testing.T) (*proctest.Process, process) {
 	return child, alive
 }
 
-// The file of a process that was killed is removed by the next who looks, and that of a living one is not.
+// List removes the file of a killed process and keeps the file of a live process.
 func TestFilesOfDeadProcesses(t *testing.T) {
 	t.Parallel()
 	a := publish(t, base(t), 1)
 	child, alive := startChild(t)
 	writeAs(t, a, 2, alive)
 	if got := listed(t, a); len(got) != 1 {
-		t.Errorf("of a living process: listed %v", got)
+		t.Errorf("live process: listed %v", got)
 	}
 
 	writeAs(t, a, 1, alive)
 	if pid, ok := a.Claim(); ok || pid != alive.PID {
-		t.Errorf("of a living process: holder %d, claimed %v", pid, ok)
+		t.Errorf("live process: holder %d, claimed %v", pid, ok)
 	}
 
 	reused := alive
 	reused.Born = "1"
 	writeAs(t, a, 2, reused)
 	if got := listed(t, a); got != nil {
-		t.Errorf("of a process whose number another has now: listed %v", got)
+		t.Errorf("reused pid: listed %v", got)
 	}
 	if _, err := os.Stat(a.file(peer(2))); err == nil {
-		t.Error("the file is still there")
+		t.Error("the file was not removed")
 	}
 
 	elsewhere := alive
 	elsewhere.Space = "another boot"
 	child.Signal(os.Kill)
-	for !alive.gone() { // ended, and not waited for
+	for !alive.gone() { // wait until it is a zombie
 		time.Sleep(time.Millisecond)
 	}
 	if pid, ok := a.Claim(); !ok {
-		t.Errorf("of a killed process: holder %d", pid)
+		t.Errorf("killed process: holder %d", pid)
 	}
 	a.Release()
 	child.Kill()
 	writeAs(t, a, 3, elsewhere)
 	if got := listed(t, a); len(got) != 1 {
-		t.Errorf("of a process whose number means nothing here: listed %v", got)
+		t.Errorf("process in another namespace: listed %v", got)
 	}
 	writeAs(t, a, 2, alive)
 	if got := listed(t, a); len(got) != 1 || got[0] != peer(3) {
-		t.Errorf("of a killed process: listed %v", got)
+		t.Errorf("killed process: listed %v", got)
 	}
 }
 
-// A node leaves the file alone that another process has written for the same identity since.
+// Withdraw keeps a file that another process has since written for the same identity.
 func TestWithdrawLeavesWhatOthersWrote(t *testing.T) {
 	t.Parallel()
 	a := publish(t, base(t), 1)
@@ -105,11 +105,11 @@ func TestWithdrawLeavesWhatOthersWrote(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(a.file(peer(1))); err != nil {
-		t.Errorf("the other's file: %v", err)
+		t.Errorf("file of the other process: %v", err)
 	}
 }
 
-// The end of a process is seen at once, before its parent has waited for it.
+// The exit of a process is detected immediately, before its parent reaps it.
 func TestEnded(t *testing.T) {
 	t.Parallel()
 	a := publish(t, base(t), 1)
@@ -122,43 +122,43 @@ func TestEnded(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if f.Ended(ctx) {
-		t.Error("a living process has ended")
+		t.Error("AwaitExit returned true for a live process")
 	}
 	ended := make(chan time.Time)
 	go func() {
 		f.Ended(t.Context())
 		ended <- time.Now()
 	}()
-	time.Sleep(20 * time.Millisecond) // so that it waits, most likely
+	time.Sleep(20 * time.Millisecond) // give AwaitExit time to block
 	killed := time.Now()
 	child.Signal(os.Kill)
-	t.Logf("seen after %v", (<-ended).Sub(killed))
+	t.Logf("exit detected after %v", (<-ended).Sub(killed))
 	if !f.Ended(t.Context()) {
-		t.Error("a killed process has not ended")
+		t.Error("AwaitExit returned false for a killed process")
 	}
 }
 
-// What another process does says nothing, though it has the number that is looked for.
+// AwaitExit does not confuse a process with another process that has the same pid.
 func TestEndedOfOthers(t *testing.T) {
 	t.Parallel()
 	_, alive := startChild(t)
 	reused, elsewhere, unborn := alive, alive, alive
 	reused.Born = "1"
-	elsewhere.Space = strings.TrimSuffix(elsewhere.Space, "]") + "1]" // another process namespace, as of a container
+	elsewhere.Space = strings.TrimSuffix(elsewhere.Space, "]") + "1]" // another PID namespace, as in a container
 	elsewhere.PID = 1 << 30
 	unborn.Born = ""
 	for name, c := range map[string]struct {
 		process          process
 		watchable, ended bool
 	}{
-		"another process has its number now": {reused, true, true},
-		"it runs in another container":       {elsewhere, false, false},
-		"its start is not known":             {unborn, false, false},
-		"it is this one":                     {thisProcess(), false, false},
+		"reused pid":         {reused, true, true},
+		"another container":  {elsewhere, false, false},
+		"unknown start time": {unborn, false, false},
+		"current process":    {thisProcess(), false, false},
 	} {
 		f := Found{process: c.process}
 		if f.Watchable() != c.watchable || f.Ended(t.Context()) != c.ended {
-			t.Errorf("%s: watchable %v, ended %v", name, f.Watchable(), f.Ended(t.Context()))
+			t.Errorf("%s: watchable %v, exited %v", name, f.Watchable(), f.Ended(t.Context()))
 		}
 	}
 }
@@ -167,12 +167,12 @@ func TestThisProcess(t *testing.T) {
 	t.Parallel()
 	p := thisProcess()
 	if p.PID != os.Getpid() || p.Born == "" || p.Space == "" || p.gone() {
-		t.Errorf("%+v, gone: %v", p, p.gone())
+		t.Errorf("%+v, exited: %v", p, p.gone())
 	}
 	if (process{}).gone() {
-		t.Error("an unknown process is gone")
+		t.Error("an unknown process is reported as exited")
 	}
 	if _, _, err := look(1 << 30); err == nil {
-		t.Error("a process that cannot be was born")
+		t.Error("inspect succeeded for a nonexistent pid")
 	}
 }

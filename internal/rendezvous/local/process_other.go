@@ -7,20 +7,20 @@ import (
 	"os"
 )
 
-// thisProcess names the running process.
+// thisProcess identifies the current process.
 func thisProcess() process { return process{PID: os.Getpid()} }
 
-// gone reports whether the process is known to have ended. On this system that is not known; files are removed when
-// no process answers and none has touched them for long.
+// exited returns false, because processes cannot be inspected on this system. Stale files are removed by Unreachable
+// instead.
 func (p process) gone() bool { return false }
 
-// lives reports whether the process is known to run, which is never known.
+// running returns false, because processes cannot be inspected on this system.
 func (p process) lives() bool { return false }
 
-// local reports whether the number of the process means something here, which is not known.
+// local returns false, because the PID namespace is unknown on this system.
 func (p process) local() bool { return false }
 
-// await returns at once.
+// await returns immediately.
 func (p process) await(context.Context) {}
 
 func lock(string) (unlock func()) { return func() {} }

@@ -7,14 +7,17 @@ import (
 	"regexp"
 )
 
-// proofPrefix begins the names of proofs. It is one of temporary files, so List removes what a crashed process left.
+// proofPrefix is the name prefix of proof files. It starts with tempPrefix, so List removes proofs that a crashed
+// process abandoned.
 const proofPrefix = tempPrefix + "proof-"
 
 var proofName = regexp.MustCompile(`^[A-Z2-7]{26}$`)
 
-// Prove makes a file by which [Registry.Proven] of another node on this host knows that this process is of the same user:
-// only that user can write to the directory. It returns the proof, and a function that removes the file. Registries of
-// several directories can share a proof: pass what the first returned. An empty one makes a new one.
+// Prove creates a file that shows another node on this host that this process belongs to the same user, because only
+// that user can write to the directory. The other node checks it with [Registry.Proven]. Prove returns the proof and a
+// function that removes the file.
+//
+// An empty argument generates a new proof. To use one proof in several directories, pass the result of the first call.
 func (r *Registry) Prove(proof string) (string, func(), error) {
 	if proof == "" {
 		proof = rand.Text()
@@ -30,7 +33,8 @@ func (r *Registry) Prove(proof string) (string, func(), error) {
 	return proof, func() { os.Remove(path) }, err
 }
 
-// Proven reports whether a process of this user on this host made the proof, and removes it: it counts once.
+// Proven reports whether a process of this user on this host created the proof. It removes the file, so each proof is
+// valid only once.
 func (r *Registry) Proven(proof string) bool {
 	if !proofName.MatchString(proof) || private(r.dir) != nil {
 		return false

@@ -2,7 +2,7 @@ package mdns
 
 import "time"
 
-// firstRoundTakes covers the first two queries, of which one may be lost, and the delay of the responses.
+// firstRoundDuration covers the first two queries, one of which may be lost, and the delay of the responses.
 const firstRoundTakes = 2 * time.Second
 
 // firstRound tracks the source's first search for peers.
@@ -11,8 +11,8 @@ type firstRound struct {
 	done  bool
 }
 
-// ends reports, once, that the first round is over: the responses have had time to arrive and each of them has been checked,
-// or there is no link to ask on.
+// tryComplete returns true exactly once, when the first round completes. That is when responses have had time to arrive
+// and all have been checked, or immediately if there is no link.
 func (f *firstRound) ends(now time.Time, links int, h hints) bool {
 	if f.began.IsZero() {
 		f.began = now
@@ -24,7 +24,7 @@ func (f *firstRound) ends(now time.Time, links int, h hints) bool {
 	return true
 }
 
-// unchecked reports whether the first check of a place is due or in flight.
+// unchecked reports whether the first check of any endpoint is scheduled or in flight.
 func (h hints) unchecked() bool {
 	for _, n := range h {
 		for _, k := range n.hints {

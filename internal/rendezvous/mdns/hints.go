@@ -8,45 +8,45 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
-// Limits of what neighbours can make a node do. One peer that answers is enough to learn of all others, so honest
-// neighbours do not miss what is left out.
+// Limits on the work that neighbors can cause. Dropping hints is harmless, because one reachable peer is enough to
+// learn of all others.
 const (
 	neighboursMax = 1024
-	hintsMax      = 8  // of one neighbour
-	checksMax     = 64 // under way at a time, one for each neighbour
+	hintsMax      = 8  // per neighbor
+	checksMax     = 64 // in flight in total; each neighbor has at most one
 )
 
-// rests are the pauses before the next check of a place, and of a neighbour that was wrong.
+// checkBackoff delays repeated checks of an endpoint, and checks for a neighbor whose last hint was wrong.
 var rests = backoff.Policy{Initial: time.Second, Max: time.Minute, Factor: 2}
 
-// place is where a peer is said to be.
+// endpoint is the claimed address of a peer.
 type place struct {
 	peer      id.PeerID
 	ip        netip.Addr
 	tcp, quic uint16
 }
 
-// hint is a place that a neighbour named.
+// hint is an endpoint that a neighbor has announced.
 type hint struct {
 	place
-	due    time.Time // of the check; zero: there is none to do
+	due    time.Time // when to check the endpoint; zero if no check is scheduled
 	checks int
-	rest   time.Time // until then it is not checked again
+	rest   time.Time // no new check is scheduled before this time
 }
 
-// neighbour is an address on the link from which hints come.
+// neighbor is the state of one source address on the link.
 type neighbour struct {
 	hints []*hint
-	busy  bool // a check is under way
-	fails int  // in a row
+	busy  bool // whether a check is in flight
+	fails int  // consecutive failed checks
 	rest  time.Time
 }
 
-// hints are the places that neighbours named. Each neighbour has its share of the checks, and less and less of it while
-// what it says is wrong.
+// hints holds the announced endpoints by neighbor. Each neighbor gets a fair share of the checks, and that share
+// shrinks while its hints are wrong.
 type hints map[netip.Addr]*neighbour
 
-// hear takes in that a neighbour names a place, to be checked after a delay.
+// add records that a neighbor announced an endpoint, and schedules a check after delay.
 func (h hints) hear(now time.Time, from netip.Addr, p place, delay time.Duration) {
 	n := h[from]
 	if n == nil {
@@ -61,7 +61,8 @@ func (h hints) hear(now time.Time, from netip.Addr, p place, delay time.Duration
 	}
 }
 
-// hint returns what is known of a place, which may be nothing yet. It returns nil if there is no room for more.
+// hint returns the hint for an endpoint and creates it if necessary. It returns nil if the neighbor's table is full of
+// scheduled hints.
 func (n *neighbour) hint(p place) *hint {
 	var done *hint
 	for _, k := range n.hints {
@@ -83,8 +84,8 @@ func (n *neighbour) hint(p place) *hint {
 	return done
 }
 
-// forget makes room for a neighbour, at the expense of any other: a flood from many addresses cannot shut out who comes
-// later.
+// evict removes a random idle neighbor, so that a flood from many addresses cannot lock out later neighbors. It reports
+// whether it removed one.
 func (h hints) forget() bool {
 	for from, n := range h { // in random order
 		if !n.busy {
@@ -95,14 +96,15 @@ func (h hints) forget() bool {
 	return false
 }
 
-// check is one that is to be made, or how it ended.
+// check is a request to verify an endpoint. Once it has run, ok holds the result.
 type check struct {
 	from netip.Addr
 	place
 	ok bool
 }
 
-// next returns the checks to make now, and when there is one again. wanted says whether a place is of use still.
+// next returns the checks to start now and the time of the next scheduled check. It cancels checks of endpoints for
+// which wanted returns false.
 func (h hints) next(now time.Time, wanted func(place) bool) (due []check, at time.Time) {
 	sooner := func(t time.Time) {
 		if at.IsZero() || t.Before(at) {
@@ -141,7 +143,7 @@ func (h hints) next(now time.Time, wanted func(place) bool) (due []check, at tim
 			sooner(first.due)
 		case now.Before(n.rest):
 			sooner(n.rest)
-		case busy < checksMax: // otherwise the end of one asks again
+		case busy < checksMax: // otherwise, next is called again when a check completes
 			busy++
 			n.busy = true
 			due = append(due, check{from: from, place: first.place})
@@ -150,7 +152,7 @@ func (h hints) next(now time.Time, wanted func(place) bool) (due []check, at tim
 	return due, at
 }
 
-// checked records how a check ended, after which next may have more to do.
+// checked records the result of a check. The caller should then call next.
 func (h hints) checked(now time.Time, c check) {
 	n := h[c.from]
 	if n == nil {

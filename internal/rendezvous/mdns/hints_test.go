@@ -16,7 +16,7 @@ func ipOf(n int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)})
 }
 
-// placeOf returns a place of the peer n.
+// endpointOf returns an endpoint of peer n.
 func placeOf(n int, at netip.Addr) place {
 	p := place{ip: at, tcp: 4001}
 	binary.BigEndian.PutUint32(p.peer[:], uint32(n)+1)
@@ -37,9 +37,9 @@ func TestHintIsCheckedOnce(t *testing.T) {
 	}
 	h.hear(now, ipOf(1), p, 0)
 	if more, _ := h.next(now, all); len(more) != 0 {
-		t.Errorf("%v is checked twice at a time", more)
+		t.Errorf("%v has two checks in flight", more)
 	}
-	// However often a place is named, and whether or not the peer is there, it is checked less and less often.
+	// Checks of an endpoint back off, regardless of how often it is announced and whether they succeed.
 	for _, ok := range []bool{false, true} {
 		checks := 0
 		for end := now.Add(time.Hour); now.Before(end); now = now.Add(time.Second) {
@@ -59,7 +59,7 @@ func TestHintIsCheckedOnce(t *testing.T) {
 		h.checked(now, c)
 	}
 	if h.next(now.Add(3*rests.Max), all); len(h) != 0 {
-		t.Errorf("%d neighbours are kept for ever", len(h))
+		t.Errorf("%d idle neighbors were not removed", len(h))
 	}
 }
 
@@ -68,11 +68,11 @@ func TestHintThatIsNotWanted(t *testing.T) {
 	h := make(hints)
 	h.hear(t0, ipOf(1), placeOf(1, ipOf(1)), 0)
 	if due, _ := h.next(t0, none); len(due) != 0 {
-		t.Errorf("%v is checked though it is known", due)
+		t.Errorf("%v is checked although it is not wanted", due)
 	}
 }
 
-// A host on which many nodes run says where each is. They are checked one after the other, without a pause.
+// The nodes of one host are checked in sequence, without a delay between them.
 func TestManyNodesOfOneHost(t *testing.T) {
 	t.Parallel()
 	h := make(hints)
@@ -89,15 +89,15 @@ func TestManyNodesOfOneHost(t *testing.T) {
 	}
 }
 
-// Neighbours that name peers without end take no room, and few attempts, from who comes later.
+// Neighbors that announce an endless stream of peers cannot lock out a later, honest neighbor.
 func TestFloodOfHints(t *testing.T) {
 	t.Parallel()
 	for _, addresses := range []int{1, 250, 100_000} {
 		h := make(hints)
 		honest := placeOf(1<<22, ipOf(1<<22))
 		said, checks := 0, 0
-		lasting := make(map[check]time.Time) // checks that take as long as they can
-		const late = 5 * time.Minute         // from then on the honest one speaks, too
+		lasting := make(map[check]time.Time) // checks in flight, each of which runs until its timeout
+		const late = 5 * time.Minute         // when the honest neighbor starts to announce
 		var found time.Duration
 		for since := time.Duration(0); found == 0; since += time.Second {
 			now := t0.Add(since)
@@ -124,12 +124,12 @@ func TestFloodOfHints(t *testing.T) {
 				}
 			}
 			if len(h) > neighboursMax || len(lasting) > checksMax || since > time.Hour {
-				t.Fatalf("%d addresses: after %v there are %d neighbours and %d checks", addresses, since, len(h), len(lasting))
+				t.Fatalf("%d addresses: after %v there are %d neighbors and %d checks", addresses, since, len(h), len(lasting))
 			}
 		}
-		t.Logf("a flood from %d addresses: %d checks in %v, the honest one after %v", addresses, checks, late, found)
+		t.Logf("a flood from %d addresses: %d checks in %v, honest neighbor checked after %v", addresses, checks, late, found)
 		if addresses < 1000 && found > 5*time.Second {
-			t.Errorf("with a flood from %d addresses an honest neighbour is looked at after %v", addresses, found)
+			t.Errorf("with a flood from %d addresses the honest neighbor was checked after %v", addresses, found)
 		}
 	}
 }

@@ -12,35 +12,35 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// linksMax bounds the interfaces that are used. A machine with more has them for virtual machines and containers.
+// maxLinks limits the number of interfaces in use. Further interfaces usually belong to virtual machines or containers.
 const linksMax = 16
 
-// link is an interface on which there may be neighbours, as it is at one moment.
+// link is a snapshot of a network interface that supports multicast.
 type link struct {
 	index int
 	name  string
-	wired bool           // there is a cable in it, or what takes its place
-	nets  []netip.Prefix // its addresses, with the networks that they are in
+	wired bool           // whether the interface has a carrier
+	nets  []netip.Prefix // the interface's addresses, with their prefix lengths
 }
 
 func (l link) equal(o link) bool {
 	return l.index == o.index && l.name == o.name && l.wired == o.wired && slices.Equal(l.nets, o.nets)
 }
 
-// speaks reports whether neighbours can be asked over IPv4 or, from a link-local address, over IPv6.
+// supports reports whether the link has an IPv4 address or, if ipv6 is set, a link-local IPv6 address.
 func (l link) speaks(six bool) bool {
 	return slices.ContainsFunc(l.nets, func(p netip.Prefix) bool { return p.Addr().Is6() == six && (!six || transport.LinkLocal(p.Addr())) })
 }
 
-// interfaces is what the system says of its interfaces. It is cheap to compare.
+// interfaces is a snapshot of the system's interfaces that is cheap to compare.
 type interfaces struct {
 	all   []net.Interface
-	addrs []string // of all interfaces
+	addrs []string // addresses of all interfaces
 }
 
 func readInterfaces() (now interfaces, err error) {
 	if now.all, err = net.Interfaces(); err != nil {
-		return now, fmt.Errorf("this process may not read the network interfaces; under systemd, RestrictAddressFamilies needs AF_NETLINK: %w", err)
+		return now, fmt.Errorf("cannot list network interfaces (under systemd, RestrictAddressFamilies needs AF_NETLINK): %w", err)
 	}
 	addrs, err := net.InterfaceAddrs()
 	for _, a := range addrs {
@@ -55,9 +55,9 @@ func (i interfaces) equal(o interfaces) bool {
 	})
 }
 
-// links returns the interfaces on which there may be neighbours, or why there is none.
+// links returns the interfaces that can be used for mDNS. If there are none, it returns an error that explains why.
 func (i interfaces) links() (out []link, none error) {
-	var dumb []string // up, but without multicast
+	var dumb []string // interfaces that are up but lack multicast
 	up := false
 	for _, f := range i.all {
 		if f.Flags&net.FlagLoopback != 0 || f.Flags&net.FlagUp == 0 || partOfAnother(f.Name) {
@@ -76,17 +76,17 @@ func (i interfaces) links() (out []link, none error) {
 	case len(out) > 0:
 		return out, nil
 	case !up:
-		return nil, errors.New("no network interface is up, so that there is no LAN to look at")
+		return nil, errors.New("no network interface is up, so the LAN cannot be searched")
 	case len(dumb) > 0:
-		return nil, fmt.Errorf("no network interface can send multicast (%s), so that nodes on other hosts are not found by name: "+
-			"name the address of one with WithPeers", strings.Join(dumb, ", "))
+		return nil, fmt.Errorf("no network interface can send multicast (%s), so nodes on other hosts cannot be found by name: "+
+			"pass the address of a node to WithPeers", strings.Join(dumb, ", "))
 	}
 	return nil, errors.New("no network interface has an address yet")
 }
 
 func linkOf(f net.Interface) link {
 	l := link{index: f.Index, name: f.Name, wired: f.Flags&net.FlagRunning != 0}
-	addrs, _ := f.Addrs() // an interface that has gone since has none
+	addrs, _ := f.Addrs() // an interface that has just been removed has no addresses
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && !p.Addr().IsLoopback() {
 			l.nets = append(l.nets, netip.PrefixFrom(p.Addr().Unmap(), p.Bits()))
@@ -96,8 +96,8 @@ func linkOf(f net.Interface) link {
 	return l
 }
 
-// partOfAnother reports whether an interface is a port of a bridge or a part of a bond, which has the neighbours then. Only
-// Linux tells.
+// hasMaster reports whether an interface is a member of a bridge or bond, in which case the master interface is used
+// instead. It always returns false on systems other than Linux.
 func partOfAnother(name string) bool {
 	for _, mark := range []string{"brport", "bonding_slave"} {
 		if _, err := os.Stat("/sys/class/net/" + name + "/" + mark); err == nil {
@@ -107,8 +107,8 @@ func partOfAnother(name string) bool {
 	return false
 }
 
-// notice returns what this node says of itself on the link: the addresses there on which it listens, with the ports that
-// the first of them has. It reports false if there is none.
+// describe completes n with the link's addresses on which the node listens. It uses the ports of the first such address
+// and skips addresses with other ports. It returns false if the node does not listen on the link.
 func (l link) notice(n notice, listeners []transport.Listener) (notice, bool) {
 	for _, p := range l.nets {
 		var tcp, quic uint16
@@ -134,9 +134,9 @@ func (l link) notice(n notice, listeners []transport.Listener) (notice, bool) {
 	return n, len(n.ips) > 0
 }
 
-// way returns the address at which to dial a neighbour that sent a notice from an address: one in a network that both
-// have, or else the one it sent from, which may be link-local and has its zone then. It never leads away from the link
-// further than the neighbour itself is.
+// dialAddr chooses the address at which to dial a neighbor. It prefers an announced address in a subnet of the link.
+// Otherwise it returns the packet's source address, which has a zone if it is link-local. A neighbor therefore cannot
+// direct dials to arbitrary hosts outside the link.
 func (l link) way(from netip.Addr, ips []netip.Addr) netip.Addr {
 	for _, six := range []bool{false, true} {
 		for _, ip := range ips {

@@ -26,7 +26,7 @@ func ips(texts ...string) (out []netip.Addr) {
 	return out
 }
 
-// A node names the addresses of the link on which it listens.
+// A node announces only the addresses of the link on which it listens.
 func TestNoticeOnLink(t *testing.T) {
 	t.Parallel()
 	l := linkWith("10.0.0.5/24", "fe80::5/64")
@@ -55,7 +55,7 @@ func TestNoticeOnLink(t *testing.T) {
 	}
 }
 
-// Neighbours are dialled at an address that both sides can use.
+// A neighbor is dialed at an address that both sides can use.
 func TestWay(t *testing.T) {
 	t.Parallel()
 	l := linkWith("10.0.0.5/24", "fd00::5/64", "fe80::5/64")
@@ -69,7 +69,7 @@ func TestWay(t *testing.T) {
 		{"fe80::6%eth0", ips("192.168.1.6", "fd00::6", "fe80::6"), "fd00::6"},
 		{"fe80::6%eth0", ips("192.168.1.6", "fe80::6"), "fe80::6%eth0"},
 		{"fe80::6%eth0", nil, "fe80::6%eth0"},
-		{"192.168.1.6", ips("192.168.1.6"), "192.168.1.6"}, // another network on the same wire
+		{"192.168.1.6", ips("192.168.1.6"), "192.168.1.6"}, // another subnet on the same link
 		{"10.0.0.6", ips("203.0.113.9", "127.0.0.1"), "10.0.0.6"},
 	} {
 		if got := l.way(netip.MustParseAddr(c.from), c.ips); got != netip.MustParseAddr(c.want) {
@@ -94,7 +94,7 @@ func TestLinksThatCannotBeUsed(t *testing.T) {
 	}
 }
 
-// Neighbours cannot make a node read more than a few packets, and one of them cannot use up the share of others.
+// The limiter bounds the packets that are processed, and one neighbor cannot use up the share of others.
 func TestGate(t *testing.T) {
 	t.Parallel()
 	var g gate
@@ -105,23 +105,23 @@ func TestGate(t *testing.T) {
 		}
 	}
 	if ok, _ := g.admit(t0, ipOf(2), true); read != gateNeighbour || !ok {
-		t.Errorf("%d packets of one neighbour are read, and of the next: %v", read, ok)
+		t.Errorf("admitted %d packets from one neighbor; next neighbor admitted: %v", read, ok)
 	}
 	for n := range 1000 {
 		g.admit(t0, ipOf(n), true)
 	}
 	if len(g.from) > gateAddresses {
-		t.Errorf("%d neighbours are counted", len(g.from))
+		t.Errorf("limiter tracks %d neighbors", len(g.from))
 	}
 	if ok, pause := g.admit(t0, ipOf(3), false); ok || pause != gateWindow {
-		t.Errorf("beyond the limit: %v, pause %v", ok, pause)
+		t.Errorf("beyond the limit: %v, delay %v", ok, pause)
 	}
 	if ok, pause := g.admit(t0.Add(gateWindow), ipOf(1), true); !ok || pause != 0 {
-		t.Errorf("later: %v, pause %v", ok, pause)
+		t.Errorf("in the next window: %v, delay %v", ok, pause)
 	}
 }
 
-// A node without neighbours asks often; many nodes in company say little.
+// A node that is alone announces often, and nodes in a large network announce rarely.
 func TestRhythm(t *testing.T) {
 	t.Parallel()
 	count := func(alone bool, size int) (calls int) {
@@ -133,27 +133,27 @@ func TestRhythm(t *testing.T) {
 		return calls
 	}
 	if n := count(true, 0); n < 200 || n > 300 {
-		t.Errorf("%d calls within an hour of a node alone", n)
+		t.Errorf("%d announcements per hour without peers", n)
 	}
 	if n := count(false, 3); n < 50 || n > 70 {
-		t.Errorf("%d calls within an hour among 3", n)
+		t.Errorf("%d announcements per hour with 3 peers", n)
 	}
 	if n := count(false, 1000); n > callsMin+5 {
-		t.Errorf("%d calls within an hour among 1000", n)
+		t.Errorf("%d announcements per hour with 1000 peers", n)
 	}
 	var r reply
 	r.asked(t0, 1000, subtypePTR)
 	if r.at.Before(t0.Add(answerMin)) || r.at.After(t0.Add(answerMin+answerMax)) {
-		t.Errorf("the answer is due after %v", r.at.Sub(t0))
+		t.Errorf("the response is due after %v", r.at.Sub(t0))
 	}
 	for range enough {
 		r.heard()
 	}
 	if !r.at.IsZero() {
-		t.Error("a node answers though enough others have")
+		t.Error("the response was not suppressed after enough other nodes responded")
 	}
 	r.last = t0
 	if r.asked(t0, 0, subtypePTR); r.at.Sub(t0) < answerGap {
-		t.Errorf("a second answer after %v", r.at.Sub(t0))
+		t.Errorf("second response is due after %v", r.at.Sub(t0))
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listen opens a socket for a group on a link. It is bound to the group's address, which package net cannot do: with the
-// wildcard address it would take unicast packets away from other programs on the port.
+// listen opens a socket for a multicast group on a link. It binds to the group address, which package net cannot do. A
+// socket bound to the wildcard address would intercept unicast packets for other programs on the port.
 func listen(l link, group netip.Addr) (*net.UDPConn, error) {
 	family := unix.AF_INET
 	if group.Is6() {
@@ -21,7 +21,7 @@ func listen(l link, group netip.Addr) (*net.UDPConn, error) {
 		return nil, os.NewSyscallError("socket", err)
 	}
 	file := os.NewFile(uintptr(fd), "mdns")
-	defer file.Close() // the connection has a copy
+	defer file.Close() // FilePacketConn duplicates the descriptor
 	if group.Is6() {
 		err = prepare6(fd, l.index, group.As16())
 	} else {
@@ -41,7 +41,8 @@ func prepare4(fd, link int, group [4]byte) error {
 	on := &unix.IPMreqn{Multiaddr: group, Ifindex: int32(link)}
 	return first(
 		func() error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) },
-		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0) }, // of this link alone
+		// receive only from this link
+		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0) },
 		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, 255) },
 		func() error { return unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF, on) },
 		func() error { return unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_ADD_MEMBERSHIP, on) },
@@ -63,7 +64,7 @@ func prepare6(fd, link int, group [16]byte) error {
 	)
 }
 
-// first runs the steps until one fails.
+// runSteps runs the steps in order and returns the first error.
 func first(steps ...func() error) error {
 	for _, step := range steps {
 		if err := step(); err != nil {

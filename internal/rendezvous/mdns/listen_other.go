@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// listen opens a socket for a group on a link.
+// listen opens a socket for a multicast group on a link.
 func listen(l link, group netip.Addr) (*net.UDPConn, error) {
 	network := "udp4"
 	if group.Is6() {

@@ -14,34 +14,34 @@ import (
 
 const (
 	service    = "_mosaik._tcp.local."
-	recordLife = 120     // seconds that others may keep a record, as RFC 6762, section 10, has it for hosts
-	unique     = 1 << 15 // in the class of a record: there is no other of this name and type
-	recordsMax = 64      // that are looked at in one message; nodes send less than 20
-	instanceID = 16      // digits of the identity in a node's name
+	recordLife = 120     // seconds; RFC 6762, section 10, recommends this for host records
+	unique     = 1 << 15 // class bit that marks a record as unique (RFC 6762, section 10.2)
+	recordsMax = 64      // records parsed per message; nodes send fewer than 20
+	instanceID = 16      // digits of the peer id in an instance name
 	packetMax  = 9000    // bytes, RFC 6762, section 17
-	addrsMax   = 8       // addresses of a node on one link
-	idKey      = "id="   // before the identity in a text record
-	tcpKey     = "tcp="  // before the port of TCP
-	quicKey    = "quic=" // before that of QUIC
+	addrsMax   = 8       // addresses per node and link
+	idKey      = "id="   // TXT key of the peer id
+	tcpKey     = "tcp="  // TXT key of the TCP port
+	quicKey    = "quic=" // TXT key of the QUIC port
 )
 
-// notice is what a node says of itself on a link.
+// nodeInfo is the information that a node announces on a link.
 type notice struct {
 	peer      id.PeerID
-	tcp, quic uint16       // ports; zero: none
-	ips       []netip.Addr // of its interface, without zones
+	tcp, quic uint16       // ports; zero if the node does not listen
+	ips       []netip.Addr // addresses of the interface, without zones
 }
 
-// message is what is of interest in a packet.
+// message is the relevant content of a packet.
 type message struct {
-	asked []records // for each tag; nil: the packet is not a query for this node
-	tag   int       // of the node
+	asked []records // requested records by tag; nil unless the packet is a query for this node
+	tag   int       // index of the tag under which node was announced
 	node  *notice
 }
 
 func askedName(tag string) string { return "_" + tag + "._sub." + service }
 
-// question returns the packet that asks for the nodes with these tags.
+// encodeQuery returns a query for the nodes with the given tags.
 func question(tags []string) ([]byte, error) {
 	var m dnsmessage.Message
 	for _, tag := range tags {
@@ -52,8 +52,8 @@ func question(tags []string) ([]byte, error) {
 	return m.Pack()
 }
 
-// answer returns a response with the records of a set. A response that names the node has its SRV, TXT and address records
-// too (RFC 6763, section 12). A lifetime of zero makes it a goodbye.
+// encodeResponse returns a response with the records in set. A response that names the node also includes its SRV, TXT
+// and address records (RFC 6763, section 12). A TTL of zero withdraws the records.
 func (n *notice) answer(tag string, set records, life uint32) ([]byte, error) {
 	m := dnsmessage.Message{Header: dnsmessage.Header{Response: true, Authoritative: true}}
 	var additional records
@@ -92,8 +92,8 @@ func (n *notice) answer(tag string, set records, life uint32) ([]byte, error) {
 	return m.Pack()
 }
 
-// mentions reports whether a packet is about the network. Most responses on a link are not, and cost no more than
-// this.
+// containsTag reports whether a packet contains any of the tags. It cheaply filters out the unrelated responses that
+// make up most traffic on a link.
 func mentions(packet []byte, tags []string) bool {
 	for _, tag := range tags {
 		if bytes.Contains(packet, []byte(tag)) {
@@ -103,8 +103,8 @@ func mentions(packet []byte, tags []string) bool {
 	return false
 }
 
-// decode reads a packet for a node with the tags, and with the names own for these tags. It reports false if there is
-// nothing of interest in it.
+// decode parses a packet for a node with the given tags. own holds the node's names for each tag. It returns false if
+// the packet is irrelevant.
 func decode(packet []byte, tags []string, own []names) (m message, ok bool) {
 	if isQuery(packet) {
 		m.asked = decodeQuery(packet, own)
@@ -120,7 +120,7 @@ func decode(packet []byte, tags []string, own []names) (m message, ok bool) {
 
 func same(a, b dnsmessage.Name) bool { return bytes.Equal(a.Data[:a.Length], b.Data[:b.Length]) }
 
-// tagIn returns whose service a name is, by its place among the tags, or -1.
+// tagIndex returns the index of the tag whose subtype is name, or -1.
 func tagIn(name dnsmessage.Name, tags []string) int {
 	for i, tag := range tags {
 		if string(name.Data[:name.Length]) == askedName(tag) {
@@ -130,7 +130,7 @@ func tagIn(name dnsmessage.Name, tags []string) int {
 	return -1
 }
 
-// readAnswers reads the first node that a message describes. Nodes send a message for each tag.
+// readAnswers reads the first node that a response describes. Nodes send a separate response for each tag.
 func (m *message) readAnswers(p *dnsmessage.Parser, tags []string) error {
 	if err := p.SkipAllQuestions(); err != nil {
 		return err
@@ -188,8 +188,7 @@ func (m *message) readAnswers(p *dnsmessage.Parser, tags []string) error {
 	return nil
 }
 
-// readText reads a text record, and reports whether it says who can be dialled where. Keys that are not known here do
-// not matter.
+// readTXT parses a TXT record and reports whether it has a peer id and a port. It ignores unknown keys.
 func (n *notice) readText(all []string) bool {
 	for _, text := range all {
 		if value, ok := strings.CutPrefix(text, idKey); ok {

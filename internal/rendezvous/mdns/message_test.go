@@ -31,7 +31,7 @@ func packed(t testing.TB, packet []byte, err error) []byte {
 	return packet
 }
 
-// The names are what nodes of other versions look for.
+// Tags must be the same in all releases.
 func TestTag(t *testing.T) {
 	t.Parallel()
 	network := id.Of("orders")
@@ -47,10 +47,10 @@ func TestQuestion(t *testing.T) {
 	packet, err := question(testTags)
 	m, ok := decode(packed(t, packet, err), testTags, testNames)
 	if !ok || !slices.Equal(m.asked, []records{subtypePTR, subtypePTR}) || m.node != nil {
-		t.Errorf("read as %+v", m)
+		t.Errorf("decoded as %+v", m)
 	}
 	if m, ok := decode(packet, []string{"other"}, []names{namesOf("other", id.PeerID{})}); ok || mentions(packet, []string{"other"}) {
-		t.Errorf("another network reads %+v", m)
+		t.Errorf("another network decodes %+v", m)
 	}
 }
 
@@ -60,22 +60,22 @@ func TestAnswer(t *testing.T) {
 		packet, err := n.answer(testTags[1], announced, recordLife)
 		m, ok := decode(packed(t, packet, err), testTags, testNames)
 		if !ok || m.tag != 1 || !reflect.DeepEqual(m.node, n) {
-			t.Errorf("%+v is read as %+v", n, m.node)
+			t.Errorf("%+v decodes as %+v", n, m.node)
 		}
 		if len(packet) > 512 {
-			t.Errorf("it takes %d bytes", len(packet))
+			t.Errorf("response has %d bytes, want at most 512", len(packet))
 		}
 		if _, ok := decode(packet, testTags[:1], testNames[:1]); ok {
-			t.Error("a node of another network is taken in")
+			t.Error("accepted a node of another network")
 		}
 	}
 	packet, err := testNotice().answer(testTags[0], announced, 0)
 	if m, ok := decode(packed(t, packet, err), testTags, testNames); ok {
-		t.Errorf("a goodbye is read as %+v", m.node)
+		t.Errorf("a withdrawal decodes as %+v", m.node)
 	}
 }
 
-// Other tools, such as avahi-browse -r, find all that they need in an answer.
+// A response has all the records that standard tools such as avahi-browse -r need.
 func TestAnswerOfStandard(t *testing.T) {
 	t.Parallel()
 	packet, err := testNotice().answer("tag", announced, recordLife)
@@ -107,11 +107,11 @@ func TestAnswerOfStandard(t *testing.T) {
 		name + ".local. TypeA", name + ".local. TypeAAAA", name + ".local. TypeAAAA",
 	}
 	if !m.Response || !m.Authoritative || !slices.Equal(got, want) {
-		t.Errorf("the answer has\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("the response has\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
-// A neighbour can send anything.
+// FuzzDecode checks that no packet makes decode panic or return an invalid message.
 func FuzzDecode(f *testing.F) {
 	ask, err := question(testTags)
 	f.Add(packed(f, ask, err))
@@ -126,8 +126,8 @@ func FuzzDecode(f *testing.F) {
 		switch {
 		case !ok:
 		case len(m.asked) > len(testTags), m.node == nil && len(m.asked) == 0, m.node != nil && (m.node.peer.IsZero() || len(m.node.ips) > addrsMax):
-			t.Errorf("read as %+v", m)
-		case m.node != nil: // a node that is understood can be said again
+			t.Errorf("decoded as %+v", m)
+		case m.node != nil: // a decoded node must survive a round trip
 			again, err := m.node.answer(testTags[m.tag], announced, recordLife)
 			if got, ok := decode(packed(t, again, err), testTags, testNames); !ok || !reflect.DeepEqual(got, m) {
 				t.Errorf("%+v becomes %+v", m.node, got.node)

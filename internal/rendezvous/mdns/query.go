@@ -11,23 +11,23 @@ import (
 // serviceTypes is the name under which browsers enumerate the service types of a link (RFC 6763, section 9).
 const serviceTypes = "_services._dns-sd._udp.local."
 
-// records is a set of the DNS records that a node has for one tag.
+// recordSet is a set of the DNS records that a node has for one tag.
 type records uint8
 
 const (
-	subtypePTR records = 1 << iota // the record that nodes ask for
-	servicePTR                     // the record that browsers ask for
+	subtypePTR records = 1 << iota // the record that nodes query for
+	servicePTR                     // the record that browsers query for
 	serviceTypePTR
 	instanceSRV
 	instanceTXT
 	hostAddrs // A and AAAA, which are sent together (RFC 6762, section 6.2)
 
-	// announced are the answers of an announcement and of a goodbye. The service type is not among them, because it is
-	// shared with all other nodes.
+	// announced is the set of records that a node announces and withdraws. It excludes the service type, which all
+	// nodes share.
 	announced = subtypePTR | servicePTR
 )
 
-// names are the DNS names of a node for one tag.
+// names holds the DNS names of a node for one tag.
 type names struct{ subtype, instance, host string }
 
 func namesOf(tag string, peer id.PeerID) names {
@@ -35,7 +35,7 @@ func namesOf(tag string, peer id.PeerID) names {
 	return names{askedName(tag), label + "." + service, label + ".local."}
 }
 
-// matching returns the node's records with a name and a type.
+// matching returns the node's records that match a name and type.
 func (n names) matching(name string, kind dnsmessage.Type) (set records) {
 	for _, r := range [...]struct {
 		name string
@@ -57,10 +57,10 @@ func (n names) matching(name string, kind dnsmessage.Type) (set records) {
 	return set
 }
 
-// isQuery reports whether the header of a packet is that of a standard query.
+// isQuery reports whether a packet has the header of a standard query.
 func isQuery(packet []byte) bool { return len(packet) > 2 && packet[2]&0xf8 == 0 }
 
-// decodeQuery returns the records that a query asks for, for each of the node's tags. It returns nil if there are none.
+// decodeQuery returns the requested records for each of the node's tags, or nil if the query matches none.
 func decodeQuery(packet []byte, own []names) (asked []records) {
 	var p dnsmessage.Parser
 	if _, err := p.Start(packet); err != nil {
@@ -87,8 +87,8 @@ func decodeQuery(packet []byte, own []names) (asked []records) {
 	return asked
 }
 
-// dropKnownAnswers removes the PTR records that the querier lists with at least half of their lifetime left (RFC 6762,
-// section 7.1). A browser that stays open repeats its query, and only new nodes should respond.
+// dropKnownAnswers removes the PTR records that the querier lists with at least half of their TTL left (RFC 6762,
+// section 7.1). A running browser repeats its query, and only new nodes should respond.
 func dropKnownAnswers(p *dnsmessage.Parser, own []names, asked []records) {
 	for range recordsMax {
 		h, err := p.AnswerHeader()

@@ -5,33 +5,34 @@ import (
 	"time"
 )
 
-// Times of what a node says on a link.
+// Timing of announcements, responses and checks.
 const (
-	aloneMin = time.Second      // between questions of a node without neighbours; then twice as long each time
-	aloneMax = 15 * time.Second //
-	callsMin = 3                // that a node makes on a new link in any case, since packets get lost
-	calmMin  = time.Minute      // between notices of a node in company
-	calmPeer = time.Second      // for each peer: so often there is one from the whole network
+	aloneMin = time.Second      // first interval of a node that is alone; doubles each time
+	aloneMax = 15 * time.Second // upper limit of that interval
+	callsMin = 3                // queries always sent on a new link, because packets get lost
+	calmMin  = time.Minute      // shortest announcement interval of a connected node
+	calmPeer = time.Second      // interval per peer, so that the whole network announces about once a second
 
-	answerMin  = 20 * time.Millisecond  // before an answer, RFC 6762, section 6
-	answerSpan = 100 * time.Millisecond // at random
-	answerPeer = 5 * time.Millisecond   // more for each peer
+	answerMin  = 20 * time.Millisecond  // RFC 6762, section 6
+	answerSpan = 100 * time.Millisecond // random additional delay
+	answerPeer = 5 * time.Millisecond   // added to the jitter for each peer
 	answerMax  = 500 * time.Millisecond
-	answerGap  = time.Second // between two
-	enough     = 3           // answers of others make one more unnecessary
+	answerGap  = time.Second // between two responses
+	enough     = 3           // this many responses from other nodes suppress this node's response
 
-	visitMin  = 500 * time.Millisecond // before a node in company looks at one that it hears of: that one looks itself
-	visitPeer = 50 * time.Millisecond  // more for each peer, at random
+	visitMin  = 500 * time.Millisecond // a connected node waits, because the new node will probably dial first
+	visitPeer = 50 * time.Millisecond  // random additional delay for each peer
 	visitMax  = 20 * time.Second
 )
 
-// caller says when to call on a link.
+// announceSchedule schedules the queries and announcements on a link.
 type caller struct {
-	at    time.Time // of the next call
+	at    time.Time // time of the next announcement; zero means immediately
 	calls int
 }
 
-// called returns when the next call is due. Of a network in company all nodes together call about once a second.
+// advance schedules the next announcement after one was sent. The nodes of a large connected network together announce
+// about once a second.
 func (c *caller) called(now time.Time, alone bool, size int) {
 	pause := min(aloneMin<<min(c.calls, 10), aloneMax)
 	if c.calls++; !alone && c.calls >= callsMin {
@@ -40,20 +41,20 @@ func (c *caller) called(now time.Time, alone bool, size int) {
 	c.at = now.Add(vary(pause))
 }
 
-// vary changes a pause by up to a tenth, so that nodes do not keep step.
+// jitter changes d by up to 10 %, so that nodes do not synchronize.
 func vary(d time.Duration) time.Duration {
 	return time.Duration(float64(d) * (0.9 + 0.2*rand.Float64()))
 }
 
-// reply is an answer that may be due on a link.
+// pendingResponse schedules the response for one tag on a link.
 type reply struct {
-	at     time.Time // zero: none
-	last   time.Time // when the latest was sent
-	others int       // answers of others since the question
-	set    records   // that were asked for
+	at     time.Time // when to respond; zero if no response is pending
+	last   time.Time // when the last response was sent
+	others int       // responses from other nodes since the query
+	set    records   // the requested records
 }
 
-// asked plans an answer.
+// onQuery schedules a response with the records in set.
 func (r *reply) asked(now time.Time, size int, set records) {
 	if set&^r.set&subtypePTR != 0 {
 		r.others = 0
@@ -68,22 +69,22 @@ func (r *reply) asked(now time.Time, size int, set records) {
 	}
 }
 
-// heard counts the response of another node. A node that asks for the subtype needs only a few responses; a browser needs
-// that of every node.
+// onOtherResponse counts a response from another node. A node that queries for the subtype needs only a few responses,
+// but a browser needs a response from every node.
 func (r *reply) heard() {
 	if r.others++; r.others >= enough {
 		r.settle(subtypePTR)
 	}
 }
 
-// settle removes records from the pending response, and cancels it if none remain.
+// remove removes records from the pending response, and cancels the response if none remain.
 func (r *reply) settle(set records) {
 	if r.set &^= set; r.set == 0 {
 		r.at = time.Time{}
 	}
 }
 
-// visitDelay returns how long to wait before looking at a node that was heard of.
+// checkDelay returns how long to wait before checking a newly announced node.
 func visitDelay(alone bool, size int) time.Duration {
 	if alone {
 		return 0

@@ -10,12 +10,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/platform"
 )
 
-// port5353 is the port of Multicast DNS.
+// mdnsPort is the UDP port of Multicast DNS.
 const port5353 = 5353
 
 var groups = [2]netip.Addr{netip.MustParseAddr("224.0.0.251"), netip.MustParseAddr("ff02::fb")} // IPv4, IPv6
 
-// socket sends to the neighbours on a link and hears them, over one family of addresses.
+// socket sends and receives mDNS packets on one link, for one address family.
 type socket struct {
 	link link
 	conn *net.UDPConn
@@ -38,14 +38,14 @@ func (s *socket) send(packet []byte) error {
 	return err
 }
 
-// heard is a message from a neighbour.
+// received is a message from a neighbor.
 type heard struct {
 	message
 	link link
-	from netip.Addr // with a zone if it is link-local
+	from netip.Addr // has a zone if it is link-local
 }
 
-// receive hands over what is heard until the socket is closed.
+// receive passes relevant messages to deliver until the socket is closed.
 func (s *socket) receive(tags []string, self id.PeerID, to func(heard)) {
 	var own []names
 	for _, tag := range tags {
@@ -59,11 +59,11 @@ func (s *socket) receive(tags []string, self id.PeerID, to func(heard)) {
 			return
 		}
 		if err != nil && !platform.IsTruncated(err) {
-			time.Sleep(gateWindow) // the interface may be going
+			time.Sleep(gateWindow) // the interface may be going down
 			continue
 		}
 		ip := from.Addr().Unmap()
-		// One-shot questions come from other ports (RFC 6762, section 6.7). Nodes do not ask so.
+		// One-shot queries come from other ports (RFC 6762, section 6.7). Nodes do not send them.
 		standard, packet, now := from.Port() == port5353, buf[:n], time.Now()
 		tagged := standard && mentions(packet, tags)
 		admit, pause := network.admit(now, ip, tagged)
@@ -81,22 +81,22 @@ func (s *socket) receive(tags []string, self id.PeerID, to func(heard)) {
 	}
 }
 
-// Limits of what a socket reads within gateWindow. A node sends two packets at a time.
+// Limits on the packets that a socket processes per rateWindow. A node sends two packets at a time.
 const (
 	gateWindow    = 100 * time.Millisecond
-	gatePackets   = 2000 // more are left to the system, which drops them
-	gateNeighbour = 10   // of interest, from one address
-	gateAddresses = 256  // that send any of interest
+	gatePackets   = 2000 // packets read; the kernel drops the excess
+	gateNeighbour = 10   // relevant packets per source address
+	gateAddresses = 256  // source addresses with relevant packets
 )
 
-// gate limits the work that neighbours can cause.
+// rateLimiter limits the work that neighbors can cause.
 type gate struct {
 	since   time.Time
 	packets int
 	from    map[netip.Addr]int
 }
 
-// admit counts a packet. It reports whether to read it, and how long to wait before the next one.
+// admit counts a packet. It returns whether to parse the packet and how long to wait before reading the next one.
 func (g *gate) admit(now time.Time, from netip.Addr, interesting bool) (ok bool, pause time.Duration) {
 	if now.Sub(g.since) >= gateWindow {
 		g.since, g.packets = now, 0

@@ -16,26 +16,26 @@ import (
 )
 
 const (
-	lookEvery   = time.Second     // at the interfaces
-	checkFor    = 5 * time.Second // who is at a place
-	troubleWait = 2 * time.Second // before the user is told of it: a new interface cannot be used at once
+	lookEvery   = time.Second     // how often the interfaces are scanned
+	checkFor    = 5 * time.Second // for verifying the peer at an endpoint
+	troubleWait = 2 * time.Second // how long an error must last to be reported; a new interface is briefly unusable
 )
 
-// Source finds the nodes of a network on the machine's links. It implements [agent.Source].
+// Source finds the nodes of a network on the host's local links. It implements [agent.Source].
 type Source struct {
 	network id.ID
 	secrets []string
 	heard   atomic.Bool
 }
 
-// New returns the source of one node. Of the network's secrets, the present one and former ones, each is looked for.
-// An empty secret stands for the open network.
+// New returns a source for one node. It searches under each of the given secrets, which are the current secret and any
+// former ones. An empty secret stands for the network without a secret.
 func New(network id.ID, secrets ...string) *Source {
 	return &Source{network: network, secrets: secrets}
 }
 
-// Heard reports whether a node of the network has said on a link where it is, from another machine. Until then nothing shows
-// that the links carry multicast. It is safe for concurrent use.
+// Heard reports whether an announcement for the network has arrived from another host, which proves that multicast
+// works. It is safe for concurrent use.
 func (s *Source) Heard() bool { return s.heard.Load() }
 
 // Name implements [agent.Source].
@@ -69,7 +69,7 @@ func (s *Source) Run(ctx context.Context, node agent.Node) {
 	r.tasks.Wait()
 }
 
-// run is a source at work. One goroutine owns its fields.
+// runner is the state of a running source. The goroutine that calls Run owns its fields.
 type run struct {
 	source  *Source
 	ctx     context.Context
@@ -78,27 +78,27 @@ type run struct {
 	tags    []string
 	heard   chan heard
 	checked chan check
-	tasks   sync.WaitGroup // checks, and readers of sockets
+	tasks   sync.WaitGroup // waits for checks and socket readers
 
-	seen   interfaces // at the last look
+	seen   interfaces // result of the last scan
 	looked time.Time
-	none   error     // why there are no links
-	wrong  time.Time // since when there is trouble; zero: there is none
+	none   error     // why no link is usable; nil if there is one
+	wrong  time.Time // when the current error first occurred; zero if there is none
 	posts  []*post
 	hints  hints
 	alone  bool
 	first  firstRound
 
-	learned map[place]bool // link-local places of known peers, which entries leave out
+	learned map[place]bool // verified link-local endpoints, which peer entries omit
 }
 
-// post is a link in use.
+// activeLink is a link on which the source runs.
 type post struct {
 	link    link
-	sockets [len(groups)]*socket // nil: there is none, or none yet
+	sockets [len(groups)]*socket // by address family; nil if not open
 	call    caller
-	replies []reply // for each tag
-	failed  error   // why the last packet could not be sent; nil: it was
+	replies []reply // by tag
+	failed  error   // the last error from opening a socket or sending; nil after a successful send
 }
 
 func (r *run) loop() {
@@ -123,7 +123,7 @@ func (r *run) loop() {
 	}
 }
 
-// step does what is due and returns when something is due again.
+// step performs all work that is due and returns when it should next be called.
 func (r *run) step(now time.Time) (next time.Time) {
 	next = now.Add(lookEvery)
 	sooner := func(t time.Time) {
@@ -176,7 +176,7 @@ func (r *run) step(now time.Time) (next time.Time) {
 	return next
 }
 
-// look notices which interfaces came, went or changed.
+// scan detects added, removed and changed interfaces, and opens missing sockets.
 func (r *run) look() {
 	now, err := readInterfaces()
 	if err != nil {
@@ -192,7 +192,7 @@ func (r *run) look() {
 	}
 }
 
-// use has these links used, and no others. A node that listens on some of its addresses alone keeps to their links.
+// setLinks replaces the set of active links. It skips links on which the node does not listen.
 func (r *run) use(links []link, none error) {
 	r.none = none
 	listeners := r.node.Listeners()
@@ -201,7 +201,7 @@ func (r *run) use(links []link, none error) {
 		return !listens
 	})
 	if none == nil && len(links) == 0 {
-		r.none = errors.New("this node listens on no address of a LAN, so that it cannot be found there and does not look: see WithListen")
+		r.none = errors.New("this node does not listen on any LAN address, so mDNS is inactive: see WithListen")
 	}
 	r.posts = slices.DeleteFunc(r.posts, func(p *post) bool {
 		if slices.ContainsFunc(links, p.link.equal) {
@@ -217,7 +217,7 @@ func (r *run) use(links []link, none error) {
 	}
 }
 
-// listen opens the sockets of a link that are missing. One is enough.
+// listen opens the missing sockets of a link. It records an error only if no socket is open.
 func (r *run) listen(p *post) {
 	var failed error
 	for i, group := range groups {
@@ -253,7 +253,7 @@ func (p *post) close() {
 	}
 }
 
-// leave says goodbye, for those who keep what they hear, and closes all sockets.
+// shutdown withdraws the node's records from other hosts' caches and closes all sockets.
 func (r *run) leave() {
 	for _, p := range r.posts {
 		for i := range r.tags {
@@ -265,7 +265,7 @@ func (r *run) leave() {
 	}
 }
 
-// call asks who is there, if this node is alone or new on the link, and says that it is.
+// announce sends the node's records on a link. It also sends a query if the node is alone or the link is new.
 func (r *run) call(p *post) {
 	if r.alone || p.call.calls < callsMin {
 		packet, err := question(r.tags)
@@ -276,7 +276,7 @@ func (r *run) call(p *post) {
 	}
 }
 
-// tell sends records of this node, if it wants to be known and can be reached on the link.
+// sendRecords sends records of this node, unless the node is unlisted or does not listen on the link.
 func (r *run) tell(p *post, tag int, set records, life uint32) {
 	p.replies[tag].settle(set)
 	if r.node.Unlisted() {
@@ -288,7 +288,7 @@ func (r *run) tell(p *post, tag int, set records, life uint32) {
 	}
 }
 
-// send sends a packet over all sockets. One that works is enough.
+// send sends a packet on all sockets of the link. It records an error only if all of them fail.
 func (p *post) send(packet []byte, err error) {
 	if err != nil {
 		p.failed = err
@@ -307,11 +307,11 @@ func (p *post) send(packet []byte, err error) {
 	}
 }
 
-// hear takes in what a neighbour says.
+// handle processes a message from a neighbor.
 func (r *run) hear(now time.Time, h heard) {
 	at := slices.IndexFunc(r.posts, func(p *post) bool { return p.link.equal(h.link) })
 	if at < 0 {
-		return // the link has changed since
+		return // the link has changed since the message arrived
 	}
 	p := r.posts[at]
 	size := r.node.NumPeers()
@@ -325,7 +325,7 @@ func (r *run) hear(now time.Time, h heard) {
 	if !r.here(h.from) {
 		r.source.heard.Store(true)
 	}
-	if r.node.Knows(n.peer) { // others could keep the network's nodes silent
+	if r.node.Knows(n.peer) { // unknown senders must not be able to suppress responses
 		p.replies[h.tag].heard()
 	}
 	to := place{n.peer, p.link.way(h.from, n.ips), n.tcp, n.quic}
@@ -334,20 +334,20 @@ func (r *run) hear(now time.Time, h heard) {
 	}
 }
 
-// here reports whether an address is one of this machine, which hears what it says itself.
+// isLocal reports whether ip belongs to this host, which also receives its own multicast packets.
 func (r *run) here(ip netip.Addr) bool {
 	return slices.ContainsFunc(r.posts, func(p *post) bool {
 		return slices.ContainsFunc(p.link.nets, func(n netip.Prefix) bool { return n.Addr() == ip.WithZone("") })
 	})
 }
 
-// wanted reports whether it is of use to know where a peer is. The entry of a known one has all its addresses but those
-// that are link-local.
+// wanted reports whether an endpoint is worth checking. The entry of a known peer already has all its addresses except
+// the link-local ones.
 func (r *run) wanted(p place) bool {
 	return !r.node.Knows(p.peer) || transport.LinkLocal(p.ip) && !r.learned[p]
 }
 
-// learnedMax bounds the places that are remembered.
+// maxLearned limits the number of remembered link-local endpoints.
 const learnedMax = 4096
 
 func (r *run) learn(p place) {
@@ -357,7 +357,7 @@ func (r *run) learn(p place) {
 	r.learned[p] = true
 }
 
-// check asks who is at a place, and hands it over if that is the peer that is said to be there.
+// check verifies the identity of the peer at an endpoint, and passes the endpoint to the node if it matches.
 func (r *run) check(c check) {
 	ctx, cancel := context.WithTimeout(r.ctx, checkFor)
 	defer cancel()
@@ -375,7 +375,7 @@ func (r *run) check(c check) {
 	}
 }
 
-// trouble says what keeps this node from finding others on the LAN, or them from finding it.
+// currentError returns the problem that prevents discovery on the LAN, or nil.
 func (r *run) trouble() error {
 	if r.none != nil || len(r.posts) == 0 {
 		return r.none
@@ -384,7 +384,7 @@ func (r *run) trouble() error {
 		return fmt.Errorf("no network interface is connected (%s)", r.posts[0].link.name)
 	}
 	if !slices.ContainsFunc(r.posts, func(p *post) bool { return p.failed == nil }) {
-		return fmt.Errorf("other nodes cannot be looked for on the LAN: %w", r.posts[0].failed)
+		return fmt.Errorf("cannot search the LAN for other nodes: %w", r.posts[0].failed)
 	}
 	return nil
 }

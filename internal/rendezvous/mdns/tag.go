@@ -10,11 +10,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/handshake"
 )
 
-// tagBytes is how much of the digest is in a tag.
+// tagBytes is the number of digest bytes in a tag.
 const tagBytes = 10
 
-// tagOf returns the label by which the nodes of a network find each other. It is computed from the network's
-// name, and its secret if there is one. From a label both can only be guessed, the secret slowly, see [handshake.KeyOf].
+// tagOf returns the DNS label under which the nodes of a network find each other. It is a hash of the network id and
+// the secret, if any. An observer can only guess the inputs, and guessing the secret is slow; see [handshake.KeyOf].
 func tagOf(network id.ID, secret string) string {
 	key := network[:]
 	if secret != "" {

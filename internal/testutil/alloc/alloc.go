@@ -1,4 +1,4 @@
-// Package alloc bounds what parsers of untrusted bytes allocate, in tests.
+// Package alloc lets tests bound the memory that a parser allocates for untrusted input.
 package alloc
 
 import (
@@ -7,19 +7,19 @@ import (
 )
 
 const (
-	most     = 64 * slack // times the size of its input that a parser may allocate, in all
-	smallest = 1 << 10    // bytes that shorter inputs count as: errors have texts, too
+	most     = 64 * slack // total allocation allowed, as a multiple of the input size
+	smallest = 1 << 10    // smaller inputs count as this many bytes, to allow for error messages
 )
 
-// Check runs a parser on an input of size bytes, and returns an error if the parser allocates more than 64 times that.
-// What other goroutines allocate meanwhile counts, so do not use Check in tests that run in parallel with others.
+// Check calls parse and returns an error if it allocates more than 64 times size, the size of its input in bytes.
+// Allocations by other goroutines also count, so do not use Check in parallel tests.
 func Check(size int, parse func()) error {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	parse()
 	runtime.ReadMemStats(&after)
 	if took, allowed := after.TotalAlloc-before.TotalAlloc, uint64(most*max(size, smallest)); took > allowed {
-		return fmt.Errorf("it allocates %d bytes for an input of %d, want at most %d", took, size, allowed)
+		return fmt.Errorf("allocated %d bytes for an input of %d bytes, want at most %d", took, size, allowed)
 	}
 	return nil
 }

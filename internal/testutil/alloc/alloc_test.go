@@ -16,7 +16,7 @@ func TestCheck(t *testing.T) {
 			t.Error(err)
 		}
 		if Check(size, func() { kept = make([]byte, allowed+1) }) == nil {
-			t.Errorf("an input of %d bytes may cost more than %d", size, allowed)
+			t.Errorf("input of %d bytes: Check accepted more than %d allocated bytes", size, allowed)
 		}
 	}
 }

@@ -2,5 +2,5 @@
 
 package alloc
 
-// With the race detector a sync.Pool drops some of what it has, so that more is allocated.
+// slack raises the limit under the race detector, where sync.Pool randomly drops items.
 const slack = 2

@@ -1,5 +1,5 @@
-// Package dhttest is a mainline DHT for tests: honest and hostile nodes on loopback addresses, whose sockets send
-// nowhere else.
+// Package dhttest provides a mainline DHT for tests. Its honest and hostile nodes listen on loopback and send packets
+// only to loopback addresses.
 package dhttest
 
 import (
@@ -16,21 +16,21 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// Limits of a node, as those of real ones.
+// Limits of a node, modeled on real implementations.
 const (
-	width    = 8  // nodes in an answer
-	inBucket = 4  // nodes that a node knows of each distance, so that searches take several steps
-	inAnswer = 60 // peers in an answer
+	width    = 8  // nodes per response
+	inBucket = 4  // routing table entries per distance; small, so that lookups take several steps
+	inAnswer = 60 // peers per response
 )
 
-// DHT is a set of nodes that know each other. All methods are safe for concurrent use.
+// DHT is a set of connected DHT nodes. All methods are safe for concurrent use.
 type DHT struct {
-	// Memory, if not nil, is the network of the nodes instead of real sockets. Set it before the first call of Add.
+	// Memory, if not nil, replaces real sockets. Set it before the first call of Add.
 	Memory *Memory
 
 	queries atomic.Int64
 
-	mu    sync.RWMutex // guards the following, and the tables of the nodes
+	mu    sync.RWMutex // guards nodes and their routing tables
 	nodes []*Node
 }
 
@@ -39,17 +39,17 @@ type Node struct {
 	krpc.Node
 	d      *DHT
 	sock   krpc.Socket
-	terse  bool // it names other nodes only if it has no peers, as BEP 5 allows
+	terse  bool // return nodes only if there are no peers, as BEP 5 allows
 	answer func(*Node, krpc.Message, netip.AddrPort) [][]byte
 	table  []krpc.Node
 	done   chan struct{}
 
-	mu    sync.Mutex // guards what the node keeps
+	mu    sync.Mutex // guards peers and items
 	peers map[krpc.ID][]netip.AddrPort
 	items map[krpc.ID]*krpc.Item
 }
 
-// New starts a DHT of n honest nodes, each with an IP address of its own.
+// New starts a DHT of n honest nodes with distinct IP addresses.
 func New(n int) (*DHT, error) {
 	d := new(DHT)
 	for i := range n {
@@ -61,15 +61,15 @@ func New(n int) (*DHT, error) {
 	return d, nil
 }
 
-// Add starts a node that the others know. With answer it is hostile: it replies to each query with the packets that the
-// function returns, which may call [Node.Honest].
+// Add starts a node and adds it to the routing tables. If handler is nil, the node is honest. Otherwise it responds to
+// each query with the packets that handler returns. The handler may call [Node.Honest].
 func (d *DHT) Add(id krpc.ID, answer func(*Node, krpc.Message, netip.AddrPort) [][]byte) (*Node, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	ip := netip.AddrFrom4([4]byte{127, 0, 1, byte(len(d.nodes) + 1)})
 	sock, addr, err := d.listen(ip)
 	if err != nil {
-		return nil, fmt.Errorf("mainlinetest: %w", err)
+		return nil, fmt.Errorf("dhttest: %w", err)
 	}
 	n := &Node{
 		Node:   krpc.Node{ID: id, Addr: addr},
@@ -104,7 +104,7 @@ func (d *DHT) listen(ip netip.Addr) (krpc.Socket, netip.AddrPort, error) {
 	return sock, sock.LocalAddr().(*net.UDPAddr).AddrPort(), nil
 }
 
-// learn fills the table of a node: a few nodes of each distance.
+// fillTable rebuilds the node's routing table with up to bucketSize nodes per distance.
 func (n *Node) learn(all []*Node) {
 	var buckets [len(krpc.ID{})*8 + 1]int
 	n.table = nil
@@ -118,7 +118,7 @@ func (n *Node) learn(all []*Node) {
 	}
 }
 
-// common returns how many leading bits two ids have in common.
+// commonPrefixLen returns the number of leading bits that two ids share.
 func common(a, b krpc.ID) int {
 	for i := range a {
 		if x := a[i] ^ b[i]; x != 0 {
@@ -128,7 +128,7 @@ func common(a, b krpc.ID) int {
 	return len(a) * 8
 }
 
-// Routers returns the addresses of the first two nodes, with which others begin.
+// Routers returns the addresses of the first two nodes, for use as bootstrap nodes.
 func (d *DHT) Routers() (addrs []string) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -141,7 +141,7 @@ func (d *DHT) Routers() (addrs []string) {
 // Queries returns how many queries the nodes have received.
 func (d *DHT) Queries() int { return int(d.queries.Load()) }
 
-// Announce has all honest nodes keep a peer for a target, as if it had announced itself.
+// Announce stores a peer for a target on all nodes, as if the peer had announced itself.
 func (d *DHT) Announce(target krpc.ID, peer netip.AddrPort) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -150,7 +150,7 @@ func (d *DHT) Announce(target krpc.ID, peer netip.AddrPort) {
 	}
 }
 
-// Close ends all nodes, and waits for them.
+// Close stops all nodes and waits for them.
 func (d *DHT) Close() {
 	d.mu.RLock()
 	nodes := slices.Clone(d.nodes)
@@ -160,7 +160,7 @@ func (d *DHT) Close() {
 	}
 }
 
-// Close ends the node. The others still know it.
+// Close stops the node. It remains in the other nodes' routing tables.
 func (n *Node) Close() {
 	n.sock.Close()
 	<-n.done
@@ -174,7 +174,7 @@ func (n *Node) run() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		} else if err != nil {
-			continue // a query that was too long, or an answer to a closed socket
+			continue // an oversized query, or an ICMP error for an earlier response
 		}
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
 		q, err := krpc.Decode(slices.Clone(buf[:size]))
@@ -183,7 +183,7 @@ func (n *Node) run() {
 		}
 		n.d.queries.Add(1)
 		for _, packet := range n.answer(n, q, from) {
-			n.sock.WriteToUDPAddrPort(packet, from) // on loopback
+			n.sock.WriteToUDPAddrPort(packet, from) // errors on loopback are ignored
 		}
 	}
 }

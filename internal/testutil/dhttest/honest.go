@@ -9,19 +9,19 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// Errors of BEP 5 and BEP 44.
+// Error codes of BEP 5 and BEP 44.
 const (
 	protocolError = 203
 	badSignature  = 206
 	oldSequence   = 302
 )
 
-// Reply returns the answer to a query with what every answer has.
+// Reply returns a response to q that has only the mandatory fields.
 func (n *Node) Reply(q krpc.Message) krpc.Message {
 	return krpc.Message{Transaction: q.Transaction, Kind: krpc.Answer, ID: n.ID}
 }
 
-// Honest answers a query as the protocol wants it.
+// Honest handles a query according to the protocol.
 func (n *Node) Honest(q krpc.Message, from netip.AddrPort) [][]byte {
 	a := n.Reply(q)
 	a.SeenAt = from
@@ -73,7 +73,7 @@ func (n *Node) Honest(q krpc.Message, from netip.AddrPort) [][]byte {
 	return [][]byte{a.Append(nil)}
 }
 
-// closest returns what the node knows nearest to the target.
+// closest returns the nodes in the routing table that are closest to target.
 func (n *Node) closest(target krpc.ID) []krpc.Node {
 	n.d.mu.RLock()
 	all := slices.Clone(n.table)
@@ -82,7 +82,7 @@ func (n *Node) closest(target krpc.ID) []krpc.Node {
 	return all[:min(width, len(all))]
 }
 
-// token must be sent with what is to be stored. It proves that the sender receives packets at its address.
+// token returns the write token for a sender. Presenting it proves that the sender receives packets at its address.
 func (n *Node) token(from netip.AddrPort) []byte {
 	sum := sha1.Sum(append(n.ID[:], from.Addr().AsSlice()...))
 	return sum[:8]

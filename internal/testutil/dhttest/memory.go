@@ -10,8 +10,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
-// Memory is a UDP network without real sockets, so that a [DHT] can run in the virtual time of a synctest bubble. The zero
-// value is ready to use. It is safe for concurrent use.
+// Memory is an in-memory UDP network, which lets a [DHT] run in the virtual time of a synctest bubble. The zero value
+// is ready to use. It is safe for concurrent use.
 type Memory struct {
 	// Latency is the one-way delay of each packet. Set it before the first call of Listen.
 	Latency time.Duration
@@ -21,7 +21,7 @@ type Memory struct {
 	sockets map[netip.AddrPort]*socket
 }
 
-// socketBuffer is the number of packets that wait in a socket. Further packets are dropped.
+// socketBuffer is the number of packets that a socket queues. Further packets are dropped.
 const socketBuffer = 256
 
 type packet struct {

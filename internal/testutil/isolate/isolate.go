@@ -1,5 +1,5 @@
-// Package isolate runs the tests of a package with a same-host registry of their own, so that their nodes do not meet
-// those of other processes on the machine.
+// Package isolate gives the tests of a package a private same-host registry, so that their nodes do not discover other
+// processes on the host.
 package isolate
 
 import (
@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/rendezvous/local"
 )
 
-// Run runs the tests and returns the code to exit with. m is the [testing.M].
+// Run runs the tests and returns the exit code. m is the [testing.M].
 func Run(m interface{ Run() int }) int {
 	dir, err := os.MkdirTemp("", "mosaik-test-")
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package leak finds goroutines that tests leave behind.
+// Package leak detects goroutines that tests leak.
 package leak
 
 import (
@@ -9,11 +9,11 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience is how long goroutines that are about to end may take, on a busy machine.
+// exitTimeout is how long goroutines may take to exit on a busy host.
 const patience = 30 * time.Second
 
-// Check is called with the result of all tests of a package. It waits until no goroutine is left but the main one, and
-// returns the code to exit with: 1 if all tests passed and some goroutines stay.
+// Check takes the result of [testing.M.Run] and returns the exit code. If the tests passed, it waits for all other
+// goroutines to exit, and returns 1 if they do not.
 func Check(code int) int {
 	if code != 0 {
 		return code
@@ -24,7 +24,7 @@ func Check(code int) int {
 		err = goleak.Find()
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "goroutines are left behind:", err)
+		fmt.Fprintln(os.Stderr, "leaked goroutines:", err)
 		return 1
 	}
 	return 0

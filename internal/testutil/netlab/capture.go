@@ -12,17 +12,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Capture notes the packets that cross the network interface of a node, in both directions.
+// Capture records the packets that cross a host's network interface in either direction.
 type Capture struct {
 	fd   int
 	stop chan struct{}
 	done chan struct{}
 
 	mu   sync.Mutex
-	seen []string // each text once
+	seen []string // distinct packet descriptions; guarded by mu
 }
 
-// Capture begins to note the packets of a node, until Close.
+// Capture starts recording the packets of host i until the capture is closed.
 func (w *Network) Capture(i int) (*Capture, error) {
 	c := &Capture{stop: make(chan struct{}), done: make(chan struct{})}
 	err := w.Inside(i, func() error {
@@ -66,7 +66,7 @@ func (c *Capture) run() {
 				}
 				c.mu.Unlock()
 			}
-			continue // what came before Close counts
+			continue // drain the socket before honoring Close
 		}
 		select {
 		case <-c.stop:
@@ -76,22 +76,22 @@ func (c *Capture) run() {
 	}
 }
 
-// Seen returns what the packets were, each kind once, such as "UDP to 224.0.0.251:5353". Those that the kernel sends by
-// itself are left out.
+// Seen returns the distinct descriptions of the captured packets, such as "UDP to 224.0.0.251:5353". It omits the
+// ICMPv6 packets that the kernel sends automatically.
 func (c *Capture) Seen() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.seen)
 }
 
-// Close ends the capture, after all packets that were sent before.
+// Close stops the capture after recording all packets that were sent before the call.
 func (c *Capture) Close() {
 	close(c.stop)
 	<-c.done
 }
 
-// describe returns what an Ethernet frame is; empty for ICMPv6, by which the kernel makes an interface known, and looks
-// for routers and neighbours.
+// describe summarizes an Ethernet frame. It returns "" for ICMPv6, which the kernel uses for neighbor and router
+// discovery.
 func describe(frame []byte) string {
 	if len(frame) < 14 {
 		return "a short frame"
@@ -110,7 +110,8 @@ func describe(frame []byte) string {
 	case kind == unix.ETH_P_IPV6 && len(p) >= 40:
 		protocol = p[6]
 		to, _ = netip.AddrFromSlice(p[24:40])
-		if protocol == unix.IPPROTO_ICMPV6 || protocol == unix.IPPROTO_HOPOPTS { // the latter with reports of multicast groups
+		// hop-by-hop options carry multicast listener reports
+		if protocol == unix.IPPROTO_ICMPV6 || protocol == unix.IPPROTO_HOPOPTS {
 			return ""
 		}
 		p = p[40:]

@@ -1,4 +1,4 @@
-// Package netlab gives tests networks of their own on one Linux machine: a namespace for each host, links that can be
-// cut and slowed down, and addresses that change. The tests run in a process whose network and mounts are private, see
-// [Main].
+// Package netlab builds isolated test networks on one Linux host. Each simulated host is a network namespace. Tests can
+// partition and throttle links, change addresses, and add NATs. They must run in a process with private network and
+// mount namespaces; see [Main].
 package netlab

@@ -23,8 +23,8 @@ type Line struct {
 	copiers sync.WaitGroup
 }
 
-// ConnectSlow is like [Namespace.Connect], but the link delays each frame and drops the fraction loss of them, in each
-// direction. It fails with [ErrNoTun] if the host has no TAP devices.
+// ConnectSlow is like [Namespace.Connect], but the link delays each frame and drops a fraction of the frames, given by
+// loss, in each direction. It returns [ErrNoTun] if the host has no TAP devices.
 func (n *Namespace) ConnectSlow(device string, peer *Namespace, peerDevice string, delay time.Duration, loss float64) (*Line, error) {
 	l := new(Line)
 	if err := errors.Join(l.addEnd(n, device), l.addEnd(peer, peerDevice)); err != nil {
@@ -50,7 +50,7 @@ func (l *Line) addEnd(n *Namespace, device string) error {
 	return n.IP("link set " + device + " up")
 }
 
-// copy starts to copy frames in one direction, until from is closed.
+// copy starts copying frames in one direction until from is closed.
 func (l *Line) copy(from, to *os.File, delay time.Duration, loss float64) {
 	inFlight := make(chan packet, maxInFlight)
 	l.copiers.Go(func() {

@@ -10,16 +10,16 @@ import (
 	"syscall"
 )
 
-// privateEnv says that a process runs in namespaces of its own.
+// privateEnv is set in a process that runs in private namespaces.
 const privateEnv = "MOSAIK_NETLAB_PRIVATE"
 
-// Private reports whether this process is root in a mount and a network namespace that no other process uses. Only then
-// it can make networks and mounts.
+// Private reports whether this process is root in private mount and network namespaces. Only such a process can create
+// networks and mounts.
 func Private() bool { return os.Getenv(privateEnv) != "" }
 
-// Main calls run, which runs the tests of a package, in a process in namespaces of its own if the machine permits that:
-// all networks and mounts that the tests make are gone when it ends, however it ends. Elsewhere it calls run in this
-// process. It returns the code to exit with.
+// Main calls run, which runs the tests of a package, and returns the exit code. If the host permits it, Main
+// re-executes the test binary in private namespaces, so that all networks and mounts disappear when the process exits
+// for any reason. Otherwise it calls run in this process.
 func Main(run func() int) int {
 	if !Private() {
 		if code, ok := wrap(); ok {
@@ -32,22 +32,23 @@ func Main(run func() int) int {
 	return run()
 }
 
-// prepare makes fresh namespaces usable, and private: where the machine shares its mounts, a new namespace does too.
+// prepare sets up the new namespaces. It makes the mounts private, because a new namespace inherits shared mount
+// propagation.
 //
-// It has the kernel route between networks before there are any. Of several writers at the same time the last one may
-// find the 1 of another that is about to repeat its write, and then the kernel switches nothing on
-// (devinet_sysctl_forward in Linux 6.18).
+// It also enables IP forwarding once, before any network exists. Concurrent writes to that setting can race, so that
+// all succeed but forwarding stays off (devinet_sysctl_forward in Linux 6.18).
 func prepare() error {
 	if err := syscall.Mount("none", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make the mounts private: %w", err)
 	}
 	if err := os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o644); err != nil {
-		return fmt.Errorf("switch routing on: %w", err)
+		return fmt.Errorf("enable IP forwarding: %w", err)
 	}
 	return ip("link set lo up")
 }
 
-// wrap runs this program again in new namespaces and returns its exit code, or false if there can be none.
+// reexec runs this program again in new namespaces and returns its exit code. It returns false if namespaces are
+// unavailable.
 func wrap() (int, bool) {
 	me, err := os.Executable()
 	if err != nil || !canWrap(me) {
@@ -68,7 +69,8 @@ func wrap() (int, bool) {
 	return 0, true
 }
 
-// namespaces asks for a mount and a network namespace, as a user who is root only in there if need be.
+// namespaceAttr requests new mount and network namespaces. For an unprivileged user, it adds a user namespace in which
+// that user is root.
 func namespaces() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	if os.Getuid() != 0 {
@@ -79,7 +81,7 @@ func namespaces() *syscall.SysProcAttr {
 	return attr
 }
 
-// canWrap tries all that the tests need of the machine.
+// canIsolate reports whether the host supports every operation that the tests need.
 func canWrap(me string) bool {
 	for _, tool := range []string{"ip", "mount", "sh"} {
 		if _, err := exec.LookPath(tool); err != nil {

@@ -10,11 +10,11 @@ import (
 	"strings"
 )
 
-// Namespace is a network namespace from which tests build topologies of their own. It starts with a loopback interface
-// and no routes, and is not connected to the namespace of the process. Its methods are safe for concurrent use.
+// Namespace is a network namespace from which tests build custom topologies. It starts with a loopback interface and no
+// routes, and is not connected to the process's namespace. Its methods are safe for concurrent use.
 type Namespace struct{ file *os.File }
 
-// NewNamespace creates a namespace. It needs a process that is [Private].
+// NewNamespace creates a namespace. The process must be [Private].
 func NewNamespace() (*Namespace, error) {
 	file, err := newNamespace()
 	if err != nil {
@@ -29,10 +29,10 @@ func NewNamespace() (*Namespace, error) {
 	return n, nil
 }
 
-// Inside calls do in the namespace. Processes that do starts run in the namespace too.
+// Inside calls do in the namespace. Any processes that it starts also run there.
 func (n *Namespace) Inside(do func() error) error { return inside(n.file, do) }
 
-// IP runs the command ip in the namespace for each text, and stops at the first error.
+// IP runs each command with the ip tool in the namespace, and stops at the first error.
 func (n *Namespace) IP(commands ...string) error {
 	cmd := exec.Command("ip", "-batch", "-")
 	cmd.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")

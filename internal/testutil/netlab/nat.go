@@ -12,15 +12,15 @@ import (
 	"github.com/google/nftables/expr"
 )
 
-// ErrNoNAT reports that the kernel of this machine cannot translate addresses for tests.
-var ErrNoNAT = errors.New("there can be no NAT: nftables cannot be used")
+// ErrNoNAT reports that the host's kernel does not support NAT for tests.
+var ErrNoNAT = errors.New("NAT is not supported: nftables is unavailable")
 
-// inner is the network behind each NAT, the same everywhere, as at home.
+// lanPrefix is the subnet behind every NAT. As with home routers, all NATs use the same subnet.
 const inner = "192.168.77"
 
-// Behind puts a router in front of a node that translates addresses, as routers at home do: packets leave with the
-// router's address, which is what Addr returns, and only answers come in. A symmetric one gives each destination another
-// port, which cannot be predicted; another one keeps the node's port.
+// AddNAT puts a NAT router in front of host i. Outbound packets get the router's address, which Addr returns, and only
+// responses are let in. A symmetric NAT uses an unpredictable port for each destination. Otherwise the NAT preserves
+// the host's port.
 func (w *Network) Behind(i int, symmetric bool) error {
 	router, err := newNamespace()
 	if err != nil {
@@ -65,7 +65,7 @@ func (w *Network) Behind(i int, symmetric bool) error {
 	return nil
 }
 
-// translate has a router translate what leaves through eth0, and drop what comes there unasked.
+// masquerade makes a router translate outbound packets on eth0 and drop unsolicited inbound packets.
 func translate(router *os.File, symmetric bool) error {
 	nft, err := nftables.New(nftables.WithNetNSFd(int(router.Fd())))
 	if err != nil {
@@ -86,7 +86,7 @@ func translate(router *os.File, symmetric bool) error {
 		&expr.Masq{Random: symmetric, FullyRandom: symmetric})})
 	for name, hook := range map[string]*nftables.ChainHook{"in": nftables.ChainHookInput, "through": nftables.ChainHookForward} {
 		c := chain(name, nftables.ChainTypeFilter, hook, nftables.ChainPriorityFilter)
-		nft.AddRule(&nftables.Rule{Table: table, Chain: c, Exprs: []expr.Any{ // to a published port
+		nft.AddRule(&nftables.Rule{Table: table, Chain: c, Exprs: []expr.Any{ // accept packets to a published port
 			&expr.Ct{Key: expr.CtKeySTATUS, Register: 1},
 			&expr.Bitwise{
 				SourceRegister: 1, DestRegister: 1, Len: 4, Xor: make([]byte, 4), Mask: binaryutil.NativeEndian.PutUint32(destinationChanged),

@@ -14,20 +14,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Network is a namespace for each node, wired to this process's own, which routes between them and drops what it is
-// told to. A network of nil is the loopback interface, where nothing can be cut. All methods are safe for concurrent
-// use.
+// Network is a set of hosts, each in a separate namespace. The process's namespace routes between them and injects
+// faults. A nil Network stands for loopback and supports only Inside, Linked and Heal. All methods are safe for
+// concurrent use.
 type Network struct {
-	nodes []*os.File // namespaces
-	first int        // number of the first node's subnet; all networks of the process have others
+	nodes []*os.File // the namespace of each host
+	first int        // number of the first host's subnet; subnets are unique within the process
 
 	mu    sync.Mutex
-	rules map[[2]int]bool // what is dropped: from, to
-	down  map[int]bool    // whose wire is unplugged
-	moves []int           // how often each node got another address
-	relay *relay          // of the packets of slow links; nil until there is one
+	rules map[[2]int]bool // blocked (from, to) pairs
+	down  map[int]bool    // unplugged hosts
+	moves []int           // number of address changes of each host
+	relay *relay          // nil until Slow is called
 
-	routers map[int]*os.File // namespaces between a node and its wire, see Behind
+	routers map[int]*os.File // the NAT router's namespace, for hosts that have one; see AddNAT
 }
 
 var subnets struct {
@@ -35,7 +35,7 @@ var subnets struct {
 	next int
 }
 
-// New makes a network for n nodes. It needs a process that is [Private].
+// New creates a network of n hosts. The process must be [Private].
 func New(n int) (*Network, error) {
 	subnets.Lock()
 	first := subnets.next + 1
@@ -51,7 +51,7 @@ func New(n int) (*Network, error) {
 	return w, nil
 }
 
-// connect makes the namespace of a node, and its link.
+// connect creates the namespace and link of host i.
 func (w *Network) connect(i int) error {
 	ns, err := newNamespace()
 	if err != nil {
@@ -77,7 +77,7 @@ func (w *Network) subnet(i int) string {
 	return fmt.Sprintf("10.%d.%d", (w.first+i)>>8&0xff, (w.first+i)&0xff)
 }
 
-// Addr returns the present address of a node.
+// Addr returns the current address of host i.
 func (w *Network) Addr(i int) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -86,7 +86,7 @@ func (w *Network) Addr(i int) string {
 
 func (w *Network) host(i int) string { return w.subnet(i) + "." + strconv.Itoa(2+w.moves[i]%250) }
 
-// Move gives a node another address.
+// Move gives host i a new address.
 func (w *Network) Move(i int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -101,7 +101,7 @@ func (w *Network) Move(i int) error {
 	})
 }
 
-// Linked reports whether packets arrive from one node at another.
+// Linked reports whether packets from one host reach another.
 func (w *Network) Linked(from, to int) bool {
 	if w == nil {
 		return true
@@ -111,7 +111,7 @@ func (w *Network) Linked(from, to int) bool {
 	return !w.rules[[2]int{from, to}] && !w.down[from] && !w.down[to]
 }
 
-// newNamespace makes a network namespace, which lasts until the file is closed.
+// newNamespace creates a network namespace, which exists until the file is closed.
 func newNamespace() (*os.File, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -121,19 +121,19 @@ func newNamespace() (*os.File, error) {
 	}
 	defer home.Close()
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return nil, fmt.Errorf("make a network namespace: %w", err)
+		return nil, fmt.Errorf("create a network namespace: %w", err)
 	}
 	ns, err := os.Open("/proc/thread-self/ns/net")
 	if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back != nil {
-		panic(back) // the thread must not run anything else in there
+		panic(back) // the thread must not run other goroutines in the wrong namespace
 	}
 	return ns, err
 }
 
-// pathOf returns the path by which the command ip finds a network namespace.
+// pathOf returns a path by which the ip tool can open a network namespace.
 func pathOf(ns *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), ns.Fd()) }
 
-// Inside calls do in the namespace of a node; processes that it starts are in there too.
+// Inside calls do in the namespace of host i. Any processes that it starts also run there.
 func (w *Network) Inside(i int, do func() error) error {
 	if w == nil {
 		return do()
@@ -161,7 +161,7 @@ func inside(ns *os.File, do func() error) error {
 	return do()
 }
 
-// ip runs the command of that name, once for each text.
+// ip runs each command with the ip tool, and stops at the first error.
 func ip(commands ...string) error {
 	for _, c := range commands {
 		if out, err := exec.Command("ip", strings.Fields(c)...).CombinedOutput(); err != nil {
@@ -171,7 +171,7 @@ func ip(commands ...string) error {
 	return nil
 }
 
-// Cut drops all packets from one node to another, silently, until Mend.
+// Block silently drops all packets from one host to another until Heal is called.
 func (w *Network) Cut(from, to int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -186,7 +186,8 @@ func (w *Network) rule(verb string, from, to int) string {
 	return fmt.Sprintf("rule %s prio 1000 from %s.0/24 to %s.0/24 blackhole", verb, w.subnet(from), w.subnet(to))
 }
 
-// Unplug takes the wire of a node away, which the node does not notice: the other end goes down.
+// Unplug disconnects host i until Heal is called. It takes down the far end of the link, so the host's interface stays
+// configured.
 func (w *Network) Unplug(i int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -194,7 +195,7 @@ func (w *Network) Unplug(i int) error {
 	return ip("link set " + w.wire(i) + " down")
 }
 
-// Mend ends everything that Cut, Unplug and Slow did.
+// Heal undoes all calls of Block, Unplug and Slow.
 func (w *Network) Mend() error {
 	if w == nil {
 		return nil
@@ -216,7 +217,7 @@ func (w *Network) Mend() error {
 	return w.relay.clear()
 }
 
-// Close removes the links. Processes in the namespaces must have ended.
+// Close removes the links. All processes in the namespaces must have exited.
 func (w *Network) Close() {
 	w.Mend()
 	w.relay.close()

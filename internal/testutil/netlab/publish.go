@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// destinationChanged is the status of connections to published ports, IPS_DST_NAT in Linux.
+// statusDstNAT is IPS_DST_NAT, the conntrack status bit of connections to published ports.
 const destinationChanged = 1 << 5
 
-// Publish has the router in front of a node, see Behind, pass on what comes to a port, over TCP and UDP, to the same port
-// of the node: a published port of a container, or a forwarded one at home.
+// Publish forwards a TCP and UDP port on the NAT router of host i to the same port on the host. It models a published
+// container port or port forwarding on a home router. AddNAT must have been called.
 func (w *Network) Publish(i int, port uint16) error {
 	w.mu.Lock()
 	router := w.routers[i]

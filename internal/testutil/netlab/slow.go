@@ -15,32 +15,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// relay is a network device through which the kernel routes the packets of nodes with slow links. What it reads from
-// the device it writes back later, as a long and narrow wire would deliver it.
+// shaper is a TUN device through which the kernel routes the packets of hosts with slow links. It reads each packet and
+// writes it back after the delay that the link's latency and bandwidth imply.
 type relay struct {
 	w     *Network
 	dev   *os.File
-	table string // of routes, which has one: to the device
+	table string // routing table whose only route leads to the device
 	ended chan struct{}
 
 	mu    sync.Mutex // guards all following fields
 	links map[int]*link
 }
 
-// link is the slow link of a node.
+// link is the state of one host's slow link.
 type link struct {
 	rate  float64       // bytes per second, in each direction
-	delay time.Duration // likewise
-	free  [2]time.Time  // when all that waits for it has been sent: by the node, to the node
+	delay time.Duration // one-way latency
+	free  [2]time.Time  // when the outbound and inbound queues will be empty
 }
 
-// queueFor is how long a packet may wait for a slow link before it is dropped.
+// maxQueueDelay is how long a packet may wait for a slow link. Packets that would wait longer are dropped.
 const queueFor = 300 * time.Millisecond
 
-// ErrNoTun reports that this machine cannot slow links down.
-var ErrNoTun = errors.New("there can be no slow links: /dev/net/tun cannot be used")
+// ErrNoTun reports that the host lacks the TUN and TAP devices that slow links need.
+var ErrNoTun = errors.New("slow links are not supported: /dev/net/tun is unavailable")
 
-// Slow limits the link of a node until Mend. It fails with ErrNoTun where that cannot be.
+// Slow limits the bandwidth of host i and adds latency until Heal is called. It returns ErrNoTun if that is not
+// supported.
 func (w *Network) Slow(i int, bitsPerSecond float64, delay time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -65,7 +66,7 @@ func newRelay(w *Network) (*relay, error) {
 		ended: make(chan struct{}), links: make(map[int]*link),
 	}
 	go r.run()
-	for _, of := range []string{"all", name} { // its packets come from where no route leads back to it
+	for _, of := range []string{"all", name} { // the device's packets would fail reverse path filtering
 		err = errors.Join(err, os.WriteFile("/proc/sys/net/ipv4/conf/"+of+"/rp_filter", []byte("0"), 0o644))
 	}
 	err = errors.Join(err, ip(
@@ -92,13 +93,13 @@ func (r *relay) slow(i int, l *link) error {
 	return nil
 }
 
-// route begins or ends to lead the packets of a node through the device.
+// route adds or deletes the rules that route a host's packets through the device.
 func (r *relay) route(verb string, i int) error {
 	rule := "rule " + verb + " prio 1002 %s " + r.w.subnet(i) + ".0/24 lookup " + r.table
 	return ip(fmt.Sprintf(rule, "from"), fmt.Sprintf(rule, "to"))
 }
 
-// clear makes all links fast again.
+// clear removes all limits.
 func (r *relay) clear() error {
 	if r == nil {
 		return nil
@@ -120,7 +121,7 @@ func (r *relay) close() {
 	}
 }
 
-// packet is one that is on its way until a moment.
+// packet is a delayed packet and its delivery time.
 type packet struct {
 	until time.Time
 	bytes []byte
@@ -128,11 +129,11 @@ type packet struct {
 
 func (r *relay) run() {
 	defer close(r.ended)
-	var under []packet // way, the first to arrive first
+	var under []packet // sorted by delivery time
 	buf := make([]byte, 1<<16)
 	for {
 		for len(under) > 0 && !under[0].until.After(time.Now()) {
-			r.dev.Write(under[0].bytes) // a packet may get lost
+			r.dev.Write(under[0].bytes) // a failed write is a lost packet
 			under = under[1:]
 		}
 		var next time.Time
@@ -151,14 +152,14 @@ func (r *relay) run() {
 				if p.until.After(t) {
 					return 1
 				}
-				return -1 // behind those of the same moment
+				return -1 // insert after packets with the same time
 			})
 			under = slices.Insert(under, at, packet{until, slices.Clone(buf[:n])})
 		}
 	}
 }
 
-// arrival returns when a packet that is sent now is at its end, or false if it is dropped.
+// arrival returns the delivery time of a packet that is sent now, or false if the packet is dropped.
 func (r *relay) arrival(p []byte, now time.Time) (time.Time, bool) {
 	if len(p) < 20 || p[0]>>4 != 4 {
 		return now, false

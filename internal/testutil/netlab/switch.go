@@ -8,14 +8,14 @@ import (
 	"strconv"
 )
 
-// Switch is hosts on one Ethernet, each in a namespace of its own, with the interface eth0. What one of them sends to all,
-// all others hear. At first they have no addresses but the link-local ones of IPv6.
+// Switch is a set of hosts on one Ethernet segment. Each host is a namespace with an interface eth0, and receives the
+// multicast packets of all others. Initially, hosts have only link-local IPv6 addresses.
 type Switch struct {
-	hub   *os.File   // namespace of the bridge between the hosts
-	hosts []*os.File // namespaces
+	hub   *os.File   // namespace of the bridge
+	hosts []*os.File // namespace of each host
 }
 
-// NewSwitch connects n hosts. It needs a process that is [Private], and a kernel with bridges.
+// NewSwitch connects n hosts. The process must be [Private], and the kernel must support bridges.
 func NewSwitch(n int) (*Switch, error) {
 	s := new(Switch)
 	err := s.connect(n)
@@ -30,7 +30,7 @@ func (s *Switch) connect(n int) (err error) {
 	if s.hub, err = newNamespace(); err != nil {
 		return err
 	}
-	// Snooping would hold groups back whose members have not been heard of yet.
+	// Multicast snooping would drop packets for groups whose members the bridge has not seen yet.
 	if err := s.at(s.hub, "link add hub type bridge mcast_snooping 0", "link set hub up"); err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (s *Switch) connect(n int) (err error) {
 	return nil
 }
 
-// wire connects an interface of a host, which it makes, with a port of the switch.
+// addPort creates an interface on a host and connects it to a new port of the switch.
 func (s *Switch) wire(port string, host *os.File, name string) error {
 	err := s.at(s.hub,
 		"link add "+port+" type veth peer name "+name+" netns "+pathOf(host),
@@ -70,7 +70,7 @@ func (s *Switch) wire(port string, host *os.File, name string) error {
 	return s.at(host, "link set "+name+" up")
 }
 
-// Join connects a host of another switch with this one, too, through its second interface, eth1.
+// Join connects host i of another switch to this switch as well, through a second interface, eth1.
 func (s *Switch) Join(other *Switch, i int) error {
 	return s.wire("guest"+strconv.Itoa(i), other.hosts[i], "eth1")
 }
@@ -79,10 +79,10 @@ func (s *Switch) at(ns *os.File, commands ...string) error {
 	return inside(ns, func() error { return ip(commands...) })
 }
 
-// Inside calls do in the namespace of a host; processes that it starts are in there too.
+// Inside calls do in the namespace of host i. Any processes that it starts also run there.
 func (s *Switch) Inside(i int, do func() error) error { return inside(s.hosts[i], do) }
 
-// IP runs the command ip on a host, once for each text.
+// IP runs each command with the ip tool on host i.
 func (s *Switch) IP(i int, commands ...string) error {
 	if err := s.at(s.hosts[i], commands...); err != nil {
 		return fmt.Errorf("host %d: %w", i, err)
@@ -90,7 +90,7 @@ func (s *Switch) IP(i int, commands ...string) error {
 	return nil
 }
 
-// Plug connects the wire of a host, or disconnects it at the switch, which the host notices.
+// Plug connects or disconnects the cable of host i. The host sees the carrier change.
 func (s *Switch) Plug(i int, in bool) error {
 	state := " down"
 	if in {
@@ -99,7 +99,7 @@ func (s *Switch) Plug(i int, in bool) error {
 	return s.at(s.hub, "link set port"+strconv.Itoa(i)+state)
 }
 
-// Close removes the network. Processes in the namespaces must have ended.
+// Close removes the network. All processes in the namespaces must have exited.
 func (s *Switch) Close() {
 	for _, ns := range append(s.hosts, s.hub) {
 		if ns != nil {

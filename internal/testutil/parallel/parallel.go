@@ -7,8 +7,8 @@ import (
 	"strconv"
 )
 
-// Tests lets n tests run at a time where there are fewer processors than that, unless the command line has -parallel.
-// TestMain calls it in packages whose tests wait most of the time.
+// Tests raises the number of parallel tests to at least n, unless -parallel is set on the command line. Call it from
+// TestMain in packages whose tests mostly wait.
 func Tests(n int) {
 	flag.Parse()
 	given := false

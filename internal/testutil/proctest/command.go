@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Self returns a command that starts the test binary again. env has additional environment variables as NAME=value, from
-// which TestMain learns what the child process should do.
+// Self returns a command that starts the test binary again. env lists additional environment variables as NAME=value,
+// which TestMain can use to select the child's role.
 func Self(env ...string) *exec.Cmd {
 	self, err := os.Executable()
 	if err != nil {

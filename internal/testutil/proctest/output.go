@@ -14,7 +14,7 @@ const maxOutput = 64 << 20
 
 // output splits what a process writes into lines.
 type output struct {
-	onLine  func(string) // nil: lines are kept
+	onLine  func(string) // if nil, lines are buffered
 	partial []byte       // the incomplete last line; only the writing goroutine uses it
 
 	mu      sync.Mutex // guards all following fields
@@ -37,7 +37,7 @@ func (o *output) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// flush ends the current line, if there is one.
+// flush emits the current line, if there is one.
 func (o *output) flush() {
 	if len(o.partial) == 0 {
 		return

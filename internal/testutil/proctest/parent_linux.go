@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// killWithParent has the kernel kill the process if the test binary dies without running its cleanups.
+// killWithParent makes the kernel kill the process if the test binary dies without running its cleanups.
 func killWithParent(cmd *exec.Cmd) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = new(syscall.SysProcAttr)

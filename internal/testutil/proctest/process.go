@@ -1,5 +1,5 @@
-// Package proctest runs child processes for tests. It reads their output, waits for it with a timeout, and kills
-// them when the test ends. On Linux a child is also killed when the test binary dies.
+// Package proctest runs child processes for tests. It reads their output, waits for output with a timeout, and kills
+// them when the test finishes. On Linux, a child is also killed when the test binary dies.
 package proctest
 
 import (
@@ -17,14 +17,14 @@ import (
 // Timeout bounds each wait for the output or the exit of a child process. It is long enough for a busy host.
 const Timeout = time.Minute
 
-// Process is a running child process. Its methods are safe for concurrent use, but those that can fail the test must be
-// called from the goroutine of the test.
+// Process is a running child process. Its methods are safe for concurrent use, but methods that can fail the test must
+// be called from the test's goroutine.
 type Process struct {
 	t      testing.TB
 	cmd    *exec.Cmd
 	output *output
 
-	writing sync.Mutex     // keeps concurrent lines apart
+	writing sync.Mutex     // serializes writes to stdin
 	stdin   io.WriteCloser // nil if the caller has set cmd.Stdin
 
 	reap   func()        // lets run call cmd.Wait; it may be called repeatedly
@@ -42,7 +42,7 @@ type settings struct {
 	zombie bool
 }
 
-// Via has wrap start the process. wrap must call start on its own goroutine, for example after it has moved the thread
+// Via makes wrap start the process. wrap must call start on the calling goroutine, for example after moving the thread
 // into a network namespace.
 func Via(wrap func(start func() error) error) Option { return func(s *settings) { s.via = wrap } }
 
@@ -108,7 +108,7 @@ func TryStart(t testing.TB, cmd *exec.Cmd, opts ...Option) (*Process, error) {
 }
 
 // run starts the process and waits for it. Linux sends the parent-death signal when the thread that started a process
-// exits, so run keeps that thread to itself.
+// exits, so run stays locked to that thread.
 func (p *Process) run(via func(start func() error) error, started chan<- error, reap <-chan struct{}) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -180,7 +180,7 @@ func (p *Process) Wait() error {
 	return p.err
 }
 
-// ExitCode waits like [Process.Wait] and returns the exit code, or -1 if a signal ended the process.
+// ExitCode waits like [Process.Wait] and returns the exit code, or -1 if a signal terminated the process.
 func (p *Process) ExitCode() int {
 	p.t.Helper()
 	_ = p.Wait()

@@ -102,7 +102,7 @@ func (f failing) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// A wait for a line fails the test when the process exits or the time is up, and shows the output.
+// Waiting for a line fails the test if the process exits or the timeout expires. The failure includes the output.
 func TestWaitFails(t *testing.T) {
 	for want, wait := range map[string]func(*Process){
 		"exited (exit status 3)": func(p *Process) { p.CloseInput(); p.Expect("never") },

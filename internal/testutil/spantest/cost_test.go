@@ -19,7 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// blobs is a state machine with nothing to do.
+// blobs is a trivial state machine that counts commands.
 type blobs struct{ n int64 }
 
 func newBlobs() *blobs                                     { return new(blobs) }
@@ -27,7 +27,7 @@ func (*blobs) Signature() id.ID                            { return id.Of("traci
 func (b *blobs) Apply(groups.ApplyContext, [64]byte) int64 { b.n++; return b.n }
 func (b *blobs) Query(struct{}) int64                      { return b.n }
 
-// discard is an exporter that does nothing with what it gets.
+// discard is an exporter that drops all spans.
 type discard struct{}
 
 func (discard) ExportSpans(context.Context, []sdk.ReadOnlySpan) error { return nil }
@@ -35,12 +35,13 @@ func (discard) Shutdown(context.Context) error                        { return n
 
 const (
 	costCallers = 256
-	costSlot    = 60 * time.Millisecond // short: the speed of a virtual machine changes within a second
+	costSlot    = 60 * time.Millisecond // short, because the speed of a virtual machine varies within a second
 )
 
-// BenchmarkCost reports what is left of the throughput of a network that is neither traced nor watched: of commands from a
-// follower of a group with three members, and of function calls. The ways to see what happens take turns, so that all have the
-// same machine. A second network without any of them, the control, shows how exact the result is:
+// BenchmarkCost measures the overhead of tracing and monitoring. It reports throughput as a percentage of an
+// uninstrumented network, both for commands from a follower in a group of three and for function calls. The
+// configurations alternate in short time slots, so that all see the same host load. A second uninstrumented network,
+// the control, shows the measurement noise:
 //
 //	go test ./internal/testutil/spantest -run '^$' -bench Cost -benchtime 150x
 func BenchmarkCost(b *testing.B) {
@@ -56,7 +57,7 @@ func BenchmarkCost(b *testing.B) {
 	control, _ := costCalls(b)
 	on, _ := costCalls(b, mosaik.WithTracing(provider))
 	watched, nodes := costCalls(b, mosaik.WithMetrics(metrics))
-	look := func() { // as Prometheus and the web page do, but in each slot rather than once a second or less
+	look := func() { // like Prometheus and the web page, but once per slot instead of at most once a second
 		if _, err := metrics.Gather(); err != nil {
 			b.Error(err)
 		}
@@ -69,9 +70,9 @@ func BenchmarkCost(b *testing.B) {
 	ways := []struct {
 		name  string
 		calls [2]func(context.Context) error
-		every uint64 // so many calls have one that is sampled; 0: none
+		every uint64 // one call in this many is sampled; zero means none
 		ctx   context.Context
-		look  func() // called once meanwhile, if it is not nil
+		look  func() // if not nil, called once per slot
 	}{
 		{"off", off, 0, b.Context(), nil},
 		{"control", control, 0, b.Context(), nil},
@@ -86,7 +87,7 @@ func BenchmarkCost(b *testing.B) {
 	kinds := [2]string{"execute", "call"}
 	rates := make(map[string][]float64)
 	for b.Loop() {
-		for _, i := range rand.Perm(len(ways)) { // so that none always gets the garbage of the same other one
+		for _, i := range rand.Perm(len(ways)) { // random order spreads the cost of garbage collection evenly
 			w := &ways[i]
 			for k, kind := range kinds {
 				rates[kind+" "+w.name] = append(rates[kind+" "+w.name], costRate(b, w.look, func(n uint64) error {
@@ -111,7 +112,7 @@ func BenchmarkCost(b *testing.B) {
 	}
 }
 
-// costCalls opens three nodes and returns a command from a follower, and a call of a function on another node.
+// costCalls starts three nodes and returns two operations: a command from a follower and a remote function call.
 func costCalls(b *testing.B, opts ...mosaik.Option) (calls [2]func(context.Context) error, nodes []*mosaik.Network) {
 	b.Helper()
 	net := testnet.Loopback(b, 3, testnet.Nodes(opts...))
@@ -141,7 +142,7 @@ func costCalls(b *testing.B, opts ...mosaik.Option) (calls [2]func(context.Conte
 	return calls, net.Nodes()
 }
 
-// costRate returns how many calls many goroutines make in a second.
+// costRate returns the calls per second that concurrent callers achieve in one slot.
 func costRate(b *testing.B, beside func(), call func(n uint64) error) float64 {
 	var count atomic.Uint64
 	var work sync.WaitGroup

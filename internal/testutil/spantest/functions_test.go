@@ -17,7 +17,7 @@ func serve(net *mosaik.Network, name string, fn func(context.Context, string) (s
 	return must(functions.Serve(net, name, fn, opts...))
 }
 
-// One trace leads over three nodes, through a function that calls another one, and has the function's own span.
+// A trace spans three nodes through nested function calls, and includes a span that the function itself starts.
 func TestTraceOfFunction(t *testing.T) {
 	spans := spantest.New()
 	simulated(t, func(t *testing.T, net *testnet.Sim) {
@@ -83,7 +83,7 @@ func TestTraceOfFunction(t *testing.T) {
 	})
 }
 
-// The span of a call has its attempts, and a node that serves itself what it calls has both spans.
+// The client span records each attempt. A node that calls its own function records both the client and the server span.
 func TestTraceAttempts(t *testing.T) {
 	spans := spantest.New()
 	simulated(t, func(t *testing.T, net *testnet.Sim) {

@@ -27,7 +27,7 @@ func joinAll(t *testing.T, net *testnet.Sim) (all []*blobGroup) {
 	return all
 }
 
-// A trace says where the time of a call went: on the way to the leader, there, and in the machine.
+// A trace shows the time that a call spends reaching the leader, committing, and in the state machine.
 func TestTraceOfGroup(t *testing.T) {
 	spans := spantest.New()
 	simulated(t, func(t *testing.T, net *testnet.Sim) {
@@ -69,7 +69,7 @@ $`, i)
 	})
 }
 
-// The trace of a call that has waited for another leader shows that.
+// The trace of a call shows that it waited for a new leader.
 func TestTraceWithoutLeader(t *testing.T) {
 	spans := spantest.New()
 	simulated(t, func(t *testing.T, net *testnet.Sim) {

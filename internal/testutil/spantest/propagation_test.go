@@ -19,7 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// describe returns what a node can know about the trace of a context.
+// describe formats the trace context that a node can observe.
 func describe(ctx context.Context) string {
 	span := trace.SpanContextFromContext(ctx)
 	return fmt.Sprintf("trace %v, sampled %v, baggage %q", span.TraceID(), span.IsSampled(), baggage.FromContext(ctx))
@@ -40,8 +40,8 @@ func speaksUpTo(version uint8) mosaik.Option {
 	}
 }
 
-// Functions and consumers get the trace id, the sampling decision and the baggage, on the caller's node and on others. A
-// node of the previous version gets all of them but the baggage.
+// Functions and consumers receive the trace id, the sampling decision and the baggage, on the caller's node and on
+// other nodes. A node with the previous protocol version receives everything except the baggage.
 func TestPropagation(t *testing.T) {
 	spans, never := spantest.New(), spantest.New(sdk.WithSampler(sdk.NeverSample()))
 	simulated(t, func(t *testing.T, net *testnet.Sim) {

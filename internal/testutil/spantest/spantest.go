@@ -1,7 +1,7 @@
-// Package spantest records the spans of tests, and shows a trace as text.
+// Package spantest records spans in tests and renders traces as text.
 //
-// All tests that need the OpenTelemetry SDK are in this package. In a package that programs import, they would add the SDK
-// to the go.sum of these programs.
+// All tests that need the OpenTelemetry SDK are in this package. In a public package, they would add the SDK to the
+// go.sum of every program that imports it.
 package spantest
 
 import (
@@ -20,9 +20,9 @@ import (
 	"github.com/mosaik-go/mosaik"
 )
 
-// Spans are those that were ended so far, of all nodes that trace with the provider.
+// Spans records the finished spans of all nodes that use it as their tracer provider.
 type Spans struct {
-	*sdk.TracerProvider // samples each trace, unless options say otherwise
+	*sdk.TracerProvider // samples every trace by default
 	out                 *tracetest.InMemoryExporter
 }
 
@@ -35,15 +35,15 @@ func New(opts ...sdk.TracerProviderOption) *Spans {
 // Len returns the number of spans.
 func (s *Spans) Len() int { return len(s.out.GetSpans()) }
 
-// Begin begins a trace, as a program does for a request. end ends its span.
+// Start starts a span, as a program does for a request. Calling end finishes the span.
 func (s *Spans) Begin(ctx context.Context, name string) (traced context.Context, end func()) {
 	ctx, span := s.Tracer("program").Start(ctx, name)
 	return ctx, func() { span.End() }
 }
 
-// Await waits until the trace of ctx has so many spans, and returns it as text: each span on a line, below its parent,
-// with its kind if that is not internal, the number of its node, its events, and its error if it has one. Spans with one
-// parent are in the order in which they began.
+// Await waits until the trace of ctx has n spans or ctx is canceled, and renders the trace. Each span is on one line,
+// indented under its parent. The line shows the span's kind unless it is internal, the index of its node, its events,
+// and its error. Siblings are sorted by start time.
 func (s *Spans) Await(t testing.TB, ctx context.Context, n int, nodes ...*mosaik.Network) string {
 	t.Helper()
 	of := trace.SpanContextFromContext(ctx).TraceID()
@@ -89,7 +89,7 @@ func write(b *strings.Builder, all tracetest.SpanStubs, parent trace.SpanID, ind
 	}
 }
 
-// Attributes returns those of the first span with a name, as text.
+// Attributes formats the attributes of the first span with the given name.
 func (s *Spans) Attributes(name string) string {
 	for _, x := range s.out.GetSpans() {
 		if x.Name == name {
@@ -104,7 +104,7 @@ func (s *Spans) Attributes(name string) string {
 	return ""
 }
 
-// Links returns the traces that the first span with a name is linked to.
+// Links returns the traces that the first span with the given name links to.
 func (s *Spans) Links(name string) (out []trace.TraceID) {
 	for _, x := range s.out.GetSpans() {
 		if x.Name == name {

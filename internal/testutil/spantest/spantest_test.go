@@ -18,7 +18,8 @@ import (
 
 var ids = regexp.MustCompile(` \([0-9a-f]{10}\)`)
 
-// One trace leads over three nodes: a function on the second one writes into a collection whose leader is the third.
+// A trace spans three nodes: the first calls a function on the second, which writes to a collection that the third
+// leads.
 func TestThreeNodes(t *testing.T) {
 	t.Parallel()
 	spans := spantest.New()
@@ -51,7 +52,7 @@ func TestThreeNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if spans.Len() > 0 {
-		t.Errorf("%d spans of calls that are in no trace", spans.Len())
+		t.Errorf("%d spans recorded for untraced calls", spans.Len())
 	}
 	ctx, end := spans.Begin(t.Context(), "request")
 	if _, err := order.Call(ctx, 5); err != nil {
@@ -77,7 +78,7 @@ func TestThreeNodes(t *testing.T) {
 	}
 }
 
-// A node that speaks an earlier version is told of no span: the trace ends there, and the calls work.
+// A node with an earlier protocol version receives no trace context. The trace stops there, but calls still work.
 func TestEarlierVersion(t *testing.T) {
 	t.Parallel()
 	spans := spantest.New()

@@ -14,8 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The trace of a Send leads to all consumers, and on into what their programs do with the item. Items around it are not
-// traced.
+// The trace of a Send continues to all consumers and into their processing of the item. Adjacent items are not traced.
 func TestTraceOfStream(t *testing.T) {
 	spans := spantest.New()
 	simulated(t, func(t *testing.T, net *testnet.Sim) {
@@ -62,7 +61,7 @@ func TestTraceOfStream(t *testing.T) {
       own
 `
 		got := spans.Await(t, ctx, 8, net.Nodes()...)
-		parts := strings.SplitAfter(got, "own\n") // items arrive at the same time, or one after the other
+		parts := strings.SplitAfter(got, "own\n") // the consumers may receive the item in any order
 		if len(parts) == 4 {
 			head, first, _ := strings.Cut(parts[0], "    receive")
 			list := []string{"    receive" + first, parts[1], parts[2]}
@@ -75,7 +74,7 @@ func TestTraceOfStream(t *testing.T) {
 	})
 }
 
-// A program that receives in a span of its own stays in its trace.
+// A consumer that receives within its own span stays in its own trace, with a link to the producer's trace.
 func TestTraceOfConsumer(t *testing.T) {
 	spans := spantest.New()
 	simulated(t, func(t *testing.T, net *testnet.Sim) {
@@ -91,7 +90,7 @@ func TestTraceOfConsumer(t *testing.T) {
 		_, work, err := c.RecvContext(receiving)
 		end()
 		if err != nil || trace.SpanContextFromContext(work).TraceID() != trace.SpanContextFromContext(receiving).TraceID() {
-			t.Errorf("%v, and the work is in another trace", err)
+			t.Errorf("RecvContext returned error %v or a context in another trace", err)
 		}
 		if got, want := spans.Await(t, receiving, 2, net.Node(0)), "round\n  receive s, consumer on 0\n"; got != want {
 			t.Errorf("the trace is\n%swant\n%s", got, want)
@@ -102,7 +101,7 @@ func TestTraceOfConsumer(t *testing.T) {
 	})
 }
 
-// An item that is given as JSON is traced like any other.
+// An item that is sent as JSON is traced like any other.
 func TestTraceOfJSON(t *testing.T) {
 	spans := spantest.New()
 	simulated(t, func(t *testing.T, net *testnet.Sim) {

@@ -26,17 +26,17 @@ func spanContext(t *testing.T, flags trace.TraceFlags, state string) trace.SpanC
 	return trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1, 2}, SpanID: trace.SpanID{3}, TraceFlags: flags, TraceState: added, Remote: true})
 }
 
-// A call is traced if the program's span is sampled, and nothing is where there is no tracer.
+// A call is traced only if there is a tracer and the caller's span is sampled.
 func TestTraces(t *testing.T) { // not parallel: it counts allocations
 	tr := tracing.New(sdk.NewTracerProvider(), "net", "node", slog.Default())
 	none := tracing.New(nil, "net", "node", slog.Default())
 	sampled := trace.ContextWithSpanContext(t.Context(), spanContext(t, trace.FlagsSampled, ""))
 	unsampled := trace.ContextWithSpanContext(t.Context(), spanContext(t, 0, ""))
 	if !tr.Traces(sampled) || tr.Traces(unsampled) || tr.Traces(t.Context()) || none.Traces(sampled) {
-		t.Errorf("traced: a sampled span %v, another %v, no span %v, without a tracer %v", tr.Traces(sampled), tr.Traces(unsampled), tr.Traces(t.Context()), none.Traces(sampled))
+		t.Errorf("traced: sampled span %v, unsampled span %v, no span %v, without a tracer %v", tr.Traces(sampled), tr.Traces(unsampled), tr.Traces(t.Context()), none.Traces(sampled))
 	}
 	if tr.Parent(sampled) == nil || tr.Parent(unsampled) == nil || tr.Parent(t.Context()) != nil || none.Parent(sampled) != nil {
-		t.Error("a message names a span that it should not, or does not name one that it should")
+		t.Error("Parent must return a span exactly if there is a tracer and the context has a span")
 	}
 	ctx := t.Context()
 	if n := testing.AllocsPerRun(100, func() { none.Traces(sampled); tr.Traces(unsampled); tr.Traces(ctx) }); n > 0 {
@@ -52,7 +52,7 @@ func TestParent(t *testing.T) {
 		body := wirefmt.Append(nil, &p)
 		var got tracing.Parent
 		if err := wirefmt.Decode(body, &got); err != nil || !got.Equal(spanContext(t, trace.FlagsSampled, c.want)) {
-			t.Errorf("%v is read as %v, %v", p, got, err)
+			t.Errorf("%v decodes as %v, %v", p, got, err)
 		}
 		if c.state == "" && len(body) != tracing.MinParentSize {
 			t.Errorf("%d bytes, want %d", len(body), tracing.MinParentSize)
@@ -61,14 +61,14 @@ func TestParent(t *testing.T) {
 	state := strings.Repeat("\x01", 24) + "\x01" + "\x03=,="
 	var got tracing.Parent
 	if err := wirefmt.Decode([]byte(state), &got); err != nil || got.TraceState().Len() != 0 || !got.IsSampled() {
-		t.Errorf("with additions that cannot be read: %v, %v", got, err)
+		t.Errorf("with an invalid trace state: %v, %v", got, err)
 	}
 	if err := wirefmt.Decode(make([]byte, tracing.MinParentSize), new(tracing.Parent)); !errors.Is(err, wirefmt.ErrMalformed) {
 		t.Errorf("a span without ids: %v", err)
 	}
 }
 
-// An exporter that blocks keeps no goroutine of the node waiting. What is dropped then is in the log.
+// A blocked exporter does not block the node's goroutines. Dropped spans are logged.
 func TestRecord(t *testing.T) {
 	t.Parallel()
 	var log safeText
@@ -98,7 +98,7 @@ func TestRecord(t *testing.T) {
 	}
 }
 
-// gated holds spans up until a channel is closed.
+// gated blocks finished spans until a channel is closed.
 type gated struct {
 	sdk.SpanProcessor
 	open <-chan struct{}

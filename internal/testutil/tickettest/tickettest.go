@@ -1,4 +1,4 @@
-// Package tickettest issues tickets for tests: signed JSON Web Tokens, as programs use them.
+// Package tickettest issues signed JSON Web Tokens as tickets for tests.
 package tickettest
 
 import (
@@ -12,14 +12,14 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// Issuer issues tickets, and is the validator that accepts them.
+// Issuer issues tickets and is also the validator that accepts them.
 type Issuer struct {
 	tickets.Validator
 	*jwt.Signer
 }
 
-// New returns the issuer with this name. Its key is derived from the name, so that all issuers with one name accept each
-// other's tickets, and their validators have the same signature.
+// New returns an issuer whose key is derived from name. Issuers with the same name accept each other's tickets, and
+// their validators have the same signature.
 func New(name string) Issuer {
 	seed := sha256.Sum256([]byte(name))
 	private, err := jwt.PrivateKey("EdDSA", seed[:])
@@ -33,15 +33,15 @@ func New(name string) Issuer {
 	return Issuer{valid, signer}
 }
 
-// check panics on errors that no name can cause.
+// check panics if err is not nil. No issuer name can cause an error.
 func check(err error) {
 	if err != nil {
 		panic(fmt.Sprintf("tickettest: %v", err))
 	}
 }
 
-// Give adds a ticket to the entry of each node. The tickets expire after life, counted from the start of the current
-// second; with a negative life they have expired already.
+// Give adds a ticket to the peer entry of each node. The tickets expire after ttl, counted from the start of the
+// current second. A negative ttl yields expired tickets.
 func (i Issuer) Give(t testing.TB, life time.Duration, nodes ...*mosaik.Network) {
 	t.Helper()
 	for _, n := range nodes {

@@ -46,7 +46,7 @@ func Current() Tier {
 	panic(fmt.Sprintf("%s=%q: want default, ci or long", Env, value))
 }
 
-// Need skips the test unless this run includes the given tier. reason says why the test is not in an earlier tier.
+// Need skips the test unless this run includes the given tier. reason explains why the test is not in an earlier tier.
 func Need(t testing.TB, tier Tier, reason string) {
 	t.Helper()
 	if Current() < tier {
@@ -59,7 +59,7 @@ func Pick[T any](standard, ci, long T) T {
 	return [...]T{Default: standard, CI: ci, Long: long}[Current()]
 }
 
-// Unavailable ends a test that needs something this host lacks, such as a program or network namespaces. It skips the
+// Unavailable stops a test that needs something this host lacks, such as a program or network namespaces. It skips the
 // test in the default tier. In the other tiers it fails the test, so that CI cannot pass by skipping tests.
 func Unavailable(t testing.TB, format string, args ...any) {
 	t.Helper()

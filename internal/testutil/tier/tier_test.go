@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// recorder is a test that records how it ended.
+// recorder is a fake test that records whether it was skipped or failed.
 type recorder struct {
 	testing.TB
 	outcome string

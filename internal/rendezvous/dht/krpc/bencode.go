@@ -6,11 +6,11 @@ import (
 	"strconv"
 )
 
-// The bencoded values of a packet stay bytes, and are read where they are needed: an integer is i5e, a string 3:abc, a
-// list l…e and a dictionary d…e, with strings as keys.
+// Bencoded values stay in the packet's buffer and are parsed on demand. An integer is i5e, a string is 3:abc, a list is
+// l…e, and a dictionary is d…e with strings as keys.
 
-// next returns the first value in b, as it is written, and what follows it. Values inside others are found by counting,
-// so that no input makes it recurse.
+// next splits b into its first encoded value and the rest. It tracks nesting with a counter, so no input causes
+// recursion.
 func next(b []byte) (value, rest []byte, ok bool) {
 	depth := 0
 	for at := 0; at < len(b); {
@@ -43,9 +43,9 @@ func next(b []byte) (value, rest []byte, ok bool) {
 	return nil, nil, false
 }
 
-// stringAt returns where the content of the string at the start of b begins, and how long it is.
+// stringAt returns the offset and size of the content of the string at the start of b.
 func stringAt(b []byte) (begin, size int, ok bool) {
-	const digits = 6 // more than the length of any packet has
+	const digits = 6 // enough for the length prefix of any string in a packet
 	colon := bytes.IndexByte(b[:min(len(b), digits)], ':')
 	if colon < 1 {
 		return 0, 0, false
@@ -57,7 +57,7 @@ func stringAt(b []byte) (begin, size int, ok bool) {
 	return colon + 1, int(n), true
 }
 
-// text returns the content of a string, or nil for any other value.
+// parseString returns the content of a string, or nil for any other value.
 func text(value []byte) []byte {
 	begin, size, ok := stringAt(value)
 	if !ok {
@@ -66,7 +66,7 @@ func text(value []byte) []byte {
 	return value[begin : begin+size]
 }
 
-// number returns an integer.
+// parseInt returns the value of an integer, or false for any other value.
 func number(value []byte) (int64, bool) {
 	if len(value) < 3 || value[0] != 'i' {
 		return 0, false
@@ -75,7 +75,7 @@ func number(value []byte) (int64, bool) {
 	return n, err == nil
 }
 
-// elements returns the values in a list. Any other value has none.
+// elements iterates over the values of a list. It yields nothing for any other value.
 func elements(list []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if len(list) < 2 || list[0] != 'l' {
@@ -91,7 +91,8 @@ func elements(list []byte) iter.Seq[[]byte] {
 	}
 }
 
-// entries returns the keys and values in a dictionary, up to the first that is wrong. Any other value has none.
+// entries iterates over the keys and values of a dictionary, up to the first malformed entry. It yields nothing for any
+// other value.
 func entries(dict []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		if len(dict) < 2 || dict[0] != 'd' {

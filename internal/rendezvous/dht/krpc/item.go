@@ -6,22 +6,23 @@ import (
 	"slices"
 )
 
-// Limits of an item, which nodes enforce.
+// Size limits that DHT nodes enforce on an item, in bytes.
 const (
-	MaxValue = 1000 // bytes, as written in the packet
+	MaxValue = 1000 // after bencoding
 	MaxSalt  = 64
 )
 
-// Item is something that nodes keep for the holder of the key. A higher sequence number replaces a lower one.
+// Item is a mutable item of BEP 44: a signed value that DHT nodes store under a public key. An item with a higher
+// sequence number replaces one with a lower number.
 type Item struct {
 	Key       [ed25519.PublicKeySize]byte
-	Salt      []byte // tells the items of one key apart; nodes do not repeat it in answers
+	Salt      []byte // distinguishes items with the same key; omitted in responses
 	Seq       int64
 	Value     []byte // bencoded
 	Signature [ed25519.SignatureSize]byte
 }
 
-// NewItem signs data, which is a string of bytes.
+// NewItem returns a signed item whose value is the byte string data.
 func NewItem(key ed25519.PrivateKey, salt, data []byte, seq int64) *Item {
 	i := &Item{Salt: salt, Seq: seq, Value: appendText(nil, data)}
 	copy(i.Key[:], key.Public().(ed25519.PublicKey))
@@ -29,18 +30,19 @@ func NewItem(key ed25519.PrivateKey, salt, data []byte, seq int64) *Item {
 	return i
 }
 
-// TargetOf returns where the item of a key with this salt is kept.
+// TargetOf returns the target under which the item with the given key and salt is stored.
 func TargetOf(key ed25519.PublicKey, salt []byte) ID { return sha1.Sum(slices.Concat(key, salt)) }
 
-// Data returns the string of bytes in the item, or nil if it is something else.
+// Data returns the item's value if it is a byte string, and nil otherwise.
 func (i *Item) Data() []byte { return text(i.Value) }
 
-// Valid reports whether the holder of the key has signed the item with its salt.
+// Valid reports whether the item is within the size limits and has a valid signature.
 func (i *Item) Valid() bool {
 	return len(i.Value) <= MaxValue && len(i.Salt) <= MaxSalt && ed25519.Verify(i.Key[:], i.signed(), i.Signature[:])
 }
 
-// signed returns what the signature is over: the parts as they are in a dictionary, without its ends.
+// signed returns the bytes that the signature covers: the salt, sequence number and value, encoded as dictionary
+// entries.
 func (i *Item) signed() (b []byte) {
 	if len(i.Salt) > 0 {
 		b = appendText(appendText(b, "salt"), i.Salt)
@@ -49,7 +51,7 @@ func (i *Item) signed() (b []byte) {
 	return append(appendText(b, "v"), i.Value...)
 }
 
-// itemParts says which parts of an item a message has.
+// itemParts is the set of item fields that a message contains.
 type itemParts byte
 
 const (
@@ -61,7 +63,7 @@ const (
 	allParts = hasKey | hasSeq | hasSignature | hasValue
 )
 
-// read takes one entry of a message, and returns which part of the item it is, or 0.
+// read decodes one dictionary entry into i. It returns the required field that the entry provides, or 0.
 func (i *Item) read(key string, v []byte) itemParts {
 	switch b := text(v); key {
 	case "k":

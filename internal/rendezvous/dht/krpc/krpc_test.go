@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// The examples of BEP 5, but for a port in place of implied_port.
+// These are the examples of BEP 5, with port in place of implied_port.
 func TestExamples(t *testing.T) {
 	t.Parallel()
 	asker, node := ID([]byte("abcdefghij0123456789")), ID([]byte("mnopqrstuvwxyz123456"))
@@ -26,15 +26,15 @@ func TestExamples(t *testing.T) {
 	} {
 		want.Transaction = "aa"
 		if got, err := Decode([]byte(packet)); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s is read as\n%+v, %v; want\n%+v", packet, got, err, want)
+			t.Errorf("%s decodes as\n%+v, %v; want\n%+v", packet, got, err, want)
 		}
 		if got := string(want.Append(nil)); got != packet {
-			t.Errorf("%+v is written as\n%s, want\n%s", want, got, packet)
+			t.Errorf("%+v encodes as\n%s, want\n%s", want, got, packet)
 		}
 	}
 }
 
-// The test vectors of BEP 44.
+// These are the test vectors of BEP 44.
 func TestItems(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ salt, signature, target string }{
@@ -47,14 +47,14 @@ func TestItems(t *testing.T) {
 		unhex(t, i.Key[:], "77ff84905a91936367c01360803104f92432fcd904a43511876df5cdf3e7e548")
 		unhex(t, i.Signature[:], c.signature)
 		if !i.Valid() || string(i.Data()) != "Hello World!" {
-			t.Errorf("salt %q: the item is refused", c.salt)
+			t.Errorf("salt %q: valid item rejected", c.salt)
 		}
 		if got := TargetOf(i.Key[:], i.Salt).String(); got != c.target {
-			t.Errorf("salt %q: kept at %s, want %s", c.salt, got, c.target)
+			t.Errorf("salt %q: target %s, want %s", c.salt, got, c.target)
 		}
 		i.Seq++
 		if i.Valid() {
-			t.Errorf("salt %q: an item with another sequence number is accepted", c.salt)
+			t.Errorf("salt %q: accepted an item with a modified sequence number", c.salt)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func unhex(t *testing.T, dst []byte, digits string) {
 	}
 }
 
-// sample is a message with everything in it.
+// sample returns a response with nodes, peers and an item.
 func sample() Message {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	return Message{
@@ -91,7 +91,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// What strangers send is read as far as it makes sense, or refused.
+// Malformed packets are rejected, and malformed optional fields are ignored.
 func TestBadPackets(t *testing.T) {
 	t.Parallel()
 	const id = "2:id20:abcdefghij0123456789"
@@ -104,7 +104,7 @@ func TestBadPackets(t *testing.T) {
 		"d1:rd" + id + "5:token4090:" + strings.Repeat("x", 4090) + "e1:t2:aa1:y1:re",
 	} {
 		if m, err := Decode([]byte(bad)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%.40q is read as %.200v, %v", bad, m, err)
+			t.Errorf("%.40q decodes as %.200v, %v", bad, m, err)
 		}
 	}
 	for _, odd := range []string{
@@ -113,7 +113,7 @@ func TestBadPackets(t *testing.T) {
 	} {
 		m, err := Decode([]byte("d1:rd" + id + odd + "e1:t2:aa1:y1:re"))
 		if err == nil && (len(m.Peers) > 0 || len(m.Nodes) > 0 || m.Item != nil || m.Port != 0) {
-			t.Errorf("%q is read as %+v", odd, m)
+			t.Errorf("%q decodes as %+v", odd, m)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		if back, err := Decode(again); err != nil || !bytes.Equal(back.Append(nil), again) {
-			t.Errorf("%q is written as %q, which is read as %+v, %v", packet, again, back, err)
+			t.Errorf("%q encodes as %q, which decodes as %+v, %v", packet, again, back, err)
 		}
 	})
 }

@@ -7,23 +7,24 @@ import (
 	"slices"
 )
 
-// MaxPacket is the longest packet that is worth reading. Nodes keep their answers below 1,500 bytes.
+// MaxPacket is the size of the largest packet that Decode accepts, in bytes. DHT nodes keep responses below 1,500
+// bytes.
 const MaxPacket = 4096
 
-// ErrMalformed reports a packet that is no message of the DHT.
+// ErrMalformed reports that a packet is not a valid KRPC message.
 var ErrMalformed = errors.New("krpc: malformed packet")
 
-// Kind tells queries from answers.
+// Kind is the type of a message.
 type Kind byte
 
-// The kinds of messages.
+// Message types.
 const (
 	Query  Kind = 'q'
 	Answer Kind = 'r'
-	Refuse Kind = 'e' // an answer that says only why there is none
+	Refuse Kind = 'e' // a response with only an error code and message
 )
 
-// The queries that nodes answer.
+// Query methods.
 const (
 	Ping         = "ping"
 	FindNode     = "find_node"
@@ -33,29 +34,29 @@ const (
 	Put          = "put"
 )
 
-// Message is a query or an answer. What it does not have is zero.
+// Message is a query, a response or an error. Fields that the message lacks are zero.
 type Message struct {
-	Transaction string // chosen by the sender of a query, and repeated in the answer
+	Transaction string // chosen by the sender of a query and echoed in the response
 	Kind        Kind
-	Method      string // of a query
-	ReadOnly    bool   // the sender answers no queries
+	Method      string // set in queries
+	ReadOnly    bool   // the sender does not serve queries (BEP 43)
 
-	ID     ID     // of the node that sends the message
-	Target ID     // what is looked for, or where something is to be kept
-	Port   uint16 // of the peer that announces itself; it must not be 0 then
-	Token  []byte // from an answer, to be shown with announce_peer and put
+	ID     ID     // the sender's node id
+	Target ID     // the key to look up or store under
+	Port   uint16 // the announced port; required for announce_peer
+	Token  []byte // write token from a response; required for announce_peer and put
 
-	Nodes []Node           // closer to the target
-	Peers []netip.AddrPort // announced for the target
-	Item  *Item            // kept for the target, or to be kept
+	Nodes []Node           // nodes that are closer to the target
+	Peers []netip.AddrPort // peers announced for the target
+	Item  *Item            // the item that is stored, or is to be stored, for the target
 
-	SeenAt netip.AddrPort // in a response: the address from which the query came (BEP 42)
+	SeenAt netip.AddrPort // in a response, the source address of the query (BEP 42)
 
-	Code   int    // of a refusal
-	Reason string // of a refusal
+	Code   int    // error code
+	Reason string // error message
 }
 
-// targetKey is how each query names the target.
+// targetKey returns the dictionary key under which a method sends its target.
 func targetKey(method string) string {
 	if method == GetPeers || method == AnnouncePeer {
 		return "info_hash"
@@ -63,7 +64,7 @@ func targetKey(method string) string {
 	return "target"
 }
 
-// Append appends a message as a packet. The keys of dictionaries are in order, as nodes expect.
+// Append appends the encoded message to dst. Dictionary keys are sorted, as bencoding requires.
 func (m *Message) Append(dst []byte) []byte {
 	dst = append(dst, 'd')
 	switch m.Kind {
@@ -90,7 +91,7 @@ func (m *Message) Append(dst []byte) []byte {
 	return append(dst, 'e')
 }
 
-// appendBody writes the arguments of a query or the content of an answer.
+// appendBody appends the arguments of a query or the return values of a response.
 func (m *Message) appendBody(dst []byte) []byte {
 	asks := m.Kind == Query
 	dst = append(dst, 'd')
@@ -136,8 +137,9 @@ func (m *Message) appendBody(dst []byte) []byte {
 	return append(dst, 'e')
 }
 
-// Decode reads a packet. The token and the item of the message are parts of it. What is missing or of the wrong kind is
-// zero, as nodes differ in what they send; only a packet without its kind, its transaction or a sender is refused.
+// Decode parses a packet. The token and item of the result alias the packet. Implementations differ in what they send,
+// so fields that are missing or have the wrong type stay zero. Decode returns ErrMalformed if the packet is oversized,
+// is not a bencoded dictionary, or lacks a type, a transaction id or a required sender id.
 func Decode(packet []byte) (m Message, err error) {
 	all, rest, ok := next(packet)
 	if !ok || all[0] != 'd' || len(rest) > 0 || len(packet) > MaxPacket {
@@ -185,7 +187,7 @@ func Decode(packet []byte) (m Message, err error) {
 			}
 		}
 	default:
-		return Message{}, fmt.Errorf("%w: neither query nor answer", ErrMalformed)
+		return Message{}, fmt.Errorf("%w: unknown message type", ErrMalformed)
 	}
 	if !ok {
 		return Message{}, fmt.Errorf("%w: no sender", ErrMalformed)

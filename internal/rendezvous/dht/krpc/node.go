@@ -7,13 +7,13 @@ import (
 	"net/netip"
 )
 
-// ID is a place in the DHT: of a node, or of what nodes near it keep.
+// ID is a position in the DHT's key space. It identifies a node or a target.
 type ID [20]byte
 
 // String returns 40 hexadecimal digits.
 func (x ID) String() string { return hex.EncodeToString(x[:]) }
 
-// Closer compares the distances of a and b to x: negative if a is closer. The distance is the exclusive or of two ids.
+// CompareDistance compares the XOR distances of a and b from x. The result is negative if a is closer.
 func (x ID) Closer(a, b ID) int {
 	for i := range x {
 		a[i] ^= x[i]
@@ -22,13 +22,13 @@ func (x ID) Closer(a, b ID) int {
 	return bytes.Compare(a[:], b[:])
 }
 
-// Node is a node of the DHT.
+// Node is the contact information of a DHT node.
 type Node struct {
 	ID   ID
 	Addr netip.AddrPort
 }
 
-// Addresses are written without separators: the bytes of the IP address, then the port.
+// Sizes of compact addresses, which consist of the IP address followed by the port.
 const (
 	compact4 = 4 + 2
 	compact6 = 16 + 2
@@ -38,7 +38,7 @@ func appendAddr(dst []byte, a netip.AddrPort) []byte {
 	return binary.BigEndian.AppendUint16(append(dst, a.Addr().Unmap().AsSlice()...), a.Port())
 }
 
-// addrOf reads an address of either family.
+// parseAddr parses a compact IPv4 or IPv6 address.
 func addrOf(b []byte) (netip.AddrPort, bool) {
 	if len(b) != compact4 && len(b) != compact6 {
 		return netip.AddrPort{}, false
@@ -48,7 +48,7 @@ func addrOf(b []byte) (netip.AddrPort, bool) {
 	return netip.AddrPortFrom(ip.Unmap(), port), port > 0
 }
 
-// appendNodes writes the nodes of one family.
+// appendNodes appends the nodes of one address family as a string in compact format.
 func appendNodes(dst []byte, nodes []Node, six bool) []byte {
 	var all []byte
 	for _, n := range nodes {
@@ -59,7 +59,7 @@ func appendNodes(dst []byte, nodes []Node, six bool) []byte {
 	return appendText(dst, all)
 }
 
-// nodesOf reads nodes whose addresses have the given length.
+// parseNodes parses nodes in compact format whose addresses have the given size.
 func nodesOf(b []byte, compact int) []Node {
 	size := len(ID{}) + compact
 	nodes := make([]Node, 0, len(b)/size)
