@@ -22,7 +22,7 @@ func (d nodeAgent) ExitedLocally(p PeerAddr) bool {
 		return false
 	}
 	for _, reg := range d.registry.regs {
-		if f, ok := reg.Find(p.ID); ok && !f.Gone() {
+		if f, ok := reg.Find(p.ID); ok && !f.Exited() {
 			return false
 		}
 	}

@@ -41,21 +41,21 @@ func (s *hostRegistry) watchPeer(l peerInstance) (found bool) {
 	for _, reg := range s.regs {
 		if f, ok := reg.Find(l.peer); ok {
 			s.watchProcess(f)
-			found = found || f.Life >= int64(l.incarnation) // otherwise the file is from an earlier run
+			found = found || f.Incarnation >= int64(l.incarnation) // otherwise the file is from an earlier run
 		}
 	}
 	return found
 }
 
 // watchProcess starts a goroutine that waits for the process of a connected peer to exit.
-func (s *hostRegistry) watchProcess(f local.Found) {
-	l := peerInstance{f.Addr.ID, transport.Incarnation(f.Life)}
+func (s *hostRegistry) watchProcess(f local.Entry) {
+	l := peerInstance{f.Addr.ID, transport.Incarnation(f.Incarnation)}
 	if l.incarnation == 0 || !f.Watchable() || !s.d.host.Connected(l.peer) || !s.exits.add(l) {
 		return
 	}
 	s.d.loops.Go(func() {
 		defer s.exits.remove(l)
-		if f.Ended(s.d.loopCtx) {
+		if f.AwaitExit(s.d.loopCtx) {
 			s.d.onProcessExit(l)
 		}
 	})

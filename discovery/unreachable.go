@@ -165,7 +165,7 @@ func (d *Discovery) describeUnreachable(out *Status, c Catalog) {
 func (d nodeAgent) OnThisHost(p PeerAddr) bool {
 	if d.registry != nil {
 		for _, reg := range d.registry.regs {
-			if f, ok := reg.Find(p.ID); ok && !f.Gone() {
+			if f, ok := reg.Find(p.ID); ok && !f.Exited() {
 				return true
 			}
 		}

@@ -66,7 +66,7 @@ func TestDHTListsAnnouncements(t *testing.T) {
 		t.Skip("the port is in use:", err)
 	}
 	t.Cleanup(func() { silentUDP.Close() })
-	d.Announce(dht.Place(id.Of("dht command"), ""), dead)
+	d.Announce(dht.Target(id.Of("dht command"), ""), dead)
 
 	line := func(text string) *regexp.Regexp { return regexp.MustCompile(`(?m)^` + text + `$`) }
 	var out string

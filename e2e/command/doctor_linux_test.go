@@ -74,7 +74,7 @@ func TestDoctor(t *testing.T) {
 		"nothing listens": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE:4007"},
 			[]string{"problem  peer THERE:4007: nothing listens at THERE:4007", "-> Start the node at that address"}},
 		"firewall blocks all traffic": {func(t *testing.T, here, there *host) {
-			if err := here.net.Cut(here.i, there.i); err != nil {
+			if err := here.net.Block(here.i, there.i); err != nil {
 				t.Fatal(err)
 			}
 		}, "", []string{"well", "--reach", "lan", "--peer", "THERE"},

@@ -16,7 +16,7 @@ func TestStatusOfNodesBehindNAT(t *testing.T) {
 	t.Parallel()
 	all := hosts(t, 3)
 	for i := range all[1:] {
-		if err := all[0].net.Behind(1+i, false); errors.Is(err, netlab.ErrNoNAT) {
+		if err := all[0].net.AddNAT(1+i, false); errors.Is(err, netlab.ErrNoNAT) {
 			tier.Unavailable(t, "%v", err)
 		} else if err != nil {
 			t.Fatal(err)

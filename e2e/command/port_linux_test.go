@@ -42,7 +42,7 @@ func TestPortMapping(t *testing.T) {
 			t.Parallel()
 			all := hosts(t, 2)
 			public, private := all[0], all[1]
-			if err := private.net.Behind(private.i, false); err != nil {
+			if err := private.net.AddNAT(private.i, false); err != nil {
 				tier.Unavailable(t, "%v", err)
 			}
 			address := public.net.Addr(public.i)

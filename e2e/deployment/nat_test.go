@@ -110,7 +110,7 @@ func (d *deployment) dialer(host int) func(context.Context, string, string) (net
 // addNAT puts a host behind a NAT router.
 func (d *deployment) addNAT(host int, symmetric bool) {
 	d.t.Helper()
-	err := d.net.Behind(host, symmetric)
+	err := d.net.AddNAT(host, symmetric)
 	if errors.Is(err, netlab.ErrNoNAT) {
 		tier.Unavailable(d.t, "%v", err)
 	} else if err != nil {

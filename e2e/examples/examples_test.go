@@ -21,7 +21,7 @@ func TestDemo(t *testing.T) {
 }
 
 // The bank loses no transfer, both in a fresh run and in a run that reuses the stores.
-func TestTown(t *testing.T) {
+func TestBankLosesNoTransfer(t *testing.T) {
 	h, dir := newHost(t), t.TempDir()
 	verdict := regexp.MustCompile(`(?s)^three nodes are online, .*\nkilled node \d; .*` +
 		`transfers acknowledged: [1-9]\d*, all of them in the books, once\n.*\n` +
@@ -52,7 +52,7 @@ func TestChat(t *testing.T) {
 }
 
 // Input in one terminal appears in all terminals, even after one of them has exited.
-func TestTerminals(t *testing.T) {
+func TestCounterIsShared(t *testing.T) {
 	h := newHost(t)
 	a, b, c := h.start("counter", "sums"), h.start("counter", "sums"), h.start("counter", "sums")
 	expect(`^online, members: \d`, a, b, c)
@@ -71,7 +71,7 @@ func TestTerminals(t *testing.T) {
 }
 
 // Each killed leader has exactly one successor, and a killed node never leads again.
-func TestEveryDeathHasOneSuccessor(t *testing.T) {
+func TestEachKilledLeaderHasOneSuccessor(t *testing.T) {
 	const deaths = 2
 	out := newHost(t).run("election")
 	first := regexp.MustCompile(`(?m)^(\w+) leads$`).FindStringSubmatch(out)
@@ -103,7 +103,7 @@ func TestTheSumIsShared(t *testing.T) {
 }
 
 // The buyer takes the best ask, and the remaining orders stay in the book.
-func TestOrdersMeet(t *testing.T) {
+func TestOrdersAreMatched(t *testing.T) {
 	const want = "order 4 buys 10 of order 1 at 300000\n  ask   5 @ 301000\n  bid   5 @ 300500\n  bid   8 @ 299000\n"
 	if out := newHost(t).run("orderbook"); out != want {
 		t.Errorf("got\n%swant\n%s", out, want)
@@ -152,7 +152,7 @@ func TestPricesAddUp(t *testing.T) {
 
 // A receiver that runs the expected program gets messages, and the sender reports why it rejects another receiver.
 // Every line states that the proof is fake.
-func TestOnlyProvenReceive(t *testing.T) {
+func TestOnlyAttestedNodesReceive(t *testing.T) {
 	h := newHost(t)
 	sender, good, bad := h.start("proven", "-send"), h.start("proven", "-program", "proven 1"), h.start("proven", "-program", "changed")
 	good.Expect(`^\[fake proof\] received message \d+$`)
@@ -173,7 +173,7 @@ func TestOnlyProvenReceive(t *testing.T) {
 }
 
 // A client gets exactly its rate limit in each second, summed over all nodes.
-func TestLimit(t *testing.T) {
+func TestRateLimit(t *testing.T) {
 	out := newHost(t).run("ratelimit")
 	// The run lasts three seconds, so it covers a part of a fourth. That part may be too short to use the limit.
 	m := regexp.MustCompile(` (\d+) passed in (\d+) seconds of the clock: at most 100 a second\n`).FindStringSubmatch(out)

@@ -45,10 +45,10 @@ func (fi *faultInjector) partition(both bool, rng *rand.Rand) error {
 			}
 			var err error
 			if both || outbound {
-				err = errors.Join(err, fi.c.net.Cut(j, i))
+				err = errors.Join(err, fi.c.net.Block(j, i))
 			}
 			if both || !outbound {
-				err = errors.Join(err, fi.c.net.Cut(i, j))
+				err = errors.Join(err, fi.c.net.Block(i, j))
 			}
 			if err != nil {
 				return err
@@ -62,9 +62,9 @@ func (fi *faultInjector) partition(both bool, rng *rand.Rand) error {
 func partialPartition(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
 	for range 1 + rng.IntN(len(fi.c.nodes)-1) {
 		p := rng.Perm(len(fi.c.nodes))
-		err := fi.c.net.Cut(p[0], p[1])
+		err := fi.c.net.Block(p[0], p[1])
 		if rng.IntN(3) > 0 {
-			err = errors.Join(err, fi.c.net.Cut(p[1], p[0]))
+			err = errors.Join(err, fi.c.net.Block(p[1], p[0]))
 		}
 		if err != nil {
 			return err
@@ -109,7 +109,7 @@ func (fi *faultInjector) healAfter(ctx context.Context, d time.Duration) error {
 	defer fi.c.recordTopology()
 	fi.sleep(ctx, d)
 	fi.c.logf("healed")
-	return fi.c.net.Mend()
+	return fi.c.net.Heal()
 }
 
 // killAndRestart kills the given nodes and restarts them after a random delay.

@@ -173,7 +173,7 @@ func TestNextCommand(t *testing.T) {
 					func(i int) error { c.nodes[i].resume(); return nil }},
 				{"partitioned", 5 * time.Second,
 					func(i int) error { return c.net.Unplug(i) },
-					func(i int) error { return c.net.Mend() }},
+					func(i int) error { return c.net.Heal() }},
 			} {
 				if f.name == "partitioned" && c.net == nil {
 					continue

@@ -122,12 +122,12 @@ func TestNetworkPartitions(t *testing.T) {
 		}
 	}
 	expect("initially")
-	must(w.Cut(0, 1))
-	must(w.Cut(0, 1))
+	must(w.Block(0, 1))
+	must(w.Block(0, 1))
 	expect("cut", [2]int{0, 1})
 	must(w.Unplug(2))
 	expect("unplugged", [2]int{0, 1}, [2]int{0, 2}, [2]int{1, 2}, [2]int{2, 0}, [2]int{2, 1})
-	must(w.Mend())
+	must(w.Heal())
 	expect("healed")
 }
 
@@ -182,7 +182,7 @@ func TestSlowLinks(t *testing.T) {
 	if open < 100*time.Millisecond || through < 900*time.Millisecond {
 		t.Errorf("link of 2 Mbit/s and 50 ms is too fast: connected in %v, sent %d bytes in %v", open, size, through)
 	}
-	if err := w.Mend(); err != nil {
+	if err := w.Heal(); err != nil {
 		t.Fatal(err)
 	}
 	fastest := time.Hour

@@ -23,7 +23,7 @@ func TestReconnectAfterLongPartition(t *testing.T) {
 	c.startAll()
 	for _, i := range []int{0, 2} {
 		for _, pair := range [][2]int{{1, i}, {i, 1}} {
-			if err := c.net.Cut(pair[0], pair[1]); err != nil {
+			if err := c.net.Block(pair[0], pair[1]); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -43,7 +43,7 @@ func TestReconnectAfterLongPartition(t *testing.T) {
 		}
 	}
 	c.logf("all peers of the other side are purged")
-	if err := c.net.Mend(); err != nil {
+	if err := c.net.Heal(); err != nil {
 		t.Fatal(err)
 	}
 	c.mustBeHealthy()

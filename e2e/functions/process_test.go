@@ -160,7 +160,7 @@ func TestProcesses(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(rand.N(8 * time.Second))
-			if err := cable.Mend(); err != nil {
+			if err := cable.Heal(); err != nil {
 				t.Fatal(err)
 			}
 		default:

@@ -28,7 +28,7 @@ func TestBrowse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer browser.Close()
-	start(t, s, 0, spec{Network: "browsed"}).ready()
+	start(t, s, 0, nodeSpec{Network: "browsed"}).ready()
 
 	// lookup repeats a query until a response has the record among its answers.
 	lookup := func(name dnsmessage.Name, kind dnsmessage.Type) dnsmessage.ResourceBody {

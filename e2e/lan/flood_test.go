@@ -46,7 +46,7 @@ func TestFlood(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := start(t, s, 0, spec{Network: network})
+	a := start(t, s, 0, nodeSpec{Network: network})
 	a.ready()
 	ctx, stop := context.WithCancel(t.Context())
 	var attack sync.WaitGroup
@@ -59,13 +59,13 @@ func TestFlood(t *testing.T) {
 		}
 	}()
 	attack.Go(func() { flood(ctx, t, from, id.Of(network)) })
-	began, before := time.Now(), cpuTime(t, a.process.Pid())
-	b := start(t, s, 1, spec{Network: network})
+	startTime, before := time.Now(), cpuTime(t, a.process.Pid())
+	b := start(t, s, 1, nodeSpec{Network: network})
 	b.ready()
-	took := b.until(5*time.Second, "the honest peer is found", reaches(1))
-	a.until(time.Second, "the honest peer is found", reaches(1))
-	time.Sleep(time.Until(began.Add(3 * time.Second))) // let the flood run for 3 s
-	share := float64(cpuTime(t, a.process.Pid())-before) / float64(time.Since(began))
+	took := b.await(5*time.Second, "the honest peer is found", reaches(1))
+	a.await(time.Second, "the honest peer is found", reaches(1))
+	time.Sleep(time.Until(startTime.Add(3 * time.Second))) // let the flood run for 3 s
+	share := float64(cpuTime(t, a.process.Pid())-before) / float64(time.Since(startTime))
 	t.Logf("found after %v; the attacked node used %.0f%% of a CPU", took, 100*share)
 	if share > 0.5 {
 		t.Errorf("the attacked node used %.0f%% of a CPU", 100*share)
@@ -78,7 +78,7 @@ func TestFlood(t *testing.T) {
 // flood sends a few thousand packets per second until ctx is canceled.
 func flood(ctx context.Context, t *testing.T, from []*net.UDPConn, network id.ID) {
 	to := netip.MustParseAddrPort("224.0.0.251:5353")
-	question, err := mdns.Question(network)
+	query, err := mdns.Query(network)
 	if err != nil {
 		t.Error(err)
 		return
@@ -91,17 +91,17 @@ func flood(ctx context.Context, t *testing.T, from []*net.UDPConn, network id.ID
 		var packet []byte
 		switch n / len(from) % 8 {
 		case 0:
-			packet = append(question, make([]byte, 60_000)...)
+			packet = append(query, make([]byte, 60_000)...)
 		case 1:
-			packet = append([]byte{0, 0, 0x84, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, question...)
+			packet = append([]byte{0, 0, 0x84, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, query...)
 		case 2:
-			packet = question
+			packet = query
 		case 3:
-			packet, err = mdns.FalseNotice(id.Random(), peer, own, 4001)
+			packet, err = mdns.ForgeAnnouncement(id.Random(), peer, own, 4001)
 		case 4:
-			packet, err = mdns.FalseNotice(network, peer, netip.MustParseAddr("10.0.0.200"), 4001) // an unused address
+			packet, err = mdns.ForgeAnnouncement(network, peer, netip.MustParseAddr("10.0.0.200"), 4001) // an unused address
 		default:
-			packet, err = mdns.FalseNotice(network, peer, own, 4001)
+			packet, err = mdns.ForgeAnnouncement(network, peer, own, 4001)
 		}
 		if err != nil {
 			t.Error(err)

@@ -51,11 +51,11 @@ func TestMappingWithoutPeer(t *testing.T) {
 			router.WriteTo(response, from)
 		}
 	})
-	n := start(t, s, 1, spec{Network: "mapping", Internet: true})
-	n.until(20*time.Second, "the router's address is published", func(r report) bool {
+	n := start(t, s, 1, nodeSpec{Network: "mapping", Internet: true})
+	n.await(20*time.Second, "the router's address is published", func(r report) bool {
 		return slices.Contains(r.Addrs, "/ip4/203.0.113.7/tcp/25000") && slices.Contains(r.Addrs, "/ip4/203.0.113.7/udp/25000/quic-v1")
 	})
-	n.until(10*time.Second, "both ports are renewed", func(report) bool { return granted.Load() >= 4 })
+	n.await(10*time.Second, "both ports are renewed", func(report) bool { return granted.Load() >= 4 })
 	n.stop()
 	if removed.Load() < 2 {
 		t.Errorf("%d mappings were removed", removed.Load())

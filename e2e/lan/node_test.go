@@ -23,7 +23,7 @@ import (
 const nodeEnv = "MOSAIK_LAN_TEST_NODE"
 
 // nodeSpec configures a node.
-type spec struct {
+type nodeSpec struct {
 	Network   string
 	Secret    string   `json:",omitempty"`
 	Optional  bool     `json:",omitempty"` // the secret is optional
@@ -55,7 +55,7 @@ func nodeMain(text string) int {
 }
 
 func runNode(text string) error {
-	var s spec
+	var s nodeSpec
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return err
 	}
@@ -89,9 +89,9 @@ func runNode(text string) error {
 		cancel()
 	}()
 	var mu sync.Mutex
-	answered := make(map[string]time.Time)
+	responded := make(map[string]time.Time)
 	where := make(map[string]string)
-	asking := make(map[string]bool)
+	inFlight := make(map[string]bool)
 	out := json.NewEncoder(os.Stdout)
 	for ctx.Err() == nil {
 		r := report{ID: net.ID().String(), Notes: net.Discovery().Status().Notes(), Addrs: net.Discovery().Me().Addr().Addrs, Peers: make(map[string]string)}
@@ -102,13 +102,13 @@ func runNode(text string) error {
 				continue
 			}
 			r.Known = append(r.Known, who)
-			if time.Since(answered[who]) < 300*time.Millisecond {
+			if time.Since(responded[who]) < 300*time.Millisecond {
 				r.Peers[who] = where[who]
 			}
-			if asking[who] {
+			if inFlight[who] {
 				continue
 			}
-			asking[who] = true
+			inFlight[who] = true
 			at := fmt.Sprint(r.Addrs, p.Addr().Addrs)
 			go func() {
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -116,9 +116,9 @@ func runNode(text string) error {
 				_, err := net.StatusOf(ctx, p.ID())
 				mu.Lock()
 				defer mu.Unlock()
-				asking[who] = false
+				inFlight[who] = false
 				if err == nil {
-					answered[who], where[who] = time.Now(), at
+					responded[who], where[who] = time.Now(), at
 				}
 			}()
 		}
@@ -134,7 +134,7 @@ func runNode(text string) error {
 // node is the process of a node.
 type node struct {
 	t       *testing.T
-	spec    spec
+	spec    nodeSpec
 	process *proctest.Process
 	killed  bool
 
@@ -148,7 +148,7 @@ type hosts interface {
 }
 
 // start starts a node on a host. The node is stopped when the test finishes.
-func start(t *testing.T, on hosts, host int, s spec) *node {
+func start(t *testing.T, on hosts, host int, s nodeSpec) *node {
 	t.Helper()
 	text, err := json.Marshal(s)
 	if err != nil {
@@ -190,27 +190,27 @@ func (n *node) report() report {
 }
 
 // await waits until the node's report satisfies cond, and returns the elapsed time.
-func (n *node) until(most time.Duration, what string, wanted func(report) bool) time.Duration {
+func (n *node) await(timeout time.Duration, what string, cond func(report) bool) time.Duration {
 	n.t.Helper()
-	began := time.Now()
-	for !wanted(n.report()) {
-		if time.Since(began) > most {
-			n.t.Fatalf("timed out after %v waiting until %s; last report: %+v", most, what, n.report())
+	startTime := time.Now()
+	for !cond(n.report()) {
+		if time.Since(startTime) > timeout {
+			n.t.Fatalf("timed out after %v waiting until %s; last report: %+v", timeout, what, n.report())
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	return time.Since(began)
+	return time.Since(startTime)
 }
 
 // ready waits until a node has started and returns its identity.
 func (n *node) ready() string {
 	n.t.Helper()
-	n.until(20*time.Second, "the node runs", func(r report) bool { return r.ID != "" })
+	n.await(20*time.Second, "the node runs", func(r report) bool { return r.ID != "" })
 	return n.report().ID
 }
 
 // hasNote returns a condition that holds if a note contains text.
-func noted(text string) func(report) bool {
+func hasNote(text string) func(report) bool {
 	return func(r report) bool { return strings.Contains(strings.Join(r.Notes, "\n"), text) }
 }
 

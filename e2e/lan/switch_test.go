@@ -17,47 +17,47 @@ import (
 func TestTwoHosts(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 2)
-	a := start(t, s, 0, spec{Network: "two hosts"})
+	a := start(t, s, 0, nodeSpec{Network: "two hosts"})
 	a.ready()
-	fast(t, time.Second, func() time.Duration {
-		b := start(t, s, 1, spec{Network: "two hosts"})
+	assertFast(t, time.Second, func() time.Duration {
+		b := start(t, s, 1, nodeSpec{Network: "two hosts"})
 		defer b.stop()
 		b.ready()
-		took := b.until(20*time.Second, "the other host is found", reaches(1))
-		a.until(20*time.Second, "the other host is found", reaches(1))
+		took := b.await(20*time.Second, "the other host is found", reaches(1))
+		a.await(20*time.Second, "the other host is found", reaches(1))
 		return took
 	})
 }
 
 // assertFast fails the test unless one of five calls of run returns less than limit.
-func fast(t *testing.T, most time.Duration, run func() time.Duration) {
+func assertFast(t *testing.T, limit time.Duration, run func() time.Duration) {
 	t.Helper()
 	var all []time.Duration
 	for range 5 {
 		took := run()
-		if all = append(all, took); took < most {
+		if all = append(all, took); took < limit {
 			t.Logf("it took %v", all)
 			return
 		}
 	}
-	t.Errorf("it took %v, want less than %v", all, most)
+	t.Errorf("it took %v, want less than %v", all, limit)
 }
 
 // Nodes find each other only if they share a secret, including during a secret rotation.
 func TestSecretOnLAN(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 4)
-	before := start(t, s, 0, spec{Network: "secrets", Secret: "the old one"})
-	after := start(t, s, 1, spec{Network: "secrets", Secret: "the new one"})
-	open := start(t, s, 2, spec{Network: "secrets"})
+	before := start(t, s, 0, nodeSpec{Network: "secrets", Secret: "the old one"})
+	after := start(t, s, 1, nodeSpec{Network: "secrets", Secret: "the new one"})
+	open := start(t, s, 2, nodeSpec{Network: "secrets"})
 	for _, n := range []*node{before, after, open} {
 		n.ready()
 	}
-	between := start(t, s, 3, spec{Network: "secrets", Secret: "the new one", Former: "the old one"})
-	between.until(20*time.Second, "the nodes with either secret are found", reaches(2))
-	before.until(20*time.Second, "the node with the former secret has a peer", func(r report) bool { return len(r.Peers) > 0 })
-	after.until(20*time.Second, "the node with the current secret has a peer", func(r report) bool { return len(r.Peers) > 0 })
-	if r := open.report(); len(r.Known) > 0 || noted("secret")(r) {
+	between := start(t, s, 3, nodeSpec{Network: "secrets", Secret: "the new one", Former: "the old one"})
+	between.await(20*time.Second, "the nodes with either secret are found", reaches(2))
+	before.await(20*time.Second, "the node with the former secret has a peer", func(r report) bool { return len(r.Peers) > 0 })
+	after.await(20*time.Second, "the node with the current secret has a peer", func(r report) bool { return len(r.Peers) > 0 })
+	if r := open.report(); len(r.Known) > 0 || hasNote("secret")(r) {
 		t.Errorf("a node without the secret knows %v: %q", r.Known, r.Notes)
 	}
 }
@@ -66,10 +66,10 @@ func TestSecretOnLAN(t *testing.T) {
 func TestFirstSecretOnLAN(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 3)
-	start(t, s, 0, spec{Network: "first secret"}).ready()
-	start(t, s, 1, spec{Network: "first secret", Secret: "the first one"}).ready()
-	between := start(t, s, 2, spec{Network: "first secret", Secret: "the first one", Optional: true})
-	between.until(20*time.Second, "both nodes are found", reaches(2))
+	start(t, s, 0, nodeSpec{Network: "first secret"}).ready()
+	start(t, s, 1, nodeSpec{Network: "first secret", Secret: "the first one"}).ready()
+	between := start(t, s, 2, nodeSpec{Network: "first secret", Secret: "the first one", Optional: true})
+	between.await(20*time.Second, "both nodes are found", reaches(2))
 }
 
 // Nodes without Multicast DNS connect to their listed peers. They stay apart from an installation on the same LAN that
@@ -77,13 +77,13 @@ func TestFirstSecretOnLAN(t *testing.T) {
 func TestWithoutMDNS(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 4)
-	quiet := spec{Network: "two installations", NoMDNS: true, Peers: []string{"10.0.0.1"}}
+	quiet := nodeSpec{Network: "two installations", NoMDNS: true, Peers: []string{"10.0.0.1"}}
 	all := []*node{start(t, s, 0, quiet), start(t, s, 1, quiet)}
-	all[1].until(20*time.Second, "the listed peer responds", reaches(1))
-	all = append(all, start(t, s, 2, spec{Network: quiet.Network}), start(t, s, 3, spec{Network: quiet.Network}))
+	all[1].await(20*time.Second, "the listed peer responds", reaches(1))
+	all = append(all, start(t, s, 2, nodeSpec{Network: quiet.Network}), start(t, s, 3, nodeSpec{Network: quiet.Network}))
 	for i, n := range all {
 		partner := all[i^1].ready()
-		n.until(20*time.Second, "its partner responds", func(r report) bool { return r.Peers[partner] != "" })
+		n.await(20*time.Second, "its partner responds", func(r report) bool { return r.Peers[partner] != "" })
 	}
 	for i, n := range all {
 		if r := n.report(); len(r.Known) != 1 {
@@ -109,43 +109,43 @@ func TestAddressChanges(t *testing.T) {
 	s := newSwitch(t, 3)
 	var nodes []*node
 	for i := range 3 {
-		nodes = append(nodes, start(t, s, i, spec{Network: "addresses"}))
+		nodes = append(nodes, start(t, s, i, nodeSpec{Network: "addresses"}))
 	}
 	for _, n := range nodes {
-		n.until(20*time.Second, "all are connected", reaches(2))
+		n.await(20*time.Second, "all are connected", reaches(2))
 	}
 	addr, n := "10.0.0.2", 0
-	fast(t, 5*time.Second, func() time.Duration {
+	assertFast(t, 5*time.Second, func() time.Duration {
 		old := addr
 		n++
 		addr = fmt.Sprintf("10.0.0.%d", 70+n)
 		configure(t, s, 1, "addr del "+old+"/24 dev eth0", "addr add "+addr+"/24 dev eth0")
-		began := time.Now()
-		nodes[1].until(30*time.Second, "the moved node reaches its peers", reachesFrom(addr, 2))
-		nodes[0].until(30*time.Second, "the node responds at the new address", reachesFrom(addr, 1))
-		nodes[2].until(30*time.Second, "the node responds at the new address", reachesFrom(addr, 1))
-		return time.Since(began)
+		startTime := time.Now()
+		nodes[1].await(30*time.Second, "the moved node reaches its peers", reachesFrom(addr, 2))
+		nodes[0].await(30*time.Second, "the node responds at the new address", reachesFrom(addr, 1))
+		nodes[2].await(30*time.Second, "the node responds at the new address", reachesFrom(addr, 1))
+		return time.Since(startTime)
 	})
 }
 
 // A node that starts without a network reports this in a note, and finds its peers soon after the interface comes up.
-func TestInterfaceComes(t *testing.T) {
+func TestInterfaceComesUp(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 2)
 	configure(t, s, 1, "link set eth0 down")
-	a, b := start(t, s, 0, spec{Network: "later"}), start(t, s, 1, spec{Network: "later"})
+	a, b := start(t, s, 0, nodeSpec{Network: "later"}), start(t, s, 1, nodeSpec{Network: "later"})
 	a.ready()
-	b.until(20*time.Second, "a note reports the missing interface", noted("no network interface is up"))
+	b.await(20*time.Second, "a note reports the missing interface", hasNote("no network interface is up"))
 	configure(t, s, 1, "link set eth0 up")
-	b.until(20*time.Second, "the other host is found", reaches(1))
-	b.until(20*time.Second, "the note is gone", func(r report) bool { return !noted("no network interface")(r) })
+	b.await(20*time.Second, "the other host is found", reaches(1))
+	b.await(20*time.Second, "the note is gone", func(r report) bool { return !hasNote("no network interface")(r) })
 	// Unplugging the cable keeps the addresses configured.
 	for _, in := range []bool{false, true} {
 		if err := s.Plug(1, in); err != nil {
 			t.Fatal(err)
 		}
-		b.until(30*time.Second, "reachability matches the cable state", reaches(map[bool]int{true: 1}[in]))
-		b.until(30*time.Second, "the note matches the cable state", func(r report) bool { return noted("is connected (eth0)")(r) != in })
+		b.await(30*time.Second, "reachability matches the cable state", reaches(map[bool]int{true: 1}[in]))
+		b.await(30*time.Second, "the note matches the cable state", func(r report) bool { return hasNote("is connected (eth0)")(r) != in })
 	}
 }
 
@@ -157,22 +157,22 @@ func TestWithoutMulticast(t *testing.T) {
 	for i := range 3 {
 		configure(t, s, i, "link set eth0 multicast off")
 	}
-	known := spec{Network: "no multicast", Peers: []string{"10.0.0.1"}}
+	known := nodeSpec{Network: "no multicast", Peers: []string{"10.0.0.1"}}
 	first := start(t, s, 0, known)
-	first.until(20*time.Second, "a note recommends WithPeers", noted("WithPeers"))
+	first.await(20*time.Second, "a note recommends WithPeers", hasNote("WithPeers"))
 	second, third := start(t, s, 1, known), start(t, s, 2, known)
 	for _, n := range []*node{first, second, third} {
-		n.until(20*time.Second, "all are connected", reaches(2))
+		n.await(20*time.Second, "all are connected", reaches(2))
 	}
 	first.kill()
 	second.stop()
 	second = start(t, s, 1, second.spec)
-	second.until(30*time.Second, "the third node finds the second", reaches(1))
+	second.await(30*time.Second, "the third node finds the second", reaches(1))
 	third.stop()
 	third = start(t, s, 2, third.spec)
-	third.until(30*time.Second, "the second node finds the third", reaches(1))
+	third.await(30*time.Second, "the second node finds the third", reaches(1))
 	first = start(t, s, 0, first.spec)
-	first.until(30*time.Second, "both peers find the seed node", reaches(2))
+	first.await(30*time.Second, "both peers find the seed node", reaches(2))
 }
 
 func configure(t *testing.T, s *netlab.Switch, host int, commands ...string) {
@@ -189,10 +189,10 @@ func TestLinkLocalOnly(t *testing.T) {
 	var nodes []*node
 	for i := range 3 {
 		configure(t, s, i, "addr flush dev eth0 scope global")
-		nodes = append(nodes, start(t, s, i, spec{Network: "link-local"}))
+		nodes = append(nodes, start(t, s, i, nodeSpec{Network: "link-local"}))
 	}
 	for _, n := range nodes {
-		n.until(20*time.Second, "all peers respond", reaches(2))
+		n.await(20*time.Second, "all peers respond", reaches(2))
 		if text := strings.Join(n.report().Addrs, " "); strings.Contains(text, "fe80") {
 			t.Errorf("the peer entry contains a link-local address: %s", text)
 		}
@@ -215,12 +215,12 @@ func TestPortIsShared(t *testing.T) {
 		return c
 	}
 	daemon := listen(0, "udp4", "224.0.0.251:5353") // binds to the wildcard address and allows port sharing
-	a, b := start(t, s, 0, spec{Network: "shared"}), start(t, s, 1, spec{Network: "shared"})
+	a, b := start(t, s, 0, nodeSpec{Network: "shared"}), start(t, s, 1, nodeSpec{Network: "shared"})
 	for _, n := range []*node{a, b} {
-		n.until(20*time.Second, "the other host is found", reaches(1))
+		n.await(20*time.Second, "the other host is found", reaches(1))
 	}
-	asker := listen(1, "udp4", ":0")
-	if _, err := asker.WriteTo([]byte("for the daemon"), &net.UDPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 5353}); err != nil {
+	sender := listen(1, "udp4", ":0")
+	if _, err := sender.WriteTo([]byte("for the daemon"), &net.UDPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 5353}); err != nil {
 		t.Fatal(err)
 	}
 	daemon.SetReadDeadline(time.Now().Add(5 * time.Second))
@@ -241,22 +241,22 @@ func TestPortIsShared(t *testing.T) {
 func TestPortIsTaken(t *testing.T) {
 	t.Parallel()
 	s := newSwitch(t, 2)
-	var greedy net.PacketConn
+	var exclusive net.PacketConn
 	err := s.Inside(0, func() (err error) {
-		greedy, err = net.ListenPacket("udp4", ":5353")
+		exclusive, err = net.ListenPacket("udp4", ":5353")
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer greedy.Close()
+	defer exclusive.Close()
 	configure(t, s, 0, "addr flush dev eth0 scope link") // disable IPv6, where the port is still free
-	a, b := start(t, s, 0, spec{Network: "taken"}), start(t, s, 1, spec{Network: "taken"})
+	a, b := start(t, s, 0, nodeSpec{Network: "taken"}), start(t, s, 1, nodeSpec{Network: "taken"})
 	b.ready()
-	a.until(20*time.Second, "a note reports the port conflict", noted("UDP port 5353 on eth0: address already in use"))
-	greedy.Close()
-	a.until(20*time.Second, "the other host is found", reaches(1))
-	a.until(20*time.Second, "the note is gone", func(r report) bool { return !noted("5353")(r) })
+	a.await(20*time.Second, "a note reports the port conflict", hasNote("UDP port 5353 on eth0: address already in use"))
+	exclusive.Close()
+	a.await(20*time.Second, "the other host is found", reaches(1))
+	a.await(20*time.Second, "the note is gone", func(r report) bool { return !hasNote("5353")(r) })
 }
 
 // A host on two LANs is found on each LAN at its address there.
@@ -268,12 +268,12 @@ func TestTwoLANs(t *testing.T) {
 	}
 	configure(t, one, 0, "addr add 10.0.1.1/24 dev eth1")
 	configure(t, two, 0, "addr flush dev eth0 scope global", "addr add 10.0.1.2/24 dev eth0")
-	middle := start(t, one, 0, spec{Network: "two LANs"})
+	middle := start(t, one, 0, nodeSpec{Network: "two LANs"})
 	middle.ready()
-	left, right := start(t, one, 1, spec{Network: "two LANs"}), start(t, two, 0, spec{Network: "two LANs"})
-	middle.until(20*time.Second, "the hosts on both LANs are found", reaches(2))
+	left, right := start(t, one, 1, nodeSpec{Network: "two LANs"}), start(t, two, 0, nodeSpec{Network: "two LANs"})
+	middle.await(20*time.Second, "the hosts on both LANs are found", reaches(2))
 	for _, n := range []*node{left, right} {
-		n.until(20*time.Second, "the host with two interfaces is found", func(r report) bool { return r.Peers[middle.report().ID] != "" })
+		n.await(20*time.Second, "the host with two interfaces is found", func(r report) bool { return r.Peers[middle.report().ID] != "" })
 	}
 }
 
@@ -284,9 +284,9 @@ func TestLinkLocalAddressOfPeer(t *testing.T) {
 	for i := range 2 {
 		configure(t, s, i, "link set eth0 multicast off", "addr flush dev eth0 scope global", fmt.Sprintf("addr add fe80::%d/64 dev eth0", i+1))
 	}
-	a := start(t, s, 0, spec{Network: "link-local peer"})
-	b := start(t, s, 1, spec{Network: "link-local peer", Peers: []string{"fe80::1%eth0"}})
+	a := start(t, s, 0, nodeSpec{Network: "link-local peer"})
+	b := start(t, s, 1, nodeSpec{Network: "link-local peer", Peers: []string{"fe80::1%eth0"}})
 	for _, n := range []*node{a, b} {
-		n.until(20*time.Second, "the other host responds", reaches(1))
+		n.await(20*time.Second, "the other host responds", reaches(1))
 	}
 }

@@ -44,7 +44,7 @@ func (a *avahi) client(program string, args ...string) string {
 // service returns the DNS-SD service subtype under which the member announces itself.
 func (m *member) service() string {
 	m.lab.t.Helper()
-	query, err := mdns.Question(m.status().Network)
+	query, err := mdns.Query(m.status().Network)
 	m.lab.must(err)
 	name := query[12:] // after the DNS header
 	return string(name[1:1+name[0]]) + "._sub._mosaik._tcp"

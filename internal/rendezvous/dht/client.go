@@ -15,10 +15,10 @@ import (
 )
 
 // queryTimeout is how long a DHT node has to respond. Most responses take a tenth of this time.
-const answerWithin = 2 * time.Second
+const queryTimeout = 2 * time.Second
 
 // errQueryTimeout reports that a DHT node did not respond.
-var errSilent = errors.New("no response")
+var errQueryTimeout = errors.New("no response")
 
 // client sends queries to DHT nodes of one address family. It serves no queries, and marks its own queries as read-only
 // (BEP 43) so that other nodes do not add it to their routing tables.
@@ -27,19 +27,19 @@ type client struct {
 	id     krpc.ID
 	family family
 	scope  scope
-	ended  chan struct{} // closed when run has returned
+	done   chan struct{} // closed when run has returned
 
 	// nearTarget is set if lookups start at nodes near the target. A response without nodes then needs no follow-up
 	// query. The field is written only between lookups.
-	brief bool
+	nearTarget bool
 
 	mu    sync.Mutex
 	calls map[string]call // queries in flight, by transaction id; guarded by mu
 }
 
 type call struct {
-	to     netip.AddrPort
-	answer chan krpc.Message // capacity one
+	to       netip.AddrPort
+	response chan krpc.Message // capacity one
 }
 
 // listen opens a UDP socket for the given address family and scope.
@@ -47,7 +47,7 @@ func listen(f family, s scope) (krpc.Socket, error) {
 	var at *net.UDPAddr // nil selects any address
 	if s == loopback {
 		at = &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)} // packets from this address cannot leave the host
-		if f.six {
+		if f.ipv6 {
 			at.IP = net.IPv6loopback
 		}
 	}
@@ -55,7 +55,7 @@ func listen(f family, s scope) (krpc.Socket, error) {
 }
 
 // open returns a new client. The routers must have been resolved. The caller must close the client.
-func (b *begins) open() (*client, error) {
+func (b *bootstrapper) open() (*client, error) {
 	var sock krpc.Socket
 	var err error
 	if b.listen != nil {
@@ -66,23 +66,23 @@ func (b *begins) open() (*client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &client{sock: sock, family: b.family, scope: b.scope, ended: make(chan struct{}), calls: make(map[string]call)}
+	c := &client{sock: sock, family: b.family, scope: b.scope, done: make(chan struct{}), calls: make(map[string]call)}
 	rand.Read(c.id[:])
 	go c.run()
 	return c, nil
 }
 
 // allowed reports whether a is in the family and scope of this DHT. The client sends no packets to other addresses.
-func (c *client) may(a netip.AddrPort) bool { return c.family.has(a.Addr()) && c.scope.has(a) }
+func (c *client) allowed(a netip.AddrPort) bool { return c.family.has(a.Addr()) && c.scope.has(a) }
 
 func (c *client) close() {
 	c.sock.Close()
-	<-c.ended
+	<-c.done
 }
 
 // run delivers responses to the waiting queries. It drops all other packets without copying them.
 func (c *client) run() {
-	defer close(c.ended)
+	defer close(c.done)
 	buf := make([]byte, krpc.MaxPacket+1)
 	for {
 		n, from, err := c.sock.ReadFromUDPAddrPort(buf)
@@ -103,14 +103,14 @@ func (c *client) run() {
 		c.mu.Unlock()
 		if ok {
 			m, _ = krpc.Decode(slices.Clone(buf[:n]))
-			k.answer <- m
+			k.response <- m
 		}
 	}
 }
 
 // query sends q to a node and waits for the response. A KRPC error response is returned as an error.
-func (c *client) ask(ctx context.Context, to netip.AddrPort, q krpc.Message) (krpc.Message, error) {
-	if !c.may(to) {
+func (c *client) query(ctx context.Context, to netip.AddrPort, q krpc.Message) (krpc.Message, error) {
+	if !c.allowed(to) {
 		return krpc.Message{}, fmt.Errorf("address %s is outside the scope of this DHT", to)
 	}
 	var transaction [8]byte // random, so that off-path attackers cannot forge a response
@@ -125,14 +125,14 @@ func (c *client) ask(ctx context.Context, to netip.AddrPort, q krpc.Message) (kr
 		delete(c.calls, q.Transaction)
 		c.mu.Unlock()
 	}()
-	ctx, cancel := context.WithTimeoutCause(ctx, answerWithin, errSilent)
+	ctx, cancel := context.WithTimeoutCause(ctx, queryTimeout, errQueryTimeout)
 	defer cancel()
 	if _, err := c.sock.WriteToUDPAddrPort(q.Append(nil), to); err != nil {
 		return krpc.Message{}, err
 	}
 	select {
-	case m := <-k.answer:
-		if m.Kind == krpc.Refuse {
+	case m := <-k.response:
+		if m.Kind == krpc.Error {
 			return m, fmt.Errorf("%s rejected %s: %q (%d)", to, q.Method, m.Reason, m.Code)
 		}
 		return m, nil

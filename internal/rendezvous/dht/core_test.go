@@ -26,7 +26,7 @@ func TestRendezvous(t *testing.T) {
 	}
 }
 
-func TestKinds(t *testing.T) {
+func TestScopeOf(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]scope{
 		"8.8.8.8": public, "2a00:1450::1": public, "::ffff:8.8.8.8": public,
@@ -35,27 +35,27 @@ func TestKinds(t *testing.T) {
 		"0.0.0.0": 0, "::": 0, "169.254.1.1": 0, "fe80::1": 0, "224.0.0.1": 0, "ff02::1": 0, "255.255.255.255": 0,
 		"192.0.2.1": 0, "198.18.0.1": 0, "203.0.113.1": 0, "2001:db8::1": 0, "64:ff9b::808:808": 0, "2002:7f00:1::": 0,
 	} {
-		if got := kindOf(netip.MustParseAddr(text)); got != want {
+		if got := scopeOf(netip.MustParseAddr(text)); got != want {
 			t.Errorf("%s is %b, want %b", text, got, want)
 		}
 	}
 }
 
 // A search queries only addresses in the scope of its DHT.
-func TestMay(t *testing.T) {
+func TestSearchStaysInScope(t *testing.T) {
 	t.Parallel()
-	all := []netip.AddrPort{at("127.0.0.1:1"), at("8.8.8.8:1"), at("10.0.0.1:1"), at("0.0.0.0:1"), at("[::1]:1"), at("127.0.0.1:0"), at("8.8.8.8:0")}
+	all := []netip.AddrPort{addrPort("127.0.0.1:1"), addrPort("8.8.8.8:1"), addrPort("10.0.0.1:1"), addrPort("0.0.0.0:1"), addrPort("[::1]:1"), addrPort("127.0.0.1:0"), addrPort("8.8.8.8:0")}
 	for s, want := range map[scope]netip.AddrPort{loopback: all[0], public: all[1], private: all[2]} {
 		c := client{family: families[0], scope: s}
-		search := newSearch(krpc.ID{}, c.may, all)
-		if a, ok := search.next(time.Now()); !ok || a != want || len(search.list) != 1 {
-			t.Errorf("candidates from %v = %v, want %v", all, search.list, want)
+		search := newSearch(krpc.ID{}, c.allowed, all)
+		if a, ok := search.next(time.Now()); !ok || a != want || len(search.candidates) != 1 {
+			t.Errorf("candidates from %v = %v, want %v", all, search.candidates, want)
 		}
 	}
 }
 
 // A node announces its dialable ports. If it has none, it publishes a relay record.
-func TestPorts(t *testing.T) {
+func TestPortsAndRelayRecords(t *testing.T) {
 	t.Parallel()
 	circuit := "/ip4/8.8.8.8/udp/4001/quic-v1/p2p/x" + transport.RelaySuffix
 	for _, c := range []struct {
@@ -74,44 +74,44 @@ func TestPorts(t *testing.T) {
 		if got := portsOf(c.addrs, families[0], public); !slices.Equal(got, c.ports) {
 			t.Errorf("%q: ports %v, want %v", c.addrs, got, c.ports)
 		}
-		self := id.PeerAddr{ID: stranger, Addrs: c.addrs}
-		data, ok := wordOf(self, public)
+		self := id.PeerAddr{ID: foreignPeer, Addrs: c.addrs}
+		data, ok := encodeRelayRecord(self, public)
 		if ok != c.word {
 			t.Errorf("%q: has relay record = %v, want %v", c.addrs, ok, c.word)
 		}
-		if got, ok := readWord(data, public); ok != c.word || ok && (got.ID != self.ID || !slices.Equal(got.Addrs, []string{circuit})) {
+		if got, ok := decodeRelayRecord(data, public); ok != c.word || ok && (got.ID != self.ID || !slices.Equal(got.Addrs, []string{circuit})) {
 			t.Errorf("%q: relay record decodes as %v, %v", c.addrs, got, ok)
 		}
-		if _, ok := readWord(data, loopback); ok {
+		if _, ok := decodeRelayRecord(data, loopback); ok {
 			t.Errorf("%q: accepted a relay record from another scope", c.addrs)
 		}
 	}
-	many := id.PeerAddr{ID: stranger}
+	many := id.PeerAddr{ID: foreignPeer}
 	for i := range 20 {
 		many.Addrs = append(many.Addrs, fmt.Sprintf("/ip4/8.8.8.%d/udp/4001/quic-v1/p2p/%0140d%s", i, i, transport.RelaySuffix))
 	}
-	data, ok := wordOf(many, public)
-	if got, read := readWord(data, public); !ok || !read || len(data) > wordMost || len(got.Addrs) < 4 {
+	data, ok := encodeRelayRecord(many, public)
+	if got, read := decodeRelayRecord(data, public); !ok || !read || len(data) > maxRelayRecordSize || len(got.Addrs) < 4 {
 		t.Errorf("record holds %d of 20 long addresses in %d bytes", len(got.Addrs), len(data))
 	}
 }
 
-func FuzzReadWord(f *testing.F) {
-	data, _ := wordOf(id.PeerAddr{ID: stranger, Addrs: []string{"/ip4/8.8.8.8/tcp/1/p2p/x" + transport.RelaySuffix}}, public)
+func FuzzDecodeRelayRecord(f *testing.F) {
+	data, _ := encodeRelayRecord(id.PeerAddr{ID: foreignPeer, Addrs: []string{"/ip4/8.8.8.8/tcp/1/p2p/x" + transport.RelaySuffix}}, public)
 	f.Add(data)
 	f.Fuzz(func(t *testing.T, data []byte) {
-		a, ok := readWord(data, public)
-		if ok && (len(a.Addrs) == 0 || len(a.Addrs) > wordAddrs) {
+		a, ok := decodeRelayRecord(data, public)
+		if ok && (len(a.Addrs) == 0 || len(a.Addrs) > maxRelayAddrs) {
 			t.Errorf("%q decodes as %v", data, a)
 		}
 	})
 }
 
 // An address is redialed after a backoff, or after ten minutes while its peer is present. The history is bounded.
-func TestTried(t *testing.T) {
+func TestDialHistory(t *testing.T) {
 	t.Parallel()
-	var all tried
-	now, a := time.Now(), at("8.8.8.8:1")
+	var all dialHistory
+	now, a := time.Now(), addrPort("8.8.8.8:1")
 	present := true
 	claim := func(a netip.AddrPort, after time.Duration) bool {
 		return all.claim(a, now.Add(after), func(id.PeerID) bool { return present })
@@ -124,19 +124,19 @@ func TestTried(t *testing.T) {
 			t.Errorf("after failure %d the backoff is not between 1 and 13 s", i+1)
 		}
 	}
-	if all.finish(a, stranger, now); claim(a, time.Minute) {
+	if all.finish(a, foreignPeer, now); claim(a, time.Minute) {
 		t.Error("redialed the address of a present peer")
 	}
 	if present = false; !claim(a, time.Minute) {
 		t.Error("did not redial the address of a lost peer")
 	}
-	for i := range triedKept {
+	for i := range maxDialHistory {
 		claim(netip.AddrPortFrom(a.Addr(), uint16(i+2)), 0)
 	}
-	if b := at("8.8.4.4:1"); claim(b, 0) || len(all.all) > triedKept {
-		t.Errorf("history holds more than %d addresses", triedKept)
-	} else if !claim(b, triedFor) || len(all.all) > 2 {
-		t.Errorf("%d expired attempts remain", len(all.all))
+	if b := addrPort("8.8.4.4:1"); claim(b, 0) || len(all.attempts) > maxDialHistory {
+		t.Errorf("history holds more than %d addresses", maxDialHistory)
+	} else if !claim(b, dialHistoryTTL) || len(all.attempts) > 2 {
+		t.Errorf("%d expired attempts remain", len(all.attempts))
 	}
 }
 
@@ -144,17 +144,17 @@ func TestTried(t *testing.T) {
 // bounded.
 func TestPick(t *testing.T) {
 	t.Parallel()
-	seen := map[netip.AddrPort]int{at("8.8.8.8:1"): 8, at("8.8.4.4:1"): 7}
+	seen := map[netip.AddrPort]int{addrPort("8.8.8.8:1"): 8, addrPort("8.8.4.4:1"): 7}
 	for i := range 1000 {
 		seen[netip.AddrPortFrom(netip.MustParseAddr("1.1.1.1"), uint16(i+1))] = 8 // all announced by one host
 		seen[netip.AddrPortFrom(netip.AddrFrom4([4]byte{9, 9, byte(i >> 8), byte(i)}), 1)] = 2
 	}
 	got := pick(krpc.ID{}, seen)
-	if len(got) != triedMost || len(slices.Compact(slices.SortedFunc(slices.Values(got), netip.AddrPort.Compare))) != triedMost {
-		t.Errorf("picked %d peers, want %d distinct peers", len(got), triedMost)
+	if len(got) != maxCandidates || len(slices.Compact(slices.SortedFunc(slices.Values(got), netip.AddrPort.Compare))) != maxCandidates {
+		t.Errorf("picked %d peers, want %d distinct peers", len(got), maxCandidates)
 	}
 	for _, honest := range []string{"8.8.8.8:1", "8.8.4.4:1"} {
-		if i := slices.Index(got, at(honest)); i < 0 || i > 5 {
+		if i := slices.Index(got, addrPort(honest)); i < 0 || i > 5 {
 			t.Errorf("honest peer %s is at position %d", honest, i)
 		}
 	}
@@ -175,7 +175,7 @@ func TestSearch(t *testing.T) {
 	for step := 0; ; step++ {
 		a, ok := s.next(now)
 		if !ok {
-			if at := s.pending(now); !at.IsZero() {
+			if at := s.nextDeadline(now); !at.IsZero() {
 				now = at
 				continue
 			}
@@ -195,13 +195,13 @@ func TestSearch(t *testing.T) {
 				m.Nodes = append(m.Nodes, krpc.Node{ID: krpc.ID{byte(near)}, Addr: addr(near)})
 			}
 		}
-		s.heard(a, m)
+		s.onResponse(a, m)
 	}
 	var ids []byte
-	for _, k := range s.keepers() {
+	for _, k := range s.storageNodes() {
 		ids = append(ids, k.ID[0])
 	}
-	if want := []byte{1, 2, 4, 5, 7, 8}; len(ids) != nearest || !slices.Equal(ids[:len(want)], want) {
+	if want := []byte{1, 2, 4, 5, 7, 8}; len(ids) != numClosest || !slices.Equal(ids[:len(want)], want) {
 		t.Errorf("the closest nodes are %v, want %v and two more", ids, want)
 	}
 	if len(asked) > 40 {
@@ -211,25 +211,25 @@ func TestSearch(t *testing.T) {
 
 // A search does not wait for slow nodes once another node has responded. It waits the full timeout for the first
 // response.
-func TestSlowAnswers(t *testing.T) {
+func TestSearchWithSlowNodes(t *testing.T) {
 	t.Parallel()
-	for _, answers := range []bool{false, true} {
-		begin := time.Now()
-		s := newSearch(krpc.ID{}, public.has, []netip.AddrPort{at("8.8.8.8:1"), at("8.8.4.4:1")})
-		s.next(begin)
-		if a, ok := s.next(begin); ok && answers {
-			s.heard(a, krpc.Message{ID: krpc.ID{1}})
+	for _, responds := range []bool{false, true} {
+		start := time.Now()
+		s := newSearch(krpc.ID{}, public.has, []netip.AddrPort{addrPort("8.8.8.8:1"), addrPort("8.8.4.4:1")})
+		s.next(start)
+		if a, ok := s.next(start); ok && responds {
+			s.onResponse(a, krpc.Message{ID: krpc.ID{1}})
 		}
-		end := begin
-		for next := s.pending(end); !next.IsZero(); next = s.pending(end) {
+		end := start
+		for next := s.nextDeadline(end); !next.IsZero(); next = s.nextDeadline(end) {
 			end = next
 		}
-		want := answerWithin
-		if answers {
+		want := queryTimeout
+		if responds {
 			want = lateAfter
 		}
-		if took := end.Sub(begin); took != want {
-			t.Errorf("search took %v, want %v (responded: %v)", took, want, answers)
+		if took := end.Sub(start); took != want {
+			t.Errorf("search took %v, want %v (responded: %v)", took, want, responds)
 		}
 	}
 }

@@ -11,20 +11,20 @@ import (
 )
 
 // maxPeersPerResponse limits the peers that are accepted from one DHT node.
-const peersInAnswer = 100
+const maxPeersPerResponse = 100
 
 // find runs an iterative lookup of q's target, starting at the seed nodes. It calls handle for each response, on the
 // calling goroutine.
-func (c *client) find(ctx context.Context, q krpc.Message, begin []netip.AddrPort, heed func(krpc.Message)) *search {
+func (c *client) find(ctx context.Context, q krpc.Message, seeds []netip.AddrPort, handle func(krpc.Message)) *search {
 	type reply struct {
 		from netip.AddrPort
 		m    krpc.Message
 		err  error
 	}
-	s := newSearch(q.Target, c.may, begin)
-	replies := make(chan reply, askedMost)
-	var asking sync.WaitGroup
-	defer asking.Wait()
+	s := newSearch(q.Target, c.allowed, seeds)
+	replies := make(chan reply, maxQueries)
+	var queries sync.WaitGroup
+	defer queries.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	timer := time.NewTimer(0)
@@ -32,17 +32,17 @@ func (c *client) find(ctx context.Context, q krpc.Message, begin []netip.AddrPor
 	for {
 		now := time.Now()
 		for to, ok := s.next(now); ok; to, ok = s.next(now) {
-			asking.Go(func() {
-				m, err := c.ask(ctx, to, q)
+			queries.Go(func() {
+				m, err := c.query(ctx, to, q)
 				// some nodes omit closer nodes when they return values
-				if err == nil && len(m.Nodes) == 0 && (!c.brief || q.Method != krpc.GetPeers) {
-					more, _ := c.ask(ctx, to, krpc.Message{Method: krpc.FindNode, Target: q.Target})
+				if err == nil && len(m.Nodes) == 0 && (!c.nearTarget || q.Method != krpc.GetPeers) {
+					more, _ := c.query(ctx, to, krpc.Message{Method: krpc.FindNode, Target: q.Target})
 					m.Nodes = more.Nodes
 				}
 				replies <- reply{to, m, err}
 			})
 		}
-		next := s.pending(now)
+		next := s.nextDeadline(now)
 		if next.IsZero() {
 			return s
 		}
@@ -50,11 +50,11 @@ func (c *client) find(ctx context.Context, q krpc.Message, begin []netip.AddrPor
 		select {
 		case r := <-replies:
 			if r.err != nil {
-				s.missed(r.from)
+				s.onFailure(r.from)
 				continue
 			}
-			s.heard(r.from, r.m)
-			heed(r.m)
+			s.onResponse(r.from, r.m)
+			handle(r.m)
 		case <-timer.C:
 		case <-ctx.Done():
 			return s
@@ -63,13 +63,13 @@ func (c *client) find(ctx context.Context, q krpc.Message, begin []netip.AddrPor
 }
 
 // lookupPeers looks up the peers announced under target. It returns how many DHT nodes list each peer.
-func (c *client) peers(ctx context.Context, target krpc.ID, begin []netip.AddrPort) (map[netip.AddrPort]int, *search) {
+func (c *client) lookupPeers(ctx context.Context, target krpc.ID, seeds []netip.AddrPort) (map[netip.AddrPort]int, *search) {
 	seen := make(map[netip.AddrPort]int)
-	s := c.find(ctx, krpc.Message{Method: krpc.GetPeers, Target: target}, begin, func(m krpc.Message) {
-		told := make(map[netip.AddrPort]bool)
-		for _, p := range m.Peers[:min(len(m.Peers), peersInAnswer)] {
-			if c.may(p) && !told[p] {
-				told[p] = true
+	s := c.find(ctx, krpc.Message{Method: krpc.GetPeers, Target: target}, seeds, func(m krpc.Message) {
+		listed := make(map[netip.AddrPort]bool)
+		for _, p := range m.Peers[:min(len(m.Peers), maxPeersPerResponse)] {
+			if c.allowed(p) && !listed[p] {
+				listed[p] = true
 				seen[p]++
 			}
 		}
@@ -78,9 +78,9 @@ func (c *client) peers(ctx context.Context, target krpc.ID, begin []netip.AddrPo
 }
 
 // lookupItem returns the newest valid item in a slot, or nil, and the number of DHT nodes that store it.
-func (c *client) item(ctx context.Context, r *rendezvous, slot int, begin []netip.AddrPort) (latest *krpc.Item, keepers int, s *search) {
+func (c *client) lookupItem(ctx context.Context, r *rendezvous, slot int, seeds []netip.AddrPort) (latest *krpc.Item, storedBy int, s *search) {
 	at := r.slot(slot)
-	s = c.find(ctx, krpc.Message{Method: krpc.Get, Target: at}, begin, func(m krpc.Message) {
+	s = c.find(ctx, krpc.Message{Method: krpc.Get, Target: at}, seeds, func(m krpc.Message) {
 		i := m.Item
 		if i == nil || latest != nil && i.Seq < latest.Seq {
 			return
@@ -89,35 +89,35 @@ func (c *client) item(ctx context.Context, r *rendezvous, slot int, begin []neti
 		switch {
 		case krpc.TargetOf(i.Key[:], i.Salt) != at || !i.Valid():
 		case latest != nil && i.Seq == latest.Seq:
-			keepers++
+			storedBy++
 		default:
-			latest, keepers = i, 1
+			latest, storedBy = i, 1
 		}
 	})
-	return latest, keepers, s
+	return latest, storedBy, s
 }
 
 // slotResult is the result of looking up one slot.
-type left struct {
+type slotResult struct {
 	id.PeerAddr // zero if the slot holds no relay record
-	at          time.Time
-	keepers     int
+	published   time.Time
+	storedBy    int
 	search      *search
 }
 
 // lookupRelayRecords looks up all slots of a rendezvous concurrently.
-func (c *client) words(ctx context.Context, r *rendezvous, from *begins) (all [slots]left) {
+func (c *client) lookupRelayRecords(ctx context.Context, r *rendezvous, bootstrap *bootstrapper) (all [numSlots]slotResult) {
 	var searches sync.WaitGroup
 	for slot := range all {
-		begin := from.share(slot, slots)
+		seeds := bootstrap.seedShare(slot, numSlots)
 		searches.Go(func() {
-			i, keepers, s := c.item(ctx, r, slot, begin)
+			i, storedBy, s := c.lookupItem(ctx, r, slot, seeds)
 			all[slot].search = s
 			if i == nil {
 				return
 			}
-			if who, ok := readWord(i.Data(), c.scope); ok {
-				all[slot] = left{who, time.Unix(i.Seq, 0), keepers, s}
+			if addr, ok := decodeRelayRecord(i.Data(), c.scope); ok {
+				all[slot] = slotResult{addr, time.Unix(i.Seq, 0), storedBy, s}
 			}
 		})
 	}
@@ -126,18 +126,18 @@ func (c *client) words(ctx context.Context, r *rendezvous, from *begins) (all [s
 }
 
 // store sends the write query q to the storage nodes and returns the nodes that accepted it.
-func (c *client) store(ctx context.Context, target krpc.ID, keepers []place, q krpc.Message) (accepted []place) {
-	errs := make([]error, len(keepers))
-	var asking sync.WaitGroup
-	for i, k := range keepers {
-		asking.Go(func() {
+func (c *client) store(ctx context.Context, target krpc.ID, nodes []candidate, q krpc.Message) (accepted []candidate) {
+	errs := make([]error, len(nodes))
+	var queries sync.WaitGroup
+	for i, k := range nodes {
+		queries.Go(func() {
 			q := q
 			q.Target, q.Token = target, k.token
-			_, errs[i] = c.ask(ctx, k.Addr, q)
+			_, errs[i] = c.query(ctx, k.Addr, q)
 		})
 	}
-	asking.Wait()
-	for i, k := range keepers {
+	queries.Wait()
+	for i, k := range nodes {
 		if errs[i] == nil {
 			accepted = append(accepted, k)
 		}

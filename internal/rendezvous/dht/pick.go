@@ -12,7 +12,7 @@ import (
 )
 
 // maxCandidates limits the addresses that are dialed after one lookup.
-const triedMost = 32
+const maxCandidates = 32
 
 // pick selects up to maxCandidates addresses from a lookup, in dialing order. seen holds the number of DHT nodes that
 // list each address.
@@ -28,27 +28,27 @@ func pick(target krpc.ID, seen map[netip.AddrPort]int) []netip.AddrPort {
 		nth      int  // rank among the addresses with the same IP
 		order    [sha1.Size]byte
 	}
-	most := 0
+	maxCount := 0
 	for _, n := range seen {
-		most = max(most, n)
+		maxCount = max(maxCount, n)
 	}
 	all := make([]peer, 0, len(seen))
 	for a := range seen {
 		text, _ := a.MarshalBinary()
-		all = append(all, peer{AddrPort: a, doubtful: 2*seen[a] <= most, order: sha1.Sum(append(target[:], text...))})
+		all = append(all, peer{AddrPort: a, doubtful: 2*seen[a] <= maxCount, order: sha1.Sum(append(target[:], text...))})
 	}
 	slices.SortFunc(all, func(a, b peer) int {
-		return cmp.Or(less(a.doubtful, b.doubtful), bytes.Compare(a.order[:], b.order[:]))
+		return cmp.Or(compareBool(a.doubtful, b.doubtful), bytes.Compare(a.order[:], b.order[:]))
 	})
-	at := make(map[netip.Addr]int)
+	perIP := make(map[netip.Addr]int)
 	for i := range all {
-		all[i].nth = at[all[i].Addr()]
-		at[all[i].Addr()]++
+		all[i].nth = perIP[all[i].Addr()]
+		perIP[all[i].Addr()]++
 	}
-	slices.SortStableFunc(all, func(a, b peer) int { return cmp.Or(less(a.doubtful, b.doubtful), cmp.Compare(a.nth, b.nth)) })
+	slices.SortStableFunc(all, func(a, b peer) int { return cmp.Or(compareBool(a.doubtful, b.doubtful), cmp.Compare(a.nth, b.nth)) })
 
 	var out []netip.AddrPort
-	for len(all) > 0 && len(out) < triedMost {
+	for len(all) > 0 && len(out) < maxCandidates {
 		i := 0
 		if len(out)%2 == 1 {
 			i = rand.IntN(len(all))
@@ -60,7 +60,7 @@ func pick(target krpc.ID, seen map[netip.AddrPort]int) []netip.AddrPort {
 }
 
 // compareBool orders false before true.
-func less(a, b bool) int {
+func compareBool(a, b bool) int {
 	switch {
 	case a == b:
 		return 0

@@ -20,12 +20,12 @@ import (
 )
 
 // recoveryTimeout is how soon nodes must find each other after a fault is repaired.
-const recoverWithin = 30 * time.Second
+const recoveryTimeout = 30 * time.Second
 
 // internet simulates a DHT and some hosts in virtual time. Like the public routers, its router stores nothing and
 // issues no write tokens.
 type internet struct {
-	world
+	fakeNetwork
 	t      *testing.T
 	memory dhttest.Memory
 	dht    *dhttest.DHT
@@ -70,11 +70,11 @@ func onInternet(t *testing.T, test func(*testing.T, *internet)) {
 
 func (n *internet) set(f interceptor) { n.intercept.Store(&f) }
 
-func silence(*dhttest.Node, krpc.Message, netip.AddrPort) ([][]byte, bool) { return nil, true }
+func dropAll(*dhttest.Node, krpc.Message, netip.AddrPort) ([][]byte, bool) { return nil, true }
 
 // host is a node behind a router with the public address 127.0.9.x. It announces port 4001.
 type host struct {
-	*peer
+	*fakeNode
 	x    atomic.Uint32
 	stop func()
 }
@@ -86,7 +86,7 @@ func (n *internet) start(name string, x uint32, addrs ...string) *host {
 	if len(addrs) == 0 {
 		addrs = []string{site(4001)}
 	}
-	h := &host{peer: &peer{w: &n.world, self: id.PeerAddr{ID: id.PeerID(id.Of(name)), Addrs: addrs}, moved: make(chan struct{}, 1)}}
+	h := &host{fakeNode: &fakeNode{network: &n.fakeNetwork, self: id.PeerAddr{ID: id.PeerID(id.Of(name)), Addrs: addrs}, moved: make(chan struct{}, 1)}}
 	h.x.Store(x)
 	cfg := n.cfg
 	cfg.Listen = func() (krpc.Socket, error) {
@@ -95,7 +95,7 @@ func (n *internet) start(name string, x uint32, addrs ...string) *host {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { New(cfg).Run(ctx, h.peer) })
+	running.Go(func() { New(cfg).Run(ctx, h.fakeNode) })
 	h.stop = func() {
 		cancel()
 		running.Wait()
@@ -128,46 +128,46 @@ func (n *internet) route(h *host, x uint32) {
 	}
 }
 
-func (n *internet) within(limit time.Duration, what string, is func() bool) {
+func (n *internet) await(limit time.Duration, what string, cond func() bool) {
 	n.t.Helper()
-	for begin := time.Now(); !is(); time.Sleep(100 * time.Millisecond) {
-		if time.Since(begin) > limit {
+	for start := time.Now(); !cond(); time.Sleep(100 * time.Millisecond) {
+		if time.Since(start) > limit {
 			n.t.Fatalf("timed out after %v waiting until %s", limit, what)
 		}
 	}
 }
 
-func (n *internet) finds(a, b *host) {
+func (n *internet) awaitFinds(a, b *host) {
 	n.t.Helper()
-	n.within(recoverWithin, "the nodes find each other", func() bool { return a.Knows(b.self.ID) })
+	n.await(recoveryTimeout, "the nodes find each other", func() bool { return a.Knows(b.self.ID) })
 }
 
 // addLANPeer gives the node a peer on its LAN.
-func (p *peer) befriend() { p.Found(id.PeerAddr{ID: id.PeerID(id.Of("neighbor"))}) }
+func (p *fakeNode) addLANPeer() { p.Found(id.PeerAddr{ID: id.PeerID(id.Of("neighbor"))}) }
 
 // lose removes a peer from the node's catalog, as after a heartbeat timeout.
-func (p *peer) lose(who id.PeerID) {
+func (p *fakeNode) lose(who id.PeerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.found = slices.DeleteFunc(p.found, func(a id.PeerAddr) bool { return a.ID == who })
 	p.lost.Add(1)
 }
 
-func (p *peer) troubled() error {
+func (p *fakeNode) lastError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.trouble
+	return p.err
 }
 
 // withAndWithoutLANPeer runs a test twice: with isolated nodes, and with nodes that have a peer on their LAN.
-func aloneOrNot(t *testing.T, test func(t *testing.T, n *internet, prepare func(*host) *host)) {
+func withAndWithoutLANPeer(t *testing.T, test func(t *testing.T, n *internet, prepare func(*host) *host)) {
 	t.Parallel()
-	for _, company := range []bool{false, true} {
-		t.Run(fmt.Sprint("lanPeer=", company), func(t *testing.T) {
+	for _, lanPeer := range []bool{false, true} {
+		t.Run(fmt.Sprint("lanPeer=", lanPeer), func(t *testing.T) {
 			onInternet(t, func(t *testing.T, n *internet) {
 				test(t, n, func(h *host) *host {
-					if company {
-						h.befriend()
+					if lanPeer {
+						h.addLANPeer()
 					}
 					return h
 				})
@@ -177,42 +177,42 @@ func aloneOrNot(t *testing.T, test func(t *testing.T, n *internet, prepare func(
 }
 
 // A node dials an announced address again after a failure, and after the peer there has restarted with a new identity.
-func TestServerComesBack(t *testing.T) {
-	aloneOrNot(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
+func TestRedialAfterServerRestart(t *testing.T) {
+	withAndWithoutLANPeer(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
 		server := n.serve("server", 1)
 		time.Sleep(10 * time.Second)
 		server.stop()
 		laptop := prepare(n.start("laptop", 2))
 		time.Sleep(2 * time.Minute)
 		server = n.serve("second server", 1)
-		n.finds(laptop, server)
+		n.awaitFinds(laptop, server)
 
 		server.stop()
 		laptop.lose(server.self.ID)
-		n.finds(laptop, n.serve("third server", 1))
+		n.awaitFinds(laptop, n.serve("third server", 1))
 	})
 }
 
 // A node that has searched for a long time without success still finds a server that starts later.
 func TestServerStartsLate(t *testing.T) {
-	aloneOrNot(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
+	withAndWithoutLANPeer(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
 		laptop := prepare(n.start("laptop", 2))
 		time.Sleep(10 * time.Minute)
 		server := n.serve("server", 1)
 		time.Sleep(2 * time.Second) // until its first lookup
-		n.finds(laptop, server)
+		n.awaitFinds(laptop, server)
 	})
 }
 
 // The server cannot see on its own interfaces that its router has a new public address.
 func TestNewPublicAddress(t *testing.T) {
-	aloneOrNot(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
+	withAndWithoutLANPeer(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
 		server, laptop := prepare(n.serve("server", 1)), prepare(n.start("laptop", 2))
-		n.finds(laptop, server)
+		n.awaitFinds(laptop, server)
 		time.Sleep(3 * time.Minute)
 		n.route(server, 3)
 		laptop.lose(server.self.ID)
-		n.finds(laptop, server)
+		n.awaitFinds(laptop, server)
 	})
 }
 
@@ -222,42 +222,42 @@ func TestAnnouncementIsRepeated(t *testing.T) {
 		fault interceptor
 		want  error
 	}{
-		"only the router responds": {silence, errUnreachable},
+		"only the router responds": {dropAll, errUnreachable},
 		"announcements are lost": {func(_ *dhttest.Node, q krpc.Message, _ netip.AddrPort) ([][]byte, bool) {
 			return nil, q.Method == krpc.AnnouncePeer
 		}, errNotAccepted},
 	} {
 		t.Run(name, func(t *testing.T) {
-			aloneOrNot(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
+			withAndWithoutLANPeer(t, func(t *testing.T, n *internet, prepare func(*host) *host) {
 				n.set(c.fault)
 				server := prepare(n.serve("server", 1))
-				n.within(20*time.Second, "the first round completes", server.roundDone.Load)
-				if err := server.troubled(); err != c.want {
+				n.await(20*time.Second, "the first round completes", server.roundDone.Load)
+				if err := server.lastError(); err != c.want {
 					t.Errorf("the status reports %v, want %v", err, c.want)
 				}
 				time.Sleep(2 * time.Minute)
 				n.intercept.Store(nil)
-				n.finds(n.start("laptop", 2), server)
-				n.within(5*time.Second, "the status reports no error", func() bool { return server.troubled() == nil })
+				n.awaitFinds(n.start("laptop", 2), server)
+				n.await(5*time.Second, "the status reports no error", func() bool { return server.lastError() == nil })
 			})
 		})
 	}
 }
 
 // A node behind a NAT republishes its relay record if no DHT node accepted it, and when its relays change.
-func TestWordIsRepeated(t *testing.T) {
+func TestRelayRecordIsRepublished(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		n.set(func(_ *dhttest.Node, q krpc.Message, _ netip.AddrPort) ([][]byte, bool) {
 			return nil, q.Method == krpc.Put
 		})
 		box := n.start("box", 1, relayed)
-		box.befriend()
+		box.addLANPeer()
 		time.Sleep(time.Minute)
 		n.intercept.Store(nil)
 		check := func(name, want string) {
-			time.Sleep(recoverWithin - 5*time.Second)
+			time.Sleep(recoveryTimeout - 5*time.Second)
 			reader := n.start(name, 2)
-			n.within(10*time.Second, "the first round completes", reader.roundDone.Load)
+			n.await(10*time.Second, "the first round completes", reader.roundDone.Load)
 			if reader.stop(); len(reader.found) != 1 || reader.found[0].Addrs[0] != want {
 				t.Errorf("the %s finds %v, want %s", name, reader.found, want)
 			}
@@ -285,7 +285,7 @@ func TestSlowRouterNames(t *testing.T) {
 			onInternet(t, func(t *testing.T, n *internet) {
 				server := n.serve("server", 1)
 				time.Sleep(10 * time.Second)
-				router := at(n.cfg.Routers[0])
+				router := addrPort(n.cfg.Routers[0])
 				n.cfg.Routers = []string{"hangs.test:1", "dead.test:1", fmt.Sprint("works.test:", router.Port())}
 				n.cfg.LookupIP = func(ctx context.Context, network, host string) ([]netip.Addr, error) {
 					switch {
@@ -299,8 +299,8 @@ func TestSlowRouterNames(t *testing.T) {
 					return nil, ctx.Err()
 				}
 				laptop := n.start("laptop", 2)
-				n.within(c.limit, "the server is found", func() bool { return laptop.Knows(server.self.ID) })
-				n.within(10*time.Second, "the first round completes", laptop.roundDone.Load)
+				n.await(c.limit, "the server is found", func() bool { return laptop.Knows(server.self.ID) })
+				n.await(10*time.Second, "the first round completes", laptop.roundDone.Load)
 			})
 		})
 	}
@@ -311,8 +311,8 @@ func TestNoRouterResolves(t *testing.T) {
 		n.cfg.Routers = []string{"router.test"}
 		n.cfg.LookupIP = func(context.Context, string, string) ([]netip.Addr, error) { return nil, errors.New("no such host") }
 		h := n.start("offline", 1)
-		n.within(4*time.Second, "the first round completes", h.roundDone.Load)
-		if err := h.troubled(); err != errUnresolved {
+		n.await(4*time.Second, "the first round completes", h.roundDone.Load)
+		if err := h.lastError(); err != errUnresolved {
 			t.Errorf("the status reports %v", err)
 		}
 	})
@@ -360,7 +360,7 @@ func TestFirstRoundFindsAnnouncedNode(t *testing.T) {
 			h.stop()
 		}
 		laptop := n.start("laptop", 2)
-		n.within(40*time.Second, "the first round completes", laptop.roundDone.Load)
+		n.await(40*time.Second, "the first round completes", laptop.roundDone.Load)
 		if !laptop.Knows(server.self.ID) {
 			t.Error("the first round completed without the server")
 		}
@@ -372,11 +372,11 @@ func TestFirstRoundFindsAnnouncedNode(t *testing.T) {
 func TestFirstRoundOfSimultaneousNodes(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		a, b := n.serve("a", 1), n.serve("b", 2)
-		n.within(10*time.Second, "a first round completes", func() bool { return a.roundDone.Load() || b.roundDone.Load() })
+		n.await(10*time.Second, "a first round completes", func() bool { return a.roundDone.Load() || b.roundDone.Load() })
 		if !a.Knows(b.self.ID) && !b.Knows(a.self.ID) {
 			t.Error("the first round completed before the nodes found each other")
 		}
 		n.cfg.Network = id.Of("another network")
-		n.within(dialTimeout, "the first round of a lone node behind a NAT completes", n.start("lone", 3).roundDone.Load)
+		n.await(dialTimeout, "the first round of a lone node behind a NAT completes", n.start("lone", 3).roundDone.Load)
 	})
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // numSlots is the number of relay records that a rendezvous holds. One reachable node is enough to learn of all others.
-const slots = 4
+const numSlots = 4
 
 // rendezvous is the location in the DHT at which the nodes of a network meet. It depends only on the network id and
 // secret.
@@ -31,7 +31,7 @@ func rendezvousOf(network id.ID, secret string) rendezvous {
 
 // Target returns the info hash under which the nodes of a network announce themselves. An empty secret means that the
 // network has none. Target is intended for tests.
-func Place(network id.ID, secret string) krpc.ID { return rendezvousOf(network, secret).target }
+func Target(network id.ID, secret string) krpc.ID { return rendezvousOf(network, secret).target }
 
 // salt returns the BEP 44 salt of a slot.
 func salt(slot int) []byte { return []byte{'0' + byte(slot)} }

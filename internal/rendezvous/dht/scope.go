@@ -20,7 +20,7 @@ const (
 )
 
 // reserved lists special-purpose ranges that would otherwise count as public.
-var special = []netip.Prefix{
+var reserved = []netip.Prefix{
 	netip.MustParsePrefix("0.0.0.0/8"),
 	netip.MustParsePrefix("192.0.0.0/24"),
 	netip.MustParsePrefix("192.0.2.0/24"),
@@ -40,32 +40,32 @@ var special = []netip.Prefix{
 }
 
 // scopeOf returns the class of an address, or 0 if the address does not identify a single host.
-func kindOf(a netip.Addr) scope {
+func scopeOf(a netip.Addr) scope {
 	a = a.Unmap()
 	switch {
 	case a.IsLoopback():
 		return loopback
 	case transport.Private(a):
 		return private
-	case !a.IsGlobalUnicast(), a.Zone() != "", slices.ContainsFunc(special, func(p netip.Prefix) bool { return p.Contains(a) }):
+	case !a.IsGlobalUnicast(), a.Zone() != "", slices.ContainsFunc(reserved, func(p netip.Prefix) bool { return p.Contains(a) }):
 		return 0
 	default:
 		return public
 	}
 }
 
-func (s scope) has(a netip.AddrPort) bool { return a.Port() > 0 && s&kindOf(a.Addr()) != 0 }
+func (s scope) has(a netip.AddrPort) bool { return a.Port() > 0 && s&scopeOf(a.Addr()) != 0 }
 
 // family is an address family. IPv4 and IPv6 nodes form separate DHTs.
 type family struct {
-	udp string // network name for sockets
-	ip  string // network name for DNS lookups
-	six bool
+	udp  string // network name for sockets
+	ip   string // network name for DNS lookups
+	ipv6 bool
 }
 
 var families = []family{{"udp4", "ip4", false}, {"udp6", "ip6", true}}
 
-func (f family) has(a netip.Addr) bool { return a.Unmap().Is6() == f.six }
+func (f family) has(a netip.Addr) bool { return a.Unmap().Is6() == f.ipv6 }
 
 // portsOf returns the ports that a node announces in a DHT of the given family and scope, TCP first. It returns at most
 // two ports, which is enough to reach the node.
@@ -73,27 +73,27 @@ func (f family) has(a netip.Addr) bool { return a.Unmap().Is6() == f.six }
 // A node without a public address may still be dialable, because clouds map public addresses to private ones and
 // routers forward ports. Such a node is therefore announced unless it has determined that it needs relays.
 func portsOf(addrs []string, f family, s scope) []uint16 {
-	var ports, inner []uint16
+	var ports, privatePorts []uint16
 	relayed := false
-	for _, text := range addrs {
-		parts := strings.Split(text, "/")
-		through := strings.Contains(text, transport.RelaySuffix)
-		relayed = relayed || through
-		if through || len(parts) < 5 {
+	for _, addr := range addrs {
+		parts := strings.Split(addr, "/")
+		viaRelay := strings.Contains(addr, transport.RelaySuffix)
+		relayed = relayed || viaRelay
+		if viaRelay || len(parts) < 5 {
 			continue
 		}
 		ip, err := netip.ParseAddr(parts[2])
-		port, wrong := strconv.ParseUint(parts[4], 10, 16)
+		port, portErr := strconv.ParseUint(parts[4], 10, 16)
 		switch {
-		case wrong != nil || port == 0:
-		case strings.HasPrefix(parts[1], "dns") && s == public, err == nil && f.has(ip) && s&kindOf(ip) != 0:
+		case portErr != nil || port == 0:
+		case strings.HasPrefix(parts[1], "dns") && s == public, err == nil && f.has(ip) && s&scopeOf(ip) != 0:
 			ports = append(ports, uint16(port))
-		case err == nil && ip.Is4() && !f.six && s == public && kindOf(ip) == private:
-			inner = append(inner, uint16(port))
+		case err == nil && ip.Is4() && !f.ipv6 && s == public && scopeOf(ip) == private:
+			privatePorts = append(privatePorts, uint16(port))
 		}
 	}
 	if len(ports) == 0 && !relayed {
-		ports = inner
+		ports = privatePorts
 	}
 	var out []uint16
 	for _, p := range ports {

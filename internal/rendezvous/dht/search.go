@@ -10,11 +10,11 @@ import (
 
 // Limits of a search. They bound the work that hostile nodes can cause.
 const (
-	nearest    = 8   // number of nodes that store the data for a target (Kademlia's k)
-	askedMost  = 100 // nodes queried in one search
-	askedAtHis = 2   // candidates with the same IP address
-	fromAnswer = 16  // candidates accepted from one response
-	atATime    = 6   // queries in flight, not counting slow ones (Kademlia's alpha)
+	numClosest          = 8   // number of nodes that store the data for a target (Kademlia's k)
+	maxQueries          = 100 // nodes queried in one search
+	maxPerIP            = 2   // candidates with the same IP address
+	maxNodesPerResponse = 16  // candidates accepted from one response
+	maxInFlight         = 6   // queries in flight, not counting slow ones (Kademlia's alpha)
 
 	slowAfter = 500 * time.Millisecond // after this time, other nodes are queried too
 	lateAfter = time.Second            // after this time, the search may finish without the response
@@ -23,109 +23,109 @@ const (
 // search is the state of an iterative Kademlia lookup, which finds the nodes closest to a target. It decides which node
 // to query next and does no I/O.
 type search struct {
-	target krpc.ID
-	may    func(netip.AddrPort) bool
-	list   []place // nodes with unknown ids first, then by distance from the target
-	asked  int
-	at     map[netip.Addr]int // number of candidates per IP address
+	target     krpc.ID
+	allowed    func(netip.AddrPort) bool
+	candidates []candidate // nodes with unknown ids first, then by distance from the target
+	queried    int
+	perIP      map[netip.Addr]int // number of candidates per IP address
 }
 
 // candidate is a DHT node that a search knows of.
-type place struct {
+type candidate struct {
 	krpc.Node
-	named bool // whether ID is known
-	state placeState
-	since time.Time // when the query was sent
-	slow  bool      // the query has been in flight for longer than slowAfter
-	token []byte
-	sees  netip.Addr // this host's address as the node sees it; invalid if not reported
-	from  *giver
+	hasID      bool // whether ID is known
+	state      candidateState
+	sentAt     time.Time // when the query was sent
+	slow       bool      // the query has been in flight for longer than slowAfter
+	token      []byte
+	observedIP netip.Addr // this host's address as the node sees it; invalid if not reported
+	referrer   *referrer
 }
 
 // referrer counts how many of the candidates from one response have responded (good) or not (bad).
-type giver struct{ good, bad int }
+type referrer struct{ good, bad int }
 
 // suspect reports whether so few of the referrer's candidates responded that the rest should be skipped. A hostile node
 // can list any number of nonexistent nodes that are closer to the target than all honest nodes.
-func (g *giver) doubtful() bool { return g.bad >= 4 && g.bad > 2*g.good }
+func (r *referrer) suspect() bool { return r.bad >= 4 && r.bad > 2*r.good }
 
-type placeState uint8
+type candidateState uint8
 
 const (
-	fresh placeState = iota
-	waiting
-	silent
-	answered
+	stateNew candidateState = iota
+	stateWaiting
+	stateFailed
+	stateResponded
 )
 
-func newSearch(target krpc.ID, may func(netip.AddrPort) bool, begin []netip.AddrPort) *search {
-	s := &search{target: target, may: may, at: make(map[netip.Addr]int)}
-	for _, a := range begin {
-		s.add(place{Node: krpc.Node{Addr: a}, from: new(giver)})
+func newSearch(target krpc.ID, allowed func(netip.AddrPort) bool, seeds []netip.AddrPort) *search {
+	s := &search{target: target, allowed: allowed, perIP: make(map[netip.Addr]int)}
+	for _, a := range seeds {
+		s.add(candidate{Node: krpc.Node{Addr: a}, referrer: new(referrer)})
 	}
 	return s
 }
 
 // add inserts a candidate unless it is out of scope, is a duplicate, or exceeds the limit for its IP address.
-func (s *search) add(p place) {
+func (s *search) add(p candidate) {
 	ip := p.Addr.Addr()
-	if !s.may(p.Addr) || s.at[ip] >= askedAtHis || s.find(p.Addr) != nil {
+	if !s.allowed(p.Addr) || s.perIP[ip] >= maxPerIP || s.find(p.Addr) != nil {
 		return
 	}
-	s.at[ip]++
-	at, _ := slices.BinarySearchFunc(s.list, p, s.order)
-	s.list = slices.Insert(s.list, at, p)
+	s.perIP[ip]++
+	at, _ := slices.BinarySearchFunc(s.candidates, p, s.order)
+	s.candidates = slices.Insert(s.candidates, at, p)
 }
 
-func (s *search) order(a, b place) int {
+func (s *search) order(a, b candidate) int {
 	switch {
-	case a.named && b.named:
-		return s.target.Closer(a.ID, b.ID)
-	case a.named:
+	case a.hasID && b.hasID:
+		return s.target.CompareDistance(a.ID, b.ID)
+	case a.hasID:
 		return 1
-	case b.named:
+	case b.hasID:
 		return -1
 	default:
 		return 0
 	}
 }
 
-func (s *search) find(a netip.AddrPort) *place {
-	i := slices.IndexFunc(s.list, func(p place) bool { return p.Addr == a })
+func (s *search) find(a netip.AddrPort) *candidate {
+	i := slices.IndexFunc(s.candidates, func(p candidate) bool { return p.Addr == a })
 	if i < 0 {
 		return nil
 	}
-	return &s.list[i]
+	return &s.candidates[i]
 }
 
 // next returns a node to query now, if there is one. Slow nodes do not count against the concurrency limit.
 func (s *search) next(now time.Time) (a netip.AddrPort, ok bool) {
 	near, busy := 0, 0
-	for i := range s.list {
-		p := &s.list[i]
-		if p.state == waiting && !p.slow && now.Sub(p.since) >= slowAfter {
+	for i := range s.candidates {
+		p := &s.candidates[i]
+		if p.state == stateWaiting && !p.slow && now.Sub(p.sentAt) >= slowAfter {
 			p.slow = true
-			p.from.bad++
+			p.referrer.bad++
 		}
 		switch {
-		case p.state == fresh && p.from.doubtful():
-		case p.state == fresh && (s.asked >= askedMost || busy >= atATime):
+		case p.state == stateNew && p.referrer.suspect():
+		case p.state == stateNew && (s.queried >= maxQueries || busy >= maxInFlight):
 			return netip.AddrPort{}, false
-		case p.state == fresh:
-			s.asked++
-			p.state, p.since = waiting, now
+		case p.state == stateNew:
+			s.queried++
+			p.state, p.sentAt = stateWaiting, now
 			return p.Addr, true
-		case p.state == waiting && !p.slow:
+		case p.state == stateWaiting && !p.slow:
 			near++
 			busy++
-		case p.state == answered:
+		case p.state == stateResponded:
 			near++
 		}
-		if near >= nearest {
+		if near >= numClosest {
 			break
 		}
 	}
-	if busy == 0 && near < nearest && s.forgive() {
+	if busy == 0 && near < numClosest && s.retrySuspects() {
 		return s.next(now)
 	}
 	return netip.AddrPort{}, false
@@ -133,27 +133,27 @@ func (s *search) next(now time.Time) (a netip.AddrPort, ok bool) {
 
 // retrySuspects makes the candidates of suspect referrers eligible again and reports whether there were any. It is the
 // last resort of a search with too few responses, because honest nodes also list many nodes that have left the DHT.
-func (s *search) forgive() (some bool) {
-	for _, p := range s.list {
-		if p.state == fresh && p.from.doubtful() {
-			p.from.bad, some = 0, true
+func (s *search) retrySuspects() (found bool) {
+	for _, p := range s.candidates {
+		if p.state == stateNew && p.referrer.suspect() {
+			p.referrer.bad, found = 0, true
 		}
 	}
-	return some
+	return found
 }
 
 // nextDeadline returns when to call next again if no response arrives first. Zero means that the search has finished.
-func (s *search) pending(now time.Time) (next time.Time) {
+func (s *search) nextDeadline(now time.Time) (next time.Time) {
 	late := lateAfter
-	if s.answers() == 0 {
-		late = answerWithin // wait longer, because a failed search costs seconds of backoff
+	if s.numResponses() == 0 {
+		late = queryTimeout // wait longer, because a failed search costs seconds of backoff
 	}
-	for _, p := range s.list {
-		at := p.since.Add(slowAfter)
+	for _, p := range s.candidates {
+		at := p.sentAt.Add(slowAfter)
 		if !at.After(now) {
-			at = p.since.Add(late)
+			at = p.sentAt.Add(late)
 		}
-		if p.state == waiting && at.After(now) && (next.IsZero() || at.Before(next)) {
+		if p.state == stateWaiting && at.After(now) && (next.IsZero() || at.Before(next)) {
 			next = at
 		}
 	}
@@ -161,37 +161,37 @@ func (s *search) pending(now time.Time) (next time.Time) {
 }
 
 // onResponse records a response and adds the nodes that it lists.
-func (s *search) heard(from netip.AddrPort, m krpc.Message) {
-	i := slices.IndexFunc(s.list, func(p place) bool { return p.Addr == from })
-	p := s.list[i]
-	p.state, p.token, p.sees = answered, m.Token, m.SeenAt.Addr()
-	p.from.good++
+func (s *search) onResponse(from netip.AddrPort, m krpc.Message) {
+	i := slices.IndexFunc(s.candidates, func(p candidate) bool { return p.Addr == from })
+	p := s.candidates[i]
+	p.state, p.token, p.observedIP = stateResponded, m.Token, m.SeenAt.Addr()
+	p.referrer.good++
 	if p.slow {
-		p.from.bad--
+		p.referrer.bad--
 	}
-	p.ID, p.named = m.ID, true // the node's own id overrides the id that its referrer gave
-	s.list = slices.Delete(s.list, i, i+1)
-	at, _ := slices.BinarySearchFunc(s.list, p, s.order)
-	s.list = slices.Insert(s.list, at, p)
-	named := new(giver)
-	for _, n := range m.Nodes[:min(len(m.Nodes), fromAnswer)] {
-		s.add(place{Node: n, named: true, from: named})
+	p.ID, p.hasID = m.ID, true // the node's own id overrides the id that its referrer gave
+	s.candidates = slices.Delete(s.candidates, i, i+1)
+	at, _ := slices.BinarySearchFunc(s.candidates, p, s.order)
+	s.candidates = slices.Insert(s.candidates, at, p)
+	ref := new(referrer)
+	for _, n := range m.Nodes[:min(len(m.Nodes), maxNodesPerResponse)] {
+		s.add(candidate{Node: n, hasID: true, referrer: ref})
 	}
 }
 
 // onFailure records that a query failed or timed out.
-func (s *search) missed(from netip.AddrPort) {
+func (s *search) onFailure(from netip.AddrPort) {
 	p := s.find(from)
-	p.state = silent
+	p.state = stateFailed
 	if !p.slow {
-		p.from.bad++
+		p.referrer.bad++
 	}
 }
 
 // storageNodes returns the closest nodes that responded with a write token. These nodes store the data for the target.
-func (s *search) keepers() (out []place) {
-	for _, p := range s.list {
-		if p.state == answered && len(p.token) > 0 && len(out) < nearest {
+func (s *search) storageNodes() (out []candidate) {
+	for _, p := range s.candidates {
+		if p.state == stateResponded && len(p.token) > 0 && len(out) < numClosest {
 			out = append(out, p)
 		}
 	}
@@ -201,16 +201,16 @@ func (s *search) keepers() (out []place) {
 // sparse reports whether the search found too few storage nodes although the DHT has more nodes. Its result is then
 // unreliable.
 func (s *search) sparse() bool {
-	return len(s.keepers()) < nearest && slices.ContainsFunc(s.list, func(p place) bool { return p.named && p.state != answered })
+	return len(s.storageNodes()) < numClosest && slices.ContainsFunc(s.candidates, func(p candidate) bool { return p.hasID && p.state != stateResponded })
 }
 
 // seenAt returns the IP address at which most nodes see this host. It is invalid if no node has reported one.
 func (s *search) seenAt() (best netip.Addr) {
 	votes := make(map[netip.Addr]int)
-	for _, p := range s.list {
-		if p.sees.IsValid() {
-			if votes[p.sees]++; votes[p.sees] > votes[best] {
-				best = p.sees
+	for _, p := range s.candidates {
+		if p.observedIP.IsValid() {
+			if votes[p.observedIP]++; votes[p.observedIP] > votes[best] {
+				best = p.observedIP
 			}
 		}
 	}
@@ -218,9 +218,9 @@ func (s *search) seenAt() (best netip.Addr) {
 }
 
 // numResponses returns how many nodes have responded.
-func (s *search) answers() (n int) {
-	for _, p := range s.list {
-		if p.state == answered {
+func (s *search) numResponses() (n int) {
+	for _, p := range s.candidates {
+		if p.state == stateResponded {
 			n++
 		}
 	}

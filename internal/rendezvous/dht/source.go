@@ -38,12 +38,12 @@ type Config struct {
 	LookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-func (c *Config) begins(f family) begins {
-	return begins{routers: c.Routers, family: f, listen: c.Listen, lookupIP: c.LookupIP}
+func (c *Config) bootstrapper(f family) bootstrapper {
+	return bootstrapper{routers: c.Routers, family: f, listen: c.Listen, lookupIP: c.LookupIP}
 }
 
 // allRendezvous returns the rendezvous for each secret, starting with the current secret.
-func (c *Config) places() (out []rendezvous) {
+func (c *Config) allRendezvous() (out []rendezvous) {
 	for _, secret := range append([]string{c.Secret}, c.Former...) {
 		out = append(out, rendezvousOf(c.Network, secret))
 	}
@@ -52,25 +52,25 @@ func (c *Config) places() (out []rendezvous) {
 
 // Refresh scheduling.
 const (
-	visitWithin = 30 * time.Second
-	visitTick   = time.Second // how often a worker checks whether a refresh is due
-	announcers  = 16          // expected number of nodes that refresh on behalf of a large network
+	refreshTimeout = 30 * time.Second
+	tickInterval   = time.Second // how often a worker checks whether a refresh is due
+	numAnnouncers  = 16          // expected number of nodes that refresh on behalf of a large network
 
 	// minRefreshInterval is the shortest time between two refreshes after the first round. libtorrent ignores an IP
 	// address for five minutes after 50 packets within ten seconds, and several nodes may share that address.
-	minPause = 3 * time.Second
+	minRefreshInterval = 3 * time.Second
 )
 
 // Source finds peers in the DHT for one node.
 type Source struct {
-	cfg    Config
-	places []rendezvous
-	tried  tried
-	dials  sync.WaitGroup
-	flight chan struct{} // semaphore for dials in flight
+	cfg        Config
+	rendezvous []rendezvous
+	history    dialHistory
+	dials      sync.WaitGroup
+	dialSlots  chan struct{} // semaphore for dials in flight
 
-	mu    sync.Mutex // guards the workers' fails, err and works fields
-	sides []*side
+	mu      sync.Mutex // guards the workers' fails, err and works fields
+	workers []*worker
 }
 
 // New returns a source. The source does nothing until Run is called.
@@ -78,11 +78,11 @@ func New(cfg Config) *Source {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Source{cfg: cfg, flight: make(chan struct{}, maxDials)}
+	s := &Source{cfg: cfg, dialSlots: make(chan struct{}, maxDials)}
 	for _, f := range families {
-		s.sides = append(s.sides, &side{
-			s: s, begins: cfg.begins(f), kick: make(chan struct{}, 1),
-			announced: make(map[announcement]receipt), words: make(map[krpc.ID]receipt),
+		s.workers = append(s.workers, &worker{
+			source: s, bootstrap: cfg.bootstrapper(f), addrsChanged: make(chan struct{}, 1),
+			announced: make(map[announcement]receipt), relayRecords: make(map[krpc.ID]receipt),
 		})
 	}
 	return s
@@ -93,15 +93,15 @@ func (s *Source) Name() string { return "dht" }
 
 // Run implements [agent.Source].
 func (s *Source) Run(ctx context.Context, node agent.Node) {
-	s.places = s.cfg.places() // key derivation is slow if there is a secret
+	s.rendezvous = s.cfg.allRendezvous() // key derivation is slow if there is a secret
 	var all sync.WaitGroup
-	for _, d := range s.sides {
-		d.first.Add(1)
-		all.Go(func() { d.run(ctx, node) })
+	for _, w := range s.workers {
+		w.first.Add(1)
+		all.Go(func() { w.run(ctx, node) })
 	}
 	all.Go(func() {
-		for _, d := range s.sides {
-			d.first.Wait()
+		for _, w := range s.workers {
+			w.first.Wait()
 		}
 		node.FirstRoundDone()
 	})
@@ -109,9 +109,9 @@ func (s *Source) Run(ctx context.Context, node agent.Node) {
 		select {
 		case <-ctx.Done():
 		case <-node.AddrsChanged():
-			for _, d := range s.sides {
+			for _, w := range s.workers {
 				select {
-				case d.kick <- struct{}{}:
+				case w.addrsChanged <- struct{}{}:
 				default:
 				}
 			}
@@ -131,35 +131,35 @@ var (
 
 // report records the result of a refresh. It reports an error to the node only after maxFailures consecutive failures
 // in every address family, so a brief outage or a host without IPv6 causes no error.
-func (s *Source) report(node agent.Node, d *side, err error) {
+func (s *Source) report(node agent.Node, w *worker, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if d.err, d.works = err, err == nil; d.works {
-		d.fails = 0
+	if w.err, w.works = err, err == nil; w.works {
+		w.fails = 0
 		node.SetError(nil)
 		return
 	}
-	s.cfg.Logger.Debug("DHT refresh failed", "network", d.begins.family.udp, "err", err)
-	d.fails++
-	trouble := errUnresolved
-	for _, o := range s.sides {
+	s.cfg.Logger.Debug("DHT refresh failed", "network", w.bootstrap.family.udp, "err", err)
+	w.fails++
+	statusErr := errUnresolved
+	for _, o := range s.workers {
 		switch {
-		case o.fails < maxFails:
+		case o.fails < maxFailures:
 			return
 		case o.err == errNotAccepted:
-			trouble = errNotAccepted
-		case !errors.Is(o.err, errNoRouter) && trouble == errUnresolved:
-			trouble = errUnreachable
+			statusErr = errNotAccepted
+		case !errors.Is(o.err, errNoRouter) && statusErr == errUnresolved:
+			statusErr = errUnreachable
 		}
 	}
-	node.SetError(trouble)
+	node.SetError(statusErr)
 }
 
 // otherWorks reports whether the last refresh in the other address family succeeded.
-func (s *Source) otherWorks(d *side) bool {
+func (s *Source) otherWorks(w *worker) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.sides, func(o *side) bool { return o != d && o.works })
+	return slices.ContainsFunc(s.workers, func(o *worker) bool { return o != w && o.works })
 }
 
 func sleep(ctx context.Context, d time.Duration) bool {
@@ -176,16 +176,18 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // refreshInterval returns the time between refreshes, given how long the node has been alone or connected. A node that
 // is alone refreshes often, because another node may be about to start. A connected node only looks for other
 // partitions of the network, which are likely just after startup or after the loss of a peer.
-func pause(alone bool, since time.Duration) time.Duration {
+func refreshInterval(alone bool, since time.Duration) time.Duration {
 	if alone {
-		return min(max(since/4, minPause), searchPause(0))
+		return min(max(since/4, minRefreshInterval), maxSearchInterval(0))
 	}
-	return min(max(since/4, 5*time.Second), renewEvery)
+	return min(max(since/4, 5*time.Second), renewInterval)
 }
 
 // maxSearchInterval returns the longest refresh interval for a node that has n peers but met none of them through the
 // DHT. The peers may all be at one site, so together they search as often as a single isolated node.
-func searchPause(n int) time.Duration { return 10 * time.Second * time.Duration(min(n+1, announcers)) }
+func maxSearchInterval(n int) time.Duration {
+	return 10 * time.Second * time.Duration(min(n+1, numAnnouncers))
+}
 
 // sampled randomly decides whether a node with n peers performs a refresh, so that about numAnnouncers nodes do.
-func chosen(n int) bool { return rand.IntN(max(n, 1)) < announcers }
+func sampled(n int) bool { return rand.IntN(max(n, 1)) < numAnnouncers }

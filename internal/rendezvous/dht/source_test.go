@@ -21,18 +21,18 @@ import (
 const relayed = "/ip4/127.0.0.1/udp/7/quic-v1/p2p/x" + transport.RelaySuffix
 
 // A node that is not dialable is found through its relay record. An unlisted node is not found.
-func TestWords(t *testing.T) {
+func TestFoundThroughRelayRecord(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
-		behind, looks, silent := n.add("behind a NAT", relayed), n.add("reader"), n.add("unlisted", site(9))
-		silent.silent = true
-		run(t, n.cfg, behind, looks, silent)
-		await(t, "the relay record is read", func() bool { return looks.Knows(behind.self.ID) && silent.Knows(behind.self.ID) })
-		if looks.Knows(silent.self.ID) || behind.Knows(silent.self.ID) {
+		behind, reader, unlisted := n.add("behind a NAT", relayed), n.add("reader"), n.add("unlisted", site(9))
+		unlisted.unlisted = true
+		runSources(t, n.cfg, behind, reader, unlisted)
+		await(t, "the relay record is read", func() bool { return reader.Knows(behind.self.ID) && unlisted.Knows(behind.self.ID) })
+		if reader.Knows(unlisted.self.ID) || behind.Knows(unlisted.self.ID) {
 			t.Error("an unlisted node was announced")
 		}
-		looks.mu.Lock()
-		defer looks.mu.Unlock()
-		if got := looks.found[0]; !slices.Equal(got.Addrs, behind.self.Addrs) {
+		reader.mu.Lock()
+		defer reader.mu.Unlock()
+		if got := reader.found[0]; !slices.Equal(got.Addrs, behind.self.Addrs) {
 			t.Errorf("found %v, want %v", got, behind.self)
 		}
 	})
@@ -42,11 +42,11 @@ func TestWords(t *testing.T) {
 func TestSecrets(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		old, both, open := n.add("old", site(1)), n.add("both", site(2)), n.add("open", site(3))
-		run(t, n.cfg, open)
+		runSources(t, n.cfg, open)
 		n.cfg.Secret = "old"
-		run(t, n.cfg, old)
+		runSources(t, n.cfg, old)
 		n.cfg.Secret, n.cfg.Former = "new", []string{"old"}
-		run(t, n.cfg, both)
+		runSources(t, n.cfg, both)
 		await(t, "nodes with a common secret meet", func() bool { return old.Knows(both.self.ID) && both.Knows(old.self.ID) })
 		if open.NumPeers() > 0 || old.Knows(open.self.ID) {
 			t.Error("a node without the secret met nodes that have it")
@@ -61,8 +61,8 @@ func TestSecrets(t *testing.T) {
 func TestHostileDHT(t *testing.T) {
 	tier.Need(t, tier.CI, "it needs about a second of CPU time")
 	t.Parallel()
-	silent, crowd := holes(100, true), holes(20, false)
-	for name, answer := range map[string]func(n *dhttest.Node, q krpc.Message, a krpc.Message) [][]byte{
+	manyHosts, oneHost := deadAddrs(100, true), deadAddrs(20, false)
+	for name, handler := range map[string]func(n *dhttest.Node, q krpc.Message, a krpc.Message) [][]byte{
 		"false peers": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
 			for range 300 { // never dialed for real, because the test's peers are entries in a map
 				ip := netip.AddrFrom4([4]byte{127, byte(rand.Int()), byte(rand.Int()), byte(rand.Int())})
@@ -96,7 +96,7 @@ func TestHostileDHT(t *testing.T) {
 		},
 		"no responses": func(*dhttest.Node, krpc.Message, krpc.Message) [][]byte { return nil },
 		"error responses": func(_ *dhttest.Node, q, _ krpc.Message) [][]byte {
-			a := krpc.Message{Kind: krpc.Refuse, Transaction: q.Transaction, Code: 202, Reason: "no"}
+			a := krpc.Message{Kind: krpc.Error, Transaction: q.Transaction, Code: 202, Reason: "no"}
 			return [][]byte{a.Append(nil)}
 		},
 		"wrong signatures": func(_ *dhttest.Node, _, a krpc.Message) [][]byte {
@@ -105,26 +105,26 @@ func TestHostileDHT(t *testing.T) {
 			return [][]byte{a.Append(nil)}
 		},
 		"loops": func(n *dhttest.Node, q, a krpc.Message) [][]byte {
-			for i, hole := range crowd { // ever closer nodes, on many ports of one host
+			for i, hole := range oneHost { // ever closer nodes, on many ports of one host
 				a.Nodes = append(a.Nodes, krpc.Node{ID: near(q.Target, byte(i)), Addr: hole}, n.Node)
 			}
 			return [][]byte{a.Append(nil)}
 		},
 		"endless referrals": func(_ *dhttest.Node, q, a krpc.Message) [][]byte {
 			for range 30 {
-				a.Nodes = append(a.Nodes, krpc.Node{ID: near(q.Target, byte(rand.Int())), Addr: silent[rand.IntN(len(silent))]})
+				a.Nodes = append(a.Nodes, krpc.Node{ID: near(q.Target, byte(rand.Int())), Addr: manyHosts[rand.IntN(len(manyHosts))]})
 			}
 			return [][]byte{a.Append(nil)}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onInternet(t, func(t *testing.T, net *internet) {
-				d, w, network := net.dht, &net.world, id.Of(t.Name())
+				d, w, network := net.dht, &net.fakeNetwork, id.Of(t.Name())
 				net.cfg.Network = network
 				r := rendezvousOf(network, "")
 				for i := range byte(6) {
 					_, err := d.Add(near(r.target, i+1), func(n *dhttest.Node, q krpc.Message, _ netip.AddrPort) [][]byte {
-						return answer(n, q, n.Reply(q))
+						return handler(n, q, n.Reply(q))
 					})
 					if err != nil {
 						t.Fatal(err)
@@ -132,29 +132,29 @@ func TestHostileDHT(t *testing.T) {
 				}
 				for port := range 200 {
 					w.add("x", site(20000+port))
-					w.sites[site(20000+port)] = stranger
+					w.sites[site(20000+port)] = foreignPeer
 				}
 				a, b, behind := w.add("a", site(1)), w.add("b", site(2)), w.add("behind", relayed)
-				run(t, net.cfg, a, b, behind)
-				begin := time.Now()
+				runSources(t, net.cfg, a, b, behind)
+				start := time.Now()
 				await(t, "the nodes meet", func() bool { return a.Knows(b.self.ID) && b.Knows(a.self.ID) && behind.Knows(a.self.ID) })
-				visits := int(time.Since(begin)/visitTick) + 1
-				for _, p := range []*peer{a, b, behind} {
+				refreshes := int(time.Since(start)/tickInterval) + 1
+				for _, p := range []*fakeNode{a, b, behind} {
 					p.mu.Lock()
-					if most := visits * triedMost; len(p.asked) > most {
-						t.Errorf("%d addresses were dialed in %d refreshes, want %d at most", len(p.asked), visits, most)
+					if limit := refreshes * maxCandidates; len(p.dialed) > limit {
+						t.Errorf("%d addresses were dialed in %d refreshes, want %d at most", len(p.dialed), refreshes, limit)
 					}
-					for _, s := range p.asked {
+					for _, s := range p.dialed {
 						if !strings.HasPrefix(s, "/ip4/127.") {
 							t.Errorf("%s was dialed", s)
 						}
 					}
 					p.mu.Unlock()
 				}
-				if most := 3 * visits * (askedMost + nearest) * 2; d.Queries() > most {
-					t.Errorf("%d queries in %d refreshes, want %d at most", d.Queries(), visits, most)
+				if limit := 3 * refreshes * (maxQueries + numClosest) * 2; d.Queries() > limit {
+					t.Errorf("%d queries in %d refreshes, want %d at most", d.Queries(), refreshes, limit)
 				}
-				t.Log("the nodes met after", time.Since(begin))
+				t.Log("the nodes met after", time.Since(start))
 			})
 		})
 	}
@@ -165,18 +165,18 @@ func TestReservedRouter(t *testing.T) {
 	t.Parallel()
 	routers := []string{"198.51.100.10:4001"}
 	for _, f := range families {
-		if err := (&begins{routers: routers, family: f}).resolve(t.Context()); !errors.Is(err, errNoRouter) {
+		if err := (&bootstrapper{routers: routers, family: f}).resolve(t.Context()); !errors.Is(err, errNoRouter) {
 			t.Fatalf("%s: got %v", f.udp, err) // stop here, because Inspect would send packets to the address
 		}
 	}
-	_, err := Look(t.Context(), Config{Routers: routers})
+	_, err := Inspect(t.Context(), Config{Routers: routers})
 	if !errors.Is(err, errNoRouter) || !strings.Contains(err.Error(), "198.51.100.10 is in a reserved address range") {
 		t.Errorf("got %v", err)
 	}
 }
 
 // The self-test of Inspect works in a DHT that does not support BEP 44.
-func TestLookWithoutItems(t *testing.T) {
+func TestInspectWithoutBEP44(t *testing.T) {
 	t.Parallel()
 	d := new(dhttest.DHT)
 	t.Cleanup(d.Close)
@@ -191,13 +191,13 @@ func TestLookWithoutItems(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	v, err := Look(t.Context(), Config{Network: id.Of(t.Name()), Routers: d.Routers()})
+	v, err := Inspect(t.Context(), Config{Network: id.Of(t.Name()), Routers: d.Routers()})
 	if err != nil || !slices.Equal(v.Echo, []netip.Addr{netip.MustParseAddr("127.0.0.1")}) {
 		t.Errorf("got %+v, %v", v, err)
 	}
 }
 
-func TestPause(t *testing.T) {
+func TestRefreshSchedule(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		alone       bool
@@ -206,23 +206,23 @@ func TestPause(t *testing.T) {
 		{true, 0, 3 * time.Second}, {true, 20 * time.Second, 5 * time.Second}, {true, time.Hour, 10 * time.Second},
 		{false, 0, 5 * time.Second}, {false, time.Minute, 15 * time.Second}, {false, time.Hour, 10 * time.Minute},
 	} {
-		if got := pause(c.alone, c.since); got != c.want {
+		if got := refreshInterval(c.alone, c.since); got != c.want {
 			t.Errorf("alone %v since %v: %v, want %v", c.alone, c.since, got, c.want)
 		}
 	}
-	visits := 0
+	refreshes := 0
 	for range 10_000 {
-		if chosen(1000) {
-			visits++
+		if sampled(1000) {
+			refreshes++
 		}
 	}
-	if visits < 80 || visits > 280 || !chosen(0) || !chosen(announcers) {
-		t.Errorf("a node with 1,000 peers performed %d of 10,000 refreshes, want about 160", visits)
+	if refreshes < 80 || refreshes > 280 || !sampled(0) || !sampled(numAnnouncers) {
+		t.Errorf("a node with 1,000 peers performed %d of 10,000 refreshes, want about 160", refreshes)
 	}
 }
 
 // A node that is still dialing announced peers does not look up relay records, which takes four lookups.
-func TestWordsWait(t *testing.T) {
+func TestRelayLookupWaitsForDials(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		n.start("undialable", 1)
 		time.Sleep(10 * time.Second)
@@ -234,9 +234,9 @@ func TestWordsWait(t *testing.T) {
 			return nil, false
 		})
 		n.start("alone", 2)
-		if time.Sleep(visitTick + wordsAfter); read.Load() {
+		if time.Sleep(tickInterval + relayLookupDelay); read.Load() {
 			t.Error("relay records were read while a dial was in flight")
 		}
-		n.within(2*time.Second, "relay records are read", read.Load)
+		n.await(2*time.Second, "relay records are read", read.Load)
 	})
 }

@@ -20,7 +20,7 @@ func (p process) await(ctx context.Context) {
 	}
 	file := os.NewFile(uintptr(fd), "pidfd") // non-blocking, so the runtime's poller waits instead of a thread
 	defer file.Close()
-	if p.gone() {
+	if p.exited() {
 		return // the pid may have been reused, so the descriptor may refer to another process
 	}
 	defer context.AfterFunc(ctx, func() { file.Close() })()

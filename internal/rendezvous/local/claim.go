@@ -25,7 +25,7 @@ func (r *Registry) Claim() (holder int, ok bool) {
 		return os.Getpid(), false
 	}
 	defer lock(r.base)() // two processes that start simultaneously must not both succeed
-	if f, err := r.read(r.self.String()); err == nil && f.process != thisProcess() && f.process.lives() {
+	if f, err := r.read(r.self.String()); err == nil && f.process != thisProcess() && f.process.running() {
 		return f.process.PID, false
 	}
 	r.Publish(id.PeerAddr{ID: r.self}, 0) // the caller's next Publish reports any error

@@ -33,13 +33,13 @@ import (
 
 // Limits on reading the registry.
 const (
-	maxFile  = 16 << 10 // bytes
-	maxFiles = 4096     // per network
-	maxAddrs = 32
+	maxFileSize = 16 << 10 // bytes
+	maxFiles    = 4096     // per network
+	maxAddrs    = 32
 )
 
 // tempMaxAge is the age at which a temporary file counts as abandoned.
-const tempAge = time.Minute
+const tempMaxAge = time.Minute
 
 // orphanAge is how long a file must be untouched before Unreachable may remove it. This covers files whose process
 // cannot be inspected.
@@ -55,25 +55,25 @@ type Registry struct {
 }
 
 // Entry is the content of a node's file.
-type Found struct {
-	Addr    id.PeerAddr
-	Life    int64 // incarnation of the node that wrote the file
-	process process
-	touched time.Time
+type Entry struct {
+	Addr        id.PeerAddr
+	Incarnation int64 // incarnation of the node that wrote the file
+	process     process
+	touched     time.Time
 }
 
 // record is the JSON format of a file.
 type record struct {
-	Addr    id.PeerAddr `json:"addr"`
-	Life    int64       `json:"life,omitempty"`
-	Process process     `json:"process"`
+	Addr        id.PeerAddr `json:"addr"`
+	Incarnation int64       `json:"life,omitempty"`
+	Process     process     `json:"process"`
 }
 
 // process identifies the process that wrote a file.
 type process struct {
-	PID   int    `json:"pid"`
-	Born  string `json:"born,omitempty"`  // distinguishes processes with the same pid; empty if unknown
-	Space string `json:"space,omitempty"` // the boot and PID namespace in which PID is valid; empty if unknown
+	PID       int    `json:"pid"`
+	StartTime string `json:"born,omitempty"`  // distinguishes processes with the same pid; empty if unknown
+	Namespace string `json:"space,omitempty"` // the boot and PID namespace in which PID is valid; empty if unknown
 }
 
 // Env is the environment variable that overrides the base directory. Its value must be an absolute path. Processes find
@@ -102,20 +102,20 @@ func Open(base string, network id.ID, self id.PeerID) (*Registry, error) {
 	}
 	name := network.Derive([]byte("same-host registry")).String()
 	r := &Registry{base: base, dir: filepath.Join(base, name), self: self}
-	if err := inSpiteOfRemoval(r.ready); err != nil {
+	if err := retryIfRemoved(r.ensureDirs); err != nil {
 		return nil, fmt.Errorf("registry: open: %w", err)
 	}
 	return r, nil
 }
 
 // maxPrepareAttempts limits the attempts of retryIfRemoved.
-const removals = 100
+const maxPrepareAttempts = 100
 
 // retryIfRemoved calls prepare until it does not fail because of a missing directory. The last node of a network
 // removes the directory when it closes, possibly between two steps of prepare. os.MkdirAll reports that race as
 // fs.ErrExist. Windows denies access while the removal is pending.
-func inSpiteOfRemoval(prepare func() error) (err error) {
-	for range removals {
+func retryIfRemoved(prepare func() error) (err error) {
+	for range maxPrepareAttempts {
 		if err = platform.RetryInUse(prepare); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
@@ -124,12 +124,12 @@ func inSpiteOfRemoval(prepare func() error) (err error) {
 }
 
 // ensureDirs creates the directories if necessary and checks that they are private.
-func (r *Registry) ready() error {
+func (r *Registry) ensureDirs() error {
 	for _, d := range []string{r.base, r.dir} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return err
 		}
-		if err := private(d); err != nil {
+		if err := checkPrivate(d); err != nil {
 			return err
 		}
 	}
@@ -137,7 +137,7 @@ func (r *Registry) ready() error {
 }
 
 // checkPrivate returns an error unless dir is a directory that only the current user can access.
-func private(dir string) error {
+func checkPrivate(dir string) error {
 	info, err := os.Lstat(dir)
 	switch {
 	case err != nil:
@@ -147,7 +147,7 @@ func private(dir string) error {
 	case !owned(info):
 		return fmt.Errorf("%s belongs to another user", dir)
 	case exposed(info):
-		return fmt.Errorf("%s is accessible to other users (mode %v)", dir, info.Mode().Perm())
+		return fmt.Errorf("%s is open to other users (mode %v)", dir, info.Mode().Perm())
 	}
 	return nil
 }
@@ -156,17 +156,17 @@ func private(dir string) error {
 func (r *Registry) Path() string { return r.dir }
 
 // Publish atomically writes this node's file. It recreates the directory if necessary.
-func (r *Registry) Publish(addr id.PeerAddr, life int64) error {
+func (r *Registry) Publish(addr id.PeerAddr, incarnation int64) error {
 	if addr.ID != r.self {
 		return fmt.Errorf("registry: publish: %s is not this node", addr.ID.Short())
 	}
-	data, err := json.Marshal(record{addr, life, thisProcess()})
+	data, err := json.Marshal(record{addr, incarnation, thisProcess()})
 	if err != nil {
 		return fmt.Errorf("registry: publish: %w", err)
 	}
 	file := fileutil.AtomicFile{Path: r.file(r.self), TempPattern: tempPrefix + "*", NoSync: true}
-	err = inSpiteOfRemoval(func() error {
-		if err := r.ready(); err != nil {
+	err = retryIfRemoved(func() error {
+		if err := r.ensureDirs(); err != nil {
 			return err
 		}
 		return file.WriteBytes(data)
@@ -203,7 +203,7 @@ func (r *Registry) file(p id.PeerID) string { return filepath.Join(r.dir, p.Stri
 
 // List returns the entries of all other nodes, sorted by peer id. It skips invalid files. It removes the files of
 // processes that are known to have exited, and abandoned temporary files.
-func (r *Registry) List() ([]Found, error) {
+func (r *Registry) List() ([]Entry, error) {
 	d, err := os.Open(r.dir)
 	if err != nil {
 		return nil, fmt.Errorf("registry: list: %w", err)
@@ -214,10 +214,10 @@ func (r *Registry) List() ([]Found, error) {
 		return nil, fmt.Errorf("registry: list: %w", err)
 	}
 	slices.Sort(names)
-	var out []Found
+	var out []Entry
 	for _, name := range names {
 		if strings.HasPrefix(name, tempPrefix) {
-			r.sweep(name)
+			r.removeIfAbandoned(name)
 			continue
 		}
 		if name == r.self.String() {
@@ -226,7 +226,7 @@ func (r *Registry) List() ([]Found, error) {
 		f, err := r.read(name)
 		switch {
 		case err != nil:
-		case f.process.gone():
+		case f.process.exited():
 			os.Remove(r.file(f.Addr.ID))
 		case len(f.Addr.Addrs) == 0: // claimed but not yet published
 		default:
@@ -237,47 +237,47 @@ func (r *Registry) List() ([]Found, error) {
 }
 
 // Find returns the entry of a peer, or false if the peer has no valid file.
-func (r *Registry) Find(p id.PeerID) (Found, bool) {
+func (r *Registry) Find(p id.PeerID) (Entry, bool) {
 	f, err := r.read(p.String())
 	return f, err == nil
 }
 
 // read reads and validates one file.
-func (r *Registry) read(name string) (Found, error) {
+func (r *Registry) read(name string) (Entry, error) {
 	peer, err := id.ParsePeerID(name)
 	if err != nil {
-		return Found{}, err
+		return Entry{}, err
 	}
 	path := filepath.Join(r.dir, name)
 	before, err := os.Lstat(path)
 	if err != nil {
-		return Found{}, err
+		return Entry{}, err
 	}
-	if !before.Mode().IsRegular() || !owned(before) || before.Size() > maxFile {
-		return Found{}, fmt.Errorf("%s is not a registry file", path)
+	if !before.Mode().IsRegular() || !owned(before) || before.Size() > maxFileSize {
+		return Entry{}, fmt.Errorf("%s is not a registry file", path)
 	}
 	f, err := platform.Open(path) // allows the owner to replace or remove the file while it is open
 	if err != nil {
-		return Found{}, err
+		return Entry{}, err
 	}
 	defer f.Close()
 	if after, err := f.Stat(); err != nil || !os.SameFile(before, after) {
-		return Found{}, fmt.Errorf("%s changed while it was opened", path)
+		return Entry{}, fmt.Errorf("%s changed while it was opened", path)
 	}
-	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
 	if err != nil {
-		return Found{}, err
+		return Entry{}, err
 	}
-	found := Found{touched: before.ModTime()}
+	entry := Entry{touched: before.ModTime()}
 	var rec record
 	if err := json.Unmarshal(data, &rec); err != nil {
-		return Found{}, err
+		return Entry{}, err
 	}
-	if rec.Addr.ID != peer || len(rec.Addr.Addrs) > maxAddrs || len(data) > maxFile {
-		return Found{}, fmt.Errorf("%s does not describe its peer", path)
+	if rec.Addr.ID != peer || len(rec.Addr.Addrs) > maxAddrs || len(data) > maxFileSize {
+		return Entry{}, fmt.Errorf("%s does not describe its peer", path)
 	}
-	found.Addr, found.Life, found.process = rec.Addr, rec.Life, rec.Process
-	return found, nil
+	entry.Addr, entry.Incarnation, entry.process = rec.Addr, rec.Incarnation, rec.Process
+	return entry, nil
 }
 
 // Unreachable reports that the peer did not respond at its listed addresses. The peer's file is removed if it is older
@@ -290,9 +290,9 @@ func (r *Registry) Unreachable(p id.PeerID) {
 }
 
 // removeIfAbandoned removes a temporary file that is older than tempMaxAge.
-func (r *Registry) sweep(name string) {
+func (r *Registry) removeIfAbandoned(name string) {
 	path := filepath.Join(r.dir, name)
-	if info, err := os.Lstat(path); err == nil && time.Since(info.ModTime()) > tempAge {
+	if info, err := os.Lstat(path); err == nil && time.Since(info.ModTime()) > tempMaxAge {
 		os.Remove(path)
 	}
 }

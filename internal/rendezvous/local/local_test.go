@@ -187,7 +187,7 @@ func TestUnreachable(t *testing.T) {
 }
 
 // Invalid files are skipped but not removed.
-func TestOddFiles(t *testing.T) {
+func TestInvalidFilesAreSkipped(t *testing.T) {
 	t.Parallel()
 	dir := base(t)
 	a := publish(t, dir, 1)
@@ -217,7 +217,7 @@ func TestOddFiles(t *testing.T) {
 		write(peer(3).String(), tooMany),
 		write(peer(4).String(), valid), // holds another peer's id
 		write(peer(5).String(), nil),
-		write(peer(6).String(), append(valid, bytes.Repeat([]byte(" "), maxFile)...)),
+		write(peer(6).String(), append(valid, bytes.Repeat([]byte(" "), maxFileSize)...)),
 	}
 	link := filepath.Join(a.Path(), peer(7).String())
 	if err := os.Symlink(write("target", bytes.Replace(valid, []byte(peer(2).String()), []byte(peer(7).String()), 1)), link); err != nil {
@@ -235,7 +235,7 @@ func TestOddFiles(t *testing.T) {
 		}
 	}
 	fresh, stale := write(tempPrefix+"1", nil), write(tempPrefix+"2", nil)
-	old := time.Now().Add(-tempAge - time.Second)
+	old := time.Now().Add(-tempMaxAge - time.Second)
 	if err := os.Chtimes(stale, old, old); err != nil {
 		t.Fatal(err)
 	}
@@ -249,7 +249,7 @@ func TestOddFiles(t *testing.T) {
 }
 
 // A directory that other users can access is rejected, because they could plant files in it.
-func TestOpenRefuses(t *testing.T) {
+func TestOpenRejectsUnsafeDirectories(t *testing.T) {
 	t.Parallel()
 	open := base(t)
 	if err := os.Chmod(open, 0o755); err != nil {
@@ -277,7 +277,7 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-func TestListOfALostDirectory(t *testing.T) {
+func TestDirectoryRemovedExternally(t *testing.T) {
 	t.Parallel()
 	a := publish(t, base(t), 1)
 	if err := os.RemoveAll(a.Path()); err != nil {
@@ -295,7 +295,7 @@ func TestListOfALostDirectory(t *testing.T) {
 }
 
 // The last node of a network removes the directory.
-func TestLastOneRemovesTheDirectory(t *testing.T) {
+func TestLastNodeRemovesDirectory(t *testing.T) {
 	t.Parallel()
 	dir := base(t)
 	a, b := publish(t, dir, 1), publish(t, dir, 2)
@@ -314,7 +314,7 @@ func TestLastOneRemovesTheDirectory(t *testing.T) {
 }
 
 // Open and Publish succeed while the last other node of the network removes the directory.
-func TestOpenWhileTheLastOneLeaves(t *testing.T) {
+func TestOpenRacesWithWithdraw(t *testing.T) {
 	t.Parallel()
 	dir := base(t)
 	var wg sync.WaitGroup

@@ -11,13 +11,13 @@ import (
 const zombie = 5
 
 // pidNamespace identifies the scope in which pids are valid, which is one boot of the host.
-func space() string {
+func pidNamespace() string {
 	boot, _ := unix.Sysctl("kern.bootsessionuuid")
 	return boot
 }
 
 // inspect reports whether a process is a zombie, and returns its start time.
-func look(pid int) (ended bool, born string, err error) {
+func inspect(pid int) (exited bool, startTime string, err error) {
 	info, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
 	if err != nil {
 		return false, "", err

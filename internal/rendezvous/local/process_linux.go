@@ -8,7 +8,7 @@ import (
 )
 
 // pidNamespace identifies the scope in which pids are valid, which is one PID namespace during one boot of the host.
-func space() string {
+func pidNamespace() string {
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	ns, _ := os.Readlink("/proc/self/ns/pid")
 	if len(boot) == 0 || ns == "" {
@@ -21,7 +21,7 @@ func space() string {
 // 3 (state), 20 (thread count) and 22 (start time) of the stat file. The thread count matters because the main thread
 // can exit before the others. Field 2 (name) may contain any character, so fields are counted from its closing
 // parenthesis.
-func look(pid int) (ended bool, born string, err error) {
+func inspect(pid int) (exited bool, startTime string, err error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return false, "", err

@@ -41,8 +41,8 @@ func startChild(t *testing.T) (*proctest.Process, process) {
 	child := proctest.Start(t, proctest.Self(childEnv+"=1"), proctest.KeepZombie())
 	child.Expect("^up$")
 	var err error
-	alive := process{PID: child.Pid(), Space: thisProcess().Space}
-	if _, alive.Born, err = look(alive.PID); err != nil {
+	alive := process{PID: child.Pid(), Namespace: thisProcess().Namespace}
+	if _, alive.StartTime, err = inspect(alive.PID); err != nil {
 		t.Fatal(err)
 	}
 	return child, alive
@@ -64,7 +64,7 @@ func TestFilesOfDeadProcesses(t *testing.T) {
 	}
 
 	reused := alive
-	reused.Born = "1"
+	reused.StartTime = "1"
 	writeAs(t, a, 2, reused)
 	if got := listed(t, a); got != nil {
 		t.Errorf("reused pid: listed %v", got)
@@ -74,9 +74,9 @@ func TestFilesOfDeadProcesses(t *testing.T) {
 	}
 
 	elsewhere := alive
-	elsewhere.Space = "another boot"
+	elsewhere.Namespace = "another boot"
 	child.Signal(os.Kill)
-	for !alive.gone() { // wait until it is a zombie
+	for !alive.exited() { // wait until it is a zombie
 		time.Sleep(time.Millisecond)
 	}
 	if pid, ok := a.Claim(); !ok {
@@ -95,7 +95,7 @@ func TestFilesOfDeadProcesses(t *testing.T) {
 }
 
 // Withdraw keeps a file that another process has since written for the same identity.
-func TestWithdrawLeavesWhatOthersWrote(t *testing.T) {
+func TestWithdrawKeepsOverwrittenFile(t *testing.T) {
 	t.Parallel()
 	a := publish(t, base(t), 1)
 	other := thisProcess()
@@ -110,55 +110,55 @@ func TestWithdrawLeavesWhatOthersWrote(t *testing.T) {
 }
 
 // The exit of a process is detected immediately, before its parent reaps it.
-func TestEnded(t *testing.T) {
+func TestAwaitExit(t *testing.T) {
 	t.Parallel()
 	a := publish(t, base(t), 1)
 	child, alive := startChild(t)
 	writeAs(t, a, 2, alive)
 	f, ok := a.Find(peer(2))
-	if !ok || !f.Watchable() || f.Life != 1 {
+	if !ok || !f.Watchable() || f.Incarnation != 1 {
 		t.Fatalf("found %+v, %v", f, ok)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if f.Ended(ctx) {
+	if f.AwaitExit(ctx) {
 		t.Error("AwaitExit returned true for a live process")
 	}
-	ended := make(chan time.Time)
+	exited := make(chan time.Time)
 	go func() {
-		f.Ended(t.Context())
-		ended <- time.Now()
+		f.AwaitExit(t.Context())
+		exited <- time.Now()
 	}()
 	time.Sleep(20 * time.Millisecond) // give AwaitExit time to block
 	killed := time.Now()
 	child.Signal(os.Kill)
-	t.Logf("exit detected after %v", (<-ended).Sub(killed))
-	if !f.Ended(t.Context()) {
+	t.Logf("exit detected after %v", (<-exited).Sub(killed))
+	if !f.AwaitExit(t.Context()) {
 		t.Error("AwaitExit returned false for a killed process")
 	}
 }
 
 // AwaitExit does not confuse a process with another process that has the same pid.
-func TestEndedOfOthers(t *testing.T) {
+func TestAwaitExitChecksProcessIdentity(t *testing.T) {
 	t.Parallel()
 	_, alive := startChild(t)
-	reused, elsewhere, unborn := alive, alive, alive
-	reused.Born = "1"
-	elsewhere.Space = strings.TrimSuffix(elsewhere.Space, "]") + "1]" // another PID namespace, as in a container
+	reused, elsewhere, noStartTime := alive, alive, alive
+	reused.StartTime = "1"
+	elsewhere.Namespace = strings.TrimSuffix(elsewhere.Namespace, "]") + "1]" // another PID namespace, as in a container
 	elsewhere.PID = 1 << 30
-	unborn.Born = ""
+	noStartTime.StartTime = ""
 	for name, c := range map[string]struct {
 		process          process
 		watchable, ended bool
 	}{
 		"reused pid":         {reused, true, true},
 		"another container":  {elsewhere, false, false},
-		"unknown start time": {unborn, false, false},
+		"unknown start time": {noStartTime, false, false},
 		"current process":    {thisProcess(), false, false},
 	} {
-		f := Found{process: c.process}
-		if f.Watchable() != c.watchable || f.Ended(t.Context()) != c.ended {
-			t.Errorf("%s: watchable %v, exited %v", name, f.Watchable(), f.Ended(t.Context()))
+		f := Entry{process: c.process}
+		if f.Watchable() != c.watchable || f.AwaitExit(t.Context()) != c.ended {
+			t.Errorf("%s: watchable %v, exited %v", name, f.Watchable(), f.AwaitExit(t.Context()))
 		}
 	}
 }
@@ -166,13 +166,13 @@ func TestEndedOfOthers(t *testing.T) {
 func TestThisProcess(t *testing.T) {
 	t.Parallel()
 	p := thisProcess()
-	if p.PID != os.Getpid() || p.Born == "" || p.Space == "" || p.gone() {
-		t.Errorf("%+v, exited: %v", p, p.gone())
+	if p.PID != os.Getpid() || p.StartTime == "" || p.Namespace == "" || p.exited() {
+		t.Errorf("%+v, exited: %v", p, p.exited())
 	}
-	if (process{}).gone() {
+	if (process{}).exited() {
 		t.Error("an unknown process is reported as exited")
 	}
-	if _, _, err := look(1 << 30); err == nil {
+	if _, _, err := inspect(1 << 30); err == nil {
 		t.Error("inspect succeeded for a nonexistent pid")
 	}
 }

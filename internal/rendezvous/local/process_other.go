@@ -12,10 +12,10 @@ func thisProcess() process { return process{PID: os.Getpid()} }
 
 // exited returns false, because processes cannot be inspected on this system. Stale files are removed by Unreachable
 // instead.
-func (p process) gone() bool { return false }
+func (p process) exited() bool { return false }
 
 // running returns false, because processes cannot be inspected on this system.
-func (p process) lives() bool { return false }
+func (p process) running() bool { return false }
 
 // local returns false, because the PID namespace is unknown on this system.
 func (p process) local() bool { return false }

@@ -23,8 +23,8 @@ func (r *Registry) Prove(proof string) (string, func(), error) {
 		proof = rand.Text()
 	}
 	path := filepath.Join(r.dir, proofPrefix+proof)
-	err := inSpiteOfRemoval(func() error {
-		err := r.ready()
+	err := retryIfRemoved(func() error {
+		err := r.ensureDirs()
 		if err == nil {
 			err = os.WriteFile(path, nil, 0o600)
 		}
@@ -36,7 +36,7 @@ func (r *Registry) Prove(proof string) (string, func(), error) {
 // Proven reports whether a process of this user on this host created the proof. It removes the file, so each proof is
 // valid only once.
 func (r *Registry) Proven(proof string) bool {
-	if !proofName.MatchString(proof) || private(r.dir) != nil {
+	if !proofName.MatchString(proof) || checkPrivate(r.dir) != nil {
 		return false
 	}
 	path := filepath.Join(r.dir, proofPrefix+proof)

@@ -3,21 +3,21 @@ package mdns
 import "time"
 
 // firstRoundDuration covers the first two queries, one of which may be lost, and the delay of the responses.
-const firstRoundTakes = 2 * time.Second
+const firstRoundDuration = 2 * time.Second
 
 // firstRound tracks the source's first search for peers.
 type firstRound struct {
-	began time.Time
+	start time.Time
 	done  bool
 }
 
 // tryComplete returns true exactly once, when the first round completes. That is when responses have had time to arrive
 // and all have been checked, or immediately if there is no link.
-func (f *firstRound) ends(now time.Time, links int, h hints) bool {
-	if f.began.IsZero() {
-		f.began = now
+func (f *firstRound) tryComplete(now time.Time, links int, h hints) bool {
+	if f.start.IsZero() {
+		f.start = now
 	}
-	if f.done || links > 0 && (now.Sub(f.began) < firstRoundTakes || h.unchecked()) {
+	if f.done || links > 0 && (now.Sub(f.start) < firstRoundDuration || h.unchecked()) {
 		return false
 	}
 	f.done = true

@@ -9,33 +9,33 @@ import (
 
 var t0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func all(place) bool  { return true }
-func none(place) bool { return false }
+func all(endpoint) bool  { return true }
+func none(endpoint) bool { return false }
 
 func ipOf(n int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)})
 }
 
 // endpointOf returns an endpoint of peer n.
-func placeOf(n int, at netip.Addr) place {
-	p := place{ip: at, tcp: 4001}
+func endpointOf(n int, at netip.Addr) endpoint {
+	p := endpoint{ip: at, tcp: 4001}
 	binary.BigEndian.PutUint32(p.peer[:], uint32(n)+1)
 	return p
 }
 
 func TestHintIsCheckedOnce(t *testing.T) {
 	t.Parallel()
-	h, p := make(hints), placeOf(1, ipOf(1))
-	h.hear(t0, ipOf(1), p, time.Second)
+	h, p := make(hints), endpointOf(1, ipOf(1))
+	h.add(t0, ipOf(1), p, time.Second)
 	if due, at := h.next(t0, all); len(due) != 0 || !at.Equal(t0.Add(time.Second)) {
 		t.Fatalf("due %v, next at %v", due, at)
 	}
 	now := t0.Add(time.Second)
 	due, _ := h.next(now, all)
-	if len(due) != 1 || due[0].place != p {
+	if len(due) != 1 || due[0].endpoint != p {
 		t.Fatalf("due %v", due)
 	}
-	h.hear(now, ipOf(1), p, 0)
+	h.add(now, ipOf(1), p, 0)
 	if more, _ := h.next(now, all); len(more) != 0 {
 		t.Errorf("%v has two checks in flight", more)
 	}
@@ -48,7 +48,7 @@ func TestHintIsCheckedOnce(t *testing.T) {
 				c.ok = ok
 				h.checked(now, c)
 			}
-			h.hear(now, ipOf(1), p, 0)
+			h.add(now, ipOf(1), p, 0)
 			due, _ = h.next(now, all)
 		}
 		if checks < 55 || checks > 70 {
@@ -58,15 +58,15 @@ func TestHintIsCheckedOnce(t *testing.T) {
 	for _, c := range due {
 		h.checked(now, c)
 	}
-	if h.next(now.Add(3*rests.Max), all); len(h) != 0 {
+	if h.next(now.Add(3*checkBackoff.Max), all); len(h) != 0 {
 		t.Errorf("%d idle neighbors were not removed", len(h))
 	}
 }
 
-func TestHintThatIsNotWanted(t *testing.T) {
+func TestUnwantedHintIsNotChecked(t *testing.T) {
 	t.Parallel()
 	h := make(hints)
-	h.hear(t0, ipOf(1), placeOf(1, ipOf(1)), 0)
+	h.add(t0, ipOf(1), endpointOf(1, ipOf(1)), 0)
 	if due, _ := h.next(t0, none); len(due) != 0 {
 		t.Errorf("%v is checked although it is not wanted", due)
 	}
@@ -76,10 +76,10 @@ func TestHintThatIsNotWanted(t *testing.T) {
 func TestManyNodesOfOneHost(t *testing.T) {
 	t.Parallel()
 	h := make(hints)
-	for n := range hintsMax {
-		h.hear(t0, ipOf(1), placeOf(n, ipOf(1)), 0)
+	for n := range maxHints {
+		h.add(t0, ipOf(1), endpointOf(n, ipOf(1)), 0)
 	}
-	for n := range hintsMax {
+	for n := range maxHints {
 		due, _ := h.next(t0, all)
 		if len(due) != 1 {
 			t.Fatalf("check %d: due %v", n, due)
@@ -94,37 +94,37 @@ func TestFloodOfHints(t *testing.T) {
 	t.Parallel()
 	for _, addresses := range []int{1, 250, 100_000} {
 		h := make(hints)
-		honest := placeOf(1<<22, ipOf(1<<22))
-		said, checks := 0, 0
-		lasting := make(map[check]time.Time) // checks in flight, each of which runs until its timeout
-		const late = 5 * time.Minute         // when the honest neighbor starts to announce
+		honest := endpointOf(1<<22, ipOf(1<<22))
+		count, checks := 0, 0
+		inFlight := make(map[check]time.Time) // checks in flight, each of which runs until its timeout
+		const late = 5 * time.Minute          // when the honest neighbor starts to announce
 		var found time.Duration
 		for since := time.Duration(0); found == 0; since += time.Second {
 			now := t0.Add(since)
 			for range 1000 {
-				said++
-				from := ipOf(said % addresses)
-				h.hear(now, from, placeOf(said, from), 0)
+				count++
+				from := ipOf(count % addresses)
+				h.add(now, from, endpointOf(count, from), 0)
 			}
 			if since >= late {
-				h.hear(now, honest.ip, honest, 0)
+				h.add(now, honest.ip, honest, 0)
 			}
-			for c, end := range lasting {
+			for c, end := range inFlight {
 				if !now.Before(end) {
-					delete(lasting, c)
+					delete(inFlight, c)
 					h.checked(now, c)
 				}
 			}
 			due, _ := h.next(now, all)
 			for _, c := range due {
-				lasting[c] = now.Add(checkFor)
+				inFlight[c] = now.Add(checkTimeout)
 				checks++
-				if c.place == honest {
+				if c.endpoint == honest {
 					found = since - late + 1
 				}
 			}
-			if len(h) > neighboursMax || len(lasting) > checksMax || since > time.Hour {
-				t.Fatalf("%d addresses: after %v there are %d neighbors and %d checks", addresses, since, len(h), len(lasting))
+			if len(h) > maxNeighbors || len(inFlight) > maxChecks || since > time.Hour {
+				t.Fatalf("%d addresses: after %v there are %d neighbors and %d checks", addresses, since, len(h), len(inFlight))
 			}
 		}
 		t.Logf("a flood from %d addresses: %d checks in %v, honest neighbor checked after %v", addresses, checks, late, found)

@@ -13,23 +13,23 @@ import (
 )
 
 // maxLinks limits the number of interfaces in use. Further interfaces usually belong to virtual machines or containers.
-const linksMax = 16
+const maxLinks = 16
 
 // link is a snapshot of a network interface that supports multicast.
 type link struct {
-	index int
-	name  string
-	wired bool           // whether the interface has a carrier
-	nets  []netip.Prefix // the interface's addresses, with their prefix lengths
+	index   int
+	name    string
+	carrier bool           // whether the interface has a carrier
+	nets    []netip.Prefix // the interface's addresses, with their prefix lengths
 }
 
 func (l link) equal(o link) bool {
-	return l.index == o.index && l.name == o.name && l.wired == o.wired && slices.Equal(l.nets, o.nets)
+	return l.index == o.index && l.name == o.name && l.carrier == o.carrier && slices.Equal(l.nets, o.nets)
 }
 
 // supports reports whether the link has an IPv4 address or, if ipv6 is set, a link-local IPv6 address.
-func (l link) speaks(six bool) bool {
-	return slices.ContainsFunc(l.nets, func(p netip.Prefix) bool { return p.Addr().Is6() == six && (!six || transport.LinkLocal(p.Addr())) })
+func (l link) supports(ipv6 bool) bool {
+	return slices.ContainsFunc(l.nets, func(p netip.Prefix) bool { return p.Addr().Is6() == ipv6 && (!ipv6 || transport.LinkLocal(p.Addr())) })
 }
 
 // interfaces is a snapshot of the system's interfaces that is cheap to compare.
@@ -56,19 +56,19 @@ func (i interfaces) equal(o interfaces) bool {
 }
 
 // links returns the interfaces that can be used for mDNS. If there are none, it returns an error that explains why.
-func (i interfaces) links() (out []link, none error) {
-	var dumb []string // interfaces that are up but lack multicast
+func (i interfaces) links() (out []link, err error) {
+	var noMulticast []string // interfaces that are up but lack multicast
 	up := false
 	for _, f := range i.all {
-		if f.Flags&net.FlagLoopback != 0 || f.Flags&net.FlagUp == 0 || partOfAnother(f.Name) {
+		if f.Flags&net.FlagLoopback != 0 || f.Flags&net.FlagUp == 0 || hasMaster(f.Name) {
 			continue
 		}
 		up = true
 		if f.Flags&net.FlagMulticast == 0 {
-			dumb = append(dumb, f.Name)
+			noMulticast = append(noMulticast, f.Name)
 			continue
 		}
-		if l := linkOf(f); len(l.nets) > 0 && len(out) < linksMax {
+		if l := linkOf(f); len(l.nets) > 0 && len(out) < maxLinks {
 			out = append(out, l)
 		}
 	}
@@ -77,15 +77,15 @@ func (i interfaces) links() (out []link, none error) {
 		return out, nil
 	case !up:
 		return nil, errors.New("no network interface is up, so the LAN cannot be searched")
-	case len(dumb) > 0:
+	case len(noMulticast) > 0:
 		return nil, fmt.Errorf("no network interface can send multicast (%s), so nodes on other hosts cannot be found by name: "+
-			"pass the address of a node to WithPeers", strings.Join(dumb, ", "))
+			"pass the address of a node to WithPeers", strings.Join(noMulticast, ", "))
 	}
 	return nil, errors.New("no network interface has an address yet")
 }
 
 func linkOf(f net.Interface) link {
-	l := link{index: f.Index, name: f.Name, wired: f.Flags&net.FlagRunning != 0}
+	l := link{index: f.Index, name: f.Name, carrier: f.Flags&net.FlagRunning != 0}
 	addrs, _ := f.Addrs() // an interface that has just been removed has no addresses
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && !p.Addr().IsLoopback() {
@@ -98,7 +98,7 @@ func linkOf(f net.Interface) link {
 
 // hasMaster reports whether an interface is a member of a bridge or bond, in which case the master interface is used
 // instead. It always returns false on systems other than Linux.
-func partOfAnother(name string) bool {
+func hasMaster(name string) bool {
 	for _, mark := range []string{"brport", "bonding_slave"} {
 		if _, err := os.Stat("/sys/class/net/" + name + "/" + mark); err == nil {
 			return true
@@ -109,7 +109,7 @@ func partOfAnother(name string) bool {
 
 // describe completes n with the link's addresses on which the node listens. It uses the ports of the first such address
 // and skips addresses with other ports. It returns false if the node does not listen on the link.
-func (l link) notice(n notice, listeners []transport.Listener) (notice, bool) {
+func (l link) describe(n nodeInfo, listeners []transport.Listener) (nodeInfo, bool) {
 	for _, p := range l.nets {
 		var tcp, quic uint16
 		for _, s := range listeners {
@@ -121,7 +121,7 @@ func (l link) notice(n notice, listeners []transport.Listener) (notice, bool) {
 				quic = s.Port
 			}
 		}
-		if tcp == 0 && quic == 0 || len(n.ips) == addrsMax {
+		if tcp == 0 && quic == 0 || len(n.ips) == maxAddrs {
 			continue
 		}
 		if len(n.ips) == 0 {
@@ -137,10 +137,10 @@ func (l link) notice(n notice, listeners []transport.Listener) (notice, bool) {
 // dialAddr chooses the address at which to dial a neighbor. It prefers an announced address in a subnet of the link.
 // Otherwise it returns the packet's source address, which has a zone if it is link-local. A neighbor therefore cannot
 // direct dials to arbitrary hosts outside the link.
-func (l link) way(from netip.Addr, ips []netip.Addr) netip.Addr {
-	for _, six := range []bool{false, true} {
+func (l link) dialAddr(from netip.Addr, ips []netip.Addr) netip.Addr {
+	for _, ipv6 := range []bool{false, true} {
 		for _, ip := range ips {
-			if ip.Is6() == six && !transport.LinkLocal(ip) && l.near(ip) {
+			if ip.Is6() == ipv6 && !transport.LinkLocal(ip) && l.onLink(ip) {
 				return ip
 			}
 		}
@@ -148,6 +148,6 @@ func (l link) way(from netip.Addr, ips []netip.Addr) netip.Addr {
 	return from
 }
 
-func (l link) near(ip netip.Addr) bool {
+func (l link) onLink(ip netip.Addr) bool {
 	return slices.ContainsFunc(l.nets, func(p netip.Prefix) bool { return p.Contains(ip) })
 }

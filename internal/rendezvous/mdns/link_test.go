@@ -27,7 +27,7 @@ func ips(texts ...string) (out []netip.Addr) {
 }
 
 // A node announces only the addresses of the link on which it listens.
-func TestNoticeOnLink(t *testing.T) {
+func TestDescribeNodeOnLink(t *testing.T) {
 	t.Parallel()
 	l := linkWith("10.0.0.5/24", "fe80::5/64")
 	any4, any6 := netip.IPv4Unspecified(), netip.IPv6Unspecified()
@@ -48,7 +48,7 @@ func TestNoticeOnLink(t *testing.T) {
 		{"another interface", []transport.Listener{on("tcp", netip.MustParseAddr("10.1.0.5"), 7)}, 0, 0, nil},
 		{"loopback", []transport.Listener{on("tcp", netip.MustParseAddr("127.0.0.1"), 7)}, 0, 0, nil},
 	} {
-		n, ok := l.notice(notice{}, c.listeners)
+		n, ok := l.describe(nodeInfo{}, c.listeners)
 		if ok != (c.want != nil) || n.tcp != c.tcp || n.quic != c.quic || !slices.Equal(n.ips, c.want) {
 			t.Errorf("%s: %+v", c.name, n)
 		}
@@ -56,7 +56,7 @@ func TestNoticeOnLink(t *testing.T) {
 }
 
 // A neighbor is dialed at an address that both sides can use.
-func TestWay(t *testing.T) {
+func TestDialAddr(t *testing.T) {
 	t.Parallel()
 	l := linkWith("10.0.0.5/24", "fd00::5/64", "fe80::5/64")
 	for _, c := range []struct {
@@ -72,13 +72,13 @@ func TestWay(t *testing.T) {
 		{"192.168.1.6", ips("192.168.1.6"), "192.168.1.6"}, // another subnet on the same link
 		{"10.0.0.6", ips("203.0.113.9", "127.0.0.1"), "10.0.0.6"},
 	} {
-		if got := l.way(netip.MustParseAddr(c.from), c.ips); got != netip.MustParseAddr(c.want) {
+		if got := l.dialAddr(netip.MustParseAddr(c.from), c.ips); got != netip.MustParseAddr(c.want) {
 			t.Errorf("from %s with %v: %v, want %s", c.from, c.ips, got, c.want)
 		}
 	}
 }
 
-func TestLinksThatCannotBeUsed(t *testing.T) {
+func TestUnusableInterfaces(t *testing.T) {
 	t.Parallel()
 	up := net.FlagUp | net.FlagRunning
 	lo := net.Interface{Index: 1, Name: "lo", Flags: up | net.FlagLoopback}
@@ -95,39 +95,39 @@ func TestLinksThatCannotBeUsed(t *testing.T) {
 }
 
 // The limiter bounds the packets that are processed, and one neighbor cannot use up the share of others.
-func TestGate(t *testing.T) {
+func TestRateLimiter(t *testing.T) {
 	t.Parallel()
-	var g gate
+	var g rateLimiter
 	read := 0
 	for range 1000 {
 		if ok, _ := g.admit(t0, ipOf(1), true); ok {
 			read++
 		}
 	}
-	if ok, _ := g.admit(t0, ipOf(2), true); read != gateNeighbour || !ok {
+	if ok, _ := g.admit(t0, ipOf(2), true); read != maxNeighborPackets || !ok {
 		t.Errorf("admitted %d packets from one neighbor; next neighbor admitted: %v", read, ok)
 	}
 	for n := range 1000 {
 		g.admit(t0, ipOf(n), true)
 	}
-	if len(g.from) > gateAddresses {
+	if len(g.from) > maxWindowSenders {
 		t.Errorf("limiter tracks %d neighbors", len(g.from))
 	}
-	if ok, pause := g.admit(t0, ipOf(3), false); ok || pause != gateWindow {
-		t.Errorf("beyond the limit: %v, delay %v", ok, pause)
+	if ok, delay := g.admit(t0, ipOf(3), false); ok || delay != rateWindow {
+		t.Errorf("beyond the limit: %v, delay %v", ok, delay)
 	}
-	if ok, pause := g.admit(t0.Add(gateWindow), ipOf(1), true); !ok || pause != 0 {
-		t.Errorf("in the next window: %v, delay %v", ok, pause)
+	if ok, delay := g.admit(t0.Add(rateWindow), ipOf(1), true); !ok || delay != 0 {
+		t.Errorf("in the next window: %v, delay %v", ok, delay)
 	}
 }
 
 // A node that is alone announces often, and nodes in a large network announce rarely.
-func TestRhythm(t *testing.T) {
+func TestSchedules(t *testing.T) {
 	t.Parallel()
 	count := func(alone bool, size int) (calls int) {
-		var c caller
+		var c announceSchedule
 		for now := t0; now.Before(t0.Add(time.Hour)); now = c.at {
-			c.called(now, alone, size)
+			c.advance(now, alone, size)
 			calls++
 		}
 		return calls
@@ -138,22 +138,22 @@ func TestRhythm(t *testing.T) {
 	if n := count(false, 3); n < 50 || n > 70 {
 		t.Errorf("%d announcements per hour with 3 peers", n)
 	}
-	if n := count(false, 1000); n > callsMin+5 {
+	if n := count(false, 1000); n > initialQueries+5 {
 		t.Errorf("%d announcements per hour with 1000 peers", n)
 	}
-	var r reply
-	r.asked(t0, 1000, subtypePTR)
-	if r.at.Before(t0.Add(answerMin)) || r.at.After(t0.Add(answerMin+answerMax)) {
+	var r pendingResponse
+	r.onQuery(t0, 1000, subtypePTR)
+	if r.at.Before(t0.Add(minResponseDelay)) || r.at.After(t0.Add(minResponseDelay+maxResponseJitter)) {
 		t.Errorf("the response is due after %v", r.at.Sub(t0))
 	}
-	for range enough {
-		r.heard()
+	for range suppressThreshold {
+		r.onOtherResponse()
 	}
 	if !r.at.IsZero() {
 		t.Error("the response was not suppressed after enough other nodes responded")
 	}
 	r.last = t0
-	if r.asked(t0, 0, subtypePTR); r.at.Sub(t0) < answerGap {
+	if r.onQuery(t0, 0, subtypePTR); r.at.Sub(t0) < minResponseInterval {
 		t.Errorf("second response is due after %v", r.at.Sub(t0))
 	}
 }

@@ -28,7 +28,7 @@ func listen(l link, group netip.Addr) (*net.UDPConn, error) {
 		err = prepare4(fd, l.index, group.As4())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("UDP port %d on %s: %w", port5353, l.name, err)
+		return nil, fmt.Errorf("UDP port %d on %s: %w", mdnsPort, l.name, err)
 	}
 	conn, err := net.FilePacketConn(file)
 	if err != nil {
@@ -39,33 +39,33 @@ func listen(l link, group netip.Addr) (*net.UDPConn, error) {
 
 func prepare4(fd, link int, group [4]byte) error {
 	on := &unix.IPMreqn{Multiaddr: group, Ifindex: int32(link)}
-	return first(
+	return runSteps(
 		func() error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) },
 		// receive only from this link
 		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0) },
 		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, 255) },
 		func() error { return unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF, on) },
 		func() error { return unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_ADD_MEMBERSHIP, on) },
-		func() error { return unix.Bind(fd, &unix.SockaddrInet4{Port: port5353, Addr: group}) },
+		func() error { return unix.Bind(fd, &unix.SockaddrInet4{Port: mdnsPort, Addr: group}) },
 	)
 }
 
 func prepare6(fd, link int, group [16]byte) error {
 	on := &unix.IPv6Mreq{Multiaddr: group, Interface: uint32(link)}
-	return first(
+	return runSteps(
 		func() error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) },
 		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 1) },
 		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, 255) },
 		func() error { return unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_IF, link) },
 		func() error { return unix.SetsockoptIPv6Mreq(fd, unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, on) },
 		func() error {
-			return unix.Bind(fd, &unix.SockaddrInet6{Port: port5353, ZoneId: uint32(link), Addr: group})
+			return unix.Bind(fd, &unix.SockaddrInet6{Port: mdnsPort, ZoneId: uint32(link), Addr: group})
 		},
 	)
 }
 
 // runSteps runs the steps in order and returns the first error.
-func first(steps ...func() error) error {
+func runSteps(steps ...func() error) error {
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return err

@@ -17,7 +17,7 @@ func listen(l link, group netip.Addr) (*net.UDPConn, error) {
 	if group.Is6() {
 		network = "udp6"
 	}
-	conn, err := net.ListenMulticastUDP(network, &net.Interface{Index: l.index, Name: l.name}, &net.UDPAddr{IP: group.AsSlice(), Port: port5353})
+	conn, err := net.ListenMulticastUDP(network, &net.Interface{Index: l.index, Name: l.name}, &net.UDPAddr{IP: group.AsSlice(), Port: mdnsPort})
 	if err != nil {
 		return nil, err
 	}

@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	service    = "_mosaik._tcp.local."
-	recordLife = 120     // seconds; RFC 6762, section 10, recommends this for host records
-	unique     = 1 << 15 // class bit that marks a record as unique (RFC 6762, section 10.2)
-	recordsMax = 64      // records parsed per message; nodes send fewer than 20
-	instanceID = 16      // digits of the peer id in an instance name
-	packetMax  = 9000    // bytes, RFC 6762, section 17
-	addrsMax   = 8       // addresses per node and link
-	idKey      = "id="   // TXT key of the peer id
-	tcpKey     = "tcp="  // TXT key of the TCP port
-	quicKey    = "quic=" // TXT key of the QUIC port
+	service       = "_mosaik._tcp.local."
+	recordTTL     = 120     // seconds; RFC 6762, section 10, recommends this for host records
+	cacheFlush    = 1 << 15 // class bit that marks a record as unique (RFC 6762, section 10.2)
+	maxRecords    = 64      // records parsed per message; nodes send fewer than 20
+	instanceIDLen = 16      // digits of the peer id in an instance name
+	maxPacketSize = 9000    // bytes, RFC 6762, section 17
+	maxAddrs      = 8       // addresses per node and link
+	idKey         = "id="   // TXT key of the peer id
+	tcpKey        = "tcp="  // TXT key of the TCP port
+	quicKey       = "quic=" // TXT key of the QUIC port
 )
 
 // nodeInfo is the information that a node announces on a link.
-type notice struct {
+type nodeInfo struct {
 	peer      id.PeerID
 	tcp, quic uint16       // ports; zero if the node does not listen
 	ips       []netip.Addr // addresses of the interface, without zones
@@ -34,19 +34,19 @@ type notice struct {
 
 // message is the relevant content of a packet.
 type message struct {
-	asked []records // requested records by tag; nil unless the packet is a query for this node
-	tag   int       // index of the tag under which node was announced
-	node  *notice
+	requested []recordSet // requested records by tag; nil unless the packet is a query for this node
+	tag       int         // index of the tag under which node was announced
+	node      *nodeInfo
 }
 
-func askedName(tag string) string { return "_" + tag + "._sub." + service }
+func subtypeName(tag string) string { return "_" + tag + "._sub." + service }
 
 // encodeQuery returns a query for the nodes with the given tags.
-func question(tags []string) ([]byte, error) {
+func encodeQuery(tags []string) ([]byte, error) {
 	var m dnsmessage.Message
 	for _, tag := range tags {
 		m.Questions = append(m.Questions, dnsmessage.Question{
-			Name: dnsmessage.MustNewName(askedName(tag)), Type: dnsmessage.TypePTR, Class: dnsmessage.ClassINET,
+			Name: dnsmessage.MustNewName(subtypeName(tag)), Type: dnsmessage.TypePTR, Class: dnsmessage.ClassINET,
 		})
 	}
 	return m.Pack()
@@ -54,14 +54,14 @@ func question(tags []string) ([]byte, error) {
 
 // encodeResponse returns a response with the records in set. A response that names the node also includes its SRV, TXT
 // and address records (RFC 6763, section 12). A TTL of zero withdraws the records.
-func (n *notice) answer(tag string, set records, life uint32) ([]byte, error) {
+func (n *nodeInfo) encodeResponse(tag string, set recordSet, ttl uint32) ([]byte, error) {
 	m := dnsmessage.Message{Header: dnsmessage.Header{Response: true, Authoritative: true}}
-	var additional records
+	var additional recordSet
 	if set&(subtypePTR|servicePTR|instanceSRV) != 0 {
 		additional = instanceSRV | instanceTXT | hostAddrs
 	}
-	add := func(which records, name string, class dnsmessage.Class, body dnsmessage.ResourceBody) {
-		header := dnsmessage.ResourceHeader{Name: dnsmessage.MustNewName(name), Class: dnsmessage.ClassINET | class, TTL: life}
+	add := func(which recordSet, name string, class dnsmessage.Class, body dnsmessage.ResourceBody) {
+		header := dnsmessage.ResourceHeader{Name: dnsmessage.MustNewName(name), Class: dnsmessage.ClassINET | class, TTL: ttl}
 		if set&which != 0 {
 			m.Answers = append(m.Answers, dnsmessage.Resource{Header: header, Body: body})
 		} else if additional&which != 0 {
@@ -80,21 +80,21 @@ func (n *notice) answer(tag string, set records, life uint32) ([]byte, error) {
 	add(subtypePTR, own.subtype, 0, instance) // nodes expect it before the TXT record
 	add(servicePTR, service, 0, instance)
 	add(serviceTypePTR, serviceTypes, 0, &dnsmessage.PTRResource{PTR: dnsmessage.MustNewName(service)})
-	add(instanceSRV, own.instance, unique, &dnsmessage.SRVResource{Port: cmp.Or(n.tcp, n.quic), Target: dnsmessage.MustNewName(own.host)})
-	add(instanceTXT, own.instance, unique, &dnsmessage.TXTResource{TXT: text})
+	add(instanceSRV, own.instance, cacheFlush, &dnsmessage.SRVResource{Port: cmp.Or(n.tcp, n.quic), Target: dnsmessage.MustNewName(own.host)})
+	add(instanceTXT, own.instance, cacheFlush, &dnsmessage.TXTResource{TXT: text})
 	for _, ip := range n.ips {
 		var body dnsmessage.ResourceBody = &dnsmessage.AAAAResource{AAAA: ip.As16()}
 		if ip.Is4() {
 			body = &dnsmessage.AResource{A: ip.As4()}
 		}
-		add(hostAddrs, own.host, unique, body)
+		add(hostAddrs, own.host, cacheFlush, body)
 	}
 	return m.Pack()
 }
 
 // containsTag reports whether a packet contains any of the tags. It cheaply filters out the unrelated responses that
 // make up most traffic on a link.
-func mentions(packet []byte, tags []string) bool {
+func containsTag(packet []byte, tags []string) bool {
 	for _, tag := range tags {
 		if bytes.Contains(packet, []byte(tag)) {
 			return true
@@ -107,8 +107,8 @@ func mentions(packet []byte, tags []string) bool {
 // the packet is irrelevant.
 func decode(packet []byte, tags []string, own []names) (m message, ok bool) {
 	if isQuery(packet) {
-		m.asked = decodeQuery(packet, own)
-		return m, m.asked != nil
+		m.requested = decodeQuery(packet, own)
+		return m, m.requested != nil
 	}
 	var p dnsmessage.Parser
 	if h, err := p.Start(packet); err != nil || !h.Response {
@@ -118,12 +118,12 @@ func decode(packet []byte, tags []string, own []names) (m message, ok bool) {
 	return m, err == nil && m.node != nil
 }
 
-func same(a, b dnsmessage.Name) bool { return bytes.Equal(a.Data[:a.Length], b.Data[:b.Length]) }
+func equalNames(a, b dnsmessage.Name) bool { return bytes.Equal(a.Data[:a.Length], b.Data[:b.Length]) }
 
 // tagIndex returns the index of the tag whose subtype is name, or -1.
-func tagIn(name dnsmessage.Name, tags []string) int {
+func tagIndex(name dnsmessage.Name, tags []string) int {
 	for i, tag := range tags {
-		if string(name.Data[:name.Length]) == askedName(tag) {
+		if string(name.Data[:name.Length]) == subtypeName(tag) {
 			return i
 		}
 	}
@@ -136,9 +136,9 @@ func (m *message) readAnswers(p *dnsmessage.Parser, tags []string) error {
 		return err
 	}
 	var instance dnsmessage.Name
-	var n notice
+	var n nodeInfo
 	found := false
-	left := recordsMax
+	left := maxRecords
 	for _, section := range []struct {
 		header func() (dnsmessage.ResourceHeader, error)
 		skip   func() error
@@ -151,28 +151,28 @@ func (m *message) readAnswers(p *dnsmessage.Parser, tags []string) error {
 			if err != nil || left == 0 {
 				return err
 			}
-			switch i := tagIn(h.Name, tags); {
+			switch i := tagIndex(h.Name, tags); {
 			case h.Type == dnsmessage.TypePTR && i >= 0 && h.TTL > 0 && !found:
 				r, err := p.PTRResource()
 				if err != nil {
 					return err
 				}
 				instance, m.tag, found = r.PTR, i, true
-			case h.Type == dnsmessage.TypeTXT && found && m.node == nil && same(h.Name, instance):
+			case h.Type == dnsmessage.TypeTXT && found && m.node == nil && equalNames(h.Name, instance):
 				r, err := p.TXTResource()
 				if err != nil {
 					return err
 				}
-				if n.readText(r.TXT) {
+				if n.readTXT(r.TXT) {
 					m.node = &n
 				}
-			case h.Type == dnsmessage.TypeA && len(n.ips) < addrsMax:
+			case h.Type == dnsmessage.TypeA && len(n.ips) < maxAddrs:
 				r, err := p.AResource()
 				if err != nil {
 					return err
 				}
 				n.ips = append(n.ips, netip.AddrFrom4(r.A))
-			case h.Type == dnsmessage.TypeAAAA && len(n.ips) < addrsMax:
+			case h.Type == dnsmessage.TypeAAAA && len(n.ips) < maxAddrs:
 				r, err := p.AAAAResource()
 				if err != nil {
 					return err
@@ -189,20 +189,20 @@ func (m *message) readAnswers(p *dnsmessage.Parser, tags []string) error {
 }
 
 // readTXT parses a TXT record and reports whether it has a peer id and a port. It ignores unknown keys.
-func (n *notice) readText(all []string) bool {
+func (n *nodeInfo) readTXT(all []string) bool {
 	for _, text := range all {
 		if value, ok := strings.CutPrefix(text, idKey); ok {
 			n.peer, _ = id.ParsePeerID(value)
 		} else if value, ok := strings.CutPrefix(text, tcpKey); ok {
-			n.tcp = port(value)
+			n.tcp = parsePort(value)
 		} else if value, ok := strings.CutPrefix(text, quicKey); ok {
-			n.quic = port(value)
+			n.quic = parsePort(value)
 		}
 	}
 	return !n.peer.IsZero() && (n.tcp != 0 || n.quic != 0)
 }
 
-func port(text string) uint16 {
+func parsePort(text string) uint16 {
 	n, _ := strconv.ParseUint(text, 10, 16)
 	return uint16(n)
 }

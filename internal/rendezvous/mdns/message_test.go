@@ -15,10 +15,10 @@ import (
 
 var testTags = []string{tagOf(id.Of("one"), ""), tagOf(id.Of("two"), "")}
 
-var testNames = []names{namesOf(testTags[0], testNotice().peer), namesOf(testTags[1], testNotice().peer)}
+var testNames = []names{namesOf(testTags[0], testNodeInfo().peer), namesOf(testTags[1], testNodeInfo().peer)}
 
-func testNotice() *notice {
-	return &notice{peer: id.PeerID{1, 2, 3}, tcp: 4001, quic: 4002, ips: []netip.Addr{
+func testNodeInfo() *nodeInfo {
+	return &nodeInfo{peer: id.PeerID{1, 2, 3}, tcp: 4001, quic: 4002, ips: []netip.Addr{
 		netip.MustParseAddr("10.0.0.5"), netip.MustParseAddr("fd00::5"), netip.MustParseAddr("fe80::5"),
 	}}
 }
@@ -42,22 +42,22 @@ func TestTag(t *testing.T) {
 	}
 }
 
-func TestQuestion(t *testing.T) {
+func TestQueryRoundTrip(t *testing.T) {
 	t.Parallel()
-	packet, err := question(testTags)
+	packet, err := encodeQuery(testTags)
 	m, ok := decode(packed(t, packet, err), testTags, testNames)
-	if !ok || !slices.Equal(m.asked, []records{subtypePTR, subtypePTR}) || m.node != nil {
+	if !ok || !slices.Equal(m.requested, []recordSet{subtypePTR, subtypePTR}) || m.node != nil {
 		t.Errorf("decoded as %+v", m)
 	}
-	if m, ok := decode(packet, []string{"other"}, []names{namesOf("other", id.PeerID{})}); ok || mentions(packet, []string{"other"}) {
+	if m, ok := decode(packet, []string{"other"}, []names{namesOf("other", id.PeerID{})}); ok || containsTag(packet, []string{"other"}) {
 		t.Errorf("another network decodes %+v", m)
 	}
 }
 
-func TestAnswer(t *testing.T) {
+func TestResponseRoundTrip(t *testing.T) {
 	t.Parallel()
-	for _, n := range []*notice{testNotice(), {peer: id.PeerID{9}, quic: 1, ips: []netip.Addr{netip.MustParseAddr("10.0.0.5")}}} {
-		packet, err := n.answer(testTags[1], announced, recordLife)
+	for _, n := range []*nodeInfo{testNodeInfo(), {peer: id.PeerID{9}, quic: 1, ips: []netip.Addr{netip.MustParseAddr("10.0.0.5")}}} {
+		packet, err := n.encodeResponse(testTags[1], announced, recordTTL)
 		m, ok := decode(packed(t, packet, err), testTags, testNames)
 		if !ok || m.tag != 1 || !reflect.DeepEqual(m.node, n) {
 			t.Errorf("%+v decodes as %+v", n, m.node)
@@ -69,16 +69,16 @@ func TestAnswer(t *testing.T) {
 			t.Error("accepted a node of another network")
 		}
 	}
-	packet, err := testNotice().answer(testTags[0], announced, 0)
+	packet, err := testNodeInfo().encodeResponse(testTags[0], announced, 0)
 	if m, ok := decode(packed(t, packet, err), testTags, testNames); ok {
 		t.Errorf("a withdrawal decodes as %+v", m.node)
 	}
 }
 
 // A response has all the records that standard tools such as avahi-browse -r need.
-func TestAnswerOfStandard(t *testing.T) {
+func TestResponseFollowsDNSSD(t *testing.T) {
 	t.Parallel()
-	packet, err := testNotice().answer("tag", announced, recordLife)
+	packet, err := testNodeInfo().encodeResponse("tag", announced, recordTTL)
 	var m dnsmessage.Message
 	if err := m.Unpack(packed(t, packet, err)); err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestAnswerOfStandard(t *testing.T) {
 		"_tag._sub._mosaik._tcp.local. " + name + "._mosaik._tcp.local.",
 		"_mosaik._tcp.local. " + name + "._mosaik._tcp.local.",
 		name + "._mosaik._tcp.local. " + name + ".local.",
-		name + "._mosaik._tcp.local. id=" + testNotice().peer.String() + " tcp=4001 quic=4002",
+		name + "._mosaik._tcp.local. id=" + testNodeInfo().peer.String() + " tcp=4001 quic=4002",
 		name + ".local. TypeA", name + ".local. TypeAAAA", name + ".local. TypeAAAA",
 	}
 	if !m.Response || !m.Authoritative || !slices.Equal(got, want) {
@@ -113,22 +113,22 @@ func TestAnswerOfStandard(t *testing.T) {
 
 // FuzzDecode checks that no packet makes decode panic or return an invalid message.
 func FuzzDecode(f *testing.F) {
-	ask, err := question(testTags)
+	ask, err := encodeQuery(testTags)
 	f.Add(packed(f, ask, err))
-	answer, err := testNotice().answer(testTags[0], announced, recordLife)
+	answer, err := testNodeInfo().encodeResponse(testTags[0], announced, recordTTL)
 	f.Add(packed(f, answer, err))
 	f.Add(answer[:len(answer)/2])
 	f.Add(bytes.Repeat([]byte{0xc0, 12}, 4000)) // a name that refers to itself
-	f.Add(append([]byte{0, 0, 0x84, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, make([]byte, packetMax-12)...))
+	f.Add(append([]byte{0, 0, 0x84, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, make([]byte, maxPacketSize-12)...))
 	f.Fuzz(func(t *testing.T, packet []byte) {
-		mentions(packet, testTags)
+		containsTag(packet, testTags)
 		m, ok := decode(packet, testTags, testNames)
 		switch {
 		case !ok:
-		case len(m.asked) > len(testTags), m.node == nil && len(m.asked) == 0, m.node != nil && (m.node.peer.IsZero() || len(m.node.ips) > addrsMax):
+		case len(m.requested) > len(testTags), m.node == nil && len(m.requested) == 0, m.node != nil && (m.node.peer.IsZero() || len(m.node.ips) > maxAddrs):
 			t.Errorf("decoded as %+v", m)
 		case m.node != nil: // a decoded node must survive a round trip
-			again, err := m.node.answer(testTags[m.tag], announced, recordLife)
+			again, err := m.node.encodeResponse(testTags[m.tag], announced, recordTTL)
 			if got, ok := decode(packed(t, again, err), testTags, testNames); !ok || !reflect.DeepEqual(got, m) {
 				t.Errorf("%+v becomes %+v", m.node, got.node)
 			}

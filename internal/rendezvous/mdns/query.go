@@ -12,11 +12,11 @@ import (
 const serviceTypes = "_services._dns-sd._udp.local."
 
 // recordSet is a set of the DNS records that a node has for one tag.
-type records uint8
+type recordSet uint8
 
 const (
-	subtypePTR records = 1 << iota // the record that nodes query for
-	servicePTR                     // the record that browsers query for
+	subtypePTR recordSet = 1 << iota // the record that nodes query for
+	servicePTR                       // the record that browsers query for
 	serviceTypePTR
 	instanceSRV
 	instanceTXT
@@ -31,16 +31,16 @@ const (
 type names struct{ subtype, instance, host string }
 
 func namesOf(tag string, peer id.PeerID) names {
-	label := tag + "-" + peer.String()[:instanceID]
-	return names{askedName(tag), label + "." + service, label + ".local."}
+	label := tag + "-" + peer.String()[:instanceIDLen]
+	return names{subtypeName(tag), label + "." + service, label + ".local."}
 }
 
 // matching returns the node's records that match a name and type.
-func (n names) matching(name string, kind dnsmessage.Type) (set records) {
+func (n names) matching(name string, kind dnsmessage.Type) (set recordSet) {
 	for _, r := range [...]struct {
 		name string
 		kind dnsmessage.Type
-		set  records
+		set  recordSet
 	}{
 		{n.subtype, dnsmessage.TypePTR, subtypePTR},
 		{service, dnsmessage.TypePTR, servicePTR},
@@ -61,12 +61,12 @@ func (n names) matching(name string, kind dnsmessage.Type) (set records) {
 func isQuery(packet []byte) bool { return len(packet) > 2 && packet[2]&0xf8 == 0 }
 
 // decodeQuery returns the requested records for each of the node's tags, or nil if the query matches none.
-func decodeQuery(packet []byte, own []names) (asked []records) {
+func decodeQuery(packet []byte, own []names) (requested []recordSet) {
 	var p dnsmessage.Parser
 	if _, err := p.Start(packet); err != nil {
 		return nil
 	}
-	for range recordsMax {
+	for range maxRecords {
 		q, err := p.Question()
 		if err != nil {
 			break
@@ -74,28 +74,28 @@ func decodeQuery(packet []byte, own []names) (asked []records) {
 		name := q.Name.String()
 		for i, n := range own {
 			if set := n.matching(name, q.Type); set != 0 {
-				if asked == nil {
-					asked = make([]records, len(own))
+				if requested == nil {
+					requested = make([]recordSet, len(own))
 				}
-				asked[i] |= set
+				requested[i] |= set
 			}
 		}
 	}
-	if asked != nil {
-		dropKnownAnswers(&p, own, asked)
+	if requested != nil {
+		dropKnownAnswers(&p, own, requested)
 	}
-	return asked
+	return requested
 }
 
 // dropKnownAnswers removes the PTR records that the querier lists with at least half of their TTL left (RFC 6762,
 // section 7.1). A running browser repeats its query, and only new nodes should respond.
-func dropKnownAnswers(p *dnsmessage.Parser, own []names, asked []records) {
-	for range recordsMax {
+func dropKnownAnswers(p *dnsmessage.Parser, own []names, requested []recordSet) {
+	for range maxRecords {
 		h, err := p.AnswerHeader()
 		if err != nil {
 			return
 		}
-		if h.Type != dnsmessage.TypePTR || h.TTL < recordLife/2 {
+		if h.Type != dnsmessage.TypePTR || h.TTL < recordTTL/2 {
 			if p.SkipAnswer() != nil {
 				return
 			}
@@ -112,7 +112,7 @@ func dropKnownAnswers(p *dnsmessage.Parser, own []names, asked []records) {
 				want = service
 			}
 			if strings.EqualFold(target, want) {
-				asked[i] &^= set
+				requested[i] &^= set
 			}
 		}
 	}

@@ -37,11 +37,11 @@ func TestQueries(t *testing.T) {
 		{own.host, dnsmessage.TypeAAAA, "A AAAA AAAA", ""},
 		{own.host, dnsmessage.TypeSRV, "", ""},
 		{testTags[0] + "-ffffffffffffffff." + service, dnsmessage.TypeSRV, "", ""},
-		{askedName("other"), dnsmessage.TypePTR, "", ""},
+		{subtypeName("other"), dnsmessage.TypePTR, "", ""},
 	} {
 		var response dnsmessage.Message
 		if m, ok := decode(query(t, c.name, c.kind), testTags, testNames); ok {
-			packet, err := testNotice().answer(testTags[0], m.asked[0], recordLife)
+			packet, err := testNodeInfo().encodeResponse(testTags[0], m.requested[0], recordTTL)
 			if err := response.Unpack(packed(t, packet, err)); err != nil {
 				t.Fatal(err)
 			}
@@ -65,12 +65,12 @@ func TestKnownAnswers(t *testing.T) {
 	for _, c := range []struct {
 		name, target string
 		ttl          uint32
-		want         []records
+		want         []recordSet
 	}{
-		{service, testNames[0].instance, recordLife / 2, []records{0, servicePTR}},
-		{service, testNames[0].instance, recordLife/2 - 1, []records{servicePTR, servicePTR}},
-		{serviceTypes, service, recordLife, []records{0, 0}},
-		{serviceTypes, "_ipp._tcp.local.", recordLife, []records{serviceTypePTR, serviceTypePTR}},
+		{service, testNames[0].instance, recordTTL / 2, []recordSet{0, servicePTR}},
+		{service, testNames[0].instance, recordTTL/2 - 1, []recordSet{servicePTR, servicePTR}},
+		{serviceTypes, service, recordTTL, []recordSet{0, 0}},
+		{serviceTypes, "_ipp._tcp.local.", recordTTL, []recordSet{serviceTypePTR, serviceTypePTR}},
 	} {
 		known := dnsmessage.Resource{
 			Header: dnsmessage.ResourceHeader{Name: dnsmessage.MustNewName(c.name), Class: dnsmessage.ClassINET, TTL: c.ttl},
@@ -85,14 +85,14 @@ func TestKnownAnswers(t *testing.T) {
 // The responses of other nodes do not replace this node's response to a browser.
 func TestBrowserGetsEveryNode(t *testing.T) {
 	t.Parallel()
-	var r reply
-	if r.asked(t0, 10, 0); !r.at.IsZero() {
+	var r pendingResponse
+	if r.onQuery(t0, 10, 0); !r.at.IsZero() {
 		t.Error("a response without records is due")
 	}
-	r.asked(t0, 10, subtypePTR)
-	r.asked(t0, 10, servicePTR)
-	for range enough {
-		r.heard()
+	r.onQuery(t0, 10, subtypePTR)
+	r.onQuery(t0, 10, servicePTR)
+	for range suppressThreshold {
+		r.onOtherResponse()
 	}
 	if r.at.IsZero() || r.set != servicePTR {
 		t.Errorf("the pending response is %+v", r)

@@ -11,7 +11,7 @@ import (
 )
 
 // mdnsPort is the UDP port of Multicast DNS.
-const port5353 = 5353
+const mdnsPort = 5353
 
 var groups = [2]netip.Addr{netip.MustParseAddr("224.0.0.251"), netip.MustParseAddr("ff02::fb")} // IPv4, IPv6
 
@@ -30,7 +30,7 @@ func openSocket(l link, group netip.Addr) (*socket, error) {
 	if group.Is6() {
 		group = group.WithZone(l.name)
 	}
-	return &socket{link: l, conn: conn, to: netip.AddrPortFrom(group, port5353)}, nil
+	return &socket{link: l, conn: conn, to: netip.AddrPortFrom(group, mdnsPort)}, nil
 }
 
 func (s *socket) send(packet []byte) error {
@@ -39,82 +39,82 @@ func (s *socket) send(packet []byte) error {
 }
 
 // received is a message from a neighbor.
-type heard struct {
+type received struct {
 	message
 	link link
 	from netip.Addr // has a zone if it is link-local
 }
 
 // receive passes relevant messages to deliver until the socket is closed.
-func (s *socket) receive(tags []string, self id.PeerID, to func(heard)) {
+func (s *socket) receive(tags []string, self id.PeerID, deliver func(received)) {
 	var own []names
 	for _, tag := range tags {
 		own = append(own, namesOf(tag, self))
 	}
-	buf := make([]byte, packetMax)
-	var network, browsers gate // separate, so that the queries of other programs cannot crowd out the nodes
+	buf := make([]byte, maxPacketSize)
+	var network, browsers rateLimiter // separate, so that the queries of other programs cannot crowd out the nodes
 	for {
 		n, from, err := s.conn.ReadFromUDPAddrPort(buf)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil && !platform.IsTruncated(err) {
-			time.Sleep(gateWindow) // the interface may be going down
+			time.Sleep(rateWindow) // the interface may be going down
 			continue
 		}
 		ip := from.Addr().Unmap()
 		// One-shot queries come from other ports (RFC 6762, section 6.7). Nodes do not send them.
-		standard, packet, now := from.Port() == port5353, buf[:n], time.Now()
-		tagged := standard && mentions(packet, tags)
-		admit, pause := network.admit(now, ip, tagged)
+		standard, packet, now := from.Port() == mdnsPort, buf[:n], time.Now()
+		tagged := standard && containsTag(packet, tags)
+		admit, delay := network.admit(now, ip, tagged)
 		if standard && !tagged && isQuery(packet) {
 			admit, _ = browsers.admit(now, ip, true)
 		}
 		if admit {
 			if m, ok := decode(packet, tags, own); ok {
-				to(heard{m, s.link, ip})
+				deliver(received{m, s.link, ip})
 			}
 		}
-		if pause > 0 {
-			time.Sleep(pause)
+		if delay > 0 {
+			time.Sleep(delay)
 		}
 	}
 }
 
 // Limits on the packets that a socket processes per rateWindow. A node sends two packets at a time.
 const (
-	gateWindow    = 100 * time.Millisecond
-	gatePackets   = 2000 // packets read; the kernel drops the excess
-	gateNeighbour = 10   // relevant packets per source address
-	gateAddresses = 256  // source addresses with relevant packets
+	rateWindow         = 100 * time.Millisecond
+	maxWindowPackets   = 2000 // packets read; the kernel drops the excess
+	maxNeighborPackets = 10   // relevant packets per source address
+	maxWindowSenders   = 256  // source addresses with relevant packets
 )
 
 // rateLimiter limits the work that neighbors can cause.
-type gate struct {
+type rateLimiter struct {
 	since   time.Time
 	packets int
 	from    map[netip.Addr]int
 }
 
 // admit counts a packet. It returns whether to parse the packet and how long to wait before reading the next one.
-func (g *gate) admit(now time.Time, from netip.Addr, interesting bool) (ok bool, pause time.Duration) {
-	if now.Sub(g.since) >= gateWindow {
-		g.since, g.packets = now, 0
-		clear(g.from)
+func (l *rateLimiter) admit(now time.Time, from netip.Addr, relevant bool) (ok bool, delay time.Duration) {
+	if now.Sub(l.since) >= rateWindow {
+		l.since, l.packets = now, 0
+		clear(l.from)
 	}
-	if g.packets++; g.packets >= gatePackets {
-		pause = gateWindow - now.Sub(g.since)
+	if l.packets++; l.packets >= maxWindowPackets {
+		delay = rateWindow - now.Sub(l.since)
 	}
-	if !interesting {
-		return false, pause
+	if !relevant {
+		return false, delay
 	}
-	if g.from == nil {
-		g.from = make(map[netip.Addr]int)
+	if l.from == nil {
+		l.from = make(map[netip.Addr]int)
 	}
-	count, known := g.from[from]
-	if count >= gateNeighbour || !known && len(g.from) >= gateAddresses {
-		return false, pause
+	count, known := l.from[from]
+	if count >= maxNeighborPackets || !known && len(l.from) >= maxWindowSenders {
+		return false, delay
 	}
-	g.from[from] = count + 1
-	return true, pause
+	l.from[from] = count + 1
+	return true, delay
 }

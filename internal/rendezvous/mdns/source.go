@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	lookEvery   = time.Second     // how often the interfaces are scanned
-	checkFor    = 5 * time.Second // for verifying the peer at an endpoint
-	troubleWait = 2 * time.Second // how long an error must last to be reported; a new interface is briefly unusable
+	scanInterval = time.Second     // how often the interfaces are scanned
+	checkTimeout = 5 * time.Second // for verifying the peer at an endpoint
+	errorDelay   = 2 * time.Second // how long an error must last to be reported; a new interface is briefly unusable
 )
 
 // Source finds the nodes of a network on the host's local links. It implements [agent.Source].
@@ -44,16 +44,16 @@ func (s *Source) Name() string { return "lan" }
 // Run implements [agent.Source].
 func (s *Source) Run(ctx context.Context, node agent.Node) {
 	ctx, cancel := context.WithCancel(ctx)
-	r := &run{
-		source:  s,
-		ctx:     ctx,
-		node:    node,
-		self:    node.Self().ID,
-		hints:   make(hints),
-		heard:   make(chan heard, 64),
-		checked: make(chan check),
-		alone:   true,
-		learned: make(map[place]bool),
+	r := &runner{
+		source:   s,
+		ctx:      ctx,
+		node:     node,
+		self:     node.Self().ID,
+		hints:    make(hints),
+		incoming: make(chan received, 64),
+		checked:  make(chan check),
+		alone:    true,
+		learned:  make(map[endpoint]bool),
 	}
 	if len(s.secrets) == 0 {
 		r.tags = []string{tagOf(s.network, "")}
@@ -64,44 +64,44 @@ func (s *Source) Run(ctx context.Context, node agent.Node) {
 		}
 	}
 	r.loop()
-	r.leave()
+	r.shutdown()
 	cancel()
 	r.tasks.Wait()
 }
 
 // runner is the state of a running source. The goroutine that calls Run owns its fields.
-type run struct {
-	source  *Source
-	ctx     context.Context
-	node    agent.Node
-	self    id.PeerID
-	tags    []string
-	heard   chan heard
-	checked chan check
-	tasks   sync.WaitGroup // waits for checks and socket readers
+type runner struct {
+	source   *Source
+	ctx      context.Context
+	node     agent.Node
+	self     id.PeerID
+	tags     []string
+	incoming chan received
+	checked  chan check
+	tasks    sync.WaitGroup // waits for checks and socket readers
 
-	seen   interfaces // result of the last scan
-	looked time.Time
-	none   error     // why no link is usable; nil if there is one
-	wrong  time.Time // when the current error first occurred; zero if there is none
-	posts  []*post
-	hints  hints
-	alone  bool
-	first  firstRound
+	seen      interfaces // result of the last scan
+	scannedAt time.Time
+	linkErr   error     // why no link is usable; nil if there is one
+	errSince  time.Time // when the current error first occurred; zero if there is none
+	links     []*activeLink
+	hints     hints
+	alone     bool
+	first     firstRound
 
-	learned map[place]bool // verified link-local endpoints, which peer entries omit
+	learned map[endpoint]bool // verified link-local endpoints, which peer entries omit
 }
 
 // activeLink is a link on which the source runs.
-type post struct {
-	link    link
-	sockets [len(groups)]*socket // by address family; nil if not open
-	call    caller
-	replies []reply // by tag
-	failed  error   // the last error from opening a socket or sending; nil after a successful send
+type activeLink struct {
+	link      link
+	sockets   [len(groups)]*socket // by address family; nil if not open
+	schedule  announceSchedule
+	responses []pendingResponse // by tag
+	err       error             // the last error from opening a socket or sending; nil after a successful send
 }
 
-func (r *run) loop() {
+func (r *runner) loop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -109,13 +109,13 @@ func (r *run) loop() {
 		case <-r.ctx.Done():
 			return
 		case <-r.node.AddrsChanged():
-			r.looked = time.Time{}
-		case h := <-r.heard:
-			r.hear(time.Now(), h)
+			r.scannedAt = time.Time{}
+		case h := <-r.incoming:
+			r.handle(time.Now(), h)
 		case c := <-r.checked:
 			r.hints.checked(time.Now(), c)
 			if c.ok && transport.LinkLocal(c.ip) {
-				r.learn(c.place)
+				r.learn(c.endpoint)
 			}
 		case <-timer.C:
 		}
@@ -124,34 +124,34 @@ func (r *run) loop() {
 }
 
 // step performs all work that is due and returns when it should next be called.
-func (r *run) step(now time.Time) (next time.Time) {
-	next = now.Add(lookEvery)
+func (r *runner) step(now time.Time) (next time.Time) {
+	next = now.Add(scanInterval)
 	sooner := func(t time.Time) {
 		if !t.IsZero() && t.Before(next) {
 			next = t
 		}
 	}
-	if now.Sub(r.looked) >= lookEvery {
-		r.looked = now
-		r.look()
+	if now.Sub(r.scannedAt) >= scanInterval {
+		r.scannedAt = now
+		r.scan()
 	}
 	alone, size := r.node.Alone(), r.node.NumPeers()
 	lost := alone && !r.alone
 	r.alone = alone
-	for _, p := range r.posts {
+	for _, p := range r.links {
 		if lost {
-			p.call = caller{}
+			p.schedule = announceSchedule{}
 		}
-		if !now.Before(p.call.at) {
-			r.call(p)
-			p.call.called(now, alone, size)
+		if !now.Before(p.schedule.at) {
+			r.announce(p)
+			p.schedule.advance(now, alone, size)
 		}
-		sooner(p.call.at)
-		for i := range p.replies {
-			if a := &p.replies[i]; !a.at.IsZero() && !now.Before(a.at) {
-				r.tell(p, i, a.set, recordLife)
+		sooner(p.schedule.at)
+		for i := range p.responses {
+			if a := &p.responses[i]; !a.at.IsZero() && !now.Before(a.at) {
+				r.sendRecords(p, i, a.set, recordTTL)
 			}
-			sooner(p.replies[i].at)
+			sooner(p.responses[i].at)
 		}
 	}
 	due, at := r.hints.next(now, r.wanted)
@@ -159,51 +159,51 @@ func (r *run) step(now time.Time) (next time.Time) {
 	for _, c := range due {
 		r.tasks.Go(func() { r.check(c) })
 	}
-	if r.first.ends(now, len(r.posts), r.hints) {
+	if r.first.tryComplete(now, len(r.links), r.hints) {
 		r.node.FirstRoundDone()
-	} else if end := r.first.began.Add(firstRoundTakes); now.Before(end) {
+	} else if end := r.first.start.Add(firstRoundDuration); now.Before(end) {
 		sooner(end)
 	}
-	err := r.trouble()
+	err := r.currentError()
 	if err == nil {
-		r.wrong = time.Time{}
-	} else if r.wrong.IsZero() {
-		r.wrong = now
+		r.errSince = time.Time{}
+	} else if r.errSince.IsZero() {
+		r.errSince = now
 	}
-	if err == nil || now.Sub(r.wrong) >= troubleWait {
+	if err == nil || now.Sub(r.errSince) >= errorDelay {
 		r.node.SetError(err)
 	}
 	return next
 }
 
 // scan detects added, removed and changed interfaces, and opens missing sockets.
-func (r *run) look() {
+func (r *runner) scan() {
 	now, err := readInterfaces()
 	if err != nil {
-		r.none = err
+		r.linkErr = err
 		return
 	}
 	if !now.equal(r.seen) {
 		r.seen = now
-		r.use(now.links())
+		r.setLinks(now.links())
 	}
-	for _, p := range r.posts {
+	for _, p := range r.links {
 		r.listen(p)
 	}
 }
 
 // setLinks replaces the set of active links. It skips links on which the node does not listen.
-func (r *run) use(links []link, none error) {
-	r.none = none
+func (r *runner) setLinks(links []link, linkErr error) {
+	r.linkErr = linkErr
 	listeners := r.node.Listeners()
 	links = slices.DeleteFunc(links, func(l link) bool {
-		_, listens := l.notice(notice{}, listeners)
+		_, listens := l.describe(nodeInfo{}, listeners)
 		return !listens
 	})
-	if none == nil && len(links) == 0 {
-		r.none = errors.New("this node does not listen on any LAN address, so mDNS is inactive: see WithListen")
+	if linkErr == nil && len(links) == 0 {
+		r.linkErr = errors.New("this node does not listen on any LAN address, so mDNS is inactive: see WithListen")
 	}
-	r.posts = slices.DeleteFunc(r.posts, func(p *post) bool {
+	r.links = slices.DeleteFunc(r.links, func(p *activeLink) bool {
 		if slices.ContainsFunc(links, p.link.equal) {
 			return false
 		}
@@ -211,17 +211,17 @@ func (r *run) use(links []link, none error) {
 		return true
 	})
 	for _, l := range links {
-		if !slices.ContainsFunc(r.posts, func(p *post) bool { return p.link.equal(l) }) {
-			r.posts = append(r.posts, &post{link: l, replies: make([]reply, len(r.tags))})
+		if !slices.ContainsFunc(r.links, func(p *activeLink) bool { return p.link.equal(l) }) {
+			r.links = append(r.links, &activeLink{link: l, responses: make([]pendingResponse, len(r.tags))})
 		}
 	}
 }
 
 // listen opens the missing sockets of a link. It records an error only if no socket is open.
-func (r *run) listen(p *post) {
+func (r *runner) listen(p *activeLink) {
 	var failed error
 	for i, group := range groups {
-		if p.sockets[i] != nil || !p.link.speaks(group.Is6()) {
+		if p.sockets[i] != nil || !p.link.supports(group.Is6()) {
 			continue
 		}
 		s, err := openSocket(p.link, group)
@@ -230,22 +230,22 @@ func (r *run) listen(p *post) {
 			continue
 		}
 		p.sockets[i] = s
-		p.call = caller{}
+		p.schedule = announceSchedule{}
 		r.tasks.Go(func() {
-			s.receive(r.tags, r.self, func(h heard) {
+			s.receive(r.tags, r.self, func(h received) {
 				select {
-				case r.heard <- h:
+				case r.incoming <- h:
 				case <-r.ctx.Done():
 				}
 			})
 		})
 	}
 	if failed != nil && p.sockets == [len(groups)]*socket{} {
-		p.failed = failed
+		p.err = failed
 	}
 }
 
-func (p *post) close() {
+func (p *activeLink) close() {
 	for _, s := range p.sockets {
 		if s != nil {
 			s.conn.Close()
@@ -254,11 +254,11 @@ func (p *post) close() {
 }
 
 // shutdown withdraws the node's records from other hosts' caches and closes all sockets.
-func (r *run) leave() {
-	for _, p := range r.posts {
+func (r *runner) shutdown() {
+	for _, p := range r.links {
 		for i := range r.tags {
-			if !p.replies[i].last.IsZero() {
-				r.tell(p, i, announced, 0)
+			if !p.responses[i].last.IsZero() {
+				r.sendRecords(p, i, announced, 0)
 			}
 		}
 		p.close()
@@ -266,32 +266,32 @@ func (r *run) leave() {
 }
 
 // announce sends the node's records on a link. It also sends a query if the node is alone or the link is new.
-func (r *run) call(p *post) {
-	if r.alone || p.call.calls < callsMin {
-		packet, err := question(r.tags)
+func (r *runner) announce(p *activeLink) {
+	if r.alone || p.schedule.sent < initialQueries {
+		packet, err := encodeQuery(r.tags)
 		p.send(packet, err)
 	}
 	for i := range r.tags {
-		r.tell(p, i, announced|p.replies[i].set, recordLife)
+		r.sendRecords(p, i, announced|p.responses[i].set, recordTTL)
 	}
 }
 
 // sendRecords sends records of this node, unless the node is unlisted or does not listen on the link.
-func (r *run) tell(p *post, tag int, set records, life uint32) {
-	p.replies[tag].settle(set)
+func (r *runner) sendRecords(p *activeLink, tag int, set recordSet, ttl uint32) {
+	p.responses[tag].remove(set)
 	if r.node.Unlisted() {
 		return
 	}
-	if n, ok := p.link.notice(notice{peer: r.self}, r.node.Listeners()); ok {
-		p.replies[tag].last = time.Now()
-		p.send(n.answer(r.tags[tag], set, life))
+	if n, ok := p.link.describe(nodeInfo{peer: r.self}, r.node.Listeners()); ok {
+		p.responses[tag].last = time.Now()
+		p.send(n.encodeResponse(r.tags[tag], set, ttl))
 	}
 }
 
 // send sends a packet on all sockets of the link. It records an error only if all of them fail.
-func (p *post) send(packet []byte, err error) {
+func (p *activeLink) send(packet []byte, err error) {
 	if err != nil {
-		p.failed = err
+		p.err = err
 		return
 	}
 	var errs []error
@@ -301,65 +301,65 @@ func (p *post) send(packet []byte, err error) {
 		}
 	}
 	if slices.Contains(errs, nil) {
-		p.failed = nil
+		p.err = nil
 	} else if err := errors.Join(errs...); err != nil {
-		p.failed = err
+		p.err = err
 	}
 }
 
 // handle processes a message from a neighbor.
-func (r *run) hear(now time.Time, h heard) {
-	at := slices.IndexFunc(r.posts, func(p *post) bool { return p.link.equal(h.link) })
+func (r *runner) handle(now time.Time, m received) {
+	at := slices.IndexFunc(r.links, func(p *activeLink) bool { return p.link.equal(m.link) })
 	if at < 0 {
 		return // the link has changed since the message arrived
 	}
-	p := r.posts[at]
+	p := r.links[at]
 	size := r.node.NumPeers()
-	for tag, set := range h.asked {
-		p.replies[tag].asked(now, size, set)
+	for tag, set := range m.requested {
+		p.responses[tag].onQuery(now, size, set)
 	}
-	n := h.node
+	n := m.node
 	if n == nil || n.peer == r.self {
 		return
 	}
-	if !r.here(h.from) {
+	if !r.isLocal(m.from) {
 		r.source.heard.Store(true)
 	}
 	if r.node.Knows(n.peer) { // unknown senders must not be able to suppress responses
-		p.replies[h.tag].heard()
+		p.responses[m.tag].onOtherResponse()
 	}
-	to := place{n.peer, p.link.way(h.from, n.ips), n.tcp, n.quic}
+	to := endpoint{n.peer, p.link.dialAddr(m.from, n.ips), n.tcp, n.quic}
 	if r.wanted(to) {
-		r.hints.hear(now, h.from, to, visitDelay(r.alone, size))
+		r.hints.add(now, m.from, to, checkDelay(r.alone, size))
 	}
 }
 
 // isLocal reports whether ip belongs to this host, which also receives its own multicast packets.
-func (r *run) here(ip netip.Addr) bool {
-	return slices.ContainsFunc(r.posts, func(p *post) bool {
+func (r *runner) isLocal(ip netip.Addr) bool {
+	return slices.ContainsFunc(r.links, func(p *activeLink) bool {
 		return slices.ContainsFunc(p.link.nets, func(n netip.Prefix) bool { return n.Addr() == ip.WithZone("") })
 	})
 }
 
 // wanted reports whether an endpoint is worth checking. The entry of a known peer already has all its addresses except
 // the link-local ones.
-func (r *run) wanted(p place) bool {
+func (r *runner) wanted(p endpoint) bool {
 	return !r.node.Knows(p.peer) || transport.LinkLocal(p.ip) && !r.learned[p]
 }
 
 // maxLearned limits the number of remembered link-local endpoints.
-const learnedMax = 4096
+const maxLearned = 4096
 
-func (r *run) learn(p place) {
-	if len(r.learned) >= learnedMax {
+func (r *runner) learn(p endpoint) {
+	if len(r.learned) >= maxLearned {
 		clear(r.learned)
 	}
 	r.learned[p] = true
 }
 
 // check verifies the identity of the peer at an endpoint, and passes the endpoint to the node if it matches.
-func (r *run) check(c check) {
-	ctx, cancel := context.WithTimeout(r.ctx, checkFor)
+func (r *runner) check(c check) {
+	ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
 	defer cancel()
 	to := id.PeerAddr{ID: c.peer, Addrs: transport.SiteOf(c.ip, c.tcp, c.quic)}
 	who, err := r.node.Identify(ctx, transport.Site(to.Addrs))
@@ -376,15 +376,15 @@ func (r *run) check(c check) {
 }
 
 // currentError returns the problem that prevents discovery on the LAN, or nil.
-func (r *run) trouble() error {
-	if r.none != nil || len(r.posts) == 0 {
-		return r.none
+func (r *runner) currentError() error {
+	if r.linkErr != nil || len(r.links) == 0 {
+		return r.linkErr
 	}
-	if !slices.ContainsFunc(r.posts, func(p *post) bool { return p.link.wired }) {
-		return fmt.Errorf("no network interface is connected (%s)", r.posts[0].link.name)
+	if !slices.ContainsFunc(r.links, func(p *activeLink) bool { return p.link.carrier }) {
+		return fmt.Errorf("no network interface is connected (%s)", r.links[0].link.name)
 	}
-	if !slices.ContainsFunc(r.posts, func(p *post) bool { return p.failed == nil }) {
-		return fmt.Errorf("cannot search the LAN for other nodes: %w", r.posts[0].failed)
+	if !slices.ContainsFunc(r.links, func(p *activeLink) bool { return p.err == nil }) {
+		return fmt.Errorf("cannot search the LAN for other nodes: %w", r.links[0].err)
 	}
 	return nil
 }

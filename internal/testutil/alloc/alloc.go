@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	most     = 64 * slack // total allocation allowed, as a multiple of the input size
-	smallest = 1 << 10    // smaller inputs count as this many bytes, to allow for error messages
+	maxFactor = 64 * slack // total allocation allowed, as a multiple of the input size
+	minSize   = 1 << 10    // smaller inputs count as this many bytes, to allow for error messages
 )
 
 // Check calls parse and returns an error if it allocates more than 64 times size, the size of its input in bytes.
@@ -18,7 +18,7 @@ func Check(size int, parse func()) error {
 	runtime.ReadMemStats(&before)
 	parse()
 	runtime.ReadMemStats(&after)
-	if took, allowed := after.TotalAlloc-before.TotalAlloc, uint64(most*max(size, smallest)); took > allowed {
+	if took, allowed := after.TotalAlloc-before.TotalAlloc, uint64(maxFactor*max(size, minSize)); took > allowed {
 		return fmt.Errorf("allocated %d bytes for an input of %d bytes, want at most %d", took, size, allowed)
 	}
 	return nil

@@ -11,7 +11,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var kept []byte
 
 func TestCheck(t *testing.T) {
-	for size, allowed := range map[int]int{0: most << 10, 1 << 20: most << 20} {
+	for size, allowed := range map[int]int{0: maxFactor << 10, 1 << 20: maxFactor << 20} {
 		if err := Check(size, func() { kept = make([]byte, allowed/2) }); err != nil {
 			t.Error(err)
 		}

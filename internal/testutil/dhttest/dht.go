@@ -18,9 +18,9 @@ import (
 
 // Limits of a node, modeled on real implementations.
 const (
-	width    = 8  // nodes per response
-	inBucket = 4  // routing table entries per distance; small, so that lookups take several steps
-	inAnswer = 60 // peers per response
+	maxNodes   = 8  // nodes per response
+	bucketSize = 4  // routing table entries per distance; small, so that lookups take several steps
+	maxPeers   = 60 // peers per response
 )
 
 // DHT is a set of connected DHT nodes. All methods are safe for concurrent use.
@@ -37,12 +37,12 @@ type DHT struct {
 // Node is a node of a [DHT].
 type Node struct {
 	krpc.Node
-	d      *DHT
-	sock   krpc.Socket
-	terse  bool // return nodes only if there are no peers, as BEP 5 allows
-	answer func(*Node, krpc.Message, netip.AddrPort) [][]byte
-	table  []krpc.Node
-	done   chan struct{}
+	d       *DHT
+	sock    krpc.Socket
+	terse   bool // return nodes only if there are no peers, as BEP 5 allows
+	handler func(*Node, krpc.Message, netip.AddrPort) [][]byte
+	table   []krpc.Node
+	done    chan struct{}
 
 	mu    sync.Mutex // guards peers and items
 	peers map[krpc.ID][]netip.AddrPort
@@ -63,7 +63,7 @@ func New(n int) (*DHT, error) {
 
 // Add starts a node and adds it to the routing tables. If handler is nil, the node is honest. Otherwise it responds to
 // each query with the packets that handler returns. The handler may call [Node.Honest].
-func (d *DHT) Add(id krpc.ID, answer func(*Node, krpc.Message, netip.AddrPort) [][]byte) (*Node, error) {
+func (d *DHT) Add(id krpc.ID, handler func(*Node, krpc.Message, netip.AddrPort) [][]byte) (*Node, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	ip := netip.AddrFrom4([4]byte{127, 0, 1, byte(len(d.nodes) + 1)})
@@ -72,21 +72,21 @@ func (d *DHT) Add(id krpc.ID, answer func(*Node, krpc.Message, netip.AddrPort) [
 		return nil, fmt.Errorf("dhttest: %w", err)
 	}
 	n := &Node{
-		Node:   krpc.Node{ID: id, Addr: addr},
-		d:      d,
-		sock:   sock,
-		terse:  len(d.nodes)%2 == 0,
-		answer: answer,
-		done:   make(chan struct{}),
-		peers:  make(map[krpc.ID][]netip.AddrPort),
-		items:  make(map[krpc.ID]*krpc.Item),
+		Node:    krpc.Node{ID: id, Addr: addr},
+		d:       d,
+		sock:    sock,
+		terse:   len(d.nodes)%2 == 0,
+		handler: handler,
+		done:    make(chan struct{}),
+		peers:   make(map[krpc.ID][]netip.AddrPort),
+		items:   make(map[krpc.ID]*krpc.Item),
 	}
-	if answer == nil {
-		n.answer = (*Node).Honest
+	if handler == nil {
+		n.handler = (*Node).Honest
 	}
 	d.nodes = append(d.nodes, n)
 	for _, x := range d.nodes {
-		x.learn(d.nodes)
+		x.fillTable(d.nodes)
 	}
 	go n.run()
 	return n, nil
@@ -105,12 +105,12 @@ func (d *DHT) listen(ip netip.Addr) (krpc.Socket, netip.AddrPort, error) {
 }
 
 // fillTable rebuilds the node's routing table with up to bucketSize nodes per distance.
-func (n *Node) learn(all []*Node) {
+func (n *Node) fillTable(all []*Node) {
 	var buckets [len(krpc.ID{})*8 + 1]int
 	n.table = nil
 	for _, x := range all {
-		b := common(n.ID, x.ID)
-		if x == n || buckets[b] == inBucket {
+		b := commonPrefixLen(n.ID, x.ID)
+		if x == n || buckets[b] == bucketSize {
 			continue
 		}
 		buckets[b]++
@@ -119,7 +119,7 @@ func (n *Node) learn(all []*Node) {
 }
 
 // commonPrefixLen returns the number of leading bits that two ids share.
-func common(a, b krpc.ID) int {
+func commonPrefixLen(a, b krpc.ID) int {
 	for i := range a {
 		if x := a[i] ^ b[i]; x != 0 {
 			return i*8 + bits.LeadingZeros8(x)
@@ -146,7 +146,7 @@ func (d *DHT) Announce(target krpc.ID, peer netip.AddrPort) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	for _, n := range d.nodes {
-		n.keepPeer(target, peer)
+		n.storePeer(target, peer)
 	}
 }
 
@@ -182,7 +182,7 @@ func (n *Node) run() {
 			continue
 		}
 		n.d.queries.Add(1)
-		for _, packet := range n.answer(n, q, from) {
+		for _, packet := range n.handler(n, q, from) {
 			n.sock.WriteToUDPAddrPort(packet, from) // errors on loopback are ignored
 		}
 	}

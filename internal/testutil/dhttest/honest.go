@@ -18,15 +18,15 @@ const (
 
 // Reply returns a response to q that has only the mandatory fields.
 func (n *Node) Reply(q krpc.Message) krpc.Message {
-	return krpc.Message{Transaction: q.Transaction, Kind: krpc.Answer, ID: n.ID}
+	return krpc.Message{Transaction: q.Transaction, Kind: krpc.Response, ID: n.ID}
 }
 
 // Honest handles a query according to the protocol.
 func (n *Node) Honest(q krpc.Message, from netip.AddrPort) [][]byte {
 	a := n.Reply(q)
 	a.SeenAt = from
-	refuse := func(code int, reason string) {
-		a = krpc.Message{Transaction: q.Transaction, Kind: krpc.Refuse, Code: code, Reason: reason}
+	reject := func(code int, reason string) {
+		a = krpc.Message{Transaction: q.Transaction, Kind: krpc.Error, Code: code, Reason: reason}
 	}
 	near := n.closest(q.Target)
 	n.mu.Lock()
@@ -39,16 +39,16 @@ func (n *Node) Honest(q krpc.Message, from netip.AddrPort) [][]byte {
 		a.Nodes, a.Token = near, n.token(from)
 		a.Peers = slices.Clone(n.peers[q.Target])
 		rand.Shuffle(len(a.Peers), func(i, j int) { a.Peers[i], a.Peers[j] = a.Peers[j], a.Peers[i] })
-		a.Peers = a.Peers[:min(len(a.Peers), inAnswer)]
+		a.Peers = a.Peers[:min(len(a.Peers), maxPeers)]
 		if len(a.Peers) > 0 && n.terse {
 			a.Nodes = nil
 		}
 	case krpc.AnnouncePeer:
 		if string(q.Token) != string(n.token(from)) || q.Port == 0 {
-			refuse(protocolError, "bad token or port")
+			reject(protocolError, "bad token or port")
 			break
 		}
-		n.keep(q.Target, netip.AddrPortFrom(from.Addr(), q.Port))
+		n.storePeerLocked(q.Target, netip.AddrPortFrom(from.Addr(), q.Port))
 	case krpc.Get:
 		a.Nodes, a.Token = near, n.token(from)
 		a.Item = n.items[q.Target]
@@ -56,19 +56,19 @@ func (n *Node) Honest(q krpc.Message, from netip.AddrPort) [][]byte {
 		i := q.Item
 		switch {
 		case i == nil || string(q.Token) != string(n.token(from)):
-			refuse(protocolError, "bad token or no item")
+			reject(protocolError, "bad token or no item")
 		case !i.Valid():
-			refuse(badSignature, "bad signature")
+			reject(badSignature, "bad signature")
 		default:
 			at := krpc.TargetOf(i.Key[:], i.Salt)
 			if old := n.items[at]; old != nil && old.Seq > i.Seq {
-				refuse(oldSequence, "old sequence number")
+				reject(oldSequence, "old sequence number")
 				break
 			}
 			n.items[at] = i
 		}
 	default:
-		refuse(204, "unknown method")
+		reject(204, "unknown method")
 	}
 	return [][]byte{a.Append(nil)}
 }
@@ -78,8 +78,8 @@ func (n *Node) closest(target krpc.ID) []krpc.Node {
 	n.d.mu.RLock()
 	all := slices.Clone(n.table)
 	n.d.mu.RUnlock()
-	slices.SortFunc(all, func(a, b krpc.Node) int { return target.Closer(a.ID, b.ID) })
-	return all[:min(width, len(all))]
+	slices.SortFunc(all, func(a, b krpc.Node) int { return target.CompareDistance(a.ID, b.ID) })
+	return all[:min(maxNodes, len(all))]
 }
 
 // token returns the write token for a sender. Presenting it proves that the sender receives packets at its address.
@@ -88,13 +88,13 @@ func (n *Node) token(from netip.AddrPort) []byte {
 	return sum[:8]
 }
 
-func (n *Node) keepPeer(target krpc.ID, peer netip.AddrPort) {
+func (n *Node) storePeer(target krpc.ID, peer netip.AddrPort) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.keep(target, peer)
+	n.storePeerLocked(target, peer)
 }
 
-func (n *Node) keep(target krpc.ID, peer netip.AddrPort) {
+func (n *Node) storePeerLocked(target krpc.ID, peer netip.AddrPort) {
 	if !slices.Contains(n.peers[target], peer) {
 		n.peers[target] = append(n.peers[target], peer)
 	}

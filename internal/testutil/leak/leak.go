@@ -10,7 +10,7 @@ import (
 )
 
 // exitTimeout is how long goroutines may take to exit on a busy host.
-const patience = 30 * time.Second
+const exitTimeout = 30 * time.Second
 
 // Check takes the result of [testing.M.Run] and returns the exit code. If the tests passed, it waits for all other
 // goroutines to exit, and returns 1 if they do not.
@@ -19,7 +19,7 @@ func Check(code int) int {
 		return code
 	}
 	err := goleak.Find()
-	for begin := time.Now(); err != nil && time.Since(begin) < patience; {
+	for start := time.Now(); err != nil && time.Since(start) < exitTimeout; {
 		time.Sleep(100 * time.Millisecond)
 		err = goleak.Find()
 	}

@@ -68,7 +68,7 @@ func (l *Line) copy(from, to *os.File, delay time.Duration, loss float64) {
 	})
 	l.copiers.Go(func() {
 		for p := range inFlight {
-			time.Sleep(time.Until(p.until))
+			time.Sleep(time.Until(p.deliverAt))
 			_, _ = to.Write(p.bytes) // An interface that is down drops the frame.
 		}
 	})

@@ -22,7 +22,7 @@ func Private() bool { return os.Getenv(privateEnv) != "" }
 // for any reason. Otherwise it calls run in this process.
 func Main(run func() int) int {
 	if !Private() {
-		if code, ok := wrap(); ok {
+		if code, ok := reexec(); ok {
 			return code
 		}
 	} else if err := prepare(); err != nil {
@@ -49,15 +49,15 @@ func prepare() error {
 
 // reexec runs this program again in new namespaces and returns its exit code. It returns false if namespaces are
 // unavailable.
-func wrap() (int, bool) {
+func reexec() (int, bool) {
 	me, err := os.Executable()
-	if err != nil || !canWrap(me) {
+	if err != nil || !canIsolate(me) {
 		return 0, false
 	}
 	cmd := exec.Command(me, os.Args[1:]...)
 	cmd.Env = append(os.Environ(), privateEnv+"=1")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.SysProcAttr = namespaces()
+	cmd.SysProcAttr = namespaceAttr()
 	err = cmd.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return max(1, exit.ExitCode()), true
@@ -71,7 +71,7 @@ func wrap() (int, bool) {
 
 // namespaceAttr requests new mount and network namespaces. For an unprivileged user, it adds a user namespace in which
 // that user is root.
-func namespaces() *syscall.SysProcAttr {
+func namespaceAttr() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	if os.Getuid() != 0 {
 		attr.Cloneflags |= syscall.CLONE_NEWUSER
@@ -82,7 +82,7 @@ func namespaces() *syscall.SysProcAttr {
 }
 
 // canIsolate reports whether the host supports every operation that the tests need.
-func canWrap(me string) bool {
+func canIsolate(me string) bool {
 	for _, tool := range []string{"ip", "mount", "sh"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			return false
@@ -95,6 +95,6 @@ func canWrap(me string) bool {
 		ip link add near type veth peer name far
 		ip rule add prio 7 from 10.99.1.2 to 10.99.2.2 blackhole
 		echo 1 >/proc/sys/net/ipv4/ip_forward`, me)
-	try.SysProcAttr = namespaces()
+	try.SysProcAttr = namespaceAttr()
 	return try.Run() == nil
 }

@@ -16,12 +16,12 @@ import (
 var ErrNoNAT = errors.New("NAT is not supported: nftables is unavailable")
 
 // lanPrefix is the subnet behind every NAT. As with home routers, all NATs use the same subnet.
-const inner = "192.168.77"
+const lanPrefix = "192.168.77"
 
 // AddNAT puts a NAT router in front of host i. Outbound packets get the router's address, which Addr returns, and only
 // responses are let in. A symmetric NAT uses an unpredictable port for each destination. Otherwise the NAT preserves
 // the host's port.
-func (w *Network) Behind(i int, symmetric bool) error {
+func (w *Network) AddNAT(i int, symmetric bool) error {
 	router, err := newNamespace()
 	if err != nil {
 		return err
@@ -31,9 +31,9 @@ func (w *Network) Behind(i int, symmetric bool) error {
 		w.routers = make(map[int]*os.File)
 	}
 	w.routers[i] = router
-	outside := w.host(i)
+	outside := w.addrLocked(i)
 	w.mu.Unlock()
-	if err := inside(w.nodes[i], func() error { return ip("link set eth0 netns " + pathOf(router)) }); err != nil {
+	if err := inside(w.hosts[i], func() error { return ip("link set eth0 netns " + pathOf(router)) }); err != nil {
 		return err
 	}
 	err = inside(router, func() error {
@@ -45,28 +45,28 @@ func (w *Network) Behind(i int, symmetric bool) error {
 			"addr add "+outside+"/24 dev eth0",
 			"link set eth0 up",
 			"route add default via "+w.subnet(i)+".1",
-			"link add lan type veth peer name eth0 netns "+pathOf(w.nodes[i]),
-			"addr add "+inner+".1/24 dev lan",
+			"link add lan type veth peer name eth0 netns "+pathOf(w.hosts[i]),
+			"addr add "+lanPrefix+".1/24 dev lan",
 			"link set lan up",
 		)
 	})
 	if err != nil {
 		return err
 	}
-	err = inside(w.nodes[i], func() error {
-		return ip("addr add "+inner+".2/24 dev eth0", "link set eth0 up", "route add default via "+inner+".1")
+	err = inside(w.hosts[i], func() error {
+		return ip("addr add "+lanPrefix+".2/24 dev eth0", "link set eth0 up", "route add default via "+lanPrefix+".1")
 	})
 	if err != nil {
 		return err
 	}
-	if err := translate(router, symmetric); err != nil {
+	if err := masquerade(router, symmetric); err != nil {
 		return fmt.Errorf("%w: %w", ErrNoNAT, err)
 	}
 	return nil
 }
 
 // masquerade makes a router translate outbound packets on eth0 and drop unsolicited inbound packets.
-func translate(router *os.File, symmetric bool) error {
+func masquerade(router *os.File, symmetric bool) error {
 	nft, err := nftables.New(nftables.WithNetNSFd(int(router.Fd())))
 	if err != nil {
 		return err
@@ -89,7 +89,7 @@ func translate(router *os.File, symmetric bool) error {
 		nft.AddRule(&nftables.Rule{Table: table, Chain: c, Exprs: []expr.Any{ // accept packets to a published port
 			&expr.Ct{Key: expr.CtKeySTATUS, Register: 1},
 			&expr.Bitwise{
-				SourceRegister: 1, DestRegister: 1, Len: 4, Xor: make([]byte, 4), Mask: binaryutil.NativeEndian.PutUint32(destinationChanged),
+				SourceRegister: 1, DestRegister: 1, Len: 4, Xor: make([]byte, 4), Mask: binaryutil.NativeEndian.PutUint32(statusDstNAT),
 			},
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, 4)},
 			&expr.Verdict{Kind: expr.VerdictAccept}}})

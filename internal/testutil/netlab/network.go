@@ -18,14 +18,14 @@ import (
 // faults. A nil Network stands for loopback and supports only Inside, Linked and Heal. All methods are safe for
 // concurrent use.
 type Network struct {
-	nodes []*os.File // the namespace of each host
+	hosts []*os.File // the namespace of each host
 	first int        // number of the first host's subnet; subnets are unique within the process
 
-	mu    sync.Mutex
-	rules map[[2]int]bool // blocked (from, to) pairs
-	down  map[int]bool    // unplugged hosts
-	moves []int           // number of address changes of each host
-	relay *relay          // nil until Slow is called
+	mu      sync.Mutex
+	blocked map[[2]int]bool // blocked (from, to) pairs
+	down    map[int]bool    // unplugged hosts
+	moves   []int           // number of address changes of each host
+	shaper  *shaper         // nil until Slow is called
 
 	routers map[int]*os.File // the NAT router's namespace, for hosts that have one; see AddNAT
 }
@@ -41,7 +41,7 @@ func New(n int) (*Network, error) {
 	first := subnets.next + 1
 	subnets.next += n
 	subnets.Unlock()
-	w := &Network{first: first, rules: make(map[[2]int]bool), down: make(map[int]bool), moves: make([]int, n)}
+	w := &Network{first: first, blocked: make(map[[2]int]bool), down: make(map[int]bool), moves: make([]int, n)}
 	for i := range n {
 		if err := w.connect(i); err != nil {
 			w.Close()
@@ -57,8 +57,8 @@ func (w *Network) connect(i int) error {
 	if err != nil {
 		return err
 	}
-	w.nodes = append(w.nodes, ns)
-	wire := w.wire(i)
+	w.hosts = append(w.hosts, ns)
+	wire := w.device(i)
 	err = ip(
 		"link add "+wire+" type veth peer name eth0 netns "+pathOf(ns),
 		"addr add "+w.subnet(i)+".1/24 dev "+wire,
@@ -72,7 +72,7 @@ func (w *Network) connect(i int) error {
 	})
 }
 
-func (w *Network) wire(i int) string { return "node" + strconv.Itoa(w.first+i) }
+func (w *Network) device(i int) string { return "node" + strconv.Itoa(w.first+i) }
 func (w *Network) subnet(i int) string {
 	return fmt.Sprintf("10.%d.%d", (w.first+i)>>8&0xff, (w.first+i)&0xff)
 }
@@ -81,23 +81,23 @@ func (w *Network) subnet(i int) string {
 func (w *Network) Addr(i int) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.host(i)
+	return w.addrLocked(i)
 }
 
-func (w *Network) host(i int) string { return w.subnet(i) + "." + strconv.Itoa(2+w.moves[i]%250) }
+func (w *Network) addrLocked(i int) string { return w.subnet(i) + "." + strconv.Itoa(2+w.moves[i]%250) }
 
 // Move gives host i a new address.
 func (w *Network) Move(i int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	old := w.host(i)
+	old := w.addrLocked(i)
 	w.moves[i]++
-	edge := w.nodes[i]
+	edge := w.hosts[i]
 	if r := w.routers[i]; r != nil {
 		edge = r
 	}
 	return inside(edge, func() error {
-		return ip("addr del "+old+"/24 dev eth0", "addr add "+w.host(i)+"/24 dev eth0", "route replace default via "+w.subnet(i)+".1")
+		return ip("addr del "+old+"/24 dev eth0", "addr add "+w.addrLocked(i)+"/24 dev eth0", "route replace default via "+w.subnet(i)+".1")
 	})
 }
 
@@ -108,7 +108,7 @@ func (w *Network) Linked(from, to int) bool {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !w.rules[[2]int{from, to}] && !w.down[from] && !w.down[to]
+	return !w.blocked[[2]int{from, to}] && !w.down[from] && !w.down[to]
 }
 
 // newNamespace creates a network namespace, which exists until the file is closed.
@@ -138,7 +138,7 @@ func (w *Network) Inside(i int, do func() error) error {
 	if w == nil {
 		return do()
 	}
-	return inside(w.nodes[i], do)
+	return inside(w.hosts[i], do)
 }
 
 // inside calls do in a network namespace.
@@ -172,13 +172,13 @@ func ip(commands ...string) error {
 }
 
 // Block silently drops all packets from one host to another until Heal is called.
-func (w *Network) Cut(from, to int) error {
+func (w *Network) Block(from, to int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.rules[[2]int{from, to}] {
+	if w.blocked[[2]int{from, to}] {
 		return nil
 	}
-	w.rules[[2]int{from, to}] = true
+	w.blocked[[2]int{from, to}] = true
 	return ip(w.rule("add", from, to))
 }
 
@@ -192,37 +192,37 @@ func (w *Network) Unplug(i int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.down[i] = true
-	return ip("link set " + w.wire(i) + " down")
+	return ip("link set " + w.device(i) + " down")
 }
 
 // Heal undoes all calls of Block, Unplug and Slow.
-func (w *Network) Mend() error {
+func (w *Network) Heal() error {
 	if w == nil {
 		return nil
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for r := range w.rules {
+	for r := range w.blocked {
 		if err := ip(w.rule("del", r[0], r[1])); err != nil {
 			return err
 		}
 	}
-	clear(w.rules)
+	clear(w.blocked)
 	for i := range w.down {
-		if err := ip("link set " + w.wire(i) + " up"); err != nil {
+		if err := ip("link set " + w.device(i) + " up"); err != nil {
 			return err
 		}
 	}
 	clear(w.down)
-	return w.relay.clear()
+	return w.shaper.clear()
 }
 
 // Close removes the links. All processes in the namespaces must have exited.
 func (w *Network) Close() {
-	w.Mend()
-	w.relay.close()
-	for i, ns := range w.nodes {
-		ip("link del " + w.wire(i))
+	w.Heal()
+	w.shaper.close()
+	for i, ns := range w.hosts {
+		ip("link del " + w.device(i))
 		ns.Close()
 	}
 	for _, ns := range w.routers {

@@ -13,7 +13,7 @@ import (
 )
 
 // statusDstNAT is IPS_DST_NAT, the conntrack status bit of connections to published ports.
-const destinationChanged = 1 << 5
+const statusDstNAT = 1 << 5
 
 // Publish forwards a TCP and UDP port on the NAT router of host i to the same port on the host. It models a published
 // container port or port forwarding on a home router. AddNAT must have been called.
@@ -29,7 +29,7 @@ func (w *Network) Publish(i int, port uint16) error {
 	chain := nft.AddChain(&nftables.Chain{
 		Name: "in", Table: table, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityNATDest,
 	})
-	at, to := binaryutil.BigEndian.PutUint16(port), netip.MustParseAddr(inner+".2").As4()
+	at, to := binaryutil.BigEndian.PutUint16(port), netip.MustParseAddr(lanPrefix+".2").As4()
 	for _, protocol := range []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP} {
 		nft.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: []expr.Any{
 			&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1},

@@ -31,7 +31,7 @@ func (s *Switch) connect(n int) (err error) {
 		return err
 	}
 	// Multicast snooping would drop packets for groups whose members the bridge has not seen yet.
-	if err := s.at(s.hub, "link add hub type bridge mcast_snooping 0", "link set hub up"); err != nil {
+	if err := s.ipIn(s.hub, "link add hub type bridge mcast_snooping 0", "link set hub up"); err != nil {
 		return err
 	}
 	for i := range n {
@@ -47,10 +47,10 @@ func (s *Switch) connect(n int) (err error) {
 		if err != nil {
 			return err
 		}
-		if err := s.at(host, "link set lo up"); err != nil {
+		if err := s.ipIn(host, "link set lo up"); err != nil {
 			return err
 		}
-		if err := s.wire("port"+strconv.Itoa(i), host, "eth0"); err != nil {
+		if err := s.addPort("port"+strconv.Itoa(i), host, "eth0"); err != nil {
 			return err
 		}
 	}
@@ -58,8 +58,8 @@ func (s *Switch) connect(n int) (err error) {
 }
 
 // addPort creates an interface on a host and connects it to a new port of the switch.
-func (s *Switch) wire(port string, host *os.File, name string) error {
-	err := s.at(s.hub,
+func (s *Switch) addPort(port string, host *os.File, name string) error {
+	err := s.ipIn(s.hub,
 		"link add "+port+" type veth peer name "+name+" netns "+pathOf(host),
 		"link set "+port+" master hub",
 		"link set "+port+" up",
@@ -67,15 +67,15 @@ func (s *Switch) wire(port string, host *os.File, name string) error {
 	if err != nil {
 		return err
 	}
-	return s.at(host, "link set "+name+" up")
+	return s.ipIn(host, "link set "+name+" up")
 }
 
 // Join connects host i of another switch to this switch as well, through a second interface, eth1.
 func (s *Switch) Join(other *Switch, i int) error {
-	return s.wire("guest"+strconv.Itoa(i), other.hosts[i], "eth1")
+	return s.addPort("guest"+strconv.Itoa(i), other.hosts[i], "eth1")
 }
 
-func (s *Switch) at(ns *os.File, commands ...string) error {
+func (s *Switch) ipIn(ns *os.File, commands ...string) error {
 	return inside(ns, func() error { return ip(commands...) })
 }
 
@@ -84,7 +84,7 @@ func (s *Switch) Inside(i int, do func() error) error { return inside(s.hosts[i]
 
 // IP runs each command with the ip tool on host i.
 func (s *Switch) IP(i int, commands ...string) error {
-	if err := s.at(s.hosts[i], commands...); err != nil {
+	if err := s.ipIn(s.hosts[i], commands...); err != nil {
 		return fmt.Errorf("host %d: %w", i, err)
 	}
 	return nil
@@ -96,7 +96,7 @@ func (s *Switch) Plug(i int, in bool) error {
 	if in {
 		state = " up"
 	}
-	return s.at(s.hub, "link set port"+strconv.Itoa(i)+state)
+	return s.ipIn(s.hub, "link set port"+strconv.Itoa(i)+state)
 }
 
 // Close removes the network. All processes in the namespaces must have exited.

@@ -57,7 +57,7 @@ func BenchmarkCost(b *testing.B) {
 	control, _ := costCalls(b)
 	on, _ := costCalls(b, mosaik.WithTracing(provider))
 	watched, nodes := costCalls(b, mosaik.WithMetrics(metrics))
-	look := func() { // like Prometheus and the web page, but once per slot instead of at most once a second
+	scrape := func() { // like Prometheus and the web page, but once per slot instead of at most once a second
 		if _, err := metrics.Gather(); err != nil {
 			b.Error(err)
 		}
@@ -67,7 +67,7 @@ func BenchmarkCost(b *testing.B) {
 			}
 		}
 	}
-	ways := []struct {
+	configs := []struct {
 		name  string
 		calls [2]func(context.Context) error
 		every uint64 // one call in this many is sampled; zero means none
@@ -82,13 +82,13 @@ func BenchmarkCost(b *testing.B) {
 		{"1%", on, 100, unsampled, nil},
 		{"all", on, 1, unsampled, nil},
 		{"metrics", watched, 0, b.Context(), nil},
-		{"watched", watched, 0, b.Context(), look},
+		{"watched", watched, 0, b.Context(), scrape},
 	}
 	kinds := [2]string{"execute", "call"}
 	rates := make(map[string][]float64)
 	for b.Loop() {
-		for _, i := range rand.Perm(len(ways)) { // random order spreads the cost of garbage collection evenly
-			w := &ways[i]
+		for _, i := range rand.Perm(len(configs)) { // random order spreads the cost of garbage collection evenly
+			w := &configs[i]
 			for k, kind := range kinds {
 				rates[kind+" "+w.name] = append(rates[kind+" "+w.name], costRate(b, w.look, func(n uint64) error {
 					if w.every > 0 && n%w.every == 0 {
@@ -102,7 +102,7 @@ func BenchmarkCost(b *testing.B) {
 	for _, kind := range kinds {
 		base := rates[kind+" off"]
 		b.ReportMetric(median(base), kind+"/s")
-		for _, w := range ways[1:] {
+		for _, w := range configs[1:] {
 			left := make([]float64, len(base))
 			for i, r := range rates[kind+" "+w.name] {
 				left[i] = 100 * r / base[i]
@@ -143,16 +143,16 @@ func costCalls(b *testing.B, opts ...mosaik.Option) (calls [2]func(context.Conte
 }
 
 // costRate returns the calls per second that concurrent callers achieve in one slot.
-func costRate(b *testing.B, beside func(), call func(n uint64) error) float64 {
+func costRate(b *testing.B, background func(), call func(n uint64) error) float64 {
 	var count atomic.Uint64
 	var work sync.WaitGroup
-	began := time.Now()
-	if beside != nil {
-		work.Go(beside)
+	start := time.Now()
+	if background != nil {
+		work.Go(background)
 	}
 	for range costCallers {
 		work.Go(func() {
-			for time.Since(began) < costSlot {
+			for time.Since(start) < costSlot {
 				if err := call(count.Add(1)); err != nil {
 					b.Error(err)
 					return
@@ -161,7 +161,7 @@ func costRate(b *testing.B, beside func(), call func(n uint64) error) float64 {
 		})
 	}
 	work.Wait()
-	return float64(count.Load()) / time.Since(began).Seconds()
+	return float64(count.Load()) / time.Since(start).Seconds()
 }
 
 func median(x []float64) float64 {

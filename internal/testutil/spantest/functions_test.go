@@ -27,7 +27,7 @@ func TestTraceOfFunction(t *testing.T) {
 		net.DiscoverAll(t.Context())
 		inner := must(functions.NewCaller[string, string](net.Node(1), "inner"))
 		serve(net.Node(1), "outer", func(ctx context.Context, s string) (string, error) {
-			ctx, end := spans.Begin(ctx, "own")
+			ctx, end := spans.Start(ctx, "own")
 			defer end()
 			return inner.Call(ctx, s)
 		})
@@ -70,7 +70,7 @@ func TestTraceOfFunction(t *testing.T) {
           inner, server on 2 (the function has panicked or ended its goroutine)
 `},
 		} {
-			ctx, end := spans.Begin(t.Context(), "request")
+			ctx, end := spans.Start(t.Context(), "request")
 			_, _ = c.Call(ctx, x.request)
 			end()
 			if got := spans.Await(t, ctx, 6, net.Nodes()...); got != x.want {
@@ -103,7 +103,7 @@ func TestTraceAttempts(t *testing.T) {
 		for first.Stats().Running == 0 {
 			time.Sleep(time.Microsecond)
 		}
-		ctx, end := spans.Begin(t.Context(), "request")
+		ctx, end := spans.Start(t.Context(), "request")
 		if _, err := c.Call(ctx, "x"); err != nil {
 			t.Error(err)
 		}

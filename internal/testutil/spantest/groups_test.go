@@ -41,7 +41,7 @@ func TestTraceOfGroup(t *testing.T) {
 		}
 		leader := slices.IndexFunc(all, (*blobGroup).IsLeader)
 		for i, g := range all {
-			ctx, end := spans.Begin(t.Context(), "request")
+			ctx, end := spans.Start(t.Context(), "request")
 			if _, err := g.Execute(ctx, [64]byte{}); err != nil {
 				t.Fatal(err)
 			}
@@ -81,7 +81,7 @@ func TestTraceWithoutLeader(t *testing.T) {
 		leader := slices.IndexFunc(all, (*blobGroup).IsLeader)
 		caller := (leader + 1) % 3
 		net.Isolate(leader)
-		ctx, end := spans.Begin(t.Context(), "request")
+		ctx, end := spans.Start(t.Context(), "request")
 		if _, err := all[caller].Execute(ctx, [64]byte{}); err != nil {
 			t.Fatal(err)
 		}

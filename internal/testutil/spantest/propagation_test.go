@@ -55,8 +55,8 @@ func TestPropagation(t *testing.T) {
 			serve(receiver, name, func(ctx context.Context, _ string) (string, error) { return describe(ctx), nil })
 			caller := must(functions.NewCaller[string, string](net.Node(0), name))
 			out, in := must(streams.Produce[int](net.Node(0), streams.Named(name))), must(streams.Consume[int](receiver, streams.Named(name)))
-			sampled, _ := spans.Begin(t.Context(), "request")
-			unsampled, _ := never.Begin(t.Context(), "request")
+			sampled, _ := spans.Start(t.Context(), "request")
+			unsampled, _ := never.Start(t.Context(), "request")
 			for _, plain := range []context.Context{sampled, unsampled, t.Context()} {
 				for _, ctx := range []context.Context{plain, withBaggage(plain, "tenant=a%20b")} {
 					want := describe(ctx)
@@ -88,7 +88,7 @@ func TestPropagationInBursts(t *testing.T) {
 		net.DiscoverAll(t.Context())
 		for _, burst := range []struct{ items, baggage int }{{4000, 0}, {400, 4000}} {
 			name := fmt.Sprint(burst)
-			ctx, _ := never.Begin(t.Context(), "request")
+			ctx, _ := never.Start(t.Context(), "request")
 			if burst.baggage > 0 {
 				ctx = withBaggage(ctx, "a="+strings.Repeat("x", burst.baggage))
 			}

@@ -36,7 +36,7 @@ func New(opts ...sdk.TracerProviderOption) *Spans {
 func (s *Spans) Len() int { return len(s.out.GetSpans()) }
 
 // Start starts a span, as a program does for a request. Calling end finishes the span.
-func (s *Spans) Begin(ctx context.Context, name string) (traced context.Context, end func()) {
+func (s *Spans) Start(ctx context.Context, name string) (traced context.Context, end func()) {
 	ctx, span := s.Tracer("program").Start(ctx, name)
 	return ctx, func() { span.End() }
 }

@@ -54,7 +54,7 @@ func TestThreeNodes(t *testing.T) {
 	if spans.Len() > 0 {
 		t.Errorf("%d spans recorded for untraced calls", spans.Len())
 	}
-	ctx, end := spans.Begin(t.Context(), "request")
+	ctx, end := spans.Start(t.Context(), "request")
 	if _, err := order.Call(ctx, 5); err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +101,7 @@ func TestEarlierVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, end := spans.Begin(t.Context(), "request")
+	ctx, end := spans.Start(t.Context(), "request")
 	answer, err := echo.Call(ctx, "x")
 	if err == nil {
 		err = from.Send(ctx, answer)

@@ -30,7 +30,7 @@ func TestTraceOfStream(t *testing.T) {
 		}
 		check(t, p.When().Subscribed(t.Context(), streams.AtLeast(3)))
 		check(t, errors.Join(p.Send(t.Context(), 1), p.Send(t.Context(), 2)))
-		ctx, end := spans.Begin(t.Context(), "request")
+		ctx, end := spans.Start(t.Context(), "request")
 		if err := p.Send(ctx, 3); err != nil {
 			t.Fatal(err)
 		}
@@ -46,7 +46,7 @@ func TestTraceOfStream(t *testing.T) {
 					t.Errorf("item %d is traced: %v", got, traced)
 				}
 				if want == 3 {
-					_, end := spans.Begin(work, "own")
+					_, end := spans.Start(work, "own")
 					end()
 				}
 			}
@@ -81,12 +81,12 @@ func TestTraceOfConsumer(t *testing.T) {
 		net.Add(mosaik.WithTracing(spans))
 		p, c := must(streams.Produce[int](net.Node(0), streams.Named("s"))), must(streams.Consume[int](net.Node(0), streams.Named("s")))
 		check(t, p.When().Subscribed(t.Context(), streams.AtLeast(1)))
-		sending, end := spans.Begin(t.Context(), "request")
+		sending, end := spans.Start(t.Context(), "request")
 		if err := p.Send(sending, 1); err != nil {
 			t.Fatal(err)
 		}
 		end()
-		receiving, end := spans.Begin(t.Context(), "round")
+		receiving, end := spans.Start(t.Context(), "round")
 		_, work, err := c.RecvContext(receiving)
 		end()
 		if err != nil || trace.SpanContextFromContext(work).TraceID() != trace.SpanContextFromContext(receiving).TraceID() {
@@ -107,7 +107,7 @@ func TestTraceOfJSON(t *testing.T) {
 	simulated(t, func(t *testing.T, net *testnet.Sim) {
 		net.Add(mosaik.WithTracing(spans))
 		c, p := must(streams.Consume[int](net.Node(0), streams.Named("s"))), must(streams.ProduceJSON(net.Node(0), "s"))
-		ctx, end := spans.Begin(t.Context(), "request")
+		ctx, end := spans.Start(t.Context(), "request")
 		if err := p.Send(ctx, []byte("5")); err != nil {
 			t.Fatal(err)
 		}

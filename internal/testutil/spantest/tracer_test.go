@@ -71,15 +71,15 @@ func TestParent(t *testing.T) {
 // A blocked exporter does not block the node's goroutines. Dropped spans are logged.
 func TestRecord(t *testing.T) {
 	t.Parallel()
-	var log safeText
+	var log syncBuffer
 	open := make(chan struct{})
 	out := tracetest.NewInMemoryExporter()
 	blocks := sdk.NewSimpleSpanProcessor(out)
 	tr := tracing.New(sdk.NewTracerProvider(sdk.WithSpanProcessor(gated{blocks, open})), "net", "node", slog.New(slog.NewTextHandler(&log, nil)))
 	parent := spanContext(t, trace.FlagsSampled, "")
-	began := time.Now().Add(-time.Minute)
-	p := tracing.FinishedSpan{Parent: parent, Name: "commit", Kind: trace.SpanKindServer, Start: began, End: began.Add(time.Second),
-		Events: []tracing.Event{{Name: "did", At: began}, {Name: "did not"}}, Attributes: []attribute.KeyValue{attribute.Bool("a", true)}}
+	start := time.Now().Add(-time.Minute)
+	p := tracing.FinishedSpan{Parent: parent, Name: "commit", Kind: trace.SpanKindServer, Start: start, End: start.Add(time.Second),
+		Events: []tracing.Event{{Name: "did", At: start}, {Name: "did not"}}, Attributes: []attribute.KeyValue{attribute.Bool("a", true)}}
 	const many = 20_000
 	for range many {
 		tr.Record(p)
@@ -109,18 +109,18 @@ func (g gated) OnEnd(s sdk.ReadOnlySpan) {
 	g.SpanProcessor.OnEnd(s)
 }
 
-type safeText struct {
+type syncBuffer struct {
 	mu sync.Mutex
 	b  strings.Builder
 }
 
-func (s *safeText) Write(b []byte) (int, error) {
+func (s *syncBuffer) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.Write(b)
 }
 
-func (s *safeText) String() string {
+func (s *syncBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.String()

@@ -25,7 +25,7 @@ func TestTraceOfHTTPWrite(t *testing.T) {
 		handler := web.Handler(node, web.Authorize(func(*http.Request) error { return nil }))
 		for _, key := range []string{"", "a"} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			ctx, end := spans.Begin(ctx, "request")
+			ctx, end := spans.Start(ctx, "request")
 			r, w := httptest.NewRequestWithContext(ctx, "PUT", "/api/maps/visits?key=home", strings.NewReader("1")), httptest.NewRecorder()
 			r.Header.Set("Idempotency-Key", key)
 			handler.ServeHTTP(w, r)

@@ -42,10 +42,10 @@ func check(err error) {
 
 // Give adds a ticket to the peer entry of each node. The tickets expire after ttl, counted from the start of the
 // current second. A negative ttl yields expired tickets.
-func (i Issuer) Give(t testing.TB, life time.Duration, nodes ...*mosaik.Network) {
+func (i Issuer) Give(t testing.TB, ttl time.Duration, nodes ...*mosaik.Network) {
 	t.Helper()
 	for _, n := range nodes {
-		ticket, err := i.Issue(n.ID(), life)
+		ticket, err := i.Issue(n.ID(), ttl)
 		if err == nil {
 			err = n.Discovery().AddTicket(ticket)
 		}

@@ -43,11 +43,11 @@ type dhtEntry struct {
 func (p *checker) checkDHT(ctx context.Context) *dhtCheck {
 	lookup, cancel := context.WithTimeout(ctx, dhtTimeout)
 	defer cancel()
-	view, err := dht.Look(lookup, dht.Config{
+	view, err := dht.Inspect(lookup, dht.Config{
 		Network: p.nodeConfig.Network, Secret: p.nodeConfig.Secret, Former: p.nodeConfig.FormerSecrets, Routers: p.nodeConfig.DHTRouters,
 	})
 	entries := slices.DeleteFunc(view.Entries, func(e dht.Entry) bool { return len(e.Addrs) == 0 })
-	c := &dhtCheck{err, view.Asked, view.Answered, view.Echo, make([]dhtEntry, len(entries))}
+	c := &dhtCheck{err, view.Queried, view.Responded, view.Echo, make([]dhtEntry, len(entries))}
 	var wait sync.WaitGroup
 	for i, e := range entries {
 		wait.Go(func() { c.entries[i] = p.dial(ctx, e.PeerAddr) })

@@ -75,12 +75,12 @@ func DHT(ctx context.Context, cfg DHTConfig) error {
 	}
 	defer net.Close()
 	n := node.Of(net)
-	found, err := dht.Look(ctx, dht.Config{Network: n.Network, Secret: n.Secret, Former: n.FormerSecrets, Routers: n.DHTRouters})
+	found, err := dht.Inspect(ctx, dht.Config{Network: n.Network, Secret: n.Secret, Former: n.FormerSecrets, Routers: n.DHTRouters})
 	if err != nil {
 		return err
 	}
 	view := dhtReport{
-		ID: n.Network, Name: cfg.Network, Asked: found.Asked, Answered: found.Answered,
+		ID: n.Network, Name: cfg.Network, Asked: found.Queried, Answered: found.Responded,
 		SeenAs: append([]netip.Addr{}, found.Echo...), Entries: []dhtEntry{},
 	}
 	checked := make([]dhtEntry, len(found.Entries))
@@ -118,7 +118,7 @@ func (v *dhtReport) add(e dhtEntry) {
 func checkEntry(ctx context.Context, net *mosaik.Network, found dht.Entry) (e dhtEntry) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	e = dhtEntry{Peer: found.ID, Addrs: found.Addrs, KnownTo: found.Keepers, Left: found.Left}
+	e = dhtEntry{Peer: found.ID, Addrs: found.Addrs, KnownTo: found.StoredBy, Left: found.Published}
 	host := node.Of(net).Host
 	var err error
 	if e.Peer.IsZero() {

@@ -28,11 +28,11 @@ func next(b []byte) (value, rest []byte, ok bool) {
 			}
 			at += end + 1
 		case c >= '0' && c <= '9':
-			begin, size, ok := stringAt(b[at:])
+			start, size, ok := stringAt(b[at:])
 			if !ok {
 				return nil, nil, false
 			}
-			at += begin + size
+			at += start + size
 		default:
 			return nil, nil, false
 		}
@@ -44,7 +44,7 @@ func next(b []byte) (value, rest []byte, ok bool) {
 }
 
 // stringAt returns the offset and size of the content of the string at the start of b.
-func stringAt(b []byte) (begin, size int, ok bool) {
+func stringAt(b []byte) (start, size int, ok bool) {
 	const digits = 6 // enough for the length prefix of any string in a packet
 	colon := bytes.IndexByte(b[:min(len(b), digits)], ':')
 	if colon < 1 {
@@ -58,16 +58,16 @@ func stringAt(b []byte) (begin, size int, ok bool) {
 }
 
 // parseString returns the content of a string, or nil for any other value.
-func text(value []byte) []byte {
-	begin, size, ok := stringAt(value)
+func parseString(value []byte) []byte {
+	start, size, ok := stringAt(value)
 	if !ok {
 		return nil
 	}
-	return value[begin : begin+size]
+	return value[start : start+size]
 }
 
 // parseInt returns the value of an integer, or false for any other value.
-func number(value []byte) (int64, bool) {
+func parseInt(value []byte) (int64, bool) {
 	if len(value) < 3 || value[0] != 'i' {
 		return 0, false
 	}
@@ -104,18 +104,18 @@ func entries(dict []byte) iter.Seq2[string, []byte] {
 			if key, rest, ok = next(rest); !ok || key[0] < '0' || key[0] > '9' {
 				return
 			}
-			if value, rest, ok = next(rest); !ok || !yield(string(text(key)), value) {
+			if value, rest, ok = next(rest); !ok || !yield(string(parseString(key)), value) {
 				return
 			}
 		}
 	}
 }
 
-func appendText[T ~string | ~[]byte](dst []byte, s T) []byte {
+func appendString[T ~string | ~[]byte](dst []byte, s T) []byte {
 	dst = strconv.AppendInt(dst, int64(len(s)), 10)
 	return append(append(dst, ':'), s...)
 }
 
-func appendNumber(dst []byte, n int64) []byte {
+func appendInt(dst []byte, n int64) []byte {
 	return append(strconv.AppendInt(append(dst, 'i'), n, 10), 'e')
 }

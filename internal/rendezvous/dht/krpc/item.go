@@ -24,7 +24,7 @@ type Item struct {
 
 // NewItem returns a signed item whose value is the byte string data.
 func NewItem(key ed25519.PrivateKey, salt, data []byte, seq int64) *Item {
-	i := &Item{Salt: salt, Seq: seq, Value: appendText(nil, data)}
+	i := &Item{Salt: salt, Seq: seq, Value: appendString(nil, data)}
 	copy(i.Key[:], key.Public().(ed25519.PublicKey))
 	copy(i.Signature[:], ed25519.Sign(key, i.signed()))
 	return i
@@ -34,7 +34,7 @@ func NewItem(key ed25519.PrivateKey, salt, data []byte, seq int64) *Item {
 func TargetOf(key ed25519.PublicKey, salt []byte) ID { return sha1.Sum(slices.Concat(key, salt)) }
 
 // Data returns the item's value if it is a byte string, and nil otherwise.
-func (i *Item) Data() []byte { return text(i.Value) }
+func (i *Item) Data() []byte { return parseString(i.Value) }
 
 // Valid reports whether the item is within the size limits and has a valid signature.
 func (i *Item) Valid() bool {
@@ -45,10 +45,10 @@ func (i *Item) Valid() bool {
 // entries.
 func (i *Item) signed() (b []byte) {
 	if len(i.Salt) > 0 {
-		b = appendText(appendText(b, "salt"), i.Salt)
+		b = appendString(appendString(b, "salt"), i.Salt)
 	}
-	b = appendNumber(appendText(b, "seq"), i.Seq)
-	return append(appendText(b, "v"), i.Value...)
+	b = appendInt(appendString(b, "seq"), i.Seq)
+	return append(appendString(b, "v"), i.Value...)
 }
 
 // itemParts is the set of item fields that a message contains.
@@ -65,7 +65,7 @@ const (
 
 // read decodes one dictionary entry into i. It returns the required field that the entry provides, or 0.
 func (i *Item) read(key string, v []byte) itemParts {
-	switch b := text(v); key {
+	switch b := parseString(v); key {
 	case "k":
 		if len(b) == len(i.Key) {
 			copy(i.Key[:], b)
@@ -74,7 +74,7 @@ func (i *Item) read(key string, v []byte) itemParts {
 	case "salt":
 		i.Salt = b
 	case "seq":
-		n, ok := number(v)
+		n, ok := parseInt(v)
 		if i.Seq = n; ok {
 			return hasSeq
 		}

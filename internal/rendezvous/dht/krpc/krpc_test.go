@@ -12,17 +12,17 @@ import (
 )
 
 // These are the examples of BEP 5, with port in place of implied_port.
-func TestExamples(t *testing.T) {
+func TestBEP5Examples(t *testing.T) {
 	t.Parallel()
-	asker, node := ID([]byte("abcdefghij0123456789")), ID([]byte("mnopqrstuvwxyz123456"))
+	querier, node := ID([]byte("abcdefghij0123456789")), ID([]byte("mnopqrstuvwxyz123456"))
 	for packet, want := range map[string]Message{
-		"d1:ad2:id20:abcdefghij0123456789e1:q4:ping1:t2:aa1:y1:qe":                                                                          {Kind: Query, Method: Ping, ID: asker},
-		"d1:rd2:id20:mnopqrstuvwxyz123456e1:t2:aa1:y1:re":                                                                                   {Kind: Answer, ID: node},
-		"d1:ad2:id20:abcdefghij01234567896:target20:mnopqrstuvwxyz123456e1:q9:find_node1:t2:aa1:y1:qe":                                      {Kind: Query, Method: FindNode, ID: asker, Target: node},
-		"d1:ad2:id20:abcdefghij01234567899:info_hash20:mnopqrstuvwxyz123456e1:q9:get_peers1:t2:aa1:y1:qe":                                   {Kind: Query, Method: GetPeers, ID: asker, Target: node},
-		"d1:rd2:id20:abcdefghij01234567895:token8:aoeusnth6:valuesl6:axje.u6:idhtnmee1:t2:aa1:y1:re":                                        {Kind: Answer, ID: asker, Token: []byte("aoeusnth"), Peers: []netip.AddrPort{netip.MustParseAddrPort("97.120.106.101:11893"), netip.MustParseAddrPort("105.100.104.116:28269")}},
-		"d1:ad2:id20:abcdefghij01234567899:info_hash20:mnopqrstuvwxyz1234564:porti6881e5:token8:aoeusnthe1:q13:announce_peer1:t2:aa1:y1:qe": {Kind: Query, Method: AnnouncePeer, ID: asker, Target: node, Port: 6881, Token: []byte("aoeusnth")},
-		"d1:eli201e23:A Generic Error Ocurrede1:t2:aa1:y1:ee":                                                                               {Kind: Refuse, Code: 201, Reason: "A Generic Error Ocurred"},
+		"d1:ad2:id20:abcdefghij0123456789e1:q4:ping1:t2:aa1:y1:qe":                                                                          {Kind: Query, Method: Ping, ID: querier},
+		"d1:rd2:id20:mnopqrstuvwxyz123456e1:t2:aa1:y1:re":                                                                                   {Kind: Response, ID: node},
+		"d1:ad2:id20:abcdefghij01234567896:target20:mnopqrstuvwxyz123456e1:q9:find_node1:t2:aa1:y1:qe":                                      {Kind: Query, Method: FindNode, ID: querier, Target: node},
+		"d1:ad2:id20:abcdefghij01234567899:info_hash20:mnopqrstuvwxyz123456e1:q9:get_peers1:t2:aa1:y1:qe":                                   {Kind: Query, Method: GetPeers, ID: querier, Target: node},
+		"d1:rd2:id20:abcdefghij01234567895:token8:aoeusnth6:valuesl6:axje.u6:idhtnmee1:t2:aa1:y1:re":                                        {Kind: Response, ID: querier, Token: []byte("aoeusnth"), Peers: []netip.AddrPort{netip.MustParseAddrPort("97.120.106.101:11893"), netip.MustParseAddrPort("105.100.104.116:28269")}},
+		"d1:ad2:id20:abcdefghij01234567899:info_hash20:mnopqrstuvwxyz1234564:porti6881e5:token8:aoeusnthe1:q13:announce_peer1:t2:aa1:y1:qe": {Kind: Query, Method: AnnouncePeer, ID: querier, Target: node, Port: 6881, Token: []byte("aoeusnth")},
+		"d1:eli201e23:A Generic Error Ocurrede1:t2:aa1:y1:ee":                                                                               {Kind: Error, Code: 201, Reason: "A Generic Error Ocurred"},
 	} {
 		want.Transaction = "aa"
 		if got, err := Decode([]byte(packet)); err != nil || !reflect.DeepEqual(got, want) {
@@ -35,7 +35,7 @@ func TestExamples(t *testing.T) {
 }
 
 // These are the test vectors of BEP 44.
-func TestItems(t *testing.T) {
+func TestBEP44Vectors(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ salt, signature, target string }{
 		{"", "305ac8aeb6c9c151fa120f120ea2cfb923564e11552d06a5d856091e5e853cff1260d3f39e4999684aa92eb73ffd136e6f4f3ecbfda0ce53a1608ecd7ae21f01",
@@ -70,7 +70,7 @@ func unhex(t *testing.T, dst []byte, digits string) {
 func sample() Message {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	return Message{
-		Transaction: "\x00\xff", Kind: Answer, ID: ID{1}, Token: []byte("token"),
+		Transaction: "\x00\xff", Kind: Response, ID: ID{1}, Token: []byte("token"),
 		Nodes: []Node{{ID{2}, netip.MustParseAddrPort("192.0.2.1:1")}, {ID{3}, netip.MustParseAddrPort("[2001:db8::1]:65535")}},
 		Peers: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:2"), netip.MustParseAddrPort("[2001:db8::2]:2")},
 		Item:  NewItem(key, nil, []byte("data"), -5),
@@ -92,7 +92,7 @@ func TestRoundTrip(t *testing.T) {
 }
 
 // Malformed packets are rejected, and malformed optional fields are ignored.
-func TestBadPackets(t *testing.T) {
+func TestDecodeMalformedPackets(t *testing.T) {
 	t.Parallel()
 	const id = "2:id20:abcdefghij0123456789"
 	for _, bad := range []string{

@@ -19,9 +19,9 @@ type Kind byte
 
 // Message types.
 const (
-	Query  Kind = 'q'
-	Answer Kind = 'r'
-	Refuse Kind = 'e' // a response with only an error code and message
+	Query    Kind = 'q'
+	Response Kind = 'r'
+	Error    Kind = 'e' // a response with only an error code and message
 )
 
 // Query methods.
@@ -69,68 +69,68 @@ func (m *Message) Append(dst []byte) []byte {
 	dst = append(dst, 'd')
 	switch m.Kind {
 	case Query:
-		dst = m.appendBody(appendText(dst, "a"))
-	case Refuse:
-		dst = append(appendText(dst, "e"), 'l')
-		dst = append(appendText(appendNumber(dst, int64(m.Code)), m.Reason), 'e')
+		dst = m.appendBody(appendString(dst, "a"))
+	case Error:
+		dst = append(appendString(dst, "e"), 'l')
+		dst = append(appendString(appendInt(dst, int64(m.Code)), m.Reason), 'e')
 	}
 	if m.SeenAt.IsValid() {
-		dst = appendText(appendText(dst, "ip"), appendAddr(nil, m.SeenAt))
+		dst = appendString(appendString(dst, "ip"), appendAddr(nil, m.SeenAt))
 	}
 	switch m.Kind {
 	case Query:
-		dst = appendText(appendText(dst, "q"), m.Method)
-	case Answer:
-		dst = m.appendBody(appendText(dst, "r"))
+		dst = appendString(appendString(dst, "q"), m.Method)
+	case Response:
+		dst = m.appendBody(appendString(dst, "r"))
 	}
 	if m.ReadOnly {
-		dst = appendNumber(appendText(dst, "ro"), 1)
+		dst = appendInt(appendString(dst, "ro"), 1)
 	}
-	dst = appendText(appendText(dst, "t"), m.Transaction)
-	dst = appendText(appendText(dst, "y"), []byte{byte(m.Kind)})
+	dst = appendString(appendString(dst, "t"), m.Transaction)
+	dst = appendString(appendString(dst, "y"), []byte{byte(m.Kind)})
 	return append(dst, 'e')
 }
 
 // appendBody appends the arguments of a query or the return values of a response.
 func (m *Message) appendBody(dst []byte) []byte {
-	asks := m.Kind == Query
+	isQuery := m.Kind == Query
 	dst = append(dst, 'd')
-	dst = appendText(appendText(dst, "id"), m.ID[:])
-	if asks && targetKey(m.Method) == "info_hash" {
-		dst = appendText(appendText(dst, "info_hash"), m.Target[:])
+	dst = appendString(appendString(dst, "id"), m.ID[:])
+	if isQuery && targetKey(m.Method) == "info_hash" {
+		dst = appendString(appendString(dst, "info_hash"), m.Target[:])
 	}
 	if m.Item != nil {
-		dst = appendText(appendText(dst, "k"), m.Item.Key[:])
+		dst = appendString(appendString(dst, "k"), m.Item.Key[:])
 	}
-	if !asks && len(m.Nodes) > 0 {
-		dst = appendNodes(appendText(dst, "nodes"), m.Nodes, false)
+	if !isQuery && len(m.Nodes) > 0 {
+		dst = appendNodes(appendString(dst, "nodes"), m.Nodes, false)
 		if slices.ContainsFunc(m.Nodes, func(n Node) bool { return n.Addr.Addr().Unmap().Is6() }) {
-			dst = appendNodes(appendText(dst, "nodes6"), m.Nodes, true)
+			dst = appendNodes(appendString(dst, "nodes6"), m.Nodes, true)
 		}
 	}
 	if m.Port > 0 {
-		dst = appendNumber(appendText(dst, "port"), int64(m.Port))
+		dst = appendInt(appendString(dst, "port"), int64(m.Port))
 	}
 	if i := m.Item; i != nil {
-		if asks && len(i.Salt) > 0 {
-			dst = appendText(appendText(dst, "salt"), i.Salt)
+		if isQuery && len(i.Salt) > 0 {
+			dst = appendString(appendString(dst, "salt"), i.Salt)
 		}
-		dst = appendNumber(appendText(dst, "seq"), i.Seq)
-		dst = appendText(appendText(dst, "sig"), i.Signature[:])
+		dst = appendInt(appendString(dst, "seq"), i.Seq)
+		dst = appendString(appendString(dst, "sig"), i.Signature[:])
 	}
-	if asks && (m.Method == FindNode || m.Method == Get) {
-		dst = appendText(appendText(dst, "target"), m.Target[:])
+	if isQuery && (m.Method == FindNode || m.Method == Get) {
+		dst = appendString(appendString(dst, "target"), m.Target[:])
 	}
 	if len(m.Token) > 0 {
-		dst = appendText(appendText(dst, "token"), m.Token)
+		dst = appendString(appendString(dst, "token"), m.Token)
 	}
 	if m.Item != nil {
-		dst = append(appendText(dst, "v"), m.Item.Value...)
+		dst = append(appendString(dst, "v"), m.Item.Value...)
 	}
 	if len(m.Peers) > 0 {
-		dst = append(appendText(dst, "values"), 'l')
+		dst = append(appendString(dst, "values"), 'l')
 		for _, p := range m.Peers {
-			dst = appendText(dst, appendAddr(nil, p))
+			dst = appendString(dst, appendAddr(nil, p))
 		}
 		dst = append(dst, 'e')
 	}
@@ -145,28 +145,28 @@ func Decode(packet []byte) (m Message, err error) {
 	if !ok || all[0] != 'd' || len(rest) > 0 || len(packet) > MaxPacket {
 		return Message{}, ErrMalformed
 	}
-	var arguments, content, refusal []byte
+	var arguments, content, errorList []byte
 	for key, v := range entries(all) {
 		switch key {
 		case "a":
 			arguments = v
 		case "e":
-			refusal = v
+			errorList = v
 		case "ip":
-			if a, ok := addrOf(text(v)); ok {
+			if a, ok := parseAddr(parseString(v)); ok {
 				m.SeenAt = a
 			}
 		case "q":
-			m.Method = string(text(v))
+			m.Method = string(parseString(v))
 		case "r":
 			content = v
 		case "ro":
-			n, _ := number(v)
+			n, _ := parseInt(v)
 			m.ReadOnly = n == 1
 		case "t":
-			m.Transaction = string(text(v))
+			m.Transaction = string(parseString(v))
 		case "y":
-			if k := text(v); len(k) == 1 {
+			if k := parseString(v); len(k) == 1 {
 				m.Kind = Kind(k[0])
 			}
 		}
@@ -176,14 +176,14 @@ func Decode(packet []byte) (m Message, err error) {
 		return Message{}, fmt.Errorf("%w: no transaction", ErrMalformed)
 	case m.Kind == Query:
 		ok = m.readBody(arguments)
-	case m.Kind == Answer:
+	case m.Kind == Response:
 		ok = m.readBody(content)
-	case m.Kind == Refuse:
-		for v := range elements(refusal) {
-			if n, isNumber := number(v); isNumber {
+	case m.Kind == Error:
+		for v := range elements(errorList) {
+			if n, isNumber := parseInt(v); isNumber {
 				m.Code = int(n)
 			} else {
-				m.Reason = string(text(v))
+				m.Reason = string(parseString(v))
 			}
 		}
 	default:
@@ -205,18 +205,18 @@ func (m *Message) readBody(dict []byte) (hasID bool) {
 		case "info_hash", "target":
 			m.Target.read(v)
 		case "nodes":
-			m.Nodes = append(m.Nodes, nodesOf(text(v), compact4)...)
+			m.Nodes = append(m.Nodes, parseNodes(parseString(v), compact4)...)
 		case "nodes6":
-			m.Nodes = append(m.Nodes, nodesOf(text(v), compact6)...)
+			m.Nodes = append(m.Nodes, parseNodes(parseString(v), compact6)...)
 		case "port":
-			if n, _ := number(v); n > 0 && n <= 65535 {
+			if n, _ := parseInt(v); n > 0 && n <= 65535 {
 				m.Port = uint16(n)
 			}
 		case "token":
-			m.Token = text(v)
+			m.Token = parseString(v)
 		case "values":
 			for p := range elements(v) {
-				if a, ok := addrOf(text(p)); ok {
+				if a, ok := parseAddr(parseString(p)); ok {
 					m.Peers = append(m.Peers, a)
 				}
 			}
@@ -231,7 +231,7 @@ func (m *Message) readBody(dict []byte) (hasID bool) {
 }
 
 func (x *ID) read(value []byte) bool {
-	b := text(value)
+	b := parseString(value)
 	if len(b) != len(x) {
 		return false
 	}

@@ -14,7 +14,7 @@ type ID [20]byte
 func (x ID) String() string { return hex.EncodeToString(x[:]) }
 
 // CompareDistance compares the XOR distances of a and b from x. The result is negative if a is closer.
-func (x ID) Closer(a, b ID) int {
+func (x ID) CompareDistance(a, b ID) int {
 	for i := range x {
 		a[i] ^= x[i]
 		b[i] ^= x[i]
@@ -39,7 +39,7 @@ func appendAddr(dst []byte, a netip.AddrPort) []byte {
 }
 
 // parseAddr parses a compact IPv4 or IPv6 address.
-func addrOf(b []byte) (netip.AddrPort, bool) {
+func parseAddr(b []byte) (netip.AddrPort, bool) {
 	if len(b) != compact4 && len(b) != compact6 {
 		return netip.AddrPort{}, false
 	}
@@ -49,22 +49,22 @@ func addrOf(b []byte) (netip.AddrPort, bool) {
 }
 
 // appendNodes appends the nodes of one address family as a string in compact format.
-func appendNodes(dst []byte, nodes []Node, six bool) []byte {
+func appendNodes(dst []byte, nodes []Node, ipv6 bool) []byte {
 	var all []byte
 	for _, n := range nodes {
-		if n.Addr.Addr().Unmap().Is6() == six {
+		if n.Addr.Addr().Unmap().Is6() == ipv6 {
 			all = appendAddr(append(all, n.ID[:]...), n.Addr)
 		}
 	}
-	return appendText(dst, all)
+	return appendString(dst, all)
 }
 
 // parseNodes parses nodes in compact format whose addresses have the given size.
-func nodesOf(b []byte, compact int) []Node {
+func parseNodes(b []byte, compact int) []Node {
 	size := len(ID{}) + compact
 	nodes := make([]Node, 0, len(b)/size)
 	for ; len(b) >= size; b = b[size:] {
-		if a, ok := addrOf(b[len(ID{}):size]); ok {
+		if a, ok := parseAddr(b[len(ID{}):size]); ok {
 			nodes = append(nodes, Node{ID(b[:len(ID{})]), a})
 		}
 	}

@@ -34,7 +34,7 @@ func startDHT(t *testing.T) *dhttest.DHT {
 }
 
 // viaDHT makes d the only discovery source of a node.
-func through(d *dhttest.DHT, network string) mosaik.Option {
+func viaDHT(d *dhttest.DHT, network string) mosaik.Option {
 	return func(c *node.Config) error {
 		c.Registry = false
 		c.Sources = []agent.Source{dht.New(dht.Config{Network: id.Of(network), Secret: c.Secret, Routers: d.Routers(), Logger: c.Logger})}
@@ -44,17 +44,17 @@ func through(d *dhttest.DHT, network string) mosaik.Option {
 
 // Nodes that know only the network name all find each other. On an idle host, which only the long tier assumes, this
 // takes at most 10 s.
-func TestMeet(t *testing.T) {
+func TestNodesFindEachOther(t *testing.T) {
 	sizes := tier.Pick([]int{2}, []int{2, 5, 15}, []int{2, 3, 5, 10, 15, 35})
 	within := tier.Pick(time.Minute, time.Minute, 10*time.Second)
 	for _, n := range sizes {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			d := startDHT(t)
 			network := fmt.Sprintf("%s %d", t.Name(), time.Now().UnixNano())
-			begin := time.Now()
+			start := time.Now()
 			var nodes []*mosaik.Network
 			for range n {
-				net, err := mosaik.New(t.Context(), network, through(d, network))
+				net, err := mosaik.New(t.Context(), network, viaDHT(d, network))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -63,13 +63,13 @@ func TestMeet(t *testing.T) {
 			}
 			for i, net := range nodes {
 				for net.Discovery().Catalog().Len() < n-1 {
-					if time.Since(begin) > within {
+					if time.Since(start) > within {
 						t.Fatalf("after %v node %d sees %d of %d others: %v", within, i, net.Discovery().Catalog().Len(), n-1, net.Discovery().Status())
 					}
 					time.Sleep(10 * time.Millisecond)
 				}
 			}
-			t.Logf("%d nodes see each other after %v and %d queries", n, time.Since(begin), d.Queries())
+			t.Logf("%d nodes see each other after %v and %d queries", n, time.Since(start), d.Queries())
 		})
 	}
 }

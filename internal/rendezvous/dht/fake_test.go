@@ -17,7 +17,7 @@ import (
 )
 
 // fakeNetwork maps addresses to the fake nodes that listen there.
-type world struct {
+type fakeNetwork struct {
 	drops bool // dials to unknown addresses time out instead of failing immediately
 
 	mu    sync.Mutex
@@ -25,24 +25,24 @@ type world struct {
 }
 
 // fakeNode implements agent.Node and records what a source does with it.
-type peer struct {
-	w      *world
-	self   id.PeerAddr
-	silent bool
-	moved  chan struct{}
+type fakeNode struct {
+	network  *fakeNetwork
+	self     id.PeerAddr
+	unlisted bool
+	moved    chan struct{}
 
 	lost      atomic.Int32
 	roundDone atomic.Bool
 
-	mu      sync.Mutex
-	asked   []string // addresses passed to Identify
-	found   []id.PeerAddr
-	trouble error
+	mu     sync.Mutex
+	dialed []string // addresses passed to Identify
+	found  []id.PeerAddr
+	err    error
 }
 
 // add returns a node with the given addresses. The node is dialable at the first address.
-func (w *world) add(name string, addrs ...string) *peer {
-	p := &peer{w: w, self: id.PeerAddr{ID: id.PeerID(id.Of(name)), Addrs: addrs}}
+func (w *fakeNetwork) add(name string, addrs ...string) *fakeNode {
+	p := &fakeNode{network: w, self: id.PeerAddr{ID: id.PeerID(id.Of(name)), Addrs: addrs}}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.sites == nil {
@@ -54,71 +54,71 @@ func (w *world) add(name string, addrs ...string) *peer {
 	return p
 }
 
-func (p *peer) Unlisted() bool                { return p.silent }
-func (p *peer) AddrsChanged() <-chan struct{} { return p.moved }
-func (p *peer) Alone() bool                   { return p.NumPeers() == 0 }
-func (p *peer) AddAddrs(id.PeerAddr)          {}
-func (p *peer) NumLost() int                  { return int(p.lost.Load()) }
-func (p *peer) ObservePublicIP(netip.Addr)    {}
-func (p *peer) FirstRoundDone()               { p.roundDone.Store(true) }
+func (p *fakeNode) Unlisted() bool                { return p.unlisted }
+func (p *fakeNode) AddrsChanged() <-chan struct{} { return p.moved }
+func (p *fakeNode) Alone() bool                   { return p.NumPeers() == 0 }
+func (p *fakeNode) AddAddrs(id.PeerAddr)          {}
+func (p *fakeNode) NumLost() int                  { return int(p.lost.Load()) }
+func (p *fakeNode) ObservePublicIP(netip.Addr)    {}
+func (p *fakeNode) FirstRoundDone()               { p.roundDone.Store(true) }
 
-func (p *peer) Listeners() []transport.Listener { return nil }
+func (p *fakeNode) Listeners() []transport.Listener { return nil }
 
-func (p *peer) Self() id.PeerAddr {
+func (p *fakeNode) Self() id.PeerAddr {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.self
 }
 
-func (p *peer) NumPeers() int {
+func (p *fakeNode) NumPeers() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.found)
 }
 
-func (p *peer) Knows(who id.PeerID) bool {
+func (p *fakeNode) Knows(who id.PeerID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.ContainsFunc(p.found, func(a id.PeerAddr) bool { return a.ID == who })
 }
 
 // Found adds any peer except foreignPeer to the node's catalog.
-func (p *peer) Found(a id.PeerAddr) {
+func (p *fakeNode) Found(a id.PeerAddr) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if a.ID != stranger {
+	if a.ID != foreignPeer {
 		p.found = append(p.found, a)
 	}
 }
 
 // foreignPeer is a peer of another network.
-var stranger = id.PeerID(id.Of("stranger"))
+var foreignPeer = id.PeerID(id.Of("stranger"))
 
-func (p *peer) Identify(ctx context.Context, site transport.Site) (id.PeerID, error) {
+func (p *fakeNode) Identify(ctx context.Context, site transport.Site) (id.PeerID, error) {
 	p.mu.Lock()
-	p.asked = append(p.asked, site[0])
+	p.dialed = append(p.dialed, site[0])
 	p.mu.Unlock()
-	p.w.mu.Lock()
-	who, ok := p.w.sites[site[0]]
-	p.w.mu.Unlock()
+	p.network.mu.Lock()
+	who, ok := p.network.sites[site[0]]
+	p.network.mu.Unlock()
 	if ok {
 		return who, nil
 	}
-	if p.w.drops {
+	if p.network.drops {
 		<-ctx.Done()
 		return id.PeerID{}, ctx.Err()
 	}
 	return id.PeerID{}, errors.New("refused")
 }
 
-func (p *peer) SetError(err error) {
+func (p *fakeNode) SetError(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.trouble = err
+	p.err = err
 }
 
 // runSources runs a source for each node until the test finishes.
-func run(t *testing.T, cfg Config, peers ...*peer) {
+func runSources(t *testing.T, cfg Config, peers ...*fakeNode) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
@@ -132,20 +132,20 @@ func run(t *testing.T, cfg Config, peers ...*peer) {
 }
 
 // await waits until cond returns true.
-func await(t *testing.T, what string, is func() bool) {
+func await(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for begin := time.Now(); !is(); time.Sleep(5 * time.Millisecond) {
-		if time.Since(begin) > time.Minute {
+	for start := time.Now(); !cond(); time.Sleep(5 * time.Millisecond) {
+		if time.Since(start) > time.Minute {
 			t.Fatal("timed out waiting until", what)
 		}
 	}
 }
 
 // deadAddrs returns addresses at which nothing listens. They share one IP address unless distinctIPs is set.
-func holes(n int, apart bool) (out []netip.AddrPort) {
+func deadAddrs(n int, distinctIPs bool) (out []netip.AddrPort) {
 	for i := range n {
 		ip := [4]byte{127, 0, 3, 1}
-		if apart {
+		if distinctIPs {
 			ip = [4]byte{127, 0, 2, byte(i + 1)}
 		}
 		out = append(out, netip.AddrPortFrom(netip.AddrFrom4(ip), uint16(i+1)))
@@ -161,4 +161,4 @@ func near(target krpc.ID, n byte) krpc.ID {
 
 func site(port int) string { return fmt.Sprintf("/ip4/127.0.0.1/tcp/%d", port) }
 
-func at(text string) netip.AddrPort { return netip.MustParseAddrPort(text) }
+func addrPort(text string) netip.AddrPort { return netip.MustParseAddrPort(text) }

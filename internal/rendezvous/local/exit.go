@@ -6,27 +6,27 @@ import (
 )
 
 // pollInterval is how often a process is polled if the system does not report its exit.
-const pollEvery = 250 * time.Millisecond
+const pollInterval = 250 * time.Millisecond
 
 // Watchable reports whether AwaitExit can observe the process that wrote the entry. It returns false for this process,
 // for a process in another PID namespace such as a container, and on systems that do not report process start times.
-func (f Found) Watchable() bool {
-	return f.process.Born != "" && f.process.local() && f.process != thisProcess()
+func (f Entry) Watchable() bool {
+	return f.process.StartTime != "" && f.process.local() && f.process != thisProcess()
 }
 
 // Exited reports whether the process that wrote the entry is known to have exited.
-func (f Found) Gone() bool { return f.process.gone() }
+func (f Entry) Exited() bool { return f.process.exited() }
 
 // AwaitExit waits until the process that wrote the entry has exited. It returns false if ctx is canceled first or the
 // entry is not Watchable. It is not misled by pid reuse.
-func (f Found) Ended(ctx context.Context) bool {
+func (f Entry) AwaitExit(ctx context.Context) bool {
 	if !f.Watchable() {
 		return false
 	}
 	f.process.await(ctx)
-	tick := time.NewTicker(pollEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	for !f.process.gone() {
+	for !f.process.exited() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

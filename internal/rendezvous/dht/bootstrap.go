@@ -27,79 +27,79 @@ const routerPort = 6881
 
 // Router timing.
 const (
-	resolveWithin = 5 * time.Second        // for resolving all names
-	resolveGrace  = 300 * time.Millisecond // for the remaining names, once one name has resolved to a usable address
-	routersEvery  = time.Minute            // how often a lookup includes the routers even if enough nodes are known
+	resolveTimeout = 5 * time.Second        // for resolving all names
+	resolveGrace   = 300 * time.Millisecond // for the remaining names, once one name has resolved to a usable address
+	routerInterval = time.Minute            // how often a lookup includes the routers even if enough nodes are known
 )
 
 // errNoRouter reports that no router has a usable address in the address family.
 var errNoRouter = errors.New("no DHT router has a usable address")
 
 // CheckRouter returns an error unless addr has the form host:port or host.
-func CheckRouter(text string) error {
-	host, port, err := transport.SplitHostPort(text)
+func CheckRouter(addr string) error {
+	host, port, err := transport.SplitHostPort(addr)
 	if err == nil && (host == "" || port == 0) {
 		err = errors.New("want host:port, such as 10.0.0.5:6881")
 	}
 	if err != nil {
-		return fmt.Errorf("address %q: %w", text, err)
+		return fmt.Errorf("address %q: %w", addr, err)
 	}
 	return nil
 }
 
 // bootstrapper provides the seed nodes for lookups in the DHT of one address family. It is not safe for concurrent use.
-type begins struct {
+type bootstrapper struct {
 	routers  []string // router names; empty selects publicRouters
 	family   family
 	listen   func() (krpc.Socket, error)                                           // nil selects a UDP socket
 	lookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error) // nil selects the system's resolver
 
-	scope  scope            // the scope of this DHT; zero until a router is resolved
-	at     []netip.AddrPort // resolved addresses of the routers
-	known  []netip.AddrPort // nodes that returned a write token in the last lookup
-	routed time.Time        // when a lookup last included the routers
-	failed bool             // no node returned a write token in the last lookup
+	scope       scope            // the scope of this DHT; zero until a router is resolved
+	routerAddrs []netip.AddrPort // resolved addresses of the routers
+	known       []netip.AddrPort // nodes that returned a write token in the last lookup
+	routersUsed time.Time        // when a lookup last included the routers
+	failed      bool             // no node returned a write token in the last lookup
 }
 
 // maxKnown limits the nodes that are remembered from one lookup for the next.
-const knownMost = 12
+const maxKnown = 12
 
 // resolve resolves the router names concurrently. It does nothing if they are already resolved and the last lookup
 // succeeded. It waits for a slow name only if no other name resolves or the last lookup failed.
-func (b *begins) resolve(ctx context.Context) error {
-	if len(b.at) > 0 && !b.failed {
+func (b *bootstrapper) resolve(ctx context.Context) error {
+	if len(b.routerAddrs) > 0 && !b.failed {
 		return nil
 	}
-	names, may := b.routers, public|private|loopback
+	names, allowed := b.routers, public|private|loopback
 	if len(names) == 0 {
-		names, may = publicRouters, public // ignore DNS results that are not public addresses
+		names, allowed = publicRouters, public // ignore DNS results that are not public addresses
 	}
-	ctx, cancel := context.WithTimeout(ctx, resolveWithin)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	grace := time.AfterFunc(resolveWithin, cancel)
+	grace := time.AfterFunc(resolveTimeout, cancel)
 	defer grace.Stop()
 	startGrace := sync.OnceFunc(func() { grace.Reset(resolveGrace) })
 	found, errs := make([][]netip.AddrPort, len(names)), make([]error, len(names))
 	var lookups sync.WaitGroup
-	for i, text := range names {
+	for i, name := range names {
 		lookups.Go(func() {
-			if found[i], errs[i] = b.lookup(ctx, text, may); len(found[i]) > 0 && !b.failed {
+			if found[i], errs[i] = b.lookup(ctx, name, allowed); len(found[i]) > 0 && !b.failed {
 				startGrace()
 			}
 		})
 	}
 	lookups.Wait()
-	var at []netip.AddrPort
+	var addrs []netip.AddrPort
 	for _, a := range slices.Concat(found...) {
-		if !slices.Contains(at, a) {
-			at = append(at, a)
-			b.scope |= kindOf(a.Addr())
+		if !slices.Contains(addrs, a) {
+			addrs = append(addrs, a)
+			b.scope |= scopeOf(a.Addr())
 		}
 	}
-	if len(at) > 0 {
-		b.at = at
+	if len(addrs) > 0 {
+		b.routerAddrs = addrs
 	}
-	if len(b.at) > 0 { // keep the previous addresses while DNS is down
+	if len(b.routerAddrs) > 0 { // keep the previous addresses while DNS is down
 		return nil
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -109,7 +109,7 @@ func (b *begins) resolve(ctx context.Context) error {
 }
 
 // lookup returns the usable addresses of one router.
-func (b *begins) lookup(ctx context.Context, router string, may scope) (at []netip.AddrPort, err error) {
+func (b *bootstrapper) lookup(ctx context.Context, router string, allowed scope) (addrs []netip.AddrPort, err error) {
 	host, port, err := transport.SplitHostPort(router)
 	if err != nil {
 		return nil, err // CheckRouter rejects such addresses earlier
@@ -128,32 +128,34 @@ func (b *begins) lookup(ctx context.Context, router string, may scope) (at []net
 	for _, ip := range ips {
 		switch a := netip.AddrPortFrom(ip.Unmap(), uint16(port)); {
 		case !b.family.has(a.Addr()):
-		case kindOf(a.Addr()) == 0:
+		case scopeOf(a.Addr()) == 0:
 			err = errors.Join(err, fmt.Errorf("%s is in a reserved address range, which cannot contain DHT nodes", ip))
-		case may.has(a):
-			at = append(at, a)
+		case allowed.has(a):
+			addrs = append(addrs, a)
 		}
 	}
-	return at, err
+	return addrs, err
 }
 
 // warm reports whether the next lookup can skip the routers, which are shared by all users of the DHT.
-func (b *begins) warm() bool { return len(b.known) >= nearest && time.Since(b.routed) < routersEvery }
+func (b *bootstrapper) warm() bool {
+	return len(b.known) >= numClosest && time.Since(b.routersUsed) < routerInterval
+}
 
 // seeds returns the nodes at which the next lookup starts: the known nodes, plus the routers unless b is warm.
-func (b *begins) nodes() []netip.AddrPort {
+func (b *bootstrapper) seeds() []netip.AddrPort {
 	if b.warm() {
 		return b.known
 	}
-	b.routed = time.Now()
-	return slices.Concat(b.known, b.at)
+	b.routersUsed = time.Now()
+	return slices.Concat(b.known, b.routerAddrs)
 }
 
 // seedShare returns the seed nodes for the i-th of n concurrent lookups. The lookups divide the known nodes among
 // themselves, so that no node receives all their queries.
-func (b *begins) share(i, n int) (out []netip.AddrPort) {
-	if len(b.known) < nearest {
-		return b.nodes()
+func (b *bootstrapper) seedShare(i, n int) (out []netip.AddrPort) {
+	if len(b.known) < numClosest {
+		return b.seeds()
 	}
 	for ; i < len(b.known); i += n {
 		out = append(out, b.known[i])
@@ -163,10 +165,10 @@ func (b *begins) share(i, n int) (out []netip.AddrPort) {
 
 // learn remembers the nodes that returned a write token in s. If there are none, the next call of resolve resolves the
 // routers again.
-func (b *begins) learn(s *search) {
+func (b *bootstrapper) learn(s *search) {
 	b.known = nil
-	for _, p := range s.list {
-		if p.state == answered && len(p.token) > 0 && len(b.known) < knownMost {
+	for _, p := range s.candidates {
+		if p.state == stateResponded && len(p.token) > 0 && len(b.known) < maxKnown {
 			b.known = append(b.known, p.Addr)
 		}
 	}

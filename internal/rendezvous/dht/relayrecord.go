@@ -12,29 +12,29 @@ import (
 
 // Limits of a relay record.
 const (
-	wordAddrs = 6
-	wordAddr  = 200                // bytes per address
-	wordMost  = krpc.MaxValue - 10 // total bytes, leaving room for the bencoding
+	maxRelayAddrs      = 6
+	maxRelayAddrSize   = 200                // bytes per address
+	maxRelayRecordSize = krpc.MaxValue - 10 // total bytes, leaving room for the bencoding
 )
 
 // relayRecord is the BEP 44 item that a node publishes if it is not directly dialable. It holds the node's id and relay
 // addresses.
-type word struct{ id.PeerAddr }
+type relayRecord struct{ id.PeerAddr }
 
-func (w *word) Fields(c *wirefmt.Cursor) {
+func (w *relayRecord) Fields(c *wirefmt.Cursor) {
 	c.Array(w.ID[:])
-	wirefmt.List(c, &w.Addrs, wordAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, wordAddr) })
+	wirefmt.List(c, &w.Addrs, maxRelayAddrs, 1, func(a *string, c *wirefmt.Cursor) { c.Text(a, maxRelayAddrSize) })
 }
 
 // encodeRelayRecord returns the relay record of a node, or false if the node has no relay address in the scope.
-func wordOf(self id.PeerAddr, s scope) (data []byte, ok bool) {
-	w := word{id.PeerAddr{ID: self.ID}}
+func encodeRelayRecord(self id.PeerAddr, s scope) (data []byte, ok bool) {
+	w := relayRecord{id.PeerAddr{ID: self.ID}}
 	for _, a := range self.Addrs {
-		if !strings.Contains(a, transport.RelaySuffix) || !leads(a, s) || len(a) > wordAddr || len(w.Addrs) == wordAddrs {
+		if !strings.Contains(a, transport.RelaySuffix) || !inScope(a, s) || len(a) > maxRelayAddrSize || len(w.Addrs) == maxRelayAddrs {
 			continue
 		}
 		w.Addrs = append(w.Addrs, a)
-		if longer := wirefmt.Append(nil, &w); len(longer) <= wordMost {
+		if longer := wirefmt.Append(nil, &w); len(longer) <= maxRelayRecordSize {
 			data = longer
 		} else {
 			w.Addrs = w.Addrs[:len(w.Addrs)-1]
@@ -44,14 +44,14 @@ func wordOf(self id.PeerAddr, s scope) (data []byte, ok bool) {
 }
 
 // decodeRelayRecord decodes the content of a slot. It drops addresses that are not relay addresses in the scope.
-func readWord(data []byte, s scope) (id.PeerAddr, bool) {
-	var w word
+func decodeRelayRecord(data []byte, s scope) (id.PeerAddr, bool) {
+	var w relayRecord
 	if err := wirefmt.Decode(data, &w); err != nil {
 		return id.PeerAddr{}, false
 	}
 	addrs := w.Addrs[:0]
 	for _, a := range w.Addrs {
-		if strings.Contains(a, transport.RelaySuffix) && leads(a, s) {
+		if strings.Contains(a, transport.RelaySuffix) && inScope(a, s) {
 			addrs = append(addrs, a)
 		}
 	}
@@ -60,11 +60,11 @@ func readWord(data []byte, s scope) (id.PeerAddr, bool) {
 }
 
 // inScope reports whether a multiaddr starts with an IP address in the scope.
-func leads(addr string, s scope) bool {
+func inScope(addr string, s scope) bool {
 	parts := strings.SplitN(addr, "/", 4)
 	if len(parts) < 4 || parts[0] != "" || parts[1] != "ip4" && parts[1] != "ip6" {
 		return false
 	}
 	ip, err := netip.ParseAddr(parts[2])
-	return err == nil && s&kindOf(ip) != 0
+	return err == nil && s&scopeOf(ip) != 0
 }
