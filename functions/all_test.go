@@ -12,22 +12,22 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// all returns what the nodes answer, and checks that each does so once.
+// callAll calls All and returns the error of each node. It checks that each node responds once.
 func all(t *testing.T, ctx context.Context, c *functions.Caller[string, string]) map[id.PeerID]error {
 	t.Helper()
 	out := make(map[id.PeerID]error)
 	for p, r := range c.All(ctx, "x") {
 		if _, twice := out[p.ID()]; twice {
-			t.Errorf("%v has answered twice", p)
+			t.Errorf("%v responded twice", p)
 		}
 		if out[p.ID()] = r.Err; r.Err == nil && r.Value != "x" {
-			t.Errorf("%v has answered %q", p, r.Value)
+			t.Errorf("%v returned %q", p, r.Value)
 		}
 	}
 	return out
 }
 
-// All waits for nodes that check the caller's ticket for the first time, and for busy ones.
+// All waits for nodes that are busy or are still checking the caller's ticket.
 func TestAllWaitsForBusyNodes(t *testing.T) {
 	tagged(t, []string{"", "own", ""}, func(t *testing.T, net *testnet.Sim) {
 		i := tickettest.New("i")
@@ -56,7 +56,7 @@ func TestAllWaitsForBusyNodes(t *testing.T) {
 	})
 }
 
-// Nodes that are lost while they answer have an error, and the others their answer.
+// All reports an unknown outcome for nodes that are lost during the call, and returns the responses of the other nodes.
 func TestAllWithLostNodes(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
 		slow := func(_ context.Context, s string) (string, error) { time.Sleep(time.Second); return s, nil }
@@ -81,7 +81,7 @@ func TestAllWithLostNodes(t *testing.T) {
 			}
 		}
 		if took := time.Since(began); took > 7*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("All took %v", took)
 		}
 	})
 }

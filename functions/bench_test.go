@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// BenchmarkEcho has goroutines on one node call a function of another one with 64 bytes, over loopback with TLS.
+// BenchmarkEcho measures concurrent calls with 64-byte requests between two nodes, over loopback with TLS.
 func BenchmarkEcho(b *testing.B) {
 	for _, callers := range []int{1, 50} {
 		b.Run(fmt.Sprint(callers), func(b *testing.B) {

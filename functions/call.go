@@ -13,17 +13,18 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/engine"
 )
 
-// Caller calls the function with a name. Its methods are safe for concurrent use.
+// Caller is a client of one function. Its methods are safe for concurrent use.
 type Caller[Q, R any] struct {
 	name     string
 	opts     *options
 	requests codec.Codec[Q]
 	answers  codec.Codec[R]
-	inner    *engine.Caller // for functions with one answer
-	streams  *engine.Caller // for functions with a stream of items
+	inner    *engine.Caller // calls functions that return a single response
+	streams  *engine.Caller // calls streaming functions
 }
 
-// NewCaller returns a caller of the function with this name. It does not wait: calls wait for a handler.
+// NewCaller returns a caller of the named function. It does not wait for a handler; each call does. The caller must be
+// closed when it is no longer needed.
 func NewCaller[Q, R any](net *mosaik.Network, name string, opts ...Option) (*Caller[Q, R], error) {
 	o, err := collect(opts)
 	if err != nil {
@@ -34,10 +35,10 @@ func NewCaller[Q, R any](net *mosaik.Network, name string, opts ...Option) (*Cal
 	}
 	c := &Caller[Q, R]{name: name, opts: o}
 	if c.requests, err = codec.For[Q](); err != nil {
-		return nil, fmt.Errorf("functions: %q: the request: %w", name, err)
+		return nil, fmt.Errorf("functions: %q: request type: %w", name, err)
 	}
 	if c.answers, err = codec.For[R](); err != nil {
-		return nil, fmt.Errorf("functions: %q: the answer: %w", name, err)
+		return nil, fmt.Errorf("functions: %q: response type: %w", name, err)
 	}
 	svc, err := service(net)
 	if err != nil {
@@ -73,23 +74,23 @@ func (c *Caller[Q, R]) encode(q *Q) ([]byte, error) {
 	return b, nil
 }
 
-// decode decodes an answer. types is the decoder for answers of another type, or nil.
+// decode decodes a response. types is the decoder for a response of a different type, or nil.
 func (c *Caller[Q, R]) decode(body []byte, types any) (r R, err error) {
 	d, ok := types.(codec.Decoder[R])
 	if !ok {
 		d = c.answers
 	}
 	if err := d.Decode(body, &r); err != nil {
-		return r, &Error{Code: Internal, Message: fmt.Sprintf("the answer cannot be read: %v", err)}
+		return r, &Error{Code: Internal, Message: fmt.Sprintf("cannot decode the response: %v", err)}
 	}
 	return r, nil
 }
 
-// Call runs the function on one node and returns its answer. It waits while there is no handler or all
-// handlers are busy. If ctx has no deadline, [Timeout] limits the call.
+// Call runs the function on one node and returns its response. It blocks while there is no handler or all handlers are
+// busy. If ctx has no deadline, [Timeout] applies.
 //
-// If the function returned an error, that is an [*Error]. Any other error wraps [ErrNotBegun] or
-// [ErrOutcomeUnknown], and the error of ctx if that has ended.
+// An error returned by the function is an [*Error]. Any other error wraps [ErrNotBegun] or [ErrOutcomeUnknown], and
+// also wraps the error of ctx if ctx is done.
 func (c *Caller[Q, R]) Call(ctx context.Context, q Q) (r R, err error) {
 	request, err := c.encode(&q)
 	if err != nil {
@@ -102,15 +103,15 @@ func (c *Caller[Q, R]) Call(ctx context.Context, q Q) (r R, err error) {
 	return c.decode(a.Body, a.Types)
 }
 
-// Result is the answer of one node.
+// Result is the outcome of a call to one node.
 type Result[R any] struct {
 	Value R
 	Err   error // as returned by Call
 }
 
-// All calls the function on every node that serves it at that moment, concurrently, and yields the answers in
-// the order of their arrival. Nodes that have not answered when ctx ends have its error. Leaving the loop
-// cancels the remaining calls.
+// All concurrently calls the function on every node that currently serves it, and yields the results in the order in
+// which they arrive. If ctx is done first, the result of each remaining node wraps the error of ctx. Breaking out of
+// the loop cancels the remaining calls.
 func (c *Caller[Q, R]) All(ctx context.Context, q Q) iter.Seq2[discovery.PeerInfo, Result[R]] {
 	return func(yield func(discovery.PeerInfo, Result[R]) bool) {
 		request, err := c.encode(&q)
@@ -146,9 +147,9 @@ func (c *Caller[Q, R]) All(ctx context.Context, q Q) iter.Seq2[discovery.PeerInf
 	}
 }
 
-// CallStream calls a function that is served with [ServeStream] and yields its items as they arrive. An error
-// ends the loop; it is one of [Caller.Call]. Leaving the loop cancels the function's context. Only ctx limits
-// the time of a stream.
+// CallStream calls a function that is served with [ServeStream] and yields its items as they arrive. An error is the
+// last value yielded, and is one of the errors of [Caller.Call]. Breaking out of the loop cancels the function's
+// context. [Timeout] does not apply; only ctx limits the duration of the stream.
 func (c *Caller[Q, R]) CallStream(ctx context.Context, q Q) iter.Seq2[R, error] {
 	return func(yield func(R, error) bool) {
 		var none R
@@ -167,8 +168,8 @@ func (c *Caller[Q, R]) CallStream(ctx context.Context, q Q) iter.Seq2[R, error] 
 	}
 }
 
-// Close ends the calls that wait for a handler with [ErrClosed]. Calls that a handler has received continue.
-// Close is idempotent.
+// Close fails the calls that are waiting for a handler with [ErrClosed]. Calls that a handler has already received
+// continue. Close is idempotent.
 func (c *Caller[Q, R]) Close() error {
 	c.inner.Close()
 	c.streams.Close()

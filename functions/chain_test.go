@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// When a caller gives up, the calls end that its function makes with its context, on the same node and on others,
-// whatever their form, and also while they wait in a queue.
+// Canceling a call also cancels the nested calls that its function makes with its context. This holds for local and
+// remote calls, for every form of call, and for queued calls.
 func TestCancellationReachesTheSecondCall(t *testing.T) {
 	forms := map[string]func(ctx context.Context, c *functions.Caller[string, string]) error{
 		"Call": func(ctx context.Context, c *functions.Caller[string, string]) error {
@@ -54,20 +54,20 @@ func TestCancellationReachesTheSecondCall(t *testing.T) {
 					second = do
 					ctx, cancel := context.WithCancel(t.Context())
 					defer cancel()
-					const calls = 3 // of which one waits
+					const calls = 3 // one call is queued
 					done := make(chan struct{}, calls)
 					for range calls {
 						go func() { first.Call(ctx, "x"); done <- struct{}{} }()
 					}
-					net.WaitFor(what+" is under way", func() bool { return work() == calls })
+					net.WaitFor(what+" is in flight", func() bool { return work() == calls })
 					cancel()
 					gaveUp := time.Now()
 					for range calls {
 						<-done
 					}
-					net.WaitFor(what+" has ended", func() bool { return work() == 0 })
+					net.WaitFor(what+" has returned", func() bool { return work() == 0 })
 					if took := time.Since(gaveUp); took > 100*time.Millisecond {
-						t.Errorf("%s ended %v after the first caller had given up", what, took)
+						t.Errorf("%s returned %v after the outer call was canceled", what, took)
 					}
 				}
 				for what, form := range forms {
@@ -90,7 +90,7 @@ func TestCancellationReachesTheSecondCall(t *testing.T) {
 	}
 }
 
-// However a call ends, the call ends too that its function makes.
+// A nested call is canceled regardless of how the outer call is interrupted.
 func TestSecondCallEndsWithTheFirst(t *testing.T) {
 	for _, c := range []struct {
 		what string
@@ -119,17 +119,18 @@ func TestSecondCallEndsWithTheFirst(t *testing.T) {
 				second := caller[string, string](t, net.Node(1), "last")
 				h := serve(t, net.Node(1), "first", second.Call)
 				first := caller[string, string](t, net.Node(0), "first", functions.Timeout(10*time.Minute))
-				if _, err := first.Call(t.Context(), "x"); err != nil { // a first call waits for its link in another way
+				// the first call takes a different path, because it waits for the link
+				if _, err := first.Call(t.Context(), "x"); err != nil {
 					t.Fatal(err)
 				}
 				done := make(chan struct{})
 				go func() { first.Call(t.Context(), "wait"); close(done) }()
-				net.WaitFor("the second call runs", func() bool { return last.Stats().Running == 1 })
+				net.WaitFor("the nested call runs", func() bool { return last.Stats().Running == 1 })
 				began := time.Now()
 				c.end(net, h)
-				net.WaitFor("the second call has ended", func() bool { return last.Stats().Running == 0 })
+				net.WaitFor("the nested call has returned", func() bool { return last.Stats().Running == 0 })
 				if took := time.Since(began); took > c.most {
-					t.Errorf("it ended after %v", took)
+					t.Errorf("the nested call returned after %v", took)
 				}
 				<-done
 			})
@@ -137,7 +138,7 @@ func TestSecondCallEndsWithTheFirst(t *testing.T) {
 	}
 }
 
-// The functions that run on a closing node complete, also if they call others, on the same node and elsewhere.
+// The running functions of a closing node complete, even if they make local or remote calls.
 func TestFunctionsOfAClosingNodeCallOthers(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
@@ -155,7 +156,7 @@ func TestFunctionsOfAClosingNodeCallOthers(t *testing.T) {
 				began := time.Now()
 				net.Close(nodes / 2)
 				if took := time.Since(began); took > 2*time.Second {
-					t.Errorf("the node closed within %v", took)
+					t.Errorf("Close took %v", took)
 				}
 				if err := <-done; err != nil {
 					t.Error(err)
@@ -165,7 +166,7 @@ func TestFunctionsOfAClosingNodeCallOthers(t *testing.T) {
 	}
 }
 
-// A function that heeds its context nowhere does not keep its node from closing for as long as its own calls take.
+// A function that ignores its context does not block the node's Close for the duration of its nested calls.
 func TestNodeClosesDuringCallsWithoutAContext(t *testing.T) {
 	for _, served := range []bool{true, false} {
 		t.Run(fmt.Sprint("served ", served), func(t *testing.T) {
@@ -186,14 +187,14 @@ func TestNodeClosesDuringCallsWithoutAContext(t *testing.T) {
 				began := time.Now()
 				net.Close(0)
 				if took := time.Since(began); took > 10*time.Second {
-					t.Errorf("the node closed within %v", took)
+					t.Errorf("Close took %v", took)
 				}
 				want := functions.ErrNotBegun
 				if served {
 					want = functions.ErrOutcomeUnknown
 				}
 				if err := <-result; !errors.Is(err, want) {
-					t.Errorf("the function's call: %v", err)
+					t.Errorf("nested call: %v", err)
 				}
 			})
 		})

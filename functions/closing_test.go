@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A call that a lost handler had received has an unknown outcome, also if the caller is closed before another handler
-// comes.
+// A call that a lost handler had received has an unknown outcome, even if the caller is closed before another handler
+// appears.
 func TestCallerClosesAfterALostHandler(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", blocked)
@@ -33,7 +33,7 @@ func TestCallerClosesAfterALostHandler(t *testing.T) {
 	})
 }
 
-// A tool's call that waits for a handler ends with its node.
+// Closing the node fails a CallJSON that is waiting for a handler.
 func TestNodeClosesDuringCallJSON(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		done := make(chan error, 1)
@@ -51,7 +51,7 @@ func TestNodeClosesDuringCallJSON(t *testing.T) {
 	})
 }
 
-// Calls that wait while the only handler is replaced are answered by the next one.
+// Calls that are queued while the only handler is replaced are served by the new handler.
 func TestHandlerIsReplaced(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		open := func() *functions.Handler {
@@ -72,7 +72,7 @@ func TestHandlerIsReplaced(t *testing.T) {
 					}
 				})
 			}
-			net.WaitFor("calls wait", func() bool { return h.Stats().Waiting == 4 })
+			net.WaitFor("calls are queued", func() bool { return h.Stats().Waiting == 4 })
 			h.Close()
 			h = open()
 			work.Wait()
@@ -80,7 +80,7 @@ func TestHandlerIsReplaced(t *testing.T) {
 	})
 }
 
-// A node that is closed withdraws all its functions at once, and gives running calls time to end.
+// A closing node withdraws all of its functions at once, and gives running calls time to complete.
 func TestNodeWithSeveralFunctionsCloses(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		var work sync.WaitGroup
@@ -113,7 +113,7 @@ func TestNodeWithSeveralFunctionsCloses(t *testing.T) {
 	})
 }
 
-// A node can be closed while a handler waits for its calls.
+// A node can be closed while Handler.Close is waiting for running calls.
 func TestNodeClosesDuringCloseOfAHandler(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", blocked)
@@ -126,13 +126,13 @@ func TestNodeClosesDuringCloseOfAHandler(t *testing.T) {
 		began := time.Now()
 		net.Close(0)
 		if took := time.Since(began); took > 10*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("Close took %v", took)
 		}
 		work.Wait()
 	})
 }
 
-// Calls to a node that is closed in order go to another one, also if the node receives them when it is gone.
+// Calls to a node that shuts down gracefully fail over to another node, even if they arrive after the shutdown.
 func TestNodeClosesUnderLoad(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 100 << 20})
@@ -164,8 +164,8 @@ func TestNodeClosesUnderLoad(t *testing.T) {
 	})
 }
 
-// A call whose function has run is not repeated elsewhere because its node closes before the answer is sent, whether
-// the function was cancelled before that or by the node.
+// A call whose function has run is not retried elsewhere if the node closes before the response is sent. This holds
+// whether the handler or the node canceled the function.
 func TestNodeClosesWithUnsentAnswers(t *testing.T) {
 	for _, withdrawn := range []bool{true, false} {
 		t.Run(fmt.Sprint("withdrawn before ", withdrawn), func(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 )
 
-// What the documentation shows is what counts.
+// The documented limit equals the limit of the wire protocol.
 func TestConstants(t *testing.T) {
 	t.Parallel()
 	if MaxBytes != wire.MaxMessage {

@@ -1,5 +1,5 @@
-// Package functions provides remote calls by function name. A node serves a function; any node of the network
-// calls it, without an address and without a broker.
+// Package functions provides typed remote procedure calls (RPC) that are addressed by function name. A node serves a
+// function, and any node of the network can call it without an address or a broker.
 //
 //	_, err := functions.Serve(net, "greet", func(ctx context.Context, name string) (string, error) {
 //		return "hello " + name, nil
@@ -9,11 +9,21 @@
 //	...
 //	text, err := greet.Call(ctx, "world")
 //
-// If several nodes serve a function, each call goes to one of them, chosen by round-trip time and load. A
-// call runs at most once: it is retried on another node only if the function was certainly not called. If a
-// handler received the call and its answer was lost, the error wraps [ErrOutcomeUnknown]; calls of an
-// [Idempotent] function are retried instead. The deadline and the cancellation of the caller's context reach
-// the function.
+// If several nodes serve a function, calls are load-balanced across them by round-trip time and load. The deadline and
+// the cancellation of the caller's context propagate to the function.
 //
-// The manual is docs/functions.md.
+// A call runs at most once: it is retried on another node only if the function was certainly not called. If a handler
+// received the call but the response was lost, the error wraps [ErrOutcomeUnknown]. Calls of an [Idempotent] function
+// are retried in that case too.
+//
+// # Limits
+//
+// A request, a response and an item of a stream may each have up to [MaxBytes] when encoded. One node may have 16,384
+// calls in flight to another node, with 128 MiB of requests in total. A handler's node rejects new calls from a peer
+// while 64 MiB of responses to that peer are unsent, and closes the link if the peer reads nothing for 10 s.
+//
+// If a function is served again with a different response type, the new handler rejects a caller as busy while a call
+// to the previous handler, such as a stream, is still running on the same link.
+//
+// The manual is docs/functions.md in the repository.
 package functions

@@ -15,26 +15,27 @@ import (
 )
 
 var (
-	// ErrNotBegun reports that the function was not called. The call had no effect and can be repeated.
-	// errors.Is also matches it with groups.ErrNotApplied.
+	// ErrNotBegun reports that the function was not called. The call had no effect and can be retried. errors.Is also
+	// matches it with groups.ErrNotApplied.
 	ErrNotBegun = sentinel.New(sentinel.NotApplied, "functions: not begun")
 
-	// ErrOutcomeUnknown reports that a handler received the call and its answer was lost. The function may
-	// have run, or may still be running. errors.Is also matches it with groups.ErrOutcomeUnknown.
+	// ErrOutcomeUnknown reports that a handler received the call but the response was lost. The function may have run,
+	// or may still be running. errors.Is also matches it with groups.ErrOutcomeUnknown.
 	ErrOutcomeUnknown = sentinel.New(sentinel.OutcomeUnknown, "functions: outcome unknown")
 
-	// ErrTooLarge reports a request that is longer than [MaxBytes] when encoded. The error wraps [ErrNotBegun], too.
+	// ErrTooLarge reports a request whose encoding is larger than [MaxBytes]. The returned error also wraps
+	// [ErrNotBegun].
 	ErrTooLarge = errors.New("functions: too large")
 
 	// ErrClosed reports that the handle or the network is closed.
 	ErrClosed = sentinel.New(sentinel.Closed, "functions: closed")
 )
 
-// Code is the kind of an error that a function returns. The codes are those of gRPC and Connect
+// Code classifies an error that a function returns. The values are the status codes of gRPC and Connect
 // (https://grpc.io/docs/guides/status-codes).
 type Code uint32
 
-// The codes.
+// Error codes.
 const (
 	Canceled           Code = 1
 	Unknown            Code = 2 // the default for errors without a code
@@ -48,7 +49,7 @@ const (
 	Aborted            Code = 10
 	OutOfRange         Code = 11
 	Unimplemented      Code = 12
-	Internal           Code = 13 // also for a function that panics
+	Internal           Code = 13 // also used if the function panics
 	Unavailable        Code = 14
 	DataLoss           Code = 15
 	Unauthenticated    Code = 16
@@ -57,17 +58,17 @@ const (
 // String returns the code's name, such as "not found".
 func (c Code) String() string { return wire.CodeName(uint64(c)) }
 
-// Error is an error that a function has returned, as the caller receives it; errors.As finds it. Errors
-// without a code have [Unknown]. Context errors have [DeadlineExceeded] or [Canceled], and errors.Is finds
-// them at the caller.
+// Error is an error that a function has returned, as received by the caller. Use errors.As to get it. An error without
+// a code has the code [Unknown]. Context errors have the code [DeadlineExceeded] or [Canceled], and still match with
+// errors.Is at the caller.
 type Error struct {
 	Code    Code
 	Message string
 	Err     error // the original error if its type is declared with [Details]; otherwise nil
 }
 
-// Errorf returns an [Error] with a code, for a function to return. An error for the verb %w is sent too if
-// its type is declared with [Details].
+// Errorf returns an [Error] with a code, for a function to return. An error that is wrapped with %w is also sent to the
+// caller if its type is declared with [Details].
 func Errorf(code Code, format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
 	return &Error{Code: code, Message: err.Error(), Err: errors.Unwrap(err)}
@@ -76,24 +77,24 @@ func Errorf(code Code, format string, args ...any) *Error {
 // Error implements error.
 func (e *Error) Error() string { return e.Message }
 
-// Is reports whether the code stands for the context error target.
+// Is reports whether target is the context error that corresponds to the code.
 func (e *Error) Is(target error) bool {
 	return e.Code == DeadlineExceeded && target == context.DeadlineExceeded || e.Code == Canceled && target == context.Canceled
 }
 
-// Unwrap returns the original error, see [Details].
+// Unwrap returns the original error; see [Details].
 func (e *Error) Unwrap() error { return e.Err }
 
-// detail encodes and decodes errors of a type that is declared with [Details].
+// detailCodec encodes and decodes errors of a type that is declared with [Details].
 type detail struct {
 	digest uint64
 	encode func(error) ([]byte, bool)
 	decode func(string) error
 }
 
-// Details declares an error type E that is sent with its contents: errors.As finds an E in the caller's
-// error. Both sides must give the option. Package codec must be able to encode E, as it can a struct with
-// exported fields.
+// Details declares an error type E whose values are sent to the caller, so that errors.As finds an E in the error of a
+// call. Both sides must set the option. Package codec must be able to encode E; a struct with exported fields
+// qualifies.
 func Details[E error]() Option {
 	return func(o *options) error {
 		c, err := codec.For[E]()
@@ -122,7 +123,7 @@ func Details[E error]() Option {
 	}
 }
 
-// failure converts an error of a function for sending.
+// encodeError converts an error returned by a function to its wire form.
 func (o *options) failure(err error) *wire.Failure {
 	f := &wire.Failure{Code: uint64(Unknown), Text: err.Error()}
 	if own, ok := errors.AsType[*Error](err); ok {
@@ -142,9 +143,9 @@ func (o *options) failure(err error) *wire.Failure {
 	return f
 }
 
-// callError is the error of a call that the function has not answered.
+// callError is the error of a call that received no response from the function.
 type callError struct {
-	function string // its name
+	function string // name of the function
 	outcome  error  // ErrNotBegun or ErrOutcomeUnknown
 	cause    error
 }
@@ -152,7 +153,7 @@ type callError struct {
 func (e *callError) Error() string {
 	outcome := strings.TrimPrefix(e.outcome.Error(), "functions: ")
 	cause := strings.TrimPrefix(e.cause.Error(), "functions: ")
-	for _, said := range []error{engine.ErrNotBegun, engine.ErrUnknown} { // the outcome says it
+	for _, said := range []error{engine.ErrNotBegun, engine.ErrUnknown} { // the outcome already includes this prefix
 		cause = strings.TrimPrefix(cause, said.Error()+": ")
 	}
 	return fmt.Sprintf("functions: call %q: %s: %s", e.function, outcome, cause)
@@ -176,7 +177,7 @@ func notBegun(function string, cause error) error {
 	return &callError{function: function, outcome: ErrNotBegun, cause: cause}
 }
 
-// explain converts an error of the engine to that of a call.
+// decodeError converts an error of the engine to the public error of a call.
 func (o *options) explain(name string, err error) error {
 	own, ok := errors.AsType[*engine.Failure](err)
 	switch {
@@ -190,7 +191,8 @@ func (o *options) explain(name string, err error) error {
 			}
 		}
 		return sentinel.Nested(e, nil) // the function ran, whatever its error wraps
-	case errors.Is(err, engine.ErrUnknown): // first: the caller may have been closed after that
+	// checked before ErrClosed, because the caller may have been closed after the call was sent
+	case errors.Is(err, engine.ErrUnknown):
 		return &callError{function: name, outcome: ErrOutcomeUnknown, cause: err}
 	case errors.Is(err, engine.ErrClosed):
 		return notBegun(name, ErrClosed)
@@ -199,7 +201,7 @@ func (o *options) explain(name string, err error) error {
 	}
 }
 
-// openError converts an error of opening a caller or a handler.
+// openError converts an error from creating a caller or a handler.
 func openError(err error) error {
 	if errors.Is(err, engine.ErrClosed) || sentinel.IsExactly(err, node.ErrClosed) {
 		return ErrClosed

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The text of an error has the function, the outcome and the cause, each once.
+// An error message names the function, the outcome and the cause, each exactly once.
 func TestErrorText(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "upper", func(_ context.Context, s string) (string, error) { return s, nil })
@@ -20,7 +20,7 @@ func TestErrorText(t *testing.T) {
 		for want, err := range map[string]error{
 			`functions: call "upper": not begun: closed`:                                                 afterClose,
 			`functions: call "lower": not begun: no node serves the function: context deadline exceeded`: unserved,
-			`functions: call "upper": not begun: all have refused: ` + net.Node(0).Discovery().Describe(net.Node(0).ID()) + `: schema mismatch: ` +
+			`functions: call "upper": not begun: rejected by all handlers: ` + net.Node(0).Discovery().Describe(net.Node(0).ID()) + `: schema mismatch: ` +
 				`the request: codec: incompatible types: the value is written as int64 and read as string`: mistyped,
 		} {
 			if err == nil || err.Error() != want {

@@ -16,10 +16,10 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// lasting returns the length of a fault run in virtual time.
+// faultRunDuration returns the duration of a fault run in virtual time.
 func lasting() time.Duration { return tier.Pick(30*time.Second, 30*time.Second, 10*time.Minute) }
 
-// load is callers on two nodes of five, and handlers on the other three that come back when their node does.
+// workload runs handlers on three nodes and callers on two more. A handler is served again when its node restarts.
 type load struct {
 	t   *testing.T
 	net *testnet.Sim
@@ -33,7 +33,7 @@ type load struct {
 	longest map[int]time.Duration
 }
 
-const handlers = 3 // on the nodes before the callers
+const handlers = 3 // the handlers run on the first nodes
 
 func newLoad(t *testing.T, net *testnet.Sim) *load {
 	l := &load{t: t, net: net, begun: make(map[uint64]int), lastOK: make(map[int]time.Time), longest: make(map[int]time.Duration)}
@@ -52,7 +52,7 @@ func newLoad(t *testing.T, net *testnet.Sim) *load {
 	return l
 }
 
-// job takes up to 200 ms, and notes that a call has begun.
+// job records that a call has started, and takes up to 200 ms.
 func (l *load) job(ctx context.Context, call uint64) (uint64, error) {
 	l.mu.Lock()
 	l.begun[call]++
@@ -65,7 +65,7 @@ func (l *load) job(ctx context.Context, call uint64) (uint64, error) {
 	}
 }
 
-// run makes calls, ten at a time from each of the two nodes, until ctx ends.
+// run makes ten concurrent calls from each caller's node until ctx is done.
 func (l *load) run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -90,7 +90,7 @@ func (l *load) call(from int, c *functions.Caller[uint64, uint64]) {
 	began := time.Now()
 	got, err := c.Call(ctx, call)
 	if took := time.Since(began); took > allowed+100*time.Millisecond {
-		l.t.Errorf("call %d took %v, allowed were %v: %v", call, took, allowed, err)
+		l.t.Errorf("call %d took %v with a timeout of %v: %v", call, took, allowed, err)
 	}
 	own, failed := errors.AsType[*functions.Error](err)
 	l.mu.Lock()
@@ -98,9 +98,9 @@ func (l *load) call(from int, c *functions.Caller[uint64, uint64]) {
 	begun := l.begun[call]
 	switch {
 	case err == nil && (got != call || begun != 1), failed && begun != 1:
-		l.t.Errorf("call %d was answered with %d, %v, and has begun %d times", call, got, own, begun)
+		l.t.Errorf("call %d returned %d, %v, and started %d times", call, got, own, begun)
 	case errors.Is(err, functions.ErrNotBegun) && begun != 0:
-		l.t.Errorf("call %d has begun, and says: %v", call, err)
+		l.t.Errorf("call %d started, but failed with: %v", call, err)
 	case err == nil:
 		l.answered.Add(1)
 		l.longest[from] = max(l.longest[from], time.Since(l.lastOK[from]))
@@ -108,27 +108,29 @@ func (l *load) call(from int, c *functions.Caller[uint64, uint64]) {
 	}
 }
 
-// check says what came of it.
+// check verifies that no call started twice and that enough calls succeeded.
 func (l *load) check(atLeast uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for call, n := range l.begun {
 		if n > 1 {
-			l.t.Errorf("call %d has begun %d times", call, n)
+			l.t.Errorf("call %d started %d times", call, n)
 		}
 	}
-	l.t.Logf("%d of %d calls were answered; the longest times without an answer were %v", l.answered.Load(), l.numbers.Load(), l.longest)
+	l.t.Logf("%d of %d calls succeeded; the longest times without a response were %v", l.answered.Load(), l.numbers.Load(), l.longest)
 	if n := l.answered.Load(); n < atLeast {
-		l.t.Errorf("only %d calls were answered", n)
+		l.t.Errorf("only %d calls succeeded", n)
 	}
 }
 
-// Nodes crash, freeze and lose each other at random: no call begins twice, each ends in time, and its outcome is true.
+// Nodes randomly crash, freeze and are partitioned. No call starts twice, and each call returns by its deadline with a
+// correct outcome.
 func TestRandomFaults(t *testing.T) {
 	simulated(t, 5, func(t *testing.T, net *testnet.Sim) {
 		l := newLoad(t, net)
 		schedule := net.RandomSchedule(lasting(), testnet.Split, testnet.OneWay, testnet.Broken, testnet.Slow, testnet.Lossy, testnet.Freeze, testnet.Crash, testnet.Resets)
-		schedule = slices.DeleteFunc(schedule, func(f testnet.Fault) bool { return f.Kind == testnet.Crash && f.Nodes[0] >= handlers }) // callers live on
+		// callers do not crash
+		schedule = slices.DeleteFunc(schedule, func(f testnet.Fault) bool { return f.Kind == testnet.Crash && f.Nodes[0] >= handlers })
 		ctx, cancel := context.WithCancel(t.Context())
 		var playing sync.WaitGroup
 		playing.Go(func() {
@@ -142,8 +144,8 @@ func TestRandomFaults(t *testing.T) {
 	})
 }
 
-// While two of three handlers crash, freeze and are cut off, calls continue: within a second of a crash, and within 7 of a
-// silence.
+// While two of three handlers crash, freeze and are partitioned, calls fail over within 1 s of a crash and within 7 s
+// of a handler becoming unresponsive.
 func TestOneHealthyHandler(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -172,7 +174,7 @@ func TestOneHealthyHandler(t *testing.T) {
 				l.check(1000)
 				for node, gap := range l.longest {
 					if gap > c.most {
-						t.Errorf("node %d had no answer for %v", node, gap)
+						t.Errorf("node %d had no response for %v", node, gap)
 					}
 				}
 			})

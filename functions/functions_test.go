@@ -24,7 +24,7 @@ func greet(ctx context.Context, name string) (string, error) {
 func TestCall(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "greet", greet)
-		for _, node := range net.Nodes() { // another one, and the own
+		for _, node := range net.Nodes() { // a local and a remote caller
 			c := caller[string, string](t, node, "greet")
 			got, err := c.Call(t.Context(), "ann")
 			if want := "hello ann from " + node.ID().Short(); err != nil || got != want {
@@ -65,7 +65,7 @@ func TestErrors(t *testing.T) {
 				t.Errorf("%s: %v", kind, err)
 			}
 			if errors.Is(err, context.DeadlineExceeded) != (kind == "late") {
-				t.Errorf("%s: is it late? %v", kind, err)
+				t.Errorf("%s: wrong match with DeadlineExceeded: %v", kind, err)
 			}
 			if q, ok := errors.AsType[quota](err); kind == "typed" && (!ok || q.Left != 3) {
 				t.Errorf("details are %v", q)
@@ -77,8 +77,8 @@ func TestErrors(t *testing.T) {
 	})
 }
 
-// The caller's deadline and its end reach the function; a handler that dies leaves the outcome unknown, and an
-// idempotent call is made again.
+// The caller's deadline and cancellation reach the function. If a handler crashes, the outcome is unknown, and an
+// idempotent call is retried.
 func TestEndsTravel(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
 		ended := make(chan time.Duration, 10)
@@ -108,7 +108,7 @@ func TestEndsTravel(t *testing.T) {
 		both := func(i int) func(context.Context, string) (int, error) {
 			return func(ctx context.Context, _ string) (int, error) {
 				if i == 2 {
-					<-ctx.Done() // until the node dies
+					<-ctx.Done() // until the node is killed
 				}
 				return i, nil
 			}
@@ -137,20 +137,20 @@ func TestEndsTravel(t *testing.T) {
 	})
 }
 
-// Large messages arrive, and items of a stream that the caller does not take make the function wait.
+// Large messages arrive intact, and a streaming function blocks while the caller does not consume its items.
 func TestLargeAndMany(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "double", func(_ context.Context, s string) (string, error) { return s + s, nil })
 		double := caller[string, string](t, net.Node(1), "double")
 		text := strings.Repeat("0123456789", 150_000)
 		if got, err := double.Call(t.Context(), text); err != nil || got != text+text {
-			t.Errorf("%d bytes came back, %v", len(got), err)
+			t.Errorf("received %d bytes, %v", len(got), err)
 		}
 		if _, err := double.Call(t.Context(), strings.Repeat("x", functions.MaxBytes)); !errors.Is(err, functions.ErrNotBegun) {
-			t.Errorf("a request that is too long: %v", err)
+			t.Errorf("oversized request: %v", err)
 		}
 		if _, err := double.Call(t.Context(), strings.Repeat("x", functions.MaxBytes-100)); err == nil {
-			t.Error("an answer that is too long arrived")
+			t.Error("an oversized response was delivered")
 		}
 
 		var sent atomic.Int64
@@ -175,25 +175,26 @@ func TestLargeAndMany(t *testing.T) {
 				break
 			}
 			if len(s) != 100_000 {
-				t.Fatal("an item has another length")
+				t.Fatal("an item has the wrong length")
 			}
 			if got++; got == 1 {
 				time.Sleep(10 * time.Second)
 				if n := sent.Load(); n > 20 {
-					t.Errorf("%d items were sent to a caller that took one", n)
+					t.Errorf("%d items were sent to a caller that consumed one", n)
 				}
 			}
 		}
 		if got != 50 {
-			t.Errorf("%d items came", got)
+			t.Errorf("received %d items", got)
 		}
 		if _, err := caller[int, string](t, net.Node(1), "count").Call(t.Context(), 1); !errors.Is(err, functions.ErrNotBegun) {
-			t.Errorf("a stream was called as a function: %v", err)
+			t.Errorf("Call of a streaming function: %v", err)
 		}
 	})
 }
 
-// A node that closes in order lets its functions end, and their answers arrive, large ones too.
+// A node that shuts down gracefully lets its functions complete and delivers their responses, including large
+// responses.
 func TestAnswersOfAClosingNode(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 10 << 20})
@@ -207,12 +208,12 @@ func TestAnswersOfAClosingNode(t *testing.T) {
 			go func() {
 				got, err := c.Call(t.Context(), i*50_000)
 				if err == nil && len(got) != i*50_000 {
-					err = fmt.Errorf("%d bytes came", len(got))
+					err = fmt.Errorf("received %d bytes", len(got))
 				}
 				results <- err
 			}()
 		}
-		net.WaitFor("all run", func() bool { return h.Stats().Running == cap(results) })
+		net.WaitFor("all calls run", func() bool { return h.Stats().Running == cap(results) })
 		net.Close(0)
 		for range cap(results) {
 			if err := <-results; err != nil {
@@ -222,8 +223,8 @@ func TestAnswersOfAClosingNode(t *testing.T) {
 	})
 }
 
-// A call whose request was not sent as a whole has not begun: after a crash another handler gets it, and after its
-// deadline the error is ErrNotBegun.
+// A call whose request was not sent completely has not started. After a crash it fails over to another handler, and
+// after its deadline the error is ErrNotBegun.
 func TestRequestsCutOff(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		net.SetLinks(testnet.Link{Delay: time.Millisecond, Bandwidth: 1 << 20})
@@ -239,7 +240,7 @@ func TestRequestsCutOff(t *testing.T) {
 		go func() {
 			n, err := c.Call(t.Context(), long)
 			if err == nil && n != len(long) {
-				err = errors.New("another length")
+				err = errors.New("wrong length")
 			}
 			result <- err
 		}()
@@ -253,8 +254,7 @@ func TestRequestsCutOff(t *testing.T) {
 	})
 }
 
-// If an idempotent call was sent to a handler that died, and no other is there, the outcome is unknown: the function
-// may have run.
+// If the only handler crashes during an idempotent call, the outcome is unknown, because the function may have run.
 func TestRepeatedCallsWithoutAnswer(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", blocked)
@@ -277,7 +277,7 @@ func TestRepeatedCallsWithoutAnswer(t *testing.T) {
 	})
 }
 
-// The end of the caller's context ends a stream, also when there are always more items than the caller takes.
+// Canceling the caller's context stops a stream, even if items arrive faster than the caller consumes them.
 func TestStreamsEndWithTheirContext(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		ended := make(chan error, 2)
@@ -310,7 +310,7 @@ func TestStreamsEndWithTheirContext(t *testing.T) {
 	})
 }
 
-// A function that is served again with another type is understood by callers that know the type before.
+// Existing callers can decode the responses of a function that is served again with a different type.
 func TestTypesOfAnswersChange(t *testing.T) {
 	type plain struct{ N int }
 	type named struct {
@@ -331,7 +331,7 @@ func TestTypesOfAnswersChange(t *testing.T) {
 			}
 			for got, err := range functions.CallJSON(t.Context(), net.Node(1), "f", "") {
 				if err != nil || !strings.Contains(got, "N") {
-					t.Errorf("call %d for a tool: %s, %v", i, got, err)
+					t.Errorf("call %d with CallJSON: %s, %v", i, got, err)
 				}
 			}
 			h.Close()
@@ -339,7 +339,8 @@ func TestTypesOfAnswersChange(t *testing.T) {
 	})
 }
 
-// Answers that are under way when the function is served again with another type are read as what they are.
+// Responses that are in flight when the function is served again with a different type are decoded with their original
+// type.
 func TestTypesChangeDuringCalls(t *testing.T) {
 	type before struct {
 		A, B int
@@ -369,7 +370,7 @@ func TestTypesChangeDuringCalls(t *testing.T) {
 				return before{1, 2, item}, nil
 			})
 			ask("long")
-			net.WaitFor("the long answer is on its way", func() bool { return old.Stats().Served == 1 })
+			net.WaitFor("the large response is in flight", func() bool { return old.Stats().Served == 1 })
 			ask("wait")
 			net.WaitFor("a call runs", func() bool { return old.Stats().Running == 1 })
 			work.Go(func() { old.Close() })
@@ -384,8 +385,8 @@ func TestTypesChangeDuringCalls(t *testing.T) {
 	})
 }
 
-// A function may send items from several goroutines, also large ones, and one that sends after the function has
-// returned disturbs nothing.
+// A function may send items, including large items, from several goroutines. A send after the function has returned
+// fails without affecting the stream.
 func TestItemsOfSeveralGoroutines(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		late := make(chan error, 1)
@@ -422,14 +423,14 @@ func TestItemsOfSeveralGoroutines(t *testing.T) {
 				}
 			}
 			if got != 30 {
-				t.Errorf("%d items came", got)
+				t.Errorf("received %d items", got)
 			}
 			<-late
 		}
 	})
 }
 
-// A panic in the loop over a stream ends the function, on another node and on this one.
+// A panic in the loop over a stream cancels the function, whether it is local or remote.
 func TestPanicInALoopEndsTheStream(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		h, err := functions.ServeStream(net.Node(0), "f", func(ctx context.Context, _ string, send func(string) error) error {
@@ -450,12 +451,12 @@ func TestPanicInALoopEndsTheStream(t *testing.T) {
 					panic("x")
 				}
 			}()
-			net.WaitFor("the function has ended", func() bool { return h.Stats().Running == 0 })
+			net.WaitFor("the function has returned", func() bool { return h.Stats().Running == 0 })
 		}
 	})
 }
 
-// Callers find a handler that is opened at the same time.
+// Callers find a handler that is created concurrently with them.
 func TestCallersAndHandlerOpenTogether(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		for i := range 300 {

@@ -24,7 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// framed returns frames as they travel.
+// framed returns the frames in wire format, with length prefixes.
 func framed(frames ...wire.Frame) (out []byte) {
 	for _, f := range frames {
 		body := f.Append(nil)
@@ -34,7 +34,7 @@ func framed(frames ...wire.Frame) (out []byte) {
 	return out
 }
 
-// openLink opens a link to a node by hand, and greets.
+// openLink opens a raw link to a node, and sends the preface and the frames.
 func openLink(t *testing.T, from, to *mosaik.Network, frames ...wire.Frame) transport.Stream {
 	t.Helper()
 	s, err := node.Of(from).Host.Open(t.Context(), to.ID(), wire.Protocol)
@@ -52,7 +52,7 @@ func write(t *testing.T, s transport.Stream, frames ...wire.Frame) {
 	}
 }
 
-// closed reads until the other side closes, and returns its code.
+// closeCode reads until the peer closes the stream, and returns the close code.
 func closed(t *testing.T, s transport.Stream) link.Code {
 	t.Helper()
 	defer s.Abort(link.CodeCancelled)
@@ -64,7 +64,7 @@ func closed(t *testing.T, s transport.Stream) link.Code {
 	return link.CodeOf(err)
 }
 
-// next returns the next frame besides pings.
+// nextFrame returns the next frame that is not a ping.
 func next(t *testing.T, r *link.Reader) wire.Frame {
 	t.Helper()
 	for {
@@ -82,14 +82,14 @@ func next(t *testing.T, r *link.Reader) wire.Frame {
 	}
 }
 
-// binding returns the frame for a function of strings.
+// binding returns the bind frame for a function that takes and returns a string.
 func binding(number uint64, name string) wire.Frame {
 	c := codec.Must(codec.For[string]())
 	text := c.Name() + " " + codec.Description(c)
 	return wire.Frame{Kind: wire.KindBind, Binding: number, Function: id.ID{}.Derive([]byte("mosaik function"), []byte(name)), Request: text, Response: text}
 }
 
-// request returns a call with a whole string.
+// request returns a call frame that contains a complete string.
 func request(call uint64, text string) wire.Frame {
 	body, err := codec.Must(codec.For[string]()).Append(nil, &text)
 	if err != nil {
@@ -98,21 +98,21 @@ func request(call uint64, text string) wire.Frame {
 	return wire.Frame{Kind: wire.KindCall, Call: call, Binding: 1, Size: uint64(len(body)), Body: body}
 }
 
-// Whatever a caller's side sends, the handler's ends that link with a reason, and serves the others.
+// A handler's node closes a link that violates the protocol with the right code, and keeps serving other callers.
 func TestHostileCaller(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", echo)
 		part := wire.Frame{Kind: wire.KindPart, Call: 1, Body: []byte("x")}
 		partial := wire.Frame{Kind: wire.KindCall, Call: 1, Binding: 1, Size: 10, Body: []byte("x")}
 		for what, frames := range map[string][]wire.Frame{
-			"two prefaces":               {{Kind: wire.KindPreface, Network: net.Node(0).NetworkID()}},
-			"a binding twice":            {binding(1, "f"), binding(1, "f")},
-			"a call without a binding":   {request(1, "x")},
-			"a call twice":               {binding(1, "f"), partial, partial},
-			"more than was announced":    {binding(1, "f"), partial, {Kind: wire.KindPart, Call: 1, Body: make([]byte, 10)}},
-			"a part of nothing":          {binding(1, "f"), partial, {Kind: wire.KindPart, Call: 1}},
-			"a handler's frame":          {{Kind: wire.KindReply, Call: 1}},
-			"a message that is too long": {binding(1, "f"), {Kind: wire.KindCall, Call: 1, Binding: 1, Size: wire.MaxMessage + 1}},
+			"two prefaces":             {{Kind: wire.KindPreface, Network: net.Node(0).NetworkID()}},
+			"a duplicate binding":      {binding(1, "f"), binding(1, "f")},
+			"a call without a binding": {request(1, "x")},
+			"a duplicate call":         {binding(1, "f"), partial, partial},
+			"more than was announced":  {binding(1, "f"), partial, {Kind: wire.KindPart, Call: 1, Body: make([]byte, 10)}},
+			"an empty part":            {binding(1, "f"), partial, {Kind: wire.KindPart, Call: 1}},
+			"a handler's frame":        {{Kind: wire.KindReply, Call: 1}},
+			"an oversized message":     {binding(1, "f"), {Kind: wire.KindCall, Call: 1, Binding: 1, Size: wire.MaxMessage + 1}},
 		} {
 			if code := closed(t, openLink(t, net.Node(2), net.Node(0), frames...)); code != link.CodeProtocolViolation {
 				t.Errorf("%s: closed with %v", what, code)
@@ -122,7 +122,7 @@ func TestHostileCaller(t *testing.T) {
 			t.Errorf("silence: closed with %v", code)
 		}
 
-		// What belongs to no call changes nothing. Thousands of bindings are possible, but not with large types.
+		// Frames for unknown calls are ignored. Thousands of bindings are allowed, unless their types are large.
 		s := openLink(t, net.Node(2), net.Node(0), part, wire.Frame{Kind: wire.KindCredit, Call: 7, Size: 1 << 63}, wire.Frame{Kind: wire.KindCancel, Call: 7}, binding(1, "f"))
 		r := link.NewReader(s, wire.MaxFrame)
 		for n := range uint64(5000) {
@@ -130,7 +130,7 @@ func TestHostileCaller(t *testing.T) {
 		}
 		write(t, s, request(1, "x"))
 		if f := next(t, r); f.Kind != wire.KindReply || f.Call != 1 {
-			t.Errorf("the answer is %+v", f)
+			t.Errorf("the response is %+v", f)
 		}
 		large := binding(0, "f")
 		large.Request = strings.Repeat("x", 64<<10)
@@ -149,7 +149,7 @@ func TestHostileCaller(t *testing.T) {
 	})
 }
 
-// Types that a caller does not use any more make room for others.
+// Removing a binding frees its share of the limit.
 func TestBindingsAreRemoved(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", echo)
@@ -163,13 +163,12 @@ func TestBindingsAreRemoved(t *testing.T) {
 		}
 		write(t, s, binding(1, "f"), request(1, "x"))
 		if f := next(t, link.NewReader(s, wire.MaxFrame)); f.Kind != wire.KindReply {
-			t.Errorf("the answer is %+v", f)
+			t.Errorf("the response is %+v", f)
 		}
 	})
 }
 
-// Requests that never arrive as a whole take no memory for what was only announced, and are forgotten when their time
-// is over.
+// An incomplete request uses no memory for bytes that were only announced, and is discarded when it times out.
 func TestRequestsThatDoNotArrive(t *testing.T) {
 	alone(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", echo)
@@ -192,7 +191,7 @@ func TestRequestsThatDoNotArrive(t *testing.T) {
 			refused++
 		}
 		if refused < many-100 {
-			t.Errorf("%d of %d requests of 4 MiB were turned away", refused, many)
+			t.Errorf("%d of %d requests of 4 MiB were rejected", refused, many)
 		}
 		if grown := heap() - before; grown > 16<<20 {
 			t.Errorf("the heap has grown by %d MiB", grown>>20)
@@ -200,13 +199,13 @@ func TestRequestsThatDoNotArrive(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		write(t, s, partial(many+2), wire.Frame{Kind: wire.KindCancel, Call: many + 2}, request(many+3, "x"))
 		if f := next(t, r); f.Kind != wire.KindReply || f.Call != many+3 {
-			t.Errorf("after their time: %+v", f)
+			t.Errorf("after the timeout: %+v", f)
 		}
 		s.Abort(link.CodeCancelled)
 	})
 }
 
-// heap returns the live heap.
+// heap returns the size of the live heap.
 func heap() int64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -214,7 +213,8 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// A caller that does not read its answers gets no more to do when 64 MiB wait for it, holds no place, and loses its link.
+// If a caller does not read its responses, its calls are rejected once 64 MiB are unsent. It holds no concurrency slot,
+// and its link is closed.
 func TestCallerThatDoesNotRead(t *testing.T) {
 	alone(t, 3, func(t *testing.T, net *testnet.Sim) {
 		answer := strings.Repeat("x", 1<<20)
@@ -227,7 +227,7 @@ func TestCallerThatDoesNotRead(t *testing.T) {
 		time.Sleep(time.Second)
 		st := h.Stats()
 		if st.Running+st.Waiting != 0 || st.Served > 100 {
-			t.Errorf("the handler's numbers are %+v", st)
+			t.Errorf("the handler's stats are %+v", st)
 		}
 		if grown := heap() - before; grown > 150<<20 {
 			t.Errorf("the heap has grown by %d MiB", grown>>20)
@@ -237,15 +237,15 @@ func TestCallerThatDoesNotRead(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second)
 		if _, err := s.Write(framed(wire.Frame{Kind: wire.KindPing})); err == nil {
-			t.Error("the link lives on")
+			t.Error("the link is still open")
 		}
 		s.Abort(link.CodeCancelled)
 		h.Close()
 	})
 }
 
-// Items that are cancelled while they wait for a slow caller do not count as waiting any more: the caller's next calls
-// are served.
+// Items that are canceled while they wait for a slow caller stop counting as unsent, so the caller's next calls are
+// served.
 func TestCancelledItemsDoNotWait(t *testing.T) {
 	alone(t, 2, func(t *testing.T, net *testnet.Sim) {
 		goOn, item := make(chan struct{}), strings.Repeat("x", 1<<20)
@@ -270,7 +270,7 @@ func TestCancelledItemsDoNotWait(t *testing.T) {
 		net.WaitFor("all calls run", func() bool { return h.Stats().Running == 150 })
 		net.Pause(1)
 		close(goOn)
-		net.WaitFor("the items are cancelled", func() bool { return h.Stats().Running == 0 })
+		net.WaitFor("the items are canceled", func() bool { return h.Stats().Running == 0 })
 		net.Resume(1)
 		work.Wait()
 		if _, err := call(t, 5*time.Second, caller[string, string](t, net.Node(1), "echo"), "x"); err != nil {
@@ -279,7 +279,7 @@ func TestCancelledItemsDoNotWait(t *testing.T) {
 	})
 }
 
-// Whatever a handler's side sends, the caller's ends that link if it is out of place, and its calls end with one outcome.
+// A caller's node closes a link on which the handler violates the protocol, and each call gets exactly one outcome.
 func TestHostileHandler(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		bad := net.Node(0)
@@ -306,17 +306,17 @@ func TestHostileHandler(t *testing.T) {
 		for _, c := range []struct {
 			what   string
 			frames []wire.Frame
-			code   link.Code // zero: the link lives
+			code   link.Code // zero if the link stays open
 			ok     bool
 		}{
-			{"replies that were not asked for", []wire.Frame{{Kind: wire.KindReply, Call: 9}, {Kind: wire.KindItem, Call: 0}, {Kind: wire.KindPart, Call: 9, Body: []byte("x")}, {Kind: wire.KindBound, Binding: 77}, reply}, 0, true},
-			{"several answers", []wire.Frame{reply, reply, {Kind: wire.KindEnd, Call: 1}, {Kind: wire.KindFail, Call: 1}}, 0, true},
+			{"unsolicited replies", []wire.Frame{{Kind: wire.KindReply, Call: 9}, {Kind: wire.KindItem, Call: 0}, {Kind: wire.KindPart, Call: 9, Body: []byte("x")}, {Kind: wire.KindBound, Binding: 77}, reply}, 0, true},
+			{"several responses", []wire.Frame{reply, reply, {Kind: wire.KindEnd, Call: 1}, {Kind: wire.KindFail, Call: 1}}, 0, true},
 			{"a caller's frame", []wire.Frame{{Kind: wire.KindCancel, Call: 1}}, link.CodeProtocolViolation, false},
-			{"an item of a single answer", []wire.Frame{{Kind: wire.KindItem, Call: 1}}, link.CodeProtocolViolation, false},
-			{"a part of nothing", []wire.Frame{{Kind: wire.KindPart, Call: 1, Body: []byte("x")}}, link.CodeProtocolViolation, false},
-			{"an answer within another", []wire.Frame{{Kind: wire.KindReply, Call: 1, Size: 9}, reply}, link.CodeProtocolViolation, false},
-			{"an answer of another type", []wire.Frame{{Kind: wire.KindBound, Binding: 1, Response: "\xff nothing"}, reply}, 0, false},
-			{"an answer that is none", []wire.Frame{{Kind: wire.KindReply, Call: 1, Size: 1, Body: []byte("\xff")}}, 0, false},
+			{"an item for a unary call", []wire.Frame{{Kind: wire.KindItem, Call: 1}}, link.CodeProtocolViolation, false},
+			{"a part without a message", []wire.Frame{{Kind: wire.KindPart, Call: 1, Body: []byte("x")}}, link.CodeProtocolViolation, false},
+			{"a response inside another", []wire.Frame{{Kind: wire.KindReply, Call: 1, Size: 9}, reply}, link.CodeProtocolViolation, false},
+			{"a response of another type", []wire.Frame{{Kind: wire.KindBound, Binding: 1, Response: "\xff nothing"}, reply}, 0, false},
+			{"a malformed response", []wire.Frame{{Kind: wire.KindReply, Call: 1, Size: 1, Body: []byte("\xff")}}, 0, false},
 		} {
 			mu.Lock()
 			answer = c.frames
@@ -327,14 +327,14 @@ func TestHostileHandler(t *testing.T) {
 				t.Errorf("%s: %q, %v", c.what, got, err)
 			}
 			if err := <-ended; c.code != 0 && link.CodeOf(err) != c.code || c.code == 0 && link.CodeOf(err) != link.CodeTimeout {
-				t.Errorf("%s: the link ended with %v", c.what, err)
+				t.Errorf("%s: the link was closed with %v", c.what, err)
 			}
-			time.Sleep(time.Minute) // the caller's node forgets that the link failed
+			time.Sleep(time.Minute) // let the link's backoff expire
 		}
 	})
 }
 
-// A tool's call asks again if a handler did not say which types the function has.
+// CallJSON retries if a handler fails to report the types of the function.
 func TestTypesAreAskedAgain(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", echo)
@@ -356,12 +356,12 @@ func TestTypesAreAskedAgain(t *testing.T) {
 			}
 		}
 		if asked != 3 {
-			t.Errorf("the types were asked for %d times", asked)
+			t.Errorf("the types were requested %d times", asked)
 		}
 	})
 }
 
-// Programs that make a caller for each call do not fill the link with bindings: callers of the same types share one.
+// Callers with the same types share a binding, so creating a caller for each call does not exhaust the link's bindings.
 func TestManyCallers(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", echo)
@@ -392,13 +392,13 @@ func TestManyCallers(t *testing.T) {
 		net.Close(1)
 		synctest.Wait()
 		if bindings != 1 {
-			t.Errorf("50 callers have made %d bindings", bindings)
+			t.Errorf("50 callers created %d bindings", bindings)
 		}
 	})
 }
 
-// Ten thousand calls are under way between two nodes, some of which wait at the handler and some at the caller. They
-// take little memory, and all are answered.
+// Ten thousand calls are in flight between two nodes; some are queued at the handler and some wait at the caller. They
+// use little memory, and all succeed.
 func TestTenThousandCalls(t *testing.T) {
 	alone(t, 2, func(t *testing.T, net *testnet.Sim) {
 		goOn := make(chan struct{})

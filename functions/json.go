@@ -16,13 +16,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// CallJSON calls a function without its Go types. The request is JSON text, and so are the answers: one, or one
-// for each item if the function is served with [ServeStream]. codec.JSON documents the JSON form of Go values. If
-// the function takes a string, a request that does not begin with a quote is that string. If it takes bytes, a request
-// that does not begin with a quote or a bracket, and is not null, is those bytes.
+// CallJSON calls a function without its Go types. The request and the responses are JSON; codec.JSON documents the
+// format. CallJSON yields one response, or one value per item if the function is served with [ServeStream].
 //
-// The call waits for a handler. An error ends the loop; it is one of [Caller.Call]. If ctx has no deadline,
-// [Timeout] limits the call.
+// If the function takes a string, a request that is not a valid JSON string is used as the string itself. If it takes a
+// byte slice, a request that is not null and does not start with a quote or a bracket is used as the bytes themselves.
+//
+// The call waits for a handler. An error is the last value yielded, and is one of the errors of [Caller.Call]. If ctx
+// has no deadline, [Timeout] applies.
 func CallJSON(ctx context.Context, net *mosaik.Network, name, request string, opts ...Option) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		o, err := collect(opts)
@@ -44,15 +45,15 @@ func CallJSON(ctx context.Context, net *mosaik.Network, name, request string, op
 	}
 }
 
-// jsonCall is a call with the types that a handler has described.
+// jsonCall is a call that uses the types reported by a handler.
 type jsonCall struct {
 	caller  *engine.Caller
 	request []byte
 	answers codec.Codec[json.RawMessage]
-	stream  bool // the answer is a stream of items
+	stream  bool // the function is a streaming function
 }
 
-// openJSON asks a handler for the types of the function and encodes the request.
+// newJSONCall requests the types of the function from a handler and encodes the request.
 func openJSON(ctx context.Context, net *mosaik.Network, name, request string, o *options) (*jsonCall, error) {
 	svc, err := service(net)
 	if err != nil {
@@ -76,7 +77,7 @@ func openJSON(ctx context.Context, net *mosaik.Network, name, request string, o 
 	return c, nil
 }
 
-// run makes the call and yields the answers. It returns the error of the call.
+// run makes the call and yields the responses. It returns the error of the call.
 func (c *jsonCall) run(ctx context.Context, yield func(string, error) bool) error {
 	decode := func(body []byte, _ any) bool {
 		var text json.RawMessage
@@ -93,10 +94,10 @@ func (c *jsonCall) run(ctx context.Context, yield func(string, error) bool) erro
 	return err
 }
 
-// askTypesAgain is the pause after no handler has returned the types of the function.
+// typesRetryDelay is the delay before the handlers are queried again if none has returned the types of the function.
 const askTypesAgain = 500 * time.Millisecond
 
-// describe asks the handlers for the types of the function, and waits for one that answers.
+// fetchTypes requests the types of the function from its handlers. It blocks until a handler responds.
 func describe(ctx context.Context, svc *engine.Service, name string, o *options) (engine.CallerConfig, error) {
 	name = input.Text(name)
 	cfg := engine.CallerConfig{Function: idOf(name), Name: name, Policy: o.calling, Nearest: o.nearest, Idempotent: o.idempotent, Timeout: o.timeout}
@@ -132,7 +133,7 @@ func describe(ctx context.Context, svc *engine.Service, name string, o *options)
 	}
 }
 
-// jsonRequest encodes a request as a type. An empty one is null, or the empty string.
+// jsonRequest encodes a JSON request as the type typ. An empty request means null, or the empty string.
 func jsonRequest(typ, request string) ([]byte, error) {
 	name, description := splitType(typ)
 	c, err := codec.JSON(name, description)
@@ -159,7 +160,7 @@ func jsonRequest(typ, request string) ([]byte, error) {
 	text := json.RawMessage(request)
 	b, err := c.Append(make([]byte, 0, 64), &text)
 	if err != nil {
-		return nil, fmt.Errorf("the argument does not fit: %w", err)
+		return nil, fmt.Errorf("invalid argument: %w", err)
 	}
 	return b, checkSize("request", b)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The metrics of a handler say what runs and waits now, and tell errors apart by their codes.
+// The metrics of a handler count the running and queued calls, and the errors by code.
 func TestHandlerMetrics(t *testing.T) {
 	simulated(t, 0, func(t *testing.T, net *testnet.Sim) {
 		reg := prometheus.NewRegistry()

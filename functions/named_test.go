@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Bytes that a function takes need no quotes; in quotes they are Base64.
+// CallJSON passes an unquoted request as raw bytes, and decodes a quoted request as Base64.
 func TestBytesAsText(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "echo", func(_ context.Context, b []byte) (string, error) { return fmt.Sprintf("%q", b), nil })
@@ -23,7 +23,7 @@ func TestBytesAsText(t *testing.T) {
 	})
 }
 
-// A function has one name, however it was saved.
+// Function names are normalized, so differences in encoding and surrounding white space do not matter.
 func TestNameAsWritten(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "cafe\u0301\r\n", greet)
@@ -38,7 +38,7 @@ func TestNameAsWritten(t *testing.T) {
 			}
 		}
 		if _, err := functions.Serve(net.Node(0), "\n", greet); err == nil {
-			t.Error("a name of white space was taken")
+			t.Error("a name of only white space was accepted")
 		}
 	})
 }

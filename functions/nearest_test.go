@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The nearest handler is found among those to which there is no connection yet.
+// Nearest finds the nearest handler even if the caller has no connection to it yet.
 func TestNearestIsMeasured(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -40,7 +40,7 @@ func TestNearestIsMeasured(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		for range 5 {
 			if who, err := c.Call(t.Context(), ""); err != nil || who != others {
-				t.Errorf("handler %d has answered, %v; want %d, the nearest", who, err, others)
+				t.Errorf("handler %d responded, %v; want %d, the nearest", who, err, others)
 			}
 		}
 	})

@@ -18,10 +18,10 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests in this file show the better behaviour where functions of an earlier implementation of the same idea have
-// faults, N3 to N12.
+// The tests in this file are regression tests for the defects N3 to N12, which were found in another implementation of
+// the same design.
 
-// A panic ends its own call, and no other. So does the end of the function's goroutine, as by the Fatal of a test.
+// A panic fails only its own call. The same holds for runtime.Goexit, which t.Fatal calls.
 //
 // newer defect: N3
 func TestPanicEndsOneCall(t *testing.T) {
@@ -49,20 +49,20 @@ func TestPanicEndsOneCall(t *testing.T) {
 			}
 		}
 		if st := h.Stats(); st.Running != 1 || st.Failed != 10 {
-			t.Errorf("after that: %+v", st)
+			t.Errorf("stats after the failures: %+v", st)
 		}
 		if _, err := g.Call(t.Context(), "x"); err != nil || other.Stats().Served != 1 {
 			t.Errorf("another function: %v", err)
 		}
 		close(goOn)
 		if err := <-under; err != nil {
-			t.Errorf("a call that was under way: %v", err)
+			t.Errorf("the call in flight: %v", err)
 		}
 	})
 }
 
-// A call whose handler is lost is not made again, unless the function is idempotent; one whose handler closes in order
-// has its answer.
+// A call whose handler is lost is retried only if the function is idempotent. A call whose handler closes gracefully
+// gets its response.
 //
 // newer defect: N4
 func TestCallsBeginOnce(t *testing.T) {
@@ -81,13 +81,13 @@ func TestCallsBeginOnce(t *testing.T) {
 			done := make(chan error, 1)
 			before := begun[0].Load()
 			go func() { _, err := c.Call(t.Context(), "x"); done <- err }()
-			net.WaitFor("the call has begun", func() bool { return begun[0].Load() == before+1 })
+			net.WaitFor("the call has started", func() bool { return begun[0].Load() == before+1 })
 			return done
 		}
 		inOrder := start(once)
 		first.Close()
 		if err := <-inOrder; err != nil {
-			t.Errorf("a call whose handler was closed in order: %v", err)
+			t.Errorf("a call whose handler was closed gracefully: %v", err)
 		}
 		serveOn(0)
 		lost, repeated := start(once), start(again)
@@ -106,8 +106,7 @@ func TestCallsBeginOnce(t *testing.T) {
 	})
 }
 
-// When the nearest handler falls silent, calls have another one after seconds, and a second one is asked at once if the
-// function allows it.
+// If the nearest handler becomes unresponsive, calls fail over within seconds, and hedged calls fail over immediately.
 //
 // newer defect: N5
 func TestSilentHandler(t *testing.T) {
@@ -134,7 +133,7 @@ func TestSilentHandler(t *testing.T) {
 				break
 			}
 			if !errors.Is(err, functions.ErrOutcomeUnknown) {
-				t.Errorf("while the handler is silent: %v", err)
+				t.Errorf("while the handler is unresponsive: %v", err)
 			}
 		}
 		if took := time.Since(silent); took > 7*time.Second {
@@ -143,8 +142,8 @@ func TestSilentHandler(t *testing.T) {
 	})
 }
 
-// A full handler is neither asked all the time nor left alone when it has room: many calls pass through few places as
-// fast as these allow.
+// Callers neither flood a full handler with retries nor leave it idle: the throughput is close to what its concurrency
+// limit allows.
 //
 // newer defect: N6
 func TestFullHandlerIsKeptBusy(t *testing.T) {
@@ -165,16 +164,16 @@ func TestFullHandlerIsKeptBusy(t *testing.T) {
 			})
 		}
 		work.Wait()
-		if took := time.Since(began); took > 4*time.Second { // 2.5 s if no place is ever free
-			t.Errorf("1000 calls of 10 ms through 4 places took %v", took)
+		if took := time.Since(began); took > 4*time.Second { // 2.5 s if no slot is ever idle
+			t.Errorf("1000 calls of 10 ms with a concurrency of 4 took %v", took)
 		}
 		if n := h.Stats().Refused; n > 2500 {
-			t.Errorf("%d attempts were turned away", n)
+			t.Errorf("%d attempts were rejected", n)
 		}
 	})
 }
 
-// Equal handlers have equal parts of the calls, and one that is slow has fewer.
+// Equally fast handlers get equal shares of the calls, and a slow handler gets fewer.
 //
 // newer defect: N7
 func TestCallsAreSpread(t *testing.T) {
@@ -206,7 +205,7 @@ func TestCallsAreSpread(t *testing.T) {
 	})
 }
 
-// A call takes one round trip, and none to the own node.
+// A remote call takes one round trip, and a local call takes none.
 //
 // newer defect: N8, N9
 func TestCallTakesOneRoundTrip(t *testing.T) {
@@ -215,7 +214,7 @@ func TestCallTakesOneRoundTrip(t *testing.T) {
 		serve(t, net.Node(0), "f", echo)
 		for i, want := range []time.Duration{0, 200 * time.Millisecond} {
 			c := caller[string, string](t, net.Node(i), "f")
-			if _, err := c.Call(t.Context(), "x"); err != nil { // it opens the link
+			if _, err := c.Call(t.Context(), "x"); err != nil { // opens the link
 				t.Fatal(err)
 			}
 			began := time.Now()
@@ -229,8 +228,8 @@ func TestCallTakesOneRoundTrip(t *testing.T) {
 	})
 }
 
-// Functions with the same types have nothing to do with each other, and those of one name and other types are told
-// apart before they are called.
+// Functions with the same types but different names are independent. A call with the right name but different types is
+// rejected before the function runs.
 //
 // newer defect: N10
 func TestNamesAndTypesTellFunctionsApart(t *testing.T) {
@@ -251,7 +250,7 @@ func TestNamesAndTypesTellFunctionsApart(t *testing.T) {
 			_, answer := caller[string, int](t, node, "upper").Call(t.Context(), "x")
 			for _, err := range []error{request, answer} {
 				if !errors.Is(err, functions.ErrNotBegun) || !errors.Is(err, functions.ErrTypeMismatch) || !strings.Contains(err.Error(), "string") {
-					t.Errorf("with other types: %v", err)
+					t.Errorf("with different types: %v", err)
 				}
 			}
 		}
@@ -261,7 +260,8 @@ func TestNamesAndTypesTellFunctionsApart(t *testing.T) {
 	})
 }
 
-// A place is free when the function has returned or the caller's time is over, whatever the caller's node does.
+// A concurrency slot is released when the function returns or the deadline expires, regardless of what the caller's
+// node does.
 //
 // newer defect: N11
 func TestCallersHoldNoPlaces(t *testing.T) {
@@ -280,12 +280,12 @@ func TestCallersHoldNoPlaces(t *testing.T) {
 		for range 3 {
 			work.Go(func() {
 				if _, err := call(t, 2*time.Second, frozen, "wait"); err == nil {
-					t.Error("a call without an answer succeeded")
+					t.Error("a call without a response succeeded")
 				}
 			})
 		}
-		net.WaitFor("all places are taken", func() bool { return h.Stats().Running == 3 })
-		net.Pause(1) // it neither cancels nor reads
+		net.WaitFor("all slots are in use", func() bool { return h.Stats().Running == 3 })
+		net.Pause(1) // the node neither cancels nor reads
 		began := time.Now()
 		if _, err := good.Call(t.Context(), ""); err != nil || time.Since(began) > 2100*time.Millisecond {
 			t.Errorf("another caller waited for %v: %v", time.Since(began), err)
@@ -295,8 +295,8 @@ func TestCallersHoldNoPlaces(t *testing.T) {
 	})
 }
 
-// The numbers count each call once, by how it ended, and a panic leaves nothing behind. The series end with the
-// function.
+// The metrics count each call once, by outcome, and a panic leaks no running call. The series are removed when the
+// function is closed.
 //
 // newer defect: N12
 func TestMetrics(t *testing.T) {
@@ -323,7 +323,7 @@ func TestMetrics(t *testing.T) {
 		call(t, 50*time.Millisecond, c, "")
 		time.Sleep(time.Second)
 		if got, want := h.Stats(), (functions.HandlerStats{Served: 3, Failed: 2}); got != want {
-			t.Errorf("the handler's numbers are %+v, want %+v", got, want)
+			t.Errorf("the handler's stats are %+v, want %+v", got, want)
 		}
 		all, err := reg.Gather()
 		if err != nil {
@@ -354,7 +354,7 @@ func TestMetrics(t *testing.T) {
 		}
 		for _, f := range all {
 			if strings.HasPrefix(f.GetName(), "mosaik_functions_") {
-				t.Errorf("after the end there is still %s", f.GetName())
+				t.Errorf("%s still exists after Close", f.GetName())
 			}
 		}
 	})

@@ -11,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// Option configures a handler or a caller. Each side ignores options that are only for the other, so that a
-// [Def] can have both.
+// Option configures a handler or a caller. Each side ignores the other side's options, so that a [Def] can contain
+// both.
 type Option func(*options) error
 
 type options struct {
@@ -21,11 +21,11 @@ type options struct {
 	nearest            bool
 	hedge              time.Duration
 	timeout            time.Duration
-	serving, calling   admission.Policy // which nodes may call, and which may be called
+	serving, calling   admission.Policy // the allowed callers and the allowed handlers
 	details            []detail
 }
 
-// Defaults.
+// Default values of options.
 const (
 	defaultConcurrency = 1024
 	defaultQueue       = 1024
@@ -40,12 +40,12 @@ func collect(opts []Option) (*options, error) {
 		}
 	}
 	if o.hedge > 0 && !o.idempotent {
-		return nil, errors.New("functions: Hedge is for functions that are Idempotent")
+		return nil, errors.New("functions: Hedge requires Idempotent")
 	}
 	return o, nil
 }
 
-// limit returns ctx with the default deadline if it has none.
+// withDefaultTimeout returns a cancelable copy of ctx, with the configured timeout if ctx has no deadline.
 func (o *options) limit(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, has := ctx.Deadline(); has {
 		return context.WithCancel(ctx)
@@ -53,8 +53,8 @@ func (o *options) limit(ctx context.Context) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, o.timeout)
 }
 
-// Concurrency limits how many calls a handler runs at once. The default is 1024. Further calls wait, see
-// [Queue].
+// Concurrency limits the number of calls that a handler runs concurrently. The default is 1024. Further calls are
+// queued; see [Queue].
 func Concurrency(n int) Option {
 	return func(o *options) error {
 		if n < 1 {
@@ -65,9 +65,9 @@ func Concurrency(n int) Option {
 	}
 }
 
-// Queue limits how many calls wait at a handler. The default is 1024. The handler takes waiting calls from
-// each caller in turn. If the queue is full, it rejects the latest call of the caller with the most waiting
-// calls. That caller retries with another handler, or with the same one after a pause.
+// Queue limits the number of queued calls at a handler. The default is 1024. The handler serves the callers in
+// round-robin order. If the queue is full, it rejects the newest call of the caller with the most queued calls. That
+// caller retries with another handler, or with the same handler after a backoff.
 func Queue(n int) Option {
 	return func(o *options) error {
 		if n < 0 {
@@ -78,8 +78,8 @@ func Queue(n int) Option {
 	}
 }
 
-// Idempotent declares that running the function twice for one call does no harm. Callers then retry calls
-// with an unknown outcome.
+// Idempotent declares that the function may safely run more than once for one call. Callers then retry calls whose
+// outcome is unknown.
 func Idempotent() Option {
 	return func(o *options) error {
 		o.idempotent = true
@@ -87,8 +87,8 @@ func Idempotent() Option {
 	}
 }
 
-// Hedge makes a caller send the call to a second handler if the first has not answered after the given time.
-// The first answer is used and the other call is cancelled. The function must be [Idempotent].
+// Hedge makes a caller also send the call to a second handler if the first has not responded after the given delay. The
+// first response wins, and the other attempt is canceled. The function must be [Idempotent].
 func Hedge(after time.Duration) Option {
 	return func(o *options) error {
 		o.hedge = max(after, time.Microsecond)
@@ -96,7 +96,7 @@ func Hedge(after time.Duration) Option {
 	}
 }
 
-// Timeout limits calls whose context has no deadline. The default is 30 s.
+// Timeout sets the timeout of calls whose context has no deadline. The default is 30 s.
 func Timeout(d time.Duration) Option {
 	return func(o *options) error {
 		if d <= 0 {
@@ -107,7 +107,7 @@ func Timeout(d time.Duration) Option {
 	}
 }
 
-// Nearest makes a caller always choose the handler with the shortest round-trip time, whatever its load.
+// Nearest makes a caller always choose the handler with the shortest round-trip time, regardless of its load.
 func Nearest() Option {
 	return func(o *options) error {
 		o.nearest = true
@@ -115,7 +115,7 @@ func Nearest() Option {
 	}
 }
 
-// Tagged restricts a caller to handlers on nodes with all these tags.
+// Tagged restricts a caller to handlers on nodes that have all of the tags.
 func Tagged(tags ...string) Option {
 	return Require(func(p discovery.PeerInfo) bool {
 		for _, t := range tags {
@@ -127,8 +127,8 @@ func Tagged(tags ...string) Option {
 	})
 }
 
-// Require restricts a caller to handlers on nodes that accept returns true for. accept is called when the
-// catalog changes, and must not block. [Allow] is the option for handlers.
+// Require restricts a caller to handlers on nodes for which accept returns true. accept is called when the catalog
+// changes, and must not block. [Allow] is the corresponding option for handlers.
 func Require(accept func(discovery.PeerInfo) bool) Option {
 	return func(o *options) error {
 		o.calling.Require = append(o.calling.Require, accept)
@@ -136,8 +136,8 @@ func Require(accept func(discovery.PeerInfo) bool) Option {
 	}
 }
 
-// Allow makes a handler reject callers that accept returns false for. accept is called for each call, and
-// must not block.
+// Allow makes a handler reject callers for which accept returns false. accept is called for each call, and must not
+// block.
 func Allow(accept func(discovery.PeerInfo) bool) Option {
 	return func(o *options) error {
 		o.serving.Require = append(o.serving.Require, accept)
@@ -145,8 +145,8 @@ func Allow(accept func(discovery.PeerInfo) bool) Option {
 	}
 }
 
-// RequireTicket makes each side accept only peers with a ticket that the validator accepts. Several
-// validators must all accept. [RequireCallerTicket] is the option for handlers alone.
+// RequireTicket makes handlers and callers accept only peers that have a ticket which the validator accepts. If the
+// option is repeated, all validators must accept. [RequireCallerTicket] applies to handlers only.
 func RequireTicket(v tickets.Validator) Option {
 	return func(o *options) error {
 		o.calling.Validators = append(o.calling.Validators, v)

@@ -17,10 +17,10 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Of a hedged call that one handler has run and the other has never received, the outcome is unknown, whichever attempt
-// ends first.
+// If one handler has run a hedged call and the other has never received it, the outcome is unknown, regardless of which
+// attempt fails first.
 func TestOutcomeOfHedgedCalls(t *testing.T) {
-	const runs, receives = 0, 1 // nodes: one runs the call, one is still receiving it
+	const runs, receives = 0, 1 // one node runs the call, and the other is still receiving it
 	for _, killed := range []int{runs, receives} {
 		t.Run(fmt.Sprint("node ", killed, " is killed"), func(t *testing.T) {
 			simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
@@ -42,7 +42,8 @@ func TestOutcomeOfHedgedCalls(t *testing.T) {
 	}
 }
 
-// The first answer to a hedged call counts, also if it is an error of the function, and the other call is cancelled.
+// The first response to a hedged call wins, even if it is an error from the function, and the other attempt is
+// canceled.
 func TestFirstAnswerToHedgedCallCounts(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		var begun atomic.Int32
@@ -58,7 +59,7 @@ func TestFirstAnswerToHedgedCallCounts(t *testing.T) {
 		hs := []*functions.Handler{serve(t, net.Node(0), "f", second), serve(t, net.Node(1), "f", second)}
 		c := caller[string, string](t, net.Node(2), "f", functions.Idempotent(), functions.Hedge(time.Second))
 		available(t, c, 2)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // it lasts longer than the calls
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // outlives the calls
 		defer cancel()
 		for _, request := range []string{"x", "error"} {
 			begun.Store(0)
@@ -67,15 +68,16 @@ func TestFirstAnswerToHedgedCallCounts(t *testing.T) {
 			if own, failed := errors.AsType[*functions.Error](err); failed != (request == "error") || failed && own.Code != functions.NotFound || err != nil && !failed {
 				t.Errorf("%s: got %v", request, err)
 			}
-			net.WaitFor("the other call has ended", func() bool { return hs[0].Stats().Running+hs[1].Stats().Running == 0 })
+			net.WaitFor("the other call has returned", func() bool { return hs[0].Stats().Running+hs[1].Stats().Running == 0 })
 			if took := time.Since(began); took > 1100*time.Millisecond {
-				t.Errorf("%s: both calls ended after %v", request, took)
+				t.Errorf("%s: both calls returned after %v", request, took)
 			}
 		}
 	})
 }
 
-// A node that says that it closes gets no further calls, even while its link is open and its entry says that it serves.
+// A node that has announced its shutdown gets no further calls, even though its link is open and its peer entry lists
+// the function.
 func TestClosingHandlerGetsNoCalls(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", echo)
@@ -95,7 +97,7 @@ func TestClosingHandlerGetsNoCalls(t *testing.T) {
 				}
 				var f wire.Frame
 				if f.Decode(body); f.Kind == wire.KindCall {
-					t.Error("it gets another call")
+					t.Error("the closing node received another call")
 				}
 			}
 		})
@@ -106,7 +108,7 @@ func TestClosingHandlerGetsNoCalls(t *testing.T) {
 		<-closes
 		serve(t, net.Node(1), "f", echo)
 		if err := <-done; err != nil {
-			t.Errorf("the call that it got: %v", err)
+			t.Errorf("the call that the closing node received: %v", err)
 		}
 		for range 20 {
 			if _, err := call(t, 5*time.Second, c, "x"); err != nil {

@@ -6,16 +6,16 @@ import (
 	"github.com/mosaik-go/mosaik"
 )
 
-// Schema says what a function takes and returns, for programs without its Go types. Codecs and types are what codec.JSON
-// takes.
+// Schema describes the request and response types of a function, for programs that do not have its Go types. Each pair
+// of codec name and type description can be passed to codec.JSON.
 type Schema struct {
 	RequestCodec, Request string
-	AnswerCodec, Answer   string // of each answer
-	Stream                bool   // the function answers with any number of items, see [ServeStream]
+	AnswerCodec, Answer   string // of the response, or of each item of a stream
+	Stream                bool   // the function is served with [ServeStream]
 }
 
-// SchemaOf asks a node that serves a function what it takes and returns, and waits for such a node. The options are those of
-// callers. An error wraps [ErrNotBegun].
+// SchemaOf requests the schema of a function from a node that serves it. It blocks until there is such a node. It
+// accepts the options of callers. Except for an invalid option, an error wraps [ErrNotBegun].
 func SchemaOf(ctx context.Context, net *mosaik.Network, name string, opts ...Option) (Schema, error) {
 	o, err := collect(opts)
 	if err != nil {

@@ -21,16 +21,17 @@ type Handler struct {
 	inner *engine.Handler
 }
 
-// Serve serves a function under a name. All nodes of the network can call it at once, so everything that it
-// uses must be ready. A node can serve one function with a name; several nodes can serve the same one, and
-// callers choose between them.
+// Serve serves fn under a name. Any node of the network can call it immediately, so everything that fn uses must be
+// ready. A node can serve only one function per name. If several nodes serve the same name, callers choose between
+// them.
 //
-// fn is called concurrently, see [Concurrency]. Its context ends when the caller's does, when the connection
-// to the caller is lost, and with Close. If fn panics, the caller gets an error with the code [Internal].
+// fn is called concurrently; see [Concurrency]. Its context is canceled when the caller's context is done, when the
+// connection to the caller is lost, or when the context of [Handler.CloseWithin] is done. If fn panics, the caller
+// receives an error with the code [Internal].
 func Serve[Q, R any](net *mosaik.Network, name string, fn func(ctx context.Context, q Q) (R, error), opts ...Option) (*Handler, error) {
 	answers, err := codec.For[R]()
 	if err != nil {
-		return nil, fmt.Errorf("functions: %q: the answer: %w", name, err)
+		return nil, fmt.Errorf("functions: %q: response type: %w", name, err)
 	}
 	return serve(net, name, typeText(answers), opts, func(ctx context.Context, _ *engine.Call, q Q) ([]byte, error) {
 		r, err := fn(ctx, q)
@@ -41,14 +42,13 @@ func Serve[Q, R any](net *mosaik.Network, name string, fn func(ctx context.Conte
 	})
 }
 
-// ServeStream serves a function that answers with a stream of items, see [Serve]. send blocks while the
-// caller has not read enough earlier items. It fails when the caller cancels or is not allowed any more, see [Allow];
-// fn should then return.
-// send may be called concurrently, until fn returns.
+// ServeStream is like [Serve], for a function that responds with a stream of items. send blocks while about 1 MiB of
+// items has not been consumed by the caller. It fails if the caller cancels the call or is no longer allowed (see
+// [Allow]), and fn should then return. send may be called concurrently until fn returns.
 func ServeStream[Q, R any](net *mosaik.Network, name string, fn func(ctx context.Context, q Q, send func(R) error) error, opts ...Option) (*Handler, error) {
 	answers, err := codec.For[R]()
 	if err != nil {
-		return nil, fmt.Errorf("functions: %q: the items: %w", name, err)
+		return nil, fmt.Errorf("functions: %q: item type: %w", name, err)
 	}
 	return serve(net, name, streamMark+typeText(answers), opts, func(ctx context.Context, c *engine.Call, q Q) ([]byte, error) {
 		items := sender{call: c, turn: make(chan struct{}, 1)}
@@ -63,10 +63,10 @@ func ServeStream[Q, R any](net *mosaik.Network, name string, fn func(ctx context
 	})
 }
 
-// sender sends the items of a call one after the other while the function runs.
+// itemSender serializes the sends of a streaming function, and rejects sends after the function has returned.
 type sender struct {
 	call  *engine.Call
-	turn  chan struct{} // holds an element while an item is sent; guards ended
+	turn  chan struct{} // capacity 1; a lock that is held during a send and guards closed
 	ended bool
 }
 
@@ -89,28 +89,28 @@ func (s *sender) end() {
 	s.ended = true
 }
 
-// encode returns an encoded answer or item, which is never nil.
+// encodeResponse encodes a response or an item. On success the result is not nil.
 func encode[R any](c codec.Codec[R], r *R) ([]byte, error) {
 	b, err := c.Append(make([]byte, 0, 128), r)
 	if err == nil {
-		if long := checkSize("answer", b); long != nil {
+		if long := checkSize("response", b); long != nil {
 			err = Errorf(ResourceExhausted, "%v", long)
 		}
 	}
 	return b, err
 }
 
-// MaxBytes is the maximum size of an encoded request, answer or item of a stream.
+// MaxBytes is the maximum size of an encoded request, response or stream item.
 const MaxBytes = 4 << 20
 
 func checkSize(what string, encoded []byte) error {
 	if len(encoded) > MaxBytes {
-		return sizeError(fmt.Sprintf("the %s has %d bytes, at most %d are allowed", what, len(encoded), MaxBytes))
+		return sizeError(fmt.Sprintf("the %s has %d bytes; the limit is %d", what, len(encoded), MaxBytes))
 	}
 	return nil
 }
 
-// sizeError is [ErrTooLarge] with the sizes.
+// sizeError is an [ErrTooLarge] whose message includes the sizes.
 type sizeError string
 
 func (e sizeError) Error() string      { return string(e) }
@@ -126,7 +126,7 @@ func serve[Q any](net *mosaik.Network, name, response string, opts []Option, fn 
 	}
 	requests, err := codec.For[Q]()
 	if err != nil {
-		return nil, fmt.Errorf("functions: %q: the request: %w", name, err)
+		return nil, fmt.Errorf("functions: %q: request type: %w", name, err)
 	}
 	svc, err := service(net)
 	if err != nil {
@@ -148,7 +148,7 @@ func serve[Q any](net *mosaik.Network, name, response string, opts []Option, fn 
 		Serve: func(ctx context.Context, c *engine.Call) ([]byte, *wire.Failure) {
 			var q Q
 			if err := c.Types().(codec.Decoder[Q]).Decode(c.Body(), &q); err != nil {
-				return nil, o.failure(Errorf(InvalidArgument, "the request cannot be read: %w", err))
+				return nil, o.failure(Errorf(InvalidArgument, "cannot decode the request: %w", err))
 			}
 			answer, err := fn(ctx, c, q)
 			if err != nil {
@@ -166,7 +166,7 @@ func serve[Q any](net *mosaik.Network, name, response string, opts []Option, fn 
 	return &Handler{name, h}, nil
 }
 
-// cleaned returns the name of a function, however it was written. It fails if that is empty.
+// normalizeName returns the normalized name of a function. It fails if the result is empty.
 func cleaned(net *mosaik.Network, name string) (string, error) {
 	clean := input.Text(name)
 	if clean == "" {
@@ -176,14 +176,14 @@ func cleaned(net *mosaik.Network, name string) (string, error) {
 	return clean, nil
 }
 
-// service returns the engine that carries the calls of a node.
+// attachService returns the functions service of a node, and starts it if necessary.
 func service(net *mosaik.Network) (*engine.Service, error) {
 	svc, err := node.Attach(node.Of(net), "functions", engine.Start)
 	return svc, openError(err)
 }
 
-// From returns the caller's entry in the catalog, given the context of a function. The result is false for
-// other contexts, and if the catalog does not have the caller yet.
+// From returns the catalog's entry for the caller, given the context of a running function. It returns false for any
+// other context, or if the caller is not in the catalog yet.
 func From(ctx context.Context) (discovery.PeerInfo, bool) {
 	if c := engine.CallOf(ctx); c != nil {
 		return c.Caller()
@@ -191,13 +191,13 @@ func From(ctx context.Context) (discovery.PeerInfo, bool) {
 	return discovery.PeerInfo{}, false
 }
 
-// HandlerStats are the counters of a handler since it was opened.
+// HandlerStats holds the counters of a handler since it was created.
 type HandlerStats struct {
-	Served  uint64 // calls with an answer
-	Failed  uint64 // calls that ended with an error, panics included
-	Refused uint64 // calls that were rejected: the function did not run
+	Served  uint64 // calls that returned a response
+	Failed  uint64 // calls that returned an error or panicked
+	Refused uint64 // calls that were rejected without running the function
 	Running int    // current number of running calls
-	Waiting int    // current number of waiting calls
+	Waiting int    // current number of queued calls
 }
 
 // Stats returns the counters of the handler.
@@ -205,9 +205,11 @@ func (h *Handler) Stats() HandlerStats { return HandlerStats(h.inner.Stats()) }
 
 // HandlerStatus is the state of a handler.
 type HandlerStatus struct {
-	Name    string
-	Stats   HandlerStats
-	Refused map[discovery.PeerID]error // callers that were rejected last because they are not allowed, and why; at most 1000
+	Name  string
+	Stats HandlerStats
+	// Refused holds the reason for each caller whose latest call was rejected because the caller is not allowed. It has
+	// at most 1000 entries.
+	Refused map[discovery.PeerID]error
 }
 
 // Status returns the state of the handler.
@@ -215,12 +217,11 @@ func (h *Handler) Status() HandlerStatus {
 	return HandlerStatus{Name: h.name, Stats: h.Stats(), Refused: h.inner.Refusals()}
 }
 
-// Close withdraws the function. Waiting calls are rejected, and their callers choose other handlers. Close
-// waits for running calls. It is idempotent.
+// Close withdraws the function and waits for the running calls. Queued calls are rejected, and their callers retry with
+// other handlers. Close is idempotent.
 func (h *Handler) Close() error { return h.CloseWithin(context.Background()) }
 
-// CloseWithin is Close, but cancels the context of running calls when ctx ends. It still waits for them to
-// return.
+// CloseWithin is like Close, but cancels the running calls when ctx is done. It still waits for them to return.
 func (h *Handler) CloseWithin(ctx context.Context) error {
 	h.inner.Close(ctx)
 	return nil

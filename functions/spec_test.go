@@ -35,12 +35,12 @@ func TestRegistrationIsAdvertisedAndRemoved(t *testing.T) {
 		if listed(0) {
 			t.Error("a closed function is in the node's own entry")
 		}
-		net.WaitFor("the other node does not list it any more", func() bool { return !listed(1) })
-		serve(t, net.Node(0), "f", echo) // the name is free
+		net.WaitFor("the other node has removed the function", func() bool { return !listed(1) })
+		serve(t, net.Node(0), "f", echo) // the name can be reused
 	})
 }
 
-// In this package the shared type and its signature are a definition with a name.
+// A definition identifies a function by its name, not by its types.
 //
 // spec: functions/function_trait/serve_fn_round_trip, functions/function_trait/signature_override_is_respected
 func TestDefinitionNamesTheFunction(t *testing.T) {
@@ -87,7 +87,7 @@ func TestRequireFiltersHandlers(t *testing.T) {
 	})
 }
 
-// A call that waits for a busy handler does not go there if that has lost its tag.
+// A call that is waiting for a busy handler is not sent there if the handler has lost its tag.
 func TestRequireHoldsForWaitingCalls(t *testing.T) {
 	tagged(t, []string{"blue", ""}, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", func(_ context.Context, s string) (string, error) {
@@ -112,7 +112,7 @@ func TestRequireHoldsForWaitingCalls(t *testing.T) {
 	})
 }
 
-// A call that waits at a handler does not run if its caller is not allowed any more, and a stream to such a caller ends.
+// If a caller is no longer allowed, its queued calls do not run and its streams are canceled.
 func TestAllowHoldsAfterTheCall(t *testing.T) {
 	tagged(t, []string{"", "friend"}, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", func(_ context.Context, s string) (string, error) {
@@ -149,15 +149,15 @@ func TestAllowHoldsAfterTheCall(t *testing.T) {
 			t.Fatal(err)
 		}
 		if own, ok := errors.AsType[*functions.Error](<-stream); !ok || own.Code != functions.PermissionDenied {
-			t.Errorf("the stream ended with %v", own)
+			t.Errorf("the stream failed with %v", own)
 		}
 		if a, b := <-calls, <-calls; !errors.Is(cmp.Or(a, b), functions.ErrNotBegun) || a != nil && b != nil {
-			t.Errorf("one call ran and one waited: %v, %v", a, b)
+			t.Errorf("want one success and one ErrNotBegun, got %v, %v", a, b)
 		}
 	})
 }
 
-// A stream with long pauses lasts as long as the caller's ticket, and not much longer.
+// A stream with long idle periods stays open until the caller's ticket expires, and is canceled soon after.
 func TestStreamLastsAsLongAsTheTicket(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		i := tickettest.New("i")
@@ -176,7 +176,7 @@ func TestStreamLastsAsLongAsTheTicket(t *testing.T) {
 		var work sync.WaitGroup
 		defer work.Wait()
 		defer stop()
-		work.Go(func() { // so that unused verdicts are forgotten
+		work.Go(func() { // makes the handler evict unused verdicts
 			c := caller[string, string](t, net.Node(2), "ticks")
 			for other.Err() == nil {
 				for range c.CallStream(other, "") {
@@ -229,7 +229,7 @@ func TestHandlerRequiresCallerTicket(t *testing.T) {
 			return err
 		})
 		if took := time.Since(began); took > 5*time.Second {
-			t.Errorf("the ticket counted after %v", took)
+			t.Errorf("the ticket took effect after %v", took)
 		}
 	})
 }
@@ -250,7 +250,7 @@ func TestCallerRequiresHandlerTicket(t *testing.T) {
 	})
 }
 
-// A ticket that only one side knows of does not part the two: the refusal says what is missing.
+// If only the handler requires a ticket, the nodes stay connected and the rejection names the missing ticket.
 //
 // spec: functions/auth/mismatched_auth_is_hard_partition
 func TestMismatchedTicketsAreTold(t *testing.T) {
@@ -260,7 +260,7 @@ func TestMismatchedTicketsAreTold(t *testing.T) {
 		serve(t, net.Node(0), "f", echo, functions.RequireCallerTicket(i))
 		c := caller[string, string](t, net.Node(1), "f")
 		if _, err := call(t, 2*time.Second, c, "x"); !errors.Is(err, functions.ErrNotBegun) || !strings.Contains(err.Error(), "ticket") {
-			t.Errorf("a caller that does not know of the ticket: %v", err)
+			t.Errorf("a caller without the ticket: %v", err)
 		}
 		if st := c.Status(); st.Online || len(st.Refused) != 1 || !strings.Contains(st.Reason, "ticket") {
 			t.Errorf("its status is %+v", st)
@@ -271,7 +271,8 @@ func TestMismatchedTicketsAreTold(t *testing.T) {
 	})
 }
 
-// The status of both sides says how long calls take: the function's time, and the caller's with the way.
+// The status of both nodes reports the latency: the function's run time at the handler, and the total time at the
+// caller.
 func TestStatusOfTimes(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", func(_ context.Context, s string) (string, error) {
@@ -289,7 +290,7 @@ func TestStatusOfTimes(t *testing.T) {
 	})
 }
 
-// A caller's status and that of its node say that a stream is refused, once.
+// The status of a caller and the status of its node each report a rejected stream once.
 func TestStatusOfStreams(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		if _, err := functions.ServeStream(net.Node(0), "f", func(context.Context, string, func(string) error) error {
@@ -330,9 +331,9 @@ func TestCapacityExhaustion(t *testing.T) {
 			t.Errorf("a call to a full handler: %v", err)
 		}
 		if n := full.Stats().Refused; n == 0 || n > 20 {
-			t.Errorf("the handler turned away %d attempts in 2 s", n)
+			t.Errorf("the handler rejected %d attempts in 2 s", n)
 		}
-		go first() // it waits until the other handler appears
+		go first() // blocks until the second handler appears
 		serve(t, net.Node(1), "f", slow, functions.Concurrency(1), functions.Queue(0))
 		for range 2 {
 			if err := <-results; err != nil {
@@ -377,7 +378,7 @@ func TestSlowHandler(t *testing.T) {
 		if !errors.Is(err, functions.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != 2*time.Second {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
-		net.WaitFor("the function has ended, too", func() bool { return h.Stats().Running == 0 })
+		net.WaitFor("the function has returned", func() bool { return h.Stats().Running == 0 })
 	})
 }
 
@@ -412,7 +413,7 @@ func TestWhen(t *testing.T) {
 		w := c.When()
 		within(t, time.Second, "offline without a handler", w.Offline)
 		first := serve(t, net.Node(0), "f", echo)
-		within(t, 5*time.Second, "online with one", w.Online)
+		within(t, 5*time.Second, "online with a handler", w.Online)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		if err := w.Available(ctx, 2); !errors.Is(err, context.DeadlineExceeded) {
@@ -425,7 +426,7 @@ func TestWhen(t *testing.T) {
 		within(t, 5*time.Second, "offline again", w.Offline)
 		c.Close()
 		if err := w.Online(t.Context()); !errors.Is(err, functions.ErrClosed) {
-			t.Errorf("of a closed caller: %v", err)
+			t.Errorf("Online of a closed caller: %v", err)
 		}
 	})
 }
@@ -469,8 +470,8 @@ func TestDeclared(t *testing.T) {
 	})
 }
 
-// A stream that sends nothing ends when its caller is not allowed any more, and both sides say why. A call that runs is
-// completed.
+// An idle stream is canceled when its caller is no longer allowed, and both sides report the reason. A running unary
+// call completes.
 func TestSilentStreamEndsWithTheTicket(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		i := tickettest.New("i")
@@ -502,21 +503,21 @@ func TestSilentStreamEndsWithTheTicket(t *testing.T) {
 		began := time.Now()
 		net.Node(1).Discovery().RemoveTicketsOf(i.Class())
 		if own, ok := errors.AsType[*functions.Error](<-stream); !ok || own.Code != functions.PermissionDenied || !strings.Contains(own.Error(), "has no ticket of class") {
-			t.Errorf("the stream ended with %v", own)
+			t.Errorf("the stream failed with %v", own)
 		}
 		if took := time.Since(began); took > time.Second {
-			t.Errorf("the stream ended after %v", took)
+			t.Errorf("the stream was canceled after %v", took)
 		}
 		if s := h.Status(); len(s.Refused) != 1 || !strings.Contains(fmt.Sprint(s.Refused[net.Node(1).ID()]), "has no ticket of class") {
-			t.Errorf("the handler says %+v", s)
+			t.Errorf("the handler's status is %+v", s)
 		}
 		if err := <-call; err != nil {
-			t.Errorf("the call that ran ended with %v", err)
+			t.Errorf("the running call failed with %v", err)
 		}
 	})
 }
 
-// A caller says which handlers it does not accept, and why.
+// A caller's status reports the handlers that it rejects, with the reason.
 func TestHandlersWithoutTicket(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		i := tickettest.New("i")

@@ -12,15 +12,14 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// streamMark comes before the answer's type of a function with a stream of items, on the wire. It tells the
-// function from one with a single answer.
+// streamPrefix precedes the response type of a streaming function on the wire.
 const streamMark = "several "
 
 func isStream(response string) bool { return strings.HasPrefix(response, streamMark) }
 
 func withoutMark(response string) string { return strings.TrimPrefix(response, streamMark) }
 
-// typeText returns a type as it is sent: the name of the codec, a space and the description.
+// typeString returns the wire form of a type: the name of the codec, a space and the type description.
 func typeText[T any](c codec.Codec[T]) string { return c.Name() + " " + codec.Description(c) }
 
 func splitType(text string) (codec, description string) {
@@ -28,16 +27,17 @@ func splitType(text string) (codec, description string) {
 	return codec, description
 }
 
-// digest returns the number that identifies an error type on the wire. It is never zero, which stands for none.
+// digest returns the number that identifies an error type on the wire. It is never zero, because zero means no type.
 func digest(text string) uint64 {
 	sum := blake3.Sum256([]byte(text))
 	return binary.LittleEndian.Uint64(sum[:]) | 1
 }
 
-// ErrTypeMismatch reports a call whose types do not fit those of the function. The function was not called.
-var ErrTypeMismatch = errors.New("functions: the function has other types")
+// ErrTypeMismatch reports that the caller's types are incompatible with the function's types. The function was not
+// called.
+var ErrTypeMismatch = errors.New("functions: type mismatch")
 
-// decoder returns the decoder for values that another program has encoded as the type text.
+// decoderFor returns a decoder for values that another program has encoded with the given type string.
 func decoder[T any](own codec.Codec[T], text string) (codec.Decoder[T], error) {
 	if text == typeText(own) {
 		return own, nil
@@ -49,22 +49,22 @@ func decoder[T any](own codec.Codec[T], text string) (codec.Decoder[T], error) {
 	return codec.Resolve(own, description)
 }
 
-// checkAnswer returns an error if a caller cannot read the answers of a function. The parameters are the types
-// of the answers that the function has and that the caller wants.
+// checkResponseType returns an error if a caller that expects the type wanted cannot decode responses of the type
+// response.
 func checkAnswer(response, wanted string) error {
 	if response == wanted {
 		return nil
 	}
 	if isStream(response) != isStream(wanted) {
-		return fmt.Errorf("the answer is %s, the caller wants %s", describeAnswer(response), describeAnswer(wanted))
+		return fmt.Errorf("the response is %s, but the caller expects %s", describeAnswer(response), describeAnswer(wanted))
 	}
 	name, from := splitType(withoutMark(response))
 	other, to := splitType(withoutMark(wanted))
 	if name != other {
-		return fmt.Errorf("the answer is encoded as %s, the caller wants %s", name, other)
+		return fmt.Errorf("the response is encoded as %s, but the caller expects %s", name, other)
 	}
 	if _, err := codec.Compare(from, to); err != nil {
-		return fmt.Errorf("the answer: %w", err)
+		return fmt.Errorf("the response: %w", err)
 	}
 	return nil
 }
@@ -76,5 +76,5 @@ func describeAnswer(response string) string {
 	return "a single value"
 }
 
-// idOf returns the id of the function with a name.
+// idOf returns the id of the named function.
 func idOf(name string) id.ID { return id.ID{}.Derive([]byte("mosaik function"), []byte(name)) }

@@ -11,22 +11,22 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/engine"
 )
 
-// When waits for conditions of a caller. Each method returns at once if its condition holds. It fails when
-// ctx ends or the caller is closed.
+// When waits for conditions of a caller. Each method returns immediately if its condition already holds. It fails if
+// ctx is done or the caller is closed.
 type When struct{ inner *engine.Caller }
 
-// When returns the conditions of the caller.
+// When returns the conditions of the caller that a program can wait for.
 func (c *Caller[Q, R]) When() *When { return &When{c.inner} }
 
-// Online waits until a node that this caller may call serves the function.
+// Online waits until an allowed node serves the function.
 func (w *When) Online(ctx context.Context) error { return w.Available(ctx, 1) }
 
-// Offline waits until no such node serves the function.
+// Offline waits until no allowed node serves the function.
 func (w *When) Offline(ctx context.Context) error {
 	return w.holds(ctx, "no node serves the function", func(n int) bool { return n == 0 })
 }
 
-// Available waits until at least n such nodes serve the function.
+// Available waits until at least n allowed nodes serve the function.
 func (w *When) Available(ctx context.Context, n int) error {
 	return w.holds(ctx, fmt.Sprintf("%d nodes serve the function", n), func(have int) bool { return have >= n })
 }
@@ -43,7 +43,7 @@ func (w *When) holds(ctx context.Context, what string, cond func(int) bool) erro
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("functions: waited until %s: %w", what, errors.Join(context.Cause(ctx), reason(w.inner)))
+			return fmt.Errorf("functions: wait until %s: %w", what, errors.Join(context.Cause(ctx), reason(w.inner)))
 		}
 	}
 }
@@ -55,7 +55,7 @@ func reason(c *engine.Caller) error {
 	return nil
 }
 
-// Handlers returns the known nodes that serve the function and that this caller may call.
+// Handlers returns the known nodes that serve the function and that the caller's options allow.
 func (c *Caller[Q, R]) Handlers() []discovery.PeerInfo {
 	peers, _ := c.inner.Candidates()
 	return peers
@@ -65,9 +65,10 @@ func (c *Caller[Q, R]) Handlers() []discovery.PeerInfo {
 type Status struct {
 	Name     string
 	Online   bool   // a handler accepts calls
-	Reason   string // why none does; empty otherwise
+	Reason   string // why no handler accepts calls; empty if Online is true
 	Handlers []discovery.PeerInfo
-	Refused  map[discovery.PeerID]error // handlers that reject this caller or that it does not accept, and why
+	// Refused holds the reason for each handler that rejects this caller or whose ticket this caller rejects.
+	Refused map[discovery.PeerID]error
 }
 
 // Status returns the state of the caller.

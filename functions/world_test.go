@@ -19,19 +19,19 @@ func TestMain(m *testing.M) {
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 
-// simulated runs a test on n nodes that know each other, in virtual time.
+// simulated runs a parallel test in virtual time, on n nodes that have discovered each other.
 func simulated(t *testing.T, n int, do func(t *testing.T, net *testnet.Sim)) {
 	t.Helper()
 	tagged(t, make([]string, n), do)
 }
 
-// alone is simulated for tests that measure memory: no other runs beside them.
+// simulatedSerial is like simulated, but does not run in parallel. It is for tests that measure memory.
 func alone(t *testing.T, n int, do func(t *testing.T, net *testnet.Sim)) {
 	t.Helper()
 	inBubble(t, make([]string, n), do)
 }
 
-// tagged is simulated with a node for each tag.
+// simulatedWithTags is like simulated, with one node per tag. An empty string means no tag.
 func tagged(t *testing.T, tags []string, do func(t *testing.T, net *testnet.Sim)) {
 	t.Parallel()
 	t.Helper()
@@ -72,7 +72,7 @@ func caller[Q, R any](t *testing.T, net *mosaik.Network, name string, opts ...fu
 	return c
 }
 
-// call calls a function and gives it so long.
+// call calls a function with the timeout d.
 func call[Q, R any](t *testing.T, d time.Duration, c *functions.Caller[Q, R], q Q) (R, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -80,26 +80,26 @@ func call[Q, R any](t *testing.T, d time.Duration, c *functions.Caller[Q, R], q 
 	return c.Call(ctx, q)
 }
 
-// within runs a wait that must succeed in time.
+// within fails the test unless wait succeeds within d.
 func within(t *testing.T, d time.Duration, what string, wait func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
 	if err := wait(ctx); err != nil {
-		t.Fatalf("not within %v: %s: %v", d, what, err)
+		t.Fatalf("waiting up to %v for %q: %v", d, what, err)
 	}
 }
 
-// available waits until a caller can ask so many nodes.
+// available waits until a caller has n handlers.
 func available[Q, R any](t *testing.T, c *functions.Caller[Q, R], n int) {
 	t.Helper()
 	within(t, 10*time.Second, "handlers are known", func(ctx context.Context) error { return c.When().Available(ctx, n) })
 }
 
-// echo answers with the request.
+// echo returns the request.
 func echo(_ context.Context, s string) (string, error) { return s, nil }
 
-// blocked answers when its context ends.
+// blocked blocks until its context is done.
 func blocked(ctx context.Context, _ string) (string, error) {
 	<-ctx.Done()
 	return "", ctx.Err()

@@ -9,15 +9,16 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// tick is an item that says which one it is.
+// tick is an item that carries its own sequence number.
 type tick struct {
-	Life uint64 // of the producer
-	N    uint64 // from 1
+	Life uint64 // incremented when the producer restarts
+	N    uint64 // starts at 1
 	Key  string
 	Pad  []byte
 }
 
-// account checks what one consumer gets: the items of each producer in order, and every hole told of, to the number.
+// verifier checks that a consumer receives the items of each producer in order, and that every gap is reported with the
+// right size.
 type account struct {
 	c *streams.Consumer[tick]
 
@@ -31,8 +32,8 @@ type account struct {
 
 type progress struct {
 	life    uint64
-	next    uint64 // number that must come; zero: not known
-	inexact bool   // holes of unknown size are allowed
+	next    uint64 // next expected number; zero if unknown
+	inexact bool   // a gap of unknown size is allowed
 }
 
 func newAccount() *account {
@@ -52,7 +53,7 @@ func (a *account) problem(format string, args ...any) {
 	}
 }
 
-// gap is for streams.OnGap.
+// gap is the callback for streams.OnGap.
 func (a *account) gap(g streams.Gap) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -79,16 +80,16 @@ func (a *account) item(from streams.PeerID, v tick) {
 	switch {
 	case p.life == 0 || p.life != v.Life && p.inexact:
 	case p.life != v.Life:
-		a.problem("life %d of %s follows %d without a word", v.Life, from.Short(), p.life)
+		a.problem("epoch %d of %s follows %d without a reported gap", v.Life, from.Short(), p.life)
 	case v.N < p.next:
-		a.problem("item %d of %s comes after item %d", v.N, from.Short(), p.next-1)
+		a.problem("item %d of %s arrived after item %d", v.N, from.Short(), p.next-1)
 	case v.N > p.next && !p.inexact:
-		a.problem("item %d of %s comes where %d was due", v.N, from.Short(), p.next)
+		a.problem("item %d of %s arrived, want %d", v.N, from.Short(), p.next)
 	}
 	p.life, p.next, p.inexact = v.Life, v.N+1, false
 }
 
-// run receives until the consumer or ctx ends. After each item it calls after, if that is not nil.
+// run receives until the consumer is closed or ctx is done. If after is not nil, run calls it after each item.
 func (a *account) run(ctx context.Context, after func()) {
 	for {
 		v, from, err := a.c.RecvFrom(ctx)
@@ -102,7 +103,7 @@ func (a *account) run(ctx context.Context, after func()) {
 	}
 }
 
-// complete reports whether everything up to item n of a producer's life has come or was told of.
+// complete returns nil if all items up to n of a producer's epoch have been received or reported as gaps.
 func (a *account) complete(p streams.PeerID, life, n uint64) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -111,9 +112,9 @@ func (a *account) complete(p streams.PeerID, life, n uint64) error {
 	}
 	switch got := a.producer(p); {
 	case got.life != life:
-		return fmt.Errorf("is in life %d of %s, want %d", got.life, p.Short(), life)
+		return fmt.Errorf("at epoch %d of %s, want %d", got.life, p.Short(), life)
 	case got.next != n+1:
-		return fmt.Errorf("item %d of %s is due, want %d; received %d, lost %v", got.next, p.Short(), n+1, a.received, a.gaps)
+		return fmt.Errorf("the next expected item is %d of %s, want %d; received %d, lost %v", got.next, p.Short(), n+1, a.received, a.gaps)
 	}
 	return nil
 }
@@ -124,5 +125,5 @@ func (a *account) counts() (received, lost uint64) {
 	return a.received, a.lost
 }
 
-// fast makes consumers come back soon.
+// fastBackoff makes consumers reconnect quickly.
 var fast = streams.WithBackoff(streams.Backoff{Initial: 20 * time.Millisecond, Max: 200 * time.Millisecond})

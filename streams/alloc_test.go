@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// Sending and receiving items without pointers allocates nothing for each item.
+// Sending and receiving items without pointers does not allocate per item.
 func TestAllocations(t *testing.T) {
 	net := over(t, "tcp", 2)
 	p := produce[quote](t, net.Node(0), streams.OnLag(streams.Block))
@@ -27,8 +27,8 @@ func TestAllocations(t *testing.T) {
 			}
 		}
 	})
-	// What is allocated is for batches, connections and whatever else the nodes do.
+	// The remaining allocations are for batches, connections and background work.
 	if each := perRun / run; each > 0.3 {
-		t.Errorf("%.2f allocations for each item", each)
+		t.Errorf("%.2f allocations per item", each)
 	}
 }

@@ -10,9 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A reader that stands still has no more waiting for it than one and a half of its buffer, however often its
-// subscription ends and begins anew: because it is too slow, because the connection breaks, or because of what the
-// producer's entry says.
+// A stalled consumer buffers at most one and a half windows, no matter how often it is disconnected and resubscribes.
 func TestBacklogOutlivesSubscriptions(t *testing.T) {
 	const window = 8
 	for name, local := range map[string]bool{"from a peer": false, "on one node": true} {
@@ -34,14 +32,14 @@ func TestBacklogOutlivesSubscriptions(t *testing.T) {
 						}
 						synctest.Wait()
 					}
-					time.Sleep(7 * time.Second) // a subscription that lives so long starts the pauses afresh
+					time.Sleep(7 * time.Second) // a subscription that stays open this long resets the backoff
 				}
 				waiting := drain(t, c)
 				if len(waiting) > window+window/2 {
-					t.Errorf("%d items wait in a consumer with room for %d", len(waiting), window)
+					t.Errorf("%d items are buffered with a window of %d", len(waiting), window)
 				}
 				got += uint64(len(waiting))
-				// Once there is room it comes back, and is told of what it missed.
+				// Once there is room, the consumer resubscribes and is notified of the gap.
 				within(t, time.Minute, "subscribed again", subscribed(p.When()))
 				send(t, p, -1)
 				sent++

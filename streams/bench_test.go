@@ -34,7 +34,7 @@ func listenOnly(addr string) mosaik.Option {
 	}
 }
 
-// over makes a network of n nodes on tcp, quic, or both.
+// loopback returns a network of n nodes that use "tcp", "quic" or, for any other value, both.
 func over(b testing.TB, transport string, n int) *testnet.Net {
 	opts := []testnet.Option{testnet.Patience(2 * time.Minute)}
 	switch transport {
@@ -45,12 +45,12 @@ func over(b testing.TB, transport string, n int) *testnet.Net {
 	}
 	net := testnet.Loopback(b, n, opts...)
 	for i := range n {
-		// What cannot be reached at once is tried again.
+		// A failed dial is retried in the background.
 		if err := net.Node(i).Discovery().Dial(b.Context(), net.Node(0).Addr()); err != nil {
 			b.Log(err)
 		}
 	}
-	net.WaitFor("all know all", func() bool {
+	net.WaitFor("all nodes have discovered each other", func() bool {
 		for _, node := range net.Nodes() {
 			if node.Discovery().Catalog().Len() != n-1 {
 				return false
@@ -61,7 +61,8 @@ func over(b testing.TB, transport string, n int) *testnet.Net {
 	return net
 }
 
-// fanout measures deliveries from one producer to consumers, each on its own node unless here is set.
+// fanout measures deliveries from one producer to several consumers. Each consumer has its own node, unless transport
+// is "local".
 func fanout[T any](b *testing.B, transport string, consumers int, v T, size int) {
 	ctx := b.Context()
 	nodes := consumers + 1
@@ -113,7 +114,7 @@ func fanout[T any](b *testing.B, transport string, consumers int, v T, size int)
 
 var transports = []string{"local", "tcp", "quic"}
 
-// A struct of 100 bytes, from one producer to several consumers.
+// BenchmarkStruct100 sends 100-byte structs from one producer to several consumers.
 func BenchmarkStruct100(b *testing.B) {
 	for _, tr := range transports {
 		for _, n := range []int{1, 4, 16, 64} {
@@ -122,7 +123,7 @@ func BenchmarkStruct100(b *testing.B) {
 	}
 }
 
-// Byte strings of several sizes, from one producer to one consumer.
+// BenchmarkSize sends byte slices of several sizes from one producer to one consumer.
 func BenchmarkSize(b *testing.B) {
 	for _, tr := range transports {
 		for _, size := range []int{16, 1 << 10, 64 << 10} {
@@ -131,7 +132,7 @@ func BenchmarkSize(b *testing.B) {
 	}
 }
 
-// Long byte strings, from one producer to sixteen consumers.
+// BenchmarkFanout sends large byte slices from one producer to sixteen consumers.
 func BenchmarkFanout(b *testing.B) {
 	for _, tr := range transports {
 		for _, size := range []int{1 << 10, 64 << 10} {
@@ -140,7 +141,7 @@ func BenchmarkFanout(b *testing.B) {
 	}
 }
 
-// How long structs take at a pace.
+// BenchmarkLatency measures the latency of structs that are sent at a fixed rate.
 func BenchmarkLatency(b *testing.B) {
 	for _, tr := range transports {
 		for _, rate := range []int{1_000, 20_000, 200_000} {
@@ -195,7 +196,7 @@ func latency(b *testing.B, transport string, rate int) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// An item on each of a thousand streams between two nodes, in turns.
+// BenchmarkThousandStreams sends items round-robin on a thousand streams between two nodes.
 func BenchmarkThousandStreams(b *testing.B) {
 	for _, tr := range []string{"tcp", "quic"} {
 		b.Run(tr, func(b *testing.B) { manyStreams(b, tr, 1000) })

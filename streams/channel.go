@@ -12,11 +12,12 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
-// PeerID is the identity of a node, see [id.PeerID].
+// PeerID identifies a node; see [id.PeerID].
 type PeerID = id.PeerID
 
-// Channel is one subscription, from its acceptance to its end. A consumer that reconnects has a new one. It can be kept;
-// all methods are safe for concurrent use.
+// Channel is one subscription of a consumer to a producer, from the time it is accepted until it is closed. A consumer
+// that reconnects gets a new Channel. A Channel remains usable after the subscription is closed, and all methods are
+// safe for concurrent use.
 type Channel struct {
 	c     *engine.Channel
 	names *names.Table
@@ -33,37 +34,40 @@ func channels(table *names.Table, in []*engine.Channel) []Channel {
 // StreamID returns the id of the stream.
 func (c Channel) StreamID() id.ID { return c.c.Stream }
 
-// Producer and Consumer return who is at the ends.
+// Producer and Consumer return the nodes at the two ends of the channel.
 func (c Channel) Producer() PeerID { return c.c.Producer }
 func (c Channel) Consumer() PeerID { return c.c.Consumer }
 
-// Number tells this channel from others between the same two nodes, such as those of two consumers on one node. Both ends
-// show the same number. Later channels may have it again when the nodes have been disconnected.
+// Number distinguishes this channel from other channels between the same two nodes, such as the channels of two
+// consumers on one node. Both ends report the same number. A number may be reused after the nodes have been
+// disconnected.
 func (c Channel) Number() uint32 { return c.c.Number }
 
 // Local reports whether both ends are on this node.
 func (c Channel) Local() bool { return c.c.Local }
 
-// Keys returns the keys that the consumer asked for, nil for everything. Do not change the slice.
+// Keys returns the keys that the consumer requested, or nil if it receives all items. The caller must not modify the
+// slice.
 func (c Channel) Keys() []string { return c.c.Keys }
 
-// Peer returns what the catalog says of the node at the other end, at the latest while the channel lived.
+// Peer returns the catalog's entry for the node at the other end. Once the channel is closed, the result stops
+// changing.
 func (c Channel) Peer() discovery.PeerInfo { return c.c.Peer() }
 
-// IsConnected reports whether the channel has not ended.
+// IsConnected reports whether the channel is open.
 func (c Channel) IsConnected() bool { return c.c.Live() }
 
-// Done is closed when the channel has ended.
+// Done returns a Go channel that is closed when the subscription is closed.
 func (c Channel) Done() <-chan struct{} { return c.c.Ended() }
 
-// Reason returns why the channel ended, as a code and as text; zero while it lives.
+// Reason returns why the channel was closed, as a code and a detail message. Both are zero while the channel is open.
 func (c Channel) Reason() (Reason, string) {
 	code, detail := c.c.Reason()
 	return Reason(code), detail
 }
 
-// Stats returns the counts of this channel: what was sent into it, on the producer's side, or has arrived through it,
-// on the consumer's.
+// Stats returns the counters of the channel. They count sent items on the producer's side, and received items on the
+// consumer's side.
 func (c Channel) Stats() Stats {
 	s := Stats{Items: c.c.Items(), Bytes: c.c.Bytes(), Dropped: c.c.Dropped(), Queued: c.c.Queued()}
 	if up, ok := c.c.Uptime(); ok {
@@ -72,11 +76,11 @@ func (c Channel) Stats() Stats {
 	return s
 }
 
-// String describes the channel in a line.
+// String describes the channel in one line.
 func (c Channel) String() string {
 	state := "connected"
 	if code, detail := c.Reason(); code != 0 {
-		state = "ended (" + link.Code(code).Explain(detail) + ")"
+		state = "closed (" + link.Code(code).Explain(detail) + ")"
 	}
 	s := c.Stats()
 	if s.Connected {
@@ -88,29 +92,30 @@ func (c Channel) String() string {
 	return fmt.Sprintf("%s to %s (%d), %s, %s", c.names.Describe(c.Producer()), c.names.Describe(c.Consumer()), c.Number(), state, s.counts())
 }
 
-// Stats are counts of a producer, a consumer or a channel.
+// Stats holds the counters of a producer, a consumer or a channel.
 type Stats struct {
-	// Items and Bytes count, for a producer, what the program has sent; for a consumer, what the program has taken; for
-	// a channel, what went through it. Bytes are encoded items without any framing.
+	// Items and Bytes count the items that the program has sent to a producer or received from a consumer, or the items
+	// that have passed through a channel. Bytes is the size of the encoded items, without framing.
 	Items, Bytes uint64
-	// Delivered is, for a producer, how many items were handed to the connections of consumers, once for each.
+	// Delivered is the number of items that a producer has passed to the connections of its consumers, counted once per
+	// consumer.
 	Delivered uint64
-	// Dropped is how many items a consumer will not get: for a producer, of all its consumers together, while they were
-	// subscribed; for a consumer, those that it was told of as gaps and has reached.
+	// Dropped is the number of items that consumers will not receive. For a producer, it is the sum over all consumers,
+	// while they were subscribed. For a consumer, it is the sum of the gaps that have been reported so far.
 	Dropped uint64
-	// Undelivered is, for a producer, how many items went into no consumer's queue.
+	// Undelivered is the number of items that a producer could not add to any consumer's queue.
 	Undelivered uint64
-	// Queued is, for a channel on the producer's side, how many items wait for the consumer.
+	// Queued is the number of items waiting for the consumer. It is only set for a channel on the producer's side.
 	Queued int
-	// Peers is the number of live channels of a producer or consumer.
+	// Peers is the number of open channels of a producer or consumer.
 	Peers int
-	// Uptime is how long the producer or consumer exists, or how long a channel is connected.
+	// Uptime is the age of a producer or consumer, or the time for which a channel has been open.
 	Uptime time.Duration
-	// Connected reports whether a channel has not ended; for producers and consumers it is true.
+	// Connected reports whether a channel is open. It is always true for producers and consumers.
 	Connected bool
 }
 
-// String describes the counts.
+// String describes the counters in one line.
 func (s Stats) String() string {
 	up := "not connected"
 	if s.Connected {

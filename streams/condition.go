@@ -4,26 +4,27 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 )
 
-// Condition is a condition on the peers at the other ends of a producer's or consumer's live channels. Several together
-// mean: at least so many peers ([AtLeast], by default one) of which each meets all of [Tagged] and [Matching]; and none
-// of the conditions inside [Not] may be met. A list of nothing but Not has no minimum.
+// Condition is a condition on the peers that have an open channel with a producer or consumer. A list of conditions is
+// met if enough peers ([AtLeast], one by default) each satisfy every [Tagged] and [Matching] condition, and no
+// condition inside [Not] is met. A list that contains only Not conditions requires no minimum number of peers.
 //
-//	Subscribed(ctx)                                       // at least one
-//	Subscribed(ctx, AtLeast(2), Tagged("eu", "gold"))     // two that have both tags
-//	Subscribed(ctx, Not(Tagged("test")))                  // none with the tag
+//	Subscribed(ctx)                                       // at least one peer
+//	Subscribed(ctx, AtLeast(2), Tagged("eu", "gold"))     // two peers that have both tags
+//	Subscribed(ctx, Not(Tagged("test")))                  // no peer with the tag
 //
-// Conditions judge the current entries of the peers, not those of when they connected.
+// Conditions are evaluated against the current peer entries, not the entries at the time of subscription.
 type Condition struct {
-	least int // zero: not set
-	peer  func(discovery.PeerInfo) bool
-	none  bool // AtLeast(0)
-	not   []Condition
+	least int                           // set by AtLeast; zero if not set
+	peer  func(discovery.PeerInfo) bool // set by Matching
+	none  bool                          // set by AtLeast(0)
+	not   []Condition                   // set by Not
 }
 
-// AtLeast asks for n peers. Of several the largest counts; AtLeast(0) is always met.
+// AtLeast requires n peers. If a list contains several AtLeast conditions, the largest applies. AtLeast(0) is always
+// met.
 func AtLeast(n int) Condition { return Condition{least: max(0, n), none: n <= 0} }
 
-// Tagged asks for peers that have all of the tags.
+// Tagged counts only peers that have all of the tags.
 func Tagged(tags ...string) Condition {
 	return Matching(func(p discovery.PeerInfo) bool {
 		for _, t := range tags {
@@ -35,15 +36,15 @@ func Tagged(tags ...string) Condition {
 	})
 }
 
-// Matching asks for peers for which fn holds. fn must not block or call back into the stream.
+// Matching counts only peers for which fn returns true. fn must not block or call methods of the stream.
 func Matching(fn func(discovery.PeerInfo) bool) Condition { return Condition{peer: fn} }
 
-// Not asks that the conditions, taken together, are not met.
+// Not requires that the given list of conditions is not met.
 func Not(conditions ...Condition) Condition {
 	return Condition{not: append(make([]Condition, 0, len(conditions)+1), conditions...)}
 }
 
-// met reports whether the conditions hold for the peers.
+// conditionsMet reports whether the peers meet the conditions.
 func met(conditions []Condition, peers []discovery.PeerInfo) bool {
 	least, set := 0, false
 	positive := len(conditions) == 0

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// The constants that programs see have the values of those inside, to which they are converted.
+// The public constants have the same values as the internal constants that they are converted to.
 func TestConstants(t *testing.T) {
 	t.Parallel()
 	for inside, shown := range map[link.Code]Reason{
@@ -19,24 +19,24 @@ func TestConstants(t *testing.T) {
 		link.CodeStreamNoKeys: NoKeys, link.CodeStreamNoCapacity: NoCapacity,
 	} {
 		if Reason(inside) != shown {
-			t.Errorf("reason %q is %d inside and %d outside", inside, inside, shown)
+			t.Errorf("reason %q is %d internally and %d publicly", inside, inside, shown)
 		}
 	}
 	for inside, shown := range map[fan.Policy]Policy{
 		fan.Block: Block, fan.Disconnect: Disconnect, fan.DropNewest: DropNewest, fan.DropOldest: DropOldest,
 	} {
 		if Policy(inside) != shown {
-			t.Errorf("policy %v is %d inside and %d outside", shown, inside, shown)
+			t.Errorf("policy %v is %d internally and %d publicly", shown, inside, shown)
 		}
 	}
 	for inside, shown := range map[engine.Cause]GapCause{
 		engine.Lagged: Lagged, engine.Away: Away, engine.Restarted: ProducerRestarted, engine.Undecodable: Undecodable,
 	} {
 		if GapCause(inside) != shown {
-			t.Errorf("cause %v is %d inside and %d outside", shown, inside, shown)
+			t.Errorf("cause %v is %d internally and %d publicly", shown, inside, shown)
 		}
 	}
 	if MaxItemBytes != wire.MaxItem {
-		t.Errorf("the longest item has %d bytes inside and %d outside", wire.MaxItem, MaxItemBytes)
+		t.Errorf("the item size limit is %d internally and %d publicly", wire.MaxItem, MaxItemBytes)
 	}
 }

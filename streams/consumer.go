@@ -15,27 +15,28 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
-// Consumer receives the items of all producers of a stream. All methods are safe for concurrent use; several goroutines
-// may receive, and share the items.
+// Consumer receives the items of all producers of a stream. All methods are safe for concurrent use. If several
+// goroutines receive from one Consumer, each item goes to one of them.
 type Consumer[T any] struct {
 	stream[T]
 	src   *engine.Source
-	lent  lender[T] // nil: items do not share memory with what has arrived
+	lent  lender[T] // set by ReuseMemory; nil if decoding copies
 	onGap func(Gap)
 	began time.Time
 
-	life    context.Context // ends when Close is called
+	life    context.Context // canceled when Close is called
 	end     context.CancelFunc
 	closing sync.Once
-	closed  chan struct{} // closed when Close has ended
+	closed  chan struct{} // closed when Close has finished
 
-	mu      sync.Mutex // held while an item is taken
-	scratch T          // so that no item is allocated
+	mu      sync.Mutex // serializes calls of src.Next, and guards scratch
+	scratch T          // decoding target, which avoids an allocation per item
 }
 
-// Consume makes this node a consumer of a stream: it connects to all producers of it that it knows of or will get to
-// know. It returns at once. A consumer sees what is sent from its subscription to each producer on, and what they keep
-// as [History]. Each Consumer gets every item. Close it when done.
+// Consume makes this node a consumer of a stream. The consumer subscribes to all current and future producers of the
+// stream in the background, so Consume does not block. It receives the items that each producer sends after the
+// subscription, and the items in the producer's [History]. Every Consumer receives every item. The caller must close
+// the Consumer.
 func Consume[T any](net *mosaik.Network, opts ...Option) (*Consumer[T], error) {
 	s, err := collect(consuming, true, opts)
 	if err != nil {
@@ -85,20 +86,20 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 	return c, nil
 }
 
-// lender is a codec whose values can point into the bytes that they are decoded from.
+// zeroCopyDecoder is a codec that can decode values that alias the input.
 type lender[T any] interface {
 	DecodeLent(src []byte, v *T) error
 }
 
-// Name returns the stream's name: what [Named] set, or the item type.
+// Name returns the name of the stream: the name set with [Named], or the name of the item type.
 func (c *Consumer[T]) Name() string { return c.name }
 
-// StreamID returns the id that the name stands for.
+// StreamID returns the id derived from the stream's name.
 func (c *Consumer[T]) StreamID() id.ID { return c.id }
 
-// Recv returns the next item, and waits for it until ctx ends. After Close it fails with [ErrClosed]; when the network is
-// closed, it does once all that has arrived is taken. Items of one producer come in their order; those of several are
-// interleaved.
+// Recv returns the next item. It blocks until an item arrives or ctx is done. After Close it returns [ErrClosed]. After
+// the network is closed, it first returns the buffered items and then ErrClosed. The items of one producer arrive in
+// order; the items of different producers are interleaved.
 func (c *Consumer[T]) Recv(ctx context.Context) (v T, err error) {
 	var sent *engine.Sent
 	_, err = c.wait(ctx, &v, &sent)
@@ -106,17 +107,17 @@ func (c *Consumer[T]) Recv(ctx context.Context) (v T, err error) {
 	return v, err
 }
 
-// RecvContext is Recv and also returns a context for the work on the item. If both nodes have [mosaik.WithTracing], that
-// context has the baggage of the Send, and continues its trace, whether or not the trace is sampled. If ctx has a span
-// already, the context stays in the trace of that span, which gets a link to a sampled Send. For an item without a trace
-// context, and with an error, the context is ctx.
+// RecvContext is like Recv, but also returns a context for processing the item. If both nodes use [mosaik.WithTracing],
+// that context carries the baggage of the Send and continues its trace, whether or not the trace is sampled. If ctx
+// already has a span, the context stays in the trace of that span and is linked to a sampled Send. RecvContext returns
+// ctx itself on error, or if the item has no trace context.
 func (c *Consumer[T]) RecvContext(ctx context.Context) (v T, work context.Context, err error) {
 	var sent *engine.Sent
 	_, err = c.wait(ctx, &v, &sent)
 	return v, c.work(ctx, sent), err
 }
 
-// RecvFrom is Recv and also tells who has produced the item.
+// RecvFrom is like Recv, but also returns the node that produced the item.
 func (c *Consumer[T]) RecvFrom(ctx context.Context) (v T, from PeerID, err error) {
 	var sent *engine.Sent
 	in, err := c.wait(ctx, &v, &sent)
@@ -127,7 +128,7 @@ func (c *Consumer[T]) RecvFrom(ctx context.Context) (v T, from PeerID, err error
 	return v, from, err
 }
 
-// TryRecv returns the next item if there is one. Its errors are those of Recv.
+// TryRecv is like Recv, but does not block. If no item is buffered, ok is false.
 func (c *Consumer[T]) TryRecv() (v T, ok bool, err error) {
 	var sent *engine.Sent
 	in, err := c.take(&v, &sent)
@@ -135,8 +136,8 @@ func (c *Consumer[T]) TryRecv() (v T, ok bool, err error) {
 	return v, in != nil, err
 }
 
-// All returns the items as they come, until ctx or the consumer ends. Breaking off loses nothing: what was not taken is
-// there for the next call.
+// All returns an iterator over the incoming items. The iteration stops when ctx is done or the consumer is closed.
+// Breaking out of the loop loses no items: they remain buffered for the next call.
 func (c *Consumer[T]) All(ctx context.Context) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for {
@@ -148,12 +149,12 @@ func (c *Consumer[T]) All(ctx context.Context) iter.Seq[T] {
 	}
 }
 
-// wait waits for the next item and takes it.
+// recv blocks until an item is available and decodes it into out.
 func (c *Consumer[T]) wait(ctx context.Context, out *T, sent **engine.Sent) (*engine.ConsumerSide, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	for { // looks again when woken, even if ctx has ended: no other goroutine was woken for that item
+	for { // Check again after each wakeup even if ctx is done, because no other receiver was woken for that item.
 		in, err := c.take(out, sent)
 		if in != nil || err != nil {
 			return in, err
@@ -164,7 +165,8 @@ func (c *Consumer[T]) wait(ctx context.Context, out *T, sent **engine.Sent) (*en
 	}
 }
 
-// take takes the next item, if there is one, and reports the gaps before it. It returns where the item came from.
+// tryRecv decodes the next item into out, after reporting any gaps that precede it. It returns the subscription that
+// delivered the item, or nil if no item is buffered.
 func (c *Consumer[T]) take(out *T, sent **engine.Sent) (*engine.ConsumerSide, error) {
 	for {
 		in, gap, err := c.next(out, sent)
@@ -177,7 +179,7 @@ func (c *Consumer[T]) take(out *T, sent **engine.Sent) (*engine.ConsumerSide, er
 	}
 }
 
-// next takes the next item or gap. sent gets the span that the item was sent in, if it is traced.
+// next dequeues the next item or gap. If the item is traced, next stores its trace context in sent.
 func (c *Consumer[T]) next(out *T, sent **engine.Sent) (*engine.ConsumerSide, engine.Gap, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,7 +209,7 @@ func (c *Consumer[T]) next(out *T, sent **engine.Sent) (*engine.ConsumerSide, en
 	return in, gap, nil
 }
 
-// convert takes an item of another type than T.
+// convert decodes an item whose type at the producer differs from T.
 func (c *Consumer[T]) convert(d codec.Decoder[T], item []byte, in *engine.ConsumerSide, out *T) (*engine.ConsumerSide, engine.Gap, error) {
 	var v T
 	if err := d.Decode(item, &v); err != nil {
@@ -217,7 +219,8 @@ func (c *Consumer[T]) convert(d codec.Decoder[T], item []byte, in *engine.Consum
 	return in, engine.Gap{}, nil
 }
 
-// undecodable leaves an item out. One that another program's type can hold says nothing about the next ones.
+// undecodable skips an item that could not be decoded and returns the resulting gap. If the value merely does not fit
+// into T, the subscription continues, because later items may fit. Any other error closes the subscription.
 func undecodable(in *engine.ConsumerSide, err error) (*engine.ConsumerSide, engine.Gap, error) {
 	if errors.Is(err, codec.ErrLoss) {
 		in.Skip(err)
@@ -227,17 +230,17 @@ func undecodable(in *engine.ConsumerSide, err error) (*engine.ConsumerSide, engi
 	return nil, engine.Gap{Producer: in.Producer(), Lost: 1, Exact: true, Cause: engine.Undecodable}, nil
 }
 
-// When returns what can be waited for.
+// When returns the conditions of the consumer that a program can wait for.
 func (c *Consumer[T]) When() *When { return &When{c.src, c.life} }
 
-// IsOnline reports whether the online condition is met, see [OnlineWhen].
+// IsOnline reports whether the online condition is met; see [OnlineWhen].
 func (c *Consumer[T]) IsOnline() bool { return c.src.IsOnline() }
 
-// Producers returns the live channels from producers. Producers that refuse this consumer, or that it refuses, are in
-// [Consumer.Status].
+// Producers returns the open channels from producers. [Consumer.Status] lists the producers that reject this consumer
+// or are rejected by it.
 func (c *Consumer[T]) Producers() []Channel { return channels(c.svc.Names(), c.src.Channels()) }
 
-// Stats returns the counts of the consumer.
+// Stats returns the counters of the consumer.
 func (c *Consumer[T]) Stats() Stats {
 	c.mu.Lock()
 	items, bytes, lost := c.src.Taken()
@@ -248,8 +251,8 @@ func (c *Consumer[T]) Stats() Stats {
 	}
 }
 
-// Close ends the consumer: its producers are told, and what it has not taken is dropped. It is idempotent, and every call
-// returns after the end.
+// Close cancels all subscriptions and discards the buffered items. It is idempotent, and every call blocks until the
+// consumer has shut down.
 func (c *Consumer[T]) Close() error {
 	c.closing.Do(func() {
 		c.end()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// cpuTime returns what the process has used, which tells more than the clock when the machine is shared.
+// cpuTime returns the CPU time of the process, which is more reliable than wall time on a shared host.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

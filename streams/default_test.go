@@ -16,13 +16,13 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests in this file are about the default policy: Send waits for consumers that take something, and cuts the
-// others off.
+// The tests in this file cover the default policy, Block: Send waits for consumers that make progress, and disconnects
+// stalled consumers.
 
-// places are where the consumer of a producer on node 0 may be.
+// placements maps subtest names to the node of the consumer. The producer is on node 0.
 var places = map[string]int{"another node": 1, "same node": 0}
 
-// A producer without options loses nothing in a burst.
+// With the default options, a burst loses no items.
 func TestBurstLosesNothing(t *testing.T) {
 	const count = 200_000
 	for name, at := range places {
@@ -51,7 +51,7 @@ func TestBurstLosesNothing(t *testing.T) {
 	}
 }
 
-// A consumer that takes an item now and then is waited for, however slow it is, and misses nothing.
+// The producer waits for a consumer that makes progress, however slowly, and the consumer misses nothing.
 func TestSlowConsumerIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	const count = 300
@@ -70,15 +70,15 @@ func TestSlowConsumerIsWaitedFor(t *testing.T) {
 					expect(t, c, i)
 				}
 				if ch := channel(t, p.Consumers(), net.Node(at).ID()); ch.Stats().Items != count {
-					t.Errorf("the first channel did not last: %v", ch)
+					t.Errorf("the original channel was closed: %v", ch)
 				}
 			})
 		})
 	}
 }
 
-// Consumers that take nothing hold up the others for five seconds, all together, and are cut off. Both sides see why,
-// and they are told what they missed when they take something again.
+// Stalled consumers block the other consumers for five seconds in total and are then disconnected. Both sides report
+// the reason, and the consumers are notified of the gap when they resume.
 func TestStuckConsumersAreCutOff(t *testing.T) {
 	const count = 1000
 	for name, at := range places {
@@ -91,7 +91,7 @@ func TestStuckConsumersAreCutOff(t *testing.T) {
 				for i := range missed {
 					stuck = append(stuck, consume[int](t, net.Node(at), fast, streams.OnGap(func(g streams.Gap) {
 						if missed[i] += g.Lost; !g.Exact || g.Cause != streams.Lagged {
-							t.Errorf("%+v, want an exact gap for slowness", g)
+							t.Errorf("%+v, want an exact gap with the cause Lagged", g)
 						}
 					})))
 				}
@@ -115,19 +115,19 @@ func TestStuckConsumersAreCutOff(t *testing.T) {
 				}()
 				time.Sleep(4 * time.Second)
 				if s := p.Status(); !strings.Contains(s.String(), "blocked by "+net.Node(at).Discovery().Describe(net.Node(at).ID())) {
-					t.Errorf("the status does not say what Send waits for:\n%v", s)
+					t.Errorf("the status does not name the blocking consumer:\n%v", s)
 				}
 				<-all
-				synctest.Wait() // until the consumers have heard of it
+				synctest.Wait() // until the consumers are notified
 				if d := time.Since(start); d < 5*time.Second || d > 5500*time.Millisecond {
-					t.Errorf("the others were held up for %v", d)
+					t.Errorf("the other consumer was blocked for %v", d)
 				}
-				if code, detail := ch.Reason(); code != streams.TooSlow || !strings.Contains(detail, "took nothing for 5s") {
-					t.Errorf("the channel ended with %v: %s", code, detail)
+				if code, detail := ch.Reason(); code != streams.TooSlow || !strings.Contains(detail, "consumed nothing for 5s") {
+					t.Errorf("the channel was closed with %v: %s", code, detail)
 				}
 				for _, s := range []streams.Status{p.Status(), stuck[0].Status()} {
 					if len(s.Refused) != 1 || s.Refused[0].Reason != streams.TooSlow {
-						t.Errorf("nothing of it in the status:\n%v", s)
+						t.Errorf("the status does not report TooSlow:\n%v", s)
 					}
 				}
 				for i, c := range stuck {
@@ -142,7 +142,7 @@ func TestStuckConsumersAreCutOff(t *testing.T) {
 	}
 }
 
-// While the producer waits for one consumer, another one gets what it has room for.
+// While the producer is blocked on one consumer, another consumer still receives the current run.
 func TestWaitingServesTheOthers(t *testing.T) {
 	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		p := produce[string](t, net.Node(0), streams.BufferBytes(1))
@@ -150,7 +150,7 @@ func TestWaitingServesTheOthers(t *testing.T) {
 		quick := consume[string](t, net.Node(2))
 		within(t, 3*time.Second, "both", subscribed(p.When(), streams.AtLeast(2)))
 		go func() {
-			for i := range 100 { // one run: nothing waits between two of them
+			for i := range 100 { // sent without blocking, so that they form one run
 				p.Send(t.Context(), fmt.Sprint(i))
 			}
 		}()
@@ -159,16 +159,16 @@ func TestWaitingServesTheOthers(t *testing.T) {
 			expect(t, quick, fmt.Sprint(i))
 		}
 		if d := time.Since(start); d > time.Second {
-			t.Errorf("the quick one had to wait for %v", d)
+			t.Errorf("the fast consumer was blocked for %v", d)
 		}
 	})
 }
 
-// How long a stuck consumer is waited for can be set.
+// StallTimeout sets how long the producer waits for a stalled consumer.
 func TestStallTimeout(t *testing.T) {
 	for _, c := range []struct {
 		timeout time.Duration
-		lives   time.Duration // after the producer began to wait
+		lives   time.Duration // how long the channel stays open after the producer blocks
 		ends    bool
 	}{
 		{2 * time.Second, 1900 * time.Millisecond, true},
@@ -189,7 +189,7 @@ func TestStallTimeout(t *testing.T) {
 				}
 				never(t, c.lives, "send", func(ctx context.Context) error { return p.Send(ctx, 1) })
 				if !ch.IsConnected() {
-					t.Errorf("cut off too early: %v", ch)
+					t.Errorf("disconnected too early: %v", ch)
 				}
 				time.Sleep(200 * time.Millisecond)
 				time.Sleep(time.Second)
@@ -201,8 +201,8 @@ func TestStallTimeout(t *testing.T) {
 	}
 }
 
-// Close sends what is queued. If the consumer takes too long for that, the error says how much it did not get, and so
-// does its gap.
+// Close sends the queued items. If the consumer is too slow, both the error and the consumer's gap report the number of
+// unsent items.
 func TestCloseSaysWhatWasNotSent(t *testing.T) {
 	for name, at := range places {
 		t.Run(name, func(t *testing.T) {
@@ -235,7 +235,7 @@ func TestCloseSaysWhatWasNotSent(t *testing.T) {
 						t.Errorf("%v; received %d and missed %d of 50", err, received, missed)
 					}
 					if again := p.Close(); again != err {
-						t.Errorf("the second Close says %v, the first %v", again, err)
+						t.Errorf("the second Close returned %v, the first %v", again, err)
 					}
 					c.Close()
 				}
@@ -244,7 +244,7 @@ func TestCloseSaysWhatWasNotSent(t *testing.T) {
 	}
 }
 
-// Close waits for a slow consumer as long as that takes items.
+// Close waits for a slow consumer as long as it makes progress.
 func TestCloseWaitsForSlowConsumer(t *testing.T) {
 	for name, at := range places {
 		t.Run(name, func(t *testing.T) {
@@ -268,7 +268,7 @@ func TestCloseWaitsForSlowConsumer(t *testing.T) {
 					send(t, p, i)
 				}
 				if err := p.Close(); err != nil {
-					t.Errorf("close while a consumer takes 5 items a second: %v", err)
+					t.Errorf("close while a consumer receives 5 items a second: %v", err)
 				}
 				if n := <-received; n != 100 {
 					t.Errorf("%d of 100 items arrived", n)
@@ -278,7 +278,8 @@ func TestCloseWaitsForSlowConsumer(t *testing.T) {
 	}
 }
 
-// A producer that was held up itself does not take its consumers for stuck: it may not have heard yet of what they took.
+// A producer whose loop was stalled does not disconnect its consumers, because it may not have processed their credit
+// yet.
 func TestHeldUpProducerKeepsConsumers(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		var holdUp atomic.Bool
@@ -304,8 +305,8 @@ func TestHeldUpProducerKeepsConsumers(t *testing.T) {
 	})
 }
 
-// Progress is seen also where it is hard to see: on a slow link, whose buffers hold most of a window, and where the
-// consumer takes short items before a long one that uses up its window.
+// The producer detects progress in two difficult cases: on a slow link whose buffers hold most of a window, and when
+// small items precede a large item that exhausts the window.
 func TestProgressIsSeen(t *testing.T) {
 	long := strings.Repeat("x", 1000)
 	t.Run("slow link", func(t *testing.T) {
@@ -324,11 +325,11 @@ func TestProgressIsSeen(t *testing.T) {
 				expect(t, c, long)
 			}
 			if s := p.Consumers(); len(s) != 1 || s[0].Stats().Items != count {
-				t.Errorf("the first channel did not last:\n%v", p.Status())
+				t.Errorf("the original channel was closed:\n%v", p.Status())
 			}
 		})
 	})
-	t.Run("long item", func(t *testing.T) {
+	t.Run("large item", func(t *testing.T) {
 		world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 			p := produce[string](t, net.Node(0), streams.BufferSize(60))
 			c := consume[string](t, net.Node(1), streams.BufferBytes(500))
@@ -344,7 +345,7 @@ func TestProgressIsSeen(t *testing.T) {
 				expect(t, c, v)
 			}
 			if s := p.Consumers(); len(s) != 1 || s[0].Stats().Items != uint64(len(items)) {
-				t.Errorf("the first channel did not last:\n%v", p.Status())
+				t.Errorf("the original channel was closed:\n%v", p.Status())
 			}
 		})
 	})

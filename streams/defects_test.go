@@ -9,10 +9,10 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests in this file keep out defects that no other test covers. Their numbers are those of internal/arch/defects_test.go.
+// This file contains regression tests for defects that no other test covers. The numbers refer to
+// internal/arch/defects_test.go.
 
-// A producer that is closed is not announced any more, and consumers stop asking for it; another of the same name can
-// follow.
+// A closed producer is withdrawn from the peer entry, and consumers stop retrying. A new producer can reuse the name.
 //
 // defects: 25, 78
 func TestClosedProducerIsWithdrawn(t *testing.T) {
@@ -32,15 +32,15 @@ func TestClosedProducerIsWithdrawn(t *testing.T) {
 			within(t, 5*time.Second, "unsubscribed", c.When().Unsubscribed)
 			time.Sleep(time.Minute)
 			if st := c.Status(); len(st.Refused) > 0 {
-				t.Errorf("the consumer keeps asking: %+v", st.Refused)
+				t.Errorf("the consumer keeps retrying: %+v", st.Refused)
 			}
 			c.Close()
 		}
 	})
 }
 
-// A subscription that was quiet for long outlives a connection that breaks: what counts is how long attempts have
-// failed, not how long nothing was sent.
+// A subscription that has been idle for a long time is reestablished after a connection loss. GiveUp counts from the
+// first failed attempt, not from the last item.
 //
 // defects: 82
 func TestQuietSubscriptionOutlivesItsConnection(t *testing.T) {
@@ -60,7 +60,7 @@ func TestQuietSubscriptionOutlivesItsConnection(t *testing.T) {
 	})
 }
 
-// After a partition consumers are subscribed again as soon as the nodes are connected, however long it lasted.
+// After a partition of any length, consumers resubscribe as soon as the nodes reconnect.
 func TestSubscriptionFollowsConnection(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		produce[msg](t, net.Node(0))

@@ -6,21 +6,21 @@ import (
 	"github.com/mosaik-go/mosaik"
 )
 
-// Def is a stream that is declared once, usually in a package variable, and produced and consumed by name of the
-// variable.
+// Def is the declaration of a stream. It is usually stored in a package variable that producers and consumers share.
 //
 //	var Prices = streams.Define[Price]("prices",
 //		streams.OnLag(streams.DropOldest),                       // for producers
 //		streams.WhenConsuming(streams.Require(trusted)))         // producers must be trusted
 //
-// Options that are only for one side are ignored on the other; options for both sides apply to both unless they are
-// inside [WhenProducing] or [WhenConsuming]. Errors in the options come up when the definition is used.
+// Each side ignores the options that are only valid for the other side. Options that are valid for both sides apply to
+// both, unless they are wrapped in [WhenProducing] or [WhenConsuming]. Invalid options are reported when the definition
+// is used.
 type Def[T any] struct {
 	name string
 	opts []Option
 }
 
-// Define declares a stream. An empty name stands for the item type.
+// Define declares a stream. If name is empty, the stream is named after the item type.
 func Define[T any](name string, opts ...Option) Def[T] {
 	if name != "" {
 		opts = append([]Option{Named(name)}, opts...)
@@ -28,7 +28,7 @@ func Define[T any](name string, opts ...Option) Def[T] {
 	return Def[T]{name, opts}
 }
 
-// Produce returns a handle to this node's producer of the stream, which is made if there is none.
+// Produce returns a handle to this node's producer of the stream, and creates the producer if necessary.
 func (d Def[T]) Produce(net *mosaik.Network) (*Producer[T], error) {
 	s, err := collect(producing, false, d.opts)
 	if err != nil {
@@ -37,7 +37,7 @@ func (d Def[T]) Produce(net *mosaik.Network) (*Producer[T], error) {
 	return produce[T](net, s, true)
 }
 
-// ProduceOnline is Produce, and waits until the producer is online.
+// ProduceOnline is like Produce, but also waits until the producer is online.
 func (d Def[T]) ProduceOnline(ctx context.Context, net *mosaik.Network) (*Producer[T], error) {
 	p, err := d.Produce(net)
 	if err != nil {
@@ -59,7 +59,7 @@ func (d Def[T]) Consume(net *mosaik.Network) (*Consumer[T], error) {
 	return consume[T](net, s)
 }
 
-// ConsumeOnline is Consume, and waits until the consumer is online.
+// ConsumeOnline is like Consume, but also waits until the consumer is online.
 func (d Def[T]) ConsumeOnline(ctx context.Context, net *mosaik.Network) (*Consumer[T], error) {
 	c, err := d.Consume(net)
 	if err != nil {
@@ -72,20 +72,20 @@ func (d Def[T]) ConsumeOnline(ctx context.Context, net *mosaik.Network) (*Consum
 	return c, nil
 }
 
-// ProducerDef and ConsumerDef are the halves of a [Def], for packages that want to give away only one.
+// ProducerDef is a [Def] that can only produce. It lets a package export one side of a stream.
 type ProducerDef[T any] struct{ def Def[T] }
 
-// ConsumerDef is the other half.
+// ConsumerDef is a [Def] that can only consume.
 type ConsumerDef[T any] struct{ def Def[T] }
 
-// ProducerOnly returns the half that produces.
+// ProducerOnly returns the producing side of the definition.
 func (d Def[T]) ProducerOnly() ProducerDef[T] { return ProducerDef[T]{d} }
 
-// ConsumerOnly returns the half that consumes.
+// ConsumerOnly returns the consuming side of the definition.
 func (d Def[T]) ConsumerOnly() ConsumerDef[T] { return ConsumerDef[T]{d} }
 
-// Produce is [Def.Produce].
+// Produce is equivalent to [Def.Produce].
 func (d ProducerDef[T]) Produce(net *mosaik.Network) (*Producer[T], error) { return d.def.Produce(net) }
 
-// Consume is [Def.Consume].
+// Consume is equivalent to [Def.Consume].
 func (d ConsumerDef[T]) Consume(net *mosaik.Network) (*Consumer[T], error) { return d.def.Consume(net) }

@@ -1,30 +1,31 @@
-// Package streams is typed publish and subscribe between the nodes of a network. A node produces a stream, other nodes
-// (and the same one) consume it; which nodes connect follows from the stream's name alone.
+// Package streams provides typed publish/subscribe between the nodes of a network. A node produces a stream, and any
+// node, including the same one, consumes it. Producers and consumers find each other by the name of the stream.
 //
 //	prices, err := streams.Produce[Price](net)            // on one node
 //	err = prices.Send(ctx, Price{"ETH", 1834})            // waits for the first consumer
 //
-//	feed, err := streams.Consume[Price](net)              // on others, before or after
+//	feed, err := streams.Consume[Price](net)              // on other nodes, before or after
 //	for p := range feed.All(ctx) { … }
 //
-// # What is guaranteed
+// # Guarantees
 //
-//   - The items of one producer reach a consumer in the order in which they were sent, each at most once.
-//   - No loss is silent. Items are numbered; where some are missing the consumer is told how many and why, see
-//     [OnGap], and the producer counts them for each consumer, see [Channel].
-//   - The default loses nothing: [Producer.Send] waits for a consumer that makes progress, and cuts off one that has taken
-//     nothing for 5 s, see [StallTimeout]. If you want the latest rather than everything, set [OnLag].
-//   - A slow consumer never slows other streams or anything else on its connection.
-//   - Everything is bounded: see [BufferSize].
+//   - A consumer receives the items of one producer in the order in which they were sent, each at most once.
+//   - Loss is reported. Items are numbered, so a consumer learns how many items it missed and why (see [OnGap]). The
+//     producer counts the dropped items of each consumer (see [Channel]).
+//   - The default policy applies backpressure instead of dropping items: [Producer.Send] waits for a consumer as long
+//     as it makes progress, and disconnects a consumer that has consumed nothing for 5 s (see [StallTimeout]). Use
+//     [OnLag] if recent items matter more than completeness.
+//   - A slow consumer does not slow down other streams or other traffic on its connection.
+//   - All queues are bounded (see [BufferSize]).
 //
-// And what is not: [Producer.Send] returns when the item is queued, not when a consumer has received it. What is sent
-// while a consumer is not connected is lost for it, and reported as a gap when it comes back, except for what [History]
-// keeps.
+// There are no acknowledgments: [Producer.Send] returns when the item is queued, not when a consumer has received it. A
+// consumer misses the items that are sent while it is disconnected, except for the items in the producer's [History].
+// They are reported as a gap when it reconnects.
 //
-// # How it works
+// # Implementation
 //
-// An item is encoded once, whatever the number of consumers, and dropped at once if no consumer wants it. Each consumer
-// grants credit to its producers, and gets no more than that; so what waits for a slow reader waits in the producer's
-// queue for it, where the policy on lag applies, and never in the connection. All subscriptions of one node to another
-// share one connection and take turns on it.
+// An item is encoded once, regardless of the number of consumers, and is discarded immediately if no consumer wants it.
+// Flow control is credit-based: a producer sends only as much as the consumer has granted. The backlog of a slow
+// consumer therefore builds up in the producer's queue, where the lag policy applies, and not in the connection. All
+// subscriptions of one node to another node share one link, which serves them in round-robin order.
 package streams

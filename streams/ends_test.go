@@ -17,9 +17,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// However a channel ends whose consumer stood still, all that was sent is accounted for: what the channel sent and
-// dropped is what was offered to it, including an item that waited for room, and the consumer receives or is told of
-// everything.
+// However the channel of a stalled consumer is closed, every item is accounted for. The channel's sent and dropped
+// items add up to the offered items, including a blocked item, and the consumer receives each item or a gap for it.
 func TestEndOfALaggingChannel(t *testing.T) {
 	const window, queue, input = 4, 4, 4
 	for _, c := range policies {
@@ -55,7 +54,7 @@ func TestEndOfALaggingChannel(t *testing.T) {
 							t.Fatal(err)
 						}
 						sent++
-						if !ch.IsConnected() { // was cut, and must not come back before the end
+						if !ch.IsConnected() { // disconnected; stop before it can resubscribe
 							break
 						}
 					}
@@ -79,11 +78,11 @@ func TestEndOfALaggingChannel(t *testing.T) {
 						time.Sleep(time.Second)
 					}
 					if ch.IsConnected() {
-						t.Fatalf("%v lives", ch)
+						t.Fatalf("%v is still open", ch)
 					}
 					closes := end == "producer closes" || end == "network closes"
 					if c.policy == streams.Block && !closes {
-						offered -= input // were still in the input
+						offered -= input // these were still in the input queue
 					}
 					if s := ch.Stats(); int(s.Items+s.Dropped) != offered || s.Items != window && c.policy != streams.DropOldest {
 						t.Errorf("the channel sent %d and dropped %d of %d", s.Items, s.Dropped, offered)
@@ -104,7 +103,7 @@ func TestEndOfALaggingChannel(t *testing.T) {
 					received := len(drain(t, in))
 					time.Sleep(time.Second)
 					received += len(drain(t, in))
-					// Who was cut before the producer closed is not there to be told.
+					// A consumer that was disconnected before the producer closed cannot be notified.
 					if received+missed != sent && !(closes && c.policy == streams.Disconnect) {
 						t.Errorf("received %d and missed %d of %d", received, missed, sent)
 					}
@@ -114,8 +113,8 @@ func TestEndOfALaggingChannel(t *testing.T) {
 	}
 }
 
-// A producer that closes while its consumers lag tells them of all that they do not get, also of what was still in its
-// input, and cuts no consumer off meanwhile.
+// A producer that closes while its consumers lag reports all missed items, including the items in its input queue, and
+// disconnects no consumer while closing.
 func TestCloseInABurst(t *testing.T) {
 	for i := range 2 * len(policies) {
 		c, at := policies[i/2], i%2
@@ -134,7 +133,7 @@ func TestCloseInABurst(t *testing.T) {
 				sent := 16
 				closing := make(chan struct{})
 				go func() { defer close(closing); p.Close() }()
-				for p.TrySend(sent) == nil { // before and while it closes
+				for p.TrySend(sent) == nil { // before and during Close
 					sent++
 				}
 				<-closing
@@ -144,7 +143,7 @@ func TestCloseInABurst(t *testing.T) {
 					time.Sleep(100 * time.Millisecond)
 				}
 				if code, _ := ch.Reason(); c.policy != streams.Disconnect && code != streams.Shutdown {
-					t.Errorf("the channel ended with %v", code)
+					t.Errorf("the channel was closed with %v", code)
 				}
 				if code, _ := ch.Reason(); code == streams.Shutdown && received+missed != uint64(sent) {
 					t.Errorf("received %d and missed %d of %d", received, missed, sent)
@@ -154,8 +153,8 @@ func TestCloseInABurst(t *testing.T) {
 	}
 }
 
-// When the connection breaks at whatever moment of a subscription, what is sent while the producer sees the consumer is
-// received or told of.
+// Regardless of when the connection breaks during the handshake, all items that are sent while the producer counts the
+// consumer are received or reported as a gap.
 func TestBreakWhileSubscribing(t *testing.T) {
 	const step = 500 * time.Microsecond
 	seen, unseen := 0, 0
@@ -174,7 +173,7 @@ func TestBreakWhileSubscribing(t *testing.T) {
 		}
 	}
 	if seen == 0 || unseen == 0 {
-		t.Errorf("the producer saw the consumer in %d runs and not in %d: the moments are badly chosen", seen, unseen)
+		t.Errorf("the producer saw the consumer in %d runs and not in %d: the delays do not cover the handshake", seen, unseen)
 	}
 }
 
@@ -192,18 +191,18 @@ func breakWhileSubscribing(t *testing.T, after time.Duration) (saw bool) {
 		inexact = inexact || !g.Exact
 	}))
 	time.Sleep(after)
-	net.CutOneWay(0, 1) // what the producer says does not arrive any more
+	net.CutOneWay(0, 1) // drop all traffic from the producer
 	time.Sleep(time.Second)
 	saw = len(p.Consumers()) > 0
 	send(t, p, 1, 2, 3, 4, 5)
 	time.Sleep(time.Second)
 	net.Reset(0, 1)
 	net.Heal()
-	// One more now and then, since a consumer that comes after the last one learns of nothing.
+	// Keep sending, because a consumer that subscribes after the last item receives nothing.
 	sent, received, last := 5, 0, 0
 	for ; last < sent || sent == 5; time.Sleep(time.Second) {
 		if sent++; sent > 60 {
-			t.Fatalf("nothing comes any more: %v, %v", p.Status(), in.Status())
+			t.Fatalf("items stopped arriving: %v, %v", p.Status(), in.Status())
 		}
 		send(t, p, sent)
 		time.Sleep(time.Second)
@@ -220,7 +219,7 @@ func breakWhileSubscribing(t *testing.T, after time.Duration) (saw bool) {
 	return saw
 }
 
-// The producer's last Close and that of its network may meet: it is counted out once.
+// If the producer's last Close races with the network's Close, the producer gauge is decremented once.
 func TestCloseMeetsClose(t *testing.T) {
 	for i := range 30 {
 		kill := i%3 == 2
@@ -233,7 +232,7 @@ func TestCloseMeetsClose(t *testing.T) {
 			p := produce[int](t, net.Node(0), streams.OnLag(streams.Block), streams.BufferSize(1))
 			consume[int](t, net.Node(1), streams.BufferSize(1))
 			within(t, 5*time.Second, "subscribed", subscribed(p.When()))
-			for p.TrySend(1) == nil { // so that both Closes have something to wait for
+			for p.TrySend(1) == nil { // so that both calls of Close block
 				synctest.Wait()
 			}
 			var wg sync.WaitGroup

@@ -10,34 +10,35 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
-// Errors of producers and consumers. An item whose Send or TrySend failed was sent to no consumer.
+// Errors returned by producers and consumers. If Send or TrySend fails, the item was not sent to any consumer.
 var (
 	// ErrClosed reports that the producer, the consumer or the network is closed.
 	ErrClosed = sentinel.New(sentinel.Closed, "streams: closed")
-	// ErrOffline reports that the producer's online condition is not met: by default, that there is no consumer.
+	// ErrOffline reports that the producer's online condition is not met. By default, this means that there is no
+	// consumer.
 	ErrOffline = errors.New("streams: offline")
-	// ErrFull reports that the producer's input queue is full: under [Block], because a consumer is slow.
+	// ErrFull reports that the producer's input queue is full. Under [Block], the cause is a slow consumer.
 	ErrFull = errors.New("streams: queue full")
-	// ErrUnsent reports that a producer was closed before its consumers took all that was queued for them. These were
-	// told how many items they miss.
+	// ErrUnsent reports that a producer was closed before its consumers had received all queued items. The consumers
+	// are notified of the number of items that they missed.
 	ErrUnsent = errors.New("streams: closed with items that were not sent")
-	// ErrTooLarge reports an item that is longer than [MaxItemBytes] when encoded.
-	ErrTooLarge = fmt.Errorf("streams: the encoded item is longer than %d bytes", MaxItemBytes)
-	// ErrEncode reports an item that has no encoding. The codec's error is wrapped beside it.
+	// ErrTooLarge reports an item whose encoding is larger than [MaxItemBytes].
+	ErrTooLarge = fmt.Errorf("streams: the encoded item is larger than %d bytes", MaxItemBytes)
+	// ErrEncode reports an item that cannot be encoded. The returned error also wraps the codec's error.
 	ErrEncode = errors.New("streams: the item cannot be encoded")
-	// ErrTypeMismatch reports that this node produces the stream with another item type or codec.
+	// ErrTypeMismatch reports that this node produces the stream with a different item type or codec.
 	ErrTypeMismatch = errors.New("streams: the stream exists on this node with another type or codec")
-	// ErrExists reports that this node produces the stream already. See [ExistsError].
-	ErrExists = errors.New("streams: this node produces the stream already")
+	// ErrExists reports that this node already produces the stream. See [ExistsError].
+	ErrExists = errors.New("streams: this node already produces the stream")
 )
 
-// MaxItemBytes is the longest item, encoded.
+// MaxItemBytes is the maximum size of an encoded item.
 const MaxItemBytes = 1 << 20
 
-// ExistsError is the error of [Produce] with settings, when this node produces the stream already.
+// ExistsError is returned when [Produce] is called with settings and this node already produces the stream.
 type ExistsError[T any] struct {
-	// Producer is the one that exists. It is borrowed: closing it does nothing, and it ends with its owners. To have one
-	// of your own call [Produce] without settings.
+	// Producer is a borrowed handle to the existing producer. Closing it does not affect the producer, which stops when
+	// its owners close it. To get an owning handle, call [Produce] without settings.
 	Producer *Producer[T]
 }
 
@@ -45,10 +46,10 @@ func (e *ExistsError[T]) Error() string {
 	return fmt.Sprintf("%v: %s", ErrExists, e.Producer.Name())
 }
 
-// Is makes errors.Is match [ErrExists].
+// Is reports whether target is [ErrExists].
 func (e *ExistsError[T]) Is(target error) bool { return target == ErrExists }
 
-// public translates errors of the engine.
+// publicError converts an error of the engine to the corresponding error of this package.
 func public(err error) error {
 	switch {
 	case err == nil:
@@ -66,24 +67,24 @@ func public(err error) error {
 	}
 }
 
-// Reason says why there is no subscription between a producer and a consumer, or why one ended. The numbers travel
-// between the nodes.
+// Reason identifies why a subscription was rejected or closed. Its numeric values are part of the wire protocol.
 type Reason uint32
 
-// The reasons. Others come from the connection below; all have names.
+// Reasons for rejecting or closing a subscription. The underlying connection can report other values, which
+// [Reason.String] also describes.
 const (
 	Closed           Reason = 200   // the consumer was closed
 	Shutdown         Reason = 204   // the producer or its node was closed
-	Disconnected     Reason = 103   // the connection broke
-	TimedOut         Reason = 408   // nothing was heard for too long
+	Disconnected     Reason = 103   // the connection was lost
+	TimedOut         Reason = 408   // the peer did not respond in time
 	DifferentNetwork Reason = 101   // the nodes belong to different networks
-	UnknownPeer      Reason = 401   // the producer's node does not know the consumer's yet
+	UnknownPeer      Reason = 401   // the consumer's node is not in the producer's catalog yet
 	NotAllowed       Reason = 10403 // a requirement or ticket check failed
 	NotFound         Reason = 10404 // the node does not produce the stream
 	SchemaMismatch   Reason = 10409 // the consumer cannot read the producer's item type or codec
-	TooSlow          Reason = 10413 // the consumer lagged, under Disconnect, or took nothing for the StallTimeout, under Block
-	NoKeys           Reason = 10422 // keys were asked for and the stream has none
-	NoCapacity       Reason = 10509 // MaxConsumers is reached
+	TooSlow          Reason = 10413 // the queue overflowed (Disconnect), or StallTimeout expired (Block)
+	NoKeys           Reason = 10422 // the consumer requested keys, but the items have none
+	NoCapacity       Reason = 10509 // the producer has reached MaxConsumers
 )
 
 // String describes the reason.

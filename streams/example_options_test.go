@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// openNode returns a node that is alone. Producers and consumers of one node reach each other as those of two nodes do.
+// openNode returns a node without peers. Producers and consumers on one node behave as they do on two nodes.
 func openNode(opts ...mosaik.Option) *mosaik.Network {
 	net, err := mosaik.New(context.Background(), "market", append(opts, mosaik.WithoutRegistry())...)
 	if err != nil {
@@ -42,7 +42,7 @@ func ExampleProduce() {
 	// Output: hello <nil>
 }
 
-// A consumer may be opened before there is a producer. Recv waits.
+// A consumer may be created before there is a producer. Recv then blocks.
 func ExampleConsume() {
 	ctx := context.Background()
 	net := openNode()
@@ -70,7 +70,7 @@ func ExampleConsume() {
 	// 42 <nil>
 }
 
-// The options of a definition hold for all producers, or consumers, that are made from it.
+// The options of a definition apply to all producers or consumers that are created from it.
 func ExampleDefine() {
 	alerts := streams.Define[string]("alerts",
 		streams.WhenProducing(streams.History(10), streams.OnLag(streams.DropOldest)),
@@ -94,7 +94,7 @@ func ExampleDefine() {
 	// Output: disk full <nil>
 }
 
-// With History a consumer that comes late gets the latest items first.
+// With History, a consumer that subscribes late first receives the most recent items.
 func ExampleHistory() {
 	ctx := context.Background()
 	net := openNode()
@@ -114,7 +114,7 @@ func ExampleHistory() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for { // 3 and 4, and what was still in the producer's input when the consumer came
+	for { // receives 3 and 4, and any items that were still in the producer's input queue
 		if i, err := late.Recv(ctx); i == 4 || err != nil {
 			fmt.Println(i, err)
 			break
@@ -123,7 +123,8 @@ func ExampleHistory() {
 	// Output: 4 <nil>
 }
 
-// A producer of prices drops the oldest ones for a consumer that lags. The consumer is told how many it misses.
+// With DropOldest, the producer drops the oldest items for a lagging consumer. The consumer is notified of the number
+// of missed items.
 func ExampleOnLag() {
 	ctx := context.Background()
 	net := openNode()
@@ -145,14 +146,14 @@ func ExampleOnLag() {
 	}
 	for i := range in.All(ctx) {
 		if received++; i == 99 {
-			break // the latest item is never dropped
+			break // the newest item is never dropped
 		}
 	}
 	fmt.Println("received and missed:", received+missed)
 	// Output: received and missed: 100
 }
 
-// A consumer that asks for keys gets only the items that have one of them; the others do not cross the network.
+// A consumer that requests keys receives only the matching items. The other items do not cross the network.
 func ExampleWithKey() {
 	ctx := context.Background()
 	net := openNode()
@@ -175,7 +176,7 @@ func ExampleWithKey() {
 	// Output: {ETH 183400} <nil>
 }
 
-// Each chunk is hashed before the next one is received, so they can share memory.
+// Each chunk is hashed before the next one is received, so the chunks can share memory.
 func ExampleReuseMemory() {
 	ctx := context.Background()
 	net := openNode()
@@ -200,13 +201,13 @@ func ExampleReuseMemory() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		sum.Write(chunk) // a chunk that is kept for later needs bytes.Clone
+		sum.Write(chunk) // use bytes.Clone to retain a chunk
 	}
 	fmt.Printf("%x\n", sum.Sum(nil)[:8])
 	// Output: 92088ec140fc553e
 }
 
-// Conditions say which consumers a producer waits for.
+// Conditions select the consumers that a producer waits for.
 func ExampleWhen_Subscribed() {
 	ctx := context.Background()
 	net := openNode(mosaik.WithTags("eu"))
@@ -223,8 +224,8 @@ func ExampleWhen_Subscribed() {
 		log.Fatal(err)
 	}
 	fmt.Println("a consumer in the EU:", out.When().Met(streams.Tagged("eu")))
-	fmt.Println("one in the US:", out.When().Met(streams.Tagged("us")))
+	fmt.Println("a consumer in the US:", out.When().Met(streams.Tagged("us")))
 	// Output:
 	// a consumer in the EU: true
-	// one in the US: false
+	// a consumer in the US: false
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// Price is what the stream carries.
+// Price is the item type of the stream.
 type Price struct {
 	Symbol string
 	Cents  int64
@@ -18,10 +18,10 @@ type Price struct {
 // Prices is declared once and used by producers and consumers.
 var Prices = streams.Define[Price]("prices")
 
-// One node produces prices and another one consumes them. They share the name of the network and that of the stream.
+// One node produces prices and another node consumes them. They share only the names of the network and the stream.
 func Example() {
 	ctx := context.Background()
-	exchange, err := mosaik.New(ctx, "market") // usually a program of its own, as is the next one
+	exchange, err := mosaik.New(ctx, "market") // the two nodes usually run in separate programs
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -17,10 +17,10 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// lasting returns the length of a fault run in this tier.
+// faultRunDuration returns the duration of a fault run in the current test tier.
 func lasting(short, long time.Duration) time.Duration { return tier.Pick(short, short, long) }
 
-// join makes a consumer that keeps account of what it gets.
+// consumeVerified creates a consumer with a verifier.
 func join(t *testing.T, net *mosaik.Network, opts ...streams.Option) *account {
 	t.Helper()
 	a := newAccount()
@@ -28,7 +28,7 @@ func join(t *testing.T, net *mosaik.Network, opts ...streams.Option) *account {
 	return a
 }
 
-// publish sends items until ctx ends, so many a second, and returns how many it sent.
+// publish sends perSecond items per second until ctx is done, and returns the number of items sent.
 func publish(ctx context.Context, p *streams.Producer[tick], life uint64, perSecond int) uint64 {
 	sent := uint64(0)
 	start := time.Now()
@@ -45,7 +45,7 @@ func publish(ctx context.Context, p *streams.Producer[tick], life uint64, perSec
 	return sent
 }
 
-// heap returns the live heap.
+// heap returns the size of the live heap.
 func heap() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
@@ -61,9 +61,9 @@ var policies = []struct {
 	{streams.Block, "block"},
 }
 
-// A reader of ten items a second, and one that never reads, beside a good one, with a producer that wants to send a
-// hundred thousand a second: memory stays bounded, the good one gets everything unless the policy is to wait, and for
-// all of them what was received and what was told of as lost is what was sent.
+// A producer sends up to 100,000 items per second to a fast consumer, a consumer of ten items per second, and a stalled
+// consumer. Memory stays bounded, and for each consumer the received and the reported lost items add up to the sent
+// items.
 //
 // defects: 76
 func TestSlowReaders(t *testing.T) {
@@ -98,11 +98,11 @@ func slowReaders(t *testing.T, transport string, policy streams.Policy) {
 			}
 		})
 	})
-	if policy == streams.Block { // nothing would come of it
+	if policy == streams.Block { // a stalled consumer would block the producer
 		wg.Go(func() { still.run(recv, nil) })
 	}
 	sent := publish(ctx, p, 1, 100_000)
-	for policy != streams.Block && sent < 30_000 { // a busy machine is slower: as many as do not fit in
+	for policy != streams.Block && sent < 30_000 { // on a busy host, send enough to overflow the queues
 		send(t, p, tick{Life: 1, N: sent + 1})
 		sent++
 	}
@@ -113,7 +113,7 @@ func slowReaders(t *testing.T, transport string, policy streams.Policy) {
 	if policy != streams.Block {
 		wg.Go(func() { still.run(recv, nil) })
 	}
-	// What is at an end is told with the next item, if the connection was lost before.
+	// Keep sending, because a trailing gap after a disconnect is only reported with the next item.
 	for i, a := range []*account{good, slow, still} {
 		deadline := time.Now().Add(time.Minute)
 		for {
@@ -142,7 +142,7 @@ func slowReaders(t *testing.T, transport string, policy streams.Policy) {
 	}
 }
 
-// Readers that stand still, on many streams, do not disturb another stream on the same connection.
+// Stalled consumers on many streams do not affect another stream on the same connection.
 func TestStalledReadersBesideAGoodOne(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -193,7 +193,7 @@ func TestStalledReadersBesideAGoodOne(t *testing.T) {
 	}
 }
 
-// A consumer's node is killed while large items are on their way; the producer continues with the other one.
+// A consumer's node is killed while large items are in flight. The producer continues with the other consumer.
 func TestConsumerKilledMidFrame(t *testing.T) {
 	t.Parallel()
 	net := over(t, "tcp", 3)
@@ -213,12 +213,12 @@ func TestConsumerKilledMidFrame(t *testing.T) {
 			go node.Of(net.Node(2)).Kill()
 		}
 	}
-	net.WaitUntil("the other has everything", func() error { return a.complete(net.Node(0).ID(), 1, 60) })
-	net.WaitFor("the dead one is gone", func() bool { return len(p.Consumers()) == 1 })
+	net.WaitUntil("the other consumer has all items", func() error { return a.complete(net.Node(0).ID(), 1, 60) })
+	net.WaitFor("the killed consumer is removed", func() bool { return len(p.Consumers()) == 1 })
 	net.Kill(2)
 }
 
-// A producer is killed and comes back at another address; its consumer finds it and learns that it began anew.
+// A producer is killed and restarts at a different address. Its consumer resubscribes and is notified of the restart.
 func TestProducerRestart(t *testing.T) {
 	t.Parallel()
 	net := over(t, "tcp", 2)
@@ -234,12 +234,12 @@ func TestProducerRestart(t *testing.T) {
 	for n := uint64(1); n <= 10; n++ {
 		send(t, p, tick{Life: 1, N: n})
 	}
-	net.WaitUntil("all has come", func() error { return a.complete(id, 1, 10) })
+	net.WaitUntil("all items have arrived", func() error { return a.complete(id, 1, 10) })
 	net.Kill(0)
 	net.Restart(0)
 	p = produce[tick](t, net.Node(0), streams.OnlineWhen(streams.AtLeast(0)))
 	sent := uint64(0)
-	net.WaitUntil("the new life's items come", func() error {
+	net.WaitUntil("items of the new epoch arrive", func() error {
 		sent++
 		if err := p.Send(t.Context(), tick{Life: 2, N: sent}); err != nil {
 			return err
@@ -254,8 +254,8 @@ func TestProducerRestart(t *testing.T) {
 	}
 }
 
-// Two hundred consumers come and go at random while a producer sends; those that stay get everything, and nothing is left
-// behind.
+// Two hundred consumers subscribe and close at random while a producer sends. A permanent consumer accounts for every
+// item, and no subscription leaks.
 //
 // defects: 81
 func TestConsumersComeAndGo(t *testing.T) {
@@ -296,12 +296,12 @@ func TestConsumersComeAndGo(t *testing.T) {
 		})
 	}
 	sent := publish(ctx, p, 1, 2000)
-	net.WaitUntil("the one that stays has everything", func() error { return stays.complete(net.Node(0).ID(), 1, sent) })
-	net.WaitFor("the others are gone", func() bool { return len(p.Consumers()) == 1 })
-	t.Logf("%d consumers came and went while %d items were sent; %v", came.Load(), sent, p.Stats())
+	net.WaitUntil("the permanent consumer has all items", func() error { return stays.complete(net.Node(0).ID(), 1, sent) })
+	net.WaitFor("the other consumers are removed", func() bool { return len(p.Consumers()) == 1 })
+	t.Logf("%d consumers subscribed and closed while %d items were sent; %v", came.Load(), sent, p.Stats())
 }
 
-// A partition heals, and every policy accounts for every item.
+// After a partition heals, every item is accounted for under every policy.
 func TestPartition(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -327,11 +327,11 @@ func TestPartition(t *testing.T) {
 				}
 				n := send(time.Second, 0)
 				net.Partition([]int{2})
-				n = send(20*time.Second, n) // the connection is given up
+				n = send(20*time.Second, n) // the connection times out
 				net.Heal()
 				n = send(20*time.Second, n)
 				net.Partition([]int{2})
-				n = send(2*time.Second, n) // the connection lives on
+				n = send(2*time.Second, n) // the connection survives
 				net.Heal()
 				n = send(30*time.Second, n)
 				net.WaitUntil("all is accounted for", func() error {
@@ -346,14 +346,14 @@ func TestPartition(t *testing.T) {
 					}
 				}
 				if _, lost := a.counts(); lost > 0 && c.policy != streams.Block {
-					t.Errorf("the one beside the partition lost %d items", lost)
+					t.Errorf("the consumer outside the partition lost %d items", lost)
 				}
 			})
 		})
 	}
 }
 
-// A thousand streams between two nodes share one connection, and need little.
+// A thousand streams between two nodes share one connection and use little memory.
 func TestThousandStreams(t *testing.T) {
 	const count = 1000
 	net := over(t, "tcp", 2)
@@ -376,15 +376,15 @@ func TestThousandStreams(t *testing.T) {
 		within(t, time.Minute, "receive", func(ctx context.Context) error {
 			v, err := c.Recv(ctx)
 			if err == nil && v != i {
-				t.Fatalf("stream %d brought %d", i, v)
+				t.Fatalf("stream %d delivered %d", i, v)
 			}
 			return err
 		})
 	}
 	each := (int64(heap()) - int64(before)) / int64(n)
-	t.Logf("%d bytes for each stream, both ends", each)
+	t.Logf("%d bytes per stream, both ends", each)
 	if each > 32<<10 {
-		t.Errorf("%d bytes for each stream", each)
+		t.Errorf("%d bytes per stream", each)
 	}
 	runtime.KeepAlive(cs)
 }

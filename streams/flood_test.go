@@ -22,11 +22,11 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// barrier is a requirement that, while it is up, holds up the loop of the node that checks it.
+// barrier is a function for streams.Require that blocks the node's loop while the barrier is raised.
 type barrier struct {
 	mu   sync.Mutex
-	held chan struct{} // nil: down
-	hit  chan struct{} // closed when the loop has met it
+	held chan struct{} // nil while the barrier is lowered
+	hit  chan struct{} // closed when the loop reaches the barrier
 }
 
 func (b *barrier) allow(discovery.PeerInfo) bool {
@@ -43,7 +43,7 @@ func (b *barrier) allow(discovery.PeerInfo) bool {
 	return true
 }
 
-// raise holds up the loop, and waits until it is.
+// raise raises the barrier and waits until the loop is blocked.
 func (b *barrier) raise() {
 	hit := make(chan struct{})
 	b.mu.Lock()
@@ -61,8 +61,8 @@ func (b *barrier) lower() {
 	}
 }
 
-// flood writes a block of frames again and again, and returns when the other side has read them all but what buffers
-// hold.
+// flood writes a block of frames repeatedly. When it returns, the peer has read all of them, except for what the
+// transport buffers.
 func flood(t *testing.T, s transport.Stream, block []byte, times int) {
 	t.Helper()
 	for range times {
@@ -73,8 +73,8 @@ func flood(t *testing.T, s transport.Stream, block []byte, times int) {
 	}
 }
 
-// awaitHeap waits until the heap is at most mayGrow above before. The transport's buffers hold a part of a flood until the
-// node has read it.
+// awaitHeap waits until the heap is at most maxHeapGrowth above before. It must wait because the transport buffers a
+// part of the flood until the node has read it.
 func awaitHeap(net *testnet.Net, before uint64, when string) {
 	net.WaitUntil("the heap is small "+when, func() error {
 		if grown := int64(heap()) - int64(before); grown > mayGrow {
@@ -84,15 +84,15 @@ func awaitHeap(net *testnet.Net, before uint64, when string) {
 	})
 }
 
-// floods are how much a hostile peer writes: some hundred thousand frames.
+// A flood consists of several hundred thousand frames.
 const (
 	framesInBlock = 10_000
 	blocks        = 60
 	mayGrow       = 8 << 20
 )
 
-// A producer's node that says again and again that it should be tried again fills no memory while this node is busy, and
-// keeps it from nothing when it is not.
+// A flood of retry frames uses bounded memory while the node's loop is blocked, and does not starve other streams while
+// the loop runs.
 func TestFloodOfRetries(t *testing.T) {
 	net := over(t, "tcp", 3)
 	bad, victim := net.Node(1), net.Node(0)
@@ -120,7 +120,7 @@ func TestFloodOfRetries(t *testing.T) {
 	b.raise()
 	before := heap()
 	flood(t, s, known, blocks)
-	var others []byte // of streams that are not wanted here
+	var others []byte // retries for streams that the node does not consume
 	for i := range framesInBlock {
 		var stream id.ID
 		binary.BigEndian.PutUint64(stream[:], uint64(i))
@@ -144,15 +144,15 @@ func TestFloodOfRetries(t *testing.T) {
 	})
 	p := produce[int](t, net.Node(2), streams.Named("beside"))
 	good := consume[int](t, victim, streams.Named("beside"))
-	within(t, time.Minute, "subscribed beside the flood", subscribed(p.When()))
+	within(t, time.Minute, "subscribed during the flood", subscribed(p.When()))
 	send(t, p, 1)
 	expect(t, good, 1)
 	cancel()
 	s.Abort(link.CodeCancelled)
 }
 
-// A consumer's node that asks and cancels, or cancels what never was, fills no memory, whether the producer's node is
-// busy or not.
+// A flood of cancel frames, for unknown channels or directly after subscribe frames, uses bounded memory even while the
+// node's loop is blocked.
 func TestFloodOfCancels(t *testing.T) {
 	net := over(t, "tcp", 2)
 	victim := net.Node(0)
@@ -161,7 +161,7 @@ func TestFloodOfCancels(t *testing.T) {
 	p := produce[int](t, victim, streams.Named("flooded"), streams.Require(b.allow))
 	hello := wire.AppendPreface(nil, victim.NetworkID())
 	s := openLink(t, net.Node(1), victim, framed(hello))
-	go func() { // the loop looks at requirements when there is a consumer to judge
+	go func() { // the loop calls the barrier only when there is a consumer to check
 		s.Write(framed((&wire.Subscribe{
 			Channel: 1 << 30, Stream: p.StreamID(), Codec: "postcard/1", Window: wire.Window{Items: 9, Bytes: 9},
 		}).Append(nil)))
@@ -174,7 +174,8 @@ func TestFloodOfCancels(t *testing.T) {
 	}
 	flood(t, s, cancels, blocks)
 	awaitHeap(net, before, "after cancels")
-	// Requests that were cancelled take a place until the loop has seen them, so that more are refused at some time.
+	// A canceled request counts toward the limit until the loop has processed it, so further requests are eventually
+	// rejected.
 	channel := uint32(1)
 	for range blocks / 6 {
 		var both []byte
@@ -195,7 +196,7 @@ func TestFloodOfCancels(t *testing.T) {
 	expect(t, c, 1)
 }
 
-// undecided is a ticket validator that never says anything.
+// blockingValidator is a ticket validator that never returns a verdict.
 type undecided struct{ tickettest.Issuer }
 
 func (undecided) Validate(ctx context.Context, _ []byte, _ tickets.Subject) (tickets.Expiration, error) {
@@ -203,7 +204,7 @@ func (undecided) Validate(ctx context.Context, _ []byte, _ tickets.Subject) (tic
 	return tickets.Expiration{}, ctx.Err()
 }
 
-// A channel that is used twice before the first request was answered is noticed, and leaves nothing behind.
+// Reusing a channel number while the first request is pending is a protocol violation, and leaks no subscription.
 func TestTwinChannels(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		v := undecided{tickettest.New("undecided")}
@@ -221,7 +222,7 @@ func TestTwinChannels(t *testing.T) {
 	})
 }
 
-// A peer that opens link after link loses the oldest.
+// If a peer opens too many links, the oldest links are closed.
 func TestManyLinks(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		produce[int](t, net.Node(0))

@@ -7,9 +7,9 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
-// Gap reports missing items of one producer: Lost items are missing between the item before and the one after. When
-// Exact is false the number is uncertain: at most Lost are missing of what the consumer's keys select, or, for
-// [ProducerRestarted], at least Lost and unknown ones from before.
+// Gap reports that a consumer has missed Lost consecutive items of one producer. If Exact is false, Lost is only a
+// bound. For [ProducerRestarted] it is a lower bound, because an unknown number of items from before the restart may
+// also be missing. Otherwise it is an upper bound, because it includes items that do not match the consumer's keys.
 type Gap struct {
 	Producer PeerID
 	Lost     uint64
@@ -17,7 +17,7 @@ type Gap struct {
 	Cause    GapCause
 }
 
-// String says in a line what is missing and why.
+// String describes the gap in one line.
 func (g Gap) String() string {
 	about := ""
 	switch {
@@ -30,22 +30,22 @@ func (g Gap) String() string {
 	return fmt.Sprintf("missing %s%s of %s: %v", about, humanize.Count(g.Lost, "item"), g.Producer.Short(), g.Cause)
 }
 
-// GapCause says why items are missing.
+// GapCause identifies why items are missing.
 type GapCause uint8
 
 const (
-	// Lagged: this consumer was too slow, and the producer's policy was to drop items or, see [Disconnect], the consumer,
-	// which then missed what was sent until it was back.
+	// Lagged means that the consumer was too slow. The producer either dropped items or disconnected the consumer (see
+	// [Disconnect]), which then missed the items sent until it reconnected.
 	Lagged GapCause = iota + 1
-	// Away: there was no connection while they were sent.
+	// Away means that the items were sent while the consumer was disconnected.
 	Away
-	// ProducerRestarted: the producer was restarted.
+	// ProducerRestarted means that the producer was restarted.
 	ProducerRestarted
-	// Undecodable: an item came that the codec refuses.
+	// Undecodable means that the codec could not decode an item.
 	Undecodable
 )
 
-// String says why items are missing.
+// String describes the cause.
 func (c GapCause) String() string {
 	switch c {
 	case Lagged:
@@ -55,7 +55,7 @@ func (c GapCause) String() string {
 	case ProducerRestarted:
 		return "the producer was restarted"
 	case Undecodable:
-		return "the codec refuses it"
+		return "the item cannot be decoded"
 	default:
 		return "unknown cause"
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A policy prints as the flag of the command has it.
+// Policy.String returns the values of the command's flag.
 func TestPolicyText(t *testing.T) {
 	t.Parallel()
 	for p, want := range map[streams.Policy]string{
@@ -26,10 +26,10 @@ func TestPolicyText(t *testing.T) {
 	}
 }
 
-// Consumers on one node can be told apart, and both ends show the same number.
+// Consumers on one node have distinct channel numbers, and both ends report the same number.
 func TestChannelNumbers(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-		for _, node := range []int{0, 1} { // the producer's own, and another
+		for _, node := range []int{0, 1} { // a local and a remote consumer
 			name := streams.Named(string(rune('a' + node)))
 			p := produce[int](t, net.Node(0), name)
 			one, two := consume[int](t, net.Node(node), name), consume[int](t, net.Node(node), name)
@@ -57,8 +57,8 @@ func TestChannelNumbers(t *testing.T) {
 	})
 }
 
-// A consumer is told of dropped items once it has taken those before them, also when no other item follows, and
-// wherever it is; and not again when it has been away.
+// A local or remote consumer is notified of dropped items once it has consumed the preceding items, even if no item
+// follows. The gap is not reported again after a reconnect.
 func TestLastGapIsTold(t *testing.T) {
 	for name, at := range places {
 		t.Run(name, func(t *testing.T) {
@@ -89,14 +89,14 @@ func TestLastGapIsTold(t *testing.T) {
 				send(t, p, 20)
 				expect(t, c, 20)
 				if len(gaps) != 1 {
-					t.Errorf("gaps %+v after the consumer was away", gaps)
+					t.Errorf("gaps %+v after the consumer reconnected", gaps)
 				}
 			})
 		})
 	}
 }
 
-// A gap that is printed says how sure its number is, and why items are missing.
+// Gap.String shows whether the count is exact, and the cause.
 func TestGapText(t *testing.T) {
 	t.Parallel()
 	for want, g := range map[string]streams.Gap{
@@ -106,7 +106,7 @@ func TestGapText(t *testing.T) {
 		"missing 1 item of ":           {Lost: 1, Exact: true, Cause: streams.Undecodable},
 	} {
 		if text := g.String(); !strings.HasPrefix(text, want) || !strings.HasSuffix(text, g.Cause.String()) || strings.Contains(text, "unknown") {
-			t.Errorf("%+v prints as %q, want %s and why", g, text, want)
+			t.Errorf("%+v prints as %q, want the prefix %q and the cause", g, text, want)
 		}
 	}
 }

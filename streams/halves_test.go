@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The halves of a definition are of the same stream, with the codec that both have. Items cross it though the queue has
-// room for one byte only, since an item always fits into an empty queue.
+// ProducerOnly and ConsumerOnly refer to the same stream and codec. Items are delivered although the queue holds only
+// one byte, because an item always fits into an empty queue.
 func TestHalvesOfADefinition(t *testing.T) {
 	cbor, err := codec.CBOR[msg]()
 	if err != nil {
@@ -29,6 +29,6 @@ func TestHalvesOfADefinition(t *testing.T) {
 		expect(t, c, msg{"a"}, msg{"b"}, msg{"c"})
 	})
 	if _, err := streams.Produce[msg](nil, streams.BufferBytes(0)); err == nil {
-		t.Error("a queue without room is accepted")
+		t.Error("BufferBytes(0) was accepted")
 	}
 }

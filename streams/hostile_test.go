@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// framed returns bodies as frames.
+// framed returns the bodies in wire format, with length prefixes.
 func framed(bodies ...[]byte) (out []byte) {
 	for _, b := range bodies {
 		out = binary.BigEndian.AppendUint32(out, uint32(len(b)))
@@ -27,7 +27,7 @@ func framed(bodies ...[]byte) (out []byte) {
 	return out
 }
 
-// openLink opens a link to a node by hand.
+// openLink opens a raw link to a node and writes send to it.
 func openLink(t *testing.T, from, to *mosaik.Network, send []byte) transport.Stream {
 	t.Helper()
 	s, err := node.Of(from).Host.Open(t.Context(), to.ID(), wire.Protocol)
@@ -40,7 +40,7 @@ func openLink(t *testing.T, from, to *mosaik.Network, send []byte) transport.Str
 	return s
 }
 
-// ends reads until the other side closes, and returns its code.
+// closeCode reads until the peer closes the stream, and returns the close code.
 func ends(t *testing.T, s transport.Stream) link.Code {
 	t.Helper()
 	defer s.Abort(link.CodeCancelled)
@@ -52,7 +52,7 @@ func ends(t *testing.T, s transport.Stream) link.Code {
 	return link.CodeOf(err)
 }
 
-// Whatever a consumer's side sends, the producer's ends that connection with a reason and continues with the others.
+// A producer's node closes a link that violates the protocol with the right code, and keeps serving other consumers.
 //
 // defects: 37
 func TestHostileConsumer(t *testing.T) {
@@ -69,25 +69,25 @@ func TestHostileConsumer(t *testing.T) {
 			send []byte
 			code link.Code
 		}{
-			"no preface":         {framed([]byte{byte(wire.KindPing)}), violation},
-			"another network":    {framed(wire.AppendPreface(nil, p.StreamID())), link.CodeDifferentNetwork},
-			"an empty frame":     {framed(hello, nil), violation},
-			"a frame too large":  {append(framed(hello), 0xff, 0xff, 0xff, 0xff), link.CodeFrameTooLarge},
-			"an unknown kind":    {framed(hello, []byte{99}), violation},
-			"a producer's frame": {framed(hello, wire.Accept{Window: wire.Window{Items: 1, Bytes: 1}}.Append(nil)), violation},
-			"broken subscribe":   {framed(hello, sub(1)[:20]), violation},
-			"broken credit":      {framed(hello, []byte{byte(wire.KindCredit)}), violation},
-			"broken cancel":      {framed(hello, []byte{byte(wire.KindCancel), 1}), violation},
-			"silence":            {framed(hello), link.CodeTimeout},
+			"no preface":          {framed([]byte{byte(wire.KindPing)}), violation},
+			"another network":     {framed(wire.AppendPreface(nil, p.StreamID())), link.CodeDifferentNetwork},
+			"an empty frame":      {framed(hello, nil), violation},
+			"a frame too large":   {append(framed(hello), 0xff, 0xff, 0xff, 0xff), link.CodeFrameTooLarge},
+			"an unknown kind":     {framed(hello, []byte{99}), violation},
+			"a producer's frame":  {framed(hello, wire.Accept{Window: wire.Window{Items: 1, Bytes: 1}}.Append(nil)), violation},
+			"malformed subscribe": {framed(hello, sub(1)[:20]), violation},
+			"malformed credit":    {framed(hello, []byte{byte(wire.KindCredit)}), violation},
+			"malformed cancel":    {framed(hello, []byte{byte(wire.KindCancel), 1}), violation},
+			"silence":             {framed(hello), link.CodeTimeout},
 		} {
 			if code := ends(t, openLink(t, net.Node(2), net.Node(0), c.send)); code != c.code {
 				t.Errorf("%s: closed with %v, want %v", what, code, c.code)
 			}
 		}
-		// Credit that was never due, for channels that never were, changes nothing; a channel cannot be used twice.
+		// Credit and cancel frames for unknown channels are ignored. A channel number cannot be reused.
 		s := openLink(t, net.Node(2), net.Node(0), framed(hello,
 			wire.Credit{Channel: 7, Items: 1 << 62, Bytes: 1 << 62}.Append(nil), wire.Cancel{Channel: 7}.Append(nil), sub(1)))
-		// Who does not confirm the acceptance is no consumer.
+		// A peer does not count as a consumer until it confirms the acceptance.
 		never(t, time.Second, "another consumer", subscribed(p.When(), streams.AtLeast(2)))
 		if _, err := s.Write(framed(wire.Credit{Channel: 1}.Append(nil))); err != nil {
 			t.Fatal(err)
@@ -99,13 +99,13 @@ func TestHostileConsumer(t *testing.T) {
 		if code := ends(t, s); code != violation {
 			t.Errorf("a channel used twice: closed with %v", code)
 		}
-		within(t, 3*time.Second, "it is gone", subscribed(p.When(), streams.Not(streams.AtLeast(2))))
+		within(t, 3*time.Second, "the hostile consumer is removed", subscribed(p.When(), streams.Not(streams.AtLeast(2))))
 		send(t, p, 1)
 		expect(t, c, 1)
 	})
 }
 
-// Whatever a producer's side sends, the consumer's ends that connection, counts nothing twice and takes no more than it
+// A consumer's node closes a link on which the producer violates the protocol, and accepts no more items than it has
 // granted.
 //
 // defects: 76
@@ -129,16 +129,16 @@ func TestHostileProducer(t *testing.T) {
 			{"an unknown kind", framed([]byte{77})},
 			{"a consumer's frame", framed(wire.Credit{}.Append(nil))},
 			{"items before the acceptance", framed(data(1, "\x01\x02"))},
-			{"items that are none", framed(accept, data(1, "\x05\x02"))},
+			{"malformed items", framed(accept, data(1, "\x05\x02"))},
 			{"more than was granted", framed(accept, data(1, "\x01\x02\x01\x02\x01\x02\x01\x02\x01\x02"))},
 			{"more than was granted, in a window that was widened", framed(
 				wire.Accept{Channel: 1, Window: wire.Window{Items: 100, Bytes: 1000}}.Append(nil), data(1, "\x01\x02\x01\x02\x01\x02\x01\x02\x01\x02"))},
 			{"two acceptances", framed(accept, accept)},
 			{"acceptance and refusal", framed(accept, wire.Refuse{Channel: 1}.Append(nil))},
-			{"broken frames", framed([]byte{byte(wire.KindData)})},
-			{"broken end", framed([]byte{byte(wire.KindEnd), 1})},
-			{"broken retry", framed([]byte{byte(wire.KindRetry), 1})},
-			{"broken traces", framed([]byte{byte(wire.KindTraces), 1, 1})},
+			{"malformed data", framed([]byte{byte(wire.KindData)})},
+			{"malformed end", framed([]byte{byte(wire.KindEnd), 1})},
+			{"malformed retry", framed([]byte{byte(wire.KindRetry), 1})},
+			{"malformed traces", framed([]byte{byte(wire.KindTraces), 1, 1})},
 		}
 		next := make(chan int, 1)
 		done := make(chan error, 1)
@@ -177,12 +177,12 @@ func TestHostileProducer(t *testing.T) {
 		node.Of(bad).Host.Handle(wire.Protocol, nil)
 		synctest.Wait()
 		if got := drain(t, c); len(got) > 4 {
-			t.Errorf("%d items were taken in with a window of 4", len(got))
+			t.Errorf("%d items were accepted with a window of 4", len(got))
 		}
 	})
 }
 
-// What a producer says in words is shown as plain text.
+// Control characters in a producer's detail message are removed.
 func TestReasonsAreFitToBeShown(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		bad := net.Node(1)

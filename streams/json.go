@@ -14,25 +14,25 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// ConsumeJSON is [Consume] for programs without the Go type of the items. The consumer receives each item as JSON text,
-// whatever its producer has. [codec.JSON] documents the texts. A producer whose items have no JSON is in the consumer's
-// Status as refused, with the reason.
+// ConsumeJSON is like [Consume], for programs that do not have the Go type of the items. The consumer receives each
+// item as JSON, regardless of the producer's type; [codec.JSON] documents the format. If a producer's items cannot be
+// converted to JSON, the consumer's Status lists the producer as refused, with the reason.
 //
-// All options for consumers apply except [WithCodec].
+// All options for consumers apply, except [WithCodec].
 func ConsumeJSON(net *mosaik.Network, name string, opts ...Option) (*Consumer[json.RawMessage], error) {
 	s, err := collect(consuming, true, append(opts[:len(opts):len(opts)], Named(name)))
 	if err != nil {
 		return nil, err
 	}
 	if s.codec != nil {
-		return nil, errors.New("streams: WithCodec is not for ConsumeJSON: the producers say what the items are")
+		return nil, errors.New("streams: WithCodec cannot be used with ConsumeJSON: the producers determine the item type")
 	}
 	s.codec = codec.Codec[json.RawMessage](everyType{codec.Must(codec.JSON(wire.AnyType.Codec, wire.AnyType.Description))})
 	return consume[json.RawMessage](net, s)
 }
 
-// everyType is the codec of consumers that receive items of every type as JSON. It is that of strings, which are asked
-// for first.
+// anyTypeCodec is the codec of consumers that receive items of any type as JSON. It embeds the codec for strings, which
+// is the type that such a consumer requests first.
 type everyType struct{ codec.Codec[json.RawMessage] }
 
 // String returns the description of the type.
@@ -43,13 +43,13 @@ func (everyType) ResolveFormat(name, description string) (codec.Decoder[json.Raw
 	return codec.JSON(name, description)
 }
 
-// texts is the codec of strings.
+// stringCodec is the default codec for strings.
 var texts = codec.Must(codec.For[string]())
 
-// untyped is the codec for JSON values without a further type.
+// untypedCodec is the codec for arbitrary JSON values.
 var untyped = codec.Must(codec.JSON("binary/1", "binary(stream.document)"))
 
-// jsonType is the type of items that are given as JSON.
+// jsonType is an item type together with the codec that converts JSON to it.
 type jsonType struct {
 	wire.Schema
 	codec codec.Codec[json.RawMessage]
@@ -59,7 +59,7 @@ func newJSONType(c codec.Codec[json.RawMessage]) *jsonType {
 	return &jsonType{wire.Schema{Codec: c.Name(), Fingerprint: c.Fingerprint(), Description: codec.Description(c)}, c}
 }
 
-// adopt returns the type for items that other programs encode with the codec of this name and description.
+// jsonTypeFor returns the jsonType for another program's codec name and type description.
 func adopt(name, description string) (*jsonType, error) {
 	c, err := codec.JSON(name, description)
 	if err != nil {
@@ -68,12 +68,12 @@ func adopt(name, description string) (*jsonType, error) {
 	return newJSONType(c), nil
 }
 
-// encode encodes an item. Errors name the field.
+// encode encodes a JSON item. An error names the offending field.
 func (t *jsonType) encode(item json.RawMessage) ([]byte, error) {
 	return t.codec.Append(make([]byte, 0, len(item)), &item)
 }
 
-// encodeText encodes text as people type it, see [JSONProducer.SendText].
+// encodeText encodes an item that may lack JSON quotes; see [JSONProducer.SendText].
 func (t *jsonType) encodeText(text string) ([]byte, error) {
 	isBytes := t.Description == "[]u8" || t.Codec == "raw/1"
 	if !isBytes {

@@ -58,8 +58,7 @@ func expectJSON(t *testing.T, c *streams.Consumer[json.RawMessage], want ...stri
 	}
 }
 
-// A node publishes for Go programs, and receives what they publish, without their type. It has no producer or consumer
-// with the type itself.
+// A node without the Go type can publish to typed consumers and receive from typed producers.
 func TestJSONWithoutTypes(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		in := consume[offer](t, net.Node(0), streams.Named("in"))
@@ -72,17 +71,18 @@ func TestJSONWithoutTypes(t *testing.T) {
 		here := consumeJSON(t, net.Node(0), "out")
 		within(t, 30*time.Second, "two consumers", subscribed(out.When(), streams.AtLeast(1)))
 		within(t, 30*time.Second, "the consumer", subscribed(c.When()))
-		within(t, 30*time.Second, "the consumer beside the producer", subscribed(here.When()))
+		within(t, 30*time.Second, "the local consumer", subscribed(here.When()))
 		send(t, out, offer{"ETH", 5})
 		expectJSON(t, c, `{"Symbol":"ETH","Cents":5}`)
 		expectJSON(t, here, `{"Symbol":"ETH","Cents":5}`)
 	})
 }
 
-// Items go through the producer that the program has, with its settings and keys, whichever was there first.
+// JSON items go through the program's typed producer and use its settings and keys, regardless of which was created
+// first.
 func TestJSONBesideTypes(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-		first := produceJSON(t, net.Node(0), "s") // a producer of its own
+		first := produceJSON(t, net.Node(0), "s") // starts a fallback producer
 		c := consume[offer](t, net.Node(1), streams.Named("s"))
 		sendJSON(t, first, `{"Symbol":"BTC","Cents":1}`)
 		expect(t, c, offer{"BTC", 1})
@@ -99,12 +99,12 @@ func TestJSONBesideTypes(t *testing.T) {
 		keyed := consume[offer](t, net.Node(1), streams.Named("s"), streams.Keys("ETH"))
 		expect(t, keyed, offer{"ETH", 2}, offer{"ETH", 4})
 
-		if err := first.Close(); err != nil { // leaves the program's alone
+		if err := first.Close(); err != nil { // does not affect the typed producer
 			t.Fatal(err)
 		}
 		send(t, typed, offer{"BTC", 5})
 		expect(t, c, offer{"BTC", 5})
-		if err := typed.Close(); err != nil { // the node is a producer again when it is asked to send
+		if err := typed.Close(); err != nil { // the next JSON item starts a new fallback producer
 			t.Fatal(err)
 		}
 		sendJSON(t, second, `{"Symbol":"ETH","Cents":6}`)
@@ -112,7 +112,7 @@ func TestJSONBesideTypes(t *testing.T) {
 	})
 }
 
-// An item that does not fit is refused at once, with the field, also if no consumer is there.
+// An item that does not match the type fails immediately with the name of the field, even if there is no consumer.
 func TestJSONWrongValue(t *testing.T) {
 	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		produce[offer](t, net.Node(0), streams.Named("s"))
@@ -130,12 +130,12 @@ func TestJSONWrongValue(t *testing.T) {
 			}
 		}
 		if err := p.Send(t.Context(), json.RawMessage(`{"Symbol":"`+strings.Repeat("x", streams.MaxItemBytes)+`"}`)); !errors.Is(err, streams.ErrTooLarge) {
-			t.Errorf("a long item: %v", err)
+			t.Errorf("oversized item: %v", err)
 		}
 	})
 }
 
-// Where no program says what the items are, they are JSON values, until one does.
+// The items are arbitrary JSON values until a program declares their type.
 func TestJSONWithoutAnyType(t *testing.T) {
 	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		c := consumeJSON(t, net.Node(0), "s")
@@ -155,14 +155,14 @@ func TestJSONWithoutAnyType(t *testing.T) {
 	})
 }
 
-// Producers that do not answer do not hold up the question what the items are.
+// Unresponsive producers do not delay the discovery of the item type.
 func TestJSONSilentProducers(t *testing.T) {
 	const silent = 8
 	world(t, nodes(silent+2), func(t *testing.T, net *testnet.Sim) {
 		for i := range silent + 1 {
 			produce[offer](t, net.Node(i), streams.Named("s"))
 		}
-		time.Sleep(5 * time.Second) // all know that
+		time.Sleep(5 * time.Second) // let the catalogs converge
 		for i := range silent {
 			net.Pause(i)
 		}
@@ -177,7 +177,7 @@ func TestJSONSilentProducers(t *testing.T) {
 	})
 }
 
-// Text is taken as people type it.
+// SendText accepts text without JSON quotes.
 func TestJSONText(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		text := func(p *streams.JSONProducer, items ...string) {
@@ -213,12 +213,12 @@ func TestJSONText(t *testing.T) {
 		text(p, "1", "one", "\ufeff[1]")
 		expectJSON(t, values, "1", `"one"`, "[1]")
 		if err := p.SendText(t.Context(), `{"a":1`); !errors.Is(err, streams.ErrEncode) {
-			t.Errorf("a broken object: %v", err)
+			t.Errorf("malformed object: %v", err)
 		}
 	})
 }
 
-// Gaps reach a consumer without the type, and the status says why nothing flows.
+// A JSON consumer is notified of gaps, and the status reports why no items flow.
 func TestJSONShowsTrouble(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		var gaps []streams.Gap
@@ -260,7 +260,7 @@ func TestJSONShowsTrouble(t *testing.T) {
 	})
 }
 
-// Handles end with Close and with the network, whatever they wait for.
+// Closing a handle or the network unblocks all waiting calls.
 func TestJSONClose(t *testing.T) {
 	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		p, q := produceJSON(t, net.Node(0), "s"), produceJSON(t, net.Node(0), "s")
@@ -281,10 +281,10 @@ func TestJSONClose(t *testing.T) {
 		}
 		net.Node(0).Close()
 		if err := <-done; !isClosed(err) {
-			t.Errorf("after the end of the network: %v", err)
+			t.Errorf("after the network was closed: %v", err)
 		}
 		if err := q.Send(t.Context(), json.RawMessage("1")); !isClosed(err) {
-			t.Errorf("after the end of the network: %v", err)
+			t.Errorf("after the network was closed: %v", err)
 		}
 		q.Close()
 		if _, err := streams.ProduceJSON(net.Node(0), "s"); !isClosed(err) {

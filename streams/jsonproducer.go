@@ -16,35 +16,37 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// JSONProducer publishes items that are given as JSON. All methods are safe for concurrent use. See [ProduceJSON].
+// JSONProducer publishes items that are given as JSON; see [ProduceJSON]. All methods are safe for concurrent use.
 type JSONProducer struct {
-	stream[json.RawMessage] // its codec is that of items whose type no program has said
+	stream[json.RawMessage] // its codec applies if no program declares the item type
 	cfg                     engine.SinkConfig
 	assumed                 *jsonType
-	key                     func(json.RawMessage) string // nil: no keys
+	key                     func(json.RawMessage) string // set by WithKey; nil if items have no keys
 	began                   time.Time
 
-	life    context.Context // ends when Close is called
+	life    context.Context // canceled when Close is called
 	end     context.CancelFunc
 	closing sync.Once
-	closed  chan struct{} // closed when Close has ended
-	unsent  error         // what Close returns; set before closed is
+	closed  chan struct{} // closed when Close has finished
+	unsent  error         // result of Close; set before closed is closed
 
-	binding chan struct{} // capacity one; holds a token while a goroutine changes now
+	binding chan struct{} // capacity 1; a cancelable lock that is held while current is replaced
 	now     atomic.Pointer[outlet]
-	follow  sync.WaitGroup // goroutines that wait for the end of a fallback producer
+	follow  sync.WaitGroup // goroutines that wait for a fallback producer to stop
 }
 
 // ProduceJSON lets a program publish items without their Go type.
 //
-// If the program also has a [Producer] of the stream on this node, whether from before or later, the items go through
-// that, with its settings and keys. Otherwise this node becomes a producer, with the options. The items then have the
-// type that the other producers have, or else the consumers. While no node is there that knows it, Send waits. If a
-// consumer waits and no program says what the items are for half a second, they are JSON values of any kind;
-// [WithCodec] sets another type for this case, for instance codec.JSON("postcard/1", "string") for text. A program that
-// knows the type and comes later changes it.
+// If the program also opens a [Producer] of the stream on this node, before or after this call, the items go through
+// that Producer and use its settings and keys. Otherwise this node becomes a producer with the given options. The items
+// then have the type of the stream's other producers or, if there are none, the type of its consumers. Send blocks
+// until the type is known.
 //
-// [WithKey] takes a func(json.RawMessage) string. Close the producer when done with it.
+// If a consumer is waiting and no program declares the type within half a second, the items are arbitrary JSON values.
+// [WithCodec] sets a different type for this case, for example codec.JSON("postcard/1", "string") for text. If a
+// program that knows the type joins later, the producer switches to that type.
+//
+// [WithKey] takes a func(json.RawMessage) string. The caller must close the producer.
 func ProduceJSON(net *mosaik.Network, name string, opts ...Option) (*JSONProducer, error) {
 	s, err := collect(producing, true, append(opts[:len(opts):len(opts)], Named(name)))
 	if err != nil {
@@ -64,7 +66,7 @@ func ProduceJSON(net *mosaik.Network, name string, opts ...Option) (*JSONProduce
 	if p.key, err = keyOf[json.RawMessage](s); err != nil {
 		return nil, err
 	}
-	p.cfg.Schema = wire.Schema{} // is found out
+	p.cfg.Schema = wire.Schema{} // the engine discovers the schema
 	p.cfg.Fallback = &engine.Fallback{Assume: p.assumed.Schema, Adopt: func(name, description string) (wire.Schema, error) {
 		t, err := adopt(name, description)
 		if err != nil {
@@ -75,7 +77,8 @@ func ProduceJSON(net *mosaik.Network, name string, opts ...Option) (*JSONProduce
 	p.life, p.end = context.WithCancel(context.Background())
 	now, cancel := context.WithCancel(context.Background())
 	cancel()
-	// Announces the stream. If another producer of it is just being closed, the first item does.
+	// Announce the stream without blocking. If another producer of the stream is still closing, the first Send
+	// announces it instead.
 	if _, err := p.outlet(now, nil); err != nil && !errors.Is(err, context.Canceled) {
 		p.end()
 		return nil, fmt.Errorf("streams: produce %q: %w", st.name, public(err))
@@ -83,16 +86,22 @@ func ProduceJSON(net *mosaik.Network, name string, opts ...Option) (*JSONProduce
 	return p, nil
 }
 
-// Send sends an item to all consumers, as [Producer.Send] does. It also waits until the type of the items is known. An
-// [ErrEncode] says which field does not fit that type.
+// Send sends an item to all consumers, like [Producer.Send]. It also blocks until the item type is known. If the item
+// does not match that type, the error wraps [ErrEncode] and names the field.
 func (p *JSONProducer) Send(ctx context.Context, item json.RawMessage) error {
 	return p.send(ctx, func(t *jsonType) ([]byte, error) { return t.encode(item) })
 }
 
-// SendText sends text as people type it. Where the items are strings, it is the item as it is. Where they are bytes, text
-// that begins with neither a quote nor a bracket is these bytes. Where they are anything else, text that is no JSON, such
-// as a word, a time or an address, is a JSON string, unless it begins with a quote, a bracket or a brace. All other text is
-// JSON as for [JSONProducer.Send]. Only bytes keep a byte-order mark.
+// SendText sends an item that may lack JSON quotes, such as a line of user input. The conversion depends on the item
+// type:
+//
+//   - For strings, text is the item itself.
+//   - For byte slices, text is the item itself, unless it is null or starts with a quote or a bracket.
+//   - For all other types, text that is not valid JSON, such as a word, a time or an address, is treated as a JSON
+//     string, unless it starts with a quote, a bracket or a brace.
+//
+// Any other text is parsed as JSON, as in [JSONProducer.Send]. A byte order mark is removed unless the items are byte
+// slices.
 func (p *JSONProducer) SendText(ctx context.Context, text string) error {
 	return p.send(ctx, func(t *jsonType) ([]byte, error) { return t.encodeText(text) })
 }
@@ -106,7 +115,7 @@ func (p *JSONProducer) send(ctx context.Context, encode func(*jsonType) ([]byte,
 	} else {
 		in = p.tracer.Parent(ctx)
 	}
-	ctx, done := within(ctx, p.life)
+	ctx, done := withLifetime(ctx, p.life)
 	defer done()
 	var o *outlet
 	for {
@@ -117,20 +126,21 @@ func (p *JSONProducer) send(ctx context.Context, encode func(*jsonType) ([]byte,
 		if o, err = p.outlet(ctx, o); err != nil {
 			return public(err)
 		}
-		// When the program opens or closes a producer of its own, the item goes to the next outlet.
+		// The sink is closed when the program opens or closes a typed producer. Retry with the next sink.
 		if err := o.send(ctx, in, encode); !errors.Is(err, engine.ErrClosed) && !sentinel.IsExactly(err, ErrClosed) {
 			return public(err)
 		}
 	}
 }
 
-// outlet returns where items go now. It must be another outlet than over, which is closed.
+// bind returns the sink that items currently go to. If that is stale, a sink that the caller found closed, bind
+// replaces it first.
 func (p *JSONProducer) outlet(ctx context.Context, over *outlet) (*outlet, error) {
 	if o := p.now.Load(); o != over {
 		return o, nil
 	}
 	select {
-	case p.binding <- struct{}{}: // whether ctx has ended or not
+	case p.binding <- struct{}{}: // acquire a free lock even if ctx is done
 	default:
 		select {
 		case p.binding <- struct{}{}:
@@ -153,7 +163,8 @@ func (p *JSONProducer) outlet(ctx context.Context, over *outlet) (*outlet, error
 	o.program, _ = owner.(program)
 	p.now.Store(o)
 	if sink.IsFallback() {
-		p.follow.Go(func() { // consumers of another type wait for the next one
+		// Replace a fallback producer as soon as it stops, because consumers of another type wait for its successor.
+		p.follow.Go(func() {
 			select {
 			case <-sink.Stopped():
 				p.outlet(p.life, o)
@@ -164,11 +175,10 @@ func (p *JSONProducer) outlet(ctx context.Context, over *outlet) (*outlet, error
 	return o, nil
 }
 
-// When returns what can be waited for.
+// When returns the conditions of the producer that a program can wait for.
 func (p *JSONProducer) When() *When { return &When{outlets{p}, p.life} }
 
-// Status returns the state of the producer that the items go through: its consumers, who was refused lately, and why
-// Send waits.
+// Status returns the state of the underlying producer: its consumers, the recently rejected peers, and why Send blocks.
 func (p *JSONProducer) Status() Status {
 	o := p.now.Load()
 	if o == nil {
@@ -181,12 +191,12 @@ func (p *JSONProducer) Status() Status {
 	return s
 }
 
-// Close ends the use of the stream. If the items went through a producer of the program, that is not affected. Otherwise
-// Close does what [Producer.Close] does.
+// Close releases the stream. If the items went through a [Producer] of the program, that Producer is not affected.
+// Otherwise Close behaves like [Producer.Close].
 func (p *JSONProducer) Close() error {
 	p.closing.Do(func() {
 		p.end()
-		p.binding <- struct{}{} // no outlet is opened from now on
+		p.binding <- struct{}{} // after this, bind cannot open another sink
 		if o := p.now.Load(); o != nil && o.sink.IsFallback() {
 			p.unsent = release(p.svc, o.sink)
 		}

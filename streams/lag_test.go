@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// drain receives all there is.
+// drain returns all buffered items.
 func drain[T any](t *testing.T, c *streams.Consumer[T]) (out []T) {
 	t.Helper()
 	for {
@@ -28,15 +28,15 @@ func drain[T any](t *testing.T, c *streams.Consumer[T]) (out []T) {
 	}
 }
 
-// Under each policy a reader that has stopped gets what the policy says, learns of every hole, and holds up nothing:
-// not a reader of the same stream, nor another stream on the same connection.
+// Under each lossy policy, a stalled consumer receives the expected items and is notified of every gap. It blocks
+// neither another consumer of the stream nor another stream on the same connection.
 //
 // defects: 77
 func TestLagPolicies(t *testing.T) {
 	for _, c := range []struct {
 		policy streams.Policy
 		name   string
-		first  []int // of what the slow one gets
+		first  []int // first and last items that the slow consumer receives
 		last   []int
 	}{
 		{streams.Disconnect, "disconnect", []int{1, 2, 3, 4}, nil},
@@ -50,7 +50,7 @@ func TestLagPolicies(t *testing.T) {
 				gaps := uint64(0)
 				slow := consume[int](t, net.Node(1), streams.Named("lag"), fast, streams.OnGap(func(g streams.Gap) {
 					if !g.Exact || g.Cause != streams.Lagged {
-						t.Errorf("gap %+v: want an exact one, for slowness", g)
+						t.Errorf("gap %+v: want an exact gap with the cause Lagged", g)
 					}
 					gaps += g.Lost
 				}))
@@ -75,13 +75,13 @@ func TestLagPolicies(t *testing.T) {
 				}
 				if c.policy == streams.Disconnect {
 					if code, _ := ch.Reason(); code != streams.TooSlow {
-						t.Errorf("the channel ended with %v, want %v", code, streams.TooSlow)
+						t.Errorf("the channel was closed with %v, want %v", code, streams.TooSlow)
 					}
 				} else if stats.Items+stats.Dropped+uint64(stats.Queued) != 100 {
 					t.Errorf("sent %d + dropped %d + queued %d is not 100", stats.Items, stats.Dropped, stats.Queued)
 				}
 				var got []int
-				for range 20 { // credit, reconnects
+				for range 20 { // allow time for credit and reconnects
 					got = append(got, drain(t, slow)...)
 					time.Sleep(100 * time.Millisecond)
 				}
@@ -102,7 +102,7 @@ func TestLagPolicies(t *testing.T) {
 	}
 }
 
-// Under Block the producer is as fast as its slowest reader, loses nothing, and holds up no other stream.
+// Under Block, the producer runs at the rate of its slowest consumer, loses nothing, and blocks no other stream.
 func TestBlock(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.Named("blocked"), streams.OnLag(streams.Block), streams.BufferSize(4))
@@ -119,13 +119,13 @@ func TestBlock(t *testing.T) {
 				break
 			}
 			if err != nil || sent > 100 {
-				t.Fatalf("%d items were taken, then %v", sent, err)
+				t.Fatalf("%d items were accepted, then %v", sent, err)
 			}
 			sent++
 			time.Sleep(10 * time.Millisecond)
 		}
 		if sent < 8 {
-			t.Errorf("only %d items were taken, want at least a window and a queue of 4", sent)
+			t.Errorf("only %d items were accepted, want at least a window and a queue of 4", sent)
 		}
 		never(t, time.Second, "send into a full producer", func(ctx context.Context) error { return p.Send(ctx, 0) })
 		for i := range 100 {
@@ -140,7 +140,9 @@ func TestBlock(t *testing.T) {
 	})
 }
 
-// streams: defects 75: a queue of one item passes items on.
+// A queue with room for one item delivers all items.
+//
+// defects: 75
 func TestBufferOfOne(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.BufferSize(1), streams.OnLag(streams.Block))
@@ -161,8 +163,8 @@ type price struct {
 	Cents  int
 }
 
-// Consumers that ask for keys get only these, and only these cross the network; what no consumer asked for is
-// undelivered.
+// Consumers that request keys receive only the matching items, and only these items cross the network. Items that no
+// consumer wants are undelivered.
 //
 // defects: 85
 func TestKeys(t *testing.T) {
@@ -199,7 +201,7 @@ func TestKeys(t *testing.T) {
 	})
 }
 
-// Items that find no consumer are undelivered; so are those that all consumers drop.
+// An item is undelivered if there is no consumer, or if it is dropped for all consumers.
 func TestUndelivered(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.OnlineWhen(streams.AtLeast(0)), streams.OnLag(streams.DropNewest), streams.BufferSize(2))
@@ -219,9 +221,10 @@ func TestUndelivered(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		for v := range seq {
-			// Two are at the consumer, two in its queue; of the other sixteen the sequence holds the last two.
+			// Two items are buffered at the consumer and two are in its queue. The iterator holds the last two of the
+			// other sixteen.
 			if v != 118 {
-				t.Errorf("%d is the first that is undelivered", v)
+				t.Errorf("the first undelivered item is %d", v)
 			}
 			break
 		}
@@ -231,12 +234,12 @@ func TestUndelivered(t *testing.T) {
 		expect(t, c, 100, 101, 102, 103)
 		cancel()
 		for v := range seq {
-			t.Errorf("%d after the end", v)
+			t.Errorf("got %d after the context was canceled", v)
 		}
 	})
 }
 
-// History is replayed to those that come, and closes the gap of those that return in time.
+// The history is replayed to new consumers, and fills the gap of consumers that reconnect in time.
 //
 // defects: 77
 func TestHistory(t *testing.T) {
@@ -272,7 +275,7 @@ func TestHistory(t *testing.T) {
 	})
 }
 
-// A producer that closes sends what it has, says that it is over, and tells of what could not be sent.
+// A closing producer sends its queued items, announces the shutdown, and reports the items that it could not send.
 //
 // defects: 67, 72, 78
 func TestCloseDrains(t *testing.T) {
@@ -297,7 +300,7 @@ func TestCloseDrains(t *testing.T) {
 		}
 		within(t, time.Second, "unsubscribed", quick.When().Unsubscribed)
 		if code, _ := ch.Reason(); code != streams.Shutdown {
-			t.Errorf("the channel ended with %v, want %v", code, streams.Shutdown)
+			t.Errorf("the channel was closed with %v, want %v", code, streams.Shutdown)
 		}
 		got := 0
 		for range 10 {
@@ -305,7 +308,7 @@ func TestCloseDrains(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		if uint64(got)+gaps != 50 || got != 10 {
-			t.Errorf("the slow one received %d and missed %d of 50", got, gaps)
+			t.Errorf("the slow consumer received %d and missed %d of 50", got, gaps)
 		}
 		if err := p.Send(t.Context(), 1); !errors.Is(err, streams.ErrClosed) {
 			t.Errorf("send after Close: %v", err)
@@ -313,7 +316,7 @@ func TestCloseDrains(t *testing.T) {
 	})
 }
 
-// A node that closes lets its consumers keep what has arrived.
+// After a node is closed, its consumers still return the buffered items.
 func TestNetworkCloseKeepsItems(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0))
@@ -325,10 +328,10 @@ func TestNetworkCloseKeepsItems(t *testing.T) {
 		net.Close(1)
 		expect(t, c, 2)
 		if _, err := c.Recv(t.Context()); !errors.Is(err, streams.ErrClosed) {
-			t.Errorf("receive at the end: %v", err)
+			t.Errorf("Recv after Close: %v", err)
 		}
 		if err := p.Send(t.Context(), 3); !errors.Is(err, streams.ErrClosed) {
-			t.Errorf("send at the end: %v", err)
+			t.Errorf("Send after Close: %v", err)
 		}
 		if _, err := streams.Consume[int](net.Node(1)); !errors.Is(err, streams.ErrClosed) {
 			t.Errorf("consume on a closed network: %v", err)
@@ -338,7 +341,8 @@ func TestNetworkCloseKeepsItems(t *testing.T) {
 	})
 }
 
-// Several consumers of a node each get everything, those on the producer's node included, unless they do not want to.
+// Every consumer on a node receives every item. This includes the consumers on the producer's node, unless they set
+// RemoteOnly.
 //
 // defects: 86
 func TestSameNode(t *testing.T) {
@@ -366,7 +370,7 @@ func TestSameNode(t *testing.T) {
 	})
 }
 
-// A consumer counts once, whatever it has taken.
+// A consumer is listed once, however much credit it has sent.
 func TestConsumerCountsOnce(t *testing.T) {
 	for name, at := range places {
 		t.Run(name, func(t *testing.T) {
@@ -386,7 +390,9 @@ func TestConsumerCountsOnce(t *testing.T) {
 	}
 }
 
-// streams: defects 79: an item without an encoding is an error for its sender, and has no other effect.
+// An item that cannot be encoded fails its Send and has no other effect.
+//
+// defects: 79
 func TestBadItems(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[picky](t, net.Node(0))
@@ -397,12 +403,12 @@ func TestBadItems(t *testing.T) {
 			t.Errorf("an item without encoding: %v", err)
 		}
 		if err := p.Send(t.Context(), picky(strings.Repeat("x", streams.MaxItemBytes+1))); !errors.Is(err, streams.ErrTooLarge) {
-			t.Errorf("a long item: %v", err)
+			t.Errorf("oversized item: %v", err)
 		}
 		send(t, p, "b")
 		expect(t, c, "a", "b")
 		send(t, p, "no decoding")
-		// It is skipped, and the subscription begins anew.
+		// The item is skipped, and the consumer resubscribes.
 		never(t, time.Second, "receive", func(ctx context.Context) error { _, err := c.Recv(ctx); return err })
 		if len(gaps) != 1 || gaps[0].Cause != streams.Undecodable || gaps[0].Lost != 1 {
 			t.Errorf("gaps %+v", gaps)
@@ -417,20 +423,20 @@ type picky string
 
 func (p picky) AppendBinary(dst []byte) ([]byte, error) {
 	if p == "no encoding" {
-		return dst, errors.New("it has none")
+		return dst, errors.New("cannot encode")
 	}
 	return append(dst, p...), nil
 }
 
 func (p *picky) UnmarshalBinary(b []byte) error {
 	if string(b) == "no decoding" {
-		return errors.New("it has none")
+		return errors.New("cannot decode")
 	}
 	*p = picky(b)
 	return nil
 }
 
-// Options that make no sense are refused, by name.
+// An invalid option is rejected with an error that names it.
 func TestOptionErrors(t *testing.T) {
 	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		for _, c := range []struct {
@@ -444,23 +450,23 @@ func TestOptionErrors(t *testing.T) {
 			{streams.Require(nil), "Require"},
 			{streams.RequireTicket(nil), "RequireTicket"},
 			{streams.Named(""), "Named"},
-			{streams.Keys("a"), "Keys is not for producers"},
-			{streams.WhenProducing(streams.Keys("a")), "Keys is not for producers"},
+			{streams.Keys("a"), "Keys does not apply to producers"},
+			{streams.WhenProducing(streams.Keys("a")), "Keys does not apply to producers"},
 			{streams.WithKey(func(string) string { return "" }), "WithKey"},
 			{streams.Option{}, "zero Option"},
 		} {
 			if p, err := streams.Produce[int](net.Node(0), c.opt); err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%v, %v, want an error that says %q", p, err, c.want)
+				t.Errorf("%v, %v, want an error that contains %q", p, err, c.want)
 			}
 		}
 		if _, err := streams.Consume[int](net.Node(0), streams.MaxConsumers(1)); err == nil {
-			t.Error("a consumer takes MaxConsumers")
+			t.Error("Consume accepted MaxConsumers")
 		}
 		if _, err := streams.Consume[int](net.Node(0), streams.WithBackoff(streams.Backoff{Multiplier: 0.5})); err == nil {
-			t.Error("a backoff that shrinks")
+			t.Error("a multiplier below 1 was accepted")
 		}
 		if _, err := streams.Produce[chan int](net.Node(0)); err == nil {
-			t.Error("a stream of channels")
+			t.Error("an item type without an encoding was accepted")
 		}
 		if n := len(net.Node(0).Discovery().Me().Streams()); n != 0 {
 			t.Errorf("%d streams are announced", n)
@@ -468,7 +474,7 @@ func TestOptionErrors(t *testing.T) {
 	})
 }
 
-// Several goroutines share the items of a consumer, and none is left behind with items there.
+// Several goroutines share the items of a consumer, and none stays blocked while items are buffered.
 func TestReceiversShare(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0))
@@ -482,7 +488,7 @@ func TestReceiversShare(t *testing.T) {
 					t.Error(err)
 				}
 				got <- v
-				<-t.Context().Done() // is busy with it until the end
+				<-t.Context().Done() // never receive a second item
 			}()
 		}
 		synctest.Wait()

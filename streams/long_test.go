@@ -15,11 +15,11 @@ type page struct {
 	Body  []byte
 }
 
-// longSizes are around those of the buffers that items arrive in.
+// pageSizes are close to the sizes of the pooled receive buffers.
 var longSizes = []int{0, 1, 5_000, 30_000, 64 << 10, 64 << 10, 70_000, 140_000, 64 << 10, 300_000, 9_000, 1_000_000}
 
-// pages sends pages of all sizes, several times, to consumers on its own node and on another. Each page has one byte
-// again and again, and its number as the title.
+// sendPages sends pages of every size several times, to a local consumer and two remote consumers. The body of a page
+// repeats one byte, and the title is the page's number.
 func pages(t *testing.T, opts ...streams.Option) (consumers []*streams.Consumer[page], count int) {
 	t.Helper()
 	net := over(t, "tcp", 2)
@@ -38,7 +38,7 @@ func pages(t *testing.T, opts ...streams.Option) (consumers []*streams.Consumer[
 	return consumers, count
 }
 
-// receivePage takes a page and checks it.
+// receivePage receives a page and checks its contents.
 func receivePage(t *testing.T, c *streams.Consumer[page], i int) page {
 	t.Helper()
 	v, err := c.Recv(t.Context())
@@ -46,12 +46,13 @@ func receivePage(t *testing.T, c *streams.Consumer[page], i int) page {
 		t.Fatal(err)
 	}
 	if want := longSizes[i%len(longSizes)]; v.Title != fmt.Sprint(i) || !bytes.Equal(v.Body, bytes.Repeat([]byte{byte(i)}, want)) {
-		t.Fatalf("item %d is %q with %d bytes, want %d, or others", i, v.Title, len(v.Body), want)
+		t.Fatalf("item %d is %q with %d bytes, want %d bytes with the right contents", i, v.Title, len(v.Body), want)
 	}
 	return v
 }
 
-// Items belong to the program that receives them: what it keeps never changes, and what it changes no one else sees.
+// The program owns the items that it receives: retained items never change, and modifications are not visible to other
+// consumers.
 func TestItemsBelongToTheProgram(t *testing.T) {
 	t.Parallel()
 	consumers, count := pages(t)
@@ -74,7 +75,7 @@ func TestItemsBelongToTheProgram(t *testing.T) {
 	}
 }
 
-// With ReuseMemory the bytes of an item are right until the next one comes, which then may have their place.
+// With ReuseMemory, the bytes of an item are valid until the next receive, which may reuse their memory.
 func TestReuseMemory(t *testing.T) {
 	t.Parallel()
 	consumers, count := pages(t, streams.ReuseMemory())
@@ -82,7 +83,8 @@ func TestReuseMemory(t *testing.T) {
 	for i := range count {
 		for c, in := range consumers {
 			v := receivePage(t, in, i)
-			if kept[c] = append(kept[c], v); len(v.Body) < 30_000 { // keeps the memory from the garbage collector
+			// retaining v keeps the garbage collector from reusing the address
+			if kept[c] = append(kept[c], v); len(v.Body) < 30_000 {
 				continue
 			}
 			if places[c] == nil {
@@ -99,12 +101,12 @@ func TestReuseMemory(t *testing.T) {
 			}
 		}
 		if remote := c > 0; remote && len(places[c]) >= long/len(consumers) {
-			t.Errorf("consumer %d: each of %d items was in a place of its own", c, len(places[c]))
+			t.Errorf("consumer %d: all %d items had different addresses", c, len(places[c]))
 		}
 	}
 }
 
-// Codecs that cannot lend their input copy it.
+// ReuseMemory also works with other codecs, including codecs that always copy.
 func TestReuseMemoryOtherCodecs(t *testing.T) {
 	t.Parallel()
 	net := over(t, "tcp", 2)

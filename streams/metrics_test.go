@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The metrics go up and, where they are gauges, down.
+// The counters increase, and the gauges also decrease.
 //
 // defects: 78, 87
 func TestMetrics(t *testing.T) {
@@ -69,12 +69,12 @@ func TestMetrics(t *testing.T) {
 				t.Errorf("%s: %s", p.Metric, p.Text)
 			}
 		}
-		for i := range 5 { // the program takes none
+		for i := range 5 { // the program does not receive these
 			send(t, p, i)
 		}
 		time.Sleep(time.Second)
 		if waiting := value("consumer_items_waiting") + value("producer_items_waiting"); waiting != 5 {
-			t.Errorf("%v items wait, want 5", waiting)
+			t.Errorf("%v items are queued, want 5", waiting)
 		}
 		c.Close()
 		other.Close()
@@ -84,7 +84,7 @@ func TestMetrics(t *testing.T) {
 	})
 }
 
-// The series of a stream end with its last producer and consumer, also where nodes share them.
+// The series of a stream are removed with its last producer and consumer, even if several nodes share a registry.
 func TestSeriesEndWithTheStream(t *testing.T) {
 	world(t, nodes(0), func(t *testing.T, net *testnet.Sim) {
 		reg := prometheus.NewRegistry()
@@ -130,7 +130,7 @@ func TestSeriesEndWithTheStream(t *testing.T) {
 		if n, _ := series(); n != 5 {
 			t.Errorf("%d series, want the 5 of the consumer", n)
 		}
-		net.Close(2) // with the consumer's handle open
+		net.Close(2) // while the consumer is still open
 		d.Close()
 		if n, _ := series(); n != 0 {
 			t.Errorf("%d series are left", n)

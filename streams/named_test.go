@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A stream has one name, however it was saved.
+// Stream names are normalized, so differences in encoding and white space do not matter.
 func TestNameAsWritten(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.Named("café prices"))
@@ -16,7 +16,7 @@ func TestNameAsWritten(t *testing.T) {
 		for _, name := range []string{"café prices\n", "cafe\u0301 prices", "caf\xe9\xa0prices "} {
 			c := consume[int](t, net.Node(1), streams.Named(name))
 			if c.Name() != p.Name() {
-				t.Errorf("%q is called %q", name, c.Name())
+				t.Errorf("%q was normalized to %q", name, c.Name())
 			}
 			all = append(all, c)
 		}
@@ -28,7 +28,7 @@ func TestNameAsWritten(t *testing.T) {
 			expect(t, c, 7)
 		}
 		if _, err := streams.Produce[string](net.Node(0), streams.Named(" \r\n")); err == nil {
-			t.Error("a name of white space was taken")
+			t.Error("a name of only white space was accepted")
 		}
 	})
 }

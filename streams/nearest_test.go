@@ -12,8 +12,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// A consumer of the nearest producers finds them among many whose distances it does not know, keeps as many when one
-// ends, and changes to a nearer one that comes.
+// With Nearest, a consumer finds the nearest of many unmeasured producers, replaces a producer that stops, and switches
+// to a nearer producer that appears.
 func TestNearest(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -22,7 +22,7 @@ func TestNearest(t *testing.T) {
 		net := testnet.Simulated(t, 0)
 		net.Add()
 		var opts []mosaik.Option
-		producers := []int{} // the nearest first
+		producers := []int{} // sorted by distance
 		for i := 1; i <= others; i++ {
 			net.Add(opts...)
 			if i == 1 {
@@ -60,18 +60,18 @@ func TestNearest(t *testing.T) {
 			t.Helper()
 			for end := time.Now().Add(10 * time.Second); !holds(); time.Sleep(10 * time.Millisecond) {
 				if time.Now().After(end) {
-					t.Fatalf("not so: %s; %v", what, c.Status())
+					t.Fatalf("timed out: %s; %v", what, c.Status())
 				}
 			}
 		}
 		soon("the two nearest", from(producers[1], producers[2]))
 		time.Sleep(20 * time.Second)
 		if !from(producers[1], producers[2])() || len(c.Status().Refused) != 0 {
-			t.Errorf("it does not stay with them: %v", c.Status())
+			t.Errorf("the consumer did not keep the two nearest producers: %v", c.Status())
 		}
 		net.Kill(producers[1])
-		soon("the next nearest takes the place of one that has ended", from(producers[2], producers[3]))
+		soon("the next nearest replaces a killed producer", from(producers[2], producers[3]))
 		produce(producers[0])
-		soon("a nearer one takes the place of the farthest", from(producers[0], producers[2]))
+		soon("a nearer producer replaces the farthest", from(producers[0], producers[2]))
 	})
 }

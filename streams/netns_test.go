@@ -19,8 +19,8 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// childEnv makes the test binary one of the processes of TestNamespaces: role, policy, network, own address, and the
-// address of the producer.
+// childEnv makes the test binary run as a child process. Its value holds the role, the policy, the network name, the
+// child's address and the producer's address.
 const childEnv = "MOSAIK_STREAMS_CHILD"
 
 func init() {
@@ -33,8 +33,8 @@ func init() {
 	}
 }
 
-// child produces until its input ends, and then prints how many it sent; or it consumes, and prints what it has for each
-// line of its input.
+// child runs a producer or a consumer. A producer sends until it reads a line of input, and then prints the number of
+// items sent. A consumer prints its counters for each line of input.
 func child(args []string) error {
 	ctx := context.Background()
 	policy, _ := strconv.Atoi(args[1])
@@ -68,7 +68,7 @@ func child(args []string) error {
 			select {
 			case <-stop:
 				fmt.Println("sent", sent)
-				in.Scan() // until the consumer has it
+				in.Scan() // wait until the consumer has caught up
 				return net.Close()
 			default:
 			}
@@ -103,8 +103,7 @@ func start(t *testing.T, namespace string, args ...string) *proctest.Process {
 	return proctest.Start(t, cmd)
 }
 
-// Two processes in network namespaces of their own, with a wire between them that is cut and mended, account for every
-// item.
+// Two processes in separate network namespaces account for every item while the link between them goes down and up.
 func TestNamespaces(t *testing.T) {
 	tier.Need(t, tier.Long, "it takes minutes")
 	if os.Getuid() != 0 {
@@ -136,7 +135,8 @@ func TestNamespaces(t *testing.T) {
 			addr := producer.Next()
 			consumer := start(t, b, "consume", policy, network, "10.99.0.2", addr)
 			consumer.Next()
-			for _, cut := range []time.Duration{time.Second, 9 * time.Second} { // within the connection's life, and beyond
+			// shorter and longer than the connection's timeout
+			for _, cut := range []time.Duration{time.Second, 9 * time.Second} {
 				time.Sleep(time.Second)
 				ip("-n", a, "link", "set", "wire", "down")
 				time.Sleep(cut)
@@ -152,10 +152,10 @@ func TestNamespaces(t *testing.T) {
 				}
 			}
 			if next != sent+1 || received+lost != sent || problems > 0 || sent < 1000 {
-				t.Errorf("sent %d; item %d is due, received %d, missed %d, %d problems", sent, next, received, lost, problems)
+				t.Errorf("sent %d; next expected item %d, received %d, missed %d, %d problems", sent, next, received, lost, problems)
 			}
 			if c.policy == streams.Block && lost > 0 {
-				t.Logf("%d items were on a connection that broke", lost)
+				t.Logf("%d items were in flight when the connection broke", lost)
 			}
 		})
 	}

@@ -16,23 +16,24 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// Policy says what a producer does when a consumer's queue is full, see [OnLag].
+// Policy determines what a producer does when a consumer's queue is full; see [OnLag].
 type Policy uint8
 
 const (
-	// Block makes [Producer.Send] wait: nothing is lost, and the producer is as fast as its slowest consumer. Only a
-	// consumer that takes nothing while the producer waits for it is cut off, see [StallTimeout]. This is the default.
+	// Block applies backpressure: [Producer.Send] waits, so no items are dropped and the producer runs at the rate of
+	// its slowest consumer. A consumer is disconnected only if it consumes nothing while the producer waits for it; see
+	// [StallTimeout]. Block is the default.
 	Block Policy = iota
-	// Disconnect ends the subscription with the reason [TooSlow]. The consumer may come back after a pause and is told
-	// what it missed.
+	// Disconnect closes the subscription with the reason [TooSlow]. The consumer reconnects after a backoff and is
+	// notified of the items that it missed.
 	Disconnect
-	// DropNewest drops the items that find no room.
+	// DropNewest drops the items that do not fit into the queue.
 	DropNewest
-	// DropOldest drops the items that have waited longest, in favour of new ones.
+	// DropOldest drops the oldest queued items to make room for new items.
 	DropOldest
 )
 
-// String returns disconnect, drop-newest, drop-oldest or block.
+// String returns "block", "disconnect", "drop-newest" or "drop-oldest".
 func (p Policy) String() string {
 	switch p {
 	case Disconnect:
@@ -48,7 +49,7 @@ func (p Policy) String() string {
 	}
 }
 
-// Defaults of options.
+// Default values of options.
 const (
 	// DefaultBufferSize is the default of [BufferSize].
 	DefaultBufferSize = 16384
@@ -60,14 +61,22 @@ const (
 	DefaultStallTimeout = 5 * time.Second
 )
 
-// Backoff is how the time between attempts of a consumer to subscribe to a producer grows. A subscription that lived for
-// five seconds starts it afresh, and so does a change of the producer's entry. Zero fields mean their defaults.
+// Backoff configures the delay between a consumer's attempts to subscribe to a producer. The backoff is reset by a
+// subscription that stays open for five seconds. A change of the producer's peer entry triggers an immediate attempt.
+// Fields that are zero use their defaults.
 type Backoff struct {
-	Initial    time.Duration // after the first failure; default 500 ms
-	Multiplier float64       // default 1.5
-	Jitter     float64       // each pause is random, within ± this share of itself; default 0.5; negative: none
-	Max        time.Duration // default 60 s
-	GiveUp     time.Duration // after failing for so long, wait for a change of the producer's entry; default 300 s; negative: never
+	// Initial is the delay after the first failure. The default is 500 ms, and the minimum is 1 ms.
+	Initial time.Duration
+	// Multiplier scales the delay after each further failure. The default is 1.5, and the minimum is 1.
+	Multiplier float64
+	// Jitter randomizes each delay by up to this fraction in either direction. The default is 0.5, and the maximum is
+	// 1. A negative value disables jitter.
+	Jitter float64
+	// Max limits the delay before jitter is applied. The default is 60 s, or Initial if that is larger.
+	Max time.Duration
+	// GiveUp is how long attempts may fail before the consumer stops retrying and waits for the producer's peer entry
+	// to change. The default is 300 s. A negative value means that the consumer never gives up.
+	GiveUp time.Duration
 }
 
 func (b Backoff) withDefaults() (Backoff, error) {
@@ -100,7 +109,7 @@ func (b Backoff) withDefaults() (Backoff, error) {
 	return b, nil
 }
 
-// side says who an option is for.
+// side is a bit set that identifies producers, consumers or both.
 type side uint8
 
 const (
@@ -116,18 +125,18 @@ func (s side) String() string {
 	return "consumers"
 }
 
-// settings is what options fill in.
+// settings holds the values of the options.
 type settings struct {
 	name         string
 	codec        any // a codec.Codec[T], or nil
 	key          any // a func(T) string, or nil
-	items, bytes int // zero: default
+	items, bytes int // BufferSize and BufferBytes; zero means the default
 	maxConsumers int
 	admit        admission.Policy
 	online       []Condition
 	onlineSet    bool
 	lag          Policy
-	stall        time.Duration // zero: default
+	stall        time.Duration // StallTimeout; zero means the default
 	history      int
 	keys         []string
 	onGap        func(Gap)
@@ -135,11 +144,11 @@ type settings struct {
 	remoteOnly   bool
 	nearest      int
 	reuse        bool
-	configured   bool // something besides the name and the codec was set
+	configured   bool // an option other than Named and WithCodec was given
 }
 
-// Option changes how [Produce], [Consume] or [Define] works. An option that is not for the side it is given to is an
-// error; in a definition it is ignored for the other side.
+// Option configures [Produce], [Consume] or [Define]. Passing a producer option to Consume, or a consumer option to
+// Produce, is an error. In a definition, each side ignores the other side's options.
 type Option struct {
 	name  string
 	sides side
@@ -156,7 +165,8 @@ func option(name string, sides side, apply func(*settings) error) Option {
 	}}
 }
 
-// identity is an option that says what the stream is, not how it works.
+// identityOption returns an option that identifies the stream instead of configuring it. Such an option does not set
+// settings.configured.
 func identity(name string, apply func(*settings) error) Option {
 	return Option{name, both, func(s *settings) error {
 		if err := apply(s); err != nil {
@@ -166,8 +176,9 @@ func identity(name string, apply func(*settings) error) Option {
 	}}
 }
 
-// Named sets the stream's name. Streams of one name are one stream; text of exactly 64 hexadecimal digits is taken as
-// the id itself. The default name is that of the item type with its package path.
+// Named sets the name of the stream. Producers and consumers with the same name belong to the same stream. A name of
+// exactly 64 hexadecimal digits is used as the stream id itself. The default is the name of the item type, including
+// its package path.
 func Named(name string) Option {
 	return identity("Named", func(s *settings) error {
 		if input.Text(name) == "" {
@@ -178,9 +189,9 @@ func Named(name string) Option {
 	})
 }
 
-// WithCodec sets how items are encoded. The default is [codec.For]. Both ends must use the same codec. Their types may
-// be different versions of one type, see [codec.Resolve]; a consumer that cannot read the producer's has the reason
-// [SchemaMismatch] and the field in its Status.
+// WithCodec sets the encoding of the items. The default is [codec.For]. Producers and consumers must use the same
+// codec, but their types may be different versions of one type; see [codec.Resolve]. If a consumer cannot read the
+// producer's type, its Status shows the reason [SchemaMismatch] and the offending field.
 func WithCodec[T any](c codec.Codec[T]) Option {
 	return identity("WithCodec", func(s *settings) error {
 		if c == nil {
@@ -191,9 +202,9 @@ func WithCodec[T any](c codec.Codec[T]) Option {
 	})
 }
 
-// BufferSize bounds queues in items. For a producer: its input queue, the queue of each consumer, and what a consumer
-// may have received and not taken. For a consumer: what may wait there of each producer. The smaller of both ends'
-// counts. The default is 16,384.
+// BufferSize limits the number of items in each queue. On a producer, it applies to the input queue, to the queue for
+// each consumer, and to each consumer's receive window. On a consumer, it sets the receive window: the number of items
+// from each producer that may be buffered. The smaller window of the two sides applies. The default is 16,384.
 func BufferSize(n int) Option {
 	return option("BufferSize", both, func(s *settings) error {
 		if n < 1 || n > wire.MaxWindow {
@@ -204,8 +215,8 @@ func BufferSize(n int) Option {
 	})
 }
 
-// BufferBytes bounds the queues that [BufferSize] bounds in bytes, too, except for the input queue, which has 1 MiB. An
-// item always fits into an empty queue. The default is 16 MiB for producers and 1 MiB for consumers.
+// BufferBytes limits the size in bytes of the queues that [BufferSize] describes, except for the input queue, which
+// holds 1 MiB. An item always fits into an empty queue. The default is 16 MiB for producers and 1 MiB for consumers.
 func BufferBytes(n int) Option {
 	return option("BufferBytes", both, func(s *settings) error {
 		if n < 1 || n > wire.MaxWindow {
@@ -216,8 +227,8 @@ func BufferBytes(n int) Option {
 	})
 }
 
-// MaxConsumers bounds a producer's consumers; more are refused with [NoCapacity], and told when a place is free. The
-// default is no bound.
+// MaxConsumers limits the number of consumers of a producer. Further consumers are rejected with [NoCapacity], and are
+// notified when a slot becomes free. By default there is no limit.
 func MaxConsumers(n int) Option {
 	return option("MaxConsumers", producing, func(s *settings) error {
 		if n < 1 {
@@ -228,9 +239,10 @@ func MaxConsumers(n int) Option {
 	})
 }
 
-// Require says which peers may be at the other end: the consumers of a producer, the producers of a consumer. Repeated
-// use adds up, and all must hold. It is judged by the peer's current entry and round-trip time: at the beginning,
-// whenever the entry changes, and about once a second. fn must be quick and must not call back into the stream.
+// Require restricts the consumers of a producer, or the producers of a consumer, to peers for which fn returns true. If
+// the option is repeated, all functions must return true. fn is called with the peer's current entry and round-trip
+// time: before subscribing, whenever the entry changes, and about once a second. It must return quickly and must not
+// call methods of the stream.
 func Require(fn func(discovery.PeerInfo) bool) Option {
 	return option("Require", both, func(s *settings) error {
 		if fn == nil {
@@ -241,9 +253,9 @@ func Require(fn func(discovery.PeerInfo) bool) Option {
 	})
 }
 
-// RequireTicket lets only peers be at the other end that carry a ticket which the validator accepts. Repeated use adds
-// up: all validators must accept. A channel ends when the ticket expires or is withdrawn and no other has taken its
-// place; a ticket that is renewed in time interrupts nothing.
+// RequireTicket restricts the other end to peers that have a ticket which the validator accepts. If the option is
+// repeated, all validators must accept. A channel is closed when the ticket expires or is withdrawn without a
+// replacement. Renewing a ticket in time does not interrupt the channel.
 func RequireTicket(v tickets.Validator) Option {
 	return option("RequireTicket", both, func(s *settings) error {
 		if v == nil {
@@ -254,8 +266,8 @@ func RequireTicket(v tickets.Validator) Option {
 	})
 }
 
-// OnlineWhen sets the online condition, see [Condition]. The default is AtLeast(1) for producers, which so wait for a
-// consumer before they send, and AtLeast(0) for consumers.
+// OnlineWhen sets the online condition; see [Condition]. The default for producers is AtLeast(1), so Send waits for a
+// consumer. The default for consumers is AtLeast(0).
 func OnlineWhen(conditions ...Condition) Option {
 	return option("OnlineWhen", both, func(s *settings) error {
 		s.online = slices.Clone(conditions)
@@ -264,7 +276,7 @@ func OnlineWhen(conditions ...Condition) Option {
 	})
 }
 
-// OnLag sets what happens when a consumer's queue is full: [Block], which is the default, [Disconnect], [DropNewest] or
+// OnLag sets the policy for a consumer whose queue is full: [Block] (the default), [Disconnect], [DropNewest] or
 // [DropOldest].
 func OnLag(p Policy) Option {
 	return option("OnLag", producing, func(s *settings) error {
@@ -276,13 +288,13 @@ func OnLag(p Policy) Option {
 	})
 }
 
-// minStallTimeout leaves consumers the time to say that they take something, which they do every second.
+// minStallTimeout leaves consumers enough time to report their progress, which they do once a second.
 const minStallTimeout = 2 * time.Second
 
-// StallTimeout sets how long a producer waits, under [Block], for a consumer that takes nothing. Then that is cut off
-// with the reason [TooSlow], so that it does not hold up the others any longer; it may come back and is told what it
-// missed. A consumer that takes an item now and then is waited for. The default is 5 s, the least 2 s; negative: wait
-// for ever.
+// StallTimeout sets how long a producer with the policy [Block] waits for a consumer that consumes nothing. After the
+// timeout, the consumer is disconnected with the reason [TooSlow], so that it stops blocking the other consumers. It
+// can reconnect and is notified of the items that it missed. Each consumed item restarts the timeout. The default is 5
+// s and the minimum is 2 s. A negative value disables the timeout.
 func StallTimeout(d time.Duration) Option {
 	return option("StallTimeout", producing, func(s *settings) error {
 		if d >= 0 && d < minStallTimeout {
@@ -293,8 +305,8 @@ func StallTimeout(d time.Duration) Option {
 	})
 }
 
-// History makes a producer keep its last n items. A consumer that comes gets those first, and one that returns gets
-// what it missed of them, so a short interruption leaves no gap. The default is none.
+// History makes a producer retain its last n items. A new consumer receives these items first, and a reconnecting
+// consumer receives the ones that it missed, so a short interruption causes no gap. The default is 0.
 func History(n int) Option {
 	return option("History", producing, func(s *settings) error {
 		if n < 0 || n > wire.MaxWindow/2 {
@@ -305,7 +317,8 @@ func History(n int) Option {
 	})
 }
 
-// WithKey gives items keys, by which consumers can choose, see [Keys]. The producer applies it in Send.
+// WithKey assigns a key to each item, so that consumers can filter the stream with [Keys]. The function is called in
+// Send.
 func WithKey[T any](key func(T) string) Option {
 	return option("WithKey", producing, func(s *settings) error {
 		if key == nil {
@@ -316,8 +329,9 @@ func WithKey[T any](key func(T) string) Option {
 	})
 }
 
-// Keys makes a consumer receive only items with one of the keys; others do not cross the network. Producers without
-// [WithKey] refuse it with [NoKeys]. At most 256 keys of 256 bytes.
+// Keys subscribes a consumer only to items with one of the keys. The producer does the filtering, so other items do not
+// cross the network. A producer without [WithKey] rejects the consumer with [NoKeys]. The limit is 256 keys of 256
+// bytes each.
 func Keys(keys ...string) Option {
 	return option("Keys", consuming, func(s *settings) error {
 		s.keys = append(s.keys, keys...)
@@ -328,15 +342,15 @@ func Keys(keys ...string) Option {
 		}
 		for _, k := range s.keys {
 			if len(k) > wire.MaxKey {
-				return fmt.Errorf("a key of %d bytes, at most %d allowed", len(k), wire.MaxKey)
+				return fmt.Errorf("a key has %d bytes; the limit is %d", len(k), wire.MaxKey)
 			}
 		}
 		return nil
 	})
 }
 
-// OnGap sets what is called when items are missing. It is called by Recv, TryRecv and All, in their goroutine, before
-// they return the item behind the gap. It must not receive from the same consumer.
+// OnGap sets a callback for missed items. Recv, TryRecv and All call it synchronously, before they return the item that
+// follows the gap. It must not receive from the same consumer.
 func OnGap(fn func(Gap)) Option {
 	return option("OnGap", consuming, func(s *settings) error {
 		s.onGap = fn
@@ -344,7 +358,7 @@ func OnGap(fn func(Gap)) Option {
 	})
 }
 
-// WithBackoff sets how a consumer repeats attempts to subscribe.
+// WithBackoff sets the backoff between a consumer's attempts to subscribe.
 func WithBackoff(b Backoff) Option {
 	return option("WithBackoff", consuming, func(s *settings) error {
 		s.backoff = b
@@ -352,7 +366,8 @@ func WithBackoff(b Backoff) Option {
 	})
 }
 
-// RemoteOnly makes a consumer ignore a producer on its own node. By default it receives from it, without a connection.
+// RemoteOnly makes a consumer ignore a producer on the same node. By default the consumer receives from that producer
+// directly, without a connection.
 func RemoteOnly() Option {
 	return option("RemoteOnly", consuming, func(s *settings) error {
 		s.remoteOnly = true
@@ -360,12 +375,12 @@ func RemoteOnly() Option {
 	})
 }
 
-// Nearest makes a consumer receive from n producers only: those with the shortest round-trip times of all that it accepts
-// and that accept it. Use it where all producers send the same; a second one fills in while a lost one is replaced.
+// Nearest limits a consumer to the n eligible producers with the shortest round-trip times. Use it if all producers
+// send the same items; with n = 2, the second producer covers the time in which a lost producer is replaced.
 //
-// Times that are not known are measured before the first subscription, for two seconds and with 64 producers at most. When
-// a producer ends, the next nearest takes its place. One that is clearly nearer replaces the farthest, and until its
-// subscription is up both send.
+// Before the first subscription, the consumer spends up to two seconds measuring unknown round-trip times, for at most
+// 64 producers. When a producer stops, the next nearest producer replaces it. A clearly nearer producer replaces the
+// farthest one, and both send until the new subscription is open.
 func Nearest(n int) Option {
 	return option("Nearest", consuming, func(s *settings) error {
 		if n < 1 {
@@ -376,10 +391,12 @@ func Nearest(n int) Option {
 	})
 }
 
-// ReuseMemory makes a consumer use the memory of an item again for later ones. A []byte in an item is then valid until the
-// program receives again, and must not be changed; strings and all else stay valid. Only one goroutine may receive from
-// such a consumer. It is for long items that are done with before the next one: those of 64 KiB take a quarter less
-// processor time. The codecs of [codec.For] and [codec.Raw] do this; others copy as usual.
+// ReuseMemory lets a consumer reuse the memory of an item for later items. A []byte in an item is then valid only until
+// the next receive, and must not be modified. Strings and all other values remain valid. Only one goroutine may receive
+// from such a consumer.
+//
+// The option is intended for large items that are fully processed before the next receive; it saves a quarter of the
+// CPU time for items of 64 KiB. The codecs of [codec.For] and [codec.Raw] support it. Other codecs copy as usual.
 func ReuseMemory() Option {
 	return option("ReuseMemory", consuming, func(s *settings) error {
 		s.reuse = true
@@ -387,17 +404,17 @@ func ReuseMemory() Option {
 	})
 }
 
-// WhenProducing groups options of a definition that are only for its producers.
+// WhenProducing wraps options of a definition that apply only to its producers.
 func WhenProducing(opts ...Option) Option { return forSide(producing, opts) }
 
-// WhenConsuming groups options of a definition that are only for its consumers.
+// WhenConsuming wraps options of a definition that apply only to its consumers.
 func WhenConsuming(opts ...Option) Option { return forSide(consuming, opts) }
 
 func forSide(who side, opts []Option) Option {
 	return Option{name: "options for " + who.String(), sides: who, apply: func(s *settings) error {
 		for _, o := range opts {
 			if o.sides&who == 0 {
-				return fmt.Errorf("streams: %s is not for %v", o.name, who)
+				return fmt.Errorf("streams: %s does not apply to %v", o.name, who)
 			}
 			if err := o.apply(s); err != nil {
 				return err
@@ -407,16 +424,17 @@ func forSide(who side, opts []Option) Option {
 	}}
 }
 
-// collect applies options for one side. Those for the other are an error, or left out.
+// applyOptions returns the settings for one side. An option for the other side is an error if strict is set, and is
+// ignored otherwise.
 func collect(who side, strict bool, opts []Option) (*settings, error) {
 	s := new(settings)
 	for _, o := range opts {
 		if o.apply == nil {
-			return nil, errors.New("streams: the zero Option")
+			return nil, errors.New("streams: the zero Option is not valid")
 		}
 		if o.sides&who == 0 {
 			if strict {
-				return nil, fmt.Errorf("streams: %s is not for %v", o.name, who)
+				return nil, fmt.Errorf("streams: %s does not apply to %v", o.name, who)
 			}
 			continue
 		}

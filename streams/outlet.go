@@ -12,23 +12,23 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
-// program is a producer that the program has made, with items of any Go type.
+// typedProducer is a [Producer] of any item type.
 type program interface {
-	// decode reads an item that is encoded as the producer's items are. It returns what sends it, given the buffer of
-	// the sink, and the span that it is sent in, or nil.
+	// decode decodes an item that is encoded with the producer's codec. The returned function sends the item; it takes
+	// the buffer from Sink.Begin and the trace context, which may be nil.
 	decode(item []byte) (commit func(buf []byte, in *tracing.Parent) error, err error)
 }
 
-// outlet is a producer that the items of a [JSONProducer] go through.
+// jsonSink is the producer that a [JSONProducer] currently sends its items through.
 type outlet struct {
 	sink    *engine.Sink
-	program program // nil: a fallback producer
+	program program // nil for a fallback producer
 	key     func(json.RawMessage) string
 	assumed *jsonType
-	known   atomic.Pointer[jsonType] // nil until the type is known
+	known   atomic.Pointer[jsonType] // cached result of itemType; nil until the type is known
 }
 
-// items returns the type of the items, and waits until it is known.
+// itemType returns the type of the items. It blocks until the type is known.
 func (o *outlet) items(ctx context.Context) (*jsonType, error) {
 	if t := o.known.Load(); t != nil {
 		return t, nil
@@ -40,14 +40,15 @@ func (o *outlet) items(ctx context.Context) (*jsonType, error) {
 	t := o.assumed
 	if schema != t.Schema {
 		if t, err = adopt(schema.Codec, schema.Description); err != nil {
-			return nil, fmt.Errorf("streams: items of this node's producer cannot be made of JSON: %w", err)
+			return nil, fmt.Errorf("streams: cannot convert JSON to the item type of this node's producer: %w", err)
 		}
 	}
 	o.known.Store(t)
 	return t, nil
 }
 
-// send sends an item, which encode encodes, in a span if there is one. It returns an ErrClosed if the producer is closed.
+// send encodes an item with encode and sends it with the trace context parent, which may be nil. If the producer is
+// closed, it returns ErrClosed or engine.ErrClosed.
 func (o *outlet) send(ctx context.Context, in *tracing.Parent, encode func(*jsonType) ([]byte, error)) error {
 	t, err := o.items(ctx)
 	if err != nil {
@@ -71,7 +72,7 @@ func (o *outlet) send(ctx context.Context, in *tracing.Parent, encode func(*json
 	return commit(buf, in)
 }
 
-// decode is that of the program's producer, if there is one.
+// decode is like typedProducer.decode, but also works for a fallback producer.
 func (o *outlet) decode(t *jsonType, item []byte) (commit func(buf []byte, in *tracing.Parent) error, err error) {
 	if o.program != nil {
 		return o.program.decode(item)
@@ -89,13 +90,13 @@ func (o *outlet) decode(t *jsonType, item []byte) (commit func(buf []byte, in *t
 	}, nil
 }
 
-// outlets is what can be waited for of a [JSONProducer].
+// jsonWatcher implements watchable for a [JSONProducer], whose sink can be replaced during a wait.
 type outlets struct{ *JSONProducer }
 
-// WaitOnline implements watched.
+// WaitOnline implements watchable.
 func (w outlets) WaitOnline(ctx context.Context, want bool) error {
 	return w.wait(ctx, func(o *outlet) error {
-		if want { // items can be sent when their type is known
+		if want { // items can be sent only once their type is known
 			if _, err := o.sink.Type(ctx); err != nil {
 				return err
 			}
@@ -104,12 +105,12 @@ func (w outlets) WaitOnline(ctx context.Context, want bool) error {
 	})
 }
 
-// WaitPeers implements watched.
+// WaitPeers implements watchable.
 func (w outlets) WaitPeers(ctx context.Context, ok func([]discovery.PeerInfo) bool) error {
 	return w.wait(ctx, func(o *outlet) error { return o.sink.WaitPeers(ctx, ok) })
 }
 
-// Peers implements watched.
+// Peers implements watchable.
 func (w outlets) Peers() []discovery.PeerInfo {
 	if o := w.now.Load(); o != nil {
 		return o.sink.Peers()
@@ -117,7 +118,7 @@ func (w outlets) Peers() []discovery.PeerInfo {
 	return nil
 }
 
-// wait runs a wait for one outlet after the other, until that ends before the outlet does.
+// wait calls fn with the current sink. If the sink is closed during the call, wait calls fn again with the next sink.
 func (w outlets) wait(ctx context.Context, fn func(*outlet) error) error {
 	var o *outlet
 	for {

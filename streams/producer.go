@@ -22,30 +22,32 @@ import (
 type Producer[T any] struct {
 	*production[T]
 	borrowed bool
-	life     context.Context // ends when Close is called
+	life     context.Context // canceled when Close is called
 	end      context.CancelFunc
 	closing  sync.Once
-	closed   chan struct{} // closed when Close has ended
-	unsent   error         // what Close returns; set before closed is
+	closed   chan struct{} // closed when Close has finished
+	unsent   error         // result of Close; set before closed is closed
 }
 
-// production is what all handles to a producer share.
+// sharedProducer is the state that all handles to a producer share.
 type production[T any] struct {
 	stream[T]
 	sink  *engine.Sink
-	key   func(T) string // nil: no keys
+	key   func(T) string // set by WithKey; nil if items have no keys
 	began time.Time
 
-	scratch T // guarded by the sink's lock, between Begin and Commit: so that no item is allocated
+	// scratch holds the item that is being encoded, which avoids an allocation. It is guarded by the lock that
+	// Sink.Begin acquires.
+	scratch T
 }
 
-// Produce makes this node a producer of a stream and returns a handle. The stream is announced to the network before
-// Produce returns; consumers connect by themselves.
+// Produce makes this node a producer of a stream and returns a handle, which the caller must close. The stream is
+// announced to the network before Produce returns, and consumers subscribe automatically.
 //
-// If this node produces the stream already, a call without options besides [Named] and [WithCodec] returns another handle
-// to the same producer; with further options it fails with an [*ExistsError], because the settings of the first cannot be
-// changed. If the item type or the codec differ it fails with [ErrTypeMismatch]. What [ProduceJSON] has opened before does
-// not count: its items go through this producer from now on. Close the handle when done with it.
+// If this node already produces the stream, a call with no options other than [Named] and [WithCodec] returns another
+// handle to the same producer. A call with other options fails with an [*ExistsError], because the settings of a
+// producer cannot be changed. If the item type or the codec differs, Produce fails with [ErrTypeMismatch]. An earlier
+// [ProduceJSON] does not count as an existing producer; its items go through the new producer instead.
 func Produce[T any](net *mosaik.Network, opts ...Option) (*Producer[T], error) {
 	s, err := collect(producing, true, opts)
 	if err != nil {
@@ -54,7 +56,7 @@ func Produce[T any](net *mosaik.Network, opts ...Option) (*Producer[T], error) {
 	return produce[T](net, s, !s.configured)
 }
 
-// produce is Produce; share says to return what is there.
+// produce implements Produce. If share is set, it returns a handle to an existing producer instead of an ExistsError.
 func produce[T any](net *mosaik.Network, s *settings, share bool) (*Producer[T], error) {
 	st, err := open[T](net, s)
 	if err != nil {
@@ -83,7 +85,7 @@ func produce[T any](net *mosaik.Network, s *settings, share bool) (*Producer[T],
 	switch {
 	case !same:
 		err = fmt.Errorf("%w: %q", ErrTypeMismatch, st.name)
-	case existed && !share: // made by another call a moment ago
+	case existed && !share: // a concurrent call has just created the producer
 		err = exists[T](owner, st.codec)
 	}
 	if err != nil {
@@ -93,7 +95,7 @@ func produce[T any](net *mosaik.Network, s *settings, share bool) (*Producer[T],
 	return newProducer(shared, false), nil
 }
 
-// keyOf returns the function of [WithKey], or nil.
+// keyOf returns the function set with [WithKey], or nil.
 func keyOf[T any](s *settings) (func(T) string, error) {
 	if s.key == nil {
 		return nil, nil
@@ -105,7 +107,7 @@ func keyOf[T any](s *settings) (func(T) string, error) {
 	return key, nil
 }
 
-// sinkConfig returns what the engine makes a producer with.
+// sinkConfig returns the engine's configuration for a producer.
 func sinkConfig[T any](st *stream[T], s *settings) engine.SinkConfig {
 	return engine.SinkConfig{
 		Stream:       st.id,
@@ -139,17 +141,17 @@ func exists[T any](owner any, c codec.Codec[T]) error {
 	return &ExistsError[T]{newProducer(p, true)}
 }
 
-// Name returns the stream's name: what [Named] set, or the item type.
+// Name returns the name of the stream: the name set with [Named], or the name of the item type.
 func (p *Producer[T]) Name() string { return p.name }
 
-// StreamID returns the id that the name stands for.
+// StreamID returns the id derived from the stream's name.
 func (p *Producer[T]) StreamID() id.ID { return p.id }
 
-// Send sends an item to all consumers. It waits until the producer is online and its input queue has room, or until ctx
-// ends; under [Block], the default, there is room when every consumer has taken enough of what was sent before. When it
-// returns nil, the item is queued for every consumer that is subscribed at that moment; that says nothing about its
-// arrival. Otherwise the item was not sent, and the error is the cause of ctx's end, [ErrClosed], [ErrTooLarge] or
-// [ErrEncode].
+// Send sends an item to all consumers. It blocks until the producer is online and its input queue has room, or until
+// ctx is done. Under [Block], the default policy, the input queue has room only while every consumer keeps up.
+//
+// A nil result means that the item is queued for every current consumer; it does not mean that the item has arrived.
+// After an error the item was not sent. The error is the cause of ctx, [ErrClosed], [ErrTooLarge] or [ErrEncode].
 func (p *Producer[T]) Send(ctx context.Context, v T) (err error) {
 	if !p.tracer.Traces(ctx) {
 		return p.send(ctx, v, p.tracer.Parent(ctx))
@@ -166,7 +168,7 @@ func (p *Producer[T]) send(ctx context.Context, v T, in *tracing.Parent) error {
 	}
 	buf, err := p.begin()
 	if errors.Is(err, engine.ErrOffline) || errors.Is(err, engine.ErrFull) {
-		ctx, done := within(ctx, p.life)
+		ctx, done := withLifetime(ctx, p.life)
 		buf, err = p.sink.Begin(ctx, true)
 		done()
 	}
@@ -176,7 +178,7 @@ func (p *Producer[T]) send(ctx context.Context, v T, in *tracing.Parent) error {
 	return p.commit(buf, v, in)
 }
 
-// TrySend is Send without waiting: it fails with [ErrOffline] or [ErrFull] instead.
+// TrySend is like Send, but returns [ErrOffline] or [ErrFull] instead of blocking.
 func (p *Producer[T]) TrySend(v T) error {
 	buf, err := p.begin()
 	if err != nil {
@@ -192,12 +194,12 @@ func (p *Producer[T]) begin() ([]byte, error) {
 	return p.sink.Begin(p.life, false)
 }
 
-// commit encodes the item behind what is pending, with the lock that Begin took, and gives that back. in is the span that
-// the item is sent in, or nil.
+// commit appends the encoded item to buf, which Sink.Begin returned, and releases the lock that Begin acquired. parent
+// is the trace context of the item, or nil.
 func (p *production[T]) commit(buf []byte, v T, in *tracing.Parent) error {
 	held := true
 	defer func() {
-		if held { // an encoder failed or panicked
+		if held { // the encoder failed or panicked
 			p.sink.Cancel()
 		}
 	}()
@@ -218,7 +220,7 @@ func (p *production[T]) commit(buf []byte, v T, in *tracing.Parent) error {
 	return public(p.sink.CommitTraced(buf, key, in))
 }
 
-// decode implements [program].
+// decode implements [typedProducer].
 func (p *production[T]) decode(item []byte) (commit func(buf []byte, in *tracing.Parent) error, err error) {
 	var v T
 	if err := p.codec.Decode(item, &v); err != nil {
@@ -227,9 +229,10 @@ func (p *production[T]) decode(item []byte) (commit func(buf []byte, in *tracing
 	return func(buf []byte, in *tracing.Parent) error { return p.commit(buf, v, in) }, nil
 }
 
-// Undelivered returns the items that go into no consumer's queue from now on: there was no consumer, none wanted the
-// item's key, or all queues that did were full. The sequence waits for the next one and ends when ctx or the producer
-// does. It holds as many as [BufferSize]; of more the oldest are dropped. A subscription takes memory until ctx ends.
+// Undelivered returns an iterator over the items sent after this call that are not added to any consumer's queue. This
+// happens if there is no consumer, if no consumer wants the item's key, or if all matching queues are full. The
+// iterator blocks for the next such item, and stops when ctx is done or the producer is closed. It buffers up to
+// [BufferSize] items and then drops the oldest. The buffer is released when ctx is done.
 func (p *Producer[T]) Undelivered(ctx context.Context) iter.Seq[T] {
 	u := p.sink.Undelivered()
 	context.AfterFunc(ctx, u.Close)
@@ -248,16 +251,16 @@ func (p *Producer[T]) Undelivered(ctx context.Context) iter.Seq[T] {
 	}
 }
 
-// When returns what can be waited for.
+// When returns the conditions of the producer that a program can wait for.
 func (p *Producer[T]) When() *When { return &When{p.sink, p.life} }
 
-// IsOnline reports whether the online condition is met, see [OnlineWhen].
+// IsOnline reports whether the online condition is met; see [OnlineWhen].
 func (p *Producer[T]) IsOnline() bool { return p.sink.IsOnline() && p.life.Err() == nil }
 
-// Consumers returns the live channels to consumers.
+// Consumers returns the open channels to consumers.
 func (p *Producer[T]) Consumers() []Channel { return channels(p.svc.Names(), p.sink.Channels()) }
 
-// Stats returns the counts of the producer, all handles together.
+// Stats returns the counters of the producer, summed over all of its handles.
 func (p *Producer[T]) Stats() Stats { return producerStats(p.sink, p.began) }
 
 func producerStats(sink *engine.Sink, began time.Time) Stats {
@@ -268,14 +271,15 @@ func producerStats(sink *engine.Sink, began time.Time) Stats {
 	}
 }
 
-// closeMost bounds how long the last Close waits for consumers to take what is queued for them.
+// maxDrainTime limits how long the last Close waits for consumers to receive their queued items.
 const closeMost = 30 * time.Second
 
-// Close gives up the handle; its methods fail with [ErrClosed] from then on. The last one to be closed ends the
-// producer: what is queued is sent, the consumers are told that it is over and what they did not get, and the stream is
-// withdrawn from the node's entry. That takes two seconds at most, and under [Block] up to 30 s while a consumer takes
-// items. Under Block the error is [ErrUnsent] if there was more than they took in that time. Close is idempotent, and
-// every call returns after the end.
+// Close releases the handle, after which its methods fail with [ErrClosed]. Closing the last handle shuts down the
+// producer: it sends the queued items, notifies the consumers of the shutdown and of any items that they missed, and
+// withdraws the stream from the node's peer entry.
+//
+// The shutdown takes at most two seconds. Under [Block] it takes up to 30 s as long as a consumer makes progress, and
+// Close returns [ErrUnsent] if items remain. Close is idempotent, and every call blocks until the shutdown is complete.
 func (p *Producer[T]) Close() error {
 	p.closing.Do(func() {
 		p.end()
@@ -288,12 +292,12 @@ func (p *Producer[T]) Close() error {
 	return p.unsent
 }
 
-// release gives a claim on a producer back.
+// releaseSink releases one reference to a producer.
 func release(svc *engine.Service, sink *engine.Sink) error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeMost)
 	defer cancel()
 	if lost := svc.ReleaseSink(ctx, sink); lost > 0 {
-		return fmt.Errorf("%w: %d, one for each consumer", ErrUnsent, lost)
+		return fmt.Errorf("%w: %d, summed over all consumers", ErrUnsent, lost)
 	}
 	return nil
 }

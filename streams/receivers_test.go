@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// An item that comes when the time of one receiver is over goes to another one that waits.
+// An item that arrives just as one receiver times out goes to another waiting receiver.
 func TestReceiverGivesUp(t *testing.T) {
 	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		p, c := produce[int](t, net.Node(0)), consume[int](t, net.Node(0))
@@ -33,7 +33,7 @@ func TestReceiverGivesUp(t *testing.T) {
 	})
 }
 
-// All receivers that wait hear that the consumer, or the node, is closed.
+// Closing the consumer or the node unblocks all waiting receivers.
 func TestReceiversHearTheEnd(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		for _, end := range []func(c *streams.Consumer[int]){

@@ -17,16 +17,16 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// step is one thing that happens in a schedule.
+// step is one event in a schedule.
 type step struct {
 	kind string
-	who  int // a producer or consumer
+	who  int // index of a producer or consumer
 	n    int
 }
 
 func (s step) String() string { return fmt.Sprintf("%s(%d,%d)", s.kind, s.who, s.n) }
 
-// schedule is a run that a property draws.
+// schedule is a randomly generated test run.
 type schedule struct {
 	seed      uint64
 	producers int
@@ -35,7 +35,7 @@ type schedule struct {
 	history   int
 	buffer    int
 	window    int
-	here      bool // consumers are on the producers' nodes
+	here      bool // consumers run on the producers' nodes
 	steps     []step
 }
 
@@ -61,13 +61,13 @@ func drawSchedule(t *rapid.T) schedule {
 	return s
 }
 
-// Whatever is sent, stalled, cut, partitioned and restarted: each consumer gets the items of each producer in order, and
-// every hole is told of, with its size.
+// Under any schedule of sends, stalls, resets, partitions and restarts, each consumer receives the items of each
+// producer in order, and every gap is reported with its size.
 //
 // defects: 77
 func TestSchedules(t *testing.T) {
 	if !flag.Parsed() || flag.Lookup("rapid.checks").Value.String() == "100" {
-		// The default is for cheap properties.
+		// The default number of checks is too high for this expensive property.
 		flag.Set("rapid.checks", tier.Pick("10", "10", "40"))
 		defer flag.Set("rapid.checks", "100")
 	}
@@ -94,7 +94,7 @@ type reader struct {
 	*account
 	node   int
 	mu     sync.Mutex
-	stall  chan struct{} // closed when it continues; nil while it reads
+	stall  chan struct{} // closed on resume; nil while the consumer is reading
 	cancel context.CancelFunc
 	done   chan struct{}
 }
@@ -182,7 +182,7 @@ func (s schedule) run(t *testing.T) error {
 		}
 		readers = append(readers, r)
 	}
-	// So that every consumer knows a first item of every producer.
+	// Wait for all consumers, so that each of them receives the first item of each producer.
 	meet := func(src *source) error {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
@@ -190,7 +190,7 @@ func (s schedule) run(t *testing.T) error {
 	}
 	send := func(src *source, n int) error {
 		for range n {
-			// Under Block a stalled reader makes this wait; then the schedule continues without.
+			// Under Block, a stalled consumer blocks Send. The schedule then skips the remaining items.
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			err := src.p.Send(ctx, tick{Life: src.life, N: src.sent + 1})
 			cancel()
@@ -206,7 +206,7 @@ func (s schedule) run(t *testing.T) error {
 	}
 	for _, src := range sources {
 		if err := meet(src); err != nil {
-			return fmt.Errorf("no reader comes: %w: %v, %v", err, src.p.Status(), readers[0].c.Status())
+			return fmt.Errorf("the consumers did not subscribe: %w: %v, %v", err, src.p.Status(), readers[0].c.Status())
 		}
 	}
 	for _, st := range s.steps {
@@ -252,7 +252,7 @@ func (s schedule) run(t *testing.T) error {
 	for _, r := range readers {
 		r.resume()
 	}
-	// Now and then another item, since a consumer that comes after the last one learns of nothing.
+	// Keep sending, because a consumer that subscribes after the last item receives nothing.
 	var missing []string
 	for deadline := time.Now().Add(10 * time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Second) {
 		missing = nil

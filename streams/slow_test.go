@@ -15,8 +15,8 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// Under Disconnect the only consumer, if it is too slow, is cut off, and then Send waits until it is back. The status
-// and the log have the reason. A producer that is online without consumers does not wait, nor does one that drops items
+// Under Disconnect, if the only consumer is too slow, it is disconnected and Send blocks until it returns. The status
+// and the log report the reason. Send does not block if the producer is online without consumers, or if it drops items
 // instead.
 func TestTheOnlyConsumerIsTooSlow(t *testing.T) {
 	for _, c := range []struct {
@@ -31,7 +31,7 @@ func TestTheOnlyConsumerIsTooSlow(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				var log bytes.Buffer // a handler writes one line at a time
+				var log bytes.Buffer // the slog handler serializes writes
 				net := testnet.Simulated(t, 0)
 				net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 				net.Add()
@@ -67,8 +67,8 @@ func TestTheOnlyConsumerIsTooSlow(t *testing.T) {
 						t.Errorf("%q is not in the reason %q of\n%v", part, s.Reason, s)
 					}
 				}
-				net.Node(0).Close() // so that the log is not written any more
-				if n := strings.Count(log.String(), "level=WARN"); n != 1 || !strings.Contains(log.String(), "too slow and is cut off") {
+				net.Node(0).Close() // stop writing to the log
+				if n := strings.Count(log.String(), "level=WARN"); n != 1 || !strings.Contains(log.String(), "disconnected a slow consumer") {
 					t.Errorf("logged:\n%s", &log)
 				}
 			})

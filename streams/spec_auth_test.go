@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets"
 )
 
-// consumers makes a consumer on each of the nodes.
+// consumers creates a consumer on each node, starting at the index from.
 func consumers(t *testing.T, net *testnet.Sim, from int, opts ...streams.Option) (out []*streams.Consumer[msg]) {
 	t.Helper()
 	for i := from; i < net.Len(); i++ {
@@ -30,7 +30,7 @@ func producers(t *testing.T, net *testnet.Sim, from int, opts ...streams.Option)
 	return out
 }
 
-// onlyFirst checks that of consumers only the first has a producer, and that items reach it alone.
+// checkOnlyFirstConsumer checks that only the first consumer is subscribed and receives items.
 func onlyFirst(t *testing.T, p *streams.Producer[msg], cs []*streams.Consumer[msg], after time.Duration) {
 	t.Helper()
 	within(t, 3*time.Second, "the first is subscribed", subscribed(cs[0].When()))
@@ -50,7 +50,7 @@ func onlyFirst(t *testing.T, p *streams.Producer[msg], cs []*streams.Consumer[ms
 	}
 }
 
-// onlyFirstProducer checks that a consumer has the first of the producers alone.
+// checkOnlyFirstProducer checks that the consumer is subscribed only to the first producer.
 func onlyFirstProducer(t *testing.T, c *streams.Consumer[msg], ps []*streams.Producer[msg], after time.Duration) {
 	t.Helper()
 	within(t, 3*time.Second, "subscribed", subscribed(c.When()))
@@ -84,15 +84,15 @@ func TestDeclareProducerRequire(t *testing.T) {
 		p, _ := def.Produce(net.Node(0))
 		in, _ := def.Consume(net.Node(1))
 		out, _ := def.Consume(net.Node(2))
-		within(t, 3*time.Second, "the trusted one", subscribed(in.When()))
-		never(t, 2*time.Second, "the other", subscribed(out.When()))
+		within(t, 3*time.Second, "the trusted consumer", subscribed(in.When()))
+		never(t, 2*time.Second, "the untrusted consumer", subscribed(out.When()))
 		send(t, p, msg{"x"})
 		expect(t, in, msg{"x"})
 		if s := out.Status(); !refusedWith(s.Refused, streams.NotAllowed) || !s.Refused[0].Remote {
-			t.Errorf("the consumer's status does not say that it was refused there:\n%v", s)
+			t.Errorf("the consumer's status does not report the producer's rejection:\n%v", s)
 		}
 		if s := p.Status(); !refusedWith(s.Refused, streams.NotAllowed) {
-			t.Errorf("the producer's status does not name the refused consumer:\n%v", s)
+			t.Errorf("the producer's status does not name the rejected consumer:\n%v", s)
 		}
 	})
 }
@@ -177,7 +177,7 @@ func TestConsumerMultipleValidators(t *testing.T) {
 	})
 }
 
-// Tickets expire, are renewed without a break, withdrawn and given again, as both sides see it.
+// Either side enforces tickets as they are renewed without interruption, expire, are reissued and are withdrawn.
 // tickets: jwt/stream_consumer_ticket_expiry, jwt/stream_producer_ticket_expiry
 //
 // defects: 80, 81, 89, 93
@@ -199,7 +199,7 @@ func TestTicketLife(t *testing.T) {
 				}
 				never(t, 2*time.Second, "subscribed without a ticket", subscribed(c.When()))
 				i.Give(t, 3*time.Second, holder)
-				within(t, 2*time.Second, "subscribed with one", subscribed(c.When()))
+				within(t, 2*time.Second, "subscribed with a ticket", subscribed(c.When()))
 				send(t, p, msg{"before"})
 				expect(t, c, msg{"before"})
 				ch := c.Producers()[0]
@@ -208,7 +208,7 @@ func TestTicketLife(t *testing.T) {
 				i.Give(t, 5*time.Second, holder) // renewed
 				time.Sleep(4 * time.Second)
 				if !ch.IsConnected() {
-					t.Fatalf("a renewed ticket did not last: %v", ch)
+					t.Fatalf("the channel was closed despite a renewed ticket: %v", ch)
 				}
 				within(t, 3*time.Second, "unsubscribed when it expires", c.When().Unsubscribed)
 				time.Sleep(5 * time.Second)
@@ -216,11 +216,11 @@ func TestTicketLife(t *testing.T) {
 					t.Fatal("there are channels with an expired ticket")
 				}
 				if code, _ := ch.Reason(); code != streams.NotAllowed {
-					t.Errorf("the channel ended with %v, want %v", code, streams.NotAllowed)
+					t.Errorf("the channel was closed with %v, want %v", code, streams.NotAllowed)
 				}
 
 				i.Give(t, time.Hour, holder)
-				within(t, 2*time.Second, "subscribed with a new one", subscribed(c.When()))
+				within(t, 2*time.Second, "subscribed with a new ticket", subscribed(c.When()))
 				if err := holder.Discovery().RemoveTicketsOf(i.Class()); err != nil {
 					t.Fatal(err)
 				}
@@ -279,7 +279,7 @@ func TestProducerByTag(t *testing.T) {
 	})
 }
 
-// holds is a requirement that checks tickets itself.
+// hasTicket returns a function for streams.Require that checks tickets directly.
 func holds(v tickets.Validator) func(discovery.PeerInfo) bool {
 	return func(p discovery.PeerInfo) bool {
 		_, err := tickets.Check(context.Background(), v, p.Subject())
@@ -335,7 +335,8 @@ func TestConsumerDynamicTags(t *testing.T) {
 	})
 }
 
-// The producer's side notices changed tags, too, and a consumer that gains one is let in soon, though it was refused.
+// A producer also reacts to changed tags. A rejected consumer that gains the tag is accepted promptly, despite its
+// backoff.
 //
 // defects: 80
 func TestProducerDynamicTags(t *testing.T) {
@@ -343,7 +344,7 @@ func TestProducerDynamicTags(t *testing.T) {
 		p := produce[msg](t, net.Node(0), streams.Require(tagged("good")))
 		cs := consumers(t, net, 1)
 		within(t, 3*time.Second, "subscribed", subscribed(cs[0].When()))
-		time.Sleep(20 * time.Second) // the other's pauses have grown
+		time.Sleep(20 * time.Second) // let the backoff of the rejected consumer grow
 		if err := net.Node(1).Discovery().RemoveTags("good"); err != nil {
 			t.Fatal(err)
 		}
@@ -409,7 +410,7 @@ func TestMaxConsumers(t *testing.T) {
 			}
 		}
 		if refused != 4 {
-			t.Errorf("%d consumers say that there was no capacity, want 4", refused)
+			t.Errorf("%d consumers report NoCapacity, want 4", refused)
 		}
 		go net.Node(net.IndexOf(before[0].Consumer())).Close()
 		within(t, 2*time.Second, "one less", subscribed(p.When(), streams.Not(streams.AtLeast(3))))
@@ -426,7 +427,7 @@ func TestMaxConsumers(t *testing.T) {
 	})
 }
 
-// The status of a refused consumer has the refusal all the time, also while it asks again.
+// The status of a rejected consumer keeps reporting the refusal while the consumer retries.
 func TestRefusalStaysInTheStatus(t *testing.T) {
 	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.MaxConsumers(1))
@@ -438,13 +439,14 @@ func TestRefusalStaysInTheStatus(t *testing.T) {
 		net.WaitFor("the refusal of the second", refused)
 		for range 500 {
 			if time.Sleep(7 * time.Millisecond); !refused() {
-				t.Fatalf("the status has the refusal no more:\n%v", second.Status())
+				t.Fatalf("the refusal disappeared from the status:\n%v", second.Status())
 			}
 		}
 	})
 }
 
-// Ends that mean different things by a stream refuse each other, and both sides have the reason.
+// A consumer with an incompatible type, or with keys that the producer lacks, is rejected, and both sides report the
+// reason.
 //
 // defects: 79
 func TestSchemaMismatch(t *testing.T) {
@@ -465,8 +467,8 @@ func TestSchemaMismatch(t *testing.T) {
 	})
 }
 
-// An expired ticket of a consumer that has left makes no work. Virtual time advances only while the service's loop
-// sleeps.
+// The expired ticket of a closed consumer does not make the loop spin. Virtual time advances only while the loop is
+// blocked.
 func TestTicketExpiresAfterLeaving(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("passport")
@@ -480,7 +482,7 @@ func TestTicketExpiresAfterLeaving(t *testing.T) {
 	})
 }
 
-// A refused consumer is patient however busy the catalog is.
+// Unrelated catalog changes do not reset the backoff of a rejected consumer.
 //
 // defects: 83
 func TestRefusalMemory(t *testing.T) {
@@ -494,7 +496,7 @@ func TestRefusalMemory(t *testing.T) {
 			net.Node(2).Discovery().RemoveTags(string(rune('a' + i%26)))
 			time.Sleep(100 * time.Millisecond)
 		}
-		// 0.5 s, growing by half: about nine attempts in half a minute.
+		// A backoff of 0.5 s that grows by a factor of 1.5 allows about nine attempts in half a minute.
 		if r := c.Status().Refused; len(r) != 1 || r[0].Tries < 4 || r[0].Tries > 20 {
 			t.Errorf("refused %+v in half a minute", r)
 		}

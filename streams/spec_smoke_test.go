@@ -23,7 +23,7 @@ func TestSendRecv(t *testing.T) {
 	p := produce[msg](t, net.Node(0))
 	c1, c2 := consume[msg](t, net.Node(1)), consume[msg](t, net.Node(2))
 	for i := 1; i <= 2; i++ {
-		// An error means that it will be tried again, which is good enough here.
+		// A failed dial is retried in the background.
 		if err := net.Node(i).Discovery().Dial(ctx, net.Node(0).Addr()); err != nil {
 			t.Log(err)
 		}
@@ -51,7 +51,8 @@ func TestSubscriptionTriggersCatalogSync(t *testing.T) {
 		consumer := net.Add()
 		p := produce[msg](t, producer)
 		c := consume[msg](t, consumer)
-		// The consumer's node knows of the producer by hand only, the producer's node nothing of the consumer's.
+		// The consumer's node gets the producer's entry manually, and the producer's node does not know the consumer's
+		// node.
 		e, err := discovery.NewEntry(producer.NetworkID(), producer.Addr()).WithStreams(p.StreamID())
 		if err != nil {
 			t.Fatal(err)
@@ -91,7 +92,7 @@ func TestCustomStreamID(t *testing.T) {
 	})
 }
 
-// suffixed has an encoding of its own, whose decoder appends something.
+// suffixed has a custom encoding whose decoder appends a suffix.
 type suffixed string
 
 func (s suffixed) AppendBinary(dst []byte) ([]byte, error) { return append(dst, s...), nil }
@@ -138,7 +139,7 @@ func count(t *testing.T, what string, s streams.Stats, items, bytes uint64) {
 	}
 }
 
-// channel returns the one channel to or from a peer.
+// channel returns the channel to or from a peer.
 func channel(t *testing.T, all []streams.Channel, peer streams.PeerID) streams.Channel {
 	t.Helper()
 	for _, c := range all {
@@ -220,7 +221,7 @@ func TestMultipleProducersOneStream(t *testing.T) {
 		send(t, exists.Producer, msg{"2"})
 		send(t, again, msg{"3"})
 		expect(t, c, msg{"1"}, msg{"2"}, msg{"3"})
-		exists.Producer.Close() // was only borrowed
+		exists.Producer.Close() // closing a borrowed handle does not affect the producer
 		p.Close()
 		if err := p.TrySend(msg{}); !errors.Is(err, streams.ErrClosed) {
 			t.Errorf("send on a closed handle: %v", err)

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// conditions checks the conditions of one end while the peers at the other go through 0, 1, 2, 1, 2.
+// checkConditions checks the conditions of a producer or consumer while its number of peers goes through 0, 1, 2, 1, 2.
 func conditions(t *testing.T, w *streams.When, add func() (remove func())) {
 	t.Helper()
 	in3 := func(what string, c ...streams.Condition) {
@@ -30,7 +30,7 @@ func conditions(t *testing.T, w *streams.When, add func() (remove func())) {
 	never(t, time.Second, "subscribed", subscribed(w))
 
 	waits := make(chan error, 2)
-	for _, c := range [][]streams.Condition{nil, {two}} { // waits that begin before anything happens
+	for _, c := range [][]streams.Condition{nil, {two}} { // start waiting before there is a peer
 		go func() { waits <- w.Subscribed(t.Context(), c...) }()
 	}
 	add()
@@ -106,7 +106,7 @@ func TestConsumerOnlineWhen(t *testing.T) {
 		add("t1", "t2")
 		within(t, 3*time.Second, "online with two", c.When().Online)
 		if !c.IsOnline() {
-			t.Error("it is online and says that it is not")
+			t.Error("IsOnline is false after Online returned")
 		}
 		net.Close(net.IndexOf(first.ID()))
 		within(t, 3*time.Second, "offline after one is gone", c.When().Offline)
@@ -126,7 +126,7 @@ func TestConsumerOnlineWhenCatalogRemoval(t *testing.T) {
 	})
 }
 
-// Conditions judge the tags that peers have now, without a requirement.
+// Conditions are evaluated against the current tags of the peers, even without Require.
 //
 // defects: 74, 85
 func TestConditionsFollowEntries(t *testing.T) {
@@ -139,7 +139,7 @@ func TestConditionsFollowEntries(t *testing.T) {
 			t.Fatal(err)
 		}
 		within(t, 3*time.Second, "online", p.When().Online)
-		within(t, 3*time.Second, "subscribed by one that is ready", subscribed(p.When(), streams.Tagged("ready")))
+		within(t, 3*time.Second, "a consumer with the tag", subscribed(p.When(), streams.Tagged("ready")))
 	})
 }
 
@@ -165,7 +165,7 @@ func TestProducerOnlineWhen(t *testing.T) {
 		check := func(count int, want ...bool) {
 			t.Helper()
 			for _, p := range []*streams.Producer[msg]{two, plain, tagged2} {
-				within(t, 3*time.Second, "the consumers are there", subscribed(p.When(), streams.AtLeast(count)))
+				within(t, 3*time.Second, "the consumers are subscribed", subscribed(p.When(), streams.AtLeast(count)))
 			}
 			time.Sleep(time.Second)
 			for i, p := range []*streams.Producer[msg]{two, plain, tagged2} {
@@ -193,7 +193,7 @@ func TestProducerOnlineWhen(t *testing.T) {
 	})
 }
 
-// A wait ends with the handle, even when the producer lives on.
+// Closing a handle unblocks its waiting calls, even if other handles keep the producer open.
 func TestWaitEndsWithHandle(t *testing.T) {
 	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0))

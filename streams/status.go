@@ -13,15 +13,17 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
-// Refusal says which peer has no channel, and why.
+// Refusal describes why there is no channel with a peer.
 type Refusal struct {
 	Peer   PeerID
-	Reason Reason    // zero while an attempt is under way
-	Detail string    // more than the reason says
-	Remote bool      // the other side decided
-	Since  time.Time // of the first in a row, zero if not known
-	Tries  int       // in a row
-	Retry  time.Time // not tried again before, unless something changes; zero: not until then
+	Reason Reason    // zero while the first attempt is in progress
+	Detail string    // additional information for humans
+	Remote bool      // the peer made the decision, not this node
+	Since  time.Time // time of the first consecutive failure; zero if unknown
+	Tries  int       // number of consecutive failures
+	// Retry is the time of the next attempt, unless a change triggers an earlier attempt. It is zero if no attempt is
+	// scheduled.
+	Retry time.Time
 
 	names *names.Table
 }
@@ -43,20 +45,23 @@ func refusals(table *names.Table, in []engine.Refusal) []Refusal {
 	return out
 }
 
-// Status is what a producer or consumer knows about itself at one moment.
+// Status is a snapshot of the state of a producer or consumer.
 type Status struct {
 	Name     string
 	Stream   id.ID
-	Producer bool // of a producer
+	Producer bool // true for a producer, false for a consumer
 	Online   bool
-	Reason   string // why Send waits: it is not online, or a consumer is slow; empty when there is no reason
-	Note     string // what else may keep others away while there is no channel, such as another network secret
+	// Reason explains why the producer or consumer is offline, or which slow consumer blocks Send. It is empty
+	// otherwise.
+	Reason string
+	// Note names another possible cause if there is no channel, such as peers with a different network secret.
+	Note     string
 	Channels []Channel
 	Refused  []Refusal
 	Stats    Stats
 }
 
-// Status returns the state of the producer: its consumers, and who was refused lately.
+// Status returns the state of the producer, including its consumers and the recently rejected peers.
 func (p *Producer[T]) Status() Status {
 	s := producerStatus(p.svc, p.sink, p.name, p.began)
 	if p.life.Err() != nil {
@@ -65,7 +70,7 @@ func (p *Producer[T]) Status() Status {
 	return s
 }
 
-// producerStatus returns the state of a producer that has existed since began.
+// producerStatus returns the status of a producer that was created at the time started.
 func producerStatus(svc *engine.Service, sink *engine.Sink, name string, began time.Time) Status {
 	s := Status{
 		Name: name, Stream: sink.Config().Stream, Producer: true, Online: sink.IsOnline(), Reason: sink.Why(),
@@ -75,14 +80,14 @@ func producerStatus(svc *engine.Service, sink *engine.Sink, name string, began t
 	return s
 }
 
-// note fills in the note.
+// setNote sets s.Note if there is no channel.
 func (s *Status) note(svc *engine.Service) {
 	if len(s.Channels) == 0 {
 		s.Note = svc.Note()
 	}
 }
 
-// Status returns the state of the consumer: its producers, and those that it has no subscription with.
+// Status returns the state of the consumer, including its producers and the producers that it is not subscribed to.
 func (c *Consumer[T]) Status() Status {
 	s := Status{
 		Name: c.name, Stream: c.id, Online: c.IsOnline(),
@@ -93,7 +98,7 @@ func (c *Consumer[T]) Status() Status {
 	return s
 }
 
-// String explains the state in a few lines.
+// String describes the status in a few lines.
 func (s Status) String() string {
 	var b strings.Builder
 	what, others := "consumer", "producer"
@@ -109,7 +114,7 @@ func (s Status) String() string {
 	}
 	fmt.Fprintf(&b, "%s of %q (%s), %s, %s", what, s.Name, s.Stream.Short(), state, humanize.Count(len(s.Channels), others))
 	if len(s.Channels) == 0 && len(s.Refused) == 0 && !s.Producer {
-		b.WriteString("; no node that is known produces the stream")
+		b.WriteString("; no known node produces the stream")
 	}
 	if s.Note != "" {
 		fmt.Fprintf(&b, "\n  %s", s.Note)

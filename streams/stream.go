@@ -18,18 +18,18 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// stream is what both ends of a stream know of it.
+// stream holds the fields that producers and consumers have in common.
 type stream[T any] struct {
 	svc    *engine.Service
 	tracer *tracing.Tracer
 	name   string
-	label  string // the readable name: of an item type without the path of its package
+	label  string // display name; for an item type, it omits the package path
 	id     id.ID
 	codec  codec.Codec[T]
-	flat   bool // items hold no pointers, so that one can be decoded over another
+	flat   bool // items contain no pointers, so a scratch value needs no reset
 }
 
-// open finds the node's service and settles name and codec.
+// openStream determines the name and codec of a stream, and attaches the streams service to the node.
 func open[T any](net *mosaik.Network, s *settings) (stream[T], error) {
 	var out stream[T]
 	if net == nil {
@@ -64,28 +64,30 @@ func open[T any](net *mosaik.Network, s *settings) (stream[T], error) {
 	return out, nil
 }
 
-// schema says what the items are, for the other ends.
+// schema returns the description of the item type that is sent to peers.
 func (s *stream[T]) schema() wire.Schema {
 	return wire.Schema{Codec: s.codec.Name(), Fingerprint: s.codec.Fingerprint(), Description: codec.Description(s.codec)}
 }
 
-// resolve returns a decoder for the items of a producer with another type or codec; nil for the stream's own codec.
+// resolve returns a decoder for the items of a producer with a different type or codec. It returns nil if the stream's
+// codec can decode them directly.
 func (s *stream[T]) resolve(of wire.Schema) (any, error) {
 	if r, ok := s.codec.(codec.FormatResolver[T]); ok {
 		return r.ResolveFormat(of.Codec, of.Description)
 	}
 	switch {
 	case of.Codec != s.codec.Name():
-		return nil, fmt.Errorf("it is encoded with %s, here with %s", of.Codec, s.codec.Name())
+		return nil, fmt.Errorf("the producer uses the codec %s, but the consumer uses %s", of.Codec, s.codec.Name())
 	case of.Fingerprint == s.codec.Fingerprint():
 		return nil, nil
 	}
 	return codec.Resolve(s.codec, of.Description)
 }
 
-// SchemaOf asks a node what the items of a stream are: those of its producer, or of a consumer there if it has none. It
-// returns the name of the codec and the description of the type, see [codec.JSON]; both are empty if the node does not
-// know the type, as with [ConsumeJSON]. It is meant for tools that do not know the type.
+// SchemaOf requests the item type of a stream from a node. The node reports the type of its producer or, if it has no
+// producer, the type of a consumer. SchemaOf returns the name of the codec and the description of the type; see
+// [codec.JSON]. Both are empty if the node does not know the type, as with [ConsumeJSON]. SchemaOf is intended for
+// tools that do not have the Go type.
 func SchemaOf(ctx context.Context, net *mosaik.Network, peer PeerID, stream string) (codecName, description string, err error) {
 	svc, err := node.Attach(node.Of(net), "streams", engine.Start)
 	if err != nil {
@@ -109,8 +111,7 @@ func typeName(t reflect.Type) string {
 	return t.String()
 }
 
-// flat reports whether values of the type hold no pointers and a codec that writes every field leaves nothing of what was
-// there.
+// isPointerFree reports whether values of type t contain no pointers, and decoding overwrites them completely.
 func flat(t reflect.Type) bool {
 	if reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]()) {
 		return false

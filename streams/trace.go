@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
 )
 
-// Attributes of spans, which are those of the semantic conventions for messaging.
+// Span attributes from the OpenTelemetry semantic conventions for messaging.
 const (
 	messagingSystem      = attribute.Key("messaging.system.name")
 	messagingDestination = attribute.Key("messaging.destination.name")
@@ -25,7 +25,8 @@ func attributes(operation, stream string) trace.SpanStartEventOption {
 		messagingOperation.String(operation), messagingType.String(operation))
 }
 
-// sending begins the span of a Send that is traced. It returns what the item carries of it, and what ends it.
+// startSendSpan starts the span of a traced Send. It returns the span's context, the trace context to attach to the
+// item, and a function that ends the span.
 func (s *stream[T]) sending(ctx context.Context) (context.Context, *tracing.Parent, func(error)) {
 	ctx, span := s.tracer.Start(ctx, "send "+s.label, trace.SpanKindProducer, attributes("send", s.label))
 	return ctx, s.tracer.Parent(ctx), func(err error) {
@@ -43,7 +44,7 @@ func (s *stream[T]) sending(ctx context.Context) (context.Context, *tracing.Pare
 	}
 }
 
-// work returns the context for the work on an item, which continues the item's trace unless ctx has a span.
+// itemContext returns the context for processing an item. It continues the item's trace unless ctx has a span.
 func (c *Consumer[T]) work(ctx context.Context, sent *engine.Sent) context.Context {
 	switch {
 	case sent == nil:
@@ -56,8 +57,8 @@ func (c *Consumer[T]) work(ctx context.Context, sent *engine.Sent) context.Conte
 	return sent.Context(ctx)
 }
 
-// received records the span of a sampled item, which lasts from its arrival on this node until the program takes it. It
-// returns ctx with that span, or ctx if the item is not sampled.
+// recordReceiveSpan records the span of a sampled item, which lasts from the item's arrival on this node until the
+// program receives it. It returns ctx with that span, or ctx itself if the item is not sampled.
 func (c *Consumer[T]) received(ctx context.Context, sent *engine.Sent) context.Context {
 	if sent == nil || !sent.Sampled() {
 		return ctx

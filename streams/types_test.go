@@ -14,15 +14,15 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// The tests in this file are the table "Change a type" in docs/types.md: an old program and a new one on nodes of their
-// own, each of them producing for the other.
+// The tests in this file verify the table "Change a type" in docs/types.md. An old and a new program run on separate
+// nodes and produce for each other.
 
 type oldQuote struct {
 	Symbol string
 	Cents  int32
 }
 
-// changed has an old and a new program send each other an item. Each of them must get what the table says.
+// checkTypeChange sends an item in each direction between an old and a new program, and checks the converted values.
 func changed[Old, New comparable](t *testing.T, net *testnet.Net, name string, old Old, asNew New, now New, asOld Old) {
 	t.Run(name, func(t *testing.T) {
 		up, down := streams.Named("up, "+name), streams.Named("down, "+name)
@@ -72,7 +72,7 @@ func TestChangedTypes(t *testing.T) {
 	changed(t, net, "changed the size of an integer", oldQuote{"ETH", 5}, wider{"ETH", 5}, wider{"SOL", 6}, oldQuote{"SOL", 6})
 }
 
-// A field that became a pointer, or the other way round, keeps its value.
+// A field keeps its value when it changes to or from a pointer.
 func TestFieldBecomesPointer(t *testing.T) {
 	type optional struct {
 		Symbol string
@@ -99,7 +99,7 @@ type (
 func (opened) event() {}
 func (closed) event() {}
 
-// A value that the older type cannot hold is one item missed, and the channel lives on.
+// A value that does not fit into the older type causes a gap of one item, and the channel stays open.
 func TestItemThatDoesNotFit(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		before, now := codec.Must(codec.Union(codec.Member[event, opened](0))), codec.Must(codec.Union(codec.Member[event, opened](0), codec.Member[event, closed](1)))
@@ -112,15 +112,15 @@ func TestItemThatDoesNotFit(t *testing.T) {
 			t.Errorf("missed %+v", gaps)
 		}
 		if s := c.Status(); len(s.Channels) != 1 || !s.Channels[0].IsConnected() {
-			t.Errorf("the channel has ended:\n%v", s)
+			t.Errorf("the channel was closed:\n%v", s)
 		}
 	})
 }
 
-// What cannot be read is refused with the field and both types, in the status and in the log.
+// An incompatible type is rejected. The status and the log name the field and both types.
 func TestIncompatibleItems(t *testing.T) {
 	type text struct{ Symbol, Cents string }
-	var said bytes.Buffer // a handler writes one line at a time
+	var said bytes.Buffer // the slog handler serializes writes
 	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		other := net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&said, nil))))
 		net.DiscoverAll(t.Context())
@@ -130,12 +130,12 @@ func TestIncompatibleItems(t *testing.T) {
 		synctest.Wait()
 		const want = "field Cents is written as int32 and read as string"
 		if s := c.Status(); !refusedWith(s.Refused, streams.SchemaMismatch) || !strings.Contains(s.String(), want) || !strings.Contains(said.String(), want) {
-			t.Errorf("neither says %q:\n%v\n%s", want, s, said.String())
+			t.Errorf("the status or the log lacks %q:\n%v\n%s", want, s, said.String())
 		}
 	})
 }
 
-// refuses checks that a consumer of one type is refused what a producer of another one has.
+// checkRejected checks that a producer of type P rejects a consumer of type C.
 func refuses[P, C any](t *testing.T, net *testnet.Sim, name, says string) {
 	t.Helper()
 	produce[P](t, net.Node(0), streams.Named(name))
@@ -143,7 +143,7 @@ func refuses[P, C any](t *testing.T, net *testnet.Sim, name, says string) {
 	time.Sleep(2 * time.Second)
 	synctest.Wait()
 	if s := c.Status(); !refusedWith(s.Refused, streams.SchemaMismatch) || !strings.Contains(s.String(), says) {
-		t.Errorf("%s: it does not say %q:\n%v", name, says, s)
+		t.Errorf("%s: the status lacks %q:\n%v", name, says, s)
 	}
 }
 
@@ -163,7 +163,7 @@ func TestRefusedTypes(t *testing.T) {
 	})
 }
 
-// A number that the old type has no room for is one item missed.
+// A number that overflows the older type causes a gap of one item.
 func TestNumberThatDoesNotFit(t *testing.T) {
 	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		var gaps []streams.Gap

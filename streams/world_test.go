@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	os.Exit(leak.Check(isolate.Run(m)))
 }
 
-// world runs a test on a simulated network in virtual time. Nodes have the tags, one list for each.
+// simulate runs a parallel test on a simulated network in virtual time. tags holds the tags of each node.
 func world(t *testing.T, tags [][]string, fn func(t *testing.T, net *testnet.Sim)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -36,10 +36,10 @@ func world(t *testing.T, tags [][]string, fn func(t *testing.T, net *testnet.Sim
 	})
 }
 
-// nodes are n nodes without tags.
+// nodes returns the tags argument of simulate for n nodes without tags.
 func nodes(n int) [][]string { return make([][]string, n) }
 
-// msg is a datum like those of the reference's tests: "test" takes 5 bytes.
+// msg is a small item type. msg{"test"} is encoded in 5 bytes.
 type msg struct{ Text string }
 
 func produce[T any](t *testing.T, net *mosaik.Network, opts ...streams.Option) *streams.Producer[T] {
@@ -60,23 +60,23 @@ func consume[T any](t *testing.T, net *mosaik.Network, opts ...streams.Option) *
 	return c
 }
 
-// within runs a wait that must succeed in time.
+// within fails the test unless wait succeeds within d.
 func within(t *testing.T, d time.Duration, what string, wait func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
 	if err := wait(ctx); err != nil {
-		t.Fatalf("not within %v: %s: %v", d, what, err)
+		t.Fatalf("waiting up to %v for %q: %v", d, what, err)
 	}
 }
 
-// never runs a wait that must not succeed in time.
+// never fails the test unless wait times out after d.
 func never(t *testing.T, d time.Duration, what string, wait func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
 	if err := wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("%s: %v, want the deadline after %v", what, err, d)
+		t.Fatalf("%s: %v, want a timeout after %v", what, err, d)
 	}
 }
 
@@ -104,7 +104,7 @@ func expect[T comparable](t *testing.T, c *streams.Consumer[T], want ...T) {
 	}
 }
 
-// idle checks that nothing is there to be received.
+// expectNothing checks that no item is buffered.
 func idle[T any](t *testing.T, c *streams.Consumer[T]) {
 	t.Helper()
 	if v, ok, err := c.TryRecv(); ok || err != nil {

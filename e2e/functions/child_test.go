@@ -16,14 +16,14 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 )
 
-// Environment variables of a test binary that is a handler in a process of its own.
+// Environment variables that make the test binary run as a handler process.
 const (
 	childName   = "MOSAIK_TEST_CHILD_NETWORK"
-	childListen = "MOSAIK_TEST_CHILD_LISTEN" // its address; empty: loopback
+	childListen = "MOSAIK_TEST_CHILD_LISTEN" // listen address; empty means loopback
 )
 
-// beChild serves jobs until the standard input ends. It prints the number of each call that begins, before anything
-// else happens to it.
+// runChild serves the function "job" until standard input is closed. It prints the number of each call as soon as the
+// call starts.
 func beChild(name string) {
 	opts := []mosaik.Option{mosaik.WithReach(mosaik.Host)}
 	if listen := os.Getenv(childListen); listen != "" {

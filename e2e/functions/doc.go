@@ -1,2 +1,2 @@
-// Package functions calls functions whose handlers run in processes that are killed, stopped and partitioned.
+// Package functions tests calls to handlers whose processes are killed, suspended and partitioned.
 package functions

@@ -20,11 +20,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// worker is a process with a handler, in all its lives.
+// worker is a handler process that can be restarted.
 type worker struct {
-	net               *netlab.Network // nil: loopback
-	host              int             // of net
-	*proctest.Process                 // of the current life
+	net               *netlab.Network // nil means loopback
+	host              int             // index in net
+	*proctest.Process                 // the current process
 }
 
 func (w *worker) start(t *testing.T, network string, begun func(call uint64)) {
@@ -43,8 +43,8 @@ func (w *worker) start(t *testing.T, network string, begun func(call uint64)) {
 
 func (w *worker) addr() string { return w.net.Addr(w.host) + ":4001" }
 
-// Handlers in processes of their own are killed, stopped and cut off at random, but for one: no call begins twice, each
-// ends in time, and calls continue.
+// All handler processes except one are randomly killed, suspended and partitioned. No call starts twice, each call
+// returns by its deadline, and calls keep succeeding.
 func TestProcesses(t *testing.T) {
 	if !netlab.Private() && tier.Current() > tier.Default { // The default tier falls back to loopback.
 		tier.Unavailable(t, "network namespaces are not available")
@@ -53,9 +53,9 @@ func TestProcesses(t *testing.T) {
 	network := fmt.Sprint("functions in processes ", rand.Uint64())
 	var mu sync.Mutex // guards all following variables
 	begun := make(map[uint64]int)
-	outcomes := make(map[uint64]int) // how often calls have begun, as their callers were told
+	outcomes := make(map[uint64]int) // how often each call started, according to its result
 	var calls, answered uint64
-	var lag time.Duration // of timers, which a busy machine adds to everything
+	var lag time.Duration // largest observed timer delay, which a busy host adds to all durations
 	note := func(call uint64) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -116,11 +116,11 @@ func TestProcesses(t *testing.T) {
 					cancel()
 					mu.Lock()
 					if took > allowed+100*time.Millisecond+lag {
-						t.Errorf("call %d took %v, allowed were %v, timers are up to %v late: %v", call, took, allowed, lag, err)
+						t.Errorf("call %d took %v with a timeout of %v; timers are up to %v late: %v", call, took, allowed, lag, err)
 					}
 					if err == nil {
 						if got != call {
-							t.Errorf("call %d has the answer %d", call, got)
+							t.Errorf("call %d returned %d", call, got)
 						}
 						answered++
 						outcomes[call] = 1
@@ -180,16 +180,16 @@ func TestProcesses(t *testing.T) {
 	defer mu.Unlock()
 	for call, want := range outcomes {
 		if n := begun[call]; n != want {
-			t.Errorf("call %d has begun %d times, and its caller was told %d", call, n, want)
+			t.Errorf("call %d started %d times, but its result implies %d", call, n, want)
 		}
 	}
 	for call, n := range begun {
 		if n > 1 {
-			t.Errorf("call %d has begun %d times", call, n)
+			t.Errorf("call %d started %d times", call, n)
 		}
 	}
-	t.Logf("%d kills, %d stops and %d cuts; %d of %d calls were answered; the longest times without an answer were %v; timers were up to %v late", kills, stops, cuts, answered, calls, longest, lag)
+	t.Logf("%d kills, %d stops and %d partitions; %d of %d calls succeeded; the longest times without a response were %v; timers were up to %v late", kills, stops, cuts, answered, calls, longest, lag)
 	if most := 7*time.Second + lag; max(longest[0], longest[1]) > most || answered < 100 {
-		t.Errorf("calls did not continue")
+		t.Errorf("calls stalled for too long, or too few succeeded")
 	}
 }

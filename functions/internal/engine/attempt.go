@@ -13,16 +13,16 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// attempt is a call that was sent to a handler.
+// attempt is one transmission of a call to a handler.
 type attempt struct {
-	link   *client // nil if the handler is on this node
-	number uint64
+	link   *client    // nil if the handler is on this node
+	number uint64     // call number on the link
 	here   *Call      // set if the handler is on this node
-	upload *remainder // unsent rest of the request
+	upload *remainder // unsent part of the request; nil if there is none
 }
 
-// begin sends a call to a handler. After an error the handler has not received it. The caller must call
-// settle in either case.
+// startAttempt sends a call to a handler. After an error, the handler has not received the call. finishAttempt must be
+// called in either case.
 func (c *Caller) begin(ctx context.Context, k *candidate, p *pending, request []byte) (a attempt, err error) {
 	c.chosen(ctx, k)
 	if k.peer == c.svc.self {
@@ -40,8 +40,8 @@ func (c *Caller) begin(ctx context.Context, k *candidate, p *pending, request []
 	return a, err
 }
 
-// stop cancels the call at the handler. It returns the outcome of the call: ErrNotBegun if the handler cannot
-// have received the whole request, ErrUnknown otherwise.
+// cancel cancels the call at the handler. It returns ErrNotBegun if the handler cannot have received the whole request,
+// and ErrUnknown otherwise.
 func (a attempt) stop() error {
 	if a.link == nil {
 		a.here.cancel()
@@ -55,7 +55,7 @@ func (a attempt) stop() error {
 	return ErrUnknown
 }
 
-// ended stops sending the request of a call that has a result. It returns errTryOther if the link was lost
+// stopUpload stops sending the request of a call that already has a result. It returns errTryOther if the link was lost
 // before the whole request was sent.
 func (a attempt) ended(r *result) error {
 	if (r.lost || r.failure != nil) && a.upload.drop() && r.lost {
@@ -64,7 +64,7 @@ func (a attempt) ended(r *result) error {
 	return nil
 }
 
-// took reports the consumed bytes of a stream to the handler.
+// sendCredit reports to the handler how many bytes of a stream have been consumed in total.
 func (a attempt) took(size uint64) {
 	if a.link == nil {
 		a.here.credit.raise(size)
@@ -81,7 +81,7 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return r.Code.Explain(r.Text) }
 
-// settle updates the candidate after an attempt and returns the error of the attempt.
+// finishAttempt updates the candidate with the result of an attempt, and returns the error of the attempt.
 func (c *Caller) settle(k *candidate, r *result, err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,7 +106,8 @@ func (c *Caller) settle(k *candidate, r *result, err error) error {
 	}
 	f := r.failure
 	k.load = r.load
-	// The handler may have judged an old version of this node's entry, without a new ticket for example. Then retry soon.
+	// The handler may have seen an outdated entry of this node, for example one without a new ticket. In that case,
+	// treat it as busy and retry soon.
 	outdated := f.Detail != 0 && f.Detail < uint64(c.own.Update)
 	if f.Outcome == wire.Refused && !outdated {
 		k.refuse(&Refusal{link.Code(f.Code), names.Line(f.Text, wire.MaxText)}, now)
@@ -117,11 +118,11 @@ func (c *Caller) settle(k *candidate, r *result, err error) error {
 	return errBusy
 }
 
-// passOn lets waiting calls use a handler that was full and has just answered. So they follow the handler's
-// pace instead of all retrying after a pause. While the handler has free capacity, it gets two calls for each
-// answer. The mutex is held.
+// handOff passes a handler that was full and has just responded to the waiting calls. They thus proceed at the
+// handler's rate instead of all retrying after a backoff. While the handler has spare capacity, each response releases
+// two calls. The caller holds c.mu.
 func (c *Caller) passOn(k *candidate) {
-	if !k.full || !slices.Contains(c.candidates, k) { // it may have lost its ticket or tag
+	if !k.full || !slices.Contains(c.candidates, k) { // the handler may have lost its ticket or tag
 		return
 	}
 	calls := 1
@@ -132,7 +133,7 @@ func (c *Caller) passOn(k *candidate) {
 		select {
 		case c.places <- k:
 			k.inFlight++
-		default: // no call waits
+		default: // no call is waiting
 			k.readmit()
 			return
 		}

@@ -13,7 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// What came of an attempt decides whether another handler may get the call, and when this one gets calls again.
+// The result of an attempt determines whether the call may be retried with another handler, and when this handler is
+// available again.
 func TestSettle(t *testing.T) {
 	t.Parallel()
 	failed := func(o wire.Outcome, code link.Code, entry uint64) result {
@@ -22,20 +23,20 @@ func TestSettle(t *testing.T) {
 	for _, c := range []struct {
 		what    string
 		result  result
-		err     error // of the attempt itself
+		err     error // error of the attempt itself
 		want    error
-		other   bool // another handler may get the call
-		ready   bool // the handler may get the next call at once
-		refuses bool // the handler is not asked before something changes, or a longer pause
+		other   bool // the call may be retried with another handler
+		ready   bool // the handler is immediately available for the next call
+		refuses bool // the handler is recorded as rejecting the caller
 	}{
-		{what: "an answer", result: result{load: 40}, ready: true},
-		{what: "an error of the function", result: failed(wire.Failed, 5, 0), want: &Failure{wire.Failure{Code: 5}}, ready: true},
+		{what: "a response", result: result{load: 40}, ready: true},
+		{what: "an error from the function", result: failed(wire.Failed, 5, 0), want: &Failure{wire.Failure{Code: 5}}, ready: true},
 		{what: "the handler is full", result: failed(wire.Busy, link.CodeOverloaded, 0), want: errBusy, other: true},
-		{what: "the handler refuses", result: failed(wire.Refused, link.CodeFunctionNotAllowed, 3), want: errTryOther, other: true, refuses: true},
-		{what: "it has judged an old entry", result: failed(wire.Refused, link.CodeFunctionNotAllowed, 2), want: errBusy, other: true},
+		{what: "the handler rejects the caller", result: failed(wire.Refused, link.CodeFunctionNotAllowed, 3), want: errTryOther, other: true, refuses: true},
+		{what: "the handler checked an outdated entry", result: failed(wire.Refused, link.CodeFunctionNotAllowed, 2), want: errBusy, other: true},
 		{what: "the link is lost", result: result{lost: true}, want: ErrUnknown},
 		{what: "the request was not sent", err: errTryOther, want: errTryOther, other: true},
-		{what: "the caller has given up", err: ErrUnknown, want: ErrUnknown, ready: true},
+		{what: "the caller canceled", err: ErrUnknown, want: ErrUnknown, ready: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			k := &candidate{inFlight: 1}
@@ -43,19 +44,19 @@ func TestSettle(t *testing.T) {
 			err := caller.settle(k, &c.result, c.err)
 			if _, failure := errors.AsType[*Failure](c.want); failure {
 				if _, is := errors.AsType[*Failure](err); !is {
-					t.Errorf("%s: %v, want that of the function", c.what, err)
+					t.Errorf("%s: %v, want the function's error", c.what, err)
 				}
 			} else if !errors.Is(err, c.want) {
 				t.Errorf("%s: %v, want %v", c.what, err, c.want)
 			}
 			if other := caller.again(t.Context(), err); other != c.other {
-				t.Errorf("%s: another handler may get the call: %v, want %v", c.what, other, c.other)
+				t.Errorf("%s: retry with another handler: %v, want %v", c.what, other, c.other)
 			}
 			if ready := !time.Now().Before(k.retryAt); ready != c.ready || k.inFlight != 0 {
 				t.Errorf("%s: ready: %v, want %v; %d calls in flight", c.what, ready, c.ready, k.inFlight)
 			}
 			if (k.refused != nil) != c.refuses {
-				t.Errorf("%s: the handler refuses the caller: %v", c.what, k.refused)
+				t.Errorf("%s: the recorded rejection is: %v", c.what, k.refused)
 			}
 		})
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Answer is the answer of a function.
+// Response is the encoded result of a function.
 type Answer struct {
 	Body  []byte
-	Types any // see CallerConfig.Resolve
+	Types any // result of CallerConfig.Resolve; nil if Body has the caller's type
 }
 
 // Failure is an error that a function has returned.
@@ -23,7 +23,7 @@ type Failure struct{ wire.Failure }
 
 func (f *Failure) Error() string { return f.Text }
 
-// Call runs the function on one handler and returns its answer. The error is a *Failure of the function, or
+// Call runs the function on one handler and returns its response. An error is either a *Failure from the function, or
 // wraps ErrNotBegun or ErrUnknown.
 func (c *Caller) Call(ctx context.Context, request []byte) (Answer, error) {
 	began := time.Now()
@@ -39,8 +39,8 @@ func (c *Caller) Call(ctx context.Context, request []byte) (Answer, error) {
 	return a, err
 }
 
-// ended counts a call in the metrics. It returns the error of the call, which wraps that of ctx if ctx has ended
-// before an answer came.
+// finishCall counts a call in the metrics and returns its final error. If ctx was done before a response arrived, the
+// error wraps the cause of ctx.
 func (c *Caller) ended(ctx context.Context, err error) error {
 	if _, failed := errors.AsType[*Failure](err); failed || err == nil {
 		c.numbers.answered.Add(1)
@@ -51,14 +51,14 @@ func (c *Caller) ended(ctx context.Context, err error) error {
 	} else {
 		c.numbers.failed.Add(1)
 	}
-	if ctx.Err() != nil && !errors.Is(err, context.Cause(ctx)) { // such as of an attempt that was lost before
-		return fmt.Errorf("%w; after that %w", err, context.Cause(ctx))
+	if ctx.Err() != nil && !errors.Is(err, context.Cause(ctx)) { // for example, err is from an earlier attempt
+		return fmt.Errorf("%w; then %w", err, context.Cause(ctx))
 	}
 	return err
 }
 
 func (c *Caller) call(ctx context.Context, request []byte) (Answer, error) {
-	var unknown error // of an earlier attempt
+	var unknown error // error of an earlier attempt whose outcome is unknown
 	for first := true; ; first = false {
 		k, err := c.pick(ctx)
 		if err != nil {
@@ -82,26 +82,27 @@ func (c *Caller) call(ctx context.Context, request []byte) (Answer, error) {
 	}
 }
 
-// after returns the error of a call that ends with err after an attempt whose outcome is unknown; that may be nil.
+// combineErrors returns the error of a call whose last attempt failed with err. unknown is the error of an earlier
+// attempt with an unknown outcome, or nil.
 func after(unknown, err error) error {
 	if unknown == nil || !errors.Is(err, ErrNotBegun) {
 		return err
 	}
-	return fmt.Errorf("%w; after that %w", unknown, err)
+	return fmt.Errorf("%w; then %w", unknown, err)
 }
 
-// again reports whether to retry with another handler after an error.
+// shouldRetry reports whether a call may be retried with another handler after err.
 func (c *Caller) again(ctx context.Context, err error) bool {
 	return errors.Is(err, errTryOther) || c.cfg.Idempotent && errors.Is(err, ErrUnknown) && ctx.Err() == nil
 }
 
-// errTryOther reports that a handler did not start the call. Another handler may.
-var errTryOther = errors.New("not there")
+// errTryOther reports that a handler did not start the call, so that it can be retried with another handler.
+var errTryOther = errors.New("handler unavailable")
 
-// errBusy is errTryOther of a handler that may start the call soon.
+// errBusy is the errTryOther of a handler that may accept the call soon.
 var errBusy = fmt.Errorf("busy: %w", errTryOther)
 
-// pick chooses the handler for a call. It waits while none is available.
+// pick chooses the handler for a call. It blocks while no handler is available.
 func (c *Caller) pick(ctx context.Context) (*candidate, error) {
 	for {
 		if ctx.Err() != nil {
@@ -116,7 +117,7 @@ func (c *Caller) pick(ctx context.Context) (*candidate, error) {
 		k, again := choose(c.candidates, now, c.cfg.Nearest, rand.IntN, nil)
 		if k != nil {
 			k.inFlight++
-			if k.full { // only one call probes it; the others wait for the answer
+			if k.full { // let only one call probe the handler; the others wait for its response
 				k.postpone(now, rand.Float64())
 			}
 			c.mu.Unlock()
@@ -143,17 +144,16 @@ func (c *Caller) pick(ctx context.Context) (*candidate, error) {
 	}
 }
 
-// refusals is the error of a call that all handlers reject.
+// rejectedError is the error of a call that all handlers reject.
 type refusals struct {
 	text string
 	all  []error
 }
 
-func (r *refusals) Error() string   { return "all have refused: " + r.text }
+func (r *refusals) Error() string   { return "rejected by all handlers: " + r.text }
 func (r *refusals) Unwrap() []error { return r.all }
 
-// refusedByAll returns an error if all handlers reject this caller, so that waiting is of no use. The mutex
-// is held.
+// rejectedByAllLocked returns an error if all handlers reject this caller, in which case waiting is pointless.
 func (c *Caller) refusedByAll(now time.Time) error {
 	if len(c.candidates) == 0 {
 		return nil
@@ -173,8 +173,8 @@ func (c *Caller) refusedByAll(now time.Time) error {
 	return out
 }
 
-// ask sends the call to one handler and waits for the answer. The candidate is one that pick or take
-// returned.
+// callCandidate sends the call to one handler and waits for the response. The candidate's inFlight must already include
+// the call, as it does after pick or pickPeer.
 func (c *Caller) ask(ctx context.Context, k *candidate, request []byte) (Answer, error) {
 	p := c.svc.pending()
 	a, err := c.begin(ctx, k, p, request)
@@ -195,7 +195,7 @@ func (c *Caller) ask(ctx context.Context, k *candidate, request []byte) (Answer,
 	return Answer{r.answer, types}, err
 }
 
-// Ask runs the function on a certain node. It waits while that is busy, and does not retry with another one.
+// CallPeer runs the function on the given node. It waits while that node is busy, and never retries with another node.
 func (c *Caller) Ask(ctx context.Context, peer id.PeerID, request []byte) (Answer, error) {
 	ctx, span := c.span(ctx)
 	a, err := c.askPeer(ctx, peer, request)
@@ -208,7 +208,7 @@ func (c *Caller) askPeer(ctx context.Context, peer id.PeerID, request []byte) (A
 	for {
 		k := c.take(peer)
 		if k == nil {
-			return Answer{}, fmt.Errorf("%w: it is not served there any more", ErrNotBegun)
+			return Answer{}, fmt.Errorf("%w: the node has stopped serving the function", ErrNotBegun)
 		}
 		a, err := c.ask(ctx, k, request)
 		if !errors.Is(err, errTryOther) {
@@ -223,7 +223,7 @@ func (c *Caller) askPeer(ctx context.Context, peer id.PeerID, request []byte) (A
 		case refused != nil:
 			return a, fmt.Errorf("%w: %w", ErrNotBegun, refused)
 		case !errors.Is(err, errBusy):
-			return a, fmt.Errorf("%w: the handler is out of reach", ErrNotBegun)
+			return a, fmt.Errorf("%w: the handler is unreachable", ErrNotBegun)
 		}
 		select {
 		case <-changed:
@@ -234,7 +234,7 @@ func (c *Caller) askPeer(ctx context.Context, peer id.PeerID, request []byte) (A
 	}
 }
 
-// take chooses the candidate with an id, or returns nil if there is none.
+// pickPeer is like pick for the given peer. It returns nil if the peer is not a candidate.
 func (c *Caller) take(peer id.PeerID) *candidate {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -25,22 +25,22 @@ import (
 type CallerConfig struct {
 	Function          id.ID
 	Name              string
-	Request, Response string // types, as in wire.Frame
+	Request, Response string // type strings, as in wire.Frame
 	Policy            admission.Policy
 	Nearest           bool
 	Idempotent        bool
-	Hedge             time.Duration // delay before a second handler gets the call too; zero: never
-	Timeout           time.Duration // limit for calls whose context has no deadline
+	Hedge             time.Duration // delay before a second handler is also called; zero disables hedging
+	Timeout           time.Duration // applies to calls whose context has no deadline
 
-	// Streams calls the function for the same handle if its answer is a stream of items. The node's status shows
-	// both callers as one. Nil: there is none.
+	// Streams is the caller that the same handle uses for streaming calls, or nil. The node's status shows the two
+	// callers as one.
 	Streams *Caller
 
-	// Resolve returns the decoder for answers of another type.
+	// Resolve returns the decoder for responses of a different type.
 	Resolve func(response string) (any, error)
 }
 
-// Outcomes of calls without an answer. Package functions converts them to its own errors.
+// Outcomes of calls that received no response. Package functions converts them to its own errors.
 var (
 	ErrNotBegun = errors.New("no function was called")
 	ErrUnknown  = errors.New("outcome unknown")
@@ -50,21 +50,21 @@ var (
 type Caller struct {
 	svc       *Service
 	cfg       CallerConfig
-	admission *admission.Controller // nil: all handlers are allowed
+	admission *admission.Controller // nil if all handlers are allowed
 	signature unique.Handle[signature]
 	numbers   callerNumbers
 	took      prometheus.Observer
 	latest    latest
-	resolved  atomic.Pointer[resolved] // decoder for the latest type of answers other than the caller's own
-	places    chan *candidate          // unbuffered; passes capacity of a full handler to waiting calls, see passOn
+	resolved  atomic.Pointer[resolved] // cached decoder for the most recent foreign response type
+	places    chan *candidate          // unbuffered; passes a full handler to a waiting call in handOff
 
-	releaseValidators func() // removes their warnings from the node's status
+	releaseValidators func() // removes the validators' warnings from the node's status
 
-	mu         sync.Mutex // guards all following fields, and those of the candidates
+	mu         sync.Mutex // guards the following fields and the candidates
 	candidates []*candidate
 	own        discovery.Version   // version of this node's entry in the catalog
 	changed    chan struct{}       // closed and replaced when the candidates change
-	denied     map[id.PeerID]error // nodes whose tickets this caller does not accept, and why
+	denied     map[id.PeerID]error // the reason for each node whose ticket this caller rejects
 	closed     bool
 }
 
@@ -90,7 +90,7 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 	return c, nil
 }
 
-// Close ends the calls that wait for a handler with ErrClosed.
+// Close fails the calls that are waiting for a handler with ErrClosed.
 func (c *Caller) Close() {
 	c.releaseValidators()
 	c.svc.mu.Lock()
@@ -106,19 +106,19 @@ func (c *Caller) Close() {
 	}
 }
 
-// update takes the candidates from the catalog, those that are allowed now.
+// update rebuilds the list of allowed candidates from the catalog.
 func (c *Caller) update(now time.Time) {
 	var list []*candidate
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	catalog := c.svc.node.Disc.Catalog() // under the mutex, so that a later update has no earlier catalog
+	catalog := c.svc.node.Disc.Catalog() // read under the mutex, so that concurrent updates stay in order
 	old := make(map[id.PeerID]*candidate, len(c.candidates))
 	for _, k := range c.candidates {
 		old[k.peer] = k
 	}
 	differs := false
-	var far []id.PeerID                             // distance not known
-	if v := catalog.Local().Version(); v != c.own { // handlers that rejected this node may accept it now
+	var far []id.PeerID                             // peers whose round-trip time is unknown
+	if v := catalog.Local().Version(); v != c.own { // handlers that rejected this node may accept its new entry
 		c.own = v
 		for _, k := range c.candidates {
 			differs = k.clearRefusal() || differs
@@ -157,7 +157,7 @@ func (c *Caller) update(now time.Time) {
 	for info := range catalog.WithFunction(c.cfg.Function) {
 		add(info)
 	}
-	// A closing node has withdrawn its functions, but they may still call each other, see Handler.drain.
+	// A closing node has withdrawn its functions, but they may still call each other; see Handler.drain.
 	if own := catalog.Local(); own.HasFunction(c.cfg.Function) || old[c.svc.self] != nil && c.svc.closing.Load() {
 		add(own)
 	}
@@ -189,7 +189,7 @@ func (c *Caller) Closed() bool {
 	return c.closed
 }
 
-// Refusals returns the reasons why handlers reject this caller, or why it does not accept them.
+// Refusals returns the reason for each handler that rejects this caller or whose ticket this caller rejects.
 func (c *Caller) Refusals() map[id.PeerID]error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -202,7 +202,7 @@ func (c *Caller) Refusals() map[id.PeerID]error {
 	return out
 }
 
-// Why returns the reason why calls wait, or an empty string if a handler is available.
+// WaitReason returns why calls would block, or the empty string if a handler is available.
 func (c *Caller) Why() string { return c.waitReason().Text }
 
 func (c *Caller) waitReason() reason.Reason {
@@ -226,14 +226,15 @@ func (c *Caller) waitReason() reason.Reason {
 	return reason.New(status.CodeHandlersBusy, "all handlers are busy or unreachable")
 }
 
-// resolved is the decoder for a type of answers, or why there is none.
+// resolvedType is the cached result of CallerConfig.Resolve for one response type.
 type resolved struct {
 	response string
 	types    any
 	err      error
 }
 
-// types returns the decoder for a type of answers, or nil if the type is the caller's own.
+// decoderFor returns the decoder for a response type. It returns nil for the empty string, which stands for the
+// caller's own type.
 func (c *Caller) types(response string) (any, error) {
 	if response == "" {
 		return nil, nil
@@ -245,7 +246,7 @@ func (c *Caller) types(response string) (any, error) {
 		c.resolved.Store(r)
 	}
 	if r.err != nil {
-		return nil, &Failure{wire.Failure{Code: codeInternal, Text: "the answer cannot be read: " + r.err.Error()}}
+		return nil, &Failure{wire.Failure{Code: codeInternal, Text: "cannot decode the response: " + r.err.Error()}}
 	}
 	return r.types, nil
 }

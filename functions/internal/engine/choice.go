@@ -8,26 +8,27 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
-// candidate is a node that serves a function, as one caller sees it. The caller's mutex guards all fields but
-// peer.
+// candidate is a caller's view of one node that serves the function. The caller's mutex guards all fields except peer.
 type candidate struct {
 	peer id.PeerID
 	info discovery.PeerInfo
 	rtt  time.Duration // round-trip time; zero for this node
-	far  bool          // rtt is not known yet
+	far  bool          // rtt has not been measured yet
 
-	inFlight int           // number of calls of this caller in progress there
-	load     uint64        // load in the latest answer, see gate.load
-	retryAt  time.Time     // the caller does not choose it before this time
-	backoff  time.Duration // latest back-off
-	full     bool          // it has rejected a call as busy; waiting calls follow its answers, see Caller.passOn
-	refused  error         // why it rejects this caller; nil if it does not. It is retried after a change of either node, and after a pause
+	inFlight int           // number of this caller's calls in flight to the node
+	load     uint64        // load reported with the latest response; see limiter.load
+	retryAt  time.Time     // the candidate is not chosen before this time
+	backoff  time.Duration // latest backoff before jitter; zero after a success
+	full     bool          // it has rejected a call as busy; see Caller.handOff
+	// rejection is the reason why the candidate rejects this caller, or nil. The caller retries after a backoff, or
+	// when the peer entry of either node changes.
+	refused error
 }
 
-// cheaper reports whether a call is expected to take less time at c than at o, given the load and, if both
-// are known, the round-trip times.
+// cheaper reports whether a call is expected to complete sooner at c than at o. It compares the load and, if both are
+// known, the round-trip times.
 func (c *candidate) cheaper(o *candidate) bool {
-	const work = 50 * time.Microsecond // assumed time of a call on an idle node
+	const work = 50 * time.Microsecond // assumed duration of a call on an idle node
 	own, other := work+c.rtt, work+o.rtt
 	if c.far || o.far {
 		own, other = work, work
@@ -35,15 +36,15 @@ func (c *candidate) cheaper(o *candidate) bool {
 	return float64(own)*c.busy() < float64(other)*o.busy()
 }
 
-// busy returns a factor that grows with the number of calls at the candidate.
+// loadFactor returns a factor that grows with the number of calls at the candidate.
 func (c *candidate) busy() float64 { return (1 + float64(c.inFlight)) * (100 + float64(c.load)) }
 
-// choose returns the candidate to call, or nil if none is ready. Then it also returns when the first one will
-// be, or the zero time if only a change can make one ready.
+// choose returns the candidate to call, or nil if none is ready. It also returns the earliest time at which a busy or
+// unreachable candidate becomes ready, or the zero time if there is no such candidate.
 //
-// It picks two ready candidates at random and returns the cheaper one, which spreads load nearly as well as
-// comparing all (Mitzenmacher, "The power of two choices in randomized load balancing", 2001). With nearest
-// it returns the one with the shortest round-trip time. It never returns except.
+// It picks two ready candidates at random and returns the cheaper one, which spreads load nearly as well as comparing
+// all (Mitzenmacher, "The power of two choices in randomized load balancing", 2001). If nearest is set, it returns the
+// candidate with the shortest round-trip time instead. It never returns except.
 func choose(all []*candidate, now time.Time, nearest bool, random func(n int) int, except *candidate) (*candidate, time.Time) {
 	var few [8]*candidate // saves an allocation
 	ready := few[:0]
@@ -91,8 +92,7 @@ var (
 	rejectedBackoff = backoff.Policy{Initial: 250 * time.Millisecond, Max: 15 * time.Second, Factor: 2}
 )
 
-// postpone excludes a busy or unreachable candidate for a random time, whose mean doubles with each failure
-// in a row.
+// postpone excludes a busy or unreachable candidate for the next backoff. random is a random number in [0, 1).
 func (c *candidate) postpone(now time.Time, random float64) { c.backOff(busyBackoff, now, random) }
 
 func (c *candidate) backOff(p backoff.Policy, now time.Time, random float64) {
@@ -100,8 +100,8 @@ func (c *candidate) backOff(p backoff.Policy, now time.Time, random float64) {
 	c.backoff, c.retryAt = base, now.Add(delay)
 }
 
-// answered records an answer. A full candidate stays excluded: Caller.passOn gives its capacity to waiting
-// calls first.
+// recordResponse records a response. A full candidate stays excluded, so that Caller.handOff can give its capacity to
+// the waiting calls first.
 func (c *candidate) answered(load uint64) {
 	c.load, c.refused = load, nil
 	if !c.full {
@@ -112,13 +112,14 @@ func (c *candidate) answered(load uint64) {
 // readmit makes the candidate available to all calls.
 func (c *candidate) readmit() { c.full, c.backoff, c.retryAt = false, 0, time.Time{} }
 
-// refuse records that the candidate rejects this caller.
+// recordRejection records that the candidate rejects this caller.
 func (c *candidate) refuse(why error, now time.Time) {
 	c.refused = why
 	c.backOff(rejectedBackoff, now, 0)
 }
 
-// clearRefusal makes a candidate available again that has rejected the caller. It reports whether it had.
+// clearRejection makes a candidate that has rejected the caller available again. It reports whether there was a
+// rejection.
 func (c *candidate) clearRefusal() bool {
 	if c.refused == nil {
 		return false

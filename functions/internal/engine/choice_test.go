@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Calls go where they are cheap, but not all to one, and not to those that are away or have refused.
+// choose prefers cheap candidates but spreads the calls, and skips candidates that are in backoff or have rejected the
+// caller.
 func TestChoose(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
@@ -21,7 +22,7 @@ func TestChoose(t *testing.T) {
 	for range 3000 {
 		k, again := choose(all, now, false, r.IntN, nil)
 		if k == nil || !again.Equal(away.retryAt) {
-			t.Fatalf("%+v, again at %v", k, again)
+			t.Fatalf("chose %+v, retry at %v", k, again)
 		}
 		took[k]++
 	}
@@ -29,14 +30,14 @@ func TestChoose(t *testing.T) {
 		t.Errorf("near %d, busy %d, far %d, away %d, refused %d", took[near], took[busy], took[far], took[away], took[refused])
 	}
 	if k, _ := choose(all, now, true, r.IntN, near); k != busy {
-		t.Errorf("the nearest that was not tried is %+v", k)
+		t.Errorf("the nearest candidate except the first is %+v", k)
 	}
 	if k, again := choose([]*candidate{refused}, now, false, r.IntN, nil); k != nil || !again.IsZero() {
-		t.Errorf("of none that will answer: %+v, again at %v", k, again)
+		t.Errorf("with only a rejecting candidate: chose %+v, retry at %v", k, again)
 	}
 }
 
-// A handler that does not answer is asked ever less often, up to a limit, until it does.
+// The backoff of an unavailable handler grows up to a limit, and is reset by a response.
 func TestPauses(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1000, 0)
@@ -45,14 +46,14 @@ func TestPauses(t *testing.T) {
 	for range 20 {
 		c.postpone(now, 0.5)
 		if c.backoff < last || c.backoff > busyBackoff.Max || !c.retryAt.Equal(now.Add(c.backoff)) {
-			t.Fatalf("after %v a pause of %v, until %v", last, c.backoff, c.retryAt)
+			t.Fatalf("backoff grew from %v to %v, retry at %v", last, c.backoff, c.retryAt)
 		}
 		last = c.backoff
 	}
 	if last != busyBackoff.Max {
-		t.Errorf("the longest pause is %v", last)
+		t.Errorf("the maximum backoff is %v", last)
 	}
 	if c.answered(5); c.load != 5 || c.backoff != 0 || now.Before(c.retryAt) {
-		t.Errorf("after an answer: %+v", c)
+		t.Errorf("after a response: %+v", c)
 	}
 }

@@ -13,53 +13,53 @@ import (
 	"github.com/mosaik-go/mosaik/internal/peerlink"
 )
 
-// idleLink is how long a link without calls stays open.
+// linkIdleTimeout is how long a link without calls stays open.
 const idleLink = 5 * time.Minute
 
-// client is the link to a peer with functions. It implements peerlink.Handler.
+// client is the caller's end of a link to a peer that serves functions. It implements peerlink.Handler.
 type client struct {
 	*peerlink.Link
 	svc     *Service
-	version uint8 // the peer's latest protocol version
+	version uint8 // highest protocol version of the peer
 
-	mu       sync.Mutex // guards all following fields
-	next     uint64
-	calls    map[uint64]*pending // nil when the link has ended
+	mu       sync.Mutex          // guards all following fields
+	next     uint64              // number of the most recent call
+	calls    map[uint64]*pending // calls in flight by number; nil once the link is closed
 	bindings map[unique.Handle[signature]]*bound
-	bound    uint64    // number of the latest binding
+	bound    uint64    // number of the most recent binding
 	texts    int       // total wire.BindingSize of the bindings
-	used     time.Time // when the latest call began
-	closed   bool      // the peer begins no more calls
+	used     time.Time // when the most recent call was sent
+	closed   bool      // the peer is shutting down and starts no more calls
 }
 
-// signature is a function with the types of a caller. Callers with the same signature share a binding.
+// signature is a function together with a caller's types. Callers with the same signature share a binding.
 type signature struct {
 	function          id.ID
 	request, response string
 }
 
-// bound is the binding of a signature on a link.
+// clientBinding is the number that identifies a signature on a link.
 type bound struct {
 	number   uint64
-	response string // type of the answers; empty: the requested one
+	response string // the handler's response type; empty if it is the requested type
 }
 
-// openClient returns the user of a new link. The service's lock is held.
+// openClient returns the client for a new link. The caller holds s.mu.
 func (s *Service) openClient(l *peerlink.Link) *client {
 	l.Control((&wire.Frame{Kind: wire.KindPreface, Network: s.node.Network}).Append)
 	return &client{Link: l, svc: s, version: l.Stream.PeerVersions().Max, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*bound), used: time.Now()}
 }
 
-// busy reports whether the link has calls or had one recently.
+// inUse reports whether the link has calls in flight or has been used within linkIdleTimeout.
 func (c *client) busy(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.calls) > 0 || now.Sub(c.used) < idleLink
 }
 
-var errTooManyTypes = fmt.Errorf("%w: too many functions and types are called there", ErrNotBegun)
+var errTooManyTypes = fmt.Errorf("%w: too many different functions and types in flight to the node", ErrNotBegun)
 
-// begin sends a call. After an error the other side has not received it.
+// sendCall sends a call and returns its number. After an error, the peer has not received the call.
 func (c *client) begin(ctx context.Context, sig unique.Handle[signature], p *pending, request []byte) (number uint64, err error) {
 	c.mu.Lock()
 	if c.calls == nil || c.closed {
@@ -110,7 +110,7 @@ func (c *client) bindLocked(s signature) (*bound, error) {
 	return b, nil
 }
 
-// unbindLocked removes the bindings without calls in progress.
+// unbindLocked removes the bindings that have no calls in flight.
 func (c *client) unbindLocked() {
 	used := make(map[*bound]bool)
 	for _, p := range c.calls {
@@ -124,7 +124,7 @@ func (c *client) unbindLocked() {
 	}
 }
 
-// forget removes a call in progress. It returns false if the call has ended.
+// forget removes a call in flight. It returns false if the call has already completed.
 func (c *client) forget(number uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +140,7 @@ func (c *client) cancel(number uint64) {
 	}
 }
 
-// took reports the consumed bytes of a stream to the handler.
+// sendCredit reports to the handler how many bytes of a stream have been consumed in total.
 func (c *client) took(number, size uint64) {
 	c.Control((&wire.Frame{Kind: wire.KindCredit, Call: number, Size: size}).Append)
 }
@@ -172,7 +172,7 @@ func (c *client) handle(f *wire.Frame) error {
 		for sig, b := range c.bindings {
 			if b.number == f.Binding {
 				b.response = f.Response
-				if f.Response == sig.Value().response { // again, after another one
+				if f.Response == sig.Value().response { // the type has changed back
 					b.response = ""
 				}
 			}
@@ -183,7 +183,7 @@ func (c *client) handle(f *wire.Frame) error {
 		defer c.mu.Unlock()
 		c.closed = true
 		for number, p := range c.calls {
-			if p.missing == 0 { // otherwise the rest of the answer comes
+			if p.missing == 0 { // otherwise the rest of the response will still arrive
 				delete(c.calls, number)
 				p.result <- result{failure: refusal(wire.Busy, link.CodeShutdown, "")}
 			}
@@ -191,23 +191,23 @@ func (c *client) handle(f *wire.Frame) error {
 		return nil
 	case wire.KindReply, wire.KindItem, wire.KindPart, wire.KindEnd, wire.KindFail:
 	default:
-		return link.Violation("a handler sends no frame of kind %d", f.Kind)
+		return link.Violation("unexpected frame kind %d from a handler", f.Kind)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.calls[f.Call]
 	if p == nil {
-		return nil // the call was cancelled
+		return nil // the call was canceled
 	}
 	r, ended, err := p.receive(f)
 	if ended {
 		delete(c.calls, f.Call)
-		p.result <- r // it has room
+		p.result <- r // the channel is buffered
 	}
 	return err
 }
 
-// OnClose implements peerlink.Handler. It ends all calls in progress.
+// OnClose implements peerlink.Handler. It fails all calls in flight.
 func (c *client) OnClose(error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
-// sink is a stream that takes everything.
+// discardStream is a stream that discards all writes.
 type sink struct{ transport.Stream }
 
 func (sink) Peer() id.PeerID                  { return id.PeerID{} }
@@ -27,14 +27,14 @@ func (sink) SetReadDeadline(time.Time) error  { return nil }
 func (sink) SetWriteDeadline(time.Time) error { return nil }
 func (sink) Abort(link.Code) error            { return nil }
 
-// A node may call any number of functions of another one, one after the other, but not all at once.
+// A node may call any number of different functions on a peer in sequence, but only a limited number concurrently.
 func TestFunctionsComeAndGo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &client{Link: peerlink.New(sink{}, frames), calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*bound)}
 		defer c.Writer.Abort(link.CodeCancelled)
 		begin := func(i int) (uint64, error) {
-			synctest.Wait() // until the link has sent the earlier ones
+			synctest.Wait() // until the link has sent the earlier calls
 			types := fmt.Sprint(i, strings.Repeat("x", 60<<10))
 			return c.begin(t.Context(), unique.Make(signature{request: types}), new(pending), nil)
 		}
@@ -48,16 +48,16 @@ func TestFunctionsComeAndGo(t *testing.T) {
 		most := wire.MaxBindings / (60 << 10)
 		for i := range most {
 			if _, err := begin(i); err != nil && i < most-2 {
-				t.Fatalf("call %d at once: %v", i, err)
+				t.Fatalf("concurrent call %d: %v", i, err)
 			}
 		}
 		if _, err := begin(most); !errors.Is(err, errTooManyTypes) {
-			t.Errorf("too many at once: %v", err)
+			t.Errorf("too many concurrent calls: %v", err)
 		}
 	})
 }
 
-// A link that is idle is not closed when a call is about to use it.
+// An idle link is not closed when a call is about to use it.
 func TestCallOnIdleLink(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -13,14 +13,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// Close ends the service: it waits for running calls until ctx ends, and rejects waiting ones.
+// Close shuts down the service gracefully. It rejects the queued calls, and waits for the running calls until ctx is
+// done.
 func (s *Service) Close(ctx context.Context) error {
 	answered := s.shut(ctx)
 	s.end(true, answered)
 	return nil
 }
 
-// Kill ends the service without waiting for running calls to complete. It cancels them.
+// Kill stops the service immediately. It cancels the running calls.
 func (s *Service) Kill() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -28,15 +29,15 @@ func (s *Service) Kill() {
 	s.end(false, false)
 }
 
-// lastCalls is how long functions may still make calls after their context has ended with the node.
+// outgoingCallGrace is how long functions may still make calls after the shutdown has canceled their context.
 const lastCalls = time.Second
 
-// shut prevents new handlers and callers, and closes the existing handlers. It reports whether all calls that
-// have begun are answered.
+// closeHandlers prevents new handlers and callers, and closes the existing handlers. It reports whether all started
+// calls have been responded to.
 func (s *Service) shut(ctx context.Context) bool {
 	closed := make(chan struct{})
 	defer close(closed)
-	s.rt.Tasks.TryGo(func() { // functions that do not heed their context may wait for a call without a limit
+	s.rt.Tasks.TryGo(func() { // a function that ignores its context could otherwise block on a call indefinitely
 		select {
 		case <-ctx.Done():
 		case <-closed:
@@ -66,13 +67,14 @@ func (s *Service) shut(ctx context.Context) bool {
 	return !late.Load()
 }
 
-// drain withdraws the functions and waits until none runs, or ctx ends. Meanwhile they may call each other.
+// drain withdraws the functions and waits until no call is running or ctx is done. In the meantime the functions may
+// call each other.
 func (s *Service) drain(ctx context.Context, serving []*Handler) {
 	var functions []id.ID
 	for _, h := range serving {
 		functions = append(functions, h.cfg.Function)
 	}
-	_ = s.node.Agent.RemoveFunctions(functions...) // Handler.Close does it again if it fails, and logs the error
+	_ = s.node.Agent.RemoveFunctions(functions...) // on failure, Handler.Close retries and logs the error
 	for _, h := range serving {
 		h.drain()
 	}
@@ -85,7 +87,7 @@ func (s *Service) drain(ctx context.Context, serving []*Handler) {
 	}
 }
 
-// completed records that a function has returned.
+// callCompleted records that a function has returned.
 func (s *Service) completed() {
 	if s.running.Add(-1) == 0 {
 		select {
@@ -95,7 +97,7 @@ func (s *Service) completed() {
 	}
 }
 
-// hangUp ends the calls that this node makes.
+// abortOutgoingCalls fails all calls from this node.
 func (s *Service) hangUp() {
 	s.closeCallers()
 	s.mu.Lock()
@@ -105,7 +107,7 @@ func (s *Service) hangUp() {
 	}
 }
 
-// closeCallers ends the calls that wait for a handler, and prevents further ones.
+// closeCallers fails the calls that are waiting for a handler, and prevents further calls.
 func (s *Service) closeCallers() {
 	s.mu.Lock()
 	callers := s.callers
@@ -116,8 +118,9 @@ func (s *Service) closeCallers() {
 	}
 }
 
-// end closes all callers and links, and waits for the goroutines of the service. With flush, unsent answers
-// are sent first, and if all calls that have begun are answered, callers may repeat the others.
+// stop closes all callers and links, and waits for the goroutines of the service. If flush is set, it first sends the
+// unsent responses. If allResponded is also set, it notifies the callers that they can safely retry their remaining
+// calls.
 func (s *Service) end(flush, answered bool) {
 	s.rt.StopServing()
 	s.mu.Lock()
@@ -134,7 +137,7 @@ func (s *Service) end(flush, answered bool) {
 				l.Close()
 			})
 		}
-		closing.Wait() // the answers are sent before the links are torn down
+		closing.Wait() // send the responses before the links are torn down
 	}
 	s.rt.Cancel()
 	s.links.Close(flush)

@@ -6,25 +6,25 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// gate decides which calls of a function run, wait or are rejected. It is pure: its user, the handler, has
-// the lock. Callers take turns, so that one with many calls does not delay the others.
+// limiter decides whether a call of a function runs, is queued or is rejected. It serves the callers in round-robin
+// order, so that a caller with many calls does not delay the others. It is not safe for concurrent use; the handler's
+// mutex guards it.
 type gate struct {
 	most    int // maximum number of running calls
-	waits   int // maximum number of waiting calls
+	waits   int // maximum number of queued calls
 	running int
 	waiting int
-	callers []*line // callers with waiting calls, in the order of their turns
+	callers []*line // callers with queued calls, in round-robin order
 }
 
-// line is the queue of one caller.
+// callerQueue holds the queued calls of one caller.
 type line struct {
 	caller id.PeerID
 	calls  []*Call
 }
 
-// arrive admits a call, which then runs (now is true) or waits. If the queue is full, arrive rejects a call
-// and returns it as turned: the latest call of the caller with the longest line, or the new call if its
-// caller has a line as long.
+// admit either lets a call run (now is true) or queues it. If the queue is full, admit returns a call to reject: the
+// newest call of the caller with the longest queue, or the new call if its caller's queue would be just as long.
 func (g *gate) arrive(r *Call) (now bool, turned *Call) {
 	if g.running < g.most {
 		g.running++
@@ -63,7 +63,7 @@ func (g *gate) line(caller id.PeerID) *line {
 	return nil
 }
 
-// leave records that a call has ended. It returns the waiting call that runs next, or nil if there is none.
+// release records that a running call has completed. It returns the queued call that runs next, or nil.
 func (g *gate) leave() *Call {
 	if g.waiting == 0 {
 		g.running--
@@ -71,7 +71,7 @@ func (g *gate) leave() *Call {
 	}
 	l := g.callers[0]
 	next := l.calls[0]
-	l.calls[0] = nil // the request may be long
+	l.calls[0] = nil // the request may be large
 	l.calls = l.calls[1:]
 	g.waiting--
 	g.callers = g.callers[1:]
@@ -81,7 +81,7 @@ func (g *gate) leave() *Call {
 	return next
 }
 
-// remove removes a waiting call. It returns false if the call does not wait.
+// remove removes a queued call. It returns false if the call is not queued.
 func (g *gate) remove(r *Call) bool {
 	for i, l := range g.callers {
 		if at := slices.Index(l.calls, r); at >= 0 {
@@ -96,7 +96,7 @@ func (g *gate) remove(r *Call) bool {
 	return false
 }
 
-// clear removes the waiting calls but those that keep returns true for, and returns them.
+// clear removes and returns the queued calls for which keep returns false.
 func (g *gate) clear(keep func(*Call) bool) (removed []*Call) {
 	for _, l := range g.callers {
 		l.calls = slices.DeleteFunc(l.calls, func(c *Call) bool {
@@ -112,5 +112,5 @@ func (g *gate) clear(keep func(*Call) bool) (removed []*Call) {
 	return removed
 }
 
-// load returns the number of running and waiting calls in percent of those that may run.
+// load returns the number of running and queued calls as a percentage of maxRunning.
 func (g *gate) load() uint64 { return uint64(g.running+g.waiting) * 100 / uint64(g.most) }

@@ -8,13 +8,13 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Callers take turns, and the one with the most calls loses its latest when there is no room.
+// Callers are served in round-robin order. If the queue is full, the caller with the most calls loses its newest call.
 func TestGateIsFair(t *testing.T) {
 	t.Parallel()
 	g := gate{most: 1, waits: 4}
 	call := func(caller byte, n uint64) *Call { return &Call{caller: id.PeerID{caller}, number: n} }
 	if now, _ := g.arrive(call(1, 0)); !now {
-		t.Fatal("the first call waits")
+		t.Fatal("the first call was queued")
 	}
 	for n := range uint64(4) {
 		if now, turned := g.arrive(call(1, n+1)); now || turned != nil {
@@ -22,10 +22,10 @@ func TestGateIsFair(t *testing.T) {
 		}
 	}
 	if _, turned := g.arrive(call(1, 5)); turned == nil || turned.number != 5 {
-		t.Errorf("a greedy caller takes the place of %+v", turned)
+		t.Errorf("a call of the greedy caller displaced %+v", turned)
 	}
 	if _, turned := g.arrive(call(2, 6)); turned == nil || turned.number != 4 {
-		t.Errorf("a new caller takes the place of %+v", turned)
+		t.Errorf("a call of a new caller displaced %+v", turned)
 	}
 	for _, want := range []uint64{1, 6, 2, 3} {
 		if next := g.leave(); next == nil || next.number != want {
@@ -33,11 +33,11 @@ func TestGateIsFair(t *testing.T) {
 		}
 	}
 	if g.leave() != nil || g.running != 0 {
-		t.Errorf("at the end %d run", g.running)
+		t.Errorf("%d calls are still running", g.running)
 	}
 }
 
-// Whatever comes and goes: no more calls run or wait than may, none is lost, and none runs twice.
+// For any sequence of operations, the limits hold, no call is lost, and no call runs twice.
 func TestGateCounts(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -55,7 +55,7 @@ func TestGateCounts(t *testing.T) {
 				}
 				if turned != nil {
 					if !waiting[turned] {
-						t.Fatal("a call was turned away that does not wait")
+						t.Fatal("rejected a call that was not queued")
 					}
 					delete(waiting, turned)
 				}
@@ -64,7 +64,7 @@ func TestGateCounts(t *testing.T) {
 					delete(running, r)
 					if next := g.leave(); next != nil {
 						if !waiting[next] {
-							t.Fatal("a call runs that did not wait")
+							t.Fatal("started a call that was not queued")
 						}
 						delete(waiting, next)
 						running[next] = true
@@ -74,14 +74,14 @@ func TestGateCounts(t *testing.T) {
 			case 3:
 				for r := range waiting {
 					if !g.remove(r) || g.remove(r) {
-						t.Fatal("a call that waits cannot be taken out, or twice")
+						t.Fatal("a queued call must be removable exactly once")
 					}
 					delete(waiting, r)
 					break
 				}
 			}
 			if g.running != len(running) || g.waiting != len(waiting) || len(running) > g.most || len(waiting) > g.waits || len(waiting) > 0 && len(running) < g.most {
-				t.Fatalf("%d run and %d wait; the gate says %d and %d", len(running), len(waiting), g.running, g.waiting)
+				t.Fatalf("%d running and %d queued; the limiter counts %d and %d", len(running), len(waiting), g.running, g.waiting)
 			}
 		}
 	})

@@ -24,43 +24,43 @@ import (
 type HandlerConfig struct {
 	Function          id.ID
 	Name              string
-	Request, Response string // types, as in wire.Frame
+	Request, Response string // type strings, as in wire.Frame
 	Concurrency       int    // maximum number of running calls
-	Queue             int    // maximum number of waiting calls
+	Queue             int    // maximum number of queued calls
 	Policy            admission.Policy
-	Stream            bool // the answers are streams of items
+	Stream            bool // the function responds with a stream of items
 
-	// Resolve returns the decoder for requests of a caller's type. It fails if the types of the caller do not
-	// fit those of the function. It must be safe for concurrent use.
+	// Resolve returns the decoder for requests of a caller's type. It fails if the caller's types are incompatible with
+	// the function's types. It must be safe for concurrent use.
 	Resolve func(request, response string) (any, error)
 
-	// Serve runs a call and returns its answer or its failure. It calls the program's function.
+	// Serve runs the program's function for one call, and returns the response or a failure.
 	Serve func(ctx context.Context, c *Call) ([]byte, *wire.Failure)
 }
 
-// maxTurned is the maximum number of callers whose rejection is remembered.
+// maxRejected is the maximum number of callers whose rejection a handler remembers.
 const maxTurned = 1000
 
 // Handler serves a function.
 type Handler struct {
 	svc       *Service
 	cfg       HandlerConfig
-	admission *admission.Controller // nil: all callers are allowed
+	admission *admission.Controller // nil if all callers are allowed
 	numbers   handlerNumbers
 	took      prometheus.Observer
 	latest    latest
 
-	releaseValidators func() // removes their warnings from the node's status
+	releaseValidators func() // removes the validators' warnings from the node's status
 
-	answers sync.WaitGroup // running calls and unsent answers
+	answers sync.WaitGroup // counts running calls and unsent responses
 
 	mu     sync.Mutex // guards the following fields
 	gate   gate
 	live   map[*Call]struct{}  // running calls
-	turned map[id.PeerID]error // callers that are not allowed, and why; at most maxTurned
-	drains bool                // the node closes: only functions of this node may still call this one
+	turned map[id.PeerID]error // the reason for each caller that is not allowed; at most maxRejected
+	drains bool                // the node is closing; only its own functions may still call
 	closed bool
-	idle   chan struct{} // closed after Close when no call runs
+	idle   chan struct{} // closed when the handler is closed and no call is running
 }
 
 // Serve starts serving a function and adds it to this node's entry in the catalog.
@@ -76,7 +76,7 @@ func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 	}
 	if s.handlers[cfg.Function] != nil {
 		s.mu.Unlock()
-		return nil, fmt.Errorf("this node serves %q already", cfg.Name)
+		return nil, fmt.Errorf("this node already serves %q", cfg.Name)
 	}
 	h.numbers.load = func() (running, waiting int) {
 		h.mu.Lock()
@@ -92,15 +92,15 @@ func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 	s.mu.Unlock()
 	if err := s.node.Agent.AddFunction(cfg.Function, cfg.Name); err != nil {
 		h.Close(context.Background())
-		return nil, fmt.Errorf("enter function %q in the peer entry: %w", cfg.Name, err)
+		return nil, fmt.Errorf("add function %q to the peer entry: %w", cfg.Name, err)
 	}
 	s.rt.Wake()
 	return h, nil
 }
 
-// Close withdraws the function. It rejects waiting calls, so that their callers choose other handlers, and
-// waits for running ones. When ctx ends, it cancels them and still waits, but not until they are answered; then
-// it returns false.
+// Close withdraws the function. It rejects the queued calls, so that their callers choose other handlers, and waits
+// until the running calls have returned and their responses are sent. If ctx is done first, Close cancels the running
+// calls, waits only for them to return, and returns false.
 func (h *Handler) Close(ctx context.Context) (done bool) {
 	h.releaseValidators()
 	s := h.svc
@@ -125,7 +125,7 @@ func (h *Handler) Close(ctx context.Context) (done bool) {
 	}
 	h.mu.Unlock()
 	answered := make(chan struct{})
-	go func() { // ends soon after the links of callers that do not read
+	go func() { // exits at the latest when the links of callers that do not read are closed
 		h.answers.Wait()
 		s.mu.Lock()
 		delete(s.serving, h)
@@ -149,7 +149,7 @@ func (h *Handler) Close(ctx context.Context) (done bool) {
 	return done
 }
 
-// drain rejects all calls but those of functions that run on this node.
+// drain makes the handler reject all calls, except calls from functions that are running on this node.
 func (h *Handler) drain() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -157,14 +157,14 @@ func (h *Handler) drain() {
 	h.clearLocked(func(c *Call) bool { return c.nested })
 }
 
-// clearLocked rejects the waiting calls but those that keep returns true for.
+// clearLocked rejects the queued calls for which keep returns false.
 func (h *Handler) clearLocked(keep func(*Call) bool) {
 	for _, c := range h.gate.clear(keep) {
 		h.turnAway(c, wire.Busy, link.CodeShutdown)
 	}
 }
 
-// turnAway rejects a call without blocking. The mutex is held.
+// rejectLocked rejects a call without blocking.
 func (h *Handler) turnAway(c *Call, o wire.Outcome, code link.Code) {
 	h.answers.Add(1)
 	h.svc.rt.Tasks.Go(func() {
@@ -173,13 +173,13 @@ func (h *Handler) turnAway(c *Call, o wire.Outcome, code link.Code) {
 	})
 }
 
-// HandlerStats are the counters of a handler, see functions.HandlerStats.
+// HandlerStats holds the counters of a handler; see functions.HandlerStats.
 type HandlerStats struct {
 	Served, Failed, Refused uint64
 	Running, Waiting        int
 }
 
-// Stats returns the numbers of the handler.
+// Stats returns the counters of the handler.
 func (h *Handler) Stats() HandlerStats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -187,21 +187,21 @@ func (h *Handler) Stats() HandlerStats {
 	return HandlerStats{uint64(n.served.Get()), uint64(n.failed.Get()), uint64(n.refused.Get()), h.gate.running, h.gate.waiting}
 }
 
-// Refusals returns the callers that were rejected last because they are not allowed, and why.
+// Refusals returns the reason for each caller whose latest call was rejected because the caller is not allowed.
 func (h *Handler) Refusals() map[id.PeerID]error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return maps.Clone(h.turned)
 }
 
-// load returns the load that each answer tells the caller, see gate.load.
+// load returns the load that is reported with each response; see limiter.load.
 func (h *Handler) load() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.gate.load()
 }
 
-// admit returns the failure for a caller that is not allowed, or nil.
+// authorize returns nil if the caller is allowed, and otherwise the failure to send.
 func (h *Handler) admit(caller id.PeerID) *wire.Failure {
 	if h.admission == nil {
 		return nil
@@ -222,7 +222,7 @@ func (h *Handler) admit(caller id.PeerID) *wire.Failure {
 	return f
 }
 
-// expel ends the streams to callers that are not allowed any more. Other calls run to their end.
+// revokeStreams cancels the streams to callers that are no longer allowed. Other running calls are not affected.
 func (h *Handler) expel() {
 	if h.admission == nil || !h.cfg.Stream {
 		return
@@ -243,7 +243,7 @@ func (h *Handler) expel() {
 	}
 }
 
-// turnedLocked records why a caller is not allowed.
+// recordRejectionLocked records why a caller is not allowed.
 func (h *Handler) turnedLocked(caller id.PeerID, why error) {
 	if h.turned[caller] == nil && len(h.turned) >= maxTurned {
 		for other := range h.turned {
@@ -254,7 +254,7 @@ func (h *Handler) turnedLocked(caller id.PeerID, why error) {
 	h.turned[caller] = why
 }
 
-// recheck returns a *Refusal if a caller is not allowed any more. It waits while tickets are being checked.
+// reauthorize returns a *Refusal if the caller is no longer allowed. It blocks while a ticket check is in progress.
 func (h *Handler) recheck(ctx context.Context, caller id.PeerID) error {
 	for h.admission != nil {
 		h.svc.mu.Lock()
@@ -262,13 +262,14 @@ func (h *Handler) recheck(ctx context.Context, caller id.PeerID) error {
 		h.svc.mu.Unlock()
 		f := h.admit(caller)
 		switch {
-		case f == nil, f.Code == uint64(link.CodeUnknownPeer): // the link tells when it is gone
+		// for an unknown peer, the link will report if it is gone
+		case f == nil, f.Code == uint64(link.CodeUnknownPeer):
 			return nil
 		case f.Outcome == wire.Refused:
 			return &Refusal{link.Code(f.Code), f.Text}
 		}
 		select {
-		case <-pass: // follows each check
+		case <-pass: // the loop runs after each ticket check
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -280,7 +281,7 @@ func refusal(o wire.Outcome, code link.Code, why string) *wire.Failure {
 	return &wire.Failure{Outcome: o, Code: uint64(code), Text: why[:min(len(why), wire.MaxText)]}
 }
 
-// begin admits a call whose request has arrived as a whole.
+// dispatch starts, queues or rejects a call whose request has arrived completely.
 func (h *Handler) begin(c *Call) {
 	if f := h.admit(c.caller); f != nil {
 		h.numbers.refused.Add(1)
@@ -313,7 +314,7 @@ func (h *Handler) begin(c *Call) {
 	}
 }
 
-// startLocked starts the goroutine of a call that has a place.
+// startLocked starts the goroutine of a call that the limiter lets run.
 func (h *Handler) startLocked(c *Call) {
 	h.live[c] = struct{}{}
 	h.answers.Add(1)
@@ -322,7 +323,7 @@ func (h *Handler) startLocked(c *Call) {
 	go h.work(c)
 }
 
-// giveUp forgets a call that has waited for too long.
+// expire rejects a queued call whose context is done.
 func (h *Handler) giveUp(c *Call) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -331,7 +332,7 @@ func (h *Handler) giveUp(c *Call) {
 	}
 }
 
-// work runs a call and answers it.
+// runCall runs a call and sends its response.
 func (h *Handler) work(c *Call) {
 	defer h.svc.rt.Tasks.Done()
 	defer h.answers.Done()
@@ -341,18 +342,18 @@ func (h *Handler) work(c *Call) {
 	began := time.Now()
 	var answer []byte
 	failure := &ended
-	defer func() { h.finish(c, began, answer, failure) }() // also if the function ends its goroutine
+	defer func() { h.finish(c, began, answer, failure) }() // also runs after runtime.Goexit
 	answer, failure = h.run(c)
 	if why := c.expelled.Load(); why != nil {
 		answer, failure = nil, &wire.Failure{Code: codePermissionDenied, Text: why.Error()}
 	}
 }
 
-// ended is the failure of a function that has called runtime.Goexit, as t.Fatal does.
-var ended = wire.Failure{Code: codeInternal, Text: "the function has ended its goroutine"}
+// goexitFailure is the failure of a function that has called runtime.Goexit, as t.Fatal does.
+var ended = wire.Failure{Code: codeInternal, Text: "the function called runtime.Goexit"}
 
-// finish starts the next waiting call and answers the one that has ended. It frees the place before it sends
-// the answer, so that a caller that does not read blocks no other call.
+// finish starts the next queued call and sends the response of the completed call. It releases the slot before sending,
+// so that a caller that does not read cannot block other calls.
 func (h *Handler) finish(c *Call, began time.Time, answer []byte, failure *wire.Failure) {
 	took := time.Since(began)
 	h.took.Observe(took.Seconds())
@@ -378,21 +379,21 @@ func (h *Handler) finish(c *Call, began time.Time, answer []byte, failure *wire.
 	c.end(answer, failure)
 }
 
-// run calls the program's function. A panic fails this call only.
+// invoke calls the program's function. A panic fails only this call.
 func (h *Handler) run(c *Call) (answer []byte, failure *wire.Failure) {
 	defer func() {
 		if v := recover(); v != nil {
-			h.svc.log.Error("a function has panicked", "function", h.cfg.Name, "panic", fmt.Sprint(v), "stack", string(debug.Stack()))
-			answer, failure = nil, &wire.Failure{Code: codeInternal, Text: "the function has panicked"}
+			h.svc.log.Error("function panicked", "function", h.cfg.Name, "panic", fmt.Sprint(v), "stack", string(debug.Stack()))
+			answer, failure = nil, &wire.Failure{Code: codeInternal, Text: "the function panicked"}
 		}
 	}()
 	switch {
 	case c.ctx.Err() != nil:
 		return nil, refusal(wire.Busy, link.CodeTimeout, "")
 	case c.port.full():
-		return nil, refusal(wire.Busy, link.CodeOverloaded, "too many answers wait for the caller")
+		return nil, refusal(wire.Busy, link.CodeOverloaded, "too many unsent responses to the caller")
 	}
-	if c.unwait != nil { // it has waited
+	if c.unwait != nil { // the call was queued, so check the caller again
 		if f := h.admit(c.caller); f != nil {
 			return nil, f
 		}
@@ -403,7 +404,7 @@ func (h *Handler) run(c *Call) (answer []byte, failure *wire.Failure) {
 	return h.cfg.Serve(&c.ctx, c)
 }
 
-// Error codes, see functions.Code.
+// Error codes; see functions.Code.
 const (
 	codeCanceled         = 1
 	codePermissionDenied = 7

@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// recorder is the port of a caller that keeps what it is sent.
+// recorder is a port that records the frames sent to the caller.
 type recorder struct{ frames []wire.Frame }
 
 func (*recorder) full() bool   { return false }
@@ -28,7 +28,7 @@ func (r *recorder) send(_ context.Context, f wire.Frame, message []byte) (*remai
 	return nil, nil
 }
 
-// alone returns a handler of a node without a network. One call runs at a time, and one waits.
+// newTestHandler returns a handler without a network. It runs one call at a time and queues one more.
 func alone(serve func(context.Context, *Call) ([]byte, *wire.Failure)) *Handler {
 	return &Handler{
 		svc:  &Service{log: slog.New(slog.DiscardHandler), quiet: make(chan struct{}, 1)},
@@ -39,7 +39,7 @@ func alone(serve func(context.Context, *Call) ([]byte, *wire.Failure)) *Handler 
 	}
 }
 
-// arrive has a call arrive at the handler.
+// newCall dispatches a new call to the handler.
 func (h *Handler) arrive(caller byte) (*Call, *recorder) {
 	r := new(recorder)
 	c := &Call{port: r, caller: id.PeerID{caller}, handler: h, number: 4}
@@ -48,7 +48,7 @@ func (h *Handler) arrive(caller byte) (*Call, *recorder) {
 	return c, r
 }
 
-// Whatever a function does, its caller gets one answer, and the next call can run.
+// However a function exits, its caller gets exactly one response and the next call can run.
 func TestAnswers(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -56,16 +56,16 @@ func TestAnswers(t *testing.T) {
 		serve func(context.Context, *Call) ([]byte, *wire.Failure)
 		want  wire.Frame
 	}{
-		{"it answers", func(context.Context, *Call) ([]byte, *wire.Failure) { return []byte("yes"), nil },
+		{"it returns a response", func(context.Context, *Call) ([]byte, *wire.Failure) { return []byte("yes"), nil },
 			wire.Frame{Kind: wire.KindReply, Body: []byte("yes")}},
-		{"it ends a stream", func(context.Context, *Call) ([]byte, *wire.Failure) { return nil, nil }, wire.Frame{Kind: wire.KindEnd}},
+		{"it completes a stream", func(context.Context, *Call) ([]byte, *wire.Failure) { return nil, nil }, wire.Frame{Kind: wire.KindEnd}},
 		{"it fails", func(context.Context, *Call) ([]byte, *wire.Failure) {
 			return []byte("half"), &wire.Failure{Code: 5, Text: "no"}
 		},
 			wire.Frame{Kind: wire.KindFail, Failure: wire.Failure{Code: 5, Text: "no"}}},
 		{"it panics", func(context.Context, *Call) ([]byte, *wire.Failure) { panic("oh") },
-			wire.Frame{Kind: wire.KindFail, Failure: wire.Failure{Code: codeInternal, Text: "the function has panicked"}}},
-		{"it ends its goroutine", func(context.Context, *Call) ([]byte, *wire.Failure) { runtime.Goexit(); return nil, nil },
+			wire.Frame{Kind: wire.KindFail, Failure: wire.Failure{Code: codeInternal, Text: "the function panicked"}}},
+		{"it calls runtime.Goexit", func(context.Context, *Call) ([]byte, *wire.Failure) { runtime.Goexit(); return nil, nil },
 			wire.Frame{Kind: wire.KindFail, Failure: ended}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -75,17 +75,17 @@ func TestAnswers(t *testing.T) {
 				synctest.Wait()
 				c.want.Call = 4
 				if len(caller.frames) != 1 || !reflect.DeepEqual(caller.frames[0], c.want) {
-					t.Errorf("%s: the caller gets %+v, want %+v", c.what, caller.frames, c.want)
+					t.Errorf("%s: the caller received %+v, want %+v", c.what, caller.frames, c.want)
 				}
 				if call.ctx.Err() == nil || h.gate.running != 0 {
-					t.Errorf("%s: the call has not ended", c.what)
+					t.Errorf("%s: the call has not completed", c.what)
 				}
 			}
 		})
 	}
 }
 
-// Calls run in the limits of the handler. The others wait or are told to go elsewhere, and Close waits for those that run.
+// Calls beyond the concurrency limit are queued or rejected, and Close waits for the running calls.
 func TestHandlerIsFull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -104,17 +104,17 @@ func TestHandlerIsFull(t *testing.T) {
 			switch {
 			case kind == 0 && len(caller.frames) == 0:
 			case len(caller.frames) != 1 || caller.frames[0].Kind != kind || caller.frames[0].Code != uint64(code):
-				t.Errorf("%s: the caller has got %+v", what, caller.frames)
+				t.Errorf("%s: the caller received %+v", what, caller.frames)
 			}
 		}
 		_, first := h.arrive(1)
 		_, second := h.arrive(2)
 		_, third := h.arrive(3)
 		state("the first runs", first, 0, 0)
-		state("the second waits", second, 0, 0)
+		state("the second is queued", second, 0, 0)
 		state("there is no room for the third", third, wire.KindFail, link.CodeOverloaded)
 		if load := h.load(); load != 200 {
-			t.Errorf("a load of %d %%", load)
+			t.Errorf("the load is %d %%", load)
 		}
 		finish <- struct{}{}
 		state("the first is done", first, wire.KindReply, 0)
@@ -123,17 +123,17 @@ func TestHandlerIsFull(t *testing.T) {
 		closed := make(chan bool)
 		ctx, late := context.WithCancelCause(t.Context())
 		go func() { closed <- h.Close(ctx) }()
-		state("what waits is told at Close", fourth, wire.KindFail, link.CodeShutdown)
+		state("Close rejects queued calls", fourth, wire.KindFail, link.CodeShutdown)
 		_, fifth := h.arrive(5)
-		state("nothing begins after Close", fifth, wire.KindFail, link.CodeShutdown)
+		state("no call starts after Close", fifth, wire.KindFail, link.CodeShutdown)
 		state("running calls continue", second, 0, 0)
-		late(errors.New("no more time"))
+		late(errors.New("close timeout"))
 		<-closed
-		state("until there is no more time", second, wire.KindFail, codeCanceled)
+		state("running calls are canceled at the timeout", second, wire.KindFail, codeCanceled)
 	})
 }
 
-// A stream stops when its caller has not consumed a window of items, and continues when it has.
+// A stream blocks when a window of items is unconsumed, and resumes when credit arrives.
 func TestWindow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -148,18 +148,18 @@ func TestWindow(t *testing.T) {
 		synctest.Wait()
 		size := int(itemSize(make([]byte, 1000)))
 		if most := window/size + 1; sent != most {
-			t.Errorf("%d items are sent to a caller that takes none, want %d", sent, most)
+			t.Errorf("%d items were sent to a caller that consumes none, want %d", sent, most)
 		}
 		before := sent
 		c.credit.raise(uint64(10 * size))
 		synctest.Wait()
 		if sent != before+10 {
-			t.Errorf("%d more items after the caller took 10", sent-before)
+			t.Errorf("%d more items after the caller consumed 10", sent-before)
 		}
 		c.cancel()
 		synctest.Wait()
 		if h.gate.running != 0 {
-			t.Error("the stream does not end with its call")
+			t.Error("the stream is still running after its call was canceled")
 		}
 	})
 }

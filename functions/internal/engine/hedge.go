@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// hedge sends a call to a second handler if the first does not answer in time. It returns the first answer
-// and cancels the other call.
+// hedge sends a call to first and, if there is no response in time, also to a second handler. It returns the first
+// response and cancels the other attempt.
 func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -19,7 +19,7 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (A
 	}
 	outcomes := make(chan outcome, 2)
 	start := func(k *candidate) {
-		if !c.svc.rt.Tasks.TryGo(func() { // ends with ctx at the latest
+		if !c.svc.rt.Tasks.TryGo(func() { // exits when ctx is done, at the latest
 			a, err := c.ask(ctx, k, request)
 			outcomes <- outcome{a, err}
 		}) {
@@ -29,7 +29,7 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (A
 	start(first)
 	late := time.After(c.cfg.Hedge)
 	under := 1
-	var failed error // ErrUnknown if that is the error of any attempt
+	var failed error // an ErrUnknown from any attempt takes precedence
 	for {
 		select {
 		case o := <-outcomes:

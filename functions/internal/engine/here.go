@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// here calls a function of this node directly.
+// callLocal calls a function on this node without a link.
 func (s *Service) here(ctx context.Context, c *Caller, p *pending, request []byte) (*Call, error) {
 	h := s.handler(c.cfg.Function)
 	if h == nil {
@@ -34,7 +34,7 @@ func (s *Service) here(ctx context.Context, c *Caller, p *pending, request []byt
 	return r, nil
 }
 
-// inside is the port of calls within the node.
+// localPort is the port of a call from this node.
 type inside struct{ p *pending }
 
 func (*inside) forget(*Call) {}

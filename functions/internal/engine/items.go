@@ -5,16 +5,16 @@ import (
 	"sync"
 )
 
-// items is the queue of received items of a stream.
+// itemQueue buffers the received items of a stream.
 type items struct {
-	took func(size uint64) // reports the consumed bytes to the handler
+	took func(size uint64) // reports the total of consumed bytes to the handler
 
 	mu    sync.Mutex // guards all following fields
 	queue []item
-	held  uint64        // bytes in the queue, as of itemSize
-	taken uint64        // consumed bytes
-	told  uint64        // consumed bytes that were reported
-	come  chan struct{} // capacity one; signals a new item
+	held  uint64        // bytes in the queue, as counted by itemSize
+	taken uint64        // total of consumed bytes
+	told  uint64        // the total that was last reported
+	come  chan struct{} // capacity 1; signals a new item
 }
 
 type item struct {
@@ -22,7 +22,7 @@ type item struct {
 	response string // see result.response
 }
 
-// put appends an item. It returns false if the handler has sent more than the window allows.
+// put appends an item. It returns false if the handler has exceeded the window.
 func (q *items) put(body []byte, response string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -45,7 +45,7 @@ func (q *items) next() (x item, ok bool) {
 		q.mu.Unlock()
 		return x, false
 	}
-	x, q.queue[0] = q.queue[0], item{} // the array may live on for long
+	x, q.queue[0] = q.queue[0], item{} // the backing array may outlive the item
 	q.queue = q.queue[1:]
 	q.held -= itemSize(x.body)
 	q.taken += itemSize(x.body)
@@ -61,7 +61,7 @@ func (q *items) next() (x item, ok bool) {
 	return x, true
 }
 
-// wait waits for an item, the end of the stream, or the end of ctx.
+// wait blocks until an item arrives, the stream is complete, or ctx is done.
 func (q *items) wait(ctx context.Context, end <-chan result) (r result, ended bool) {
 	select {
 	case <-q.come:

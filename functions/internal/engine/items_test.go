@@ -6,7 +6,7 @@ import (
 	"weak"
 )
 
-// Queues do not hold what was taken out of them while more waits.
+// The queues do not retain dequeued elements while other elements are still queued.
 func TestQueuesLetGo(t *testing.T) {
 	q := &items{come: make(chan struct{}, 1)}
 	for range 3 {
@@ -22,10 +22,10 @@ func TestQueuesLetGo(t *testing.T) {
 	x.body = nil
 	runtime.GC()
 	if item.Value() != nil {
-		t.Error("the item is still there")
+		t.Error("the dequeued item is retained")
 	}
 	if call.Value() != nil {
-		t.Error("the call is still there")
+		t.Error("the dequeued call is retained")
 	}
 	runtime.KeepAlive(q)
 	runtime.KeepAlive(g)

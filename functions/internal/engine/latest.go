@@ -8,20 +8,21 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// latestKept is how many calls the percentiles in the status are made of.
+// latencySamples is the number of recent calls that the percentiles in the status are based on.
 const latestKept = 256
 
-// latest keeps how long the latest calls took, for the status. The zero value is ready.
+// latencyWindow is a ring buffer of the durations of recent calls. The zero value is ready to use, and it is safe for
+// concurrent use.
 type latest struct {
 	calls atomic.Uint64
-	took  [latestKept]atomic.Int64 // nanoseconds and at least 1; zero: no call yet
+	took  [latestKept]atomic.Int64 // in nanoseconds, at least 1; zero marks an unused slot
 }
 
 func (l *latest) add(took time.Duration) {
 	l.took[(l.calls.Add(1)-1)%latestKept].Store(max(1, int64(took)))
 }
 
-// describeTimes fills in how long calls took. Without any it changes nothing.
+// setPercentiles sets the latency percentiles of f. It does nothing if there are no samples.
 func describeTimes(f *status.Function, from ...*latest) {
 	var all []int64
 	for _, l := range from {
@@ -35,7 +36,7 @@ func describeTimes(f *status.Function, from ...*latest) {
 		return
 	}
 	slices.Sort(all)
-	ms := func(share int) float64 { // the time within which so many of 100 calls ended
+	ms := func(share int) float64 { // returns a percentile in milliseconds
 		t := time.Duration(all[(len(all)*share+99)/100-1])
 		return float64(t.Round(time.Microsecond)) / float64(time.Millisecond)
 	}

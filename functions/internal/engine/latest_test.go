@@ -18,7 +18,7 @@ func TestLatestTimes(t *testing.T) {
 	if describeTimes(&f, &a, &b); f.P50 != 3 || f.P99 != 3 {
 		t.Errorf("after one call of 3 ms: %v and %v ms", f.P50, f.P99)
 	}
-	for range latestKept { // the first call is forgotten
+	for range latestKept { // overwrites the first sample
 		a.add(time.Millisecond)
 	}
 	for range 10 {

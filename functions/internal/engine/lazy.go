@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// lazy is a context with a deadline that creates its timer and channel only when Done is called, which most
-// calls never do. It ends at the deadline, with its parent, or when end is called.
+// lazyContext is a cancelable context with an optional deadline. It creates its timer and channel only when Done is
+// called, which most calls never do.
 type lazy struct {
-	context.Context           // the parent; constant
-	until           time.Time // the deadline; zero: none; constant
+	context.Context           // the parent; immutable
+	until           time.Time // zero means no deadline; immutable
 
 	mu    sync.Mutex // guards all following fields
 	ended bool
-	real  context.Context // created by Done; nil before that
+	real  context.Context // created by the first call of Done
 	stop  context.CancelFunc
 }
 
-// limited is the context of a call whose caller gave no deadline. While the call waits, only the deadline and the
-// parent end it, so that pending.await can wait for these two instead.
+// timeoutContext is the context of a call whose caller set no deadline. While the call waits, only the timeout or the
+// parent can cancel it, so pending.await waits for these two instead of calling Done.
 type limited struct{ lazy }
 
-// limit returns ctx with a deadline if it has none. The second result is the new context, whose end must be
-// called after the call, or nil.
+// withDefaultTimeout returns ctx with the timeout, unless ctx already has a deadline. The second result is the new
+// context or nil, and the caller must call its cancel method after the call.
 func limit(ctx context.Context, timeout time.Duration) (context.Context, *lazy) {
 	if _, has := ctx.Deadline(); has {
 		return ctx, nil
@@ -44,7 +44,7 @@ func (l *lazy) end() {
 	}
 }
 
-// waited returns the context that Done has created, or nil.
+// materialized returns the context that Done has created, or nil.
 func (l *lazy) waited() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -92,7 +92,7 @@ func (l *lazy) Err() error {
 
 func (l *lazy) Value(key any) any {
 	if real := l.waited(); real != nil {
-		return real.Value(key) // so that package context finds the parent of derived contexts
+		return real.Value(key) // lets package context find the cancelable parent of derived contexts
 	}
 	return l.Context.Value(key)
 }

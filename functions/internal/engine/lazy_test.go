@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A lazy context is as one of package context, whether something waits for it or not.
+// A lazyContext behaves like a standard context, whether or not Done has been called.
 func TestLazyContext(t *testing.T) {
 	t.Parallel()
 	type key struct{}
@@ -18,9 +18,9 @@ func TestLazyContext(t *testing.T) {
 			end  func(l *lazy, parent context.CancelFunc)
 			want error
 		}{
-			{"its end", func(l *lazy, _ context.CancelFunc) { l.end() }, context.Canceled},
-			{"its parent's end", func(_ *lazy, parent context.CancelFunc) { parent() }, context.Canceled},
-			{"its deadline", func(*lazy, context.CancelFunc) { time.Sleep(time.Second) }, context.DeadlineExceeded},
+			{"cancel", func(l *lazy, _ context.CancelFunc) { l.end() }, context.Canceled},
+			{"the parent's cancel", func(_ *lazy, parent context.CancelFunc) { parent() }, context.Canceled},
+			{"the deadline", func(*lazy, context.CancelFunc) { time.Sleep(time.Second) }, context.DeadlineExceeded},
 		} {
 			synctest.Test(t, func(t *testing.T) {
 				parent, cancel := context.WithCancel(context.WithValue(t.Context(), key{}, 1))
@@ -34,7 +34,7 @@ func TestLazyContext(t *testing.T) {
 					defer stop()
 				}
 				if until, ok := ctx.Deadline(); !ok || time.Until(until) != time.Second || ctx.Err() != nil || context.Cause(ctx) != nil || ctx.Value(key{}) != 1 {
-					t.Errorf("it begins with %v", ctx.Err())
+					t.Errorf("wrong initial state; Err is %v", ctx.Err())
 				}
 				c.end(l, cancel)
 				synctest.Wait()
@@ -42,12 +42,12 @@ func TestLazyContext(t *testing.T) {
 					t.Errorf("after %s: %v", c.what, ctx.Err())
 				}
 				if child != nil && !errors.Is(child.Err(), c.want) {
-					t.Errorf("after %s a context made of it: %v", c.what, child.Err())
+					t.Errorf("after %s the derived context has: %v", c.what, child.Err())
 				}
 				select {
 				case <-ctx.Done():
 				default:
-					t.Errorf("after %s it is not done", c.what)
+					t.Errorf("after %s Done is not closed", c.what)
 				}
 			})
 		}

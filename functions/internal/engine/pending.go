@@ -8,33 +8,33 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// pending is a call at the caller's node that waits for its answer.
+// pending is the caller's state of a call in flight.
 type pending struct {
-	result chan result // capacity one; every call gets exactly one result
-	timer  *time.Timer // stopped while nothing waits
+	result chan result // capacity 1; every call gets exactly one result
+	timer  *time.Timer // used by await; stopped otherwise
 	bound  *bound
-	items  *items     // received items of a stream; nil for a single answer
-	upload *remainder // unsent rest of the request; nil if there was none
+	items  *items     // received items of a stream; nil for a single response
+	upload *remainder // unsent part of the request; nil if there was none
 
-	// The message that is being received. The mutex of the client guards it.
+	// The following fields describe the message that is being received. They are guarded by the client's mutex.
 	body     []byte
-	response string // its type, see result.response; a wire.KindBound after the first frame is for later messages
-	missing  int    // bytes that have not arrived
-	item     bool   // it is an item of a stream
-	load     uint64 // load of the handler in the first frame
+	response string // its type (see result.response); a later wire.KindBound does not affect it
+	missing  int    // bytes that have not arrived yet
+	item     bool   // the message is an item of a stream
+	load     uint64 // the handler's load, from the first frame
 }
 
-// result is the end of an attempt.
+// result is the outcome of an attempt.
 type result struct {
 	answer   []byte
-	response string // type of the answer; empty: the requested one
+	response string // type of body; empty if it is the requested type
 	load     uint64
 	failure  *wire.Failure
-	lost     bool // the link ended before the answer
+	lost     bool // the link was closed before the response arrived
 }
 
-// pending returns a pending call from the pool. done returns it there, which is allowed only after its result
-// was received: before that, another goroutine may still send one.
+// getPending returns a pending call from the pool. Return it with putPending only after its result has been received,
+// because until then another goroutine may still send one.
 func (s *Service) pending() *pending {
 	if p, ok := s.pendings.Get().(*pending); ok {
 		return p
@@ -49,9 +49,9 @@ func (s *Service) done(p *pending) {
 	s.pendings.Put(p)
 }
 
-// await waits for the result until ctx ends.
+// await blocks until the result arrives or ctx is done.
 func (p *pending) await(ctx context.Context) (result, error) {
-	select { // a call within the node may have its result already
+	select { // a local call may already have its result
 	case r := <-p.result:
 		return r, nil
 	default:
@@ -72,7 +72,7 @@ func (p *pending) await(ctx context.Context) (result, error) {
 	}
 }
 
-// receive handles a frame from the handler. After the last one, it returns the result with ended set.
+// receive handles a frame from the handler. After the last frame, it returns the result and true.
 func (p *pending) receive(f *wire.Frame) (r result, ended bool, err error) {
 	switch f.Kind {
 	case wire.KindEnd:
@@ -88,7 +88,7 @@ func (p *pending) receive(f *wire.Frame) (r result, ended bool, err error) {
 		p.missing -= len(f.Body)
 	default:
 		if p.missing > 0 {
-			return r, false, link.Violation("a message of call %d begins within another", f.Call)
+			return r, false, link.Violation("a message of call %d starts inside another message", f.Call)
 		}
 		p.body, p.missing, p.item, p.load = message(f), int(f.Size)-len(f.Body), f.Kind == wire.KindItem, f.Load
 		p.response = p.bound.response
@@ -102,7 +102,7 @@ func (p *pending) receive(f *wire.Frame) (r result, ended bool, err error) {
 		return result{answer: whole, response: p.response, load: p.load}, true, nil
 	}
 	if p.items == nil || !p.items.put(whole, p.response) {
-		return r, false, link.Violation("call %d has more items than were asked for", f.Call)
+		return r, false, link.Violation("call %d has more items than were requested", f.Call)
 	}
 	return r, false, nil
 }

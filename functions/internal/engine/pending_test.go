@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions/internal/wire"
 )
 
-// The frames that a handler sends for one call become items and one result, or the link is closed.
+// The frames of a call are assembled into items and one result. An invalid sequence is a protocol violation.
 func TestReceive(t *testing.T) {
 	t.Parallel()
 	frame := func(kind wire.Kind, size uint64, body string) wire.Frame {
@@ -17,28 +17,28 @@ func TestReceive(t *testing.T) {
 	full := strings.Repeat("x", window+1)
 	for _, c := range []struct {
 		what   string
-		stream bool // the caller wants a stream
+		stream bool // the caller expects a stream
 		frames []wire.Frame
 		items  []string
-		want   result // of the last frame; none: the call continues
+		want   result // result of the last frame; zero if the call continues
 		err    string
 	}{
-		{what: "an answer", frames: []wire.Frame{frame(wire.KindReply, 3, "one")}, want: result{answer: []byte("one"), response: "type", load: 7}},
-		{what: "an answer in parts", frames: []wire.Frame{frame(wire.KindReply, 6, "on"), frame(wire.KindPart, 0, "e "), frame(wire.KindPart, 0, "1!")},
+		{what: "a response", frames: []wire.Frame{frame(wire.KindReply, 3, "one")}, want: result{answer: []byte("one"), response: "type", load: 7}},
+		{what: "a response in parts", frames: []wire.Frame{frame(wire.KindReply, 6, "on"), frame(wire.KindPart, 0, "e "), frame(wire.KindPart, 0, "1!")},
 			want: result{answer: []byte("one 1!"), response: "type", load: 7}},
-		{what: "half an answer", frames: []wire.Frame{frame(wire.KindReply, 6, "one")}},
+		{what: "half a response", frames: []wire.Frame{frame(wire.KindReply, 6, "one")}},
 		{what: "a failure", frames: []wire.Frame{{Kind: wire.KindFail, Failure: wire.Failure{Code: 5, Text: "no"}}},
 			want: result{failure: &wire.Failure{Code: 5, Text: "no"}}},
-		{what: "a failure in place of the rest", frames: []wire.Frame{frame(wire.KindReply, 6, "one"), {Kind: wire.KindFail}}, want: result{failure: &wire.Failure{}}},
+		{what: "a failure after half a response", frames: []wire.Frame{frame(wire.KindReply, 6, "one"), {Kind: wire.KindFail}}, want: result{failure: &wire.Failure{}}},
 		{what: "a stream", stream: true, frames: []wire.Frame{frame(wire.KindItem, 1, "a"), frame(wire.KindItem, 2, "b"), frame(wire.KindPart, 0, "c"), {Kind: wire.KindEnd, Load: 9}},
 			items: []string{"a", "bc"}, want: result{load: 9}},
 
 		{what: "too many bytes", frames: []wire.Frame{frame(wire.KindReply, 4, "one"), frame(wire.KindPart, 0, "two")}, err: "more bytes than were announced"},
-		{what: "a part of nothing", frames: []wire.Frame{frame(wire.KindPart, 0, "two")}, err: "more bytes than were announced"},
-		{what: "an item within another", stream: true, frames: []wire.Frame{frame(wire.KindItem, 4, "one"), frame(wire.KindItem, 1, "a")}, err: "begins within another"},
-		{what: "items for a single answer", frames: []wire.Frame{frame(wire.KindItem, 1, "a")}, err: "more items than were asked for"},
+		{what: "a part without a message", frames: []wire.Frame{frame(wire.KindPart, 0, "two")}, err: "more bytes than were announced"},
+		{what: "an item within another", stream: true, frames: []wire.Frame{frame(wire.KindItem, 4, "one"), frame(wire.KindItem, 1, "a")}, err: "starts inside another"},
+		{what: "items for a unary call", frames: []wire.Frame{frame(wire.KindItem, 1, "a")}, err: "more items than were requested"},
 		{what: "items beyond the window", stream: true, frames: []wire.Frame{frame(wire.KindItem, window+1, full), frame(wire.KindItem, 1, "a")},
-			items: []string{full}, err: "more items than were asked for"},
+			items: []string{full}, err: "more items than were requested"},
 	} {
 		p := &pending{bound: &bound{response: "type"}}
 		if c.stream {
@@ -49,7 +49,7 @@ func TestReceive(t *testing.T) {
 		var err error
 		for i := range c.frames {
 			if ended || err != nil {
-				t.Errorf("%s: it is over before frame %d: %v", c.what, i, err)
+				t.Errorf("%s: the call completed before frame %d: %v", c.what, i, err)
 			}
 			got, ended, err = p.receive(&c.frames[i])
 		}
@@ -61,7 +61,7 @@ func TestReceive(t *testing.T) {
 		}
 		for _, want := range c.items {
 			if x, ok := p.items.next(); !ok || string(x.body) != want || x.response != "type" {
-				t.Errorf("%s: the item %.10q, want %.10q", c.what, x.body, want)
+				t.Errorf("%s: item is %.10q, want %.10q", c.what, x.body, want)
 			}
 		}
 	}

@@ -13,44 +13,44 @@ import (
 	"github.com/mosaik-go/mosaik/internal/tracing"
 )
 
-// Call is a call at the handler's node.
+// Call is the handler's state of a call.
 type Call struct {
 	port   port
 	number uint64
 	caller id.PeerID
-	ctx    lazy        // ends with the caller's deadline, its cancellation or the link
-	nested bool        // a function of this node makes the call, see Handler.drain
-	unwait func() bool // stops the function that runs at the end of ctx while the call waits
+	ctx    lazy        // canceled by the caller's deadline, its cancellation or the loss of the link
+	nested bool        // the caller is a function running on this node; see Handler.drain
+	unwait func() bool // stops the AfterFunc that expires a waiting call; nil if it never waited
 
-	size    int // bytes of the request
-	missing int // bytes of it that have not arrived; owned by the goroutine that reads the link
+	size    int // size of the request in bytes
+	missing int // bytes of the request that have not arrived; owned by the link's reader
 	body    []byte
 	binding *binding
 	types   any // result of HandlerConfig.Resolve
 	handler *Handler
 
 	parent  *tracing.Parent // the caller's trace context; nil if there is none
-	arrived time.Time       // set if parent is
+	arrived time.Time       // set only if parent is sampled
 
 	credit credit
-	sent   uint64     // bytes of sent items, as of itemSize
-	latest *remainder // unsent rest of the latest item; nil if there is none
+	sent   uint64     // total of sent bytes, as counted by itemSize
+	latest *remainder // unsent part of the most recent item; nil if there is none
 
-	expelled atomic.Pointer[Refusal] // why the caller is not allowed any more; ends a stream
+	expelled atomic.Pointer[Refusal] // why the caller is no longer allowed; stops a stream
 }
 
-// port is the connection to a caller.
+// port is the handler's connection to a caller.
 type port interface {
-	// send sends a frame with the beginning of message. It blocks while the link's buffer is full, until ctx
-	// ends. If it returns a remainder, no other message of the call may be sent before that is gone.
+	// send sends a frame with the first part of message. It blocks while the link's buffer is full, until ctx is done.
+	// If it returns a remainder, no other message of the call may be sent until the remainder is done.
 	send(ctx context.Context, f wire.Frame, message []byte) (*remainder, error)
-	// full reports whether too many answers wait for the caller to read them. Its calls are then rejected.
+	// full reports whether the caller has too many unsent responses. Its new calls are then rejected.
 	full() bool
-	// forget releases the resources of a call that has ended.
+	// forget releases the resources of a completed call.
 	forget(c *Call)
 }
 
-// open creates the call's context. A timeout of zero is no limit.
+// initContext initializes the call's context. A zero timeout means no deadline.
 func (c *Call) open(timeout time.Duration) {
 	c.ctx.Context = (*root)(c)
 	if timeout > 0 {
@@ -60,7 +60,7 @@ func (c *Call) open(timeout time.Duration) {
 
 func (c *Call) cancel() { c.ctx.end() }
 
-// root is the parent of a call's context. It holds the call for CallOf and never ends.
+// callContext is the parent of a call's context. It provides the call to CallOf and is never canceled.
 type root Call
 
 type rootKey struct{}
@@ -81,14 +81,14 @@ func CallOf(ctx context.Context) *Call {
 	return c
 }
 
-// refuse rejects a call: its function does not run.
+// reject rejects a call without running its function.
 func (c *Call) refuse(o wire.Outcome, code link.Code, why string) { c.end(nil, refusal(o, code, why)) }
 
-// end sends the answer or the failure and releases the call. It blocks while the link's buffer is full; a
-// link whose peer does not read is closed after a while.
+// respond sends the response or the failure, and releases the call. It blocks while the link's buffer is full, which is
+// bounded because the link is closed if the peer does not read.
 func (c *Call) end(answer []byte, failure *wire.Failure) {
 	if c.idle() != nil && failure == nil {
-		failure = &wire.Failure{Code: codeCanceled, Text: "the call has ended before its latest item was sent"}
+		failure = &wire.Failure{Code: codeCanceled, Text: "the call was canceled before its last item was sent"}
 	}
 	f := wire.Frame{Kind: wire.KindReply, Call: c.number}
 	if failure != nil {
@@ -99,7 +99,8 @@ func (c *Call) end(answer []byte, failure *wire.Failure) {
 	if c.handler != nil {
 		f.Load = c.handler.load()
 	}
-	_, _ = c.port.send(context.Background(), f, answer) // if it fails the link has ended, and the caller knows
+	// an error means that the link is closed, which the caller notices
+	_, _ = c.port.send(context.Background(), f, answer)
 	c.port.forget(c)
 	c.cancel()
 }
@@ -113,11 +114,11 @@ func (c *Call) Types() any { return c.types }
 // Caller returns the caller's entry in the catalog, if there is one.
 func (c *Call) Caller() (discovery.PeerInfo, bool) { return c.handler.svc.peer(c.caller) }
 
-// window is the maximum size of unconsumed items of a stream, in bytes.
+// streamWindow is the maximum size of the unconsumed items of a stream, in bytes.
 const window = 1 << 20
 
-// Send sends an item of a stream. It blocks while the window is full. The error is a *Refusal if the caller is
-// not allowed any more.
+// Send sends an item of a stream. It blocks while the window is full. The error is a *Refusal if the caller is no
+// longer allowed.
 func (c *Call) Send(item []byte) error {
 	if err := c.credit.wait(&c.ctx, c.sent); err != nil {
 		return err
@@ -134,10 +135,10 @@ func (c *Call) Send(item []byte) error {
 	return err
 }
 
-// itemSize returns the bytes that an item takes of the window.
+// itemSize returns the number of bytes that an item counts for in the window.
 func itemSize(item []byte) uint64 { return uint64(len(item)) + 64 }
 
-// idle waits until the latest item is sent as a whole.
+// flushItem blocks until the most recent item has been sent completely.
 func (c *Call) idle() error {
 	if c.latest == nil {
 		return nil
@@ -152,7 +153,7 @@ func (c *Call) idle() error {
 	}
 }
 
-// credit counts the bytes of items that the caller has consumed.
+// credit tracks the total of item bytes that the caller has consumed.
 type credit struct {
 	mu      sync.Mutex // guards the following fields
 	taken   uint64
@@ -171,7 +172,7 @@ func (c *credit) raise(to uint64) {
 	}
 }
 
-// wait blocks while a full window is not consumed.
+// wait blocks while a full window of the sent bytes is unconsumed.
 func (c *credit) wait(ctx context.Context, sent uint64) error {
 	for {
 		c.mu.Lock()

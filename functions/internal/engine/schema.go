@@ -12,8 +12,8 @@ import (
 // ErrNotServed reports that a node does not serve a function.
 var ErrNotServed = errors.New("the node does not serve the function")
 
-// Types asks a node for the types of a function that it serves, in the form of wire.Frame. It fails with
-// ErrNotServed if the node does not serve the function.
+// Types requests the type strings of a function from a node; see wire.Frame. It returns ErrNotServed if the node does
+// not serve the function.
 func (s *Service) Types(ctx context.Context, peer id.PeerID, function id.ID) (request, response string, err error) {
 	f, err := s.typesProtocol().Request(ctx, s.host, peer, function)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/peerlink"
 )
 
-// outgoing is a reusable frame with its encoder, which saves an allocation for each frame.
+// pooledFrame is a reusable frame with its bound Append method, which saves an allocation per frame.
 type outgoing struct {
 	frame  wire.Frame
 	append func([]byte) []byte
@@ -22,12 +22,12 @@ var spare = sync.Pool{New: func() any {
 	return o
 }}
 
-// sendMessage sends a frame with the beginning of a message. It blocks while the link's buffer is full, until
-// ctx ends.
+// sendMessage sends a frame with the first part of a message. It blocks while the link's buffer is full, until ctx is
+// done.
 //
-// If the message is longer than a frame, its parts alternate with other frames of the link. The rest is then
-// returned: until it is gone, the message must not change and no other message of the call may be sent.
-// waiting counts unsent bytes; it may be nil.
+// If the message is larger than a frame, sendMessage returns a remainder, whose parts are interleaved with other frames
+// on the link. Until the remainder is done, the message must not be modified and no other message of the call may be
+// sent. unsent counts the unsent bytes, and may be nil.
 func sendMessage(ctx context.Context, l *peerlink.Link, f *wire.Frame, message []byte, waiting *atomic.Int64) (*remainder, error) {
 	if waiting != nil {
 		waiting.Add(int64(len(message)))
@@ -54,20 +54,20 @@ func sendMessage(ctx context.Context, l *peerlink.Link, f *wire.Frame, message [
 	return m, nil
 }
 
-// remainder is what did not fit into the first frame of a message. It implements link.Source.
+// remainder is the part of a message that did not fit into the first frame. It implements link.Source.
 type remainder struct {
 	call    uint64
 	rest    []byte
 	waiting *atomic.Int64
-	fate    atomic.Int32  // waits, written or dropped
-	gone    chan struct{} // closed when all of it was written, unless the link ends before
+	fate    atomic.Int32  // remainderPending, remainderWritten or remainderDropped
+	gone    chan struct{} // closed when no part is left to write; stays open if the link is closed first
 }
 
-// The fates of a remainder. The first transition decides.
+// States of a remainder. The first transition from remainderPending is final.
 const (
-	waits   = iota // the last part is not written yet
-	written        // the last part is written or being written
-	dropped        // the other side does not need the rest
+	waits   = iota // the last part has not been written
+	written        // the last part has been or is being written
+	dropped        // the peer does not need the rest
 )
 
 func (m *remainder) Fill(out *link.Batch) (more bool) {
@@ -87,8 +87,8 @@ func (m *remainder) Fill(out *link.Batch) (more bool) {
 	return false
 }
 
-// drop stops the sending. It reports whether the other side will never receive the whole message. It may be
-// called on nil, and at any time.
+// drop stops sending the message. It reports whether the peer is certain never to receive all of it. It may be called
+// at any time, and on a nil remainder.
 func (m *remainder) drop() bool {
 	return m != nil && (m.fate.CompareAndSwap(waits, dropped) || m.fate.Load() == dropped)
 }

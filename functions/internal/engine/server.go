@@ -14,38 +14,38 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Limits for the calls of one peer.
+// Limits for the calls from one peer.
 const (
-	callsMost   = 16 << 10  // calls in progress on a link
-	heldMost    = 128 << 20 // bytes of the requests of these calls
-	waitingMost = 64 << 20  // bytes of unsent answers, beyond which new calls are rejected
+	callsMost   = 16 << 10  // calls in flight on a link
+	heldMost    = 128 << 20 // total size of the requests of these calls
+	waitingMost = 64 << 20  // unsent responses, beyond which new calls are rejected
 )
 
-// server is a link from a caller's node. It implements port.
+// server is the handler's end of a link from a caller's node. It implements port.
 type server struct {
 	*peerlink.Link
 	svc      *Service
-	bindings map[uint64]*binding // owned by the goroutine that reads
-	texts    int                 // total wire.BindingSize of the bindings; likewise
-	waiting  atomic.Int64        // bytes of unsent answers
+	bindings map[uint64]*binding // owned by the link's reader
+	texts    int                 // total wire.BindingSize of bindings; owned by the link's reader
+	waiting  atomic.Int64        // bytes of unsent responses
 
 	mu    sync.Mutex       // guards the following fields
-	calls map[uint64]*Call // nil when the link has ended
-	held  int              // bytes of the requests of calls
+	calls map[uint64]*Call // calls in flight by number; nil once the link is closed
+	held  int              // total size of the requests in calls
 }
 
-// binding is a function with the types that a caller has.
+// binding is a function together with a caller's types, as declared on a link.
 type binding struct {
 	number            uint64
 	function          id.ID
 	request, response string
-	told              string   // the type of answers that the caller was told
-	handler           *Handler // that types are for
+	told              string   // the response type that the caller currently expects
+	handler           *Handler // the handler for which types and err were resolved
 	types             any
-	err               error // why they do not fit
+	err               error // why the caller's types are incompatible
 }
 
-// serve handles a link from a caller's node until it ends.
+// serve handles an incoming link from a caller's node until it is closed.
 func (s *Service) serve(stream transport.Stream) {
 	v := &server{Link: peerlink.New(stream, frames), svc: s, bindings: make(map[uint64]*binding), calls: make(map[uint64]*Call)}
 	defer context.AfterFunc(s.rt.Context(), func() { v.Abort(link.CodeShutdown) })()
@@ -80,7 +80,7 @@ func (v *server) read() error {
 			return err
 		}
 		if first != (f.Kind == wire.KindPreface) {
-			return link.Violation("a preface is out of place, or missing")
+			return link.Violation("missing or repeated preface")
 		}
 		if err := v.handle(&f); err != nil {
 			return err
@@ -98,7 +98,7 @@ func (v *server) handle(f *wire.Frame) error {
 	case wire.KindBind:
 		v.texts += wire.BindingSize(f.Request, f.Response)
 		if v.bindings[f.Binding] != nil || v.texts > wire.MaxBindings {
-			return link.Violation("binding %d of %d", f.Binding, len(v.bindings))
+			return link.Violation("binding %d is a duplicate or exceeds the limit (%d bindings exist)", f.Binding, len(v.bindings))
 		}
 		v.bindings[f.Binding] = &binding{number: f.Binding, function: f.Function, request: f.Request, response: f.Response, told: f.Response}
 	case wire.KindUnbind:
@@ -134,7 +134,7 @@ func (v *server) handle(f *wire.Frame) error {
 			c.credit.raise(f.Size)
 		}
 	default:
-		return link.Violation("a caller sends no frame of kind %d", f.Kind)
+		return link.Violation("unexpected frame kind %d from a caller", f.Kind)
 	}
 	return nil
 }
@@ -160,9 +160,9 @@ func (v *server) call(f *wire.Frame, b *binding) error {
 	switch {
 	case twice:
 		c.cancel()
-		return link.Violation("call %d is under way", f.Call)
+		return link.Violation("call %d is already in flight", f.Call)
 	case over:
-		c.refuse(wire.Busy, link.CodeOverloaded, "too many calls of one node")
+		c.refuse(wire.Busy, link.CodeOverloaded, "too many calls from one node")
 	case c.missing > 0: // drop the call if the request does not arrive in time
 		c.unwait = context.AfterFunc(&c.ctx, func() { v.forget(c) })
 	default:
@@ -171,25 +171,25 @@ func (v *server) call(f *wire.Frame, b *binding) error {
 	return nil
 }
 
-// message returns a copy of the first part of a message. Its capacity is in proportion to the received bytes,
-// not to the announced size.
+// copyBody returns a copy of the first part of a message. The capacity is proportional to the received bytes, not to
+// the announced size.
 func message(f *wire.Frame) []byte {
 	return append(make([]byte, 0, min(int(f.Size), 2*len(f.Body))), f.Body...)
 }
 
-// begin starts a call whose request has arrived as a whole.
+// dispatch passes a call whose request has arrived completely to its handler.
 func (v *server) begin(c *Call) {
 	b := c.binding
 	h := v.svc.handler(b.function)
 	if h == nil {
-		c.refuse(wire.Busy, link.CodeFunctionNotFound, "") // it may be served again
+		c.refuse(wire.Busy, link.CodeFunctionNotFound, "") // the function may be served again
 		return
 	}
 	if b.handler != h {
 		types, err := h.cfg.Resolve(b.request, b.response)
 		if err == nil && b.told != h.cfg.Response {
 			if v.runs(b) {
-				c.refuse(wire.Busy, link.CodeOverloaded, "calls of an earlier handler with other types still run")
+				c.refuse(wire.Busy, link.CodeOverloaded, "calls to a previous handler with different types are still running")
 				return
 			}
 			b.told = h.cfg.Response
@@ -205,7 +205,7 @@ func (v *server) begin(c *Call) {
 	h.begin(c)
 }
 
-// runs reports whether a handler has calls of a binding that are not answered.
+// hasActiveCalls reports whether calls that use a binding have reached a handler and have no response yet.
 func (v *server) runs(b *binding) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()

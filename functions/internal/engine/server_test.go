@@ -12,7 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/peerlink"
 )
 
-// A link whose caller's side keeps to the protocol stays open, whatever it asks for. Others are closed with the reason.
+// A link stays open as long as the caller follows the protocol. Each violation returns a specific error.
 func TestFramesOfCallers(t *testing.T) {
 	t.Parallel()
 	bind := wire.Frame{Kind: wire.KindBind, Binding: 1, Function: id.Of("f")}
@@ -22,20 +22,20 @@ func TestFramesOfCallers(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		frames []wire.Frame
-		err    string // of the last frame
+		err    string // error of the last frame
 	}{
 		{"a call in parts", []wire.Frame{bind, call, part("c"), part("d")}, ""},
-		{"a call that is cancelled, and its late parts", []wire.Frame{bind, call, {Kind: wire.KindCancel, Call: 1}, part("cd")}, ""},
-		{"frames for calls that have ended", []wire.Frame{part("x"), {Kind: wire.KindCancel, Call: 9}, {Kind: wire.KindCredit, Call: 9, Size: 1}}, ""},
-		{"a binding after the end of another with its number", []wire.Frame{bind, {Kind: wire.KindUnbind, Binding: 1}, bind}, ""},
+		{"a call that is canceled, and its late parts", []wire.Frame{bind, call, {Kind: wire.KindCancel, Call: 1}, part("cd")}, ""},
+		{"frames for completed calls", []wire.Frame{part("x"), {Kind: wire.KindCancel, Call: 9}, {Kind: wire.KindCredit, Call: 9, Size: 1}}, ""},
+		{"a reused binding number", []wire.Frame{bind, {Kind: wire.KindUnbind, Binding: 1}, bind}, ""},
 		{"a ping", []wire.Frame{{Kind: wire.KindPing}}, ""},
 
 		{"another network", []wire.Frame{{Kind: wire.KindPreface, Network: id.Of("other")}}, link.CodeDifferentNetwork.String()},
-		{"a binding twice", []wire.Frame{bind, bind}, "binding 1 of 1"},
+		{"a duplicate binding", []wire.Frame{bind, bind}, "binding 1 is a duplicate"},
 		{"a call without a binding", []wire.Frame{call}, "binding 1 is unknown"},
-		{"a call twice", []wire.Frame{bind, call, call}, "call 1 is under way"},
+		{"a duplicate call", []wire.Frame{bind, call, call}, "call 1 is already in flight"},
 		{"more bytes than announced", []wire.Frame{bind, call, part("cde")}, "more than its 4 bytes"},
-		{"a frame of the other side", []wire.Frame{{Kind: wire.KindReply}}, "a caller sends no frame of kind"},
+		{"a handler's frame", []wire.Frame{{Kind: wire.KindReply}}, "unexpected frame kind"},
 		{"too many types", many(large, wire.MaxBindings/wire.MaxType+1), "binding"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestFramesOfCallers(t *testing.T) {
 	}
 }
 
-// many returns copies of a binding with numbers of their own.
+// numberedCopies returns n copies of a bind frame with distinct binding numbers.
 func many(f wire.Frame, n int) (all []wire.Frame) {
 	for i := range n {
 		f.Binding = uint64(i)

@@ -1,11 +1,8 @@
-// Package engine carries calls between the nodes of a network as bytes; package functions adds types.
+// Package engine transports encoded calls between the nodes of a network. Package functions adds types.
 //
-// On each node, a [Service] has the handlers of the node's functions and the callers of other functions. The
-// goroutine of a caller sends the call over a link to the handler's node, where the function runs in its own
-// goroutine. A loop updates the callers' candidates when the catalog changes.
-//
-// The tests show each part without a network: handler_test.go a handler, attempt_test.go what a caller makes of an
-// attempt, server_test.go and pending_test.go the two ends of a link.
+// On each node, a [Service] holds the handlers and the callers. A call is sent from the calling goroutine over a link
+// to the handler's node, where the function runs in a new goroutine. A loop updates each caller's candidate handlers
+// when the catalog changes.
 package engine
 
 import (
@@ -37,7 +34,7 @@ import (
 // ErrClosed reports that a handler, a caller or the node is closed.
 var ErrClosed = errors.New("closed")
 
-// tendEvery is the interval of the loop while there are links.
+// reconcileInterval is the maximum time between two passes of the loop while there are links.
 const tendEvery = time.Second
 
 // Service serves and calls functions on one node.
@@ -48,19 +45,23 @@ type Service struct {
 	log     *slog.Logger
 	metrics *metrics
 
-	rt       service.Runtime
-	closing  atomic.Bool   // no handler or caller is opened any more; written with mu held
-	running  atomic.Int64  // calls that functions of this node have begun and not completed
-	quiet    chan struct{} // capacity one; signals that running is zero
-	pendings sync.Pool     // of *pending; not global, because the nodes of different synctest bubbles must not share timers
+	rt      service.Runtime
+	closing atomic.Bool   // no more handlers or callers can be created; written with mu held
+	running atomic.Int64  // number of running calls on this node
+	quiet   chan struct{} // capacity 1; signals that running has reached zero
+	// pendings is a pool of *pending. It is not global, because nodes in different synctest bubbles must not share
+	// timers.
+	pendings sync.Pool
 
 	mu       sync.Mutex // guards all following fields
 	handlers map[id.ID]*Handler
-	serving  map[*Handler]struct{} // those, and the closed ones with running calls or unsent answers
-	callers  map[*Caller]struct{}  // nil when this node makes no more calls
+	serving  map[*Handler]struct{} // also has closed handlers with running calls or unsent responses
+	callers  map[*Caller]struct{}  // nil once the node makes no more calls
 	links    *peerlink.Table[*client]
-	linked   chan struct{}     // closed and replaced by each pass of the loop: when a link opens or closes, and after a check
-	served   peerlink.Incoming // links from callers' nodes
+	// nextPass is closed and replaced by each pass of the loop. A pass follows each ticket check, and each link that
+	// opens or closes.
+	linked chan struct{}
+	served peerlink.Incoming // links from callers' nodes
 }
 
 // Start starts the service of a node. It is called by node.Attach.
@@ -95,7 +96,9 @@ var frames = peerlink.Frames{
 	Ping: (&wire.Frame{Kind: wire.KindPing}).Append,
 }
 
-// reconcile is one pass.
+// reconcile is one pass of the loop. It maintains the links, cancels the streams to callers that are no longer allowed,
+// and updates the callers' candidates. It returns the time of the next pass, or the zero time if only an event requires
+// another pass.
 func (s *Service) reconcile() time.Time {
 	now := time.Now()
 	s.mu.Lock()
@@ -112,7 +115,7 @@ func (s *Service) reconcile() time.Time {
 	for c := range s.callers {
 		callers = append(callers, c)
 	}
-	var next time.Time // when a verdict on a peer can change
+	var next time.Time // earliest time at which an admission verdict can change
 	tend := func(a *admission.Controller) {
 		if a == nil {
 			return
@@ -137,7 +140,7 @@ func (s *Service) reconcile() time.Time {
 	return next
 }
 
-// link returns the link to a peer. It opens one if there is none, and waits for that.
+// link returns the link to a peer. If there is none, it opens one and waits for it.
 func (s *Service) link(ctx context.Context, peer id.PeerID) (*client, error) {
 	for tries := -1; ; {
 		s.mu.Lock()
@@ -147,7 +150,7 @@ func (s *Service) link(ctx context.Context, peer id.PeerID) (*client, error) {
 		}
 		c, ok := s.links.Get(peer)
 		if ok {
-			s.links.Keep(peer, time.Now()) // it may have been idle
+			s.links.Keep(peer, time.Now()) // the link may have been idle
 			s.mu.Unlock()
 			return c, nil
 		}
@@ -161,7 +164,7 @@ func (s *Service) link(ctx context.Context, peer id.PeerID) (*client, error) {
 		linked := s.linked
 		s.mu.Unlock()
 		if !due.IsZero() {
-			return nil, failure.Err // an attempt has just failed
+			return nil, failure.Err // the link is in backoff after a failed attempt
 		}
 		select {
 		case <-linked:
@@ -176,10 +179,10 @@ func (s *Service) link(ctx context.Context, peer id.PeerID) (*client, error) {
 // peer returns a peer's entry in the catalog.
 func (s *Service) peer(p id.PeerID) (discovery.PeerInfo, bool) { return s.node.Disc.Catalog().Get(p) }
 
-// called returns a peer's name for errors and logs.
+// peerName returns a peer's name for errors and logs.
 func (s *Service) called(p id.PeerID) string { return s.node.Names.Describe(p) }
 
-// describe returns refusals as texts, sorted.
+// formatRefusals returns one line per refusal, sorted.
 func (s *Service) describe(refusals map[id.PeerID]error) (out []string) {
 	for peer, why := range refusals {
 		out = append(out, s.called(peer)+": "+why.Error())
@@ -200,7 +203,7 @@ func (s *Service) Describe(n *status.Node) {
 		describeTimes(&f, &h.latest)
 		out = append(out, f)
 	}
-	shown := make(map[*Caller]bool) // with another caller
+	shown := make(map[*Caller]bool) // streaming callers, which are shown with their parent
 	for c := range s.callers {
 		shown[c.cfg.Streams] = true
 	}

@@ -6,11 +6,11 @@ import (
 	"fmt"
 )
 
-// ErrLeft is returned by Stream if take returned false.
-var ErrLeft = errors.New("the rest is not wanted")
+// ErrStopped is returned by Stream if yield returned false.
+var ErrLeft = errors.New("the caller stopped reading the stream")
 
-// Stream runs a function that answers with a stream on one handler. It passes each item to take until the
-// stream ends or take returns false.
+// Stream runs a streaming function on one handler. It passes each item to yield until the stream is complete or yield
+// returns false.
 func (c *Caller) Stream(ctx context.Context, request []byte, take func(body []byte, types any) bool) error {
 	ctx, span := c.span(ctx)
 	err := c.stream(ctx, request, take)
@@ -25,7 +25,7 @@ func (c *Caller) Stream(ctx context.Context, request []byte, take func(body []by
 }
 
 func (c *Caller) stream(ctx context.Context, request []byte, take func(body []byte, types any) bool) error {
-	var unknown error // of an earlier attempt
+	var unknown error // error of an earlier attempt whose outcome is unknown
 	for {
 		k, err := c.pick(ctx)
 		if err != nil {
@@ -52,7 +52,7 @@ func (c *Caller) stream(ctx context.Context, request []byte, take func(body []by
 	}
 }
 
-// streamFrom runs the function on one handler. If take panics, the call is cancelled.
+// streamFrom runs the function on the handler cand. If yield panics, the call is canceled.
 func (c *Caller) streamFrom(ctx context.Context, k *candidate, request []byte, take func(item) error) (err error) {
 	var r result
 	defer func() {
@@ -67,16 +67,16 @@ func (c *Caller) streamFrom(ctx context.Context, k *candidate, request []byte, t
 	}
 	defer a.stop()
 	p.items.took = a.took
-	err = ErrLeft // if take panics
+	err = ErrLeft // in case yield panics
 	r, err = c.receive(ctx, a, p, take)
 	return err
 }
 
-// receive passes the items of a stream to take until the stream ends.
+// receive passes the items of a stream to yield until the stream is complete.
 func (c *Caller) receive(ctx context.Context, a attempt, p *pending, take func(item) error) (r result, err error) {
 	for ended := false; ; {
 		for x, ok := p.items.next(); ok; x, ok = p.items.next() {
-			if ctx.Err() != nil { // there may always be more
+			if ctx.Err() != nil { // check here too, because the queue may never be empty
 				return result{}, fmt.Errorf("%w: %w", a.stop(), context.Cause(ctx))
 			}
 			if err := take(x); err != nil {
@@ -89,6 +89,6 @@ func (c *Caller) receive(ctx context.Context, a attempt, p *pending, take func(i
 		if ctx.Err() != nil {
 			return result{}, fmt.Errorf("%w: %w", a.stop(), context.Cause(ctx))
 		}
-		r, ended = p.items.wait(ctx, p.result) // the end may overtake the signal of the last items
+		r, ended = p.items.wait(ctx, p.result) // the result may overtake the signal for the last items
 	}
 }

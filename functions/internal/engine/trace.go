@@ -13,11 +13,11 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// Attributes of spans. The first three are those of the semantic conventions for remote procedure calls.
+// Span attributes. The first three are from the OpenTelemetry semantic conventions for RPC.
 const (
 	rpcSystem = attribute.Key("rpc.system.name")
 	rpcMethod = attribute.Key("rpc.method")
-	rpcStatus = attribute.Key("rpc.status_code") // as functions.Code names it
+	rpcStatus = attribute.Key("rpc.status_code") // the name of a functions.Code
 	peerName  = attribute.Key("mosaik.peer")
 )
 
@@ -25,7 +25,7 @@ func attributesOf(function string) trace.SpanStartEventOption {
 	return trace.WithAttributes(rpcSystem.String("mosaik"), rpcMethod.String(function))
 }
 
-// span begins the caller's span of a call. It is nil if the call is not traced.
+// startSpan starts the caller's span of a call. The span is nil if the call is not traced.
 func (c *Caller) span(ctx context.Context) (context.Context, trace.Span) {
 	t := c.svc.node.Tracer
 	if !t.Traces(ctx) {
@@ -53,14 +53,15 @@ func endSpan(s trace.Span, err error) {
 	s.End()
 }
 
-// chosen notes in the span of a call to which handler it goes. Until then it has waited for one.
+// traceHandlerChosen records the chosen handler in the span of a call. The time before this event was spent waiting for
+// a handler.
 func (c *Caller) chosen(ctx context.Context, k *candidate) {
 	if c.svc.node.Tracer.Traces(ctx) {
 		trace.SpanFromContext(ctx).AddEvent("handler chosen", trace.WithAttributes(peerName.String(c.svc.called(k.peer))))
 	}
 }
 
-// failed notes in the span of a call that a handler has not answered. Another attempt may follow.
+// traceAttemptFailed records an attempt without a response in the span of a call.
 func (c *Caller) failed(ctx context.Context, k *candidate, err error) {
 	if _, answered := errors.AsType[*Failure](err); answered || !c.svc.node.Tracer.Traces(ctx) {
 		return
@@ -69,7 +70,7 @@ func (c *Caller) failed(ctx context.Context, k *candidate, err error) {
 		trace.WithAttributes(peerName.String(c.svc.called(k.peer)), attribute.String("reason", err.Error())))
 }
 
-// propagate adds to the first frame of a call as much of the trace context as the peer can read.
+// propagate adds the trace context to the first frame of a call, in the format that the peer supports.
 func (c *client) propagate(ctx context.Context, f *wire.Frame) {
 	if c.version < transport.VersionTraced {
 		return
@@ -83,7 +84,7 @@ func (c *client) propagate(ctx context.Context, f *wire.Frame) {
 	}
 }
 
-// trace stores the caller's trace context, which may be nil.
+// setTraceParent stores the caller's trace context, which may be nil.
 func (c *Call) trace(parent *tracing.Parent, s *Service) {
 	if parent != nil && s.node.Tracer != nil {
 		if c.parent = parent; parent.Sampled() {
@@ -101,7 +102,7 @@ func (h *Handler) serveTraced(c *Call) (answer []byte, failure *wire.Failure) {
 	ctx, s := h.svc.node.Tracer.Start(c.parent.Context(&c.ctx), h.cfg.Name, trace.SpanKindServer, attributesOf(h.cfg.Name),
 		trace.WithTimestamp(c.arrived), trace.WithAttributes(peerName.String(h.svc.called(c.caller))))
 	if c.unwait != nil {
-		s.AddEvent("function starts") // the call has waited, for its turn or for the rest of the request
+		s.AddEvent("function starts") // the call has waited in the queue or for the rest of its request
 	}
 	returned := false
 	defer func() {
@@ -109,7 +110,7 @@ func (h *Handler) serveTraced(c *Call) (answer []byte, failure *wire.Failure) {
 		case !returned:
 			status := wire.CodeName(codeInternal)
 			s.SetAttributes(rpcStatus.String(status))
-			tracing.Fail(s, status, "the function has panicked or ended its goroutine")
+			tracing.Fail(s, status, "the function panicked or called runtime.Goexit")
 		case failure != nil:
 			status := wire.CodeName(failure.Code)
 			s.SetAttributes(rpcStatus.String(status))
@@ -124,6 +125,6 @@ func (h *Handler) serveTraced(c *Call) (answer []byte, failure *wire.Failure) {
 	return answer, failure
 }
 
-// faults are the codes that say that something is wrong with the handler, rather than with the call, as in the semantic
+// serverErrorCodes are the codes that indicate a fault of the handler rather than of the call, as in the semantic
 // conventions for gRPC.
 var faults = map[uint64]bool{2: true, 4: true, 12: true, codeInternal: true, 14: true, 15: true}

@@ -1,8 +1,7 @@
-// Package wire defines the protocol between a caller's node and a handler's node: its frames and their
-// limits.
+// Package wire defines the frames and limits of the protocol between a caller's node and a handler's node.
 //
-// A node has one link to each peer whose functions it calls. The caller's side numbers the calls on a link;
-// it never reuses a number.
+// A node has one link to each peer whose functions it calls. The caller's node numbers the calls on a link and never
+// reuses a number.
 package wire
 
 import (
@@ -14,21 +13,21 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Protocol is the protocol of the links. The first frame has the version of the frames.
+// Protocol is the protocol id of the links. The first frame carries the version.
 const Protocol = "functions/1"
 
-// TypesProtocol is the protocol to ask a node for the types of a function. The caller's side sends the
-// function's id and closes its direction. The response is the body of a frame of KindBind, or nothing if the
-// node does not serve the function.
+// TypesProtocol is the protocol for requesting the types of a function from a node. The client sends the function's id
+// and closes its write side. The response is the body of a KindBind frame, or empty if the node does not serve the
+// function.
 const TypesProtocol = "functions-types/1"
 
-// Version is the version of the frames. A link between nodes with different versions is closed.
+// Version is the version of the frame format. A link between nodes with different versions is closed.
 const Version = 1
 
 // Limits on the wire.
 const (
-	MaxMessage = 4 << 20      // bytes of a request, an answer, or an item of a stream
-	MaxPart    = 32 << 10     // bytes of a message in one frame; parts of long messages alternate with other frames
+	MaxMessage = 4 << 20      // bytes of a request, a response or a stream item
+	MaxPart    = 32 << 10     // bytes of a message in one frame; larger messages are split and interleaved
 	MaxType    = 64<<10 + 128 // bytes of a type: the codec's name and the description
 	MaxText    = 4 << 10      // bytes of an error's message
 	MaxDetail  = 24 << 10     // bytes of an encoded error
@@ -43,27 +42,27 @@ func BindingSize(request, response string) int { return 256 + len(request) + len
 // Kind is the first byte of a frame.
 type Kind byte
 
-// The kinds of frames. Those marked c are sent by the caller's node, those marked h by the handler's.
+// The kinds of frames. Frames marked c are sent by the caller's node, and frames marked h by the handler's node.
 const (
 	KindPreface Kind = iota + 1 // c: the first frame
 	KindPing                    // c, h: keeps an idle link alive
 	KindBind                    // c: defines Binding as Function with the types Request and Response
-	KindBound                   // h: answers to calls of Binding have the type Response instead of the requested one
-	KindCall                    // c: starts Call of Binding with a Timeout in microseconds; zero: no limit
-	KindPart                    // c, h: the next part of the latest message of Call
+	KindBound                   // h: responses for Binding have the type Response, not the requested type
+	KindCall                    // c: starts Call of Binding with a Timeout in microseconds (zero for none)
+	KindPart                    // c, h: the next part of the current message of Call
 	KindCancel                  // c: cancels Call
 	KindCredit                  // c: the caller has consumed Size bytes of the items of Call in total
-	KindReply                   // h: the answer to Call
-	KindItem                    // h: an item of the answer to Call
+	KindReply                   // h: the response to Call
+	KindItem                    // h: an item of the response to Call
 	KindEnd                     // h: Call has no more items
-	KindFail                    // h: Call has the Failure
-	KindClosed                  // h: the node closes: calls without an answer have not begun, and no further ones will
-	KindUnbind                  // c: removes Binding, which has no calls in progress
-	KindTraced                  // c: KindCall that is part of the span Parent; for nodes from transport.VersionTraced on
-	KindBaggage                 // c: KindTraced with the baggage of Parent; for nodes from transport.VersionBaggage on
+	KindFail                    // h: Call failed with Failure
+	KindClosed                  // h: the node is closing; calls without a response have not started and will not
+	KindUnbind                  // c: removes Binding, which has no calls in flight
+	KindTraced                  // c: KindCall with the trace context Parent; requires transport.VersionTraced
+	KindBaggage                 // c: KindTraced with baggage; requires transport.VersionBaggage
 )
 
-// Frame is a frame of any kind. The method fields lists the fields of each kind.
+// Frame is a frame of any kind. The method Fields lists the fields that each kind uses.
 type Frame struct {
 	Kind     Kind
 	Network  id.ID
@@ -71,42 +70,42 @@ type Frame struct {
 	Call     uint64
 	Binding  uint64
 	Timeout  uint64
-	Size     uint64 // bytes of the whole message that begins in this frame
-	Load     uint64 // running and waiting calls at the handler, in percent of those that may run
+	Size     uint64 // total size of the message that starts in this frame
+	Load     uint64 // running and queued calls, as a percentage of the handler's concurrency limit
 	Request  string
 	Response string
 	Parent   *tracing.Parent
 	Failure
-	Body []byte // the message or a part of it; in a decoded frame valid until the next one is read
+	Body []byte // the message or a part of it; after Decode, it aliases the input
 }
 
-// Failure is the reason why a call has no answer.
+// Failure is the reason why a call has no response.
 type Failure struct {
 	Outcome Outcome
 	Code    uint64 // code of the function's error; for Busy and Refused a link.Code
 	Text    string
 	Details string // the function's error, encoded
 
-	// Detail identifies the type of Details; zero: there are none. For Refused it is the Update of the version of
-	// the caller's entry that was rejected, or zero.
+	// Detail identifies the type of Details, or is zero if there are no details. If the caller is not allowed, it is
+	// instead the Update of the version of the caller's peer entry that the handler checked.
 	Detail uint64
 }
 
-// codes are the names of the codes of functions' errors, which are those of gRPC.
+// codes maps the gRPC status codes to their names.
 var codes = [...]string{
 	1: "canceled", 2: "unknown", 3: "invalid argument", 4: "deadline exceeded", 5: "not found", 6: "already exists", 7: "permission denied",
 	8: "resource exhausted", 9: "failed precondition", 10: "aborted", 11: "out of range", 12: "unimplemented", 13: "internal", 14: "unavailable",
 	15: "data loss", 16: "unauthenticated",
 }
 
-// CodeUnknown is the code of errors without one, and stands for codes without a name. Codes is one more than the largest
-// code with a name.
+// CodeUnknown is the code of errors that have no code, and replaces codes that have no name. Codes is one more than the
+// largest named code.
 const (
 	CodeUnknown = 2
 	Codes       = uint64(len(codes))
 )
 
-// CodeName returns the name of the code of a function's error.
+// CodeName returns the name of an error code.
 func CodeName(code uint64) string {
 	if code >= Codes || codes[code] == "" {
 		code = CodeUnknown
@@ -114,14 +113,14 @@ func CodeName(code uint64) string {
 	return codes[code]
 }
 
-// Outcome is what a failure means for the caller.
+// Outcome classifies a failure for the caller.
 type Outcome uint64
 
-// The outcomes.
+// The outcomes of a failed call.
 const (
 	Failed  Outcome = iota // the function returned an error
 	Busy                   // the function was not called; a retry may succeed
-	Refused                // the function was not called; a retry can succeed only after a change of either node
+	Refused                // the function was not called; a retry can succeed only after either node changes
 )
 
 // Fields implements [wirefmt.Message].
@@ -194,7 +193,7 @@ func (f *Frame) Fields(c *wirefmt.Cursor) {
 		wirefmt.Uint(c, &f.Detail)
 		c.Text(&f.Details, MaxDetail)
 	default:
-		c.Fail("kind %d", f.Kind)
+		c.Fail("unknown frame kind %d", f.Kind)
 	}
 }
 
@@ -205,7 +204,7 @@ func (f *Frame) Append(dst []byte) []byte {
 	return c.Written()
 }
 
-// Decode decodes a frame. The error has the code to close the link with.
+// Decode decodes a frame. An error carries the code with which to close the link.
 func (f *Frame) Decode(body []byte) error {
 	if len(body) == 0 {
 		return link.Violation("empty frame")
@@ -220,7 +219,7 @@ func (f *Frame) Decode(body []byte) error {
 	case err != nil:
 		return err
 	case f.Size > MaxMessage && f.Kind != KindCredit, uint64(len(f.Body)) > f.Size && f.Kind != KindPart, len(f.Body) > MaxPart, f.Kind == KindPart && len(f.Body) == 0:
-		return link.Violation("%w: a message of %d bytes, of which %d are here", wirefmt.ErrMalformed, f.Size, len(f.Body))
+		return link.Violation("%w: invalid sizes: message of %d bytes, part of %d bytes", wirefmt.ErrMalformed, f.Size, len(f.Body))
 	}
 	return nil
 }

@@ -33,24 +33,24 @@ var samples = []Frame{
 
 var parent = tracing.Parent{SpanContext: trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{2}, TraceFlags: trace.FlagsSampled, Remote: true})}
 
-// What is written is read as it was, and nothing that is cut off or longer is read.
+// Every frame survives a round trip. Truncated frames and frames with trailing bytes are rejected.
 func TestFrames(t *testing.T) {
 	t.Parallel()
 	for _, f := range samples {
 		body := f.Append(nil)
 		var got Frame
 		if err := got.Decode(body); err != nil || !reflect.DeepEqual(got, f) {
-			t.Errorf("%+v is read as %+v, %v", f, got, err)
+			t.Errorf("%+v was decoded as %+v, %v", f, got, err)
 		}
 		if f.Body != nil {
-			continue // to the end of the frame
+			continue // Body extends to the end of the frame
 		}
 		if got.Decode(append(body, 0)) == nil {
-			t.Errorf("%+v is read with a byte too much", f)
+			t.Errorf("%+v was accepted with a trailing byte", f)
 		}
 		for n := range body {
 			if got.Decode(body[:n]) == nil {
-				t.Errorf("%d bytes of %+v are read", n, f)
+				t.Errorf("%d bytes of %+v were accepted", n, f)
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func TestFrames(t *testing.T) {
 	} {
 		var got Frame
 		if got.Decode(f.Append(nil)) == nil {
-			t.Errorf("%+v is read", f)
+			t.Errorf("%+v was accepted", f)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		again := first.Append(nil)
 		if err := second.Decode(again); err != nil || !bytes.Equal(second.Append(nil), again) {
-			t.Fatalf("%x is read as %+v, which is read as %+v, %v", body, first, second, err)
+			t.Fatalf("%x decodes to %+v, which round-trips to %+v, %v", body, first, second, err)
 		}
 	})
 }

@@ -63,11 +63,11 @@ func TestTraceOfFunction(t *testing.T) {
           inner, server on 2
 `},
 			{"panic", `request
-  outer, client on 0: handler chosen (the function has panicked)
-    outer, server on 1 (the function has panicked)
+  outer, client on 0: handler chosen (the function panicked)
+    outer, server on 1 (the function panicked)
       own
-        inner, client on 1: handler chosen (the function has panicked)
-          inner, server on 2 (the function has panicked or ended its goroutine)
+        inner, client on 1: handler chosen (the function panicked)
+          inner, server on 2 (the function panicked or called runtime.Goexit)
 `},
 		} {
 			ctx, end := spans.Start(t.Context(), "request")

@@ -10,23 +10,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// Backoff is how the time between attempts to subscribe grows.
+// Backoff configures the delay between attempts to subscribe.
 type Backoff struct {
 	backoff.Policy
-	GiveUp time.Duration // after failing for so long; negative: never
+	GiveUp time.Duration // stop retrying after failing for this long; negative means never
 }
 
-// Refusal is why there is no subscription between two peers, remembered so that it is not asked for again and again.
+// Refusal records why there is no subscription with a peer.
 type Refusal struct {
 	Peer   id.PeerID
 	Code   link.Code
 	Detail string
-	Remote bool // the other side refused
+	Remote bool // the peer made the decision, not this node
 
-	backoff.State // in a row; the next is made when something changes, at the latest at Retry if that is not zero
+	// State counts the consecutive failures. A change can trigger an attempt before NextAttempt.
+	backoff.State
 }
 
-// String returns the refusal as text, without the peer.
+// String describes the refusal, without naming the peer.
 func (r Refusal) String() string {
 	text := r.Detail
 	if r.Code != 0 {
@@ -38,13 +39,13 @@ func (r Refusal) String() string {
 	return text
 }
 
-// attempts is the history of one consumer with one producer.
+// retryState tracks the failed attempts of one consumer to subscribe to one producer.
 type attempts struct {
 	last    Refusal
-	resting bool // gave up until something changes
+	resting bool // Backoff.GiveUp has expired; no attempt is due until something changes
 }
 
-// failed notes a failure.
+// recordFailure records a failed attempt and schedules the next attempt.
 func (a *attempts) failed(b Backoff, r Refusal, now time.Time) {
 	r.State = a.last.State
 	r.RecordFailure(b.Policy, now)
@@ -55,7 +56,7 @@ func (a *attempts) failed(b Backoff, r Refusal, now time.Time) {
 	a.last = r
 }
 
-// hurry makes the next attempt due at once, because something changed.
+// retryNow makes the next attempt due immediately. It keeps the failure count, unless the consumer had given up.
 func (a *attempts) hurry() {
 	a.last.NextAttempt = time.Time{}
 	if a.resting {
@@ -63,8 +64,8 @@ func (a *attempts) hurry() {
 	}
 }
 
-// settled forgets the failures.
+// reset forgets all failures.
 func (a *attempts) settled() { *a = attempts{} }
 
-// due reports whether it is time for an attempt.
+// due reports whether the next attempt is due.
 func (a *attempts) due(now time.Time) bool { return !a.resting && !now.Before(a.last.NextAttempt) }

@@ -10,23 +10,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// Channel is one subscription, as either side sees it, from its beginning to its end.
+// Channel holds the counters and the state of an accepted subscription, on either side. The exported fields are
+// immutable.
 type Channel struct {
 	Stream   id.ID
 	Producer id.PeerID
 	Consumer id.PeerID
 	Keys     []string
 	Local    bool   // both ends are on this node
-	Number   uint32 // tells channels between two nodes apart
+	Number   uint32 // distinguishes the channels between two nodes
 	Since    time.Time
 
-	info    atomic.Pointer[discovery.PeerInfo] // of the other side; what the catalog says now
+	info    atomic.Pointer[discovery.PeerInfo] // latest catalog entry of the other side
 	items   atomic.Uint64
 	bytes   atomic.Uint64
 	dropped atomic.Uint64
-	queued  func() int // on the producer's side
+	queued  func() int // returns the queue length; nil on the consumer's side
 
-	mu     sync.Mutex
+	mu     sync.Mutex // guards the following fields
 	ended  chan struct{}
 	code   link.Code
 	detail string
@@ -42,15 +43,15 @@ func newChannel(stream id.ID, producer, consumer id.PeerID, number uint32, keys 
 	return c
 }
 
-// Peer returns what the catalog says of the other side, at the latest while the channel lived.
+// Peer returns the catalog's entry for the other side. It is not updated after the channel is closed.
 func (c *Channel) Peer() discovery.PeerInfo { return *c.info.Load() }
 
-// Items, Bytes and Dropped are the counts so far.
+// Items, Bytes and Dropped return the counters of the channel.
 func (c *Channel) Items() uint64   { return c.items.Load() }
 func (c *Channel) Bytes() uint64   { return c.bytes.Load() }
 func (c *Channel) Dropped() uint64 { return c.dropped.Load() }
 
-// Queued returns the number of items that wait for credit at the producer; zero on the consumer's side.
+// Queued returns the number of items waiting for credit at the producer. It is zero on the consumer's side.
 func (c *Channel) Queued() int {
 	if c.queued == nil || !c.Live() {
 		return 0
@@ -58,10 +59,10 @@ func (c *Channel) Queued() int {
 	return c.queued()
 }
 
-// Ended is closed when the channel has ended.
+// Done returns a Go channel that is closed when c is closed.
 func (c *Channel) Ended() <-chan struct{} { return c.ended }
 
-// Live reports whether the channel has not ended.
+// IsOpen reports whether the channel is open.
 func (c *Channel) Live() bool {
 	select {
 	case <-c.ended:
@@ -71,17 +72,17 @@ func (c *Channel) Live() bool {
 	}
 }
 
-// Uptime returns how long the channel has been connected, or false when it has ended.
+// Uptime returns the age of the channel, and whether it is still open.
 func (c *Channel) Uptime() (time.Duration, bool) { return time.Since(c.Since), c.Live() }
 
-// Reason returns why the channel ended.
+// Reason returns why the channel was closed.
 func (c *Channel) Reason() (link.Code, string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.code, c.detail
 }
 
-// end marks the end, once.
+// close marks the channel as closed. Only the first call has an effect.
 func (c *Channel) end(code link.Code, detail string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,7 +92,8 @@ func (c *Channel) end(code link.Code, detail string) {
 	}
 }
 
-// update takes over what the catalog says now. It reports whether that is something new.
+// update copies the remote peer's entry from the catalog. It reports whether the entry or the round-trip time has
+// changed.
 func (c *Channel) update(catalog discovery.Catalog, remote id.PeerID) bool {
 	now, ok := catalog.Get(remote)
 	if !ok {

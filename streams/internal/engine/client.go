@@ -11,18 +11,18 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// client is the link to a peer with producers.
+// client is the consumer's end of a link to a peer that has producers.
 type client struct {
 	*peerlink.Link
 	svc    *Service
-	number uint32 // of the last channel; the loop's
+	number uint32 // number of the most recent channel; owned by the loop
 
-	mu      sync.Mutex // guards all following fields
-	subs    map[uint32]*consumerSide
-	retries map[id.ID]struct{} // streams that the peer says should be tried again
+	mu      sync.Mutex               // guards all following fields
+	subs    map[uint32]*consumerSide // by channel number; nil once the link is closed
+	retries map[id.ID]struct{}       // streams for which the peer has requested a retry
 }
 
-// Serve implements peerlink.Handler: it handles what the producer's side sends.
+// Serve implements peerlink.Handler. It handles the frames from the producer's node.
 func (c *client) Serve() error { return each(c.In, c.handle) }
 
 func (c *client) handle(kind wire.Kind, body []byte) error {
@@ -49,13 +49,13 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 		}
 		in := c.sub(a.Channel)
 		if in == nil {
-			return nil // cancelled meanwhile
+			return nil // the subscription was canceled in the meantime
 		}
 		if in.channel.Load() != nil {
 			return link.Violation("channel %d was accepted twice", a.Channel)
 		}
 		c.svc.open(in, a)
-		c.Control(wire.Credit{Channel: in.number}.Append) // confirms
+		c.Control(wire.Credit{Channel: in.number}.Append) // confirms the acceptance
 		c.svc.post(func() { c.svc.accepted(in, a) })
 	case wire.KindRefuse:
 		var f wire.Refuse
@@ -64,7 +64,7 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 		}
 		if in := c.sub(f.Channel); in != nil {
 			if in.channel.Load() != nil {
-				return link.Violation("channel %d was accepted and refused", f.Channel)
+				return link.Violation("channel %d was accepted and then rejected", f.Channel)
 			}
 			c.forget(in)
 			c.svc.post(func() { c.svc.refused(in, f.Code, names.Line(f.Detail, wire.MaxDetail)) })
@@ -88,16 +88,16 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 			c.svc.post(func() { c.svc.retry(c) })
 		}
 	default:
-		return link.Violation("unknown kind of frame %d", kind)
+		return link.Violation("unknown frame kind %d", kind)
 	}
 	return nil
 }
 
-// data hands items to their source.
+// handleData validates a data frame and adds its items to the consumer's queue.
 func (c *client) data(f *wire.Data) error {
 	in := c.sub(f.Channel)
 	if in == nil {
-		return nil // cancelled meanwhile
+		return nil // the subscription was canceled in the meantime
 	}
 	ch := in.channel.Load()
 	if ch == nil {
@@ -111,7 +111,7 @@ func (c *client) data(f *wire.Data) error {
 		return err
 	}
 	if n := len(in.traces); n > 0 && in.traces[n-1].Item >= count {
-		return link.Violation("the trace of item %d of %d", in.traces[n-1].Item, count)
+		return link.Violation("trace context for item %d in a frame of %d items", in.traces[n-1].Item, count)
 	}
 	gap := Gap{}
 	if f.Lost > 0 {
@@ -137,7 +137,8 @@ func (c *client) forget(in *consumerSide) {
 	delete(c.subs, in.number)
 }
 
-// noteRetry notes that a stream should be tried again, and reports whether it is the first since retry ran.
+// addRetry records that the peer has requested a retry for a stream. It reports whether this is the first request since
+// processRetries last ran.
 func (c *client) noteRetry(stream id.ID) (first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,7 +149,7 @@ func (c *client) noteRetry(stream id.ID) (first bool) {
 	return len(c.retries) == 1
 }
 
-// retry makes all subscriptions to streams that the peer named try again now.
+// processRetries schedules a new attempt for all subscriptions for which the peer has requested a retry.
 func (s *Service) retry(c *client) {
 	c.mu.Lock()
 	streams := c.retries

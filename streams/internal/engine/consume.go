@@ -12,45 +12,45 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// Times of the consumer's side.
+// Timeouts and limits on the consumer's side.
 const (
-	answerTimeout = 45 * time.Second // the producer may have to check tickets
-	partingTime   = 3 * time.Second  // for the last items of a producer that has withdrawn the stream
-	steadyAfter   = 5 * time.Second  // a subscription that lived so long was no failure
-	syncTimeout   = 10 * time.Second
-	promptPause   = 250 * time.Millisecond // between attempts that a producer can bring about
-	maxRetries    = maxChannels            // streams of one peer that are to be tried again in one pass
+	answerTimeout = 45 * time.Second       // for the response to a subscribe frame; allows for ticket checks
+	partingTime   = 3 * time.Second        // for the last items of a producer that has withdrawn the stream
+	steadyAfter   = 5 * time.Second        // a subscription that stays open this long resets the backoff
+	syncTimeout   = 10 * time.Second       // for a catalog sync with a producer's node
+	promptPause   = 250 * time.Millisecond // between attempts that the producer triggers
+	maxRetries    = maxChannels            // pending retry requests of one peer
 )
 
-// subscriptionState is how far a subscription has got.
+// subscriptionState is the state of a subscription.
 type subscriptionState uint8
 
 const (
-	subIdle   subscriptionState = iota // waits until it is time to ask, or for the connection
-	subAsking                          // waits for the answer
-	subUp                              // receives
+	subIdle   subscriptionState = iota // waiting for the backoff or for the link
+	subAsking                          // waiting for the producer's response
+	subUp                              // receiving items
 )
 
-// subscription is what a source has with one producer, from the first attempt until the producer withdraws the stream.
-// It is the loop's.
+// subscription is the state of one consumer with respect to one producer. It exists from the first attempt until the
+// producer withdraws the stream, and survives reconnects. It is owned by the loop.
 type subscription struct {
 	src      *Source
 	peer     id.PeerID
 	state    subscriptionState
-	in       *consumerSide // when asking or up
-	window   wire.Window   // of the last time that it was up; zero before the first
-	asked    time.Time
-	version  discovery.Version // of the producer's entry at the last pass
-	unlisted time.Time         // since when the producer does not announce the stream
+	in       *consumerSide     // current attempt or open channel; nil in state subIdle
+	window   wire.Window       // window of the last accepted attempt; zero before the first
+	asked    time.Time         // when the subscription entered subRequesting or subOpen
+	version  discovery.Version // version of the producer's entry in the last pass
+	unlisted time.Time         // when the producer stopped announcing the stream; zero if it does
 	attempts attempts
-	syncing  bool        // catalogs are being exchanged, or the producer is asked for its type
-	schema   wire.Schema // of the producer's items, zero for this consumer's own
-	decoder  any         // of these; nil: the consumer's codec
-	slow     bool        // the last subscription ended because this consumer was too slow
-	prompted time.Time   // when something that the producer said last made an attempt due, or will
-	denied   string      // why this side does not want it; empty when it does
-	round    uint64      // of the pass that saw the producer listed
-	spare    bool        // nearer producers are enough
+	syncing  bool        // a catalog sync or a schema request is in flight
+	schema   wire.Schema // the producer's schema; zero means the consumer's schema
+	decoder  any         // decoder for schema; nil means the consumer's codec
+	slow     bool        // the last channel was closed because the consumer was too slow
+	prompted time.Time   // time of the latest attempt that the producer triggered; may be in the future
+	denied   string      // why the consumer does not allow the producer; empty if it does
+	round    uint64      // last pass in which the producer announced the stream
+	spare    bool        // not needed, because there are enough nearer producers
 }
 
 // reconcileSource opens and closes the subscriptions of a source to match the catalog.
@@ -78,22 +78,24 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 		if t.unlisted.IsZero() {
 			t.unlisted = plan.now
 		}
-		// A producer that closes in order sends what it has queued first, and its word may travel slower than its entry.
+		// A producer that closes gracefully first sends its queued items, and these frames may arrive after its updated
+		// peer entry.
 		end := t.unlisted.Add(partingTime)
-		if t.in != nil && t.in.producer != nil && s.sinkOf(src.cfg.Stream) != nil { // it is on this node, and drains its queues
+		// a local producer is still draining its queues
+		if t.in != nil && t.in.producer != nil && s.sinkOf(src.cfg.Stream) != nil {
 			end = plan.now.Add(partingTime)
 		}
 		if t.state != subIdle && plan.now.Before(end) {
 			plan.at(end)
 			continue
 		}
-		s.sever(t, link.CodeSuccess, "the producer does not announce the stream any more")
+		s.sever(t, link.CodeSuccess, "the producer has withdrawn the stream")
 		delete(src.subs, t.peer)
 	}
 	plan.at(src.admission.Tick(plan.now))
 }
 
-// consider makes the subscription to a producer, and judges it.
+// trackProducer creates the subscription for a producer if necessary, and checks whether the producer is allowed.
 func (s *Service) consider(src *Source, p discovery.PeerInfo, plan *schedule) {
 	t := src.subs[p.ID()]
 	if t == nil {
@@ -115,21 +117,21 @@ func (s *Service) consider(src *Source, p discovery.PeerInfo, plan *schedule) {
 	}
 }
 
-// advance does what is due for a subscription whose producer is listed.
+// advance performs the next due step of a subscription whose producer announces the stream.
 func (s *Service) advance(t *subscription, plan *schedule) {
 	plan.soon()
 	switch {
 	case t.state == subUp:
 		t.src.watch(t.in)
 	case t.state == subAsking && plan.now.Sub(t.asked) > answerTimeout:
-		s.sever(t, link.CodeTimeout, "the producer did not answer")
-		s.failed(t, link.CodeTimeout, "the producer did not answer", false)
+		s.sever(t, link.CodeTimeout, "the producer did not respond")
+		s.failed(t, link.CodeTimeout, "the producer did not respond", false)
 	case t.state != subIdle || t.denied != "" || t.spare || t.syncing:
 	case !t.attempts.due(plan.now):
 		if !t.attempts.resting {
 			plan.at(t.attempts.last.NextAttempt)
 		}
-	case t.window.Items > 0 && t.src.full(t.peer, t.window): // the source says when it is not
+	case t.window.Items > 0 && t.src.full(t.peer, t.window): // the source wakes the loop when it has room
 	case t.peer == s.self:
 		s.askHere(t)
 	default:
@@ -143,7 +145,7 @@ func (s *Service) advance(t *subscription, plan *schedule) {
 	}
 }
 
-// request returns what is asked for, without the channel.
+// request returns the subscribe frame for the next attempt, without a channel number.
 func (t *subscription) request() wire.Subscribe {
 	c := &t.src.cfg
 	schema := c.Schema
@@ -167,7 +169,7 @@ func (s *Service) asking(t *subscription, in *consumerSide) {
 	t.state, t.in, t.asked = subAsking, in, time.Now()
 }
 
-// ask asks a peer.
+// subscribeRemote sends a subscribe frame to a peer.
 func (s *Service) ask(t *subscription, c *client) {
 	sub := t.request()
 	c.number++
@@ -176,7 +178,7 @@ func (s *Service) ask(t *subscription, c *client) {
 	c.mu.Lock()
 	if c.subs == nil {
 		c.mu.Unlock()
-		return // the link has ended, which the loop hears next
+		return // the link is closed, and the loop will be notified
 	}
 	c.subs[in.number] = in
 	c.mu.Unlock()
@@ -184,7 +186,7 @@ func (s *Service) ask(t *subscription, c *client) {
 	c.Control(sub.Append)
 }
 
-// askHere asks this node.
+// subscribeLocal subscribes to the producer on this node.
 func (s *Service) askHere(t *subscription) {
 	sub := t.request()
 	s.here++
@@ -194,13 +196,14 @@ func (s *Service) askHere(t *subscription) {
 	s.receive(&request{local: in, sub: sub, peer: s.self, since: time.Now()})
 }
 
-// accepted begins a subscription. For those of peers the reader of the link has called open before.
+// handleAccept moves a subscription to the state subOpen. For a remote producer, the link's reader has already called
+// openChannel.
 func (s *Service) accepted(in *consumerSide, a wire.Accept) {
 	if in.producer != nil {
 		s.open(in, a)
 	}
 	t := in.sub
-	if t.in != in || t.state != subAsking { // was severed meanwhile
+	if t.in != in || t.state != subAsking { // canceled in the meantime
 		ch := in.channel.Load()
 		ch.end(link.CodeCancelled, "")
 		t.src.roster.remove(ch)
@@ -211,7 +214,8 @@ func (s *Service) accepted(in *consumerSide, a wire.Accept) {
 	s.log.Debug("subscribed", "stream", in.src.cfg.Name, "peer", in.peer)
 }
 
-// open lets the consumer's side take items in, and shows its channel: before the first item comes.
+// openChannel creates and publishes the channel of an accepted subscription, and queues a gap for any missed items. It
+// must be called before the first item arrives.
 func (s *Service) open(in *consumerSide, a wire.Accept) {
 	info, known := s.disc.Catalog().Get(in.peer)
 	if !known {
@@ -220,12 +224,13 @@ func (s *Service) open(in *consumerSide, a wire.Accept) {
 	before, resumed := in.src.position(in.peer)
 	in.epoch = a.Epoch
 	in.patience.Store(patient)
-	in.window = wire.Window{Items: min(in.window.Items, a.Window.Items), Bytes: min(in.window.Bytes, a.Window.Bytes)} // never more than was granted
+	// The producer may shrink the requested window, but not grow it.
+	in.window = wire.Window{Items: min(in.window.Items, a.Window.Items), Bytes: min(in.window.Bytes, a.Window.Bytes)}
 	ch := newChannel(in.src.cfg.Stream, in.peer, s.self, in.number, in.src.cfg.Keys, info)
 	in.src.noteEpoch(in.peer, position{a.Epoch, a.Position})
 	in.channel.Store(ch)
 	in.src.roster.add(ch)
-	if !ch.Live() { // was ended meanwhile
+	if !ch.Live() { // closed in the meantime
 		in.src.roster.remove(ch)
 	}
 	switch {
@@ -242,7 +247,7 @@ func (s *Service) open(in *consumerSide, a wire.Accept) {
 	ch.dropped.Add(a.Lost)
 }
 
-// refused handles a refusal by the producer.
+// handleReject handles the producer's rejection of a subscription.
 func (s *Service) refused(in *consumerSide, code link.Code, detail string) {
 	t := in.sub
 	if t.in != in {
@@ -259,7 +264,7 @@ func (s *Service) refused(in *consumerSide, code link.Code, detail string) {
 	s.rt.Wake()
 }
 
-// introduce makes the producer's node know this one, by an exchange of catalogs.
+// syncCatalog syncs the catalog with the producer's node, so that it learns about this node.
 func (s *Service) introduce(t *subscription) {
 	info, known := s.disc.Catalog().Get(t.peer)
 	if !known || t.syncing {
@@ -275,13 +280,13 @@ func (s *Service) introduce(t *subscription) {
 			if err == nil {
 				t.prompt(time.Now())
 			} else {
-				s.log.Debug("cannot exchange catalogs with a producer", "peer", t.peer, "err", err)
+				s.log.Debug("cannot sync the catalog with a producer", "peer", t.peer, "err", err)
 			}
 		})
 	})
 }
 
-// ended handles the end of a subscription that the producer or the connection brought.
+// handleEnd handles a subscription that was closed by the producer or by the loss of the link.
 func (s *Service) ended(in *consumerSide, e wire.End) {
 	in.closed.Store(true)
 	if e.Lost > 0 {
@@ -304,13 +309,13 @@ func (s *Service) ended(in *consumerSide, e wire.End) {
 	s.rt.Wake()
 }
 
-// failed notes why a subscription is not up.
+// recordFailure records why a subscription is not open, and schedules the next attempt.
 func (s *Service) failed(t *subscription, code link.Code, detail string, remote bool) {
 	t.attempts.failed(t.src.cfg.Backoff, Refusal{Peer: t.peer, Code: code, Detail: detail, Remote: remote}, time.Now())
 	s.metrics.refused(code)
 }
 
-// encourage makes a source try again now with a peer.
+// retryProducer schedules a new attempt to subscribe to a peer, if the subscription is idle.
 func (s *Service) encourage(src *Source, peer id.PeerID) {
 	if t := src.subs[peer]; t != nil && t.state == subIdle {
 		t.prompt(time.Now())
@@ -318,11 +323,12 @@ func (s *Service) encourage(src *Source, peer id.PeerID) {
 	}
 }
 
-// prompt makes the next attempt due because of something that the producer said: now, but not again and again.
+// triggerRetry schedules an attempt in response to a message from the producer. Such attempts are at least
+// minRetryInterval apart.
 func (t *subscription) prompt(now time.Time) {
 	t.attempts.hurry()
 	switch due := t.prompted.Add(promptPause); {
-	case now.Before(t.prompted): // will be
+	case now.Before(t.prompted): // an attempt is already scheduled
 	case now.Before(due):
 		t.prompted = due
 	default:
@@ -331,7 +337,7 @@ func (t *subscription) prompt(now time.Time) {
 	t.attempts.last.NextAttempt = t.prompted
 }
 
-// sever ends what a subscription has, from this side.
+// unsubscribe cancels the current attempt or channel of a subscription from the consumer's side.
 func (s *Service) sever(t *subscription, code link.Code, detail string) {
 	in := t.in
 	if in == nil {
@@ -343,19 +349,19 @@ func (s *Service) sever(t *subscription, code link.Code, detail string) {
 		in.client.Control(wire.Cancel{Channel: in.number, Code: code}.Append)
 	}
 	if in.producer != nil {
-		in.producer.close(code, "the consumer ended it", false)
+		in.producer.close(code, "the consumer canceled the subscription", false)
 	} else if in.client == nil {
 		s.withdrawRequest(in)
 	}
 	s.close(in, code, detail)
 }
 
-// withdrawRequest forgets a request of this node that waits for a ticket check.
+// withdrawRequest removes a local request that is waiting for a ticket check.
 func (s *Service) withdrawRequest(in *consumerSide) {
 	s.waiting = slices.DeleteFunc(s.waiting, func(r *request) bool { return r.local == in })
 }
 
-// close ends what a subscription has, whichever side ended it.
+// closeChannel cleans up after the current attempt or channel of a subscription, regardless of which side closed it.
 func (s *Service) close(in *consumerSide, code link.Code, detail string) {
 	t := in.sub
 	if t.state == subUp {
@@ -366,13 +372,13 @@ func (s *Service) close(in *consumerSide, code link.Code, detail string) {
 		t.src.roster.remove(ch)
 	}
 	t.free()
-	s.log.Debug("a subscription ended", "stream", in.src.cfg.Name, "peer", in.peer,
+	s.log.Debug("subscription closed", "stream", in.src.cfg.Name, "peer", in.peer,
 		"reason", code.Explain(detail))
 }
 
 func (t *subscription) free() { t.state, t.in = subIdle, nil }
 
-// drop ends all subscriptions of a source that is no more.
+// unsubscribeAll cancels all subscriptions of a closed consumer.
 func (s *Service) drop(src *Source, code link.Code) {
 	for _, t := range src.subs {
 		s.sever(t, code, "the consumer was closed")

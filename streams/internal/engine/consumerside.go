@@ -9,63 +9,70 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// Inlet is where an item came from.
+// ConsumerSide identifies the subscription that delivered an item.
 type ConsumerSide = consumerSide
 
-// consumerSide is a subscription at the consumer, from the request to the end.
+// consumerSide is the consumer's end of one attempt to subscribe, from the request until it is rejected or closed.
 type consumerSide struct {
 	src      *Source
 	peer     id.PeerID
 	sub      *subscription
-	number   uint32 // on the link
+	number   uint32 // channel number on the link
 	window   wire.Window
-	slow     bool // the one before was ended because the consumer was too slow
+	slow     bool // the previous channel was closed because the consumer was too slow
 	epoch    uint64
-	channel  atomic.Pointer[Channel] // set when accepted
-	client   *client                 // of a remote producer
-	producer *producerSide           // of a producer on this node
-	decoder  any                     // of items that are not of the consumer's type, else nil
+	channel  atomic.Pointer[Channel] // nil until the producer accepts
+	client   *client                 // link to the producer; nil for a local producer
+	producer *producerSide           // the producer's end; nil for a remote producer
+	decoder  any                     // converts the items; nil if they have the consumer's type
 	closed   atomic.Bool
 
-	lastParcel int // guarded by the source's mutex: which was put last, counting from 1
+	// lastBatch is the 1-based position of this subscription's latest batch among all batches ever queued in src. It is
+	// guarded by the source's mutex.
+	lastParcel int
 
-	traces []fan.Trace // of the items that are put next; used by what puts them: the reader of the link, or ready
+	// traces holds the trace contexts of the next items to be queued. It is owned by the goroutine that queues them:
+	// the link's reader, or the caller of ready.
+	traces []fan.Trace
 
-	// Owned by the caller of Next.
+	// The following fields are owned by the caller of Source.Next. The counters are the totals that the program has
+	// consumed, and the totals at the time of the last credit.
 	refused, unfit       bool
 	tookItems, tookBytes uint64
 	toldItems, toldBytes uint64
 
-	// What the producer was told, and whether the link knows that there is news.
+	// creditItems and creditBytes are the totals for the next credit frame.
 	creditItems, creditBytes atomic.Uint64
-	listed                   atomic.Bool
-	patience                 atomic.Uint32 // the producer is told once the window, shifted right by this, was taken
+	// scheduled is set while the link's writer is due to call Fill.
+	listed atomic.Bool
+	// creditShift sets how often credit is sent: after window>>creditShift items or bytes have been consumed.
+	patience atomic.Uint32
 
-	// Used by the reader of the link.
+	// receivedItems and receivedBytes are the totals that have arrived. They are owned by the link's reader.
 	gotItems, gotBytes uint64
 }
 
-// Producer returns who the item comes from.
+// Producer returns the producer's node.
 func (in *consumerSide) Producer() id.PeerID { return in.peer }
 
-// Decoder returns what [SourceConfig.Resolve] returned for items of this subscription; nil if they are of the
-// consumer's own type.
+// Decoder returns the result of [SourceConfig.Resolve] for the items of this subscription, or nil if the items have the
+// consumer's type.
 func (in *consumerSide) Decoder() any { return in.decoder }
 
-// Skip counts an item that the consumer's type cannot hold; the next ones may be others. Like Next it must not overlap
-// with other calls.
+// Skip counts an item whose value does not fit into the consumer's type. The subscription stays open. Skip must not be
+// called concurrently with Source.Next.
 func (in *consumerSide) Skip(err error) {
 	in.src.lost++
 	in.src.metrics.missed.Add(1)
 	if !in.unfit {
 		in.unfit = true
-		in.src.svc.log.Warn("an item is skipped, and further ones may be: this program's type cannot hold it",
+		in.src.svc.log.Warn("skipped an item that does not fit this program's type; further skips are not logged",
 			"stream", in.src.cfg.Name, "peer", in.peer, "err", err)
 	}
 }
 
-// Refuse ends the subscription because an item cannot be decoded. What has come is not affected. Like Next it must not
-// overlap with other calls.
+// Abort counts an item that cannot be decoded, and closes the subscription. Buffered items are not affected. Abort must
+// not be called concurrently with Source.Next.
 func (in *consumerSide) Refuse(err error) {
 	in.src.lost++
 	in.src.metrics.missed.Add(1)
@@ -82,15 +89,15 @@ func (in *consumerSide) Refuse(err error) {
 	})
 }
 
-// What patience a consumerSide has. Each pass of the loop lowers it once, so that a producer that waits hears of
-// progress about every second.
+// Values of consumerSide.creditShift. Each pass of the loop makes the next credit go out early, so that a blocked
+// producer sees progress about once a second.
 const (
-	patient   = 2  // a quarter of the window: few words
-	uneasy    = 6  // a small part: the rest of the window may be on a slow way
-	impatient = 31 // a single item: so much waits here that the producer may have to wait, too
+	patient   = 2  // after a quarter of the window, which keeps credit frames rare
+	uneasy    = 6  // after 1/64 of the window, because the rest may be in flight on a slow link
+	impatient = 31 // after one item, because the backlog is large enough to block the producer
 )
 
-// consumed counts an item that was taken, and tells the producer now and then.
+// markConsumed counts a consumed item, and sends credit to the producer if enough has been consumed.
 func (in *consumerSide) consumed(size int) {
 	in.tookItems++
 	in.tookBytes += uint64(size)
@@ -115,30 +122,31 @@ func (in *consumerSide) consumed(size int) {
 	}
 }
 
-// Fill implements link.Source: it tells the producer what was consumed.
+// Fill implements link.Source. It writes a credit frame.
 func (in *consumerSide) Fill(out *link.Batch) (more bool) {
 	in.listed.Store(false)
 	if !in.closed.Load() {
-		items := in.creditItems.Load() // first: the bytes are at least those of these items
+		items := in.creditItems.Load() // load the items first, so that the bytes cover at least these items
 		out.Frame(wire.Credit{Channel: in.number, Items: items, Bytes: in.creditBytes.Load()}.Append)
 	}
 	return false
 }
 
-// admit checks what a producer sent against what it may send. The reader of the link calls it.
+// checkCredit counts received items, and returns an error if they exceed the granted credit. It is called by the link's
+// reader.
 func (in *consumerSide) admit(count, size int) error {
 	items := in.gotItems + uint64(count) - in.creditItems.Load()
 	bytes := in.gotBytes + uint64(size) - in.creditBytes.Load()
 	if items > uint64(in.window.Items) || bytes > uint64(in.window.Bytes)+wire.MaxItem+wire.MaxBatch {
-		return link.Violation("%d items and %d bytes are more than was granted", items, bytes)
+		return link.Violation("%d items and %d bytes exceed the granted credit", items, bytes)
 	}
 	in.gotItems += uint64(count)
 	in.gotBytes += uint64(size)
 	return nil
 }
 
-// ready implements port for producers on this node: it hands over at once what credit allows. The subscription's mutex
-// is held.
+// ready implements port for a local producer. It immediately transfers as many items as the credit allows. The caller
+// holds ps.mu.
 func (in *consumerSide) ready(o *producerSide) {
 	for {
 		pieces, b, ok := o.takeLocked()

@@ -8,13 +8,14 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// A consumer that does not allow a producer any more cancels the subscription with a code alone. The producer then asks
-// for the reason, so that its status has it too.
+// A consumer that stops allowing a producer cancels the subscription with only a code. The producer then requests the
+// reason, so that its status can show it.
 
-// whysMost is how many consumers are asked at a time. The status of the others is less precise.
+// maxReasonRequests limits the number of concurrent requests for a reason. Beyond the limit, the status shows
+// deniedDetail.
 const whysMost = 16
 
-// denied records that a consumer does not allow this node to produce for it, and asks it why.
+// recordDenial records that a consumer does not allow this node as a producer, and requests the reason from it.
 func (s *Service) denied(k *Sink, consumer id.PeerID) {
 	key := turnedKey{k.cfg.Stream, consumer}
 	r := Refusal{Peer: consumer, Code: link.CodeStreamNotAllowed, Detail: deniedDetail, Remote: true}
@@ -29,7 +30,7 @@ func (s *Service) denied(k *Sink, consumer id.PeerID) {
 			s.post(func() {
 				delete(s.whys, key)
 				if err != nil || len(answer) == 0 {
-					return // an older program, or the consumer has changed its mind
+					return // the peer runs an older release, or allows this node again
 				}
 				if r := s.turned[key]; r != nil && r.Code == link.CodeStreamNotAllowed {
 					r.Detail = names.Line(string(answer), wire.MaxDetail)
@@ -39,10 +40,10 @@ func (s *Service) denied(k *Sink, consumer id.PeerID) {
 	})
 }
 
-// deniedDetail is what is known without an answer.
-const deniedDetail = "the consumer does not accept the tickets or tags of this node; its status says why"
+// deniedDetail is the detail that the status shows if the consumer's reason is unknown.
+const deniedDetail = "the consumer does not accept the tickets or tags of this node; see its status for the reason"
 
-// serveDenied answers denied: why this node's consumers do not allow the peer.
+// serveDenied handles wire.DeniedProtocol. It responds with the reason why this node's consumers do not allow the peer.
 func (s *Service) serveDenied(c transport.Stream) {
 	transport.Respond(c, func(stream id.ID) (reason []byte) {
 		s.inLoop(func() {

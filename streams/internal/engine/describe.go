@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Why returns why the producer waits; empty when it does not.
+// WaitReason returns why Send would block, or the empty string if it would not.
 func (s *Sink) Why() string { return s.waitReason().Text }
 
 func (s *Sink) waitReason() reason.Reason {
@@ -34,7 +34,7 @@ func (s *Sink) waitReason() reason.Reason {
 	return reason.Reason{}
 }
 
-// Why returns why the consumer is not online; empty when it is.
+// WaitReason returns why the consumer is offline, or the empty string if it is online.
 func (s *Source) Why() string { return s.waitReason().Text }
 
 func (s *Source) waitReason() reason.Reason {
@@ -44,7 +44,8 @@ func (s *Source) waitReason() reason.Reason {
 	return unmet(len(s.Channels()), "producer", status.CodeNoProducer)
 }
 
-// unmet reports that the online condition is not met with n peers of the given role. noPeers is the code if n is zero.
+// offlineReason returns the reason for an online condition that n peers of the given role do not meet. noPeers is the
+// code to use if n is zero.
 func unmet(n int, role string, noPeers status.Code) reason.Reason {
 	if n == 0 {
 		return reason.New(noPeers, "no "+role+" is connected")
@@ -52,7 +53,7 @@ func unmet(n int, role string, noPeers status.Code) reason.Reason {
 	return reason.New(status.CodeConditionUnmet, "its online condition is not met with "+humanize.Count(n, role))
 }
 
-// Describe adds the producers and consumers of this node to its status, those that are not online first.
+// Describe adds the producers and consumers of this node to its status. Offline streams are listed first.
 func (s *Service) Describe(n *status.Node) {
 	sinks, sources := s.everything()
 	for _, k := range sinks {
@@ -94,7 +95,7 @@ func (s *Source) describe() status.Stream {
 	return out
 }
 
-// describe fills in what producers and consumers have alike. src is nil for a producer.
+// describe fills in the status fields that producers and consumers have in common. src is nil for a producer.
 func (s *Service) describe(out status.Stream, channels []*Channel, refused []Refusal, src *Source) status.Stream {
 	out.Node = s.self
 	out.Channels, out.Refused = make([]status.Channel, 0, len(channels)), []string{}

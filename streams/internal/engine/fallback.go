@@ -7,27 +7,28 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// A program can publish items without their Go type. They go through the producer that the program has, if there is one.
-// Otherwise the node has a fallback producer: it finds out from the other ends what the items are, refuses consumers
-// until then, and ends when the program opens a producer of its own.
+// A program can publish items without their Go type. If the program has a typed producer of the stream, the items go
+// through that producer. Otherwise the node runs a fallback producer, which discovers the item type from other
+// producers and consumers. A fallback producer rejects consumers until it knows the type, and stops when the program
+// opens a typed producer.
 
-// Fallback is what a fallback producer is made with.
+// Fallback configures a fallback producer.
 type Fallback struct {
-	// Adopt returns the schema for items of a type that another program has, given the name of its codec and the
-	// description, or an error that says why items cannot be made of that type.
+	// Adopt returns the schema to use for another program's codec name and type description. It returns an error if
+	// items of that type cannot be produced.
 	Adopt func(codec, description string) (wire.Schema, error)
-	// Assume is the type if no program says what the items are.
+	// Default is the schema to use if no program declares the item type.
 	Assume wire.Schema
 }
 
 // fallback is the state of a fallback producer.
 type fallback struct {
 	Fallback
-	ctx     context.Context // ends when the producer takes no more items
+	ctx     context.Context // canceled when the producer stops accepting items
 	stop    context.CancelFunc
-	unfit   chan struct{} // capacity one: a consumer was refused because of the type
-	settled chan struct{} // closed when the type is known
-	problem string        // guarded by the service's mutex: why a type that a program has named cannot be used
+	unfit   chan struct{} // capacity 1; signals that a consumer was rejected because of its type
+	settled chan struct{} // closed when the item type is known
+	problem string        // why a declared type cannot be used; guarded by the service's mutex
 }
 
 func newFallback(ctx context.Context, cfg *Fallback) *fallback {
@@ -39,13 +40,13 @@ func newFallback(ctx context.Context, cfg *Fallback) *fallback {
 	return f
 }
 
-// IsFallback reports whether the producer was made by [Service.Join].
+// IsFallback reports whether the producer was created by [Service.Join].
 func (s *Sink) IsFallback() bool { return s.fallback != nil }
 
-// Stopped is closed when a fallback producer takes no more items.
+// Stopped returns a channel that is closed when a fallback producer stops accepting items.
 func (s *Sink) Stopped() <-chan struct{} { return s.fallback.ctx.Done() }
 
-// Type returns what the items are. It waits until a fallback producer knows that.
+// Type returns the schema of the items. For a fallback producer, it blocks until the schema is known.
 func (s *Sink) Type(ctx context.Context) (wire.Schema, error) {
 	if f := s.fallback; f != nil {
 		select {
@@ -61,9 +62,9 @@ func (s *Sink) Type(ctx context.Context) (wire.Schema, error) {
 	return s.schema, nil
 }
 
-// Join returns the producer of the stream on this node: that of the program, without a claim on it, or a fallback
-// producer, which ReleaseSink gives back. It waits while a producer of the stream is being closed. The owner is that of
-// Produce, nil for a fallback producer.
+// Join returns this node's producer of a stream. If the program has a typed producer, Join returns it with its owner
+// and does not take a reference. Otherwise Join returns a fallback producer with a nil owner, and the caller must
+// release it with ReleaseSink. Join blocks while a producer of the stream is closing.
 func (s *Service) Join(ctx context.Context, cfg SinkConfig) (sink *Sink, owner any, err error) {
 	for {
 		s.mu.Lock()
@@ -91,7 +92,7 @@ func (s *Service) Join(ctx context.Context, cfg SinkConfig) (sink *Sink, owner a
 	}
 }
 
-// retire ends a fallback producer for all that use it, and waits for the end.
+// stopFallback closes a fallback producer regardless of its references, and waits until it is removed.
 func (s *Service) retire(k *Sink) {
 	s.mu.Lock()
 	open := k.refs > 0
@@ -105,20 +106,20 @@ func (s *Service) retire(k *Sink) {
 	<-k.forgotten
 }
 
-// settle finds out what the items of a fallback producer are, and sets that. It ends the producer if a consumer wants
-// another type later, and either the type was assumed or no consumer is left.
+// runFallback discovers and sets the item type of a fallback producer. If a consumer later wants a different type,
+// runFallback stops the producer, provided that it uses the default type or has no consumers left.
 func (s *Service) settle(k *Sink) {
 	f := k.fallback
 	schema, assumed := s.findType(k)
 	if schema.Codec == "" {
-		return // closed
+		return // the producer was closed
 	}
 	s.inLoop(func() {
 		s.mu.Lock()
 		k.schema = schema
 		s.mu.Unlock()
 		close(f.settled)
-		s.rt.Wake() // consumers that were refused are told
+		s.rt.Wake() // notifies the rejected consumers
 	})
 	for {
 		select {
@@ -126,7 +127,7 @@ func (s *Service) settle(k *Sink) {
 		case <-f.ctx.Done():
 			return
 		}
-		if !pause(f.ctx, assumeAfter) { // a consumer that can convert the items is back by then
+		if !pause(f.ctx, assumeAfter) { // gives a consumer that can convert the items time to resubscribe
 			return
 		}
 		if !assumed && len(k.Channels()) > 0 {
@@ -139,16 +140,17 @@ func (s *Service) settle(k *Sink) {
 	}
 }
 
-// assumeAfter is how long programs have to say what the items are while a consumer waits that takes any type.
+// defaultTypeDelay is how long a fallback producer with a waiting consumer waits for a declared type before it uses the
+// default type.
 const assumeAfter = 500 * time.Millisecond
 
-// findType returns the type for the items of a fallback producer, and whether it is assumed. It returns none when the
-// producer is closed.
+// findType returns the item type for a fallback producer, and whether that is the default type. It returns the zero
+// schema if the producer is closed first.
 func (s *Service) findType(k *Sink) (schema wire.Schema, assumed bool) {
 	f := k.fallback
 	changed, stop := s.disc.Watch()
 	defer stop()
-	var due time.Time // to assume the type; zero while nothing waits for it
+	var due time.Time // when to use the default type; zero while no consumer is waiting
 	for f.ctx.Err() == nil {
 		said := s.askProducers(k)
 		if said.schema.Codec == "" {
@@ -183,7 +185,8 @@ func (s *Service) findType(k *Sink) (schema wire.Schema, assumed bool) {
 	return wire.Schema{}, false
 }
 
-// misfit notes that a producer has refused a consumer because of the type of its items. The loop calls it.
+// handleSchemaMismatch notifies a fallback producer that it has rejected a consumer because of its type. It runs in the
+// loop.
 func (s *Service) misfit(k *Sink, r *request) {
 	if k.fallback == nil {
 		return
@@ -197,7 +200,7 @@ func (s *Service) misfit(k *Sink, r *request) {
 	}
 }
 
-// isSettled reports whether the type of the items is known.
+// typeKnown reports whether the item type is known.
 func (s *Sink) isSettled() bool {
 	if s.fallback == nil {
 		return true
@@ -210,7 +213,7 @@ func (s *Sink) isSettled() bool {
 	}
 }
 
-// unsettled returns why a fallback producer does not know the type of its items; empty when it does.
+// typeUnknownReason returns why a fallback producer does not know its item type, or the empty string if it does.
 func (s *Sink) unsettled() string {
 	if s.isSettled() {
 		return ""
@@ -223,7 +226,7 @@ func (s *Sink) unsettled() string {
 	return "no program has declared the item type yet"
 }
 
-// pause waits, and reports false if ctx ends first.
+// sleep waits for d. It returns false if ctx is done first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

@@ -2,24 +2,25 @@ package engine
 
 import "github.com/mosaik-go/mosaik/id"
 
-// Cause says why items are missing.
+// Cause identifies why items are missing.
 type Cause uint8
 
 const (
-	// Lagged: the consumer was too slow, and the producer dropped items or the consumer.
+	// Lagged means that the consumer was too slow, and the producer dropped items or disconnected it.
 	Lagged Cause = iota + 1
-	// Away: the items were sent while there was no connection.
+	// Away means that the items were sent while the consumer was disconnected.
 	Away
-	// Restarted: the producer began a new life, and what else was lost with the old one is unknown.
+	// Restarted means that the producer started a new epoch. The number of items lost from the previous epoch is
+	// unknown.
 	Restarted
-	// Undecodable: an item could not be decoded.
+	// Undecodable means that an item could not be decoded.
 	Undecodable
 )
 
-// Gap is a hole in what came from one producer.
+// Gap describes consecutive missing items of one producer.
 type Gap struct {
 	Producer id.PeerID
 	Lost     uint64
-	Exact    bool // otherwise Lost is the most or, for Restarted, the least
+	Exact    bool // if false, Lost is an upper bound or, for Restarted, a lower bound
 	Cause    Cause
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// A node has a link to each peer that it consumes from, and its producers serve the links of their consumers' nodes.
-// Subscriptions with something to send take turns on a link, a frame each; what they send is bounded by credit and
-// taken in by the other side at once, so none holds up another.
+// A node opens one link to each peer that it consumes from. Subscriptions with data to send share the link in
+// round-robin order, one frame at a time. The data is limited by credit and the receiver queues it immediately, so one
+// subscription cannot block another.
 
-// openLinks opens the table of links to peers with producers. The service's mutex guards it.
+// openLinks creates the table of outgoing links, which is guarded by the service's mutex.
 func (s *Service) openLinks() *peerlink.Table[*client] {
 	return peerlink.Open(&s.mu, peerlink.Config[*client]{
 		Frames:   peerlink.Frames{MaxSent: wire.MaxControl, MaxReceived: wire.MaxFrame, Ping: wire.AppendPing},
@@ -33,14 +33,14 @@ func (s *Service) openLinks() *peerlink.Table[*client] {
 	})
 }
 
-// measure passes the round-trip time to a peer on to discovery.
+// reportRTT reports the round-trip time to a peer to discovery.
 func (s *Service) measure(peer id.PeerID) {
 	if rtt, ok := s.host.RTT(peer); ok {
 		s.node.Agent.ObserveRTT(peer, rtt)
 	}
 }
 
-// OnClose implements peerlink.Handler: all subscriptions end with the link.
+// OnClose implements peerlink.Handler. It closes all subscriptions on the link.
 func (c *client) OnClose(why error) {
 	c.mu.Lock()
 	subs := c.subs
@@ -54,7 +54,7 @@ func (c *client) OnClose(why error) {
 	})
 }
 
-// serve serves the link of a consumer's node.
+// serve handles an incoming link from a consumer's node until it is closed.
 func (s *Service) serve(stream transport.Stream) {
 	v := &server{
 		Link: peerlink.New(stream, peerlink.Frames{MaxSent: wire.MaxFrame, MaxReceived: wire.MaxControl, Ping: wire.AppendPing}),
@@ -84,15 +84,15 @@ func (s *Service) serve(stream transport.Stream) {
 	})
 }
 
-// ending says in a code and words how a link ended.
+// closeReason returns the code and the detail message for the error that closed a link.
 func ending(err error) (link.Code, string) {
 	if errors.Is(err, io.EOF) {
-		return link.CodeShutdown, "the peer closed"
+		return link.CodeShutdown, "the peer closed the link"
 	}
 	return link.CodeOf(err), ""
 }
 
-// tend keeps all links alive and closes those that are not needed any more.
+// maintainLinks sends keepalives on all links and closes the unused outgoing links.
 func (s *Service) tend(plan *schedule) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,7 +102,7 @@ func (s *Service) tend(plan *schedule) {
 	}
 }
 
-// each hands the frames that arrive to handle until the link ends.
+// readFrames calls handle for each incoming frame until the link is closed or handle fails.
 func each(in *link.Reader, handle func(wire.Kind, []byte) error) error {
 	for {
 		body, err := in.Next()

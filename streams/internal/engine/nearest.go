@@ -9,22 +9,24 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Choosing the nearest producers.
+// Limits for choosing the nearest producers.
 const (
 	measureFor  = 2 * time.Second // how long a consumer without a producer waits for round-trip times
-	measureMost = 64              // producers: of more, the nearest of so many are near enough
+	measureMost = 64              // the choice is made among at most this many measured producers
 )
 
 // candidate is a producer that a consumer could receive from.
 type candidate struct {
 	*subscription
-	failing bool          // it is tried again later
-	known   bool          // its distance is known
-	cost    time.Duration // which is the round-trip time, less for one in use: a little nearer is no reason to change
+	failing bool // the subscription is in backoff
+	known   bool // the round-trip time is known
+	// cost is the round-trip time. It is discounted for a producer in use, so that a slightly nearer producer does not
+	// replace it.
+	cost time.Duration
 }
 
-// choose marks the subscriptions of a source as spare that are not to the nearest producers. A spare one that is up ends
-// when those to the nearest are.
+// chooseNearest marks the subscriptions to all but the nearest producers as standby. It closes the standby
+// subscriptions once all of the nearest are open.
 func (s *Service) choose(src *Source, catalog discovery.Catalog, plan *schedule) {
 	var all []candidate
 	var unknown []id.PeerID
@@ -73,12 +75,12 @@ func (s *Service) choose(src *Source, catalog discovery.Catalog, plan *schedule)
 	for _, c := range all[src.cfg.Nearest:] {
 		c.spare = true
 		if complete {
-			s.sever(c.subscription, 0, "nearer producers are enough")
+			s.sever(c.subscription, 0, "there are enough nearer producers")
 		}
 	}
 }
 
-// compareBool puts false before true.
+// compareBool orders false before true.
 func compareBool(a, b bool) int {
 	switch {
 	case a == b:

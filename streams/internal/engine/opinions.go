@@ -12,25 +12,25 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// How other nodes are asked for the type of a stream's items.
+// Limits for requesting the item type of a stream from other nodes.
 const (
-	askFor    = time.Second // one node
-	askAgain  = time.Second // nodes that did not answer
-	askAtOnce = 16          // nodes
+	askFor    = time.Second // for one request
+	askAgain  = time.Second // before nodes that did not respond are queried again
+	askAtOnce = 16          // concurrent requests
 )
 
-// codeUnfit is the reason of refusals because of the type.
+// codeSchemaMismatch is the code for a subscription that is rejected because of its item type.
 const codeUnfit = link.CodeStreamSchemaMismatch
 
-// opinions is what other ends of a stream say about the type of its items.
+// typeSurvey collects what the other producers and consumers of a stream report about its item type.
 type opinions struct {
-	schema  wire.Schema // the first that can be used; zero: none
-	any     bool        // a consumer takes every type
-	silent  bool        // a node did not answer
-	problem string      // why a type cannot be used
+	schema  wire.Schema // the first usable schema; zero if there is none
+	any     bool        // a consumer accepts any type
+	silent  bool        // a node did not respond
+	problem string      // why a reported type cannot be used
 }
 
-// or returns the opinions with what others say in addition.
+// merge returns o combined with the flags and the problem of other.
 func (o opinions) or(more opinions) opinions {
 	o.any, o.silent = o.any || more.any, o.silent || more.silent
 	if o.problem == "" {
@@ -39,23 +39,23 @@ func (o opinions) or(more opinions) opinions {
 	return o
 }
 
-// hear takes in the answer of a node. It reports whether the type is known.
+// add records the response of a node. It reports whether the response contains a usable schema.
 func (o *opinions) hear(s *Service, k *Sink, peer id.PeerID, said wire.Schema, err error) bool {
 	takesAny := said == wire.AnyType
 	if errors.Is(err, &link.CloseError{Code: link.CodeUnknownProtocol}) {
-		said, err = wire.AnyType, nil // a version that cannot answer: its items are text by default
+		said, err = wire.AnyType, nil // an older release, whose items are text by default
 	}
 	switch {
 	case errors.Is(err, ErrNoStream):
 	case err != nil:
 		o.silent = true
-	case said.Codec == "": // it does not know either
+	case said.Codec == "": // the node does not know the type either
 	case takesAny:
 		o.any = true
 	default:
 		schema, err := k.fallback.Adopt(said.Codec, said.Description)
 		if err != nil {
-			o.problem = fmt.Sprintf("%s has items that cannot be made here: %v", s.node.Names.Describe(peer), err)
+			o.problem = fmt.Sprintf("cannot produce the item type of %s: %v", s.node.Names.Describe(peer), err)
 			return false
 		}
 		o.schema = schema
@@ -64,7 +64,7 @@ func (o *opinions) hear(s *Service, k *Sink, peer id.PeerID, said wire.Schema, e
 	return false
 }
 
-// askProducers asks the nodes that produce the stream, too.
+// surveyProducers queries the other nodes that produce the stream.
 func (s *Service) askProducers(k *Sink) opinions {
 	catalog := s.disc.Catalog()
 	lost := make(map[id.PeerID]bool)
@@ -80,7 +80,7 @@ func (s *Service) askProducers(k *Sink) opinions {
 	return s.askAll(k, peers)
 }
 
-// askConsumers asks the consumers of this node, and those that were refused because of the type.
+// surveyConsumers queries the consumers on this node, and the consumers that were rejected because of their type.
 func (s *Service) askConsumers(k *Sink) (out opinions) {
 	if schema, ok := s.consumed(k.cfg.Stream); ok && out.hear(s, k, s.self, schema, nil) {
 		return out
@@ -95,7 +95,7 @@ func (s *Service) askConsumers(k *Sink) (out opinions) {
 	return s.askAll(k, peers).or(out)
 }
 
-// askAll asks nodes, askAtOnce at a time, until one of them names a type that can be used.
+// surveyPeers queries the peers concurrently until one of them reports a usable type.
 func (s *Service) askAll(k *Sink, peers []id.PeerID) (out opinions) {
 	ctx, enough := context.WithCancel(k.fallback.ctx)
 	defer enough()

@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// A consumer asks again after growing pauses, gives up after a while, and begins anew when something changes.
+// A consumer retries with backoff, gives up after GiveUp, and starts over when something changes.
 func TestAttempts(t *testing.T) {
 	t.Parallel()
 	b := Backoff{Policy: backoff.Exponential(time.Second, 4*time.Second), GiveUp: 20 * time.Second}
@@ -26,19 +26,18 @@ func TestAttempts(t *testing.T) {
 			a.failed(b, Refusal{Code: link.CodeStreamNotFound}, now)
 		}
 		if now.Sub(began) > time.Minute {
-			t.Fatalf("no end after %d tries", tries)
+			t.Fatalf("did not give up after %d tries", tries)
 		}
 	}
 	if tries < 5 || tries > 20 || a.due(now.Add(time.Hour)) {
-		t.Errorf("gave up after %d tries, and then tries again: %v", tries, a.due(now.Add(time.Hour)))
+		t.Errorf("gave up after %d tries, next attempt due: %v", tries, a.due(now.Add(time.Hour)))
 	}
 	if a.hurry(); !a.due(now) || a.last.Failures != 0 {
 		t.Errorf("after a change: %+v", a)
 	}
 }
 
-// The online state follows the peers at the other ends. A condition that panics is not met, and a closed roster is never
-// online.
+// The online state follows the open channels. A condition that panics is not met, and a closed set is never online.
 func TestRoster(t *testing.T) {
 	t.Parallel()
 	kicks := 0
@@ -59,7 +58,7 @@ func TestRoster(t *testing.T) {
 		}
 	}
 	if r.remove(channels[0]); kicks != 4 || len(r.Peers()) != 2 {
-		t.Errorf("%d kicks, %d peers", kicks, len(r.Peers()))
+		t.Errorf("%d wakeups, %d peers", kicks, len(r.Peers()))
 	}
 	if r.refresh(); r.WaitOnline(t.Context(), true) != nil {
 		t.Error("not online with two peers")
@@ -67,33 +66,33 @@ func TestRoster(t *testing.T) {
 	why := errors.New("closed")
 	go r.close(why)
 	if err := r.WaitPeers(t.Context(), func(p []discovery.PeerInfo) bool { return len(p) == 9 }); err != why {
-		t.Errorf("a wait ends with %v", err)
+		t.Errorf("WaitPeers returned %v", err)
 	}
 	if r.poke(); r.online.Load() {
-		t.Error("online after the end")
+		t.Error("online after close")
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(why)
 	if err := newRoster(r.rule, func() {}).WaitOnline(ctx, true); err != why {
-		t.Errorf("a wait whose context has ended: %v", err)
+		t.Errorf("WaitOnline with a canceled context: %v", err)
 	}
 }
 
-// A channel ends once, for the first reason.
+// A channel keeps the reason of its first close.
 func TestChannelEnds(t *testing.T) {
 	t.Parallel()
 	c := newChannel(id.ID{1}, id.PeerID{2}, id.PeerID{2}, 1, nil, discovery.PeerInfo{})
 	if !c.Live() || !c.Local {
-		t.Errorf("a new channel: live %v, local %v", c.Live(), c.Local)
+		t.Errorf("a new channel: open %v, local %v", c.Live(), c.Local)
 	}
 	c.end(link.CodeStreamTooSlow, "slow")
 	c.end(link.CodeSuccess, "")
 	if code, detail := c.Reason(); c.Live() || code != link.CodeStreamTooSlow || detail != "slow" {
-		t.Errorf("live %v, ended with %v %q", c.Live(), code, detail)
+		t.Errorf("open %v, closed with %v %q", c.Live(), code, detail)
 	}
 }
 
-// Items are copied, whatever their size, into buffers that are used again.
+// copyItems copies items of any size, and does not use an oversized buffer.
 func TestPack(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 100, 1 << 13, 1<<14 + 1, 1 << 20, 1<<21 + 1} {

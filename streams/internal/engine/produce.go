@@ -14,27 +14,27 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// Limits on what a peer may ask for.
+// Limits and timeouts on the producer's side.
 const (
-	maxChannels  = 8192 // subscriptions on one link
-	maxParked    = 1024 // refused subscriptions that are remembered for each stream
-	maxTurned    = 1024 // refusals that are remembered for the status
-	checkPending = 30 * time.Second
-	holdPlace    = time.Second // before a free place is offered to those that were refused
-	confirmAfter = 10 * time.Second
+	maxChannels  = 8192             // subscriptions on one link
+	maxParked    = 1024             // rejected requests that a producer remembers for retry notifications
+	maxTurned    = 1024             // refusals that the node remembers for its status
+	checkPending = 30 * time.Second // for the ticket checks of a request
+	holdPlace    = time.Second      // before a free slot is offered to rejected consumers
+	confirmAfter = 10 * time.Second // for the consumer to confirm an acceptance
 )
 
-// request is a subscription that a consumer asks for.
+// request is a consumer's request to subscribe, as seen by the producer's node.
 type request struct {
-	server    *server       // nil: this node
-	local     *consumerSide // of this node
+	server    *server       // link of a remote consumer; nil for a local consumer
+	local     *consumerSide // the consumer's end; nil for a remote consumer
 	sub       wire.Subscribe
 	peer      id.PeerID
 	since     time.Time
 	cancelled bool // guarded by the server's mutex
 }
 
-// receive handles a new request. Like everything about requests it runs in the loop.
+// handleRequest processes a new request. Like all request handling, it runs in the loop.
 func (s *Service) receive(r *request) {
 	if r.server != nil {
 		s.measure(r.peer)
@@ -44,7 +44,7 @@ func (s *Service) receive(r *request) {
 	}
 }
 
-// reconsider decides on the requests that wait for ticket checks.
+// processPendingRequests retries the requests that are waiting for ticket checks.
 func (s *Service) reconsider(catalog discovery.Catalog) {
 	waiting := s.waiting
 	s.waiting = nil
@@ -56,7 +56,7 @@ func (s *Service) reconsider(catalog discovery.Catalog) {
 	}
 }
 
-// decide answers a request, or reports false if that has to wait.
+// decide accepts or rejects a request. It returns false if the request must wait for a ticket check.
 func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) bool {
 	if r.server != nil && !r.server.wanted(r) {
 		return true
@@ -64,7 +64,7 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 	info, known := catalog.Get(r.peer)
 	if !known {
 		s.metrics.rejected.Inc()
-		s.refuse(r, nil, link.CodeUnknownPeer, "no entry of the peer is known here")
+		s.refuse(r, nil, link.CodeUnknownPeer, "the consumer's node is not in the producer's catalog")
 		return true
 	}
 	s.mu.Lock()
@@ -75,7 +75,7 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 	s.mu.Unlock()
 	if k == nil {
 		s.metrics.rejected.Inc()
-		s.refuse(r, nil, link.CodeStreamNotFound, "there is no such stream here")
+		s.refuse(r, nil, link.CodeStreamNotFound, "the node does not produce the stream")
 		return true
 	}
 	if code, detail := k.compatible(&r.sub); code != 0 {
@@ -88,7 +88,7 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 	}
 	if most := k.cfg.MaxConsumers; most > 0 && k.consumers() >= most {
 		k.metrics.rejected.Add(1)
-		s.refuse(r, k, link.CodeStreamNoCapacity, fmt.Sprintf("all %d places are taken", most))
+		s.refuse(r, k, link.CodeStreamNoCapacity, fmt.Sprintf("the limit of %d consumers is reached", most))
 		s.park(k, r, link.CodeStreamNoCapacity)
 		return true
 	}
@@ -97,7 +97,7 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 		if now.Sub(r.since) < checkPending {
 			return false
 		}
-		verdict.Reason = "the ticket check took too long"
+		verdict.Reason = "the ticket check timed out"
 		fallthrough
 	case admission.Denied:
 		k.metrics.rejected.Add(1)
@@ -109,25 +109,26 @@ func (s *Service) decide(r *request, catalog discovery.Catalog, now time.Time) b
 	return true
 }
 
-// compatible checks that both ends mean the same by the stream.
+// checkCompatible checks that the producer can serve the requested codec, schema and keys. It returns a zero code if
+// so.
 func (s *Sink) compatible(sub *wire.Subscribe) (link.Code, string) {
 	own := &s.schema
 	tolerant := own.Fingerprint.IsZero() || sub.Fingerprint.IsZero()
 	switch {
 	case own.Codec == "":
-		return codeUnfit, "the producer does not know the type of its items yet"
+		return codeUnfit, "the producer does not know its item type yet"
 	case sub.Codec != own.Codec:
 		return codeUnfit, fmt.Sprintf("the producer encodes with %s, the consumer with %s", own.Codec, names.Clean(sub.Codec))
 	case sub.Fingerprint != own.Fingerprint && !tolerant:
-		return codeUnfit, fmt.Sprintf("the producer's items are of schema %s, the consumer's of %s",
+		return codeUnfit, fmt.Sprintf("the producer has schema %s, but the consumer has %s",
 			own.Fingerprint.Short(), sub.Fingerprint.Short())
 	case len(sub.Keys) > 0 && !s.cfg.Keyed:
-		return link.CodeStreamNoKeys, "the producer gives its items no keys"
+		return link.CodeStreamNoKeys, "the producer's items have no keys"
 	}
 	return 0, ""
 }
 
-// accept begins the producer's side of a subscription.
+// accept creates the producer's side of a subscription and notifies the consumer.
 func (s *Service) accept(r *request, k *Sink, info discovery.PeerInfo) {
 	window := narrow(r.sub.Window, k.cfg.Queue)
 	limits := fan.Limits{Items: int(window.Items), Bytes: int(window.Bytes)}
@@ -160,14 +161,14 @@ func (s *Service) accept(r *request, k *Sink, info discovery.PeerInfo) {
 	if r.local != nil {
 		o.confirm()
 	}
-	if o.closed.Load() { // the link ended meanwhile
+	if o.closed.Load() { // the link was closed in the meantime
 		k.detach(o, o.stats())
 	}
 }
 
-// refuse answers a request with a reason.
+// reject rejects a request and records the reason.
 func (s *Service) refuse(r *request, k *Sink, code link.Code, detail string) {
-	s.log.Debug("refused a consumer", "stream", r.sub.Stream, "peer", r.peer, "reason", code.Explain(detail))
+	s.log.Debug("rejected a consumer", "stream", r.sub.Stream, "peer", r.peer, "reason", code.Explain(detail))
 	s.note(r.sub.Stream, Refusal{Peer: r.peer, Code: code, Detail: detail})
 	if r.server == nil {
 		s.refused(r.local, code, detail)
@@ -176,13 +177,13 @@ func (s *Service) refuse(r *request, k *Sink, code link.Code, detail string) {
 	r.server.refuse(r, code, detail)
 }
 
-// turnedKey names a peer that was refused by a stream.
+// refusalKey identifies a peer that was rejected by the producer of a stream.
 type turnedKey struct {
 	stream id.ID
 	peer   id.PeerID
 }
 
-// note remembers a refusal for the status.
+// recordRefusal remembers a refusal for the status.
 func (s *Service) note(stream id.ID, r Refusal) {
 	key := turnedKey{stream, r.Peer}
 	now := time.Now()
@@ -201,7 +202,7 @@ func (s *Service) note(stream id.ID, r Refusal) {
 	s.turned[key] = &r
 }
 
-// park remembers a refused request, to tell the consumer when it is worth another try.
+// park remembers a rejected request, so that the consumer can be notified when a retry may succeed.
 func (s *Service) park(k *Sink, r *request, code link.Code) {
 	stream, v, in := r.sub.Stream, r.server, r.local
 	notify := func() bool {
@@ -218,18 +219,18 @@ func (s *Service) park(k *Sink, r *request, code link.Code) {
 	k.parked = append(k.parked, parked{code: code, peer: r.peer, notify: notify})
 }
 
-// freed cleans up after a subscription that has ended.
+// removeSubscription cleans up after a closed subscription.
 func (s *Service) freed(o *producerSide) {
 	s.unlist(o)
 	o.sink.metrics.consumers.Add(-1)
 	code, detail := o.channel.Reason()
-	s.log.Debug("a consumer is gone", "stream", o.sink.cfg.Name, "peer", o.channel.Consumer,
+	s.log.Debug("consumer disconnected", "stream", o.sink.cfg.Name, "peer", o.channel.Consumer,
 		"reason", code.Explain(detail))
 	s.rt.Wake()
 }
 
-// cutStuck ends the subscription of a consumer that the producer has waited for while it took nothing, if that lasted
-// too long.
+// disconnectIfStalled closes a subscription whose consumer has blocked the producer for the stall timeout without
+// consuming anything. It reports whether it closed the subscription.
 func (s *Sink) cutStuck(o *producerSide, plan *schedule) bool {
 	if s.cfg.Policy != fan.Block || s.cfg.Stall < 0 {
 		return false
@@ -243,15 +244,16 @@ func (s *Sink) cutStuck(o *producerSide, plan *schedule) bool {
 	case plan.now.Before(due):
 		plan.at(due)
 		return false
-	case plan.late: // what the consumer took meanwhile may not have been heard of
+	case plan.late: // this process was stalled, so it may not have read the consumer's credit yet
 		o.excuse(plan.now)
 		return false
 	}
-	s.cutSlow(o, fmt.Sprintf("it took nothing for %v while the producer waited for it", s.cfg.Stall))
+	s.cutSlow(o, fmt.Sprintf("it consumed nothing for %v while the producer was blocked", s.cfg.Stall))
 	return true
 }
 
-// review judges the consumers of a sink by their current entries, and those that were refused.
+// reconcileSink closes the subscriptions of consumers that are stalled or not allowed, and notifies the parked
+// consumers whose retry may succeed.
 func (s *Service) review(k *Sink, catalog discovery.Catalog, plan *schedule) {
 	k.fan.Lock()
 	subs, closing := k.subs, k.shut
@@ -267,7 +269,7 @@ func (s *Service) review(k *Sink, catalog discovery.Catalog, plan *schedule) {
 		}
 		info, known := catalog.Get(o.channel.Consumer)
 		if !known {
-			continue // its connection tells when it is gone
+			continue // the link will report if the peer is gone
 		}
 		if verdict := k.admission.Check(info, plan.now); verdict.Decision != admission.Allowed {
 			s.note(k.cfg.Stream, Refusal{Peer: info.ID(), Code: link.CodeStreamNotAllowed, Detail: verdict.Reason})
@@ -284,7 +286,7 @@ func (s *Service) review(k *Sink, catalog discovery.Catalog, plan *schedule) {
 	}
 	free := 0
 	if most := k.cfg.MaxConsumers; most > 0 && k.consumers() < most {
-		// The one that has left may only have lost its connection, and come back.
+		// Hold the slot briefly, because the consumer that left may be about to reconnect.
 		if k.freeSince.IsZero() {
 			k.freeSince = plan.now
 		}

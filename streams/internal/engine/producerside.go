@@ -11,42 +11,43 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// port is where a producerSide leads. ready is called, without blocking, when that has something to give; it is not
-// called again until the port has asked for it.
+// port is the destination of a producerSide: a link or a local consumer. ready is called when the producerSide has
+// something to send, and must not block. It is not called again until the port has fetched the data.
 type port interface {
 	ready(o *producerSide)
 }
 
-// producerSide is a subscription at the producer: a queue and where it leads. From its acceptance on items are queued,
-// but only when the consumer has confirmed that, and so knows where it has begun, does the producer count it as a
-// consumer and send items. If the connection breaks before, neither side takes it for a subscription.
+// producerSide is the producer's end of a subscription: a queue and a port. It queues items from the moment of
+// acceptance. However, the producer counts the consumer and sends items only after the consumer has confirmed the
+// acceptance, and so knows its starting position. If the connection is lost before that, neither side treats the
+// subscription as established.
 type producerSide struct {
 	sink     *Sink
 	channel  *Channel
-	number   uint32 // on the link
-	keys     map[uint64]struct{}
+	number   uint32              // channel number on the link
+	keys     map[uint64]struct{} // hashes of the requested keys; nil means all items
 	filtered bool
 	port     port
-	version  uint8 // the latest protocol version of the consumer's node; zero for a consumer on this node
+	version  uint8 // highest protocol version of the consumer's node; zero for a local consumer
 	closed   atomic.Bool
 
 	mu        sync.Mutex // guards all following fields
 	lane      *fan.Lane
-	begun     bool         // the acceptance was told, or is told first
-	accept    *wire.Accept // to be told first
-	heard     bool         // the consumer has confirmed it
-	confirmed bool         // and the loop has seen that
-	listed    bool         // the port knows that there is something
-	yielding  bool         // items that find no room are dropped
-	draining  bool
-	over      bool // no more items
-	end       *wire.End
-	offered   uint64   // of the run that was offered last: items before this number were queued, if they match
-	held      *fan.Run // which found no room and was not dropped, from index heldFrom on; nil: none
+	begun     bool         // start has been called
+	accept    *wire.Accept // accept frame to send before anything else; nil once sent
+	heard     bool         // the consumer's confirmation has arrived
+	confirmed bool         // the loop has processed the confirmation
+	listed    bool         // the port has been notified and has not fetched the data yet
+	yielding  bool         // items that do not fit are dropped; see dropOnOverflow
+	draining  bool         // the subscription closes when the queue is empty
+	over      bool         // no more items are queued or sent
+	end       *wire.End    // end frame to send; nil if there is none
+	offered   uint64       // matching items of the last run below this number were queued
+	held      *fan.Run     // run whose items from blockedFrom on did not fit; nil if none
 	heldFrom  int
-	moved     time.Time // held: when it came to that, or when the consumer last took something after that
-	consumed  wire.Credit
-	pieces    []fan.Piece
+	moved     time.Time   // when blocked was set, or the consumer last made progress since
+	consumed  wire.Credit // latest totals from the consumer
+	pieces    []fan.Piece // reused result of dequeueLocked
 }
 
 func newProducerSide(s *Sink, ch *Channel, number uint32, window fan.Limits, p port) *producerSide {
@@ -71,8 +72,8 @@ func newProducerSide(s *Sink, ch *Channel, number uint32, window fan.Limits, p p
 	return o
 }
 
-// narrow returns the smaller of a consumer's window and the producer's queue: what a producer would not let wait here
-// should not wait there.
+// clampWindow limits a consumer's window to the size of the producer's queue, so that no more is buffered at the
+// consumer than the producer would buffer itself.
 func narrow(w wire.Window, q fan.Limits) wire.Window {
 	return wire.Window{
 		Items: uint32(max(1, min(int64(w.Items), int64(q.Items), wire.MaxWindow))),
@@ -80,8 +81,9 @@ func narrow(w wire.Window, q fan.Limits) wire.Window {
 	}
 }
 
-// offer queues items of a run from index from on. It returns the index of the first that it did not deal with, how far
-// those that match were queued, and whether the queue is full and something must be done about it.
+// offer queues the items of r from index from on. next is the index of the first item that was neither queued nor
+// dropped. Matching items before the index queued were queued. lagging reports that the queue is full and the caller
+// must apply the lag policy.
 func (o *producerSide) offer(r *fan.Run, from int) (next, queued int, lagging bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -108,11 +110,11 @@ func (o *producerSide) offer(r *fan.Run, from int) (next, queued int, lagging bo
 	return next, queued, next < r.Len()
 }
 
-// fullLocked reports whether items are held back and still find no room.
+// fullLocked reports whether items are blocked and the queue still has no room.
 func (o *producerSide) fullLocked() bool { return o.held != nil && !o.yielding && !o.lane.HasRoom() }
 
-// stuck returns since when the producer has waited for the consumer and that has taken nothing; zero when it does not
-// wait.
+// stalledSince returns since when the consumer has blocked the producer without making progress. It returns the zero
+// time if the consumer does not block the producer.
 func (o *producerSide) stuck() time.Time {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -122,14 +124,14 @@ func (o *producerSide) stuck() time.Time {
 	return o.moved
 }
 
-// excuse counts the time until now as if the consumer had taken something.
+// resetStall restarts the stall timeout at now.
 func (o *producerSide) excuse(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.moved = now
 }
 
-// droppedLocked counts what the lane has dropped since it had dropped before.
+// countDroppedLocked adds the items that the queue has dropped to the counters. before is the queue's previous total.
 func (o *producerSide) droppedLocked(before uint64) {
 	if n := o.lane.Stats().Dropped - before; n > 0 {
 		o.channel.dropped.Add(n)
@@ -137,7 +139,7 @@ func (o *producerSide) droppedLocked(before uint64) {
 	}
 }
 
-// took reports whether item i of the run that was offered last went into the queue.
+// wasQueued reports whether item i of r, the run that was offered last, was queued.
 func (o *producerSide) took(r *fan.Run, i int) bool {
 	if o.filtered {
 		if _, ok := o.keys[r.Keys[i]]; !ok {
@@ -149,7 +151,7 @@ func (o *producerSide) took(r *fan.Run, i int) bool {
 	return r.Number(i) < o.offered
 }
 
-// seed queues history from the number on.
+// seed queues the items of history whose numbers are at least from.
 func (o *producerSide) seed(history []*fan.Run, from uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -160,7 +162,7 @@ func (o *producerSide) seed(history []*fan.Run, from uint64) {
 	}
 }
 
-// begin has the acceptance told, and then what comes.
+// start schedules the accept frame, which precedes all other frames of the subscription.
 func (o *producerSide) begin(a wire.Accept) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -180,7 +182,7 @@ func (o *producerSide) emptyLocked() bool {
 	return n == 0
 }
 
-// notifyLocked tells the port, once, that there is something to give.
+// notifyLocked notifies the port if there is something to send and the port has not been notified yet.
 func (o *producerSide) notifyLocked() {
 	if o.begun && !o.listed && o.somethingLocked() {
 		o.listed = true
@@ -188,7 +190,7 @@ func (o *producerSide) notifyLocked() {
 	}
 }
 
-// roomLocked lets the producer, if it waits for this consumer, offer again what is held back.
+// signalRoomLocked wakes the sink if it is blocked on this consumer, so that it offers the blocked items again.
 func (o *producerSide) roomLocked() {
 	if o.held == nil {
 		return
@@ -200,8 +202,8 @@ func (o *producerSide) roomLocked() {
 	}
 }
 
-// yield drops items that find no room from now on instead of waiting or cutting the consumer off: the producer is being
-// closed, and the consumer is told at the end.
+// dropOnOverflow makes the subscription drop items that do not fit, instead of blocking or disconnecting. It is used
+// while the producer is closing; the end frame reports the dropped items.
 func (o *producerSide) yield() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -210,7 +212,7 @@ func (o *producerSide) yield() {
 	o.roomLocked()
 }
 
-// credit takes in how much the consumer has consumed in all. The first word of it confirms the acceptance.
+// credit records the totals that the consumer has consumed. The first credit also confirms the acceptance.
 func (o *producerSide) credit(c wire.Credit) {
 	o.mu.Lock()
 	if c.Items >= o.consumed.Items && c.Bytes >= o.consumed.Bytes {
@@ -229,34 +231,35 @@ func (o *producerSide) credit(c wire.Credit) {
 	}
 }
 
-// taken returns how many items the consumer has consumed.
+// consumedItems returns the number of items that the consumer has consumed.
 func (o *producerSide) taken() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return uint64(o.consumed.Items)
 }
 
-// confirm begins the subscription: the consumer knows of it. Only the loop calls it, so that a program that sees the
-// channel finds the producer online, if that makes it so.
+// confirm establishes the subscription after the consumer's confirmation. It runs in the loop, so that the producer's
+// online state is updated before a program can see the channel.
 func (o *producerSide) confirm() {
 	o.sink.roster.admit(o.channel)
 	o.mu.Lock()
-	o.heard, o.confirmed = true, true // a consumer on this node says nothing first
+	o.heard, o.confirmed = true, true // a local consumer sends no initial credit
 	o.notifyLocked()
 	o.mu.Unlock()
-	if !o.channel.Live() { // was ended meanwhile
+	if !o.channel.Live() { // closed in the meantime
 		o.sink.roster.remove(o.channel)
 	}
 }
 
-// overdue reports whether the consumer has not confirmed for too long.
+// confirmTimedOut reports whether the consumer has failed to confirm within confirmTimeout.
 func (o *producerSide) overdue(now time.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return !o.confirmed && now.Sub(o.channel.Since) > confirmAfter
 }
 
-// takeLocked takes what credit allows, at most about a frame's worth. The pieces are valid until the next call.
+// dequeueLocked removes as many items as the credit allows, up to about one frame. The chunks are valid until the next
+// call.
 func (o *producerSide) takeLocked() ([]fan.Piece, fan.Batch, bool) {
 	if o.over || !o.confirmed {
 		return nil, fan.Batch{}, false
@@ -304,7 +307,7 @@ func (o *producerSide) Fill(out *link.Batch) (more bool) {
 	return more
 }
 
-// drainedLocked ends a subscription that was to be drained and is.
+// finishDrainLocked stops a draining subscription whose queue is empty. It reports whether it did.
 func (o *producerSide) drainedLocked() bool {
 	if !o.draining || o.over || !o.emptyLocked() {
 		return false
@@ -313,7 +316,7 @@ func (o *producerSide) drainedLocked() bool {
 	return true
 }
 
-// endLocked stops the flow, and has the consumer told if tell is set.
+// stopLocked stops the flow of items and drops the queue. If notify is set, it schedules an end frame.
 func (o *producerSide) endLocked(code link.Code, detail string, tell bool) {
 	o.over = true
 	o.roomLocked()
@@ -329,12 +332,13 @@ func (o *producerSide) endLocked(code link.Code, detail string, tell bool) {
 	}
 	o.end = &wire.End{Channel: o.number, Code: code, Detail: detail}
 	if code == link.CodeShutdown {
-		// The last chance to tell. Otherwise the consumer may come back, and history may have what it lost.
+		// This is the last chance to report the loss. With any other code the consumer may reconnect, and recover the
+		// items from the history.
 		o.end.Lost, o.end.Last = lost, last
 	}
 }
 
-// drain ends the subscription once all that is queued was sent.
+// drain closes the subscription once all queued items have been sent.
 func (o *producerSide) drain() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -342,10 +346,10 @@ func (o *producerSide) drain() {
 	o.notifyLocked()
 }
 
-// cut ends the subscription because of its consumer.
+// disconnect closes the subscription and sends the reason to the consumer.
 func (o *producerSide) cut(code link.Code, detail string) { o.close(code, detail, true) }
 
-// close ends the subscription now; tell says whether the consumer is to be told why.
+// close closes the subscription immediately. If notify is set, it sends the reason to the consumer.
 func (o *producerSide) close(code link.Code, detail string, tell bool) {
 	o.mu.Lock()
 	if !o.over {
@@ -356,7 +360,7 @@ func (o *producerSide) close(code link.Code, detail string, tell bool) {
 	o.done(code, detail)
 }
 
-// done takes the subscription off its sink, once.
+// remove detaches the subscription from its sink and closes its channel. Only the first call has an effect.
 func (o *producerSide) done(code link.Code, detail string) {
 	if o.closed.Swap(true) {
 		return

@@ -9,20 +9,21 @@ import (
 	"github.com/mosaik-go/mosaik/discovery"
 )
 
-// Online decides, from the peers at the other ends of all live channels, whether a producer or consumer is online.
+// Online is the online condition of a producer or consumer. It is called with the peers of all open channels.
 type Online func(peers []discovery.PeerInfo) bool
 
-// roster is the live channels of a producer or consumer, and who waits for them to change.
+// channelSet holds the open channels and the online state of a producer or consumer, and lets goroutines wait for
+// changes.
 type roster struct {
 	rule   Online
-	kick   func() // has the service call refresh
+	kick   func() // wakes the loop, which calls refresh
 	online atomic.Bool
-	dirty  atomic.Bool
+	dirty  atomic.Bool // online must be evaluated again
 
-	mu       sync.Mutex // guards all following fields
-	channels []*Channel // never changed in place
-	changed  chan struct{}
-	closed   error
+	mu       sync.Mutex    // guards all following fields
+	channels []*Channel    // copied on write
+	changed  chan struct{} // closed and replaced on each change
+	closed   error         // result of all waits after close; nil before
 }
 
 func newRoster(rule Online, kick func()) *roster {
@@ -34,7 +35,7 @@ func newRoster(rule Online, kick func()) *roster {
 func (r *roster) judge(peers []discovery.PeerInfo) (online bool) {
 	defer func() {
 		if recover() != nil {
-			online = false // the condition is not ours
+			online = false // the condition is user code, and a panic counts as not met
 		}
 	}()
 	return r.rule(peers)
@@ -47,7 +48,7 @@ func (r *roster) add(c *Channel) {
 	r.poke()
 }
 
-// admit is add, and judges the online state first. Only the service's loop calls it.
+// addAndRefresh is like add, but updates the online state before the channel becomes visible. It runs in the loop.
 func (r *roster) admit(c *Channel) {
 	now := r.judge(peersOf(append(slices.Clip(r.list()), c)))
 	r.mu.Lock()
@@ -65,7 +66,7 @@ func (r *roster) remove(c *Channel) {
 	r.poke()
 }
 
-// poke tells waiters that something changed and has the online state judged again.
+// markChanged wakes the waiters and makes the loop evaluate the online condition again.
 func (r *roster) poke() {
 	r.broadcast()
 	r.dirty.Store(true)
@@ -81,7 +82,7 @@ func (r *roster) broadcast() {
 	}
 }
 
-// refresh judges the online state if something changed. Only the service's loop calls it.
+// refresh evaluates the online condition if something has changed. It runs in the loop.
 func (r *roster) refresh() {
 	if !r.dirty.Swap(false) {
 		return
@@ -95,7 +96,7 @@ func (r *roster) refresh() {
 	}
 }
 
-// update takes over what the catalog says of the peers.
+// update copies the current peer entries from the catalog into the channels.
 func (r *roster) update(catalog discovery.Catalog) {
 	news := false
 	for _, c := range r.list() {
@@ -125,15 +126,15 @@ func peersOf(channels []*Channel) []discovery.PeerInfo {
 	return out
 }
 
-// Peers returns the peers at the other ends of all live channels.
+// Peers returns the peers of all open channels.
 func (r *roster) Peers() []discovery.PeerInfo { return peersOf(r.list()) }
 
-// WaitPeers waits until ok holds for the peers.
+// WaitPeers blocks until ok returns true for the peers.
 func (r *roster) WaitPeers(ctx context.Context, ok func([]discovery.PeerInfo) bool) error {
 	return r.wait(ctx, func(channels []*Channel) bool { return ok(peersOf(channels)) })
 }
 
-// WaitOnline waits until the online state is as wanted.
+// WaitOnline blocks until the online state equals want.
 func (r *roster) WaitOnline(ctx context.Context, want bool) error {
 	return r.wait(ctx, func([]*Channel) bool { return r.online.Load() == want })
 }
@@ -157,7 +158,7 @@ func (r *roster) wait(ctx context.Context, ok func([]*Channel) bool) error {
 	}
 }
 
-// close ends all waits with why, and is final.
+// close makes all current and future waits return cause.
 func (r *roster) close(why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

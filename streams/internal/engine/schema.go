@@ -12,13 +12,14 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// A consumer first asks for items of its own type. A producer of another type refuses that; then the consumer asks for
-// the description of the producer's type, and if it can read that, subscribes again as a consumer of that type.
+// A consumer first subscribes with its own schema. If the producer rejects that schema, the consumer requests the
+// producer's schema. If it can convert such items, it subscribes again with the producer's schema.
 
 // ErrNoStream reports that a node neither produces nor consumes a stream.
 var ErrNoStream = errors.New("the node neither produces nor consumes the stream")
 
-// Schema asks a node what the items of a stream are: those of its producer, or of a consumer there if it has none.
+// Schema requests the item type of a stream from a node. The node reports the type of its producer or, if it has no
+// producer, the type of a consumer.
 func (s *Service) Schema(ctx context.Context, peer id.PeerID, stream id.ID) (wire.Schema, error) {
 	return s.schemaProtocol().Request(ctx, s.host, peer, stream)
 }
@@ -43,7 +44,8 @@ func (s *Service) schemaHere(stream id.ID) (wire.Schema, bool) {
 	return s.consumedLocked(stream)
 }
 
-// consumed returns the type that a consumer of this node has, that of one with a type of its own if there is one.
+// consumerSchema returns the schema of a consumer of the stream on this node. It prefers a typed consumer to a consumer
+// that accepts any type.
 func (s *Service) consumed(stream id.ID) (wire.Schema, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,8 +65,8 @@ func (s *Service) consumedLocked(stream id.ID) (schema wire.Schema, ok bool) {
 	return schema, ok
 }
 
-// learn asks a producer that has refused this consumer's type for its own, and has the consumer ask again if it can
-// read that.
+// resolveSchema requests the schema of a producer that has rejected the consumer's schema. If the consumer can convert
+// the items, resolveSchema schedules another attempt.
 func (s *Service) learn(t *subscription) {
 	if t.syncing {
 		return
@@ -72,7 +74,7 @@ func (s *Service) learn(t *subscription) {
 	t.syncing = true
 	s.rt.Tasks.Go(func() {
 		schema, err := s.Schema(s.rt.Context(), t.peer, t.src.cfg.Stream)
-		known := err == nil && schema.Codec != "" // one that has no name does not know its type yet
+		known := err == nil && schema.Codec != "" // an empty codec means that the producer does not know its type yet
 		var decoder any
 		if known {
 			decoder, err = t.src.cfg.Resolve(schema)
@@ -80,8 +82,8 @@ func (s *Service) learn(t *subscription) {
 		s.post(func() {
 			t.syncing = false
 			switch {
-			case !known: // an older program, or the producer has ended; the refusal says enough
-				s.log.Debug("cannot ask a producer for its type", "stream", t.src.cfg.Name, "peer", t.peer, "err", err)
+			case !known: // the peer runs an older release, or the producer has stopped; keep the original refusal
+				s.log.Debug("cannot get the item type from a producer", "stream", t.src.cfg.Name, "peer", t.peer, "err", err)
 			case err != nil:
 				detail := names.Line(fmt.Sprintf("this program cannot read the producer's type: %v", err), wire.MaxDetail)
 				if t.attempts.last.Detail != detail {

@@ -9,21 +9,21 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// server is the link of a consumer's node.
+// server is the producer's end of a link from a consumer's node.
 type server struct {
 	*peerlink.Link
 	svc *Service
 
-	mu    sync.Mutex // guards all following fields
-	subs  map[uint32]*producerSide
-	asked map[uint32]*request // not answered yet, those that were cancelled meanwhile included
-	gone  bool
+	mu    sync.Mutex               // guards all following fields
+	subs  map[uint32]*producerSide // accepted subscriptions by channel number
+	asked map[uint32]*request      // requests without a response, including canceled requests
+	gone  bool                     // the link is closed
 }
 
 // ready implements port.
 func (v *server) ready(o *producerSide) { v.AddSource(o) }
 
-// read handles what the consumer's side sends until the link ends.
+// read handles the frames from the consumer's node until the link is closed.
 func (v *server) read() error {
 	first, err := v.In.Next()
 	if err != nil {
@@ -77,14 +77,15 @@ func (v *server) handle(kind wire.Kind, body []byte) error {
 			v.cancel(o, f.Code)
 		}
 	default:
-		return link.Violation("unknown kind of frame %d", kind)
+		return link.Violation("unknown frame kind %d", kind)
 	}
 	return nil
 }
 
-// cancel ends a subscription for the consumer. The status shows if the consumer does not allow this node any more.
+// handleCancel closes a subscription that the consumer has canceled. If the consumer does not allow this node, it
+// records that for the status.
 func (v *server) cancel(o *producerSide, code link.Code) {
-	detail, first := "the consumer ended it", !o.closed.Load()
+	detail, first := "the consumer canceled the subscription", !o.closed.Load()
 	if code == link.CodeStreamNotAllowed {
 		detail = deniedDetail
 	}
@@ -100,7 +101,8 @@ func (v *server) sub(channel uint32) *producerSide {
 	return v.subs[channel]
 }
 
-// cancelled notes that the consumer has cancelled a channel. It returns the producer's side, if there is one already.
+// markCanceled marks a pending request on a channel as canceled. It returns the channel's subscription, or nil if none
+// has been accepted.
 func (v *server) cancelled(channel uint32) *producerSide {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -110,7 +112,7 @@ func (v *server) cancelled(channel uint32) *producerSide {
 	return v.subs[channel]
 }
 
-// wanted reports whether a request still has to be answered. One that has not is forgotten.
+// needsResponse reports whether a request still needs a response. If not, it removes the request.
 func (v *server) wanted(r *request) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -121,7 +123,8 @@ func (v *server) wanted(r *request) bool {
 	return true
 }
 
-// answer records the producer's side of an accepted request. It reports false when the consumer has cancelled it.
+// register replaces an accepted request with its subscription. It returns false if the request was canceled or the link
+// is closed.
 func (v *server) answer(r *request, o *producerSide) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -133,7 +136,7 @@ func (v *server) answer(r *request, o *producerSide) bool {
 	return true
 }
 
-// refuse answers a request with a reason.
+// reject removes a request and sends the rejection.
 func (v *server) refuse(r *request, code link.Code, detail string) {
 	v.mu.Lock()
 	delete(v.asked, r.sub.Channel)

@@ -1,10 +1,12 @@
-// Package engine moves the items of streams between the nodes of a network as bytes; package streams puts types on it.
+// Package engine transports the encoded items of streams between the nodes of a network. Package streams adds types.
 //
-// On each node a [Service] keeps the producers (sinks) and consumers (sources). One goroutine, its loop, decides which
-// consumer is subscribed to which producer: it reconciles subscriptions with the catalog, the requests of peers, and
-// what the program asked for. Items never pass through it. They go from a sink's fan-out goroutine into the producer's
-// side of each subscription, from there through the writer of a link to the other node, whose reader puts them into the
-// sources.
+// On each node, a [Service] holds the producers ([Sink]) and the consumers ([Source]). A single goroutine, the loop,
+// decides which consumer is subscribed to which producer. It reconciles the subscriptions with the catalog, the
+// requests of peers and the calls of the program.
+//
+// Items do not pass through the loop. A sink's fan-out goroutine adds them to the queue of each subscription
+// (producerSide), the link's writer sends them to the consumer's node, and the link's reader there adds them to the
+// source.
 package engine
 
 import (
@@ -27,11 +29,11 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// reconcileEvery is the longest time between two passes of the loop while anything is subscribed: round-trip times
-// change without notice, and quiet links must be kept alive.
+// reconcileInterval is the maximum time between two passes of the loop while there are subscriptions. Periodic passes
+// are needed because round-trip times change without notification, and idle links need keepalives.
 const reconcileEvery = time.Second
 
-// Service is all streams of one node.
+// Service manages all producers and consumers of one node.
 type Service struct {
 	node    *node.Node
 	disc    *discovery.Discovery
@@ -43,13 +45,13 @@ type Service struct {
 	rt service.Runtime
 
 	postMu sync.Mutex
-	posted []func() // for the loop to run
+	posted []func() // functions for the loop to run; guarded by postMu
 
-	// The loop's.
-	here     uint32     // number of the latest subscription within this node
-	waiting  []*request // for ticket checks
+	// The following fields are owned by the loop.
+	here     uint32     // number of the most recent local channel
+	waiting  []*request // requests that are waiting for ticket checks
 	turned   map[turnedKey]*Refusal
-	whys     map[turnedKey]bool // under way: why a consumer does not allow this node, see denied
+	whys     map[turnedKey]bool // requests in flight; see recordDenial
 	round    uint64
 	lastPass time.Time
 
@@ -61,7 +63,7 @@ type Service struct {
 	closing bool
 }
 
-// Start opens the service of a node. It is meant for node.Attach.
+// Start starts the service of a node. It is called by node.Attach.
 func Start(n *node.Node) (*Service, error) {
 	count, err := newMetrics(n.Metrics, metric.Label(n.NetworkName, n.Network))
 	if err != nil {
@@ -85,11 +87,12 @@ func Start(n *node.Node) (*Service, error) {
 	return s, nil
 }
 
-// Self returns the node's identity.
+// Self returns the node's id.
 func (s *Service) Self() id.PeerID { return s.self }
 
-// post has the loop run fn. After the loop has ended nothing runs any more. What peers can cause to be posted is
-// bounded: by the subscriptions that this node asked for, by those that it lets them ask for, and by one for each link.
+// post schedules fn to run in the loop. The queue is not limited, but peers can cause only a bounded number of posts:
+// the bound follows from the subscriptions in both directions and from the number of links. fn is not run once the
+// service has stopped.
 func (s *Service) post(fn func()) {
 	s.postMu.Lock()
 	s.posted = append(s.posted, fn)
@@ -97,10 +100,10 @@ func (s *Service) post(fn func()) {
 	s.rt.Wake()
 }
 
-// reconcile runs what was posted and makes subscriptions and links match the catalog. It returns when the next pass is
-// due, zero for not before something happens.
+// reconcile is one pass of the loop. It runs the posted functions, and opens and closes subscriptions and links to
+// match the catalog. It returns the time of the next pass, or the zero time if only an event requires another pass.
 func (s *Service) reconcile() time.Time {
-	s.runPosted() // what is posted meanwhile is for the next pass
+	s.runPosted() // functions that are posted from here on run in the next pass
 	catalog := s.disc.Catalog()
 	s.round++
 	plan := schedule{now: time.Now(), round: s.round}
@@ -126,7 +129,7 @@ func (s *Service) reconcile() time.Time {
 	return plan.next
 }
 
-// runPosted runs what has been posted so far, and reports whether there was anything.
+// runPosted runs the functions that have been posted so far, and reports whether there were any.
 func (s *Service) runPosted() bool {
 	s.postMu.Lock()
 	fns := s.posted
@@ -138,10 +141,10 @@ func (s *Service) runPosted() bool {
 	return len(fns) > 0
 }
 
-// schedule is what one pass collects.
+// pass holds the state of one pass of the loop, including the time of the next pass.
 type schedule struct {
 	now, next time.Time
-	late      bool // the process, or its loop, was held up
+	late      bool // the pass is overdue, because the process or the loop was stalled
 	round     uint64
 }
 
@@ -165,9 +168,9 @@ func (s *Service) everything() (sinks []*Sink, sources []*Source) {
 	return sinks, sources
 }
 
-// Produce returns the producer of the stream on this node. If there is none, or a fallback producer, which it ends, one
-// is made, owner makes what belongs to it in the typed layer, and the stream is announced. Each successful call must be
-// matched by one ReleaseSink. existed tells whether it was there.
+// Produce returns this node's producer of a stream, and whether it already existed. If there is no producer, Produce
+// creates one, calls owner to create the typed layer's state for it, and announces the stream. A fallback producer is
+// stopped and replaced. The caller must call ReleaseSink once for each successful call.
 func (s *Service) Produce(cfg SinkConfig, owner func(*Sink) any) (sink *Sink, shared any, existed bool, err error) {
 	for {
 		s.mu.Lock()
@@ -196,7 +199,7 @@ func (s *Service) Produce(cfg SinkConfig, owner func(*Sink) any) (sink *Sink, sh
 	}
 }
 
-// addSink makes a producer and announces the stream. The service's mutex is held, and free when addSink returns.
+// addSink creates a producer and announces the stream. The caller must hold s.mu, which addSink releases.
 func (s *Service) addSink(cfg SinkConfig, owner func(*Sink) any) (*Sink, error) {
 	k := newSink(s, cfg)
 	k.refs = 1
@@ -210,17 +213,17 @@ func (s *Service) addSink(cfg SinkConfig, owner func(*Sink) any) (*Sink, error) 
 	s.metrics.producers.Inc()
 	if err := s.node.Agent.AddStream(cfg.Stream, cfg.Name); err != nil {
 		s.ReleaseSink(context.Background(), k)
-		return nil, fmt.Errorf("enter stream %s in the peer entry: %w", cfg.Name, err)
+		return nil, fmt.Errorf("add stream %s to the peer entry: %w", cfg.Name, err)
 	}
 	s.rt.Wake()
 	return k, nil
 }
 
-// Names returns what peers call themselves.
+// Names returns the table of peer names.
 func (s *Service) Names() *names.Table { return s.node.Names }
 
-// Borrow returns the producer of the stream on this node, if there is one, without a claim on it; its owner is nil for a
-// fallback producer.
+// Borrow returns this node's producer of a stream and its owner, without taking a reference. The owner of a fallback
+// producer is nil. The result is false if there is no producer.
 func (s *Service) Borrow(stream id.ID) (*Sink, any, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,8 +234,8 @@ func (s *Service) Borrow(stream id.ID) (*Sink, any, bool) {
 	return k, k.owner, true
 }
 
-// ReleaseSink gives back what one Produce took. The last one sends what is queued, until ctx ends, tells the consumers,
-// and withdraws the stream. It returns how many items were lost by that, see finish.
+// ReleaseSink releases a reference from Produce or Join. Releasing the last reference shuts down the producer within
+// ctx and withdraws the stream. The result is the number of lost items; see Sink.shutdown.
 func (s *Service) ReleaseSink(ctx context.Context, k *Sink) (lost uint64) {
 	s.mu.Lock()
 	if s.sinks[k.cfg.Stream] != k || k.refs == 0 {
@@ -248,7 +251,7 @@ func (s *Service) ReleaseSink(ctx context.Context, k *Sink) (lost uint64) {
 	return s.endSink(ctx, k)
 }
 
-// endSink ends a producer that nothing has a claim on any more.
+// closeSink shuts down and removes a producer that has no references left.
 func (s *Service) endSink(ctx context.Context, k *Sink) (lost uint64) {
 	lost = k.finish(ctx)
 	if err := s.node.Agent.RemoveStreams(k.cfg.Stream); err != nil && !errors.Is(err, discovery.ErrClosed) {
@@ -258,7 +261,7 @@ func (s *Service) endSink(ctx context.Context, k *Sink) (lost uint64) {
 	return lost
 }
 
-// sinkOf returns the producer of a stream on this node, also while it is being closed.
+// sinkOf returns this node's producer of a stream, even if it is closing, or nil.
 func (s *Service) sinkOf(stream id.ID) *Sink {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -273,14 +276,14 @@ func (s *Service) forget(k *Sink) {
 	}
 	s.mu.Unlock()
 	s.metrics.sinks.Remove(k.metrics)
-	if there { // its last Close and that of the service may meet here
+	if there { // the producer's last Close can race with the Close of the service
 		s.metrics.producers.Dec()
 		close(k.forgotten)
 		s.rt.Wake()
 	}
 }
 
-// Consume adds a consumer. ReleaseSource ends it.
+// Consume adds a consumer. The caller must release it with ReleaseSource.
 func (s *Service) Consume(cfg SourceConfig) (*Source, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -293,7 +296,7 @@ func (s *Service) Consume(cfg SourceConfig) (*Source, error) {
 	return src, nil
 }
 
-// ReleaseSource ends a consumer: its producers are told, and what it has not taken is lost. It waits until that is done.
+// ReleaseSource closes a consumer and discards its buffered items. It blocks until the subscriptions are canceled.
 func (s *Service) ReleaseSource(src *Source) {
 	s.mu.Lock()
 	_, there := s.sources[src]
@@ -315,7 +318,7 @@ func (s *Service) ReleaseSource(src *Source) {
 	}
 }
 
-// Close ends all streams in order, within ctx, and waits for everything the service started.
+// Close shuts down all streams gracefully within ctx, and waits for all goroutines of the service.
 func (s *Service) Close(ctx context.Context) error {
 	sinks, sources := s.shut()
 	var wg sync.WaitGroup
@@ -345,7 +348,7 @@ func (s *Service) Close(ctx context.Context) error {
 	return nil
 }
 
-// Kill ends everything at once. The host is gone already, and with it all links.
+// Kill stops the service immediately. The host, and with it all links, must already be closed.
 func (s *Service) Kill() {
 	sinks, sources := s.shut()
 	s.rt.Cancel()

@@ -12,72 +12,72 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// SourceConfig is what a consumer is made with.
+// SourceConfig configures a consumer.
 type SourceConfig struct {
 	Stream id.ID
-	Name   string // readable
+	Name   string // display name
 	wire.Schema
-	Any bool // it takes every type; Schema is what it asks for first
-	// Resolve returns what decodes items of another type, or an error that says why none can; it is called beside the
-	// loop.
+	Any bool // the consumer accepts any type, and requests Schema first
+	// Resolve returns a decoder for items of a different type, or an error if they cannot be read. It is called outside
+	// the loop.
 	Resolve    func(wire.Schema) (decoder any, err error)
-	Window     fan.Limits // what may wait here of each producer
-	Keys       []string   // nil: everything
+	Window     fan.Limits // limits what is buffered per producer
+	Keys       []string   // nil means all items
 	Admit      admission.Policy
 	Online     Online
 	Backoff    Backoff
-	RemoteOnly bool // not from producers on this node
-	Nearest    int  // receive from so many producers only; zero: from all
+	RemoteOnly bool // ignore the producer on this node
+	Nearest    int  // number of producers to receive from; zero means all
 }
 
-// parcel is what waits in a source: items, or a gap, or a gap before items.
+// batch is an element of a source's queue. It holds items, a gap, or a gap followed by items.
 type parcel struct {
 	in     *consumerSide
 	items  []byte
 	count  int
-	gap    Gap     // Cause zero: none
-	pooled *[]byte // what items is in, to be given back; nil when it is not
-	weighs fan.Limits
-	traces *arrived // nil: no item is traced
+	gap    Gap        // the Cause is zero if there is no gap
+	pooled *[]byte    // pooled buffer that contains items; nil if there is none
+	weighs fan.Limits // what the batch counts for in Source.buffered
+	traces *arrived   // nil if no item is traced
 }
 
-// position is what was received last from a producer.
+// position identifies the last item received from a producer.
 type position struct {
 	epoch uint64
 	last  uint64
 }
 
-// Source is one consumer handle's end: what has arrived and was not taken.
+// Source is one consumer of a stream. It buffers received items until the program dequeues them.
 type Source struct {
 	*roster
 	svc       *Service
 	cfg       SourceConfig
 	admission *admission.Controller
 
-	releaseValidators func() // removes their warnings from the node's status
+	releaseValidators func() // removes the validators' warnings from the node's status
 	metrics           *sourceMetrics
-	wake              chan struct{} // capacity one
-	waiting           atomic.Int32  // goroutines in Wait
-	ahead             atomic.Bool   // current has something
+	wake              chan struct{} // capacity 1; wakes a goroutine in Wait
+	waiting           atomic.Int32  // number of goroutines in Wait
+	ahead             atomic.Bool   // current has items left
 
-	mu     sync.Mutex // guards all following fields
+	mu     sync.Mutex // guards the following block of fields
 	queue  []parcel
-	head   int
-	popped int // parcels that were ever taken
-	closed bool
-	ending bool // nothing more will come
+	head   int  // index of the first batch in queue
+	popped int  // total number of dequeued batches
+	closed bool // the consumer was closed and the queue discarded
+	ending bool // no more items will arrive
 	at     map[id.PeerID]position
-	held   map[id.PeerID]fan.Limits // of what waits here, of each producer that has something; a gap counts as an item
+	held   map[id.PeerID]fan.Limits // size of the buffered batches by producer; a gap counts as one item
 
-	// Owned by the caller of Next; calls do not overlap.
+	// The following fields are owned by the caller of Next.
 	current            parcel
-	sent               *Sent  // of the item that Next returned last; nil: it is not traced
-	items, bytes, lost uint64 // taken by the program
-	counted            uint64 // bytes that the metrics know of
+	sent               *Sent  // trace context of the last item; nil if it is not traced
+	items, bytes, lost uint64 // totals that Next has returned
+	counted            uint64 // the part of bytes that has been added to the metrics
 
-	// The loop's.
+	// The following fields are owned by the loop.
 	subs     map[id.PeerID]*subscription
-	choosing time.Time // since when round-trip times are wanted, see choose
+	choosing time.Time // when chooseNearest first needed round-trip times; zero if never
 }
 
 func newSource(svc *Service, cfg SourceConfig) *Source {
@@ -98,10 +98,10 @@ func newSource(svc *Service, cfg SourceConfig) *Source {
 	return s
 }
 
-// Config returns what the source was made with.
+// Config returns the configuration of the source.
 func (s *Source) Config() SourceConfig { return s.cfg }
 
-// queued returns how many items wait for the program.
+// queued returns the number of buffered items.
 func (s *Source) queued() (items int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,8 +111,9 @@ func (s *Source) queued() (items int) {
 	return items
 }
 
-// Next takes the next item, or the next gap, if there is one. Calls must not overlap. The item is valid until the next
-// call; err is ErrClosed when the source is closed and, unless it was closed here, drained.
+// Next dequeues the next item or gap, and returns zero values if the queue is empty. The item is valid until the next
+// call. Next returns ErrClosed after ReleaseSource, or once the service is closed and the queue is empty. It must not
+// be called concurrently.
 func (s *Source) Next() (item []byte, from *ConsumerSide, gap Gap, err error) {
 	for {
 		c := &s.current
@@ -124,7 +125,7 @@ func (s *Source) Next() (item []byte, from *ConsumerSide, gap Gap, err error) {
 			return nil, nil, gap, nil
 		}
 		if len(c.items) > 0 {
-			item, rest, ok := fan.Cut(c.items) // was checked when it came
+			item, rest, ok := fan.Cut(c.items) // the framing was validated on arrival
 			if !ok {
 				c.items = nil
 				continue
@@ -146,7 +147,7 @@ func (s *Source) Next() (item []byte, from *ConsumerSide, gap Gap, err error) {
 	}
 }
 
-// share notes whether the current parcel has more, and lets another goroutine that waits know.
+// setHasMore records whether the current batch has items left. If so, it wakes a waiting goroutine.
 func (s *Source) share(more bool) {
 	if more != s.ahead.Load() {
 		s.ahead.Store(more)
@@ -156,7 +157,7 @@ func (s *Source) share(more bool) {
 	}
 }
 
-// advance takes the next parcel.
+// advance releases the current batch and dequeues the next. It returns false if the queue is empty.
 func (s *Source) advance() bool {
 	if n := s.current.count; n > 0 {
 		s.metrics.items.Add(n)
@@ -193,13 +194,13 @@ func (s *Source) state() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed || s.ending && s.head == len(s.queue) {
-		s.signal() // for the next one that waits
+		s.signal() // wake the next waiter
 		return ErrClosed
 	}
 	return nil
 }
 
-// Wait waits until there may be something to take.
+// Wait blocks until Next may have something to return, or until ctx is done.
 func (s *Source) Wait(ctx context.Context) error {
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)
@@ -220,7 +221,7 @@ func (s *Source) something() bool {
 	return s.closed || s.ending || s.head < len(s.queue)
 }
 
-// signal wakes one that waits; it wakes the next.
+// signal wakes one waiting goroutine, which wakes the next if necessary.
 func (s *Source) signal() {
 	select {
 	case s.wake <- struct{}{}:
@@ -228,19 +229,19 @@ func (s *Source) signal() {
 	}
 }
 
-// put takes in items from a producer, or a gap, or both, and notes how far the producer has got; last zero leaves that as
-// it is. It never blocks: what comes is bounded by the window.
+// put queues items, a gap, or both. It records last as the position in the producer's stream, unless last is zero. It
+// never blocks, because the window limits what can arrive.
 func (s *Source) put(in *consumerSide, items []byte, count int, gap Gap, last uint64) {
 	s.putPooled(in, items, nil, count, gap, last)
 }
 
-// putPooled is put, of items in a buffer that goes back to the pool.
+// putPooled is like put, for items in a pooled buffer. The source takes ownership of the buffer.
 func (s *Source) putPooled(in *consumerSide, items []byte, pooled *[]byte, count int, gap Gap, last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	traces := arrive(in, count)
 	if count > 0 && in.closed.Load() {
-		giveBack(pooled) // the next subscription begins without it
+		giveBack(pooled) // the position is not advanced, so the next subscription resumes before these items
 		return
 	}
 	if last > 0 {
@@ -250,7 +251,7 @@ func (s *Source) putPooled(in *consumerSide, items []byte, pooled *[]byte, count
 		return
 	}
 	gap.Producer = in.peer
-	// A gap behind a gap of the same producer joins it, so that gaps alone cannot fill the memory.
+	// Merge consecutive gaps of one producer, so that gaps alone cannot exhaust memory.
 	if n := in.lastParcel - s.popped; in.lastParcel > 0 && n > 0 && gap.Cause != 0 {
 		if p := &s.queue[s.head+n-1]; p.in == in && p.count == 0 && p.gap.Cause == gap.Cause && count == 0 {
 			p.gap.Lost += gap.Lost
@@ -273,7 +274,8 @@ func (s *Source) putPooled(in *consumerSide, items []byte, pooled *[]byte, count
 	}
 }
 
-// lightenLocked books a parcel out that was taken, and wakes the loop once there is room for a subscription.
+// releaseLocked subtracts a consumed batch from the buffered totals. It wakes the loop when there is room to
+// resubscribe.
 func (s *Source) lightenLocked(p *parcel) {
 	before := s.held[p.in.peer]
 	after := fan.Limits{Items: before.Items - p.weighs.Items, Bytes: before.Bytes - p.weighs.Bytes}
@@ -287,22 +289,22 @@ func (s *Source) lightenLocked(p *parcel) {
 	}
 }
 
-// heavy reports whether more than half of a subscription's window waits here.
+// overHalfWindow reports whether buffered exceeds half of the window.
 func heavy(held fan.Limits, w wire.Window) bool {
 	return held.Items > int(w.Items/2) || held.Bytes > int(w.Bytes/2)
 }
 
-// full reports whether so much of a producer waits here, from a subscription that ended, that another one must wait.
-// Each may bring a whole window, so at most one and a half ever wait; and a consumer that takes nothing does not come
-// back.
+// backlogged reports whether more than half a window of a producer's items is buffered. The consumer does not
+// resubscribe in this state. Each subscription can add a full window, so at most one and a half windows are ever
+// buffered, and a stalled consumer stays disconnected.
 func (s *Source) full(p id.PeerID, window wire.Window) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return heavy(s.held[p], window)
 }
 
-// watch has the producer told soon of what is taken next, so that it can tell a slow consumer from one that takes
-// nothing.
+// expediteCredit makes the next credit go out early, so that the producer can distinguish a slow consumer from a
+// stalled one.
 func (s *Source) watch(in *consumerSide) {
 	part := uint32(uneasy)
 	if s.full(in.peer, in.window) {
@@ -311,7 +313,7 @@ func (s *Source) watch(in *consumerSide) {
 	in.patience.Store(part)
 }
 
-// position returns what was received last from a producer.
+// position returns the position of the last item received from a producer.
 func (s *Source) position(p id.PeerID) (position, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -319,10 +321,10 @@ func (s *Source) position(p id.PeerID) (position, bool) {
 	return at, ok
 }
 
-// maxPositions bounds the producers that a source remembers.
+// maxPositions limits the number of producers whose positions a source remembers.
 const maxPositions = 4096
 
-// noteEpoch begins an epoch of a producer at a position.
+// setPosition records the starting position of a new subscription to a producer.
 func (s *Source) noteEpoch(p id.PeerID, at position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -335,17 +337,17 @@ func (s *Source) noteEpoch(p id.PeerID, at position) {
 	s.at[p] = at
 }
 
-// Channels returns the live channels.
+// Channels returns the open channels.
 func (s *Source) Channels() []*Channel { return s.list() }
 
 // IsOnline reports whether the online condition holds.
 func (s *Source) IsOnline() bool { return s.online.Load() }
 
-// Taken returns how many items, and bytes of them, the program has taken, and how many it was told that it missed. Calls
-// must not overlap with Next.
+// Consumed returns the number of items and bytes that Next has returned, and the number of items that it has reported
+// as gaps. It must not be called concurrently with Next.
 func (s *Source) Taken() (items, bytes, lost uint64) { return s.items, s.bytes, s.lost }
 
-// end says that nothing more comes; now says that what has come is lost, too.
+// stop marks the end of the input. If discard is set, it also drops the buffered items.
 func (s *Source) end(now bool) {
 	s.releaseValidators()
 	s.mu.Lock()

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 )
 
-// inLoop runs fn where the loop's fields may be read, and waits for it.
+// runInLoop runs fn in the loop and waits for it to return. If the loop has exited, fn may not run.
 func (s *Service) inLoop(fn func()) {
 	done := make(chan struct{})
 	s.post(func() {
@@ -20,13 +20,13 @@ func (s *Service) inLoop(fn func()) {
 	case <-s.rt.LoopDone():
 		select {
 		case <-done:
-		default: // the service has ended; fn does not run
+		default: // the loop has exited without running fn
 		}
 	}
 }
 
-// Refusals returns the peers that announce the stream and have no subscription, and why, by peer id. Those that are
-// farther than enough others are left out.
+// Refusals returns the reason for each producer that the consumer is not subscribed to, sorted by peer id. It omits
+// producers that are not among the nearest.
 func (s *Source) Refusals() (out []Refusal) {
 	s.svc.inLoop(func() {
 		for _, t := range s.subs {
@@ -40,10 +40,10 @@ func (s *Source) Refusals() (out []Refusal) {
 	return out
 }
 
-// Note says whether peers of this network have another secret, see discovery.
+// Note returns discovery's note about peers that use a different network secret.
 func (s *Service) Note() string { return s.disc.Note() }
 
-// LastEnded returns the channel that ended last, and when; nil before that.
+// LastClosed returns the most recently closed channel and the time when it was closed, or nil if there is none.
 func (s *Sink) LastEnded() (*Channel, time.Time) {
 	c := s.lastEnded.Load()
 	if c == nil {
@@ -54,8 +54,9 @@ func (s *Sink) LastEnded() (*Channel, time.Time) {
 	return c, c.until
 }
 
-// WaitsFor returns the channel of the consumer that the producer waits for, and since when that has taken nothing; nil
-// when it waits for none. Of several it is the one that has taken nothing for longest.
+// BlockedBy returns the channel of the consumer that blocks the producer, and the time of that consumer's last
+// progress. If there are several, it returns the consumer that has been stalled longest. It returns nil if the producer
+// is not blocked.
 func (s *Sink) WaitsFor() (slowest *Channel, since time.Time) {
 	s.fan.Lock()
 	defer s.fan.Unlock()
@@ -67,14 +68,14 @@ func (s *Sink) WaitsFor() (slowest *Channel, since time.Time) {
 	return slowest, since
 }
 
-// cutWarnEvery is the least time between two warnings that a stream cuts consumers off that are too slow.
+// slowWarnInterval is the minimum interval between a producer's warnings about slow consumers.
 const cutWarnEvery = time.Minute
 
-// cutSlow ends the subscription of a consumer that is too slow.
+// disconnectSlow closes the subscription of a consumer that is too slow.
 func (s *Sink) cutSlow(o *producerSide, detail string) {
 	peer := o.channel.Consumer
 	s.metrics.cut.Add(1)
-	s.svc.post(func() { // before the consumer can be back
+	s.svc.post(func() { // post first, so that this runs before the consumer can resubscribe
 		s.svc.note(s.cfg.Stream, Refusal{Peer: peer, Code: link.CodeStreamTooSlow, Detail: detail})
 	})
 	o.cut(link.CodeStreamTooSlow, detail)
@@ -82,21 +83,21 @@ func (s *Sink) cutSlow(o *producerSide, detail string) {
 	if last != 0 && now.Sub(time.Unix(0, last)) < cutWarnEvery || !s.warned.CompareAndSwap(last, now.UnixNano()) {
 		return
 	}
-	s.svc.log.Warn("a consumer was too slow and is cut off; items are not sent while the online condition is not met",
+	s.svc.log.Warn("disconnected a slow consumer; items are not sent while the online condition is not met",
 		"stream", s.cfg.Name, "peer", peer, "reason", detail, "consumers left", s.consumers())
 }
 
-// explain says why a subscription is not up.
+// refusal returns why a subscription is not open.
 func (t *subscription) explain(s *Service) Refusal {
 	switch {
 	case t.denied != "":
 		return Refusal{Peer: t.peer, Code: link.CodeStreamNotAllowed, Detail: t.denied}
-	case t.attempts.last.Failures > 0: // while it is asked again, it is known why not last time
+	case t.attempts.last.Failures > 0: // keep reporting the last failure during a retry
 		return t.attempts.last
 	case t.syncing:
-		return Refusal{Peer: t.peer, Detail: "asking the producer for what it knows or what its items are", Remote: true}
+		return Refusal{Peer: t.peer, Detail: "requesting the producer's catalog or item type", Remote: true}
 	case t.state == subAsking:
-		return Refusal{Peer: t.peer, Detail: "waiting for the producer's answer", Remote: true, State: backoff.State{Since: t.asked}}
+		return Refusal{Peer: t.peer, Detail: "waiting for the producer's response", Remote: true, State: backoff.State{Since: t.asked}}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,7 +112,8 @@ func (t *subscription) explain(s *Service) Refusal {
 	return Refusal{Peer: t.peer, Code: code, Detail: detail, State: f.State}
 }
 
-// Refusals returns the peers that were refused lately and not accepted since, and why, by peer id.
+// Refusals returns the reason for each peer that was recently rejected and has not been accepted since, sorted by peer
+// id.
 func (s *Sink) Refusals() (out []Refusal) {
 	s.svc.inLoop(func() {
 		for key, r := range s.svc.turned {

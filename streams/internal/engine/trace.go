@@ -11,7 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
-// sendTraces sends the trace contexts of the items in the next data frame, as far as the consumer's node can read them.
+// sendTraces sends the trace contexts of the items in the next data frame, in the format that the consumer's node
+// supports.
 func (o *producerSide) sendTraces(out *link.Batch, pieces []fan.Piece) {
 	if o.version < transport.VersionTraced {
 		return
@@ -39,14 +40,14 @@ type Sent struct {
 	Arrived time.Time
 }
 
-// arrived is the traces of the items of a parcel.
+// batchTraces iterates over the trace contexts of a batch.
 type arrived struct {
-	at     time.Time
-	item   int         // index of the next one
-	traces []fan.Trace // of those from item on
+	at     time.Time   // when the batch arrived
+	item   int         // index of the next item
+	traces []fan.Trace // trace contexts of the remaining items
 }
 
-// arrive takes the traces of a number of items that are being put; nil: there are none.
+// takeTraces moves the pending trace contexts of cs to a batch of count items. It returns nil if there are none.
 func arrive(in *consumerSide, count int) *arrived {
 	if len(in.traces) == 0 || count == 0 {
 		return nil
@@ -56,7 +57,7 @@ func arrive(in *consumerSide, count int) *arrived {
 	return a
 }
 
-// next returns the trace of the next item, if it has one.
+// next returns the trace context of the next item, or nil if it has none.
 func (a *arrived) next() *Sent {
 	i := a.item
 	a.item++
@@ -68,5 +69,6 @@ func (a *arrived) next() *Sent {
 	return &Sent{of, a.at}
 }
 
-// Sent returns the trace context of the item that Next returned last, or nil. Calls must not overlap with Next.
+// Sent returns the trace context of the item that Next returned last, or nil. It must not be called concurrently with
+// Next.
 func (s *Source) Sent() *Sent { return s.sent }

@@ -7,11 +7,11 @@ import (
 	"sync"
 )
 
-// Undelivered is a reader of the items that went into no consumer's queue. It holds as many as a consumer's queue; of
-// more the oldest are dropped.
+// Undelivered reads the items that were not added to any consumer's queue. It buffers as many items as a consumer's
+// queue, and then drops the oldest.
 type Undelivered struct {
 	sink *Sink
-	wake chan struct{} // capacity one
+	wake chan struct{} // capacity 1; signals a new item or closing
 
 	mu     sync.Mutex // guards all following fields
 	queue  [][]byte
@@ -19,7 +19,7 @@ type Undelivered struct {
 	closed bool
 }
 
-// Undelivered adds a reader of what is sent from now on.
+// Undelivered returns a reader for the undelivered items that are sent after this call.
 func (s *Sink) Undelivered() *Undelivered {
 	u := &Undelivered{sink: s, wake: make(chan struct{}, 1)}
 	s.fan.Lock()
@@ -50,7 +50,8 @@ func (u *Undelivered) push(framed []byte) {
 	}
 }
 
-// Next waits for an item, as it is on the wire. It reports false at the end.
+// Next blocks until an item is available and returns it with its length prefix. It returns false if ctx is done, or if
+// the reader is closed and empty.
 func (u *Undelivered) Next(ctx context.Context) ([]byte, bool) {
 	for ctx.Err() == nil {
 		u.mu.Lock()
@@ -74,7 +75,7 @@ func (u *Undelivered) Next(ctx context.Context) ([]byte, bool) {
 	return nil, false
 }
 
-// Close ends the reader.
+// Close detaches the reader from its sink.
 func (u *Undelivered) Close() {
 	u.sink.fan.Lock()
 	u.sink.readers = slices.DeleteFunc(u.sink.readers, func(o *Undelivered) bool { return o == u })

@@ -42,7 +42,7 @@ func TestRunKeepsItems(t *testing.T) {
 			rest = after
 		}
 		if len(rest) != 0 {
-			t.Fatalf("%d bytes are left", len(rest))
+			t.Fatalf("%d bytes remain", len(rest))
 		}
 	})
 }
@@ -59,7 +59,7 @@ func FuzzMeasure(f *testing.F) {
 			item, after, fine := Cut(rest)
 			if !fine {
 				if ok {
-					t.Fatalf("Measure accepts what Cut refuses at item %d", n)
+					t.Fatalf("Measure accepts what Cut rejects at item %d", n)
 				}
 				return
 			}
@@ -71,14 +71,14 @@ func FuzzMeasure(f *testing.F) {
 	})
 }
 
-// received is what comes out of a lane: an item, or a number of lost ones.
+// received is one output of a queue: an item, or a number of lost items.
 type received struct {
 	number uint64
 	lost   uint64
 }
 
-// Whatever is offered, taken and consumed: items come out in order, each once; every matching item that does not is
-// counted as lost, in the right place; queue and credit stay within their limits.
+// For any sequence of operations, items are dequeued in order and at most once, every other matching item is reported
+// as lost at the right position, and the queue and the credit stay within their limits.
 func TestLane(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []Policy{Disconnect, DropNewest, DropOldest, Block} {
@@ -108,7 +108,7 @@ func checkLane(t *rapid.T, policy Policy) {
 		pieces, b, ok := l.Take(nil, rapid.IntRange(1, 100).Draw(t, "max"))
 		if !ok {
 			if l.Ready() {
-				t.Fatal("ready, and nothing to take")
+				t.Fatal("Ready is true, but Dequeue returned nothing")
 			}
 			return false
 		}
@@ -172,11 +172,11 @@ func checkLane(t *rapid.T, policy Policy) {
 					t.Fatalf("stopped at %d with room, queued to %d", at, queued)
 				}
 				switch policy {
-				case Disconnect: // what was offered and not queued ends the subscription
+				case Disconnect: // an overflow closes the subscription
 					stopped = true
 				case Block:
 					switch rapid.IntRange(0, 9).Draw(t, "block") {
-					case 0: // the subscription ends for another reason
+					case 0: // the subscription is closed for another reason
 						stopped = true
 					case 1: // the producer is being closed
 						l.Yield()
@@ -184,11 +184,11 @@ func checkLane(t *rapid.T, policy Policy) {
 						l.Consumed(flying, flyingBytes)
 						flying, flyingBytes = 0, 0
 						if !take() {
-							t.Fatal("full, with credit, and nothing to take")
+							t.Fatal("the queue is full and has credit, but Dequeue returned nothing")
 						}
 					}
 				default:
-					t.Fatal("a dropping policy stopped")
+					t.Fatal("Offer stopped early under a dropping policy")
 				}
 				if stopped {
 					l.Refuse(r, at)
@@ -208,10 +208,10 @@ func checkLane(t *rapid.T, policy Policy) {
 		before, _ := l.Queued()
 		lost, last := l.Abandon()
 		if n := len(offered); lost > 0 && last != offered[n-1] {
-			t.Fatalf("abandoned to number %d, offered to %d", last, offered[n-1])
+			t.Fatalf("cleared up to number %d, offered up to %d", last, offered[n-1])
 		}
 		if uint64(before) > lost {
-			t.Fatalf("abandoned %d items and told of %d", before, lost)
+			t.Fatalf("cleared %d items but reported %d", before, lost)
 		}
 		if lost > 0 {
 			out = append(out, received{lost: lost})
@@ -225,7 +225,7 @@ func checkLane(t *rapid.T, policy Policy) {
 			}
 		}
 	}
-	// What came out, with as many items skipped as were lost, is what was offered.
+	// The output must equal the offered items, after skipping the reported losses.
 	at, lost := 0, uint64(0)
 	for _, r := range out {
 		if r.lost > 0 {
@@ -234,7 +234,7 @@ func checkLane(t *rapid.T, policy Policy) {
 			continue
 		}
 		if at >= len(offered) || offered[at] != r.number {
-			t.Fatalf("item %d came, want %v; %v", r.number, offered[min(at, len(offered)):], out)
+			t.Fatalf("got item %d, want %v; %v", r.number, offered[min(at, len(offered)):], out)
 		}
 		at++
 	}

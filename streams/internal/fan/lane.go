@@ -2,71 +2,71 @@ package fan
 
 import "sort"
 
-// Policy says what happens to items for which a consumer's queue has no room.
+// Policy determines what happens to items that do not fit into a consumer's queue.
 type Policy uint8
 
 const (
 	// Block makes the producer wait.
 	Block Policy = iota
-	// Disconnect ends the subscription.
+	// Disconnect closes the subscription.
 	Disconnect
-	// DropNewest drops the items that find no room.
+	// DropNewest drops the items that do not fit.
 	DropNewest
-	// DropOldest drops the items that have waited longest.
+	// DropOldest drops the oldest queued items.
 	DropOldest
 )
 
-// Limits bound a queue. An item always fits into an empty one.
+// Limits is a size in items and bytes, usually the capacity of a queue. An item always fits into an empty queue.
 type Limits struct{ Items, Bytes int }
 
-// Lane is the queue of items for one consumer. It is not safe for concurrent use.
+// Queue holds the items for one consumer and tracks the consumer's credit. It is not safe for concurrent use.
 type Lane struct {
 	policy Policy
 	limit  Limits
-	filter map[uint64]struct{} // nil: everything matches
+	filter map[uint64]struct{} // hashes of the matching keys; nil means that all items match
 
-	queue  []span // from head on
+	queue  []span // the queued items are spans[head:]
 	head   int
-	items  int // queued
+	items  int // number of queued items
 	bytes  int
-	lost   uint64 // matching items dropped behind all that is queued
-	lastly uint64 // number of the last of them
+	lost   uint64 // matching items dropped after the last queued item
+	lastly uint64 // number of the last item counted in lost
 
-	granted Limits // what may be unconsumed at the consumer
-	flying  Limits // what is
+	granted Limits // maximum that may be sent but not yet consumed
+	flying  Limits // what has been sent but not yet consumed
 
 	stats Stats
 }
 
-// span is a range of a run's items, and how many matching items were dropped before it.
+// span is a range of a run's items. lost is the number of matching items that were dropped immediately before it.
 type span struct {
 	run      *Run
 	from, to int
 	lost     uint64
 }
 
-// Stats are counts of one lane.
+// Stats holds the counters of a queue.
 type Stats struct {
-	Sent      uint64 // items handed out
-	SentBytes uint64 // without lengths
+	Sent      uint64 // dequeued items
+	SentBytes uint64 // size of the dequeued items, without length prefixes
 	Dropped   uint64 // matching items that will not be sent
 }
 
-// NewLane returns an empty lane. At most window items and bytes are unconsumed at any time; keys select what matches, nil
-// selects everything.
+// NewQueue returns an empty queue with the capacity limit. window limits what may be sent but not yet consumed. keys
+// holds the hashes of the matching keys; nil matches all items.
 func NewLane(policy Policy, queue, window Limits, keys map[uint64]struct{}) *Lane {
 	return &Lane{policy: policy, limit: queue, granted: window, filter: keys}
 }
 
-// Stats returns the counts so far.
+// Stats returns the counters of the queue.
 func (l *Lane) Stats() Stats { return l.stats }
 
-// Queued returns the number of items that wait, and their bytes.
+// Queued returns the number and total size of the queued items.
 func (l *Lane) Queued() (items, bytes int) { return l.items, l.bytes }
 
-// Offer queues the run's items from index from on. next is the index of the first item that it did not deal with: the
-// run's length, except when the policy is Block or Disconnect and there was no room. Matching items before index queued
-// went into the queue.
+// Offer queues the items of r from index from on. next is the index of the first item that was neither queued nor
+// dropped. It equals the length of r, unless the queue is full and the policy is Block or Disconnect. Matching items
+// before the index queued were queued.
 func (l *Lane) Offer(r *Run, from int) (next, queued int) {
 	if l.filter == nil {
 		return l.offerRange(r, from, r.Len())
@@ -82,7 +82,7 @@ func (l *Lane) Offer(r *Run, from int) (next, queued int) {
 	return index(next), index(queued)
 }
 
-// Refuse drops the run's items from index from on: they were offered, and there will be no room for them.
+// Drop counts the matching items of r from index from on as dropped. It is for offered items that will never be queued.
 func (l *Lane) Refuse(r *Run, from int) {
 	if l.filter != nil {
 		r, from = r.choose(from, l.filter), 0
@@ -90,15 +90,14 @@ func (l *Lane) Refuse(r *Run, from int) {
 	l.drop(r, from, r.Len())
 }
 
-// Yield has items that find no room dropped from now on, and none left to the caller.
+// DropOnOverflow changes the policy Block or Disconnect to DropNewest.
 func (l *Lane) Yield() {
 	if l.policy == Disconnect || l.policy == Block {
 		l.policy = DropNewest
 	}
 }
 
-// Seed queues the run's items from index from on, whether there is room or not: history for a consumer that has just
-// come.
+// Seed queues the items of r from index from on, ignoring the capacity. It is used to replay history to a new consumer.
 func (l *Lane) Seed(r *Run, from int) {
 	if l.filter != nil {
 		r, from = r.choose(from, l.filter), 0
@@ -106,7 +105,8 @@ func (l *Lane) Seed(r *Run, from int) {
 	l.push(r, from, r.Len())
 }
 
-// offerRange queues items that match, as the policy says. The results are as those of Offer.
+// offerRange queues the items in [i, j), which must all match, according to the policy. It has the same results as
+// Offer.
 func (l *Lane) offerRange(r *Run, i, j int) (next, queued int) {
 	if l.policy == DropOldest {
 		l.push(r, i, j)
@@ -122,7 +122,7 @@ func (l *Lane) offerRange(r *Run, i, j int) (next, queued int) {
 	return k, k
 }
 
-// drop counts items that come behind all that is queued as lost.
+// drop counts the items in [i, j) as lost. They must follow all queued items.
 func (l *Lane) drop(r *Run, i, j int) {
 	if i == j {
 		return
@@ -132,12 +132,12 @@ func (l *Lane) drop(r *Run, i, j int) {
 	l.lastly = r.Number(j - 1)
 }
 
-// HasRoom reports whether another item would find room.
+// HasRoom reports whether another item would fit.
 func (l *Lane) HasRoom() bool {
 	return l.items == 0 || l.items < l.limit.Items && l.bytes < l.limit.Bytes
 }
 
-// fit returns how far the items from i to before j fit.
+// fit returns the end of the longest prefix of [i, j) that fits into the queue.
 func (l *Lane) fit(r *Run, i, j int) int {
 	room := l.limit.Items - l.items
 	if room <= 0 {
@@ -147,7 +147,7 @@ func (l *Lane) fit(r *Run, i, j int) int {
 	if l.bytes+r.size(i, j) <= l.limit.Bytes {
 		return j
 	}
-	// Item k fits if what is queued before it does not fill the queue.
+	// An item fits if the items before it leave the queue below its limit.
 	n := sort.Search(j-i, func(n int) bool { return l.items+n > 0 && l.bytes+r.size(i, i+n) >= l.limit.Bytes })
 	return i + n
 }
@@ -173,7 +173,7 @@ func (l *Lane) push(r *Run, i, j int) {
 	l.lost = 0
 }
 
-// shed drops the oldest items until the rest fits. At least one item stays.
+// dropOldest drops the oldest items until the queue is within its limits. It keeps at least one item.
 func (l *Lane) shed() {
 	for l.items > 1 && (l.items > l.limit.Items || l.bytes > l.limit.Bytes) {
 		s := &l.queue[l.head]
@@ -182,7 +182,7 @@ func (l *Lane) shed() {
 		l.stats.Dropped += uint64(n)
 		last := s.run.Number(s.from + n - 1)
 		l.advance(s, n)
-		// What was lost is reported with whatever comes next.
+		// The loss is reported with the next item.
 		if l.head < len(l.queue) {
 			l.queue[l.head].lost += lost
 		} else {
@@ -192,7 +192,7 @@ func (l *Lane) shed() {
 	}
 }
 
-// advance takes n items off the front span.
+// advance removes n items from s, which must be the first span.
 func (l *Lane) advance(s *span, n int) {
 	l.items -= n
 	l.bytes -= s.run.size(s.from, s.from+n)
@@ -211,13 +211,13 @@ func (l *Lane) advance(s *span, n int) {
 	}
 }
 
-// Consumed says that the consumer has consumed so many more items and bytes, lengths included, and so may be sent more.
+// AddCredit records that the consumer has consumed additional items and bytes. The bytes include length prefixes.
 func (l *Lane) Consumed(items, bytes int) {
 	l.flying.Items = max(0, l.flying.Items-items)
 	l.flying.Bytes = max(0, l.flying.Bytes-bytes)
 }
 
-// Ready reports whether Take would return something.
+// Ready reports whether Dequeue would return a batch.
 func (l *Lane) Ready() bool {
 	if l.items == 0 {
 		return l.lost > 0
@@ -225,26 +225,26 @@ func (l *Lane) Ready() bool {
 	return l.flying.Items < l.granted.Items && (l.flying.Bytes < l.granted.Bytes || l.flying.Items == 0)
 }
 
-// Piece is a range of a run's items.
+// Chunk is the range [From, To) of a run's items.
 type Piece struct {
 	Run      *Run
 	From, To int
 }
 
-// Bytes returns the items as they are on the wire.
+// Bytes returns the items in wire format.
 func (p Piece) Bytes() []byte { return p.Run.Bytes(p.From, p.To) }
 
-// Batch is what is sent at once.
+// Batch describes the items of one data frame.
 type Batch struct {
 	Lost    uint64 // matching items that were dropped before the batch
-	Last    uint64 // number of the last item in it, or of the last that was dropped when it has none
+	Last    uint64 // number of the last item; for an empty batch, of the last dropped item
 	Items   int
-	Bytes   int // with lengths
-	Payload int // without
+	Bytes   int // size including length prefixes
+	Payload int // size without length prefixes
 }
 
-// Take takes off the queue what credit allows, up to about max bytes, appends its pieces to dst and returns them with a
-// description. It reports false when there is nothing.
+// Dequeue removes as many items as the credit allows, up to about max bytes. It appends them to dst and returns the
+// result with a description of the batch. It returns false if there is nothing to send.
 func (l *Lane) Take(dst []Piece, max int) ([]Piece, Batch, bool) {
 	var b Batch
 	if l.items == 0 {
@@ -259,7 +259,7 @@ func (l *Lane) Take(dst []Piece, max int) ([]Piece, Batch, bool) {
 	for l.items > 0 && b.Bytes < max && l.Ready() {
 		s := &l.queue[l.head]
 		if s.lost > 0 && b.Items > 0 {
-			break // is told before the batch that it is in front of
+			break // a gap can only be reported at the start of a batch
 		}
 		n := l.affordable(s, max-b.Bytes)
 		if s.run.Traces != nil {
@@ -286,18 +286,19 @@ func (l *Lane) Take(dst []Piece, max int) ([]Piece, Batch, bool) {
 	return dst, b, true
 }
 
-// affordable returns how many items of the span credit and max bytes allow, at least one.
+// sendable returns how many items of s fit into the remaining credit and into max bytes. The result is at least 1.
 func (l *Lane) affordable(s *span, max int) int {
 	n := min(s.to-s.from, l.granted.Items-l.flying.Items)
 	max = min(max, l.granted.Bytes-l.flying.Bytes)
 	if s.run.size(s.from, s.from+n) <= max {
 		return n
 	}
-	// The first item that reaches the limit is the last one.
+	// Include the item that reaches the limit.
 	return 1 + sort.Search(n-1, func(k int) bool { return s.run.size(s.from, s.from+k+1) >= max })
 }
 
-// Abandon drops all that is queued. It returns how many were dropped and never told, these included, up to which number.
+// Clear drops all queued items. It returns the number of dropped items that have not been reported to the consumer,
+// including these, and the number of the last such item.
 func (l *Lane) Abandon() (lost, last uint64) {
 	lost, last = l.lost, l.lastly
 	for i := len(l.queue) - 1; i >= l.head; i-- {

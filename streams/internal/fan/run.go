@@ -1,46 +1,49 @@
-// Package fan decides what each consumer of a stream gets: what is queued for it, what is sent within the credit that it
-// granted, and what is dropped when it lags. It is pure: no goroutine, clock, lock or I/O.
+// Package fanout implements the per-consumer queues of a producer. It decides which items are queued, which are sent
+// within the consumer's credit, and which are dropped when the consumer lags. It uses no goroutines, clocks, locks or
+// I/O.
 //
-// A producer appends items to a [Run]. Finished runs are immutable and shared by all consumers: a [Lane] holds ranges of
-// them, not copies, so that one more consumer costs one more reference for each run.
+// A producer appends items to a [Run]. A finished run is immutable and shared by all consumers: a [Queue] holds ranges
+// of runs instead of copies, so each additional consumer costs one reference per run.
 package fan
 
 import "encoding/binary"
 
-// Run is a sequence of encoded items in the order of their numbers.
+// Run is a sequence of encoded items, in ascending order of their numbers.
 type Run struct {
 	First   uint64   // number of the first item
-	Numbers []uint64 // of all items; nil when they are consecutive
-	Buf     []byte   // of each item its length as uvarint, and its bytes
-	Marks   []Mark   // one for each item
-	Keys    []uint64 // one for each item, or nil when the producer has no keys
-	Traces  []Trace  // of the items that have a trace context, in their order; nil for none
+	Numbers []uint64 // number of each item; nil if the numbers are consecutive
+	Buf     []byte   // the items, each with a uvarint length prefix
+	Marks   []Mark   // one per item
+	Keys    []uint64 // key hash of each item; nil if the producer has no keys
+	Traces  []Trace  // trace contexts in item order; nil if there are none
 
-	head uint8 // bytes that the length of the last item took
+	head uint8 // size of the last item's length prefix
 }
 
-// Next returns an empty run for the items behind this one.
+// Next returns an empty run for the items that follow r.
 func (r *Run) Next() *Run { return &Run{First: r.Last() + 1, head: r.head} }
 
-// Mark is where an item ends.
+// Mark records where an item ends.
 type Mark struct {
-	End     uint32 // in Buf
-	Payload uint32 // bytes of this item and all before it, without their lengths
+	End     uint32 // offset in Buf
+	Payload uint32 // total size of this item and all earlier items, without length prefixes
 }
 
-// Open returns Buf with room for a length, for an encoder to append an item to.
+// Open returns Buf with space reserved for a length prefix. The caller appends one encoded item and passes the result
+// to Add.
 func (r *Run) Open() []byte {
 	var head [binary.MaxVarintLen32]byte
 	return append(r.Buf, head[:r.room()]...)
 }
 
-// room is how many bytes Open leaves for a length: as many as the item before had, and at first one.
+// prefixSize returns the number of bytes that Open reserves. It assumes that the prefix has the same size as the
+// previous prefix.
 func (r *Run) room() int { return max(1, int(r.head)) }
 
-// Size returns the length of the item that an encoder made of the result of Open.
+// Size returns the size of the item in buf, which is the result of Open with an item appended.
 func (r *Run) Size(buf []byte) int { return len(buf) - len(r.Buf) - r.room() }
 
-// Add takes over what an encoder made of the result of Open.
+// Add adds the item in buf, which is the result of Open with an item appended. The run takes ownership of buf.
 func (r *Run) Add(buf []byte, key uint64, keyed bool) {
 	start, room, size := len(r.Buf), r.room(), r.Size(buf)
 	var head [binary.MaxVarintLen32]byte
@@ -79,8 +82,8 @@ func (r *Run) Number(i int) uint64 {
 // Last returns the number of the last item.
 func (r *Run) Last() uint64 { return r.Number(len(r.Marks) - 1) }
 
-// choose copies the items from index from on whose keys are in the set. So a consumer that wants few items does not hold
-// on to the many around them.
+// filter returns a copy of the items from index from on whose keys are in the set. Copying keeps a consumer that wants
+// few items from retaining the whole run.
 func (r *Run) choose(from int, keys map[uint64]struct{}) *Run {
 	chosen := new(Run)
 	for i := from; i < r.Len(); i++ {
@@ -100,7 +103,7 @@ func (r *Run) choose(from int, keys map[uint64]struct{}) *Run {
 	return chosen
 }
 
-// start returns where item i begins in Buf.
+// start returns the offset of item i in Buf.
 func (r *Run) start(i int) uint32 {
 	if i == 0 {
 		return 0
@@ -108,7 +111,7 @@ func (r *Run) start(i int) uint32 {
 	return r.Marks[i-1].End
 }
 
-// Bytes returns the items from i to before j as they are on the wire.
+// Bytes returns the items in [i, j) in wire format.
 func (r *Run) Bytes(i, j int) []byte {
 	if i == j {
 		return nil
@@ -124,7 +127,7 @@ func (r *Run) size(i, j int) int {
 	return int(r.Marks[j-1].End - r.start(i))
 }
 
-// Payload returns the bytes of the items from i to before j without their lengths.
+// Payload returns the size of the items in [i, j), without length prefixes.
 func (r *Run) Payload(i, j int) int {
 	if i == j {
 		return 0
@@ -136,7 +139,8 @@ func (r *Run) Payload(i, j int) int {
 	return int(r.Marks[j-1].Payload - before)
 }
 
-// Cut takes the first item off b, which is as [Run.Bytes] returns it. It reports false when b does not begin with one.
+// Cut splits off the first item of b, which is in wire format. It returns false if b does not start with a complete
+// item.
 func Cut(b []byte) (item, rest []byte, ok bool) {
 	if len(b) > 0 && b[0] < 1<<7 {
 		end := 1 + int(b[0])
@@ -153,7 +157,7 @@ func Cut(b []byte) (item, rest []byte, ok bool) {
 	return b[n:end:end], b[end:], true
 }
 
-// Measure counts the items in b and their bytes without the lengths. It reports false when b is not a sequence of items.
+// Measure returns the number of items in b and their size without length prefixes. It returns false if b is malformed.
 func Measure(b []byte) (items, payload int, ok bool) {
 	for len(b) > 0 {
 		if b[0] < 1<<7 && int(b[0]) < len(b) {

@@ -9,7 +9,7 @@ import (
 // Limits on the trace contexts of one batch, so that they fit into one frame.
 const (
 	MaxTraces  = 1024      // items that have a trace context
-	maxBaggage = 256 << 10 // bytes of baggage of all items
+	maxBaggage = 256 << 10 // total bytes of baggage
 )
 
 // Trace is the trace context of an item.
@@ -18,7 +18,7 @@ type Trace struct {
 	Of   *tracing.Parent
 }
 
-// tracesIn returns the traces of the items from i to before j.
+// tracesIn returns the trace contexts of the items in [i, j).
 func (r *Run) tracesIn(i, j int) []Trace {
 	index := func(item int) int {
 		return sort.Search(len(r.Traces), func(k int) bool { return r.Traces[k].Item >= item })
@@ -26,7 +26,8 @@ func (r *Run) tracesIn(i, j int) []Trace {
 	return r.Traces[index(i):index(j)]
 }
 
-// TracesOf appends the traces of the items from i to before j to dst. Item i gets the index at.
+// AppendTraces appends the trace contexts of the items in [i, j) to dst. It shifts their indexes so that item i gets
+// the index at.
 func (r *Run) TracesOf(dst []Trace, i, j, at int) []Trace {
 	for _, t := range r.tracesIn(i, j) {
 		dst = append(dst, Trace{t.Item - i + at, t.Of})

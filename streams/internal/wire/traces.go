@@ -8,7 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/fan"
 )
 
-// Traces has the trace contexts of the items of the channel's next Data frame. Items that it does not list have none.
+// Traces carries the trace contexts of the items in the channel's next Data frame. Items that are not listed have no
+// trace context.
 type Traces struct {
 	Channel uint32
 	Items   []fan.Trace
@@ -41,7 +42,7 @@ func (f Traces) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(kind)), &f)
 }
 
-// Decode reads what follows the kind.
+// Decode decodes the frame's body, without the kind byte.
 func (f *Traces) Decode(body []byte) error {
 	*f = Traces{Baggage: f.Baggage}
 	return wirefmt.Decode(body, f)

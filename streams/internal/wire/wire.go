@@ -1,7 +1,7 @@
-// Package wire is the protocol between a consumer's node and a producer's: its frames and their limits.
+// Package wire defines the frames and limits of the protocol between a consumer's node and a producer's node.
 //
-// A node that consumes from a peer has one link to it for all its subscriptions there. Each has a number on it, the
-// channel, which the consumer's side chooses and never uses twice.
+// A node uses one link for all of its subscriptions to a peer. Each subscription has a channel number, which the
+// consumer's node chooses and never reuses on that link.
 package wire
 
 import (
@@ -13,26 +13,26 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Protocol is the protocol of the links between consumers and producers. Its version is in the first frame.
+// Protocol is the protocol id of the links between consumers and producers. The first frame carries the version.
 const Protocol = "streams/1"
 
-// Version is the version of the frames below. A link between different versions is closed.
+// Version is the version of the frame format. A link between nodes with different versions is closed.
 const Version = 1
 
-// SchemaProtocol is the protocol to ask a node what the items of a stream are. The consumer's side sends the stream's
-// id and ends its direction; the answer is a [Schema], or nothing if the node neither produces nor consumes the stream.
-// Nodes that do not know the protocol read and write their own types only.
+// SchemaProtocol is the protocol for requesting the item type of a stream from a node. The client sends the stream id
+// and closes its write side. The response is a [Schema], or empty if the node neither produces nor consumes the stream.
+// Nodes that do not support the protocol only exchange items of identical types.
 const SchemaProtocol = "streams-schema/1"
 
-// DeniedProtocol is the protocol to ask a consumer why it does not allow the node that asks to produce for it. The
-// producer's side sends the stream's id and ends its direction; the answer is text of at most [MaxDetail] bytes, or nothing
-// if the consumer allows it.
+// DeniedProtocol is the protocol with which a producer asks a consumer why it is not allowed. The producer's node sends
+// the stream id and closes its write side. The response is a message of at most [MaxDetail] bytes, or empty if the
+// consumer allows the producer.
 const DeniedProtocol = "streams-denied/1"
 
 // Limits on the wire.
 const (
 	MaxItem   = 1 << 20  // bytes of one item
-	MaxBatch  = 32 << 10 // bytes of items in one data frame, unless a single item is longer; half of what a link reads at once
+	MaxBatch  = 32 << 10 // bytes of items in a data frame, unless one item is larger; half of a link's read buffer
 	MaxFrame  = MaxItem + MaxBatch + 64
 	MaxCodec  = 128 // bytes of a codec's name
 	MaxDetail = 256 // bytes of a reason
@@ -40,37 +40,38 @@ const (
 	MaxKey    = 256 // bytes of one key
 	MaxWindow = 1 << 30
 
-	MaxDescription = 64 << 10 // bytes of the description of a type; a longer one is left out
+	MaxDescription = 64 << 10 // bytes of a type description; a larger description is omitted
 	MaxSchema      = MaxDescription + MaxCodec + 64
 )
 
-// MaxControl bounds the frames that consumers send.
+// MaxControl is the maximum size of a frame from the consumer's node.
 const MaxControl = 1 + 2*binary.MaxVarintLen64 + MaxCodec + 64 + MaxKeys*(MaxKey+2) + 128
 
 // Kind is the first byte of a frame.
 //
-//	from the consumer's side:
+//	from the consumer's node:
 //	preface   version:uvarint network:32            the first frame
-//	ping                                            nothing else was sent for a while
+//	ping                                            keepalive on an idle link
 //	subscribe channel stream:32 fingerprint:32 codec:string window:uvarint bytes:uvarint
 //	          resume:bool [epoch:8 position:uvarint] keys:uvarint key:string…
-//	credit    channel items:uvarint bytes:uvarint   consumed since the subscription was accepted; the first, of zero,
-//	                                                confirms the acceptance, and items come only then
-//	cancel    channel code:uvarint                  no more of it
+//	credit    channel items:uvarint bytes:uvarint   totals consumed since the acceptance; the first credit is zero
+//	                                                and confirms the acceptance, after which items are sent
+//	cancel    channel code:uvarint                  closes the subscription
 //
-//	from the producer's side:
+//	from the producer's node:
 //	ping
 //	accept    channel epoch:8 position:uvarint lost:uvarint exact:bool window:uvarint bytes:uvarint
 //	refuse    channel code:uvarint detail:string
 //	data      channel last:uvarint lost:uvarint items
 //	end       channel code:uvarint last:uvarint lost:uvarint detail:string
-//	retry     stream:32                             what stood against a subscription may be gone
-//	traces    channel (item:uvarint span)…          the spans in which items of the next data frame were sent, by their
-//	                                                index in it; for nodes from transport.VersionTraced on
-//	baggage   channel (item:uvarint span string)…   traces with baggage; for nodes from transport.VersionBaggage on
+//	retry     stream:32                             a rejected subscription may succeed if it is retried
+//	traces    channel (item:uvarint span)…          trace contexts of the items in the next data frame, by index;
+//	                                                requires transport.VersionTraced
+//	baggage   channel (item:uvarint span string)…   traces with baggage; requires transport.VersionBaggage
 //
-// A channel is a uvarint, a string a uvarint length and that many bytes. Items are to the end of the frame, each a
-// uvarint length and that many bytes. Numbers of items count from 1 in one epoch, which is one life of a producer.
+// A channel is a uvarint. A string is a uvarint length followed by that many bytes. Items have the same format as
+// strings and extend to the end of the frame. Items are numbered from 1 within an epoch, which lasts from the start of
+// a producer until it stops.
 type Kind byte
 
 // The kinds of frames.
@@ -89,15 +90,15 @@ const (
 	KindBaggage
 )
 
-// Schema says what the items of a stream are.
+// Schema describes the item type of a stream.
 type Schema struct {
 	Codec       string
 	Fingerprint id.ID
-	Description string // that the fingerprint is of; empty if there is none
+	Description string // the description that Fingerprint is derived from; may be empty
 }
 
-// AnyType is the answer of a consumer that takes items of every type. A type of strings has a fingerprint; older nodes do
-// not look at that, and send text.
+// AnyType is the schema that a consumer reports if it accepts items of any type. It differs from the schema of strings
+// only in its zero fingerprint. Older nodes ignore the fingerprint and send strings.
 var AnyType = Schema{Codec: "postcard/1", Description: "string"}
 
 // Fields implements [wirefmt.Message].
@@ -107,7 +108,7 @@ func (f *Schema) Fields(c *wirefmt.Cursor) {
 	c.Text(&f.Description, MaxDescription)
 }
 
-// Append appends the answer.
+// Append appends the encoded schema to dst.
 func (f Schema) Append(dst []byte) []byte {
 	if len(f.Description) > MaxDescription {
 		f.Description = ""
@@ -115,60 +116,60 @@ func (f Schema) Append(dst []byte) []byte {
 	return wirefmt.Append(dst, &f)
 }
 
-// Decode reads the answer.
+// Decode decodes a schema.
 func (f *Schema) Decode(body []byte) error {
 	*f = Schema{}
 	return wirefmt.Decode(body, f)
 }
 
-// Subscribe asks for a stream.
+// Subscribe requests a subscription to a stream.
 type Subscribe struct {
 	Channel     uint32
 	Stream      id.ID
 	Fingerprint id.ID
 	Codec       string
 	Window      Window
-	Resume      bool // Epoch and Position say what was received last
+	Resume      bool // Epoch and Position identify the last item received
 	Epoch       uint64
 	Position    uint64
 	Keys        []string
 }
 
-// Window bounds what is sent and not consumed.
+// Window limits the items and bytes that are sent but not yet consumed.
 type Window struct{ Items, Bytes uint32 }
 
-// Credit says what was consumed of a subscription in all.
+// Credit reports the totals that the consumer has consumed from a subscription.
 type Credit struct {
 	Channel      uint32
 	Items, Bytes uint64
 }
 
-// Cancel ends a subscription from the consumer's side.
+// Cancel closes a subscription from the consumer's side.
 type Cancel struct {
 	Channel uint32
 	Code    link.Code
 }
 
-// Accept begins a subscription: items after Position follow. Lost is how many the consumer has missed since the position
-// it gave, exactly or at most.
+// Accept accepts a subscription, which starts with the item after Position. Lost is the number of items that the
+// consumer has missed since the position in its request. If Exact is false, Lost is only a bound.
 type Accept struct {
 	Channel  uint32
 	Epoch    uint64
 	Position uint64
 	Lost     uint64
 	Exact    bool
-	Window   Window // the consumer's, or less
+	Window   Window // at most the requested window
 }
 
-// Refuse is the other answer.
+// Refuse rejects a subscription.
 type Refuse struct {
 	Channel uint32
 	Code    link.Code
 	Detail  string
 }
 
-// Data carries items. Last is the number of the last of them, or of the last that was dropped if there are none; Lost
-// is how many were dropped before them.
+// Data carries items. Last is the number of the last item or, if there are no items, of the last dropped item. Lost is
+// the number of items that were dropped before this frame.
 type Data struct {
 	Channel uint32
 	Last    uint64
@@ -176,7 +177,7 @@ type Data struct {
 	Items   []byte
 }
 
-// End ends a subscription from the producer's side. Last and Lost are as in Data.
+// End closes a subscription from the producer's side. Last and Lost have the same meaning as in Data.
 type End struct {
 	Channel uint32
 	Code    link.Code
@@ -191,7 +192,8 @@ func AppendPreface(dst []byte, network id.ID) []byte {
 	return append(dst, network[:]...)
 }
 
-// DecodePreface checks the first frame; body includes the kind. The error carries the code to close with.
+// DecodePreface validates the first frame, including its kind byte. An error carries the code with which to close the
+// link.
 func DecodePreface(body []byte, network id.ID) error {
 	if len(body) == 0 || Kind(body[0]) != KindPreface {
 		return fmt.Errorf("the first frame is not a preface: %w", &link.CloseError{Code: link.CodeProtocolViolation})
@@ -236,7 +238,7 @@ func (f *Subscribe) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(KindSubscribe)), f)
 }
 
-// Decode reads what follows the kind.
+// Decode decodes the frame's body, without the kind byte.
 func (f *Subscribe) Decode(body []byte) error {
 	*f = Subscribe{}
 	return wirefmt.Decode(body, f)
@@ -256,7 +258,7 @@ func (f Credit) Append(dst []byte) []byte {
 	return c.Written()
 }
 
-// Decode reads what follows the kind.
+// Decode decodes the frame's body, without the kind byte.
 func (f *Credit) Decode(body []byte) error {
 	c := wirefmt.From(body)
 	f.Fields(&c)
@@ -274,7 +276,7 @@ func (f Cancel) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(KindCancel)), &f)
 }
 
-// Decode reads what follows the kind.
+// Decode decodes the frame's body, without the kind byte.
 func (f *Cancel) Decode(body []byte) error {
 	*f = Cancel{}
 	return wirefmt.Decode(body, f)
@@ -295,7 +297,7 @@ func (f Accept) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(KindAccept)), &f)
 }
 
-// Decode reads what follows the kind.
+// Decode decodes the frame's body, without the kind byte.
 func (f *Accept) Decode(body []byte) error {
 	*f = Accept{}
 	return wirefmt.Decode(body, f)
@@ -314,7 +316,7 @@ func (f Refuse) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(KindRefuse)), &f)
 }
 
-// Decode reads what follows the kind.
+// Decode decodes the frame's body, without the kind byte.
 func (f *Refuse) Decode(body []byte) error {
 	*f = Refuse{}
 	return wirefmt.Decode(body, f)
@@ -328,14 +330,14 @@ func (f *Data) Fields(c *wirefmt.Cursor) {
 	c.Rest(&f.Items)
 }
 
-// Append appends the frame's body. More items can follow.
+// Append appends the frame's body. The caller may append further items.
 func (f Data) Append(dst []byte) []byte {
 	c := wirefmt.To(append(dst, byte(KindData)))
 	f.Fields(&c)
 	return c.Written()
 }
 
-// Decode reads what follows the kind. Items point into body and are not checked.
+// Decode decodes the frame's body, without the kind byte. Items aliases body and is not validated.
 func (f *Data) Decode(body []byte) error {
 	c := wirefmt.From(body)
 	f.Fields(&c)
@@ -357,7 +359,7 @@ func (f End) Append(dst []byte) []byte {
 	return wirefmt.Append(append(dst, byte(KindEnd)), &f)
 }
 
-// Decode reads what follows the kind.
+// Decode decodes the frame's body, without the kind byte.
 func (f *End) Decode(body []byte) error {
 	*f = End{}
 	return wirefmt.Decode(body, f)
@@ -368,19 +370,19 @@ func AppendRetry(dst []byte, stream id.ID) []byte {
 	return append(append(dst, byte(KindRetry)), stream[:]...)
 }
 
-// DecodeRetry reads what follows the kind.
+// DecodeRetry decodes the body of a retry frame, without the kind byte.
 func DecodeRetry(body []byte) (stream id.ID, err error) {
 	c := wirefmt.From(body)
 	c.Array(stream[:])
 	return stream, c.End()
 }
 
-// Fields implements [wirefmt.Message]. A window has room for something.
+// Fields implements [wirefmt.Message]. It rejects an empty or oversized window.
 func (w *Window) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &w.Items)
 	wirefmt.Uint(c, &w.Bytes)
 	if w.Items == 0 || w.Bytes == 0 || w.Items > MaxWindow || w.Bytes > MaxWindow {
-		c.Fail("a window of %d items and %d bytes", w.Items, w.Bytes)
+		c.Fail("invalid window of %d items and %d bytes", w.Items, w.Bytes)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams/internal/fan"
 )
 
-// frame is a frame that can be written and read.
+// frame is a frame that can be encoded.
 type frame interface {
 	Append(dst []byte) []byte
 }
@@ -26,19 +26,19 @@ func roundTrip(t *testing.T, kind Kind, f frame, decode func([]byte) (any, error
 	t.Helper()
 	b := f.Append(nil)
 	if Kind(b[0]) != kind {
-		t.Errorf("%T begins with %d, want %d", f, b[0], kind)
+		t.Errorf("%T has kind %d, want %d", f, b[0], kind)
 	}
 	got, err := decode(b[1:])
 	if err != nil || !reflect.DeepEqual(got, f) {
-		t.Errorf("%+v came back as %+v, %v", f, got, err)
+		t.Errorf("%+v was decoded as %+v, %v", f, got, err)
 	}
 	for n := range b[1:] {
 		if _, err := decode(b[1 : n+1]); !errors.Is(err, wirefmt.ErrMalformed) {
-			t.Errorf("%T cut to %d bytes: %v", f, n, err)
+			t.Errorf("%T truncated to %d bytes: %v", f, n, err)
 		}
 	}
 	if _, err := decode(append(b[1:], 0)); !errors.Is(err, wirefmt.ErrMalformed) {
-		t.Errorf("%T with a byte too many: %v", f, err)
+		t.Errorf("%T with a trailing byte: %v", f, err)
 	}
 }
 
@@ -57,12 +57,12 @@ func TestRoundTrip(t *testing.T) {
 	roundTrip(t, KindTraces, Traces{9, []fan.Trace{{Item: 0, Of: of}, {Item: 300, Of: of}}, false}, func(b []byte) (any, error) { var f Traces; err := f.Decode(b); return f, err })
 	b := AppendRetry(nil, id.Of("s"))
 	if got, err := DecodeRetry(b[1:]); err != nil || got != id.Of("s") || Kind(b[0]) != KindRetry {
-		t.Errorf("retry came back as %v, %v", got, err)
+		t.Errorf("retry was decoded as %v, %v", got, err)
 	}
 	var d Data
 	if err := d.Decode(append(Data{Channel: 3, Last: 4, Lost: 5}.Append(nil)[1:], "items"...)); err != nil ||
 		d.Channel != 3 || d.Last != 4 || d.Lost != 5 || string(d.Items) != "items" {
-		t.Errorf("data came back as %+v, %v", d, err)
+		t.Errorf("data was decoded as %+v, %v", d, err)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestLimits(t *testing.T) {
 	many.Resume, many.Epoch, many.Position, many.Channel = true, 1<<63, 1<<63, 1<<31
 	body := many.Append(nil)
 	if len(body) > MaxControl {
-		t.Errorf("the longest subscription has %d bytes, more than %d", len(body), MaxControl)
+		t.Errorf("the largest subscribe frame has %d bytes, more than %d", len(body), MaxControl)
 	}
 	if err := new(Subscribe).Decode(body[1:]); err != nil {
 		t.Error(err)
@@ -117,11 +117,11 @@ func TestLimits(t *testing.T) {
 		}
 	}
 	if f := (Refuse{Detail: strings.Repeat("d", 1000)}); len(f.Append(nil)) > 2*MaxDetail {
-		t.Error("a long detail is not shortened")
+		t.Error("a long detail was not truncated")
 	}
 }
 
-// Nothing that arrives makes a decoder panic, and what it accepts it writes the same way.
+// No input makes a decoder panic, and encoding an accepted frame again does not make it larger.
 func FuzzDecode(f *testing.F) {
 	f.Add(byte(KindSubscribe), (&Subscribe{Window: Window{1, 1}, Keys: []string{"a"}}).Append(nil)[1:])
 	f.Add(byte(KindAccept), Accept{Window: Window{1, 1}}.Append(nil)[1:])
