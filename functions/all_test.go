@@ -13,7 +13,7 @@ import (
 )
 
 // callAll calls All and returns the error of each node. It checks that each node responds once.
-func all(t *testing.T, ctx context.Context, c *functions.Caller[string, string]) map[id.PeerID]error {
+func callAll(t *testing.T, ctx context.Context, c *functions.Caller[string, string]) map[id.PeerID]error {
 	t.Helper()
 	out := make(map[id.PeerID]error)
 	for p, r := range c.All(ctx, "x") {
@@ -29,7 +29,7 @@ func all(t *testing.T, ctx context.Context, c *functions.Caller[string, string])
 
 // All waits for nodes that are busy or are still checking the caller's ticket.
 func TestAllWaitsForBusyNodes(t *testing.T) {
-	tagged(t, []string{"", "own", ""}, func(t *testing.T, net *testnet.Sim) {
+	simulatedWithTags(t, []string{"", "own", ""}, func(t *testing.T, net *testnet.Sim) {
 		i := tickettest.New("i")
 		i.Give(t, time.Hour, net.Node(2))
 		serve(t, net.Node(0), "f", echo, functions.RequireCallerTicket(i))
@@ -45,7 +45,7 @@ func TestAllWaitsForBusyNodes(t *testing.T) {
 			first <- err
 		}()
 		net.WaitFor("a node is busy", func() bool { return busy.Stats().Running == 1 })
-		for p, err := range all(t, t.Context(), c) {
+		for p, err := range callAll(t, t.Context(), c) {
 			if err != nil {
 				t.Errorf("%s: %v", p.Short(), err)
 			}
@@ -74,13 +74,13 @@ func TestAllWithLostNodes(t *testing.T) {
 		}()
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		began := time.Now()
-		for p, err := range all(t, ctx, c) {
+		started := time.Now()
+		for p, err := range callAll(t, ctx, c) {
 			if lost := p == crashed || p == silent; lost != errors.Is(err, functions.ErrOutcomeUnknown) || !lost && err != nil {
 				t.Errorf("%s: %v", p.Short(), err)
 			}
 		}
-		if took := time.Since(began); took > 7*time.Second {
+		if took := time.Since(started); took > 7*time.Second {
 			t.Errorf("All took %v", took)
 		}
 	})

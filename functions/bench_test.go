@@ -36,12 +36,12 @@ func BenchmarkEcho(b *testing.B) {
 			for i := range callers {
 				work.Go(func() {
 					for range (b.N + callers - 1) / callers {
-						began := time.Now()
+						started := time.Now()
 						if _, err := c.Call(b.Context(), text); err != nil {
 							b.Error(err)
 							return
 						}
-						times[i] = append(times[i], time.Since(began))
+						times[i] = append(times[i], time.Since(started))
 					}
 				})
 			}

@@ -15,47 +15,47 @@ import (
 
 // Caller is a client of one function. Its methods are safe for concurrent use.
 type Caller[Q, R any] struct {
-	name     string
-	opts     *options
-	requests codec.Codec[Q]
-	answers  codec.Codec[R]
-	inner    *engine.Caller // calls functions that return a single response
-	streams  *engine.Caller // calls streaming functions
+	name      string
+	opts      *options
+	requests  codec.Codec[Q]
+	responses codec.Codec[R]
+	unary     *engine.Caller // calls functions that return a single response
+	streams   *engine.Caller // calls streaming functions
 }
 
 // NewCaller returns a caller of the named function. It does not wait for a handler; each call does. The caller must be
 // closed when it is no longer needed.
 func NewCaller[Q, R any](net *mosaik.Network, name string, opts ...Option) (*Caller[Q, R], error) {
-	o, err := collect(opts)
+	o, err := applyOptions(opts)
 	if err != nil {
 		return nil, err
 	}
-	if name, err = cleaned(net, name); err != nil {
+	if name, err = normalizeName(net, name); err != nil {
 		return nil, err
 	}
 	c := &Caller[Q, R]{name: name, opts: o}
 	if c.requests, err = codec.For[Q](); err != nil {
 		return nil, fmt.Errorf("functions: %q: request type: %w", name, err)
 	}
-	if c.answers, err = codec.For[R](); err != nil {
+	if c.responses, err = codec.For[R](); err != nil {
 		return nil, fmt.Errorf("functions: %q: response type: %w", name, err)
 	}
-	svc, err := service(net)
+	svc, err := attachService(net)
 	if err != nil {
 		return nil, err
 	}
 	cfg := engine.CallerConfig{
-		Function: idOf(name), Name: name, Request: typeText(c.requests), Response: typeText(c.answers),
+		Function: idOf(name), Name: name, Request: typeString(c.requests), Response: typeString(c.responses),
 		Policy: o.calling, Nearest: o.nearest, Idempotent: o.idempotent, Hedge: o.hedge, Timeout: o.timeout,
-		Resolve: func(response string) (any, error) { return decoder(c.answers, withoutMark(response)) },
+		Resolve: func(response string) (any, error) { return decoderFor(c.responses, trimStreamPrefix(response)) },
 	}
 	items := cfg
-	items.Response = streamMark + cfg.Response
+	items.Response = streamPrefix + cfg.Response
 	if c.streams, err = svc.Caller(items); err != nil {
 		return nil, openError(err)
 	}
 	cfg.Streams = c.streams
-	if c.inner, err = svc.Caller(cfg); err != nil {
+	if c.unary, err = svc.Caller(cfg); err != nil {
 		c.streams.Close()
 		return nil, openError(err)
 	}
@@ -78,7 +78,7 @@ func (c *Caller[Q, R]) encode(q *Q) ([]byte, error) {
 func (c *Caller[Q, R]) decode(body []byte, types any) (r R, err error) {
 	d, ok := types.(codec.Decoder[R])
 	if !ok {
-		d = c.answers
+		d = c.responses
 	}
 	if err := d.Decode(body, &r); err != nil {
 		return r, &Error{Code: Internal, Message: fmt.Sprintf("cannot decode the response: %v", err)}
@@ -96,9 +96,9 @@ func (c *Caller[Q, R]) Call(ctx context.Context, q Q) (r R, err error) {
 	if err != nil {
 		return r, err
 	}
-	a, err := c.inner.Call(ctx, request)
+	a, err := c.unary.Call(ctx, request)
 	if err != nil {
-		return r, c.opts.explain(c.name, err)
+		return r, c.opts.decodeError(c.name, err)
 	}
 	return c.decode(a.Body, a.Types)
 }
@@ -119,28 +119,28 @@ func (c *Caller[Q, R]) All(ctx context.Context, q Q) iter.Seq2[discovery.PeerInf
 			yield(discovery.PeerInfo{}, Result[R]{Err: err})
 			return
 		}
-		ctx, stop := c.opts.limit(ctx)
+		ctx, stop := c.opts.withDefaultTimeout(ctx)
 		type answer struct {
 			from discovery.PeerInfo
 			Result[R]
 		}
-		peers, _ := c.inner.Candidates()
-		answers := make(chan answer, len(peers))
-		var asking sync.WaitGroup
-		defer asking.Wait()
+		peers, _ := c.unary.Candidates()
+		responses := make(chan answer, len(peers))
+		var calls sync.WaitGroup
+		defer calls.Wait()
 		defer stop()
 		for _, p := range peers {
-			asking.Go(func() {
-				a, err := c.inner.Ask(ctx, p.ID(), request)
-				out := answer{from: p, Result: Result[R]{Err: c.opts.explain(c.name, err)}}
+			calls.Go(func() {
+				a, err := c.unary.CallPeer(ctx, p.ID(), request)
+				out := answer{from: p, Result: Result[R]{Err: c.opts.decodeError(c.name, err)}}
 				if err == nil {
 					out.Value, out.Err = c.decode(a.Body, a.Types)
 				}
-				answers <- out
+				responses <- out
 			})
 		}
 		for range peers {
-			if a := <-answers; !yield(a.from, a.Result) {
+			if a := <-responses; !yield(a.from, a.Result) {
 				return
 			}
 		}
@@ -162,8 +162,8 @@ func (c *Caller[Q, R]) CallStream(ctx context.Context, q Q) iter.Seq2[R, error] 
 			r, err := c.decode(body, types)
 			return yield(r, err) && err == nil
 		})
-		if err != nil && !errors.Is(err, engine.ErrLeft) {
-			yield(none, c.opts.explain(c.name, err))
+		if err != nil && !errors.Is(err, engine.ErrStopped) {
+			yield(none, c.opts.decodeError(c.name, err))
 		}
 	}
 }
@@ -171,7 +171,7 @@ func (c *Caller[Q, R]) CallStream(ctx context.Context, q Q) iter.Seq2[R, error] 
 // Close fails the calls that are waiting for a handler with [ErrClosed]. Calls that a handler has already received
 // continue. Close is idempotent.
 func (c *Caller[Q, R]) Close() error {
-	c.inner.Close()
+	c.unary.Close()
 	c.streams.Close()
 	return nil
 }

@@ -86,7 +86,7 @@ func (e *Error) Is(target error) bool {
 func (e *Error) Unwrap() error { return e.Err }
 
 // detailCodec encodes and decodes errors of a type that is declared with [Details].
-type detail struct {
+type detailCodec struct {
 	digest uint64
 	encode func(error) ([]byte, bool)
 	decode func(string) error
@@ -101,8 +101,8 @@ func Details[E error]() Option {
 		if err != nil {
 			return fmt.Errorf("functions: Details: %w", err)
 		}
-		o.details = append(o.details, detail{
-			digest: digest(typeText(c)),
+		o.details = append(o.details, detailCodec{
+			digest: digest(typeString(c)),
 			encode: func(err error) ([]byte, bool) {
 				var e E
 				if !errors.As(err, &e) {
@@ -124,7 +124,7 @@ func Details[E error]() Option {
 }
 
 // encodeError converts an error returned by a function to its wire form.
-func (o *options) failure(err error) *wire.Failure {
+func (o *options) encodeError(err error) *wire.Failure {
 	f := &wire.Failure{Code: uint64(Unknown), Text: err.Error()}
 	if own, ok := errors.AsType[*Error](err); ok {
 		f.Code = uint64(own.Code)
@@ -153,8 +153,8 @@ type callError struct {
 func (e *callError) Error() string {
 	outcome := strings.TrimPrefix(e.outcome.Error(), "functions: ")
 	cause := strings.TrimPrefix(e.cause.Error(), "functions: ")
-	for _, said := range []error{engine.ErrNotBegun, engine.ErrUnknown} { // the outcome already includes this prefix
-		cause = strings.TrimPrefix(cause, said.Error()+": ")
+	for _, prefix := range []error{engine.ErrNotBegun, engine.ErrUnknown} { // the outcome already includes this prefix
+		cause = strings.TrimPrefix(cause, prefix.Error()+": ")
 	}
 	return fmt.Sprintf("functions: call %q: %s: %s", e.function, outcome, cause)
 }
@@ -178,7 +178,7 @@ func notBegun(function string, cause error) error {
 }
 
 // decodeError converts an error of the engine to the public error of a call.
-func (o *options) explain(name string, err error) error {
+func (o *options) decodeError(name string, err error) error {
 	own, ok := errors.AsType[*engine.Failure](err)
 	switch {
 	case err == nil:

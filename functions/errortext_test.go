@@ -9,7 +9,7 @@ import (
 )
 
 // An error message names the function, the outcome and the cause, each exactly once.
-func TestErrorText(t *testing.T) {
+func TestErrorMessages(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "upper", func(_ context.Context, s string) (string, error) { return s, nil })
 		closed := caller[string, string](t, net.Node(1), "upper")

@@ -17,26 +17,28 @@ import (
 )
 
 // faultRunDuration returns the duration of a fault run in virtual time.
-func lasting() time.Duration { return tier.Pick(30*time.Second, 30*time.Second, 10*time.Minute) }
+func faultRunDuration() time.Duration {
+	return tier.Pick(30*time.Second, 30*time.Second, 10*time.Minute)
+}
 
 // workload runs handlers on three nodes and callers on two more. A handler is served again when its node restarts.
-type load struct {
+type workload struct {
 	t   *testing.T
 	net *testnet.Sim
 
-	numbers  atomic.Uint64
-	answered atomic.Uint64
+	numbers   atomic.Uint64
+	succeeded atomic.Uint64
 
 	mu      sync.Mutex // guards all following fields
-	begun   map[uint64]int
+	starts  map[uint64]int
 	lastOK  map[int]time.Time // by node
 	longest map[int]time.Duration
 }
 
 const handlers = 3 // the handlers run on the first nodes
 
-func newLoad(t *testing.T, net *testnet.Sim) *load {
-	l := &load{t: t, net: net, begun: make(map[uint64]int), lastOK: make(map[int]time.Time), longest: make(map[int]time.Duration)}
+func newWorkload(t *testing.T, net *testnet.Sim) *workload {
+	l := &workload{t: t, net: net, starts: make(map[uint64]int), lastOK: make(map[int]time.Time), longest: make(map[int]time.Duration)}
 	serve := func(i int, node *mosaik.Network) {
 		if i >= handlers {
 			return
@@ -53,9 +55,9 @@ func newLoad(t *testing.T, net *testnet.Sim) *load {
 }
 
 // job records that a call has started, and takes up to 200 ms.
-func (l *load) job(ctx context.Context, call uint64) (uint64, error) {
+func (l *workload) job(ctx context.Context, call uint64) (uint64, error) {
 	l.mu.Lock()
-	l.begun[call]++
+	l.starts[call]++
 	l.mu.Unlock()
 	select {
 	case <-time.After(rand.N(200 * time.Millisecond)):
@@ -66,7 +68,7 @@ func (l *load) job(ctx context.Context, call uint64) (uint64, error) {
 }
 
 // run makes ten concurrent calls from each caller's node until ctx is done.
-func (l *load) run(ctx context.Context) {
+func (l *workload) run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	for i := handlers; i < l.net.Len(); i++ {
@@ -83,42 +85,42 @@ func (l *load) run(ctx context.Context) {
 	}
 }
 
-func (l *load) call(from int, c *functions.Caller[uint64, uint64]) {
+func (l *workload) call(from int, c *functions.Caller[uint64, uint64]) {
 	call, allowed := l.numbers.Add(1), time.Duration(1+rand.IntN(10_000))*time.Millisecond
 	ctx, cancel := context.WithTimeout(l.t.Context(), allowed)
 	defer cancel()
-	began := time.Now()
+	started := time.Now()
 	got, err := c.Call(ctx, call)
-	if took := time.Since(began); took > allowed+100*time.Millisecond {
+	if took := time.Since(started); took > allowed+100*time.Millisecond {
 		l.t.Errorf("call %d took %v with a timeout of %v: %v", call, took, allowed, err)
 	}
 	own, failed := errors.AsType[*functions.Error](err)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	begun := l.begun[call]
+	begun := l.starts[call]
 	switch {
 	case err == nil && (got != call || begun != 1), failed && begun != 1:
 		l.t.Errorf("call %d returned %d, %v, and started %d times", call, got, own, begun)
 	case errors.Is(err, functions.ErrNotBegun) && begun != 0:
 		l.t.Errorf("call %d started, but failed with: %v", call, err)
 	case err == nil:
-		l.answered.Add(1)
+		l.succeeded.Add(1)
 		l.longest[from] = max(l.longest[from], time.Since(l.lastOK[from]))
 		l.lastOK[from] = time.Now()
 	}
 }
 
 // check verifies that no call started twice and that enough calls succeeded.
-func (l *load) check(atLeast uint64) {
+func (l *workload) check(atLeast uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for call, n := range l.begun {
+	for call, n := range l.starts {
 		if n > 1 {
 			l.t.Errorf("call %d started %d times", call, n)
 		}
 	}
-	l.t.Logf("%d of %d calls succeeded; the longest times without a response were %v", l.answered.Load(), l.numbers.Load(), l.longest)
-	if n := l.answered.Load(); n < atLeast {
+	l.t.Logf("%d of %d calls succeeded; the longest times without a response were %v", l.succeeded.Load(), l.numbers.Load(), l.longest)
+	if n := l.succeeded.Load(); n < atLeast {
 		l.t.Errorf("only %d calls succeeded", n)
 	}
 }
@@ -127,8 +129,8 @@ func (l *load) check(atLeast uint64) {
 // correct outcome.
 func TestRandomFaults(t *testing.T) {
 	simulated(t, 5, func(t *testing.T, net *testnet.Sim) {
-		l := newLoad(t, net)
-		schedule := net.RandomSchedule(lasting(), testnet.Split, testnet.OneWay, testnet.Broken, testnet.Slow, testnet.Lossy, testnet.Freeze, testnet.Crash, testnet.Resets)
+		l := newWorkload(t, net)
+		schedule := net.RandomSchedule(faultRunDuration(), testnet.Split, testnet.OneWay, testnet.Broken, testnet.Slow, testnet.Lossy, testnet.Freeze, testnet.Crash, testnet.Resets)
 		// callers do not crash
 		schedule = slices.DeleteFunc(schedule, func(f testnet.Fault) bool { return f.Kind == testnet.Crash && f.Nodes[0] >= handlers })
 		ctx, cancel := context.WithCancel(t.Context())
@@ -157,8 +159,8 @@ func TestOneHealthyHandler(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			simulated(t, 5, func(t *testing.T, net *testnet.Sim) {
-				l := newLoad(t, net)
-				schedule := net.RandomSchedule(lasting(), c.kinds...)
+				l := newWorkload(t, net)
+				schedule := net.RandomSchedule(faultRunDuration(), c.kinds...)
 				for i := range schedule {
 					schedule[i].Nodes = []int{rand.IntN(2)}
 				}

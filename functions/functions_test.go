@@ -79,13 +79,13 @@ func TestErrors(t *testing.T) {
 
 // The caller's deadline and cancellation reach the function. If a handler crashes, the outcome is unknown, and an
 // idempotent call is retried.
-func TestEndsTravel(t *testing.T) {
+func TestDeadlineAndCancellationPropagate(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
 		ended := make(chan time.Duration, 10)
 		slow := func(ctx context.Context, _ string) (string, error) {
-			began := time.Now()
+			started := time.Now()
 			<-ctx.Done()
-			ended <- time.Since(began)
+			ended <- time.Since(started)
 			return "", ctx.Err()
 		}
 		serve(t, net.Node(0), "slow", slow)
@@ -138,7 +138,7 @@ func TestEndsTravel(t *testing.T) {
 }
 
 // Large messages arrive intact, and a streaming function blocks while the caller does not consume its items.
-func TestLargeAndMany(t *testing.T) {
+func TestLargeMessagesAndStreamBackpressure(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "double", func(_ context.Context, s string) (string, error) { return s + s, nil })
 		double := caller[string, string](t, net.Node(1), "double")
@@ -195,7 +195,7 @@ func TestLargeAndMany(t *testing.T) {
 
 // A node that shuts down gracefully lets its functions complete and delivers their responses, including large
 // responses.
-func TestAnswersOfAClosingNode(t *testing.T) {
+func TestClosingNodeDeliversResponses(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		net.SetLinks(testnet.Link{Delay: 20 * time.Millisecond, Bandwidth: 10 << 20})
 		h := serve(t, net.Node(0), "f", func(_ context.Context, n int) (string, error) {
@@ -225,7 +225,7 @@ func TestAnswersOfAClosingNode(t *testing.T) {
 
 // A call whose request was not sent completely has not started. After a crash it fails over to another handler, and
 // after its deadline the error is ErrNotBegun.
-func TestRequestsCutOff(t *testing.T) {
+func TestPartialRequestIsNotBegun(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		net.SetLinks(testnet.Link{Delay: time.Millisecond, Bandwidth: 1 << 20})
 		length := func(_ context.Context, s string) (int, error) { return len(s), nil }
@@ -255,7 +255,7 @@ func TestRequestsCutOff(t *testing.T) {
 }
 
 // If the only handler crashes during an idempotent call, the outcome is unknown, because the function may have run.
-func TestRepeatedCallsWithoutAnswer(t *testing.T) {
+func TestIdempotentCallAfterCrashHasUnknownOutcome(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", blocked)
 		results := make(chan error, 2)
@@ -278,7 +278,7 @@ func TestRepeatedCallsWithoutAnswer(t *testing.T) {
 }
 
 // Canceling the caller's context stops a stream, even if items arrive faster than the caller consumes them.
-func TestStreamsEndWithTheirContext(t *testing.T) {
+func TestContextCancelsStream(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		ended := make(chan error, 2)
 		if _, err := functions.ServeStream(net.Node(0), "endless", func(_ context.Context, _ string, send func(string) error) error {
@@ -294,15 +294,15 @@ func TestStreamsEndWithTheirContext(t *testing.T) {
 		for i, node := range net.Nodes() {
 			ctx, cancel := context.WithCancel(t.Context())
 			time.AfterFunc(time.Second, cancel)
-			began := time.Now()
+			started := time.Now()
 			var last error
 			for _, err := range caller[string, string](t, node, "endless").CallStream(ctx, "") {
-				if last = err; time.Since(began) > 10*time.Second {
+				if last = err; time.Since(started) > 10*time.Second {
 					break
 				}
 				time.Sleep(time.Millisecond)
 			}
-			if took := time.Since(began); took > 1100*time.Millisecond || !errors.Is(last, functions.ErrOutcomeUnknown) || !errors.Is(last, context.Canceled) {
+			if took := time.Since(started); took > 1100*time.Millisecond || !errors.Is(last, functions.ErrOutcomeUnknown) || !errors.Is(last, context.Canceled) {
 				t.Errorf("from node %d: after %v: %v", i, took, last)
 			}
 			<-ended
@@ -311,7 +311,7 @@ func TestStreamsEndWithTheirContext(t *testing.T) {
 }
 
 // Existing callers can decode the responses of a function that is served again with a different type.
-func TestTypesOfAnswersChange(t *testing.T) {
+func TestResponseTypeChanges(t *testing.T) {
 	type plain struct{ N int }
 	type named struct {
 		Name string
@@ -352,7 +352,7 @@ func TestTypesChangeDuringCalls(t *testing.T) {
 	}
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		net.SetLinks(testnet.Link{Delay: time.Millisecond, Bandwidth: 1 << 20})
-		goOn, item := make(chan struct{}), strings.Repeat("x", 3<<20)
+		release, item := make(chan struct{}), strings.Repeat("x", 3<<20)
 		c := caller[string, before](t, net.Node(1), "f")
 		var work sync.WaitGroup
 		ask := func(s string) {
@@ -365,7 +365,7 @@ func TestTypesChangeDuringCalls(t *testing.T) {
 		for range 2 {
 			old := serve(t, net.Node(0), "f", func(_ context.Context, s string) (before, error) {
 				if s == "wait" {
-					<-goOn
+					<-release
 				}
 				return before{1, 2, item}, nil
 			})
@@ -378,7 +378,7 @@ func TestTypesChangeDuringCalls(t *testing.T) {
 			next := serve(t, net.Node(0), "f", func(context.Context, string) (after, error) { return after{A: 1, B: 2}, nil })
 			ask("short")
 			time.Sleep(100 * time.Millisecond)
-			goOn <- struct{}{}
+			release <- struct{}{}
 			work.Wait()
 			next.Close()
 		}
@@ -387,7 +387,7 @@ func TestTypesChangeDuringCalls(t *testing.T) {
 
 // A function may send items, including large items, from several goroutines. A send after the function has returned
 // fails without affecting the stream.
-func TestItemsOfSeveralGoroutines(t *testing.T) {
+func TestConcurrentSends(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		late := make(chan error, 1)
 		if _, err := functions.ServeStream(net.Node(0), "many", func(_ context.Context, n int, send func(string) error) error {
@@ -431,7 +431,7 @@ func TestItemsOfSeveralGoroutines(t *testing.T) {
 }
 
 // A panic in the loop over a stream cancels the function, whether it is local or remote.
-func TestPanicInALoopEndsTheStream(t *testing.T) {
+func TestPanicInLoopCancelsStream(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		h, err := functions.ServeStream(net.Node(0), "f", func(ctx context.Context, _ string, send func(string) error) error {
 			if err := send("x"); err != nil {
@@ -457,7 +457,7 @@ func TestPanicInALoopEndsTheStream(t *testing.T) {
 }
 
 // Callers find a handler that is created concurrently with them.
-func TestCallersAndHandlerOpenTogether(t *testing.T) {
+func TestCallersFindConcurrentlyCreatedHandler(t *testing.T) {
 	simulated(t, 1, func(t *testing.T, net *testnet.Sim) {
 		for i := range 300 {
 			name := fmt.Sprint(i)

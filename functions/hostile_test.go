@@ -53,7 +53,7 @@ func write(t *testing.T, s transport.Stream, frames ...wire.Frame) {
 }
 
 // closeCode reads until the peer closes the stream, and returns the close code.
-func closed(t *testing.T, s transport.Stream) link.Code {
+func closeCode(t *testing.T, s transport.Stream) link.Code {
 	t.Helper()
 	defer s.Abort(link.CodeCancelled)
 	s.SetReadDeadline(time.Now().Add(time.Minute))
@@ -65,7 +65,7 @@ func closed(t *testing.T, s transport.Stream) link.Code {
 }
 
 // nextFrame returns the next frame that is not a ping.
-func next(t *testing.T, r *link.Reader) wire.Frame {
+func nextFrame(t *testing.T, r *link.Reader) wire.Frame {
 	t.Helper()
 	for {
 		body, err := r.Next()
@@ -114,11 +114,11 @@ func TestHostileCaller(t *testing.T) {
 			"a handler's frame":        {{Kind: wire.KindReply, Call: 1}},
 			"an oversized message":     {binding(1, "f"), {Kind: wire.KindCall, Call: 1, Binding: 1, Size: wire.MaxMessage + 1}},
 		} {
-			if code := closed(t, openLink(t, net.Node(2), net.Node(0), frames...)); code != link.CodeProtocolViolation {
+			if code := closeCode(t, openLink(t, net.Node(2), net.Node(0), frames...)); code != link.CodeProtocolViolation {
 				t.Errorf("%s: closed with %v", what, code)
 			}
 		}
-		if code := closed(t, openLink(t, net.Node(2), net.Node(0))); code != link.CodeTimeout {
+		if code := closeCode(t, openLink(t, net.Node(2), net.Node(0))); code != link.CodeTimeout {
 			t.Errorf("silence: closed with %v", code)
 		}
 
@@ -129,7 +129,7 @@ func TestHostileCaller(t *testing.T) {
 			write(t, s, binding(n+2, fmt.Sprint("other ", n)))
 		}
 		write(t, s, request(1, "x"))
-		if f := next(t, r); f.Kind != wire.KindReply || f.Call != 1 {
+		if f := nextFrame(t, r); f.Kind != wire.KindReply || f.Call != 1 {
 			t.Errorf("the response is %+v", f)
 		}
 		large := binding(0, "f")
@@ -140,7 +140,7 @@ func TestHostileCaller(t *testing.T) {
 				break
 			}
 		}
-		if code := closed(t, s); code != link.CodeProtocolViolation {
+		if code := closeCode(t, s); code != link.CodeProtocolViolation {
 			t.Errorf("too many types: closed with %v", code)
 		}
 		if _, err := caller[string, string](t, net.Node(1), "f").Call(t.Context(), "x"); err != nil || h.Stats().Running != 0 {
@@ -162,15 +162,15 @@ func TestBindingsAreRemoved(t *testing.T) {
 			write(t, s, large, wire.Frame{Kind: wire.KindUnbind, Binding: large.Binding})
 		}
 		write(t, s, binding(1, "f"), request(1, "x"))
-		if f := next(t, link.NewReader(s, wire.MaxFrame)); f.Kind != wire.KindReply {
+		if f := nextFrame(t, link.NewReader(s, wire.MaxFrame)); f.Kind != wire.KindReply {
 			t.Errorf("the response is %+v", f)
 		}
 	})
 }
 
 // An incomplete request uses no memory for bytes that were only announced, and is discarded when it times out.
-func TestRequestsThatDoNotArrive(t *testing.T) {
-	alone(t, 2, func(t *testing.T, net *testnet.Sim) {
+func TestIncompleteRequestsExpire(t *testing.T) {
+	simulatedSerial(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", echo)
 		before := heap()
 		s := openLink(t, net.Node(1), net.Node(0), binding(1, "f"))
@@ -184,7 +184,7 @@ func TestRequestsThatDoNotArrive(t *testing.T) {
 			write(t, s, partial(n+1))
 		}
 		write(t, s, request(many+1, "x"))
-		for f := next(t, r); f.Kind != wire.KindReply && f.Call != many+1; f = next(t, r) {
+		for f := nextFrame(t, r); f.Kind != wire.KindReply && f.Call != many+1; f = nextFrame(t, r) {
 			if f.Kind != wire.KindFail || f.Outcome != wire.Busy {
 				t.Fatalf("got %+v", f)
 			}
@@ -198,7 +198,7 @@ func TestRequestsThatDoNotArrive(t *testing.T) {
 		}
 		time.Sleep(4 * time.Second)
 		write(t, s, partial(many+2), wire.Frame{Kind: wire.KindCancel, Call: many + 2}, request(many+3, "x"))
-		if f := next(t, r); f.Kind != wire.KindReply || f.Call != many+3 {
+		if f := nextFrame(t, r); f.Kind != wire.KindReply || f.Call != many+3 {
 			t.Errorf("after the timeout: %+v", f)
 		}
 		s.Abort(link.CodeCancelled)
@@ -216,7 +216,7 @@ func heap() int64 {
 // If a caller does not read its responses, its calls are rejected once 64 MiB are unsent. It holds no concurrency slot,
 // and its link is closed.
 func TestCallerThatDoesNotRead(t *testing.T) {
-	alone(t, 3, func(t *testing.T, net *testnet.Sim) {
+	simulatedSerial(t, 3, func(t *testing.T, net *testnet.Sim) {
 		answer := strings.Repeat("x", 1<<20)
 		h := serve(t, net.Node(0), "f", func(context.Context, string) (string, error) { return answer, nil }, functions.Concurrency(8))
 		before := heap()
@@ -246,11 +246,11 @@ func TestCallerThatDoesNotRead(t *testing.T) {
 
 // Items that are canceled while they wait for a slow caller stop counting as unsent, so the caller's next calls are
 // served.
-func TestCancelledItemsDoNotWait(t *testing.T) {
-	alone(t, 2, func(t *testing.T, net *testnet.Sim) {
-		goOn, item := make(chan struct{}), strings.Repeat("x", 1<<20)
+func TestCanceledItemsAreNotCountedAsUnsent(t *testing.T) {
+	simulatedSerial(t, 2, func(t *testing.T, net *testnet.Sim) {
+		release, item := make(chan struct{}), strings.Repeat("x", 1<<20)
 		h, err := functions.ServeStream(net.Node(0), "f", func(_ context.Context, _ string, send func(string) error) error {
-			<-goOn
+			<-release
 			return send(item)
 		})
 		if err != nil {
@@ -269,7 +269,7 @@ func TestCancelledItemsDoNotWait(t *testing.T) {
 		}
 		net.WaitFor("all calls run", func() bool { return h.Stats().Running == 150 })
 		net.Pause(1)
-		close(goOn)
+		close(release)
 		net.WaitFor("the items are canceled", func() bool { return h.Stats().Running == 0 })
 		net.Resume(1)
 		work.Wait()
@@ -335,7 +335,7 @@ func TestHostileHandler(t *testing.T) {
 }
 
 // CallJSON retries if a handler fails to report the types of the function.
-func TestTypesAreAskedAgain(t *testing.T) {
+func TestCallJSONRetriesTypeRequest(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", echo)
 		asked := 0
@@ -362,7 +362,7 @@ func TestTypesAreAskedAgain(t *testing.T) {
 }
 
 // Callers with the same types share a binding, so creating a caller for each call does not exhaust the link's bindings.
-func TestManyCallers(t *testing.T) {
+func TestCallersShareBinding(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", echo)
 		bindings := 0
@@ -400,11 +400,11 @@ func TestManyCallers(t *testing.T) {
 // Ten thousand calls are in flight between two nodes; some are queued at the handler and some wait at the caller. They
 // use little memory, and all succeed.
 func TestTenThousandCalls(t *testing.T) {
-	alone(t, 2, func(t *testing.T, net *testnet.Sim) {
-		goOn := make(chan struct{})
+	simulatedSerial(t, 2, func(t *testing.T, net *testnet.Sim) {
+		release := make(chan struct{})
 		h := serve(t, net.Node(0), "f", func(ctx context.Context, s string) (string, error) {
 			select {
-			case <-goOn:
+			case <-release:
 			case <-ctx.Done():
 			}
 			return s, ctx.Err()
@@ -424,7 +424,7 @@ func TestTenThousandCalls(t *testing.T) {
 		if grown := heap() - before; grown > 100<<20 {
 			t.Errorf("the heap has grown by %d MiB", grown>>20)
 		}
-		close(goOn)
+		close(release)
 		work.Wait()
 		if n := h.Stats().Served; n != 10_000 {
 			t.Errorf("%d calls were served", n)

@@ -26,40 +26,40 @@ import (
 // has no deadline, [Timeout] applies.
 func CallJSON(ctx context.Context, net *mosaik.Network, name, request string, opts ...Option) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		o, err := collect(opts)
+		o, err := applyOptions(opts)
 		if err != nil {
 			yield("", err)
 			return
 		}
-		ctx, cancel := o.limit(ctx)
+		ctx, cancel := o.withDefaultTimeout(ctx)
 		defer cancel()
-		c, err := openJSON(ctx, net, name, request, o)
+		c, err := newJSONCall(ctx, net, name, request, o)
 		if err != nil {
 			yield("", notBegun(name, err))
 			return
 		}
 		defer c.caller.Close()
-		if err := c.run(ctx, yield); err != nil && !errors.Is(err, engine.ErrLeft) {
-			yield("", o.explain(name, err))
+		if err := c.run(ctx, yield); err != nil && !errors.Is(err, engine.ErrStopped) {
+			yield("", o.decodeError(name, err))
 		}
 	}
 }
 
 // jsonCall is a call that uses the types reported by a handler.
 type jsonCall struct {
-	caller  *engine.Caller
-	request []byte
-	answers codec.Codec[json.RawMessage]
-	stream  bool // the function is a streaming function
+	caller    *engine.Caller
+	request   []byte
+	responses codec.Codec[json.RawMessage]
+	stream    bool // the function is a streaming function
 }
 
 // newJSONCall requests the types of the function from a handler and encodes the request.
-func openJSON(ctx context.Context, net *mosaik.Network, name, request string, o *options) (*jsonCall, error) {
-	svc, err := service(net)
+func newJSONCall(ctx context.Context, net *mosaik.Network, name, request string, o *options) (*jsonCall, error) {
+	svc, err := attachService(net)
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := describe(ctx, svc, name, o)
+	cfg, err := fetchTypes(ctx, svc, name, o)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func openJSON(ctx context.Context, net *mosaik.Network, name, request string, o 
 	if c.request, err = jsonRequest(cfg.Request, request); err != nil {
 		return nil, err
 	}
-	if c.answers, err = codec.JSON(splitType(withoutMark(cfg.Response))); err != nil {
+	if c.responses, err = codec.JSON(splitType(trimStreamPrefix(cfg.Response))); err != nil {
 		return nil, err
 	}
 	cfg.Resolve = func(string) (any, error) { return nil, errors.New("the type of the function has changed") }
@@ -81,7 +81,7 @@ func openJSON(ctx context.Context, net *mosaik.Network, name, request string, o 
 func (c *jsonCall) run(ctx context.Context, yield func(string, error) bool) error {
 	decode := func(body []byte, _ any) bool {
 		var text json.RawMessage
-		err := c.answers.Decode(body, &text)
+		err := c.responses.Decode(body, &text)
 		return yield(string(text), err) && err == nil
 	}
 	if c.stream {
@@ -95,10 +95,10 @@ func (c *jsonCall) run(ctx context.Context, yield func(string, error) bool) erro
 }
 
 // typesRetryDelay is the delay before the handlers are queried again if none has returned the types of the function.
-const askTypesAgain = 500 * time.Millisecond
+const typesRetryDelay = 500 * time.Millisecond
 
 // fetchTypes requests the types of the function from its handlers. It blocks until a handler responds.
-func describe(ctx context.Context, svc *engine.Service, name string, o *options) (engine.CallerConfig, error) {
+func fetchTypes(ctx context.Context, svc *engine.Service, name string, o *options) (engine.CallerConfig, error) {
 	name = input.Text(name)
 	cfg := engine.CallerConfig{Function: idOf(name), Name: name, Policy: o.calling, Nearest: o.nearest, Idempotent: o.idempotent, Timeout: o.timeout}
 	c, err := svc.Caller(cfg)
@@ -119,14 +119,14 @@ func describe(ctx context.Context, svc *engine.Service, name string, o *options)
 		}
 		var again <-chan time.Time
 		if last != nil {
-			again = time.After(askTypesAgain)
+			again = time.After(typesRetryDelay)
 		}
 		select {
 		case <-changed:
 		case <-again:
 		case <-ctx.Done():
 			if last == nil {
-				last = errors.New(c.Why())
+				last = errors.New(c.WaitReason())
 			}
 			return cfg, fmt.Errorf("%w: %w", last, context.Cause(ctx))
 		}

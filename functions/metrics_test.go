@@ -19,7 +19,7 @@ func TestHandlerMetrics(t *testing.T) {
 	simulated(t, 0, func(t *testing.T, net *testnet.Sim) {
 		reg := prometheus.NewRegistry()
 		net.Add(mosaik.WithMetrics(reg))
-		goOn := make(chan struct{})
+		release := make(chan struct{})
 		serve(t, net.Node(0), "work", func(ctx context.Context, q string) (string, error) {
 			switch q {
 			case "missing":
@@ -31,7 +31,7 @@ func TestHandlerMetrics(t *testing.T) {
 			case "odd":
 				return "", functions.Errorf(1000, "a code of a later version")
 			}
-			<-goOn
+			<-release
 			return "", nil
 		}, functions.Concurrency(2))
 		c := caller[string, string](t, net.Node(0), "work")
@@ -73,7 +73,7 @@ func TestHandlerMetrics(t *testing.T) {
 			}
 		}
 		check(2, 1)
-		close(goOn)
+		close(release)
 		for range 3 {
 			if err := <-ended; err != nil {
 				t.Error(err)

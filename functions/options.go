@@ -22,7 +22,7 @@ type options struct {
 	hedge              time.Duration
 	timeout            time.Duration
 	serving, calling   admission.Policy // the allowed callers and the allowed handlers
-	details            []detail
+	details            []detailCodec
 }
 
 // Default values of options.
@@ -32,7 +32,7 @@ const (
 	defaultTimeout     = 30 * time.Second
 )
 
-func collect(opts []Option) (*options, error) {
+func applyOptions(opts []Option) (*options, error) {
 	o := &options{concurrency: defaultConcurrency, queue: defaultQueue, timeout: defaultTimeout}
 	for _, opt := range opts {
 		if err := opt(o); err != nil {
@@ -46,7 +46,7 @@ func collect(opts []Option) (*options, error) {
 }
 
 // withDefaultTimeout returns a cancelable copy of ctx, with the configured timeout if ctx has no deadline.
-func (o *options) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+func (o *options) withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, has := ctx.Deadline(); has {
 		return context.WithCancel(ctx)
 	}

@@ -44,7 +44,7 @@ func TestOutcomeOfHedgedCalls(t *testing.T) {
 
 // The first response to a hedged call wins, even if it is an error from the function, and the other attempt is
 // canceled.
-func TestFirstAnswerToHedgedCallCounts(t *testing.T) {
+func TestFirstResponseToHedgedCallWins(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		var begun atomic.Int32
 		second := func(ctx context.Context, s string) (string, error) {
@@ -63,13 +63,13 @@ func TestFirstAnswerToHedgedCallCounts(t *testing.T) {
 		defer cancel()
 		for _, request := range []string{"x", "error"} {
 			begun.Store(0)
-			began := time.Now()
+			started := time.Now()
 			_, err := c.Call(ctx, request)
 			if own, failed := errors.AsType[*functions.Error](err); failed != (request == "error") || failed && own.Code != functions.NotFound || err != nil && !failed {
 				t.Errorf("%s: got %v", request, err)
 			}
 			net.WaitFor("the other call has returned", func() bool { return hs[0].Stats().Running+hs[1].Stats().Running == 0 })
-			if took := time.Since(began); took > 1100*time.Millisecond {
+			if took := time.Since(started); took > 1100*time.Millisecond {
 				t.Errorf("%s: both calls returned after %v", request, took)
 			}
 		}
@@ -85,8 +85,8 @@ func TestClosingHandlerGetsNoCalls(t *testing.T) {
 		node.Of(net.Node(0)).Host.Handle(wire.Protocol, func(s transport.Stream) {
 			defer s.Abort(link.CodeCancelled)
 			r := link.NewReader(s, wire.MaxFrame)
-			for f := next(t, r); f.Kind != wire.KindCall; {
-				f = next(t, r)
+			for f := nextFrame(t, r); f.Kind != wire.KindCall; {
+				f = nextFrame(t, r)
 			}
 			s.Write(framed(wire.Frame{Kind: wire.KindClosed}))
 			closes <- struct{}{}

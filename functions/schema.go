@@ -17,22 +17,22 @@ type Schema struct {
 // SchemaOf requests the schema of a function from a node that serves it. It blocks until there is such a node. It
 // accepts the options of callers. Except for an invalid option, an error wraps [ErrNotBegun].
 func SchemaOf(ctx context.Context, net *mosaik.Network, name string, opts ...Option) (Schema, error) {
-	o, err := collect(opts)
+	o, err := applyOptions(opts)
 	if err != nil {
 		return Schema{}, err
 	}
-	ctx, cancel := o.limit(ctx)
+	ctx, cancel := o.withDefaultTimeout(ctx)
 	defer cancel()
-	svc, err := service(net)
+	svc, err := attachService(net)
 	if err != nil {
 		return Schema{}, notBegun(name, err)
 	}
-	cfg, err := describe(ctx, svc, name, o)
+	cfg, err := fetchTypes(ctx, svc, name, o)
 	if err != nil {
 		return Schema{}, notBegun(name, err)
 	}
 	s := Schema{Stream: isStream(cfg.Response)}
 	s.RequestCodec, s.Request = splitType(cfg.Request)
-	s.AnswerCodec, s.Answer = splitType(withoutMark(cfg.Response))
+	s.AnswerCodec, s.Answer = splitType(trimStreamPrefix(cfg.Response))
 	return s, nil
 }

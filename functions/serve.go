@@ -29,16 +29,16 @@ type Handler struct {
 // connection to the caller is lost, or when the context of [Handler.CloseWithin] is done. If fn panics, the caller
 // receives an error with the code [Internal].
 func Serve[Q, R any](net *mosaik.Network, name string, fn func(ctx context.Context, q Q) (R, error), opts ...Option) (*Handler, error) {
-	answers, err := codec.For[R]()
+	responses, err := codec.For[R]()
 	if err != nil {
 		return nil, fmt.Errorf("functions: %q: response type: %w", name, err)
 	}
-	return serve(net, name, typeText(answers), opts, func(ctx context.Context, _ *engine.Call, q Q) ([]byte, error) {
+	return serve(net, name, typeString(responses), opts, func(ctx context.Context, _ *engine.Call, q Q) ([]byte, error) {
 		r, err := fn(ctx, q)
 		if err != nil {
 			return nil, err
 		}
-		return encode(answers, &r)
+		return encodeResponse(responses, &r)
 	})
 }
 
@@ -46,15 +46,15 @@ func Serve[Q, R any](net *mosaik.Network, name string, fn func(ctx context.Conte
 // items has not been consumed by the caller. It fails if the caller cancels the call or is no longer allowed (see
 // [Allow]), and fn should then return. send may be called concurrently until fn returns.
 func ServeStream[Q, R any](net *mosaik.Network, name string, fn func(ctx context.Context, q Q, send func(R) error) error, opts ...Option) (*Handler, error) {
-	answers, err := codec.For[R]()
+	responses, err := codec.For[R]()
 	if err != nil {
 		return nil, fmt.Errorf("functions: %q: item type: %w", name, err)
 	}
-	return serve(net, name, streamMark+typeText(answers), opts, func(ctx context.Context, c *engine.Call, q Q) ([]byte, error) {
-		items := sender{call: c, turn: make(chan struct{}, 1)}
-		defer items.end()
+	return serve(net, name, streamPrefix+typeString(responses), opts, func(ctx context.Context, c *engine.Call, q Q) ([]byte, error) {
+		items := itemSender{call: c, lock: make(chan struct{}, 1)}
+		defer items.close()
 		return nil, fn(ctx, q, func(r R) error {
-			b, err := encode(answers, &r)
+			b, err := encodeResponse(responses, &r)
 			if err != nil {
 				return err
 			}
@@ -64,16 +64,16 @@ func ServeStream[Q, R any](net *mosaik.Network, name string, fn func(ctx context
 }
 
 // itemSender serializes the sends of a streaming function, and rejects sends after the function has returned.
-type sender struct {
-	call  *engine.Call
-	turn  chan struct{} // capacity 1; a lock that is held during a send and guards closed
-	ended bool
+type itemSender struct {
+	call   *engine.Call
+	lock   chan struct{} // capacity 1; a lock that is held during a send and guards closed
+	closed bool
 }
 
-func (s *sender) send(item []byte) error {
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
-	if s.ended {
+func (s *itemSender) send(item []byte) error {
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
+	if s.closed {
 		return errors.New("functions: the function has returned")
 	}
 	err := s.call.Send(item)
@@ -83,18 +83,18 @@ func (s *sender) send(item []byte) error {
 	return err
 }
 
-func (s *sender) end() {
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
-	s.ended = true
+func (s *itemSender) close() {
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
+	s.closed = true
 }
 
 // encodeResponse encodes a response or an item. On success the result is not nil.
-func encode[R any](c codec.Codec[R], r *R) ([]byte, error) {
+func encodeResponse[R any](c codec.Codec[R], r *R) ([]byte, error) {
 	b, err := c.Append(make([]byte, 0, 128), r)
 	if err == nil {
-		if long := checkSize("response", b); long != nil {
-			err = Errorf(ResourceExhausted, "%v", long)
+		if tooLarge := checkSize("response", b); tooLarge != nil {
+			err = Errorf(ResourceExhausted, "%v", tooLarge)
 		}
 	}
 	return b, err
@@ -117,29 +117,29 @@ func (e sizeError) Error() string      { return string(e) }
 func (sizeError) Is(target error) bool { return target == ErrTooLarge }
 
 func serve[Q any](net *mosaik.Network, name, response string, opts []Option, fn func(context.Context, *engine.Call, Q) ([]byte, error)) (*Handler, error) {
-	o, err := collect(opts)
+	o, err := applyOptions(opts)
 	if err != nil {
 		return nil, err
 	}
-	if name, err = cleaned(net, name); err != nil {
+	if name, err = normalizeName(net, name); err != nil {
 		return nil, err
 	}
 	requests, err := codec.For[Q]()
 	if err != nil {
 		return nil, fmt.Errorf("functions: %q: request type: %w", name, err)
 	}
-	svc, err := service(net)
+	svc, err := attachService(net)
 	if err != nil {
 		return nil, err
 	}
 	h, err := svc.Serve(engine.HandlerConfig{
-		Function: idOf(name), Name: name, Request: typeText(requests), Response: response,
-		Concurrency: o.concurrency, Queue: o.queue, Policy: o.serving, Stream: strings.HasPrefix(response, streamMark),
+		Function: idOf(name), Name: name, Request: typeString(requests), Response: response,
+		Concurrency: o.concurrency, Queue: o.queue, Policy: o.serving, Stream: strings.HasPrefix(response, streamPrefix),
 		Resolve: func(request, wanted string) (any, error) {
-			if err := checkAnswer(response, wanted); err != nil {
+			if err := checkResponseType(response, wanted); err != nil {
 				return nil, err
 			}
-			d, err := decoder(requests, request)
+			d, err := decoderFor(requests, request)
 			if err != nil {
 				return nil, fmt.Errorf("the request: %w", err)
 			}
@@ -148,13 +148,13 @@ func serve[Q any](net *mosaik.Network, name, response string, opts []Option, fn 
 		Serve: func(ctx context.Context, c *engine.Call) ([]byte, *wire.Failure) {
 			var q Q
 			if err := c.Types().(codec.Decoder[Q]).Decode(c.Body(), &q); err != nil {
-				return nil, o.failure(Errorf(InvalidArgument, "cannot decode the request: %w", err))
+				return nil, o.encodeError(Errorf(InvalidArgument, "cannot decode the request: %w", err))
 			}
-			answer, err := fn(ctx, c, q)
+			body, err := fn(ctx, c, q)
 			if err != nil {
-				return nil, o.failure(err)
+				return nil, o.encodeError(err)
 			}
-			return answer, nil
+			return body, nil
 		},
 	})
 	if err != nil {
@@ -167,7 +167,7 @@ func serve[Q any](net *mosaik.Network, name, response string, opts []Option, fn 
 }
 
 // normalizeName returns the normalized name of a function. It fails if the result is empty.
-func cleaned(net *mosaik.Network, name string) (string, error) {
+func normalizeName(net *mosaik.Network, name string) (string, error) {
 	clean := input.Text(name)
 	if clean == "" {
 		return "", errors.New("functions: the name is empty")
@@ -177,7 +177,7 @@ func cleaned(net *mosaik.Network, name string) (string, error) {
 }
 
 // attachService returns the functions service of a node, and starts it if necessary.
-func service(net *mosaik.Network) (*engine.Service, error) {
+func attachService(net *mosaik.Network) (*engine.Service, error) {
 	svc, err := node.Attach(node.Of(net), "functions", engine.Start)
 	return svc, openError(err)
 }

@@ -70,7 +70,7 @@ func TestDefinitionNamesTheFunction(t *testing.T) {
 
 // spec: functions/select/require_filters_handlers
 func TestRequireFiltersHandlers(t *testing.T) {
-	tagged(t, []string{"blue", "red", ""}, func(t *testing.T, net *testnet.Sim) {
+	simulatedWithTags(t, []string{"blue", "red", ""}, func(t *testing.T, net *testnet.Sim) {
 		blue, red := serve(t, net.Node(0), "f", echo), serve(t, net.Node(1), "f", echo)
 		available(t, caller[string, string](t, net.Node(2), "f"), 2)
 		for _, opt := range []functions.Option{functions.Require(hasTag("blue")), functions.Tagged("blue")} {
@@ -88,8 +88,8 @@ func TestRequireFiltersHandlers(t *testing.T) {
 }
 
 // A call that is waiting for a busy handler is not sent there if the handler has lost its tag.
-func TestRequireHoldsForWaitingCalls(t *testing.T) {
-	tagged(t, []string{"blue", ""}, func(t *testing.T, net *testnet.Sim) {
+func TestRequireAppliesToWaitingCalls(t *testing.T) {
+	simulatedWithTags(t, []string{"blue", ""}, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", func(_ context.Context, s string) (string, error) {
 			time.Sleep(5 * time.Second)
 			return s, nil
@@ -113,8 +113,8 @@ func TestRequireHoldsForWaitingCalls(t *testing.T) {
 }
 
 // If a caller is no longer allowed, its queued calls do not run and its streams are canceled.
-func TestAllowHoldsAfterTheCall(t *testing.T) {
-	tagged(t, []string{"", "friend"}, func(t *testing.T, net *testnet.Sim) {
+func TestAllowAppliesToQueuedCallsAndStreams(t *testing.T) {
+	simulatedWithTags(t, []string{"", "friend"}, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", func(_ context.Context, s string) (string, error) {
 			time.Sleep(5 * time.Second)
 			return s, nil
@@ -218,17 +218,17 @@ func TestHandlerRequiresCallerTicket(t *testing.T) {
 		i := tickettest.New("i")
 		serve(t, net.Node(0), "f", echo, functions.RequireCallerTicket(i))
 		c := caller[string, string](t, net.Node(1), "f")
-		began := time.Now()
+		started := time.Now()
 		_, err := call(t, 5*time.Second, c, "x")
-		if !errors.Is(err, functions.ErrNotBegun) || !strings.Contains(err.Error(), "not allowed") || time.Since(began) > time.Second {
-			t.Errorf("without a ticket, after %v: %v", time.Since(began), err)
+		if !errors.Is(err, functions.ErrNotBegun) || !strings.Contains(err.Error(), "not allowed") || time.Since(started) > time.Second {
+			t.Errorf("without a ticket, after %v: %v", time.Since(started), err)
 		}
 		i.Give(t, time.Hour, net.Node(1))
 		net.WaitUntil("a call with a ticket succeeds", func() error {
 			_, err := call(t, 5*time.Second, c, "x")
 			return err
 		})
-		if took := time.Since(began); took > 5*time.Second {
+		if took := time.Since(started); took > 5*time.Second {
 			t.Errorf("the ticket took effect after %v", took)
 		}
 	})
@@ -253,7 +253,7 @@ func TestCallerRequiresHandlerTicket(t *testing.T) {
 // If only the handler requires a ticket, the nodes stay connected and the rejection names the missing ticket.
 //
 // spec: functions/auth/mismatched_auth_is_hard_partition
-func TestMismatchedTicketsAreTold(t *testing.T) {
+func TestMissingTicketIsReported(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		i := tickettest.New("i")
 		i.Give(t, time.Hour, net.Node(2))
@@ -273,7 +273,7 @@ func TestMismatchedTicketsAreTold(t *testing.T) {
 
 // The status of both nodes reports the latency: the function's run time at the handler, and the total time at the
 // caller.
-func TestStatusOfTimes(t *testing.T) {
+func TestStatusReportsLatency(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		serve(t, net.Node(0), "f", func(_ context.Context, s string) (string, error) {
 			time.Sleep(80 * time.Millisecond)
@@ -291,7 +291,7 @@ func TestStatusOfTimes(t *testing.T) {
 }
 
 // The status of a caller and the status of its node each report a rejected stream once.
-func TestStatusOfStreams(t *testing.T) {
+func TestStatusReportsRejectedStream(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		if _, err := functions.ServeStream(net.Node(0), "f", func(context.Context, string, func(string) error) error {
 			return nil
@@ -347,10 +347,10 @@ func TestCapacityExhaustion(t *testing.T) {
 func TestNoHandler(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		c := caller[string, string](t, net.Node(1), "f", functions.Timeout(2*time.Second))
-		began := time.Now()
+		started := time.Now()
 		_, err := c.Call(t.Context(), "x")
-		if !errors.Is(err, functions.ErrNotBegun) || !strings.Contains(err.Error(), "no node serves") || time.Since(began) != 2*time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
+		if !errors.Is(err, functions.ErrNotBegun) || !strings.Contains(err.Error(), "no node serves") || time.Since(started) != 2*time.Second {
+			t.Errorf("after %v: %v", time.Since(started), err)
 		}
 	})
 }
@@ -373,10 +373,10 @@ func TestCallWaitsForLateHandler(t *testing.T) {
 func TestSlowHandler(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		h := serve(t, net.Node(0), "f", blocked)
-		began := time.Now()
+		started := time.Now()
 		_, err := call(t, 2*time.Second, caller[string, string](t, net.Node(1), "f"), "x")
-		if !errors.Is(err, functions.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != 2*time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
+		if !errors.Is(err, functions.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) || time.Since(started) != 2*time.Second {
+			t.Errorf("after %v: %v", time.Since(started), err)
 		}
 		net.WaitFor("the function has returned", func() bool { return h.Stats().Running == 0 })
 	})
@@ -472,7 +472,7 @@ func TestDeclared(t *testing.T) {
 
 // An idle stream is canceled when its caller is no longer allowed, and both sides report the reason. A running unary
 // call completes.
-func TestSilentStreamEndsWithTheTicket(t *testing.T) {
+func TestIdleStreamIsCanceledWhenTicketIsRemoved(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		i := tickettest.New("i")
 		i.Give(t, time.Hour, net.Node(1))
@@ -500,12 +500,12 @@ func TestSilentStreamEndsWithTheTicket(t *testing.T) {
 			call <- err
 		}()
 		net.WaitFor("both run", func() bool { return h.Stats().Running == 1 && slow.Stats().Running == 1 })
-		began := time.Now()
+		started := time.Now()
 		net.Node(1).Discovery().RemoveTicketsOf(i.Class())
 		if own, ok := errors.AsType[*functions.Error](<-stream); !ok || own.Code != functions.PermissionDenied || !strings.Contains(own.Error(), "has no ticket of class") {
 			t.Errorf("the stream failed with %v", own)
 		}
-		if took := time.Since(began); took > time.Second {
+		if took := time.Since(started); took > time.Second {
 			t.Errorf("the stream was canceled after %v", took)
 		}
 		if s := h.Status(); len(s.Refused) != 1 || !strings.Contains(fmt.Sprint(s.Refused[net.Node(1).ID()]), "has no ticket of class") {

@@ -13,14 +13,14 @@ import (
 )
 
 // streamPrefix precedes the response type of a streaming function on the wire.
-const streamMark = "several "
+const streamPrefix = "several "
 
-func isStream(response string) bool { return strings.HasPrefix(response, streamMark) }
+func isStream(response string) bool { return strings.HasPrefix(response, streamPrefix) }
 
-func withoutMark(response string) string { return strings.TrimPrefix(response, streamMark) }
+func trimStreamPrefix(response string) string { return strings.TrimPrefix(response, streamPrefix) }
 
 // typeString returns the wire form of a type: the name of the codec, a space and the type description.
-func typeText[T any](c codec.Codec[T]) string { return c.Name() + " " + codec.Description(c) }
+func typeString[T any](c codec.Codec[T]) string { return c.Name() + " " + codec.Description(c) }
 
 func splitType(text string) (codec, description string) {
 	codec, description, _ = strings.Cut(text, " ")
@@ -38,28 +38,28 @@ func digest(text string) uint64 {
 var ErrTypeMismatch = errors.New("functions: type mismatch")
 
 // decoderFor returns a decoder for values that another program has encoded with the given type string.
-func decoder[T any](own codec.Codec[T], text string) (codec.Decoder[T], error) {
-	if text == typeText(own) {
+func decoderFor[T any](own codec.Codec[T], text string) (codec.Decoder[T], error) {
+	if text == typeString(own) {
 		return own, nil
 	}
 	name, description := splitType(text)
 	if name != own.Name() {
-		return nil, fmt.Errorf("it is written as %s and read as %s", text, typeText(own))
+		return nil, fmt.Errorf("it is written as %s and read as %s", text, typeString(own))
 	}
 	return codec.Resolve(own, description)
 }
 
 // checkResponseType returns an error if a caller that expects the type wanted cannot decode responses of the type
 // response.
-func checkAnswer(response, wanted string) error {
+func checkResponseType(response, wanted string) error {
 	if response == wanted {
 		return nil
 	}
 	if isStream(response) != isStream(wanted) {
-		return fmt.Errorf("the response is %s, but the caller expects %s", describeAnswer(response), describeAnswer(wanted))
+		return fmt.Errorf("the response is %s, but the caller expects %s", describeResponse(response), describeResponse(wanted))
 	}
-	name, from := splitType(withoutMark(response))
-	other, to := splitType(withoutMark(wanted))
+	name, from := splitType(trimStreamPrefix(response))
+	other, to := splitType(trimStreamPrefix(wanted))
 	if name != other {
 		return fmt.Errorf("the response is encoded as %s, but the caller expects %s", name, other)
 	}
@@ -69,7 +69,7 @@ func checkAnswer(response, wanted string) error {
 	return nil
 }
 
-func describeAnswer(response string) string {
+func describeResponse(response string) string {
 	if isStream(response) {
 		return "a stream of items"
 	}

@@ -16,22 +16,22 @@ import (
 type When struct{ inner *engine.Caller }
 
 // When returns the conditions of the caller that a program can wait for.
-func (c *Caller[Q, R]) When() *When { return &When{c.inner} }
+func (c *Caller[Q, R]) When() *When { return &When{c.unary} }
 
 // Online waits until an allowed node serves the function.
 func (w *When) Online(ctx context.Context) error { return w.Available(ctx, 1) }
 
 // Offline waits until no allowed node serves the function.
 func (w *When) Offline(ctx context.Context) error {
-	return w.holds(ctx, "no node serves the function", func(n int) bool { return n == 0 })
+	return w.wait(ctx, "no node serves the function", func(n int) bool { return n == 0 })
 }
 
 // Available waits until at least n allowed nodes serve the function.
 func (w *When) Available(ctx context.Context, n int) error {
-	return w.holds(ctx, fmt.Sprintf("%d nodes serve the function", n), func(have int) bool { return have >= n })
+	return w.wait(ctx, fmt.Sprintf("%d nodes serve the function", n), func(have int) bool { return have >= n })
 }
 
-func (w *When) holds(ctx context.Context, what string, cond func(int) bool) error {
+func (w *When) wait(ctx context.Context, what string, cond func(int) bool) error {
 	for {
 		peers, changed := w.inner.Candidates()
 		switch {
@@ -43,13 +43,13 @@ func (w *When) holds(ctx context.Context, what string, cond func(int) bool) erro
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("functions: wait until %s: %w", what, errors.Join(context.Cause(ctx), reason(w.inner)))
+			return fmt.Errorf("functions: wait until %s: %w", what, errors.Join(context.Cause(ctx), waitReasonError(w.inner)))
 		}
 	}
 }
 
-func reason(c *engine.Caller) error {
-	if why := c.Why(); why != "" {
+func waitReasonError(c *engine.Caller) error {
+	if why := c.WaitReason(); why != "" {
 		return errors.New(why)
 	}
 	return nil
@@ -57,7 +57,7 @@ func reason(c *engine.Caller) error {
 
 // Handlers returns the known nodes that serve the function and that the caller's options allow.
 func (c *Caller[Q, R]) Handlers() []discovery.PeerInfo {
-	peers, _ := c.inner.Candidates()
+	peers, _ := c.unary.Candidates()
 	return peers
 }
 
@@ -73,8 +73,8 @@ type Status struct {
 
 // Status returns the state of the caller.
 func (c *Caller[Q, R]) Status() Status {
-	why := cmp.Or(c.inner.Why(), c.streams.Why())
-	refused := c.inner.Refusals()
+	why := cmp.Or(c.unary.WaitReason(), c.streams.WaitReason())
+	refused := c.unary.Refusals()
 	maps.Copy(refused, c.streams.Refusals())
 	return Status{Name: c.name, Online: why == "", Reason: why, Handlers: c.Handlers(), Refused: refused}
 }

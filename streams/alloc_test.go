@@ -10,7 +10,7 @@ import (
 
 // Sending and receiving items without pointers does not allocate per item.
 func TestAllocations(t *testing.T) {
-	net := over(t, "tcp", 2)
+	net := loopback(t, "tcp", 2)
 	p := produce[quote](t, net.Node(0), streams.OnLag(streams.Block))
 	c := consume[quote](t, net.Node(1))
 	ctx := t.Context()

@@ -11,11 +11,11 @@ import (
 )
 
 // A stalled consumer buffers at most one and a half windows, no matter how often it is disconnected and resubscribes.
-func TestBacklogOutlivesSubscriptions(t *testing.T) {
+func TestBacklogIsBoundedAcrossResubscriptions(t *testing.T) {
 	const window = 8
 	for name, local := range map[string]bool{"from a peer": false, "on one node": true} {
 		t.Run(name, func(t *testing.T) {
-			world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 				var got uint64
 				p := produce[int](t, net.Node(0), streams.BufferSize(window), streams.OnLag(streams.Disconnect))
 				from := net.Node(1)
@@ -23,7 +23,7 @@ func TestBacklogOutlivesSubscriptions(t *testing.T) {
 					from = net.Node(0)
 				}
 				var lost uint64
-				c := consume[int](t, from, streams.BufferSize(window), fast, streams.OnGap(func(g streams.Gap) { lost += g.Lost }))
+				c := consume[int](t, from, streams.BufferSize(window), fastBackoff, streams.OnGap(func(g streams.Gap) { lost += g.Lost }))
 				sent := 0
 				for range 20 {
 					for range 4 * window {

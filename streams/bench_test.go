@@ -35,7 +35,7 @@ func listenOnly(addr string) mosaik.Option {
 }
 
 // loopback returns a network of n nodes that use "tcp", "quic" or, for any other value, both.
-func over(b testing.TB, transport string, n int) *testnet.Net {
+func loopback(b testing.TB, transport string, n int) *testnet.Net {
 	opts := []testnet.Option{testnet.Patience(2 * time.Minute)}
 	switch transport {
 	case "tcp":
@@ -69,7 +69,7 @@ func fanout[T any](b *testing.B, transport string, consumers int, v T, size int)
 	if transport == "local" {
 		nodes = 1
 	}
-	net := over(b, transport, nodes)
+	net := loopback(b, transport, nodes)
 	p, err := streams.Produce[T](net.Node(0), streams.OnLag(streams.Block))
 	if err != nil {
 		b.Fatal(err)
@@ -156,7 +156,7 @@ func latency(b *testing.B, transport string, rate int) {
 	if transport == "local" {
 		nodes = 1
 	}
-	net := over(b, transport, nodes)
+	net := loopback(b, transport, nodes)
 	p, err := streams.Produce[quote](net.Node(0), streams.OnLag(streams.Block))
 	if err != nil {
 		b.Fatal(err)
@@ -205,7 +205,7 @@ func BenchmarkThousandStreams(b *testing.B) {
 
 func manyStreams(b *testing.B, transport string, count int) {
 	ctx := b.Context()
-	net := over(b, transport, 2)
+	net := loopback(b, transport, 2)
 	before := heap()
 	var ps []*streams.Producer[quote]
 	var cs []*streams.Consumer[quote]

@@ -23,7 +23,7 @@ type Channel struct {
 	names *names.Table
 }
 
-func channels(table *names.Table, in []*engine.Channel) []Channel {
+func wrapChannels(table *names.Table, in []*engine.Channel) []Channel {
 	out := make([]Channel, len(in))
 	for i, c := range in {
 		out[i] = Channel{c, table}
@@ -55,10 +55,10 @@ func (c Channel) Keys() []string { return c.c.Keys }
 func (c Channel) Peer() discovery.PeerInfo { return c.c.Peer() }
 
 // IsConnected reports whether the channel is open.
-func (c Channel) IsConnected() bool { return c.c.Live() }
+func (c Channel) IsConnected() bool { return c.c.IsOpen() }
 
 // Done returns a Go channel that is closed when the subscription is closed.
-func (c Channel) Done() <-chan struct{} { return c.c.Ended() }
+func (c Channel) Done() <-chan struct{} { return c.c.Done() }
 
 // Reason returns why the channel was closed, as a code and a detail message. Both are zero while the channel is open.
 func (c Channel) Reason() (Reason, string) {

@@ -14,15 +14,15 @@ import (
 //
 // Conditions are evaluated against the current peer entries, not the entries at the time of subscription.
 type Condition struct {
-	least int                           // set by AtLeast; zero if not set
-	peer  func(discovery.PeerInfo) bool // set by Matching
-	none  bool                          // set by AtLeast(0)
-	not   []Condition                   // set by Not
+	minPeers int                           // set by AtLeast; zero if not set
+	peer     func(discovery.PeerInfo) bool // set by Matching
+	zeroMin  bool                          // set by AtLeast(0)
+	not      []Condition                   // set by Not
 }
 
 // AtLeast requires n peers. If a list contains several AtLeast conditions, the largest applies. AtLeast(0) is always
 // met.
-func AtLeast(n int) Condition { return Condition{least: max(0, n), none: n <= 0} }
+func AtLeast(n int) Condition { return Condition{minPeers: max(0, n), zeroMin: n <= 0} }
 
 // Tagged counts only peers that have all of the tags.
 func Tagged(tags ...string) Condition {
@@ -45,27 +45,27 @@ func Not(conditions ...Condition) Condition {
 }
 
 // conditionsMet reports whether the peers meet the conditions.
-func met(conditions []Condition, peers []discovery.PeerInfo) bool {
-	least, set := 0, false
+func conditionsMet(conditions []Condition, peers []discovery.PeerInfo) bool {
+	minPeers, set := 0, false
 	positive := len(conditions) == 0
 	for _, c := range conditions {
 		switch {
 		case c.not != nil:
-			if met(c.not, peers) {
+			if conditionsMet(c.not, peers) {
 				return false
 			}
 		case c.peer != nil:
 			positive = true
-		case c.none || c.least > 0:
+		case c.zeroMin || c.minPeers > 0:
 			positive, set = true, true
-			least = max(least, c.least)
+			minPeers = max(minPeers, c.minPeers)
 		}
 	}
 	if !positive {
 		return true
 	}
 	if !set {
-		least = 1
+		minPeers = 1
 	}
 	count := 0
 	for _, p := range peers {
@@ -73,7 +73,7 @@ func met(conditions []Condition, peers []discovery.PeerInfo) bool {
 			count++
 		}
 	}
-	return count >= least
+	return count >= minPeers
 }
 
 func matches(conditions []Condition, p discovery.PeerInfo) bool {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
-	"github.com/mosaik-go/mosaik/streams/internal/fan"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
@@ -22,8 +22,8 @@ func TestConstants(t *testing.T) {
 			t.Errorf("reason %q is %d internally and %d publicly", inside, inside, shown)
 		}
 	}
-	for inside, shown := range map[fan.Policy]Policy{
-		fan.Block: Block, fan.Disconnect: Disconnect, fan.DropNewest: DropNewest, fan.DropOldest: DropOldest,
+	for inside, shown := range map[fanout.Policy]Policy{
+		fanout.Block: Block, fanout.Disconnect: Disconnect, fanout.DropNewest: DropNewest, fanout.DropOldest: DropOldest,
 	} {
 		if Policy(inside) != shown {
 			t.Errorf("policy %v is %d internally and %d publicly", shown, inside, shown)

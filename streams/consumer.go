@@ -19,15 +19,15 @@ import (
 // goroutines receive from one Consumer, each item goes to one of them.
 type Consumer[T any] struct {
 	stream[T]
-	src   *engine.Source
-	lent  lender[T] // set by ReuseMemory; nil if decoding copies
-	onGap func(Gap)
-	began time.Time
+	src      *engine.Source
+	zeroCopy zeroCopyDecoder[T] // set by ReuseMemory; nil if decoding copies
+	onGap    func(Gap)
+	started  time.Time
 
-	life    context.Context // canceled when Close is called
-	end     context.CancelFunc
-	closing sync.Once
-	closed  chan struct{} // closed when Close has finished
+	lifetime  context.Context // canceled when Close is called
+	cancel    context.CancelFunc
+	closeOnce sync.Once
+	closed    chan struct{} // closed when Close has finished
 
 	mu      sync.Mutex // serializes calls of src.Next, and guards scratch
 	scratch T          // decoding target, which avoids an allocation per item
@@ -38,7 +38,7 @@ type Consumer[T any] struct {
 // subscription, and the items in the producer's [History]. Every Consumer receives every item. The caller must close
 // the Consumer.
 func Consume[T any](net *mosaik.Network, opts ...Option) (*Consumer[T], error) {
-	s, err := collect(consuming, true, opts)
+	s, err := applyOptions(consuming, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func Consume[T any](net *mosaik.Network, opts ...Option) (*Consumer[T], error) {
 }
 
 func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
-	st, err := open[T](net, s)
+	st, err := openStream[T](net, s)
 	if err != nil {
 		return nil, err
 	}
@@ -73,21 +73,21 @@ func consume[T any](net *mosaik.Network, s *settings) (*Consumer[T], error) {
 		Nearest:    s.nearest,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("streams: consume %q: %w", st.name, public(err))
+		return nil, fmt.Errorf("streams: consume %q: %w", st.name, publicError(err))
 	}
-	life, end := context.WithCancel(context.Background())
+	lifetime, cancel := context.WithCancel(context.Background())
 	c := &Consumer[T]{
-		stream: st, src: src, onGap: s.onGap, began: time.Now(),
-		life: life, end: end, closed: make(chan struct{}),
+		stream: st, src: src, onGap: s.onGap, started: time.Now(),
+		lifetime: lifetime, cancel: cancel, closed: make(chan struct{}),
 	}
 	if s.reuse {
-		c.lent, _ = st.codec.(lender[T])
+		c.zeroCopy, _ = st.codec.(zeroCopyDecoder[T])
 	}
 	return c, nil
 }
 
 // zeroCopyDecoder is a codec that can decode values that alias the input.
-type lender[T any] interface {
+type zeroCopyDecoder[T any] interface {
 	DecodeLent(src []byte, v *T) error
 }
 
@@ -102,8 +102,8 @@ func (c *Consumer[T]) StreamID() id.ID { return c.id }
 // order; the items of different producers are interleaved.
 func (c *Consumer[T]) Recv(ctx context.Context) (v T, err error) {
 	var sent *engine.Sent
-	_, err = c.wait(ctx, &v, &sent)
-	c.received(ctx, sent)
+	_, err = c.recv(ctx, &v, &sent)
+	c.recordReceiveSpan(ctx, sent)
 	return v, err
 }
 
@@ -113,17 +113,17 @@ func (c *Consumer[T]) Recv(ctx context.Context) (v T, err error) {
 // ctx itself on error, or if the item has no trace context.
 func (c *Consumer[T]) RecvContext(ctx context.Context) (v T, work context.Context, err error) {
 	var sent *engine.Sent
-	_, err = c.wait(ctx, &v, &sent)
-	return v, c.work(ctx, sent), err
+	_, err = c.recv(ctx, &v, &sent)
+	return v, c.itemContext(ctx, sent), err
 }
 
 // RecvFrom is like Recv, but also returns the node that produced the item.
 func (c *Consumer[T]) RecvFrom(ctx context.Context) (v T, from PeerID, err error) {
 	var sent *engine.Sent
-	in, err := c.wait(ctx, &v, &sent)
-	c.received(ctx, sent)
-	if in != nil {
-		from = in.Producer()
+	cs, err := c.recv(ctx, &v, &sent)
+	c.recordReceiveSpan(ctx, sent)
+	if cs != nil {
+		from = cs.Producer()
 	}
 	return v, from, err
 }
@@ -131,9 +131,9 @@ func (c *Consumer[T]) RecvFrom(ctx context.Context) (v T, from PeerID, err error
 // TryRecv is like Recv, but does not block. If no item is buffered, ok is false.
 func (c *Consumer[T]) TryRecv() (v T, ok bool, err error) {
 	var sent *engine.Sent
-	in, err := c.take(&v, &sent)
-	c.received(c.life, sent)
-	return v, in != nil, err
+	cs, err := c.tryRecv(&v, &sent)
+	c.recordReceiveSpan(c.lifetime, sent)
+	return v, cs != nil, err
 }
 
 // All returns an iterator over the incoming items. The iteration stops when ctx is done or the consumer is closed.
@@ -150,14 +150,14 @@ func (c *Consumer[T]) All(ctx context.Context) iter.Seq[T] {
 }
 
 // recv blocks until an item is available and decodes it into out.
-func (c *Consumer[T]) wait(ctx context.Context, out *T, sent **engine.Sent) (*engine.ConsumerSide, error) {
+func (c *Consumer[T]) recv(ctx context.Context, out *T, sent **engine.Sent) (*engine.ConsumerSide, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
 	for { // Check again after each wakeup even if ctx is done, because no other receiver was woken for that item.
-		in, err := c.take(out, sent)
-		if in != nil || err != nil {
-			return in, err
+		cs, err := c.tryRecv(out, sent)
+		if cs != nil || err != nil {
+			return cs, err
 		}
 		if err := c.src.Wait(ctx); err != nil {
 			return nil, err
@@ -167,11 +167,11 @@ func (c *Consumer[T]) wait(ctx context.Context, out *T, sent **engine.Sent) (*en
 
 // tryRecv decodes the next item into out, after reporting any gaps that precede it. It returns the subscription that
 // delivered the item, or nil if no item is buffered.
-func (c *Consumer[T]) take(out *T, sent **engine.Sent) (*engine.ConsumerSide, error) {
+func (c *Consumer[T]) tryRecv(out *T, sent **engine.Sent) (*engine.ConsumerSide, error) {
 	for {
-		in, gap, err := c.next(out, sent)
+		cs, gap, err := c.next(out, sent)
 		if gap.Cause == 0 {
-			return in, err
+			return cs, err
 		}
 		if c.onGap != nil {
 			c.onGap(gapOf(gap))
@@ -183,79 +183,79 @@ func (c *Consumer[T]) take(out *T, sent **engine.Sent) (*engine.ConsumerSide, er
 func (c *Consumer[T]) next(out *T, sent **engine.Sent) (*engine.ConsumerSide, engine.Gap, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	item, in, gap, err := c.src.Next()
-	if in == nil {
-		return nil, gap, public(err)
+	item, cs, gap, err := c.src.Next()
+	if cs == nil {
+		return nil, gap, publicError(err)
 	}
 	*sent = c.src.Sent()
-	if d := in.Decoder(); d != nil {
-		return c.convert(d.(codec.Decoder[T]), item, in, out)
+	if d := cs.Decoder(); d != nil {
+		return c.convert(d.(codec.Decoder[T]), item, cs, out)
 	}
-	if c.lent != nil {
-		err = c.lent.DecodeLent(item, &c.scratch)
+	if c.zeroCopy != nil {
+		err = c.zeroCopy.DecodeLent(item, &c.scratch)
 	} else {
 		err = c.codec.Decode(item, &c.scratch)
 	}
 	if err == nil {
 		*out = c.scratch
 	}
-	if err != nil || !c.flat {
+	if err != nil || !c.pointerFree {
 		var zero T
 		c.scratch = zero
 	}
 	if err != nil {
-		return undecodable(in, err)
+		return undecodable(cs, err)
 	}
-	return in, gap, nil
+	return cs, gap, nil
 }
 
 // convert decodes an item whose type at the producer differs from T.
-func (c *Consumer[T]) convert(d codec.Decoder[T], item []byte, in *engine.ConsumerSide, out *T) (*engine.ConsumerSide, engine.Gap, error) {
+func (c *Consumer[T]) convert(d codec.Decoder[T], item []byte, cs *engine.ConsumerSide, out *T) (*engine.ConsumerSide, engine.Gap, error) {
 	var v T
 	if err := d.Decode(item, &v); err != nil {
-		return undecodable(in, err)
+		return undecodable(cs, err)
 	}
 	*out = v
-	return in, engine.Gap{}, nil
+	return cs, engine.Gap{}, nil
 }
 
 // undecodable skips an item that could not be decoded and returns the resulting gap. If the value merely does not fit
 // into T, the subscription continues, because later items may fit. Any other error closes the subscription.
-func undecodable(in *engine.ConsumerSide, err error) (*engine.ConsumerSide, engine.Gap, error) {
+func undecodable(cs *engine.ConsumerSide, err error) (*engine.ConsumerSide, engine.Gap, error) {
 	if errors.Is(err, codec.ErrLoss) {
-		in.Skip(err)
+		cs.Skip(err)
 	} else {
-		in.Refuse(err)
+		cs.Abort(err)
 	}
-	return nil, engine.Gap{Producer: in.Producer(), Lost: 1, Exact: true, Cause: engine.Undecodable}, nil
+	return nil, engine.Gap{Producer: cs.Producer(), Lost: 1, Exact: true, Cause: engine.Undecodable}, nil
 }
 
 // When returns the conditions of the consumer that a program can wait for.
-func (c *Consumer[T]) When() *When { return &When{c.src, c.life} }
+func (c *Consumer[T]) When() *When { return &When{c.src, c.lifetime} }
 
 // IsOnline reports whether the online condition is met; see [OnlineWhen].
 func (c *Consumer[T]) IsOnline() bool { return c.src.IsOnline() }
 
 // Producers returns the open channels from producers. [Consumer.Status] lists the producers that reject this consumer
 // or are rejected by it.
-func (c *Consumer[T]) Producers() []Channel { return channels(c.svc.Names(), c.src.Channels()) }
+func (c *Consumer[T]) Producers() []Channel { return wrapChannels(c.svc.Names(), c.src.Channels()) }
 
 // Stats returns the counters of the consumer.
 func (c *Consumer[T]) Stats() Stats {
 	c.mu.Lock()
-	items, bytes, lost := c.src.Taken()
+	items, bytes, lost := c.src.Consumed()
 	c.mu.Unlock()
 	return Stats{
 		Items: items, Bytes: bytes, Dropped: lost,
-		Peers: len(c.src.Channels()), Uptime: time.Since(c.began), Connected: true,
+		Peers: len(c.src.Channels()), Uptime: time.Since(c.started), Connected: true,
 	}
 }
 
 // Close cancels all subscriptions and discards the buffered items. It is idempotent, and every call blocks until the
 // consumer has shut down.
 func (c *Consumer[T]) Close() error {
-	c.closing.Do(func() {
-		c.end()
+	c.closeOnce.Do(func() {
+		c.cancel()
 		c.svc.ReleaseSource(c.src)
 		close(c.closed)
 	})

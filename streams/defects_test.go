@@ -16,7 +16,7 @@ import (
 //
 // defects: 25, 78
 func TestClosedProducerIsWithdrawn(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		for range 3 {
 			p := produce[msg](t, net.Node(0))
 			c := consume[msg](t, net.Node(1))
@@ -43,8 +43,8 @@ func TestClosedProducerIsWithdrawn(t *testing.T) {
 // first failed attempt, not from the last item.
 //
 // defects: 82
-func TestQuietSubscriptionOutlivesItsConnection(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+func TestIdleSubscriptionReconnects(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.History(10))
 		c := consume[msg](t, net.Node(1), streams.WithBackoff(streams.Backoff{GiveUp: time.Minute}))
 		send(t, p, msg{"first"})
@@ -61,8 +61,8 @@ func TestQuietSubscriptionOutlivesItsConnection(t *testing.T) {
 }
 
 // After a partition of any length, consumers resubscribe as soon as the nodes reconnect.
-func TestSubscriptionFollowsConnection(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+func TestConsumerResubscribesAfterPartition(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		produce[msg](t, net.Node(0))
 		c := consume[msg](t, net.Node(1))
 		within(t, 10*time.Second, "subscribed", subscribed(c.When()))

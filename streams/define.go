@@ -30,7 +30,7 @@ func Define[T any](name string, opts ...Option) Def[T] {
 
 // Produce returns a handle to this node's producer of the stream, and creates the producer if necessary.
 func (d Def[T]) Produce(net *mosaik.Network) (*Producer[T], error) {
-	s, err := collect(producing, false, d.opts)
+	s, err := applyOptions(producing, false, d.opts)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (d Def[T]) ProduceOnline(ctx context.Context, net *mosaik.Network) (*Produc
 
 // Consume returns a new consumer of the stream.
 func (d Def[T]) Consume(net *mosaik.Network) (*Consumer[T], error) {
-	s, err := collect(consuming, false, d.opts)
+	s, err := applyOptions(consuming, false, d.opts)
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,7 @@ func (e *ExistsError[T]) Error() string {
 func (e *ExistsError[T]) Is(target error) bool { return target == ErrExists }
 
 // publicError converts an error of the engine to the corresponding error of this package.
-func public(err error) error {
+func publicError(err error) error {
 	switch {
 	case err == nil:
 		return nil

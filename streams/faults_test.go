@@ -18,24 +18,24 @@ import (
 )
 
 // faultRunDuration returns the duration of a fault run in the current test tier.
-func lasting(short, long time.Duration) time.Duration { return tier.Pick(short, short, long) }
+func faultRunDuration(short, long time.Duration) time.Duration { return tier.Pick(short, short, long) }
 
 // consumeVerified creates a consumer with a verifier.
-func join(t *testing.T, net *mosaik.Network, opts ...streams.Option) *account {
+func consumeVerified(t *testing.T, net *mosaik.Network, opts ...streams.Option) *verifier {
 	t.Helper()
-	a := newAccount()
-	a.c = consume[tick](t, net, append([]streams.Option{streams.OnGap(a.gap), fast}, opts...)...)
+	a := newVerifier()
+	a.c = consume[tick](t, net, append([]streams.Option{streams.OnGap(a.gap), fastBackoff}, opts...)...)
 	return a
 }
 
 // publish sends perSecond items per second until ctx is done, and returns the number of items sent.
-func publish(ctx context.Context, p *streams.Producer[tick], life uint64, perSecond int) uint64 {
+func publish(ctx context.Context, p *streams.Producer[tick], epoch uint64, perSecond int) uint64 {
 	sent := uint64(0)
 	start := time.Now()
 	for ctx.Err() == nil {
 		due := uint64(time.Since(start).Seconds() * float64(perSecond))
 		for sent < due && ctx.Err() == nil {
-			if p.Send(ctx, tick{Life: life, N: sent + 1}) != nil {
+			if p.Send(ctx, tick{Epoch: epoch, N: sent + 1}) != nil {
 				return sent
 			}
 			sent++
@@ -66,7 +66,7 @@ var policies = []struct {
 // items.
 //
 // defects: 76
-func TestSlowReaders(t *testing.T) {
+func TestSlowConsumersUseBoundedMemory(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
 	for _, transport := range []string{"tcp", "quic"} {
 		for _, c := range policies {
@@ -76,45 +76,45 @@ func TestSlowReaders(t *testing.T) {
 }
 
 func slowReaders(t *testing.T, transport string, policy streams.Policy) {
-	net := over(t, transport, 3)
+	net := loopback(t, transport, 3)
 	p := produce[tick](t, net.Node(0), streams.OnLag(policy), streams.BufferSize(2000))
-	good, slow, still := join(t, net.Node(1)), join(t, net.Node(2)), join(t, net.Node(2))
+	good, slow, stalled := consumeVerified(t, net.Node(1)), consumeVerified(t, net.Node(2)), consumeVerified(t, net.Node(2))
 	within(t, time.Minute, "three consumers", subscribed(p.When(), streams.AtLeast(3)))
 	before := heap()
-	ctx, cancel := context.WithTimeout(t.Context(), lasting(time.Second, 20*time.Second))
+	ctx, cancel := context.WithTimeout(t.Context(), faultRunDuration(time.Second, 20*time.Second))
 	defer cancel()
 	recv, stop := context.WithCancel(t.Context())
 	defer stop()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop()
-	hurry := make(chan struct{})
+	speedUp := make(chan struct{})
 	wg.Go(func() { good.run(recv, nil) })
 	wg.Go(func() {
 		slow.run(recv, func() {
 			select {
-			case <-hurry:
+			case <-speedUp:
 			case <-time.After(100 * time.Millisecond):
 			}
 		})
 	})
 	if policy == streams.Block { // a stalled consumer would block the producer
-		wg.Go(func() { still.run(recv, nil) })
+		wg.Go(func() { stalled.run(recv, nil) })
 	}
 	sent := publish(ctx, p, 1, 100_000)
 	for policy != streams.Block && sent < 30_000 { // on a busy host, send enough to overflow the queues
-		send(t, p, tick{Life: 1, N: sent + 1})
+		send(t, p, tick{Epoch: 1, N: sent + 1})
 		sent++
 	}
 	if grown := int64(heap()) - int64(before); grown > 64<<20 {
 		t.Errorf("the heap has grown by %d MiB", grown>>20)
 	}
-	close(hurry)
+	close(speedUp)
 	if policy != streams.Block {
-		wg.Go(func() { still.run(recv, nil) })
+		wg.Go(func() { stalled.run(recv, nil) })
 	}
 	// Keep sending, because a trailing gap after a disconnect is only reported with the next item.
-	for i, a := range []*account{good, slow, still} {
+	for i, a := range []*verifier{good, slow, stalled} {
 		deadline := time.Now().Add(time.Minute)
 		for {
 			err := a.complete(net.Node(0).ID(), 1, sent)
@@ -124,7 +124,7 @@ func slowReaders(t *testing.T, transport string, policy streams.Policy) {
 			if time.Now().After(deadline) {
 				t.Fatalf("reader %d: %v\n%v\n%v", i, err, p.Status(), a.c.Status())
 			}
-			if p.TrySend(tick{Life: 1, N: sent + 1}) == nil {
+			if p.TrySend(tick{Epoch: 1, N: sent + 1}) == nil {
 				sent++
 			}
 			time.Sleep(20 * time.Millisecond)
@@ -143,12 +143,12 @@ func slowReaders(t *testing.T, transport string, policy streams.Policy) {
 }
 
 // Stalled consumers on many streams do not affect another stream on the same connection.
-func TestStalledReadersBesideAGoodOne(t *testing.T) {
+func TestStalledConsumersDoNotBlockOtherStreams(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	for _, transport := range []string{"tcp", "quic"} {
 		t.Run(transport, func(t *testing.T) {
-			net := over(t, transport, 2)
+			net := loopback(t, transport, 2)
 			ctx, cancel := context.WithCancel(t.Context())
 			var wg sync.WaitGroup
 			defer wg.Wait()
@@ -170,12 +170,12 @@ func TestStalledReadersBesideAGoodOne(t *testing.T) {
 				})
 			}
 			p := produce[tick](t, net.Node(0))
-			a := join(t, net.Node(1))
+			a := consumeVerified(t, net.Node(1))
 			within(t, time.Minute, "subscribed", subscribed(p.When()))
 			var worst time.Duration
 			for n := uint64(1); n <= 100; n++ {
 				start := time.Now()
-				send(t, p, tick{Life: 1, N: n})
+				send(t, p, tick{Epoch: 1, N: n})
 				within(t, time.Minute, "receive", func(ctx context.Context) error {
 					v, from, err := a.c.RecvFrom(ctx)
 					if err == nil {
@@ -196,9 +196,9 @@ func TestStalledReadersBesideAGoodOne(t *testing.T) {
 // A consumer's node is killed while large items are in flight. The producer continues with the other consumer.
 func TestConsumerKilledMidFrame(t *testing.T) {
 	t.Parallel()
-	net := over(t, "tcp", 3)
+	net := loopback(t, "tcp", 3)
 	p := produce[tick](t, net.Node(0), streams.OnLag(streams.Block))
-	a, victim := join(t, net.Node(1)), join(t, net.Node(2))
+	a, victim := consumeVerified(t, net.Node(1)), consumeVerified(t, net.Node(2))
 	within(t, time.Minute, "two consumers", subscribed(p.When(), streams.AtLeast(2)))
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -208,7 +208,7 @@ func TestConsumerKilledMidFrame(t *testing.T) {
 	wg.Go(func() { victim.run(ctx, nil) })
 	pad := make([]byte, 500<<10)
 	for n := uint64(1); n <= 60; n++ {
-		send(t, p, tick{Life: 1, N: n, Pad: pad})
+		send(t, p, tick{Epoch: 1, N: n, Pad: pad})
 		if n == 30 {
 			go node.Of(net.Node(2)).Kill()
 		}
@@ -221,9 +221,9 @@ func TestConsumerKilledMidFrame(t *testing.T) {
 // A producer is killed and restarts at a different address. Its consumer resubscribes and is notified of the restart.
 func TestProducerRestart(t *testing.T) {
 	t.Parallel()
-	net := over(t, "tcp", 2)
+	net := loopback(t, "tcp", 2)
 	p := produce[tick](t, net.Node(0))
-	a := join(t, net.Node(1))
+	a := consumeVerified(t, net.Node(1))
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -232,7 +232,7 @@ func TestProducerRestart(t *testing.T) {
 	within(t, time.Minute, "subscribed", subscribed(p.When()))
 	id := net.Node(0).ID()
 	for n := uint64(1); n <= 10; n++ {
-		send(t, p, tick{Life: 1, N: n})
+		send(t, p, tick{Epoch: 1, N: n})
 	}
 	net.WaitUntil("all items have arrived", func() error { return a.complete(id, 1, 10) })
 	net.Kill(0)
@@ -241,7 +241,7 @@ func TestProducerRestart(t *testing.T) {
 	sent := uint64(0)
 	net.WaitUntil("items of the new epoch arrive", func() error {
 		sent++
-		if err := p.Send(t.Context(), tick{Life: 2, N: sent}); err != nil {
+		if err := p.Send(t.Context(), tick{Epoch: 2, N: sent}); err != nil {
 			return err
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -249,7 +249,7 @@ func TestProducerRestart(t *testing.T) {
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if _, told := a.gaps[streams.ProducerRestarted]; !told {
+	if _, reported := a.gaps[streams.ProducerRestarted]; !reported {
 		t.Errorf("the gaps were %v, want one for the restart", a.gaps)
 	}
 }
@@ -258,14 +258,14 @@ func TestProducerRestart(t *testing.T) {
 // item, and no subscription leaks.
 //
 // defects: 81
-func TestConsumersComeAndGo(t *testing.T) {
+func TestConsumerChurn(t *testing.T) {
 	t.Parallel()
 	const most, hosts = 200, 6
-	net := over(t, "both", hosts+1)
+	net := loopback(t, "both", hosts+1)
 	p := produce[tick](t, net.Node(0), streams.OnLag(streams.DropOldest), streams.OnlineWhen(streams.AtLeast(0)))
-	stays := join(t, net.Node(1))
+	stays := consumeVerified(t, net.Node(1))
 	within(t, time.Minute, "subscribed", subscribed(p.When()))
-	ctx, cancel := context.WithTimeout(t.Context(), lasting(3*time.Second, time.Minute))
+	ctx, cancel := context.WithTimeout(t.Context(), faultRunDuration(3*time.Second, time.Minute))
 	defer cancel()
 	recv, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -276,9 +276,9 @@ func TestConsumersComeAndGo(t *testing.T) {
 	for range most {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				a := newAccount()
+				a := newVerifier()
 				var err error
-				if a.c, err = streams.Consume[tick](net.Node(1+rand.IntN(hosts)), streams.OnGap(a.gap), fast); err != nil {
+				if a.c, err = streams.Consume[tick](net.Node(1+rand.IntN(hosts)), streams.OnGap(a.gap), fastBackoff); err != nil {
 					t.Error(err)
 					return
 				}
@@ -307,9 +307,9 @@ func TestPartition(t *testing.T) {
 	t.Parallel()
 	for _, c := range policies {
 		t.Run(c.name, func(t *testing.T) {
-			world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+			simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 				p := produce[tick](t, net.Node(0), streams.OnLag(c.policy), streams.BufferSize(50), streams.OnlineWhen(streams.AtLeast(0)))
-				a, b := join(t, net.Node(1)), join(t, net.Node(2))
+				a, b := consumeVerified(t, net.Node(1)), consumeVerified(t, net.Node(2))
 				within(t, 5*time.Second, "two consumers", subscribed(p.When(), streams.AtLeast(2)))
 				recv, stop := context.WithCancel(t.Context())
 				var wg sync.WaitGroup
@@ -319,7 +319,7 @@ func TestPartition(t *testing.T) {
 				wg.Go(func() { b.run(recv, nil) })
 				send := func(d time.Duration, from uint64) uint64 {
 					for start := time.Now(); time.Since(start) < d; time.Sleep(5 * time.Millisecond) {
-						if p.TrySend(tick{Life: 1, N: from + 1}) == nil {
+						if p.TrySend(tick{Epoch: 1, N: from + 1}) == nil {
 							from++
 						}
 					}
@@ -340,7 +340,7 @@ func TestPartition(t *testing.T) {
 					}
 					return b.complete(net.Node(0).ID(), 1, n)
 				})
-				for i, x := range []*account{a, b} {
+				for i, x := range []*verifier{a, b} {
 					if received, lost := x.counts(); received+lost != n {
 						t.Errorf("reader %d received %d and missed %d of %d", i, received, lost, n)
 					}
@@ -356,7 +356,7 @@ func TestPartition(t *testing.T) {
 // A thousand streams between two nodes share one connection and use little memory.
 func TestThousandStreams(t *testing.T) {
 	const count = 1000
-	net := over(t, "tcp", 2)
+	net := loopback(t, "tcp", 2)
 	before := heap()
 	var ps []*streams.Producer[int]
 	var cs []*streams.Consumer[int]

@@ -77,7 +77,7 @@ func flood(t *testing.T, s transport.Stream, block []byte, times int) {
 // part of the flood until the node has read it.
 func awaitHeap(net *testnet.Net, before uint64, when string) {
 	net.WaitUntil("the heap is small "+when, func() error {
-		if grown := int64(heap()) - int64(before); grown > mayGrow {
+		if grown := int64(heap()) - int64(before); grown > maxHeapGrowth {
 			return fmt.Errorf("it has grown by %d KiB", grown>>10)
 		}
 		return nil
@@ -88,17 +88,17 @@ func awaitHeap(net *testnet.Net, before uint64, when string) {
 const (
 	framesInBlock = 10_000
 	blocks        = 60
-	mayGrow       = 8 << 20
+	maxHeapGrowth = 8 << 20
 )
 
 // A flood of retry frames uses bounded memory while the node's loop is blocked, and does not starve other streams while
 // the loop runs.
 func TestFloodOfRetries(t *testing.T) {
-	net := over(t, "tcp", 3)
+	net := loopback(t, "tcp", 3)
 	bad, victim := net.Node(1), net.Node(0)
 	var b barrier
 	defer b.lower()
-	c := consume[int](t, victim, streams.Named("flooded"), streams.Require(b.allow), fast)
+	c := consume[int](t, victim, streams.Named("flooded"), streams.Require(b.allow), fastBackoff)
 	links := make(chan transport.Stream, 1)
 	done := make(chan struct{})
 	defer close(done)
@@ -154,7 +154,7 @@ func TestFloodOfRetries(t *testing.T) {
 // A flood of cancel frames, for unknown channels or directly after subscribe frames, uses bounded memory even while the
 // node's loop is blocked.
 func TestFloodOfCancels(t *testing.T) {
-	net := over(t, "tcp", 2)
+	net := loopback(t, "tcp", 2)
 	victim := net.Node(0)
 	var b barrier
 	defer b.lower()
@@ -197,23 +197,23 @@ func TestFloodOfCancels(t *testing.T) {
 }
 
 // blockingValidator is a ticket validator that never returns a verdict.
-type undecided struct{ tickettest.Issuer }
+type blockingValidator struct{ tickettest.Issuer }
 
-func (undecided) Validate(ctx context.Context, _ []byte, _ tickets.Subject) (tickets.Expiration, error) {
+func (blockingValidator) Validate(ctx context.Context, _ []byte, _ tickets.Subject) (tickets.Expiration, error) {
 	<-ctx.Done()
 	return tickets.Expiration{}, ctx.Err()
 }
 
 // Reusing a channel number while the first request is pending is a protocol violation, and leaks no subscription.
-func TestTwinChannels(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-		v := undecided{tickettest.New("undecided")}
+func TestDuplicateChannelIsProtocolViolation(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+		v := blockingValidator{tickettest.New("undecided")}
 		v.Give(t, time.Hour, net.Node(1))
 		net.DiscoverAll(t.Context())
 		p := produce[int](t, net.Node(0), streams.RequireTicket(v))
 		sub := (&wire.Subscribe{Channel: 1, Stream: p.StreamID(), Codec: "postcard/1", Window: wire.Window{Items: 9, Bytes: 9}}).Append(nil)
 		s := openLink(t, net.Node(1), net.Node(0), framed(wire.AppendPreface(nil, net.Node(0).NetworkID()), sub, sub))
-		if code := ends(t, s); code != link.CodeProtocolViolation {
+		if code := closeCode(t, s); code != link.CodeProtocolViolation {
 			t.Errorf("closed with %v", code)
 		}
 		if s := p.Stats(); s.Peers != 0 || len(p.Consumers()) != 0 {
@@ -223,8 +223,8 @@ func TestTwinChannels(t *testing.T) {
 }
 
 // If a peer opens too many links, the oldest links are closed.
-func TestManyLinks(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+func TestExcessLinksAreClosed(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		produce[int](t, net.Node(0))
 		hello := framed(wire.AppendPreface(nil, net.Node(0).NetworkID()))
 		var all []transport.Stream

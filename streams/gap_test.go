@@ -14,7 +14,7 @@ import (
 )
 
 // Policy.String returns the values of the command's flag.
-func TestPolicyText(t *testing.T) {
+func TestPolicyString(t *testing.T) {
 	t.Parallel()
 	for p, want := range map[streams.Policy]string{
 		streams.Disconnect: "disconnect", streams.DropNewest: "drop-newest", streams.DropOldest: "drop-oldest", streams.Block: "block",
@@ -28,7 +28,7 @@ func TestPolicyText(t *testing.T) {
 
 // Consumers on one node have distinct channel numbers, and both ends report the same number.
 func TestChannelNumbers(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		for _, node := range []int{0, 1} { // a local and a remote consumer
 			name := streams.Named(string(rune('a' + node)))
 			p := produce[int](t, net.Node(0), name)
@@ -59,10 +59,10 @@ func TestChannelNumbers(t *testing.T) {
 
 // A local or remote consumer is notified of dropped items once it has consumed the preceding items, even if no item
 // follows. The gap is not reported again after a reconnect.
-func TestLastGapIsTold(t *testing.T) {
-	for name, at := range places {
+func TestTrailingGapIsReported(t *testing.T) {
+	for name, at := range placements {
 		t.Run(name, func(t *testing.T) {
-			world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 				p := produce[int](t, net.Node(0), streams.OnLag(streams.DropNewest), streams.BufferSize(4))
 				var gaps []streams.Gap
 				var away atomic.Bool
@@ -74,7 +74,7 @@ func TestLastGapIsTold(t *testing.T) {
 				}
 				expect(t, c, 0, 1, 2, 3, 4, 5, 6, 7) // window and queue
 				time.Sleep(time.Second)
-				idle(t, c)
+				expectNothing(t, c)
 				want := streams.Gap{Producer: net.Node(0).ID(), Lost: 12, Exact: true, Cause: streams.Lagged}
 				if len(gaps) != 1 || gaps[0] != want {
 					t.Errorf("gaps %+v, want %+v", gaps, want)
@@ -97,7 +97,7 @@ func TestLastGapIsTold(t *testing.T) {
 }
 
 // Gap.String shows whether the count is exact, and the cause.
-func TestGapText(t *testing.T) {
+func TestGapString(t *testing.T) {
 	t.Parallel()
 	for want, g := range map[string]streams.Gap{
 		"missing 3 items of ":          {Lost: 3, Exact: true, Cause: streams.Lagged},

@@ -41,7 +41,7 @@ func openLink(t *testing.T, from, to *mosaik.Network, send []byte) transport.Str
 }
 
 // closeCode reads until the peer closes the stream, and returns the close code.
-func ends(t *testing.T, s transport.Stream) link.Code {
+func closeCode(t *testing.T, s transport.Stream) link.Code {
 	t.Helper()
 	defer s.Abort(link.CodeCancelled)
 	s.SetReadDeadline(time.Now().Add(time.Minute))
@@ -56,7 +56,7 @@ func ends(t *testing.T, s transport.Stream) link.Code {
 //
 // defects: 37
 func TestHostileConsumer(t *testing.T) {
-	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0))
 		c := consume[int](t, net.Node(1))
 		within(t, 3*time.Second, "subscribed", subscribed(p.When()))
@@ -80,7 +80,7 @@ func TestHostileConsumer(t *testing.T) {
 			"malformed cancel":    {framed(hello, []byte{byte(wire.KindCancel), 1}), violation},
 			"silence":             {framed(hello), link.CodeTimeout},
 		} {
-			if code := ends(t, openLink(t, net.Node(2), net.Node(0), c.send)); code != c.code {
+			if code := closeCode(t, openLink(t, net.Node(2), net.Node(0), c.send)); code != c.code {
 				t.Errorf("%s: closed with %v, want %v", what, code, c.code)
 			}
 		}
@@ -96,7 +96,7 @@ func TestHostileConsumer(t *testing.T) {
 		if _, err := s.Write(framed(wire.Credit{Channel: 1, Items: 1 << 63, Bytes: 1 << 63}.Append(nil), sub(1))); err != nil {
 			t.Fatal(err)
 		}
-		if code := ends(t, s); code != violation {
+		if code := closeCode(t, s); code != violation {
 			t.Errorf("a channel used twice: closed with %v", code)
 		}
 		within(t, 3*time.Second, "the hostile consumer is removed", subscribed(p.When(), streams.Not(streams.AtLeast(2))))
@@ -110,9 +110,9 @@ func TestHostileConsumer(t *testing.T) {
 //
 // defects: 76
 func TestHostileProducer(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		bad := net.Node(1)
-		c := consume[int](t, net.Node(0), streams.Named("s"), streams.BufferSize(4), fast)
+		c := consume[int](t, net.Node(0), streams.Named("s"), streams.BufferSize(4), fastBackoff)
 		if err := node.Of(bad).Agent.AddStream(c.StreamID(), ""); err != nil {
 			t.Fatal(err)
 		}
@@ -183,10 +183,10 @@ func TestHostileProducer(t *testing.T) {
 }
 
 // Control characters in a producer's detail message are removed.
-func TestReasonsAreFitToBeShown(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+func TestRemoteDetailIsSanitized(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		bad := net.Node(1)
-		c := consume[int](t, net.Node(0), streams.Named("s"), fast)
+		c := consume[int](t, net.Node(0), streams.Named("s"), fastBackoff)
 		if err := node.Of(bad).Agent.AddStream(c.StreamID(), ""); err != nil {
 			t.Fatal(err)
 		}

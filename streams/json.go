@@ -20,34 +20,34 @@ import (
 //
 // All options for consumers apply, except [WithCodec].
 func ConsumeJSON(net *mosaik.Network, name string, opts ...Option) (*Consumer[json.RawMessage], error) {
-	s, err := collect(consuming, true, append(opts[:len(opts):len(opts)], Named(name)))
+	s, err := applyOptions(consuming, true, append(opts[:len(opts):len(opts)], Named(name)))
 	if err != nil {
 		return nil, err
 	}
 	if s.codec != nil {
 		return nil, errors.New("streams: WithCodec cannot be used with ConsumeJSON: the producers determine the item type")
 	}
-	s.codec = codec.Codec[json.RawMessage](everyType{codec.Must(codec.JSON(wire.AnyType.Codec, wire.AnyType.Description))})
+	s.codec = codec.Codec[json.RawMessage](anyTypeCodec{codec.Must(codec.JSON(wire.AnyType.Codec, wire.AnyType.Description))})
 	return consume[json.RawMessage](net, s)
 }
 
 // anyTypeCodec is the codec of consumers that receive items of any type as JSON. It embeds the codec for strings, which
 // is the type that such a consumer requests first.
-type everyType struct{ codec.Codec[json.RawMessage] }
+type anyTypeCodec struct{ codec.Codec[json.RawMessage] }
 
 // String returns the description of the type.
-func (c everyType) String() string { return codec.Description(c.Codec) }
+func (c anyTypeCodec) String() string { return codec.Description(c.Codec) }
 
 // ResolveFormat implements [codec.FormatResolver].
-func (everyType) ResolveFormat(name, description string) (codec.Decoder[json.RawMessage], error) {
+func (anyTypeCodec) ResolveFormat(name, description string) (codec.Decoder[json.RawMessage], error) {
 	return codec.JSON(name, description)
 }
 
 // stringCodec is the default codec for strings.
-var texts = codec.Must(codec.For[string]())
+var stringCodec = codec.Must(codec.For[string]())
 
 // untypedCodec is the codec for arbitrary JSON values.
-var untyped = codec.Must(codec.JSON("binary/1", "binary(stream.document)"))
+var untypedCodec = codec.Must(codec.JSON("binary/1", "binary(stream.document)"))
 
 // jsonType is an item type together with the codec that converts JSON to it.
 type jsonType struct {
@@ -60,7 +60,7 @@ func newJSONType(c codec.Codec[json.RawMessage]) *jsonType {
 }
 
 // jsonTypeFor returns the jsonType for another program's codec name and type description.
-func adopt(name, description string) (*jsonType, error) {
+func jsonTypeFor(name, description string) (*jsonType, error) {
 	c, err := codec.JSON(name, description)
 	if err != nil {
 		return nil, err
@@ -79,11 +79,11 @@ func (t *jsonType) encodeText(text string) ([]byte, error) {
 	if !isBytes {
 		text = string(input.StripBOM([]byte(text)))
 	}
-	if t.Codec == texts.Name() && t.Fingerprint == texts.Fingerprint() {
+	if t.Codec == stringCodec.Name() && t.Fingerprint == stringCodec.Fingerprint() {
 		if err := input.CheckUTF8([]byte(text)); err != nil {
 			return nil, err
 		}
-		return texts.Append(make([]byte, 0, len(text)+binary.MaxVarintLen32), &text)
+		return stringCodec.Append(make([]byte, 0, len(text)+binary.MaxVarintLen32), &text)
 	}
 	start := strings.TrimLeft(text, " \t\r\n")
 	switch {

@@ -60,7 +60,7 @@ func expectJSON(t *testing.T, c *streams.Consumer[json.RawMessage], want ...stri
 
 // A node without the Go type can publish to typed consumers and receive from typed producers.
 func TestJSONWithoutTypes(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		in := consume[offer](t, net.Node(0), streams.Named("in"))
 		p := produceJSON(t, net.Node(1), "in")
 		sendJSON(t, p, `{"Symbol":"ETH","Cents":5}`, `{"Cents":6}`)
@@ -80,8 +80,8 @@ func TestJSONWithoutTypes(t *testing.T) {
 
 // JSON items go through the program's typed producer and use its settings and keys, regardless of which was created
 // first.
-func TestJSONBesideTypes(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+func TestJSONUsesTypedProducer(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		first := produceJSON(t, net.Node(0), "s") // starts a fallback producer
 		c := consume[offer](t, net.Node(1), streams.Named("s"))
 		sendJSON(t, first, `{"Symbol":"BTC","Cents":1}`)
@@ -114,10 +114,10 @@ func TestJSONBesideTypes(t *testing.T) {
 
 // An item that does not match the type fails immediately with the name of the field, even if there is no consumer.
 func TestJSONWrongValue(t *testing.T) {
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		produce[offer](t, net.Node(0), streams.Named("s"))
 		p := produceJSON(t, net.Node(0), "s")
-		for item, says := range map[string]string{
+		for item, want := range map[string]string{
 			`{"Symbol":"ETH","Cents":"5"}`: `field Cents must be int64, not "5"`,
 			`{"Price":5}`:                  `unknown field "Price"`,
 			`{`:                            "not JSON",
@@ -125,8 +125,8 @@ func TestJSONWrongValue(t *testing.T) {
 			`"` + strings.Repeat("x", streams.MaxItemBytes) + `"`: "not",
 		} {
 			err := p.Send(t.Context(), json.RawMessage(item))
-			if !errors.Is(err, streams.ErrEncode) || !strings.Contains(err.Error(), says) {
-				t.Errorf("%.30s: %v, want %q", item, err, says)
+			if !errors.Is(err, streams.ErrEncode) || !strings.Contains(err.Error(), want) {
+				t.Errorf("%.30s: %v, want %q", item, err, want)
 			}
 		}
 		if err := p.Send(t.Context(), json.RawMessage(`{"Symbol":"`+strings.Repeat("x", streams.MaxItemBytes)+`"}`)); !errors.Is(err, streams.ErrTooLarge) {
@@ -137,7 +137,7 @@ func TestJSONWrongValue(t *testing.T) {
 
 // The items are arbitrary JSON values until a program declares their type.
 func TestJSONWithoutAnyType(t *testing.T) {
-	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		c := consumeJSON(t, net.Node(0), "s")
 		p := produceJSON(t, net.Node(1), "s")
 		if s := p.Status(); s.Online || !strings.Contains(s.Reason, "no program has declared the item type") {
@@ -156,9 +156,9 @@ func TestJSONWithoutAnyType(t *testing.T) {
 }
 
 // Unresponsive producers do not delay the discovery of the item type.
-func TestJSONSilentProducers(t *testing.T) {
+func TestJSONIgnoresUnresponsiveProducers(t *testing.T) {
 	const silent = 8
-	world(t, nodes(silent+2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(silent+2), func(t *testing.T, net *testnet.Sim) {
 		for i := range silent + 1 {
 			produce[offer](t, net.Node(i), streams.Named("s"))
 		}
@@ -179,7 +179,7 @@ func TestJSONSilentProducers(t *testing.T) {
 
 // SendText accepts text without JSON quotes.
 func TestJSONText(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		text := func(p *streams.JSONProducer, items ...string) {
 			t.Helper()
 			for _, v := range items {
@@ -219,8 +219,8 @@ func TestJSONText(t *testing.T) {
 }
 
 // A JSON consumer is notified of gaps, and the status reports why no items flow.
-func TestJSONShowsTrouble(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+func TestJSONReportsGapsAndRefusals(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		var gaps []streams.Gap
 		p := produce[offer](t, net.Node(0), streams.Named("s"), streams.OnLag(streams.DropNewest), streams.BufferSize(2))
 		c := consumeJSON(t, net.Node(1), "s", streams.BufferSize(2), streams.OnGap(func(g streams.Gap) { gaps = append(gaps, g) }))
@@ -262,7 +262,7 @@ func TestJSONShowsTrouble(t *testing.T) {
 
 // Closing a handle or the network unblocks all waiting calls.
 func TestJSONClose(t *testing.T) {
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		p, q := produceJSON(t, net.Node(0), "s"), produceJSON(t, net.Node(0), "s")
 		done := make(chan error)
 		for _, wait := range []func() error{

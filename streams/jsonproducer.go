@@ -20,19 +20,19 @@ import (
 type JSONProducer struct {
 	stream[json.RawMessage] // its codec applies if no program declares the item type
 	cfg                     engine.SinkConfig
-	assumed                 *jsonType
+	defaultType             *jsonType
 	key                     func(json.RawMessage) string // set by WithKey; nil if items have no keys
-	began                   time.Time
+	started                 time.Time
 
-	life    context.Context // canceled when Close is called
-	end     context.CancelFunc
-	closing sync.Once
-	closed  chan struct{} // closed when Close has finished
-	unsent  error         // result of Close; set before closed is closed
+	lifetime  context.Context // canceled when Close is called
+	cancel    context.CancelFunc
+	closeOnce sync.Once
+	closed    chan struct{} // closed when Close has finished
+	closeErr  error         // result of Close; set before closed is closed
 
-	binding chan struct{} // capacity 1; a cancelable lock that is held while current is replaced
-	now     atomic.Pointer[outlet]
-	follow  sync.WaitGroup // goroutines that wait for a fallback producer to stop
+	bindLock chan struct{} // capacity 1; a cancelable lock that is held while current is replaced
+	current  atomic.Pointer[jsonSink]
+	watchers sync.WaitGroup // goroutines that wait for a fallback producer to stop
 }
 
 // ProduceJSON lets a program publish items without their Go type.
@@ -48,40 +48,40 @@ type JSONProducer struct {
 //
 // [WithKey] takes a func(json.RawMessage) string. The caller must close the producer.
 func ProduceJSON(net *mosaik.Network, name string, opts ...Option) (*JSONProducer, error) {
-	s, err := collect(producing, true, append(opts[:len(opts):len(opts)], Named(name)))
+	s, err := applyOptions(producing, true, append(opts[:len(opts):len(opts)], Named(name)))
 	if err != nil {
 		return nil, err
 	}
 	if s.codec == nil {
-		s.codec = untyped
+		s.codec = untypedCodec
 	}
-	st, err := open[json.RawMessage](net, s)
+	st, err := openStream[json.RawMessage](net, s)
 	if err != nil {
 		return nil, err
 	}
 	p := &JSONProducer{
-		stream: st, cfg: sinkConfig(&st, s), assumed: newJSONType(st.codec), began: time.Now(),
-		closed: make(chan struct{}), binding: make(chan struct{}, 1),
+		stream: st, cfg: sinkConfig(&st, s), defaultType: newJSONType(st.codec), started: time.Now(),
+		closed: make(chan struct{}), bindLock: make(chan struct{}, 1),
 	}
 	if p.key, err = keyOf[json.RawMessage](s); err != nil {
 		return nil, err
 	}
 	p.cfg.Schema = wire.Schema{} // the engine discovers the schema
-	p.cfg.Fallback = &engine.Fallback{Assume: p.assumed.Schema, Adopt: func(name, description string) (wire.Schema, error) {
-		t, err := adopt(name, description)
+	p.cfg.Fallback = &engine.Fallback{Default: p.defaultType.Schema, Adopt: func(name, description string) (wire.Schema, error) {
+		t, err := jsonTypeFor(name, description)
 		if err != nil {
 			return wire.Schema{}, err
 		}
 		return t.Schema, nil
 	}}
-	p.life, p.end = context.WithCancel(context.Background())
-	now, cancel := context.WithCancel(context.Background())
+	p.lifetime, p.cancel = context.WithCancel(context.Background())
+	canceled, cancel := context.WithCancel(context.Background())
 	cancel()
 	// Announce the stream without blocking. If another producer of the stream is still closing, the first Send
 	// announces it instead.
-	if _, err := p.outlet(now, nil); err != nil && !errors.Is(err, context.Canceled) {
-		p.end()
-		return nil, fmt.Errorf("streams: produce %q: %w", st.name, public(err))
+	if _, err := p.bind(canceled, nil); err != nil && !errors.Is(err, context.Canceled) {
+		p.cancel()
+		return nil, fmt.Errorf("streams: produce %q: %w", st.name, publicError(err))
 	}
 	return p, nil
 }
@@ -107,68 +107,68 @@ func (p *JSONProducer) SendText(ctx context.Context, text string) error {
 }
 
 func (p *JSONProducer) send(ctx context.Context, encode func(*jsonType) ([]byte, error)) (err error) {
-	var in *tracing.Parent
+	var parent *tracing.Parent
 	if p.tracer.Traces(ctx) {
 		var end func(error)
-		ctx, in, end = p.sending(ctx)
+		ctx, parent, end = p.startSendSpan(ctx)
 		defer func() { end(err) }()
 	} else {
-		in = p.tracer.Parent(ctx)
+		parent = p.tracer.Parent(ctx)
 	}
-	ctx, done := withLifetime(ctx, p.life)
+	ctx, done := withLifetime(ctx, p.lifetime)
 	defer done()
-	var o *outlet
+	var o *jsonSink
 	for {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		var err error
-		if o, err = p.outlet(ctx, o); err != nil {
-			return public(err)
+		if o, err = p.bind(ctx, o); err != nil {
+			return publicError(err)
 		}
 		// The sink is closed when the program opens or closes a typed producer. Retry with the next sink.
-		if err := o.send(ctx, in, encode); !errors.Is(err, engine.ErrClosed) && !sentinel.IsExactly(err, ErrClosed) {
-			return public(err)
+		if err := o.send(ctx, parent, encode); !errors.Is(err, engine.ErrClosed) && !sentinel.IsExactly(err, ErrClosed) {
+			return publicError(err)
 		}
 	}
 }
 
 // bind returns the sink that items currently go to. If that is stale, a sink that the caller found closed, bind
 // replaces it first.
-func (p *JSONProducer) outlet(ctx context.Context, over *outlet) (*outlet, error) {
-	if o := p.now.Load(); o != over {
+func (p *JSONProducer) bind(ctx context.Context, stale *jsonSink) (*jsonSink, error) {
+	if o := p.current.Load(); o != stale {
 		return o, nil
 	}
 	select {
-	case p.binding <- struct{}{}: // acquire a free lock even if ctx is done
+	case p.bindLock <- struct{}{}: // acquire a free lock even if ctx is done
 	default:
 		select {
-		case p.binding <- struct{}{}:
+		case p.bindLock <- struct{}{}:
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
-	defer func() { <-p.binding }()
-	if p.life.Err() != nil {
+	defer func() { <-p.bindLock }()
+	if p.lifetime.Err() != nil {
 		return nil, ErrClosed
 	}
-	if o := p.now.Load(); o != over {
+	if o := p.current.Load(); o != stale {
 		return o, nil
 	}
 	sink, owner, err := p.svc.Join(ctx, p.cfg)
 	if err != nil {
 		return nil, err
 	}
-	o := &outlet{sink: sink, key: p.key, assumed: p.assumed}
-	o.program, _ = owner.(program)
-	p.now.Store(o)
+	o := &jsonSink{sink: sink, key: p.key, defaultType: p.defaultType}
+	o.typed, _ = owner.(typedProducer)
+	p.current.Store(o)
 	if sink.IsFallback() {
 		// Replace a fallback producer as soon as it stops, because consumers of another type wait for its successor.
-		p.follow.Go(func() {
+		p.watchers.Go(func() {
 			select {
 			case <-sink.Stopped():
-				p.outlet(p.life, o)
-			case <-p.life.Done():
+				p.bind(p.lifetime, o)
+			case <-p.lifetime.Done():
 			}
 		})
 	}
@@ -176,16 +176,16 @@ func (p *JSONProducer) outlet(ctx context.Context, over *outlet) (*outlet, error
 }
 
 // When returns the conditions of the producer that a program can wait for.
-func (p *JSONProducer) When() *When { return &When{outlets{p}, p.life} }
+func (p *JSONProducer) When() *When { return &When{jsonWatcher{p}, p.lifetime} }
 
 // Status returns the state of the underlying producer: its consumers, the recently rejected peers, and why Send blocks.
 func (p *JSONProducer) Status() Status {
-	o := p.now.Load()
+	o := p.current.Load()
 	if o == nil {
 		return Status{Name: p.name, Stream: p.id, Producer: true, Reason: "another producer of the stream on this node is being closed"}
 	}
-	s := producerStatus(p.svc, o.sink, p.name, p.began)
-	if p.life.Err() != nil {
+	s := producerStatus(p.svc, o.sink, p.name, p.started)
+	if p.lifetime.Err() != nil {
 		s.Online, s.Reason = false, "it is closed"
 	}
 	return s
@@ -194,16 +194,16 @@ func (p *JSONProducer) Status() Status {
 // Close releases the stream. If the items went through a [Producer] of the program, that Producer is not affected.
 // Otherwise Close behaves like [Producer.Close].
 func (p *JSONProducer) Close() error {
-	p.closing.Do(func() {
-		p.end()
-		p.binding <- struct{}{} // after this, bind cannot open another sink
-		if o := p.now.Load(); o != nil && o.sink.IsFallback() {
-			p.unsent = release(p.svc, o.sink)
+	p.closeOnce.Do(func() {
+		p.cancel()
+		p.bindLock <- struct{}{} // after this, bind cannot open another sink
+		if o := p.current.Load(); o != nil && o.sink.IsFallback() {
+			p.closeErr = releaseSink(p.svc, o.sink)
 		}
-		<-p.binding
-		p.follow.Wait()
+		<-p.bindLock
+		p.watchers.Wait()
 		close(p.closed)
 	})
 	<-p.closed
-	return p.unsent
+	return p.closeErr
 }

@@ -44,11 +44,11 @@ func TestLagPolicies(t *testing.T) {
 		{streams.DropOldest, "drop oldest", []int{1, 2, 3, 4}, []int{97, 98, 99, 100}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+			simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 				p := produce[int](t, net.Node(0), streams.Named("lag"), streams.OnLag(c.policy), streams.BufferSize(4))
 				other := produce[int](t, net.Node(0), streams.Named("other"))
 				gaps := uint64(0)
-				slow := consume[int](t, net.Node(1), streams.Named("lag"), fast, streams.OnGap(func(g streams.Gap) {
+				slow := consume[int](t, net.Node(1), streams.Named("lag"), fastBackoff, streams.OnGap(func(g streams.Gap) {
 					if !g.Exact || g.Cause != streams.Lagged {
 						t.Errorf("gap %+v: want an exact gap with the cause Lagged", g)
 					}
@@ -104,7 +104,7 @@ func TestLagPolicies(t *testing.T) {
 
 // Under Block, the producer runs at the rate of its slowest consumer, loses nothing, and blocks no other stream.
 func TestBlock(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.Named("blocked"), streams.OnLag(streams.Block), streams.BufferSize(4))
 		other := produce[int](t, net.Node(0), streams.Named("other"))
 		slow := consume[int](t, net.Node(1), streams.Named("blocked"))
@@ -144,7 +144,7 @@ func TestBlock(t *testing.T) {
 //
 // defects: 75
 func TestBufferOfOne(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.BufferSize(1), streams.OnLag(streams.Block))
 		c := consume[int](t, net.Node(1), streams.BufferSize(1))
 		go func() {
@@ -168,7 +168,7 @@ type price struct {
 //
 // defects: 85
 func TestKeys(t *testing.T) {
-	world(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
 		p := produce[price](t, net.Node(0), streams.WithKey(func(p price) string { return p.Symbol }))
 		eth := consume[price](t, net.Node(1), streams.Keys("ETH"))
 		two := consume[price](t, net.Node(2), streams.Keys("ETH", "BTC"))
@@ -197,13 +197,13 @@ func TestKeys(t *testing.T) {
 			t.Errorf("the producer's stats are %+v", s)
 		}
 		synctest.Wait()
-		idle(t, eth)
+		expectNothing(t, eth)
 	})
 }
 
 // An item is undelivered if there is no consumer, or if it is dropped for all consumers.
 func TestUndelivered(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.OnlineWhen(streams.AtLeast(0)), streams.OnLag(streams.DropNewest), streams.BufferSize(2))
 		ctx, cancel := context.WithCancel(t.Context())
 		seq := p.Undelivered(ctx)
@@ -243,11 +243,11 @@ func TestUndelivered(t *testing.T) {
 //
 // defects: 77
 func TestHistory(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.History(3), streams.OnlineWhen(streams.AtLeast(0)))
 		send(t, p, 1, 2, 3, 4, 5)
 		var gaps []streams.Gap
-		c := consume[int](t, net.Node(1), fast, streams.OnGap(func(g streams.Gap) { gaps = append(gaps, g) }))
+		c := consume[int](t, net.Node(1), fastBackoff, streams.OnGap(func(g streams.Gap) { gaps = append(gaps, g) }))
 		expect(t, c, 3, 4, 5)
 		send(t, p, 6)
 		expect(t, c, 6)
@@ -279,7 +279,7 @@ func TestHistory(t *testing.T) {
 //
 // defects: 67, 72, 78
 func TestCloseDrains(t *testing.T) {
-	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0), streams.BufferSize(100), streams.OnLag(streams.DropNewest))
 		quick := consume[int](t, net.Node(1))
 		gaps := uint64(0)
@@ -318,7 +318,7 @@ func TestCloseDrains(t *testing.T) {
 
 // After a node is closed, its consumers still return the buffered items.
 func TestNetworkCloseKeepsItems(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0))
 		c := consume[int](t, net.Node(1))
 		send(t, p, 1, 2)
@@ -346,7 +346,7 @@ func TestNetworkCloseKeepsItems(t *testing.T) {
 //
 // defects: 86
 func TestSameNode(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		early := consume[int](t, net.Node(0)) // before there is a producer
 		p := produce[int](t, net.Node(0))
 		late := consume[int](t, net.Node(0))
@@ -361,7 +361,7 @@ func TestSameNode(t *testing.T) {
 				expect(t, c, i)
 			}
 		}
-		idle(t, away)
+		expectNothing(t, away)
 		if ch := channel(t, early.Producers(), net.Node(0).ID()); !ch.Local() || ch.Stats().Items != 1000 {
 			t.Errorf("the channel on this node: %v", ch)
 		}
@@ -371,10 +371,10 @@ func TestSameNode(t *testing.T) {
 }
 
 // A consumer is listed once, however much credit it has sent.
-func TestConsumerCountsOnce(t *testing.T) {
-	for name, at := range places {
+func TestConsumerIsListedOnce(t *testing.T) {
+	for name, at := range placements {
 		t.Run(name, func(t *testing.T) {
-			world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 				p := produce[int](t, net.Node(0), streams.BufferSize(4))
 				c := consume[int](t, net.Node(at))
 				for i := range 20 {
@@ -394,15 +394,15 @@ func TestConsumerCountsOnce(t *testing.T) {
 //
 // defects: 79
 func TestBadItems(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-		p := produce[picky](t, net.Node(0))
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+		p := produce[fallibleItem](t, net.Node(0))
 		var gaps []streams.Gap
-		c := consume[picky](t, net.Node(1), fast, streams.OnGap(func(g streams.Gap) { gaps = append(gaps, g) }))
+		c := consume[fallibleItem](t, net.Node(1), fastBackoff, streams.OnGap(func(g streams.Gap) { gaps = append(gaps, g) }))
 		send(t, p, "a")
 		if err := p.Send(t.Context(), "no encoding"); !errors.Is(err, streams.ErrEncode) {
 			t.Errorf("an item without encoding: %v", err)
 		}
-		if err := p.Send(t.Context(), picky(strings.Repeat("x", streams.MaxItemBytes+1))); !errors.Is(err, streams.ErrTooLarge) {
+		if err := p.Send(t.Context(), fallibleItem(strings.Repeat("x", streams.MaxItemBytes+1))); !errors.Is(err, streams.ErrTooLarge) {
 			t.Errorf("oversized item: %v", err)
 		}
 		send(t, p, "b")
@@ -414,31 +414,31 @@ func TestBadItems(t *testing.T) {
 			t.Errorf("gaps %+v", gaps)
 		}
 		within(t, 3*time.Second, "subscribed", subscribed(p.When()))
-		send(t, p, picky(strings.Repeat("y", streams.MaxItemBytes)))
-		expect(t, c, picky(strings.Repeat("y", streams.MaxItemBytes)))
+		send(t, p, fallibleItem(strings.Repeat("y", streams.MaxItemBytes)))
+		expect(t, c, fallibleItem(strings.Repeat("y", streams.MaxItemBytes)))
 	})
 }
 
-type picky string
+type fallibleItem string
 
-func (p picky) AppendBinary(dst []byte) ([]byte, error) {
+func (p fallibleItem) AppendBinary(dst []byte) ([]byte, error) {
 	if p == "no encoding" {
 		return dst, errors.New("cannot encode")
 	}
 	return append(dst, p...), nil
 }
 
-func (p *picky) UnmarshalBinary(b []byte) error {
+func (p *fallibleItem) UnmarshalBinary(b []byte) error {
 	if string(b) == "no decoding" {
 		return errors.New("cannot decode")
 	}
-	*p = picky(b)
+	*p = fallibleItem(b)
 	return nil
 }
 
 // An invalid option is rejected with an error that names it.
 func TestOptionErrors(t *testing.T) {
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		for _, c := range []struct {
 			opt  streams.Option
 			want string
@@ -475,8 +475,8 @@ func TestOptionErrors(t *testing.T) {
 }
 
 // Several goroutines share the items of a consumer, and none stays blocked while items are buffered.
-func TestReceiversShare(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+func TestReceiversShareItems(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[int](t, net.Node(0))
 		c := consume[int](t, net.Node(1))
 		within(t, 3*time.Second, "subscribed", subscribed(p.When()))

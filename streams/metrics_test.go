@@ -16,7 +16,7 @@ import (
 //
 // defects: 78, 87
 func TestMetrics(t *testing.T) {
-	world(t, nodes(0), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(0), func(t *testing.T, net *testnet.Sim) {
 		reg := prometheus.NewRegistry()
 		for range 2 {
 			net.Add(mosaik.WithMetrics(reg))
@@ -85,8 +85,8 @@ func TestMetrics(t *testing.T) {
 }
 
 // The series of a stream are removed with its last producer and consumer, even if several nodes share a registry.
-func TestSeriesEndWithTheStream(t *testing.T) {
-	world(t, nodes(0), func(t *testing.T, net *testnet.Sim) {
+func TestSeriesAreRemovedWithStream(t *testing.T) {
+	simulate(t, nodes(0), func(t *testing.T, net *testnet.Sim) {
 		reg := prometheus.NewRegistry()
 		for range 3 {
 			net.Add(mosaik.WithMetrics(reg))

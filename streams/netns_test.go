@@ -72,13 +72,13 @@ func child(args []string) error {
 				return net.Close()
 			default:
 			}
-			if p.TrySend(tick{Life: 1, N: sent + 1}) == nil {
+			if p.TrySend(tick{Epoch: 1, N: sent + 1}) == nil {
 				sent++
 			}
 		}
 	}
-	a := newAccount()
-	if a.c, err = streams.Consume[tick](net, streams.OnGap(a.gap), fast); err != nil {
+	a := newVerifier()
+	if a.c, err = streams.Consume[tick](net, streams.OnGap(a.gap), fastBackoff); err != nil {
 		return err
 	}
 	go a.run(ctx, nil)
@@ -86,7 +86,7 @@ func child(args []string) error {
 	for in.Scan() {
 		a.mu.Lock()
 		next := uint64(1)
-		for _, p := range a.of {
+		for _, p := range a.byProducer {
 			next = p.next
 		}
 		fmt.Println(next, a.received, a.lost, len(a.problems))

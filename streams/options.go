@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/admission"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
-	"github.com/mosaik-go/mosaik/streams/internal/fan"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 	"github.com/mosaik-go/mosaik/tickets"
 )
@@ -155,7 +155,7 @@ type Option struct {
 	apply func(*settings) error
 }
 
-func option(name string, sides side, apply func(*settings) error) Option {
+func newOption(name string, sides side, apply func(*settings) error) Option {
 	return Option{name, sides, func(s *settings) error {
 		s.configured = true
 		if err := apply(s); err != nil {
@@ -167,7 +167,7 @@ func option(name string, sides side, apply func(*settings) error) Option {
 
 // identityOption returns an option that identifies the stream instead of configuring it. Such an option does not set
 // settings.configured.
-func identity(name string, apply func(*settings) error) Option {
+func identityOption(name string, apply func(*settings) error) Option {
 	return Option{name, both, func(s *settings) error {
 		if err := apply(s); err != nil {
 			return fmt.Errorf("streams: %s: %w", name, err)
@@ -180,7 +180,7 @@ func identity(name string, apply func(*settings) error) Option {
 // exactly 64 hexadecimal digits is used as the stream id itself. The default is the name of the item type, including
 // its package path.
 func Named(name string) Option {
-	return identity("Named", func(s *settings) error {
+	return identityOption("Named", func(s *settings) error {
 		if input.Text(name) == "" {
 			return errors.New("the name is empty")
 		}
@@ -193,7 +193,7 @@ func Named(name string) Option {
 // codec, but their types may be different versions of one type; see [codec.Resolve]. If a consumer cannot read the
 // producer's type, its Status shows the reason [SchemaMismatch] and the offending field.
 func WithCodec[T any](c codec.Codec[T]) Option {
-	return identity("WithCodec", func(s *settings) error {
+	return identityOption("WithCodec", func(s *settings) error {
 		if c == nil {
 			return errors.New("the codec is nil")
 		}
@@ -206,7 +206,7 @@ func WithCodec[T any](c codec.Codec[T]) Option {
 // each consumer, and to each consumer's receive window. On a consumer, it sets the receive window: the number of items
 // from each producer that may be buffered. The smaller window of the two sides applies. The default is 16,384.
 func BufferSize(n int) Option {
-	return option("BufferSize", both, func(s *settings) error {
+	return newOption("BufferSize", both, func(s *settings) error {
 		if n < 1 || n > wire.MaxWindow {
 			return fmt.Errorf("%d is not between 1 and %d", n, wire.MaxWindow)
 		}
@@ -218,7 +218,7 @@ func BufferSize(n int) Option {
 // BufferBytes limits the size in bytes of the queues that [BufferSize] describes, except for the input queue, which
 // holds 1 MiB. An item always fits into an empty queue. The default is 16 MiB for producers and 1 MiB for consumers.
 func BufferBytes(n int) Option {
-	return option("BufferBytes", both, func(s *settings) error {
+	return newOption("BufferBytes", both, func(s *settings) error {
 		if n < 1 || n > wire.MaxWindow {
 			return fmt.Errorf("%d is not between 1 and %d", n, wire.MaxWindow)
 		}
@@ -230,7 +230,7 @@ func BufferBytes(n int) Option {
 // MaxConsumers limits the number of consumers of a producer. Further consumers are rejected with [NoCapacity], and are
 // notified when a slot becomes free. By default there is no limit.
 func MaxConsumers(n int) Option {
-	return option("MaxConsumers", producing, func(s *settings) error {
+	return newOption("MaxConsumers", producing, func(s *settings) error {
 		if n < 1 {
 			return fmt.Errorf("%d is less than 1", n)
 		}
@@ -244,7 +244,7 @@ func MaxConsumers(n int) Option {
 // time: before subscribing, whenever the entry changes, and about once a second. It must return quickly and must not
 // call methods of the stream.
 func Require(fn func(discovery.PeerInfo) bool) Option {
-	return option("Require", both, func(s *settings) error {
+	return newOption("Require", both, func(s *settings) error {
 		if fn == nil {
 			return errors.New("the function is nil")
 		}
@@ -257,7 +257,7 @@ func Require(fn func(discovery.PeerInfo) bool) Option {
 // repeated, all validators must accept. A channel is closed when the ticket expires or is withdrawn without a
 // replacement. Renewing a ticket in time does not interrupt the channel.
 func RequireTicket(v tickets.Validator) Option {
-	return option("RequireTicket", both, func(s *settings) error {
+	return newOption("RequireTicket", both, func(s *settings) error {
 		if v == nil {
 			return errors.New("the validator is nil")
 		}
@@ -269,7 +269,7 @@ func RequireTicket(v tickets.Validator) Option {
 // OnlineWhen sets the online condition; see [Condition]. The default for producers is AtLeast(1), so Send waits for a
 // consumer. The default for consumers is AtLeast(0).
 func OnlineWhen(conditions ...Condition) Option {
-	return option("OnlineWhen", both, func(s *settings) error {
+	return newOption("OnlineWhen", both, func(s *settings) error {
 		s.online = slices.Clone(conditions)
 		s.onlineSet = true
 		return nil
@@ -279,7 +279,7 @@ func OnlineWhen(conditions ...Condition) Option {
 // OnLag sets the policy for a consumer whose queue is full: [Block] (the default), [Disconnect], [DropNewest] or
 // [DropOldest].
 func OnLag(p Policy) Option {
-	return option("OnLag", producing, func(s *settings) error {
+	return newOption("OnLag", producing, func(s *settings) error {
 		if p > DropOldest {
 			return fmt.Errorf("unknown policy %d", p)
 		}
@@ -296,7 +296,7 @@ const minStallTimeout = 2 * time.Second
 // can reconnect and is notified of the items that it missed. Each consumed item restarts the timeout. The default is 5
 // s and the minimum is 2 s. A negative value disables the timeout.
 func StallTimeout(d time.Duration) Option {
-	return option("StallTimeout", producing, func(s *settings) error {
+	return newOption("StallTimeout", producing, func(s *settings) error {
 		if d >= 0 && d < minStallTimeout {
 			return fmt.Errorf("%v is less than %v", d, minStallTimeout)
 		}
@@ -308,7 +308,7 @@ func StallTimeout(d time.Duration) Option {
 // History makes a producer retain its last n items. A new consumer receives these items first, and a reconnecting
 // consumer receives the ones that it missed, so a short interruption causes no gap. The default is 0.
 func History(n int) Option {
-	return option("History", producing, func(s *settings) error {
+	return newOption("History", producing, func(s *settings) error {
 		if n < 0 || n > wire.MaxWindow/2 {
 			return fmt.Errorf("%d is not between 0 and %d", n, wire.MaxWindow/2)
 		}
@@ -320,7 +320,7 @@ func History(n int) Option {
 // WithKey assigns a key to each item, so that consumers can filter the stream with [Keys]. The function is called in
 // Send.
 func WithKey[T any](key func(T) string) Option {
-	return option("WithKey", producing, func(s *settings) error {
+	return newOption("WithKey", producing, func(s *settings) error {
 		if key == nil {
 			return errors.New("the function is nil")
 		}
@@ -333,7 +333,7 @@ func WithKey[T any](key func(T) string) Option {
 // cross the network. A producer without [WithKey] rejects the consumer with [NoKeys]. The limit is 256 keys of 256
 // bytes each.
 func Keys(keys ...string) Option {
-	return option("Keys", consuming, func(s *settings) error {
+	return newOption("Keys", consuming, func(s *settings) error {
 		s.keys = append(s.keys, keys...)
 		slices.Sort(s.keys)
 		s.keys = slices.Compact(s.keys)
@@ -352,7 +352,7 @@ func Keys(keys ...string) Option {
 // OnGap sets a callback for missed items. Recv, TryRecv and All call it synchronously, before they return the item that
 // follows the gap. It must not receive from the same consumer.
 func OnGap(fn func(Gap)) Option {
-	return option("OnGap", consuming, func(s *settings) error {
+	return newOption("OnGap", consuming, func(s *settings) error {
 		s.onGap = fn
 		return nil
 	})
@@ -360,7 +360,7 @@ func OnGap(fn func(Gap)) Option {
 
 // WithBackoff sets the backoff between a consumer's attempts to subscribe.
 func WithBackoff(b Backoff) Option {
-	return option("WithBackoff", consuming, func(s *settings) error {
+	return newOption("WithBackoff", consuming, func(s *settings) error {
 		s.backoff = b
 		return nil
 	})
@@ -369,7 +369,7 @@ func WithBackoff(b Backoff) Option {
 // RemoteOnly makes a consumer ignore a producer on the same node. By default the consumer receives from that producer
 // directly, without a connection.
 func RemoteOnly() Option {
-	return option("RemoteOnly", consuming, func(s *settings) error {
+	return newOption("RemoteOnly", consuming, func(s *settings) error {
 		s.remoteOnly = true
 		return nil
 	})
@@ -382,7 +382,7 @@ func RemoteOnly() Option {
 // 64 producers. When a producer stops, the next nearest producer replaces it. A clearly nearer producer replaces the
 // farthest one, and both send until the new subscription is open.
 func Nearest(n int) Option {
-	return option("Nearest", consuming, func(s *settings) error {
+	return newOption("Nearest", consuming, func(s *settings) error {
 		if n < 1 {
 			return fmt.Errorf("%d is less than 1", n)
 		}
@@ -398,7 +398,7 @@ func Nearest(n int) Option {
 // The option is intended for large items that are fully processed before the next receive; it saves a quarter of the
 // CPU time for items of 64 KiB. The codecs of [codec.For] and [codec.Raw] support it. Other codecs copy as usual.
 func ReuseMemory() Option {
-	return option("ReuseMemory", consuming, func(s *settings) error {
+	return newOption("ReuseMemory", consuming, func(s *settings) error {
 		s.reuse = true
 		return nil
 	})
@@ -410,11 +410,11 @@ func WhenProducing(opts ...Option) Option { return forSide(producing, opts) }
 // WhenConsuming wraps options of a definition that apply only to its consumers.
 func WhenConsuming(opts ...Option) Option { return forSide(consuming, opts) }
 
-func forSide(who side, opts []Option) Option {
-	return Option{name: "options for " + who.String(), sides: who, apply: func(s *settings) error {
+func forSide(target side, opts []Option) Option {
+	return Option{name: "options for " + target.String(), sides: target, apply: func(s *settings) error {
 		for _, o := range opts {
-			if o.sides&who == 0 {
-				return fmt.Errorf("streams: %s does not apply to %v", o.name, who)
+			if o.sides&target == 0 {
+				return fmt.Errorf("streams: %s does not apply to %v", o.name, target)
 			}
 			if err := o.apply(s); err != nil {
 				return err
@@ -426,15 +426,15 @@ func forSide(who side, opts []Option) Option {
 
 // applyOptions returns the settings for one side. An option for the other side is an error if strict is set, and is
 // ignored otherwise.
-func collect(who side, strict bool, opts []Option) (*settings, error) {
+func applyOptions(target side, strict bool, opts []Option) (*settings, error) {
 	s := new(settings)
 	for _, o := range opts {
 		if o.apply == nil {
 			return nil, errors.New("streams: the zero Option is not valid")
 		}
-		if o.sides&who == 0 {
+		if o.sides&target == 0 {
 			if strict {
-				return nil, fmt.Errorf("streams: %s does not apply to %v", o.name, who)
+				return nil, fmt.Errorf("streams: %s does not apply to %v", o.name, target)
 			}
 			continue
 		}
@@ -445,16 +445,16 @@ func collect(who side, strict bool, opts []Option) (*settings, error) {
 	return s, nil
 }
 
-func (s *settings) onlineRule(least int) engine.Online {
+func (s *settings) onlineRule(minPeers int) engine.Online {
 	conditions := s.online
 	if !s.onlineSet {
-		conditions = []Condition{AtLeast(least)}
+		conditions = []Condition{AtLeast(minPeers)}
 	}
-	return func(peers []discovery.PeerInfo) bool { return met(conditions, peers) }
+	return func(peers []discovery.PeerInfo) bool { return conditionsMet(conditions, peers) }
 }
 
-func (s *settings) limits(bytes int) fan.Limits {
-	l := fan.Limits{Items: DefaultBufferSize, Bytes: bytes}
+func (s *settings) limits(bytes int) fanout.Limits {
+	l := fanout.Limits{Items: DefaultBufferSize, Bytes: bytes}
 	if s.items > 0 {
 		l.Items = s.items
 	}

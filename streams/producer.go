@@ -15,26 +15,26 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/streams/internal/engine"
-	"github.com/mosaik-go/mosaik/streams/internal/fan"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 )
 
 // Producer is a handle to a stream that this node produces. All methods are safe for concurrent use.
 type Producer[T any] struct {
-	*production[T]
-	borrowed bool
-	life     context.Context // canceled when Close is called
-	end      context.CancelFunc
-	closing  sync.Once
-	closed   chan struct{} // closed when Close has finished
-	unsent   error         // result of Close; set before closed is closed
+	*sharedProducer[T]
+	borrowed  bool
+	lifetime  context.Context // canceled when Close is called
+	cancel    context.CancelFunc
+	closeOnce sync.Once
+	closed    chan struct{} // closed when Close has finished
+	closeErr  error         // result of Close; set before closed is closed
 }
 
 // sharedProducer is the state that all handles to a producer share.
-type production[T any] struct {
+type sharedProducer[T any] struct {
 	stream[T]
-	sink  *engine.Sink
-	key   func(T) string // set by WithKey; nil if items have no keys
-	began time.Time
+	sink    *engine.Sink
+	key     func(T) string // set by WithKey; nil if items have no keys
+	started time.Time
 
 	// scratch holds the item that is being encoded, which avoids an allocation. It is guarded by the lock that
 	// Sink.Begin acquires.
@@ -49,7 +49,7 @@ type production[T any] struct {
 // producer cannot be changed. If the item type or the codec differs, Produce fails with [ErrTypeMismatch]. An earlier
 // [ProduceJSON] does not count as an existing producer; its items go through the new producer instead.
 func Produce[T any](net *mosaik.Network, opts ...Option) (*Producer[T], error) {
-	s, err := collect(producing, true, opts)
+	s, err := applyOptions(producing, true, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -58,17 +58,17 @@ func Produce[T any](net *mosaik.Network, opts ...Option) (*Producer[T], error) {
 
 // produce implements Produce. If share is set, it returns a handle to an existing producer instead of an ExistsError.
 func produce[T any](net *mosaik.Network, s *settings, share bool) (*Producer[T], error) {
-	st, err := open[T](net, s)
+	st, err := openStream[T](net, s)
 	if err != nil {
 		return nil, err
 	}
-	p := &production[T]{stream: st, began: time.Now()}
+	p := &sharedProducer[T]{stream: st, started: time.Now()}
 	if p.key, err = keyOf[T](s); err != nil {
 		return nil, err
 	}
 	if !share {
 		if k, owner, there := st.svc.Borrow(st.id); there && !k.IsFallback() {
-			return nil, exists[T](owner, st.codec)
+			return nil, newExistsError[T](owner, st.codec)
 		}
 	}
 	sink, owner, existed, err := st.svc.Produce(sinkConfig(&st, s), func(k *engine.Sink) any {
@@ -76,9 +76,9 @@ func produce[T any](net *mosaik.Network, s *settings, share bool) (*Producer[T],
 		return p
 	})
 	if err != nil {
-		return nil, fmt.Errorf("streams: produce %q: %w", st.name, public(err))
+		return nil, fmt.Errorf("streams: produce %q: %w", st.name, publicError(err))
 	}
-	shared, same := owner.(*production[T])
+	shared, same := owner.(*sharedProducer[T])
 	if same {
 		same = sameCodec(shared.codec, st.codec)
 	}
@@ -86,7 +86,7 @@ func produce[T any](net *mosaik.Network, s *settings, share bool) (*Producer[T],
 	case !same:
 		err = fmt.Errorf("%w: %q", ErrTypeMismatch, st.name)
 	case existed && !share: // a concurrent call has just created the producer
-		err = exists[T](owner, st.codec)
+		err = newExistsError[T](owner, st.codec)
 	}
 	if err != nil {
 		st.svc.ReleaseSink(context.Background(), sink)
@@ -113,7 +113,7 @@ func sinkConfig[T any](st *stream[T], s *settings) engine.SinkConfig {
 		Stream:       st.id,
 		Name:         st.label,
 		Schema:       st.schema(),
-		Policy:       fan.Policy(s.lag),
+		Policy:       fanout.Policy(s.lag),
 		Stall:        cmp.Or(s.stall, DefaultStallTimeout),
 		Queue:        s.limits(DefaultQueueBytes),
 		MaxConsumers: s.maxConsumers,
@@ -124,17 +124,17 @@ func sinkConfig[T any](st *stream[T], s *settings) engine.SinkConfig {
 	}
 }
 
-func newProducer[T any](p *production[T], borrowed bool) *Producer[T] {
-	life, end := context.WithCancel(context.Background())
-	return &Producer[T]{production: p, borrowed: borrowed, life: life, end: end, closed: make(chan struct{})}
+func newProducer[T any](p *sharedProducer[T], borrowed bool) *Producer[T] {
+	lifetime, cancel := context.WithCancel(context.Background())
+	return &Producer[T]{sharedProducer: p, borrowed: borrowed, lifetime: lifetime, cancel: cancel, closed: make(chan struct{})}
 }
 
 func sameCodec[T any](a, b codec.Codec[T]) bool {
 	return a.Name() == b.Name() && a.Fingerprint() == b.Fingerprint()
 }
 
-func exists[T any](owner any, c codec.Codec[T]) error {
-	p, ok := owner.(*production[T])
+func newExistsError[T any](owner any, c codec.Codec[T]) error {
+	p, ok := owner.(*sharedProducer[T])
 	if !ok || !sameCodec(p.codec, c) {
 		return fmt.Errorf("%w: %v", ErrTypeMismatch, reflect.TypeOf(owner))
 	}
@@ -156,47 +156,47 @@ func (p *Producer[T]) Send(ctx context.Context, v T) (err error) {
 	if !p.tracer.Traces(ctx) {
 		return p.send(ctx, v, p.tracer.Parent(ctx))
 	}
-	ctx, in, end := p.sending(ctx)
+	ctx, parent, end := p.startSendSpan(ctx)
 	defer func() { end(err) }()
-	return p.send(ctx, v, in)
+	return p.send(ctx, v, parent)
 }
 
 // send sends an item with its trace context, which may be nil.
-func (p *Producer[T]) send(ctx context.Context, v T, in *tracing.Parent) error {
+func (p *Producer[T]) send(ctx context.Context, v T, parent *tracing.Parent) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	buf, err := p.begin()
 	if errors.Is(err, engine.ErrOffline) || errors.Is(err, engine.ErrFull) {
-		ctx, done := withLifetime(ctx, p.life)
+		ctx, done := withLifetime(ctx, p.lifetime)
 		buf, err = p.sink.Begin(ctx, true)
 		done()
 	}
 	if err != nil {
-		return public(err)
+		return publicError(err)
 	}
-	return p.commit(buf, v, in)
+	return p.commit(buf, v, parent)
 }
 
 // TrySend is like Send, but returns [ErrOffline] or [ErrFull] instead of blocking.
 func (p *Producer[T]) TrySend(v T) error {
 	buf, err := p.begin()
 	if err != nil {
-		return public(err)
+		return publicError(err)
 	}
 	return p.commit(buf, v, nil)
 }
 
 func (p *Producer[T]) begin() ([]byte, error) {
-	if p.life.Err() != nil {
+	if p.lifetime.Err() != nil {
 		return nil, ErrClosed
 	}
-	return p.sink.Begin(p.life, false)
+	return p.sink.Begin(p.lifetime, false)
 }
 
 // commit appends the encoded item to buf, which Sink.Begin returned, and releases the lock that Begin acquired. parent
 // is the trace context of the item, or nil.
-func (p *production[T]) commit(buf []byte, v T, in *tracing.Parent) error {
+func (p *sharedProducer[T]) commit(buf []byte, v T, parent *tracing.Parent) error {
 	held := true
 	defer func() {
 		if held { // the encoder failed or panicked
@@ -209,7 +209,7 @@ func (p *production[T]) commit(buf []byte, v T, in *tracing.Parent) error {
 	}
 	p.scratch = v
 	buf, err := p.codec.Append(buf, &p.scratch)
-	if !p.flat {
+	if !p.pointerFree {
 		var zero T
 		p.scratch = zero
 	}
@@ -217,16 +217,16 @@ func (p *production[T]) commit(buf []byte, v T, in *tracing.Parent) error {
 		return fmt.Errorf("%w: %w", ErrEncode, err)
 	}
 	held = false
-	return public(p.sink.CommitTraced(buf, key, in))
+	return publicError(p.sink.Commit(buf, key, parent))
 }
 
 // decode implements [typedProducer].
-func (p *production[T]) decode(item []byte) (commit func(buf []byte, in *tracing.Parent) error, err error) {
+func (p *sharedProducer[T]) decode(item []byte) (commit func(buf []byte, parent *tracing.Parent) error, err error) {
 	var v T
 	if err := p.codec.Decode(item, &v); err != nil {
 		return nil, err
 	}
-	return func(buf []byte, in *tracing.Parent) error { return p.commit(buf, v, in) }, nil
+	return func(buf []byte, parent *tracing.Parent) error { return p.commit(buf, v, parent) }, nil
 }
 
 // Undelivered returns an iterator over the items sent after this call that are not added to any consumer's queue. This
@@ -242,7 +242,7 @@ func (p *Producer[T]) Undelivered(ctx context.Context) iter.Seq[T] {
 			if !ok {
 				return
 			}
-			item, _, ok := fan.Cut(framed)
+			item, _, ok := fanout.Cut(framed)
 			var v T
 			if ok && p.codec.Decode(item, &v) == nil && !yield(v) {
 				return
@@ -252,27 +252,27 @@ func (p *Producer[T]) Undelivered(ctx context.Context) iter.Seq[T] {
 }
 
 // When returns the conditions of the producer that a program can wait for.
-func (p *Producer[T]) When() *When { return &When{p.sink, p.life} }
+func (p *Producer[T]) When() *When { return &When{p.sink, p.lifetime} }
 
 // IsOnline reports whether the online condition is met; see [OnlineWhen].
-func (p *Producer[T]) IsOnline() bool { return p.sink.IsOnline() && p.life.Err() == nil }
+func (p *Producer[T]) IsOnline() bool { return p.sink.IsOnline() && p.lifetime.Err() == nil }
 
 // Consumers returns the open channels to consumers.
-func (p *Producer[T]) Consumers() []Channel { return channels(p.svc.Names(), p.sink.Channels()) }
+func (p *Producer[T]) Consumers() []Channel { return wrapChannels(p.svc.Names(), p.sink.Channels()) }
 
 // Stats returns the counters of the producer, summed over all of its handles.
-func (p *Producer[T]) Stats() Stats { return producerStats(p.sink, p.began) }
+func (p *Producer[T]) Stats() Stats { return producerStats(p.sink, p.started) }
 
-func producerStats(sink *engine.Sink, began time.Time) Stats {
+func producerStats(sink *engine.Sink, started time.Time) Stats {
 	s := sink.Stats()
 	return Stats{
-		Items: s.Items, Bytes: s.Bytes, Delivered: s.Sent, Dropped: s.Dropped, Undelivered: s.Nowhere,
-		Peers: s.Consumers, Uptime: time.Since(began), Connected: true,
+		Items: s.Items, Bytes: s.Bytes, Delivered: s.Sent, Dropped: s.Dropped, Undelivered: s.Undelivered,
+		Peers: s.Consumers, Uptime: time.Since(started), Connected: true,
 	}
 }
 
 // maxDrainTime limits how long the last Close waits for consumers to receive their queued items.
-const closeMost = 30 * time.Second
+const maxDrainTime = 30 * time.Second
 
 // Close releases the handle, after which its methods fail with [ErrClosed]. Closing the last handle shuts down the
 // producer: it sends the queued items, notifies the consumers of the shutdown and of any items that they missed, and
@@ -281,20 +281,20 @@ const closeMost = 30 * time.Second
 // The shutdown takes at most two seconds. Under [Block] it takes up to 30 s as long as a consumer makes progress, and
 // Close returns [ErrUnsent] if items remain. Close is idempotent, and every call blocks until the shutdown is complete.
 func (p *Producer[T]) Close() error {
-	p.closing.Do(func() {
-		p.end()
+	p.closeOnce.Do(func() {
+		p.cancel()
 		if !p.borrowed {
-			p.unsent = release(p.svc, p.sink)
+			p.closeErr = releaseSink(p.svc, p.sink)
 		}
 		close(p.closed)
 	})
 	<-p.closed
-	return p.unsent
+	return p.closeErr
 }
 
 // releaseSink releases one reference to a producer.
-func release(svc *engine.Service, sink *engine.Sink) error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeMost)
+func releaseSink(svc *engine.Service, sink *engine.Sink) error {
+	ctx, cancel := context.WithTimeout(context.Background(), maxDrainTime)
 	defer cancel()
 	if lost := svc.ReleaseSink(ctx, sink); lost > 0 {
 		return fmt.Errorf("%w: %d, summed over all consumers", ErrUnsent, lost)

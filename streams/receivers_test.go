@@ -11,8 +11,8 @@ import (
 )
 
 // An item that arrives just as one receiver times out goes to another waiting receiver.
-func TestReceiverGivesUp(t *testing.T) {
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+func TestItemSurvivesReceiverTimeout(t *testing.T) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		p, c := produce[int](t, net.Node(0)), consume[int](t, net.Node(0))
 		within(t, 10*time.Second, "subscribed", subscribed(p.When()))
 		for i := range 2000 {
@@ -34,8 +34,8 @@ func TestReceiverGivesUp(t *testing.T) {
 }
 
 // Closing the consumer or the node unblocks all waiting receivers.
-func TestReceiversHearTheEnd(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+func TestCloseUnblocksAllReceivers(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		for _, end := range []func(c *streams.Consumer[int]){
 			func(c *streams.Consumer[int]) { c.Close() },
 			func(*streams.Consumer[int]) { net.Close(0) },

@@ -35,7 +35,7 @@ type schedule struct {
 	history   int
 	buffer    int
 	window    int
-	here      bool // consumers run on the producers' nodes
+	local     bool // consumers run on the producers' nodes
 	steps     []step
 }
 
@@ -48,7 +48,7 @@ func drawSchedule(t *rapid.T) schedule {
 		history:   rapid.SampledFrom([]int{0, 0, 3, 50}).Draw(t, "history"),
 		buffer:    rapid.SampledFrom([]int{1, 4, 30, 1000}).Draw(t, "buffer"),
 		window:    rapid.SampledFrom([]int{1, 4, 30, 1000}).Draw(t, "window"),
-		here:      rapid.IntRange(0, 5).Draw(t, "here") == 0,
+		local:     rapid.IntRange(0, 5).Draw(t, "here") == 0,
 	}
 	kinds := []string{"send", "send", "send", "wait", "stall", "resume", "reset", "partition", "heal", "restart", "leave"}
 	for range rapid.IntRange(1, 25).Draw(t, "length") {
@@ -83,15 +83,15 @@ func TestSchedules(t *testing.T) {
 
 // source is a producer of a schedule.
 type source struct {
-	node int
-	p    *streams.Producer[tick]
-	life uint64
-	sent uint64
+	node  int
+	p     *streams.Producer[tick]
+	epoch uint64
+	sent  uint64
 }
 
 // reader is a consumer of a schedule.
 type reader struct {
-	*account
+	*verifier
 	node   int
 	mu     sync.Mutex
 	stall  chan struct{} // closed on resume; nil while the consumer is reading
@@ -127,7 +127,7 @@ func (r *reader) resume() {
 
 func (s schedule) run(t *testing.T) error {
 	total := s.producers + s.consumers
-	if s.here {
+	if s.local {
 		total = s.producers
 	}
 	net := testnet.Simulated(t, total, testnet.Seed(s.seed))
@@ -135,7 +135,7 @@ func (s schedule) run(t *testing.T) error {
 	var sources []*source
 	begin := func(src *source) error {
 		var err error
-		src.life++
+		src.epoch++
 		src.sent = 0
 		src.p, err = streams.Produce[tick](net.Node(src.node), streams.OnLag(s.policy), streams.BufferSize(s.buffer),
 			streams.History(s.history), streams.OnlineWhen(streams.AtLeast(0)))
@@ -150,8 +150,8 @@ func (s schedule) run(t *testing.T) error {
 	}
 	var readers []*reader
 	join := func(node int) (*reader, error) {
-		r := &reader{account: newAccount(), node: node, done: make(chan struct{})}
-		c, err := streams.Consume[tick](net.Node(node), streams.BufferSize(s.window), streams.OnGap(r.gap), fast)
+		r := &reader{verifier: newVerifier(), node: node, done: make(chan struct{})}
+		c, err := streams.Consume[tick](net.Node(node), streams.BufferSize(s.window), streams.OnGap(r.gap), fastBackoff)
 		if err != nil {
 			return nil, err
 		}
@@ -192,7 +192,7 @@ func (s schedule) run(t *testing.T) error {
 		for range n {
 			// Under Block, a stalled consumer blocks Send. The schedule then skips the remaining items.
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-			err := src.p.Send(ctx, tick{Life: src.life, N: src.sent + 1})
+			err := src.p.Send(ctx, tick{Epoch: src.epoch, N: src.sent + 1})
 			cancel()
 			if err != nil {
 				if ctx.Err() != nil {
@@ -231,7 +231,7 @@ func (s schedule) run(t *testing.T) error {
 		case "heal":
 			net.Heal()
 		case "restart":
-			if s.here {
+			if s.local {
 				continue
 			}
 			net.Kill(src.node)
@@ -258,7 +258,7 @@ func (s schedule) run(t *testing.T) error {
 		missing = nil
 		for i, r := range readers {
 			for _, src := range sources {
-				if err := r.complete(net.Node(src.node).ID(), src.life, src.sent); err != nil {
+				if err := r.complete(net.Node(src.node).ID(), src.epoch, src.sent); err != nil {
 					missing = append(missing, fmt.Sprintf("reader %d: %v", i, err))
 				}
 			}

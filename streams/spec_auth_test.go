@@ -31,7 +31,7 @@ func producers(t *testing.T, net *testnet.Sim, from int, opts ...streams.Option)
 }
 
 // checkOnlyFirstConsumer checks that only the first consumer is subscribed and receives items.
-func onlyFirst(t *testing.T, p *streams.Producer[msg], cs []*streams.Consumer[msg], after time.Duration) {
+func checkOnlyFirstConsumer(t *testing.T, p *streams.Producer[msg], cs []*streams.Consumer[msg], after time.Duration) {
 	t.Helper()
 	within(t, 3*time.Second, "the first is subscribed", subscribed(cs[0].When()))
 	time.Sleep(after)
@@ -46,12 +46,12 @@ func onlyFirst(t *testing.T, p *streams.Producer[msg], cs []*streams.Consumer[ms
 	send(t, p, msg{"x"})
 	expect(t, cs[0], msg{"x"})
 	for _, c := range cs[1:] {
-		idle(t, c)
+		expectNothing(t, c)
 	}
 }
 
 // checkOnlyFirstProducer checks that the consumer is subscribed only to the first producer.
-func onlyFirstProducer(t *testing.T, c *streams.Consumer[msg], ps []*streams.Producer[msg], after time.Duration) {
+func checkOnlyFirstProducer(t *testing.T, c *streams.Consumer[msg], ps []*streams.Producer[msg], after time.Duration) {
 	t.Helper()
 	within(t, 3*time.Second, "subscribed", subscribed(c.When()))
 	time.Sleep(after)
@@ -80,7 +80,7 @@ func refusedWith(refused []streams.Refusal, r streams.Reason) bool {
 // streams: declare/stream_macro_producer_require
 func TestDeclareProducerRequire(t *testing.T) {
 	def := streams.Define[msg]("trusting", streams.WhenProducing(streams.Require(tagged("trusted"))))
-	world(t, [][]string{nil, {"trusted"}, nil}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{nil, {"trusted"}, nil}, func(t *testing.T, net *testnet.Sim) {
 		p, _ := def.Produce(net.Node(0))
 		in, _ := def.Consume(net.Node(1))
 		out, _ := def.Consume(net.Node(2))
@@ -100,9 +100,9 @@ func TestDeclareProducerRequire(t *testing.T) {
 // streams: declare/stream_macro_consumer_require
 func TestDeclareConsumerRequire(t *testing.T) {
 	def := streams.Define[msg]("trusting", streams.WhenConsuming(streams.Require(tagged("trusted"))))
-	world(t, [][]string{nil, {"trusted"}, nil}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{nil, {"trusted"}, nil}, func(t *testing.T, net *testnet.Sim) {
 		c, _ := def.Consume(net.Node(0))
-		onlyFirstProducer(t, c, producers(t, net, 1, streams.Named("trusting")), 2*time.Second)
+		checkOnlyFirstProducer(t, c, producers(t, net, 1, streams.Named("trusting")), 2*time.Second)
 	})
 }
 
@@ -110,7 +110,7 @@ func TestDeclareConsumerRequire(t *testing.T) {
 func TestDeclareRequireTicket(t *testing.T) {
 	i := tickettest.New("i")
 	def := streams.Define[msg]("ticketed", streams.RequireTicket(i))
-	world(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
 		i.Give(t, time.Hour, net.Node(0))
 		i.Give(t, time.Hour, net.Node(1))
 		i.Give(t, -time.Hour, net.Node(2))
@@ -120,7 +120,7 @@ func TestDeclareRequireTicket(t *testing.T) {
 			c, _ := def.Consume(net.Node(n))
 			cs = append(cs, c)
 		}
-		onlyFirst(t, p, cs, 3*time.Second)
+		checkOnlyFirstConsumer(t, p, cs, 3*time.Second)
 	})
 }
 
@@ -128,11 +128,11 @@ func TestDeclareRequireTicket(t *testing.T) {
 func TestProducerRequireTicket(t *testing.T) {
 	i := tickettest.New("i")
 	def := streams.Define[msg]("ticketed", streams.WhenProducing(streams.RequireTicket(i)))
-	world(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
 		i.Give(t, time.Hour, net.Node(1))
 		i.Give(t, -time.Hour, net.Node(3))
 		p, _ := def.Produce(net.Node(0))
-		onlyFirst(t, p, consumers(t, net, 1, streams.Named("ticketed")), 2*time.Second)
+		checkOnlyFirstConsumer(t, p, consumers(t, net, 1, streams.Named("ticketed")), 2*time.Second)
 	})
 }
 
@@ -142,11 +142,11 @@ func TestProducerRequireTicket(t *testing.T) {
 func TestConsumerRequireTicket(t *testing.T) {
 	i := tickettest.New("i")
 	def := streams.Define[msg]("ticketed", streams.WhenConsuming(streams.RequireTicket(i)))
-	world(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
 		i.Give(t, time.Hour, net.Node(1))
 		i.Give(t, -time.Hour, net.Node(3))
 		c, _ := def.Consume(net.Node(0))
-		onlyFirstProducer(t, c, producers(t, net, 1, streams.Named("ticketed")), 5*time.Second)
+		checkOnlyFirstProducer(t, c, producers(t, net, 1, streams.Named("ticketed")), 5*time.Second)
 	})
 }
 
@@ -154,26 +154,26 @@ func TestConsumerRequireTicket(t *testing.T) {
 func TestMultipleRequireTicket(t *testing.T) {
 	a, b := tickettest.New("a"), tickettest.New("b")
 	def := streams.Define[msg]("ticketed", streams.WhenProducing(streams.RequireTicket(a), streams.RequireTicket(b)))
-	world(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
 		a.Give(t, time.Hour, net.Node(1))
 		b.Give(t, time.Hour, net.Node(1))
 		a.Give(t, time.Hour, net.Node(2))
 		b.Give(t, time.Hour, net.Node(3))
 		p, _ := def.Produce(net.Node(0))
-		onlyFirst(t, p, consumers(t, net, 1, streams.Named("ticketed")), 3*time.Second)
+		checkOnlyFirstConsumer(t, p, consumers(t, net, 1, streams.Named("ticketed")), 3*time.Second)
 	})
 }
 
 // tickets: jwt/stream_consumer_multiple_validators
 func TestConsumerMultipleValidators(t *testing.T) {
 	a, b := tickettest.New("a"), tickettest.New("b")
-	world(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
 		a.Give(t, time.Hour, net.Node(1))
 		b.Give(t, time.Hour, net.Node(1))
 		a.Give(t, time.Hour, net.Node(2))
 		b.Give(t, time.Hour, net.Node(3))
 		c := consume[msg](t, net.Node(0), streams.RequireTicket(a), streams.RequireTicket(b))
-		onlyFirstProducer(t, c, producers(t, net, 1), 3*time.Second)
+		checkOnlyFirstProducer(t, c, producers(t, net, 1), 3*time.Second)
 	})
 }
 
@@ -181,10 +181,10 @@ func TestConsumerMultipleValidators(t *testing.T) {
 // tickets: jwt/stream_consumer_ticket_expiry, jwt/stream_producer_ticket_expiry
 //
 // defects: 80, 81, 89, 93
-func TestTicketLife(t *testing.T) {
+func TestTicketRenewalExpiryAndWithdrawal(t *testing.T) {
 	for _, enforcing := range []string{"producer", "consumer"} {
 		t.Run(enforcing, func(t *testing.T) {
-			world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 				i := tickettest.New("i")
 				var p *streams.Producer[msg]
 				var c *streams.Consumer[msg]
@@ -232,23 +232,23 @@ func TestTicketLife(t *testing.T) {
 
 // streams: consumer/auth/require_chaining
 func TestConsumerRequireChaining(t *testing.T) {
-	world(t, [][]string{nil, {"a", "b"}, {"a"}, nil}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{nil, {"a", "b"}, {"a"}, nil}, func(t *testing.T, net *testnet.Sim) {
 		c := consume[msg](t, net.Node(0), streams.Require(tagged("a")), streams.Require(tagged("b")))
-		onlyFirstProducer(t, c, producers(t, net, 1), 2*time.Second)
+		checkOnlyFirstProducer(t, c, producers(t, net, 1), 2*time.Second)
 	})
 }
 
 // streams: producer/auth/require_chaining
 func TestProducerRequireChaining(t *testing.T) {
-	world(t, [][]string{nil, {"a", "b"}, {"a"}, nil}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{nil, {"a", "b"}, {"a"}, nil}, func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.Require(tagged("a")), streams.Require(tagged("b")))
-		onlyFirst(t, p, consumers(t, net, 1), 2*time.Second)
+		checkOnlyFirstConsumer(t, p, consumers(t, net, 1), 2*time.Second)
 	})
 }
 
 // streams: consumer/auth/by_tag
 func TestConsumerByTag(t *testing.T) {
-	world(t, [][]string{{"good"}, nil, nil, nil}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{{"good"}, nil, nil, nil}, func(t *testing.T, net *testnet.Sim) {
 		p1, p2 := produce[msg](t, net.Node(0)), produce[msg](t, net.Node(1))
 		restricted := consume[msg](t, net.Node(2), streams.Require(tagged("good")))
 		open := consume[msg](t, net.Node(3))
@@ -266,7 +266,7 @@ func TestConsumerByTag(t *testing.T) {
 
 // streams: producer/auth/by_tag
 func TestProducerByTag(t *testing.T) {
-	world(t, [][]string{nil, nil, {"good"}, nil}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{nil, nil, {"good"}, nil}, func(t *testing.T, net *testnet.Sim) {
 		restricted := produce[msg](t, net.Node(0), streams.Require(tagged("good")))
 		open := produce[msg](t, net.Node(1))
 		consumers(t, net, 2)
@@ -280,7 +280,7 @@ func TestProducerByTag(t *testing.T) {
 }
 
 // hasTicket returns a function for streams.Require that checks tickets directly.
-func holds(v tickets.Validator) func(discovery.PeerInfo) bool {
+func hasTicket(v tickets.Validator) func(discovery.PeerInfo) bool {
 	return func(p discovery.PeerInfo) bool {
 		_, err := tickets.Check(context.Background(), v, p.Subject())
 		return err == nil
@@ -290,28 +290,28 @@ func holds(v tickets.Validator) func(discovery.PeerInfo) bool {
 // streams: consumer/auth/by_jwt_ticket
 func TestConsumerByOwnTicketCheck(t *testing.T) {
 	i := tickettest.New("i")
-	world(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
 		i.Give(t, time.Hour, net.Node(1))
 		i.Give(t, -time.Hour, net.Node(2))
-		c := consume[msg](t, net.Node(0), streams.Require(holds(i)))
-		onlyFirstProducer(t, c, producers(t, net, 1), 5*time.Second)
+		c := consume[msg](t, net.Node(0), streams.Require(hasTicket(i)))
+		checkOnlyFirstProducer(t, c, producers(t, net, 1), 5*time.Second)
 	})
 }
 
 // streams: producer/auth/by_jwt_ticket
 func TestProducerByOwnTicketCheck(t *testing.T) {
 	i := tickettest.New("i")
-	world(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(4), func(t *testing.T, net *testnet.Sim) {
 		i.Give(t, time.Hour, net.Node(1))
 		i.Give(t, -time.Hour, net.Node(2))
-		p := produce[msg](t, net.Node(0), streams.Require(holds(i)))
-		onlyFirst(t, p, consumers(t, net, 1), 5*time.Second)
+		p := produce[msg](t, net.Node(0), streams.Require(hasTicket(i)))
+		checkOnlyFirstConsumer(t, p, consumers(t, net, 1), 5*time.Second)
 	})
 }
 
 // streams: consumer/auth/dynamic_tag_reevaluation
 func TestConsumerDynamicTags(t *testing.T) {
-	world(t, [][]string{nil, {"good"}, nil}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{nil, {"good"}, nil}, func(t *testing.T, net *testnet.Sim) {
 		c := consume[msg](t, net.Node(0), streams.Require(tagged("good")))
 		producers(t, net, 1)
 		within(t, 3*time.Second, "subscribed", subscribed(c.When()))
@@ -340,7 +340,7 @@ func TestConsumerDynamicTags(t *testing.T) {
 //
 // defects: 80
 func TestProducerDynamicTags(t *testing.T) {
-	world(t, [][]string{nil, {"good"}, nil}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{nil, {"good"}, nil}, func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.Require(tagged("good")))
 		cs := consumers(t, net, 1)
 		within(t, 3*time.Second, "subscribed", subscribed(cs[0].When()))
@@ -356,7 +356,7 @@ func TestProducerDynamicTags(t *testing.T) {
 	})
 }
 
-func faster(d time.Duration) func(discovery.PeerInfo) bool {
+func rttBelow(d time.Duration) func(discovery.PeerInfo) bool {
 	return func(p discovery.PeerInfo) bool { return p.RTTBelow(d) }
 }
 
@@ -365,13 +365,13 @@ func faster(d time.Duration) func(discovery.PeerInfo) bool {
 //
 // defects: 84
 func TestRequireRTT(t *testing.T) {
-	for _, judge := range []string{"consumer", "producer"} {
-		t.Run(judge, func(t *testing.T) {
-			world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-				opts := func(who string, d time.Duration, name string) []streams.Option {
+	for _, enforcer := range []string{"consumer", "producer"} {
+		t.Run(enforcer, func(t *testing.T) {
+			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+				opts := func(target string, d time.Duration, name string) []streams.Option {
 					out := []streams.Option{streams.Named(name)}
-					if who == judge {
-						out = append(out, streams.Require(faster(d)))
+					if target == enforcer {
+						out = append(out, streams.Require(rttBelow(d)))
 					}
 					return out
 				}
@@ -382,9 +382,9 @@ func TestRequireRTT(t *testing.T) {
 				expect(t, c, msg{"x"})
 
 				slow := produce[msg](t, net.Node(0), opts("producer", 1, "slow")...)
-				never3 := consume[msg](t, net.Node(1), opts("consumer", 1, "slow")...)
+				rejected := consume[msg](t, net.Node(1), opts("consumer", 1, "slow")...)
 				time.Sleep(3 * time.Second)
-				if a, b := len(slow.Consumers()), len(never3.Producers()); a != 0 || b != 0 {
+				if a, b := len(slow.Consumers()), len(rejected.Producers()); a != 0 || b != 0 {
 					t.Errorf("%d consumers and %d producers with a limit of 1ns", a, b)
 				}
 			})
@@ -394,7 +394,7 @@ func TestRequireRTT(t *testing.T) {
 
 // streams: producer/limits/max_subs
 func TestMaxConsumers(t *testing.T) {
-	world(t, nodes(8), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(8), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.MaxConsumers(3))
 		cs := consumers(t, net, 1)
 		within(t, 3*time.Second, "three consumers", subscribed(p.When(), streams.AtLeast(3)))
@@ -429,12 +429,12 @@ func TestMaxConsumers(t *testing.T) {
 
 // The status of a rejected consumer keeps reporting the refusal while the consumer retries.
 func TestRefusalStaysInTheStatus(t *testing.T) {
-	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.MaxConsumers(1))
 		consume[msg](t, net.Node(1))
 		within(t, 3*time.Second, "the first", subscribed(p.When()))
 		net.SetLinks(testnet.Link{Delay: 100 * time.Millisecond})
-		second := consume[msg](t, net.Node(2), fast)
+		second := consume[msg](t, net.Node(2), fastBackoff)
 		refused := func() bool { return refusedWith(second.Status().Refused, streams.NoCapacity) }
 		net.WaitFor("the refusal of the second", refused)
 		for range 500 {
@@ -450,7 +450,7 @@ func TestRefusalStaysInTheStatus(t *testing.T) {
 //
 // defects: 79
 func TestSchemaMismatch(t *testing.T) {
-	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.Named("s"))
 		other := consume[int](t, net.Node(1), streams.Named("s"))
 		keyed := consume[msg](t, net.Node(2), streams.Named("s"), streams.Keys("a"))
@@ -469,8 +469,8 @@ func TestSchemaMismatch(t *testing.T) {
 
 // The expired ticket of a closed consumer does not make the loop spin. Virtual time advances only while the loop is
 // blocked.
-func TestTicketExpiresAfterLeaving(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+func TestExpiredTicketOfClosedConsumerCausesNoWork(t *testing.T) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("passport")
 		v.Give(t, time.Minute, net.Node(1))
 		net.DiscoverAll(t.Context())
@@ -485,8 +485,8 @@ func TestTicketExpiresAfterLeaving(t *testing.T) {
 // Unrelated catalog changes do not reset the backoff of a rejected consumer.
 //
 // defects: 83
-func TestRefusalMemory(t *testing.T) {
-	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+func TestBackoffSurvivesCatalogChanges(t *testing.T) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.Require(tagged("good")))
 		c := consume[msg](t, net.Node(1))
 		for i := range 300 {

@@ -75,7 +75,7 @@ func TestSubscriptionTriggersCatalogSync(t *testing.T) {
 //
 // defects: 70
 func TestCustomStreamID(t *testing.T) {
-	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		p1 := produce[msg](t, net.Node(0), streams.Named("stream1234"))
 		p2 := produce[msg](t, net.Node(0), streams.Named("stream5678"))
 		c1 := consume[msg](t, net.Node(1), streams.Named("stream1234"))
@@ -87,8 +87,8 @@ func TestCustomStreamID(t *testing.T) {
 		expect(t, c1, msg{"one"})
 		expect(t, c2, msg{"two"})
 		synctest.Wait()
-		idle(t, c1)
-		idle(t, c2)
+		expectNothing(t, c1)
+		expectNothing(t, c2)
 	})
 }
 
@@ -104,7 +104,7 @@ func (s *suffixed) UnmarshalBinary(b []byte) error {
 
 // streams: smoke/custom_datum_encoding
 func TestCustomDatumEncoding(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[suffixed](t, net.Node(0))
 		c := consume[suffixed](t, net.Node(1))
 		send(t, p, "hello")
@@ -115,7 +115,7 @@ func TestCustomDatumEncoding(t *testing.T) {
 // streams: smoke/stream_def
 func TestStreamDef(t *testing.T) {
 	def := streams.Define[msg]("my-stream1")
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p, err := def.Produce(net.Node(0))
 		if err != nil {
 			t.Fatal(err)
@@ -132,7 +132,7 @@ func TestStreamDef(t *testing.T) {
 	})
 }
 
-func count(t *testing.T, what string, s streams.Stats, items, bytes uint64) {
+func checkStats(t *testing.T, what string, s streams.Stats, items, bytes uint64) {
 	t.Helper()
 	if s.Items != items || s.Bytes != bytes {
 		t.Errorf("%s: %d items and %d bytes, want %d and %d", what, s.Items, s.Bytes, items, bytes)
@@ -155,26 +155,26 @@ func channel(t *testing.T, all []streams.Channel, peer streams.PeerID) streams.C
 //
 // defects: 87
 func TestStatsProducer(t *testing.T) {
-	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0))
 		c1 := consume[msg](t, net.Node(1))
 		within(t, 3*time.Second, "one consumer", subscribed(p.When()))
 		within(t, 3*time.Second, "one producer", subscribed(c1.When()))
-		count(t, "before", p.Consumers()[0].Stats(), 0, 0)
-		count(t, "before", c1.Producers()[0].Stats(), 0, 0)
+		checkStats(t, "before", p.Consumers()[0].Stats(), 0, 0)
+		checkStats(t, "before", c1.Producers()[0].Stats(), 0, 0)
 		send(t, p, msg{"test"})
 		expect(t, c1, msg{"test"})
-		count(t, "first", p.Consumers()[0].Stats(), 1, 5)
-		count(t, "first", c1.Producers()[0].Stats(), 1, 5)
+		checkStats(t, "first", p.Consumers()[0].Stats(), 1, 5)
+		checkStats(t, "first", c1.Producers()[0].Stats(), 1, 5)
 		c2 := consume[msg](t, net.Node(2))
 		within(t, 3*time.Second, "two consumers", subscribed(p.When(), streams.AtLeast(2)))
 		send(t, p, msg{"hello"})
 		expect(t, c1, msg{"hello"})
 		expect(t, c2, msg{"hello"})
-		count(t, "consumer 1 there", channel(t, p.Consumers(), net.Node(1).ID()).Stats(), 2, 11)
-		count(t, "consumer 2 there", channel(t, p.Consumers(), net.Node(2).ID()).Stats(), 1, 6)
-		count(t, "consumer 1", c1.Producers()[0].Stats(), 2, 11)
-		count(t, "consumer 2", c2.Producers()[0].Stats(), 1, 6)
+		checkStats(t, "consumer 1 there", channel(t, p.Consumers(), net.Node(1).ID()).Stats(), 2, 11)
+		checkStats(t, "consumer 2 there", channel(t, p.Consumers(), net.Node(2).ID()).Stats(), 1, 6)
+		checkStats(t, "consumer 1", c1.Producers()[0].Stats(), 2, 11)
+		checkStats(t, "consumer 2", c2.Producers()[0].Stats(), 1, 6)
 		if s := p.Stats(); s.Items != 2 || s.Bytes != 11 || s.Delivered != 3 || s.Peers != 2 {
 			t.Errorf("the producer's stats are %+v", s)
 		}
@@ -185,27 +185,27 @@ func TestStatsProducer(t *testing.T) {
 //
 // defects: 87
 func TestStatsConsumer(t *testing.T) {
-	world(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(3), func(t *testing.T, net *testnet.Sim) {
 		c := consume[msg](t, net.Node(0))
 		p1 := produce[msg](t, net.Node(1))
 		send(t, p1, msg{"hello"})
 		expect(t, c, msg{"hello"})
-		count(t, "producer 1", c.Producers()[0].Stats(), 1, 6)
+		checkStats(t, "producer 1", c.Producers()[0].Stats(), 1, 6)
 		p2 := produce[msg](t, net.Node(2))
 		within(t, 3*time.Second, "two producers", subscribed(c.When(), streams.AtLeast(2)))
 		send(t, p1, msg{"hello"})
 		expect(t, c, msg{"hello"})
-		count(t, "producer 1", channel(t, c.Producers(), net.Node(1).ID()).Stats(), 2, 12)
+		checkStats(t, "producer 1", channel(t, c.Producers(), net.Node(1).ID()).Stats(), 2, 12)
 		send(t, p2, msg{"hello"})
 		expect(t, c, msg{"hello"})
-		count(t, "producer 2", channel(t, c.Producers(), net.Node(2).ID()).Stats(), 1, 6)
-		count(t, "aggregate", c.Stats(), 3, 18)
+		checkStats(t, "producer 2", channel(t, c.Producers(), net.Node(2).ID()).Stats(), 1, 6)
+		checkStats(t, "aggregate", c.Stats(), 3, 18)
 	})
 }
 
 // streams: producer/builder/multiple_producers_one_stream
 func TestMultipleProducersOneStream(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.BufferSize(7))
 		_, err := streams.Produce[msg](net.Node(0), streams.BufferSize(9))
 		var exists *streams.ExistsError[msg]
@@ -243,7 +243,7 @@ func TestMultipleProducersOneStream(t *testing.T) {
 //
 // defects: 75
 func TestSendFailsIfOffline(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0))
 		never(t, 2*time.Second, "send without consumers", func(ctx context.Context) error { return p.Send(ctx, msg{"lost"}) })
 		if err := p.TrySend(msg{"x"}); !errors.Is(err, streams.ErrOffline) {
@@ -281,7 +281,7 @@ func TestDeclare(t *testing.T) {
 		{"const id", streams.Define[msg](id.Of(name).String()), id.Of(name)},
 	} {
 		t.Run(c.about, func(t *testing.T) {
-			world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 				in, err := c.def.Consume(net.Node(1))
 				if err != nil {
 					t.Fatal(err)
@@ -306,7 +306,7 @@ func TestDeclareConfigured(t *testing.T) {
 		streams.WhenProducing(streams.Require(tagged("consumer")), streams.OnlineWhen(streams.AtLeast(1))),
 		streams.WhenConsuming(streams.Require(tagged("producer"))),
 		streams.MaxConsumers(5), streams.WithBackoff(streams.Backoff{Initial: time.Second}), streams.BufferSize(64))
-	world(t, [][]string{{"producer"}, {"consumer"}}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{{"producer"}, {"consumer"}}, func(t *testing.T, net *testnet.Sim) {
 		p, err := def.Produce(net.Node(0))
 		if err != nil {
 			t.Fatal(err)
@@ -324,7 +324,7 @@ func TestDeclareConfigured(t *testing.T) {
 // streams: declare/stream_macro_producer_only
 func TestDeclareProducerOnly(t *testing.T) {
 	def := streams.Define[msg]("only").ProducerOnly()
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p, err := def.Produce(net.Node(0))
 		if err != nil {
 			t.Fatal(err)

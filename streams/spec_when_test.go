@@ -11,7 +11,7 @@ import (
 )
 
 // checkConditions checks the conditions of a producer or consumer while its number of peers goes through 0, 1, 2, 1, 2.
-func conditions(t *testing.T, w *streams.When, add func() (remove func())) {
+func checkConditions(t *testing.T, w *streams.When, add func() (remove func())) {
 	t.Helper()
 	in3 := func(what string, c ...streams.Condition) {
 		t.Helper()
@@ -64,9 +64,9 @@ func conditions(t *testing.T, w *streams.When, add func() (remove func())) {
 //
 // defects: 74
 func TestConsumerWhen(t *testing.T) {
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		c := consume[msg](t, net.Node(0))
-		conditions(t, c.When(), func() func() {
+		checkConditions(t, c.When(), func() func() {
 			node := net.Add()
 			produce[msg](t, node)
 			net.DiscoverAll(t.Context())
@@ -77,9 +77,9 @@ func TestConsumerWhen(t *testing.T) {
 
 // streams: producer/when/smoke
 func TestProducerWhen(t *testing.T) {
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0))
-		conditions(t, p.When(), func() func() {
+		checkConditions(t, p.When(), func() func() {
 			node := net.Add()
 			consume[msg](t, node)
 			net.DiscoverAll(t.Context())
@@ -90,7 +90,7 @@ func TestProducerWhen(t *testing.T) {
 
 // streams: consumer/when/online_when
 func TestConsumerOnlineWhen(t *testing.T) {
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		c := consume[msg](t, net.Node(0), streams.OnlineWhen(streams.AtLeast(2), streams.Tagged("t1", "t2")))
 		add := func(tags ...string) *mosaik.Network {
 			node := net.Add(mosaik.WithTags(tags...))
@@ -115,7 +115,7 @@ func TestConsumerOnlineWhen(t *testing.T) {
 
 // streams: consumer/when/online_when_catalog_removal
 func TestConsumerOnlineWhenCatalogRemoval(t *testing.T) {
-	world(t, [][]string{nil, {"t"}, {"t"}}, func(t *testing.T, net *testnet.Sim) {
+	simulate(t, [][]string{nil, {"t"}, {"t"}}, func(t *testing.T, net *testnet.Sim) {
 		c := consume[msg](t, net.Node(0), streams.Require(tagged("t")), streams.OnlineWhen(streams.AtLeast(2)))
 		producers(t, net, 1)
 		within(t, 3*time.Second, "online", c.When().Online)
@@ -130,7 +130,7 @@ func TestConsumerOnlineWhenCatalogRemoval(t *testing.T) {
 //
 // defects: 74, 85
 func TestConditionsFollowEntries(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0), streams.OnlineWhen(streams.Tagged("ready")))
 		consumers(t, net, 1)
 		within(t, 3*time.Second, "subscribed", subscribed(p.When()))
@@ -144,8 +144,8 @@ func TestConditionsFollowEntries(t *testing.T) {
 }
 
 // streams: consumer/when/online_when_default_is_immediate
-func TestConsumerOnlineAtOnce(t *testing.T) {
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+func TestConsumerIsOnlineImmediately(t *testing.T) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		c := consume[msg](t, net.Node(0))
 		if !c.IsOnline() {
 			t.Error("a consumer without producers is not online")
@@ -156,7 +156,7 @@ func TestConsumerOnlineAtOnce(t *testing.T) {
 
 // streams: producer/limits/online_when
 func TestProducerOnlineWhen(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		two := produce[msg](t, net.Node(0), streams.OnlineWhen(streams.AtLeast(2)))
 		plain := produce[msg](t, net.Node(1))
 		node2 := net.Add()
@@ -194,8 +194,8 @@ func TestProducerOnlineWhen(t *testing.T) {
 }
 
 // Closing a handle unblocks its waiting calls, even if other handles keep the producer open.
-func TestWaitEndsWithHandle(t *testing.T) {
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+func TestClosingHandleUnblocksWaits(t *testing.T) {
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
 		p := produce[msg](t, net.Node(0))
 		again := produce[msg](t, net.Node(0))
 		done := make(chan error, 2)

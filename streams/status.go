@@ -33,7 +33,7 @@ func (r Refusal) String() string {
 	return r.names.Describe(r.Peer) + ": " + engine.Refusal{Code: link.Code(r.Reason), Detail: r.Detail, Remote: r.Remote, State: backoff.State{Failures: r.Tries}}.String()
 }
 
-func refusals(table *names.Table, in []engine.Refusal) []Refusal {
+func wrapRefusals(table *names.Table, in []engine.Refusal) []Refusal {
 	out := make([]Refusal, len(in))
 	for i, r := range in {
 		out[i] = Refusal{
@@ -63,25 +63,25 @@ type Status struct {
 
 // Status returns the state of the producer, including its consumers and the recently rejected peers.
 func (p *Producer[T]) Status() Status {
-	s := producerStatus(p.svc, p.sink, p.name, p.began)
-	if p.life.Err() != nil {
+	s := producerStatus(p.svc, p.sink, p.name, p.started)
+	if p.lifetime.Err() != nil {
 		s.Online, s.Reason = false, "it is closed"
 	}
 	return s
 }
 
 // producerStatus returns the status of a producer that was created at the time started.
-func producerStatus(svc *engine.Service, sink *engine.Sink, name string, began time.Time) Status {
+func producerStatus(svc *engine.Service, sink *engine.Sink, name string, started time.Time) Status {
 	s := Status{
-		Name: name, Stream: sink.Config().Stream, Producer: true, Online: sink.IsOnline(), Reason: sink.Why(),
-		Channels: channels(svc.Names(), sink.Channels()), Refused: refusals(svc.Names(), sink.Refusals()), Stats: producerStats(sink, began),
+		Name: name, Stream: sink.Config().Stream, Producer: true, Online: sink.IsOnline(), Reason: sink.WaitReason(),
+		Channels: wrapChannels(svc.Names(), sink.Channels()), Refused: wrapRefusals(svc.Names(), sink.Refusals()), Stats: producerStats(sink, started),
 	}
-	s.note(svc)
+	s.setNote(svc)
 	return s
 }
 
 // setNote sets s.Note if there is no channel.
-func (s *Status) note(svc *engine.Service) {
+func (s *Status) setNote(svc *engine.Service) {
 	if len(s.Channels) == 0 {
 		s.Note = svc.Note()
 	}
@@ -91,10 +91,10 @@ func (s *Status) note(svc *engine.Service) {
 func (c *Consumer[T]) Status() Status {
 	s := Status{
 		Name: c.name, Stream: c.id, Online: c.IsOnline(),
-		Channels: c.Producers(), Refused: refusals(c.svc.Names(), c.src.Refusals()), Stats: c.Stats(),
+		Channels: c.Producers(), Refused: wrapRefusals(c.svc.Names(), c.src.Refusals()), Stats: c.Stats(),
 	}
-	s.Reason = c.src.Why()
-	s.note(c.svc)
+	s.Reason = c.src.WaitReason()
+	s.setNote(c.svc)
 	return s
 }
 

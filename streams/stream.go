@@ -20,17 +20,17 @@ import (
 
 // stream holds the fields that producers and consumers have in common.
 type stream[T any] struct {
-	svc    *engine.Service
-	tracer *tracing.Tracer
-	name   string
-	label  string // display name; for an item type, it omits the package path
-	id     id.ID
-	codec  codec.Codec[T]
-	flat   bool // items contain no pointers, so a scratch value needs no reset
+	svc         *engine.Service
+	tracer      *tracing.Tracer
+	name        string
+	label       string // display name; for an item type, it omits the package path
+	id          id.ID
+	codec       codec.Codec[T]
+	pointerFree bool // items contain no pointers, so a scratch value needs no reset
 }
 
 // openStream determines the name and codec of a stream, and attaches the streams service to the node.
-func open[T any](net *mosaik.Network, s *settings) (stream[T], error) {
+func openStream[T any](net *mosaik.Network, s *settings) (stream[T], error) {
 	var out stream[T]
 	if net == nil {
 		return out, errors.New("streams: the network is nil")
@@ -55,11 +55,11 @@ func open[T any](net *mosaik.Network, s *settings) (stream[T], error) {
 	if err != nil {
 		return out, fmt.Errorf("streams: items of type %v: %w", reflect.TypeFor[T](), err)
 	}
-	out.flat = out.codec.Name() == "postcard/1" && flat(reflect.TypeFor[T]())
+	out.pointerFree = out.codec.Name() == "postcard/1" && isPointerFree(reflect.TypeFor[T]())
 	out.tracer = node.Of(net).Tracer
 	out.svc, err = node.Attach(node.Of(net), "streams", engine.Start)
 	if err != nil {
-		return out, fmt.Errorf("streams: open %q: %w", out.name, public(err))
+		return out, fmt.Errorf("streams: open %q: %w", out.name, publicError(err))
 	}
 	return out, nil
 }
@@ -91,7 +91,7 @@ func (s *stream[T]) resolve(of wire.Schema) (any, error) {
 func SchemaOf(ctx context.Context, net *mosaik.Network, peer PeerID, stream string) (codecName, description string, err error) {
 	svc, err := node.Attach(node.Of(net), "streams", engine.Start)
 	if err != nil {
-		return "", "", fmt.Errorf("streams: %w", public(err))
+		return "", "", fmt.Errorf("streams: %w", publicError(err))
 	}
 	schema, err := svc.Schema(ctx, peer, id.Of(input.Text(stream)))
 	if err != nil {
@@ -112,16 +112,16 @@ func typeName(t reflect.Type) string {
 }
 
 // isPointerFree reports whether values of type t contain no pointers, and decoding overwrites them completely.
-func flat(t reflect.Type) bool {
+func isPointerFree(t reflect.Type) bool {
 	if reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]()) {
 		return false
 	}
 	switch t.Kind() {
 	case reflect.Array:
-		return flat(t.Elem())
+		return isPointerFree(t.Elem())
 	case reflect.Struct:
 		for f := range t.Fields() {
-			if !f.IsExported() || !flat(f.Type) {
+			if !f.IsExported() || !isPointerFree(f.Type) {
 				return false
 			}
 		}

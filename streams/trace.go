@@ -27,7 +27,7 @@ func attributes(operation, stream string) trace.SpanStartEventOption {
 
 // startSendSpan starts the span of a traced Send. It returns the span's context, the trace context to attach to the
 // item, and a function that ends the span.
-func (s *stream[T]) sending(ctx context.Context) (context.Context, *tracing.Parent, func(error)) {
+func (s *stream[T]) startSendSpan(ctx context.Context) (context.Context, *tracing.Parent, func(error)) {
 	ctx, span := s.tracer.Start(ctx, "send "+s.label, trace.SpanKindProducer, attributes("send", s.label))
 	return ctx, s.tracer.Parent(ctx), func(err error) {
 		if err != nil {
@@ -45,12 +45,12 @@ func (s *stream[T]) sending(ctx context.Context) (context.Context, *tracing.Pare
 }
 
 // itemContext returns the context for processing an item. It continues the item's trace unless ctx has a span.
-func (c *Consumer[T]) work(ctx context.Context, sent *engine.Sent) context.Context {
+func (c *Consumer[T]) itemContext(ctx context.Context, sent *engine.Sent) context.Context {
 	switch {
 	case sent == nil:
 		return ctx
 	case sent.Sampled():
-		return c.received(sent.WithBaggage(ctx), sent)
+		return c.recordReceiveSpan(sent.WithBaggage(ctx), sent)
 	case trace.SpanContextFromContext(ctx).IsValid():
 		return sent.WithBaggage(ctx)
 	}
@@ -59,7 +59,7 @@ func (c *Consumer[T]) work(ctx context.Context, sent *engine.Sent) context.Conte
 
 // recordReceiveSpan records the span of a sampled item, which lasts from the item's arrival on this node until the
 // program receives it. It returns ctx with that span, or ctx itself if the item is not sampled.
-func (c *Consumer[T]) received(ctx context.Context, sent *engine.Sent) context.Context {
+func (c *Consumer[T]) recordReceiveSpan(ctx context.Context, sent *engine.Sent) context.Context {
 	if sent == nil || !sent.Sampled() {
 		return ctx
 	}

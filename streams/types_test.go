@@ -23,7 +23,7 @@ type oldQuote struct {
 }
 
 // checkTypeChange sends an item in each direction between an old and a new program, and checks the converted values.
-func changed[Old, New comparable](t *testing.T, net *testnet.Net, name string, old Old, asNew New, now New, asOld Old) {
+func checkTypeChange[Old, New comparable](t *testing.T, net *testnet.Net, name string, old Old, asNew New, now New, asOld Old) {
 	t.Run(name, func(t *testing.T) {
 		up, down := streams.Named("up, "+name), streams.Named("down, "+name)
 		fromOld, fromNew := produce[Old](t, net.Node(0), up), produce[New](t, net.Node(1), down)
@@ -44,22 +44,22 @@ func TestChangedTypes(t *testing.T) {
 		Venue  string
 		Cents  int32
 	}
-	changed(t, net, "added or removed a field", oldQuote{"ETH", 5}, more{"ETH", "", 5}, more{"SOL", "x", 6}, oldQuote{"SOL", 6})
+	checkTypeChange(t, net, "added or removed a field", oldQuote{"ETH", 5}, more{"ETH", "", 5}, more{"SOL", "x", 6}, oldQuote{"SOL", 6})
 	type reordered struct {
 		Cents  int32
 		Symbol string
 	}
-	changed(t, net, "reordered fields", oldQuote{"ETH", 5}, reordered{5, "ETH"}, reordered{6, "SOL"}, oldQuote{"SOL", 6})
+	checkTypeChange(t, net, "reordered fields", oldQuote{"ETH", 5}, reordered{5, "ETH"}, reordered{6, "SOL"}, oldQuote{"SOL", 6})
 	type renamed struct {
 		Symbol string
 		Price  int32 `mosaik:"Cents"`
 	}
-	changed(t, net, "renamed a field, with the tag", oldQuote{"ETH", 5}, renamed{"ETH", 5}, renamed{"SOL", 6}, oldQuote{"SOL", 6})
+	checkTypeChange(t, net, "renamed a field, with the tag", oldQuote{"ETH", 5}, renamed{"ETH", 5}, renamed{"SOL", 6}, oldQuote{"SOL", 6})
 	type untagged struct {
 		Symbol string
 		Price  int32
 	}
-	changed(t, net, "renamed a field, without the tag", oldQuote{"ETH", 5}, untagged{"ETH", 0}, untagged{"SOL", 6}, oldQuote{"SOL", 0})
+	checkTypeChange(t, net, "renamed a field, without the tag", oldQuote{"ETH", 5}, untagged{"ETH", 0}, untagged{"SOL", 6}, oldQuote{"SOL", 0})
 	type wider struct {
 		Symbol string
 		Cents  int64
@@ -68,8 +68,8 @@ func TestChangedTypes(t *testing.T) {
 		Symbol string
 		Cents  uint8
 	}
-	changed(t, net, "changed the sign of an integer", oldQuote{"ETH", 5}, unsigned{"ETH", 5}, unsigned{"SOL", 250}, oldQuote{"SOL", 250})
-	changed(t, net, "changed the size of an integer", oldQuote{"ETH", 5}, wider{"ETH", 5}, wider{"SOL", 6}, oldQuote{"SOL", 6})
+	checkTypeChange(t, net, "changed the sign of an integer", oldQuote{"ETH", 5}, unsigned{"ETH", 5}, unsigned{"SOL", 250}, oldQuote{"SOL", 250})
+	checkTypeChange(t, net, "changed the size of an integer", oldQuote{"ETH", 5}, wider{"ETH", 5}, wider{"SOL", 6}, oldQuote{"SOL", 6})
 }
 
 // A field keeps its value when it changes to or from a pointer.
@@ -78,7 +78,7 @@ func TestFieldBecomesPointer(t *testing.T) {
 		Symbol string
 		Cents  *int32
 	}
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		fromOld, fromNew := produce[oldQuote](t, net.Node(0), streams.Named("up")), produce[optional](t, net.Node(1), streams.Named("down"))
 		up, down := consume[optional](t, net.Node(1), streams.Named("up")), consume[oldQuote](t, net.Node(0), streams.Named("down"))
 		send(t, fromOld, oldQuote{"ETH", 5})
@@ -101,7 +101,7 @@ func (closed) event() {}
 
 // A value that does not fit into the older type causes a gap of one item, and the channel stays open.
 func TestItemThatDoesNotFit(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		before, now := codec.Must(codec.Union(codec.Member[event, opened](0))), codec.Must(codec.Union(codec.Member[event, opened](0), codec.Member[event, closed](1)))
 		var gaps []streams.Gap
 		p := produce[event](t, net.Node(0), streams.WithCodec(now))
@@ -120,52 +120,52 @@ func TestItemThatDoesNotFit(t *testing.T) {
 // An incompatible type is rejected. The status and the log name the field and both types.
 func TestIncompatibleItems(t *testing.T) {
 	type text struct{ Symbol, Cents string }
-	var said bytes.Buffer // the slog handler serializes writes
-	world(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
-		other := net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&said, nil))))
+	var logs bytes.Buffer // the slog handler serializes writes
+	simulate(t, nodes(1), func(t *testing.T, net *testnet.Sim) {
+		other := net.Add(mosaik.WithLogger(slog.New(slog.NewTextHandler(&logs, nil))))
 		net.DiscoverAll(t.Context())
 		produce[oldQuote](t, net.Node(0), streams.Named("s"))
 		c := consume[text](t, other, streams.Named("s"))
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		const want = "field Cents is written as int32 and read as string"
-		if s := c.Status(); !refusedWith(s.Refused, streams.SchemaMismatch) || !strings.Contains(s.String(), want) || !strings.Contains(said.String(), want) {
-			t.Errorf("the status or the log lacks %q:\n%v\n%s", want, s, said.String())
+		if s := c.Status(); !refusedWith(s.Refused, streams.SchemaMismatch) || !strings.Contains(s.String(), want) || !strings.Contains(logs.String(), want) {
+			t.Errorf("the status or the log lacks %q:\n%v\n%s", want, s, logs.String())
 		}
 	})
 }
 
 // checkRejected checks that a producer of type P rejects a consumer of type C.
-func refuses[P, C any](t *testing.T, net *testnet.Sim, name, says string) {
+func checkRejected[P, C any](t *testing.T, net *testnet.Sim, name, want string) {
 	t.Helper()
 	produce[P](t, net.Node(0), streams.Named(name))
 	c := consume[C](t, net.Node(1), streams.Named(name))
 	time.Sleep(2 * time.Second)
 	synctest.Wait()
-	if s := c.Status(); !refusedWith(s.Refused, streams.SchemaMismatch) || !strings.Contains(s.String(), says) {
-		t.Errorf("%s: the status lacks %q:\n%v", name, says, s)
+	if s := c.Status(); !refusedWith(s.Refused, streams.SchemaMismatch) || !strings.Contains(s.String(), want) {
+		t.Errorf("%s: the status lacks %q:\n%v", name, want, s)
 	}
 }
 
-func TestRefusedTypes(t *testing.T) {
+func TestIncompatibleTypesAreRejected(t *testing.T) {
 	type single struct{ Rate float32 }
 	type double struct{ Rate float64 }
 	type renamed struct{ Price float32 }
 	type three struct{ Rates [3]float32 }
 	type two struct{ Rates [2]float32 }
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		p, c := produce[single](t, net.Node(0), streams.Named("wider")), consume[double](t, net.Node(1), streams.Named("wider"))
 		send(t, p, single{0.5})
 		expect(t, c, double{0.5})
-		refuses[double, single](t, net, "float64 to float32", "field Rate is written as float64 and read as float32")
-		refuses[three, two](t, net, "length of an array", "field Rates")
-		refuses[single, renamed](t, net, "all names at once", "")
+		checkRejected[double, single](t, net, "float64 to float32", "field Rate is written as float64 and read as float32")
+		checkRejected[three, two](t, net, "length of an array", "field Rates")
+		checkRejected[single, renamed](t, net, "all names at once", "")
 	})
 }
 
 // A number that overflows the older type causes a gap of one item.
 func TestNumberThatDoesNotFit(t *testing.T) {
-	world(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
+	simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
 		var gaps []streams.Gap
 		p := produce[int64](t, net.Node(0), streams.Named("numbers"))
 		c := consume[int32](t, net.Node(1), streams.Named("numbers"), streams.OnGap(func(g streams.Gap) { gaps = append(gaps, g) }))

@@ -8,7 +8,7 @@ import (
 )
 
 // watchable is the state of a producer or consumer that When waits on.
-type watched interface {
+type watchable interface {
 	WaitOnline(ctx context.Context, want bool) error
 	WaitPeers(ctx context.Context, ok func([]discovery.PeerInfo) bool) error
 	Peers() []discovery.PeerInfo
@@ -19,8 +19,8 @@ type watched interface {
 // consumer is closed. A When is reusable and safe for concurrent use. It does not poll: conditions are evaluated when a
 // channel or a peer entry changes.
 type When struct {
-	w    watched
-	life context.Context // canceled when the handle is closed
+	w        watchable
+	lifetime context.Context // canceled when the handle is closed
 }
 
 // Online waits until the online condition is met; see [OnlineWhen].
@@ -37,7 +37,7 @@ func (w *When) Offline(ctx context.Context) error {
 // conditions apply to the consumers of a producer, or to the producers of a consumer.
 func (w *When) Subscribed(ctx context.Context, conditions ...Condition) error {
 	return w.wait(ctx, "subscribed", func(ctx context.Context) error {
-		return w.w.WaitPeers(ctx, func(p []discovery.PeerInfo) bool { return met(conditions, p) })
+		return w.w.WaitPeers(ctx, func(p []discovery.PeerInfo) bool { return conditionsMet(conditions, p) })
 	})
 }
 
@@ -49,21 +49,21 @@ func (w *When) Unsubscribed(ctx context.Context) error {
 }
 
 // Met reports whether the conditions are currently met.
-func (w *When) Met(conditions ...Condition) bool { return met(conditions, w.w.Peers()) }
+func (w *When) Met(conditions ...Condition) bool { return conditionsMet(conditions, w.w.Peers()) }
 
 func (w *When) wait(ctx context.Context, what string, fn func(context.Context) error) error {
-	ctx, done := withLifetime(ctx, w.life)
+	ctx, done := withLifetime(ctx, w.lifetime)
 	defer done()
-	if err := public(fn(ctx)); err != nil {
+	if err := publicError(fn(ctx)); err != nil {
 		return fmt.Errorf("streams: wait until %s: %w", what, err)
 	}
 	return nil
 }
 
 // withLifetime returns a copy of ctx that is also canceled, with the cause ErrClosed, when lifetime is done.
-func withLifetime(ctx, life context.Context) (context.Context, func()) {
+func withLifetime(ctx, lifetime context.Context) (context.Context, func()) {
 	merged, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(life, func() { cancel(ErrClosed) })
+	stop := context.AfterFunc(lifetime, func() { cancel(ErrClosed) })
 	return merged, func() {
 		stop()
 		cancel(nil)

@@ -24,7 +24,7 @@ const (
 
 // runChild serves the function "job" until standard input is closed. It prints the number of each call as soon as the
 // call starts.
-func beChild(name string) {
+func runChild(name string) {
 	opts := []mosaik.Option{mosaik.WithReach(mosaik.Host)}
 	if listen := os.Getenv(childListen); listen != "" {
 		opts = []mosaik.Option{mosaik.WithReach(mosaik.LAN), mosaik.WithListen(listen), mosaik.WithoutRegistry()}
@@ -51,7 +51,7 @@ func beChild(name string) {
 
 func TestMain(m *testing.M) {
 	if name, ok := os.LookupEnv(childName); ok {
-		beChild(name)
+		runChild(name)
 		return
 	}
 	os.Exit(netlab.Main(func() int { return leak.Check(isolate.Run(m)) }))

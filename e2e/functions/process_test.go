@@ -27,7 +27,7 @@ type worker struct {
 	*proctest.Process                 // the current process
 }
 
-func (w *worker) start(t *testing.T, network string, begun func(call uint64)) {
+func (w *worker) start(t *testing.T, network string, started func(call uint64)) {
 	cmd := proctest.Self(childName + "=" + network)
 	if w.net != nil {
 		cmd.Env = append(cmd.Env, childListen+"="+w.addr())
@@ -36,7 +36,7 @@ func (w *worker) start(t *testing.T, network string, begun func(call uint64)) {
 		proctest.Via(func(start func() error) error { return w.net.Inside(w.host, start) }),
 		proctest.OnLine(func(line string) {
 			if call, err := strconv.ParseUint(line, 10, 64); err == nil {
-				begun(call)
+				started(call)
 			}
 		}))
 }
@@ -52,33 +52,33 @@ func TestProcesses(t *testing.T) {
 	length := tier.Pick(10*time.Second, 10*time.Second, time.Minute)
 	network := fmt.Sprint("functions in processes ", rand.Uint64())
 	var mu sync.Mutex // guards all following variables
-	begun := make(map[uint64]int)
+	started := make(map[uint64]int)
 	outcomes := make(map[uint64]int) // how often each call started, according to its result
-	var calls, answered uint64
+	var calls, succeeded uint64
 	var lag time.Duration // largest observed timer delay, which a busy host adds to all durations
-	note := func(call uint64) {
+	recordStart := func(call uint64) {
 		mu.Lock()
 		defer mu.Unlock()
-		begun[call]++
+		started[call]++
 	}
 
 	workers := make([]worker, 3)
 	reach := []mosaik.Option{mosaik.WithReach(mosaik.Host)}
-	var cable *netlab.Network
+	var lab *netlab.Network
 	if netlab.Private() {
 		var err error
-		if cable, err = netlab.New(len(workers)); err != nil {
+		if lab, err = netlab.New(len(workers)); err != nil {
 			t.Fatal(err)
 		}
-		defer cable.Close()
+		defer lab.Close()
 		reach = []mosaik.Option{mosaik.WithReach(mosaik.LAN), mosaik.WithoutRegistry()}
 	}
 	for i := range workers {
-		workers[i].net, workers[i].host = cable, i
-		if cable != nil {
+		workers[i].net, workers[i].host = lab, i
+		if lab != nil {
 			reach = append(reach, mosaik.WithPeers(workers[i].addr()))
 		}
-		workers[i].start(t, network, note)
+		workers[i].start(t, network, recordStart)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
@@ -122,7 +122,7 @@ func TestProcesses(t *testing.T) {
 						if got != call {
 							t.Errorf("call %d returned %d", call, got)
 						}
-						answered++
+						succeeded++
 						outcomes[call] = 1
 						longest[i] = max(longest[i], time.Since(last))
 						last = time.Now()
@@ -146,21 +146,21 @@ func TestProcesses(t *testing.T) {
 		}
 	})
 
-	kills, stops, cuts := 0, 0, 0
+	kills, stops, partitions := 0, 0, 0
 	for start := time.Now(); time.Since(start) < length; time.Sleep(rand.N(time.Second)) {
 		w := &workers[rand.IntN(2)]
 		switch kind := rand.IntN(3); {
 		case kind == 0:
 			kills++
 			w.Kill()
-			w.start(t, network, note)
-		case kind == 1 && cable != nil:
-			cuts++
-			if err := cable.Unplug(w.host); err != nil {
+			w.start(t, network, recordStart)
+		case kind == 1 && lab != nil:
+			partitions++
+			if err := lab.Unplug(w.host); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(rand.N(8 * time.Second))
-			if err := cable.Heal(); err != nil {
+			if err := lab.Heal(); err != nil {
 				t.Fatal(err)
 			}
 		default:
@@ -179,17 +179,17 @@ func TestProcesses(t *testing.T) {
 	mu.Lock()
 	defer mu.Unlock()
 	for call, want := range outcomes {
-		if n := begun[call]; n != want {
+		if n := started[call]; n != want {
 			t.Errorf("call %d started %d times, but its result implies %d", call, n, want)
 		}
 	}
-	for call, n := range begun {
+	for call, n := range started {
 		if n > 1 {
 			t.Errorf("call %d started %d times", call, n)
 		}
 	}
-	t.Logf("%d kills, %d stops and %d partitions; %d of %d calls succeeded; the longest times without a response were %v; timers were up to %v late", kills, stops, cuts, answered, calls, longest, lag)
-	if most := 7*time.Second + lag; max(longest[0], longest[1]) > most || answered < 100 {
+	t.Logf("%d kills, %d stops and %d partitions; %d of %d calls succeeded; the longest times without a response were %v; timers were up to %v late", kills, stops, partitions, succeeded, calls, longest, lag)
+	if limit := 7*time.Second + lag; max(longest[0], longest[1]) > limit || succeeded < 100 {
 		t.Errorf("calls stalled for too long, or too few succeeded")
 	}
 }

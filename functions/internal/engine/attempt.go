@@ -17,34 +17,34 @@ import (
 type attempt struct {
 	link   *client    // nil if the handler is on this node
 	number uint64     // call number on the link
-	here   *Call      // set if the handler is on this node
+	local  *Call      // set if the handler is on this node
 	upload *remainder // unsent part of the request; nil if there is none
 }
 
 // startAttempt sends a call to a handler. After an error, the handler has not received the call. finishAttempt must be
 // called in either case.
-func (c *Caller) begin(ctx context.Context, k *candidate, p *pending, request []byte) (a attempt, err error) {
-	c.chosen(ctx, k)
-	if k.peer == c.svc.self {
-		a.here, err = c.svc.here(ctx, c, p, request)
+func (c *Caller) startAttempt(ctx context.Context, cand *candidate, p *pending, request []byte) (a attempt, err error) {
+	c.traceHandlerChosen(ctx, cand)
+	if cand.peer == c.svc.self {
+		a.local, err = c.svc.callLocal(ctx, c, p, request)
 		return a, err
 	}
-	if a.link, err = c.svc.link(ctx, k.peer); err != nil {
+	if a.link, err = c.svc.link(ctx, cand.peer); err != nil {
 		if ctx.Err() != nil {
 			return a, fmt.Errorf("%w: %w", ErrNotBegun, context.Cause(ctx))
 		}
 		return a, errTryOther
 	}
-	a.number, err = a.link.begin(ctx, c.signature, p, request)
+	a.number, err = a.link.sendCall(ctx, c.signature, p, request)
 	a.upload = p.upload
 	return a, err
 }
 
 // cancel cancels the call at the handler. It returns ErrNotBegun if the handler cannot have received the whole request,
 // and ErrUnknown otherwise.
-func (a attempt) stop() error {
+func (a attempt) cancel() error {
 	if a.link == nil {
-		a.here.cancel()
+		a.local.cancel()
 		return ErrUnknown
 	}
 	partial := a.upload.drop()
@@ -57,7 +57,7 @@ func (a attempt) stop() error {
 
 // stopUpload stops sending the request of a call that already has a result. It returns errTryOther if the link was lost
 // before the whole request was sent.
-func (a attempt) ended(r *result) error {
+func (a attempt) stopUpload(r *result) error {
 	if (r.lost || r.failure != nil) && a.upload.drop() && r.lost {
 		return errTryOther
 	}
@@ -65,11 +65,11 @@ func (a attempt) ended(r *result) error {
 }
 
 // sendCredit reports to the handler how many bytes of a stream have been consumed in total.
-func (a attempt) took(size uint64) {
+func (a attempt) sendCredit(size uint64) {
 	if a.link == nil {
-		a.here.credit.raise(size)
+		a.local.credit.raise(size)
 	} else {
-		a.link.took(a.number, size)
+		a.link.sendCredit(a.number, size)
 	}
 }
 
@@ -82,59 +82,59 @@ type Refusal struct {
 func (r *Refusal) Error() string { return r.Code.Explain(r.Text) }
 
 // finishAttempt updates the candidate with the result of an attempt, and returns the error of the attempt.
-func (c *Caller) settle(k *candidate, r *result, err error) error {
+func (c *Caller) finishAttempt(cand *candidate, r *result, err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k.inFlight--
+	cand.inFlight--
 	now := time.Now()
 	switch {
 	case errors.Is(err, errTryOther):
-		k.postpone(now, rand.Float64())
+		cand.postpone(now, rand.Float64())
 		return err
 	case err != nil:
 		return err
 	case r.lost:
-		k.postpone(now, rand.Float64())
-		return fmt.Errorf("%w: the connection to %s was lost", ErrUnknown, c.svc.called(k.peer))
+		cand.postpone(now, rand.Float64())
+		return fmt.Errorf("%w: the connection to %s was lost", ErrUnknown, c.svc.peerName(cand.peer))
 	case r.failure == nil || r.failure.Outcome == wire.Failed:
-		k.answered(r.load)
-		c.passOn(k)
+		cand.recordResponse(r.load)
+		c.handOff(cand)
 		if r.failure != nil {
 			return &Failure{*r.failure}
 		}
 		return nil
 	}
 	f := r.failure
-	k.load = r.load
+	cand.load = r.load
 	// The handler may have seen an outdated entry of this node, for example one without a new ticket. In that case,
 	// treat it as busy and retry soon.
-	outdated := f.Detail != 0 && f.Detail < uint64(c.own.Update)
+	outdated := f.Detail != 0 && f.Detail < uint64(c.localVersion.Update)
 	if f.Outcome == wire.Refused && !outdated {
-		k.refuse(&Refusal{link.Code(f.Code), names.Line(f.Text, wire.MaxText)}, now)
+		cand.recordRejection(&Refusal{link.Code(f.Code), names.Line(f.Text, wire.MaxText)}, now)
 		return errTryOther
 	}
-	k.full = true
-	k.postpone(now, rand.Float64())
+	cand.full = true
+	cand.postpone(now, rand.Float64())
 	return errBusy
 }
 
 // handOff passes a handler that was full and has just responded to the waiting calls. They thus proceed at the
 // handler's rate instead of all retrying after a backoff. While the handler has spare capacity, each response releases
 // two calls. The caller holds c.mu.
-func (c *Caller) passOn(k *candidate) {
-	if !k.full || !slices.Contains(c.candidates, k) { // the handler may have lost its ticket or tag
+func (c *Caller) handOff(cand *candidate) {
+	if !cand.full || !slices.Contains(c.candidates, cand) { // the handler may have lost its ticket or tag
 		return
 	}
 	calls := 1
-	if k.load < 100 {
+	if cand.load < 100 {
 		calls = 2
 	}
 	for range calls {
 		select {
-		case c.places <- k:
-			k.inFlight++
+		case c.handOffs <- cand:
+			cand.inFlight++
 		default: // no call is waiting
-			k.readmit()
+			cand.readmit()
 			return
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 // The result of an attempt determines whether the call may be retried with another handler, and when this handler is
 // available again.
-func TestSettle(t *testing.T) {
+func TestFinishAttemptClassifiesResults(t *testing.T) {
 	t.Parallel()
 	failed := func(o wire.Outcome, code link.Code, entry uint64) result {
 		return result{load: 40, failure: &wire.Failure{Outcome: o, Code: uint64(code), Detail: entry}}
@@ -40,8 +40,8 @@ func TestSettle(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			k := &candidate{inFlight: 1}
-			caller := &Caller{svc: &Service{node: &node.Node{Config: node.Config{Names: names.NewTable()}}}, candidates: []*candidate{k}, own: discovery.Version{Update: 3}}
-			err := caller.settle(k, &c.result, c.err)
+			caller := &Caller{svc: &Service{node: &node.Node{Config: node.Config{Names: names.NewTable()}}}, candidates: []*candidate{k}, localVersion: discovery.Version{Update: 3}}
+			err := caller.finishAttempt(k, &c.result, c.err)
 			if _, failure := errors.AsType[*Failure](c.want); failure {
 				if _, is := errors.AsType[*Failure](err); !is {
 					t.Errorf("%s: %v, want the function's error", c.what, err)
@@ -49,14 +49,14 @@ func TestSettle(t *testing.T) {
 			} else if !errors.Is(err, c.want) {
 				t.Errorf("%s: %v, want %v", c.what, err, c.want)
 			}
-			if other := caller.again(t.Context(), err); other != c.other {
+			if other := caller.shouldRetry(t.Context(), err); other != c.other {
 				t.Errorf("%s: retry with another handler: %v, want %v", c.what, other, c.other)
 			}
 			if ready := !time.Now().Before(k.retryAt); ready != c.ready || k.inFlight != 0 {
 				t.Errorf("%s: ready: %v, want %v; %d calls in flight", c.what, ready, c.ready, k.inFlight)
 			}
-			if (k.refused != nil) != c.refuses {
-				t.Errorf("%s: the recorded rejection is: %v", c.what, k.refused)
+			if (k.rejection != nil) != c.refuses {
+				t.Errorf("%s: the recorded rejection is: %v", c.what, k.rejection)
 			}
 		})
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Response is the encoded result of a function.
-type Answer struct {
+type Response struct {
 	Body  []byte
 	Types any // result of CallerConfig.Resolve; nil if Body has the caller's type
 }
@@ -25,31 +25,31 @@ func (f *Failure) Error() string { return f.Text }
 
 // Call runs the function on one handler and returns its response. An error is either a *Failure from the function, or
 // wraps ErrNotBegun or ErrUnknown.
-func (c *Caller) Call(ctx context.Context, request []byte) (Answer, error) {
-	began := time.Now()
-	ctx, span := c.span(ctx)
-	ctx, end := limit(ctx, c.cfg.Timeout)
-	defer end.end()
+func (c *Caller) Call(ctx context.Context, request []byte) (Response, error) {
+	start := time.Now()
+	ctx, span := c.startSpan(ctx)
+	ctx, timeout := withDefaultTimeout(ctx, c.cfg.Timeout)
+	defer timeout.cancel()
 	a, err := c.call(ctx, request)
-	took := time.Since(began)
-	c.took.Observe(took.Seconds())
-	c.latest.add(took)
-	err = c.ended(ctx, err)
+	took := time.Since(start)
+	c.latency.Observe(took.Seconds())
+	c.recent.add(took)
+	err = c.finishCall(ctx, err)
 	endSpan(span, err)
 	return a, err
 }
 
 // finishCall counts a call in the metrics and returns its final error. If ctx was done before a response arrived, the
 // error wraps the cause of ctx.
-func (c *Caller) ended(ctx context.Context, err error) error {
+func (c *Caller) finishCall(ctx context.Context, err error) error {
 	if _, failed := errors.AsType[*Failure](err); failed || err == nil {
-		c.numbers.answered.Add(1)
+		c.metrics.answered.Add(1)
 		return err
 	}
 	if errors.Is(err, ErrUnknown) {
-		c.numbers.unknown.Add(1)
+		c.metrics.unknown.Add(1)
 	} else {
-		c.numbers.failed.Add(1)
+		c.metrics.failed.Add(1)
 	}
 	if ctx.Err() != nil && !errors.Is(err, context.Cause(ctx)) { // for example, err is from an earlier attempt
 		return fmt.Errorf("%w; then %w", err, context.Cause(ctx))
@@ -57,24 +57,24 @@ func (c *Caller) ended(ctx context.Context, err error) error {
 	return err
 }
 
-func (c *Caller) call(ctx context.Context, request []byte) (Answer, error) {
+func (c *Caller) call(ctx context.Context, request []byte) (Response, error) {
 	var unknown error // error of an earlier attempt whose outcome is unknown
 	for first := true; ; first = false {
-		k, err := c.pick(ctx)
+		cand, err := c.pick(ctx)
 		if err != nil {
-			return Answer{}, after(unknown, err)
+			return Response{}, combineErrors(unknown, err)
 		}
 		if !first {
-			c.numbers.retried.Add(1)
+			c.metrics.retried.Add(1)
 		}
-		var a Answer
+		var a Response
 		if c.cfg.Hedge > 0 {
-			a, err = c.hedge(ctx, k, request)
+			a, err = c.hedge(ctx, cand, request)
 		} else {
-			a, err = c.ask(ctx, k, request)
+			a, err = c.callCandidate(ctx, cand, request)
 		}
-		if err == nil || !c.again(ctx, err) {
-			return a, after(unknown, err)
+		if err == nil || !c.shouldRetry(ctx, err) {
+			return a, combineErrors(unknown, err)
 		}
 		if errors.Is(err, ErrUnknown) {
 			unknown = err
@@ -84,7 +84,7 @@ func (c *Caller) call(ctx context.Context, request []byte) (Answer, error) {
 
 // combineErrors returns the error of a call whose last attempt failed with err. unknown is the error of an earlier
 // attempt with an unknown outcome, or nil.
-func after(unknown, err error) error {
+func combineErrors(unknown, err error) error {
 	if unknown == nil || !errors.Is(err, ErrNotBegun) {
 		return err
 	}
@@ -92,7 +92,7 @@ func after(unknown, err error) error {
 }
 
 // shouldRetry reports whether a call may be retried with another handler after err.
-func (c *Caller) again(ctx context.Context, err error) bool {
+func (c *Caller) shouldRetry(ctx context.Context, err error) bool {
 	return errors.Is(err, errTryOther) || c.cfg.Idempotent && errors.Is(err, ErrUnknown) && ctx.Err() == nil
 }
 
@@ -114,60 +114,60 @@ func (c *Caller) pick(ctx context.Context) (*candidate, error) {
 			c.mu.Unlock()
 			return nil, fmt.Errorf("%w: %w", ErrNotBegun, ErrClosed)
 		}
-		k, again := choose(c.candidates, now, c.cfg.Nearest, rand.IntN, nil)
-		if k != nil {
-			k.inFlight++
-			if k.full { // let only one call probe the handler; the others wait for its response
-				k.postpone(now, rand.Float64())
+		cand, nextReady := choose(c.candidates, now, c.cfg.Nearest, rand.IntN, nil)
+		if cand != nil {
+			cand.inFlight++
+			if cand.full { // let only one call probe the handler; the others wait for its response
+				cand.postpone(now, rand.Float64())
 			}
 			c.mu.Unlock()
-			return k, nil
+			return cand, nil
 		}
-		refused := c.refusedByAll(now)
+		refused := c.rejectedByAllLocked(now)
 		changed := c.changed
 		c.mu.Unlock()
 		if refused != nil {
 			return nil, refused
 		}
 		var due <-chan time.Time
-		if !again.IsZero() {
-			due = time.After(time.Until(again))
+		if !nextReady.IsZero() {
+			due = time.After(time.Until(nextReady))
 		}
 		select {
-		case k := <-c.places:
-			return k, nil
+		case cand := <-c.handOffs:
+			return cand, nil
 		case <-changed:
 		case <-due:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %s: %w", ErrNotBegun, c.Why(), context.Cause(ctx))
+			return nil, fmt.Errorf("%w: %s: %w", ErrNotBegun, c.WaitReason(), context.Cause(ctx))
 		}
 	}
 }
 
 // rejectedError is the error of a call that all handlers reject.
-type refusals struct {
+type rejectedError struct {
 	text string
 	all  []error
 }
 
-func (r *refusals) Error() string   { return "rejected by all handlers: " + r.text }
-func (r *refusals) Unwrap() []error { return r.all }
+func (r *rejectedError) Error() string   { return "rejected by all handlers: " + r.text }
+func (r *rejectedError) Unwrap() []error { return r.all }
 
 // rejectedByAllLocked returns an error if all handlers reject this caller, in which case waiting is pointless.
-func (c *Caller) refusedByAll(now time.Time) error {
+func (c *Caller) rejectedByAllLocked(now time.Time) error {
 	if len(c.candidates) == 0 {
 		return nil
 	}
-	for _, k := range c.candidates {
-		if k.refused == nil || !now.Before(k.retryAt) {
+	for _, cand := range c.candidates {
+		if cand.rejection == nil || !now.Before(cand.retryAt) {
 			return nil
 		}
 	}
-	out := &refusals{all: []error{ErrNotBegun}}
+	out := &rejectedError{all: []error{ErrNotBegun}}
 	var reasons []string
-	for _, k := range c.candidates {
-		out.all = append(out.all, k.refused)
-		reasons = append(reasons, c.svc.called(k.peer)+": "+k.refused.Error())
+	for _, cand := range c.candidates {
+		out.all = append(out.all, cand.rejection)
+		reasons = append(reasons, c.svc.peerName(cand.peer)+": "+cand.rejection.Error())
 	}
 	out.text = strings.Join(reasons, "; ")
 	return out
@@ -175,47 +175,47 @@ func (c *Caller) refusedByAll(now time.Time) error {
 
 // callCandidate sends the call to one handler and waits for the response. The candidate's inFlight must already include
 // the call, as it does after pick or pickPeer.
-func (c *Caller) ask(ctx context.Context, k *candidate, request []byte) (Answer, error) {
-	p := c.svc.pending()
-	a, err := c.begin(ctx, k, p, request)
+func (c *Caller) callCandidate(ctx context.Context, cand *candidate, request []byte) (Response, error) {
+	p := c.svc.getPending()
+	a, err := c.startAttempt(ctx, cand, p, request)
 	var r result
 	if err == nil {
 		if r, err = p.await(ctx); err == nil {
-			err = a.ended(&r)
-			c.svc.done(p)
+			err = a.stopUpload(&r)
+			c.svc.putPending(p)
 		} else {
-			err = fmt.Errorf("%w: %w", a.stop(), err)
+			err = fmt.Errorf("%w: %w", a.cancel(), err)
 		}
 	}
-	if err = c.settle(k, &r, err); err != nil {
-		c.failed(ctx, k, err)
-		return Answer{}, err
+	if err = c.finishAttempt(cand, &r, err); err != nil {
+		c.traceAttemptFailed(ctx, cand, err)
+		return Response{}, err
 	}
-	types, err := c.types(r.response)
-	return Answer{r.answer, types}, err
+	types, err := c.decoderFor(r.response)
+	return Response{r.body, types}, err
 }
 
 // CallPeer runs the function on the given node. It waits while that node is busy, and never retries with another node.
-func (c *Caller) Ask(ctx context.Context, peer id.PeerID, request []byte) (Answer, error) {
-	ctx, span := c.span(ctx)
-	a, err := c.askPeer(ctx, peer, request)
-	err = c.ended(ctx, err)
+func (c *Caller) CallPeer(ctx context.Context, peer id.PeerID, request []byte) (Response, error) {
+	ctx, span := c.startSpan(ctx)
+	a, err := c.callPeer(ctx, peer, request)
+	err = c.finishCall(ctx, err)
 	endSpan(span, err)
 	return a, err
 }
 
-func (c *Caller) askPeer(ctx context.Context, peer id.PeerID, request []byte) (Answer, error) {
+func (c *Caller) callPeer(ctx context.Context, peer id.PeerID, request []byte) (Response, error) {
 	for {
-		k := c.take(peer)
-		if k == nil {
-			return Answer{}, fmt.Errorf("%w: the node has stopped serving the function", ErrNotBegun)
+		cand := c.pickPeer(peer)
+		if cand == nil {
+			return Response{}, fmt.Errorf("%w: the node has stopped serving the function", ErrNotBegun)
 		}
-		a, err := c.ask(ctx, k, request)
+		a, err := c.callCandidate(ctx, cand, request)
 		if !errors.Is(err, errTryOther) {
 			return a, err
 		}
 		c.mu.Lock()
-		refused, retryAt, changed, closed := k.refused, k.retryAt, c.changed, c.closed
+		refused, retryAt, changed, closed := cand.rejection, cand.retryAt, c.changed, c.closed
 		c.mu.Unlock()
 		switch {
 		case closed:
@@ -235,13 +235,13 @@ func (c *Caller) askPeer(ctx context.Context, peer id.PeerID, request []byte) (A
 }
 
 // pickPeer is like pick for the given peer. It returns nil if the peer is not a candidate.
-func (c *Caller) take(peer id.PeerID) *candidate {
+func (c *Caller) pickPeer(peer id.PeerID) *candidate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, k := range c.candidates {
-		if k.peer == peer {
-			k.inFlight++
-			return k
+	for _, cand := range c.candidates {
+		if cand.peer == peer {
+			cand.inFlight++
+			return cand
 		}
 	}
 	return nil

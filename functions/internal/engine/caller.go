@@ -52,25 +52,25 @@ type Caller struct {
 	cfg       CallerConfig
 	admission *admission.Controller // nil if all handlers are allowed
 	signature unique.Handle[signature]
-	numbers   callerNumbers
-	took      prometheus.Observer
-	latest    latest
-	resolved  atomic.Pointer[resolved] // cached decoder for the most recent foreign response type
-	places    chan *candidate          // unbuffered; passes a full handler to a waiting call in handOff
+	metrics   callerMetrics
+	latency   prometheus.Observer
+	recent    latencyWindow
+	resolved  atomic.Pointer[resolvedType] // cached decoder for the most recent foreign response type
+	handOffs  chan *candidate              // unbuffered; passes a full handler to a waiting call in handOff
 
 	releaseValidators func() // removes the validators' warnings from the node's status
 
-	mu         sync.Mutex // guards the following fields and the candidates
-	candidates []*candidate
-	own        discovery.Version   // version of this node's entry in the catalog
-	changed    chan struct{}       // closed and replaced when the candidates change
-	denied     map[id.PeerID]error // the reason for each node whose ticket this caller rejects
-	closed     bool
+	mu           sync.Mutex // guards the following fields and the candidates
+	candidates   []*candidate
+	localVersion discovery.Version   // version of this node's entry in the catalog
+	changed      chan struct{}       // closed and replaced when the candidates change
+	denied       map[id.PeerID]error // the reason for each node whose ticket this caller rejects
+	closed       bool
 }
 
 // Caller returns a new caller, which must be closed.
 func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
-	c := &Caller{svc: s, cfg: cfg, changed: make(chan struct{}), places: make(chan *candidate),
+	c := &Caller{svc: s, cfg: cfg, changed: make(chan struct{}), handOffs: make(chan *candidate),
 		signature: unique.Make(signature{cfg.Function, cfg.Request, cfg.Response})}
 	if len(cfg.Policy.Require)+len(cfg.Policy.Validators) > 0 {
 		c.admission = admission.New(cfg.Policy, s.rt.RunCheck)
@@ -84,8 +84,8 @@ func (s *Service) Caller(cfg CallerConfig) (*Caller, error) {
 	s.callers[c] = struct{}{}
 	s.mu.Unlock()
 	label := metric.Label(cfg.Name, cfg.Function)
-	s.metrics.callers.Add(metric.Key{Name: label, ID: cfg.Function.Short()}, &c.numbers)
-	c.took = s.metrics.calls.WithLabelValues(label)
+	s.metrics.callers.Add(metric.Key{Name: label, ID: cfg.Function.Short()}, &c.metrics)
+	c.latency = s.metrics.calls.WithLabelValues(label)
 	c.update(time.Now())
 	return c, nil
 }
@@ -102,7 +102,7 @@ func (c *Caller) Close() {
 		c.closed = true
 		close(c.changed)
 		c.changed = make(chan struct{})
-		c.svc.metrics.callers.Remove(&c.numbers)
+		c.svc.metrics.callers.Remove(&c.metrics)
 	}
 }
 
@@ -113,15 +113,15 @@ func (c *Caller) update(now time.Time) {
 	defer c.mu.Unlock()
 	catalog := c.svc.node.Disc.Catalog() // read under the mutex, so that concurrent updates stay in order
 	old := make(map[id.PeerID]*candidate, len(c.candidates))
-	for _, k := range c.candidates {
-		old[k.peer] = k
+	for _, cand := range c.candidates {
+		old[cand.peer] = cand
 	}
-	differs := false
-	var far []id.PeerID                             // peers whose round-trip time is unknown
-	if v := catalog.Local().Version(); v != c.own { // handlers that rejected this node may accept its new entry
-		c.own = v
-		for _, k := range c.candidates {
-			differs = k.clearRefusal() || differs
+	changed := false
+	var unmeasured []id.PeerID                               // peers whose round-trip time is unknown
+	if v := catalog.Local().Version(); v != c.localVersion { // handlers that rejected this node may accept its new entry
+		c.localVersion = v
+		for _, cand := range c.candidates {
+			changed = cand.clearRejection() || changed
 		}
 	}
 	denied := make(map[id.PeerID]error)
@@ -137,22 +137,22 @@ func (c *Caller) update(now time.Time) {
 				return
 			}
 		}
-		k := old[info.ID()]
-		if k == nil {
-			k = &candidate{peer: info.ID(), far: info.ID() != c.svc.self}
-			differs = true
+		cand := old[info.ID()]
+		if cand == nil {
+			cand = &candidate{peer: info.ID(), rttUnknown: info.ID() != c.svc.self}
+			changed = true
 		}
-		if k.info.Version() != info.Version() {
-			differs = k.clearRefusal() || differs
+		if cand.info.Version() != info.Version() {
+			changed = cand.clearRejection() || changed
 		}
-		k.info = info
+		cand.info = info
 		if rtt, ok := info.RTT(); ok {
-			k.rtt, k.far = rtt, false
+			cand.rtt, cand.rttUnknown = rtt, false
 		}
-		if k.far {
-			far = append(far, k.peer)
+		if cand.rttUnknown {
+			unmeasured = append(unmeasured, cand.peer)
 		}
-		list = append(list, k)
+		list = append(list, cand)
 	}
 	for info := range catalog.WithFunction(c.cfg.Function) {
 		add(info)
@@ -161,10 +161,10 @@ func (c *Caller) update(now time.Time) {
 	if own := catalog.Local(); own.HasFunction(c.cfg.Function) || old[c.svc.self] != nil && c.svc.closing.Load() {
 		add(own)
 	}
-	if c.cfg.Nearest && len(far) > 0 {
-		c.svc.node.Agent.Measure(far)
+	if c.cfg.Nearest && len(unmeasured) > 0 {
+		c.svc.node.Agent.Measure(unmeasured)
 	}
-	if differs || len(list) != len(c.candidates) {
+	if changed || len(list) != len(c.candidates) {
 		close(c.changed)
 		c.changed = make(chan struct{})
 	}
@@ -176,8 +176,8 @@ func (c *Caller) Candidates() ([]discovery.PeerInfo, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	infos := make([]discovery.PeerInfo, len(c.candidates))
-	for i, k := range c.candidates {
-		infos[i] = k.info
+	for i, cand := range c.candidates {
+		infos[i] = cand.info
 	}
 	return infos, c.changed
 }
@@ -194,32 +194,32 @@ func (c *Caller) Refusals() map[id.PeerID]error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := maps.Clone(c.denied)
-	for _, k := range c.candidates {
-		if k.refused != nil {
-			out[k.peer] = k.refused
+	for _, cand := range c.candidates {
+		if cand.rejection != nil {
+			out[cand.peer] = cand.rejection
 		}
 	}
 	return out
 }
 
 // WaitReason returns why calls would block, or the empty string if a handler is available.
-func (c *Caller) Why() string { return c.waitReason().Text }
+func (c *Caller) WaitReason() string { return c.waitReason().Text }
 
 func (c *Caller) waitReason() reason.Reason {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.candidates) == 0 && len(c.denied) > 0 {
-		return reason.New(status.CodeNotAllowed, "no node that serves the function is allowed: "+strings.Join(c.svc.describe(c.denied), "; "))
+		return reason.New(status.CodeNotAllowed, "no node that serves the function is allowed: "+strings.Join(c.svc.formatRefusals(c.denied), "; "))
 	}
 	if len(c.candidates) == 0 {
 		return reason.New(status.CodeNoHandler, "no node serves the function")
 	}
 	now := time.Now()
-	if err := c.refusedByAll(now); err != nil {
+	if err := c.rejectedByAllLocked(now); err != nil {
 		return reason.New(refusalCode(err), err.Error())
 	}
-	for _, k := range c.candidates {
-		if !now.Before(k.retryAt) {
+	for _, cand := range c.candidates {
+		if !now.Before(cand.retryAt) {
 			return reason.Reason{}
 		}
 	}
@@ -227,7 +227,7 @@ func (c *Caller) waitReason() reason.Reason {
 }
 
 // resolvedType is the cached result of CallerConfig.Resolve for one response type.
-type resolved struct {
+type resolvedType struct {
 	response string
 	types    any
 	err      error
@@ -235,13 +235,13 @@ type resolved struct {
 
 // decoderFor returns the decoder for a response type. It returns nil for the empty string, which stands for the
 // caller's own type.
-func (c *Caller) types(response string) (any, error) {
+func (c *Caller) decoderFor(response string) (any, error) {
 	if response == "" {
 		return nil, nil
 	}
 	r := c.resolved.Load()
 	if r == nil || r.response != response {
-		r = &resolved{response: response}
+		r = &resolvedType{response: response}
 		r.types, r.err = c.cfg.Resolve(response)
 		c.resolved.Store(r)
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // linkIdleTimeout is how long a link without calls stays open.
-const idleLink = 5 * time.Minute
+const linkIdleTimeout = 5 * time.Minute
 
 // client is the caller's end of a link to a peer that serves functions. It implements peerlink.Handler.
 type client struct {
@@ -22,14 +22,14 @@ type client struct {
 	svc     *Service
 	version uint8 // highest protocol version of the peer
 
-	mu       sync.Mutex          // guards all following fields
-	next     uint64              // number of the most recent call
-	calls    map[uint64]*pending // calls in flight by number; nil once the link is closed
-	bindings map[unique.Handle[signature]]*bound
-	bound    uint64    // number of the most recent binding
-	texts    int       // total wire.BindingSize of the bindings
-	used     time.Time // when the most recent call was sent
-	closed   bool      // the peer is shutting down and starts no more calls
+	mu           sync.Mutex          // guards all following fields
+	lastCall     uint64              // number of the most recent call
+	calls        map[uint64]*pending // calls in flight by number; nil once the link is closed
+	bindings     map[unique.Handle[signature]]*clientBinding
+	lastBinding  uint64    // number of the most recent binding
+	bindingBytes int       // total wire.BindingSize of the bindings
+	lastUsed     time.Time // when the most recent call was sent
+	closed       bool      // the peer is shutting down and starts no more calls
 }
 
 // signature is a function together with a caller's types. Callers with the same signature share a binding.
@@ -39,7 +39,7 @@ type signature struct {
 }
 
 // clientBinding is the number that identifies a signature on a link.
-type bound struct {
+type clientBinding struct {
 	number   uint64
 	response string // the handler's response type; empty if it is the requested type
 }
@@ -47,20 +47,20 @@ type bound struct {
 // openClient returns the client for a new link. The caller holds s.mu.
 func (s *Service) openClient(l *peerlink.Link) *client {
 	l.Control((&wire.Frame{Kind: wire.KindPreface, Network: s.node.Network}).Append)
-	return &client{Link: l, svc: s, version: l.Stream.PeerVersions().Max, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*bound), used: time.Now()}
+	return &client{Link: l, svc: s, version: l.Stream.PeerVersions().Max, calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*clientBinding), lastUsed: time.Now()}
 }
 
 // inUse reports whether the link has calls in flight or has been used within linkIdleTimeout.
-func (c *client) busy(now time.Time) bool {
+func (c *client) inUse(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.calls) > 0 || now.Sub(c.used) < idleLink
+	return len(c.calls) > 0 || now.Sub(c.lastUsed) < linkIdleTimeout
 }
 
 var errTooManyTypes = fmt.Errorf("%w: too many different functions and types in flight to the node", ErrNotBegun)
 
 // sendCall sends a call and returns its number. After an error, the peer has not received the call.
-func (c *client) begin(ctx context.Context, sig unique.Handle[signature], p *pending, request []byte) (number uint64, err error) {
+func (c *client) sendCall(ctx context.Context, sig unique.Handle[signature], p *pending, request []byte) (number uint64, err error) {
 	c.mu.Lock()
 	if c.calls == nil || c.closed {
 		c.mu.Unlock()
@@ -74,14 +74,14 @@ func (c *client) begin(ctx context.Context, sig unique.Handle[signature], p *pen
 		}
 		c.bindings[sig] = b
 	}
-	p.bound = b
-	c.next++
-	number = c.next
+	p.binding = b
+	c.lastCall++
+	number = c.lastCall
 	c.calls[number] = p
-	c.used = time.Now()
+	c.lastUsed = time.Now()
 	f := wire.Frame{Kind: wire.KindCall, Call: number, Binding: b.number}
 	if deadline, ok := ctx.Deadline(); ok {
-		f.Timeout = uint64(max(1, deadline.Sub(c.used).Microseconds()))
+		f.Timeout = uint64(max(1, deadline.Sub(c.lastUsed).Microseconds()))
 	}
 	c.mu.Unlock()
 	c.propagate(ctx, &f)
@@ -93,17 +93,17 @@ func (c *client) begin(ctx context.Context, sig unique.Handle[signature], p *pen
 }
 
 // bindLocked sends the binding of a signature.
-func (c *client) bindLocked(s signature) (*bound, error) {
+func (c *client) bindLocked(s signature) (*clientBinding, error) {
 	size := wire.BindingSize(s.request, s.response)
-	if c.texts+size > wire.MaxBindings {
+	if c.bindingBytes+size > wire.MaxBindings {
 		c.unbindLocked()
 	}
-	if c.texts+size > wire.MaxBindings {
+	if c.bindingBytes+size > wire.MaxBindings {
 		return nil, errTooManyTypes
 	}
-	c.texts += size
-	c.bound++
-	b := &bound{number: c.bound}
+	c.bindingBytes += size
+	c.lastBinding++
+	b := &clientBinding{number: c.lastBinding}
 	if !c.Control((&wire.Frame{Kind: wire.KindBind, Binding: b.number, Function: s.function, Request: s.request, Response: s.response}).Append) {
 		return nil, errTryOther
 	}
@@ -112,14 +112,14 @@ func (c *client) bindLocked(s signature) (*bound, error) {
 
 // unbindLocked removes the bindings that have no calls in flight.
 func (c *client) unbindLocked() {
-	used := make(map[*bound]bool)
+	used := make(map[*clientBinding]bool)
 	for _, p := range c.calls {
-		used[p.bound] = true
+		used[p.binding] = true
 	}
 	for sig, b := range c.bindings {
 		if !used[b] && c.Control((&wire.Frame{Kind: wire.KindUnbind, Binding: b.number}).Append) {
 			delete(c.bindings, sig)
-			c.texts -= wire.BindingSize(sig.Value().request, sig.Value().response)
+			c.bindingBytes -= wire.BindingSize(sig.Value().request, sig.Value().response)
 		}
 	}
 }
@@ -128,9 +128,9 @@ func (c *client) unbindLocked() {
 func (c *client) forget(number uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, under := c.calls[number]
+	_, inFlight := c.calls[number]
 	delete(c.calls, number)
-	return under
+	return inFlight
 }
 
 // cancel cancels a call at the handler.
@@ -141,7 +141,7 @@ func (c *client) cancel(number uint64) {
 }
 
 // sendCredit reports to the handler how many bytes of a stream have been consumed in total.
-func (c *client) took(number, size uint64) {
+func (c *client) sendCredit(number, size uint64) {
 	c.Control((&wire.Frame{Kind: wire.KindCredit, Call: number, Size: size}).Append)
 }
 
@@ -185,7 +185,7 @@ func (c *client) handle(f *wire.Frame) error {
 		for number, p := range c.calls {
 			if p.missing == 0 { // otherwise the rest of the response will still arrive
 				delete(c.calls, number)
-				p.result <- result{failure: refusal(wire.Busy, link.CodeShutdown, "")}
+				p.result <- result{failure: newRejection(wire.Busy, link.CodeShutdown, "")}
 			}
 		}
 		return nil

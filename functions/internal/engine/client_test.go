@@ -19,24 +19,24 @@ import (
 )
 
 // discardStream is a stream that discards all writes.
-type sink struct{ transport.Stream }
+type discardStream struct{ transport.Stream }
 
-func (sink) Peer() id.PeerID                  { return id.PeerID{} }
-func (sink) Write(b []byte) (int, error)      { return len(b), nil }
-func (sink) SetReadDeadline(time.Time) error  { return nil }
-func (sink) SetWriteDeadline(time.Time) error { return nil }
-func (sink) Abort(link.Code) error            { return nil }
+func (discardStream) Peer() id.PeerID                  { return id.PeerID{} }
+func (discardStream) Write(b []byte) (int, error)      { return len(b), nil }
+func (discardStream) SetReadDeadline(time.Time) error  { return nil }
+func (discardStream) SetWriteDeadline(time.Time) error { return nil }
+func (discardStream) Abort(link.Code) error            { return nil }
 
 // A node may call any number of different functions on a peer in sequence, but only a limited number concurrently.
-func TestFunctionsComeAndGo(t *testing.T) {
+func TestUnusedBindingsAreEvicted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &client{Link: peerlink.New(sink{}, frames), calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*bound)}
+		c := &client{Link: peerlink.New(discardStream{}, frames), calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*clientBinding)}
 		defer c.Writer.Abort(link.CodeCancelled)
 		begin := func(i int) (uint64, error) {
 			synctest.Wait() // until the link has sent the earlier calls
 			types := fmt.Sprint(i, strings.Repeat("x", 60<<10))
-			return c.begin(t.Context(), unique.Make(signature{request: types}), new(pending), nil)
+			return c.sendCall(t.Context(), unique.Make(signature{request: types}), new(pending), nil)
 		}
 		for i := range 500 {
 			number, err := begin(i)
@@ -76,15 +76,15 @@ func TestCallOnIdleLink(t *testing.T) {
 		if _, err := services[0].link(t.Context(), net.Node(1).ID()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(idleLink + 29*time.Second)
+		time.Sleep(linkIdleTimeout + 29*time.Second)
 		c, err := services[0].link(t.Context(), net.Node(1).ID())
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := services[0].pending()
+		p := services[0].getPending()
 		services[0].mu.Lock()
 		services[0].links.Tick(time.Now().Add(3 * time.Second))
-		_, err = c.begin(t.Context(), unique.Make(signature{}), p, nil)
+		_, err = c.sendCall(t.Context(), unique.Make(signature{}), p, nil)
 		services[0].mu.Unlock()
 		if err != nil {
 			t.Fatal(err)

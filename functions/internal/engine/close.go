@@ -16,8 +16,8 @@ import (
 // Close shuts down the service gracefully. It rejects the queued calls, and waits for the running calls until ctx is
 // done.
 func (s *Service) Close(ctx context.Context) error {
-	answered := s.shut(ctx)
-	s.end(true, answered)
+	allResponded := s.closeHandlers(ctx)
+	s.stop(true, allResponded)
 	return nil
 }
 
@@ -25,16 +25,16 @@ func (s *Service) Close(ctx context.Context) error {
 func (s *Service) Kill() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	s.shut(ctx)
-	s.end(false, false)
+	s.closeHandlers(ctx)
+	s.stop(false, false)
 }
 
 // outgoingCallGrace is how long functions may still make calls after the shutdown has canceled their context.
-const lastCalls = time.Second
+const outgoingCallGrace = time.Second
 
 // closeHandlers prevents new handlers and callers, and closes the existing handlers. It reports whether all started
 // calls have been responded to.
-func (s *Service) shut(ctx context.Context) bool {
+func (s *Service) closeHandlers(ctx context.Context) bool {
 	closed := make(chan struct{})
 	defer close(closed)
 	s.rt.Tasks.TryGo(func() { // a function that ignores its context could otherwise block on a call indefinitely
@@ -44,8 +44,8 @@ func (s *Service) shut(ctx context.Context) bool {
 			return
 		}
 		select {
-		case <-time.After(lastCalls):
-			s.hangUp()
+		case <-time.After(outgoingCallGrace):
+			s.abortOutgoingCalls()
 		case <-closed:
 		}
 	})
@@ -80,7 +80,7 @@ func (s *Service) drain(ctx context.Context, serving []*Handler) {
 	}
 	for s.running.Load() > 0 {
 		select {
-		case <-s.quiet:
+		case <-s.idle:
 		case <-ctx.Done():
 			return
 		}
@@ -88,17 +88,17 @@ func (s *Service) drain(ctx context.Context, serving []*Handler) {
 }
 
 // callCompleted records that a function has returned.
-func (s *Service) completed() {
+func (s *Service) callCompleted() {
 	if s.running.Add(-1) == 0 {
 		select {
-		case s.quiet <- struct{}{}:
+		case s.idle <- struct{}{}:
 		default:
 		}
 	}
 }
 
 // abortOutgoingCalls fails all calls from this node.
-func (s *Service) hangUp() {
+func (s *Service) abortOutgoingCalls() {
 	s.closeCallers()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +121,7 @@ func (s *Service) closeCallers() {
 // stop closes all callers and links, and waits for the goroutines of the service. If flush is set, it first sends the
 // unsent responses. If allResponded is also set, it notifies the callers that they can safely retry their remaining
 // calls.
-func (s *Service) end(flush, answered bool) {
+func (s *Service) stop(flush, allResponded bool) {
 	s.rt.StopServing()
 	s.mu.Lock()
 	served := s.served.All()
@@ -131,7 +131,7 @@ func (s *Service) end(flush, answered bool) {
 	if flush {
 		for _, l := range served {
 			closing.Go(func() {
-				if answered {
+				if allResponded {
 					l.Control((&wire.Frame{Kind: wire.KindClosed}).Append)
 				}
 				l.Close()

@@ -39,33 +39,33 @@ type HandlerConfig struct {
 }
 
 // maxRejected is the maximum number of callers whose rejection a handler remembers.
-const maxTurned = 1000
+const maxRejected = 1000
 
 // Handler serves a function.
 type Handler struct {
 	svc       *Service
 	cfg       HandlerConfig
 	admission *admission.Controller // nil if all callers are allowed
-	numbers   handlerNumbers
-	took      prometheus.Observer
-	latest    latest
+	metrics   handlerMetrics
+	duration  prometheus.Observer
+	recent    latencyWindow
 
 	releaseValidators func() // removes the validators' warnings from the node's status
 
-	answers sync.WaitGroup // counts running calls and unsent responses
+	responses sync.WaitGroup // counts running calls and unsent responses
 
-	mu     sync.Mutex // guards the following fields
-	gate   gate
-	live   map[*Call]struct{}  // running calls
-	turned map[id.PeerID]error // the reason for each caller that is not allowed; at most maxRejected
-	drains bool                // the node is closing; only its own functions may still call
-	closed bool
-	idle   chan struct{} // closed when the handler is closed and no call is running
+	mu       sync.Mutex // guards the following fields
+	limiter  limiter
+	running  map[*Call]struct{}  // running calls
+	rejected map[id.PeerID]error // the reason for each caller that is not allowed; at most maxRejected
+	draining bool                // the node is closing; only its own functions may still call
+	closed   bool
+	idle     chan struct{} // closed when the handler is closed and no call is running
 }
 
 // Serve starts serving a function and adds it to this node's entry in the catalog.
 func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
-	h := &Handler{svc: s, cfg: cfg, gate: gate{most: cfg.Concurrency, waits: cfg.Queue}, live: make(map[*Call]struct{}), turned: make(map[id.PeerID]error), idle: make(chan struct{})}
+	h := &Handler{svc: s, cfg: cfg, limiter: limiter{maxRunning: cfg.Concurrency, maxWaiting: cfg.Queue}, running: make(map[*Call]struct{}), rejected: make(map[id.PeerID]error), idle: make(chan struct{})}
 	if len(cfg.Policy.Require)+len(cfg.Policy.Validators) > 0 {
 		h.admission = admission.New(cfg.Policy, s.rt.RunCheck)
 	}
@@ -78,14 +78,14 @@ func (s *Service) Serve(cfg HandlerConfig) (*Handler, error) {
 		s.mu.Unlock()
 		return nil, fmt.Errorf("this node already serves %q", cfg.Name)
 	}
-	h.numbers.load = func() (running, waiting int) {
+	h.metrics.load = func() (running, waiting int) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		return h.gate.running, h.gate.waiting
+		return h.limiter.running, h.limiter.waiting
 	}
 	label := metric.Label(cfg.Name, cfg.Function)
-	s.metrics.handlers.Add(metric.Key{Name: label, ID: cfg.Function.Short()}, &h.numbers)
-	h.took = s.metrics.took.WithLabelValues(label)
+	s.metrics.handlers.Add(metric.Key{Name: label, ID: cfg.Function.Short()}, &h.metrics)
+	h.duration = s.metrics.durations.WithLabelValues(label)
 	h.releaseValidators = s.node.UseValidators(cfg.Policy.Validators)
 	s.handlers[cfg.Function] = h
 	s.serving[h] = struct{}{}
@@ -105,12 +105,12 @@ func (h *Handler) Close(ctx context.Context) (done bool) {
 	h.releaseValidators()
 	s := h.svc
 	s.mu.Lock()
-	there := s.handlers[h.cfg.Function] == h
-	if there {
+	exists := s.handlers[h.cfg.Function] == h
+	if exists {
 		delete(s.handlers, h.cfg.Function)
 	}
 	s.mu.Unlock()
-	if there {
+	if exists {
 		if err := s.node.Agent.RemoveFunctions(h.cfg.Function); err != nil && !errors.Is(err, discovery.ErrClosed) {
 			s.log.Warn("cannot withdraw a function from the peer entry", "function", h.cfg.Name, "err", err)
 		}
@@ -119,32 +119,32 @@ func (h *Handler) Close(ctx context.Context) (done bool) {
 	if !h.closed {
 		h.closed = true
 		h.clearLocked(func(*Call) bool { return false })
-		if h.gate.running == 0 {
+		if h.limiter.running == 0 {
 			close(h.idle)
 		}
 	}
 	h.mu.Unlock()
-	answered := make(chan struct{})
+	responded := make(chan struct{})
 	go func() { // exits at the latest when the links of callers that do not read are closed
-		h.answers.Wait()
+		h.responses.Wait()
 		s.mu.Lock()
 		delete(s.serving, h)
 		s.mu.Unlock()
-		close(answered)
+		close(responded)
 	}()
 	select {
-	case <-answered:
+	case <-responded:
 		done = true
 	case <-ctx.Done():
 		h.mu.Lock()
-		for c := range h.live {
+		for c := range h.running {
 			c.cancel()
 		}
 		h.mu.Unlock()
 		<-h.idle
 	}
-	if there {
-		s.metrics.handlers.Remove(&h.numbers)
+	if exists {
+		s.metrics.handlers.Remove(&h.metrics)
 	}
 	return done
 }
@@ -153,23 +153,23 @@ func (h *Handler) Close(ctx context.Context) (done bool) {
 func (h *Handler) drain() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.drains = true
+	h.draining = true
 	h.clearLocked(func(c *Call) bool { return c.nested })
 }
 
 // clearLocked rejects the queued calls for which keep returns false.
 func (h *Handler) clearLocked(keep func(*Call) bool) {
-	for _, c := range h.gate.clear(keep) {
-		h.turnAway(c, wire.Busy, link.CodeShutdown)
+	for _, c := range h.limiter.clear(keep) {
+		h.rejectLocked(c, wire.Busy, link.CodeShutdown)
 	}
 }
 
 // rejectLocked rejects a call without blocking.
-func (h *Handler) turnAway(c *Call, o wire.Outcome, code link.Code) {
-	h.answers.Add(1)
+func (h *Handler) rejectLocked(c *Call, o wire.Outcome, code link.Code) {
+	h.responses.Add(1)
 	h.svc.rt.Tasks.Go(func() {
-		defer h.answers.Done()
-		c.refuse(o, code, "")
+		defer h.responses.Done()
+		c.reject(o, code, "")
 	})
 }
 
@@ -183,35 +183,35 @@ type HandlerStats struct {
 func (h *Handler) Stats() HandlerStats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	n := &h.numbers
-	return HandlerStats{uint64(n.served.Get()), uint64(n.failed.Get()), uint64(n.refused.Get()), h.gate.running, h.gate.waiting}
+	n := &h.metrics
+	return HandlerStats{uint64(n.served.Get()), uint64(n.failed.Get()), uint64(n.refused.Get()), h.limiter.running, h.limiter.waiting}
 }
 
 // Refusals returns the reason for each caller whose latest call was rejected because the caller is not allowed.
 func (h *Handler) Refusals() map[id.PeerID]error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return maps.Clone(h.turned)
+	return maps.Clone(h.rejected)
 }
 
 // load returns the load that is reported with each response; see limiter.load.
 func (h *Handler) load() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.gate.load()
+	return h.limiter.load()
 }
 
 // authorize returns nil if the caller is allowed, and otherwise the failure to send.
-func (h *Handler) admit(caller id.PeerID) *wire.Failure {
+func (h *Handler) authorize(caller id.PeerID) *wire.Failure {
 	if h.admission == nil {
 		return nil
 	}
 	info, known := h.svc.peer(caller)
 	if !known {
-		return refusal(wire.Busy, link.CodeUnknownPeer, "")
+		return newRejection(wire.Busy, link.CodeUnknownPeer, "")
 	}
 	v := h.admission.Check(info, time.Now())
-	f := refusal(wire.Busy, link.CodeFunctionNotAllowed, v.Reason)
+	f := newRejection(wire.Busy, link.CodeFunctionNotAllowed, v.Reason)
 	f.Detail = uint64(info.Version().Update)
 	switch v.Decision {
 	case admission.Allowed:
@@ -223,19 +223,19 @@ func (h *Handler) admit(caller id.PeerID) *wire.Failure {
 }
 
 // revokeStreams cancels the streams to callers that are no longer allowed. Other running calls are not affected.
-func (h *Handler) expel() {
+func (h *Handler) revokeStreams() {
 	if h.admission == nil || !h.cfg.Stream {
 		return
 	}
 	h.mu.Lock()
-	calls := slices.Collect(maps.Keys(h.live))
+	calls := slices.Collect(maps.Keys(h.running))
 	h.mu.Unlock()
 	for _, c := range calls {
-		if f := h.admit(c.caller); f != nil && f.Outcome == wire.Refused {
+		if f := h.authorize(c.caller); f != nil && f.Outcome == wire.Refused {
 			why := &Refusal{link.Code(f.Code), f.Text}
-			if c.expelled.CompareAndSwap(nil, why) {
+			if c.revoked.CompareAndSwap(nil, why) {
 				h.mu.Lock()
-				h.turnedLocked(c.caller, why)
+				h.recordRejectionLocked(c.caller, why)
 				h.mu.Unlock()
 				c.cancel()
 			}
@@ -244,23 +244,23 @@ func (h *Handler) expel() {
 }
 
 // recordRejectionLocked records why a caller is not allowed.
-func (h *Handler) turnedLocked(caller id.PeerID, why error) {
-	if h.turned[caller] == nil && len(h.turned) >= maxTurned {
-		for other := range h.turned {
-			delete(h.turned, other)
+func (h *Handler) recordRejectionLocked(caller id.PeerID, why error) {
+	if h.rejected[caller] == nil && len(h.rejected) >= maxRejected {
+		for other := range h.rejected {
+			delete(h.rejected, other)
 			break
 		}
 	}
-	h.turned[caller] = why
+	h.rejected[caller] = why
 }
 
 // reauthorize returns a *Refusal if the caller is no longer allowed. It blocks while a ticket check is in progress.
-func (h *Handler) recheck(ctx context.Context, caller id.PeerID) error {
+func (h *Handler) reauthorize(ctx context.Context, caller id.PeerID) error {
 	for h.admission != nil {
 		h.svc.mu.Lock()
-		pass := h.svc.linked
+		pass := h.svc.nextPass
 		h.svc.mu.Unlock()
-		f := h.admit(caller)
+		f := h.authorize(caller)
 		switch {
 		// for an unknown peer, the link will report if it is gone
 		case f == nil, f.Code == uint64(link.CodeUnknownPeer):
@@ -277,124 +277,124 @@ func (h *Handler) recheck(ctx context.Context, caller id.PeerID) error {
 	return nil
 }
 
-func refusal(o wire.Outcome, code link.Code, why string) *wire.Failure {
+func newRejection(o wire.Outcome, code link.Code, why string) *wire.Failure {
 	return &wire.Failure{Outcome: o, Code: uint64(code), Text: why[:min(len(why), wire.MaxText)]}
 }
 
 // dispatch starts, queues or rejects a call whose request has arrived completely.
-func (h *Handler) begin(c *Call) {
-	if f := h.admit(c.caller); f != nil {
-		h.numbers.refused.Add(1)
+func (h *Handler) dispatch(c *Call) {
+	if f := h.authorize(c.caller); f != nil {
+		h.metrics.refused.Add(1)
 		if f.Outcome == wire.Refused {
 			h.mu.Lock()
-			h.turnedLocked(c.caller, &Refusal{link.Code(f.Code), f.Text})
+			h.recordRejectionLocked(c.caller, &Refusal{link.Code(f.Code), f.Text})
 			h.mu.Unlock()
 		}
-		c.end(nil, f)
+		c.respond(nil, f)
 		return
 	}
 	h.mu.Lock()
-	delete(h.turned, c.caller)
-	if h.closed || h.drains && !c.nested {
+	delete(h.rejected, c.caller)
+	if h.closed || h.draining && !c.nested {
 		h.mu.Unlock()
-		c.refuse(wire.Busy, link.CodeShutdown, "")
+		c.reject(wire.Busy, link.CodeShutdown, "")
 		return
 	}
 	defer h.mu.Unlock()
-	now, turned := h.gate.arrive(c)
+	now, rejected := h.limiter.admit(c)
 	switch {
 	case now:
 		h.startLocked(c)
-	case turned != c:
-		c.unwait = context.AfterFunc(&c.ctx, func() { h.giveUp(c) })
+	case rejected != c:
+		c.stopExpiry = context.AfterFunc(&c.ctx, func() { h.expire(c) })
 	}
-	if turned != nil {
-		h.numbers.refused.Add(1)
-		h.turnAway(turned, wire.Busy, link.CodeOverloaded)
+	if rejected != nil {
+		h.metrics.refused.Add(1)
+		h.rejectLocked(rejected, wire.Busy, link.CodeOverloaded)
 	}
 }
 
 // startLocked starts the goroutine of a call that the limiter lets run.
 func (h *Handler) startLocked(c *Call) {
-	h.live[c] = struct{}{}
-	h.answers.Add(1)
+	h.running[c] = struct{}{}
+	h.responses.Add(1)
 	h.svc.running.Add(1)
 	h.svc.rt.Tasks.Add(1)
-	go h.work(c)
+	go h.runCall(c)
 }
 
 // expire rejects a queued call whose context is done.
-func (h *Handler) giveUp(c *Call) {
+func (h *Handler) expire(c *Call) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.gate.remove(c) {
-		h.turnAway(c, wire.Busy, link.CodeTimeout)
+	if h.limiter.remove(c) {
+		h.rejectLocked(c, wire.Busy, link.CodeTimeout)
 	}
 }
 
 // runCall runs a call and sends its response.
-func (h *Handler) work(c *Call) {
+func (h *Handler) runCall(c *Call) {
 	defer h.svc.rt.Tasks.Done()
-	defer h.answers.Done()
-	if c.unwait != nil {
-		c.unwait()
+	defer h.responses.Done()
+	if c.stopExpiry != nil {
+		c.stopExpiry()
 	}
-	began := time.Now()
-	var answer []byte
-	failure := &ended
-	defer func() { h.finish(c, began, answer, failure) }() // also runs after runtime.Goexit
-	answer, failure = h.run(c)
-	if why := c.expelled.Load(); why != nil {
-		answer, failure = nil, &wire.Failure{Code: codePermissionDenied, Text: why.Error()}
+	start := time.Now()
+	var body []byte
+	failure := &goexitFailure
+	defer func() { h.finish(c, start, body, failure) }() // also runs after runtime.Goexit
+	body, failure = h.invoke(c)
+	if why := c.revoked.Load(); why != nil {
+		body, failure = nil, &wire.Failure{Code: codePermissionDenied, Text: why.Error()}
 	}
 }
 
 // goexitFailure is the failure of a function that has called runtime.Goexit, as t.Fatal does.
-var ended = wire.Failure{Code: codeInternal, Text: "the function called runtime.Goexit"}
+var goexitFailure = wire.Failure{Code: codeInternal, Text: "the function called runtime.Goexit"}
 
 // finish starts the next queued call and sends the response of the completed call. It releases the slot before sending,
 // so that a caller that does not read cannot block other calls.
-func (h *Handler) finish(c *Call, began time.Time, answer []byte, failure *wire.Failure) {
-	took := time.Since(began)
-	h.took.Observe(took.Seconds())
-	h.latest.add(took)
+func (h *Handler) finish(c *Call, start time.Time, body []byte, failure *wire.Failure) {
+	took := time.Since(start)
+	h.duration.Observe(took.Seconds())
+	h.recent.add(took)
 	switch {
 	case failure == nil:
-		h.numbers.served.Add(1)
+		h.metrics.served.Add(1)
 	case failure.Outcome == wire.Failed:
-		h.numbers.fail(failure.Code)
+		h.metrics.fail(failure.Code)
 	default:
-		h.numbers.refused.Add(1)
+		h.metrics.refused.Add(1)
 	}
 	h.mu.Lock()
-	delete(h.live, c)
-	if next := h.gate.leave(); next != nil {
+	delete(h.running, c)
+	if next := h.limiter.release(); next != nil {
 		h.startLocked(next)
 	}
-	if h.closed && h.gate.running == 0 {
+	if h.closed && h.limiter.running == 0 {
 		close(h.idle)
 	}
 	h.mu.Unlock()
-	h.svc.completed()
-	c.end(answer, failure)
+	h.svc.callCompleted()
+	c.respond(body, failure)
 }
 
 // invoke calls the program's function. A panic fails only this call.
-func (h *Handler) run(c *Call) (answer []byte, failure *wire.Failure) {
+func (h *Handler) invoke(c *Call) (body []byte, failure *wire.Failure) {
 	defer func() {
 		if v := recover(); v != nil {
 			h.svc.log.Error("function panicked", "function", h.cfg.Name, "panic", fmt.Sprint(v), "stack", string(debug.Stack()))
-			answer, failure = nil, &wire.Failure{Code: codeInternal, Text: "the function panicked"}
+			body, failure = nil, &wire.Failure{Code: codeInternal, Text: "the function panicked"}
 		}
 	}()
 	switch {
 	case c.ctx.Err() != nil:
-		return nil, refusal(wire.Busy, link.CodeTimeout, "")
+		return nil, newRejection(wire.Busy, link.CodeTimeout, "")
 	case c.port.full():
-		return nil, refusal(wire.Busy, link.CodeOverloaded, "too many unsent responses to the caller")
+		return nil, newRejection(wire.Busy, link.CodeOverloaded, "too many unsent responses to the caller")
 	}
-	if c.unwait != nil { // the call was queued, so check the caller again
-		if f := h.admit(c.caller); f != nil {
+	if c.stopExpiry != nil { // the call was queued, so check the caller again
+		if f := h.authorize(c.caller); f != nil {
 			return nil, f
 		}
 	}

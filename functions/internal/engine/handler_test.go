@@ -29,27 +29,27 @@ func (r *recorder) send(_ context.Context, f wire.Frame, message []byte) (*remai
 }
 
 // newTestHandler returns a handler without a network. It runs one call at a time and queues one more.
-func alone(serve func(context.Context, *Call) ([]byte, *wire.Failure)) *Handler {
+func newTestHandler(serve func(context.Context, *Call) ([]byte, *wire.Failure)) *Handler {
 	return &Handler{
-		svc:  &Service{log: slog.New(slog.DiscardHandler), quiet: make(chan struct{}, 1)},
-		cfg:  HandlerConfig{Serve: serve},
-		took: prometheus.NewHistogram(prometheus.HistogramOpts{}),
-		gate: gate{most: 1, waits: 1}, live: make(map[*Call]struct{}), idle: make(chan struct{}),
+		svc:      &Service{log: slog.New(slog.DiscardHandler), idle: make(chan struct{}, 1)},
+		cfg:      HandlerConfig{Serve: serve},
+		duration: prometheus.NewHistogram(prometheus.HistogramOpts{}),
+		limiter:  limiter{maxRunning: 1, maxWaiting: 1}, running: make(map[*Call]struct{}), idle: make(chan struct{}),
 		releaseValidators: func() {},
 	}
 }
 
 // newCall dispatches a new call to the handler.
-func (h *Handler) arrive(caller byte) (*Call, *recorder) {
+func (h *Handler) newCall(caller byte) (*Call, *recorder) {
 	r := new(recorder)
 	c := &Call{port: r, caller: id.PeerID{caller}, handler: h, number: 4}
-	c.open(0)
-	h.begin(c)
+	c.initContext(0)
+	h.dispatch(c)
 	return c, r
 }
 
 // However a function exits, its caller gets exactly one response and the next call can run.
-func TestAnswers(t *testing.T) {
+func TestEveryCallGetsOneResponse(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		what  string
@@ -66,18 +66,18 @@ func TestAnswers(t *testing.T) {
 		{"it panics", func(context.Context, *Call) ([]byte, *wire.Failure) { panic("oh") },
 			wire.Frame{Kind: wire.KindFail, Failure: wire.Failure{Code: codeInternal, Text: "the function panicked"}}},
 		{"it calls runtime.Goexit", func(context.Context, *Call) ([]byte, *wire.Failure) { runtime.Goexit(); return nil, nil },
-			wire.Frame{Kind: wire.KindFail, Failure: ended}},
+			wire.Frame{Kind: wire.KindFail, Failure: goexitFailure}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			h := alone(c.serve)
+			h := newTestHandler(c.serve)
 			for range 2 {
-				call, caller := h.arrive(1)
+				call, caller := h.newCall(1)
 				synctest.Wait()
 				c.want.Call = 4
 				if len(caller.frames) != 1 || !reflect.DeepEqual(caller.frames[0], c.want) {
 					t.Errorf("%s: the caller received %+v, want %+v", c.what, caller.frames, c.want)
 				}
-				if call.ctx.Err() == nil || h.gate.running != 0 {
+				if call.ctx.Err() == nil || h.limiter.running != 0 {
 					t.Errorf("%s: the call has not completed", c.what)
 				}
 			}
@@ -86,11 +86,11 @@ func TestAnswers(t *testing.T) {
 }
 
 // Calls beyond the concurrency limit are queued or rejected, and Close waits for the running calls.
-func TestHandlerIsFull(t *testing.T) {
+func TestHandlerQueuesRejectsAndCloses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		finish := make(chan struct{})
-		h := alone(func(ctx context.Context, _ *Call) ([]byte, *wire.Failure) {
+		h := newTestHandler(func(ctx context.Context, _ *Call) ([]byte, *wire.Failure) {
 			select {
 			case <-finish:
 				return []byte("done"), nil
@@ -107,9 +107,9 @@ func TestHandlerIsFull(t *testing.T) {
 				t.Errorf("%s: the caller received %+v", what, caller.frames)
 			}
 		}
-		_, first := h.arrive(1)
-		_, second := h.arrive(2)
-		_, third := h.arrive(3)
+		_, first := h.newCall(1)
+		_, second := h.newCall(2)
+		_, third := h.newCall(3)
 		state("the first runs", first, 0, 0)
 		state("the second is queued", second, 0, 0)
 		state("there is no room for the third", third, wire.KindFail, link.CodeOverloaded)
@@ -119,12 +119,12 @@ func TestHandlerIsFull(t *testing.T) {
 		finish <- struct{}{}
 		state("the first is done", first, wire.KindReply, 0)
 		state("the second runs", second, 0, 0)
-		_, fourth := h.arrive(4)
+		_, fourth := h.newCall(4)
 		closed := make(chan bool)
 		ctx, late := context.WithCancelCause(t.Context())
 		go func() { closed <- h.Close(ctx) }()
 		state("Close rejects queued calls", fourth, wire.KindFail, link.CodeShutdown)
-		_, fifth := h.arrive(5)
+		_, fifth := h.newCall(5)
 		state("no call starts after Close", fifth, wire.KindFail, link.CodeShutdown)
 		state("running calls continue", second, 0, 0)
 		late(errors.New("close timeout"))
@@ -134,20 +134,20 @@ func TestHandlerIsFull(t *testing.T) {
 }
 
 // A stream blocks when a window of items is unconsumed, and resumes when credit arrives.
-func TestWindow(t *testing.T) {
+func TestStreamBlocksOnFullWindow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		sent := 0
-		h := alone(func(_ context.Context, c *Call) ([]byte, *wire.Failure) {
-			for sent < 2*window/1000 && c.Send(make([]byte, 1000)) == nil {
+		h := newTestHandler(func(_ context.Context, c *Call) ([]byte, *wire.Failure) {
+			for sent < 2*streamWindow/1000 && c.Send(make([]byte, 1000)) == nil {
 				sent++
 			}
 			return nil, &wire.Failure{Code: codeCanceled}
 		})
-		c, _ := h.arrive(1)
+		c, _ := h.newCall(1)
 		synctest.Wait()
 		size := int(itemSize(make([]byte, 1000)))
-		if most := window/size + 1; sent != most {
+		if most := streamWindow/size + 1; sent != most {
 			t.Errorf("%d items were sent to a caller that consumes none, want %d", sent, most)
 		}
 		before := sent
@@ -158,7 +158,7 @@ func TestWindow(t *testing.T) {
 		}
 		c.cancel()
 		synctest.Wait()
-		if h.gate.running != 0 {
+		if h.limiter.running != 0 {
 			t.Error("the stream is still running after its call was canceled")
 		}
 	})

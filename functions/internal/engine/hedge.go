@@ -10,41 +10,41 @@ import (
 
 // hedge sends a call to first and, if there is no response in time, also to a second handler. It returns the first
 // response and cancels the other attempt.
-func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (Answer, error) {
+func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (Response, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type outcome struct {
-		Answer
+		Response
 		err error
 	}
 	outcomes := make(chan outcome, 2)
-	start := func(k *candidate) {
+	start := func(cand *candidate) {
 		if !c.svc.rt.Tasks.TryGo(func() { // exits when ctx is done, at the latest
-			a, err := c.ask(ctx, k, request)
+			a, err := c.callCandidate(ctx, cand, request)
 			outcomes <- outcome{a, err}
 		}) {
 			outcomes <- outcome{err: fmt.Errorf("%w: %w", ErrNotBegun, ErrClosed)}
 		}
 	}
 	start(first)
-	late := time.After(c.cfg.Hedge)
-	under := 1
+	hedgeTimer := time.After(c.cfg.Hedge)
+	inFlight := 1
 	var failed error // an ErrUnknown from any attempt takes precedence
 	for {
 		select {
 		case o := <-outcomes:
-			under--
+			inFlight--
 			if _, answered := errors.AsType[*Failure](o.err); answered || o.err == nil {
-				return o.Answer, o.err
+				return o.Response, o.err
 			}
 			if !errors.Is(failed, ErrUnknown) {
 				failed = o.err
 			}
-			if under == 0 {
-				return Answer{}, failed
+			if inFlight == 0 {
+				return Response{}, failed
 			}
-		case <-late:
-			late = nil
+		case <-hedgeTimer:
+			hedgeTimer = nil
 			c.mu.Lock()
 			second, _ := choose(c.candidates, time.Now(), c.cfg.Nearest, rand.IntN, first)
 			if second != nil {
@@ -52,7 +52,7 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (A
 			}
 			c.mu.Unlock()
 			if second != nil {
-				under++
+				inFlight++
 				start(second)
 			}
 		}

@@ -6,15 +6,15 @@ import (
 )
 
 // itemQueue buffers the received items of a stream.
-type items struct {
-	took func(size uint64) // reports the total of consumed bytes to the handler
+type itemQueue struct {
+	sendCredit func(size uint64) // reports the total of consumed bytes to the handler
 
-	mu    sync.Mutex // guards all following fields
-	queue []item
-	held  uint64        // bytes in the queue, as counted by itemSize
-	taken uint64        // total of consumed bytes
-	told  uint64        // the total that was last reported
-	come  chan struct{} // capacity 1; signals a new item
+	mu       sync.Mutex // guards all following fields
+	queue    []item
+	buffered uint64        // bytes in the queue, as counted by itemSize
+	consumed uint64        // total of consumed bytes
+	reported uint64        // the total that was last reported
+	signal   chan struct{} // capacity 1; signals a new item
 }
 
 type item struct {
@@ -23,23 +23,23 @@ type item struct {
 }
 
 // put appends an item. It returns false if the handler has exceeded the window.
-func (q *items) put(body []byte, response string) bool {
+func (q *itemQueue) put(body []byte, response string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.held > window {
+	if q.buffered > streamWindow {
 		return false
 	}
-	q.held += itemSize(body)
+	q.buffered += itemSize(body)
 	q.queue = append(q.queue, item{body, response})
 	select {
-	case q.come <- struct{}{}:
+	case q.signal <- struct{}{}:
 	default:
 	}
 	return true
 }
 
 // next removes the first item. It returns false if the queue is empty.
-func (q *items) next() (x item, ok bool) {
+func (q *itemQueue) next() (x item, ok bool) {
 	q.mu.Lock()
 	if len(q.queue) == 0 {
 		q.mu.Unlock()
@@ -47,24 +47,24 @@ func (q *items) next() (x item, ok bool) {
 	}
 	x, q.queue[0] = q.queue[0], item{} // the backing array may outlive the item
 	q.queue = q.queue[1:]
-	q.held -= itemSize(x.body)
-	q.taken += itemSize(x.body)
-	tell := q.taken-q.told > window/4
-	if tell {
-		q.told = q.taken
+	q.buffered -= itemSize(x.body)
+	q.consumed += itemSize(x.body)
+	report := q.consumed-q.reported > streamWindow/4
+	if report {
+		q.reported = q.consumed
 	}
-	taken := q.taken
+	consumed := q.consumed
 	q.mu.Unlock()
-	if tell {
-		q.took(taken)
+	if report {
+		q.sendCredit(consumed)
 	}
 	return x, true
 }
 
 // wait blocks until an item arrives, the stream is complete, or ctx is done.
-func (q *items) wait(ctx context.Context, end <-chan result) (r result, ended bool) {
+func (q *itemQueue) wait(ctx context.Context, end <-chan result) (r result, ended bool) {
 	select {
-	case <-q.come:
+	case <-q.signal:
 		return r, false
 	case r = <-end:
 		return r, true

@@ -7,18 +7,18 @@ import (
 )
 
 // The queues do not retain dequeued elements while other elements are still queued.
-func TestQueuesLetGo(t *testing.T) {
-	q := &items{come: make(chan struct{}, 1)}
+func TestQueuesReleaseDequeuedElements(t *testing.T) {
+	q := &itemQueue{signal: make(chan struct{}, 1)}
 	for range 3 {
 		q.put(make([]byte, 1000), "")
 	}
 	x, _ := q.next()
 	item := weak.Make(&x.body[0])
-	g := &gate{most: 1, waits: 9}
+	g := &limiter{maxRunning: 1, maxWaiting: 9}
 	for range 4 {
-		g.arrive(new(Call))
+		g.admit(new(Call))
 	}
-	call := weak.Make(g.leave())
+	call := weak.Make(g.release())
 	x.body = nil
 	runtime.GC()
 	if item.Value() != nil {

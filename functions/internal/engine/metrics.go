@@ -9,14 +9,14 @@ import (
 
 // metrics holds the metrics of all functions of a node. Every series has the constant label network.
 type metrics struct {
-	handlers *metric.Set[handlerNumbers]
-	callers  *metric.Set[callerNumbers]
-	took     *prometheus.HistogramVec // run time of functions, by name
-	calls    *prometheus.HistogramVec // latency seen by callers, by name
+	handlers  *metric.Set[handlerMetrics]
+	callers   *metric.Set[callerMetrics]
+	durations *prometheus.HistogramVec // run time of functions, by name
+	calls     *prometheus.HistogramVec // latency seen by callers, by name
 }
 
 // handlerMetrics holds the metrics of one handler.
-type handlerNumbers struct {
+type handlerMetrics struct {
 	served, failed, refused metric.Number
 	errors                  [wire.Codes]metric.Number // failed calls by error code
 
@@ -24,7 +24,7 @@ type handlerNumbers struct {
 }
 
 // fail counts a call for which the function returned an error.
-func (n *handlerNumbers) fail(code uint64) {
+func (n *handlerMetrics) fail(code uint64) {
 	n.failed.Inc()
 	if code >= wire.Codes {
 		code = wire.CodeUnknown
@@ -33,21 +33,21 @@ func (n *handlerNumbers) fail(code uint64) {
 }
 
 // callerMetrics holds the metrics of one caller.
-type callerNumbers struct{ answered, failed, retried, unknown metric.Number }
+type callerMetrics struct{ answered, failed, retried, unknown metric.Number }
 
 // buckets are the upper bounds of the latency histograms, in seconds.
 var buckets = []float64{50e-6, 100e-6, 200e-6, 500e-6, 1e-3, 2e-3, 5e-3, 10e-3, 50e-3, 0.2, 1, 5, 30}
 
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 	part := metric.New(reg, "functions", network)
-	h := metric.NewSet[handlerNumbers](part, "function")
-	h.Counter("handler_calls_served_total", "Calls for which the function returned a response.", func(n *handlerNumbers) *metric.Number { return &n.served })
-	h.Counter("handler_calls_failed_total", "Calls for which the function returned an error or panicked.", func(n *handlerNumbers) *metric.Number { return &n.failed })
-	h.Counter("handler_calls_refused_total", "Calls rejected because the caller is not allowed or the handler is overloaded.", func(n *handlerNumbers) *metric.Number { return &n.refused })
-	h.GaugeFunc("handler_calls_running", "Calls that are running.", func(n *handlerNumbers) int { running, _ := n.load(); return running })
-	h.GaugeFunc("handler_calls_waiting", "Calls queued because of the concurrency limit.", func(n *handlerNumbers) int { _, waiting := n.load(); return waiting })
+	h := metric.NewSet[handlerMetrics](part, "function")
+	h.Counter("handler_calls_served_total", "Calls for which the function returned a response.", func(n *handlerMetrics) *metric.Number { return &n.served })
+	h.Counter("handler_calls_failed_total", "Calls for which the function returned an error or panicked.", func(n *handlerMetrics) *metric.Number { return &n.failed })
+	h.Counter("handler_calls_refused_total", "Calls rejected because the caller is not allowed or the handler is overloaded.", func(n *handlerMetrics) *metric.Number { return &n.refused })
+	h.GaugeFunc("handler_calls_running", "Calls that are running.", func(n *handlerMetrics) int { running, _ := n.load(); return running })
+	h.GaugeFunc("handler_calls_waiting", "Calls queued because of the concurrency limit.", func(n *handlerMetrics) int { _, waiting := n.load(); return waiting })
 	failures := h.Desc("handler_errors_total", "Calls for which the function returned an error, by code.", "code")
-	h.CollectExtra = func(f metric.Key, all []*handlerNumbers, out chan<- prometheus.Metric) {
+	h.CollectExtra = func(f metric.Key, all []*handlerMetrics, out chan<- prometheus.Metric) {
 		for code := range wire.Codes {
 			sum := int64(0)
 			for _, n := range all {
@@ -58,15 +58,15 @@ func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 			}
 		}
 	}
-	c := metric.NewSet[callerNumbers](part, "function")
-	c.Counter("caller_calls_answered_total", "Calls from this node that received a response or an error from the function.", func(n *callerNumbers) *metric.Number { return &n.answered })
-	c.Counter("caller_calls_failed_total", "Calls that failed without running the function.", func(n *callerNumbers) *metric.Number { return &n.failed })
-	c.Counter("caller_calls_unknown_total", "Calls whose outcome is unknown.", func(n *callerNumbers) *metric.Number { return &n.unknown })
-	c.Counter("caller_attempts_repeated_total", "Retries of calls.", func(n *callerNumbers) *metric.Number { return &n.retried })
+	c := metric.NewSet[callerMetrics](part, "function")
+	c.Counter("caller_calls_answered_total", "Calls from this node that received a response or an error from the function.", func(n *callerMetrics) *metric.Number { return &n.answered })
+	c.Counter("caller_calls_failed_total", "Calls that failed without running the function.", func(n *callerMetrics) *metric.Number { return &n.failed })
+	c.Counter("caller_calls_unknown_total", "Calls whose outcome is unknown.", func(n *callerMetrics) *metric.Number { return &n.unknown })
+	c.Counter("caller_attempts_repeated_total", "Retries of calls.", func(n *callerMetrics) *metric.Number { return &n.retried })
 	took := part.HistogramVec("handler_call_seconds", "Run time of the functions on this node.", buckets, "function")
 	calls := part.HistogramVec("caller_call_seconds", "Latency of calls from this node, including retries and waiting.", buckets, "function")
 	h.OnRemove = func(f metric.Key) { took.DeleteLabelValues(f.Name) }
 	c.OnRemove = func(f metric.Key) { calls.DeleteLabelValues(f.Name) }
-	m := &metrics{handlers: metric.Register(part, h), callers: metric.Register(part, c), took: took, calls: calls}
+	m := &metrics{handlers: metric.Register(part, h), callers: metric.Register(part, c), durations: took, calls: calls}
 	return m, part.Err()
 }

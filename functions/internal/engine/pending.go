@@ -10,11 +10,11 @@ import (
 
 // pending is the caller's state of a call in flight.
 type pending struct {
-	result chan result // capacity 1; every call gets exactly one result
-	timer  *time.Timer // used by await; stopped otherwise
-	bound  *bound
-	items  *items     // received items of a stream; nil for a single response
-	upload *remainder // unsent part of the request; nil if there was none
+	result  chan result // capacity 1; every call gets exactly one result
+	timer   *time.Timer // used by await; stopped otherwise
+	binding *clientBinding
+	items   *itemQueue // received items of a stream; nil for a single response
+	upload  *remainder // unsent part of the request; nil if there was none
 
 	// The following fields describe the message that is being received. They are guarded by the client's mutex.
 	body     []byte
@@ -26,7 +26,7 @@ type pending struct {
 
 // result is the outcome of an attempt.
 type result struct {
-	answer   []byte
+	body     []byte
 	response string // type of body; empty if it is the requested type
 	load     uint64
 	failure  *wire.Failure
@@ -35,7 +35,7 @@ type result struct {
 
 // getPending returns a pending call from the pool. Return it with putPending only after its result has been received,
 // because until then another goroutine may still send one.
-func (s *Service) pending() *pending {
+func (s *Service) getPending() *pending {
 	if p, ok := s.pendings.Get().(*pending); ok {
 		return p
 	}
@@ -44,7 +44,7 @@ func (s *Service) pending() *pending {
 	return p
 }
 
-func (s *Service) done(p *pending) {
+func (s *Service) putPending(p *pending) {
 	*p = pending{result: p.result, timer: p.timer}
 	s.pendings.Put(p)
 }
@@ -56,16 +56,16 @@ func (p *pending) await(ctx context.Context) (result, error) {
 		return r, nil
 	default:
 	}
-	var late <-chan time.Time
-	if l, ok := ctx.(*limited); ok && l.waited() == nil {
-		p.timer.Reset(time.Until(l.until))
+	var timeout <-chan time.Time
+	if l, ok := ctx.(*timeoutContext); ok && l.materialized() == nil {
+		p.timer.Reset(time.Until(l.deadline))
 		defer p.timer.Stop()
-		ctx, late = l.Context, p.timer.C
+		ctx, timeout = l.Context, p.timer.C
 	}
 	select {
 	case r := <-p.result:
 		return r, nil
-	case <-late:
+	case <-timeout:
 		return result{}, context.DeadlineExceeded
 	case <-ctx.Done():
 		return result{}, context.Cause(ctx)
@@ -90,8 +90,8 @@ func (p *pending) receive(f *wire.Frame) (r result, ended bool, err error) {
 		if p.missing > 0 {
 			return r, false, link.Violation("a message of call %d starts inside another message", f.Call)
 		}
-		p.body, p.missing, p.item, p.load = message(f), int(f.Size)-len(f.Body), f.Kind == wire.KindItem, f.Load
-		p.response = p.bound.response
+		p.body, p.missing, p.item, p.load = copyBody(f), int(f.Size)-len(f.Body), f.Kind == wire.KindItem, f.Load
+		p.response = p.binding.response
 	}
 	if p.missing > 0 {
 		return r, false, nil
@@ -99,7 +99,7 @@ func (p *pending) receive(f *wire.Frame) (r result, ended bool, err error) {
 	whole := p.body
 	p.body = nil
 	if !p.item {
-		return result{answer: whole, response: p.response, load: p.load}, true, nil
+		return result{body: whole, response: p.response, load: p.load}, true, nil
 	}
 	if p.items == nil || !p.items.put(whole, p.response) {
 		return r, false, link.Violation("call %d has more items than were requested", f.Call)

@@ -9,12 +9,12 @@ import (
 )
 
 // The frames of a call are assembled into items and one result. An invalid sequence is a protocol violation.
-func TestReceive(t *testing.T) {
+func TestReceiveAssemblesFrames(t *testing.T) {
 	t.Parallel()
 	frame := func(kind wire.Kind, size uint64, body string) wire.Frame {
 		return wire.Frame{Kind: kind, Size: size, Body: []byte(body), Load: 7}
 	}
-	full := strings.Repeat("x", window+1)
+	full := strings.Repeat("x", streamWindow+1)
 	for _, c := range []struct {
 		what   string
 		stream bool // the caller expects a stream
@@ -23,9 +23,9 @@ func TestReceive(t *testing.T) {
 		want   result // result of the last frame; zero if the call continues
 		err    string
 	}{
-		{what: "a response", frames: []wire.Frame{frame(wire.KindReply, 3, "one")}, want: result{answer: []byte("one"), response: "type", load: 7}},
+		{what: "a response", frames: []wire.Frame{frame(wire.KindReply, 3, "one")}, want: result{body: []byte("one"), response: "type", load: 7}},
 		{what: "a response in parts", frames: []wire.Frame{frame(wire.KindReply, 6, "on"), frame(wire.KindPart, 0, "e "), frame(wire.KindPart, 0, "1!")},
-			want: result{answer: []byte("one 1!"), response: "type", load: 7}},
+			want: result{body: []byte("one 1!"), response: "type", load: 7}},
 		{what: "half a response", frames: []wire.Frame{frame(wire.KindReply, 6, "one")}},
 		{what: "a failure", frames: []wire.Frame{{Kind: wire.KindFail, Failure: wire.Failure{Code: 5, Text: "no"}}},
 			want: result{failure: &wire.Failure{Code: 5, Text: "no"}}},
@@ -37,12 +37,12 @@ func TestReceive(t *testing.T) {
 		{what: "a part without a message", frames: []wire.Frame{frame(wire.KindPart, 0, "two")}, err: "more bytes than were announced"},
 		{what: "an item within another", stream: true, frames: []wire.Frame{frame(wire.KindItem, 4, "one"), frame(wire.KindItem, 1, "a")}, err: "starts inside another"},
 		{what: "items for a unary call", frames: []wire.Frame{frame(wire.KindItem, 1, "a")}, err: "more items than were requested"},
-		{what: "items beyond the window", stream: true, frames: []wire.Frame{frame(wire.KindItem, window+1, full), frame(wire.KindItem, 1, "a")},
+		{what: "items beyond the window", stream: true, frames: []wire.Frame{frame(wire.KindItem, streamWindow+1, full), frame(wire.KindItem, 1, "a")},
 			items: []string{full}, err: "more items than were requested"},
 	} {
-		p := &pending{bound: &bound{response: "type"}}
+		p := &pending{binding: &clientBinding{response: "type"}}
 		if c.stream {
-			p.items = &items{come: make(chan struct{}, 1), took: func(uint64) {}}
+			p.items = &itemQueue{signal: make(chan struct{}, 1), sendCredit: func(uint64) {}}
 		}
 		var got result
 		var ended bool

@@ -11,13 +11,13 @@ import (
 )
 
 // pooledFrame is a reusable frame with its bound Append method, which saves an allocation per frame.
-type outgoing struct {
+type pooledFrame struct {
 	frame  wire.Frame
 	append func([]byte) []byte
 }
 
-var spare = sync.Pool{New: func() any {
-	o := new(outgoing)
+var framePool = sync.Pool{New: func() any {
+	o := new(pooledFrame)
 	o.append = o.frame.Append
 	return o
 }}
@@ -28,67 +28,67 @@ var spare = sync.Pool{New: func() any {
 // If the message is larger than a frame, sendMessage returns a remainder, whose parts are interleaved with other frames
 // on the link. Until the remainder is done, the message must not be modified and no other message of the call may be
 // sent. unsent counts the unsent bytes, and may be nil.
-func sendMessage(ctx context.Context, l *peerlink.Link, f *wire.Frame, message []byte, waiting *atomic.Int64) (*remainder, error) {
-	if waiting != nil {
-		waiting.Add(int64(len(message)))
+func sendMessage(ctx context.Context, l *peerlink.Link, f *wire.Frame, message []byte, unsent *atomic.Int64) (*remainder, error) {
+	if unsent != nil {
+		unsent.Add(int64(len(message)))
 	}
-	o := spare.Get().(*outgoing)
+	o := framePool.Get().(*pooledFrame)
 	o.frame = *f
 	o.frame.Size = uint64(len(message))
 	o.frame.Body = message[:min(len(message), wire.MaxPart)]
 	err := l.Append(ctx, o.append)
 	o.frame = wire.Frame{}
-	spare.Put(o)
+	framePool.Put(o)
 	rest := message[min(len(message), wire.MaxPart):]
 	if err != nil {
 		rest = nil
 	}
-	if waiting != nil {
-		waiting.Add(int64(len(rest) - len(message)))
+	if unsent != nil {
+		unsent.Add(int64(len(rest) - len(message)))
 	}
 	if len(rest) == 0 {
 		return nil, err
 	}
-	m := &remainder{call: f.Call, rest: rest, waiting: waiting, gone: make(chan struct{})}
+	m := &remainder{call: f.Call, rest: rest, unsent: unsent, done: make(chan struct{})}
 	l.AddSource(m)
 	return m, nil
 }
 
 // remainder is the part of a message that did not fit into the first frame. It implements link.Source.
 type remainder struct {
-	call    uint64
-	rest    []byte
-	waiting *atomic.Int64
-	fate    atomic.Int32  // remainderPending, remainderWritten or remainderDropped
-	gone    chan struct{} // closed when no part is left to write; stays open if the link is closed first
+	call   uint64
+	rest   []byte
+	unsent *atomic.Int64
+	state  atomic.Int32  // remainderPending, remainderWritten or remainderDropped
+	done   chan struct{} // closed when no part is left to write; stays open if the link is closed first
 }
 
 // States of a remainder. The first transition from remainderPending is final.
 const (
-	waits   = iota // the last part has not been written
-	written        // the last part has been or is being written
-	dropped        // the peer does not need the rest
+	remainderPending = iota // the last part has not been written
+	remainderWritten        // the last part has been or is being written
+	remainderDropped        // the peer does not need the rest
 )
 
 func (m *remainder) Fill(out *link.Batch) (more bool) {
 	n := min(len(m.rest), wire.MaxPart)
-	if m.fate.Load() == dropped || n == len(m.rest) && !m.fate.CompareAndSwap(waits, written) {
+	if m.state.Load() == remainderDropped || n == len(m.rest) && !m.state.CompareAndSwap(remainderPending, remainderWritten) {
 		n = len(m.rest)
 	} else {
 		out.Frame((&wire.Frame{Kind: wire.KindPart, Call: m.call, Body: m.rest[:n]}).Append)
 	}
-	if m.waiting != nil {
-		m.waiting.Add(-int64(n))
+	if m.unsent != nil {
+		m.unsent.Add(-int64(n))
 	}
 	if m.rest = m.rest[n:]; len(m.rest) > 0 {
 		return true
 	}
-	close(m.gone)
+	close(m.done)
 	return false
 }
 
 // drop stops sending the message. It reports whether the peer is certain never to receive all of it. It may be called
 // at any time, and on a nil remainder.
 func (m *remainder) drop() bool {
-	return m != nil && (m.fate.CompareAndSwap(waits, dropped) || m.fate.Load() == dropped)
+	return m != nil && (m.state.CompareAndSwap(remainderPending, remainderDropped) || m.state.Load() == remainderDropped)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // A link stays open as long as the caller follows the protocol. Each violation returns a specific error.
-func TestFramesOfCallers(t *testing.T) {
+func TestServerValidatesFrames(t *testing.T) {
 	t.Parallel()
 	bind := wire.Frame{Kind: wire.KindBind, Binding: 1, Function: id.Of("f")}
 	call := wire.Frame{Kind: wire.KindCall, Binding: 1, Call: 1, Size: 4, Body: []byte("ab")}
@@ -36,11 +36,11 @@ func TestFramesOfCallers(t *testing.T) {
 		{"a duplicate call", []wire.Frame{bind, call, call}, "call 1 is already in flight"},
 		{"more bytes than announced", []wire.Frame{bind, call, part("cde")}, "more than its 4 bytes"},
 		{"a handler's frame", []wire.Frame{{Kind: wire.KindReply}}, "unexpected frame kind"},
-		{"too many types", many(large, wire.MaxBindings/wire.MaxType+1), "binding"},
+		{"too many types", numberedCopies(large, wire.MaxBindings/wire.MaxType+1), "binding"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			v := &server{
-				Link: peerlink.New(sink{}, frames), svc: &Service{node: &node.Node{}},
+				Link: peerlink.New(discardStream{}, frames), svc: &Service{node: &node.Node{}},
 				bindings: make(map[uint64]*binding), calls: make(map[uint64]*Call),
 			}
 			defer v.Writer.Abort(link.CodeCancelled)
@@ -59,7 +59,7 @@ func TestFramesOfCallers(t *testing.T) {
 }
 
 // numberedCopies returns n copies of a bind frame with distinct binding numbers.
-func many(f wire.Frame, n int) (all []wire.Frame) {
+func numberedCopies(f wire.Frame, n int) (all []wire.Frame) {
 	for i := range n {
 		f.Binding = uint64(i)
 		all = append(all, f)

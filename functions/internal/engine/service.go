@@ -35,7 +35,7 @@ import (
 var ErrClosed = errors.New("closed")
 
 // reconcileInterval is the maximum time between two passes of the loop while there are links.
-const tendEvery = time.Second
+const reconcileInterval = time.Second
 
 // Service serves and calls functions on one node.
 type Service struct {
@@ -48,7 +48,7 @@ type Service struct {
 	rt      service.Runtime
 	closing atomic.Bool   // no more handlers or callers can be created; written with mu held
 	running atomic.Int64  // number of running calls on this node
-	quiet   chan struct{} // capacity 1; signals that running has reached zero
+	idle    chan struct{} // capacity 1; signals that running has reached zero
 	// pendings is a pool of *pending. It is not global, because nodes in different synctest bubbles must not share
 	// timers.
 	pendings sync.Pool
@@ -60,23 +60,23 @@ type Service struct {
 	links    *peerlink.Table[*client]
 	// nextPass is closed and replaced by each pass of the loop. A pass follows each ticket check, and each link that
 	// opens or closes.
-	linked chan struct{}
-	served peerlink.Incoming // links from callers' nodes
+	nextPass chan struct{}
+	served   peerlink.Incoming // links from callers' nodes
 }
 
 // Start starts the service of a node. It is called by node.Attach.
 func Start(n *node.Node) (*Service, error) {
-	count, err := newMetrics(n.Metrics, metric.Label(n.NetworkName, n.Network))
+	m, err := newMetrics(n.Metrics, metric.Label(n.NetworkName, n.Network))
 	if err != nil {
 		return nil, fmt.Errorf("functions: %w", err)
 	}
 	s := &Service{
-		node: n, host: n.Host, self: n.ID(), log: n.Logger, metrics: count,
-		quiet:    make(chan struct{}, 1),
+		node: n, host: n.Host, self: n.ID(), log: n.Logger, metrics: m,
+		idle:     make(chan struct{}, 1),
 		handlers: make(map[id.ID]*Handler),
 		serving:  make(map[*Handler]struct{}),
 		callers:  make(map[*Caller]struct{}),
-		linked:   make(chan struct{}),
+		nextPass: make(chan struct{}),
 	}
 	s.rt.Init(n)
 	s.links = peerlink.Open(&s.mu, peerlink.Config[*client]{
@@ -102,10 +102,10 @@ var frames = peerlink.Frames{
 func (s *Service) reconcile() time.Time {
 	now := time.Now()
 	s.mu.Lock()
-	close(s.linked)
-	s.linked = make(chan struct{})
+	close(s.nextPass)
+	s.nextPass = make(chan struct{})
 	for c := range s.links.All() {
-		if c.busy(now) {
+		if c.inUse(now) {
 			s.links.Keep(c.Peer, now)
 		}
 	}
@@ -116,7 +116,7 @@ func (s *Service) reconcile() time.Time {
 		callers = append(callers, c)
 	}
 	var next time.Time // earliest time at which an admission verdict can change
-	tend := func(a *admission.Controller) {
+	maintain := func(a *admission.Controller) {
 		if a == nil {
 			return
 		}
@@ -127,15 +127,15 @@ func (s *Service) reconcile() time.Time {
 	serving := slices.Collect(maps.Keys(s.serving))
 	s.mu.Unlock()
 	for _, h := range serving {
-		h.expel()
-		tend(h.admission)
+		h.revokeStreams()
+		maintain(h.admission)
 	}
 	for _, c := range callers {
 		c.update(now)
-		tend(c.admission)
+		maintain(c.admission)
 	}
-	if busy && (next.IsZero() || next.Sub(now) > tendEvery) {
-		next = now.Add(tendEvery)
+	if busy && (next.IsZero() || next.Sub(now) > reconcileInterval) {
+		next = now.Add(reconcileInterval)
 	}
 	return next
 }
@@ -161,7 +161,7 @@ func (s *Service) link(ctx context.Context, peer id.PeerID) (*client, error) {
 		}
 		tries = failure.Failures
 		due := s.links.Need(peer, time.Now())
-		linked := s.linked
+		linked := s.nextPass
 		s.mu.Unlock()
 		if !due.IsZero() {
 			return nil, failure.Err // the link is in backoff after a failed attempt
@@ -180,12 +180,12 @@ func (s *Service) link(ctx context.Context, peer id.PeerID) (*client, error) {
 func (s *Service) peer(p id.PeerID) (discovery.PeerInfo, bool) { return s.node.Disc.Catalog().Get(p) }
 
 // peerName returns a peer's name for errors and logs.
-func (s *Service) called(p id.PeerID) string { return s.node.Names.Describe(p) }
+func (s *Service) peerName(p id.PeerID) string { return s.node.Names.Describe(p) }
 
 // formatRefusals returns one line per refusal, sorted.
-func (s *Service) describe(refusals map[id.PeerID]error) (out []string) {
+func (s *Service) formatRefusals(refusals map[id.PeerID]error) (out []string) {
 	for peer, why := range refusals {
-		out = append(out, s.called(peer)+": "+why.Error())
+		out = append(out, s.peerName(peer)+": "+why.Error())
 	}
 	slices.Sort(out)
 	return out
@@ -200,7 +200,7 @@ func (s *Service) Describe(n *status.Node) {
 		f := status.Function{ID: h.cfg.Function, Name: h.cfg.Name, Node: s.self, Serves: true, Online: true,
 			Calls: st.Served + st.Failed, Failed: st.Failed, Refused: st.Refused, Running: st.Running, Waiting: st.Waiting}
 		s.setRefusals(&f, h.Refusals())
-		describeTimes(&f, &h.latest)
+		setPercentiles(&f, &h.recent)
 		out = append(out, f)
 	}
 	shown := make(map[*Caller]bool) // streaming callers, which are shown with their parent
@@ -213,19 +213,19 @@ func (s *Service) Describe(n *status.Node) {
 		}
 		f := status.Function{ID: c.cfg.Function, Name: c.cfg.Name, Node: s.self}
 		s.setRefusals(&f, c.Refusals())
-		var took []*latest
+		var took []*latencyWindow
 		for _, c := range []*Caller{c, c.cfg.Streams} {
 			if c != nil {
-				took = append(took, &c.latest)
+				took = append(took, &c.recent)
 				if why := c.waitReason(); f.Reason == "" {
 					f.Reason, f.Code = why.Text, why.Code
 				}
-				f.Calls += uint64(c.numbers.answered.Get())
-				f.Failed += uint64(c.numbers.failed.Get() + c.numbers.unknown.Get())
+				f.Calls += uint64(c.metrics.answered.Get())
+				f.Failed += uint64(c.metrics.failed.Get() + c.metrics.unknown.Get())
 			}
 		}
 		f.Online = f.Reason == ""
-		describeTimes(&f, took...)
+		setPercentiles(&f, took...)
 		out = append(out, f)
 	}
 	s.mu.Unlock()
@@ -239,7 +239,7 @@ func (s *Service) Describe(n *status.Node) {
 func (s *Service) setRefusals(f *status.Function, byPeer map[id.PeerID]error) {
 	var lines reason.List
 	for peer, err := range byPeer {
-		lines.Add(refusalCode(err), s.called(peer)+": "+err.Error())
+		lines.Add(refusalCode(err), s.peerName(peer)+": "+err.Error())
 	}
 	slices.SortFunc(lines, func(a, b reason.Reason) int { return cmp.Compare(a.Text, b.Text) })
 	codes := make([]string, len(lines))

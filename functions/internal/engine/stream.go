@@ -7,44 +7,44 @@ import (
 )
 
 // ErrStopped is returned by Stream if yield returned false.
-var ErrLeft = errors.New("the caller stopped reading the stream")
+var ErrStopped = errors.New("the caller stopped reading the stream")
 
 // Stream runs a streaming function on one handler. It passes each item to yield until the stream is complete or yield
 // returns false.
-func (c *Caller) Stream(ctx context.Context, request []byte, take func(body []byte, types any) bool) error {
-	ctx, span := c.span(ctx)
-	err := c.stream(ctx, request, take)
-	if errors.Is(err, ErrLeft) {
-		_ = c.ended(ctx, nil)
+func (c *Caller) Stream(ctx context.Context, request []byte, yield func(body []byte, types any) bool) error {
+	ctx, span := c.startSpan(ctx)
+	err := c.stream(ctx, request, yield)
+	if errors.Is(err, ErrStopped) {
+		_ = c.finishCall(ctx, nil)
 		endSpan(span, nil)
 		return err
 	}
-	err = c.ended(ctx, err)
+	err = c.finishCall(ctx, err)
 	endSpan(span, err)
 	return err
 }
 
-func (c *Caller) stream(ctx context.Context, request []byte, take func(body []byte, types any) bool) error {
+func (c *Caller) stream(ctx context.Context, request []byte, yield func(body []byte, types any) bool) error {
 	var unknown error // error of an earlier attempt whose outcome is unknown
 	for {
-		k, err := c.pick(ctx)
+		cand, err := c.pick(ctx)
 		if err != nil {
-			return after(unknown, err)
+			return combineErrors(unknown, err)
 		}
-		begun := false
-		err = c.streamFrom(ctx, k, request, func(x item) error {
-			begun = true
-			types, err := c.types(x.response)
+		started := false
+		err = c.streamFrom(ctx, cand, request, func(x item) error {
+			started = true
+			types, err := c.decoderFor(x.response)
 			if err != nil {
 				return err
 			}
-			if !take(x.body, types) {
-				return ErrLeft
+			if !yield(x.body, types) {
+				return ErrStopped
 			}
 			return nil
 		})
-		if err == nil || begun || !c.again(ctx, err) {
-			return after(unknown, err)
+		if err == nil || started || !c.shouldRetry(ctx, err) {
+			return combineErrors(unknown, err)
 		}
 		if errors.Is(err, ErrUnknown) {
 			unknown = err
@@ -53,41 +53,41 @@ func (c *Caller) stream(ctx context.Context, request []byte, take func(body []by
 }
 
 // streamFrom runs the function on the handler cand. If yield panics, the call is canceled.
-func (c *Caller) streamFrom(ctx context.Context, k *candidate, request []byte, take func(item) error) (err error) {
+func (c *Caller) streamFrom(ctx context.Context, cand *candidate, request []byte, yield func(item) error) (err error) {
 	var r result
 	defer func() {
-		if err = c.settle(k, &r, err); err != nil {
-			c.failed(ctx, k, err)
+		if err = c.finishAttempt(cand, &r, err); err != nil {
+			c.traceAttemptFailed(ctx, cand, err)
 		}
 	}()
-	p := &pending{result: make(chan result, 1), items: &items{come: make(chan struct{}, 1)}}
-	a, err := c.begin(ctx, k, p, request)
+	p := &pending{result: make(chan result, 1), items: &itemQueue{signal: make(chan struct{}, 1)}}
+	a, err := c.startAttempt(ctx, cand, p, request)
 	if err != nil {
 		return err
 	}
-	defer a.stop()
-	p.items.took = a.took
-	err = ErrLeft // in case yield panics
-	r, err = c.receive(ctx, a, p, take)
+	defer a.cancel()
+	p.items.sendCredit = a.sendCredit
+	err = ErrStopped // in case yield panics
+	r, err = c.receive(ctx, a, p, yield)
 	return err
 }
 
 // receive passes the items of a stream to yield until the stream is complete.
-func (c *Caller) receive(ctx context.Context, a attempt, p *pending, take func(item) error) (r result, err error) {
+func (c *Caller) receive(ctx context.Context, a attempt, p *pending, yield func(item) error) (r result, err error) {
 	for ended := false; ; {
 		for x, ok := p.items.next(); ok; x, ok = p.items.next() {
 			if ctx.Err() != nil { // check here too, because the queue may never be empty
-				return result{}, fmt.Errorf("%w: %w", a.stop(), context.Cause(ctx))
+				return result{}, fmt.Errorf("%w: %w", a.cancel(), context.Cause(ctx))
 			}
-			if err := take(x); err != nil {
+			if err := yield(x); err != nil {
 				return result{}, err
 			}
 		}
 		if ended {
-			return r, a.ended(&r)
+			return r, a.stopUpload(&r)
 		}
 		if ctx.Err() != nil {
-			return result{}, fmt.Errorf("%w: %w", a.stop(), context.Cause(ctx))
+			return result{}, fmt.Errorf("%w: %w", a.cancel(), context.Cause(ctx))
 		}
 		r, ended = p.items.wait(ctx, p.result) // the result may overtake the signal for the last items
 	}

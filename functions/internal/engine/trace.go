@@ -26,7 +26,7 @@ func attributesOf(function string) trace.SpanStartEventOption {
 }
 
 // startSpan starts the caller's span of a call. The span is nil if the call is not traced.
-func (c *Caller) span(ctx context.Context) (context.Context, trace.Span) {
+func (c *Caller) startSpan(ctx context.Context) (context.Context, trace.Span) {
 	t := c.svc.node.Tracer
 	if !t.Traces(ctx) {
 		return ctx, nil
@@ -55,19 +55,19 @@ func endSpan(s trace.Span, err error) {
 
 // traceHandlerChosen records the chosen handler in the span of a call. The time before this event was spent waiting for
 // a handler.
-func (c *Caller) chosen(ctx context.Context, k *candidate) {
+func (c *Caller) traceHandlerChosen(ctx context.Context, cand *candidate) {
 	if c.svc.node.Tracer.Traces(ctx) {
-		trace.SpanFromContext(ctx).AddEvent("handler chosen", trace.WithAttributes(peerName.String(c.svc.called(k.peer))))
+		trace.SpanFromContext(ctx).AddEvent("handler chosen", trace.WithAttributes(peerName.String(c.svc.peerName(cand.peer))))
 	}
 }
 
 // traceAttemptFailed records an attempt without a response in the span of a call.
-func (c *Caller) failed(ctx context.Context, k *candidate, err error) {
+func (c *Caller) traceAttemptFailed(ctx context.Context, cand *candidate, err error) {
 	if _, answered := errors.AsType[*Failure](err); answered || !c.svc.node.Tracer.Traces(ctx) {
 		return
 	}
 	trace.SpanFromContext(ctx).AddEvent("attempt failed",
-		trace.WithAttributes(peerName.String(c.svc.called(k.peer)), attribute.String("reason", err.Error())))
+		trace.WithAttributes(peerName.String(c.svc.peerName(cand.peer)), attribute.String("reason", err.Error())))
 }
 
 // propagate adds the trace context to the first frame of a call, in the format that the peer supports.
@@ -85,7 +85,7 @@ func (c *client) propagate(ctx context.Context, f *wire.Frame) {
 }
 
 // setTraceParent stores the caller's trace context, which may be nil.
-func (c *Call) trace(parent *tracing.Parent, s *Service) {
+func (c *Call) setTraceParent(parent *tracing.Parent, s *Service) {
 	if parent != nil && s.node.Tracer != nil {
 		if c.parent = parent; parent.Sampled() {
 			c.arrived = time.Now()
@@ -95,13 +95,13 @@ func (c *Call) trace(parent *tracing.Parent, s *Service) {
 
 // serveTraced runs the program's function with the caller's trace context. If the trace is sampled, the function runs in a
 // span that starts when the request arrived.
-func (h *Handler) serveTraced(c *Call) (answer []byte, failure *wire.Failure) {
+func (h *Handler) serveTraced(c *Call) (body []byte, failure *wire.Failure) {
 	if !c.parent.Sampled() {
 		return h.cfg.Serve(c.parent.Context(&c.ctx), c)
 	}
 	ctx, s := h.svc.node.Tracer.Start(c.parent.Context(&c.ctx), h.cfg.Name, trace.SpanKindServer, attributesOf(h.cfg.Name),
-		trace.WithTimestamp(c.arrived), trace.WithAttributes(peerName.String(h.svc.called(c.caller))))
-	if c.unwait != nil {
+		trace.WithTimestamp(c.arrived), trace.WithAttributes(peerName.String(h.svc.peerName(c.caller))))
+	if c.stopExpiry != nil {
 		s.AddEvent("function starts") // the call has waited in the queue or for the rest of its request
 	}
 	returned := false
@@ -114,17 +114,17 @@ func (h *Handler) serveTraced(c *Call) (answer []byte, failure *wire.Failure) {
 		case failure != nil:
 			status := wire.CodeName(failure.Code)
 			s.SetAttributes(rpcStatus.String(status))
-			if faults[failure.Code] {
+			if serverErrorCodes[failure.Code] {
 				tracing.Fail(s, status, failure.Text)
 			}
 		}
 		s.End()
 	}()
-	answer, failure = h.cfg.Serve(ctx, c)
+	body, failure = h.cfg.Serve(ctx, c)
 	returned = true
-	return answer, failure
+	return body, failure
 }
 
 // serverErrorCodes are the codes that indicate a fault of the handler rather than of the call, as in the semantic
 // conventions for gRPC.
-var faults = map[uint64]bool{2: true, 4: true, 12: true, codeInternal: true, 14: true, 15: true}
+var serverErrorCodes = map[uint64]bool{2: true, 4: true, 12: true, codeInternal: true, 14: true, 15: true}

@@ -27,17 +27,17 @@ type Channel struct {
 	dropped atomic.Uint64
 	queued  func() int // returns the queue length; nil on the consumer's side
 
-	mu     sync.Mutex // guards the following fields
-	ended  chan struct{}
-	code   link.Code
-	detail string
-	until  time.Time
+	mu       sync.Mutex // guards the following fields
+	done     chan struct{}
+	code     link.Code
+	detail   string
+	closedAt time.Time
 }
 
 func newChannel(stream id.ID, producer, consumer id.PeerID, number uint32, keys []string, info discovery.PeerInfo) *Channel {
 	c := &Channel{
 		Stream: stream, Producer: producer, Consumer: consumer, Keys: keys, Number: number, Local: producer == consumer,
-		Since: time.Now(), ended: make(chan struct{}),
+		Since: time.Now(), done: make(chan struct{}),
 	}
 	c.info.Store(&info)
 	return c
@@ -53,19 +53,19 @@ func (c *Channel) Dropped() uint64 { return c.dropped.Load() }
 
 // Queued returns the number of items waiting for credit at the producer. It is zero on the consumer's side.
 func (c *Channel) Queued() int {
-	if c.queued == nil || !c.Live() {
+	if c.queued == nil || !c.IsOpen() {
 		return 0
 	}
 	return c.queued()
 }
 
 // Done returns a Go channel that is closed when c is closed.
-func (c *Channel) Ended() <-chan struct{} { return c.ended }
+func (c *Channel) Done() <-chan struct{} { return c.done }
 
 // IsOpen reports whether the channel is open.
-func (c *Channel) Live() bool {
+func (c *Channel) IsOpen() bool {
 	select {
-	case <-c.ended:
+	case <-c.done:
 		return false
 	default:
 		return true
@@ -73,7 +73,7 @@ func (c *Channel) Live() bool {
 }
 
 // Uptime returns the age of the channel, and whether it is still open.
-func (c *Channel) Uptime() (time.Duration, bool) { return time.Since(c.Since), c.Live() }
+func (c *Channel) Uptime() (time.Duration, bool) { return time.Since(c.Since), c.IsOpen() }
 
 // Reason returns why the channel was closed.
 func (c *Channel) Reason() (link.Code, string) {
@@ -83,12 +83,12 @@ func (c *Channel) Reason() (link.Code, string) {
 }
 
 // close marks the channel as closed. Only the first call has an effect.
-func (c *Channel) end(code link.Code, detail string) {
+func (c *Channel) close(code link.Code, detail string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.until.IsZero() {
-		c.code, c.detail, c.until = code, detail, time.Now()
-		close(c.ended)
+	if c.closedAt.IsZero() {
+		c.code, c.detail, c.closedAt = code, detail, time.Now()
+		close(c.done)
 	}
 }
 

@@ -7,15 +7,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/peerlink"
-	"github.com/mosaik-go/mosaik/streams/internal/fan"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
 // client is the consumer's end of a link to a peer that has producers.
 type client struct {
 	*peerlink.Link
-	svc    *Service
-	number uint32 // number of the most recent channel; owned by the loop
+	svc         *Service
+	lastChannel uint32 // number of the most recent channel; owned by the loop
 
 	mu      sync.Mutex               // guards all following fields
 	subs    map[uint32]*consumerSide // by channel number; nil once the link is closed
@@ -23,7 +23,7 @@ type client struct {
 }
 
 // Serve implements peerlink.Handler. It handles the frames from the producer's node.
-func (c *client) Serve() error { return each(c.In, c.handle) }
+func (c *client) Serve() error { return readFrames(c.In, c.handle) }
 
 func (c *client) handle(kind wire.Kind, body []byte) error {
 	switch kind {
@@ -32,14 +32,14 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 		if err := f.Decode(body); err != nil {
 			return link.Violation("data: %w", err)
 		}
-		return c.data(&f)
+		return c.handleData(&f)
 	case wire.KindTraces, wire.KindBaggage:
 		f := wire.Traces{Baggage: kind == wire.KindBaggage}
 		if err := f.Decode(body); err != nil {
 			return link.Violation("traces: %w", err)
 		}
-		if in := c.sub(f.Channel); in != nil && c.svc.node.Tracer != nil {
-			in.traces = f.Items
+		if cs := c.sub(f.Channel); cs != nil && c.svc.node.Tracer != nil {
+			cs.traces = f.Items
 		}
 	case wire.KindPing:
 	case wire.KindAccept:
@@ -47,27 +47,27 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 		if err := a.Decode(body); err != nil {
 			return link.Violation("accept: %w", err)
 		}
-		in := c.sub(a.Channel)
-		if in == nil {
+		cs := c.sub(a.Channel)
+		if cs == nil {
 			return nil // the subscription was canceled in the meantime
 		}
-		if in.channel.Load() != nil {
+		if cs.channel.Load() != nil {
 			return link.Violation("channel %d was accepted twice", a.Channel)
 		}
-		c.svc.open(in, a)
-		c.Control(wire.Credit{Channel: in.number}.Append) // confirms the acceptance
-		c.svc.post(func() { c.svc.accepted(in, a) })
+		c.svc.openChannel(cs, a)
+		c.Control(wire.Credit{Channel: cs.number}.Append) // confirms the acceptance
+		c.svc.post(func() { c.svc.handleAccept(cs, a) })
 	case wire.KindRefuse:
 		var f wire.Refuse
 		if err := f.Decode(body); err != nil {
 			return link.Violation("refuse: %w", err)
 		}
-		if in := c.sub(f.Channel); in != nil {
-			if in.channel.Load() != nil {
+		if cs := c.sub(f.Channel); cs != nil {
+			if cs.channel.Load() != nil {
 				return link.Violation("channel %d was accepted and then rejected", f.Channel)
 			}
-			c.forget(in)
-			c.svc.post(func() { c.svc.refused(in, f.Code, names.Line(f.Detail, wire.MaxDetail)) })
+			c.forget(cs)
+			c.svc.post(func() { c.svc.handleReject(cs, f.Code, names.Line(f.Detail, wire.MaxDetail)) })
 		}
 	case wire.KindEnd:
 		var e wire.End
@@ -75,17 +75,17 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 			return link.Violation("end: %w", err)
 		}
 		e.Detail = names.Line(e.Detail, wire.MaxDetail)
-		if in := c.sub(e.Channel); in != nil {
-			c.forget(in)
-			c.svc.post(func() { c.svc.ended(in, e) })
+		if cs := c.sub(e.Channel); cs != nil {
+			c.forget(cs)
+			c.svc.post(func() { c.svc.handleEnd(cs, e) })
 		}
 	case wire.KindRetry:
 		stream, err := wire.DecodeRetry(body)
 		if err != nil {
 			return link.Violation("retry: %w", err)
 		}
-		if c.noteRetry(stream) {
-			c.svc.post(func() { c.svc.retry(c) })
+		if c.addRetry(stream) {
+			c.svc.post(func() { c.svc.processRetries(c) })
 		}
 	default:
 		return link.Violation("unknown frame kind %d", kind)
@@ -94,24 +94,24 @@ func (c *client) handle(kind wire.Kind, body []byte) error {
 }
 
 // handleData validates a data frame and adds its items to the consumer's queue.
-func (c *client) data(f *wire.Data) error {
-	in := c.sub(f.Channel)
-	if in == nil {
+func (c *client) handleData(f *wire.Data) error {
+	cs := c.sub(f.Channel)
+	if cs == nil {
 		return nil // the subscription was canceled in the meantime
 	}
-	ch := in.channel.Load()
+	ch := cs.channel.Load()
 	if ch == nil {
 		return link.Violation("items on channel %d, which was not accepted", f.Channel)
 	}
-	count, payload, ok := fan.Measure(f.Items)
+	count, payload, ok := fanout.Measure(f.Items)
 	if !ok {
 		return link.Violation("malformed items")
 	}
-	if err := in.admit(count, len(f.Items)); err != nil {
+	if err := cs.checkCredit(count, len(f.Items)); err != nil {
 		return err
 	}
-	if n := len(in.traces); n > 0 && in.traces[n-1].Item >= count {
-		return link.Violation("trace context for item %d in a frame of %d items", in.traces[n-1].Item, count)
+	if n := len(cs.traces); n > 0 && cs.traces[n-1].Item >= count {
+		return link.Violation("trace context for item %d in a frame of %d items", cs.traces[n-1].Item, count)
 	}
 	gap := Gap{}
 	if f.Lost > 0 {
@@ -120,8 +120,8 @@ func (c *client) data(f *wire.Data) error {
 	}
 	ch.items.Add(uint64(count))
 	ch.bytes.Add(uint64(payload))
-	items, pooled := pack(f.Items)
-	in.src.putPooled(in, items, pooled, count, gap, f.Last)
+	items, pooled := copyItems(f.Items)
+	cs.src.putPooled(cs, items, pooled, count, gap, f.Last)
 	return nil
 }
 
@@ -131,18 +131,18 @@ func (c *client) sub(channel uint32) *consumerSide {
 	return c.subs[channel]
 }
 
-func (c *client) forget(in *consumerSide) {
+func (c *client) forget(cs *consumerSide) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.subs, in.number)
+	delete(c.subs, cs.number)
 }
 
 // addRetry records that the peer has requested a retry for a stream. It reports whether this is the first request since
 // processRetries last ran.
-func (c *client) noteRetry(stream id.ID) (first bool) {
+func (c *client) addRetry(stream id.ID) (first bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, there := c.retries[stream]; there || len(c.retries) >= maxRetries {
+	if _, exists := c.retries[stream]; exists || len(c.retries) >= maxRetries {
 		return false
 	}
 	c.retries[stream] = struct{}{}
@@ -150,15 +150,15 @@ func (c *client) noteRetry(stream id.ID) (first bool) {
 }
 
 // processRetries schedules a new attempt for all subscriptions for which the peer has requested a retry.
-func (s *Service) retry(c *client) {
+func (s *Service) processRetries(c *client) {
 	c.mu.Lock()
 	streams := c.retries
 	c.retries = make(map[id.ID]struct{})
 	c.mu.Unlock()
-	_, sources := s.everything()
+	_, sources := s.snapshot()
 	for _, src := range sources {
 		if _, ok := streams[src.cfg.Stream]; ok {
-			s.encourage(src, c.Peer)
+			s.retryProducer(src, c.Peer)
 		}
 	}
 }

@@ -14,374 +14,374 @@ import (
 
 // Timeouts and limits on the consumer's side.
 const (
-	answerTimeout = 45 * time.Second       // for the response to a subscribe frame; allows for ticket checks
-	partingTime   = 3 * time.Second        // for the last items of a producer that has withdrawn the stream
-	steadyAfter   = 5 * time.Second        // a subscription that stays open this long resets the backoff
-	syncTimeout   = 10 * time.Second       // for a catalog sync with a producer's node
-	promptPause   = 250 * time.Millisecond // between attempts that the producer triggers
-	maxRetries    = maxChannels            // pending retry requests of one peer
+	subscribeTimeout = 45 * time.Second       // for the response to a subscribe frame; allows for ticket checks
+	withdrawGrace    = 3 * time.Second        // for the last items of a producer that has withdrawn the stream
+	backoffResetAge  = 5 * time.Second        // a subscription that stays open this long resets the backoff
+	syncTimeout      = 10 * time.Second       // for a catalog sync with a producer's node
+	minRetryInterval = 250 * time.Millisecond // between attempts that the producer triggers
+	maxRetries       = maxChannels            // pending retry requests of one peer
 )
 
 // subscriptionState is the state of a subscription.
 type subscriptionState uint8
 
 const (
-	subIdle   subscriptionState = iota // waiting for the backoff or for the link
-	subAsking                          // waiting for the producer's response
-	subUp                              // receiving items
+	subIdle       subscriptionState = iota // waiting for the backoff or for the link
+	subRequesting                          // waiting for the producer's response
+	subOpen                                // receiving items
 )
 
 // subscription is the state of one consumer with respect to one producer. It exists from the first attempt until the
 // producer withdraws the stream, and survives reconnects. It is owned by the loop.
 type subscription struct {
-	src      *Source
-	peer     id.PeerID
-	state    subscriptionState
-	in       *consumerSide     // current attempt or open channel; nil in state subIdle
-	window   wire.Window       // window of the last accepted attempt; zero before the first
-	asked    time.Time         // when the subscription entered subRequesting or subOpen
-	version  discovery.Version // version of the producer's entry in the last pass
-	unlisted time.Time         // when the producer stopped announcing the stream; zero if it does
-	attempts attempts
-	syncing  bool        // a catalog sync or a schema request is in flight
-	schema   wire.Schema // the producer's schema; zero means the consumer's schema
-	decoder  any         // decoder for schema; nil means the consumer's codec
-	slow     bool        // the last channel was closed because the consumer was too slow
-	prompted time.Time   // time of the latest attempt that the producer triggered; may be in the future
-	denied   string      // why the consumer does not allow the producer; empty if it does
-	round    uint64      // last pass in which the producer announced the stream
-	spare    bool        // not needed, because there are enough nearer producers
+	src          *Source
+	peer         id.PeerID
+	state        subscriptionState
+	side         *consumerSide     // current attempt or open channel; nil in state subIdle
+	window       wire.Window       // window of the last accepted attempt; zero before the first
+	stateSince   time.Time         // when the subscription entered subRequesting or subOpen
+	version      discovery.Version // version of the producer's entry in the last pass
+	withdrawnAt  time.Time         // when the producer stopped announcing the stream; zero if it does
+	retry        retryState
+	syncing      bool        // a catalog sync or a schema request is in flight
+	schema       wire.Schema // the producer's schema; zero means the consumer's schema
+	decoder      any         // decoder for schema; nil means the consumer's codec
+	slow         bool        // the last channel was closed because the consumer was too slow
+	triggeredAt  time.Time   // time of the latest attempt that the producer triggered; may be in the future
+	denied       string      // why the consumer does not allow the producer; empty if it does
+	lastSeenPass uint64      // last pass in which the producer announced the stream
+	standby      bool        // not needed, because there are enough nearer producers
 }
 
 // reconcileSource opens and closes the subscriptions of a source to match the catalog.
-func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *schedule) {
+func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *pass) {
 	for p := range catalog.WithStream(src.cfg.Stream) {
-		s.consider(src, p, plan)
+		s.trackProducer(src, p, plan)
 	}
 	if _, _, ok := s.Borrow(src.cfg.Stream); ok && !src.cfg.RemoteOnly {
-		s.consider(src, catalog.Local(), plan)
+		s.trackProducer(src, catalog.Local(), plan)
 	}
 	if src.cfg.Nearest > 0 {
-		s.choose(src, catalog, plan)
+		s.chooseNearest(src, catalog, plan)
 	}
-	for _, t := range src.subs {
-		if t.denied == "" && (!t.spare || t.state != subIdle) {
+	for _, sub := range src.subs {
+		if sub.denied == "" && (!sub.standby || sub.state != subIdle) {
 			s.mu.Lock()
-			s.links.Keep(t.peer, plan.now)
+			s.links.Keep(sub.peer, plan.now)
 			s.mu.Unlock()
 		}
-		if t.round == plan.round {
-			t.unlisted = time.Time{}
-			s.advance(t, plan)
+		if sub.lastSeenPass == plan.number {
+			sub.withdrawnAt = time.Time{}
+			s.advance(sub, plan)
 			continue
 		}
-		if t.unlisted.IsZero() {
-			t.unlisted = plan.now
+		if sub.withdrawnAt.IsZero() {
+			sub.withdrawnAt = plan.now
 		}
 		// A producer that closes gracefully first sends its queued items, and these frames may arrive after its updated
 		// peer entry.
-		end := t.unlisted.Add(partingTime)
+		end := sub.withdrawnAt.Add(withdrawGrace)
 		// a local producer is still draining its queues
-		if t.in != nil && t.in.producer != nil && s.sinkOf(src.cfg.Stream) != nil {
-			end = plan.now.Add(partingTime)
+		if sub.side != nil && sub.side.producer != nil && s.sinkOf(src.cfg.Stream) != nil {
+			end = plan.now.Add(withdrawGrace)
 		}
-		if t.state != subIdle && plan.now.Before(end) {
-			plan.at(end)
+		if sub.state != subIdle && plan.now.Before(end) {
+			plan.wakeAt(end)
 			continue
 		}
-		s.sever(t, link.CodeSuccess, "the producer has withdrawn the stream")
-		delete(src.subs, t.peer)
+		s.unsubscribe(sub, link.CodeSuccess, "the producer has withdrawn the stream")
+		delete(src.subs, sub.peer)
 	}
-	plan.at(src.admission.Tick(plan.now))
+	plan.wakeAt(src.admission.Tick(plan.now))
 }
 
 // trackProducer creates the subscription for a producer if necessary, and checks whether the producer is allowed.
-func (s *Service) consider(src *Source, p discovery.PeerInfo, plan *schedule) {
-	t := src.subs[p.ID()]
-	if t == nil {
-		t = &subscription{src: src, peer: p.ID(), version: p.Version()}
-		src.subs[p.ID()] = t
+func (s *Service) trackProducer(src *Source, p discovery.PeerInfo, plan *pass) {
+	sub := src.subs[p.ID()]
+	if sub == nil {
+		sub = &subscription{src: src, peer: p.ID(), version: p.Version()}
+		src.subs[p.ID()] = sub
 	}
-	t.round = plan.round
-	if t.version != p.Version() {
-		t.version = p.Version()
-		t.attempts.hurry()
+	sub.lastSeenPass = plan.number
+	if sub.version != p.Version() {
+		sub.version = p.Version()
+		sub.retry.retryNow()
 		s.mu.Lock()
 		s.links.Retry(p.ID())
 		s.mu.Unlock()
 	}
 	verdict := src.admission.Check(p, plan.now)
-	t.denied = verdict.Reason
-	if verdict.Decision != admission.Allowed && t.state != subIdle {
-		s.sever(t, link.CodeStreamNotAllowed, verdict.Reason)
+	sub.denied = verdict.Reason
+	if verdict.Decision != admission.Allowed && sub.state != subIdle {
+		s.unsubscribe(sub, link.CodeStreamNotAllowed, verdict.Reason)
 	}
 }
 
 // advance performs the next due step of a subscription whose producer announces the stream.
-func (s *Service) advance(t *subscription, plan *schedule) {
-	plan.soon()
+func (s *Service) advance(sub *subscription, plan *pass) {
+	plan.wakeSoon()
 	switch {
-	case t.state == subUp:
-		t.src.watch(t.in)
-	case t.state == subAsking && plan.now.Sub(t.asked) > answerTimeout:
-		s.sever(t, link.CodeTimeout, "the producer did not respond")
-		s.failed(t, link.CodeTimeout, "the producer did not respond", false)
-	case t.state != subIdle || t.denied != "" || t.spare || t.syncing:
-	case !t.attempts.due(plan.now):
-		if !t.attempts.resting {
-			plan.at(t.attempts.last.NextAttempt)
+	case sub.state == subOpen:
+		sub.src.expediteCredit(sub.side)
+	case sub.state == subRequesting && plan.now.Sub(sub.stateSince) > subscribeTimeout:
+		s.unsubscribe(sub, link.CodeTimeout, "the producer did not respond")
+		s.recordFailure(sub, link.CodeTimeout, "the producer did not respond", false)
+	case sub.state != subIdle || sub.denied != "" || sub.standby || sub.syncing:
+	case !sub.retry.due(plan.now):
+		if !sub.retry.gaveUp {
+			plan.wakeAt(sub.retry.last.NextAttempt)
 		}
-	case t.window.Items > 0 && t.src.full(t.peer, t.window): // the source wakes the loop when it has room
-	case t.peer == s.self:
-		s.askHere(t)
+	case sub.window.Items > 0 && sub.src.backlogged(sub.peer, sub.window): // the source wakes the loop when it has room
+	case sub.peer == s.self:
+		s.subscribeLocal(sub)
 	default:
 		s.mu.Lock()
-		plan.at(s.links.Need(t.peer, plan.now))
-		c, linked := s.links.Get(t.peer)
+		plan.wakeAt(s.links.Need(sub.peer, plan.now))
+		c, linked := s.links.Get(sub.peer)
 		s.mu.Unlock()
 		if linked {
-			s.ask(t, c)
+			s.subscribeRemote(sub, c)
 		}
 	}
 }
 
 // request returns the subscribe frame for the next attempt, without a channel number.
-func (t *subscription) request() wire.Subscribe {
-	c := &t.src.cfg
+func (sub *subscription) request() wire.Subscribe {
+	c := &sub.src.cfg
 	schema := c.Schema
-	if t.schema != (wire.Schema{}) {
-		schema = t.schema
+	if sub.schema != (wire.Schema{}) {
+		schema = sub.schema
 	}
-	sub := wire.Subscribe{
+	frame := wire.Subscribe{
 		Stream:      c.Stream,
 		Fingerprint: schema.Fingerprint,
 		Codec:       schema.Codec,
 		Window:      wire.Window{Items: uint32(c.Window.Items), Bytes: uint32(c.Window.Bytes)},
 		Keys:        c.Keys,
 	}
-	if at, ok := t.src.position(t.peer); ok {
-		sub.Resume, sub.Epoch, sub.Position = true, at.epoch, at.last
+	if at, ok := sub.src.position(sub.peer); ok {
+		frame.Resume, frame.Epoch, frame.Position = true, at.epoch, at.last
 	}
-	return sub
+	return frame
 }
 
-func (s *Service) asking(t *subscription, in *consumerSide) {
-	t.state, t.in, t.asked = subAsking, in, time.Now()
+func (s *Service) markRequesting(sub *subscription, cs *consumerSide) {
+	sub.state, sub.side, sub.stateSince = subRequesting, cs, time.Now()
 }
 
 // subscribeRemote sends a subscribe frame to a peer.
-func (s *Service) ask(t *subscription, c *client) {
-	sub := t.request()
-	c.number++
-	sub.Channel = c.number
-	in := &consumerSide{src: t.src, peer: t.peer, sub: t, number: c.number, window: sub.Window, slow: t.slow, client: c, decoder: t.decoder}
+func (s *Service) subscribeRemote(sub *subscription, c *client) {
+	frame := sub.request()
+	c.lastChannel++
+	frame.Channel = c.lastChannel
+	cs := &consumerSide{src: sub.src, peer: sub.peer, sub: sub, number: c.lastChannel, window: frame.Window, slow: sub.slow, client: c, decoder: sub.decoder}
 	c.mu.Lock()
 	if c.subs == nil {
 		c.mu.Unlock()
 		return // the link is closed, and the loop will be notified
 	}
-	c.subs[in.number] = in
+	c.subs[cs.number] = cs
 	c.mu.Unlock()
-	s.asking(t, in)
-	c.Control(sub.Append)
+	s.markRequesting(sub, cs)
+	c.Control(frame.Append)
 }
 
 // subscribeLocal subscribes to the producer on this node.
-func (s *Service) askHere(t *subscription) {
-	sub := t.request()
-	s.here++
-	sub.Channel = s.here
-	in := &consumerSide{src: t.src, peer: t.peer, sub: t, number: s.here, window: sub.Window, slow: t.slow, decoder: t.decoder}
-	s.asking(t, in)
-	s.receive(&request{local: in, sub: sub, peer: s.self, since: time.Now()})
+func (s *Service) subscribeLocal(sub *subscription) {
+	frame := sub.request()
+	s.lastLocalChannel++
+	frame.Channel = s.lastLocalChannel
+	cs := &consumerSide{src: sub.src, peer: sub.peer, sub: sub, number: s.lastLocalChannel, window: frame.Window, slow: sub.slow, decoder: sub.decoder}
+	s.markRequesting(sub, cs)
+	s.handleRequest(&request{local: cs, sub: frame, peer: s.self, since: time.Now()})
 }
 
 // handleAccept moves a subscription to the state subOpen. For a remote producer, the link's reader has already called
 // openChannel.
-func (s *Service) accepted(in *consumerSide, a wire.Accept) {
-	if in.producer != nil {
-		s.open(in, a)
+func (s *Service) handleAccept(cs *consumerSide, a wire.Accept) {
+	if cs.producer != nil {
+		s.openChannel(cs, a)
 	}
-	t := in.sub
-	if t.in != in || t.state != subAsking { // canceled in the meantime
-		ch := in.channel.Load()
-		ch.end(link.CodeCancelled, "")
-		t.src.roster.remove(ch)
+	sub := cs.sub
+	if sub.side != cs || sub.state != subRequesting { // canceled in the meantime
+		ch := cs.channel.Load()
+		ch.close(link.CodeCancelled, "")
+		sub.src.channelSet.remove(ch)
 		return
 	}
-	t.state, t.asked, t.slow, t.window = subUp, time.Now(), false, in.window
-	t.src.metrics.producers.Add(1)
-	s.log.Debug("subscribed", "stream", in.src.cfg.Name, "peer", in.peer)
+	sub.state, sub.stateSince, sub.slow, sub.window = subOpen, time.Now(), false, cs.window
+	sub.src.metrics.producers.Add(1)
+	s.log.Debug("subscribed", "stream", cs.src.cfg.Name, "peer", cs.peer)
 }
 
 // openChannel creates and publishes the channel of an accepted subscription, and queues a gap for any missed items. It
 // must be called before the first item arrives.
-func (s *Service) open(in *consumerSide, a wire.Accept) {
-	info, known := s.disc.Catalog().Get(in.peer)
+func (s *Service) openChannel(cs *consumerSide, a wire.Accept) {
+	info, known := s.disc.Catalog().Get(cs.peer)
 	if !known {
 		info = discovery.PeerInfo{}
 	}
-	before, resumed := in.src.position(in.peer)
-	in.epoch = a.Epoch
-	in.patience.Store(patient)
+	before, resumed := cs.src.position(cs.peer)
+	cs.epoch = a.Epoch
+	cs.creditShift.Store(creditShiftDefault)
 	// The producer may shrink the requested window, but not grow it.
-	in.window = wire.Window{Items: min(in.window.Items, a.Window.Items), Bytes: min(in.window.Bytes, a.Window.Bytes)}
-	ch := newChannel(in.src.cfg.Stream, in.peer, s.self, in.number, in.src.cfg.Keys, info)
-	in.src.noteEpoch(in.peer, position{a.Epoch, a.Position})
-	in.channel.Store(ch)
-	in.src.roster.add(ch)
-	if !ch.Live() { // closed in the meantime
-		in.src.roster.remove(ch)
+	cs.window = wire.Window{Items: min(cs.window.Items, a.Window.Items), Bytes: min(cs.window.Bytes, a.Window.Bytes)}
+	ch := newChannel(cs.src.cfg.Stream, cs.peer, s.self, cs.number, cs.src.cfg.Keys, info)
+	cs.src.setPosition(cs.peer, position{a.Epoch, a.Position})
+	cs.channel.Store(ch)
+	cs.src.channelSet.add(ch)
+	if !ch.IsOpen() { // closed in the meantime
+		cs.src.channelSet.remove(ch)
 	}
 	switch {
 	case !resumed:
 	case before.epoch != a.Epoch:
-		in.src.put(in, nil, 0, Gap{Lost: a.Lost, Cause: Restarted}, 0)
+		cs.src.put(cs, nil, 0, Gap{Lost: a.Lost, Cause: Restarted}, 0)
 	case a.Lost > 0:
 		cause := Away
-		if in.slow {
+		if cs.slow {
 			cause = Lagged
 		}
-		in.src.put(in, nil, 0, Gap{Lost: a.Lost, Exact: a.Exact, Cause: cause}, 0)
+		cs.src.put(cs, nil, 0, Gap{Lost: a.Lost, Exact: a.Exact, Cause: cause}, 0)
 	}
 	ch.dropped.Add(a.Lost)
 }
 
 // handleReject handles the producer's rejection of a subscription.
-func (s *Service) refused(in *consumerSide, code link.Code, detail string) {
-	t := in.sub
-	if t.in != in {
+func (s *Service) handleReject(cs *consumerSide, code link.Code, detail string) {
+	sub := cs.sub
+	if sub.side != cs {
 		return
 	}
-	t.free()
-	s.failed(t, code, detail, true)
-	if code == link.CodeUnknownPeer && t.peer != s.self {
-		s.introduce(t)
+	sub.setIdle()
+	s.recordFailure(sub, code, detail, true)
+	if code == link.CodeUnknownPeer && sub.peer != s.self {
+		s.syncCatalog(sub)
 	}
 	if code == link.CodeStreamSchemaMismatch {
-		s.learn(t)
+		s.resolveSchema(sub)
 	}
 	s.rt.Wake()
 }
 
 // syncCatalog syncs the catalog with the producer's node, so that it learns about this node.
-func (s *Service) introduce(t *subscription) {
-	info, known := s.disc.Catalog().Get(t.peer)
-	if !known || t.syncing {
+func (s *Service) syncCatalog(sub *subscription) {
+	info, known := s.disc.Catalog().Get(sub.peer)
+	if !known || sub.syncing {
 		return
 	}
-	t.syncing = true
+	sub.syncing = true
 	s.rt.Tasks.Go(func() {
 		ctx, cancel := context.WithTimeout(s.rt.Context(), syncTimeout)
 		defer cancel()
 		err := s.disc.SyncWith(ctx, info.Addr())
 		s.post(func() {
-			t.syncing = false
+			sub.syncing = false
 			if err == nil {
-				t.prompt(time.Now())
+				sub.triggerRetry(time.Now())
 			} else {
-				s.log.Debug("cannot sync the catalog with a producer", "peer", t.peer, "err", err)
+				s.log.Debug("cannot sync the catalog with a producer", "peer", sub.peer, "err", err)
 			}
 		})
 	})
 }
 
 // handleEnd handles a subscription that was closed by the producer or by the loss of the link.
-func (s *Service) ended(in *consumerSide, e wire.End) {
-	in.closed.Store(true)
+func (s *Service) handleEnd(cs *consumerSide, e wire.End) {
+	cs.closed.Store(true)
 	if e.Lost > 0 {
-		in.src.put(in, nil, 0, Gap{Lost: e.Lost, Exact: true, Cause: Lagged}, e.Last)
-		if ch := in.channel.Load(); ch != nil {
+		cs.src.put(cs, nil, 0, Gap{Lost: e.Lost, Exact: true, Cause: Lagged}, e.Last)
+		if ch := cs.channel.Load(); ch != nil {
 			ch.dropped.Add(e.Lost)
 		}
 	}
-	t := in.sub
-	if t.in != in {
+	sub := cs.sub
+	if sub.side != cs {
 		return
 	}
-	up := t.state == subUp
-	s.close(in, e.Code, e.Detail)
-	t.slow = t.slow || e.Code == link.CodeStreamTooSlow
-	if up && time.Since(t.asked) >= steadyAfter {
-		t.attempts.settled()
+	up := sub.state == subOpen
+	s.closeChannel(cs, e.Code, e.Detail)
+	sub.slow = sub.slow || e.Code == link.CodeStreamTooSlow
+	if up && time.Since(sub.stateSince) >= backoffResetAge {
+		sub.retry.reset()
 	}
-	s.failed(t, e.Code, e.Detail, true)
+	s.recordFailure(sub, e.Code, e.Detail, true)
 	s.rt.Wake()
 }
 
 // recordFailure records why a subscription is not open, and schedules the next attempt.
-func (s *Service) failed(t *subscription, code link.Code, detail string, remote bool) {
-	t.attempts.failed(t.src.cfg.Backoff, Refusal{Peer: t.peer, Code: code, Detail: detail, Remote: remote}, time.Now())
-	s.metrics.refused(code)
+func (s *Service) recordFailure(sub *subscription, code link.Code, detail string, remote bool) {
+	sub.retry.recordFailure(sub.src.cfg.Backoff, Refusal{Peer: sub.peer, Code: code, Detail: detail, Remote: remote}, time.Now())
+	s.metrics.countRefusal(code)
 }
 
 // retryProducer schedules a new attempt to subscribe to a peer, if the subscription is idle.
-func (s *Service) encourage(src *Source, peer id.PeerID) {
-	if t := src.subs[peer]; t != nil && t.state == subIdle {
-		t.prompt(time.Now())
+func (s *Service) retryProducer(src *Source, peer id.PeerID) {
+	if sub := src.subs[peer]; sub != nil && sub.state == subIdle {
+		sub.triggerRetry(time.Now())
 		s.rt.Wake()
 	}
 }
 
 // triggerRetry schedules an attempt in response to a message from the producer. Such attempts are at least
 // minRetryInterval apart.
-func (t *subscription) prompt(now time.Time) {
-	t.attempts.hurry()
-	switch due := t.prompted.Add(promptPause); {
-	case now.Before(t.prompted): // an attempt is already scheduled
+func (sub *subscription) triggerRetry(now time.Time) {
+	sub.retry.retryNow()
+	switch due := sub.triggeredAt.Add(minRetryInterval); {
+	case now.Before(sub.triggeredAt): // an attempt is already scheduled
 	case now.Before(due):
-		t.prompted = due
+		sub.triggeredAt = due
 	default:
-		t.prompted = now
+		sub.triggeredAt = now
 	}
-	t.attempts.last.NextAttempt = t.prompted
+	sub.retry.last.NextAttempt = sub.triggeredAt
 }
 
 // unsubscribe cancels the current attempt or channel of a subscription from the consumer's side.
-func (s *Service) sever(t *subscription, code link.Code, detail string) {
-	in := t.in
-	if in == nil {
+func (s *Service) unsubscribe(sub *subscription, code link.Code, detail string) {
+	cs := sub.side
+	if cs == nil {
 		return
 	}
-	in.closed.Store(true)
-	if in.client != nil {
-		in.client.forget(in)
-		in.client.Control(wire.Cancel{Channel: in.number, Code: code}.Append)
+	cs.closed.Store(true)
+	if cs.client != nil {
+		cs.client.forget(cs)
+		cs.client.Control(wire.Cancel{Channel: cs.number, Code: code}.Append)
 	}
-	if in.producer != nil {
-		in.producer.close(code, "the consumer canceled the subscription", false)
-	} else if in.client == nil {
-		s.withdrawRequest(in)
+	if cs.producer != nil {
+		cs.producer.close(code, "the consumer canceled the subscription", false)
+	} else if cs.client == nil {
+		s.withdrawRequest(cs)
 	}
-	s.close(in, code, detail)
+	s.closeChannel(cs, code, detail)
 }
 
 // withdrawRequest removes a local request that is waiting for a ticket check.
-func (s *Service) withdrawRequest(in *consumerSide) {
-	s.waiting = slices.DeleteFunc(s.waiting, func(r *request) bool { return r.local == in })
+func (s *Service) withdrawRequest(cs *consumerSide) {
+	s.pendingRequests = slices.DeleteFunc(s.pendingRequests, func(r *request) bool { return r.local == cs })
 }
 
 // closeChannel cleans up after the current attempt or channel of a subscription, regardless of which side closed it.
-func (s *Service) close(in *consumerSide, code link.Code, detail string) {
-	t := in.sub
-	if t.state == subUp {
-		t.src.metrics.producers.Add(-1)
+func (s *Service) closeChannel(cs *consumerSide, code link.Code, detail string) {
+	sub := cs.sub
+	if sub.state == subOpen {
+		sub.src.metrics.producers.Add(-1)
 	}
-	if ch := in.channel.Load(); ch != nil {
-		ch.end(code, detail)
-		t.src.roster.remove(ch)
+	if ch := cs.channel.Load(); ch != nil {
+		ch.close(code, detail)
+		sub.src.channelSet.remove(ch)
 	}
-	t.free()
-	s.log.Debug("subscription closed", "stream", in.src.cfg.Name, "peer", in.peer,
+	sub.setIdle()
+	s.log.Debug("subscription closed", "stream", cs.src.cfg.Name, "peer", cs.peer,
 		"reason", code.Explain(detail))
 }
 
-func (t *subscription) free() { t.state, t.in = subIdle, nil }
+func (sub *subscription) setIdle() { sub.state, sub.side = subIdle, nil }
 
 // unsubscribeAll cancels all subscriptions of a closed consumer.
-func (s *Service) drop(src *Source, code link.Code) {
-	for _, t := range src.subs {
-		s.sever(t, code, "the consumer was closed")
+func (s *Service) unsubscribeAll(src *Source, code link.Code) {
+	for _, sub := range src.subs {
+		s.unsubscribe(sub, code, "the consumer was closed")
 	}
 	clear(src.subs)
 }

@@ -13,26 +13,26 @@ import (
 
 // maxReasonRequests limits the number of concurrent requests for a reason. Beyond the limit, the status shows
 // deniedDetail.
-const whysMost = 16
+const maxReasonRequests = 16
 
 // recordDenial records that a consumer does not allow this node as a producer, and requests the reason from it.
-func (s *Service) denied(k *Sink, consumer id.PeerID) {
-	key := turnedKey{k.cfg.Stream, consumer}
+func (s *Service) recordDenial(sink *Sink, consumer id.PeerID) {
+	key := refusalKey{sink.cfg.Stream, consumer}
 	r := Refusal{Peer: consumer, Code: link.CodeStreamNotAllowed, Detail: deniedDetail, Remote: true}
 	s.post(func() {
-		s.note(key.stream, r)
-		if s.whys[key] || len(s.whys) >= whysMost || s.rt.Context().Err() != nil {
+		s.recordRefusal(key.stream, r)
+		if s.reasonRequests[key] || len(s.reasonRequests) >= maxReasonRequests || s.rt.Context().Err() != nil {
 			return
 		}
-		s.whys[key] = true
+		s.reasonRequests[key] = true
 		s.rt.Tasks.Go(func() {
 			answer, err := transport.Request(s.rt.Context(), s.host, consumer, wire.DeniedProtocol, key.stream[:], wire.MaxDetail)
 			s.post(func() {
-				delete(s.whys, key)
+				delete(s.reasonRequests, key)
 				if err != nil || len(answer) == 0 {
 					return // the peer runs an older release, or allows this node again
 				}
-				if r := s.turned[key]; r != nil && r.Code == link.CodeStreamNotAllowed {
+				if r := s.refusals[key]; r != nil && r.Code == link.CodeStreamNotAllowed {
 					r.Detail = names.Line(string(answer), wire.MaxDetail)
 				}
 			})
@@ -46,11 +46,11 @@ const deniedDetail = "the consumer does not accept the tickets or tags of this n
 // serveDenied handles wire.DeniedProtocol. It responds with the reason why this node's consumers do not allow the peer.
 func (s *Service) serveDenied(c transport.Stream) {
 	transport.Respond(c, func(stream id.ID) (reason []byte) {
-		s.inLoop(func() {
-			_, sources := s.everything()
+		s.runInLoop(func() {
+			_, sources := s.snapshot()
 			for _, src := range sources {
-				if t := src.subs[c.Peer()]; src.cfg.Stream == stream && t != nil && t.denied != "" {
-					reason = []byte(names.Line(t.denied, wire.MaxDetail))
+				if sub := src.subs[c.Peer()]; src.cfg.Stream == stream && sub != nil && sub.denied != "" {
+					reason = []byte(names.Line(sub.denied, wire.MaxDetail))
 				}
 			}
 		})

@@ -12,22 +12,22 @@ import (
 )
 
 // WaitReason returns why Send would block, or the empty string if it would not.
-func (s *Sink) Why() string { return s.waitReason().Text }
+func (s *Sink) WaitReason() string { return s.waitReason().Text }
 
 func (s *Sink) waitReason() reason.Reason {
-	if text := s.unsettled(); text != "" {
+	if text := s.typeUnknownReason(); text != "" {
 		return reason.New(status.CodeItemTypeUnknown, text)
 	}
 	if !s.IsOnline() {
-		r := unmet(len(s.Channels()), "consumer", status.CodeNoConsumer)
-		if c, at := s.LastEnded(); c != nil {
+		r := offlineReason(len(s.Channels()), "consumer", status.CodeNoConsumer)
+		if c, at := s.LastClosed(); c != nil {
 			code, detail := c.Reason()
 			r.Text += fmt.Sprintf("; the channel to %s was closed %s ago: %s",
 				s.svc.node.Names.Describe(c.Consumer), humanize.Duration(time.Since(at)), code.Explain(detail))
 		}
 		return r
 	}
-	if c, since := s.WaitsFor(); c != nil {
+	if c, since := s.BlockedBy(); c != nil {
 		return reason.Newf(status.CodeBackpressure, "blocked by %s, which has consumed nothing for %s",
 			s.svc.node.Names.Describe(c.Consumer), humanize.Duration(time.Since(since)))
 	}
@@ -35,18 +35,18 @@ func (s *Sink) waitReason() reason.Reason {
 }
 
 // WaitReason returns why the consumer is offline, or the empty string if it is online.
-func (s *Source) Why() string { return s.waitReason().Text }
+func (s *Source) WaitReason() string { return s.waitReason().Text }
 
 func (s *Source) waitReason() reason.Reason {
 	if s.IsOnline() {
 		return reason.Reason{}
 	}
-	return unmet(len(s.Channels()), "producer", status.CodeNoProducer)
+	return offlineReason(len(s.Channels()), "producer", status.CodeNoProducer)
 }
 
 // offlineReason returns the reason for an online condition that n peers of the given role do not meet. noPeers is the
 // code to use if n is zero.
-func unmet(n int, role string, noPeers status.Code) reason.Reason {
+func offlineReason(n int, role string, noPeers status.Code) reason.Reason {
 	if n == 0 {
 		return reason.New(noPeers, "no "+role+" is connected")
 	}
@@ -55,9 +55,9 @@ func unmet(n int, role string, noPeers status.Code) reason.Reason {
 
 // Describe adds the producers and consumers of this node to its status. Offline streams are listed first.
 func (s *Service) Describe(n *status.Node) {
-	sinks, sources := s.everything()
-	for _, k := range sinks {
-		n.Streams = append(n.Streams, k.describe())
+	sinks, sources := s.snapshot()
+	for _, sink := range sinks {
+		n.Streams = append(n.Streams, sink.describe())
 	}
 	for _, src := range sources {
 		n.Streams = append(n.Streams, src.describe())
@@ -76,10 +76,10 @@ func (s *Service) Describe(n *status.Node) {
 
 func (s *Sink) describe() status.Stream {
 	why := s.waitReason()
-	count := s.Stats()
+	stats := s.Stats()
 	return s.svc.describe(status.Stream{
 		ID: s.cfg.Stream, Name: s.cfg.Name, Producer: true, Online: s.IsOnline(), Reason: why.Text, Code: why.Code,
-		Items: count.Items, Dropped: count.Dropped,
+		Items: stats.Items, Dropped: stats.Dropped,
 	}, s.Channels(), s.Refusals(), nil)
 }
 
@@ -104,7 +104,7 @@ func (s *Service) describe(out status.Stream, channels []*Channel, refused []Ref
 		if src != nil {
 			x.Peer = c.Producer
 			src.mu.Lock()
-			x.Waiting = src.held[x.Peer].Items
+			x.Waiting = src.buffered[x.Peer].Items
 			src.mu.Unlock()
 		}
 		x.Name = s.node.Names.Name(x.Peer)

@@ -18,24 +18,24 @@ type Fallback struct {
 	// items of that type cannot be produced.
 	Adopt func(codec, description string) (wire.Schema, error)
 	// Default is the schema to use if no program declares the item type.
-	Assume wire.Schema
+	Default wire.Schema
 }
 
 // fallback is the state of a fallback producer.
 type fallback struct {
 	Fallback
-	ctx     context.Context // canceled when the producer stops accepting items
-	stop    context.CancelFunc
-	unfit   chan struct{} // capacity 1; signals that a consumer was rejected because of its type
-	settled chan struct{} // closed when the item type is known
-	problem string        // why a declared type cannot be used; guarded by the service's mutex
+	ctx       context.Context // canceled when the producer stops accepting items
+	stop      context.CancelFunc
+	mismatch  chan struct{} // capacity 1; signals that a consumer was rejected because of its type
+	typeKnown chan struct{} // closed when the item type is known
+	problem   string        // why a declared type cannot be used; guarded by the service's mutex
 }
 
 func newFallback(ctx context.Context, cfg *Fallback) *fallback {
 	if cfg == nil {
 		return nil
 	}
-	f := &fallback{Fallback: *cfg, unfit: make(chan struct{}, 1), settled: make(chan struct{})}
+	f := &fallback{Fallback: *cfg, mismatch: make(chan struct{}, 1), typeKnown: make(chan struct{})}
 	f.ctx, f.stop = context.WithCancel(ctx)
 	return f
 }
@@ -50,7 +50,7 @@ func (s *Sink) Stopped() <-chan struct{} { return s.fallback.ctx.Done() }
 func (s *Sink) Type(ctx context.Context) (wire.Schema, error) {
 	if f := s.fallback; f != nil {
 		select {
-		case <-f.settled:
+		case <-f.typeKnown:
 		case <-f.ctx.Done():
 			return wire.Schema{}, ErrClosed
 		case <-ctx.Done():
@@ -65,27 +65,27 @@ func (s *Sink) Type(ctx context.Context) (wire.Schema, error) {
 // Join returns this node's producer of a stream. If the program has a typed producer, Join returns it with its owner
 // and does not take a reference. Otherwise Join returns a fallback producer with a nil owner, and the caller must
 // release it with ReleaseSink. Join blocks while a producer of the stream is closing.
-func (s *Service) Join(ctx context.Context, cfg SinkConfig) (sink *Sink, owner any, err error) {
+func (s *Service) Join(ctx context.Context, cfg SinkConfig) (result *Sink, owner any, err error) {
 	for {
 		s.mu.Lock()
-		k := s.sinks[cfg.Stream]
+		sink := s.sinks[cfg.Stream]
 		switch {
 		case s.closing:
 			s.mu.Unlock()
 			return nil, nil, ErrClosed
-		case k == nil:
-			sink, err = s.addSink(cfg, nil)
-			return sink, nil, err
-		case k.refs > 0:
-			if k.IsFallback() {
-				k.refs++
+		case sink == nil:
+			result, err = s.addSink(cfg, nil)
+			return result, nil, err
+		case sink.refs > 0:
+			if sink.IsFallback() {
+				sink.refs++
 			}
 			s.mu.Unlock()
-			return k, k.owner, nil
+			return sink, sink.owner, nil
 		}
 		s.mu.Unlock()
 		select {
-		case <-k.forgotten:
+		case <-sink.removed:
 		case <-ctx.Done():
 			return nil, nil, context.Cause(ctx)
 		}
@@ -93,48 +93,48 @@ func (s *Service) Join(ctx context.Context, cfg SinkConfig) (sink *Sink, owner a
 }
 
 // stopFallback closes a fallback producer regardless of its references, and waits until it is removed.
-func (s *Service) retire(k *Sink) {
+func (s *Service) stopFallback(sink *Sink) {
 	s.mu.Lock()
-	open := k.refs > 0
-	k.refs = 0
+	open := sink.refs > 0
+	sink.refs = 0
 	s.mu.Unlock()
 	if open {
-		ctx, cancel := context.WithTimeout(context.Background(), drainGrace)
+		ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 		defer cancel()
-		s.endSink(ctx, k)
+		s.closeSink(ctx, sink)
 	}
-	<-k.forgotten
+	<-sink.removed
 }
 
 // runFallback discovers and sets the item type of a fallback producer. If a consumer later wants a different type,
 // runFallback stops the producer, provided that it uses the default type or has no consumers left.
-func (s *Service) settle(k *Sink) {
-	f := k.fallback
-	schema, assumed := s.findType(k)
+func (s *Service) runFallback(sink *Sink) {
+	f := sink.fallback
+	schema, isDefault := s.findType(sink)
 	if schema.Codec == "" {
 		return // the producer was closed
 	}
-	s.inLoop(func() {
+	s.runInLoop(func() {
 		s.mu.Lock()
-		k.schema = schema
+		sink.schema = schema
 		s.mu.Unlock()
-		close(f.settled)
+		close(f.typeKnown)
 		s.rt.Wake() // notifies the rejected consumers
 	})
 	for {
 		select {
-		case <-f.unfit:
+		case <-f.mismatch:
 		case <-f.ctx.Done():
 			return
 		}
-		if !pause(f.ctx, assumeAfter) { // gives a consumer that can convert the items time to resubscribe
+		if !sleep(f.ctx, defaultTypeDelay) { // gives a consumer that can convert the items time to resubscribe
 			return
 		}
-		if !assumed && len(k.Channels()) > 0 {
+		if !isDefault && len(sink.Channels()) > 0 {
 			continue
 		}
-		if said := s.askConsumers(k); said.schema.Codec != "" && said.schema != schema {
-			s.retire(k)
+		if survey := s.surveyConsumers(sink); survey.schema.Codec != "" && survey.schema != schema {
+			s.stopFallback(sink)
 			return
 		}
 	}
@@ -142,43 +142,43 @@ func (s *Service) settle(k *Sink) {
 
 // defaultTypeDelay is how long a fallback producer with a waiting consumer waits for a declared type before it uses the
 // default type.
-const assumeAfter = 500 * time.Millisecond
+const defaultTypeDelay = 500 * time.Millisecond
 
 // findType returns the item type for a fallback producer, and whether that is the default type. It returns the zero
 // schema if the producer is closed first.
-func (s *Service) findType(k *Sink) (schema wire.Schema, assumed bool) {
-	f := k.fallback
+func (s *Service) findType(sink *Sink) (schema wire.Schema, isDefault bool) {
+	f := sink.fallback
 	changed, stop := s.disc.Watch()
 	defer stop()
 	var due time.Time // when to use the default type; zero while no consumer is waiting
 	for f.ctx.Err() == nil {
-		said := s.askProducers(k)
-		if said.schema.Codec == "" {
-			said = s.askConsumers(k).or(said)
+		survey := s.surveyProducers(sink)
+		if survey.schema.Codec == "" {
+			survey = s.surveyConsumers(sink).merge(survey)
 		}
-		if said.schema.Codec != "" {
-			return said.schema, false
+		if survey.schema.Codec != "" {
+			return survey.schema, false
 		}
 		s.mu.Lock()
-		f.problem = said.problem
+		f.problem = survey.problem
 		s.mu.Unlock()
-		var again <-chan time.Time
-		if said.any || k.online.Load() {
+		var retry <-chan time.Time
+		if survey.acceptsAny || sink.online.Load() {
 			if due.IsZero() {
-				due = time.Now().Add(assumeAfter)
+				due = time.Now().Add(defaultTypeDelay)
 			}
 			left := time.Until(due)
 			if left <= 0 {
-				return f.Assume, true
+				return f.Default, true
 			}
-			again = time.After(left)
-		} else if said.silent {
-			again = time.After(askAgain)
+			retry = time.After(left)
+		} else if survey.noResponse {
+			retry = time.After(surveyRetryDelay)
 		}
 		select {
-		case <-f.unfit:
+		case <-f.mismatch:
 		case <-changed:
-		case <-again:
+		case <-retry:
 		case <-f.ctx.Done():
 		}
 	}
@@ -187,26 +187,26 @@ func (s *Service) findType(k *Sink) (schema wire.Schema, assumed bool) {
 
 // handleSchemaMismatch notifies a fallback producer that it has rejected a consumer because of its type. It runs in the
 // loop.
-func (s *Service) misfit(k *Sink, r *request) {
-	if k.fallback == nil {
+func (s *Service) handleSchemaMismatch(sink *Sink, r *request) {
+	if sink.fallback == nil {
 		return
 	}
-	if k.schema.Codec == "" {
-		s.park(k, r, codeUnfit)
+	if sink.schema.Codec == "" {
+		s.park(sink, r, codeSchemaMismatch)
 	}
 	select {
-	case k.fallback.unfit <- struct{}{}:
+	case sink.fallback.mismatch <- struct{}{}:
 	default:
 	}
 }
 
 // typeKnown reports whether the item type is known.
-func (s *Sink) isSettled() bool {
+func (s *Sink) typeKnown() bool {
 	if s.fallback == nil {
 		return true
 	}
 	select {
-	case <-s.fallback.settled:
+	case <-s.fallback.typeKnown:
 		return true
 	default:
 		return false
@@ -214,8 +214,8 @@ func (s *Sink) isSettled() bool {
 }
 
 // typeUnknownReason returns why a fallback producer does not know its item type, or the empty string if it does.
-func (s *Sink) unsettled() string {
-	if s.isSettled() {
+func (s *Sink) typeUnknownReason() string {
+	if s.typeKnown() {
 		return ""
 	}
 	s.svc.mu.Lock()
@@ -227,7 +227,7 @@ func (s *Sink) unsettled() string {
 }
 
 // sleep waits for d. It returns false if ctx is done first.
-func pause(ctx context.Context, d time.Duration) bool {
+func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true

@@ -27,14 +27,14 @@ func (s *Service) openLinks() *peerlink.Table[*client] {
 		Open: func(l *peerlink.Link) *client {
 			c := &client{Link: l, svc: s, subs: make(map[uint32]*consumerSide), retries: make(map[id.ID]struct{})}
 			c.Control(func(dst []byte) []byte { return wire.AppendPreface(dst, s.node.Network) })
-			s.post(func() { s.measure(l.Peer) })
+			s.post(func() { s.reportRTT(l.Peer) })
 			return c
 		},
 	})
 }
 
 // reportRTT reports the round-trip time to a peer to discovery.
-func (s *Service) measure(peer id.PeerID) {
+func (s *Service) reportRTT(peer id.PeerID) {
 	if rtt, ok := s.host.RTT(peer); ok {
 		s.node.Agent.ObserveRTT(peer, rtt)
 	}
@@ -46,46 +46,46 @@ func (c *client) OnClose(why error) {
 	subs := c.subs
 	c.subs = nil
 	c.mu.Unlock()
-	code, detail := ending(why)
+	code, detail := closeReason(why)
 	c.svc.post(func() {
 		for _, in := range subs {
-			c.svc.ended(in, wire.End{Code: code, Detail: detail})
+			c.svc.handleEnd(in, wire.End{Code: code, Detail: detail})
 		}
 	})
 }
 
 // serve handles an incoming link from a consumer's node until it is closed.
 func (s *Service) serve(stream transport.Stream) {
-	v := &server{
+	srv := &server{
 		Link: peerlink.New(stream, peerlink.Frames{MaxSent: wire.MaxFrame, MaxReceived: wire.MaxControl, Ping: wire.AppendPing}),
-		svc:  s, subs: make(map[uint32]*producerSide), asked: make(map[uint32]*request),
+		svc:  s, subs: make(map[uint32]*producerSide), pending: make(map[uint32]*request),
 	}
-	defer context.AfterFunc(s.rt.Context(), func() { v.Abort(link.CodeShutdown) })()
+	defer context.AfterFunc(s.rt.Context(), func() { srv.Abort(link.CodeShutdown) })()
 	s.mu.Lock()
 	if !s.closing {
-		s.served.Add(v.Link)
+		s.served.Add(srv.Link)
 	}
 	s.mu.Unlock()
-	v.Run(s.host, s.log, func() error {
-		err := v.read()
+	srv.Run(s.host, s.log, func() error {
+		err := srv.read()
 		s.mu.Lock()
-		s.served.Remove(v.Link)
+		s.served.Remove(srv.Link)
 		s.mu.Unlock()
-		v.mu.Lock()
-		v.gone = true
-		subs := v.subs
-		v.subs = nil
-		v.mu.Unlock()
-		code, detail := ending(err)
-		for _, o := range subs {
-			o.close(code, detail, false)
+		srv.mu.Lock()
+		srv.closed = true
+		subs := srv.subs
+		srv.subs = nil
+		srv.mu.Unlock()
+		code, detail := closeReason(err)
+		for _, ps := range subs {
+			ps.close(code, detail, false)
 		}
 		return err
 	})
 }
 
 // closeReason returns the code and the detail message for the error that closed a link.
-func ending(err error) (link.Code, string) {
+func closeReason(err error) (link.Code, string) {
 	if errors.Is(err, io.EOF) {
 		return link.CodeShutdown, "the peer closed the link"
 	}
@@ -93,17 +93,17 @@ func ending(err error) (link.Code, string) {
 }
 
 // maintainLinks sends keepalives on all links and closes the unused outgoing links.
-func (s *Service) tend(plan *schedule) {
+func (s *Service) maintainLinks(plan *pass) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	served := s.served.KeepAlive()
 	if s.links.Tick(plan.now) || served {
-		plan.soon()
+		plan.wakeSoon()
 	}
 }
 
 // readFrames calls handle for each incoming frame until the link is closed or handle fails.
-func each(in *link.Reader, handle func(wire.Kind, []byte) error) error {
+func readFrames(in *link.Reader, handle func(wire.Kind, []byte) error) error {
 	for {
 		body, err := in.Next()
 		if err != nil {

@@ -20,7 +20,7 @@ type metrics struct {
 }
 
 // metricLabels returns the label values that identify a stream.
-func thing(name string, stream id.ID) metric.Key {
+func metricLabels(name string, stream id.ID) metric.Key {
 	return metric.Key{Name: metric.Label(name, stream), ID: stream.Short()}
 }
 
@@ -38,12 +38,12 @@ func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 }
 
 // countRefusal counts a failed attempt or a closed subscription of a consumer on this node.
-func (m *metrics) refused(code link.Code) { m.refusals.WithLabelValues(code.Label()).Inc() }
+func (m *metrics) countRefusal(code link.Code) { m.refusals.WithLabelValues(code.Label()).Inc() }
 
 // sinkMetrics holds the metrics of one producer.
 type sinkMetrics struct {
-	consumers, accepted, rejected, cut metric.Number
-	items, bytes, dropped, undelivered metric.Number
+	consumers, accepted, rejected, disconnected metric.Number
+	items, bytes, dropped, undelivered          metric.Number
 
 	waiting func() int // returns the number of queued items; safe for concurrent use
 }
@@ -53,7 +53,7 @@ func sinkSeries(part *metric.Subsystem) *metric.Set[sinkMetrics] {
 	s.Gauge("producer_consumers", "Subscriptions to a producer.", func(m *sinkMetrics) *metric.Number { return &m.consumers })
 	s.Counter("producer_consumers_accepted_total", "Subscriptions that a producer accepted.", func(m *sinkMetrics) *metric.Number { return &m.accepted })
 	s.Counter("producer_consumers_rejected_total", "Subscriptions that a producer rejected: capacity, requirement, ticket, schema.", func(m *sinkMetrics) *metric.Number { return &m.rejected })
-	s.Counter("producer_consumers_cut_total", "Subscriptions that a producer closed because the consumer was too slow.", func(m *sinkMetrics) *metric.Number { return &m.cut })
+	s.Counter("producer_consumers_cut_total", "Subscriptions that a producer closed because the consumer was too slow.", func(m *sinkMetrics) *metric.Number { return &m.disconnected })
 	s.Counter("producer_items_sent_total", "Items sent, counted once for each consumer.", func(m *sinkMetrics) *metric.Number { return &m.items })
 	s.Counter("producer_sent_bytes_total", "Encoded bytes of the items sent.", func(m *sinkMetrics) *metric.Number { return &m.bytes })
 	s.Counter("producer_items_dropped_total", "Items not sent because a consumer lagged, counted once for each consumer.", func(m *sinkMetrics) *metric.Number { return &m.dropped })

@@ -11,8 +11,8 @@ import (
 
 // Limits for choosing the nearest producers.
 const (
-	measureFor  = 2 * time.Second // how long a consumer without a producer waits for round-trip times
-	measureMost = 64              // the choice is made among at most this many measured producers
+	measureTimeout = 2 * time.Second // how long a consumer without a producer waits for round-trip times
+	maxMeasured    = 64              // the choice is made among at most this many measured producers
 )
 
 // candidate is a producer that a consumer could receive from.
@@ -27,41 +27,41 @@ type candidate struct {
 
 // chooseNearest marks the subscriptions to all but the nearest producers as standby. It closes the standby
 // subscriptions once all of the nearest are open.
-func (s *Service) choose(src *Source, catalog discovery.Catalog, plan *schedule) {
+func (s *Service) chooseNearest(src *Source, catalog discovery.Catalog, plan *pass) {
 	var all []candidate
 	var unknown []id.PeerID
 	receiving := false
-	for p, t := range src.subs {
-		t.spare = false
-		if t.denied != "" || t.round != plan.round {
+	for p, sub := range src.subs {
+		sub.standby = false
+		if sub.denied != "" || sub.lastSeenPass != plan.number {
 			continue
 		}
-		c := candidate{subscription: t, failing: t.state == subIdle && !t.attempts.due(plan.now), known: p == s.self}
+		c := candidate{subscription: sub, failing: sub.state == subIdle && !sub.retry.due(plan.now), known: p == s.self}
 		if info, ok := catalog.Get(p); ok && !c.known {
 			c.cost, c.known = info.RTT()
 		}
 		if !c.known {
 			unknown = append(unknown, p)
 		}
-		if t.state != subIdle {
+		if sub.state != subIdle {
 			c.cost = c.cost*3/4 - time.Millisecond
 		}
-		receiving = receiving || t.state == subUp
+		receiving = receiving || sub.state == subOpen
 		all = append(all, c)
 	}
 	if len(all) <= src.cfg.Nearest {
 		return
 	}
-	if known := len(all) - len(unknown); len(unknown) > 0 && known < measureMost {
-		s.node.Agent.Measure(unknown[:min(len(unknown), measureMost-known)])
-		if src.choosing.IsZero() {
-			src.choosing = plan.now
+	if known := len(all) - len(unknown); len(unknown) > 0 && known < maxMeasured {
+		s.node.Agent.Measure(unknown[:min(len(unknown), maxMeasured-known)])
+		if src.measureStart.IsZero() {
+			src.measureStart = plan.now
 		}
-		if end := src.choosing.Add(measureFor); !receiving && plan.now.Before(end) {
+		if end := src.measureStart.Add(measureTimeout); !receiving && plan.now.Before(end) {
 			for _, c := range all {
-				c.spare = true
+				c.standby = true
 			}
-			plan.at(end)
+			plan.wakeAt(end)
 			return
 		}
 	}
@@ -70,12 +70,12 @@ func (s *Service) choose(src *Source, catalog discovery.Catalog, plan *schedule)
 	})
 	complete := true
 	for _, c := range all[:src.cfg.Nearest] {
-		complete = complete && c.state == subUp
+		complete = complete && c.state == subOpen
 	}
 	for _, c := range all[src.cfg.Nearest:] {
-		c.spare = true
+		c.standby = true
 		if complete {
-			s.sever(c.subscription, 0, "there are enough nearer producers")
+			s.unsubscribe(c.subscription, 0, "there are enough nearer producers")
 		}
 	}
 }

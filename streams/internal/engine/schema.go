@@ -29,30 +29,30 @@ func (s *Service) schemaProtocol() service.SchemaProtocol[wire.Schema] {
 		ID:       wire.SchemaProtocol,
 		MaxSize:  wire.MaxSchema,
 		NotFound: ErrNoStream,
-		Lookup:   s.schemaHere,
+		Lookup:   s.localSchema,
 		Append:   (*wire.Schema).Append,
 		Decode:   (*wire.Schema).Decode,
 	}
 }
 
-func (s *Service) schemaHere(stream id.ID) (wire.Schema, bool) {
+func (s *Service) localSchema(stream id.ID) (wire.Schema, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if k := s.sinks[stream]; k != nil && k.refs > 0 {
-		return k.schema, true
+	if sink := s.sinks[stream]; sink != nil && sink.refs > 0 {
+		return sink.schema, true
 	}
-	return s.consumedLocked(stream)
+	return s.consumerSchemaLocked(stream)
 }
 
 // consumerSchema returns the schema of a consumer of the stream on this node. It prefers a typed consumer to a consumer
 // that accepts any type.
-func (s *Service) consumed(stream id.ID) (wire.Schema, bool) {
+func (s *Service) consumerSchema(stream id.ID) (wire.Schema, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.consumedLocked(stream)
+	return s.consumerSchemaLocked(stream)
 }
 
-func (s *Service) consumedLocked(stream id.ID) (schema wire.Schema, ok bool) {
+func (s *Service) consumerSchemaLocked(stream id.ID) (schema wire.Schema, ok bool) {
 	for src := range s.sources {
 		if src.cfg.Stream != stream {
 			continue
@@ -67,33 +67,33 @@ func (s *Service) consumedLocked(stream id.ID) (schema wire.Schema, ok bool) {
 
 // resolveSchema requests the schema of a producer that has rejected the consumer's schema. If the consumer can convert
 // the items, resolveSchema schedules another attempt.
-func (s *Service) learn(t *subscription) {
-	if t.syncing {
+func (s *Service) resolveSchema(sub *subscription) {
+	if sub.syncing {
 		return
 	}
-	t.syncing = true
+	sub.syncing = true
 	s.rt.Tasks.Go(func() {
-		schema, err := s.Schema(s.rt.Context(), t.peer, t.src.cfg.Stream)
+		schema, err := s.Schema(s.rt.Context(), sub.peer, sub.src.cfg.Stream)
 		known := err == nil && schema.Codec != "" // an empty codec means that the producer does not know its type yet
 		var decoder any
 		if known {
-			decoder, err = t.src.cfg.Resolve(schema)
+			decoder, err = sub.src.cfg.Resolve(schema)
 		}
 		s.post(func() {
-			t.syncing = false
+			sub.syncing = false
 			switch {
 			case !known: // the peer runs an older release, or the producer has stopped; keep the original refusal
-				s.log.Debug("cannot get the item type from a producer", "stream", t.src.cfg.Name, "peer", t.peer, "err", err)
+				s.log.Debug("cannot get the item type from a producer", "stream", sub.src.cfg.Name, "peer", sub.peer, "err", err)
 			case err != nil:
 				detail := names.Line(fmt.Sprintf("this program cannot read the producer's type: %v", err), wire.MaxDetail)
-				if t.attempts.last.Detail != detail {
-					s.log.Warn("no items from a producer", "stream", t.src.cfg.Name, "peer", t.peer, "reason", detail)
+				if sub.retry.last.Detail != detail {
+					s.log.Warn("no items from a producer", "stream", sub.src.cfg.Name, "peer", sub.peer, "reason", detail)
 				}
-				t.attempts.last.Detail, t.attempts.last.Remote = detail, false
-			case schema != t.schema:
-				t.schema, t.decoder = schema, decoder
-				t.attempts.settled()
-				t.prompt(time.Now())
+				sub.retry.last.Detail, sub.retry.last.Remote = detail, false
+			case schema != sub.schema:
+				sub.schema, sub.decoder = schema, decoder
+				sub.retry.reset()
+				sub.triggerRetry(time.Now())
 			}
 			s.rt.Wake()
 		})

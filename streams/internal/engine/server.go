@@ -14,29 +14,29 @@ type server struct {
 	*peerlink.Link
 	svc *Service
 
-	mu    sync.Mutex               // guards all following fields
-	subs  map[uint32]*producerSide // accepted subscriptions by channel number
-	asked map[uint32]*request      // requests without a response, including canceled requests
-	gone  bool                     // the link is closed
+	mu      sync.Mutex               // guards all following fields
+	subs    map[uint32]*producerSide // accepted subscriptions by channel number
+	pending map[uint32]*request      // requests without a response, including canceled requests
+	closed  bool                     // the link is closed
 }
 
 // ready implements port.
-func (v *server) ready(o *producerSide) { v.AddSource(o) }
+func (srv *server) ready(ps *producerSide) { srv.AddSource(ps) }
 
 // read handles the frames from the consumer's node until the link is closed.
-func (v *server) read() error {
-	first, err := v.In.Next()
+func (srv *server) read() error {
+	first, err := srv.In.Next()
 	if err != nil {
 		return err
 	}
-	if err := wire.DecodePreface(first, v.svc.node.Network); err != nil {
-		v.svc.metrics.rejected.Inc()
+	if err := wire.DecodePreface(first, srv.svc.node.Network); err != nil {
+		srv.svc.metrics.rejected.Inc()
 		return err
 	}
-	return each(v.In, v.handle)
+	return readFrames(srv.In, srv.handle)
 }
 
-func (v *server) handle(kind wire.Kind, body []byte) error {
+func (srv *server) handle(kind wire.Kind, body []byte) error {
 	switch kind {
 	case wire.KindPing:
 	case wire.KindSubscribe:
@@ -44,37 +44,37 @@ func (v *server) handle(kind wire.Kind, body []byte) error {
 		if err := f.Decode(body); err != nil {
 			return link.Violation("subscribe: %w", err)
 		}
-		r := &request{server: v, sub: f, peer: v.Peer, since: time.Now()}
-		v.mu.Lock()
-		twice := v.subs[f.Channel] != nil || v.asked[f.Channel] != nil
-		over := len(v.subs)+len(v.asked) >= maxChannels
-		if !twice && !over {
-			v.asked[f.Channel] = r
+		r := &request{server: srv, sub: f, peer: srv.Peer, since: time.Now()}
+		srv.mu.Lock()
+		duplicate := srv.subs[f.Channel] != nil || srv.pending[f.Channel] != nil
+		overLimit := len(srv.subs)+len(srv.pending) >= maxChannels
+		if !duplicate && !overLimit {
+			srv.pending[f.Channel] = r
 		}
-		v.mu.Unlock()
+		srv.mu.Unlock()
 		switch {
-		case twice:
+		case duplicate:
 			return link.Violation("channel %d is in use", f.Channel)
-		case over:
-			v.Control(wire.Refuse{Channel: f.Channel, Code: link.CodeOverloaded, Detail: "too many subscriptions"}.Append)
+		case overLimit:
+			srv.Control(wire.Refuse{Channel: f.Channel, Code: link.CodeOverloaded, Detail: "too many subscriptions"}.Append)
 		default:
-			v.svc.post(func() { v.svc.receive(r) })
+			srv.svc.post(func() { srv.svc.handleRequest(r) })
 		}
 	case wire.KindCredit:
 		var f wire.Credit
 		if err := f.Decode(body); err != nil {
 			return link.Violation("credit: %w", err)
 		}
-		if o := v.sub(f.Channel); o != nil {
-			o.credit(f)
+		if ps := srv.sub(f.Channel); ps != nil {
+			ps.credit(f)
 		}
 	case wire.KindCancel:
 		var f wire.Cancel
 		if err := f.Decode(body); err != nil {
 			return link.Violation("cancel: %w", err)
 		}
-		if o := v.cancelled(f.Channel); o != nil {
-			v.cancel(o, f.Code)
+		if ps := srv.markCanceled(f.Channel); ps != nil {
+			srv.handleCancel(ps, f.Code)
 		}
 	default:
 		return link.Violation("unknown frame kind %d", kind)
@@ -84,40 +84,40 @@ func (v *server) handle(kind wire.Kind, body []byte) error {
 
 // handleCancel closes a subscription that the consumer has canceled. If the consumer does not allow this node, it
 // records that for the status.
-func (v *server) cancel(o *producerSide, code link.Code) {
-	detail, first := "the consumer canceled the subscription", !o.closed.Load()
+func (srv *server) handleCancel(ps *producerSide, code link.Code) {
+	detail, first := "the consumer canceled the subscription", !ps.closed.Load()
 	if code == link.CodeStreamNotAllowed {
 		detail = deniedDetail
 	}
-	o.close(code, detail, false)
+	ps.close(code, detail, false)
 	if first && code == link.CodeStreamNotAllowed {
-		o.sink.svc.denied(o.sink, o.channel.Consumer)
+		ps.sink.svc.recordDenial(ps.sink, ps.channel.Consumer)
 	}
 }
 
-func (v *server) sub(channel uint32) *producerSide {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.subs[channel]
+func (srv *server) sub(channel uint32) *producerSide {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	return srv.subs[channel]
 }
 
 // markCanceled marks a pending request on a channel as canceled. It returns the channel's subscription, or nil if none
 // has been accepted.
-func (v *server) cancelled(channel uint32) *producerSide {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if r := v.asked[channel]; r != nil {
-		r.cancelled = true
+func (srv *server) markCanceled(channel uint32) *producerSide {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	if r := srv.pending[channel]; r != nil {
+		r.canceled = true
 	}
-	return v.subs[channel]
+	return srv.subs[channel]
 }
 
 // needsResponse reports whether a request still needs a response. If not, it removes the request.
-func (v *server) wanted(r *request) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if r.cancelled || v.gone {
-		delete(v.asked, r.sub.Channel)
+func (srv *server) needsResponse(r *request) bool {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	if r.canceled || srv.closed {
+		delete(srv.pending, r.sub.Channel)
 		return false
 	}
 	return true
@@ -125,29 +125,29 @@ func (v *server) wanted(r *request) bool {
 
 // register replaces an accepted request with its subscription. It returns false if the request was canceled or the link
 // is closed.
-func (v *server) answer(r *request, o *producerSide) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	delete(v.asked, r.sub.Channel)
-	if r.cancelled || v.gone {
+func (srv *server) register(r *request, ps *producerSide) bool {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	delete(srv.pending, r.sub.Channel)
+	if r.canceled || srv.closed {
 		return false
 	}
-	v.subs[o.number] = o
+	srv.subs[ps.number] = ps
 	return true
 }
 
 // reject removes a request and sends the rejection.
-func (v *server) refuse(r *request, code link.Code, detail string) {
-	v.mu.Lock()
-	delete(v.asked, r.sub.Channel)
-	v.mu.Unlock()
-	v.Control(wire.Refuse{Channel: r.sub.Channel, Code: code, Detail: detail}.Append)
+func (srv *server) reject(r *request, code link.Code, detail string) {
+	srv.mu.Lock()
+	delete(srv.pending, r.sub.Channel)
+	srv.mu.Unlock()
+	srv.Control(wire.Refuse{Channel: r.sub.Channel, Code: code, Detail: detail}.Append)
 }
 
-func (s *Service) unlist(o *producerSide) {
-	if v, ok := o.port.(*server); ok {
-		v.mu.Lock()
-		delete(v.subs, o.number)
-		v.mu.Unlock()
+func (s *Service) removeFromLink(ps *producerSide) {
+	if srv, ok := ps.port.(*server); ok {
+		srv.mu.Lock()
+		delete(srv.subs, ps.number)
+		srv.mu.Unlock()
 	}
 }

@@ -31,7 +31,7 @@ import (
 
 // reconcileInterval is the maximum time between two passes of the loop while there are subscriptions. Periodic passes
 // are needed because round-trip times change without notification, and idle links need keepalives.
-const reconcileEvery = time.Second
+const reconcileInterval = time.Second
 
 // Service manages all producers and consumers of one node.
 type Service struct {
@@ -48,12 +48,12 @@ type Service struct {
 	posted []func() // functions for the loop to run; guarded by postMu
 
 	// The following fields are owned by the loop.
-	here     uint32     // number of the most recent local channel
-	waiting  []*request // requests that are waiting for ticket checks
-	turned   map[turnedKey]*Refusal
-	whys     map[turnedKey]bool // requests in flight; see recordDenial
-	round    uint64
-	lastPass time.Time
+	lastLocalChannel uint32     // number of the most recent local channel
+	pendingRequests  []*request // requests that are waiting for ticket checks
+	refusals         map[refusalKey]*Refusal
+	reasonRequests   map[refusalKey]bool // requests in flight; see recordDenial
+	passNumber       uint64
+	lastPass         time.Time
 
 	mu      sync.Mutex // guards all following fields
 	sinks   map[id.ID]*Sink
@@ -65,17 +65,17 @@ type Service struct {
 
 // Start starts the service of a node. It is called by node.Attach.
 func Start(n *node.Node) (*Service, error) {
-	count, err := newMetrics(n.Metrics, metric.Label(n.NetworkName, n.Network))
+	m, err := newMetrics(n.Metrics, metric.Label(n.NetworkName, n.Network))
 	if err != nil {
 		return nil, fmt.Errorf("streams: %w", err)
 	}
 	s := &Service{
 		node: n, disc: n.Disc, host: n.Host, self: n.ID(), log: n.Logger,
-		metrics: count,
-		sinks:   make(map[id.ID]*Sink),
-		sources: make(map[*Source]struct{}),
-		turned:  make(map[turnedKey]*Refusal),
-		whys:    make(map[turnedKey]bool),
+		metrics:        m,
+		sinks:          make(map[id.ID]*Sink),
+		sources:        make(map[*Source]struct{}),
+		refusals:       make(map[refusalKey]*Refusal),
+		reasonRequests: make(map[refusalKey]bool),
 	}
 	s.rt.Init(n)
 	s.links = s.openLinks()
@@ -86,9 +86,6 @@ func Start(n *node.Node) (*Service, error) {
 	}, s.reconcile)
 	return s, nil
 }
-
-// Self returns the node's id.
-func (s *Service) Self() id.PeerID { return s.self }
 
 // post schedules fn to run in the loop. The queue is not limited, but peers can cause only a bounded number of posts:
 // the bound follows from the subscriptions in both directions and from the number of links. fn is not run once the
@@ -105,23 +102,23 @@ func (s *Service) post(fn func()) {
 func (s *Service) reconcile() time.Time {
 	s.runPosted() // functions that are posted from here on run in the next pass
 	catalog := s.disc.Catalog()
-	s.round++
-	plan := schedule{now: time.Now(), round: s.round}
-	plan.late = plan.now.Sub(s.lastPass) > 2*reconcileEvery
+	s.passNumber++
+	plan := pass{now: time.Now(), number: s.passNumber}
+	plan.late = plan.now.Sub(s.lastPass) > 2*reconcileInterval
 	s.lastPass = plan.now
-	sinks, sources := s.everything()
-	for _, k := range sinks {
-		k.update(catalog)
-		s.review(k, catalog, &plan)
+	sinks, sources := s.snapshot()
+	for _, sink := range sinks {
+		sink.update(catalog)
+		s.reconcileSink(sink, catalog, &plan)
 	}
-	s.reconsider(catalog)
+	s.processPendingRequests(catalog)
 	for _, src := range sources {
 		src.update(catalog)
 		s.reconcileSource(src, catalog, &plan)
 	}
-	s.tend(&plan)
-	for _, k := range sinks {
-		k.refresh()
+	s.maintainLinks(&plan)
+	for _, sink := range sinks {
+		sink.refresh()
 	}
 	for _, src := range sources {
 		src.refresh()
@@ -142,25 +139,25 @@ func (s *Service) runPosted() bool {
 }
 
 // pass holds the state of one pass of the loop, including the time of the next pass.
-type schedule struct {
+type pass struct {
 	now, next time.Time
 	late      bool // the pass is overdue, because the process or the loop was stalled
-	round     uint64
+	number    uint64
 }
 
-func (p *schedule) at(t time.Time) {
+func (p *pass) wakeAt(t time.Time) {
 	if !t.IsZero() && (p.next.IsZero() || t.Before(p.next)) {
 		p.next = t
 	}
 }
 
-func (p *schedule) soon() { p.at(p.now.Add(reconcileEvery)) }
+func (p *pass) wakeSoon() { p.wakeAt(p.now.Add(reconcileInterval)) }
 
-func (s *Service) everything() (sinks []*Sink, sources []*Source) {
+func (s *Service) snapshot() (sinks []*Sink, sources []*Source) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, k := range s.sinks {
-		sinks = append(sinks, k)
+	for _, sink := range s.sinks {
+		sinks = append(sinks, sink)
 	}
 	for src := range s.sources {
 		sources = append(sources, src)
@@ -171,52 +168,52 @@ func (s *Service) everything() (sinks []*Sink, sources []*Source) {
 // Produce returns this node's producer of a stream, and whether it already existed. If there is no producer, Produce
 // creates one, calls owner to create the typed layer's state for it, and announces the stream. A fallback producer is
 // stopped and replaced. The caller must call ReleaseSink once for each successful call.
-func (s *Service) Produce(cfg SinkConfig, owner func(*Sink) any) (sink *Sink, shared any, existed bool, err error) {
+func (s *Service) Produce(cfg SinkConfig, owner func(*Sink) any) (result *Sink, shared any, existed bool, err error) {
 	for {
 		s.mu.Lock()
-		k := s.sinks[cfg.Stream]
+		sink := s.sinks[cfg.Stream]
 		switch {
 		case s.closing:
 			s.mu.Unlock()
 			return nil, nil, false, ErrClosed
-		case k == nil:
-			sink, err = s.addSink(cfg, owner)
+		case sink == nil:
+			result, err = s.addSink(cfg, owner)
 			if err != nil {
 				return nil, nil, false, err
 			}
-			return sink, sink.owner, false, nil
-		case k.IsFallback():
+			return result, result.owner, false, nil
+		case sink.IsFallback():
 			s.mu.Unlock()
-			s.retire(k)
-		case k.refs == 0:
+			s.stopFallback(sink)
+		case sink.refs == 0:
 			s.mu.Unlock()
 			return nil, nil, false, fmt.Errorf("the producer is being closed: %w", ErrClosed)
 		default:
-			k.refs++
+			sink.refs++
 			s.mu.Unlock()
-			return k, k.owner, true, nil
+			return sink, sink.owner, true, nil
 		}
 	}
 }
 
 // addSink creates a producer and announces the stream. The caller must hold s.mu, which addSink releases.
 func (s *Service) addSink(cfg SinkConfig, owner func(*Sink) any) (*Sink, error) {
-	k := newSink(s, cfg)
-	k.refs = 1
-	if k.IsFallback() {
-		s.rt.Tasks.Go(func() { s.settle(k) })
+	sink := newSink(s, cfg)
+	sink.refs = 1
+	if sink.IsFallback() {
+		s.rt.Tasks.Go(func() { s.runFallback(sink) })
 	} else {
-		k.owner = owner(k)
+		sink.owner = owner(sink)
 	}
-	s.sinks[cfg.Stream] = k
+	s.sinks[cfg.Stream] = sink
 	s.mu.Unlock()
 	s.metrics.producers.Inc()
 	if err := s.node.Agent.AddStream(cfg.Stream, cfg.Name); err != nil {
-		s.ReleaseSink(context.Background(), k)
+		s.ReleaseSink(context.Background(), sink)
 		return nil, fmt.Errorf("add stream %s to the peer entry: %w", cfg.Name, err)
 	}
 	s.rt.Wake()
-	return k, nil
+	return sink, nil
 }
 
 // Names returns the table of peer names.
@@ -227,37 +224,37 @@ func (s *Service) Names() *names.Table { return s.node.Names }
 func (s *Service) Borrow(stream id.ID) (*Sink, any, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k := s.sinks[stream]
-	if k == nil || k.refs == 0 {
+	sink := s.sinks[stream]
+	if sink == nil || sink.refs == 0 {
 		return nil, nil, false
 	}
-	return k, k.owner, true
+	return sink, sink.owner, true
 }
 
 // ReleaseSink releases a reference from Produce or Join. Releasing the last reference shuts down the producer within
 // ctx and withdraws the stream. The result is the number of lost items; see Sink.shutdown.
-func (s *Service) ReleaseSink(ctx context.Context, k *Sink) (lost uint64) {
+func (s *Service) ReleaseSink(ctx context.Context, sink *Sink) (lost uint64) {
 	s.mu.Lock()
-	if s.sinks[k.cfg.Stream] != k || k.refs == 0 {
+	if s.sinks[sink.cfg.Stream] != sink || sink.refs == 0 {
 		s.mu.Unlock()
 		return 0
 	}
-	k.refs--
-	last := k.refs == 0
+	sink.refs--
+	last := sink.refs == 0
 	s.mu.Unlock()
 	if !last {
 		return 0
 	}
-	return s.endSink(ctx, k)
+	return s.closeSink(ctx, sink)
 }
 
 // closeSink shuts down and removes a producer that has no references left.
-func (s *Service) endSink(ctx context.Context, k *Sink) (lost uint64) {
-	lost = k.finish(ctx)
-	if err := s.node.Agent.RemoveStreams(k.cfg.Stream); err != nil && !errors.Is(err, discovery.ErrClosed) {
-		s.log.Warn("cannot withdraw a stream from the peer entry", "stream", k.cfg.Name, "err", err)
+func (s *Service) closeSink(ctx context.Context, sink *Sink) (lost uint64) {
+	lost = sink.shutdown(ctx)
+	if err := s.node.Agent.RemoveStreams(sink.cfg.Stream); err != nil && !errors.Is(err, discovery.ErrClosed) {
+		s.log.Warn("cannot withdraw a stream from the peer entry", "stream", sink.cfg.Name, "err", err)
 	}
-	s.forget(k)
+	s.removeSink(sink)
 	return lost
 }
 
@@ -268,17 +265,17 @@ func (s *Service) sinkOf(stream id.ID) *Sink {
 	return s.sinks[stream]
 }
 
-func (s *Service) forget(k *Sink) {
+func (s *Service) removeSink(sink *Sink) {
 	s.mu.Lock()
-	there := s.sinks[k.cfg.Stream] == k
-	if there {
-		delete(s.sinks, k.cfg.Stream)
+	exists := s.sinks[sink.cfg.Stream] == sink
+	if exists {
+		delete(s.sinks, sink.cfg.Stream)
 	}
 	s.mu.Unlock()
-	s.metrics.sinks.Remove(k.metrics)
-	if there { // the producer's last Close can race with the Close of the service
+	s.metrics.sinks.Remove(sink.metrics)
+	if exists { // the producer's last Close can race with the Close of the service
 		s.metrics.producers.Dec()
-		close(k.forgotten)
+		close(sink.removed)
 		s.rt.Wake()
 	}
 }
@@ -299,17 +296,17 @@ func (s *Service) Consume(cfg SourceConfig) (*Source, error) {
 // ReleaseSource closes a consumer and discards its buffered items. It blocks until the subscriptions are canceled.
 func (s *Service) ReleaseSource(src *Source) {
 	s.mu.Lock()
-	_, there := s.sources[src]
+	_, exists := s.sources[src]
 	delete(s.sources, src)
 	s.mu.Unlock()
-	src.end(true)
+	src.stop(true)
 	s.metrics.sources.Remove(src.metrics)
-	if !there {
+	if !exists {
 		return
 	}
 	done := make(chan struct{})
 	s.post(func() {
-		s.drop(src, link.CodeSuccess)
+		s.unsubscribeAll(src, link.CodeSuccess)
 		close(done)
 	})
 	select {
@@ -320,19 +317,19 @@ func (s *Service) ReleaseSource(src *Source) {
 
 // Close shuts down all streams gracefully within ctx, and waits for all goroutines of the service.
 func (s *Service) Close(ctx context.Context) error {
-	sinks, sources := s.shut()
+	sinks, sources := s.markClosing()
 	var wg sync.WaitGroup
-	for _, k := range sinks {
+	for _, sink := range sinks {
 		wg.Go(func() {
-			k.finish(ctx)
-			s.forget(k)
+			sink.shutdown(ctx)
+			s.removeSink(sink)
 		})
 	}
 	wg.Wait()
 	done := make(chan struct{})
 	s.post(func() {
 		for _, src := range sources {
-			s.drop(src, link.CodeShutdown)
+			s.unsubscribeAll(src, link.CodeShutdown)
 		}
 		close(done)
 	})
@@ -344,37 +341,37 @@ func (s *Service) Close(ctx context.Context) error {
 	s.mu.Unlock()
 	s.links.Close(true)
 	wg.Wait()
-	s.end(sources)
+	s.stop(sources)
 	return nil
 }
 
 // Kill stops the service immediately. The host, and with it all links, must already be closed.
 func (s *Service) Kill() {
-	sinks, sources := s.shut()
+	sinks, sources := s.markClosing()
 	s.rt.Cancel()
 	s.links.Close(false)
-	for _, k := range sinks {
-		k.kill()
-		s.forget(k)
+	for _, sink := range sinks {
+		sink.kill()
+		s.removeSink(sink)
 	}
-	s.end(sources)
+	s.stop(sources)
 }
 
-func (s *Service) shut() (sinks []*Sink, sources []*Source) {
+func (s *Service) markClosing() (sinks []*Sink, sources []*Source) {
 	s.mu.Lock()
 	s.closing = true
 	s.mu.Unlock()
-	return s.everything()
+	return s.snapshot()
 }
 
-func (s *Service) end(sources []*Source) {
+func (s *Service) stop(sources []*Source) {
 	s.rt.StopServing()
 	s.rt.Cancel()
 	s.rt.Wait()
 	for s.runPosted() {
 	}
 	for _, src := range sources {
-		src.end(false)
+		src.stop(false)
 		s.metrics.sources.Remove(src.metrics)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/admission"
-	"github.com/mosaik-go/mosaik/streams/internal/fan"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
@@ -21,8 +21,8 @@ type SourceConfig struct {
 	// Resolve returns a decoder for items of a different type, or an error if they cannot be read. It is called outside
 	// the loop.
 	Resolve    func(wire.Schema) (decoder any, err error)
-	Window     fan.Limits // limits what is buffered per producer
-	Keys       []string   // nil means all items
+	Window     fanout.Limits // limits what is buffered per producer
+	Keys       []string      // nil means all items
 	Admit      admission.Policy
 	Online     Online
 	Backoff    Backoff
@@ -31,14 +31,14 @@ type SourceConfig struct {
 }
 
 // batch is an element of a source's queue. It holds items, a gap, or a gap followed by items.
-type parcel struct {
-	in     *consumerSide
+type batch struct {
+	side   *consumerSide
 	items  []byte
 	count  int
-	gap    Gap        // the Cause is zero if there is no gap
-	pooled *[]byte    // pooled buffer that contains items; nil if there is none
-	weighs fan.Limits // what the batch counts for in Source.buffered
-	traces *arrived   // nil if no item is traced
+	gap    Gap           // the Cause is zero if there is no gap
+	pooled *[]byte       // pooled buffer that contains items; nil if there is none
+	size   fanout.Limits // what the batch counts for in Source.buffered
+	traces *batchTraces  // nil if no item is traced
 }
 
 // position identifies the last item received from a producer.
@@ -49,7 +49,7 @@ type position struct {
 
 // Source is one consumer of a stream. It buffers received items until the program dequeues them.
 type Source struct {
-	*roster
+	*channelSet
 	svc       *Service
 	cfg       SourceConfig
 	admission *admission.Controller
@@ -58,54 +58,51 @@ type Source struct {
 	metrics           *sourceMetrics
 	wake              chan struct{} // capacity 1; wakes a goroutine in Wait
 	waiting           atomic.Int32  // number of goroutines in Wait
-	ahead             atomic.Bool   // current has items left
+	hasMore           atomic.Bool   // current has items left
 
-	mu     sync.Mutex // guards the following block of fields
-	queue  []parcel
-	head   int  // index of the first batch in queue
-	popped int  // total number of dequeued batches
-	closed bool // the consumer was closed and the queue discarded
-	ending bool // no more items will arrive
-	at     map[id.PeerID]position
-	held   map[id.PeerID]fan.Limits // size of the buffered batches by producer; a gap counts as one item
+	mu          sync.Mutex // guards the following block of fields
+	queue       []batch
+	head        int  // index of the first batch in queue
+	dequeued    int  // total number of dequeued batches
+	closed      bool // the consumer was closed and the queue discarded
+	inputClosed bool // no more items will arrive
+	positions   map[id.PeerID]position
+	buffered    map[id.PeerID]fanout.Limits // size of the buffered batches by producer; a gap counts as one item
 
 	// The following fields are owned by the caller of Next.
-	current            parcel
+	current            batch
 	sent               *Sent  // trace context of the last item; nil if it is not traced
 	items, bytes, lost uint64 // totals that Next has returned
 	counted            uint64 // the part of bytes that has been added to the metrics
 
 	// The following fields are owned by the loop.
-	subs     map[id.PeerID]*subscription
-	choosing time.Time // when chooseNearest first needed round-trip times; zero if never
+	subs         map[id.PeerID]*subscription
+	measureStart time.Time // when chooseNearest first needed round-trip times; zero if never
 }
 
 func newSource(svc *Service, cfg SourceConfig) *Source {
 	s := &Source{
-		svc:     svc,
-		cfg:     cfg,
-		metrics: new(sourceMetrics),
-		wake:    make(chan struct{}, 1),
-		at:      make(map[id.PeerID]position),
-		held:    make(map[id.PeerID]fan.Limits),
-		subs:    make(map[id.PeerID]*subscription),
+		svc:       svc,
+		cfg:       cfg,
+		metrics:   new(sourceMetrics),
+		wake:      make(chan struct{}, 1),
+		positions: make(map[id.PeerID]position),
+		buffered:  make(map[id.PeerID]fanout.Limits),
+		subs:      make(map[id.PeerID]*subscription),
 	}
-	s.roster = newRoster(cfg.Online, svc.rt.Wake)
+	s.channelSet = newChannelSet(cfg.Online, svc.rt.Wake)
 	s.admission = admission.New(cfg.Admit, svc.rt.RunCheck)
 	s.releaseValidators = svc.node.UseValidators(cfg.Admit.Validators)
 	s.metrics.waiting = s.queued
-	svc.metrics.sources.Add(thing(cfg.Name, cfg.Stream), s.metrics)
+	svc.metrics.sources.Add(metricLabels(cfg.Name, cfg.Stream), s.metrics)
 	return s
 }
-
-// Config returns the configuration of the source.
-func (s *Source) Config() SourceConfig { return s.cfg }
 
 // queued returns the number of buffered items.
 func (s *Source) queued() (items int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, h := range s.held {
+	for _, h := range s.buffered {
 		items += h.Items
 	}
 	return items
@@ -121,11 +118,11 @@ func (s *Source) Next() (item []byte, from *ConsumerSide, gap Gap, err error) {
 			gap, c.gap = c.gap, Gap{}
 			s.lost += gap.Lost
 			s.metrics.missed.Add(int(gap.Lost))
-			s.share(len(c.items) > 0)
+			s.setHasMore(len(c.items) > 0)
 			return nil, nil, gap, nil
 		}
 		if len(c.items) > 0 {
-			item, rest, ok := fan.Cut(c.items) // the framing was validated on arrival
+			item, rest, ok := fanout.Cut(c.items) // the framing was validated on arrival
 			if !ok {
 				c.items = nil
 				continue
@@ -134,23 +131,23 @@ func (s *Source) Next() (item []byte, from *ConsumerSide, gap Gap, err error) {
 			c.items = rest
 			s.items++
 			s.bytes += uint64(len(item))
-			c.in.consumed(size)
+			c.side.markConsumed(size)
 			if s.sent = nil; c.traces != nil {
 				s.sent = c.traces.next()
 			}
-			s.share(len(rest) > 0)
-			return item, c.in, Gap{}, nil
+			s.setHasMore(len(rest) > 0)
+			return item, c.side, Gap{}, nil
 		}
 		if !s.advance() {
-			return nil, nil, Gap{}, s.state()
+			return nil, nil, Gap{}, s.closedErr()
 		}
 	}
 }
 
 // setHasMore records whether the current batch has items left. If so, it wakes a waiting goroutine.
-func (s *Source) share(more bool) {
-	if more != s.ahead.Load() {
-		s.ahead.Store(more)
+func (s *Source) setHasMore(more bool) {
+	if more != s.hasMore.Load() {
+		s.hasMore.Store(more)
 	}
 	if more && s.waiting.Load() > 0 {
 		s.signal()
@@ -164,21 +161,21 @@ func (s *Source) advance() bool {
 		s.metrics.bytes.Add(int(s.bytes - s.counted))
 		s.counted = s.bytes
 	}
-	giveBack(s.current.pooled)
+	releaseBuffer(s.current.pooled)
 	done := s.current
-	s.current = parcel{}
+	s.current = batch{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if done.in != nil {
-		s.lightenLocked(&done)
+	if done.side != nil {
+		s.releaseLocked(&done)
 	}
 	if s.closed || s.head == len(s.queue) {
 		return false
 	}
 	s.current = s.queue[s.head]
-	s.queue[s.head] = parcel{}
+	s.queue[s.head] = batch{}
 	s.head++
-	s.popped++
+	s.dequeued++
 	if s.head == len(s.queue) {
 		s.queue, s.head = s.queue[:0], 0
 		if cap(s.queue) > 256 {
@@ -190,10 +187,10 @@ func (s *Source) advance() bool {
 	return true
 }
 
-func (s *Source) state() error {
+func (s *Source) closedErr() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || s.ending && s.head == len(s.queue) {
+	if s.closed || s.inputClosed && s.head == len(s.queue) {
 		s.signal() // wake the next waiter
 		return ErrClosed
 	}
@@ -204,7 +201,7 @@ func (s *Source) state() error {
 func (s *Source) Wait(ctx context.Context) error {
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)
-	if s.ahead.Load() || s.something() {
+	if s.hasMore.Load() || s.ready() {
 		return nil
 	}
 	select {
@@ -215,10 +212,10 @@ func (s *Source) Wait(ctx context.Context) error {
 	}
 }
 
-func (s *Source) something() bool {
+func (s *Source) ready() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.closed || s.ending || s.head < len(s.queue)
+	return s.closed || s.inputClosed || s.head < len(s.queue)
 }
 
 // signal wakes one waiting goroutine, which wakes the next if necessary.
@@ -231,29 +228,29 @@ func (s *Source) signal() {
 
 // put queues items, a gap, or both. It records last as the position in the producer's stream, unless last is zero. It
 // never blocks, because the window limits what can arrive.
-func (s *Source) put(in *consumerSide, items []byte, count int, gap Gap, last uint64) {
-	s.putPooled(in, items, nil, count, gap, last)
+func (s *Source) put(cs *consumerSide, items []byte, count int, gap Gap, last uint64) {
+	s.putPooled(cs, items, nil, count, gap, last)
 }
 
 // putPooled is like put, for items in a pooled buffer. The source takes ownership of the buffer.
-func (s *Source) putPooled(in *consumerSide, items []byte, pooled *[]byte, count int, gap Gap, last uint64) {
+func (s *Source) putPooled(cs *consumerSide, items []byte, pooled *[]byte, count int, gap Gap, last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	traces := arrive(in, count)
-	if count > 0 && in.closed.Load() {
-		giveBack(pooled) // the position is not advanced, so the next subscription resumes before these items
+	traces := takeTraces(cs, count)
+	if count > 0 && cs.closed.Load() {
+		releaseBuffer(pooled) // the position is not advanced, so the next subscription resumes before these items
 		return
 	}
 	if last > 0 {
-		s.at[in.peer] = position{in.epoch, last}
+		s.positions[cs.peer] = position{cs.epoch, last}
 	}
 	if s.closed || count == 0 && gap.Cause == 0 {
 		return
 	}
-	gap.Producer = in.peer
+	gap.Producer = cs.peer
 	// Merge consecutive gaps of one producer, so that gaps alone cannot exhaust memory.
-	if n := in.lastParcel - s.popped; in.lastParcel > 0 && n > 0 && gap.Cause != 0 {
-		if p := &s.queue[s.head+n-1]; p.in == in && p.count == 0 && p.gap.Cause == gap.Cause && count == 0 {
+	if n := cs.lastBatch - s.dequeued; cs.lastBatch > 0 && n > 0 && gap.Cause != 0 {
+		if p := &s.queue[s.head+n-1]; p.side == cs && p.count == 0 && p.gap.Cause == gap.Cause && count == 0 {
 			p.gap.Lost += gap.Lost
 			p.gap.Exact = p.gap.Exact && gap.Exact
 			return
@@ -264,11 +261,11 @@ func (s *Source) putPooled(in *consumerSide, items []byte, pooled *[]byte, count
 		clear(s.queue[n:])
 		s.queue, s.head = s.queue[:n], 0
 	}
-	weighs := fan.Limits{Items: max(count, 1), Bytes: len(items)}
-	s.queue = append(s.queue, parcel{in: in, items: items, count: count, gap: gap, pooled: pooled, weighs: weighs, traces: traces})
-	held := s.held[in.peer]
-	s.held[in.peer] = fan.Limits{Items: held.Items + weighs.Items, Bytes: held.Bytes + weighs.Bytes}
-	in.lastParcel = s.popped + len(s.queue) - s.head
+	size := fanout.Limits{Items: max(count, 1), Bytes: len(items)}
+	s.queue = append(s.queue, batch{side: cs, items: items, count: count, gap: gap, pooled: pooled, size: size, traces: traces})
+	buffered := s.buffered[cs.peer]
+	s.buffered[cs.peer] = fanout.Limits{Items: buffered.Items + size.Items, Bytes: buffered.Bytes + size.Bytes}
+	cs.lastBatch = s.dequeued + len(s.queue) - s.head
 	if s.waiting.Load() > 0 {
 		s.signal()
 	}
@@ -276,48 +273,48 @@ func (s *Source) putPooled(in *consumerSide, items []byte, pooled *[]byte, count
 
 // releaseLocked subtracts a consumed batch from the buffered totals. It wakes the loop when there is room to
 // resubscribe.
-func (s *Source) lightenLocked(p *parcel) {
-	before := s.held[p.in.peer]
-	after := fan.Limits{Items: before.Items - p.weighs.Items, Bytes: before.Bytes - p.weighs.Bytes}
-	if after == (fan.Limits{}) {
-		delete(s.held, p.in.peer)
+func (s *Source) releaseLocked(p *batch) {
+	before := s.buffered[p.side.peer]
+	after := fanout.Limits{Items: before.Items - p.size.Items, Bytes: before.Bytes - p.size.Bytes}
+	if after == (fanout.Limits{}) {
+		delete(s.buffered, p.side.peer)
 	} else {
-		s.held[p.in.peer] = after
+		s.buffered[p.side.peer] = after
 	}
-	if heavy(before, p.in.window) && !heavy(after, p.in.window) {
+	if overHalfWindow(before, p.side.window) && !overHalfWindow(after, p.side.window) {
 		s.svc.rt.Wake()
 	}
 }
 
 // overHalfWindow reports whether buffered exceeds half of the window.
-func heavy(held fan.Limits, w wire.Window) bool {
-	return held.Items > int(w.Items/2) || held.Bytes > int(w.Bytes/2)
+func overHalfWindow(buffered fanout.Limits, w wire.Window) bool {
+	return buffered.Items > int(w.Items/2) || buffered.Bytes > int(w.Bytes/2)
 }
 
 // backlogged reports whether more than half a window of a producer's items is buffered. The consumer does not
 // resubscribe in this state. Each subscription can add a full window, so at most one and a half windows are ever
 // buffered, and a stalled consumer stays disconnected.
-func (s *Source) full(p id.PeerID, window wire.Window) bool {
+func (s *Source) backlogged(p id.PeerID, window wire.Window) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return heavy(s.held[p], window)
+	return overHalfWindow(s.buffered[p], window)
 }
 
 // expediteCredit makes the next credit go out early, so that the producer can distinguish a slow consumer from a
 // stalled one.
-func (s *Source) watch(in *consumerSide) {
-	part := uint32(uneasy)
-	if s.full(in.peer, in.window) {
-		part = impatient
+func (s *Source) expediteCredit(cs *consumerSide) {
+	shift := uint32(creditShiftEarly)
+	if s.backlogged(cs.peer, cs.window) {
+		shift = creditShiftImmediate
 	}
-	in.patience.Store(part)
+	cs.creditShift.Store(shift)
 }
 
 // position returns the position of the last item received from a producer.
 func (s *Source) position(p id.PeerID) (position, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at, ok := s.at[p]
+	at, ok := s.positions[p]
 	return at, ok
 }
 
@@ -325,16 +322,16 @@ func (s *Source) position(p id.PeerID) (position, bool) {
 const maxPositions = 4096
 
 // setPosition records the starting position of a new subscription to a producer.
-func (s *Source) noteEpoch(p id.PeerID, at position) {
+func (s *Source) setPosition(p id.PeerID, at position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, known := s.at[p]; !known && len(s.at) >= maxPositions {
-		for other := range s.at {
-			delete(s.at, other)
+	if _, known := s.positions[p]; !known && len(s.positions) >= maxPositions {
+		for other := range s.positions {
+			delete(s.positions, other)
 			break
 		}
 	}
-	s.at[p] = at
+	s.positions[p] = at
 }
 
 // Channels returns the open channels.
@@ -345,18 +342,18 @@ func (s *Source) IsOnline() bool { return s.online.Load() }
 
 // Consumed returns the number of items and bytes that Next has returned, and the number of items that it has reported
 // as gaps. It must not be called concurrently with Next.
-func (s *Source) Taken() (items, bytes, lost uint64) { return s.items, s.bytes, s.lost }
+func (s *Source) Consumed() (items, bytes, lost uint64) { return s.items, s.bytes, s.lost }
 
 // stop marks the end of the input. If discard is set, it also drops the buffered items.
-func (s *Source) end(now bool) {
+func (s *Source) stop(discard bool) {
 	s.releaseValidators()
 	s.mu.Lock()
-	s.ending = true
-	if now {
+	s.inputClosed = true
+	if discard {
 		s.closed = true
 		s.queue, s.head = nil, 0
 	}
 	s.signal()
 	s.mu.Unlock()
-	s.roster.close(ErrClosed)
+	s.channelSet.close(ErrClosed)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // runInLoop runs fn in the loop and waits for it to return. If the loop has exited, fn may not run.
-func (s *Service) inLoop(fn func()) {
+func (s *Service) runInLoop(fn func()) {
 	done := make(chan struct{})
 	s.post(func() {
 		fn()
@@ -28,12 +28,12 @@ func (s *Service) inLoop(fn func()) {
 // Refusals returns the reason for each producer that the consumer is not subscribed to, sorted by peer id. It omits
 // producers that are not among the nearest.
 func (s *Source) Refusals() (out []Refusal) {
-	s.svc.inLoop(func() {
-		for _, t := range s.subs {
-			if t.state == subUp || t.spare {
+	s.svc.runInLoop(func() {
+		for _, sub := range s.subs {
+			if sub.state == subOpen || sub.standby {
 				continue
 			}
-			out = append(out, t.explain(s.svc))
+			out = append(out, sub.refusal(s.svc))
 		}
 	})
 	sortRefusals(out)
@@ -44,43 +44,43 @@ func (s *Source) Refusals() (out []Refusal) {
 func (s *Service) Note() string { return s.disc.Note() }
 
 // LastClosed returns the most recently closed channel and the time when it was closed, or nil if there is none.
-func (s *Sink) LastEnded() (*Channel, time.Time) {
-	c := s.lastEnded.Load()
+func (s *Sink) LastClosed() (*Channel, time.Time) {
+	c := s.lastClosed.Load()
 	if c == nil {
 		return nil, time.Time{}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c, c.until
+	return c, c.closedAt
 }
 
 // BlockedBy returns the channel of the consumer that blocks the producer, and the time of that consumer's last
 // progress. If there are several, it returns the consumer that has been stalled longest. It returns nil if the producer
 // is not blocked.
-func (s *Sink) WaitsFor() (slowest *Channel, since time.Time) {
-	s.fan.Lock()
-	defer s.fan.Unlock()
-	for _, o := range s.subs {
-		if at := o.stuck(); !at.IsZero() && (slowest == nil || at.Before(since)) {
-			slowest, since = o.channel, at
+func (s *Sink) BlockedBy() (slowest *Channel, since time.Time) {
+	s.fanMu.Lock()
+	defer s.fanMu.Unlock()
+	for _, ps := range s.subs {
+		if at := ps.stalledSince(); !at.IsZero() && (slowest == nil || at.Before(since)) {
+			slowest, since = ps.channel, at
 		}
 	}
 	return slowest, since
 }
 
 // slowWarnInterval is the minimum interval between a producer's warnings about slow consumers.
-const cutWarnEvery = time.Minute
+const slowWarnInterval = time.Minute
 
 // disconnectSlow closes the subscription of a consumer that is too slow.
-func (s *Sink) cutSlow(o *producerSide, detail string) {
-	peer := o.channel.Consumer
-	s.metrics.cut.Add(1)
+func (s *Sink) disconnectSlow(ps *producerSide, detail string) {
+	peer := ps.channel.Consumer
+	s.metrics.disconnected.Add(1)
 	s.svc.post(func() { // post first, so that this runs before the consumer can resubscribe
-		s.svc.note(s.cfg.Stream, Refusal{Peer: peer, Code: link.CodeStreamTooSlow, Detail: detail})
+		s.svc.recordRefusal(s.cfg.Stream, Refusal{Peer: peer, Code: link.CodeStreamTooSlow, Detail: detail})
 	})
-	o.cut(link.CodeStreamTooSlow, detail)
-	now, last := time.Now(), s.warned.Load()
-	if last != 0 && now.Sub(time.Unix(0, last)) < cutWarnEvery || !s.warned.CompareAndSwap(last, now.UnixNano()) {
+	ps.disconnect(link.CodeStreamTooSlow, detail)
+	now, last := time.Now(), s.lastWarning.Load()
+	if last != 0 && now.Sub(time.Unix(0, last)) < slowWarnInterval || !s.lastWarning.CompareAndSwap(last, now.UnixNano()) {
 		return
 	}
 	s.svc.log.Warn("disconnected a slow consumer; items are not sent while the online condition is not met",
@@ -88,35 +88,35 @@ func (s *Sink) cutSlow(o *producerSide, detail string) {
 }
 
 // refusal returns why a subscription is not open.
-func (t *subscription) explain(s *Service) Refusal {
+func (sub *subscription) refusal(s *Service) Refusal {
 	switch {
-	case t.denied != "":
-		return Refusal{Peer: t.peer, Code: link.CodeStreamNotAllowed, Detail: t.denied}
-	case t.attempts.last.Failures > 0: // keep reporting the last failure during a retry
-		return t.attempts.last
-	case t.syncing:
-		return Refusal{Peer: t.peer, Detail: "requesting the producer's catalog or item type", Remote: true}
-	case t.state == subAsking:
-		return Refusal{Peer: t.peer, Detail: "waiting for the producer's response", Remote: true, State: backoff.State{Since: t.asked}}
+	case sub.denied != "":
+		return Refusal{Peer: sub.peer, Code: link.CodeStreamNotAllowed, Detail: sub.denied}
+	case sub.retry.last.Failures > 0: // keep reporting the last failure during a retry
+		return sub.retry.last
+	case sub.syncing:
+		return Refusal{Peer: sub.peer, Detail: "requesting the producer's catalog or item type", Remote: true}
+	case sub.state == subRequesting:
+		return Refusal{Peer: sub.peer, Detail: "waiting for the producer's response", Remote: true, State: backoff.State{Since: sub.stateSince}}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f, failed := s.links.Failure(t.peer)
+	f, failed := s.links.Failure(sub.peer)
 	if !failed {
-		return Refusal{Peer: t.peer, Detail: "connecting"}
+		return Refusal{Peer: sub.peer, Detail: "connecting"}
 	}
-	code, detail := ending(f.Err)
+	code, detail := closeReason(f.Err)
 	if code == link.CodeUnexpectedClose {
 		detail = f.Err.Error()
 	}
-	return Refusal{Peer: t.peer, Code: code, Detail: detail, State: f.State}
+	return Refusal{Peer: sub.peer, Code: code, Detail: detail, State: f.State}
 }
 
 // Refusals returns the reason for each peer that was recently rejected and has not been accepted since, sorted by peer
 // id.
 func (s *Sink) Refusals() (out []Refusal) {
-	s.svc.inLoop(func() {
-		for key, r := range s.svc.turned {
+	s.svc.runInLoop(func() {
+		for key, r := range s.svc.refusals {
 			if key.stream == s.cfg.Stream {
 				out = append(out, *r)
 			}

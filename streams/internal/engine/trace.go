@@ -7,27 +7,27 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/internal/transport"
-	"github.com/mosaik-go/mosaik/streams/internal/fan"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
 // sendTraces sends the trace contexts of the items in the next data frame, in the format that the consumer's node
 // supports.
-func (o *producerSide) sendTraces(out *link.Batch, pieces []fan.Piece) {
-	if o.version < transport.VersionTraced {
+func (ps *producerSide) sendTraces(out *link.Batch, chunks []fanout.Chunk) {
+	if ps.version < transport.VersionTraced {
 		return
 	}
-	f := wire.Traces{Channel: o.number}
+	f := wire.Traces{Channel: ps.number}
 	at := 0
-	for _, p := range pieces {
+	for _, p := range chunks {
 		if p.Run.Traces != nil {
-			f.Items = p.Run.TracesOf(f.Items, p.From, p.To, at)
+			f.Items = p.Run.AppendTraces(f.Items, p.From, p.To, at)
 		}
 		at += p.To - p.From
 	}
-	f.Baggage = o.version >= transport.VersionBaggage && slices.ContainsFunc(f.Items, func(t fan.Trace) bool { return t.Of.Baggage != "" })
+	f.Baggage = ps.version >= transport.VersionBaggage && slices.ContainsFunc(f.Items, func(t fanout.Trace) bool { return t.Parent.Baggage != "" })
 	if !f.Baggage {
-		f.Items = slices.DeleteFunc(f.Items, func(t fan.Trace) bool { return !t.Of.IsValid() })
+		f.Items = slices.DeleteFunc(f.Items, func(t fanout.Trace) bool { return !t.Parent.IsValid() })
 	}
 	if len(f.Items) > 0 {
 		out.Frame(f.Append)
@@ -41,32 +41,32 @@ type Sent struct {
 }
 
 // batchTraces iterates over the trace contexts of a batch.
-type arrived struct {
-	at     time.Time   // when the batch arrived
-	item   int         // index of the next item
-	traces []fan.Trace // trace contexts of the remaining items
+type batchTraces struct {
+	at     time.Time      // when the batch arrived
+	item   int            // index of the next item
+	traces []fanout.Trace // trace contexts of the remaining items
 }
 
 // takeTraces moves the pending trace contexts of cs to a batch of count items. It returns nil if there are none.
-func arrive(in *consumerSide, count int) *arrived {
-	if len(in.traces) == 0 || count == 0 {
+func takeTraces(cs *consumerSide, count int) *batchTraces {
+	if len(cs.traces) == 0 || count == 0 {
 		return nil
 	}
-	a := &arrived{at: time.Now(), traces: in.traces}
-	in.traces = nil
+	a := &batchTraces{at: time.Now(), traces: cs.traces}
+	cs.traces = nil
 	return a
 }
 
 // next returns the trace context of the next item, or nil if it has none.
-func (a *arrived) next() *Sent {
+func (a *batchTraces) next() *Sent {
 	i := a.item
 	a.item++
 	if len(a.traces) == 0 || a.traces[0].Item != i {
 		return nil
 	}
-	of := a.traces[0].Of
+	parent := a.traces[0].Parent
 	a.traces = a.traces[1:]
-	return &Sent{of, a.at}
+	return &Sent{parent, a.at}
 }
 
 // Sent returns the trace context of the item that Next returned last, or nil. It must not be called concurrently with

@@ -15,16 +15,15 @@ type Undelivered struct {
 
 	mu     sync.Mutex // guards all following fields
 	queue  [][]byte
-	missed uint64
 	closed bool
 }
 
 // Undelivered returns a reader for the undelivered items that are sent after this call.
 func (s *Sink) Undelivered() *Undelivered {
 	u := &Undelivered{sink: s, wake: make(chan struct{}, 1)}
-	s.fan.Lock()
-	defer s.fan.Unlock()
-	if s.shut {
+	s.fanMu.Lock()
+	defer s.fanMu.Unlock()
+	if s.subsClosed {
 		u.closed = true
 	} else {
 		s.readers = append(s.readers, u)
@@ -41,7 +40,6 @@ func (u *Undelivered) push(framed []byte) {
 	if len(u.queue) >= u.sink.cfg.Queue.Items {
 		u.queue[0] = nil
 		u.queue = u.queue[1:]
-		u.missed++
 	}
 	u.queue = append(u.queue, bytes.Clone(framed))
 	select {
@@ -77,13 +75,13 @@ func (u *Undelivered) Next(ctx context.Context) ([]byte, bool) {
 
 // Close detaches the reader from its sink.
 func (u *Undelivered) Close() {
-	u.sink.fan.Lock()
+	u.sink.fanMu.Lock()
 	u.sink.readers = slices.DeleteFunc(u.sink.readers, func(o *Undelivered) bool { return o == u })
-	u.sink.fan.Unlock()
-	u.end()
+	u.sink.fanMu.Unlock()
+	u.markClosed()
 }
 
-func (u *Undelivered) end() {
+func (u *Undelivered) markClosed() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.closed = true
@@ -93,12 +91,12 @@ func (u *Undelivered) end() {
 	}
 }
 
-func (s *Sink) endReaders() {
-	s.fan.Lock()
+func (s *Sink) closeReaders() {
+	s.fanMu.Lock()
 	readers := s.readers
 	s.readers = nil
-	s.fan.Unlock()
+	s.fanMu.Unlock()
 	for _, u := range readers {
-		u.end()
+		u.markClosed()
 	}
 }

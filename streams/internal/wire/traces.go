@@ -5,32 +5,32 @@ import (
 
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
-	"github.com/mosaik-go/mosaik/streams/internal/fan"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 )
 
 // Traces carries the trace contexts of the items in the channel's next Data frame. Items that are not listed have no
 // trace context.
 type Traces struct {
 	Channel uint32
-	Items   []fan.Trace
+	Items   []fanout.Trace
 	Baggage bool // the frame has KindBaggage instead of KindTraces; set it before Decode
 }
 
 // Fields implements [wirefmt.Message].
 func (f *Traces) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &f.Channel)
-	wirefmt.List(c, &f.Items, fan.MaxTraces, 1+tracing.MinParentSize, func(t *fan.Trace, c *wirefmt.Cursor) {
+	wirefmt.List(c, &f.Items, fanout.MaxTraces, 1+tracing.MinParentSize, func(t *fanout.Trace, c *wirefmt.Cursor) {
 		wirefmt.Int(c, &t.Item, MaxWindow)
 		if !c.Writes() {
-			t.Of = new(tracing.Parent)
+			t.Parent = new(tracing.Parent)
 		}
 		if f.Baggage {
-			t.Of.FieldsWithBaggage(c)
+			t.Parent.FieldsWithBaggage(c)
 		} else {
-			t.Of.Fields(c)
+			t.Parent.Fields(c)
 		}
 	})
-	wirefmt.Ascending(c, f.Items, func(a, b fan.Trace) int { return cmp.Compare(a.Item, b.Item) })
+	wirefmt.Ascending(c, f.Items, func(a, b fanout.Trace) int { return cmp.Compare(a.Item, b.Item) })
 }
 
 // Append appends the frame's body.

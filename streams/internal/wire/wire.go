@@ -312,7 +312,7 @@ func (f *Refuse) Fields(c *wirefmt.Cursor) {
 
 // Append appends the frame's body.
 func (f Refuse) Append(dst []byte) []byte {
-	f.Detail = short(f.Detail)
+	f.Detail = truncateDetail(f.Detail)
 	return wirefmt.Append(append(dst, byte(KindRefuse)), &f)
 }
 
@@ -355,7 +355,7 @@ func (f *End) Fields(c *wirefmt.Cursor) {
 
 // Append appends the frame's body.
 func (f End) Append(dst []byte) []byte {
-	f.Detail = short(f.Detail)
+	f.Detail = truncateDetail(f.Detail)
 	return wirefmt.Append(append(dst, byte(KindEnd)), &f)
 }
 
@@ -386,7 +386,7 @@ func (w *Window) Fields(c *wirefmt.Cursor) {
 	}
 }
 
-func short(s string) string {
+func truncateDetail(s string) string {
 	if len(s) > MaxDetail {
 		return s[:MaxDetail]
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
-	"github.com/mosaik-go/mosaik/streams/internal/fan"
+	"github.com/mosaik-go/mosaik/streams/internal/fanout"
 )
 
 // frame is a frame that can be encoded.
@@ -54,7 +54,7 @@ func TestRoundTrip(t *testing.T) {
 	roundTrip(t, KindRefuse, Refuse{9, link.CodeStreamNotFound, "why"}, func(b []byte) (any, error) { var f Refuse; err := f.Decode(b); return f, err })
 	roundTrip(t, KindEnd, End{9, link.CodeShutdown, 1, 2, "why"}, func(b []byte) (any, error) { var f End; err := f.Decode(b); return f, err })
 	of := &tracing.Parent{SpanContext: trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{2}, Remote: true})}
-	roundTrip(t, KindTraces, Traces{9, []fan.Trace{{Item: 0, Of: of}, {Item: 300, Of: of}}, false}, func(b []byte) (any, error) { var f Traces; err := f.Decode(b); return f, err })
+	roundTrip(t, KindTraces, Traces{9, []fanout.Trace{{Item: 0, Parent: of}, {Item: 300, Parent: of}}, false}, func(b []byte) (any, error) { var f Traces; err := f.Decode(b); return f, err })
 	b := AppendRetry(nil, id.Of("s"))
 	if got, err := DecodeRetry(b[1:]); err != nil || got != id.Of("s") || Kind(b[0]) != KindRetry {
 		t.Errorf("retry was decoded as %v, %v", got, err)

@@ -1,0 +1,54 @@
+package engine
+
+import (
+	"context"
+	"time"
+
+	"github.com/mosaik-go/mosaik/functions/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/link"
+)
+
+// callLocal calls a function on this node without a link.
+func (s *Service) callLocal(ctx context.Context, c *Caller, p *pending, request []byte) (*Call, error) {
+	h := s.handler(c.cfg.Function)
+	if h == nil {
+		return nil, errTryOther
+	}
+	var timeout time.Duration
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = max(1, time.Until(deadline))
+	}
+	p.binding = &clientBinding{}
+	if h.cfg.Response != c.cfg.Response {
+		p.binding.response = h.cfg.Response
+	}
+	r := &Call{port: &localPort{p}, caller: s.self, body: request, size: len(request), handler: h, nested: CallOf(ctx) != nil}
+	r.setTraceParent(s.node.Tracer.Parent(ctx), s)
+	r.initContext(timeout)
+	var err error
+	if r.types, err = h.cfg.Resolve(c.cfg.Request, c.cfg.Response); err != nil {
+		r.reject(wire.Refused, link.CodeFunctionSchemaMismatch, err.Error())
+	} else {
+		h.dispatch(r)
+	}
+	return r, nil
+}
+
+// localPort is the port of a call from this node.
+type localPort struct{ p *pending }
+
+func (*localPort) forget(*Call) {}
+func (*localPort) full() bool   { return false }
+
+func (i *localPort) send(_ context.Context, f wire.Frame, message []byte) (*remainder, error) {
+	switch f.Kind {
+	case wire.KindItem:
+		i.p.items.put(message, i.p.binding.response)
+	case wire.KindFail:
+		failure := f.Failure
+		i.p.result <- result{load: f.Load, failure: &failure}
+	default:
+		i.p.result <- result{body: message, response: i.p.binding.response, load: f.Load}
+	}
+	return nil, nil
+}

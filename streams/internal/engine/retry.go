@@ -1,0 +1,71 @@
+package engine
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/link"
+)
+
+// Backoff configures the delay between attempts to subscribe.
+type Backoff struct {
+	backoff.Policy
+	GiveUp time.Duration // stop retrying after failing for this long; negative means never
+}
+
+// Refusal records why there is no subscription with a peer.
+type Refusal struct {
+	Peer   id.PeerID
+	Code   link.Code
+	Detail string
+	Remote bool // the peer made the decision, not this node
+
+	// State counts the consecutive failures. A change can trigger an attempt before NextAttempt.
+	backoff.State
+}
+
+// String describes the refusal, without naming the peer.
+func (r Refusal) String() string {
+	text := r.Detail
+	if r.Code != 0 {
+		text = r.Code.DisconnectReason(r.Detail, r.Remote)
+	}
+	if r.Failures > 1 {
+		text += fmt.Sprintf(" (%s times)", humanize.Number(r.Failures))
+	}
+	return text
+}
+
+// retryState tracks the failed attempts of one consumer to subscribe to one producer.
+type retryState struct {
+	last   Refusal
+	gaveUp bool // Backoff.GiveUp has expired; no attempt is due until something changes
+}
+
+// recordFailure records a failed attempt and schedules the next attempt.
+func (a *retryState) recordFailure(b Backoff, r Refusal, now time.Time) {
+	r.State = a.last.State
+	r.RecordFailure(b.Policy, now)
+	a.gaveUp = b.GiveUp >= 0 && now.Sub(r.Since) >= b.GiveUp
+	if a.gaveUp {
+		r.NextAttempt = time.Time{}
+	}
+	a.last = r
+}
+
+// retryNow makes the next attempt due immediately. It keeps the failure count, unless the consumer had given up.
+func (a *retryState) retryNow() {
+	a.last.NextAttempt = time.Time{}
+	if a.gaveUp {
+		a.reset()
+	}
+}
+
+// reset forgets all failures.
+func (a *retryState) reset() { *a = retryState{} }
+
+// due reports whether the next attempt is due.
+func (a *retryState) due(now time.Time) bool { return !a.gaveUp && !now.Before(a.last.NextAttempt) }

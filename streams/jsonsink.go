@@ -1,0 +1,133 @@
+package streams
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/streams/internal/engine"
+)
+
+// typedProducer is a [Producer] of any item type.
+type typedProducer interface {
+	// decode decodes an item that is encoded with the producer's codec. The returned function sends the item; it takes
+	// the buffer from Sink.Begin and the trace context, which may be nil.
+	decode(item []byte) (commit func(buf []byte, in *tracing.Parent) error, err error)
+}
+
+// jsonSink is the producer that a [JSONProducer] currently sends its items through.
+type jsonSink struct {
+	sink        *engine.Sink
+	typed       typedProducer // nil for a fallback producer
+	key         func(json.RawMessage) string
+	defaultType *jsonType
+	cachedType  atomic.Pointer[jsonType] // cached result of itemType; nil until the type is known
+}
+
+// itemType returns the type of the items. It blocks until the type is known.
+func (o *jsonSink) itemType(ctx context.Context) (*jsonType, error) {
+	if t := o.cachedType.Load(); t != nil {
+		return t, nil
+	}
+	schema, err := o.sink.Type(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t := o.defaultType
+	if schema != t.Schema {
+		if t, err = jsonTypeFor(schema.Codec, schema.Description); err != nil {
+			return nil, fmt.Errorf("streams: cannot convert JSON to the item type of this node's producer: %w", err)
+		}
+	}
+	o.cachedType.Store(t)
+	return t, nil
+}
+
+// send encodes an item with encode and sends it with the trace context parent, which may be nil. If the producer is
+// closed, it returns ErrClosed or engine.ErrClosed.
+func (o *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func(*jsonType) ([]byte, error)) error {
+	t, err := o.itemType(ctx)
+	if err != nil {
+		return err
+	}
+	item, err := encode(t)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrEncode, err)
+	}
+	if len(item) > MaxItemBytes {
+		return ErrTooLarge
+	}
+	commit, err := o.decode(t, item)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrEncode, err)
+	}
+	buf, err := o.sink.Begin(ctx, true)
+	if err != nil {
+		return err
+	}
+	return commit(buf, parent)
+}
+
+// decode is like typedProducer.decode, but also works for a fallback producer.
+func (o *jsonSink) decode(t *jsonType, item []byte) (commit func(buf []byte, parent *tracing.Parent) error, err error) {
+	if o.typed != nil {
+		return o.typed.decode(item)
+	}
+	key := ""
+	if o.key != nil {
+		var text json.RawMessage
+		if err := t.codec.Decode(item, &text); err != nil {
+			return nil, err
+		}
+		key = o.key(text)
+	}
+	return func(buf []byte, parent *tracing.Parent) error {
+		return o.sink.Commit(append(buf, item...), key, parent)
+	}, nil
+}
+
+// jsonWatcher implements watchable for a [JSONProducer], whose sink can be replaced during a wait.
+type jsonWatcher struct{ *JSONProducer }
+
+// WaitOnline implements watchable.
+func (w jsonWatcher) WaitOnline(ctx context.Context, want bool) error {
+	return w.wait(ctx, func(o *jsonSink) error {
+		if want { // items can be sent only once their type is known
+			if _, err := o.sink.Type(ctx); err != nil {
+				return err
+			}
+		}
+		return o.sink.WaitOnline(ctx, want)
+	})
+}
+
+// WaitPeers implements watchable.
+func (w jsonWatcher) WaitPeers(ctx context.Context, ok func([]discovery.PeerInfo) bool) error {
+	return w.wait(ctx, func(o *jsonSink) error { return o.sink.WaitPeers(ctx, ok) })
+}
+
+// Peers implements watchable.
+func (w jsonWatcher) Peers() []discovery.PeerInfo {
+	if o := w.current.Load(); o != nil {
+		return o.sink.Peers()
+	}
+	return nil
+}
+
+// wait calls fn with the current sink. If the sink is closed during the call, wait calls fn again with the next sink.
+func (w jsonWatcher) wait(ctx context.Context, fn func(*jsonSink) error) error {
+	var o *jsonSink
+	for {
+		var err error
+		if o, err = w.bind(ctx, o); err != nil {
+			return err
+		}
+		if err := fn(o); !errors.Is(err, engine.ErrClosed) {
+			return err
+		}
+	}
+}
