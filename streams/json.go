@@ -16,7 +16,7 @@ import (
 
 // ConsumeJSON is like [Consume], for programs that do not have the Go type of the items. The consumer receives each
 // item as JSON, regardless of the producer's type; [codec.JSON] documents the format. If a producer's items cannot be
-// converted to JSON, the consumer's Status lists the producer as refused, with the reason.
+// converted to JSON, the consumer's Status lists the producer in Refused, with the reason.
 //
 // All options for consumers apply, except [WithCodec].
 func ConsumeJSON(net *mosaik.Network, name string, opts ...Option) (*Consumer[json.RawMessage], error) {

@@ -368,9 +368,9 @@ func TestRequireRTT(t *testing.T) {
 	for _, enforcer := range []string{"consumer", "producer"} {
 		t.Run(enforcer, func(t *testing.T) {
 			simulate(t, nodes(2), func(t *testing.T, net *testnet.Sim) {
-				opts := func(target string, d time.Duration, name string) []streams.Option {
+				opts := func(side string, d time.Duration, name string) []streams.Option {
 					out := []streams.Option{streams.Named(name)}
-					if target == enforcer {
+					if side == enforcer {
 						out = append(out, streams.Require(rttBelow(d)))
 					}
 					return out

@@ -14,12 +14,18 @@ import (
 
 // Timeouts and limits on the consumer's side.
 const (
-	subscribeTimeout = 45 * time.Second       // for the response to a subscribe frame; allows for ticket checks
-	withdrawGrace    = 3 * time.Second        // for the last items of a producer that has withdrawn the stream
-	backoffResetAge  = 5 * time.Second        // a subscription that stays open this long resets the backoff
-	syncTimeout      = 10 * time.Second       // for a catalog sync with a producer's node
-	minRetryInterval = 250 * time.Millisecond // between attempts that the producer triggers
-	maxRetries       = maxChannels            // pending retry requests of one peer
+	// subscribeTimeout limits the wait for the response to a subscribe frame. It allows for the producer's ticket checks.
+	subscribeTimeout = 45 * time.Second
+	// withdrawGrace is how long a subscription stays open for the last items after the producer withdraws the stream.
+	withdrawGrace = 3 * time.Second
+	// backoffResetAge is how long a subscription must stay open to reset the backoff.
+	backoffResetAge = 5 * time.Second
+	// syncTimeout limits a catalog sync with a producer's node.
+	syncTimeout = 10 * time.Second
+	// minRetryInterval is the minimum interval between attempts that the producer triggers.
+	minRetryInterval = 250 * time.Millisecond
+	// maxRetries limits the pending retry requests of one peer.
+	maxRetries = maxChannels
 )
 
 // subscriptionState is the state of a subscription.
@@ -81,7 +87,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 		// A producer that closes gracefully first sends its queued items, and these frames may arrive after its updated
 		// peer entry.
 		end := sub.withdrawnAt.Add(withdrawGrace)
-		// a local producer is still draining its queues
+		// Extend the grace period while a local producer is still draining its queues.
 		if sub.side != nil && sub.side.producer != nil && s.sinkOf(src.cfg.Stream) != nil {
 			end = plan.now.Add(withdrawGrace)
 		}

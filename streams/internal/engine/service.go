@@ -145,14 +145,17 @@ type pass struct {
 	number    uint64
 }
 
+// wakeAt schedules the next pass for t at the latest. It ignores the zero time.
 func (p *pass) wakeAt(t time.Time) {
 	if !t.IsZero() && (p.next.IsZero() || t.Before(p.next)) {
 		p.next = t
 	}
 }
 
+// wakeSoon schedules the next pass within reconcileInterval.
 func (p *pass) wakeSoon() { p.wakeAt(p.now.Add(reconcileInterval)) }
 
+// snapshot returns the current producers and consumers.
 func (s *Service) snapshot() (sinks []*Sink, sources []*Source) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -357,6 +360,7 @@ func (s *Service) Kill() {
 	s.stop(sources)
 }
 
+// markClosing prevents new producers and consumers, and returns the existing ones.
 func (s *Service) markClosing() (sinks []*Sink, sources []*Source) {
 	s.mu.Lock()
 	s.closing = true
@@ -364,6 +368,7 @@ func (s *Service) markClosing() (sinks []*Sink, sources []*Source) {
 	return s.snapshot()
 }
 
+// stop stops the loop, waits for all goroutines and closes the input of the consumers.
 func (s *Service) stop(sources []*Source) {
 	s.rt.StopServing()
 	s.rt.Cancel()
