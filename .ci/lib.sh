@@ -47,7 +47,7 @@ packages_with() {
 # The simulator's scenarios that also run with seeds that no earlier run has used.
 random_scenarios='^Test(Simulation|Durable|MemberRemoval|ForcedRecovery|SplitBrain|SplitBrainWithCompaction|Availability)$'
 
-# simulate_fresh SEEDS runs these scenarios with so many new seeds each.
+# simulate_fresh SEEDS runs these scenarios with SEEDS new seeds each.
 simulate_fresh() {
 	go test -count=1 -timeout 0 ./groups/internal/sim -run "$random_scenarios" -sim.seeds="$1" -sim.first="$(date +%s)"
 }
@@ -65,7 +65,7 @@ mapfile -t concurrent <<<"$packages"
 race=(-race -tags pebblegozstd -gcflags=all=-dwarf=false)
 
 # test_race [FLAG...] runs these packages under the race detector. Tests need many times as much CPU time there, so fewer
-# run at once; otherwise nodes miss their heartbeats.
+# run in parallel; otherwise nodes miss their heartbeats.
 test_race() {
 	local log=$temporary/race.log command=(go test "${race[@]}" -parallel 4 "$@" "${concurrent[@]}")
 	"${command[@]}" 2>&1 | tee "$log" && return

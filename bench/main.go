@@ -1,12 +1,12 @@
-// Command bench measures streams against an embedded NATS server: the same payloads, in one process, on loopback, in
-// one run, and prints the ratios, as tables in Markdown. It is a module of its own so that users of the library need
+// Command bench compares mosaik's streams with an embedded NATS server, and prints Markdown tables. Both systems carry
+// the same payloads in one process, on loopback. The benchmarks are a separate module so that users of the library do
 // not download a NATS server.
 //
 //	cd bench && go run . [-time 2s] [-sizes 100,1024] [-fan 1,16] [-rates 20000,200000] [-systems 'mosaik tcp,nats+tls']
 //
-// Both sides encode and decode a 100-byte struct with this module's codec, and pass other payloads on as bytes. A
-// mosaik connection is always TLS 1.3; so there are two columns for NATS, as it usually runs, and with TLS. The machine
-// is shared by all parties of a measurement, so CPU time per delivery says more than the rate when it is not idle.
+// Both systems encode and decode a 100-byte struct with mosaik's codec, and pass other payloads as raw bytes. mosaik
+// always uses TLS 1.3, so NATS is measured both with and without TLS. Producers and consumers share the host, so on a
+// busy host the CPU time per delivery is more reliable than the rate.
 package main
 
 import (
@@ -39,62 +39,62 @@ type quote struct {
 	Note                  [16]byte
 }
 
-// system is a party of the comparison.
+// system is one of the messaging systems under comparison.
 type system interface {
 	name() string
-	// rate publishes items of the size to so many consumers for the time.
+	// rate measures the throughput of items of the given size to the given number of consumers, for the duration d.
 	rate(size, consumers int, d time.Duration) (result, error)
-	// latency publishes structs at a pace and records how long they take, in nanoseconds.
+	// latency publishes structs at a fixed rate and records their latency in nanoseconds.
 	latency(perSecond int, d time.Duration, h *hdrhistogram.Histogram) error
 }
 
-// result is what came of a measurement, without what it took to set it up.
+// result is the outcome of one measurement, excluding setup.
 type result struct {
 	deliveries int
 	took, cpu  time.Duration
 }
 
-// structSize is the size that stands for the struct.
+// structSize is the payload size that selects the quote struct instead of raw bytes.
 const structSize = 100
 
 func main() {
 	log.SetFlags(0)
-	each := flag.Duration("time", 2*time.Second, "time of each measurement")
+	duration := flag.Duration("time", 2*time.Second, "duration of each measurement")
 	sizes := flag.String("sizes", "16,100,1024,65536", "payload sizes; 100 is a struct")
 	fans := flag.String("fan", "1,4,16,64", "numbers of consumers")
-	rates := flag.String("rates", "20000,200000", "paces for the latency, items a second; empty: none")
-	names := flag.String("systems", "mosaik tcp,mosaik quic,mosaik local,nats,nats+tls", "what to measure, in this order, also mosaik reuse; the first is compared with the last two")
+	rates := flag.String("rates", "20000,200000", "items per second for the latency table; empty skips the table")
+	names := flag.String("systems", "mosaik tcp,mosaik quic,mosaik local,nats,nats+tls", "systems to measure, in order (mosaik reuse is also available); the first is compared with the last two")
 	profile := flag.String("cpuprofile", "", "write a profile to this file")
 	flag.Parse()
-	systems := choose(*names)
+	systems := selectSystems(*names)
 	if *profile != "" {
 		defer startProfile(*profile)()
 	}
-	fmt.Printf("%s; load average %s at the beginning; %v for each measurement.\n\n", report.Machine(), report.Load(), *each)
+	fmt.Printf("%s; load average %s at the start; %v for each measurement.\n\n", report.Host(), report.Load(), *duration)
 
-	fmt.Print("Million deliveries a second (CPU ns for each), and how many times better we are: by rate (by CPU).\n\n")
-	header(systems, "payload x consumers")
-	for _, size := range numbers(*sizes) {
-		for _, fan := range numbers(*fans) {
-			row(fmt.Sprintf("%s x %d", bytes(size), fan), systems, func(s system) (speed, cost float64, text string) {
-				r, err := s.rate(size, fan, *each)
+	fmt.Print("Million deliveries per second (CPU ns per delivery), and the advantage of the first system in rate (in CPU).\n\n")
+	printHeader(systems, "payload x consumers")
+	for _, size := range parseInts(*sizes) {
+		for _, fan := range parseInts(*fans) {
+			printRow(fmt.Sprintf("%s x %d", formatSize(size), fan), systems, func(s system) (speed, cost float64, text string) {
+				r, err := s.rate(size, fan, *duration)
 				if err != nil {
 					return 0, 0, "failed: " + err.Error()
 				}
 				speed = float64(r.deliveries) / r.took.Seconds() / 1e6
 				cost = float64(r.cpu) / float64(r.deliveries)
-				return speed, cost, fmt.Sprintf("%s (%s)", short(speed), report.Thousands(cost))
+				return speed, cost, fmt.Sprintf("%s (%s)", formatRate(speed), report.Thousands(cost))
 			})
 		}
 	}
 	if *rates != "" {
-		fmt.Print("\nLatency of structs, one consumer, us: p50 / p99 / worst, and how many times shorter our p50 is.\n\n")
-		header(systems, "items a second")
+		fmt.Print("\nLatency of structs, one consumer, us: p50 / p99 / max, and the advantage of the first system in p50.\n\n")
+		printHeader(systems, "items per second")
 	}
-	for _, rate := range numbers(*rates) {
-		row(report.Thousands(float64(rate)), systems, func(s system) (speed, cost float64, text string) {
+	for _, rate := range parseInts(*rates) {
+		printRow(report.Thousands(float64(rate)), systems, func(s system) (speed, cost float64, text string) {
 			h := hdrhistogram.New(100, int64(time.Minute), 3)
-			if err := s.latency(rate, *each, h); err != nil {
+			if err := s.latency(rate, *duration, h); err != nil {
 				return 0, 0, "failed: " + err.Error()
 			}
 			us := func(ns int64) float64 { return float64(ns) / 1e3 }
@@ -105,8 +105,8 @@ func main() {
 	fmt.Printf("\nLoad average %s at the end.\n", report.Load())
 }
 
-// header begins a table in Markdown.
-func header(systems []system, first string) {
+// printHeader prints the header of a Markdown table.
+func printHeader(systems []system, first string) {
 	fmt.Printf("| %s |", first)
 	for _, s := range systems {
 		fmt.Printf(" %s |", s.name())
@@ -117,23 +117,23 @@ func header(systems []system, first string) {
 	fmt.Printf("\n|%s\n", strings.Repeat("---|", 1+len(systems)+len(compared(systems))))
 }
 
-// compared returns the systems that the first is compared with.
+// compared returns the systems that the first system is compared with.
 func compared(systems []system) []system { return systems[max(1, len(systems)-2):] }
 
-// choose returns the systems with the names.
-func choose(names string) (out []system) {
+// selectSystems returns the systems in a comma-separated list of names.
+func selectSystems(names string) (out []system) {
 	all := []system{mosaikOver("tcp"), mosaikOver("reuse"), mosaikOver("quic"), mosaikOver("local"), natsServer(false), natsServer(true)}
 	for _, name := range strings.Split(names, ",") {
 		i := slices.IndexFunc(all, func(s system) bool { return s.name() == name })
 		if i < 0 {
-			log.Fatalf("there is no system %q", name)
+			log.Fatalf("unknown system %q", name)
 		}
 		out = append(out, all[i])
 	}
 	return out
 }
 
-// startProfile begins a CPU profile and returns what ends it.
+// startProfile starts a CPU profile and returns a function that stops it.
 func startProfile(path string) (stop func()) {
 	f, err := os.Create(path)
 	if err == nil {
@@ -148,9 +148,9 @@ func startProfile(path string) (stop func()) {
 	}
 }
 
-// row measures all systems once and prints how the first compares with the last two: by speed and, where it is known,
-// by cost.
-func row(what string, systems []system, measure func(system) (speed, cost float64, text string)) {
+// printRow measures each system once and prints a table row. The row compares the first system with the last two by
+// speed and, if it was measured, by cost.
+func printRow(what string, systems []system, measure func(system) (speed, cost float64, text string)) {
 	fmt.Printf("| %s |", what)
 	speeds, costs := make([]float64, len(systems)), make([]float64, len(systems))
 	for i, s := range systems {
@@ -169,7 +169,7 @@ func row(what string, systems []system, measure func(system) (speed, cost float6
 	fmt.Println()
 }
 
-func bytes(n int) string {
+func formatSize(n int) string {
 	switch {
 	case n == structSize:
 		return "100 B struct"
@@ -180,22 +180,22 @@ func bytes(n int) string {
 	}
 }
 
-// short prints a rate with three digits or so.
-func short(v float64) string {
+// formatRate formats a rate with about three significant digits.
+func formatRate(v float64) string {
 	if v < 0.1 {
 		return fmt.Sprintf("%.4f", v)
 	}
 	return fmt.Sprintf("%.2f", v)
 }
 
-func numbers(list string) (out []int) {
+func parseInts(list string) (out []int) {
 	if list == "" {
 		return nil
 	}
 	for _, text := range strings.Split(list, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 {
-			log.Fatalf("%q is not a number above zero", text)
+			log.Fatalf("%q is not a positive integer", text)
 		}
 		out = append(out, n)
 	}
@@ -210,20 +210,20 @@ func cpuTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// settle waits until this process is idle: nodes that have just started still connect to each other. What that costs is
-// no part of a measurement.
-func settle() {
-	const look = 100 * time.Millisecond
+// waitIdle waits up to 10 s until this process is idle. New nodes are still connecting to each other, and that work
+// must not be measured.
+func waitIdle() {
+	const interval = 100 * time.Millisecond
 	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); {
 		before := cpuTime()
-		time.Sleep(look)
-		if cpuTime()-before < look/20 {
+		time.Sleep(interval)
+		if cpuTime()-before < interval/20 {
 			return
 		}
 	}
 }
 
-// pace calls send so many times a second for the time.
+// pace calls send perSecond times per second for the duration d.
 func pace(perSecond int, d time.Duration, send func() error) error {
 	start := time.Now()
 	for sent := 0; ; {

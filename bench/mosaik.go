@@ -13,15 +13,15 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// mosaikOver is streams on one transport: one node for the producer and one for each consumer, or one node for all.
-// "reuse" is TCP with consumers that use the memory of items again.
+// mosaikOver is a configuration of mosaik's streams. "tcp" and "quic" use one node for the producer and one for each
+// consumer, "local" uses a single node, and "reuse" is "tcp" with streams.ReuseMemory.
 type mosaikOver string
 
 func (m mosaikOver) name() string { return "mosaik " + string(m) }
 
 var opened atomic.Int64
 
-// open opens nodes that know the first.
+// open starts n nodes, with the first node as the bootstrap peer of the others.
 func (m mosaikOver) open(ctx context.Context, n int) (nets []*mosaik.Network, err error) {
 	name := fmt.Sprintf("bench %d", opened.Add(1))
 	opts := []mosaik.Option{mosaik.WithoutRegistry()}
@@ -96,13 +96,13 @@ func newFlow[T any](ctx context.Context, m mosaikOver, consumers int) (*flow[T],
 
 func (m mosaikOver) rate(size, consumers int, d time.Duration) (result, error) {
 	if size == structSize {
-		return flood(m, consumers, d, func(i uint64) quote { return quote{Seq: i, Time: 1 << 60} })
+		return measureRate(m, consumers, d, func(i uint64) quote { return quote{Seq: i, Time: 1 << 60} })
 	}
 	payload := make([]byte, size)
-	return flood(m, consumers, d, func(uint64) []byte { return payload })
+	return measureRate(m, consumers, d, func(uint64) []byte { return payload })
 }
 
-func flood[T any](m mosaikOver, consumers int, d time.Duration, next func(uint64) T) (result, error) {
+func measureRate[T any](m mosaikOver, consumers int, d time.Duration, next func(uint64) T) (result, error) {
 	ctx := context.Background()
 	f, err := newFlow[T](ctx, m, consumers)
 	if err != nil {
@@ -111,7 +111,7 @@ func flood[T any](m mosaikOver, consumers int, d time.Duration, next func(uint64
 	defer closeAll(f.nets)
 	var wg sync.WaitGroup
 	var total atomic.Int64
-	settle()
+	waitIdle()
 	start, cpu := time.Now(), cpuTime()
 	for _, c := range f.in {
 		wg.Go(func() {
@@ -135,7 +135,7 @@ func flood[T any](m mosaikOver, consumers int, d time.Duration, next func(uint64
 		c.When().Unsubscribed(ctx)
 	}
 	r := result{took: time.Since(start), cpu: cpuTime() - cpu}
-	closeAll(f.nets) // what has arrived is still read
+	closeAll(f.nets) // consumers still drain their buffers
 	wg.Wait()
 	r.deliveries = int(total.Load())
 	return r, nil

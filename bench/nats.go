@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// natsServer is an embedded NATS server, with TLS or without, and a connection for each party.
+// natsServer is an embedded NATS server, which uses TLS if the value is true. Each client has a separate connection.
 type natsServer bool
 
 func (n natsServer) name() string {
@@ -26,7 +26,7 @@ func (n natsServer) name() string {
 
 const subject = "bench"
 
-// broker is a running server and its clients.
+// broker is a running server and the options for connecting to it.
 type broker struct {
 	srv  *server.Server
 	opts []nats.Option
@@ -53,7 +53,7 @@ func (n natsServer) start() (*broker, error) {
 	go b.srv.Start()
 	if !b.srv.ReadyForConnections(10 * time.Second) {
 		b.srv.Shutdown()
-		return nil, errors.New("the NATS server does not start")
+		return nil, errors.New("NATS server did not start")
 	}
 	return b, nil
 }
@@ -65,7 +65,7 @@ func (b *broker) stop() {
 
 func (b *broker) connect() (*nats.Conn, error) { return nats.Connect(b.srv.ClientURL(), b.opts...) }
 
-// subscribe calls fn for each message on a connection of its own.
+// subscribe opens a new connection and calls fn for each message.
 func (b *broker) subscribe(fn func([]byte)) (*nats.Conn, error) {
 	c, err := b.connect()
 	if err != nil {
@@ -95,7 +95,7 @@ func (n natsServer) rate(size, consumers int, d time.Duration) (result, error) {
 		var v quote
 		count, over := int64(0), false
 		c, err := b.subscribe(func(data []byte) {
-			if len(data) == 0 { // the end
+			if len(data) == 0 { // an empty message marks the end
 				if !over {
 					over = true
 					total.Add(count)
@@ -121,7 +121,7 @@ func (n natsServer) rate(size, consumers int, d time.Duration) (result, error) {
 	}
 	defer pub.Close()
 	payload := make([]byte, size)
-	settle()
+	waitIdle()
 	start, cpu := time.Now(), cpuTime()
 	for i := uint64(0); ; i++ {
 		if i%64 == 0 && time.Since(start) > d {

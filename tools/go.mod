@@ -1,4 +1,4 @@
-// The linter is in a module of its own, so that its dependencies are not those of the library.
+// The linter is in a separate module, so that its dependencies do not become dependencies of the library.
 module github.com/mosaik-go/mosaik/tools
 
 go 1.26.0

@@ -1,4 +1,4 @@
-// Package certs has TLS settings for the other systems of the comparisons.
+// Package certs creates TLS configurations for the systems that mosaik is compared with.
 package certs
 
 import (
@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// SelfSigned returns TLS settings for a server on loopback and its clients.
+// SelfSigned returns TLS 1.3 configurations for a server on loopback and for its clients.
 func SelfSigned() (srv, client *tls.Config, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -12,7 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/bench/certs"
 )
 
-// echoService is what protoc would make of: rpc Call(google.protobuf.StringValue) returns (google.protobuf.StringValue).
+// echoService is the descriptor that protoc would generate for this method:
+//
+//	rpc Call(google.protobuf.StringValue) returns (google.protobuf.StringValue)
 var echoService = grpc.ServiceDesc{
 	ServiceName: "bench.Echo",
 	HandlerType: (*any)(nil),
@@ -25,7 +27,7 @@ var echoService = grpc.ServiceDesc{
 	}}},
 }
 
-// startGRPC has a server answer a client, over one connection.
+// startGRPC starts an echo server and a client that share one connection.
 func startGRPC() (call func(string) (string, error), stop func(), err error) {
 	tlsServer, tlsClient, err := certs.SelfSigned()
 	if err != nil {
@@ -44,7 +46,8 @@ func startGRPC() (call func(string) (string, error), stop func(), err error) {
 		return nil, nil, err
 	}
 	return func(s string) (string, error) {
-			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second) // as the others have
+			// the same timeout as the other systems
+			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 			defer cancel()
 			out := new(wrapperspb.StringValue)
 			err := conn.Invoke(ctx, "/bench.Echo/Call", wrapperspb.String(s), out)

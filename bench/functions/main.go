@@ -1,9 +1,9 @@
-// Command functions measures calls of functions beside NATS request/reply and gRPC: an echo of 64 bytes between two
-// parties in one process, on loopback, with TLS 1.3, and prints the ratios as a table in Markdown.
+// Command functions compares mosaik's function calls with NATS request/reply and gRPC, and prints a Markdown table.
+// Each call echoes 64 bytes between a client and a server in one process, on loopback, with TLS 1.3.
 //
 //	cd bench && go run ./functions [-time 2s] [-rounds 3] [-callers 1,50]
 //
-// The systems take turns in each round, and the median counts, since the machine is rarely idle.
+// The systems alternate within each round and the table shows medians, because the host is rarely idle.
 package main
 
 import (
@@ -20,38 +20,38 @@ import (
 	"github.com/mosaik-go/mosaik/bench/report"
 )
 
-// system is a party of the comparison.
+// system is one of the RPC systems under comparison.
 type system struct {
 	name string
-	// start returns what calls the echo once, and what ends everything.
+	// start sets up a client and a server. call makes one echo request, and stop shuts both sides down.
 	start func() (call func(string) (string, error), stop func(), err error)
 }
 
-// result is what came of a round.
+// result is the outcome of one measurement.
 type result struct {
 	perSecond float64
 	p50, p99  time.Duration
-	cpu       time.Duration // of both sides, for a call
+	cpu       time.Duration // CPU time per call, client and server together
 }
 
 func main() {
 	log.SetFlags(0)
-	each := flag.Duration("time", 2*time.Second, "time of each measurement")
-	rounds := flag.Int("rounds", 3, "measurements of each row")
-	callers := flag.String("callers", "1,50", "numbers of goroutines that call at once")
+	duration := flag.Duration("time", 2*time.Second, "duration of each measurement")
+	rounds := flag.Int("rounds", 3, "number of measurements per row")
+	callers := flag.String("callers", "1,50", "comma-separated numbers of concurrent callers")
 	flag.Parse()
 	systems := []system{{"mosaik", startMosaik}, {"NATS", startNATS}, {"gRPC", startGRPC}}
-	fmt.Printf("%s; load average %s at the beginning; medians of %d rounds of %v.\n\n", report.Machine(), report.Load(), *rounds, *each)
-	fmt.Print("| callers | system | calls/s | p50 | p99 | CPU for a call | ours: calls/s | ours: p50 | ours: CPU |\n|---|---|---|---|---|---|---|---|---|\n")
+	fmt.Printf("%s; load average %s at the start; medians of %d rounds of %v.\n\n", report.Host(), report.Load(), *rounds, *duration)
+	fmt.Print("| callers | system | calls/s | p50 | p99 | CPU per call | ours: calls/s | ours: p50 | ours: CPU |\n|---|---|---|---|---|---|---|---|---|\n")
 	for _, text := range strings.Split(*callers, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 {
-			log.Fatalf("-callers: %q is not a number of goroutines", text)
+			log.Fatalf("-callers: %q is not a positive integer", text)
 		}
 		all := make([][]result, len(systems))
 		for range *rounds {
 			for i, s := range systems {
-				r, err := measure(s, n, *each)
+				r, err := measure(s, n, *duration)
 				if err != nil {
 					log.Fatalf("%s: %v", s.name, err)
 				}
@@ -71,7 +71,7 @@ func main() {
 	}
 }
 
-// median returns the median of each figure.
+// median returns the median of each field.
 func median(rs []result) result {
 	mid := func(of func(result) float64) float64 {
 		var all []float64
@@ -89,7 +89,7 @@ func median(rs []result) result {
 	}
 }
 
-// measure has so many goroutines call the echo for the time.
+// measure runs the given number of concurrent callers against s for the duration d.
 func measure(s system, callers int, d time.Duration) (result, error) {
 	call, stop, err := s.start()
 	if err != nil {
@@ -99,15 +99,15 @@ func measure(s system, callers int, d time.Duration) (result, error) {
 	text := strings.Repeat("x", 64)
 	for range 200 {
 		if got, err := call(text); err != nil || got != text {
-			return result{}, fmt.Errorf("the echo is %q: %w", got, err)
+			return result{}, fmt.Errorf("echo returned %q: %w", got, err)
 		}
 	}
 	times, errs := make([][]time.Duration, callers), make([]error, callers)
 	var work sync.WaitGroup
-	began, cpu := time.Now(), cpuTime()
+	start, cpu := time.Now(), cpuTime()
 	for i := range callers {
 		work.Go(func() {
-			for last := time.Now(); last.Sub(began) < d; {
+			for last := time.Now(); last.Sub(start) < d; {
 				if _, errs[i] = call(text); errs[i] != nil {
 					return
 				}
@@ -118,7 +118,7 @@ func measure(s system, callers int, d time.Duration) (result, error) {
 		})
 	}
 	work.Wait()
-	took, used := time.Since(began), cpuTime()-cpu
+	took, used := time.Since(start), cpuTime()-cpu
 	for _, err := range errs {
 		if err != nil {
 			return result{}, err
@@ -130,7 +130,7 @@ func measure(s system, callers int, d time.Duration) (result, error) {
 	return result{perSecond: float64(n) / took.Seconds(), p50: all[n/2], p99: all[n*99/100], cpu: used / time.Duration(n)}, nil
 }
 
-// cpuTime returns the time that the process has used on all processors.
+// cpuTime returns the user and system CPU time that the process has used.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 )
 
-// startMosaik has one node serve the echo and another one call it.
+// startMosaik starts one node that serves the echo function and one node that calls it.
 func startMosaik() (call func(string) (string, error), stop func(), err error) {
 	ctx := context.Background()
 	opts := []mosaik.Option{mosaik.WithoutRegistry(), mosaik.WithListen("/ip4/127.0.0.1/tcp/0")}

@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/bench/certs"
 )
 
-// startNATS has a subscriber answer requests through an embedded server, each party on a connection of its own.
+// startNATS starts an embedded server, a responder and a requester. Each client has a separate connection.
 func startNATS() (call func(string) (string, error), stop func(), err error) {
 	tlsServer, tlsClient, err := certs.SelfSigned()
 	if err != nil {
@@ -21,38 +21,38 @@ func startNATS() (call func(string) (string, error), stop func(), err error) {
 		return nil, nil, err
 	}
 	go srv.Start()
-	end := func() {
+	shutdown := func() {
 		srv.Shutdown()
 		srv.WaitForShutdown()
 	}
 	if !srv.ReadyForConnections(10 * time.Second) {
-		end()
-		return nil, nil, errors.New("the server does not start")
+		shutdown()
+		return nil, nil, errors.New("NATS server did not start")
 	}
-	answerer, err := nats.Connect(srv.ClientURL(), nats.Secure(tlsClient))
+	responder, err := nats.Connect(srv.ClientURL(), nats.Secure(tlsClient))
 	if err != nil {
-		end()
+		shutdown()
 		return nil, nil, err
 	}
-	_, err = answerer.Subscribe("echo", func(m *nats.Msg) { m.Respond(m.Data) })
+	_, err = responder.Subscribe("echo", func(m *nats.Msg) { m.Respond(m.Data) })
 	if err == nil {
-		err = answerer.Flush()
+		err = responder.Flush()
 	}
-	asker, dialed := nats.Connect(srv.ClientURL(), nats.Secure(tlsClient))
-	if err = errors.Join(err, dialed); err != nil {
-		answerer.Close()
-		end()
+	requester, dialErr := nats.Connect(srv.ClientURL(), nats.Secure(tlsClient))
+	if err = errors.Join(err, dialErr); err != nil {
+		responder.Close()
+		shutdown()
 		return nil, nil, err
 	}
 	return func(s string) (string, error) {
-			m, err := asker.Request("echo", []byte(s), 30*time.Second)
+			m, err := requester.Request("echo", []byte(s), 30*time.Second)
 			if err != nil {
 				return "", err
 			}
 			return string(m.Data), nil
 		}, func() {
-			asker.Close()
-			answerer.Close()
-			end()
+			requester.Close()
+			responder.Close()
+			shutdown()
 		}, nil
 }

@@ -23,10 +23,10 @@ func init() {
 
 const shard = 1
 
-// startDragonboat has the times of the examples in godoc of config.Config and config.NodeHostConfig: a tick of 100 ms
-// and elections after 1 s. It always keeps its log in files; for the rows in memory they are on a RAM disk. TLS is on,
-// as godoc of MutualTLS says.
-func startDragonboat(_ context.Context, p place) (member, error) {
+// startDragonboat starts a member with the timing that the godoc of config.Config and config.NodeHostConfig suggests: a
+// tick of 100 ms and an election timeout of 1 s. Members use mutual TLS. Dragonboat always writes its log to files, so
+// the in-memory scenarios use a RAM disk.
+func startDragonboat(_ context.Context, p memberConfig) (member, error) {
 	host, err := dragonboat.NewNodeHost(config.NodeHostConfig{
 		NodeHostDir: p.Dir, RaftAddress: p.Addrs[p.Index], RTTMillisecond: 100,
 		MutualTLS: true, CAFile: filepath.Join(p.Certs, "ca.pem"), CertFile: filepath.Join(p.Certs, "cert.pem"), KeyFile: filepath.Join(p.Certs, "key.pem"),
@@ -51,20 +51,20 @@ type dragonboatMember struct {
 }
 
 func (m *dragonboatMember) execute(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, callLimit) // it wants a deadline
+	ctx, cancel := context.WithTimeout(ctx, callTimeout) // dragonboat requires a deadline
 	defer cancel()
 	_, err := m.host.SyncPropose(ctx, m.host.GetNoOPSession(shard), payload)
 	return err
 }
 
 func (m *dragonboatMember) read(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	_, err := m.host.SyncRead(ctx, shard, nil)
 	return err
 }
 
-func (m *dragonboatMember) leads() bool {
+func (m *dragonboatMember) isLeader() bool {
 	leader, _, known, err := m.host.GetLeaderID(shard)
 	return err == nil && known && leader == m.id
 }

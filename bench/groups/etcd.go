@@ -18,10 +18,11 @@ import (
 
 func init() { systems["etcd"] = startEtcd }
 
-// startEtcd has the default settings of embed.NewConfig (heartbeats of 100 ms, elections after 1 s), and TLS between
-// the members as etcd's page on transport security says. Callers use v3client, which calls the member in this process
-// without a socket. It always keeps its log in files; for the rows in memory they are on a RAM disk.
-func startEtcd(ctx context.Context, p place) (member, error) {
+// startEtcd starts a member with the defaults of embed.NewConfig (a heartbeat interval of 100 ms and an election
+// timeout of 1 s), and with peer TLS as described in etcd's documentation on transport security. Callers use v3client,
+// which calls the member in-process without a socket. etcd always writes its log to files, so the in-memory scenarios
+// use a RAM disk.
+func startEtcd(ctx context.Context, p memberConfig) (member, error) {
 	config := embed.NewConfig()
 	config.Name = fmt.Sprint("m", p.Index)
 	config.Dir = p.Dir
@@ -67,16 +68,16 @@ func (m *etcdMember) read(ctx context.Context) error {
 }
 
 func (m *etcdMember) put(ctx context.Context) error {
-	_, err := m.client.Put(ctx, strconv.FormatUint(anyKey(), 10), string(payload))
+	_, err := m.client.Put(ctx, strconv.FormatUint(randomKey(), 10), string(payload))
 	return err
 }
 
 func (m *etcdMember) get(ctx context.Context) error {
-	_, err := m.client.Get(ctx, strconv.FormatUint(anyKey(), 10), clientv3.WithSerializable())
+	_, err := m.client.Get(ctx, strconv.FormatUint(randomKey(), 10), clientv3.WithSerializable())
 	return err
 }
 
-func (m *etcdMember) leads() bool { return m.server.Server.Leader() == m.server.Server.MemberID() }
+func (m *etcdMember) isLeader() bool { return m.server.Server.Leader() == m.server.Server.MemberID() }
 
 func (m *etcdMember) close() {
 	m.client.Close()

@@ -15,17 +15,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The library leaves connections to the program and has a transport without TLS. hashicorptls is the same system with
-// TLS 1.3 on each connection, as mosaik has it.
+// The TCP transport of hashicorp/raft has no TLS. The system hashicorptls adds TLS 1.3 to every connection, to match
+// mosaik.
 func init() {
-	systems["hashicorp"] = func(_ context.Context, p place) (member, error) {
+	systems["hashicorp"] = func(_ context.Context, p memberConfig) (member, error) {
 		transport, err := raft.NewTCPTransport(p.Addrs[p.Index], nil, 3, 10*time.Second, io.Discard)
 		if err != nil {
 			return nil, err
 		}
 		return startHashicorp(p, transport)
 	}
-	systems["hashicorptls"] = func(_ context.Context, p place) (member, error) {
+	systems["hashicorptls"] = func(_ context.Context, p memberConfig) (member, error) {
 		config, err := p.mutualTLS()
 		if err != nil {
 			return nil, err
@@ -38,7 +38,7 @@ func init() {
 	}
 }
 
-// tlsLayer is a raft.StreamLayer.
+// tlsLayer implements raft.StreamLayer over TLS.
 type tlsLayer struct {
 	net.Listener
 	config *tls.Config
@@ -48,9 +48,10 @@ func (l tlsLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, 
 	return tls.DialWithDialer(&net.Dialer{Timeout: timeout}, "tcp", string(to), l.config)
 }
 
-// startHashicorp has raft.DefaultConfig and, on disk, the store that the README of hashicorp/raft names. A follower does
-// not forward commands. Reads are as godoc of VerifyLeader says: the leader asks a majority whether it still leads.
-func startHashicorp(p place, transport *raft.NetworkTransport) (member, error) {
+// startHashicorp starts a member with raft.DefaultConfig. A durable member uses the store that the README of
+// hashicorp/raft recommends. Followers do not forward commands. Reads call VerifyLeader, which confirms leadership with
+// a quorum.
+func startHashicorp(p memberConfig, transport *raft.NetworkTransport) (member, error) {
 	m := &hashicorpMember{transport: transport}
 	config := raft.DefaultConfig()
 	config.LocalID = raft.ServerID(p.Addrs[p.Index])
@@ -89,14 +90,14 @@ func startHashicorp(p place, transport *raft.NetworkTransport) (member, error) {
 	}
 }
 
-// boltStore is what the store on disk is.
+// boltStore is the interface of the durable store.
 type boltStore interface {
 	raft.LogStore
 	raft.StableStore
 	io.Closer
 }
 
-// hashicorpStore opens it; nil in the programs of [build], which do not import it.
+// hashicorpStore opens the durable store. It is nil in the programs that [build] creates, which do not link the store.
 var hashicorpStore func(path string) (boltStore, error)
 
 type hashicorpMember struct {
@@ -108,23 +109,24 @@ type hashicorpMember struct {
 }
 
 func (m *hashicorpMember) execute(context.Context) error {
-	return offered(m.raft.Apply(payload, 5*time.Second).Error())
+	return mapNotLeader(m.raft.Apply(payload, 5*time.Second).Error())
 }
 
 func (m *hashicorpMember) read(context.Context) error {
 	err := m.raft.VerifyLeader().Error()
 	m.count.Load()
-	return offered(err)
+	return mapNotLeader(err)
 }
 
-func offered(err error) error {
+// mapNotLeader converts raft.ErrNotLeader to errUnsupported.
+func mapNotLeader(err error) error {
 	if errors.Is(err, raft.ErrNotLeader) {
-		return errNotOffered
+		return errUnsupported
 	}
 	return err
 }
 
-func (m *hashicorpMember) leads() bool { return m.raft.State() == raft.Leader }
+func (m *hashicorpMember) isLeader() bool { return m.raft.State() == raft.Leader }
 
 func (m *hashicorpMember) close() {
 	m.raft.Shutdown().Error()

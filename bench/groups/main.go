@@ -1,13 +1,13 @@
-// Command groups measures groups against other ways to replicate commands by Raft: hashicorp/raft, dragonboat, etcd and
-// NATS JetStream. Each system has three members on loopback and commands of 64 bytes, and is set up as its own
-// documentation recommends; the file of a system says where that is. It prints a table in Markdown: medians, and how
-// many times better mosaik is.
+// Command groups compares mosaik's groups with other Raft implementations: hashicorp/raft, dragonboat, etcd and NATS
+// JetStream. Each system runs three members on loopback and replicates commands of 64 bytes. Each is configured as its
+// documentation recommends, and its source file here cites that documentation. The output is a Markdown table with
+// medians and with mosaik's advantage as a ratio.
 //
 //	cd bench && go run ./groups [-short] [-systems etcd,nats] [-rows 'memory|reads'] [-rounds 3] [-time 1s]
 //
-// In each round every system has its turn with the rows of one kind before the next kind, so that a change of the
-// machine's speed meets all of them. The three members are in this process, except in the rows on failures and memory:
-// there each member is a process of its own, built with nothing but its system.
+// Within a round, all systems run one suite before the next suite starts, so that changes in the host's speed affect
+// them equally. The members run in this process, except in the failover and memory scenarios. There, each member is a
+// separate process that links only its own system.
 package main
 
 import (
@@ -28,25 +28,26 @@ import (
 	"github.com/mosaik-go/mosaik/bench/report"
 )
 
-// figure is what one measurement gives. Lower is better if there is no rate.
-type figure struct {
-	rate     float64 // per second
+// measurement is the result of one run of a scenario. Fields that do not apply to the scenario are zero.
+type measurement struct {
+	rate     float64 // calls per second
 	p50, p99 time.Duration
-	syncs    float64 // of the disk, for each command
-	took     time.Duration
-	memory   float64 // MiB
+	syncs    float64       // disk flushes per command
+	took     time.Duration // failover time
+	memory   float64       // resident memory in MiB
 }
 
-// kind is rows that share the members they run on.
-type kind struct {
+// suite is a set of scenarios that share a cluster setup.
+type suite struct {
 	name string
-	rows []row
-	run  func(ctx context.Context, system string, rows []row, record func(row, figure, error))
+	rows []scenario
+	run  func(ctx context.Context, system string, rows []scenario, record func(scenario, measurement, error))
 }
 
-type row struct {
+// scenario is one row of the output table.
+type scenario struct {
 	name    string
-	member  int // 0 is the leader, see also keyLeader
+	member  int // index of the member that the callers use: 0 is the leader; see also keyLeader
 	callers int
 	op      func(member, context.Context) error
 }
@@ -56,20 +57,20 @@ func main() {
 	if len(os.Args) > 3 && os.Args[1] == "member" {
 		log.Fatal(runMember(os.Args[2], os.Args[3]))
 	}
-	short := flag.Bool("short", false, "one short round, without processes, in under two minutes")
-	chosen := flag.String("systems", "hashicorp,hashicorptls,dragonboat,etcd,nats", "what to compare with")
-	rows := flag.String("rows", ".", "a regular expression for the names of rows")
-	rounds := flag.Int("rounds", 3, "how often to measure everything")
-	each := flag.Duration("time", time.Second, "time of each measurement")
-	disk := flag.String("dir", os.TempDir(), "a folder on the disk for the durable rows")
+	short := flag.Bool("short", false, "run one short round without the multi-process scenarios; takes under two minutes")
+	chosen := flag.String("systems", "hashicorp,hashicorptls,dragonboat,etcd,nats", "comma-separated systems to compare with")
+	rows := flag.String("rows", ".", "regular expression that selects rows by name")
+	rounds := flag.Int("rounds", 3, "number of rounds")
+	duration := flag.Duration("time", time.Second, "duration of each measurement")
+	disk := flag.String("dir", os.TempDir(), "directory for the logs of the rows on disk")
 	flag.Parse()
 	if *short {
-		*rounds, *each = 1, 200*time.Millisecond
+		*rounds, *duration = 1, 200*time.Millisecond
 	}
 	names := []string{"mosaik"}
 	for name := range strings.SplitSeq(*chosen, ",") {
 		if systems[name] == nil {
-			log.Fatalf("there is no system %q", name)
+			log.Fatalf("unknown system %q", name)
 		}
 		names = append(names, name)
 	}
@@ -77,27 +78,28 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	kinds := []kind{{"memory", speedRows("memory"), inProcess("", *each)}, {"disk", speedRows("disk"), inProcess(*disk, *each)}}
+	suites := []suite{{"memory", throughputScenarios("memory"), inProcess("", *duration)}, {"disk", throughputScenarios("disk"), inProcess(*disk, *duration)}}
 	if !*short {
-		kinds = append(kinds, kind{"processes", slices.Clone(processRows), inProcesses})
+		suites = append(suites, suite{"processes", slices.Clone(processScenarios), inProcesses})
 	}
 
-	fmt.Printf("%s; load average %s at the beginning; %d rounds of %v.\n\n", report.Machine(), report.Load(), *rounds, *each)
+	fmt.Printf("%s; load average %s at the start; %d rounds of %v.\n\n", report.Host(), report.Load(), *rounds, *duration)
 	t := make(table)
-	stop, end := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM) // what was measured until then is printed
-	defer end()
+	// After an interrupt, the results so far are still printed.
+	interrupted, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer cancel()
 	for round := range *rounds {
-		for i := range kinds {
-			k := &kinds[i]
-			k.rows = slices.DeleteFunc(k.rows, func(r row) bool { return !wanted.MatchString(r.name) })
+		for i := range suites {
+			k := &suites[i]
+			k.rows = slices.DeleteFunc(k.rows, func(r scenario) bool { return !wanted.MatchString(r.name) })
 			for _, system := range names {
-				if len(k.rows) == 0 || stop.Err() != nil {
+				if len(k.rows) == 0 || interrupted.Err() != nil {
 					continue
 				}
 				fmt.Fprintf(os.Stderr, "round %d of %d: %s, %s\n", round+1, *rounds, k.name, system)
 				runtime.GC()
-				k.run(context.Background(), system, k.rows, func(r row, f figure, err error) {
-					if err != nil && !errors.Is(err, errNotOffered) {
+				k.run(context.Background(), system, k.rows, func(r scenario, f measurement, err error) {
+					if err != nil && !errors.Is(err, errUnsupported) {
 						fmt.Fprintf(os.Stderr, "%s, %s: %v\n", system, r.name, err)
 					} else if err == nil {
 						t[cell{r.name, system}] = append(t[cell{r.name, system}], f)
@@ -106,7 +108,7 @@ func main() {
 			}
 		}
 	}
-	for _, k := range kinds {
+	for _, k := range suites {
 		t.print(k.rows, names)
 	}
 	fmt.Printf("Load average %s at the end.\n", report.Load())

@@ -18,56 +18,59 @@ import (
 	"time"
 )
 
-// member is one of three members of a group.
+// member is one of the three members of a cluster.
 type member interface {
-	execute(ctx context.Context) error // one command of 64 bytes; returns when a majority has it and, where the system waits for that, it is applied
-	read(ctx context.Context) error    // linearizable
-	keys
-	leads() bool
+	// execute replicates one command of 64 bytes. It returns when the command is committed and, if the system waits for
+	// that, applied.
+	execute(ctx context.Context) error
+	// read performs a linearizable read.
+	read(ctx context.Context) error
+	keyValueStore
+	isLeader() bool
 	close()
 }
 
-// keys are those that the rows on puts and gets use.
-type keys interface {
-	put(ctx context.Context) error // sets one of 10,000 keys to 64 bytes, as execute
-	get(ctx context.Context) error // reads one of them, as this member has it
+// keyValueStore is the part of a member that the put and get scenarios use.
+type keyValueStore interface {
+	put(ctx context.Context) error // writes 64 bytes to one of 10,000 keys
+	get(ctx context.Context) error // reads one key, from the local replica if the system has one
 }
 
-// keyGroup is a member whose keys are in a Raft group of their own, which another member may lead.
-type keyGroup interface{ leadsKeys() bool }
+// keyGroup is implemented by members that keep their keys in a separate Raft group, which may have a different leader.
+type keyGroup interface{ isKeyLeader() bool }
 
-// errNotOffered is what a member returns for what its system does not have. The row is then empty.
-var errNotOffered = errors.New("not offered")
+// errUnsupported is returned for operations that a system does not support. The table cell stays empty.
+var errUnsupported = errors.New("not supported")
 
-// place is where a member runs.
-type place struct {
-	Index   int       // 0 to 2
+// memberConfig describes the addresses and files of one member.
+type memberConfig struct {
+	Index   int       // this member's index in Addrs
 	Addrs   [3]string // host:port of all members
-	Dir     string    // of this member alone; on a disk if Durable, otherwise in memory
+	Dir     string    // this member's data directory; on a RAM disk unless Durable is set
 	Durable bool
-	Keys    bool   // puts and gets are measured, too
-	Certs   string // folder with ca.pem, cert.pem and key.pem
+	Keys    bool   // whether puts and gets are measured too
+	Certs   string // directory that holds ca.pem, cert.pem and key.pem
 }
 
-// systems are filled in by the file of each system.
-var systems = make(map[string]func(context.Context, place) (member, error))
+// systems maps the name of each system to the function that starts a member. Each system's file registers its entry.
+var systems = make(map[string]func(context.Context, memberConfig) (member, error))
 
-// payload is the command, or a value.
+// payload is used as the command and as the value of puts.
 var payload = make([]byte, 64)
 
-// anyKey returns one of the keys of put and get.
-func anyKey() uint64 { return mathrand.Uint64N(10_000) }
+// randomKey returns a random key for a put or a get.
+func randomKey() uint64 { return mathrand.Uint64N(10_000) }
 
-// keyless is the part of members whose systems have no keys and values of their own.
+// keyless is embedded by the members of systems that have no key-value store.
 type keyless struct{}
 
-func (keyless) put(context.Context) error { return errNotOffered }
-func (keyless) get(context.Context) error { return errNotOffered }
+func (keyless) put(context.Context) error { return errUnsupported }
+func (keyless) get(context.Context) error { return errUnsupported }
 
-// places returns three places below a folder.
-func places(root string, durable bool) (out [3]place, err error) {
+// newConfigs creates the directories, certificates and addresses of three members under root.
+func newConfigs(root string, durable bool) (out [3]memberConfig, err error) {
 	if !durable {
-		root = "/dev/shm" // systems that always write files sync them here, at no cost
+		root = "/dev/shm" // a RAM disk makes syncs free for systems that always write files
 	}
 	if root, err = os.MkdirTemp(root, "bench-groups-"); err != nil {
 		return out, err
@@ -85,7 +88,7 @@ func places(root string, durable bool) (out [3]place, err error) {
 		addrs[i] = l.Addr().String()
 	}
 	for i := range out {
-		out[i] = place{Index: i, Addrs: addrs, Dir: filepath.Join(root, "m"+string(rune('0'+i))), Durable: durable, Certs: root}
+		out[i] = memberConfig{Index: i, Addrs: addrs, Dir: filepath.Join(root, "m"+string(rune('0'+i))), Durable: durable, Certs: root}
 		if err := os.Mkdir(out[i].Dir, 0o700); err != nil {
 			return out, err
 		}
@@ -93,28 +96,28 @@ func places(root string, durable bool) (out [3]place, err error) {
 	return out, nil
 }
 
-// team is three members in this process.
-type team struct {
+// cluster is three members in this process. The leader is first.
+type cluster struct {
 	members [3]member
 	root    string
 }
 
-// start starts three members and waits until each of them takes commands, or knows a leader that does.
-func start(ctx context.Context, system, root string, durable bool) (*team, error) {
+// start starts three members and waits until each of them accepts commands or knows a leader.
+func start(ctx context.Context, system, root string, durable bool) (*cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	where, err := places(root, durable)
+	configs, err := newConfigs(root, durable)
 	if err != nil {
 		return nil, err
 	}
-	t := &team{root: where[0].Certs}
+	t := &cluster{root: configs[0].Certs}
 	var errs [3]error
 	var wg sync.WaitGroup
-	for i := range where {
-		where[i].Keys = true
+	for i := range configs {
+		configs[i].Keys = true
 		wg.Go(func() {
-			if t.members[i], errs[i] = systems[system](ctx, where[i]); errs[i] == nil {
-				errs[i] = ready(ctx, t.members[i])
+			if t.members[i], errs[i] = systems[system](ctx, configs[i]); errs[i] == nil {
+				errs[i] = waitReady(ctx, t.members[i])
 			}
 		})
 	}
@@ -124,27 +127,27 @@ func start(ctx context.Context, system, root string, durable bool) (*team, error
 		return nil, err
 	}
 	for i, m := range t.members {
-		if m.leads() {
+		if m.isLeader() {
 			t.members[0], t.members[i] = m, t.members[0]
 		}
 	}
 	return t, nil
 }
 
-// keyLeader stands in a row for the member that leads the keys.
+// keyLeader is the value of scenario.member that selects the leader of the key-value store.
 const keyLeader = -1
 
-// callers returns the member that the callers of a row are on.
-func (t *team) callers(r row) member {
+// target returns the member that the callers of a scenario use.
+func (t *cluster) target(r scenario) member {
 	for _, m := range t.members {
-		if k, ok := m.(keyGroup); ok && r.member == keyLeader && k.leadsKeys() {
+		if k, ok := m.(keyGroup); ok && r.member == keyLeader && k.isKeyLeader() {
 			return m
 		}
 	}
 	return t.members[max(r.member, 0)]
 }
 
-func (t *team) close() {
+func (t *cluster) close() {
 	var wg sync.WaitGroup
 	for _, m := range t.members {
 		if m != nil {
@@ -155,13 +158,13 @@ func (t *team) close() {
 	os.RemoveAll(t.root)
 }
 
-// ready waits until a command succeeds, or is refused since another member leads.
-func ready(ctx context.Context, m member) error {
+// waitReady waits until a command succeeds, or is rejected because another member is the leader.
+func waitReady(ctx context.Context, m member) error {
 	for {
 		short, cancel := context.WithTimeout(ctx, 5*time.Second)
 		err := m.execute(short)
 		cancel()
-		if err == nil || errors.Is(err, errNotOffered) {
+		if err == nil || errors.Is(err, errUnsupported) {
 			return nil
 		}
 		select {
@@ -172,7 +175,7 @@ func ready(ctx context.Context, m member) error {
 	}
 }
 
-// writeCerts writes a certificate for 127.0.0.1 that is its own authority, for servers and clients.
+// writeCerts writes a self-signed certificate for 127.0.0.1 that serves as the CA, server and client certificate.
 func writeCerts(dir string) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -198,8 +201,8 @@ func writeCerts(dir string) error {
 		os.WriteFile(filepath.Join(dir, "key.pem"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret}), 0o600))
 }
 
-// mutualTLS is for systems that take settings instead of files.
-func (p place) mutualTLS() (*tls.Config, error) {
+// mutualTLS loads the certificates for systems that take a tls.Config instead of file names.
+func (p memberConfig) mutualTLS() (*tls.Config, error) {
 	cert, err := tls.LoadX509KeyPair(filepath.Join(p.Certs, "cert.pem"), filepath.Join(p.Certs, "key.pem"))
 	if err != nil {
 		return nil, err

@@ -16,8 +16,9 @@ import (
 
 func init() { systems["mosaik"] = startMosaik }
 
-// startMosaik has the settings of docs/groups.md and, on disk, of docs/durability.md. Connections are always TLS 1.3.
-func startMosaik(ctx context.Context, p place) (member, error) {
+// startMosaik starts a member as described in docs/groups.md and, if it is durable, in docs/durability.md. Connections
+// always use TLS 1.3.
+func startMosaik(ctx context.Context, p memberConfig) (member, error) {
 	m := new(mosaikMember)
 	listen := "/ip4/" + strings.Replace(p.Addrs[p.Index], ":", "/tcp/", 1)
 	opts := []mosaik.Option{mosaik.WithListen(listen), mosaik.WithPeers(p.Addrs[:]...), mosaik.WithoutRegistry(),
@@ -39,7 +40,7 @@ func startMosaik(ctx context.Context, p place) (member, error) {
 		return nil, err
 	}
 	if p.Keys {
-		if m.keys, err = mosaikKeys(ctx, m.net); err != nil {
+		if m.keyValueStore, err = mosaikKeys(ctx, m.net); err != nil {
 			return nil, err
 		}
 	}
@@ -49,14 +50,15 @@ func startMosaik(ctx context.Context, p place) (member, error) {
 	return m, ctx.Err()
 }
 
-// What programs without keys and without a store on disk do not import; nil in those of [build].
+// These functions open the durable store and the map. They are nil in the programs that [build] creates, which link
+// neither.
 var (
 	mosaikStore func(dir string) (mosaik.Option, io.Closer, error)
-	mosaikKeys  func(context.Context, *mosaik.Network) (keys, error)
+	mosaikKeys  func(context.Context, *mosaik.Network) (keyValueStore, error)
 )
 
 type mosaikMember struct {
-	keys
+	keyValueStore
 	net   *mosaik.Network
 	group *groups.Group[[64]byte, struct{}, uint64]
 	store io.Closer
@@ -72,9 +74,9 @@ func (m *mosaikMember) read(ctx context.Context) error {
 	return err
 }
 
-func (m *mosaikMember) leads() bool { return m.group.IsLeader() }
+func (m *mosaikMember) isLeader() bool { return m.group.IsLeader() }
 
-func (m *mosaikMember) leadsKeys() bool { return m.keys.(keyGroup).leadsKeys() }
+func (m *mosaikMember) isKeyLeader() bool { return m.keyValueStore.(keyGroup).isKeyLeader() }
 
 func (m *mosaikMember) close() {
 	m.net.Close()

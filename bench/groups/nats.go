@@ -20,10 +20,11 @@ func init() { systems["nats"] = startNATS }
 
 const stream = "BENCH"
 
-// startNATS has a stream with three replicas, in memory or in files. On disk sync_interval is "always", without which a
-// server acknowledges what it has not synced (docs.nats.io, JetStream, "Syncing data to disk"). Routes have TLS.
-// Callers connect inside the process, without a socket. JetStream promises no linearizable reads.
-func startNATS(ctx context.Context, p place) (member, error) {
+// startNATS starts a server and creates a stream with three replicas, in memory or in files. A durable server sets
+// sync_interval to "always", because it otherwise acknowledges writes before syncing them (docs.nats.io, JetStream,
+// "Syncing data to disk"). Routes use TLS. Callers connect in-process, without a socket. JetStream does not guarantee
+// linearizable reads.
+func startNATS(ctx context.Context, p memberConfig) (member, error) {
 	tls, err := p.mutualTLS()
 	if err != nil {
 		return nil, err
@@ -55,7 +56,7 @@ func startNATS(ctx context.Context, p place) (member, error) {
 	if p.Durable {
 		storage = jetstream.FileStorage
 	}
-	for { // until the servers have elected a leader for their metadata
+	for { // retry until the servers have elected a metadata leader
 		try, cancel := context.WithTimeout(ctx, 2*time.Second)
 		_, err := m.stream.CreateStream(try, jetstream.StreamConfig{Name: stream, Subjects: []string{stream}, Replicas: 3, Storage: storage})
 		if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
@@ -87,26 +88,26 @@ func (m *natsMember) execute(ctx context.Context) error {
 	return err
 }
 
-func (m *natsMember) read(context.Context) error { return errNotOffered }
+func (m *natsMember) read(context.Context) error { return errUnsupported }
 
 func (m *natsMember) put(ctx context.Context) error {
-	_, err := m.keys.Put(ctx, strconv.FormatUint(anyKey(), 10), payload)
+	_, err := m.keys.Put(ctx, strconv.FormatUint(randomKey(), 10), payload)
 	return err
 }
 
 func (m *natsMember) get(ctx context.Context) error {
-	_, err := m.keys.Get(ctx, strconv.FormatUint(anyKey(), 10))
+	_, err := m.keys.Get(ctx, strconv.FormatUint(randomKey(), 10))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil
 	}
 	return err
 }
 
-func (m *natsMember) leads() bool {
+func (m *natsMember) isLeader() bool {
 	return m.server.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, stream)
 }
 
-func (m *natsMember) leadsKeys() bool {
+func (m *natsMember) isKeyLeader() bool {
 	return m.server.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, "KV_"+stream)
 }
 

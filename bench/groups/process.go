@@ -20,15 +20,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Rows on failures and memory run each member in a process of its own. When a leader is gone, both survivors begin a
-// command every few milliseconds; what counts is the first that succeeds.
+// processScenarios measure memory and failover, with each member in a separate process. After the leader fails, both
+// remaining members submit a command every 5 ms, and the first success ends the measurement.
 
-var processRows = []row{{name: "resident memory of a member"}, {name: "writes after the leader was killed"}, {name: "writes after the leader fell silent"}}
+var processScenarios = []scenario{{name: "resident memory of a member"}, {name: "writes after the leader was killed"}, {name: "writes after the leader was suspended"}}
 
-func inProcesses(ctx context.Context, system string, rows []row, record func(row, figure, error)) {
+func inProcesses(ctx context.Context, system string, rows []scenario, record func(scenario, measurement, error)) {
 	binary, err := build(ctx, system)
 	for _, r := range rows {
-		var f figure
+		var f measurement
 		if err == nil {
 			f, err = withProcesses(ctx, binary, system, r)
 		}
@@ -36,19 +36,20 @@ func inProcesses(ctx context.Context, system string, rows []row, record func(row
 	}
 }
 
-// build makes a program that has one system alone, with a group in memory, since other packages would take memory.
+// build compiles a program that contains only the given system, with its log in memory. Other packages would add to the
+// resident memory.
 func build(ctx context.Context, system string) (string, error) {
 	binary := filepath.Join(os.TempDir(), "bench-groups-"+system)
 	out, err := exec.CommandContext(ctx, "go", "build", "-tags", "only,"+system, "-o", binary, "github.com/mosaik-go/mosaik/bench/groups").CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("build for %s: %w: %s", system, err, out)
 	}
-	return binary, uncache(binary)
+	return binary, dropPageCache(binary)
 }
 
-// uncache has the system read a file from the disk again, as it does with programs that were not just linked. Of the
-// others it maps larger pieces, so that some MiB more are resident.
-func uncache(path string) error {
+// dropPageCache evicts a file from the page cache. The kernel maps a freshly linked binary in larger chunks than a
+// binary that it reads from disk, which adds several MiB of resident memory.
+func dropPageCache(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -57,21 +58,21 @@ func uncache(path string) error {
 	return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
 }
 
-// child is a member in its process.
+// child is the process of one member.
 type child struct {
 	cmd   *exec.Cmd
 	in    io.WriteCloser
 	lines *bufio.Scanner
 }
 
-func withProcesses(ctx context.Context, binary, system string, r row) (f figure, err error) {
+func withProcesses(ctx context.Context, binary, system string, r scenario) (f measurement, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	where, err := places("", false)
+	configs, err := newConfigs("", false)
 	if err != nil {
 		return f, err
 	}
-	defer os.RemoveAll(where[0].Certs)
+	defer os.RemoveAll(configs[0].Certs)
 	var all []*child
 	defer func() {
 		for _, c := range all {
@@ -79,7 +80,7 @@ func withProcesses(ctx context.Context, binary, system string, r row) (f figure,
 			c.cmd.Wait()
 		}
 	}()
-	for _, p := range where {
+	for _, p := range configs {
 		spec, err := json.Marshal(p)
 		if err != nil {
 			return f, err
@@ -101,28 +102,28 @@ func withProcesses(ctx context.Context, binary, system string, r row) (f figure,
 	}
 	for _, c := range all {
 		if !c.lines.Scan() {
-			return f, errors.New("a member ended before it was ready")
+			return f, errors.New("a member exited before it was ready")
 		}
 	}
-	time.Sleep(2 * time.Second) // for what a member does after its start
-	if r.name == processRows[0].name {
+	time.Sleep(2 * time.Second) // let the members finish their startup work
+	if r.name == processScenarios[0].name {
 		for _, c := range all {
-			f.memory += resident(c.cmd.Process.Pid) / float64(len(all))
+			f.memory += residentMiB(c.cmd.Process.Pid) / float64(len(all))
 		}
 		return f, nil
 	}
 	leader := -1
 	for i, c := range all {
-		fmt.Fprintln(c.in, "who leads?")
+		fmt.Fprintln(c.in, "is-leader")
 		if c.lines.Scan() && c.lines.Text() == "true" {
 			leader = i
 		}
 	}
 	if leader < 0 {
-		return f, errors.New("no member leads")
+		return f, errors.New("no member is the leader")
 	}
 	signal := syscall.SIGSTOP
-	if r.name == processRows[1].name {
+	if r.name == processScenarios[1].name {
 		signal = syscall.SIGKILL
 	}
 	if err := all[leader].cmd.Process.Signal(signal); err != nil {
@@ -149,9 +150,10 @@ func withProcesses(ctx context.Context, binary, system string, r row) (f figure,
 	}
 }
 
-// runMember is the process of a member. It answers the lines that it reads.
+// runMember is the main function of a member's process. It responds to the requests on standard input: "write" starts
+// submitting commands, and any other line asks whether the member is the leader.
 func runMember(system, spec string) error {
-	var p place
+	var p memberConfig
 	if err := json.Unmarshal([]byte(spec), &p); err != nil {
 		return err
 	}
@@ -160,20 +162,20 @@ func runMember(system, spec string) error {
 	if err != nil {
 		return err
 	}
-	if err := ready(ctx, m); err != nil {
+	if err := waitReady(ctx, m); err != nil {
 		return err
 	}
 	fmt.Println("ready")
 	in := bufio.NewScanner(os.Stdin)
 	for in.Scan() {
 		if in.Text() != "write" {
-			fmt.Println(m.leads())
+			fmt.Println(m.isLeader())
 			continue
 		}
 		var once sync.Once
 		for range time.Tick(5 * time.Millisecond) {
 			go func() {
-				short, cancel := context.WithTimeout(ctx, callLimit)
+				short, cancel := context.WithTimeout(ctx, callTimeout)
 				defer cancel()
 				if m.execute(short) == nil {
 					once.Do(func() { fmt.Println("written") })
@@ -184,8 +186,8 @@ func runMember(system, spec string) error {
 	return in.Err()
 }
 
-// resident returns the resident memory of a process in MiB.
-func resident(pid int) float64 {
+// residentMiB returns the resident memory of a process.
+func residentMiB(pid int) float64 {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, rest, _ := bytes.Cut(b, []byte("VmRSS:"))
 	kib, _ := strconv.ParseFloat(strings.Fields(string(rest) + " 0")[0], 64)

@@ -11,13 +11,13 @@ import (
 	"github.com/mosaik-go/mosaik/bench/report"
 )
 
-type cell struct{ row, system string }
+type cell struct{ scenario, system string }
 
-// table has the figures of all rounds.
-type table map[cell][]figure
+// table holds the measurements of all rounds.
+type table map[cell][]measurement
 
-// print writes a table in Markdown. The first system is compared with the others.
-func (t table) print(rows []row, systems []string) {
+// print writes a Markdown table that compares the first system with the others.
+func (t table) print(rows []scenario, systems []string) {
 	if len(rows) == 0 {
 		return
 	}
@@ -31,9 +31,9 @@ func (t table) print(rows []row, systems []string) {
 				fmt.Print(" - |")
 				continue
 			}
-			fmt.Print(" ", middle(theirs))
+			fmt.Print(" ", medians(theirs))
 			if i > 0 && len(ours) > 0 {
-				fmt.Printf(" **%.2g**", middle(ours).better(middle(theirs)))
+				fmt.Printf(" **%.2g**", medians(ours).advantage(medians(theirs)))
 			}
 			fmt.Print(" |")
 		}
@@ -42,16 +42,16 @@ func (t table) print(rows []row, systems []string) {
 	fmt.Println()
 }
 
-// middle has the medians.
-func middle(all []figure) figure {
-	return figure{
-		median(all, func(f figure) float64 { return f.rate }), median(all, func(f figure) time.Duration { return f.p50 }),
-		median(all, func(f figure) time.Duration { return f.p99 }), median(all, func(f figure) float64 { return f.syncs }),
-		median(all, func(f figure) time.Duration { return f.took }), median(all, func(f figure) float64 { return f.memory }),
+// medians returns the median of each field.
+func medians(all []measurement) measurement {
+	return measurement{
+		median(all, func(f measurement) float64 { return f.rate }), median(all, func(f measurement) time.Duration { return f.p50 }),
+		median(all, func(f measurement) time.Duration { return f.p99 }), median(all, func(f measurement) float64 { return f.syncs }),
+		median(all, func(f measurement) time.Duration { return f.took }), median(all, func(f measurement) float64 { return f.memory }),
 	}
 }
 
-func median[T cmp.Ordered](all []figure, of func(figure) T) T {
+func median[T cmp.Ordered](all []measurement, of func(measurement) T) T {
 	var values []T
 	for _, f := range all {
 		values = append(values, of(f))
@@ -60,33 +60,33 @@ func median[T cmp.Ordered](all []figure, of func(figure) T) T {
 	return values[len(values)/2]
 }
 
-// better returns how many times better f is.
-func (f figure) better(than figure) float64 {
+// advantage returns the factor by which f is better than other.
+func (f measurement) advantage(other measurement) float64 {
 	switch {
 	case f.rate > 0:
-		return f.rate / than.rate
+		return f.rate / other.rate
 	case f.memory > 0:
-		return than.memory / f.memory
+		return other.memory / f.memory
 	default:
-		return than.took.Seconds() / f.took.Seconds()
+		return other.took.Seconds() / f.took.Seconds()
 	}
 }
 
-func (f figure) String() string {
+func (f measurement) String() string {
 	switch {
 	case f.syncs > 0:
-		return fmt.Sprintf("%s/s, %s, %s, %.2g syncs", report.Thousands(f.rate), digits(f.p50), digits(f.p99), f.syncs)
+		return fmt.Sprintf("%s/s, %s, %s, %.2g syncs", report.Thousands(f.rate), formatMillis(f.p50), formatMillis(f.p99), f.syncs)
 	case f.rate > 0:
-		return fmt.Sprintf("%s/s, %s, %s", report.Thousands(f.rate), digits(f.p50), digits(f.p99))
+		return fmt.Sprintf("%s/s, %s, %s", report.Thousands(f.rate), formatMillis(f.p50), formatMillis(f.p99))
 	case f.memory > 0:
 		return fmt.Sprintf("%.0f MiB", f.memory)
 	default:
-		return digits(f.took)
+		return formatMillis(f.took)
 	}
 }
 
-// digits prints a duration in milliseconds with about three digits.
-func digits(d time.Duration) string {
+// formatMillis formats a duration in milliseconds with about three significant digits.
+func formatMillis(d time.Duration) string {
 	decimals := 3
 	for ms := d / time.Millisecond; ms > 0 && decimals > 0; ms /= 10 {
 		decimals--

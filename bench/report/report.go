@@ -1,4 +1,4 @@
-// Package report has what the comparisons print alike: numbers and the machine.
+// Package report formats numbers and describes the host for the benchmark programs.
 package report
 
 import (
@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Thousands prints a number without fraction, in groups of digits.
+// Thousands formats a number as an integer with thousands separators.
 func Thousands(v float64) string {
 	digits := strconv.FormatFloat(v, 'f', 0, 64)
 	for i := len(digits) - 3; i > 0; i -= 3 {
@@ -18,8 +18,8 @@ func Thousands(v float64) string {
 	return digits
 }
 
-// Machine describes the Go version and the processor.
-func Machine() string {
+// Host describes the Go version and the CPU.
+func Host() string {
 	return fmt.Sprintf("%s, %s, %d CPUs", runtime.Version(), processor(), runtime.NumCPU())
 }
 
@@ -33,7 +33,7 @@ func processor() string {
 	return runtime.GOARCH
 }
 
-// Load is the load average of the last minute.
+// Load returns the one-minute load average.
 func Load() string {
 	b, err := os.ReadFile("/proc/loadavg")
 	if err != nil {

@@ -93,13 +93,13 @@ func TestEachKilledLeaderHasOneSuccessor(t *testing.T) {
 // process has exited.
 func TestTheSumIsShared(t *testing.T) {
 	h := newHost(t)
-	a, b := h.start("first"), h.start("first")
+	a, b := h.start("statemachine"), h.start("statemachine")
 	expect(`^sum: 6  commands: 2 `, a, b)
-	c := h.start("first")
+	c := h.start("statemachine")
 	expect(`^sum: 9  commands: 3 `, a, b, c)
 	a.Signal(os.Interrupt)
 	a.Finish()
-	expect(`^sum: 12  commands: 4 `, b, c, h.start("first"))
+	expect(`^sum: 12  commands: 4 `, b, c, h.start("statemachine"))
 }
 
 // The buyer takes the best ask, and the remaining orders stay in the book.
@@ -176,7 +176,7 @@ func TestOnlyAttestedNodesReceive(t *testing.T) {
 func TestRateLimit(t *testing.T) {
 	out := newHost(t).run("ratelimit")
 	// The run lasts three seconds, so it covers a part of a fourth. That part may be too short to use the limit.
-	m := regexp.MustCompile(` (\d+) passed in (\d+) seconds of the clock: at most 100 a second\n`).FindStringSubmatch(out)
+	m := regexp.MustCompile(` (\d+) passed in (\d+) one-second windows: at most 100 per window\n`).FindStringSubmatch(out)
 	if m == nil {
 		t.Fatalf("unexpected output:\n%s", out)
 	}

@@ -91,7 +91,7 @@ func buildPrograms(t *testing.T) string {
 	}
 	err = errors.Join(
 		os.Symlink(self, filepath.Join(bin, "curl")), // see TestMain
-		build.Programs(bin, pagePrograms(t), "./cmd/mosaik", "./examples/pricebook", "./examples/theatre", "./examples/shop"),
+		build.Programs(bin, pagePrograms(t), "./cmd/mosaik", "./examples/pricebook", "./examples/theater", "./examples/shop"),
 		build.Programs(filepath.Join(bin, "pricebook2"), changedPricebook(t), "./examples/pricebook"))
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ var programBlock = regexp.MustCompile("(?s)```go\n// main.go\n(.*?)```")
 func pagePrograms(t *testing.T) map[string]string {
 	t.Helper()
 	replace := make(map[string]string)
-	for page, name := range map[string]string{"service.md": "theatre", "servers-and-workers.md": "shop"} {
+	for page, name := range map[string]string{"service.md": "theater", "servers-and-workers.md": "shop"} {
 		found := programBlock.FindSubmatch(must(os.ReadFile(filepath.Join(pagesDir, page))))
 		if found == nil {
 			t.Fatalf("%s has no program", page)

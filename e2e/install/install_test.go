@@ -102,7 +102,7 @@ func (u *user) runFirstProgram(setup string) {
 		t.Fatal(err)
 	}
 	defer process.Kill()
-	p.Expect(`^sum: 3  commands: 1  members: 1$`)
+	p.Expect(`^home 1$`)
 	if err := process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	accounts = 20
-	opening  = 1000 // in each account
+	accounts       = 20
+	openingBalance = 1000 // initial balance of each account
 )
 
-// transfer is a command. Each teller numbers its own from one.
+// transfer is the command of the state machine. Each teller numbers its transfers from 1.
 type transfer struct {
 	Teller   string
 	Number   uint64
@@ -23,27 +23,27 @@ type transfer struct {
 	Amount   int64
 }
 
-// books is the replicated state machine.
+// books is the replicated state machine. It holds the account balances.
 type books struct {
-	Accounts  [accounts]int64
-	Transfers map[string]uint64 // by teller, how many were made
-	Odd       uint64            // transfers that did not come in the order of their numbers: each was lost, or came twice
+	Accounts   [accounts]int64
+	Transfers  map[string]uint64 // number of transfers applied, by teller
+	Duplicates uint64            // number of transfers that were applied more than once
 }
 
 func newBooks() *books {
 	b := &books{Transfers: make(map[string]uint64)}
 	for i := range b.Accounts {
-		b.Accounts[i] = opening
+		b.Accounts[i] = openingBalance
 	}
 	return b
 }
 
 func (*books) Signature() id.ID { return id.Of("example bank v1") }
 
-// Apply makes a transfer, if the account has the money.
+// Apply executes a transfer if the source account has sufficient funds.
 func (b *books) Apply(_ groups.ApplyContext, t transfer) *books {
 	if t.Number <= b.Transfers[t.Teller] {
-		b.Odd++
+		b.Duplicates++
 	}
 	b.Transfers[t.Teller]++
 	if t.From < 0 || t.From >= accounts || t.To < 0 || t.To >= accounts || b.Accounts[t.From] < t.Amount {
@@ -68,13 +68,13 @@ func (b *books) total() (sum int64) {
 	return sum
 }
 
-// audit says what is wrong with the books by themselves.
+// audit checks that the total balance is unchanged and that no transfer was applied twice.
 func (b *books) audit() error {
-	if sum := b.total(); sum != accounts*opening {
-		return fmt.Errorf("the books add up to %d instead of %d", sum, accounts*opening)
+	if sum := b.total(); sum != accounts*openingBalance {
+		return fmt.Errorf("the books add up to %d instead of %d", sum, accounts*openingBalance)
 	}
-	if b.Odd > 0 {
-		return fmt.Errorf("%d transfers were made twice", b.Odd)
+	if b.Duplicates > 0 {
+		return fmt.Errorf("%d transfers were applied twice", b.Duplicates)
 	}
 	return nil
 }

@@ -1,14 +1,14 @@
 //go:build unix
 
-// Command bank is a bank that never loses money. It runs three durable nodes, each a process of its own on this machine,
-// which move money between accounts as fast as they can, while one of them after the other, and now and then all three
-// at once, are killed with SIGKILL and started again.
+// Command bank demonstrates crash recovery. It runs three durable nodes as separate processes, which transfer money
+// between accounts as fast as they can. Meanwhile it repeatedly kills one node, or all three, with SIGKILL and restarts
+// them.
 //
 //	go run ./examples/bank            # for 20 seconds
 //	go run ./examples/bank -for 2m
 //
-// At the end it compares the books of all nodes with each other, with the money that was there at the beginning, and
-// with every transfer that was acknowledged. It exits with 0 only if all of that is right.
+// Finally, it checks that all nodes have the same books, that the total balance is unchanged, and that every
+// acknowledged transfer was applied once. It exits with 0 only if all checks pass.
 package main
 
 import (
@@ -19,17 +19,17 @@ import (
 )
 
 func main() {
-	length := flag.Duration("for", 20*time.Second, "how long to run")
-	dir := flag.String("dir", "", "directory for keys and stores, kept for the next run; the default is a temporary one")
-	node := flag.Int("node", -1, "used for the processes of the nodes")
-	life := flag.Int("life", 0, "used for the processes of the nodes")
-	name := flag.String("name", "", "used for the processes of the nodes")
+	duration := flag.Duration("for", 20*time.Second, "how long to run")
+	dir := flag.String("dir", "", "directory for keys and stores, kept for the next run (default: a temporary directory)")
+	node := flag.Int("node", -1, "internal: index of the node to run")
+	incarnation := flag.Int("life", 0, "internal: incarnation of the node")
+	name := flag.String("name", "", "internal: network name")
 	flag.Parse()
 	var err error
 	if *node >= 0 {
-		err = teller(*node, *life, *name, *dir)
+		err = runNode(*node, *incarnation, *name, *dir)
 	} else {
-		err = town(*length, *dir, os.Stdout)
+		err = supervise(*duration, *dir, os.Stdout)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bank:", err)

@@ -1,10 +1,10 @@
-// Command chat is a chat without a server. Start it in two or more terminals and type:
+// Command chat is a chat without a server. Start it in two or more terminals, and type messages or /who:
 //
 //	go run ./examples/chat -name ann
 //	go run ./examples/chat -name bob
 //
-// The messages are in a replicated list, so a new participant sees the earlier ones. A replicated set, whose
-// entries expire, has the names of the participants.
+// Messages are stored in a replicated list, so a new participant sees the earlier ones. The names of the participants
+// are stored in a replicated set with a TTL.
 package main
 
 import (
@@ -31,11 +31,11 @@ type Message struct {
 	At   time.Time
 }
 
-const presence = 10 * time.Second // a name disappears if it is not renewed for this time
+const presenceTTL = 10 * time.Second // a name expires unless it is renewed within this time
 
 func main() {
 	name := flag.String("name", os.Getenv("USER"), "your name in the chat")
-	room := flag.String("room", "example chat", "the network of the chat, the same for all")
+	room := flag.String("room", "example chat", "network name, the same for all participants")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -44,7 +44,7 @@ func main() {
 	}
 }
 
-// chat sends the lines of in and prints all messages to out, until in or ctx ends.
+// chat sends the lines of in and prints all messages to out, until in reaches EOF or ctx is canceled.
 func chat(ctx context.Context, room, name string, in io.Reader, out io.Writer) error {
 	net, err := mosaik.New(ctx, room, mosaik.WithName(name))
 	if err != nil {
@@ -67,10 +67,10 @@ func chat(ctx context.Context, room, name string, in io.Reader, out io.Writer) e
 	lines := make(chan string)
 	go read(ctx, in, lines)
 
-	renew := time.NewTicker(presence / 3)
+	renew := time.NewTicker(presenceTTL / 3)
 	defer renew.Stop()
 	for {
-		if _, err := here.Add(ctx, name, collections.TTL(presence)); err != nil {
+		if _, err := here.Add(ctx, name, collections.TTL(presenceTTL)); err != nil {
 			return err
 		}
 		select {

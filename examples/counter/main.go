@@ -2,8 +2,8 @@
 //
 //	go run ./examples/counter my-counter
 //
-// Then type +3 or -1 in any of them and see the sum change in all; an empty line asks for the sum with a strong read.
-// Stop any of them with Ctrl-C or kill -9; the others continue while a majority runs.
+// Type +3 or -1 in any terminal, and the sum changes in all of them. An empty line performs a strong read. Stop any
+// process with Ctrl-C or kill -9; the others continue as long as they have a quorum.
 package main
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// counter is the replicated state machine: commands are amounts, the answer is always the sum.
+// counter is the replicated state machine. A command is an amount to add, and every result is the sum.
 type counter struct{ sum int64 }
 
 func newCounter() *counter { return new(counter) }
@@ -51,8 +51,8 @@ func main() {
 }
 
 func run(ctx context.Context, name string) error {
-	var following sync.WaitGroup
-	defer following.Wait() // it ends with the network
+	var printer sync.WaitGroup
+	defer printer.Wait() // printChanges returns when the network is closed
 	net, err := mosaik.New(ctx, name)
 	if err != nil {
 		return err
@@ -63,15 +63,15 @@ func run(ctx context.Context, name string) error {
 		return err
 	}
 
-	fmt.Printf("I am %s. Looking for others …\n", net.Discovery().Describe(net.ID()))
+	fmt.Printf("This node is %s. Looking for peers …\n", net.Discovery().Describe(net.ID()))
 	if err := group.When().Online(ctx); err != nil {
 		return err
 	}
-	watch := group.When().Committed() // before the prompt, so that nothing is missed
+	watch := group.When().Committed() // created before the prompt, so that no command is missed
 	leader, _ := group.Leader()
-	fmt.Printf("online, members: %d, led by %s. Type +3 or -1, or nothing to read.\n", len(group.Members()), net.Discovery().Describe(leader))
+	fmt.Printf("online, members: %d, leader: %s. Type +3 or -1, or an empty line to read.\n", len(group.Members()), net.Discovery().Describe(leader))
 
-	following.Go(func() { follow(ctx, group, watch) })
+	printer.Go(func() { printChanges(ctx, group, watch) })
 	input := make(chan string)
 	go scan(input)
 	for {
@@ -80,7 +80,7 @@ func run(ctx context.Context, name string) error {
 			if !more {
 				return nil
 			}
-			if err := do(ctx, group, strings.TrimSpace(line)); err != nil {
+			if err := handleLine(ctx, group, strings.TrimSpace(line)); err != nil {
 				fmt.Println("error:", err)
 			}
 		case <-ctx.Done():
@@ -89,7 +89,8 @@ func run(ctx context.Context, name string) error {
 	}
 }
 
-// scan sends the lines of standard input. A read of a terminal cannot be cancelled, so it ends with the process.
+// scan sends the lines of standard input to a channel. A read from a terminal cannot be canceled, so scan runs until
+// the process exits.
 func scan(input chan<- string) {
 	defer close(input)
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
@@ -97,21 +98,21 @@ func scan(input chan<- string) {
 	}
 }
 
-// follow prints the sum whenever a command of any process has been applied here since the watch was made.
-func follow(ctx context.Context, group *groups.Group[int64, struct{}, int64], watch groups.Watch) {
+// printChanges prints the sum whenever this member applies a command, starting at the position of watch.
+func printChanges(ctx context.Context, group *groups.Group[int64, struct{}, int64], watch groups.Watch) {
 	for {
 		index, err := watch.Advanced(ctx)
 		if err != nil {
 			return
 		}
-		watch = group.When().Committed() // before the query, so that nothing is missed in between
+		watch = group.When().Committed() // created before the query, so that no command is missed
 		if now, err := group.Query(ctx, struct{}{}, groups.Weak); err == nil {
 			fmt.Printf("= %d  (command %d)\n", now.Value, index)
 		}
 	}
 }
 
-func do(ctx context.Context, group *groups.Group[int64, struct{}, int64], line string) error {
+func handleLine(ctx context.Context, group *groups.Group[int64, struct{}, int64], line string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if line == "" {

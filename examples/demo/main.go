@@ -1,5 +1,5 @@
-// Demo starts five processes that share only a network name. They elect a leader and replicate commands. The demo then
-// kills the leader with SIGKILL, and checks that no acknowledged command was lost or applied twice.
+// Command demo starts five processes that share only a network name. They elect a leader and replicate commands. The
+// demo then kills the leader with SIGKILL, and checks that no acknowledged command was lost or applied twice.
 //
 // It is the same as "mosaik demo", but builds in less than half the time because it has no other subcommands.
 package main
@@ -35,7 +35,7 @@ func run(ctx context.Context, args []string) error {
 	}
 	cfg := demo.Config{Out: os.Stdout}
 	flags.IntVar(&cfg.Nodes, "nodes", demo.DefaultNodes, "number of processes, 3 to 20")
-	flags.DurationVar(&cfg.Load, "load", demo.DefaultLoad, "how long commands flow before and after the kill")
+	flags.DurationVar(&cfg.Load, "load", demo.DefaultLoad, "duration of the load before and after the kill")
 	flags.BoolVar(&cfg.Plain, "plain", false, "print lines instead of a live table")
 	_ = flags.Parse(args)
 	if flags.NArg() > 0 {

@@ -1,11 +1,10 @@
-// Command election elects a leader among processes, and nothing else: the group has no commands. It starts five
-// processes on this machine that share nothing but a network name, kills the leader with SIGKILL, twice, and shows
-// who takes over and how soon:
+// Command election demonstrates leader election with a group that has no commands. It starts five processes that share
+// only a network name, kills the leader with SIGKILL twice, and prints each new leader and the failover time:
 //
 //	go run ./examples/election
 //
-// A program of your own needs only what follow does: join a group around [idle] and wait for the leader to change. It
-// exits with 0 only if every survivor named the same new leader each time.
+// It exits with 0 only if all remaining processes agree on each new leader. To use leader election in your own program,
+// copy runCandidate, which joins a group with a [stateless] state machine and watches for leader changes.
 package main
 
 import (
@@ -20,25 +19,25 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// idle is a machine without state.
-type idle struct{}
+// stateless is a state machine without state.
+type stateless struct{}
 
-func newIdle() idle { return idle{} }
+func newStateless() stateless { return stateless{} }
 
-func (idle) Signature() id.ID                                    { return id.Of("example election v1") }
-func (idle) Apply(groups.ApplyContext, struct{}) (none struct{}) { return }
-func (idle) Query(struct{}) (none struct{})                      { return }
+func (stateless) Signature() id.ID                                    { return id.Of("example election v1") }
+func (stateless) Apply(groups.ApplyContext, struct{}) (none struct{}) { return }
+func (stateless) Query(struct{}) (none struct{})                      { return }
 
 func main() {
-	name := flag.String("name", "", "used for the processes that are elected: the network")
-	as := flag.String("as", "", "used for the processes that are elected: the process")
+	name := flag.String("name", "", "internal: network name of a candidate process")
+	nodeName := flag.String("as", "", "internal: node name of a candidate process")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	var err error
 	if *name != "" {
-		err = follow(ctx, *name, *as)
+		err = runCandidate(ctx, *name, *nodeName)
 	} else {
-		err = watch(ctx, os.Stdout)
+		err = supervise(ctx, os.Stdout)
 	}
 	stop()
 	if err != nil {
@@ -47,14 +46,14 @@ func main() {
 	}
 }
 
-// follow takes part in the election and prints who leads, whenever that changes, until standard input ends.
-func follow(ctx context.Context, name, as string) error {
-	net, err := mosaik.New(ctx, name, mosaik.WithName(as))
+// runCandidate takes part in the election and prints each leader change, until standard input is closed.
+func runCandidate(ctx context.Context, name, nodeName string) error {
+	net, err := mosaik.New(ctx, name, mosaik.WithName(nodeName))
 	if err != nil {
 		return err
 	}
 	defer net.Close()
-	group, err := groups.Join(net, groups.KeyFrom(name), newIdle)
+	group, err := groups.Join(net, groups.KeyFrom(name), newStateless)
 	if err != nil {
 		return err
 	}
@@ -62,9 +61,9 @@ func follow(ctx context.Context, name, as string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		os.Stdin.Read(make([]byte, 1)) // ends with the process that watches
+		os.Stdin.Read(make([]byte, 1)) // returns when the supervisor closes the pipe or exits
 	}()
-	events := group.Events(ctx) // before it is said how things stand, so that nothing is missed
+	events := group.Events(ctx) // subscribe before reading the state, so that no change is missed
 	fmt.Println("here", net.ID().Short(), group.Status().Voters)
 	if leader, ok := group.Leader(); ok {
 		fmt.Println("leader", leader.Short(), 0)

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// Order is an order of a trader: to buy or sell an amount at a price or a better one.
+// Order is a limit order to buy or sell an amount.
 type Order struct {
 	ID     uint64
 	Trader string
@@ -17,29 +17,29 @@ type Order struct {
 	Amount int64
 }
 
-// Fill is a trade between a new order, the taker, and a resting one, the maker, at the maker's price.
+// Fill is a trade between a new order (the taker) and a resting order (the maker), at the maker's price.
 type Fill struct {
 	Taker, Maker uint64
 	Price        int64
 	Amount       int64
 }
 
-// Command is a command of the order book. One of its fields is set.
+// Command places or cancels an order. Exactly one field is set.
 type Command struct {
 	Place  *Order
-	Cancel uint64 // id of an order
+	Cancel uint64 // ID of the order to cancel
 }
 
-// Answer is the result of a command or a query.
-type Answer struct {
-	Taken      bool // the order is new; later commands with the same id have no effect
+// Result is the result of a command or a query.
+type Result struct {
+	Accepted   bool // the order is new; later commands with the same ID have no effect
 	Fills      []Fill
 	Bids, Asks []Order // best price first
 }
 
 // book is the state machine of the matchers.
 type book struct {
-	bids, asks []Order // resting orders: best price first, then the earliest
+	bids, asks []Order // resting orders, by price-time priority
 	seen       map[uint64]bool
 }
 
@@ -48,25 +48,25 @@ func newBook() *book { return &book{seen: make(map[uint64]bool)} }
 func (*book) Signature() id.ID { return id.Of("example order book v1") }
 
 // Apply implements groups.Machine.
-func (b *book) Apply(_ groups.ApplyContext, c Command) Answer {
+func (b *book) Apply(_ groups.ApplyContext, c Command) Result {
 	if o := c.Place; o != nil {
 		if b.seen[o.ID] || o.Amount <= 0 {
-			return Answer{}
+			return Result{}
 		}
 		b.seen[o.ID] = true
-		return Answer{Taken: true, Fills: b.place(*o)}
+		return Result{Accepted: true, Fills: b.place(*o)}
 	}
-	gone := func(o Order) bool { return o.ID == c.Cancel }
-	b.bids, b.asks = slices.DeleteFunc(b.bids, gone), slices.DeleteFunc(b.asks, gone)
-	return Answer{}
+	canceled := func(o Order) bool { return o.ID == c.Cancel }
+	b.bids, b.asks = slices.DeleteFunc(b.bids, canceled), slices.DeleteFunc(b.asks, canceled)
+	return Result{}
 }
 
 // Query implements groups.Machine. It returns the best orders of each side.
-func (b *book) Query(depth int) Answer {
-	return Answer{Bids: slices.Clone(b.bids[:min(depth, len(b.bids))]), Asks: slices.Clone(b.asks[:min(depth, len(b.asks))])}
+func (b *book) Query(depth int) Result {
+	return Result{Bids: slices.Clone(b.bids[:min(depth, len(b.bids))]), Asks: slices.Clone(b.asks[:min(depth, len(b.asks))])}
 }
 
-// place executes an order against the other side while the prices cross. The rest of it joins the book.
+// place matches an order against the opposite side while the prices cross, and adds the remainder to the book.
 func (b *book) place(o Order) (fills []Fill) {
 	mine, other, sign := &b.bids, &b.asks, int64(1)
 	if !o.Buy {
@@ -82,8 +82,8 @@ func (b *book) place(o Order) (fills []Fill) {
 		}
 	}
 	if o.Amount > 0 {
-		at, _ := slices.BinarySearchFunc(*mine, o, func(rests, o Order) int {
-			if c := cmp.Compare(-sign*rests.Price, -sign*o.Price); c != 0 {
+		at, _ := slices.BinarySearchFunc(*mine, o, func(resting, o Order) int {
+			if c := cmp.Compare(-sign*resting.Price, -sign*o.Price); c != 0 {
 				return c
 			}
 			return -1 // after orders with the same price

@@ -1,10 +1,10 @@
-// Command orderbook is an exchange without a central server, in one process on loopback:
+// Command orderbook is an exchange without a central server. All nodes run in one process on loopback:
 //
 //	go run ./examples/orderbook
 //
-// Three matchers replicate an order book: a group with its own state machine, see book.go. Two traders send
-// orders over one stream and receive trades over another. Each matcher passes every order to the group, and
-// the state machine applies it once. So no order is lost or executed twice if a matcher fails.
+// Three matchers form a group that replicates the order book in book.go. Two traders send orders on one stream and
+// receive trades on another. Every matcher submits every order to the group, and the state machine deduplicates them,
+// so no order is lost or executed twice if a matcher fails.
 package main
 
 import (
@@ -39,11 +39,11 @@ func main() {
 // run starts five nodes, sends the traders' orders, and prints the first trade and the remaining orders.
 func run(ctx context.Context, out io.Writer) error {
 	network := fmt.Sprintf("example orderbook %d", os.Getpid())
-	var known []mosaik.Option // the address of the first node, for those that follow
+	var bootstrap []mosaik.Option // makes the first node the bootstrap peer of the others
 	open := func(name string) (*mosaik.Network, error) {
-		net, err := mosaik.New(ctx, network, append(known, mosaik.WithName(name))...)
-		if err == nil && known == nil {
-			known = []mosaik.Option{mosaik.WithBootstrap(net.Addr())}
+		net, err := mosaik.New(ctx, network, append(bootstrap, mosaik.WithName(name))...)
+		if err == nil && bootstrap == nil {
+			bootstrap = []mosaik.Option{mosaik.WithBootstrap(net.Addr())}
 		}
 		return net, err
 	}
@@ -52,7 +52,7 @@ func run(ctx context.Context, out io.Writer) error {
 	defer work.Wait()
 	defer stop()
 
-	var group *groups.Group[Command, int, Answer] // the book on the last matcher
+	var group *groups.Group[Command, int, Result] // the last matcher's handle
 	for i := range matchers {
 		net, err := open(fmt.Sprintf("matcher-%d", i))
 		if err != nil {
@@ -91,7 +91,7 @@ func run(ctx context.Context, out io.Writer) error {
 	if err := trade(ctx, seller, Order{ID: 1, Price: 300000, Amount: 10}, Order{ID: 2, Price: 301000, Amount: 5}); err != nil {
 		return err
 	}
-	for { // the prices of the example cross only if the seller comes first
+	for { // wait for the seller's orders, so that the output is deterministic
 		next := group.When().Committed()
 		if now, err := group.Query(ctx, 10, groups.Weak); err != nil || len(now.Value.Asks) == 2 {
 			break
@@ -135,9 +135,8 @@ func trade(ctx context.Context, net *mosaik.Network, list ...Order) error {
 	return p.Close()
 }
 
-// match passes orders to the group. It publishes the trades of an order if this matcher was the first to pass
-// it.
-func match(ctx context.Context, group *groups.Group[Command, int, Answer], incoming *streams.Consumer[Order], trades *streams.Producer[Fill]) {
+// match submits orders to the group. The matcher whose command is applied first publishes the order's trades.
+func match(ctx context.Context, group *groups.Group[Command, int, Result], incoming *streams.Consumer[Order], trades *streams.Producer[Fill]) {
 	for o := range incoming.All(ctx) {
 		res, err := group.Execute(ctx, Command{Place: &o})
 		if err != nil {

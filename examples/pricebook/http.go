@@ -13,15 +13,15 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// patience bounds how long a request waits for the group.
-const patience = 5 * time.Second
+// requestTimeout limits how long a request waits for the group.
+const requestTimeout = 5 * time.Second
 
-// handler lets clients read and write prices: GET /BTC, and PUT /BTC with the price in cents. /ready and /backup are
-// for operators.
+// handler serves the HTTP API. GET /BTC reads a price, and PUT /BTC sets it to the number of cents in the body. /ready
+// and /backup are for operators.
 func handler(group *groups.Group[quote, string, int64]) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{symbol}", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), patience)
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		price, err := group.Query(ctx, r.PathValue("symbol"), groups.Strong)
 		if err != nil {
@@ -31,7 +31,7 @@ func handler(group *groups.Group[quote, string, int64]) http.Handler {
 		fmt.Fprintln(w, price.Value)
 	})
 	mux.HandleFunc("PUT /{symbol}", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), patience)
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		body, _ := io.ReadAll(io.LimitReader(r.Body, 100))
 		cents, err := strconv.ParseInt(string(body), 10, 64)
@@ -41,9 +41,9 @@ func handler(group *groups.Group[quote, string, int64]) http.Handler {
 		}
 		_, err = group.Execute(ctx, quote{Symbol: r.PathValue("symbol"), Cents: cents})
 		switch {
-		case errors.Is(err, groups.ErrNotApplied): // the client may repeat it
+		case errors.Is(err, groups.ErrNotApplied): // the client can safely retry
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		case err != nil: // it may have been applied
+		case err != nil: // the outcome is unknown
 			http.Error(w, err.Error(), http.StatusGatewayTimeout)
 		}
 	})
@@ -57,7 +57,7 @@ func handler(group *groups.Group[quote, string, int64]) http.Handler {
 	mux.HandleFunc("GET /backup", func(w http.ResponseWriter, r *http.Request) {
 		if _, err := group.Backup(r.Context(), w); err != nil {
 			log.Print("backup: ", err)
-			panic(http.ErrAbortHandler) // so that the client does not take a part for the whole
+			panic(http.ErrAbortHandler) // keeps the client from accepting a truncated backup
 		}
 	})
 	return mux

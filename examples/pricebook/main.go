@@ -1,5 +1,5 @@
-// Command pricebook is a price service that runs on three hosts and survives the loss of one. Each host keeps the
-// prices on its disk and answers on HTTP:
+// Command pricebook is a price service that runs on three hosts and survives the loss of any one host. Each host stores
+// the prices on disk and serves them over HTTP:
 //
 //	pricebook -peers host1,host2,host3
 //	curl -X PUT -d 6700000 localhost:8080/BTC
@@ -26,10 +26,10 @@ import (
 
 func main() {
 	dir := flag.String("dir", "pricebook-data", "directory for this host's key and log")
-	listen := flag.String("listen", ":4001", "address for the other hosts")
+	listen := flag.String("listen", ":4001", "listen address for the other hosts")
 	peers := flag.String("peers", "", "addresses of all hosts, separated by commas")
-	members := flag.Int("members", 3, "number of hosts that the service is set up with")
-	serve := flag.String("http", ":8080", "address for clients")
+	members := flag.Int("members", 3, "expected number of hosts")
+	serve := flag.String("http", ":8080", "listen address for HTTP clients")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -55,9 +55,9 @@ func main() {
 	}
 	go func() {
 		if group.When().Online(ctx) == nil {
-			log.Print("the prices are here: clients can read and write them")
+			log.Print("online: clients can read and write prices")
 		}
-		if group.When().Failed(ctx) == nil { // the log says why
+		if group.When().Failed(ctx) == nil { // the group has logged the cause
 			os.Exit(1)
 		}
 	}()

@@ -2,9 +2,9 @@
 //
 //	go run ./examples/prices
 //
-// The producer carries the tag "exchange", which the consumers insist on, and gives each price a key. One consumer wants
-// everything, one only ETH and BTC, and one wants everything but is slow, so that the producer drops the oldest of what
-// waits for it. At the end both sides print what was received and what was dropped, and the numbers agree.
+// The producer has the tag "exchange", which the consumers require, and keys each price by its symbol. The first
+// consumer subscribes to all symbols, and the second only to ETH and BTC. The third is slow, so the producer drops the
+// oldest prices in its queue. Finally, both sides print matching counts of delivered and dropped prices.
 package main
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/mosaik-go/mosaik/streams"
 )
 
-// Price is what is published.
+// Price is an item of the stream.
 type Price struct {
 	Symbol string
 	Cents  int64
@@ -40,7 +40,7 @@ func main() {
 	}
 }
 
-// run publishes so many prices of each symbol, and prints what came of it.
+// run publishes count prices for each symbol, and prints the delivery statistics.
 func run(ctx context.Context, count int, out io.Writer) error {
 	network := fmt.Sprintf("example prices %d", os.Getpid())
 	exchange, err := mosaik.New(ctx, network, mosaik.WithName("exchange"), mosaik.WithTags("exchange"))
@@ -51,8 +51,8 @@ func run(ctx context.Context, count int, out io.Writer) error {
 	prices, err := streams.Produce[Price](exchange,
 		streams.Named(stream),
 		streams.WithKey(func(p Price) string { return p.Symbol }),
-		streams.OnLag(streams.DropOldest),      // old prices have no value
-		streams.OnlineWhen(streams.AtLeast(3)), // so Send waits for all three
+		streams.OnLag(streams.DropOldest),      // stale prices are useless
+		streams.OnlineWhen(streams.AtLeast(3)), // Send waits for all three consumers
 		streams.BufferSize(20))
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func run(ctx context.Context, count int, out io.Writer) error {
 	clients := []*client{
 		{name: "everything"},
 		{name: "ETH and BTC", opts: []streams.Option{streams.Keys("ETH", "BTC")}},
-		{name: "slow", pause: 20 * time.Millisecond},
+		{name: "slow", delay: 20 * time.Millisecond},
 	}
 	var reading sync.WaitGroup
 	defer reading.Wait()
@@ -86,7 +86,7 @@ func run(ctx context.Context, count int, out io.Writer) error {
 		time.Sleep(time.Millisecond)
 	}
 	consumers := prices.Consumers()
-	prices.Close() // sends what is queued and tells of what it could not send
+	prices.Close() // flushes the queues and reports dropped items to the consumers
 	fmt.Fprintf(out, "the exchange published %d prices\n", 3*count)
 	for _, c := range consumers {
 		s := c.Stats()
@@ -96,7 +96,7 @@ func run(ctx context.Context, count int, out io.Writer) error {
 		if err := c.prices.When().Unsubscribed(ctx); err != nil {
 			return err
 		}
-		c.net.Close() // what has arrived can still be read
+		c.net.Close() // buffered items remain readable
 	}
 	reading.Wait()
 	for _, c := range clients {
@@ -109,11 +109,11 @@ func run(ctx context.Context, count int, out io.Writer) error {
 	return nil
 }
 
-// client is one of the consumers.
+// client is a consumer and its statistics.
 type client struct {
 	name  string
 	opts  []streams.Option
-	pause time.Duration // after each price
+	delay time.Duration // processing time per price
 
 	net      *mosaik.Network
 	prices   *streams.Consumer[Price]
@@ -130,10 +130,10 @@ func (c *client) subscribe() (err error) {
 	return err
 }
 
-// read reads until the network is closed and everything was taken.
+// read counts prices until the network is closed and the buffer is drained.
 func (c *client) read() {
 	for p := range c.prices.All(context.Background()) {
 		c.received[p.Symbol]++
-		time.Sleep(c.pause)
+		time.Sleep(c.delay)
 	}
 }

@@ -1,13 +1,14 @@
-// Command proven sends messages only to nodes that prove which program they run. Start it in three terminals:
+// Command proven sends messages only to nodes that prove by remote attestation which program they run. Start it in
+// three terminals:
 //
 //	go run ./examples/proven -send
 //	go run ./examples/proven
 //	go run ./examples/proven -program changed
 //
-// The second one gets the messages, and the third one does not: the first one says which part of its program differs.
-// On machines without Intel TDX the proof is a fake, and all lines say so.
+// The second process receives the messages. The sender rejects the third process and prints which measurement differs.
+// On hosts without Intel TDX the proof is fake, and every line is marked accordingly.
 //
-// In a guest with TDX the second one proves its real program. The first one then needs profiles and collateral, see
+// In a TDX guest, the receiver attests its real program. The sender then needs profiles and collateral, as described in
 // docs/attestation.md:
 //
 //	proven -send -profiles profiles -collateral collateral.json
@@ -33,52 +34,52 @@ import (
 )
 
 const (
-	expected = "proven 1" // what a receiver without -program says that it runs
-	pause    = 2 * time.Second
+	expectedProgram = "proven 1" // the program that a receiver claims to run by default
+	sendInterval    = 2 * time.Second
 )
 
 func main() {
-	sends := flag.Bool("send", false, "send messages; without it the program receives them")
-	program := flag.String("program", "", "what the program claims to be, without the hardware")
-	profiles := flag.String("profiles", "", "with -send: file or folder with the profiles of accepted programs")
-	collateral := flag.String("collateral", "", "with -send: file or folder with collateral for Intel TDX")
+	sends := flag.Bool("send", false, "send messages instead of receiving them")
+	program := flag.String("program", "", "program name to claim in a fake proof")
+	profiles := flag.String("profiles", "", "with -send: file or directory with the profiles of accepted programs")
+	collateral := flag.String("collateral", "", "with -send: file or directory with collateral for Intel TDX")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 
 	var err error
 	if *sends {
-		err = sender(ctx, *profiles, *collateral)
+		err = runSender(ctx, *profiles, *collateral)
 	} else {
-		err = receiver(ctx, *program)
+		err = runReceiver(ctx, *program)
 	}
 	if err != nil && ctx.Err() == nil {
 		log.Fatal(err)
 	}
 }
 
-// sender chooses who may receive.
-func sender(ctx context.Context, profiles, collateral string) error {
+// runSender creates the validator for receivers, and sends messages.
+func runSender(ctx context.Context, profiles, collateral string) error {
 	if profiles == "" && collateral == "" {
-		proven, err := attest.Require(fake.NewVerifier(), attest.Accept(fake.Guest{Program: expected}.Profile()))
+		validator, err := attest.Require(fake.NewVerifier(), attest.Accept(fake.Guest{Program: expectedProgram}.Profile()))
 		if err != nil {
 			return err
 		}
-		return send(ctx, proven, marked{os.Stdout})
+		return send(ctx, validator, fakeMarker{os.Stdout})
 	}
 	verifier, err := tdx.NewVerifier(tdx.Collateral(collateral))
 	if err != nil {
 		return err
 	}
-	proven, err := attest.Require(verifier, attest.Profiles(profiles))
+	validator, err := attest.Require(verifier, attest.Profiles(profiles))
 	if err != nil {
 		return err
 	}
-	return send(ctx, proven, os.Stdout)
+	return send(ctx, validator, os.Stdout)
 }
 
-// receiver chooses the proof: the hardware's, if there is any.
-func receiver(ctx context.Context, program string) error {
+// runReceiver selects an attester, preferring the hardware, and receives messages.
+func runReceiver(ctx context.Context, program string) error {
 	if program == "" {
 		attester, err := tdx.NewAttester()
 		if !errors.Is(err, attest.ErrUnavailable) {
@@ -87,54 +88,54 @@ func receiver(ctx context.Context, program string) error {
 			}
 			return receive(ctx, attester, os.Stdout)
 		}
-		program = expected
+		program = expectedProgram
 	}
-	return receive(ctx, fake.Guest{Program: program}, marked{os.Stdout})
+	return receive(ctx, fake.Guest{Program: program}, fakeMarker{os.Stdout})
 }
 
-// marked is an output whose lines say that the proof is a fake.
-type marked struct{ io.Writer }
+// fakeMarker is a writer that prefixes each line with a notice that the proof is fake.
+type fakeMarker struct{ io.Writer }
 
-func (m marked) Write(line []byte) (int, error) {
+func (m fakeMarker) Write(line []byte) (int, error) {
 	if _, err := io.WriteString(m.Writer, "[fake proof] "); err != nil {
 		return 0, err
 	}
 	return m.Writer.Write(line)
 }
 
-// send sends a message from time to time, and says who is rejected and why.
-func send(ctx context.Context, proven tickets.Validator, out io.Writer) error {
+// send sends a message every sendInterval, and prints each rejected peer with the reason.
+func send(ctx context.Context, validator tickets.Validator, out io.Writer) error {
 	net, err := mosaik.New(ctx, "example proven", mosaik.WithName("sender"))
 	if err != nil {
 		return err
 	}
 	defer net.Close()
-	messages, err := streams.Produce[string](net, streams.RequireTicket(proven))
+	messages, err := streams.Produce[string](net, streams.RequireTicket(validator))
 	if err != nil {
 		return err
 	}
-	told := make(map[string]bool)
+	printed := make(map[string]bool)
 	for n := 1; ; n++ {
 		for _, r := range messages.Status().Refused {
-			if line := fmt.Sprintf("rejected %s: %v: %s", r.Peer.Short(), r.Reason, r.Detail); !told[line] {
-				told[line] = true
+			if line := fmt.Sprintf("rejected %s: %v: %s", r.Peer.Short(), r.Reason, r.Detail); !printed[line] {
+				printed[line] = true
 				fmt.Fprintln(out, line)
 			}
 		}
 		if err := messages.TrySend(fmt.Sprint("message ", n)); err == nil {
 			fmt.Fprintf(out, "sent message %d to %d\n", n, len(messages.Consumers()))
-		} else if !errors.Is(err, streams.ErrOffline) { // no receiver is connected yet
+		} else if !errors.Is(err, streams.ErrOffline) { // ErrOffline means that no receiver is connected yet
 			return err
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(sendInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// receive proves the program of this node, and prints the messages.
+// receive attests this node's program and prints the messages that it receives.
 func receive(ctx context.Context, attester attest.Attester, out io.Writer) error {
 	net, err := mosaik.New(ctx, "example proven", mosaik.WithName("receiver"))
 	if err != nil {
@@ -142,11 +143,11 @@ func receive(ctx context.Context, attester attest.Attester, out io.Writer) error
 	}
 	defer net.Close()
 	ctx, stop := context.WithCancel(ctx)
-	kept := make(chan error, 1)
-	go func() { kept <- attest.Keep(ctx, net, attester, time.Hour) }()
+	renewal := make(chan error, 1)
+	go func() { renewal <- attest.Keep(ctx, net, attester, time.Hour) }()
 	defer func() {
 		stop()
-		<-kept
+		<-renewal
 	}()
 
 	messages, err := streams.Consume[string](net)

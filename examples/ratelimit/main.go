@@ -1,10 +1,10 @@
-// Command ratelimit limits how often each client may call a service that runs on several nodes:
+// Command ratelimit is a distributed rate limiter for a service that runs on several nodes:
 //
 //	go run ./examples/ratelimit
 //
-// Three nodes share a map with one counter for each client and second. A transaction reads a counter and
-// increments it, so concurrent calls on different nodes are all counted. Old counters expire. The program
-// makes as many calls as it can on each node and prints how many were allowed.
+// Three nodes share a map with one counter for each client and second. A transaction reads a counter and increments it,
+// so concurrent calls on different nodes are all counted. Old counters expire. The program makes as many calls as it
+// can on each node and prints how many were allowed.
 package main
 
 import (
@@ -28,22 +28,22 @@ type window struct {
 	Second int64
 }
 
-// limiter allows each client a number of calls per second, on all nodes together.
+// limiter limits the calls of each client per second, across all nodes.
 type limiter struct {
 	counts *collections.Map[window, int]
-	most   int
+	limit  int
 }
 
 // allow counts a call of the client and reports whether it is allowed.
 func (l *limiter) allow(ctx context.Context, client string, now time.Time) (bool, error) {
 	w := window{client, now.Unix()}
-	if n, _ := l.counts.Get(w); n >= l.most {
+	if n, _ := l.counts.Get(w); n >= l.limit {
 		return false, nil // counters only grow, so a local read is enough to reject
 	}
 	passed := false
 	_, err := l.counts.Tx(ctx, func(tx *collections.Tx[window, int]) error {
 		n, _ := tx.Get(w)
-		if passed = n < l.most; passed {
+		if passed = n < l.limit; passed {
 			tx.Put(w, n+1, collections.TTL(2*time.Second))
 		}
 		return nil
@@ -59,8 +59,8 @@ func main() {
 	}
 }
 
-// run makes calls of one client on three nodes for the given time.
-func run(ctx context.Context, most int, length time.Duration, out io.Writer) error {
+// run makes calls as one client on three nodes for the given duration.
+func run(ctx context.Context, limit int, duration time.Duration, out io.Writer) error {
 	network := fmt.Sprintf("example ratelimit %d", os.Getpid())
 	var limiters []*limiter
 	var first *mosaik.Network
@@ -81,26 +81,26 @@ func run(ctx context.Context, most int, length time.Duration, out io.Writer) err
 		if err != nil {
 			return err
 		}
-		limiters = append(limiters, &limiter{counts, most})
+		limiters = append(limiters, &limiter{counts, limit})
 	}
 	for _, l := range limiters {
 		if err := l.counts.When().Online(ctx); err != nil {
 			return err
 		}
 	}
-	var asked, passed atomic.Int64
+	var calls, passed atomic.Int64
 	var work sync.WaitGroup
 	failed := make(chan error, len(limiters))
-	began := time.Now()
+	start := time.Now()
 	for _, l := range limiters {
 		work.Go(func() {
-			for time.Since(began) < length {
+			for time.Since(start) < duration {
 				ok, err := l.allow(ctx, "ann", time.Now())
 				if err != nil {
 					failed <- err
 					return
 				}
-				asked.Add(1)
+				calls.Add(1)
 				if ok {
 					passed.Add(1)
 				} else {
@@ -115,10 +115,10 @@ func run(ctx context.Context, most int, length time.Duration, out io.Writer) err
 		return err
 	default:
 	}
-	seconds := time.Now().Unix() - began.Unix() + 1
-	fmt.Fprintf(out, "%d calls on three nodes, %d passed in %d seconds of the clock: at most %d a second\n", asked.Load(), passed.Load(), seconds, most)
-	if passed.Load() > seconds*int64(most) {
-		return fmt.Errorf("%d calls passed, %d were allowed", passed.Load(), seconds*int64(most))
+	seconds := time.Now().Unix() - start.Unix() + 1
+	fmt.Fprintf(out, "%d calls on three nodes, %d passed in %d one-second windows: at most %d per window\n", calls.Load(), passed.Load(), seconds, limit)
+	if passed.Load() > seconds*int64(limit) {
+		return fmt.Errorf("%d calls passed, but the limit is %d", passed.Load(), seconds*int64(limit))
 	}
 	return nil
 }

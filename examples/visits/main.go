@@ -1,4 +1,4 @@
-// Command visits is the first program of docs/collections.md, word for word.
+// Command visits counts visits in a replicated map. It is the first program of the README.
 package main
 
 import (
@@ -15,7 +15,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	net, err := mosaik.New(ctx, "my-network") // the name is all that the processes share
+	net, err := mosaik.New(ctx, "my-network") // the processes share only this name
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func main() {
 	if _, err := visits.Add(ctx, "home", 1); err != nil {
 		log.Fatal(err)
 	}
-	for change := range visits.Watch(ctx, 0) { // what there is, then what changes, on any node
+	for change := range visits.Watch(ctx, 0) { // the current entries, then every change on any node
 		fmt.Println(change.Key, change.New)
 	}
 }

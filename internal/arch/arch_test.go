@@ -13,22 +13,22 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestImportGraph reads the packages of the module as the go command sees them and holds each against the rules.
+// TestImportGraph checks every package of the module against the import rules.
 func TestImportGraph(t *testing.T) {
 	t.Parallel()
-	packages := list(t)
+	packages := listPackages(t)
 	if len(packages) < 5 {
 		t.Fatalf("go list found only %d packages", len(packages))
 	}
 	for _, p := range packages {
-		for _, wrong := range Check(p) {
-			t.Error(wrong)
+		for _, violations := range Check(p) {
+			t.Error(violations)
 		}
 	}
 }
 
-// list returns the packages of the module that have Go files.
-func list(t *testing.T) []Package {
+// listPackages returns the packages of the module that have Go files.
+func listPackages(t *testing.T) []Package {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-json=ImportPath,Doc,Imports,GoFiles", Module+"/...")
 	var stderr strings.Builder
@@ -55,26 +55,26 @@ func list(t *testing.T) []Package {
 	}
 }
 
-// The rules catch what they are for.
-func TestRules(t *testing.T) {
+// TestCheckReportsViolations checks that each rule detects a violation.
+func TestCheckReportsViolations(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name string
 		p    Package
-		want string // part of the message; empty: nothing is wrong
+		want string // substring of the message; empty if there is no violation
 	}{
 		{"allowed", Package{"groups", "Package groups.", []string{"fmt", Module, Module + "/id", Module + "/groups/internal/host"}}, ""},
-		{"upwards", Package{"discovery", "x", []string{Module + "/groups"}}, "stands above it"},
-		{"sideways", Package{"streams", "x", []string{Module + "/groups"}}, "stands beside it"},
+		{"upwards", Package{"discovery", "x", []string{Module + "/groups"}}, "is in a higher layer"},
+		{"sideways", Package{"streams", "x", []string{Module + "/groups"}}, "is at the same height"},
 		{"inside a tree", Package{"cmd/mosaik", "x", []string{Module + "/cmd/mosaik/internal/demo"}}, ""},
 		{"new package", Package{"helpers", "x", nil}, "is in no layer"},
 		{"import of a new package", Package{"groups", "x", []string{Module + "/helpers"}}, "is in no layer"},
-		{"libp2p outside", Package{"discovery", "x", []string{"github.com/libp2p/go-libp2p/core/host"}}, "only internal/transport/p2p may"},
+		{"libp2p outside", Package{"discovery", "x", []string{"github.com/libp2p/go-libp2p/core/host"}}, "only internal/transport/p2p may import"},
 		{"libp2p inside", Package{"internal/transport/p2p", "x", []string{"github.com/libp2p/go-libp2p"}}, ""},
-		{"raft outside", Package{"groups", "x", []string{"go.etcd.io/raft/v3/raftpb"}}, "raft stays inside"},
+		{"raft outside", Package{"groups", "x", []string{"go.etcd.io/raft/v3/raftpb"}}, "raft is confined to"},
 		{"raft inside", Package{"groups/internal/core", "x", []string{"go.etcd.io/raft/v3"}}, ""},
 		{"raft in a log store", Package{"groups/logstore/pebble", "x", []string{"go.etcd.io/raft/v3/raftpb"}}, ""},
-		{"testing outside tests", Package{"groups", "x", []string{"testing"}}, "belongs to tests"},
+		{"testing outside tests", Package{"groups", "x", []string{"testing"}}, "only for tests"},
 		{"testing in testnet", Package{"testnet", "x", []string{"testing"}}, ""},
 		{"similar name", Package{"groups", "x", []string{"network"}}, ""},
 		{"no comment", Package{"groups", "", nil}, "no package comment"},

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// root is the module's directory.
+// root is the module's root directory.
 const root = "../.."
 
-func readPage(t *testing.T, path string) string {
+func readFile(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(root, path))
 	if err != nil {
@@ -22,11 +22,12 @@ func readPage(t *testing.T, path string) string {
 	return string(text)
 }
 
-// The architecture page has every package, or the tree that it is in, and no package that is not there.
+// TestArchitecturePageIsComplete checks that the architecture page lists exactly the packages of the module. A row that
+// ends in /* covers the packages of a directory.
 func TestArchitecturePageIsComplete(t *testing.T) {
 	t.Parallel()
 	named := make(map[string]bool)
-	for line := range strings.Lines(readPage(t, "docs/architecture.md")) {
+	for line := range strings.Lines(readFile(t, "docs/architecture.md")) {
 		cells := strings.Split(line, "|")
 		if len(cells) != 4 || !strings.HasPrefix(cells[1], " `") {
 			continue
@@ -35,7 +36,7 @@ func TestArchitecturePageIsComplete(t *testing.T) {
 			named[strings.Trim(name, " `")] = false
 		}
 	}
-	for _, p := range list(t) {
+	for _, p := range listPackages(t) {
 		rel, _ := inModule(p.Path)
 		if rel == "." {
 			rel = "mosaik"
@@ -51,44 +52,44 @@ func TestArchitecturePageIsComplete(t *testing.T) {
 	}
 	for name, found := range named {
 		if !found {
-			t.Errorf("docs/architecture.md has a row for %s, which is no package", name)
+			t.Errorf("docs/architecture.md has a row for %s, which is not a package", name)
 		}
 	}
 }
 
-// The picture of the layers names packages that there are.
-func TestPictureOfLayers(t *testing.T) {
+// TestLayerDiagramNamesExistingPackages checks the package names in docs/pictures/layers.svg.
+func TestLayerDiagramNamesExistingPackages(t *testing.T) {
 	t.Parallel()
 	var packages []string
-	for _, p := range list(t) {
+	for _, p := range listPackages(t) {
 		packages = append(packages, strings.Replace(p.Path, "github.com/mosaik-go", "", 1))
 	}
-	named := pictured.FindAllStringSubmatch(readPage(t, "docs/pictures/layers.svg"), -1)
+	named := diagramPackage.FindAllStringSubmatch(readFile(t, "docs/pictures/layers.svg"), -1)
 	if len(named) < 10 {
 		t.Fatalf("only %d packages are named", len(named))
 	}
 	for _, m := range named {
-		end := "/" + m[2]
+		suffix := "/" + m[2]
 		if m[1] == "part" {
-			end = "/internal" + end
+			suffix = "/internal" + suffix
 		}
-		if !slices.ContainsFunc(packages, func(p string) bool { return strings.HasSuffix(p, end) }) {
-			t.Errorf("there is no package %s", m[2])
+		if !slices.ContainsFunc(packages, func(p string) bool { return strings.HasSuffix(p, suffix) }) {
+			t.Errorf("package %s does not exist", m[2])
 		}
 	}
 }
 
-// go.mod says what each module is for that this one requires for its own sake.
+// TestDependenciesAreExplained checks that each direct dependency in go.mod has a comment that states its purpose.
 func TestDependenciesAreExplained(t *testing.T) {
 	t.Parallel()
 	direct := 0
-	for line := range strings.Lines(readPage(t, "go.mod")) {
+	for line := range strings.Lines(readFile(t, "go.mod")) {
 		if !strings.HasPrefix(line, "\t") || strings.Contains(line, "// indirect") {
 			continue
 		}
 		direct++
 		if _, why, _ := strings.Cut(line, " // "); len(strings.Fields(why)) < 2 {
-			t.Errorf("go.mod does not say what this is for: %s", strings.TrimSpace(line))
+			t.Errorf("go.mod does not explain this dependency: %s", strings.TrimSpace(line))
 		}
 	}
 	if direct < 10 {
@@ -96,7 +97,7 @@ func TestDependenciesAreExplained(t *testing.T) {
 	}
 }
 
-// Tests that the documentation names are there.
+// TestNamedTestsExist checks that the tests that the documentation mentions exist.
 func TestNamedTestsExist(t *testing.T) {
 	t.Parallel()
 	tests := make(map[string]bool)
@@ -114,26 +115,25 @@ func TestNamedTestsExist(t *testing.T) {
 		}
 	})
 	if named == 0 {
-		t.Error("no name of a test was found")
+		t.Error("the documentation mentions no tests")
 	}
 }
 
-// The README and the manual show these examples unchanged, from the package clause on.
-func TestPagesHaveThePrograms(t *testing.T) {
+// TestREADMEShowsExample checks that the README's program is identical to the example, from the package clause on.
+func TestREADMEShowsExample(t *testing.T) {
 	t.Parallel()
-	for page, program := range map[string]string{"README.md": "examples/first/main.go", "docs/collections.md": "examples/visits/main.go"} {
-		_, code, _ := strings.Cut(readPage(t, program), "\npackage main")
-		if !strings.Contains(readPage(t, page), "```go\npackage main"+code+"```\n") {
-			t.Errorf("%s does not show the program in %s", page, program)
-		}
+	const page, program = "README.md", "examples/visits/main.go"
+	_, code, _ := strings.Cut(readFile(t, program), "\npackage main")
+	if !strings.Contains(readFile(t, page), "```go\npackage main"+code+"```\n") {
+		t.Errorf("%s does not show the program in %s", page, program)
 	}
 }
 
-// walk calls fn for each file of the module whose name ends so.
-func walk(t *testing.T, end string, fn func(path, text string)) {
+// walk calls fn for each file of the module whose name has the given suffix.
+func walk(t *testing.T, suffix string, fn func(path, text string)) {
 	t.Helper()
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || !strings.HasSuffix(path, end) {
+		if err != nil || d.IsDir() || !strings.HasSuffix(path, suffix) {
 			return err
 		}
 		text, err := os.ReadFile(path)
@@ -148,18 +148,18 @@ func walk(t *testing.T, end string, fn func(path, text string)) {
 }
 
 var (
-	pictured = regexp.MustCompile(`class="[a-z]+ (pkg|part)"[^>]*>([^<]+)<`)
-	testFunc = regexp.MustCompile(`(?m)^func ((?:Test|Benchmark|Fuzz|Example)\w+)\(`)
-	testName = regexp.MustCompile(`\b(?:Test|Benchmark|Fuzz)[A-Z]\w*`)
+	diagramPackage = regexp.MustCompile(`class="[a-z]+ (pkg|part)"[^>]*>([^<]+)<`)
+	testFunc       = regexp.MustCompile(`(?m)^func ((?:Test|Benchmark|Fuzz|Example)\w+)\(`)
+	testName       = regexp.MustCompile(`\b(?:Test|Benchmark|Fuzz)[A-Z]\w*`)
 
-	link    = regexp.MustCompile(`\]\(([^)]+)\)`)
-	fenced  = regexp.MustCompile("(?s)\n *```.*?\n *```")
-	inline  = regexp.MustCompile("`[^`\n]*`")
-	heading = regexp.MustCompile(`(?m)^#+ (.+)$`)
-	noWord  = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+	link          = regexp.MustCompile(`\]\(([^)]+)\)`)
+	fenced        = regexp.MustCompile("(?s)\n *```.*?\n *```")
+	inline        = regexp.MustCompile("`[^`\n]*`")
+	heading       = regexp.MustCompile(`(?m)^#+ (.+)$`)
+	nonAnchorChar = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 )
 
-// Links lead from the README to every page.
+// TestPagesAreReachable checks that every page can be reached by links from the README.
 func TestPagesAreReachable(t *testing.T) {
 	t.Parallel()
 	reached := make(map[string]bool)
@@ -170,20 +170,20 @@ func TestPagesAreReachable(t *testing.T) {
 			continue
 		}
 		reached[page] = true
-		for _, target := range links(page, readPage(t, strings.TrimPrefix(page, root+"/"))) {
+		for _, target := range links(page, readFile(t, strings.TrimPrefix(page, root+"/"))) {
 			file, _, _ := strings.Cut(target, "#")
 			next = append(next, file)
 		}
 	}
 	walk(t, ".md", func(path, _ string) {
 		if !reached[path] {
-			t.Errorf("no link leads from the README to %s", path)
+			t.Errorf("%s is not reachable from the README", path)
 		}
 	})
 }
 
-// Links within the documentation lead somewhere.
-func TestLinksLeadSomewhere(t *testing.T) {
+// TestLinksResolve checks that the files and headings that the documentation links to exist.
+func TestLinksResolve(t *testing.T) {
 	t.Parallel()
 	checked := 0
 	walk(t, ".md", func(path, page string) {
@@ -203,7 +203,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// links returns where the links of a page lead, as paths with anchors, without those into the world.
+// links returns the targets of a page's links as paths with anchors. It omits external URLs.
 func links(path, page string) (out []string) {
 	prose := inline.ReplaceAllString(fenced.ReplaceAllString(page, ""), "")
 	for _, m := range link.FindAllStringSubmatch(prose, -1) {
@@ -218,11 +218,11 @@ func links(path, page string) (out []string) {
 	return out
 }
 
-// anchors returns what the headings of a page can be reached by.
+// anchors returns the anchors of a page's headings.
 func anchors(page string) map[string]bool {
 	out := make(map[string]bool)
 	for _, m := range heading.FindAllStringSubmatch(page, -1) {
-		out[strings.ReplaceAll(noWord.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")] = true
+		out[strings.ReplaceAll(nonAnchorChar.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")] = true
 	}
 	return out
 }

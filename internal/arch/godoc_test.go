@@ -11,17 +11,17 @@ import (
 	"testing"
 )
 
-// The documentation of public packages names nothing that programs cannot import.
+// TestDocumentationShowsNoInternals checks that public declarations do not refer to internal packages.
 func TestDocumentationShowsNoInternals(t *testing.T) {
 	t.Parallel()
 	checked := 0
-	for _, p := range list(t) {
+	for _, p := range listPackages(t) {
 		rel, _ := inModule(p.Path)
-		if strings.Contains("/"+rel+"/", "/internal/") || below(rel, "cmd") || below(rel, "examples") {
+		if strings.Contains("/"+rel+"/", "/internal/") || inTree(rel, "cmd") || inTree(rel, "examples") {
 			continue
 		}
 		checked++
-		for _, found := range internalsShown(t, filepath.Join(root, rel), p.Path) {
+		for _, found := range findInternalRefs(t, filepath.Join(root, rel), p.Path) {
 			t.Errorf("%s names %s", found.in, found.name)
 		}
 	}
@@ -30,11 +30,11 @@ func TestDocumentationShowsNoInternals(t *testing.T) {
 	}
 }
 
-type shown struct{ in, name string }
+type internalRef struct{ in, name string }
 
-// internalsShown returns what the documentation of a package names of internal packages. Initial values of variables do
-// not count: errors that the engine returns are defined there.
-func internalsShown(t *testing.T, dir, path string) (out []shown) {
+// findInternalRefs returns the references to internal packages in the exported declarations of a package. It ignores
+// the initial values of variables, because public errors are initialized from the engine's errors.
+func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +64,7 @@ func internalsShown(t *testing.T, dir, path string) (out []shown) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	look := func(name string, n ast.Node) {
+	inspect := func(name string, n ast.Node) {
 		ast.Inspect(n, func(n ast.Node) bool {
 			if v, ok := n.(*ast.GenDecl); ok && v.Tok == token.VAR {
 				for _, s := range v.Specs {
@@ -73,7 +73,7 @@ func internalsShown(t *testing.T, dir, path string) (out []shown) {
 			}
 			if s, ok := n.(*ast.SelectorExpr); ok {
 				if x, ok := s.X.(*ast.Ident); ok && hidden[x.Name] {
-					out = append(out, shown{pkg.Name + "." + name, x.Name + "." + s.Sel.Name})
+					out = append(out, internalRef{pkg.Name + "." + name, x.Name + "." + s.Sel.Name})
 				}
 			}
 			return true
@@ -81,19 +81,19 @@ func internalsShown(t *testing.T, dir, path string) (out []shown) {
 	}
 	values := func(all []*doc.Value) {
 		for _, v := range all {
-			look(v.Names[0], v.Decl)
+			inspect(v.Names[0], v.Decl)
 		}
 	}
 	funcs := func(of string, all []*doc.Func) {
 		for _, f := range all {
-			look(of+f.Name, f.Decl.Type)
+			inspect(of+f.Name, f.Decl.Type)
 		}
 	}
 	values(pkg.Consts)
 	values(pkg.Vars)
 	funcs("", pkg.Funcs)
 	for _, typ := range pkg.Types {
-		look(typ.Name, typ.Decl)
+		inspect(typ.Name, typ.Decl)
 		values(typ.Consts)
 		values(typ.Vars)
 		funcs("", typ.Funcs)

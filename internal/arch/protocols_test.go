@@ -14,8 +14,8 @@ import (
 
 var protocolName = regexp.MustCompile(`(?m)^\s*(?:const )?\w*[pP]rotocol\w*\s*=\s*"([a-z/-]+/[0-9]+)"`)
 
-// The list of protocols has those that the source names, so that a new or renamed one raises the version that nodes tell
-// each other.
+// TestProtocolsAreListed checks that transport.Protocols lists exactly the protocols in the source code, so that adding
+// or renaming a protocol forces an increase of the advertised version.
 func TestProtocolsAreListed(t *testing.T) {
 	t.Parallel()
 	found := make(map[string]bool)
@@ -28,7 +28,7 @@ func TestProtocolsAreListed(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		for _, m := range protocolName.FindAllStringSubmatch(readPage(t, filepath.ToSlash(rel)), -1) {
+		for _, m := range protocolName.FindAllStringSubmatch(readFile(t, filepath.ToSlash(rel)), -1) {
 			found[m[1]] = true
 		}
 		return nil
@@ -36,14 +36,14 @@ func TestProtocolsAreListed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	delete(found, "mosaik/1") // in entries, and no protocol of streams
+	delete(found, "mosaik/1") // appears in peer entries, but is not a stream protocol
 	listed := slices.Sorted(maps.Keys(transport.Protocols))
 	if got := slices.Sorted(maps.Keys(found)); !slices.Equal(got, listed) {
-		t.Errorf("the source has the protocols %v, transport.Protocols has %v: see transport.Versions", got, listed)
+		t.Errorf("the source defines the protocols %v, but transport.Protocols lists %v; see transport.Versions", got, listed)
 	}
 	for name, since := range transport.Protocols {
 		if since < 1 || since > transport.SupportedVersions.Max {
-			t.Errorf("%s came with version %d, and the latest is %d", name, since, transport.SupportedVersions.Max)
+			t.Errorf("%s was introduced in version %d, but the latest version is %d", name, since, transport.SupportedVersions.Max)
 		}
 	}
 }

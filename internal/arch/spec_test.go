@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// ticketSpecs are the lines of the specification on who may take part, by suite. The comment of the test for a line has
-// its full name after "spec:", or what follows the first slash after the name of the area, such as "streams:".
+// ticketSpecs lists the specification's test cases for authorization, by suite. A test refers to a case in its comment,
+// either by the full name after "spec:", or by the rest of the name after an area prefix such as "streams:".
 var ticketSpecs = map[string][]string{
 	"tickets/jwt": {
 		"stream_consumer", "stream_consumer_ticket_expiry", "stream_consumer_multiple_validators",
@@ -38,7 +38,7 @@ var ticketSpecs = map[string][]string{
 	},
 }
 
-// Each line of the specification on tickets has a test that names it.
+// TestTicketSpecsAreTested checks that at least one test refers to each case in ticketSpecs.
 func TestTicketSpecsAreTested(t *testing.T) {
 	t.Parallel()
 	tested := make(map[string]bool)

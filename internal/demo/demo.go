@@ -1,5 +1,5 @@
-// Package demo is the demonstration behind examples/demo and "mosaik demo": real processes on this machine that find each other, form a
-// group, lose their leader to SIGKILL and lose no acknowledged command.
+// Package demo implements examples/demo and "mosaik demo". It starts several processes on this host that discover each
+// other and form a group, kills the leader with SIGKILL, and verifies that no acknowledged command was lost.
 package demo
 
 import (
@@ -15,33 +15,33 @@ import (
 )
 
 const (
-	minNodes = 3 // the fewest that survive the loss of one
+	minNodes = 3 // the smallest group that survives the loss of a member
 	maxNodes = 20
 
-	stepTimeout = time.Minute            // for each step of the story; a busy machine can be slow
-	appearEvery = 120 * time.Millisecond // between starts, so that one sees nodes appear
+	stepTimeout   = time.Minute            // limit for each step; allows for a busy host
+	startInterval = 120 * time.Millisecond // staggers the starts, so that the table shows nodes joining
 )
 
-// Config says how a demo runs.
+// Config configures a demo run.
 type Config struct {
-	Nodes int           // processes
-	Load  time.Duration // how long commands flow before and after the kill
-	Plain bool          // no live table even on a terminal
+	Nodes int           // number of processes, from 3 to 20
+	Load  time.Duration // duration of the load before and after the kill
+	Plain bool          // disables the live table on a terminal
 	Out   io.Writer
 }
 
-// Defaults of [Config].
+// Default values for the fields of [Config].
 const (
 	DefaultNodes = 5
 	DefaultLoad  = 2 * time.Second
 )
 
-// demo is one run.
+// demo is the state of one run. It is owned by the goroutine that calls [Run].
 type demo struct {
 	Config
 	view      *view
 	processes []*process
-	changed   chan struct{} // capacity one: some process reported
+	changed   chan struct{} // signaled when any process reports or exits; capacity 1
 	result    summary
 }
 
@@ -57,33 +57,33 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	d.view = newView(cfg.Out, cfg.Plain)
 	defer func() {
 		for _, p := range d.processes {
-			if e := p.end(); e != nil && ctx.Err() == nil { // Ctrl-C reaches all processes of a terminal
+			if e := p.stop(); e != nil && ctx.Err() == nil { // Ctrl-C also interrupts the workers
 				err = errors.Join(err, e)
 			}
 		}
 		d.view.close()
 		if err == nil {
 			d.result.print(cfg.Out)
-			err = d.result.verdict()
+			err = d.result.verify()
 		}
 	}()
-	return d.play(ctx)
+	return d.runSteps(ctx)
 }
 
-// play tells the story, step by step.
-func (d *demo) play(ctx context.Context) error {
+// runSteps runs the steps of the demo in order.
+func (d *demo) runSteps(ctx context.Context) error {
 	network := "mosaik-demo-" + id.Random().Short()
-	d.view.say("network %q: %d processes that know nothing but this name", network, d.Nodes)
+	d.view.logf("network %q: %d processes that share only this name", network, d.Nodes)
 
-	var begin time.Time
+	var lastStart time.Time
 	for i := range d.Nodes {
 		p, err := start(network, workerName(i), d.notify)
 		if err != nil {
 			return err
 		}
-		begin = time.Now()
+		lastStart = time.Now()
 		d.processes = append(d.processes, p)
-		if err := d.wait(ctx, "the process to start", appearEvery, func([]state) bool { return false }); err != nil && !errors.Is(err, errStep) {
+		if err := d.wait(ctx, "the process to start", startInterval, func([]state) bool { return false }); err != nil && !errors.Is(err, errStepTimeout) {
 			return err
 		}
 	}
@@ -92,7 +92,7 @@ func (d *demo) play(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	d.view.say("all %d see each other, %s after the last one started", d.Nodes, humanize.Duration(time.Since(begin)))
+	d.view.logf("all %d see each other, %s after the last one started", d.Nodes, humanize.Duration(time.Since(lastStart)))
 
 	first, err := d.waitLeader(ctx, "the group to form", func(all []state, _ *state) bool {
 		return every(all, func(s state) bool {
@@ -102,9 +102,9 @@ func (d *demo) play(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.view.say("one group of %d members, %d of them vote, led by %s; every process now sends commands", d.Nodes, voters(d.Nodes), first.name)
+	d.view.logf("one group of %d members, %d voters, leader %s; every process is sending commands", d.Nodes, voters(d.Nodes), first.name)
 
-	if err := d.tell(orderGo); err != nil {
+	if err := d.broadcast(requestStart); err != nil {
 		return err
 	}
 	if err := d.idle(ctx, d.Load); err != nil {
@@ -116,10 +116,10 @@ func (d *demo) play(ctx context.Context) error {
 	if err := d.idle(ctx, d.Load); err != nil {
 		return err
 	}
-	return d.check(ctx)
+	return d.audit(ctx)
 }
 
-// killLeader ends the leading process with SIGKILL and waits until the others follow a new leader and commit again.
+// killLeader kills the leader with SIGKILL, and waits until all other processes are online under a new leader.
 func (d *demo) killLeader(ctx context.Context) error {
 	old, err := d.waitLeader(ctx, "a leader to kill", func([]state, *state) bool { return true })
 	if err != nil {
@@ -133,24 +133,24 @@ func (d *demo) killLeader(ctx context.Context) error {
 		}
 	}
 	killed := time.Now()
-	d.view.say("kill -9 %d: the leader %s is gone", old.pid, old.name)
+	d.view.logf("kill -9 %d: killed the leader %s", old.pid, old.name)
 	next, err := d.waitLeader(ctx, "a new leader", func(all []state, l *state) bool {
 		return every(all, func(s state) bool { return s.last.Leader == l.last.Peer && s.last.Online })
 	})
 	if err != nil {
 		return err
 	}
-	d.result.takeover = time.Since(killed)
-	d.view.say("%s leads now; all survivors agreed after %s", next.name, humanize.Duration(d.result.takeover))
+	d.result.failover = time.Since(killed)
+	d.view.logf("%s leads now; all survivors agreed after %s", next.name, humanize.Duration(d.result.failover))
 	return nil
 }
 
-// check stops the load, compares what was acknowledged with what the group holds, and files it in the summary.
-func (d *demo) check(ctx context.Context) error {
-	if err := d.tell(orderPause); err != nil {
+// audit stops the load, asks each process to read the sums from the group, and stores the reports in the summary.
+func (d *demo) audit(ctx context.Context) error {
+	if err := d.broadcast(requestPause); err != nil {
 		return err
 	}
-	if err := d.wait(ctx, "commands under way to end", stepTimeout, func(all []state) bool {
+	if err := d.wait(ctx, "in-flight commands to complete", stepTimeout, func(all []state) bool {
 		return every(all, func(s state) bool { return s.paused })
 	}); err != nil {
 		return err
@@ -159,7 +159,7 @@ func (d *demo) check(ctx context.Context) error {
 	for i, p := range d.processes {
 		names[i] = p.name
 	}
-	if err := d.tell(orderAudit + " " + strings.Join(names, " ")); err != nil {
+	if err := d.broadcast(requestAudit + " " + strings.Join(names, " ")); err != nil {
 		return err
 	}
 	if err := d.wait(ctx, "the audit", stepTimeout, func(all []state) bool {
@@ -168,36 +168,36 @@ func (d *demo) check(ctx context.Context) error {
 		return err
 	}
 	d.result.states = d.states()
-	d.view.say("commands stopped; each survivor has read the sums from the group, with strong reads")
+	d.view.logf("commands stopped; each survivor has read the sums from the group with strong reads")
 	return nil
 }
 
-// tell gives the order to all processes that live.
-func (d *demo) tell(words string) error {
+// broadcast sends a request to all processes that were not killed.
+func (d *demo) broadcast(request string) error {
 	for _, p := range d.processes {
 		if s := p.state(); s.killed {
 			continue
 		}
-		if err := p.order(words); err != nil {
+		if err := p.send(request); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// errStep reports that a step of the story did not happen in time.
-var errStep = errors.New("demo: timed out")
+// errStepTimeout is returned when a step does not complete in time.
+var errStepTimeout = errors.New("demo: timed out")
 
-// wait redraws the view and returns once done holds of all processes' states, or with an error when the limit or ctx
-// ends first or a process dies of itself.
-func (d *demo) wait(ctx context.Context, what string, limit time.Duration, done func([]state) bool) error {
-	timer := time.NewTimer(limit)
+// wait redraws the view until done returns true for the states of the processes. It fails if the timeout expires, ctx
+// is canceled, or a process exits unexpectedly.
+func (d *demo) wait(ctx context.Context, what string, timeout time.Duration, done func([]state) bool) error {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
 		all := d.states()
 		d.view.draw(all)
 		for _, s := range all {
-			if s.gone && !s.killed {
+			if s.exited && !s.killed {
 				return fmt.Errorf("demo: process %s died: %s", s.name, strings.TrimSpace(s.stderr))
 			}
 		}
@@ -207,15 +207,15 @@ func (d *demo) wait(ctx context.Context, what string, limit time.Duration, done 
 		select {
 		case <-d.changed:
 		case <-timer.C:
-			return fmt.Errorf("%w waiting for %s after %s%s", errStep, what, humanize.Duration(limit), reasons(all))
+			return fmt.Errorf("%w waiting for %s after %s%s", errStepTimeout, what, humanize.Duration(timeout), offlineReasons(all))
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// waitLeader waits until one process leads of which done holds as well, and returns it. A moment later it may lead no
-// more.
+// waitLeader waits until there is exactly one leader and done returns true, and returns the leader's state. The leader
+// may have changed by the time that waitLeader returns.
 func (d *demo) waitLeader(ctx context.Context, what string, done func([]state, *state) bool) (leader *state, err error) {
 	err = d.wait(ctx, what, stepTimeout, func(all []state) bool {
 		leader = leaderOf(all)
@@ -224,8 +224,8 @@ func (d *demo) waitLeader(ctx context.Context, what string, done func([]state, *
 	return leader, err
 }
 
-// reasons says of each process that is not online why it is not.
-func reasons(all []state) string {
+// offlineReasons formats the reason why each offline process is offline.
+func offlineReasons(all []state) string {
 	var b strings.Builder
 	for _, s := range all {
 		if !s.killed && s.last.Why != "" {
@@ -235,10 +235,10 @@ func reasons(all []state) string {
 	return b.String()
 }
 
-// idle keeps the view alive for the duration.
-func (d *demo) idle(ctx context.Context, length time.Duration) error {
-	err := d.wait(ctx, "", length, func([]state) bool { return false })
-	if errors.Is(err, errStep) {
+// idle keeps updating the view for the given duration.
+func (d *demo) idle(ctx context.Context, duration time.Duration) error {
+	err := d.wait(ctx, "", duration, func([]state) bool { return false })
+	if errors.Is(err, errStepTimeout) {
 		return nil
 	}
 	return err
@@ -259,7 +259,7 @@ func (d *demo) states() []state {
 	return all
 }
 
-// every reports whether f holds of all processes that were not killed, of which there must be one.
+// every reports whether f is true for all processes that were not killed. It returns false if there are none.
 func every(all []state, f func(state) bool) bool {
 	some := false
 	for _, s := range all {
@@ -274,10 +274,10 @@ func every(all []state, f func(state) bool) bool {
 	return some
 }
 
-// voters returns how many of n members come to vote: an odd number, five at most.
+// voters returns the number of voters in a group of n members, which is odd and at most five.
 func voters(n int) int { return min(n-1+n%2, 5) }
 
-// leaderOf returns the one living process that says it leads; nil when none or several do.
+// leaderOf returns the running process that claims to be the leader, or nil unless there is exactly one.
 func leaderOf(all []state) *state {
 	var leader *state
 	for i := range all {
@@ -291,7 +291,7 @@ func leaderOf(all []state) *state {
 	return leader
 }
 
-// workerName gives processes names that are easy to tell apart: ada, bob, cem …
+// workerName returns a short, readable name for process i.
 func workerName(i int) string {
 	names := []string{
 		"ada", "bob", "cem", "dot", "eva", "fay", "gil", "hal", "ida", "jon",

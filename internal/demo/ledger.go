@@ -5,20 +5,20 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// add is the command of the demo's state machine: a process adds an amount under its own name.
+// add is the command of the demo's state machine. It adds an amount on behalf of the named process.
 type add struct {
 	By     string
 	Amount int64
 }
 
-// tally is what commands and queries answer: the sum of everything and the sum of one process.
+// tally is the result of commands and queries. It holds the overall sum and the sum of one process.
 type tally struct {
 	Total int64
 	Of    int64
 }
 
-// ledger is the state machine of the demo: a counter that remembers who added what, so that the end of the demo can
-// check each process's acknowledged commands on their own.
+// ledger is the demo's state machine. It keeps a sum for each process, so that the audit can check the acknowledged
+// commands of each process separately.
 type ledger struct {
 	total int64
 	by    map[string]int64
@@ -34,7 +34,7 @@ func (l *ledger) Apply(_ groups.ApplyContext, c add) tally {
 	return tally{Total: l.total, Of: l.by[c.By]}
 }
 
-// Query answers for the process of the given name.
+// Query returns the tally for the named process.
 func (l *ledger) Query(name string) tally {
 	return tally{Total: l.total, Of: l.by[name]}
 }

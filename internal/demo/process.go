@@ -11,31 +11,32 @@ import (
 	"sync"
 )
 
-// process is one worker as the demo sees it.
+// process is the demo's handle to one worker process.
 type process struct {
 	name  string
 	cmd   *exec.Cmd
 	stdin io.WriteCloser
 
-	reader sync.WaitGroup
+	reader sync.WaitGroup // tracks the goroutine that reads the reports
 
 	mu      sync.Mutex // guards all following fields
-	last    report     // latest of any kind
-	paused  bool
-	audited *report
-	killed  bool
-	gone    bool
+	last    report     // the latest report of any kind
+	paused  bool       // the worker has stopped sending
+	audited *report    // the audit report; nil until it arrives
+	killed  bool       // the demo has sent SIGKILL
+	exited  bool       // the worker's output is closed
 	stderr  bytes.Buffer
 }
 
-// start runs this very program again as a worker.
+// start runs a worker as a child process of this executable. It calls changed after each report and when the worker
+// exits.
 func start(network, name string, changed func()) (*process, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("find the own program: %w", err)
+		return nil, fmt.Errorf("locate executable: %w", err)
 	}
 	p := &process{name: name, cmd: exec.Command(self, WorkerCommand, "--network", network, "--name", name)}
-	p.cmd.Stderr = lockedWriter{p}
+	p.cmd.Stderr = stderrWriter{p}
 	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -50,20 +51,20 @@ func start(network, name string, changed func()) (*process, error) {
 		lines := bufio.NewScanner(out)
 		for lines.Scan() {
 			var r report
-			if json.Unmarshal(lines.Bytes(), &r) == nil { // a killed worker's last line may be cut off
-				p.take(r)
+			if json.Unmarshal(lines.Bytes(), &r) == nil { // a killed worker's last line may be truncated
+				p.handleReport(r)
 				changed()
 			}
 		}
 		p.mu.Lock()
-		p.gone = true
+		p.exited = true
 		p.mu.Unlock()
 		changed()
 	})
 	return p, nil
 }
 
-func (p *process) take(r report) {
+func (p *process) handleReport(r report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.last = r
@@ -75,14 +76,14 @@ func (p *process) take(r report) {
 	}
 }
 
-func (p *process) order(words string) error {
-	if _, err := io.WriteString(p.stdin, words+"\n"); err != nil {
+func (p *process) send(request string) error {
+	if _, err := io.WriteString(p.stdin, request+"\n"); err != nil {
 		return fmt.Errorf("worker %s: %w", p.name, err)
 	}
 	return nil
 }
 
-// kill ends the process with SIGKILL: it has no chance to say goodbye.
+// kill sends SIGKILL, so the worker cannot announce its departure.
 func (p *process) kill() error {
 	p.mu.Lock()
 	p.killed = true
@@ -90,8 +91,8 @@ func (p *process) kill() error {
 	return p.cmd.Process.Kill()
 }
 
-// end closes the worker's standard input, which makes it leave in order, and waits for it.
-func (p *process) end() error {
+// stop closes the worker's standard input, which makes the worker shut down gracefully, and waits for it to exit.
+func (p *process) stop() error {
 	p.stdin.Close()
 	p.reader.Wait()
 	err := p.cmd.Wait()
@@ -103,7 +104,7 @@ func (p *process) end() error {
 	return nil
 }
 
-// state is a copy of what is known of a process.
+// state is a snapshot of the fields of a [process].
 type state struct {
 	name    string
 	pid     int
@@ -111,20 +112,20 @@ type state struct {
 	paused  bool
 	audited *report
 	killed  bool
-	gone    bool
+	exited  bool
 	stderr  string
 }
 
 func (p *process) state() state {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return state{p.name, p.cmd.Process.Pid, p.last, p.paused, p.audited, p.killed, p.gone, p.stderr.String()}
+	return state{p.name, p.cmd.Process.Pid, p.last, p.paused, p.audited, p.killed, p.exited, p.stderr.String()}
 }
 
-// lockedWriter collects a worker's standard error, up to a bound.
-type lockedWriter struct{ p *process }
+// stderrWriter collects the first 16 KiB of a worker's standard error.
+type stderrWriter struct{ p *process }
 
-func (w lockedWriter) Write(b []byte) (int, error) {
+func (w stderrWriter) Write(b []byte) (int, error) {
 	w.p.mu.Lock()
 	defer w.p.mu.Unlock()
 	if room := 16<<10 - w.p.stderr.Len(); room > 0 {

@@ -13,47 +13,48 @@ import (
 )
 
 const (
-	redrawEvery = 50 * time.Millisecond // at most
-	plainEvery  = time.Second           // between status lines without a terminal
+	redrawInterval = 50 * time.Millisecond // minimum time between redraws of the live table
+	plainInterval  = time.Second           // minimum time between status lines in plain mode
 )
 
-// view shows a run: story lines with a live table below them on a terminal, plain lines elsewhere.
+// view prints the progress messages of a run. On a terminal it keeps a live table below them; otherwise it prints
+// periodic status lines.
 type view struct {
 	out   io.Writer
 	live  bool
-	begin time.Time
-	drawn time.Time // of the last table or status line
-	lines int       // of the table on screen
+	start time.Time
+	drawn time.Time // when the table or a status line was last printed
+	lines int       // height of the table on screen; zero if it is erased
 	rows  []state
 }
 
 func newView(out io.Writer, plain bool) *view {
 	f, isFile := out.(*os.File)
-	return &view{out: out, live: !plain && isFile && term.IsTerminal(int(f.Fd())) && platform.EnableANSI(f), begin: time.Now()}
+	return &view{out: out, live: !plain && isFile && term.IsTerminal(int(f.Fd())) && platform.EnableANSI(f), start: time.Now()}
 }
 
-// say prints a line of the story above the table.
-func (v *view) say(format string, args ...any) {
+// logf prints a progress message above the table.
+func (v *view) logf(format string, args ...any) {
 	v.erase()
-	fmt.Fprintf(v.out, "%6.2fs  %s\n", time.Since(v.begin).Seconds(), fmt.Sprintf(format, args...))
-	v.table()
+	fmt.Fprintf(v.out, "%6.2fs  %s\n", time.Since(v.start).Seconds(), fmt.Sprintf(format, args...))
+	v.drawTable()
 }
 
-// draw shows the processes' states, unless they were shown a moment ago.
+// draw shows the states of the processes, subject to the redraw intervals.
 func (v *view) draw(all []state) {
 	v.rows = all
 	now := time.Now()
 	if v.live {
-		if now.Sub(v.drawn) >= redrawEvery {
+		if now.Sub(v.drawn) >= redrawInterval {
 			v.drawn = now
 			v.erase()
-			v.table()
+			v.drawTable()
 		}
 		return
 	}
-	if now.Sub(v.drawn) >= plainEvery {
+	if now.Sub(v.drawn) >= plainInterval {
 		v.drawn = now
-		fmt.Fprintf(v.out, "%6.2fs  %s\n", now.Sub(v.begin).Seconds(), statusLine(all))
+		fmt.Fprintf(v.out, "%6.2fs  %s\n", now.Sub(v.start).Seconds(), statusLine(all))
 	}
 }
 
@@ -67,12 +68,12 @@ func (v *view) erase() {
 	}
 }
 
-func (v *view) table() {
+func (v *view) drawTable() {
 	if !v.live || len(v.rows) == 0 {
 		return
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n  %-6s %-8s %-12s %5s %8s %-11s %10s %10s %9s\n", "name", "pid", "peer", "sees", "members", "role", "applied", "sum", "p50")
+	fmt.Fprintf(&b, "\n  %-6s %-8s %-12s %5s %8s %-11s %10s %10s %9s\n", "name", "pid", "peer", "peers", "members", "role", "applied", "sum", "p50")
 	for _, s := range v.rows {
 		r := s.last
 		fmt.Fprintf(&b, "  %-6s %-8d %-12s %5d %8d %-11s %10d %10d %9s\n", s.name, s.pid, r.Peer, r.Peers, r.Members, role(s), r.Committed, r.Total, milliseconds(r.P50))
@@ -96,7 +97,7 @@ func role(s state) string {
 	}
 }
 
-// statusLine puts all processes on one line: name:role:applied.
+// statusLine formats the name, role and applied count of all processes on one line.
 func statusLine(all []state) string {
 	parts := make([]string, len(all))
 	for i, s := range all {

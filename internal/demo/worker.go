@@ -23,34 +23,35 @@ import (
 const WorkerCommand = "demo-worker"
 
 const (
-	callTimeout   = 15 * time.Second       // of one command
-	statusEvery   = 100 * time.Millisecond // between status reports
-	sendersPerOne = 4                      // concurrent senders of one worker
-	maxAmount     = 9
+	callTimeout      = 15 * time.Second       // limit for one command or audit
+	statusInterval   = 100 * time.Millisecond // time between status reports
+	sendersPerWorker = 4                      // number of goroutines that submit commands
+	maxAmount        = 9
 )
 
-// worker is one process of the demo: a node that joins the group and sends commands when told.
+// worker is one process of the demo. It joins the group and submits commands on request.
 type worker struct {
 	name  string
 	net   *mosaik.Network
 	group *groups.Group[add, string, tally]
 
+	// out serializes the reports of the status goroutine and the request loop.
 	out struct {
 		sync.Mutex
 		*json.Encoder
 	}
 
-	senders sync.WaitGroup
-	pause   context.CancelFunc // ends the senders; nil while paused
+	senders       sync.WaitGroup
+	cancelSenders context.CancelFunc // stops the senders; nil while they are stopped
 
-	mu      sync.Mutex // guards all following fields
-	counts  report
-	latency *hdrhistogram.Histogram
-	lastAck time.Time
+	mu      sync.Mutex              // guards all following fields
+	counts  report                  // only Acked, Unknown, Calls and Gap are used
+	latency *hdrhistogram.Histogram // in microseconds
+	lastAck time.Time               // time of the last acknowledgment, or of the start of sending
 }
 
-// RunWorker opens a node on the network and does what the orders on in say, reporting to out, until in
-// ends.
+// RunWorker starts a node in the network, handles the requests from in, and writes reports to out. It returns when in
+// reaches EOF.
 func RunWorker(ctx context.Context, network, name string, in io.Reader, out io.Writer) error {
 	net, err := mosaik.New(ctx, network, mosaik.WithReach(mosaik.Host), mosaik.WithName(name), mosaik.WithTags(name))
 	if err != nil {
@@ -74,33 +75,33 @@ func RunWorker(ctx context.Context, network, name string, in io.Reader, out io.W
 	defer cancel()
 	defer w.stopSenders()
 
-	orders := bufio.NewScanner(in)
-	for orders.Scan() {
-		word, rest, _ := strings.Cut(orders.Text(), " ")
+	requests := bufio.NewScanner(in)
+	for requests.Scan() {
+		word, rest, _ := strings.Cut(requests.Text(), " ")
 		switch word {
-		case orderGo:
+		case requestStart:
 			w.startSenders(ctx)
-		case orderPause:
+		case requestPause:
 			w.stopSenders()
-			w.say(report{Kind: "paused"})
-		case orderAudit:
+			w.sendReport(report{Kind: "paused"})
+		case requestAudit:
 			w.audit(ctx, strings.Fields(rest))
 		default:
-			return fmt.Errorf("unknown order %q", word)
+			return fmt.Errorf("unknown request %q", word)
 		}
 	}
-	return orders.Err()
+	return requests.Err()
 }
 
 func (w *worker) startSenders(ctx context.Context) {
-	if w.pause != nil {
+	if w.cancelSenders != nil {
 		return
 	}
-	ctx, w.pause = context.WithCancel(ctx)
+	ctx, w.cancelSenders = context.WithCancel(ctx)
 	w.mu.Lock()
 	w.lastAck = time.Now()
 	w.mu.Unlock()
-	for range sendersPerOne {
+	for range sendersPerWorker {
 		w.senders.Go(func() {
 			for ctx.Err() == nil {
 				w.send()
@@ -109,24 +110,24 @@ func (w *worker) startSenders(ctx context.Context) {
 	}
 }
 
-// stopSenders lets the commands under way end and waits for them.
+// stopSenders stops the senders and waits for their in-flight commands.
 func (w *worker) stopSenders() {
-	if w.pause == nil {
+	if w.cancelSenders == nil {
 		return
 	}
-	w.pause()
+	w.cancelSenders()
 	w.senders.Wait()
-	w.pause = nil
+	w.cancelSenders = nil
 }
 
-// send executes one command and books its outcome. The call has a context of its own: a pause must not turn commands
-// under way into unknown outcomes.
+// send executes one command and records its outcome. The call uses a separate context, so that stopping the senders
+// does not give in-flight commands an unknown outcome.
 func (w *worker) send() {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	amount := 1 + rand.Int64N(maxAmount)
 
-	begin := time.Now()
+	sent := time.Now()
 	_, err := w.group.Execute(ctx, add{By: w.name, Amount: amount})
 	now := time.Now()
 
@@ -135,21 +136,21 @@ func (w *worker) send() {
 	case err == nil:
 		w.counts.Acked += amount
 		w.counts.Calls++
-		w.latency.RecordValue(max(1, now.Sub(begin).Microseconds())) // beyond the range: not recorded
+		w.latency.RecordValue(max(1, now.Sub(sent).Microseconds())) // out-of-range values are dropped
 		w.counts.Gap = max(w.counts.Gap, now.Sub(w.lastAck).Milliseconds())
 		w.lastAck = now
 	case errors.Is(err, groups.ErrNotApplied):
-		// It is not in the sum and never will be.
+		// The command had no effect.
 	default:
 		w.counts.Unknown += amount
 	}
 	w.mu.Unlock()
 	if err != nil {
-		time.Sleep(50 * time.Millisecond) // a closed group fails at once; do not spin
+		time.Sleep(50 * time.Millisecond) // a closed group fails immediately; avoid spinning
 	}
 }
 
-// audit reports what the group holds for each name, by strong reads.
+// audit reads the group's sum for each name with a strong read, and reports the sums.
 func (w *worker) audit(ctx context.Context, names []string) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -162,14 +163,14 @@ func (w *worker) audit(ctx context.Context, names []string) {
 		}
 		r.Tallies[name] = res.Value.Of
 	}
-	w.say(r)
+	w.sendReport(r)
 }
 
 func (w *worker) reportStatus(ctx context.Context) {
-	tick := time.NewTicker(statusEvery)
+	tick := time.NewTicker(statusInterval)
 	defer tick.Stop()
 	for {
-		w.say(report{Kind: "status"})
+		w.sendReport(report{Kind: "status"})
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -178,8 +179,8 @@ func (w *worker) reportStatus(ctx context.Context) {
 	}
 }
 
-// say completes r with the present status and writes it.
-func (w *worker) say(r report) {
+// sendReport adds the current status to r and writes it.
+func (w *worker) sendReport(r report) {
 	kind, tallies, failure := r.Kind, r.Tallies, r.Error
 	w.mu.Lock()
 	r = w.counts
@@ -203,5 +204,5 @@ func (w *worker) say(r report) {
 
 	w.out.Lock()
 	defer w.out.Unlock()
-	w.out.Encode(r) // the demo is gone when this fails; the end of standard input stops the worker
+	w.out.Encode(r) // an error means that the demo has exited; EOF on standard input then stops the worker
 }

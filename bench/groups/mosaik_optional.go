@@ -20,7 +20,7 @@ func init() {
 		}
 		return mosaik.WithStorage(store), store, nil
 	}
-	mosaikKeys = func(ctx context.Context, net *mosaik.Network) (keys, error) {
+	mosaikKeys = func(ctx context.Context, net *mosaik.Network) (keyValueStore, error) {
 		m, err := collections.NewMap[uint64, [64]byte](net, "bench", collections.ExpectMembers(3))
 		if err != nil {
 			return nil, err
@@ -34,13 +34,13 @@ type mosaikMap struct {
 }
 
 func (m mosaikMap) put(ctx context.Context) error {
-	_, err := m.Put(ctx, anyKey(), [64]byte{})
+	_, err := m.Put(ctx, randomKey(), [64]byte{})
 	return err
 }
 
 func (m mosaikMap) get(context.Context) error {
-	m.Get(anyKey())
+	m.Get(randomKey())
 	return nil
 }
 
-func (m mosaikMap) leadsKeys() bool { return m.Status().Group.Role == groups.Leader }
+func (m mosaikMap) isKeyLeader() bool { return m.Status().Group.Role == groups.Leader }

@@ -1,4 +1,7 @@
-// Command first is the first program of the README, word for word.
+// Command statemachine is the smallest program with a replicated state machine. Each process adds 3 to a shared counter
+// and prints the sum whenever it changes. Start it in two or more terminals:
+//
+//	go run ./examples/statemachine
 package main
 
 import (
@@ -13,18 +16,18 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// counter is a state machine: commands are amounts, answers are sums.
+// counter is the state machine. A command is an amount to add, and every result is the sum.
 type counter struct{ sum int64 }
 
 func newCounter() *counter                                         { return new(counter) }
-func (*counter) Signature() id.ID                                  { return id.Of("readme counter v1") }
+func (*counter) Signature() id.ID                                  { return id.Of("example sum v1") }
 func (c *counter) Apply(_ groups.ApplyContext, amount int64) int64 { c.sum += amount; return c.sum }
 func (c *counter) Query(struct{}) int64                            { return c.sum }
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	net, err := mosaik.New(ctx, "readme") // the name is all that the processes share
+	net, err := mosaik.New(ctx, "example statemachine") // the processes share only this name
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -34,10 +37,11 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if _, err := group.Execute(ctx, 3); err != nil { // waits for a leader; returns once a majority has it and it is applied here
+	// Execute waits for a leader, and returns once the command is committed and applied on this member.
+	if _, err := group.Execute(ctx, 3); err != nil {
 		log.Fatal(err)
 	}
-	for { // prints the sum whenever it has changed
+	for { // print the sum whenever it changes
 		next := group.When().Committed()
 		sum, err := group.Query(ctx, struct{}{}, groups.Weak)
 		if err != nil {
@@ -45,7 +49,7 @@ func main() {
 		}
 		fmt.Println("sum:", sum.Value, " commands:", sum.Index, " members:", len(group.Members()))
 		if _, err := next.Advanced(ctx); err != nil {
-			return // Ctrl-C; net.Close announces that the node leaves
+			return // Ctrl-C; net.Close announces the node's departure
 		}
 	}
 }

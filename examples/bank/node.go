@@ -20,22 +20,22 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
-// news is a line that a node's process writes for the town.
-type news struct {
-	Online   bool   `json:",omitempty"`
-	Teller   string `json:",omitempty"`
-	Begun    uint64 `json:",omitempty"` // transfer that the teller asks for now
-	Done     uint64 `json:",omitempty"` // that was acknowledged
-	Unknown  uint64 `json:",omitempty"` // that may have been made
-	Refused  uint64 `json:",omitempty"` // that was not, and will not be
-	Quiet    bool   `json:",omitempty"` // nothing more is asked for
-	Books    *books `json:",omitempty"`
-	Complain string `json:",omitempty"`
+// event is a line of JSON that a node writes to the supervisor.
+type event struct {
+	Online     bool   `json:",omitempty"` // the group is online
+	Teller     string `json:",omitempty"` // the teller that the transfer belongs to
+	Submitted  uint64 `json:",omitempty"` // number of a transfer that was submitted
+	Acked      uint64 `json:",omitempty"` // number of a transfer that was acknowledged
+	Unknown    uint64 `json:",omitempty"` // number of a transfer whose outcome is unknown
+	NotApplied uint64 `json:",omitempty"` // number of a transfer that was not applied
+	Stopped    bool   `json:",omitempty"` // all tellers have stopped
+	Books      *books `json:",omitempty"` // the response to SIGUSR2
+	Violation  string `json:",omitempty"` // the error of a failed audit
 }
 
-// teller is the process of one node: a durable member of the bank, and four tellers that move money. SIGUSR1 ends the
-// transfers, SIGUSR2 asks for the books, SIGTERM ends the process in order.
-func teller(index, life int, name, dir string) error {
+// runNode runs one node: a durable member of the group, and four tellers that submit transfers. SIGUSR1 stops the
+// tellers, SIGUSR2 requests the books, and SIGTERM shuts the node down.
+func runNode(index, incarnation int, name, dir string) error {
 	store, err := pebble.Open(filepath.Join(dir, "store"))
 	if err != nil {
 		return err
@@ -54,10 +54,10 @@ func teller(index, life int, name, dir string) error {
 	}
 	var mu sync.Mutex
 	out := json.NewEncoder(os.Stdout)
-	tell := func(n news) {
+	emit := func(e event) {
 		mu.Lock()
 		defer mu.Unlock()
-		out.Encode(n)
+		out.Encode(e)
 	}
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTERM)
@@ -66,19 +66,19 @@ func teller(index, life int, name, dir string) error {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if bank.When().Online(ctx) == nil {
-			tell(news{Online: true})
+			emit(event{Online: true})
 		}
 	})
 	for i := range 4 {
-		wg.Go(func() { move(ctx, bank, fmt.Sprintf("%d.%d.%d", index, life, i), tell) })
+		wg.Go(func() { runTeller(ctx, bank, fmt.Sprintf("%d.%d.%d", index, incarnation, i), emit) })
 	}
-	wg.Go(func() { watch(ctx, bank, tell) })
+	wg.Go(func() { auditLoop(ctx, bank, emit) })
 	for s := range signals {
 		switch s {
 		case syscall.SIGUSR1:
 			stop()
 			wg.Wait()
-			tell(news{Quiet: true})
+			emit(event{Stopped: true})
 		case syscall.SIGUSR2:
 			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 			now, err := bank.Query(ctx, struct{}{}, groups.Strong)
@@ -86,7 +86,7 @@ func teller(index, life int, name, dir string) error {
 			if err != nil {
 				return err
 			}
-			tell(news{Books: now.Value})
+			emit(event{Books: now.Value})
 		default:
 			return nil
 		}
@@ -96,32 +96,32 @@ func teller(index, life int, name, dir string) error {
 
 type bankGroup = groups.Group[transfer, struct{}, *books]
 
-// move makes transfers between random accounts until ctx ends.
-func move(ctx context.Context, bank *bankGroup, name string, tell func(news)) {
+// runTeller submits transfers between random accounts until ctx is canceled.
+func runTeller(ctx context.Context, bank *bankGroup, name string, emit func(event)) {
 	for n := uint64(1); ctx.Err() == nil; n++ {
-		tell(news{Teller: name, Begun: n})
+		emit(event{Teller: name, Submitted: n})
 		_, err := bank.Execute(context.Background(), transfer{
-			Teller: name, Number: n, From: rand.N(accounts), To: rand.N(accounts), Amount: 1 + rand.Int64N(opening/4),
+			Teller: name, Number: n, From: rand.N(accounts), To: rand.N(accounts), Amount: 1 + rand.Int64N(openingBalance/4),
 		})
 		switch {
 		case err == nil:
-			tell(news{Teller: name, Done: n})
+			emit(event{Teller: name, Acked: n})
 		case errors.Is(err, groups.ErrNotApplied):
-			tell(news{Teller: name, Refused: n})
+			emit(event{Teller: name, NotApplied: n})
 		default:
-			tell(news{Teller: name, Unknown: n})
+			emit(event{Teller: name, Unknown: n})
 		}
 	}
 }
 
-// watch counts the money again and again.
-func watch(ctx context.Context, bank *bankGroup, tell func(news)) {
+// auditLoop audits the books with strong reads until ctx is canceled or an audit fails.
+func auditLoop(ctx context.Context, bank *bankGroup, emit func(event)) {
 	for ctx.Err() == nil {
 		now, err := bank.Query(ctx, struct{}{}, groups.Strong)
 		if err == nil {
 			err = now.Value.audit()
 			if err != nil {
-				tell(news{Complain: err.Error()})
+				emit(event{Violation: err.Error()})
 				return
 			}
 		}
