@@ -37,6 +37,7 @@ type client struct {
 	calls map[string]call // queries in flight, by transaction id; guarded by mu
 }
 
+// call is a query in flight.
 type call struct {
 	to       netip.AddrPort
 	response chan krpc.Message // capacity one

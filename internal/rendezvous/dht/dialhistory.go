@@ -25,9 +25,10 @@ type dialHistory struct {
 	attempts map[netip.AddrPort]attempt
 }
 
+// attempt is the dial state of one address.
 type attempt struct {
 	at       time.Time // when the latest attempt started
-	count    int
+	count    int       // number of attempts, which determines the backoff
 	inFlight bool
 	retry    time.Time // end of the backoff
 	peer     id.PeerID // zero if the dial failed

@@ -41,80 +41,80 @@ type fakeNode struct {
 }
 
 // add returns a node with the given addresses. The node is dialable at the first address.
-func (w *fakeNetwork) add(name string, addrs ...string) *fakeNode {
-	p := &fakeNode{network: w, self: id.PeerAddr{ID: id.PeerID(id.Of(name)), Addrs: addrs}}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.sites == nil {
-		w.sites = make(map[string]id.PeerID)
+func (f *fakeNetwork) add(name string, addrs ...string) *fakeNode {
+	n := &fakeNode{network: f, self: id.PeerAddr{ID: id.PeerID(id.Of(name)), Addrs: addrs}}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.sites == nil {
+		f.sites = make(map[string]id.PeerID)
 	}
 	if len(addrs) > 0 {
-		w.sites[addrs[0]] = p.self.ID
+		f.sites[addrs[0]] = n.self.ID
 	}
-	return p
+	return n
 }
 
-func (p *fakeNode) Unlisted() bool                { return p.unlisted }
-func (p *fakeNode) AddrsChanged() <-chan struct{} { return p.moved }
-func (p *fakeNode) Alone() bool                   { return p.NumPeers() == 0 }
-func (p *fakeNode) AddAddrs(id.PeerAddr)          {}
-func (p *fakeNode) NumLost() int                  { return int(p.lost.Load()) }
-func (p *fakeNode) ObservePublicIP(netip.Addr)    {}
-func (p *fakeNode) FirstRoundDone()               { p.roundDone.Store(true) }
+func (n *fakeNode) Unlisted() bool                { return n.unlisted }
+func (n *fakeNode) AddrsChanged() <-chan struct{} { return n.moved }
+func (n *fakeNode) Alone() bool                   { return n.NumPeers() == 0 }
+func (n *fakeNode) AddAddrs(id.PeerAddr)          {}
+func (n *fakeNode) NumLost() int                  { return int(n.lost.Load()) }
+func (n *fakeNode) ObservePublicIP(netip.Addr)    {}
+func (n *fakeNode) FirstRoundDone()               { n.roundDone.Store(true) }
 
-func (p *fakeNode) Listeners() []transport.Listener { return nil }
+func (n *fakeNode) Listeners() []transport.Listener { return nil }
 
-func (p *fakeNode) Self() id.PeerAddr {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.self
+func (n *fakeNode) Self() id.PeerAddr {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.self
 }
 
-func (p *fakeNode) NumPeers() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.found)
+func (n *fakeNode) NumPeers() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.found)
 }
 
-func (p *fakeNode) Knows(who id.PeerID) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.found, func(a id.PeerAddr) bool { return a.ID == who })
+func (n *fakeNode) Knows(peer id.PeerID) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.ContainsFunc(n.found, func(a id.PeerAddr) bool { return a.ID == peer })
 }
 
 // Found adds any peer except foreignPeer to the node's catalog.
-func (p *fakeNode) Found(a id.PeerAddr) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (n *fakeNode) Found(a id.PeerAddr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if a.ID != foreignPeer {
-		p.found = append(p.found, a)
+		n.found = append(n.found, a)
 	}
 }
 
 // foreignPeer is a peer of another network.
 var foreignPeer = id.PeerID(id.Of("stranger"))
 
-func (p *fakeNode) Identify(ctx context.Context, site transport.Site) (id.PeerID, error) {
-	p.mu.Lock()
-	p.dialed = append(p.dialed, site[0])
-	p.mu.Unlock()
-	p.network.mu.Lock()
-	who, ok := p.network.sites[site[0]]
-	p.network.mu.Unlock()
+func (n *fakeNode) Identify(ctx context.Context, site transport.Site) (id.PeerID, error) {
+	n.mu.Lock()
+	n.dialed = append(n.dialed, site[0])
+	n.mu.Unlock()
+	n.network.mu.Lock()
+	peer, ok := n.network.sites[site[0]]
+	n.network.mu.Unlock()
 	if ok {
-		return who, nil
+		return peer, nil
 	}
-	if p.network.drops {
+	if n.network.drops {
 		<-ctx.Done()
 		return id.PeerID{}, ctx.Err()
 	}
 	return id.PeerID{}, errors.New("refused")
 }
 
-func (p *fakeNode) SetError(err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.err = err
+func (n *fakeNode) SetError(err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.err = err
 }
 
 // runSources runs a source for each node until the test finishes.
@@ -122,8 +122,8 @@ func runSources(t *testing.T, cfg Config, peers ...*fakeNode) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	var all sync.WaitGroup
-	for _, p := range peers {
-		all.Go(func() { New(cfg).Run(ctx, p) })
+	for _, n := range peers {
+		all.Go(func() { New(cfg).Run(ctx, n) })
 	}
 	t.Cleanup(func() {
 		cancel()

@@ -143,20 +143,20 @@ func (n *internet) awaitFinds(a, b *host) {
 }
 
 // addLANPeer gives the node a peer on its LAN.
-func (p *fakeNode) addLANPeer() { p.Found(id.PeerAddr{ID: id.PeerID(id.Of("neighbor"))}) }
+func (n *fakeNode) addLANPeer() { n.Found(id.PeerAddr{ID: id.PeerID(id.Of("neighbor"))}) }
 
 // lose removes a peer from the node's catalog, as after a heartbeat timeout.
-func (p *fakeNode) lose(who id.PeerID) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.found = slices.DeleteFunc(p.found, func(a id.PeerAddr) bool { return a.ID == who })
-	p.lost.Add(1)
+func (n *fakeNode) lose(peer id.PeerID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.found = slices.DeleteFunc(n.found, func(a id.PeerAddr) bool { return a.ID == peer })
+	n.lost.Add(1)
 }
 
-func (p *fakeNode) lastError() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.err
+func (n *fakeNode) lastError() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.err
 }
 
 // withAndWithoutLANPeer runs a test twice: with isolated nodes, and with nodes that have a peer on their LAN.

@@ -27,12 +27,12 @@ type worker struct {
 	err   error // error of the last refresh
 	works bool  // whether the last refresh succeeded
 
-	starting     bool             // whether the first round is in progress
-	publicIP     netip.Addr       // this host's address as the DHT sees it; invalid if unknown
-	ports        []uint16         // ports that the node announces
-	listed       []netip.AddrPort // the most credible addresses from the last refresh
-	announced    map[announcement]receipt
-	relayRecords map[krpc.ID]receipt // published relay records, by rendezvous target
+	starting     bool                     // whether the first round is in progress
+	publicIP     netip.Addr               // this host's address as the DHT sees it; invalid if unknown
+	ports        []uint16                 // ports that the node announces
+	listed       []netip.AddrPort         // the most credible addresses from the last refresh
+	announced    map[announcement]receipt // announcements that storage nodes have accepted
+	relayRecords map[krpc.ID]receipt      // published relay records, by rendezvous target
 }
 
 // Limits of the first round.
@@ -115,9 +115,9 @@ func (w *worker) run(ctx context.Context, node agent.Node) {
 		}
 	}
 	finish(err)
-	read, checked := last, last // times of the last relay record lookup and the last address check
+	relaysRead, checked := last, last // times of the last relay record lookup and the last address check
 	alone, lost := node.Alone(), node.NumLost()
-	moved := false // whether the node's entries in the DHT may be out of date
+	stale := false // whether the node's entries in the DHT may be out of date
 	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
 	for {
@@ -126,7 +126,7 @@ func (w *worker) run(ctx context.Context, node agent.Node) {
 			return
 		case <-w.addrsChanged:
 			failures.NextAttempt, since = time.Time{}, time.Now()
-			moved = len(w.announced)+len(w.relayRecords) > 0
+			stale = len(w.announced)+len(w.relayRecords) > 0
 			continue // the next tick is soon enough
 		case <-tick.C:
 		}
@@ -141,28 +141,28 @@ func (w *worker) run(ctx context.Context, node agent.Node) {
 			w.redial(ctx, node)
 		}
 		if len(w.announced) > 0 && failures.Failures == 0 && min(now.Sub(checked), now.Sub(last)) >= addressCheckInterval {
-			checked, moved = now, moved || w.addressChanged(ctx)
+			checked, stale = now, stale || w.addressChanged(ctx)
 		}
 		due := last.Add(time.Duration(jitter * float64(interval)))
 		switch {
 		case failures.Failures > 0:
 			due = failures.NextAttempt
-		case moved:
+		case stale:
 			due = last
 		}
 		if now.Before(due) || now.Sub(last) < minRefreshInterval {
 			continue
 		}
-		if !alone && !moved && failures.Failures == 0 && !sampled(node.NumPeers()) {
+		if !alone && !stale && failures.Failures == 0 && !sampled(node.NumPeers()) {
 			finish(nil)
 			continue
 		}
-		moved = false
+		stale = false
 		_, err := w.refresh(ctx, node)
 		w.redial(ctx, node)
-		relayLookupDue := now.Sub(since) >= relayLookupDelay && now.Sub(read) >= min(max(now.Sub(since)/2, minRelayLookupInterval), maxRelayLookupInterval)
+		relayLookupDue := now.Sub(since) >= relayLookupDelay && now.Sub(relaysRead) >= min(max(now.Sub(since)/2, minRelayLookupInterval), maxRelayLookupInterval)
 		if (err == nil || err == errNotAccepted) && relayLookupDue && node.Alone() {
-			read = now
+			relaysRead = now
 			err = cmp.Or(w.readRelayRecords(ctx, node), err)
 		}
 		if ctx.Err() != nil {

@@ -10,23 +10,23 @@ const pollInterval = 250 * time.Millisecond
 
 // Watchable reports whether AwaitExit can observe the process that wrote the entry. It returns false for this process,
 // for a process in another PID namespace such as a container, and on systems that do not report process start times.
-func (f Entry) Watchable() bool {
-	return f.process.StartTime != "" && f.process.local() && f.process != thisProcess()
+func (e Entry) Watchable() bool {
+	return e.process.StartTime != "" && e.process.local() && e.process != thisProcess()
 }
 
 // Exited reports whether the process that wrote the entry is known to have exited.
-func (f Entry) Exited() bool { return f.process.exited() }
+func (e Entry) Exited() bool { return e.process.exited() }
 
 // AwaitExit waits until the process that wrote the entry has exited. It returns false if ctx is canceled first or the
 // entry is not Watchable. It is not misled by pid reuse.
-func (f Entry) AwaitExit(ctx context.Context) bool {
-	if !f.Watchable() {
+func (e Entry) AwaitExit(ctx context.Context) bool {
+	if !e.Watchable() {
 		return false
 	}
-	f.process.await(ctx)
+	e.process.await(ctx)
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	for !f.process.exited() {
+	for !e.process.exited() {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -57,9 +57,9 @@ type Registry struct {
 // Entry is the content of a node's file.
 type Entry struct {
 	Addr        id.PeerAddr
-	Incarnation int64 // incarnation of the node that wrote the file
-	process     process
-	touched     time.Time
+	Incarnation int64     // incarnation of the node that wrote the file
+	process     process   // the process that wrote the file
+	touched     time.Time // modification time of the file
 }
 
 // record is the JSON format of a file.

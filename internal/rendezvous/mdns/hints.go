@@ -47,7 +47,7 @@ type neighbor struct {
 type hints map[netip.Addr]*neighbor
 
 // add records that a neighbor announced an endpoint, and schedules a check after delay.
-func (h hints) add(now time.Time, from netip.Addr, p endpoint, delay time.Duration) {
+func (h hints) add(now time.Time, from netip.Addr, e endpoint, delay time.Duration) {
 	n := h[from]
 	if n == nil {
 		if len(h) >= maxNeighbors && !h.evict() {
@@ -56,17 +56,17 @@ func (h hints) add(now time.Time, from netip.Addr, p endpoint, delay time.Durati
 		n = new(neighbor)
 		h[from] = n
 	}
-	if k := n.hint(p); k != nil && k.due.IsZero() && !now.Before(k.notBefore) {
+	if k := n.hint(e); k != nil && k.due.IsZero() && !now.Before(k.notBefore) {
 		k.due = now.Add(delay)
 	}
 }
 
 // hint returns the hint for an endpoint and creates it if necessary. It returns nil if the neighbor's table is full of
 // scheduled hints.
-func (n *neighbor) hint(p endpoint) *hint {
+func (n *neighbor) hint(e endpoint) *hint {
 	var reusable *hint
 	for _, k := range n.hints {
-		if k.endpoint == p {
+		if k.endpoint == e {
 			return k
 		}
 		if k.due.IsZero() && (reusable == nil || k.notBefore.Before(reusable.notBefore)) {
@@ -80,7 +80,7 @@ func (n *neighbor) hint(p endpoint) *hint {
 	case reusable == nil:
 		return nil
 	}
-	*reusable = hint{endpoint: p}
+	*reusable = hint{endpoint: e}
 	return reusable
 }
 

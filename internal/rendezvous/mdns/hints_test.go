@@ -18,24 +18,24 @@ func ipOf(n int) netip.Addr {
 
 // endpointOf returns an endpoint of peer n.
 func endpointOf(n int, at netip.Addr) endpoint {
-	p := endpoint{ip: at, tcp: 4001}
-	binary.BigEndian.PutUint32(p.peer[:], uint32(n)+1)
-	return p
+	e := endpoint{ip: at, tcp: 4001}
+	binary.BigEndian.PutUint32(e.peer[:], uint32(n)+1)
+	return e
 }
 
 func TestHintIsCheckedOnce(t *testing.T) {
 	t.Parallel()
-	h, p := make(hints), endpointOf(1, ipOf(1))
-	h.add(t0, ipOf(1), p, time.Second)
+	h, e := make(hints), endpointOf(1, ipOf(1))
+	h.add(t0, ipOf(1), e, time.Second)
 	if due, at := h.next(t0, all); len(due) != 0 || !at.Equal(t0.Add(time.Second)) {
 		t.Fatalf("due %v, next at %v", due, at)
 	}
 	now := t0.Add(time.Second)
 	due, _ := h.next(now, all)
-	if len(due) != 1 || due[0].endpoint != p {
+	if len(due) != 1 || due[0].endpoint != e {
 		t.Fatalf("due %v", due)
 	}
-	h.add(now, ipOf(1), p, 0)
+	h.add(now, ipOf(1), e, 0)
 	if more, _ := h.next(now, all); len(more) != 0 {
 		t.Errorf("%v has two checks in flight", more)
 	}
@@ -48,7 +48,7 @@ func TestHintIsCheckedOnce(t *testing.T) {
 				c.ok = ok
 				h.checked(now, c)
 			}
-			h.add(now, ipOf(1), p, 0)
+			h.add(now, ipOf(1), e, 0)
 			due, _ = h.next(now, all)
 		}
 		if checks < 55 || checks > 70 {

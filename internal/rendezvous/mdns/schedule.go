@@ -28,15 +28,15 @@ const (
 // announceSchedule schedules the queries and announcements on a link.
 type announceSchedule struct {
 	at   time.Time // time of the next announcement; zero means immediately
-	sent int
+	sent int       // announcements sent since the schedule was reset
 }
 
 // advance schedules the next announcement after one was sent. The nodes of a large connected network together announce
 // about once a second.
-func (s *announceSchedule) advance(now time.Time, alone bool, size int) {
+func (s *announceSchedule) advance(now time.Time, alone bool, numPeers int) {
 	delay := min(minAloneInterval<<min(s.sent, 10), maxAloneInterval)
 	if s.sent++; !alone && s.sent >= initialQueries {
-		delay = max(minConnectedInterval, time.Duration(size)*intervalPerPeer)
+		delay = max(minConnectedInterval, time.Duration(numPeers)*intervalPerPeer)
 	}
 	s.at = now.Add(jitter(delay))
 }
@@ -55,17 +55,17 @@ type pendingResponse struct {
 }
 
 // onQuery schedules a response with the records in set.
-func (r *pendingResponse) onQuery(now time.Time, size int, set recordSet) {
+func (r *pendingResponse) onQuery(now time.Time, numPeers int, set recordSet) {
 	if set&^r.set&subtypePTR != 0 {
 		r.others = 0
 	}
 	if r.set |= set; set == 0 || !r.at.IsZero() {
 		return
 	}
-	span := min(responseJitter+time.Duration(size)*responseJitterPerPeer, maxResponseJitter)
+	span := min(responseJitter+time.Duration(numPeers)*responseJitterPerPeer, maxResponseJitter)
 	r.at = now.Add(minResponseDelay + rand.N(span))
-	if free := r.last.Add(minResponseInterval); r.at.Before(free) {
-		r.at = free
+	if earliest := r.last.Add(minResponseInterval); r.at.Before(earliest) {
+		r.at = earliest
 	}
 }
 
@@ -85,9 +85,9 @@ func (r *pendingResponse) remove(set recordSet) {
 }
 
 // checkDelay returns how long to wait before checking a newly announced node.
-func checkDelay(alone bool, size int) time.Duration {
+func checkDelay(alone bool, numPeers int) time.Duration {
 	if alone {
 		return 0
 	}
-	return minCheckDelay + rand.N(min(time.Duration(max(size, 1))*checkJitterPerPeer, maxCheckJitter))
+	return minCheckDelay + rand.N(min(time.Duration(max(numPeers, 1))*checkJitterPerPeer, maxCheckJitter))
 }

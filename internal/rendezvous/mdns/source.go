@@ -135,23 +135,23 @@ func (r *runner) step(now time.Time) (next time.Time) {
 		r.scannedAt = now
 		r.scan()
 	}
-	alone, size := r.node.Alone(), r.node.NumPeers()
+	alone, numPeers := r.node.Alone(), r.node.NumPeers()
 	lost := alone && !r.alone
 	r.alone = alone
-	for _, p := range r.links {
+	for _, al := range r.links {
 		if lost {
-			p.schedule = announceSchedule{}
+			al.schedule = announceSchedule{}
 		}
-		if !now.Before(p.schedule.at) {
-			r.announce(p)
-			p.schedule.advance(now, alone, size)
+		if !now.Before(al.schedule.at) {
+			r.announce(al)
+			al.schedule.advance(now, alone, numPeers)
 		}
-		sooner(p.schedule.at)
-		for i := range p.responses {
-			if a := &p.responses[i]; !a.at.IsZero() && !now.Before(a.at) {
-				r.sendRecords(p, i, a.set, recordTTL)
+		sooner(al.schedule.at)
+		for i := range al.responses {
+			if a := &al.responses[i]; !a.at.IsZero() && !now.Before(a.at) {
+				r.sendRecords(al, i, a.set, recordTTL)
 			}
-			sooner(p.responses[i].at)
+			sooner(al.responses[i].at)
 		}
 	}
 	due, at := r.hints.next(now, r.wanted)
@@ -187,8 +187,8 @@ func (r *runner) scan() {
 		r.seen = now
 		r.setLinks(now.links())
 	}
-	for _, p := range r.links {
-		r.listen(p)
+	for _, al := range r.links {
+		r.listen(al)
 	}
 }
 
@@ -203,34 +203,34 @@ func (r *runner) setLinks(links []link, linkErr error) {
 	if linkErr == nil && len(links) == 0 {
 		r.linkErr = errors.New("this node does not listen on any LAN address, so mDNS is inactive: see WithListen")
 	}
-	r.links = slices.DeleteFunc(r.links, func(p *activeLink) bool {
-		if slices.ContainsFunc(links, p.link.equal) {
+	r.links = slices.DeleteFunc(r.links, func(al *activeLink) bool {
+		if slices.ContainsFunc(links, al.link.equal) {
 			return false
 		}
-		p.close()
+		al.close()
 		return true
 	})
 	for _, l := range links {
-		if !slices.ContainsFunc(r.links, func(p *activeLink) bool { return p.link.equal(l) }) {
+		if !slices.ContainsFunc(r.links, func(al *activeLink) bool { return al.link.equal(l) }) {
 			r.links = append(r.links, &activeLink{link: l, responses: make([]pendingResponse, len(r.tags))})
 		}
 	}
 }
 
 // listen opens the missing sockets of a link. It records an error only if no socket is open.
-func (r *runner) listen(p *activeLink) {
-	var failed error
+func (r *runner) listen(al *activeLink) {
+	var openErr error
 	for i, group := range groups {
-		if p.sockets[i] != nil || !p.link.supports(group.Is6()) {
+		if al.sockets[i] != nil || !al.link.supports(group.Is6()) {
 			continue
 		}
-		s, err := openSocket(p.link, group)
+		s, err := openSocket(al.link, group)
 		if err != nil {
-			failed = err
+			openErr = err
 			continue
 		}
-		p.sockets[i] = s
-		p.schedule = announceSchedule{}
+		al.sockets[i] = s
+		al.schedule = announceSchedule{}
 		r.tasks.Go(func() {
 			s.receive(r.tags, r.self, func(h received) {
 				select {
@@ -240,13 +240,13 @@ func (r *runner) listen(p *activeLink) {
 			})
 		})
 	}
-	if failed != nil && p.sockets == [len(groups)]*socket{} {
-		p.err = failed
+	if openErr != nil && al.sockets == [len(groups)]*socket{} {
+		al.err = openErr
 	}
 }
 
-func (p *activeLink) close() {
-	for _, s := range p.sockets {
+func (al *activeLink) close() {
+	for _, s := range al.sockets {
 		if s != nil {
 			s.conn.Close()
 		}
@@ -255,68 +255,68 @@ func (p *activeLink) close() {
 
 // shutdown withdraws the node's records from other hosts' caches and closes all sockets.
 func (r *runner) shutdown() {
-	for _, p := range r.links {
+	for _, al := range r.links {
 		for i := range r.tags {
-			if !p.responses[i].last.IsZero() {
-				r.sendRecords(p, i, announced, 0)
+			if !al.responses[i].last.IsZero() {
+				r.sendRecords(al, i, announced, 0)
 			}
 		}
-		p.close()
+		al.close()
 	}
 }
 
 // announce sends the node's records on a link. It also sends a query if the node is alone or the link is new.
-func (r *runner) announce(p *activeLink) {
-	if r.alone || p.schedule.sent < initialQueries {
+func (r *runner) announce(al *activeLink) {
+	if r.alone || al.schedule.sent < initialQueries {
 		packet, err := encodeQuery(r.tags)
-		p.send(packet, err)
+		al.send(packet, err)
 	}
 	for i := range r.tags {
-		r.sendRecords(p, i, announced|p.responses[i].set, recordTTL)
+		r.sendRecords(al, i, announced|al.responses[i].set, recordTTL)
 	}
 }
 
 // sendRecords sends records of this node, unless the node is unlisted or does not listen on the link.
-func (r *runner) sendRecords(p *activeLink, tag int, set recordSet, ttl uint32) {
-	p.responses[tag].remove(set)
+func (r *runner) sendRecords(al *activeLink, tag int, set recordSet, ttl uint32) {
+	al.responses[tag].remove(set)
 	if r.node.Unlisted() {
 		return
 	}
-	if n, ok := p.link.describe(nodeInfo{peer: r.self}, r.node.Listeners()); ok {
-		p.responses[tag].last = time.Now()
-		p.send(n.encodeResponse(r.tags[tag], set, ttl))
+	if n, ok := al.link.describe(nodeInfo{peer: r.self}, r.node.Listeners()); ok {
+		al.responses[tag].last = time.Now()
+		al.send(n.encodeResponse(r.tags[tag], set, ttl))
 	}
 }
 
 // send sends a packet on all sockets of the link. It records an error only if all of them fail.
-func (p *activeLink) send(packet []byte, err error) {
+func (al *activeLink) send(packet []byte, err error) {
 	if err != nil {
-		p.err = err
+		al.err = err
 		return
 	}
 	var errs []error
-	for _, s := range p.sockets {
+	for _, s := range al.sockets {
 		if s != nil {
 			errs = append(errs, s.send(packet))
 		}
 	}
 	if slices.Contains(errs, nil) {
-		p.err = nil
+		al.err = nil
 	} else if err := errors.Join(errs...); err != nil {
-		p.err = err
+		al.err = err
 	}
 }
 
 // handle processes a message from a neighbor.
 func (r *runner) handle(now time.Time, m received) {
-	at := slices.IndexFunc(r.links, func(p *activeLink) bool { return p.link.equal(m.link) })
+	at := slices.IndexFunc(r.links, func(al *activeLink) bool { return al.link.equal(m.link) })
 	if at < 0 {
 		return // the link has changed since the message arrived
 	}
-	p := r.links[at]
-	size := r.node.NumPeers()
+	al := r.links[at]
+	numPeers := r.node.NumPeers()
 	for tag, set := range m.requested {
-		p.responses[tag].onQuery(now, size, set)
+		al.responses[tag].onQuery(now, numPeers, set)
 	}
 	n := m.node
 	if n == nil || n.peer == r.self {
@@ -326,35 +326,35 @@ func (r *runner) handle(now time.Time, m received) {
 		r.source.heard.Store(true)
 	}
 	if r.node.Knows(n.peer) { // unknown senders must not be able to suppress responses
-		p.responses[m.tag].onOtherResponse()
+		al.responses[m.tag].onOtherResponse()
 	}
-	to := endpoint{n.peer, p.link.dialAddr(m.from, n.ips), n.tcp, n.quic}
+	to := endpoint{n.peer, al.link.dialAddr(m.from, n.ips), n.tcp, n.quic}
 	if r.wanted(to) {
-		r.hints.add(now, m.from, to, checkDelay(r.alone, size))
+		r.hints.add(now, m.from, to, checkDelay(r.alone, numPeers))
 	}
 }
 
 // isLocal reports whether ip belongs to this host, which also receives its own multicast packets.
 func (r *runner) isLocal(ip netip.Addr) bool {
-	return slices.ContainsFunc(r.links, func(p *activeLink) bool {
-		return slices.ContainsFunc(p.link.nets, func(n netip.Prefix) bool { return n.Addr() == ip.WithZone("") })
+	return slices.ContainsFunc(r.links, func(al *activeLink) bool {
+		return slices.ContainsFunc(al.link.nets, func(n netip.Prefix) bool { return n.Addr() == ip.WithZone("") })
 	})
 }
 
 // wanted reports whether an endpoint is worth checking. The entry of a known peer already has all its addresses except
 // the link-local ones.
-func (r *runner) wanted(p endpoint) bool {
-	return !r.node.Knows(p.peer) || transport.LinkLocal(p.ip) && !r.learned[p]
+func (r *runner) wanted(e endpoint) bool {
+	return !r.node.Knows(e.peer) || transport.LinkLocal(e.ip) && !r.learned[e]
 }
 
 // maxLearned limits the number of remembered link-local endpoints.
 const maxLearned = 4096
 
-func (r *runner) learn(p endpoint) {
+func (r *runner) learn(e endpoint) {
 	if len(r.learned) >= maxLearned {
 		clear(r.learned)
 	}
-	r.learned[p] = true
+	r.learned[e] = true
 }
 
 // check verifies the identity of the peer at an endpoint, and passes the endpoint to the node if it matches.
@@ -380,10 +380,10 @@ func (r *runner) currentError() error {
 	if r.linkErr != nil || len(r.links) == 0 {
 		return r.linkErr
 	}
-	if !slices.ContainsFunc(r.links, func(p *activeLink) bool { return p.link.carrier }) {
+	if !slices.ContainsFunc(r.links, func(al *activeLink) bool { return al.link.carrier }) {
 		return fmt.Errorf("no network interface is connected (%s)", r.links[0].link.name)
 	}
-	if !slices.ContainsFunc(r.links, func(p *activeLink) bool { return p.err == nil }) {
+	if !slices.ContainsFunc(r.links, func(al *activeLink) bool { return al.err == nil }) {
 		return fmt.Errorf("cannot search the LAN for other nodes: %w", r.links[0].err)
 	}
 	return nil
