@@ -1,10 +1,10 @@
-// Command workers runs a hundred jobs on three worker processes, and kills one of them in the meantime:
+// Command workers runs a hundred jobs on three worker processes, and kills one worker while it holds jobs:
 //
 //	go run ./examples/workers
 //
-// A job is a call of a function that all workers serve. If a worker dies during a call, the outcome of the
-// call is unknown, and the caller repeats it. So a job can run twice. The workers record results with
-// PutIfAbsent in a replicated map, so each job has one result, and none is lost.
+// The parent process hosts the queue and enqueues the jobs. Each worker runs a pool of four handlers. The jobs of the
+// killed worker are retried when their leases expire, so a job can run twice. The workers therefore record results with
+// PutIfAbsent, which makes the effect idempotent. A keyed lock keeps two jobs of one customer from running at once.
 package main
 
 import (
@@ -17,87 +17,113 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/functions"
 )
 
-var (
-	// square is the job: it squares a number.
-	square = functions.Define[int, int]("square", functions.Concurrency(4))
+type invoice struct{ Customer string }
 
-	// results has the name of the worker for each completed job.
-	results = collections.DefineMap[int, string]("results")
+type (
+	jobSpec = collections.JobSpec[int, int, invoice]
+	job     = collections.Job[int, int, invoice]
 )
 
-var names = []string{"ann", "bob", "eve"}
+// shop holds the collections that all processes share.
+type shop struct {
+	// invoices is the job queue. The key of a job is the invoice number.
+	invoices *collections.PriorityQueue[int, int, invoice]
+	// charged maps each invoice number to the worker that charged it.
+	charged *collections.Map[int, string]
+	// customers has one lock per customer.
+	customers *collections.KeyedLock
+}
+
+const (
+	jobCount = 100
+	// lease is short, so that the example does not wait long for the killed worker.
+	lease = time.Second
+)
+
+var workerNames = []string{"ann", "bob", "eve"}
 
 func main() {
 	network := flag.String("network", "", "for worker processes: the network")
-	as := flag.String("as", "", "for worker processes: the name of the worker")
+	name := flag.String("as", "", "for worker processes: the name of the worker")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	var err error
 	if *network != "" {
-		err = work(ctx, *network, *as)
+		err = runWorker(ctx, *network, *name)
 	} else {
-		err = office(ctx, 100, os.Stdout)
+		err = runParent(ctx, os.Stdout)
 	}
 	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-// work serves the function until standard input ends.
-func work(ctx context.Context, network, as string) error {
-	net, err := mosaik.New(ctx, network, mosaik.WithName(as))
-	if err != nil {
-		return err
-	}
-	defer net.Close()
-	notes, err := results.Writer(net)
-	if err != nil {
-		return err
-	}
-	_, err = square.Serve(net, func(ctx context.Context, n int) (int, error) {
-		select {
-		case <-time.After(20 * time.Millisecond): // simulates work
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		}
-		_, err := notes.PutIfAbsent(ctx, n, as)
-		return n * n, err
-	})
-	if err != nil {
-		return err
-	}
-	os.Stdin.Read(make([]byte, 1)) // returns when the office process ends
-	return nil
+func openShop(net *mosaik.Network, opts ...collections.Option) (s shop, err error) {
+	var errs [3]error
+	s.invoices, errs[0] = collections.NewPriorityQueue[int, int, invoice](net, "invoices", opts...)
+	s.charged, errs[1] = collections.NewMap[int, string](net, "charged", opts...)
+	s.customers, errs[2] = collections.NewKeyedLock(net, "customers", append(opts, collections.LeaseTime(lease))...)
+	return s, errors.Join(errs[:]...)
 }
 
-// office starts the workers, calls them for all jobs, kills the first one in the meantime, and prints how
-// many jobs each has done.
-func office(ctx context.Context, jobs int, out io.Writer) error {
-	network := fmt.Sprintf("example workers %d", os.Getpid())
-	net, err := mosaik.New(ctx, network, mosaik.WithName("office"))
+// runWorker processes jobs until its standard input is closed, and then drains.
+func runWorker(ctx context.Context, network, name string) error {
+	net, err := mosaik.New(ctx, network, mosaik.WithName(name))
 	if err != nil {
 		return err
 	}
 	defer net.Close()
-	done, err := results.Writer(net)
+	s, err := openShop(net, collections.Observer()) // workers come and go, so they do not vote
 	if err != nil {
 		return err
 	}
-	var first *exec.Cmd
-	for _, name := range names {
-		cmd := exec.CommandContext(ctx, os.Args[0], "-network", network, "-as", name)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	go func() {
+		io.Copy(io.Discard, os.Stdin)
+		stop()
+	}()
+
+	return s.invoices.RunPool(ctx, collections.Pool{Workers: 4, Lease: lease}, func(ctx context.Context, job *job) error {
+		held, err := s.customers.Acquire(ctx, job.Entry().Value.Customer)
+		if err != nil {
+			return err // the queue retries the job with backoff
+		}
+		defer held.Release(ctx)
+		time.Sleep(50 * time.Millisecond) // simulates the payment
+		_, err = s.charged.PutIfAbsent(ctx, job.Entry().Key, name)
+		return err
+	})
+}
+
+// runParent starts the workers, enqueues the jobs, kills the first worker, and prints how many jobs each worker did.
+func runParent(ctx context.Context, out io.Writer) error {
+	network := fmt.Sprintf("example workers %d", os.Getpid())
+	net, err := mosaik.New(ctx, network, mosaik.WithName("parent"))
+	if err != nil {
+		return err
+	}
+	defer net.Close()
+	s, err := openShop(net, collections.ExpectMembers(1))
+	if err != nil {
+		return err
+	}
+	if _, err := s.invoices.SetPolicy(ctx, collections.JobPolicy{MaxAttempts: 5, Backoff: 100 * time.Millisecond}); err != nil {
+		return err
+	}
+
+	var workers []*exec.Cmd
+	for _, name := range workerNames {
+		cmd := exec.Command(os.Args[0], "-network", network, "-as", name)
 		cmd.Stderr = os.Stderr
-		input, err := cmd.StdinPipe()
+		stdin, err := cmd.StdinPipe()
 		if err != nil {
 			return err
 		}
@@ -105,53 +131,52 @@ func office(ctx context.Context, jobs int, out io.Writer) error {
 			return err
 		}
 		defer cmd.Wait()
-		defer input.Close()
-		if first == nil {
-			first = cmd
-		}
+		defer stdin.Close()
+		workers = append(workers, cmd)
 	}
-	ask, err := square.Caller(net)
-	if err != nil {
-		return err
-	}
-	if err := ask.When().Available(ctx, len(names)); err != nil {
+	if err := waitUntil(ctx, func() bool { return len(s.invoices.Status().Group.Members) > len(workers) }); err != nil {
 		return err
 	}
 
-	var calls sync.WaitGroup
-	var answered, unknown atomic.Int64
-	failed := make(chan error, jobs)
-	for n := range jobs {
-		calls.Go(func() {
-			for {
-				_, err := ask.Call(ctx, n)
-				if err == nil && answered.Add(1) == int64(jobs/3) {
-					first.Process.Kill()
-				}
-				if !errors.Is(err, functions.ErrOutcomeUnknown) {
-					failed <- err
-					return
-				}
-				unknown.Add(1) // the worker died during the call: repeat it
-			}
-		})
+	var jobs []jobSpec
+	for number := range jobCount {
+		jobs = append(jobs, jobSpec{Key: number, Value: invoice{Customer: fmt.Sprint("customer ", number%20)}, Unique: true})
 	}
-	calls.Wait()
-	for range jobs {
-		if err := <-failed; err != nil {
-			return err
-		}
-	}
-	if err := done.Strong(ctx); err != nil {
+	if _, err := s.invoices.Enqueue(ctx, jobs...); err != nil {
 		return err
 	}
-	did := make(map[string]int)
-	for _, name := range done.All() {
-		did[name]++
+	if err := waitUntil(ctx, func() bool { return s.jobsByWorker()[workerNames[0]] >= 5 || s.invoices.Len() == 0 }); err != nil {
+		return err
 	}
-	for _, name := range names {
-		fmt.Fprintf(out, "%s did %d jobs\n", name, did[name])
+	workers[0].Process.Kill()
+	if err := waitUntil(ctx, func() bool { jobs := s.invoices.Status().Jobs; return jobs.Ready+jobs.Delayed+jobs.Taken == 0 }); err != nil {
+		return err
 	}
-	fmt.Fprintf(out, "%s was killed during %d jobs, which others repeated: %d of %d are done\n", names[0], unknown.Load(), done.Len(), jobs)
+
+	for _, name := range workerNames {
+		fmt.Fprintf(out, "%s did %d jobs\n", name, s.jobsByWorker()[name])
+	}
+	fmt.Fprintf(out, "%s was killed during %d jobs, which others repeated: %d of %d are done\n",
+		workerNames[0], s.invoices.Status().Jobs.FailedAttempts, s.charged.Len(), jobCount)
+	return nil
+}
+
+func (s shop) jobsByWorker() map[string]int {
+	counts := make(map[string]int)
+	for name := range s.charged.Values() {
+		counts[name]++
+	}
+	return counts
+}
+
+// waitUntil polls a condition until it holds or ctx is done.
+func waitUntil(ctx context.Context, condition func() bool) error {
+	for !condition() {
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 	return nil
 }

@@ -17,7 +17,7 @@ func TestHostileCommands(t *testing.T) {
 	one := func(from ...uint64) uint64 { return from[rng.IntN(len(from))] }
 	words := []Text{"", "a", "a\x00", "b", "\xff\xff\xff\xff\xff\xff\xff\xff\xff", "postcard/1 i64", "postcard/1 {", " "}
 	word := func() Text { return words[rng.IntN(len(words))] }
-	for kind := KindTable; kind <= KindQueue; kind++ {
+	for kind := KindTable; kind <= KindKeyedLock; kind++ {
 		for range 200 {
 			r, typ := newDeclared(kind, one(0, 1, 3, math.MaxUint64))
 			for v := uint64(2); v < 60; v++ {
@@ -28,11 +28,12 @@ func TestHostileCommands(t *testing.T) {
 				}
 				for range rng.IntN(5) {
 					c.Do = append(c.Do, Op{
-						Act: Action(rng.IntN(int(Add) + 3)), Key: word(), To: word(), Value: word(),
+						Act: Action(rng.IntN(int(Tick) + 3)), Key: word(), To: word(), Value: word(),
 						At: one(0, 1, 2, 5, 1<<31, 1<<63, Last-1, Last), With: one(0, 1, 7, 1<<63, Last),
 						TTL: int64(one(0, 1, 50, math.MaxInt64-100, math.MaxInt64, 1<<63, math.MaxUint64)),
 					})
 				}
+				c.V4 = v > 40 && rng.IntN(8) == 0
 				r.Apply(LogPosition{v, int64(one(0, v, 10*v))}, &c)
 			}
 			state := snapshotOf(t, r)

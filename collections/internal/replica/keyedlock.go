@@ -81,9 +81,6 @@ func (r *Replica) keyFreed(key string) {
 	r.storeKeyQueue(key, e.value)
 }
 
-// KeysInUse returns the number of keys of a keyed lock that are held or have waiters.
-func (r *Replica) KeysInUse() int { return r.keyQueues.len() }
-
 func (q *keyQueue) fields(c *wirefmt.Cursor) {
 	waitQueueFields(c, &q.waiters)
 	wirefmt.Uint(c, &q.lastGrant.turn)

@@ -369,16 +369,18 @@ func TestChangeLogIsBounded(t *testing.T) {
 }
 
 func FuzzRestore(f *testing.F) {
-	for kind := KindTable; kind <= KindQueue; kind++ {
+	for kind := KindTable; kind <= KindKeyedLock; kind++ {
 		r, typ := newDeclared(kind, 5)
 		for v := uint64(2); v < 6; v++ {
 			r.Apply(LogPosition{v, int64(v)}, &Command{Type: typ, Do: []Op{
 				{Act: Put, Key: Text(fmt.Sprint(v)), Value: "x", TTL: 100}, {Act: Insert, Value: "y"}, {Act: Push, Key: Text(fmt.Sprint(v)), To: "r", Value: "z"}}})
 		}
 		f.Add([]byte(snapshotOf(f, r)))
+		r.Apply(LogPosition{6, 6}, new(NewCommand(typ, ClaimOp("w", 100, 0), EnqueueOp(Op{Key: "2", To: "r"}, false, 0))))
+		f.Add([]byte(snapshotOf(f, r)))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		for kind := KindTable; kind <= KindQueue; kind++ {
+		for kind := KindTable; kind <= KindKeyedLock; kind++ {
 			r := New(kind)
 			if r.Restore(bytes.NewReader(data)) != nil {
 				continue
