@@ -1,0 +1,75 @@
+package spantest_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/testutil/spantest"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+type (
+	jobSpec = collections.JobSpec[int, string, int]
+	job     = collections.Job[int, string, int]
+)
+
+// The trace context travels from Enqueue, Push and DoneAndEnqueue to the handler on another node.
+func TestTraceOfJob(t *testing.T) {
+	spans := spantest.New()
+	simulated(t, func(t *testing.T, net *testnet.Sim) {
+		producer := must(collections.NewPriorityQueue[int, string, int](net.Add(mosaik.WithTracing(spans)), "jobs"))
+		worker := must(collections.NewPriorityQueue[int, string, int](net.Add(mosaik.WithTracing(spans)), "jobs", collections.Observer()))
+		net.DiscoverAll(t.Context())
+		ctx, end := spans.Start(withBaggage(t.Context(), "tenant=7"), "request")
+		must(producer.Enqueue(ctx, jobSpec{Key: "enqueued"}))
+		must(producer.Push(ctx, 0, "pushed", 0))
+		end()
+
+		poolCtx, stop := context.WithCancel(t.Context())
+		defer stop()
+		check(t, worker.RunPool(poolCtx, collections.Pool{}, func(handlerCtx context.Context, j *job) error {
+			if got, want := describe(handlerCtx), describe(ctx); got != want {
+				t.Errorf("the handler of %s has %s, want %s", j.Entry().Key, got, want)
+			}
+			switch j.Entry().Key {
+			case "pushed":
+				return j.DoneAndEnqueue(handlerCtx, jobSpec{Key: "next"})
+			case "next":
+				stop()
+			}
+			return nil
+		}))
+		if got := spans.Await(t, ctx, 1, net.Nodes()...); strings.Count(got, "process jobs, consumer on 1") != 3 {
+			t.Errorf("the trace is\n%s", got)
+		}
+	})
+}
+
+// This test is here because it shares speaksUpTo with the tests of propagation.
+func TestManagedQueueNeedsUpgradedMembers(t *testing.T) {
+	simulated(t, func(t *testing.T, net *testnet.Sim) {
+		q := must(collections.NewPriorityQueue[int, string, int](net.Add(), "jobs"))
+		old := net.Add(speaksUpTo(transport.VersionManagedQueues-1), mosaik.WithName("old-worker"))
+		net.DiscoverAll(t.Context())
+		oldQueue := must(collections.NewPriorityQueue[int, string, int](old, "jobs", collections.Observer()))
+		must(oldQueue.Push(t.Context(), 0, "a", 0))
+
+		_, enqueueErr := q.Enqueue(t.Context(), jobSpec{Key: "b"})
+		_, policyErr := q.SetPolicy(t.Context(), collections.JobPolicy{})
+		poolErr := q.RunPool(t.Context(), collections.Pool{}, func(context.Context, *job) error { return nil })
+		for _, err := range []error{enqueueErr, policyErr, poolErr} {
+			if !errors.Is(err, groups.ErrNotKnownYet) || !strings.Contains(err.Error(), "old-worker") {
+				t.Errorf("got %v, want an error that names the member", err)
+			}
+		}
+		check(t, oldQueue.Close())
+		net.WaitFor("the member to leave", func() bool { return len(q.Status().Group.Members) == 1 })
+		must(q.Enqueue(t.Context(), jobSpec{Key: "b"}))
+	})
+}
