@@ -5,12 +5,14 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // instanceMetrics holds the metrics of one collection on this node. It is safe for concurrent use.
@@ -19,6 +21,9 @@ type instanceMetrics struct {
 	writes           [len(outcomes)]metric.Number
 	watchers, resets metric.Number
 	held, waiting    metric.Number // only for locks
+
+	// jobs is the latest summary of a queue that the node's status has reported. It is nil before the first.
+	jobs atomic.Pointer[status.JobSummary]
 }
 
 // outcomes holds the values of the outcome label of writes_total.
@@ -62,6 +67,7 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 
 	writes := s.Desc("writes_total", "Writes sent by this node, by outcome.", "outcome")
 	jobs := s.Desc("jobs", "Number of queue entries, by job state.", "state")
+	managed := s.Desc("queue_managed", "1 if the queue is managed, and 0 otherwise.")
 	oldestReady := s.Desc("oldest_ready_job_seconds", "Time for which the longest-waiting ready job has been ready.")
 	completed := s.Desc("jobs_completed_total", "Jobs of a managed queue that any worker has completed.")
 	failedAttempts := s.Desc("job_attempts_failed_total", "Attempts of a managed queue that ended with an error, a panic or an expired lease.")
@@ -83,10 +89,15 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 			show(held, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.metrics.held })
 			show(waiting, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.metrics.waiting })
 		case kindQueue.name: // all replicas report the same counts
-			stats, ok := all[0].jobStats()
+			stats, ok := all[0].jobStats(scrapeTimeout)
 			if !ok {
 				return
 			}
+			isManaged := 0.0
+			if stats.Managed {
+				isManaged = 1
+			}
+			out <- prometheus.MustNewConstMetric(managed, prometheus.GaugeValue, isManaged, is.Name, is.ID)
 			out <- prometheus.MustNewConstMetric(oldestReady, prometheus.GaugeValue, stats.OldestReady.Seconds(), is.Name, is.ID)
 			out <- prometheus.MustNewConstMetric(completed, prometheus.CounterValue, float64(stats.Completed), is.Name, is.ID)
 			out <- prometheus.MustNewConstMetric(failedAttempts, prometheus.CounterValue, float64(stats.FailedAttempts), is.Name, is.ID)
@@ -98,9 +109,9 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	return s
 }
 
-// jobStats summarizes the jobs of a queue. It returns false if the state machine is busy.
-func (i *instance) jobStats() (JobStats, bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
+// jobStats summarizes the jobs of a queue. It returns false if the state machine stays busy for the timeout.
+func (i *instance) jobStats(timeout time.Duration) (JobStats, bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	i.mu.Lock()
 	all := slices.Collect(maps.Keys(i.open))

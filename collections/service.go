@@ -3,10 +3,12 @@ package collections
 import (
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/metric"
+	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
 )
@@ -61,17 +63,41 @@ func (*nodeService) Kill() {}
 
 // Describe implements node.Service. It marks the groups that are collections.
 func (s *nodeService) Describe(n *status.Node) {
-	s.groupsMu.Lock()
-	defer s.groupsMu.Unlock()
+	deadline := time.Now().Add(scrapeTimeout) // shared by all queues
 	for g := range n.Groups {
+		s.groupsMu.Lock()
 		i := s.groups[n.Groups[g].ID]
+		s.groupsMu.Unlock()
 		if i == nil {
 			continue
 		}
 		c := status.Collection{Kind: i.kind.name, Name: i.name, Secret: i.secret, Tickets: i.tickets}
 		if !c.Secret && !c.Tickets {
 			c.Elements = int(i.metrics.elements.Get())
+			if i.kind == kindQueue {
+				// The minimum lets idle queues respond after a busy queue has used up the deadline.
+				c.Jobs = i.jobSummary(max(time.Until(deadline), time.Millisecond))
+			}
 		}
 		n.Groups[g].Collection = c
 	}
+}
+
+// maxStatusError limits status.JobSummary.LastError, in bytes.
+const maxStatusError = 256
+
+// jobSummary summarizes the jobs of a queue. It returns the previous summary if the state machine stays busy for the
+// timeout.
+func (i *instance) jobSummary(timeout time.Duration) status.JobSummary {
+	if s, ok := i.jobStats(timeout); ok {
+		i.metrics.jobs.Store(&status.JobSummary{
+			Managed: s.Managed, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
+			OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts,
+			LastError: names.Line(s.LastError, maxStatusError), LastErrorAt: s.LastErrorAt,
+		})
+	}
+	if latest := i.metrics.jobs.Load(); latest != nil {
+		return *latest
+	}
+	return status.JobSummary{}
 }

@@ -211,3 +211,7 @@ const (
 	// CodeHandlersBusy means that all nodes that serve the function are busy or unreachable.
 	CodeHandlersBusy Code = "handlers-busy"
 )
+
+// CodeQueueNotDraining means that the ready jobs of a queue have waited for a long time, and that their number does not
+// fall. It appears in the problems of the web page and its API.
+const CodeQueueNotDraining Code = "queue-not-draining"

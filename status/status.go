@@ -160,7 +160,7 @@ type Group struct {
 
 // Collection describes a data structure of package collections.
 type Collection struct {
-	// Kind is map, set, vec, cell, once, queue or lock.
+	// Kind is map, set, vec, cell, once, queue, lock or keyedlock.
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 	// Secret is true if a secret is required to open the collection.
@@ -170,6 +170,52 @@ type Collection struct {
 	// Elements is the number of elements in the reporting member's replica. It is reported only if the collection
 	// requires neither a secret nor a ticket.
 	Elements int `json:"elements,omitempty"`
+	// Jobs summarizes the jobs of a queue, under the same condition as Elements. It is zero for v0.3 and earlier.
+	Jobs JobSummary `json:"jobs,omitzero"`
+}
+
+// JobSummary summarizes the jobs in one replica of a queue. While the replica is busy, for example with restoring a
+// snapshot, its node repeats the previous summary.
+type JobSummary struct {
+	// Managed is true if the queue is managed; see PriorityQueue in package collections.
+	Managed bool `json:"managed,omitempty"`
+	// Ready is the number of jobs that are waiting for a worker.
+	Ready int `json:"ready"`
+	// Delayed is the number of jobs that become ready later.
+	Delayed int `json:"delayed"`
+	// Taken is the number of jobs that workers have claimed.
+	Taken int `json:"taken"`
+	// Failed is the number of dead letters.
+	Failed int `json:"failed"`
+	// OldestReady is how long the longest-waiting ready job has been ready, in milliseconds. It is overstated by up to a
+	// second, and zero if no job is ready.
+	OldestReady float64 `json:"oldest_ready_ms,omitempty"`
+	// Completed is the number of jobs that were completed since the queue became managed.
+	Completed uint64 `json:"completed,omitempty"`
+	// FailedAttempts is the number of attempts that have failed since the queue became managed.
+	FailedAttempts uint64 `json:"failed_attempts,omitempty"`
+	// LastError is the error of the latest failed attempt. In a [Node], it is one line of at most 256 bytes.
+	LastError string `json:"last_error,omitempty"`
+	// LastErrorAt is the time of that attempt, on the group's clock.
+	LastErrorAt time.Time `json:"last_error_at,omitzero"`
+}
+
+// OldestReadyAge returns OldestReady as a duration.
+func (s JobSummary) OldestReadyAge() time.Duration {
+	return time.Duration(s.OldestReady * float64(time.Millisecond))
+}
+
+// String describes the jobs in one line.
+func (s JobSummary) String() string {
+	text := fmt.Sprintf("%s ready, %s delayed, %s taken, %s failed",
+		humanize.Number(s.Ready), humanize.Number(s.Delayed), humanize.Number(s.Taken), humanize.Number(s.Failed))
+	if s.OldestReady > 0 {
+		text += "; the oldest ready job has waited " + humanize.Duration(s.OldestReadyAge())
+	}
+	if s.FailedAttempts > 0 {
+		text += "; " + humanize.Count(s.FailedAttempts, "failed attempt") + ", last error: " + s.LastError
+	}
+	return text
 }
 
 // Ancestor is a history that became part of a group's current history.

@@ -303,6 +303,11 @@ var advice = map[status.Code]Advice{
 	status.CodeHandlersBusy: {
 		Action: "Start more nodes that serve the function, or raise its Concurrency.",
 	},
+
+	status.CodeQueueNotDraining: {
+		Action: `Start workers, or raise their concurrency. If workers are running, "mosaik queue jobs" shows whether ` +
+			"their jobs fail or hang, and whether jobs of higher priority keep them busy.",
+	},
 }
 
 // notes has an entry for the codes that nodes report in notes. The kinds are part of the web API and must not change.

@@ -42,6 +42,7 @@ type Analyzer struct {
 	nodes      map[id.PeerID]status.Peer // the nodes of the previous round; nil before the first round
 	histories  map[id.PeerID]nodeHistory
 	leaders    map[id.ID]*leadership
+	backlogs   map[id.ID]backlog // by queue
 	tracked    map[string]*trackedFinding
 	findingSeq uint64  // the number of findings created so far
 	events     []Event // oldest first
@@ -69,6 +70,7 @@ func (c *Analyzer) Update(r Round) *State {
 	v := newView(s, responses)
 	c.trackNodes(v, receivedAt)
 	c.trackLeaders(v, receivedAt)
+	c.trackBacklogs(v)
 	s.Problems = c.track(v, r.Every, v.findings())
 	s.Events = make([]Event, 0, len(c.events))
 	for i := range c.events {

@@ -23,7 +23,8 @@ const (
 
 // findings returns all faults of the current round.
 func (v *view) findings() []finding {
-	return slices.Concat(v.unresponsiveNodes(), v.nodeNotes(), v.partitions(), v.groupFindings(), v.streamsWithoutProducer(), v.streamFindings(), v.functionFindings())
+	return slices.Concat(v.unresponsiveNodes(), v.nodeNotes(), v.partitions(), v.groupFindings(), v.queueFindings(),
+		v.streamsWithoutProducer(), v.streamFindings(), v.functionFindings())
 }
 
 // unresponsiveNodes returns a finding for each node that does not respond, with its roles and the effect on its groups.

@@ -20,6 +20,7 @@ type view struct {
 	nodes        map[id.PeerID]*status.Peer
 	responses    []status.Node
 	histories    map[id.PeerID]nodeHistory
+	backlogs     map[id.ID]backlog
 	nameCount    map[string]int  // the number of nodes and groups with each name
 	unresponsive map[string]bool // by label: the node does not respond
 	settled      map[string]bool // by label: the node is past its grace period after starting

@@ -7,6 +7,11 @@ const maxChanges = 20;
 const reloadInterval = 1000;
 const retryDelay = 5000;
 
+// isReadable reports whether a CollectionClient can read a kind of collection.
+export function isReadable(kind) {
+	return Object.hasOwn(paths, kind);
+}
+
 // text formats a key or a value: a string without quotes, and anything else as JSON.
 export function text(value) {
 	return typeof value === "string" ? value : value === undefined ? "" : JSON.stringify(value);

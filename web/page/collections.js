@@ -1,11 +1,11 @@
 // The list of collections, and the live view of one collection's contents.
 
 import { h } from "./dom.js";
-import { count, number, rate, time } from "./format.js";
+import { count, number, rate, span, time } from "./format.js";
 import { levelOf } from "./groups.js";
 import { viewOf } from "./model.js";
 import { chart, emptyState, facts, link, mark, nodeLink, panel, problemsPanel, table, title } from "./parts.js";
-import { CollectionClient, text } from "./collection-client.js";
+import { CollectionClient, isReadable, text } from "./collection-client.js";
 
 export function list(model, filter, refresh) {
 	const rows = filter(model.collections, (g) => g.name);
@@ -36,19 +36,22 @@ export function detail(model, kind, ...rest) {
 	if (!g) {
 		return null;
 	}
-	if (!client) {
+	if (!client && isReadable(kind)) {
 		client = new CollectionClient(kind, name, refresh);
 	}
 	return [
 		title(levelOf(model, g), name, kinds[kind] ?? kind),
 		problemsPanel(model, `groups/${g.id}`),
 		h("div", { class: "columns two" },
-			h("div", { class: "column" }, h("section", { class: "panel", "aria-label": "Content" }, toolbar(client), problem(client), canAdd(client) && addForm(client), content(client))),
+			h("div", { class: "column" }, client
+				? h("section", { class: "panel", "aria-label": "Content" }, toolbar(client), problem(client), canAdd(client) && addForm(client), content(client))
+				: panel("Content", emptyState(`This page cannot show the content of a ${kinds[kind] ?? kind}.`))),
 			h("div", { class: "column" },
-				panel("Latest changes", client.changes.length === 0 ? emptyState("No changes since this page was opened.") : h("ol", { class: "events" }, client.changes.map((c) =>
+				g.collection.jobs && jobsPanel(g.collection.jobs),
+				client && panel("Latest changes", client.changes.length === 0 ? emptyState("No changes since this page was opened.") : h("ol", { class: "events" }, client.changes.map((c) =>
 					h("li", { key: c.n, class: "change" }, h("time", { datetime: c.at }, time(c.at)), h("p", { class: "what" }, h("span", { class: "faint" }, c.kind), " ", h("code", null, c.text)))))),
 				panel("About", facts([
-					["Elements", g.collection.elements && number(g.collection.elements)],
+					[kind === "keyedlock" ? "Held keys" : "Elements", g.collection.elements && number(g.collection.elements)],
 					["Replicas", link(`groups/${g.id}`, count(g.members.length, "node"))],
 					["Leader", g.leader ? nodeLink(model, g.leader) : "none"],
 					["Writes", [chart(`groups/${g.id}`), ` ${rate(g.rate)} / s`]],
@@ -57,7 +60,21 @@ export function detail(model, kind, ...rest) {
 	];
 }
 
-const kinds = { vec: "list" }; // display names
+const kinds = { vec: "list", keyedlock: "keyed lock" }; // display names
+
+// jobsPanel summarizes the jobs of a queue. Only a managed queue has totals and a last error.
+function jobsPanel(jobs) {
+	return panel("Jobs", facts([
+		["Ready", number(jobs.ready)],
+		["Oldest ready", jobs.oldest_ready_ms > 0 && span(jobs.oldest_ready_ms)],
+		["Delayed", number(jobs.delayed)],
+		["Taken", number(jobs.taken)],
+		["Failed", [jobs.failed > 0 && mark("warn"), number(jobs.failed)]],
+		["Completed", jobs.managed && number(jobs.completed)],
+		["Failed attempts", jobs.managed && number(jobs.failed_attempts)],
+		["Last error", jobs.last_error_at && [h("time", { class: "faint", datetime: jobs.last_error_at }, time(jobs.last_error_at)), " ", h("code", null, jobs.last_error)]],
+	]));
+}
 
 function isRestricted(g) {
 	return g.collection.secret || g.collection.tickets;

@@ -1,0 +1,65 @@
+package monitor
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/diagnose"
+	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+const (
+	// maxJobWait is how long a job may be ready before its queue has a problem. The alert MosaikQueueNotDraining has the
+	// same threshold.
+	maxJobWait = 10 * time.Minute
+	// backlogInterval is the time between two samples of a backlog.
+	backlogInterval = time.Minute
+)
+
+// backlog tracks the ready jobs of a queue across rounds.
+type backlog struct {
+	ready     int // the latest sample
+	sampledAt time.Time
+	shrank    bool // the latest sample is lower than the previous sample
+	hadWorker bool // the queue is managed, or had claimed jobs or dead letters in some round
+}
+
+// trackBacklogs updates the backlogs of the online queues, and forgets all other queues.
+func (c *Analyzer) trackBacklogs(v *view) {
+	v.backlogs = make(map[id.ID]backlog)
+	for i := range v.Groups {
+		g := &v.Groups[i]
+		if _, seen := v.backlogs[g.ID]; seen || g.Collection.Kind != "queue" || !g.Online {
+			continue
+		}
+		jobs, b := g.Collection.Jobs, c.backlogs[g.ID]
+		if v.at.Sub(b.sampledAt) >= backlogInterval {
+			b.ready, b.sampledAt, b.shrank = jobs.Ready, v.at, jobs.Ready < b.ready
+		}
+		b.hadWorker = b.hadWorker || jobs.Managed || jobs.Taken > 0 || jobs.Failed > 0
+		v.backlogs[g.ID] = b
+	}
+	c.backlogs = v.backlogs
+}
+
+// queueFindings returns a finding for each job queue that is not draining. A plain priority queue, which never had a
+// worker, may keep its entries indefinitely.
+func (v *view) queueFindings() (out []finding) {
+	for i := range v.Groups {
+		g := &v.Groups[i]
+		jobs, b := g.Collection.Jobs, v.backlogs[g.ID]
+		if !g.Online || !b.hadWorker || jobs.OldestReadyAge() < maxJobWait || b.shrank || jobs.Ready < b.ready {
+			continue
+		}
+		f := v.groupFinding(g, "queue-not-draining", diagnose.Warn)
+		f.plural, f.delay, f.resolveDelay = "queues are not draining", 2*shortGrace, shortGrace
+		f.Text, f.node = f.subject+" is not draining", g.Leader
+		f.resolved, f.resolvedPlural = f.subject+" is draining again", "queues are draining again"
+		v.setCause(&f, status.CodeQueueNotDraining, fmt.Sprintf("it has %s, the oldest has waited %s, and workers hold %s",
+			humanize.Count(jobs.Ready, "ready job"), humanize.Duration(jobs.OldestReadyAge()), humanize.Count(jobs.Taken, "job")))
+		out = append(out, f)
+	}
+	return out
+}
