@@ -18,6 +18,9 @@ func collectionCommands() (cmds []*cobra.Command) {
 	return cmds
 }
 
+// collectionRunFunc runs a subcommand of a collection. args holds the arguments after the collection's name.
+type collectionRunFunc func(cmd *cobra.Command, c collection.Config, args []string) error
+
 func collectionCommand(k *collection.Kind) *cobra.Command {
 	root := &cobra.Command{
 		Use:   k.Name,
@@ -28,7 +31,7 @@ Keys and values are JSON. Strings and bytes need no quotes; quoted bytes are Bas
 get prints them. The parts of an element are separated by tabs. Put -- before arguments that start
 with a dash.`, k.Name),
 	}
-	addSubcommand := func(use, short string, run func(cmd *cobra.Command, c collection.Config, args []string) error) *cobra.Command {
+	addSubcommand := func(use, short string, run collectionRunFunc) *cobra.Command {
 		var flags networkFlags
 		var access accessFlags
 		var wait time.Duration
@@ -77,12 +80,7 @@ with a dash.`, k.Name),
 		})
 	}
 	if k.Name == "queue" {
-		addSubcommand(joinNonEmpty("jobs", name), "Print each job with its state", func(cmd *cobra.Command, c collection.Config, _ []string) error {
-			return collection.Jobs(cmd.Context(), c)
-		})
-		addSubcommand(joinNonEmpty("retry", name, "KEY"), "Make a failed (dead-letter) or delayed job ready", func(cmd *cobra.Command, c collection.Config, args []string) error {
-			return collection.Retry(cmd.Context(), c, args[0])
-		})
+		addJobCommands(addSubcommand)
 	}
 	addSubcommand(joinNonEmpty("watch", name), "Print "+all+" and then each change", func(cmd *cobra.Command, c collection.Config, _ []string) error {
 		return k.Watch(cmd.Context(), c)

@@ -41,6 +41,7 @@ type lockFlags struct {
 	require     accessFlags
 	wait, lease time.Duration
 	try, join   bool
+	key         string // empty for a plain lock
 }
 
 func lockCommand() *cobra.Command {
@@ -67,6 +68,9 @@ COMMAND, or with one of these codes:
   127  COMMAND was not found
     1  invalid flags or arguments; COMMAND was not run`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("key") && flags.key == "" { // the plain lock would not exclude the holders of any key
+				return errors.New("--key is empty; omit the flag, or set the variable that it comes from")
+			}
 			return lockAndRun(cmd, &flags, args[0], args[1], args[2:])
 		},
 	}
@@ -76,7 +80,43 @@ COMMAND, or with one of these codes:
 	cmd.Flags().BoolVar(&flags.try, "try", false, "exit immediately if the lock is held")
 	cmd.Flags().DurationVar(&flags.lease, "lease", 10*time.Second, "how long the lock stays held after this process or its host crashes")
 	cmd.Flags().BoolVar(&flags.join, "join", false, "use only a lock that another node has opened; by default the command creates the lock if needed")
+	cmd.Flags().StringVar(&flags.key, "key", "", "acquire this `key` of the keyed lock NAME, which is unrelated to a plain lock with that name")
+	allowEmpty(cmd, "key") // RunE rejects it instead of warning
 	return cmd
+}
+
+// locker is a plain lock, or one key of a keyed lock.
+type locker interface {
+	Acquire(context.Context) (*collections.Lease, error)
+	TryAcquire(context.Context) (*collections.Lease, bool, error)
+	Holder() (string, bool)
+	Status() collections.Status
+	Close() error
+}
+
+// keyLocker is the locker for one key of a keyed lock.
+type keyLocker struct {
+	*collections.KeyedLock
+	key string
+}
+
+func (l keyLocker) Acquire(ctx context.Context) (*collections.Lease, error) {
+	return l.KeyedLock.Acquire(ctx, l.key)
+}
+
+func (l keyLocker) TryAcquire(ctx context.Context) (*collections.Lease, bool, error) {
+	return l.KeyedLock.TryAcquire(ctx, l.key)
+}
+
+func (l keyLocker) Holder() (string, bool) { return l.KeyedLock.Holder(l.key) }
+
+// openLocker opens a key of a keyed lock, or a plain lock if key is empty.
+func openLocker(net *mosaik.Network, name, key string, opts []collections.Option) (locker, error) {
+	if key == "" {
+		return collections.NewLock(net, name, opts...)
+	}
+	l, err := collections.NewKeyedLock(net, name, opts...)
+	return keyLocker{l, key}, err
 }
 
 func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, command []string) error {
@@ -108,7 +148,7 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	if flags.join {
 		lockOpts = append(lockOpts, collections.Observer())
 	}
-	lock, err := collections.NewLock(net, name, lockOpts...)
+	lock, err := openLocker(net, name, flags.key, lockOpts)
 	if err != nil {
 		return &exitError{exitLockFailed, err}
 	}
@@ -147,7 +187,7 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 
 // acquireLock acquires the lock, honoring --wait and --try. Without --try it keeps retrying while the lock's group is
 // offline. Errors are of type *exitError.
-func acquireLock(ctx context.Context, cmd *cobra.Command, lock *collections.Lock, flags *lockFlags) (*collections.Lease, error) {
+func acquireLock(ctx context.Context, cmd *cobra.Command, lock locker, flags *lockFlags) (*collections.Lease, error) {
 	if flags.wait > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, flags.wait)

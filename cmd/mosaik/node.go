@@ -93,6 +93,7 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 		flags.Var(&collectionFlag{&cfg.Collections, k.Name, k.Keep}, k.Name, "`name` of a "+k.Name+" to replicate; may be repeated")
 	}
 	flags.Var(&collectionFlag{&cfg.Collections, "lock", openLock}, "lock", "`name` of a lock to replicate; may be repeated")
+	flags.Var(&collectionFlag{&cfg.Collections, "keyedlock", openKeyedLock}, "keyedlock", "`name` of a keyed lock to replicate; may be repeated")
 	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and store; without it, both are lost when the node exits")
 	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present")
 	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection, such as 512MiB; it is stored in the collection, and 0 removes it")
@@ -123,6 +124,14 @@ func checkDataDir(dir string) error {
 
 func openLock(net *mosaik.Network, name string, opts ...collections.Option) (collection.Kept, error) {
 	l, err := collections.NewLock(net, name, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+func openKeyedLock(net *mosaik.Network, name string, opts ...collections.Option) (collection.Kept, error) {
+	l, err := collections.NewKeyedLock(net, name, opts...)
 	if err != nil {
 		return nil, err
 	}

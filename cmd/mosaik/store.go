@@ -290,7 +290,7 @@ func groupLabel(g *groups.StoredGroup) string {
 // collection.
 func collectionName(group string) string {
 	kind, name, _ := strings.Cut(group, " ")
-	if !slices.Contains([]string{"map", "set", "vec", "cell", "once", "queue", "lock"}, kind) {
+	if !slices.Contains([]string{"map", "set", "vec", "cell", "once", "queue", "lock", "keyedlock"}, kind) {
 		return ""
 	}
 	return name

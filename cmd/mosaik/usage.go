@@ -32,7 +32,7 @@ Flags:
 `
 
 // flagTypeNames maps a pflag type to its description in error messages.
-var flagTypeNames = map[string]string{"int": "a number", "duration": "a duration such as 5s or 2m", "bool": "true or false"}
+var flagTypeNames = map[string]string{"int": "a number", "float64": "a number", "duration": "a duration such as 5s or 2m", "bool": "true or false"}
 
 // configureUsage sets the usage template and the flag error handler of cmd and its subcommands, and makes each command
 // validate its arguments against its usage line.

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"testing"
@@ -19,9 +20,9 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 )
 
-// TestMain builds mosaik. The test binary also serves as the helper programs "typednode" and "skewed".
+// TestMain builds mosaik. The test binary also serves as the helper programs "typednode", "skewed" and "worker".
 func TestMain(m *testing.M) {
-	testscript.Main(suite{m}, map[string]func(){"typednode": typedNodeMain, "skewed": skewedNodeMain})
+	testscript.Main(suite{m}, map[string]func(){"typednode": typedNodeMain, "skewed": skewedNodeMain, "worker": workerMain})
 }
 
 // suite runs the tests in private namespaces, with mosaik on PATH.
@@ -60,6 +61,26 @@ func typedNodeMain() {
 		os.Exit(1)
 	}
 	select {}
+}
+
+// workerMain fails one job of the queue "mails" with an error that contains control characters, and exits.
+func workerMain() {
+	net, err := mosaik.New(context.Background(), os.Args[1])
+	if err != nil {
+		panic(err)
+	}
+	defer net.Close()
+	q, err := collections.NewPriorityQueue[int, string, string](net, "mails", collections.Observer())
+	if err != nil {
+		panic(err)
+	}
+	defer q.Close()
+	ctx, stop := context.WithTimeout(context.Background(), time.Minute)
+	defer stop()
+	_ = q.RunPool(ctx, collections.Pool{Workers: 1}, func(context.Context, *collections.Job[int, string, string]) error {
+		stop()
+		return errors.New("no route\n\x1b[2Jto host")
+	})
 }
 
 // skewedNodeMain runs a node whose clock is five minutes behind.

@@ -66,6 +66,21 @@ var Kinds = []*Kind{mapKind, setKind, vecKind, cellKind, queueKind}
 // collection has no types, it declares them first.
 func (k *Kind) withHandle(ctx context.Context, c Config, writes bool, do func(h handle) error) error {
 	c.Name = input.Text(c.Name)
+	return k.withOnline(ctx, c, func(net *mosaik.Network, h handle) error {
+		h, err := k.ensureTypes(ctx, net, c, h, writes)
+		if h != nil {
+			defer h.Close()
+		}
+		if err != nil {
+			return err
+		}
+		return do(h)
+	})
+}
+
+// withOnline is like withHandle, but neither waits for the collection's types nor declares them.
+func (k *Kind) withOnline(ctx context.Context, c Config, do func(*mosaik.Network, handle) error) error {
+	c.Name = input.Text(c.Name)
 	net, err := mosaik.New(ctx, c.Network, c.Options...)
 	if err != nil {
 		return err
@@ -75,18 +90,11 @@ func (k *Kind) withHandle(ctx context.Context, c Config, writes bool, do func(h 
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if h != nil {
-			h.Close()
-		}
-	}()
+	defer h.Close()
 	if err := k.await(ctx, net, c, h); err != nil {
 		return err
 	}
-	if h, err = k.ensureTypes(ctx, net, c, h, writes); err != nil {
-		return err
-	}
-	return do(h)
+	return do(net, h)
 }
 
 func awaitOnline(ctx context.Context, h handle, wait time.Duration) error {

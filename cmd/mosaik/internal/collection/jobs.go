@@ -1,34 +1,160 @@
 package collection
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
+	"iter"
+	"slices"
 	"strconv"
 	"time"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
+	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/names"
+	"github.com/mosaik-go/mosaik/status"
 )
 
-// Jobs prints the entries of a queue with their job states, in dequeue order.
-func Jobs(ctx context.Context, c Config) error {
+// jobInfo is a job whose priority, key and value are JSON.
+type jobInfo = collections.JobInfo[text, text, text]
+
+// maxErrorWidth limits an error in a table, in bytes.
+const maxErrorWidth = 200
+
+// Jobs prints the entries of a queue with their job states, in dequeue order. If state is not empty, it prints only the
+// jobs in that state.
+func Jobs(ctx context.Context, c Config, state string, asJSON bool) error {
+	if !slices.Contains([]string{"", "ready", "delayed", "taken", "failed"}, state) {
+		return fmt.Errorf("--state: unknown state %q: want ready, delayed, taken or failed", state)
+	}
 	return queueKind.withHandle(ctx, c, false, func(h handle) error {
 		if err := h.Strong(ctx); err != nil {
 			return err
 		}
-		t := table.Table{AlignLeft: true}
-		t.Row("PRIORITY", "KEY", "STATE", "ATTEMPTS", "WORKER", "UNTIL")
-		for j := range h.(*jsoncollection.Queue).Jobs() {
-			until := ""
-			if !j.Until.IsZero() {
-				until = "in " + humanize.Duration(time.Until(j.Until))
+		jobs := func(yield func(jobInfo) bool) {
+			for j := range h.(*jsoncollection.Queue).Jobs() {
+				if (state == "" || j.State.String() == state) && !yield(j) {
+					return
+				}
 			}
-			t.Row(string(j.Entry.Priority), string(j.Entry.Key), j.State.String(), strconv.Itoa(j.Attempts), j.Worker, until)
 		}
-		_, err := fmt.Fprint(c.Out, t.String())
+		if asJSON {
+			return writeJobLines(c.Out, jobs)
+		}
+		_, err := io.WriteString(c.Out, jobTable(jobs, h.Status().Jobs.Managed, time.Now()))
 		return err
 	})
+}
+
+// jobTable formats jobs as a table. Only a managed queue has the columns for the age and the last error.
+func jobTable(jobs iter.Seq[jobInfo], managed bool, now time.Time) string {
+	header := []string{"PRIORITY", "KEY", "STATE", "ATTEMPTS", "WORKER", "UNTIL"}
+	if managed {
+		header = append(header, "AGE", "LAST ERROR")
+	}
+	t := table.Table{AlignLeft: true}
+	t.Row(header...)
+	for j := range jobs {
+		until := ""
+		if !j.Until.IsZero() {
+			until = "in " + humanize.Duration(j.Until.Sub(now))
+		}
+		row := []string{string(j.Entry.Priority), string(j.Entry.Key), j.State.String(), strconv.Itoa(j.Attempts), j.Worker, until}
+		if managed {
+			row = append(row, humanize.Duration(now.Sub(j.Enqueued)), names.Line(j.LastError, maxErrorWidth))
+		}
+		t.Row(row...)
+	}
+	return t.String()
+}
+
+// writeJobLines writes one line of JSON for each job.
+func writeJobLines(out io.Writer, jobs iter.Seq[jobInfo]) error {
+	type line struct {
+		Priority  json.RawMessage `json:"priority"`
+		Key       json.RawMessage `json:"key"`
+		Value     json.RawMessage `json:"value"`
+		State     string          `json:"state"`
+		Attempts  int             `json:"attempts"`
+		Worker    string          `json:"worker,omitempty"`
+		Until     time.Time       `json:"until,omitzero"`
+		Enqueued  time.Time       `json:"enqueued,omitzero"`
+		LastError string          `json:"last_error,omitempty"`
+		FailedAt  time.Time       `json:"failed_at,omitzero"`
+	}
+	w := bufio.NewWriter(out)
+	for j := range jobs {
+		err := writeJSON(w, line{
+			Priority: json.RawMessage(j.Entry.Priority), Key: json.RawMessage(j.Entry.Key), Value: json.RawMessage(j.Entry.Value),
+			State: j.State.String(), Attempts: j.Attempts, Worker: j.Worker,
+			Until: j.Until, Enqueued: j.Enqueued, LastError: j.LastError, FailedAt: j.FailedAt,
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return w.Flush()
+}
+
+// writeJSON writes v as one line.
+func writeJSON(out io.Writer, v any) error {
+	enc := json.NewEncoder(out)
+	enc.SetEscapeHTML(false)
+	return enc.Encode(v)
+}
+
+// withQueue calls do with a queue whose replica is up to date. The queue may have no types yet.
+func withQueue(ctx context.Context, c Config, do func(*jsoncollection.Queue) error) error {
+	return queueKind.withOnline(ctx, c, func(_ *mosaik.Network, h handle) error {
+		if err := h.Strong(ctx); err != nil {
+			return err
+		}
+		return do(h.(*jsoncollection.Queue))
+	})
+}
+
+// JobSummary prints the number of jobs in each state. For a managed queue, it also prints the wait of the oldest ready
+// job, the totals and the last error.
+func JobSummary(ctx context.Context, c Config, asJSON bool) error {
+	return withQueue(ctx, c, func(q *jsoncollection.Queue) error {
+		s := q.Status().Jobs
+		if !s.Managed {
+			s.OldestReady = 0 // The new replica of this command does not know when the jobs were pushed.
+		}
+		if asJSON {
+			return writeJSON(c.Out, status.JobSummary{
+				Managed: s.Managed, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
+				OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts,
+				LastError: s.LastError, LastErrorAt: s.LastErrorAt,
+			})
+		}
+		_, err := io.WriteString(c.Out, summaryTable(s))
+		return err
+	})
+}
+
+func summaryTable(s collections.JobStats) string {
+	t := table.Table{AlignLeft: true}
+	t.Row("ready", humanize.Number(s.Ready))
+	t.Row("delayed", humanize.Number(s.Delayed))
+	t.Row("taken", humanize.Number(s.Taken))
+	t.Row("failed", humanize.Number(s.Failed))
+	if s.Managed {
+		if s.Ready > 0 {
+			t.Row("oldest ready", humanize.Duration(s.OldestReady))
+		}
+		t.Row("completed", humanize.Number(s.Completed))
+		t.Row("failed attempts", humanize.Number(s.FailedAttempts))
+	}
+	if !s.LastErrorAt.IsZero() {
+		t.Row("last error", humanize.Timestamp(s.LastErrorAt)+": "+names.Line(s.LastError, maxErrorWidth))
+	}
+	return t.String()
 }
 
 // Retry makes a failed (dead-letter) or delayed job ready.
@@ -44,4 +170,26 @@ func Retry(ctx context.Context, c Config, name string) error {
 		}
 		return err
 	})
+}
+
+// RetryFailed makes all dead letters ready. It returns the number of changed jobs, also with an error.
+func RetryFailed(ctx context.Context, c Config) (int, error) {
+	return applyToFailed(ctx, c, (*jsoncollection.Queue).RetryFailed)
+}
+
+// PurgeFailed removes all dead letters. It returns the number of removed jobs, also with an error.
+func PurgeFailed(ctx context.Context, c Config) (int, error) {
+	return applyToFailed(ctx, c, (*jsoncollection.Queue).PurgeFailed)
+}
+
+func applyToFailed(ctx context.Context, c Config, apply func(*jsoncollection.Queue, context.Context) (collections.Outcome[int], error)) (n int, err error) {
+	err = withQueue(ctx, c, func(q *jsoncollection.Queue) error {
+		if q.Status().Jobs.Failed == 0 {
+			return nil // Do not make the queue managed without need.
+		}
+		o, err := apply(q, ctx)
+		n = o.Value
+		return err
+	})
+	return n, err
 }

@@ -164,7 +164,10 @@ func Groups(n status.Network) string {
 			}
 			t.Row(truncateLabel(m.Label(), maxLabel), role, state, behind, kind)
 		}
-		notes := groupNotes(&g)
+		notes := slices.Clone(groupNotes(&g))
+		if jobs := g.Collection.Jobs; jobs.Managed {
+			notes = append(notes, "jobs: "+jobs.String())
+		}
 		for _, a := range g.Lineage {
 			notes = append(notes, a.String())
 		}

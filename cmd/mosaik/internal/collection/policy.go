@@ -1,0 +1,114 @@
+package collection
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+)
+
+// PolicyChange holds the flags of "mosaik queue policy".
+type PolicyChange struct {
+	// Values holds the value of each flag. Unlike in a stored policy, a zero Jitter disables jitter.
+	Values collections.JobPolicy
+	// IsSet reports whether a flag was given.
+	IsSet func(flag string) bool
+}
+
+// apply returns p with the settings of the given flags, and reports whether any flag was given.
+func (c PolicyChange) apply(p collections.JobPolicy) (_ collections.JobPolicy, changed bool) {
+	isSet := func(flag string) bool {
+		changed = changed || c.IsSet(flag)
+		return c.IsSet(flag)
+	}
+	if isSet("max-attempts") {
+		p.MaxAttempts = c.Values.MaxAttempts
+	}
+	if isSet("backoff") {
+		p.Backoff, p.MaxBackoff = c.Values.Backoff, max(p.MaxBackoff, c.Values.Backoff)
+	}
+	if isSet("max-backoff") {
+		p.MaxBackoff = c.Values.MaxBackoff
+	}
+	if isSet("multiplier") {
+		p.Multiplier = c.Values.Multiplier
+	}
+	if isSet("jitter") {
+		p.Jitter = cmp.Or(c.Values.Jitter, -1)
+	}
+	if isSet("failed-ttl") {
+		p.FailedTTL = c.Values.FailedTTL
+	}
+	if isSet("max-failed") {
+		p.MaxFailed = c.Values.MaxFailed
+	}
+	return p, changed
+}
+
+// Policy applies a change to the policy of a queue, and prints the result. Without a change it does not write. The read
+// and the write are separate, so of two concurrent changes the later can undo the earlier.
+func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) error {
+	return withQueue(ctx, c, func(q *jsoncollection.Queue) error {
+		if p, changed := change.apply(q.Policy()); changed {
+			if _, err := q.SetPolicy(ctx, p); err != nil {
+				return err
+			}
+		}
+		p, s := q.Policy(), q.Status()
+		p.Jitter = max(p.Jitter, 0)
+		if asJSON {
+			return writeJSON(c.Out, policyJSON{
+				Managed: s.Jobs.Managed, MaxAttempts: p.MaxAttempts, Backoff: milliseconds(p.Backoff), MaxBackoff: milliseconds(p.MaxBackoff),
+				Multiplier: p.Multiplier, Jitter: p.Jitter, FailedTTL: milliseconds(p.FailedTTL), MaxFailed: p.MaxFailed,
+			})
+		}
+		_, err := io.WriteString(c.Out, policyTable(p, s))
+		return err
+	})
+}
+
+// policyJSON is the JSON form of a policy. A limit of zero is not set.
+type policyJSON struct {
+	Managed     bool    `json:"managed"`
+	MaxAttempts int     `json:"max_attempts"`
+	Backoff     float64 `json:"backoff_ms"`
+	MaxBackoff  float64 `json:"max_backoff_ms"`
+	Multiplier  float64 `json:"multiplier"`
+	Jitter      float64 `json:"jitter"`
+	FailedTTL   float64 `json:"failed_ttl_ms"`
+	MaxFailed   int     `json:"max_failed"`
+}
+
+func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// policyTable formats a policy with the names and the syntax of the flags.
+func policyTable(p collections.JobPolicy, s collections.Status) string {
+	managed, maxAttempts, failedTTL, maxFailed := "no; the policy is not in effect", "set by each worker", "unlimited", "unlimited"
+	if s.Jobs.Managed {
+		managed = "yes"
+	}
+	if p.MaxAttempts > 0 {
+		maxAttempts = strconv.Itoa(p.MaxAttempts)
+	}
+	if p.FailedTTL > 0 {
+		failedTTL = p.FailedTTL.String()
+	}
+	if limit := cmp.Or(p.MaxFailed, s.Bound); limit > 0 {
+		maxFailed = strconv.Itoa(limit)
+	}
+	t := table.Table{AlignLeft: true}
+	t.Row("managed", managed)
+	t.Row("max-attempts", maxAttempts)
+	t.Row("backoff", p.Backoff.String())
+	t.Row("max-backoff", p.MaxBackoff.String())
+	t.Row("multiplier", strconv.FormatFloat(p.Multiplier, 'f', -1, 64))
+	t.Row("jitter", strconv.FormatFloat(p.Jitter, 'f', -1, 64))
+	t.Row("failed-ttl", failedTTL)
+	t.Row("max-failed", maxFailed)
+	return t.String()
+}
