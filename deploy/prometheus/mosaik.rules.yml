@@ -296,7 +296,26 @@ groups:
           summary: "{{ $labels.collection }}: the queue has failed (dead-letter) jobs"
           description: >-
             `mosaik queue jobs {{ $labels.network }} NAME` lists the jobs, and the workers' logs show why they fail.
-            Retry them with `mosaik queue retry`, or delete them.
+            Retry them with `mosaik queue retry-failed`, or remove them with `mosaik queue purge-failed`.
+            Manual: jobs.md, Look at a queue
+
+      # A plain priority queue may keep its entries indefinitely, so the queue must be managed, or have had claimed or
+      # failed jobs within a day. A large backlog is no fault while it shrinks.
+      - alert: MosaikQueueNotDraining
+        expr: |
+          max by (network, collection, collection_id) (mosaik_collections_oldest_ready_job_seconds) > 600
+          and on (network, collection_id)
+            (mosaik_collections_queue_managed == 1 or max_over_time(mosaik_collections_jobs{state=~"taken|failed"}[1d]) > 0)
+          unless
+            max by (network, collection, collection_id) (mosaik_collections_jobs{state="ready"})
+            < max by (network, collection, collection_id) (mosaik_collections_jobs{state="ready"} offset 10m)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.collection }}: jobs wait over 10m, and the backlog does not shrink"
+          description: >-
+            Start workers, or raise their concurrency. `mosaik queue jobs {{ $labels.network }} NAME` shows whether jobs
+            fail or hang.
             Manual: jobs.md, Look at a queue
 
       - alert: MosaikStreamDrops

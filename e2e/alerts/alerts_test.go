@@ -37,7 +37,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, conflictFaults, callAndStreamFaults, jobFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, conflictFaults, callAndStreamFaults, jobFaults, backlogFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -296,6 +296,29 @@ func jobFaults(w *testEnv) []fault {
 	next := 0
 	w.repeat(200*time.Millisecond, func(ctx context.Context) { next++; q.Push(ctx, 1, next, "a mail") })
 	return []fault{{[]string{"MosaikJobsSetAside queue mails"}, func() { fail.Store(true) }}}
+}
+
+// backlogFaults stops the worker pool of a queue. A plain priority queue beside it keeps an entry without an alert.
+func backlogFaults(w *testEnv) []fault {
+	s := w.service("backlogs", 1)
+	open := func(name string) *collections.PriorityQueue[int, int, string] {
+		q, err := collections.NewPriorityQueue[int, int, string](s.Node(0), name)
+		if err != nil {
+			w.Fatal(err)
+		}
+		return q
+	}
+	if _, err := open("ranking").Push(w.ctx, 1, 1, "an entry"); err != nil {
+		w.Fatal(err)
+	}
+	q := open("reports")
+	working, stop := context.WithCancel(w.ctx)
+	w.load.Go(func() {
+		q.RunPool(working, collections.Pool{}, func(context.Context, *collections.Job[int, int, string]) error { return nil })
+	})
+	next := 0
+	w.repeat(200*time.Millisecond, func(ctx context.Context) { next++; q.Push(ctx, 1, next, "a report") })
+	return []fault{{[]string{"MosaikQueueNotDraining queue reports"}, stop}}
 }
 
 // quotaFaults fills the quota of a map.

@@ -127,6 +127,13 @@ var dashboard = []section{
 			queries: []query{{"sum by (collection, outcome) (rate(mosaik_collections_writes_total{}[]))", "{{collection}}: {{outcome}}"}}},
 		{kind: lines, title: "Jobs", description: "Jobs by state. Failed (dead-letter) jobs remain until they are retried or deleted.",
 			queries: []query{{"max by (collection, state) (mosaik_collections_jobs{})", "{{collection}}: {{state}}"}}},
+		{kind: lines, title: "Oldest ready job", description: "How long the longest-waiting ready job has been ready. It grows while a queue is not draining.", unit: "s",
+			queries: []query{{"max by (collection) (mosaik_collections_oldest_ready_job_seconds{})", "{{collection}}"}}},
+		{kind: lines, title: "Job attempts", description: "Completed jobs and failed attempts of all workers. Only managed queues count them.", unit: "ops",
+			queries: []query{
+				{"max by (collection) (rate(mosaik_collections_jobs_completed_total{}[]))", "{{collection}}: completed"},
+				{"max by (collection) (rate(mosaik_collections_job_attempts_failed_total{}[]))", "{{collection}}: failed"},
+			}},
 		{kind: lines, title: "Locks", description: "Which node holds each lock, and how many calls wait for it.",
 			queries: []query{
 				{"sum by (collection, instance) (mosaik_collections_lock_held{})", "{{collection}} held by {{instance}}"},

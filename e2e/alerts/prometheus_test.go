@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,7 +27,8 @@ import (
 // target is an endpoint that Prometheus scrapes.
 type target struct{ instance, address string }
 
-// server is a running Prometheus with the rules. The "for" duration of every alert is shortened to one second.
+// server is a running Prometheus with the rules. The "for" duration of every alert is shortened to one second, and the
+// wait that MosaikQueueNotDraining allows to ten seconds.
 type server struct {
 	t   *testing.T
 	url string
@@ -42,8 +44,10 @@ func startPrometheus(t *testing.T, targets []target) *server {
 	for _, x := range targets {
 		config += fmt.Sprintf("      - {targets: [%q], labels: {instance: %q}}\n", x.address, x.instance)
 	}
+	rules := durations.ReplaceAllString(read(t, rulesFile), "$1 1s")
+	rules = strings.Replace(rules, "oldest_ready_job_seconds) > 600", "oldest_ready_job_seconds) > 10", 1)
 	for name, text := range map[string]string{
-		"prometheus.yml": config, "rules.yml": durations.ReplaceAllString(read(t, rulesFile), "$1 1s"),
+		"prometheus.yml": config, "rules.yml": rules,
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
