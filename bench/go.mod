@@ -3,19 +3,23 @@ module github.com/mosaik-go/mosaik/bench
 go 1.26.0
 
 require (
-	github.com/HdrHistogram/hdrhistogram-go v1.4.0
-	github.com/hashicorp/raft v1.7.3
-	github.com/hashicorp/raft-boltdb/v2 v2.3.1
-	github.com/lni/dragonboat/v4 v4.0.0-20250723143628-076c7f6497dc
+	github.com/HdrHistogram/hdrhistogram-go v1.4.0 // latency percentiles in constant memory
+	github.com/hashicorp/raft v1.7.3 // groups: a compared system
+	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // groups: the log store of hashicorp/raft on disk
+	github.com/hibiken/asynq v0.26.0 // jobs: a compared system, on Redis
+	github.com/jackc/pgx/v5 v5.11.0 // jobs: the PostgreSQL client and connection pool that River uses
+	github.com/lni/dragonboat/v4 v4.0.0-20250723143628-076c7f6497dc // groups: a compared system
 	github.com/mosaik-go/mosaik v0.0.0
-	github.com/nats-io/nats-server/v2 v2.15.2
-	github.com/nats-io/nats.go v1.55.0
-	go.etcd.io/etcd/client/pkg/v3 v3.7.4
-	go.etcd.io/etcd/client/v3 v3.7.4
-	go.etcd.io/etcd/server/v3 v3.7.4
-	golang.org/x/sys v0.50.0
-	google.golang.org/grpc v1.83.2
-	google.golang.org/protobuf v1.36.12
+	github.com/nats-io/nats-server/v2 v2.15.2 // streams, functions and groups: a compared system, embedded
+	github.com/nats-io/nats.go v1.55.0 // the NATS client
+	github.com/riverqueue/river v0.51.2 // jobs: a compared system, on PostgreSQL
+	github.com/riverqueue/river/riverdriver/riverpgxv5 v0.51.2 // jobs: River's driver for pgx, which supports LISTEN/NOTIFY
+	go.etcd.io/etcd/client/pkg/v3 v3.7.4 // groups: the TLS settings of etcd
+	go.etcd.io/etcd/client/v3 v3.7.4 // groups: the etcd client
+	go.etcd.io/etcd/server/v3 v3.7.4 // groups: a compared system, embedded
+	golang.org/x/sys v0.50.0 // groups: evicts a binary from the page cache before measuring resident memory
+	google.golang.org/grpc v1.83.2 // functions: a compared system
+	google.golang.org/protobuf v1.36.12 // functions: the messages of the gRPC echo
 )
 
 require (
@@ -42,6 +46,7 @@ require (
 	github.com/coreos/go-systemd/v22 v22.7.0 // indirect
 	github.com/davidlazar/go-crypto v0.0.0-20200604182044-b73af7476f6c // indirect
 	github.com/decred/dcrd/dcrec/secp256k1/v4 v4.4.1 // indirect
+	github.com/dgryski/go-rendezvous v0.0.0-20200823014737-9f7001d12a5f // indirect
 	github.com/dustin/go-humanize v1.1.0 // indirect
 	github.com/fatih/color v1.13.0 // indirect
 	github.com/filecoin-project/go-clock v0.1.0 // indirect
@@ -72,6 +77,9 @@ require (
 	github.com/hashicorp/golang-lru v0.5.1 // indirect
 	github.com/hashicorp/memberlist v0.3.1 // indirect
 	github.com/ipfs/go-cid v0.6.2 // indirect
+	github.com/jackc/pgpassfile v1.0.0 // indirect
+	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
+	github.com/jackc/puddle/v2 v2.2.3 // indirect
 	github.com/jbenet/go-temp-err-catcher v0.1.0 // indirect
 	github.com/jonboulle/clockwork v0.5.0 // indirect
 	github.com/klauspost/compress v1.20.3 // indirect
@@ -120,13 +128,23 @@ require (
 	github.com/prometheus/common v0.74.0 // indirect
 	github.com/prometheus/procfs v0.23.0 // indirect
 	github.com/quic-go/quic-go v0.64.1 // indirect
+	github.com/redis/go-redis/v9 v9.14.1 // indirect
+	github.com/riverqueue/river/riverdriver v0.51.2 // indirect
+	github.com/riverqueue/river/rivershared v0.51.2 // indirect
+	github.com/riverqueue/river/rivertype v0.51.2 // indirect
+	github.com/robfig/cron/v3 v3.0.1 // indirect
 	github.com/rogpeppe/go-internal v1.16.0 // indirect
 	github.com/sean-/seed v0.0.0-20170313163322-e2103e2c3529 // indirect
 	github.com/sirupsen/logrus v1.9.4 // indirect
 	github.com/soheilhy/cmux v0.1.5 // indirect
 	github.com/spaolacci/murmur3 v1.1.0 // indirect
+	github.com/spf13/cast v1.10.0 // indirect
 	github.com/spf13/pflag v1.0.10 // indirect
 	github.com/tidwall/btree v1.8.2 // indirect
+	github.com/tidwall/gjson v1.20.0 // indirect
+	github.com/tidwall/match v1.2.0 // indirect
+	github.com/tidwall/pretty v1.2.1 // indirect
+	github.com/tidwall/sjson v1.2.5 // indirect
 	github.com/tmc/grpc-websocket-proxy v0.0.0-20220101234140-673ab2c3ae75 // indirect
 	github.com/valyala/fastrand v1.1.0 // indirect
 	github.com/valyala/histogram v1.2.0 // indirect
@@ -153,6 +171,7 @@ require (
 	golang.org/x/crypto v0.59.0 // indirect
 	golang.org/x/exp v0.0.0-20261113113407-e3970619a1a4 // indirect
 	golang.org/x/net v0.62.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/text v0.44.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	google.golang.org/genproto/googleapis/api v0.0.0-20260803160001-6ac0973c030d // indirect

@@ -1,0 +1,118 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"strconv"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+)
+
+type (
+	priorityQueue = collections.PriorityQueue[int, int, string]
+	jobSpec       = collections.JobSpec[int, int, string]
+)
+
+// mosaikQueue is one node's handle of the queue.
+type mosaikQueue struct{ q *priorityQueue }
+
+// openMosaik starts three nodes and returns the queue of a follower.
+func openMosaik(ctx context.Context, dir string, c *cleanup) (queue, error) {
+	const replicas = 3
+	var queues []*priorityQueue
+	var peers []mosaik.PeerAddr
+	for i := range replicas {
+		q, addr, err := startNode(ctx, filepath.Join(dir, strconv.Itoa(i)), replicas, peers, c)
+		if err != nil {
+			return nil, err
+		}
+		queues, peers = append(queues, q), append(peers, addr)
+	}
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	var follower *priorityQueue
+	err := poll(ctx, func() error {
+		for i, q := range queues {
+			s := q.Status()
+			if !s.Online || s.Group.Voters != replicas {
+				return fmt.Errorf("node %d is not online with %d voters: %s", i, replicas, s.Reason)
+			}
+			if s.Group.Role == groups.Follower {
+				follower = q
+			}
+		}
+		if follower == nil {
+			return errors.New("no node is a follower")
+		}
+		return nil
+	})
+	return mosaikQueue{follower}, err
+}
+
+// startNode starts a node on loopback and opens the queue. If dir is empty, the node keeps the queue in memory.
+func startNode(ctx context.Context, dir string, replicas int, peers []mosaik.PeerAddr, c *cleanup) (q *priorityQueue, addr mosaik.PeerAddr, err error) {
+	opts := []mosaik.Option{mosaik.WithReach(mosaik.Host), mosaik.WithListen("/ip4/127.0.0.1/tcp/0"), mosaik.WithoutRegistry(),
+		mosaik.WithLogger(slog.New(slog.DiscardHandler))}
+	if len(peers) > 0 {
+		opts = append(opts, mosaik.WithBootstrap(peers...))
+	}
+	if dir != "" {
+		store, err := pebble.Open(dir)
+		if err != nil {
+			return nil, addr, err
+		}
+		c.add(func() { store.Close() })
+		opts = append(opts, mosaik.WithStorage(store))
+	}
+	net, err := mosaik.New(ctx, "bench jobs", opts...)
+	if err != nil {
+		return nil, addr, err
+	}
+	c.add(func() { net.Close() })
+	q, err = collections.NewPriorityQueue[int, int, string](net, "jobs", collections.ExpectMembers(replicas))
+	return q, net.Addr(), err
+}
+
+func (m mosaikQueue) enqueue(ctx context.Context, j job) error {
+	_, err := m.q.Enqueue(ctx, jobSpec{Key: j.id, Value: j.payload})
+	return err
+}
+
+func (m mosaikQueue) prefill(ctx context.Context, jobs []job) error {
+	specs := make([]jobSpec, len(jobs))
+	for i, j := range jobs {
+		specs[i] = jobSpec{Key: j.id, Value: j.payload}
+	}
+	_, err := m.q.Enqueue(ctx, specs...)
+	return err
+}
+
+func (m mosaikQueue) startWorkers(ctx context.Context, handle func(string)) (func() error, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan error, 1)
+	go func() {
+		done <- m.q.RunPool(ctx, collections.Pool{Workers: handlers}, func(_ context.Context, j *collections.Job[int, int, string]) error {
+			handle(j.Entry().Value)
+			return nil
+		})
+	}()
+	return func() error {
+		cancel()
+		err := <-done
+		if err == nil && m.q.Status().Group.Role == groups.Leader {
+			err = errors.New("the follower became the leader, so the measurement is invalid")
+		}
+		return err
+	}, nil
+}
+
+func (m mosaikQueue) counts(context.Context) (completed, remaining int, err error) {
+	s := m.q.Status().Jobs
+	return int(s.Completed), s.Ready + s.Delayed + s.Taken + s.Failed, nil
+}
