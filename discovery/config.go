@@ -77,9 +77,9 @@ func (c Config) withDefaults() (Config, error) {
 		}
 	}
 	for _, n := range []struct {
-		name             string
-		value            *int
-		zero, least, max int
+		name           string
+		value          *int
+		zero, min, max int
 	}{
 		{"RTTProbes", &c.RTTProbes, 4, -1 << 31, 1000},
 		{"Neighbours", &c.Neighbours, 6, 2, 64},
@@ -89,8 +89,8 @@ func (c Config) withDefaults() (Config, error) {
 		if *n.value == 0 {
 			*n.value = n.zero
 		}
-		if *n.value < n.least || *n.value > n.max {
-			return c, fmt.Errorf("discovery: %s %d must be between %d and %d", n.name, *n.value, n.least, n.max)
+		if *n.value < n.min || *n.value > n.max {
+			return c, fmt.Errorf("discovery: %s %d must be between %d and %d", n.name, *n.value, n.min, n.max)
 		}
 	}
 	if c.SeekFor == 0 {

@@ -57,8 +57,8 @@ func (c ContactStatus) Misspelt() bool { return isDNSError(c.Err) }
 func (nodeAgent) IsDNSError(err error) bool { return isDNSError(err) }
 
 func isDNSError(err error) bool {
-	_, is := errors.AsType[*net.DNSError](err)
-	return is
+	_, ok := errors.AsType[*net.DNSError](err)
+	return ok
 }
 
 // Problem explains in one sentence why the contact was not reached and, if possible, what to check. It is empty if the

@@ -180,7 +180,7 @@ func TestIsNewerThan(t *testing.T) {
 	if !b.NewerThan(a) || a.NewerThan(b) || a.NewerThan(a) {
 		t.Errorf("%v and %v are ordered wrongly", a, b)
 	}
-	if reborn := (Version{Start: b.Start + 1}); !reborn.NewerThan(b) || reborn.Compare(b) != 1 || b.Compare(reborn) != -1 {
+	if restarted := (Version{Start: b.Start + 1}); !restarted.NewerThan(b) || restarted.Compare(b) != 1 || b.Compare(restarted) != -1 {
 		t.Error("the incarnation does not take precedence over the update time")
 	}
 	if got := (Version{1, 7*24*3600*1000 + 5}); got.String() != "1.604800005" || got.Short() != "5" {

@@ -30,7 +30,7 @@ type firstRound struct {
 	deadline time.Time
 }
 
-// Discovering implements [agent.Agent].
+// FirstRoundPending implements [agent.Agent].
 func (d nodeAgent) FirstRoundPending() string {
 	// Check the sources first: a source adds its contacts before it reports that it is done.
 	var pending []string

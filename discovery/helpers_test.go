@@ -101,7 +101,7 @@ type nodeOptions struct {
 	sources   []agent.Source
 	unlisted  bool
 	transient bool
-	speaks    transport.Versions
+	versions  transport.Versions
 	book      agent.AddressBook
 	metrics   prometheus.Registerer
 	clock     func() time.Time
@@ -118,7 +118,7 @@ func (w *simNetwork) start(o nodeOptions) *testNode {
 		o.network = w.network
 	}
 	host, err := w.fabric.NewHost(transport.Config{
-		Network: o.network, Key: o.key, Clock: o.clock, Secret: o.secret, Versions: o.speaks, Listen: slices.DeleteFunc([]string{o.listen}, func(a string) bool { return a == "" }),
+		Network: o.network, Key: o.key, Clock: o.clock, Secret: o.secret, Versions: o.versions, Listen: slices.DeleteFunc([]string{o.listen}, func(a string) bool { return a == "" }),
 	})
 	if err != nil {
 		w.t.Fatal(err)

@@ -131,11 +131,11 @@ func TestBadSignatures(t *testing.T) {
 		},
 		"third-party departure": func(a *attacker, victim *testNode) transport.Stream {
 			s := a.open(victim, protocolGossip)
-			var someone *wire.Entry
+			var entry *wire.Entry
 			for p := range victim.Catalog().Peers() {
-				someone = p.e
+				entry = p.e
 			}
-			d := &wire.Departure{Peer: someone.Peer, Start: someone.Start, At: time.Now().UnixMilli()}
+			d := &wire.Departure{Peer: entry.Peer, Start: entry.Start, At: time.Now().UnixMilli()}
 			d.Sign(a.w.network, a.key) // signed with the wrong key
 			s.Write(framed(&wire.Greeting{Self: wire.Update{Entry: a.entry(nil)}}))
 			s.Write(framed(wire.Updates{{Departure: d}}))

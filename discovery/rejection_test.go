@@ -10,14 +10,14 @@ import (
 // Nodes with incompatible versions report both version ranges in the log and in the status.
 func TestIncompatibleVersionsAreReported(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
-		old := w.start(nodeOptions{speaks: transport.Versions{Min: 1, Max: 2}})
-		young := w.start(nodeOptions{speaks: transport.Versions{Min: 3, Max: 4}, bootstrap: []*testNode{old}})
-		for _, n := range []*testNode{old, young} {
+		old := w.start(nodeOptions{versions: transport.Versions{Min: 1, Max: 2}})
+		newer := w.start(nodeOptions{versions: transport.Versions{Min: 3, Max: 4}, bootstrap: []*testNode{old}})
+		for _, n := range []*testNode{old, newer} {
 			eventually(t, time.Minute, "the log has both versions", func() bool {
 				return n.log.has("level=WARN") && n.log.has("versions 1 to 2") && n.log.has("versions 3 to 4")
 			})
 		}
-		if s := young.Status().String(); !containsAll(s, "incompatible version", "versions 1 to 2", "versions 3 to 4") {
+		if s := newer.Status().String(); !containsAll(s, "incompatible version", "versions 1 to 2", "versions 3 to 4") {
 			t.Errorf("status lacks the versions: %s", s)
 		}
 	})

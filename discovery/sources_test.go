@@ -12,8 +12,8 @@ import (
 
 // channelSource is a source that exchanges addresses through a shared channel.
 type channelSource struct {
-	board chan id.PeerAddr
-	err   error
+	announced chan id.PeerAddr
+	err       error
 }
 
 func (b *channelSource) Name() string { return "board" }
@@ -21,8 +21,8 @@ func (b *channelSource) Name() string { return "board" }
 func (b *channelSource) Run(ctx context.Context, node agent.Node) {
 	node.SetError(b.err)
 	select {
-	case b.board <- node.Self():
-	case a := <-b.board:
+	case b.announced <- node.Self():
+	case a := <-b.announced:
 		node.Found(a)
 	case <-ctx.Done():
 	}
@@ -34,8 +34,8 @@ func (b *channelSource) Run(ctx context.Context, node agent.Node) {
 func TestNodesMeetThroughSource(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		board := make(chan id.PeerAddr)
-		a := w.start(nodeOptions{sources: []agent.Source{&channelSource{board: board}}})
-		b := w.start(nodeOptions{sources: []agent.Source{&channelSource{board: board, err: errors.New("half of it is missing")}}})
+		a := w.start(nodeOptions{sources: []agent.Source{&channelSource{announced: board}}})
+		b := w.start(nodeOptions{sources: []agent.Source{&channelSource{announced: board, err: errors.New("half of it is missing")}}})
 		waitConverged(t, 10*time.Second, a, b)
 		if got := a.Status().Ways; len(got) != 1 || got[0] != (WayStatus{Name: "board"}) {
 			t.Errorf("sources of the first node = %v, want one without an error", got)

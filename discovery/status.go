@@ -190,9 +190,9 @@ func (d *Discovery) Status() Status {
 		Strangers: d.mismatches.status(time.Now()),
 	}
 	d.describeUnreachable(&out, c)
-	outlook := d.host.Reachability()
-	out.Reach = describeReachability(outlook, d.env.Names)
-	out.unreachableSelf = outlook.Known && !outlook.Open && len(outlook.Relays) == 0 && !d.env.Transient
+	reachability := d.host.Reachability()
+	out.Reach = describeReachability(reachability, d.env.Names)
+	out.unreachableSelf = reachability.Known && !reachability.Open && len(reachability.Relays) == 0 && !d.env.Transient
 	for _, c := range d.host.Connections() {
 		out.Connections = append(out.Connections, ConnectionStatus(c))
 	}

@@ -25,8 +25,8 @@ const (
 
 // unreachableTTL returns how long an address is kept after the last attempt. A source redials the address within that
 // time if it is still announced.
-func unreachableTTL(way string) time.Duration {
-	if way == "lan" {
+func unreachableTTL(source string) time.Duration {
+	if source == "lan" {
 		return 3 * time.Minute
 	}
 	return 15 * time.Minute
@@ -82,11 +82,11 @@ type announcedDial struct {
 }
 
 // startDial records the start of a dial. The caller passes the result to the returned function.
-func (u *unreachableSet) startDial(way string, site transport.Site, now time.Time) (done func(error)) {
+func (u *unreachableSet) startDial(source string, site transport.Site, now time.Time) (done func(error)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	a := &announcedDial{UnreachableStatus{Way: way, Addrs: slices.Clone(site), Since: now}, now}
-	if i := slices.IndexFunc(u.attempts, func(o *announcedDial) bool { return o.Way == way && slices.Equal(o.Addrs, a.Addrs) }); i >= 0 {
+	a := &announcedDial{UnreachableStatus{Way: source, Addrs: slices.Clone(site), Since: now}, now}
+	if i := slices.IndexFunc(u.attempts, func(o *announcedDial) bool { return o.Way == source && slices.Equal(o.Addrs, a.Addrs) }); i >= 0 {
 		a = u.attempts[i]
 		a.last = now
 	} else {
@@ -124,11 +124,11 @@ func (u *unreachableSet) status(now time.Time, known func(addr string) bool) (ou
 }
 
 // identifyAnnounced identifies the node at an address that a source has found, and records the result for the status.
-func (d *Discovery) identifyAnnounced(ctx context.Context, way string, site transport.Site) (PeerID, error) {
+func (d *Discovery) identifyAnnounced(ctx context.Context, source string, site transport.Site) (PeerID, error) {
 	if len(site) == 0 {
 		return d.host.Identify(ctx, site)
 	}
-	done := d.unreachable.startDial(way, site, time.Now())
+	done := d.unreachable.startDial(source, site, time.Now())
 	who, err := d.host.Identify(ctx, site)
 	done(err)
 	return who, err

@@ -15,11 +15,11 @@ import (
 
 // dialingSource is a source that dials each address that it receives.
 type dialingSource struct {
-	way   string
-	sites chan transport.Site
+	source string
+	sites  chan transport.Site
 }
 
-func (a *dialingSource) Name() string { return a.way }
+func (a *dialingSource) Name() string { return a.source }
 
 func (a *dialingSource) Run(ctx context.Context, node agent.Node) {
 	for {
@@ -37,8 +37,8 @@ func (a *dialingSource) Run(ctx context.Context, node agent.Node) {
 // The status reports an announced address that does not respond, until the cause is gone.
 func TestUnreachableAnnouncement(t *testing.T) {
 	for name, c := range map[string]struct {
-		way, want string
-		end       func(w *simNetwork, a, b *testNode, source *dialingSource)
+		source, want string
+		end          func(w *simNetwork, a, b *testNode, source *dialingSource)
 	}{
 		"the address responds": {"lan", "announces itself on the LAN", func(w *simNetwork, _, b *testNode, source *dialingSource) {
 			w.fabric.Heal()
@@ -56,7 +56,7 @@ func TestUnreachableAnnouncement(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			runSim(t, func(t *testing.T, w *simNetwork) {
-				source := &dialingSource{c.way, make(chan transport.Site)}
+				source := &dialingSource{c.source, make(chan transport.Site)}
 				a, b := w.start(nodeOptions{sources: []agent.Source{source}}), w.node()
 				w.fabric.Isolate(b.self)
 				source.sites <- b.host.Addr().Addrs

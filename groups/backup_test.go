@@ -136,7 +136,7 @@ func TestBackupFails(t *testing.T) {
 		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
 		if _, err := g.Backup(canceled, io.Discard); !errors.Is(err, context.Canceled) {
-			t.Errorf("cancelled: %v", err)
+			t.Errorf("canceled: %v", err)
 		}
 		faults.failSnapshot.Store(true)
 		if _, err := g.Backup(t.Context(), io.Discard); err == nil {

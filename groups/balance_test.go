@@ -42,12 +42,12 @@ func TestLeadershipIsBalanced(t *testing.T) {
 			return n
 		}
 		// A node that leads up to four groups more than its share transfers none.
-		spread := func(least, most int) {
+		spread := func(lower, upper int) {
 			t.Helper()
 			net.WaitUntil("the leaders are spread", func() error {
 				n := leads()
 				for _, i := range net.Up() {
-					if n[i] < least || n[i] > most {
+					if n[i] < lower || n[i] > upper {
 						return fmt.Errorf("the nodes lead %v", n)
 					}
 					for _, g := range all[i] {

@@ -26,10 +26,10 @@ func TestBootstrapMemberLeavesImmediately(t *testing.T) {
 				}
 			}()
 		}
-		founder := <-online
-		net.Close(founder)
+		bootstrapping := <-online
+		net.Close(bootstrapping)
 		for i, g := range members {
-			if i != founder {
+			if i != bootstrapping {
 				execute(t, g, 3)
 			}
 		}

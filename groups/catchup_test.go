@@ -252,8 +252,8 @@ func TestCatchUpLarge(t *testing.T) {
 // defects: 36
 func TestCatchUpByLog(t *testing.T) {
 	t.Parallel()
-	for _, piece := range []int{7, 20, 100, 1000} {
-		t.Run(fmt.Sprint(piece), func(t *testing.T) {
+	for _, chunkSize := range []int{7, 20, 100, 1000} {
+		t.Run(fmt.Sprint(chunkSize), func(t *testing.T) {
 			t.Parallel()
 			net := testnet.Loopback(t, 1)
 			key := groups.RandomKey()
@@ -266,7 +266,7 @@ func TestCatchUpByLog(t *testing.T) {
 					amounts = append(amounts, i)
 				}
 				first := want.First
-				for part := range slices.Chunk(amounts, piece) {
+				for part := range slices.Chunk(amounts, chunkSize) {
 					done := must(t, longTimeout, "execute many", func(ctx context.Context) (groups.Batch[int64], error) {
 						return g.ExecuteMany(ctx, part...)
 					})

@@ -19,7 +19,9 @@
 //   - A minority that is partitioned from the other voters acknowledges no commands.
 //
 // The error of a failed call wraps [ErrNotApplied] if the call had no effect, and [ErrOutcomeUnknown] if it may have
-// had one. Members trust each other. The [Key] keeps other nodes out.
+// taken effect.
+//
+// Members trust each other. The [Key] keeps other nodes out.
 //
 // # Split brain
 //

@@ -15,7 +15,7 @@ func TestDeriveKey(t *testing.T) {
 	seen := map[groups.Key]string{parent: "the parent", {}: "the zero value"}
 	for _, label := range []string{"", "a", "b", "a/b", "ab"} {
 		k := parent.Derive(label)
-		if other, is := seen[k]; is {
+		if other, ok := seen[k]; ok {
 			t.Errorf("label %q gives the key of %s", label, other)
 		}
 		seen[k] = fmt.Sprintf("label %q", label)

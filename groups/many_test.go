@@ -154,10 +154,10 @@ func TestManyGroups(t *testing.T) {
 	}
 	t.Logf("idle: %.2f %% of a core and %.0f messages/s per node; %.1f KiB per group and node; %d goroutines more than with one group",
 		core*100, messages, each/1024, more)
-	if most := float64(count); messages > most {
-		t.Errorf("%.0f messages/s per node while all is idle, want at most %.0f", messages, most)
+	if upper := float64(count); messages > upper {
+		t.Errorf("%.0f messages/s per node while all is idle, want at most %.0f", messages, upper)
 	}
-	if most := 30.0; each/1024 > most || tier.Current() == tier.Long && each/1024 > 20 {
+	if upper := 30.0; each/1024 > upper || tier.Current() == tier.Long && each/1024 > 20 {
 		t.Errorf("%.1f KiB per group and node", each/1024)
 	}
 	if more > 100 {

@@ -27,11 +27,12 @@ type Consensus struct {
 
 	// ElectionTimeout is how long a follower waits without a message from the leader before it starts a leader
 	// election. A random delay of up to the same length is added. A leader that has no contact with a quorum for this
-	// long steps down. The default is 2 s, and the minimum is twice Heartbeat. A follower always waits for at least two
-	// of the leader's heartbeat intervals, even if the leader's Heartbeat is longer than its own.
+	// long steps down. The minimum is twice Heartbeat. A follower always waits for at least two of the leader's
+	// heartbeat intervals, even if the leader's Heartbeat is longer than its own.
 	//
-	// If ElectionTimeout is zero, the timeout is adaptive. It is one second or two heartbeat intervals, and grows if
-	// the link to the leader is slow or recent heartbeats were late. Set a value, such as 2 s, for a fixed timeout.
+	// If ElectionTimeout is zero, a leader steps down after 2 s, and a follower's timeout is adaptive: it starts at one
+	// second or two heartbeat intervals, and grows if the link to the leader is slow or recent heartbeats were late.
+	// Set a value, such as 2 s, for a fixed timeout.
 	//
 	// A leader whose connection closes is replaced without waiting for the timeout.
 	ElectionTimeout time.Duration

@@ -38,7 +38,7 @@ func TestRolloutOfNewStateMachine(t *testing.T) {
 		key := groups.RandomKey()
 		var mu sync.Mutex // guards all following variables
 		next, version := int64(0), map[int64]int{}
-		refused := 0
+		rejected := 0
 		var load [3]chan struct{}
 		var done sync.WaitGroup
 		// serve submits commands on a node until its channel in load is closed.
@@ -65,7 +65,7 @@ func TestRolloutOfNewStateMachine(t *testing.T) {
 						case !errors.Is(err, groups.ErrNotApplied):
 							t.Errorf("version %d on node %d: %v", v, i, err)
 						case errors.Is(err, groups.ErrReplaced) && v == 1:
-							refused++
+							rejected++
 						}
 						mu.Unlock()
 					}
@@ -132,18 +132,18 @@ func TestRolloutOfNewStateMachine(t *testing.T) {
 			t.Fatal(err)
 		}
 		amounts := amountsOf(t, out.Bytes())
-		place := make(map[int64]int)
+		position := make(map[int64]int)
 		for at, n := range amounts {
-			if _, twice := place[n]; twice {
+			if _, twice := position[n]; twice {
 				t.Errorf("command %d was applied twice", n)
 			}
-			place[n] = at
+			position[n] = at
 		}
 		counts, begins := [3]int{}, len(amounts)
 		for n, v := range version {
-			at, there := place[n]
+			at, ok := position[n]
 			counts[v]++
-			if !there {
+			if !ok {
 				t.Fatalf("command %d was acknowledged by version %d and is lost", n, v)
 			}
 			if v == 2 {
@@ -151,15 +151,15 @@ func TestRolloutOfNewStateMachine(t *testing.T) {
 			}
 		}
 		for n, v := range version {
-			if v == 1 && place[n] > begins {
+			if v == 1 && position[n] > begins {
 				t.Errorf("command %d of version 1 comes after one of version 2", n)
 			}
 		}
 		if len(amounts) != int(index) {
 			t.Errorf("%d commands at index %d", len(amounts), index)
 		}
-		if counts[1] < 100 || counts[2] < 100 || refused == 0 {
-			t.Errorf("%d commands of version 1, %d of version 2, %d rejected", counts[1], counts[2], refused)
+		if counts[1] < 100 || counts[2] < 100 || rejected == 0 {
+			t.Errorf("%d commands of version 1, %d of version 2, %d rejected", counts[1], counts[2], rejected)
 		}
 	})
 }

@@ -41,11 +41,11 @@ func TestSharedStrongReads(t *testing.T) {
 					timeout = time.Duration(n%200) * time.Microsecond
 				}
 				own, cancel := context.WithTimeout(ctx, timeout)
-				least := acknowledged.Load()
+				lower := acknowledged.Load()
 				got, err := gs[0].Query(own, struct{}{}, groups.Strong)
 				cancel()
-				if err != nil && !cancels || err == nil && got.Value < least {
-					t.Errorf("read %d, %v, want at least %d", got.Value, err, least)
+				if err != nil && !cancels || err == nil && got.Value < lower {
+					t.Errorf("read %d, %v, want at least %d", got.Value, err, lower)
 					return
 				}
 			}

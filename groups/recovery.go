@@ -144,12 +144,12 @@ func survivor(s core.Survivor) Survivor {
 
 func missing(g *host.Group, all []core.Missing) []Missing {
 	var out []Missing
-	refused := make(map[PeerID]string)
+	rejected := make(map[PeerID]string)
 	for _, r := range g.Rejections() {
-		refused[r.Peer] = r.String()
+		rejected[r.Peer] = r.String()
 	}
 	for _, m := range all {
-		if why, ok := refused[m.Peer]; ok && !m.Dead {
+		if why, ok := rejected[m.Peer]; ok && !m.Dead {
 			m.Reason = why
 		}
 		out = append(out, Missing{Peer: m.Peer, Why: m.Reason, Dead: m.Dead, Seen: g.Time(m.LastContact)})

@@ -21,7 +21,7 @@ func TestRemoveMember(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey(), noAutoRemoval)
 		execute(t, gs[0], 5)
-		refused := func(by int, who groups.PeerID, why string) {
+		rejected := func(by int, who groups.PeerID, why string) {
 			t.Helper()
 			err := gs[by].RemoveMember(t.Context(), who)
 			if err == nil || !strings.Contains(err.Error(), why) {
@@ -29,9 +29,9 @@ func TestRemoveMember(t *testing.T) {
 			}
 			wantError(t, err, groups.ErrNotApplied)
 		}
-		refused(0, net.Node(1).ID(), "is connected")
-		refused(0, net.Node(0).ID(), "Leave")
-		refused(0, groups.PeerID{1}, "not a member")
+		rejected(0, net.Node(1).ID(), "is connected")
+		rejected(0, net.Node(0).ID(), "Leave")
+		rejected(0, groups.PeerID{1}, "not a member")
 		equal(t, "members", len(gs[0].Members()), 4)
 
 		leader := leaderOf(t, gs)
@@ -55,7 +55,7 @@ func TestRemoveMember(t *testing.T) {
 			t.Error("the peer is still a member after RemoveMember returned")
 		}
 		net.WaitFor("the remaining three members vote", func() bool { return gs[leader].Status().Voters == 3 })
-		refused(asked, net.Node(away).ID(), "not a member")
+		rejected(asked, net.Node(away).ID(), "not a member")
 		execute(t, gs[asked], 7)
 		net.Heal()
 		net.WaitFor("the peer rejoins as a new member", func() bool {

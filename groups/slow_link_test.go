@@ -40,7 +40,7 @@ func TestThroughputOverSlowLink(t *testing.T) {
 	for _, c := range []struct {
 		callers int
 		link    testnet.Link
-		least   float64       // minimum calls per second
+		minRate float64       // minimum calls per second
 		read    time.Duration // maximum latency of a strong read
 	}{
 		{100, testnet.Link{Delay: time.Millisecond, Bandwidth: 1e6}, 0.7 * 1e6 / size, time.Second},
@@ -88,8 +88,8 @@ func TestThroughputOverSlowLink(t *testing.T) {
 				}
 				time.Sleep(took - took/2 - time.Since(started))
 				n := float64(done.Load())
-				if n/took.Seconds() < c.least {
-					t.Errorf("%.1f calls a second, want %.1f", n/took.Seconds(), c.least)
+				if n/took.Seconds() < c.minRate {
+					t.Errorf("%.1f calls a second, want %.1f", n/took.Seconds(), c.minRate)
 				}
 				// The data in flight does not exceed the capacity of the link.
 				if sent := metric(t, reg, "mosaik_groups_sent_bytes_total") - before; sent > 1.1*n*size+1<<20 {

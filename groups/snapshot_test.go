@@ -458,16 +458,16 @@ func TestSnapshotsRequireBond(t *testing.T) {
 			t.Errorf("%s: got a response of %d bytes", name, n)
 		}
 	}
-	refused := 0
+	rejected := 0
 	for range 12 {
 		s := open()
 		s.Write(frame(wirefmt.Append(nil, &snap.RequestFrame{})))
 		if _, err := io.ReadFull(s, make([]byte, 5)); err != nil {
-			refused++
+			rejected++
 		}
 	}
-	if refused == 0 || refused > 6 {
-		t.Errorf("%d of 12 concurrent streams were rejected", refused)
+	if rejected == 0 || rejected > 6 {
+		t.Errorf("%d of 12 concurrent streams were rejected", rejected)
 	}
 	late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), slowBootstrap, smallRetention(64))
 	within(t, longTimeout, "online", late.When().Online)

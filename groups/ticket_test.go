@@ -182,17 +182,17 @@ func TestRejectedTicketWithFoundAlone(t *testing.T) {
 		for _, node := range net.Nodes() {
 			gs = append(gs, join(t, node, groups.KeyOf(v), groups.RequireTicket(v), groups.FoundAlone()))
 		}
-		refused := func(text string) bool {
+		rejected := func(text string) bool {
 			return strings.Contains(text, "the group's validators reject its ticket") && strings.Contains(text, "has no ticket of class")
 		}
-		net.WaitFor("the reason", func() bool { return refused(gs[2].Status().Reason) })
+		net.WaitFor("the reason", func() bool { return rejected(gs[2].Status().Reason) })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := gs[2].When().Online(ctx); err == nil || !refused(err.Error()) {
+		if err := gs[2].When().Online(ctx); err == nil || !rejected(err.Error()) {
 			t.Errorf("waiting for online: %v", err)
 		}
 		net.WaitFor("all are online", func() bool { return gs[0].Status().Online && gs[1].Status().Online && gs[2].Status().Online })
-		if st := gs[2].Status(); len(st.Members) != 1 || !refused(st.Note) || !refused(st.String()) {
+		if st := gs[2].Status(); len(st.Members) != 1 || !rejected(st.Note) || !rejected(st.String()) {
 			t.Errorf("the isolated member does not report its ticket: %v", st)
 		}
 		for _, g := range gs[:2] {
@@ -216,7 +216,7 @@ func TestRejectedTicketWithFoundAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		net.WaitFor("the removed ticket is detected", func() bool {
-			return refused(gs[2].Status().Reason) && !gs[2].Status().Online && gs[0].Status().Online
+			return rejected(gs[2].Status().Reason) && !gs[2].Status().Online && gs[0].Status().Online
 		})
 	})
 }

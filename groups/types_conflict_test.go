@@ -32,7 +32,7 @@ func TestFirstOfTwoNewTypesWins(t *testing.T) {
 		gs = append(gs, joinNew(t, net.Node(1), key))
 		gs[1].online(t)
 		late := joinConflicting(t, net.Node(2), key)
-		refused := func() {
+		rejected := func() {
 			t.Helper()
 			err := late.pay(2, "")
 			wantError(t, err, groups.ErrNotApplied)
@@ -40,11 +40,11 @@ func TestFirstOfTwoNewTypesWins(t *testing.T) {
 				t.Errorf("the error does not describe the difference: %v", err)
 			}
 		}
-		refused()
+		rejected()
 		gs[0].Close()
 		gs[0] = joinNew(t, net.Node(0), key)
 		gs[0].online(t)
-		refused()
+		rejected()
 		mustPay(t, gs[0], 3, "lunch")
 		late.Close()
 		gs = append(gs, joinNew(t, net.Node(2), key))

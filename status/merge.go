@@ -38,11 +38,11 @@ type Network struct {
 // A group is described as its leader sees it. Without a leader, the view of the most advanced member is used. The
 // details of each responding member come from its own report. Merge adds notes about members that are offline,
 // unreachable or unresponsive, about missing voters, about a second leader, and about multiple histories.
-func Merge(nodes []Peer, answers []Node) Network {
+func Merge(nodes []Peer, responses []Node) Network {
 	out := Network{Nodes: slices.Clone(nodes), Groups: []Group{}, Streams: []Stream{}, Functions: []Function{}, Notes: []string{}}
-	byID := make(map[id.PeerID]*Node, len(answers))
-	for i := range answers {
-		byID[answers[i].ID] = &answers[i]
+	byID := make(map[id.PeerID]*Node, len(responses))
+	for i := range responses {
+		byID[responses[i].ID] = &responses[i]
 	}
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
@@ -61,8 +61,8 @@ func Merge(nodes []Peer, answers []Node) Network {
 		}
 	}
 	slices.SortFunc(out.Nodes, func(a, b Peer) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
-	out.Groups = mergeGroups(out.Nodes, answers)
-	for _, a := range answers {
+	out.Groups = mergeGroups(out.Nodes, responses)
+	for _, a := range responses {
 		out.Streams = append(out.Streams, a.Streams...)
 		out.Functions = append(out.Functions, a.Functions...)
 	}

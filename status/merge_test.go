@@ -53,10 +53,10 @@ func TestMergeGroups(t *testing.T) {
 	here := []Peer{{ID: a, Name: "alpha"}, {ID: b, Name: "beta"}, {ID: c, Name: "gamma", Problem: "it cannot be reached"}}
 	offline := Group{Role: "follower", History: "h1", Term: 3, Applied: 7, Reason: "no quorum: 1 of 3 voters reachable"}
 	for name, x := range map[string]struct {
-		answers []Node
-		online  []bool   // of each group, in order
-		members []string // of the first group: name, role, commands behind
-		notes   []string // of the first group
+		responses []Node
+		online    []bool   // of each group, in order
+		members   []string // of the first group: name, role, commands behind
+		notes     []string // of the first group
 	}{
 		"healthy": {
 			[]Node{report(b, onlineGroup("follower", a, 8), a, b, c), report(a, onlineGroup("leader", a, 10), a, b, c), report(c, onlineGroup("follower", a, 12), a, b, c)},
@@ -96,7 +96,7 @@ func TestMergeGroups(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			net := Merge(here, x.answers)
+			net := Merge(here, x.responses)
 			var online []bool
 			for _, g := range net.Groups {
 				online = append(online, g.Online)

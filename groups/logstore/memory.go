@@ -56,10 +56,10 @@ func (l *memoryLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 }
 
 func (l *memoryLog) Term(i uint64) (uint64, error) {
-	switch begin := l.base.GetIndex(); {
-	case i < begin:
+	switch base := l.base.GetIndex(); {
+	case i < base:
 		return 0, raft.ErrCompacted
-	case i == begin:
+	case i == base:
 		return l.base.GetTerm(), nil
 	case i >= l.entries.next:
 		return 0, raft.ErrUnavailable

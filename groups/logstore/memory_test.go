@@ -172,8 +172,8 @@ func TestBeginResetsLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	index, term := uint64(20), uint64(3)
-	begin := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}}}
-	if _, _, err := l.Submit(Batch{Begin: begin}); err != nil {
+	base := &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}}}
+	if _, _, err := l.Submit(Batch{Begin: base}); err != nil {
 		t.Fatal(err)
 	}
 	checkRange(t, l, 21, 20, 3)

@@ -87,9 +87,9 @@ type heldUpdate struct {
 
 // peerState is the state of one remote peer. It has a record, a tombstone, or only a held update.
 type peerState struct {
-	rec    *Record
-	tomb   *tombstone
-	tokens bucket
+	rec       *Record
+	tombstone *tombstone
+	tokens    bucket
 	// held is the newest rate-limited update, or nil.
 	held *heldUpdate
 	// lost is the time at which the peer became unreachable. It is zero if the peer is reachable or has not been
@@ -169,8 +169,8 @@ func (c *Core) Lookup(p id.PeerID, now int64) (wire.Update, bool) {
 	case o == nil:
 	case o.rec != nil:
 		return o.rec.update(now), true
-	case o.tomb != nil:
-		return o.tomb.update(now), true
+	case o.tombstone != nil:
+		return o.tombstone.update(now), true
 	}
 	return wire.Update{}, false
 }
@@ -204,8 +204,8 @@ func (c *Core) Each(now int64, fn func(wire.Update)) {
 		switch {
 		case o.rec != nil && o.rec.LastSeen >= oldest:
 			fn(o.rec.update(now))
-		case o.tomb != nil && o.tomb.departedAt >= oldest:
-			fn(o.tomb.update(now))
+		case o.tombstone != nil && o.tombstone.departedAt >= oldest:
+			fn(o.tombstone.update(now))
 		}
 	}
 }
@@ -228,8 +228,8 @@ func (c *Core) putRecord(o *peerState, r *Record) {
 	} else {
 		c.sorted = slices.Insert(c.sorted, at, r)
 	}
-	if o.tomb != nil { // the tombstone is from an earlier incarnation
-		o.tomb = nil
+	if o.tombstone != nil { // the tombstone is from an earlier incarnation
+		o.tombstone = nil
 		c.numTombstones--
 	}
 	o.rec = r

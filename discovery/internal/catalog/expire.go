@@ -28,13 +28,13 @@ func (c *Core) Expire(now int64) (dropped []Expired, forgotten []id.PeerID) {
 			c.removeRecord(o)
 		case o.rec != nil:
 			c.expireAfter(o.rec.LastSeen + c.cfg.PurgeAfter)
-		case o.tomb != nil && now > o.tomb.until:
-			o.tomb = nil
+		case o.tombstone != nil && now > o.tombstone.until:
+			o.tombstone = nil
 			c.numTombstones--
-		case o.tomb != nil:
-			c.expireAfter(o.tomb.until)
+		case o.tombstone != nil:
+			c.expireAfter(o.tombstone.until)
 		}
-		if o.rec == nil && o.tomb == nil && o.held == nil {
+		if o.rec == nil && o.tombstone == nil && o.held == nil {
 			delete(c.peers, p)
 			forgotten = append(forgotten, p)
 		}

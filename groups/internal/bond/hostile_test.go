@@ -92,12 +92,12 @@ func TestHostileInput(t *testing.T) {
 				if _, err := s.Write(tc.bytes); err != nil {
 					t.Fatal(err)
 				}
-				begin := time.Now()
+				start := time.Now()
 				_, err := io.Copy(io.Discard, s)
 				if tc.closed != 0 && link.CodeOf(err) != tc.closed {
-					t.Errorf("closed with %v after %v, want %v", err, time.Since(begin), tc.closed)
+					t.Errorf("closed with %v after %v, want %v", err, time.Since(start), tc.closed)
 				}
-				if took := time.Since(begin); took > 31*time.Second {
+				if took := time.Since(start); took > 31*time.Second {
 					t.Errorf("the link stayed open for %v", took)
 				}
 				if !s0.bond(n1).Send(textMessage("still here")) {

@@ -164,7 +164,7 @@ func TestCrossingDials(t *testing.T) {
 func TestLargerIDDialsUnawarePeer(t *testing.T) {
 	inWorld(t, simnet.Options{}, func(t *testing.T, w *world) {
 		n0, n1 := w.node(), w.node()
-		n0.blind = true
+		n0.emptyCatalog = true
 		g := id.Of("g")
 		s0, s1 := n0.join(g, nil), n1.join(g, nil)
 		w.within(2*time.Second, "the bond is up", bonded(s0, s1))

@@ -12,7 +12,7 @@ func textMessage(text string) wire.Message {
 }
 
 func textOf(m wire.Message) string {
-	if h, is := m.(*wire.Hello); is {
+	if h, ok := m.(*wire.Hello); ok {
 		return fmt.Sprintf("hello with condition %d", h.Condition)
 	}
 	return string(m.(*wire.Forward).Items[0].Payload)

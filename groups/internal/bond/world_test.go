@@ -49,12 +49,12 @@ func inWorld(t *testing.T, opts simnet.Options, fn func(*testing.T, *world)) {
 
 // testNode is a host with a mesh.
 type testNode struct {
-	world *world
-	host  transport.Host
-	mesh  *Mesh
-	watch chan struct{}
-	sinks map[id.ID]*testSink
-	blind bool // the node sees no peers in the directory
+	world        *world
+	host         transport.Host
+	mesh         *Mesh
+	watch        chan struct{}
+	sinks        map[id.ID]*testSink
+	emptyCatalog bool // the node sees no peers in the directory
 }
 
 // node starts a node. Each node has a larger ID than the nodes started before it.
@@ -91,7 +91,7 @@ func (w *world) node() *testNode {
 func (n *testNode) Members(group id.ID) iter.Seq[discovery.PeerInfo] {
 	n.world.mu.Lock()
 	defer n.world.mu.Unlock()
-	if n.blind {
+	if n.emptyCatalog {
 		return slices.Values([]discovery.PeerInfo(nil))
 	}
 	return slices.Values(slices.DeleteFunc(slices.Clone(n.world.entries[group]), n.is))

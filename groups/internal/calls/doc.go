@@ -38,7 +38,7 @@ type Settings struct {
 	AcceptGaps       bool // the leader accepts calls out of order
 }
 
-// Member is the interface through which the components reach the engine.
+// Engine is the interface through which the components reach the engine.
 type Engine interface {
 	Now() time.Duration        // the driver's monotonic clock
 	HistoryID() wire.HistoryID // ID of the member's history

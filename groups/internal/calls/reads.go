@@ -150,8 +150,8 @@ func (q *Reads) respond(round []readWaiter, index, offset uint64) {
 // OnResponse handles a leader's response: the reads can be served once index is applied locally. Whichever leader sent
 // the response did so after this request and all earlier requests, so it serves them all.
 func (q *Reads) OnResponse(n, index uint64) {
-	i, is := slices.BinarySearchFunc(q.requested, n, func(g *readBatch, n uint64) int { return cmp.Compare(g.id, n) })
-	if !is {
+	i, ok := slices.BinarySearchFunc(q.requested, n, func(g *readBatch, n uint64) int { return cmp.Compare(g.id, n) })
+	if !ok {
 		return
 	}
 	for _, g := range q.requested[:i+1] {

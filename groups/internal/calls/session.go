@@ -108,7 +108,7 @@ func (s *Session) Cancel(c *Call) {
 		s.failAndDetach(&s.calls[i], FailedUnknown)
 	default:
 		s.drop(i)
-		s.Fail(c, FailedCancelled)
+		s.Fail(c, FailedCanceled)
 	}
 }
 

@@ -34,7 +34,7 @@ const (
 	FailedOffline    Failure = iota + 1 // no leader within Patience
 	FailedTooLarge                      // exceeds MaxEntryBytes
 	FailedOverloaded                    // the session window is full
-	FailedCancelled                     // Cancel came before it was sent
+	FailedCanceled                      // Cancel came before it was sent
 	FailedClosed                        // the group closed before it was sent
 	FailedFenced                        // the log no longer accepts commands
 	FailedOutdated                      // the payload must be re-encoded for the call's Types

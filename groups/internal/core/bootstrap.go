@@ -93,9 +93,9 @@ func (b *bootstrapper) sendToVoters(try *genesis.Campaign, m wire.Message) {
 	if try.Alone() {
 		return
 	}
-	for _, who := range b.bonded() {
-		if h := b.peers[who].hello; h != nil && h.HistoryID.IsZero() && h.Preference != member.Observer {
-			b.send(who, m)
+	for _, peerID := range b.bonded() {
+		if h := b.peers[peerID].hello; h != nil && h.HistoryID.IsZero() && h.Preference != member.Observer {
+			b.send(peerID, m)
 		}
 	}
 }
@@ -200,9 +200,9 @@ func (b *bootstrapper) onAccepted(from id.PeerID, m *wire.Accepted) {
 		return
 	}
 	ancestry := b.campaign.Value
-	for _, who := range b.bonded() {
-		if h := b.peers[who].hello; h != nil && h.HistoryID.IsZero() {
-			b.send(who, &wire.Founded{Value: ancestry})
+	for _, peerID := range b.bonded() {
+		if h := b.peers[peerID].hello; h != nil && h.HistoryID.IsZero() {
+			b.send(peerID, &wire.Founded{Value: ancestry})
 		}
 	}
 	b.onFounded(b.cfg.Self, &wire.Founded{Value: ancestry})
@@ -338,8 +338,8 @@ func (b *bootstrapper) sendFarewell() {
 	if b.fatal != nil || !b.r.departure.isLeaving() || b.rn == nil && b.ballot.Promised == (wire.Ballot{}) {
 		return
 	}
-	for _, who := range b.bonded() {
-		b.send(who, &wire.Farewell{HistoryID: b.historyID, Member: b.self})
+	for _, peerID := range b.bonded() {
+		b.send(peerID, &wire.Farewell{HistoryID: b.historyID, Member: b.self})
 	}
 }
 

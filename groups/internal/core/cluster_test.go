@@ -338,7 +338,7 @@ func (n *testNode) record(format string, args ...any) {
 }
 
 var failures = map[Failure]string{
-	FailedOffline: "offline", FailedTooLarge: "too large", FailedOverloaded: "overloaded", FailedCancelled: "cancelled",
+	FailedOffline: "offline", FailedTooLarge: "too large", FailedOverloaded: "overloaded", FailedCanceled: "cancelled",
 	FailedClosed: "closed", FailedUnknown: "unknown",
 }
 

@@ -20,7 +20,7 @@ func TestMessagesUnderLoad(t *testing.T) {
 	l.flush()
 	sent := make(map[raftpb.MessageType]int)
 	c.onMessage = func(m wire.Message) {
-		if x, is := m.(*wire.Raft); is {
+		if x, ok := m.(*wire.Raft); ok {
 			sent[x.Msg.GetType()]++
 		}
 	}

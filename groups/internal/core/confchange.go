@@ -10,9 +10,9 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// confChanger makes configuration changes on the leader. It adds the members that ask to join and otherwise makes one
-// change at a time, as package member plans from the health of the members. Its fields are zero while this member is
-// not the leader. See join.go and leave.go for examples.
+// confChanger makes configuration changes on the leader. It makes one change at a time. Join requests come first, and
+// package member plans all other changes from the health of the members. Its fields are zero while this member is not
+// the leader. See join.go and leave.go for examples.
 type confChanger struct {
 	component
 	planDue      bool                        // run plan in the next Flush
@@ -87,31 +87,31 @@ func (c *confChanger) setLeaving(m uint64, wants bool) {
 }
 
 // expel records a request to remove a disconnected peer. The requester repeats it.
-func (c *confChanger) expel(who id.PeerID) {
-	c.expelled[who] = c.now
+func (c *confChanger) expel(peerID id.PeerID) {
+	c.expelled[peerID] = c.now
 	c.schedulePlan()
 }
 
 // isExpelled reports whether a user has recently asked to remove the peer.
-func (c *confChanger) isExpelled(who id.PeerID) bool {
-	at, is := c.expelled[who]
-	return is && c.now-at < expelTTL
+func (c *confChanger) isExpelled(peerID id.PeerID) bool {
+	at, ok := c.expelled[peerID]
+	return ok && c.now-at < expelTTL
 }
 
 // startProbation records that a peer is being removed for silence.
-func (c *confChanger) startProbation(who id.PeerID) {
+func (c *confChanger) startProbation(peerID id.PeerID) {
 	maps.DeleteFunc(c.probation, func(_ id.PeerID, at time.Duration) bool { return c.now-at >= probationPeriod })
-	c.probation[who] = c.now
+	c.probation[peerID] = c.now
 }
 
 // onProbation reports whether a peer was removed for silence and has not been back for long enough. A flapping member
 // does more harm as a voter than as a learner.
-func (c *confChanger) onProbation(who id.PeerID) bool {
-	at, was := c.probation[who]
-	if !was || c.now-at >= probationPeriod {
+func (c *confChanger) onProbation(peerID id.PeerID) bool {
+	at, ok := c.probation[peerID]
+	if !ok || c.now-at >= probationPeriod {
 		return false
 	}
-	p := c.peers[who]
+	p := c.peers[peerID]
 	return p == nil || !p.up || c.now-p.upSince < minProbationUptime
 }
 
@@ -172,8 +172,8 @@ func (c *confChanger) onJoin(from id.PeerID, m *wire.Join) {
 	}
 }
 
-// sendRemoved notifies a member of its removal, unless the removal may not be durable here yet, because the recipient
-// leaves permanently. The member is then notified on its next request, or by the leader.
+// sendRemoved notifies a member of its removal. The recipient then leaves permanently, so nothing is sent while the
+// removal may not be durable here. In that case the member is notified on its next request, or by the leader.
 func (c *confChanger) sendRemoved(to id.PeerID, member uint64) {
 	if c.r.disk.pendingCallback() == nil {
 		c.send(to, &wire.Removed{HistoryID: c.historyID, Member: member})
@@ -250,8 +250,8 @@ func (c *confChanger) plan() {
 	c.propose(op)
 }
 
-// confirmed reports whether op is still the right change if only the members that have responded since it was first
-// planned count as healthy. Failures are detected late, and a change of voters that relies on dead members could make
+// confirmed probes the members and reports whether op is still the right change. A member counts as healthy only if it
+// has responded to the probe. Failures are detected late, and a change of voters that relies on dead members could make
 // the next failure a permanent quorum loss.
 func (c *confChanger) confirmed(op member.Op) bool {
 	if op.Kind == member.Remove && !c.table.Get(op.Member.ID).Voter {
@@ -267,8 +267,8 @@ func (c *confChanger) confirmed(op member.Op) bool {
 		}
 	}
 	c.intent, c.probedAt = op, c.now
-	for _, who := range c.bonded() {
-		c.r.hellos.sendHello(who, true)
+	for _, peerID := range c.bonded() {
+		c.r.hellos.sendHello(peerID, true)
 	}
 	return false
 }
@@ -276,10 +276,10 @@ func (c *confChanger) confirmed(op member.Op) bool {
 // notifyRemoved notifies removed peers that still consider themselves members. It covers only removals that are in the
 // log, because an unknown member may also mean that this leader has been deposed.
 func (c *confChanger) notifyRemoved() {
-	for _, who := range c.bondedIf(func(p *peer) bool {
+	for _, peerID := range c.bondedIf(func(p *peer) bool {
 		return p.hello != nil && p.hello.HistoryID == c.historyID && c.table.WasRemoved(p.hello.Member)
 	}) {
-		c.sendRemoved(who, c.peers[who].hello.Member)
+		c.sendRemoved(peerID, c.peers[peerID].hello.Member)
 	}
 }
 

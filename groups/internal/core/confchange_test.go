@@ -39,22 +39,22 @@ func TestJoinRequestQueue(t *testing.T) {
 // A peer that was removed for silence may vote again only after a period of uninterrupted uptime.
 func TestProbation(t *testing.T) {
 	t.Parallel()
-	who := id.PeerID{2}
-	c := newTestConfChanger(who)
+	peerID := id.PeerID{2}
+	c := newTestConfChanger(peerID)
 	c.now = time.Hour
-	c.peers[who].upSince = c.now
-	if c.onProbation(who) {
+	c.peers[peerID].upSince = c.now
+	if c.onProbation(peerID) {
 		t.Error("a peer that was never silent is on probation")
 	}
-	c.startProbation(who)
-	if c.now += minProbationUptime - 1; !c.onProbation(who) {
+	c.startProbation(peerID)
+	if c.now += minProbationUptime - 1; !c.onProbation(peerID) {
 		t.Error("probation ended before minProbationUptime")
 	}
-	if c.now++; c.onProbation(who) {
+	if c.now++; c.onProbation(peerID) {
 		t.Error("still on probation after minProbationUptime")
 	}
-	c.peers[who].upSince = c.now
-	if c.now = time.Hour + probationPeriod; c.onProbation(who) {
+	c.peers[peerID].upSince = c.now
+	if c.now = time.Hour + probationPeriod; c.onProbation(peerID) {
 		t.Error("still on probation after probationPeriod")
 	}
 	c.startProbation(id.PeerID{3})

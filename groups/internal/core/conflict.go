@@ -141,13 +141,13 @@ func (c *conflictDetector) list() (out []Conflict) {
 		_, tied := c.joinable()
 		match = func(h *wire.Hello) bool { return h != nil && slices.Contains(tied, h.HistoryID) }
 	}
-	for _, who := range c.bondedIf(func(p *peer) bool { return match(p.hello) }) {
-		g := c.peers[who].hello.HistoryID
+	for _, peerID := range c.bondedIf(func(p *peer) bool { return match(p.hello) }) {
+		g := c.peers[peerID].hello.HistoryID
 		i := slices.IndexFunc(out, func(x Conflict) bool { return x.HistoryID == g })
 		if i < 0 {
 			i, out = len(out), append(out, Conflict{HistoryID: g})
 		}
-		out[i].Peers = append(out[i].Peers, who)
+		out[i].Peers = append(out[i].Peers, peerID)
 	}
 	slices.SortFunc(out, func(a, b Conflict) int { return bytes.Compare(a.HistoryID[:], b.HistoryID[:]) })
 	return out
@@ -157,13 +157,13 @@ func (c *conflictDetector) list() (out []Conflict) {
 // any. Otherwise it prefers its previous history, and then the histories of its bootstrap peers. If several conflicting
 // histories with leaders remain, it joins none, and tied lists them.
 func (c *conflictDetector) joinable() (may func(*wire.Hello) bool, tied []wire.HistoryID) {
-	who := c.bondedIf(func(p *peer) bool { return c.peerProtected(p.hello) })
-	if len(c.unrelated(who)) == 0 {
+	peerIDs := c.bondedIf(func(p *peer) bool { return c.peerProtected(p.hello) })
+	if len(c.unrelated(peerIDs)) == 0 {
 		return func(*wire.Hello) bool { return true }, nil
 	}
 	prefer := func(keep func(id.PeerID, *wire.Hello) bool) {
-		if kept := slices.DeleteFunc(slices.Clone(who), func(p id.PeerID) bool { return !keep(p, c.peers[p].hello) }); len(kept) > 0 {
-			who = kept
+		if kept := slices.DeleteFunc(slices.Clone(peerIDs), func(p id.PeerID) bool { return !keep(p, c.peers[p].hello) }); len(kept) > 0 {
+			peerIDs = kept
 		}
 	}
 	prefer(func(_ id.PeerID, h *wire.Hello) bool { return c.related(h, c.r.joiner.lastHistory, nil) })
@@ -172,15 +172,15 @@ func (c *conflictDetector) joinable() (may func(*wire.Hello) bool, tied []wire.H
 		prefer(func(p id.PeerID, _ *wire.Hello) bool { return slices.Contains(configured, p) })
 	}
 	prefer(func(_ id.PeerID, h *wire.Hello) bool { return !h.Leader.IsZero() })
-	tied, chosen := c.unrelated(who), c.peers[who[0]].hello
+	tied, chosen := c.unrelated(peerIDs), c.peers[peerIDs[0]].hello
 	return func(h *wire.Hello) bool { return len(tied) == 0 && c.related(h, chosen.HistoryID, chosen.Parents) }, tied
 }
 
 // unrelated returns the histories of the given peers if they do not all have a common ancestor, and nil otherwise.
-func (c *conflictDetector) unrelated(who []id.PeerID) (all []wire.HistoryID) {
+func (c *conflictDetector) unrelated(peerIDs []id.PeerID) (all []wire.HistoryID) {
 	conflict := false
-	for _, p := range who {
-		first, h := c.peers[who[0]].hello, c.peers[p].hello
+	for _, p := range peerIDs {
+		first, h := c.peers[peerIDs[0]].hello, c.peers[p].hello
 		if !slices.Contains(all, h.HistoryID) {
 			all = append(all, h.HistoryID)
 			conflict = conflict || !c.related(h, first.HistoryID, first.Parents)
@@ -225,7 +225,7 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 	case c.mergedInto(q.history) == c.mergedInto(q.History):
 		return Response{Request: q}, true
 	case q.canceled:
-		return fail(FailedCancelled, "the request was canceled")
+		return fail(FailedCanceled, "the request was canceled")
 	case c.historyID != q.history:
 		return fail(FailedOffline, "this member has left its history")
 	case late && led && otherLed:
@@ -238,8 +238,8 @@ func (c *conflictDetector) process(q *Request) (a Response, done bool) {
 	q.lastAttempt, q.sent = c.now, true
 	m := &wire.MergeOrder{Own: q.history, Other: q.History}
 	c.onOrder(m)
-	for _, who := range c.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Condition&wire.DetectsConflicts != 0 }) {
-		c.send(who, m)
+	for _, peerID := range c.bondedIf(func(p *peer) bool { return p.hello != nil && p.hello.Condition&wire.DetectsConflicts != 0 }) {
+		c.send(peerID, m)
 	}
 	return a, false
 }

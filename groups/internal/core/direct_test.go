@@ -62,7 +62,7 @@ func TestDirectRound(t *testing.T) {
 	third, _ := l.startDirect(3)
 	voter.eng.Receive(c.now, l.peer, third)
 	c.onMessage = func(m wire.Message) {
-		if x, is := m.(*wire.Raft); is && IsDirectResponse(x) {
+		if x, ok := m.(*wire.Raft); ok && IsDirectResponse(x) {
 			response = x
 		}
 	}
@@ -143,7 +143,7 @@ func TestStartingVoterIgnoresDirectRound(t *testing.T) {
 	voter := c.byPeer(l.out.Heartbeats.DirectPeer())
 	voter.eng.catchUpIndex = 0 // as after a restart
 	c.onMessage = func(m wire.Message) {
-		if x, is := m.(*wire.Raft); is && IsDirectResponse(x) {
+		if x, ok := m.(*wire.Raft); ok && IsDirectResponse(x) {
 			t.Error("the voter responded")
 		}
 	}
@@ -163,7 +163,7 @@ func TestStartingVoterIgnoresDirectRound(t *testing.T) {
 var directChecks = []struct {
 	name  string
 	check func(*testing.T, *cluster) (violated bool)
-	flaw  InjectedBugs
+	bugs  InjectedBugs
 }{
 	{"four voters", allowsDirectWithFourVoters, InjectedBugs{DirectWithFourVoters: true}},
 	{"before the first commit of a term", allowsDirectBeforeFirstCommit, InjectedBugs{UngatedDirect: true}},
@@ -178,7 +178,7 @@ func TestDirectRoundSafety(t *testing.T) {
 				t.Error("a direct round can return a stale read")
 			}
 			c := newCluster()
-			c.configure = func(cfg *Config) { cfg.Bugs = x.flaw }
+			c.configure = func(cfg *Config) { cfg.Bugs = x.bugs }
 			if !x.check(t, c) {
 				t.Error("the injected bug was not caught")
 			}
@@ -215,6 +215,8 @@ func (n *testNode) transfer() {
 	n.flush()
 }
 
+// allowsDirectWithFourVoters reports whether a leader with four voters allows direct rounds.
+//
 // A group has four voters while it grows from three to five. The leader and one voter are not a quorum then.
 func allowsDirectWithFourVoters(t *testing.T, c *cluster) bool {
 	c.formGroup("a", "b", "c")
@@ -231,6 +233,8 @@ func allowsDirectWithFourVoters(t *testing.T, c *cluster) bool {
 	return l.allowsDirect()
 }
 
+// allowsDirectBeforeFirstCommit reports whether a leader allows direct rounds before it has committed in its term.
+//
 // A reelected leader still knows the fastest voter, but not the commit index of its predecessor.
 func allowsDirectBeforeFirstCommit(t *testing.T, c *cluster) bool {
 	c.formGroup("a", "b", "c")
@@ -247,6 +251,8 @@ func allowsDirectBeforeFirstCommit(t *testing.T, c *cluster) bool {
 	return l.allowsDirect()
 }
 
+// readsTooEarlyAfterMerge reports whether a direct read can miss a command after a merge.
+//
 // The driver's raft indices keep growing across a merge. A read index without that offset lets a read run before the
 // latest command is applied.
 func readsTooEarlyAfterMerge(t *testing.T, c *cluster) bool {

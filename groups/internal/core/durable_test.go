@@ -229,19 +229,19 @@ func TestLostEntriesAreFatal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	beat := func(term, commit uint64) {
+	heartbeat := func(term, commit uint64) {
 		r.Receive(0, leader, &wire.Raft{HistoryID: r.historyID, Msg: &raftpb.Message{
 			Type: raftpb.MsgHeartbeat.Enum(), From: &member, To: &r.self, Term: &term, Commit: &commit,
 		}})
 	}
 	term := r.term
-	beat(term-1, last+1) // from a former leader
-	beat(term+1, last)
+	heartbeat(term-1, last+1) // from a former leader
+	heartbeat(term+1, last)
 	runFor(r, 0, 0)
 	if r.fatal != nil || r.term <= term {
 		t.Fatalf("a heartbeat in term %d: term %d, %v", term+1, r.term, r.fatal)
 	}
-	beat(r.term, last+1)
+	heartbeat(r.term, last+1)
 	var out Output
 	r.Flush(0, &out)
 	if !errors.Is(out.Fatal, logstore.ErrCorrupt) {

@@ -115,21 +115,21 @@ func (e *election) scheduleCampaigns(gone uint64, delay int) {
 		return
 	}
 	type turn struct {
-		hesitant int
-		id       uint64
+		rank int
+		id   uint64
 	}
 	var turns []turn
 	for _, row := range e.table.All() {
 		if row.Voter && row.ID != gone && (row.ID == e.self || e.bondedWith(row.Peer)) {
 			t := turn{id: row.ID}
 			if e.preference(row) != member.Normal {
-				t.hesitant = 1
+				t.rank = 1
 			}
 			turns = append(turns, t)
 		}
 	}
 	slices.SortFunc(turns, func(a, b turn) int {
-		return cmp.Or(cmp.Compare(a.hesitant, b.hesitant), cmp.Compare(a.id, b.id))
+		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.id, b.id))
 	})
 	step := e.turnLength()
 	mine := slices.IndexFunc(turns, func(t turn) bool { return t.id == e.self })
@@ -242,8 +242,8 @@ func (h *leaderContact) tick() {
 }
 
 // record records a message from a leader whose heartbeat interval is beat ticks.
-func (h *leaderContact) record(leader, term uint64, beat int) {
-	late := h.ticks - beat - 1 // a tick may fall between any two heartbeats
+func (h *leaderContact) record(leader, term uint64, heartbeat int) {
+	late := h.ticks - heartbeat - 1 // a tick may fall between any two heartbeats
 	if late > h.lateness && leader == h.leader && term == h.term {
 		h.lateness, h.age = late, 0
 	}
@@ -318,8 +318,8 @@ func (e *election) doubtsLeader() bool {
 	}
 	supporters := 0
 	for _, v := range e.conf.Voters {
-		who, _ := e.peerOf(v)
-		if _, lost := e.candidates[v]; v == e.self || v == e.lead || !lost && e.bondedWith(who) {
+		peerID, _ := e.peerOf(v)
+		if _, lost := e.candidates[v]; v == e.self || v == e.lead || !lost && e.bondedWith(peerID) {
 			supporters++
 		}
 	}

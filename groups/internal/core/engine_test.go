@@ -321,7 +321,7 @@ func TestFeedsAreAppliedAtAcknowledgedIndex(t *testing.T) {
 			at[e.text] = e.first
 		}
 		for text, first := range acked {
-			if have, is := at[text]; is && have != first {
+			if have, ok := at[text]; ok && have != first {
 				rt.Fatalf("the leader acknowledged index %d for %s, but it is at %d", first, text, have)
 			}
 		}

@@ -74,8 +74,8 @@ func (e *env) send(to id.PeerID, m wire.Message) {
 }
 
 // bondedWith reports whether messages can be sent to a peer.
-func (e *env) bondedWith(who id.PeerID) bool {
-	p := e.peers[who]
+func (e *env) bondedWith(peerID id.PeerID) bool {
+	p := e.peers[peerID]
 	return p != nil && p.up
 }
 
@@ -87,9 +87,9 @@ func (e *env) bonded() []id.PeerID {
 // bondedIf returns the peers that are up and match, sorted by ID.
 func (e *env) bondedIf(match func(*peer) bool) []id.PeerID {
 	var out []id.PeerID
-	for who, p := range e.peers {
+	for peerID, p := range e.peers {
 		if p.up && match(p) {
-			out = append(out, who)
+			out = append(out, peerID)
 		}
 	}
 	slices.SortFunc(out, id.PeerID.Compare)

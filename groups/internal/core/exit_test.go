@@ -69,16 +69,16 @@ func TestProcessExitReachesOtherSurvivors(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.formGroup("a", "b", "c", "d", "e")
-	sees, hears := c.node("d"), c.node("e")
+	detector, notified := c.node("d"), c.node("e")
 	for _, name := range []string{"a", "b", "c"} {
 		c.crash(c.node(name), true)
-		sees.eng.ProcessExited(c.now, c.node(name).eng.cfg.BootNonce)
-		sees.flush()
+		detector.eng.ProcessExited(c.now, c.node(name).eng.cfg.BootNonce)
+		detector.flush()
 	}
 	if !c.runUntil(10*time.Second, func() bool {
-		return sees.status.Online && hears.status.Online && len(sees.status.Members) == 2 && sees.status.HistoryID == hears.status.HistoryID
+		return detector.status.Online && notified.status.Online && len(detector.status.Members) == 2 && detector.status.HistoryID == notified.status.HistoryID
 	}) {
-		t.Errorf("d: %s; e: %s", sees.status.Reason, hears.status.Reason)
+		t.Errorf("d: %s; e: %s", detector.status.Reason, notified.status.Reason)
 	}
 }
 
@@ -90,9 +90,9 @@ func TestProcessExitReleasesVote(t *testing.T) {
 		c := newCluster()
 		n := c.start("a", func(cfg *Config) { cfg.Expect = 3 })
 		r := n.eng
-		founder := wire.Member{ID: 7, Peer: id.PeerID{7}, Nonce: 9, Durable: durable}
+		bootstrapping := wire.Member{ID: 7, Peer: id.PeerID{7}, Nonce: 9, Durable: durable}
 		r.bootstrapper.ballot.Voted = wire.Ballot{Round: 1, Who: 9}
-		r.bootstrapper.ballot.Value = wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{founder}}
+		r.bootstrapper.ballot.Value = wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{bootstrapping}}
 		r.bootstrapper.recordVote()
 		c.advance(time.Second)
 		if r.bootstrapper.ballot.Voted == (wire.Ballot{}) {

@@ -14,20 +14,20 @@ func TestExpel(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
 	c.formGroup("a", "b", "c")
-	var leader, asker, other *testNode
+	var leader, requester, other *testNode
 	for _, n := range c.nodes {
 		switch {
 		case n.eng.isLeader():
 			leader = n
-		case asker == nil:
-			asker = n
+		case requester == nil:
+			requester = n
 		default:
 			other = n
 		}
 	}
 	r := leader.eng
-	expel := func(g wire.HistoryID, who id.PeerID) {
-		r.Receive(c.now, asker.peer, &wire.Expel{HistoryID: g, Peer: who})
+	expel := func(g wire.HistoryID, peerID id.PeerID) {
+		r.Receive(c.now, requester.peer, &wire.Expel{HistoryID: g, Peer: peerID})
 		leader.flush()
 	}
 	gone := func() bool { return !r.table.Has(other.peer) }

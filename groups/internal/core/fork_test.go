@@ -13,7 +13,7 @@ import (
 
 // afterFork restarts three of five members without their logs, and returns when one survivor has just forked the
 // history and its announcements are in flight. lose selects messages to drop from the crash onward.
-func afterFork(t *testing.T, lose func(wire.Message) bool) (c *cluster, founder, other *testNode) {
+func afterFork(t *testing.T, lose func(wire.Message) bool) (c *cluster, bootstrapping, other *testNode) {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, 1)
 	c = newCluster()
@@ -53,13 +53,13 @@ func afterFork(t *testing.T, lose func(wire.Message) bool) (c *cluster, founder,
 func TestForkSurvivesCrashOfItsCreator(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	for moment := range 40 {
-		c, founder, other := afterFork(t, nil)
+		c, bootstrapping, other := afterFork(t, nil)
 		for range moment {
 			c.deliver()
 		}
-		c.crash(founder, true)
+		c.crash(bootstrapping, true)
 		c.advance(time.Second)
-		c.start(founder.name, nil)
+		c.start(bootstrapping.name, nil)
 		c.bondAll()
 		if !c.runUntil(30*time.Second, func() bool { return c.converged(5) }) {
 			t.Fatalf("%d messages after the fork: no group: %+v", moment, other.status)
@@ -82,11 +82,11 @@ func TestFollowForkWithLostAncestry(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			sent := 0
 			c, _, other := afterFork(t, func(m wire.Message) bool {
-				_, is := m.(*wire.Founded)
-				if is {
+				_, ok := m.(*wire.Founded)
+				if ok {
 					sent++
 				}
-				return is && sent <= lost
+				return ok && sent <= lost
 			})
 			if !c.runUntil(10*time.Second, func() bool { return c.converged(5) }) || !slices.Equal(other.log, []string{"x"}) {
 				t.Errorf("log = %q: %+v", other.log, other.status)

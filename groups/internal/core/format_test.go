@@ -75,21 +75,21 @@ func TestRecordsOfFormat1(t *testing.T) {
 // The encoding of states must not change between releases, because members compare their hashes.
 func TestStateBytes(t *testing.T) {
 	t.Parallel()
-	founder := wire.Member{ID: 300, Peer: id.PeerID{7}, Nonce: 400, Preference: 1, Durable: true}
+	bootstrapping := wire.Member{ID: 300, Peer: id.PeerID{7}, Nonce: 400, Preference: 1, Durable: true}
 	policy := Policy{Expect: 3, MaxVoters: 7, Merge: MergeSurface, Available: time.Minute, Revision: 2, Change: 9}
-	table := tableOf(founder)
+	table := tableOf(bootstrapping)
 	table.Apply(member.Op{Kind: member.Add, Member: wire.Member{ID: 301, Peer: id.PeerID{8}, Nonce: 401}})
 	table.Apply(member.Op{Kind: member.Add, Member: wire.Member{ID: 302, Peer: id.PeerID{9}, Nonce: 402}})
 	table.Apply(member.Op{Kind: member.Remove, Member: wire.Member{ID: 302}})
 	table.Sessions.Accept(400, 1)
 	s := State{
 		Ancestry: wire.Ancestry{
-			HistoryID: wire.HistoryID{1, 2}, Policy: policy, Forced: 1, Founders: []wire.Member{founder},
+			HistoryID: wire.HistoryID{1, 2}, Policy: policy, Forced: 1, Founders: []wire.Member{bootstrapping},
 			Parents: []wire.Parent{{HistoryID: wire.HistoryID{3}, Raft: 5, Last: 6, Term: 2, Commands: 4, Reason: wire.Ordered, Lossy: true}},
 		},
 		MergeState: genesis.MergeState{
 			Phase: genesis.Frozen, Attempt: 5, Into: wire.HistoryID{6}, Key: genesis.Key{Forced: 1, Commands: 8, ID: wire.HistoryID{4}},
-			Absorbed: []genesis.Absorption{{From: wire.HistoryID{5}, Attempt: 2, Booked: true, Commands: 5}},
+			Absorbed: []genesis.Absorption{{From: wire.HistoryID{5}, Attempt: 2, Finalized: true, Commands: 5}},
 		},
 		Policy: policy, Index: 600, Term: 3, Conf: &raftpb.ConfState{Voters: []uint64{300}, Learners: []uint64{301}}, UserIndex: 700, Time: 5 * clock.Resolution, Table: table,
 	}

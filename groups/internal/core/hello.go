@@ -33,12 +33,12 @@ type hellos struct {
 }
 
 // PeerUp implements Engine.
-func (r *Replica) PeerUp(now time.Duration, who id.PeerID, commands string) {
+func (r *Replica) PeerUp(now time.Duration, peerID id.PeerID, commands string) {
 	r.advance(now)
-	p := r.peers[who]
+	p := r.peers[peerID]
 	if p == nil {
 		p = new(peer)
-		r.peers[who] = p
+		r.peers[peerID] = p
 	}
 	r.lastBond++
 	*p = peer{up: true, bond: r.lastBond, upSince: r.now, lastSeen: r.now, commandType: commands,
@@ -47,39 +47,39 @@ func (r *Replica) PeerUp(now time.Duration, who id.PeerID, commands string) {
 	if r.stopped {
 		return
 	}
-	r.hellos.sendHello(who, false)
+	r.hellos.sendHello(peerID, false)
 	if r.rn == nil {
 		return
 	}
-	r.recoverer.onPeerUp(who)
+	r.recoverer.onPeerUp(peerID)
 	// Messages in flight to the member are lost, and it may have restarted. It needs the commit index, which an append
 	// carries and a heartbeat does not.
-	r.leader.probe(who)
+	r.leader.probe(peerID)
 	if r.isLeader() && r.fatal == nil {
-		for _, row := range r.table.ByPeer(who) {
+		for _, row := range r.table.ByPeer(peerID) {
 			r.rn.SnapshotFailed(row.ID) // resend the snapshot; the member resumes its fetch
 		}
 	}
 }
 
 // PeerDown implements Engine.
-func (r *Replica) PeerDown(now time.Duration, who id.PeerID, closed bool) {
+func (r *Replica) PeerDown(now time.Duration, peerID id.PeerID, closed bool) {
 	r.advance(now)
-	p := r.peers[who]
+	p := r.peers[peerID]
 	if p == nil || !p.up {
 		return
 	}
 	if p.hello != nil {
-		r.joiner.lastNonces[who] = p.hello.Nonce
+		r.joiner.lastNonces[peerID] = p.hello.Nonce
 	}
 	*p = peer{lastSeen: r.now, commandType: p.commandType, condition: p.condition, preference: p.preference}
 	r.membersChanged()
-	r.leader.probe(who)
-	if closed && !r.stopped && r.rn != nil && r.fatal == nil && r.lead != r.self && r.leaderPeer() == who {
+	r.leader.probe(peerID)
+	if closed && !r.stopped && r.rn != nil && r.fatal == nil && r.lead != r.self && r.leaderPeer() == peerID {
 		r.guard(r.election.onLeaderLost)
 	}
-	if r.table == nil || !r.table.Has(who) {
-		delete(r.peers, who)
+	if r.table == nil || !r.table.Has(peerID) {
+		delete(r.peers, peerID)
 	}
 }
 
@@ -87,22 +87,22 @@ func (r *Replica) PeerDown(now time.Duration, who id.PeerID, closed bool) {
 func (r *Replica) SetListedPeers(now time.Duration, peers []id.PeerID) {
 	r.advance(now)
 	r.joiner.listed = append(r.joiner.listed[:0], peers...)
-	maps.DeleteFunc(r.joiner.lastNonces, func(who id.PeerID, _ uint64) bool { return !slices.Contains(r.joiner.listed, who) })
+	maps.DeleteFunc(r.joiner.lastNonces, func(peerID id.PeerID, _ uint64) bool { return !slices.Contains(r.joiner.listed, peerID) })
 }
 
 // announce sends a new version of the hello to all peers, after a change that they must act on.
 func (h *hellos) announce() {
 	h.version++
 	h.announced = h.condition()
-	for _, who := range h.bonded() {
-		h.sendHello(who, false)
+	for _, peerID := range h.bonded() {
+		h.sendHello(peerID, false)
 	}
 }
 
 // sendHello sends a hello that also acknowledges the peer's latest hello. It requests a reply if ask is set or if the
 // peer has not acknowledged the current version.
-func (h *hellos) sendHello(who id.PeerID, ask bool) {
-	p := h.peers[who]
+func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
+	p := h.peers[peerID]
 	m := &wire.Hello{
 		Seq: h.version, Ask: ask || p.ackedVersion != h.version,
 		HistoryID: h.historyID, Nonce: h.cfg.BootNonce, Member: h.self, Preference: uint8(h.cfg.Preference),
@@ -122,9 +122,9 @@ func (h *hellos) sendHello(who id.PeerID, ask bool) {
 	if p.hello != nil {
 		m.Heard = p.hello.Seq
 	}
-	h.r.forker.sendAncestry(who)
-	h.send(who, m)
-	h.r.recoverer.sendQuorumLoss(who)
+	h.r.forker.sendAncestry(peerID)
+	h.send(peerID, m)
+	h.r.recoverer.sendQuorumLoss(peerID)
 }
 
 // condition returns the condition flags that this member announces.
@@ -147,8 +147,8 @@ func (h *hellos) condition() wire.Condition {
 func (h *hellos) tick() {
 	lost := h.rn != nil && h.lead == 0 && h.now-h.r.leaderChangedAt >= h.cfg.ElectionTimeout
 	due := h.bondedIf(func(p *peer) bool { return lost || p.ackedVersion != h.version || h.isOutsider(p) })
-	for _, who := range due {
-		h.sendHello(who, lost || h.isOutsider(h.peers[who]))
+	for _, peerID := range due {
+		h.sendHello(peerID, lost || h.isOutsider(h.peers[peerID]))
 	}
 }
 
@@ -160,8 +160,8 @@ func (h *hellos) announceLeader() {
 	if h.leaderChanged = false; h.lead == 0 {
 		return
 	}
-	for _, who := range h.bondedIf(h.isOutsider) {
-		h.sendHello(who, false)
+	for _, peerID := range h.bondedIf(h.isOutsider) {
+		h.sendHello(peerID, false)
 	}
 }
 

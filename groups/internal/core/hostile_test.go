@@ -137,7 +137,7 @@ func TestWrongSenders(t *testing.T) {
 	}{
 		"a follower in another's name":         {f, vote(g.eng.self, l.eng.self)},
 		"the leader in its own name to itself": {l, vote(l.eng.self, l.eng.self)},
-		"a stranger's id":                      {f, vote(12345, l.eng.self)},
+		"a non-member's id":                    {f, vote(12345, l.eng.self)},
 		"no id":                                {f, vote(0, l.eng.self)},
 		"to another member":                    {f, vote(f.eng.self, g.eng.self)},
 		"of another history":                   {f, &wire.Raft{HistoryID: wire.HistoryID{1}, Msg: vote(f.eng.self, l.eng.self).Msg}},
@@ -152,7 +152,7 @@ func TestWrongSenders(t *testing.T) {
 		"an acknowledgment from a follower":    {f, &wire.Ack{HistoryID: l.eng.historyID, First: 1, Calls: math.MaxUint64, Index: 1}},
 		"a pulse in the leader's name":         {f, &wire.Pulse{Member: l.eng.self, Term: term}},
 		"a pulse in another's name":            {f, &wire.Pulse{Member: g.eng.self, Term: term + 1}},
-		"a pulse of a stranger":                {f, &wire.Pulse{Member: 12345, Term: term + 1}},
+		"a pulse of a non-member":              {f, &wire.Pulse{Member: 12345, Term: term + 1}},
 		"a pulse without a term":               {f, &wire.Pulse{Member: f.eng.self}},
 		"a pulse response of a future term":    {f, &wire.Pulsed{Term: term + 1}},
 		"an invalid policy":                    {f, &wire.SetPolicy{HistoryID: l.eng.historyID, Policy: Policy{Revision: 1}}},
@@ -358,6 +358,6 @@ func TestSilentAndTalkativePeers(t *testing.T) {
 var somePolicy = Policy{Expect: 1, MaxVoters: 5}
 
 // ancestryOf returns the ancestry of a history with one initial voter.
-func ancestryOf(g wire.HistoryID, founder uint64) wire.Ancestry {
-	return wire.Ancestry{HistoryID: g, Founders: []wire.Member{{ID: founder}}, Policy: somePolicy}
+func ancestryOf(g wire.HistoryID, bootstrapping uint64) wire.Ancestry {
+	return wire.Ancestry{HistoryID: g, Founders: []wire.Member{{ID: bootstrapping}}, Policy: somePolicy}
 }

@@ -93,8 +93,8 @@ func (j *joiner) next() joinStep {
 	selfReluctant, me := j.rank(j.cfg.Self, uint8(j.cfg.Preference))
 	rank := 0
 	silent := false // a newly bonded peer has not sent its hello yet
-	for _, who := range j.bonded() {
-		p := j.peers[who]
+	for _, peerID := range j.bonded() {
+		p := j.peers[peerID]
 		h := p.hello
 		if h == nil || j.hasEnded(h.HistoryID) {
 			silent = silent || h == nil && j.now < p.upSince+j.cfg.BootstrapDelay
@@ -108,7 +108,7 @@ func (j *joiner) next() joinStep {
 			continue
 		}
 		voters++
-		if reluctant, hash := j.rank(who, h.Preference); compareRank(reluctant, hash, selfReluctant, me) < 0 {
+		if reluctant, hash := j.rank(peerID, h.Preference); compareRank(reluctant, hash, selfReluctant, me) < 0 {
 			rank++
 		}
 	}
@@ -136,8 +136,8 @@ func (j *joiner) bootstrapDelay() time.Duration {
 
 // listedPeerMissing reports whether the catalog lists a peer that has not sent a hello yet and so may have a history.
 func (j *joiner) listedPeerMissing() bool {
-	for _, who := range j.listed {
-		if p := j.peers[who]; who != j.cfg.Self && (p == nil || !p.up || p.hello == nil) {
+	for _, peerID := range j.listed {
+		if p := j.peers[peerID]; peerID != j.cfg.Self && (p == nil || !p.up || p.hello == nil) {
 			return true
 		}
 	}
@@ -182,8 +182,8 @@ func (j *joiner) best() (best *wire.Hello) {
 	}
 	successor := j.mergedInto(j.successor)
 	joinable, _ := j.r.conflicts.joinable()
-	for _, who := range j.bonded() {
-		h := j.peers[who].hello
+	for _, peerID := range j.bonded() {
+		h := j.peers[peerID].hello
 		if h == nil || h.HistoryID.IsZero() || h.Leader.IsZero() || j.hasEnded(h.HistoryID) ||
 			!j.bondedWith(h.Leader) || j.canApply(h.Types.Last()) != nil ||
 			!joinable(h) {
@@ -193,7 +193,7 @@ func (j *joiner) best() (best *wire.Hello) {
 			best = h
 			break
 		}
-		if best == nil || best.Frozen && !h.Frozen || best.Frozen == h.Frozen && keyOf(h).Beats(keyOf(best)) {
+		if best == nil || best.Frozen && !h.Frozen || best.Frozen == h.Frozen && keyOf(h).Outranks(keyOf(best)) {
 			best = h
 		}
 	}
@@ -311,8 +311,8 @@ func (j *joiner) tickObstacles() {
 	}
 	// The members that slow discovery has just listed get one bootstrap delay to connect before they are reported.
 	connecting := j.delayedTo > j.unjoinedSince && j.now < j.delayedTo+2*j.cfg.BootstrapDelay
-	lasting := func(o Obstacle) bool { return j.blocks(o) && !o.Discovery && !(connecting && o.Listed && !o.Rejected) }
-	j.setBlocked(overdue, overdue && (j.wasRemoved() || slices.ContainsFunc(j.obstacles, lasting)))
+	persistent := func(o Obstacle) bool { return j.blocks(o) && !o.Discovery && !(connecting && o.Listed && !o.Rejected) }
+	j.setBlocked(overdue, overdue && (j.wasRemoved() || slices.ContainsFunc(j.obstacles, persistent)))
 }
 
 // pendingDiscovery describes what discovery is waiting for, if that keeps this member from bootstrapping the group.

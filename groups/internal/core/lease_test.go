@@ -90,7 +90,7 @@ func TestPromiseWaitsForDisk(t *testing.T) {
 	leader, f := c.leader(), c.followers()[0]
 	promises := 0
 	c.onMessage = func(m wire.Message) {
-		if _, is := m.(*wire.Leased); is {
+		if _, ok := m.(*wire.Leased); ok {
 			promises++
 		}
 	}
@@ -137,7 +137,7 @@ func TestLease(t *testing.T) {
 	leader, fs = c.leader(), c.followers()
 	consent := false
 	c.onSend = func(_ *testNode, e Envelope) {
-		if m, is := e.Message.(*wire.Raft); is && m.Msg.GetType() == raftpb.MsgTimeoutNow {
+		if m, ok := e.Message.(*wire.Raft); ok && m.Msg.GetType() == raftpb.MsgTimeoutNow {
 			consent = true
 			if leader.hasLease() {
 				t.Error("the leader kept its lease during a transfer")
@@ -195,8 +195,8 @@ func TestNewLeaderHasNoLeaseYet(t *testing.T) {
 	t.Parallel()
 	c := newLeasedCluster(t)
 	c.drop = func(m wire.Message) bool { // drop acknowledgments of the new leader's entries
-		x, is := m.(*wire.Raft)
-		return is && x.Msg.GetType() == raftpb.MsgAppResp
+		x, ok := m.(*wire.Raft)
+		return ok && x.Msg.GetType() == raftpb.MsgAppResp
 	}
 	c.crash(c.leader(), true)
 	if !c.runUntil(5*time.Second, func() bool { return c.leader() != nil && len(c.leader().eng.leases.held.granted) > 0 }) {
@@ -220,7 +220,7 @@ func TestNoPromiseAfterVote(t *testing.T) {
 	voter, rival := fs[0], fs[1]
 	promises := 0
 	c.onMessage = func(m wire.Message) {
-		if _, is := m.(*wire.Leased); is {
+		if _, ok := m.(*wire.Leased); ok {
 			promises++
 		}
 	}

@@ -302,7 +302,9 @@ func (d *departure) recordAbsent(row *member.Row) {
 
 // awaitsAbsent reports whether a member was recently removed for silence and has not reconnected.
 func (d *departure) awaitsAbsent() bool {
-	maps.DeleteFunc(d.absent, func(who id.PeerID, at time.Duration) bool { return d.bondedWith(who) || d.now-at >= absentTimeout })
+	maps.DeleteFunc(d.absent, func(peerID id.PeerID, at time.Duration) bool {
+		return d.bondedWith(peerID) || d.now-at >= absentTimeout
+	})
 	return len(d.absent) > 0 && d.userIndex > 0
 }
 

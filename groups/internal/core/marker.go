@@ -156,12 +156,12 @@ func (ms *markers) force() {
 		return
 	}
 	run := Apply{RaftIndex: ms.r.offset + ms.delivered, Term: term}
-	run.Marker = ms.take(ms.delivered, term, ms.cfg.ChunkBytes, true)
+	run.Marker = ms.newMarker(ms.delivered, term, ms.cfg.ChunkBytes, true)
 	ms.r.deliver(run)
 }
 
-// take returns a request for the driver to take a snapshot at the given position.
-func (ms *markers) take(index, term uint64, chunk int, forced bool) *Marker {
+// newMarker returns a request for the driver to take a snapshot at the given position.
+func (ms *markers) newMarker(index, term uint64, chunk int, forced bool) *Marker {
 	sn := ms.r.snapshots.add(snapshot{index: index, term: term, userIndex: ms.userIndex, conf: ms.conf, forced: forced})
 	return &Marker{ID: sn.id, Index: index, Chunk: chunk, State: ms.stateAt(index, term).Encode()}
 }
@@ -211,7 +211,7 @@ func (ms *markers) commit(e *raftpb.Entry, payload []byte, out *Apply) error {
 func (ms *markers) takeMarker(e *raftpb.Entry, chunk int, out *Apply) {
 	ms.proposed, ms.latest, ms.r.snapshots.bytesAtMarker = 0, e.GetIndex(), ms.r.snapshots.loggedBytes
 	if ms.cfg.Snapshots && !ms.r.snapshots.starved() {
-		out.Marker = ms.take(e.GetIndex(), e.GetTerm(), chunk, false)
+		out.Marker = ms.newMarker(e.GetIndex(), e.GetTerm(), chunk, false)
 	}
 }
 

@@ -90,9 +90,9 @@ func (r *membership) peerOf(member uint64) (id.PeerID, bool) {
 	if row := r.table.Get(member); row != nil {
 		return row.Peer, true
 	}
-	for who, p := range r.peers {
+	for peerID, p := range r.peers {
 		if h := p.hello; h != nil && h.Member == member && h.HistoryID == r.historyID {
-			return who, true // member IDs are random, so only one peer matches
+			return peerID, true // member IDs are random, so only one peer matches
 		}
 	}
 	return id.PeerID{}, false
@@ -115,14 +115,14 @@ func (r *membership) reachableLeader() (id.PeerID, bool) {
 	if r.rn == nil || r.lead == 0 {
 		return id.PeerID{}, false
 	}
-	who := r.leaderPeer()
-	if who == r.cfg.Self {
-		return who, true
+	peerID := r.leaderPeer()
+	if peerID == r.cfg.Self {
+		return peerID, true
 	}
-	if !r.bondedWith(who) {
+	if !r.bondedWith(peerID) {
 		return id.PeerID{}, false
 	}
-	return who, true
+	return peerID, true
 }
 
 // pathTo returns the current path to the leader's node.

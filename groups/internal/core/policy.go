@@ -112,7 +112,7 @@ func (pm *policyManager) process(q *Request) (a Response, done bool) {
 		a.Outcome, a.Failure = FailedFenced, "the group no longer accepts commands"
 		return a, true
 	case q.canceled:
-		a.Outcome, a.Failure = q.outcome(FailedCancelled), "the request was canceled"
+		a.Outcome, a.Failure = q.outcome(FailedCanceled), "the request was canceled"
 		return a, true
 	case !reachable && pm.now-max(q.since, pm.r.leaderlessSince()) >= pm.cfg.Patience:
 		a.Outcome, a.Failure = q.outcome(FailedOffline), pm.r.reporter.why()

@@ -158,8 +158,8 @@ func (q *Quiescence) HandlePulsed(from id.PeerID, m *wire.Pulsed) bool {
 
 // MarkAlive records a message of the current term from a peer. It returns false if the peer is not in Peers.
 func (q *Quiescence) MarkAlive(from id.PeerID) bool {
-	for i, who := range q.Peers {
-		if who == from {
+	for i, peerID := range q.Peers {
+		if peerID == from {
 			q.lastHeard[i] = q.ticks
 			if !q.IsLeader {
 				q.contact.record(q.Leader, q.Term, q.HeartbeatTicks)
@@ -183,8 +183,8 @@ func (r *Replica) Wake(now time.Duration, x *Quiescence) {
 func (q *quiescer) wake(x *Quiescence) {
 	q.r.election.contact = x.contact
 	oldest := x.oldest()
-	for i, who := range x.Peers {
-		if p := q.peers[who]; p != nil && p.up && x.lastHeard[i] > 0 {
+	for i, peerID := range x.Peers {
+		if p := q.peers[peerID]; p != nil && p.up && x.lastHeard[i] > 0 {
 			p.lastSeen = max(p.lastSeen, q.now-time.Duration(x.ticks-x.lastHeard[i])*q.cfg.Tick)
 			if !x.IsLeader {
 				q.lastLeaderContact = max(q.lastLeaderContact, p.lastSeen)

@@ -28,33 +28,33 @@ type raftNode struct {
 	mayBeReady bool // raft has received input since HasReady last returned false
 }
 
-// touch sets mayBeReady and returns the RawNode.
-func (l *raftNode) touch() *raft.RawNode {
+// markDirty sets mayBeReady and returns the RawNode.
+func (l *raftNode) markDirty() *raft.RawNode {
 	l.mayBeReady = true
 	return l.RawNode
 }
 
 // The following wrappers ignore errors. Input that raft rejects is dropped, like a message lost in the network.
 
-func (l *raftNode) Step(m *raftpb.Message) { _ = l.touch().Step(m) }
+func (l *raftNode) Step(m *raftpb.Message) { _ = l.markDirty().Step(m) }
 
-func (l *raftNode) Campaign() { _ = l.touch().Campaign() }
+func (l *raftNode) Campaign() { _ = l.markDirty().Campaign() }
 
-func (l *raftNode) ForgetLeader() { _ = l.touch().ForgetLeader() }
+func (l *raftNode) ForgetLeader() { _ = l.markDirty().ForgetLeader() }
 
-func (l *raftNode) Tick() { l.touch().Tick() }
+func (l *raftNode) Tick() { l.markDirty().Tick() }
 
-func (l *raftNode) ReadIndex(context []byte) { l.touch().ReadIndex(context) }
+func (l *raftNode) ReadIndex(context []byte) { l.markDirty().ReadIndex(context) }
 
-func (l *raftNode) TransferLeader(to uint64) { l.touch().TransferLeader(to) }
+func (l *raftNode) TransferLeader(to uint64) { l.markDirty().TransferLeader(to) }
 
-func (l *raftNode) ReportUnreachable(m uint64) { l.touch().ReportUnreachable(m) }
+func (l *raftNode) ReportUnreachable(m uint64) { l.markDirty().ReportUnreachable(m) }
 
 // SnapshotFailed makes raft retry the snapshot for member m after its next heartbeat response.
-func (l *raftNode) SnapshotFailed(m uint64) { l.touch().ReportSnapshot(m, raft.SnapshotFailure) }
+func (l *raftNode) SnapshotFailed(m uint64) { l.markDirty().ReportSnapshot(m, raft.SnapshotFailure) }
 
 func (l *raftNode) ApplyConfChange(c raftpb.ConfChangeI) *raftpb.ConfState {
-	return l.touch().ApplyConfChange(c)
+	return l.markDirty().ApplyConfChange(c)
 }
 
 // Propose appends an entry to the log. It returns false, with no effect, if too much data is uncommitted or a
@@ -208,8 +208,8 @@ func (r *membership) coalesce(to id.PeerID, m *raftpb.Message) bool {
 		if e.To != to {
 			continue
 		}
-		last, is := e.Message.(*wire.Raft)
-		if !is || last.HistoryID != r.historyID || !supersedes(m, last.Msg) {
+		last, ok := e.Message.(*wire.Raft)
+		if !ok || last.HistoryID != r.historyID || !supersedes(m, last.Msg) {
 			return false
 		}
 		e.Message = r.withTime(m)

@@ -105,7 +105,7 @@ func panics(f func()) (did bool) {
 	return false
 }
 
-// A sole voter answers ReadIndex before it has committed an entry of its term, with an index that may precede
+// A sole voter responds to ReadIndex before it has committed an entry of its term, with an index that may precede
 // acknowledged entries (raft#105, etcd#7331). The engine waits for that commit (ownTermCommitted).
 func TestRaftReadsBeforeOwnTerm(t *testing.T) {
 	n := newNode(t, 1)

@@ -42,13 +42,13 @@ type recoveryRounds struct {
 
 // recoveryRound is a round that this member coordinates.
 type recoveryRound struct {
-	round     uint64 // ID of the round
-	reason    wire.Reason
-	dryRun    bool // only collect reports; do not pause or fork
-	startedAt time.Duration
-	asked     []id.PeerID
-	reports   map[id.PeerID]*wire.LogReport // reports from the peers in asked
-	request   *Request                      // the operator's request, or nil for an automatic recovery
+	round        uint64 // ID of the round
+	reason       wire.Reason
+	dryRun       bool // only collect reports; do not pause or fork
+	startedAt    time.Duration
+	participants []id.PeerID
+	reports      map[id.PeerID]*wire.LogReport // reports from the peers in asked
+	request      *Request                      // the operator's request, or nil for an automatic recovery
 }
 
 // pause is a member's promise to take no part in writes or elections during a recovery round, and to follow the
@@ -73,14 +73,14 @@ func (rr *recoveryRounds) idle() bool { return rr.own == nil && !rr.paused() }
 // start asks the reachable members to pause writes and report their last entry.
 func (rr *recoveryRounds) start(reason wire.Reason, survivors []id.PeerID, q *Request) {
 	m := &recoveryRound{
-		round: rr.newRoundID(), reason: reason, startedAt: rr.now, asked: survivors,
+		round: rr.newRoundID(), reason: reason, startedAt: rr.now, participants: survivors,
 		reports: make(map[id.PeerID]*wire.LogReport), request: q,
 	}
 	m.dryRun = q != nil && q.Kind == RequestPlan
 	rr.own = m
 	rr.notBefore = rr.now + roundInterval
-	for _, who := range survivors {
-		rr.send(who, &wire.RecoveryRound{
+	for _, peerID := range survivors {
+		rr.send(peerID, &wire.RecoveryRound{
 			HistoryID: rr.historyID, Round: m.round, Reason: reason, Peek: m.dryRun, Known: rr.delivered,
 			Ended: rr.r.recoverer.endedMembers(),
 		})
@@ -139,7 +139,7 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 		// it may never obtain the proof itself. Neither must a member that has no quorum without the coordinator, whose
 		// log may be committed further than it knows.
 		current := !rr.replaying() // this member knows the current voters
-		s.Refused = !(current && lost) && (hasLeader || rr.commitIndex > m.Known && !(current && rr.indispensable(from)))
+		s.Refused = !(current && lost) && (hasLeader || rr.commitIndex > m.Known && !(current && rr.inEveryQuorum(from)))
 	case m.Reason == wire.Availability:
 		s.Refused = rr.policy.Available == 0 || hasLeader
 	default:
@@ -154,22 +154,22 @@ func (rr *recoveryRounds) onRecoveryRound(from id.PeerID, m *wire.RecoveryRound)
 	rr.send(from, s)
 }
 
-// indispensable reports whether every quorum of the known voters includes the peer's current member. If so, that member
+// inEveryQuorum reports whether every quorum of the known voters includes the peer's current member. If so, that member
 // has every acknowledged entry.
-func (rr *recoveryRounds) indispensable(who id.PeerID) bool {
-	h := rr.peers[who].hello
+func (rr *recoveryRounds) inEveryQuorum(peerID id.PeerID) bool {
+	h := rr.peers[peerID].hello
 	if h == nil || h.HistoryID != rr.historyID {
 		return false
 	}
 	row, voters := rr.table.Get(h.Member), rr.table.Voters()
-	return row != nil && row.Voter && row.Peer == who && voters-1 < voters/2+1
+	return row != nil && row.Voter && row.Peer == peerID && voters-1 < voters/2+1
 }
 
 // hasPriority reports whether this member's own round takes priority over another member's round, so that only one of
 // them forks. The coordinator that has delivered more entries wins, and then the lower peer ID.
 func (rr *recoveryRounds) hasPriority(from id.PeerID, m *wire.RecoveryRound) bool {
 	x := rr.own
-	if x == nil || x.dryRun || !slices.Contains(x.asked, from) {
+	if x == nil || x.dryRun || !slices.Contains(x.participants, from) {
 		return false
 	}
 	return rr.delivered > m.Known || rr.delivered == m.Known && rr.cfg.Self.Compare(from) < 0
@@ -183,7 +183,7 @@ func (rr *recoveryRounds) onRecoveryAbort(m *wire.RecoveryAbort) {
 // onLogReport records a member's report for this member's round.
 func (rr *recoveryRounds) onLogReport(from id.PeerID, m *wire.LogReport) {
 	x := rr.own
-	if x == nil || m.Round != x.round || !slices.Contains(x.asked, from) {
+	if x == nil || m.Round != x.round || !slices.Contains(x.participants, from) {
 		return
 	}
 	x.reports[from] = m
@@ -214,8 +214,8 @@ func (rr *recoveryRounds) abort(failure string) {
 	rr.own = nil
 	if !m.dryRun {
 		rr.unpause(m.round)
-		for _, who := range m.asked {
-			rr.send(who, &wire.RecoveryAbort{HistoryID: rr.historyID, Round: m.round})
+		for _, peerID := range m.participants {
+			rr.send(peerID, &wire.RecoveryAbort{HistoryID: rr.historyID, Round: m.round})
 		}
 	}
 	if m.request != nil {
@@ -230,7 +230,7 @@ func (rr *recoveryRounds) abort(failure string) {
 // finish forks the history, or asks the best survivor to do so, once all reports have arrived.
 func (rr *recoveryRounds) finish() {
 	m := rr.own
-	if len(m.reports) < len(m.asked) {
+	if len(m.reports) < len(m.participants) {
 		return
 	}
 	if m.dryRun {
@@ -260,16 +260,16 @@ func (rr *recoveryRounds) failRequest(why string) {
 // planOf computes the recovery plan from the reports of a round.
 func (rr *recoveryRounds) planOf(m *recoveryRound) *Plan {
 	reports := []Survivor{survivor(rr.cfg.Self, rr.logReport(m.round))}
-	for _, who := range m.asked {
-		if s := m.reports[who]; s != nil {
-			reports = append(reports, survivor(who, s))
+	for _, peerID := range m.participants {
+		if s := m.reports[peerID]; s != nil {
+			reports = append(reports, survivor(peerID, s))
 		}
 	}
-	return rr.plan(reports, len(m.reports) == len(m.asked))
+	return rr.plan(reports, len(m.reports) == len(m.participants))
 }
 
-func survivor(who id.PeerID, s *wire.LogReport) Survivor {
-	return Survivor{Peer: who, Member: s.Member, Term: s.Term, Last: s.Last, Commands: s.Commands}
+func survivor(peerID id.PeerID, s *wire.LogReport) Survivor {
+	return Survivor{Peer: peerID, Member: s.Member, Term: s.Term, Last: s.Last, Commands: s.Commands}
 }
 
 // plan computes the recovery plan. all means that every member that was asked has reported.

@@ -38,7 +38,7 @@ func TestRejectionAbortsRound(t *testing.T) {
 				notified++
 			}
 		}
-		if want := len(m.asked); !dryRun && notified != want || dryRun && notified > 0 {
+		if want := len(m.participants); !dryRun && notified != want || dryRun && notified > 0 {
 			t.Errorf("%d of %d participants were sent RecoveryAbort (dry run = %v)", notified, want, dryRun)
 		}
 	}
@@ -126,7 +126,7 @@ func TestBetterInformedMemberRejectsRound(t *testing.T) {
 			}
 			var response *wire.LogReport
 			c.onMessage = func(m wire.Message) {
-				if s, is := m.(*wire.LogReport); is {
+				if s, ok := m.(*wire.LogReport); ok {
 					response = s
 				}
 			}
@@ -168,7 +168,7 @@ func TestFollowersStartNoRound(t *testing.T) {
 	f.eng.recoverer.recheck = true
 	rounds := 0
 	c.onMessage = func(m wire.Message) {
-		if _, is := m.(*wire.RecoveryRound); is {
+		if _, ok := m.(*wire.RecoveryRound); ok {
 			rounds++
 		}
 	}
@@ -178,7 +178,7 @@ func TestFollowersStartNoRound(t *testing.T) {
 	}
 	rejected := false
 	c.onMessage = func(m wire.Message) {
-		if s, is := m.(*wire.LogReport); is {
+		if s, ok := m.(*wire.LogReport); ok {
 			rejected = s.Refused
 		}
 	}
@@ -276,7 +276,7 @@ func TestPlanAndForkAgreeOnLosses(t *testing.T) {
 		}
 		plan := ask(&Request{Kind: RequestPlan}).Plan
 		if plan == nil || !plan.Needed {
-			t.Fatalf("of %d members one is left, and the plan is %+v", len(names), plan)
+			t.Fatalf("1 of %d members remains: plan = %+v, want Needed", len(names), plan)
 		}
 		if want := len(names) == 2; plan.Lossless != want {
 			t.Errorf("%d of %d voters are away, but Lossless = %v", len(names)-1, len(names), plan.Lossless)
@@ -286,7 +286,7 @@ func TestPlanAndForkAgreeOnLosses(t *testing.T) {
 		}
 		parents := a.eng.ancestry.Parents
 		if len(parents) != 1 || parents[0].Lossy == plan.Lossless {
-			t.Errorf("of %d members one is left: Lossless = %v, but the parents are %+v", len(names), plan.Lossless, parents)
+			t.Errorf("1 of %d members remains: Lossless = %v, but the parents are %+v", len(names), plan.Lossless, parents)
 		}
 	}
 }

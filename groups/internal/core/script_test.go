@@ -325,14 +325,14 @@ func (s *script) status() string {
 		if len(st.Members) > 0 {
 			var voters, others []string
 			for _, m := range st.Members {
-				who := s.byPeer(m.Peer).name
+				label := s.byPeer(m.Peer).name
 				if !m.Reachable {
-					who += "?"
+					label += "?"
 				}
 				if m.Voter {
-					voters = append(voters, who)
+					voters = append(voters, label)
 				} else {
-					others = append(others, who)
+					others = append(others, label)
 				}
 			}
 			slices.Sort(voters)
@@ -356,8 +356,8 @@ func (s *script) status() string {
 			for i, m := range st.Missing {
 				reason += []string{"; missing: ", ", "}[min(i, 1)] + m.Peer.Short() + " (" + m.Reason + ")"
 			}
-			if st.Outlook != "" {
-				reason += "; " + st.Outlook
+			if st.NextStep != "" {
+				reason += "; " + st.NextStep
 			}
 			for short, is := range name {
 				reason = strings.ReplaceAll(reason, short, is)

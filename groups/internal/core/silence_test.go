@@ -34,7 +34,7 @@ func TestSilentLeader(t *testing.T) {
 		c.configure = func(cfg *Config) { cfg.RTT = func(id.PeerID) time.Duration { return x.rtt } }
 		c.formGroup("a", "b", "c")
 		leader, follower := c.leader(), c.followers()[0].eng
-		beat := func() { // wait for the next heartbeat
+		heartbeat := func() { // wait for the next heartbeat
 			for _, ticks := range []int{4, 0} {
 				if !c.runUntil(time.Second, func() bool { return follower.election.contact.ticks == ticks }) {
 					t.Fatalf("%s: no heartbeat from the leader", x.name)
@@ -42,7 +42,7 @@ func TestSilentLeader(t *testing.T) {
 			}
 		}
 		if x.late > 0 {
-			beat()
+			heartbeat()
 			leader.dead = true
 			c.advance(x.late)
 			leader.dead = false
@@ -51,7 +51,7 @@ func TestSilentLeader(t *testing.T) {
 		if c.leader() != leader {
 			t.Fatalf("%s: the leader was replaced during its temporary silence", x.name)
 		}
-		beat()
+		heartbeat()
 		start := c.now
 		leader.dead = true
 		if !c.runUntil(x.maxDelay, func() bool { return c.leader() != nil }) || c.now-start < x.minDelay {
@@ -130,8 +130,8 @@ func TestCandidateLacksEntries(t *testing.T) {
 		leader.dead = true
 		asked := false
 		c.onMessage = func(m wire.Message) {
-			x, is := m.(*wire.Raft)
-			asked = asked || is && x.Msg.GetType() == raftpb.MsgPreVote
+			x, ok := m.(*wire.Raft)
+			asked = asked || ok && x.Msg.GetType() == raftpb.MsgPreVote
 		}
 		if !c.runUntil(5*time.Second, func() bool { return asked }) {
 			t.Fatalf("round %d: no voter campaigned", round)

@@ -116,7 +116,7 @@ func (s *snapshots) newID() uint64 {
 // add adds a snapshot, evicting another if there are too many.
 func (s *snapshots) add(sn snapshot) *snapshot {
 	if len(s.all) >= maxSnapshots {
-		i := s.leastNeeded()
+		i := s.evictionCandidate()
 		sn.replaces = !s.all[i].written
 		s.drop(i)
 	}
@@ -132,7 +132,7 @@ func (s *snapshots) starved() bool {
 	if !s.persistent || len(s.all) < maxSnapshots {
 		return false
 	}
-	sn := s.all[s.leastNeeded()]
+	sn := s.all[s.evictionCandidate()]
 	return !sn.written && sn.replaces
 }
 
@@ -244,8 +244,8 @@ func (s *snapshots) superseded(i int) bool {
 	return false
 }
 
-// leastNeeded returns the position of the snapshot to evict: the oldest, unless the log may depend on it.
-func (s *snapshots) leastNeeded() int {
+// evictionCandidate returns the position of the snapshot to evict: the oldest, unless the log may depend on it.
+func (s *snapshots) evictionCandidate() int {
 	if !s.persistent || s.superseded(0) {
 		return 0
 	}

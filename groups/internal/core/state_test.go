@@ -27,10 +27,10 @@ func drawMember(t *rapid.T) wire.Member {
 func TestStateEncoding(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		founder := drawMember(t)
-		make2 := func() [2]*member.Table { return [2]*member.Table{tableOf(founder), tableOf(founder)} }
-		tables := make2()
-		conf := &raftpb.ConfState{Voters: []uint64{founder.ID}, AutoLeave: new(bool)}
+		voter := drawMember(t)
+		newTables := func() [2]*member.Table { return [2]*member.Table{tableOf(voter), tableOf(voter)} }
+		tables := newTables()
+		conf := &raftpb.ConfState{Voters: []uint64{voter.ID}, AutoLeave: new(bool)}
 		for range rapid.IntRange(0, 20).Draw(t, "members") {
 			m := drawMember(t)
 			promote, calls := rapid.Bool().Draw(t, "promote"), rapid.IntRange(0, 5).Draw(t, "calls")
@@ -50,7 +50,7 @@ func TestStateEncoding(t *testing.T) {
 			conf.Learners = append(conf.Learners, m.ID)
 		}
 		s := &State{
-			Ancestry: wire.Ancestry{HistoryID: wire.HistoryID{1, 2}, Founders: []wire.Member{founder}, Policy: drawPolicy(t)}, Policy: drawPolicy(t), MergeState: drawMergeState(t), Index: rapid.Uint64Range(1, 1<<62).Draw(t, "index"),
+			Ancestry: wire.Ancestry{HistoryID: wire.HistoryID{1, 2}, Founders: []wire.Member{voter}, Policy: drawPolicy(t)}, Policy: drawPolicy(t), MergeState: drawMergeState(t), Index: rapid.Uint64Range(1, 1<<62).Draw(t, "index"),
 			Term: rapid.Uint64Range(1, 1<<62).Draw(t, "term"), Conf: conf, UserIndex: rapid.Uint64().Draw(t, "user"), Time: clock.Time(rapid.Int64Range(0, int64(clock.MaxTime)).Draw(t, "time")), Table: tables[0],
 		}
 		twin := *s
@@ -81,8 +81,8 @@ func TestStateEncoding(t *testing.T) {
 	})
 }
 
-func tableOf(founder wire.Member) *member.Table {
-	return member.NewTable([]wire.Member{founder}, member.NewSessions(0))
+func tableOf(voter wire.Member) *member.Table {
+	return member.NewTable([]wire.Member{voter}, member.NewSessions(0))
 }
 
 func drawMergeState(t *rapid.T) genesis.MergeState {
@@ -91,7 +91,7 @@ func drawMergeState(t *rapid.T) genesis.MergeState {
 		Key: genesis.Key{Forced: 1, Commands: rapid.Uint64().Draw(t, "commands"), ID: wire.HistoryID{4}},
 	}
 	for i := range rapid.IntRange(0, 3).Draw(t, "absorbed") {
-		l.Absorbed = append(l.Absorbed, genesis.Absorption{From: wire.HistoryID{byte(i)}, Attempt: 2, Booked: i%2 == 0, Commands: 5})
+		l.Absorbed = append(l.Absorbed, genesis.Absorption{From: wire.HistoryID{byte(i)}, Attempt: 2, Finalized: i%2 == 0, Commands: 5})
 	}
 	return l
 }
@@ -99,8 +99,8 @@ func drawMergeState(t *rapid.T) genesis.MergeState {
 func apply(t *member.Table, op member.Op) { t.Apply(op) }
 
 func FuzzDecodeState(f *testing.F) {
-	founder := wire.Member{ID: 7, Peer: id.PeerID{1}}
-	s := &State{Ancestry: ancestryOf(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: &raftpb.ConfState{Voters: []uint64{7}}, UserIndex: 3, Table: tableOf(founder)}
+	voter := wire.Member{ID: 7, Peer: id.PeerID{1}}
+	s := &State{Ancestry: ancestryOf(wire.HistoryID{1}, 7), Index: 5, Term: 2, Conf: &raftpb.ConfState{Voters: []uint64{7}}, UserIndex: 3, Table: tableOf(voter)}
 	f.Add(s.Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeState(b)
@@ -139,8 +139,8 @@ func TestConfOK(t *testing.T) {
 
 func TestStateConsistent(t *testing.T) {
 	t.Parallel()
-	founder := wire.Member{ID: 7, Peer: id.PeerID{1}}
-	table := tableOf(founder)
+	voter := wire.Member{ID: 7, Peer: id.PeerID{1}}
+	table := tableOf(voter)
 	table.Apply(member.Op{Kind: member.Add, Member: wire.Member{ID: 8, Peer: id.PeerID{2}}})
 	for _, c := range []struct {
 		conf *raftpb.ConfState

@@ -19,7 +19,7 @@ func TestRecoveryWithConflictingEntry(t *testing.T) {
 	c.formGroup("a", "b", "c", "d", "e")
 	a := c.leader()
 	var drop func(m *raftpb.Message) bool
-	c.drop = func(m wire.Message) bool { r, is := m.(*wire.Raft); return is && drop(r.Msg) }
+	c.drop = func(m wire.Message) bool { r, ok := m.(*wire.Raft); return ok && drop(r.Msg) }
 	involves := func(n *testNode, m *raftpb.Message) bool { return n.eng.self == m.GetFrom() || n.eng.self == m.GetTo() }
 
 	// Only a has the entry. Then f is elected, and only f has the first entry of its term.
@@ -69,7 +69,7 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 		for len(c.queue) > 0 {
 			p := c.queue[0]
 			c.queue = c.queue[1:]
-			if r, is := p.m.(*wire.Raft); is && r.Msg.GetType() == raftpb.MsgApp && slices.Contains(left, p.to) {
+			if r, ok := p.m.(*wire.Raft); ok && r.Msg.GetType() == raftpb.MsgApp && slices.Contains(left, p.to) {
 				late = append(late, p)
 				continue
 			}
@@ -110,7 +110,7 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 				s.flush()
 			}
 			for len(c.queue) > 0 {
-				if _, is := c.queue[0].m.(*wire.RecoveryRound); is && c.queue[0].to == x {
+				if _, ok := c.queue[0].m.(*wire.RecoveryRound); ok && c.queue[0].to == x {
 					arrive()
 				}
 				c.deliver()

@@ -45,8 +45,8 @@ func (e *env) canApply(activeType string) error {
 // compatible reports whether a joining peer can decode the active type, which it may not know yet, and can bond with
 // all members. A bond requires that one side's command type covers the other's. Members that reject each other could
 // otherwise both be needed for a quorum.
-func (pm *policyManager) compatible(who id.PeerID) bool {
-	own, activeType := pm.peers[who].commandType, pm.policy.Types.Last()
+func (pm *policyManager) compatible(peerID id.PeerID) bool {
+	own, activeType := pm.peers[peerID].commandType, pm.policy.Types.Last()
 	if own != "" && activeType != "" && pm.cfg.Covers(own, activeType) != nil {
 		return false
 	}
@@ -85,8 +85,8 @@ func (pm *policyManager) proposeType() (wait bool) {
 // by all connected peers. Later types must be readable by disconnected members as well.
 func (pm *policyManager) nextType() string {
 	activeType, types := pm.policy.Types.Last(), []string{pm.cfg.Type}
-	for _, who := range pm.bondedIf(func(p *peer) bool { return !pm.r.conflicts.conflictsWith(p.hello) }) {
-		types = append(types, pm.peers[who].commandType)
+	for _, peerID := range pm.bondedIf(func(p *peer) bool { return !pm.r.conflicts.conflictsWith(p.hello) }) {
+		types = append(types, pm.peers[peerID].commandType)
 	}
 	if activeType != "" {
 		for _, row := range pm.table.All() {

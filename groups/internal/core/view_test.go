@@ -13,7 +13,7 @@ import (
 func TestMemberView(t *testing.T) {
 	t.Parallel()
 	const now = time.Hour
-	who, history := id.PeerID{2}, wire.HistoryID{7}
+	peerID, history := id.PeerID{2}, wire.HistoryID{7}
 	hello := func(change func(*wire.Hello)) *peer {
 		h := &wire.Hello{HistoryID: history, Member: 22, Nonce: 2}
 		if change != nil {
@@ -49,9 +49,9 @@ func TestMemberView(t *testing.T) {
 		m := &r.membership
 		m.now, m.historyID, m.cfg.DurableRemoval = now, history, time.Minute
 		if x.link != nil {
-			m.peers[who] = x.link
+			m.peers[peerID] = x.link
 		}
-		m.table = member.NewTable([]wire.Member{{ID: m.self, Peer: m.cfg.Self}, {ID: 22, Peer: who, Nonce: 2, Durable: x.durable}}, member.NewSessions(0))
+		m.table = member.NewTable([]wire.Member{{ID: m.self, Peer: m.cfg.Self}, {ID: 22, Peer: peerID, Nonce: 2, Durable: x.durable}}, member.NewSessions(0))
 		if x.change != nil {
 			x.change(m)
 		}

@@ -15,17 +15,17 @@ import (
 func runBallots(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	type voter struct {
-		peer     id.PeerID
-		self     wire.Member
-		ballot   Ballot
-		campaign *Campaign
-		life     uint64
+		peer        id.PeerID
+		self        wire.Member
+		ballot      Ballot
+		campaign    *Campaign
+		incarnation uint64
 	}
 	started := 0
 	newVoter := func(i int) *voter {
 		started++
 		p := id.PeerID{byte(i + 1)}
-		return &voter{peer: p, life: uint64(started), self: wire.Member{ID: uint64(started), Peer: p, Nonce: uint64(started)}}
+		return &voter{peer: p, incarnation: uint64(started), self: wire.Member{ID: uint64(started), Peer: p, Nonce: uint64(started)}}
 	}
 	var all []*voter
 	for i := range expect {
@@ -34,10 +34,10 @@ func runBallots(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 	bootstrapped := make(map[ID]bool)
 	var net []func()
 	send := func(to int, deliver func(*voter)) {
-		life := all[to].life
+		life := all[to].incarnation
 		for rng.IntN(4) > 0 {
 			net = append(net, func() {
-				if all[to].life == life {
+				if all[to].incarnation == life {
 					deliver(all[to])
 				}
 			})
@@ -55,7 +55,7 @@ func runBallots(seed uint64, expect, incarnations, quorum int) map[ID]bool {
 		case k < 3:
 			i := rng.IntN(expect)
 			round++
-			c := NewCampaign(wire.Ballot{Round: round - uint64(rng.IntN(2)), Who: all[i].life*1000 + round}, 2*(quorum-1), time.Duration(0))
+			c := NewCampaign(wire.Ballot{Round: round - uint64(rng.IntN(2)), Who: all[i].incarnation*1000 + round}, 2*(quorum-1), time.Duration(0))
 			all[i].campaign = c
 			for j := range expect {
 				send(j, func(v *voter) {

@@ -169,8 +169,8 @@ func (w *world) act(h *history, a Action) {
 		w.propose(h, Entry{Kind: Thaw, Attempt: a.Attempt})
 	case DoDissolve:
 		w.propose(h, Entry{Kind: Dissolve, Attempt: a.Attempt})
-	case RequestAbsorb, RequestBooking:
-		x := &wire.Absorb{HistoryID: o.id, From: h.id, Attempt: a.Attempt, Done: a.Step == RequestBooking, Commands: uint64(len(h.log))}
+	case RequestAbsorb, RequestFinalize:
+		x := &wire.Absorb{HistoryID: o.id, From: h.id, Attempt: a.Attempt, Done: a.Step == RequestFinalize, Commands: uint64(len(h.log))}
 		w.send(func() { w.handleAbsorb(h, o, x) })
 	case SendPending:
 		at := min(a.At, uint64(len(h.log)))

@@ -12,11 +12,11 @@
 //     log.
 //   - It reproposes its commands in the winning history, in order and with their original sessions and sequence
 //     numbers. Each command is therefore accepted once, even after retries or merges through other histories.
-//   - Once all commands are committed there, the winner books the merge, and the loser dissolves with a final log
+//   - Once all commands are committed there, the winner finalizes the merge, and the loser dissolves with a final log
 //     entry. Its members join the winning history.
 //
 // A history can be reproposed only if its log reaches back to the point where the two histories diverged. Otherwise it
-// is fixed. A fixed history wins against a history that is not fixed. If both are fixed, the lower key still loses, but
+// counts as compacted, and wins against a history that does not. If both are compacted, the lower key still loses, but
 // the third step is skipped and the loser's members pass its state to the application.
 //
 // An attempt that makes no progress is aborted: the history thaws and later retries with a higher attempt number.
@@ -36,18 +36,19 @@ type ID = wire.HistoryID
 
 // Key ranks the histories of a group for a merge.
 type Key struct {
-	Fixed    bool   // the commands cannot be reproposed in the other history
-	Forced   uint64 // number of forced forks that led to this history
-	Commands uint64 // number of committed commands
-	ID       ID
+	Compacted bool   // the log lacks commands that would have to be reproposed in the other history
+	Forced    uint64 // number of forced forks that led to this history
+	Commands  uint64 // number of committed commands
+	ID        ID
 }
 
-// Beats reports whether a history with key k absorbs a history with key o. A fixed history wins. Next, the history with
-// fewer forced forks wins, because it kept its quorum. The remaining criteria are more commands and then the lower ID.
-func (k Key) Beats(o Key) bool {
+// Outranks reports whether a history with key k absorbs a history with key o. A compacted history wins. Next, the
+// history with fewer forced forks wins, because it kept its quorum. The remaining criteria are more commands and then
+// the lower ID.
+func (k Key) Outranks(o Key) bool {
 	switch {
-	case k.Fixed != o.Fixed:
-		return k.Fixed
+	case k.Compacted != o.Compacted:
+		return k.Compacted
 	case k.Forced != o.Forced:
 		return k.Forced < o.Forced
 	case k.Commands != o.Commands:

@@ -23,9 +23,9 @@ const (
 
 // Rival is another history whose leader is reachable.
 type Rival struct {
-	Key    Key
-	Frozen bool
-	Fixed  bool // the local history is fixed with respect to this rival
+	Key            Key
+	Frozen         bool
+	LocalCompacted bool // the local log is compacted past the point where it diverged from this rival
 }
 
 // View is the input for a leader's decision.
@@ -33,7 +33,7 @@ type View struct {
 	Now        time.Duration
 	MergeState *MergeState // state as of the commit index
 	Busy       bool        // a merge entry is in the log but not yet committed
-	Own        Key         // key of the local history; Rival.Fixed overrides its Fixed field
+	Own        Key         // key of the local history; Rival.LocalCompacted overrides its Compacted field
 	Rivals     []Rival
 	Random     func(n int64) int64 // returns a random number in [0, n)
 }
@@ -42,13 +42,13 @@ type View struct {
 type Step uint8
 
 const (
-	DoNothing      Step = iota
-	DoFreeze            // propose a Freeze entry for Target
-	DoThaw              // propose a Thaw entry
-	DoDissolve          // propose a Dissolve entry
-	RequestAbsorb       // ask Target to absorb this history
-	RequestBooking      // ask Target to book the merge
-	SendPending         // send calls to Target, starting at position At
+	DoNothing       Step = iota
+	DoFreeze             // propose a Freeze entry for Target
+	DoThaw               // propose a Thaw entry
+	DoDissolve           // propose a Dissolve entry
+	RequestAbsorb        // ask Target to absorb this history
+	RequestFinalize      // ask Target to finalize the merge
+	SendPending          // send calls to Target, starting at position At
 )
 
 // Action is a Step with its parameters.
@@ -64,7 +64,7 @@ type stage uint8
 const (
 	requesting stage = iota
 	sending
-	booking
+	finalizing
 	dissolving
 )
 
@@ -84,14 +84,14 @@ type Merger struct {
 	committed    map[ID]uint64 // number of calls that each target has committed; kept across attempts
 }
 
-// Target returns the highest-ranking rival that beats the local history, or false if there is none.
+// Target returns the highest-ranking rival that outranks the local history, or false if there is none.
 func (v *View) Target() (Rival, bool) {
 	var best Rival
 	found := false
 	for _, r := range v.Rivals {
 		own := v.Own
-		own.Fixed = r.Fixed
-		if r.Key.ID != v.Own.ID && r.Key.Beats(own) && (!found || r.Key.Beats(best.Key)) {
+		own.Compacted = r.LocalCompacted
+		if r.Key.ID != v.Own.ID && r.Key.Outranks(own) && (!found || r.Key.Outranks(best.Key)) {
 			best, found = r, true
 		}
 	}
@@ -133,8 +133,8 @@ func (m *Merger) Next(v *View) Action {
 		act.Step = RequestAbsorb
 	case sending:
 		act.Step, act.At = SendPending, m.nextCall
-	case booking:
-		act.Step = RequestBooking
+	case finalizing:
+		act.Step = RequestFinalize
 	}
 	return act
 }
@@ -171,7 +171,7 @@ func (m *Merger) isCurrent(of ID, attempt uint64, l *MergeState) bool {
 	return l.Phase == Frozen && of == l.Into && attempt == l.Attempt && attempt == m.attempt && of == m.target && !m.aborting
 }
 
-// HandleVerdict handles the response to RequestAbsorb or RequestBooking.
+// HandleVerdict handles the response to RequestAbsorb or RequestFinalize.
 func (m *Merger) HandleVerdict(now time.Duration, l *MergeState, own ID, x *wire.Verdict) {
 	if !m.isCurrent(x.Of, x.Attempt, l) {
 		return
@@ -183,13 +183,13 @@ func (m *Merger) HandleVerdict(now time.Duration, l *MergeState, own ID, x *wire
 			m.progress(now, sending)
 		}
 	case wire.Booked:
-		if m.stage == booking {
+		if m.stage == finalizing {
 			m.progress(now, dissolving)
 		}
 	case wire.Busy:
 		mine := l.Key
 		mine.ID = own
-		if mine.Beats(Key{Forced: x.Forced, Commands: x.Commands, ID: x.Of}) {
+		if mine.Outranks(Key{Forced: x.Forced, Commands: x.Commands, ID: x.Of}) {
 			m.aborting = true
 		}
 	case wire.Moved:
@@ -207,7 +207,7 @@ func (m *Merger) HandleReproposed(now time.Duration, l *MergeState, of ID, attem
 	}
 	m.nextCall, m.committed[of] = at, at
 	if last {
-		m.progress(now, booking)
+		m.progress(now, finalizing)
 	} else {
 		m.progress(now, sending)
 	}
@@ -223,7 +223,7 @@ func HandleAbsorb(l *MergeState, own ID, x *wire.Absorb) (*wire.Verdict, *Entry)
 	v := &wire.Verdict{HistoryID: x.From, Of: own, Attempt: x.Attempt}
 	switch {
 	case l.Phase == Dissolved:
-		v.Verdict, v.Into, v.Lost = wire.Moved, l.Into, l.Key.Fixed
+		v.Verdict, v.Into, v.Lost = wire.Moved, l.Into, l.Key.Compacted
 	case l.Phase == Fenced:
 		return nil, nil
 	case l.Phase == Frozen:
@@ -237,8 +237,8 @@ func HandleAbsorb(l *MergeState, own ID, x *wire.Absorb) (*wire.Verdict, *Entry)
 		return nil, &Entry{Kind: Absorb, Other: x.From, Attempt: x.Attempt}
 	case !x.Done:
 		v.Verdict = wire.Granted
-	case !l.Booked(x.From, x.Attempt):
-		return nil, &Entry{Kind: Absorb, Other: x.From, Attempt: x.Attempt, Booked: true, Commands: x.Commands, Lost: x.Lost}
+	case !l.Finalized(x.From, x.Attempt):
+		return nil, &Entry{Kind: Absorb, Other: x.From, Attempt: x.Attempt, Finalized: true, Commands: x.Commands, Lost: x.Lost}
 	default:
 		v.Verdict = wire.Booked
 	}

@@ -28,11 +28,11 @@ type MergeState struct {
 
 // Absorption records a history that this history has absorbed or is absorbing.
 type Absorption struct {
-	From     ID
-	Attempt  uint64
-	Booked   bool   // the merge is complete
-	Commands uint64 // number of commands in From; set once the merge is booked
-	Lost     bool   // no commands were transferred, because the log of From was compacted
+	From      ID
+	Attempt   uint64
+	Finalized bool   // the merge is complete
+	Commands  uint64 // number of commands in From; set once the merge is finalized
+	Lost      bool   // no commands were transferred, because the log of From was compacted
 }
 
 // maxAbsorbed limits the length of MergeState.Absorbed. A history that is evicted during its merge receives a new
@@ -56,9 +56,9 @@ func (l *MergeState) Grant(from ID) uint64 {
 	return 0
 }
 
-// Booked reports whether the given attempt of the history from is booked.
-func (l *MergeState) Booked(from ID, attempt uint64) bool {
-	return slices.ContainsFunc(l.Absorbed, func(a Absorption) bool { return a.From == from && a.Attempt == attempt && a.Booked })
+// Finalized reports whether the given attempt of the history from is finalized.
+func (l *MergeState) Finalized(from ID, attempt uint64) bool {
+	return slices.ContainsFunc(l.Absorbed, func(a Absorption) bool { return a.From == from && a.Attempt == attempt && a.Finalized })
 }
 
 // Kinds of merge entries.
@@ -71,12 +71,12 @@ const (
 
 // Entry is a log entry of the merge protocol.
 type Entry struct {
-	Kind    byte
-	Attempt uint64
-	Other   ID   // for Freeze, the merge target; for Absorb, the history to absorb
-	Key     Key  // for Freeze, the key without its ID
-	Booked  bool // for Absorb
-	Lost    bool // for Absorb
+	Kind      byte
+	Attempt   uint64
+	Other     ID   // for Freeze, the merge target; for Absorb, the history to absorb
+	Key       Key  // for Freeze, the key without its ID
+	Finalized bool // for Absorb
+	Lost      bool // for Absorb
 	// For Absorb, Commands is the number of commands in the other history. For Dissolve, it is the raft index up to
 	// which both logs are identical.
 	Commands uint64
@@ -90,7 +90,7 @@ func (e *Entry) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &e.Attempt)
 	c.Array(e.Other[:])
 	flags := byte(0)
-	for i, on := range []*bool{&e.Key.Fixed, &e.Booked, &e.Lost} {
+	for i, on := range []*bool{&e.Key.Compacted, &e.Finalized, &e.Lost} {
 		if *on {
 			flags |= 1 << i
 		}
@@ -99,7 +99,7 @@ func (e *Entry) Fields(c *wirefmt.Cursor) {
 		c.Fail("invalid entry flags %x", flags)
 	}
 	if !c.Writes() {
-		e.Key.Fixed, e.Booked, e.Lost = flags&1 != 0, flags&2 != 0, flags&4 != 0
+		e.Key.Compacted, e.Finalized, e.Lost = flags&1 != 0, flags&2 != 0, flags&4 != 0
 	}
 	wirefmt.Uint(c, &e.Key.Forced)
 	wirefmt.Uint(c, &e.Key.Commands)
@@ -149,7 +149,7 @@ func (l *MergeState) absorb(e *Entry) bool {
 		return false
 	}
 	i := slices.IndexFunc(l.Absorbed, func(a Absorption) bool { return a.From == e.Other })
-	if i >= 0 && e.Attempt < l.Absorbed[i].Attempt || e.Booked && (i < 0 || e.Attempt != l.Absorbed[i].Attempt) {
+	if i >= 0 && e.Attempt < l.Absorbed[i].Attempt || e.Finalized && (i < 0 || e.Attempt != l.Absorbed[i].Attempt) {
 		return false
 	}
 	if i >= 0 {
@@ -157,7 +157,7 @@ func (l *MergeState) absorb(e *Entry) bool {
 	} else if len(l.Absorbed) >= maxAbsorbed {
 		l.Absorbed = slices.Clone(l.Absorbed[1:])
 	}
-	l.Absorbed = append(l.Absorbed, Absorption{From: e.Other, Attempt: e.Attempt, Booked: e.Booked, Commands: e.Commands, Lost: e.Lost})
+	l.Absorbed = append(l.Absorbed, Absorption{From: e.Other, Attempt: e.Attempt, Finalized: e.Finalized, Commands: e.Commands, Lost: e.Lost})
 	return true
 }
 
@@ -186,9 +186,9 @@ func (l *MergeState) Fields(c *wirefmt.Cursor) {
 
 // Fields implements [wirefmt.Message]. An Absorption is encoded like its log entry.
 func (a *Absorption) Fields(c *wirefmt.Cursor) {
-	e := Entry{Attempt: a.Attempt, Other: a.From, Booked: a.Booked, Commands: a.Commands, Lost: a.Lost}
+	e := Entry{Attempt: a.Attempt, Other: a.From, Finalized: a.Finalized, Commands: a.Commands, Lost: a.Lost}
 	if lengthPrefixed(c, &e); !c.Writes() {
-		*a = Absorption{From: e.Other, Attempt: e.Attempt, Booked: e.Booked, Commands: e.Commands, Lost: e.Lost}
+		*a = Absorption{From: e.Other, Attempt: e.Attempt, Finalized: e.Finalized, Commands: e.Commands, Lost: e.Lost}
 	}
 }
 

@@ -112,7 +112,7 @@ func (e *fakeEngine) Cancel(_ time.Duration, c *core.Call) {
 	for i, have := range e.calls {
 		if have == c && string(c.Payload) != "sent" {
 			e.calls = append(e.calls[:i:i], e.calls[i+1:]...)
-			e.failed = append(e.failed, core.Failed{Call: c, Reason: core.FailedCancelled})
+			e.failed = append(e.failed, core.Failed{Call: c, Reason: core.FailedCanceled})
 			return
 		}
 	}

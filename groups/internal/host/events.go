@@ -401,11 +401,11 @@ func (l *loop) warnFewVoters(before, after *State) {
 	if after.Voters+inMemory < 3 {
 		return
 	}
-	who := "only this member votes, because no other member stores the group on disk: while it is down"
+	voters := "only this member votes, because no other member stores the group on disk: while it is down"
 	if after.Voters == 2 {
-		who = "only the two members that store the group on disk vote: while one of them is down"
+		voters = "only the two members that store the group on disk vote: while one of them is down"
 	}
-	l.log.Warn(who+", the group accepts no commands. "+
+	l.log.Warn(voters+", the group accepts no commands. "+
 		"Store the group on disk on other members too, or start them with groups.VoteInMemory()", "in_memory", inMemory)
 }
 

@@ -111,9 +111,9 @@ func TestCancel(t *testing.T) {
 		fill          bool
 		want          core.Failure
 	}{
-		{name: "before it was sent", payload: "x", window: 8, want: core.FailedCancelled},
+		{name: "before it was sent", payload: "x", window: 8, want: core.FailedCanceled},
 		{name: "after it was sent", payload: "sent", window: 8, want: core.FailedUnknown},
-		{name: "while it is queued", payload: "sent", window: 1, fill: true, want: core.FailedCancelled},
+		{name: "while it is queued", payload: "sent", window: 1, fill: true, want: core.FailedCanceled},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -130,7 +130,7 @@ func TestCancel(t *testing.T) {
 			time.AfterFunc(10*time.Millisecond, func() { cancel(reason) })
 			c := newTestCall(tc.payload)
 			if g.Do(ctx, c) {
-				t.Error("a cancelled call must not be reused")
+				t.Error("a canceled call must not be reused")
 			}
 			if c.Failure != tc.want || !errors.Is(c.Cause, reason) {
 				t.Errorf("failure %d cause %v, want %d and the context's cause", c.Failure, c.Cause, tc.want)
@@ -185,10 +185,10 @@ func TestQueuedCallWaitsWhileCallsCommit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const every = 2 * time.Second
-		begin := time.Now()
+		start := time.Now()
 		committed := 0
 		g := newTestGroup(t, &fakeEngine{gate: func(n int) int { // commits one call per interval
-			if n = min(n, int(time.Since(begin)/every)-committed); n > 0 {
+			if n = min(n, int(time.Since(start)/every)-committed); n > 0 {
 				committed++
 				return 1
 			}
@@ -198,7 +198,7 @@ func TestQueuedCallWaitsWhileCallsCommit(t *testing.T) {
 		for range 5 {
 			wg.Go(func() {
 				if c := newTestCall("x"); !g.Do(context.Background(), c) {
-					t.Errorf("failure %d after %v", c.Failure, time.Since(begin))
+					t.Errorf("failure %d after %v", c.Failure, time.Since(start))
 				}
 			})
 		}

@@ -28,8 +28,8 @@ func TestOrphanedGroupsAreReported(t *testing.T) {
 		right, wrong := id.Of("right"), id.Of("wrong")
 		store := &listingStore{held: []id.ID{right, wrong}}
 		for _, c := range []struct {
-			joins []id.ID
-			told  bool
+			joins  []id.ID
+			logged bool
 		}{{[]id.ID{wrong}, true}, {[]id.ID{wrong, right}, false}} {
 			var log bytes.Buffer
 			s := &Service{log: slog.New(slog.NewTextHandler(&log, nil))}
@@ -43,11 +43,11 @@ func TestOrphanedGroupsAreReported(t *testing.T) {
 				t.Errorf("note before the delay: %q", text)
 			}
 			s.warnOrphans(context.Background(), store)
-			if told := strings.Contains(log.String(), "level=WARN") && strings.Contains(log.String(), right.Short()); told != c.told {
-				t.Errorf("warned %v, want %v:\n%s", told, c.told, &log)
+			if logged := strings.Contains(log.String(), "level=WARN") && strings.Contains(log.String(), right.Short()); logged != c.logged {
+				t.Errorf("warned %v, want %v:\n%s", logged, c.logged, &log)
 			}
-			if text := g.orphanNote(); strings.Contains(text, right.Short()) != c.told {
-				t.Errorf("note %q, want one: %v", text, c.told)
+			if text := g.orphanNote(); strings.Contains(text, right.Short()) != c.logged {
+				t.Errorf("note %q, want one: %v", text, c.logged)
 			}
 		}
 	})

@@ -136,7 +136,7 @@ type batch struct {
 	stop       bool
 }
 
-// handlePeerEvent is an event on a bond, or the exit of a peer's process.
+// peerEvent is an event on a bond, or the exit of a peer's process.
 type peerEvent struct {
 	kind    peerEventKind
 	closed  bool // for peerDown

@@ -84,7 +84,7 @@ var outcomes = [...]struct {
 	{core.FailedOffline, "offline"},
 	{core.FailedTooLarge, "too_large"},
 	{core.FailedOverloaded, "overloaded"},
-	{core.FailedCancelled, "cancelled"},
+	{core.FailedCanceled, "cancelled"},
 	{core.FailedClosed, "closed"},
 	{core.FailedFenced, "replaced"},
 	{core.FailedUnknown, "unknown"},

@@ -140,7 +140,7 @@ func (g *Group) Receive(b *bond.Bond, msgs []wire.Message, size int) {
 	defer g.mu.Unlock()
 	// a direct response may arrive with other messages; the engine ignores it
 	for i := 0; i < len(msgs) && len(g.direct.reads) > 0; i++ {
-		if x, is := msgs[i].(*wire.Raft); is {
+		if x, ok := msgs[i].(*wire.Raft); ok {
 			g.handleDirectResponseLocked(b, x)
 		}
 	}

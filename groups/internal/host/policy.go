@@ -200,22 +200,22 @@ func (g *Group) UpgradeBlockers(s *State) string {
 
 // describeBlockers describes the members that prevent the group from accepting commands of type next.
 func (g *Group) describeBlockers(s *State, next string) string {
-	var who []string
+	var blockers []string
 	for _, m := range s.Members {
 		if why := g.UpgradeBlocker(s, m.Peer, next); why != "" {
-			who = append(who, g.Names().Describe(m.Peer)+" "+why)
+			blockers = append(blockers, g.Names().Describe(m.Peer)+" "+why)
 		}
 	}
-	if len(who) > maxListed {
-		who = append(who[:maxListed], fmt.Sprintf("and %d more", len(who)-maxListed))
+	if len(blockers) > maxListed {
+		blockers = append(blockers[:maxListed], fmt.Sprintf("and %d more", len(blockers)-maxListed))
 	}
-	return strings.Join(who, ", ")
+	return strings.Join(blockers, ", ")
 }
 
 // upgradeNote describes what a rolling upgrade is waiting for. The message is the same on all members.
 func (g *Group) upgradeNote(s *State) string {
-	if who := g.describeBlockers(s, g.NextType(s)); who != "" {
-		return "the group does not accept all commands of the newest program yet: " + who
+	if blockers := g.describeBlockers(s, g.NextType(s)); blockers != "" {
+		return "the group does not accept all commands of the newest program yet: " + blockers
 	}
 	return ""
 }

@@ -29,8 +29,8 @@ func (l *loop) quiesceLocked() {
 		return
 	}
 	l.pulseBonds = l.pulseBonds[:0]
-	for _, who := range x.Peers {
-		b := l.bonds[who]
+	for _, peerID := range x.Peers {
+		b := l.bonds[peerID]
 		if b == nil {
 			return
 		}
@@ -86,8 +86,8 @@ func (g *Group) tick(turn int, pulses *bond.PulseBatch) {
 // handleHeartbeat handles a heartbeat or heartbeat response without waking the engine, if [core.HeartbeatState] allows
 // that. It returns false if the message must go to the mailbox.
 func (g *Group) handleHeartbeat(b *bond.Bond, m wire.Message) bool {
-	x, is := m.(*wire.Raft)
-	if !is {
+	x, ok := m.(*wire.Raft)
+	if !ok {
 		return false
 	}
 	g.mu.Lock()

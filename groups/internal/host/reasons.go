@@ -138,7 +138,7 @@ func (g *Group) quorumReason(s *State, rejected []bond.PeerRejection) reason.Rea
 	if len(s.Missing) > 0 && s.Role != core.RoleUnjoined {
 		causes = append(causes, g.svc.separationCauses(s.Missing)...)
 	}
-	next := quorumOutlook(s, rejected)
+	next := quorumNextStep(s, rejected)
 	if len(causes) > 0 {
 		next = reason.Reason{Code: causes[0].Code}
 	}
@@ -172,11 +172,11 @@ func (g *Group) quorumReason(s *State, rejected []bond.PeerRejection) reason.Rea
 	return reason.New(cmp.Or(next.Code, s.Code), b.String())
 }
 
-// quorumOutlook explains how the group will regain its quorum. It does not advise a recovery while voters are running
+// quorumNextStep explains how the group will regain its quorum. It does not advise a recovery while voters are running
 // and are rejected because of a ticket or a secret. The code is empty unless such a rejection is the cause.
-func quorumOutlook(s *State, rejected []bond.PeerRejection) reason.Reason {
+func quorumNextStep(s *State, rejected []bond.PeerRejection) reason.Reason {
 	if s.Code != status.CodeQuorumLost {
-		return reason.Reason{Text: s.Outlook}
+		return reason.Reason{Text: s.NextStep}
 	}
 	if s.TicketRejection != "" {
 		return reason.Reason{Code: status.CodeNotAllowed} // The note about this node's ticket has the remedy.
@@ -192,7 +192,7 @@ func quorumOutlook(s *State, rejected []bond.PeerRejection) reason.Reason {
 			return reason.New(status.CodeGroupSecretMismatch, remedy(r.Code))
 		}
 	}
-	return reason.Reason{Text: s.Outlook}
+	return reason.Reason{Text: s.NextStep}
 }
 
 // inOtherGroupsOnly reports whether a peer is connected and is in some groups, but not in this group.

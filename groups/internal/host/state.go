@@ -303,7 +303,7 @@ func Lineage(absorbed []genesis.Absorption, ancestry *wire.Ancestry) iter.Seq2[s
 			return yield(status.Ancestor{History: HistoryName(history), Commands: commands, How: how.String(), Lossy: lossy}, how)
 		}
 		for _, a := range slices.Backward(absorbed) {
-			if a.Booked && !one(a.From, a.Commands, Descent(0), a.Lost) {
+			if a.Finalized && !one(a.From, a.Commands, Descent(0), a.Lost) {
 				return
 			}
 		}

@@ -83,8 +83,8 @@ func (c *Call) SetSpan(s *Span) { c.Trace = s.onWire() }
 
 // traceSent records that a message with local calls was sent to the leader.
 func traceSent(m wire.Message) {
-	f, is := m.(*wire.Forward)
-	if !is || !f.Traced {
+	f, ok := m.(*wire.Forward)
+	if !ok || !f.Traced {
 		return
 	}
 	for i := range f.Items {

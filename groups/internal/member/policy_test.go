@@ -29,8 +29,8 @@ func TestTargetVoters(t *testing.T) {
 
 // parse parses a list of members. Each member is a letter, in upper case for a voter, followed by flags:
 //
-//   - leader      ?  unhealthy   ^  away       !  dead      -  leaving
-//     ~  behind      o  observer    #  durable    x  closing   +  votes although it is volatile
+//	~  behind   ?  unhealthy   ^  away      !  dead      -  leaving
+//	*  leader   o  observer    #  durable   x  closing   +  votes although it is volatile
 func parse(t *testing.T, text string) (all []State) {
 	for _, f := range strings.Fields(text) {
 		s := State{ID: uint64(f[0] | 0x20), Voter: f[0] < 'a', Healthy: true, CaughtUp: true, Volatile: true}
@@ -288,7 +288,7 @@ func TestPlanIsSafeAndTerminates(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		all := drawStates(t)
-		limit := rapid.IntRange(1, 7).Draw(t, "most")
+		limit := rapid.IntRange(1, 7).Draw(t, "max voters")
 		allHealthy := true
 		for _, m := range all {
 			if !m.Leader && !m.Dead && (!m.Healthy || !m.CaughtUp) || m.Leaving && m.Leader || m.Observer && m.Voter {

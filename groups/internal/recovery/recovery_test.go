@@ -39,7 +39,7 @@ func TestView(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
 		members        string
-		majority       bool
+		quorum         bool
 		missing        string
 		lost, complete bool
 	}{
@@ -72,9 +72,9 @@ func TestView(t *testing.T) {
 			}
 			names = append(names, name)
 		}
-		if got := strings.Join(names, " "); ok != x.majority || got != x.missing || v.QuorumLost() != x.lost || v.Complete() != x.complete {
+		if got := strings.Join(names, " "); ok != x.quorum || got != x.missing || v.QuorumLost() != x.lost || v.Complete() != x.complete {
 			t.Errorf("%s: quorum %v, missing %q, lost %v, complete %v; want %v, %q, %v, %v",
-				x.members, ok, got, v.QuorumLost(), v.Complete(), x.majority, x.missing, x.lost, x.complete)
+				x.members, ok, got, v.QuorumLost(), v.Complete(), x.quorum, x.missing, x.lost, x.complete)
 		}
 	}
 }
@@ -95,7 +95,7 @@ func TestDecide(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
 		members, pending, reports string
-		founder                   string
+		forker                    string
 		lossless                  bool
 	}{
 		// The most up-to-date log wins: the highest term of the last entry, and then the highest index.
@@ -122,9 +122,9 @@ func TestDecide(t *testing.T) {
 		}
 		v, from := parse(t, x.members), reports(t, x.reports)
 		p := Decide(v, pending, from, true)
-		if p.Forker != (id.PeerID{x.founder[0]}) || p.Lossless != x.lossless {
+		if p.Forker != (id.PeerID{x.forker[0]}) || p.Lossless != x.lossless {
 			t.Errorf("%s, pending %q, reports %q: %s forks, lossless %v; want %s, %v",
-				x.members, x.pending, x.reports, p.Forker[:1], p.Lossless, x.founder, x.lossless)
+				x.members, x.pending, x.reports, p.Forker[:1], p.Lossless, x.forker, x.lossless)
 		}
 		if Decide(v, pending, from, false).Lossless {
 			t.Errorf("%s, reports %q: lossless although a member has not reported", x.members, x.reports)

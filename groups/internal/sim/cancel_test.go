@@ -57,7 +57,7 @@ func TestCancelAfterForkAndMerge(t *testing.T) {
 	// log.
 	w.Filter = func(from, to *Node, m wire.Message) bool {
 		_, calls := m.(*wire.Forward)
-		if hello, is := m.(*wire.Hello); is && to.Status != nil {
+		if hello, ok := m.(*wire.Hello); ok && to.Status != nil {
 			return !slices.ContainsFunc(hello.Gone, func(x wire.Gone) bool { return x.From == to.Status.HistoryID && x.Round == 0 })
 		}
 		return !calls || !inMinority(from) || !inMinority(to)

@@ -66,8 +66,8 @@ func TestLaggingObserverProvesDeparture(t *testing.T) {
 	s.within(20*time.Second, "convergence", s.Converged)
 	s.within(10*time.Second, "two voters", func() bool { return s.nodes[2].Status.Voters == 2 })
 	s.Filter = func(_, to *Node, m wire.Message) bool { // the observer receives no new entries
-		x, is := m.(*wire.Raft)
-		return to.Index != 2 || !is || x.Msg.GetType() == raftpb.MsgHeartbeat
+		x, ok := m.(*wire.Raft)
+		return to.Index != 2 || !ok || x.Msg.GetType() == raftpb.MsgHeartbeat
 	}
 	for range 3 {
 		s.add(s.nodes[0], time.Second)

@@ -38,8 +38,8 @@ func TestForkIsFollowedOnlyWithLeader(t *testing.T) {
 		s.Start(0, core.Normal, joinOnly)
 		s.within(10*time.Second, "recovery", func() bool { return s.nodes[0].Status != nil && s.nodes[0].Status.Online })
 		s.Filter = func(_, to *Node, m wire.Message) bool { // the new node is added but receives no entries
-			x, is := m.(*wire.Raft)
-			return to.Index != 3 || !is || x.Msg.GetType() == raftpb.MsgHeartbeat
+			x, ok := m.(*wire.Raft)
+			return to.Index != 3 || !ok || x.Msg.GetType() == raftpb.MsgHeartbeat
 		}
 		fresh := s.Start(3, core.Normal, joinOnly)
 		s.within(10*time.Second, "the new member", func() bool { return fresh.Status != nil && fresh.Status.HistoryID == s.nodes[0].Status.HistoryID })

@@ -282,8 +282,8 @@ func (n *Node) tick() {
 	default:
 		n.w.quiescentTicks++
 		if x.IsLeader && n.ticks%x.HeartbeatTicks == 0 {
-			for _, who := range x.Peers {
-				n.post(core.Envelope{To: who, Message: &wire.Pulse{Member: x.Leader, Term: x.Term}})
+			for _, peerID := range x.Peers {
+				n.post(core.Envelope{To: peerID, Message: &wire.Pulse{Member: x.Leader, Term: x.Term}})
 			}
 		}
 	}

@@ -71,8 +71,8 @@ func TestReadOnQuiescentLeader(t *testing.T) {
 	s := quiescentFixture(t, 1, 3, 2)
 	until := s.now + time.Second
 	s.Filter = func(_, _ *Node, m wire.Message) bool {
-		x, is := m.(*wire.Raft)
-		return !is || x.Msg.GetType() != raftpb.MsgHeartbeat || s.now > until
+		x, ok := m.(*wire.Raft)
+		return !ok || x.Msg.GetType() != raftpb.MsgHeartbeat || s.now > until
 	}
 	if got := s.read(s.leader()); got != "2" {
 		t.Errorf("read %s, want 2", got)

@@ -33,12 +33,12 @@ func TestSeededGroupWaitsForQuorum(t *testing.T) {
 				cfg.Snapshots, cfg.ChunkBytes, cfg.KeepEntries, cfg.MaxLogEntries, cfg.MaxLogBytes = true, 1<<10, 10, 20, 1<<20
 			}
 			need := c.members/2 + 1
-			begun := make(map[*Node]bool) // members other than the bootstrapping member
+			admitted := make(map[*Node]bool) // members other than the bootstrapping member
 			s.Filter = func(_, to *Node, m wire.Message) bool {
-				if _, ok := m.(*wire.Admitted); ok && len(begun) < need-2 {
-					begun[to] = true
+				if _, ok := m.(*wire.Admitted); ok && len(admitted) < need-2 {
+					admitted[to] = true
 				} else if ok {
-					return begun[to]
+					return admitted[to]
 				}
 				return true
 			}

@@ -67,12 +67,12 @@ func checkWitness(history []*Op, log []Entry) error {
 		}
 	}
 	slices.SortStableFunc(reads, func(a, b *Op) int { return int(a.Start - b.Start) })
-	placed := make([]int, len(reads))
+	chosen := make([]int, len(reads))
 	for i, o := range reads {
 		low, high := bounds(o)
 		for j, x := range reads[:i] {
 			if x.End < o.Start {
-				low = max(low, placed[j])
+				low = max(low, chosen[j])
 			}
 		}
 		// The value at a position is the result of the last write up to that position.
@@ -86,7 +86,7 @@ func checkWitness(history []*Op, log []Entry) error {
 				value = values[o.Register][k-1]
 			}
 			if fits = value == o.Result; fits {
-				placed[i] = pos
+				chosen[i] = pos
 				break
 			}
 			if k == len(positions[o.Register]) {

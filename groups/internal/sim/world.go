@@ -191,10 +191,10 @@ func (w *World) Until(d time.Duration, cond func() bool) bool {
 }
 
 // setListed adds a peer to the catalog or removes it, and notifies all nodes.
-func (w *World) setListed(who id.PeerID, on bool) {
-	w.catalog = slices.DeleteFunc(w.catalog, func(p id.PeerID) bool { return p == who })
+func (w *World) setListed(peerID id.PeerID, on bool) {
+	w.catalog = slices.DeleteFunc(w.catalog, func(p id.PeerID) bool { return p == peerID })
 	if on {
-		w.catalog = append(w.catalog, who)
+		w.catalog = append(w.catalog, peerID)
 	}
 	for _, n := range w.nodes {
 		n.do(func() { n.eng.SetListedPeers(n.clock(), w.catalog) })

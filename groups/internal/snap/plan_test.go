@@ -126,13 +126,13 @@ func TestPlanUsesLeaderLast(t *testing.T) {
 func TestPlanHandlesSourceFailures(t *testing.T) {
 	t.Parallel()
 	s := newTestSnapshot(t, 1000, 100)
-	begin := func() (*Plan, []Assignment) {
+	start := func() (*Plan, []Assignment) {
 		p := s.plan(2, 9)
 		s.serve(p, 0, p.Next(0)...)
 		return p, wantAssignments(t, "chunks", p.Next(0), "1:0 2:1")
 	}
 	t.Run("silent", func(t *testing.T) {
-		p, assignments := begin()
+		p, assignments := start()
 		s.serve(p, 0, assignments[1])
 		s.serve(p, 0, wantAssignments(t, "the other", p.Next(0), "2:2")...)
 		s.serve(p, 0, wantAssignments(t, "the other", p.Next(0), "2:3")...)
@@ -149,7 +149,7 @@ func TestPlanHandlesSourceFailures(t *testing.T) {
 		wantAssignments(t, "retried later", p.Next(12*second), "1:4 2:5")
 	})
 	t.Run("unknown", func(t *testing.T) {
-		p, assignments := begin()
+		p, assignments := start()
 		p.OnResponse(0, assignments[0].Peer, assignments[0].Request, StatusNotFound, nil)
 		s.serve(p, 0, assignments[1])
 		s.serve(p, 0, wantAssignments(t, "elsewhere", p.Next(0), "2:0")...)
@@ -157,13 +157,13 @@ func TestPlanHandlesSourceFailures(t *testing.T) {
 		wantAssignments(t, "again", p.Next(second), "1:3")
 	})
 	t.Run("not yet", func(t *testing.T) {
-		p, assignments := begin()
+		p, assignments := start()
 		p.OnResponse(0, assignments[0].Peer, assignments[0].Request, StatusNotReady, nil)
 		wantAssignments(t, "no source is free", p.Next(0), "")
 		wantAssignments(t, "soon", p.Next(second/4), "1:0")
 	})
 	t.Run("wrong", func(t *testing.T) {
-		p, assignments := begin()
+		p, assignments := start()
 		bad := s.response(assignments[0].Request)
 		bad[5] ^= 1
 		p.OnResponse(0, assignments[0].Peer, assignments[0].Request, StatusOK, bad)
@@ -172,13 +172,13 @@ func TestPlanHandlesSourceFailures(t *testing.T) {
 		wantAssignments(t, "never again", p.Next(25*second), "2:2")
 	})
 	t.Run("short", func(t *testing.T) {
-		p, assignments := begin()
+		p, assignments := start()
 		p.OnResponse(0, assignments[0].Peer, assignments[0].Request, StatusOK, s.response(assignments[0].Request)[:99])
 		s.serve(p, 0, assignments[1])
 		wantAssignments(t, "elsewhere", p.Next(0), "2:0")
 	})
 	t.Run("disconnects and returns", func(t *testing.T) {
-		p, assignments := begin()
+		p, assignments := start()
 		p.SetSources([]id.PeerID{peer(2)}, peer(9))
 		p.Fail(0, assignments[0].Peer, assignments[0].Request, "the stream broke")
 		s.serve(p, 0, assignments[1])
@@ -195,7 +195,7 @@ func TestPlanHandlesSourceFailures(t *testing.T) {
 		wantAssignments(t, "without the first", p.Next(0), "2:0")
 	})
 	t.Run("unsolicited", func(t *testing.T) {
-		p, _ := begin()
+		p, _ := start()
 		p.OnResponse(0, peer(1), Request{Chunk: 7}, StatusOK, s.response(Request{Chunk: 7}))
 		p.OnResponse(0, peer(7), Request{Chunk: 0}, StatusOK, s.response(Request{Chunk: 0}))
 		p.OnResponse(0, peer(2), Request{Manifest: true}, StatusOK, s.raw)
@@ -270,12 +270,12 @@ func TestPlanProperties(t *testing.T) {
 		n := rapid.IntRange(1, 5).Draw(t, "sources")
 		leader := peer(byte(rapid.IntRange(1, n).Draw(t, "leader")))
 		p := NewPlan(0, s.root(), Limits{Window: window})
-		here := make([]bool, n+1)
-		here[1] = true
+		connected := make([]bool, n+1)
+		connected[1] = true
 		set := func() {
 			var peers []id.PeerID
 			for i := 1; i <= n; i++ {
-				if here[i] {
+				if connected[i] {
 					peers = append(peers, peer(byte(i)))
 				}
 			}
@@ -291,7 +291,7 @@ func TestPlanProperties(t *testing.T) {
 			}
 			now += time.Duration(rapid.IntRange(0, 200).Draw(t, "ms")) * time.Millisecond
 			for _, a := range p.Next(now) {
-				if _, is := busy[a.Peer]; is && now < 9*second {
+				if _, ok := busy[a.Peer]; ok && now < 9*second {
 					t.Fatalf("two requests in flight to %v", a.Peer)
 				}
 				busy[a.Peer] = a.Request
@@ -308,9 +308,9 @@ func TestPlanProperties(t *testing.T) {
 				}
 			}
 			i := rapid.IntRange(1, n).Draw(t, "who")
-			r, is := busy[peer(byte(i))]
+			r, ok := busy[peer(byte(i))]
 			if i == 1 {
-				if is {
+				if ok {
 					delete(busy, peer(1))
 					s.serve(p, now, Assignment{peer(1), r})
 				}
@@ -318,25 +318,25 @@ func TestPlanProperties(t *testing.T) {
 			}
 			switch rapid.IntRange(0, 7).Draw(t, "what") {
 			case 0:
-				here[i] = !here[i]
+				connected[i] = !connected[i]
 				set()
-				if is && !here[i] {
+				if ok && !connected[i] {
 					delete(busy, peer(byte(i)))
 					p.Fail(now, peer(byte(i)), r, "gone")
 				}
 			case 1:
-				if is {
+				if ok {
 					delete(busy, peer(byte(i)))
 					p.OnResponse(now, peer(byte(i)), r, Status(rapid.IntRange(1, 3).Draw(t, "reply")), nil)
 				}
 			case 2:
-				if is && rapid.IntRange(0, 9).Draw(t, "lie") == 0 {
+				if ok && rapid.IntRange(0, 9).Draw(t, "lie") == 0 {
 					delete(busy, peer(byte(i)))
 					p.OnResponse(now, peer(byte(i)), r, StatusOK, append(s.response(r), 1))
 				}
 			case 3: // no response
 			default:
-				if is {
+				if ok {
 					delete(busy, peer(byte(i)))
 					s.serve(p, now, Assignment{peer(byte(i)), r})
 				}

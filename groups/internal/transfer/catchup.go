@@ -197,7 +197,7 @@ func (c *CatchUp) fetchProgressed() {
 	if c.stuck == nil {
 		return
 	}
-	if _, is := errors.AsType[*UnservedError](c.stuck.FetchErr); is && len(c.stuck.Peers) == 0 {
+	if _, ok := errors.AsType[*UnservedError](c.stuck.FetchErr); ok && len(c.stuck.Peers) == 0 {
 		c.set(nil)
 	}
 }

@@ -44,9 +44,9 @@ func (f *fetch) dispatch(a snap.Assignment) {
 	}
 }
 
-func (f *fetch) deliver(a response) {
+func (f *fetch) deliver(resp response) {
 	select {
-	case f.responses <- a:
+	case f.responses <- resp:
 	case <-f.ctx.Done():
 	}
 }
@@ -70,22 +70,22 @@ func (f *fetch) runSource(peer id.PeerID, requests <-chan snap.Request) {
 		case <-f.ctx.Done():
 			return
 		}
-		a := response{peer: peer, request: r}
+		resp := response{peer: peer, request: r}
 		if s == nil {
-			if s, a.err = f.driver.Open(f.ctx, peer); a.err == nil {
+			if s, resp.err = f.driver.Open(f.ctx, peer); resp.err == nil {
 				open := s
 				stop = context.AfterFunc(f.ctx, func() { open.Abort(link.CodeCancelled) })
 			} else {
 				s = nil
 			}
 		}
-		if a.err == nil {
-			a.status, a.bytes, a.err = f.roundTrip(s, r)
+		if resp.err == nil {
+			resp.status, resp.bytes, resp.err = f.roundTrip(s, r)
 		}
-		if a.err != nil {
-			abort(link.CodeOf(a.err))
+		if resp.err != nil {
+			abort(link.CodeOf(resp.err))
 		}
-		f.deliver(a)
+		f.deliver(resp)
 	}
 }
 

@@ -67,7 +67,7 @@ type Driver interface {
 
 	// Restoring reports that the state machine is reading a chunk of a fetched snapshot. Chunks are counted from 1, and
 	// 0 means that the read has finished.
-	Restoring(piece core.Index)
+	Restoring(chunk core.Index)
 
 	// CountBytes counts snapshot bytes that were sent to and received from other members.
 	CountBytes(sent, received int)

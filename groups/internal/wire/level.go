@@ -19,12 +19,12 @@ const (
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
 func ForLevel(level int, m Message) Message {
-	if h, is := m.(*Hello); is && level < 1 && h.Condition != 0 {
+	if h, ok := m.(*Hello); ok && level < 1 && h.Condition != 0 {
 		old := *h
 		old.Condition = 0
 		return &old
 	}
-	if f, is := m.(*Forward); is && level < 2 && f.Traced {
+	if f, ok := m.(*Forward); ok && level < 2 && f.Traced {
 		old := *f
 		old.Traced = false
 		return &old

@@ -59,14 +59,14 @@ type Absorb struct {
 	Attempt   uint64
 	Forced    uint64 // with Commands, the merge key of From when it was frozen
 	Commands  uint64
-	Done      bool // all commands are transferred, and the absorbing history should book the merge
+	Done      bool // all commands are transferred, and the absorbing history should finalize the merge
 	Lost      bool // no commands are transferred, because the log was compacted
 }
 
 // Values of Verdict.Verdict.
 const (
 	Granted byte = iota + 1 // the requester may send its commands
-	Booked                  // the log records that all commands have arrived
+	Booked                  // the merge is finalized: the log records that all commands have arrived
 	Busy                    // the responding history is itself frozen
 	Moved                   // the responding history has merged into Verdict.Into
 )

@@ -5,6 +5,8 @@
 // bounded by a constant multiple of the input size.
 //
 // A raft index counts log entries, and a user index counts commands. Package core explains the protocols.
+//
+// The simulator's traces print the names of message types and their fields, so renaming either changes the traces.
 package wire
 
 import (

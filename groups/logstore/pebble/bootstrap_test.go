@@ -87,16 +87,16 @@ func TestCrashDuringBootstrapFromBackup(t *testing.T) {
 	lastWithoutGroup, firstWithGroup := -1, -1 // the last crash without the group, and the first crash with it
 	for i, left := range all {
 		s := open(t, "store", pebble.WithFS(left.CrashClone(vfs.CrashCloneCfg{})))
-		memName, err := groups.InspectStore(t.Context(), s)
+		stored, err := groups.InspectStore(t.Context(), s)
 		if err != nil {
 			t.Fatal(err)
 		}
 		closeAll(t, s)
 		switch {
-		case len(memName) == 0 || memName[0].Err == nil && memName[0].History == "":
+		case len(stored) == 0 || stored[0].Err == nil && stored[0].History == "":
 			lastWithoutGroup = i
-		case memName[0].Err != nil || memName[0].Committed < commands:
-			t.Fatalf("after a crash at step %d of %d: %+v", i, len(all), memName[0])
+		case stored[0].Err != nil || stored[0].Committed < commands:
+			t.Fatalf("after a crash at step %d of %d: %+v", i, len(all), stored[0])
 		case firstWithGroup < 0:
 			firstWithGroup = i
 		}

@@ -231,9 +231,9 @@ func TestSingleMemberRestartsQuickly(t *testing.T) {
 	for range 10 { // A busy host can be slow, but not every time.
 		cl.net.Kill(0)
 		cl.restart(0)
-		begin := time.Now()
+		start := time.Now()
 		cl.waitOnline(0)
-		fastest = min(fastest, time.Since(begin))
+		fastest = min(fastest, time.Since(start))
 		cl.checkLines([]string{"one"}, 0)
 		if fastest < time.Second {
 			return
@@ -292,9 +292,9 @@ func TestClosedLeaderTransfersLeadership(t *testing.T) {
 			return leader >= 0
 		})
 		cl.net.Close(leader)
-		begin := time.Now()
+		start := time.Now()
 		cl.write((leader+1)%3, fmt.Sprint("line ", round))
-		fastest = min(fastest, time.Since(begin))
+		fastest = min(fastest, time.Since(start))
 		cl.restart(leader)
 		cl.waitOnline(0, 1, 2)
 	}

@@ -320,7 +320,7 @@ func diskFault(t *testing.T, cause error, match func(errorfs.Op) bool, seed uint
 	f.on.Store(true)
 	acknowledged := len(w.lastIndices)
 	big := strings.Repeat("y", 1<<20)
-	for begin := time.Now(); ; {
+	for start := time.Now(); ; {
 		b := w.batch()
 		b.Entries[0].Data = append(b.Entries[0].Data, big...) // Large entries fill the memtable and force flushes.
 		seq, _, err := l.Submit(b)
@@ -335,7 +335,7 @@ func diskFault(t *testing.T, cause error, match func(errorfs.Op) bool, seed uint
 			break
 		}
 		acknowledged = len(w.lastIndices)
-		if time.Since(begin) > time.Minute {
+		if time.Since(start) > time.Minute {
 			t.Fatalf("seed %d: nothing failed", seed)
 		}
 	}

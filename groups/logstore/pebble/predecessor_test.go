@@ -73,14 +73,14 @@ func TestRolloutOnDisk(t *testing.T) {
 		join(i, g, err)
 	}
 	next(0)
-	if _, err := gs[1].Execute(ctx, "still the earlier one"); err != nil {
+	if _, err := gs[1].Execute(ctx, "to the predecessor"); err != nil {
 		t.Fatal(err)
 	}
 	next(1)
 	total(0, 31)
 	next(2)
 	total(2, 31)
-	if _, err := gs[2].Execute(ctx, "the new one"); err != nil {
+	if _, err := gs[2].Execute(ctx, "to the successor"); err != nil {
 		t.Fatal(err)
 	}
 	net.WaitFor("three voters", func() bool { return gs[0].Status().Voters == 3 })
@@ -108,8 +108,8 @@ func TestRolloutOnDisk(t *testing.T) {
 		}
 	}
 	for i := 1; i < 3; i++ {
-		if memName := net.Node(i).Discovery().Me().Groups(); len(memName) != 1 {
-			t.Errorf("node %d is in %d groups", i, len(memName))
+		if joined := net.Node(i).Discovery().Me().Groups(); len(joined) != 1 {
+			t.Errorf("node %d is in %d groups", i, len(joined))
 		}
 	}
 }
