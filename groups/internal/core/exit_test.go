@@ -90,9 +90,9 @@ func TestProcessExitReleasesVote(t *testing.T) {
 		c := newCluster()
 		n := c.start("a", func(cfg *Config) { cfg.Expect = 3 })
 		r := n.eng
-		bootstrapping := wire.Member{ID: 7, Peer: id.PeerID{7}, Nonce: 9, Durable: durable}
+		voter := wire.Member{ID: 7, Peer: id.PeerID{7}, Nonce: 9, Durable: durable}
 		r.bootstrapper.ballot.Voted = wire.Ballot{Round: 1, Who: 9}
-		r.bootstrapper.ballot.Value = wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{bootstrapping}}
+		r.bootstrapper.ballot.Value = wire.Ancestry{HistoryID: wire.HistoryID{1}, Founders: []wire.Member{voter}}
 		r.bootstrapper.recordVote()
 		c.advance(time.Second)
 		if r.bootstrapper.ballot.Voted == (wire.Ballot{}) {

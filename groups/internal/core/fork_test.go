@@ -53,13 +53,13 @@ func afterFork(t *testing.T, lose func(wire.Message) bool) (c *cluster, bootstra
 func TestForkSurvivesCrashOfItsCreator(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	for moment := range 40 {
-		c, bootstrapping, other := afterFork(t, nil)
+		c, forker, other := afterFork(t, nil)
 		for range moment {
 			c.deliver()
 		}
-		c.crash(bootstrapping, true)
+		c.crash(forker, true)
 		c.advance(time.Second)
-		c.start(bootstrapping.name, nil)
+		c.start(forker.name, nil)
 		c.bondAll()
 		if !c.runUntil(30*time.Second, func() bool { return c.converged(5) }) {
 			t.Fatalf("%d messages after the fork: no group: %+v", moment, other.status)

@@ -75,16 +75,16 @@ func TestRecordsOfFormat1(t *testing.T) {
 // The encoding of states must not change between releases, because members compare their hashes.
 func TestStateBytes(t *testing.T) {
 	t.Parallel()
-	bootstrapping := wire.Member{ID: 300, Peer: id.PeerID{7}, Nonce: 400, Preference: 1, Durable: true}
+	voter := wire.Member{ID: 300, Peer: id.PeerID{7}, Nonce: 400, Preference: 1, Durable: true}
 	policy := Policy{Expect: 3, MaxVoters: 7, Merge: MergeSurface, Available: time.Minute, Revision: 2, Change: 9}
-	table := tableOf(bootstrapping)
+	table := tableOf(voter)
 	table.Apply(member.Op{Kind: member.Add, Member: wire.Member{ID: 301, Peer: id.PeerID{8}, Nonce: 401}})
 	table.Apply(member.Op{Kind: member.Add, Member: wire.Member{ID: 302, Peer: id.PeerID{9}, Nonce: 402}})
 	table.Apply(member.Op{Kind: member.Remove, Member: wire.Member{ID: 302}})
 	table.Sessions.Accept(400, 1)
 	s := State{
 		Ancestry: wire.Ancestry{
-			HistoryID: wire.HistoryID{1, 2}, Policy: policy, Forced: 1, Founders: []wire.Member{bootstrapping},
+			HistoryID: wire.HistoryID{1, 2}, Policy: policy, Forced: 1, Founders: []wire.Member{voter},
 			Parents: []wire.Parent{{HistoryID: wire.HistoryID{3}, Raft: 5, Last: 6, Term: 2, Commands: 4, Reason: wire.Ordered, Lossy: true}},
 		},
 		MergeState: genesis.MergeState{

@@ -42,8 +42,8 @@ func TestPolicyIsReplicated(t *testing.T) {
 		t.Fatal("no group of five")
 	}
 	c.advance(5 * time.Second)
-	bootstrapping := c.leader()
-	want := Policy{Expect: 1, MaxVoters: maxVoters[bootstrapping.name]}
+	leader := c.leader()
+	want := Policy{Expect: 1, MaxVoters: maxVoters[leader.name]}
 	same := func() bool {
 		for _, n := range c.nodes {
 			have := n.status.Policy
@@ -55,14 +55,14 @@ func TestPolicyIsReplicated(t *testing.T) {
 		return true
 	}
 	if !same() {
-		t.Fatalf("%+v on the leader, %+v on another member, want %+v", bootstrapping.status.Policy, c.followers()[0].status.Policy, want)
+		t.Fatalf("%+v on the leader, %+v on another member, want %+v", leader.status.Policy, c.followers()[0].status.Policy, want)
 	}
 	f := c.followers()
 	one := f[0].request(&Request{Kind: RequestPolicy, Update: updateOf(PartMaxVoters, Policy{MaxVoters: 1})})
 	two := f[1].request(&Request{Kind: RequestPolicy, Update: updateOf(PartExpect|PartAvailable, Policy{Expect: 5, Available: time.Minute})})
 	want.MaxVoters, want.Expect, want.Available = 1, 5, time.Minute
-	if !c.runUntil(20*time.Second, func() bool { return bootstrapping.voters() == 1 && same() }) {
-		t.Fatalf("%d voters, policy %+v, want 1, %+v", bootstrapping.voters(), bootstrapping.status.Policy, want)
+	if !c.runUntil(20*time.Second, func() bool { return leader.voters() == 1 && same() }) {
+		t.Fatalf("%d voters, policy %+v, want 1, %+v", leader.voters(), leader.status.Policy, want)
 	}
 	for _, x := range []struct {
 		n *testNode
@@ -73,8 +73,8 @@ func TestPolicyIsReplicated(t *testing.T) {
 		}
 	}
 	f[2].request(&Request{Kind: RequestPolicy, Update: updateOf(PartMaxVoters, Policy{MaxVoters: 3})})
-	if !c.runUntil(20*time.Second, func() bool { return bootstrapping.voters() == 3 }) {
-		t.Errorf("%d voters, want 3 again", bootstrapping.voters())
+	if !c.runUntil(20*time.Second, func() bool { return leader.voters() == 3 }) {
+		t.Errorf("%d voters, want 3 again", leader.voters())
 	}
 }
 
