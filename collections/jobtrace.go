@@ -1,6 +1,7 @@
 package collections
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -28,7 +29,7 @@ func (c *collection) attachTrace(ctx context.Context, cmd *replica.Command) {
 	if !cmd.V4 && !c.instance.managed.Load() || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
 		return
 	}
-	parent := c.tracer.Parent(ctx)
+	parent := cmp.Or(tracing.Forwarded(ctx), c.tracer.Parent(ctx))
 	if parent == nil {
 		return
 	}
