@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -22,6 +23,8 @@ type problem struct {
 	Message string `json:"message"` // for people; programs must not parse it
 	Effect  effect `json:"effect"`
 	Field   string `json:"field,omitempty"` // the parameter, header or field of the body that caused the error
+	// Superseded is set if the job was replaced or removed, and the queue waits until its worker has settled it.
+	Superseded bool `json:"superseded,omitempty"`
 
 	status int // HTTP status; zero means the default for Code
 }
@@ -100,7 +103,7 @@ func toProblem(err error) *problem {
 	if e, ok := errors.AsType[*functions.Error](err); ok {
 		return &problem{Code: codeName(e.Code), Message: e.Message, Effect: effectApplied}
 	}
-	p := &problem{Code: codeName(functions.Unknown), Message: err.Error(), Effect: effectNone}
+	p := &problem{Code: codeName(codeOf(err)), Message: err.Error(), Effect: effectNone}
 	if errors.Is(err, groups.ErrOutcomeUnknown) {
 		p.Effect = effectUnknown
 	}
@@ -115,38 +118,37 @@ func toProblem(err error) *problem {
 		p.Code = codeName(functions.ResourceExhausted)
 		return p.withStatus(http.StatusInsufficientStorage)
 	}
-	for _, c := range errorCodes {
-		if sentinel.IsExactly(err, c.err) {
-			p.Code = codeName(c.code)
-			break
-		}
-	}
 	return p
 }
 
-// errorCodes maps sentinel errors to codes. The first match applies, so more specific errors come first.
-// Errors are matched exactly, because a closed log store is a failure of the group and not a shutdown.
-var errorCodes = []struct {
-	err  error
-	code functions.Code
-}{
-	{codec.ErrValue, functions.InvalidArgument},
-	{streams.ErrEncode, functions.InvalidArgument},
-	{collections.ErrOverflow, functions.OutOfRange},
-	{collections.ErrNotNumbers, functions.FailedPrecondition},
-	{collections.ErrTypeMismatch, functions.FailedPrecondition},
-	{functions.ErrTypeMismatch, functions.FailedPrecondition},
-	{groups.ErrAccessMismatch, functions.PermissionDenied},
-	{collections.ErrLost, functions.Aborted},
-	{collections.ErrQueueFull, functions.ResourceExhausted},
-	{groups.ErrOverloaded, functions.ResourceExhausted},
-	{streams.ErrOffline, functions.Unavailable},
-	{streams.ErrClosed, functions.Unavailable},
-	{node.ErrClosed, functions.Unavailable},
-	{groups.ErrClosed, functions.Unavailable},
-	{functions.ErrClosed, functions.Unavailable},
-	{context.DeadlineExceeded, functions.DeadlineExceeded},
-	{context.Canceled, functions.Canceled},
-	{groups.ErrNotApplied, functions.Unavailable},
-	{functions.ErrNotBegun, functions.Unavailable},
+// codeOf returns the code for a sentinel error. More specific errors come first.
+func codeOf(err error) functions.Code {
+	// The match is exact, because a closed log store is a failure of the group and not a shutdown.
+	is := func(targets ...error) bool {
+		return slices.ContainsFunc(targets, func(target error) bool { return sentinel.IsExactly(err, target) })
+	}
+	switch {
+	case is(codec.ErrValue, streams.ErrEncode):
+		return functions.InvalidArgument
+	case is(collections.ErrOverflow):
+		return functions.OutOfRange
+	case is(collections.ErrNotNumbers, collections.ErrTypeMismatch, functions.ErrTypeMismatch):
+		return functions.FailedPrecondition
+	case is(groups.ErrAccessMismatch):
+		return functions.PermissionDenied
+	case is(collections.ErrLost):
+		return functions.Aborted
+	case is(collections.ErrQueueFull, groups.ErrOverloaded):
+		return functions.ResourceExhausted
+	case is(streams.ErrOffline, streams.ErrClosed, node.ErrClosed, groups.ErrClosed, functions.ErrClosed):
+		return functions.Unavailable
+	case is(context.DeadlineExceeded):
+		return functions.DeadlineExceeded
+	case is(context.Canceled):
+		return functions.Canceled
+	case errors.Is(err, groups.ErrNotApplied): // also matches functions.ErrNotBegun
+		return functions.Unavailable
+	default:
+		return functions.Unknown
+	}
 }

@@ -62,7 +62,7 @@ func TestUnusualKeysAndInvalidRequests(t *testing.T) {
 	c.want(400, "invalid query", "GET", at+"?key=100%", "")
 	c.want(400, `"field":"strong"`, "GET", at+"?strong=perhaps", "")
 	c.want(400, "not JSON", "PUT", at+"/a", `{"x":`, "Content-Type", "application/json")
-	c.want(400, "to be string, not 5", "PUT", at+"/a", `5`, "Content-Type", "application/json; charset=utf-8")
+	c.want(400, "must be string, not 5", "PUT", at+"/a", `5`, "Content-Type", "application/json; charset=utf-8")
 	c.want(200, "", "PUT", at+"/a", strings.Repeat("x", 2000))
 	c.want(413, "larger than 2000 bytes", "PUT", at+"/a", strings.Repeat("x", 2001))
 	if len(h.requestSlots) != 0 || len(h.largeBodySlots) != 0 {

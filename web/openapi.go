@@ -22,6 +22,7 @@ type (
 	// has the type of the collection's values, the function's request or response, or the stream's items
 	anyValue        struct{}
 	numberValue     struct{} // a JSON number
+	stringValue     struct{} // a JSON string or plain text
 	eventStreamBody struct{} // server-sent events
 )
 
@@ -140,6 +141,12 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 			object{"name": "If-Match", "in": "header", "description": "Write only if the value has this ETag. With *, write only if a value exists.", "schema": object{"type": "string"}},
 			object{"name": "If-None-Match", "in": "header", "description": "With *, write only if no value exists.", "schema": object{"type": "string"}})
 	}
+	if r.forwardsTrace {
+		for _, name := range []string{"traceparent", "tracestate", "baggage"} {
+			params = append(params, object{"name": name, "in": "header", "schema": stringParam.schema(),
+				"description": "Part of the W3C trace context, which a managed queue stores with the job."})
+		}
+	}
 	if !isSafeMethod(r.method) && !t.streaming {
 		params = append(params, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string"},
 			"description": "A random string that is unique to the request and reused for its retries, so that the request takes effect at most once."})
@@ -156,6 +163,9 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 	case nil:
 	case anyValue{}:
 		out["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": t.request}}}
+	case stringValue{}:
+		content := object{"schema": stringParam.schema()}
+		out["requestBody"] = object{"content": object{"application/json": content, "text/plain": content}}
 	default:
 		out["requestBody"] = object{"content": object{"application/json": object{"schema": object{"type": "number"}}}}
 	}

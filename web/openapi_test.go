@@ -73,6 +73,9 @@ func TestOpenAPI(t *testing.T) {
 		if r.conditional {
 			params += 2
 		}
+		if r.forwardsTrace {
+			params += 3
+		}
 		if !isSafeMethod(r.method) {
 			params += 2 // Idempotency-Key and Mosaik-Server
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
@@ -12,6 +13,9 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // queued is an entry of a queue. See [collections.JobInfo].
@@ -23,6 +27,11 @@ type queued struct {
 	Attempts int             `json:"attempts,omitempty"`
 	Worker   string          `json:"worker,omitempty"`
 	Until    time.Time       `json:"until,omitzero"`
+
+	// Only a managed queue records the following fields.
+	Enqueued  time.Time `json:"enqueued,omitzero"`
+	LastError string    `json:"last_error,omitempty"`
+	FailedAt  time.Time `json:"failed_at,omitzero"`
 }
 
 // jobs is one page of a queue.
@@ -34,10 +43,12 @@ type jobs struct {
 
 // job is an entry that a client has claimed.
 type job struct {
-	ID string `json:"id"` // identifies the job in done, return and extend requests
+	ID string `json:"id"` // identifies the job in the paths below jobs
 	queued
 	Attempt int   `json:"attempt"`
 	Lease   int64 `json:"lease_ms"` // milliseconds; the lease started between request and response
+	// Trace is the trace context of the push. It is zero unless the queue is managed.
+	Trace traceContext `json:"trace,omitzero"`
 }
 
 var (
@@ -62,15 +73,18 @@ func queueRoutes() []*route {
 		queueKind.listRoute(),
 		{method: "GET", path: "api/queues/{name}", summary: "List entries in dequeue order", serve: listQueue, response: jobs{},
 			params: []param{{"after", intParam, "Number of entries to skip. Pass the next field of the previous page."}, {"state", stringParam, "Return only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
-		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, request: anyValue{}, response: pushed{}, params: push},
+		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, request: anyValue{}, response: pushed{}, forwardsTrace: true, params: push},
 		{method: "GET", path: "api/queues/{name}/{key}", summary: "Read the value of a key", serve: getQueued, response: anyValue{}, params: []param{strongParam, timeoutParam}},
-		{method: "PUT", path: "api/queues/{name}/{key}", summary: "Add or replace the entry for a key", serve: pushEntry, request: anyValue{}, response: outcome{}, conditional: true, params: push},
+		{method: "PUT", path: "api/queues/{name}/{key}", summary: "Add or replace the entry for a key", serve: pushEntry, request: anyValue{}, response: outcome{}, conditional: true, forwardsTrace: true, params: push},
 		{method: "DELETE", path: "api/queues/{name}/{key}", summary: "Remove an entry", serve: removeQueued, response: outcome{}, conditional: true, params: wait},
 		{method: "POST", path: "api/queues/{name}/clear", summary: "Remove all entries", serve: clearHandler[*jsonQueue](queueKind), response: outcome{}, params: wait},
 		{method: "POST", path: "api/queues/{name}/take", summary: "Claim the first ready entry as a job; responds with 204 if none is ready", serve: takeJob, response: job{}, noContent: "No entry is ready", claims: true,
 			params: []param{leaseParam, waitParam, timeoutParam}},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/done", summary: "Complete a job, which removes it from the queue", serve: doneJob, response: outcome{}, params: wait},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, response: outcome{}, params: []param{delayParam, timeoutParam}},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body; a managed queue applies its retry policy, and other queues release the job", serve: failJob, request: stringValue{}, response: outcome{},
+			params: []param{{"permanent", boolParam, "Make the job a dead letter without further attempts. This makes the queue managed."}, timeoutParam}},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/snooze", summary: "Postpone a job without counting the attempt", serve: snoozeJob, response: outcome{}, params: []param{delayParam, timeoutParam}},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, response: outcome{}, params: []param{leaseParam, timeoutParam}},
 		{method: "POST", path: "api/queues/{name}/{key}/retry", summary: "Make a failed (dead-letter) or delayed entry ready", serve: retryQueued, response: outcome{}, params: wait},
 	}
@@ -98,8 +112,9 @@ func listQueue(ctx context.Context, c *call) (response, error) {
 		}
 		e := queuedOf(j.Entry)
 		e.State, e.Attempts, e.Worker, e.Until = j.State.String(), j.Attempts, j.Worker, j.Until
+		e.Enqueued, e.LastError, e.FailedAt = j.Enqueued, j.LastError, j.FailedAt
 		out.Entries = append(out.Entries, e)
-		size += len(e.Key) + len(e.Value)
+		size += len(e.Key) + len(e.Value) + len(e.LastError)
 	}
 	return response{value: out}, nil
 }
@@ -271,7 +286,9 @@ func takeJob(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	return response{value: job{ID: id, queued: queuedOf(j.Entry()), Attempt: j.Attempt(), Lease: c.lease().Milliseconds()}}, nil
+	out := job{ID: id, queued: queuedOf(j.Entry()), Attempt: j.Attempt(), Lease: c.lease().Milliseconds()}
+	out.Enqueued, out.LastError, out.Trace = j.Enqueued(), j.LastError(), traceContextOf(j.TraceContext(context.Background()))
+	return response{value: out}, nil
 }
 
 func hasReady(q *jsonQueue) bool {
@@ -312,16 +329,69 @@ func returnJob(ctx context.Context, c *call) (response, error) {
 	return c.claims.finish(cl, cl.job.Return(ctx, queryParam(c, "delay", time.Duration(0))))
 }
 
+// failJob reports a failed attempt. Only a permanent error makes the queue managed.
+func failJob(ctx context.Context, c *call) (response, error) {
+	message, err := c.errorMessage()
+	if err != nil {
+		return response{}, err
+	}
+	cl, err := c.jobClaim()
+	if err != nil {
+		return response{}, err
+	}
+	switch cause := errors.New(message); {
+	case queryParam(c, "permanent", false):
+		err = cl.job.Fail(ctx, collections.Permanent(cause))
+	case cl.collection.Status().Jobs.Managed:
+		err = cl.job.Fail(ctx, cause)
+	default:
+		err = cl.job.Return(ctx, 0)
+	}
+	if errors.Is(err, groups.ErrNotKnownYet) { // Clients would retry after "unavailable" until the lease expires.
+		return response{}, errorf(functions.FailedPrecondition, "%v", err)
+	}
+	return c.claims.finish(cl, err)
+}
+
+// errorMessage returns the body of a fail request, which is plain text or a JSON string.
+func (c *call) errorMessage() (string, error) {
+	body := input.StripBOM(c.body)
+	if c.plain || c.binary || len(body) == 0 {
+		return string(body), nil
+	}
+	var message string
+	if json.Unmarshal(body, &message) != nil {
+		return "", invalidf("", "the body must be the error message, as a JSON string or as plain text")
+	}
+	return message, nil
+}
+
+func snoozeJob(ctx context.Context, c *call) (response, error) {
+	cl, err := c.jobClaim()
+	if err != nil {
+		return response{}, err
+	}
+	return c.claims.finish(cl, cl.job.Fail(ctx, collections.Snooze(queryParam(c, "delay", time.Duration(0)))))
+}
+
+// extendJob extends the lease of a job. If a managed queue's job was replaced or removed, the request fails but still
+// extends the claim, so that the replacement does not start before the worker has stopped.
 func extendJob(ctx context.Context, c *call) (response, error) {
 	cl, err := c.jobClaim()
 	if err != nil {
 		return response{}, err
 	}
-	if err := cl.job.Extend(ctx, c.lease()); err != nil {
+	superseded, err := node.RenewJob(ctx, cl.job, c.lease())
+	if err != nil && !superseded {
 		return response{}, err
 	}
 	if !c.claims.extend(cl, c.lease()) {
 		return response{}, c.errJobLost()
+	}
+	if superseded {
+		p := toProblem(err)
+		p.Superseded = true
+		return response{}, p
 	}
 	return response{value: outcome{OK: true}}, nil
 }

@@ -29,6 +29,8 @@ type route struct {
 
 	// conditional is set if the route supports If-Match and If-None-Match.
 	conditional bool
+	// forwardsTrace is set if the route stores the request's trace context with the job that it pushes.
+	forwardsTrace bool
 	// claims is set if the route claims a job or a lock. Such a request is canceled when its client disconnects, even
 	// if it has an Idempotency-Key.
 	claims bool

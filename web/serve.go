@@ -286,6 +286,9 @@ func (c *call) run(ctx context.Context) (response, error) {
 	ctx, stop := c.requestContext(ctx)
 	defer stop()
 	defer c.release()
+	if c.route.forwardsTrace {
+		ctx = forwardTrace(ctx, c.http.Header)
+	}
 	a, err := c.route.serve(ctx, c)
 	if err != nil && c.hasStaleSchema(err) {
 		c.handles.retire(c.collection)

@@ -1,0 +1,126 @@
+package clients
+
+import (
+	"net/http"
+	"path"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/testutil/proctest"
+)
+
+// manage makes the queue managed, with a backoff of an hour.
+func (f *leaseFixture) manage() {
+	_, err := f.jobs.SetPolicy(f.t.Context(), collections.JobPolicy{Backoff: time.Hour})
+	check(f.t, err)
+}
+
+// awaitJob waits until the only job of the queue has the given state, and returns it.
+func (f *leaseFixture) awaitJob(state collections.JobState) collections.JobInfo[int, string, string] {
+	f.t.Helper()
+	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+		for j := range f.jobs.Jobs() {
+			if j.State == state {
+				return j
+			}
+		}
+		if time.Now().After(deadline) {
+			f.t.Fatalf("no job is %v: %+v", state, f.jobs.Status().Jobs)
+		}
+	}
+}
+
+func (f *leaseFixture) retry() {
+	_, err := f.jobs.Retry(f.t.Context(), "first")
+	check(f.t, err)
+}
+
+func TestWorkerReportsFailures(t *testing.T) {
+	eachClient(t, func(t *testing.T, c client) {
+		f := newLeaseFixture(t)
+		f.manage()
+		script := proctest.Start(t, c.command(t, serve(t, f.handler), "jobs", "30"))
+		for _, x := range []struct {
+			action, lastError string
+			state             collections.JobState
+			attempts          int
+		}{
+			{"snooze", "", collections.JobDelayed, 0},
+			{"fail", "Error: bad ", collections.JobDelayed, 1},
+			{"permanent", "no such user", collections.JobFailed, 1},
+		} {
+			script.Expect("^first 1 managed 00-0af7$")
+			script.Send(x.action)
+			if j := f.awaitJob(x.state); j.Attempts != x.attempts || !strings.Contains(j.LastError, x.lastError) {
+				t.Errorf("after %s: %+v", x.action, j)
+			}
+			f.retry()
+		}
+	})
+}
+
+// A worker releases a failed job if the queue is not managed, or if the server lacks the routes fail and snooze.
+func TestWorkerFallsBackToRelease(t *testing.T) {
+	eachClient(t, func(t *testing.T, c client) {
+		for name, actions := range map[string][]string{"current server": {"fail"}, "earlier server": {"fail", "permanent"}} {
+			t.Run(name, func(t *testing.T) {
+				f := newLeaseFixture(t)
+				url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					if action := path.Base(r.URL.Path); name == "earlier server" && (action == "fail" || action == "snooze") {
+						r.URL.Path += "-unknown"
+					}
+					f.handler.ServeHTTP(w, r)
+				}))
+				script := proctest.Start(t, c.command(t, url, "jobs", "3600"))
+				for _, action := range append(actions, "snooze") {
+					script.Expect(`^first \d plain`)
+					script.Send(action)
+				}
+				if j := f.awaitJob(collections.JobDelayed); time.Until(j.Until) < 50*time.Minute || f.jobs.Status().Jobs.Managed {
+					t.Errorf("got %+v in a queue with %+v", j, f.jobs.Status().Jobs)
+				}
+			})
+		}
+	})
+}
+
+// A worker keeps renewing the claim of a replaced job, and releases it when it has stopped.
+func TestReplacementStartsAfterWorkerStops(t *testing.T) {
+	eachClient(t, func(t *testing.T, c client) {
+		f := newLeaseFixture(t)
+		f.manage()
+		renewed := make(chan struct{}, 1)
+		url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if path.Base(r.URL.Path) != "extend" {
+				f.handler.ServeHTTP(w, r)
+				return
+			}
+			r.URL.RawQuery = "lease=1h" // The replacement can then start only if the worker releases its claim.
+			f.handler.ServeHTTP(w, r)
+			select {
+			case renewed <- struct{}{}:
+			default:
+			}
+		}))
+		script := proctest.Start(t, c.command(t, url, "jobs", "2"))
+		script.Expect("^first 1 managed 00-")
+		f.push("first")
+		if got := script.Ask("await loss"); got != "lost" {
+			t.Fatalf("got %q, want lost", got)
+		}
+		for range 3 {
+			select {
+			case <-renewed:
+			case <-time.After(20 * time.Second):
+				t.Fatal("the client does not renew the claim")
+			}
+		}
+		if s := f.jobs.Status().Jobs; s.Delayed != 1 {
+			t.Errorf("the replacement is not delayed while the worker runs: %+v", s)
+		}
+		script.Send("stop")
+		script.Expect("^first 1 managed $")
+	})
+}

@@ -1,0 +1,59 @@
+package web
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"go.opentelemetry.io/otel/baggage"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/mosaik-go/mosaik/internal/tracing"
+)
+
+// traceContext has the W3C headers of a trace context.
+type traceContext struct {
+	Parent  string `json:"traceparent,omitempty"`
+	State   string `json:"tracestate,omitempty"`
+	Baggage string `json:"baggage,omitempty"`
+}
+
+// traceContextOf returns the trace context of ctx, which is zero if ctx has neither a span nor baggage.
+func traceContextOf(ctx context.Context) traceContext {
+	t := traceContext{Baggage: baggage.FromContext(ctx).String()}
+	if s := trace.SpanContextFromContext(ctx); s.IsValid() {
+		t.Parent, t.State = fmt.Sprintf("00-%s-%s-%s", s.TraceID(), s.SpanID(), s.TraceFlags()), s.TraceState().String()
+	}
+	return t
+}
+
+// traceparentPattern captures the version, trace ID, span ID, flags and further fields of a traceparent header.
+var traceparentPattern = regexp.MustCompile(`^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$`)
+
+// forwardTrace returns a context whose pushed jobs store the trace context in the headers. The span of a middleware
+// takes precedence. Malformed headers are ignored, as the W3C specification requires.
+func forwardTrace(ctx context.Context, h http.Header) context.Context {
+	m := traceparentPattern.FindStringSubmatch(h.Get("traceparent"))
+	if m == nil || m[1] == "ff" || m[1] == "00" && m[5] != "" || trace.SpanContextFromContext(ctx).IsValid() {
+		return ctx
+	}
+	// The pattern has checked the digits. An ID of zeros makes the span context invalid.
+	config := trace.SpanContextConfig{Remote: true}
+	config.TraceID, _ = trace.TraceIDFromHex(m[2])
+	config.SpanID, _ = trace.SpanIDFromHex(m[3])
+	flags, _ := hex.DecodeString(m[4])
+	config.TraceFlags = trace.TraceFlags(flags[0])
+	config.TraceState, _ = trace.ParseTraceState(strings.Join(h.Values("tracestate"), ","))
+	parent := &tracing.Parent{SpanContext: trace.NewSpanContext(config)}
+	if !parent.IsValid() {
+		return ctx
+	}
+	members, _ := baggage.Parse(strings.Join(h.Values("baggage"), ","))
+	if encoded := members.String(); len(encoded) <= tracing.MaxBaggage {
+		parent.Baggage = encoded
+	}
+	return tracing.Forward(ctx, parent)
+}
