@@ -20,23 +20,23 @@ func (defaultLogHandler) Enabled(ctx context.Context, level slog.Level) bool {
 	return level >= slog.LevelWarn && slog.Default().Handler().Enabled(ctx, level)
 }
 
-func (p defaultLogHandler) Handle(ctx context.Context, r slog.Record) error {
-	return p.bound(slog.Default().Handler()).Handle(ctx, r)
+func (d defaultLogHandler) Handle(ctx context.Context, r slog.Record) error {
+	return d.bound(slog.Default().Handler()).Handle(ctx, r)
 }
 
-func (p defaultLogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return defaultLogHandler{func(h slog.Handler) slog.Handler { return p.bound(h).WithAttrs(attrs) }}
+func (d defaultLogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return defaultLogHandler{func(h slog.Handler) slog.Handler { return d.bound(h).WithAttrs(attrs) }}
 }
 
-func (p defaultLogHandler) WithGroup(name string) slog.Handler {
-	return defaultLogHandler{func(h slog.Handler) slog.Handler { return p.bound(h).WithGroup(name) }}
+func (d defaultLogHandler) WithGroup(name string) slog.Handler {
+	return defaultLogHandler{func(h slog.Handler) slog.Handler { return d.bound(h).WithGroup(name) }}
 }
 
-func (p defaultLogHandler) bound(h slog.Handler) slog.Handler {
-	if p.bind == nil {
+func (d defaultLogHandler) bound(h slog.Handler) slog.Handler {
+	if d.bind == nil {
 		return h
 	}
-	return p.bind(h)
+	return d.bind(h)
 }
 
 // configureLogger wraps the node's logger. The result adds the network and the node to each record and formats peer ids

@@ -58,9 +58,9 @@ func TestDefaultLoggerBindings(t *testing.T) {
 type blockingHandler chan struct{}
 
 func (blockingHandler) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelInfo }
-func (u blockingHandler) Handle(context.Context, slog.Record) error  { <-u; return nil }
-func (u blockingHandler) WithAttrs([]slog.Attr) slog.Handler         { return u }
-func (u blockingHandler) WithGroup(string) slog.Handler              { return u }
+func (h blockingHandler) Handle(context.Context, slog.Record) error  { <-h; return nil }
+func (h blockingHandler) WithAttrs([]slog.Attr) slog.Handler         { return h }
+func (h blockingHandler) WithGroup(string) slog.Handler              { return h }
 
 // A blocked log handler does not stall calls, Leave or Close.
 func TestBlockedLogDoesNotStallNode(t *testing.T) {

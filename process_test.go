@@ -398,8 +398,8 @@ func TestStoppedProcess(t *testing.T) {
 	departed := departures(t, net)
 	c := startChild(t, dir, "stopped process")
 	victim := c.addr().ID
-	sees := func() bool { _, ok := net.Discovery().Catalog().Get(victim); return ok }
-	waitFor(t, time.Minute, "the child is seen", sees)
+	listed := func() bool { _, ok := net.Discovery().Catalog().Get(victim); return ok }
+	waitFor(t, time.Minute, "the child is seen", listed)
 	time.Sleep(3 * time.Second)
 	stopped := time.Now()
 	c.Signal(syscall.SIGSTOP)
@@ -409,7 +409,7 @@ func TestStoppedProcess(t *testing.T) {
 		t.Errorf("%v after %v", e, took)
 	}
 	c.Signal(syscall.SIGCONT)
-	waitFor(t, 2*time.Minute, "it is found again", sees)
+	waitFor(t, 2*time.Minute, "it is found again", listed)
 }
 
 // Close announces the departure to peers immediately and removes the node from the registry.

@@ -129,9 +129,9 @@ func (f *ticketFiles) refresh(file *ticketFile) error {
 	case err != nil:
 		return err
 	case expired(file.latest.expires, now):
-		return fmt.Errorf("the ticket expired at %s: put a new one into the file", expiry)
+		return fmt.Errorf("the ticket expired at %s: write a new ticket to the file", expiry)
 	case expired(file.renewAt, now):
-		return fmt.Errorf("the ticket expires at %s: put a new one into the file", expiry)
+		return fmt.Errorf("the ticket expires at %s: write a new ticket to the file", expiry)
 	}
 	return nil
 }

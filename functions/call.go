@@ -120,19 +120,19 @@ func (c *Caller[Q, R]) All(ctx context.Context, q Q) iter.Seq2[discovery.PeerInf
 			return
 		}
 		ctx, stop := c.opts.withDefaultTimeout(ctx)
-		type answer struct {
+		type nodeResult struct {
 			from discovery.PeerInfo
 			Result[R]
 		}
 		peers, _ := c.unary.Candidates()
-		responses := make(chan answer, len(peers))
+		responses := make(chan nodeResult, len(peers))
 		var calls sync.WaitGroup
 		defer calls.Wait()
 		defer stop()
 		for _, p := range peers {
 			calls.Go(func() {
 				a, err := c.unary.CallPeer(ctx, p.ID(), request)
-				out := answer{from: p, Result: Result[R]{Err: c.opts.decodeError(c.name, err)}}
+				out := nodeResult{from: p, Result: Result[R]{Err: c.opts.decodeError(c.name, err)}}
 				if err == nil {
 					out.Value, out.Err = c.decode(a.Body, a.Types)
 				}

@@ -55,10 +55,10 @@ func newWorkload(t *testing.T, net *testnet.Sim) *workload {
 }
 
 // job records that a call has started, and takes up to 200 ms.
-func (l *workload) job(ctx context.Context, call uint64) (uint64, error) {
-	l.mu.Lock()
-	l.starts[call]++
-	l.mu.Unlock()
+func (w *workload) job(ctx context.Context, call uint64) (uint64, error) {
+	w.mu.Lock()
+	w.starts[call]++
+	w.mu.Unlock()
 	select {
 	case <-time.After(rand.N(200 * time.Millisecond)):
 		return call, nil
@@ -68,60 +68,60 @@ func (l *workload) job(ctx context.Context, call uint64) (uint64, error) {
 }
 
 // run makes ten concurrent calls from each caller's node until ctx is done.
-func (l *workload) run(ctx context.Context) {
+func (w *workload) run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
-	for i := handlers; i < l.net.Len(); i++ {
-		c := caller[uint64, uint64](l.t, l.net.Node(i), "job")
-		available(l.t, c, handlers)
-		l.lastOK[i] = time.Now()
+	for i := handlers; i < w.net.Len(); i++ {
+		c := caller[uint64, uint64](w.t, w.net.Node(i), "job")
+		available(w.t, c, handlers)
+		w.lastOK[i] = time.Now()
 		for range 10 {
 			work.Go(func() {
 				for ctx.Err() == nil {
-					l.call(i, c)
+					w.call(i, c)
 				}
 			})
 		}
 	}
 }
 
-func (l *workload) call(from int, c *functions.Caller[uint64, uint64]) {
-	call, allowed := l.numbers.Add(1), time.Duration(1+rand.IntN(10_000))*time.Millisecond
-	ctx, cancel := context.WithTimeout(l.t.Context(), allowed)
+func (w *workload) call(from int, c *functions.Caller[uint64, uint64]) {
+	call, allowed := w.numbers.Add(1), time.Duration(1+rand.IntN(10_000))*time.Millisecond
+	ctx, cancel := context.WithTimeout(w.t.Context(), allowed)
 	defer cancel()
 	started := time.Now()
 	got, err := c.Call(ctx, call)
 	if took := time.Since(started); took > allowed+100*time.Millisecond {
-		l.t.Errorf("call %d took %v with a timeout of %v: %v", call, took, allowed, err)
+		w.t.Errorf("call %d took %v with a timeout of %v: %v", call, took, allowed, err)
 	}
 	own, failed := errors.AsType[*functions.Error](err)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	begun := l.starts[call]
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	begun := w.starts[call]
 	switch {
 	case err == nil && (got != call || begun != 1), failed && begun != 1:
-		l.t.Errorf("call %d returned %d, %v, and started %d times", call, got, own, begun)
+		w.t.Errorf("call %d returned %d, %v, and started %d times", call, got, own, begun)
 	case errors.Is(err, functions.ErrNotBegun) && begun != 0:
-		l.t.Errorf("call %d started, but failed with: %v", call, err)
+		w.t.Errorf("call %d started, but failed with: %v", call, err)
 	case err == nil:
-		l.succeeded.Add(1)
-		l.longest[from] = max(l.longest[from], time.Since(l.lastOK[from]))
-		l.lastOK[from] = time.Now()
+		w.succeeded.Add(1)
+		w.longest[from] = max(w.longest[from], time.Since(w.lastOK[from]))
+		w.lastOK[from] = time.Now()
 	}
 }
 
 // check verifies that no call started twice and that enough calls succeeded.
-func (l *workload) check(atLeast uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for call, n := range l.starts {
+func (w *workload) check(atLeast uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for call, n := range w.starts {
 		if n > 1 {
-			l.t.Errorf("call %d started %d times", call, n)
+			w.t.Errorf("call %d started %d times", call, n)
 		}
 	}
-	l.t.Logf("%d of %d calls succeeded; the longest times without a response were %v", l.succeeded.Load(), l.numbers.Load(), l.longest)
-	if n := l.succeeded.Load(); n < atLeast {
-		l.t.Errorf("only %d calls succeeded", n)
+	w.t.Logf("%d of %d calls succeeded; the longest times without a response were %v", w.succeeded.Load(), w.numbers.Load(), w.longest)
+	if n := w.succeeded.Load(); n < atLeast {
+		w.t.Errorf("only %d calls succeeded", n)
 	}
 }
 

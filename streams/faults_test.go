@@ -260,7 +260,7 @@ func TestProducerRestart(t *testing.T) {
 // defects: 81
 func TestConsumerChurn(t *testing.T) {
 	t.Parallel()
-	const most, hosts = 200, 6
+	const maxConsumers, hosts = 200, 6
 	net := loopback(t, "both", hosts+1)
 	p := produce[tick](t, net.Node(0), streams.OnLag(streams.DropOldest), streams.OnlineWhen(streams.AtLeast(0)))
 	stays := consumeVerified(t, net.Node(1))
@@ -272,8 +272,8 @@ func TestConsumerChurn(t *testing.T) {
 	defer wg.Wait()
 	defer stop()
 	wg.Go(func() { stays.run(recv, nil) })
-	var came, problems atomic.Int64
-	for range most {
+	var started, problems atomic.Int64
+	for range maxConsumers {
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				a := newVerifier()
@@ -282,7 +282,7 @@ func TestConsumerChurn(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				came.Add(1)
+				started.Add(1)
 				mine, end := context.WithTimeout(ctx, time.Duration(rand.IntN(1000))*time.Millisecond)
 				a.run(mine, nil)
 				end()
@@ -298,7 +298,7 @@ func TestConsumerChurn(t *testing.T) {
 	sent := publish(ctx, p, 1, 2000)
 	net.WaitUntil("the permanent consumer has all items", func() error { return stays.complete(net.Node(0).ID(), 1, sent) })
 	net.WaitFor("the other consumers are removed", func() bool { return len(p.Consumers()) == 1 })
-	t.Logf("%d consumers subscribed and closed while %d items were sent; %v", came.Load(), sent, p.Stats())
+	t.Logf("%d consumers subscribed and closed while %d items were sent; %v", started.Load(), sent, p.Stats())
 }
 
 // After a partition heals, every item is accounted for under every policy.

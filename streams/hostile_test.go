@@ -120,7 +120,7 @@ func TestHostileProducer(t *testing.T) {
 		data := func(channel uint32, items string) []byte {
 			return append(wire.Data{Channel: channel, Last: 1}.Append(nil), items...)
 		}
-		answers := []struct {
+		responses := []struct {
 			what string
 			send []byte
 		}{
@@ -154,7 +154,7 @@ func TestHostileProducer(t *testing.T) {
 			if !ok {
 				return
 			}
-			s.Write(answers[i].send)
+			s.Write(responses[i].send)
 			for {
 				if _, err := r.Next(); err != nil {
 					done <- err
@@ -162,7 +162,7 @@ func TestHostileProducer(t *testing.T) {
 				}
 			}
 		})
-		for i, a := range answers {
+		for i, a := range responses {
 			next <- i
 			err := <-done
 			want := link.CodeProtocolViolation

@@ -29,28 +29,28 @@ type jsonSink struct {
 }
 
 // itemType returns the type of the items. It blocks until the type is known.
-func (o *jsonSink) itemType(ctx context.Context) (*jsonType, error) {
-	if t := o.cachedType.Load(); t != nil {
+func (s *jsonSink) itemType(ctx context.Context) (*jsonType, error) {
+	if t := s.cachedType.Load(); t != nil {
 		return t, nil
 	}
-	schema, err := o.sink.Type(ctx)
+	schema, err := s.sink.Type(ctx)
 	if err != nil {
 		return nil, err
 	}
-	t := o.defaultType
+	t := s.defaultType
 	if schema != t.Schema {
 		if t, err = jsonTypeFor(schema.Codec, schema.Description); err != nil {
 			return nil, fmt.Errorf("streams: cannot convert JSON to the item type of this node's producer: %w", err)
 		}
 	}
-	o.cachedType.Store(t)
+	s.cachedType.Store(t)
 	return t, nil
 }
 
 // send encodes an item with encode and sends it with the trace context parent, which may be nil. If the producer is
 // closed, it returns ErrClosed or engine.ErrClosed.
-func (o *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func(*jsonType) ([]byte, error)) error {
-	t, err := o.itemType(ctx)
+func (s *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func(*jsonType) ([]byte, error)) error {
+	t, err := s.itemType(ctx)
 	if err != nil {
 		return err
 	}
@@ -61,11 +61,11 @@ func (o *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func
 	if len(item) > MaxItemBytes {
 		return ErrTooLarge
 	}
-	commit, err := o.decode(t, item)
+	commit, err := s.decode(t, item)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrEncode, err)
 	}
-	buf, err := o.sink.Begin(ctx, true)
+	buf, err := s.sink.Begin(ctx, true)
 	if err != nil {
 		return err
 	}
@@ -73,20 +73,20 @@ func (o *jsonSink) send(ctx context.Context, parent *tracing.Parent, encode func
 }
 
 // decode is like typedProducer.decode, but also works for a fallback producer.
-func (o *jsonSink) decode(t *jsonType, item []byte) (commit func(buf []byte, parent *tracing.Parent) error, err error) {
-	if o.typed != nil {
-		return o.typed.decode(item)
+func (s *jsonSink) decode(t *jsonType, item []byte) (commit func(buf []byte, parent *tracing.Parent) error, err error) {
+	if s.typed != nil {
+		return s.typed.decode(item)
 	}
 	key := ""
-	if o.key != nil {
+	if s.key != nil {
 		var text json.RawMessage
 		if err := t.codec.Decode(item, &text); err != nil {
 			return nil, err
 		}
-		key = o.key(text)
+		key = s.key(text)
 	}
 	return func(buf []byte, parent *tracing.Parent) error {
-		return o.sink.Commit(append(buf, item...), key, parent)
+		return s.sink.Commit(append(buf, item...), key, parent)
 	}, nil
 }
 

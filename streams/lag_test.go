@@ -421,18 +421,18 @@ func TestBadItems(t *testing.T) {
 
 type fallibleItem string
 
-func (p fallibleItem) AppendBinary(dst []byte) ([]byte, error) {
-	if p == "no encoding" {
+func (i fallibleItem) AppendBinary(dst []byte) ([]byte, error) {
+	if i == "no encoding" {
 		return dst, errors.New("cannot encode")
 	}
-	return append(dst, p...), nil
+	return append(dst, i...), nil
 }
 
-func (p *fallibleItem) UnmarshalBinary(b []byte) error {
+func (i *fallibleItem) UnmarshalBinary(b []byte) error {
 	if string(b) == "no decoding" {
 		return errors.New("cannot decode")
 	}
-	*p = fallibleItem(b)
+	*i = fallibleItem(b)
 	return nil
 }
 

@@ -79,7 +79,7 @@ func TestReceivedItemsAreNotShared(t *testing.T) {
 func TestReuseMemory(t *testing.T) {
 	t.Parallel()
 	consumers, count := sendPages(t, streams.ReuseMemory())
-	kept, places, long := make([][]page, len(consumers)), make([]map[*byte]bool, len(consumers)), 0
+	kept, addresses, long := make([][]page, len(consumers)), make([]map[*byte]bool, len(consumers)), 0
 	for i := range count {
 		for c, in := range consumers {
 			v := receivePage(t, in, i)
@@ -87,10 +87,10 @@ func TestReuseMemory(t *testing.T) {
 			if kept[c] = append(kept[c], v); len(v.Body) < 30_000 {
 				continue
 			}
-			if places[c] == nil {
-				places[c] = make(map[*byte]bool)
+			if addresses[c] == nil {
+				addresses[c] = make(map[*byte]bool)
 			}
-			places[c][unsafe.SliceData(v.Body)] = true
+			addresses[c][unsafe.SliceData(v.Body)] = true
 			long++
 		}
 	}
@@ -100,8 +100,8 @@ func TestReuseMemory(t *testing.T) {
 				t.Errorf("consumer %d: the title of item %d has changed to %q", c, i, v.Title)
 			}
 		}
-		if remote := c > 0; remote && len(places[c]) >= long/len(consumers) {
-			t.Errorf("consumer %d: all %d items had different addresses", c, len(places[c]))
+		if remote := c > 0; remote && len(addresses[c]) >= long/len(consumers) {
+			t.Errorf("consumer %d: all %d items had different addresses", c, len(addresses[c]))
 		}
 	}
 }

@@ -166,7 +166,7 @@ func (p *Producer[T]) send(ctx context.Context, v T, parent *tracing.Parent) err
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	buf, err := p.begin()
+	buf, err := p.tryBegin()
 	if errors.Is(err, engine.ErrOffline) || errors.Is(err, engine.ErrFull) {
 		ctx, done := withLifetime(ctx, p.lifetime)
 		buf, err = p.sink.Begin(ctx, true)
@@ -180,14 +180,15 @@ func (p *Producer[T]) send(ctx context.Context, v T, parent *tracing.Parent) err
 
 // TrySend is like Send, but returns [ErrOffline] or [ErrFull] instead of blocking.
 func (p *Producer[T]) TrySend(v T) error {
-	buf, err := p.begin()
+	buf, err := p.tryBegin()
 	if err != nil {
 		return publicError(err)
 	}
 	return p.commit(buf, v, nil)
 }
 
-func (p *Producer[T]) begin() ([]byte, error) {
+// tryBegin calls Sink.Begin without blocking. If it succeeds, the caller must call commit.
+func (p *Producer[T]) tryBegin() ([]byte, error) {
 	if p.lifetime.Err() != nil {
 		return nil, ErrClosed
 	}

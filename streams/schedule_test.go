@@ -183,7 +183,7 @@ func (s schedule) run(t *testing.T) error {
 		readers = append(readers, r)
 	}
 	// Wait for all consumers, so that each of them receives the first item of each producer.
-	meet := func(src *source) error {
+	awaitConsumers := func(src *source) error {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
 		return src.p.When().Subscribed(ctx, streams.AtLeast(len(readers)))
@@ -205,7 +205,7 @@ func (s schedule) run(t *testing.T) error {
 		return nil
 	}
 	for _, src := range sources {
-		if err := meet(src); err != nil {
+		if err := awaitConsumers(src); err != nil {
 			return fmt.Errorf("the consumers did not subscribe: %w: %v, %v", err, src.p.Status(), readers[0].c.Status())
 		}
 	}

@@ -40,26 +40,26 @@ func newVerifier() *verifier {
 	return &verifier{byProducer: make(map[streams.PeerID]*progress), gaps: make(map[streams.GapCause]uint64)}
 }
 
-func (a *verifier) producer(p streams.PeerID) *progress {
-	if a.byProducer[p] == nil {
-		a.byProducer[p] = new(progress)
+func (vf *verifier) producer(p streams.PeerID) *progress {
+	if vf.byProducer[p] == nil {
+		vf.byProducer[p] = new(progress)
 	}
-	return a.byProducer[p]
+	return vf.byProducer[p]
 }
 
-func (a *verifier) problem(format string, args ...any) {
-	if len(a.problems) < 10 {
-		a.problems = append(a.problems, fmt.Sprintf(format, args...))
+func (vf *verifier) problem(format string, args ...any) {
+	if len(vf.problems) < 10 {
+		vf.problems = append(vf.problems, fmt.Sprintf(format, args...))
 	}
 }
 
 // gap is the callback for streams.OnGap.
-func (a *verifier) gap(g streams.Gap) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.lost += g.Lost
-	a.gaps[g.Cause] += g.Lost
-	p := a.producer(g.Producer)
+func (vf *verifier) gap(g streams.Gap) {
+	vf.mu.Lock()
+	defer vf.mu.Unlock()
+	vf.lost += g.Lost
+	vf.gaps[g.Cause] += g.Lost
+	p := vf.producer(g.Producer)
 	switch {
 	case g.Cause == streams.ProducerRestarted:
 		*p = progress{inexact: true}
@@ -68,35 +68,35 @@ func (a *verifier) gap(g streams.Gap) {
 	case p.next > 0:
 		p.next += g.Lost
 	case p.epoch > 0:
-		a.problem("a gap of %d before the first item", g.Lost)
+		vf.problem("a gap of %d before the first item", g.Lost)
 	}
 }
 
-func (a *verifier) item(from streams.PeerID, v tick) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.received++
-	p := a.producer(from)
+func (vf *verifier) item(from streams.PeerID, v tick) {
+	vf.mu.Lock()
+	defer vf.mu.Unlock()
+	vf.received++
+	p := vf.producer(from)
 	switch {
 	case p.epoch == 0 || p.epoch != v.Epoch && p.inexact:
 	case p.epoch != v.Epoch:
-		a.problem("epoch %d of %s follows %d without a reported gap", v.Epoch, from.Short(), p.epoch)
+		vf.problem("epoch %d of %s follows %d without a reported gap", v.Epoch, from.Short(), p.epoch)
 	case v.N < p.next:
-		a.problem("item %d of %s arrived after item %d", v.N, from.Short(), p.next-1)
+		vf.problem("item %d of %s arrived after item %d", v.N, from.Short(), p.next-1)
 	case v.N > p.next && !p.inexact:
-		a.problem("item %d of %s arrived, want %d", v.N, from.Short(), p.next)
+		vf.problem("item %d of %s arrived, want %d", v.N, from.Short(), p.next)
 	}
 	p.epoch, p.next, p.inexact = v.Epoch, v.N+1, false
 }
 
 // run receives until the consumer is closed or ctx is done. If after is not nil, run calls it after each item.
-func (a *verifier) run(ctx context.Context, after func()) {
+func (vf *verifier) run(ctx context.Context, after func()) {
 	for {
-		v, from, err := a.c.RecvFrom(ctx)
+		v, from, err := vf.c.RecvFrom(ctx)
 		if err != nil {
 			return
 		}
-		a.item(from, v)
+		vf.item(from, v)
 		if after != nil {
 			after()
 		}
@@ -104,25 +104,25 @@ func (a *verifier) run(ctx context.Context, after func()) {
 }
 
 // complete returns nil if all items up to n of a producer's epoch have been received or reported as gaps.
-func (a *verifier) complete(p streams.PeerID, epoch, n uint64) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.problems) > 0 {
-		return fmt.Errorf("%v", a.problems)
+func (vf *verifier) complete(p streams.PeerID, epoch, n uint64) error {
+	vf.mu.Lock()
+	defer vf.mu.Unlock()
+	if len(vf.problems) > 0 {
+		return fmt.Errorf("%v", vf.problems)
 	}
-	switch got := a.producer(p); {
+	switch got := vf.producer(p); {
 	case got.epoch != epoch:
 		return fmt.Errorf("at epoch %d of %s, want %d", got.epoch, p.Short(), epoch)
 	case got.next != n+1:
-		return fmt.Errorf("the next expected item is %d of %s, want %d; received %d, lost %v", got.next, p.Short(), n+1, a.received, a.gaps)
+		return fmt.Errorf("the next expected item is %d of %s, want %d; received %d, lost %v", got.next, p.Short(), n+1, vf.received, vf.gaps)
 	}
 	return nil
 }
 
-func (a *verifier) counts() (received, lost uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.received, a.lost
+func (vf *verifier) counts() (received, lost uint64) {
+	vf.mu.Lock()
+	defer vf.mu.Unlock()
+	return vf.received, vf.lost
 }
 
 // fastBackoff makes consumers reconnect quickly.

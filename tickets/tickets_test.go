@@ -23,10 +23,10 @@ var errBadDuration = errors.New("no hours")
 
 var day = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func (c durationValidator) Class() id.ID     { return id.Of(c.class) }
-func (c durationValidator) Signature() id.ID { return id.Of("clerk " + c.class) }
+func (v durationValidator) Class() id.ID     { return id.Of(v.class) }
+func (v durationValidator) Signature() id.ID { return id.Of("clerk " + v.class) }
 
-func (c durationValidator) Validate(ctx context.Context, data []byte, s tickets.Subject) (tickets.Expiration, error) {
+func (v durationValidator) Validate(ctx context.Context, data []byte, s tickets.Subject) (tickets.Expiration, error) {
 	switch {
 	case s.Peer != s.Entry.ID() || s.Network.IsZero():
 		return tickets.Expiration{}, errors.New("not the subject that was asked about")

@@ -68,10 +68,10 @@ func newTicker(ctx context.Context, net *mosaik.Network) (*ticker, error) {
 	return c, nil
 }
 
-func (c *ticker) record(p id.PeerID, n tick) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	h, now := c.all[p.String()], time.Now()
+func (t *ticker) record(p id.PeerID, n tick) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h, now := t.all[p.String()], time.Now()
 	if h.Last > 0 {
 		if n != h.Last+1 {
 			h.Gaps++
@@ -79,13 +79,13 @@ func (c *ticker) record(p id.PeerID, n tick) {
 		h.Longest = max(h.Longest, now.Sub(h.at))
 	}
 	h.Last, h.at = n, now
-	c.all[p.String()] = h
+	t.all[p.String()] = h
 }
 
-func (c *ticker) stats() map[string]tickStats {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return maps.Clone(c.all)
+func (t *ticker) stats() map[string]tickStats {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return maps.Clone(t.all)
 }
 
 // dialer returns the dial function for a host's services, or nil for the default. A host behind a router is dialed from

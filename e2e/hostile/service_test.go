@@ -45,29 +45,29 @@ func issuerWithKey(key jwt.Key) (o *issuer, err error) {
 }
 
 // Has implements jwt.List.
-func (o *issuer) Has(tokenID string) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.revoked[tokenID]
+func (i *issuer) Has(tokenID string) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.revoked[tokenID]
 }
 
 // Version implements jwt.List.
-func (o *issuer) Version() int {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.changes
+func (i *issuer) Version() int {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.changes
 }
 
-func (o *issuer) revoke(tokenID string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.revoked[tokenID] = true
-	o.changes++
+func (i *issuer) revoke(tokenID string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.revoked[tokenID] = true
+	i.changes++
 }
 
 // grant issues a ticket for a node and adds it to the node.
-func (o *issuer) grant(n *mosaik.Network, tokenID string) error {
-	ticket, err := o.Issue(n.ID(), time.Hour, jwt.TokenID(tokenID))
+func (i *issuer) grant(n *mosaik.Network, tokenID string) error {
+	ticket, err := i.Issue(n.ID(), time.Hour, jwt.TokenID(tokenID))
 	if err != nil {
 		return err
 	}

@@ -103,21 +103,21 @@ func (s *stranger) dial(ctx context.Context, addr string) (*controlStream, error
 	return x, nil
 }
 
-func (x *controlStream) close() {
-	if x.session != nil {
-		x.session.Close()
+func (s *controlStream) close() {
+	if s.session != nil {
+		s.session.Close()
 	}
-	x.conn.Close()
+	s.conn.Close()
 }
 
-func (x *controlStream) writeFrame(frame []byte) error {
-	_, err := x.stream.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
+func (s *controlStream) writeFrame(frame []byte) error {
+	_, err := s.stream.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
 	return err
 }
 
 // readFrame returns a copy of the next frame. For a rejection, it also returns a *link.CloseError.
-func (x *controlStream) readFrame() ([]byte, error) {
-	b, err := x.in.Next()
+func (s *controlStream) readFrame() ([]byte, error) {
+	b, err := s.in.Next()
 	if err == nil && len(b) >= 5 && b[0] == frameReject {
 		err = &link.CloseError{Code: link.Code(binary.BigEndian.Uint32(b[1:])), Remote: true}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// Settings of a member, as environment variables.
+// onLAN, inNetwork and withPeers configure a member through environment variables.
 const onLAN = "MOSAIK_REACH=lan"
 
 func inNetwork(name string) string     { return networkEnv + "=" + name }

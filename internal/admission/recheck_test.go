@@ -208,11 +208,11 @@ type revokingValidator struct {
 	checked atomic.Int32
 }
 
-func (o *revokingValidator) Revision() uint64 { return o.changes.Load() }
+func (v *revokingValidator) Revision() uint64 { return v.changes.Load() }
 
-func (o *revokingValidator) revoke(data string) {
-	o.revoked.Store(&data)
-	o.changes.Add(1)
+func (v *revokingValidator) revoke(data string) {
+	v.revoked.Store(&data)
+	v.changes.Add(1)
 }
 
 func newRevokingValidator() *revokingValidator {

@@ -46,10 +46,10 @@ type State struct {
 }
 
 // RecordFailure counts a failure at now and schedules the next attempt.
-func (a *State) RecordFailure(p Policy, now time.Time) {
-	if a.Failures == 0 {
-		a.Since = now
+func (s *State) RecordFailure(p Policy, now time.Time) {
+	if s.Failures == 0 {
+		s.Since = now
 	}
-	a.Failures++
-	a.NextAttempt = now.Add(p.Delay(a.Failures, rand.Float64()))
+	s.Failures++
+	s.NextAttempt = now.Add(p.Delay(s.Failures, rand.Float64()))
 }

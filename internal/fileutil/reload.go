@@ -63,11 +63,11 @@ type File struct {
 // Wrap attributes a parse error to this file. If Parse returns the result, it is called again with the previous content
 // of the file. Wrap returns err unchanged if the file was not read from a directory, because [Reloader] prefixes all
 // errors with its path.
-func (p File) Wrap(err error) error {
-	if !p.inDir {
+func (f File) Wrap(err error) error {
+	if !f.inDir {
 		return err
 	}
-	return &fileError{p, err}
+	return &fileError{f, err}
 }
 
 // fileError is an error in one file of a directory.
@@ -87,89 +87,89 @@ func ParseSingle[T any](parse func([]byte) (T, error)) func([]File) (T, error) {
 // Load returns the parsed content. If the file is missing or invalid, for example while it is being written, Load
 // returns the previous content and the error. In a directory this applies to each file separately, so an invalid file
 // does not delay changes to other files, such as a revocation.
-func (f *Reloader[T]) Load(now time.Time) (T, error) {
-	content, _, err := f.refresh(now)
+func (r *Reloader[T]) Load(now time.Time) (T, error) {
+	content, _, err := r.refresh(now)
 	return content, err
 }
 
 // Revision returns a number that changes after each change of the content, once two successive reads agree. The delay
 // keeps a partly written key file from disconnecting the peers whose keys are still missing.
-func (f *Reloader[T]) Revision(now time.Time) uint64 {
-	_, revision, _ := f.refresh(now)
+func (r *Reloader[T]) Revision(now time.Time) uint64 {
+	_, revision, _ := r.refresh(now)
 	return revision
 }
 
 // refresh reads the files if a read is due. It logs an error once two successive reads have failed.
-func (f *Reloader[T]) refresh(now time.Time) (T, uint64, error) {
-	f.mu.Lock()
-	content, revision, err, warn := f.refreshLocked(now)
-	f.mu.Unlock()
-	if warn && !f.Quiet {
-		slog.Warn("cannot read a file used for ticket validation; its previous content remains in use", "file", f.Path, "error", err)
+func (r *Reloader[T]) refresh(now time.Time) (T, uint64, error) {
+	r.mu.Lock()
+	content, revision, err, warn := r.refreshLocked(now)
+	r.mu.Unlock()
+	if warn && !r.Quiet {
+		slog.Warn("cannot read a file used for ticket validation; its previous content remains in use", "file", r.Path, "error", err)
 	}
 	return content, revision, err
 }
 
-func (f *Reloader[T]) refreshLocked(now time.Time) (content T, revision uint64, err error, warn bool) {
-	if elapsed := now.Sub(f.readAt); f.readAt.IsZero() || elapsed < 0 || elapsed >= ReloadInterval {
-		before := f.err
-		f.readLocked(now)
+func (r *Reloader[T]) refreshLocked(now time.Time) (content T, revision uint64, err error, warn bool) {
+	if elapsed := now.Sub(r.readAt); r.readAt.IsZero() || elapsed < 0 || elapsed >= ReloadInterval {
+		before := r.err
+		r.readLocked(now)
 		switch {
-		case f.err == nil:
-			f.warned = false
-		case before != nil && !f.warned:
-			f.warned, warn = true, true
+		case r.err == nil:
+			r.warned = false
+		case before != nil && !r.warned:
+			r.warned, warn = true, true
 		}
 	}
-	return f.content, f.revision, f.err, warn
+	return r.content, r.revision, r.err, warn
 }
 
-func (f *Reloader[T]) readLocked(now time.Time) {
-	first := f.readAt.IsZero()
-	f.readAt = now
-	files, err := f.readFiles()
-	if f.truncatedLocked(err == nil && !first && len(files) == 1 && files[0].Text == "", now) {
-		err = fmt.Errorf("%s: it is empty, which takes effect after %v", f.Path, f.EmptyGrace)
+func (r *Reloader[T]) readLocked(now time.Time) {
+	first := r.readAt.IsZero()
+	r.readAt = now
+	files, err := r.readFiles()
+	if r.truncatedLocked(err == nil && !first && len(files) == 1 && files[0].Text == "", now) {
+		err = fmt.Errorf("%s: it is empty, which takes effect after %v", r.Path, r.EmptyGrace)
 	}
 	if err != nil {
-		f.lastRead, f.err = nil, err
+		r.lastRead, r.err = nil, err
 		return
 	}
-	if f.lastRead != nil && slices.Equal(files, f.lastRead) {
-		if f.changed {
-			f.changed = false
-			f.revision++
+	if r.lastRead != nil && slices.Equal(files, r.lastRead) {
+		if r.changed {
+			r.changed = false
+			r.revision++
 		}
 		return
 	}
-	f.lastRead, f.err, f.changed = files, nil, !first
-	if err := f.parseLocked(slices.Clone(files)); err != nil {
-		f.err = fmt.Errorf("%s: %w", f.Path, err)
+	r.lastRead, r.err, r.changed = files, nil, !first
+	if err := r.parseLocked(slices.Clone(files)); err != nil {
+		r.err = fmt.Errorf("%s: %w", r.Path, err)
 	}
 }
 
 // truncatedLocked records whether the file is empty, and reports whether it has been empty for less than EmptyGrace.
-func (f *Reloader[T]) truncatedLocked(empty bool, now time.Time) bool {
-	if !empty || f.EmptyGrace == 0 {
-		f.emptySince = time.Time{}
+func (r *Reloader[T]) truncatedLocked(empty bool, now time.Time) bool {
+	if !empty || r.EmptyGrace == 0 {
+		r.emptySince = time.Time{}
 		return false
 	}
-	if f.emptySince.IsZero() {
-		f.emptySince = now
-		if info, err := os.Stat(f.Path); err == nil && info.ModTime().Before(now) {
-			f.emptySince = info.ModTime() // an idle node may not have read the file for a long time
+	if r.emptySince.IsZero() {
+		r.emptySince = now
+		if info, err := os.Stat(r.Path); err == nil && info.ModTime().Before(now) {
+			r.emptySince = info.ModTime() // an idle node may not have read the file for a long time
 		}
 	}
-	return now.Sub(f.emptySince) < f.EmptyGrace
+	return now.Sub(r.emptySince) < r.EmptyGrace
 }
 
 // parseLocked parses files and returns the first error. It replaces each invalid file by its last valid content, or
 // omits the file if it has never been valid.
-func (f *Reloader[T]) parseLocked(files []File) (first error) {
+func (r *Reloader[T]) parseLocked(files []File) (first error) {
 	for {
-		content, err := f.parse(files)
+		content, err := r.parse(files)
 		if err == nil {
-			f.content, f.lastValid = content, files
+			r.content, r.lastValid = content, files
 			return first
 		}
 		if first == nil {
@@ -180,9 +180,9 @@ func (f *Reloader[T]) parseLocked(files []File) (first error) {
 			return first
 		}
 		i := slices.Index(files, bad.file)
-		previous := slices.IndexFunc(f.lastValid, func(p File) bool { return p.Name == bad.file.Name && p != bad.file })
+		previous := slices.IndexFunc(r.lastValid, func(p File) bool { return p.Name == bad.file.Name && p != bad.file })
 		if previous >= 0 {
-			files[i] = f.lastValid[previous]
+			files[i] = r.lastValid[previous]
 		} else {
 			files = slices.Delete(files, i, i+1)
 		}
@@ -190,26 +190,26 @@ func (f *Reloader[T]) parseLocked(files []File) (first error) {
 }
 
 // parse calls Parse, unless one of the files could not be read.
-func (f *Reloader[T]) parse(files []File) (none T, err error) {
+func (r *Reloader[T]) parse(files []File) (none T, err error) {
 	for _, p := range files {
 		if p.readErr != "" {
 			return none, p.Wrap(errors.New(p.readErr))
 		}
 	}
-	return f.Parse(files)
+	return r.Parse(files)
 }
 
 // readFiles reads the file, or the files of the directory sorted by name. On success the result is not nil.
-func (f *Reloader[T]) readFiles() ([]File, error) {
-	if info, err := os.Stat(f.Path); !f.AllowDir || err != nil || !info.IsDir() {
-		text, err := input.ReadFile(f.Path, MaxReloadBytes)
-		return []File{{Name: f.Path, Text: string(text)}}, err
+func (r *Reloader[T]) readFiles() ([]File, error) {
+	if info, err := os.Stat(r.Path); !r.AllowDir || err != nil || !info.IsDir() {
+		text, err := input.ReadFile(r.Path, MaxReloadBytes)
+		return []File{{Name: r.Path, Text: string(text)}}, err
 	}
-	entries, err := os.ReadDir(f.Path) // sorted by name
+	entries, err := os.ReadDir(r.Path) // sorted by name
 	if err != nil {
 		return nil, err
 	}
-	extensions := f.Extensions
+	extensions := r.Extensions
 	if extensions == nil {
 		extensions = []string{".json"}
 	}
@@ -218,12 +218,12 @@ func (f *Reloader[T]) readFiles() ([]File, error) {
 		if e.IsDir() || !slices.Contains(extensions, strings.ToLower(filepath.Ext(e.Name()))) || strings.HasPrefix(e.Name(), ".") {
 			continue
 		}
-		text, err := input.ReadFile(filepath.Join(f.Path, e.Name()), MaxReloadBytes)
+		text, err := input.ReadFile(filepath.Join(r.Path, e.Name()), MaxReloadBytes)
 		if errors.Is(err, fs.ErrNotExist) { // deleted after it was listed
 			continue
 		}
 		if remaining -= len(text); remaining < 0 {
-			return nil, fmt.Errorf("%s: its files have more than %d bytes together", f.Path, MaxReloadBytes)
+			return nil, fmt.Errorf("%s: its files have more than %d bytes together", r.Path, MaxReloadBytes)
 		}
 		file := File{Name: e.Name(), Text: string(text), inDir: true}
 		if pathErr, ok := errors.AsType[*fs.PathError](err); ok { // every error of ReadFile is a PathError

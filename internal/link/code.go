@@ -147,9 +147,9 @@ func (c Code) DisconnectReason(detail string, remote bool) string {
 		return text
 	}
 	if remote {
-		return "refused by the peer: " + text
+		return "rejected by the peer: " + text
 	}
-	return "refused here: " + text
+	return "rejected here: " + text
 }
 
 // CloseError is returned by every operation on a link or connection that was closed with a [Code].

@@ -69,9 +69,9 @@ func TestDisconnectReason(t *testing.T) {
 		{link.CodeUnexpectedClose, "", true, "connection lost"},
 		{link.CodeShutdown, "", true, "shutdown"},
 		{link.CodeShutdown, "the producer was closed", true, "shutdown: the producer was closed"},
-		{link.CodeStreamNotAllowed, "no ticket", true, "refused by the peer: not allowed: no ticket"},
-		{link.CodeGroupSchemaMismatch, "", false, "refused here: schema mismatch"},
-		{link.Code(7), "", true, "refused by the peer: code 7"},
+		{link.CodeStreamNotAllowed, "no ticket", true, "rejected by the peer: not allowed: no ticket"},
+		{link.CodeGroupSchemaMismatch, "", false, "rejected here: schema mismatch"},
+		{link.Code(7), "", true, "rejected by the peer: code 7"},
 	} {
 		if got := c.code.DisconnectReason(c.detail, c.remote); got != c.want {
 			t.Errorf("%v: got %q, want %q", c.code, got, c.want)

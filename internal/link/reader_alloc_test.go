@@ -16,9 +16,9 @@ type repeatReader struct {
 	at    int
 }
 
-func (e *repeatReader) Read(b []byte) (int, error) {
-	n := copy(b, e.frame[e.at:])
-	e.at = (e.at + n) % len(e.frame)
+func (r *repeatReader) Read(b []byte) (int, error) {
+	n := copy(b, r.frame[r.at:])
+	r.at = (r.at + n) % len(r.frame)
 	return n, nil
 }
 

@@ -63,7 +63,7 @@ type chunkReader struct {
 	limit int
 }
 
-func (s *chunkReader) Read(p []byte) (int, error) { return s.Reader.Read(p[:min(len(p), s.limit)]) }
+func (r *chunkReader) Read(p []byte) (int, error) { return r.Reader.Read(p[:min(len(p), r.limit)]) }
 
 func TestReaderErrors(t *testing.T) {
 	t.Parallel()

@@ -17,16 +17,16 @@ type gatedHandler struct {
 	open chan struct{} // close it to unblock the handler
 }
 
-func (v gatedHandler) Handle(ctx context.Context, r slog.Record) error {
-	<-v.open
-	return v.Handler.Handle(ctx, r)
+func (h gatedHandler) Handle(ctx context.Context, r slog.Record) error {
+	<-h.open
+	return h.Handler.Handle(ctx, r)
 }
 
-func (v gatedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return gatedHandler{v.Handler.WithAttrs(attrs), v.open}
+func (h gatedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return gatedHandler{h.Handler.WithAttrs(attrs), h.open}
 }
-func (v gatedHandler) WithGroup(name string) slog.Handler {
-	return gatedHandler{v.Handler.WithGroup(name), v.open}
+func (h gatedHandler) WithGroup(name string) slog.Handler {
+	return gatedHandler{h.Handler.WithGroup(name), h.open}
 }
 
 // newGatedHandler returns a blocked handler and its output, which omits timestamps.

@@ -36,42 +36,42 @@ func Label(name string, objectID id.ID) string {
 }
 
 // Counter creates a counter without variable labels.
-func (p *Subsystem) Counter(name, help string) prometheus.Counter {
-	return Register(p, prometheus.NewCounter(prometheus.CounterOpts{Name: p.prefix + name, Help: help, ConstLabels: p.labels}))
+func (s *Subsystem) Counter(name, help string) prometheus.Counter {
+	return Register(s, prometheus.NewCounter(prometheus.CounterOpts{Name: s.prefix + name, Help: help, ConstLabels: s.labels}))
 }
 
 // CounterVec creates a counter with the given variable labels.
-func (p *Subsystem) CounterVec(name, help string, labels ...string) *prometheus.CounterVec {
-	return Register(p, prometheus.NewCounterVec(prometheus.CounterOpts{Name: p.prefix + name, Help: help, ConstLabels: p.labels}, labels))
+func (s *Subsystem) CounterVec(name, help string, labels ...string) *prometheus.CounterVec {
+	return Register(s, prometheus.NewCounterVec(prometheus.CounterOpts{Name: s.prefix + name, Help: help, ConstLabels: s.labels}, labels))
 }
 
 // Gauge creates a gauge without variable labels. Nodes that share it must use Add instead of Set.
-func (p *Subsystem) Gauge(name, help string) prometheus.Gauge {
-	return Register(p, prometheus.NewGauge(prometheus.GaugeOpts{Name: p.prefix + name, Help: help, ConstLabels: p.labels}))
+func (s *Subsystem) Gauge(name, help string) prometheus.Gauge {
+	return Register(s, prometheus.NewGauge(prometheus.GaugeOpts{Name: s.prefix + name, Help: help, ConstLabels: s.labels}))
 }
 
 // GaugeVec creates a gauge with the given variable labels.
-func (p *Subsystem) GaugeVec(name, help string, labels ...string) *prometheus.GaugeVec {
-	return Register(p, prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: p.prefix + name, Help: help, ConstLabels: p.labels}, labels))
+func (s *Subsystem) GaugeVec(name, help string, labels ...string) *prometheus.GaugeVec {
+	return Register(s, prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: s.prefix + name, Help: help, ConstLabels: s.labels}, labels))
 }
 
 // Histogram creates a histogram with the given upper bounds.
-func (p *Subsystem) Histogram(name, help string, buckets []float64) prometheus.Histogram {
-	return Register(p, prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: p.prefix + name, Help: help, ConstLabels: p.labels, Buckets: buckets,
+func (s *Subsystem) Histogram(name, help string, buckets []float64) prometheus.Histogram {
+	return Register(s, prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name: s.prefix + name, Help: help, ConstLabels: s.labels, Buckets: buckets,
 	}))
 }
 
 // HistogramVec creates a histogram with the given upper bounds and variable labels.
-func (p *Subsystem) HistogramVec(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
-	return Register(p, prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: p.prefix + name, Help: help, ConstLabels: p.labels, Buckets: buckets,
+func (s *Subsystem) HistogramVec(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
+	return Register(s, prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name: s.prefix + name, Help: help, ConstLabels: s.labels, Buckets: buckets,
 	}, labels))
 }
 
 // Desc returns a descriptor for a custom collector of the subsystem.
-func (p *Subsystem) Desc(name, help string, labels ...string) *prometheus.Desc {
-	return prometheus.NewDesc(p.prefix+name, help, labels, p.labels)
+func (s *Subsystem) Desc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc(s.prefix+name, help, labels, s.labels)
 }
 
 // Register registers c and returns it. If an equal collector is already registered, it returns that collector instead.
@@ -93,8 +93,8 @@ func Register[C prometheus.Collector](p *Subsystem, c C) C {
 }
 
 // Err returns the registration errors, or nil. Registration fails if the program already uses a metric's name.
-func (p *Subsystem) Err() error {
-	if err := errors.Join(p.errs...); err != nil {
+func (s *Subsystem) Err() error {
+	if err := errors.Join(s.errs...); err != nil {
 		return fmt.Errorf("metrics: %w", err)
 	}
 	return nil

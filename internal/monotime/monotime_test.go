@@ -16,11 +16,11 @@ type fakeSystem struct {
 	queries           int
 }
 
-func (m *fakeSystem) now() (time.Duration, time.Time) {
-	return m.awake, time.Unix(1e9, 0).Add(m.awake + m.slept + m.set)
+func (s *fakeSystem) now() (time.Duration, time.Time) {
+	return s.awake, time.Unix(1e9, 0).Add(s.awake + s.slept + s.set)
 }
 
-func (m *fakeSystem) suspended() time.Duration { m.queries++; return m.slept }
+func (s *fakeSystem) suspended() time.Duration { s.queries++; return s.slept }
 
 // The clock includes suspended time and ignores adjustments of the wall clock. It queries the system only after one of
 // these events.

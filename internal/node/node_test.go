@@ -30,18 +30,18 @@ type eventLog struct {
 	lines []string
 }
 
-func (d *eventLog) add(line string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.lines = append(d.lines, line)
+func (l *eventLog) add(line string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lines = append(l.lines, line)
 }
 
-func (d *eventLog) want(t *testing.T, lines ...string) {
+func (l *eventLog) want(t *testing.T, lines ...string) {
 	t.Helper()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !slices.Equal(d.lines, lines) {
-		t.Errorf("got the events %q, want %q", d.lines, lines)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !slices.Equal(l.lines, lines) {
+		t.Errorf("got the events %q, want %q", l.lines, lines)
 	}
 }
 

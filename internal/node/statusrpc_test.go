@@ -28,8 +28,8 @@ type manyGroups struct {
 	groups int
 }
 
-func (c manyGroups) Describe(st *status.Node) {
-	for n := range c.groups {
+func (g manyGroups) Describe(st *status.Node) {
+	for n := range g.groups {
 		st.Groups = append(st.Groups, status.Group{ID: id.ID{byte(n), byte(n >> 8)}, Reason: strings.Repeat("why ", 100)})
 	}
 }

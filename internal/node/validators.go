@@ -49,16 +49,16 @@ func (n *Node) UseValidators(validators []tickets.Validator) (release func()) {
 }
 
 // add records a use of validators and returns the warnings that have not been logged yet.
-func (s *validatorWarnings) add(use *[]tickets.Warner, warnings []string) []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.uses[use] = struct{}{}
-	if len(s.logged) >= maxLoggedWarnings {
-		clear(s.logged)
+func (v *validatorWarnings) add(use *[]tickets.Warner, warnings []string) []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.uses[use] = struct{}{}
+	if len(v.logged) >= maxLoggedWarnings {
+		clear(v.logged)
 	}
-	warnings = slices.DeleteFunc(warnings, func(w string) bool { return s.logged[w] })
+	warnings = slices.DeleteFunc(warnings, func(w string) bool { return v.logged[w] })
 	for _, w := range warnings {
-		s.logged[w] = true
+		v.logged[w] = true
 	}
 	return warnings
 }
@@ -76,13 +76,13 @@ func warningsOf(warners []tickets.Warner) (all []string) {
 }
 
 // Describe implements [Service].
-func (s *validatorWarnings) Describe(out *status.Node) {
+func (v *validatorWarnings) Describe(out *status.Node) {
 	var warners []tickets.Warner
-	s.mu.Lock()
-	for use := range s.uses {
+	v.mu.Lock()
+	for use := range v.uses {
 		warners = append(warners, *use...)
 	}
-	s.mu.Unlock()
+	v.mu.Unlock()
 	for _, warning := range warningsOf(warners) {
 		reason.AddNote(out, status.CodeValidatorWarning, warning)
 	}

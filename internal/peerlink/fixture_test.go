@@ -39,24 +39,24 @@ func withFixture(t *testing.T, opts simnet.Options, fn func(*testing.T, *fixture
 }
 
 // host opens a host and exchanges addresses with all earlier hosts. The first host has the smallest id.
-func (w *fixture) host() transport.Host {
-	w.Helper()
+func (f *fixture) host() transport.Host {
+	f.Helper()
 	for seed := 0; ; seed++ {
-		digest := id.Of(fmt.Sprintf("%s %d %d", w.Name(), len(w.hosts), seed))
+		digest := id.Of(fmt.Sprintf("%s %d %d", f.Name(), len(f.hosts), seed))
 		key := ed25519.NewKeyFromSeed(digest[:])
-		if len(w.hosts) > 0 && id.PeerIDOf(key).Compare(w.hosts[0].ID()) < 0 {
+		if len(f.hosts) > 0 && id.PeerIDOf(key).Compare(f.hosts[0].ID()) < 0 {
 			continue
 		}
-		h, err := w.NewHost(transport.Config{Network: id.Of("test"), Key: key})
+		h, err := f.NewHost(transport.Config{Network: id.Of("test"), Key: key})
 		if err != nil {
-			w.Fatal(err)
+			f.Fatal(err)
 		}
-		w.Cleanup(func() { h.Close() })
-		for _, other := range w.hosts {
+		f.Cleanup(func() { h.Close() })
+		for _, other := range f.hosts {
 			other.Learn(h.Addr())
 			h.Learn(other.Addr())
 		}
-		w.hosts = append(w.hosts, h)
+		f.hosts = append(f.hosts, h)
 		return h
 	}
 }
@@ -80,8 +80,8 @@ type handler struct {
 }
 
 // serve starts a service on a host. It runs until the test finishes.
-func (w *fixture) serve(h transport.Host, shared bool) *service {
-	s := &service{fixture: w, host: h, wake: make(chan struct{}, 1)}
+func (f *fixture) serve(h transport.Host, shared bool) *service {
+	s := &service{fixture: f, host: h, wake: make(chan struct{}, 1)}
 	s.mu.Lock()
 	s.table = peerlink.Open(&s.mu, peerlink.Config[*handler]{
 		Frames: frames, Host: h, Logger: slog.New(slog.DiscardHandler), Protocol: protocol,
@@ -112,7 +112,7 @@ func (w *fixture) serve(h transport.Host, shared bool) *service {
 			}
 		}
 	}()
-	w.Cleanup(func() {
+	f.Cleanup(func() {
 		close(stop)
 		<-stopped
 		s.table.Close(true)
@@ -140,21 +140,21 @@ func (s *service) need(peers ...transport.Host) {
 	s.tick()
 }
 
-func (u *handler) Serve() error {
+func (h *handler) Serve() error {
 	for {
-		body, err := u.In.Next()
+		body, err := h.In.Next()
 		if err != nil {
 			return err
 		}
 		if text := string(body); text != "ping" {
-			u.svc.mu.Lock()
-			u.svc.events = append(u.svc.events, text)
-			u.svc.mu.Unlock()
+			h.svc.mu.Lock()
+			h.svc.events = append(h.svc.events, text)
+			h.svc.mu.Unlock()
 		}
 	}
 }
 
-func (u *handler) OnClose(cause error) { u.svc.events = append(u.svc.events, "down: "+cause.Error()) }
+func (h *handler) OnClose(cause error) { h.svc.events = append(h.svc.events, "down: "+cause.Error()) }
 
 func (s *service) linkTo(peer transport.Host) *handler {
 	s.mu.Lock()

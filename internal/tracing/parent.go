@@ -69,7 +69,7 @@ func (p *Parent) WithBaggage(ctx context.Context) context.Context {
 // Fields implements [wirefmt.Message] for the span context, which must be valid. A malformed trace state is dropped.
 func (p *Parent) Fields(c *wirefmt.Cursor) {
 	if p.spanFields(c); !c.Writes() && !p.IsValid() {
-		c.Fail("a span without an id")
+		c.Fail("the span has no id")
 	}
 }
 

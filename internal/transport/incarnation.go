@@ -69,10 +69,10 @@ func NewIncarnationCounter(cfg *Config, log *slog.Logger) *IncarnationCounter {
 }
 
 // Incarnation returns the current incarnation.
-func (l *IncarnationCounter) Incarnation() Incarnation {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.current
+func (c *IncarnationCounter) Incarnation() Incarnation {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.current
 }
 
 // Exceed handles a peer's report of another incarnation of this identity, which has been silent for the given time. If
@@ -82,35 +82,35 @@ func (l *IncarnationCounter) Incarnation() Incarnation {
 // If it was heard from later, another node is running with the same key. Exceed then returns duplicate and keeps the
 // current incarnation, so two live nodes never outbid each other. The result is the same if known exceeds
 // maxIncarnation or the rate limit is reached.
-func (l *IncarnationCounter) Exceed(known Incarnation, silence time.Duration) (raised, duplicate bool) {
-	l.mu.Lock()
-	before := l.current
+func (c *IncarnationCounter) Exceed(known Incarnation, silence time.Duration) (raised, duplicate bool) {
+	c.mu.Lock()
+	before := c.current
 	switch {
-	case known <= l.current:
-		l.mu.Unlock()
+	case known <= c.current:
+		c.mu.Unlock()
 		return false, false
-	case silence < time.Since(l.startedAt), known > maxIncarnation, !l.limiter.Allow():
-		l.mu.Unlock()
+	case silence < time.Since(c.startedAt), known > maxIncarnation, !c.limiter.Allow():
+		c.mu.Unlock()
 		return false, true
 	}
-	l.current = known + 1
-	err := l.save()
-	l.mu.Unlock() // a log handler may use the network
-	l.log.Info("incarnation raised: a peer remembers a higher incarnation of this node; the clock of this host may have been wrong",
+	c.current = known + 1
+	err := c.save()
+	c.mu.Unlock() // a log handler may use the network
+	c.log.Info("incarnation raised: a peer remembers a higher incarnation of this node; the clock of this host may have been wrong",
 		"from", before, "to", known+1)
-	l.warnIfUnsaved(err)
+	c.warnIfUnsaved(err)
 	return true, false
 }
 
-func (l *IncarnationCounter) save() error {
-	if l.store == nil {
+func (c *IncarnationCounter) save() error {
+	if c.store == nil {
 		return nil
 	}
-	return l.store.Save(l.current)
+	return c.store.Save(c.current)
 }
 
-func (l *IncarnationCounter) warnIfUnsaved(err error) {
+func (c *IncarnationCounter) warnIfUnsaved(err error) {
 	if err != nil {
-		l.log.Warn("failed to save the incarnation; after a restart the node relies on peers to report it", "err", err)
+		c.log.Warn("failed to save the incarnation; after a restart the node relies on peers to report it", "err", err)
 	}
 }

@@ -16,13 +16,13 @@ type fakeStore struct {
 	err  error
 }
 
-func (m *fakeStore) Load() (transport.Incarnation, error) { return m.last, m.err }
+func (s *fakeStore) Load() (transport.Incarnation, error) { return s.last, s.err }
 
-func (m *fakeStore) Save(i transport.Incarnation) error {
-	if m.err == nil {
-		m.last = i
+func (s *fakeStore) Save(i transport.Incarnation) error {
+	if s.err == nil {
+		s.last = i
 	}
-	return m.err
+	return s.err
 }
 
 func TestIncarnationCounter(t *testing.T) {

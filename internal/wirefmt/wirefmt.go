@@ -47,7 +47,7 @@ func Append(dst []byte, m Message) []byte {
 func Decode(src []byte, m Message) error {
 	rest, err := DecodeFirst(src, m)
 	if err == nil && len(rest) > 0 {
-		err = malformed("%d bytes too many", len(rest))
+		err = malformed("%d trailing bytes", len(rest))
 	}
 	return err
 }
@@ -90,7 +90,7 @@ func (c *Cursor) Written() []byte { return c.b }
 // End returns the decoding error, if any. Trailing bytes are an error.
 func (c *Cursor) End() error {
 	if c.err == nil && len(c.b) > 0 {
-		c.Fail("%d bytes too many", len(c.b))
+		c.Fail("%d trailing bytes", len(c.b))
 	}
 	return c.err
 }
@@ -300,7 +300,7 @@ func (c *Cursor) Length(n, limit, size int) int {
 func (c *Cursor) readLength(limit, size int) int {
 	n := c.readUvarint()
 	if n > uint64(limit) || n > uint64(len(c.b)/size) && c.stream == nil {
-		c.Fail("a length of %d", n)
+		c.Fail("invalid length of %d", n)
 		return 0
 	}
 	return int(n)
@@ -309,7 +309,7 @@ func (c *Cursor) readLength(limit, size int) int {
 // next consumes n bytes. It fails and returns nil if the input is too short.
 func (c *Cursor) next(n int) []byte {
 	if n > len(c.b) && !c.fill(n) {
-		c.Fail("%d bytes too few", n-len(c.b))
+		c.Fail("truncated by %d bytes", n-len(c.b))
 		return nil
 	}
 	v := c.b[:n:n]

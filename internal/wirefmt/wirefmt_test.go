@@ -82,7 +82,7 @@ func TestMalformed(t *testing.T) {
 		{"announced text", "\x03ab", func(c *wirefmt.Cursor) { c.Text(&text, 99) }, "length of 3"},
 		{"long list", "\x03\x01\x01\x01", func(c *wirefmt.Cursor) { wirefmt.List(c, &list, 2, 1, number) }, "length of 3"},
 		{"announced list", "\xff\xff\x03\x01", func(c *wirefmt.Cursor) { wirefmt.List(c, &list, 1<<20, 1, number) }, "length of 65535"},
-		{"too much", "\x01\x01", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "1 bytes too many"},
+		{"too much", "\x01\x01", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "1 trailing bytes"},
 		{"the first error", "\x02", func(c *wirefmt.Cursor) { c.Bool(&is); c.Text(&text, 2) }, "neither true nor false"},
 	} {
 		err := wirefmt.Decode([]byte(c.body), c.read)

@@ -25,40 +25,40 @@ type fakeNode struct {
 }
 
 // tickets returns the node's current tickets.
-func (s *fakeNode) tickets() []tickets.Ticket {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.all)
+func (n *fakeNode) tickets() []tickets.Ticket {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.all)
 }
 
-func (s *fakeNode) ID() id.PeerID        { return subject.Peer }
-func (s *fakeNode) NetworkID() id.ID     { return subject.Network }
-func (s *fakeNode) EphemeralKey() bool   { return !s.suppliedKey }
-func (s *fakeNode) Discovery() *fakeNode { return s }
+func (n *fakeNode) ID() id.PeerID        { return subject.Peer }
+func (n *fakeNode) NetworkID() id.ID     { return subject.Network }
+func (n *fakeNode) EphemeralKey() bool   { return !n.suppliedKey }
+func (n *fakeNode) Discovery() *fakeNode { return n }
 
-func (s *fakeNode) AddTicket(t tickets.Ticket) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.all = append(s.all, t)
+func (n *fakeNode) AddTicket(t tickets.Ticket) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.all = append(n.all, t)
 	return nil
 }
 
-func (s *fakeNode) RemoveTicket(ticket id.ID) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.all[0].ID() != ticket {
+func (n *fakeNode) RemoveTicket(ticket id.ID) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.all[0].ID() != ticket {
 		return errors.New("not the oldest ticket")
 	}
-	s.all = s.all[1:]
+	n.all = n.all[1:]
 	return nil
 }
 
 // flakyAttester fails while unavailable is nonzero.
 type flakyAttester struct{ unavailable, calls atomic.Int32 }
 
-func (m *flakyAttester) Attest(ctx context.Context, report [64]byte) (attest.Evidence, error) {
-	m.calls.Add(1)
-	if m.unavailable.Load() != 0 {
+func (a *flakyAttester) Attest(ctx context.Context, report [64]byte) (attest.Evidence, error) {
+	a.calls.Add(1)
+	if a.unavailable.Load() != 0 {
 		return attest.Evidence{}, fmt.Errorf("no quote: %w", attest.ErrUnavailable)
 	}
 	return guest.Attest(ctx, report)

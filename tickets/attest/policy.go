@@ -98,8 +98,8 @@ func Machines(ids ...string) Policy {
 		if len(ids) == 0 || slices.Contains(ids, "") {
 			p.fail("Machines", errors.New("an id is missing or empty"))
 		}
-		for _, machine := range ids {
-			p.machines = append(p.machines, strings.ToLower(machine))
+		for _, host := range ids {
+			p.machines = append(p.machines, strings.ToLower(host))
 		}
 	}
 }

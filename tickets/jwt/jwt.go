@@ -39,6 +39,7 @@ func Class() id.ID { return class }
 
 // Thumbprint returns the JWK thumbprint (RFC 7638) of the peer's id, which is an Ed25519 public key. An identity
 // provider binds a token to the peer with the claim "cnf": {"jkt": thumbprint}. The subject can then be any name.
+// Validators ignore unknown members of cnf.
 func Thumbprint(peer id.PeerID) string {
 	return (&jwk{Type: "OKP", Curve: "Ed25519", X: peer[:]}).thumbprint()
 }

@@ -175,8 +175,8 @@ func TestAlgorithmConfusion(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		brought := sign(t, own, map[string]any{"jwk": json.RawMessage(text), "kid": "k"}, claims)
-		if _, err := v.validate(t.Context(), brought, holder, noon); err == nil {
+		embeddedKey := sign(t, own, map[string]any{"jwk": json.RawMessage(text), "kid": "k"}, claims)
+		if _, err := v.validate(t.Context(), embeddedKey, holder, noon); err == nil {
 			t.Errorf("%s: a key in the token was used", alg)
 		}
 		checkRejected(t, v, sign(t, k, map[string]any{"crit": []string{"exp"}}, claims), holder, noon, "crit")

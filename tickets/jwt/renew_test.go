@@ -43,41 +43,41 @@ type fakeNode struct {
 	all []tickets.Ticket
 }
 
-func (s *fakeNode) ID() id.PeerID        { return holder }
-func (s *fakeNode) Discovery() *fakeNode { return s }
+func (f *fakeNode) ID() id.PeerID        { return holder }
+func (f *fakeNode) Discovery() *fakeNode { return f }
 
-func (s *fakeNode) AddTicket(t tickets.Ticket) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !slices.ContainsFunc(s.all, func(o tickets.Ticket) bool { return o.ID() == t.ID() }) {
-		s.all = append(s.all, t)
+func (f *fakeNode) AddTicket(t tickets.Ticket) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !slices.ContainsFunc(f.all, func(o tickets.Ticket) bool { return o.ID() == t.ID() }) {
+		f.all = append(f.all, t)
 	}
 	return nil
 }
 
-func (s *fakeNode) RemoveTicket(ticket id.ID) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.all = slices.DeleteFunc(s.all, func(t tickets.Ticket) bool { return t.ID() == ticket })
+func (f *fakeNode) RemoveTicket(ticket id.ID) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.all = slices.DeleteFunc(f.all, func(t tickets.Ticket) bool { return t.ID() == ticket })
 	return nil
 }
 
-func (s *fakeNode) latest() tickets.Ticket {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.all[len(s.all)-1]
+func (f *fakeNode) latest() tickets.Ticket {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.all[len(f.all)-1]
 }
 
 // remaining returns the longest remaining lifetime among the tickets, and the number of tickets.
-func (s *fakeNode) remaining(v *validator) (longest time.Duration, n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, t := range s.all {
+func (f *fakeNode) remaining(v *validator) (longest time.Duration, n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, t := range f.all {
 		if e, err := v.validate(context.Background(), t.Data, holder, time.Now()); err == nil {
 			longest = max(longest, time.Until(e.At))
 		}
 	}
-	return longest, len(s.all)
+	return longest, len(f.all)
 }
 
 // fakeIssuer issues valid tickets unless override is set.
@@ -90,12 +90,12 @@ type fakeIssuer struct {
 
 type issueFunc func(context.Context) (tickets.Ticket, error)
 
-func (o *fakeIssuer) issue(ctx context.Context) (tickets.Ticket, error) {
-	o.calls.Add(1)
-	if wrong := o.override.Load(); wrong != nil {
+func (i *fakeIssuer) issue(ctx context.Context) (tickets.Ticket, error) {
+	i.calls.Add(1)
+	if wrong := i.override.Load(); wrong != nil {
 		return (*wrong)(ctx)
 	}
-	return o.Issue(holder, o.life)
+	return i.Issue(holder, i.life)
 }
 
 // runRenew runs a test in a synctest bubble while Renew is running.

@@ -54,7 +54,7 @@ func RevokedFile(path string) Option {
 				case err != nil:
 					return fmt.Sprintf("a ticket validator cannot read its revocation file, so new revocations do not apply: %v", err)
 				case len(list.Ignored) > 0:
-					return fmt.Sprintf("a ticket validator ignores the node id %s in %s: move it to the start of a line to revoke the node, or behind a #", list.Ignored[0], path)
+					return fmt.Sprintf("a ticket validator ignores the node id %s in %s: move it to the start of a line to revoke the node, or comment it out with #", list.Ignored[0], path)
 				}
 				return ""
 			},

@@ -11,7 +11,7 @@ func (v *validator) Warnings() (out []string) {
 	warn := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	if len(v.audiences) == 0 {
 		warn("%s has no Audience, so it accepts tokens that were issued for other applications: "+
-			"set jwt.Audience as docs/tickets.md describes, because it changes the ids of existing groups", v.label())
+			"set jwt.Audience; this changes the ids of existing groups unless you follow docs/tickets.md", v.label())
 	}
 	if slices.Contains(v.binding, "aud") && len(v.subject)+len(v.claims)+len(v.checks) == 0 {
 		warn("%s has BindByAudience without Subject, Claim or Check, so it accepts every client of the identity provider", v.label())
@@ -22,10 +22,10 @@ func (v *validator) Warnings() (out []string) {
 		case err != nil:
 			warn("a ticket validator cannot read its key file, so the previous keys remain valid: %v", err)
 		case len(all.keys) == 0:
-			warn("a ticket validator rejects all tokens of its former keys: %v", all.unusable)
+			warn("a ticket validator has no keys in its key file, so it rejects all tokens that the removed keys signed: %v", all.unusable)
 		case all.prose:
-			warn("%s uses text with spaces as an HMAC secret, so everyone who knows the text can issue tickets: "+
-				"begin a comment with #, and write a secret as JWK or in hexadecimal digits", v.label())
+			warn("%s uses text with spaces as an HMAC secret, so anyone who knows the text can issue tickets: "+
+				"start a comment with #, and write a secret as JWK or in hexadecimal", v.label())
 		}
 	}
 	for _, r := range v.revoked {

@@ -21,9 +21,9 @@ import (
 
 // guest returns an attester for a snapshot of the vendor's host.
 func (v *vendor) guest() *attester {
-	machine := *v
-	machine.body = bytes.Clone(v.body)
-	k := &tsmtest.Kernel{Provider: "sev_guest", Sign: machine.report, Aux: []byte{}}
+	host := *v
+	host.body = bytes.Clone(v.body)
+	k := &tsmtest.Kernel{Provider: "sev_guest", Sign: host.report, Aux: []byte{}}
 	if !v.withholdsVCEK {
 		k.Aux = certTable(v.vcek())
 	}

@@ -44,24 +44,24 @@ func Collateral(path string) Option {
 	return func(s *settings) { s.SetCollateral(path) }
 }
 
-// MinTCB accepts hosts of a product ("Milan", "Genoa" or "Turin") if no firmware component is older than in least.
+// MinTCB accepts hosts of a product ("Milan", "Genoa" or "Turin") if no firmware component is older than in minimum.
 // Products without a minimum are rejected. All models of a product share the minimum, although their microcode versions
 // differ. AMD does not sign which level is current, so take the minimum from AMD's security bulletins, and raise it
 // after each relevant bulletin.
 //
 // The minimum is not part of the verifier's signature, so groups keep their ids during a rolling update of the minimum.
 // Give all nodes the same minimum.
-func MinTCB(product string, least TCB) Option {
+func MinTCB(product string, minimum TCB) Option {
 	return func(s *settings) {
 		switch _, twice := s.minimum[product]; {
 		case twice:
 			s.Fail("MinTCB", fmt.Errorf("the option is set twice for %s", product))
-		case least == TCB{}:
+		case minimum == TCB{}:
 			s.Fail("MinTCB", fmt.Errorf("all versions for %s are 0, which accepts any firmware; use ChainOnly for trials", product))
-		case least.FMC > 0 && product != turin:
-			s.Fail("MinTCB", fmt.Errorf("FMC is %d for %s, want 0: only Turin has it", least.FMC, product))
+		case minimum.FMC > 0 && product != turin:
+			s.Fail("MinTCB", fmt.Errorf("FMC is %d for %s, want 0: only Turin has it", minimum.FMC, product))
 		}
-		s.minimum[product] = least
+		s.minimum[product] = minimum
 	}
 }
 

@@ -101,16 +101,16 @@ func p256Key(c *x509.Certificate) (*ecdsa.PublicKey, error) {
 
 // processor holds the SGX extension of a PCK certificate, which certifies the key of one processor.
 type processor struct {
-	model   string // FMSPC (family, model, stepping and platform), 12 hex digits
-	pce     string // id of the provisioning certification enclave, 4 hex digits
-	machine string // platform provisioning id (PPID), 32 hex digits
-	svn     [16]int
-	pceSVN  int
+	model  string // FMSPC (family, model, stepping and platform), 12 hex digits
+	pce    string // id of the provisioning certification enclave, 4 hex digits
+	hostID string // platform provisioning id (PPID), 32 hex digits
+	svn    [16]int
+	pceSVN int
 }
 
 var (
 	oidProcessor = asn1.ObjectIdentifier{1, 2, 840, 113741, 1, 13, 1} // The OIDs of the fields extend this OID.
-	fieldMachine = 1
+	fieldPPID    = 1
 	fieldLevel   = 2 // Subfields 1 to 16 are svn, and subfield 17 is pceSVN.
 	fieldPCE     = 3
 	fieldModel   = 4
@@ -149,8 +149,8 @@ func parseProcessor(der []byte) (p processor, err error) {
 	levels := 0
 	for _, f := range all {
 		switch f.number() {
-		case fieldMachine:
-			p.machine = hex.EncodeToString(f.Value.Bytes)
+		case fieldPPID:
+			p.hostID = hex.EncodeToString(f.Value.Bytes)
 		case fieldPCE:
 			p.pce = hex.EncodeToString(f.Value.Bytes)
 		case fieldModel:
@@ -178,7 +178,7 @@ func parseProcessor(der []byte) (p processor, err error) {
 			}
 		}
 	}
-	if levels != len(p.svn)+1 || len(p.machine) != 32 || len(p.pce) != 4 || len(p.model) != 12 {
+	if levels != len(p.svn)+1 || len(p.hostID) != 32 || len(p.pce) != 4 || len(p.model) != 12 {
 		return p, errNoProcessor
 	}
 	return p, nil

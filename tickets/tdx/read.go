@@ -34,6 +34,6 @@ func Read(text []byte) (Quote, error) {
 	if err != nil {
 		return Quote{}, err
 	}
-	return Quote{int(q.version), q.body.registers, q.body.report, q.body.attributes&attributeDebug != 0, p.model, p.machine,
+	return Quote{int(q.version), q.body.registers, q.body.report, q.body.attributes&attributeDebug != 0, p.model, p.hostID,
 		chain[0].Issuer.CommonName}, nil
 }

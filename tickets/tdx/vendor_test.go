@@ -78,7 +78,7 @@ func newVendor() *vendor {
 	v.authority = certify("PCK Platform CA", v.now, &v.root, true)
 	v.signer = certify("TCB Signing", v.now, &v.root, false)
 	v.quoting = identity{key: must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))}
-	v.processor = processor{model: "00a06f000000", pce: "0000", machine: "000102030405060708090a0b0c0d0e0f", pceSVN: 11}
+	v.processor = processor{model: "00a06f000000", pce: "0000", hostID: "000102030405060708090a0b0c0d0e0f", pceSVN: 11}
 	for i := range v.processor.svn {
 		v.processor.svn[i] = 3
 	}
@@ -134,7 +134,7 @@ func (v *vendor) extension() pkix.Extension {
 		levels = append(levels, entry(svn, fieldLevel, i+1))
 	}
 	levels = append(levels, entry(v.processor.pceSVN, fieldLevel, 17), entry(make([]byte, 16), fieldLevel, 18))
-	all := []asn1.RawValue{entry(bytes(v.processor.machine), fieldMachine), entry(levels, fieldLevel), entry(bytes(v.processor.pce), fieldPCE),
+	all := []asn1.RawValue{entry(bytes(v.processor.hostID), fieldPPID), entry(levels, fieldLevel), entry(bytes(v.processor.pce), fieldPCE),
 		entry(bytes(v.processor.model), fieldModel)}
 	return pkix.Extension{Id: oidProcessor, Value: must(asn1.Marshal(all))}
 }

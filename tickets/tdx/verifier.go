@@ -191,7 +191,7 @@ func (v *verifier) Verify(e attest.Evidence, report [64]byte, now time.Time) (c 
 	case q.body.report != report:
 		return c, errors.New("the quote is bound to another ticket")
 	}
-	c = attest.Claims{Registers: q.body.registers, Machine: p.machine, Level: "unknown", Until: expiry.Earliest(chain)}
+	c = attest.Claims{Registers: q.body.registers, Machine: p.hostID, Level: "unknown", Until: expiry.Earliest(chain)}
 	if len(e.Log) > 0 {
 		c.Events = verifiedEvents(e.Log, q.body.registers)
 	}

@@ -113,7 +113,7 @@ func TestSignatures(t *testing.T) {
 	v := newVendor()
 	trial := newVerifier(t, ChainOnly(), Roots(v.root.Certificate))
 	good := v.quote(testReportData)
-	if c := checkVerify(t, "good", trial, good, v.now, "unknown"); c.Machine != v.processor.machine || !c.Until.Equal(v.pck.NotAfter) {
+	if c := checkVerify(t, "good", trial, good, v.now, "unknown"); c.Machine != v.processor.hostID || !c.Until.Equal(v.pck.NotAfter) {
 		t.Errorf("claims are %+v", c)
 	}
 	change := func(i int) []byte {

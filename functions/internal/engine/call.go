@@ -43,7 +43,7 @@ func (c *Caller) Call(ctx context.Context, request []byte) (Response, error) {
 // error wraps the cause of ctx.
 func (c *Caller) finishCall(ctx context.Context, err error) error {
 	if _, failed := errors.AsType[*Failure](err); failed || err == nil {
-		c.metrics.answered.Add(1)
+		c.metrics.responded.Add(1)
 		return err
 	}
 	if errors.Is(err, ErrUnknown) {
@@ -123,11 +123,11 @@ func (c *Caller) pick(ctx context.Context) (*candidate, error) {
 			c.mu.Unlock()
 			return cand, nil
 		}
-		refused := c.rejectedByAllLocked(now)
+		rejected := c.rejectedByAllLocked(now)
 		changed := c.changed
 		c.mu.Unlock()
-		if refused != nil {
-			return nil, refused
+		if rejected != nil {
+			return nil, rejected
 		}
 		var due <-chan time.Time
 		if !nextReady.IsZero() {

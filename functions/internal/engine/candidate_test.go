@@ -15,19 +15,19 @@ func TestChoosePrefersCheapCandidates(t *testing.T) {
 	now := time.Unix(1000, 0)
 	near, far := &candidate{rtt: 100 * time.Microsecond}, &candidate{rtt: 10 * time.Millisecond}
 	busy := &candidate{rtt: 100 * time.Microsecond, load: 900}
-	away := &candidate{retryAt: now.Add(time.Second)}
+	backingOff := &candidate{retryAt: now.Add(time.Second)}
 	refused := &candidate{rejection: errors.New("no"), retryAt: now.Add(time.Minute)}
-	all := []*candidate{refused, far, away, busy, near}
+	all := []*candidate{refused, far, backingOff, busy, near}
 	took := map[*candidate]int{}
 	for range 3000 {
 		k, again := choose(all, now, false, r.IntN, nil)
-		if k == nil || !again.Equal(away.retryAt) {
+		if k == nil || !again.Equal(backingOff.retryAt) {
 			t.Fatalf("chose %+v, retry at %v", k, again)
 		}
 		took[k]++
 	}
-	if took[near] < 1900 || took[busy] < 800 || took[far] != 0 || took[away]+took[refused] != 0 {
-		t.Errorf("near %d, busy %d, far %d, away %d, refused %d", took[near], took[busy], took[far], took[away], took[refused])
+	if took[near] < 1900 || took[busy] < 800 || took[far] != 0 || took[backingOff]+took[refused] != 0 {
+		t.Errorf("near %d, busy %d, far %d, backing off %d, rejected %d", took[near], took[busy], took[far], took[backingOff], took[refused])
 	}
 	if k, _ := choose(all, now, true, r.IntN, near); k != busy {
 		t.Errorf("the nearest candidate except the first is %+v", k)

@@ -33,25 +33,25 @@ func TestUnusedBindingsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &client{Link: peerlink.New(discardStream{}, frames), calls: make(map[uint64]*pending), bindings: make(map[unique.Handle[signature]]*clientBinding)}
 		defer c.Writer.Abort(link.CodeCancelled)
-		begin := func(i int) (uint64, error) {
+		startCall := func(i int) (uint64, error) {
 			synctest.Wait() // until the link has sent the earlier calls
 			types := fmt.Sprint(i, strings.Repeat("x", 60<<10))
 			return c.sendCall(t.Context(), unique.Make(signature{request: types}), new(pending), nil)
 		}
 		for i := range 500 {
-			number, err := begin(i)
+			number, err := startCall(i)
 			if err != nil {
 				t.Fatalf("call %d: %v", i, err)
 			}
 			c.forget(number)
 		}
-		most := wire.MaxBindings / (60 << 10)
-		for i := range most {
-			if _, err := begin(i); err != nil && i < most-2 {
+		capacity := wire.MaxBindings / (60 << 10)
+		for i := range capacity {
+			if _, err := startCall(i); err != nil && i < capacity-2 {
 				t.Fatalf("concurrent call %d: %v", i, err)
 			}
 		}
-		if _, err := begin(most); !errors.Is(err, errTooManyTypes) {
+		if _, err := startCall(capacity); !errors.Is(err, errTooManyTypes) {
 			t.Errorf("too many concurrent calls: %v", err)
 		}
 	})

@@ -68,9 +68,9 @@ type callKey struct{}
 func (*callContext) Deadline() (time.Time, bool) { return time.Time{}, false }
 func (*callContext) Done() <-chan struct{}       { return nil }
 func (*callContext) Err() error                  { return nil }
-func (r *callContext) Value(key any) any {
+func (c *callContext) Value(key any) any {
 	if key == (callKey{}) {
-		return (*Call)(r)
+		return (*Call)(c)
 	}
 	return nil
 }

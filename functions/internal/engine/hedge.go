@@ -34,7 +34,7 @@ func (c *Caller) hedge(ctx context.Context, first *candidate, request []byte) (R
 		select {
 		case o := <-outcomes:
 			inFlight--
-			if _, answered := errors.AsType[*Failure](o.err); answered || o.err == nil {
+			if _, responded := errors.AsType[*Failure](o.err); responded || o.err == nil {
 				return o.Response, o.err
 			}
 			if !errors.Is(failed, ErrUnknown) {

@@ -25,15 +25,15 @@ type callerQueue struct {
 
 // admit either lets a call run (now is true) or queues it. If the queue is full, admit returns a call to reject: the
 // newest call of the caller with the longest queue, or the new call if its caller's queue would be just as long.
-func (g *limiter) admit(r *Call) (now bool, rejected *Call) {
-	if g.running < g.maxRunning {
-		g.running++
+func (lim *limiter) admit(r *Call) (now bool, rejected *Call) {
+	if lim.running < lim.maxRunning {
+		lim.running++
 		return true, nil
 	}
-	own := g.queueOf(r.caller)
-	if g.waiting >= g.maxWaiting {
+	own := lim.queueOf(r.caller)
+	if lim.waiting >= lim.maxWaiting {
 		longest := own
-		for _, l := range g.callers {
+		for _, l := range lim.callers {
 			if longest == nil || len(l.calls) > len(longest.calls) {
 				longest = l
 			}
@@ -42,20 +42,20 @@ func (g *limiter) admit(r *Call) (now bool, rejected *Call) {
 			return false, r
 		}
 		rejected = longest.calls[len(longest.calls)-1]
-		g.remove(rejected)
-		own = g.queueOf(r.caller)
+		lim.remove(rejected)
+		own = lim.queueOf(r.caller)
 	}
 	if own == nil {
 		own = &callerQueue{caller: r.caller}
-		g.callers = append(g.callers, own)
+		lim.callers = append(lim.callers, own)
 	}
 	own.calls = append(own.calls, r)
-	g.waiting++
+	lim.waiting++
 	return false, rejected
 }
 
-func (g *limiter) queueOf(caller id.PeerID) *callerQueue {
-	for _, l := range g.callers {
+func (lim *limiter) queueOf(caller id.PeerID) *callerQueue {
+	for _, l := range lim.callers {
 		if l.caller == caller {
 			return l
 		}
@@ -64,31 +64,31 @@ func (g *limiter) queueOf(caller id.PeerID) *callerQueue {
 }
 
 // release records that a running call has completed. It returns the queued call that runs next, or nil.
-func (g *limiter) release() *Call {
-	if g.waiting == 0 {
-		g.running--
+func (lim *limiter) release() *Call {
+	if lim.waiting == 0 {
+		lim.running--
 		return nil
 	}
-	l := g.callers[0]
+	l := lim.callers[0]
 	next := l.calls[0]
 	l.calls[0] = nil // the request may be large
 	l.calls = l.calls[1:]
-	g.waiting--
-	g.callers = g.callers[1:]
+	lim.waiting--
+	lim.callers = lim.callers[1:]
 	if len(l.calls) > 0 {
-		g.callers = append(g.callers, l)
+		lim.callers = append(lim.callers, l)
 	}
 	return next
 }
 
 // remove removes a queued call. It returns false if the call is not queued.
-func (g *limiter) remove(r *Call) bool {
-	for i, l := range g.callers {
+func (lim *limiter) remove(r *Call) bool {
+	for i, l := range lim.callers {
 		if at := slices.Index(l.calls, r); at >= 0 {
 			l.calls = slices.Delete(l.calls, at, at+1)
-			g.waiting--
+			lim.waiting--
 			if len(l.calls) == 0 {
-				g.callers = slices.Delete(g.callers, i, i+1)
+				lim.callers = slices.Delete(lim.callers, i, i+1)
 			}
 			return true
 		}
@@ -97,8 +97,8 @@ func (g *limiter) remove(r *Call) bool {
 }
 
 // clear removes and returns the queued calls for which keep returns false.
-func (g *limiter) clear(keep func(*Call) bool) (removed []*Call) {
-	for _, l := range g.callers {
+func (lim *limiter) clear(keep func(*Call) bool) (removed []*Call) {
+	for _, l := range lim.callers {
 		l.calls = slices.DeleteFunc(l.calls, func(c *Call) bool {
 			if keep(c) {
 				return false
@@ -107,10 +107,12 @@ func (g *limiter) clear(keep func(*Call) bool) (removed []*Call) {
 			return true
 		})
 	}
-	g.callers = slices.DeleteFunc(g.callers, func(l *callerQueue) bool { return len(l.calls) == 0 })
-	g.waiting -= len(removed)
+	lim.callers = slices.DeleteFunc(lim.callers, func(l *callerQueue) bool { return len(l.calls) == 0 })
+	lim.waiting -= len(removed)
 	return removed
 }
 
 // load returns the number of running and queued calls as a percentage of maxRunning.
-func (g *limiter) load() uint64 { return uint64(g.running+g.waiting) * 100 / uint64(g.maxRunning) }
+func (lim *limiter) load() uint64 {
+	return uint64(lim.running+lim.waiting) * 100 / uint64(lim.maxRunning)
+}

@@ -40,15 +40,15 @@ type localPort struct{ p *pending }
 func (*localPort) forget(*Call) {}
 func (*localPort) full() bool   { return false }
 
-func (i *localPort) send(_ context.Context, f wire.Frame, message []byte) (*remainder, error) {
+func (l *localPort) send(_ context.Context, f wire.Frame, message []byte) (*remainder, error) {
 	switch f.Kind {
 	case wire.KindItem:
-		i.p.items.put(message, i.p.binding.response)
+		l.p.items.put(message, l.p.binding.response)
 	case wire.KindFail:
 		failure := f.Failure
-		i.p.result <- result{load: f.Load, failure: &failure}
+		l.p.result <- result{load: f.Load, failure: &failure}
 	default:
-		i.p.result <- result{body: message, response: i.p.binding.response, load: f.Load}
+		l.p.result <- result{body: message, response: l.p.binding.response, load: f.Load}
 	}
 	return nil, nil
 }

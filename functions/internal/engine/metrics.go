@@ -24,16 +24,16 @@ type handlerMetrics struct {
 }
 
 // fail counts a call for which the function returned an error.
-func (n *handlerMetrics) fail(code uint64) {
-	n.failed.Inc()
+func (m *handlerMetrics) fail(code uint64) {
+	m.failed.Inc()
 	if code >= wire.Codes {
 		code = wire.CodeUnknown
 	}
-	n.errors[code].Inc()
+	m.errors[code].Inc()
 }
 
 // callerMetrics holds the metrics of one caller.
-type callerMetrics struct{ answered, failed, retried, unknown metric.Number }
+type callerMetrics struct{ responded, failed, retried, unknown metric.Number }
 
 // buckets are the upper bounds of the latency histograms, in seconds.
 var buckets = []float64{50e-6, 100e-6, 200e-6, 500e-6, 1e-3, 2e-3, 5e-3, 10e-3, 50e-3, 0.2, 1, 5, 30}
@@ -59,7 +59,7 @@ func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 		}
 	}
 	c := metric.NewSet[callerMetrics](part, "function")
-	c.Counter("caller_calls_answered_total", "Calls from this node that received a response or an error from the function.", func(n *callerMetrics) *metric.Number { return &n.answered })
+	c.Counter("caller_calls_answered_total", "Calls from this node that received a response or an error from the function.", func(n *callerMetrics) *metric.Number { return &n.responded })
 	c.Counter("caller_calls_failed_total", "Calls that failed without running the function.", func(n *callerMetrics) *metric.Number { return &n.failed })
 	c.Counter("caller_calls_unknown_total", "Calls whose outcome is unknown.", func(n *callerMetrics) *metric.Number { return &n.unknown })
 	c.Counter("caller_attempts_repeated_total", "Retries of calls.", func(n *callerMetrics) *metric.Number { return &n.retried })

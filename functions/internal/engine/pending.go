@@ -36,7 +36,7 @@ type result struct {
 // getPending returns a pending call from the pool. Return it with putPending only after its result has been received,
 // because until then another goroutine may still send one.
 func (s *Service) getPending() *pending {
-	if p, ok := s.pendings.Get().(*pending); ok {
+	if p, ok := s.pendingPool.Get().(*pending); ok {
 		return p
 	}
 	p := &pending{result: make(chan result, 1), timer: time.NewTimer(time.Hour)}
@@ -46,7 +46,7 @@ func (s *Service) getPending() *pending {
 
 func (s *Service) putPending(p *pending) {
 	*p = pending{result: p.result, timer: p.timer}
-	s.pendings.Put(p)
+	s.pendingPool.Put(p)
 }
 
 // await blocks until the result arrives or ctx is done.

@@ -70,25 +70,25 @@ const (
 	remainderDropped        // the peer does not need the rest
 )
 
-func (m *remainder) Fill(out *link.Batch) (more bool) {
-	n := min(len(m.rest), wire.MaxPart)
-	if m.state.Load() == remainderDropped || n == len(m.rest) && !m.state.CompareAndSwap(remainderPending, remainderWritten) {
-		n = len(m.rest)
+func (r *remainder) Fill(out *link.Batch) (more bool) {
+	n := min(len(r.rest), wire.MaxPart)
+	if r.state.Load() == remainderDropped || n == len(r.rest) && !r.state.CompareAndSwap(remainderPending, remainderWritten) {
+		n = len(r.rest)
 	} else {
-		out.Frame((&wire.Frame{Kind: wire.KindPart, Call: m.call, Body: m.rest[:n]}).Append)
+		out.Frame((&wire.Frame{Kind: wire.KindPart, Call: r.call, Body: r.rest[:n]}).Append)
 	}
-	if m.unsent != nil {
-		m.unsent.Add(-int64(n))
+	if r.unsent != nil {
+		r.unsent.Add(-int64(n))
 	}
-	if m.rest = m.rest[n:]; len(m.rest) > 0 {
+	if r.rest = r.rest[n:]; len(r.rest) > 0 {
 		return true
 	}
-	close(m.done)
+	close(r.done)
 	return false
 }
 
 // drop stops sending the message. It reports whether the peer is certain never to receive all of it. It may be called
 // at any time, and on a nil remainder.
-func (m *remainder) drop() bool {
-	return m != nil && (m.state.CompareAndSwap(remainderPending, remainderDropped) || m.state.Load() == remainderDropped)
+func (r *remainder) drop() bool {
+	return r != nil && (r.state.CompareAndSwap(remainderPending, remainderDropped) || r.state.Load() == remainderDropped)
 }

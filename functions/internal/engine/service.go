@@ -51,7 +51,7 @@ type Service struct {
 	idle    chan struct{} // capacity 1; signals that running has reached zero
 	// pendings is a pool of *pending. It is not global, because nodes in different synctest bubbles must not share
 	// timers.
-	pendings sync.Pool
+	pendingPool sync.Pool
 
 	mu       sync.Mutex // guards all following fields
 	handlers map[id.ID]*Handler
@@ -220,7 +220,7 @@ func (s *Service) Describe(n *status.Node) {
 				if why := c.waitReason(); f.Reason == "" {
 					f.Reason, f.Code = why.Text, why.Code
 				}
-				f.Calls += uint64(c.metrics.answered.Get())
+				f.Calls += uint64(c.metrics.responded.Get())
 				f.Failed += uint64(c.metrics.failed.Get() + c.metrics.unknown.Get())
 			}
 		}

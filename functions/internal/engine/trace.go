@@ -63,7 +63,7 @@ func (c *Caller) traceHandlerChosen(ctx context.Context, cand *candidate) {
 
 // traceAttemptFailed records an attempt without a response in the span of a call.
 func (c *Caller) traceAttemptFailed(ctx context.Context, cand *candidate, err error) {
-	if _, answered := errors.AsType[*Failure](err); answered || !c.svc.node.Tracer.Traces(ctx) {
+	if _, responded := errors.AsType[*Failure](err); responded || !c.svc.node.Tracer.Traces(ctx) {
 		return
 	}
 	trace.SpanFromContext(ctx).AddEvent("attempt failed",

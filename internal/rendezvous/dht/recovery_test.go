@@ -322,13 +322,13 @@ func TestNoRouterResolves(t *testing.T) {
 func TestNodesBehindOneAddressAreNotBanned(t *testing.T) {
 	onInternet(t, func(t *testing.T, n *internet) {
 		var mu sync.Mutex
-		arrivals, most := make(map[krpc.ID][]time.Time), 0
+		arrivals, peak := make(map[krpc.ID][]time.Time), 0
 		n.set(func(x *dhttest.Node, _ krpc.Message, _ netip.AddrPort) ([][]byte, bool) {
 			mu.Lock()
 			defer mu.Unlock()
 			recent := slices.DeleteFunc(arrivals[x.ID], func(at time.Time) bool { return time.Since(at) > 10*time.Second })
 			arrivals[x.ID] = append(recent, time.Now())
-			most = max(most, len(recent)+1)
+			peak = max(peak, len(recent)+1)
 			return nil, false
 		})
 		for i := range 5 {
@@ -337,7 +337,7 @@ func TestNodesBehindOneAddressAreNotBanned(t *testing.T) {
 		time.Sleep(time.Minute)
 		mu.Lock()
 		defer mu.Unlock()
-		if t.Log("packets to one node within 10 s:", most); most >= 50 {
+		if t.Log("packets to one node within 10 s:", peak); peak >= 50 {
 			t.Error("the address is banned")
 		}
 	})

@@ -4,6 +4,7 @@ package local
 
 import "io/fs"
 
-// These systems have no Unix owners and modes, and their temporary directory is already private to the user.
+// owned and exposed accept every file. These systems have no Unix owners and modes, and their temporary directory is
+// already private to the user.
 func owned(fs.FileInfo) bool   { return true }
 func exposed(fs.FileInfo) bool { return false }

@@ -25,7 +25,7 @@ const (
 type Source struct {
 	network id.ID
 	secrets []string
-	heard   atomic.Bool
+	heard   atomic.Bool // an announcement has arrived from another host
 }
 
 // New returns a source for one node. It searches under each of the given secrets, which are the current secret and any

@@ -2,4 +2,5 @@
 
 package alloc
 
+// slack multiplies the allocation limit. It is larger under the race detector.
 const slack = 1

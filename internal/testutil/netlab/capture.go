@@ -23,9 +23,9 @@ type Capture struct {
 }
 
 // Capture starts recording the packets of host i until the capture is closed.
-func (w *Network) Capture(i int) (*Capture, error) {
+func (n *Network) Capture(i int) (*Capture, error) {
 	c := &Capture{stop: make(chan struct{}), done: make(chan struct{})}
-	err := w.Inside(i, func() error {
+	err := n.Inside(i, func() error {
 		dev, err := unix.NewIfreq("eth0")
 		if err != nil {
 			return err

@@ -21,19 +21,19 @@ const lanPrefix = "192.168.77"
 // AddNAT puts a NAT router in front of host i. Outbound packets get the router's address, which Addr returns, and only
 // responses are let in. A symmetric NAT uses an unpredictable port for each destination. Otherwise the NAT preserves
 // the host's port.
-func (w *Network) AddNAT(i int, symmetric bool) error {
+func (n *Network) AddNAT(i int, symmetric bool) error {
 	router, err := newNamespace()
 	if err != nil {
 		return err
 	}
-	w.mu.Lock()
-	if w.routers == nil {
-		w.routers = make(map[int]*os.File)
+	n.mu.Lock()
+	if n.routers == nil {
+		n.routers = make(map[int]*os.File)
 	}
-	w.routers[i] = router
-	outside := w.addrLocked(i)
-	w.mu.Unlock()
-	if err := inside(w.hosts[i], func() error { return ip("link set eth0 netns " + pathOf(router)) }); err != nil {
+	n.routers[i] = router
+	outside := n.addrLocked(i)
+	n.mu.Unlock()
+	if err := inside(n.hosts[i], func() error { return ip("link set eth0 netns " + pathOf(router)) }); err != nil {
 		return err
 	}
 	err = inside(router, func() error {
@@ -44,8 +44,8 @@ func (w *Network) AddNAT(i int, symmetric bool) error {
 			"link set lo up",
 			"addr add "+outside+"/24 dev eth0",
 			"link set eth0 up",
-			"route add default via "+w.subnet(i)+".1",
-			"link add lan type veth peer name eth0 netns "+pathOf(w.hosts[i]),
+			"route add default via "+n.subnet(i)+".1",
+			"link add lan type veth peer name eth0 netns "+pathOf(n.hosts[i]),
 			"addr add "+lanPrefix+".1/24 dev lan",
 			"link set lan up",
 		)
@@ -53,7 +53,7 @@ func (w *Network) AddNAT(i int, symmetric bool) error {
 	if err != nil {
 		return err
 	}
-	err = inside(w.hosts[i], func() error {
+	err = inside(n.hosts[i], func() error {
 		return ip("addr add "+lanPrefix+".2/24 dev eth0", "link set eth0 up", "route add default via "+lanPrefix+".1")
 	})
 	if err != nil {

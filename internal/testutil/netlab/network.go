@@ -52,63 +52,63 @@ func New(n int) (*Network, error) {
 }
 
 // connect creates the namespace and link of host i.
-func (w *Network) connect(i int) error {
+func (n *Network) connect(i int) error {
 	ns, err := newNamespace()
 	if err != nil {
 		return err
 	}
-	w.hosts = append(w.hosts, ns)
-	wire := w.device(i)
+	n.hosts = append(n.hosts, ns)
+	wire := n.device(i)
 	err = ip(
 		"link add "+wire+" type veth peer name eth0 netns "+pathOf(ns),
-		"addr add "+w.subnet(i)+".1/24 dev "+wire,
+		"addr add "+n.subnet(i)+".1/24 dev "+wire,
 		"link set "+wire+" up",
 	)
 	if err != nil {
 		return err
 	}
-	return w.Inside(i, func() error {
-		return ip("link set lo up", "addr add "+w.Addr(i)+"/24 dev eth0", "link set eth0 up", "route add default via "+w.subnet(i)+".1")
+	return n.Inside(i, func() error {
+		return ip("link set lo up", "addr add "+n.Addr(i)+"/24 dev eth0", "link set eth0 up", "route add default via "+n.subnet(i)+".1")
 	})
 }
 
-func (w *Network) device(i int) string { return "node" + strconv.Itoa(w.first+i) }
-func (w *Network) subnet(i int) string {
-	return fmt.Sprintf("10.%d.%d", (w.first+i)>>8&0xff, (w.first+i)&0xff)
+func (n *Network) device(i int) string { return "node" + strconv.Itoa(n.first+i) }
+func (n *Network) subnet(i int) string {
+	return fmt.Sprintf("10.%d.%d", (n.first+i)>>8&0xff, (n.first+i)&0xff)
 }
 
 // Addr returns the current address of host i.
-func (w *Network) Addr(i int) string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.addrLocked(i)
+func (n *Network) Addr(i int) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.addrLocked(i)
 }
 
-func (w *Network) addrLocked(i int) string { return w.subnet(i) + "." + strconv.Itoa(2+w.moves[i]%250) }
+func (n *Network) addrLocked(i int) string { return n.subnet(i) + "." + strconv.Itoa(2+n.moves[i]%250) }
 
 // Move gives host i a new address.
-func (w *Network) Move(i int) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	old := w.addrLocked(i)
-	w.moves[i]++
-	edge := w.hosts[i]
-	if r := w.routers[i]; r != nil {
+func (n *Network) Move(i int) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	old := n.addrLocked(i)
+	n.moves[i]++
+	edge := n.hosts[i]
+	if r := n.routers[i]; r != nil {
 		edge = r
 	}
 	return inside(edge, func() error {
-		return ip("addr del "+old+"/24 dev eth0", "addr add "+w.addrLocked(i)+"/24 dev eth0", "route replace default via "+w.subnet(i)+".1")
+		return ip("addr del "+old+"/24 dev eth0", "addr add "+n.addrLocked(i)+"/24 dev eth0", "route replace default via "+n.subnet(i)+".1")
 	})
 }
 
 // Linked reports whether packets from one host reach another.
-func (w *Network) Linked(from, to int) bool {
-	if w == nil {
+func (n *Network) Linked(from, to int) bool {
+	if n == nil {
 		return true
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return !w.blocked[[2]int{from, to}] && !w.down[from] && !w.down[to]
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return !n.blocked[[2]int{from, to}] && !n.down[from] && !n.down[to]
 }
 
 // newNamespace creates a network namespace, which exists until the file is closed.
@@ -134,11 +134,11 @@ func newNamespace() (*os.File, error) {
 func pathOf(ns *os.File) string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), ns.Fd()) }
 
 // Inside calls do in the namespace of host i. Any processes that it starts also run there.
-func (w *Network) Inside(i int, do func() error) error {
-	if w == nil {
+func (n *Network) Inside(i int, do func() error) error {
+	if n == nil {
 		return do()
 	}
-	return inside(w.hosts[i], do)
+	return inside(n.hosts[i], do)
 }
 
 // inside calls do in a network namespace.
@@ -172,60 +172,60 @@ func ip(commands ...string) error {
 }
 
 // Block silently drops all packets from one host to another until Heal is called.
-func (w *Network) Block(from, to int) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.blocked[[2]int{from, to}] {
+func (n *Network) Block(from, to int) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.blocked[[2]int{from, to}] {
 		return nil
 	}
-	w.blocked[[2]int{from, to}] = true
-	return ip(w.rule("add", from, to))
+	n.blocked[[2]int{from, to}] = true
+	return ip(n.rule("add", from, to))
 }
 
-func (w *Network) rule(verb string, from, to int) string {
-	return fmt.Sprintf("rule %s prio 1000 from %s.0/24 to %s.0/24 blackhole", verb, w.subnet(from), w.subnet(to))
+func (n *Network) rule(verb string, from, to int) string {
+	return fmt.Sprintf("rule %s prio 1000 from %s.0/24 to %s.0/24 blackhole", verb, n.subnet(from), n.subnet(to))
 }
 
 // Unplug disconnects host i until Heal is called. It takes down the far end of the link, so the host's interface stays
 // configured.
-func (w *Network) Unplug(i int) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.down[i] = true
-	return ip("link set " + w.device(i) + " down")
+func (n *Network) Unplug(i int) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.down[i] = true
+	return ip("link set " + n.device(i) + " down")
 }
 
 // Heal undoes all calls of Block, Unplug and Slow.
-func (w *Network) Heal() error {
-	if w == nil {
+func (n *Network) Heal() error {
+	if n == nil {
 		return nil
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for r := range w.blocked {
-		if err := ip(w.rule("del", r[0], r[1])); err != nil {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for r := range n.blocked {
+		if err := ip(n.rule("del", r[0], r[1])); err != nil {
 			return err
 		}
 	}
-	clear(w.blocked)
-	for i := range w.down {
-		if err := ip("link set " + w.device(i) + " up"); err != nil {
+	clear(n.blocked)
+	for i := range n.down {
+		if err := ip("link set " + n.device(i) + " up"); err != nil {
 			return err
 		}
 	}
-	clear(w.down)
-	return w.shaper.clear()
+	clear(n.down)
+	return n.shaper.clear()
 }
 
 // Close removes the links. All processes in the namespaces must have exited.
-func (w *Network) Close() {
-	w.Heal()
-	w.shaper.close()
-	for i, ns := range w.hosts {
-		ip("link del " + w.device(i))
+func (n *Network) Close() {
+	n.Heal()
+	n.shaper.close()
+	for i, ns := range n.hosts {
+		ip("link del " + n.device(i))
 		ns.Close()
 	}
-	for _, ns := range w.routers {
+	for _, ns := range n.routers {
 		ns.Close()
 	}
 }

@@ -17,10 +17,10 @@ const statusDstNAT = 1 << 5
 
 // Publish forwards a TCP and UDP port on the NAT router of host i to the same port on the host. It models a published
 // container port or port forwarding on a home router. AddNAT must have been called.
-func (w *Network) Publish(i int, port uint16) error {
-	w.mu.Lock()
-	router := w.routers[i]
-	w.mu.Unlock()
+func (n *Network) Publish(i int, port uint16) error {
+	n.mu.Lock()
+	router := n.routers[i]
+	n.mu.Unlock()
 	nft, err := nftables.New(nftables.WithNetNSFd(int(router.Fd())))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoNAT, err)

@@ -42,17 +42,17 @@ var ErrNoTun = errors.New("slow links are not supported: /dev/net/tun is unavail
 
 // Slow limits the bandwidth of host i and adds latency until Heal is called. It returns ErrNoTun if that is not
 // supported.
-func (w *Network) Slow(i int, bitsPerSecond float64, delay time.Duration) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.shaper == nil {
-		s, err := newShaper(w)
+func (n *Network) Slow(i int, bitsPerSecond float64, delay time.Duration) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.shaper == nil {
+		s, err := newShaper(n)
 		if err != nil {
 			return err
 		}
-		w.shaper = s
+		n.shaper = s
 	}
-	return w.shaper.slow(i, &link{rate: bitsPerSecond / 8, delay: delay})
+	return n.shaper.slow(i, &link{rate: bitsPerSecond / 8, delay: delay})
 }
 
 func newShaper(w *Network) (*shaper, error) {

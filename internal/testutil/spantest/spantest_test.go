@@ -102,9 +102,9 @@ func TestEarlierVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, end := spans.Start(t.Context(), "request")
-	answer, err := echo.Call(ctx, "x")
+	response, err := echo.Call(ctx, "x")
 	if err == nil {
-		err = from.Send(ctx, answer)
+		err = from.Send(ctx, response)
 	}
 	end()
 	if err != nil {

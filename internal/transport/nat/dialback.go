@@ -57,7 +57,7 @@ func (m *observedEndpoint) Fields(c *wirefmt.Cursor) {
 	}
 	if ip == [16]byte{} {
 		if port != 0 {
-			c.Fail("a port without an address")
+			c.Fail("a port has no address")
 		}
 	} else {
 		m.addr = netip.AddrPortFrom(netip.AddrFrom16(ip).Unmap(), port)

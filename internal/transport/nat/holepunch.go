@@ -193,7 +193,7 @@ type punchPlan struct {
 type exchangeCount int
 
 // propose runs the dialer's side of the exchange.
-func (n *exchangeCount) propose(s io.ReadWriter, local []string) (punchPlan, error) {
+func (c *exchangeCount) propose(s io.ReadWriter, local []string) (punchPlan, error) {
 	start := time.Now()
 	if err := link.Send(s, &offer{local}); err != nil {
 		return punchPlan{}, err
@@ -202,7 +202,7 @@ func (n *exchangeCount) propose(s io.ReadWriter, local []string) (punchPlan, err
 	if err := link.Receive(s, maxOfferBytes, &remote); err != nil {
 		return punchPlan{}, err
 	}
-	plan := punchPlan{addrs: remote.addrs, client: *n%2 == 1, delay: time.Since(start) / 2}
+	plan := punchPlan{addrs: remote.addrs, client: *c%2 == 1, delay: time.Since(start) / 2}
 	role := roleClient
 	if plan.client {
 		role = roleServer
@@ -210,12 +210,12 @@ func (n *exchangeCount) propose(s io.ReadWriter, local []string) (punchPlan, err
 	if err := link.Send(s, &offer{[]string{role}}); err != nil {
 		return punchPlan{}, err
 	}
-	*n++
+	*c++
 	return plan, nil
 }
 
 // accept runs the acceptor's side of the exchange.
-func (n *exchangeCount) accept(s io.ReadWriter, local []string) (punchPlan, error) {
+func (c *exchangeCount) accept(s io.ReadWriter, local []string) (punchPlan, error) {
 	var remote, role offer
 	if err := link.Receive(s, maxOfferBytes, &remote); err != nil {
 		return punchPlan{}, err
@@ -226,8 +226,8 @@ func (n *exchangeCount) accept(s io.ReadWriter, local []string) (punchPlan, erro
 	if err := link.Receive(s, maxOfferBytes, &role); err != nil {
 		return punchPlan{}, err
 	}
-	*n++
-	plan := punchPlan{addrs: remote.addrs, client: *n%2 == 1} // A v0.3 dialer sends no role.
+	*c++
+	plan := punchPlan{addrs: remote.addrs, client: *c%2 == 1} // A v0.3 dialer sends no role.
 	if len(role.addrs) > 0 {
 		plan.client = role.addrs[0] == roleClient
 	}

@@ -81,7 +81,7 @@ func (m *Manager) reconcileMapping() {
 	}
 }
 
-// mapFunc is the type of [portmap.Keep], which tests replace.
+// mapFunc is the type of [portmap.Maintain], which tests replace.
 type mapFunc func(context.Context, []portmap.Port, func(portmap.Mapping, error))
 
 // startMappingLocked starts the goroutine that maintains the mapping.

@@ -233,7 +233,7 @@ func (h *host) recordWorkingAddrLocked(c *conn, st *peerState) {
 	}
 }
 
-// listening returns the addresses of the sockets that the host listens on.
+// boundAddrs returns the addresses of the sockets that the host listens on.
 func (h *host) boundAddrs() []ma.Multiaddr {
 	return slices.DeleteFunc(h.stack.swarm.ListenAddresses(), isCircuit)
 }

@@ -92,42 +92,42 @@ var coalesceBuffers = sync.Pool{New: func() any {
 	return &b
 }}
 
-func (g *coalescer) cork() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.buf = coalesceBuffers.Get().(*[]byte)
+func (c *coalescer) cork() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.buf = coalesceBuffers.Get().(*[]byte)
 }
 
 // uncork flushes and releases the buffer. It returns the error of this flush or an earlier flush.
-func (g *coalescer) uncork() error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.flush()
-	coalesceBuffers.Put(g.buf)
-	g.buf = nil
-	return g.err
+func (c *coalescer) uncork() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.flush()
+	coalesceBuffers.Put(c.buf)
+	c.buf = nil
+	return c.err
 }
 
 // flush writes the buffer, unless an earlier flush has failed.
-func (g *coalescer) flush() {
-	if len(*g.buf) > 0 && g.err == nil {
-		_, g.err = g.Conn.Write(*g.buf)
+func (c *coalescer) flush() {
+	if len(*c.buf) > 0 && c.err == nil {
+		_, c.err = c.Conn.Write(*c.buf)
 	}
-	*g.buf = (*g.buf)[:0]
+	*c.buf = (*c.buf)[:0]
 }
 
-func (g *coalescer) Write(b []byte) (int, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.buf != nil && len(*g.buf)+len(b) > coalesceBufferSize {
-		g.flush()
+func (c *coalescer) Write(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.buf != nil && len(*c.buf)+len(b) > coalesceBufferSize {
+		c.flush()
 	}
 	switch {
-	case g.err != nil:
-		return 0, g.err
-	case g.buf == nil || len(b) > coalesceBufferSize:
-		return g.Conn.Write(b)
+	case c.err != nil:
+		return 0, c.err
+	case c.buf == nil || len(b) > coalesceBufferSize:
+		return c.Conn.Write(b)
 	}
-	*g.buf = append(*g.buf, b...)
+	*c.buf = append(*c.buf, b...)
 	return len(b), nil
 }

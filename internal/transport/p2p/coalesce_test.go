@@ -30,40 +30,40 @@ type recordingConn struct {
 	err      error
 }
 
-func (s *recordingConn) Write(b []byte) (int, error) {
-	if n, err := s.record(b); err != nil || s.Conn == nil {
+func (c *recordingConn) Write(b []byte) (int, error) {
+	if n, err := c.record(b); err != nil || c.Conn == nil {
 		return n, err
 	}
-	return s.Conn.Write(b)
+	return c.Conn.Write(b)
 }
 
-func (s *recordingConn) record(b []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (c *recordingConn) record(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	n, err := len(b), error(nil)
-	if s.capacity >= 0 && n > s.capacity {
-		n, err = s.capacity, s.err
+	if c.capacity >= 0 && n > c.capacity {
+		n, err = c.capacity, c.err
 	}
-	if s.capacity > 0 {
-		s.capacity -= n
+	if c.capacity > 0 {
+		c.capacity -= n
 	}
-	s.calls = append(s.calls, bytes.Clone(b[:n]))
+	c.calls = append(c.calls, bytes.Clone(b[:n]))
 	return n, err
 }
 
-func (s *recordingConn) Close() error {
-	if s.Conn != nil {
-		return s.Conn.Close()
+func (c *recordingConn) Close() error {
+	if c.Conn != nil {
+		return c.Conn.Close()
 	}
 	return nil
 }
 
 // written returns and clears the recorded writes.
-func (s *recordingConn) written() [][]byte {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	calls := s.calls
-	s.calls = nil
+func (c *recordingConn) written() [][]byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	calls := c.calls
+	c.calls = nil
 	return calls
 }
 
@@ -75,25 +75,25 @@ type fakeTLS struct {
 	closed         bool
 }
 
-func (r *fakeTLS) Write(b []byte) (int, error) {
+func (t *fakeTLS) Write(b []byte) (int, error) {
 	n := 0
 	for len(b) > 0 {
 		part := b[:min(len(b), maxTLSRecord)]
-		if _, err := r.raw.Write(append([]byte{'r'}, part...)); err != nil {
+		if _, err := t.raw.Write(append([]byte{'r'}, part...)); err != nil {
 			return n, err
 		}
 		n, b = n+len(part), b[len(part):]
-		if r.between != nil {
-			r.between()
+		if t.between != nil {
+			t.between()
 		}
 	}
 	return n, nil
 }
 
-func (r *fakeTLS) Close() error {
-	r.closed = true
-	r.raw.Write([]byte("bye"))
-	return r.raw.Close()
+func (t *fakeTLS) Close() error {
+	t.closed = true
+	t.raw.Write([]byte("bye"))
+	return t.raw.Close()
 }
 
 func coalesceFake(s net.Conn) (*coalescedConn, *fakeTLS) {

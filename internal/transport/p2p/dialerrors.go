@@ -21,21 +21,21 @@ import (
 // dialErrors holds the distinct errors from dialing a peer's addresses. Its message is a single line.
 type dialErrors []error
 
-func (u dialErrors) Error() string {
-	msgs := make([]string, len(u))
-	for i, err := range u {
+func (e dialErrors) Error() string {
+	msgs := make([]string, len(e))
+	for i, err := range e {
 		msgs[i] = err.Error()
 	}
 	return strings.Join(msgs, "; ")
 }
 
-func (u dialErrors) Unwrap() []error { return u }
+func (e dialErrors) Unwrap() []error { return e }
 
-func (u dialErrors) add(err error) dialErrors {
-	if slices.ContainsFunc(u, func(o error) bool { return o.Error() == err.Error() }) {
-		return u
+func (e dialErrors) add(err error) dialErrors {
+	if slices.ContainsFunc(e, func(o error) bool { return o.Error() == err.Error() }) {
+		return e
 	}
-	return append(u, err)
+	return append(e, err)
 }
 
 // dialFailure converts the swarm's dial error, which has many lines and uses libp2p's peer IDs. If another peer

@@ -26,17 +26,17 @@ func acquireSlot(ctx context.Context, c net.Conn) (*slotConn, error) {
 	}
 }
 
-func (t *slotConn) release() {
-	t.released = true
+func (c *slotConn) release() {
+	c.released = true
 	<-handshakeSlots
 }
 
-func (t *slotConn) Read(b []byte) (int, error) {
-	if t.released {
-		return t.Conn.Read(b)
+func (c *slotConn) Read(b []byte) (int, error) {
+	if c.released {
+		return c.Conn.Read(b)
 	}
 	<-handshakeSlots
-	n, err := t.Conn.Read(b)
+	n, err := c.Conn.Read(b)
 	handshakeSlots <- struct{}{}
 	return n, err
 }

@@ -63,7 +63,7 @@ func TestProofsFromBytes(t *testing.T) {
 		}
 		b := append([]byte{rapid.SampledFrom([]byte{frameProof, frameHello}).Draw(t, "kind")}, rapid.SliceOfN(rapid.Byte(), n, n).Draw(t, "bytes")...)
 		proofs, err := decodeProofs(b)
-		if could := b[0] == frameProof && n > 0 && n%handshake.ProofSize == 0 && n/handshake.ProofSize <= maxProofs; could != (err == nil) {
+		if valid := b[0] == frameProof && n > 0 && n%handshake.ProofSize == 0 && n/handshake.ProofSize <= maxProofs; valid != (err == nil) {
 			t.Fatalf("%d bytes of kind %d: %v", n, b[0], err)
 		}
 		if err == nil && !bytes.Equal(encodeProofs(proofs), b) {

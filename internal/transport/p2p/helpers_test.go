@@ -151,17 +151,17 @@ func watch(t *testing.T, h transport.Host) *eventLog {
 }
 
 // all returns the events that have been recorded so far.
-func (w *eventLog) all() []timedEvent {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return slices.Clone(w.events)
+func (l *eventLog) all() []timedEvent {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.events)
 }
 
 // find returns the first event of a kind for a peer. A zero code matches any code.
-func (w *eventLog) find(kind transport.EventKind, p id.PeerID, code link.Code) (timedEvent, bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, e := range w.events {
+func (l *eventLog) find(kind transport.EventKind, p id.PeerID, code link.Code) (timedEvent, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.events {
 		if e.Kind == kind && e.Peer == p && (code == 0 || e.Code == code) {
 			return e, true
 		}
@@ -170,11 +170,11 @@ func (w *eventLog) find(kind transport.EventKind, p id.PeerID, code link.Code) (
 }
 
 // wait waits until find returns an event.
-func (w *eventLog) wait(t *testing.T, what string, kind transport.EventKind, p id.PeerID, code link.Code) timedEvent {
+func (l *eventLog) wait(t *testing.T, what string, kind transport.EventKind, p id.PeerID, code link.Code) timedEvent {
 	t.Helper()
 	var e timedEvent
 	eventually(t, what, func() (ok bool) {
-		e, ok = w.find(kind, p, code)
+		e, ok = l.find(kind, p, code)
 		return ok
 	})
 	return e

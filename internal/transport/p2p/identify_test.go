@@ -18,8 +18,8 @@ import (
 // fakeResolver is a resolver without SRV records.
 type fakeResolver func(ctx context.Context, family, host string) ([]netip.Addr, error)
 
-func (a fakeResolver) LookupNetIP(ctx context.Context, family, host string) ([]netip.Addr, error) {
-	return a(ctx, family, host)
+func (r fakeResolver) LookupNetIP(ctx context.Context, family, host string) ([]netip.Addr, error) {
+	return r(ctx, family, host)
 }
 
 func (fakeResolver) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {

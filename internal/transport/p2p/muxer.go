@@ -82,10 +82,10 @@ type activityConn struct {
 	lastReadAt atomic.Int64 // a monoNow value
 }
 
-func (e *activityConn) Read(b []byte) (int, error) {
-	n, err := e.Conn.Read(b)
+func (c *activityConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
 	if n > 0 {
-		e.lastReadAt.Store(monoNow())
+		c.lastReadAt.Store(monoNow())
 	}
 	return n, err
 }

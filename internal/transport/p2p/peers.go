@@ -287,13 +287,13 @@ func (h *host) Forget(p id.PeerID) {
 }
 
 func (h *host) ExceedIncarnation(known transport.Incarnation, sinceSeen time.Duration) bool {
-	raised, rival := h.life.Exceed(known, sinceSeen)
+	raised, duplicate := h.life.Exceed(known, sinceSeen)
 	if raised {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.emitLocked(transport.Event{Kind: transport.IncarnationRaised, Peer: h.self, Incarnation: h.Incarnation()})
 	}
-	return !rival
+	return !duplicate
 }
 
 // handleSupplanted handles a peer's report that it knows a newer incarnation of this node's identity.

@@ -70,7 +70,7 @@ func newProxy(t *testing.T, to *host, bytesPerSecond int) *proxy {
 	return c
 }
 
-func (c *proxy) serveTCP(l net.Listener, target string) {
+func (p *proxy) serveTCP(l net.Listener, target string) {
 	for {
 		in, err := l.Accept()
 		if err != nil {
@@ -82,51 +82,51 @@ func (c *proxy) serveTCP(l net.Listener, target string) {
 			continue
 		}
 		for _, pair := range [][2]net.Conn{{in, out}, {out, in}} {
-			c.wg.Go(func() {
+			p.wg.Go(func() {
 				defer pair[1].Close()
-				c.forward(pair[0], pair[1])
+				p.forward(pair[0], pair[1])
 			})
 		}
-		c.wg.Go(func() {
-			<-c.closed
+		p.wg.Go(func() {
+			<-p.closed
 			in.Close()
 			out.Close()
 		})
 	}
 }
 
-func (c *proxy) capture(b []byte) {
-	if tap := c.tap.Load(); tap != nil {
+func (p *proxy) capture(b []byte) {
+	if tap := p.tap.Load(); tap != nil {
 		(*tap)(b)
 	}
 }
 
 // forward copies one direction of a TCP connection.
-func (c *proxy) forward(from, to net.Conn) {
-	speed := rate.NewLimiter(rate.Limit(c.bytesPerSecond), 16<<10)
+func (p *proxy) forward(from, to net.Conn) {
+	speed := rate.NewLimiter(rate.Limit(p.bytesPerSecond), 16<<10)
 	buf := make([]byte, 16<<10)
 	for {
 		n, err := from.Read(buf)
 		if err != nil {
-			if c.partitioned.Load() {
-				<-c.closed // The partition also hides the close.
+			if p.partitioned.Load() {
+				<-p.closed // The partition also hides the close.
 			}
 			return
 		}
-		if c.bytesPerSecond > 0 {
+		if p.bytesPerSecond > 0 {
 			speed.WaitN(context.Background(), n)
 		}
-		if latency := time.Duration(c.latency.Load()); latency > 0 {
+		if latency := time.Duration(p.latency.Load()); latency > 0 {
 			select {
 			case <-time.After(latency):
-			case <-c.closed:
+			case <-p.closed:
 			}
 		}
-		if c.partitioned.Load() {
-			<-c.closed
+		if p.partitioned.Load() {
+			<-p.closed
 			return
 		}
-		c.capture(buf[:n])
+		p.capture(buf[:n])
 		if _, err := to.Write(buf[:n]); err != nil {
 			return
 		}
@@ -134,21 +134,21 @@ func (c *proxy) forward(from, to net.Conn) {
 }
 
 // serveUDP forwards the datagrams of one client.
-func (c *proxy) serveUDP(s net.PacketConn, target net.Addr) {
+func (p *proxy) serveUDP(s net.PacketConn, target net.Addr) {
 	var client atomic.Pointer[net.Addr]
 	out, err := net.Dial("udp", target.String())
 	if err != nil {
 		return
 	}
-	c.wg.Go(func() {
+	p.wg.Go(func() {
 		buf := make([]byte, 2<<10)
 		for {
 			n, err := out.Read(buf)
 			if err != nil {
 				return
 			}
-			if to := client.Load(); to != nil && !c.partitioned.Load() {
-				c.capture(buf[:n])
+			if to := client.Load(); to != nil && !p.partitioned.Load() {
+				p.capture(buf[:n])
 				s.WriteTo(buf[:n], *to)
 			}
 		}
@@ -161,8 +161,8 @@ func (c *proxy) serveUDP(s net.PacketConn, target net.Addr) {
 			return
 		}
 		client.Store(&from)
-		if !c.partitioned.Load() {
-			c.capture(buf[:n])
+		if !p.partitioned.Load() {
+			p.capture(buf[:n])
 			out.Write(buf[:n])
 		}
 	}

@@ -139,7 +139,7 @@ func TestPeerIsRecheckedAfterHello(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
-		change func(h, dialler transport.Host)
+		change func(h, dialer transport.Host)
 		code   link.Code
 	}{
 		{"banned", func(h, d transport.Host) { h.Ban(d.ID(), time.Minute) }, link.CodeBanned},

@@ -31,23 +31,23 @@ func withFabricOptions(t *testing.T, opts simnet.Options, fn func(t *testing.T, 
 	synctest.Test(t, func(t *testing.T) { fn(t, fixture{t, simnet.New(opts)}) })
 }
 
-func (w fixture) host(name string) transport.Host {
-	w.Helper()
-	return w.hostAt(name, "")
+func (f fixture) host(name string) transport.Host {
+	f.Helper()
+	return f.hostAt(name, "")
 }
 
-func (w fixture) hostAt(name, listen string) transport.Host {
-	w.Helper()
+func (f fixture) hostAt(name, listen string) transport.Host {
+	f.Helper()
 	seed := id.Of(name)
 	cfg := transport.Config{Network: id.Of("test"), Key: ed25519.NewKeyFromSeed(seed[:])}
 	if listen != "" {
 		cfg.Listen = []string{listen}
 	}
-	h, err := w.NewHost(cfg)
+	h, err := f.NewHost(cfg)
 	if err != nil {
-		w.Fatalf("open host %s: %v", name, err)
+		f.Fatalf("open host %s: %v", name, err)
 	}
-	w.Cleanup(func() { h.Close() })
+	f.Cleanup(func() { h.Close() })
 	h.Handle("echo", func(s transport.Stream) {
 		defer s.Close()
 		io.Copy(s, s)
@@ -55,25 +55,25 @@ func (w fixture) hostAt(name, listen string) transport.Host {
 	return h
 }
 
-func (w fixture) connect(from, to transport.Host) {
-	w.Helper()
-	if err := from.Connect(w.Context(), to.Addr()); err != nil {
-		w.Fatalf("connect: %v", err)
+func (f fixture) connect(from, to transport.Host) {
+	f.Helper()
+	if err := from.Connect(f.Context(), to.Addr()); err != nil {
+		f.Fatalf("connect: %v", err)
 	}
-	w.settle()
+	f.settle()
 }
 
 // settle waits for messages in flight to arrive. It takes less than a heartbeat interval.
-func (w fixture) settle() {
+func (f fixture) settle() {
 	time.Sleep(100 * time.Millisecond)
 	synctest.Wait()
 }
 
-func (w fixture) stream(from, to transport.Host) transport.Stream {
-	w.Helper()
-	s, err := from.Open(w.Context(), to.ID(), "echo")
+func (f fixture) stream(from, to transport.Host) transport.Stream {
+	f.Helper()
+	s, err := from.Open(f.Context(), to.ID(), "echo")
 	if err != nil {
-		w.Fatalf("open: %v", err)
+		f.Fatalf("open: %v", err)
 	}
 	return s
 }
@@ -94,7 +94,7 @@ func echo(s transport.Stream, text string) error {
 }
 
 // events records a host's events. The returned function lists them with their times relative to this call.
-func (w fixture) events(h transport.Host) func() []string {
+func (f fixture) events(h transport.Host) func() []string {
 	var mu sync.Mutex
 	var out []string
 	start := time.Now()

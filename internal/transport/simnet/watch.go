@@ -85,7 +85,7 @@ func (h *host) dispatch() {
 }
 
 // stop discards queued events and ignores further events.
-func (w *dispatcher) stop() {
-	w.stopped = true
-	w.queue = nil
+func (d *dispatcher) stop() {
+	d.stopped = true
+	d.queue = nil
 }

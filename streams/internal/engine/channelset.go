@@ -32,74 +32,74 @@ func newChannelSet(condition Online, wakeLoop func()) *channelSet {
 	return r
 }
 
-func (r *channelSet) evaluate(peers []discovery.PeerInfo) (online bool) {
+func (s *channelSet) evaluate(peers []discovery.PeerInfo) (online bool) {
 	defer func() {
 		if recover() != nil {
 			online = false // the condition is user code, and a panic counts as not met
 		}
 	}()
-	return r.condition(peers)
+	return s.condition(peers)
 }
 
-func (r *channelSet) add(c *Channel) {
-	r.mu.Lock()
-	r.channels = append(slices.Clip(r.channels), c)
-	r.mu.Unlock()
-	r.markChanged()
+func (s *channelSet) add(c *Channel) {
+	s.mu.Lock()
+	s.channels = append(slices.Clip(s.channels), c)
+	s.mu.Unlock()
+	s.markChanged()
 }
 
 // addAndRefresh is like add, but updates the online state before the channel becomes visible. It runs in the loop.
-func (r *channelSet) addAndRefresh(c *Channel) {
-	now := r.evaluate(peersOf(append(slices.Clip(r.list()), c)))
-	r.mu.Lock()
-	if r.closed == nil {
-		r.online.Store(now)
+func (s *channelSet) addAndRefresh(c *Channel) {
+	now := s.evaluate(peersOf(append(slices.Clip(s.list()), c)))
+	s.mu.Lock()
+	if s.closed == nil {
+		s.online.Store(now)
 	}
-	r.mu.Unlock()
-	r.add(c)
+	s.mu.Unlock()
+	s.add(c)
 }
 
-func (r *channelSet) remove(c *Channel) {
-	r.mu.Lock()
-	r.channels = slices.DeleteFunc(slices.Clone(r.channels), func(o *Channel) bool { return o == c })
-	r.mu.Unlock()
-	r.markChanged()
+func (s *channelSet) remove(c *Channel) {
+	s.mu.Lock()
+	s.channels = slices.DeleteFunc(slices.Clone(s.channels), func(o *Channel) bool { return o == c })
+	s.mu.Unlock()
+	s.markChanged()
 }
 
 // markChanged wakes the waiters and makes the loop evaluate the online condition again.
-func (r *channelSet) markChanged() {
-	r.broadcast()
-	r.dirty.Store(true)
-	r.wakeLoop()
+func (s *channelSet) markChanged() {
+	s.broadcast()
+	s.dirty.Store(true)
+	s.wakeLoop()
 }
 
-func (r *channelSet) broadcast() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed == nil {
-		close(r.changed)
-		r.changed = make(chan struct{})
+func (s *channelSet) broadcast() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed == nil {
+		close(s.changed)
+		s.changed = make(chan struct{})
 	}
 }
 
 // refresh evaluates the online condition if something has changed. It runs in the loop.
-func (r *channelSet) refresh() {
-	if !r.dirty.Swap(false) {
+func (s *channelSet) refresh() {
+	if !s.dirty.Swap(false) {
 		return
 	}
-	now := r.evaluate(peersOf(r.list()))
-	r.mu.Lock()
-	now = now && r.closed == nil
-	r.mu.Unlock()
-	if r.online.Swap(now) != now {
-		r.broadcast()
+	now := s.evaluate(peersOf(s.list()))
+	s.mu.Lock()
+	now = now && s.closed == nil
+	s.mu.Unlock()
+	if s.online.Swap(now) != now {
+		s.broadcast()
 	}
 }
 
 // update copies the current peer entries from the catalog into the channels.
-func (r *channelSet) update(catalog discovery.Catalog) {
+func (s *channelSet) update(catalog discovery.Catalog) {
 	changed := false
-	for _, c := range r.list() {
+	for _, c := range s.list() {
 		remote := c.Consumer
 		if remote == catalog.Local().ID() {
 			remote = c.Producer
@@ -107,15 +107,15 @@ func (r *channelSet) update(catalog discovery.Catalog) {
 		changed = c.update(catalog, remote) || changed
 	}
 	if changed {
-		r.broadcast()
-		r.dirty.Store(true)
+		s.broadcast()
+		s.dirty.Store(true)
 	}
 }
 
-func (r *channelSet) list() []*Channel {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.channels
+func (s *channelSet) list() []*Channel {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.channels
 }
 
 func peersOf(channels []*Channel) []discovery.PeerInfo {
@@ -127,23 +127,23 @@ func peersOf(channels []*Channel) []discovery.PeerInfo {
 }
 
 // Peers returns the peers of all open channels.
-func (r *channelSet) Peers() []discovery.PeerInfo { return peersOf(r.list()) }
+func (s *channelSet) Peers() []discovery.PeerInfo { return peersOf(s.list()) }
 
 // WaitPeers blocks until ok returns true for the peers.
-func (r *channelSet) WaitPeers(ctx context.Context, ok func([]discovery.PeerInfo) bool) error {
-	return r.wait(ctx, func(channels []*Channel) bool { return ok(peersOf(channels)) })
+func (s *channelSet) WaitPeers(ctx context.Context, ok func([]discovery.PeerInfo) bool) error {
+	return s.wait(ctx, func(channels []*Channel) bool { return ok(peersOf(channels)) })
 }
 
 // WaitOnline blocks until the online state equals want.
-func (r *channelSet) WaitOnline(ctx context.Context, want bool) error {
-	return r.wait(ctx, func([]*Channel) bool { return r.online.Load() == want })
+func (s *channelSet) WaitOnline(ctx context.Context, want bool) error {
+	return s.wait(ctx, func([]*Channel) bool { return s.online.Load() == want })
 }
 
-func (r *channelSet) wait(ctx context.Context, ok func([]*Channel) bool) error {
+func (s *channelSet) wait(ctx context.Context, ok func([]*Channel) bool) error {
 	for {
-		r.mu.Lock()
-		channels, changed, closed := r.channels, r.changed, r.closed
-		r.mu.Unlock()
+		s.mu.Lock()
+		channels, changed, closed := s.channels, s.changed, s.closed
+		s.mu.Unlock()
 		if closed != nil {
 			return closed
 		}
@@ -159,12 +159,12 @@ func (r *channelSet) wait(ctx context.Context, ok func([]*Channel) bool) error {
 }
 
 // close makes all current and future waits return cause.
-func (r *channelSet) close(cause error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed == nil {
-		r.closed = cause
-		r.online.Store(false)
-		close(r.changed)
+func (s *channelSet) close(cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed == nil {
+		s.closed = cause
+		s.online.Store(false)
+		close(s.changed)
 	}
 }

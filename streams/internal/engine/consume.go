@@ -86,13 +86,13 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 		}
 		// A producer that closes gracefully first sends its queued items, and these frames may arrive after its updated
 		// peer entry.
-		end := sub.withdrawnAt.Add(withdrawGrace)
+		deadline := sub.withdrawnAt.Add(withdrawGrace)
 		// Extend the grace period while a local producer is still draining its queues.
 		if sub.side != nil && sub.side.producer != nil && s.sinkOf(src.cfg.Stream) != nil {
-			end = plan.now.Add(withdrawGrace)
+			deadline = plan.now.Add(withdrawGrace)
 		}
-		if sub.state != subIdle && plan.now.Before(end) {
-			plan.wakeAt(end)
+		if sub.state != subIdle && plan.now.Before(deadline) {
+			plan.wakeAt(deadline)
 			continue
 		}
 		s.unsubscribe(sub, link.CodeSuccess, "the producer has withdrawn the stream")

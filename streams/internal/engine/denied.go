@@ -26,14 +26,14 @@ func (s *Service) recordDenial(sink *Sink, consumer id.PeerID) {
 		}
 		s.reasonRequests[key] = true
 		s.rt.Tasks.Go(func() {
-			answer, err := transport.Request(s.rt.Context(), s.host, consumer, wire.DeniedProtocol, key.stream[:], wire.MaxDetail)
+			response, err := transport.Request(s.rt.Context(), s.host, consumer, wire.DeniedProtocol, key.stream[:], wire.MaxDetail)
 			s.post(func() {
 				delete(s.reasonRequests, key)
-				if err != nil || len(answer) == 0 {
+				if err != nil || len(response) == 0 {
 					return // the peer runs an older release, or allows this node again
 				}
 				if r := s.refusals[key]; r != nil && r.Code == link.CodeStreamNotAllowed {
-					r.Detail = names.Line(string(answer), wire.MaxDetail)
+					r.Detail = names.Line(string(response), wire.MaxDetail)
 				}
 			})
 		})

@@ -20,12 +20,12 @@ func TestRetryStateBacksOffAndGivesUp(t *testing.T) {
 	now := time.Unix(1000, 0)
 	var a retryState
 	tries := 0
-	for began := now; !a.gaveUp; now = now.Add(100 * time.Millisecond) {
+	for start := now; !a.gaveUp; now = now.Add(100 * time.Millisecond) {
 		if a.due(now) {
 			tries++
 			a.recordFailure(b, Refusal{Code: link.CodeStreamNotFound}, now)
 		}
-		if now.Sub(began) > time.Minute {
+		if now.Sub(start) > time.Minute {
 			t.Fatalf("did not give up after %d tries", tries)
 		}
 	}

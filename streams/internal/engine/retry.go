@@ -46,26 +46,26 @@ type retryState struct {
 }
 
 // recordFailure records a failed attempt and schedules the next attempt.
-func (a *retryState) recordFailure(b Backoff, r Refusal, now time.Time) {
-	r.State = a.last.State
+func (s *retryState) recordFailure(b Backoff, r Refusal, now time.Time) {
+	r.State = s.last.State
 	r.RecordFailure(b.Policy, now)
-	a.gaveUp = b.GiveUp >= 0 && now.Sub(r.Since) >= b.GiveUp
-	if a.gaveUp {
+	s.gaveUp = b.GiveUp >= 0 && now.Sub(r.Since) >= b.GiveUp
+	if s.gaveUp {
 		r.NextAttempt = time.Time{}
 	}
-	a.last = r
+	s.last = r
 }
 
 // retryNow makes the next attempt due immediately. It keeps the failure count, unless the consumer had given up.
-func (a *retryState) retryNow() {
-	a.last.NextAttempt = time.Time{}
-	if a.gaveUp {
-		a.reset()
+func (s *retryState) retryNow() {
+	s.last.NextAttempt = time.Time{}
+	if s.gaveUp {
+		s.reset()
 	}
 }
 
 // reset forgets all failures.
-func (a *retryState) reset() { *a = retryState{} }
+func (s *retryState) reset() { *s = retryState{} }
 
 // due reports whether the next attempt is due.
-func (a *retryState) due(now time.Time) bool { return !a.gaveUp && !now.Before(a.last.NextAttempt) }
+func (s *retryState) due(now time.Time) bool { return !s.gaveUp && !now.Before(s.last.NextAttempt) }

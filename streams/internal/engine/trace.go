@@ -58,15 +58,15 @@ func takeTraces(cs *consumerSide, count int) *batchTraces {
 }
 
 // next returns the trace context of the next item, or nil if it has none.
-func (a *batchTraces) next() *Sent {
-	i := a.item
-	a.item++
-	if len(a.traces) == 0 || a.traces[0].Item != i {
+func (t *batchTraces) next() *Sent {
+	i := t.item
+	t.item++
+	if len(t.traces) == 0 || t.traces[0].Item != i {
 		return nil
 	}
-	parent := a.traces[0].Parent
-	a.traces = a.traces[1:]
-	return &Sent{parent, a.at}
+	parent := t.traces[0].Parent
+	t.traces = t.traces[1:]
+	return &Sent{parent, t.at}
 }
 
 // Sent returns the trace context of the item that Next returned last, or nil. It must not be called concurrently with

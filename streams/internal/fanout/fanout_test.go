@@ -56,8 +56,8 @@ func FuzzMeasure(f *testing.F) {
 		items, payload, ok := Measure(b)
 		n, p, rest := 0, 0, b
 		for len(rest) > 0 {
-			item, after, fine := Cut(rest)
-			if !fine {
+			item, after, valid := Cut(rest)
+			if !valid {
 				if ok {
 					t.Fatalf("Measure accepts what Cut rejects at item %d", n)
 				}
@@ -104,7 +104,7 @@ func checkQueue(t *rapid.T, policy Policy) {
 	inFlight, inFlightBytes, longest := 0, 0, 0
 	stopped := false
 
-	take := func() bool {
+	dequeue := func() bool {
 		chunks, b, ok := q.Dequeue(nil, rapid.IntRange(1, 100).Draw(t, "max"))
 		if !ok {
 			if q.Ready() {
@@ -183,7 +183,7 @@ func checkQueue(t *rapid.T, policy Policy) {
 					default:
 						q.AddCredit(inFlight, inFlightBytes)
 						inFlight, inFlightBytes = 0, 0
-						if !take() {
+						if !dequeue() {
 							t.Fatal("the queue is full and has credit, but Dequeue returned nothing")
 						}
 					}
@@ -196,7 +196,7 @@ func checkQueue(t *rapid.T, policy Policy) {
 				}
 			}
 		case 1:
-			take()
+			dequeue()
 		case 2:
 			if inFlight > 0 {
 				q.AddCredit(inFlight, inFlightBytes)
@@ -220,7 +220,7 @@ func checkQueue(t *rapid.T, policy Policy) {
 		for {
 			q.AddCredit(inFlight, inFlightBytes)
 			inFlight, inFlightBytes = 0, 0
-			if !take() {
+			if !dequeue() {
 				break
 			}
 		}

@@ -232,7 +232,7 @@ type Chunk struct {
 }
 
 // Bytes returns the items in wire format.
-func (p Chunk) Bytes() []byte { return p.Run.Bytes(p.From, p.To) }
+func (c Chunk) Bytes() []byte { return c.Run.Bytes(c.From, c.To) }
 
 // Batch describes the items of one data frame.
 type Batch struct {

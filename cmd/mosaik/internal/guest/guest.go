@@ -217,9 +217,9 @@ func runScript(commandLine string) []byte {
 		emulated = "-machine q35"
 	}
 	return []byte(`#!/bin/sh
-# Starts the image in a guest with Intel TDX. That needs QEMU 10.1 or later, a host with TDX, and Intel's service for quotes.
-# EMULATE=1 starts it on any machine, where it can prove nothing.
-# MEMORY is in MiB. NET has more settings of QEMU's user network, such as hostfwd=udp::4001-:4001.
+# Starts the image in an Intel TDX guest. Requires QEMU 10.1 or later, a TDX host, and Intel's quote generation service.
+# EMULATE=1 starts it on any host, without attestation.
+# MEMORY is in MiB. NET adds options for QEMU's user network, such as hostfwd=udp::4001-:4001.
 set -eu
 cd "$(dirname "$0")"
 if [ "${EMULATE:-}" ]; then

@@ -28,9 +28,9 @@ func limitContent(content io.Reader, fileSize int64) *limitedContent {
 }
 
 // Read implements io.Reader.
-func (u *limitedContent) Read(p []byte) (int, error) {
-	n, err := u.Reader.Read(p)
-	if u.remaining -= int64(n); u.remaining < 0 {
+func (c *limitedContent) Read(p []byte) (int, error) {
+	n, err := c.Reader.Read(p)
+	if c.remaining -= int64(n); c.remaining < 0 {
 		return 0, errRatio
 	}
 	return n, err

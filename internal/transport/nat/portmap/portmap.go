@@ -139,20 +139,20 @@ func newMapper(ports []Port, finders ...finder) *mapper {
 
 // refresh checks the mappings, and renews or creates them as needed. It reports whether it had to create them. It fails
 // if no port is mapped afterward.
-func (k *mapper) refresh(ctx context.Context) (restored bool, err error) {
-	if len(k.mapped) > 0 {
-		addr, lost, err := k.router.check(ctx)
+func (mp *mapper) refresh(ctx context.Context) (restored bool, err error) {
+	if len(mp.mapped) > 0 {
+		addr, lost, err := mp.router.check(ctx)
 		if err == nil {
-			k.addr = addr
-			if !lost && time.Now().Before(k.renewAt) || k.renew(ctx, k.router) == nil {
+			mp.addr = addr
+			if !lost && time.Now().Before(mp.renewAt) || mp.renew(ctx, mp.router) == nil {
 				return lost, nil
 			}
 		}
 	}
 	err = ErrNoRouter
-	for g := range k.candidates(ctx) {
-		if err = k.renew(ctx, g); err == nil {
-			k.addr, _, _ = g.check(ctx) // If this fails, the next check retries.
+	for g := range mp.candidates(ctx) {
+		if err = mp.renew(ctx, g); err == nil {
+			mp.addr, _, _ = g.check(ctx) // If this fails, the next check retries.
 			return true, nil
 		}
 		if ctx.Err() != nil {
@@ -160,65 +160,65 @@ func (k *mapper) refresh(ctx context.Context) (restored bool, err error) {
 		}
 	}
 	if ctx.Err() == nil { // After cancellation, release still needs the entries.
-		clear(k.mapped)
+		clear(mp.mapped)
 	}
 	return false, err
 }
 
 // candidates yields the routers that respond to a search, and then the current router, in case it missed the search.
-func (k *mapper) candidates(ctx context.Context) iter.Seq[gateway] {
+func (mp *mapper) candidates(ctx context.Context) iter.Seq[gateway] {
 	return func(yield func(gateway) bool) {
-		for _, find := range k.finders {
+		for _, find := range mp.finders {
 			for g := range find(ctx) {
 				if !yield(g) {
 					return
 				}
 			}
 		}
-		if len(k.mapped) > 0 {
-			yield(k.router)
+		if len(mp.mapped) > 0 {
+			yield(mp.router)
 		}
 	}
 }
 
 // renew requests all ports from a router. If the router grants at least one, it becomes the current router.
-func (k *mapper) renew(ctx context.Context, g gateway) (err error) {
+func (mp *mapper) renew(ctx context.Context, g gateway) (err error) {
 	start, interval := time.Now(), maxRenewal
 	mapped := make(map[Port]uint16)
-	for _, p := range k.ports {
-		preferred := k.preferred[p]
+	for _, p := range mp.ports {
+		preferred := mp.preferred[p]
 		if preferred == 0 {
 			preferred = p.Number
 		}
 		var l lease
 		if l, err = g.add(ctx, p, preferred); err == nil {
-			mapped[p], k.preferred[p] = l.external, l.external
+			mapped[p], mp.preferred[p] = l.external, l.external
 			interval = min(interval, l.lifetime/2) // RFC 6886, section 3.3
-		} else if external, ok := k.mapped[p]; ok && g == k.router && ctx.Err() != nil {
+		} else if external, ok := mp.mapped[p]; ok && g == mp.router && ctx.Err() != nil {
 			mapped[p] = external // Keep the entry, so that release removes it.
 		}
 	}
 	if len(mapped) == 0 {
 		return cmp.Or(err, ErrNoRouter)
 	}
-	k.router, k.mapped, k.renewAt = g, mapped, start.Add(max(interval, minRenewal))
+	mp.router, mp.mapped, mp.renewAt = g, mapped, start.Add(max(interval, minRenewal))
 	return nil
 }
 
-func (k *mapper) mapping() (m Mapping) {
-	for _, p := range k.ports {
-		if external, ok := k.mapped[p]; ok {
-			m.Addr, m.Ports = k.addr, append(m.Ports, Port{p.UDP, external})
+func (mp *mapper) mapping() (m Mapping) {
+	for _, p := range mp.ports {
+		if external, ok := mp.mapped[p]; ok {
+			m.Addr, m.Ports = mp.addr, append(m.Ports, Port{p.UDP, external})
 		}
 	}
 	return m
 }
 
 // release removes the mappings after ctx has been canceled. If a removal fails, the mapping is left to expire.
-func (k *mapper) release(ctx context.Context) {
+func (mp *mapper) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	for p, external := range k.mapped {
-		k.router.remove(ctx, p, external)
+	for p, external := range mp.mapped {
+		mp.router.remove(ctx, p, external)
 	}
 }

@@ -110,8 +110,8 @@ type upnpError struct {
 	Description string `xml:"Body>Fault>detail>UPnPError>errorDescription"`
 }
 
-func (r *upnpError) Error() string {
-	return fmt.Sprintf("the router rejected the request with UPnP code %d", r.Code)
+func (e *upnpError) Error() string {
+	return fmt.Sprintf("the router rejected the request with UPnP code %d", e.Code)
 }
 
 func responseError(status string, body []byte) error {

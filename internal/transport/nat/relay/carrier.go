@@ -270,7 +270,7 @@ func NewSessions(spawn func(func()) bool) *Sessions {
 // Accept handles a stream of [CarrierProtocol]. It returns a new connection, or nil if the stream becomes the carrier
 // of an existing connection. from is the dialer according to the stream's header, and is not authenticated. On failure,
 // Accept aborts the stream.
-func (a *Sessions) Accept(s Carrier) (c *Conn, from id.PeerID, err error) {
+func (ss *Sessions) Accept(s Carrier) (c *Conn, from id.PeerID, err error) {
 	setTimeout(s, messageTimeout)
 	var header carrierHeader
 	var req attachRequest
@@ -278,7 +278,7 @@ func (a *Sessions) Accept(s Carrier) (c *Conn, from id.PeerID, err error) {
 		err = link.Receive(s, maxMessageSize, &req)
 	}
 	if err == nil {
-		c, err = a.open(s, &req)
+		c, err = ss.open(s, &req)
 	}
 	if err != nil {
 		s.Abort(codeOf(err))
@@ -287,23 +287,23 @@ func (a *Sessions) Accept(s Carrier) (c *Conn, from id.PeerID, err error) {
 	return c, header.peer, nil
 }
 
-func (a *Sessions) open(s Carrier, req *attachRequest) (fresh *Conn, err error) {
-	a.mu.Lock()
-	c := a.all[req.session]
+func (ss *Sessions) open(s Carrier, req *attachRequest) (fresh *Conn, err error) {
+	ss.mu.Lock()
+	c := ss.all[req.session]
 	switch {
 	case c == nil && req.seq > 0:
 		err = &link.CloseError{Code: link.CodeUnknownPeer}
 	case c != nil && req.seq == 0:
 		err = errBadMessage
-	case c == nil && len(a.all) >= maxSessions:
+	case c == nil && len(ss.all) >= maxSessions:
 		err = &link.CloseError{Code: link.CodeOverloaded}
 	case c == nil:
-		c = newConn(a.spawn, false)
-		c.session, c.onClose = req.session, a.remove
-		a.all[req.session] = c
+		c = newConn(ss.spawn, false)
+		c.session, c.onClose = req.session, ss.remove
+		ss.all[req.session] = c
 		fresh = c
 	}
-	a.mu.Unlock()
+	ss.mu.Unlock()
 	if err == nil {
 		err = c.accept(s, req)
 	}
@@ -314,10 +314,10 @@ func (a *Sessions) open(s Carrier, req *attachRequest) (fresh *Conn, err error) 
 	return fresh, err
 }
 
-func (a *Sessions) remove(session [16]byte) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	delete(a.all, session)
+func (ss *Sessions) remove(session [16]byte) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	delete(ss.all, session)
 }
 
 // accept responds to an attachRequest. The dialer may be trying several streams, so s becomes the carrier only when the

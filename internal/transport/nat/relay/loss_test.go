@@ -41,26 +41,26 @@ func newLossyPair(rng *rand.Rand) (near, far *lossyStream) {
 	return end(a), end(b)
 }
 
-func (p *lossyStream) Write(b []byte) (int, error) {
-	p.mu.Lock()
-	good := min(p.good, len(b))
-	p.good -= good
-	lost := min(p.lost, len(b)-good)
-	p.lost -= lost
-	p.mu.Unlock()
-	if n, err := p.Conn.Write(b[:good]); err != nil {
+func (s *lossyStream) Write(b []byte) (int, error) {
+	s.mu.Lock()
+	good := min(s.good, len(b))
+	s.good -= good
+	lost := min(s.lost, len(b)-good)
+	s.lost -= lost
+	s.mu.Unlock()
+	if n, err := s.Conn.Write(b[:good]); err != nil {
 		return n, err
 	}
 	if good+lost < len(b) {
-		p.Close()
+		s.Close()
 		return good + lost, io.ErrClosedPipe
 	}
 	return len(b), nil
 }
 
-func (p *lossyStream) Peer() id.PeerID       { return id.PeerID{1} }
-func (p *lossyStream) CloseWrite() error     { return p.Close() }
-func (p *lossyStream) Abort(link.Code) error { return p.Close() }
+func (s *lossyStream) Peer() id.PeerID       { return id.PeerID{1} }
+func (s *lossyStream) CloseWrite() error     { return s.Close() }
+func (s *lossyStream) Abort(link.Code) error { return s.Close() }
 
 // A connection delivers each byte once and in order, even if its carriers drop bytes, stall or break at any point,
 // including during a migration.

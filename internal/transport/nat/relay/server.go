@@ -70,54 +70,54 @@ func NewServer(h Host, l Limits) *Server {
 }
 
 // Load returns the number of peers that hold a reservation, and the number of open circuits.
-func (r *Server) Load() (reservations, circuits int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.reservations), r.circuits
+func (srv *Server) Load() (reservations, circuits int) {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	return len(srv.reservations), srv.circuits
 }
 
 // Serve handles a stream of [ServerProtocol]. It blocks until the reservation or circuit is closed, and then closes the
 // stream.
-func (r *Server) Serve(ctx context.Context, s link.Stream, from id.PeerID) {
+func (srv *Server) Serve(ctx context.Context, s link.Stream, from id.PeerID) {
 	setTimeout(s, messageTimeout)
 	var req request
 	err := link.Receive(s, maxMessageSize, &req)
 	switch {
 	case err != nil:
 	case req.reserve:
-		err = r.serveReservation(s, from)
+		err = srv.serveReservation(s, from)
 	default:
-		err = r.serveCircuit(ctx, s, from, req.target)
+		err = srv.serveCircuit(ctx, s, from, req.target)
 	}
 	s.Abort(codeOf(err))
 }
 
 // serveReservation grants a reservation and keeps it until the stream closes.
-func (r *Server) serveReservation(s link.Stream, from id.PeerID) error {
-	addrs, relays := r.host.RelayAddrs()
+func (srv *Server) serveReservation(s link.Stream, from id.PeerID) error {
+	addrs, relays := srv.host.RelayAddrs()
 	if !relays {
 		return &link.CloseError{Code: link.CodeUnneeded}
 	}
 	addrs = addrs[:min(len(addrs), maxRelayAddrs)]
-	r.mu.Lock()
-	full := r.reservations[from] == 0 && len(r.reservations) >= r.limits.Reservations
+	srv.mu.Lock()
+	full := srv.reservations[from] == 0 && len(srv.reservations) >= srv.limits.Reservations
 	if !full {
-		if r.reservations[from]++; r.reservations[from] == 1 {
-			r.host.AddMetrics(1, 0, 0)
+		if srv.reservations[from]++; srv.reservations[from] == 1 {
+			srv.host.AddMetrics(1, 0, 0)
 		}
-		r.grantedAddrs[s] = addrs
+		srv.grantedAddrs[s] = addrs
 	}
-	r.mu.Unlock()
+	srv.mu.Unlock()
 	if full {
 		return &link.CloseError{Code: link.CodeOverloaded}
 	}
 	defer func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		delete(r.grantedAddrs, s)
-		if r.reservations[from]--; r.reservations[from] == 0 {
-			delete(r.reservations, from)
-			r.host.AddMetrics(-1, 0, 0)
+		srv.mu.Lock()
+		defer srv.mu.Unlock()
+		delete(srv.grantedAddrs, s)
+		if srv.reservations[from]--; srv.reservations[from] == 0 {
+			delete(srv.reservations, from)
+			srv.host.AddMetrics(-1, 0, 0)
 		}
 	}()
 	if err := link.Send(s, &reserveResponse{addrs}); err != nil {
@@ -132,10 +132,10 @@ func (r *Server) serveReservation(s link.Stream, from id.PeerID) error {
 
 // RevokeStale revokes each reservation that was granted with an address that is not in current. Its holder can then
 // request a new reservation with the current addresses.
-func (r *Server) RevokeStale(current []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for s, granted := range r.grantedAddrs {
+func (srv *Server) RevokeStale(current []string) {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	for s, granted := range srv.grantedAddrs {
 		if slices.ContainsFunc(granted, func(a string) bool { return !slices.Contains(current, a) }) {
 			s.SetReadDeadline(time.Now())
 		}
@@ -143,13 +143,13 @@ func (r *Server) RevokeStale(current []string) {
 }
 
 // serveCircuit opens a circuit and forwards data until the circuit closes.
-func (r *Server) serveCircuit(ctx context.Context, s link.Stream, from, to id.PeerID) error {
-	if err := r.addCircuit(from, to); err != nil {
+func (srv *Server) serveCircuit(ctx context.Context, s link.Stream, from, to id.PeerID) error {
+	if err := srv.addCircuit(from, to); err != nil {
 		return err
 	}
-	defer r.removeCircuit(from, to)
+	defer srv.removeCircuit(from, to)
 	openCtx, cancel := context.WithTimeout(ctx, messageTimeout)
-	target, err := r.host.OpenCarrier(openCtx, to)
+	target, err := srv.host.OpenCarrier(openCtx, to)
 	cancel()
 	if err != nil {
 		return &link.CloseError{Code: link.CodeUnknownPeer}
@@ -161,41 +161,41 @@ func (r *Server) serveCircuit(ctx context.Context, s link.Stream, from, to id.Pe
 	}
 	setTimeout(target, 0)
 	setTimeout(s, 0)
-	r.splice(ctx, s, target)
+	srv.splice(ctx, s, target)
 	return nil
 }
 
 // addCircuit registers a circuit. It fails if the target has no reservation or a limit is reached.
-func (r *Server) addCircuit(from, to id.PeerID) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (srv *Server) addCircuit(from, to id.PeerID) error {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
 	switch {
-	case r.reservations[to] == 0 || from == to:
+	case srv.reservations[to] == 0 || from == to:
 		return &link.CloseError{Code: link.CodeUnknownPeer}
-	case r.circuits >= r.limits.Circuits || r.peerCircuits[from] >= r.limits.CircuitsPerPeer || r.peerCircuits[to] >= r.limits.CircuitsPerPeer:
+	case srv.circuits >= srv.limits.Circuits || srv.peerCircuits[from] >= srv.limits.CircuitsPerPeer || srv.peerCircuits[to] >= srv.limits.CircuitsPerPeer:
 		return &link.CloseError{Code: link.CodeOverloaded}
 	}
-	r.circuits++
-	r.host.AddMetrics(0, 1, 0)
-	r.peerCircuits[from]++
-	r.peerCircuits[to]++
+	srv.circuits++
+	srv.host.AddMetrics(0, 1, 0)
+	srv.peerCircuits[from]++
+	srv.peerCircuits[to]++
 	return nil
 }
 
-func (r *Server) removeCircuit(from, to id.PeerID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.circuits--
-	r.host.AddMetrics(0, -1, 0)
+func (srv *Server) removeCircuit(from, to id.PeerID) {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	srv.circuits--
+	srv.host.AddMetrics(0, -1, 0)
 	for _, p := range []id.PeerID{from, to} {
-		if r.peerCircuits[p]--; r.peerCircuits[p] == 0 {
-			delete(r.peerCircuits, p)
+		if srv.peerCircuits[p]--; srv.peerCircuits[p] == 0 {
+			delete(srv.peerCircuits, p)
 		}
 	}
 }
 
 // splice copies data between two streams until either fails or both reach EOF.
-func (r *Server) splice(ctx context.Context, a, b link.Stream) {
+func (srv *Server) splice(ctx context.Context, a, b link.Stream) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
@@ -204,15 +204,15 @@ func (r *Server) splice(ctx context.Context, a, b link.Stream) {
 	})()
 	var both sync.WaitGroup
 	for _, ends := range [][2]link.Stream{{a, b}, {b, a}} {
-		l := newPipe(r, ends[0], ends[1])
+		l := newPipe(srv, ends[0], ends[1])
 		both.Go(func() {
 			if l.readLoop() != nil {
 				cancel()
 			}
 		})
 		both.Go(func() {
-			limiter := rate.NewLimiter(rate.Limit(r.limits.CircuitRate), int(max(r.limits.CircuitRate/8, maxChunk)))
-			if l.writeLoop(ctx, limiter, r.total) != nil {
+			limiter := rate.NewLimiter(rate.Limit(srv.limits.CircuitRate), int(max(srv.limits.CircuitRate/8, maxChunk)))
+			if l.writeLoop(ctx, limiter, srv.total) != nil {
 				cancel()
 			}
 			l.stop()
@@ -257,19 +257,19 @@ func newPipe(r *Server, from, to link.Stream) *pipe {
 }
 
 // readLoop reads from the source into the queue. It returns nil at EOF.
-func (l *pipe) readLoop() error {
+func (p *pipe) readLoop() error {
 	defer func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.readDone = true
-		l.changed.Broadcast()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.readDone = true
+		p.changed.Broadcast()
 	}()
 	buf := make([]byte, minChunk)
 	for {
-		l.waitForRoom()
-		l.from.SetReadDeadline(time.Now().Add(pipeIdleTimeout))
-		n, err := l.from.Read(buf)
-		if n > 0 && !l.put(buf[:n]) {
+		p.waitForRoom()
+		p.from.SetReadDeadline(time.Now().Add(pipeIdleTimeout))
+		n, err := p.from.Read(buf)
+		if n > 0 && !p.put(buf[:n]) {
 			return errWindowExceeded
 		}
 		switch {
@@ -286,53 +286,53 @@ func (l *pipe) readLoop() error {
 }
 
 // waitForRoom blocks while the relay is above Limits.BufferedBytes and this pipe buffers at least one chunk.
-func (l *pipe) waitForRoom() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for !l.writeDone && l.buffered >= maxChunk && l.server.buffered.Load() >= int64(l.server.limits.BufferedBytes) {
-		l.changed.Wait()
+func (p *pipe) waitForRoom() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for !p.writeDone && p.buffered >= maxChunk && p.server.buffered.Load() >= int64(p.server.limits.BufferedBytes) {
+		p.changed.Wait()
 	}
 }
 
 // addBufferedLocked adjusts the buffered bytes of the pipe and the relay.
-func (l *pipe) addBufferedLocked(n int) {
-	l.buffered += n
-	l.server.buffered.Add(int64(n))
+func (p *pipe) addBufferedLocked(n int) {
+	p.buffered += n
+	p.server.buffered.Add(int64(n))
 }
 
-func (l *pipe) put(b []byte) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.writeDone || l.buffered+len(b) > maxQueue {
+func (p *pipe) put(b []byte) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.writeDone || p.buffered+len(b) > maxQueue {
 		return false
 	}
-	l.addBufferedLocked(len(b))
-	l.queue = append(l.queue, b...)
-	l.changed.Broadcast()
+	p.addBufferedLocked(len(b))
+	p.queue = append(p.queue, b...)
+	p.changed.Broadcast()
 	return true
 }
 
-func (l *pipe) stop() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.writeDone = true
-	l.queue = nil
-	l.addBufferedLocked(-l.buffered)
-	l.changed.Broadcast()
+func (p *pipe) stop() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.writeDone = true
+	p.queue = nil
+	p.addBufferedLocked(-p.buffered)
+	p.changed.Broadcast()
 }
 
 // writeLoop writes the queue to the destination, at the rate that the limiters allow.
-func (l *pipe) writeLoop(ctx context.Context, limiters ...*rate.Limiter) error {
+func (p *pipe) writeLoop(ctx context.Context, limiters ...*rate.Limiter) error {
 	for {
-		l.mu.Lock()
-		for len(l.queue) == 0 && !l.readDone {
-			l.changed.Wait()
+		p.mu.Lock()
+		for len(p.queue) == 0 && !p.readDone {
+			p.changed.Wait()
 		}
-		all := l.queue
-		l.queue = nil
-		l.mu.Unlock()
+		all := p.queue
+		p.queue = nil
+		p.mu.Unlock()
 		if len(all) == 0 {
-			return l.to.CloseWrite()
+			return p.to.CloseWrite()
 		}
 		for len(all) > 0 {
 			chunk := all[:min(len(all), maxChunk)]
@@ -342,15 +342,15 @@ func (l *pipe) writeLoop(ctx context.Context, limiters ...*rate.Limiter) error {
 					return err
 				}
 			}
-			l.to.SetWriteDeadline(time.Now().Add(pipeIdleTimeout))
-			if _, err := l.to.Write(chunk); err != nil {
+			p.to.SetWriteDeadline(time.Now().Add(pipeIdleTimeout))
+			if _, err := p.to.Write(chunk); err != nil {
 				return err
 			}
-			l.server.host.AddMetrics(0, 0, len(chunk))
-			l.mu.Lock()
-			l.addBufferedLocked(-len(chunk))
-			l.changed.Broadcast()
-			l.mu.Unlock()
+			p.server.host.AddMetrics(0, 0, len(chunk))
+			p.mu.Lock()
+			p.addBufferedLocked(-len(chunk))
+			p.changed.Broadcast()
+			p.mu.Unlock()
 		}
 	}
 }

@@ -39,16 +39,16 @@ type floodingStream struct {
 	read, written atomic.Int64
 }
 
-func (e *floodingStream) SetReadDeadline(time.Time) error { return nil }
-func (e *floodingStream) Read(b []byte) (int, error) {
-	if e.read.Add(int64(len(b))) > window {
-		return e.blockedStream.Read(b)
+func (s *floodingStream) SetReadDeadline(time.Time) error { return nil }
+func (s *floodingStream) Read(b []byte) (int, error) {
+	if s.read.Add(int64(len(b))) > window {
+		return s.blockedStream.Read(b)
 	}
 	return len(b), nil
 }
-func (e *floodingStream) Write(b []byte) (int, error) {
-	e.written.Add(int64(len(b)))
-	return e.blockedStream.Write(b)
+func (s *floodingStream) Write(b []byte) (int, error) {
+	s.written.Add(int64(len(b)))
+	return s.blockedStream.Write(b)
 }
 
 // The total memory of a relay's circuits is bounded, however many receivers are slow.
