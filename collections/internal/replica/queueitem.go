@@ -74,8 +74,8 @@ func endOfPriority(priority string) string { return priority + "\xff\xff\xff\xff
 //
 //	uvarint  length of the key, then the key
 //	uvarint  length of the order key, then the order key
-//	uvarint  Value.Type
 //	uvarint  Origin.EnqueuedAt in milliseconds
+//	uvarint  Value.Type shifted left by one; the lowest bit is set if the next two fields are present
 //	uvarint  Origin.UniqueFor
 //	uvarint  length of Origin.Trace, then the trace context
 //	         value
@@ -83,10 +83,13 @@ func (p *queueItem) pack() {
 	var scratch [128]byte
 	head := append(binary.AppendUvarint(scratch[:0], uint64(len(p.key))), p.key...)
 	head = append(binary.AppendUvarint(head, uint64(len(p.orderKey))), p.orderKey...)
-	head = binary.AppendUvarint(head, uint64(p.Type))
 	head = binary.AppendUvarint(head, uint64(p.EnqueuedAt/millisecond))
-	head = binary.AppendUvarint(head, uint64(p.UniqueFor))
-	head = append(binary.AppendUvarint(head, uint64(len(p.Trace))), p.Trace...)
+	if typ := uint64(p.Type) << 1; p.UniqueFor == 0 && p.Trace == "" {
+		head = binary.AppendUvarint(head, typ)
+	} else {
+		head = binary.AppendUvarint(binary.AppendUvarint(head, typ|1), uint64(p.UniqueFor))
+		head = append(binary.AppendUvarint(head, uint64(len(p.Trace))), p.Trace...)
+	}
 	var b strings.Builder
 	b.Grow(len(head) + len(p.Data))
 	b.Write(head)
@@ -101,11 +104,14 @@ func (p packed) queueItem() queueItem {
 	item := queueItem{row: p}
 	item.key, p = p.cutString()
 	item.orderKey, p = p.cutString()
-	typ, p := p.uvarint()
 	enqueued, p := p.uvarint()
-	unique, p := p.uvarint()
-	item.Trace, p = p.cutString()
-	item.Value, item.EnqueuedAt, item.UniqueFor = Value{string(p), uint16(typ)}, int64(enqueued)*millisecond, int64(unique)
+	typ, p := p.uvarint()
+	if typ&1 != 0 {
+		uniqueFor, rest := p.uvarint()
+		item.UniqueFor = int64(uniqueFor)
+		item.Trace, p = rest.cutString()
+	}
+	item.Value, item.EnqueuedAt = Value{string(p), uint16(typ >> 1)}, int64(enqueued)*millisecond
 	return item
 }
 
