@@ -259,7 +259,7 @@ groups:
           description: >-
             Errors that the caller causes, such as "not found", are not counted. The code label of
             mosaik_functions_handler_errors_total identifies the errors. Panics have the code "internal" and are logged.
-            Manual: functions.md, What is guaranteed
+            Manual: functions.md, Guarantees
 
       - alert: MosaikFunctionUnanswered
         expr: |
@@ -275,7 +275,7 @@ groups:
           description: >-
             No node serves the function, all handlers are busy, or they reject the callers. `mosaik status
             {{ $labels.network }}` shows which. Start more nodes that serve the function.
-            Manual: functions.md, Which node gets a call
+            Manual: functions.md, Load balancing
 
       - alert: MosaikCollectionNearQuota
         expr: max by (network, collection, collection_id) (mosaik_collections_size_bytes / (mosaik_collections_quota_bytes > 0)) > 0.8
@@ -297,7 +297,7 @@ groups:
           description: >-
             `mosaik queue jobs {{ $labels.network }} NAME` lists the jobs, and the workers' logs show why they fail.
             Retry them with `mosaik queue retry-failed`, or remove them with `mosaik queue purge-failed`.
-            Manual: jobs.md, Look at a queue
+            Manual: jobs.md, Dead letters
 
       # A plain priority queue may keep its entries indefinitely, so the queue must be managed, or have had claimed or
       # failed jobs within a day. A large backlog is no fault while it shrinks.
@@ -316,7 +316,7 @@ groups:
           description: >-
             Start workers, or raise their concurrency. `mosaik queue jobs {{ $labels.network }} NAME` shows whether jobs
             fail or hang.
-            Manual: jobs.md, Look at a queue
+            Manual: jobs.md, Monitor a queue
 
       - alert: MosaikStreamDrops
         expr: |
