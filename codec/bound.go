@@ -22,10 +22,10 @@ func AppendBound[K comparable](dst []byte, c Codec[K], o *Ordering, v *K) ([]byt
 	return (*program)(p).appendBound(dst, o, unsafe.Pointer(v))
 }
 
-func (c *program) appendBound(dst []byte, o *Ordering, v unsafe.Pointer) ([]byte, error) {
-	encoded, err := appendBoundSteps(nil, c.steps, v)
+func (prog *program) appendBound(dst []byte, o *Ordering, v unsafe.Pointer) ([]byte, error) {
+	encoded, err := appendBoundSteps(nil, prog.steps, v)
 	if err != nil {
-		return dst, fmt.Errorf("%w: %v: %w", ErrValue, c.typ, err)
+		return dst, fmt.Errorf("%w: %v: %w", ErrValue, prog.typ, err)
 	}
 	r := reader{buf: encoded, allowInvalidUTF8: true}
 	out, err := r.appendOrdered(dst, o.root)

@@ -163,17 +163,17 @@ type postcard[T any] program
 func (*postcard[T]) Name() string { return "postcard/1" }
 
 // Fingerprint implements [Codec].
-func (c *postcard[T]) Fingerprint() [32]byte { return c.fingerprint }
+func (pc *postcard[T]) Fingerprint() [32]byte { return pc.fingerprint }
 
 // String returns the description from which the fingerprint is computed.
-func (c *postcard[T]) String() string { return c.description }
+func (pc *postcard[T]) String() string { return pc.description }
 
 // Append implements [Codec].
-func (c *postcard[T]) Append(dst []byte, v *T) ([]byte, error) {
-	return (*program)(c).append(dst, unsafe.Pointer(v))
+func (pc *postcard[T]) Append(dst []byte, v *T) ([]byte, error) {
+	return (*program)(pc).append(dst, unsafe.Pointer(v))
 }
 
 // Decode implements [Codec].
-func (c *postcard[T]) Decode(src []byte, v *T) error {
-	return (*program)(c).decode(src, unsafe.Pointer(v))
+func (pc *postcard[T]) Decode(src []byte, v *T) error {
+	return (*program)(pc).decode(src, unsafe.Pointer(v))
 }

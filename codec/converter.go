@@ -64,11 +64,11 @@ func Convert(name, from, to string) (*Converter, error) {
 	return x.converter(from, root)
 }
 
-// converter returns a converter for values of the type from. root must have been built by x.
-func (x *resolver) converter(from string, root *shape) (*Converter, error) {
+// converter returns a converter for values of the type from. root must have been built by r.
+func (r *resolver) converter(from string, root *shape) (*Converter, error) {
 	c := &Converter{from: from, root: root, targetFields: map[*shape][]targetField{}, zeros: map[*shape]zeroValue{}}
 	size := 0
-	for m, s := range x.done {
+	for m, s := range r.done {
 		if s.kind == kOrZero {
 			size += m.to.min
 		}
@@ -86,7 +86,7 @@ func (x *resolver) converter(from string, root *shape) (*Converter, error) {
 	if size > maxZeroBytes {
 		return nil, fmt.Errorf("%w: the fields that are read but not written take more than %d bytes", ErrIncompatible, maxZeroBytes)
 	}
-	for m, s := range x.done {
+	for m, s := range r.done {
 		if s.kind == kOrZero {
 			c.zeros[s] = zeroOf(m.to, "")
 		}
@@ -139,93 +139,93 @@ func (c *Converter) newConversion(dst, value []byte) conversion {
 }
 
 // value converts the next value. s must have been built by a resolver.
-func (w *conversion) value(s *shape, depth int) error {
-	if len(w.out) > w.maxLen {
+func (conv *conversion) value(s *shape, depth int) error {
+	if len(conv.out) > conv.maxLen {
 		return errConvertedSize
 	}
 	switch s.kind {
 	case kStruct:
-		return w.convertStruct(s, depth)
+		return conv.convertStruct(s, depth)
 	case kArray:
-		return w.convertElems(s.elem, s.len, depth)
+		return conv.convertElems(s.elem, s.len, depth)
 	case kCast:
 		if s.elem.kind != kF32 {
-			n, err := w.readCastInteger(s)
-			w.out = appendNumber(w.out, s.to, n)
+			n, err := conv.readCastInteger(s)
+			conv.out = appendNumber(conv.out, s.to, n)
 			return err
 		}
-		f, err := w.readFloat(4)
-		if err == nil && w.key {
+		f, err := conv.readFloat(4)
+		if err == nil && conv.key {
 			err = checkFloatKey(f)
 		}
-		w.out = appendFloat(w.out, f, 8)
+		conv.out = appendFloat(conv.out, f, 8)
 		return err
 	case kOption, kSome, kOrZero, kSlice, kMap, kUnion:
 		if depth == 0 {
 			return errDepth
 		}
-		return w.convertNested(s, depth-1)
+		return conv.convertNested(s, depth-1)
 	default: // The encoding is the same in both types.
-		raw, err := w.nextValue(s, depth)
-		if err == nil && w.key && (s.kind == kF32 || s.kind == kF64) {
+		raw, err := conv.nextValue(s, depth)
+		if err == nil && conv.key && (s.kind == kF32 || s.kind == kF64) {
 			f, _ := (&reader{buf: raw}).readFloat(s.min)
 			err = checkFloatKey(f)
 		}
-		w.out = append(w.out, raw...)
+		conv.out = append(conv.out, raw...)
 		return err
 	}
 }
 
-func (w *conversion) convertNested(s *shape, depth int) error {
+func (conv *conversion) convertNested(s *shape, depth int) error {
 	switch s.kind {
 	case kSome:
-		w.out = append(w.out, 1)
-		return w.value(s.elem, depth)
+		conv.out = append(conv.out, 1)
+		return conv.value(s.elem, depth)
 	case kOption:
-		present, err := w.readFlag(errOption)
+		present, err := conv.readFlag(errOption)
 		if err != nil || !present {
-			w.out = append(w.out, 0)
+			conv.out = append(conv.out, 0)
 			return err
 		}
-		w.out = append(w.out, 1)
-		return w.value(s.elem, depth)
+		conv.out = append(conv.out, 1)
+		return conv.value(s.elem, depth)
 	case kOrZero:
-		present, err := w.readFlag(errOption)
+		present, err := conv.readFlag(errOption)
 		switch {
 		case err != nil:
 			return err
 		case present:
-			return w.value(s.elem, depth)
+			return conv.value(s.elem, depth)
 		}
-		zero := w.zeros[s]
-		w.out = append(w.out, zero.raw...)
+		zero := conv.zeros[s]
+		conv.out = append(conv.out, zero.raw...)
 		return zero.err
 	case kSlice:
-		n, err := w.readCount(s.elem.min)
+		n, err := conv.readCount(s.elem.min)
 		if err != nil {
 			return err
 		}
-		w.out = appendUvarint(w.out, uint64(n))
-		return w.convertElems(s.elem, n, depth)
+		conv.out = appendUvarint(conv.out, uint64(n))
+		return conv.convertElems(s.elem, n, depth)
 	case kMap:
-		return w.convertMap(s, depth)
+		return conv.convertMap(s, depth)
 	default:
-		c, err := w.readMember(s)
+		c, err := conv.readMember(s)
 		if err != nil {
 			return err
 		}
-		w.out = appendUvarint(w.out, uint64(c.tag))
-		return w.value(c.payload, depth)
+		conv.out = appendUvarint(conv.out, uint64(c.tag))
+		return conv.value(c.payload, depth)
 	}
 }
 
-func (w *conversion) convertElems(elem *shape, n, depth int) error {
+func (conv *conversion) convertElems(elem *shape, n, depth int) error {
 	for range n {
-		readPos, written := w.pos, len(w.out)
-		if err := w.value(elem, depth); err != nil {
+		readPos, written := conv.pos, len(conv.out)
+		if err := conv.value(elem, depth); err != nil {
 			return err
 		}
-		if w.pos == readPos && len(w.out) == written {
+		if conv.pos == readPos && len(conv.out) == written {
 			break // All elements have an empty encoding.
 		}
 	}
@@ -233,65 +233,65 @@ func (w *conversion) convertElems(elem *shape, n, depth int) error {
 }
 
 // convertStruct converts the fields in source order and then rearranges them in target order.
-func (w *conversion) convertStruct(s *shape, depth int) error {
-	start := len(w.out)
+func (conv *conversion) convertStruct(s *shape, depth int) error {
+	start := len(conv.out)
 	ends := make([]int, 1, 16)
 	ends[0] = start
 	for _, f := range s.fields {
 		var err error
 		if f.shape.kind == kSkip {
-			err = w.skipFields(f.shape, depth)
+			err = conv.skipFields(f.shape, depth)
 		} else {
-			err = w.value(f.shape, depth)
+			err = conv.value(f.shape, depth)
 		}
 		if err != nil {
 			return err
 		}
-		ends = append(ends, len(w.out))
+		ends = append(ends, len(conv.out))
 	}
-	end := len(w.out)
-	for _, p := range w.targetFields[s] {
+	end := len(conv.out)
+	for _, p := range conv.targetFields[s] {
 		if p.source < 0 {
 			if p.zero.err != nil {
 				return p.zero.err
 			}
-			w.out = append(w.out, p.zero.raw...)
+			conv.out = append(conv.out, p.zero.raw...)
 			continue
 		}
-		w.out = append(w.out, w.out[ends[p.source]:ends[p.source+1]]...)
+		conv.out = append(conv.out, conv.out[ends[p.source]:ends[p.source+1]]...)
 	}
-	w.out = append(w.out[:start], w.out[end:]...)
+	conv.out = append(conv.out[:start], conv.out[end:]...)
 	return nil
 }
 
 // convertMap converts a map. It sorts the entries again, because converted keys may sort differently.
-func (w *conversion) convertMap(s *shape, depth int) error {
-	n, err := w.readMapLen(s)
-	w.out = appendUvarint(w.out, uint64(n))
+func (conv *conversion) convertMap(s *shape, depth int) error {
+	n, err := conv.readMapLen(s)
+	conv.out = appendUvarint(conv.out, uint64(n))
 	if err != nil || n == 0 {
 		return err
 	}
 	var m mapScratch
 	var last []byte
 	for i := range n {
-		start := w.pos
-		e, outer := mapEntry{key: len(w.out)}, w.key
-		w.key = true
-		err := w.value(s.key, depth)
-		if w.key = outer; err != nil {
+		start := conv.pos
+		e, outer := mapEntry{key: len(conv.out)}, conv.key
+		conv.key = true
+		err := conv.value(s.key, depth)
+		if conv.key = outer; err != nil {
 			return err
 		}
-		key := w.buf[start:w.pos]
+		key := conv.buf[start:conv.pos]
 		if i > 0 && bytes.Compare(last, key) >= 0 {
 			return errKeyOrder
 		}
-		last, e.value = key, len(w.out)
-		if err := w.value(s.elem, depth); err != nil {
+		last, e.value = key, len(conv.out)
+		if err := conv.value(s.elem, depth); err != nil {
 			return err
 		}
-		e.end = len(w.out)
+		e.end = len(conv.out)
 		m.entries = append(m.entries, e)
 	}
-	_, err = m.sort(w.out)
+	_, err = m.sort(conv.out)
 	return err
 }

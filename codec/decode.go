@@ -53,14 +53,14 @@ type reader struct {
 }
 
 // decode decodes src into the value at p.
-func (c *program) decode(src []byte, p unsafe.Pointer) error {
-	return c.read(&reader{buf: src, anyOrder: c.anyOrder}, p)
+func (prog *program) decode(src []byte, p unsafe.Pointer) error {
+	return prog.read(&reader{buf: src, anyOrder: prog.anyOrder}, p)
 }
 
 // read decodes the whole input of r into the value at p.
-func (c *program) read(r *reader, p unsafe.Pointer) error {
-	if err := r.finish(r.readSteps(c.steps, p, MaxDepth)); err != nil {
-		return r.wrapError(c.typ, err)
+func (prog *program) read(r *reader, p unsafe.Pointer) error {
+	if err := r.finish(r.readSteps(prog.steps, p, MaxDepth)); err != nil {
+		return r.wrapError(prog.typ, err)
 	}
 	return nil
 }

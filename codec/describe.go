@@ -103,9 +103,9 @@ func (s *shape) children() func(yield func(*shape) bool) {
 
 // signature returns a string that differs for shapes of different kinds and for shapes whose children are in different
 // classes. It includes the current class of s, so classes are split but never merged.
-func (c *describer) signature(s *shape) string {
+func (d *describer) signature(s *shape) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d %s %d %s", c.class[s], kindNames[s.kind], s.len, s.name)
+	fmt.Fprintf(&b, "%d %s %d %s", d.class[s], kindNames[s.kind], s.len, s.name)
 	for _, f := range s.fields {
 		b.WriteString(" " + f.name)
 	}
@@ -113,7 +113,7 @@ func (c *describer) signature(s *shape) string {
 		fmt.Fprintf(&b, " %d", m.tag)
 	}
 	for p := range s.children() {
-		fmt.Fprintf(&b, " %d", c.class[p])
+		fmt.Fprintf(&b, " %d", d.class[p])
 	}
 	return b.String()
 }
@@ -127,65 +127,65 @@ var kindNames = [...]string{
 	kOption: "?", kSlice: "[]", kBytes: "[]", kArray: "[n]", kRaw: "[n]", kMap: "map", kStruct: "{}", kUnion: "<>",
 }
 
-func (c *describer) write(s *shape) {
-	t, class := &c.text, c.class[s]
-	if n, ok := c.refs[class]; ok {
+func (d *describer) write(s *shape) {
+	t, class := &d.text, d.class[s]
+	if n, ok := d.refs[class]; ok {
 		t.WriteString("#" + strconv.Itoa(n))
 		return
 	}
 	if s.elem != nil || s.kind == kStruct || s.kind == kUnion {
-		c.refs[class] = c.opened
-		c.opened++
+		d.refs[class] = d.opened
+		d.opened++
 	}
 	switch s.kind {
 	case kOption:
 		t.WriteString("?")
-		c.write(s.elem)
+		d.write(s.elem)
 	case kSlice, kBytes:
 		t.WriteString("[]")
-		c.write(s.elem)
+		d.write(s.elem)
 	case kArray, kRaw:
 		t.WriteString("[" + strconv.Itoa(s.len) + "]")
-		c.write(s.elem)
+		d.write(s.elem)
 	case kMap:
 		t.WriteString("map[")
-		c.write(s.key)
+		d.write(s.key)
 		t.WriteString("]")
-		c.write(s.elem)
+		d.write(s.elem)
 	case kStruct:
-		c.writeFields(s)
-		return // Structs and unions stay in c.refs.
+		d.writeFields(s)
+		return // Structs and unions stay in d.refs.
 	case kUnion:
-		c.writeCases(s)
+		d.writeCases(s)
 		return
 	case kBinary, kProto:
 		t.WriteString(kindNames[s.kind] + "(" + s.name + ")")
 	default:
 		t.WriteString(kindNames[s.kind])
 	}
-	delete(c.refs, class)
+	delete(d.refs, class)
 }
 
-func (c *describer) writeFields(s *shape) {
-	c.text.WriteString("{")
+func (d *describer) writeFields(s *shape) {
+	d.text.WriteString("{")
 	for i, f := range s.fields {
 		if i > 0 {
-			c.text.WriteString(", ")
+			d.text.WriteString(", ")
 		}
-		c.text.WriteString(f.name + " ")
-		c.write(f.shape)
+		d.text.WriteString(f.name + " ")
+		d.write(f.shape)
 	}
-	c.text.WriteString("}")
+	d.text.WriteString("}")
 }
 
-func (c *describer) writeCases(s *shape) {
-	c.text.WriteString("<")
+func (d *describer) writeCases(s *shape) {
+	d.text.WriteString("<")
 	for i, m := range s.cases {
 		if i > 0 {
-			c.text.WriteString(", ")
+			d.text.WriteString(", ")
 		}
-		c.text.WriteString(strconv.FormatUint(uint64(m.tag), 10) + " ")
-		c.write(m.payload)
+		d.text.WriteString(strconv.FormatUint(uint64(m.tag), 10) + " ")
+		d.write(m.payload)
 	}
-	c.text.WriteString(">")
+	d.text.WriteString(">")
 }

@@ -20,10 +20,10 @@ import (
 // reflect. A pointer never moves outside the value that it points to, and always keeps that value alive.
 
 // append encodes the value at p.
-func (c *program) append(dst []byte, p unsafe.Pointer) ([]byte, error) {
-	out, err := appendSteps(dst, c.steps, p, MaxDepth)
+func (prog *program) append(dst []byte, p unsafe.Pointer) ([]byte, error) {
+	out, err := appendSteps(dst, prog.steps, p, MaxDepth)
 	if err != nil {
-		return dst, fmt.Errorf("%w: %v: %w", ErrValue, c.typ, err)
+		return dst, fmt.Errorf("%w: %v: %w", ErrValue, prog.typ, err)
 	}
 	return out, nil
 }

@@ -128,9 +128,9 @@ func ExampleCBOR() {
 
 // Fingerprints show whether a writer and a reader have the same type.
 func ExampleCodec() {
-	type here struct{ Amount, Account uint64 }
-	type there struct{ Account, Amount uint64 }
-	a, b := codec.Must(codec.For[here]()), codec.Must(codec.For[there]())
+	type local struct{ Amount, Account uint64 }
+	type remote struct{ Account, Amount uint64 }
+	a, b := codec.Must(codec.For[local]()), codec.Must(codec.For[remote]())
 	fmt.Println(a.Name() == b.Name(), a.Fingerprint() == b.Fingerprint())
 	fmt.Println(a)
 	fmt.Println(b)

@@ -21,33 +21,33 @@ type fromJSON struct {
 }
 
 // value appends the encoding of v. path is the location of v, for error messages.
-func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
+func (fj *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 	switch s.kind {
 	case kBool:
 		b, ok := v.(bool)
 		if !ok {
 			return s.mismatchError(v, path)
 		}
-		w.out = append(w.out, 0)
+		fj.out = append(fj.out, 0)
 		if b {
-			w.out[len(w.out)-1] = 1
+			fj.out[len(fj.out)-1] = 1
 		}
 		return nil
 	case kU8, kU16, kU32, kU64, kUint, kI8, kI16, kI32, kI64, kInt:
-		return w.appendInteger(s, v, path)
+		return fj.appendInteger(s, v, path)
 	case kF32, kF32Key, kF64, kF64Key:
-		return w.appendFloat(s, v, path)
+		return fj.appendFloat(s, v, path)
 	case kString:
 		text, ok := v.(string)
 		if !ok {
 			return s.mismatchError(v, path)
 		}
-		w.out = append(appendUvarint(w.out, uint64(len(text))), text...)
+		fj.out = append(appendUvarint(fj.out, uint64(len(text))), text...)
 		return nil
 	case kBinary, kProto:
-		start := len(w.out)
-		if w.out, err = appendOpaque(w.out, s, v, path); err == nil {
-			w.out = insertLength(w.out, start)
+		start := len(fj.out)
+		if fj.out, err = appendOpaque(fj.out, s, v, path); err == nil {
+			fj.out = insertLength(fj.out, start)
 		}
 		return err
 	case kTime:
@@ -56,7 +56,7 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 		if err != nil {
 			return s.mismatchError(v, path)
 		}
-		w.out = appendTime(w.out, t)
+		fj.out = appendTime(fj.out, t)
 		return nil
 	case kBigInt:
 		n, _ := v.(json.Number)
@@ -64,7 +64,7 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 		if !ok {
 			return s.mismatchError(v, path)
 		}
-		w.out = appendBigInt(w.out, x)
+		fj.out = appendBigInt(fj.out, x)
 		return nil
 	case kBigRat:
 		text, _ := v.(string)
@@ -75,16 +75,16 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 		if !ok {
 			return s.mismatchError(v, path)
 		}
-		w.out, err = appendBigRat(w.out, x)
+		fj.out, err = appendBigRat(fj.out, x)
 		return err
 	case kRaw, kArray:
 		list, ok := v.([]any)
 		if !ok || len(list) != s.len {
 			return s.mismatchError(v, path)
 		}
-		return w.appendElems(s.elem, list, path, depth)
+		return fj.appendElems(s.elem, list, path, depth)
 	case kStruct:
-		return w.appendStruct(s, v, path, depth)
+		return fj.appendStruct(s, v, path, depth)
 	}
 	if depth == 0 {
 		return errDepth
@@ -93,7 +93,7 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 	switch s.kind {
 	case kOption:
 		if v == nil {
-			w.out = append(w.out, 0)
+			fj.out = append(fj.out, 0)
 			return nil
 		}
 		if s.elem.kind == kOption {
@@ -103,25 +103,25 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 			}
 			v = list[0]
 		}
-		w.out = append(w.out, 1)
-		return w.value(s.elem, v, path, depth)
+		fj.out = append(fj.out, 1)
+		return fj.value(s.elem, v, path, depth)
 	case kSlice, kBytes:
 		if text, ok := v.(string); ok && s.kind == kBytes && s.elem.kind == kU8 {
 			raw, err := base64.StdEncoding.DecodeString(text)
 			if err != nil {
 				return fieldError(path, "must be Base64: %w", err)
 			}
-			w.out = append(appendUvarint(w.out, uint64(len(raw))), raw...)
+			fj.out = append(appendUvarint(fj.out, uint64(len(raw))), raw...)
 			return nil
 		}
 		list, ok := v.([]any)
 		if !ok && v != nil {
 			return s.mismatchError(v, path)
 		}
-		w.out = appendUvarint(w.out, uint64(len(list)))
-		return w.appendElems(s.elem, list, path, depth)
+		fj.out = appendUvarint(fj.out, uint64(len(list)))
+		return fj.appendElems(s.elem, list, path, depth)
 	case kMap:
-		return w.appendMap(s, v, path, depth)
+		return fj.appendMap(s, v, path, depth)
 	case kUnion:
 		object, _ := v.(map[string]any)
 		for tag, payload := range object {
@@ -130,8 +130,8 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 			if len(object) != 1 || err != nil || c == nil {
 				break
 			}
-			w.out = appendUvarint(w.out, n)
-			return w.value(c.payload, payload, joinPath(path, "("+tag+")"), depth)
+			fj.out = appendUvarint(fj.out, n)
+			return fj.value(c.payload, payload, joinPath(path, "("+tag+")"), depth)
 		}
 		var tags []string
 		for _, c := range s.cases {
@@ -143,16 +143,16 @@ func (w *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 	}
 }
 
-func (w *fromJSON) appendElems(elem *shape, list []any, path string, depth int) error {
+func (fj *fromJSON) appendElems(elem *shape, list []any, path string, depth int) error {
 	for i, v := range list {
-		if err := w.value(elem, v, fmt.Sprintf("%s[%d]", path, i), depth); err != nil {
+		if err := fj.value(elem, v, fmt.Sprintf("%s[%d]", path, i), depth); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (w *fromJSON) appendStruct(s *shape, v any, path string, depth int) error {
+func (fj *fromJSON) appendStruct(s *shape, v any, path string, depth int) error {
 	object, ok := v.(map[string]any)
 	if !ok {
 		return s.mismatchError(v, path)
@@ -162,13 +162,13 @@ func (w *fromJSON) appendStruct(s *shape, v any, path string, depth int) error {
 		at := joinPath(path, f.name)
 		part, present := object[f.name]
 		if !present {
-			if err := w.appendZero(f.shape, at); err != nil {
+			if err := fj.appendZero(f.shape, at); err != nil {
 				return err
 			}
 			continue
 		}
 		found++
-		if err := w.value(f.shape, part, at, depth); err != nil {
+		if err := fj.value(f.shape, part, at, depth); err != nil {
 			return err
 		}
 	}
@@ -184,7 +184,7 @@ func (w *fromJSON) appendStruct(s *shape, v any, path string, depth int) error {
 	return nil
 }
 
-func (w *fromJSON) appendMap(s *shape, v any, path string, depth int) error {
+func (fj *fromJSON) appendMap(s *shape, v any, path string, depth int) error {
 	var entries []mapEntry
 	pairs, isList := v.([]any)
 	object, isObject := v.(map[string]any)
@@ -198,36 +198,36 @@ func (w *fromJSON) appendMap(s *shape, v any, path string, depth int) error {
 		}
 		pairs = append(pairs, []any{key, value})
 	}
-	w.out = appendUvarint(w.out, uint64(len(pairs)))
+	fj.out = appendUvarint(fj.out, uint64(len(pairs)))
 	for _, p := range pairs {
 		pair, _ := p.([]any)
 		if len(pair) != 2 {
 			return fieldError(path, "must be a list of pairs, but contains %s", summarize(p))
 		}
-		e, outer := mapEntry{key: len(w.out)}, w.key
-		w.key = true
-		err := w.value(s.key, pair[0], path+"[key]", depth)
-		if w.key = outer; err != nil {
+		e, outer := mapEntry{key: len(fj.out)}, fj.key
+		fj.key = true
+		err := fj.value(s.key, pair[0], path+"[key]", depth)
+		if fj.key = outer; err != nil {
 			return err
 		}
-		e.value = len(w.out)
-		if err := w.value(s.elem, pair[1], fmt.Sprintf("%s[%v]", path, pair[0]), depth); err != nil {
+		e.value = len(fj.out)
+		if err := fj.value(s.elem, pair[1], fmt.Sprintf("%s[%v]", path, pair[0]), depth); err != nil {
 			return err
 		}
-		e.end = len(w.out)
+		e.end = len(fj.out)
 		entries = append(entries, e)
 	}
 	if len(entries) == 0 {
 		return nil
 	}
 	m := mapScratch{entries: entries}
-	if _, err := m.sort(w.out); err != nil {
+	if _, err := m.sort(fj.out); err != nil {
 		return &FieldError{path, fmt.Errorf("%s: %w", subject(path), err)}
 	}
 	return nil
 }
 
-func (w *fromJSON) appendInteger(s *shape, v any, path string) error {
+func (fj *fromJSON) appendInteger(s *shape, v any, path string) error {
 	text, ok := v.(json.Number)
 	if !ok {
 		return s.mismatchError(v, path)
@@ -241,11 +241,11 @@ func (w *fromJSON) appendInteger(s *shape, v any, path string) error {
 	if !n.fits(s.kind) {
 		return s.mismatchError(v, path)
 	}
-	w.out = appendNumber(w.out, s.kind, n)
+	fj.out = appendNumber(fj.out, s.kind, n)
 	return nil
 }
 
-func (w *fromJSON) appendFloat(s *shape, v any, path string) error {
+func (fj *fromJSON) appendFloat(s *shape, v any, path string) error {
 	var f float64
 	switch v := v.(type) {
 	case string:
@@ -261,27 +261,27 @@ func (w *fromJSON) appendFloat(s *shape, v any, path string) error {
 	default:
 		return s.mismatchError(v, path)
 	}
-	if w.key {
+	if fj.key {
 		var err error
-		w.out, err = appendFloatKey(w.out, f, s.min)
+		fj.out, err = appendFloatKey(fj.out, f, s.min)
 		return err
 	}
-	w.out = appendFloat(w.out, f, s.min)
+	fj.out = appendFloat(fj.out, f, s.min)
 	return nil
 }
 
 // appendZero appends the zero value of a field that is missing from the JSON input.
-func (w *fromJSON) appendZero(s *shape, path string) error {
+func (fj *fromJSON) appendZero(s *shape, path string) error {
 	switch s.kind {
 	case kStruct:
 		for _, f := range s.fields {
-			if err := w.appendZero(f.shape, joinPath(path, f.name)); err != nil {
+			if err := fj.appendZero(f.shape, joinPath(path, f.name)); err != nil {
 				return err
 			}
 		}
 	case kArray:
 		for range s.len {
-			if err := w.appendZero(s.elem, path); err != nil || s.elem.min == 0 {
+			if err := fj.appendZero(s.elem, path); err != nil || s.elem.min == 0 {
 				return err
 			}
 		}
@@ -292,17 +292,17 @@ func (w *fromJSON) appendZero(s *shape, path string) error {
 		if v == nil {
 			return fieldError(path, "is missing")
 		}
-		start := len(w.out)
+		start := len(fj.out)
 		var err error
-		w.out, err = appendWithMethod(w.out, v)
-		w.out = insertLength(w.out, start)
+		fj.out, err = appendWithMethod(fj.out, v)
+		fj.out = insertLength(fj.out, start)
 		return err
 	case kTime:
-		w.out = appendTime(w.out, time.Time{})
+		fj.out = appendTime(fj.out, time.Time{})
 	case kBigRat:
-		w.out, _ = appendBigRat(w.out, new(big.Rat))
+		fj.out, _ = appendBigRat(fj.out, new(big.Rat))
 	default:
-		w.out = append(w.out, make([]byte, s.min)...)
+		fj.out = append(fj.out, make([]byte, s.min)...)
 	}
 	return nil
 }

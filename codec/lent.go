@@ -5,8 +5,8 @@ import "unsafe"
 // DecodeLent is like Decode, but each []byte in the value aliases src. These slices are valid as long as src is, and
 // must not be modified. Strings are copied. Package streams calls DecodeLent for consumers that reuse the memory of
 // items.
-func (c *postcard[T]) DecodeLent(src []byte, v *T) error {
-	return (*program)(c).read(&reader{buf: src, anyOrder: c.anyOrder, alias: true}, unsafe.Pointer(v))
+func (pc *postcard[T]) DecodeLent(src []byte, v *T) error {
+	return (*program)(pc).read(&reader{buf: src, anyOrder: pc.anyOrder, alias: true}, unsafe.Pointer(v))
 }
 
 // DecodeLent is like Decode, but the value aliases src.

@@ -225,24 +225,24 @@ func checkAllocs[T any](t *testing.T, name string, c codec.Codec[T], v T, decode
 // A number that overflows int on this platform is an ErrLoss, not an ErrMalformed.
 func TestIntOverflowIsLoss(t *testing.T) {
 	t.Parallel()
-	type there struct {
+	type remote struct {
 		N int64
 		U uint64
 	}
-	type here struct {
+	type local struct {
 		N int
 		U uint
 	}
-	there64, hasMethods := codec.Must(codec.For[there]()), codec.Must(codec.For[here]())
+	there64, hasMethods := codec.Must(codec.For[remote]()), codec.Must(codec.For[local]())
 	if codec.Description(there64) != codec.Description(hasMethods) {
 		t.Fatalf("%s is not %s", codec.Description(there64), codec.Description(hasMethods))
 	}
-	for _, v := range []there{{N: 1 << 40}, {N: -1 << 31}, {N: -1<<31 - 1}, {U: 1<<32 - 1}, {U: 1 << 32}} {
+	for _, v := range []remote{{N: 1 << 40}, {N: -1 << 31}, {N: -1<<31 - 1}, {U: 1<<32 - 1}, {U: 1 << 32}} {
 		raw, err := there64.Append(nil, &v)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var got here
+		var got local
 		err = hasMethods.Decode(raw, &got)
 		fits := int64(int(v.N)) == v.N && uint64(uint(v.U)) == v.U
 		if fits && (err != nil || int64(got.N) != v.N || uint64(got.U) != v.U) || !fits && !errors.Is(err, codec.ErrLoss) {

@@ -12,7 +12,7 @@ import (
 )
 
 // checkMalformed checks that Decode rejects the hex input raw with an error that contains why.
-func checkMalformed[T any](t *testing.T, raw, why string, opts ...codec.Option) {
+func checkMalformed[T any](t *testing.T, raw, wantErr string, opts ...codec.Option) {
 	t.Helper()
 	src, err := hex.DecodeString(raw)
 	if err != nil {
@@ -20,8 +20,8 @@ func checkMalformed[T any](t *testing.T, raw, why string, opts ...codec.Option) 
 	}
 	c := codec.Must(codec.For[T](opts...))
 	err = c.Decode(src, new(T))
-	if !errors.Is(err, codec.ErrMalformed) || !strings.Contains(err.Error(), why) {
-		t.Errorf("%T from %q: %v, want an error with %q", *new(T), raw, err, why)
+	if !errors.Is(err, codec.ErrMalformed) || !strings.Contains(err.Error(), wantErr) {
+		t.Errorf("%T from %q: %v, want an error with %q", *new(T), raw, err, wantErr)
 	}
 }
 
@@ -86,12 +86,12 @@ func TestMalformed(t *testing.T) {
 }
 
 // checkUnencodable checks that Append rejects v with an error that contains why, and leaves the buffer unchanged.
-func checkUnencodable[T any](t *testing.T, v T, why string, opts ...codec.Option) {
+func checkUnencodable[T any](t *testing.T, v T, wantErr string, opts ...codec.Option) {
 	t.Helper()
 	c := codec.Must(codec.For[T](opts...))
 	out, err := c.Append([]byte("head"), &v)
-	if !errors.Is(err, codec.ErrValue) || !strings.Contains(err.Error(), why) || string(out) != "head" {
-		t.Errorf("%T: %q, %v; want an error with %q", v, out, err, why)
+	if !errors.Is(err, codec.ErrValue) || !strings.Contains(err.Error(), wantErr) || string(out) != "head" {
+		t.Errorf("%T: %q, %v; want an error with %q", v, out, err, wantErr)
 	}
 }
 

@@ -188,9 +188,9 @@ func drawProgram(t *rapid.T) *program {
 }
 
 // decodeNew decodes src into a new variable.
-func (c *program) decodeNew(src []byte) (reflect.Value, error) {
-	v := reflect.New(c.typ)
-	return v, c.decode(src, v.UnsafePointer())
+func (prog *program) decodeNew(src []byte) (reflect.Value, error) {
+	v := reflect.New(prog.typ)
+	return v, prog.decode(src, v.UnsafePointer())
 }
 
 // roundTripProperty checks that a value survives a round trip, that its encoding does not depend on map iteration

@@ -58,11 +58,11 @@ func Resolve[T any](c Codec[T], description string) (Decoder[T], error) {
 }
 
 // Resolve implements [Resolver].
-func (c *postcard[T]) Resolve(description string) (Decoder[T], error) {
-	if description == c.description {
-		return c, nil
+func (pc *postcard[T]) Resolve(description string) (Decoder[T], error) {
+	if description == pc.description {
+		return pc, nil
 	}
-	p, err := (*program)(c).resolve(description)
+	p, err := (*program)(pc).resolve(description)
 	if err != nil {
 		return nil, err
 	}
@@ -73,8 +73,8 @@ func (c *postcard[T]) Resolve(description string) (Decoder[T], error) {
 type resolved[T any] program
 
 // Decode implements [Decoder].
-func (c *resolved[T]) Decode(src []byte, v *T) error {
-	return (*program)(c).decode(src, unsafe.Pointer(v))
+func (r *resolved[T]) Decode(src []byte, v *T) error {
+	return (*program)(r).decode(src, unsafe.Pointer(v))
 }
 
 // resolvedCache caches the most recently resolved programs by description.
@@ -92,10 +92,10 @@ type resolvedEntry struct {
 // maxResolved is the number of entries in a resolvedCache.
 const maxResolved = 16
 
-func (c *program) resolve(description string) (*program, error) {
-	c.resolved.mu.Lock()
-	defer c.resolved.mu.Unlock()
-	all := &c.resolved.entries
+func (prog *program) resolve(description string) (*program, error) {
+	prog.resolved.mu.Lock()
+	defer prog.resolved.mu.Unlock()
+	all := &prog.resolved.entries
 	if i := slices.IndexFunc(*all, func(r resolvedEntry) bool { return r.description == description }); i >= 0 {
 		return (*all)[i].program, nil
 	}
@@ -104,14 +104,14 @@ func (c *program) resolve(description string) (*program, error) {
 		return nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
 	x := resolver{done: map[match]*shape{}}
-	root, err := x.build(match{w, c.root, false}, "")
+	root, err := x.build(match{w, prog.root, false}, "")
 	if err == nil {
 		err = link(x.done)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrIncompatible, err)
 	}
-	p := &program{typ: c.typ, steps: root.flatten(0, nil), anyOrder: c.anyOrder}
+	p := &program{typ: prog.typ, steps: root.flatten(0, nil), anyOrder: prog.anyOrder}
 	if len(*all) == maxResolved {
 		*all = slices.Delete(*all, 0, 1)
 	}
@@ -138,19 +138,19 @@ type resolver struct {
 	loss error
 }
 
-func (x *resolver) build(m match, path string) (*shape, error) {
+func (r *resolver) build(m match, path string) (*shape, error) {
 	if m.sameLeaf() {
 		return m.to, nil
 	}
-	if s, ok := x.done[m]; ok {
+	if s, ok := r.done[m]; ok {
 		return s, nil
 	}
-	if len(x.done) == maxMatches {
+	if len(r.done) == maxMatches {
 		return nil, fmt.Errorf("resolving the types needs more than %d pairs of subtypes", maxMatches)
 	}
 	s := &shape{kind: m.to.kind, typ: m.to.typ, len: m.to.len, min: m.from.min}
-	x.done[m] = s
-	return s, x.fill(s, m, path)
+	r.done[m] = s
+	return s, r.fill(s, m, path)
 }
 
 // sameLeaf reports whether both shapes are the same leaf type.
@@ -165,13 +165,13 @@ func (m match) sameLeaf() bool {
 	}
 }
 
-func (x *resolver) fill(s *shape, m match, path string) (err error) {
+func (r *resolver) fill(s *shape, m match, path string) (err error) {
 	from, to := m.from, m.to
 	switch optional := to.kind == kOption; {
 	case from.isInteger() && to.isInteger(), from.kind == kF32 && (to.kind == kF64 || to.kind == kF64Key):
 		s.kind, s.elem, s.to = kCast, from, to.kind
 		if !to.kind.includes(from.kind) {
-			x.recordLoss(path, "is written as %s and read as %s", from.goSyntax(), to.goSyntax())
+			r.recordLoss(path, "is written as %s and read as %s", from.goSyntax(), to.goSyntax())
 		}
 		return nil
 	case isList(from) && isList(to):
@@ -182,29 +182,29 @@ func (x *resolver) fill(s *shape, m match, path string) (err error) {
 		}
 	case optional && from.kind != kOption && to.elem.kind != kOption && from.min > 0:
 		s.kind = kSome
-		s.elem, err = x.build(match{from, to.elem, false}, path)
+		s.elem, err = r.build(match{from, to.elem, false}, path)
 		return err
 	case !optional && from.kind == kOption && from.elem.kind != kOption:
 		s.kind = kOrZero
-		x.recordLoss(path, "can be nil and is read as %s", to.goSyntax())
-		s.elem, err = x.build(match{from.elem, to, false}, path)
+		r.recordLoss(path, "can be nil and is read as %s", to.goSyntax())
+		s.elem, err = r.build(match{from.elem, to, false}, path)
 		return err
 	case from.kind != to.kind:
 		return m.mismatchError(path)
 	}
 	switch s.kind {
 	case kOption:
-		s.elem, err = x.build(match{from.elem, to.elem, m.key}, path)
+		s.elem, err = r.build(match{from.elem, to.elem, m.key}, path)
 	case kSlice, kArray:
-		s.elem, err = x.build(match{from.elem, to.elem, m.key}, path+"[]")
+		s.elem, err = r.build(match{from.elem, to.elem, m.key}, path+"[]")
 	case kMap:
-		if s.key, err = x.build(match{from.key, to.key, true}, path+"[key]"); err == nil {
-			s.elem, err = x.build(match{from.elem, to.elem, false}, path+"[]")
+		if s.key, err = r.build(match{from.key, to.key, true}, path+"[key]"); err == nil {
+			s.elem, err = r.build(match{from.elem, to.elem, false}, path+"[]")
 		}
 	case kStruct:
-		err = x.fillStruct(s, m, path)
+		err = r.fillStruct(s, m, path)
 	case kUnion:
-		err = x.fillUnion(s, m, path)
+		err = r.fillUnion(s, m, path)
 	default:
 		err = m.mismatchError(path)
 	}
@@ -215,7 +215,7 @@ func isList(s *shape) bool  { return s.kind == kSlice || s.kind == kBytes }
 func isArray(s *shape) bool { return s.kind == kArray || s.kind == kRaw }
 
 // fillStruct matches the fields in the writer's order. Adjacent unknown fields are skipped in one step.
-func (x *resolver) fillStruct(s *shape, m match, path string) error {
+func (r *resolver) fillStruct(s *shape, m match, path string) error {
 	var skipped *shape
 	common := false
 	for _, f := range m.from.fields {
@@ -225,7 +225,7 @@ func (x *resolver) fillStruct(s *shape, m match, path string) error {
 			if m.key {
 				return fmt.Errorf("field %s is written and not read, which makes different map keys equal", at)
 			}
-			x.recordLoss(at, "is written and not read")
+			r.recordLoss(at, "is written and not read")
 			if skipped == nil {
 				skipped = &shape{kind: kSkip, name: path}
 				s.fields = append(s.fields, field{shape: skipped})
@@ -235,7 +235,7 @@ func (x *resolver) fillStruct(s *shape, m match, path string) error {
 			continue
 		}
 		common, skipped = true, nil
-		inner, err := x.build(match{f.shape, m.to.fields[i].shape, m.key}, at)
+		inner, err := r.build(match{f.shape, m.to.fields[i].shape, m.key}, at)
 		if err != nil {
 			return err
 		}
@@ -247,18 +247,18 @@ func (x *resolver) fillStruct(s *shape, m match, path string) error {
 	return nil
 }
 
-func (x *resolver) fillUnion(s *shape, m match, path string) error {
+func (r *resolver) fillUnion(s *shape, m match, path string) error {
 	common := false
 	for _, c := range m.from.cases {
 		at := joinPath(path, fmt.Sprintf("(%d)", c.tag))
 		readerCase := m.to.caseOf(c.tag)
 		if readerCase == nil {
-			x.recordLoss(at, "is a member that the reader does not have")
+			r.recordLoss(at, "is a member that the reader does not have")
 			s.cases = append(s.cases, branch{c.member, nil})
 			continue
 		}
 		common = true
-		payload, err := x.build(match{c.payload, readerCase.payload, false}, at)
+		payload, err := r.build(match{c.payload, readerCase.payload, false}, at)
 		if err != nil {
 			return err
 		}
@@ -271,9 +271,9 @@ func (x *resolver) fillUnion(s *shape, m match, path string) error {
 }
 
 // recordLoss records a field that the reader's type cannot always represent, unless a loss is already recorded.
-func (x *resolver) recordLoss(path, format string, args ...any) {
-	if x.loss == nil {
-		x.loss = fmt.Errorf("%w: %s "+format, append([]any{ErrLoss, subject(path)}, args...)...)
+func (r *resolver) recordLoss(path, format string, args ...any) {
+	if r.loss == nil {
+		r.loss = fmt.Errorf("%w: %s "+format, append([]any{ErrLoss, subject(path)}, args...)...)
 	}
 }
 

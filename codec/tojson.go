@@ -24,65 +24,65 @@ type toJSON struct {
 	maxLen int
 }
 
-func (w *toJSON) write(text string) { w.out = append(w.out, text...) }
+func (tj *toJSON) write(text string) { tj.out = append(tj.out, text...) }
 
-func (w *toJSON) value(s *shape, depth int) error {
-	if len(w.out) > w.maxLen {
+func (tj *toJSON) value(s *shape, depth int) error {
+	if len(tj.out) > tj.maxLen {
 		return errJSONSize
 	}
 	switch s.kind {
 	case kBool:
-		b, err := w.readFlag(errBool)
-		w.out = strconv.AppendBool(w.out, b)
+		b, err := tj.readFlag(errBool)
+		tj.out = strconv.AppendBool(tj.out, b)
 		return err
 	case kU8, kU16, kU32, kU64, kUint, kI8, kI16, kI32, kI64, kInt:
-		n, err := w.readNumber(s.kind)
-		w.write(n.decimal())
+		n, err := tj.readNumber(s.kind)
+		tj.write(n.decimal())
 		return err
 	case kF32, kF32Key, kF64, kF64Key:
-		return w.writeFloat(s.min * 8)
+		return tj.writeFloat(s.min * 8)
 	case kString, kBytes, kBinary, kProto:
 		if s.kind == kBytes && s.elem.kind == kI8 {
-			return w.writeSlice(s, depth)
+			return tj.writeSlice(s, depth)
 		}
-		raw, err := w.readBlob(s)
+		raw, err := tj.readBlob(s)
 		switch {
 		case err != nil:
 			return err
 		case s.kind == kString:
-			w.out = appendQuoted(w.out, string(raw))
+			tj.out = appendQuoted(tj.out, string(raw))
 		default:
-			w.out = append(w.out, opaqueJSON(s, raw)...)
+			tj.out = append(tj.out, opaqueJSON(s, raw)...)
 		}
 		return nil
 	case kRaw, kArray:
-		return w.writeElems(s.elem, s.len, depth)
+		return tj.writeElems(s.elem, s.len, depth)
 	case kTime:
-		t, err := w.readTime()
-		w.out = append(t.AppendFormat(append(w.out, '"'), time.RFC3339Nano), '"')
+		t, err := tj.readTime()
+		tj.out = append(t.AppendFormat(append(tj.out, '"'), time.RFC3339Nano), '"')
 		return err
 	case kBigInt:
 		var x big.Int
-		err := w.readBigInt(&x)
-		w.out = x.Append(w.out, 10)
+		err := tj.readBigInt(&x)
+		tj.out = x.Append(tj.out, 10)
 		return err
 	case kBigRat:
 		var x big.Rat
-		err := w.readBigRat(&x)
-		w.out = appendQuoted(w.out, x.RatString())
+		err := tj.readBigRat(&x)
+		tj.out = appendQuoted(tj.out, x.RatString())
 		return err
 	case kStruct:
-		w.write("{")
+		tj.write("{")
 		for i, f := range s.fields {
 			if i > 0 {
-				w.write(",")
+				tj.write(",")
 			}
-			w.out = append(appendQuoted(w.out, f.name), ':')
-			if err := w.value(f.shape, depth); err != nil {
+			tj.out = append(appendQuoted(tj.out, f.name), ':')
+			if err := tj.value(f.shape, depth); err != nil {
 				return err
 			}
 		}
-		w.write("}")
+		tj.write("}")
 		return nil
 	}
 	if depth == 0 {
@@ -91,60 +91,60 @@ func (w *toJSON) value(s *shape, depth int) error {
 	depth--
 	switch s.kind {
 	case kOption:
-		present, err := w.readFlag(errOption)
+		present, err := tj.readFlag(errOption)
 		if err != nil || !present {
-			w.write("null")
+			tj.write("null")
 			return err
 		}
 		if s.elem.kind != kOption {
-			return w.value(s.elem, depth)
+			return tj.value(s.elem, depth)
 		}
-		w.write("[")
-		err = w.value(s.elem, depth)
-		w.write("]")
+		tj.write("[")
+		err = tj.value(s.elem, depth)
+		tj.write("]")
 		return err
 	case kSlice:
-		return w.writeSlice(s, depth)
+		return tj.writeSlice(s, depth)
 	case kMap:
-		return w.writeMap(s, depth)
+		return tj.writeMap(s, depth)
 	case kUnion:
-		c, err := w.readMember(s)
+		c, err := tj.readMember(s)
 		if err != nil {
 			return err
 		}
-		w.write(fmt.Sprintf(`{"%d":`, c.tag))
-		err = w.value(c.payload, depth)
-		w.write("}")
+		tj.write(fmt.Sprintf(`{"%d":`, c.tag))
+		err = tj.value(c.payload, depth)
+		tj.write("}")
 		return err
 	default:
 		return fmt.Errorf("kind %d has no JSON form", s.kind)
 	}
 }
 
-func (w *toJSON) writeSlice(s *shape, depth int) error {
-	n, err := w.readCount(s.elem.min)
+func (tj *toJSON) writeSlice(s *shape, depth int) error {
+	n, err := tj.readCount(s.elem.min)
 	if err != nil {
 		return err
 	}
-	return w.writeElems(s.elem, n, depth)
+	return tj.writeElems(s.elem, n, depth)
 }
 
-func (w *toJSON) writeElems(elem *shape, n, depth int) error {
-	w.write("[")
+func (tj *toJSON) writeElems(elem *shape, n, depth int) error {
+	tj.write("[")
 	for i := range n {
 		if i > 0 {
-			w.write(",")
+			tj.write(",")
 		}
-		if err := w.value(elem, depth); err != nil {
+		if err := tj.value(elem, depth); err != nil {
 			return err
 		}
 	}
-	w.write("]")
+	tj.write("]")
 	return nil
 }
 
-func (w *toJSON) writeMap(s *shape, depth int) error {
-	n, err := w.readMapLen(s)
+func (tj *toJSON) writeMap(s *shape, depth int) error {
+	n, err := tj.readMapLen(s)
 	if err != nil {
 		return err
 	}
@@ -152,51 +152,51 @@ func (w *toJSON) writeMap(s *shape, depth int) error {
 	if !s.key.isObjectKey() {
 		brackets, entry, between = "[]", "[]", ","
 	}
-	w.write(brackets[:1])
+	tj.write(brackets[:1])
 	for i := range n {
 		if i > 0 {
-			w.write(",")
+			tj.write(",")
 		}
-		w.write(entry[:len(entry)/2])
+		tj.write(entry[:len(entry)/2])
 		quote := s.key.isInteger()
 		if quote {
-			w.write(`"`)
+			tj.write(`"`)
 		}
-		if err := w.value(s.key, depth); err != nil {
+		if err := tj.value(s.key, depth); err != nil {
 			return err
 		}
 		if quote {
-			w.write(`"`)
+			tj.write(`"`)
 		}
-		w.write(between)
-		if err := w.value(s.elem, depth); err != nil {
+		tj.write(between)
+		if err := tj.value(s.elem, depth); err != nil {
 			return err
 		}
-		w.write(entry[len(entry)/2:])
+		tj.write(entry[len(entry)/2:])
 	}
-	w.write(brackets[1:])
+	tj.write(brackets[1:])
 	return nil
 }
 
 // isObjectKey reports whether map keys of shape s can be the keys of a JSON object.
 func (s *shape) isObjectKey() bool { return s.kind == kString || s.isInteger() }
 
-func (w *toJSON) writeFloat(bits int) error {
-	f, err := w.readFloat(bits / 8)
+func (tj *toJSON) writeFloat(bits int) error {
+	f, err := tj.readFloat(bits / 8)
 	if err != nil {
 		return err
 	}
 	switch {
 	case math.IsNaN(f):
-		w.write(`"NaN"`)
+		tj.write(`"NaN"`)
 	case math.IsInf(f, 0):
-		w.write(fmt.Sprintf(`"%+v"`, f))
+		tj.write(fmt.Sprintf(`"%+v"`, f))
 	default:
 		format := byte('f')
 		if a := math.Abs(f); a != 0 && (a < 1e-6 || a >= 1e21) {
 			format = 'e'
 		}
-		w.out = strconv.AppendFloat(w.out, f, format, -1, bits)
+		tj.out = strconv.AppendFloat(tj.out, f, format, -1, bits)
 	}
 	return nil
 }

@@ -91,109 +91,109 @@ const (
 )
 
 // claim waits for a job. It returns immediately if ctx is done.
-func (t *claimer) claim(ctx context.Context, op replica.Op) (claimResponse, error) {
+func (c *claimer) claim(ctx context.Context, op replica.Op) (claimResponse, error) {
 	if ctx.Err() != nil {
 		return claimResponse{}, notApplied(context.Cause(ctx))
 	}
 	req := &claimRequest{ctx, op, make(chan claimResponse)}
-	t.mu.Lock()
-	if t.closed {
-		t.mu.Unlock()
+	c.mu.Lock()
+	if c.closed {
+		c.mu.Unlock()
 		return claimResponse{}, notApplied(ErrClosed)
 	}
-	t.waiting = append(t.waiting, req)
-	if !t.serving {
-		t.serving = true
-		t.wg.Go(t.serve)
+	c.waiting = append(c.waiting, req)
+	if !c.serving {
+		c.serving = true
+		c.wg.Go(c.serve)
 	}
-	t.mu.Unlock()
+	c.mu.Unlock()
 	select {
 	case a := <-req.response:
 		return a, a.err
 	case <-ctx.Done():
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.waiting = slices.DeleteFunc(t.waiting, func(w *claimRequest) bool { return w == req })
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.waiting = slices.DeleteFunc(c.waiting, func(w *claimRequest) bool { return w == req })
 		return claimResponse{}, notApplied(context.Cause(ctx))
 	}
 }
 
 // serve claims jobs until no call is waiting.
-func (t *claimer) serve() {
+func (c *claimer) serve() {
 	losses := 0
 	for {
-		if t.claimCtx.Err() != nil {
-			t.failWaiting(ErrClosed)
+		if c.claimCtx.Err() != nil {
+			c.failWaiting(ErrClosed)
 			return
 		}
-		committed := t.c.group.When().Committed()
-		n, next := t.available()
-		batch, more := t.nextBatch(n)
+		committed := c.c.group.When().Committed()
+		n, next := c.available()
+		batch, more := c.nextBatch(n)
 		if !more {
 			return
 		}
 		if len(batch) == 0 {
 			losses = 0
-			if err := t.awaitJobs(committed, next); err != nil {
-				t.failWaiting(err)
+			if err := c.awaitJobs(committed, next); err != nil {
+				c.failWaiting(err)
 				return
 			}
 			continue
 		}
-		if got := t.serveBatch(batch); got > 0 {
+		if got := c.serveBatch(batch); got > 0 {
 			losses = 0
 			continue
 		}
 		losses = min(losses+1, 16)
-		t.c.sleep(t.claimCtx, rand.N(time.Duration(losses)*contentionDelay)+1)
+		c.c.sleep(c.claimCtx, rand.N(time.Duration(losses)*contentionDelay)+1)
 	}
 }
 
 // available returns how many waiting calls can get a job now, and the group's time at which the next job becomes ready.
 // That time is zero if no job is due.
-func (t *claimer) available() (n int, next int64) {
-	t.mu.Lock()
-	limit := min(max(len(t.waiting), 1), maxClaimBatch)
-	t.mu.Unlock()
-	now, unreadable := t.c.now(), false
-	t.c.inspect(func(m *stateMachine) { n, next, unreadable = m.data.Claimable(now, t.c.types.digest(), limit) })
+func (c *claimer) available() (n int, next int64) {
+	c.mu.Lock()
+	limit := min(max(len(c.waiting), 1), maxClaimBatch)
+	c.mu.Unlock()
+	now, unreadable := c.c.now(), false
+	c.c.inspect(func(m *stateMachine) { n, next, unreadable = m.data.Claimable(now, c.c.types.digest(), limit) })
 	if unreadable {
-		t.warnUnreadable()
+		c.warnUnreadable()
 	}
 	return n, next
 }
 
 // warnUnreadable logs once that the queue has jobs that this program cannot decode.
-func (t *claimer) warnUnreadable() {
-	t.warned.Do(func() {
-		t.logger.Warn("this program cannot decode some jobs and leaves them to other workers; compare the value types in the queue's status")
+func (c *claimer) warnUnreadable() {
+	c.warned.Do(func() {
+		c.logger.Warn("this program cannot decode some jobs and leaves them to other workers; compare the value types in the queue's status")
 	})
 }
 
 // nextBatch dequeues up to n waiting calls. It returns false if no call is waiting, and serve must then exit.
-func (t *claimer) nextBatch(n int) ([]*claimRequest, bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.waiting) == 0 {
-		t.serving = false
+func (c *claimer) nextBatch(n int) ([]*claimRequest, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.waiting) == 0 {
+		c.serving = false
 		return nil, false
 	}
-	n = min(n, len(t.waiting))
-	batch := slices.Clone(t.waiting[:n])
-	t.waiting = slices.Delete(t.waiting, 0, n)
+	n = min(n, len(c.waiting))
+	batch := slices.Clone(c.waiting[:n])
+	c.waiting = slices.Delete(c.waiting, 0, n)
 	return batch, true
 }
 
 // awaitJobs waits until the queue changes or the group's time reaches next.
-func (t *claimer) awaitJobs(committed groups.Watch, next int64) error {
-	ctx := t.claimCtx
+func (c *claimer) awaitJobs(committed groups.Watch, next int64) error {
+	ctx := c.claimCtx
 	if next != 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, max(time.Duration(next-t.c.now()), 0)+contentionDelay)
+		ctx, cancel = context.WithTimeout(ctx, max(time.Duration(next-c.c.now()), 0)+contentionDelay)
 		defer cancel()
 	}
 	_, err := committed.Changed(ctx)
-	if ctx.Err() != nil && t.claimCtx.Err() == nil {
+	if ctx.Err() != nil && c.claimCtx.Err() == nil {
 		return nil
 	}
 	return err
@@ -201,11 +201,11 @@ func (t *claimer) awaitJobs(committed groups.Watch, next int64) error {
 
 // serveBatch tries to claim a job for each call. It returns the number of calls that received a job or an error, and
 // queues the others again.
-func (t *claimer) serveBatch(batch []*claimRequest) (served int) {
-	responses, err := t.execute(len(batch), func(i int) replica.Command { return t.c.command(batch[i].op) })
+func (c *claimer) serveBatch(batch []*claimRequest) (served int) {
+	responses, err := c.execute(len(batch), func(i int) replica.Command { return c.c.command(batch[i].op) })
 	switch {
 	case err == nil:
-	case t.claimCtx.Err() != nil:
+	case c.claimCtx.Err() != nil:
 		err = notApplied(ErrClosed)
 	case isTransient(err):
 		err = nil // Take keeps waiting
@@ -222,7 +222,7 @@ func (t *claimer) serveBatch(batch []*claimRequest) (served int) {
 			requeue = append(requeue, req)
 			continue
 		}
-		if a.OK && t.claimCtx.Err() != nil { // shutdown releases the job
+		if a.OK && c.claimCtx.Err() != nil { // shutdown releases the job
 			a = claimResponse{err: notApplied(ErrClosed)}
 		}
 		served++
@@ -230,42 +230,42 @@ func (t *claimer) serveBatch(batch []*claimRequest) (served int) {
 		case req.response <- a:
 		case <-req.ctx.Done():
 			if a.OK {
-				t.releaseUntried(a.ref(), 0)
+				c.releaseUntried(a.ref(), 0)
 			}
 		}
 	}
 	if blocked {
-		t.skipUnreadable()
+		c.skipUnreadable()
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	requeue = slices.DeleteFunc(requeue, func(req *claimRequest) bool { return req.ctx.Err() != nil })
-	t.waiting = append(requeue, t.waiting...)
+	c.waiting = append(requeue, c.waiting...)
 	return served
 }
 
 // skipUnreadable delays the jobs at the front of the queue that this program cannot decode. They use no attempt.
-func (t *claimer) skipUnreadable() {
-	t.warnUnreadable()
-	digest, n := t.c.types.digest(), 0
-	t.c.inspect(func(m *stateMachine) { n = m.data.Blocking(digest) })
+func (c *claimer) skipUnreadable() {
+	c.warnUnreadable()
+	digest, n := c.c.types.digest(), 0
+	c.c.inspect(func(m *stateMachine) { n = m.data.Blocking(digest) })
 	if n == 0 {
 		return
 	}
 	// A command without a type can claim any job. Errors are ignored: the next claim is blocked again and retries this.
-	claim := replica.NewCommand(0, replica.ClaimOp(t.worker, settleTimeout, 0))
-	responses, _ := t.execute(min(n, maxClaimBatch), func(int) replica.Command { return claim })
+	claim := replica.NewCommand(0, replica.ClaimOp(c.worker, settleTimeout, 0))
+	responses, _ := c.execute(min(n, maxClaimBatch), func(int) replica.Command { return claim })
 	for _, a := range responses {
 		if !a.OK {
 			break
 		}
 		delay := skipDelay + time.Duration(n)*skipDelayPerJob
-		t.c.inspect(func(m *stateMachine) {
+		c.c.inspect(func(m *stateMachine) {
 			if m.data.Readable(a.Value, digest) { // another worker claimed an unreadable job first
 				delay = 0
 			}
 		})
-		t.releaseUntried(a.ref(), delay)
+		c.releaseUntried(a.ref(), delay)
 	}
 }
 
@@ -274,39 +274,39 @@ func (t *claimer) skipUnreadable() {
 //
 // The handles of a node execute claims one at a time. Therefore, every job that the node has claimed since these
 // commands were sent was claimed by them.
-func (t *claimer) execute(n int, command func(i int) replica.Command) ([]claimResponse, error) {
+func (c *claimer) execute(n int, command func(i int) replica.Command) ([]claimResponse, error) {
 	select {
-	case t.c.instance.claimSem <- struct{}{}:
-		defer func() { <-t.c.instance.claimSem }()
-	case <-t.claimCtx.Done():
+	case c.c.instance.claimSem <- struct{}{}:
+		defer func() { <-c.c.instance.claimSem }()
+	case <-c.claimCtx.Done():
 		return nil, notApplied(ErrClosed)
 	}
 	cmds := make([]replica.Command, n)
 	for {
-		if err := t.c.ensureDeclared(t.c.lifetime); err != nil {
+		if err := c.c.ensureDeclared(c.c.lifetime); err != nil {
 			return nil, err
 		}
 		for i := range cmds {
 			cmds[i] = command(i)
 		}
 		var before replica.LogPosition
-		t.c.inspect(func(m *stateMachine) { before = m.data.Applied() })
-		sentAt, _ := t.clock.Read()
-		res, err := t.c.group.ExecuteMany(t.c.lifetime, cmds...)
+		c.c.inspect(func(m *stateMachine) { before = m.data.Applied() })
+		sentAt, _ := c.clock.Read()
+		res, err := c.c.group.ExecuteMany(c.c.lifetime, cmds...)
 		if errors.Is(err, ErrOutcomeUnknown) {
-			t.releaseOrphans(before)
+			c.releaseOrphans(before)
 		}
 		if err != nil {
 			return nil, err
 		}
 		if res.Values[0].Problem == replica.UnknownTypes { // the group switched to a history that lacks the types
-			t.c.declared.Store(false)
+			c.c.declared.Store(false)
 			continue
 		}
 		responses := make([]claimResponse, n)
 		for i, r := range res.Values {
 			if responses[i] = (claimResponse{result: *r, sentAt: sentAt}); r.OK {
-				t.track(responses[i].ref())
+				c.track(responses[i].ref())
 			}
 		}
 		return responses, nil
@@ -315,21 +315,21 @@ func (t *claimer) execute(n int, command func(i int) replica.Command) ([]claimRe
 
 // releaseOrphans releases the jobs that this node claimed after a log position without receiving the response. It waits
 // until the group is reachable.
-func (t *claimer) releaseOrphans(since replica.LogPosition) {
+func (c *claimer) releaseOrphans(since replica.LogPosition) {
 	// The group applies a node's commands in order, so the claims are applied before this command or never.
-	if !t.c.retry(t.c.lifetime, func(ctx context.Context) error {
-		_, err := t.c.group.Execute(ctx, replica.Command{})
+	if !c.c.retry(c.c.lifetime, func(ctx context.Context) error {
+		_, err := c.c.group.Execute(ctx, replica.Command{})
 		return err
 	}) {
 		return
 	}
-	f := t.c.frozen()
+	f := c.c.frozen()
 	if f == nil {
 		return
 	}
-	for token, key := range f.Queue().ClaimedSince(t.worker, since) {
-		if ref := (replica.JobRef{Key: key, Token: token}); t.track(ref) {
-			t.releaseUntried(ref, 0)
+	for token, key := range f.Queue().ClaimedSince(c.worker, since) {
+		if ref := (replica.JobRef{Key: key, Token: token}); c.track(ref) {
+			c.releaseUntried(ref, 0)
 		}
 	}
 }
@@ -337,16 +337,16 @@ func (t *claimer) releaseOrphans(since replica.LogPosition) {
 // releaseUntried releases a held job that no worker has received. The job becomes ready after delay, and the attempt
 // does not count. The release is retried in the background until the group responds or the handle is closed, in which
 // case shutdown releases the job.
-func (t *claimer) releaseUntried(ref replica.JobRef, delay time.Duration) {
+func (c *claimer) releaseUntried(ref replica.JobRef, delay time.Duration) {
 	op := replica.ReleaseUntriedOp(ref, delay)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.closed {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
 		return
 	}
-	t.wg.Go(func() {
-		t.c.retry(t.claimCtx, func(ctx context.Context) error {
-			if err := t.send(ctx, op); !errors.Is(err, ErrLost) {
+	c.wg.Go(func() {
+		c.c.retry(c.claimCtx, func(ctx context.Context) error {
+			if err := c.send(ctx, op); !errors.Is(err, ErrLost) {
 				return err
 			}
 			return nil
@@ -356,26 +356,26 @@ func (t *claimer) releaseUntried(ref replica.JobRef, delay time.Duration) {
 
 // cancelOnClose registers cancel to be called by shutdown before it releases the job. A nil cancel unregisters the
 // function. cancelOnClose returns false if the handle is already closed.
-func (t *claimer) cancelOnClose(j *job, cancel func()) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if cancel == nil || t.closed {
-		delete(t.handlers, j)
+func (c *claimer) cancelOnClose(j *job, cancel func()) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if cancel == nil || c.closed {
+		delete(c.handlers, j)
 	} else {
-		t.handlers[j] = cancel
+		c.handlers[j] = cancel
 	}
-	return !t.closed
+	return !c.closed
 }
 
 // failWaiting fails all waiting calls, because the handle is closed or the group has stopped on this node.
-func (t *claimer) failWaiting(err error) {
-	if t.claimCtx.Err() != nil {
+func (c *claimer) failWaiting(err error) {
+	if c.claimCtx.Err() != nil {
 		err = ErrClosed
 	}
-	t.mu.Lock()
-	waiting := t.waiting
-	t.waiting, t.serving = nil, false
-	t.mu.Unlock()
+	c.mu.Lock()
+	waiting := c.waiting
+	c.waiting, c.serving = nil, false
+	c.mu.Unlock()
 	for _, req := range waiting {
 		select {
 		case req.response <- claimResponse{err: notApplied(err)}:
@@ -384,18 +384,18 @@ func (t *claimer) failWaiting(err error) {
 	}
 }
 
-func (t *claimer) untrack(token uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	delete(t.held, token)
+func (c *claimer) untrack(token uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.held, token)
 }
 
 // track records that the handle holds a job. It reports whether the job was not yet tracked.
-func (t *claimer) track(ref replica.JobRef) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	_, known := t.held[ref.Token]
-	t.held[ref.Token] = ref
+func (c *claimer) track(ref replica.JobRef) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, known := c.held[ref.Token]
+	c.held[ref.Token] = ref
 	return !known
 }
 
@@ -407,34 +407,34 @@ type future struct {
 
 // settle sends a command that settles a job. The command continues for up to settleTimeout even if ctx is done, so that
 // a canceled worker still reports the outcome of its job.
-func (t *claimer) settle(ctx context.Context, ops []replica.Op) *future {
+func (c *claimer) settle(ctx context.Context, ops []replica.Op) *future {
 	s := &future{done: make(chan struct{})}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.closed {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
 		s.err = notApplied(ErrClosed)
 		close(s.done)
 		return s
 	}
-	t.wg.Go(func() {
+	c.wg.Go(func() {
 		defer close(s.done)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 		defer cancel()
-		s.err = t.send(ctx, ops...)
+		s.err = c.send(ctx, ops...)
 	})
 	return s
 }
 
 // send executes a command whose first operation refers to a job of this handle. It fails with [ErrLost] if another
 // worker holds the job, or if the job was replaced or removed.
-func (t *claimer) send(ctx context.Context, ops ...replica.Op) error {
-	a, _, err := t.c.apply(ctx, t.c.command(ops...))
+func (c *claimer) send(ctx context.Context, ops ...replica.Op) error {
+	a, _, err := c.c.apply(ctx, c.c.command(ops...))
 	if err != nil {
 		return err
 	}
 	err = claimError(a, ops)
 	if stillHeld := err == errSuperseded || err == errNoRoom || err == nil && ops[0].Act == replica.Extend; !stillHeld {
-		t.untrack(ops[0].ClaimToken())
+		c.untrack(ops[0].ClaimToken())
 	}
 	return notApplied(err)
 }
@@ -457,19 +457,19 @@ func claimError(a *result, ops []replica.Op) error {
 }
 
 // shutdown stops claiming jobs and releases the jobs that the handle holds.
-func (t *claimer) shutdown(ctx context.Context) {
-	t.shutdownOnce.Do(func() {
-		t.mu.Lock()
-		t.closed = true
-		t.stop()
-		for _, cancel := range t.handlers {
+func (c *claimer) shutdown(ctx context.Context) {
+	c.shutdownOnce.Do(func() {
+		c.mu.Lock()
+		c.closed = true
+		c.stop()
+		for _, cancel := range c.handlers {
 			cancel()
 		}
-		t.mu.Unlock()
+		c.mu.Unlock()
 		idle := make(chan struct{})
-		if !t.c.background(func() {
+		if !c.c.background(func() {
 			defer close(idle)
-			t.wg.Wait()
+			c.wg.Wait()
 		}) {
 			close(idle)
 		}
@@ -477,27 +477,27 @@ func (t *claimer) shutdown(ctx context.Context) {
 		case <-idle: // all claims in flight are now tracked in held
 		case <-ctx.Done():
 		}
-		t.mu.Lock()
-		ops := make([]replica.Op, 0, len(t.held))
-		for _, ref := range t.held {
+		c.mu.Lock()
+		ops := make([]replica.Op, 0, len(c.held))
+		for _, ref := range c.held {
 			ops = append(ops, replica.ReleaseUntriedOp(ref, 0))
 		}
-		t.mu.Unlock()
+		c.mu.Unlock()
 		if len(ops) == 0 {
 			return
 		}
-		if _, _, err := t.c.apply(ctx, t.c.command(ops...)); err != nil {
-			t.logger.Info("cannot release jobs; they stay claimed until their leases expire", "jobs", len(ops), "err", err)
+		if _, _, err := c.c.apply(ctx, c.c.command(ops...)); err != nil {
+			c.logger.Info("cannot release jobs; they stay claimed until their leases expire", "jobs", len(ops), "err", err)
 		}
 	})
 }
 
 // close shuts down the claimer and waits for its goroutines.
-func (t *claimer) close() {
-	t.unregister()
+func (c *claimer) close() {
+	c.unregister()
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
-	t.shutdown(ctx)
-	t.c.cancel()
-	t.wg.Wait()
+	c.shutdown(ctx)
+	c.c.cancel()
+	c.wg.Wait()
 }

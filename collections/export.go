@@ -217,31 +217,31 @@ func newJSONConverter(s *replica.Schema) *jsonConverter {
 	return &jsonConverter{schema: s, codecs: make(map[string]codec.Codec[json.RawMessage])}
 }
 
-func (t *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error) {
-	c := t.codecs[typ]
+func (jc *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error) {
+	c := jc.codecs[typ]
 	if c == nil {
 		var err error
 		if c, err = codec.JSON(replica.SplitType(typ)); err != nil {
 			return nil, err
 		}
-		t.codecs[typ] = c
+		jc.codecs[typ] = c
 	}
 	return c, nil
 }
 
-func (t *jsonConverter) element(k kind, x *replica.Change) (e exportElement, err error) {
+func (jc *jsonConverter) element(k kind, x *replica.Change) (e exportElement, err error) {
 	if k.keyed {
-		if e.Key, err = t.decodeKey(t.schema.Key, x.Key); err != nil {
+		if e.Key, err = jc.decodeKey(jc.schema.Key, x.Key); err != nil {
 			return e, err
 		}
 	}
 	if k.prioritized {
-		if e.Priority, err = t.decodeKey(t.schema.Priority, x.Priority); err != nil {
+		if e.Priority, err = jc.decodeKey(jc.schema.Priority, x.Priority); err != nil {
 			return e, err
 		}
 	}
 	if k.valued {
-		c, err := t.codec(t.schema.Type(x.New.Type))
+		c, err := jc.codec(jc.schema.Type(x.New.Type))
 		if err == nil {
 			err = c.Decode([]byte(x.New.Data), &e.Value)
 		}
@@ -257,8 +257,8 @@ func (t *jsonConverter) element(k kind, x *replica.Change) (e exportElement, err
 }
 
 // decodeKey converts the ordered encoding of a key or a priority to JSON.
-func (t *jsonConverter) decodeKey(typ, ordered string) (out json.RawMessage, err error) {
-	c, err := t.codec(typ)
+func (jc *jsonConverter) decodeKey(typ, ordered string) (out json.RawMessage, err error) {
+	c, err := jc.codec(typ)
 	if err != nil {
 		return nil, err
 	}
@@ -274,7 +274,7 @@ func (t *jsonConverter) decodeKey(typ, ordered string) (out json.RawMessage, err
 }
 
 // op returns the operation that adds an element.
-func (t *jsonConverter) op(k kind, e *exportElement) (op replica.Op, err error) {
+func (jc *jsonConverter) op(k kind, e *exportElement) (op replica.Op, err error) {
 	for _, part := range []struct {
 		name      string
 		text      json.RawMessage
@@ -283,17 +283,17 @@ func (t *jsonConverter) op(k kind, e *exportElement) (op replica.Op, err error) 
 		into      *replica.Text
 		decodeKey bool
 	}{
-		{"key", e.Key, k.keyed, t.schema.Key, &op.Key, true},
-		{"priority", e.Priority, k.prioritized, t.schema.Priority, &op.To, true},
-		{"value", e.Value, k.valued, t.schema.Types[0], &op.Value, false},
+		{"key", e.Key, k.keyed, jc.schema.Key, &op.Key, true},
+		{"priority", e.Priority, k.prioritized, jc.schema.Priority, &op.To, true},
+		{"value", e.Value, k.valued, jc.schema.Types[0], &op.Value, false},
 	} {
 		if part.want != (part.text != nil) {
 			return op, fmt.Errorf("%q is missing, or not allowed in this kind of collection", part.name)
 		}
 		if part.want {
-			*part.into, err = t.encode(part.typ, part.text, part.decodeKey)
+			*part.into, err = jc.encode(part.typ, part.text, part.decodeKey)
 			if err != nil && !part.decodeKey {
-				*part.into, err = t.convert(part.text, part.typ, err)
+				*part.into, err = jc.convert(part.text, part.typ, err)
 			}
 			if err != nil {
 				return op, fmt.Errorf("%s: %w", part.name, err)
@@ -313,9 +313,9 @@ func (t *jsonConverter) op(k kind, e *exportElement) (op replica.Op, err error) 
 
 // convert encodes a value that was exported with another version of the value type. If no version matches, it returns
 // cause, the error from encoding the value as typ.
-func (t *jsonConverter) convert(text json.RawMessage, typ string, cause error) (replica.Text, error) {
-	for _, other := range t.otherTypes {
-		b, err := t.encode(other, text, false)
+func (jc *jsonConverter) convert(text json.RawMessage, typ string, cause error) (replica.Text, error) {
+	for _, other := range jc.otherTypes {
+		b, err := jc.encode(other, text, false)
 		if err != nil {
 			continue
 		}
@@ -332,8 +332,8 @@ func (t *jsonConverter) convert(text json.RawMessage, typ string, cause error) (
 	return "", cause
 }
 
-func (t *jsonConverter) encode(typ string, text json.RawMessage, key bool) (replica.Text, error) {
-	c, err := t.codec(typ)
+func (jc *jsonConverter) encode(typ string, text json.RawMessage, key bool) (replica.Text, error) {
+	c, err := jc.codec(typ)
 	if err != nil {
 		return "", err
 	}

@@ -22,30 +22,30 @@ type mirror struct {
 }
 
 // catchUp watches r until the mirror equals it.
-func (f *mirror) catchUp(t *testing.T, r *collections.MapReader[int, int]) {
+func (m *mirror) catchUp(t *testing.T, r *collections.MapReader[int, int]) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	want := maps.Collect(r.All())
-	if f.entries == nil {
-		f.entries = make(map[int]int)
+	if m.entries == nil {
+		m.entries = make(map[int]int)
 	}
-	for c := range r.Watch(ctx, f.resume) {
-		switch f.resume = c.Resume; c.Kind {
+	for c := range r.Watch(ctx, m.resume) {
+		switch m.resume = c.Resume; c.Kind {
 		case collections.Reset:
-			clear(f.entries)
-			f.resets++
+			clear(m.entries)
+			m.resets++
 		case collections.Put:
-			f.entries[c.Key] = c.New
+			m.entries[c.Key] = c.New
 		case collections.Deleted:
-			delete(f.entries, c.Key)
+			delete(m.entries, c.Key)
 		}
-		if maps.Equal(f.entries, want) {
+		if maps.Equal(m.entries, want) {
 			return
 		}
 	}
-	if !maps.Equal(f.entries, want) {
-		t.Errorf("the mirror has %v, want %v", f.entries, want)
+	if !maps.Equal(m.entries, want) {
+		t.Errorf("the mirror has %v, want %v", m.entries, want)
 	}
 }
 

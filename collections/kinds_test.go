@@ -68,7 +68,7 @@ func TestLock(t *testing.T) {
 			t.Fatal("the lease expired despite renewals")
 		default:
 		}
-		if who, ok := locks[1].Holder(); !ok || who == "" {
+		if holder, ok := locks[1].Holder(); !ok || holder == "" {
 			t.Error("the holder has no name")
 		}
 		got := make(chan *collections.Lease)

@@ -87,64 +87,64 @@ func leaseDeadline(sentAt, ttl time.Duration) time.Duration {
 }
 
 // remaining returns how much longer the lock is guaranteed to be held. If the deadline has passed, it closes done.
-func (e *Lease) remaining() time.Duration {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	now, _ := e.lock.clock.Read()
-	if now >= e.deadline {
-		e.closeDoneLocked()
+func (ls *Lease) remaining() time.Duration {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	now, _ := ls.lock.clock.Read()
+	if now >= ls.deadline {
+		ls.closeDoneLocked()
 	}
-	if e.doneClosed {
+	if ls.doneClosed {
 		return 0
 	}
-	return e.deadline - now
+	return ls.deadline - now
 }
 
-func (e *Lease) closeDoneLocked() {
-	if !e.doneClosed {
-		e.doneClosed = true
-		close(e.done)
+func (ls *Lease) closeDoneLocked() {
+	if !ls.doneClosed {
+		ls.doneClosed = true
+		close(ls.done)
 	}
 }
 
 // Token returns the fencing token of the lease. It is higher than the token of every earlier lease of the lock, on any
 // node, as long as some member remembers those tokens; see [Lock.RaiseToken].
-func (e *Lease) Token() uint64 { return e.token }
+func (ls *Lease) Token() uint64 { return ls.token }
 
 // Done returns a channel that is closed when the lease is released or detached, or could not be renewed in time. While the process
 // is running, the channel is closed before another caller can acquire the lock. Done also checks the clock, so the
 // first call after the process was suspended past the deadline returns a closed channel.
-func (e *Lease) Done() <-chan struct{} {
-	e.remaining()
-	return e.done
+func (ls *Lease) Done() <-chan struct{} {
+	ls.remaining()
+	return ls.done
 }
 
 // keepAlive renews the lease until it is lost or released. The first renewal happens after delay.
-func (e *Lease) keepAlive(ctx context.Context, delay time.Duration) {
-	defer close(e.stopped)
-	defer e.finish()
+func (ls *Lease) keepAlive(ctx context.Context, delay time.Duration) {
+	defer close(ls.stopped)
+	defer ls.finish()
 	for next := time.Now().Add(delay); ; {
-		if !e.lock.sleep(ctx, min(time.Until(next), e.remaining(), e.lock.ttl/10)) || e.remaining() == 0 {
+		if !ls.lock.sleep(ctx, min(time.Until(next), ls.remaining(), ls.lock.ttl/10)) || ls.remaining() == 0 {
 			return
 		}
 		if time.Now().Before(next) {
 			continue
 		}
-		if lost := e.renew(ctx); lost {
+		if lost := ls.renew(ctx); lost {
 			return
 		}
-		next = time.Now().Add(max(e.remaining()/3, 10*time.Millisecond)) // retries sooner after a failed renewal
+		next = time.Now().Add(max(ls.remaining()/3, 10*time.Millisecond)) // retries sooner after a failed renewal
 	}
 }
 
 // finish closes done. It also unregisters a lost lease, which needs no release.
-func (e *Lease) finish() {
-	e.mu.Lock()
-	e.closeDoneLocked()
-	lost := e.release == nil
-	e.mu.Unlock()
+func (ls *Lease) finish() {
+	ls.mu.Lock()
+	ls.closeDoneLocked()
+	lost := ls.release == nil
+	ls.mu.Unlock()
 	if lost {
-		e.lock.removeLease(e)
+		ls.lock.removeLease(ls)
 	}
 }
 
@@ -159,21 +159,21 @@ func (l *lock) removeLease(e *Lease) {
 
 // renew renews the lease and reports whether it is lost. If the group is unreachable, renew returns false, because a
 // later renewal may still succeed in time.
-func (e *Lease) renew(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, e.remaining())
+func (ls *Lease) renew(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, ls.remaining())
 	defer cancel()
-	sentAt, _ := e.lock.clock.Read()
-	row, err := e.lock.encodeRow(e.token)
+	sentAt, _ := ls.lock.clock.Read()
+	row, err := ls.lock.encodeRow(ls.token)
 	if err != nil {
 		return false
 	}
-	put := replica.Op{Act: replica.Put, Key: e.key, Value: row, TTL: int64(e.lock.ttl)}
-	if err := e.lock.applyIfRow(ctx, e.lock.types.digest(), row, put); err != nil {
+	put := replica.Op{Act: replica.Put, Key: ls.key, Value: row, TTL: int64(ls.lock.ttl)}
+	if err := ls.lock.applyIfRow(ctx, ls.lock.types.digest(), row, put); err != nil {
 		return sentinel.IsExactly(err, ErrClosed) || errors.Is(err, ErrLost)
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.deadline = leaseDeadline(sentAt, e.lock.ttl)
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.deadline = leaseDeadline(sentAt, ls.lock.ttl)
 	return false
 }
 
@@ -181,8 +181,8 @@ func (e *Lease) renew(ctx context.Context) bool {
 // error wraps [ErrOutcomeUnknown]; closing the lock or the network waits for that release. The error wraps [ErrLost] if
 // the lease had already expired or been released or detached. If the group is unreachable, the lock becomes free after the
 // [LeaseTime].
-func (e *Lease) Release(ctx context.Context) error {
-	release := e.startRelease()
+func (ls *Lease) Release(ctx context.Context) error {
+	release := ls.startRelease()
 	select {
 	case <-release.done:
 	default:
@@ -190,24 +190,24 @@ func (e *Lease) Release(ctx context.Context) error {
 		case <-release.done:
 		case <-ctx.Done():
 			cause := sentinel.Nested(context.Cause(ctx), ErrOutcomeUnknown)
-			return fmt.Errorf("collections: lock %q: %w: %w", e.lock.name, ErrOutcomeUnknown, cause)
+			return fmt.Errorf("collections: lock %q: %w: %w", ls.lock.name, ErrOutcomeUnknown, cause)
 		}
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if release.err == nil && e.reported {
-		return fmt.Errorf("collections: lock %q: %w", e.lock.name, ErrLost)
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if release.err == nil && ls.reported {
+		return fmt.Errorf("collections: lock %q: %w", ls.lock.name, ErrLost)
 	}
-	e.reported = true
+	ls.reported = true
 	return release.err
 }
 
 // startRelease stops the renewals and releases the lock in the background. A later call sends another command only if
 // the previous release failed.
-func (e *Lease) startRelease() *future {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if f := e.release; f != nil {
+func (ls *Lease) startRelease() *future {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if f := ls.release; f != nil {
 		select {
 		case <-f.done:
 			if f.err == nil || errors.Is(f.err, ErrLost) {
@@ -218,15 +218,15 @@ func (e *Lease) startRelease() *future {
 		}
 	}
 	f := &future{done: make(chan struct{})}
-	e.release = f
-	e.stop()
-	if !e.lock.background(func() {
+	ls.release = f
+	ls.stop()
+	if !ls.lock.background(func() {
 		defer close(f.done)
-		defer e.lock.removeLease(e)
-		<-e.done // wait for keepAlive, so that no renewal follows the release
-		ctx, cancel := context.WithTimeout(e.lock.lifetime, max(e.lock.ttl, settleTimeout))
+		defer ls.lock.removeLease(ls)
+		<-ls.done // wait for keepAlive, so that no renewal follows the release
+		ctx, cancel := context.WithTimeout(ls.lock.lifetime, max(ls.lock.ttl, settleTimeout))
 		defer cancel()
-		f.err = e.lock.releaseToken(ctx, e.key, e.token)
+		f.err = ls.lock.releaseToken(ctx, ls.key, ls.token)
 	}) {
 		f.err = notApplied(ErrClosed)
 		close(f.done)

@@ -38,13 +38,13 @@ func (l *lock) detachedType() replica.RowType {
 //
 // The error wraps [ErrLost] if the lease has expired or was released or detached. After any error, call
 // [Lease.Release], because the lock may still be held.
-func (e *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, error) {
+func (ls *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, error) {
 	if err := checkLease(lease); err != nil {
 		return "", err
 	}
-	l := e.lock
+	l := ls.lock
 	lost := fmt.Errorf("collections: lock %q: %w", l.name, ErrLost)
-	if e.remaining() == 0 {
+	if ls.remaining() == 0 {
 		return "", lost
 	}
 	typ := l.detachedType()
@@ -57,19 +57,19 @@ func (e *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, er
 	}
 
 	// The group applies a node's commands in order, so no renewal is applied after the command below.
-	e.mu.Lock()
-	unavailable := e.detached || e.release != nil
-	e.detached = true
-	e.mu.Unlock()
+	ls.mu.Lock()
+	unavailable := ls.detached || ls.release != nil
+	ls.detached = true
+	ls.mu.Unlock()
 	if unavailable {
 		return "", lost
 	}
-	e.stop()
-	<-e.stopped
+	ls.stop()
+	<-ls.stopped
 
-	credential := newLeaseCredential(string(e.key), e.token)
+	credential := newLeaseCredential(string(ls.key), ls.token)
 	row := detachedHolding{Holder: l.self}
-	binary.BigEndian.PutUint64(row.Token[:], e.token)
+	binary.BigEndian.PutUint64(row.Token[:], ls.token)
 	before, err := detachedCodec().Append(nil, &row)
 	if err != nil {
 		return "", notApplied(err)
@@ -77,17 +77,17 @@ func (e *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, er
 	row.Proof = credential.proof()
 	after, err := detachedCodec().Append(nil, &row)
 	if err == nil {
-		put := replica.Op{Act: replica.Put, Key: e.key, Value: replica.Text(after), TTL: int64(min(lease, maxLease))}
+		put := replica.Op{Act: replica.Put, Key: ls.key, Value: replica.Text(after), TTL: int64(min(lease, maxLease))}
 		err = l.applyIfRow(ctx, typ.Digest(), replica.Text(before), put)
 	}
 	if err != nil {
 		return "", err
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.release == nil { // Release must not free the lock any more
-		e.release = &future{done: make(chan struct{}), err: lost}
-		close(e.release.done)
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.release == nil { // Release must not free the lock any more
+		ls.release = &future{done: make(chan struct{}), err: lost}
+		close(ls.release.done)
 	}
 	return credential.token(), nil
 }

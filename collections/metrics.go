@@ -37,7 +37,7 @@ const (
 )
 
 // recordWrite counts a command that this node has sent.
-func (n *instanceMetrics) recordWrite(w *result, err error) {
+func (m *instanceMetrics) recordWrite(w *result, err error) {
 	outcome := outcomeApplied
 	switch {
 	case errors.Is(err, ErrOutcomeUnknown):
@@ -49,7 +49,7 @@ func (n *instanceMetrics) recordWrite(w *result, err error) {
 	case w.Problem != 0:
 		outcome = outcomeFailed
 	}
-	n.writes[outcome].Inc()
+	m.writes[outcome].Inc()
 }
 
 // scrapeTimeout limits how long a scrape waits for the state machine of a queue, which may be busy.
@@ -73,13 +73,13 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	failedAttempts := s.Desc("job_attempts_failed_total", "Attempts of a managed queue that ended with an error, a panic or an expired lease.")
 	held := s.Desc("lock_held", "Number of leases of the lock that this node holds: at most 1, or one per key of a keyed lock.")
 	waiting := s.Desc("lock_waiting", "Number of calls on this node that are waiting for the lock.")
-	s.CollectExtra = func(is metric.Key, all []*instance, out chan<- prometheus.Metric) {
+	s.CollectExtra = func(key metric.Key, all []*instance, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, of func(*instance) *metric.Number, labels ...string) {
 			sum := int64(0)
 			for _, i := range all {
 				sum += of(i).Get()
 			}
-			out <- prometheus.MustNewConstMetric(desc, kind, float64(sum), append([]string{is.Name, is.ID}, labels...)...)
+			out <- prometheus.MustNewConstMetric(desc, kind, float64(sum), append([]string{key.Name, key.ID}, labels...)...)
 		}
 		for o, name := range outcomes {
 			show(writes, prometheus.CounterValue, func(i *instance) *metric.Number { return &i.metrics.writes[o] }, name)
@@ -97,12 +97,12 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 			if stats.Managed {
 				isManaged = 1
 			}
-			out <- prometheus.MustNewConstMetric(managed, prometheus.GaugeValue, isManaged, is.Name, is.ID)
-			out <- prometheus.MustNewConstMetric(oldestReady, prometheus.GaugeValue, stats.OldestReady.Seconds(), is.Name, is.ID)
-			out <- prometheus.MustNewConstMetric(completed, prometheus.CounterValue, float64(stats.Completed), is.Name, is.ID)
-			out <- prometheus.MustNewConstMetric(failedAttempts, prometheus.CounterValue, float64(stats.FailedAttempts), is.Name, is.ID)
+			out <- prometheus.MustNewConstMetric(managed, prometheus.GaugeValue, isManaged, key.Name, key.ID)
+			out <- prometheus.MustNewConstMetric(oldestReady, prometheus.GaugeValue, stats.OldestReady.Seconds(), key.Name, key.ID)
+			out <- prometheus.MustNewConstMetric(completed, prometheus.CounterValue, float64(stats.Completed), key.Name, key.ID)
+			out <- prometheus.MustNewConstMetric(failedAttempts, prometheus.CounterValue, float64(stats.FailedAttempts), key.Name, key.ID)
 			for state, n := range []int{JobReady: stats.Ready, JobDelayed: stats.Delayed, JobTaken: stats.Taken, JobFailed: stats.Failed} {
-				out <- prometheus.MustNewConstMetric(jobs, prometheus.GaugeValue, float64(n), is.Name, is.ID, JobState(state).String())
+				out <- prometheus.MustNewConstMetric(jobs, prometheus.GaugeValue, float64(n), key.Name, key.ID, JobState(state).String())
 			}
 		}
 	}

@@ -26,7 +26,7 @@ func gatherMetrics(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	}
 	out := make(map[string]float64)
 	for _, f := range all {
-		name, is := strings.CutPrefix(f.GetName(), "mosaik_collections_")
+		name, ok := strings.CutPrefix(f.GetName(), "mosaik_collections_")
 		for _, m := range f.GetMetric() {
 			text := name
 			for _, l := range m.GetLabel() { // sorted by label name
@@ -34,7 +34,7 @@ func gatherMetrics(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 					text += " " + l.GetValue()
 				}
 			}
-			if is {
+			if ok {
 				out[text] = m.GetCounter().GetValue() + m.GetGauge().GetValue()
 			}
 		}
@@ -53,7 +53,7 @@ func TestMetrics(t *testing.T) {
 			t.Helper()
 			got := gatherMetrics(t, reg)
 			for name, v := range want {
-				if x, there := got[name]; !there || x != v {
+				if x, found := got[name]; !found || x != v {
 					t.Errorf("%s is %v, want %v", name, x, v)
 				}
 			}

@@ -48,36 +48,36 @@ func openOnce[T comparable](net *mosaik.Network, name string, reader bool, opts 
 	return cellDriver[T]{commonMethods: w, load: w.Load, once: w}, nil
 }
 
-func (p cellDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+func (d cellDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
 	vs := append(parseArgs[T](args), *new(T))
-	if p.once != nil {
-		return formatOutcome(p.once.Store(ctx, vs[0]))
+	if d.once != nil {
+		return formatOutcome(d.once.Store(ctx, vs[0]))
 	}
 	switch verb {
 	case "store":
-		return formatOutcome(p.w.Store(ctx, vs[0]))
+		return formatOutcome(d.w.Store(ctx, vs[0]))
 	case "add":
-		return formatOutcome(p.w.StoreIfEmpty(ctx, vs[0]))
+		return formatOutcome(d.w.StoreIfEmpty(ctx, vs[0]))
 	case "cas":
-		return formatOutcome(p.w.CompareAndSwap(ctx, vs[0], vs[1]))
+		return formatOutcome(d.w.CompareAndSwap(ctx, vs[0], vs[1]))
 	case "cac":
-		return formatOutcome(p.w.CompareAndClear(ctx, vs[0]))
+		return formatOutcome(d.w.CompareAndClear(ctx, vs[0]))
 	case "sum":
-		return formatOutcome(p.w.Add(ctx, vs[0]))
+		return formatOutcome(d.w.Add(ctx, vs[0]))
 	case "none":
-		return formatOutcome(p.w.Update(ctx, func(v T, _ bool) (T, bool) { return v, false }))
+		return formatOutcome(d.w.Update(ctx, func(v T, _ bool) (T, bool) { return v, false }))
 	case "clear":
-		return formatOutcome(p.w.Clear(ctx))
+		return formatOutcome(d.w.Clear(ctx))
 	}
 	return unknownVerb(verb)
 }
 
-func (p cellDriver[T]) dump() (string, error) {
+func (d cellDriver[T]) dump() (string, error) {
 	var out []string
-	if v, ok := p.load(); ok {
+	if v, ok := d.load(); ok {
 		out = append(out, fmt.Sprint(v))
 	}
-	return formatElements(p, out)
+	return formatElements(d, out)
 }
 
 func TestCellScripts(t *testing.T) {

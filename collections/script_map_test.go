@@ -41,52 +41,52 @@ func parsePairs[K, V any](args []string) iter.Seq2[K, V] {
 	}
 }
 
-func (p mapDriver[K, V]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+func (d mapDriver[K, V]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
 	var k K
 	if len(args) > 0 && verb != "putall" {
 		k = parseArg[K](args[0])
 	}
 	switch verb {
 	case "put":
-		return formatOutcome(p.w.Put(ctx, k, parseArg[V](args[1])))
+		return formatOutcome(d.w.Put(ctx, k, parseArg[V](args[1])))
 	case "add":
-		return formatOutcome(p.w.PutIfAbsent(ctx, k, parseArg[V](args[1])))
+		return formatOutcome(d.w.PutIfAbsent(ctx, k, parseArg[V](args[1])))
 	case "putall":
-		return formatOutcome(p.w.PutAll(ctx, parsePairs[K, V](args)))
+		return formatOutcome(d.w.PutAll(ctx, parsePairs[K, V](args)))
 	case "fill": // the value is ten times the key
 		var all []string
 		for _, n := range numberRange(args) {
 			all = append(all, n+"="+n+"0")
 		}
-		return formatOutcome(p.w.PutAll(ctx, parsePairs[K, V](all)))
+		return formatOutcome(d.w.PutAll(ctx, parsePairs[K, V](all)))
 	case "cas":
-		return formatOutcome(p.w.CompareAndSwap(ctx, k, parseArg[V](args[1]), parseArg[V](args[2])))
+		return formatOutcome(d.w.CompareAndSwap(ctx, k, parseArg[V](args[1]), parseArg[V](args[2])))
 	case "cad":
-		return formatOutcome(p.w.CompareAndDelete(ctx, k, parseArg[V](args[1])))
+		return formatOutcome(d.w.CompareAndDelete(ctx, k, parseArg[V](args[1])))
 	case "sum":
-		return formatOutcome(p.w.Add(ctx, k, parseArg[V](args[1])))
+		return formatOutcome(d.w.Add(ctx, k, parseArg[V](args[1])))
 	case "none": // an update that removes the key
-		return formatOutcome(p.w.Update(ctx, k, func(v V, _ bool) (V, bool) { return v, false }))
+		return formatOutcome(d.w.Update(ctx, k, func(v V, _ bool) (V, bool) { return v, false }))
 	case "delete":
-		return formatOutcome(p.w.Delete(ctx, k))
+		return formatOutcome(d.w.Delete(ctx, k))
 	case "deletemany":
-		return formatOutcome(p.w.DeleteMany(ctx, parseArgs[K](args)...))
+		return formatOutcome(d.w.DeleteMany(ctx, parseArgs[K](args)...))
 	case "clear":
-		return formatOutcome(p.w.Clear(ctx))
+		return formatOutcome(d.w.Clear(ctx))
 	}
 	return unknownVerb(verb)
 }
 
-func (p mapDriver[K, V]) dump() (string, error) {
+func (d mapDriver[K, V]) dump() (string, error) {
 	var out []string
-	keys, values := slices.Collect(p.Keys()), slices.Collect(p.Values())
-	for k, v := range p.All() {
-		if got, ok := p.Get(k); !ok || got != v || !p.Has(k) || keys[len(out)] != k || values[len(out)] != v {
+	keys, values := slices.Collect(d.Keys()), slices.Collect(d.Values())
+	for k, v := range d.All() {
+		if got, ok := d.Get(k); !ok || got != v || !d.Has(k) || keys[len(out)] != k || values[len(out)] != v {
 			return "", fmt.Errorf("All yields %v=%v, but Get returns %v, %v", k, v, got, ok)
 		}
 		out = append(out, fmt.Sprintf("%v=%v", k, v))
 	}
-	return formatElements(p, out)
+	return formatElements(d, out)
 }
 
 // defects: 48

@@ -40,52 +40,52 @@ func parseEntries[P cmp.Ordered, K, V comparable](args []string) (out []collecti
 	return out
 }
 
-func (p queueDriver[P, K, V]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+func (d queueDriver[P, K, V]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
 	switch verb {
 	case "push":
 		e := parseEntries[P, K, V](args)[0]
-		return formatOutcome(p.w.Push(ctx, e.Priority, e.Key, e.Value))
+		return formatOutcome(d.w.Push(ctx, e.Priority, e.Key, e.Value))
 	case "pushall":
-		return formatOutcome(p.w.PushAll(ctx, parseEntries[P, K, V](args)...))
+		return formatOutcome(d.w.PushAll(ctx, parseEntries[P, K, V](args)...))
 	case "fill": // the priority is ten times the key
 		var all []string
 		for _, n := range numberRange(args) {
 			all = append(all, n+"0:"+n+"="+n)
 		}
-		return formatOutcome(p.w.PushAll(ctx, parseEntries[P, K, V](all)...))
+		return formatOutcome(d.w.PushAll(ctx, parseEntries[P, K, V](all)...))
 	case "popmin":
-		return formatOutcome(p.w.PopMin(ctx))
+		return formatOutcome(d.w.PopMin(ctx))
 	case "popmax":
-		return formatOutcome(p.w.PopMax(ctx))
+		return formatOutcome(d.w.PopMax(ctx))
 	case "removemany":
-		return formatOutcome(p.w.RemoveMany(ctx, parseArgs[K](args)...))
+		return formatOutcome(d.w.RemoveMany(ctx, parseArgs[K](args)...))
 	case "between":
-		return formatOutcome(p.w.RemoveRange(ctx, parseArg[P](args[0]), parseArg[P](args[1])))
+		return formatOutcome(d.w.RemoveRange(ctx, parseArg[P](args[0]), parseArg[P](args[1])))
 	case "below":
-		return formatOutcome(p.w.RemoveBelow(ctx, parseArg[P](args[0])))
+		return formatOutcome(d.w.RemoveBelow(ctx, parseArg[P](args[0])))
 	case "above":
-		return formatOutcome(p.w.RemoveAbove(ctx, parseArg[P](args[0])))
+		return formatOutcome(d.w.RemoveAbove(ctx, parseArg[P](args[0])))
 	case "clear":
-		return formatOutcome(p.w.Clear(ctx))
+		return formatOutcome(d.w.Clear(ctx))
 	}
 	k := parseArg[K](args[0])
 	switch verb {
 	case "priority":
-		return formatOutcome(p.w.SetPriority(ctx, k, parseArg[P](args[1])))
+		return formatOutcome(d.w.SetPriority(ctx, k, parseArg[P](args[1])))
 	case "value":
-		return formatOutcome(p.w.SetValue(ctx, k, parseArg[V](args[1])))
+		return formatOutcome(d.w.SetValue(ctx, k, parseArg[V](args[1])))
 	case "cas":
-		return formatOutcome(p.w.CompareAndSwap(ctx, k, parseArg[V](args[1]), parseArg[V](args[2])))
+		return formatOutcome(d.w.CompareAndSwap(ctx, k, parseArg[V](args[1]), parseArg[V](args[2])))
 	case "car":
-		return formatOutcome(p.w.CompareAndRemove(ctx, k, parseArg[V](args[1])))
+		return formatOutcome(d.w.CompareAndRemove(ctx, k, parseArg[V](args[1])))
 	case "remove":
-		return formatOutcome(p.w.Remove(ctx, k))
+		return formatOutcome(d.w.Remove(ctx, k))
 	}
 	return unknownVerb(verb)
 }
 
-func (p queueDriver[P, K, V]) dump() (string, error) {
-	up, down := slices.Collect(p.Ascend()), slices.Collect(p.Descend())
+func (d queueDriver[P, K, V]) dump() (string, error) {
+	up, down := slices.Collect(d.Ascend()), slices.Collect(d.Descend())
 	byPriority := func(a, b collections.Entry[P, K, V]) int { return cmp.Compare(b.Priority, a.Priority) }
 	if sorted := slices.Clone(up); !slices.Equal(down, sorted) {
 		slices.SortStableFunc(sorted, byPriority)
@@ -93,20 +93,20 @@ func (p queueDriver[P, K, V]) dump() (string, error) {
 			return "", fmt.Errorf("ascending %v, descending %v", up, down)
 		}
 	}
-	least, some := p.Min()
-	most, _ := p.Max()
+	least, some := d.Min()
+	most, _ := d.Max()
 	if some != (len(up) > 0) || some && (least != up[0] || most != down[0]) {
 		return "", fmt.Errorf("Min is %v, Max is %v of %v", least, most, up)
 	}
 	var out []string
 	for _, e := range up {
-		v, ok := p.Get(e.Key)
-		if priority, _ := p.Priority(e.Key); !ok || v != e.Value || priority != e.Priority || !p.Has(e.Key) {
+		v, ok := d.Get(e.Key)
+		if priority, _ := d.Priority(e.Key); !ok || v != e.Value || priority != e.Priority || !d.Has(e.Key) {
 			return "", fmt.Errorf("%v, but Get returns %v, %v and Priority returns %v", e, v, ok, priority)
 		}
 		out = append(out, fmt.Sprintf("%v:%v=%v", e.Priority, e.Key, e.Value))
 	}
-	return formatElements(p, out)
+	return formatElements(d, out)
 }
 
 // bounded returns an opener for queues with capacity n.

@@ -28,33 +28,33 @@ func openSet[T comparable](net *mosaik.Network, name string, reader bool, opts .
 	return setDriver[T]{&w.SetReader, w}, nil
 }
 
-func (p setDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+func (d setDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
 	switch verb {
 	case "add":
-		return formatOutcome(p.w.Add(ctx, parseArg[T](args[0])))
+		return formatOutcome(d.w.Add(ctx, parseArg[T](args[0])))
 	case "addall":
-		return formatOutcome(p.w.AddAll(ctx, parseArgs[T](args)...))
+		return formatOutcome(d.w.AddAll(ctx, parseArgs[T](args)...))
 	case "fill":
-		return formatOutcome(p.w.AddAll(ctx, parseArgs[T](numberRange(args))...))
+		return formatOutcome(d.w.AddAll(ctx, parseArgs[T](numberRange(args))...))
 	case "remove":
-		return formatOutcome(p.w.Remove(ctx, parseArg[T](args[0])))
+		return formatOutcome(d.w.Remove(ctx, parseArg[T](args[0])))
 	case "removeall":
-		return formatOutcome(p.w.RemoveAll(ctx, parseArgs[T](args)...))
+		return formatOutcome(d.w.RemoveAll(ctx, parseArgs[T](args)...))
 	case "clear":
-		return formatOutcome(p.w.Clear(ctx))
+		return formatOutcome(d.w.Clear(ctx))
 	}
 	return unknownVerb(verb)
 }
 
-func (p setDriver[T]) dump() (string, error) {
+func (d setDriver[T]) dump() (string, error) {
 	var out []string
-	for v := range p.All() {
-		if !p.Has(v) {
+	for v := range d.All() {
+		if !d.Has(v) {
 			return "", fmt.Errorf("All yields %v, but Has returns false", v)
 		}
 		out = append(out, fmt.Sprint(v))
 	}
-	return formatElements(p, out)
+	return formatElements(d, out)
 }
 
 func TestSetScripts(t *testing.T) {

@@ -103,9 +103,9 @@ func (s *scriptRun) step(line string) {
 	rest, content, _ := strings.Cut(line, " | ")
 	rest, want, _ := strings.Cut(rest, " = ")
 	words := strings.Fields(rest)
-	who := 0
+	actor := 0
 	if n, err := strconv.Atoi(words[0]); err == nil {
-		who, words = n, words[1:]
+		actor, words = n, words[1:]
 	}
 	version := s.all[0].Version()
 	if words[0] == "open" {
@@ -117,7 +117,7 @@ func (s *scriptRun) step(line string) {
 	} else {
 		ctx, cancel := context.WithTimeout(s.t.Context(), writeTimeout)
 		defer cancel()
-		got, v, err := s.all[who].exec(ctx, words[0], words[1:])
+		got, v, err := s.all[actor].exec(ctx, words[0], words[1:])
 		if err != nil {
 			s.t.Fatalf("%s: %v", line, err)
 		}

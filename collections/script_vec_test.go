@@ -27,66 +27,66 @@ func openVec[T comparable](net *mosaik.Network, name string, reader bool, opts .
 	return vecDriver[T]{&w.VecReader, w}, nil
 }
 
-func (p vecDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
+func (d vecDriver[T]) exec(ctx context.Context, verb string, args []string) (string, collections.Version, error) {
 	at := func(i int) int { return parseArg[int](args[i]) }
 	switch verb {
 	case "push":
-		return formatOutcome(p.w.PushBack(ctx, parseArg[T](args[0])))
+		return formatOutcome(d.w.PushBack(ctx, parseArg[T](args[0])))
 	case "pushfront":
-		return formatOutcome(p.w.PushFront(ctx, parseArg[T](args[0])))
+		return formatOutcome(d.w.PushFront(ctx, parseArg[T](args[0])))
 	case "extend":
-		return formatOutcome(p.w.Extend(ctx, parseArgs[T](args)...))
+		return formatOutcome(d.w.Extend(ctx, parseArgs[T](args)...))
 	case "fill":
-		return formatOutcome(p.w.Extend(ctx, parseArgs[T](numberRange(args))...))
+		return formatOutcome(d.w.Extend(ctx, parseArgs[T](numberRange(args))...))
 	case "insert":
-		return formatOutcome(p.w.Insert(ctx, at(0), parseArg[T](args[1])))
+		return formatOutcome(d.w.Insert(ctx, at(0), parseArg[T](args[1])))
 	case "set":
-		return formatOutcome(p.w.Set(ctx, at(0), parseArg[T](args[1])))
+		return formatOutcome(d.w.Set(ctx, at(0), parseArg[T](args[1])))
 	case "swap":
-		return formatOutcome(p.w.Swap(ctx, at(0), at(1)))
+		return formatOutcome(d.w.Swap(ctx, at(0), at(1)))
 	case "pop":
-		return formatOutcome(p.w.PopBack(ctx))
+		return formatOutcome(d.w.PopBack(ctx))
 	case "popfront":
-		return formatOutcome(p.w.PopFront(ctx))
+		return formatOutcome(d.w.PopFront(ctx))
 	case "remove":
-		return formatOutcome(p.w.Remove(ctx, at(0)))
+		return formatOutcome(d.w.Remove(ctx, at(0)))
 	case "truncate":
-		return formatOutcome(p.w.Truncate(ctx, at(0)))
+		return formatOutcome(d.w.Truncate(ctx, at(0)))
 	case "clear":
-		return formatOutcome(p.w.Clear(ctx))
+		return formatOutcome(d.w.Clear(ctx))
 	}
 	return unknownVerb(verb)
 }
 
-func (p vecDriver[T]) dump() (string, error) {
+func (d vecDriver[T]) dump() (string, error) {
 	var out []string
 	first := make(map[T]int)
-	for i, v := range p.All() {
+	for i, v := range d.All() {
 		if _, seen := first[v]; !seen {
 			first[v] = i
 		}
-		got, ok := p.Get(i)
+		got, ok := d.Get(i)
 		if !ok || got != v || i != len(out) {
 			return "", fmt.Errorf("All yields %d=%v, but Get returns %v, %v", i, v, got, ok)
 		}
 		if i < 10 { // Index is a linear search
-			if at, ok := p.Index(v); !ok || at != first[v] || !p.Contains(v) {
+			if at, ok := d.Index(v); !ok || at != first[v] || !d.Contains(v) {
 				return "", fmt.Errorf("the first %v is at %d, but Index returns %v, %v", v, first[v], at, ok)
 			}
 		}
 		out = append(out, fmt.Sprint(v))
 	}
-	front, some := p.Front()
-	back, _ := p.Back()
+	front, some := d.Front()
+	back, _ := d.Back()
 	if some != (len(out) > 0) || some && (fmt.Sprint(front) != out[0] || fmt.Sprint(back) != out[len(out)-1]) {
 		return "", fmt.Errorf("Front is %v, Back is %v of %v", front, back, out)
 	}
 	for _, i := range []int{-1, len(out), len(out) + 1} {
-		if v, ok := p.Get(i); ok {
+		if v, ok := d.Get(i); ok {
 			return "", fmt.Errorf("Get(%d) returns %v for a position out of range", i, v)
 		}
 	}
-	return formatElements(p, out)
+	return formatElements(d, out)
 }
 
 // defects: 45, 48

@@ -15,30 +15,30 @@ type shutdownHooks struct {
 
 // onShutdown registers f to run when the network is closed, concurrently with the other hooks. f must return promptly
 // once its context is done. The returned function unregisters f.
-func (d *shutdownHooks) onShutdown(f func(context.Context)) (unregister func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	n := d.next
-	d.next++
-	if d.hooks == nil {
-		d.hooks = make(map[int]func(context.Context))
+func (h *shutdownHooks) onShutdown(f func(context.Context)) (unregister func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n := h.next
+	h.next++
+	if h.hooks == nil {
+		h.hooks = make(map[int]func(context.Context))
 	}
-	d.hooks[n] = f
+	h.hooks[n] = f
 	return func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		delete(d.hooks, n)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		delete(h.hooks, n)
 	}
 }
 
 // Close implements node.Service.
-func (d *shutdownHooks) Close(ctx context.Context) error {
+func (h *shutdownHooks) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	var wg sync.WaitGroup
-	for _, f := range d.hooks {
+	for _, f := range h.hooks {
 		wg.Go(func() { f(ctx) })
 	}
 	wg.Wait()

@@ -34,14 +34,14 @@ func withTwoVersions[Old, New any](t *testing.T, old Old, new New, check func(t 
 }
 
 // checkView checks the entries that a program sees, through both All and Get.
-func checkView[V comparable](t *testing.T, who string, m *collections.Map[string, V], want map[string]V) {
+func checkView[V comparable](t *testing.T, name string, m *collections.Map[string, V], want map[string]V) {
 	t.Helper()
 	if got := maps.Collect(m.All()); !maps.Equal(got, want) {
-		t.Errorf("the %s program sees %+v, want %+v", who, got, want)
+		t.Errorf("the %s program sees %+v, want %+v", name, got, want)
 	}
 	for k, v := range want {
 		if got, ok := m.Get(k); !ok || got != v {
-			t.Errorf("the %s program gets %+v, %v for %s, want %+v", who, got, ok, k, v)
+			t.Errorf("the %s program gets %+v, %v for %s, want %+v", name, got, ok, k, v)
 		}
 	}
 }
@@ -288,10 +288,10 @@ func TestIncompatibleTypesAreRejected(t *testing.T) {
 // opaqueID has its own marshaling methods, like most UUID types. Only those methods can encode its zero value.
 type opaqueID [2]byte
 
-func (m opaqueID) MarshalBinary() ([]byte, error) { return m[:], nil }
+func (o opaqueID) MarshalBinary() ([]byte, error) { return o[:], nil }
 
-func (m *opaqueID) UnmarshalBinary(b []byte) error {
-	if copy(m[:], b) != len(b) {
+func (o *opaqueID) UnmarshalBinary(b []byte) error {
+	if copy(o[:], b) != len(b) {
 		return errors.New("want at most two bytes")
 	}
 	return nil

@@ -39,44 +39,44 @@ type updateResult struct {
 	err     error
 }
 
-func (r *updateBatcher) has(key replica.Text) bool {
-	if r.count.Load() == 0 {
+func (b *updateBatcher) has(key replica.Text) bool {
+	if b.count.Load() == 0 {
 		return false
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	_, ok := r.rows[key]
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	_, ok := b.rows[key]
 	return ok
 }
 
 // add queues calls for a row, at the front or at the back. It reports whether the caller must start a goroutine for the
 // row.
-func (r *updateBatcher) add(key replica.Text, front bool, calls ...*updateCall) (first bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	waiting, running := r.rows[key]
-	if r.rows == nil {
-		r.rows = make(map[replica.Text][]*updateCall)
+func (b *updateBatcher) add(key replica.Text, front bool, calls ...*updateCall) (first bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	waiting, running := b.rows[key]
+	if b.rows == nil {
+		b.rows = make(map[replica.Text][]*updateCall)
 	}
 	if front {
 		calls, waiting = waiting, calls
 	}
-	r.rows[key] = append(waiting, calls...)
+	b.rows[key] = append(waiting, calls...)
 	if !running {
-		r.count.Add(1)
+		b.count.Add(1)
 	}
 	return !running
 }
 
 // drain removes and returns the calls that are waiting for a row. If there are none, it unregisters the row.
-func (r *updateBatcher) drain(key replica.Text) []*updateCall {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	waiting := r.rows[key]
-	r.rows[key] = nil
+func (b *updateBatcher) drain(key replica.Text) []*updateCall {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	waiting := b.rows[key]
+	b.rows[key] = nil
 	if len(waiting) == 0 {
-		delete(r.rows, key)
-		r.count.Add(-1)
+		delete(b.rows, key)
+		b.count.Add(-1)
 	}
 	return waiting
 }

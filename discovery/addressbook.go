@@ -71,25 +71,25 @@ func newBookWriter(d *Discovery) *bookWriter {
 }
 
 // UseAddressBook implements [agent.Agent].
-func (d nodeAgent) UseAddressBook(b agent.AddressBook) {
-	if !d.books.add(b) {
+func (na nodeAgent) UseAddressBook(b agent.AddressBook) {
+	if !na.books.add(b) {
 		return
 	}
-	peers, err := d.loadPeers(b)
+	peers, err := na.loadPeers(b)
 	if err != nil {
-		d.log.Warn("failed to read the address book; it will be overwritten", "err", err)
+		na.log.Warn("failed to read the address book; it will be overwritten", "err", err)
 	}
 	if len(peers) == 0 {
 		return
 	}
-	d.neighbors.mu.Lock()
+	na.neighbors.mu.Lock()
 	for _, e := range peers {
-		d.neighbors.contacts.Remember(e.Peer, e.Seen)
+		na.neighbors.contacts.Remember(e.Peer, e.Seen)
 	}
-	d.neighbors.awaitBookLocked(peers)
-	d.neighbors.mu.Unlock()
-	d.neighbors.wake()
-	d.log.Info("dialing peers from the address book", "peers", len(peers))
+	na.neighbors.awaitBookLocked(peers)
+	na.neighbors.mu.Unlock()
+	na.neighbors.wake()
+	na.log.Info("dialing peers from the address book", "peers", len(peers))
 }
 
 // add registers a book. It returns false if the book is already registered.

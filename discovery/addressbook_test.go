@@ -23,34 +23,34 @@ type memBook struct {
 	hang   chan struct{} // if not nil, SavePeers blocks on it
 }
 
-func (p *memBook) LoadPeers(id.ID) ([]byte, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.data, nil
+func (b *memBook) LoadPeers(id.ID) ([]byte, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.data, nil
 }
 
-func (p *memBook) SavePeers(_ id.ID, data []byte) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.hang != nil {
-		<-p.hang
+func (b *memBook) SavePeers(_ id.ID, data []byte) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.hang != nil {
+		<-b.hang
 	}
-	p.writes++
-	if p.err == nil {
-		p.data = bytes.Clone(data)
+	b.writes++
+	if b.err == nil {
+		b.data = bytes.Clone(data)
 	}
-	return p.err
+	return b.err
 }
 
 // state returns the content and the number of writes.
-func (p *memBook) state() (text string, writes int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return string(p.data), p.writes
+func (b *memBook) state() (text string, writes int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return string(b.data), b.writes
 }
 
-func (p *memBook) has(n *testNode) bool {
-	text, _ := p.state()
+func (b *memBook) has(n *testNode) bool {
+	text, _ := b.state()
 	return strings.Contains(text, n.host.Addr().String())
 }
 

@@ -9,10 +9,10 @@ import (
 )
 
 // offlineEntry returns the signed entry of a peer that does not run on the simulated network.
-func (w *simNetwork) offlineEntry(t *testing.T, n int, tags ...string) SignedPeerEntry {
+func (sn *simNetwork) offlineEntry(t *testing.T, n int, tags ...string) SignedPeerEntry {
 	t.Helper()
 	key := numberedKey(n)
-	e := newEntry(w.network, PeerAddr{ID: id.PeerIDOf(key), Addrs: []string{"/memory/0"}}, time.Now().UnixMilli())
+	e := newEntry(sn.network, PeerAddr{ID: id.PeerIDOf(key), Addrs: []string{"/memory/0"}}, time.Now().UnixMilli())
 	e, err := e.WithTags(tags...)
 	if err != nil {
 		t.Fatal(err)

@@ -18,15 +18,15 @@ type blockingHost struct {
 	fail    chan struct{}          // closed to release the dials
 }
 
-func (s *blockingHost) Connect(ctx context.Context, addr PeerAddr) error {
-	if to := s.to.Load(); to == nil || addr.ID != *to {
-		return s.Host.Connect(ctx, addr)
+func (h *blockingHost) Connect(ctx context.Context, addr PeerAddr) error {
+	if to := h.to.Load(); to == nil || addr.ID != *to {
+		return h.Host.Connect(ctx, addr)
 	}
 	select {
-	case s.blocked <- struct{}{}:
+	case h.blocked <- struct{}{}:
 	default:
 	}
-	<-s.fail
+	<-h.fail
 	return fmt.Errorf("test: %w", transport.ErrUnreachable)
 }
 

@@ -17,11 +17,11 @@ import (
 func (d *Discovery) ExpiresAt(p PeerInfo) time.Time { return p.SeenAt().Add(d.cfg.PurgeAfter) }
 
 // ExitedLocally implements [agent.Agent].
-func (d nodeAgent) ExitedLocally(p PeerAddr) bool {
-	if d.registry == nil || len(d.registry.regs) == 0 || !allOnLoopback(p.Addrs) || d.host.Connected(p.ID) {
+func (na nodeAgent) ExitedLocally(p PeerAddr) bool {
+	if na.registry == nil || len(na.registry.regs) == 0 || !allOnLoopback(p.Addrs) || na.host.Connected(p.ID) {
 		return false
 	}
-	for _, reg := range d.registry.regs {
+	for _, reg := range na.registry.regs {
 		if f, ok := reg.Find(p.ID); ok && !f.Exited() {
 			return false
 		}
@@ -72,28 +72,28 @@ func (c ContactStatus) problem() reason.Reason {
 	if c.Err == nil {
 		return reason.Reason{}
 	}
-	who := c.Name()
+	name := c.Name()
 	if isDNSError(c.Err) {
-		return reason.Newf(status.CodeContactUnresolved, "cannot resolve the host name of %s: check its spelling and the DNS of this host", who)
+		return reason.Newf(status.CodeContactUnresolved, "cannot resolve the host name of %s: check its spelling and the DNS of this host", name)
 	}
 	if other, ok := errors.AsType[*transport.OtherPeerError](c.Err); ok {
-		return reason.Newf(status.CodeContactWrongNode, "a different node listens at the address of %s: %s", who, other.Peer.Short())
+		return reason.Newf(status.CodeContactWrongNode, "a different node listens at the address of %s: %s", name, other.Peer.Short())
 	}
 	closed, _ := errors.AsType[*link.CloseError](c.Err)
-	switch why := c.Refusal(); {
-	case why == "" && platform.IsConnRefused(c.Err):
-		return reason.New(status.CodeContactNotListening, "no node listens at "+who)
-	case why == "":
-		return reason.New(status.CodeContactUnresponsive, who+" does not respond")
+	switch cause := c.Refusal(); {
+	case cause == "" && platform.IsConnRefused(c.Err):
+		return reason.New(status.CodeContactNotListening, "no node listens at "+name)
+	case cause == "":
+		return reason.New(status.CodeContactUnresponsive, name+" does not respond")
 	case closed.Code == link.CodeDifferentNetwork:
-		return reason.New(status.CodeNetworkMismatch, who+" "+otherNetworkNote)
+		return reason.New(status.CodeNetworkMismatch, name+" "+otherNetworkNote)
 	case closed.Code == link.CodeBadProof:
-		return reason.New(status.CodeSecretMismatch, who+" has another network secret: all nodes need the same secret, or none")
+		return reason.New(status.CodeSecretMismatch, name+" has another network secret: all nodes need the same secret, or none")
 	case closed.Code == link.CodeSupplanted:
-		return reason.New(status.CodeDuplicateKey, who+" rejects this node: another node runs with this node's key")
+		return reason.New(status.CodeDuplicateKey, name+" rejects this node: another node runs with this node's key")
 	case closed.Remote:
-		return reason.New(reason.FromLink(closed.Code), who+" rejects this node: "+why)
+		return reason.New(reason.FromLink(closed.Code), name+" rejects this node: "+cause)
 	default:
-		return reason.New(reason.FromLink(closed.Code), who+" is rejected: "+why)
+		return reason.New(reason.FromLink(closed.Code), name+" is rejected: "+cause)
 	}
 }

@@ -249,30 +249,30 @@ func (d *Discovery) startShutdown() bool {
 }
 
 // Close implements [agent.Agent].
-func (d nodeAgent) Close(ctx context.Context) error {
-	if !d.startShutdown() {
-		return d.closeErr
+func (na nodeAgent) Close(ctx context.Context) error {
+	if !na.startShutdown() {
+		return na.closeErr
 	}
-	defer close(d.done)
-	d.stopAccepting()
-	d.books.requestStop(true)
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.DepartureWindow)
+	defer close(na.done)
+	na.stopAccepting()
+	na.books.requestStop(true)
+	ctx, cancel := context.WithTimeout(ctx, na.cfg.DepartureWindow)
 	defer cancel()
-	d.announceDeparture(ctx)
-	d.finishShutdown()
+	na.announceDeparture(ctx)
+	na.finishShutdown()
 	return nil
 }
 
 // Kill implements [agent.Agent].
-func (d nodeAgent) Kill() {
-	if !d.startShutdown() {
+func (na nodeAgent) Kill() {
+	if !na.startShutdown() {
 		return
 	}
-	defer close(d.done)
-	d.stopAccepting()
-	d.books.requestStop(false)
-	d.finishShutdown()
-	d.closeErr = ErrClosed
+	defer close(na.done)
+	na.stopAccepting()
+	na.books.requestStop(false)
+	na.finishShutdown()
+	na.closeErr = ErrClosed
 }
 
 // stopAccepting stops the background loops and rejects new streams. Open streams are not affected.

@@ -55,10 +55,10 @@ func (s *store) duplicateLocked() *DuplicateStatus {
 func (d *Discovery) Contested() bool { return nodeAgent{d}.HasDuplicate() }
 
 // HasDuplicate implements [agent.Agent].
-func (d nodeAgent) HasDuplicate() bool {
-	d.store.mu.Lock()
-	defer d.store.mu.Unlock()
-	return d.store.duplicateLocked() != nil
+func (na nodeAgent) HasDuplicate() bool {
+	na.store.mu.Lock()
+	defer na.store.mu.Unlock()
+	return na.store.duplicateLocked() != nil
 }
 
 // presumeDeadAfter is how long a peer must stay lost before its incarnation is presumed dead, so that an older node

@@ -31,24 +31,24 @@ type firstRound struct {
 }
 
 // FirstRoundPending implements [agent.Agent].
-func (d nodeAgent) FirstRoundPending() string {
+func (na nodeAgent) FirstRoundPending() string {
 	// Check the sources first: a source adds its contacts before it reports that it is done.
 	var pending []string
-	if d.registry != nil && !d.firstRound.registryRead.Load() {
+	if na.registry != nil && !na.firstRound.registryRead.Load() {
 		pending = append(pending, "the same-host registry")
 	}
-	for _, s := range d.sources {
+	for _, s := range na.sources {
 		if !s.firstRoundDone.Load() {
 			pending = append(pending, describeFirstRound(s.Name()))
 		}
 	}
-	ns := d.neighbors
+	ns := na.neighbors
 	ns.mu.Lock()
 	targets := ns.addresses.Untried()
 	for _, p := range ns.contacts.Awaited() {
-		targets = append(targets, d.Describe(p))
+		targets = append(targets, na.Describe(p))
 	}
-	expired := time.Now().After(d.firstRound.deadline)
+	expired := time.Now().After(na.firstRound.deadline)
 	ns.mu.Unlock()
 	if len(targets) > maxPendingShown {
 		targets = []string{humanize.Count(len(targets), "peer")}
@@ -57,13 +57,13 @@ func (d nodeAgent) FirstRoundPending() string {
 		pending = append(pending, "the first attempt to reach "+t)
 	}
 	if len(pending) == 0 {
-		d.store.flush() // the caller reads the catalog next
+		na.store.flush() // the caller reads the catalog next
 		return ""
 	}
 	text := strings.Join(pending, " and ")
 	if expired {
-		d.firstRound.warn.Do(func() {
-			d.log.Warn("the first round of discovery timed out; groups are bootstrapped without its result", "pending", text, "after", maxFirstRound)
+		na.firstRound.warn.Do(func() {
+			na.log.Warn("the first round of discovery timed out; groups are bootstrapped without its result", "pending", text, "after", maxFirstRound)
 		})
 		return ""
 	}

@@ -59,9 +59,9 @@ func newSimNetwork(t *testing.T) *simNetwork {
 }
 
 // newKey returns a key that has not been used on this network yet.
-func (w *simNetwork) newKey() ed25519.PrivateKey {
-	w.keys++
-	return keyOf(w.keys)
+func (sn *simNetwork) newKey() ed25519.PrivateKey {
+	sn.keys++
+	return keyOf(sn.keys)
 }
 
 func keyOf(n byte) ed25519.PrivateKey {
@@ -109,19 +109,19 @@ type nodeOptions struct {
 	wrap      func(transport.Host) transport.Host
 }
 
-func (w *simNetwork) start(o nodeOptions) *testNode {
-	w.t.Helper()
+func (sn *simNetwork) start(o nodeOptions) *testNode {
+	sn.t.Helper()
 	if o.key == nil {
-		o.key = w.newKey()
+		o.key = sn.newKey()
 	}
 	if o.network.IsZero() {
-		o.network = w.network
+		o.network = sn.network
 	}
-	host, err := w.fabric.NewHost(transport.Config{
+	host, err := sn.fabric.NewHost(transport.Config{
 		Network: o.network, Key: o.key, Clock: o.clock, Secret: o.secret, Versions: o.versions, Listen: slices.DeleteFunc([]string{o.listen}, func(a string) bool { return a == "" }),
 	})
 	if err != nil {
-		w.t.Fatal(err)
+		sn.t.Fatal(err)
 	}
 	if o.wrap != nil {
 		host = o.wrap(host)
@@ -136,40 +136,40 @@ func (w *simNetwork) start(o nodeOptions) *testNode {
 		Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	}, o.Config)
 	if err != nil {
-		w.t.Fatal(err)
+		sn.t.Fatal(err)
 	}
 	n := &testNode{nodeAgent{d}, host, o.key, log}
-	w.t.Cleanup(n.stop)
+	sn.t.Cleanup(n.stop)
 	return n
 }
 
 // node starts a default node.
-func (w *simNetwork) node(bootstrap ...*testNode) *testNode {
-	w.t.Helper()
-	return w.start(nodeOptions{bootstrap: bootstrap})
+func (sn *simNetwork) node(bootstrap ...*testNode) *testNode {
+	sn.t.Helper()
+	return sn.start(nodeOptions{bootstrap: bootstrap})
 }
 
 // nodes starts n nodes, with the first node as the bootstrap peer of the others, and waits until their catalogs
 // converge.
-func (w *simNetwork) nodes(n int, o nodeOptions) []*testNode {
-	w.t.Helper()
-	out := []*testNode{w.start(o)}
+func (sn *simNetwork) nodes(n int, o nodeOptions) []*testNode {
+	sn.t.Helper()
+	out := []*testNode{sn.start(o)}
 	o.bootstrap = append(o.bootstrap, out[0])
 	for len(out) < n {
-		out = append(out, w.start(o))
+		out = append(out, sn.start(o))
 	}
-	waitConverged(w.t, 10*time.Second, out...)
+	waitConverged(sn.t, 10*time.Second, out...)
 	return out
 }
 
 // rawHost opens a host without discovery, for tests that send frames directly.
-func (w *simNetwork) rawHost(key ed25519.PrivateKey) transport.Host {
-	w.t.Helper()
-	h, err := w.fabric.NewHost(transport.Config{Network: w.network, Key: key})
+func (sn *simNetwork) rawHost(key ed25519.PrivateKey) transport.Host {
+	sn.t.Helper()
+	h, err := sn.fabric.NewHost(transport.Config{Network: sn.network, Key: key})
 	if err != nil {
-		w.t.Fatal(err)
+		sn.t.Fatal(err)
 	}
-	w.t.Cleanup(func() { h.Close() })
+	sn.t.Cleanup(func() { h.Close() })
 	return h
 }
 
@@ -245,10 +245,10 @@ func (n *testNode) recordEvents(t *testing.T) *eventRecorder {
 }
 
 // count returns the number of matching events.
-func (l *eventRecorder) count(match func(Event) bool) (n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range l.events {
+func (r *eventRecorder) count(match func(Event) bool) (n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.events {
 		if match(e) {
 			n++
 		}
@@ -257,13 +257,13 @@ func (l *eventRecorder) count(match func(Event) bool) (n int) {
 }
 
 // waitFor waits for an event of the given kind about a node, and returns it.
-func (l *eventRecorder) waitFor(t *testing.T, within time.Duration, kind EventKind, about *testNode) Event {
+func (r *eventRecorder) waitFor(t *testing.T, within time.Duration, kind EventKind, about *testNode) Event {
 	t.Helper()
 	var out Event
 	eventually(t, within, fmt.Sprintf("%v %v", kind, about.self.Short()), func() bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for _, e := range l.events {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		for _, e := range r.events {
 			if e.Kind == kind && e.Peer == about.self {
 				out = e
 				return true
@@ -275,16 +275,16 @@ func (l *eventRecorder) waitFor(t *testing.T, within time.Duration, kind EventKi
 }
 
 // clear discards the recorded events.
-func (l *eventRecorder) clear() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.events, l.times = nil, nil
+func (r *eventRecorder) clear() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.events, r.times = nil, nil
 }
 
-func (l *eventRecorder) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return fmt.Sprint(l.events)
+func (r *eventRecorder) String() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return fmt.Sprint(r.events)
 }
 
 // logBuffer captures log output. It is safe for concurrent use.

@@ -26,10 +26,10 @@ type attacker struct {
 	self PeerID
 }
 
-func (w *simNetwork) attacker(t *testing.T) *attacker {
-	key := w.newKey()
-	h := w.rawHost(key)
-	return &attacker{t, w, h, key, h.ID()}
+func (sn *simNetwork) attacker(t *testing.T) *attacker {
+	key := sn.newKey()
+	h := sn.rawHost(key)
+	return &attacker{t, sn, h, key, h.ID()}
 }
 
 // entry returns the attacker's signed entry after applying change.

@@ -33,16 +33,16 @@ func newLocalEntry(start, now int64) *localEntry {
 	return &localEntry{sem: make(chan struct{}, 1), changed: make(chan struct{}, 1), start: start, since: now}
 }
 
-func (o *localEntry) lock()   { o.sem <- struct{}{} }
-func (o *localEntry) unlock() { <-o.sem }
+func (e *localEntry) lock()   { e.sem <- struct{}{} }
+func (e *localEntry) unlock() { <-e.sem }
 
 // timestamp returns the time to use in versions and heartbeats. It is the incarnation plus the elapsed time, so changes
 // to the wall clock do not affect it.
-func (o *localEntry) timestamp(now int64) int64 { return o.start + now - o.since }
+func (e *localEntry) timestamp(now int64) int64 { return e.start + now - e.since }
 
-func (o *localEntry) announce() {
+func (e *localEntry) announce() {
 	select {
-	case o.changed <- struct{}{}:
+	case e.changed <- struct{}{}:
 	default:
 	}
 }
@@ -126,28 +126,28 @@ func onlyOfClass(all []tickets.Ticket, t tickets.Ticket) bool {
 }
 
 // AddGroup and the following methods implement [agent.Agent].
-func (d nodeAgent) AddGroup(group id.ID, name string) error {
-	return d.updateLocal("add a group", addNamed(fieldGroups, withName(group, name)))
+func (na nodeAgent) AddGroup(group id.ID, name string) error {
+	return na.updateLocal("add a group", addNamed(fieldGroups, withName(group, name)))
 }
 
-func (d nodeAgent) RemoveGroups(groups ...id.ID) error {
-	return d.updateLocal("remove groups", removeIDs(fieldGroups, groups))
+func (na nodeAgent) RemoveGroups(groups ...id.ID) error {
+	return na.updateLocal("remove groups", removeIDs(fieldGroups, groups))
 }
 
-func (d nodeAgent) AddStream(stream id.ID, name string) error {
-	return d.updateLocal("add a stream", addNamed(fieldStreams, withName(stream, name)))
+func (na nodeAgent) AddStream(stream id.ID, name string) error {
+	return na.updateLocal("add a stream", addNamed(fieldStreams, withName(stream, name)))
 }
 
-func (d nodeAgent) RemoveStreams(streams ...id.ID) error {
-	return d.updateLocal("remove streams", removeIDs(fieldStreams, streams))
+func (na nodeAgent) RemoveStreams(streams ...id.ID) error {
+	return na.updateLocal("remove streams", removeIDs(fieldStreams, streams))
 }
 
-func (d nodeAgent) AddFunction(function id.ID, name string) error {
-	return d.updateLocal("add a function", addNamed(fieldFunctions, withName(function, name)))
+func (na nodeAgent) AddFunction(function id.ID, name string) error {
+	return na.updateLocal("add a function", addNamed(fieldFunctions, withName(function, name)))
 }
 
-func (d nodeAgent) RemoveFunctions(functions ...id.ID) error {
-	return d.updateLocal("remove functions", removeIDs(fieldFunctions, functions))
+func (na nodeAgent) RemoveFunctions(functions ...id.ID) error {
+	return na.updateLocal("remove functions", removeIDs(fieldFunctions, functions))
 }
 
 // updateLocal applies an edit to the local entry, signs and publishes the result, and schedules its announcement.

@@ -31,8 +31,8 @@ func newMeasurements() *measurements {
 }
 
 // Measure implements [agent.Agent].
-func (d nodeAgent) Measure(peers []PeerID) {
-	m := d.measurements
+func (na nodeAgent) Measure(peers []PeerID) {
+	m := na.measurements
 	m.mu.Lock()
 	m.wanted = append(m.wanted[:0], peers[:min(len(peers), maxMeasurements)]...)
 	m.mu.Unlock()

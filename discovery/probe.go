@@ -60,18 +60,18 @@ func (d *Discovery) sampleRTT(p PeerID) {
 }
 
 // ObserveRTT implements [agent.Agent].
-func (d nodeAgent) ObserveRTT(p PeerID, rtt time.Duration) {
-	if d.closed() {
+func (na nodeAgent) ObserveRTT(p PeerID, rtt time.Duration) {
+	if na.closed() {
 		return
 	}
-	d.store.change(func(c *catalog.Core, now int64) urgency {
+	na.store.change(func(c *catalog.Core, now int64) urgency {
 		if rtt < 0 || c.Get(p) == nil {
 			return flushNone
 		}
-		before, measured := d.store.rtt[p].Known()
-		d.store.rtt.Add(p, rtt)
-		after, _ := d.store.rtt[p].Known()
-		max := d.cfg.MaxRTT
+		before, measured := na.store.rtt[p].Known()
+		na.store.rtt.Add(p, rtt)
+		after, _ := na.store.rtt[p].Known()
+		max := na.cfg.MaxRTT
 		if !measured || max > 0 && (before > max) != (after > max) {
 			return flushSoon
 		}

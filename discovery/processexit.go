@@ -25,22 +25,22 @@ type peerInstance struct {
 }
 
 // onConnected notifies the registry loop of a connection to a peer that may run on this host.
-func (s *hostRegistry) onConnected(l peerInstance) {
-	if s == nil {
+func (r *hostRegistry) onConnected(l peerInstance) {
+	if r == nil {
 		return
 	}
 	select {
-	case s.arrived <- l:
+	case r.arrived <- l:
 	default: // the next registry poll finds the peer
 	}
 }
 
 // watchPeer watches the peer's process if the registry lists it. It reports whether the registry has this incarnation
 // or a later incarnation.
-func (s *hostRegistry) watchPeer(l peerInstance) (found bool) {
-	for _, reg := range s.regs {
+func (r *hostRegistry) watchPeer(l peerInstance) (found bool) {
+	for _, reg := range r.regs {
 		if f, ok := reg.Find(l.peer); ok {
-			s.watchProcess(f)
+			r.watchProcess(f)
 			found = found || f.Incarnation >= int64(l.incarnation) // otherwise the file is from an earlier run
 		}
 	}
@@ -48,15 +48,15 @@ func (s *hostRegistry) watchPeer(l peerInstance) (found bool) {
 }
 
 // watchProcess starts a goroutine that waits for the process of a connected peer to exit.
-func (s *hostRegistry) watchProcess(f local.Entry) {
+func (r *hostRegistry) watchProcess(f local.Entry) {
 	l := peerInstance{f.Addr.ID, transport.Incarnation(f.Incarnation)}
-	if l.incarnation == 0 || !f.Watchable() || !s.d.host.Connected(l.peer) || !s.exits.add(l) {
+	if l.incarnation == 0 || !f.Watchable() || !r.d.host.Connected(l.peer) || !r.exits.add(l) {
 		return
 	}
-	s.d.loops.Go(func() {
-		defer s.exits.remove(l)
-		if f.AwaitExit(s.d.loopCtx) {
-			s.d.onProcessExit(l)
+	r.d.loops.Go(func() {
+		defer r.exits.remove(l)
+		if f.AwaitExit(r.d.loopCtx) {
+			r.d.onProcessExit(l)
 		}
 	})
 }

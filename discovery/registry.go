@@ -134,19 +134,19 @@ func (d *Discovery) runRegistry() {
 
 // poll ensures that this node's file exists in every directory, rewriting it if republish is true, and lists the other
 // nodes.
-func (s *hostRegistry) poll(republish bool) {
-	for i, reg := range s.regs {
+func (r *hostRegistry) poll(republish bool) {
+	for i, reg := range r.regs {
 		var publishErr error
-		if !s.d.env.Unlisted && (republish || !reg.Touch()) {
-			publishErr = reg.Publish(s.d.localAddr(), int64(s.d.host.Incarnation()))
+		if !r.d.env.Unlisted && (republish || !reg.Touch()) {
+			publishErr = reg.Publish(r.d.localAddr(), int64(r.d.host.Incarnation()))
 		}
 		found, err := reg.List()
-		s.setDirError(i, errors.Join(publishErr, err))
+		r.setDirError(i, errors.Join(publishErr, err))
 		for _, f := range found {
-			s.watchProcess(f)
-			s.d.addDiscovered(f.Addr)
-			if !s.d.firstRound.registryRead.Load() {
-				s.d.neighbors.await(f.Addr.ID)
+			r.watchProcess(f)
+			r.d.addDiscovered(f.Addr)
+			if !r.d.firstRound.registryRead.Load() {
+				r.d.neighbors.await(f.Addr.ID)
 			}
 		}
 	}
@@ -154,93 +154,93 @@ func (s *hostRegistry) poll(republish bool) {
 
 // setDirError records whether a directory is usable, and logs each transition. A user's runtime directory is removed at
 // logout; the node then continues with the other directory.
-func (s *hostRegistry) setDirError(i int, err error) {
-	s.mu.Lock()
-	before := s.errs[i]
-	s.errs[i] = err
-	none := !slices.Contains(s.errs, nil)
-	s.mu.Unlock()
+func (r *hostRegistry) setDirError(i int, err error) {
+	r.mu.Lock()
+	before := r.errs[i]
+	r.errs[i] = err
+	none := !slices.Contains(r.errs, nil)
+	r.mu.Unlock()
 	switch {
 	case (before == nil) == (err == nil):
 	case err == nil:
-		s.d.log.Info("a same-host registry directory is usable again", "dir", s.regs[i].Path())
+		r.d.log.Info("a same-host registry directory is usable again", "dir", r.regs[i].Path())
 	case none:
-		s.d.log.Warn("same-host registry not used because no directory is usable; retrying", "err", err)
+		r.d.log.Warn("same-host registry not used because no directory is usable; retrying", "err", err)
 	default:
-		s.d.log.Info("a same-host registry directory has become unusable; using the other directory", "err", err)
+		r.d.log.Info("a same-host registry directory has become unusable; using the other directory", "err", err)
 	}
 }
 
 // notifyAddrsChanged signals that the node's addresses or incarnation changed.
-func (s *hostRegistry) notifyAddrsChanged() {
-	if s == nil {
+func (r *hostRegistry) notifyAddrsChanged() {
+	if r == nil {
 		return
 	}
 	select {
-	case s.addrsChanged <- struct{}{}:
+	case r.addrsChanged <- struct{}{}:
 	default:
 	}
 }
 
 // onAttempt reports the result of dialing a contact, which may have come from the registry.
-func (s *hostRegistry) onAttempt(p PeerID, err error) {
-	if s == nil || err == nil {
+func (r *hostRegistry) onAttempt(p PeerID, err error) {
+	if r == nil || err == nil {
 		return
 	}
 	select {
-	case s.missing <- p:
+	case r.missing <- p:
 	default: // the next failure is reported instead
 	}
 }
 
 // close removes this node from the registry. The registry loop must have been stopped.
-func (s *hostRegistry) close() {
-	if s == nil {
+func (r *hostRegistry) close() {
+	if r == nil {
 		return
 	}
-	<-s.stopped
-	for _, reg := range s.regs {
+	<-r.stopped
+	for _, reg := range r.regs {
 		if err := reg.Withdraw(); err != nil {
-			s.d.log.Warn("failed to remove this node from the same-host registry", "err", err)
+			r.d.log.Warn("failed to remove this node from the same-host registry", "err", err)
 		}
 	}
 }
 
 // abandon withdraws from the registry if startup fails before the loop has started.
-func (s *hostRegistry) abandon() {
-	if s == nil {
+func (r *hostRegistry) abandon() {
+	if r == nil {
 		return
 	}
-	for _, reg := range s.regs {
+	for _, reg := range r.regs {
 		reg.Withdraw() // a leftover file blocks other processes only until this process exits
 	}
-	s.release()
+	r.release()
 }
 
 // release allows other processes to use this identity. Nothing may be published afterward.
-func (s *hostRegistry) release() {
-	if s == nil {
+func (r *hostRegistry) release() {
+	if r == nil {
 		return
 	}
-	for _, reg := range s.regs {
+	for _, reg := range r.regs {
 		reg.Release()
 	}
 }
 
-func (s *hostRegistry) status() RegistryStatus {
-	if s == nil {
+func (r *hostRegistry) status() RegistryStatus {
+	if r == nil {
 		return RegistryStatus{}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	var usable []string
-	for i, err := range s.errs {
+	for i, err := range r.errs {
 		if err == nil {
-			usable = append(usable, s.dirs[i])
+			usable = append(usable, r.dirs[i])
 		}
 	}
 	if len(usable) == 0 {
-		return RegistryStatus{Dirs: slices.Clone(s.dirs), Err: errors.Join(s.errs...)}
+		return RegistryStatus{Dirs: slices.Clone(r.dirs), Err: errors.Join(r.errs...)}
 	}
 	return RegistryStatus{Dirs: usable}
 }

@@ -32,18 +32,18 @@ func isRejection(code link.Code) bool {
 
 // onRejected records that a peer rejected this node. An unknown protocol implies an incompatible release, because every
 // release serves some version of the discovery protocols.
-func (d *Discovery) onRejected(p PeerID, why *link.CloseError) {
+func (d *Discovery) onRejected(p PeerID, cause *link.CloseError) {
 	s := d.store
 	s.mu.Lock()
-	s.rejectedByPeers[why.Code.Label()]++
-	warn := why.Code != link.CodeOverloaded && s.shouldWarnLocked("rejected by "+why.Code.Label())
+	s.rejectedByPeers[cause.Code.Label()]++
+	warn := cause.Code != link.CodeOverloaded && s.shouldWarnLocked("rejected by "+cause.Code.Label())
 	s.mu.Unlock()
 	switch {
 	case !warn:
-	case why.Code == link.CodeUnknownProtocol:
-		d.log.Warn("a peer runs an incompatible release of mosaik: update the older program", "peer", p, "reason", why.Reason())
+	case cause.Code == link.CodeUnknownProtocol:
+		d.log.Warn("a peer runs an incompatible release of mosaik: update the older program", "peer", p, "reason", cause.Reason())
 	default:
-		d.log.Warn("rejected by a peer", "peer", p, "reason", why.Reason())
+		d.log.Warn("rejected by a peer", "peer", p, "reason", cause.Reason())
 	}
 }
 

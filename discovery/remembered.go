@@ -10,22 +10,22 @@ import (
 )
 
 // SetExpectedMembers implements [agent.Agent].
-func (d nodeAgent) SetExpectedMembers(group id.ID, members []PeerID) {
+func (na nodeAgent) SetExpectedMembers(group id.ID, members []PeerID) {
 	addrs := make([]PeerAddr, 0, len(members))
 	for _, p := range members {
-		if p == d.self {
+		if p == na.self {
 			continue
 		}
 		a := PeerAddr{ID: p}
-		if r := d.store.record(p); r != nil {
+		if r := na.store.record(p); r != nil {
 			a = PeerEntry{r.Entry}.Addr()
 		}
 		addrs = append(addrs, a)
 	}
-	d.neighbors.mu.Lock()
-	d.neighbors.contacts.SetMembers(group, addrs)
-	d.neighbors.mu.Unlock()
-	d.neighbors.wake()
+	na.neighbors.mu.Lock()
+	na.neighbors.contacts.SetMembers(group, addrs)
+	na.neighbors.mu.Unlock()
+	na.neighbors.wake()
 }
 
 // remember adds expired peers to the contacts, so that the node keeps dialing them.

@@ -98,10 +98,10 @@ func TestManyNodesConvergeFromOneSeed(t *testing.T) {
 }
 
 // numberedHost opens a host at the i-th fixed address.
-func (w *simNetwork) numberedHost(key ed25519.PrivateKey, i int) transport.Host {
-	h, err := w.fabric.NewHost(transport.Config{Network: w.network, Key: key, Listen: []string{"/memory/" + strconv.Itoa(1_000_000+i)}})
+func (sn *simNetwork) numberedHost(key ed25519.PrivateKey, i int) transport.Host {
+	h, err := sn.fabric.NewHost(transport.Config{Network: sn.network, Key: key, Listen: []string{"/memory/" + strconv.Itoa(1_000_000+i)}})
 	if err != nil {
-		w.t.Fatal(err)
+		sn.t.Fatal(err)
 	}
 	return h
 }

@@ -48,14 +48,14 @@ func newScoreboard() *scoreboard {
 }
 
 // getLocked returns a peer's score, creating it if necessary.
-func (c *scoreboard) getLocked(p PeerID, now time.Time) *peerScore {
-	r := c.peers[p]
+func (s *scoreboard) getLocked(p PeerID, now time.Time) *peerScore {
+	r := s.peers[p]
 	if r == nil {
-		if len(c.peers) >= maxScores {
-			c.evictOldest()
+		if len(s.peers) >= maxScores {
+			s.evictOldest()
 		}
 		r = &peerScore{serves: rate.NewLimiter(serveRate, serveBurst)}
-		c.peers[p] = r
+		s.peers[p] = r
 	}
 	if now.Sub(r.last) > strikeTTL {
 		r.strikes = 0
@@ -64,22 +64,22 @@ func (c *scoreboard) getLocked(p PeerID, now time.Time) *peerScore {
 	return r
 }
 
-func (c *scoreboard) evictOldest() {
+func (s *scoreboard) evictOldest() {
 	var oldest PeerID
 	var last time.Time
-	for p, r := range c.peers {
+	for p, r := range s.peers {
 		if last.IsZero() || r.last.Before(last) {
 			oldest, last = p, r.last
 		}
 	}
-	delete(c.peers, oldest)
+	delete(s.peers, oldest)
 }
 
 // strike records a violation and reports whether the peer should be banned.
-func (c *scoreboard) strike(p PeerID, now time.Time) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	r := c.getLocked(p, now)
+func (s *scoreboard) strike(p PeerID, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.getLocked(p, now)
 	r.strikes++
 	if r.strikes < strikesToBan {
 		return false
@@ -89,10 +89,10 @@ func (c *scoreboard) strike(p PeerID, now time.Time) bool {
 }
 
 // allowSync reports whether the peer's rate limit permits a sync now.
-func (c *scoreboard) allowSync(p PeerID, now time.Time) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.getLocked(p, now).serves.AllowN(now, 1)
+func (s *scoreboard) allowSync(p PeerID, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.getLocked(p, now).serves.AllowN(now, 1)
 }
 
 // Rate limit for warnings about misbehaving peers. Identities are free, so the number of such peers is unbounded.

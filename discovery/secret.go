@@ -47,21 +47,21 @@ func newMismatchTable() *mismatchTable {
 }
 
 // record records a rejected handshake and reports whether to log it.
-func (s *mismatchTable) record(p PeerID, now time.Time) (warn bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.expireLocked(now)
-	k := s.peers[p]
+func (t *mismatchTable) record(p PeerID, now time.Time) (warn bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expireLocked(now)
+	k := t.peers[p]
 	if k == nil {
-		if len(s.peers) >= maxMismatches {
+		if len(t.peers) >= maxMismatches {
 			return false
 		}
 		k = &mismatch{since: now}
-		s.peers[p] = k
+		t.peers[p] = k
 	}
 	k.last = now
 	k.times++
-	if !k.warnedAt.IsZero() && now.Sub(k.warnedAt) < mismatchWarnInterval || !s.warnings.AllowN(now, 1) {
+	if !k.warnedAt.IsZero() && now.Sub(k.warnedAt) < mismatchWarnInterval || !t.warnings.AllowN(now, 1) {
 		return false
 	}
 	k.warnedAt = now
@@ -69,34 +69,34 @@ func (s *mismatchTable) record(p PeerID, now time.Time) (warn bool) {
 }
 
 // forget removes a peer after a successful handshake.
-func (s *mismatchTable) forget(p PeerID) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.peers, p)
+func (t *mismatchTable) forget(p PeerID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.peers, p)
 }
 
-func (s *mismatchTable) expireLocked(now time.Time) {
-	for p, k := range s.peers {
+func (t *mismatchTable) expireLocked(now time.Time) {
+	for p, k := range t.peers {
 		if now.Sub(k.last) > mismatchTTL {
-			delete(s.peers, p)
+			delete(t.peers, p)
 		}
 	}
 }
 
 // count returns the number of tracked peers. If the result is maxMismatches, there may be more.
-func (s *mismatchTable) count(now time.Time) int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.expireLocked(now)
-	return len(s.peers)
+func (t *mismatchTable) count(now time.Time) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expireLocked(now)
+	return len(t.peers)
 }
 
-func (s *mismatchTable) status(now time.Time) []StrangerStatus {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.expireLocked(now)
+func (t *mismatchTable) status(now time.Time) []StrangerStatus {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expireLocked(now)
 	var out []StrangerStatus
-	for p, k := range s.peers {
+	for p, k := range t.peers {
 		out = append(out, StrangerStatus{p, k.since, k.last, k.times})
 	}
 	slices.SortFunc(out, func(a, b StrangerStatus) int { return cmp.Or(a.Since.Compare(b.Since), a.Peer.Compare(b.Peer)) })
@@ -129,8 +129,8 @@ func (c *connMonitor) drainRejected() map[PeerID]transport.Event {
 }
 
 // SecretMismatches implements [agent.Agent].
-func (d nodeAgent) SecretMismatches() (out []agent.SecretMismatch) {
-	for _, s := range d.mismatches.status(time.Now()) {
+func (na nodeAgent) SecretMismatches() (out []agent.SecretMismatch) {
+	for _, s := range na.mismatches.status(time.Now()) {
 		out = append(out, agent.SecretMismatch(s))
 	}
 	return out

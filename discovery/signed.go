@@ -55,15 +55,15 @@ func (s *SignedPeerEntry) UnmarshalBinary(data []byte) error {
 }
 
 // MarshalEntry implements [agent.Agent].
-func (d nodeAgent) MarshalEntry() []byte { return d.MeSigned().s.Append(nil) }
+func (na nodeAgent) MarshalEntry() []byte { return na.MeSigned().s.Append(nil) }
 
 // ApplyEntry implements [agent.Agent].
-func (d nodeAgent) ApplyEntry(data []byte) error {
+func (na nodeAgent) ApplyEntry(data []byte) error {
 	var e SignedPeerEntry
 	if err := e.UnmarshalBinary(data); err != nil {
 		return err
 	}
-	if d.Feed(e) == FeedInvalid {
+	if na.Feed(e) == FeedInvalid {
 		return ErrClosed // the entry is valid, so no other cause is left
 	}
 	return nil

@@ -16,13 +16,13 @@ type channelSource struct {
 	err       error
 }
 
-func (b *channelSource) Name() string { return "board" }
+func (s *channelSource) Name() string { return "board" }
 
-func (b *channelSource) Run(ctx context.Context, node agent.Node) {
-	node.SetError(b.err)
+func (s *channelSource) Run(ctx context.Context, node agent.Node) {
+	node.SetError(s.err)
 	select {
-	case b.announced <- node.Self():
-	case a := <-b.announced:
+	case s.announced <- node.Self():
+	case a := <-s.announced:
 		node.Found(a)
 	case <-ctx.Done():
 	}

@@ -286,7 +286,7 @@ func (s Status) String() string {
 	for _, list := range []struct {
 		what   string
 		counts map[string]uint64
-	}{{"refused here", s.Refused}, {"refused by peers", s.RefusedBy}} {
+	}{{"rejected here", s.Refused}, {"rejected by peers", s.RefusedBy}} {
 		for _, reason := range slices.Sorted(maps.Keys(list.counts)) {
 			fmt.Fprintf(&b, "%s: %s %d\n", list.what, reason, list.counts[reason])
 		}

@@ -23,9 +23,9 @@ func startStopwatch() stopwatch {
 }
 
 // elapsed returns the time since the start, excluding CPU wait time.
-func (c stopwatch) elapsed() time.Duration {
+func (s stopwatch) elapsed() time.Duration {
 	ran, queued := schedStats()
-	return max(time.Since(c.startedAt)-(queued-c.queued), ran-c.ran)
+	return max(time.Since(s.startedAt)-(queued-s.queued), ran-s.ran)
 }
 
 // schedStats returns the total time that this process's threads have run and have waited for a CPU, divided by

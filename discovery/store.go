@@ -283,11 +283,11 @@ func (s *store) discoveredLocked(r *catalog.Record) {
 	s.metrics.discovered.Inc()
 }
 
-func (s *store) departedLocked(r *catalog.Record, why DepartReason) {
+func (s *store) departedLocked(r *catalog.Record, reason DepartReason) {
 	p := r.Entry.Peer
 	s.rtt.Remove(p)
-	s.events = append(s.events, Event{Kind: Departed, Peer: p, Entry: PeerEntry{r.Entry}, Reason: why})
-	if why != Removed {
+	s.events = append(s.events, Event{Kind: Departed, Peer: p, Entry: PeerEntry{r.Entry}, Reason: reason})
+	if reason != Removed {
 		s.metrics.departed.Inc()
 	}
 }

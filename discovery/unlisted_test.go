@@ -29,8 +29,8 @@ func TestUnlistedNodeLeavesNoTrace(t *testing.T) {
 		unlisted.stop()
 		time.Sleep(time.Second)
 		for i, n := range nodes {
-			if _, there := n.Catalog().Get(unlisted.self); there || n.Catalog().Len() != 3 {
-				t.Errorf("node %d has %d peers, want 3; lists the unlisted node: %v", i, n.Catalog().Len(), there)
+			if _, found := n.Catalog().Get(unlisted.self); found || n.Catalog().Len() != 3 {
+				t.Errorf("node %d has %d peers, want 3; lists the unlisted node: %v", i, n.Catalog().Len(), found)
 			}
 			if st := n.Status(); st.Tombstones != 0 || len(st.Refused) != 0 {
 				t.Errorf("node %d has noticed the unlisted node: %d tombstones\n%s", i, st.Tombstones, st)

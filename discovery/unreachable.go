@@ -129,9 +129,9 @@ func (d *Discovery) identifyAnnounced(ctx context.Context, source string, site t
 		return d.host.Identify(ctx, site)
 	}
 	done := d.unreachable.startDial(source, site, time.Now())
-	who, err := d.host.Identify(ctx, site)
+	peerID, err := d.host.Identify(ctx, site)
 	done(err)
-	return who, err
+	return peerID, err
 }
 
 // describeUnreachable adds the unreachable addresses to a status. It omits the addresses of this node and of the peers in the
@@ -162,15 +162,15 @@ func (d *Discovery) describeUnreachable(out *Status, c Catalog) {
 }
 
 // OnThisHost implements [agent.Agent].
-func (d nodeAgent) OnThisHost(p PeerAddr) bool {
-	if d.registry != nil {
-		for _, reg := range d.registry.regs {
+func (na nodeAgent) OnThisHost(p PeerAddr) bool {
+	if na.registry != nil {
+		for _, reg := range na.registry.regs {
 			if f, ok := reg.Find(p.ID); ok && !f.Exited() {
 				return true
 			}
 		}
 	}
-	return sameHost(d.host.Addr().Addrs, p.Addrs)
+	return sameHost(na.host.Addr().Addrs, p.Addrs)
 }
 
 // sameHost reports whether a peer has IP addresses other than loopback, and all of them are also this node's. A peer with a

@@ -19,14 +19,14 @@ type dialingSource struct {
 	sites  chan transport.Site
 }
 
-func (a *dialingSource) Name() string { return a.source }
+func (s *dialingSource) Name() string { return s.source }
 
-func (a *dialingSource) Run(ctx context.Context, node agent.Node) {
+func (s *dialingSource) Run(ctx context.Context, node agent.Node) {
 	for {
 		select {
-		case site := <-a.sites:
-			if who, err := node.Identify(ctx, site); err == nil {
-				node.Found(PeerAddr{ID: who, Addrs: site})
+		case site := <-s.sites:
+			if peerID, err := node.Identify(ctx, site); err == nil {
+				node.Found(PeerAddr{ID: peerID, Addrs: site})
 			}
 		case <-ctx.Done():
 			return

@@ -323,7 +323,7 @@ func TestHostileHandler(t *testing.T) {
 			mu.Unlock()
 			f := caller[string, string](t, net.Node(1), "f")
 			got, err := call(t, 30*time.Second, f, "x")
-			if own, is := errors.AsType[*functions.Error](err); c.ok != (err == nil && got == "x") || !c.ok && !errors.Is(err, functions.ErrOutcomeUnknown) && (!is || own.Code != functions.Internal) {
+			if own, found := errors.AsType[*functions.Error](err); c.ok != (err == nil && got == "x") || !c.ok && !errors.Is(err, functions.ErrOutcomeUnknown) && (!found || own.Code != functions.Internal) {
 				t.Errorf("%s: %q, %v", c.what, got, err)
 			}
 			if err := <-ended; c.code != 0 && link.CodeOf(err) != c.code || c.code == 0 && link.CodeOf(err) != link.CodeTimeout {

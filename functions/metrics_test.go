@@ -67,7 +67,7 @@ func TestHandlerMetrics(t *testing.T) {
 				"errors_total not found": 2, "errors_total unknown": 2, "errors_total internal": 1, "calls_failed_total": 5,
 				"calls_running": running, "calls_waiting": waiting,
 			} {
-				if v, there := got["mosaik_functions_handler_"+name]; !there || v != want {
+				if v, found := got["mosaik_functions_handler_"+name]; !found || v != want {
 					t.Errorf("%s is %v, want %v", name, v, want)
 				}
 			}

@@ -39,8 +39,8 @@ func TestNearestIsMeasured(t *testing.T) {
 		defer c.Close()
 		time.Sleep(3 * time.Second)
 		for range 5 {
-			if who, err := c.Call(t.Context(), ""); err != nil || who != others {
-				t.Errorf("handler %d responded, %v; want %d, the nearest", who, err, others)
+			if handler, err := c.Call(t.Context(), ""); err != nil || handler != others {
+				t.Errorf("handler %d responded, %v; want %d, the nearest", handler, err, others)
 			}
 		}
 	})

@@ -49,8 +49,8 @@ func (w *When) wait(ctx context.Context, what string, cond func(int) bool) error
 }
 
 func waitReasonError(c *engine.Caller) error {
-	if why := c.WaitReason(); why != "" {
-		return errors.New(why)
+	if reason := c.WaitReason(); reason != "" {
+		return errors.New(reason)
 	}
 	return nil
 }
@@ -73,8 +73,8 @@ type Status struct {
 
 // Status returns the state of the caller.
 func (c *Caller[Q, R]) Status() Status {
-	why := cmp.Or(c.unary.WaitReason(), c.streams.WaitReason())
+	reason := cmp.Or(c.unary.WaitReason(), c.streams.WaitReason())
 	refused := c.unary.Refusals()
 	maps.Copy(refused, c.streams.Refusals())
-	return Status{Name: c.name, Online: why == "", Reason: why, Handlers: c.Handlers(), Refused: refused}
+	return Status{Name: c.name, Online: reason == "", Reason: reason, Handlers: c.Handlers(), Refused: refused}
 }

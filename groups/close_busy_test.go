@@ -21,15 +21,15 @@ type blockingMachine struct {
 
 func (*blockingMachine) Signature() id.ID { return id.Of("groups test blockingMachine v1") }
 
-func (s *blockingMachine) Apply(_ groups.ApplyContext, wait bool) bool {
-	if wait && s.gate != nil {
-		s.started <- struct{}{}
-		<-s.gate
+func (m *blockingMachine) Apply(_ groups.ApplyContext, wait bool) bool {
+	if wait && m.gate != nil {
+		m.started <- struct{}{}
+		<-m.gate
 	}
 	return wait
 }
 
-func (s *blockingMachine) Query(struct{}) bool { return false }
+func (m *blockingMachine) Query(struct{}) bool { return false }
 
 type blockingGroup = groups.Group[bool, struct{}, bool]
 

@@ -62,9 +62,9 @@ type slowRestorer struct {
 	delay time.Duration
 }
 
-func (d slowRestorer) Restore(r io.Reader) error {
-	time.Sleep(d.delay)
-	return d.snapCounter.Restore(r)
+func (s slowRestorer) Restore(r io.Reader) error {
+	time.Sleep(s.delay)
+	return s.snapCounter.Restore(r)
 }
 
 func joinSlowRestorer(t *testing.T, net *testnet.Sim, i int, key groups.Key, delay time.Duration) *counterGroup {

@@ -54,11 +54,11 @@ func ExampleJoin() {
 	if _, err := inBerlin.Execute(ctx, Move{"apples", 5}); err != nil {
 		log.Fatal(err)
 	}
-	there, err := inTokyo.Query(ctx, "apples", groups.Strong)
+	count, err := inTokyo.Query(ctx, "apples", groups.Strong)
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("apples seen from Tokyo:", there.Value.Left)
+	fmt.Println("apples seen from Tokyo:", count.Value.Left)
 	// Output: apples seen from Tokyo: 5
 }
 

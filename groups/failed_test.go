@@ -188,9 +188,9 @@ func TestFailureIsReportedToOtherMembers(t *testing.T) {
 		_, err = bad.Execute(t.Context(), 13)
 		wantError(t, err, groups.ErrOutcomeUnknown)
 		time.Sleep(5 * time.Minute)
-		const why = "the group failed on that node"
+		const reason = "the group failed on that node"
 		st := good.Status()
-		if len(st.Missing) != 1 || st.Missing[0].Why != why || !strings.Contains(st.Reason, why) {
+		if len(st.Missing) != 1 || st.Missing[0].Why != reason || !strings.Contains(st.Reason, reason) {
 			t.Errorf("missing %v, reason %q", st.Missing, st.Reason)
 		}
 		good.Close()
@@ -199,7 +199,7 @@ func TestFailureIsReportedToOtherMembers(t *testing.T) {
 			if ev.Kind == groups.PeerRefused {
 				t.Errorf("unexpected event: %v", ev)
 			}
-			if ev.Kind == groups.BondDown && ev.Reason == why {
+			if ev.Kind == groups.BondDown && ev.Reason == reason {
 				downs++
 			}
 		}

@@ -203,12 +203,12 @@ type batchRecorder struct {
 
 func newBatchRecorder() *batchRecorder { return new(batchRecorder) }
 
-func (m *batchRecorder) ApplyBatch(ctx groups.ApplyContext, cmds []int64, results []int64) {
-	m.batches++
+func (r *batchRecorder) ApplyBatch(ctx groups.ApplyContext, cmds []int64, results []int64) {
+	r.batches++
 	for i, c := range cmds {
-		m.at = append(m.at, ctx.Index+groups.Index(i))
-		m.amounts = append(m.amounts, c)
-		results[i] = m.Apply(ctx, c)
+		r.at = append(r.at, ctx.Index+groups.Index(i))
+		r.amounts = append(r.amounts, c)
+		results[i] = r.Apply(ctx, c)
 	}
 }
 

@@ -15,20 +15,20 @@ type logBuffer struct {
 	out bytes.Buffer
 }
 
-func (r *logBuffer) Write(p []byte) (int, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.out.Write(p)
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.out.Write(p)
 }
 
-func (r *logBuffer) logger() *slog.Logger { return slog.New(slog.NewJSONHandler(r, nil)) }
+func (b *logBuffer) logger() *slog.Logger { return slog.New(slog.NewJSONHandler(b, nil)) }
 
 // lines returns the records with the given message.
-func (r *logBuffer) lines(t testing.TB, message string) (out []map[string]any) {
+func (b *logBuffer) lines(t testing.TB, message string) (out []map[string]any) {
 	t.Helper()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for raw := range bytes.Lines(r.out.Bytes()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for raw := range bytes.Lines(b.out.Bytes()) {
 		var line map[string]any
 		if err := json.Unmarshal(raw, &line); err != nil {
 			t.Fatal(err)
@@ -41,11 +41,11 @@ func (r *logBuffer) lines(t testing.TB, message string) (out []map[string]any) {
 }
 
 // count returns the number of lines that contain all parts.
-func (r *logBuffer) count(parts ...string) (n int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (b *logBuffer) count(parts ...string) (n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 lines:
-	for line := range strings.Lines(r.out.String()) {
+	for line := range strings.Lines(b.out.String()) {
 		for _, p := range parts {
 			if !strings.Contains(line, p) {
 				continue lines

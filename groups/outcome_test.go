@@ -202,11 +202,11 @@ type panicCounter struct{ counter }
 
 func newPanicCounter() *panicCounter { return new(panicCounter) }
 
-func (b *panicCounter) Apply(ctx groups.ApplyContext, amount int64) int64 {
+func (c *panicCounter) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	if amount == 13 {
 		panic("unlucky")
 	}
-	return b.counter.Apply(ctx, amount)
+	return c.counter.Apply(ctx, amount)
 }
 
 // A panic in Apply fails the group on that node, and does not affect the rest of the program.
@@ -261,12 +261,12 @@ func newStringCounter() *stringCounter { return new(stringCounter) }
 
 func (*stringCounter) Signature() id.ID { return (*counter)(nil).Signature() }
 
-func (w *stringCounter) Apply(_ groups.ApplyContext, s string) int64 {
-	w.n += int64(len(s))
-	return w.n
+func (c *stringCounter) Apply(_ groups.ApplyContext, s string) int64 {
+	c.n += int64(len(s))
+	return c.n
 }
 
-func (w *stringCounter) Query(struct{}) int64 { return w.n }
+func (c *stringCounter) Query(struct{}) int64 { return c.n }
 
 // Members with incompatible commands do not bond, and both report the reason.
 func TestSchemaMismatch(t *testing.T) {

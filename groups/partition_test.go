@@ -31,8 +31,8 @@ func TestRemovedMemberStaysReadable(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		leader := net.Node(lead).Discovery().Describe(net.Node(lead).ID())
-		if why := gs[away].Status().Reason; !strings.Contains(why, leader) || !strings.Contains(why, "not reachable") {
-			t.Errorf("the status does not name the unreachable leader %s: %s", leader, why)
+		if reason := gs[away].Status().Reason; !strings.Contains(reason, leader) || !strings.Contains(reason, "not reachable") {
+			t.Errorf("the status does not name the unreachable leader %s: %s", leader, reason)
 		}
 		net.Heal()
 		for !gs[away].Status().Online {
@@ -57,8 +57,8 @@ func TestReasonNamesUnreachableLeader(t *testing.T) {
 		net.Cut(lead, away)
 		leader := net.Node(lead).Discovery().Describe(net.Node(lead).ID())
 		net.WaitFor("the member names the leader", func() bool {
-			why := gs[away].Status().Reason
-			return strings.Contains(why, leader) && strings.Contains(why, "not reachable")
+			reason := gs[away].Status().Reason
+			return strings.Contains(reason, leader) && strings.Contains(reason, "not reachable")
 		})
 	})
 }

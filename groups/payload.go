@@ -215,16 +215,16 @@ func (r *payloadReader[C]) newReader(header []byte) *commandReader[C] {
 }
 
 // read decodes one command. If it returns an error, every member skips the command.
-func (w *commandReader[C]) read(raw []byte, cmd *C) error {
-	if w.err != nil {
-		return w.err
+func (r *commandReader[C]) read(raw []byte, cmd *C) error {
+	if r.err != nil {
+		return r.err
 	}
-	if w.lossCheck != nil {
-		if err := w.lossCheck.Check(raw); err != nil {
+	if r.lossCheck != nil {
+		if err := r.lossCheck.Check(raw); err != nil {
 			return err
 		}
 	}
-	err := w.decoder.Decode(raw, cmd)
+	err := r.decoder.Decode(raw, cmd)
 	if errors.Is(err, codec.ErrLoss) {
 		panic(fmt.Errorf("this program cannot read a command that the group applies: %w", err))
 	}

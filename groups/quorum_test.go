@@ -29,9 +29,9 @@ func TestQuorumLossIsReported(t *testing.T) {
 			t.Errorf("a call in flight when the other voter was lost: %v", err)
 		}
 		late := join(t, net.Node(2), key)
-		const why = "1 of 2 voters reachable, 2 needed; missing: "
+		const reason = "1 of 2 voters reachable, 2 needed; missing: "
 		for name, g := range map[string]*counterGroup{"the survivor": gs[0], "the newcomer": late} {
-			net.WaitFor(name+" reports the reason", func() bool { return strings.Contains(g.Status().Reason, why) })
+			net.WaitFor(name+" reports the reason", func() bool { return strings.Contains(g.Status().Reason, reason) })
 			time.Sleep(time.Second)
 			st := g.Status()
 			if len(st.Missing) != 1 || st.Missing[0].Peer != gone || time.Since(st.Missing[0].Seen) > time.Minute {
@@ -50,7 +50,7 @@ func TestQuorumLossIsReported(t *testing.T) {
 				"a transfer": g.LeadershipTransfer(t.Context(), net.Node(0).ID()),
 			} {
 				t.Logf("%s: %v", name, err)
-				for _, want := range []string{why, gone.Short(), "not reachable, last seen ", "call Recover"} {
+				for _, want := range []string{reason, gone.Short(), "not reachable, last seen ", "call Recover"} {
 					if err == nil || !strings.Contains(err.Error(), want) {
 						t.Errorf("%s: %s: %v, without %q", name, call, err, want)
 						break

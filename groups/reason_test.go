@@ -16,8 +16,8 @@ func TestStatusMentionsPeersInOtherGroups(t *testing.T) {
 	simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 		a := join(t, net.Node(0), groups.KeyFrom("key"), groups.ExpectMembers(2))
 		net.WaitFor("it waits alone", func() bool {
-			why := a.Status().Reason
-			return strings.Contains(why, "2 of 2 expected members") && !strings.Contains(why, "in others")
+			reason := a.Status().Reason
+			return strings.Contains(reason, "2 of 2 expected members") && !strings.Contains(reason, "in others")
 		})
 		join(t, net.Node(1), groups.KeyFrom("Key"), groups.ExpectMembers(2))
 		net.WaitFor("it reports the peer in another group", func() bool {

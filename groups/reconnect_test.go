@@ -73,19 +73,19 @@ type staticNode struct {
 }
 
 // start starts the node and joins a group of three.
-func (c *staticNode) start(key groups.Key) {
-	c.t.Helper()
-	net, err := mosaik.New(c.t.Context(), "seek", mosaik.WithSeed(c.name), mosaik.WithListen(c.listen),
-		mosaik.WithBootstrap(c.known...), mosaik.WithStorage(c.store), mosaik.WithoutRegistry(),
+func (sn *staticNode) start(key groups.Key) {
+	sn.t.Helper()
+	net, err := mosaik.New(sn.t.Context(), "seek", mosaik.WithSeed(sn.name), mosaik.WithListen(sn.listen),
+		mosaik.WithBootstrap(sn.known...), mosaik.WithStorage(sn.store), mosaik.WithoutRegistry(),
 		func(n *node.Config) error {
-			n.NewHost = c.fabric.NewHost
+			n.NewHost = sn.fabric.NewHost
 			return nil
 		})
 	if err != nil {
-		c.t.Fatal(err)
+		sn.t.Fatal(err)
 	}
-	c.t.Cleanup(func() { net.Close() })
-	c.net, c.group = net, join(c.t, net, key, groups.ExpectMembers(3))
+	sn.t.Cleanup(func() { net.Close() })
+	sn.net, sn.group = net, join(sn.t, net, key, groups.ExpectMembers(3))
 }
 
 // Of three durable voters, the second and third know only the address of the first. The first is killed and the second

@@ -146,8 +146,8 @@ func withLog(store logstore.Store, group id.ID, use func(logstore.Log) error) er
 	}
 	err = errors.Join(use(log), log.Close()) // Close waits for submitted writes
 	select {
-	case why := <-failed:
-		err = errors.Join(err, why)
+	case cause := <-failed:
+		err = errors.Join(err, cause)
 	default:
 	}
 	return err

@@ -149,8 +149,8 @@ func missing(g *host.Group, all []core.Missing) []Missing {
 		rejected[r.Peer] = r.String()
 	}
 	for _, m := range all {
-		if why, ok := rejected[m.Peer]; ok && !m.Dead {
-			m.Reason = why
+		if reason, ok := rejected[m.Peer]; ok && !m.Dead {
+			m.Reason = reason
 		}
 		out = append(out, Missing{Peer: m.Peer, Why: m.Reason, Dead: m.Dead, Seen: g.Time(m.LastContact)})
 	}

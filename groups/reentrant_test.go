@@ -21,12 +21,12 @@ type reentrantHandler struct {
 	seen     *atomic.Int64
 }
 
-func (c reentrantHandler) Enabled(context.Context, slog.Level) bool { return true }
-func (c reentrantHandler) WithAttrs([]slog.Attr) slog.Handler       { return c }
-func (c reentrantHandler) WithGroup(string) slog.Handler            { return c }
-func (c reentrantHandler) Handle(context.Context, slog.Record) error {
-	c.seen.Add(1)
-	if ask := c.callback.Load(); ask != nil {
+func (h reentrantHandler) Enabled(context.Context, slog.Level) bool { return true }
+func (h reentrantHandler) WithAttrs([]slog.Attr) slog.Handler       { return h }
+func (h reentrantHandler) WithGroup(string) slog.Handler            { return h }
+func (h reentrantHandler) Handle(context.Context, slog.Record) error {
+	h.seen.Add(1)
+	if ask := h.callback.Load(); ask != nil {
 		(*ask)()
 	}
 	return nil

@@ -21,11 +21,11 @@ func TestRemoveMember(t *testing.T) {
 	simulated(t, 4, func(t *testing.T, net *testnet.Sim) {
 		gs := joinAll(t, net.Net, groups.RandomKey(), noAutoRemoval)
 		execute(t, gs[0], 5)
-		rejected := func(by int, who groups.PeerID, why string) {
+		rejected := func(by int, target groups.PeerID, reason string) {
 			t.Helper()
-			err := gs[by].RemoveMember(t.Context(), who)
-			if err == nil || !strings.Contains(err.Error(), why) {
-				t.Fatalf("removing: %v, want an error that contains %q", err, why)
+			err := gs[by].RemoveMember(t.Context(), target)
+			if err == nil || !strings.Contains(err.Error(), reason) {
+				t.Fatalf("removing: %v, want an error that contains %q", err, reason)
 			}
 			wantError(t, err, groups.ErrNotApplied)
 		}

@@ -20,9 +20,9 @@ type slowCallCounter struct {
 
 func (*slowCallCounter) Signature() id.ID { return (*callCounter)(nil).Signature() }
 
-func (m *slowCallCounter) Apply(c groups.ApplyContext, b []byte) int {
-	time.Sleep(m.delay)
-	return m.callCounter.Apply(c, b)
+func (s *slowCallCounter) Apply(c groups.ApplyContext, b []byte) int {
+	time.Sleep(s.delay)
+	return s.callCounter.Apply(c, b)
 }
 
 // Two of three durable members restart and replay their logs slowly. They form a quorum and keep their logs, although

@@ -25,12 +25,12 @@ func newCallCounter() *callCounter { return new(callCounter) }
 
 func (*callCounter) Signature() id.ID { return id.Of("groups test callCounter v1") }
 
-func (m *callCounter) Apply(groups.ApplyContext, []byte) int {
-	m.n++
-	return m.n
+func (c *callCounter) Apply(groups.ApplyContext, []byte) int {
+	c.n++
+	return c.n
 }
 
-func (m *callCounter) Query(struct{}) int { return m.n }
+func (c *callCounter) Query(struct{}) int { return c.n }
 
 // A member behind a link with low bandwidth or high latency gets the throughput of the link, regardless of the number
 // of pending calls, because each call is sent once. A strong read does not queue behind the calls.

@@ -25,23 +25,23 @@ type gatedCounter struct {
 
 func (*gatedCounter) Signature() id.ID { return id.Of("groups test gatedCounter v1") }
 
-func (s *gatedCounter) wait() {
-	s.entered <- struct{}{}
-	<-s.gate
+func (c *gatedCounter) wait() {
+	c.entered <- struct{}{}
+	<-c.gate
 }
 
-func (s *gatedCounter) Apply(ctx groups.ApplyContext, amount int64) int64 {
+func (c *gatedCounter) Apply(ctx groups.ApplyContext, amount int64) int64 {
 	if amount < 0 {
-		s.wait()
+		c.wait()
 	}
-	return s.counter.Apply(ctx, amount)
+	return c.counter.Apply(ctx, amount)
 }
 
-func (s *gatedCounter) Query(slow bool) int64 {
+func (c *gatedCounter) Query(slow bool) int64 {
 	if slow {
-		s.wait()
+		c.wait()
 	}
-	return s.sum
+	return c.sum
 }
 
 type gatedGroup = groups.Group[int64, bool, int64]

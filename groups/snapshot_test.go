@@ -141,8 +141,8 @@ func testJoinWithState(t *testing.T) {
 		t.Error("joined without the state")
 	}
 	eventually(t, "event of the fetch", func() bool { return len(fetched()) > 0 })
-	if why := fetched()[0].Reason; !strings.Contains(why, "from 2 members") && !strings.Contains(why, "from 3 members") {
-		t.Errorf("fetched %s, want from both followers", why)
+	if reason := fetched()[0].Reason; !strings.Contains(reason, "from 2 members") && !strings.Contains(reason, "from 3 members") {
+		t.Errorf("fetched %s, want from both followers", reason)
 	}
 	waitForMembership(t, append(gs, late))
 }
@@ -354,11 +354,11 @@ func TestCloseDuringFetch(t *testing.T) {
 // nonSnapshotter is a snapCounter without the Snapshotter methods.
 type nonSnapshotter struct{ d *snapCounter }
 
-func (b nonSnapshotter) Signature() id.ID { return b.d.Signature() }
-func (b nonSnapshotter) Apply(ctx groups.ApplyContext, amount int64) int64 {
-	return b.d.Apply(ctx, amount)
+func (s nonSnapshotter) Signature() id.ID { return s.d.Signature() }
+func (s nonSnapshotter) Apply(ctx groups.ApplyContext, amount int64) int64 {
+	return s.d.Apply(ctx, amount)
 }
-func (b nonSnapshotter) Query(struct{}) int64 { return b.d.sum }
+func (s nonSnapshotter) Query(struct{}) int64 { return s.d.sum }
 
 // A member that is not a Snapshotter reports why it cannot join a group with a compacted log.
 func TestNonSnapshotterCannotJoinCompactedGroup(t *testing.T) {

@@ -171,8 +171,8 @@ type successor struct{ snapCounter }
 
 func (*successor) Signature() id.ID { return id.Of("groups test successor v2") }
 
-func (c *successor) Apply(ctx groups.ApplyContext, amount int64) int64 {
-	return c.snapCounter.Apply(ctx, 2*amount)
+func (s *successor) Apply(ctx groups.ApplyContext, amount int64) int64 {
+	return s.snapCounter.Apply(ctx, 2*amount)
 }
 
 // A state machine with a different signature can restore the snapshot in a backup, but must not replay its commands.

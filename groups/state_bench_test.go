@@ -27,23 +27,23 @@ func newBlockStore() *blockStore { return new(blockStore) }
 
 func (*blockStore) Signature() id.ID { return id.Of("groups test blockStore v1") }
 
-func (w *blockStore) Apply(_ groups.ApplyContext, seed uint64) int {
+func (s *blockStore) Apply(_ groups.ApplyContext, seed uint64) int {
 	if seed != 0 {
 		b := make([]byte, blockSize)
 		rng := rand.New(rand.NewPCG(seed, 0))
 		for i := 0; i < len(b); i += 8 {
 			binary.LittleEndian.PutUint64(b[i:], rng.Uint64())
 		}
-		w.blocks = append(w.blocks, b)
+		s.blocks = append(s.blocks, b)
 	}
-	return len(w.blocks)
+	return len(s.blocks)
 }
 
-func (w *blockStore) Query(struct{}) int { return len(w.blocks) }
+func (s *blockStore) Query(struct{}) int { return len(s.blocks) }
 
-func (w *blockStore) Snapshot() (groups.View, error) { return blockView(slices.Clip(w.blocks)), nil }
+func (s *blockStore) Snapshot() (groups.View, error) { return blockView(slices.Clip(s.blocks)), nil }
 
-func (w *blockStore) Restore(r io.Reader) error {
+func (s *blockStore) Restore(r io.Reader) error {
 	for {
 		b := make([]byte, blockSize)
 		if _, err := io.ReadFull(r, b); err == io.EOF {
@@ -51,7 +51,7 @@ func (w *blockStore) Restore(r io.Reader) error {
 		} else if err != nil {
 			return err
 		}
-		w.blocks = append(w.blocks, b)
+		s.blocks = append(s.blocks, b)
 	}
 }
 

@@ -19,13 +19,13 @@ var shortCallTimeout = groups.WithConsensus(groups.Consensus{
 })
 
 // wantStuck checks that calls and strong reads on a member fail without a deadline, are not applied, and report why.
-func wantStuck(t *testing.T, g *counterGroup, why string, causes ...error) {
+func wantStuck(t *testing.T, g *counterGroup, reason string, causes ...error) {
 	t.Helper()
 	causes = append(causes, groups.ErrNotApplied, groups.ErrStuck)
 	check := func(what string, err error) {
 		t.Helper()
-		if err == nil || errors.Is(err, groups.ErrOutcomeUnknown) || errors.Is(err, groups.ErrOffline) || !strings.Contains(err.Error(), why) {
-			t.Fatalf("%s: %v, want an error that contains %q", what, err, why)
+		if err == nil || errors.Is(err, groups.ErrOutcomeUnknown) || errors.Is(err, groups.ErrOffline) || !strings.Contains(err.Error(), reason) {
+			t.Fatalf("%s: %v, want an error that contains %q", what, err, reason)
 		}
 		wantError(t, err, causes...)
 	}
@@ -50,8 +50,8 @@ func TestStuckWithoutRestore(t *testing.T) {
 	f.failRestores.Store(math.MaxInt32)
 	late := joinSnapCounter(t, net.Node(3), key, f, shortCallTimeout, smallRetention(64))
 	eventually(t, "a reason", func() bool {
-		why := late.Status().Reason
-		return strings.Contains(why, "Restore: injected restore failure") && strings.Contains(why, "no progress for ")
+		reason := late.Status().Reason
+		return strings.Contains(reason, "Restore: injected restore failure") && strings.Contains(reason, "no progress for ")
 	})
 	wantStuck(t, late, "Restore: injected restore failure", errRestoreFailed)
 	equal(t, "elsewhere", query(t, gs[1], groups.Strong), groups.Result[int64]{Value: sum, Index: 100})
@@ -59,8 +59,8 @@ func TestStuckWithoutRestore(t *testing.T) {
 	within(t, 2*longTimeout, "online", late.When().Online) // the backoff is up to 30 s
 	equal(t, "execute", execute(t, late, 7), groups.Result[int64]{Value: sum + 7, Index: 101})
 	equal(t, "strong", query(t, late, groups.Strong), groups.Result[int64]{Value: sum + 7, Index: 101})
-	if why := late.Status().Reason + late.Status().Note; why != "" {
-		t.Errorf("online: %s", why)
+	if reason := late.Status().Reason + late.Status().Note; reason != "" {
+		t.Errorf("online: %s", reason)
 	}
 }
 
@@ -106,13 +106,13 @@ func TestStuckWithoutSnapshot(t *testing.T) {
 	net.DiscoverAll(t.Context())
 	late := joinSnapCounter(t, net.Node(3), key, new(snapFaults), shortCallTimeout, smallRetention(64))
 	eventually(t, "a reason", func() bool {
-		why := late.Status().Reason
+		reason := late.Status().Reason
 		for i := range gs {
-			if !strings.Contains(why, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write a snapshot: the machine's Snapshot: injected snapshot failure") {
+			if !strings.Contains(reason, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write a snapshot: the machine's Snapshot: injected snapshot failure") {
 				return false
 			}
 		}
-		return strings.Contains(why, "catching up")
+		return strings.Contains(reason, "catching up")
 	})
 	for _, g := range gs {
 		if st := g.Status(); !st.Online || !strings.Contains(st.Note, "cannot write a snapshot") || !strings.Contains(st.Note, "injected snapshot failure") {
@@ -153,8 +153,8 @@ func TestStuckForUnknownReasons(t *testing.T) {
 		if _, err := late.Query(ctx, struct{}{}, groups.Strong); !errors.Is(err, groups.ErrStuck) || !errors.Is(err, groups.ErrNotApplied) {
 			t.Errorf("a read: %v", err)
 		}
-		if why := late.Status().Reason; !strings.Contains(why, "is not a Snapshotter") || !strings.Contains(why, "no progress for ") {
-			t.Errorf("reason: %s", why)
+		if reason := late.Status().Reason; !strings.Contains(reason, "is not a Snapshotter") || !strings.Contains(reason, "no progress for ") {
+			t.Errorf("reason: %s", reason)
 		}
 	})
 }

@@ -159,8 +159,8 @@ func TestRejectedTicketBlocksBootstrap(t *testing.T) {
 		gs := joinWithTickets(t, net, v)
 		time.Sleep(time.Minute)
 		wantBootstrapBlockedBy(t, gs[2].Status(), "reject this node's ticket", "has no ticket of class", "this node needs a valid ticket")
-		if why := gs[2].Status().Reason; strings.Contains(why, "FoundAlone") {
-			t.Errorf("the reason advises a group that no other node can join: %s", why)
+		if reason := gs[2].Status().Reason; strings.Contains(reason, "FoundAlone") {
+			t.Errorf("the reason advises a group that no other node can join: %s", reason)
 		}
 		for _, g := range gs[:2] {
 			if s := g.Status(); !s.Online || s.Voters != 2 {

@@ -26,19 +26,19 @@ func newTimeRecorder() *timeRecorder { return new(timeRecorder) }
 
 func (*timeRecorder) Signature() id.ID { return id.Of("groups test timeRecorder") }
 
-func (a *timeRecorder) Apply(ctx groups.ApplyContext, _ int64) []time.Time {
-	a.times = append(a.times, ctx.Time)
-	return a.times
+func (tr *timeRecorder) Apply(ctx groups.ApplyContext, _ int64) []time.Time {
+	tr.times = append(tr.times, ctx.Time)
+	return tr.times
 }
 
-func (a *timeRecorder) Query(struct{}) []time.Time { return slices.Clone(a.times) }
+func (tr *timeRecorder) Query(struct{}) []time.Time { return slices.Clone(tr.times) }
 
-func (a *timeRecorder) Snapshot() (groups.View, error) {
-	data, err := json.Marshal(a.times)
+func (tr *timeRecorder) Snapshot() (groups.View, error) {
+	data, err := json.Marshal(tr.times)
 	return groups.BytesView(data), err
 }
 
-func (a *timeRecorder) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&a.times) }
+func (tr *timeRecorder) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&tr.times) }
 
 // timeRecorderV2 is timeRecorder with a new signature.
 type timeRecorderV2 struct{ timeRecorder }

@@ -34,50 +34,50 @@ func newDurableGroup(t *testing.T, net *testnet.Sim) *durableGroup {
 }
 
 // join starts a program on node i. The first node is the preferred leader.
-func (c *durableGroup) join(i int, program joinFunc) {
-	opts := []groups.Option{groups.WithStorage(c.disks[i]), groups.ExpectMembers(len(c.gs))}
+func (dg *durableGroup) join(i int, program joinFunc) {
+	opts := []groups.Option{groups.WithStorage(dg.disks[i]), groups.ExpectMembers(len(dg.gs))}
 	if i > 0 {
 		opts = append(opts, groups.WithPreference(groups.Reluctant))
 	}
-	c.gs[i] = program(c.t, c.net.Node(i), c.key, opts...)
+	dg.gs[i] = program(dg.t, dg.net.Node(i), dg.key, opts...)
 }
 
 // start starts one program on each node, and waits until all members vote.
-func (c *durableGroup) start(programs ...joinFunc) {
-	c.t.Helper()
+func (dg *durableGroup) start(programs ...joinFunc) {
+	dg.t.Helper()
 	for i, program := range programs {
-		c.join(i, program)
+		dg.join(i, program)
 	}
-	for _, g := range c.gs {
-		g.online(c.t)
+	for _, g := range dg.gs {
+		g.online(dg.t)
 	}
-	c.net.WaitFor("all to vote", func() bool { return c.gs[0].Status().Voters == len(programs) })
+	dg.net.WaitFor("all to vote", func() bool { return dg.gs[0].Status().Voters == len(programs) })
 }
 
 // crash kills all nodes and restarts them without joining the group.
-func (c *durableGroup) crash() {
-	for i := range c.gs {
-		c.net.Kill(i)
+func (dg *durableGroup) crash() {
+	for i := range dg.gs {
+		dg.net.Kill(i)
 	}
-	for i := range c.gs {
-		c.net.Restart(i)
+	for i := range dg.gs {
+		dg.net.Restart(i)
 	}
 }
 
 // pay executes a payment on each member, and compares the states.
-func (c *durableGroup) pay(amount int, note string) {
-	c.t.Helper()
-	for i, g := range c.gs {
-		mustPay(c.t, g, amount+i, note)
-		c.want = append(c.want, strings.TrimSpace(fmt.Sprintf("a b %d %s", amount+i, note)))
+func (dg *durableGroup) pay(amount int, note string) {
+	dg.t.Helper()
+	for i, g := range dg.gs {
+		mustPay(dg.t, g, amount+i, note)
+		dg.want = append(dg.want, strings.TrimSpace(fmt.Sprintf("a b %d %s", amount+i, note)))
 	}
-	c.compare()
+	dg.compare()
 }
 
-func (c *durableGroup) compare() {
-	c.t.Helper()
-	for i, g := range c.gs {
-		equal(c.t, fmt.Sprintf("member %d", i), strings.ReplaceAll(g.lines(c.t), " 0}", "}"), "{"+strings.Join(c.want, "} {")+"}")
+func (dg *durableGroup) compare() {
+	dg.t.Helper()
+	for i, g := range dg.gs {
+		equal(dg.t, fmt.Sprintf("member %d", i), strings.ReplaceAll(g.lines(dg.t), " 0}", "}"), "{"+strings.Join(dg.want, "} {")+"}")
 	}
 }
 

@@ -34,19 +34,19 @@ type register[C, S any] struct {
 
 func (*register[C, S]) Signature() id.ID { return id.Of("register") }
 
-func (m *register[C, S]) Apply(_ groups.ApplyContext, cmd C) []string {
-	m.add(&m.state, cmd)
+func (reg *register[C, S]) Apply(_ groups.ApplyContext, cmd C) []string {
+	reg.add(&reg.state, cmd)
 	return nil
 }
 
-func (m *register[C, S]) Query(struct{}) []string { return []string{fmt.Sprint(m.state)} }
+func (reg *register[C, S]) Query(struct{}) []string { return []string{fmt.Sprint(reg.state)} }
 
-func (m *register[C, S]) Snapshot() (groups.View, error) {
-	text, err := json.Marshal(m.state)
+func (reg *register[C, S]) Snapshot() (groups.View, error) {
+	text, err := json.Marshal(reg.state)
 	return groups.BytesView(text), err
 }
 
-func (m *register[C, S]) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&m.state) }
+func (reg *register[C, S]) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(&reg.state) }
 
 func joinRegister[C, S any](t *testing.T, net *mosaik.Network, key groups.Key, add func(*S, C), command func(int64, string) C, opts []groups.Option) versionedMember {
 	t.Helper()

@@ -28,20 +28,20 @@ type receipts[C any] struct {
 
 func (*receipts[C]) Signature() id.ID { return id.Of("receipts") }
 
-func (m *receipts[C]) Apply(_ groups.ApplyContext, cmd C) string {
-	m.Count++
-	m.last = toJSON(cmd)
+func (rs *receipts[C]) Apply(_ groups.ApplyContext, cmd C) string {
+	rs.Count++
+	rs.last = toJSON(cmd)
 	return ""
 }
 
-func (m *receipts[C]) Query(struct{}) string { return fmt.Sprint(m.Count, " ", m.last) }
+func (rs *receipts[C]) Query(struct{}) string { return fmt.Sprint(rs.Count, " ", rs.last) }
 
-func (m *receipts[C]) Snapshot() (groups.View, error) {
-	text, err := json.Marshal(m)
+func (rs *receipts[C]) Snapshot() (groups.View, error) {
+	text, err := json.Marshal(rs)
 	return groups.BytesView(text), err
 }
 
-func (m *receipts[C]) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(m) }
+func (rs *receipts[C]) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(rs) }
 
 func toJSON(cmd any) string {
 	text, _ := json.Marshal(cmd)

@@ -34,12 +34,12 @@ type commandLog[C any] struct{ lines []string }
 
 func (*commandLog[C]) Signature() id.ID { return id.Of("commandLog") }
 
-func (m *commandLog[C]) Apply(_ groups.ApplyContext, cmd C) []string {
-	m.lines = append(m.lines, strings.TrimRight(fmt.Sprint(cmd), " }")+"}")
+func (l *commandLog[C]) Apply(_ groups.ApplyContext, cmd C) []string {
+	l.lines = append(l.lines, strings.TrimRight(fmt.Sprint(cmd), " }")+"}")
 	return nil
 }
 
-func (m *commandLog[C]) Query(struct{}) []string { return slices.Clone(m.lines) }
+func (l *commandLog[C]) Query(struct{}) []string { return slices.Clone(l.lines) }
 
 // versionedMember is a group handle of any program version, without its command type.
 type versionedMember interface {

@@ -23,13 +23,13 @@ var (
 )
 
 // report returns the status of a node that sees the group "orders" with the given members.
-func report(who id.PeerID, g Group, members ...id.PeerID) Node {
+func report(reporter id.PeerID, g Group, members ...id.PeerID) Node {
 	g.ID, g.Name = orders, "orders"
 	for _, m := range members {
 		g.Members = append(g.Members, Member{ID: m, Name: nodeNames[m], Voter: true, Reachable: true})
 	}
 	g.Voters = len(members)
-	return Node{ID: who, Name: nodeNames[who], Groups: []Group{g}}
+	return Node{ID: reporter, Name: nodeNames[reporter], Groups: []Group{g}}
 }
 
 func onlineGroup(role string, by id.PeerID, applied uint64) Group {

@@ -67,7 +67,7 @@ func produce[T any](net *mosaik.Network, s *settings, share bool) (*Producer[T],
 		return nil, err
 	}
 	if !share {
-		if k, owner, there := st.svc.Borrow(st.id); there && !k.IsFallback() {
+		if k, owner, found := st.svc.Borrow(st.id); found && !k.IsFallback() {
 			return nil, newExistsError[T](owner, st.codec)
 		}
 	}

@@ -19,12 +19,12 @@ import (
 
 // step is one event in a schedule.
 type step struct {
-	kind string
-	who  int // index of a producer or consumer
-	n    int
+	kind  string
+	actor int // index of a producer or consumer
+	n     int
 }
 
-func (s step) String() string { return fmt.Sprintf("%s(%d,%d)", s.kind, s.who, s.n) }
+func (s step) String() string { return fmt.Sprintf("%s(%d,%d)", s.kind, s.actor, s.n) }
 
 // schedule is a randomly generated test run.
 type schedule struct {
@@ -53,9 +53,9 @@ func drawSchedule(t *rapid.T) schedule {
 	kinds := []string{"send", "send", "send", "wait", "stall", "resume", "reset", "partition", "heal", "restart", "leave"}
 	for range rapid.IntRange(1, 25).Draw(t, "length") {
 		s.steps = append(s.steps, step{
-			kind: rapid.SampledFrom(kinds).Draw(t, "kind"),
-			who:  rapid.IntRange(0, 5).Draw(t, "who"),
-			n:    rapid.IntRange(1, 60).Draw(t, "n"),
+			kind:  rapid.SampledFrom(kinds).Draw(t, "kind"),
+			actor: rapid.IntRange(0, 5).Draw(t, "who"),
+			n:     rapid.IntRange(1, 60).Draw(t, "n"),
 		})
 	}
 	return s
@@ -210,7 +210,7 @@ func (s schedule) run(t *testing.T) error {
 		}
 	}
 	for _, st := range s.steps {
-		src, r := sources[st.who%len(sources)], readers[st.who%len(readers)]
+		src, r := sources[st.actor%len(sources)], readers[st.actor%len(readers)]
 		switch st.kind {
 		case "send":
 			if err := send(src, st.n); err != nil {
@@ -245,7 +245,7 @@ func (s schedule) run(t *testing.T) error {
 			if err != nil {
 				return err
 			}
-			readers[st.who%len(readers)] = fresh
+			readers[st.actor%len(readers)] = fresh
 		}
 	}
 	net.Heal()

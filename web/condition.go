@@ -85,10 +85,10 @@ func (c *call) conditionalWrite(ctx context.Context, h handle, w *writeOp) (resp
 }
 
 // preconditionFailed returns the 412 error for w.
-func (w *writeOp) preconditionFailed(why string) error {
+func (w *writeOp) preconditionFailed(reason string) error {
 	what := "nothing was written"
 	if w.key != "" {
 		what = fmt.Sprintf("nothing was written to %.80s", w.key)
 	}
-	return errorf(functions.FailedPrecondition, "%s: %s", what, why).withStatus(http.StatusPreconditionFailed)
+	return errorf(functions.FailedPrecondition, "%s: %s", what, reason).withStatus(http.StatusPreconditionFailed)
 }

@@ -124,27 +124,27 @@ func toProblem(err error) *problem {
 // codeOf returns the code for a sentinel error. More specific errors come first.
 func codeOf(err error) functions.Code {
 	// The match is exact, because a closed log store is a failure of the group and not a shutdown.
-	is := func(targets ...error) bool {
+	isAny := func(targets ...error) bool {
 		return slices.ContainsFunc(targets, func(target error) bool { return sentinel.IsExactly(err, target) })
 	}
 	switch {
-	case is(codec.ErrValue, streams.ErrEncode):
+	case isAny(codec.ErrValue, streams.ErrEncode):
 		return functions.InvalidArgument
-	case is(collections.ErrOverflow):
+	case isAny(collections.ErrOverflow):
 		return functions.OutOfRange
-	case is(collections.ErrNotNumbers, collections.ErrTypeMismatch, functions.ErrTypeMismatch):
+	case isAny(collections.ErrNotNumbers, collections.ErrTypeMismatch, functions.ErrTypeMismatch):
 		return functions.FailedPrecondition
-	case is(groups.ErrAccessMismatch):
+	case isAny(groups.ErrAccessMismatch):
 		return functions.PermissionDenied
-	case is(collections.ErrLost):
+	case isAny(collections.ErrLost):
 		return functions.Aborted
-	case is(collections.ErrQueueFull, groups.ErrOverloaded):
+	case isAny(collections.ErrQueueFull, groups.ErrOverloaded):
 		return functions.ResourceExhausted
-	case is(streams.ErrOffline, streams.ErrClosed, node.ErrClosed, groups.ErrClosed, functions.ErrClosed):
+	case isAny(streams.ErrOffline, streams.ErrClosed, node.ErrClosed, groups.ErrClosed, functions.ErrClosed):
 		return functions.Unavailable
-	case is(context.DeadlineExceeded):
+	case isAny(context.DeadlineExceeded):
 		return functions.DeadlineExceeded
-	case is(context.Canceled):
+	case isAny(context.Canceled):
 		return functions.Canceled
 	case errors.Is(err, groups.ErrNotApplied): // also matches functions.ErrNotBegun
 		return functions.Unavailable

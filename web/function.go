@@ -45,10 +45,10 @@ const (
 	maxSchemas    = 1000
 )
 
-func (m *schemaCache) get(ctx context.Context, c *call, name string) (functions.Schema, error) {
-	m.mu.Lock()
-	k := m.byName[name]
-	m.mu.Unlock()
+func (sc *schemaCache) get(ctx context.Context, c *call, name string) (functions.Schema, error) {
+	sc.mu.Lock()
+	k := sc.byName[name]
+	sc.mu.Unlock()
 	if time.Now().Before(k.expires) {
 		return k.Schema, nil
 	}
@@ -56,12 +56,12 @@ func (m *schemaCache) get(ctx context.Context, c *call, name string) (functions.
 	if err != nil {
 		return s, err
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.byName == nil || len(m.byName) >= maxSchemas {
-		m.byName = make(map[string]cachedSchema)
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	if sc.byName == nil || len(sc.byName) >= maxSchemas {
+		sc.byName = make(map[string]cachedSchema)
 	}
-	m.byName[name] = cachedSchema{s, time.Now().Add(schemaTTL)}
+	sc.byName[name] = cachedSchema{s, time.Now().Add(schemaTTL)}
 	return s, nil
 }
 

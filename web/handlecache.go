@@ -43,47 +43,47 @@ const (
 	initialSyncTimeout = 3 * time.Second
 )
 
-func (o *cachedCollection) close() {
-	if <-o.ready; o.err == nil {
-		o.Close()
+func (c *cachedCollection) close() {
+	if <-c.ready; c.err == nil {
+		c.Close()
 	}
 }
 
 // get returns a collection, opening it if necessary. The caller must pass it to put when it is done.
 func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCollection, error) {
 	key := collectionKey{k.name, input.Text(name)}
-	o, ok := hc.lookup(key)
+	cached, ok := hc.lookup(key)
 	if !ok {
 		if err := hc.server.checkExists(ctx, k, key); err != nil {
 			return nil, err
 		}
 		fresh := &cachedCollection{ready: make(chan struct{})}
-		o, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
-		if o == fresh { // Opening can block, so it happens outside the cache's lock.
-			o.handle, o.err = k.open(hc.server.net, key.name, hc.server.options.collections[key]...)
-			if o.err != nil {
-				hc.retire(o) // The next request tries again.
+		cached, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
+		if cached == fresh { // Opening can block, so it happens outside the cache's lock.
+			cached.handle, cached.err = k.open(hc.server.net, key.name, hc.server.options.collections[key]...)
+			if cached.err != nil {
+				hc.retire(cached) // The next request tries again.
 			}
-			close(o.ready)
+			close(cached.ready)
 		}
 	}
 	select {
-	case <-o.ready:
+	case <-cached.ready:
 	case <-ctx.Done():
-		hc.put(o)
+		hc.put(cached)
 		return nil, context.Cause(ctx)
 	}
-	if o.err != nil {
-		hc.put(o)
-		return nil, o.err
+	if cached.err != nil {
+		hc.put(cached)
+		return nil, cached.err
 	}
-	return o, nil
+	return cached, nil
 }
 
 // put releases a collection after get or retain. It does not block.
-func (hc *handleCache) put(o *cachedCollection) {
-	if hc.release(o) {
-		hc.server.spawn(o.close)
+func (hc *handleCache) put(cached *cachedCollection) {
+	if hc.release(cached) {
+		hc.server.spawn(cached.close)
 	}
 }
 
@@ -114,34 +114,34 @@ func (c *call) hasStaleSchema(err error) bool {
 // openCollection returns the collection named in the path once the node has a replica of it. With the strong parameter,
 // it also waits until the replica is up to date. The handle is valid until c.release is called.
 func openCollection[H handle](ctx context.Context, c *call, k *kind) (h H, err error) {
-	o, err := c.handles.get(ctx, k, c.pathParams["name"])
+	cached, err := c.handles.get(ctx, k, c.pathParams["name"])
 	if err != nil {
 		return h, err
 	}
-	c.collection = o
-	if !o.synced.Load() {
+	c.collection = cached
+	if !cached.synced.Load() {
 		syncCtx, cancel := context.WithTimeout(ctx, initialSyncTimeout)
-		err := o.When().Online(syncCtx)
+		err := cached.When().Online(syncCtx)
 		cancel()
-		if err != nil && o.Version() == 0 { // There is no stale replica to fall back on.
-			if what := c.requiredCredentials(ctx, k, o.key.name, o.Status().Group.Bonds); what != "" {
-				return h, errorf(functions.PermissionDenied, "the %s %q requires %s, which this node lacks: use web.Collection, or the --collection flag of mosaik web", k.name, o.key.name, what)
+		if err != nil && cached.Version() == 0 { // There is no stale replica to fall back on.
+			if what := c.requiredCredentials(ctx, k, cached.key.name, cached.Status().Group.Bonds); what != "" {
+				return h, errorf(functions.PermissionDenied, "the %s %q requires %s, which this node lacks: use web.Collection, or the --collection flag of mosaik web", k.name, cached.key.name, what)
 			}
-			err = o.When().Online(ctx)
+			err = cached.When().Online(ctx)
 		}
 		switch {
 		case err == nil:
-			o.synced.Store(true)
+			cached.synced.Store(true)
 		case !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
 			return h, err
 		}
 	}
 	if queryParam(c, "strong", false) {
-		if err := o.Strong(ctx); err != nil {
+		if err := cached.Strong(ctx); err != nil {
 			return h, err
 		}
 	}
-	return o.handle.(H), nil
+	return cached.handle.(H), nil
 }
 
 // release returns the call's collection to the cache.

@@ -61,13 +61,13 @@ type receivedEvent struct {
 }
 
 // readUntil returns the events up to and including the first one that contains last.
-func (l *eventReader) readUntil(last string) (events []receivedEvent) {
-	l.t.Helper()
+func (r *eventReader) readUntil(last string) (events []receivedEvent) {
+	r.t.Helper()
 	for text := ""; !strings.Contains(text, last); {
-		text = l.next()
-		e := receivedEvent{id: l.id}
+		text = r.next()
+		e := receivedEvent{id: r.id}
 		if err := json.Unmarshal([]byte(text), &e); err != nil {
-			l.t.Fatal(err)
+			r.t.Fatal(err)
 		}
 		events = append(events, e)
 	}

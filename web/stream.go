@@ -210,8 +210,8 @@ func (w *streamWatch) receive(s *server) {
 func (w *streamWatch) gap(g streams.Gap) { w.publish(gapBody(g.Lost, g.Cause.String())) }
 
 // gapBody returns the body of an event that reports lost items. lost is zero if their number is unknown.
-func gapBody(lost uint64, why string) string {
-	text, _ := jsonString(why)
+func gapBody(lost uint64, reason string) string {
+	text, _ := jsonString(reason)
 	if lost == 0 {
 		return `"kind":"gap","why":` + string(text) + `}`
 	}
@@ -236,11 +236,11 @@ func (w *streamWatch) reportOffline(s *server, name string) {
 	}
 }
 
-func (w *streamWatch) setOffline(why string) {
+func (w *streamWatch) setOffline(reason string) {
 	w.mu.Lock()
-	w.offline = why
+	w.offline = reason
 	w.mu.Unlock()
-	w.publish(offlineEvent(why).body)
+	w.publish(offlineEvent(reason).body)
 }
 
 // offlineReason explains why a consumer with the status s has no producer. names lists the streams of the network.
@@ -279,10 +279,10 @@ func (w *streamWatch) catchUp(sub *subscription, lost uint64, fresh bool) error 
 		}
 	}
 	w.mu.Lock()
-	why := w.offline
+	reason := w.offline
 	w.mu.Unlock()
-	if err := sub.write(event{body: `"kind":"ready"}`}); err != nil || why == "" {
+	if err := sub.write(event{body: `"kind":"ready"}`}); err != nil || reason == "" {
 		return err
 	}
-	return sub.write(offlineEvent(why))
+	return sub.write(offlineEvent(reason))
 }

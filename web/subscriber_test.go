@@ -58,32 +58,32 @@ func (c *client) follow(after string, paths ...string) *eventReader {
 }
 
 // next returns the data of the next event.
-func (l *eventReader) next() string {
-	l.t.Helper()
+func (r *eventReader) next() string {
+	r.t.Helper()
 	data := ""
-	for l.lines.Scan() {
-		switch line := l.lines.Text(); {
+	for r.lines.Scan() {
+		switch line := r.lines.Text(); {
 		case line == "" && data != "":
 			return data
 		case strings.HasPrefix(line, "data: "):
 			data = line[len("data: "):]
 			if !json.Valid([]byte(data)) {
-				l.t.Errorf("the event is not JSON: %s", data)
+				r.t.Errorf("the event is not JSON: %s", data)
 			}
 		case strings.HasPrefix(line, "id: "):
-			l.id = line[len("id: "):]
+			r.id = line[len("id: "):]
 		}
 	}
-	l.t.Fatalf("the event stream is closed: %v", l.lines.Err())
+	r.t.Fatalf("the event stream is closed: %v", r.lines.Err())
 	return ""
 }
 
 // expect checks the next events.
-func (l *eventReader) expect(want ...string) {
-	l.t.Helper()
+func (r *eventReader) expect(want ...string) {
+	r.t.Helper()
 	for _, w := range want {
-		if got := l.next(); !strings.Contains(got, w) {
-			l.t.Fatalf("got %s, want %s", got, w)
+		if got := r.next(); !strings.Contains(got, w) {
+			r.t.Fatalf("got %s, want %s", got, w)
 		}
 	}
 }

@@ -164,19 +164,19 @@ func (w *collectionWatch) reportOffline() {
 	}
 }
 
-func (w *collectionWatch) setOffline(why string) {
+func (w *collectionWatch) setOffline(reason string) {
 	w.mu.Lock()
-	w.offline = why
+	w.offline = reason
 	w.mu.Unlock()
-	w.eachFeed(func(_ collections.JSON, f *feed) { f.publish(offlineEvent(why)) })
+	w.eachFeed(func(_ collections.JSON, f *feed) { f.publish(offlineEvent(reason)) })
 }
 
 // offlineEvent returns an offline event with the reason why, or an online event if why is empty.
-func offlineEvent(why string) event {
-	if why == "" {
+func offlineEvent(reason string) event {
+	if reason == "" {
 		return event{body: `"kind":"online"}`}
 	}
-	text, _ := jsonString(strings.ToValidUTF8(why, "?"))
+	text, _ := jsonString(strings.ToValidUTF8(reason, "?"))
 	return event{body: `"kind":"offline","why":` + string(text) + `}`}
 }
 
@@ -311,10 +311,10 @@ func (w *collectionWatch) sendReady(sub *subscription, at string) error {
 // sendOnlineState sends an offline or online event if the state differs from the last state sent.
 func (w *collectionWatch) sendOnlineState(sub *subscription) error {
 	w.mu.Lock()
-	why := w.offline
+	reason := w.offline
 	w.mu.Unlock()
-	if sub.offline == (why != "") {
+	if sub.offline == (reason != "") {
 		return nil
 	}
-	return sub.write(offlineEvent(why))
+	return sub.write(offlineEvent(reason))
 }

@@ -138,24 +138,24 @@ func start(ctx context.Context, system, root string, durable bool) (*cluster, er
 const keyLeader = -1
 
 // target returns the member that the callers of a scenario use.
-func (t *cluster) target(r scenario) member {
-	for _, m := range t.members {
+func (c *cluster) target(r scenario) member {
+	for _, m := range c.members {
 		if k, ok := m.(keyGroup); ok && r.member == keyLeader && k.isKeyLeader() {
 			return m
 		}
 	}
-	return t.members[max(r.member, 0)]
+	return c.members[max(r.member, 0)]
 }
 
-func (t *cluster) close() {
+func (c *cluster) close() {
 	var wg sync.WaitGroup
-	for _, m := range t.members {
+	for _, m := range c.members {
 		if m != nil {
 			wg.Go(m.close)
 		}
 	}
 	wg.Wait()
-	os.RemoveAll(t.root)
+	os.RemoveAll(c.root)
 }
 
 // waitReady waits until a command succeeds, or is rejected because another member is the leader.
@@ -202,12 +202,12 @@ func writeCerts(dir string) error {
 }
 
 // mutualTLS loads the certificates for systems that take a tls.Config instead of file names.
-func (p memberConfig) mutualTLS() (*tls.Config, error) {
-	cert, err := tls.LoadX509KeyPair(filepath.Join(p.Certs, "cert.pem"), filepath.Join(p.Certs, "key.pem"))
+func (c memberConfig) mutualTLS() (*tls.Config, error) {
+	cert, err := tls.LoadX509KeyPair(filepath.Join(c.Certs, "cert.pem"), filepath.Join(c.Certs, "key.pem"))
 	if err != nil {
 		return nil, err
 	}
-	ca, err := os.ReadFile(filepath.Join(p.Certs, "ca.pem"))
+	ca, err := os.ReadFile(filepath.Join(c.Certs, "ca.pem"))
 	if err != nil {
 		return nil, err
 	}

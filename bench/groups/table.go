@@ -60,28 +60,28 @@ func median[T cmp.Ordered](all []measurement, of func(measurement) T) T {
 	return values[len(values)/2]
 }
 
-// advantage returns the factor by which f is better than other.
-func (f measurement) advantage(other measurement) float64 {
+// advantage returns the factor by which m is better than other.
+func (m measurement) advantage(other measurement) float64 {
 	switch {
-	case f.rate > 0:
-		return f.rate / other.rate
-	case f.memory > 0:
-		return other.memory / f.memory
+	case m.rate > 0:
+		return m.rate / other.rate
+	case m.memory > 0:
+		return other.memory / m.memory
 	default:
-		return other.took.Seconds() / f.took.Seconds()
+		return other.took.Seconds() / m.took.Seconds()
 	}
 }
 
-func (f measurement) String() string {
+func (m measurement) String() string {
 	switch {
-	case f.syncs > 0:
-		return fmt.Sprintf("%s/s, %s, %s, %.2g syncs", report.Thousands(f.rate), formatMillis(f.p50), formatMillis(f.p99), f.syncs)
-	case f.rate > 0:
-		return fmt.Sprintf("%s/s, %s, %s", report.Thousands(f.rate), formatMillis(f.p50), formatMillis(f.p99))
-	case f.memory > 0:
-		return fmt.Sprintf("%.0f MiB", f.memory)
+	case m.syncs > 0:
+		return fmt.Sprintf("%s/s, %s, %s, %.2g syncs", report.Thousands(m.rate), formatMillis(m.p50), formatMillis(m.p99), m.syncs)
+	case m.rate > 0:
+		return fmt.Sprintf("%s/s, %s, %s", report.Thousands(m.rate), formatMillis(m.p50), formatMillis(m.p99))
+	case m.memory > 0:
+		return fmt.Sprintf("%.0f MiB", m.memory)
 	default:
-		return formatMillis(f.took)
+		return formatMillis(m.took)
 	}
 }
 

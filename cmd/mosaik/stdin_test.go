@@ -19,9 +19,9 @@ type idleTerminal struct {
 	reading, closed chan struct{}
 }
 
-func (r *idleTerminal) Read([]byte) (int, error) {
-	r.once.Do(func() { close(r.reading) })
-	<-r.closed
+func (it *idleTerminal) Read([]byte) (int, error) {
+	it.once.Do(func() { close(it.reading) })
+	<-it.closed
 	return 0, io.EOF
 }
 

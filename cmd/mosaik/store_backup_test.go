@@ -20,14 +20,14 @@ import (
 // snapshotCounter is a counter that supports snapshots.
 type snapshotCounter struct{ counter }
 
-func (a *snapshotCounter) Snapshot() (groups.View, error) {
-	return groups.BytesView(binary.BigEndian.AppendUint64(nil, uint64(a.n))), nil
+func (c *snapshotCounter) Snapshot() (groups.View, error) {
+	return groups.BytesView(binary.BigEndian.AppendUint64(nil, uint64(c.n))), nil
 }
 
-func (a *snapshotCounter) Restore(r io.Reader) error {
+func (c *snapshotCounter) Restore(r io.Reader) error {
 	var b [8]byte
 	_, err := io.ReadFull(r, b[:])
-	a.n = int64(binary.BigEndian.Uint64(b[:]))
+	c.n = int64(binary.BigEndian.Uint64(b[:]))
 	return err
 }
 

@@ -60,9 +60,9 @@ func (d *disk) sync() error {
 }
 
 // wrap returns f with the faults of the disk that it is on.
-func (d *faultyFS) wrap(name string, f vfs.File, err error) (vfs.File, error) {
+func (fs *faultyFS) wrap(name string, f vfs.File, err error) (vfs.File, error) {
 	if err == nil {
-		for _, on := range d.disks {
+		for _, on := range fs.disks {
 			if strings.HasPrefix(name, on.dir+string(filepath.Separator)) {
 				return &file{f, on}, nil
 			}
@@ -71,27 +71,27 @@ func (d *faultyFS) wrap(name string, f vfs.File, err error) (vfs.File, error) {
 	return f, err
 }
 
-func (d *faultyFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := d.FS.Create(name, c)
-	return d.wrap(name, f, err)
+func (fs *faultyFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, c)
+	return fs.wrap(name, f, err)
 }
 
-func (d *faultyFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
-	f, err := d.FS.OpenReadWrite(name, c, opts...)
-	return d.wrap(name, f, err)
+func (fs *faultyFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.OpenReadWrite(name, c, opts...)
+	return fs.wrap(name, f, err)
 }
 
-func (d *faultyFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := d.FS.ReuseForWrite(from, to, c)
-	return d.wrap(to, f, err)
+func (fs *faultyFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.ReuseForWrite(from, to, c)
+	return fs.wrap(to, f, err)
 }
 
-func (d *faultyFS) OpenDir(name string) (vfs.File, error) {
-	f, err := d.FS.OpenDir(name)
-	return d.wrap(name, f, err)
+func (fs *faultyFS) OpenDir(name string) (vfs.File, error) {
+	f, err := fs.FS.OpenDir(name)
+	return fs.wrap(name, f, err)
 }
 
-func (d *faultyFS) Unwrap() vfs.FS { return d.FS }
+func (fs *faultyFS) Unwrap() vfs.FS { return fs.FS }
 
 // file is a file or a directory on a disk.
 type file struct {

@@ -45,13 +45,13 @@ func newTestEnv(t *testing.T) *testEnv {
 }
 
 // service starts n nodes that know each other.
-func (w *testEnv) service(name string, n int, opts ...mosaik.Option) *service {
-	w.Helper()
-	s := &service{Net: testnet.Loopback(w.T, 0, testnet.Patience(waitTimeout)), w: w, name: name}
+func (e *testEnv) service(name string, n int, opts ...mosaik.Option) *service {
+	e.Helper()
+	s := &service{Net: testnet.Loopback(e.T, 0, testnet.Patience(waitTimeout)), w: e, name: name}
 	for range n {
 		s.add(opts...)
 	}
-	s.DiscoverAll(w.ctx)
+	s.DiscoverAll(e.ctx)
 	return s
 }
 
@@ -89,13 +89,13 @@ func (s *service) kill(i int) {
 }
 
 // repeat calls do until the test ends, and waits for delay after each call.
-func (w *testEnv) repeat(delay time.Duration, do func(ctx context.Context)) {
-	w.load.Go(func() {
-		for w.ctx.Err() == nil {
-			do(w.ctx)
+func (e *testEnv) repeat(delay time.Duration, do func(ctx context.Context)) {
+	e.load.Go(func() {
+		for e.ctx.Err() == nil {
+			do(e.ctx)
 			select {
 			case <-time.After(delay):
-			case <-w.ctx.Done():
+			case <-e.ctx.Done():
 			}
 		}
 	})
@@ -116,32 +116,32 @@ type tally[C interface{ amount() int }] struct {
 
 func (*tally[C]) Signature() id.ID { return id.Of("alarm tally v1") }
 
-func (m *tally[C]) Apply(_ groups.ApplyContext, c C) int {
-	if f := m.apply.Load(); f != nil {
+func (tl *tally[C]) Apply(_ groups.ApplyContext, c C) int {
+	if f := tl.apply.Load(); f != nil {
 		(*f)()
 	}
-	m.sum += c.amount()
-	return m.sum
+	tl.sum += c.amount()
+	return tl.sum
 }
 
-func (m *tally[C]) Query(struct{}) int { return m.sum }
+func (tl *tally[C]) Query(struct{}) int { return tl.sum }
 
-func (m *tally[C]) Snapshot() (groups.View, error) {
-	sum := m.sum
-	if m.diverge.Load() {
+func (tl *tally[C]) Snapshot() (groups.View, error) {
+	sum := tl.sum
+	if tl.diverge.Load() {
 		sum++
 	}
 	data, err := json.Marshal(sum)
 	return groups.BytesView(data), err
 }
 
-func (m *tally[C]) Restore(r io.Reader) error {
-	if f := m.restore.Load(); f != nil {
+func (tl *tally[C]) Restore(r io.Reader) error {
+	if f := tl.restore.Load(); f != nil {
 		if err := (*f)(); err != nil {
 			return err
 		}
 	}
-	return json.NewDecoder(r).Decode(&m.sum)
+	return json.NewDecoder(r).Decode(&tl.sum)
 }
 
 // These are the command types of several versions of the program.

@@ -95,12 +95,12 @@ const waitTimeout = 4 * time.Minute
 func (s *server) waitFor(what string, missing func() string) {
 	s.t.Helper()
 	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(500 * time.Millisecond) {
-		why := missing()
-		if why == "" {
+		reason := missing()
+		if reason == "" {
 			return
 		}
 		if time.Now().After(deadline) {
-			s.t.Fatalf("timed out after %v waiting until %s: %s", waitTimeout, what, why)
+			s.t.Fatalf("timed out after %v waiting until %s: %s", waitTimeout, what, reason)
 		}
 	}
 }

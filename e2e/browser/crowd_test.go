@@ -43,38 +43,38 @@ func newFakeNetwork(n int) *fakeNetwork {
 }
 
 // join adds node i to the group and the stream of the nodes in the range [first, last).
-func (m *fakeNetwork) join(i, first, last int) {
-	leader := m.nodes[first].ID
+func (f *fakeNetwork) join(i, first, last int) {
+	leader := f.nodes[first].ID
 	g := status.Group{
 		ID: id.Of(fmt.Sprint("group ", first)), Name: fmt.Sprintf("shard-%02d", first/3), History: "a1b2c3d4e5", Role: "follower", Online: true, Leader: leader,
-		Term: 3, Voters: last - first, Since: m.at.Add(-time.Hour), Notes: []string{}, Lineage: []status.Ancestor{},
+		Term: 3, Voters: last - first, Since: f.at.Add(-time.Hour), Notes: []string{}, Lineage: []status.Ancestor{},
 	}
-	s := status.Stream{ID: id.Of(fmt.Sprint("stream ", first)), Name: fmt.Sprintf("changes-%02d", first/3), Node: m.nodes[i].ID, Online: true, Refused: []string{}}
+	s := status.Stream{ID: id.Of(fmt.Sprint("stream ", first)), Name: fmt.Sprintf("changes-%02d", first/3), Node: f.nodes[i].ID, Online: true, Refused: []string{}}
 	if i == first {
 		g.Role, s.Producer = "leader", true
 	}
 	for j := first; j < last; j++ {
-		g.Members = append(g.Members, status.Member{ID: m.nodes[j].ID, Name: m.nodes[j].Name, Voter: true, Durable: true, Reachable: true})
+		g.Members = append(g.Members, status.Member{ID: f.nodes[j].ID, Name: f.nodes[j].Name, Voter: true, Durable: true, Reachable: true})
 		if (i == first) != (j == first) {
-			s.Channels = append(s.Channels, status.Channel{Peer: m.nodes[j].ID, Name: m.nodes[j].Name})
+			s.Channels = append(s.Channels, status.Channel{Peer: f.nodes[j].ID, Name: f.nodes[j].Name})
 		}
 		if i != j {
-			m.nodes[i].Connections = append(m.nodes[i].Connections, status.Connection{Peer: m.nodes[j].ID, Transport: "quic", RTT: 0.4, Since: m.at.Add(-time.Hour)})
+			f.nodes[i].Connections = append(f.nodes[i].Connections, status.Connection{Peer: f.nodes[j].ID, Transport: "quic", RTT: 0.4, Since: f.at.Add(-time.Hour)})
 		}
 	}
-	m.nodes[i].Groups, m.nodes[i].Streams = []status.Group{g}, []status.Stream{s}
+	f.nodes[i].Groups, f.nodes[i].Streams = []status.Group{g}, []status.Stream{s}
 }
 
 // next returns the state one second later, as JSON. All counters grow, and occasionally a node fails or recovers.
-func (m *fakeNetwork) next() []byte {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.at = m.at.Add(time.Second)
-	r := monitor.Round{Network: id.Of("market"), Name: "market", At: m.at, Every: 3 * time.Second}
-	for i := range m.nodes {
-		n := &m.nodes[i]
-		peer := status.Peer{ID: n.ID, Name: n.Name, Addrs: n.Addrs, Tags: []string{}, Started: n.Started, Seen: m.at, Transport: "quic", RTT: 0.3 + rand.Float64()}
-		if i%97 == 40 || i == int(m.at.Unix()/5)%len(m.nodes) {
+func (f *fakeNetwork) next() []byte {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.at = f.at.Add(time.Second)
+	r := monitor.Round{Network: id.Of("market"), Name: "market", At: f.at, Every: 3 * time.Second}
+	for i := range f.nodes {
+		n := &f.nodes[i]
+		peer := status.Peer{ID: n.ID, Name: n.Name, Addrs: n.Addrs, Tags: []string{}, Started: n.Started, Seen: f.at, Transport: "quic", RTT: 0.3 + rand.Float64()}
+		if i%97 == 40 || i == int(f.at.Unix()/5)%len(f.nodes) {
 			peer.Problem, peer.ProblemCode = monitor.ProcessExited.Text, monitor.ProcessExited.Code
 			r.Nodes = append(r.Nodes, peer)
 			continue
@@ -82,13 +82,13 @@ func (m *fakeNetwork) next() []byte {
 		r.Nodes = append(r.Nodes, peer)
 		report := *n
 		report.Groups, report.Streams, report.Functions = []status.Group{n.Groups[0]}, []status.Stream{n.Streams[0]}, []status.Function{n.Functions[0]}
-		second := uint64(m.at.Unix() % 1e6)
+		second := uint64(f.at.Unix() % 1e6)
 		report.Groups[0].Applied = second*uint64(100+i/3) + second%7*20
 		report.Streams[0].Items = second * 300
 		report.Functions[0].Calls = second*uint64(40+i%9) + second%5*8
-		r.Responses = append(r.Responses, monitor.Response{Node: report, At: m.at})
+		r.Responses = append(r.Responses, monitor.Response{Node: report, At: f.at})
 	}
-	b, err := json.Marshal(m.core.Update(r))
+	b, err := json.Marshal(f.core.Update(r))
 	if err != nil {
 		panic(err)
 	}

@@ -37,7 +37,7 @@ func TestDoctor(t *testing.T) {
 	t.Parallel()
 	lanArgs := []string{"", "--reach", "lan"}
 	for name, c := range map[string]struct {
-		fault   func(t *testing.T, here, there *host)
+		fault   func(t *testing.T, local, remote *host)
 		prepare string   // shell commands that run before the doctor
 		args    []string // THERE stands for the address of the other host
 		want    []string // substrings of the output, in order
@@ -48,14 +48,14 @@ func TestDoctor(t *testing.T) {
 			[]string{"warning  file descriptors: the limit per process is 300\n", "-> Raise the limit"}},
 		"registry accessible to other users": {nil, `mkdir -m 755 "$MOSAIK_REGISTRY"`, nil,
 			[]string{"problem  registry", "open to other users", "-> Restrict the directory to its owner"}},
-		"small MTU": {func(_ *testing.T, here, _ *host) { here.mustRun("ip", "link", "set", "eth0", "mtu", "1280") }, "", lanArgs[1:],
+		"small MTU": {func(_ *testing.T, local, _ *host) { local.mustRun("ip", "link", "set", "eth0", "mtu", "1280") }, "", lanArgs[1:],
 			[]string{"warning  interface eth0", "MTU of 1,280 bytes", "-> If the network allows it, raise the MTU to at least 1328: ip link set dev eth0 mtu 1500"}},
-		"no network": {func(_ *testing.T, here, _ *host) { here.mustRun("ip", "link", "set", "eth0", "down") }, "", lanArgs[1:],
+		"no network": {func(_ *testing.T, local, _ *host) { local.mustRun("ip", "link", "set", "eth0", "down") }, "", lanArgs[1:],
 			[]string{"problem  interfaces: only loopback", "-> Connect this host"}},
-		"no loopback": {func(_ *testing.T, here, _ *host) { here.mustRun("ip", "link", "set", "lo", "down") }, "", nil,
+		"no loopback": {func(_ *testing.T, local, _ *host) { local.mustRun("ip", "link", "set", "lo", "down") }, "", nil,
 			[]string{"problem  interface lo: it is down", "-> Run as root: ip link set dev lo up"}},
-		"port in use": {func(t *testing.T, here, _ *host) {
-			err := here.net.Inside(here.i, func() error {
+		"port in use": {func(t *testing.T, local, _ *host) {
+			err := local.net.Inside(local.i, func() error {
 				l, err := net.Listen("tcp", ":4001")
 				if err == nil {
 					t.Cleanup(func() { l.Close() })
@@ -73,30 +73,30 @@ func TestDoctor(t *testing.T) {
 			[]string{"problem  peer db1.example: look up db1.example", "-> Check the spelling", "problem  nodes: no node of network \"well\"", "-> Solve the problems above"}},
 		"nothing listens": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE:4007"},
 			[]string{"problem  peer THERE:4007: nothing listens at THERE:4007", "-> Start the node at that address"}},
-		"firewall blocks all traffic": {func(t *testing.T, here, there *host) {
-			if err := here.net.Block(here.i, there.i); err != nil {
+		"firewall blocks all traffic": {func(t *testing.T, local, remote *host) {
+			if err := local.net.Block(local.i, remote.i); err != nil {
 				t.Fatal(err)
 			}
 		}, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
 			[]string{"problem  peer THERE: no response from THERE:4001", "-> Check that the host"}},
-		"firewall blocks UDP": {func(_ *testing.T, _, there *host) {
-			there.mustRun("ip", "rule", "add", "prio", "10", "ipproto", "udp", "sport", "4001", "blackhole")
+		"firewall blocks UDP": {func(_ *testing.T, _, remote *host) {
+			remote.mustRun("ip", "rule", "add", "prio", "10", "ipproto", "udp", "sport", "4001", "blackhole")
 		}, "", []string{"well", "--reach", "lan", "--peer", "THERE"},
 			[]string{"warning  peer THERE: node ", "over TCP, and not over UDP", "-> Open the UDP port", "ok       nodes: 1 node responded"}},
 		"another secret": {nil, "", []string{"well", "--reach", "lan", "--peer", "THERE", "--secret", "guess"},
 			[]string{"ok       peer THERE", "another network secret", "-> Set the same MOSAIK_SECRET"}},
-		"members do not discover each other": {func(_ *testing.T, here, _ *host) {
-			here.start("node", "apart", "--reach", "lan", "--map", "stock", "--members", "2", "--log", "error")
+		"members do not discover each other": {func(_ *testing.T, local, _ *host) {
+			local.start("node", "apart", "--reach", "lan", "--map", "stock", "--members", "2", "--log", "error")
 		}, "", []string{"apart", "--reach", "lan"},
 			[]string{"warning  finding peers by lan: no node on another host responds", "MOSAIK_SECRET", "UDP port 5353", "multicast",
 				"problem  group map stock", "expected members", "-> Start the missing members"}},
-		"port used by another network": {func(_ *testing.T, here, _ *host) { here.start("node", "first", "--reach", "lan", "--log", "error") },
+		"port used by another network": {func(_ *testing.T, local, _ *host) { local.start("node", "first", "--reach", "lan", "--log", "error") },
 			"", []string{"second", "--reach", "lan", "--wait", "100ms"},
 			[]string{"warning  port 4001: node ", "in another network", "-> Give the node another port (--listen :4002)"}},
 		"no DHT": {nil, "export MOSAIK_DHT_ROUTERS=THERE:6881", []string{"well", "--reach", "internet", "--peer", "THERE"},
 			[]string{"ok       finding peers by lan: no node on another host responds; the configured", "warning  finding peers by dht: no DHT node responds", "-> Allow outbound UDP"}},
-		"clock skew": {func(t *testing.T, _, there *host) {
-			proctest.Start(t, there.command("skewed", "slow"), there.enter()).Next()
+		"clock skew": {func(t *testing.T, _, remote *host) {
+			proctest.Start(t, remote.command("skewed", "slow"), remote.enter()).Next()
 		}, "", []string{"slow", "--reach", "lan", "--peer", "THERE"},
 			[]string{"problem  clocks: ", "5m behind this host's", "-> Synchronize the clocks"}},
 		"short secret": {nil, "", []string{"alone", "--secret", "guess", "--wait", "100ms"},
@@ -105,21 +105,21 @@ func TestDoctor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			two := hosts(t, 2)
-			here, there := two[0], two[1]
+			local, remote := two[0], two[1]
 			if len(c.args) > 1 && c.args[0] == "well" {
-				there.start("node", "well", "--reach", "lan", "--log", "error")
+				remote.start("node", "well", "--reach", "lan", "--log", "error")
 			}
 			if c.fault != nil {
-				c.fault(t, here, there)
+				c.fault(t, local, remote)
 			}
 			expand := func(text string) string {
-				return strings.ReplaceAll(text, "THERE", there.net.Addr(there.i))
+				return strings.ReplaceAll(text, "THERE", remote.net.Addr(remote.i))
 			}
 			args := make([]string, len(c.args))
 			for i, a := range c.args {
 				args[i] = expand(a)
 			}
-			out := here.doctor(expand(c.prepare), args...)
+			out := local.doctor(expand(c.prepare), args...)
 			rest := out
 			for _, want := range c.want {
 				_, after, found := strings.Cut(rest, expand(want))
@@ -148,8 +148,8 @@ func TestDoctorLANFirewall(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(lan.Close)
-	const here, there = 0, 1
-	err = errors.Join(lan.IP(here, "addr add 10.9.0.1/24 dev eth0"), lan.IP(there, "addr add 10.9.0.2/24 dev eth0",
+	const local, remote = 0, 1
+	err = errors.Join(lan.IP(local, "addr add 10.9.0.1/24 dev eth0"), lan.IP(remote, "addr add 10.9.0.2/24 dev eth0",
 		// The wrong Ethernet address drops everything except multicast.
 		"neigh add 10.9.0.1 lladdr 02:00:00:00:00:01 dev eth0"))
 	if err != nil {
@@ -161,17 +161,17 @@ func TestDoctorLANFirewall(t *testing.T) {
 		cmd.Env = append(os.Environ(), "MOSAIK_REGISTRY="+filepath.Join(registries, strconv.Itoa(i)))
 		return proctest.Start(t, cmd, proctest.Via(func(start func() error) error { return lan.Inside(i, start) }))
 	}
-	start(there, "node").Next()
-	start(here, "node").Next()
+	start(remote, "node").Next()
+	start(local, "node").Next()
 
-	doctor := start(here, "doctor")
+	doctor := start(local, "doctor")
 	doctor.Expect(`^problem +finding peers by lan: .* 10\.9\.0\.2:4001 does not respond`)
 	doctor.Expect("-> .*[Ff]irewall")
 	doctor.Expect("nodes: 1 node on this host responded, and none on another host")
 	if code := doctor.ExitCode(); code != 1 {
 		t.Errorf("the exit code is %d, want 1", code)
 	}
-	start(here, "status").Expect(`10\.9\.0\.2:4001`)
+	start(local, "status").Expect(`10\.9\.0\.2:4001`)
 }
 
 // TestDoctorJSON checks the output of --json.

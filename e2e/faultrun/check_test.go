@@ -26,13 +26,13 @@ type checkResult struct {
 	violations                                                               []string
 }
 
-func (v *checkResult) violate(count *int, format string, args ...any) {
+func (r *checkResult) violate(count *int, format string, args ...any) {
 	if count != nil {
 		if *count++; *count > 5 {
 			return // five examples of each kind are enough
 		}
 	}
-	v.violations = append(v.violations, fmt.Sprintf(format, args...))
+	r.violations = append(r.violations, fmt.Sprintf(format, args...))
 }
 
 // finalStates waits until all nodes have the same state and returns the state of each group. The workload must have
@@ -104,7 +104,7 @@ func (c *cluster) check(history []*op, final []*groupState, forked bool) *checkR
 }
 
 // checkLog verifies the final log of a group against the commands that clients sent.
-func (v *checkResult) checkLog(group int, history []*op, b *groupState, reported map[uint64]bool, forked bool) {
+func (r *checkResult) checkLog(group int, history []*op, b *groupState, reported map[uint64]bool, forked bool) {
 	name := kindNames[group]
 	at := make(map[uint64]int) // 1-based position in the log
 	sent := make(map[uint64]*op)
@@ -118,15 +118,15 @@ func (v *checkResult) checkLog(group int, history []*op, b *groupState, reported
 	for i, cmdID := range b.Log {
 		o := sent[cmdID]
 		if o == nil {
-			v.violate(&v.neverSent, "%s: command %x at %d was never sent", name, cmdID, i+1)
+			r.violate(&r.neverSent, "%s: command %x at %d was never sent", name, cmdID, i+1)
 			continue
 		}
 		if at[cmdID] > 0 {
-			v.violate(&v.duplicated, "%s: %+v is in the log twice, at %d and %d", name, *o, at[cmdID], i+1)
+			r.violate(&r.duplicated, "%s: %+v is in the log twice, at %d and %d", name, *o, at[cmdID], i+1)
 		}
 		at[cmdID] = i + 1
 		if last := latest[cmdID>>32]; last >= cmdID && !forked {
-			v.violate(&v.outOfOrder, "%s: %+v at %d comes after %x of the same caller", name, *o, i+1, last)
+			r.violate(&r.outOfOrder, "%s: %+v at %d comes after %x of the same caller", name, *o, i+1, last)
 		}
 		latest[cmdID>>32] = cmdID
 		var want int64
@@ -135,20 +135,20 @@ func (v *checkResult) checkLog(group int, history []*op, b *groupState, reported
 			delete(cells, o.Key)
 		}
 		if o.Outcome == outcomeOK && !forked && (want != o.Value || o.Index != uint64(i+1)) {
-			v.violate(&v.wrongResult, "%s: %+v is at %d and should have returned %d", name, *o, i+1, want)
+			r.violate(&r.wrongResult, "%s: %+v is at %d and should have returned %d", name, *o, i+1, want)
 		}
 	}
 	if !maps.Equal(cells, b.Cells) {
-		v.violate(nil, "%s: the cells differ from a replay of the log", name)
+		r.violate(nil, "%s: the cells differ from a replay of the log", name)
 	}
 	for cmdID, o := range sent {
 		switch {
 		case o.Outcome == outcomeOK && at[cmdID] == 0 && reported[cmdID]:
-			v.reported++
+			r.reported++
 		case o.Outcome == outcomeOK && at[cmdID] == 0:
-			v.violate(&v.lost, "%s: %+v was acknowledged but is not in the log", name, *o)
+			r.violate(&r.lost, "%s: %+v was acknowledged but is not in the log", name, *o)
 		case o.Outcome == outcomeNotApplied && at[cmdID] > 0:
-			v.violate(&v.rejectedButApplied, "%s: %+v was reported to have no effect but is in the log at %d", name, *o, at[cmdID])
+			r.violate(&r.rejectedButApplied, "%s: %+v was reported to have no effect but is in the log at %d", name, *o, at[cmdID])
 		}
 	}
 }
@@ -178,7 +178,7 @@ var cellModel = porcupine.Model{
 // checkCells checks the history of each cell for linearizability. A command with an unknown outcome may have taken
 // effect at any time after its start if it is in the log, and is ignored otherwise. The final value of the cell is
 // added as a last read.
-func (v *checkResult) checkCells(group int, history []*op, b *groupState, end time.Duration) {
+func (r *checkResult) checkCells(group int, history []*op, b *groupState, end time.Duration) {
 	in := make(map[uint64]bool, len(b.Log))
 	for _, cmdID := range b.Log {
 		in[cmdID] = true
@@ -200,19 +200,19 @@ func (v *checkResult) checkCells(group int, history []*op, b *groupState, end ti
 	}
 	for _, key := range slices.Sorted(maps.Keys(cells)) {
 		ops := append(cells[key], porcupine.Operation{Call: int64(end), Return: int64(end + 1), Input: cellOp{read: true, known: true, value: b.Cells[key]}})
-		v.checkLinearizable(fmt.Sprintf("%s, cell %d", kindNames[group], key), cellModel, ops)
+		r.checkLinearizable(fmt.Sprintf("%s, cell %d", kindNames[group], key), cellModel, ops)
 	}
 }
 
 // checkLinearizable runs porcupine on ops, which need not be sorted.
-func (v *checkResult) checkLinearizable(name string, m porcupine.Model, ops []porcupine.Operation) {
+func (r *checkResult) checkLinearizable(name string, m porcupine.Model, ops []porcupine.Operation) {
 	slices.SortFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
-	v.histories++
+	r.histories++
 	switch porcupine.CheckOperationsTimeout(m, ops, testTimeout) {
 	case porcupine.Illegal:
-		v.violate(nil, "%s: the history is not linearizable%s", name, explainFailure(m, ops))
+		r.violate(nil, "%s: the history is not linearizable%s", name, explainFailure(m, ops))
 	case porcupine.Unknown:
-		v.violate(nil, "%s: checking %d operations timed out after %v", name, len(ops), testTimeout)
+		r.violate(nil, "%s: checking %d operations timed out after %v", name, len(ops), testTimeout)
 	}
 }
 

@@ -44,25 +44,25 @@ type entry struct {
 }
 
 // update sets the value of an entry. The entry keeps its expiry unless it had already expired.
-func (r *entry) update(d *collectionOp) {
-	if r.value == 0 {
-		*r = entry{}
-	} else if !d.known && r.minExpiry != 0 && d.end >= r.minExpiry {
-		r.maxExpiry = 0
+func (e *entry) update(d *collectionOp) {
+	if e.value == 0 {
+		*e = entry{}
+	} else if !d.known && e.minExpiry != 0 && d.end >= e.minExpiry {
+		e.maxExpiry = 0
 	}
-	r.value = d.New
+	e.value = d.New
 }
 
 // observe reports whether the operation can have seen value. If that requires the entry to have expired, observe clears
 // it.
-func (r *entry) observe(d *collectionOp, value int64) bool {
+func (e *entry) observe(d *collectionOp, value int64) bool {
 	switch {
 	case !d.known:
 		return true
-	case value == r.value:
-		return r.maxExpiry == 0 || d.start <= r.maxExpiry
-	case value == 0 && r.minExpiry != 0 && d.end >= r.minExpiry:
-		*r = entry{}
+	case value == e.value:
+		return e.maxExpiry == 0 || d.start <= e.maxExpiry
+	case value == 0 && e.minExpiry != 0 && d.end >= e.minExpiry:
+		*e = entry{}
 		return true
 	}
 	return false
@@ -158,12 +158,12 @@ func sequenceModel(queue bool) porcupine.Model {
 }
 
 // apply applies an operation and reports whether its result is correct.
-func (l *sequence) apply(d *collectionOp, queue bool) bool {
-	s := l.items
+func (seq *sequence) apply(d *collectionOp, queue bool) bool {
+	s := seq.items
 	end := lastOffset(s, queue)
 	remove := func(at int) {
 		if at >= 0 && at < len(s) {
-			l.items = s[:at] + s[at+itemSize:]
+			seq.items = s[:at] + s[at+itemSize:]
 		}
 	}
 	switch {
@@ -174,13 +174,13 @@ func (l *sequence) apply(d *collectionOp, queue bool) bool {
 	}
 	switch d.Op {
 	case opPushFirst:
-		l.items = encodeItem(0, d.New) + s
+		seq.items = encodeItem(0, d.New) + s
 	case opPushLast:
 		at := len(s)
 		for queue && at > 0 && s[at-itemSize] > byte(d.Old) {
 			at -= itemSize
 		}
-		l.items = s[:at] + encodeItem(d.Old, d.New) + s[at:]
+		seq.items = s[:at] + encodeItem(d.Old, d.New) + s[at:]
 	case opPopFirst:
 		remove(0)
 		return valueAt(s, 0) == d.value
@@ -266,7 +266,7 @@ func (c *cluster) countDiverged() error {
 }
 
 // checkVersions verifies that a write that starts after another write has returned gets a higher version.
-func (v *checkResult) checkVersions(name string, history []*op) {
+func (r *checkResult) checkVersions(name string, history []*op) {
 	byEnd := slices.DeleteFunc(slices.Clone(history), func(o *op) bool { return o.Outcome != outcomeOK || o.Index == 0 })
 	byBegin := slices.Clone(byEnd)
 	slices.SortFunc(byEnd, func(a, b *op) int { return cmp.Compare(a.End, b.End) })
@@ -279,7 +279,7 @@ func (v *checkResult) checkVersions(name string, history []*op) {
 			}
 		}
 		if o.Index <= latest.Index {
-			v.violate(&v.outOfOrder, "%s: %+v comes after %+v and has an earlier version", name, *o, *latest)
+			r.violate(&r.outOfOrder, "%s: %+v comes after %+v and has an earlier version", name, *o, *latest)
 		}
 	}
 }
@@ -362,7 +362,7 @@ func pairHistories(history []*op, final *groupState, end time.Duration, unique b
 
 // sequenceHistory returns the history of a list or queue. An element that is missing but was never returned must have
 // been popped by a call with an unknown outcome.
-func (v *checkResult) sequenceHistory(name string, history []*op, final *groupState, end time.Duration) (out []porcupine.Operation) {
+func (r *checkResult) sequenceHistory(name string, history []*op, final *groupState, end time.Duration) (out []porcupine.Operation) {
 	seen := observations(history, final, end)
 	popped, left := make(map[int64]*op), make(map[int64]bool)
 	for _, x := range final.Log {
@@ -378,7 +378,7 @@ func (v *checkResult) sequenceHistory(name string, history []*op, final *groupSt
 			continue
 		}
 		if popped[o.Value] != nil {
-			v.violate(&v.duplicated, "%s: %+v and %+v popped the same element", name, *popped[o.Value], *o)
+			r.violate(&r.duplicated, "%s: %+v and %+v popped the same element", name, *popped[o.Value], *o)
 		}
 		popped[o.Value] = o
 	}
@@ -400,7 +400,7 @@ func (v *checkResult) sequenceHistory(name string, history []*op, final *groupSt
 		}
 	}
 	if unknownPops < 0 {
-		v.violate(nil, "%s: %d more elements are missing than calls can have popped", name, -unknownPops)
+		r.violate(nil, "%s: %d more elements are missing than calls can have popped", name, -unknownPops)
 	}
 	var all []byte
 	for _, x := range final.Log {

@@ -105,12 +105,12 @@ func TestNetworkPartitions(t *testing.T) {
 		t.Helper()
 		for from := range socket {
 			for to := range socket {
-				is, timeout := slices.Contains(cut, [2]int{from, to}), 20*time.Second
-				if is {
+				blocked, timeout := slices.Contains(cut, [2]int{from, to}), 20*time.Second
+				if blocked {
 					timeout = 300 * time.Millisecond
 				}
-				if from != to && arrives(from, to, timeout) == is {
-					t.Errorf("%s: packet from %d to %d: arrived = %t, want the opposite", when, from, to, is)
+				if from != to && arrives(from, to, timeout) == blocked {
+					t.Errorf("%s: packet from %d to %d: arrived = %t, want the opposite", when, from, to, blocked)
 				}
 			}
 		}

@@ -209,18 +209,18 @@ func (fi *faultInjector) clone(ctx context.Context, n *node, d time.Duration, se
 // two did.
 func (fi *faultInjector) awaitDuplicateDetected(ctx context.Context, n, duplicate *node) (string, error) {
 	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline) && fi.sleep(ctx, 100*time.Millisecond); {
-		for who, x := range map[string]*node{"the original": n, "the clone": duplicate} {
+		for role, x := range map[string]*node{"the original": n, "the clone": duplicate} {
 			p := x.process()
 			short, cancel := context.WithTimeout(ctx, 15*time.Second)
 			r, err := p.send(short, request{Kind: "status"})
 			cancel()
 			if errors.Is(err, errExited) || r.Duplicate {
-				return who, nil
+				return role, nil
 			}
 			for _, g := range r.Status {
 				if g.Failed != "" {
-					fi.c.logf("%s has failed: %s", who, g.Failed)
-					return who, nil
+					fi.c.logf("%s has failed: %s", role, g.Failed)
+					return role, nil
 				}
 			}
 		}

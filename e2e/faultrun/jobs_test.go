@@ -97,7 +97,7 @@ func (p *process) wasShutDown() bool {
 
 // checkJobs verifies that no job is lost, completed twice, claimed after its completion, or held by two workers at
 // once.
-func (v *checkResult) checkJobs(name string, history []*op, final *groupState) {
+func (r *checkResult) checkJobs(name string, history []*op, final *groupState) {
 	type life struct {
 		pushed, ended *op
 		perhaps       bool // a completion has an unknown outcome
@@ -125,7 +125,7 @@ func (v *checkResult) checkJobs(name string, history []*op, final *groupState) {
 			l.perhaps = l.perhaps || o.Outcome == outcomeUnknown
 			if o.Outcome == outcomeOK {
 				if l.ended != nil {
-					v.violate(&v.duplicated, "%s: %+v and %+v completed the same job", name, *l.ended, *o)
+					r.violate(&r.duplicated, "%s: %+v and %+v completed the same job", name, *l.ended, *o)
 				}
 				l.ended = o
 			}
@@ -137,22 +137,22 @@ func (v *checkResult) checkJobs(name string, history []*op, final *groupState) {
 	}
 	for value, l := range all {
 		if l.pushed == nil {
-			v.violate(&v.neverSent, "%s: a worker claimed job %d, which was never pushed", name, value)
+			r.violate(&r.neverSent, "%s: a worker claimed job %d, which was never pushed", name, value)
 			continue
 		}
 		if l.pushed.Outcome == outcomeOK && l.ended == nil && !l.perhaps && !slices.Contains(final.Log, uint64(value)) {
-			v.violate(&v.lost, "%s: the job pushed by %+v is missing but was never completed", name, *l.pushed)
+			r.violate(&r.lost, "%s: the job pushed by %+v is missing but was never completed", name, *l.pushed)
 		}
 		slices.SortFunc(l.takes, func(a, b *op) int { return int(a.Other - b.Other) })
 		for i, o := range l.takes {
 			if l.ended != nil && o.Start > l.ended.End {
-				v.violate(&v.duplicated, "%s: %+v claimed a job that %+v had completed", name, *o, *l.ended)
+				r.violate(&r.duplicated, "%s: %+v claimed a job that %+v had completed", name, *o, *l.ended)
 			}
 			if i == 0 || l.returned[l.takes[i-1].Client] {
 				continue
 			}
 			if before := l.takes[i-1]; o.End-before.Start < jobLease-jobLease/20 {
-				v.violate(&v.wrongResult, "%s: %+v claimed a job that %+v still held", name, *o, *before)
+				r.violate(&r.wrongResult, "%s: %+v claimed a job that %+v still held", name, *o, *before)
 			}
 		}
 	}

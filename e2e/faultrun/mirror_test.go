@@ -26,48 +26,48 @@ type mirror struct {
 }
 
 // run updates the mirror until ctx is canceled.
-func (f *mirror) run(ctx context.Context, m *collections.Map[uint32, int64]) {
-	if text, err := os.ReadFile(f.path); err == nil {
-		json.Unmarshal(text, f) // the file is replaced by a rename, so it is complete
+func (mr *mirror) run(ctx context.Context, m *collections.Map[uint32, int64]) {
+	if text, err := os.ReadFile(mr.path); err == nil {
+		json.Unmarshal(text, mr) // the file is replaced by a rename, so it is complete
 	}
-	if f.Cells == nil {
-		f.Cells = make(map[uint32]int64)
+	if mr.Cells == nil {
+		mr.Cells = make(map[uint32]int64)
 	}
 	for ctx.Err() == nil {
 		timeout, cancel := context.WithTimeout(ctx, time.Duration(1+rand.Int64N(int64(time.Second))))
-		for c := range m.Watch(timeout, f.Position) {
-			f.mu.Lock()
+		for c := range m.Watch(timeout, mr.Position) {
+			mr.mu.Lock()
 			switch c.Kind {
 			case collections.Reset, collections.Cleared:
-				clear(f.Cells)
+				clear(mr.Cells)
 			case collections.Put:
-				f.Cells[c.Key] = c.New
+				mr.Cells[c.Key] = c.New
 			default:
-				delete(f.Cells, c.Key)
+				delete(mr.Cells, c.Key)
 			}
-			f.Position = c.Resume
-			f.mu.Unlock()
+			mr.Position = c.Resume
+			mr.mu.Unlock()
 		}
 		cancel()
-		f.mu.Lock()
-		text, err := json.Marshal(f)
-		f.mu.Unlock()
-		if err == nil && os.WriteFile(f.path+".new", text, 0o600) == nil {
-			os.Rename(f.path+".new", f.path)
+		mr.mu.Lock()
+		text, err := json.Marshal(mr)
+		mr.mu.Unlock()
+		if err == nil && os.WriteFile(mr.path+".new", text, 0o600) == nil {
+			os.Rename(mr.path+".new", mr.path)
 		}
 	}
 }
 
 // compare waits until the mirror equals the map. It must be called after writes have stopped.
-func (f *mirror) compare(ctx context.Context, m *collections.Map[uint32, int64]) error {
+func (mr *mirror) compare(ctx context.Context, m *collections.Map[uint32, int64]) error {
 	if err := m.Strong(ctx); err != nil {
 		return err
 	}
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(50 * time.Millisecond) {
 		now := maps.Collect(m.All())
-		f.mu.Lock()
-		same, have := maps.Equal(now, f.Cells), len(f.Cells)
-		f.mu.Unlock()
+		mr.mu.Lock()
+		same, have := maps.Equal(now, mr.Cells), len(mr.Cells)
+		mr.mu.Unlock()
 		if same {
 			return nil
 		}

@@ -223,7 +223,7 @@ func (m *mix) run(t *testing.T, length time.Duration, seed uint64) {
 }
 
 // report logs a summary of the run and returns all violations.
-func (v *checkResult) report(t *testing.T, c *cluster, fi *faultInjector) []string {
+func (r *checkResult) report(t *testing.T, c *cluster, fi *faultInjector) []string {
 	var b strings.Builder
 	var commands, reads, slowest = map[string]int{}, map[string]int{}, time.Duration(0)
 	for _, o := range fi.load.history {
@@ -247,24 +247,24 @@ func (v *checkResult) report(t *testing.T, c *cluster, fi *faultInjector) []stri
 		fmt.Fprintf(&b, "  %4d events: %s\n", c.events[name], name)
 	}
 	fmt.Fprintf(&b, "%d histories checked by porcupine; commands lost %d, duplicated %d, never sent %d, rejected but applied %d, out of order %d, wrong result %d; "+
-		"acknowledged but reported as diverged %d", v.histories, v.lost, v.duplicated, v.neverSent, v.rejectedButApplied, v.outOfOrder, v.wrongResult, v.reported)
+		"acknowledged but reported as diverged %d", r.histories, r.lost, r.duplicated, r.neverSent, r.rejectedButApplied, r.outOfOrder, r.wrongResult, r.reported)
 	for k, p := range fi.load.longestStalls() {
 		fmt.Fprintf(&b, "\nlongest stall of group %s: %v", c.names[k], p)
 		if p.length > *maxStall {
-			v.violate(nil, "%s: no command was acknowledged for %v, although a quorum was healthy and connected", c.names[k], p)
+			r.violate(nil, "%s: no command was acknowledged for %v, although a quorum was healthy and connected", c.names[k], p)
 		}
 	}
 	t.Log(b.String())
 	for _, what := range []string{eventNotCanceled, eventRanTwice} {
 		if n := c.events[what]; n > 0 {
-			v.violate(nil, "%d times %s", n, what)
+			r.violate(nil, "%d times %s", n, what)
 		}
 	}
 	if n := c.events[groups.StateDiverged.String()]; n > 0 {
-		v.violate(nil, "%d times a member wrote a snapshot that differs from the group's", n)
+		r.violate(nil, "%d times a member wrote a snapshot that differs from the group's", n)
 	}
 	if commands[outcomeOK] == 0 || reads[outcomeOK] == 0 {
-		v.violate(nil, "no command or no read succeeded")
+		r.violate(nil, "no command or no read succeeded")
 	}
-	return v.violations
+	return r.violations
 }

@@ -289,7 +289,7 @@ type server struct {
 }
 
 // watch forwards a group's events to the test, including the ids of commands that a merge dropped.
-func (n *server) watch(ctx context.Context, kind int, g *group) {
+func (s *server) watch(ctx context.Context, kind int, g *group) {
 	for ev := range g.Events(ctx) {
 		r := reply{Group: kind, Event: ev.Kind.String()}
 		switch ev.Kind {
@@ -312,11 +312,11 @@ func (n *server) watch(ctx context.Context, kind int, g *group) {
 				}
 			}
 		}
-		n.emit(r)
+		s.emit(r)
 	}
 }
 
-func (n *server) serve(ctx context.Context, q request) {
+func (s *server) serve(ctx context.Context, q request) {
 	if q.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, q.Timeout)
@@ -326,27 +326,27 @@ func (n *server) serve(ctx context.Context, q request) {
 	var err error
 	switch q.Kind {
 	case "disk":
-		n.disk.setSyncDelay(q.SyncDelay)
+		s.disk.setSyncDelay(q.SyncDelay)
 	case "backup":
-		err = n.collections.backupAll(ctx, q.Path)
+		err = s.collections.backupAll(ctx, q.Path)
 	case "mirror":
-		err = n.mirror.compare(ctx, n.collections.cells)
+		err = s.mirror.compare(ctx, s.collections.cells)
 	case "chain":
-		err = callChain(ctx, n.chain, q)
+		err = callChain(ctx, s.chain, q)
 	case "status":
 		r.Clock, r.Started = time.Now(), processStart
-		known := n.net.Discovery().Status()
+		known := s.net.Discovery().Status()
 		r.Peers, r.Duplicate = known.Peers, known.Duplicate != nil
-		if n.collections != nil {
-			r.Status = n.collections.statuses()
+		if s.collections != nil {
+			r.Status = s.collections.statuses()
 		}
-		for _, g := range n.groups {
+		for _, g := range s.groups {
 			r.Status = append(r.Status, statusOf(g.Status()))
 		}
 	default:
-		call := n.call
-		if n.collections != nil {
-			call = n.collections.call
+		call := s.call
+		if s.collections != nil {
+			call = s.collections.call
 		}
 		r.Response, r.Index, err = call(ctx, q)
 	}
@@ -356,14 +356,14 @@ func (n *server) serve(ctx context.Context, q request) {
 			r.Outcome = outcomeNotApplied
 		}
 	}
-	n.emit(r)
+	s.emit(r)
 }
 
 // call executes a request on a group.
-func (n *server) call(ctx context.Context, q request) (response, groups.Index, error) {
+func (s *server) call(ctx context.Context, q request) (response, groups.Index, error) {
 	var res groups.Result[response]
 	var err error
-	g := n.groups[q.Group]
+	g := s.groups[q.Group]
 	switch q.Kind {
 	case "do":
 		q.Command.Pad = make([]byte, q.Pad)

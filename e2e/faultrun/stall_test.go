@@ -41,12 +41,12 @@ type topology struct {
 }
 
 // isQuorum reports whether s is a healthy, fully connected quorum of the group.
-func (p *topology) isQuorum(s nodeSet, group int) bool {
-	if !s.in(p.healthy&p.voters[group]) || s.size() < p.quorum[group] || p.quorum[group] == 0 {
+func (topo *topology) isQuorum(s nodeSet, group int) bool {
+	if !s.in(topo.healthy&topo.voters[group]) || s.size() < topo.quorum[group] || topo.quorum[group] == 0 {
 		return false
 	}
-	for i := range p.links {
-		if s.has(i) && !s.in(p.links[i]|1<<i) {
+	for i := range topo.links {
+		if s.has(i) && !s.in(topo.links[i]|1<<i) {
 			return false
 		}
 	}
@@ -64,8 +64,8 @@ type stall struct {
 	quorum        nodeSet
 }
 
-func (p stall) String() string {
-	return fmt.Sprintf("%v starting at %v, with quorum %v", p.length.Round(time.Millisecond), p.start.Round(time.Millisecond), p.quorum)
+func (s stall) String() string {
+	return fmt.Sprintf("%v starting at %v, with quorum %v", s.length.Round(time.Millisecond), s.start.Round(time.Millisecond), s.quorum)
 }
 
 // longestStall returns the longest stall of a group between from and to. The acknowledgment times must be sorted.

@@ -109,28 +109,28 @@ func newSnapshotter(kind int) func() snapshotter {
 	return func() snapshotter { return snapshotter{newStateMachine(kind)()} }
 }
 
-func (m snapshotter) Signature() id.ID { return id.Of("fault run, with images, " + kindNames[m.kind]) }
+func (s snapshotter) Signature() id.ID { return id.Of("fault run, with images, " + kindNames[s.kind]) }
 
-func (m snapshotter) Snapshot() (groups.View, error) {
-	b := binary.AppendUvarint(nil, uint64(len(m.state.Log)))
-	for _, cmdID := range m.state.Log {
+func (s snapshotter) Snapshot() (groups.View, error) {
+	b := binary.AppendUvarint(nil, uint64(len(s.state.Log)))
+	for _, cmdID := range s.state.Log {
 		b = binary.AppendUvarint(b, cmdID)
 	}
-	b = binary.AppendUvarint(b, uint64(len(m.state.Cells)))
-	for _, key := range slices.Sorted(maps.Keys(m.state.Cells)) {
+	b = binary.AppendUvarint(b, uint64(len(s.state.Cells)))
+	for _, key := range slices.Sorted(maps.Keys(s.state.Cells)) {
 		b = binary.AppendUvarint(b, uint64(key))
-		b = binary.AppendVarint(b, m.state.Cells[key])
+		b = binary.AppendVarint(b, s.state.Cells[key])
 	}
 	return groups.BytesView(b), nil
 }
 
-func (m snapshotter) Restore(r io.Reader) error {
+func (s snapshotter) Restore(r io.Reader) error {
 	in := bufio.NewReader(r)
 	n, err := binary.ReadUvarint(in)
 	for ; n > 0 && err == nil; n-- {
 		var cmdID uint64
 		cmdID, err = binary.ReadUvarint(in)
-		m.state.Log = append(m.state.Log, cmdID)
+		s.state.Log = append(s.state.Log, cmdID)
 	}
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (m snapshotter) Restore(r io.Reader) error {
 	for ; n > 0 && err == nil; n-- {
 		var key uint64
 		if key, err = binary.ReadUvarint(in); err == nil {
-			m.state.Cells[uint32(key)], err = binary.ReadVarint(in)
+			s.state.Cells[uint32(key)], err = binary.ReadVarint(in)
 		}
 	}
 	return err

@@ -97,18 +97,18 @@ func runNode(text string) error {
 		r := report{ID: net.ID().String(), Notes: net.Discovery().Status().Notes(), Addrs: net.Discovery().Me().Addr().Addrs, Peers: make(map[string]string)}
 		mu.Lock()
 		for p := range net.Discovery().Catalog().All() {
-			who := p.ID().String()
-			if who == r.ID {
+			name := p.ID().String()
+			if name == r.ID {
 				continue
 			}
-			r.Known = append(r.Known, who)
-			if time.Since(responded[who]) < 300*time.Millisecond {
-				r.Peers[who] = where[who]
+			r.Known = append(r.Known, name)
+			if time.Since(responded[name]) < 300*time.Millisecond {
+				r.Peers[name] = where[name]
 			}
-			if inFlight[who] {
+			if inFlight[name] {
 				continue
 			}
-			inFlight[who] = true
+			inFlight[name] = true
 			at := fmt.Sprint(r.Addrs, p.Addr().Addrs)
 			go func() {
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -116,9 +116,9 @@ func runNode(text string) error {
 				_, err := net.StatusOf(ctx, p.ID())
 				mu.Lock()
 				defer mu.Unlock()
-				inFlight[who] = false
+				inFlight[name] = false
 				if err == nil {
-					responded[who], where[who] = time.Now(), at
+					responded[name], where[name] = time.Now(), at
 				}
 			}()
 		}

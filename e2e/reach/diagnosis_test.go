@@ -12,23 +12,23 @@ import (
 func TestDiagnoseLANFirewall(t *testing.T) {
 	l := newLab(t)
 	r := l.router("router", routerConfig{})
-	here, there := r.addHost("here"), r.addHost("there")
-	there.enableFirewall()
+	localEnd, remoteEnd := r.addHost("here"), r.addHost("there")
+	remoteEnd.enableFirewall()
 	// Without this rule the blocked node would connect from its side.
-	there.nft("table inet out { chain output { type filter hook output priority 0; meta l4proto { tcp, udp } th dport 4001 drop; }; }")
-	remote := there.member(onLAN)
-	blocked := there.endpoint() + " does not respond"
-	here.mosaik("doctor lab --reach lan", 1, blocked, "firewall")
-	here.mosaik("status lab --reach lan", 1, blocked, "firewall")
+	remoteEnd.nft("table inet out { chain output { type filter hook output priority 0; meta l4proto { tcp, udp } th dport 4001 drop; }; }")
+	remote := remoteEnd.member(onLAN)
+	blocked := remoteEnd.endpoint() + " does not respond"
+	localEnd.mosaik("doctor lab --reach lan", 1, blocked, "firewall")
+	localEnd.mosaik("status lab --reach lan", 1, blocked, "firewall")
 
-	local := here.member(onLAN)
+	local := localEnd.member(onLAN)
 	local.awaitNote(blocked)
-	here.mosaik("doctor lab --reach lan", 1, blocked, "firewall", "1 node on this host responded, and none on another host")
-	here.mosaik("status lab --reach host", 0, blocked, "firewall")
+	localEnd.mosaik("doctor lab --reach lan", 1, blocked, "firewall", "1 node on this host responded, and none on another host")
+	localEnd.mosaik("status lab --reach host", 0, blocked, "firewall")
 
-	there.nft("flush ruleset")
+	remoteEnd.nft("flush ruleset")
 	l.awaitConnected(3*recoveryTimeout, local, remote) // The backoff has grown up to a minute.
-	if out := here.mosaik("doctor lab --reach lan", 0, "2 nodes responded"); strings.Contains(out, blocked) {
+	if out := localEnd.mosaik("doctor lab --reach lan", 0, "2 nodes responded"); strings.Contains(out, blocked) {
 		t.Error("the problem is still reported")
 	}
 }

@@ -109,11 +109,11 @@ func (s *supervisor) injectCrashes(duration time.Duration) (single, all int, err
 			s.kill(i)
 		}
 		made := s.sum().acked
-		who := "all three nodes"
+		name := "all three nodes"
 		if len(victims) == 1 {
-			who = fmt.Sprintf("node %d", victims[0])
+			name = fmt.Sprintf("node %d", victims[0])
 		}
-		fmt.Fprintf(s.out, "killed %s; transfers acknowledged so far: %d\n", who, made)
+		fmt.Fprintf(s.out, "killed %s; transfers acknowledged so far: %d\n", name, made)
 		time.Sleep(rand.N(500 * time.Millisecond))
 		if err := s.startAll(victims...); err != nil {
 			return single, all, err

@@ -83,8 +83,8 @@ func chat(ctx context.Context, room, name string, in io.Reader, out io.Writer) e
 				_, err := here.Remove(ctx, name)
 				return err
 			case text == "/who":
-				for who := range here.All() {
-					fmt.Fprintln(out, "  here:", who)
+				for label := range here.All() {
+					fmt.Fprintln(out, "  here:", label)
 				}
 			case text != "":
 				if _, err := messages.PushBack(ctx, Message{name, text, time.Now()}); err != nil {

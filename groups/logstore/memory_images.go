@@ -25,33 +25,33 @@ type memoryImage struct {
 	meta   []byte
 }
 
-func (s *memoryImages) Create(index uint64) (ImageWriter, error) {
-	return &memoryImageWriter{store: s, index: index, image: new(memoryImage)}, nil
+func (mi *memoryImages) Create(index uint64) (ImageWriter, error) {
+	return &memoryImageWriter{store: mi, index: index, image: new(memoryImage)}, nil
 }
 
-func (s *memoryImages) Open(index uint64) (Image, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if m := s.images[index]; m != nil {
+func (mi *memoryImages) Open(index uint64) (Image, error) {
+	mi.mu.Lock()
+	defer mi.mu.Unlock()
+	if m := mi.images[index]; m != nil {
 		return m, nil
 	}
 	return nil, fmt.Errorf("%w: index %d", ErrNoImage, index)
 }
 
-func (s *memoryImages) List() ([]uint64, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Sorted(maps.Keys(s.images)), nil
+func (mi *memoryImages) List() ([]uint64, error) {
+	mi.mu.Lock()
+	defer mi.mu.Unlock()
+	return slices.Sorted(maps.Keys(mi.images)), nil
 }
 
-func (s *memoryImages) Drop(index uint64) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.images, index)
+func (mi *memoryImages) Drop(index uint64) error {
+	mi.mu.Lock()
+	defer mi.mu.Unlock()
+	delete(mi.images, index)
 	return nil
 }
 
-func (s *memoryImages) Lasting() bool { return false }
+func (mi *memoryImages) Lasting() bool { return false }
 
 type memoryImageWriter struct {
 	store *memoryImages

@@ -88,7 +88,7 @@ func TestDependenciesAreExplained(t *testing.T) {
 			continue
 		}
 		direct++
-		if _, why, _ := strings.Cut(line, " // "); len(strings.Fields(why)) < 2 {
+		if _, reason, _ := strings.Cut(line, " // "); len(strings.Fields(reason)) < 2 {
 			t.Errorf("go.mod does not explain this dependency: %s", strings.TrimSpace(line))
 		}
 	}

@@ -99,11 +99,11 @@ func TestCodeOf(t *testing.T) {
 
 func TestCloseError(t *testing.T) {
 	t.Parallel()
-	here, there := &link.CloseError{Code: link.CodeTimeout}, &link.CloseError{Code: link.CodeTimeout, Remote: true}
-	if !errors.Is(here, there) || errors.Is(here, &link.CloseError{Code: link.CodeShutdown}) {
+	local, remote := &link.CloseError{Code: link.CodeTimeout}, &link.CloseError{Code: link.CodeTimeout, Remote: true}
+	if !errors.Is(local, remote) || errors.Is(local, &link.CloseError{Code: link.CodeShutdown}) {
 		t.Error("close errors must match by code alone")
 	}
-	if here.Error() != "closed: timeout" || there.Error() != "closed by peer: timeout" {
-		t.Errorf("the messages are %q and %q", here, there)
+	if local.Error() != "closed: timeout" || remote.Error() != "closed by peer: timeout" {
+		t.Errorf("the messages are %q and %q", local, remote)
 	}
 }

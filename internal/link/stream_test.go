@@ -28,12 +28,12 @@ type pipe struct {
 
 // newPipe returns both sides of a stream.
 func newPipe(t *testing.T) (*pipe, net.Conn) {
-	here, there := net.Pipe()
+	local, remote := net.Pipe()
 	t.Cleanup(func() {
-		here.Close()
-		there.Close()
+		local.Close()
+		remote.Close()
 	})
-	return &pipe{Conn: here}, there
+	return &pipe{Conn: local}, remote
 }
 
 func (p *pipe) Write(b []byte) (int, error) {

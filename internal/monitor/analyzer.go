@@ -50,7 +50,7 @@ type Analyzer struct {
 }
 
 // Update returns the state after a round. It does not modify the round, and the state shares memory with it.
-func (c *Analyzer) Update(r Round) *State {
+func (an *Analyzer) Update(r Round) *State {
 	responses := make([]status.Node, len(r.Responses))
 	receivedAt := make(map[id.PeerID]time.Time, len(r.Responses))
 	for i, a := range r.Responses {
@@ -61,25 +61,25 @@ func (c *Analyzer) Update(r Round) *State {
 		ID: r.Network, Name: r.Name, At: r.At, Asker: r.Asker, Nodes: merged.Nodes, Notes: append([]string{}, r.Notes...),
 		NoteCodes: r.NoteCodes, Every: float64(r.Every) / float64(time.Millisecond),
 	}
-	c.rates.startRound()
-	c.addGroups(s, merged.Groups, receivedAt)
-	c.addStreams(s, merged.Streams, receivedAt)
-	c.addFunctions(s, merged.Functions, receivedAt)
-	c.rates.finishRound()
+	an.rates.startRound()
+	an.addGroups(s, merged.Groups, receivedAt)
+	an.addStreams(s, merged.Streams, receivedAt)
+	an.addFunctions(s, merged.Functions, receivedAt)
+	an.rates.finishRound()
 
 	v := newView(s, responses)
-	c.trackNodes(v, receivedAt)
-	c.trackLeaders(v, receivedAt)
-	c.trackBacklogs(v)
-	s.Problems = c.track(v, r.Every, v.findings())
-	s.Events = make([]Event, 0, len(c.events))
-	for i := range c.events {
-		s.Events = append(s.Events, c.events[len(c.events)-1-i])
+	an.trackNodes(v, receivedAt)
+	an.trackLeaders(v, receivedAt)
+	an.trackBacklogs(v)
+	s.Problems = an.track(v, r.Every, v.findings())
+	s.Events = make([]Event, 0, len(an.events))
+	for i := range an.events {
+		s.Events = append(s.Events, an.events[len(an.events)-1-i])
 	}
 	return s
 }
 
-func (c *Analyzer) addGroups(s *State, groups []status.Group, receivedAt map[id.PeerID]time.Time) {
+func (an *Analyzer) addGroups(s *State, groups []status.Group, receivedAt map[id.PeerID]time.Time) {
 	s.Groups = make([]Group, 0, len(groups))
 	unresponsive := make(map[id.PeerID]bool) // listed nodes that do not respond
 	for _, n := range s.Nodes {
@@ -98,7 +98,7 @@ func (c *Analyzer) addGroups(s *State, groups []status.Group, receivedAt map[id.
 		leads := -1
 		for i, m := range g.Members {
 			if m.Answered {
-				rates[i] = c.rates.read(counterKey{node: m.ID, object: g.ID, kind: commands}, m.Applied, receivedAt[m.ID])
+				rates[i] = an.rates.read(counterKey{node: m.ID, object: g.ID, kind: commands}, m.Applied, receivedAt[m.ID])
 			}
 			if m.ID == g.Leader && m.Answered {
 				leads = i
@@ -141,7 +141,7 @@ func collectionByName(g *status.Group) (c status.Collection) {
 
 var collectionKinds = []string{"map", "set", "vec", "cell", "once", "queue", "lock"}
 
-func (c *Analyzer) addStreams(s *State, streams []status.Stream, receivedAt map[id.PeerID]time.Time) {
+func (an *Analyzer) addStreams(s *State, streams []status.Stream, receivedAt map[id.PeerID]time.Time) {
 	s.Streams = make([]Stream, 0, len(streams))
 	for _, x := range streams {
 		end := producers
@@ -150,19 +150,19 @@ func (c *Analyzer) addStreams(s *State, streams []status.Stream, receivedAt map[
 		}
 		at := receivedAt[x.Node]
 		out := Stream{Stream: x, Channels: make([]Channel, 0, len(x.Channels))}
-		out.Rate = c.rates.read(counterKey{node: x.Node, object: x.ID, kind: end}, x.Items, at)
-		out.DropRate = c.rates.read(counterKey{node: x.Node, object: x.ID, kind: end | dropped}, x.Dropped, at)
+		out.Rate = an.rates.read(counterKey{node: x.Node, object: x.ID, kind: end}, x.Items, at)
+		out.DropRate = an.rates.read(counterKey{node: x.Node, object: x.ID, kind: end | dropped}, x.Dropped, at)
 		for _, ch := range x.Channels {
 			out.Channels = append(out.Channels, Channel{ch,
-				c.rates.read(counterKey{node: x.Node, object: x.ID, kind: end, peer: ch.Peer}, ch.Items, at),
-				c.rates.read(counterKey{node: x.Node, object: x.ID, kind: end | dropped, peer: ch.Peer}, ch.Dropped, at),
+				an.rates.read(counterKey{node: x.Node, object: x.ID, kind: end, peer: ch.Peer}, ch.Items, at),
+				an.rates.read(counterKey{node: x.Node, object: x.ID, kind: end | dropped, peer: ch.Peer}, ch.Dropped, at),
 			})
 		}
 		s.Streams = append(s.Streams, out)
 	}
 }
 
-func (c *Analyzer) addFunctions(s *State, functions []status.Function, receivedAt map[id.PeerID]time.Time) {
+func (an *Analyzer) addFunctions(s *State, functions []status.Function, receivedAt map[id.PeerID]time.Time) {
 	s.Functions = make([]Function, 0, len(functions))
 	for _, f := range functions {
 		end := callers
@@ -170,8 +170,8 @@ func (c *Analyzer) addFunctions(s *State, functions []status.Function, receivedA
 			end = handlers
 		}
 		s.Functions = append(s.Functions, Function{f,
-			c.rates.read(counterKey{node: f.Node, object: f.ID, kind: end}, f.Calls, receivedAt[f.Node]),
-			c.rates.read(counterKey{node: f.Node, object: f.ID, kind: end | dropped}, f.Failed, receivedAt[f.Node]),
+			an.rates.read(counterKey{node: f.Node, object: f.ID, kind: end}, f.Calls, receivedAt[f.Node]),
+			an.rates.read(counterKey{node: f.Node, object: f.ID, kind: end | dropped}, f.Failed, receivedAt[f.Node]),
 		})
 	}
 }

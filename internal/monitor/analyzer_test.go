@@ -14,121 +14,121 @@ import (
 // change, and finally that the node is back.
 func TestLeaderLossIsReported(t *testing.T) {
 	t.Parallel()
-	s := newFixture("db1", "db2", "db3")
-	s.after(0)
-	expect(t, "events at the start", s.events(), "info: 3 nodes in the network when monitoring started")
-	expect(t, "problems at the start", s.problems())
+	fx := newFixture("db1", "db2", "db3")
+	fx.after(0)
+	expect(t, "events at the start", fx.events(), "info: 3 nodes in the network when monitoring started")
+	expect(t, "problems at the start", fx.problems())
 
-	s.node("db1").problem = ProcessExited
+	fx.node("db1").problem = ProcessExited
 	for _, name := range []string{"db2", "db3"} {
-		g := &s.node(name).Groups[0]
+		g := &fx.node(name).Groups[0]
 		g.Online, g.Leader, g.Reason = false, id.PeerID{}, "no leader: an election is in progress among 2 of 3 voters"
 		g.Code = status.CodeElection
 	}
-	s.after(100 * time.Millisecond)
+	fx.after(100 * time.Millisecond)
 	offline := "warn: orders is offline; no leader: an election is in progress among 2 of 3 voters"
-	expect(t, "events after the loss", s.events(), "warn: db1 does not respond; its process has exited. It was a member of orders", offline)
-	if urgent := s.analyzer.Urgent(s.state); len(urgent) != 2 {
+	expect(t, "events after the loss", fx.events(), "warn: db1 does not respond; its process has exited. It was a member of orders", offline)
+	if urgent := fx.analyzer.Urgent(fx.state); len(urgent) != 2 {
 		t.Errorf("%d nodes are urgent, want the 2 remaining voters", len(urgent))
 	}
 
-	s.elect("db2")
-	s.after(time.Second)
-	expect(t, "events after the election", s.events(),
+	fx.elect("db2")
+	fx.after(time.Second)
+	expect(t, "events after the election", fx.events(),
 		"info: db2 is the new leader of orders; the previous leader db1 does not respond: its process has exited", "info: orders is online again")
-	expect(t, "problems after the election", s.problems(),
+	expect(t, "problems after the election", fx.problems(),
 		"warn: db1 does not respond; its process has exited. It was a member of orders. Without it, orders will stop if one more voter fails")
 
-	s.node("db1").problem, s.node("db1").Started = reason.Reason{}, s.at
-	s.elect("db2")
-	s.after(time.Second)
-	expect(t, "events after the restart", s.events(), "info: db1 was restarted", "info: db1 responds again")
-	expect(t, "problems after the restart", s.problems())
+	fx.node("db1").problem, fx.node("db1").Started = reason.Reason{}, fx.at
+	fx.elect("db2")
+	fx.after(time.Second)
+	expect(t, "events after the restart", fx.events(), "info: db1 was restarted", "info: db1 responds again")
+	expect(t, "problems after the restart", fx.problems())
 }
 
 // Processes of one program on one host have the same name. A process that exits is reported until a new process
 // replaces it.
 func TestNodeWithSameNameReplacesLostNode(t *testing.T) {
 	t.Parallel()
-	s := newFixture("a", "b", "c")
-	for i, n := range s.nodes {
+	fx := newFixture("a", "b", "c")
+	for i, n := range fx.nodes {
 		n.Name, n.Started = "vm/shop", testStart.Add(time.Duration(i)*time.Millisecond)
 	}
-	s.after(time.Second)
-	s.events()
-	lost := s.nodes[0]
+	fx.after(time.Second)
+	fx.events()
+	lost := fx.nodes[0]
 	lost.problem = ProcessExited
-	for _, n := range s.nodes[1:] {
+	for _, n := range fx.nodes[1:] {
 		n.Groups[0].Members = n.Groups[0].Members[1:] // The group continues without the lost node.
 		n.Groups[0].Leader = peerID("b")
 	}
-	s.after(time.Second)
-	s.events()
-	s.after(time.Minute)
-	expect(t, "events", s.events())
-	expect(t, "problems", s.problems(), "warn: "+lost.Label()+" does not respond; its process has exited. It was a member of orders")
+	fx.after(time.Second)
+	fx.events()
+	fx.after(time.Minute)
+	expect(t, "events", fx.events())
+	expect(t, "problems", fx.problems(), "warn: "+lost.Label()+" does not respond; its process has exited. It was a member of orders")
 
-	s.nodes = append(s.nodes, &testNode{Node: status.Node{ID: peerID("d"), Name: "vm/shop", Started: s.at}})
-	s.after(time.Second)
-	expect(t, "events after the next start", s.events(), "info: "+s.nodes[3].Label()+" joined")
-	expect(t, "problems after the next start", s.problems())
+	fx.nodes = append(fx.nodes, &testNode{Node: status.Node{ID: peerID("d"), Name: "vm/shop", Started: fx.at}})
+	fx.after(time.Second)
+	expect(t, "events after the next start", fx.events(), "info: "+fx.nodes[3].Label()+" joined")
+	expect(t, "problems after the next start", fx.problems())
 }
 
 // A lost node is listed before an older problem of a stream.
 func TestNodeProblemsComeFirst(t *testing.T) {
 	t.Parallel()
-	s := newFixture("db1", "db2")
-	s.node("db1").Streams = []status.Stream{{ID: id.ID{7}, Name: "prices", Node: peerID("db1"), Producer: true, Reason: "no consumer is connected", Code: status.CodeNoConsumer}}
-	s.after(0)
-	s.after(time.Minute)
-	s.node("db2").problem = ProcessExited
-	s.after(time.Second)
-	expect(t, "problems", s.problems(), "warn: db2 does not respond; its process has exited. It was a member of orders", "warn: the producer of prices on db1 is blocked; no consumer is connected")
+	fx := newFixture("db1", "db2")
+	fx.node("db1").Streams = []status.Stream{{ID: id.ID{7}, Name: "prices", Node: peerID("db1"), Producer: true, Reason: "no consumer is connected", Code: status.CodeNoConsumer}}
+	fx.after(0)
+	fx.after(time.Minute)
+	fx.node("db2").problem = ProcessExited
+	fx.after(time.Second)
+	expect(t, "problems", fx.problems(), "warn: db2 does not respond; its process has exited. It was a member of orders", "warn: the producer of prices on db1 is blocked; no consumer is connected")
 }
 
 // The previous leader is polled again before an event explains the leader change.
 func TestLeaderChangeHasCause(t *testing.T) {
 	t.Parallel()
-	s := newFixture("db1", "db2", "db3")
-	s.after(0)
-	s.events()
-	s.elect("db3")
-	s.after(time.Second)
-	expect(t, "events", s.events(), "info: db3 is the new leader of orders; the previous leader db1 is running: it transferred leadership, or its heartbeats were late")
+	fx := newFixture("db1", "db2", "db3")
+	fx.after(0)
+	fx.events()
+	fx.elect("db3")
+	fx.after(time.Second)
+	expect(t, "events", fx.events(), "info: db3 is the new leader of orders; the previous leader db1 is running: it transferred leadership, or its heartbeats were late")
 
-	s.nodes = s.nodes[1:] // db1 shuts down.
-	s.after(time.Second)
-	expect(t, "events", s.events(), "info: db1 left; graceful shutdown")
-	s.nodes = s.nodes[:1] // The leader shuts down too.
-	s.elect("db2")
-	s.after(time.Second)
-	expect(t, "events", s.events(), "info: db3 left; graceful shutdown", "info: db2 is the new leader of orders; the previous leader db3 has left")
+	fx.nodes = fx.nodes[1:] // db1 shuts down.
+	fx.after(time.Second)
+	expect(t, "events", fx.events(), "info: db1 left; graceful shutdown")
+	fx.nodes = fx.nodes[:1] // The leader shuts down too.
+	fx.elect("db2")
+	fx.after(time.Second)
+	expect(t, "events", fx.events(), "info: db3 left; graceful shutdown", "info: db2 is the new leader of orders; the previous leader db3 has left")
 }
 
 func TestRates(t *testing.T) {
 	t.Parallel()
-	s := newFixture("db1", "db2")
+	fx := newFixture("db1", "db2")
 	stream, function := id.ID{2}, id.ID{3}
-	for i, n := range s.nodes {
-		n.Streams = []status.Stream{{ID: stream, Node: n.ID, Producer: i == 0, Online: true, Channels: []status.Channel{{Peer: s.nodes[1-i].ID}}}}
+	for i, n := range fx.nodes {
+		n.Streams = []status.Stream{{ID: stream, Node: n.ID, Producer: i == 0, Online: true, Channels: []status.Channel{{Peer: fx.nodes[1-i].ID}}}}
 		n.Functions = []status.Function{{ID: function, Node: n.ID, Serves: i == 0, Online: true}, {ID: function, Node: n.ID, Serves: i == 0, Online: true}}
 	}
 	for second := range 5 {
-		s.after(time.Second)
+		fx.after(time.Second)
 		want := 100.0
 		if second == 0 {
 			want = 0
 		}
-		if g := s.state.Groups[0]; g.Rate != want {
+		if g := fx.state.Groups[0]; g.Rate != want {
 			t.Errorf("after %d s: %v commands per second", second, g.Rate)
 		}
-		if x := s.state.Streams[0]; x.Rate != want || x.Channels[0].Rate != want || x.DropRate != want/10 || x.Channels[0].DropRate != want/10 {
+		if x := fx.state.Streams[0]; x.Rate != want || x.Channels[0].Rate != want || x.DropRate != want/10 || x.Channels[0].DropRate != want/10 {
 			t.Errorf("after %d s: %+v", second, x)
 		}
-		if f := s.state.Functions; f[0].Rate != want || f[0].FailRate != 0 || f[1].Rate != 2*want || f[1].FailRate != want {
+		if f := fx.state.Functions; f[0].Rate != want || f[0].FailRate != 0 || f[1].Rate != 2*want || f[1].FailRate != want {
 			t.Errorf("after %d s: %+v", second, f)
 		}
-		for _, n := range s.nodes {
+		for _, n := range fx.nodes {
 			n.Groups[0].Applied += 100
 			n.Streams[0].Items += 100
 			n.Streams[0].Dropped += 10
@@ -138,15 +138,15 @@ func TestRates(t *testing.T) {
 			n.Functions[1].Failed += 100
 		}
 	}
-	for _, n := range s.nodes {
+	for _, n := range fx.nodes {
 		n.Groups[0].Applied = 5 // An in-memory member has restarted.
 	}
-	if s.after(time.Second); s.state.Groups[0].Rate != 0 {
-		t.Errorf("after a restart: %v commands per second", s.state.Groups[0].Rate)
+	if fx.after(time.Second); fx.state.Groups[0].Rate != 0 {
+		t.Errorf("after a restart: %v commands per second", fx.state.Groups[0].Rate)
 	}
-	s.nodes = nil
-	if s.after(time.Second); len(s.analyzer.rates.readings) != 0 {
-		t.Errorf("%d counters remain for nodes that have left", len(s.analyzer.rates.readings))
+	fx.nodes = nil
+	if fx.after(time.Second); len(fx.analyzer.rates.readings) != 0 {
+		t.Errorf("%d counters remain for nodes that have left", len(fx.analyzer.rates.readings))
 	}
 }
 
@@ -174,36 +174,36 @@ func TestProblemsOfManyNodesAreFolded(t *testing.T) {
 	for i := range 100 {
 		names = append(names, fmt.Sprintf("n%02d", i))
 	}
-	s := newFixture(names...)
-	s.after(0)
-	s.events()
-	for _, n := range s.nodes[10:30] {
+	fx := newFixture(names...)
+	fx.after(0)
+	fx.events()
+	for _, n := range fx.nodes[10:30] {
 		n.problem = ProcessExited
 	}
-	s.after(time.Second)
-	expect(t, "events", s.events(), "warn: 20 nodes do not respond: n10, n11, n12 and 17 more; n10: its process has exited. It was a member of orders")
-	expect(t, "problems", s.problems(), "warn: 20 nodes do not respond: n10, n11, n12 and 17 more; n10: its process has exited. It was a member of orders")
-	if about := s.state.Problems[0].About; len(about) != 21 || len(s.state.Events[0].About) != 21 {
+	fx.after(time.Second)
+	expect(t, "events", fx.events(), "warn: 20 nodes do not respond: n10, n11, n12 and 17 more; n10: its process has exited. It was a member of orders")
+	expect(t, "problems", fx.problems(), "warn: 20 nodes do not respond: n10, n11, n12 and 17 more; n10: its process has exited. It was a member of orders")
+	if about := fx.state.Problems[0].About; len(about) != 21 || len(fx.state.Events[0].About) != 21 {
 		t.Errorf("the problem is about %d objects, want 20 nodes and their group", len(about))
 	}
-	for _, n := range s.nodes[10:30] {
+	for _, n := range fx.nodes[10:30] {
 		n.problem = reason.Reason{}
 	}
-	s.after(time.Second)
-	expect(t, "events when they are back", s.events(), "info: 20 nodes respond again: n10, n11, n12 and 17 more")
+	fx.after(time.Second)
+	expect(t, "events when they are back", fx.events(), "info: 20 nodes respond again: n10, n11, n12 and 17 more")
 }
 
 // The event log is bounded, and its sequence numbers show a reader how many events it has missed.
 func TestEventsAreBounded(t *testing.T) {
 	t.Parallel()
-	s := newFixture("db1", "db2", "db3")
+	fx := newFixture("db1", "db2", "db3")
 	for i := range maxEvents {
-		s.node("db3").problem = []reason.Reason{{}, ProcessExited}[i%2]
-		s.after(time.Second)
+		fx.node("db3").problem = []reason.Reason{{}, ProcessExited}[i%2]
+		fx.after(time.Second)
 	}
-	s.node("db2").problem = ProcessExited
-	s.after(time.Second)
-	e := s.state.Events
+	fx.node("db2").problem = ProcessExited
+	fx.after(time.Second)
+	e := fx.state.Events
 	if len(e) != maxEvents || e[0].N != uint64(maxEvents)+1 || e[0].N-e[len(e)-1].N != maxEvents-1 {
 		t.Errorf("%d events, from %d to %d", len(e), e[len(e)-1].N, e[0].N)
 	}
@@ -222,10 +222,10 @@ func TestCollectionIsIdentified(t *testing.T) {
 		{name: "map of europe"},
 		{name: "orders", typ: commands},
 	} {
-		s := newFixture("a")
-		g := &s.nodes[0].Groups[0]
+		fx := newFixture("a")
+		g := &fx.nodes[0].Groups[0]
 		g.Name, g.Type, g.Collection = c.name, c.typ, c.reported
-		if got := s.after(0).Groups[0].Collection; got != c.want {
+		if got := fx.after(0).Groups[0].Collection; got != c.want {
 			t.Errorf("the group %q of %q, which reports %+v, is %+v, want %+v", c.name, c.typ, c.reported, got, c.want)
 		}
 	}

@@ -18,13 +18,13 @@ const (
 	BriefEvents = 30
 )
 
-func (c *Analyzer) logEvent(now time.Time, e Event) {
-	c.eventSeq++
-	e.N, e.At, e.About = c.eventSeq, now, truncateAbout(e.About)
-	if len(c.events) == maxEvents {
-		c.events = slices.Delete(c.events, 0, 1)
+func (an *Analyzer) logEvent(now time.Time, e Event) {
+	an.eventSeq++
+	e.N, e.At, e.About = an.eventSeq, now, truncateAbout(e.About)
+	if len(an.events) == maxEvents {
+		an.events = slices.Delete(an.events, 0, 1)
 	}
-	c.events = append(c.events, e)
+	an.events = append(an.events, e)
 }
 
 // nodeHistory records when a node joined and when it last responded. For nodes of the first round, joined is their
@@ -35,16 +35,16 @@ type nodeHistory struct {
 }
 
 // trackNodes records events for nodes that have joined, left or restarted.
-func (c *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
-	before, first := c.nodes, c.nodes == nil
-	c.nodes = make(map[id.PeerID]status.Peer, len(v.Nodes))
+func (an *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
+	before, first := an.nodes, an.nodes == nil
+	an.nodes = make(map[id.PeerID]status.Peer, len(v.Nodes))
 	v.histories = make(map[id.PeerID]nodeHistory, len(v.Nodes))
 	var joined, left, unresponsive, restarted []*status.Peer
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		old, known := before[n.ID]
-		c.nodes[n.ID] = *n
-		l := c.histories[n.ID]
+		an.nodes[n.ID] = *n
+		l := an.histories[n.ID]
 		if !known {
 			l = nodeHistory{joined: v.at, responded: n.Seen}
 			if first {
@@ -76,30 +76,30 @@ func (c *Analyzer) trackNodes(v *view, receivedAt map[id.PeerID]time.Time) {
 			v.histories[a.ID] = l
 		}
 	}
-	c.histories = v.histories
+	an.histories = v.histories
 	if first {
 		if len(joined) > 0 {
-			c.logEvent(v.at, Event{Kind: "joined", Level: diagnose.Info, Text: humanize.Count(len(joined), "node") + " in the network when monitoring started"})
+			an.logEvent(v.at, Event{Kind: "joined", Level: diagnose.Info, Text: humanize.Count(len(joined), "node") + " in the network when monitoring started"})
 		}
 		return
 	}
-	c.logNodeEvents(v, "joined", joined, "joined", "nodes joined", "")
-	c.logNodeEvents(v, "restarted", restarted, "was restarted", "nodes were restarted", "")
-	c.logNodeEvents(v, "left", left, "left", "nodes left", "graceful shutdown")
-	c.logNodeEvents(v, "left", unresponsive, "expired from the catalog", "nodes expired from the catalog", "no heartbeats were received")
+	an.logNodeEvents(v, "joined", joined, "joined", "nodes joined", "")
+	an.logNodeEvents(v, "restarted", restarted, "was restarted", "nodes were restarted", "")
+	an.logNodeEvents(v, "left", left, "left", "nodes left", "graceful shutdown")
+	an.logNodeEvents(v, "left", unresponsive, "expired from the catalog", "nodes expired from the catalog", "no heartbeats were received")
 }
 
-func (c *Analyzer) logNodeEvents(v *view, kind string, nodes []*status.Peer, one, many, why string) {
+func (an *Analyzer) logNodeEvents(v *view, kind string, nodes []*status.Peer, one, many, reason string) {
 	slices.SortFunc(nodes, func(a, b *status.Peer) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
 	var all []finding
 	for _, n := range nodes {
-		who := v.nodeName(n.ID, n.Name)
+		name := v.nodeName(n.ID, n.Name)
 		all = append(all, finding{
-			Problem: Problem{Kind: kind, Level: diagnose.Info, About: []string{aboutNode(n.ID)}, Text: who + " " + one, Why: why}, subject: who, plural: many,
+			Problem: Problem{Kind: kind, Level: diagnose.Info, About: []string{aboutNode(n.ID)}, Text: name + " " + one, Why: reason}, subject: name, plural: many,
 		})
 	}
 	for _, f := range fold(all) {
-		c.logEvent(v.at, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: why})
+		an.logEvent(v.at, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: reason})
 	}
 }
 
@@ -115,12 +115,12 @@ type leadership struct {
 const leaderChangeDelay = 1500 * time.Millisecond
 
 // trackLeaders records an event, with the cause, for each group that has a new leader.
-func (c *Analyzer) trackLeaders(v *view, receivedAt map[id.PeerID]time.Time) {
-	now := make(map[id.ID]*leadership, len(c.leaders))
+func (an *Analyzer) trackLeaders(v *view, receivedAt map[id.PeerID]time.Time) {
+	now := make(map[id.ID]*leadership, len(an.leaders))
 	var changes []finding
 	for i := range v.Groups {
 		g := &v.Groups[i]
-		x := c.leaders[g.ID]
+		x := an.leaders[g.ID]
 		if now[g.ID] != nil || x == nil && g.Leader.IsZero() {
 			continue // This is another history of the group, or the group has never had a leader.
 		}
@@ -144,33 +144,33 @@ func (c *Analyzer) trackLeaders(v *view, receivedAt map[id.PeerID]time.Time) {
 			continue // The previous leader is being polled.
 		}
 		x.logged = true
-		why := "the previous leader " + x.previousName + " is running: it transferred leadership, or its heartbeats were late"
+		reason := "the previous leader " + x.previousName + " is running: it transferred leadership, or its heartbeats were late"
 		if old == nil {
-			why = "the previous leader " + x.previousName + " has left"
+			reason = "the previous leader " + x.previousName + " has left"
 		} else if !old.Answered {
-			why = "the previous leader " + x.previousName + " does not respond: " + old.Problem
+			reason = "the previous leader " + x.previousName + " does not respond: " + old.Problem
 		}
 		changes = append(changes, finding{Problem: Problem{
 			Kind: "leader", Level: diagnose.Info, About: []string{aboutGroup(g.ID), aboutNode(x.leader), aboutNode(x.previous)},
-			Text: x.name + " is the new leader of " + v.groupName(g), Why: why,
+			Text: x.name + " is the new leader of " + v.groupName(g), Why: reason,
 		}, subject: v.groupName(g), plural: "groups have a new leader"})
 	}
 	for _, f := range fold(changes) {
-		c.logEvent(v.at, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why})
+		an.logEvent(v.at, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why})
 	}
-	c.leaders = now
+	an.leaders = now
 }
 
 // Urgent returns the nodes that should be polled immediately after state s: voters of groups that have lost their
 // leader, and previous leaders that have not been polled since the change.
-func (c *Analyzer) Urgent(s *State) (out []id.PeerID) {
+func (an *Analyzer) Urgent(s *State) (out []id.PeerID) {
 	const maxPerGroup = 5 // members per group
 	unresponsive := make(map[id.PeerID]bool)
 	for _, n := range s.Nodes {
 		unresponsive[n.ID] = !n.Answered
 	}
 	for _, g := range s.Groups {
-		if x := c.leaders[g.ID]; x != nil && !x.logged {
+		if x := an.leaders[g.ID]; x != nil && !x.logged {
 			out = append(out, x.previous)
 		}
 		if g.Replaced || g.History == "" || g.Online && !unresponsive[g.Leader] {

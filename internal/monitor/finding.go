@@ -45,20 +45,20 @@ const (
 
 // track returns the problems of a round, and records events for new and resolved problems. A finding with a delay
 // becomes a problem only after a second response confirms it. every is the interval between responses.
-func (c *Analyzer) track(v *view, every time.Duration, all []finding) []Problem {
+func (an *Analyzer) track(v *view, every time.Duration, all []finding) []Problem {
 	now := v.at
-	if c.tracked == nil {
-		c.tracked = make(map[string]*trackedFinding)
+	if an.tracked == nil {
+		an.tracked = make(map[string]*trackedFinding)
 	}
 	var started []finding
 	for _, f := range all {
 		k := f.key()
-		x := c.tracked[k]
+		x := an.tracked[k]
 		if x == nil {
-			c.findingSeq++
-			x = &trackedFinding{seq: c.findingSeq, lastSeen: now}
+			an.findingSeq++
+			x = &trackedFinding{seq: an.findingSeq, lastSeen: now}
 			x.Since = now
-			c.tracked[k] = x
+			an.tracked[k] = x
 		}
 		f.Since = x.Since
 		x.finding, x.lastSeen = f, now
@@ -68,17 +68,17 @@ func (c *Analyzer) track(v *view, every time.Duration, all []finding) []Problem 
 		}
 	}
 	for _, f := range fold(started) {
-		c.logEvent(now, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why, Todo: f.Todo})
+		an.logEvent(now, Event{Kind: f.Kind, Level: f.Level, About: f.About, Text: f.Text, Why: f.Why, Todo: f.Todo})
 	}
 	var open, resolved []finding
-	for _, x := range slices.SortedFunc(maps.Values(c.tracked), func(a, b *trackedFinding) int { return cmp.Compare(a.seq, b.seq) }) {
+	for _, x := range slices.SortedFunc(maps.Values(an.tracked), func(a, b *trackedFinding) int { return cmp.Compare(a.seq, b.seq) }) {
 		if gone := now.Sub(x.lastSeen); gone == 0 || gone < x.resolveDelay {
 			if x.reported {
 				open = append(open, x.finding)
 			}
 			continue
 		}
-		delete(c.tracked, x.key())
+		delete(an.tracked, x.key())
 		node := v.nodes[x.node]
 		// Losing a node does not resolve its problems.
 		if x.reported && x.resolved != "" && (x.node.IsZero() || node != nil && node.Answered) {
@@ -87,7 +87,7 @@ func (c *Analyzer) track(v *view, every time.Duration, all []finding) []Problem 
 		}
 	}
 	for _, f := range fold(resolved) {
-		c.logEvent(now, Event{Kind: f.Kind, Level: diagnose.Info, About: f.About, Text: f.Text})
+		an.logEvent(now, Event{Kind: f.Kind, Level: diagnose.Info, About: f.About, Text: f.Text})
 	}
 	out := []Problem{}
 	for _, f := range fold(open) {
@@ -128,10 +128,10 @@ func fold(all []finding) (out []finding) {
 			continue // The first finding represents all of its kind.
 		}
 		folded := f
-		var who []string
+		var names []string
 		folded.About = nil
 		for _, x := range same {
-			who = append(who, x.subject)
+			names = append(names, x.subject)
 			folded.About = append(folded.About, x.About...)
 			if x.Since.Before(folded.Since) {
 				folded.Since = x.Since
@@ -141,7 +141,7 @@ func fold(all []finding) (out []finding) {
 			}
 		}
 		folded.About = truncateAbout(folded.About)
-		folded.Text = humanize.Number(len(same)) + " " + f.plural + ": " + joinNames(who)
+		folded.Text = humanize.Number(len(same)) + " " + f.plural + ": " + joinNames(names)
 		folded.Why = f.subject + ": " + f.Why
 		out = append(out, folded)
 	}

@@ -54,13 +54,13 @@ func newFixture(names ...string) *fixture {
 	return s
 }
 
-func (s *fixture) node(name string) *testNode {
-	return s.nodes[slices.IndexFunc(s.nodes, func(n *testNode) bool { return n.Name == name })]
+func (f *fixture) node(name string) *testNode {
+	return f.nodes[slices.IndexFunc(f.nodes, func(n *testNode) bool { return n.Name == name })]
 }
 
 // elect makes the named node the leader of a new term.
-func (s *fixture) elect(name string) {
-	for _, n := range s.nodes {
+func (f *fixture) elect(name string) {
+	for _, n := range f.nodes {
 		if n.problem.IsZero() {
 			g := &n.Groups[0]
 			g.Leader, g.Role, g.Online, g.Reason, g.Code = peerID(name), "follower", true, "", ""
@@ -73,10 +73,10 @@ func (s *fixture) elect(name string) {
 }
 
 // after moves the clock by d and passes a round to the analyzer.
-func (s *fixture) after(d time.Duration) *State {
-	s.at = s.at.Add(d)
-	r := Round{Network: id.Of("market"), Name: "market", At: s.at, Asker: s.asker, Every: s.every}
-	for _, n := range s.nodes {
+func (f *fixture) after(d time.Duration) *State {
+	f.at = f.at.Add(d)
+	r := Round{Network: id.Of("market"), Name: "market", At: f.at, Asker: f.asker, Every: f.every}
+	for _, n := range f.nodes {
 		r.Nodes = append(r.Nodes, status.Peer{ID: n.ID, Name: n.Name, Started: n.Started, Problem: n.problem.Text, ProblemCode: n.problem.Code})
 		if n.problem.IsZero() {
 			answer := n.Node
@@ -86,29 +86,29 @@ func (s *fixture) after(d time.Duration) *State {
 				g.Members = slices.Clone(g.Members)
 				for j := range g.Members {
 					m := &g.Members[j]
-					m.Reachable = slices.ContainsFunc(s.nodes, func(n *testNode) bool { return n.ID == m.ID && n.problem.IsZero() })
+					m.Reachable = slices.ContainsFunc(f.nodes, func(n *testNode) bool { return n.ID == m.ID && n.problem.IsZero() })
 				}
 			}
-			r.Responses = append(r.Responses, Response{answer, s.at})
+			r.Responses = append(r.Responses, Response{answer, f.at})
 		}
 	}
-	s.state = s.analyzer.Update(r)
-	return s.state
+	f.state = f.analyzer.Update(r)
+	return f.state
 }
 
 // events returns the events since the previous call, oldest first.
-func (s *fixture) events() (out []string) {
-	for _, e := range slices.Backward(s.state.Events) {
-		if e.N > s.seen {
-			s.seen = e.N
+func (f *fixture) events() (out []string) {
+	for _, e := range slices.Backward(f.state.Events) {
+		if e.N > f.seen {
+			f.seen = e.N
 			out = append(out, strings.TrimSuffix(fmt.Sprintf("%s: %s; %s", e.Level, e.Text, e.Why), "; "))
 		}
 	}
 	return out
 }
 
-func (s *fixture) problems() (out []string) {
-	for _, p := range s.state.Problems {
+func (f *fixture) problems() (out []string) {
+	for _, p := range f.state.Problems {
 		out = append(out, fmt.Sprintf("%s: %s; %s", p.Level, p.Text, p.Why))
 	}
 	return out

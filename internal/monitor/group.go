@@ -102,11 +102,11 @@ func (v *view) fewVoters(g *Group) finding {
 	f := v.groupFinding(g, "voters-missing", diagnose.Warn)
 	f.plural, f.delay, f.resolveDelay = "groups have fewer voters than expected", startupGrace, shortGrace
 	f.Text = fmt.Sprintf("%s has %d of %d expected voters", f.subject, g.Voters, g.VotersExpected)
-	why := "the next failure of a voter can stop the group"
+	reason := "the next failure of a voter can stop the group"
 	if n := v.faultTolerance(g); n > 0 {
-		why = fmt.Sprintf("the group tolerates %s instead of %d", humanize.Count(n, "failure"), (g.VotersExpected-1)/2)
+		reason = fmt.Sprintf("the group tolerates %s instead of %d", humanize.Count(n, "failure"), (g.VotersExpected-1)/2)
 	}
-	v.setCause(&f, status.CodeVotersMissing, why+"; it needs "+humanize.Count(g.VotersExpected-g.Voters, "more member"))
+	v.setCause(&f, status.CodeVotersMissing, reason+"; it needs "+humanize.Count(g.VotersExpected-g.Voters, "more member"))
 	return f
 }
 
@@ -115,56 +115,56 @@ const maxLagSeconds = 1
 
 // memberFindings returns the faults of one member.
 func (v *view) memberFindings(g *Group, m *status.Member) (out []finding) {
-	who, group := v.nodeName(m.ID, m.Name), v.groupName(g)
+	name, group := v.nodeName(m.ID, m.Name), v.groupName(g)
 	// add appends a finding about the member. The pointer is valid until the next call.
-	add := func(kind string, level diagnose.Level, delay time.Duration, code status.Code, text, why string) *finding {
+	add := func(kind string, level diagnose.Level, delay time.Duration, code status.Code, text, reason string) *finding {
 		f := v.groupFinding(g, kind, level)
 		f.About = append(f.About, aboutNode(m.ID))
 		f.Text, f.delay, f.resolveDelay = text, delay, shortGrace
-		f.subject, f.node, f.discriminator = who+" in "+group, m.ID, f.About[0]+f.About[1]
-		v.setCause(&f, code, why)
+		f.subject, f.node, f.discriminator = name+" in "+group, m.ID, f.About[0]+f.About[1]
+		v.setCause(&f, code, reason)
 		out = append(out, f)
 		return &out[len(out)-1]
 	}
 	node := v.nodes[m.ID]
 	switch {
 	case m.Answered && m.Role == "failed":
-		f := add("member-failed", diagnose.Error, 0, m.Code, who+" has failed in "+group, m.Reason)
-		f.plural, f.resolved = "members have failed", who+" has rejoined "+group
+		f := add("member-failed", diagnose.Error, 0, m.Code, name+" has failed in "+group, m.Reason)
+		f.plural, f.resolved = "members have failed", name+" has rejoined "+group
 	case m.Answered && !m.Online && g.Online:
 		delay := shortGrace
 		if m.Role == "joining" || m.Role == "learner" {
 			delay = startupGrace
 		}
-		f := add("member-offline", diagnose.Warn, delay, m.Code, who+" is offline in "+group, m.Reason)
-		f.plural, f.resolved = "members are offline", who+" is online in "+group
+		f := add("member-offline", diagnose.Warn, delay, m.Code, name+" is offline in "+group, m.Reason)
+		f.plural, f.resolved = "members are offline", name+" is online in "+group
 	case m.Answered && m.Online && g.Online && float64(m.Behind) > maxLagSeconds*g.Rate && m.Behind > 0:
-		why := "the leader applies " + formatRate(g.Rate) + " commands per second"
+		reason := "the leader applies " + formatRate(g.Rate) + " commands per second"
 		if g.Rate > 0 {
-			why += ", so the lag is " + humanize.Duration(time.Duration(float64(m.Behind)/g.Rate*float64(time.Second)))
+			reason += ", so the lag is " + humanize.Duration(time.Duration(float64(m.Behind)/g.Rate*float64(time.Second)))
 		}
 		if rtt := v.roundTrip(g, m); rtt != "" {
-			why += "; " + rtt
+			reason += "; " + rtt
 		}
-		text := fmt.Sprintf("%s is %s behind in %s", who, humanize.Count(m.Behind, "command"), group)
-		f := add("member-behind", diagnose.Warn, 2*shortGrace, "", text, why)
+		text := fmt.Sprintf("%s is %s behind in %s", name, humanize.Count(m.Behind, "command"), group)
+		f := add("member-behind", diagnose.Warn, 2*shortGrace, "", text, reason)
 		f.Todo = "Check the CPU, disk and network of its host. Weak reads on this node are stale until it has caught up."
-		f.plural, f.resolved = "members lag", who+" has caught up in "+group
+		f.plural, f.resolved = "members lag", name+" has caught up in "+group
 	case !m.Answered && node != nil && node.Answered:
-		f := add("member-absent", diagnose.Warn, startupGrace, status.CodeMemberNotJoined, who+" has not joined "+group,
+		f := add("member-absent", diagnose.Warn, startupGrace, status.CodeMemberNotJoined, name+" has not joined "+group,
 			"its program is running, but has not opened the group since it started")
-		f.resolved = who + " has rejoined " + group
+		f.resolved = name + " has rejoined " + group
 	case !m.Answered && node == nil && !m.Reachable:
-		why := "it has left the network"
+		reason := "it has left the network"
 		if !m.Seen.IsZero() {
-			why += ", and was last seen at " + humanize.Timestamp(m.Seen)
+			reason += ", and was last seen at " + humanize.Timestamp(m.Seen)
 		}
-		add("member-gone", diagnose.Warn, 2*shortGrace, status.CodeMemberGone, who+", a member of "+group+", is gone", why)
+		add("member-gone", diagnose.Warn, 2*shortGrace, status.CodeMemberGone, name+", a member of "+group+", is gone", reason)
 	}
 	if !m.Stalled.IsZero() && (m.Answered || m.Reachable) {
-		f := add("disk-stalled", diagnose.Error, 0, status.CodeDiskStalled, "the disk of "+who+" is stalled",
+		f := add("disk-stalled", diagnose.Error, 0, status.CodeDiskStalled, "the disk of "+name+" is stalled",
 			"since "+humanize.Timestamp(m.Stalled)+", in "+group)
-		f.plural, f.resolved = "disks are stalled", "the disk of "+who+" has recovered"
+		f.plural, f.resolved = "disks are stalled", "the disk of "+name+" has recovered"
 	}
 	return out
 }

@@ -191,14 +191,14 @@ func (v *view) addNote(out []finding, code status.Code, note string, from id.Pee
 		r.Title = strings.ReplaceAll(r.Title, "{group}", v.groupName(g))
 	}
 	f.About = append(f.About, aboutNode(from))
-	who := v.nodeName(from, "")
-	f.Text, f.subject = strings.ReplaceAll(r.Title, "{who}", who), who
+	name := v.nodeName(from, "")
+	f.Text, f.subject = strings.ReplaceAll(r.Title, "{who}", name), name
 	for i := range out {
 		x := &out[i]
 		if x.key() == f.key() {
 			if !slices.Contains(x.About, aboutNode(from)) {
 				x.About = append(x.About, aboutNode(from))
-				x.subject += ", " + who
+				x.subject += ", " + name
 				x.Text = strings.ReplaceAll(r.Title, "{who}", joinNames(strings.Split(x.subject, ", ")))
 			}
 			return out
@@ -235,11 +235,11 @@ func (v *view) streamsWithoutProducer() (out []finding) {
 		}
 		slices.Sort(nodes)
 		f.Text = f.subject + " has no producer"
-		why := "its consumers on " + joinNames(unique(nodes)) + " receive no items"
+		reason := "its consumers on " + joinNames(unique(nodes)) + " receive no items"
 		if len(all) == 1 {
-			why = "its consumer on " + nodes[0] + " receives no items"
+			reason = "its consumer on " + nodes[0] + " receives no items"
 		}
-		v.setCause(&f, status.CodeNoProducer, why)
+		v.setCause(&f, status.CodeNoProducer, reason)
 		out = append(out, f)
 	}
 	return out
@@ -259,9 +259,9 @@ func (v *view) streamFindings() (out []finding) {
 	}
 	reported := make(map[refusal]bool) // rejections that consumers report
 	for _, s := range v.Streams {
-		for _, why := range s.Refused {
+		for _, reason := range s.Refused {
 			if n := v.nodes[s.Node]; n != nil && !s.Producer {
-				reported[refusal{s.ID, cutBefore(why, ": "), n.Label()}] = true
+				reported[refusal{s.ID, cutBefore(reason, ": "), n.Label()}] = true
 			}
 		}
 	}
@@ -301,9 +301,9 @@ func (v *view) streamFindings() (out []finding) {
 			w.resolved = name + " has stopped dropping items"
 			out = append(out, w)
 		}
-		for j, why := range s.Refused {
+		for j, reason := range s.Refused {
 			code := diagnose.CodeAt(s.RefusedCodes, j)
-			peer, own := cutBefore(why, ": "), ""
+			peer, own := cutBefore(reason, ": "), ""
 			if n := v.nodes[s.Node]; n != nil {
 				own = n.Label()
 			}
@@ -316,7 +316,7 @@ func (v *view) streamFindings() (out []finding) {
 			}
 			w.Kind, w.plural, w.discriminator = "stream-refused", "subscriptions are rejected", f.discriminator+peer
 			w.Text = fmt.Sprintf("the %s of %s on %s has no connection to %s", role, name, node, peer)
-			v.setCause(&w, code, why)
+			v.setCause(&w, code, reason)
 			out = append(out, w)
 		}
 	}
@@ -363,18 +363,18 @@ func (v *view) functionFindings() (out []finding) {
 			out = append(out, w)
 		}
 		codes := diagnose.RefusalCodes(&fn.Function)
-		for j, why := range slices.Collect(strings.Lines(fn.Refusals)) {
-			if v.unresponsive[cutBefore(why, ": ")] {
+		for j, reason := range slices.Collect(strings.Lines(fn.Refusals)) {
+			if v.unresponsive[cutBefore(reason, ": ")] {
 				continue
 			}
 			w := f
-			why = strings.TrimSpace(why)
-			w.Kind, w.plural, w.discriminator = "function-refused", "calls are rejected", f.discriminator+cutBefore(why, ": ")
-			w.Text = fmt.Sprintf("%s rejects %s", node, cutBefore(why, ": "))
+			reason = strings.TrimSpace(reason)
+			w.Kind, w.plural, w.discriminator = "function-refused", "calls are rejected", f.discriminator+cutBefore(reason, ": ")
+			w.Text = fmt.Sprintf("%s rejects %s", node, cutBefore(reason, ": "))
 			if !fn.Serves {
-				w.Text = fmt.Sprintf("%s does not serve %s for %s", cutBefore(why, ": "), name, node)
+				w.Text = fmt.Sprintf("%s does not serve %s for %s", cutBefore(reason, ": "), name, node)
 			}
-			v.setCause(&w, diagnose.CodeAt(codes, j), why)
+			v.setCause(&w, diagnose.CodeAt(codes, j), reason)
 			out = append(out, w)
 		}
 	}

@@ -27,21 +27,21 @@ type backlog struct {
 }
 
 // trackBacklogs updates the backlogs of the online queues, and forgets all other queues.
-func (c *Analyzer) trackBacklogs(v *view) {
+func (an *Analyzer) trackBacklogs(v *view) {
 	v.backlogs = make(map[id.ID]backlog)
 	for i := range v.Groups {
 		g := &v.Groups[i]
 		if _, seen := v.backlogs[g.ID]; seen || g.Collection.Kind != "queue" || !g.Online {
 			continue
 		}
-		jobs, b := g.Collection.Jobs, c.backlogs[g.ID]
+		jobs, b := g.Collection.Jobs, an.backlogs[g.ID]
 		if v.at.Sub(b.sampledAt) >= backlogInterval {
 			b.ready, b.sampledAt, b.shrank = jobs.Ready, v.at, jobs.Ready < b.ready
 		}
 		b.hadWorker = b.hadWorker || jobs.Managed || jobs.Taken > 0 || jobs.Failed > 0
 		v.backlogs[g.ID] = b
 	}
-	c.backlogs = v.backlogs
+	an.backlogs = v.backlogs
 }
 
 // queueFindings returns a finding for each job queue that is not draining. A plain priority queue, which never had a

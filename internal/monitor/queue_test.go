@@ -33,27 +33,27 @@ func TestQueueNotDraining(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newFixture("db1")
-			c := &s.node("db1").Groups[0].Collection
+			fx := newFixture("db1")
+			c := &fx.node("db1").Groups[0].Collection
 			for round := range 40 {
 				*c = status.Collection{Kind: "queue", Name: "orders", Jobs: x.jobs(round)}
-				if s.after(5 * time.Second); x.want == "" {
-					expect(t, "problems", s.problems())
+				if fx.after(5 * time.Second); x.want == "" {
+					expect(t, "problems", fx.problems())
 				}
 			}
 			if x.want == "" {
 				return
 			}
-			expect(t, "problems", s.problems(), x.want)
-			for _, p := range s.state.Problems {
+			expect(t, "problems", fx.problems(), x.want)
+			for _, p := range fx.state.Problems {
 				if p.Code != status.CodeQueueNotDraining || !strings.Contains(p.Todo, "Start workers") {
 					t.Errorf("the problem has the code %q and the advice %q", p.Code, p.Todo)
 				}
 			}
-			s.events()
+			fx.events()
 			c.Jobs = status.JobSummary{}
-			s.after(5 * time.Second)
-			expect(t, "events", s.events(), "info: orders is draining again")
+			fx.after(5 * time.Second)
+			expect(t, "events", fx.events(), "info: orders is draining again")
 		})
 	}
 }

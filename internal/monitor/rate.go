@@ -43,37 +43,37 @@ type reading struct {
 }
 
 // startRound starts a round. finishRound forgets the counters that were not read in it.
-func (m *rateTracker) startRound() {
-	if m.readings == nil {
-		m.readings = make(map[counterKey]*reading)
+func (t *rateTracker) startRound() {
+	if t.readings == nil {
+		t.readings = make(map[counterKey]*reading)
 	}
-	m.round++
+	t.round++
 }
 
 // read records the value of a counter and returns its rate. The rate is zero for the first value, and after the counter
 // has decreased, as it does when a node restarts.
-func (m *rateTracker) read(k counterKey, count uint64, at time.Time) float64 {
-	r := m.readings[k]
-	for r != nil && r.round == m.round {
+func (t *rateTracker) read(k counterKey, count uint64, at time.Time) float64 {
+	r := t.readings[k]
+	for r != nil && r.round == t.round {
 		k.index++
-		r = m.readings[k]
+		r = t.readings[k]
 	}
 	if r == nil || count < r.count {
 		r = &reading{count: count, at: at}
-		m.readings[k] = r
+		t.readings[k] = r
 	}
 	if span := at.Sub(r.at); span >= minRateWindow {
 		r.rate = float64(count-r.count) / span.Seconds()
 		r.count, r.at = count, at
 	}
-	r.round = m.round
+	r.round = t.round
 	return r.rate
 }
 
-func (m *rateTracker) finishRound() {
-	for k, r := range m.readings {
-		if r.round != m.round {
-			delete(m.readings, k)
+func (t *rateTracker) finishRound() {
+	for k, r := range t.readings {
+		if r.round != t.round {
+			delete(t.readings, k)
 		}
 	}
 }

@@ -55,10 +55,10 @@ func newScheduler(self id.PeerID, unlisted bool, now time.Time) *scheduler {
 
 // refresh updates the targets from the status of this node. exited reports whether a peer's process is known to have
 // exited.
-func (p *scheduler) refresh(now time.Time, own status.Node, exited func(*status.Peer) bool) {
-	p.own, p.lastRefresh, p.catalogChanged, p.dirty = own, now, false, true
-	before := p.targets
-	p.targets, p.order = make(map[id.PeerID]*target, len(own.Peers)), p.order[:0]
+func (s *scheduler) refresh(now time.Time, own status.Node, exited func(*status.Peer) bool) {
+	s.own, s.lastRefresh, s.catalogChanged, s.dirty = own, now, false, true
+	before := s.targets
+	s.targets, s.order = make(map[id.PeerID]*target, len(own.Peers)), s.order[:0]
 	for _, peer := range own.Peers {
 		t := before[peer.ID]
 		if t == nil {
@@ -66,66 +66,66 @@ func (p *scheduler) refresh(now time.Time, own status.Node, exited func(*status.
 		}
 		t.peer = peer
 		if !peer.Lost.IsZero() {
-			why := reason.New(status.CodeUnreachable, "it has been unreachable since "+humanize.Timestamp(peer.Lost))
+			cause := reason.New(status.CodeUnreachable, "it has been unreachable since "+humanize.Timestamp(peer.Lost))
 			if exited(&peer) {
-				why = ProcessExited
+				cause = ProcessExited
 			}
-			p.dirtyUrgent = p.dirtyUrgent || t.response != nil || t.problem != why
-			t.response, t.problem = nil, why
+			s.dirtyUrgent = s.dirtyUrgent || t.response != nil || t.problem != cause
+			t.response, t.problem = nil, cause
 		}
-		p.targets[peer.ID] = t
-		p.order = append(p.order, peer.ID)
+		s.targets[peer.ID] = t
+		s.order = append(s.order, peer.ID)
 	}
-	p.dirtyUrgent = p.dirtyUrgent || len(before) > len(p.targets)
-	p.every = max(pollInterval, time.Duration(len(p.order))*time.Second/maxRequestRate)
+	s.dirtyUrgent = s.dirtyUrgent || len(before) > len(s.targets)
+	s.every = max(pollInterval, time.Duration(len(s.order))*time.Second/maxRequestRate)
 }
 
 // setIdle switches between the normal and the idle poll interval.
-func (p *scheduler) setIdle(idle bool) {
-	if p.idle && !idle {
-		for _, t := range p.targets {
-			t.nextPoll = p.lastTick
+func (s *scheduler) setIdle(idle bool) {
+	if s.idle && !idle {
+		for _, t := range s.targets {
+			t.nextPoll = s.lastTick
 		}
 	}
-	p.idle = idle
+	s.idle = idle
 }
 
 // interval returns the interval at which each node is polled.
-func (p *scheduler) interval() time.Duration { return max(p.every, p.stateInterval()) }
+func (s *scheduler) interval() time.Duration { return max(s.every, s.stateInterval()) }
 
 // stateInterval returns the time between two states when nothing urgent happens.
-func (p *scheduler) stateInterval() time.Duration {
-	if p.idle {
+func (s *scheduler) stateInterval() time.Duration {
+	if s.idle {
 		return idleInterval
 	}
 	return normalStateInterval
 }
 
 // refreshDue reports whether the status of this node should be read again.
-func (p *scheduler) refreshDue(now time.Time) bool {
-	since := now.Sub(p.lastRefresh)
-	return since >= p.stateInterval() || p.catalogChanged && since >= minStateInterval
+func (s *scheduler) refreshDue(now time.Time) bool {
+	since := now.Sub(s.lastRefresh)
+	return since >= s.stateInterval() || s.catalogChanged && since >= minStateInterval
 }
 
 // due returns the nodes to poll now, and marks their requests as in flight.
-func (p *scheduler) due(now time.Time) (out []id.PeerID) {
-	p.tokens = min(p.tokens+now.Sub(p.lastTick).Seconds()*maxRequestRate, maxRequestRate/10)
-	p.lastTick = now
+func (s *scheduler) due(now time.Time) (out []id.PeerID) {
+	s.tokens = min(s.tokens+now.Sub(s.lastTick).Seconds()*maxRequestRate, maxRequestRate/10)
+	s.lastTick = now
 	var late []*target
-	for _, peer := range p.order {
-		if t := p.targets[peer]; !t.inFlight && !now.Before(t.nextPoll) && t.peer.Lost.IsZero() {
+	for _, peer := range s.order {
+		if t := s.targets[peer]; !t.inFlight && !now.Before(t.nextPoll) && t.peer.Lost.IsZero() {
 			late = append(late, t)
 		}
 	}
 	slices.SortStableFunc(late, func(a, b *target) int { return cmp.Compare(a.nextPoll.UnixNano(), b.nextPoll.UnixNano()) })
 	for _, t := range late {
-		if p.tokens < 1 || p.inFlight >= maxInFlight {
+		if s.tokens < 1 || s.inFlight >= maxInFlight {
 			break
 		}
-		p.tokens--
-		p.inFlight++
+		s.tokens--
+		s.inFlight++
 		t.inFlight, t.lastPoll = true, now
-		every := p.interval()
+		every := s.interval()
 		if now.Before(t.urgentUntil) {
 			every = urgentInterval
 		}
@@ -136,9 +136,9 @@ func (p *scheduler) due(now time.Time) (out []id.PeerID) {
 }
 
 // prioritize polls the given nodes sooner and more often, for urgentPeriod.
-func (p *scheduler) prioritize(now time.Time, peers []id.PeerID) {
+func (s *scheduler) prioritize(now time.Time, peers []id.PeerID) {
 	for _, peer := range peers {
-		t := p.targets[peer]
+		t := s.targets[peer]
 		if t == nil || now.Sub(t.urgentUntil) < urgentPeriod && !now.Before(t.urgentUntil) {
 			continue // Its urgent period has just expired.
 		}
@@ -152,9 +152,9 @@ func (p *scheduler) prioritize(now time.Time, peers []id.PeerID) {
 }
 
 // handleResult records the result of a request.
-func (p *scheduler) handleResult(r result) {
-	p.inFlight--
-	t := p.targets[r.peer]
+func (s *scheduler) handleResult(r result) {
+	s.inFlight--
+	t := s.targets[r.peer]
 	if t == nil {
 		return // The node has left.
 	}
@@ -167,18 +167,18 @@ func (p *scheduler) handleResult(r result) {
 		t.nextPoll = r.at.Add(tick) // The next request shows whether the node is still there.
 	case r.err == nil:
 		if t.response != nil {
-			p.dirtyUrgent = p.dirtyUrgent || groupsChanged(t.response.Node.Groups, r.node.Groups)
+			s.dirtyUrgent = s.dirtyUrgent || groupsChanged(t.response.Node.Groups, r.node.Groups)
 		} else {
-			p.dirtyUrgent = p.dirtyUrgent || t.problem != NotPolled
+			s.dirtyUrgent = s.dirtyUrgent || t.problem != NotPolled
 		}
 		t.response, t.problem = &Response{r.node, r.at}, reason.Reason{}
 	case link.CodeOf(r.err) == link.CodeOverloaded && t.response != nil:
 		// The node is busy with other requests. Keep its previous response.
 	default:
-		p.dirtyUrgent = p.dirtyUrgent || t.response != nil
+		s.dirtyUrgent = s.dirtyUrgent || t.response != nil
 		t.response, t.problem = nil, node.StatusFailure(r.err, requestTimeout)
 	}
-	p.dirty = true
+	s.dirty = true
 }
 
 // groupsChanged reports whether a node has joined or left a group, or whether a group has changed its leader, gone
@@ -199,50 +199,50 @@ func groupsChanged(before, now []status.Group) bool {
 
 // syncDue reports whether an unlisted node should fetch the list of nodes from a peer. It does so once per state
 // interval.
-func (p *scheduler) syncDue(now time.Time) bool {
-	if !p.unlisted || now.Sub(p.lastSync) < p.stateInterval() {
+func (s *scheduler) syncDue(now time.Time) bool {
+	if !s.unlisted || now.Sub(s.lastSync) < s.stateInterval() {
 		return false
 	}
-	p.lastSync = now
+	s.lastSync = now
 	return true
 }
 
 // randomResponder returns a random node that responds.
-func (p *scheduler) randomResponder() (id.PeerID, bool) {
-	for _, i := range rand.Perm(len(p.order)) {
-		if t := p.targets[p.order[i]]; t.response != nil {
-			return p.order[i], true
+func (s *scheduler) randomResponder() (id.PeerID, bool) {
+	for _, i := range rand.Perm(len(s.order)) {
+		if t := s.targets[s.order[i]]; t.response != nil {
+			return s.order[i], true
 		}
 	}
 	return id.PeerID{}, false
 }
 
 // stateDue reports whether a state should be built now.
-func (p *scheduler) stateDue(now time.Time) bool {
-	if p.lastState.IsZero() && now.Sub(p.started) < firstStateTimeout && (len(p.order) == 0 || slices.ContainsFunc(p.order, p.pending)) {
+func (s *scheduler) stateDue(now time.Time) bool {
+	if s.lastState.IsZero() && now.Sub(s.started) < firstStateTimeout && (len(s.order) == 0 || slices.ContainsFunc(s.order, s.pending)) {
 		return false
 	}
-	since := now.Sub(p.lastState)
-	return p.dirty && (since >= p.stateInterval() || p.dirtyUrgent && since >= minStateInterval)
+	since := now.Sub(s.lastState)
+	return s.dirty && (since >= s.stateInterval() || s.dirtyUrgent && since >= minStateInterval)
 }
 
-func (p *scheduler) pending(peer id.PeerID) bool { return p.targets[peer].problem == NotPolled }
+func (s *scheduler) pending(peer id.PeerID) bool { return s.targets[peer].problem == NotPolled }
 
 // round returns the input for the next state.
-func (p *scheduler) round(now time.Time, name string) Round {
-	p.lastState, p.dirty, p.dirtyUrgent = now, false, false
+func (s *scheduler) round(now time.Time, name string) Round {
+	s.lastState, s.dirty, s.dirtyUrgent = now, false, false
 	r := Round{
-		Network: p.own.Network, Name: name, At: now, Asker: p.self, Every: p.interval(),
-		Notes: p.own.Notes, NoteCodes: p.own.NoteCodes,
+		Network: s.own.Network, Name: name, At: now, Asker: s.self, Every: s.interval(),
+		Notes: s.own.Notes, NoteCodes: s.own.NoteCodes,
 	}
-	if !p.unlisted {
+	if !s.unlisted {
 		r.Nodes = append(r.Nodes, status.Peer{
-			ID: p.own.ID, Name: p.own.Name, Addrs: p.own.Addrs, Tags: []string{}, Started: p.own.Started, Seen: now,
+			ID: s.own.ID, Name: s.own.Name, Addrs: s.own.Addrs, Tags: []string{}, Started: s.own.Started, Seen: now,
 		})
-		r.Responses = append(r.Responses, Response{p.own, p.lastRefresh})
+		r.Responses = append(r.Responses, Response{s.own, s.lastRefresh})
 	}
-	for _, peer := range p.order {
-		t := p.targets[peer]
+	for _, peer := range s.order {
+		t := s.targets[peer]
 		n := t.peer
 		n.Problem, n.ProblemCode = t.problem.Text, t.problem.Code
 		r.Nodes = append(r.Nodes, n)

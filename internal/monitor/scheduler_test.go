@@ -32,34 +32,34 @@ func newTestScheduler(nodes int) *testScheduler {
 
 // advance moves the clock until a state is due, but by d at most, and returns the elapsed time. Nodes respond
 // immediately.
-func (a *testScheduler) advance(d time.Duration) time.Duration {
-	for begin := a.now; ; {
-		if a.now = a.now.Add(tick); a.now.Sub(begin) > d {
+func (s *testScheduler) advance(d time.Duration) time.Duration {
+	for begin := s.now; ; {
+		if s.now = s.now.Add(tick); s.now.Sub(begin) > d {
 			return d
 		}
-		if a.refreshDue(a.now) {
-			a.refresh(a.now, a.own, func(*status.Peer) bool { return true })
+		if s.refreshDue(s.now) {
+			s.refresh(s.now, s.own, func(*status.Peer) bool { return true })
 		}
-		for _, p := range a.due(a.now) {
-			a.requests[p]++
-			a.handleResult(result{peer: p, node: status.Node{ID: p}, err: a.fail[p], at: a.now})
+		for _, p := range s.due(s.now) {
+			s.requests[p]++
+			s.handleResult(result{peer: p, node: status.Node{ID: p}, err: s.fail[p], at: s.now})
 		}
-		if a.stateDue(a.now) {
-			return a.now.Sub(begin)
+		if s.stateDue(s.now) {
+			return s.now.Sub(begin)
 		}
 	}
 }
 
 // run moves the clock by d and builds each state that is due. It returns the numbers of states and requests.
-func (a *testScheduler) run(d time.Duration) (states, requests int) {
-	clear(a.requests)
-	for end := a.now.Add(d); a.now.Before(end); {
-		if a.advance(end.Sub(a.now)); a.stateDue(a.now) {
-			a.round(a.now, "")
+func (s *testScheduler) run(d time.Duration) (states, requests int) {
+	clear(s.requests)
+	for end := s.now.Add(d); s.now.Before(end); {
+		if s.advance(end.Sub(s.now)); s.stateDue(s.now) {
+			s.round(s.now, "")
 			states++
 		}
 	}
-	for _, n := range a.requests {
+	for _, n := range s.requests {
 		requests += n
 	}
 	return states, requests

@@ -58,7 +58,7 @@ func (f messageFunc) Fields(c *wirefmt.Cursor) { f(c) }
 func TestMalformed(t *testing.T) {
 	t.Parallel()
 	var small uint8
-	var is bool
+	var flag bool
 	var text string
 	var list []uint64
 	var limit int64
@@ -77,13 +77,13 @@ func TestMalformed(t *testing.T) {
 		}, "not strictly ascending"},
 		{"overlong", "\x81\x00", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "longer than it needs to be"},
 		{"endless", strings.Repeat("\xff", 11), func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "truncated"},
-		{"no bool", "\x02", func(c *wirefmt.Cursor) { c.Bool(&is) }, "neither true nor false"},
+		{"no bool", "\x02", func(c *wirefmt.Cursor) { c.Bool(&flag) }, "neither true nor false"},
 		{"long text", "\x03abc", func(c *wirefmt.Cursor) { c.Text(&text, 2) }, "length of 3"},
 		{"announced text", "\x03ab", func(c *wirefmt.Cursor) { c.Text(&text, 99) }, "length of 3"},
 		{"long list", "\x03\x01\x01\x01", func(c *wirefmt.Cursor) { wirefmt.List(c, &list, 2, 1, number) }, "length of 3"},
 		{"announced list", "\xff\xff\x03\x01", func(c *wirefmt.Cursor) { wirefmt.List(c, &list, 1<<20, 1, number) }, "length of 65535"},
 		{"too much", "\x01\x01", func(c *wirefmt.Cursor) { wirefmt.Uint(c, &small) }, "1 trailing bytes"},
-		{"the first error", "\x02", func(c *wirefmt.Cursor) { c.Bool(&is); c.Text(&text, 2) }, "neither true nor false"},
+		{"the first error", "\x02", func(c *wirefmt.Cursor) { c.Bool(&flag); c.Text(&text, 2) }, "neither true nor false"},
 	} {
 		err := wirefmt.Decode([]byte(c.body), c.read)
 		if !errors.Is(err, wirefmt.ErrMalformed) || !strings.Contains(err.Error(), c.want) {

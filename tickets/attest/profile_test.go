@@ -122,8 +122,8 @@ func TestParseProfile(t *testing.T) {
 // withoutLog is a verifier that drops the event log from the claims.
 type withoutLog struct{ attest.Verifier }
 
-func (v withoutLog) Verify(e attest.Evidence, report [64]byte, now time.Time) (attest.Claims, error) {
-	c, err := v.Verifier.Verify(e, report, now)
+func (w withoutLog) Verify(e attest.Evidence, report [64]byte, now time.Time) (attest.Claims, error) {
+	c, err := w.Verifier.Verify(e, report, now)
 	c.Events = nil
 	return c, err
 }

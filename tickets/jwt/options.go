@@ -134,8 +134,8 @@ var registered = map[string]string{
 // claim is missing or has a different value. The comparison ignores the order of object members, and 1.0 equals 1.
 func Claim(name string, value any) Option {
 	return func(s *settings) {
-		if why := registered[name]; why != "" {
-			s.fail("Claim", fmt.Errorf("%s: %s", quote(name), why))
+		if reason := registered[name]; reason != "" {
+			s.fail("Claim", fmt.Errorf("%s: %s", quote(name), reason))
 		}
 		text, err := canonicalJSON(value)
 		if err != nil {

@@ -139,8 +139,8 @@ func decodeObject(text, what string) (jsonObject, error) {
 	return m, nil
 }
 
-func (m jsonObject) getString(name string) (s string, err error) {
-	if raw, has := m[name]; has && json.Unmarshal(raw, &s) != nil {
+func (o jsonObject) getString(name string) (s string, err error) {
+	if raw, has := o[name]; has && json.Unmarshal(raw, &s) != nil {
 		err = fmt.Errorf("%s is %s, want a string", name, quoteJSON(raw))
 	}
 	return s, err
@@ -150,8 +150,8 @@ func (m jsonObject) getString(name string) (s string, err error) {
 const maxUnixSeconds = 253402300799
 
 // getTime decodes a member that holds Unix seconds, possibly with a fraction.
-func (m jsonObject) getTime(name string) (time.Time, error) {
-	raw, has := m[name]
+func (o jsonObject) getTime(name string) (time.Time, error) {
+	raw, has := o[name]
 	if !has || string(raw) == "null" {
 		return time.Time{}, nil
 	}
@@ -164,8 +164,8 @@ func (m jsonObject) getTime(name string) (time.Time, error) {
 }
 
 // getStrings decodes a member that holds a string or a list of strings.
-func (m jsonObject) getStrings(name string) (list []string, err error) {
-	raw, has := m[name]
+func (o jsonObject) getStrings(name string) (list []string, err error) {
+	raw, has := o[name]
 	if !has || string(raw) == "null" {
 		return nil, nil
 	}
@@ -201,8 +201,8 @@ func (s *signedToken) decodeClaims() (t Token, err error) {
 
 // confirmation returns the thumbprint of the key that cnf names in jkt (RFC 9449), or in jwk or kid (RFC 7800). It
 // ignores other members (RFC 7800, section 3.1), so the result can be empty.
-func (m jsonObject) confirmation() (string, error) {
-	raw, has := m["cnf"]
+func (o jsonObject) confirmation() (string, error) {
+	raw, has := o["cnf"]
 	if !has {
 		return "", nil
 	}

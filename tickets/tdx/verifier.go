@@ -275,11 +275,11 @@ func (v *verifier) assess(q *quote, chain []*x509.Certificate, p *processor, now
 		return a, until, err
 	}
 	if !slices.Contains(v.allowed, a.status) {
-		why := ""
+		reason := ""
 		if len(a.advisories) > 0 {
-			why = "; see " + strings.Join(a.advisories, ", ")
+			reason = "; see " + strings.Join(a.advisories, ", ")
 		}
-		return a, until, fmt.Errorf("the host's firmware is %s, want %s%s", a.status, joinStatuses(v.allowed), why)
+		return a, until, fmt.Errorf("the host's firmware is %s, want %s%s", a.status, joinStatuses(v.allowed), reason)
 	}
 	return a, c.until, nil
 }

@@ -218,6 +218,6 @@ type Result struct {
 }
 
 // Conflicted reports whether the command had no effect because of a concurrent command.
-func (a *Result) Conflicted() bool {
-	return a.Problem == VersionConflict || a.Problem == CheckFailed || a.Problem == MustWait
+func (r *Result) Conflicted() bool {
+	return r.Problem == VersionConflict || r.Problem == CheckFailed || r.Problem == MustWait
 }

@@ -77,11 +77,11 @@ func (q *Queue) ClaimedSince(worker string, since LogPosition) iter.Seq2[uint64,
 }
 
 // protected reports whether a row must not be evicted at the given time, because it is a taken or failed job.
-func (p *queueItem) protected(now int64) bool {
-	if p.job == nil {
+func (it *queueItem) protected(now int64) bool {
+	if it.job == nil {
 		return false
 	}
-	state := p.job.AsOf(now).State
+	state := it.job.AsOf(now).State
 	return state == JobTaken || state == JobFailed
 }
 

@@ -88,7 +88,7 @@ type conversion struct {
 }
 
 // fits reports whether the target type can hold a value without loss.
-func (r *conversion) fits(data string) bool { return r.compare.Check([]byte(data)) == nil }
+func (c *conversion) fits(data string) bool { return c.compare.Check([]byte(data)) == nil }
 
 // conversions caches conversions by pair of types, because building a conversion is slower than using it.
 var conversions struct {

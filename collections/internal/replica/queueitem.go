@@ -30,33 +30,33 @@ type Origin struct {
 
 const millisecond = 1e6
 
-func (p *queueItem) priority() string { return priorityOf(p.orderKey) }
+func (it *queueItem) priority() string { return priorityOf(it.orderKey) }
 
 // state returns the row's job state as of the latest command.
-func (p *queueItem) state() JobState {
-	if p.job == nil {
+func (it *queueItem) state() JobState {
+	if it.job == nil {
 		return JobReady
 	}
-	return p.job.State
+	return it.job.State
 }
 
 // jobOrZero returns a copy of the row's job state.
-func (p *queueItem) jobOrZero() Job {
-	if p.job == nil {
+func (it *queueItem) jobOrZero() Job {
+	if it.job == nil {
 		return Job{}
 	}
-	return *p.job
+	return *it.job
 }
 
 // since returns when a ready or failed row entered that state, in Unix nanoseconds.
-func (p *queueItem) since() int64 {
-	if p.job != nil && p.job.Since != 0 {
-		return p.job.Since
+func (it *queueItem) since() int64 {
+	if it.job != nil && it.job.Since != 0 {
+		return it.job.Since
 	}
-	return p.EnqueuedAt
+	return it.EnqueuedAt
 }
 
-func (p *queueItem) asRow() Row { return Row{Key: p.key, Priority: p.priority(), Value: p.Value} }
+func (it *queueItem) asRow() Row { return Row{Key: it.key, Priority: it.priority(), Value: it.Value} }
 
 const sequenceSize = 8
 
@@ -70,7 +70,7 @@ func priorityOf(orderKey string) string { return orderKey[:len(orderKey)-sequenc
 // endOfPriority returns a string above all order keys of a priority and below those of higher priorities.
 func endOfPriority(priority string) string { return priority + "\xff\xff\xff\xff\xff\xff\xff\xff\x00" }
 
-// pack sets p.row from the other fields. One allocation then holds the whole row, and all indexes share it:
+// pack sets it.row from the other fields. One allocation then holds the whole row, and all indexes share it:
 //
 //	uvarint  length of the key, then the key
 //	uvarint  length of the order key, then the order key
@@ -79,24 +79,24 @@ func endOfPriority(priority string) string { return priority + "\xff\xff\xff\xff
 //	uvarint  Origin.UniqueFor
 //	uvarint  length of Origin.Trace, then the trace context
 //	         value
-func (p *queueItem) pack() {
+func (it *queueItem) pack() {
 	var scratch [128]byte
-	head := append(binary.AppendUvarint(scratch[:0], uint64(len(p.key))), p.key...)
-	head = append(binary.AppendUvarint(head, uint64(len(p.orderKey))), p.orderKey...)
-	head = binary.AppendUvarint(head, uint64(p.EnqueuedAt/millisecond))
-	if typ := uint64(p.Type) << 1; p.UniqueFor == 0 && p.Trace == "" {
+	head := append(binary.AppendUvarint(scratch[:0], uint64(len(it.key))), it.key...)
+	head = append(binary.AppendUvarint(head, uint64(len(it.orderKey))), it.orderKey...)
+	head = binary.AppendUvarint(head, uint64(it.EnqueuedAt/millisecond))
+	if typ := uint64(it.Type) << 1; it.UniqueFor == 0 && it.Trace == "" {
 		head = binary.AppendUvarint(head, typ)
 	} else {
-		head = binary.AppendUvarint(binary.AppendUvarint(head, typ|1), uint64(p.UniqueFor))
-		head = append(binary.AppendUvarint(head, uint64(len(p.Trace))), p.Trace...)
+		head = binary.AppendUvarint(binary.AppendUvarint(head, typ|1), uint64(it.UniqueFor))
+		head = append(binary.AppendUvarint(head, uint64(len(it.Trace))), it.Trace...)
 	}
 	var b strings.Builder
-	b.Grow(len(head) + len(p.Data))
+	b.Grow(len(head) + len(it.Data))
 	b.Write(head)
-	b.WriteString(p.Data)
-	job := p.job
-	*p = packed(b.String()).queueItem()
-	p.job = job
+	b.WriteString(it.Data)
+	job := it.job
+	*it = packed(b.String()).queueItem()
+	it.job = job
 }
 
 // queueItem unpacks a row of a queue. The result has no job state.

@@ -96,7 +96,7 @@ func TestLargeTree(t *testing.T) {
 	if tr.root.children[0].children == nil {
 		t.Fatal("there is only one inner node")
 	}
-	whole, there := tr.copy(), make([]bool, n)
+	whole, present := tr.copy(), make([]bool, n)
 	check := func(x *tree, has func(int) bool) {
 		t.Helper()
 		var want, got []string
@@ -113,18 +113,18 @@ func TestLargeTree(t *testing.T) {
 			t.Fatalf("the tree has %d rows, want %d, or their order is wrong", len(got), len(want))
 		}
 	}
-	for i := range there {
-		there[i] = true
+	for i := range present {
+		present[i] = true
 	}
 	for step := range 10 * n { // removes most rows and adds some back
 		i := r.IntN(n)
-		if there[i] = !there[i] && r.IntN(20) == 0; there[i] {
+		if present[i] = !present[i] && r.IntN(20) == 0; present[i] {
 			tr.set(key(i), pack(key(i), cell{}))
 		} else {
 			tr.remove(key(i))
 		}
 		if step%2000 == 0 {
-			check(&tr, func(i int) bool { return there[i] })
+			check(&tr, func(i int) bool { return present[i] })
 		}
 	}
 	check(&whole, func(int) bool { return true })

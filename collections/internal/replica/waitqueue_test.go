@@ -21,18 +21,18 @@ func newWaitQueueTest(t *testing.T) *waitQueueTest {
 	return &waitQueueTest{t, r, typ, 1}
 }
 
-func (c *waitQueueTest) apply(ms int, cmd Command) Result {
-	c.v++
-	cmd.Type = c.typ
-	before := snapshotOf(c.t, c.r)
+func (w *waitQueueTest) apply(ms int, cmd Command) Result {
+	w.v++
+	cmd.Type = w.typ
+	before := snapshotOf(w.t, w.r)
 	again := New(KindTable)
 	if err := again.Restore(strings.NewReader(before)); err != nil {
-		c.t.Fatal(err)
+		w.t.Fatal(err)
 	}
-	at := LogPosition{c.v, int64(time.Second) + int64(ms)*int64(time.Millisecond)}
-	a := c.r.Apply(at, &cmd)
-	if b := again.Apply(at, &cmd); a != b || snapshotOf(c.t, c.r) != snapshotOf(c.t, again) {
-		c.t.Fatalf("a restored replica diverged: result %+v, want %+v", b, a)
+	at := LogPosition{w.v, int64(time.Second) + int64(ms)*int64(time.Millisecond)}
+	a := w.r.Apply(at, &cmd)
+	if b := again.Apply(at, &cmd); a != b || snapshotOf(w.t, w.r) != snapshotOf(w.t, again) {
+		w.t.Fatalf("a restored replica diverged: result %+v, want %+v", b, a)
 	}
 	return a
 }
@@ -48,10 +48,10 @@ func acquire(turn uint64) Command {
 
 var release = Command{Do: []Op{{Act: Delete}}}
 
-func (c *waitQueueTest) expect(ms int, cmd Command, effect bool) {
-	c.t.Helper()
-	if a := c.apply(ms, cmd); a.Conflicted() == effect {
-		c.t.Errorf("at %d ms, turn %#x: %+v", ms, cmd.Turn, a)
+func (w *waitQueueTest) expect(ms int, cmd Command, effect bool) {
+	w.t.Helper()
+	if a := w.apply(ms, cmd); a.Conflicted() == effect {
+		w.t.Errorf("at %d ms, turn %#x: %+v", ms, cmd.Turn, a)
 	}
 }
 

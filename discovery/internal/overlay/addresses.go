@@ -104,11 +104,11 @@ type multiError []error
 // maxErrorsShown limits the number of errors in the message of a multiError.
 const maxErrorsShown = 3
 
-func (f multiError) Error() string {
+func (e multiError) Error() string {
 	var texts []string
-	for _, err := range f {
+	for _, err := range e {
 		if len(texts) == maxErrorsShown {
-			texts = append(texts, fmt.Sprintf("and %d more", len(f)-maxErrorsShown))
+			texts = append(texts, fmt.Sprintf("and %d more", len(e)-maxErrorsShown))
 			break
 		}
 		texts = append(texts, err.Error())
@@ -116,7 +116,7 @@ func (f multiError) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-func (f multiError) Unwrap() []error { return f }
+func (e multiError) Unwrap() []error { return e }
 
 // Next returns the earliest time of the next check.
 func (a *Address) Next() time.Time {
@@ -210,13 +210,13 @@ func (a *Address) updatePresence(now time.Time, self id.PeerID, presence func(id
 	}
 	lowest := Present
 	for _, s := range relevant {
-		is := presence(s.Peer)
+		current := presence(s.Peer)
 		if s.Peer == self && !alone {
-			is = Present
+			current = Present
 		}
 		switch {
-		case is == Present, is == Overdue && s.Err == nil && now.Sub(s.Checked) < overdueCheckInterval:
-		case is == Overdue:
+		case current == Present, current == Overdue && s.Err == nil && now.Sub(s.Checked) < overdueCheckInterval:
+		case current == Overdue:
 			lowest = min(lowest, Overdue)
 		default:
 			return Absent

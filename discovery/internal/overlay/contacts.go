@@ -78,19 +78,19 @@ type Contact struct {
 }
 
 // Reason returns why the contact is dialed: its origin, or "member".
-func (k *Contact) Reason() string {
-	if k.Member && k.Origin <= Remembered {
+func (c *Contact) Reason() string {
+	if c.Member && c.Origin <= Remembered {
 		return "member"
 	}
-	return k.Origin.String()
+	return c.Origin.String()
 }
 
 // Next returns the earliest time of the next attempt.
-func (k *Contact) Next(alone bool) time.Time {
+func (c *Contact) Next(alone bool) time.Time {
 	if alone {
-		return k.Retry.At
+		return c.Retry.At
 	}
-	return k.NextConnected
+	return c.NextConnected
 }
 
 // Contacts schedules the dials to contacts. Contacts that are in the catalog are not dialed. It is not safe for
@@ -142,19 +142,19 @@ func (c *Contacts) put(p id.PeerID) *Contact {
 }
 
 // addAddrs adds addresses. A new address makes the contact due immediately.
-func (k *Contact) addAddrs(addrs []string) {
+func (c *Contact) addAddrs(addrs []string) {
 	for _, a := range addrs {
-		if !slices.Contains(k.Addr.Addrs, a) {
-			k.Addr.Addrs = append(slices.Clone(k.Addr.Addrs), a)
-			k.resetBackoff()
+		if !slices.Contains(c.Addr.Addrs, a) {
+			c.Addr.Addrs = append(slices.Clone(c.Addr.Addrs), a)
+			c.resetBackoff()
 		}
 	}
-	if extra := len(k.Addr.Addrs) - maxAddrs; extra > 0 {
-		k.Addr.Addrs = k.Addr.Addrs[extra:]
+	if extra := len(c.Addr.Addrs) - maxAddrs; extra > 0 {
+		c.Addr.Addrs = c.Addr.Addrs[extra:]
 	}
 }
 
-func (k *Contact) resetBackoff() { k.Retry, k.NextConnected = Retry{}, time.Time{} }
+func (c *Contact) resetBackoff() { c.Retry, c.NextConnected = Retry{}, time.Time{} }
 
 // count returns the number of contacts with the origin.
 func (c *Contacts) count(of Origin) (n int) {

@@ -26,20 +26,20 @@ type LogThrottle struct {
 
 // allow reports whether to log a failure. A failure with a reason is logged immediately. An empty reason means no
 // response, which is logged only if it persists.
-func (c *LogThrottle) allow(reason string, now time.Time) bool {
-	if c.since.IsZero() {
-		c.since = now
+func (t *LogThrottle) allow(reason string, now time.Time) bool {
+	if t.since.IsZero() {
+		t.since = now
 	}
 	delay := logDelay
-	if c.reachedBefore || c.unresolved {
+	if t.reachedBefore || t.unresolved {
 		delay = logDelayLong
 	}
-	if reason == "" && now.Sub(c.since) < delay || !c.loggedAt.IsZero() && reason == c.reason && now.Sub(c.loggedAt) < logRepeatInterval {
+	if reason == "" && now.Sub(t.since) < delay || !t.loggedAt.IsZero() && reason == t.reason && now.Sub(t.loggedAt) < logRepeatInterval {
 		return false
 	}
-	c.loggedAt, c.reason = now, reason
+	t.loggedAt, t.reason = now, reason
 	return true
 }
 
 // reset clears the failure state after the contact was reached.
-func (c *LogThrottle) reset() { *c = LogThrottle{reachedBefore: true} }
+func (t *LogThrottle) reset() { *t = LogThrottle{reachedBefore: true} }

@@ -273,60 +273,60 @@ func newSimOverlay(n int, seed uint64) *simOverlay {
 	return w
 }
 
-func (w *simOverlay) index(p id.PeerID) int { return slices.Index(w.all, p) }
+func (o *simOverlay) index(p id.PeerID) int { return slices.Index(o.all, p) }
 
-func (w *simOverlay) round() {
-	w.now = w.now.Add(2 * time.Second)
-	for i, c := range w.nodes {
-		plan := c.Step(w.now, candidatesOf(w.all))
+func (o *simOverlay) round() {
+	o.now = o.now.Add(2 * time.Second)
+	for i, c := range o.nodes {
+		plan := c.Step(o.now, candidatesOf(o.all))
 		for _, p := range plan.Drop {
-			w.down(i, w.index(p), false)
+			o.down(i, o.index(p), false)
 		}
 		for _, p := range plan.Dial {
-			w.dial(i, w.index(p))
+			o.dial(i, o.index(p))
 		}
 	}
 }
 
-func (w *simOverlay) dial(from, to int) {
-	a, b := w.nodes[from], w.nodes[to]
+func (o *simOverlay) dial(from, to int) {
+	a, b := o.nodes[from], o.nodes[to]
 	decision, drop := b.Incoming(peer(from), a.Len() == 0)
 	switch decision {
 	case Full:
-		a.Failed(peer(to), w.now)
+		a.Failed(peer(to), o.now)
 		return
 	case Duplicate:
-		a.Unneeded(peer(to), w.now)
+		a.Unneeded(peer(to), o.now)
 		return
 	}
 	if drop != (id.PeerID{}) {
-		w.down(to, w.index(drop), false)
+		o.down(to, o.index(drop), false)
 	}
-	b.Up(peer(from), false, w.now)
+	b.Up(peer(from), false, o.now)
 	if !a.Replaces(peer(to), true) {
 		panic("the two sides disagree")
 	}
-	a.Up(peer(to), true, w.now)
+	a.Up(peer(to), true, o.now)
 }
 
-func (w *simOverlay) down(a, b int, failed bool) {
-	w.nodes[a].Down(peer(b), failed, w.now)
-	w.nodes[b].Down(peer(a), failed, w.now)
+func (o *simOverlay) down(a, b int, failed bool) {
+	o.nodes[a].Down(peer(b), failed, o.now)
+	o.nodes[b].Down(peer(a), failed, o.now)
 }
 
-func (w *simOverlay) breakLink(rng *rand.Rand) {
-	i := rng.IntN(len(w.nodes))
-	if p, ok := w.nodes[i].Random(); ok {
-		w.down(i, w.index(p), true)
+func (o *simOverlay) breakLink(rng *rand.Rand) {
+	i := rng.IntN(len(o.nodes))
+	if p, ok := o.nodes[i].Random(); ok {
+		o.down(i, o.index(p), true)
 	}
 }
 
 // component returns the size of the connected component that contains the given node.
-func (w *simOverlay) component(from int) int {
+func (o *simOverlay) component(from int) int {
 	seen := map[int]bool{from: true}
 	for queue := []int{from}; len(queue) > 0; queue = queue[1:] {
-		for p := range w.nodes[queue[0]].links {
-			if i := w.index(p); !seen[i] {
+		for p := range o.nodes[queue[0]].links {
+			if i := o.index(p); !seen[i] {
 				seen[i] = true
 				queue = append(queue, i)
 			}

@@ -49,7 +49,7 @@ func (c *Contacts) Remember(addr id.PeerAddr, seen time.Time) {
 }
 
 // onlyRemembered reports whether the contact is kept only because it was once in the catalog.
-func (k *Contact) onlyRemembered() bool { return k.Origin == Remembered && !k.Member }
+func (c *Contact) onlyRemembered() bool { return c.Origin == Remembered && !c.Member }
 
 // makeRoom reports whether p can be remembered. At capacity, it evicts a contact that is farther away than p, if there
 // is any.
@@ -86,11 +86,11 @@ func (c *Contacts) expired(k *Contact, now time.Time) bool {
 
 // replaceAddrs adopts the addresses from the peer's latest entry. If the program supplied the contact, the existing
 // addresses are kept as well.
-func (k *Contact) replaceAddrs(addrs []string) {
-	if k.Origin <= Remembered && len(addrs) > 0 && !slices.Equal(addrs, k.Addr.Addrs) {
-		k.Addr.Addrs = nil
+func (c *Contact) replaceAddrs(addrs []string) {
+	if c.Origin <= Remembered && len(addrs) > 0 && !slices.Equal(addrs, c.Addr.Addrs) {
+		c.Addr.Addrs = nil
 	}
-	k.addAddrs(addrs)
+	c.addAddrs(addrs)
 }
 
 // SetMembers sets the peers that a group expects to return, even after a graceful shutdown. They are dialed

@@ -91,14 +91,14 @@ type Heartbeat struct {
 }
 
 // signedFields encodes or decodes the fields that the signature covers.
-func (b *Heartbeat) signedFields(c *wirefmt.Cursor) {
-	c.Array(b.Peer[:])
-	millis(c, &b.Start)
-	millis(c, &b.Version)
-	millis(c, &b.At)
+func (h *Heartbeat) signedFields(c *wirefmt.Cursor) {
+	c.Array(h.Peer[:])
+	millis(c, &h.Start)
+	millis(c, &h.Version)
+	millis(c, &h.At)
 }
 
-func (b *Heartbeat) body() []byte { return encodeFields(b.signedFields) }
+func (h *Heartbeat) body() []byte { return encodeFields(h.signedFields) }
 
 // encodeFields returns the encoding of the given fields.
 func encodeFields(fieldsOf func(*wirefmt.Cursor)) []byte {
@@ -108,20 +108,20 @@ func encodeFields(fieldsOf func(*wirefmt.Cursor)) []byte {
 }
 
 // Sign signs the heartbeat for a network.
-func (b *Heartbeat) Sign(network id.ID, key ed25519.PrivateKey) {
-	b.Sig = sign(key, domainHeartbeat, network, b.body())
+func (h *Heartbeat) Sign(network id.ID, key ed25519.PrivateKey) {
+	h.Sig = sign(key, domainHeartbeat, network, h.body())
 }
 
 // Verify checks the signature for a network.
-func (b *Heartbeat) Verify(network id.ID) error {
-	return verify(b.Peer, domainHeartbeat, network, b.body(), &b.Sig)
+func (h *Heartbeat) Verify(network id.ID) error {
+	return verify(h.Peer, domainHeartbeat, network, h.body(), &h.Sig)
 }
 
 // Fields implements [wirefmt.Message].
-func (b *Heartbeat) Fields(c *wirefmt.Cursor) {
-	b.signedFields(c)
-	c.Array(b.Sig[:])
-	if b.At < b.Version || b.Version < b.Start {
+func (h *Heartbeat) Fields(c *wirefmt.Cursor) {
+	h.signedFields(c)
+	c.Array(h.Sig[:])
+	if h.At < h.Version || h.Version < h.Start {
 		c.Fail("heartbeat times out of order")
 	}
 }

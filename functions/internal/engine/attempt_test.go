@@ -43,7 +43,7 @@ func TestFinishAttemptClassifiesResults(t *testing.T) {
 			caller := &Caller{svc: &Service{node: &node.Node{Config: node.Config{Names: names.NewTable()}}}, candidates: []*candidate{k}, localVersion: discovery.Version{Update: 3}}
 			err := caller.finishAttempt(k, &c.result, c.err)
 			if _, failure := errors.AsType[*Failure](c.want); failure {
-				if _, is := errors.AsType[*Failure](err); !is {
+				if _, ok := errors.AsType[*Failure](err); !ok {
 					t.Errorf("%s: %v, want the function's error", c.what, err)
 				}
 			} else if !errors.Is(err, c.want) {

@@ -113,8 +113,8 @@ func (c *candidate) recordResponse(load uint64) {
 func (c *candidate) readmit() { c.full, c.backoff, c.retryAt = false, 0, time.Time{} }
 
 // recordRejection records that the candidate rejects this caller.
-func (c *candidate) recordRejection(why error, now time.Time) {
-	c.rejection = why
+func (c *candidate) recordRejection(cause error, now time.Time) {
+	c.rejection = cause
 	c.backOff(rejectedBackoff, now, 0)
 }
 

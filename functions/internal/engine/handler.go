@@ -232,10 +232,10 @@ func (h *Handler) revokeStreams() {
 	h.mu.Unlock()
 	for _, c := range calls {
 		if f := h.authorize(c.caller); f != nil && f.Outcome == wire.Refused {
-			why := &Refusal{link.Code(f.Code), f.Text}
-			if c.revoked.CompareAndSwap(nil, why) {
+			cause := &Refusal{link.Code(f.Code), f.Text}
+			if c.revoked.CompareAndSwap(nil, cause) {
 				h.mu.Lock()
-				h.recordRejectionLocked(c.caller, why)
+				h.recordRejectionLocked(c.caller, cause)
 				h.mu.Unlock()
 				c.cancel()
 			}
@@ -244,14 +244,14 @@ func (h *Handler) revokeStreams() {
 }
 
 // recordRejectionLocked records why a caller is not allowed.
-func (h *Handler) recordRejectionLocked(caller id.PeerID, why error) {
+func (h *Handler) recordRejectionLocked(caller id.PeerID, cause error) {
 	if h.rejected[caller] == nil && len(h.rejected) >= maxRejected {
 		for other := range h.rejected {
 			delete(h.rejected, other)
 			break
 		}
 	}
-	h.rejected[caller] = why
+	h.rejected[caller] = cause
 }
 
 // reauthorize returns a *Refusal if the caller is no longer allowed. It blocks while a ticket check is in progress.
@@ -277,8 +277,8 @@ func (h *Handler) reauthorize(ctx context.Context, caller id.PeerID) error {
 	return nil
 }
 
-func newRejection(o wire.Outcome, code link.Code, why string) *wire.Failure {
-	return &wire.Failure{Outcome: o, Code: uint64(code), Text: why[:min(len(why), wire.MaxText)]}
+func newRejection(o wire.Outcome, code link.Code, reason string) *wire.Failure {
+	return &wire.Failure{Outcome: o, Code: uint64(code), Text: reason[:min(len(reason), wire.MaxText)]}
 }
 
 // dispatch starts, queues or rejects a call whose request has arrived completely.
@@ -344,8 +344,8 @@ func (h *Handler) runCall(c *Call) {
 	failure := &goexitFailure
 	defer func() { h.finish(c, start, body, failure) }() // also runs after runtime.Goexit
 	body, failure = h.invoke(c)
-	if why := c.revoked.Load(); why != nil {
-		body, failure = nil, &wire.Failure{Code: codePermissionDenied, Text: why.Error()}
+	if cause := c.revoked.Load(); cause != nil {
+		body, failure = nil, &wire.Failure{Code: codePermissionDenied, Text: cause.Error()}
 	}
 }
 

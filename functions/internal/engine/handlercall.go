@@ -82,8 +82,8 @@ func CallOf(ctx context.Context) *Call {
 }
 
 // reject rejects a call without running its function.
-func (c *Call) reject(o wire.Outcome, code link.Code, why string) {
-	c.respond(nil, newRejection(o, code, why))
+func (c *Call) reject(o wire.Outcome, code link.Code, reason string) {
+	c.respond(nil, newRejection(o, code, reason))
 }
 
 // respond sends the response or the failure, and releases the call. It blocks while the link's buffer is full, which is

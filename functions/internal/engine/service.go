@@ -184,8 +184,8 @@ func (s *Service) peerName(p id.PeerID) string { return s.node.Names.Describe(p)
 
 // formatRefusals returns one line per refusal, sorted.
 func (s *Service) formatRefusals(refusals map[id.PeerID]error) (out []string) {
-	for peer, why := range refusals {
-		out = append(out, s.peerName(peer)+": "+why.Error())
+	for peer, cause := range refusals {
+		out = append(out, s.peerName(peer)+": "+cause.Error())
 	}
 	slices.Sort(out)
 	return out
@@ -217,8 +217,8 @@ func (s *Service) Describe(n *status.Node) {
 		for _, c := range []*Caller{c, c.cfg.Streams} {
 			if c != nil {
 				took = append(took, &c.recent)
-				if why := c.waitReason(); f.Reason == "" {
-					f.Reason, f.Code = why.Text, why.Code
+				if cause := c.waitReason(); f.Reason == "" {
+					f.Reason, f.Code = cause.Text, cause.Code
 				}
 				f.Calls += uint64(c.metrics.responded.Get())
 				f.Failed += uint64(c.metrics.failed.Get() + c.metrics.unknown.Get())

@@ -62,8 +62,8 @@ func NewReader(src io.Reader) (*Reader, error) {
 	return r, r.err
 }
 
-func (r *Reader) fail(why string) error {
-	r.err = fmt.Errorf("%w: %s", ErrFormat, why)
+func (r *Reader) fail(reason string) error {
+	r.err = fmt.Errorf("%w: %s", ErrFormat, reason)
 	return r.err
 }
 

@@ -120,15 +120,15 @@ func (m *Mesh) onProof(x *mux, f proofFrame) {
 }
 
 // checkCommands returns an error if another member's commands cannot share a log with this member's commands.
-func (l *GroupConfig) checkCommands(theirs Commands) error {
+func (c *GroupConfig) checkCommands(theirs Commands) error {
 	switch {
-	case theirs == l.Commands:
+	case theirs == c.Commands:
 		return nil
-	case l.CheckCommands != nil:
-		return l.CheckCommands(theirs)
+	case c.CheckCommands != nil:
+		return c.CheckCommands(theirs)
 	default:
 		return fmt.Errorf("commands are %q with schema %s here and %q with schema %s there",
-			l.Codec, l.Fingerprint.Short(), theirs.Codec, theirs.Fingerprint.Short())
+			c.Codec, c.Fingerprint.Short(), theirs.Codec, theirs.Fingerprint.Short())
 	}
 }
 

@@ -56,11 +56,11 @@ func TestSecondSecret(t *testing.T) {
 		for _, pair := range [][2]*localGroup{{c.x, c.y}, {c.y, c.x}} {
 			var f proofFrame
 			f.mac, f.secondMAC = prove(testNetwork, pair[0], a, b, na, nb)
-			var there proofFrame
-			if err := wirefmt.Decode(f.append(nil)[1:], &there); err != nil || there != f {
-				t.Fatalf("%+v decodes as %+v, %v", f, there, err)
+			var decoded proofFrame
+			if err := wirefmt.Decode(f.append(nil)[1:], &decoded); err != nil || decoded != f {
+				t.Fatalf("%+v decodes as %+v, %v", f, decoded, err)
 			}
-			if verify(&there, testNetwork, pair[1], a, b, na, nb) != c.meet {
+			if verify(&decoded, testNetwork, pair[1], a, b, na, nb) != c.meet {
 				t.Errorf("%s: verified %v, want %v", c.name, !c.meet, c.meet)
 			}
 		}

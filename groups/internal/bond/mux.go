@@ -50,11 +50,11 @@ func (m *Mesh) open(l *peerlink.Link) *mux {
 }
 
 // OnClose implements peerlink.Handler.
-func (x *mux) OnClose(why error) {
+func (x *mux) OnClose(cause error) {
 	x.closed = true
-	closed := link.CodeOf(why) != link.CodeTimeout && why != peerlink.ErrReplaced
+	closed := link.CodeOf(cause) != link.CodeTimeout && cause != peerlink.ErrReplaced
 	for _, b := range x.bonds {
-		x.mesh.downLocked(b, closed, fmt.Sprintf("the link was closed: %v", why))
+		x.mesh.downLocked(b, closed, fmt.Sprintf("the link was closed: %v", cause))
 	}
 }
 

@@ -29,17 +29,17 @@ type pulseFrame struct {
 }
 
 // Add adds a pulse for the peer of a bond. It drops the pulse if the bond is down.
-func (r *PulseBatch) Add(b *Bond, m wire.Pulse) {
+func (pb *PulseBatch) Add(b *Bond, m wire.Pulse) {
 	if !b.isUp.Load() {
 		return
 	}
-	if r.frames == nil {
-		r.frames = make(map[*mux]*pulseFrame)
+	if pb.frames == nil {
+		pb.frames = make(map[*mux]*pulseFrame)
 	}
-	p := r.frames[b.mux]
+	p := pb.frames[b.mux]
 	if p == nil {
 		p = new(pulseFrame)
-		r.frames[b.mux] = p
+		pb.frames[b.mux] = p
 	}
 	p.body = binary.AppendUvarint(p.body, uint64(b.out))
 	p.body = binary.AppendUvarint(p.body, m.Member)
@@ -48,10 +48,10 @@ func (r *PulseBatch) Add(b *Bond, m wire.Pulse) {
 }
 
 // Send sends the collected pulses without blocking. A link whose send buffer is full drops them.
-func (r *PulseBatch) Send() {
-	for x, p := range r.frames {
+func (pb *PulseBatch) Send() {
+	for x, p := range pb.frames {
 		if p.count == 0 {
-			delete(r.frames, x) // unused since the last Send; the link may be closed
+			delete(pb.frames, x) // unused since the last Send; the link may be closed
 			continue
 		}
 		x.sendPulses(kindPulses, p)

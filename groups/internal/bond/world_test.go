@@ -94,16 +94,16 @@ func (n *testNode) Members(group id.ID) iter.Seq[discovery.PeerInfo] {
 	if n.emptyCatalog {
 		return slices.Values([]discovery.PeerInfo(nil))
 	}
-	return slices.Values(slices.DeleteFunc(slices.Clone(n.world.entries[group]), n.is))
+	return slices.Values(slices.DeleteFunc(slices.Clone(n.world.entries[group]), n.matches))
 }
 
-func (n *testNode) is(e discovery.PeerInfo) bool { return e.ID() == n.host.ID() }
+func (n *testNode) matches(e discovery.PeerInfo) bool { return e.ID() == n.host.ID() }
 
 func (n *testNode) Local() discovery.PeerInfo {
 	n.world.mu.Lock()
 	defer n.world.mu.Unlock()
 	for _, entries := range n.world.entries {
-		if at := slices.IndexFunc(entries, n.is); at >= 0 {
+		if at := slices.IndexFunc(entries, n.matches); at >= 0 {
 			return entries[at]
 		}
 	}
@@ -116,7 +116,7 @@ func (n *testNode) Watch() (<-chan struct{}, func()) { return n.watch, func() {}
 func (n *testNode) list(group id.ID, held ...tickets.Ticket) {
 	w := n.world
 	w.mu.Lock()
-	at := slices.IndexFunc(w.entries[group], n.is)
+	at := slices.IndexFunc(w.entries[group], n.matches)
 	if at < 0 {
 		e := must(discovery.NewEntry(testNetwork, n.host.Addr()).WithGroups(group))
 		w.entries[group] = append(w.entries[group], discovery.PeerInfo{PeerEntry: e})

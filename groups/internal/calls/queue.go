@@ -47,9 +47,9 @@ type DeferredForward struct {
 }
 
 // size returns the number of bytes that the run counts for in the queue.
-func (x *Run) size() (n int) {
-	for i := range x.Items {
-		n += len(x.Items[i].Payload) + RunOverhead
+func (r *Run) size() (n int) {
+	for i := range r.Items {
+		n += len(r.Items[i].Payload) + RunOverhead
 	}
 	return n
 }

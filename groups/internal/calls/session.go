@@ -113,15 +113,15 @@ func (s *Session) Cancel(c *Call) {
 }
 
 // Fail reports the failure of a call to the driver.
-func (s *Session) Fail(c *Call, why Failure) {
+func (s *Session) Fail(c *Call, cause Failure) {
 	out := s.Engine.Out()
-	out.Failed = append(out.Failed, Failed{Call: c, Reason: why})
+	out.Failed = append(out.Failed, Failed{Call: c, Reason: cause})
 }
 
 // failAndDetach fails a call that stays in the session, unless the driver already has its outcome.
-func (s *Session) failAndDetach(c *pendingCall, why Failure) {
+func (s *Session) failAndDetach(c *pendingCall, cause Failure) {
 	if c.call != nil {
-		s.Fail(c.call, why)
+		s.Fail(c.call, cause)
 		s.detach(c)
 	}
 }
@@ -296,11 +296,11 @@ func (s *Session) MarkUnsent() {
 // FailAll fails all calls, with one failure for sent calls and another for unsent calls.
 func (s *Session) FailAll(sent, unsent Failure) {
 	for i := range s.calls {
-		why := unsent
+		cause := unsent
 		if s.calls[i].sent {
-			why = sent
+			cause = sent
 		}
-		s.failAndDetach(&s.calls[i], why)
+		s.failAndDetach(&s.calls[i], cause)
 	}
 	s.rewind(0)
 	s.calls, s.bytes, s.detached = nil, 0, Load{}

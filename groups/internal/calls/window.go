@@ -25,52 +25,52 @@ type sendWindow struct {
 	minLatency  time.Duration // lowest commit latency seen; zero before the first sample
 }
 
-func (f *sendWindow) size() int {
-	if f.limit == 0 {
+func (w *sendWindow) size() int {
+	if w.limit == 0 {
 		return initialWindow
 	}
-	return f.limit
+	return w.limit
 }
 
 // hasRoom reports whether more calls may be sent while the given number of bytes is in flight.
-func (f *sendWindow) hasRoom(bytes int) bool {
-	if bytes < f.size() {
+func (w *sendWindow) hasRoom(bytes int) bool {
+	if bytes < w.size() {
 		return true
 	}
-	f.full = true
+	w.full = true
 	return false
 }
 
 // messageSize returns the target size of one message in bytes.
-func (f *sendWindow) messageSize() int { return min(f.size()/messagesPerWindow, maxForwardBytes) }
+func (w *sendWindow) messageSize() int { return min(w.size()/messagesPerWindow, maxForwardBytes) }
 
 // sent records that the calls up to the given sequence number were sent.
-func (f *sendWindow) sent(now time.Duration, number uint64) {
-	if f.sampleSeq == 0 {
-		f.sampleSeq, f.sampleStart = number, now
+func (w *sendWindow) sent(now time.Duration, number uint64) {
+	if w.sampleSeq == 0 {
+		w.sampleSeq, w.sampleStart = number, now
 	}
 }
 
 // committed records that the call with the given sequence number is committed, and adjusts the limit.
-func (f *sendWindow) committed(now time.Duration, number uint64) {
-	if number != f.sampleSeq {
+func (w *sendWindow) committed(now time.Duration, number uint64) {
+	if number != w.sampleSeq {
 		return
 	}
-	latency, limit := max(now-f.sampleStart, 1), f.size()
-	if f.minLatency == 0 || latency < f.minLatency {
-		f.minLatency = latency
+	latency, limit := max(now-w.sampleStart, 1), w.size()
+	if w.minLatency == 0 || latency < w.minLatency {
+		w.minLatency = latency
 	}
-	target := int(float64(limit) * float64(f.minLatency+max(targetQueueDelay, f.minLatency)) / float64(latency))
+	target := int(float64(limit) * float64(w.minLatency+max(targetQueueDelay, w.minLatency)) / float64(latency))
 	switch {
-	case target >= limit && f.full:
-		f.limit = min(target, 2*limit, maxWindow)
+	case target >= limit && w.full:
+		w.limit = min(target, 2*limit, maxWindow)
 	case target < limit && limit == minWindow:
-		f.minLatency = latency // the minimum window causes no queueing, so the path has become slower
+		w.minLatency = latency // the minimum window causes no queueing, so the path has become slower
 	case target < limit:
-		f.limit = max(target, limit/2, minWindow)
+		w.limit = max(target, limit/2, minWindow)
 	}
-	f.sampleSeq, f.full = 0, false
+	w.sampleSeq, w.full = 0, false
 }
 
 // discardSample discards the sample in progress, because its call is resent.
-func (f *sendWindow) discardSample() { f.sampleSeq = 0 }
+func (w *sendWindow) discardSample() { w.sampleSeq = 0 }

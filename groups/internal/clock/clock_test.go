@@ -166,11 +166,11 @@ func (m *model) wait() {
 	}
 }
 
-func (x *modelMember) receive(m *model, l message) {
-	before := x.Now(m.reading(x).Monotonic)
-	runs := x.Running()
-	x.ObserveLeader(m.reading(x).Monotonic, l.time, l.term)
-	if now := x.Now(m.reading(x).Monotonic); runs && now < before && before-now <= Time(maxAhead) {
+func (mm *modelMember) receive(m *model, l message) {
+	before := mm.Now(m.reading(mm).Monotonic)
+	runs := mm.Running()
+	mm.ObserveLeader(m.reading(mm).Monotonic, l.time, l.term)
+	if now := mm.Now(m.reading(mm).Monotonic); runs && now < before && before-now <= Time(maxAhead) {
 		m.Fatalf("a member's time went back by %v", time.Duration(before-now))
 	}
 }

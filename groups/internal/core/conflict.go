@@ -212,8 +212,8 @@ func (c *conflictDetector) onOrder(m *wire.MergeOrder) {
 
 // process repeats the order for a RequestMerge until the two histories have merged.
 func (c *conflictDetector) process(q *Request) (a Response, done bool) {
-	fail := func(outcome Failure, why string) (Response, bool) {
-		return Response{Request: q, Outcome: q.outcome(outcome), Failure: why}, true
+	fail := func(outcome Failure, reason string) (Response, bool) {
+		return Response{Request: q, Outcome: q.outcome(outcome), Failure: reason}, true
 	}
 	_, led := c.reachableLeader()
 	other, otherLed := c.r.merger.leaderOf(q.History)

@@ -59,27 +59,27 @@ func (c *readConfirmer) directState() directState {
 }
 
 // DirectPeer returns the peer that direct rounds go to, or zero if they are disabled.
-func (b *HeartbeatState) DirectPeer() id.PeerID { return b.direct.peer }
+func (s *HeartbeatState) DirectPeer() id.PeerID { return s.direct.peer }
 
 // StartRound starts the direct round with the given number, for reads that have already started. It returns the
 // heartbeat to send and the raft index that must be applied before those reads are served. The heartbeat is nil if the
 // engine has to handle the reads, for example because the response may take longer than timeout.
-func (b *HeartbeatState) StartRound(now, timeout time.Duration, round uint64) (request *wire.Raft, index uint64) {
-	if d := &b.direct; d.voter == 0 || now >= d.until || d.latency > timeout/2 {
+func (s *HeartbeatState) StartRound(now, timeout time.Duration, round uint64) (request *wire.Raft, index uint64) {
+	if d := &s.direct; d.voter == 0 || now >= d.until || d.latency > timeout/2 {
 		return nil, 0
 	}
-	// copy, because b may be replaced before the heartbeat is encoded
-	typ, self, voter, term := raftpb.MsgHeartbeat, b.self, b.direct.voter, b.term
-	return &wire.Raft{HistoryID: b.historyID, Msg: &raftpb.Message{
+	// copy, because s may be replaced before the heartbeat is encoded
+	typ, self, voter, term := raftpb.MsgHeartbeat, s.self, s.direct.voter, s.term
+	return &wire.Raft{HistoryID: s.historyID, Msg: &raftpb.Message{
 		Type: &typ, From: &self, To: &voter, Term: &term, Context: binary.LittleEndian.AppendUint64(nil, directRound|round),
-	}}, b.direct.index
+	}}, s.direct.index
 }
 
 // Confirms reports whether response confirms the round of request. It must be called on the leader that started the
 // round.
-func (b *HeartbeatState) Confirms(request, response *wire.Raft) bool {
+func (s *HeartbeatState) Confirms(request, response *wire.Raft) bool {
 	q, a := request.Msg, response.Msg
-	return b.leader == b.self && b.term == q.GetTerm() && b.historyID == request.HistoryID &&
+	return s.leader == s.self && s.term == q.GetTerm() && s.historyID == request.HistoryID &&
 		response.HistoryID == request.HistoryID && a.GetTerm() == q.GetTerm() && a.GetFrom() == q.GetTo() &&
 		a.GetTo() == q.GetFrom() &&
 		bytes.Equal(a.Context, q.Context)

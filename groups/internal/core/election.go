@@ -234,20 +234,20 @@ type leaderContact struct {
 	age          int    // time since lateness last changed
 }
 
-func (h *leaderContact) tick() {
-	h.ticks++
-	if h.age++; h.age >= latenessHalfLife {
-		h.lateness, h.age = h.lateness/2, 0
+func (c *leaderContact) tick() {
+	c.ticks++
+	if c.age++; c.age >= latenessHalfLife {
+		c.lateness, c.age = c.lateness/2, 0
 	}
 }
 
 // record records a message from a leader whose heartbeat interval is beat ticks.
-func (h *leaderContact) record(leader, term uint64, heartbeat int) {
-	late := h.ticks - heartbeat - 1 // a tick may fall between any two heartbeats
-	if late > h.lateness && leader == h.leader && term == h.term {
-		h.lateness, h.age = late, 0
+func (c *leaderContact) record(leader, term uint64, heartbeat int) {
+	late := c.ticks - heartbeat - 1 // a tick may fall between any two heartbeats
+	if late > c.lateness && leader == c.leader && term == c.term {
+		c.lateness, c.age = late, 0
 	}
-	h.leader, h.term, h.ticks = leader, term, 0
+	c.leader, c.term, c.ticks = leader, term, 0
 }
 
 // onLeaderMessage records m if it is a message that only a leader sends.

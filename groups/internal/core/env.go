@@ -61,8 +61,8 @@ type peer struct {
 func (e *env) statusChanged() { e.dirty = true }
 
 // abort stops the engine because of a broken invariant or a log failure.
-func (e *env) abort(why error) {
-	e.fatal = why
+func (e *env) abort(cause error) {
+	e.fatal = cause
 	e.statusChanged()
 }
 

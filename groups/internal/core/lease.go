@@ -179,7 +179,7 @@ func (ls *leases) current() Lease {
 
 // quorumTime returns the latest time t such that a quorum of voters has granted a request sent at or after t. It
 // returns zero if there is no such quorum, and the maximum duration if voters is empty.
-func (h *leaderLease) quorumTime(self uint64, voters []uint64) time.Duration {
+func (l *leaderLease) quorumTime(self uint64, voters []uint64) time.Duration {
 	if len(voters) == 0 {
 		return math.MaxInt64
 	}
@@ -188,7 +188,7 @@ func (h *leaderLease) quorumTime(self uint64, voters []uint64) time.Duration {
 		if v == self {
 			at = append(at, math.MaxInt64)
 		} else {
-			at = append(at, h.granted[v])
+			at = append(at, l.granted[v])
 		}
 	}
 	slices.SortFunc(at, func(a, b time.Duration) int { return cmp.Compare(b, a) })

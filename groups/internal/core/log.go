@@ -290,9 +290,9 @@ type controlState struct {
 }
 
 // newScanner returns a scanner positioned after the last delivered entry.
-func (r *membership) newScanner() logScanner {
-	return logScanner{controlState: controlState{r.mergeState.Clone(), r.policy}, sessions: r.table.Sessions.Clone(),
-		userIndex: r.userIndex, time: r.time}
+func (ms *membership) newScanner() logScanner {
+	return logScanner{controlState: controlState{ms.mergeState.Clone(), ms.policy}, sessions: ms.table.Sessions.Clone(),
+		userIndex: ms.userIndex, time: ms.time}
 }
 
 // scan processes a normal entry. If visit is not nil, it is called for each call that takes effect.

@@ -61,37 +61,39 @@ type membership struct {
 	applyResponses []*raftpb.Message // responses for raft once the driver has applied their entries, oldest first
 }
 
-func (r *membership) isLeader() bool { return r.rn != nil && r.role == raft.StateLeader }
+func (ms *membership) isLeader() bool { return ms.rn != nil && ms.role == raft.StateLeader }
 
-func (r *membership) isVoter() bool { return r.conf != nil && slices.Contains(r.conf.Voters, r.self) }
+func (ms *membership) isVoter() bool {
+	return ms.conf != nil && slices.Contains(ms.conf.Voters, ms.self)
+}
 
 // following reports whether another member is the leader. That leader knows the voters at least as well as this member,
 // and steps down if it loses its quorum.
-func (r *membership) following() bool { return r.lead != 0 && r.lead != r.self }
+func (ms *membership) following() bool { return ms.lead != 0 && ms.lead != ms.self }
 
 // joining reports whether this member has not reached its own addition in the log. That includes a voter that is
 // replaying its log after a restart.
-func (r *membership) joining() bool { return r.rn != nil && r.table.Get(r.self) == nil }
+func (ms *membership) joining() bool { return ms.rn != nil && ms.table.Get(ms.self) == nil }
 
 // replaying reports whether there are committed entries that have not been delivered, as after a restart. Until they
 // are, the known voters may be outdated, so their death proves nothing.
-func (r *membership) replaying() bool { return r.rn != nil && r.delivered < r.commitIndex }
+func (ms *membership) replaying() bool { return ms.rn != nil && ms.delivered < ms.commitIndex }
 
 // caughtUp reports whether the whole log is committed and applied.
-func (r *membership) caughtUp() bool {
-	last, err := r.log.LastIndex()
-	return err == nil && r.delivered == last && r.commitIndex == last && r.applied == last && len(r.applyResponses) == 0 && !r.resumed
+func (ms *membership) caughtUp() bool {
+	last, err := ms.log.LastIndex()
+	return err == nil && ms.delivered == last && ms.commitIndex == last && ms.applied == last && len(ms.applyResponses) == 0 && !ms.resumed
 }
 
-func (r *membership) fenced() bool { return r.rn != nil && r.mergeState.Phase == genesis.Fenced }
+func (ms *membership) fenced() bool { return ms.rn != nil && ms.mergeState.Phase == genesis.Fenced }
 
 // peerOf returns the node of a member. If the member is not in the table yet, it searches the peers' hellos.
-func (r *membership) peerOf(member uint64) (id.PeerID, bool) {
-	if row := r.table.Get(member); row != nil {
+func (ms *membership) peerOf(member uint64) (id.PeerID, bool) {
+	if row := ms.table.Get(member); row != nil {
 		return row.Peer, true
 	}
-	for peerID, p := range r.peers {
-		if h := p.hello; h != nil && h.Member == member && h.HistoryID == r.historyID {
+	for peerID, p := range ms.peers {
+		if h := p.hello; h != nil && h.Member == member && h.HistoryID == ms.historyID {
 			return peerID, true // member IDs are random, so only one peer matches
 		}
 	}
@@ -99,36 +101,36 @@ func (r *membership) peerOf(member uint64) (id.PeerID, bool) {
 }
 
 // leaderPeer returns the leader's node, or zero if it is unknown.
-func (r *membership) leaderPeer() id.PeerID {
-	if r.lead == 0 {
+func (ms *membership) leaderPeer() id.PeerID {
+	if ms.lead == 0 {
 		return id.PeerID{}
 	}
-	if r.lead == r.self {
-		return r.cfg.Self
+	if ms.lead == ms.self {
+		return ms.cfg.Self
 	}
-	p, _ := r.peerOf(r.lead)
+	p, _ := ms.peerOf(ms.lead)
 	return p
 }
 
 // reachableLeader returns the leader's node if it is this node or a bonded peer.
-func (r *membership) reachableLeader() (id.PeerID, bool) {
-	if r.rn == nil || r.lead == 0 {
+func (ms *membership) reachableLeader() (id.PeerID, bool) {
+	if ms.rn == nil || ms.lead == 0 {
 		return id.PeerID{}, false
 	}
-	peerID := r.leaderPeer()
-	if peerID == r.cfg.Self {
+	peerID := ms.leaderPeer()
+	if peerID == ms.cfg.Self {
 		return peerID, true
 	}
-	if !r.bondedWith(peerID) {
+	if !ms.bondedWith(peerID) {
 		return id.PeerID{}, false
 	}
 	return peerID, true
 }
 
 // pathTo returns the current path to the leader's node.
-func (r *membership) pathTo(leader id.PeerID) calls.Path {
-	at := calls.Path{Member: r.self, Leader: r.lead, Term: r.term}
-	if p := r.peers[leader]; p != nil {
+func (ms *membership) pathTo(leader id.PeerID) calls.Path {
+	at := calls.Path{Member: ms.self, Leader: ms.lead, Term: ms.term}
+	if p := ms.peers[leader]; p != nil {
 		at.Bond = p.bond
 	}
 	return at
@@ -138,37 +140,37 @@ func (r *membership) pathTo(leader id.PeerID) calls.Path {
 // campaign repeatedly, so it always waits for at least two of the leader's intervals.
 
 // leaderHeartbeat returns the longer of the leader's heartbeat interval and this member's.
-func (r *membership) leaderHeartbeat() time.Duration {
-	if p := r.peers[r.leaderPeer()]; r.lead != 0 && r.lead != r.self && p != nil && p.hello != nil {
-		return max(r.cfg.Heartbeat, p.hello.Heartbeat)
+func (ms *membership) leaderHeartbeat() time.Duration {
+	if p := ms.peers[ms.leaderPeer()]; ms.lead != 0 && ms.lead != ms.self && p != nil && p.hello != nil {
+		return max(ms.cfg.Heartbeat, p.hello.Heartbeat)
 	}
-	return r.cfg.Heartbeat
+	return ms.cfg.Heartbeat
 }
 
 // leaderTimeout returns the effective election timeout: ElectionTimeout, or two of the leader's heartbeat intervals if
 // that is longer.
-func (r *membership) leaderTimeout() time.Duration {
-	return max(r.cfg.ElectionTimeout, 2*r.leaderHeartbeat())
+func (ms *membership) leaderTimeout() time.Duration {
+	return max(ms.cfg.ElectionTimeout, 2*ms.leaderHeartbeat())
 }
 
 // lastCommitted returns the index and term of the last committed entry, or zeros if there is none.
-func (r *membership) lastCommitted() (index, term uint64) {
-	if r.rn == nil {
+func (ms *membership) lastCommitted() (index, term uint64) {
+	if ms.rn == nil {
 		return 0, 0
 	}
-	term, err := r.log.Term(r.commitIndex)
+	term, err := ms.log.Term(ms.commitIndex)
 	if err != nil {
 		return 0, 0
 	}
-	return r.commitIndex, term
+	return ms.commitIndex, term
 }
 
 // compactedIndex returns the raft index up to which the log has been compacted.
-func (r *membership) compactedIndex() uint64 {
-	if r.rn == nil {
+func (ms *membership) compactedIndex() uint64 {
+	if ms.rn == nil {
 		return 0
 	}
-	first, err := r.log.FirstIndex()
+	first, err := ms.log.FirstIndex()
 	if err != nil {
 		return math.MaxUint64
 	}
@@ -176,11 +178,11 @@ func (r *membership) compactedIndex() uint64 {
 }
 
 // logReport describes this member's log.
-func (r *membership) logReport(round uint64) *wire.LogReport {
-	s := &wire.LogReport{HistoryID: r.historyID, Round: round, Member: r.self, Commands: r.userIndex}
-	if last, err := r.log.LastIndex(); err == nil {
+func (ms *membership) logReport(round uint64) *wire.LogReport {
+	s := &wire.LogReport{HistoryID: ms.historyID, Round: round, Member: ms.self, Commands: ms.userIndex}
+	if last, err := ms.log.LastIndex(); err == nil {
 		s.Last = last
-		s.Term, _ = r.log.Term(last)
+		s.Term, _ = ms.log.Term(last)
 	}
 	return s
 }

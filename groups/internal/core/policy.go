@@ -49,26 +49,26 @@ type PolicyUpdate struct {
 }
 
 // ApplyTo returns p with the update applied.
-func (w *PolicyUpdate) ApplyTo(p Policy) Policy {
-	if w.Parts&PartExpect != 0 {
-		p.Expect = w.Policy.Expect
+func (u *PolicyUpdate) ApplyTo(p Policy) Policy {
+	if u.Parts&PartExpect != 0 {
+		p.Expect = u.Policy.Expect
 	}
-	if w.Parts&PartMaxVoters != 0 {
-		p.MaxVoters = w.Policy.MaxVoters
+	if u.Parts&PartMaxVoters != 0 {
+		p.MaxVoters = u.Policy.MaxVoters
 	}
-	if w.Parts&PartMerge != 0 {
-		p.Merge = w.Policy.Merge
+	if u.Parts&PartMerge != 0 {
+		p.Merge = u.Policy.Merge
 	}
-	if w.Parts&PartAvailable != 0 {
-		p.Available = w.Policy.Available
+	if u.Parts&PartAvailable != 0 {
+		p.Available = u.Policy.Available
 	}
 	return p
 }
 
 // Diff returns the fields of p that the update would change.
-func (w *PolicyUpdate) Diff(p Policy) (parts Parts) {
+func (u *PolicyUpdate) Diff(p Policy) (parts Parts) {
 	for part := PartExpect; part <= PartAvailable; part <<= 1 {
-		if one := (PolicyUpdate{w.Parts & part, w.Policy}); one.ApplyTo(p) != p {
+		if one := (PolicyUpdate{u.Parts & part, u.Policy}); one.ApplyTo(p) != p {
 			parts |= part
 		}
 	}
@@ -115,7 +115,7 @@ func (pm *policyManager) process(q *Request) (a Response, done bool) {
 		a.Outcome, a.Failure = q.outcome(FailedCanceled), "the request was canceled"
 		return a, true
 	case !reachable && pm.now-max(q.since, pm.r.leaderlessSince()) >= pm.cfg.Patience:
-		a.Outcome, a.Failure = q.outcome(FailedOffline), pm.r.reporter.why()
+		a.Outcome, a.Failure = q.outcome(FailedOffline), pm.r.reporter.offlineText()
 		return a, true
 	case !reachable || pm.now-q.lastAttempt < policyRetryInterval:
 		return a, false
@@ -134,8 +134,8 @@ func (pm *policyManager) process(q *Request) (a Response, done bool) {
 }
 
 // outcome returns f, or FailedUnknown if the request was sent and may still take effect.
-func (q *Request) outcome(f Failure) Failure {
-	if q.sent {
+func (r *Request) outcome(f Failure) Failure {
+	if r.sent {
 		return FailedUnknown
 	}
 	return f

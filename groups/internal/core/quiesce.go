@@ -278,22 +278,22 @@ func (q *quiescer) heartbeatState() (b HeartbeatState) {
 
 // Handle inspects a raft message from a peer and may modify it. It returns the response to send, if any, and whether
 // delivery of the message to the engine can be deferred.
-func (b *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (response *wire.Raft, later bool) {
-	if b.term == 0 || m.HistoryID != b.historyID || m.Msg.GetTerm() != b.term || m.Msg.GetTo() != b.self || len(m.Msg.Context) != 8 {
+func (s *HeartbeatState) Handle(from id.PeerID, m *wire.Raft) (response *wire.Raft, later bool) {
+	if s.term == 0 || m.HistoryID != s.historyID || m.Msg.GetTerm() != s.term || m.Msg.GetTo() != s.self || len(m.Msg.Context) != 8 {
 		return nil, false
 	}
 	switch m.Msg.GetType() {
 	case raftpb.MsgHeartbeat:
-		if from != b.peer || m.Msg.GetFrom() != b.leader {
+		if from != s.peer || m.Msg.GetFrom() != s.leader {
 			return nil, false
 		}
-		// copy, because b may be replaced before the response is encoded
-		typ, self, leader, term := raftpb.MsgHeartbeatResp, b.self, b.leader, b.term
+		// copy, because s may be replaced before the response is encoded
+		typ, self, leader, term := raftpb.MsgHeartbeatResp, s.self, s.leader, s.term
 		response := &raftpb.Message{Type: &typ, From: &self, To: &leader, Term: &term, Context: m.Msg.Context}
 		m.Msg.Context = answeredContext
-		return &wire.Raft{HistoryID: b.historyID, Msg: response}, true
+		return &wire.Raft{HistoryID: s.historyID, Msg: response}, true
 	case raftpb.MsgHeartbeatResp:
-		return nil, b.leader == b.self && contextValue(m.Msg.Context) <= b.confirmed
+		return nil, s.leader == s.self && contextValue(m.Msg.Context) <= s.confirmed
 	default:
 		return nil, false
 	}

@@ -29,48 +29,48 @@ type raftNode struct {
 }
 
 // markDirty sets mayBeReady and returns the RawNode.
-func (l *raftNode) markDirty() *raft.RawNode {
-	l.mayBeReady = true
-	return l.RawNode
+func (n *raftNode) markDirty() *raft.RawNode {
+	n.mayBeReady = true
+	return n.RawNode
 }
 
 // The following wrappers ignore errors. Input that raft rejects is dropped, like a message lost in the network.
 
-func (l *raftNode) Step(m *raftpb.Message) { _ = l.markDirty().Step(m) }
+func (n *raftNode) Step(m *raftpb.Message) { _ = n.markDirty().Step(m) }
 
-func (l *raftNode) Campaign() { _ = l.markDirty().Campaign() }
+func (n *raftNode) Campaign() { _ = n.markDirty().Campaign() }
 
-func (l *raftNode) ForgetLeader() { _ = l.markDirty().ForgetLeader() }
+func (n *raftNode) ForgetLeader() { _ = n.markDirty().ForgetLeader() }
 
-func (l *raftNode) Tick() { l.markDirty().Tick() }
+func (n *raftNode) Tick() { n.markDirty().Tick() }
 
-func (l *raftNode) ReadIndex(context []byte) { l.markDirty().ReadIndex(context) }
+func (n *raftNode) ReadIndex(context []byte) { n.markDirty().ReadIndex(context) }
 
-func (l *raftNode) TransferLeader(to uint64) { l.markDirty().TransferLeader(to) }
+func (n *raftNode) TransferLeader(to uint64) { n.markDirty().TransferLeader(to) }
 
-func (l *raftNode) ReportUnreachable(m uint64) { l.markDirty().ReportUnreachable(m) }
+func (n *raftNode) ReportUnreachable(m uint64) { n.markDirty().ReportUnreachable(m) }
 
 // SnapshotFailed makes raft retry the snapshot for member m after its next heartbeat response.
-func (l *raftNode) SnapshotFailed(m uint64) { l.markDirty().ReportSnapshot(m, raft.SnapshotFailure) }
+func (n *raftNode) SnapshotFailed(m uint64) { n.markDirty().ReportSnapshot(m, raft.SnapshotFailure) }
 
-func (l *raftNode) ApplyConfChange(c raftpb.ConfChangeI) *raftpb.ConfState {
-	return l.markDirty().ApplyConfChange(c)
+func (n *raftNode) ApplyConfChange(c raftpb.ConfChangeI) *raftpb.ConfState {
+	return n.markDirty().ApplyConfChange(c)
 }
 
 // Propose appends an entry to the log. It returns false, with no effect, if too much data is uncommitted or a
 // leadership transfer is in progress.
-func (l *raftNode) Propose(data []byte) bool { return l.accepted(l.RawNode.Propose(data)) }
+func (n *raftNode) Propose(data []byte) bool { return n.accepted(n.RawNode.Propose(data)) }
 
-func (l *raftNode) ProposeConfChange(c raftpb.ConfChangeI) bool {
-	return l.accepted(l.RawNode.ProposeConfChange(c))
+func (n *raftNode) ProposeConfChange(c raftpb.ConfChangeI) bool {
+	return n.accepted(n.RawNode.ProposeConfChange(c))
 }
 
-func (l *raftNode) accepted(err error) bool {
-	l.mayBeReady = l.mayBeReady || err == nil
+func (n *raftNode) accepted(err error) bool {
+	n.mayBeReady = n.mayBeReady || err == nil
 	return err == nil
 }
 
-func (l *raftNode) idle() bool { return !l.mayBeReady }
+func (n *raftNode) idle() bool { return !n.mayBeReady }
 
 // drainRaft processes Ready structs until there are none. It does nothing until a fork is durable, because raft
 // considers the fork's whole log committed.
@@ -198,21 +198,21 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 // coalesce replaces the last queued message to a peer with m if m supersedes it, and reports whether it did. Under
 // load, a leader advances the commit index and appends the next entry in the same Flush, and a follower receives both
 // together, so one message in each direction is enough.
-func (r *membership) coalesce(to id.PeerID, m *raftpb.Message) bool {
+func (ms *membership) coalesce(to id.PeerID, m *raftpb.Message) bool {
 	typ := m.GetType()
 	if typ != raftpb.MsgApp && typ != raftpb.MsgAppResp {
 		return false
 	}
-	for i := len(r.out.Send) - 1; i >= 0; i-- {
-		e := &r.out.Send[i]
+	for i := len(ms.out.Send) - 1; i >= 0; i-- {
+		e := &ms.out.Send[i]
 		if e.To != to {
 			continue
 		}
 		last, ok := e.Message.(*wire.Raft)
-		if !ok || last.HistoryID != r.historyID || !supersedes(m, last.Msg) {
+		if !ok || last.HistoryID != ms.historyID || !supersedes(m, last.Msg) {
 			return false
 		}
-		e.Message = r.withTime(m)
+		e.Message = ms.withTime(m)
 		return true
 	}
 	return false

@@ -250,9 +250,9 @@ func (rr *recoveryRounds) finish() {
 }
 
 // failRequest fails the round that a user requested, because the engine is stopping.
-func (rr *recoveryRounds) failRequest(why string) {
+func (rr *recoveryRounds) failRequest(reason string) {
 	if m := rr.own; m != nil && m.request != nil {
-		rr.addResponse(Response{Request: m.request, Failure: why})
+		rr.addResponse(Response{Request: m.request, Failure: reason})
 		rr.own = nil
 	}
 }

@@ -281,8 +281,8 @@ func TestPlanAndForkAgreeOnLosses(t *testing.T) {
 		if want := len(names) == 2; plan.Lossless != want {
 			t.Errorf("%d of %d voters are away, but Lossless = %v", len(names)-1, len(names), plan.Lossless)
 		}
-		if why := ask(&Request{Kind: RequestRecover, Plan: plan}).Failure; why != "" {
-			t.Fatal(why)
+		if reason := ask(&Request{Kind: RequestRecover, Plan: plan}).Failure; reason != "" {
+			t.Fatal(reason)
 		}
 		parents := a.eng.ancestry.Parents
 		if len(parents) != 1 || parents[0].Lossy == plan.Lossless {

@@ -84,8 +84,8 @@ func (rq *requestQueue) idle() bool { return len(rq.pending) == 0 }
 // HandleRequest implements Engine.
 func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	r.advance(now)
-	fail := func(why string) {
-		r.out.Responses = append(r.out.Responses, Response{Request: q, Failure: why, Outcome: FailedClosed})
+	fail := func(reason string) {
+		r.out.Responses = append(r.out.Responses, Response{Request: q, Failure: reason, Outcome: FailedClosed})
 	}
 	switch {
 	case q.Kind == RequestCancel:
@@ -95,7 +95,7 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 		fail("the group is closed on this node")
 		return
 	case r.rn == nil && q.Kind != RequestPolicy && q.Kind != RequestPreference:
-		fail("this member has no history yet: " + r.reporter.why())
+		fail("this member has no history yet: " + r.reporter.offlineText())
 		return
 	}
 	q.since, q.lastAttempt, q.history = r.now, r.now-transferRetryInterval, r.historyID
@@ -122,7 +122,7 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 			to, ok := r.reachableLeader()
 			switch {
 			case !ok:
-				fail(r.reporter.why())
+				fail(r.reporter.offlineText())
 				return
 			case r.isLeader():
 				r.confChanger.onExpel(m)
@@ -235,8 +235,8 @@ func (rq *requestQueue) processTransfer(q *Request) (done bool, failure string) 
 	case !to.Voter:
 		return true, "the peer does not vote, so it cannot lead"
 	case rq.now-q.since >= transferTimeout:
-		if why := rq.r.reporter.why(); rq.lead == 0 {
-			return true, why
+		if reason := rq.r.reporter.offlineText(); rq.lead == 0 {
+			return true, reason
 		}
 		return true, "leadership transfer timed out: the peer is lagging or unreachable from the leader"
 	case rq.now-q.lastAttempt < transferRetryInterval:

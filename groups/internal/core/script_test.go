@@ -359,8 +359,8 @@ func (s *script) status() string {
 			if st.NextStep != "" {
 				reason += "; " + st.NextStep
 			}
-			for short, is := range name {
-				reason = strings.ReplaceAll(reason, short, is)
+			for short, fullName := range name {
+				reason = strings.ReplaceAll(reason, short, fullName)
 			}
 			fmt.Fprintf(&b, ": %s", reason)
 		}

@@ -168,28 +168,28 @@ func (s *seeder) start(o wire.Ancestry) {
 
 // awaitingMembers reports whether a seeded history is still waiting for members before it accepts its first command. It
 // does accept the commands of a history that merges into it, because that history's members come with them.
-func (r *membership) awaitingMembers() bool {
-	if r.rn == nil || !r.ancestry.Seeded() || r.userIndex != r.ancestry.Parents[0].Commands {
+func (ms *membership) awaitingMembers() bool {
+	if ms.rn == nil || !ms.ancestry.Seeded() || ms.userIndex != ms.ancestry.Parents[0].Commands {
 		return false
 	}
-	have, need := r.seedProgress()
-	return have < need || r.table.Voters() < member.TargetVoters(need, r.policy.MaxVoters)
+	have, need := ms.seedProgress()
+	return have < need || ms.table.Voters() < member.TargetVoters(need, ms.policy.MaxVoters)
 }
 
 // seedProgress returns the number of potential voters that have joined and the size of a bootstrap quorum. It uses the
 // initial policy, because unjoined members do not know of later changes. The leader counts a member only once it has
 // the seed, because until then it may still be unjoined and bootstrap another history.
-func (r *membership) seedProgress() (have, need int) {
+func (ms *membership) seedProgress() (have, need int) {
 	started := func(uint64) bool { return true }
-	if r.isLeader() {
+	if ms.isLeader() {
 		match := make(map[uint64]uint64)
-		r.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) { match[m] = p.Match })
+		ms.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) { match[m] = p.Match })
 		started = func(m uint64) bool { return match[m] >= seedIndex }
 	}
-	for _, row := range r.table.All() {
-		if r.preference(row) != member.Observer && started(row.ID) {
+	for _, row := range ms.table.All() {
+		if ms.preference(row) != member.Observer && started(row.ID) {
 			have++
 		}
 	}
-	return have, genesis.Quorum(r.ancestry.Policy.Expect)
+	return have, genesis.Quorum(ms.ancestry.Policy.Expect)
 }

@@ -94,10 +94,10 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 }
 
 // stateAt returns the state after all delivered entries, labeled with the position of an entry that does not change it.
-func (r *membership) stateAt(index, term uint64) *State {
+func (ms *membership) stateAt(index, term uint64) *State {
 	return &State{
-		Ancestry: r.ancestry, MergeState: r.mergeState, Policy: r.policy, Index: index, Term: term, Conf: r.conf,
-		UserIndex: r.userIndex, Time: r.time, Table: r.table,
+		Ancestry: ms.ancestry, MergeState: ms.mergeState, Policy: ms.policy, Index: index, Term: term, Conf: ms.conf,
+		UserIndex: ms.userIndex, Time: ms.time, Table: ms.table,
 	}
 }
 
@@ -111,14 +111,14 @@ func (s *State) inherited(by wire.Ancestry) *State {
 }
 
 // restoreState replaces the state derived from the log with the state from a snapshot.
-func (r *membership) restoreState(s *State) {
-	r.ancestry, r.mergeState, r.policy = s.Ancestry, s.MergeState, s.Policy
-	r.table, r.conf, r.userIndex, r.time, r.delivered = s.Table, s.Conf, s.UserIndex, s.Time, s.Index
-	r.clock.ObserveEntry(s.Time)
-	if err := r.canApply(r.policy.Types.Last()); err != nil {
-		r.abort(err)
+func (ms *membership) restoreState(s *State) {
+	ms.ancestry, ms.mergeState, ms.policy = s.Ancestry, s.MergeState, s.Policy
+	ms.table, ms.conf, ms.userIndex, ms.time, ms.delivered = s.Table, s.Conf, s.UserIndex, s.Time, s.Index
+	ms.clock.ObserveEntry(s.Time)
+	if err := ms.canApply(ms.policy.Types.Last()); err != nil {
+		ms.abort(err)
 	}
-	r.statusChanged()
+	ms.statusChanged()
 }
 
 // consistent reports whether the table and the configuration have the same members and voters.

@@ -36,12 +36,12 @@ func (e *env) timeNow() clock.Time {
 }
 
 // withTime wraps a raft message for sending, and adds the group time if its type carries one.
-func (r *membership) withTime(m *raftpb.Message) *wire.Raft {
-	out := &wire.Raft{HistoryID: r.historyID, Msg: m}
+func (ms *membership) withTime(m *raftpb.Message) *wire.Raft {
+	out := &wire.Raft{HistoryID: ms.historyID, Msg: m}
 	if leads, votes := carriesTime(m.GetType()); leads || votes {
-		out.Time = r.timeNow()
+		out.Time = ms.timeNow()
 		if votes && out.Time != 0 {
-			out.TimeTerm = r.clock.Term()
+			out.TimeTerm = ms.clock.Term()
 		}
 	}
 	return out
@@ -60,11 +60,11 @@ func carriesTime(t raftpb.MessageType) (leads, votes bool) {
 }
 
 // observeTime updates the group time from a message.
-func (r *membership) observeTime(m *wire.Raft) {
+func (ms *membership) observeTime(m *wire.Raft) {
 	switch leads, votes := carriesTime(m.Msg.GetType()); {
-	case leads && m.Msg.GetTerm() >= r.term && !r.isLeader():
-		r.clock.ObserveLeader(r.clocks.Monotonic, m.Time, m.Msg.GetTerm())
+	case leads && m.Msg.GetTerm() >= ms.term && !ms.isLeader():
+		ms.clock.ObserveLeader(ms.clocks.Monotonic, m.Time, m.Msg.GetTerm())
 	case votes:
-		r.clock.ObservePeer(r.clocks.Monotonic, m.Time, m.TimeTerm)
+		ms.clock.ObservePeer(ms.clocks.Monotonic, m.Time, m.TimeTerm)
 	}
 }

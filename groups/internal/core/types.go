@@ -136,14 +136,14 @@ func (pm *policyManager) onTypesCommitted(before wire.Types) error {
 
 // mergeBlocker describes what must happen before this history can merge into a history with the given active type. It
 // returns an empty string if that type covers this history's commands and this member can decode it.
-func (r *membership) mergeBlocker(activeType string) string {
-	own := r.policy.Types.Last()
+func (ms *membership) mergeBlocker(activeType string) string {
+	own := ms.policy.Types.Last()
 	switch {
 	case activeType == own:
 		return ""
-	case r.canApply(activeType) != nil:
+	case ms.canApply(activeType) != nil:
 		return "all members of this history know its commands"
-	case own != "" && (activeType == "" || r.cfg.Covers(activeType, own) != nil):
+	case own != "" && (activeType == "" || ms.cfg.Covers(activeType, own) != nil):
 		return "all its members know the commands of this history"
 	default:
 		return ""
@@ -152,17 +152,17 @@ func (r *membership) mergeBlocker(activeType string) string {
 
 // typesToWrite returns the types for which this member encodes its calls. Until the member has the group's state, it
 // uses the types that the leader reported.
-func (r *membership) typesToWrite() wire.Types {
-	if p := r.peers[r.leaderPeer()]; r.policy.Types == "" && p != nil {
+func (ms *membership) typesToWrite() wire.Types {
+	if p := ms.peers[ms.leaderPeer()]; ms.policy.Types == "" && p != nil {
 		return p.types
 	}
-	return r.policy.Types
+	return ms.policy.Types
 }
 
 // selfContained returns the payload of a logged call with its type included, so that any other history can decode it.
-func (r *membership) selfContained(at uint64, it *Item) []byte {
-	if first := r.policy.Types.First(); first != "" && (it.Types == "" || at < r.typedAt) {
+func (ms *membership) selfContained(at uint64, it *Item) []byte {
+	if first := ms.policy.Types.First(); first != "" && (it.Types == "" || at < ms.typedAt) {
 		return append(wire.Types("").Head(first), it.Payload...)
 	}
-	return r.policy.Types.SelfDescribing(it.Payload)
+	return ms.policy.Types.SelfDescribing(it.Payload)
 }

@@ -10,24 +10,24 @@ import (
 // quorum. The leader has more detailed member states (see health.go), from which package member plans changes.
 
 // view returns the local view of all members, in table order.
-func (r *membership) view() recovery.View {
-	if r.table == nil {
+func (ms *membership) view() recovery.View {
+	if ms.table == nil {
 		return nil
 	}
-	rows := r.table.All()
+	rows := ms.table.All()
 	v := make(recovery.View, len(rows))
 	for i, row := range rows {
-		v[i] = r.viewOf(row)
+		v[i] = ms.viewOf(row)
 	}
 	return v
 }
 
 // viewOf returns the local view of one member.
-func (r *membership) viewOf(row *member.Row) recovery.Member {
-	m := recovery.Member{ID: row.ID, Peer: row.Peer, Voter: row.Voter, Durable: row.Durable, Dead: r.provenDead(row)}
-	m.Reachable = row.ID == r.self
+func (ms *membership) viewOf(row *member.Row) recovery.Member {
+	m := recovery.Member{ID: row.ID, Peer: row.Peer, Voter: row.Voter, Durable: row.Durable, Dead: ms.provenDead(row)}
+	m.Reachable = row.ID == ms.self
 	m.Confirmed = m.Reachable
-	if p := r.peers[row.Peer]; p != nil {
+	if p := ms.peers[row.Peer]; p != nil {
 		m.LastContact = p.lastSeen
 		m.Reachable = m.Reachable || p.up && m.Dead == ""
 		m.Confirmed = m.Confirmed || m.Reachable && p.hello != nil // a hello for another member ID would have proven it dead
@@ -36,24 +36,24 @@ func (r *membership) viewOf(row *member.Row) recovery.Member {
 }
 
 // provenDead returns the proof that a member will never act under its ID again, or an empty string if there is none.
-func (r *membership) provenDead(row *member.Row) string {
-	if row.ID == r.self {
+func (ms *membership) provenDead(row *member.Row) string {
+	if row.ID == ms.self {
 		return ""
 	}
-	if why := r.deadMembers[row.ID]; why != "" {
-		return why
+	if reason := ms.deadMembers[row.ID]; reason != "" {
+		return reason
 	}
-	if r.exited[row.Nonce] && !row.Durable {
+	if ms.exited[row.Nonce] && !row.Durable {
 		return "its process has exited"
 	}
-	if row.Peer == r.cfg.Self {
+	if row.Peer == ms.cfg.Self {
 		return "restarted without its log" // a previous run of this node
 	}
-	p := r.peers[row.Peer]
+	p := ms.peers[row.Peer]
 	if p == nil || !p.up || p.hello == nil {
 		return ""
 	}
-	elsewhere := !p.hello.HistoryID.IsZero() && p.hello.HistoryID != r.historyID
+	elsewhere := !p.hello.HistoryID.IsZero() && p.hello.HistoryID != ms.historyID
 	switch {
 	case p.hello.Member == row.ID && elsewhere:
 		return "joined another history before it started in this history" // a member that moves later takes a new ID
@@ -74,18 +74,18 @@ func (r *Replica) membersChanged() {
 }
 
 // isOutsider reports whether a peer is not known to be part of this member's history.
-func (r *membership) isOutsider(p *peer) bool {
-	return p.hello == nil || p.hello.HistoryID != r.historyID
+func (ms *membership) isOutsider(p *peer) bool {
+	return p.hello == nil || p.hello.HistoryID != ms.historyID
 }
 
 // isVolatile reports whether a member has no durable log and declines to vote if other members have one. It returns
 // false for a member that has never sent a hello.
-func (r *membership) isVolatile(row *member.Row) bool {
-	switch p := r.peers[row.Peer]; {
+func (ms *membership) isVolatile(row *member.Row) bool {
+	switch p := ms.peers[row.Peer]; {
 	case row.Durable:
 		return false
-	case row.ID == r.self:
-		return !r.cfg.VoteInMemory
+	case row.ID == ms.self:
+		return !ms.cfg.VoteInMemory
 	default:
 		return p != nil && (p.hello != nil || p.condition != 0) && p.condition&wire.WantsVote == 0
 	}
@@ -99,11 +99,11 @@ type statedPreference struct {
 
 // preference returns the Preference that a member last announced. Until its first hello arrives, the value that the log
 // recorded when it joined applies.
-func (r *membership) preference(row *member.Row) uint8 {
-	p := r.peers[row.Peer]
+func (ms *membership) preference(row *member.Row) uint8 {
+	p := ms.peers[row.Peer]
 	switch {
-	case row.ID == r.self:
-		return uint8(r.cfg.Preference)
+	case row.ID == ms.self:
+		return uint8(ms.cfg.Preference)
 	case p != nil && p.preference.member == row.ID:
 		return p.preference.preference
 	default:
@@ -112,7 +112,7 @@ func (r *membership) preference(row *member.Row) uint8 {
 }
 
 // isClosing reports whether a member has announced a graceful shutdown and has not returned since.
-func (r *membership) isClosing(row *member.Row) bool {
-	p := r.peers[row.Peer]
+func (ms *membership) isClosing(row *member.Row) bool {
+	p := ms.peers[row.Peer]
 	return p != nil && p.condition&wire.Closing != 0
 }

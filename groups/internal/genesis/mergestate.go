@@ -40,15 +40,15 @@ type Absorption struct {
 const maxAbsorbed = 64
 
 // Clone returns a copy.
-func (l *MergeState) Clone() MergeState {
-	c := *l
-	c.Absorbed = slices.Clone(l.Absorbed)
+func (s *MergeState) Clone() MergeState {
+	c := *s
+	c.Absorbed = slices.Clone(s.Absorbed)
 	return c
 }
 
 // Grant returns the attempt number that this history has granted to the history from, or zero.
-func (l *MergeState) Grant(from ID) uint64 {
-	for _, a := range l.Absorbed {
+func (s *MergeState) Grant(from ID) uint64 {
+	for _, a := range s.Absorbed {
 		if a.From == from {
 			return a.Attempt
 		}
@@ -57,8 +57,8 @@ func (l *MergeState) Grant(from ID) uint64 {
 }
 
 // Finalized reports whether the given attempt of the history from is finalized.
-func (l *MergeState) Finalized(from ID, attempt uint64) bool {
-	return slices.ContainsFunc(l.Absorbed, func(a Absorption) bool { return a.From == from && a.Attempt == attempt && a.Finalized })
+func (s *MergeState) Finalized(from ID, attempt uint64) bool {
+	return slices.ContainsFunc(s.Absorbed, func(a Absorption) bool { return a.From == from && a.Attempt == attempt && a.Finalized })
 }
 
 // Kinds of merge entries.
@@ -121,67 +121,67 @@ func Decode(kind byte, b []byte) (Entry, error) {
 
 // Apply applies a committed entry and reports whether it had an effect. All replicas ignore an entry that is invalid in
 // the current state.
-func (l *MergeState) Apply(e *Entry) bool {
+func (s *MergeState) Apply(e *Entry) bool {
 	switch e.Kind {
 	case Freeze:
-		if l.Phase != Active || e.Attempt != l.Attempt+1 {
+		if s.Phase != Active || e.Attempt != s.Attempt+1 {
 			return false
 		}
-		l.Phase, l.Attempt, l.Into, l.Key = Frozen, e.Attempt, e.Other, e.Key
+		s.Phase, s.Attempt, s.Into, s.Key = Frozen, e.Attempt, e.Other, e.Key
 	case Thaw:
-		if l.Phase != Frozen || e.Attempt != l.Attempt {
+		if s.Phase != Frozen || e.Attempt != s.Attempt {
 			return false
 		}
-		l.Phase, l.Into, l.Key = Active, ID{}, Key{}
+		s.Phase, s.Into, s.Key = Active, ID{}, Key{}
 	case Dissolve:
-		if l.Phase != Frozen || e.Attempt != l.Attempt {
+		if s.Phase != Frozen || e.Attempt != s.Attempt {
 			return false
 		}
-		l.Phase = Dissolved
+		s.Phase = Dissolved
 	case Absorb:
-		return l.absorb(e)
+		return s.absorb(e)
 	}
 	return true
 }
 
-func (l *MergeState) absorb(e *Entry) bool {
-	if l.Phase != Active {
+func (s *MergeState) absorb(e *Entry) bool {
+	if s.Phase != Active {
 		return false
 	}
-	i := slices.IndexFunc(l.Absorbed, func(a Absorption) bool { return a.From == e.Other })
-	if i >= 0 && e.Attempt < l.Absorbed[i].Attempt || e.Finalized && (i < 0 || e.Attempt != l.Absorbed[i].Attempt) {
+	i := slices.IndexFunc(s.Absorbed, func(a Absorption) bool { return a.From == e.Other })
+	if i >= 0 && e.Attempt < s.Absorbed[i].Attempt || e.Finalized && (i < 0 || e.Attempt != s.Absorbed[i].Attempt) {
 		return false
 	}
 	if i >= 0 {
-		l.Absorbed = slices.Delete(slices.Clone(l.Absorbed), i, i+1)
-	} else if len(l.Absorbed) >= maxAbsorbed {
-		l.Absorbed = slices.Clone(l.Absorbed[1:])
+		s.Absorbed = slices.Delete(slices.Clone(s.Absorbed), i, i+1)
+	} else if len(s.Absorbed) >= maxAbsorbed {
+		s.Absorbed = slices.Clone(s.Absorbed[1:])
 	}
-	l.Absorbed = append(l.Absorbed, Absorption{From: e.Other, Attempt: e.Attempt, Finalized: e.Finalized, Commands: e.Commands, Lost: e.Lost})
+	s.Absorbed = append(s.Absorbed, Absorption{From: e.Other, Attempt: e.Attempt, Finalized: e.Finalized, Commands: e.Commands, Lost: e.Lost})
 	return true
 }
 
 // Fence makes an active history reject commands permanently. It reports whether the phase changed.
-func (l *MergeState) Fence() bool {
-	if l.Phase != Active {
+func (s *MergeState) Fence() bool {
+	if s.Phase != Active {
 		return false
 	}
-	l.Phase = Fenced
+	s.Phase = Fenced
 	return true
 }
 
 // Fields implements [wirefmt.Message].
-func (l *MergeState) Fields(c *wirefmt.Cursor) {
-	if wirefmt.Byte(c, &l.Phase); l.Phase > Fenced {
-		c.Fail("invalid phase %d", l.Phase)
+func (s *MergeState) Fields(c *wirefmt.Cursor) {
+	if wirefmt.Byte(c, &s.Phase); s.Phase > Fenced {
+		c.Fail("invalid phase %d", s.Phase)
 	}
-	freeze := Entry{Attempt: l.Attempt, Other: l.Into, Key: l.Key}
+	freeze := Entry{Attempt: s.Attempt, Other: s.Into, Key: s.Key}
 	lengthPrefixed(c, &freeze)
 	if !c.Writes() {
-		l.Attempt, l.Into, l.Key = freeze.Attempt, freeze.Other, freeze.Key
+		s.Attempt, s.Into, s.Key = freeze.Attempt, freeze.Other, freeze.Key
 	}
-	c.Array(l.Key.ID[:])
-	wirefmt.List(c, &l.Absorbed, maxAbsorbed, 1, (*Absorption).Fields)
+	c.Array(s.Key.ID[:])
+	wirefmt.List(c, &s.Absorbed, maxAbsorbed, 1, (*Absorption).Fields)
 }
 
 // Fields implements [wirefmt.Message]. An Absorption is encoded like its log entry.

@@ -45,66 +45,66 @@ type applyQueue struct {
 }
 
 // add appends tasks to the queue. It discards them if the queue is closed.
-func (o *applyQueue) add(next ...applyTask) {
-	if !o.closed {
-		o.tasks = append(o.tasks, next...)
+func (q *applyQueue) add(next ...applyTask) {
+	if !q.closed {
+		q.tasks = append(q.tasks, next...)
 	}
 }
 
 // claim reports whether the caller must run an applier. It returns false if an applier is already running or the queue
 // is empty.
-func (o *applyQueue) claim() bool {
-	if o.applying || o.closed || len(o.tasks) == 0 {
+func (q *applyQueue) claim() bool {
+	if q.applying || q.closed || len(q.tasks) == 0 {
 		return false
 	}
-	o.applying = true
+	q.applying = true
 	return true
 }
 
 // dequeue removes and returns all tasks. done is the result of the previous call, or nil, and its memory is reused. If
 // the queue is empty, dequeue returns nil and the caller stops being the applier.
-func (o *applyQueue) dequeue(done []applyTask) []applyTask {
+func (q *applyQueue) dequeue(done []applyTask) []applyTask {
 	if done != nil {
-		o.spare = done[:0]
+		q.spare = done[:0]
 	}
-	if o.closed || len(o.tasks) == 0 {
-		o.applying = false
+	if q.closed || len(q.tasks) == 0 {
+		q.applying = false
 		return nil
 	}
-	next := o.tasks
-	o.tasks, o.spare = o.spare, nil
+	next := q.tasks
+	q.tasks, q.spare = q.spare, nil
 	return next
 }
 
 // markApplied records that all entries up to a raft index are applied. It ignores earlier epochs.
-func (o *applyQueue) markApplied(epoch, index uint64) {
-	if epoch == o.epoch {
-		o.applied = index
+func (q *applyQueue) markApplied(epoch, index uint64) {
+	if epoch == q.epoch {
+		q.applied = index
 	}
 }
 
 // reportDue reports whether the engine needs the applied index immediately. Otherwise the engine receives it with the
 // next event, or with the next tick at the latest.
-func (o *applyQueue) reportDue() bool {
-	return o.applied != o.reported && (o.eager || o.unreportedBytes >= maxUnreportedBytes)
+func (q *applyQueue) reportDue() bool {
+	return q.applied != q.reported && (q.eager || q.unreportedBytes >= maxUnreportedBytes)
 }
 
 // markReported returns the applied raft index, which the caller must pass to the engine.
-func (o *applyQueue) markReported() uint64 {
-	o.reported, o.unreportedBytes = o.applied, 0
-	return o.applied
+func (q *applyQueue) markReported() uint64 {
+	q.reported, q.unreportedBytes = q.applied, 0
+	return q.applied
 }
 
 // nextEpoch records that the engine has entered a new history, in which raft indices restart. It returns the new epoch.
-func (o *applyQueue) nextEpoch() (epoch uint64) {
-	o.epoch++
-	o.applied, o.reported = 0, 0
-	return o.epoch
+func (q *applyQueue) nextEpoch() (epoch uint64) {
+	q.epoch++
+	q.applied, q.reported = 0, 0
+	return q.epoch
 }
 
 // close discards all pending and future tasks.
-func (o *applyQueue) close() {
-	o.closed, o.tasks = true, nil
+func (q *applyQueue) close() {
+	q.closed, q.tasks = true, nil
 }
 
 // applier is the part of a group that calls the state machine. Its methods run on the applier goroutine; see the
@@ -303,10 +303,10 @@ type applierCall struct {
 }
 
 // run calls do unless the caller has stopped waiting.
-func (b *applierCall) run(g *Group) {
-	if b.claimed.CompareAndSwap(false, true) {
-		b.err = g.guard(b.do)
-		close(b.done)
+func (c *applierCall) run(g *Group) {
+	if c.claimed.CompareAndSwap(false, true) {
+		c.err = g.guard(c.do)
+		close(c.done)
 	}
 }
 

@@ -34,23 +34,23 @@ type batcher struct {
 }
 
 // maybeYield yields if that may add calls to the batch. The loop calls it before it drains the mailbox.
-func (g *batcher) maybeYield() {
-	if g.callers.Load() < 2 {
+func (b *batcher) maybeYield() {
+	if b.callers.Load() < 2 {
 		return
 	}
-	start := g.now()
-	if start < g.suspendedUntil {
+	start := b.now()
+	if start < b.suspendedUntil {
 		return
 	}
-	g.yield()
-	end := g.now()
+	b.yield()
+	end := b.now()
 	took := end - start
 	if took <= maxYield {
-		g.probation = max(g.probation-1, 0)
+		b.probation = max(b.probation-1, 0)
 		return
 	}
-	if g.probation > 0 {
-		g.suspendedUntil = end + yieldBackoffFactor*took
+	if b.probation > 0 {
+		b.suspendedUntil = end + yieldBackoffFactor*took
 	}
-	g.probation = probationYields
+	b.probation = probationYields
 }

@@ -230,12 +230,12 @@ func (l *loop) report(before, after *State) {
 		if after.Online {
 			kind = WentOnline
 		}
-		why := l.quorumReason(after, nil).Text
-		l.events.emit(Event{Kind: kind, Reason: why})
+		reason := l.quorumReason(after, nil).Text
+		l.events.emit(Event{Kind: kind, Reason: reason})
 		if after.Online {
 			l.log.Info(kind.String(), "index", after.Committed)
 		} else {
-			l.log.Info(kind.String(), "index", after.Committed, "reason", why)
+			l.log.Info(kind.String(), "index", after.Committed, "reason", reason)
 		}
 	}
 	l.reportStalls(before, after)

@@ -38,14 +38,14 @@ type inventoryEntry struct {
 	note Note
 }
 
-func (h inventoryEntry) String() string {
-	return names.Label(h.note.Name, cmp.Or(h.note.ID, h.id).Short())
+func (e inventoryEntry) String() string {
+	return names.Label(e.note.Name, cmp.Or(e.note.ID, e.id).Short())
 }
 
 // orphans returns the groups that this node has not joined.
-func (v *inventory) orphans() (out []inventoryEntry) {
-	for _, g := range v.groups {
-		if !v.joined[g.id] {
+func (inv *inventory) orphans() (out []inventoryEntry) {
+	for _, g := range inv.groups {
+		if !inv.joined[g.id] {
 			out = append(out, g)
 		}
 	}
@@ -60,12 +60,12 @@ type inventories struct {
 
 // open returns the inventory of a store, or nil if the store cannot list its groups. first reports whether this is the
 // first use of the store. The caller must hold mu.
-func (v *inventories) open(store logstore.Store) (inv *inventory, first bool, err error) {
+func (invs *inventories) open(store logstore.Store) (inv *inventory, first bool, err error) {
 	l, ok := store.(logstore.Lister)
 	if !ok || !store.Durable() || !reflect.TypeOf(store).Comparable() {
 		return nil, false, nil
 	}
-	if inv = v.find(store); inv != nil {
+	if inv = invs.find(store); inv != nil {
 		return inv, false, nil
 	}
 	all, err := l.Groups()
@@ -80,7 +80,7 @@ func (v *inventories) open(store logstore.Store) (inv *inventory, first bool, er
 		}
 		inv.groups = append(inv.groups, inventoryEntry{g, note})
 	}
-	v.all = append(v.all, inv)
+	invs.all = append(invs.all, inv)
 	return inv, true, nil
 }
 
@@ -93,11 +93,11 @@ type lookupResult struct {
 }
 
 // join marks a group and its predecessor, if any, as joined. former is GroupConfig.Former.
-func (v *inventories) join(store logstore.Store, group, predecessor id.ID, former func(held, old []id.ID) []Former) (x lookupResult, err error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (invs *inventories) join(store logstore.Store, group, predecessor id.ID, former func(held, old []id.ID) []Former) (x lookupResult, err error) {
+	invs.mu.Lock()
+	defer invs.mu.Unlock()
 	var inv *inventory
-	if inv, x.first, err = v.open(store); err != nil {
+	if inv, x.first, err = invs.open(store); err != nil {
 		return lookupResult{}, err
 	}
 	var all, old []id.ID
@@ -128,17 +128,17 @@ func (v *inventories) join(store logstore.Store, group, predecessor id.ID, forme
 }
 
 // orphans returns the groups in a store that this node has not joined, and whether orphanDelay has passed.
-func (v *inventories) orphans(store logstore.Store) (orphans []inventoryEntry, delayPassed bool) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if inv := v.find(store); inv != nil {
+func (invs *inventories) orphans(store logstore.Store) (orphans []inventoryEntry, delayPassed bool) {
+	invs.mu.Lock()
+	defer invs.mu.Unlock()
+	if inv := invs.find(store); inv != nil {
 		return inv.orphans(), time.Since(inv.since) >= orphanDelay
 	}
 	return nil, false
 }
 
-func (v *inventories) find(store logstore.Store) *inventory {
-	for _, inv := range v.all {
+func (invs *inventories) find(store logstore.Store) *inventory {
+	for _, inv := range invs.all {
 		if inv.store == store {
 			return inv
 		}

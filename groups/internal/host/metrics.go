@@ -177,8 +177,8 @@ func expendable(s *core.Status) int {
 	return max(healthy-(s.Voters/2+1), 0)
 }
 
-func oneIf(is bool) int64 {
-	if is {
+func oneIf(cond bool) int64 {
+	if cond {
 		return 1
 	}
 	return 0
@@ -254,9 +254,9 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	snapshots := s.Desc("snapshots_written_total", "Snapshots written, by outcome.", "outcome")
 	rejected := s.Desc("bonds_refused_total", "Rejected bonds, by reason.", "reason")
 	ahead := s.Desc("time_ahead_seconds", "Offset of the group's time from this node's clock; negative if the group's time is behind.")
-	s.CollectExtra = func(is metric.Key, ms []*groupMetrics, out chan<- prometheus.Metric) {
+	s.CollectExtra = func(key metric.Key, ms []*groupMetrics, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
-			out <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{is.Name, is.ID}, labels...)...)
+			out <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{key.Name, key.ID}, labels...)...)
 		}
 		sum := func(of func(*groupMetrics) *metric.Number) (total float64) {
 			for _, m := range ms {
@@ -277,8 +277,8 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 		if seconds, known := maxClockOffset(ms); known {
 			show(ahead, prometheus.GaugeValue, seconds)
 		}
-		out <- histogramOf(latency, firstCallBucket, is, ms, func(m *groupMetrics) *histogram { return &m.latency })
-		out <- histogramOf(fetches, firstFetchBucket, is, ms, func(m *groupMetrics) *histogram { return &m.fetchTime })
+		out <- histogramOf(latency, firstCallBucket, key, ms, func(m *groupMetrics) *histogram { return &m.latency })
+		out <- histogramOf(fetches, firstFetchBucket, key, ms, func(m *groupMetrics) *histogram { return &m.fetchTime })
 	}
 	return s
 }
@@ -309,7 +309,7 @@ func sumRejections(ms []*groupMetrics) map[string]uint64 {
 	return sum
 }
 
-func histogramOf(desc *prometheus.Desc, first time.Duration, is metric.Key, ms []*groupMetrics, of func(*groupMetrics) *histogram) prometheus.Metric {
+func histogramOf(desc *prometheus.Desc, first time.Duration, key metric.Key, ms []*groupMetrics, of func(*groupMetrics) *histogram) prometheus.Metric {
 	bounds := make(map[float64]uint64, buckets)
 	var count uint64
 	var sum time.Duration
@@ -324,5 +324,5 @@ func histogramOf(desc *prometheus.Desc, first time.Duration, is metric.Key, ms [
 	for _, m := range ms {
 		sum += time.Duration(of(m).sum.Load())
 	}
-	return prometheus.MustNewConstHistogram(desc, count, sum.Seconds(), bounds, is.Name, is.ID)
+	return prometheus.MustNewConstHistogram(desc, count, sum.Seconds(), bounds, key.Name, key.ID)
 }

@@ -202,8 +202,8 @@ func (g *Group) UpgradeBlockers(s *State) string {
 func (g *Group) describeBlockers(s *State, next string) string {
 	var blockers []string
 	for _, m := range s.Members {
-		if why := g.UpgradeBlocker(s, m.Peer, next); why != "" {
-			blockers = append(blockers, g.Names().Describe(m.Peer)+" "+why)
+		if cause := g.UpgradeBlocker(s, m.Peer, next); cause != "" {
+			blockers = append(blockers, g.Names().Describe(m.Peer)+" "+cause)
 		}
 	}
 	if len(blockers) > maxListed {

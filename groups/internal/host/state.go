@@ -52,8 +52,8 @@ type stateHolder struct {
 	mu      sync.Mutex // serializes updates
 }
 
-func (b *stateHolder) init() {
-	b.current.Store(&State{
+func (h *stateHolder) init() {
+	h.current.Store(&State{
 		Status: core.Status{Code: status.CodeJoining, Reason: "the member is starting"},
 		next:   make(chan struct{}),
 	})
@@ -61,24 +61,24 @@ func (b *stateHolder) init() {
 
 // update replaces the state with a copy that edit has modified, and returns both states. It does nothing once the group
 // has stopped.
-func (b *stateHolder) update(edit func(*State)) (before, after *State) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	before = b.current.Load()
+func (h *stateHolder) update(edit func(*State)) (before, after *State) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	before = h.current.Load()
 	if before.Err != nil {
 		return before, before
 	}
 	s := *before
 	s.next = make(chan struct{})
 	edit(&s)
-	b.current.Store(&s)
+	h.current.Store(&s)
 	close(before.next)
 	return before, &s
 }
 
 // markStopped performs the final update and returns the previous state. It calls done while other updates are excluded.
-func (b *stateHolder) markStopped(now time.Duration, cause error, done func()) (before *State) {
-	before, _ = b.update(func(s *State) {
+func (h *stateHolder) markStopped(now time.Duration, cause error, done func()) (before *State) {
+	before, _ = h.update(func(s *State) {
 		if s.Online {
 			s.Since = now
 		}
@@ -243,10 +243,10 @@ const (
 func (g *Group) describe() status.Group {
 	s := g.State()
 	table, next := g.svc.names, g.NextType(s)
-	why, notes := g.offlineReason(s), g.notes(s)
+	reason, notes := g.offlineReason(s), g.notes(s)
 	out := status.Group{
 		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleName(s),
-		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: why.Text, Code: why.Code,
+		Online: s.Online, Replaced: s.Fenced, Durable: g.cfg.Engine.Durable, Reason: reason.Text, Code: reason.Code,
 		Since:  g.Time(s.Since),
 		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: member.TargetVoters(s.Policy.Expect, s.Policy.MaxVoters),
 		Members: make([]status.Member, 0, len(s.Members)), Notes: notes.Texts(), NoteCodes: notes.Codes(),

@@ -83,12 +83,12 @@ var callFormats = [...]string{
 type CallTracker struct{ word atomic.Uint64 }
 
 // Set records the start of a call. index identifies the command or chunk.
-func (d *CallTracker) Set(what CallKind, index core.Index) {
-	d.word.Store(uint64(what)<<56 | uint64(index))
+func (t *CallTracker) Set(what CallKind, index core.Index) {
+	t.word.Store(uint64(what)<<56 | uint64(index))
 }
 
 // Done records that the call has returned.
-func (d *CallTracker) Done() { d.word.Store(0) }
+func (t *CallTracker) Done() { t.word.Store(0) }
 
 // Tracked is an optional interface of a [StateMachine] that enables the detection of slow calls.
 type Tracked interface {
@@ -111,28 +111,28 @@ type slowCallMonitor struct {
 
 // sample returns the slow call in progress, or nil. logged reports whether an earlier sample has already returned that
 // call. finished is a slow call that has returned since the last sample, or nil.
-func (w *slowCallMonitor) sample(now time.Duration) (slow *SlowCall, logged bool, finished *SlowCall) {
-	was := SlowCall{w.describe(), w.since}
-	if word := w.tracker.word.Load(); word != w.word {
-		if w.logged {
+func (m *slowCallMonitor) sample(now time.Duration) (slow *SlowCall, logged bool, finished *SlowCall) {
+	was := SlowCall{m.describe(), m.since}
+	if word := m.tracker.word.Load(); word != m.word {
+		if m.logged {
 			finished = &was
 		}
-		w.word, w.since, w.logged = word, now, false
+		m.word, m.since, m.logged = word, now, false
 		return nil, false, finished
 	}
-	if w.word == 0 || now-w.since < slowCallThreshold {
+	if m.word == 0 || now-m.since < slowCallThreshold {
 		return nil, false, nil
 	}
-	logged, w.logged = w.logged, true
+	logged, m.logged = m.logged, true
 	return &was, logged, nil
 }
 
-func (w *slowCallMonitor) describe() string {
-	what := CallKind(w.word >> 56)
+func (m *slowCallMonitor) describe() string {
+	what := CallKind(m.word >> 56)
 	if what == 0 || int(what) >= len(callFormats) {
 		return ""
 	}
-	return fmt.Sprintf(callFormats[what], w.word&(1<<56-1))
+	return fmt.Sprintf(callFormats[what], m.word&(1<<56-1))
 }
 
 // checkSlowCalls runs on each tick. It logs slow calls and updates the state and the metrics.

@@ -24,24 +24,24 @@ type persistNotifier struct {
 	err   error  // first error reported before the group existed
 }
 
-func (r *persistNotifier) persisted(seq uint64, err error) {
-	r.mu.Lock()
-	g := r.group
+func (n *persistNotifier) persisted(seq uint64, err error) {
+	n.mu.Lock()
+	g := n.group
 	if g == nil {
-		r.seq, r.err = max(r.seq, seq), cmp.Or(r.err, err)
+		n.seq, n.err = max(n.seq, seq), cmp.Or(n.err, err)
 	}
-	r.mu.Unlock()
+	n.mu.Unlock()
 	if g != nil {
 		g.persisted(seq, err)
 	}
 }
 
 // connect delivers the buffered and all future notifications to the group.
-func (r *persistNotifier) connect(g *Group) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.group = g; r.seq > 0 || r.err != nil {
-		g.persisted(r.seq, r.err)
+func (n *persistNotifier) connect(g *Group) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.group = g; n.seq > 0 || n.err != nil {
+		g.persisted(n.seq, n.err)
 	}
 }
 
@@ -111,10 +111,10 @@ func (l *loop) checkDisk(now time.Duration) {
 
 // reportStalls logs when the local disk stalls and recovers. The leader also logs stalled disks of other members.
 func (l *loop) reportStalls(before, after *State) {
-	switch was, is := before.DiskStalled != 0, after.DiskStalled != 0; {
-	case is && !was:
+	switch wasStalled, ok := before.DiskStalled != 0, after.DiskStalled != 0; {
+	case ok && !wasStalled:
 		l.log.Warn("the disk does not confirm writes: this member neither leads nor votes until it does", "since", l.Time(after.DiskStalled))
-	case was && !is:
+	case wasStalled && !ok:
 		l.log.Info("the disk confirms writes again", "took", (l.svc.now() - before.DiskStalled).Round(Tick))
 	}
 	stalled := make(map[core.MemberID]bool)
@@ -155,9 +155,9 @@ const (
 	storedHistory                // a history, the record of a removal from a history, or a backup
 )
 
-func (x *storedGroup) content() (storedContent, error) {
-	images, err := x.log.Images().List()
-	switch record := x.log.Record(); {
+func (g *storedGroup) content() (storedContent, error) {
+	images, err := g.log.Images().List()
+	switch record := g.log.Record(); {
 	case err != nil:
 		return storedNothing, err
 	case core.Joined(record) || len(images) > 0:
@@ -170,15 +170,15 @@ func (x *storedGroup) content() (storedContent, error) {
 }
 
 // isEmpty reports whether the stored history has never had a command. The content must be storedHistory.
-func (x *storedGroup) isEmpty() (bool, error) {
-	backup, err := transfer.OpenBackup(x.log.Images())
+func (g *storedGroup) isEmpty() (bool, error) {
+	backup, err := transfer.OpenBackup(g.log.Images())
 	if err != nil {
 		return false, err
 	}
 	if backup != nil {
 		return false, backup.Close()
 	}
-	o, err := OpenOffline(x.log)
+	o, err := OpenOffline(g.log)
 	if err != nil {
 		return false, err
 	}

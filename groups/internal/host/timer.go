@@ -21,45 +21,45 @@ type wakeTimer struct {
 }
 
 // set replaces the deadline. Zero clears it.
-func (a *wakeTimer) set(at time.Duration) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.deadline = at; !a.running {
-		a.startLocked()
+func (t *wakeTimer) set(at time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.deadline = at; !t.running {
+		t.startLocked()
 	}
 }
 
 // startLocked starts the timer if there is a deadline.
-func (a *wakeTimer) startLocked() {
-	a.running = a.deadline != 0 && !a.stopped
-	switch wait := a.deadline - a.now(); {
-	case !a.running:
-	case a.timer == nil:
-		a.timer = time.AfterFunc(wait, a.fire)
+func (t *wakeTimer) startLocked() {
+	t.running = t.deadline != 0 && !t.stopped
+	switch wait := t.deadline - t.now(); {
+	case !t.running:
+	case t.timer == nil:
+		t.timer = time.AfterFunc(wait, t.fire)
 	default:
-		a.timer.Reset(wait)
+		t.timer.Reset(wait)
 	}
 }
 
 // fire calls wake if the deadline has passed, and restarts the timer otherwise.
-func (a *wakeTimer) fire() {
-	a.mu.Lock()
-	due := a.deadline != 0 && a.deadline <= a.now() && !a.stopped
+func (t *wakeTimer) fire() {
+	t.mu.Lock()
+	due := t.deadline != 0 && t.deadline <= t.now() && !t.stopped
 	if due {
-		a.deadline = 0
+		t.deadline = 0
 	}
-	a.startLocked()
-	a.mu.Unlock()
+	t.startLocked()
+	t.mu.Unlock()
 	if due {
-		a.wake()
+		t.wake()
 	}
 }
 
 // stop cancels all future wakeups.
-func (a *wakeTimer) stop() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.stopped = true; a.timer != nil {
-		a.timer.Stop()
+func (t *wakeTimer) stop() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.stopped = true; t.timer != nil {
+		t.timer.Stop()
 	}
 }

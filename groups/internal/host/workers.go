@@ -17,44 +17,44 @@ type workerPool struct {
 }
 
 // run runs the job on an idle or a new goroutine. It does not block.
-func (c *workerPool) run(job func()) {
-	c.mu.Lock()
-	if last := len(c.idle) - 1; last >= 0 {
-		worker := c.idle[last]
-		c.idle = c.idle[:last]
-		c.mu.Unlock()
+func (p *workerPool) run(job func()) {
+	p.mu.Lock()
+	if last := len(p.idle) - 1; last >= 0 {
+		worker := p.idle[last]
+		p.idle = p.idle[:last]
+		p.mu.Unlock()
 		worker <- job
 		return
 	}
-	c.mu.Unlock()
-	c.wg.Go(func() { c.work(job) })
+	p.mu.Unlock()
+	p.wg.Go(func() { p.work(job) })
 }
 
 // work runs jobs until the pool is closed or has enough idle goroutines.
-func (c *workerPool) work(job func()) {
+func (p *workerPool) work(job func()) {
 	jobs := make(chan func(), 1)
 	for more := true; more; job, more = <-jobs {
 		job()
-		c.mu.Lock()
-		if c.closed || len(c.idle) >= maxIdleWorkers {
-			c.mu.Unlock()
+		p.mu.Lock()
+		if p.closed || len(p.idle) >= maxIdleWorkers {
+			p.mu.Unlock()
 			return
 		}
-		c.idle = append(c.idle, jobs)
-		c.mu.Unlock()
+		p.idle = append(p.idle, jobs)
+		p.mu.Unlock()
 	}
 }
 
 // close stops the idle goroutines and, if wait is set, waits for the running jobs. run must not be called afterward.
-func (c *workerPool) close(wait bool) {
-	c.mu.Lock()
-	c.closed = true
-	for _, worker := range c.idle {
+func (p *workerPool) close(wait bool) {
+	p.mu.Lock()
+	p.closed = true
+	for _, worker := range p.idle {
 		close(worker)
 	}
-	c.idle = nil
-	c.mu.Unlock()
+	p.idle = nil
+	p.mu.Unlock()
 	if wait {
-		c.wg.Wait()
+		p.wg.Wait()
 	}
 }

@@ -48,7 +48,7 @@ func TestInjectedBugsAreCaught(t *testing.T) {
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			caught, destroyed, first, n := 0, 0, uint64(0), uint64(1000)
-			var why error
+			var cause error
 			if *rates > 0 {
 				n = uint64(*rates)
 			}
@@ -59,7 +59,7 @@ func TestInjectedBugsAreCaught(t *testing.T) {
 					continue
 				}
 				if caught++; caught == 1 {
-					first, why = seed, err
+					first, cause = seed, err
 				}
 			}
 			switch {
@@ -68,7 +68,7 @@ func TestInjectedBugsAreCaught(t *testing.T) {
 			case *rates > 0:
 				t.Logf("caught in %d of %d seeds; %d groups lost or forked", caught, n, destroyed)
 			default:
-				t.Logf("seed %d: %.200v", first, why)
+				t.Logf("seed %d: %.200v", first, cause)
 			}
 		})
 	}

@@ -94,73 +94,73 @@ func newChecker() *checker {
 	}
 }
 
-func (b *checker) fail(format string, args ...any) {
-	if b.err == nil {
-		b.err = fmt.Errorf(format, args...)
+func (c *checker) fail(format string, args ...any) {
+	if c.err == nil {
+		c.err = fmt.Errorf(format, args...)
 	}
 }
 
 // checkStatus checks a node's new status: each term has at most one leader, and removed members never return.
-func (b *checker) checkStatus(n *Node) {
+func (c *checker) checkStatus(n *Node) {
 	if n.Fatal != nil {
-		b.fail("%v failed: %w", n, n.Fatal)
+		c.fail("%v failed: %w", n, n.Fatal)
 		return
 	}
 	st := n.Status
 	if st == nil {
 		return
 	}
-	if err := b.checkPolicy(n); err != nil {
-		b.fail("%w", err)
+	if err := c.checkPolicy(n); err != nil {
+		c.fail("%w", err)
 	}
 	if st.Role == core.RoleLeader {
 		key := fmt.Sprintf("%x/%d", st.HistoryID, st.Term)
-		if have, ok := b.leaders[key]; ok && have != st.Member {
-			b.fail("two leaders in term %d: members %x and %x", st.Term, have, st.Member)
+		if have, ok := c.leaders[key]; ok && have != st.Member {
+			c.fail("two leaders in term %d: members %x and %x", st.Term, have, st.Member)
 		}
-		if o := n.otherLeaseHolder(); o != nil && b.leaders[key] == 0 {
-			b.fail("%v leads in term %d while %v holds a lease", n, st.Term, o)
+		if o := n.otherLeaseHolder(); o != nil && c.leaders[key] == 0 {
+			c.fail("%v leads in term %d while %v holds a lease", n, st.Term, o)
 		}
-		b.leaders[key] = st.Member
+		c.leaders[key] = st.Member
 	}
-	if b.history[n] != st.HistoryID {
-		b.history[n] = st.HistoryID // a member ID that was removed in one history may be valid in another
-		delete(b.removed, n)
-		delete(b.members, n)
+	if c.history[n] != st.HistoryID {
+		c.history[n] = st.HistoryID // a member ID that was removed in one history may be valid in another
+		delete(c.removed, n)
+		delete(c.members, n)
 	}
 	now := make(map[core.MemberID]bool)
 	for _, m := range st.Members {
 		now[m.ID] = true
-		if b.removed[n][m.ID] {
-			b.fail("%v lists the removed member %x again", n, m.ID)
+		if c.removed[n][m.ID] {
+			c.fail("%v lists the removed member %x again", n, m.ID)
 		}
 	}
-	for id := range b.members[n] {
+	for id := range c.members[n] {
 		if !now[id] {
-			if b.removed[n] == nil {
-				b.removed[n] = make(map[core.MemberID]bool)
+			if c.removed[n] == nil {
+				c.removed[n] = make(map[core.MemberID]bool)
 			}
-			b.removed[n][id] = true
+			c.removed[n][id] = true
 		}
 	}
-	b.members[n] = now
+	c.members[n] = now
 }
 
 // compareLogs checks the entries applied since the previous call: all nodes apply the same entry at each index, without
 // gaps, and time never goes backward.
-func (b *checker) compareLogs(nodes []*Node) {
+func (c *checker) compareLogs(nodes []*Node) {
 	for _, n := range nodes {
-		at := b.seen[n]
+		at := c.seen[n]
 		if at.epoch != n.epoch {
 			at = seenLog{epoch: n.epoch}
 		}
 		if len(n.Log) == at.entries {
 			continue
 		}
-		log := b.logs[n.Status.HistoryID]
+		log := c.logs[n.Status.HistoryID]
 		if log == nil {
 			log = make(map[core.Index]Entry)
-			b.logs[n.Status.HistoryID] = log
+			c.logs[n.Status.HistoryID] = log
 		}
 		next, latest := core.Index(1), clock.Time(0)
 		if at.entries > 0 {
@@ -170,22 +170,22 @@ func (b *checker) compareLogs(nodes []*Node) {
 		}
 		for _, e := range n.Log[at.entries:] {
 			if e.Index != next {
-				b.fail("%v applied index %d, want %d", n, e.Index, next)
+				c.fail("%v applied index %d, want %d", n, e.Index, next)
 				return
 			}
 			next += core.Index(len(commands(e.Cmd)))
 			if e.Time < latest {
-				b.fail("%v: time goes back by %v at index %d", n, time.Duration(latest-e.Time), e.Index)
+				c.fail("%v: time goes back by %v at index %d", n, time.Duration(latest-e.Time), e.Index)
 				return
 			}
 			latest = e.Time
 			if have, ok := log[e.Index]; ok && have != e {
-				b.fail("%v applied %v at index %d, others %v", n, e, e.Index, have)
+				c.fail("%v applied %v at index %d, others %v", n, e, e.Index, have)
 				return
 			}
 			log[e.Index] = e
 		}
-		b.seen[n] = seenLog{n.epoch, len(n.Log)}
+		c.seen[n] = seenLog{n.epoch, len(n.Log)}
 	}
 }
 
@@ -233,17 +233,17 @@ func checkOutcomes(history []*Op, nodes []*Node) error {
 			continue
 		}
 		byID[o.ID] = o
-		e, is := at[o.ID]
+		e, ok := at[o.ID]
 		switch {
-		case o.OK && !is:
+		case o.OK && !ok:
 			return fmt.Errorf("%v was acknowledged at index %d and is not in the log", o, o.Index)
 		case o.OK && o.Index != 0 && e.Index != o.Index:
 			return fmt.Errorf("%v was acknowledged at index %d and is at %d", o, o.Index, e.Index)
-		case o.Done && !o.OK && !o.Unknown && is:
+		case o.Done && !o.OK && !o.Unknown && ok:
 			return fmt.Errorf("%v was rejected but is in the log at %d", o, e.Index)
-		case o.Acked && is && e.Term == o.Term && e.Index != o.Index:
+		case o.Acked && ok && e.Term == o.Term && e.Index != o.Index:
 			return fmt.Errorf("%v was appended at index %d in term %d and is at %d", o, o.Index, o.Term, e.Index)
-		case o.Acked && !is && o.Node.Alive && o.Node.epoch == 0 && !o.Node.Left:
+		case o.Acked && !ok && o.Node.Alive && o.Node.epoch == 0 && !o.Node.Left:
 			return fmt.Errorf("%v was appended and its node is alive, but it is not in the log", o)
 		}
 	}

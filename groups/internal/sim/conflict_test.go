@@ -46,10 +46,10 @@ func newTwoHistories(t *testing.T, expect int, onDisk, released [2]bool) *twoHis
 	return x
 }
 
-func (x *twoHistories) online() {
-	x.t.Helper()
-	x.within(30*time.Second, "two histories online", func() bool {
-		for _, n := range x.nodes {
+func (h *twoHistories) online() {
+	h.t.Helper()
+	h.within(30*time.Second, "two histories online", func() bool {
+		for _, n := range h.nodes {
 			if n.Status == nil || !n.Status.Online || n.Status.Voters != 2 {
 				return false
 			}
@@ -59,50 +59,50 @@ func (x *twoHistories) online() {
 }
 
 // stayApart checks that the histories keep their own commands and that neither stays frozen.
-func (x *twoHistories) stayApart() {
-	x.t.Helper()
-	x.Run(2 * time.Second)
-	x.Until(20*time.Second, func() bool {
-		for i, n := range x.nodes[:4] {
-			if want := []core.HistoryID{x.first, x.second}[i/2]; n.Status.HistoryID != want || len(n.Log) != 2-i/2 ||
+func (h *twoHistories) stayApart() {
+	h.t.Helper()
+	h.Run(2 * time.Second)
+	h.Until(20*time.Second, func() bool {
+		for i, n := range h.nodes[:4] {
+			if want := []core.HistoryID{h.first, h.second}[i/2]; n.Status.HistoryID != want || len(n.Log) != 2-i/2 ||
 				strings.Contains(n.Status.Notes.String(), "commands are paused") {
-				x.t.Fatalf("%v is in history %x with %d commands: %s", n, n.Status.HistoryID[:5], len(n.Log), n.Status.Notes.String())
+				h.t.Fatalf("%v is in history %x with %d commands: %s", n, n.Status.HistoryID[:5], len(n.Log), n.Status.Notes.String())
 			}
 		}
 		return false
 	})
 }
 
-func (x *twoHistories) reportsConflict(n *Node, with core.HistoryID) {
-	x.t.Helper()
+func (h *twoHistories) reportsConflict(n *Node, with core.HistoryID) {
+	h.t.Helper()
 	if s := n.Status; len(s.Conflicts) != 1 || s.Conflicts[0].HistoryID != with || !strings.HasPrefix(s.Notes.String(), "history conflict") {
-		x.t.Fatalf("%v has the conflicts %v and the note %q", n, s.Conflicts, s.Notes.String())
+		h.t.Fatalf("%v has the conflicts %v and the note %q", n, s.Conflicts, s.Notes.String())
 	}
 }
 
 // orderMerge asks a member to merge with another history and waits for the response.
-func (x *twoHistories) orderMerge(n *Node, other core.HistoryID) (result core.Response) {
-	x.t.Helper()
+func (h *twoHistories) orderMerge(n *Node, other core.HistoryID) (result core.Response) {
+	h.t.Helper()
 	q := &core.Request{Kind: core.RequestMerge, History: other, Host: func(a core.Response) { result = a }}
 	n.do(func() { n.eng.HandleRequest(n.clock(), q) })
-	x.within(30*time.Second, "a response", func() bool { return result.Request != nil })
+	h.within(30*time.Second, "a response", func() bool { return result.Request != nil })
 	return result
 }
 
-func (x *twoHistories) merged() {
-	x.t.Helper()
-	x.within(30*time.Second, "one history", x.Converged)
-	if sum := x.read(x.nodes[3]); sum != "3" || len(x.nodes[0].Status.Conflicts) > 0 {
-		x.t.Fatalf("the sum is %s, and the conflicts are %v", sum, x.nodes[0].Status.Conflicts)
+func (h *twoHistories) merged() {
+	h.t.Helper()
+	h.within(30*time.Second, "one history", h.Converged)
+	if sum := h.read(h.nodes[3]); sum != "3" || len(h.nodes[0].Status.Conflicts) > 0 {
+		h.t.Fatalf("the sum is %s, and the conflicts are %v", sum, h.nodes[0].Status.Conflicts)
 	}
 }
 
 // follower returns the follower of history 0 or 1.
-func (x *twoHistories) follower(history int) *Node {
-	if n := x.nodes[2*history]; n.Status.Role != core.RoleLeader {
+func (h *twoHistories) follower(history int) *Node {
+	if n := h.nodes[2*history]; n.Status.Role != core.RoleLeader {
 		return n
 	}
-	return x.nodes[2*history+1]
+	return h.nodes[2*history+1]
 }
 
 // Durable histories that were bootstrapped separately do not merge until a member orders a merge. This also holds after

@@ -118,18 +118,18 @@ func newRemovalChecker() *removalChecker {
 }
 
 // check compares a node's members with its previous members.
-func (v *removalChecker) check(n *Node) error {
+func (c *removalChecker) check(n *Node) error {
 	w, st := n.w, n.Status
 	if st == nil {
 		return nil
 	}
-	old := v.members[n]
-	v.members[n] = st.Members
+	old := c.members[n]
+	c.members[n] = st.Members
 	if st.Role != core.RoleLeader {
 		return nil
 	}
-	if t := v.terms[n]; t.term != st.Term || t.online != st.Online {
-		v.terms[n] = leadership{st.Term, st.Online, w.now}
+	if t := c.terms[n]; t.term != st.Term || t.online != st.Online {
+		c.terms[n] = leadership{st.Term, st.Online, w.now}
 	}
 	if n.disk != nil && n.disk.hungRecently(removalGrace) {
 		return nil // the disk may have delayed the removal
@@ -142,7 +142,7 @@ func (v *removalChecker) check(n *Node) error {
 		b := n.bonds[x.Index]
 		sameMember := x.Status != nil && x.Status.Member == m.ID && x.Status.HistoryID == st.HistoryID
 		stalled := x.disk != nil && x.disk.hungRecently(removalGrace)
-		if !st.Online || b == nil || !x.Alive || x.leaving || stalled || !sameMember || w.now-b.since < removalGrace || w.now-v.terms[n].since < removalGrace {
+		if !st.Online || b == nil || !x.Alive || x.leaving || stalled || !sameMember || w.now-b.since < removalGrace || w.now-c.terms[n].since < removalGrace {
 			continue
 		}
 		if !slices.ContainsFunc(st.Members, func(o core.Member) bool { return o.ID == m.ID }) {

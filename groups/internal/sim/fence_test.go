@@ -9,12 +9,12 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-func (s *fixture) fence(nodes ...*Node) {
-	s.t.Helper()
+func (f *fixture) fence(nodes ...*Node) {
+	f.t.Helper()
 	for _, n := range nodes {
 		n.do(func() { n.eng.Fence(n.clock()) })
 	}
-	s.within(10*time.Second, "fence", func() bool {
+	f.within(10*time.Second, "fence", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *Node) bool { return !n.Status.Fenced })
 	})
 }

@@ -69,16 +69,16 @@ func newPolicyChecker() policyChecker {
 }
 
 // checkPolicy compares a node's policy with the policy that other nodes had at the same log index.
-func (v *policyChecker) checkPolicy(n *Node) error {
+func (c *policyChecker) checkPolicy(n *Node) error {
 	st := n.Status
 	if st.HistoryID.IsZero() {
 		return nil
 	}
-	v.marks[st.Policy.Available] = true
-	log := v.at[st.HistoryID]
+	c.marks[st.Policy.Available] = true
+	log := c.at[st.HistoryID]
 	if log == nil {
 		log = make(map[uint64]core.Policy)
-		v.at[st.HistoryID] = log
+		c.at[st.HistoryID] = log
 	}
 	if have, ok := log[st.RaftIndex]; ok && have != st.Policy {
 		return fmt.Errorf("%v has the policy %+v at %d, others %+v", n, st.Policy, st.RaftIndex, have)
@@ -89,18 +89,18 @@ func (v *policyChecker) checkPolicy(n *Node) error {
 
 // checkFinalPolicies compares the reported results of changes with their effects, and checks that all nodes have the
 // same policy.
-func (v *policyChecker) checkFinalPolicies(nodes []*Node) error {
-	for mark := range v.rejected {
-		if v.marks[mark] {
+func (c *policyChecker) checkFinalPolicies(nodes []*Node) error {
+	for mark := range c.rejected {
+		if c.marks[mark] {
 			return fmt.Errorf("change %d was reported as failed but took effect", mark-time.Hour)
 		}
 	}
-	for _, mark := range v.confirmed {
-		if !v.marks[mark] {
+	for _, mark := range c.confirmed {
+		if !c.marks[mark] {
 			return fmt.Errorf("change %d was reported as successful but had no effect", mark-time.Hour)
 		}
 	}
-	for _, log := range v.at {
+	for _, log := range c.at {
 		var last core.Policy
 		for _, at := range slices.Sorted(maps.Keys(log)) {
 			if p := log[at]; p.Revision < last.Revision || p.Revision == last.Revision && p != last && last != (core.Policy{}) {

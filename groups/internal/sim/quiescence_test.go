@@ -20,8 +20,8 @@ func quiescentFixture(t *testing.T, seed uint64, n, commands int) *fixture {
 	return s
 }
 
-func (s *fixture) quiescent() bool {
-	for _, n := range s.nodes {
+func (f *fixture) quiescent() bool {
+	for _, n := range f.nodes {
 		if n.Alive && n.quiescence == nil {
 			return false
 		}

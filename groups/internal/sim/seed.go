@@ -16,11 +16,11 @@ type InitialState struct {
 }
 
 // time returns the group time of the last command, or zero.
-func (b *InitialState) time() clock.Time {
-	if len(b.Log) == 0 {
+func (s *InitialState) time() clock.Time {
+	if len(s.Log) == 0 {
 		return 0
 	}
-	return b.Log[len(b.Log)-1].Time
+	return s.Log[len(s.Log)-1].Time
 }
 
 // writeSeed writes the snapshot from which the engine will start a history, as soon as the initial state is available.

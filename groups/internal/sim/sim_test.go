@@ -46,17 +46,17 @@ func newFixture(t *testing.T, seed uint64, nodes int) *fixture {
 }
 
 // within fails the test unless cond becomes true within limit.
-func (s *fixture) within(limit time.Duration, what string, cond func() bool) {
-	s.t.Helper()
-	start := s.Now()
-	if !s.Until(limit, cond) {
-		s.t.Fatalf("timed out waiting for %s after %v: %v\n%s", what, s.Now()-start, (&Scenario{World: s.World}).describe(),
-			strings.Join(s.trace[max(0, len(s.trace)-80):], "\n"))
+func (f *fixture) within(limit time.Duration, what string, cond func() bool) {
+	f.t.Helper()
+	start := f.Now()
+	if !f.Until(limit, cond) {
+		f.t.Fatalf("timed out waiting for %s after %v: %v\n%s", what, f.Now()-start, (&Scenario{World: f.World}).describe(),
+			strings.Join(f.trace[max(0, len(f.trace)-80):], "\n"))
 	}
 }
 
-func (s *fixture) leader() (out *Node) {
-	for _, n := range s.nodes {
+func (f *fixture) leader() (out *Node) {
+	for _, n := range f.nodes {
 		if n.Alive && n.Status != nil && n.Status.Role == core.RoleLeader && (out == nil || n.Status.Term > out.Status.Term) {
 			out = n
 		}
@@ -64,49 +64,49 @@ func (s *fixture) leader() (out *Node) {
 	return out
 }
 
-func (s *fixture) other(not ...*Node) *Node {
-	for _, n := range s.nodes {
-		is := n.Alive
+func (f *fixture) other(not ...*Node) *Node {
+	for _, n := range f.nodes {
+		eligible := n.Alive
 		for _, x := range not {
-			is = is && x != n
+			eligible = eligible && x != n
 		}
-		if is {
+		if eligible {
 			return n
 		}
 	}
-	s.t.Fatal("no other node")
+	f.t.Fatal("no other node")
 	return nil
 }
 
 // add executes a command that increments the register x. The result of the operation is the new value.
-func (s *fixture) add(n *Node, limit time.Duration) *Op {
-	s.t.Helper()
-	s.calls++
-	o := &Op{ID: s.calls, Register: "x", Call: fmt.Sprintf("%d:a x 1", s.calls)}
-	s.Submit(n, o, nil)
-	s.within(limit, "a response", func() bool { return o.Done })
+func (f *fixture) add(n *Node, limit time.Duration) *Op {
+	f.t.Helper()
+	f.calls++
+	o := &Op{ID: f.calls, Register: "x", Call: fmt.Sprintf("%d:a x 1", f.calls)}
+	f.Submit(n, o, nil)
+	f.within(limit, "a response", func() bool { return o.Done })
 	if !o.OK {
-		s.t.Fatalf("%v failed", o)
+		f.t.Fatalf("%v failed", o)
 	}
 	return o
 }
 
-func (s *fixture) read(n *Node) string {
-	s.t.Helper()
+func (f *fixture) read(n *Node) string {
+	f.t.Helper()
 	o := &Op{Register: "x"}
-	s.Read(n, o, nil)
-	s.within(2*time.Second, "the result of a read", func() bool { return o.Done })
+	f.Read(n, o, nil)
+	f.within(2*time.Second, "the result of a read", func() bool { return o.Done })
 	if !o.OK {
-		s.t.Fatalf("%v failed", o)
+		f.t.Fatalf("%v failed", o)
 	}
 	return o.Result
 }
 
-func (s *fixture) leave(n *Node) {
-	s.t.Helper()
+func (f *fixture) leave(n *Node) {
+	f.t.Helper()
 	n.do(func() { n.eng.Leave(n.clock()) })
-	s.within(2900*time.Millisecond, "a confirmed departure", func() bool { return n.Left })
-	s.Crash(n, false)
+	f.within(2900*time.Millisecond, "a confirmed departure", func() bool { return n.Left })
+	f.Crash(n, false)
 }
 
 func TestBootstrapJoinExecuteRead(t *testing.T) {

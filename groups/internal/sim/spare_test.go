@@ -20,11 +20,11 @@ func durableFixture(t *testing.T, seed uint64, nodes int) *fixture {
 }
 
 // isVoter reports whether the leader lists the node's peer as a voter.
-func (s *fixture) isVoter(n *Node) bool {
-	if s.leader() == nil {
+func (f *fixture) isVoter(n *Node) bool {
+	if f.leader() == nil {
 		return false
 	}
-	for _, m := range s.leader().Status.Members {
+	for _, m := range f.leader().Status.Members {
 		if m.Peer == n.Peer && m.Voter {
 			return true
 		}

@@ -36,63 +36,63 @@ func newTimeChecker(t *testing.T, w *World) *timeChecker {
 // maxAdvance returns how far the group time may advance in the given real time.
 func maxAdvance(real time.Duration) clock.Time { return clock.Time(real + real/clock.SlewDivisor) }
 
-func (k *timeChecker) applied(n *Node, e Entry) {
-	if have, ok := k.latest[e.Index]; ok {
+func (c *timeChecker) applied(n *Node, e Entry) {
+	if have, ok := c.latest[e.Index]; ok {
 		if have != e.Time {
-			k.t.Errorf("command %d has the time %v on %v, and %v elsewhere", e.Index, e.Time.UTC(), n, have.UTC())
+			c.t.Errorf("command %d has the time %v on %v, and %v elsewhere", e.Index, e.Time.UTC(), n, have.UTC())
 		}
 		return
 	}
-	k.latest[e.Index] = e.Time
-	if before := k.latest[e.Index-1]; e.Time < before || e.Time == 0 {
-		k.t.Errorf("command %d is at %v, after one at %v", e.Index, e.Time.UTC(), before.UTC())
+	c.latest[e.Index] = e.Time
+	if before := c.latest[e.Index-1]; e.Time < before || e.Time == 0 {
+		c.t.Errorf("command %d is at %v, after one at %v", e.Index, e.Time.UTC(), before.UTC())
 	}
 	// This command was proposed before now, and every earlier command was proposed after its submission.
 	slack := clock.Time(clock.MaxCorrection) + clock.Resolution
-	if ahead := e.Time - maxAdvance(k.w.now) - k.origin; k.origin != 0 && ahead > slack {
-		k.t.Errorf("at %v the group time is %v too far ahead, at command %d on %v", k.w.now, time.Duration(ahead), e.Index, n)
+	if ahead := e.Time - maxAdvance(c.w.now) - c.origin; c.origin != 0 && ahead > slack {
+		c.t.Errorf("at %v the group time is %v too far ahead, at command %d on %v", c.w.now, time.Duration(ahead), e.Index, n)
 	}
-	if from := e.Time - maxAdvance(k.submitted[e.Cmd]); k.origin == 0 || from < k.origin {
-		k.origin = from
+	if from := e.Time - maxAdvance(c.submitted[e.Cmd]); c.origin == 0 || from < c.origin {
+		c.origin = from
 	}
 }
 
 // submitLoop submits commands on random running nodes at random intervals.
-func (k *timeChecker) submitLoop() {
-	if n := k.w.nodes[k.w.Rng.IntN(len(k.w.nodes))]; n.Alive {
-		k.calls++
-		o := &Op{ID: k.calls, Register: "x", Call: fmt.Sprintf("%d:a x 1", k.calls)}
-		k.submitted[o.Call] = k.w.now
-		k.w.Submit(n, o, nil)
+func (c *timeChecker) submitLoop() {
+	if n := c.w.nodes[c.w.Rng.IntN(len(c.w.nodes))]; n.Alive {
+		c.calls++
+		o := &Op{ID: c.calls, Register: "x", Call: fmt.Sprintf("%d:a x 1", c.calls)}
+		c.submitted[o.Call] = c.w.now
+		c.w.Submit(n, o, nil)
 	}
-	k.w.After(time.Duration(k.w.Rng.Int64N(int64(4*time.Second))), k.submitLoop)
+	c.w.After(time.Duration(c.w.Rng.Int64N(int64(4*time.Second))), c.submitLoop)
 }
 
 // checkLoop compares each member's time with the leader's time and with its own previous time.
-func (k *timeChecker) checkLoop() {
+func (c *timeChecker) checkLoop() {
 	var leader *Node
-	for _, n := range k.w.nodes {
+	for _, n := range c.w.nodes {
 		if n.Alive && n.Status != nil && n.Status.Role == core.RoleLeader && n.Status.Online {
 			leader = n
 		}
 	}
-	for _, n := range k.w.nodes {
+	for _, n := range c.w.nodes {
 		if !n.Alive || n.paused {
 			continue
 		}
 		now := n.Time()
-		if now < k.shown[n] {
-			k.t.Errorf("%v shows %v after %v", n, now.UTC(), k.shown[n].UTC())
+		if now < c.shown[n] {
+			c.t.Errorf("%v shows %v after %v", n, now.UTC(), c.shown[n].UTC())
 		}
-		k.shown[n] = now
+		c.shown[n] = now
 		if leader != nil && n.Status != nil && n.Status.Online && n.Status.Leader == leader.Peer {
-			k.readings++
+			c.readings++
 			if d := time.Duration(now - leader.Time()); d > 100*time.Millisecond || d < -100*time.Millisecond {
-				k.t.Errorf("at %v %v is %v ahead of its leader %v", k.w.now, n, d, leader)
+				c.t.Errorf("at %v %v is %v ahead of its leader %v", c.w.now, n, d, leader)
 			}
 		}
 	}
-	k.w.After(100*time.Millisecond, k.checkLoop)
+	c.w.After(100*time.Millisecond, c.checkLoop)
 }
 
 // While any member stays up, group time passes like real time, whichever members restart or lead and whatever their

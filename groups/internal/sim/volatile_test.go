@@ -8,13 +8,13 @@ import (
 )
 
 // serversVote reports whether the first three nodes are the only voters.
-func (s *fixture) serversVote() bool {
-	leader := s.leader()
+func (f *fixture) serversVote() bool {
+	leader := f.leader()
 	if leader == nil || leader.Status.Voters != 3 {
 		return false
 	}
-	for _, n := range s.nodes[:3] {
-		if !s.isVoter(n) {
+	for _, n := range f.nodes[:3] {
+		if !f.isVoter(n) {
 			return false
 		}
 	}
@@ -94,16 +94,16 @@ func TestWorkersLoseTheirVotes(t *testing.T) {
 }
 
 // transferTo makes n the leader.
-func (s *fixture) transferTo(n *Node) {
-	s.t.Helper()
-	s.within(20*time.Second, "the leadership transfer", func() bool {
-		if s.leader() == n {
+func (f *fixture) transferTo(n *Node) {
+	f.t.Helper()
+	f.within(20*time.Second, "the leadership transfer", func() bool {
+		if f.leader() == n {
 			return true
 		}
 		n.do(func() {
 			n.eng.HandleRequest(n.clock(), &core.Request{Kind: core.RequestTransfer, Peer: n.Peer, Host: func(core.Response) {}})
 		})
-		s.Run(time.Second)
-		return s.leader() == n
+		f.Run(time.Second)
+		return f.leader() == n
 	})
 }

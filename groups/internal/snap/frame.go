@@ -41,14 +41,14 @@ type RequestFrame struct {
 }
 
 // Fields implements [wirefmt.Message].
-func (q *RequestFrame) Fields(c *wirefmt.Cursor) {
-	c.Array(q.Group[:])
-	c.Array(q.Root[:])
+func (f *RequestFrame) Fields(c *wirefmt.Cursor) {
+	c.Array(f.Group[:])
+	c.Array(f.Root[:])
 	part := 0
-	if !q.Manifest {
-		part = q.Chunk + 1
+	if !f.Manifest {
+		part = f.Chunk + 1
 	}
 	if wirefmt.Int(c, &part, math.MaxInt32); !c.Writes() {
-		q.Request = Request{Manifest: part == 0, Chunk: max(part-1, 0)}
+		f.Request = Request{Manifest: part == 0, Chunk: max(part-1, 0)}
 	}
 }

@@ -221,14 +221,14 @@ func (p *Plan) OnResponse(now time.Duration, peerID id.PeerID, r Request, status
 }
 
 // Fail reports that a request failed because of a connection error.
-func (p *Plan) Fail(now time.Duration, peerID id.PeerID, r Request, why string) {
+func (p *Plan) Fail(now time.Duration, peerID id.PeerID, r Request, reason string) {
 	if s := p.source(peerID); s != nil && s.inFlight != nil && *s.inFlight == r {
-		p.backOff(s, now, why)
+		p.backOff(s, now, reason)
 	}
 }
 
 // backOff releases the source's request for reassignment and starts the source's backoff.
-func (p *Plan) backOff(s *source, now time.Duration, why string) {
+func (p *Plan) backOff(s *source, now time.Duration, reason string) {
 	if r := s.inFlight; r != nil && !r.Manifest {
 		at, _ := slices.BinarySearch(p.retry, r.Chunk)
 		p.retry = slices.Insert(p.retry, at, r.Chunk)
@@ -236,11 +236,11 @@ func (p *Plan) backOff(s *source, now time.Duration, why string) {
 	s.inFlight = nil
 	s.backoff = min(max(2*s.backoff, p.limits.Backoff), 16*p.limits.Backoff)
 	s.retryAt = now + s.backoff
-	s.lastFailure = why
+	s.lastFailure = reason
 }
 
-func (p *Plan) ban(s *source, now time.Duration, why string) {
-	p.backOff(s, now, why)
+func (p *Plan) ban(s *source, now time.Duration, reason string) {
+	p.backOff(s, now, reason)
 	s.banned = true
 }
 
@@ -275,14 +275,14 @@ func (p *Plan) Err() error { return p.failed }
 func (p *Plan) describeFailures() string {
 	text := ""
 	for _, s := range p.sources {
-		why := s.lastFailure
+		reason := s.lastFailure
 		switch {
 		case !s.reachable:
-			why = "is unreachable"
-		case why == "":
+			reason = "is unreachable"
+		case reason == "":
 			continue
 		}
-		text += fmt.Sprintf("; %s %s", p.limits.Describe(s.peer), why)
+		text += fmt.Sprintf("; %s %s", p.limits.Describe(s.peer), reason)
 	}
 	return text
 }

@@ -39,12 +39,12 @@ func newTestCatchUp() *testCatchUp {
 }
 
 // after advances the clock and returns the result of Tick.
-func (o *testCatchUp) after(d time.Duration, st *core.Status) error {
-	o.clock.now += d
-	return o.Tick(o.clock.now, st, func() bool { return false })
+func (tc *testCatchUp) after(d time.Duration, st *core.Status) error {
+	tc.clock.now += d
+	return tc.Tick(tc.clock.now, st, func() bool { return false })
 }
 
-func (o *testCatchUp) isStuck() bool { return len(o.shown) > 0 && o.shown[len(o.shown)-1] != nil }
+func (tc *testCatchUp) isStuck() bool { return len(tc.shown) > 0 && tc.shown[len(tc.shown)-1] != nil }
 
 // A member without progress and without a reported failure becomes stuck after stuckTimeout, unless it is online, is
 // applying commands, is the leader or has no leader.

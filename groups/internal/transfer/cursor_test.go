@@ -19,16 +19,16 @@ type fragmentedView struct {
 	err  error // returned after all data is written
 }
 
-func (p *fragmentedView) WriteTo(w io.Writer) (int64, error) {
-	rng := rand.New(rand.NewPCG(p.seed, 1))
-	for rest := p.data; len(rest) > 0; {
+func (v *fragmentedView) WriteTo(w io.Writer) (int64, error) {
+	rng := rand.New(rand.NewPCG(v.seed, 1))
+	for rest := v.data; len(rest) > 0; {
 		n := min(1+rng.IntN(40), len(rest))
 		if _, err := w.Write(rest[:n]); err != nil {
 			return 0, err
 		}
 		rest = rest[n:]
 	}
-	return int64(len(p.data)), p.err
+	return int64(len(v.data)), v.err
 }
 
 func (*fragmentedView) Release() {}

@@ -50,50 +50,50 @@ func Serve(host transport.Host, find func(group id.ID, peer id.PeerID) *Snapshot
 }
 
 // Close closes all streams and waits for their handlers.
-func (b *Server) Close() {
-	b.mu.Lock()
-	b.closed = true
-	b.mu.Unlock()
-	b.host.Handle(snap.Protocol, transport.Reject)
-	b.cancel()
-	b.wg.Wait()
+func (srv *Server) Close() {
+	srv.mu.Lock()
+	srv.closed = true
+	srv.mu.Unlock()
+	srv.host.Handle(snap.Protocol, transport.Reject)
+	srv.cancel()
+	srv.wg.Wait()
 }
 
-func (b *Server) acquire(peer id.PeerID) link.Code {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+func (srv *Server) acquire(peer id.PeerID) link.Code {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
 	switch {
-	case b.closed:
+	case srv.closed:
 		return link.CodeShutdown
-	case b.total >= maxStreams || b.streams[peer] >= maxStreamsPerPeer:
+	case srv.total >= maxStreams || srv.streams[peer] >= maxStreamsPerPeer:
 		return link.CodeOverloaded
 	}
-	b.total++
-	b.streams[peer]++
-	b.wg.Add(1)
+	srv.total++
+	srv.streams[peer]++
+	srv.wg.Add(1)
 	return 0
 }
 
-func (b *Server) release(peer id.PeerID) {
-	b.mu.Lock()
-	b.total--
-	if b.streams[peer]--; b.streams[peer] == 0 {
-		delete(b.streams, peer)
+func (srv *Server) release(peer id.PeerID) {
+	srv.mu.Lock()
+	srv.total--
+	if srv.streams[peer]--; srv.streams[peer] == 0 {
+		delete(srv.streams, peer)
 	}
-	b.mu.Unlock()
-	b.wg.Done()
+	srv.mu.Unlock()
+	srv.wg.Done()
 }
 
 // handle serves one stream.
-func (b *Server) handle(s transport.Stream) {
-	if code := b.acquire(s.Peer()); code != 0 {
+func (srv *Server) handle(s transport.Stream) {
+	if code := srv.acquire(s.Peer()); code != 0 {
 		s.Abort(code)
 		return
 	}
-	defer b.release(s.Peer())
-	stop := context.AfterFunc(b.ctx, func() { s.Abort(link.CodeShutdown) })
+	defer srv.release(s.Peer())
+	stop := context.AfterFunc(srv.ctx, func() { s.Abort(link.CodeShutdown) })
 	defer stop()
-	if err := b.serve(s); err != io.EOF {
+	if err := srv.serve(s); err != io.EOF {
 		s.Abort(link.CodeOf(err))
 		return
 	}
@@ -101,7 +101,7 @@ func (b *Server) handle(s transport.Stream) {
 }
 
 // serve responds to requests until the stream fails or is closed, and returns the cause.
-func (b *Server) serve(s transport.Stream) error {
+func (srv *Server) serve(s transport.Stream) error {
 	var in, out []byte
 	var last readerCache
 	defer last.close()
@@ -115,7 +115,7 @@ func (b *Server) serve(s transport.Stream) error {
 		if err := wirefmt.Decode(in, &q); err != nil {
 			return protocolViolation(err)
 		}
-		if out, err = b.appendResponse(out[:0], s.Peer(), q, &last); err != nil {
+		if out, err = srv.appendResponse(out[:0], s.Peer(), q, &last); err != nil {
 			return err
 		}
 		s.SetWriteDeadline(time.Now().Add(writeTimeout))
@@ -128,27 +128,27 @@ func (b *Server) serve(s transport.Stream) error {
 // readerCache holds the reader of the snapshot that a stream has read last.
 type readerCache struct{ *reader }
 
-func (l *readerCache) close() {
-	if l.reader != nil {
-		l.reader.close()
-		l.reader = nil
+func (c *readerCache) close() {
+	if c.reader != nil {
+		c.reader.close()
+		c.reader = nil
 	}
 }
 
 // open switches to the snapshot with the given root, unless it is already open.
-func (l *readerCache) open(s *Snapshots, root id.ID) (status snap.Status) {
-	if l.reader != nil && l.snapshots == s && l.root == root && l.valid() {
+func (c *readerCache) open(s *Snapshots, root id.ID) (status snap.Status) {
+	if c.reader != nil && c.snapshots == s && c.root == root && c.valid() {
 		return snap.StatusOK
 	}
-	l.close()
-	l.reader, status = s.open(root)
+	c.close()
+	c.reader, status = s.open(root)
 	return status
 }
 
 // appendResponse appends the response frame for a request to dst.
-func (b *Server) appendResponse(dst []byte, peer id.PeerID, q snap.RequestFrame, last *readerCache) ([]byte, error) {
+func (srv *Server) appendResponse(dst []byte, peer id.PeerID, q snap.RequestFrame, last *readerCache) ([]byte, error) {
 	statusOnly := func(r snap.Status) ([]byte, error) { return append(dst, 0, 0, 0, 1, byte(r)), nil }
-	s := b.find(q.Group, peer)
+	s := srv.find(q.Group, peer)
 	if s == nil {
 		return statusOnly(snap.StatusRejected)
 	}

@@ -29,7 +29,7 @@ type snapshot struct {
 }
 
 // written reports whether the snapshot can be served.
-func (x *snapshot) written() bool { return x.manifest != nil }
+func (s *snapshot) written() bool { return s.manifest != nil }
 
 // free releases the resources of a snapshot.
 func (s *Snapshots) free(x *snapshot) {

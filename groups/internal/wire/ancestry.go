@@ -37,20 +37,20 @@ const (
 )
 
 // Seeded reports whether the history started from a state that was given to its bootstrapping member.
-func (o *Ancestry) Seeded() bool { return len(o.Parents) > 0 && o.Parents[0].Reason == Restored }
+func (a *Ancestry) Seeded() bool { return len(a.Parents) > 0 && a.Parents[0].Reason == Restored }
 
 // MaxParents limits the number of parents in an Ancestry. The most distant parents are dropped.
 const MaxParents = 64
 
-// Fork returns the ancestry of the history g, which is forked from o and has voter as its only initial voter.
-func (o *Ancestry) Fork(g HistoryID, voter Member, p Parent) Ancestry {
+// Fork returns the ancestry of the history g, which is forked from a and has voter as its only initial voter.
+func (a *Ancestry) Fork(g HistoryID, voter Member, p Parent) Ancestry {
 	// The inherited log contains all later policy changes.
-	child := Ancestry{HistoryID: g, Founders: []Member{voter}, Policy: o.Policy, Forced: o.Forced}
+	child := Ancestry{HistoryID: g, Founders: []Member{voter}, Policy: a.Policy, Forced: a.Forced}
 	if p.Reason != Proven {
 		child.Forced++
 	}
-	p.HistoryID = o.HistoryID
-	child.Parents = append([]Parent{p}, o.Parents...)
+	p.HistoryID = a.HistoryID
+	child.Parents = append([]Parent{p}, a.Parents...)
 	if len(child.Parents) > MaxParents {
 		child.Parents = child.Parents[:MaxParents]
 	}
@@ -89,16 +89,16 @@ const (
 )
 
 // Fields implements [wirefmt.Message].
-func (o *Ancestry) Fields(c *wirefmt.Cursor) {
-	o.bootstrapFields(c)
-	o.Policy.Fields(c)
-	parents(c, &o.Parents)
+func (a *Ancestry) Fields(c *wirefmt.Cursor) {
+	a.bootstrapFields(c)
+	a.Policy.Fields(c)
+	parents(c, &a.Parents)
 }
 
-func (o *Ancestry) bootstrapFields(c *wirefmt.Cursor) {
-	c.Array(o.HistoryID[:])
-	wirefmt.Uint(c, &o.Forced)
-	wirefmt.List(c, &o.Founders, math.MaxInt, minMemberSize, (*Member).Fields)
+func (a *Ancestry) bootstrapFields(c *wirefmt.Cursor) {
+	c.Array(a.HistoryID[:])
+	wirefmt.Uint(c, &a.Forced)
+	wirefmt.List(c, &a.Founders, math.MaxInt, minMemberSize, (*Member).Fields)
 }
 
 func parents(c *wirefmt.Cursor, list *[]Parent) {

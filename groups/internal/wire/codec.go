@@ -191,11 +191,11 @@ func (m *Forward) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (x *Item) Fields(c *wirefmt.Cursor) {
-	if wirefmt.Uint(c, &x.Count); x.Count == 0 {
+func (it *Item) Fields(c *wirefmt.Cursor) {
+	if wirefmt.Uint(c, &it.Count); it.Count == 0 {
 		c.Fail("call has no commands")
 	}
-	c.Part(&x.Payload)
+	c.Part(&it.Payload)
 }
 
 // Fields implements [wirefmt.Message].

@@ -265,13 +265,13 @@ func (m *Repropose) Fields(c *wirefmt.Cursor) {
 }
 
 // Fields implements [wirefmt.Message].
-func (x *ReproposedCall) Fields(c *wirefmt.Cursor) {
-	wirefmt.Uint(c, &x.Session)
-	wirefmt.Uint(c, &x.Number)
-	if x.Session == 0 || x.Number == 0 {
+func (rc *ReproposedCall) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &rc.Session)
+	wirefmt.Uint(c, &rc.Number)
+	if rc.Session == 0 || rc.Number == 0 {
 		c.Fail("call has no session or sequence number")
 	}
-	x.Item.Fields(c)
+	rc.Item.Fields(c)
 }
 
 // Fields implements [wirefmt.Message].

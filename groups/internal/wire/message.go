@@ -22,8 +22,8 @@ import (
 // HistoryID identifies a history of a group. It consists of 16 random bytes. The zero value means no history.
 type HistoryID [16]byte
 
-// IsZero reports whether g is the zero value.
-func (g HistoryID) IsZero() bool { return g == HistoryID{} }
+// IsZero reports whether h is the zero value.
+func (h HistoryID) IsZero() bool { return h == HistoryID{} }
 
 // Message is a message between the engines of two members.
 type Message interface {

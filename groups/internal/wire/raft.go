@@ -47,8 +47,8 @@ func headerOf(x *Raft) header {
 		typ: m.GetType(), to: m.GetTo(), from: m.GetFrom(), term: m.GetTerm(), logTerm: m.GetLogTerm(), index: m.GetIndex(),
 		commit: m.GetCommit(), hint: m.GetRejectHint(),
 	}
-	for i, is := range [...]bool{m.GetReject(), len(m.Entries) > 0, len(m.Context) > 0, m.Snapshot != nil, x.Time != 0} {
-		if is {
+	for i, set := range [...]bool{m.GetReject(), len(m.Entries) > 0, len(m.Context) > 0, m.Snapshot != nil, x.Time != 0} {
+		if set {
 			h.flags |= 1 << i // in the order of the flag constants
 		}
 	}

@@ -58,8 +58,8 @@ func snapshot(c *wirefmt.Cursor, s **raftpb.Snapshot) {
 type conf struct{ *raftpb.ConfState }
 
 // Fields implements [wirefmt.Message].
-func (x *conf) Fields(c *wirefmt.Cursor) {
-	s, auto := x.ConfState, x.GetAutoLeave()
+func (cf *conf) Fields(c *wirefmt.Cursor) {
+	s, auto := cf.ConfState, cf.GetAutoLeave()
 	if s == nil {
 		s = new(raftpb.ConfState)
 	}
@@ -68,6 +68,6 @@ func (x *conf) Fields(c *wirefmt.Cursor) {
 	}
 	c.Bool(&auto)
 	if !c.Writes() {
-		s.AutoLeave, x.ConfState = &auto, s
+		s.AutoLeave, cf.ConfState = &auto, s
 	}
 }

@@ -37,12 +37,12 @@ type tracedItem struct {
 	*Trace
 }
 
-func (x *tracedItem) Fields(c *wirefmt.Cursor) {
-	wirefmt.Uint(c, &x.item)
+func (it *tracedItem) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &it.item)
 	if !c.Writes() {
-		x.Trace = new(Trace)
+		it.Trace = new(Trace)
 	}
-	x.Parent.Fields(c)
+	it.Parent.Fields(c)
 }
 
 // traces encodes or decodes the traces of the items.

@@ -36,25 +36,25 @@ type mirror struct {
 }
 
 // update applies changes until the copy equals the map.
-func (c *mirror) update(t *testing.T, m *collections.Map[int, int]) {
+func (mr *mirror) update(t *testing.T, m *collections.Map[int, int]) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	want := maps.Collect(m.All())
-	for change := range m.Watch(ctx, c.position) {
-		switch c.position = change.Resume; change.Kind {
+	for change := range m.Watch(ctx, mr.position) {
+		switch mr.position = change.Resume; change.Kind {
 		case collections.Reset:
-			clear(c.entries)
+			clear(mr.entries)
 		case collections.Put:
-			c.entries[change.Key] = change.New
+			mr.entries[change.Key] = change.New
 		case collections.Deleted:
-			delete(c.entries, change.Key)
+			delete(mr.entries, change.Key)
 		}
-		if maps.Equal(c.entries, want) {
+		if maps.Equal(mr.entries, want) {
 			return
 		}
 	}
-	t.Errorf("the copy has %v, the map has %v", c.entries, want)
+	t.Errorf("the copy has %v, the map has %v", mr.entries, want)
 }
 
 // After a map is restored from a backup, it reuses versions that a watcher has already seen for different changes. The

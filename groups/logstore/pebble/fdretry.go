@@ -31,77 +31,77 @@ func isOutOfDescriptors(err error) bool {
 }
 
 // retry runs do until it no longer fails for lack of a file descriptor, or until the timeout expires.
-func (p *fdRetryFS) retry(name string, do func() error) error {
+func (fs *fdRetryFS) retry(name string, do func() error) error {
 	err := do()
 	if !isOutOfDescriptors(err) {
 		return err
 	}
-	p.log.Warn("no file descriptor is free: the store is waiting for one; raise the open file limit (ulimit -n)", "file", name, "err", err)
+	fs.log.Warn("no file descriptor is free: the store is waiting for one; raise the open file limit (ulimit -n)", "file", name, "err", err)
 	start := time.Now()
-	for backoff := minFDBackoff; isOutOfDescriptors(err) && time.Since(start) < p.timeout; backoff = min(2*backoff, maxFDBackoff) {
+	for backoff := minFDBackoff; isOutOfDescriptors(err) && time.Since(start) < fs.timeout; backoff = min(2*backoff, maxFDBackoff) {
 		time.Sleep(backoff)
 		err = do()
 	}
 	if err == nil {
-		p.log.Info("the store obtained a file descriptor", "file", name, "after", time.Since(start).Round(time.Millisecond))
+		fs.log.Info("the store obtained a file descriptor", "file", name, "after", time.Since(start).Round(time.Millisecond))
 	}
 	return err
 }
 
-func (p *fdRetryFS) retryOpen(name string, open func() (vfs.File, error)) (f vfs.File, err error) {
-	err = p.retry(name, func() (err error) {
+func (fs *fdRetryFS) retryOpen(name string, open func() (vfs.File, error)) (f vfs.File, err error) {
+	err = fs.retry(name, func() (err error) {
 		f, err = open()
 		return err
 	})
 	return f, err
 }
 
-func (p *fdRetryFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	return p.retryOpen(name, func() (vfs.File, error) { return p.FS.Create(name, c) })
+func (fs *fdRetryFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return fs.retryOpen(name, func() (vfs.File, error) { return fs.FS.Create(name, c) })
 }
 
-func (p *fdRetryFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return p.retryOpen(name, func() (vfs.File, error) { return p.FS.Open(name, opts...) })
+func (fs *fdRetryFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	return fs.retryOpen(name, func() (vfs.File, error) { return fs.FS.Open(name, opts...) })
 }
 
-func (p *fdRetryFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
-	return p.retryOpen(name, func() (vfs.File, error) { return p.FS.OpenReadWrite(name, c, opts...) })
+func (fs *fdRetryFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	return fs.retryOpen(name, func() (vfs.File, error) { return fs.FS.OpenReadWrite(name, c, opts...) })
 }
 
-func (p *fdRetryFS) OpenDir(name string) (vfs.File, error) {
-	return p.retryOpen(name, func() (vfs.File, error) { return p.FS.OpenDir(name) })
+func (fs *fdRetryFS) OpenDir(name string) (vfs.File, error) {
+	return fs.retryOpen(name, func() (vfs.File, error) { return fs.FS.OpenDir(name) })
 }
 
 // ReuseForWrite renames a file and opens it. The rename may have succeeded even if opening failed.
-func (p *fdRetryFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (fs *fdRetryFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	renamed := false
-	return p.retryOpen(to, func() (vfs.File, error) {
+	return fs.retryOpen(to, func() (vfs.File, error) {
 		if renamed {
-			return p.FS.OpenReadWrite(to, c)
+			return fs.FS.OpenReadWrite(to, c)
 		}
-		f, err := p.FS.ReuseForWrite(from, to, c)
+		f, err := fs.FS.ReuseForWrite(from, to, c)
 		if isOutOfDescriptors(err) {
-			_, statErr := p.FS.Stat(from)
+			_, statErr := fs.FS.Stat(from)
 			renamed = statErr != nil
 		}
 		return f, err
 	})
 }
 
-func (p *fdRetryFS) List(dir string) (names []string, err error) {
-	err = p.retry(dir, func() (err error) {
-		names, err = p.FS.List(dir)
+func (fs *fdRetryFS) List(dir string) (names []string, err error) {
+	err = fs.retry(dir, func() (err error) {
+		names, err = fs.FS.List(dir)
 		return err
 	})
 	return names, err
 }
 
-func (p *fdRetryFS) Lock(name string) (l io.Closer, err error) {
-	err = p.retry(name, func() (err error) {
-		l, err = p.FS.Lock(name)
+func (fs *fdRetryFS) Lock(name string) (l io.Closer, err error) {
+	err = fs.retry(name, func() (err error) {
+		l, err = fs.FS.Lock(name)
 		return err
 	})
 	return l, err
 }
 
-func (p *fdRetryFS) Unwrap() vfs.FS { return p.FS }
+func (fs *fdRetryFS) Unwrap() vfs.FS { return fs.FS }

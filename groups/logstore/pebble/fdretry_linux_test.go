@@ -19,9 +19,9 @@ type logWatch struct {
 	seen chan struct{}
 }
 
-func (s *logWatch) Write(p []byte) (int, error) {
-	if strings.Contains(string(p), s.text) {
-		s.once.Do(func() { close(s.seen) })
+func (w *logWatch) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), w.text) {
+		w.once.Do(func() { close(w.seen) })
 	}
 	return len(p), nil
 }

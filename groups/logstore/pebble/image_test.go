@@ -23,29 +23,29 @@ func newCounters() *counters { return &counters{Sums: make(map[string]int)} }
 
 func (*counters) Signature() id.ID { return id.Of("shelf v1") }
 
-func (s *counters) Apply(_ groups.ApplyContext, name string) map[string]int {
-	s.Sums[name]++
-	s.applied++
+func (c *counters) Apply(_ groups.ApplyContext, name string) map[string]int {
+	c.Sums[name]++
+	c.applied++
 	return nil
 }
 
-func (s *counters) Query(name string) map[string]int {
+func (c *counters) Query(name string) map[string]int {
 	if name != "" {
-		return map[string]int{name: s.Sums[name]}
+		return map[string]int{name: c.Sums[name]}
 	}
 	total := 0
-	for _, n := range s.Sums {
+	for _, n := range c.Sums {
 		total += n
 	}
-	return map[string]int{"total": total, "applied": s.applied}
+	return map[string]int{"total": total, "applied": c.applied}
 }
 
-func (s *counters) Snapshot() (groups.View, error) {
-	b, err := json.Marshal(s) // sorts the keys of maps
+func (c *counters) Snapshot() (groups.View, error) {
+	b, err := json.Marshal(c) // sorts the keys of maps
 	return groups.BytesView(b), err
 }
 
-func (s *counters) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(s) }
+func (c *counters) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(c) }
 
 type countersGroup = groups.Group[string, string, map[string]int]
 

@@ -111,32 +111,32 @@ func newImages(s *store, group id.ID) *images {
 	return &images{fs: s.fs, root: root, dir: s.fs.PathJoin(root, group.String())}
 }
 
-func (m *images) path(index uint64) string {
-	return m.fs.PathJoin(m.dir, strconv.FormatUint(index, 10))
+func (imgs *images) path(index uint64) string {
+	return imgs.fs.PathJoin(imgs.dir, strconv.FormatUint(index, 10))
 }
 
 // Lasting implements logstore.Images.
-func (m *images) Lasting() bool { return true }
+func (imgs *images) Lasting() bool { return true }
 
 // Create implements logstore.Images.
-func (m *images) Create(index uint64) (logstore.ImageWriter, error) {
-	if err := m.fs.MkdirAll(m.dir, 0o700); err != nil {
+func (imgs *images) Create(index uint64) (logstore.ImageWriter, error) {
+	if err := imgs.fs.MkdirAll(imgs.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("pebble: image %d: %w", index, err)
 	}
-	m.mu.Lock()
-	m.count++
-	path := m.path(index) + "." + strconv.Itoa(m.count) + tempSuffix
-	m.mu.Unlock()
-	f, err := m.fs.Create(path, vfs.WriteCategoryUnspecified)
+	imgs.mu.Lock()
+	imgs.count++
+	path := imgs.path(index) + "." + strconv.Itoa(imgs.count) + tempSuffix
+	imgs.mu.Unlock()
+	f, err := imgs.fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, fmt.Errorf("pebble: image %d: %w", index, err)
 	}
-	return &imageWriter{images: m, index: index, path: path, file: f, block: make([]byte, 0, imageBlockSize+checksumSize)}, nil
+	return &imageWriter{images: imgs, index: index, path: path, file: f, block: make([]byte, 0, imageBlockSize+checksumSize)}, nil
 }
 
 // List implements logstore.Images.
-func (m *images) List() ([]uint64, error) {
-	names, err := listDir(m.fs, m.dir)
+func (imgs *images) List() ([]uint64, error) {
+	names, err := listDir(imgs.fs, imgs.dir)
 	if err != nil {
 		return nil, fmt.Errorf("pebble: list images: %w", err)
 	}
@@ -151,8 +151,8 @@ func (m *images) List() ([]uint64, error) {
 }
 
 // Drop implements logstore.Images.
-func (m *images) Drop(index uint64) error {
-	err := m.fs.Remove(m.path(index))
+func (imgs *images) Drop(index uint64) error {
+	err := imgs.fs.Remove(imgs.path(index))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("pebble: drop image %d: %w", index, err)
 	}
@@ -160,8 +160,8 @@ func (m *images) Drop(index uint64) error {
 }
 
 // Open implements logstore.Images.
-func (m *images) Open(index uint64) (logstore.Image, error) {
-	f, err := m.fs.Open(m.path(index))
+func (imgs *images) Open(index uint64) (logstore.Image, error) {
+	f, err := imgs.fs.Open(imgs.path(index))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%w: index %d", logstore.ErrNoImage, index)
 	}

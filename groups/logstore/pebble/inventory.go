@@ -55,7 +55,7 @@ func openInventory(fs vfs.FS, dir string) (*inventory, error) {
 	return v, nil
 }
 
-func (v *inventory) parse(value string) error {
+func (inv *inventory) parse(value string) error {
 	if value == "" {
 		return nil // The directory is new.
 	}
@@ -65,18 +65,18 @@ func (v *inventory) parse(value string) error {
 		case err != nil:
 			return fmt.Errorf("%w: marker %s: %v", logstore.ErrCorrupt, inventoryMarker, err)
 		case i == 0:
-			v.removed = n
+			inv.removed = n
 		default:
-			v.present = append(v.present, n)
+			inv.present = append(inv.present, n)
 		}
 	}
 	return nil
 }
 
-// save writes the inventory and blocks until it is on disk. The caller must hold v.mu.
-func (v *inventory) save() (err error) {
-	b := strconv.AppendUint(nil, v.removed, 10)
-	for _, n := range v.present {
+// save writes the inventory and blocks until it is on disk. The caller must hold inv.mu.
+func (inv *inventory) save() (err error) {
+	b := strconv.AppendUint(nil, inv.removed, 10)
+	for _, n := range inv.present {
 		b = strconv.AppendUint(append(b, '-'), n, 10)
 	}
 	defer func() {
@@ -84,35 +84,35 @@ func (v *inventory) save() (err error) {
 			err = fmt.Errorf("marker %s: %v", inventoryMarker, p)
 		}
 	}()
-	return v.marker.Move(string(b))
+	return inv.marker.Move(string(b))
 }
 
 // recordCreated records a new WAL. Its directory must already be synced.
-func (v *inventory) recordCreated(number uint64) error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.present = append(v.present, number)
-	return v.save()
+func (inv *inventory) recordCreated(number uint64) error {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	inv.present = append(inv.present, number)
+	return inv.save()
 }
 
 // recordRemoval records that a WAL is about to be removed or recycled. It ignores other files.
-func (v *inventory) recordRemoval(name string) error {
+func (inv *inventory) recordRemoval(name string) error {
 	num, _, ok := wal.ParseLogFilename(name)
 	if !ok {
 		return nil
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.removed = max(v.removed, uint64(num))
-	v.present = slices.DeleteFunc(v.present, func(n uint64) bool { return n == uint64(num) })
-	return v.save()
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	inv.removed = max(inv.removed, uint64(num))
+	inv.present = slices.DeleteFunc(inv.present, func(n uint64) bool { return n == uint64(num) })
+	return inv.save()
 }
 
-func (v *inventory) close() error { return v.marker.Close() }
+func (inv *inventory) close() error { return inv.marker.Close() }
 
 // check fails with [logstore.ErrCorrupt] if database files are missing, or if the manifest has lost records that are
 // needed.
-func (v *inventory) check(fs vfs.FS, dir string) error {
+func (inv *inventory) check(fs vfs.FS, dir string) error {
 	names, err := fs.List(dir)
 	if err != nil {
 		return err
@@ -134,10 +134,10 @@ func (v *inventory) check(fs vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	if v.removed >= needed && v.removed > 0 {
+	if inv.removed >= needed && inv.removed > 0 {
 		return fmt.Errorf("%w: %s: its last records cannot be read", logstore.ErrCorrupt, fs.PathBase(db.ManifestFilename))
 	}
-	for _, n := range v.present {
+	for _, n := range inv.present {
 		name := fmt.Sprintf("%06d.log", n)
 		if n >= needed && !slices.Contains(names, name) {
 			return fmt.Errorf("%w: %s is missing", logstore.ErrCorrupt, name)

@@ -188,8 +188,8 @@ func dumpLog(t testing.TB, l logstore.Log, maxSize uint64) (v logDump) {
 	return v
 }
 
-func (v logDump) String() string {
-	return fmt.Sprintf("state %s, voters %v, %d to %d after term %d, record %q, schema %q: %q", v.state, v.voters, v.first, v.last, v.before, v.record, v.schema, v.entries)
+func (d logDump) String() string {
+	return fmt.Sprintf("state %s, voters %v, %d to %d after term %d, record %q, schema %q: %q", d.state, d.voters, d.first, d.last, d.before, d.record, d.schema, d.entries)
 }
 
 // TestMatchesMemoryLog applies the same random operations to a log on disk and to a log in memory, and compares them.
@@ -386,7 +386,7 @@ func TestLockHoldsUnderEveryPath(t *testing.T) {
 func TestStoreSurvivesChdir(t *testing.T) {
 	t.Chdir(t.TempDir())
 	s := open(t, "store", pebble.WithMemTable(64<<10))
-	there, err := os.Getwd()
+	dir, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -397,7 +397,7 @@ func TestStoreSurvivesChdir(t *testing.T) {
 		}
 	}
 	closeAll(t, s)
-	s = open(t, filepath.Join(there, "store"))
+	s = open(t, filepath.Join(dir, "store"))
 	if data, err := s.(logstore.AddressBook).LoadPeers(id.Of("7")); len(data) != 32<<10 || err != nil {
 		t.Errorf("%d bytes, %v", len(data), err)
 	}

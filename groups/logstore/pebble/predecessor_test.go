@@ -160,7 +160,7 @@ func TestNodeDownDuringRollout(t *testing.T) {
 	net.WaitFor("the reason", func() bool {
 		return strings.Contains(g.Status().Reason, "a later version of the program may have replaced this group")
 	})
-	if why := g.Status().Reason; strings.Contains(why, "Recover") {
-		t.Error(why)
+	if reason := g.Status().Reason; strings.Contains(reason, "Recover") {
+		t.Error(reason)
 	}
 }

@@ -37,15 +37,15 @@ func newTally() *tally { return &tally{make(map[uint64]uint32)} }
 
 func (*tally) Signature() id.ID { return id.Of("tally v1") }
 
-func (m *tally) Apply(_ groups.ApplyContext, callID uint64) []byte {
-	m.count[callID]++
+func (tl *tally) Apply(_ groups.ApplyContext, callID uint64) []byte {
+	tl.count[callID]++
 	return nil
 }
 
 // Query returns all ids and their counts, 12 bytes each.
-func (m *tally) Query(struct{}) []byte {
-	b := make([]byte, 0, 12*len(m.count))
-	for callID, n := range m.count {
+func (tl *tally) Query(struct{}) []byte {
+	b := make([]byte, 0, 12*len(tl.count))
+	for callID, n := range tl.count {
 		b = binary.BigEndian.AppendUint64(b, callID)
 		b = binary.BigEndian.AppendUint32(b, n)
 	}

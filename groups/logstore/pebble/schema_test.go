@@ -26,12 +26,12 @@ func newRecorder[C any]() *recorder[C] { return new(recorder[C]) }
 
 func (*recorder[C]) Signature() id.ID { return id.Of("tape") }
 
-func (m *recorder[C]) Apply(_ groups.ApplyContext, cmd C) []string {
-	m.lines = append(m.lines, fmt.Sprint(cmd))
+func (r *recorder[C]) Apply(_ groups.ApplyContext, cmd C) []string {
+	r.lines = append(r.lines, fmt.Sprint(cmd))
 	return nil
 }
 
-func (m *recorder[C]) Query(struct{}) []string { return slices.Clone(m.lines) }
+func (r *recorder[C]) Query(struct{}) []string { return slices.Clone(r.lines) }
 
 // These types are versions of a program's commands.
 type (

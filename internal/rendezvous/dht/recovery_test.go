@@ -68,7 +68,7 @@ func onInternet(t *testing.T, test func(*testing.T, *internet)) {
 	})
 }
 
-func (n *internet) set(f interceptor) { n.intercept.Store(&f) }
+func (inet *internet) set(f interceptor) { inet.intercept.Store(&f) }
 
 func dropAll(*dhttest.Node, krpc.Message, netip.AddrPort) ([][]byte, bool) { return nil, true }
 
@@ -82,15 +82,15 @@ type host struct {
 func publicSite(x uint32) string { return fmt.Sprintf("/ip4/127.0.9.%d/tcp/4001", x) }
 
 // start starts a node that no other node can dial yet.
-func (n *internet) start(name string, x uint32, addrs ...string) *host {
+func (inet *internet) start(name string, x uint32, addrs ...string) *host {
 	if len(addrs) == 0 {
 		addrs = []string{site(4001)}
 	}
-	h := &host{fakeNode: &fakeNode{network: &n.fakeNetwork, self: id.PeerAddr{ID: id.PeerID(id.Of(name)), Addrs: addrs}, moved: make(chan struct{}, 1)}}
+	h := &host{fakeNode: &fakeNode{network: &inet.fakeNetwork, self: id.PeerAddr{ID: id.PeerID(id.Of(name)), Addrs: addrs}, moved: make(chan struct{}, 1)}}
 	h.x.Store(x)
-	cfg := n.cfg
+	cfg := inet.cfg
 	cfg.Listen = func() (krpc.Socket, error) {
-		sock, _ := n.memory.Listen(netip.AddrFrom4([4]byte{127, 0, 9, byte(h.x.Load())}))
+		sock, _ := inet.memory.Listen(netip.AddrFrom4([4]byte{127, 0, 9, byte(h.x.Load())}))
 		return sock, nil
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -99,47 +99,47 @@ func (n *internet) start(name string, x uint32, addrs ...string) *host {
 	h.stop = func() {
 		cancel()
 		running.Wait()
-		n.route(h, 0)
+		inet.route(h, 0)
 	}
-	n.t.Cleanup(h.stop)
+	inet.t.Cleanup(h.stop)
 	return h
 }
 
 // serve starts a node that others can dial.
-func (n *internet) serve(name string, x uint32) *host {
-	h := n.start(name, x)
-	n.route(h, x)
+func (inet *internet) serve(name string, x uint32) *host {
+	h := inet.start(name, x)
+	inet.route(h, x)
 	return h
 }
 
 // route makes the host reachable only at public address x, or unreachable if x is 0.
-func (n *internet) route(h *host, x uint32) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.sites == nil {
-		n.sites = make(map[string]id.PeerID)
+func (inet *internet) route(h *host, x uint32) {
+	inet.mu.Lock()
+	defer inet.mu.Unlock()
+	if inet.sites == nil {
+		inet.sites = make(map[string]id.PeerID)
 	}
-	if old := publicSite(h.x.Load()); n.sites[old] == h.self.ID {
-		delete(n.sites, old)
+	if old := publicSite(h.x.Load()); inet.sites[old] == h.self.ID {
+		delete(inet.sites, old)
 	}
 	if x != 0 {
 		h.x.Store(x)
-		n.sites[publicSite(x)] = h.self.ID
+		inet.sites[publicSite(x)] = h.self.ID
 	}
 }
 
-func (n *internet) await(limit time.Duration, what string, cond func() bool) {
-	n.t.Helper()
+func (inet *internet) await(limit time.Duration, what string, cond func() bool) {
+	inet.t.Helper()
 	for start := time.Now(); !cond(); time.Sleep(100 * time.Millisecond) {
 		if time.Since(start) > limit {
-			n.t.Fatalf("timed out after %v waiting until %s", limit, what)
+			inet.t.Fatalf("timed out after %v waiting until %s", limit, what)
 		}
 	}
 }
 
-func (n *internet) awaitFinds(a, b *host) {
-	n.t.Helper()
-	n.await(recoveryTimeout, "the nodes find each other", func() bool { return a.Knows(b.self.ID) })
+func (inet *internet) awaitFinds(a, b *host) {
+	inet.t.Helper()
+	inet.await(recoveryTimeout, "the nodes find each other", func() bool { return a.Knows(b.self.ID) })
 }
 
 // addLANPeer gives the node a peer on its LAN.

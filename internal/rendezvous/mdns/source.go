@@ -362,8 +362,8 @@ func (r *runner) check(c check) {
 	ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
 	defer cancel()
 	to := id.PeerAddr{ID: c.peer, Addrs: transport.SiteOf(c.ip, c.tcp, c.quic)}
-	who, err := r.node.Identify(ctx, transport.Site(to.Addrs))
-	c.ok = err == nil && who == c.peer
+	peerID, err := r.node.Identify(ctx, transport.Site(to.Addrs))
+	c.ok = err == nil && peerID == c.peer
 	if c.ok && r.node.Knows(c.peer) {
 		r.node.AddAddrs(to)
 	} else if c.ok {

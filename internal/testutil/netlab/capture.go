@@ -101,8 +101,8 @@ func describe(frame []byte) string {
 	var to netip.Addr
 	switch {
 	case kind == unix.ETH_P_ARP && len(p) >= 28:
-		who, _ := netip.AddrFromSlice(p[24:28])
-		return "ARP for " + who.String()
+		targetIP, _ := netip.AddrFromSlice(p[24:28])
+		return "ARP for " + targetIP.String()
 	case kind == unix.ETH_P_IP && len(p) >= 20:
 		protocol = p[9]
 		to, _ = netip.AddrFromSlice(p[16:20])

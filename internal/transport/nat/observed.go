@@ -40,29 +40,29 @@ func (o *observation) invalidate() {
 type observations map[id.PeerID]*observation
 
 // add records a peer's observation. If the table is full, it evicts the oldest observation.
-func (all observations) add(p id.PeerID, o *observation) {
-	if _, known := all[p]; !known && len(all) >= maxObservations {
+func (obs observations) add(p id.PeerID, o *observation) {
+	if _, known := obs[p]; !known && len(obs) >= maxObservations {
 		var oldest id.PeerID
-		for q, other := range all {
-			if oldest.IsZero() || other.at.Before(all[oldest].at) {
+		for q, other := range obs {
+			if oldest.IsZero() || other.at.Before(obs[oldest].at) {
 				oldest = q
 			}
 		}
-		delete(all, oldest)
+		delete(obs, oldest)
 	}
-	all[p] = o
+	obs[p] = o
 }
 
 // shouldQuery reports whether the peer's observation is due for a refresh, or is missing and fits in the table.
-func (all observations) shouldQuery(p id.PeerID, now time.Time) bool {
-	o := all[p]
-	return o == nil && len(all) < maxObservations || o != nil && now.Sub(o.at) > observationRefresh
+func (obs observations) shouldQuery(p id.PeerID, now time.Time) bool {
+	o := obs[p]
+	return o == nil && len(obs) < maxObservations || o != nil && now.Sub(o.at) > observationRefresh
 }
 
-func (all observations) expire(now time.Time) {
-	for p, o := range all {
+func (obs observations) expire(now time.Time) {
+	for p, o := range obs {
 		if now.Sub(o.at) > observationTTL {
-			delete(all, p)
+			delete(obs, p)
 		}
 	}
 }
@@ -76,9 +76,9 @@ type observedAddr struct {
 }
 
 // addrs groups the observations by IP address. Public addresses come first.
-func (all observations) addrs() []observedAddr {
+func (obs observations) addrs() []observedAddr {
 	var out []observedAddr
-	for _, o := range all {
+	for _, o := range obs {
 		i := slices.IndexFunc(out, func(a observedAddr) bool { return a.ip == o.ip })
 		if i < 0 {
 			i = len(out)

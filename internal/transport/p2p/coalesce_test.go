@@ -395,9 +395,9 @@ func TestCoalesceWriteDeadline(t *testing.T) {
 func TestCoalesceCloseDuringWrite(t *testing.T) {
 	for _, size := range []int{1 << 10, 64 << 10, 1 << 20} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			here, there := net.Pipe() // The other end is never read.
-			defer there.Close()
-			s := &recordingConn{Conn: here, capacity: -1}
+			local, remote := net.Pipe() // The other end is never read.
+			defer remote.Close()
+			s := &recordingConn{Conn: local, capacity: -1}
 			conn, fake := coalesceFake(s)
 			failed := make(chan error, 1)
 			go func() { failed <- fill(conn, size) }()

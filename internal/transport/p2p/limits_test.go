@@ -46,7 +46,7 @@ func TestDroppedDialsAreNotCounted(t *testing.T) {
 // noMemory is a peer scope that denies all memory reservations.
 type noMemory struct{ network.NullScope }
 
-func (s *noMemory) BeginSpan() (network.ResourceScopeSpan, error) { return s, nil }
+func (m *noMemory) BeginSpan() (network.ResourceScopeSpan, error) { return m, nil }
 func (*noMemory) ReserveMemory(int, uint8) error                  { return network.ErrResourceLimitExceeded }
 
 // Streams still open in both directions when no memory is left for windows. The test opens more than the 256 pending

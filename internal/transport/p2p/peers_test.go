@@ -101,12 +101,12 @@ func TestSimultaneousDials(t *testing.T) {
 		for _, p := range pairs {
 			x, y := p.hosts[0], p.hosts[1]
 			for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
-				here, there := usableCount(x, y.ID()), usableCount(y, x.ID())
-				if here == 1 && there == 1 {
+				local, remote := usableCount(x, y.ID()), usableCount(y, x.ID())
+				if local == 1 && remote == 1 {
 					break
 				}
 				if time.Since(start) > testTimeout {
-					t.Fatalf("the sides list %d and %d connections, want one; they saw %v and %v", here, there, p.seen[0].all(), p.seen[1].all())
+					t.Fatalf("the sides list %d and %d connections, want one; they saw %v and %v", local, remote, p.seen[0].all(), p.seen[1].all())
 				}
 			}
 			for i, other := range []*host{y, x} {

@@ -56,25 +56,25 @@ func newTLSTransport(key crypto.PrivKey) (*tlsTransport, error) {
 	return &tlsTransport{identity, self}, err
 }
 
-func (s *tlsTransport) ID() protocol.ID { return libp2ptls.ID }
+func (tt *tlsTransport) ID() protocol.ID { return libp2ptls.ID }
 
-func (s *tlsTransport) SecureInbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
+func (tt *tlsTransport) SecureInbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
 	t, err := acquireSlot(ctx, insecure)
 	if err != nil {
 		insecure.Close()
 		return nil, err
 	}
 	defer t.release()
-	return s.secure(ctx, t, p, tls.Server)
+	return tt.secure(ctx, t, p, tls.Server)
 }
 
-func (s *tlsTransport) SecureOutbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
-	return s.secure(ctx, insecure, p, tls.Client)
+func (tt *tlsTransport) SecureOutbound(ctx context.Context, insecure net.Conn, p peer.ID) (sec.SecureConn, error) {
+	return tt.secure(ctx, insecure, p, tls.Client)
 }
 
 // secure performs the TLS handshake, which also negotiates the multiplexer. It closes the connection on failure.
-func (s *tlsTransport) secure(ctx context.Context, insecure net.Conn, p peer.ID, side func(net.Conn, *tls.Config) *tls.Conn) (sec.SecureConn, error) {
-	config, keys := s.identity.ConfigForPeer(p)
+func (tt *tlsTransport) secure(ctx context.Context, insecure net.Conn, p peer.ID, side func(net.Conn, *tls.Config) *tls.Conn) (sec.SecureConn, error) {
+	config, keys := tt.identity.ConfigForPeer(p)
 	config.NextProtos = append([]string{string(yamux.ID)}, config.NextProtos...)
 	c := side(insecure, config)
 	err := c.HandshakeContext(ctx)
@@ -85,7 +85,7 @@ func (s *tlsTransport) secure(ctx context.Context, insecure net.Conn, p peer.ID,
 		} else if peerID, e := peer.IDFromPublicKey(key); e != nil {
 			err = e
 		} else {
-			return &tlsConn{Conn: c, self: s.self, peer: peerID, key: key}, nil
+			return &tlsConn{Conn: c, self: tt.self, peer: peerID, key: key}, nil
 		}
 	}
 	insecure.Close()

@@ -57,14 +57,14 @@ func testCloseAnnouncesShutdown(t *testing.T, f *fixture) {
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(f, "the handler gets the stream", accepted)
+	remote := receive(f, "the handler gets the stream", accepted)
 	seen := f.record(from)
 	to.Close()
 	f.eventually("the shutdown is reported", func() bool {
 		return seen.has(transport.Disconnected, to.ID(), link.CodeShutdown)
 	})
-	there.SetReadDeadline(time.Now().Add(waitTimeout))
-	if _, err := io.Copy(io.Discard, there); err == nil || isTimeout(err) {
+	remote.SetReadDeadline(time.Now().Add(waitTimeout))
+	if _, err := io.Copy(io.Discard, remote); err == nil || isTimeout(err) {
 		t.Errorf("read on a stream of a closed host: got %v, want an error", err)
 	}
 }
@@ -84,7 +84,7 @@ func testCloseLetsOthersRead(t *testing.T, f *fixture) {
 		if err := s.CloseWrite(); err != nil {
 			t.Fatalf("close write: %v", err)
 		}
-		there := receive(f, "the handler gets the stream", accepted)
+		remote := receive(f, "the handler gets the stream", accepted)
 		shutdown := make(chan struct{}, 1)
 		from.Watch(func(e transport.Event) {
 			if e.Kind == transport.Disconnected && e.Code == link.CodeShutdown {
@@ -95,8 +95,8 @@ func testCloseLetsOthersRead(t *testing.T, f *fixture) {
 		closedAt := time.Now() // a lower bound; the event can arrive much later
 		go func() { closed <- to.Close() }()
 		receive(f, "the shutdown is reported", shutdown)
-		there.SetReadDeadline(time.Now().Add(waitTimeout))
-		text, err := io.ReadAll(there)
+		remote.SetReadDeadline(time.Now().Add(waitTimeout))
+		text, err := io.ReadAll(remote)
 		took := time.Since(closedAt)
 		if err := receive(f, "Close returns", closed); err != nil {
 			t.Errorf("close: %v", err)
@@ -155,7 +155,7 @@ func testKill(t *testing.T, f *fixture) {
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(f, "the handler gets the stream", accepted)
+	remote := receive(f, "the handler gets the stream", accepted)
 	seen := f.record(h)
 	start := time.Now()
 	victim.Kill()
@@ -166,8 +166,8 @@ func testKill(t *testing.T, f *fixture) {
 	if seen.has(transport.Disconnected, victim.ID(), link.CodeShutdown) {
 		t.Error("a killed host announced a shutdown")
 	}
-	there.SetReadDeadline(time.Now().Add(waitTimeout))
-	if _, err := io.Copy(io.Discard, there); err == nil || isTimeout(err) {
+	remote.SetReadDeadline(time.Now().Add(waitTimeout))
+	if _, err := io.Copy(io.Discard, remote); err == nil || isTimeout(err) {
 		t.Errorf("read on a stream of a dead peer: got %v, want an error", err)
 	}
 	if h.Connected(victim.ID()) {

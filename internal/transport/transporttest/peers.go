@@ -116,14 +116,14 @@ func testIdentify(t *testing.T, f *fixture) {
 	h, other := f.host(), f.host()
 	foreign := f.host(func(c *transport.Config) { c.Network = id.Random() })
 	seen := f.record(other)
-	for _, there := range []transport.Host{other, foreign, h} {
-		for _, a := range there.Addr().Addrs {
+	for _, target := range []transport.Host{other, foreign, h} {
+		for _, a := range target.Addr().Addrs {
 			sites, err := h.Resolve(f.ctx(), a)
 			if err != nil || len(sites) != 1 {
 				t.Fatalf("%s resolves to %v, %v", a, sites, err)
 			}
-			if p, err := h.Identify(f.ctx(), sites[0]); err != nil || p != there.ID() {
-				t.Errorf("Identify(%s) = %s, %v; want %s", a, p.Short(), err, there.ID().Short())
+			if p, err := h.Identify(f.ctx(), sites[0]); err != nil || p != target.ID() {
+				t.Errorf("Identify(%s) = %s, %v; want %s", a, p.Short(), err, target.ID().Short())
 			}
 		}
 	}
@@ -206,8 +206,8 @@ func testOtherVersions(t *testing.T, f *fixture) {
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(f, "the stream", accepted)
-	if got, want := [2]transport.Versions{s.PeerVersions(), there.PeerVersions()}, [2]transport.Versions{{Min: 2, Max: 4}, {Min: 4, Max: 9}}; got != want {
+	remote := receive(f, "the stream", accepted)
+	if got, want := [2]transport.Versions{s.PeerVersions(), remote.PeerVersions()}, [2]transport.Versions{{Min: 2, Max: 4}, {Min: 4, Max: 9}}; got != want {
 		t.Errorf("the two sides of the stream report the peer versions %v, want %v", got, want)
 	}
 }
@@ -281,14 +281,14 @@ func testDisconnect(t *testing.T, f *fixture) {
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(f, "the handler gets the stream", accepted)
+	remote := receive(f, "the handler gets the stream", accepted)
 	seenFrom, seenTo := f.record(from), f.record(to)
 	from.Disconnect(to.ID(), link.CodeProtocolViolation)
 	f.eventually("both sides report the code", func() bool {
 		return seenFrom.has(transport.Disconnected, to.ID(), link.CodeProtocolViolation) &&
 			seenTo.has(transport.Disconnected, from.ID(), link.CodeProtocolViolation)
 	})
-	for _, s := range []transport.Stream{s, there} {
+	for _, s := range []transport.Stream{s, remote} {
 		s.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.Copy(io.Discard, s); err == nil || isTimeout(err) {
 			t.Errorf("read on a stream of a closed connection: got %v, want an error", err)

@@ -166,14 +166,14 @@ func testAbort(t *testing.T, f *fixture) {
 	for _, aborter := range []string{"opener", "handler"} {
 		protocol := "abort by " + aborter
 		accepted := f.handleSilent(to, protocol)
-		here := f.stream(from, to, protocol)
-		if _, err := here.Write([]byte("x")); err != nil {
+		localEnd := f.stream(from, to, protocol)
+		if _, err := localEnd.Write([]byte("x")); err != nil {
 			t.Fatalf("write: %v", err)
 		}
-		there := receive(f, "the handler gets the stream", accepted)
-		local, remote := here, there
+		remoteEnd := receive(f, "the handler gets the stream", accepted)
+		local, remote := localEnd, remoteEnd
 		if aborter == "handler" {
-			local, remote = there, here
+			local, remote = remoteEnd, localEnd
 		}
 		if err := local.Abort(link.CodeStreamTooSlow); err != nil {
 			t.Errorf("abort: %v", err)
@@ -211,7 +211,7 @@ func testAbortPending(t *testing.T, f *fixture) {
 	if _, err := s.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	there := receive(f, "the handler gets the stream", accepted)
+	remote := receive(f, "the handler gets the stream", accepted)
 	errs := make(chan error, 4)
 	go func() {
 		_, err := s.Read(make([]byte, 1))
@@ -222,7 +222,7 @@ func testAbortPending(t *testing.T, f *fixture) {
 		errs <- err
 	}()
 	time.Sleep(50 * time.Millisecond) // usually enough for both calls to block; if not, the test is only weaker
-	there.Abort(link.CodeOverloaded)
+	remote.Abort(link.CodeOverloaded)
 	for range 2 {
 		f.wantCode("pending call", receive(f, "the pending calls return", errs), link.CodeOverloaded)
 	}
@@ -245,9 +245,9 @@ func testUnusedStream(t *testing.T, f *fixture) {
 	if err := s.CloseWrite(); err != nil { // CloseWrite announces the stream even without data
 		t.Fatalf("close write: %v", err)
 	}
-	there := receive(f, "the handler gets the stream", accepted)
-	there.SetReadDeadline(time.Now().Add(waitTimeout))
-	if n, err := there.Read(make([]byte, 1)); n != 0 || err != io.EOF {
+	remote := receive(f, "the handler gets the stream", accepted)
+	remote.SetReadDeadline(time.Now().Add(waitTimeout))
+	if n, err := remote.Read(make([]byte, 1)); n != 0 || err != io.EOF {
 		t.Errorf("read: got %d bytes and %v, want io.EOF", n, err)
 	}
 	select {

@@ -75,18 +75,18 @@ func (s *Service) Describe(n *status.Node) {
 }
 
 func (s *Sink) describe() status.Stream {
-	why := s.waitReason()
+	cause := s.waitReason()
 	stats := s.Stats()
 	return s.svc.describe(status.Stream{
-		ID: s.cfg.Stream, Name: s.cfg.Name, Producer: true, Online: s.IsOnline(), Reason: why.Text, Code: why.Code,
+		ID: s.cfg.Stream, Name: s.cfg.Name, Producer: true, Online: s.IsOnline(), Reason: cause.Text, Code: cause.Code,
 		Items: stats.Items, Dropped: stats.Dropped,
 	}, s.Channels(), s.Refusals(), nil)
 }
 
 func (s *Source) describe() status.Stream {
-	why := s.waitReason()
+	cause := s.waitReason()
 	out := s.svc.describe(status.Stream{
-		ID: s.cfg.Stream, Name: s.cfg.Name, Online: s.IsOnline(), Reason: why.Text, Code: why.Code,
+		ID: s.cfg.Stream, Name: s.cfg.Name, Online: s.IsOnline(), Reason: cause.Text, Code: cause.Code,
 	}, s.Channels(), s.Refusals(), s)
 	for _, c := range out.Channels {
 		out.Items += c.Items

@@ -63,17 +63,17 @@ func TestChannelSetTracksOnlineState(t *testing.T) {
 	if r.refresh(); r.WaitOnline(t.Context(), true) != nil {
 		t.Error("not online with two peers")
 	}
-	why := errors.New("closed")
-	go r.close(why)
-	if err := r.WaitPeers(t.Context(), func(p []discovery.PeerInfo) bool { return len(p) == 9 }); err != why {
+	cause := errors.New("closed")
+	go r.close(cause)
+	if err := r.WaitPeers(t.Context(), func(p []discovery.PeerInfo) bool { return len(p) == 9 }); err != cause {
 		t.Errorf("WaitPeers returned %v", err)
 	}
 	if r.markChanged(); r.online.Load() {
 		t.Error("online after close")
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(why)
-	if err := newChannelSet(r.condition, func() {}).WaitOnline(ctx, true); err != why {
+	cancel(cause)
+	if err := newChannelSet(r.condition, func() {}).WaitOnline(ctx, true); err != cause {
 		t.Errorf("WaitOnline with a canceled context: %v", err)
 	}
 }

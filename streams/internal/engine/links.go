@@ -41,12 +41,12 @@ func (s *Service) reportRTT(peer id.PeerID) {
 }
 
 // OnClose implements peerlink.Handler. It closes all subscriptions on the link.
-func (c *client) OnClose(why error) {
+func (c *client) OnClose(cause error) {
 	c.mu.Lock()
 	subs := c.subs
 	c.subs = nil
 	c.mu.Unlock()
-	code, detail := closeReason(why)
+	code, detail := closeReason(cause)
 	c.svc.post(func() {
 		for _, in := range subs {
 			c.svc.handleEnd(in, wire.End{Code: code, Detail: detail})

@@ -47,11 +47,11 @@ func (k *Kind) survey(net *mosaik.Network, name string, group id.ID) (o survey) 
 }
 
 // alternatives describes the existing collections, for a message that the requested collection was not found.
-func (o survey) alternatives(kind string) string {
-	if len(o.names) == 0 {
+func (s survey) alternatives(kind string) string {
+	if len(s.names) == 0 {
 		return "it has no " + kind
 	}
-	return "it has " + jsoncollection.ListNames(o.names)
+	return "it has " + jsoncollection.ListNames(s.names)
 }
 
 // await waits up to c.Wait for the collection to come online. If no node has the collection, the name may be mistyped,

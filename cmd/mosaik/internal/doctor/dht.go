@@ -40,34 +40,34 @@ type dhtEntry struct {
 
 // checkDHT looks up the network in the DHT and dials the entries. The node then knows the members among them, even if its own
 // lookup has not finished.
-func (p *checker) checkDHT(ctx context.Context) *dhtCheck {
+func (chk *checker) checkDHT(ctx context.Context) *dhtCheck {
 	lookup, cancel := context.WithTimeout(ctx, dhtTimeout)
 	defer cancel()
 	view, err := dht.Inspect(lookup, dht.Config{
-		Network: p.nodeConfig.Network, Secret: p.nodeConfig.Secret, Former: p.nodeConfig.FormerSecrets, Routers: p.nodeConfig.DHTRouters,
+		Network: chk.nodeConfig.Network, Secret: chk.nodeConfig.Secret, Former: chk.nodeConfig.FormerSecrets, Routers: chk.nodeConfig.DHTRouters,
 	})
 	entries := slices.DeleteFunc(view.Entries, func(e dht.Entry) bool { return len(e.Addrs) == 0 })
 	c := &dhtCheck{err, view.Queried, view.Responded, view.Echo, make([]dhtEntry, len(entries))}
 	var wait sync.WaitGroup
 	for i, e := range entries {
-		wait.Go(func() { c.entries[i] = p.dial(ctx, e.PeerAddr) })
+		wait.Go(func() { c.entries[i] = chk.dial(ctx, e.PeerAddr) })
 	}
 	wait.Wait()
 	return c
 }
 
 // dial connects to an entry of the DHT, which has no identity unless the node is reached through a relay.
-func (p *checker) dial(ctx context.Context, to mosaik.PeerAddr) dhtEntry {
+func (chk *checker) dial(ctx context.Context, to mosaik.PeerAddr) dhtEntry {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	e := dhtEntry{addr: to.Addrs[0]}
 	if to.ID.IsZero() {
-		if to.ID, e.err = node.Of(p.net).Host.Identify(ctx, to.Addrs); e.err != nil {
+		if to.ID, e.err = node.Of(chk.net).Host.Identify(ctx, to.Addrs); e.err != nil {
 			return e
 		}
 		e.responded = true
 	}
-	e.err = p.net.Discovery().SyncWith(ctx, to)
+	e.err = chk.net.Discovery().SyncWith(ctx, to)
 	return e
 }
 

@@ -95,17 +95,17 @@ func checkClock(now time.Time, unsynchronized error) Result {
 }
 
 // checkHost runs the checks of this host that depend on the node's settings.
-func (p *checker) checkHost(ctx context.Context) []Result {
-	out := []Result{p.checkRegistry()}
-	if p.nodeConfig.Reach == transport.ReachHost {
-		return append(out, p.checkReach())
+func (chk *checker) checkHost(ctx context.Context) []Result {
+	out := []Result{chk.checkRegistry()}
+	if chk.nodeConfig.Reach == transport.ReachHost {
+		return append(out, chk.checkReach())
 	}
-	return append(append(out, p.checkReach()), append(checkInterfaces(), p.checkPort(ctx)...)...)
+	return append(append(out, chk.checkReach()), append(checkInterfaces(), chk.checkPort(ctx)...)...)
 }
 
-func (p *checker) checkRegistry() Result {
+func (chk *checker) checkRegistry() Result {
 	const check = "registry"
-	s := p.net.Discovery().Status().Registry
+	s := chk.net.Discovery().Status().Registry
 	if s.Err != nil {
 		return Result{Problem, check, "programs on this host cannot find each other: " + s.Err.Error(),
 			remedy(status.CodeRegistryUnusable)}
@@ -113,13 +113,13 @@ func (p *checker) checkRegistry() Result {
 	return Result{OK, check, "programs of this user find each other through " + strings.Join(s.Dirs, ", "), ""}
 }
 
-func (p *checker) checkReach() Result {
-	r := Result{OK, "reach", p.nodeConfig.Reach.String(), ""}
-	if p.nodeConfig.Reach != transport.ReachHost {
+func (chk *checker) checkReach() Result {
+	r := Result{OK, "reach", chk.nodeConfig.Reach.String(), ""}
+	if chk.nodeConfig.Reach != transport.ReachHost {
 		return r
 	}
 	r.Found = "host: programs on other hosts cannot connect to this host"
-	if slices.ContainsFunc(p.contacts(), func(a string) bool { return !isLocal(a) }) {
+	if slices.ContainsFunc(chk.contacts(), func(a string) bool { return !isLocal(a) }) {
 		r.State, r.Remedy = Problem, "Set MOSAIK_REACH=lan for all programs of the network, or pass mosaik.WithReach(mosaik.LAN)."
 	}
 	return r
@@ -166,8 +166,8 @@ func checkInterfaces() (out []Result) {
 }
 
 // checkPort checks whether the default port is free. Other nodes use it for an address without a port.
-func (p *checker) checkPort(ctx context.Context) (out []Result) {
-	if len(p.nodeConfig.Advertise) > 0 {
+func (chk *checker) checkPort(ctx context.Context) (out []Result) {
+	if len(chk.nodeConfig.Advertise) > 0 {
 		return nil // Advertised addresses include a port.
 	}
 	address := fmt.Sprintf(":%d", transport.DefaultPort)
@@ -187,9 +187,9 @@ func (p *checker) checkPort(ctx context.Context) (out []Result) {
 		return []Result{{OK, check, "free for a node", ""}}
 	}
 	here := fmt.Sprintf("/ip4/127.0.0.1/tcp/%d", transport.DefaultPort)
-	if who, ok := p.identify(ctx, here); ok {
-		r := Result{OK, check, "node " + who.Short() + " uses it", ""}
-		if p.cfg.Network != "" && p.inOtherNetwork(ctx, who, here) {
+	if peerID, ok := chk.identify(ctx, here); ok {
+		r := Result{OK, check, "node " + peerID.Short() + " uses it", ""}
+		if chk.cfg.Network != "" && chk.inOtherNetwork(ctx, peerID, here) {
 			r.State = Warning
 			r.Found += "; that node is in another network, so a node of this network takes a free port that its peers do not know"
 			r.Remedy = otherPort

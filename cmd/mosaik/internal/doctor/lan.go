@@ -31,15 +31,15 @@ type lanCheck struct {
 }
 
 // checkLAN waits for announcements on the LAN, and finds those whose address does not respond.
-func (p *checker) checkLAN(ctx context.Context) *lanCheck {
-	c := &lanCheck{heard: p.awaitAnnouncement(ctx), hint: node.Of(p.net).DiscoveryAdvice()}
+func (chk *checker) checkLAN(ctx context.Context) *lanCheck {
+	c := &lanCheck{heard: chk.awaitAnnouncement(ctx), hint: node.Of(chk.net).DiscoveryAdvice()}
 	if c.heard {
 		select {
 		case <-time.After(lanDialTime):
 		case <-ctx.Done():
 		}
 	}
-	s := p.net.Discovery().Status()
+	s := chk.net.Discovery().Status()
 	for _, w := range s.Ways {
 		if w.Name == "lan" {
 			c.err = w.Err
@@ -52,7 +52,7 @@ func (p *checker) checkLAN(ctx context.Context) *lanCheck {
 		wait.Go(func() { // The node's own dial may still be in flight.
 			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 			defer cancel()
-			if _, err := node.Of(p.net).Host.Identify(ctx, u.Addrs); err != nil {
+			if _, err := node.Of(chk.net).Host.Identify(ctx, u.Addrs); err != nil {
 				problems[i] = transport.DialProblem(transport.Endpoint(u.Addrs[0]), err)
 			}
 		})
@@ -63,10 +63,10 @@ func (p *checker) checkLAN(ctx context.Context) *lanCheck {
 }
 
 // awaitAnnouncement reports whether a node on another host announces itself within lanTimeout.
-func (p *checker) awaitAnnouncement(ctx context.Context) bool {
+func (chk *checker) awaitAnnouncement(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, lanTimeout)
 	defer cancel()
-	for !slices.ContainsFunc(p.nodeConfig.Sources, func(s agent.Source) bool {
+	for !slices.ContainsFunc(chk.nodeConfig.Sources, func(s agent.Source) bool {
 		l, ok := s.(*mdns.Source)
 		return ok && l.Heard()
 	}) {

@@ -27,71 +27,71 @@ const (
 )
 
 // checkNetwork checks the nodes of the network, and whether this node can connect to them.
-func (p *checker) checkNetwork(ctx context.Context) []Result {
+func (chk *checker) checkNetwork(ctx context.Context) []Result {
 	var out []Result
 	var wait sync.WaitGroup
-	reached := make([][]Result, len(p.contacts()))
-	for i, c := range p.contacts() {
-		wait.Go(func() { reached[i] = p.checkContact(ctx, c) })
+	reached := make([][]Result, len(chk.contacts()))
+	for i, c := range chk.contacts() {
+		wait.Go(func() { reached[i] = chk.checkContact(ctx, c) })
 	}
 	var sources sourceChecks
-	wait.Go(func() { sources = p.checkSources(ctx) })
-	_ = inspect.Settle(ctx, p.net, p.cfg.Wait) // The other checks may still find nodes.
+	wait.Go(func() { sources = chk.checkSources(ctx) })
+	_ = inspect.Settle(ctx, chk.net, chk.cfg.Wait) // The other checks may still find nodes.
 	wait.Wait()
-	own, responses := inspect.Ask(ctx, p.net, requestTimeout)
+	own, responses := inspect.Ask(ctx, chk.net, requestTimeout)
 	remote := slices.ContainsFunc(responses, func(n status.Node) bool {
-		return !node.Of(p.net).Agent.OnThisHost(mosaik.PeerAddr{ID: n.ID, Addrs: n.Addrs})
+		return !node.Of(chk.net).Agent.OnThisHost(mosaik.PeerAddr{ID: n.ID, Addrs: n.Addrs})
 	})
 	for _, r := range reached {
 		out = append(out, r...)
 	}
-	out = append(append(out, p.checkAdmission()...), p.sourceResults(sources, remote)...)
+	out = append(append(out, chk.checkAdmission()...), chk.sourceResults(sources, remote)...)
 	if len(own.Peers) == 0 {
-		return append(out, p.notFound(out))
+		return append(out, chk.notFound(out))
 	}
-	return append(out, p.checkNodes(own, responses, remote)...)
+	return append(out, chk.checkNodes(own, responses, remote)...)
 }
 
 // contacts returns the addresses that the node was given.
-func (p *checker) contacts() []string {
-	out := slices.Clone(p.nodeConfig.Peers)
-	for _, b := range p.nodeConfig.Bootstrap {
+func (chk *checker) contacts() []string {
+	out := slices.Clone(chk.nodeConfig.Peers)
+	for _, b := range chk.nodeConfig.Bootstrap {
 		out = append(out, b.Addrs...)
 	}
 	return out
 }
 
 // checkContact resolves an address, and identifies the node at each resulting host over TCP and QUIC.
-func (p *checker) checkContact(ctx context.Context, address string) []Result {
+func (chk *checker) checkContact(ctx context.Context, address string) []Result {
 	check := "peer " + address
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	sites, err := node.Of(p.net).Host.Resolve(ctx, address)
+	sites, err := node.Of(chk.net).Host.Resolve(ctx, address)
 	if err != nil {
 		return []Result{{Problem, check, err.Error(), remedy(status.CodeContactUnresolved)}}
 	}
 	out := make([]Result, len(sites))
 	var wait sync.WaitGroup
 	for i, s := range sites {
-		wait.Go(func() { out[i] = p.checkSite(ctx, check, s) })
+		wait.Go(func() { out[i] = chk.checkSite(ctx, check, s) })
 	}
 	wait.Wait()
 	return out
 }
 
 // checkSite identifies the node at one host.
-func (p *checker) checkSite(ctx context.Context, check string, s transport.Site) Result {
+func (chk *checker) checkSite(ctx context.Context, check string, s transport.Site) Result {
 	errs := make(map[string]error)
-	var who mosaik.PeerID
+	var peerID mosaik.PeerID
 	var mu sync.Mutex
 	var wait sync.WaitGroup
 	for _, a := range s {
 		wait.Go(func() {
-			peer, err := node.Of(p.net).Host.Identify(ctx, transport.Site{a})
+			peer, err := node.Of(chk.net).Host.Identify(ctx, transport.Site{a})
 			mu.Lock()
 			defer mu.Unlock()
 			if errs[protocol(a)] = err; err == nil {
-				who = peer
+				peerID = peer
 			}
 		})
 	}
@@ -100,13 +100,13 @@ func (p *checker) checkSite(ctx context.Context, check string, s transport.Site)
 	tcp, tried := errs["TCP"]
 	quic, triedQUIC := errs["UDP"]
 	switch {
-	case !who.IsZero() && (!tried || tcp == nil) && (!triedQUIC || quic == nil):
-		return Result{OK, check, fmt.Sprintf("node %s responds at %s", who.Short(), where), ""}
-	case !who.IsZero() && quic != nil:
-		return Result{Warning, check, fmt.Sprintf("node %s responds at %s over TCP, and not over UDP", who.Short(), where),
+	case !peerID.IsZero() && (!tried || tcp == nil) && (!triedQUIC || quic == nil):
+		return Result{OK, check, fmt.Sprintf("node %s responds at %s", peerID.Short(), where), ""}
+	case !peerID.IsZero() && quic != nil:
+		return Result{Warning, check, fmt.Sprintf("node %s responds at %s over TCP, and not over UDP", peerID.Short(), where),
 			fmt.Sprintf("Open the UDP port in all firewalls between the hosts, and allow packets of %d bytes. Until then, connections use TCP.", minMTU)}
-	case !who.IsZero():
-		return Result{Warning, check, fmt.Sprintf("node %s responds at %s over UDP, and not over TCP", who.Short(), where),
+	case !peerID.IsZero():
+		return Result{Warning, check, fmt.Sprintf("node %s responds at %s over UDP, and not over TCP", peerID.Short(), where),
 			"Open the TCP port in all firewalls between the hosts. Until then, connections use QUIC, which needs more CPU."}
 	case platform.IsConnRefused(tcp):
 		return Result{Problem, check, "nothing listens at " + where,
@@ -138,36 +138,36 @@ func protocol(addr string) string {
 }
 
 // identify returns the id of the node at a multiaddr, and reports whether a node has responded.
-func (p *checker) identify(ctx context.Context, addr string) (mosaik.PeerID, bool) {
+func (chk *checker) identify(ctx context.Context, addr string) (mosaik.PeerID, bool) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	who, err := node.Of(p.net).Host.Identify(ctx, transport.Site{addr})
-	return who, err == nil
+	peerID, err := node.Of(chk.net).Host.Identify(ctx, transport.Site{addr})
+	return peerID, err == nil
 }
 
 // inOtherNetwork reports whether a peer rejects this node because it belongs to another network.
-func (p *checker) inOtherNetwork(ctx context.Context, who mosaik.PeerID, addr string) bool {
+func (chk *checker) inOtherNetwork(ctx context.Context, peerID mosaik.PeerID, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	err := node.Of(p.net).Host.Connect(ctx, mosaik.PeerAddr{ID: who, Addrs: []string{addr}})
+	err := node.Of(chk.net).Host.Connect(ctx, mosaik.PeerAddr{ID: peerID, Addrs: []string{addr}})
 	return link.CodeOf(err) == link.CodeDifferentNetwork
 }
 
 // checkAdmission checks the secret, and reports the contacts that reject this node or that it rejects.
-func (p *checker) checkAdmission() (out []Result) {
-	s := p.net.Discovery().Status()
+func (chk *checker) checkAdmission() (out []Result) {
+	s := chk.net.Discovery().Status()
 	for _, c := range s.Contacts {
-		if why := c.Refusal(); why != "" && !c.Known {
+		if reason := c.Refusal(); reason != "" && !c.Known {
 			out = append(out, Result{Problem, "admission", c.Problem(), remedy(c.ProblemCode())})
 		}
 	}
-	switch secret := p.nodeConfig.Secret; {
+	switch secret := chk.nodeConfig.Secret; {
 	case len(s.Strangers) > 0 && len(out) == 0:
 		out = append(out, Result{Problem, "secret", "it differs from the secret of " + humanize.Count(len(s.Strangers), "node") + " of this network",
 			remedy(status.CodeSecretMismatch)})
 	case secret == "":
 		out = append(out, Result{OK, "secret", "there is none: every program that knows the name and reaches a node can join", ""})
-	case transport.SecretOptional(p.nodeConfig.FormerSecrets):
+	case transport.SecretOptional(chk.nodeConfig.FormerSecrets):
 		out = append(out, Result{Warning, "secret", "it is optional: every program that knows the name and reaches a node can join",
 			"When all nodes have the secret, restart them without " + mosaik.SecretOptionalEnv + "."})
 	case len(secret) < minSecretLen:
@@ -180,12 +180,12 @@ func (p *checker) checkAdmission() (out []Result) {
 }
 
 // notFound returns the result for a network in which no node was found. An earlier result may explain that.
-func (p *checker) notFound(before []Result) Result {
-	r := Result{Problem, "nodes", fmt.Sprintf("no node of network %q was found within %s", p.cfg.Network, humanize.Duration(p.cfg.Wait)), ""}
+func (chk *checker) notFound(before []Result) Result {
+	r := Result{Problem, "nodes", fmt.Sprintf("no node of network %q was found within %s", chk.cfg.Network, humanize.Duration(chk.cfg.Wait)), ""}
 	switch {
 	case slices.ContainsFunc(before, func(r Result) bool { return r.State == Problem }):
 		r.Remedy = "Solve the problems above first."
-	case len(p.contacts()) == 0 && p.nodeConfig.Reach == transport.ReachHost:
+	case len(chk.contacts()) == 0 && chk.nodeConfig.Reach == transport.ReachHost:
 		r.Remedy = "Check the name, and that a program of this user runs on this host. For other hosts, use --reach lan --peer host:4001"
 	default:
 		r.Remedy = "Check the name, and that a node is running. Give the address of a node with --peer host:4001"
@@ -195,7 +195,7 @@ func (p *checker) notFound(before []Result) Result {
 
 // checkNodes evaluates the responses that [inspect.Ask] has returned. remote is true if a node on another host has
 // responded.
-func (p *checker) checkNodes(own status.Node, responses []status.Node, remote bool) (out []Result) {
+func (chk *checker) checkNodes(own status.Node, responses []status.Node, remote bool) (out []Result) {
 	unresponsive := make(map[mosaik.PeerID]string)
 	for _, n := range own.Peers {
 		if n.Problem != "" {
@@ -205,31 +205,31 @@ func (p *checker) checkNodes(own status.Node, responses []status.Node, remote bo
 	}
 	now := time.Now()
 	for _, n := range responses {
-		who := p.net.Discovery().Describe(n.ID)
+		name := chk.net.Discovery().Describe(n.ID)
 		if off := n.At.Sub(now); !n.At.IsZero() && off.Abs() > maxClockSkew {
 			side := "behind"
 			if off > 0 {
 				side = "ahead of"
 			}
 			out = append(out, Result{Problem, "clocks", fmt.Sprintf("the clock of %s is %s %s this host's, so tickets may be rejected",
-				who, humanize.Duration(off.Abs()), side), remedy(status.CodeClockSkew)})
+				name, humanize.Duration(off.Abs()), side), remedy(status.CodeClockSkew)})
 		}
 		for _, lost := range n.Peers { // A response lists only unreachable peers.
-			if unresponsive[lost.ID] == "" && lost.ID != p.net.ID() && !lost.Lost.IsZero() {
-				out = append(out, Result{Problem, "node " + who, "it cannot reach " + lost.Label(),
+			if unresponsive[lost.ID] == "" && lost.ID != chk.net.ID() && !lost.Lost.IsZero() {
+				out = append(out, Result{Problem, "node " + name, "it cannot reach " + lost.Label(),
 					"Open the port for TCP and UDP between the two hosts: " + transport.Endpoints(lost.Addrs)})
 			}
 		}
 		// A node that accepts no inbound connections repeats its Reach in a note.
-		if p.nodeConfig.Reach == transport.ReachInternet && n.Reach != "" && !slices.Contains(n.NoteCodes, status.CodeNoInbound) {
-			out = append(out, Result{OK, "node " + who, n.Reach, ""})
+		if chk.nodeConfig.Reach == transport.ReachInternet && n.Reach != "" && !slices.Contains(n.NoteCodes, status.CodeNoInbound) {
+			out = append(out, Result{OK, "node " + name, n.Reach, ""})
 		}
 		for i, note := range n.Notes {
-			out = append(out, Result{Warning, "node " + who, note, remedy(diagnose.CodeAt(n.NoteCodes, i))})
+			out = append(out, Result{Warning, "node " + name, note, remedy(diagnose.CodeAt(n.NoteCodes, i))})
 		}
 	}
-	out = append(out, p.checkGroups(own, responses)...)
-	if len(responses) > 0 && !remote && p.nodeConfig.Reach != transport.ReachHost {
+	out = append(out, chk.checkGroups(own, responses)...)
+	if len(responses) > 0 && !remote && chk.nodeConfig.Reach != transport.ReachHost {
 		return append(out, Result{Warning, "nodes", humanize.Count(len(responses), "node") + " on this host responded, and none on another host", ""})
 	}
 	if !slices.ContainsFunc(out, func(r Result) bool { return r.State != OK }) {
@@ -259,7 +259,7 @@ func unresponsiveRemedy(n status.Peer) string {
 }
 
 // checkGroups reports the groups that are offline.
-func (p *checker) checkGroups(own status.Node, responses []status.Node) (out []Result) {
+func (chk *checker) checkGroups(own status.Node, responses []status.Node) (out []Result) {
 	for _, g := range status.Merge(own.Peers, responses).Groups {
 		if g.Online || g.Replaced {
 			continue
@@ -267,7 +267,7 @@ func (p *checker) checkGroups(own status.Node, responses []status.Node) (out []R
 		advice := diagnose.For(g.Code)
 		text := advice.Action
 		if advice.Connectivity {
-			text += " If the members are running, " + node.Of(p.net).DiscoveryAdvice() + "."
+			text += " If the members are running, " + node.Of(chk.net).DiscoveryAdvice() + "."
 		}
 		for _, m := range g.Members {
 			if m.Role == "failed" {

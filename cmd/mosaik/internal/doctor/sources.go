@@ -15,14 +15,14 @@ type sourceChecks struct {
 }
 
 // checkSources checks the LAN and DHT discovery sources.
-func (p *checker) checkSources(ctx context.Context) (out sourceChecks) {
+func (chk *checker) checkSources(ctx context.Context) (out sourceChecks) {
 	var wait sync.WaitGroup
-	for _, w := range p.net.Discovery().Status().Ways {
+	for _, w := range chk.net.Discovery().Status().Ways {
 		switch w.Name {
 		case "lan":
-			wait.Go(func() { out.lan = p.checkLAN(ctx) })
+			wait.Go(func() { out.lan = chk.checkLAN(ctx) })
 		case "dht":
-			wait.Go(func() { out.dht = p.checkDHT(ctx) })
+			wait.Go(func() { out.dht = chk.checkDHT(ctx) })
 		}
 	}
 	wait.Wait()
@@ -30,9 +30,9 @@ func (p *checker) checkSources(ctx context.Context) (out sourceChecks) {
 }
 
 // sourceResults evaluates the checks of the sources. remote is true if a node on another host has responded.
-func (p *checker) sourceResults(w sourceChecks, remote bool) (out []Result) {
+func (chk *checker) sourceResults(w sourceChecks, remote bool) (out []Result) {
 	if w.lan != nil {
-		given := slices.ContainsFunc(p.net.Discovery().Status().Contacts, func(c discovery.ContactStatus) bool { return c.Known && c.Address != "" })
+		given := slices.ContainsFunc(chk.net.Discovery().Status().Contacts, func(c discovery.ContactStatus) bool { return c.Known && c.Address != "" })
 		out = w.lan.results(given, w.dht != nil && remote)
 	}
 	if w.dht != nil {

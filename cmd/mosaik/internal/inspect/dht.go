@@ -105,13 +105,13 @@ func DHT(ctx context.Context, cfg DHTConfig) error {
 }
 
 // add adds an entry. Entries of one node with the same state, such as one per port, are merged.
-func (v *dhtReport) add(e dhtEntry) {
-	i := slices.IndexFunc(v.Entries, func(o dhtEntry) bool { return !e.Peer.IsZero() && o.Peer == e.Peer && o.State == e.State })
+func (r *dhtReport) add(e dhtEntry) {
+	i := slices.IndexFunc(r.Entries, func(o dhtEntry) bool { return !e.Peer.IsZero() && o.Peer == e.Peer && o.State == e.State })
 	if i < 0 {
-		v.Entries = append(v.Entries, e)
+		r.Entries = append(r.Entries, e)
 		return
 	}
-	v.Entries[i].Addrs = append(v.Entries[i].Addrs, e.Addrs...)
+	r.Entries[i].Addrs = append(r.Entries[i].Addrs, e.Addrs...)
 }
 
 // checkEntry dials an entry to find out whether it leads to a member of the network.
@@ -149,32 +149,32 @@ func checkEntry(ctx context.Context, net *mosaik.Network, found dht.Entry) (e dh
 }
 
 // String formats the report for a terminal.
-func (v *dhtReport) String() string {
+func (r *dhtReport) String() string {
 	members := 0
 	t := table.Table{}
 	t.Row("NODE", "ADDRESS", "KNOWN TO", "STATE")
-	for _, e := range v.Entries {
+	for _, e := range r.Entries {
 		if e.State == stateMember {
 			members++
 		}
-		who := none
+		nodeName := none
 		if !e.Peer.IsZero() {
-			who = truncateLabel(names.Label(e.Name, e.Peer.Short()), maxLabel)
+			nodeName = truncateLabel(names.Label(e.Name, e.Peer.Short()), maxLabel)
 		}
 		at := Address(e.Addrs)
 		if !e.Left.IsZero() {
 			at = "through " + at
 		}
-		t.Row(who, at, humanize.Number(e.KnownTo), string(e.State))
+		t.Row(nodeName, at, humanize.Number(e.KnownTo), string(e.State))
 	}
-	out := fmt.Sprintf("%s in the DHT: %s, %s\n", v.Name, humanize.Count(len(v.Entries), "entry"), humanize.Count(members, "member"))
-	if len(v.Entries) > 0 {
+	out := fmt.Sprintf("%s in the DHT: %s, %s\n", r.Name, humanize.Count(len(r.Entries), "entry"), humanize.Count(members, "member"))
+	if len(r.Entries) > 0 {
 		out += "\n" + t.String()
 	}
-	notes := []string{fmt.Sprintf("%d of %s responded.", v.Answered, humanize.Count(v.Asked, "DHT node"))}
-	if len(v.SeenAs) > 0 {
-		at := make([]string, len(v.SeenAs))
-		for i, a := range v.SeenAs {
+	notes := []string{fmt.Sprintf("%d of %s responded.", r.Answered, humanize.Count(r.Asked, "DHT node"))}
+	if len(r.SeenAs) > 0 {
+		at := make([]string, len(r.SeenAs))
+		for i, a := range r.SeenAs {
 			at[i] = a.String()
 		}
 		notes = append(notes, "Other nodes find this host's announcements at "+strings.Join(at, " and ")+".")
@@ -184,7 +184,7 @@ func (v *dhtReport) String() string {
 	if members == 0 {
 		notes = append(notes, "Only nodes with reach internet announce themselves in the DHT. Check the name of the network and its secret.")
 	}
-	if members < len(v.Entries) {
+	if members < len(r.Entries) {
 		notes = append(notes, "Entries of stopped nodes remain for about an hour.")
 	}
 	return out + paragraph(wrap("", notes))

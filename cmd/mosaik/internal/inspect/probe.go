@@ -29,9 +29,9 @@ func probe(ctx context.Context, net *mosaik.Network, p *status.Peer, reason stri
 	var wg sync.WaitGroup
 	for i := range problems {
 		wg.Go(func() {
-			who, err := node.Of(net).Host.Identify(ctx, sites[i])
-			if err == nil && who != p.ID {
-				err = &transport.OtherPeerError{Peer: who, Addr: sites[i][0]}
+			peerID, err := node.Of(net).Host.Identify(ctx, sites[i])
+			if err == nil && peerID != p.ID {
+				err = &transport.OtherPeerError{Peer: peerID, Addr: sites[i][0]}
 			}
 			if err != nil {
 				problems[i] = transport.DialProblem(transport.Endpoint(sites[i][0]), err)

@@ -196,8 +196,8 @@ func Streams(n status.Network) string {
 			if end.Producer {
 				what = "the producer on "
 			}
-			for _, why := range append(slices.DeleteFunc([]string{end.Reason}, func(s string) bool { return s == "" }), end.Refused...) {
-				notes = append(notes, what+label(n.Nodes, end.Node)+": "+why)
+			for _, reason := range append(slices.DeleteFunc([]string{end.Reason}, func(s string) bool { return s == "" }), end.Refused...) {
+				notes = append(notes, what+label(n.Nodes, end.Node)+": "+reason)
 			}
 		}
 		out += wrap("  ", notes)

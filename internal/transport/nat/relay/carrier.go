@@ -354,11 +354,11 @@ type peekedCarrier struct {
 	peeked []byte
 }
 
-func (s *peekedCarrier) Read(b []byte) (int, error) {
-	if len(s.peeked) == 0 {
-		return s.Carrier.Read(b)
+func (c *peekedCarrier) Read(b []byte) (int, error) {
+	if len(c.peeked) == 0 {
+		return c.Carrier.Read(b)
 	}
-	n := copy(b, s.peeked)
-	s.peeked = s.peeked[n:]
+	n := copy(b, c.peeked)
+	c.peeked = c.peeked[n:]
 	return n, nil
 }
