@@ -3,7 +3,6 @@ package collections
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -433,14 +432,11 @@ func (c *claimer) send(ctx context.Context, ops ...replica.Op) error {
 		return err
 	}
 	err = claimError(a, ops)
-	if stillHeld := err == errSuperseded || err == errNoRoom || err == nil && ops[0].Act == replica.Extend; !stillHeld {
+	if stillHeld := err == ErrSuperseded || err == errNoRoom || err == nil && ops[0].Act == replica.Extend; !stillHeld {
 		c.untrack(ops[0].ClaimToken())
 	}
 	return notApplied(err)
 }
-
-// errSuperseded reports a claim that a managed queue keeps until the worker settles it; see replica.ClaimSuperseded.
-var errSuperseded = fmt.Errorf("%w: the job was replaced or removed", ErrLost)
 
 // claimError returns why a command on a claimed job had no effect, or nil if it had an effect.
 func claimError(a *result, ops []replica.Op) error {
@@ -448,7 +444,7 @@ func claimError(a *result, ops []replica.Op) error {
 	case a.Problem == replica.QueueFull:
 		return errNoRoom
 	case a.Problem == replica.Superseded:
-		return errSuperseded
+		return ErrSuperseded
 	case a.Problem == replica.ClaimLost, len(ops) == 1 && !a.OK:
 		return ErrLost
 	default:

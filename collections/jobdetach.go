@@ -75,9 +75,10 @@ func (c *collection) applyToLease(ctx context.Context, token LeaseToken, op func
 	}); err != nil {
 		return err
 	}
-	a, _, err := c.apply(ctx, c.command(op(claim)))
-	if err == nil && !a.OK {
-		return c.reject(ErrLost)
+	ops := []replica.Op{op(claim)}
+	a, _, err := c.apply(ctx, c.command(ops...))
+	if err != nil {
+		return err
 	}
-	return err
+	return c.reject(claimError(a, ops))
 }

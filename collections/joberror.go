@@ -9,6 +9,11 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
+// ErrSuperseded reports that a running job of a managed queue was replaced or removed. It wraps [ErrLost]. No job with
+// the same key starts during its lease, which Extend still extends. The worker should stop and then settle the job in any
+// way, so that a replacement starts immediately.
+var ErrSuperseded = fmt.Errorf("%w: the job was replaced or removed", ErrLost)
+
 // Permanent marks the error of a job's handler as permanent: the job becomes a dead letter without further attempts.
 // The result wraps err, and may itself be wrapped. Permanent returns nil if err is nil.
 func Permanent(err error) error {

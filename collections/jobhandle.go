@@ -169,13 +169,8 @@ func (j *job) releaseUntried(ctx context.Context) error {
 }
 
 // Extend makes the lease expire after the given duration from now, unless it is extended again. If the error wraps
-// [ErrLost], the worker no longer holds the job and should stop working on it.
+// [ErrLost], the worker has lost the job and should stop working on it; see also [ErrSuperseded].
 func (j *job) Extend(ctx context.Context, lease time.Duration) error {
-	return j.extend(ctx, lease, replica.ExtendOp)
-}
-
-// extend implements Extend with the operation that newOp returns.
-func (j *job) extend(ctx context.Context, lease time.Duration, newOp func(replica.JobRef, time.Duration) replica.Op) error {
 	if err := checkLease(lease); err != nil {
 		return err
 	}
@@ -198,9 +193,8 @@ func (j *job) extend(ctx context.Context, lease time.Duration, newOp func(replic
 		j.deadline, j.shortened = until, make(chan struct{})
 	}
 	j.mu.Unlock()
-	op := newOp(j.ref(), lease)
-	err := j.claimer().send(ctx, op)
-	if err == nil || errors.Is(err, errSuperseded) && op.IsRenewal() {
+	err := j.claimer().send(ctx, replica.ExtendOp(j.ref(), lease))
+	if err == nil || errors.Is(err, ErrSuperseded) {
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		j.deadline = until

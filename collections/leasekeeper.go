@@ -144,8 +144,8 @@ func (k *leaseKeeper) renew() {
 		if retry = inFlight; retry { // the settlement can still fail
 			continue
 		}
-		switch err := j.extend(k.ctx, j.lease, replica.RenewOp); {
-		case errors.Is(err, errSuperseded):
+		switch err := j.Extend(k.ctx, j.lease); {
+		case errors.Is(err, ErrSuperseded):
 			k.observe(replica.ClaimSuperseded)
 		case errors.Is(err, ErrLost), sentinel.IsExactly(err, ErrClosed):
 			k.observe(replica.ClaimGone)

@@ -74,9 +74,12 @@ func TestDetachedJobIsReplaced(t *testing.T) {
 	withJobs(t, 1, func(t *testing.T, _ *testnet.Sim, qs []*jobQueue) {
 		q := qs[0]
 		mustEnqueue(t, q, intSpec{Key: "a"})
-		token := mustDetach(t, mustTake(t, q, time.Second), time.Hour)
+		token := mustDetach(t, mustTake(t, q, time.Second), time.Second)
 		mustEnqueue(t, q, intSpec{Key: "a"})
-		checkLost(t, "ExtendLease", q.ExtendLease(t.Context(), token, time.Hour))
+		if err := q.ExtendLease(t.Context(), token, time.Hour); !errors.Is(err, collections.ErrSuperseded) || !errors.Is(err, collections.ErrLost) {
+			t.Errorf("ExtendLease returned %v", err)
+		}
+		time.Sleep(2 * time.Second)
 		checkNoJob(t, q)
 		checkLost(t, "CompleteLease", q.CompleteLease(t.Context(), token))
 		checkJobs(t, q, "a ready 0")

@@ -15,7 +15,6 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // queued is an entry of a queue. See [collections.JobInfo].
@@ -381,7 +380,8 @@ func extendJob(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	superseded, err := node.RenewJob(ctx, cl.job, c.lease())
+	err = cl.job.Extend(ctx, c.lease())
+	superseded := errors.Is(err, collections.ErrSuperseded)
 	if err != nil && !superseded {
 		return response{}, err
 	}

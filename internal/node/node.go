@@ -120,11 +120,6 @@ type Node struct {
 // access the node without a public method.
 var Of func(network any) *Node
 
-// RenewJob is Extend for a *collections.Job, except that it also extends the claim of a job that was replaced or removed.
-// In that case superseded is true, err wraps collections.ErrLost, and the caller must settle the job when its worker has
-// stopped. Package collections sets this variable for the HTTP API.
-var RenewJob func(ctx context.Context, job any, lease time.Duration) (superseded bool, err error)
-
 // Service is a subsystem that is attached to a node. The node calls Close or Kill at most once.
 type Service interface {
 	// Describe adds the service's state to the node's status. It may be called at any time, even after Close.

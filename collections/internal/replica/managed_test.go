@@ -23,7 +23,7 @@ func drawQueueOps(t *rapid.T, claims []JobRef, now int64, v4 bool) []Op {
 	}
 	push := Op{Act: Schedule, Key: key, To: Text(rapid.SampledFrom([]string{"1", "2"}).Draw(t, "priority")), Value: "v", TTL: int64(d) / 4}
 	choices := [][]Op{
-		{push}, {ClaimOp("w", d+time.Second, 2)}, {ClaimOp("w", d+time.Second, 0)}, {CompleteOp(claim)}, {RenewOp(claim, d+time.Second)},
+		{push}, {ClaimOp("w", d+time.Second, 2)}, {ClaimOp("w", d+time.Second, 0)}, {CompleteOp(claim)}, {ExtendOp(claim, d+time.Second)},
 		{ReleaseOp(claim, d)}, {ReleaseUntriedOp(claim, d)}, {{Act: Delete, Key: key}}, {{Act: Retry, Key: key}},
 		{{Act: SetPriority, Key: key, To: push.To}}, {{Act: PopMin}},
 	}

@@ -17,8 +17,8 @@ import (
 //	list actions      index                     second index of a Swap
 //	Push              1: import as a failed job
 //	Claim             attempt limit
-//	Complete, Detach                            claim token
-//	Extend            not zero: a renewal       claim token
+//	Complete, Extend                            claim token
+//	Detach                                      claim token
 //	Release           not zero: not an attempt  claim token
 //	Fail              not zero: permanent       claim token
 //	Enqueue           not zero: unique          window in nanoseconds
@@ -85,13 +85,6 @@ func ReleaseUntriedOp(j JobRef, delay time.Duration) Op {
 	return op
 }
 
-// RenewOp is like ExtendOp, but also extends a superseded claim. The worker must settle the job when it has stopped.
-func RenewOp(j JobRef, lease time.Duration) Op {
-	op := ExtendOp(j, lease)
-	op.At = 1
-	return op
-}
-
 // DetachOp is like ExtendOp, and also stores the [Job.Proof].
 func DetachOp(j JobRef, lease time.Duration, proof string) Op {
 	return Op{Act: Detach, Key: Text(j.Key), With: j.Token, TTL: int64(lease), Value: Text(proof)}
@@ -126,9 +119,6 @@ func FailedJobsOp(act Action, failedBy int64) Op { return Op{Act: act, With: uin
 // TickOp returns an operation that records a tick of a periodic schedule, given in Unix nanoseconds. Its whole command
 // fails with [CheckFailed] unless the schedule is registered and the tick is due and later than its last tick.
 func TickOp(name string, tick int64) Op { return Op{Act: Tick, Key: Text(name), With: uint64(tick)} }
-
-// IsRenewal reports whether an Extend was created by RenewOp.
-func (o *Op) IsRenewal() bool { return o.At != 0 }
 
 // ClaimToken returns the token of an operation on a claimed job.
 func (o *Op) ClaimToken() uint64 { return o.With }
@@ -172,7 +162,6 @@ func (o *operation) priority() string    { return o.to }
 func (o *operation) worker() string      { return o.to }
 func (o *operation) maxAttempts() uint64 { return o.at }
 func (o *operation) claim() JobRef       { return JobRef{o.key, o.with} }
-func (o *operation) renewal() bool       { return o.at != 0 }
 func (o *operation) permanent() bool     { return o.at != 0 }
 func (o *operation) unique() bool        { return o.at != 0 }
 func (o *operation) uniqueFor() int64    { return int64(min(o.with, math.MaxInt64)) }

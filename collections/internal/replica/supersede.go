@@ -67,7 +67,7 @@ func (q *Queue) freshJob(r *Replica, key string, due int64) Job {
 	return Job{Since: max(r.applied.Time, 0)}
 }
 
-// applySupersededOp executes a worker's operation if its claim is superseded. A renewal keeps the claim, and settling
+// applySupersededOp executes a worker's operation if its claim is superseded. An Extend keeps the claim, and settling
 // the job ends it. The result's OK stays false, because the worker has lost the job.
 func (q *Queue) applySupersededOp(r *Replica, op *operation, a *Result) {
 	if q.ClaimState(op.claim()) != ClaimSuperseded {
@@ -77,7 +77,7 @@ func (q *Queue) applySupersededOp(r *Replica, op *operation, a *Result) {
 	e, _ := claims.get(op.key)
 	switch op.act {
 	case Extend, Detach:
-		if a.Problem = Superseded; op.act == Detach || !op.renewal() {
+		if a.Problem = Superseded; op.act == Detach {
 			return
 		}
 		claims.set(op.key, e.value, r.deadline(op.ttl))
