@@ -11,7 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 )
 
-// checkMalformed checks that Decode rejects the hex input raw with an error that contains why.
+// checkMalformed checks that Decode rejects the hex input raw with an error that contains wantErr.
 func checkMalformed[T any](t *testing.T, raw, wantErr string, opts ...codec.Option) {
 	t.Helper()
 	src, err := hex.DecodeString(raw)
@@ -85,7 +85,7 @@ func TestMalformed(t *testing.T) {
 	checkMalformed[shape](t, "01000000", short, codec.WithUnion(shapeBuilder()...))
 }
 
-// checkUnencodable checks that Append rejects v with an error that contains why, and leaves the buffer unchanged.
+// checkUnencodable checks that Append rejects v with an error that contains wantErr, and leaves the buffer unchanged.
 func checkUnencodable[T any](t *testing.T, v T, wantErr string, opts ...codec.Option) {
 	t.Helper()
 	c := codec.Must(codec.For[T](opts...))

@@ -99,7 +99,7 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 		cmd := l.command(grant)
 		cmd.Turn = call.turn
 		sentAt, _ := l.clock.Read()
-		switch a, _, err := l.apply(ctx, cmd); {
+		switch res, _, err := l.apply(ctx, cmd); {
 		case err != nil:
 			// If the lock was granted and only the response was lost, that grant expires after the initial lease. The caller
 			// keeps its turn, so it is next.
@@ -110,11 +110,11 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 				l.abandonTurn(call)
 			}
 			return nil, withContextCause(ctx, err)
-		case a.Token != 0:
+		case res.Token != 0:
 			if now, _ := l.clock.Read(); now < leaseDeadline(sentAt, ttl) || ttl == l.ttl {
-				return l.startLease(key, a.Token, sentAt, ttl)
+				return l.startLease(key, res.Token, sentAt, ttl)
 			}
-			_ = l.releaseToken(ctx, key, a.Token) // the response arrived too late
+			_ = l.releaseToken(ctx, key, res.Token) // the response arrived too late
 			ttl = min(2*ttl, l.ttl)
 			continue
 		case !wait:
@@ -180,9 +180,9 @@ func (l *lock) abandonAll(ctx context.Context, calls map[queuedTurn]bool) {
 	for _, key := range keysOfTurns(calls) {
 		wg.Go(func() {
 			// The group applies a node's commands in order, so the callers' commands are applied before this command or never.
-			a, _, err := l.apply(ctx, replica.LeaveCommand(replica.NewTurn(0, l.turns.handle), key))
-			if err == nil && a.Token != 0 && calls[queuedTurn{a.Turn, key}] {
-				_ = l.releaseToken(ctx, key, a.Token)
+			res, _, err := l.apply(ctx, replica.LeaveCommand(replica.NewTurn(0, l.turns.handle), key))
+			if err == nil && res.Token != 0 && calls[queuedTurn{res.Turn, key}] {
+				_ = l.releaseToken(ctx, key, res.Token)
 			}
 		})
 	}
@@ -202,8 +202,8 @@ func (l *lock) releaseToken(ctx context.Context, key replica.Text, token uint64)
 func (l *lock) applyIfRow(ctx context.Context, digest uint64, row replica.Text, op replica.Op) error {
 	cmd := replica.NewCommand(digest, op)
 	cmd.If = []replica.Check{{Key: op.Key, Value: &row}}
-	a, _, err := l.apply(ctx, cmd)
-	if err == nil && a.Problem != replica.None {
+	res, _, err := l.apply(ctx, cmd)
+	if err == nil && res.Problem != replica.None {
 		err = fmt.Errorf("collections: lock %q: %w", l.name, ErrLost)
 	}
 	return err

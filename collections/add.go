@@ -43,13 +43,13 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (had boo
 		return false, 0, err
 	}
 	if cmd := c.command(op); c.group.Takes(cmd) {
-		a, version, err := c.apply(ctx, cmd)
+		res, version, err := c.apply(ctx, cmd)
 		if err == nil {
-			err = c.sumError(a.Problem)
+			err = c.sumError(res.Problem)
 		}
 		if !errors.Is(err, groups.ErrNotKnownYet) {
-			c.decodeResult(a, value)
-			return a.OK, version, err
+			c.decodeResult(res, value)
+			return res.OK, version, err
 		}
 	}
 	own, sum := c.types.pin().row.Value, ""

@@ -27,10 +27,10 @@ func TestAdd(t *testing.T) {
 				for i := range 3 { // WaitForUpgrade must not keep Add from working
 					ms = append(ms, mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(i), "m", collections.WithGroup(groups.WaitForUpgrade()))))
 				}
-				var work sync.WaitGroup
+				var wg sync.WaitGroup
 				for _, m := range ms {
 					for range 5 {
-						work.Go(func() {
+						wg.Go(func() {
 							for range 10 {
 								if _, err := m.Add(t.Context(), 1, 2); err != nil {
 									t.Error(err)
@@ -39,7 +39,7 @@ func TestAdd(t *testing.T) {
 						})
 					}
 				}
-				work.Wait()
+				wg.Wait()
 				if o, err := ms[0].Add(t.Context(), 1, -100); err != nil || o.Value != 200 || !o.OK {
 					t.Errorf("%+v, %v", o, err)
 				}

@@ -116,16 +116,16 @@ func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *result, 
 			sum.Added++ // counted like a row that evicts itself
 			continue
 		}
-		a, _, err := c.apply(ctx, c.command(appendPush(nil, op)...))
+		res, _, err := c.apply(ctx, c.command(appendPush(nil, op)...))
 		if err != nil {
 			return new(result), false, err
 		}
-		if a.Problem == replica.QueueFull {
+		if res.Problem == replica.QueueFull {
 			sum.Evicted, full = true, true
 			continue
 		}
-		a.Added, a.Evicted = a.Added+sum.Added, a.Evicted || sum.Evicted
-		sum = a
+		res.Added, res.Evicted = res.Added+sum.Added, res.Evicted || sum.Evicted
+		sum = res
 	}
 	return sum, full, nil
 }

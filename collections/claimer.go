@@ -47,14 +47,14 @@ type claimer struct {
 }
 
 func newClaimer(net *mosaik.Network, c *collection) *claimer {
-	t := &claimer{
+	cl := &claimer{
 		c: c, worker: net.Discovery().Describe(net.ID()), clock: monotime.New(0),
 		held: make(map[uint64]replica.JobRef), handlers: make(map[*job]func()),
 		logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
 	}
-	t.claimCtx, t.stop = context.WithCancel(c.lifetime)
-	t.unregister = c.service.onShutdown(t.shutdown)
-	return t
+	cl.claimCtx, cl.stop = context.WithCancel(c.lifetime)
+	cl.unregister = c.service.onShutdown(cl.shutdown)
+	return cl
 }
 
 // claimRequest is a waiting call of Take.
@@ -427,11 +427,11 @@ func (c *claimer) settle(ctx context.Context, ops []replica.Op) *future {
 // send executes a command whose first operation refers to a job of this handle. It fails with [ErrLost] if another
 // worker holds the job, or if the job was replaced or removed.
 func (c *claimer) send(ctx context.Context, ops ...replica.Op) error {
-	a, _, err := c.c.apply(ctx, c.c.command(ops...))
+	res, _, err := c.c.apply(ctx, c.c.command(ops...))
 	if err != nil {
 		return err
 	}
-	err = claimError(a, ops)
+	err = claimError(res, ops)
 	if stillHeld := err == ErrSuperseded || err == errNoRoom || err == nil && ops[0].Act == replica.Extend; !stillHeld {
 		c.untrack(ops[0].ClaimToken())
 	}

@@ -33,11 +33,11 @@ func (q *PriorityQueue[P, K, V]) PurgeFailed(ctx context.Context) (Outcome[int],
 func (c *collection) applyToFailed(ctx context.Context, act replica.Action) (Outcome[int], error) {
 	total, version, failedBy := 0, c.version(), int64(math.MaxInt64)
 	for {
-		a, v, err := c.apply(ctx, replica.NewCommand(0, replica.FailedJobsOp(act, failedBy)))
+		res, v, err := c.apply(ctx, replica.NewCommand(0, replica.FailedJobsOp(act, failedBy)))
 		if err != nil {
 			return countOutcome(total, version), err
 		}
-		if total, version = total+a.Count, v; a.Count < replica.FailedBatchSize {
+		if total, version = total+res.Count, v; res.Count < replica.FailedBatchSize {
 			return countOutcome(total, version), nil
 		}
 		c.inspect(func(m *stateMachine) { failedBy = min(failedBy, m.data.Applied().Time) })

@@ -79,11 +79,11 @@ func (c *collection) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[in
 	if err != nil || len(ops) == 0 {
 		return countOutcome(0, c.version()), err
 	}
-	a, version, err := c.apply(ctx, c.command(ops...))
-	if err == nil && a.Problem == replica.QueueFull {
+	res, version, err := c.apply(ctx, c.command(ops...))
+	if err == nil && res.Problem == replica.QueueFull {
 		return Outcome[int]{}, c.reject(errNoRoom)
 	}
-	return countOutcome(a.Count, version), err
+	return countOutcome(res.Count, version), err
 }
 
 // errNoRoom is the [ErrQueueFull] of an Enqueue, which also fails if the queue is full of waiting jobs.

@@ -70,9 +70,9 @@ func TestDoneAndEnqueue(t *testing.T) {
 		})
 		mustEnqueue(t, qs[0], numberedJobs(8)...)
 		time.Sleep(100 * time.Millisecond)
-		begin := time.Now()
+		start := time.Now()
 		checkNoError(t, job.DoneAndEnqueue(t.Context(), intSpec{Key: "receipt", Priority: -1, Delay: time.Hour}))
-		if elapsed := time.Since(begin); elapsed > 10*time.Millisecond || qs[1].Has("invoice") || !qs[1].Has("receipt") {
+		if elapsed := time.Since(start); elapsed > 10*time.Millisecond || qs[1].Has("invoice") || !qs[1].Has("receipt") {
 			t.Errorf("after %v the queue has %s", elapsed, jobStates(qs[1]))
 		}
 		stopPool()

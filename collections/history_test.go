@@ -190,17 +190,17 @@ func TestFullListWithOlderMember(t *testing.T) {
 		for i := range 3 {
 			mustWrite[int](t)(v.PushBack(t.Context(), i+1))
 		}
-		var saw []int
+		var observed []int
 		_, err := v.Tx(t.Context(), func(ctx context.Context, tx *collections.Vec[int]) error {
 			if _, err := tx.PushBack(ctx, 4); err != nil {
 				return err
 			}
 			_, err := tx.Set(ctx, 0, 9)
-			saw = vecElements(tx)
+			observed = vecElements(tx)
 			return err
 		})
-		if got := vecElements(v); err != nil || !slices.Equal(got, saw) {
-			t.Errorf("the transaction saw %v, but the list is %v: %v", saw, got, err)
+		if got := vecElements(v); err != nil || !slices.Equal(got, observed) {
+			t.Errorf("the transaction saw %v, but the list is %v: %v", observed, got, err)
 		}
 	})
 }

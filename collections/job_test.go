@@ -76,7 +76,7 @@ func TestJobsAreDoneOnce(t *testing.T) {
 	t.Parallel()
 	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		var mu sync.Mutex
-		did := make(map[string]int)
+		processed := make(map[string]int)
 		var order []int
 		ctx, cancel := context.WithCancel(t.Context())
 		var workers sync.WaitGroup
@@ -90,7 +90,7 @@ func TestJobsAreDoneOnce(t *testing.T) {
 				workers.Go(func() {
 					err := q.Work(ctx, 3*time.Second, func(_ context.Context, job *collections.Job[int, string, int]) error {
 						mu.Lock()
-						did[job.Entry().Key]++
+						processed[job.Entry().Key]++
 						order = append(order, job.Entry().Priority)
 						mu.Unlock()
 						time.Sleep(10 * time.Second) // more than three leases
@@ -110,8 +110,8 @@ func TestJobsAreDoneOnce(t *testing.T) {
 		net.WaitFor("all jobs are done", func() bool { return first.Len() == 0 })
 		cancel()
 		workers.Wait()
-		if len(did) != 36 || slices.Max(slices.Collect(maps.Values(did))) != 1 {
-			t.Errorf("runs per job: %v", did)
+		if len(processed) != 36 || slices.Max(slices.Collect(maps.Values(processed))) != 1 {
+			t.Errorf("runs per job: %v", processed)
 		}
 		if !slices.IsSortedFunc(order, func(a, b int) int { return b - a }) {
 			t.Errorf("priorities ran in the order %v", order)
@@ -150,9 +150,9 @@ func TestShutdownReleasesJobs(t *testing.T) {
 	net.DiscoverAll(t.Context())
 	qs := openAllJobs(t, net)
 	const jobs = 20
-	var work sync.WaitGroup
+	var wg sync.WaitGroup
 	for range 2 * jobs {
-		work.Go(func() {
+		wg.Go(func() {
 			if _, err := qs[0].Take(t.Context(), time.Hour); err != nil && !errors.Is(err, collections.ErrClosed) {
 				t.Error(err)
 			}
@@ -162,7 +162,7 @@ func TestShutdownReleasesJobs(t *testing.T) {
 		mustWrite[int](t)(qs[1].Push(t.Context(), 1, fmt.Sprint(i), i))
 	}
 	net.Close(0)
-	work.Wait()
+	wg.Wait()
 	for range jobs {
 		mustTake(t, qs[2], time.Hour)
 	}

@@ -63,23 +63,23 @@ func (c *collection) claim(ctx context.Context, lease time.Duration) (*job, erro
 	}
 	lease = min(lease, maxLease)
 	for {
-		a, err := c.claimer.claim(ctx, replica.ClaimOp(c.claimer.worker, lease, c.maxAttempts))
+		res, err := c.claimer.claim(ctx, replica.ClaimOp(c.claimer.worker, lease, c.maxAttempts))
 		if err != nil {
 			return nil, err
 		}
 		j := &job{
-			coll: c, row: c.resultRow(&a.result), attempt: a.Count, token: a.Token, lease: lease,
-			extendSem: make(chan struct{}, 1), deadline: leaseDeadline(a.sentAt, lease), shortened: make(chan struct{}),
+			coll: c, row: c.resultRow(&res.result), attempt: res.Count, token: res.Token, lease: lease,
+			extendSem: make(chan struct{}, 1), deadline: leaseDeadline(res.sentAt, lease), shortened: make(chan struct{}),
 		}
 		c.inspect(func(m *stateMachine) {
 			if q := m.data.Queue(); q.Managed() && q.ClaimState(j.ref()) == replica.ClaimHeld {
-				j.origin, j.lastError = q.Origin(a.Key), q.Job(a.Key).LastError
+				j.origin, j.lastError = q.Origin(res.Key), q.Job(res.Key).LastError
 			}
 		})
 		if j.ensureLease(ctx) == nil {
 			return j, nil
 		}
-		c.claimer.releaseUntried(a.ref(), 0)
+		c.claimer.releaseUntried(res.ref(), 0)
 	}
 }
 
@@ -104,9 +104,9 @@ const undecodableDelay = 10 * time.Second
 
 // skip releases a job that this program cannot decode. The attempt does not count.
 func (j *job) skip() {
-	t := j.claimer()
-	t.warnUnreadable()
-	t.releaseUntried(j.ref(), undecodableDelay)
+	cl := j.claimer()
+	cl.warnUnreadable()
+	cl.releaseUntried(j.ref(), undecodableDelay)
 }
 
 func (j *job) claimer() *claimer { return j.coll.(*collection).claimer }
@@ -242,8 +242,8 @@ func (j *job) settle(ctx context.Context, ops ...replica.Op) error {
 // settleInTxn settles a job as part of a transaction.
 func (c *collection) settleInTxn(t *txn, j *job, ops []replica.Op) error {
 	cmd := c.command(ops...)
-	a, err := t.apply(&cmd, c.now())
-	if cause := claimError(&a, ops); err == nil && cause != nil {
+	res, err := t.apply(&cmd, c.now())
+	if cause := claimError(&res, ops); err == nil && cause != nil {
 		t.fail(cause)
 		err = notApplied(cause)
 	}

@@ -138,9 +138,9 @@ func TestCrashedWaiterIsSkippedWhileOtherKeysAreBusy(t *testing.T) {
 			}
 		})
 		mustRelease(t, held)
-		begin := time.Now()
-		if mustAcquireKey(t, locks[1], "a"); time.Since(begin) > 1500*time.Millisecond {
-			t.Errorf("the crashed waiter blocked the key for %v", time.Since(begin))
+		start := time.Now()
+		if mustAcquireKey(t, locks[1], "a"); time.Since(start) > 1500*time.Millisecond {
+			t.Errorf("the crashed waiter blocked the key for %v", time.Since(start))
 		}
 	})
 }
@@ -180,9 +180,9 @@ func TestKeyedLockExcludesUnderContention(t *testing.T) {
 				}
 			})
 		}
-		begin := time.Now()
-		if wg.Wait(); grants < 84 || time.Since(begin) > 2*time.Second { // an abandoned grant would block its key for 2.5 s
-			t.Errorf("%d grants in %v", grants, time.Since(begin))
+		start := time.Now()
+		if wg.Wait(); grants < 84 || time.Since(start) > 2*time.Second { // an abandoned grant would block its key for 2.5 s
+			t.Errorf("%d grants in %v", grants, time.Since(start))
 		}
 	})
 }

@@ -55,14 +55,14 @@ func initialLease(ttl time.Duration) time.Duration { return max(ttl/4, min(ttl, 
 // startLease starts renewing a lease that was granted for ttl. sentAt is the clock reading before the request was sent.
 func (l *lock) startLease(key replica.Text, token uint64, sentAt, ttl time.Duration) (*Lease, error) {
 	ctx, stop := context.WithCancel(l.lifetime)
-	e := &Lease{
+	lease := &Lease{
 		lock: l, key: key, token: token, stop: stop, done: make(chan struct{}), stopped: make(chan struct{}),
 		deadline: leaseDeadline(sentAt, ttl),
 	}
 	l.leaseMu.Lock()
-	closed := l.acquireCtx.Err() != nil || !l.background(func() { e.keepAlive(ctx, min(l.ttl/3, firstRenewalDelay)) })
+	closed := l.acquireCtx.Err() != nil || !l.background(func() { lease.keepAlive(ctx, min(l.ttl/3, firstRenewalDelay)) })
 	if !closed {
-		l.leases[e] = struct{}{}
+		l.leases[lease] = struct{}{}
 		l.instance.metrics.held.Add(1)
 	}
 	l.leaseMu.Unlock()
@@ -70,7 +70,7 @@ func (l *lock) startLease(key replica.Text, token uint64, sentAt, ttl time.Durat
 		stop()
 		return nil, notApplied(ErrClosed)
 	}
-	return e, nil
+	return lease, nil
 }
 
 // The group measures a lease from the time it applies the grant or renewal. The holder measures it from the earlier
@@ -148,11 +148,11 @@ func (ls *Lease) finish() {
 	}
 }
 
-func (l *lock) removeLease(e *Lease) {
+func (l *lock) removeLease(lease *Lease) {
 	l.leaseMu.Lock()
 	defer l.leaseMu.Unlock()
-	if _, held := l.leases[e]; held {
-		delete(l.leases, e)
+	if _, held := l.leases[lease]; held {
+		delete(l.leases, lease)
 		l.instance.metrics.held.Add(-1)
 	}
 }

@@ -53,7 +53,7 @@ func startLeaseKeeper(j *job, cancelHandler context.CancelCauseFunc) *leaseKeepe
 
 // stop stops the keeper and returns the state of the claim, as far as the keeper knows it.
 func (k *leaseKeeper) stop() replica.ClaimState {
-	gone := k.ctx.Err() != nil
+	stopped := k.ctx.Err() != nil
 	k.job.claimer().cancelOnClose(k.job, nil)
 	k.cancel()
 	if k.start.Stop() {
@@ -63,7 +63,7 @@ func (k *leaseKeeper) stop() replica.ClaimState {
 	switch {
 	case k.superseded.Load():
 		return replica.ClaimSuperseded
-	case gone:
+	case stopped:
 		return replica.ClaimGone
 	default:
 		return replica.ClaimHeld

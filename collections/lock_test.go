@@ -63,9 +63,9 @@ func TestLockIsFIFO(t *testing.T) {
 		first := mustAcquire(t, locks[0])
 		const callers = 30
 		var order []int // only the holder appends
-		var work sync.WaitGroup
+		var wg sync.WaitGroup
 		for i := range callers {
-			work.Go(func() {
+			wg.Go(func() {
 				lease := mustAcquire(t, locks[i%3])
 				order = append(order, i)
 				mustRelease(t, lease)
@@ -74,7 +74,7 @@ func TestLockIsFIFO(t *testing.T) {
 		}
 		before := locks[0].Version()
 		mustRelease(t, first)
-		work.Wait()
+		wg.Wait()
 		if !slices.IsSorted(order) || len(order) != callers {
 			t.Errorf("the order is %v", order)
 		}
@@ -90,16 +90,16 @@ func TestLockIsFair(t *testing.T) {
 	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		locks := openLocks(t, net)
 		done := make([]int, 3)
-		var work sync.WaitGroup
+		var wg sync.WaitGroup
 		end := time.Now().Add(2 * time.Second)
 		for i, l := range locks {
-			work.Go(func() {
+			wg.Go(func() {
 				for ; time.Now().Before(end); done[i]++ {
 					mustRelease(t, mustAcquire(t, l))
 				}
 			})
 		}
-		work.Wait()
+		wg.Wait()
 		if slices.Max(done) > slices.Min(done)+2 || slices.Min(done) < 50 {
 			t.Errorf("the nodes had the lock %v times", done)
 		}
@@ -290,10 +290,10 @@ func TestLockWithOlderMember(t *testing.T) {
 		joinAsV2(t, net.Node(2), "lock", replica.KindTable, "l")
 		locks := []*collections.Lock{openLock(t, net.Node(0), collections.WithGroup(groups.WaitForUpgrade())), openLock(t, net.Node(1))}
 		locks[0].RaiseToken(1 << 62)
-		var work sync.WaitGroup
+		var wg sync.WaitGroup
 		holders, taken := 0, 0
 		for i := range 20 {
-			work.Go(func() {
+			wg.Go(func() {
 				lease := mustAcquire(t, locks[i%2])
 				holders++
 				taken++
@@ -305,7 +305,7 @@ func TestLockWithOlderMember(t *testing.T) {
 				mustRelease(t, lease)
 			})
 		}
-		work.Wait()
+		wg.Wait()
 		if taken != 20 {
 			t.Errorf("%d of 20 callers had the lock", taken)
 		}

@@ -22,12 +22,12 @@ func (c *collection) checkMemberVersions(ctx context.Context, version uint8) err
 	var unreachable error
 	for _, m := range c.group.Members() {
 		ctx, cancel := context.WithTimeout(ctx, versionTimeout)
-		spoken, err := c.instance.node.VersionOf(ctx, m.Peer)
+		peerVersion, err := c.instance.node.VersionOf(ctx, m.Peer)
 		cancel()
 		switch name := c.instance.describe(m.Peer); {
 		case err != nil:
 			unreachable = fmt.Errorf("member %s %w", name, errMemberUnreachable)
-		case spoken < version:
+		case peerVersion < version:
 			return fmt.Errorf("member %s runs an earlier release", name)
 		}
 	}

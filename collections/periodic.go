@@ -124,8 +124,8 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		}
-		a, _, err := c.apply(ctx, c.command(ops...))
-		if a.Problem == replica.QueueFull {
+		res, _, err := c.apply(ctx, c.command(ops...))
+		if res.Problem == replica.QueueFull {
 			err = errNoRoom
 		}
 		switch {
@@ -137,7 +137,7 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 			return pollInterval, nil
 		case err != nil:
 			return 0, err
-		case a.Problem != replica.None: // another process was faster, or the tick is not yet due
+		case res.Problem != replica.None: // another process was faster, or the tick is not yet due
 			return tickRetryDelay, nil
 		case i == 0 && skipped:
 			c.claimer.logger.Warn("skipped missed ticks of a periodic job", "schedule", s.Name, "after", last, "before", tick)

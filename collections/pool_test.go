@@ -178,9 +178,9 @@ func TestPoolDrains(t *testing.T) {
 			})
 		<-started
 		<-started
-		begin := time.Now()
+		start := time.Now()
 		stop()
-		if elapsed := time.Since(begin); elapsed < 10*time.Second || elapsed > 11*time.Second {
+		if elapsed := time.Since(start); elapsed < 10*time.Second || elapsed > 11*time.Second {
 			t.Errorf("the pool stopped after %v", elapsed)
 		}
 		if quick, slow := <-results, <-results; quick != nil || slow != collections.ErrPoolStopped || len(started) > 0 {
@@ -221,7 +221,7 @@ func TestSnoozeAndPermanentErrors(t *testing.T) {
 			withJobs(t, 1, func(t *testing.T, net *testnet.Sim, qs []*jobQueue) {
 				mustWrite[int](t)(qs[0].Push(t.Context(), 0, "a", 0))
 				var calls atomic.Int32
-				begin := time.Now()
+				start := time.Now()
 				startGoroutine(t, func(ctx context.Context) {
 					run(ctx, qs[0], func(context.Context, *intJob) error {
 						if calls.Add(1) <= 5 {
@@ -232,8 +232,8 @@ func TestSnoozeAndPermanentErrors(t *testing.T) {
 				})
 				net.WaitFor("the dead letter", func() bool { return qs[0].Status().Jobs.Failed == 1 })
 				checkJobs(t, qs[0], "a failed 1")
-				if s := qs[0].Status().Jobs; calls.Load() != 6 || time.Since(begin) < 5*time.Second || s.FailedAttempts != 1 || s.LastError != "charge: card expired" {
-					t.Errorf("%d calls in %v: %+v", calls.Load(), time.Since(begin), s)
+				if s := qs[0].Status().Jobs; calls.Load() != 6 || time.Since(start) < 5*time.Second || s.FailedAttempts != 1 || s.LastError != "charge: card expired" {
+					t.Errorf("%d calls in %v: %+v", calls.Load(), time.Since(start), s)
 				}
 			}, collections.MaxAttempts(3))
 		})
@@ -301,11 +301,11 @@ func TestReplacementWaitsForTheOldHandler(t *testing.T) {
 				}
 				<-events
 				time.Sleep(600 * time.Millisecond) // shortly after a renewal
-				begin := time.Now()
+				start := time.Now()
 				replace(t, qs[0])
 				var got []string
 				for range 3 {
-					got = append(got, fmt.Sprint(<-events, " after ", time.Since(begin).Truncate(200*time.Millisecond)))
+					got = append(got, fmt.Sprint(<-events, " after ", time.Since(start).Truncate(200*time.Millisecond)))
 				}
 				if want := []string{collections.ErrLost.Error() + " after 0s", "return after 5s", "start 2 after 5s"}; !slices.Equal(got, want) {
 					t.Errorf("got %q, want %q", got, want)
@@ -320,11 +320,11 @@ func TestReplacementStartsWhenTheLeaseOfACrashedWorkerExpires(t *testing.T) {
 	withJobs(t, 2, func(t *testing.T, net *testnet.Sim, qs []*jobQueue) {
 		mustEnqueue(t, qs[0], intSpec{Key: "a", Value: 1})
 		mustTake(t, qs[1], 5*time.Second)
-		begin := time.Now()
+		start := time.Now()
 		net.Kill(1)
 		mustEnqueue(t, qs[0], intSpec{Key: "a", Value: 2})
-		if job := mustTake(t, qs[0], time.Second); job.Entry().Value != 2 || job.Attempt() != 1 || time.Since(begin).Round(time.Second) != 5*time.Second {
-			t.Errorf("took %v in attempt %d after %v", job.Entry(), job.Attempt(), time.Since(begin))
+		if job := mustTake(t, qs[0], time.Second); job.Entry().Value != 2 || job.Attempt() != 1 || time.Since(start).Round(time.Second) != 5*time.Second {
+			t.Errorf("took %v in attempt %d after %v", job.Entry(), job.Attempt(), time.Since(start))
 		}
 	})
 }
@@ -342,9 +342,9 @@ func TestWorkCancelsARemovedJobPromptly(t *testing.T) {
 		})
 		time.Sleep(time.Second)
 		mustWrite[int](t)(qs[0].Remove(t.Context(), "a"))
-		begin := time.Now()
-		if err := <-canceled; err != collections.ErrLost || time.Since(begin) > 100*time.Millisecond {
-			t.Errorf("the handler was canceled after %v with %v", time.Since(begin), err)
+		start := time.Now()
+		if err := <-canceled; err != collections.ErrLost || time.Since(start) > 100*time.Millisecond {
+			t.Errorf("the handler was canceled after %v with %v", time.Since(start), err)
 		}
 		if qs[0].Status().Jobs.Managed {
 			t.Error("Work made the queue managed")

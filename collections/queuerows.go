@@ -100,11 +100,11 @@ func (c *collection) jobs(onlyFailed bool, yield func(*row, *replica.JobRow) boo
 
 // pop implements core.
 func (c *collection) pop(ctx context.Context, act replica.Action) (*row, Version, error) {
-	a, version, err := c.apply(ctx, c.command(replica.Op{Act: act}))
-	if err != nil || !a.OK {
+	res, version, err := c.apply(ctx, c.command(replica.Op{Act: act}))
+	if err != nil || !res.OK {
 		return nil, version, err
 	}
-	return c.resultRow(a), version, nil
+	return c.resultRow(res), version, nil
 }
 
 // resultRow returns the queue row in the result of a pop or a claim.
@@ -133,6 +133,6 @@ func (c *collection) removeRange(ctx context.Context, from, to any, exclusive bo
 			op.To += "\x00"
 		}
 	}
-	a, version, err := c.apply(ctx, c.command(op))
-	return countOutcome(a.Count, version), err
+	res, version, err := c.apply(ctx, c.command(op))
+	return countOutcome(res.Count, version), err
 }

@@ -41,7 +41,7 @@ func TestRolloutKeepsNewField(t *testing.T) {
 			mustWrite[priceNew](t)(queue.Push(ctx, i, key(i), priceNew{i, "from " + key(i)}))
 			mustWrite[priceNew](t)(list.PushBack(ctx, priceNew{i, "from " + key(i)}))
 		}
-		var work sync.WaitGroup
+		var wg sync.WaitGroup
 		var mu sync.Mutex
 		check := func(err error) {
 			mu.Lock()
@@ -50,7 +50,7 @@ func TestRolloutKeepsNewField(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		work.Go(func() {
+		wg.Go(func() {
 			for i := range rounds {
 				_, err := old.Update(ctx, key(i), func(v priceOld, _ bool) (priceOld, bool) { return priceOld{v.Cents + 1}, true })
 				check(err)
@@ -67,7 +67,7 @@ func TestRolloutKeepsNewField(t *testing.T) {
 				check(err)
 			}
 		})
-		work.Go(func() {
+		wg.Go(func() {
 			for i := range rounds {
 				_, err := oldQueue.SetValue(ctx, key(i), priceOld{100 + i})
 				check(err)
@@ -92,14 +92,14 @@ func TestRolloutKeepsNewField(t *testing.T) {
 			}
 		})
 		for _, m := range maps {
-			work.Go(func() {
+			wg.Go(func() {
 				for i := range 2 * rounds {
 					_, err := m.Update(ctx, key(i), func(v priceNew, _ bool) (priceNew, bool) { return priceNew{v.Cents + 1, v.From}, true })
 					check(err)
 				}
 			})
 		}
-		work.Wait()
+		wg.Wait()
 		if err := maps[1].Strong(ctx); err != nil {
 			t.Fatal(err)
 		}

@@ -93,10 +93,10 @@ func (d queueDriver[P, K, V]) dump() (string, error) {
 			return "", fmt.Errorf("ascending %v, descending %v", up, down)
 		}
 	}
-	least, some := d.Min()
-	most, _ := d.Max()
-	if some != (len(up) > 0) || some && (least != up[0] || most != down[0]) {
-		return "", fmt.Errorf("Min is %v, Max is %v of %v", least, most, up)
+	lowest, some := d.Min()
+	highest, _ := d.Max()
+	if some != (len(up) > 0) || some && (lowest != up[0] || highest != down[0]) {
+		return "", fmt.Errorf("Min is %v, Max is %v of %v", lowest, highest, up)
 	}
 	var out []string
 	for _, e := range up {

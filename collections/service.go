@@ -13,7 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// service holds the state that all collections of a node share.
+// nodeService holds the state that all collections of a node share.
 type nodeService struct {
 	shutdownHooks
 	metrics *metric.Set[instance]

@@ -91,9 +91,9 @@ func (m *stateMachine) Apply(ctx groups.ApplyContext, c replica.Command) *result
 		at.Time = ctx.Time.UnixNano()
 	}
 	m.frozen = nil // lets the garbage collector free replaced rows
-	a := m.data.Apply(at, &c)
-	w := m.newResult(&a)
-	w.Result, w.typ = a, m.data.Schema().Type(a.Value.Type)
+	res := m.data.Apply(at, &c)
+	w := m.newResult(&res)
+	w.Result, w.typ = res, m.data.Schema().Type(res.Value.Type)
 	m.publish()
 	return w
 }
@@ -108,8 +108,8 @@ const (
 
 // newResult returns an empty result. Every member creates a result for every command, although only the proposer uses
 // it, so a busy collection allocates results in batches.
-func (m *stateMachine) newResult(a *replica.Result) *result {
-	if len(a.Value.Data) >= largeResultSize {
+func (m *stateMachine) newResult(res *replica.Result) *result {
+	if len(res.Value.Data) >= largeResultSize {
 		return new(result)
 	}
 	if len(m.results) == 0 {

@@ -265,9 +265,9 @@ func TestSyncSingle(t *testing.T) {
 		t.add(0, 1, 1)
 		t.checkConverged(1, r, t.openOnline(2, true, joinTimeout))
 		if q, ok := t.w.(queueDriver[int, int, int]); ok {
-			least, _ := q.Min()
-			if most, ok := q.Max(); !ok || least != most {
-				t.Errorf("with one entry, Min is %v, Max is %v", least, most)
+			lowest, _ := q.Min()
+			if highest, ok := q.Max(); !ok || lowest != highest {
+				t.Errorf("with one entry, Min is %v, Max is %v", lowest, highest)
 			}
 		}
 	})

@@ -63,9 +63,9 @@ func TestTxWithDeadlines(t *testing.T) {
 		}
 		var mu sync.Mutex
 		applied := 0
-		var work sync.WaitGroup
+		var wg sync.WaitGroup
 		for i := range 12 {
-			work.Go(func() {
+			wg.Go(func() {
 				for range 100 {
 					ctx, cancel := context.WithTimeout(t.Context(), rand.N(100*time.Millisecond)+1)
 					_, err := maps[i%3].Tx(ctx, func(tx *collections.Tx[int, int]) error {
@@ -84,7 +84,7 @@ func TestTxWithDeadlines(t *testing.T) {
 				}
 			})
 		}
-		work.Wait()
+		wg.Wait()
 		if applied < 300 {
 			t.Errorf("only %d of 1200 transactions committed", applied)
 		}

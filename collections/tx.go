@@ -177,13 +177,13 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 			turn = c.newTurn()
 		}
 		cmd.Turn = turn
-		a, version, err := c.apply(ctx, *t.compatible(&cmd))
-		if err == nil && !a.Conflicted() {
+		res, version, err := c.apply(ctx, *t.compatible(&cmd))
+		if err == nil && !res.Conflicted() {
 			for _, f := range t.onCommit {
 				f()
 			}
 		}
-		if err != nil || !a.Conflicted() {
+		if err != nil || !res.Conflicted() {
 			// the command may have entered the wait queue
 			queued = err != nil && (queued || turn != 0 && errors.Is(err, ErrOutcomeUnknown))
 			return version, err

@@ -81,7 +81,7 @@ func transferUnderFaults(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	done, unsure := 0, 0
+	done, unknown := 0, 0
 	for i, m := range maps {
 		if err := m.Strong(t.Context()); err != nil {
 			t.Fatal(err)
@@ -95,14 +95,14 @@ func transferUnderFaults(t *testing.T) {
 			case err == nil:
 				done++
 			case has:
-				unsure++
+				unknown++
 			}
 		}
 		if text := audit(m); text != "" {
 			t.Errorf("node %d: %s", i, text)
 		}
 	}
-	t.Logf("%d transfers: %d committed, %d of them without an acknowledgment", len(results), (done+unsure)/nodes, unsure/nodes)
+	t.Logf("%d transfers: %d committed, %d of them without an acknowledgment", len(results), (done+unknown)/nodes, unknown/nodes)
 	if done < 50*nodes {
 		t.Errorf("only %d transfers were acknowledged", done/nodes)
 	}

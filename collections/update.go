@@ -32,8 +32,8 @@ func (c *collection) modifyRow(ctx context.Context, key replica.Text, change fun
 	}
 	cmd := c.command(s.op)
 	cmd.If = checks
-	a, version, err := c.apply(ctx, cmd)
-	if err == nil && a.Conflicted() {
+	res, version, err := c.apply(ctx, cmd)
+	if err == nil && res.Conflicted() {
 		return c.batchUpdate(ctx, key, change)
 	}
 	if err != nil {

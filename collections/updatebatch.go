@@ -152,8 +152,8 @@ func (c *collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 	}
 	cmd := c.command(ops...)
 	cmd.If, cmd.Turn = checks, turn
-	a, version, err := c.apply(c.batchContext(calls), cmd)
-	if err == nil && a.Conflicted() {
+	res, version, err := c.apply(c.batchContext(calls), cmd)
+	if err == nil && res.Conflicted() {
 		for _, x := range calls {
 			x.sent.Store(false)
 		}

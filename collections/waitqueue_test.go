@@ -62,7 +62,7 @@ func TestWritersTakeTurns(t *testing.T) {
 					net.SetLink(2, 0, testnet.Link{Delay: 5 * time.Millisecond})
 					net.SetLink(2, 1, testnet.Link{Delay: 5 * time.Millisecond})
 					var mu sync.Mutex
-					var work sync.WaitGroup
+					var wg sync.WaitGroup
 					done, worst := make([]int, 3), time.Duration(0)
 					ctx, cancel := context.WithCancel(t.Context())
 					defer cancel()
@@ -73,7 +73,7 @@ func TestWritersTakeTurns(t *testing.T) {
 					}
 					for i, count := range counts {
 						for range callers {
-							work.Go(func() {
+							wg.Go(func() {
 								for ctx.Err() == nil {
 									start := time.Now()
 									if err := count(t.Context()); err != nil {
@@ -90,7 +90,7 @@ func TestWritersTakeTurns(t *testing.T) {
 					}
 					time.Sleep(time.Second)
 					cancel()
-					work.Wait()
+					wg.Wait()
 					if 10*slices.Min(done) < slices.Max(done) || worst > time.Second {
 						t.Errorf("%d callers on each node: increments per node %v, maximum latency %v", callers, done, worst)
 					}
@@ -113,11 +113,11 @@ func TestDeadWaiterDelaysUpdatesBriefly(t *testing.T) {
 				_, c := counters["Map.Update"](t, net.Node(2))
 				net.SetLink(2, 0, testnet.Link{Delay: 20 * time.Millisecond})
 				net.SetLink(2, 1, testnet.Link{Delay: 20 * time.Millisecond})
-				var work sync.WaitGroup
+				var wg sync.WaitGroup
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
 				for _, count := range []func(context.Context) error{a, b} {
-					work.Go(func() {
+					wg.Go(func() {
 						for ctx.Err() == nil {
 							start := time.Now()
 							if err := count(t.Context()); err != nil {
@@ -142,7 +142,7 @@ func TestDeadWaiterDelaysUpdatesBriefly(t *testing.T) {
 						break
 					}
 				}
-				work.Wait()
+				wg.Wait()
 			})
 		})
 	}
@@ -153,9 +153,9 @@ func TestUpdatePanics(t *testing.T) {
 	t.Parallel()
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
 		m, other := intMap(t, net.Node(0), "m"), intMap(t, net.Node(1), "m")
-		var work sync.WaitGroup
+		var wg sync.WaitGroup
 		for i := range 60 {
-			work.Go(func() {
+			wg.Go(func() {
 				defer func() {
 					if v := recover(); v != nil && v != "mine" {
 						panic(v)
@@ -172,7 +172,7 @@ func TestUpdatePanics(t *testing.T) {
 				}
 			})
 		}
-		work.Wait()
+		wg.Wait()
 		if err := m.Strong(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -186,14 +186,14 @@ func TestUpdatePanics(t *testing.T) {
 func TestLargeConcurrentUpdates(t *testing.T) {
 	t.Parallel()
 	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
-		var work sync.WaitGroup
+		var wg sync.WaitGroup
 		var ms []*collections.Map[int, []byte]
 		for i := range 2 {
 			m := mustOpen[*collections.Map[int, []byte]](t)(collections.NewMap[int, []byte](net.Node(i), "m"))
 			ms = append(ms, m)
 		}
 		for i := range 20 {
-			work.Go(func() {
+			wg.Go(func() {
 				if _, err := ms[i%2].Update(t.Context(), 1, func(b []byte, _ bool) ([]byte, bool) {
 					return append(slices.Clone(b), make([]byte, 20<<10)...), true
 				}); err != nil {
@@ -201,7 +201,7 @@ func TestLargeConcurrentUpdates(t *testing.T) {
 				}
 			})
 		}
-		work.Wait()
+		wg.Wait()
 		if err := ms[0].Strong(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -217,16 +217,16 @@ func TestTurnsWithOlderMember(t *testing.T) {
 	withNet(t, 3, func(t *testing.T, net *testnet.Net) {
 		joinAsV2(t, net.Node(2), "map", replica.KindTable, "m")
 		m, other := intMap(t, net.Node(0), "m"), intMap(t, net.Node(1), "m")
-		var work sync.WaitGroup
+		var wg sync.WaitGroup
 		for i := range 40 {
-			work.Go(func() {
+			wg.Go(func() {
 				h := []*collections.Map[int, int]{m, other}[i%2]
 				if _, err := h.Update(t.Context(), 1, func(n int, _ bool) (int, bool) { return n + 1, true }); err != nil {
 					t.Error(err)
 				}
 			})
 		}
-		work.Wait()
+		wg.Wait()
 		if err := m.Strong(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -91,7 +91,7 @@ func TestHandlerIsCanceledBeforeNextAttempt(t *testing.T) {
 			withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
 				qs := serverAndWorkers(t, net)
 				net.SetLink(0, 1, testnet.Link{Delay: c.delay})
-				begun := make(chan context.Context, 1)
+				started := make(chan context.Context, 1)
 				startGoroutine(t, func(ctx context.Context) {
 					_ = qs[1].Work(ctx, c.lease, func(ctx context.Context, job *intJob) error {
 						if c.extend != 0 {
@@ -101,12 +101,12 @@ func TestHandlerIsCanceledBeforeNextAttempt(t *testing.T) {
 							t.Error("the handler starts with a canceled context")
 						}
 						net.Isolate(1)
-						begun <- ctx
+						started <- ctx
 						<-ctx.Done()
 						return ctx.Err()
 					})
 				})
-				handler := <-begun
+				handler := <-started
 				mustTake(t, qs[0], time.Minute)
 				if cause := context.Cause(handler); !errors.Is(cause, collections.ErrLost) {
 					t.Errorf("another worker has the job, and the first handler's context has the cause %v", cause)

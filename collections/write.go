@@ -79,9 +79,9 @@ func (c *collection) write(ctx context.Context, r request, value any) (ok bool, 
 	if op.Act == replica.Add {
 		return c.add(ctx, op, value)
 	}
-	a, version, err := c.apply(ctx, c.command(op))
-	c.decodeResult(a, value)
-	return a.OK, version, err
+	res, version, err := c.apply(ctx, c.command(op))
+	c.decodeResult(res, value)
+	return res.OK, version, err
 }
 
 // decodeResult decodes the value of a result into v, unless v is nil. It leaves the zero value if the result has no
@@ -112,14 +112,14 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 	cmd := c.command(op)
 	cmd.If = []replica.Check{check}
 	for {
-		a, version, err := c.apply(ctx, cmd)
+		res, version, err := c.apply(ctx, cmd)
 		switch {
 		case err != nil:
 			return false, 0, err
-		case a.Problem == replica.None:
+		case res.Problem == replica.None:
 			return true, version, nil
-		case !c.adjustExpected(a, check.Value):
-			c.decodeResult(a, value)
+		case !c.adjustExpected(res, check.Value):
+			c.decodeResult(res, value)
 			return false, version, nil
 		}
 	}
@@ -155,8 +155,8 @@ func (c *collection) count(ctx context.Context, r request) (Outcome[int], error)
 	if err != nil {
 		return Outcome[int]{}, err
 	}
-	a, version, err := c.apply(ctx, c.command(op))
-	return countOutcome(a.Count, version), err
+	res, version, err := c.apply(ctx, c.command(op))
+	return countOutcome(res.Count, version), err
 }
 
 func countOutcome(n int, version Version) Outcome[int] {

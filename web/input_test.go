@@ -153,14 +153,14 @@ func TestStalledSubscriberIsDisconnected(t *testing.T) {
 	if line, err := bufio.NewReaderSize(conn, 16).ReadString('\n'); err != nil || !strings.Contains(line, "200") {
 		t.Fatalf("got %q, %v", line, err)
 	}
-	l := c.follow("", "maps/m")
-	l.expect("reset", "ready")
+	sub := c.follow("", "maps/m")
+	sub.expect("reset", "ready")
 	value := strings.Repeat("x", 500_000)
 	for i := range 1000 {
 		if _, err := m.Put(t.Context(), "k", value); err != nil {
 			t.Fatal(err)
 		}
-		l.expect(`"kind":"put","key":"k"`)
+		sub.expect(`"kind":"put","key":"k"`)
 		if h.subscribers.Load() == 1 {
 			return
 		}

@@ -262,14 +262,14 @@ func TestNodeCloseReleasesClaims(t *testing.T) {
 	c := serve(t, gateway)
 	c.want(200, `"token":`, "POST", "api/locks/nightly/acquire?lease=1h", "")
 	c.want(200, `"key":"a"`, "POST", "api/queues/mails/take?lease=1h&wait=10s", "")
-	l := c.follow("", "queues/mails", "status")
-	l.expect("reset")
+	sub := c.follow("", "queues/mails", "status")
+	sub.expect("reset")
 	if err := gateway.Close(); err != nil {
 		t.Error(err)
 	}
-	for l.lines.Scan() { // Read until the stream closes.
+	for sub.lines.Scan() { // Read until the stream closes.
 	}
-	if err := l.lines.Err(); err != nil {
+	if err := sub.lines.Err(); err != nil {
 		t.Errorf("the event stream failed: %v", err)
 	}
 	c.want(503, `"code":"unavailable"`, "GET", "api/maps", "")

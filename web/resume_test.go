@@ -126,21 +126,21 @@ func TestDisconnectDuringReset(t *testing.T) {
 			"of=maps/m&changes": maps.Collect(m.All()),
 			"of=maps/m/1":       {"1": 1},
 		} {
-			l := subscribe(t, fresh, query, first.id)
-			reset := l.readUntil(`"ready"`)
-			l.stop()
+			sub := subscribe(t, fresh, query, first.id)
+			reset := sub.readUntil(`"ready"`)
+			sub.stop()
 			if reset[0].Kind != "reset" {
 				t.Fatalf("%s: got %v, want a reset", query, reset)
 			}
 			for n := 1; n < len(reset); n++ {
-				l := subscribe(t, old, query, reset[n-1].id)
-				if text := l.next(); !strings.Contains(text, `"reset"`) {
+				sub := subscribe(t, old, query, reset[n-1].id)
+				if text := sub.next(); !strings.Contains(text, `"reset"`) {
 					t.Fatalf("%s: disconnected after %v, continues with %s", query, reset[:n], text)
 				}
-				if got, _ := copyOf(l.readUntil(`"ready"`)); !maps.Equal(got, want) {
+				if got, _ := copyOf(sub.readUntil(`"ready"`)); !maps.Equal(got, want) {
 					t.Errorf("%s: got %v, want %v", query, got, want)
 				}
-				l.stop()
+				sub.stop()
 			}
 		}
 	})
@@ -193,10 +193,10 @@ func TestFunctionHeartbeats(t *testing.T) {
 			"text/event-stream": ": still here||data: 1||: still here||: still here||event: error|data: " + problem + "|",
 			"*/*":               "1|" + problem,
 		} {
-			l := eventStream(t, Handler(gateway), localRequest("POST", "/api/functions/slow", "0", "Accept", accept))
+			sub := eventStream(t, Handler(gateway), localRequest("POST", "/api/functions/slow", "0", "Accept", accept))
 			var lines []string
-			for l.lines.Scan() {
-				lines = append(lines, l.lines.Text())
+			for sub.lines.Scan() {
+				lines = append(lines, sub.lines.Text())
 			}
 			if got := strings.Join(lines, "|"); got != want {
 				t.Errorf("%s: got %s, want %s", accept, got, want)

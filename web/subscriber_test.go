@@ -194,18 +194,18 @@ func TestIdleSubscriberStaysConnected(t *testing.T) {
 		}
 		t.Cleanup(server.Close)
 		c := &client{t, server.URL + "/", server.Client()}
-		l := c.follow("", "maps/m/n")
-		l.expect("reset", "ready")
+		sub := c.follow("", "maps/m/n")
+		sub.expect("reset", "ready")
 		time.Sleep(500 * time.Millisecond) // longer than every timeout
 		if _, err := m.Add(t.Context(), "n", 1); err != nil {
 			t.Fatal(err)
 		}
-		l.expect(`"kind":"put"`)
+		sub.expect(`"kind":"put"`)
 		if _, err := m.Delete(t.Context(), "n"); err != nil {
 			t.Fatal(err)
 		}
-		l.expect(`"kind":"deleted"`)
-		l.stop()
+		sub.expect(`"kind":"deleted"`)
+		sub.stop()
 	}
 }
 
@@ -216,8 +216,8 @@ func TestStreams(t *testing.T) {
 	orders := must[*streams.Consumer[price]](t)(streams.Consume[price](program, streams.Named("orders")))
 	c := serve(t, gateway)
 	wrong := c.follow("", "streams/price")
-	l := c.follow("", "streams/prices")
-	l.expect(`{"of":"streams/prices","kind":"ready"}`)
+	sub := c.follow("", "streams/prices")
+	sub.expect(`{"of":"streams/prices","kind":"ready"}`)
 	send := func(n int) {
 		t.Helper()
 		if err := prices.Send(t.Context(), price{n, "EUR"}); err != nil {
@@ -227,7 +227,7 @@ func TestStreams(t *testing.T) {
 	item := func(want string) {
 		t.Helper()
 		for {
-			if text := l.next(); !strings.Contains(text, "line") {
+			if text := sub.next(); !strings.Contains(text, "line") {
 				if !strings.Contains(text, want) {
 					t.Fatalf("got %s, want %s", text, want)
 				}
@@ -237,13 +237,13 @@ func TestStreams(t *testing.T) {
 	}
 	send(1)
 	item(`"kind":"item","value":{"Amount":1,"Currency":"EUR"},"from":"`)
-	l.stop()
+	sub.stop()
 	send(2)
-	l = c.follow(l.id, "streams/prices")
+	sub = c.follow(sub.id, "streams/prices")
 	item(`"Amount":2,`)
-	l.stop()
-	l = c.follow("abcdefgh.5", "streams/prices") // an event ID from another server
-	l.expect(`"kind":"gap","why":"`, `"kind":"ready"`)
+	sub.stop()
+	sub = c.follow("abcdefgh.5", "streams/prices") // an event ID from another server
+	sub.expect(`"kind":"gap","why":"`, `"kind":"ready"`)
 
 	c.want(200, `"ok":true`, "POST", "api/streams/orders", `{"Amount":7,"Currency":"EUR"}`)
 	if got, err := orders.Recv(t.Context()); err != nil || got.Amount != 7 {

@@ -171,7 +171,7 @@ func (w *collectionWatch) setOffline(reason string) {
 	w.eachFeed(func(_ collections.JSON, f *feed) { f.publish(offlineEvent(reason)) })
 }
 
-// offlineEvent returns an offline event with the reason why, or an online event if why is empty.
+// offlineEvent returns an offline event with the given reason, or an online event if reason is empty.
 func offlineEvent(reason string) event {
 	if reason == "" {
 		return event{body: `"kind":"online"}`}

@@ -103,10 +103,10 @@ func measure(s system, callers int, d time.Duration) (result, error) {
 		}
 	}
 	times, errs := make([][]time.Duration, callers), make([]error, callers)
-	var work sync.WaitGroup
+	var wg sync.WaitGroup
 	start, cpu := time.Now(), cpuTime()
 	for i := range callers {
-		work.Go(func() {
+		wg.Go(func() {
 			for last := time.Now(); last.Sub(start) < d; {
 				if _, errs[i] = call(text); errs[i] != nil {
 					return
@@ -117,7 +117,7 @@ func measure(s system, callers int, d time.Duration) (result, error) {
 			}
 		})
 	}
-	work.Wait()
+	wg.Wait()
 	took, used := time.Since(start), cpuTime()-cpu
 	for _, err := range errs {
 		if err != nil {

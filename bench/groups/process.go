@@ -129,7 +129,7 @@ func withProcesses(ctx context.Context, binary, system string, r scenario) (f me
 	if err := all[leader].cmd.Process.Signal(signal); err != nil {
 		return f, err
 	}
-	begin := time.Now()
+	start := time.Now()
 	first := make(chan struct{}, len(all))
 	for i, c := range all {
 		if i != leader {
@@ -143,7 +143,7 @@ func withProcesses(ctx context.Context, binary, system string, r scenario) (f me
 	}
 	select {
 	case <-first:
-		f.took = time.Since(begin)
+		f.took = time.Since(start)
 		return f, nil
 	case <-ctx.Done():
 		return f, errors.New("no command succeeded")

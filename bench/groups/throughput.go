@@ -66,12 +66,12 @@ func runLoad(m member, r scenario, d time.Duration) (measurement, int64, error) 
 	var failed error
 	all := hdrhistogram.New(100, int64(2*callTimeout), 3)
 	var wg sync.WaitGroup
-	begin := time.Now()
+	start := time.Now()
 	for range r.callers {
 		wg.Go(func() {
 			own := hdrhistogram.New(100, int64(2*callTimeout), 3)
 			var err error
-			for t := time.Now(); err == nil && t.Sub(begin) < d; {
+			for t := time.Now(); err == nil && t.Sub(start) < d; {
 				err = r.op(m, ctx)
 				now := time.Now()
 				own.RecordValue(int64(now.Sub(t)))
@@ -84,7 +84,7 @@ func runLoad(m member, r scenario, d time.Duration) (measurement, int64, error) 
 		})
 	}
 	wg.Wait()
-	took := time.Since(begin)
+	took := time.Since(start)
 	at := func(q float64) time.Duration { return time.Duration(all.ValueAtQuantile(q)) }
 	if failed != nil {
 		return measurement{}, 1, failed

@@ -1,6 +1,6 @@
 package alerts
 
-// This file defines the dashboard. After a change, run
+// dashboard defines the Grafana dashboard. After a change, run
 //
 //	go test -C e2e ./alerts -run TestDashboardIsCurrent -update
 //

@@ -43,7 +43,7 @@ func TestPictures(t *testing.T) {
 	page := openBrowser(t).open(servePage(t, "market", "127.0.0.1:0"))
 	page.wait("all nodes", "document.querySelectorAll('.tile, li .grain').length >= 8")
 	time.Sleep(20 * time.Second) // Let the charts fill.
-	shoot := func(name string) {
+	capture := func(name string) {
 		for _, size := range []struct {
 			name          string
 			width, height int
@@ -58,17 +58,17 @@ func TestPictures(t *testing.T) {
 			}
 		}
 	}
-	shoot("overview")
+	capture("overview")
 	for _, view := range []string{"nodes", "groups", "streams", "functions", "collections", "events"} {
 		page.eval("location.hash = '#/"+view+"'", nil)
 		page.wait(view, "document.querySelector('main h1')")
-		shoot(view)
+		capture(view)
 		if view == "events" {
 			break
 		}
 		page.eval("document.querySelector('tbody a')?.click()", nil)
 		page.wait("one of "+view, "location.hash.split('/').length > 2")
-		shoot(view + "-one")
+		capture(view + "-one")
 	}
 	for _, pageErr := range page.takeErrors() {
 		t.Error(pageErr)
@@ -76,7 +76,7 @@ func TestPictures(t *testing.T) {
 	for _, c := range records { // One collection is unreadable, so the browser logs an error from here on.
 		page.eval("location.hash = '#/collections/"+c+"'", nil)
 		page.wait(c, "document.querySelector('.refused') || document.querySelector('.panel td') || document.querySelector('.panel .nothing')?.textContent === 'The collection is empty.'")
-		shoot("records-" + strings.ReplaceAll(c, "/", "-"))
+		capture("records-" + strings.ReplaceAll(c, "/", "-"))
 	}
 	if *crowd > 0 {
 		return
@@ -87,15 +87,15 @@ func TestPictures(t *testing.T) {
 	page.eval("location.hash = '#/'", nil)
 	page.wait("an offline group", "document.querySelector('.problem.error')")
 	time.Sleep(10 * time.Second) // Wait for the problems that are reported only if they persist.
-	shoot("trouble")
+	capture("trouble")
 	for _, view := range []string{"problems", "events", "groups", "nodes"} {
 		page.eval("location.hash = '#/"+view+"'", nil)
-		shoot("trouble-" + view)
+		capture("trouble-" + view)
 	}
 	page.eval("document.querySelector('tbody a').click()", nil)
-	shoot("trouble-node")
+	capture("trouble-node")
 	page.eval("location.hash = '#/groups'", nil)
 	page.wait("the groups", "document.querySelector('main h1').textContent === 'Groups'")
 	page.eval("document.querySelector('tbody a').click()", nil)
-	shoot("trouble-group")
+	capture("trouble-group")
 }

@@ -92,13 +92,13 @@ func TestClonedAndRolledBackDisksAreDetected(t *testing.T) {
 	if err := fi.rollBack(t.Context(), c.nodes[follower], time.Second); err != nil {
 		t.Error(err)
 	}
-	told := 0
+	reported := 0
 	for what, n := range fi.count {
 		if strings.HasPrefix(what, "clone, ") {
-			told += n
+			reported += n
 		}
 	}
-	if told != 1 || fi.count["old copy restored, detected by a group"] != 1 {
+	if reported != 1 || fi.count["old copy restored, detected by a group"] != 1 {
 		t.Errorf("unexpected outcomes of a clone and a rollback: %v", fi.count)
 	}
 	fi.finishAndCheck(t)

@@ -98,11 +98,11 @@ func supervise(ctx context.Context, out io.Writer) (err error) {
 		if err := old.cmd.Process.Kill(); err != nil {
 			return err
 		}
-		begin := time.Now()
+		started := time.Now()
 		if err := until("all survivors to agree on a new leader", func() bool { return agreedLeader(all) != nil }); err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "%s was killed; %s leads, all survivors agreed after %v\n", old.name, agreedLeader(all).name, time.Since(begin).Round(time.Millisecond))
+		fmt.Fprintf(out, "%s was killed; %s leads, all survivors agreed after %v\n", old.name, agreedLeader(all).name, time.Since(started).Round(time.Millisecond))
 	}
 	return nil
 }

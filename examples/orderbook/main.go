@@ -48,8 +48,8 @@ func run(ctx context.Context, out io.Writer) error {
 		return net, err
 	}
 	ctx, stop := context.WithCancel(ctx)
-	var work sync.WaitGroup
-	defer work.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer stop()
 
 	var group *groups.Group[Command, int, Result] // the last matcher's handle
@@ -72,7 +72,7 @@ func run(ctx context.Context, out io.Writer) error {
 		if err != nil {
 			return err
 		}
-		work.Go(func() { match(ctx, book, incoming, trades) })
+		wg.Go(func() { match(ctx, book, incoming, trades) })
 	}
 	seller, err := open("seller")
 	if err != nil {

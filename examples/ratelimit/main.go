@@ -89,11 +89,11 @@ func run(ctx context.Context, limit int, duration time.Duration, out io.Writer) 
 		}
 	}
 	var calls, passed atomic.Int64
-	var work sync.WaitGroup
+	var wg sync.WaitGroup
 	failed := make(chan error, len(limiters))
 	start := time.Now()
 	for _, l := range limiters {
-		work.Go(func() {
+		wg.Go(func() {
 			for time.Since(start) < duration {
 				ok, err := l.allow(ctx, "ann", time.Now())
 				if err != nil {
@@ -109,7 +109,7 @@ func run(ctx context.Context, limit int, duration time.Duration, out io.Writer) 
 			}
 		})
 	}
-	work.Wait()
+	wg.Wait()
 	select {
 	case err := <-failed:
 		return err

@@ -72,7 +72,7 @@ func (an *Analyzer) track(v *view, every time.Duration, all []finding) []Problem
 	}
 	var open, resolved []finding
 	for _, x := range slices.SortedFunc(maps.Values(an.tracked), func(a, b *trackedFinding) int { return cmp.Compare(a.seq, b.seq) }) {
-		if gone := now.Sub(x.lastSeen); gone == 0 || gone < x.resolveDelay {
+		if absentFor := now.Sub(x.lastSeen); absentFor == 0 || absentFor < x.resolveDelay {
 			if x.reported {
 				open = append(open, x.finding)
 			}

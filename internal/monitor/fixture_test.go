@@ -79,17 +79,17 @@ func (f *fixture) after(d time.Duration) *State {
 	for _, n := range f.nodes {
 		r.Nodes = append(r.Nodes, status.Peer{ID: n.ID, Name: n.Name, Started: n.Started, Problem: n.problem.Text, ProblemCode: n.problem.Code})
 		if n.problem.IsZero() {
-			answer := n.Node
-			answer.Groups = slices.Clone(n.Groups)
-			for i := range answer.Groups {
-				g := &answer.Groups[i]
+			resp := n.Node
+			resp.Groups = slices.Clone(n.Groups)
+			for i := range resp.Groups {
+				g := &resp.Groups[i]
 				g.Members = slices.Clone(g.Members)
 				for j := range g.Members {
 					m := &g.Members[j]
 					m.Reachable = slices.ContainsFunc(f.nodes, func(n *testNode) bool { return n.ID == m.ID && n.problem.IsZero() })
 				}
 			}
-			r.Responses = append(r.Responses, Response{answer, f.at})
+			r.Responses = append(r.Responses, Response{resp, f.at})
 		}
 	}
 	f.state = f.analyzer.Update(r)

@@ -47,14 +47,14 @@ func (v *view) groupFindings() (out []finding) {
 		}
 	}
 	for i := range v.responses {
-		a := &v.responses[i]
-		for _, x := range a.Groups {
+		resp := &v.responses[i]
+		for _, x := range resp.Groups {
 			if x.Replaced {
 				continue
 			}
 			for j, note := range x.Notes {
 				key := aboutGroup(x.ID)
-				byGroup[key] = v.addNote(byGroup[key], diagnose.CodeAt(x.NoteCodes, j), note, a.ID, groups[x.ID])
+				byGroup[key] = v.addNote(byGroup[key], diagnose.CodeAt(x.NoteCodes, j), note, resp.ID, groups[x.ID])
 			}
 		}
 	}

@@ -92,9 +92,9 @@ func (v *view) addRoles(f *finding, last *status.Node, groups []string) {
 		}
 	}
 	f.About = unique(f.About)
-	describe := func(did string, names []string) {
+	describe := func(verb string, names []string) {
 		if len(names) > 0 {
-			f.Why += ". It " + did + " " + joinNames(unique(names))
+			f.Why += ". It " + verb + " " + joinNames(unique(names))
 		}
 	}
 	describe("produced", produced)
@@ -128,9 +128,9 @@ func isVoter(g *Group, p id.PeerID) bool {
 // nodeNotes returns the findings for the notes of nodes. Nodes with the same note share a finding.
 func (v *view) nodeNotes() (out []finding) {
 	for i := range v.responses {
-		a := &v.responses[i]
-		for j, note := range a.Notes {
-			out = v.addNote(out, diagnose.CodeAt(a.NoteCodes, j), note, a.ID, nil)
+		resp := &v.responses[i]
+		for j, note := range resp.Notes {
+			out = v.addNote(out, diagnose.CodeAt(resp.NoteCodes, j), note, resp.ID, nil)
 		}
 	}
 	return out
@@ -139,14 +139,14 @@ func (v *view) nodeNotes() (out []finding) {
 // partitions returns a finding for each node that responds to this node but is unreachable for other nodes.
 func (v *view) partitions() (out []finding) {
 	type gap struct {
-		names, groupFinding []string // the nodes that cannot reach it
-		since               time.Time
+		names, about []string // the nodes that cannot reach it
+		since        time.Time
 	}
 	gaps := make(map[id.PeerID]*gap)
 	for i := range v.responses {
-		a := &v.responses[i]
-		name, about := v.nodeName(a.ID, ""), aboutNode(a.ID)
-		for _, p := range a.Peers {
+		resp := &v.responses[i]
+		name, about := v.nodeName(resp.ID, ""), aboutNode(resp.ID)
+		for _, p := range resp.Peers {
 			if n := v.nodes[p.ID]; p.Lost.IsZero() || n == nil || !n.Answered {
 				continue
 			}
@@ -156,8 +156,8 @@ func (v *view) partitions() (out []finding) {
 				gaps[p.ID] = g
 			}
 			g.names = append(g.names, name)
-			if len(g.groupFinding) < maxAbout {
-				g.groupFinding = append(g.groupFinding, about)
+			if len(g.about) < maxAbout {
+				g.about = append(g.about, about)
 			}
 		}
 	}
@@ -167,7 +167,7 @@ func (v *view) partitions() (out []finding) {
 			continue
 		}
 		f := finding{subject: v.nodeName(v.Nodes[i].ID, ""), plural: "nodes are unreachable for other nodes", delay: shortGrace, resolveDelay: shortGrace}
-		f.Kind, f.Level, f.About, f.discriminator = "apart", diagnose.Warn, g.groupFinding, aboutNode(v.Nodes[i].ID)
+		f.Kind, f.Level, f.About, f.discriminator = "apart", diagnose.Warn, g.about, aboutNode(v.Nodes[i].ID)
 		f.Text = joinNames(g.names) + " cannot reach " + f.subject
 		v.setCause(&f, status.CodeUnreachable, "the connection has been down since "+humanize.Timestamp(g.since))
 		out = append(out, f)
@@ -253,15 +253,15 @@ func (v *view) isSubscriber(s *Stream) bool {
 }
 
 func (v *view) streamFindings() (out []finding) {
-	type refusal struct {
+	type rejection struct {
 		stream             id.ID
 		producer, consumer string
 	}
-	reported := make(map[refusal]bool) // rejections that consumers report
+	reported := make(map[rejection]bool) // rejections that consumers report
 	for _, s := range v.Streams {
 		for _, reason := range s.Refused {
 			if n := v.nodes[s.Node]; n != nil && !s.Producer {
-				reported[refusal{s.ID, cutBefore(reason, ": "), n.Label()}] = true
+				reported[rejection{s.ID, cutBefore(reason, ": "), n.Label()}] = true
 			}
 		}
 	}
@@ -307,7 +307,7 @@ func (v *view) streamFindings() (out []finding) {
 			if n := v.nodes[s.Node]; n != nil {
 				own = n.Label()
 			}
-			if v.unresponsive[peer] || s.Producer && reported[refusal{s.ID, own, peer}] {
+			if v.unresponsive[peer] || s.Producer && reported[rejection{s.ID, own, peer}] {
 				continue // Another finding covers this.
 			}
 			w := f

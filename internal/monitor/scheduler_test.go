@@ -33,8 +33,8 @@ func newTestScheduler(nodes int) *testScheduler {
 // advance moves the clock until a state is due, but by d at most, and returns the elapsed time. Nodes respond
 // immediately.
 func (s *testScheduler) advance(d time.Duration) time.Duration {
-	for begin := s.now; ; {
-		if s.now = s.now.Add(tick); s.now.Sub(begin) > d {
+	for start := s.now; ; {
+		if s.now = s.now.Add(tick); s.now.Sub(start) > d {
 			return d
 		}
 		if s.refreshDue(s.now) {
@@ -45,7 +45,7 @@ func (s *testScheduler) advance(d time.Duration) time.Duration {
 			s.handleResult(result{peer: p, node: status.Node{ID: p}, err: s.fail[p], at: s.now})
 		}
 		if s.stateDue(s.now) {
-			return s.now.Sub(begin)
+			return s.now.Sub(start)
 		}
 	}
 }

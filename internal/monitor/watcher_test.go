@@ -22,7 +22,7 @@ func (a *adder) Query(struct{}) int64                       { return a.sum }
 // await returns the first state that satisfies ok, and the time until then.
 func await(t *testing.T, w *Watcher, what string, ok func(*State) bool) (*State, time.Duration) {
 	t.Helper()
-	for begin := time.Now(); ; {
+	for start := time.Now(); ; {
 		encoded, changed := w.State(false)
 		s := new(State)
 		if encoded != nil {
@@ -30,7 +30,7 @@ func await(t *testing.T, w *Watcher, what string, ok func(*State) bool) (*State,
 				t.Fatal(err)
 			}
 			if ok(s) {
-				return s, time.Since(begin)
+				return s, time.Since(start)
 			}
 		}
 		select {

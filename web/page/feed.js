@@ -22,14 +22,14 @@ export async function follow(onState, onLost) {
 			mergeEvents(state);
 			onState(state);
 		};
-		let why = hidden ? undefined : await stream(accept);
+		let reason = hidden ? undefined : await stream(accept);
 		if (!received) {
-			why = await poll(accept);
+			reason = await poll(accept);
 		}
-		if (why) {
-			onLost(why);
+		if (reason) {
+			onLost(reason);
 		}
-		if (received && !why && hidden !== document.hidden) {
+		if (received && !reason && hidden !== document.hidden) {
 			continue;
 		}
 		await wait(backoff);
@@ -70,11 +70,11 @@ function stream(accept) {
 	return new Promise((resolve) => {
 		const source = new EventSource("api/follow?of=status&brief");
 		let timer;
-		const finish = (why) => {
+		const finish = (reason) => {
 			clearTimeout(timer);
 			removeEventListener("visibilitychange", hide);
 			source.close();
-			resolve(why);
+			resolve(reason);
 		};
 		const hide = () => document.hidden && finish();
 		addEventListener("visibilitychange", hide);

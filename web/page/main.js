@@ -14,9 +14,9 @@ import { emptyState, events, problems } from "./parts.js";
 import { search } from "./search.js";
 import { stream, streamList } from "./streams.js";
 
-const at = (id) => document.getElementById(id);
+const byId = (id) => document.getElementById(id);
 let model;
-let lost; // { since, why } while the server is unreachable
+let lost; // { since, reason } while the server is unreachable
 let route = [];
 const filters = new Map(); // the filter input of each list
 
@@ -90,24 +90,24 @@ function refresh() {
 	if (!model) {
 		return;
 	}
-	const bad = model.problems.filter((p) => p.level !== "info").length;
-	document.title = `${bad > 0 ? `(${bad}) ` : ""}${model.name} – mosaik`;
+	const problemCount = model.problems.filter((p) => p.level !== "info").length;
+	document.title = `${problemCount > 0 ? `(${problemCount}) ` : ""}${model.name} – mosaik`;
 	if (document.hidden) {
 		return;
 	}
-	at("network").textContent = model.name;
+	byId("network").textContent = model.name;
 	const tabs = [["", "Overview"], ...Object.entries(lists).map(([kind, list]) => [kind, list.title, model[kind].length]), ["events", "Events"]];
-	render(at("nav"), tabs.map(([kind, title, count]) => h("a", { key: kind, href: `#/${kind}`, "aria-current": (route[0] ?? "") === kind ? "page" : null },
+	render(byId("nav"), tabs.map(([kind, title, count]) => h("a", { key: kind, href: `#/${kind}`, "aria-current": (route[0] ?? "") === kind ? "page" : null },
 		title, count !== undefined && h("span", { class: "count" }, number(count)))));
-	render(at("pulse"), lost ? "" : [h("i", { class: "dot", "aria-hidden": "true" }), h("time", { datetime: model.state.at, title: `Updated at ${time(model.state.at)}` }, time(model.state.at))]);
-	render(at("main"), view());
+	render(byId("pulse"), lost ? "" : [h("i", { class: "dot", "aria-hidden": "true" }), h("time", { datetime: model.state.at, title: `Updated at ${time(model.state.at)}` }, time(model.state.at))]);
+	render(byId("main"), view());
 }
 
 function showLost() {
-	const banner = at("lost");
+	const banner = byId("lost");
 	banner.hidden = !lost;
 	document.body.classList.toggle("stale", Boolean(lost));
-	const text = lost ? `No connection since ${time(lost.since)}: ${lost.why}. ${model ? `Showing the state from ${time(model.state.at)}. ` : ""}Reconnecting.` : "";
+	const text = lost ? `No connection since ${time(lost.since)}: ${lost.reason}. ${model ? `Showing the state from ${time(model.state.at)}. ` : ""}Reconnecting.` : "";
 	if (banner.textContent !== text) {
 		banner.textContent = text; // Screen readers announce every assignment.
 	}
@@ -118,12 +118,12 @@ function announce() {
 	const news = model.events.filter((event) => event.n > (lastAnnounced ?? Infinity) && (event.level !== "info" || event.kind === "leader"));
 	lastAnnounced = model.events[0]?.n ?? lastAnnounced ?? 0;
 	if (news.length > 0) {
-		at("news").textContent = news.slice(0, 3).map((event) => event.text).join(". ");
+		byId("news").textContent = news.slice(0, 3).map((event) => event.text).join(". ");
 	}
 }
 
 let shownLevel;
-function icon() {
+function updateIcon() {
 	const level = ["error", "warn"].find((x) => model.problems.some((p) => p.level === x)) ?? "ok";
 	if (level === shownLevel) {
 		return;
@@ -148,19 +148,19 @@ function navigate() {
 	if (model && before !== route.join("/")) {
 		scrollTo(0, 0);
 		showTab();
-		at("main").querySelector("h1")?.focus({ preventScroll: true });
+		byId("main").querySelector("h1")?.focus({ preventScroll: true });
 	}
 }
 
 // showTab scrolls the current view's link into view if the navigation overflows.
 function showTab() {
-	at("nav").querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
+	byId("nav").querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
 }
 
-function theme() {
+function initTheme() {
 	const root = document.documentElement;
 	const dark = () => (root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches);
-	const button = at("theme");
+	const button = byId("theme");
 	const label = () => {
 		const other = dark() ? "light" : "dark";
 		button.title = `Use ${other} colors`;
@@ -179,16 +179,16 @@ function theme() {
 	label();
 }
 
-at("skip").onclick = (event) => {
+byId("skip").onclick = (event) => {
 	event.preventDefault();
-	at("main").focus();
+	byId("main").focus();
 };
 addEventListener("hashchange", navigate);
 addEventListener("visibilitychange", refresh);
 addEventListener("resize", () => showTab());
-theme();
-arrows(at("main"));
-search(at("search"), () => model);
+initTheme();
+arrows(byId("main"));
+search(byId("search"), () => model);
 navigate();
 follow((state) => {
 	model = new Model(state);
@@ -198,9 +198,9 @@ follow((state) => {
 	}
 	refresh();
 	announce();
-	icon();
-}, (why) => {
-	lost = { since: lost?.since ?? new Date().toISOString(), why };
+	updateIcon();
+}, (reason) => {
+	lost = { since: lost?.since ?? new Date().toISOString(), reason };
 	showLost();
 	refresh();
 });

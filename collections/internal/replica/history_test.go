@@ -72,8 +72,8 @@ func TestSinceInAnotherHistory(t *testing.T) {
 		r.SetHistory(NewHistory(name, nil))
 		cmd := NewCommand(typ, Op{Act: Insert, At: Last})
 		cmd.Since, cmd.History = r.Since(r.Applied().Version), historyNumber("read")
-		if a := r.Apply(LogPosition{Version: 2}, &cmd); (a.Problem == None) != (name == "read") {
-			t.Errorf("in history %s: problem %d", name, a.Problem)
+		if res := r.Apply(LogPosition{Version: 2}, &cmd); (res.Problem == None) != (name == "read") {
+			t.Errorf("in history %s: problem %d", name, res.Problem)
 		}
 	}
 }

@@ -199,9 +199,9 @@ func (q *Queue) setJob(r *Replica, p *queueItem, j Job) {
 }
 
 // retry makes a failed or delayed row ready and resets its attempts.
-func (q *Queue) retry(r *Replica, key string, a *Result) {
+func (q *Queue) retry(r *Replica, key string, res *Result) {
 	if p, ok := q.item(key); ok && p.job != nil {
-		if a.OK = p.state() == JobFailed || p.state() == JobDelayed; a.OK {
+		if res.OK = p.state() == JobFailed || p.state() == JobDelayed; res.OK {
 			j := q.freshJob(r, key, 0)
 			j.LastError = p.job.LastError
 			q.setJob(r, &p, j)
@@ -210,17 +210,17 @@ func (q *Queue) retry(r *Replica, key string, a *Result) {
 }
 
 // applyClaimOp executes a worker's operation on the job that it has claimed.
-func (q *Queue) applyClaimOp(r *Replica, op *operation, a *Result) {
+func (q *Queue) applyClaimOp(r *Replica, op *operation, res *Result) {
 	if q.ClaimState(op.claim()) != ClaimHeld {
-		q.applySupersededOp(r, op, a)
+		q.applySupersededOp(r, op, res)
 		return
 	}
 	p, _ := q.item(op.key)
 	j := *p.job
-	a.OK = true
+	res.OK = true
 	switch op.act {
 	case Complete:
-		q.complete(r, &p, a)
+		q.complete(r, &p, res)
 		return
 	case Extend, Detach:
 		j.State, j.Since, j.Until = JobTaken, 0, r.deadline(op.ttl)
@@ -240,8 +240,8 @@ func (q *Queue) applyClaimOp(r *Replica, op *operation, a *Result) {
 	q.setJob(r, &p, j)
 }
 
-func (q *Queue) complete(r *Replica, p *queueItem, a *Result) {
-	q.remove(r, p.key, ChangeDeleted, a)
+func (q *Queue) complete(r *Replica, p *queueItem, res *Result) {
+	q.remove(r, p.key, ChangeDeleted, res)
 	if m := q.managed; m != nil {
 		if m.totals.Completed++; p.UniqueFor > 0 {
 			m.completed.set(p.key, max(r.applied.Time, 0), r.deadline(p.UniqueFor))
@@ -250,7 +250,7 @@ func (q *Queue) complete(r *Replica, p *queueItem, a *Result) {
 }
 
 // claim assigns the oldest ready row of the highest priority to a worker.
-func (q *Queue) claim(r *Replica, op *operation, typ uint16, a *Result) {
+func (q *Queue) claim(r *Replica, op *operation, typ uint16, res *Result) {
 	maxAttempts := op.maxAttempts()
 	if m := q.managed; m != nil {
 		if op.worker() == "" { // part of the import of a failed job, which push has already handled; see TopPriority
@@ -261,7 +261,7 @@ func (q *Queue) claim(r *Replica, op *operation, typ uint16, a *Result) {
 		}
 	}
 	p, ok := q.unpack(q.ready().highest())
-	if !ok || !r.schema.canDecode(p.Value, typ, a) {
+	if !ok || !r.schema.canDecode(p.Value, typ, res) {
 		return
 	}
 	j := p.jobOrZero()
@@ -270,7 +270,7 @@ func (q *Queue) claim(r *Replica, op *operation, typ uint16, a *Result) {
 		Until: r.deadline(op.ttl), Token: r.newClaimToken(), Worker: op.worker(), LastError: j.LastError,
 	}
 	q.setJob(r, &p, j)
-	a.OK, a.Value, a.Key, a.Priority, a.Token, a.Count = true, p.Value, p.key, p.priority(), j.Token, int(min(j.Attempts, math.MaxInt))
+	res.OK, res.Value, res.Key, res.Priority, res.Token, res.Count = true, p.Value, p.key, p.priority(), j.Token, int(min(j.Attempts, math.MaxInt))
 }
 
 // expire updates the jobs whose delay or lease has expired, and enforces the retention limits of a managed queue.

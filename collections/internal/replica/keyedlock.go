@@ -55,10 +55,10 @@ func (r *Replica) executeInKeyTurn(c *Command) Result {
 	key := c.lockKey()
 	e, _ := r.keyQueues.get(key)
 	r.waiters, r.lastGrant = e.value.waiters, e.value.lastGrant
-	a := r.executeInTurn(c)
+	res := r.executeInTurn(c)
 	r.storeKeyQueue(key, keyQueue{r.waiters, r.lastGrant})
 	r.waiters, r.lastGrant = nil, lastGrant{}
-	return a
+	return res
 }
 
 // storeKeyQueue stores the wait queue of a key, or removes it if the key is unused.

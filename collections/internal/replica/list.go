@@ -23,7 +23,7 @@ func (l *List) All() iter.Seq2[int, Value] { return l.values.All() }
 
 func (*List) has(string) (Value, bool) { return Value{}, false }
 
-func (l *List) apply(r *Replica, op *operation, typ uint16, a *Result) {
+func (l *List) apply(r *Replica, op *operation, typ uint16, res *Result) {
 	n := uint64(l.values.Len())
 	at := op.index()
 	switch op.act {
@@ -36,37 +36,37 @@ func (l *List) apply(r *Replica, op *operation, typ uint16, a *Result) {
 		}
 		v := r.preserveFields("", Value{}, Value{op.value, typ})
 		l.values.Insert(int(at), v)
-		a.OK = true
-		a.Count++
-		a.Added++
+		res.OK = true
+		res.Count++
+		res.Added++
 		r.emit(Change{Kind: ChangeInserted, Index: int(at), New: v})
 		l.evict(r, at == 0 && n > 0)
 	case Remove:
 		if at == Last {
 			at = n - 1 // out of range if the list is empty
 		}
-		if at >= n || !r.schema.canDecode(l.values.Get(int(at)), typ, a) {
+		if at >= n || !r.schema.canDecode(l.values.Get(int(at)), typ, res) {
 			return
 		}
 		old := l.values.Remove(int(at))
-		a.OK, a.Value = true, old
-		a.Count++
+		res.OK, res.Value = true, old
+		res.Count++
 		r.emit(Change{Kind: ChangeRemoved, Index: int(at), Old: old})
 	case Replace:
 		if at < n {
-			l.replace(r, int(at), r.preserveFields("", l.values.Get(int(at)), Value{op.value, typ}), a)
+			l.replace(r, int(at), r.preserveFields("", l.values.Get(int(at)), Value{op.value, typ}), res)
 		}
 	case Swap:
 		if at >= n || op.otherIndex() >= n {
 			return
 		}
 		i, j := int(at), int(op.otherIndex())
-		a.OK = true
+		res.OK = true
 		if i != j {
 			was := l.values.Get(i)
-			l.replace(r, i, l.values.Get(j), a)
-			l.replace(r, j, was, a)
-			a.Value = Value{}
+			l.replace(r, i, l.values.Get(j), res)
+			l.replace(r, j, was, res)
+			res.Value = Value{}
 		}
 	case Truncate:
 		if at >= n {
@@ -76,11 +76,11 @@ func (l *List) apply(r *Replica, op *operation, typ uint16, a *Result) {
 			r.emit(Change{Kind: ChangeRemoved, Index: i, Old: l.values.Get(i)})
 		}
 		l.values.Truncate(int(at))
-		a.OK = true
-		a.Count += int(n - at)
+		res.OK = true
+		res.Count += int(n - at)
 	case Clear:
 		if n > 0 {
-			a.Count += int(n)
+			res.Count += int(n)
 			*l = List{}
 			r.emit(Change{Kind: ChangeCleared})
 		}
@@ -99,10 +99,10 @@ func (l *List) evict(r *Replica, last bool) {
 	}
 }
 
-func (l *List) replace(r *Replica, i int, v Value, a *Result) {
+func (l *List) replace(r *Replica, i int, v Value, res *Result) {
 	old := l.values.Set(i, v)
-	a.OK, a.Value = true, old
-	a.Count++
+	res.OK, res.Value = true, old
+	res.Count++
 	r.emit(Change{Kind: ChangeReplaced, Index: i, New: v, Old: old})
 }
 

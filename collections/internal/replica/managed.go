@@ -174,18 +174,18 @@ func (q *Queue) isDuplicate(r *Replica, op *operation) bool {
 }
 
 // applyManagedOp executes an operation that needs V4.
-func (q *Queue) applyManagedOp(r *Replica, op *operation, typ uint16, a *Result) {
+func (q *Queue) applyManagedOp(r *Replica, op *operation, typ uint16, res *Result) {
 	m := q.managed
 	switch op.act {
 	case Enqueue:
 		if !q.isDuplicate(r, op) {
-			q.push(r, op, Value{op.value, typ}, a)
+			q.push(r, op, Value{op.value, typ}, res)
 		}
 	case Fail, Detach:
-		q.applyClaimOp(r, op, a)
+		q.applyClaimOp(r, op, res)
 	case SetPolicy:
 		var p Policy
-		if a.OK = wirefmt.Decode([]byte(op.value), &p) == nil; a.OK {
+		if res.OK = wirefmt.Decode([]byte(op.value), &p) == nil; res.OK {
 			m.policy, r.changed = p, r.applied.Version
 		}
 	case SetTrace:
@@ -199,10 +199,10 @@ func (q *Queue) applyManagedOp(r *Replica, op *operation, typ uint16, a *Result)
 			case q.failed.Len() == 0 || at > op.instant():
 				return
 			case op.act == PurgeFailed:
-				q.remove(r, key, ChangeDeleted, a)
+				q.remove(r, key, ChangeDeleted, res)
 			default:
-				q.retry(r, key, a)
-				a.Count++
+				q.retry(r, key, res)
+				res.Count++
 			}
 		}
 	case RegisterSchedule:

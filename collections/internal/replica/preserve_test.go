@@ -31,8 +31,8 @@ func digestOf[V any]() (RowType, codec.Codec[V]) {
 // declareVersion declares the value type V.
 func declareVersion[V any](v versionedReplica) {
 	typ, _ := digestOf[V]()
-	if a := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(typ.Value)}}}); a.Problem != None {
-		v.Fatalf("%T is not declared: %d", *new(V), a.Problem)
+	if res := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(typ.Value)}}}); res.Problem != None {
+		v.Fatalf("%T is not declared: %d", *new(V), res.Problem)
 	}
 }
 
@@ -49,8 +49,8 @@ func writeValue[V any](v versionedReplica, x V, ops ...Op) {
 		}
 	}
 	cmd := NewCommand(typ.Digest(), ops...)
-	if a := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &cmd); a.Problem != None {
-		v.Fatalf("%+v: problem %d", x, a.Problem)
+	if res := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &cmd); res.Problem != None {
+		v.Fatalf("%+v: problem %d", x, res.Problem)
 	}
 }
 
@@ -241,8 +241,8 @@ func TestCheckAgainstLargerType(t *testing.T) {
 	writeRaw[wide](v, string(text), Op{Act: Put})
 	typ, _ := digestOf[narrow]()
 	seven := Text("\x07")
-	a := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Type: typ.Digest(), If: []Check{{Value: &seven}}, Do: []Op{{Act: Delete}}})
-	if a.Problem != None || v.Len() != 0 {
-		t.Errorf("problem %d, and %d rows are left", a.Problem, v.Len())
+	res := v.Apply(LogPosition{Version: v.Applied().Version + 1}, &Command{Type: typ.Digest(), If: []Check{{Value: &seven}}, Do: []Op{{Act: Delete}}})
+	if res.Problem != None || v.Len() != 0 {
+		t.Errorf("problem %d, and %d rows are left", res.Problem, v.Len())
 	}
 }

@@ -148,25 +148,25 @@ func (q *Queue) has(key string) (Value, bool) {
 	return row.Value, ok
 }
 
-func (q *Queue) apply(r *Replica, op *operation, typ uint16, a *Result) {
+func (q *Queue) apply(r *Replica, op *operation, typ uint16, res *Result) {
 	switch op.act {
 	case Push, Schedule:
-		if grew := q.push(r, op, Value{op.value, typ}, a); grew {
-			q.evict(r, op.key, a)
+		if grew := q.push(r, op, Value{op.value, typ}, res); grew {
+			q.evict(r, op.key, res)
 		}
 	case PopMin, PopMax:
 		next := q.ready().first("")
 		if op.act == PopMax {
 			next = q.ready().highest()
 		}
-		if row, ok := unpackRow(next); ok && r.schema.canDecode(row.Value, typ, a) {
-			q.remove(r, row.Key, ChangeDeleted, a)
-			a.Key, a.Priority = row.Key, row.Priority
+		if row, ok := unpackRow(next); ok && r.schema.canDecode(row.Value, typ, res) {
+			q.remove(r, row.Key, ChangeDeleted, res)
+			res.Key, res.Priority = row.Key, row.Priority
 		}
 	case Delete:
-		q.cancel(r, op.key, a)
+		q.cancel(r, op.key, res)
 	case SetPriority, SetValue:
-		q.modify(r, op, typ, a)
+		q.modify(r, op, typ, res)
 	case DeleteRange:
 		var keys []string
 		for row := range q.all().ascend(op.key) {
@@ -176,25 +176,25 @@ func (q *Queue) apply(r *Replica, op *operation, typ uint16, a *Result) {
 			keys = append(keys, row.key())
 		}
 		for _, key := range keys {
-			q.cancel(r, key, a)
+			q.cancel(r, key, res)
 		}
 	case Clear:
-		q.clear(r, a)
+		q.clear(r, res)
 	case Claim:
-		q.claim(r, op, typ, a)
+		q.claim(r, op, typ, res)
 	case Retry:
-		q.retry(r, op.key, a)
+		q.retry(r, op.key, res)
 	case Complete, Extend, Release:
-		q.applyClaimOp(r, op, a)
+		q.applyClaimOp(r, op, res)
 	default:
 		if q.managed != nil {
-			q.applyManagedOp(r, op, typ, a)
+			q.applyManagedOp(r, op, typ, res)
 		}
 	}
 }
 
 // push adds a row or replaces the row with the same key. It reports whether more rows may now count toward the capacity.
-func (q *Queue) push(r *Replica, op *operation, v Value, a *Result) (grew bool) {
+func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool) {
 	old, had := q.item(op.key)
 	p := queueItem{
 		key: op.key, orderKey: orderKeyOf(op.priority(), r.sequence()), Value: r.preserveFields(op.key, old.Value, v),
@@ -211,7 +211,7 @@ func (q *Queue) push(r *Replica, op *operation, v Value, a *Result) (grew bool) 
 			p.orderKey = old.orderKey // the row keeps its position
 		}
 	} else {
-		a.Added++
+		res.Added++
 	}
 	var due int64
 	if op.act != Push && op.ttl > 0 {
@@ -224,8 +224,8 @@ func (q *Queue) push(r *Replica, op *operation, v Value, a *Result) (grew bool) 
 		p.job = new(j)
 	}
 	q.put(&p)
-	a.OK, a.Value = had, old.Value
-	a.Count++
+	res.OK, res.Value = had, old.Value
+	res.Count++
 	r.emit(Change{Kind: ChangePut, Key: p.key, Priority: p.priority(), OldPriority: oldPriority, New: p.Value, Old: old.Value})
 	return q.managed == nil || p.state() != JobFailed && (!had || old.state() == JobFailed)
 }
@@ -234,11 +234,11 @@ func (q *Queue) push(r *Replica, op *operation, v Value, a *Result) (grew bool) 
 //
 // A managed queue does not count failed rows and never evicts a taken row. Retry can fill it beyond its capacity, so it
 // evicts only as many rows as the push has added.
-func (q *Queue) evict(r *Replica, pushed string, a *Result) {
+func (q *Queue) evict(r *Replica, pushed string, res *Result) {
 	evictFrom := func(rows order) {
 		var ignored Result
 		victim := rows.evictionCandidate().key()
-		a.Evicted = a.Evicted || victim == pushed
+		res.Evicted = res.Evicted || victim == pushed
 		q.remove(r, victim, ChangeEvicted, &ignored)
 	}
 	switch capacity := r.schema.Capacity; {
@@ -253,7 +253,7 @@ func (q *Queue) evict(r *Replica, pushed string, a *Result) {
 }
 
 // modify executes a SetPriority or a SetValue. The row keeps its job state.
-func (q *Queue) modify(r *Replica, op *operation, typ uint16, a *Result) {
+func (q *Queue) modify(r *Replica, op *operation, typ uint16, res *Result) {
 	old, ok := q.item(op.key)
 	if !ok {
 		return
@@ -266,32 +266,32 @@ func (q *Queue) modify(r *Replica, op *operation, typ uint16, a *Result) {
 	}
 	q.unlink(&old)
 	q.put(&p)
-	a.OK, a.Value = true, old.Value
-	a.Count++
+	res.OK, res.Value = true, old.Value
+	res.Count++
 	r.emit(Change{Kind: ChangePut, Key: p.key, Priority: p.priority(), OldPriority: old.priority(), New: p.Value, Old: old.Value})
 }
 
 // cancel removes a row on behalf of a caller that is not its worker.
-func (q *Queue) cancel(r *Replica, key string, a *Result) {
+func (q *Queue) cancel(r *Replica, key string, res *Result) {
 	if p, ok := q.item(key); ok {
 		q.supersede(r, &p)
-		q.remove(r, key, ChangeDeleted, a)
+		q.remove(r, key, ChangeDeleted, res)
 	}
 }
 
 // remove removes the row with a key if it exists.
-func (q *Queue) remove(r *Replica, key string, kind ChangeKind, a *Result) {
+func (q *Queue) remove(r *Replica, key string, kind ChangeKind, res *Result) {
 	p, ok := q.unpack(q.keys.remove(key))
 	if !ok {
 		return
 	}
 	q.unlink(&p)
-	a.OK, a.Value = true, p.Value
-	a.Count++
+	res.OK, res.Value = true, p.Value
+	res.Count++
 	r.emit(Change{Kind: kind, Key: key, OldPriority: p.priority(), Old: p.Value})
 }
 
-func (q *Queue) clear(r *Replica, a *Result) {
+func (q *Queue) clear(r *Replica, res *Result) {
 	if q.Len() == 0 {
 		return
 	}
@@ -300,7 +300,7 @@ func (q *Queue) clear(r *Replica, a *Result) {
 		q.supersede(r, &p)
 		return true
 	})
-	a.Count += q.Len()
+	res.Count += q.Len()
 	q.queueRows = newQueueRows()
 	r.emit(Change{Kind: ChangeCleared})
 }

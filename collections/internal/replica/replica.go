@@ -38,11 +38,11 @@ type LogPosition struct {
 // rows is implemented by Table, List and Queue.
 type rows interface {
 	len() int
-	has(key string) (Value, bool)                           // always false for lists
-	apply(r *Replica, op *operation, typ uint16, a *Result) // executes op, whose value has the type typ
-	expire(r *Replica, now int64)                           // expires everything that is due at or before now
-	frozen() rows                                           // returns an immutable copy, in constant time
-	fields(c *wirefmt.Cursor)                               // writes the rows, or reads them into an empty structure
+	has(key string) (Value, bool)                             // always false for lists
+	apply(r *Replica, op *operation, typ uint16, res *Result) // executes op, whose value has the type typ
+	expire(r *Replica, now int64)                             // expires everything that is due at or before now
+	frozen() rows                                             // returns an immutable copy, in constant time
+	fields(c *wirefmt.Cursor)                                 // writes the rows, or reads them into an empty structure
 }
 
 // Replica is the state of a collection. Apply must not be called concurrently with any method. The other
@@ -226,7 +226,7 @@ func (r *Replica) execute(c *Command) Result {
 }
 
 // evalCheck reports whether a check holds. If it does not, the result receives the existing value.
-func (r *Replica) evalCheck(c *Check, typ uint16, a *Result) bool {
+func (r *Replica) evalCheck(c *Check, typ uint16, res *Result) bool {
 	v, ok := r.rows.has(string(c.Key))
 	switch {
 	case !ok && c.Value == nil:
@@ -234,7 +234,7 @@ func (r *Replica) evalCheck(c *Check, typ uint16, a *Result) bool {
 	case ok && c.Value != nil && r.schema.equal(v, Value{string(*c.Value), typ}):
 		return true
 	}
-	*a = Result{Problem: CheckFailed, OK: ok, Value: v}
+	*res = Result{Problem: CheckFailed, OK: ok, Value: v}
 	return false
 }
 

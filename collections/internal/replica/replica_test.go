@@ -307,11 +307,11 @@ func TestTokensIncrease(t *testing.T) {
 	last := uint64(0)
 	for i, now := range []int64{0, 0, 500, 500, 100, 501} {
 		grant := Command{Type: typ, Do: []Op{{Act: Grant, Value: "me", TTL: 1000}}}
-		a := r.Apply(LogPosition{uint64(10 + 2*i), now}, &grant)
-		if a.Token <= last {
-			t.Fatalf("token %d after %d", a.Token, last)
+		res := r.Apply(LogPosition{uint64(10 + 2*i), now}, &grant)
+		if res.Token <= last {
+			t.Fatalf("token %d after %d", res.Token, last)
 		}
-		last = a.Token
+		last = res.Token
 		if again := r.Apply(LogPosition{uint64(10 + 2*i), now}, &grant); again.Token != 0 {
 			t.Fatal("a lock that is held was granted")
 		}
@@ -330,9 +330,9 @@ func TestTypesAreBounded(t *testing.T) {
 	r := New(KindTable)
 	version := func(i uint64) string { return fmt.Sprintf("postcard/1 {A i64, B%d i64}", i) }
 	for i := range uint64(maxTypes + 10) {
-		a := r.Apply(LogPosition{Version: i + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(version(i))}}})
-		if full := i >= maxTypes; full != (a.Problem == TooManyTypes) {
-			t.Fatalf("with %d types: %+v", i, a)
+		res := r.Apply(LogPosition{Version: i + 1}, &Command{Do: []Op{{Act: Declare, Value: Text(version(i))}}})
+		if full := i >= maxTypes; full != (res.Problem == TooManyTypes) {
+			t.Fatalf("with %d types: %+v", i, res)
 		}
 	}
 	if n := len(r.Schema().Types); n != maxTypes || r.Schema().Knows(RowType{Value: version(256)}.Digest()) || !r.Schema().Knows(RowType{Value: version(255)}.Digest()) {

@@ -99,10 +99,10 @@ func (s *Schema) CheckTypes(t RowType) error {
 	}
 	other, own := SplitType(t.Value)
 	for _, typ := range s.Types {
-		format, theirs := SplitType(typ)
-		_, err := codec.Compare(theirs, own)
+		format, otherSchema := SplitType(typ)
+		_, err := codec.Compare(otherSchema, own)
 		if err == nil {
-			_, err = codec.Compare(own, theirs)
+			_, err = codec.Compare(own, otherSchema)
 		}
 		if format != other {
 			err = errors.New("they are encoded in another way")
@@ -152,13 +152,13 @@ func (s *Schema) equal(stored, expected Value) bool {
 
 // canDecode reports whether the type typ can hold a stored value. If it cannot, canDecode sets the result's Problem to
 // [Undecodable].
-func (s *Schema) canDecode(stored Value, typ uint16, a *Result) bool {
+func (s *Schema) canDecode(stored Value, typ uint16, res *Result) bool {
 	if stored.Type == typ || stored.Type == 0 || typ == 0 {
 		return true
 	}
 	_, err := ConvertValue(s.Type(stored.Type), stored.Data, s.Type(typ))
 	if err != nil {
-		a.Problem = Undecodable
+		res.Problem = Undecodable
 	}
 	return err == nil
 }

@@ -66,23 +66,23 @@ func Sum(typ, a, b string) (string, Problem) {
 
 // add adds a number to the value of a row and keeps its expiry. The result has the sum or, on failure, the existing
 // value.
-func (t *Table) add(r *Replica, op *operation, typ uint16, a *Result) {
+func (t *Table) add(r *Replica, op *operation, typ uint16, res *Result) {
 	old, had := t.cell(op.key)
 	own, data := r.schema.Type(typ), old.Data
-	if a.OK, a.Value = had, old.Value; had && old.Type != typ {
+	if res.OK, res.Value = had, old.Value; had && old.Type != typ {
 		var err error
 		if data, err = ConvertValue(r.schema.Type(old.Type), data, own); err != nil {
-			a.Problem = Undecodable
+			res.Problem = Undecodable
 			return
 		}
 	}
 	next := cell{Value{"", typ}, old.expires}
-	if next.Data, a.Problem = Sum(own, data, op.value); a.Problem != None {
+	if next.Data, res.Problem = Sum(own, data, op.value); res.Problem != None {
 		return
 	}
 	if !had {
 		next.expires = r.expiry(op.ttl)
 	}
-	t.set(r, op.key, next, a)
-	a.Value = next.Value
+	t.set(r, op.key, next, res)
+	res.Value = next.Value
 }

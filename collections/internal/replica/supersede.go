@@ -69,7 +69,7 @@ func (q *Queue) freshJob(r *Replica, key string, due int64) Job {
 
 // applySupersededOp executes a worker's operation if its claim is superseded. An Extend keeps the claim, and settling
 // the job ends it. The result's OK stays false, because the worker has lost the job.
-func (q *Queue) applySupersededOp(r *Replica, op *operation, a *Result) {
+func (q *Queue) applySupersededOp(r *Replica, op *operation, res *Result) {
 	if q.ClaimState(op.claim()) != ClaimSuperseded {
 		return
 	}
@@ -77,7 +77,7 @@ func (q *Queue) applySupersededOp(r *Replica, op *operation, a *Result) {
 	e, _ := claims.get(op.key)
 	switch op.act {
 	case Extend, Detach:
-		if a.Problem = Superseded; op.act == Detach {
+		if res.Problem = Superseded; op.act == Detach {
 			return
 		}
 		claims.set(op.key, e.value, r.deadline(op.ttl))

@@ -93,26 +93,26 @@ func (t *Table) has(key string) (Value, bool) {
 	return c.Value, ok
 }
 
-func (t *Table) apply(r *Replica, op *operation, typ uint16, a *Result) {
+func (t *Table) apply(r *Replica, op *operation, typ uint16, res *Result) {
 	switch op.act {
 	case Put:
-		t.put(r, op, Value{op.value, typ}, a)
+		t.put(r, op, Value{op.value, typ}, res)
 	case Grant:
 		if t.tree.get(op.key) != "" {
 			break
 		}
 		r.token = max(r.token+1, uint64(r.applied.Time))
-		a.Token = r.token
-		t.put(r, op, Value{string(binary.BigEndian.AppendUint64(nil, r.token)) + op.value, typ}, a)
+		res.Token = r.token
+		t.put(r, op, Value{string(binary.BigEndian.AppendUint64(nil, r.token)) + op.value, typ}, res)
 	case Edit:
 		old, _ := t.cell(op.key)
-		t.set(r, op.key, cell{r.preserveFields(op.key, old.Value, Value{op.value, typ}), old.expires}, a)
+		t.set(r, op.key, cell{r.preserveFields(op.key, old.Value, Value{op.value, typ}), old.expires}, res)
 	case Add:
-		t.add(r, op, typ, a)
+		t.add(r, op, typ, res)
 	case Delete:
 		if old, ok := t.remove(op.key); ok {
-			a.OK, a.Value = true, old
-			a.Count++
+			res.OK, res.Value = true, old
+			res.Count++
 			r.emit(Change{Kind: ChangeDeleted, Key: op.key, Old: old})
 		}
 	case DeleteRange:
@@ -124,22 +124,22 @@ func (t *Table) apply(r *Replica, op *operation, typ uint16, a *Result) {
 			old, _ := t.remove(k)
 			r.emit(Change{Kind: ChangeDeleted, Key: k, Old: old})
 		}
-		a.Count += len(keys)
+		res.Count += len(keys)
 	case Clear:
 		if t.tree.len > 0 {
-			a.Count += t.tree.len
+			res.Count += t.tree.len
 			*t = Table{}
 			r.emit(Change{Kind: ChangeCleared})
 		}
 	}
 }
 
-func (t *Table) put(r *Replica, op *operation, v Value, a *Result) {
+func (t *Table) put(r *Replica, op *operation, v Value, res *Result) {
 	if r.preservesFields() {
 		old, _ := t.cell(op.key)
 		v = r.preserveFields(op.key, old.Value, v)
 	}
-	t.set(r, op.key, cell{v, r.expiry(op.ttl)}, a)
+	t.set(r, op.key, cell{v, r.expiry(op.ttl)}, res)
 }
 
 // expiry returns the expiry of a row that is written now. It returns zero (never) if ttl is zero or too large, or if
@@ -151,7 +151,7 @@ func (r *Replica) expiry(ttl int64) int64 {
 	return r.applied.Time + ttl
 }
 
-func (t *Table) set(r *Replica, key string, c cell, a *Result) {
+func (t *Table) set(r *Replica, key string, c cell, res *Result) {
 	if c.expires != 0 {
 		t.due.Set(dueKey(c.expires, key), struct{}{})
 	}
@@ -166,11 +166,11 @@ func (t *Table) set(r *Replica, key string, c cell, a *Result) {
 	if old.expires != 0 && old.expires != c.expires {
 		t.due.Delete(dueKey(old.expires, key))
 	}
-	a.Count++
+	res.Count++
 	if !had {
-		a.Added++
+		res.Added++
 	}
-	a.OK, a.Value = had, old.Value
+	res.OK, res.Value = had, old.Value
 	r.emit(Change{Kind: ChangePut, Key: key, New: c.Value, Old: old.Value, Expires: c.expires})
 }
 

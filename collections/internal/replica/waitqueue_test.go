@@ -30,11 +30,11 @@ func (w *waitQueueTest) apply(ms int, cmd Command) Result {
 		w.t.Fatal(err)
 	}
 	at := LogPosition{w.v, int64(time.Second) + int64(ms)*int64(time.Millisecond)}
-	a := w.r.Apply(at, &cmd)
-	if b := again.Apply(at, &cmd); a != b || snapshotOf(w.t, w.r) != snapshotOf(w.t, again) {
-		w.t.Fatalf("a restored replica diverged: result %+v, want %+v", b, a)
+	res := w.r.Apply(at, &cmd)
+	if b := again.Apply(at, &cmd); res != b || snapshotOf(w.t, w.r) != snapshotOf(w.t, again) {
+		w.t.Fatalf("a restored replica diverged: result %+v, want %+v", b, res)
 	}
-	return a
+	return res
 }
 
 // swap returns a compare-and-swap command.
@@ -50,8 +50,8 @@ var release = Command{Do: []Op{{Act: Delete}}}
 
 func (w *waitQueueTest) expect(ms int, cmd Command, effect bool) {
 	w.t.Helper()
-	if a := w.apply(ms, cmd); a.Conflicted() == effect {
-		w.t.Errorf("at %d ms, turn %#x: %+v", ms, cmd.Turn, a)
+	if res := w.apply(ms, cmd); res.Conflicted() == effect {
+		w.t.Errorf("at %d ms, turn %#x: %+v", ms, cmd.Turn, res)
 	}
 }
 
@@ -81,8 +81,8 @@ func TestLockWaitQueue(t *testing.T) {
 	t.Parallel()
 	s := newWaitQueueTest(t)
 	one, two, three := threeTurns()
-	if a := s.apply(0, acquire(one)); a.Token == 0 {
-		t.Fatalf("%+v", a)
+	if res := s.apply(0, acquire(one)); res.Token == 0 {
+		t.Fatalf("%+v", res)
 	}
 	for i := range uint64(20) {
 		s.expect(1, acquire(two+i<<handleBits), false)
@@ -183,11 +183,11 @@ func TestTokenFloor(t *testing.T) {
 	} {
 		cmd := acquire(c.turn)
 		cmd.Do[0].With = c.known
-		a := s.apply(i, cmd)
-		if a.Token < c.least || a.Token <= last {
-			t.Errorf("after token %d with floor %d: got token %d", last, c.known, a.Token)
+		res := s.apply(i, cmd)
+		if res.Token < c.least || res.Token <= last {
+			t.Errorf("after token %d with floor %d: got token %d", last, c.known, res.Token)
 		}
-		last = a.Token
+		last = res.Token
 		s.apply(i, release)
 	}
 }

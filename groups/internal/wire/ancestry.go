@@ -42,7 +42,7 @@ func (a *Ancestry) Seeded() bool { return len(a.Parents) > 0 && a.Parents[0].Rea
 // MaxParents limits the number of parents in an Ancestry. The most distant parents are dropped.
 const MaxParents = 64
 
-// Fork returns the ancestry of the history g, which is forked from a and has voter as its only initial voter.
+// Fork returns the ancestry of the history g, which is forked from ancestry a and has voter as its only initial voter.
 func (a *Ancestry) Fork(g HistoryID, voter Member, p Parent) Ancestry {
 	// The inherited log contains all later policy changes.
 	child := Ancestry{HistoryID: g, Founders: []Member{voter}, Policy: a.Policy, Forced: a.Forced}

@@ -48,11 +48,11 @@ func (chk *checker) checkDHT(ctx context.Context) *dhtCheck {
 	})
 	entries := slices.DeleteFunc(view.Entries, func(e dht.Entry) bool { return len(e.Addrs) == 0 })
 	c := &dhtCheck{err, view.Queried, view.Responded, view.Echo, make([]dhtEntry, len(entries))}
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, e := range entries {
-		wait.Go(func() { c.entries[i] = chk.dial(ctx, e.PeerAddr) })
+		wg.Go(func() { c.entries[i] = chk.dial(ctx, e.PeerAddr) })
 	}
-	wait.Wait()
+	wg.Wait()
 	return c
 }
 

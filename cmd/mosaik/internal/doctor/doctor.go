@@ -57,7 +57,7 @@ type checker struct {
 // Run prints the results of all checks. It returns an error if any result is a [Problem].
 func Run(ctx context.Context, cfg Config) error {
 	results := checkSystem()
-	p := &checker{cfg: cfg}
+	chk := &checker{cfg: cfg}
 	name := cfg.Network
 	if name == "" {
 		name = "doctor " + rand.Text() // a network without other nodes
@@ -65,17 +65,17 @@ func Run(ctx context.Context, cfg Config) error {
 	opts := append([]mosaik.Option{mosaik.WithLogger(slog.New(slog.DiscardHandler))}, cfg.Options...)
 	net, err := mosaik.New(ctx, name, append(opts, func(c *node.Config) error {
 		c.Unlisted = true
-		p.nodeConfig = c
+		chk.nodeConfig = c
 		return nil
 	})...)
 	if err != nil {
 		results = append(results, Result{Problem, "node", "cannot start a node: " + err.Error(), "Correct the setting that the message names."})
 	} else {
 		defer net.Close()
-		p.net = net
-		results = append(results, p.checkHost(ctx)...)
+		chk.net = net
+		results = append(results, chk.checkHost(ctx)...)
 		if cfg.Network != "" {
-			results = append(results, p.checkNetwork(ctx)...)
+			results = append(results, chk.checkNetwork(ctx)...)
 		}
 	}
 	if ctx.Err() != nil {

@@ -47,9 +47,9 @@ func (chk *checker) checkLAN(ctx context.Context) *lanCheck {
 	}
 	suspects := slices.DeleteFunc(s.Unreachable, func(u discovery.UnreachableStatus) bool { return u.Way != "lan" })
 	problems := make([]string, len(suspects))
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, u := range suspects {
-		wait.Go(func() { // The node's own dial may still be in flight.
+		wg.Go(func() { // The node's own dial may still be in flight.
 			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 			defer cancel()
 			if _, err := node.Of(chk.net).Host.Identify(ctx, u.Addrs); err != nil {
@@ -57,7 +57,7 @@ func (chk *checker) checkLAN(ctx context.Context) *lanCheck {
 			}
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 	c.unreachable = slices.DeleteFunc(problems, func(s string) bool { return s == "" })
 	return c
 }
@@ -79,9 +79,9 @@ func (chk *checker) awaitAnnouncement(ctx context.Context) bool {
 	return true
 }
 
-// results evaluates the check. given is true if a node was reached at a configured address, and found is true if a node
-// on another host was reached by another source.
-func (c *lanCheck) results(given, found bool) (out []Result) {
+// results evaluates the check. hasContacts is true if a node was reached at a configured address, and found is true if a
+// node on another host was reached by another source.
+func (c *lanCheck) results(hasContacts, found bool) (out []Result) {
 	const check = "finding peers by lan"
 	for _, problem := range c.unreachable {
 		out = append(out, Result{Problem, check, "a node of this network announces itself by Multicast DNS, but " + problem,
@@ -95,7 +95,7 @@ func (c *lanCheck) results(given, found bool) (out []Result) {
 		return out
 	case c.heard:
 		r.Found = "a node on another host responds"
-	case given:
+	case hasContacts:
 		r.Found += "; the configured addresses work without Multicast DNS"
 	case found:
 		r.Found += "; other nodes were found without Multicast DNS"

@@ -29,15 +29,15 @@ const (
 // checkNetwork checks the nodes of the network, and whether this node can connect to them.
 func (chk *checker) checkNetwork(ctx context.Context) []Result {
 	var out []Result
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	reached := make([][]Result, len(chk.contacts()))
 	for i, c := range chk.contacts() {
-		wait.Go(func() { reached[i] = chk.checkContact(ctx, c) })
+		wg.Go(func() { reached[i] = chk.checkContact(ctx, c) })
 	}
 	var sources sourceChecks
-	wait.Go(func() { sources = chk.checkSources(ctx) })
+	wg.Go(func() { sources = chk.checkSources(ctx) })
 	_ = inspect.Settle(ctx, chk.net, chk.cfg.Wait) // The other checks may still find nodes.
-	wait.Wait()
+	wg.Wait()
 	own, responses := inspect.Ask(ctx, chk.net, requestTimeout)
 	remote := slices.ContainsFunc(responses, func(n status.Node) bool {
 		return !node.Of(chk.net).Agent.OnThisHost(mosaik.PeerAddr{ID: n.ID, Addrs: n.Addrs})
@@ -71,11 +71,11 @@ func (chk *checker) checkContact(ctx context.Context, address string) []Result {
 		return []Result{{Problem, check, err.Error(), remedy(status.CodeContactUnresolved)}}
 	}
 	out := make([]Result, len(sites))
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, s := range sites {
-		wait.Go(func() { out[i] = chk.checkSite(ctx, check, s) })
+		wg.Go(func() { out[i] = chk.checkSite(ctx, check, s) })
 	}
-	wait.Wait()
+	wg.Wait()
 	return out
 }
 
@@ -84,9 +84,9 @@ func (chk *checker) checkSite(ctx context.Context, check string, s transport.Sit
 	errs := make(map[string]error)
 	var peerID mosaik.PeerID
 	var mu sync.Mutex
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, a := range s {
-		wait.Go(func() {
+		wg.Go(func() {
 			peer, err := node.Of(chk.net).Host.Identify(ctx, transport.Site{a})
 			mu.Lock()
 			defer mu.Unlock()
@@ -95,7 +95,7 @@ func (chk *checker) checkSite(ctx context.Context, check string, s transport.Sit
 			}
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 	where := inspect.Address(s)
 	tcp, tried := errs["TCP"]
 	quic, triedQUIC := errs["UDP"]

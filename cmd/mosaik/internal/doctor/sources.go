@@ -16,24 +16,24 @@ type sourceChecks struct {
 
 // checkSources checks the LAN and DHT discovery sources.
 func (chk *checker) checkSources(ctx context.Context) (out sourceChecks) {
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, w := range chk.net.Discovery().Status().Ways {
 		switch w.Name {
 		case "lan":
-			wait.Go(func() { out.lan = chk.checkLAN(ctx) })
+			wg.Go(func() { out.lan = chk.checkLAN(ctx) })
 		case "dht":
-			wait.Go(func() { out.dht = chk.checkDHT(ctx) })
+			wg.Go(func() { out.dht = chk.checkDHT(ctx) })
 		}
 	}
-	wait.Wait()
+	wg.Wait()
 	return out
 }
 
 // sourceResults evaluates the checks of the sources. remote is true if a node on another host has responded.
 func (chk *checker) sourceResults(w sourceChecks, remote bool) (out []Result) {
 	if w.lan != nil {
-		given := slices.ContainsFunc(chk.net.Discovery().Status().Contacts, func(c discovery.ContactStatus) bool { return c.Known && c.Address != "" })
-		out = w.lan.results(given, w.dht != nil && remote)
+		hasContacts := slices.ContainsFunc(chk.net.Discovery().Status().Contacts, func(c discovery.ContactStatus) bool { return c.Known && c.Address != "" })
+		out = w.lan.results(hasContacts, w.dht != nil && remote)
 	}
 	if w.dht != nil {
 		out = append(out, w.dht.results(remote)...)

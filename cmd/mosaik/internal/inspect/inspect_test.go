@@ -19,7 +19,7 @@ func TestSurveyWithUnresponsiveNodes(t *testing.T) {
 		for i := nodes - silent; i < nodes; i++ {
 			net.Isolate(i)
 		}
-		begin := time.Now()
+		start := time.Now()
 		view := survey(t.Context(), net.Node(0))
 		answered := 0
 		for _, n := range view.Nodes {
@@ -29,7 +29,7 @@ func TestSurveyWithUnresponsiveNodes(t *testing.T) {
 				t.Errorf("the problem is %q, want it to have %q", n.Problem, want)
 			}
 		}
-		if took := time.Since(begin); answered != nodes-silent-1 || took > requestTimeout+time.Second {
+		if took := time.Since(start); answered != nodes-silent-1 || took > requestTimeout+time.Second {
 			t.Errorf("%d of %d nodes responded after %v", answered, nodes-silent-1, took)
 		}
 	})

@@ -26,11 +26,11 @@ func NotFound(net *mosaik.Network, wait time.Duration) error {
 	return fmt.Errorf("%s\n%s", text, strings.TrimSuffix(wrap("", searchHints(n.Reach, !n.WithoutMDNS, len(n.Peers)+len(n.Bootstrap) > 0)), "\n"))
 }
 
-// searchHints returns what to check when no node is found. mdns is true if Multicast DNS is enabled, and given is true
+// searchHints returns what to check when no node is found. mdns is true if Multicast DNS is enabled, and hasContacts is true
 // if the user has configured peer addresses.
-func searchHints(reach transport.Reach, mdns, given bool) []string {
+func searchHints(reach transport.Reach, mdns, hasContacts bool) []string {
 	out := []string{"Check the name of the network."}
-	if given {
+	if hasContacts {
 		out = append(out, "Check that a node runs at the address given with --peer or $"+mosaik.PeersEnv+".")
 	}
 	const address = "give the address of a node with --peer."

@@ -18,7 +18,7 @@ type price struct {
 	Venue  *string
 }
 
-// startPeer opens a node that plays a Go program with its own item types. It returns a Config that connects to the
+// startPeer opens a node that acts as a Go program with its own item types. It returns a Config that connects to the
 // node.
 func startPeer(t *testing.T) (context.Context, *mosaik.Network, Config) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
