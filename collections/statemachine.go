@@ -92,10 +92,10 @@ func (m *stateMachine) Apply(ctx groups.ApplyContext, c replica.Command) *result
 	}
 	m.frozen = nil // lets the garbage collector free replaced rows
 	res := m.data.Apply(at, &c)
-	w := m.newResult(&res)
-	w.Result, w.typ = res, m.data.Schema().Type(res.Value.Type)
+	out := m.newResult(&res)
+	out.Result, out.typ = res, m.data.Schema().Type(res.Value.Type)
 	m.publish()
-	return w
+	return out
 }
 
 const (
@@ -116,9 +116,9 @@ func (m *stateMachine) newResult(res *replica.Result) *result {
 		m.resultBatch = min(2*m.resultBatch+1, maxResultBatch)
 		m.results = make([]result, m.resultBatch)
 	}
-	w := &m.results[0]
+	out := &m.results[0]
 	m.results = m.results[1:]
-	return w
+	return out
 }
 
 // Continue implements groups.Historian.

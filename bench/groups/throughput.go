@@ -38,22 +38,22 @@ func throughputScenarios(storage string) (rows []scenario) {
 // inProcess returns a runner that starts three members in this process. Their logs are on disk unless dir is empty.
 func inProcess(dir string, duration time.Duration) func(context.Context, string, []scenario, func(scenario, measurement, error)) {
 	return func(ctx context.Context, system string, rows []scenario, record func(scenario, measurement, error)) {
-		t, err := start(ctx, system, dir, dir != "")
+		cl, err := start(ctx, system, dir, dir != "")
 		if err != nil {
 			for _, r := range rows {
 				record(r, measurement{}, err)
 			}
 			return
 		}
-		defer t.close()
+		defer cl.close()
 		for _, r := range rows {
-			runLoad(t.target(r), r, duration/4) // warm up
+			runLoad(cl.target(r), r, duration/4) // warm up
 			syncs := flushes()
-			f, n, err := runLoad(t.target(r), r, duration)
+			result, n, err := runLoad(cl.target(r), r, duration)
 			if dir != "" {
-				f.syncs = float64(flushes()-syncs) / float64(n)
+				result.syncs = float64(flushes()-syncs) / float64(n)
 			}
-			record(r, f, err)
+			record(r, result, err)
 		}
 	}
 }
