@@ -119,7 +119,9 @@ func (a *attempt) reportFailure() error {
 	j := a.job
 	if j.coll.(*collection).instance.managed.Load() || isPermanent(a.err) {
 		if err := j.Fail(a.ctx, a.err); !errors.Is(err, groups.ErrNotKnownYet) {
-			a.logger().Warn("a job failed", "err", a.err, "permanent", isPermanent(a.err))
+			var state replica.JobState
+			j.coll.(*collection).inspect(func(m *stateMachine) { state = m.data.Queue().Job(j.row.key).State })
+			a.logger().Warn("a job failed", "err", a.err, "dead_letter", state == replica.JobFailed)
 			return err
 		}
 	}

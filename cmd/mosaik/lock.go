@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"runtime"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
@@ -17,7 +18,6 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/groups"
 )
 
 // Exit codes of "mosaik lock" for the cases in which the child's exit code does not apply. Codes 124 and above match
@@ -170,7 +170,7 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 		// If the lock was acquired concurrently with the signal, lock.Close releases it.
 		return &exitError{signalExitCode(s), errors.New("interrupted")}
 	}
-	if err != nil {
+	if warnOtherKind(cmd, net, lock.Status()); err != nil {
 		return err
 	}
 	child := exec.Command(command[0], command[1:]...)
@@ -185,7 +185,7 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	return result
 }
 
-// acquireLock acquires the lock, honoring --wait and --try. Without --try it keeps retrying while the lock's group is
+// acquireLock acquires the lock, honoring --wait and --try. Without --try it keeps waiting while the lock's group is
 // offline. Errors are of type *exitError.
 func acquireLock(ctx context.Context, cmd *cobra.Command, lock locker, flags *lockFlags) (*collections.Lease, error) {
 	if flags.wait > 0 {
@@ -193,27 +193,69 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock locker, flags *lo
 		ctx, cancel = context.WithTimeout(ctx, flags.wait)
 		defer cancel()
 	}
-	for reported := false; ; reported = true {
-		var lease *collections.Lease
-		var err error
-		if flags.try {
-			lease, _, err = lock.TryAcquire(ctx)
-		} else {
-			lease, err = lock.Acquire(ctx)
-		}
-		switch {
-		case lease != nil:
-			return lease, nil
-		case err == nil || errors.Is(err, context.DeadlineExceeded):
-			reason := lock.Status().Reason
-			if holder, held := lock.Holder(); held {
-				reason = "held by " + holder
+	var lease *collections.Lease
+	var err error
+	if flags.try {
+		lease, _, err = lock.TryAcquire(ctx)
+	} else {
+		stop := reportOutage(ctx, cmd, lock)
+		lease, err = lock.Acquire(ctx)
+		stop()
+	}
+	switch {
+	case lease != nil:
+		return lease, nil
+	case err != nil && !errors.Is(err, context.DeadlineExceeded):
+		return nil, &exitError{exitLockFailed, err}
+	}
+	if holder, held := lock.Holder(); held {
+		return nil, &exitError{exitLockTimeout, fmt.Errorf("the lock was not free: held by %s", holder)}
+	}
+	if s := lock.Status(); !s.Online {
+		return nil, &exitError{exitLockTimeout, fmt.Errorf("the lock is offline or does not exist: %s", s.Reason)}
+	}
+	return nil, &exitError{exitLockTimeout, errors.New("the lock was not free: other callers were ahead")}
+}
+
+// outageCheckInterval is how often a waiting command checks whether its lock is offline.
+const outageCheckInterval = 10 * time.Second
+
+// reportOutage prints the reason once if it finds the lock offline, until stop is called.
+func reportOutage(ctx context.Context, cmd *cobra.Command, lock locker) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for checks := time.Tick(outageCheckInterval); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-checks:
 			}
-			return nil, &exitError{exitLockTimeout, fmt.Errorf("the lock was not free: %s", reason)}
-		case flags.try || !errors.Is(err, groups.ErrOffline):
-			return nil, &exitError{exitLockFailed, err}
-		case !reported:
-			cmd.PrintErrf("mosaik: waiting: %v\n", err)
+			if s := lock.Status(); !s.Online {
+				cmd.PrintErrf("mosaik: waiting: %s\n", s.Reason)
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// warnOtherKind warns if a peer has a lock with the same name and the other kind, because --key was probably added or
+// omitted by mistake.
+func warnOtherKind(cmd *cobra.Command, net *mosaik.Network, lock collections.Status) {
+	other, advice := "keyedlock", "a keyed lock with this name exists, and this plain lock does not exclude its holders; did you omit --key?"
+	if lock.Kind == other {
+		other, advice = "lock", "a plain lock with this name exists, and --key does not exclude its holders"
+	}
+	for peer := range net.Discovery().Catalog().Peers() {
+		for _, group := range peer.Groups() {
+			if peer.NameOf(group) == other+" "+lock.Name {
+				cmd.PrintErrln("mosaik: warning:", advice)
+				return
+			}
 		}
 	}
 }
