@@ -17,6 +17,24 @@ const versionTimeout = 2 * time.Second
 
 var errMemberUnreachable = errors.New("cannot be reached, so its release is unknown")
 
+// errManagedQueue is shown by both the rejected peer and this node.
+var errManagedQueue = errors.New("the queue is managed, which v0.3 and earlier releases do not support: upgrade the node with the earlier release")
+
+// PeerVersionCheck implements transport.VersionChecker. A managed queue rejects the releases that cannot read it.
+// They would skip the commands that they cannot decode, and diverge without an error.
+func (m *stateMachine) PeerVersionCheck() transport.VersionCheck {
+	if m.kind != kindQueue {
+		return nil
+	}
+	managed := &m.instance.managed
+	return func(peer transport.Versions) error {
+		if managed.Load() && peer.Max < transport.VersionManagedQueues {
+			return errManagedQueue
+		}
+		return nil
+	}
+}
+
 // checkMemberVersions checks that every member speaks at least the given protocol version.
 func (c *collection) checkMemberVersions(ctx context.Context, version uint8) error {
 	var unreachable error

@@ -33,6 +33,18 @@ const VersionQuota = 5
 // VersionManagedQueues is the first version whose queues can be managed.
 const VersionManagedQueues = 6
 
+// VersionCheck returns an error if a peer that supports the given versions must be rejected. The peer displays the text
+// of the error. A VersionCheck must accept [SupportedVersions], must not block, and must be safe for concurrent use. Its
+// result may change over time.
+type VersionCheck func(peer Versions) error
+
+// VersionChecker is implemented by state machines that can reach a state that earlier releases cannot read.
+type VersionChecker interface {
+	// PeerVersionCheck returns the check for the members of the group, or nil if all versions are accepted. It is called
+	// only on the first state machine, and must remain valid when that state machine is replaced.
+	PeerVersionCheck() VersionCheck
+}
+
 // Protocols maps each protocol to the version that introduced it. A test compares it with the source code. The hello
 // must never change, because it carries the versions.
 var Protocols = map[string]uint8{

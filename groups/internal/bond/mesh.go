@@ -243,6 +243,7 @@ func (m *Mesh) reconcile(now time.Time, relist, force bool) {
 			m.startHandshakesLocked(x, now)
 		}
 		m.expireHandshakesLocked(x, now)
+		m.recheckVersionsLocked(x)
 		if len(x.bonds) > 0 {
 			m.links.Keep(x.Peer, now)
 		}
