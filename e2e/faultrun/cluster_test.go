@@ -32,11 +32,12 @@ type cluster struct {
 	nodes       []*node
 	topology    topologyLog
 
-	mu       sync.Mutex // guards all following fields
-	timeline *os.File
-	diverged [numKinds]map[uint64]bool // commands that nodes reported as dropped by a merge
-	events   map[string]int
-	ran      map[uint64]int // how often the last function of a chain started, by call id
+	mu           sync.Mutex // guards all following fields
+	timeline     *os.File
+	diverged     [numKinds]map[uint64]bool // commands that nodes reported as dropped by a merge
+	events       map[string]int
+	ran          map[uint64]int // how often the last function of a chain started, by call id
+	observations []workerEvent  // observations of the nodes, if settings.Workers is set
 }
 
 // testTimeout bounds operations that are normally fast but can be slow on a loaded host.
@@ -52,6 +53,9 @@ func newCluster(t testing.TB, n int, durable bool, set settings) *cluster {
 	}
 	if set.Collections {
 		c.names = collectionNames[:]
+	}
+	if set.Workers {
+		c.names = workerGroupNames
 	}
 	for k := range c.diverged {
 		c.diverged[k] = make(map[uint64]bool)

@@ -114,6 +114,11 @@ var mixes = []mix{
 		faults:   join(netFaults[2:3], volatileKills, []*fault{suspendFault, suspendFault, clockFault}),
 	},
 	{
+		name: "workers-5", nodes: 5, durable: true, maxDelay: 8 * time.Second,
+		settings: settings{Expect: 5, Snapshots: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, Workers: true},
+		faults:   join(netFaults, killFaults, []*fault{suspendFault, suspendFault, restartFault, restartFault}),
+	},
+	{
 		name: "available-durable-5", nodes: 5, durable: true, maxDelay: 4 * time.Second,
 		settings: settings{Expect: 5, Available: 3 * time.Second, Patience: 4 * time.Second},
 		faults:   join(netFaults, netFaults, killFaults, []*fault{suspendFault, restartFault}),
@@ -168,9 +173,23 @@ func TestMixes(t *testing.T) {
 				seed = rand.Uint64()
 			}
 			t.Logf("seed %d", seed)
-			m.run(t, length, seed)
+			if m.settings.Workers {
+				m.runWorkers(t, length, seed)
+			} else {
+				m.run(t, length, seed)
+			}
 		})
 	}
+}
+
+// selectedFaults returns the faults that match -faultrun.fault and that the host supports.
+func (m *mix) selectedFaults() (faults []*fault) {
+	for _, f := range m.faults {
+		if (netlab.Private() || !f.needsNamespaces) && strings.HasPrefix(f.name, *runFault) {
+			faults = append(faults, f)
+		}
+	}
+	return faults
 }
 
 // run runs the mix once and checks the results.
@@ -178,11 +197,7 @@ func (m *mix) run(t *testing.T, length time.Duration, seed uint64) {
 	c := newCluster(t, m.nodes, m.durable, m.settings)
 	c.startAll()
 	fi := &faultInjector{c: c, load: startClients(c, time.Duration(m.nodes*len(c.names))*time.Second/400, seed), maxDelay: m.maxDelay, serial: m.serial, count: make(map[string]int)}
-	for _, f := range m.faults {
-		if (netlab.Private() || !f.needsNamespaces) && strings.HasPrefix(f.name, *runFault) {
-			fi.faults = append(fi.faults, f)
-		}
-	}
+	fi.faults = m.selectedFaults()
 	ctx, cancel := context.WithTimeout(t.Context(), length)
 	defer cancel()
 	fi.run(ctx, seed)

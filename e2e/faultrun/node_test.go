@@ -49,6 +49,7 @@ type settings struct {
 	Expect             int           // ExpectMembers
 	Leases             time.Duration // WithLeaseReads; zero disables lease reads
 	Collections        bool          // run collections instead of the three state machines
+	Workers            bool          // run the workload of workers_node_test.go instead of the three state machines
 	Chains             bool          // also run call chains
 	PurgeAfter         time.Duration // discovery's PurgeAfter; if set, each node is introduced to only one peer, once
 }
@@ -56,7 +57,7 @@ type settings struct {
 // request is one line of input to a node's process.
 type request struct {
 	N           uint64
-	Kind        string // do, read, all, status, transfer, disk, backup, mirror, chain or close
+	Kind        string // do, read, all, status, transfer, disk, backup, mirror, chain, drain or close
 	Group       int
 	Command     command       `json:",omitzero"`
 	Key         uint32        `json:",omitempty"`
@@ -87,14 +88,16 @@ type reply struct {
 	Started   time.Time     `json:",omitzero"`  // status: the wall clock when the process started
 	Peers     int           `json:",omitempty"` // status: the number of known peers
 	Duplicate bool          `json:",omitempty"` // status: another node uses this node's identity
+	Queue     *queueState   `json:",omitempty"` // drain: the state of the queue
 
-	Up       bool          `json:",omitempty"` // the node has started
-	ID       mosaik.PeerID `json:",omitzero"`
-	Corrupt  bool          `json:",omitempty"` // the store is corrupt, and the process exits
-	Group    int           `json:",omitempty"` // the group that Diverged and Event refer to
-	Diverged []uint64      `json:",omitempty"` // commands that a merge dropped
-	Event    string        `json:",omitempty"`
-	Ran      uint64        `json:",omitempty"` // id of a call for which the last function of a chain has started
+	Up          bool          `json:",omitempty"` // the node has started
+	ID          mosaik.PeerID `json:",omitzero"`
+	Corrupt     bool          `json:",omitempty"` // the store is corrupt, and the process exits
+	Group       int           `json:",omitempty"` // the group that Diverged and Event refer to
+	Diverged    []uint64      `json:",omitempty"` // commands that a merge dropped
+	Event       string        `json:",omitempty"`
+	Ran         uint64        `json:",omitempty"` // id of a call for which the last function of a chain has started
+	Observation *workerEvent  `json:",omitempty"` // an observation of a workerNode
 }
 
 // groupStatus is the part of a group's status that the tests use.
@@ -192,8 +195,13 @@ func serve(s *nodeSpec, emit func(reply)) (err error) {
 			return err
 		}
 	}
+	if s.Settings.Workers {
+		if n.workers, err = s.startWorkers(ctx, net, emit); err != nil {
+			return err
+		}
+	}
 	for kind := range numKinds {
-		if n.collections != nil {
+		if n.collections != nil || n.workers != nil {
 			break
 		}
 		g, err := s.join(net, kind)
@@ -212,6 +220,9 @@ func serve(s *nodeSpec, emit func(reply)) (err error) {
 			return err
 		}
 		if q.Kind == "close" {
+			if n.workers != nil {
+				n.workers.beforeClose()
+			}
 			err := net.Close()
 			emit(reply{N: q.N, Outcome: outcomeOK})
 			return err
@@ -250,7 +261,7 @@ func (s *nodeSpec) options() []groups.Option {
 	if set.Leases > 0 {
 		opts = append(opts, groups.WithLeaseReads(set.Leases))
 	}
-	if set.Snapshots && set.Collections {
+	if set.Snapshots && (set.Collections || set.Workers) {
 		opts = append(opts, groups.WithRetention(shortRetention))
 	}
 	return opts
@@ -283,6 +294,7 @@ type server struct {
 	disk        *faultyDisk
 	groups      []*group
 	collections *collectionSet // nil unless Settings.Collections is set
+	workers     *workerNode    // nil unless Settings.Workers is set
 
 	mirror *mirror                           // mirror of the map collection
 	chain  *functions.Caller[chainCall, int] // nil unless Settings.Chains is set
@@ -333,12 +345,17 @@ func (s *server) serve(ctx context.Context, q request) {
 		err = s.mirror.compare(ctx, s.collections.cells)
 	case "chain":
 		err = callChain(ctx, s.chain, q)
+	case "drain":
+		r.Queue, err = n.workers.drain(ctx)
 	case "status":
 		r.Clock, r.Started = time.Now(), processStart
 		known := s.net.Discovery().Status()
 		r.Peers, r.Duplicate = known.Peers, known.Duplicate != nil
 		if s.collections != nil {
 			r.Status = s.collections.statuses()
+		}
+		if n.workers != nil {
+			r.Status = n.workers.statuses()
 		}
 		for _, g := range s.groups {
 			r.Status = append(r.Status, statusOf(g.Status()))

@@ -147,6 +147,12 @@ func (p *process) receive(line string) {
 
 func (p *process) handleNotification(r reply) {
 	c := p.n.c
+	if r.Observation != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.observations = append(c.observations, *r.Observation)
+		return
+	}
 	if r.Ran != 0 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
