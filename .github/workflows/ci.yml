@@ -31,11 +31,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, race, sim, e2e, faults, hostile, reach, fuzz, qemu, 32bit, bench]
+        part: [tests, race, sim, e2e, faults, workers, upgrade, hostile, reach, fuzz, qemu, 32bit, bench]
     container:
       image: golang:1.26-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the part "upgrade" builds v0.3
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/long ${{ matrix.part }}

@@ -346,7 +346,7 @@ func (s *server) serve(ctx context.Context, q request) {
 	case "chain":
 		err = callChain(ctx, s.chain, q)
 	case "drain":
-		r.Queue, err = n.workers.drain(ctx)
+		r.Queue, err = s.workers.drain(ctx)
 	case "status":
 		r.Clock, r.Started = time.Now(), processStart
 		known := s.net.Discovery().Status()
@@ -354,8 +354,8 @@ func (s *server) serve(ctx context.Context, q request) {
 		if s.collections != nil {
 			r.Status = s.collections.statuses()
 		}
-		if n.workers != nil {
-			r.Status = n.workers.statuses()
+		if s.workers != nil {
+			r.Status = s.workers.statuses()
 		}
 		for _, g := range s.groups {
 			r.Status = append(r.Status, statusOf(g.Status()))
