@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -63,12 +64,11 @@ func openLock(net *mosaik.Network, k kind, name string, pair typePair, opts []Op
 	c.turns.releaseGrant = func(ctx context.Context, key replica.Text, token uint64) {
 		_ = l.releaseToken(ctx, key, token) // on failure, the lease expires
 	}
-	c.turns.activeKeys = l.activeKeys
 	l.unregister = c.service.onShutdown(l.shutdown)
 	return l, nil
 }
 
-// offlineRetryDelay is the delay before Acquire repeats a command that failed because the group was unavailable.
+// offlineRetryDelay is the delay before a command is repeated that failed because the group was unavailable.
 const offlineRetryDelay = 50 * time.Millisecond
 
 // acquire acquires an encoded key. If wait is false and the key is not available, it returns nil.
@@ -93,7 +93,9 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 	l.trackCall(call, true)
 	defer l.trackCall(call, false)
 
-	for ttl, queued := initialLease(l.ttl), false; ; queued = wait {
+	queued := false       // whether the wait queue may contain the call
+	responseLost := false // whether the key may have been granted to the call without its knowledge
+	for ttl := initialLease(l.ttl); ; {
 		grant := replica.GrantOp(holder, ttl, l.instance.token.Load(), wait)
 		grant.Key = key
 		cmd := l.command(grant)
@@ -101,12 +103,10 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 		sentAt, _ := l.clock.Read()
 		switch res, _, err := l.apply(ctx, cmd); {
 		case err != nil:
-			// If the lock was granted and only the response was lost, that grant expires after the initial lease. The caller
-			// keeps its turn, so it is next.
-			if shouldRetry(err) {
+			if responseLost = responseLost || errors.Is(err, ErrOutcomeUnknown); shouldRetry(err) {
 				continue
 			}
-			if queued || errors.Is(err, ErrOutcomeUnknown) {
+			if queued || responseLost {
 				l.abandonTurn(call)
 			}
 			return nil, withContextCause(ctx, err)
@@ -115,16 +115,49 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 				return l.startLease(key, res.Token, sentAt, ttl)
 			}
 			_ = l.releaseToken(ctx, key, res.Token) // the response arrived too late
-			ttl = min(2*ttl, l.ttl)
+			ttl, queued = min(2*ttl, l.ttl), wait
 			continue
 		case !wait:
 			return nil, nil
+		}
+		if queued = true; responseLost {
+			lease, err := l.recoverGrant(ctx, call, ttl)
+			if lease != nil {
+				return lease, nil
+			}
+			responseLost = isTransient(err) // the next command reports other errors
+			continue                        // reenters the wait queue with the same turn
 		}
 		if err := l.awaitTurn(ctx, &cmd, func(m *stateMachine) int64 { return heldUntil(m, key) }); err != nil {
 			l.abandonTurn(call)
 			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.name, ErrNotApplied, sentinel.Nested(err, ErrNotApplied))
 		}
 	}
+}
+
+// recoverGrant returns a lease if the key is held by a grant to the call whose response was lost. Otherwise it returns
+// nil, and the call may have left the wait queue.
+func (l *lock) recoverGrant(ctx context.Context, call queuedTurn, ttl time.Duration) (*Lease, error) {
+	var row replica.Value
+	l.inspect(func(m *stateMachine) { row, _ = m.data.Value(string(call.key)) })
+	if own, err := l.encodeRow(0); err != nil || !strings.HasSuffix(row.Data, string(own[8:])) { // held by another node
+		return nil, err
+	}
+	a, _, err := l.apply(ctx, replica.LeaveCommand(call.turn, call.key))
+	if err != nil || a.Token == 0 || a.Turn != call.turn {
+		return nil, err
+	}
+	sentAt, _ := l.clock.Read()
+	switch err := l.renewToken(ctx, call.key, a.Token, ttl); {
+	case errors.Is(err, ErrLost):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	if now, _ := l.clock.Read(); now >= leaseDeadline(sentAt, ttl) { // the response arrived too late
+		return nil, nil
+	}
+	return l.startLease(call.key, a.Token, sentAt, ttl)
 }
 
 // withContextCause adds the cause of ctx to err if ctx is done and err does not already wrap that cause.
@@ -146,13 +179,6 @@ func (l *lock) trackCall(call queuedTurn, active bool) {
 		delete(l.activeTurns, call)
 		l.instance.metrics.waiting.Add(-1)
 	}
-}
-
-// activeKeys returns the keys of the calls in progress.
-func (l *lock) activeKeys() []replica.Text {
-	l.leaseMu.Lock()
-	defer l.leaseMu.Unlock()
-	return keysOfTurns(l.activeTurns)
 }
 
 func keysOfTurns(calls map[queuedTurn]bool) (keys []replica.Text) {
@@ -195,6 +221,15 @@ func (l *lock) releaseToken(ctx context.Context, key replica.Text, token uint64)
 		return err
 	}
 	return l.applyIfRow(ctx, l.types.digest(), row, replica.Op{Act: replica.Delete, Key: key})
+}
+
+// renewToken makes the lease of a key expire after ttl if it is held with token. Otherwise it fails with [ErrLost].
+func (l *lock) renewToken(ctx context.Context, key replica.Text, token uint64, ttl time.Duration) error {
+	row, err := l.encodeRow(token)
+	if err != nil {
+		return err
+	}
+	return l.applyIfRow(ctx, l.types.digest(), row, replica.Op{Act: replica.Put, Key: key, Value: row, TTL: int64(ttl)})
 }
 
 // applyIfRow executes an operation if its key has the given row, whose type has the given digest. Otherwise it fails

@@ -22,7 +22,9 @@ type attempt struct {
 	job *job
 	// ctx has the values of the handler's context and is never canceled.
 	ctx context.Context
-	err error
+	// workerCtx is done when the worker is told to stop.
+	workerCtx context.Context
+	err       error
 	// claim is the state of the claim when the handler returned, as far as the worker knew.
 	claim replica.ClaimState
 	// stopped reports whether the worker had been told to stop.
@@ -35,7 +37,7 @@ type runningJobKey struct{}
 // runHandler calls handler and keeps the job's lease until it returns. A timeout of zero means no limit.
 func (j *job) runHandler(ctx context.Context, timeout time.Duration, handler func(context.Context) error) *attempt {
 	handlerCtx, endSpan := j.startSpan(ctx)
-	a := &attempt{job: j, ctx: context.WithoutCancel(handlerCtx)}
+	a := &attempt{job: j, ctx: context.WithoutCancel(handlerCtx), workerCtx: ctx}
 	handlerCtx, cancel := context.WithCancelCause(context.WithValue(handlerCtx, runningJobKey{}, j))
 	defer cancel(nil)
 	if timeout > 0 {
@@ -71,7 +73,9 @@ func callHandler(ctx context.Context, handler func(context.Context) error) error
 			}
 			result <- err
 		}()
-		err, returned = handler(ctx), true
+		err = handler(ctx)
+		isPermanent(err) // an Unwrap method that panics, as on a nil pointer, must do so here
+		returned = true
 	}()
 	return <-result
 }
@@ -93,17 +97,17 @@ func (a *attempt) report() {
 			a.logger().Warn("a job failed", "err", a.err)
 		}
 	case a.claim == replica.ClaimSuperseded: // lets the replacement start
-		if err = j.releaseUntried(a.ctx); errors.Is(err, ErrLost) {
+		if err = a.settle(j.releaseUntried); errors.Is(err, ErrLost) {
 			return
 		}
 	case a.err == nil:
-		err = j.Done(a.ctx)
+		err = a.settle(j.Done)
 	case a.claim == replica.ClaimGone: // the lease has expired or will expire
 		if err = a.err; c.claimer.claimCtx.Err() == nil { // otherwise Close releases the job
 			c.claimer.untrack(j.token)
 		}
 	case snoozed:
-		err = j.Fail(a.ctx, a.err)
+		err = a.settle(a.fail)
 	case a.stopped && !panicked && !isPermanent(a.err):
 		err = j.releaseUntried(a.ctx)
 	default:
@@ -114,11 +118,30 @@ func (a *attempt) report() {
 	}
 }
 
+// settle calls send, which settles the job. While a managed queue is unavailable, settle repeats the call until the
+// lease expires or the worker is told to stop, so that a short outage does not cause the job to run again.
+func (a *attempt) settle(send func(context.Context) error) error {
+	c := a.job.coll.(*collection)
+	for maybeApplied := false; ; {
+		err := send(a.ctx)
+		if maybeApplied && errors.Is(err, ErrLost) { // most likely an earlier call has settled the job
+			return nil
+		}
+		maybeApplied = maybeApplied || errors.Is(err, ErrOutcomeUnknown)
+		unavailable := isTransient(err) || errors.Is(err, context.DeadlineExceeded)
+		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.instance.managed.Load() || !c.sleep(a.workerCtx, offlineRetryDelay) {
+			return err
+		}
+	}
+}
+
+func (a *attempt) fail(ctx context.Context) error { return a.job.Fail(ctx, a.err) }
+
 // reportFailure records a failed attempt. A queue that is not managed becomes managed only for a permanent error.
 func (a *attempt) reportFailure() error {
 	j := a.job
 	if j.coll.(*collection).instance.managed.Load() || isPermanent(a.err) {
-		if err := j.Fail(a.ctx, a.err); !errors.Is(err, groups.ErrNotKnownYet) {
+		if err := a.settle(a.fail); !errors.Is(err, groups.ErrNotKnownYet) {
 			var state replica.JobState
 			j.coll.(*collection).inspect(func(m *stateMachine) { state = m.data.Queue().Job(j.row.key).State })
 			a.logger().Warn("a job failed", "err", a.err, "dead_letter", state == replica.JobFailed)

@@ -31,8 +31,10 @@ func (j *job) Detach(ctx context.Context, lease time.Duration) (LeaseToken, erro
 	if j.credential == nil {
 		j.credential = newLeaseCredential(j.row.key, j.token)
 	}
-	proof := j.credential.proof()
-	if err := j.settle(ctx, replica.DetachOp(j.ref(), min(lease, maxLease), string(proof[:]))); err != nil {
+	proof, lease := j.credential.proof(), min(lease, maxLease)
+	now, _ := j.claimer().clock.Read()
+	j.limitDeadline(leaseDeadline(now, lease))
+	if err := j.settle(ctx, replica.DetachOp(j.ref(), lease, string(proof[:]))); err != nil {
 		return "", err
 	}
 	return j.credential.token(), nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,10 +41,10 @@ type job struct {
 	deadline time.Duration
 	// shortened is closed and replaced when deadline decreases.
 	shortened chan struct{}
-	// settlement is the result of the command that settles the job, and settleAct is its last action. settlement is nil
+	// settlement is the result of the command that settles the job, and settleOps are its operations. settlement is nil
 	// until such a command is sent, and again after it has failed with an error other than ErrLost.
 	settlement *future
-	settleAct  replica.Action
+	settleOps  []replica.Op
 }
 
 const (
@@ -184,15 +185,12 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 	sentAt, _ := j.claimer().clock.Read()
 	until := leaseDeadline(sentAt, lease)
 	j.mu.Lock()
-	if j.settlement != nil && j.settleAct == replica.Detach {
+	if j.settlement != nil && j.settleOps[0].Act == replica.Detach {
 		j.mu.Unlock()
 		return notApplied(errors.New("the job's lease is detached"))
 	}
-	if until < j.deadline { // the command may be applied even if its response is lost
-		close(j.shortened)
-		j.deadline, j.shortened = until, make(chan struct{})
-	}
 	j.mu.Unlock()
+	j.limitDeadline(until)
 	err := j.claimer().send(ctx, replica.ExtendOp(j.ref(), lease))
 	if err == nil || errors.Is(err, ErrSuperseded) {
 		j.mu.Lock()
@@ -202,20 +200,31 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 	return err
 }
 
+// limitDeadline must be called before sending a command that may shorten the lease, because the command may be applied
+// even if its response is lost. The caller must hold extendSem.
+func (j *job) limitDeadline(until time.Duration) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if until < j.deadline {
+		close(j.shortened)
+		j.deadline, j.shortened = until, make(chan struct{})
+	}
+}
+
 func (j *job) ref() replica.JobRef { return replica.JobRef{Key: j.row.key, Token: j.token} }
 
 // settle sends the command that settles the job and waits for its result. The first operation refers to the job.
 // Repeated calls share one command.
 func (j *job) settle(ctx context.Context, ops ...replica.Op) error {
-	c, act := j.coll.(*collection), ops[len(ops)-1].Act
+	c := j.coll.(*collection)
 	if t := c.txnOf(ctx); t != nil {
 		return c.settleInTxn(t, j, ops)
 	}
 	j.mu.Lock()
 	if j.settlement == nil {
-		j.settlement, j.settleAct = c.claimer.settle(ctx, ops), act
+		j.settlement, j.settleOps = c.claimer.settle(ctx, ops), ops
 	}
-	settlement, same := j.settlement, j.settleAct == act
+	settlement, same := j.settlement, j.settleOps[0].Act == ops[0].Act && slices.Equal(j.settleOps[1:], ops[1:])
 	j.mu.Unlock()
 	if !same {
 		return notApplied(errors.New("the job was already settled in a different way"))
@@ -251,7 +260,7 @@ func (c *collection) settleInTxn(t *txn, j *job, ops []replica.Op) error {
 		s := &future{done: make(chan struct{})}
 		close(s.done)
 		j.mu.Lock()
-		j.settlement, j.settleAct = s, ops[len(ops)-1].Act
+		j.settlement, j.settleOps = s, ops
 		j.mu.Unlock()
 		c.claimer.untrack(j.token)
 	})

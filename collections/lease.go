@@ -163,12 +163,7 @@ func (ls *Lease) renew(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, ls.remaining())
 	defer cancel()
 	sentAt, _ := ls.lock.clock.Read()
-	row, err := ls.lock.encodeRow(ls.token)
-	if err != nil {
-		return false
-	}
-	put := replica.Op{Act: replica.Put, Key: ls.key, Value: row, TTL: int64(ls.lock.ttl)}
-	if err := ls.lock.applyIfRow(ctx, ls.lock.types.digest(), row, put); err != nil {
+	if err := ls.lock.renewToken(ctx, ls.key, ls.token, ls.lock.ttl); err != nil {
 		return sentinel.IsExactly(err, ErrClosed) || errors.Is(err, ErrLost)
 	}
 	ls.mu.Lock()

@@ -121,6 +121,7 @@ func (k *leaseKeeper) watch() {
 			changed = true
 		case <-shortened:
 		case <-timer.C:
+			changed = true // a snapshot causes no events
 		case <-k.ctx.Done():
 		}
 		timer.Stop()

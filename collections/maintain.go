@@ -2,7 +2,6 @@ package collections
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -72,8 +71,8 @@ func (c *collection) lastRejection() (text string) {
 
 // sleep waits for d. It returns false if ctx is done or the group stops first.
 func (c *collection) sleep(ctx context.Context, d time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, d)
+	timer, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	_ = c.group.When().Failed(ctx) // returns early only if the group stops
-	return errors.Is(ctx.Err(), context.DeadlineExceeded)
+	_ = c.group.When().Failed(timer) // returns early only if the group stops
+	return timer.Err() != nil && ctx.Err() == nil
 }

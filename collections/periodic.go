@@ -28,6 +28,8 @@ type Periodic struct {
 const (
 	maxScheduleName = 256
 	maxCatchUp      = 100_000
+	// maxTickBurst is the number of ticks by which a schedule may exceed one tick per minInterval.
+	maxTickBurst = 1000
 	// tickRetryDelay is the delay before a rejected tick is sent again. The leader rejects a tick that is not yet due by
 	// its own clock.
 	tickRetryDelay = 5 * time.Millisecond
@@ -111,8 +113,11 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		_, _, err := c.apply(ctx, c.command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
 		return 0, err
 	}
-	now := c.group.Time()
-	ticks, skipped := dueTicks(s.Schedule, last, now, s.CatchUp)
+	now := c.group.Time().UTC()
+	ticks, skipped, err := dueTicks(s.Schedule, last, now, s.CatchUp)
+	if err != nil {
+		return 0, err
+	}
 	if len(ticks) == 0 {
 		if next := s.Schedule.Next(last); next.After(now) {
 			return min(next.Sub(now), time.Minute), nil // the group's clock may be corrected in the meantime
@@ -158,18 +163,24 @@ func (s *scheduler) lastTick() (last time.Time, registered bool) {
 
 // dueTicks returns the latest ticks in the interval (last, now], at most limit of them, and whether it left out earlier
 // ones. It searches backwards from now in growing windows, so a long outage does not make it enumerate every tick.
-func dueTicks(s Schedule, last, now time.Time, limit int) (ticks []time.Time, skipped bool) {
+func dueTicks(s Schedule, last, now time.Time, limit int) (ticks []time.Time, skipped bool, err error) {
 	for window := time.Second; ; window *= 2 {
 		from, complete := now.Add(-window), window >= now.Sub(last) || window > math.MaxInt64/4
 		if complete {
 			from = last
 		}
 		ticks = ticks[:0]
+		allowed := int64(now.Sub(from)/minInterval) + maxTickBurst
 		for tick := s.Next(from); tick.After(from) && !tick.After(now); from, tick = tick, s.Next(tick) {
-			ticks = append(ticks, tick)
+			if allowed--; allowed < 0 {
+				return nil, false, notApplied(fmt.Errorf("the schedule has more than one tick per %v", minInterval))
+			}
+			if ticks = append(ticks, tick); len(ticks) > limit+1 {
+				ticks = ticks[1:]
+			}
 		}
 		if complete || len(ticks) > limit {
-			return ticks[max(len(ticks)-limit, 0):], len(ticks) > limit
+			return ticks[max(len(ticks)-limit, 0):], len(ticks) > limit, nil
 		}
 	}
 }

@@ -67,8 +67,9 @@ func (p Pool) resolve() (Pool, error) {
 // released immediately and the attempt does not count. RunPool returns nil once all handlers have returned and their
 // results have been sent.
 //
-// RunPool waits while the queue is offline. It returns an error if the configuration is invalid, if the queue cannot
-// become managed, or if the handle is closed.
+// RunPool waits while the queue is offline, and keeps trying to send each result until its lease or the grace period
+// expires. It returns an error if the configuration is invalid, if the queue cannot become managed, or if the handle is
+// closed.
 func (q *PriorityQueue[P, K, V]) RunPool(ctx context.Context, pool Pool, handler func(ctx context.Context, job *Job[P, K, V]) error) error {
 	if handler == nil {
 		return notApplied(errors.New("the handler is nil"))

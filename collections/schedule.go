@@ -14,7 +14,7 @@ import (
 // Schedule defines the ticks of a periodic job; see [Every] and [Cron].
 type Schedule interface {
 	// Next returns the first tick after t, or the zero time if there is none. The ticks must not depend on t or on the
-	// host, so that all nodes agree on them.
+	// host, so that all nodes agree on them. On average, they must be at least 10 ms apart.
 	Next(t time.Time) time.Time
 }
 

@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -23,16 +24,14 @@ type turns struct {
 
 	// releaseGrant releases a lock that was granted to a caller that has given up. It is nil for other kinds.
 	releaseGrant func(ctx context.Context, key replica.Text, token uint64)
-	// activeKeys returns the keys that callers of a lock are waiting for. It is nil for other kinds.
-	activeKeys func() []replica.Text
 
 	// mu guards the following fields.
 	mu sync.Mutex
 	// abandoned holds the turns that may still be in the wait queue. A goroutine removes them while the slice is not
 	// empty.
 	abandoned []queuedTurn
-	// overflow is set when more than maxAbandoned turns were abandoned.
-	overflow bool
+	// overflow holds the keys of the turns that did not fit into abandoned.
+	overflow map[replica.Text]bool
 }
 
 // queuedTurn is a turn in a wait queue.
@@ -133,7 +132,10 @@ func (c *collection) abandonTurn(turn queuedTurn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.abandoned) == maxAbandoned {
-		t.overflow = true
+		if t.overflow == nil {
+			t.overflow = make(map[replica.Text]bool)
+		}
+		t.overflow[turn.key] = true
 		return
 	}
 	if t.abandoned = append(t.abandoned, turn); len(t.abandoned) == 1 {
@@ -147,17 +149,11 @@ func (c *collection) removeAbandoned() {
 	for more := true; more; {
 		t.mu.Lock()
 		batch, overflow := slices.Clone(t.abandoned), t.overflow
-		t.overflow = false
+		t.overflow = nil
 		t.mu.Unlock()
 		leaving := batch
-		if overflow {
-			keys := []replica.Text{""}
-			if c.kind == kindKeyedLock {
-				keys = t.activeKeys()
-			}
-			for _, key := range keys {
-				leaving = append(leaving, queuedTurn{replica.NewTurn(0, t.handle), key})
-			}
+		for _, key := range slices.Sorted(maps.Keys(overflow)) {
+			leaving = append(leaving, queuedTurn{replica.NewTurn(0, t.handle), key})
 		}
 		for chunk := range slices.Chunk(leaving, maxLeaveBatch) {
 			if !c.retry(c.lifetime, func(ctx context.Context) error { return c.leaveWaitQueues(ctx, chunk) }) {
@@ -165,7 +161,7 @@ func (c *collection) removeAbandoned() {
 			}
 		}
 		t.mu.Lock()
-		if t.abandoned = t.abandoned[len(batch):]; t.overflow && len(t.abandoned) == 0 {
+		if t.abandoned = t.abandoned[len(batch):]; t.overflow != nil && len(t.abandoned) == 0 {
 			t.abandoned = batch[:1] // another round removes the turns that did not fit
 		}
 		more = len(t.abandoned) > 0

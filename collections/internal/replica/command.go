@@ -200,7 +200,7 @@ const (
 	Overflow                // the sum of an Add does not fit the type
 	QueueFull               // a managed queue has no room for the command's new rows
 	ClaimLost               // the claim of a Complete is not held, so the command's other operations were not executed
-	Superseded              // the job of an Extend or a Detach was replaced or removed; see ClaimSuperseded
+	Superseded              // the job of an Extend was replaced or removed; see ClaimSuperseded
 )
 
 // Result is the result of a command. For a command with several operations, only the counts are meaningful.

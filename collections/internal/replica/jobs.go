@@ -231,7 +231,9 @@ func (q *Queue) applyClaimOp(r *Replica, op *operation, res *Result) {
 		q.fail(r, op, &j)
 	case Release:
 		if op.untried() && j.Attempts > 0 {
-			j.Attempts--
+			if j.Attempts--; q.managed != nil && j.nextState() == JobFailed { // the limit was lowered after earlier attempts
+				j.MaxAttempts = j.Attempts + 1
+			}
 		}
 		if j.release(r, op.ttl); j.State == JobReady && j.Attempts == 0 {
 			j = Job{Since: j.Since, LastError: j.LastError}

@@ -128,6 +128,7 @@ func (q *Queue) precheck(r *Replica, c *Command) Problem {
 		return None
 	}
 	capacity, live := r.schema.Capacity, uint64(q.live())
+	limit := max(capacity, live)     // Retry can exceed the capacity, and the workers must still make progress
 	changed := make(map[string]bool) // whether a key is live after the preceding operations
 	for i := range c.Do {
 		switch op := c.Do[i].plain(); op.act {
@@ -151,7 +152,7 @@ func (q *Queue) precheck(r *Replica, c *Command) Problem {
 			if isLive || !known && (q.isLive(op.key) || q.isDuplicate(r, &op)) {
 				continue
 			}
-			if live, changed[op.key] = live+1, true; live > capacity {
+			if live, changed[op.key] = live+1, true; live > limit {
 				return QueueFull
 			}
 		case Push, Schedule:
@@ -277,6 +278,10 @@ func (q *Queue) nextDue() int64 {
 		return 0
 	}
 	due := earlier(q.failedDue(), earlier(q.managed.completed.nextDue(), q.managed.superseded.nextDue()))
+	if q.managed.policy.FailedTTL != 0 { // an expired lease can make a job fail, which starts its retention
+		next, _ := earliest(&q.due)
+		due = earlier(due, next)
+	}
 	if due == 0 || due > math.MaxInt64-1e9 {
 		return 0
 	}

@@ -76,10 +76,8 @@ func (q *Queue) applySupersededOp(r *Replica, op *operation, res *Result) {
 	claims := &q.managed.superseded
 	e, _ := claims.get(op.key)
 	switch op.act {
-	case Extend, Detach:
-		if res.Problem = Superseded; op.act == Detach {
-			return
-		}
+	case Extend:
+		res.Problem = Superseded
 		claims.set(op.key, e.value, r.deadline(op.ttl))
 	default:
 		claims.remove(op.key)
