@@ -34,6 +34,8 @@ type instance struct {
 	keys    keyWatchers
 	// managed reports whether the local replica is a managed queue.
 	managed atomic.Bool
+	// managedSnapshot reports whether the latest snapshot that this node took or restored holds a managed queue.
+	managedSnapshot atomic.Bool
 	// pushesInFlight is the number of rows that this node is pushing to a queue.
 	pushesInFlight atomic.Int64
 	// claimSem serializes the claims of all handles; see claimer.execute.

@@ -35,6 +35,15 @@ func (m *stateMachine) PeerVersionCheck() transport.VersionCheck {
 	}
 }
 
+// SnapshotDue implements transport.VersionChecker.
+func (m *stateMachine) SnapshotDue() func() bool {
+	if m.kind != kindQueue {
+		return nil
+	}
+	i := m.instance
+	return func() bool { return i.managed.Load() && !i.managedSnapshot.Load() }
+}
+
 // checkMemberVersions checks that every member speaks at least the given protocol version.
 func (c *collection) checkMemberVersions(ctx context.Context, version uint8) error {
 	var unreachable error

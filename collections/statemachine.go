@@ -138,7 +138,10 @@ func (m *stateMachine) Query(q query) *result {
 }
 
 // Snapshot implements groups.Snapshotter.
-func (m *stateMachine) Snapshot() (groups.View, error) { return snapshot{m.freeze()}, nil }
+func (m *stateMachine) Snapshot() (groups.View, error) {
+	m.instance.managedSnapshot.Store(m.data.Managed())
+	return snapshot{m.freeze()}, nil
+}
 
 // freeze returns an immutable copy of the rows. Calls at the same version return the same copy.
 func (m *stateMachine) freeze() *replica.Frozen {
@@ -167,6 +170,7 @@ func (m *stateMachine) Restore(r io.Reader) error {
 	if err := m.data.Restore(r); err != nil {
 		return err
 	}
+	m.instance.managedSnapshot.Store(m.data.Managed())
 	m.publish()
 	return nil
 }

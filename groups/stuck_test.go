@@ -108,7 +108,7 @@ func TestStuckWithoutSnapshot(t *testing.T) {
 	eventually(t, "a reason", func() bool {
 		reason := late.Status().Reason
 		for i := range gs {
-			if !strings.Contains(reason, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write a snapshot: the machine's Snapshot: injected snapshot failure") {
+			if !strings.Contains(reason, net.Node(i).Discovery().Describe(net.Node(i).ID())+" cannot write a snapshot: the state machine's Snapshot: injected snapshot failure") {
 				return false
 			}
 		}

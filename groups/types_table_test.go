@@ -240,7 +240,7 @@ func TestChangedCommands(t *testing.T) {
 	}.test(t, "reordered fields and a renamed field with a tag")
 	puts := codec.Member[instruction, put](0)
 	typeChange[instruction, instruction]{
-		old: put{"a", "1"}, asNew: put{"a", "1"}, compatible: put{"b", "2"}, asOld: put{"b", "2"}, newOnly: remove{"a"}, wantErr: "member of a union",
+		old: put{"a", "1"}, asNew: put{"a", "1"}, compatible: put{"b", "2"}, asOld: put{"b", "2"}, newOnly: remove{"a"}, wantErr: "union member",
 		oldCodec: codec.Must(codec.Union(puts)), newCodec: codec.Must(codec.Union(puts, codec.Member[instruction, remove](1))),
 	}.test(t, "an added union member")
 }

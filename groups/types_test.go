@@ -150,7 +150,7 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 			if i < 2 {
 				pays(gs[2], 20+i, "")
 				wantNotKnownYet(t, gs[i], 30, "lunch", "field Note", "runs an older program")
-				wantNotKnownYet(t, gs[i], 1<<40, "", "no uint32")
+				wantNotKnownYet(t, gs[i], 1<<40, "", "overflows uint32")
 				if gs[i].takes(30, "lunch") || gs[i].takes(1<<40, "") || !gs[i].takes(30, "") {
 					t.Errorf("member %d: Takes returned the wrong result", i)
 				}

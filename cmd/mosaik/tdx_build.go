@@ -38,8 +38,8 @@ The host supplies the ACPI tables, and Linux normally runs the code in them. Wit
 the kernel finds its interrupt controllers in the tables, but does not start the interpreter for
 that code. Without the flag the kernel runs with acpi=off, and the image boots only under emulation.
 
-The build is reproducible on any host with the same versions of Go and mosaik. It needs the Go module
-proxy, or a module cache from an earlier build, for the DHCP library of the guest's init process.
+The build is reproducible on any host with the same versions of Go and mosaik. It needs the Go
+module proxy, or a module cache from an earlier build, for the DHCP library of the guest's init.
 
 The guest gets its address by DHCP, has no disk, and shuts down when the program exits. To test the
 image under emulation, run EMULATE=1 image/run.sh.`,

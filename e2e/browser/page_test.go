@@ -42,7 +42,7 @@ func TestPageShowsNewLeader(t *testing.T) {
 	page.wait("another leader, with the reason", fmt.Sprintf(`(() => {
 		const now = document.querySelector('tbody td:nth-child(2)').textContent;
 		return now.includes('ledger') && now !== %[1]q && [...document.querySelectorAll('.events li')].some((e) =>
-			e.textContent.includes(now + ' is the new leader of ledger') && e.textContent.includes('the previous leader ' + %[1]q + ' does not respond'));
+			e.textContent.includes(now + ' is the new leader of ledger') && e.textContent.includes('The previous leader ' + %[1]q + ' does not respond'));
 	})()`, leader))
 	took, late := time.Since(killed), delays()
 	t.Logf("the page shows the new leader after %v, including %v of scheduling delay", took, late)

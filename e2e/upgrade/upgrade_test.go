@@ -5,6 +5,7 @@ package upgrade
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -205,19 +206,21 @@ func TestManagedQueueRejectsOldRelease(t *testing.T) {
 
 // TestDowngradeOfManagedQueue starts v0.3 on the store of one voter of a managed queue. The voter must stay offline.
 //
-// v0.3 fails on a stored snapshot of the queue, but skips the commands that it cannot decode in a stored log. Only the
-// rejection by the other voters then keeps it offline, so a downgrade of a quorum is not safe.
+// v0.3 would skip the commands that it cannot decode in a stored log, so the queue stores a snapshot when it becomes
+// managed. v0.3 fails on that snapshot, even if no other voter is there to reject it.
 func TestDowngradeOfManagedQueue(t *testing.T) {
 	forEachTransfer(t, func(t *testing.T, c *cluster, fill func(string) []string) {
 		keys, n := fill("Enqueue"), c.servers[2]
 		expectKeys(t, n, keys)
+		c.await(func() error {
+			if files, _ := filepath.Glob(filepath.Join(c.dir, n.name, "images", "*", "*[0-9]")); len(files) == 0 {
+				return fmt.Errorf("%s has not stored a snapshot", n.name)
+			}
+			return nil
+		})
 		n.stop()
 		n.start(oldRelease)
-		want := rejection
-		if c.servers[0].status().Compacted {
-			want = "the state is damaged"
-		}
-		t.Log("v0.3 logs:", c.awaitLine(n.logFile, want))
+		t.Log("v0.3 logs:", c.awaitLine(n.logFile, "the state is damaged"))
 		c.servers[0].retry("Enqueue last")
 		for deadline := time.Now().Add(2 * time.Second); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 			if st := n.status(); st.Online {

@@ -43,6 +43,11 @@ type VersionChecker interface {
 	// PeerVersionCheck returns the check for the members of the group, or nil if all versions are accepted. It is called
 	// only on the first state machine, and must remain valid when that state machine is replaced.
 	PeerVersionCheck() VersionCheck
+
+	// SnapshotDue returns a function that reports whether the state has become unreadable for earlier releases since the
+	// latest snapshot. The group then stores a snapshot, on which a downgraded node fails instead of misreading the log.
+	// The result may be nil, and must remain valid like the result of PeerVersionCheck.
+	SnapshotDue() func() bool
 }
 
 // Protocols maps each protocol to the version that introduced it. A test compares it with the source code. The hello

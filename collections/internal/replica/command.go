@@ -98,8 +98,9 @@ type Command struct {
 	// V4 is set if the command needs a managed queue, and makes the queue managed. It implies V3.
 	//
 	// V4 is not part of the codec's description, because the group would then lock earlier releases out of every
-	// collection as soon as all members are upgraded. It is encoded as an invalid value of V3 instead, so a replica of an
-	// earlier release stops at such a command rather than ignoring it. Writers check the members' releases first.
+	// collection as soon as all members are upgraded. It is encoded as an invalid value of V3 instead, so an earlier
+	// release skips the whole command rather than executing a part of it. Package collections keeps those releases out of
+	// a managed queue.
 	V4 bool `mosaik:"-"`
 }
 

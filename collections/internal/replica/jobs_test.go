@@ -41,6 +41,7 @@ func (q modelQueue) first(sign int) int {
 func (q *modelQueue) apply(at LogPosition, op Op, token uint64) (key string) {
 	for i, j := range *q {
 		(*q)[i].Job = j.Job.AsOf(at.Time)
+		(*q)[i].Since, (*q)[i].LastError = 0, "" // only a managed queue stores them
 	}
 	i := q.find(string(op.Key))
 	mine := i >= 0 && op.With != 0 && (*q)[i].Token == op.With

@@ -105,7 +105,7 @@ func checkQueueIndexes(t *rapid.T, q *Queue) {
 	}
 }
 
-// The codec of earlier releases must reject a command with V4, or their replicas would ignore it and diverge.
+// The codec of earlier releases must reject a command with V4, so that they never execute a part of it.
 func TestEarlierReleasesRejectV4(t *testing.T) {
 	for _, c := range []Command{NewCommand(1, Op{Act: Activate}), NewCommand(1, Op{Act: Push}, Op{Act: Enqueue})} {
 		encoded, err := Codec().Append(nil, &c)

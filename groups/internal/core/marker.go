@@ -88,10 +88,14 @@ func (ms *markers) proposeDue() {
 	}
 }
 
-// due reports whether a persistent log, on this member or another, has grown enough to need a new snapshot.
+// due reports whether a persistent log, on this member or another, has grown enough to need a new snapshot, or
+// whether the state machine asks for a stored snapshot.
 func (ms *markers) due() bool {
 	if !ms.cfg.Snapshots {
 		return false
+	}
+	if ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue() && ms.table.Durable() {
+		return true
 	}
 	if !ms.r.snapshots.persistent {
 		return ms.exceeds(ms.delivered-min(ms.latest, ms.delivered), ms.r.snapshots.bytesAtMarker) && ms.table.Durable()

@@ -26,7 +26,7 @@ func TestRollingKeyChangeKeepsData(t *testing.T) {
 	cl.write(1, "two") // Node 0 misses this command.
 	cl.restart(0)
 	cl.net.WaitFor("the roll-out to continue", func() bool { return cl.groups[0].Status().Ready })
-	if st := cl.groups[0].Status(); st.Online || !strings.Contains(st.Reason, "continue with the next") || strings.Contains(st.Reason, "Recover") {
+	if st := cl.groups[0].Status(); st.Online || !strings.Contains(st.Reason, "restart the next node") || strings.Contains(st.Reason, "Recover") {
 		t.Errorf("alone with the new key: %v", st)
 	}
 	cl.net.Kill(1)

@@ -103,7 +103,7 @@ func TestRolloutOnDisk(t *testing.T) {
 		t.Fatalf("%d groups in the store, %v", len(all), err)
 	}
 	for _, s := range all { // A recovery of all groups must skip the predecessor.
-		if replaced := strings.HasPrefix(s.Why, "another group has taken over the state"); replaced == (s.Group == gs[0].ID()) {
+		if replaced := strings.HasSuffix(s.Why, "has taken over the state"); replaced == (s.Group == gs[0].ID()) {
 			t.Errorf("group %s: %q", s.Group.Short(), s.Why)
 		}
 	}
