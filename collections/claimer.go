@@ -19,7 +19,7 @@ import (
 // claimer claims jobs for the Take calls that are waiting on a handle, in FIFO order. A single goroutine serves all
 // waiting calls, so the workers of one handle do not compete with each other.
 type claimer struct {
-	c      *collection
+	coll   *collection
 	worker string // name of the node
 	logger *slog.Logger
 	clock  *monotime.Clock // measures leases on this node
@@ -32,13 +32,16 @@ type claimer struct {
 	unregister   func()
 	shutdownOnce sync.Once
 
-	// mu guards waiting, serving, held, handlers and closed.
+	// mu guards the following fields, except wg.
 	mu      sync.Mutex
 	waiting []*claimRequest
 	// serving reports whether the serve goroutine is running.
 	serving bool
 	// held contains the jobs that this handle holds, by claim token.
 	held map[uint64]replica.JobRef
+	// wake interrupts awaitJobs. It is nil unless serve is waiting there. expected is the argument of expectJobs.
+	wake     context.CancelFunc
+	expected int
 	// handlers holds the cancel function of each running handler.
 	handlers map[*job]func()
 	closed   bool
@@ -48,7 +51,7 @@ type claimer struct {
 
 func newClaimer(net *mosaik.Network, c *collection) *claimer {
 	cl := &claimer{
-		c: c, worker: net.Discovery().Describe(net.ID()), clock: monotime.New(0),
+		coll: c, worker: net.Discovery().Describe(net.ID()), clock: monotime.New(0),
 		held: make(map[uint64]replica.JobRef), handlers: make(map[*job]func()),
 		logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
 	}
@@ -125,7 +128,7 @@ func (c *claimer) serve() {
 			c.failWaiting(ErrClosed)
 			return
 		}
-		committed := c.c.group.When().Committed()
+		committed := c.coll.group.When().Committed()
 		n, next := c.available()
 		batch, more := c.nextBatch(n)
 		if !more {
@@ -133,10 +136,18 @@ func (c *claimer) serve() {
 		}
 		if len(batch) == 0 {
 			losses = 0
-			if err := c.awaitJobs(committed, next); err != nil {
+			expected, err := c.awaitJobs(committed, next)
+			if err != nil {
 				c.failWaiting(err)
 				return
 			}
+			if expected == 0 {
+				continue
+			}
+			if batch, more = c.nextBatch(min(expected, maxClaimBatch)); !more {
+				return
+			}
+			c.serveBatch(batch) // if the claims overtake the jobs, the next iterations claim them
 			continue
 		}
 		if got := c.serveBatch(batch); got > 0 {
@@ -144,7 +155,7 @@ func (c *claimer) serve() {
 			continue
 		}
 		losses = min(losses+1, 16)
-		c.c.sleep(c.claimCtx, rand.N(time.Duration(losses)*contentionDelay)+1)
+		c.coll.sleep(c.claimCtx, rand.N(time.Duration(losses)*contentionDelay)+1)
 	}
 }
 
@@ -154,8 +165,8 @@ func (c *claimer) available() (n int, next int64) {
 	c.mu.Lock()
 	limit := min(max(len(c.waiting), 1), maxClaimBatch)
 	c.mu.Unlock()
-	now, unreadable := c.c.now(), false
-	c.c.inspect(func(m *stateMachine) { n, next, unreadable = m.data.Claimable(now, c.c.types.digest(), limit) })
+	now, unreadable := c.coll.now(), false
+	c.coll.inspect(func(m *stateMachine) { n, next, unreadable = m.data.Claimable(now, c.coll.types.digest(), limit) })
 	if unreadable {
 		c.warnUnreadable()
 	}
@@ -183,25 +194,41 @@ func (c *claimer) nextBatch(n int) ([]*claimRequest, bool) {
 	return batch, true
 }
 
-// awaitJobs waits until the queue changes or the group's time reaches next.
-func (c *claimer) awaitJobs(committed groups.Watch, next int64) error {
-	ctx := c.claimCtx
+// awaitJobs waits until the queue changes, the group's time reaches next, or expectJobs is called. In the last case, it
+// returns the number of expected jobs.
+func (c *claimer) awaitJobs(committed groups.Watch, next int64) (expected int, err error) {
+	ctx, wake := context.WithCancel(c.claimCtx)
+	defer wake()
 	if next != 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, max(time.Duration(next-c.c.now()), 0)+contentionDelay)
-		defer cancel()
+		defer time.AfterFunc(max(time.Duration(next-c.coll.now()), 0)+contentionDelay, wake).Stop()
 	}
-	_, err := committed.Changed(ctx)
-	if ctx.Err() != nil && c.claimCtx.Err() == nil {
-		return nil
+	c.mu.Lock()
+	c.wake = wake
+	c.mu.Unlock()
+	if _, err = committed.Changed(ctx); ctx.Err() != nil && c.claimCtx.Err() == nil {
+		err = nil
 	}
-	return err
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	expected, c.expected, c.wake = c.expected, 0, nil
+	return expected, err
+}
+
+// expectJobs announces that this handle is about to enqueue n ready jobs. Idle workers then send their claims right
+// behind the jobs instead of waiting for the commit, which saves a round trip.
+func (c *claimer) expectJobs(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.wake != nil && n > 0 {
+		c.expected += n
+		c.wake()
+	}
 }
 
 // serveBatch tries to claim a job for each call. It returns the number of calls that received a job or an error, and
 // queues the others again.
 func (c *claimer) serveBatch(batch []*claimRequest) (served int) {
-	responses, err := c.execute(len(batch), func(i int) replica.Command { return c.c.command(batch[i].op) })
+	responses, err := c.execute(len(batch), func(i int) replica.Command { return c.coll.command(batch[i].op) })
 	switch {
 	case err == nil:
 	case c.claimCtx.Err() != nil:
@@ -246,8 +273,8 @@ func (c *claimer) serveBatch(batch []*claimRequest) (served int) {
 // skipUnreadable delays the jobs at the front of the queue that this program cannot decode. They use no attempt.
 func (c *claimer) skipUnreadable() {
 	c.warnUnreadable()
-	digest, n := c.c.types.digest(), 0
-	c.c.inspect(func(m *stateMachine) { n = m.data.Blocking(digest) })
+	digest, n := c.coll.types.digest(), 0
+	c.coll.inspect(func(m *stateMachine) { n = m.data.Blocking(digest) })
 	if n == 0 {
 		return
 	}
@@ -259,7 +286,7 @@ func (c *claimer) skipUnreadable() {
 			break
 		}
 		delay := skipDelay + time.Duration(n)*skipDelayPerJob
-		c.c.inspect(func(m *stateMachine) {
+		c.coll.inspect(func(m *stateMachine) {
 			if m.data.Readable(a.Value, digest) { // another worker claimed an unreadable job first
 				delay = 0
 			}
@@ -275,23 +302,23 @@ func (c *claimer) skipUnreadable() {
 // commands were sent was claimed by them.
 func (c *claimer) execute(n int, command func(i int) replica.Command) ([]claimResponse, error) {
 	select {
-	case c.c.instance.claimSem <- struct{}{}:
-		defer func() { <-c.c.instance.claimSem }()
+	case c.coll.instance.claimSem <- struct{}{}:
+		defer func() { <-c.coll.instance.claimSem }()
 	case <-c.claimCtx.Done():
 		return nil, notApplied(ErrClosed)
 	}
 	cmds := make([]replica.Command, n)
 	for {
-		if err := c.c.ensureDeclared(c.c.lifetime); err != nil {
+		if err := c.coll.ensureDeclared(c.coll.lifetime); err != nil {
 			return nil, err
 		}
 		for i := range cmds {
 			cmds[i] = command(i)
 		}
 		var before replica.LogPosition
-		c.c.inspect(func(m *stateMachine) { before = m.data.Applied() })
+		c.coll.inspect(func(m *stateMachine) { before = m.data.Applied() })
 		sentAt, _ := c.clock.Read()
-		res, err := c.c.group.ExecuteMany(c.c.lifetime, cmds...)
+		res, err := c.coll.group.ExecuteMany(c.coll.lifetime, cmds...)
 		if errors.Is(err, ErrOutcomeUnknown) {
 			c.releaseOrphans(before)
 		}
@@ -299,7 +326,7 @@ func (c *claimer) execute(n int, command func(i int) replica.Command) ([]claimRe
 			return nil, err
 		}
 		if res.Values[0].Problem == replica.UnknownTypes { // the group switched to a history that lacks the types
-			c.c.declared.Store(false)
+			c.coll.declared.Store(false)
 			continue
 		}
 		responses := make([]claimResponse, n)
@@ -316,13 +343,13 @@ func (c *claimer) execute(n int, command func(i int) replica.Command) ([]claimRe
 // until the group is reachable.
 func (c *claimer) releaseOrphans(since replica.LogPosition) {
 	// The group applies a node's commands in order, so the claims are applied before this command or never.
-	if !c.c.retry(c.c.lifetime, func(ctx context.Context) error {
-		_, err := c.c.group.Execute(ctx, replica.Command{})
+	if !c.coll.retry(c.coll.lifetime, func(ctx context.Context) error {
+		_, err := c.coll.group.Execute(ctx, replica.Command{})
 		return err
 	}) {
 		return
 	}
-	f := c.c.frozen()
+	f := c.coll.frozen()
 	if f == nil {
 		return
 	}
@@ -344,7 +371,7 @@ func (c *claimer) releaseUntried(ref replica.JobRef, delay time.Duration) {
 		return
 	}
 	c.wg.Go(func() {
-		c.c.retry(c.claimCtx, func(ctx context.Context) error {
+		c.coll.retry(c.claimCtx, func(ctx context.Context) error {
 			if err := c.send(ctx, op); !errors.Is(err, ErrLost) {
 				return err
 			}
@@ -427,7 +454,7 @@ func (c *claimer) settle(ctx context.Context, ops []replica.Op) *future {
 // send executes a command whose first operation refers to a job of this handle. It fails with [ErrLost] if another
 // worker holds the job, or if the job was replaced or removed.
 func (c *claimer) send(ctx context.Context, ops ...replica.Op) error {
-	res, _, err := c.c.apply(ctx, c.c.command(ops...))
+	res, _, err := c.coll.apply(ctx, c.coll.command(ops...))
 	if err != nil {
 		return err
 	}
@@ -463,7 +490,7 @@ func (c *claimer) shutdown(ctx context.Context) {
 		}
 		c.mu.Unlock()
 		idle := make(chan struct{})
-		if !c.c.background(func() {
+		if !c.coll.background(func() {
 			defer close(idle)
 			c.wg.Wait()
 		}) {
@@ -482,7 +509,7 @@ func (c *claimer) shutdown(ctx context.Context) {
 		if len(ops) == 0 {
 			return
 		}
-		if _, _, err := c.c.apply(ctx, c.c.command(ops...)); err != nil {
+		if _, _, err := c.coll.apply(ctx, c.coll.command(ops...)); err != nil {
 			c.logger.Info("cannot release jobs; they stay claimed until their leases expire", "jobs", len(ops), "err", err)
 		}
 	})
@@ -494,6 +521,6 @@ func (c *claimer) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), settleTimeout)
 	defer cancel()
 	c.shutdown(ctx)
-	c.c.cancel()
+	c.coll.cancel()
 	c.wg.Wait()
 }

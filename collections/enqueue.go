@@ -79,6 +79,9 @@ func (c *collection) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[in
 	if err != nil || len(ops) == 0 {
 		return countOutcome(0, c.version()), err
 	}
+	if c.claimer != nil && c.instance.managed.Load() && ops[0].TTL == 0 {
+		c.claimer.expectJobs(len(ops))
+	}
 	res, version, err := c.apply(ctx, c.command(ops...))
 	if err == nil && res.Problem == replica.QueueFull {
 		return Outcome[int]{}, c.reject(errNoRoom)

@@ -237,3 +237,27 @@ func TestManagedStateSurvivesBackup(t *testing.T) {
 		}
 	})
 }
+
+// An idle worker on the producer's handle usually starts a job after one round trip instead of two. The claim can
+// overtake the job, so the test takes the fastest of several jobs.
+func TestLocalWorkerClaimsWithTheEnqueue(t *testing.T) {
+	t.Parallel()
+	withJobs(t, 2, func(t *testing.T, net *testnet.Sim, qs []*jobQueue) {
+		net.SetLinks(testnet.Link{Delay: 10 * time.Millisecond})
+		started := make(chan time.Time, 1)
+		startPool(t, qs[1], collections.Pool{}, func(context.Context, *intJob) error {
+			started <- time.Now()
+			return nil
+		})
+		var latencies []time.Duration
+		for _, job := range numberedJobs(20) {
+			time.Sleep(100 * time.Millisecond)
+			enqueued := time.Now()
+			mustEnqueue(t, qs[1], job)
+			latencies = append(latencies, (<-started).Sub(enqueued))
+		}
+		if slices.Min(latencies) >= 40*time.Millisecond {
+			t.Errorf("with a round-trip time of 20 ms, the jobs started after %v", latencies)
+		}
+	})
+}

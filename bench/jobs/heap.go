@@ -46,7 +46,7 @@ func measureHeap(ctx context.Context, n int, onDisk bool) (size float64, err err
 		return 0, err
 	}
 	for i := 0; i < n; i += prefillBatch {
-		if err := (mosaikQueue{q}).prefill(ctx, newJobs(i, min(prefillBatch, n-i))); err != nil {
+		if err := (mosaikQueue{q: q}).prefill(ctx, newJobs(i, min(prefillBatch, n-i))); err != nil {
 			return 0, err
 		}
 	}

@@ -2,7 +2,7 @@
 // ratios as Markdown tables. It also measures the heap of a node that holds a million waiting jobs.
 //
 //	apt-get install postgresql redis-server
-//	cd bench && go run ./jobs [-rounds 3] [-jobs 20000] [-samples 300] [-systems mosaik,river,asynq] [-heap 1000000]
+//	cd bench && go run ./jobs [-rounds 3] [-jobs 20000] [-samples 300] [-systems mosaik,apart,river,asynq] [-heap 1000000]
 //
 // The systems alternate within each round. Each turn starts new servers on loopback, with their data in a temporary
 // directory, and stops them afterwards. TMPDIR selects the disk; it must not be a tmpfs. The command runs only on Linux.
@@ -31,7 +31,8 @@
 // without TLS. mosaik stores three copies, commits when two are synced, and uses TLS 1.3.
 //
 // mosaik runs three nodes in this process, each with its own Pebble store, with default settings. The producers call
-// Enqueue and the handlers run in RunPool, both on one follower.
+// Enqueue and the handlers run in RunPool, both on one follower. The system "apart" is mosaik with the producers on the
+// other follower, where a job needs one more round trip to start.
 //
 // River has MaxWorkers 100. FetchCooldown, which limits its throughput, is at the minimum of 1 ms instead of 100 ms.
 // FetchPollInterval, the fallback for LISTEN/NOTIFY, is 10 ms instead of 1 s. The workers have a pool of 10 connections,
@@ -65,7 +66,7 @@ var (
 	rounds      = flag.Int("rounds", 3, "number of rounds")
 	jobCount    = flag.Int("jobs", 20_000, "number of jobs in each throughput measurement")
 	sampleCount = flag.Int("samples", 300, "number of jobs in each latency measurement")
-	systemNames = flag.String("systems", "mosaik,river,asynq", "systems to compare; empty skips the comparison")
+	systemNames = flag.String("systems", "mosaik,apart,river,asynq", "systems to compare; empty skips the comparison")
 	heapJobs    = flag.Int("heap", 1_000_000, "number of waiting jobs in the heap measurement; 0 skips it")
 	pgConns     = flag.Int("pg-conns", 32, "number of PostgreSQL connections for River's producers")
 )
@@ -77,7 +78,7 @@ type system struct {
 	open func(ctx context.Context, dir string, c *cleanup) (queue, error)
 }
 
-var allSystems = []system{{"mosaik", openMosaik}, {"River", openRiver}, {"Asynq", openAsynq}}
+var allSystems = []system{{"mosaik", openMosaik}, {"apart", openMosaikApart}, {"River", openRiver}, {"Asynq", openAsynq}}
 
 func main() {
 	log.SetFlags(0)
@@ -98,7 +99,7 @@ func run(ctx context.Context) error {
 	for name := range strings.FieldsFuncSeq(*systemNames, func(r rune) bool { return r == ',' }) {
 		i := slices.IndexFunc(allSystems, func(s system) bool { return strings.EqualFold(s.name, name) })
 		if i < 0 {
-			return fmt.Errorf("unknown system %q; use mosaik, river or asynq", name)
+			return fmt.Errorf("unknown system %q; use mosaik, apart, river or asynq", name)
 		}
 		systems = append(systems, allSystems[i])
 	}

@@ -19,40 +19,56 @@ type (
 	jobSpec       = collections.JobSpec[int, int, string]
 )
 
-// mosaikQueue is one node's handle of the queue.
-type mosaikQueue struct{ q *priorityQueue }
+// mosaikQueue holds the handles of the workers' node and the producers' node.
+type mosaikQueue struct{ q, producer *priorityQueue }
 
-// openMosaik starts three nodes and returns the queue of a follower.
+// openMosaik runs the workers and the producers on one follower.
 func openMosaik(ctx context.Context, dir string, c *cleanup) (queue, error) {
+	m, err := startCluster(ctx, dir, c)
+	m.producer = m.q
+	return m, err
+}
+
+// openMosaikApart runs the workers and the producers on different followers.
+func openMosaikApart(ctx context.Context, dir string, c *cleanup) (queue, error) {
+	return startCluster(ctx, dir, c)
+}
+
+// startCluster starts three nodes and returns the queues of the two followers.
+func startCluster(ctx context.Context, dir string, c *cleanup) (mosaikQueue, error) {
 	const replicas = 3
 	var queues []*priorityQueue
 	var peers []mosaik.PeerAddr
 	for i := range replicas {
 		q, addr, err := startNode(ctx, filepath.Join(dir, strconv.Itoa(i)), replicas, peers, c)
 		if err != nil {
-			return nil, err
+			return mosaikQueue{}, err
 		}
 		queues, peers = append(queues, q), append(peers, addr)
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	var follower *priorityQueue
+	var followers []*priorityQueue
 	err := poll(ctx, func() error {
+		followers = nil
 		for i, q := range queues {
 			s := q.Status()
 			if !s.Online || s.Group.Voters != replicas {
 				return fmt.Errorf("node %d is not online with %d voters: %s", i, replicas, s.Reason)
 			}
 			if s.Group.Role == groups.Follower {
-				follower = q
+				followers = append(followers, q)
 			}
 		}
-		if follower == nil {
-			return errors.New("no node is a follower")
+		if len(followers) != replicas-1 {
+			return errors.New("the nodes do not agree on a leader")
 		}
 		return nil
 	})
-	return mosaikQueue{follower}, err
+	if err != nil {
+		return mosaikQueue{}, err
+	}
+	return mosaikQueue{followers[0], followers[1]}, nil
 }
 
 // startNode starts a node on loopback and opens the queue. If dir is empty, the node keeps the queue in memory.
@@ -80,7 +96,7 @@ func startNode(ctx context.Context, dir string, replicas int, peers []mosaik.Pee
 }
 
 func (m mosaikQueue) enqueue(ctx context.Context, j job) error {
-	_, err := m.q.Enqueue(ctx, jobSpec{Key: j.id, Value: j.payload})
+	_, err := m.producer.Enqueue(ctx, jobSpec{Key: j.id, Value: j.payload})
 	return err
 }
 
