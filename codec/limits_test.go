@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // allocated returns the number of heap bytes that f allocates. Tests that use it must not run in parallel.
@@ -160,7 +161,7 @@ func TestAllocationBound(t *testing.T) {
 		factor = 100     // A two-byte entry in a map of maps allocates a group of eight slots.
 	)
 	worst := 0.0
-	for range 20_000 {
+	for range tier.Pick(2_000, 20_000, 20_000) {
 		src := bytes.Clone(good)
 		for range 1 + rng.IntN(8) {
 			switch rng.IntN(4) {

@@ -46,22 +46,22 @@ func (p JobPolicy) resolve() (replica.Policy, error) {
 	var err error
 	switch {
 	case p.MaxAttempts < 0:
-		err = fmt.Errorf("MaxAttempts %d is negative", p.MaxAttempts)
+		err = fmt.Errorf("invalid JobPolicy.MaxAttempts: %d is negative", p.MaxAttempts)
 	case p.Backoff < replica.MinBackoff || p.Backoff > replica.MaxBackoff:
-		err = fmt.Errorf("Backoff %v is not between 1ms and 365 days", p.Backoff)
+		err = fmt.Errorf("invalid JobPolicy.Backoff: %v is not between 1ms and 365 days", p.Backoff)
 	case p.MaxBackoff < p.Backoff || p.MaxBackoff > replica.MaxBackoff:
-		err = fmt.Errorf("MaxBackoff %v is not between Backoff (%v) and 365 days", p.MaxBackoff, p.Backoff)
+		err = fmt.Errorf("invalid JobPolicy.MaxBackoff: %v is not between Backoff (%v) and 365 days", p.MaxBackoff, p.Backoff)
 	case !(p.Multiplier >= 1 && p.Multiplier*100 <= replica.MaxFactorPercent):
-		err = fmt.Errorf("Multiplier %v is not between 1 and 100", p.Multiplier)
+		err = fmt.Errorf("invalid JobPolicy.Multiplier: %v is not between 1 and 100", p.Multiplier)
 	case !(p.Jitter <= 1):
-		err = fmt.Errorf("Jitter %v is not at most 1", p.Jitter)
+		err = fmt.Errorf("invalid JobPolicy.Jitter: %v is not at most 1", p.Jitter)
 	case p.FailedTTL < 0:
-		err = fmt.Errorf("FailedTTL %v is negative", p.FailedTTL)
+		err = fmt.Errorf("invalid JobPolicy.FailedTTL: %v is negative", p.FailedTTL)
 	case p.MaxFailed < 0:
-		err = fmt.Errorf("MaxFailed %d is negative", p.MaxFailed)
+		err = fmt.Errorf("invalid JobPolicy.MaxFailed: %d is negative", p.MaxFailed)
 	}
 	if err != nil {
-		return replica.Policy{}, fmt.Errorf("invalid job policy: %w", err)
+		return replica.Policy{}, err
 	}
 	return replica.Policy{
 		MaxAttempts: uint64(p.MaxAttempts), InitialBackoff: p.Backoff, MaxBackoff: p.MaxBackoff,

@@ -405,18 +405,18 @@ func TestInvalidJobConfigurations(t *testing.T) {
 			return q.RunPeriodic(ctx, p, func(time.Time) intSpec { return intSpec{} })
 		}
 		for want, err := range map[string]error{
-			"Workers":     pool(collections.Pool{Workers: -1}),
-			"lease":       pool(collections.Pool{Lease: 30}),
-			"Timeout":     pool(collections.Pool{Timeout: -1}),
-			"handler":     q.RunPool(ctx, collections.Pool{}, nil),
-			"MaxAttempts": policy(collections.JobPolicy{MaxAttempts: -1}),
-			"Backoff 5ns": policy(collections.JobPolicy{Backoff: 5}),
-			"MaxBackoff":  policy(collections.JobPolicy{Backoff: time.Minute, MaxBackoff: time.Second}),
-			"Multiplier":  policy(collections.JobPolicy{Multiplier: 0.5}),
-			"Jitter":      policy(collections.JobPolicy{Jitter: 25}),
-			"Name":        periodic(collections.Periodic{Name: " ", Schedule: collections.Every(time.Hour)}),
-			"Schedule":    periodic(collections.Periodic{Name: "a"}),
-			"interval":    periodic(collections.Periodic{Name: "a", Schedule: collections.Every(60)}),
+			"Workers":      pool(collections.Pool{Workers: -1}),
+			"lease":        pool(collections.Pool{Lease: 30}),
+			"Timeout":      pool(collections.Pool{Timeout: -1}),
+			"handler":      q.RunPool(ctx, collections.Pool{}, nil),
+			"MaxAttempts":  policy(collections.JobPolicy{MaxAttempts: -1}),
+			"Backoff: 5ns": policy(collections.JobPolicy{Backoff: 5}),
+			"MaxBackoff":   policy(collections.JobPolicy{Backoff: time.Minute, MaxBackoff: time.Second}),
+			"Multiplier":   policy(collections.JobPolicy{Multiplier: 0.5}),
+			"Jitter":       policy(collections.JobPolicy{Jitter: 25}),
+			"Name":         periodic(collections.Periodic{Name: " ", Schedule: collections.Every(time.Hour)}),
+			"Schedule":     periodic(collections.Periodic{Name: "a"}),
+			"interval":     periodic(collections.Periodic{Name: "a", Schedule: collections.Every(60)}),
 		} {
 			if !errors.Is(err, collections.ErrNotApplied) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want an error that names %s", err, want)

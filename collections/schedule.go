@@ -53,7 +53,7 @@ func Cron(expression string, location *time.Location) (Schedule, error) {
 	case first == "@every":
 		return fail(errors.New("use Every for an interval"))
 	}
-	parser := cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom)
+	parser := cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom)
 	parsed, err := parser.Parse(expression)
 	if err != nil {
 		return fail(err)

@@ -146,7 +146,7 @@ func TestStatusWithoutNodes(t *testing.T) {
 		if text, err = run(t, "status", net.Name(), "--wait", wait, "--peer", net.Node(0).Addr().String()); err == nil {
 			t.Fatalf("found a node despite the wrong secret:\n%s", text)
 		}
-		if strings.Contains(err.Error(), "refused") {
+		if strings.Contains(err.Error(), "rejected") {
 			break
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 // Raft silently drops a configuration change while another is pending (raft#354, raft#80, cockroach#106104). The engine
@@ -240,6 +241,7 @@ func TestLostHellos(t *testing.T) {
 //
 // defects: 44
 func TestFeedsAreAppliedAtAcknowledgedIndex(t *testing.T) {
+	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newCluster()

@@ -74,12 +74,18 @@ func TestOptionalSecretWithEarlierVersions(t *testing.T) {
 		speaks := transport.Versions{Min: 1, Max: version}
 		earlier := func(c *transport.Config) { c.Versions = speaks }
 		open, private := openHost(t, network, overTCP, earlier), openHost(t, network, overTCP, withSecret("new"), earlier)
-		if offered := h.secrets.offered(open.ID(), speaks); len(offered.keys) != 0 || !offered.open {
-			t.Errorf("version %d gets %d keys, and the zero proof: %v", version, len(offered.keys), offered.open)
+		for _, peer := range []id.PeerID{open.ID(), private.ID()} {
+			if offered := h.secrets.offered(peer, speaks); len(offered.keys) != 0 || !offered.open {
+				t.Errorf("version %d gets %d keys, and the zero proof: %v", version, len(offered.keys), offered.open)
+			}
 		}
 		connect(t, h, open)
-		if err := h.Connect(t.Context(), private.Addr()); !errors.Is(err, &link.CloseError{Code: link.CodeBadProof}) {
+		// The first hello is rejected. Connect can still succeed if it dials again before it sees the rejection.
+		if err := h.Connect(t.Context(), private.Addr()); err != nil && !errors.Is(err, &link.CloseError{Code: link.CodeBadProof}) {
 			t.Errorf("version %d, first attempt: %v", version, err)
+		}
+		if offered := h.secrets.offered(private.ID(), speaks); len(offered.keys) == 0 || offered.open {
+			t.Errorf("after the rejection, version %d gets %d keys, and the zero proof: %v", version, len(offered.keys), offered.open)
 		}
 		connect(t, h, private)
 	}
