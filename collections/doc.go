@@ -8,7 +8,8 @@
 //	price, ok := prices.Get("BTC")         // reads the local replica
 //
 // [Map], [Set], [Vec], [Cell], [Once] and [PriorityQueue] each have a writer type and a read-only type. A PriorityQueue
-// also serves as a job queue with at-least-once delivery. [Lock] is a distributed lock with leases and fencing tokens.
+// also serves as a job queue with at-least-once delivery. [Lock] is a distributed lock with leases and fencing tokens,
+// and [KeyedLock] holds one such lock per key.
 //
 // Each collection is a Raft group (see package groups) and has the guarantees of a group. An acknowledged write is
 // preserved as long as a quorum of the voters survives. By default up to five writers vote; readers and observers do

@@ -75,8 +75,10 @@ func TestManagedQueueIsDeterministicAndExclusive(t *testing.T) {
 				if whole.Managed() {
 					leases[claims[len(claims)-1]] = at.Time + op.ttl
 				}
+			case op.act == Detach && !result.OK: // a failed Detach settles the job, because no bearer gets a token
+				delete(leases, claim)
 			case op.act == Extend || op.act == Detach:
-				if leases[claim] != 0 && (result.OK || result.Problem == Superseded && op.act == Extend) {
+				if leases[claim] != 0 && (result.OK || result.Problem == Superseded) {
 					leases[claim] = at.Time + op.ttl
 				}
 			case (op.act == Complete || op.act == Release || op.act == Fail) && result.Problem != QueueFull:
