@@ -168,7 +168,7 @@ func TestTDXMeasure(t *testing.T) {
 		"does not have acpi=off": append([]string{"--acpi", "off"}, files...),
 		"use \"mosaik tdx learn": {"--acpi", "measured", "--firmware", "none"}, // checked before any file is read
 		`unknown policy "on"`:    {"--acpi", "on", "--firmware", "none"},
-		"no TDX metadata": {"--firmware", realTDX + "tdx_quote", "--kernel", realTDX + "tdx_quote", "--initrd", realTDX + "tdx_quote"},
+		"no TDX metadata":        {"--firmware", realTDX + "tdx_quote", "--kernel", realTDX + "tdx_quote", "--initrd", realTDX + "tdx_quote"},
 	} {
 		if _, err := run(t, append([]string{"tdx", "measure", "x"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
