@@ -25,7 +25,7 @@ func TestPicture(t *testing.T) {
 	page.eval(fmt.Sprintf("[...document.querySelectorAll('td.who')].filter((e) => e.textContent === %q).length", leader), &leads)
 	f.kill(leader)
 	page.wait("the problem", "document.querySelector('.problem')")
-	page.wait("other leaders", fmt.Sprintf("[...document.querySelectorAll('.events li')].filter((e) => e.textContent.includes('which led before')).length >= %d", leads))
+	page.wait("other leaders", fmt.Sprintf("[...document.querySelectorAll('.events li')].filter((e) => e.textContent.includes('The previous leader')).length >= %d", leads))
 	time.Sleep(3 * time.Second)
 	if err := os.WriteFile(*picture, page.screenshot("webp"), 0o644); err != nil {
 		t.Fatal(err)
