@@ -29,9 +29,8 @@ func TestRelayMetrics(t *testing.T) {
 		}
 	}
 	eventually(t, "a reservation and a circuit", count(1, 1, 1))
-	if n := testutil.ToFloat64(r.metrics.nat.RelayedBytes); n < 20_000 {
-		t.Errorf("%v bytes are counted, want at least 20,000", n)
-	}
+	// The echo can arrive before the relay has counted its last bytes.
+	eventually(t, "20,000 relayed bytes", func() bool { return testutil.ToFloat64(r.metrics.nat.RelayedBytes) >= 20_000 })
 	from.Close()
 	eventually(t, "a reservation without a circuit", count(1, 1, 0))
 	target.Close()
