@@ -45,7 +45,7 @@ function healthSummary(model) {
 		return h("section", { class: "verdict ok", "aria-label": "State" }, h("h1", { tabindex: -1 }, mark("ok"), "No problems"), h("p", { class: "faint" }, what.join(" · ")));
 	}
 	const parts = [errors > 0 && count(errors, "problem"), serious.length > errors && count(serious.length - errors, "warning")].filter(Boolean);
-	return h("section", { class: `healthSummary ${errors > 0 ? "error" : "warn"}`, "aria-label": "State" },
+	return h("section", { class: `verdict ${errors > 0 ? "error" : "warn"}`, "aria-label": "State" },
 		h("h1", { tabindex: -1 }, mark(errors > 0 ? "error" : "warn"), parts.join(", ")),
 		h("p", { class: "faint" }, what.join(" · ")),
 		problems(model, serious.slice(0, limits.problems)),
