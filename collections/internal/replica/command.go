@@ -53,7 +53,7 @@ const (
 	lastV3 = SetQuota // later actions need Command.V4
 
 	// Operations on managed queues.
-	Activate         Action = 26 // has no effect other than that of Command.V4
+	Activate         Action = 26 // only makes the queue managed; see Command.V4
 	Enqueue          Action = 27 // see EnqueueOp
 	Fail             Action = 28 // see FailOp
 	Detach           Action = 29 // see DetachOp

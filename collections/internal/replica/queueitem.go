@@ -67,7 +67,7 @@ func orderKeyOf(priority string, sequence uint64) string {
 // priorityOf returns the priority in an order key.
 func priorityOf(orderKey string) string { return orderKey[:len(orderKey)-sequenceSize] }
 
-// endOfPriority returns a string above all order keys of a priority and below those of higher priorities.
+// endOfPriority returns a string above all order keys of a priority and below all keys of higher priorities.
 func endOfPriority(priority string) string { return priority + "\xff\xff\xff\xff\xff\xff\xff\xff\x00" }
 
 // pack sets it.row from the other fields. One allocation then holds the whole row, and all indexes share it:
