@@ -12,7 +12,12 @@ type about struct {
 	Node     string `json:"node"` // node name and a prefix of the peer ID
 	Version  string `json:"version"`
 	ReadOnly bool   `json:"read_only"`
+	// Features names the parts of the API that earlier releases lack.
+	Features []string `json:"features"`
 }
+
+// features is the value of about.Features.
+var features = []string{}
 
 func aboutRoutes() []*route {
 	return []*route{
@@ -22,5 +27,5 @@ func aboutRoutes() []*route {
 
 func getAbout(_ context.Context, c *call) (response, error) {
 	s := c.net.Status()
-	return response{value: about{Network: node.Of(c.net).NetworkName, Node: s.Label(), Version: s.Version, ReadOnly: c.options.readOnly}}, nil
+	return response{value: about{Network: node.Of(c.net).NetworkName, Node: s.Label(), Version: s.Version, ReadOnly: c.options.readOnly, Features: features}}, nil
 }

@@ -31,6 +31,20 @@ func equals(want collections.JSON) func(collections.JSON, bool) bool {
 	return func(v collections.JSON, exists bool) bool { return exists && v == want }
 }
 
+// strongETag removes the prefix of a weak ETag. A proxy adds it when it compresses a response, but the tag still
+// identifies the exact value.
+func strongETag(etag string) string { return strings.TrimPrefix(strings.TrimSpace(etag), "W/") }
+
+// listsETag reports whether the If-None-Match header of a read matches etag.
+func listsETag(header, etag string) bool {
+	for listed := range strings.SplitSeq(header, ",") {
+		if strongETag(listed) == etag {
+			return true
+		}
+	}
+	return false
+}
+
 // checkConditionsSupported rejects a write with precondition headers that its route would ignore.
 func (c *call) checkConditionsSupported() error {
 	if c.route.conditional || isSafeMethod(c.http.Method) {
@@ -47,7 +61,7 @@ func (c *call) checkConditionsSupported() error {
 // conditionalWrite performs w if the request's preconditions hold. If-Match requires the value to have the given ETag
 // or, with "*", to exist. "If-None-Match: *" requires that no value exists.
 func (c *call) conditionalWrite(ctx context.Context, h handle, w *writeOp) (response, error) {
-	etag, ifNoneMatch := c.http.Header.Get("If-Match"), c.http.Header.Get("If-None-Match")
+	etag, ifNoneMatch := strongETag(c.http.Header.Get("If-Match")), c.http.Header.Get("If-None-Match")
 	switch {
 	case ifNoneMatch != "" && (ifNoneMatch != "*" || etag != ""):
 		return response{}, invalidf("If-None-Match", `a write accepts either "If-None-Match: *" or If-Match with an ETag`)

@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/mosaik-go/mosaik/functions"
 )
 
 // route is one operation of the API. The OpenAPI document is generated from the routes.
@@ -35,8 +33,14 @@ type route struct {
 	// if it has an Idempotency-Key.
 	claims bool
 
+	// The following fields are derived from path.
 	segments []string // path, split at slashes
+	resource string   // the segment below api/, such as "maps" or "functions"
+	kind     *kind    // nil unless resource is a kind of collection
 }
+
+// writes reports whether the route can have side effects.
+func (r *route) writes() bool { return !isSafeMethod(r.method) }
 
 // param describes a query parameter.
 type param struct {
@@ -79,63 +83,6 @@ func (r *route) queryKeyPath() string {
 	}
 }
 
-// findRoute returns the route that matches a request, and the values of its path parameters.
-func (s *server) findRoute(method, path string, query url.Values) (*route, map[string]string, error) {
-	segments := strings.Split(path, "/")
-	for i, part := range segments {
-		var err error
-		if segments[i], err = url.PathUnescape(part); err != nil {
-			return nil, nil, invalidf("", "invalid path: %v", err)
-		}
-	}
-	if method == http.MethodHead {
-		method = http.MethodGet
-	}
-	var allowed []string
-	for _, r := range s.routes {
-		parts, ok := r.match(segments, query)
-		if ok && r.method == method {
-			return r, parts, nil
-		}
-		if ok && !slices.Contains(allowed, r.method) {
-			allowed = append(allowed, r.method)
-		}
-	}
-	if allowed != nil {
-		return nil, nil, errorf(functions.Unimplemented, "method %s not allowed; use one of %s", method, strings.Join(allowed, ", ")).withStatus(http.StatusMethodNotAllowed)
-	}
-	if len(segments) > 1 && strings.TrimSuffix(segments[1], "s") == listKind.name {
-		return nil, nil, errorf(functions.NotFound, "unknown path %.80q: the path of a vec is api/lists/NAME", path)
-	}
-	return nil, nil, errorf(functions.NotFound, "unknown path %.80q: api/openapi.json lists all paths. Pass a key that contains a slash in the query parameter key, because proxies may decode %%2F", path)
-}
-
-// match reports whether the path segments match r, and returns the path parameters. If the query contains a key, the
-// path must omit the key segment.
-func (r *route) match(segments []string, query url.Values) (map[string]string, bool) {
-	parts, rest := make(map[string]string), segments
-	given := false
-	for _, want := range r.segments {
-		if want == keySegment && query.Has(keyParam) {
-			parts[keyParam], given = query.Get(keyParam), true
-			continue
-		}
-		if len(rest) == 0 {
-			return nil, false
-		}
-		if name, ok := strings.CutPrefix(want, "{"); ok && rest[0] != "" {
-			parts[strings.TrimSuffix(name, "}")] = rest[0]
-		} else if want != rest[0] {
-			return nil, false
-		}
-		rest = rest[1:]
-	}
-	if given && r.method == http.MethodGet && len(rest) == 1 && rest[0] == getSegment {
-		rest = nil
-	}
-	return parts, len(rest) == 0 && given == query.Has(keyParam)
-}
-
 // call holds the state of one API request.
 type call struct {
 	*server
@@ -161,31 +108,23 @@ const (
 
 // parseQuery parses and validates the query parameters. It rejects parameters that the route does not declare.
 func (c *call) parseQuery(query url.Values) error {
-	c.params = make(map[string]any)
-	params := c.route.params
-	if query.Has(keyParam) {
-		// already consumed by route.match
-		params = append(slices.Clip(params), param{name: keyParam, kind: stringParam})
-	}
 	for name, values := range query {
-		at := slices.IndexFunc(params, func(p param) bool { return p.name == name })
-		if at < 0 {
-			var names []string
-			for _, p := range params {
-				names = append(names, p.name)
-			}
-			if names == nil {
-				return invalidf(name, "unknown parameter %.40q", name)
-			}
-			return invalidf(name, "unknown parameter %.40q; valid parameters: %s", name, strings.Join(names, ", "))
+		at := slices.IndexFunc(c.route.params, func(p param) bool { return p.name == name })
+		if at < 0 && name != keyParam {
+			return c.route.unknownParam(name, query.Has(keyParam))
 		}
-		kind := params[at].kind
-		if len(values) > 1 && kind != stringsParam {
+		if len(values) > 1 && (at < 0 || c.route.params[at].kind != stringsParam) {
 			return invalidf(name, "parameter %s is repeated %d times", name, len(values))
 		}
-		v, err := kind.parse(name, values)
+		if at < 0 { // The key is one of the path parameters.
+			continue
+		}
+		v, err := c.route.params[at].kind.parse(name, values)
 		if err != nil {
 			return err
+		}
+		if c.params == nil {
+			c.params = make(map[string]any)
 		}
 		c.params[name] = v
 	}
@@ -196,6 +135,21 @@ func (c *call) parseQuery(query url.Values) error {
 		return invalidf("lease", "lease %v is shorter than the minimum of %v", lease, minLease)
 	}
 	return nil
+}
+
+// unknownParam returns the error for a query parameter that r does not declare.
+func (r *route) unknownParam(name string, hasKey bool) error {
+	var names []string
+	for _, p := range r.params {
+		names = append(names, p.name)
+	}
+	if hasKey {
+		names = append(names, keyParam)
+	}
+	if names == nil {
+		return invalidf(name, "unknown parameter %.40q", name)
+	}
+	return invalidf(name, "unknown parameter %.40q; valid parameters: %s", name, strings.Join(names, ", "))
 }
 
 func (k paramKind) parse(name string, values []string) (any, error) {

@@ -229,7 +229,7 @@ func (s *server) serveAPI(w http.ResponseWriter, r *http.Request, relPath string
 	case err != nil:
 		return err
 	case c.sent:
-	case isSafeMethod(r.Method) && res.etag != "" && r.Header.Get("If-None-Match") == res.etag:
+	case isSafeMethod(r.Method) && res.etag != "" && listsETag(r.Header.Get("If-None-Match"), res.etag):
 		w.Header().Set("ETag", res.etag)
 		w.WriteHeader(http.StatusNotModified)
 	default:

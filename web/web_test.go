@@ -149,6 +149,8 @@ func TestConditionalWrites(t *testing.T) {
 	res, _ := c.do("GET", "api/maps/m/a", "")
 	tag := res.Header.Get("ETag")
 	c.want(304, "", "GET", "api/maps/m/a", "", "If-None-Match", tag)
+	c.want(304, "", "GET", "api/maps/m/a", "", "If-None-Match", `"other", W/`+tag)
+	c.want(200, `"ok":true`, "PUT", "api/maps/m/a", "1", "If-Match", "W/"+tag)
 	if _, err := m.Put(t.Context(), "a", "2"); err != nil { // The handler's replica may lag behind this write.
 		t.Fatal(err)
 	}
