@@ -42,12 +42,13 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (had boo
 	if err := c.ensureDeclared(ctx); err != nil {
 		return false, 0, err
 	}
-	if cmd := c.command(op); c.group.Takes(cmd) {
-		res, version, err := c.apply(ctx, cmd)
+	identified := ctx.Value(writeIDKey{}) != nil // such a write needs members that support the operation
+	if cmd := c.command(op); c.group.Takes(cmd) || identified {
+		res, version, err := c.applyOnce(ctx, cmd)
 		if err == nil {
 			err = c.sumError(res.Problem)
 		}
-		if !errors.Is(err, groups.ErrNotKnownYet) {
+		if identified || !errors.Is(err, groups.ErrNotKnownYet) {
 			c.decodeResult(res, value)
 			return res.OK, version, err
 		}

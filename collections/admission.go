@@ -31,7 +31,12 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 	if err != nil {
 		return out, err
 	}
-	a, full, version, err := c.pushAll(ctx, []replica.Op{op})
+	id, err := c.writeID(ctx)
+	if err != nil {
+		return out, err
+	}
+	ops := []replica.Op{op}
+	a, full, version, err := c.pushAll(ctx, ops, id.once(&replica.Command{Do: ops}, 0))
 	if err != nil {
 		return out, err
 	}
@@ -43,8 +48,9 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 }
 
 // pushAll executes Push and Schedule operations as one command. full reports that nothing was executed because the
-// queue has no ready or delayed row to evict. The result is never nil.
-func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *result, full bool, version Version, err error) {
+// queue has no ready or delayed row to evict. The result is never nil. once may be nil; otherwise the command makes
+// the queue managed, so it needs no admission.
+func (c *collection) pushAll(ctx context.Context, ops []replica.Op, once *replica.Once) (a *result, full bool, version Version, err error) {
 	if c.txn != nil {
 		a, full, err = c.admit(ctx, ops)
 		return a, full, 0, err
@@ -55,12 +61,14 @@ func (c *collection) pushAll(ctx context.Context, ops []replica.Op) (a *result, 
 	}
 	inFlight := int(c.instance.pushesInFlight.Add(int64(len(ops))))
 	defer c.instance.pushesInFlight.Add(-int64(len(ops)))
-	if c.txnOf(ctx) != nil || !c.needsAdmission(ops, inFlight-len(ops)) { // apply rejects the context of a transaction
+	if once != nil || c.txnOf(ctx) != nil || !c.needsAdmission(ops, inFlight-len(ops)) { // apply rejects the context of a transaction
 		var all []replica.Op
 		for _, op := range ops {
 			all = appendPush(all, op)
 		}
-		a, version, err = c.apply(ctx, c.command(all...))
+		cmd := c.command(all...)
+		cmd.Once = once
+		a, version, err = c.apply(ctx, cmd)
 		return a, a.Problem == replica.QueueFull, version, err
 	}
 	for confirmed := false; ; confirmed = true {

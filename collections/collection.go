@@ -243,20 +243,21 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result,
 		t.fail(errWrongHandle)
 		return new(result), 0, notApplied(errWrongHandle)
 	}
-	if cmd.Type != 0 || !cmd.V4 { // a policy can be set before any writer has declared the types
+	if cmd.Type != 0 || !cmd.V4 && cmd.Once == nil { // a policy can be set before any writer has declared the types
 		if err := c.ensureDeclared(ctx); err != nil {
 			return new(result), 0, err
 		}
 	}
-	if cmd.V4 {
-		if err := c.checkManageable(ctx); err != nil {
-			return new(result), 0, err
-		}
+	if err := c.checkSupported(ctx, &cmd); err != nil {
+		return new(result), 0, err
 	}
 	if err := c.preserveOverfull(ctx, &cmd); err != nil {
 		return new(result), 0, err
 	}
 	reserved, err := c.checkQuota(ctx, &cmd)
+	if errors.Is(err, ErrQuotaExceeded) {
+		return c.recordedOr(ctx, cmd.Once, err)
+	}
 	if err != nil {
 		return new(result), 0, err
 	}
@@ -280,8 +281,14 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result,
 				continue
 			}
 		}
+		if err == nil {
+			err = onceError(&res.Value.Result)
+		}
 		if err != nil {
 			return new(result), 0, err
+		}
+		if res.Value.Replayed {
+			res.Index = Version(res.Value.FirstVersion)
 		}
 		switch w := res.Value; w.Problem {
 		case replica.UnknownTypes:

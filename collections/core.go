@@ -33,6 +33,7 @@ type core interface {
 	recover(context.Context, groups.Plan) error
 	merge(context.Context, string) error
 	removeMember(context.Context, mosaik.PeerID) error
+	lastSequence(ctx context.Context, source string) (uint64, bool, error)
 
 	// get looks up the key in a slot and stores its value in the slot. It returns false if the key is missing.
 	get(*lookup) bool

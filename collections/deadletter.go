@@ -31,9 +31,16 @@ func (q *PriorityQueue[P, K, V]) PurgeFailed(ctx context.Context) (Outcome[int],
 
 // applyToFailed implements core.
 func (c *collection) applyToFailed(ctx context.Context, act replica.Action) (Outcome[int], error) {
+	id, err := c.writeID(ctx)
+	if err != nil {
+		return Outcome[int]{}, err
+	}
 	total, version, failedBy := 0, c.version(), int64(math.MaxInt64)
-	for {
-		res, v, err := c.apply(ctx, replica.NewCommand(0, replica.FailedJobsOp(act, failedBy)))
+	request := replica.NewCommand(0, replica.FailedJobsOp(act, failedBy))
+	for step := uint64(0); ; step++ {
+		cmd := replica.NewCommand(0, replica.FailedJobsOp(act, failedBy))
+		cmd.Once = id.once(&request, step)
+		res, v, err := c.apply(ctx, cmd)
 		if err != nil {
 			return countOutcome(total, version), err
 		}

@@ -82,7 +82,7 @@ func (c *collection) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[in
 	if c.claimer != nil && c.instance.managed.Load() && ops[0].TTL == 0 {
 		c.claimer.expectJobs(len(ops))
 	}
-	res, version, err := c.apply(ctx, c.command(ops...))
+	res, version, err := c.applyOnce(ctx, c.command(ops...))
 	if err == nil && res.Problem == replica.QueueFull {
 		return Outcome[int]{}, c.reject(errNoRoom)
 	}

@@ -34,8 +34,10 @@ type instance struct {
 	keys    keyWatchers
 	// managed reports whether the local replica is a managed queue.
 	managed atomic.Bool
-	// managedSnapshot reports whether the latest snapshot that this node took or restored holds a managed queue.
-	managedSnapshot atomic.Bool
+	// deduplicates reports whether the local replica has activated deduplication.
+	deduplicates atomic.Bool
+	// snapshotVersion is the requiredVersion of the latest snapshot that this node took or restored.
+	snapshotVersion atomic.Uint32
 	// pushesInFlight is the number of rows that this node is pushing to a queue.
 	pushesInFlight atomic.Int64
 	// claimSem serializes the claims of all handles; see claimer.execute.
@@ -117,6 +119,9 @@ func (m *stateMachine) publish() {
 	}
 	if m.kind.prioritized {
 		m.instance.managed.Store(m.data.Managed())
+	}
+	if deduplicates := m.data.Deduplicates(); deduplicates != m.instance.deduplicates.Load() {
+		m.instance.deduplicates.Store(deduplicates)
 	}
 	m.instance.observeToken(m.data.Token())
 	m.instance.metrics.elements.Set(int64(m.data.Len()))

@@ -26,7 +26,7 @@ func (t *jobTrace) Fields(c *wirefmt.Cursor) { t.FieldsWithBaggage(c) }
 // attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
 // Baggage that does not fit into replica.MaxTraceSize is dropped.
 func (c *collection) attachTrace(ctx context.Context, cmd *replica.Command) {
-	if !cmd.V4 && !c.instance.managed.Load() || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
+	if !cmd.V4 && cmd.Once == nil && !c.instance.managed.Load() || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
 		return
 	}
 	parent := cmp.Or(tracing.Forwarded(ctx), c.tracer.Parent(ctx))

@@ -32,7 +32,7 @@ func (c *collection) maintain(ctx context.Context, logger *slog.Logger) {
 			}
 		}
 		var next int64
-		c.inspect(func(m *stateMachine) { next = m.data.NextDue() })
+		c.inspect(func(m *stateMachine) { next = m.data.NextCleanup() })
 		if next == 0 {
 			if _, err := committed.Changed(ctx); err != nil {
 				return

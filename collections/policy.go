@@ -100,6 +100,6 @@ func (c *collection) setPolicy(ctx context.Context, p JobPolicy) (Version, error
 	if err != nil {
 		return 0, c.reject(err)
 	}
-	_, version, err := c.apply(ctx, replica.NewCommand(0, replica.SetPolicyOp(resolved)))
+	_, version, err := c.applyOnce(ctx, replica.NewCommand(0, replica.SetPolicyOp(resolved)))
 	return version, err
 }

@@ -139,7 +139,7 @@ func (m *stateMachine) Query(q query) *result {
 
 // Snapshot implements groups.Snapshotter.
 func (m *stateMachine) Snapshot() (groups.View, error) {
-	m.instance.managedSnapshot.Store(m.data.Managed())
+	m.noteSnapshot()
 	return snapshot{m.freeze()}, nil
 }
 
@@ -170,7 +170,7 @@ func (m *stateMachine) Restore(r io.Reader) error {
 	if err := m.data.Restore(r); err != nil {
 		return err
 	}
-	m.instance.managedSnapshot.Store(m.data.Managed())
+	m.noteSnapshot()
 	m.publish()
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
 )
 
 // Tx is a transaction on a [Map]; see [Map.Tx]. It must not be used concurrently, or after the transaction's function
@@ -138,6 +139,16 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 	if c.txn != nil {
 		return 0, c.reject(errNestedTxn)
 	}
+	id, err := writeIDOf(ctx)
+	if err != nil {
+		return 0, err
+	}
+	once := id.tentativeOnce(nil)
+	if first, err := c.recorded(ctx, once, groups.Weak); err != nil {
+		return 0, err
+	} else if first != nil {
+		return Version(first.FirstVersion), nil
+	}
 	var turn uint64 // zero until the transaction conflicts or finds other callers waiting
 	queued := false
 	defer func() {
@@ -166,18 +177,26 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 			err = t.err
 		}
 		t.err = errTxnFinished
-		if err != nil {
-			return 0, notApplied(err)
-		}
-		if len(t.writes) == 0 {
+		switch {
+		case err != nil:
+			_, version, err := c.recordedOr(ctx, once, notApplied(err))
+			return version, err
+		case len(t.writes) > 0:
+		case once == nil:
 			return Version(t.base.Applied().Version), nil
+		default: // a repetition must not write either
+			_, version, err := c.apply(ctx, replica.Command{Once: once})
+			return version, err
 		}
 		cmd := t.addConditions(c.command(t.writes...))
 		if t.base.WaitStatus(&cmd).First != 0 && turn == 0 {
 			turn = c.newTurn()
 		}
-		cmd.Turn = turn
+		cmd.Turn, cmd.Once = turn, once
 		res, version, err := c.apply(ctx, *t.compatible(&cmd))
+		if res.Replayed { // the command has not left the wait queue
+			return version, err
+		}
 		if err == nil && !res.Conflicted() {
 			for _, f := range t.onCommit {
 				f()

@@ -12,7 +12,20 @@ func (c *collection) update(ctx context.Context, key any, e updateFunc) (keep bo
 	if err != nil {
 		return false, 0, err
 	}
-	return c.modifyRow(ctx, k, func(row result) updateStep { return c.computeStep(k, row, &e) })
+	id, err := c.writeID(ctx)
+	if err != nil {
+		return false, 0, err
+	}
+	change := func(row result) updateStep { return c.computeStep(k, row, &e) }
+	if id == nil {
+		return c.modifyRow(ctx, k, change)
+	}
+	res, version, err := c.modifyRowOnce(ctx, k, id.tentativeOnce(&k), change)
+	if res.Replayed {
+		setZero(e.newValue)
+		c.decodeResult(res, e.newValue)
+	}
+	return res.OK, version, err
 }
 
 // modifyRow performs a read-modify-write on a row. It tries once on its own. If that attempt conflicts, or other

@@ -3,14 +3,12 @@ package collections
 import (
 	"context"
 	"fmt"
-	"iter"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
-// This file implements the single-row and batch writes that all kinds share.
+// This file implements the single-row writes that all kinds share.
 
 // frozen returns an immutable copy of the collection, or nil if the handle is closed.
 func (c *collection) frozen() (f *replica.Frozen) {
@@ -79,7 +77,7 @@ func (c *collection) write(ctx context.Context, r request, value any) (ok bool, 
 	if op.Act == replica.Add {
 		return c.add(ctx, op, value)
 	}
-	res, version, err := c.apply(ctx, c.command(op))
+	res, version, err := c.applyOnce(ctx, c.command(op))
 	c.decodeResult(res, value)
 	return res.OK, version, err
 }
@@ -111,6 +109,13 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 	}
 	cmd := c.command(op)
 	cmd.If = []replica.Check{check}
+	id, err := c.writeID(ctx)
+	if err != nil {
+		return false, 0, err
+	}
+	if cmd.Once = id.once(&cmd, 0); cmd.Once != nil { // a check that fails only because of the type must not be recorded
+		c.inspect(func(m *stateMachine) { cmd.Once.Tentative = len(m.data.Schema().Types) > 1 })
+	}
 	for {
 		res, version, err := c.apply(ctx, cmd)
 		switch {
@@ -118,7 +123,10 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 			return false, 0, err
 		case res.Problem == replica.None:
 			return true, version, nil
-		case !c.adjustExpected(res, check.Value):
+		case !res.Replayed && cmd.Once != nil && cmd.Once.Tentative:
+			c.adjustExpected(res, check.Value)
+			cmd.Once.Tentative = false
+		case res.Replayed || !c.adjustExpected(res, check.Value):
 			c.decodeResult(res, value)
 			return false, version, nil
 		}
@@ -155,71 +163,10 @@ func (c *collection) count(ctx context.Context, r request) (Outcome[int], error)
 	if err != nil {
 		return Outcome[int]{}, err
 	}
-	res, version, err := c.apply(ctx, c.command(op))
+	res, version, err := c.applyOnce(ctx, c.command(op))
 	return countOutcome(res.Count, version), err
 }
 
 func countOutcome(n int, version Version) Outcome[int] {
 	return Outcome[int]{Value: n, OK: n > 0, Version: version}
-}
-
-const (
-	// batchSize is the maximum size of the operations in one command, in bytes. A larger operation is sent alone.
-	batchSize = 256 << 10
-	// opOverhead is an upper bound on the encoded size of an operation without its strings, in bytes.
-	opOverhead = 64
-)
-
-// writeMany implements core. If a request cannot be encoded, nothing is written.
-func (c *collection) writeMany(ctx context.Context, all iter.Seq[request]) (Outcome[int], error) {
-	var ops []replica.Op
-	for r := range all {
-		op, err := c.encodeRequest(&r)
-		if err != nil {
-			return Outcome[int]{}, err
-		}
-		ops = append(ops, op)
-	}
-	return c.writeBatches(ctx, ops)
-}
-
-// writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches removed
-// (for deletes) or added (otherwise). If an operation is too large for a command, nothing is written.
-func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcome[int], error) {
-	for i := range ops {
-		if ops[i].Size()+opOverhead > groups.MaxCallBytes {
-			return Outcome[int]{}, notApplied(groups.ErrTooLarge)
-		}
-	}
-	version, sum, evicted := c.version(), 0, false
-	var err error
-	for len(ops) > 0 {
-		n, size := 0, 0
-		for n < len(ops) && (n == 0 || size+ops[n].Size()+opOverhead <= batchSize) {
-			size += ops[n].Size() + opOverhead
-			n++
-		}
-		var a *result
-		var v Version
-		if act := ops[0].Act; act == replica.Push || act == replica.Schedule {
-			var full bool
-			if a, full, v, err = c.pushAll(ctx, ops[:n]); full && err == nil {
-				evicted, err = true, c.reject(ErrQueueFull)
-			}
-		} else {
-			a, v, err = c.apply(ctx, c.command(ops[:n]...))
-		}
-		if err != nil {
-			break
-		}
-		if ops[0].Act == replica.Delete {
-			sum += a.Count
-		} else {
-			sum += a.Added
-		}
-		version, ops, evicted = v, ops[n:], evicted || a.Evicted
-	}
-	out := countOutcome(sum, version)
-	out.Evicted = evicted
-	return out, err
 }

@@ -19,7 +19,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 6}
+var SupportedVersions = Versions{Min: 1, Max: 7}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -32,6 +32,9 @@ const VersionQuota = 5
 
 // VersionManagedQueues is the first version whose queues can be managed.
 const VersionManagedQueues = 6
+
+// VersionDeduplication is the first version whose collections can deduplicate writes.
+const VersionDeduplication = 7
 
 // VersionCheck returns an error if a peer that supports the given versions must be rejected. The peer displays the text
 // of the error. A VersionCheck must accept [SupportedVersions], must not block, and must be safe for concurrent use. Its

@@ -5,9 +5,10 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Codec returns the codec of commands. Except for [Command.V4], it writes and reads the same bytes as codec.For.
+// Codec returns the codec of commands. Except for [Command.V4] and [Command.Once], it writes and reads the same bytes as codec.For.
 var Codec = sync.OnceValue(func() codec.Codec[Command] { return commandCodec{codec.Must(codec.For[Command]())} })
 
 // commandCodec has a handwritten fast path for the most common commands, which have one operation and no checks.
@@ -22,8 +23,19 @@ func (c commandCodec) Resolve(description string) (codec.Decoder[Command], error
 	return codec.Resolve(c.Codec, description)
 }
 
-// Append implements codec.Codec.
+// Append implements codec.Codec. A Once follows the rest of the command, and is followed by its length and levelOnce.
 func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
+	dst, err := c.appendBody(dst, v)
+	if err != nil || v.Once == nil {
+		return dst, err
+	}
+	start := len(dst)
+	dst = wirefmt.Append(dst, v.Once)
+	return append(dst, byte(len(dst)-start), levelOnce), nil
+}
+
+// appendBody appends a command without its Once.
+func (c commandCodec) appendBody(dst []byte, v *Command) ([]byte, error) {
 	if len(v.If) > 0 || len(v.Do) != 1 {
 		dst, err := c.Codec.Append(dst, v)
 		if err == nil {
@@ -53,6 +65,7 @@ const (
 	levelV2 byte = iota
 	levelV3
 	levelV4
+	levelOnce
 )
 
 func (c *Command) level() byte {
@@ -73,12 +86,27 @@ func (c commandCodec) decodeGeneric(src []byte, v *Command) error {
 		src = append(src[:len(src)-1:len(src)-1], levelV3)
 	}
 	err := c.Codec.Decode(src, v)
-	v.V4 = v4
+	v.V4, v.Once = v4, nil
 	return err
 }
 
-// Decode implements codec.Codec. The strings of a command share one allocation.
+// Decode implements codec.Codec.
 func (c commandCodec) Decode(src []byte, v *Command) error {
+	end := len(src) - 2
+	if end < 0 || src[end+1] != levelOnce || int(src[end]) > end {
+		return c.decodeBody(src, v)
+	}
+	start, once := end-int(src[end]), new(Once)
+	if err := wirefmt.Decode(src[start:end], once); err != nil {
+		return err
+	}
+	err := c.decodeBody(src[:start], v)
+	v.Once = once
+	return err
+}
+
+// decodeBody decodes a command without a Once. Its strings share one allocation.
+func (c commandCodec) decodeBody(src []byte, v *Command) error {
 	r := commandReader{all: src, rest: src}
 	typ, since := r.uvarint(), r.uvarint()
 	if r.byte() != 0 || r.byte() != 1 || r.bad {

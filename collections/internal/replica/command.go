@@ -102,6 +102,10 @@ type Command struct {
 	// release skips the whole command rather than executing a part of it. Package collections keeps those releases out of
 	// a managed queue.
 	V4 bool `mosaik:"-"`
+
+	// Once deduplicates the command, unless it is nil. The first such command activates deduplication and makes a queue
+	// managed. Like V4, Once is not part of the codec's description, and earlier releases cannot decode the command.
+	Once *Once `mosaik:"-"`
 }
 
 // NewCommand returns a command with the operations and sets V3 and V4 if they need them. typ is the [Command.Type].
@@ -187,7 +191,7 @@ func (t *Text) UnmarshalBinary(src []byte) error {
 // Problem is the reason why a command had no effect.
 type Problem uint8
 
-// The reasons for a command to have no effect.
+// The reasons for a command to have no effect. The numbers are stored in snapshots and must not change.
 const (
 	None            Problem = iota
 	UnknownTypes            // the schema lacks Command.Type; declare it and retry
@@ -202,6 +206,11 @@ const (
 	QueueFull               // a managed queue has no room for the command's new rows
 	ClaimLost               // the claim of a Complete is not held, so the command's other operations were not executed
 	Superseded              // the job of an Extend was replaced or removed; see ClaimSuperseded
+	KeyReused               // the key of Command.Once was used with another digest
+	Duplicate               // the sequence number of Command.Once was accepted earlier, and its result is not kept
+	ResultDropped           // an earlier command with the same Once succeeded, and its result is not kept
+	TooManyRecords          // there is no room for the record of a new key or slot
+	TooManySources          // there is no room for the record of a new source
 )
 
 // Result is the result of a command. For a command with several operations, only the counts are meaningful.
@@ -216,6 +225,11 @@ type Result struct {
 	Evicted  bool   // a full queue evicted a row in the operation that pushed it
 	Token    uint64 // token of a Grant or a Claim; zero if there is none
 	Turn     uint64 // when leaving the wait queue: the turn that was granted Token
+
+	// Replayed reports that the command is a repetition and was not executed; see Command.Once. The other fields then
+	// describe the first command, and FirstVersion is its version. For a Duplicate, that version may be later.
+	Replayed     bool
+	FirstVersion uint64
 }
 
 // Conflicted reports whether the command had no effect because of a concurrent command.

@@ -68,6 +68,9 @@ type Replica struct {
 	// keyQueues replaces waiters and lastGrant in a keyed lock.
 	keyQueues expiringMap[keyQueue]
 
+	// dedup is nil until the first command with a Once.
+	dedup *dedupTable
+
 	changes changeLog
 	// history is nil until SetHistory is called.
 	history *History
@@ -170,18 +173,31 @@ func (r *Replica) Apply(at LogPosition, c *Command) Result {
 	if at.Time > 0 {
 		r.rows.expire(r, at.Time)
 	}
+	if r.dedup != nil {
+		r.dedup.expire(at.Time)
+	}
 	switch {
 	case r.kind == KindKeyedLock:
-		if r.keyQueues.expire(at.Time); c.Turn != 0 {
-			return r.executeInKeyTurn(c)
-		}
-	case r.kind == KindQueue && c.V4 && !r.Managed():
+		r.keyQueues.expire(at.Time)
+	case r.kind == KindQueue && (c.V4 || c.Once != nil) && !r.Managed():
 		r.Queue().activate(r)
 	}
-	if c.Turn != 0 {
+	if c.Once != nil {
+		return r.applyOnce(c)
+	}
+	return r.dispatch(c)
+}
+
+// dispatch executes a command directly or, if it has a Turn, through its wait queue.
+func (r *Replica) dispatch(c *Command) Result {
+	switch {
+	case c.Turn == 0:
+		return r.execute(c)
+	case r.kind == KindKeyedLock:
+		return r.executeInKeyTurn(c)
+	default:
 		return r.executeInTurn(c)
 	}
-	return r.execute(c)
 }
 
 // execute executes the operations of a command if all its conditions hold.

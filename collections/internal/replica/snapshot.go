@@ -24,6 +24,9 @@ func (r *Replica) Freeze() *Frozen {
 	if r.kind == KindKeyedLock {
 		f.keyQueues = r.keyQueues.copy()
 	}
+	if r.dedup != nil {
+		f.dedup = r.dedup.copy()
+	}
 	f.schema.Types = f.schema.Types[:len(r.schema.Types):len(r.schema.Types)]
 	return f
 }
@@ -63,6 +66,7 @@ const (
 	snapshotV2 uint8 = 2 // adds the job states of a queue and the wait queue after the rows
 	snapshotV3 uint8 = 3 // adds the quota after the wait queue
 	snapshotV4 uint8 = 4 // a managed queue or a keyed lock
+	snapshotV5 uint8 = 5 // the deduplication records, followed by a snapshot of another version
 )
 
 // WriteTo writes the collection. Equal collections are written as equal bytes.
@@ -94,7 +98,7 @@ func (r *Replica) Fields(c *wirefmt.Cursor) {
 	if r.Managed() || r.kind == KindKeyedLock {
 		version = snapshotV4
 	}
-	wirefmt.Uint(c, &version)
+	r.versionFields(c, &version)
 	supported := version >= snapshotV1 && version <= snapshotV3 && r.kind != KindKeyedLock ||
 		version == snapshotV4 && (isQueue || r.kind == KindKeyedLock)
 	if wirefmt.Uint(c, &kind); !supported || kind != r.kind {
@@ -126,6 +130,23 @@ func (r *Replica) Fields(c *wirefmt.Cursor) {
 	if r.kind == KindKeyedLock {
 		r.keyQueues.fields(c, (*keyQueue).fields)
 	}
+}
+
+// versionFields reads or writes the version of the format, and the deduplication records that precede it.
+func (r *Replica) versionFields(c *wirefmt.Cursor, version *uint8) {
+	first := *version
+	if r.dedup != nil {
+		first = snapshotV5
+	}
+	if wirefmt.Uint(c, &first); first != snapshotV5 {
+		*version = first
+		return
+	}
+	if !c.Writes() {
+		r.dedup = new(dedupTable)
+	}
+	r.dedup.fields(c)
+	wirefmt.Uint(c, version)
 }
 
 // timeField reads or writes a time on the group's clock, which may be zero.

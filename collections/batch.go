@@ -1,0 +1,116 @@
+package collections
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+const (
+	// batchSize is the maximum size of the operations in one command, in bytes. A larger operation is sent alone.
+	batchSize = 256 << 10
+	// opOverhead is an upper bound on the encoded size of an operation without its strings, in bytes.
+	opOverhead = 64
+)
+
+// batch is the part of a write that one command holds.
+type batch struct {
+	ops  []replica.Op
+	once *replica.Once
+}
+
+// splitBatches splits the operations of a write into commands, and may reorder ops. id is the identity of the write, or
+// nil. splitBatches fails if an operation is too large for a command.
+func splitBatches(k kind, ops []replica.Op, id *writeID) (batches []batch, err error) {
+	for i := range ops {
+		if ops[i].Size()+opOverhead > groups.MaxCallBytes {
+			return nil, notApplied(groups.ErrTooLarge)
+		}
+	}
+	var first *replica.Once
+	switch {
+	case id == nil || len(ops) == 0:
+	case id.mode == replica.OnceSource: // a sequence number identifies one command
+		return []batch{{ops, id.once(nil, 0)}}, nil
+	default:
+		if k.rows == replica.KindTable { // a repetition may iterate over a Go map in another order
+			slices.SortStableFunc(ops, func(a, b replica.Op) int { return cmp.Compare(a.Key, b.Key) })
+		}
+		request := replica.Command{Do: slices.Clone(ops)}
+		for i := range request.Do { // Import derives TTLs from the current time
+			request.Do[i].TTL = 0
+		}
+		first = id.once(&request, 0)
+	}
+	for len(ops) > 0 {
+		n, size := 0, 0
+		for n < len(ops) && (n == 0 || size+ops[n].Size()+opOverhead <= batchSize) {
+			size += ops[n].Size() + opOverhead
+			n++
+		}
+		b := batch{ops: ops[:n]}
+		if first != nil {
+			b.once = new(*first)
+			b.once.ID = replica.NewOnceID(id.mode, id.name, uint64(len(batches)))
+		}
+		batches, ops = append(batches, b), ops[n:]
+	}
+	return batches, nil
+}
+
+// writeMany implements core. If a request cannot be encoded, nothing is written.
+func (c *collection) writeMany(ctx context.Context, all iter.Seq[request]) (Outcome[int], error) {
+	var ops []replica.Op
+	for r := range all {
+		op, err := c.encodeRequest(&r)
+		if err != nil {
+			return Outcome[int]{}, err
+		}
+		ops = append(ops, op)
+	}
+	return c.writeBatches(ctx, ops)
+}
+
+// writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches removed
+// (for deletes) or added (otherwise). If an operation is too large for a command, nothing is written.
+func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcome[int], error) {
+	id, err := c.writeID(ctx)
+	if err != nil {
+		return Outcome[int]{}, err
+	}
+	batches, err := splitBatches(c.kind, ops, id)
+	if err != nil {
+		return Outcome[int]{}, err
+	}
+	version, sum, evicted := c.version(), 0, false
+	for _, b := range batches {
+		var a *result
+		var v Version
+		if act := b.ops[0].Act; act == replica.Push || act == replica.Schedule {
+			var full bool
+			if a, full, v, err = c.pushAll(ctx, b.ops, b.once); full && err == nil {
+				evicted, err = true, c.reject(ErrQueueFull)
+			}
+		} else {
+			cmd := c.command(b.ops...)
+			cmd.Once = b.once
+			a, v, err = c.apply(ctx, cmd)
+		}
+		if err != nil {
+			break
+		}
+		if b.ops[0].Act == replica.Delete {
+			sum += a.Count
+		} else {
+			sum += a.Added
+		}
+		version, evicted = v, evicted || a.Evicted
+	}
+	out := countOutcome(sum, version)
+	out.Evicted = evicted
+	return out, err
+}

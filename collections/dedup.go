@@ -1,0 +1,102 @@
+package collections
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+)
+
+// This file applies the writes of a replica that have a writeID. Only the commands of the caller's write carry the id.
+// Other commands that use the same context, such as declarations and renewals, do not.
+
+// writeID returns the identity of a write. The writes within a transaction have none, because its commit has.
+func (c *collection) writeID(ctx context.Context) (*writeID, error) {
+	if c.txn != nil {
+		return nil, nil
+	}
+	return writeIDOf(ctx)
+}
+
+// applyOnce is apply for a write that consists of one command.
+func (c *collection) applyOnce(ctx context.Context, cmd replica.Command) (*result, Version, error) {
+	id, err := c.writeID(ctx)
+	if err != nil {
+		return new(result), 0, err
+	}
+	cmd.Once = id.once(&cmd, 0)
+	return c.apply(ctx, cmd)
+}
+
+// recorded returns the result of an earlier command with the same Once, or nil if there is none.
+func (c *collection) recorded(ctx context.Context, o *replica.Once, consistency groups.Consistency) (res *result, err error) {
+	if o == nil {
+		return nil, nil
+	}
+	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
+		if first, ok := m.data.Recorded(o); ok {
+			res = &result{first, m.data.Schema().Type(first.Value.Type)}
+		}
+	}), consistency)
+	if res != nil {
+		err = onceError(&res.Result)
+	}
+	return res, err
+}
+
+// recordedOr handles a write that failed with cause before it was sent. An earlier attempt may have caused the failure by
+// its effect, so recordedOr returns the result of that attempt if there is one, and cause otherwise.
+func (c *collection) recordedOr(ctx context.Context, o *replica.Once, cause error) (*result, Version, error) {
+	res, err := c.recorded(ctx, o, groups.Strong)
+	switch {
+	case err != nil:
+		return new(result), 0, err
+	case res == nil:
+		return new(result), 0, cause
+	default:
+		return res, Version(res.FirstVersion), nil
+	}
+}
+
+// conflictBackoff spaces the attempts of modifyRowOnce.
+var conflictBackoff = backoff.Exponential(time.Millisecond, 50*time.Millisecond)
+
+// modifyRowOnce is modifyRow for a write with an identity, which cannot share a command with other writes. The result
+// has the written value, and OK reports whether the row exists afterwards.
+func (c *collection) modifyRowOnce(ctx context.Context, key replica.Text, o *replica.Once, change func(result) updateStep) (*result, Version, error) {
+	for conflicts := 0; ; conflicts++ {
+		checks := []replica.Check{{Key: key}}
+		row, _ := c.readRow(checks)
+		s := change(row)
+		if s.err == nil {
+			s.err = c.expectRow(&checks[0], row)
+		}
+		if s.err != nil {
+			return c.recordedOr(ctx, o, s.err)
+		}
+		cmd := c.command(s.op)
+		cmd.If, cmd.Once = checks, o
+		if res, version, err := c.apply(ctx, cmd); err != nil || !res.Conflicted() || res.Replayed {
+			return res, version, err
+		}
+		if conflicts > 0 { // the next command reports a canceled context
+			c.sleep(ctx, conflictBackoff.Delay(conflicts, rand.Float64()))
+		}
+	}
+}
+
+// lastSequence implements core.
+func (c *collection) lastSequence(ctx context.Context, source string) (last uint64, ok bool, err error) {
+	id := replica.NewOnceID(replica.OnceSource, source, 0)
+	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) { last, ok = m.data.LastSequence(id) }), groups.Strong)
+	return last, ok, err
+}
+
+// LastSequence returns the highest sequence number that the collection has accepted from a source; see [WithSequence].
+// It returns false if there is none. The read is linearizable, and returns the errors of Strong.
+func (h handle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
+	return h.core.lastSequence(ctx, source)
+}

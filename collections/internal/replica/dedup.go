@@ -1,0 +1,242 @@
+package replica
+
+import (
+	"math"
+	"time"
+
+	"github.com/tidwall/btree"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// Limits of deduplication. Replicas must agree on them, so they must not change.
+const (
+	// RecordTTL is how long the record of a key or an idle slot is kept.
+	RecordTTL = 10 * time.Minute
+	// MinRecordTTL is how long such a record is kept while the collection has MaxRecords of them.
+	MinRecordTTL = time.Minute
+	// MaxRecords limits the records of keys and slots, and MaxSources limits those of sources.
+	MaxRecords = 500_000
+	MaxSources = 65_536
+
+	// A result is large if its strings exceed maxSmallResult bytes. The oldest large results are dropped when they exceed
+	// maxLargeResults bytes in total. Their records stay, so the commands are still not repeated.
+	maxSmallResult  = 64
+	maxLargeResults = 64 << 20
+
+	// maxExpiriesPerCommand limits the work that one command spends on expired records.
+	maxExpiriesPerCommand = 1024
+)
+
+// dedupTable holds the records of the commands with a [Once]. The zero value is empty.
+type dedupTable struct {
+	// records holds each encoded record by its id, which is a prefix of the encoding.
+	records btree.Map[string, string]
+	// expiring and large hold a dueKey with record.at and the id for each record of a key or a slot, and for each record
+	// with a large result.
+	expiring, large btree.Map[string, struct{}]
+	largeBytes      int
+	accepted        sequenceSets
+}
+
+// record is the result of a key's command, or of the command with the highest sequence number of a slot or a source.
+type record struct {
+	id               OnceID
+	mode             OnceMode
+	sequence, digest uint64
+	at               LogPosition
+	result           Result
+}
+
+// Fields implements [wirefmt.Message].
+func (rec *record) Fields(c *wirefmt.Cursor) {
+	c.Array(rec.id[:])
+	if wirefmt.Byte(c, &rec.mode); rec.mode == OnceActivate || rec.mode >= numOnceModes {
+		c.Fail("invalid deduplication mode %d", rec.mode)
+	}
+	wirefmt.Uint(c, &rec.sequence)
+	wirefmt.Uint(c, &rec.digest)
+	wirefmt.Uint(c, &rec.at.Version)
+	timeField(c, &rec.at.Time)
+	rec.result.Fields(c)
+}
+
+// Fields implements [wirefmt.Message]. It omits Replayed and FirstVersion.
+func (r *Result) Fields(c *wirefmt.Cursor) {
+	wirefmt.Byte(c, &r.Problem)
+	c.Bool(&r.OK)
+	c.Bool(&r.Evicted)
+	r.Value.fields(c)
+	c.Text(&r.Key, maxTextSize)
+	c.Text(&r.Priority, maxTextSize)
+	wirefmt.Int(c, &r.Count, math.MaxInt)
+	wirefmt.Int(c, &r.Added, math.MaxInt)
+	wirefmt.Uint(c, &r.Token)
+	wirefmt.Uint(c, &r.Turn)
+}
+
+// largeSize returns the size of a large result's strings, and zero for a small result.
+func (rec *record) largeSize() int {
+	if n := len(rec.result.Value.Data) + len(rec.result.Key) + len(rec.result.Priority); n > maxSmallResult {
+		return n
+	}
+	return 0
+}
+
+func (t *dedupTable) get(id OnceID) (rec record, ok bool) {
+	encoded, ok := t.records.Get(string(id[:]))
+	if ok {
+		_ = wirefmt.Decode([]byte(encoded), &rec) // put has encoded it
+	}
+	return rec, ok
+}
+
+// put stores a record. A previous record with the same id must have been unlinked.
+func (t *dedupTable) put(rec *record) {
+	encoded := string(wirefmt.Append(make([]byte, 0, 128), rec))
+	id := encoded[:len(rec.id)]
+	t.records.Delete(id) // Set would keep the previous key, and with it the previous encoding
+	t.records.Set(id, encoded)
+	age := dueKey(rec.at.Time, id)
+	if rec.mode != OnceSource {
+		t.expiring.Set(age, struct{}{})
+	}
+	if n := rec.largeSize(); n > 0 {
+		t.large.Set(age, struct{}{})
+		t.largeBytes += n
+	}
+}
+
+// unlink removes a record from the indexes.
+func (t *dedupTable) unlink(rec *record) {
+	age := dueKey(rec.at.Time, string(rec.id[:]))
+	t.expiring.Delete(age)
+	if n := rec.largeSize(); n > 0 {
+		t.large.Delete(age)
+		t.largeBytes -= n
+	}
+}
+
+// oldest returns the oldest record in an index, which must not be empty.
+func (t *dedupTable) oldest(index *btree.Map[string, struct{}]) record {
+	_, id := earliest(index)
+	rec, _ := t.get(OnceID([]byte(id)))
+	return rec
+}
+
+// lookup returns the result for a repeated command. It returns false if the command is new.
+func (t *dedupTable) lookup(o *Once) (Result, bool) {
+	if o.Mode != OnceKey && !t.accepted.contains(o.ID, o.Sequence) {
+		return Result{}, false
+	}
+	rec, ok := t.get(o.ID)
+	switch {
+	case !ok:
+		return Result{}, false
+	case o.Mode == OnceKey && rec.digest != o.Digest:
+		return Result{Problem: KeyReused}, true
+	case o.Mode != OnceKey && rec.sequence != o.Sequence, o.Mode == OnceSource && rec.result.Problem == ResultDropped:
+		rec.result = Result{Problem: Duplicate}
+	}
+	rec.result.Replayed, rec.result.FirstVersion = true, rec.at.Version
+	return rec.result, true
+}
+
+// makeRoom ensures that the command can be recorded, or returns why it cannot.
+func (t *dedupTable) makeRoom(o *Once, now int64) Problem {
+	full := t.expiring.Len() >= MaxRecords
+	if o.Mode == OnceSource {
+		full = t.records.Len()-t.expiring.Len() >= MaxSources
+	}
+	if !full {
+		return None
+	}
+	switch _, known := t.records.Get(string(o.ID[:])); {
+	case known:
+		return None
+	case o.Mode == OnceSource:
+		return TooManySources
+	case t.removeOldest(now - int64(MinRecordTTL)):
+		return None
+	default:
+		return TooManyRecords
+	}
+}
+
+// add records the result of a new command.
+func (t *dedupTable) add(o *Once, at LogPosition, res *Result) {
+	rec := record{o.ID, o.Mode, o.Sequence, o.Digest, at, *res}
+	if o.Mode != OnceKey {
+		t.accepted.add(o.ID, o.Sequence)
+	}
+	if old, ok := t.get(o.ID); ok {
+		if t.unlink(&old); old.sequence > o.Sequence {
+			rec, rec.at.Time = old, at.Time
+		}
+	}
+	t.put(&rec)
+	for t.largeBytes > maxLargeResults {
+		rec := t.oldest(&t.large)
+		t.unlink(&rec)
+		if rec.result.Problem == None {
+			rec.result = Result{Problem: ResultDropped}
+		} else {
+			rec.result.Value = Value{} // the existing value of a failed check
+		}
+		rec.result.Key, rec.result.Priority = "", ""
+		t.put(&rec)
+	}
+}
+
+// removeOldest removes the oldest record of a key or a slot if it was written at or before a time. It reports whether
+// it did.
+func (t *dedupTable) removeOldest(writtenBy int64) bool {
+	if at, _ := earliest(&t.expiring); t.expiring.Len() == 0 || at > writtenBy {
+		return false
+	}
+	rec := t.oldest(&t.expiring)
+	t.unlink(&rec)
+	t.records.Delete(string(rec.id[:]))
+	if rec.mode == OnceSlot {
+		t.accepted.remove(rec.id)
+	}
+	return true
+}
+
+func (t *dedupTable) expire(now int64) {
+	for n := 0; n < maxExpiriesPerCommand && t.removeOldest(now-int64(RecordTTL)); n++ {
+	}
+}
+
+// nextDue returns when a command would remove a record, or zero if none would. The time is rounded up to a minute, so
+// that an idle collection needs few such commands.
+func (t *dedupTable) nextDue() int64 {
+	at, _ := earliest(&t.expiring)
+	if t.expiring.Len() == 0 || at > math.MaxInt64-int64(RecordTTL+time.Minute) {
+		return 0
+	}
+	return at - at%int64(time.Minute) + int64(RecordTTL+time.Minute)
+}
+
+func (t *dedupTable) copy() *dedupTable {
+	return &dedupTable{*t.records.Copy(), *t.expiring.Copy(), *t.large.Copy(), t.largeBytes, t.accepted.copy()}
+}
+
+// fields reads or writes the table in a snapshot.
+func (t *dedupTable) fields(c *wirefmt.Cursor) {
+	all := func(yield func(record) bool) {
+		t.records.Scan(func(_, encoded string) bool {
+			var rec record
+			_ = wirefmt.Decode([]byte(encoded), &rec) // put has encoded it
+			return yield(rec)
+		})
+	}
+	wirefmt.Each(c, t.records.Len(), all, (*record).Fields, func(rec *record) {
+		if last, _, ok := t.records.Max(); ok && string(rec.id[:]) <= last {
+			c.Fail("deduplication records are out of order")
+			return
+		}
+		t.put(rec)
+	})
+	t.accepted.fields(c)
+}

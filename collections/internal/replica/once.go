@@ -1,0 +1,170 @@
+package replica
+
+import (
+	"encoding/binary"
+
+	"github.com/zeebo/blake3"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// OnceMode selects how a collection recognizes a repeated command.
+type OnceMode uint8
+
+// The modes. The numbers are stored in logs and snapshots, and must not change.
+const (
+	// OnceActivate only activates deduplication.
+	OnceActivate OnceMode = iota
+	// OnceKey identifies a command by an idempotency key. The record expires after [RecordTTL].
+	OnceKey
+	// OnceSlot identifies a command by a client's slot and a sequence number. A slot has one command in flight, so a
+	// client needs one record per concurrent caller. The record expires [RecordTTL] after the slot's latest command.
+	OnceSlot
+	// OnceSource identifies a command by a named source and a sequence number. The record never expires.
+	OnceSource
+
+	numOnceModes
+)
+
+// OnceID identifies a key, a slot or a source within a collection.
+type OnceID [16]byte
+
+// NewOnceID returns the id for a name. step distinguishes the commands of a write that needs several.
+func NewOnceID(mode OnceMode, name string, step uint64) OnceID {
+	sum := blake3.Sum256(append(binary.BigEndian.AppendUint64([]byte{byte(mode)}, step), name...))
+	return OnceID(sum[:])
+}
+
+// Once makes a command take effect at most once. A repeated command is not executed, and has the first result with
+// [Result.Replayed] set.
+type Once struct {
+	Mode OnceMode
+	ID   OnceID
+	// Sequence is the sequence number of a slot or a source. Each number is accepted once, in any order. Only the result
+	// for the highest number is kept, and other repetitions fail with [Duplicate].
+	Sequence uint64
+	// Digest describes the request of an OnceKey. A repetition with another digest fails with [KeyReused].
+	Digest uint64
+
+	// Tentative marks one attempt of a request that its caller repeats until it succeeds, such as a transaction or a
+	// claim. The command is not recorded if it has a Problem, or if it is a Claim or a Grant that yields no token.
+	Tentative bool
+	// Echo replaces the result of a successful command by what its last operation wrote: Value is the operation's value,
+	// and OK is false for a Delete.
+	Echo bool
+}
+
+// Fields implements [wirefmt.Message].
+func (o *Once) Fields(c *wirefmt.Cursor) {
+	if wirefmt.Byte(c, &o.Mode); o.Mode >= numOnceModes {
+		c.Fail("invalid deduplication mode %d", o.Mode)
+	}
+	c.Array(o.ID[:])
+	wirefmt.Uint(c, &o.Sequence)
+	wirefmt.Uint(c, &o.Digest)
+	c.Bool(&o.Tentative)
+	c.Bool(&o.Echo)
+}
+
+// RequestDigest returns a value for [Once.Digest] that covers the checks and operations of a command. It omits the TTL
+// of an Edit, which the writer derives from the state.
+func (c *Command) RequestDigest() uint64 {
+	w := wirefmt.To(make([]byte, 0, 256))
+	text := func(t Text) { w.Text((*string)(&t), maxTextSize) }
+	w.Length(len(c.If), len(c.If), 1)
+	for _, check := range c.If {
+		exists := check.Value != nil
+		text(check.Key)
+		if w.Bool(&exists); exists {
+			text(*check.Value)
+		}
+	}
+	for _, op := range c.Do {
+		ttl := uint64(op.TTL)
+		if op.Act == Edit {
+			ttl = 0
+		}
+		wirefmt.Byte(&w, &op.Act)
+		text(op.Key)
+		text(op.To)
+		text(op.Value)
+		wirefmt.Uint(&w, &op.At)
+		wirefmt.Uint(&w, &op.With)
+		wirefmt.Uint(&w, &ttl)
+	}
+	sum := blake3.Sum256(w.Written())
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// isFinal reports whether res is the result that repetitions of the command must receive. A slot records every result,
+// so that a delayed copy of a rejected command cannot take effect later. A key or a sequence number of a source stays
+// unused after a rejection that the caller sees as an error.
+func (c *Command) isFinal(res *Result) bool {
+	switch o := c.Once; {
+	case o.Mode == OnceSlot:
+		return res.Problem != UnknownTypes // the sender declares the types and repeats the command
+	case o.Tentative:
+		claims := len(c.Do) > 0 && (c.Do[0].Act == Claim || c.Do[0].Act == Grant)
+		return res.Problem == None && (!claims || res.Token != 0)
+	default:
+		return res.Problem == None || res.Problem == CheckFailed || res.Problem == ClaimLost || res.Problem == Superseded
+	}
+}
+
+// Deduplicates reports whether a command with a Once has activated deduplication. Earlier releases cannot read such a
+// collection.
+func (r *Replica) Deduplicates() bool { return r.dedup != nil }
+
+// Recorded returns the result that a command with o would have because it is a repetition. It returns false if the
+// command would be executed.
+func (r *Replica) Recorded(o *Once) (Result, bool) {
+	if r.dedup == nil || o.Mode == OnceActivate {
+		return Result{}, false
+	}
+	return r.dedup.lookup(o)
+}
+
+// LastSequence returns the highest sequence number that was accepted from a source. It returns false if there is none.
+func (r *Replica) LastSequence(source OnceID) (uint64, bool) {
+	if r.dedup == nil {
+		return 0, false
+	}
+	rec, ok := r.dedup.get(source)
+	return rec.sequence, ok
+}
+
+// NextCleanup returns the earliest time at which a command would free memory, or zero if none would.
+func (r *Replica) NextCleanup() int64 {
+	if r.dedup == nil {
+		return r.NextDue()
+	}
+	return earlier(r.NextDue(), r.dedup.nextDue())
+}
+
+// applyOnce applies a command with a Once, unless it is a repetition.
+func (r *Replica) applyOnce(c *Command) Result {
+	if r.dedup == nil {
+		r.dedup = new(dedupTable)
+	}
+	o, now := c.Once, max(r.applied.Time, 0)
+	if o.Mode == OnceActivate {
+		return r.dispatch(c)
+	}
+	if res, repeated := r.dedup.lookup(o); repeated {
+		return res
+	}
+	if problem := r.dedup.makeRoom(o, now); problem != None {
+		return Result{Problem: problem}
+	}
+	res := r.dispatch(c)
+	if o.Echo && res.Problem == None && len(c.Do) > 0 {
+		op := &c.Do[len(c.Do)-1]
+		if res.OK, res.Value = op.Act != Delete, (Value{}); res.OK {
+			res.Value = Value{string(op.Value), r.schema.find(c.Type)}
+		}
+	}
+	if c.isFinal(&res) {
+		r.dedup.add(o, LogPosition{r.applied.Version, now}, &res)
+	}
+	return res
+}

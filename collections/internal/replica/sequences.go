@@ -1,0 +1,152 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+
+	"github.com/tidwall/btree"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// A set of sequence numbers is stored as disjoint ranges. A source that skips numbers adds a range with each command, so
+// the number of ranges is limited: beyond either limit, the two lowest ranges of the set are merged, and the numbers
+// between them count as accepted. Replicas must agree on the limits, so they must not change.
+const (
+	// MaxGaps limits the gaps between the accepted numbers of one source.
+	MaxGaps = 4096
+	// maxRanges limits the ranges of all sets. Each set can have one range regardless.
+	maxRanges = 1 << 20
+)
+
+// sequenceSets holds the accepted sequence numbers of each slot and source. The zero value is empty.
+type sequenceSets struct {
+	// ranges is nil until the first range is added.
+	ranges *btree.BTreeG[sequenceRange]
+	// gaps holds the number of gaps of each set that has any.
+	gaps btree.Map[string, int]
+}
+
+// sequenceRange is an inclusive range of accepted numbers. Ranges of one set neither overlap nor touch.
+type sequenceRange struct {
+	id          OnceID
+	first, last uint64
+}
+
+func (a sequenceRange) less(b sequenceRange) bool {
+	return cmp.Or(bytes.Compare(a.id[:], b.id[:]), cmp.Compare(a.first, b.first)) < 0
+}
+
+// atOrBelow returns the highest range of a set that starts at or below n.
+func (s *sequenceSets) atOrBelow(id OnceID, n uint64) (found sequenceRange, ok bool) {
+	if s.ranges != nil {
+		s.ranges.Descend(sequenceRange{id: id, first: n}, func(r sequenceRange) bool {
+			found, ok = r, r.id == id
+			return false
+		})
+	}
+	return found, ok
+}
+
+// atOrAbove returns the lowest range of a set that starts at or above n.
+func (s *sequenceSets) atOrAbove(id OnceID, n uint64) (found sequenceRange, ok bool) {
+	if s.ranges != nil {
+		s.ranges.Ascend(sequenceRange{id: id, first: n}, func(r sequenceRange) bool {
+			found, ok = r, r.id == id
+			return false
+		})
+	}
+	return found, ok
+}
+
+func (s *sequenceSets) contains(id OnceID, n uint64) bool {
+	r, ok := s.atOrBelow(id, n)
+	return ok && n <= r.last
+}
+
+// add adds a number that the set does not contain.
+func (s *sequenceSets) add(id OnceID, n uint64) {
+	below, hasBelow := s.atOrBelow(id, n)
+	above, hasAbove := s.atOrAbove(id, n)
+	next, newGaps := sequenceRange{id, n, n}, 0
+	if hasBelow || hasAbove {
+		newGaps = 1
+	}
+	if hasBelow && below.last+1 == n {
+		next.first, newGaps = below.first, newGaps-1
+	}
+	if hasAbove && above.first-1 == n {
+		s.ranges.Delete(above)
+		next.last, newGaps = above.last, newGaps-1
+	}
+	s.set(next)
+	if newGaps == 0 {
+		return
+	}
+	if gaps := s.addGaps(id, newGaps); newGaps > 0 && (gaps > MaxGaps || s.ranges.Len() > maxRanges) {
+		lowest, _ := s.atOrAbove(id, 0)
+		second, _ := s.atOrAbove(id, lowest.last+1)
+		s.ranges.Delete(second)
+		s.set(sequenceRange{id, lowest.first, second.last})
+		s.addGaps(id, -1)
+	}
+}
+
+func (s *sequenceSets) set(r sequenceRange) {
+	if s.ranges == nil {
+		s.ranges = btree.NewBTreeGOptions(sequenceRange.less, btree.Options{NoLocks: true})
+	}
+	s.ranges.Set(r)
+}
+
+// addGaps changes the number of gaps of a set and returns the new number.
+func (s *sequenceSets) addGaps(id OnceID, delta int) int {
+	key := string(id[:])
+	n, _ := s.gaps.Get(key)
+	if n += delta; n == 0 {
+		s.gaps.Delete(key)
+	} else {
+		s.gaps.Set(key, n)
+	}
+	return n
+}
+
+// remove removes a whole set.
+func (s *sequenceSets) remove(id OnceID) {
+	for r, ok := s.atOrAbove(id, 0); ok; r, ok = s.atOrAbove(id, 0) {
+		s.ranges.Delete(r)
+	}
+	s.gaps.Delete(string(id[:]))
+}
+
+func (s *sequenceSets) copy() sequenceSets {
+	if s.ranges == nil {
+		return sequenceSets{}
+	}
+	return sequenceSets{s.ranges.Copy(), *s.gaps.Copy()}
+}
+
+// fields reads or writes the sets in a snapshot.
+func (s *sequenceSets) fields(c *wirefmt.Cursor) {
+	n, all := 0, func(func(sequenceRange) bool) {}
+	if s.ranges != nil {
+		n, all = s.ranges.Len(), s.ranges.Scan
+	}
+	var previous *sequenceRange
+	wirefmt.Each(c, n, all, func(r *sequenceRange, c *wirefmt.Cursor) {
+		c.Array(r.id[:])
+		wirefmt.Uint(c, &r.first)
+		wirefmt.Uint(c, &r.last)
+	}, func(r *sequenceRange) {
+		sameSet := previous != nil && previous.id == r.id
+		if r.last < r.first || previous != nil && !previous.less(*r) || sameSet && (previous.last == math.MaxUint64 || previous.last+1 >= r.first) {
+			c.Fail("invalid range of sequence numbers")
+			return
+		}
+		if s.set(*r); sameSet {
+			s.addGaps(r.id, 1)
+		}
+		previous = new(*r)
+	})
+}
