@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/fingerprint"
 )
 
 // MaxIdempotencyKey is the maximum length of an idempotency key and of the name of a source, in bytes.
@@ -40,7 +41,7 @@ var (
 // further keys within that minute with groups.ErrOverloaded. See also [ErrResultDropped].
 //
 // The first such write activates deduplication in the collection, permanently, and makes a queue managed. It fails with
-// groups.ErrNotKnownYet while a member runs an earlier release or is unreachable, and earlier releases cannot open the
+// groups.ErrNotKnownYet while a member runs an earlier or unknown release, and earlier releases cannot open the
 // collection afterwards. See docs/idempotency.md.
 func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.OnceKey, name: key})
@@ -68,6 +69,8 @@ type writeID struct {
 	mode     replica.OnceMode
 	name     string
 	sequence uint64
+	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
+	fingerprint *uint64
 }
 
 // writeIDKey is the context key of a *writeID.
@@ -76,7 +79,13 @@ type writeIDKey struct{}
 // writeIDOf returns the identity of the write that has the context ctx, or nil if it has none.
 func writeIDOf(ctx context.Context) (*writeID, error) {
 	id, _ := ctx.Value(writeIDKey{}).(*writeID)
-	if id == nil || len(id.name) > 0 && len(id.name) <= MaxIdempotencyKey {
+	if id == nil {
+		return nil, nil
+	}
+	if len(id.name) > 0 && len(id.name) <= MaxIdempotencyKey {
+		if hash, ok := fingerprint.From(ctx); ok {
+			id = &writeID{id.mode, id.name, id.sequence, &hash}
+		}
 		return id, nil
 	}
 	what := "an idempotency key"
@@ -93,7 +102,11 @@ func (id *writeID) once(request *replica.Command, step uint64) *replica.Once {
 		return nil
 	}
 	o := &replica.Once{Mode: id.mode, ID: replica.NewOnceID(id.mode, id.name, step), Sequence: id.sequence}
-	if id.mode == replica.OnceKey {
+	switch {
+	case id.mode != replica.OnceKey:
+	case id.fingerprint != nil:
+		o.Digest = *id.fingerprint
+	default:
 		o.Digest = request.RequestDigest()
 	}
 	return o

@@ -36,6 +36,8 @@ type instance struct {
 	managed atomic.Bool
 	// deduplicates reports whether the local replica has activated deduplication.
 	deduplicates atomic.Bool
+	// metEarlierRelease is set once a peer that cannot deduplicate has tried to connect to the group.
+	metEarlierRelease atomic.Bool
 	// snapshotVersion is the requiredVersion of the latest snapshot that this node took or restored.
 	snapshotVersion atomic.Uint32
 	// pushesInFlight is the number of rows that this node is pushing to a queue.

@@ -194,10 +194,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 		}
 		cmd.Turn, cmd.Once = turn, once
 		res, version, err := c.apply(ctx, *t.compatible(&cmd))
-		if res.Replayed { // the command has not left the wait queue
-			return version, err
-		}
-		if err == nil && !res.Conflicted() {
+		if err == nil && !res.Conflicted() && !res.Replayed {
 			for _, f := range t.onCommit {
 				f()
 			}

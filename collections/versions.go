@@ -47,6 +47,9 @@ func (i *instance) requiredVersion() uint8 {
 func (m *stateMachine) PeerVersionCheck() transport.VersionCheck {
 	i := m.instance
 	return func(peer transport.Versions) error {
+		if peer.Max < transport.VersionDeduplication {
+			i.metEarlierRelease.Store(true)
+		}
 		switch required := i.requiredVersion(); {
 		case peer.Max >= required:
 			return nil
@@ -73,6 +76,10 @@ func (m *stateMachine) noteSnapshot() {
 func (c *collection) checkMemberVersions(ctx context.Context, version uint8) error {
 	var unreachable error
 	for _, m := range c.group.Members() {
+		// Clients need deduplication most when a member has just failed, so an earlier connection suffices as evidence.
+		if version == transport.VersionDeduplication && !m.LastSeen.IsZero() && !c.instance.metEarlierRelease.Load() {
+			continue
+		}
 		ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 		peerVersion, err := c.instance.node.VersionOf(ctx, m.Peer)
 		cancel()

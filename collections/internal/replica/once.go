@@ -151,6 +151,9 @@ func (r *Replica) applyOnce(c *Command) Result {
 		return r.dispatch(c)
 	}
 	if res, repeated := r.dedup.lookup(o); repeated {
+		if c.Turn != 0 { // the caller has nothing to wait for any more
+			r.dispatch(new(LeaveCommand(c.Turn, Text(c.lockKey()))))
+		}
 		return res
 	}
 	if problem := r.dedup.makeRoom(o, now); problem != None {

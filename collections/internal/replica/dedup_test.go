@@ -1,0 +1,153 @@
+package replica
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+)
+
+// dedupTest applies writes to a table whose clock the test advances.
+type dedupTest struct {
+	*Replica
+	typ uint64
+	now time.Duration
+}
+
+func newDedupTest() *dedupTest {
+	r, typ := newDeclared(KindTable, 0)
+	return &dedupTest{r, typ, time.Hour}
+}
+
+func (d *dedupTest) put(mode OnceMode, name string, sequence uint64, value string) Result {
+	cmd := NewCommand(d.typ, Op{Act: Put, Key: "k", Value: Text(value)})
+	cmd.Once = &Once{Mode: mode, ID: NewOnceID(mode, name, 0), Sequence: sequence}
+	return d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, &cmd)
+}
+
+// A model with plain sets predicts which commands are executed and what the repetitions return, also across snapshots.
+func TestDeduplicationMatchesModel(t *testing.T) {
+	type modelRecord struct {
+		accepted map[uint64]bool
+		highest  uint64
+		first    Result
+		at       time.Duration
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		d, model := newDedupTest(), make(map[string]*modelRecord)
+		for i := range rapid.IntRange(1, 60).Draw(t, "commands") {
+			d.now += rapid.SampledFrom([]time.Duration{0, 0, time.Second, RecordTTL / 2}).Draw(t, "delay")
+			mode := rapid.SampledFrom([]OnceMode{OnceKey, OnceSlot, OnceSource}).Draw(t, "mode")
+			name, sequence := fmt.Sprint(mode, rapid.IntRange(0, 1).Draw(t, "name")), uint64(0)
+			if mode != OnceKey {
+				sequence = rapid.SampledFrom([]uint64{0, 1, 2, 3, 4, 6, Last - 1, Last}).Draw(t, "sequence")
+			}
+			m := model[name]
+			if m == nil || mode != OnceSource && d.now-m.at >= RecordTTL {
+				m = &modelRecord{accepted: make(map[uint64]bool)}
+				model[name] = m
+			}
+			value := strings.Repeat(fmt.Sprint(i), rapid.SampledFrom([]int{1, 100}).Draw(t, "size"))
+			res := d.put(mode, name, sequence, value)
+			stored, _ := d.Value("k")
+			if repeated := m.accepted[sequence]; res.Replayed != repeated || (stored.Data == value) == repeated {
+				t.Fatalf("command %d: repeated is %v, but the result is %+v and the value is %q", i, repeated, res, stored.Data)
+			}
+			switch {
+			case !res.Replayed:
+				if m.accepted[sequence], m.at = true, d.now; sequence >= m.highest {
+					m.highest, m.first = sequence, res
+					m.first.Replayed, m.first.FirstVersion = true, d.Applied().Version
+				}
+			case sequence == m.highest && res != m.first, sequence != m.highest && res.Problem != Duplicate:
+				t.Fatalf("command %d: got %+v; the result of sequence %d was %+v", i, res, m.highest, m.first)
+			}
+			if rapid.IntRange(0, 9).Draw(t, "restore") == 0 {
+				before, restored := snapshotOf(t, d.Replica), New(KindTable)
+				if err := restored.Restore(strings.NewReader(before)); err != nil || snapshotOf(t, restored) != before {
+					t.Fatalf("the snapshot does not round-trip: %v", err)
+				}
+				if got, want := restored.dedup.accepted.gaps.Values(), d.dedup.accepted.gaps.Values(); !reflect.DeepEqual(got, want) {
+					t.Fatalf("the restored gap counts are %v, want %v", got, want)
+				}
+				d.Replica = restored
+			}
+		}
+	})
+}
+
+func TestSourceTracksItsHighestGaps(t *testing.T) {
+	d := newDedupTest()
+	for n := range uint64(MaxGaps + 2) {
+		d.put(OnceSource, "s", 2*n, "")
+	}
+	if lowest, second := d.put(OnceSource, "s", 1, ""), d.put(OnceSource, "s", 3, ""); !lowest.Replayed || second.Replayed {
+		t.Errorf("got %+v for the merged gap and %+v for the next", lowest, second)
+	}
+}
+
+func TestLargeResultsAreDroppedButNotRepeated(t *testing.T) {
+	d, large := newDedupTest(), strings.Repeat("x", 1<<20)
+	for i := range maxLargeResults>>20 + 2 {
+		d.now++
+		d.put(OnceKey, fmt.Sprint(i), 0, large)
+	}
+	if res := d.put(OnceKey, "1", 0, "again"); res.Problem != ResultDropped || !res.Replayed {
+		t.Errorf("the oldest large result has the problem %d", res.Problem)
+	}
+	if res := d.put(OnceKey, "2", 0, "again"); res.Problem != None || res.Value.Data != large {
+		t.Errorf("the next result has the problem %d and %d bytes", res.Problem, len(res.Value.Data))
+	}
+}
+
+func TestDeduplicationLimits(t *testing.T) {
+	tier.Need(t, tier.CI)
+	d := newDedupTest()
+	for i := range MaxRecords {
+		if d.put(OnceKey, fmt.Sprint(i), 0, ""); i < MaxSources {
+			d.put(OnceSource, fmt.Sprint(i), 0, "")
+		}
+	}
+	d.now += MinRecordTTL - 1
+	for _, c := range []struct {
+		mode OnceMode
+		name string
+		want Problem
+	}{{OnceKey, "new", TooManyRecords}, {OnceSlot, "new", TooManyRecords}, {OnceSource, "new", TooManySources}, {OnceKey, "7", None}, {OnceSource, "7", None}} {
+		if got := d.put(c.mode, c.name, 1, "").Problem; got != c.want {
+			t.Errorf("mode %d, name %s: got the problem %d, want %d", c.mode, c.name, got, c.want)
+		}
+	}
+	if d.now++; d.put(OnceKey, "new", 0, "").Problem != None {
+		t.Error("a record that is a minute old does not make room")
+	}
+	for d.NextCleanup() != 0 {
+		d.Apply(LogPosition{d.Applied().Version + 1, d.NextCleanup()}, &Command{})
+	}
+	if n := d.dedup.records.Len(); n != MaxSources {
+		t.Errorf("%d records remain, want only those of the sources", n)
+	}
+}
+
+// Earlier releases use the generic codec, which must reject the whole command instead of dropping its Once.
+func TestOnceEncoding(t *testing.T) {
+	generic := codec.Must(codec.For[Command]())
+	for _, ops := range [][]Op{nil, {{Act: Put, Key: "k"}}, {{Act: Enqueue}, {Act: Delete}}} {
+		want := NewCommand(1, ops...)
+		want.Once = &Once{Mode: OnceSlot, ID: OnceID{1}, Sequence: Last, Digest: Last, Echo: true}
+		b, err := Codec().Append(nil, &want)
+		var got Command
+		if err != nil || Codec().Decode(b, &got) != nil || *got.Once != *want.Once || got.V4 != want.V4 || len(got.Do) != len(ops) {
+			t.Errorf("%+v is decoded as %+v (%v)", want, got, err)
+		}
+		if generic.Decode(b, &got) == nil {
+			t.Errorf("the generic codec accepts %+v", want)
+		}
+	}
+}

@@ -1,0 +1,20 @@
+// Package fingerprint lets a server state which request an idempotency key belongs to.
+//
+// A collection normally compares the operations of two writes to detect the reuse of a key. The HTTP server derives its
+// operations from the current state, for example from an ETag, so they can differ between attempts of one request.
+package fingerprint
+
+import "context"
+
+type contextKey struct{}
+
+// With returns a context whose write is identified by a hash of the request instead of by its operations.
+func With(ctx context.Context, hash uint64) context.Context {
+	return context.WithValue(ctx, contextKey{}, hash)
+}
+
+// From returns the hash that was passed to With.
+func From(ctx context.Context) (uint64, bool) {
+	hash, ok := ctx.Value(contextKey{}).(uint64)
+	return hash, ok
+}
