@@ -107,7 +107,7 @@ func TestLargeResultsAreDroppedButNotRepeated(t *testing.T) {
 }
 
 func TestDeduplicationLimits(t *testing.T) {
-	tier.Need(t, tier.CI)
+	tier.Need(t, tier.CI, "it fills the table with 500,000 records")
 	d := newDedupTest()
 	for i := range MaxRecords {
 		if d.put(OnceKey, fmt.Sprint(i), 0, ""); i < MaxSources {
