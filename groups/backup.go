@@ -8,6 +8,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
+	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/id"
 )
@@ -23,7 +25,8 @@ var ErrBadBackup = backup.ErrFormat
 // query does, and can fail with the same errors. If Backup fails or ctx is done, the partial output is rejected when it
 // is read.
 //
-// [StartFrom] bootstraps a group from a backup. A backup contains only the state, not the members, votes or keys.
+// [StartFrom] bootstraps a group from a backup. A backup contains only the state, including its [Parts], and not the
+// members, votes or keys.
 func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	const op = "groups: backup"
 	if err := g.checkUsable(ctx); err != nil {
@@ -51,18 +54,41 @@ func (i *instance[C, Q, R]) Backup(ctx context.Context, g *host.Group, w io.Writ
 // writeBackup writes view to w in the backup format and releases the view.
 func writeBackup(ctx context.Context, g *host.Group, network id.ID, own schema, view View, index Index, name id.ID, w io.Writer) error {
 	defer func() { _ = catchPanic(view.Release) }()
-	s := g.State()
-	out, err := backup.NewWriter(w, &backup.Header{
-		ID: name, Network: network, Group: g.ID(), Name: g.Name(), Signature: own.signature, History: host.HistoryName(s.HistoryID),
+	return writeState(ctx, backupHeader(g, network, own, index, name), view, transfer.PartsOf(view), w)
+}
+
+// backupHeader describes the state of the current history after the command with the given index.
+func backupHeader(g *host.Group, network id.ID, own schema, index Index, name id.ID) *backup.Header {
+	return &backup.Header{
+		ID: name, Network: network, Group: g.ID(), Name: g.Name(), Signature: own.signature, History: host.HistoryName(g.State().HistoryID),
 		Index: uint64(index), State: true, Commands: own.String(), Schema: own.encode(), Taken: time.Now().UTC(), Time: g.Now(),
-	})
-	if err == nil {
-		err = transfer.WriteView(ctx, catchPanic, view, out)
 	}
-	if err == nil {
-		err = out.Close()
+}
+
+// writeState writes a backup of a view and its parts, which may be nil. It deletes each part from set once it is
+// written, so that a long backup does not retain the files that the state machine deletes in the meantime.
+func writeState(ctx context.Context, h *backup.Header, view View, set *parts.Set, w io.Writer) (err error) {
+	var refs []snap.PartRef
+	if set != nil {
+		if refs, err = set.Refs(ctx); err != nil {
+			return err
+		}
 	}
-	return err
+	h.Parts = len(refs)
+	out, err := backup.NewWriter(w, h)
+	if err != nil {
+		return err
+	}
+	for _, ref := range refs {
+		if err := out.WritePart(ref, func(w io.Writer) error { return set.Copy(ctx, w, ref.Key) }); err != nil {
+			return err
+		}
+		set.Delete(ref.Key)
+	}
+	if err := transfer.WriteView(ctx, catchPanic, view, out); err != nil {
+		return err
+	}
+	return out.Close()
 }
 
 // currentView returns a view of the state that includes all commands acknowledged before the call.

@@ -13,6 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
+	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
@@ -111,10 +113,10 @@ func BackupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Wr
 
 func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGroup, w io.Writer) (last uint64, err error) {
 	var out *backup.Writer
-	started := func(state io.Reader, index core.Index, at clock.Time) (err error) {
+	started := func(state io.Reader, refs []snap.PartRef, index core.Index, at clock.Time) (err error) {
 		h := &backup.Header{
 			ID: id.Random(), Group: stored.Group, Name: stored.Name, History: stored.History, Index: index, State: state != nil, Commands: stored.Schema,
-			Schema: log.Schema(), Taken: time.Now().UTC(), Time: at.UTC(), Timed: true, From: []backup.Ancestor{},
+			Schema: log.Schema(), Taken: time.Now().UTC(), Time: at.UTC(), Timed: true, From: []backup.Ancestor{}, Parts: len(refs),
 		}
 		for _, a := range stored.Lineage {
 			if a.How != MergedInto {
@@ -124,9 +126,13 @@ func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGrou
 		if storedSchema, err := decodeSchema(h.Schema); err == nil {
 			h.Signature = storedSchema.signature
 		}
-		if out, err = backup.NewWriter(w, h); err == nil && state != nil {
-			_, err = io.Copy(out, contextReader{ctx, state})
+		if out, err = backup.NewWriter(w, h); err != nil || state == nil {
+			return err
 		}
+		if err := writeStoredParts(ctx, out, log, refs); err != nil {
+			return err
+		}
+		_, err = io.Copy(out, contextReader{ctx, state})
 		return err
 	}
 	var types wire.Types
@@ -146,11 +152,28 @@ func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGrou
 		return 0, err
 	}
 	if out == nil { // the log has neither a snapshot nor commands
-		if err := started(nil, 0, 0); err != nil {
+		if err := started(nil, nil, 0, 0); err != nil {
 			return 0, err
 		}
 	}
 	return out.Last(), out.Close()
+}
+
+// writeStoredParts copies the parts of a snapshot from the store to a backup.
+func writeStoredParts(ctx context.Context, out *backup.Writer, log logstore.Log, refs []snap.PartRef) error {
+	store := parts.Stored(log.Images())
+	if store == nil && len(refs) > 0 {
+		return errors.New("the snapshot has parts, but the store does not support them")
+	}
+	for _, ref := range refs {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := out.WritePart(ref, func(w io.Writer) error { return parts.CopyStored(w, store, ref.Hash) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // RestoreStore writes a backup into the store of a stopped node. It fails with [ErrStored] if the store already
@@ -183,6 +206,11 @@ func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.R
 		}
 		if info, err = readInfo(in); err != nil {
 			return err
+		}
+		if in.Header.Parts > 0 {
+			if _, err := parts.Enable(log.Images()); err != nil {
+				return err
+			}
 		}
 		return image.Commit(nil)
 	})
@@ -237,9 +265,9 @@ func storedBackup(log logstore.Log) (*BackupInfo, error) {
 	return &info, err
 }
 
-// DeleteStored deletes a group from the store of a stopped node: its log, its snapshots, and any backup written by
-// [RestoreStore]. If the node joins the group again, it is a new member and fetches the state from the other members.
-// If no other node has the group, its commands are lost.
+// DeleteStored deletes a group from the store of a stopped node: its log, its snapshots and parts, and any backup
+// written by [RestoreStore]. If the node joins the group again, it is a new member and fetches the state from the other
+// members. If no other node has the group, its commands are lost.
 func DeleteStored(ctx context.Context, store logstore.Store, group id.ID) error {
 	op := "groups: delete " + group.Short()
 	if ctx.Err() != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
@@ -24,7 +25,8 @@ type Divergence[C any] struct {
 
 	// Snapshot writes the final state of From, in the format of the state machine's [View]. It is nil unless this
 	// member's log was compacted. In that case Commands holds only the most recent commands, and the snapshot is the
-	// only record of the earlier ones. WriteTo waits until the state machine has applied all of From.
+	// only record of the earlier ones. WriteTo waits until the state machine has applied all of From. For a
+	// [PartKeeper], it writes a backup in the format of [Group.Backup] instead, which includes the parts.
 	//
 	// The two most recent snapshots are kept until the group is closed on this node, and only in memory, even on a
 	// durable member. WriteTo fails once the snapshot has been released.
@@ -125,12 +127,47 @@ func (g *Group[C, Q, R]) Divergences() []Divergence[C] {
 	for _, n := range g.host.Divergences() {
 		d := Divergence[C]{From: host.HistoryName(n.From), Into: host.HistoryName(n.Into), First: 1}
 		d.fill(g.codec, n.Items)
-		if n.State != nil {
+		if n.State != nil && g.adapter.table != nil {
+			d.Snapshot = divergedBackup{n.State, func(index Index) *backup.Header {
+				h := backupHeader(g.host, g.network, g.schema, index, id.Random())
+				h.History = d.From
+				return h
+			}}
+		} else if n.State != nil {
 			d.Snapshot = n.State
 		}
 		out = append(out, d)
 	}
 	return out
+}
+
+// divergedBackup writes the final state of a [PartKeeper] as a backup.
+type divergedBackup struct {
+	state  *transfer.FinalState
+	header func(Index) *backup.Header
+}
+
+func (b divergedBackup) WriteTo(w io.Writer) (int64, error) {
+	out := &countingWriter{to: w}
+	err := b.state.Use(func(v transfer.View) error {
+		view := v.(*transfer.PartView)
+		set := view.Parts.Clone()
+		defer set.Release()
+		return writeState(context.Background(), b.header(Index(view.Index)), view, set, out)
+	})
+	return out.written, err
+}
+
+// countingWriter counts the bytes that are written to another writer.
+type countingWriter struct {
+	to      io.Writer
+	written int64
+}
+
+func (w *countingWriter) Write(p []byte) (int, error) {
+	n, err := w.to.Write(p)
+	w.written += int64(n)
+	return n, err
 }
 
 // Merge merges this member's history with a conflicting history, which must be one of the names in [Status.Conflicts].

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 )
 
@@ -67,22 +68,35 @@ func (a *adapter[C, Q, R]) View() (transfer.View, error) {
 	defer a.mu.unlock()
 	a.call.Set(host.CallSnapshot, core.Index(a.index))
 	defer a.call.Done()
-	return a.machine.(Snapshotter).Snapshot()
+	view, err := a.machine.(Snapshotter).Snapshot()
+	if err != nil || view == nil || a.table == nil {
+		return view, err
+	}
+	return &transfer.PartView{View: view, Parts: a.parts.Load().Clone(), Index: core.Index(a.index)}, nil
+}
+
+// preparedState is a restored state machine that is not installed yet.
+type preparedState[C, Q, R any] struct {
+	machine Machine[C, Q, R]
+	parts   *parts.Set
 }
 
 // Prepare implements transfer.Snapshotter.
-func (a *adapter[C, Q, R]) Prepare(r io.Reader) (any, error) {
+func (a *adapter[C, Q, R]) Prepare(r io.Reader, set *parts.Set) (any, error) {
 	m := a.newMachine()
+	useParts(m, set)
 	if err := any(m).(Snapshotter).Restore(r); err != nil {
 		return nil, err
 	}
-	return m, nil
+	return preparedState[C, Q, R]{m, set}, nil
 }
 
 // Install implements transfer.Snapshotter.
 func (a *adapter[C, Q, R]) Install(prepared any, index core.Index) {
 	a.mu.lock()
 	defer a.mu.unlock()
-	a.install(prepared.(Machine[C, Q, R]))
+	p := prepared.(preparedState[C, Q, R])
+	a.parts.Load().Release()
+	a.install(p.machine, p.parts)
 	a.setApplied(Index(index))
 }

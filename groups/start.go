@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -63,8 +64,9 @@ type restorable interface {
 	host.StateMachine
 	View() (transfer.View, error)
 
-	// bind sets the ids that the state machine receives in its ApplyContext, and returns the state machine.
-	bind(group, network id.ID) any
+	// bind sets the ids that the state machine receives in its ApplyContext, and returns the state machine and its
+	// parts, which are nil unless it is a [PartKeeper].
+	bind(group, network id.ID) (machine any, set *parts.Set)
 }
 
 // initialStateLoader returns the function that package host calls to load the initial state of a history. The function
@@ -94,7 +96,16 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (
 		return nil, err
 	}
 	h := &in.Header
-	m := a.bind(h.Group, h.Network)
+	m, set := a.bind(h.Group, h.Network)
+	defer set.Release() // the view has its own references
+	if h.Parts > 0 && set == nil {
+		return nil, transfer.ErrNotPartKeeper
+	}
+	if err := in.ReadParts(set.Import); errors.Is(err, parts.ErrWrongContent) {
+		return nil, fmt.Errorf("%w: %w", ErrBadBackup, err)
+	} else if err != nil {
+		return nil, err
+	}
 	if h.State {
 		if err := m.(Snapshotter).Restore(in); errors.Is(err, ErrBadBackup) {
 			return nil, err

@@ -6,8 +6,12 @@
 //	kind (1 byte), content length (4 bytes, big endian), content, checksum (16 bytes)
 //
 // The checksum is a prefix of the BLAKE3 hash of all preceding bytes of the file, so a modified, moved, repeated or
-// missing frame is detected at its position. The first frame is the header, in JSON. It is followed by the chunks of
-// the state, the calls that were committed after the state, if any, and an end frame. No data may follow the end frame.
+// missing frame is detected at its position. The first frame is the header, in JSON. It is followed by the parts of the
+// state, the chunks of the state, the calls that were committed after the state, if any, and an end frame. No data may
+// follow the end frame.
+//
+// Each part is a frame with its key, size and hash, followed by frames with its content. A backup with parts has
+// format 2, which releases without parts reject. All other backups have format 1.
 package backup
 
 import (
@@ -19,17 +23,23 @@ import (
 
 const (
 	magic           = "mosaik backup 1\n"
+	partsMagic      = "mosaik backup 2\n"
 	checksumSize    = 16
 	frameHeaderSize = 1 + 4
 )
 
-// Frame kinds, in the order in which they must appear.
+// Frame kinds.
 const (
 	kindHeader byte = iota + 1
 	kindState
 	kindCommands
 	kindEnd
+	kindPart
+	kindPartData
 )
+
+// frameOrder gives the order in which the kinds of frames must appear.
+var frameOrder = map[byte]int{kindHeader: 1, kindPart: 2, kindPartData: 2, kindState: 3, kindCommands: 4, kindEnd: 5}
 
 // Size limits of a frame's content, in bytes.
 const (
@@ -62,6 +72,8 @@ type Header struct {
 	Taken     time.Time `json:"taken"`              // wall-clock time of the backup
 	Time      time.Time `json:"time,omitzero"`      // group time as of Index; zero if unknown
 	Timed     bool      `json:"timed,omitzero"`     // each call has a time
+
+	Parts int `json:"parts,omitzero"` // number of parts of the state
 
 	// From lists the ancestors of History, nearest first, or is nil if they are unknown. Only a backup with calls needs
 	// them.

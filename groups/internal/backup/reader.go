@@ -14,28 +14,30 @@ import (
 	"github.com/mosaik-go/mosaik/internal/names"
 )
 
-// Reader reads a backup: first the header, then the state through Read, and then the calls through Next. The backup is
-// known to be complete only when Next returns [io.EOF], so the caller must not use any data before that.
+// Reader reads a backup: first the header, then the parts through ReadParts, the state through Read, and the calls
+// through Next. The backup is known to be complete only when Next returns [io.EOF], so the caller must not use any data
+// before that.
 type Reader struct {
 	Header Header
 
-	src    io.Reader
-	hash   *blake3.Hasher
-	offset int64
-	kind   byte   // kind of the current frame
-	rest   []byte // unread content of the current frame
-	buf    []byte
-	last   uint64
-	err    error
+	src       io.Reader
+	hash      *blake3.Hasher
+	offset    int64
+	kind      byte   // kind of the current frame
+	rest      []byte // unread content of the current frame
+	buf       []byte
+	last      uint64
+	partsRead bool
+	err       error
 }
 
 // NewReader reads the header of a backup. All errors of the Reader wrap [ErrFormat], except for I/O errors of src.
 func NewReader(src io.Reader) (*Reader, error) {
 	r := &Reader{src: src, hash: blake3.New()}
 	prefix := make([]byte, len(magic))
-	if n, err := io.ReadFull(src, prefix); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && string(prefix) != magic {
+	if n, err := io.ReadFull(src, prefix); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && string(prefix) != magic && string(prefix) != partsMagic {
 		if v, ok := bytes.CutPrefix(prefix[:n], []byte("mosaik backup ")); ok && err == nil {
-			return nil, fmt.Errorf("%w: unsupported format %q; this release reads format 1", ErrFormat, bytes.TrimSpace(v))
+			return nil, fmt.Errorf("%w: unsupported format %q; this release reads formats 1 and 2", ErrFormat, bytes.TrimSpace(v))
 		}
 		return nil, fmt.Errorf("%w: not a mosaik backup", ErrFormat)
 	} else if err != nil {
@@ -56,6 +58,9 @@ func NewReader(src io.Reader) (*Reader, error) {
 	if h.Index > maxIndex {
 		return nil, r.fail(fmt.Sprintf("command index %d is out of range", h.Index))
 	}
+	if h.Parts < 0 || h.Parts > 0 != (string(prefix) == partsMagic) {
+		return nil, r.fail(fmt.Sprintf("invalid number of parts %d", h.Parts))
+	}
 	h.History, h.Commands = names.Clean(h.History), names.Line(h.Commands, maxCommandsSize) // both are printed to terminals
 	r.last = h.Index
 	r.nextFrame()
@@ -74,7 +79,7 @@ func (r *Reader) nextFrame() {
 		return
 	}
 	size := binary.BigEndian.Uint32(head[1:])
-	if kind := head[0]; kind < max(r.kind, kindHeader) || kind > kindEnd || kind == r.kind && kind == kindHeader || size > maxContentSize {
+	if kind := head[0]; frameOrder[kind] < max(frameOrder[r.kind], 1) || kind == r.kind && kind == kindHeader || size > maxContentSize {
 		r.fail(fmt.Sprintf("invalid frame at byte %d", r.offset-frameHeaderSize))
 		return
 	}
@@ -112,6 +117,7 @@ func (r *Reader) readFull(b []byte) bool {
 
 // Read reads the state. It returns [io.EOF] at the end of the state.
 func (r *Reader) Read(p []byte) (int, error) {
+	r.skipParts()
 	for r.err == nil && r.kind == kindState && len(r.rest) == 0 {
 		r.nextFrame()
 	}
@@ -126,9 +132,10 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Next returns the next call, skipping any unread state. It returns [io.EOF] if no calls remain and the backup is
+// Next returns the next call, skipping any unread parts and state. It returns [io.EOF] if no calls remain and the backup is
 // complete.
 func (r *Reader) Next() (Call, error) {
+	r.skipParts()
 	for r.err == nil && r.kind == kindState {
 		r.nextFrame()
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/zeebo/blake3"
 )
 
-// Writer writes a backup. Call Write for the state, then WriteCall for each call, and finally Close.
+// Writer writes a backup. Call WritePart for each part, Write for the state, WriteCall for each call, and finally Close.
 type Writer struct {
 	dst       io.Writer
 	hash      *blake3.Hasher
@@ -32,7 +32,11 @@ func NewWriter(dst io.Writer, h *Header) (*Writer, error) {
 	if len(b) > maxContentSize {
 		return nil, fmt.Errorf("backup: header too large (%d bytes)", len(b))
 	}
-	w.write([]byte(magic))
+	if h.Parts > 0 {
+		w.write([]byte(partsMagic))
+	} else {
+		w.write([]byte(magic))
+	}
 	w.startFrame()
 	w.frame = append(w.frame, b...)
 	w.flushFrame(kindHeader)
@@ -62,12 +66,17 @@ func (w *Writer) Write(p []byte) (n int, err error) {
 	if w.stateDone {
 		return 0, errors.New("backup: cannot write state after commands")
 	}
+	return w.writeChunks(kindState, p)
+}
+
+// writeChunks appends p to the current frame, and flushes it as a frame of the given kind whenever it is full.
+func (w *Writer) writeChunks(kind byte, p []byte) (n int, err error) {
 	for n < len(p) && w.err == nil {
 		part := p[n:min(len(p), n+chunkSize-(len(w.frame)-frameHeaderSize))]
 		w.frame = append(w.frame, part...)
 		n += len(part)
 		if len(w.frame)-frameHeaderSize == chunkSize {
-			w.flushFrame(kindState)
+			w.flushFrame(kind)
 		}
 	}
 	return n, w.err

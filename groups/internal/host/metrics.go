@@ -62,7 +62,7 @@ type groupMetrics struct {
 	stateSent, stateReceived                         metric.Number
 	diverged, merges, forks, divergedCommands, stuck metric.Number
 	ownTicketRejected, groupFailed, leaseReads       metric.Number
-	upgradeBlocked, conflicts                        metric.Number
+	upgradeBlocked, conflicts, damagedParts          metric.Number
 	slow, disk                                       metric.Number // seconds
 
 	clock atomic.Pointer[groupClock] // nil once the group has stopped
@@ -134,7 +134,7 @@ func (m *groupMetrics) countOutcome(f core.Failure) {
 
 // markStopped resets the gauges of a stopped group. Any cause other than ErrClosed counts as a failure.
 func (m *groupMetrics) markStopped(cause error) {
-	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.ownTicketRejected, &m.upgradeBlocked, &m.conflicts, &m.slow, &m.disk} {
+	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.ownTicketRejected, &m.upgradeBlocked, &m.conflicts, &m.damagedParts, &m.slow, &m.disk} {
 		n.Set(0)
 	}
 	m.clock.Store(nil)
@@ -225,6 +225,7 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s.MaxGauge("log_bytes", "Bytes of the entries in the log.", func(m *groupMetrics) *metric.Number { return &m.logBytes })
 	s.MaxGauge("quorum_lost", "1 while the group has no quorum.", func(m *groupMetrics) *metric.Number { return &m.quorumLost })
 	s.MaxGauge("stuck", "1 while this member cannot fetch the state of the group.", func(m *groupMetrics) *metric.Number { return &m.stuck })
+	s.MaxGauge("parts_damaged", "Parts of the state that are damaged or missing on this member and are not repaired yet.", func(m *groupMetrics) *metric.Number { return &m.damagedParts })
 	s.MaxGauge("machine_slow_seconds", "Duration of the state machine call in progress; 0 unless it exceeds 5 s.", func(m *groupMetrics) *metric.Number { return &m.slow })
 	s.MaxGauge("disk_stalled_seconds", "Time for which pending writes to the group's log have gone unconfirmed; 0 unless it exceeds 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
 	s.MaxGauge("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.ownTicketRejected })

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
@@ -26,23 +27,23 @@ func readOffline(log logstore.Log, onApply func(*core.Apply, *transfer.Saved) er
 	return core.OpenOffline(log, saved.Engine(), random(), func(a *core.Apply) error { return onApply(a, saved) })
 }
 
-// ReadOffline is like OpenOffline but also replays the state of the group. It calls start once with the snapshot and
-// the index and time of its last command, or with a nil reader if there is no snapshot. It then calls call for each
-// later item.
-func ReadOffline(log logstore.Log, start func(state io.Reader, index core.Index, at clock.Time) error, call func(it *core.Item, term uint64) error) (*core.Offline, error) {
+// ReadOffline is like OpenOffline but also replays the state of the group. It calls start once with the snapshot,
+// its parts, and the index and time of its last command, or with a nil reader if there is no snapshot. It then calls
+// call for each later item.
+func ReadOffline(log logstore.Log, start func(state io.Reader, parts []snap.PartRef, index core.Index, at clock.Time) error, call func(it *core.Item, term uint64) error) (*core.Offline, error) {
 	started := false
 	return readOffline(log, func(a *core.Apply, saved *transfer.Saved) error {
 		if in := a.Install; in != nil {
-			state := saved.Open(in.Saved)
+			state, parts := saved.Open(in.Saved)
 			if started || state == nil {
 				return errors.New("the snapshot that the log continues from is missing")
 			}
 			started = true
-			return start(state, in.UserIndex, in.Time)
+			return start(state, parts, in.UserIndex, in.Time)
 		}
 		if !started {
 			started = true
-			if err := start(nil, 0, 0); err != nil {
+			if err := start(nil, nil, 0, 0); err != nil {
 				return err
 			}
 		}

@@ -213,6 +213,10 @@ func (g *Group) notes(s *State) reason.List {
 	if s.Stuck != nil && s.Online {
 		notes.Add(status.CodeTransferStalled, "this member lags and cannot fetch the state of the group: "+s.Stuck.String())
 	}
+	if n := s.DamagedParts; n > 0 {
+		notes.Addf(status.CodeTransferStalled, "this member has lost %s of the state to damaged or missing files, and needs another member with an intact copy",
+			humanize.Count(n, "part"))
+	}
 	notes.Add(status.CodeUnjoinedGroups, g.orphanNote())
 	if s.Mismatch != "" {
 		notes.Add(status.CodeStateDiverged, "this member's state may have diverged from the group: "+s.Mismatch)

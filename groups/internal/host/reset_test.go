@@ -11,6 +11,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/member"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
@@ -80,7 +81,7 @@ type snapshotMachine struct {
 }
 
 func (m *snapshotMachine) View() (transfer.View, error) { return nil, io.ErrUnexpectedEOF }
-func (m *snapshotMachine) Prepare(r io.Reader) (any, error) {
+func (m *snapshotMachine) Prepare(r io.Reader, _ *parts.Set) (any, error) {
 	b, err := io.ReadAll(r)
 	return string(b), err
 }

@@ -105,6 +105,15 @@ func (l *loop) handleSnapshotEvent(ev *transfer.Event) {
 	case transfer.Fetched:
 		e.Fetched(now, ev.ID, ev.State, ev.Err)
 		l.fetchFinished(ev)
+	case transfer.PartsDamaged:
+		if l.State().DamagedParts != ev.Damaged {
+			l.state.update(func(s *State) {
+				s.DamagedParts = ev.Damaged
+				l.metrics.damagedParts.Set(int64(ev.Damaged))
+			})
+		}
+	case transfer.PartsFailed:
+		l.fail(ev.Err)
 	}
 }
 
@@ -150,6 +159,9 @@ func (l *loop) startFetch(fetch *core.Fetch) {
 func (l *loop) fetchFinished(ev *transfer.Event) {
 	switch {
 	case errors.Is(ev.Err, context.Canceled):
+	case errors.Is(ev.Err, core.ErrFetchSuperseded):
+		l.log.Info("fetched parts of the state; continuing with a newer snapshot")
+		l.catchUp.PartsFetched(ev.Missing)
 	case ev.Err != nil:
 		l.metrics.fetchesFailed.Inc()
 		l.events.emit(Event{Kind: FetchFailed, Reason: ev.Err.Error()})
@@ -158,6 +170,9 @@ func (l *loop) fetchFinished(ev *transfer.Event) {
 			l.catchUp.FetchFailed(ev.Err, ev.Index)
 		}
 	default:
+		if ev.Missing > 0 {
+			l.catchUp.PartsFetched(ev.Missing)
+		}
 		l.metrics.fetchTime.observe(ev.Took, firstFetchBucket)
 		text := fmt.Sprintf("%.1f MiB from %s in %s", float64(ev.Size)/(1<<20), humanize.Count(ev.Sources, "member"), humanize.Duration(ev.Took))
 		l.events.emit(Event{Kind: StateFetched, Reason: text})

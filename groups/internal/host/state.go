@@ -32,6 +32,7 @@ type State struct {
 	TicketRejection string           // why the group's validators reject this node's ticket, or empty
 	Stuck           *transfer.Stuck  // nil unless the member cannot fetch the group's state
 	SnapshotFailure *SnapshotFailure // nil unless the member cannot write a snapshot
+	DamagedParts    int              // number of parts of the state that are damaged or missing on this member
 	SeedError       string           // why the initial state cannot be read, or empty
 	Mismatch        string           // how the member's snapshot differs from the agreed snapshot, or empty
 	SlowCalls       []SlowCall       // slow state machine calls in progress
@@ -202,6 +203,9 @@ func (l *loop) publish(status *core.Status) {
 	}
 	l.announceVoters(status)
 	l.discardSeed(status)
+	if status.Online {
+		l.snapshots.CaughtUp()
+	}
 	if status.Fenced && !before.Fenced && l.hasSuccessor() {
 		l.svc.metrics.unregister(l.metrics) // the group is obsolete and must not trigger alerts
 	}

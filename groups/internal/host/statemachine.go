@@ -67,6 +67,7 @@ const (
 	CallSnapshot                         // taking a snapshot
 	CallRestore                          // restoring a chunk of a fetched snapshot
 	CallRestoreSaved                     // restoring a snapshot from the local store
+	CallAwaitParts                       // waiting for parts to be stored before applying a command
 )
 
 var callFormats = [...]string{
@@ -76,6 +77,7 @@ var callFormats = [...]string{
 	CallSnapshot:     "the state machine's Snapshot after command %d has been running",
 	CallRestore:      "the state machine's Restore has been processing chunk %d of the state",
 	CallRestoreSaved: "the state machine's Restore has been reading the saved state as of command %d",
+	CallAwaitParts:   "writing parts of the state to the disk has blocked command %d",
 }
 
 // CallTracker records the state machine call in progress. The caller of the state machine sets it, and the loop samples

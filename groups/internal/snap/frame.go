@@ -10,8 +10,11 @@ import (
 // Protocol is the protocol of the streams that carry snapshots. A stream belongs to one fetch. The side that opened it
 // sends one request at a time, and the other side responds. Each message is one frame:
 //
-//	request    group:32 root:32 part:uvarint      part is 0 for the manifest and n+1 for chunk n
-//	response   status:byte data                   data is present only with StatusOK
+//	request    group:32 root:32 item:uvarint range    item is 0 for the manifest and n+1 for chunk n
+//	range      hash:32 offset:uvarint length:uvarint  optional; requests a range of a part instead of the item
+//	response   status:byte data                       data is present only with StatusOK
+//
+// Only members whose state has parts send a range, so releases without parts never receive one.
 const Protocol = "groups-state/1"
 
 // MaxFrameSize limits the body of a frame, in bytes.
@@ -22,8 +25,8 @@ type Status byte
 
 const (
 	StatusOK       Status = iota // the requested data follows
-	StatusNotReady               // a snapshot is still being written; retry soon
-	StatusNotFound               // there is no snapshot with that root
+	StatusNotReady               // a snapshot is still being written, or the part is damaged
+	StatusNotFound               // there is no snapshot with that root, or no part with that hash
 	StatusRejected               // the requester is not a bonded member
 )
 
@@ -38,17 +41,34 @@ type RequestFrame struct {
 	Group id.ID
 	Root  id.ID
 	Request
+	Part PartRange // replaces Request unless its hash is zero
+}
+
+// PartRange selects bytes of a part.
+type PartRange struct {
+	Hash   id.ID
+	Offset int64
+	Length int
 }
 
 // Fields implements [wirefmt.Message].
 func (f *RequestFrame) Fields(c *wirefmt.Cursor) {
 	c.Array(f.Group[:])
 	c.Array(f.Root[:])
-	part := 0
+	item := 0
 	if !f.Manifest {
-		part = f.Chunk + 1
+		item = f.Chunk + 1
 	}
-	if wirefmt.Int(c, &part, math.MaxInt32); !c.Writes() {
-		f.Request = Request{Manifest: part == 0, Chunk: max(part-1, 0)}
+	if wirefmt.Int(c, &item, math.MaxInt32); !c.Writes() {
+		f.Request = Request{Manifest: item == 0, Chunk: max(item-1, 0)}
+	}
+	if c.Writes() && f.Part.Hash.IsZero() || !c.Writes() && c.Remaining() == 0 {
+		return
+	}
+	c.Array(f.Part.Hash[:])
+	wirefmt.Int(c, &f.Part.Offset, maxPartSize)
+	wirefmt.Int(c, &f.Part.Length, MaxChunkSize)
+	if f.Part.Hash.IsZero() {
+		c.Fail("a part without a hash")
 	}
 }

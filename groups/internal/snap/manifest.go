@@ -1,6 +1,7 @@
 package snap
 
 import (
+	"cmp"
 	"errors"
 	"io"
 
@@ -17,6 +18,7 @@ type Manifest struct {
 	Size   int64  // total size of all chunks in bytes
 	Engine []byte // the engine's own state, which is not part of the chunks
 	Hashes []Hash
+	Parts  []PartRef // the parts of the state, sorted by key; they are not part of the chunks
 }
 
 // Hash is the BLAKE3 hash of a chunk.
@@ -34,12 +36,23 @@ const (
 // ErrManifest reports a malformed manifest.
 var ErrManifest = errors.New("snap: malformed manifest")
 
-const manifestVersion = 1
+// A manifest without parts has the first version, so that its root is the same in all releases.
+const (
+	manifestVersion      = 1
+	partsManifestVersion = 2
+)
 
 // Fields implements [wirefmt.Message].
 func (m *Manifest) Fields(c *wirefmt.Cursor) {
 	version := uint8(manifestVersion)
-	if wirefmt.Byte(c, &version); version != manifestVersion {
+	if len(m.Parts) > 0 {
+		version = partsManifestVersion
+	}
+	if wirefmt.Byte(c, &version); version == partsManifestVersion {
+		wirefmt.List(c, &m.Parts, MaxManifestSize, 2+id.Size, (*PartRef).Fields)
+		wirefmt.Ascending(c, m.Parts, func(a, b PartRef) int { return cmp.Compare(a.Key, b.Key) })
+	}
+	if version != manifestVersion && len(m.Parts) == 0 {
 		c.Fail("version %d", version)
 	}
 	wirefmt.Int(c, &m.Chunk, MaxChunkSize)

@@ -62,12 +62,18 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
+// nextBackoff returns the backoff that follows another failure. last is zero after a success.
+func (l Limits) nextBackoff(last time.Duration) time.Duration {
+	return min(max(2*last, l.Backoff), 16*l.Backoff)
+}
+
 // source is a member that can serve the snapshot.
 type source struct {
 	peer        id.PeerID
 	leader      bool
 	reachable   bool          // whether the member is reachable
 	banned      bool          // whether it has sent wrong data
+	lacking     bool          // whether its last response was StatusNotFound
 	inFlight    *Request      // request in flight, or nil
 	since       time.Duration // time at which inFlight was sent
 	backoff     time.Duration // current backoff; zero after a success
@@ -188,6 +194,7 @@ func (p *Plan) OnResponse(now time.Duration, peerID id.PeerID, r Request, status
 	if s == nil || s.inFlight == nil || *s.inFlight != r {
 		return // the request has timed out and was reassigned
 	}
+	s.lacking = status == StatusNotFound
 	switch status {
 	case StatusOK:
 	case StatusNotReady:
@@ -234,7 +241,7 @@ func (p *Plan) backOff(s *source, now time.Duration, reason string) {
 		p.retry = slices.Insert(p.retry, at, r.Chunk)
 	}
 	s.inFlight = nil
-	s.backoff = min(max(2*s.backoff, p.limits.Backoff), 16*p.limits.Backoff)
+	s.backoff = p.limits.nextBackoff(s.backoff)
 	s.retryAt = now + s.backoff
 	s.lastFailure = reason
 }
@@ -252,6 +259,16 @@ func (p *Plan) NextChunk() []byte {
 		p.delivered++
 	}
 	return c
+}
+
+// Resume restarts the stall timeout after the driver has paused the plan.
+func (p *Plan) Resume(now time.Duration) { p.lastProgress = now }
+
+// Superseded reports whether the plan still needs chunks, and all reachable sources have responded that they do not
+// have the snapshot.
+func (p *Plan) Superseded() bool {
+	return len(p.retry) > 0 && slices.ContainsFunc(p.sources, func(s *source) bool { return s.reachable }) &&
+		!slices.ContainsFunc(p.sources, func(s *source) bool { return s.reachable && !s.lacking })
 }
 
 // Complete reports whether NextChunk has returned all chunks.

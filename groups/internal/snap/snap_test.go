@@ -143,8 +143,10 @@ func TestEncodingsAreStable(t *testing.T) {
 		want string
 	}{
 		{m, "01c801fa0106656e67696e65592132015e834b369e85c4752808f079cfbdb4425f8d1c955678a08d7e657a3616f882d36996557f86daa6badb121f5b65bfa163c40d0c18d75894d8c30e0bd0"},
-		{&RequestFrame{group, root, Request{Chunk: 200}}, ids + "c901"},
-		{&RequestFrame{group, root, Request{Manifest: true}}, ids + "00"},
+		{&RequestFrame{Group: group, Root: root, Request: Request{Chunk: 200}}, ids + "c901"},
+		{&RequestFrame{Group: group, Root: root, Request: Request{Manifest: true}}, ids + "00"},
+		{&RequestFrame{Group: group, Root: root, Part: PartRange{group, 200, 3}}, ids + "01" + ids[:64] + "c80103"},
+		{&Manifest{Chunk: 1, Parts: []PartRef{{Key: 7, Size: 200, Hash: group}}}, "020107c801" + ids[:64] + "010000"},
 	} {
 		if got := hex.EncodeToString(wirefmt.Append(nil, c.m)); got != c.want {
 			t.Errorf("%+v is written as\n%s, want\n%s", c.m, got, c.want)

@@ -31,6 +31,7 @@ type CatchUp struct {
 
 	fetchIndex uint64 // raft index of the latest fetch; zero if that fetch failed
 	superseded int    // number of consecutive fetches that a newer snapshot superseded
+	missing    int64  // bytes of parts that the latest fetch lacked
 }
 
 // Limits of a [CatchUp].
@@ -93,6 +94,18 @@ func (c *CatchUp) checkSuperseded(index uint64) {
 	c.FetchFailed(fmt.Errorf("groups: the other members compacted their logs before this member had fetched the snapshot, %d times in a row: "+
 		"raise %s in the Retention of all members", c.superseded, option), index)
 	c.fetchIndex = index
+}
+
+// PartsFetched records that a fetch has ended after it obtained parts. missing is the size in bytes of the parts that
+// it lacked. Parts are kept, so a superseded fetch is progress as long as each fetch lacks less than the one before.
+func (c *CatchUp) PartsFetched(missing int64) {
+	if c.missing == 0 || missing < c.missing {
+		if c.superseded >= maxSuperseded && c.stuck != nil {
+			c.set(nil)
+		}
+		c.superseded = 0
+	}
+	c.missing = missing
 }
 
 // FetchFailed records that the fetch of the snapshot at the given raft index failed.
@@ -165,7 +178,7 @@ func (c *CatchUp) Tick(now time.Duration, st *core.Status, applying func() bool)
 		c.fetchProgressed()
 	}
 	if st.Online && st.Fetch == nil {
-		c.fetchIndex, c.superseded = 0, 0
+		c.fetchIndex, c.superseded, c.missing = 0, 0, 0
 	}
 	if st.Online || st.Leader.IsZero() || st.Role == core.RoleLeader || c.lastProgress == 0 {
 		c.lastProgress = now

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
@@ -80,7 +81,7 @@ func (f *fetch) runSource(peer id.PeerID, requests <-chan snap.Request) {
 			}
 		}
 		if resp.err == nil {
-			resp.status, resp.bytes, resp.err = f.roundTrip(s, r)
+			resp.status, resp.bytes, resp.err = roundTrip(s, &snap.RequestFrame{Group: f.group, Root: f.request.Root, Request: r}, &f.buffers)
 		}
 		if resp.err != nil {
 			abort(link.CodeOf(resp.err))
@@ -90,8 +91,8 @@ func (f *fetch) runSource(peer id.PeerID, requests <-chan snap.Request) {
 }
 
 // roundTrip sends one request and returns the response.
-func (f *fetch) roundTrip(s transport.Stream, r snap.Request) (snap.Status, []byte, error) {
-	q := wirefmt.Append(make([]byte, link.HeaderSize, maxRequestSize), &snap.RequestFrame{Group: f.group, Root: f.request.Root, Request: r})
+func roundTrip(s transport.Stream, r *snap.RequestFrame, buffers *sync.Pool) (snap.Status, []byte, error) {
+	q := wirefmt.Append(make([]byte, link.HeaderSize, maxRequestSize), r)
 	binary.BigEndian.PutUint32(q, uint32(len(q)-link.HeaderSize))
 	deadline := time.Now().Add(requestTimeout)
 	s.SetWriteDeadline(deadline)
@@ -99,11 +100,11 @@ func (f *fetch) roundTrip(s transport.Stream, r snap.Request) (snap.Status, []by
 	if _, err := s.Write(q); err != nil {
 		return 0, nil, err
 	}
-	return f.readResponse(s)
+	return readResponse(s, buffers)
 }
 
 // readResponse reads a response frame, into a pooled buffer if possible.
-func (f *fetch) readResponse(s io.Reader) (snap.Status, []byte, error) {
+func readResponse(s io.Reader, buffers *sync.Pool) (snap.Status, []byte, error) {
 	var head [link.HeaderSize + 1]byte
 	if _, err := io.ReadFull(s, head[:]); err != nil {
 		return 0, nil, err
@@ -118,7 +119,7 @@ func (f *fetch) readResponse(s io.Reader) (snap.Status, []byte, error) {
 	}
 	n--
 	var buf []byte
-	if b, ok := f.buffers.Get().(*[]byte); ok && cap(*b) >= int(n) {
+	if b, ok := buffers.Get().(*[]byte); ok && cap(*b) >= int(n) {
 		buf = (*b)[:n]
 	} else {
 		buf = make([]byte, n)

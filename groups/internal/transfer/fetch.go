@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/id"
 )
@@ -15,7 +16,8 @@ import (
 const planInterval = 100 * time.Millisecond
 
 // fetch loads one snapshot from other members into a new state machine. It executes a snap.Plan with one stream per
-// source, and passes the chunks to the state machine in order as they arrive.
+// source, and passes the chunks to the state machine in order as they arrive. If the manifest lists parts, it fetches
+// the missing ones before the chunks.
 type fetch struct {
 	*Snapshots
 	Prepared
@@ -29,6 +31,10 @@ type fetch struct {
 	done          chan struct{} // closed when the fetch no longer writes to the store
 
 	complete bool // all chunks were sent to feed
+
+	partFetch    partFetch
+	partBytes    int64 // size of all parts
+	missingBytes int64 // size of the parts that this member lacked
 }
 
 // Prepared is a new state machine that holds a fetched snapshot. It is complete once [Fetched] is sent.
@@ -37,7 +43,8 @@ type Prepared struct {
 	name     uint64 // name of the snapshot in the store
 	state    any    // result of Snapshotter.Prepare
 	manifest *snap.Manifest
-	raw      []byte // encoded manifest
+	raw      []byte     // encoded manifest
+	set      *parts.Set // parts of the state; nil if the state machine does not support parts
 }
 
 // Fetch cancels the current fetch and starts the fetch that the engine requested. A [Fetched] event reports the result.
@@ -68,24 +75,31 @@ func (s *Snapshots) Fetch(request core.Fetch) bool {
 		if s.ctx.Err() != nil {
 			return
 		}
-		ev := Event{Kind: Fetched, ID: request.ID, State: state, Err: err, Index: request.Index, Sources: len(f.requests), Took: time.Since(start)}
+		if errors.Is(err, snap.ErrSuperseded) && f.partFetch.stored > 0 {
+			err = core.ErrFetchSuperseded
+		}
+		ev := Event{
+			Kind: Fetched, ID: request.ID, State: state, Err: err, Index: request.Index, Missing: f.missingBytes,
+			Sources: max(len(f.requests), len(f.partFetch.sources)), Took: time.Since(start),
+		}
 		if f.manifest != nil {
-			ev.Size = f.manifest.Size
+			ev.Size = f.manifest.Size + f.missingBytes
 		}
 		s.driver.Notify(ev)
 	})
 	return true
 }
 
-// abort cancels the fetch and deletes its data from the store.
+// abort cancels the fetch and deletes its data from the store, except for the parts.
 func (f *fetch) abort() {
 	f.cancel()
-	if f.store.Lasting() {
-		f.work.Go(func() {
-			<-f.done
+	f.work.Go(func() {
+		<-f.done
+		if f.store.Lasting() {
 			f.store.Drop(f.name)
-		})
-	}
+		}
+		f.set.Release()
+	})
 }
 
 // Fetching reports whether a fetch is in progress or waits for Install.
@@ -99,6 +113,7 @@ func (s *Snapshots) Prepared(in *core.Install) *Prepared {
 	}
 	p := &s.fetch.Prepared
 	s.fetch = nil
+	s.CaughtUp()
 	if in.Marker != 0 {
 		s.adopt(in.Marker, p)
 	}
@@ -123,7 +138,7 @@ func (s *Snapshots) adopt(marker uint64, p *Prepared) {
 	}
 	x := &snapshot{
 		marker: marker, name: p.name, cancel: func() {},
-		root: p.request.Root, manifest: p.manifest, raw: p.raw, data: data,
+		root: p.request.Root, manifest: p.manifest, raw: p.raw, data: data, parts: p.set.Clone(),
 	}
 	if !s.add(x) {
 		data.Close()
@@ -142,8 +157,9 @@ func (f *fetch) run() ([]byte, error) {
 	now := f.driver.Now
 	plan := snap.NewPlan(now(), f.request.Root, snap.Limits{Describe: f.driver.Describe})
 	plan.SetSources(f.driver.Sources())
-	feed, restored := f.restore()
-	feeding := true
+	var feed chan []byte // nil until the manifest and the parts have arrived
+	var restored chan error
+	feeding := false
 	defer func() {
 		if feeding {
 			close(feed)
@@ -155,16 +171,26 @@ func (f *fetch) run() ([]byte, error) {
 	var head []byte
 	var reported int64
 	for {
+		if f.manifest == nil {
+			if f.manifest, f.raw = plan.Manifest(); f.manifest != nil {
+				if err := f.fetchParts(); err != nil {
+					return nil, err
+				}
+				f.log.Debug("fetching chunks", "chunks", len(f.manifest.Hashes), "bytes", f.manifest.Size)
+				plan.Resume(now())
+				plan.SetSources(f.driver.Sources())
+				feed, restored = f.restore()
+				feeding = true
+			}
+		}
 		for _, a := range plan.Next(now()) {
 			f.dispatch(a)
 		}
 		if err := plan.Err(); err != nil {
 			return nil, &UnservedError{err}
 		}
-		if f.manifest == nil {
-			if f.manifest, f.raw = plan.Manifest(); f.manifest != nil {
-				f.log.Debug("fetching chunks", "chunks", len(f.manifest.Hashes), "bytes", f.manifest.Size)
-			}
+		if f.partBytes > 0 && plan.Superseded() {
+			return nil, &UnservedError{snap.ErrSuperseded}
 		}
 		if head == nil {
 			head = plan.NextChunk()
@@ -217,5 +243,5 @@ func (f *fetch) run() ([]byte, error) {
 
 func (f *fetch) progress(plan *snap.Plan) {
 	done, total := plan.Progress()
-	f.driver.Notify(Event{Kind: Progress, ID: f.request.ID, Done: done, Total: total})
+	f.driver.Notify(Event{Kind: Progress, ID: f.request.ID, Done: f.partBytes + done, Total: f.partBytes + total})
 }

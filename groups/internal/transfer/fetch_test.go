@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"sync"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
@@ -32,7 +33,7 @@ func TestReadResponse(t *testing.T) {
 		{name: "an unknown status", bytes: []byte{0, 0, 0, 1, 4}, fails: true, err: errMalformedResponse},
 		{name: "a rejection with bytes", bytes: []byte{0, 0, 0, 2, 3, 1}, fails: true, err: errMalformedResponse},
 	} {
-		status, got, err := new(fetch).readResponse(bytes.NewReader(c.bytes))
+		status, got, err := readResponse(bytes.NewReader(c.bytes), new(sync.Pool))
 		if c.fails {
 			if !errors.Is(err, c.err) {
 				t.Errorf("%s: %v", c.name, err)
@@ -45,14 +46,14 @@ func TestReadResponse(t *testing.T) {
 
 // A buffer that is returned to the pool is reused.
 func TestReadResponseReusesBuffers(t *testing.T) {
-	f := new(fetch)
+	buffers := new(sync.Pool)
 	frame := append([]byte{0, 16, 0, 1, 0}, make([]byte, 1<<20)...)
 	allocs := testing.AllocsPerRun(20, func() {
-		_, b, err := f.readResponse(bytes.NewReader(frame))
+		_, b, err := readResponse(bytes.NewReader(frame), buffers)
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.buffers.Put(&b)
+		buffers.Put(&b)
 	})
 	if allocs > 5 {
 		t.Errorf("%v allocations for a chunk", allocs)

@@ -66,11 +66,20 @@ func (f *FinalState) releaseLocked() {
 
 // WriteTo writes the state in the state machine's format. It blocks until Capture or Drop is called.
 func (f *FinalState) WriteTo(w io.Writer) (n int64, err error) {
+	err = f.Use(func(v View) (err error) {
+		n, err = v.WriteTo(w)
+		return err
+	})
+	return n, err
+}
+
+// Use calls use with the view of the state, which stays valid during the call. It blocks like WriteTo.
+func (f *FinalState) Use(use func(View) error) (err error) {
 	<-f.ready
 	f.mu.Lock()
 	if err := f.err; err != nil {
 		f.mu.Unlock()
-		return 0, err
+		return err
 	}
 	f.readers++
 	view := f.view
@@ -81,8 +90,8 @@ func (f *FinalState) WriteTo(w io.Writer) (n int64, err error) {
 		f.releaseLocked()
 		f.mu.Unlock()
 	}()
-	if p := f.snapshots.driver.Guard(func() { n, err = view.WriteTo(w) }); p != nil {
+	if p := f.snapshots.driver.Guard(func() { err = use(view) }); p != nil {
 		err = p
 	}
-	return n, err
+	return err
 }

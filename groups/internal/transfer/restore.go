@@ -14,7 +14,7 @@ func (f *fetch) restore() (feed chan []byte, restored chan error) {
 	read := make(chan error, 1)
 	f.wg.Go(func() {
 		var err error
-		if p := f.driver.Guard(func() { f.state, err = f.machine.Prepare(r) }); p != nil {
+		if p := f.driver.Guard(func() { f.state, err = f.machine.Prepare(r, f.set) }); p != nil {
 			err = p
 		}
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 )
@@ -67,15 +68,15 @@ func load(store logstore.Images, index uint64) (*snapshot, *core.State, error) {
 // Engine returns the engine's part of the snapshots.
 func (s *Saved) Engine() []core.SavedSnapshot { return s.engine }
 
-// Open returns the state machine's part of the snapshot with a marker, or nil if there is none. The reader is valid
-// until Close.
-func (s *Saved) Open(marker uint64) io.Reader {
+// Open returns the state machine's data in the snapshot with a marker, or nil if there is none, and the parts of the
+// snapshot. The reader is valid until Close.
+func (s *Saved) Open(marker uint64) (io.Reader, []snap.PartRef) {
 	for _, x := range s.all {
 		if x.marker == marker {
-			return content(x.data)
+			return content(x.data), x.manifest.Parts
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // Close closes the snapshots that [New] has not taken over.
@@ -120,10 +121,16 @@ func (s *Snapshots) Restore(user core.Index) error {
 	if s.machine == nil {
 		return errors.New("groups: the state is in a snapshot, but the state machine is not a Snapshotter")
 	}
+	set := x.parts.Clone()
+	if set != nil {
+		set.Repair()
+	} else if len(x.manifest.Parts) > 0 {
+		return ErrNotPartKeeper
+	}
 	var err error
 	p := s.driver.Guard(func() {
 		var prepared any
-		prepared, err = s.machine.Prepare(content(x.data))
+		prepared, err = s.machine.Prepare(content(x.data), set)
 		if err == nil {
 			s.machine.Install(prepared, user)
 		}
@@ -137,13 +144,16 @@ func (s *Snapshots) Restore(user core.Index) error {
 	return nil
 }
 
-// Forget deletes all snapshots of a group from its store.
+// Forget deletes all snapshots and parts of a group from its store.
 func Forget(store logstore.Images) error {
 	list, err := store.List()
 	for _, index := range list {
 		if failed := store.Drop(index); failed != nil {
 			err = errors.Join(err, fmt.Errorf("drop snapshot %d: %w", index, failed))
 		}
+	}
+	if stored := parts.Stored(store); stored != nil && err == nil {
+		err = stored.Disable()
 	}
 	return err
 }

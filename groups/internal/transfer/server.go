@@ -152,6 +152,17 @@ func (srv *Server) appendResponse(dst []byte, peer id.PeerID, q snap.RequestFram
 	if s == nil {
 		return statusOnly(snap.StatusRejected)
 	}
+	if !q.Part.Hash.IsZero() {
+		if r, _ := s.open(q.Root); r != nil {
+			s.markUsed(r.snapshot)
+			r.close()
+		}
+		out, status := s.appendPart(append(dst, 0, 0, 0, 0, byte(snap.StatusOK)), q.Part)
+		if status != snap.StatusOK {
+			return statusOnly(status)
+		}
+		return s.finishResponse(out), nil
+	}
 	if status := last.open(s, q.Root); status != snap.StatusOK {
 		return statusOnly(status)
 	}
@@ -168,13 +179,15 @@ func (srv *Server) appendResponse(dst []byte, peer id.PeerID, q snap.RequestFram
 			return nil, fmt.Errorf("groups: read a snapshot: %w", err)
 		}
 	}
+	s.markUsed(r.snapshot)
+	return s.finishResponse(dst), nil
+}
+
+// finishResponse fills in the length of a response frame with data, and counts the data.
+func (s *Snapshots) finishResponse(dst []byte) []byte {
 	binary.BigEndian.PutUint32(dst, uint32(len(dst)-link.HeaderSize))
 	s.driver.CountBytes(len(dst)-link.HeaderSize-1, 0)
-	if now := int64(s.driver.Now()); now-r.used.Load() >= int64(usedInterval) {
-		r.used.Store(now)
-		s.driver.Notify(Event{Kind: Used, ID: r.marker})
-	}
-	return dst, nil
+	return dst
 }
 
 // readFrame reads a frame into buf, which grows as needed. It fails if the frame is larger than limit.

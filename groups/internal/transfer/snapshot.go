@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
@@ -22,6 +23,7 @@ type snapshot struct {
 	raw      []byte // encoded manifest
 	data     logstore.Image
 	view     View
+	parts    *parts.Set // nil if the state machine does not support parts
 
 	readers int          // guarded by Snapshots.mu
 	dropped bool         // guarded by Snapshots.mu; if set, the last reader closes the snapshot
@@ -39,6 +41,7 @@ func (s *Snapshots) free(x *snapshot) {
 	if x.view != nil {
 		s.release(x.view)
 	}
+	x.parts.Release()
 }
 
 // add registers a snapshot. It returns false after Close.
@@ -60,10 +63,10 @@ func (s *Snapshots) Drop(marker uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if x := s.byMarker[marker]; x != nil {
-		s.dropLocked(x)
 		if x.data != nil {
-			s.store.Drop(x.name)
+			s.store.Drop(x.name) // before its parts
 		}
+		s.dropLocked(x)
 	}
 }
 
@@ -80,6 +83,14 @@ func (s *Snapshots) releaseLocked(x *snapshot) {
 	x.readers--
 	if x.dropped && x.readers == 0 {
 		s.free(x)
+	}
+}
+
+// markUsed tells the engine that a member is reading a snapshot.
+func (s *Snapshots) markUsed(x *snapshot) {
+	if now := int64(s.driver.Now()); now-x.used.Load() >= int64(usedInterval) {
+		x.used.Store(now)
+		s.driver.Notify(Event{Kind: Used, ID: x.marker})
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -31,8 +32,9 @@ type Snapshotter interface {
 	View() (View, error)
 
 	// Prepare reads a state into a new state machine and returns it. It runs concurrently with the current state
-	// machine.
-	Prepare(r io.Reader) (prepared any, err error)
+	// machine. set holds the parts of the state, and is nil if the state machine does not support parts. The state machine
+	// owns set once it is installed.
+	Prepare(r io.Reader, set *parts.Set) (prepared any, err error)
 
 	// Install replaces the current state machine with a prepared state machine whose last command has the given user
 	// index. The applier calls it.
@@ -81,9 +83,11 @@ type Event struct {
 	State       []byte           // for Fetched and Seeded: the engine's part
 	Now         func() time.Time // for Seeded: see InitialState
 	Done, Total int64            // for Progress, in bytes
-	Err         error            // for Written, Fetched and Seeded; nil on success
+	Err         error            // for Written, Fetched, Seeded and PartsFailed; nil on success
 	Index       uint64           // for Fetched: raft index of the snapshot
 	Size        int64            // for Fetched, in bytes
+	Missing     int64            // for Fetched: bytes of the parts that this member lacked
+	Damaged     int              // for PartsDamaged: number of damaged parts
 	Sources     int              // for Fetched: number of members that received requests
 	Took        time.Duration    // for Fetched
 }
@@ -92,11 +96,13 @@ type Event struct {
 type EventKind uint8
 
 const (
-	Written  EventKind = iota + 1 // Take has finished
-	Used                          // a member is reading a snapshot; sent at most once per second
-	Progress                      // Fetch has received more data
-	Fetched                       // Fetch has finished
-	Seeded                        // Seed has finished
+	Written      EventKind = iota + 1 // Take has finished
+	Used                              // a member is reading a snapshot; sent at most once per second
+	Progress                          // Fetch has received more data
+	Fetched                           // Fetch has finished
+	Seeded                            // Seed has finished
+	PartsDamaged                      // the number of damaged parts may have changed
+	PartsFailed                       // a part could not be stored, so the group cannot continue
 )
 
 // Snapshots manages the snapshots of one group on this node.
@@ -109,6 +115,7 @@ type Snapshots struct {
 	group   id.ID
 	machine Snapshotter // nil if the state machine does not support snapshots
 	store   logstore.Images
+	parts   *parts.Table // nil if the state machine does not support parts
 	log     *slog.Logger
 
 	ctx  context.Context // canceled by Stop
@@ -124,12 +131,16 @@ type Snapshots struct {
 }
 
 // New returns the Snapshots of a group. It takes ownership of the snapshots in saved, which may be nil. m is nil if the
-// state machine is not a [Snapshotter].
-func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, log *slog.Logger, saved *Saved) *Snapshots {
-	s := &Snapshots{driver: d, group: group, machine: m, store: store, log: log}
+// state machine is not a [Snapshotter], and table is nil if it does not support parts. New starts the table.
+func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, table *parts.Table, log *slog.Logger, saved *Saved) *Snapshots {
+	s := &Snapshots{driver: d, group: group, machine: m, store: store, parts: table, log: log}
 	s.ctx, s.stop = context.WithCancel(context.Background())
+	if table != nil {
+		table.Start(partsDriver{s}, log)
+	}
 	if saved != nil {
 		for _, x := range saved.all {
+			x.parts = s.partsIn(x.manifest)
 			s.add(x)
 		}
 		saved.all = nil
@@ -138,11 +149,16 @@ func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, log *slog.
 }
 
 // Stop cancels all writes and fetches without waiting for them.
-func (s *Snapshots) Stop() { s.stop() }
+func (s *Snapshots) Stop() {
+	s.stop()
+	if s.parts != nil {
+		s.parts.Stop()
+	}
+}
 
 // Close calls Stop and releases all snapshots. Snapshots in a durable store are not deleted.
 func (s *Snapshots) Close() {
-	s.stop()
+	s.Stop() // first, so that the files of the released parts are not removed
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
@@ -156,4 +172,9 @@ func (s *Snapshots) Close() {
 }
 
 // Wait waits for all writes and fetches to finish. No new operation may start during the call.
-func (s *Snapshots) Wait() { s.work.Wait() }
+func (s *Snapshots) Wait() {
+	s.work.Wait()
+	if s.parts != nil {
+		s.parts.Wait()
+	}
+}

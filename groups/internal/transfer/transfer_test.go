@@ -194,7 +194,7 @@ func TestSavedSnapshotSurvivesRestart(t *testing.T) {
 			t.Errorf("the store has %v", list)
 		}
 		next := &testMember{events: make(chan Event, 10)}
-		next.snapshots = New(next, group, next, store, slog.New(slog.DiscardHandler), saved)
+		next.snapshots = New(next, group, next, store, nil, slog.New(slog.DiscardHandler), saved)
 		defer next.snapshots.Close()
 		marker := saved.Engine()[0].Marker
 		next.snapshots.Pin(marker)

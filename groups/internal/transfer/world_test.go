@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
@@ -73,7 +74,7 @@ func (w *world) member(state string, store logstore.Images) *testMember {
 		w.Fatal(err)
 	}
 	m := &testMember{host: h, state: []byte(state), events: make(chan Event, 100)}
-	m.snapshots = New(m, group, m, store, slog.New(slog.DiscardHandler), nil)
+	m.snapshots = New(m, group, m, store, nil, slog.New(slog.DiscardHandler), nil)
 	server := Serve(h, func(of id.ID, peer id.PeerID) *Snapshots {
 		if m.rejects || of != group {
 			return nil
@@ -140,7 +141,7 @@ func (v *textView) WriteTo(w io.Writer) (int64, error) {
 	return int64(n), err
 }
 
-func (m *testMember) Prepare(r io.Reader) (any, error) {
+func (m *testMember) Prepare(r io.Reader, _ *parts.Set) (any, error) {
 	if m.fail != nil {
 		panic(m.fail)
 	}

@@ -31,6 +31,9 @@ func (s *Snapshots) Take(m *core.Marker) {
 		s.driver.Notify(Event{Kind: Written, ID: m.ID, Err: fmt.Errorf("the state machine's Snapshot: %w", err)})
 		return
 	}
+	if set := PartsOf(view); set != nil {
+		set.MarkSaved()
+	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	x := &snapshot{marker: m.ID, name: newName(), cancel: cancel}
 	if !s.add(x) {
@@ -56,6 +59,7 @@ func (s *Snapshots) Take(m *core.Marker) {
 }
 
 // write writes the snapshot of a view. If the snapshot is too large to store, write keeps the view and returns true.
+// The snapshot is committed only after all its parts are stored.
 func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view View) (kept bool, err error) {
 	w, err := s.store.Create(x.name)
 	if err != nil {
@@ -73,6 +77,12 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 	manifest, err := chunker.Manifest()
 	if err != nil {
 		return false, err
+	}
+	set := PartsOf(view)
+	if set != nil {
+		if manifest.Parts, err = set.Refs(ctx); err != nil {
+			return false, err
+		}
 	}
 	raw := manifest.Encode()
 	if len(raw) > snap.MaxManifestSize {
@@ -98,6 +108,7 @@ func (s *Snapshots) write(ctx context.Context, x *snapshot, m *core.Marker, view
 		return false, context.Canceled
 	}
 	x.root, x.manifest, x.raw, x.data, x.view = snap.RootOf(raw), manifest, raw, data, view
+	x.parts = set.Clone()
 	return view != nil, nil
 }
 

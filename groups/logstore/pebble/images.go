@@ -41,9 +41,10 @@ func appendChecksum(b, data []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(data, castagnoli))
 }
 
-// removeTempImages removes the incomplete images that a crashed process left behind.
-func (s *store) removeTempImages() error {
-	root := s.fs.PathJoin(s.dir, imagesDir)
+// removeTempImages removes the incomplete images or parts that a crashed process left behind. kind is imagesDir or
+// partsDir.
+func (s *store) removeTempImages(kind string) error {
+	root := s.fs.PathJoin(s.dir, kind)
 	groups, err := listDir(s.fs, root)
 	if err != nil {
 		return err
@@ -96,19 +97,18 @@ func listDir(fs vfs.FS, dir string) ([]string, error) {
 
 // images implements logstore.Images for one group.
 type images struct {
-	fs vfs.FS
+	store *store
+	group id.ID
+	fs    vfs.FS
 	// root is the parent of dir. It is synced to persist the creation of dir.
 	root string
 	// dir holds the images of the group.
 	dir string
-	mu  sync.Mutex // guards all following fields
-	// count is the number of Create calls. It makes the names of temporary files unique.
-	count int
 }
 
 func newImages(s *store, group id.ID) *images {
 	root := s.fs.PathJoin(s.dir, imagesDir)
-	return &images{fs: s.fs, root: root, dir: s.fs.PathJoin(root, group.String())}
+	return &images{store: s, group: group, fs: s.fs, root: root, dir: s.fs.PathJoin(root, group.String())}
 }
 
 func (imgs *images) path(index uint64) string {
@@ -123,15 +123,21 @@ func (imgs *images) Create(index uint64) (logstore.ImageWriter, error) {
 	if err := imgs.fs.MkdirAll(imgs.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("pebble: image %d: %w", index, err)
 	}
-	imgs.mu.Lock()
-	imgs.count++
-	path := imgs.path(index) + "." + strconv.Itoa(imgs.count) + tempSuffix
-	imgs.mu.Unlock()
-	f, err := imgs.fs.Create(path, vfs.WriteCategoryUnspecified)
+	w, err := imgs.store.createImage(fmt.Sprint("image ", index), imgs.path(index), imgs.dir, imgs.root, imgs.store.dir)
 	if err != nil {
-		return nil, fmt.Errorf("pebble: image %d: %w", index, err)
+		return nil, err
 	}
-	return &imageWriter{images: imgs, index: index, path: path, file: f, block: make([]byte, 0, imageBlockSize+checksumSize)}, nil
+	return w, nil
+}
+
+// createImage starts writing the file at path. name describes it in errors, and Commit syncs dirs.
+func (s *store) createImage(name, path string, dirs ...string) (*imageWriter, error) {
+	temp := path + "." + strconv.FormatUint(s.tempFiles.Add(1), 10) + tempSuffix
+	f, err := s.fs.Create(temp, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return nil, fmt.Errorf("pebble: %s: %w", name, err)
+	}
+	return &imageWriter{fs: s.fs, name: name, path: path, temp: temp, dirs: dirs, file: f, block: make([]byte, 0, imageBlockSize+checksumSize)}, nil
 }
 
 // List implements logstore.Images.
@@ -161,26 +167,38 @@ func (imgs *images) Drop(index uint64) error {
 
 // Open implements logstore.Images.
 func (imgs *images) Open(index uint64) (logstore.Image, error) {
-	f, err := imgs.fs.Open(imgs.path(index))
+	im, err := openImage(imgs.fs, fmt.Sprint("image ", index), imgs.path(index))
+	if err != nil {
+		return nil, err
+	}
+	return im, nil
+}
+
+// openImage opens the file at path and reads its metadata. name describes it in errors.
+func openImage(fs vfs.FS, name, path string) (*image, error) {
+	f, err := fs.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%w: index %d", logstore.ErrNoImage, index)
+		return nil, fmt.Errorf("%w: %s", logstore.ErrNoImage, name)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("pebble: image %d: %w", index, err)
+		return nil, fmt.Errorf("pebble: %s: %w", name, err)
 	}
-	im := &image{index: index, file: f}
+	im := &image{name: name, file: f}
 	if err := im.load(); err != nil {
 		f.Close()
-		return nil, fmt.Errorf("pebble: image %d: %w", index, err)
+		return nil, fmt.Errorf("pebble: %s: %w", name, err)
 	}
 	return im, nil
 }
 
 // imageWriter writes an image to a temporary file, and renames the file on Commit.
 type imageWriter struct {
-	images *images
-	index  uint64
-	path   string
+	fs   vfs.FS
+	name string
+	// path is the name of the committed file, and temp the name of the temporary file.
+	path, temp string
+	// dirs are the directories that Commit syncs.
+	dirs []string
 	// file is the temporary file. It is nil after Commit or Abort.
 	file vfs.File
 	// block buffers the current block.
@@ -223,7 +241,7 @@ func (w *imageWriter) Commit(meta []byte) error {
 	}
 	if err := w.finish(meta); err != nil {
 		w.Abort()
-		return fmt.Errorf("pebble: image %d: %w", w.index, err)
+		return fmt.Errorf("pebble: %s: %w", w.name, err)
 	}
 	return nil
 }
@@ -247,12 +265,11 @@ func (w *imageWriter) finish(meta []byte) error {
 		return err
 	}
 	w.file = nil
-	m := w.images
-	if err := m.fs.Rename(w.path, m.path(w.index)); err != nil {
+	if err := w.fs.Rename(w.temp, w.path); err != nil {
 		return err
 	}
-	for _, dir := range []string{m.dir, m.root, m.fs.PathDir(m.root)} {
-		if err := syncDir(m.fs, dir); err != nil {
+	for _, dir := range w.dirs {
+		if err := syncDir(w.fs, dir); err != nil {
 			return err
 		}
 	}
@@ -272,15 +289,15 @@ func (w *imageWriter) Abort() {
 		w.file.Close()
 		w.file = nil
 	}
-	w.images.fs.Remove(w.path) // This is a no-op after Commit. If it fails, the next start removes the file.
+	w.fs.Remove(w.temp) // This is a no-op after Commit. If it fails, the next start removes the file.
 }
 
 // image is a committed image file. It stays readable after it is dropped, because the file is open.
 type image struct {
-	index uint64
-	file  vfs.File
-	size  int64
-	meta  []byte
+	name string
+	file vfs.File
+	size int64
+	meta []byte
 }
 
 func (im *image) load() error {
@@ -322,26 +339,27 @@ func verifyChecksum(b []byte) ([]byte, error) {
 	return b[:n:n], nil
 }
 
+// blockBuffers holds buffers for one block and its checksum.
+var blockBuffers = sync.Pool{New: func() any { return new([imageBlockSize + checksumSize]byte) }}
+
 // ReadAt implements io.ReaderAt. It reads and verifies whole blocks.
 func (im *image) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 {
-		return 0, fmt.Errorf("pebble: image %d: negative offset %d", im.index, off)
+		return 0, fmt.Errorf("pebble: %s: negative offset %d", im.name, off)
 	}
-	var buf []byte
+	buf := blockBuffers.Get().(*[imageBlockSize + checksumSize]byte)
+	defer blockBuffers.Put(buf)
 	n := 0
 	for n < len(p) && off < im.size {
 		number := off / imageBlockSize
 		length := min(imageBlockSize, im.size-number*imageBlockSize)
-		if buf == nil {
-			buf = make([]byte, imageBlockSize+checksumSize)
-		}
 		b := buf[:length+checksumSize]
 		if _, err := im.file.ReadAt(b, number*(imageBlockSize+checksumSize)); err != nil {
-			return n, fmt.Errorf("pebble: image %d: %w", im.index, err)
+			return n, fmt.Errorf("pebble: %s: %w", im.name, err)
 		}
 		b, err := verifyChecksum(b)
 		if err != nil {
-			return n, fmt.Errorf("pebble: image %d, block %d: %w", im.index, number, err)
+			return n, fmt.Errorf("pebble: %s, block %d: %w", im.name, number, err)
 		}
 		k := copy(p[n:], b[off-number*imageBlockSize:])
 		n += k

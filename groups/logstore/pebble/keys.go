@@ -36,6 +36,9 @@ const (
 	stateField  byte = 'h'
 
 	layoutVersion byte = 1
+	// partsLayoutVersion marks a store in which a group has parts. The keys are the same, but releases that would ignore
+	// the parts reject the version.
+	partsLayoutVersion byte = 2
 )
 
 var (

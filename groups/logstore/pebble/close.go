@@ -1,0 +1,141 @@
+package pebble
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/logstore"
+)
+
+// stopError returns the error that explains why the store accepts no more writes.
+func (s *store) stopError() error {
+	if p := s.failure.Load(); p != nil {
+		return *p
+	}
+	return logstore.ErrClosed
+}
+
+// fail stops all writes permanently. All acknowledged writes are safe.
+func (s *store) fail(err error) {
+	err = fmt.Errorf("pebble: %s: %w", s.dir, classify(err))
+	if !s.failure.CompareAndSwap(nil, &err) {
+		return
+	}
+	s.guard.freeze()
+	s.log.Error("the store failed", "err", err)
+	s.queue.stop()
+	close(s.failed)
+}
+
+// watchFailure notifies all open logs when the store fails. The writer goroutine cannot do this, because it may be
+// blocked in Pebble.
+func (s *store) watchFailure() {
+	select {
+	case <-s.closed:
+		return
+	case <-s.failed:
+	}
+	s.mu.Lock()
+	var all []*log
+	for _, l := range s.open {
+		all = append(all, l)
+	}
+	s.mu.Unlock()
+	for _, l := range all {
+		l.report(0, s.stopError())
+	}
+}
+
+// Close implements logstore.Store. If the store has failed, Close abandons the database instead of closing it, and
+// returns the cause of the failure.
+func (s *store) Close() error {
+	s.mu.Lock()
+	if s.closing {
+		s.mu.Unlock()
+		<-s.closed
+		return s.closeErr
+	}
+	s.closing = true
+	s.mu.Unlock()
+
+	s.queue.stop()
+	select {
+	case <-s.queue.writerDone:
+	case <-s.failed:
+	}
+	if s.failure.Load() == nil {
+		s.closeErr = s.closeDB()
+	} else {
+		s.closeErr = s.abandon()
+	}
+	s.metrics.unregister()
+	s.logQueue.Flush()
+	close(s.closed)
+	return s.closeErr
+}
+
+func (s *store) closeDB() error {
+	finished, err := s.runUnlessHung(func() error {
+		s.readers.Lock()
+		s.readers.shut = true
+		s.readers.Unlock()
+		s.readers.running.Wait()
+		return s.db.Close()
+	})
+	if !finished {
+		return s.abandon()
+	}
+	s.cache.Unref()
+	err = errors.Join(err, s.guard.wals.close(), s.lock.Close())
+	if p := s.failure.Load(); p != nil {
+		return *p
+	}
+	if err != nil {
+		return fmt.Errorf("pebble: close %s: %w", s.dir, err)
+	}
+	return nil
+}
+
+// abandon releases the directory lock without closing the database, once no write of this store is in progress.
+func (s *store) abandon() error {
+	idle := make(chan struct{})
+	go func() {
+		s.guard.waitIdle()
+		close(idle)
+	}()
+	timer := time.NewTimer(abandonTimeout)
+	defer timer.Stop()
+	select {
+	case <-idle:
+	case <-timer.C:
+		return fmt.Errorf("pebble: close %s: a write is stuck; the directory stays locked until the process exits: %w", s.dir, s.stopError())
+	}
+	return errors.Join(s.stopError(), s.guard.unlock())
+}
+
+// dbLogger receives Pebble's log messages. It prevents Pebble's fatal errors from exiting the process.
+type dbLogger struct{ s *store }
+
+func (l dbLogger) Infof(format string, args ...any) {}
+func (l dbLogger) Errorf(format string, args ...any) {
+	l.s.log.Error(fmt.Sprintf("database: "+format, args...))
+}
+
+// Fatalf fails the store and does not return, because Pebble must not continue in an unknown state. While the database
+// is being opened, Fatalf exits the goroutine, so that deferred cleanup runs. Otherwise it blocks forever.
+func (l dbLogger) Fatalf(format string, args ...any) {
+	var cause error = fmt.Errorf("database: "+format, args...)
+	for _, a := range args {
+		if err, ok := a.(error); ok {
+			cause = err
+		}
+	}
+	opening := l.s.opening.Load()
+	l.s.fail(cause)
+	if opening {
+		runtime.Goexit()
+	}
+	select {}
+}

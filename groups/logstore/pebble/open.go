@@ -1,0 +1,176 @@
+package pebble
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/mosaik-go/mosaik/groups/logstore"
+)
+
+// lockTimeout is how long Open waits for the directory lock. Its holder may be a process that has just been killed.
+const lockTimeout = time.Second
+
+func (s *store) openDB(memTableSize int) error {
+	if err := makeDir(s.fs, s.dir); err != nil {
+		return err
+	}
+	s.guard = newGuardFS(s.fs, func(err error) { s.fail(err) })
+	var err error
+	for deadline := time.Now().Add(lockTimeout); ; time.Sleep(lockTimeout / 50) {
+		s.lock, err = pebble.LockDirectory(s.dir, s.guard)
+		if errno, _ := errors.AsType[syscall.Errno](err); err == nil || errno != errLockHeld || time.Now().After(deadline) {
+			break
+		}
+	}
+	if err != nil {
+		if errno, ok := errors.AsType[syscall.Errno](err); ok && errno != errLockHeld {
+			return err
+		}
+		return fmt.Errorf("%w: %v", logstore.ErrLocked, err)
+	}
+	s.cache = pebble.NewCache(blockCacheSize)
+	finished, err := s.runUnlessHung(func() error { return s.load(memTableSize) })
+	if !finished {
+		return s.abandon()
+	}
+	if err == nil && s.failure.Load() != nil {
+		if s.db != nil {
+			return s.abandon()
+		}
+		err = s.stopError()
+	}
+	if err != nil {
+		s.cache.Unref()
+		s.lock.Close()
+	}
+	return classify(err)
+}
+
+// makeDir creates a directory and its missing parents, and syncs each new directory entry.
+func makeDir(fs vfs.FS, dir string) error {
+	if _, err := fs.Stat(dir); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	parent := fs.PathDir(dir)
+	if parent == dir {
+		return fs.MkdirAll(dir, 0o700)
+	}
+	if err := makeDir(fs, parent); err != nil {
+		return err
+	}
+	if err := fs.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return syncDir(fs, parent)
+}
+
+// runUnlessHung runs a database operation and returns its result. After the store has failed, Pebble may hang or retry
+// forever, so runUnlessHung then waits at most hangTimeout and otherwise returns finished == false.
+func (s *store) runUnlessHung(do func() error) (finished bool, err error) {
+	done := make(chan error, 1)
+	go func() {
+		defer close(done) // do may call runtime.Goexit.
+		done <- do()
+	}()
+	select {
+	case err := <-done:
+		return true, err
+	case <-s.failed:
+	}
+	timer := time.NewTimer(hangTimeout)
+	defer timer.Stop()
+	select {
+	case err := <-done:
+		return true, err
+	case <-timer.C:
+		return false, nil
+	}
+}
+
+// load opens the database and reads its owner. It returns the disk errors that Pebble can report. Other errors fail the
+// store, in which case load may block forever or exit its goroutine.
+func (s *store) load(memTableSize int) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			var ok bool
+			if err, ok = v.(error); !ok {
+				err = fmt.Errorf("database: %v", v)
+			}
+		}
+	}()
+	s.opening.Store(true)
+	defer s.opening.Store(false)
+	listener := pebble.EventListener{
+		BackgroundError: func(err error) { s.fail(fmt.Errorf("background error: %w", err)) },
+		DataCorruption: func(i pebble.DataCorruptionInfo) {
+			s.fail(fmt.Errorf("%w: %s: %v", logstore.ErrCorrupt, i.Path, i.Details))
+		},
+		WALCreated: func(i pebble.WALCreateInfo) {
+			if i.Err != nil {
+				return // Pebble reports this error itself.
+			}
+			if err := s.guard.wals.recordCreated(uint64(i.FileNum)); err != nil {
+				s.fail(err)
+			}
+		},
+	}
+	wals, err := openInventory(s.guard, s.dir)
+	if err != nil {
+		return err
+	}
+	s.guard.wals = wals
+	if err := wals.check(s.guard, s.dir); err != nil {
+		return errors.Join(err, wals.close())
+	}
+	if err := checkWAL(s.guard, s.dir); err != nil {
+		return errors.Join(err, wals.close())
+	}
+	s.db, err = pebble.Open(s.dir, &pebble.Options{
+		FS:                          s.guard,
+		Lock:                        s.lock,
+		Cache:                       s.cache,
+		Logger:                      dbLogger{s},
+		EventListener:               &listener,
+		FormatMajorVersion:          dbFormat,
+		MemTableSize:                uint64(memTableSize),
+		MemTableStopWritesThreshold: 4,
+		FlushDelayDeleteRange:       reclaimDelay,
+	})
+	if err != nil {
+		return errors.Join(classifyOpenError(err), wals.close())
+	}
+	if err := s.checkLayout(); err != nil {
+		return errors.Join(err, s.db.Close(), wals.close())
+	}
+	if err := errors.Join(s.removeTempImages(imagesDir), s.removeTempImages(partsDir)); err != nil {
+		return errors.Join(err, s.db.Close(), wals.close())
+	}
+	s.guard.arm()
+	return nil
+}
+
+// checkLayout verifies the layout version of the database, or writes it if the database is new. It also reads the
+// owner.
+func (s *store) checkLayout() error {
+	v, err := s.get(versionKey)
+	switch {
+	case err != nil:
+		return err
+	case v == nil:
+		return s.db.Set(versionKey, []byte{layoutVersion}, pebble.Sync)
+	case len(v) != 1 || v[0] != layoutVersion && v[0] != partsLayoutVersion:
+		return fmt.Errorf("the store has layout version %x, but this program supports only versions %d and %d", v, layoutVersion, partsLayoutVersion)
+	}
+	owner, err := s.get(ownerKey)
+	if err != nil {
+		return err
+	}
+	copy(s.owner[:], owner)
+	return nil
+}
