@@ -17,7 +17,7 @@ type about struct {
 }
 
 // features is the value of about.Features.
-var features = []string{}
+var features = []string{"heartbeat"}
 
 func aboutRoutes() []*route {
 	return []*route{

@@ -104,14 +104,14 @@ func (s *server) handleCORS(w http.ResponseWriter, r *http.Request) bool {
 	}
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Credentials", "true")
-	h.Set("Access-Control-Expose-Headers", "ETag, Retry-After, "+serverHeader)
+	h.Set("Access-Control-Expose-Headers", "ETag, Retry-After, Mosaik-Server, Mosaik-Idempotency, Mosaik-Heartbeat, Mosaik-Deferred, Mosaik-Stale")
 	h.Set("Cross-Origin-Resource-Policy", "cross-origin")
 	if r.Method != http.MethodOptions || r.Header.Get("Access-Control-Request-Method") == "" {
 		return false
 	}
-	h.Set("Access-Control-Allow-Methods", "GET, HEAD, POST, PUT, DELETE")
+	h.Set("Access-Control-Allow-Methods", "GET, HEAD, POST, PUT, PATCH, DELETE")
 	h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, If-Match, If-None-Match, Last-Event-ID, "+serverHeader+
-		", traceparent, tracestate, baggage")
+		", Mosaik-Idempotency, Mosaik-Heartbeat, Mosaik-Values, traceparent, tracestate, baggage")
 	h.Set("Access-Control-Allow-Private-Network", "true")
 	h.Set("Access-Control-Max-Age", "600")
 	w.WriteHeader(http.StatusNoContent)

@@ -103,7 +103,8 @@ func callFunction(ctx context.Context, c *call) (response, error) {
 // accepts them, and otherwise as JSON Lines.
 func (c *call) callStreaming(name, argument string) (response, error) {
 	if c.w == nil {
-		return response{}, invalidf("Idempotency-Key", "function %q returns a stream, which cannot be replayed; omit the Idempotency-Key", name)
+		return response{}, invalidf("Idempotency-Key", "function %q returns a stream, which cannot be replayed or deferred; omit the Idempotency-Key, "+
+			"and send %s only with \"Accept: text/event-stream\"", name, heartbeatHeader)
 	}
 	ctx, cancel := c.streamContext()
 	defer cancel()
@@ -180,7 +181,7 @@ func (w *itemWriter) startHeartbeats(abort func()) (stop func()) {
 	stopped := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() {
-		tick := time.NewTicker(w.call.limits.heartbeat)
+		tick := time.NewTicker(w.call.commentInterval())
 		defer tick.Stop()
 		for {
 			select {

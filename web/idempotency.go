@@ -39,6 +39,10 @@ type idempotentRequest struct {
 // client sends the header with every attempt of a write, and all other processes reject that write.
 const serverHeader = "Mosaik-Server"
 
+// idempotencyHeader has the value "replicated" in a request whose key must be stored in the collection, and in a
+// response that every repetition of the request also gets.
+const idempotencyHeader = "Mosaik-Idempotency"
+
 // checkServer returns an error for a write that names another server.
 func (s *server) checkServer(r *http.Request) error {
 	if want := r.Header.Get(serverHeader); want == "" || want == s.id || isSafeMethod(r.Method) {

@@ -29,9 +29,14 @@ type route struct {
 	conditional bool
 	// forwardsTrace is set if the route stores the request's trace context with the job that it pushes.
 	forwardsTrace bool
-	// claims is set if the route claims a job or a lock. Such a request is canceled when its client disconnects, even
-	// if it has an Idempotency-Key.
+	// claims is set if the route waits for a job or a lock. Such a request is canceled when its client disconnects, even
+	// if it has an Idempotency-Key, and when the server shuts down.
 	claims bool
+	// repeatable is set if a write can be repeated at any server without deduplication. It ignores the Idempotency-Key
+	// and Mosaik-Server headers.
+	repeatable bool
+
+	metrics routeMetrics
 
 	// The following fields are derived from path.
 	segments []string // path, split at slashes
@@ -92,6 +97,7 @@ type call struct {
 	route      *route
 	pathParams map[string]string // by name, unescaped
 	params     map[string]any    // parsed query parameters; read them with queryParam
+	heartbeat  time.Duration     // interval that the client has asked for; zero if it has not
 	body       []byte
 	plain      bool              // the Content-Type is neither JSON nor binary
 	binary     bool              // the Content-Type is application/octet-stream

@@ -60,7 +60,9 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			err = s.serveAPI(w, r, relPath)
 		}
 		if err != nil {
-			writeError(w, s.errorResponse(r, err))
+			p := s.errorResponse(r, err)
+			s.metrics.recordRejected(p.httpStatus())
+			writeError(w, p)
 		}
 		return
 	}
@@ -133,28 +135,43 @@ func writeError(w http.ResponseWriter, p *problem) {
 	writeJSON(w, p.httpStatus(), response{value: p})
 }
 
+// Header values that responses share. They must not be modified.
+var (
+	revalidate      = []string{"private, no-cache"}
+	jsonContentType = []string{"application/json"}
+)
+
 // writeJSON writes a response with a JSON body, or 204 if it has no value.
 func writeJSON(w http.ResponseWriter, status int, a response) {
 	h := w.Header()
-	h.Set("Cache-Control", "private, no-cache")
+	h["Cache-Control"] = revalidate
 	if a.etag != "" {
-		h.Set("ETag", a.etag)
+		h["Etag"] = []string{a.etag}
 	}
 	if a.value == nil {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	var b bytes.Buffer
-	out := json.NewEncoder(&b)
-	out.SetEscapeHTML(false)
-	if err := out.Encode(a.value); err != nil {
-		b.Reset()
+	buffer := buffers.Get().(*[]byte)
+	body, err := encodeJSON(*buffer, a.value)
+	if err != nil {
 		status = http.StatusInternalServerError
-		_ = out.Encode(&problem{Code: codeName(functions.Internal), Message: "cannot encode the response as JSON: " + err.Error(), Effect: effectUnknown})
+		body, _ = encodeJSON(*buffer, &problem{Code: codeName(functions.Internal), Message: "cannot encode the response as JSON: " + err.Error(), Effect: effectUnknown})
 	}
-	h.Set("Content-Type", "application/json")
+	h["Content-Type"] = jsonContentType
 	w.WriteHeader(status)
-	_, _ = w.Write(b.Bytes()) // An error means that the client has disconnected.
+	_, _ = w.Write(body) // An error means that the client has disconnected.
+	*buffer = body
+	recycle(buffer)
+}
+
+// encodeJSON appends the JSON of v and a line break to dst.
+func encodeJSON(dst []byte, v any) ([]byte, error) {
+	b := bytes.NewBuffer(dst)
+	out := json.NewEncoder(b)
+	out.SetEscapeHTML(false)
+	err := out.Encode(v)
+	return b.Bytes(), err
 }
 
 // serveOptions responds to OPTIONS with the methods allowed for a path. The page uses it to hide its editing controls
@@ -198,44 +215,85 @@ func (s *server) serveAPI(w http.ResponseWriter, r *http.Request, relPath string
 		return err
 	}
 	c := &call{server: s, http: r, w: w, route: route, pathParams: parts}
+	start := time.Now()
+	status := c.serve(query)
+	s.metrics.record(route, status, time.Since(start))
+	return nil
+}
+
+// serve writes the response to the call and returns its status.
+func (c *call) serve(query url.Values) (status int) {
+	w := c.w
 	c.warnKeyInPath(query)
-	if err := c.parseQuery(query); err != nil {
-		return err
+	err := c.parseQuery(query)
+	if err == nil {
+		err = c.parseHeartbeat()
 	}
-	if err := c.checkConditionsSupported(); err != nil {
-		return err
+	if err == nil {
+		err = c.checkConditionsSupported()
 	}
-	if route.stream != nil {
-		return route.stream(w, c)
+	if err == nil && c.route.stream != nil {
+		if err = c.route.stream(w, c); err == nil {
+			return http.StatusOK
+		}
 	}
-	free, err := c.acquireSlots()
+	var free func()
+	if err == nil {
+		free, err = c.acquireSlots()
+	}
 	if err != nil {
-		return err
+		return c.respond(w, response{}, err, false)
 	}
 	c.extendWriteDeadline()
-	var res response
-	// Checked after reading the body, so that a client that is still sending gets the response.
-	if err := s.checkServer(r); err != nil {
-		free()
-		return err
+	heartbeats := c.startHeartbeats()
+	defer heartbeats.stop() // after a panic
+	res, err := c.execute(free)
+	return c.respond(w, res, err, heartbeats.stop())
+}
+
+// execute runs a call whose body has been read. It calls free once the request's slots are no longer needed.
+func (c *call) execute(free func()) (response, error) {
+	if c.route.writes() && !c.route.repeatable {
+		// Checked after reading the body, so that a client that is still sending gets the response.
+		if err := c.checkServer(c.http); err != nil {
+			free()
+			return response{}, err
+		}
+		if key := c.http.Header.Get("Idempotency-Key"); key != "" {
+			return c.idempotency.do(c.http.Context(), c, key, free)
+		}
 	}
-	if key := r.Header.Get("Idempotency-Key"); key != "" && !isSafeMethod(r.Method) {
-		res, err = s.idempotency.do(r.Context(), c, key, free)
-	} else {
-		defer free()
-		res, err = c.run(r.Context())
-	}
+	defer free()
+	return c.run(c.http.Context())
+}
+
+// respond writes the result of the call and returns its status. deferred is set if heartbeats have sent the headers.
+func (c *call) respond(w http.ResponseWriter, res response, err error, deferred bool) (status int) {
+	status = http.StatusOK
+	var p *problem
 	switch {
 	case err != nil:
-		return err
+		p = c.errorResponse(c.http, err)
+		status, res = p.httpStatus(), response{value: p}
 	case c.sent:
-	case isSafeMethod(r.Method) && res.etag != "" && listsETag(r.Header.Get("If-None-Match"), res.etag):
+		return status
+	case !c.route.writes() && res.etag != "" && listsETag(c.http.Header.Get("If-None-Match"), res.etag):
 		w.Header().Set("ETag", res.etag)
 		w.WriteHeader(http.StatusNotModified)
-	default:
-		writeJSON(w, http.StatusOK, res)
+		return http.StatusNotModified
+	case res.value == nil:
+		status = http.StatusNoContent
 	}
-	return nil
+	switch {
+	case deferred:
+		body, _ := encodeJSON(nil, deferredResult{Status: status, Body: res.value})
+		_, _ = w.Write(body) // Without this line, the client treats the response as lost.
+	case p != nil:
+		writeError(w, p)
+	default:
+		writeJSON(w, status, res)
+	}
+	return status
 }
 
 // acquireSlots takes a request slot, or fails immediately if none is free, and reads the request body. The returned
@@ -246,7 +304,11 @@ func (c *call) acquireSlots() (free func(), err error) {
 	default:
 		return nil, errorf(functions.ResourceExhausted, "too many requests in flight: the limit is %d", c.limits.requests)
 	}
-	releaseSlot := func() { <-c.requestSlots }
+	c.metrics.inFlight.Inc()
+	releaseSlot := func() {
+		c.metrics.inFlight.Dec()
+		<-c.requestSlots
+	}
 	if isSafeMethod(c.http.Method) {
 		return releaseSlot, nil
 	}
@@ -301,10 +363,11 @@ func (c *call) run(ctx context.Context) (response, error) {
 	return a, err
 }
 
-// requestContext returns a child of ctx that is also canceled when the server closes.
-func (s *server) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
+// requestContext returns a child of ctx that is also canceled when the call must end; see [call.lifetime].
+func (c *call) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(s.baseCtx, func() { cancel(context.Cause(s.baseCtx)) })
+	lifetime := c.lifetime()
+	stop := context.AfterFunc(lifetime, func() { cancel(context.Cause(lifetime)) })
 	return ctx, func() {
 		stop()
 		cancel(nil)

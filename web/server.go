@@ -24,6 +24,7 @@ type server struct {
 	limits         limits
 	routes         []*route
 	id             string // random value of the Mosaik-Server header; differs after a restart
+	metrics        *metrics
 	rateLimiters   rateLimiters
 	requestSlots   chan struct{} // semaphore for requests in flight, excluding subscribers
 	largeBodySlots chan struct{} // semaphore for large request bodies
@@ -33,6 +34,9 @@ type server struct {
 	baseCtx   context.Context // canceled when the node closes
 	cancel    context.CancelCauseFunc
 	tasks     service.TaskGroup // goroutines that Kill waits for
+
+	lifetimesMu sync.Mutex
+	lifetimes   map[*http.Server]context.Context // see call.lifetime
 
 	handles       handleCache
 	producers     producerCache
@@ -52,6 +56,7 @@ func newServer(net *mosaik.Network) *server {
 		options: options{prefix: "/", crossOrigin: http.NewCrossOriginProtection(), collections: make(map[collectionKey][]collections.Option)},
 	}
 	s.requestSlots, s.largeBodySlots = make(chan struct{}, s.limits.requests), make(chan struct{}, s.limits.largeBodies)
+	s.metrics, s.lifetimes = newMetrics(node.Of(net)), make(map[*http.Server]context.Context)
 	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())
 	s.handles.server, s.producers.server, s.hub.server, s.claims.server, s.idempotency.server = s, s, s, s, s
 	s.handles.idleTimeout, s.producers.idleTimeout, s.hub.idleTimeout = handleIdleTimeout, handleIdleTimeout, sourceIdleTimeout
@@ -78,6 +83,29 @@ func (s *server) start() error {
 		return context.Cause(s.baseCtx)
 	}
 	return s.startErr
+}
+
+// errShuttingDown ends the long polls of an http.Server that is shutting down.
+var errShuttingDown = fmt.Errorf("%w: the server is shutting down", node.ErrClosed)
+
+// lifetime returns a context that is canceled when the node closes. For a long poll or an event stream, it is also
+// canceled when the request's http.Server shuts down, which would otherwise wait for the request.
+func (c *call) lifetime() context.Context {
+	if !c.route.claims && c.route.stream == nil {
+		return c.baseCtx
+	}
+	httpServer, ok := c.http.Context().Value(http.ServerContextKey).(*http.Server)
+	if !ok {
+		return c.baseCtx
+	}
+	c.lifetimesMu.Lock()
+	defer c.lifetimesMu.Unlock()
+	if c.lifetimes[httpServer] == nil {
+		ctx, cancel := context.WithCancelCause(c.baseCtx)
+		httpServer.RegisterOnShutdown(func() { cancel(errShuttingDown) })
+		c.lifetimes[httpServer] = ctx
+	}
+	return c.lifetimes[httpServer]
 }
 
 const sweepInterval = 10 * time.Second

@@ -22,7 +22,7 @@ func followRoutes() []*route {
 				{"of", stringsParam, "A path below api/ to subscribe to, such as maps/visits, maps/visits/home, streams/prices or status. May be repeated."},
 				{"after", stringParam, "The ID of the last event received. An alternative to the Last-Event-ID header."},
 				{"changes", boolParam, "Skip the current contents and send only changes."},
-				briefParam,
+				briefParam, heartbeatParam,
 			}},
 	}
 }
@@ -81,10 +81,11 @@ func serveEvents(out http.ResponseWriter, c *call) error {
 		return errorf(functions.ResourceExhausted, "too many subscribers: the limit is %d", c.limits.subscribers)
 	}
 	defer c.subscribers.Add(-1)
+	c.metrics.subscribers.Inc()
+	defer c.metrics.subscribers.Dec()
 	s := &subscriber{call: c, out: out, control: http.NewResponseController(out), wakeup: make(chan struct{}, 1)}
-	ctx, cancel := context.WithCancel(c.http.Context())
+	ctx, cancel := c.requestContext(c.http.Context())
 	defer cancel()
-	defer context.AfterFunc(c.baseCtx, cancel)()
 	s.ctx = ctx
 	defer s.unsubscribeAll()
 	if err := s.subscribeAll(); err != nil {
@@ -176,7 +177,7 @@ func (s *subscriber) run() error {
 			return err
 		}
 	}
-	heartbeat := time.NewTimer(s.limits.heartbeat)
+	heartbeat := time.NewTimer(s.commentInterval())
 	defer heartbeat.Stop()
 	for {
 		closed, err := s.drain()
@@ -186,7 +187,7 @@ func (s *subscriber) run() error {
 		if err != nil || closed {
 			return err
 		}
-		heartbeat.Reset(s.limits.heartbeat)
+		heartbeat.Reset(s.commentInterval())
 		select {
 		case <-s.wakeup:
 		case <-heartbeat.C:
@@ -259,7 +260,16 @@ func (sub *subscription) write(e event) error {
 	return s.flush()
 }
 
+// buffers holds empty output buffers.
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// recycle returns a buffer to buffers unless it is large.
+func recycle(buffer *[]byte) {
+	if cap(*buffer) <= 2*flushThreshold {
+		*buffer = (*buffer)[:0]
+		buffers.Put(buffer)
+	}
+}
 
 func (s *subscriber) buffer(text string) {
 	if s.pending == nil {
@@ -276,10 +286,7 @@ func (s *subscriber) flush() error {
 	// If deadlines are unsupported, the server's timeouts apply.
 	_ = s.control.SetWriteDeadline(time.Now().Add(s.limits.writeTimeout))
 	_, err := s.out.Write(*s.pending)
-	if cap(*s.pending) <= 2*flushThreshold {
-		*s.pending = (*s.pending)[:0]
-		buffers.Put(s.pending)
-	}
+	recycle(s.pending)
 	if s.pending = nil; err == nil {
 		err = s.control.Flush()
 	}

@@ -5,6 +5,7 @@ package schema
 import (
 	"encoding"
 	"encoding/json"
+	"path"
 	"reflect"
 	"strings"
 	"time"
@@ -77,8 +78,10 @@ func (s *Set) typeSchema(t reflect.Type) object {
 // structRef adds the schema of a struct type to the set and returns a reference to it.
 func (s *Set) structRef(t reflect.Type) object {
 	name := strings.ToUpper(t.Name()[:1]) + t.Name()[1:]
-	for s.types[name] != nil && s.types[name] != t { // A type from another package has the same name.
-		name += "_"
+	if taken := s.types[name]; taken != nil && taken != t {
+		// Code generators drop punctuation and case, so the package name distinguishes the types.
+		pkg := path.Base(t.PkgPath())
+		name = strings.ToUpper(pkg[:1]) + pkg[1:] + name
 	}
 	if s.types[name] == nil {
 		s.types[name] = t
