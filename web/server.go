@@ -56,7 +56,7 @@ func newServer(net *mosaik.Network) *server {
 		options: options{prefix: "/", crossOrigin: http.NewCrossOriginProtection(), collections: make(map[collectionKey][]collections.Option)},
 	}
 	s.requestSlots, s.largeBodySlots = make(chan struct{}, s.limits.requests), make(chan struct{}, s.limits.largeBodies)
-	s.metrics, s.lifetimes = newMetrics(node.Of(net)), make(map[*http.Server]context.Context)
+	s.lifetimes = make(map[*http.Server]context.Context)
 	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())
 	s.handles.server, s.producers.server, s.hub.server, s.claims.server, s.idempotency.server = s, s, s, s, s
 	s.handles.idleTimeout, s.producers.idleTimeout, s.hub.idleTimeout = handleIdleTimeout, handleIdleTimeout, sourceIdleTimeout

@@ -49,6 +49,7 @@ func Handler(net *mosaik.Network, opts ...Option) http.Handler {
 			})
 		}
 	}
+	s.metrics = newMetrics(node.Of(net))
 	return s
 }
 
