@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // fromJSON encodes a parsed JSON value as postcard, according to a shape.
@@ -18,10 +20,15 @@ type fromJSON struct {
 	out []byte
 	// key is true while a map key is encoded.
 	key bool
+	// lenient selects the rules of LenientJSON.
+	lenient bool
 }
 
 // value appends the encoding of v. path is the location of v, for error messages.
 func (fj *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
+	if v == nil && fj.lenient {
+		return fj.appendZero(s, path)
+	}
 	switch s.kind {
 	case kBool:
 		b, ok := v.(bool)
@@ -160,7 +167,11 @@ func (fj *fromJSON) appendStruct(s *shape, v any, path string, depth int) error 
 	found := 0
 	for _, f := range s.fields {
 		at := joinPath(path, f.name)
-		part, present := object[f.name]
+		name := f.name
+		if fj.lenient {
+			name, _ = jsonvalue.FindMember(object, f.name, s.hasField)
+		}
+		part, present := object[name]
 		if !present {
 			if err := fj.appendZero(f.shape, at); err != nil {
 				return err
@@ -172,7 +183,7 @@ func (fj *fromJSON) appendStruct(s *shape, v any, path string, depth int) error 
 			return err
 		}
 	}
-	if found == len(object) {
+	if found == len(object) || fj.lenient && (found > 0 || path != "" || len(s.fields) == 0) {
 		return nil
 	}
 	for _, f := range s.fields {
@@ -399,6 +410,10 @@ func summarize(v any) string {
 	default:
 		return fmt.Sprintf("%.40v", v)
 	}
+}
+
+func (s *shape) hasField(name string) bool {
+	return slices.ContainsFunc(s.fields, func(f field) bool { return f.name == name })
 }
 
 func (s *shape) fieldNames() string {

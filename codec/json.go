@@ -53,11 +53,27 @@ func JSON(name, description string) (Codec[json.RawMessage], error) {
 	return c, nil
 }
 
+// LenientJSON is like [JSON], for JSON that was not written with the type in mind. Its Append accepts more input:
+//
+//   - It ignores members that a struct lacks. At the top level, it rejects an object in which no member matches.
+//   - If no member has the name of a field, it uses a member whose name differs only in case.
+//   - It encodes null as the zero value, if the type has one.
+func LenientJSON(name, description string) (Codec[json.RawMessage], error) {
+	c, err := JSON(name, description)
+	if typed, ok := c.(jsonCodec); ok {
+		typed.lenient = true
+		return typed, nil
+	}
+	return c, err
+}
+
 type jsonCodec struct {
 	name, description string
 	fingerprint       [32]byte
 	// root is the parsed description. It is nil for CBOR.
 	root *shape
+	// lenient is set by LenientJSON.
+	lenient bool
 }
 
 // Name implements [Codec].
@@ -82,7 +98,7 @@ func (c jsonCodec) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
 	case c.name != "postcard/1": // A top-level value has no length prefix.
 		out, err = appendOpaque(dst, c.root, value, "")
 	default:
-		w := fromJSON{out: dst}
+		w := fromJSON{out: dst, lenient: c.lenient}
 		err = w.value(c.root, value, "", MaxDepth)
 		out = w.out
 	}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // toJSON reads an encoded value and writes it as JSON.
@@ -50,7 +52,7 @@ func (tj *toJSON) value(s *shape, depth int) error {
 		case err != nil:
 			return err
 		case s.kind == kString:
-			tj.out = appendQuoted(tj.out, string(raw))
+			tj.out = jsonvalue.AppendString(tj.out, string(raw))
 		default:
 			tj.out = append(tj.out, opaqueJSON(s, raw)...)
 		}
@@ -69,7 +71,7 @@ func (tj *toJSON) value(s *shape, depth int) error {
 	case kBigRat:
 		var x big.Rat
 		err := tj.readBigRat(&x)
-		tj.out = appendQuoted(tj.out, x.RatString())
+		tj.out = jsonvalue.AppendString(tj.out, x.RatString())
 		return err
 	case kStruct:
 		tj.write("{")
@@ -77,7 +79,7 @@ func (tj *toJSON) value(s *shape, depth int) error {
 			if i > 0 {
 				tj.write(",")
 			}
-			tj.out = append(appendQuoted(tj.out, f.name), ':')
+			tj.out = append(jsonvalue.AppendString(tj.out, f.name), ':')
 			if err := tj.value(f.shape, depth); err != nil {
 				return err
 			}
@@ -210,10 +212,10 @@ func opaqueJSON(s *shape, raw []byte) []byte {
 			text = string(short)
 		}
 		if again, err := binaryFromText(s, text); err == nil && bytes.Equal(again, raw) {
-			return appendQuoted(nil, text)
+			return jsonvalue.AppendString(nil, text)
 		}
 	}
-	return appendQuoted(nil, base64.StdEncoding.EncodeToString(raw))
+	return jsonvalue.AppendString(nil, base64.StdEncoding.EncodeToString(raw))
 }
 
 // newStandardValue returns a new value of the type of s if that is a standard library type with a text form. Otherwise
@@ -233,24 +235,6 @@ func newStandardValue(s *shape) encoding.BinaryUnmarshaler {
 		return new(netip.Prefix)
 	}
 	return nil
-}
-
-// appendQuoted appends a JSON string.
-func appendQuoted(dst []byte, s string) []byte {
-	dst = append(dst, '"')
-	for i := range len(s) {
-		switch b := s[i]; {
-		case b == '"' || b == '\\':
-			dst = append(dst, '\\', b)
-		case b == '\n':
-			dst = append(dst, '\\', 'n')
-		case b < ' ' || b == 0x7f:
-			dst = fmt.Appendf(dst, `\u%04x`, b)
-		default:
-			dst = append(dst, b)
-		}
-	}
-	return append(dst, '"')
 }
 
 func cborToJSON(src []byte) (json.RawMessage, error) {

@@ -5,11 +5,12 @@ import (
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // untypedJSON is the description of values that are arbitrary JSON documents, stored as they are. The mosaik command
-// writes them with --format json. The name comes from a Go type in that command and is part of the protocol.
-const untypedJSON = "binary(stream.document)"
+// writes them with --format json, and collections with JSON values have this type. It is part of the protocol.
+const untypedJSON = jsonvalue.Description
 
 // untypedJSONCodec is the codec for untypedJSON.
 type untypedJSONCodec struct{}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // ErrOverflow reports that a sum does not fit the value type. It wraps [ErrNotApplied].
@@ -27,6 +28,9 @@ var ErrNotNumbers = fmt.Errorf("%w: the values are not numbers", ErrNotApplied)
 // The value type must be an integer or float type, such as int, time.Duration or float64; otherwise Add fails with
 // [ErrNotNumbers]. The type is checked at run time so that Add can be a method and works with [JSON] values. If the sum
 // does not fit the type, or is infinite or NaN, Add changes nothing and fails with [ErrOverflow].
+//
+// In a collection with JSON values, n and the stored value must be numbers. The sum of two integers is exact, and other
+// sums are computed as float64.
 func (m *Map[K, V]) Add(ctx context.Context, key K, n V, opts ...PutOption) (Outcome[V], error) {
 	return write[V](ctx, m.handle, request{act: replica.Add, key: &key, value: &n, ttl: ttlOf(opts)})
 }
@@ -42,8 +46,10 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (had boo
 	if err := c.ensureDeclared(ctx); err != nil {
 		return false, 0, err
 	}
+	op.To = c.types.goType()
 	identified := ctx.Value(writeIDKey{}) != nil // such a write needs members that support the operation
-	if cmd := c.command(op); c.group.Takes(cmd) || identified {
+	supported := c.types.pin().row.Value != jsonvalue.Type || c.replicasParseJSON(ctx)
+	if cmd := c.command(op); supported && (identified || c.group.Takes(cmd)) {
 		res, version, err := c.applyOnce(ctx, cmd)
 		if err == nil {
 			err = c.sumError(res.Problem)
@@ -60,7 +66,7 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (had boo
 			return updateStep{err: notApplied(err)}
 		}
 		var problem replica.Problem
-		if sum, problem = replica.Sum(own, string(was), string(op.Value)); problem != replica.None {
+		if sum, problem = replica.Sum(own, string(was), string(op.Value), string(op.To)); problem != replica.None {
 			return updateStep{err: c.sumError(problem)}
 		}
 		had = row.OK
@@ -75,6 +81,9 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (had boo
 func (c *collection) sumError(p replica.Problem) error {
 	switch p {
 	case replica.NotNumbers:
+		if c.types.pin().row.Value == jsonvalue.Type {
+			return fmt.Errorf("%w: the amount and the stored value must be JSON numbers", ErrNotNumbers)
+		}
 		_, typ := replica.SplitType(c.types.pin().row.Value)
 		return fmt.Errorf("%w: their type is %s", ErrNotNumbers, typ)
 	case replica.Overflow:

@@ -27,7 +27,7 @@ const strictAttempts = 3
 
 // push implements core.
 func (c *collection) push(ctx context.Context, r request, value any) (out Outcome[empty], err error) {
-	op, err := c.encodeRequest(&r)
+	op, err := c.prepareRequest(ctx, &r)
 	if err != nil {
 		return out, err
 	}

@@ -66,7 +66,7 @@ func splitBatches(k kind, ops []replica.Op, id *writeID) (batches []batch, err e
 func (c *collection) writeMany(ctx context.Context, all iter.Seq[request]) (Outcome[int], error) {
 	var ops []replica.Op
 	for r := range all {
-		op, err := c.encodeRequest(&r)
+		op, err := c.prepareRequest(ctx, &r)
 		if err != nil {
 			return Outcome[int]{}, err
 		}

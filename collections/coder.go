@@ -20,8 +20,14 @@ type typePair interface {
 
 type typePairOf[K comparable, V any] struct{}
 
-func (typePairOf[K, V]) keyCoder() (coder, error)   { return coderFor(codec.Key[K]()) }
-func (typePairOf[K, V]) valueCoder() (coder, error) { return coderFor(codec.For[V]()) }
+func (typePairOf[K, V]) keyCoder() (coder, error) { return coderFor(codec.Key[K]()) }
+
+func (typePairOf[K, V]) valueCoder() (coder, error) {
+	if _, ok := any((*V)(nil)).(*any); ok {
+		return anyCoder{}, nil
+	}
+	return coderFor(codec.For[V]())
+}
 
 func (typePairOf[K, V]) appendBound(dst []byte, c coder, o *codec.Ordering, v any) ([]byte, error) {
 	return codec.AppendBound(dst, c.(coderOf[K]).codec, o, v.(*K))
@@ -31,7 +37,7 @@ func (typePairOf[K, V]) newIndexMap(n int) (indexMap, slot) {
 	return &indexMapOf[K, V]{entries: make(map[K]V, n)}, new(slotOf[K, V])
 }
 
-// coder is a codec without type parameters: it receives values as pointers. Its only implementation is coderOf[T].
+// coder is a codec without type parameters: it receives values as pointers.
 type coder interface {
 	// description returns the name and the description of the codec.
 	description() (name, text string)

@@ -117,6 +117,7 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 	}
 	c.inspect(func(m *stateMachine) {
 		c.instance = m.instance // all handles share the instance of the first handle
+		t.adoptSchema(m.data.Schema())
 		if c.types, err = c.instance.addHandle(c, t); err == nil {
 			c.types.adoptSchema(m.data.Schema())
 		}
@@ -268,6 +269,7 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result,
 		c.attachTrace(ctx, &cmd)
 	}
 	for {
+		cmd.Type = c.types.currentDigest(cmd.Type)
 		newer := cmd.V3 || cmd.Turn != 0
 		if newer && !c.group.Takes(replica.Command{V3: true}) {
 			if older, ok := cmd.Downgrade(); ok {
@@ -350,7 +352,11 @@ func (c *collection) sendDeclare(ctx context.Context) error {
 	c.declared.Store(problem == replica.None)
 	switch problem {
 	case replica.TypeMismatch:
-		return notApplied(cmp.Or(c.checkSchema(), ErrTypeMismatch))
+		err := c.checkSchema()
+		if err == nil && c.types.current.Load() != own { // the handle has adopted JSON values
+			return c.ensureDeclared(ctx)
+		}
+		return notApplied(cmp.Or(err, ErrTypeMismatch))
 	case replica.TooManyTypes:
 		return notApplied(errTooManyTypes)
 	default:

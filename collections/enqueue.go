@@ -75,6 +75,11 @@ func (j *job) doneAndEnqueue(ctx context.Context, next []jobRequest) error {
 
 // enqueue implements core.
 func (c *collection) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[int], error) {
+	if len(jobs) > 0 {
+		if _, err := c.prepareRequest(ctx, &jobs[0].request); err != nil {
+			return countOutcome(0, c.version()), fmt.Errorf("job 0: %w", err)
+		}
+	}
 	ops, err := c.appendEnqueues(nil, jobs)
 	if err != nil || len(ops) == 0 {
 		return countOutcome(0, c.version()), err

@@ -221,7 +221,7 @@ func (jc *jsonConverter) codec(typ string) (codec.Codec[json.RawMessage], error)
 	c := jc.codecs[typ]
 	if c == nil {
 		var err error
-		if c, err = codec.JSON(replica.SplitType(typ)); err != nil {
+		if c, err = jsonCodecOf(typ); err != nil {
 			return nil, err
 		}
 		jc.codecs[typ] = c

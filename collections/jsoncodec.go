@@ -13,7 +13,7 @@ type jsonCodec struct{ codec.Codec[json.RawMessage] }
 func (c jsonCodec) String() string { return codec.Description(c.Codec) }
 
 func (c jsonCodec) Append(dst []byte, v *JSON) ([]byte, error) {
-	raw := json.RawMessage(*v)
+	raw := json.RawMessage(*v) // not nil, so that an empty text is an error
 	return c.Codec.Append(dst, &raw)
 }
 

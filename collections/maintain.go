@@ -62,7 +62,7 @@ func (c *collection) maintain(ctx context.Context, logger *slog.Logger) {
 // string if no declaration was rejected.
 func (c *collection) lastRejection() (text string) {
 	c.inspect(func(m *stateMachine) {
-		if s := m.data.Schema(); s.RejectedAt != 0 {
+		if s := m.data.Schema(); s.RejectedAt != 0 && !adoptsInstead(s) {
 			text = fmt.Sprintf("%s: %v", time.Unix(0, s.RejectedAt).UTC().Format(time.DateTime), s.CheckTypes(s.Rejected))
 		}
 	})

@@ -100,7 +100,7 @@ func (c *collection) jobs(onlyFailed bool, yield func(*row, *replica.JobRow) boo
 
 // pop implements core.
 func (c *collection) pop(ctx context.Context, act replica.Action) (*row, Version, error) {
-	res, version, err := c.applyOnce(ctx, c.command(replica.Op{Act: act}))
+	res, version, err := c.applyRemoval(ctx, replica.Op{Act: act})
 	if err != nil || !res.OK {
 		return nil, version, err
 	}

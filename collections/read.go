@@ -78,9 +78,12 @@ func (c *collection) list(yield func(int, *row) bool) {
 
 // position implements core. The search is linear.
 func (c *collection) position(value any) (int, bool) {
-	want, err := c.types.encodeValue(value)
 	f := c.frozen()
-	if err != nil || f == nil {
+	if f == nil || f.Len() == 0 { // encoding pins the types, which may not be known yet
+		return 0, false
+	}
+	want, err := c.types.encodeValue(value)
+	if err != nil {
 		return 0, false
 	}
 	for i, x := range f.List().All() {

@@ -54,6 +54,10 @@ func (tx *Tx[K, V]) Delete(key K) { tx.m.core.put(request{act: replica.Delete, k
 // put implements core.
 func (c *collection) put(r request) {
 	if op, err := c.encodeRequest(&r); err == nil {
+		if op.Act == replica.Put && c.types.converts() && c.txn.readSet[string(op.Key)] != nil {
+			row, _ := c.txn.copy.data.Table().Get(string(op.Key))
+			op.Value = replica.Text(c.types.preserve(c.txn.copy.data.Schema().Type(row.Value.Type), row.Value.Data, string(op.Value)))
+		}
 		cmd := c.command(op)
 		c.txn.stage(&cmd, c.now())
 	}

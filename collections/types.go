@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // types encodes and decodes the keys and values of a handle, which it receives as pointers. It is safe for concurrent
@@ -19,15 +20,18 @@ type types struct {
 	key, value coder
 	// json reports whether the handle uses [JSON].
 	json bool
-	// current holds the codecs in use. For [JSON], it is nil until the collection's schema is known.
+	// current holds the codecs in use. For [JSON], it is nil until the collection's schema is known. For Go types, it
+	// changes if the collection has JSON values.
 	current atomic.Pointer[codecs]
+	// ownDigest is the digest of the Go types. It is zero for [JSON].
+	ownDigest uint64
 
-	// mu guards decoders and pinned.
+	// mu guards decoders, and writes to current and pinned.
 	mu sync.RWMutex
 	// decoders caches the decoders for other versions of the value type, by type string.
 	decoders map[string]decoder
-	// pinned is set once a [JSON] handle has encoded a value. current does not change afterwards.
-	pinned bool
+	// pinned is set once a handle has encoded a value. current does not change afterwards.
+	pinned atomic.Bool
 
 	// handles is the number of handles that share this value. It is guarded by instance.mu.
 	handles int
@@ -68,7 +72,9 @@ func typesOf(p typePair, priorityType string) (*types, error) {
 	if t.json = isJSON(t.key) || isJSON(t.value); t.json {
 		return t, nil
 	}
-	return t, t.setCodecs(t.key, t.value, priorityType)
+	err = t.setCodecs(t.key, t.value, priorityType)
+	t.ownDigest = t.digest()
+	return t, err
 }
 
 func (t *types) setCodecs(key, value coder, priorityType string) error {
@@ -81,9 +87,9 @@ func (t *types) setCodecs(key, value coder, priorityType string) error {
 	return nil
 }
 
-// row returns the handle's row type, or nil for [JSON].
+// row returns the handle's row type. It returns nil for [JSON] and for JSON values, which other handles can adopt.
 func (t *types) row() *replica.RowType {
-	if t.json {
+	if t.json || t.current.Load().row.Value == jsonvalue.Type {
 		return nil
 	}
 	return &t.current.Load().row
@@ -186,7 +192,7 @@ func setZero(v any) { reflect.ValueOf(v).Elem().SetZero() }
 // cannot decode the value.
 func (t *types) checkValue(typ, data string) (replica.Text, error) {
 	c := t.pin()
-	if typ == "" || typ == c.row.Value {
+	if typ == "" || typ == c.row.Value && !t.converts() {
 		return replica.Text(data), nil
 	}
 	if err := t.decodeValue(typ, data, c.value.newValue()); err != nil {
@@ -199,19 +205,31 @@ func (t *types) checkValue(typ, data string) (replica.Text, error) {
 // equals reports whether a stored value equals a value that this handle has encoded.
 func (t *types) equals(typ, data, encoded string) bool {
 	c := t.current.Load()
-	if c == nil || typ == c.row.Value {
+	switch {
+	case typ == jsonvalue.Type && t.converts():
+		a, errA := t.reencode(typ, data)
+		b, errB := t.reencode(typ, encoded) // after adjustExpected, it is a stored value
+		return errA == nil && errB == nil && a == b
+	case typ == jsonvalue.Type:
+		return jsonvalue.Equal(data, encoded) // earlier releases do not write the canonical form
+	case c == nil || typ == c.row.Value:
 		return data == encoded
 	}
 	text, err := t.checkValue(typ, data)
 	if err != nil || string(text) == encoded {
 		return err == nil
 	}
-	v := c.value.newValue()
-	if err := t.decodeValue(typ, data, v); err != nil {
-		return false
-	}
-	again, err := t.encodeValue(v)
+	again, err := t.reencode(typ, data)
 	return err == nil && again == encoded
+}
+
+// reencode decodes a stored value into the handle's type, and encodes it again.
+func (t *types) reencode(typ, data string) (string, error) {
+	v := t.pin().value.newValue()
+	if err := t.decodeValue(typ, data, v); err != nil {
+		return "", err
+	}
+	return t.encodeValue(v)
 }
 
 // decoder returns the decoder for values of a type in the schema.
@@ -272,6 +290,9 @@ func (t *types) checkSchema(s *replica.Schema) error {
 // one collection, and the JSON handles need no second copy of the values. codec.JSON documents the format. Writes fail
 // with [ErrNotApplied] until a program with Go types has opened the collection for writing.
 //
+// JSON handles open collections of any type. To create a collection whose values can be any JSON, use the value type
+// any; see docs/types.md.
+//
 // A handle reads all versions of the value type. It writes the version that was the latest at the time of its first
 // write. To write the fields of a later version, open a new handle.
 type JSON string
@@ -281,8 +302,12 @@ func isJSON(c coder) bool {
 	return ok
 }
 
-// adoptSchema makes a [JSON] handle use the latest types of the schema, unless its types are pinned.
+// adoptSchema makes a [JSON] handle use the latest types of the schema, and another handle use JSON values if the
+// schema has them. It does not change pinned types.
 func (t *types) adoptSchema(s *replica.Schema) {
+	if !t.json && hasJSONValues(s) {
+		t.adoptJSONValues()
+	}
 	if !t.json || !s.Declared() {
 		return
 	}
@@ -292,7 +317,7 @@ func (t *types) adoptSchema(s *replica.Schema) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.pinned {
+	if t.pinned.Load() {
 		return
 	}
 	key, err := jsonCoder(t.key, s.Key)
@@ -308,10 +333,10 @@ func (t *types) adoptSchema(s *replica.Schema) {
 
 // pin returns the codecs for a write. They do not change afterwards.
 func (t *types) pin() *codecs {
-	if t.json {
+	if !t.pinned.Load() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.pinned = t.current.Load() != nil
+		t.pinned.Store(t.current.Load() != nil)
 	}
 	return t.current.Load()
 }
@@ -322,7 +347,7 @@ func jsonCoder(c coder, typ string) (coder, error) {
 	if !isJSON(c) {
 		return c, nil
 	}
-	j, err := codec.JSON(replica.SplitType(typ))
+	j, err := jsonCodecOf(typ)
 	if err != nil {
 		return nil, err
 	}

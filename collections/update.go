@@ -8,6 +8,9 @@ import (
 
 // update implements core.
 func (c *collection) update(ctx context.Context, key any, e updateFunc) (keep bool, version Version, err error) {
+	if err := c.settleTypes(ctx, key, nil); err != nil {
+		return false, 0, err
+	}
 	k, err := c.encodeKey(key)
 	if err != nil {
 		return false, 0, err
@@ -91,7 +94,7 @@ func (c *collection) computeStep(key replica.Text, row result, e *updateFunc) up
 		return updateStep{op: replica.Op{Act: replica.Delete, Key: key}}
 	}
 	value, err := c.encodeValue(e.newValue)
-	s := c.putStep(key, row.OK, value)
+	s := c.putStep(key, row.OK, replica.Text(c.types.preserve(row.typ, row.Value.Data, string(value))))
 	s.err = err
 	return s
 }

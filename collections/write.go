@@ -70,14 +70,19 @@ func (c *collection) command(ops ...replica.Op) replica.Command {
 
 // write implements core.
 func (c *collection) write(ctx context.Context, r request, value any) (ok bool, version Version, err error) {
-	op, err := c.encodeRequest(&r)
+	op, err := c.prepareRequest(ctx, &r)
 	if err != nil {
 		return false, 0, err
 	}
 	if op.Act == replica.Add {
 		return c.add(ctx, op, value)
 	}
-	res, version, err := c.applyOnce(ctx, c.command(op))
+	var res *result
+	if op.Act == replica.Remove {
+		res, version, err = c.applyRemoval(ctx, op)
+	} else {
+		res, version, err = c.applyOnce(ctx, c.command(op))
+	}
 	c.decodeResult(res, value)
 	return res.OK, version, err
 }
@@ -92,12 +97,15 @@ func (c *collection) decodeResult(a *result, v any) {
 
 // writeIf implements core.
 func (c *collection) writeIf(ctx context.Context, old any, r request, value any) (ok bool, version Version, err error) {
-	op, err := c.encodeRequest(&r)
+	op, err := c.prepareRequest(ctx, &r)
 	if err != nil {
 		return false, 0, err
 	}
 	check := replica.Check{Key: op.Key}
 	if old != nil {
+		if err := c.settleTypes(ctx, nil, old); err != nil {
+			return false, 0, err
+		}
 		was, err := c.encodeValue(old)
 		if err != nil {
 			return false, 0, err
@@ -114,7 +122,9 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 		return false, 0, err
 	}
 	if cmd.Once = id.once(&cmd, 0); cmd.Once != nil { // a check that fails only because of the type must not be recorded
-		c.inspect(func(m *stateMachine) { cmd.Once.Tentative = len(m.data.Schema().Types) > 1 })
+		c.inspect(func(m *stateMachine) {
+			cmd.Once.Tentative = len(m.data.Schema().Types) > 1 || hasJSONValues(m.data.Schema())
+		})
 	}
 	for {
 		res, version, err := c.apply(ctx, cmd)
@@ -123,10 +133,15 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 			return false, 0, err
 		case res.Problem == replica.None:
 			return true, version, nil
-		case !res.Replayed && cmd.Once != nil && cmd.Once.Tentative:
-			c.adjustExpected(res, check.Value)
+		}
+		adjusted := !res.Replayed && c.adjustExpected(res, check.Value)
+		if adjusted && op.Value != "" {
+			cmd.Do = []replica.Op{op}
+			cmd.Do[0].Value = replica.Text(c.types.preserve(res.typ, res.Value.Data, string(op.Value)))
+		}
+		if !res.Replayed && cmd.Once != nil && cmd.Once.Tentative {
 			cmd.Once.Tentative = false
-		case res.Replayed || !c.adjustExpected(res, check.Value):
+		} else if !adjusted {
 			c.decodeResult(res, value)
 			return false, version, nil
 		}
@@ -134,7 +149,8 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 }
 
 // adjustExpected handles a check that failed only because the stored value was written with another version of the
-// type. It then sets expected to the encoding that the replica compares with, and returns true.
+// type, or is JSON in another form. It then sets expected to the encoding that the replica compares with, and returns
+// true.
 func (c *collection) adjustExpected(a *result, expected *replica.Text) bool {
 	if !a.OK || expected == nil || !c.types.equals(a.typ, a.Value.Data, string(*expected)) {
 		return false
@@ -159,7 +175,7 @@ func (c *collection) remainingTTL(key replica.Text) (ttl int64) {
 
 // count implements core.
 func (c *collection) count(ctx context.Context, r request) (Outcome[int], error) {
-	op, err := c.encodeRequest(&r)
+	op, err := c.prepareRequest(ctx, &r)
 	if err != nil {
 		return Outcome[int]{}, err
 	}

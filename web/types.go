@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // declareTimeout is how long a first write waits for a Go program to declare the types of a collection.
@@ -45,27 +46,42 @@ func (c *call) awaitTypes(ctx context.Context, wait time.Duration) (*collections
 	return c.schema(), nil
 }
 
+// valuesHeader is the request header with which a client asks that its first write declare JSON values.
+const valuesHeader = "Mosaik-Values"
+
 // inferTypes returns an opener that declares the types implied by the first write to a collection. The values are
-// numbers if the body is a number and is either sent as JSON or an increment. Otherwise they are strings.
+// strings if the body is not sent as JSON, unless the write is an increment. Otherwise a string or a number declares its
+// own type, and anything else declares JSON values, as valuesHeader does. A value that is rejected declares nothing.
 func (c *call) inferTypes() (jsoncollection.Opener, error) {
 	kind, body := c.collection.key.kind, c.trimmedBody()
 	adds := strings.HasSuffix(c.route.path, "/add")
-	if kind == setKind.name || !adds && (c.plain || c.binary || isString(body)) {
+	wanted := c.http.Header.Get(valuesHeader)
+	switch {
+	case wanted != "" && !strings.EqualFold(wanted, "json"):
+		return nil, invalidf(valuesHeader, "%s must be json, not %.40q", valuesHeader, wanted)
+	case kind == setKind.name, wanted == "" && !adds && (c.plain || c.binary || isString(body)):
 		return jsoncollection.Typed[string](kind), nil
 	}
-	if json.Valid(body) {
-		if _, err := strconv.ParseInt(string(body), 10, 64); err == nil {
-			return jsoncollection.Typed[int64](kind), nil
-		}
-		if _, err := strconv.ParseFloat(string(body), 64); err == nil {
-			return jsoncollection.Typed[float64](kind), nil
-		}
+	text, err := c.bodyAs(jsonvalue.Type)
+	var value any
+	if err == nil {
+		value, err = jsonvalue.Parse([]byte(text))
 	}
-	if adds {
+	_, isNumber := value.(json.Number)
+	switch {
+	case adds && !isNumber:
 		return nil, invalidf("", "the amount must be a number, not %.40q", body)
+	case err != nil:
+		return nil, invalidf("", "%v", err)
+	case wanted != "" || !isNumber:
+		return jsoncollection.Typed[any](kind), nil
+	case bytes.ContainsAny(body, ".eE"):
+		return jsoncollection.Typed[float64](kind), nil
 	}
-	return nil, invalidf("", "the %s %q has no types yet, so the first write must be a string or a number: only a Go program can declare other types. "+
-		"To store an object without a Go program, send its JSON as a string", kind, c.collection.key.name)
+	if _, err := strconv.ParseInt(string(body), 10, 64); err == nil {
+		return jsoncollection.Typed[int64](kind), nil
+	}
+	return jsoncollection.Typed[any](kind), nil
 }
 
 // trimmedBody returns the request body without a byte-order mark and surrounding white space.
@@ -75,7 +91,7 @@ func isString(text []byte) bool { return json.Valid(text) && text[0] == '"' }
 
 // stringTypeAdvice is appended to the errors that rejectedByStringType detects.
 const stringTypeAdvice = ". The type was set by the first write or by a Go program, and cannot be changed. " +
-	"For numbers, use a new collection and write a number first, as application/json. To store an object, send its JSON as a string"
+	"For numbers and objects, use a new collection and send the first write as application/json with the header Mosaik-Values: json"
 
 // rejectedByStringType reports whether a write failed because the collection's values are strings.
 func (c *call) rejectedByStringType(err error) bool {

@@ -40,6 +40,7 @@ var layers = []layer{
 	{0, "internal/testutil/netlab", "network namespaces for tests"},
 	{0, "internal/monotime", "a monotonic clock"},
 	{1, "internal/transport/nat/portmap", "port mapping; needs only backoff"},
+	{1, "internal/jsonvalue", "the canonical form of JSON values; needs only input"},
 	{10, "codec", "encoding of values"},
 	{10, "status", "plain status types that services fill in"},
 	{11, "internal/reason", "pairs status messages with codes; needs only status and the close codes of links"},

@@ -19,14 +19,14 @@ const (
 	// Operations on lists; see [ListOp]. The index may be Last.
 	Insert   Action = 7  // index, Value
 	Replace  Action = 8  // index, Value
-	Remove   Action = 9  // index
+	Remove   Action = 9  // index; Value: as for PopMin
 	Swap     Action = 10 // index, other index
 	Truncate Action = 11 // the index is the new length
 
 	// Operations on queues.
 	Push        Action = 12 // Key, Value; To: the priority
-	PopMin      Action = 13
-	PopMax      Action = 14
+	PopMin      Action = 13 // Value: for JSON values, the writer's Go type, if it has one
+	PopMax      Action = 14 // as PopMin
 	SetPriority Action = 15 // Key; To: the new priority
 	SetValue    Action = 16 // Key, Value
 
@@ -41,7 +41,7 @@ const (
 	Retry    Action = 22 // Key; makes a failed or delayed row ready and resets its attempts
 
 	// Operations on numbers.
-	Add Action = 23 // for tables: Key, Value: a number; TTL: applies only to a new row
+	Add Action = 23 // for tables: Key, Value: a number; TTL: applies only to a new row; To: the limit of Sum
 
 	// Edit is like Put, but keeps the expiry of an existing row. TTL is the remaining time, which is used when the
 	// command is downgraded to version 2.

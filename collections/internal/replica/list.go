@@ -45,7 +45,7 @@ func (l *List) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		if at == Last {
 			at = n - 1 // out of range if the list is empty
 		}
-		if at >= n || !r.schema.canDecode(l.values.Get(int(at)), typ, res) {
+		if at >= n || !r.canRemove(l.values.Get(int(at)), op, typ, res) {
 			return
 		}
 		old := l.values.Remove(int(at))

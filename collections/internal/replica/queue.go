@@ -159,7 +159,7 @@ func (q *Queue) apply(r *Replica, op *operation, typ uint16, res *Result) {
 		if op.act == PopMax {
 			next = q.ready().highest()
 		}
-		if row, ok := unpackRow(next); ok && r.schema.canDecode(row.Value, typ, res) {
+		if row, ok := unpackRow(next); ok && r.canRemove(row.Value, op, typ, res) {
 			q.remove(r, row.Key, ChangeDeleted, res)
 			res.Key, res.Priority = row.Key, row.Priority
 		}

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // adders maps the TypeString of each number type to a function that adds two encoded numbers. An empty string counts as
@@ -55,8 +56,12 @@ func registerAdder[N number]() {
 }
 
 // Sum returns the encoded sum of two encoded numbers of the type typ, which is a TypeString. An empty string counts as
-// zero. The problem is None, NotNumbers or Overflow.
-func Sum(typ, a, b string) (string, Problem) {
+// zero. A sum of JSON values must also fit the type limit, unless limit is empty. The problem is None, NotNumbers or
+// Overflow.
+func Sum(typ, a, b, limit string) (string, Problem) {
+	if typ == jsonvalue.Type {
+		return sumJSON(a, b, limit)
+	}
 	add := adders[typ]
 	if add == nil {
 		return "", NotNumbers
@@ -76,8 +81,12 @@ func (t *Table) add(r *Replica, op *operation, typ uint16, res *Result) {
 			return
 		}
 	}
+	if own == jsonvalue.Type && !r.Deduplicates() { // as in earlier releases
+		res.Problem = NotNumbers
+		return
+	}
 	next := cell{Value{"", typ}, old.expires}
-	if next.Data, res.Problem = Sum(own, data, op.value); res.Problem != None {
+	if next.Data, res.Problem = Sum(own, data, op.value, op.to); res.Problem != None {
 		return
 	}
 	if !had {

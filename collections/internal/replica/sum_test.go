@@ -37,7 +37,7 @@ func sumOf[N uint8 | int8 | uint64 | int64](t *testing.T, numbers *rapid.Generat
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := numbers.Draw(t, "a"), numbers.Draw(t, "b")
 		want := new(big.Int).Add(exact(a), exact(b))
-		got, p := Sum(typ, text(a), text(b))
+		got, p := Sum(typ, text(a), text(b), "")
 		if fits := exact(a+b).Cmp(want) == 0; fits && (p != None || got != text(a+b)) || !fits && p != Overflow {
 			t.Fatalf("%s: %d and %d: %x, problem %d", typ, a, b, got, p)
 		}

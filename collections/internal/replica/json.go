@@ -1,0 +1,44 @@
+package replica
+
+import (
+	"encoding/json"
+	"errors"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+)
+
+// Earlier releases treat JSON values as opaque. A replica therefore looks into them only if it deduplicates, which keeps
+// those releases out of the collection.
+
+// sumJSON implements Sum for JSON values.
+func sumJSON(a, b, limit string) (string, Problem) {
+	sum, err := jsonvalue.Add(a, b)
+	switch {
+	case errors.Is(err, jsonvalue.ErrNotNumber), limit != "" && adders[limit] == nil:
+		return "", NotNumbers
+	case err != nil, limit != "" && !HoldsJSON(limit, sum):
+		return "", Overflow
+	default:
+		return sum, None
+	}
+}
+
+// HoldsJSON reports whether the type typ, which is a TypeString, can hold a JSON value.
+func HoldsJSON(typ, value string) bool {
+	c, err := codec.LenientJSON(SplitType(typ))
+	if text := json.RawMessage(value); err == nil {
+		_, err = c.Append(nil, &text)
+	}
+	return err == nil
+}
+
+// canRemove reports whether the writer of a Remove, PopMin or PopMax can hold the value that the operation would remove.
+// If it cannot, canRemove sets the result's Problem to [Undecodable].
+func (r *Replica) canRemove(stored Value, op *operation, typ uint16, res *Result) bool {
+	if op.value != "" && r.Deduplicates() && r.schema.Type(stored.Type) == jsonvalue.Type && !HoldsJSON(op.value, stored.Data) {
+		res.Problem = Undecodable
+		return false
+	}
+	return r.schema.canDecode(stored, typ, res)
+}

@@ -1,0 +1,120 @@
+// Package jsonvalue implements the values of collections that hold any JSON: their canonical form, equality, addition
+// and merging.
+//
+// The canonical form does not depend on the library that wrote the text:
+//
+//   - There is no white space, and the members of an object are sorted by the bytes of their names.
+//   - A string escapes only quotes, backslashes and control characters.
+//   - An integer literal keeps all its digits. Any other number keeps its exact decimal value. It becomes an integer
+//     literal if it is an integer below 2^53, and has an exponent if it is a larger integer. Zero has no sign.
+//
+// The replicas store the canonical form and compute sums in it, so it must not change.
+package jsonvalue
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// The codec name, the description and the type string of JSON values. Streams use the same type for untyped JSON.
+const (
+	Codec       = "binary/1"
+	Description = "binary(stream.document)"
+	Type        = Codec + " " + Description
+)
+
+// Limits of a value. They stay below the defaults of common JSON libraries, so that every client can read every value.
+const (
+	MaxDepth  = 100  // nesting of arrays and objects
+	MaxDigits = 1000 // digits of a number
+)
+
+// Canonical appends the canonical form of text to dst. It returns dst and the error of [Parse] if text is not an
+// acceptable value.
+func Canonical(dst, text []byte) ([]byte, error) {
+	v, err := Parse(text)
+	if err != nil {
+		return dst, err
+	}
+	return appendValue(dst, v), nil
+}
+
+// Equal reports whether two texts denote the same value. Numbers are compared by their exact value, so 1e+20 equals
+// 100000000000000000000. Text that [Parse] rejects equals only itself.
+func Equal(a, b string) bool {
+	if a == b {
+		return true
+	}
+	x, errX := Parse([]byte(a))
+	y, errY := Parse([]byte(b))
+	return errX == nil && errY == nil && equal(x, y)
+}
+
+// equal compares two results of Parse.
+func equal(a, b any) bool {
+	switch a := a.(type) {
+	case map[string]any:
+		b, ok := b.(map[string]any)
+		return ok && maps.EqualFunc(a, b, equal)
+	case []any:
+		b, ok := b.([]any)
+		return ok && slices.EqualFunc(a, b, equal)
+	case json.Number:
+		b, ok := b.(json.Number)
+		return ok && (a == b || decimalOf(string(a)) == decimalOf(string(b)))
+	default:
+		return a == b
+	}
+}
+
+// appendValue appends the canonical form of a result of Parse.
+func appendValue(dst []byte, v any) []byte {
+	switch v := v.(type) {
+	case map[string]any:
+		dst = append(dst, '{')
+		for i, name := range slices.Sorted(maps.Keys(v)) {
+			if i > 0 {
+				dst = append(dst, ',')
+			}
+			dst = appendValue(append(AppendString(dst, name), ':'), v[name])
+		}
+		return append(dst, '}')
+	case []any:
+		dst = append(dst, '[')
+		for i, x := range v {
+			if i > 0 {
+				dst = append(dst, ',')
+			}
+			dst = appendValue(dst, x)
+		}
+		return append(dst, ']')
+	case string:
+		return AppendString(dst, v)
+	case json.Number:
+		return append(dst, v...)
+	case bool:
+		return fmt.Append(dst, v)
+	default:
+		return append(dst, "null"...)
+	}
+}
+
+// AppendString appends the canonical form of a string, which must be valid UTF-8.
+func AppendString(dst []byte, s string) []byte {
+	dst = append(dst, '"')
+	for i := range len(s) {
+		switch b := s[i]; {
+		case b == '"' || b == '\\':
+			dst = append(dst, '\\', b)
+		case b == '\n':
+			dst = append(dst, '\\', 'n')
+		case b < ' ' || b == 0x7f:
+			dst = fmt.Appendf(dst, `\u%04x`, b)
+		default:
+			dst = append(dst, b)
+		}
+	}
+	return append(dst, '"')
+}
