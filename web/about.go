@@ -27,5 +27,5 @@ func aboutRoutes() []*route {
 
 func getAbout(_ context.Context, c *call) (response, error) {
 	s := c.net.Status()
-	return response{value: about{Network: node.Of(c.net).NetworkName, Node: s.Label(), Version: s.Version, ReadOnly: c.options.readOnly, Features: features}}, nil
+	return response{value: about{Network: node.Of(c.net).NetworkName, Node: s.Label(), Version: s.Version, ReadOnly: !c.mayWrite(c.http), Features: features}}, nil
 }

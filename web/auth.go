@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
@@ -27,10 +28,11 @@ func setSecurityHeaders(h http.Header) {
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 }
 
-// authorize returns an error if the client is not allowed to make the request.
-func (s *server) authorize(r *http.Request) error {
+// authenticate returns an error if the client may not use the API. The token is nil unless the client has a scoped
+// token.
+func (s *server) authenticate(r *http.Request, relPath string) (*scopedToken, error) {
 	if err := s.checkOrigin(r); err != nil {
-		return err
+		return nil, err
 	}
 	switch o := &s.options; {
 	case o.authorize != nil:
@@ -40,25 +42,18 @@ func (s *server) authorize(r *http.Request) error {
 				p.Code = codeName(functions.PermissionDenied)
 			}
 			p.Effect = effectNone
-			return p
+			return nil, p
 		}
-	case o.tokenHash != nil:
-		if !s.hasToken(r) {
-			if r.Header.Get("Authorization") != "" {
-				return errorf(functions.Unauthenticated, `invalid token: send the header "Authorization: Bearer TOKEN"`)
-			}
-			return errorf(functions.Unauthenticated, `token required: send the header "Authorization: Bearer TOKEN", or open the page with ?token=TOKEN`)
-		}
+		return nil, nil
+	case o.usesTokens():
+		return s.findToken(r, relPath)
 	default:
-		if err := checkLocal(r); err != nil {
-			return err
-		}
+		return nil, checkLocal(r)
 	}
-	if s.options.readOnly && !isSafeMethod(r.Method) && r.Method != http.MethodOptions {
-		return errorf(functions.PermissionDenied, "this API is read-only")
-	}
-	return nil
 }
+
+// usesTokens reports whether a static token or scoped tokens are configured.
+func (o *options) usesTokens() bool { return o.tokenHash != nil || o.validator != nil }
 
 func isSafeMethod(method string) bool { return method == http.MethodGet || method == http.MethodHead }
 
@@ -121,7 +116,7 @@ func (s *server) handleCORS(w http.ResponseWriter, r *http.Request) bool {
 // checkLocal accepts only direct requests from this host. It checks the Host header to prevent DNS rebinding, in which
 // another site makes its own name resolve to the loopback address.
 func checkLocal(r *http.Request) error {
-	const allow = "to allow the request, use web.Token or web.Authorize, or give \"mosaik web\" a token"
+	const allow = "to allow the request, use web.Token or web.Authorize, or give \"mosaik web\" or \"mosaik node\" a token"
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || !from.Addr().Unmap().IsLoopback() {
 		return errorf(functions.PermissionDenied, "only clients on the same host are allowed; "+allow)
@@ -145,18 +140,61 @@ func hostOf(host string) string {
 	return name
 }
 
-// hasToken reports whether r carries the bearer token or the login cookie.
-func (s *server) hasToken(r *http.Request) bool {
-	if scheme, token, ok := strings.Cut(r.Header.Get("Authorization"), " "); ok && strings.EqualFold(scheme, "Bearer") {
-		return s.isToken(strings.TrimSpace(token))
+// tokenParam is the query parameter that carries a token where a browser cannot send a header.
+var tokenParam = param{"token", stringParam, "The access token, for an EventSource, which cannot send the Authorization header."}
+
+// findToken checks the token of a request, which is in its Authorization header, in the query of an event stream, or in
+// a login cookie. The result is nil for the static token.
+func (s *server) findToken(r *http.Request, relPath string) (*scopedToken, error) {
+	header := r.Header.Get("Authorization")
+	if scheme, token, ok := strings.Cut(header, " "); ok && strings.EqualFold(scheme, "Bearer") {
+		return s.checkToken(r.Context(), strings.TrimSpace(token))
 	}
-	name, value := s.cookie()
-	for _, c := range r.CookiesNamed(name) {
-		if subtle.ConstantTimeCompare([]byte(c.Value), []byte(value)) == 1 {
-			return true
+	if relPath == followPath {
+		if token := s.tokenInQuery(r); token != "" {
+			return s.checkToken(r.Context(), token)
 		}
 	}
-	return false
+	if s.options.tokenHash != nil {
+		name, value := s.cookie()
+		for _, c := range r.CookiesNamed(name) {
+			if subtle.ConstantTimeCompare([]byte(c.Value), []byte(value)) == 1 {
+				return nil, nil
+			}
+		}
+	}
+	if c, err := r.Cookie(s.scopedCookieName()); err == nil && s.options.validator != nil {
+		return s.tokens.get(r.Context(), c.Value)
+	}
+	if header != "" {
+		return nil, errInvalidToken()
+	}
+	return nil, errorf(functions.Unauthenticated, `token required: send the header "Authorization: Bearer TOKEN", or open the page with ?token=TOKEN`)
+}
+
+func errInvalidToken() error {
+	return errorf(functions.Unauthenticated, `invalid token: send the header "Authorization: Bearer TOKEN"`)
+}
+
+// checkToken validates the text of a token. The result is nil for the static token.
+func (s *server) checkToken(ctx context.Context, text string) (*scopedToken, error) {
+	switch {
+	case s.options.tokenHash != nil && s.isToken(text):
+		return nil, nil
+	case s.options.validator != nil:
+		return s.tokens.get(ctx, text)
+	default:
+		return nil, errInvalidToken()
+	}
+}
+
+// tokenInQuery returns the value of tokenParam.
+func (s *server) tokenInQuery(r *http.Request) string {
+	token := r.URL.Query().Get(tokenParam.name)
+	if pasted := strings.ReplaceAll(token, " ", "+"); s.isToken(pasted) { // An unescaped "+" in Base64 decodes as a space.
+		return pasted
+	}
+	return strings.TrimSpace(token)
 }
 
 func (s *server) isToken(token string) bool {
@@ -171,15 +209,27 @@ func (s *server) cookie() (name, value string) {
 	return "mosaik-web-" + hex.EncodeToString(sum[:4]), hex.EncodeToString(sum[4:])
 }
 
+// scopedCookieName returns the name of the login cookie that holds a scoped token.
+func (s *server) scopedCookieName() string { return "mosaik-token-" + s.net.NetworkID().Short() }
+
 // signIn handles a page request with a valid token parameter. It sets the login cookie and redirects to the URL without
 // the token, which keeps the token out of the browser history. It reports whether it wrote a response.
 func (s *server) signIn(w http.ResponseWriter, r *http.Request) bool {
-	token := r.URL.Query().Get("token")
-	pasted := strings.ReplaceAll(token, " ", "+") // An unescaped "+" in a Base64 token decodes as a space.
-	if s.options.tokenHash == nil || !s.isToken(token) && !s.isToken(pasted) {
+	text := s.tokenInQuery(r)
+	if text == "" {
+		return false
+	}
+	token, err := s.checkToken(r.Context(), text)
+	if err != nil {
 		return false
 	}
 	name, value := s.cookie()
+	if token != nil {
+		if s.options.tokenHash != nil {
+			http.SetCookie(w, &http.Cookie{Name: name, MaxAge: -1}) // It would take precedence.
+		}
+		name, value = s.scopedCookieName(), text
+	}
 	// Path is unset so that the browser uses the path it sees, which a proxy may have rewritten.
 	http.SetCookie(w, &http.Cookie{
 		Name: name, Value: value, HttpOnly: true, SameSite: http.SameSiteStrictMode,

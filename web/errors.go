@@ -26,7 +26,8 @@ type problem struct {
 	// Superseded is set if the job was replaced or removed, and the queue waits until its worker has settled it.
 	Superseded bool `json:"superseded,omitempty"`
 
-	status int // HTTP status; zero means the default for Code
+	status   int    // HTTP status; zero means the default for Code
+	redacted string // Message without the names of other resources; empty if Message has none
 }
 
 // effect reports whether a failed request has changed anything.

@@ -75,7 +75,7 @@ var loginPage = strings.TrimSpace(`
 <main class="login">
 <h1>mosaik</h1>
 <form>
-<label for="token">Enter the access token. “mosaik web” prints it at startup; otherwise ask the operator.</label>
+<label for="token">Enter the access token. “mosaik web” may have printed it at startup; otherwise ask the operator.</label>
 <input id="token" name="token" type="password" autocomplete="current-password" required autofocus>
 <button>Open</button>
 </form>

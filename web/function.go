@@ -24,7 +24,7 @@ func functionRoutes() []*route {
 }
 
 func listFunctions(_ context.Context, c *call) (response, error) {
-	return response{value: names{c.advertised(functionsOf)}}, nil
+	return response{value: names{c.visible("function", c.advertised(functionsOf))}}, nil
 }
 
 // schemaCache caches the schemas of functions for schemaTTL. It is safe for concurrent use.

@@ -60,7 +60,7 @@ func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCo
 		fresh := &cachedCollection{ready: make(chan struct{})}
 		cached, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
 		if cached == fresh { // Opening can block, so it happens outside the cache's lock.
-			cached.handle, cached.err = k.open(hc.server.net, key.name, hc.server.options.collections[key]...)
+			cached.handle, cached.err = k.open(hc.server.net, key.name, hc.server.options.optionsFor(key)...)
 			if cached.err != nil {
 				hc.retire(cached) // The next request tries again.
 			}

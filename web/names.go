@@ -99,7 +99,7 @@ func (s *server) requiredCredentials(ctx context.Context, k *kind, name string, 
 // listRoute returns the route that lists the collections of kind k.
 func (k *kind) listRoute() *route {
 	return &route{method: "GET", path: "api/" + k.path, summary: "List the " + k.path + " of the network", response: names{}, serve: func(_ context.Context, c *call) (response, error) {
-		return response{value: names{c.advertised(k.namesAt)}}, nil
+		return response{value: names{c.visible(k.name, c.advertised(k.namesAt))}}, nil
 	}}
 }
 
@@ -133,14 +133,17 @@ func (s *server) awaitDiscovery(ctx context.Context, check func() error) error {
 // unknownName returns the error for a collection, function or stream that no node has. The message lists the existing
 // names or, if there are too many, the most similar names.
 func unknownName(what, name string, names []string) error {
-	if len(names) == 0 {
-		return errorf(functions.NotFound, "no node has a %s %.80q: there are no %ss", what, name, what)
+	p := errorf(functions.NotFound, "no node has a %s %.80q", what, name)
+	if p.redacted = p.Message; len(names) == 0 {
+		p.Message += ": there are no " + what + "s"
+		return p
 	}
 	if len(names) > jsoncollection.MaxListedNames {
 		names = slices.Clone(names)
 		slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(similarity(name, b), similarity(name, a)) })
 	}
-	return errorf(functions.NotFound, "no node has a %s %.80q; available: %s", what, name, jsoncollection.ListNames(names))
+	p.Message += "; available: " + jsoncollection.ListNames(names)
+	return p
 }
 
 // similarity scores a candidate for a mistyped name: the number of bytes in their common prefix and suffix, minus the

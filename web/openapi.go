@@ -101,7 +101,7 @@ func (s *server) openAPIDocument(resources []typedResource) object {
 		},
 		"servers": []object{{"url": ".."}}, "paths": paths, "components": components,
 	}
-	if s.options.tokenHash != nil {
+	if s.options.usesTokens() {
 		components["securitySchemes"] = object{"token": object{"type": "http", "scheme": "bearer"}}
 		out["security"] = []object{{"token": []string{}}}
 	}
@@ -256,12 +256,12 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 			})
 		}
 	}
-	each(c.advertised(functionsOf), func(name string) (typedResource, bool) {
+	each(c.visible("function", c.advertised(functionsOf)), func(name string) (typedResource, bool) {
 		s, err := c.schemas.get(ctx, c, name)
 		return typedResource{path: "api/functions/{name}", request: schemaOf(s.RequestCodec, s.Request), response: schemaOf(s.AnswerCodec, s.Answer), streaming: s.Stream}, err == nil
 	})
 	producers := c.producersByStream()
-	each(c.advertised(streamsOf), func(name string) (typedResource, bool) {
+	each(c.visible("stream", c.advertised(streamsOf)), func(name string) (typedResource, bool) {
 		codecName, description, err := streams.SchemaOf(ctx, c.net, producers[name], name)
 		return typedResource{path: "api/streams/{name}", request: schemaOf(codecName, description)}, err == nil
 	})
@@ -279,7 +279,7 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 		if queryParam(c, "all", false) {
 			names = c.advertised(k.namesAt)
 		}
-		each(names, func(name string) (typedResource, bool) {
+		each(c.visible(k.name, names), func(name string) (typedResource, bool) {
 			ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 			defer cancel()
 			o, err := c.handles.get(ctx, k, name)

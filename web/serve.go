@@ -8,7 +8,6 @@ import (
 	"io"
 	"mime"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"os"
 	"path"
@@ -54,7 +53,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case isSafeMethod(r.Method) && relPath == "" && s.signIn(w, r):
 		return
 	}
-	err := s.admit(r, relPath)
+	r, release, err := s.admit(r, relPath)
+	defer release()
 	if relPath != "" {
 		if err == nil {
 			err = s.serveAPI(w, r, relPath)
@@ -69,7 +69,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch p := (*problem)(nil); {
 	case err == nil:
 		files[""].serve(w, r)
-	case errors.As(err, &p) && p.httpStatus() == http.StatusUnauthorized && s.options.tokenHash != nil:
+	case errors.As(err, &p) && p.httpStatus() == http.StatusUnauthorized && s.options.usesTokens():
 		w.Header().Set("Content-Type", contentTypes[".html"])
 		w.WriteHeader(http.StatusUnauthorized)
 		_, _ = io.WriteString(w, loginPage)
@@ -91,30 +91,10 @@ func (s *server) setDeadlines(w http.ResponseWriter, r *http.Request) (end func(
 	return func() { _ = control.SetWriteDeadline(time.Now().Add(s.limits.writeTimeout)) }
 }
 
-// admit applies the rate limit and access control to a request, and starts the server on first use.
-func (s *server) admit(r *http.Request, relPath string) error {
-	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	limiter := s.rateLimiters.get(from.Addr(), &s.limits)
-	if relPath == followPath { // Wait instead of rejecting, because EventSource does not retry after an error status.
-		ctx, cancel := context.WithTimeout(r.Context(), s.limits.uploadTimeout)
-		defer cancel()
-		if limiter.Wait(ctx) == nil {
-			limiter = nil
-		}
-	}
-	if limiter != nil && !limiter.Allow() {
-		return errorf(functions.ResourceExhausted, "rate limit exceeded: more than %v requests per second from this address", s.limits.perSecond)
-	}
-	if err := s.authorize(r); err != nil {
-		return err
-	}
-	return s.start()
-}
-
 // errorResponse returns the response to a failed request. A write addressed to another server never gets a retryable
 // status, because its client would conclude that no earlier attempt was applied.
 func (s *server) errorResponse(r *http.Request, err error) *problem {
-	p := toProblem(err)
+	p := accessError(r, toProblem(err))
 	if status := p.httpStatus(); status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable {
 		if other := s.checkServer(r); other != nil {
 			return toProblem(other)
@@ -176,17 +156,17 @@ func encodeJSON(dst []byte, v any) ([]byte, error) {
 
 // serveOptions responds to OPTIONS with the methods allowed for a path. The page uses it to hide its editing controls
 // when the API is read-only.
-func (s *server) serveOptions(w http.ResponseWriter, relPath string, query url.Values) error {
+func (s *server) serveOptions(w http.ResponseWriter, r *http.Request, relPath string, query url.Values) error {
 	var allow []string
 	var notFound error
 	exists := false
-	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodDelete} {
+	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
 		if _, _, err := s.findRoute(method, relPath, query); err != nil {
 			notFound = err
 			continue
 		}
 		exists = true
-		if isSafeMethod(method) || !s.options.readOnly {
+		if isSafeMethod(method) || s.mayWrite(r) {
 			allow = append(allow, method)
 		}
 	}
@@ -208,7 +188,7 @@ func (s *server) serveAPI(w http.ResponseWriter, r *http.Request, relPath string
 		return err
 	}
 	if r.Method == http.MethodOptions {
-		return s.serveOptions(w, relPath, query)
+		return s.serveOptions(w, r, relPath, query)
 	}
 	route, parts, err := s.findRoute(r.Method, relPath, query)
 	if err != nil {
@@ -225,7 +205,10 @@ func (s *server) serveAPI(w http.ResponseWriter, r *http.Request, relPath string
 func (c *call) serve(query url.Values) (status int) {
 	w := c.w
 	c.warnKeyInPath(query)
-	err := c.parseQuery(query)
+	err := c.checkScope()
+	if err == nil {
+		err = c.parseQuery(query)
+	}
 	if err == nil {
 		err = c.parseHeartbeat()
 	}

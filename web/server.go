@@ -16,8 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// server implements the handler and holds the state that its requests share. It starts its goroutines on the first
-// admitted request and closes with the node.
+// server implements the handler and holds the state that its requests share. It closes with the node.
 type server struct {
 	net            *mosaik.Network
 	options        options
@@ -26,6 +25,7 @@ type server struct {
 	id             string // random value of the Mosaik-Server header; differs after a restart
 	metrics        *metrics
 	rateLimiters   rateLimiters
+	tokens         tokenCache
 	requestSlots   chan struct{} // semaphore for requests in flight, excluding subscribers
 	largeBodySlots chan struct{} // semaphore for large request bodies
 
@@ -44,7 +44,7 @@ type server struct {
 	idempotency   idempotencyCache
 	schemas       schemaCache
 	hub           hub
-	statusWatcher lazyWatcher
+	statusWatcher statusWatcher
 	subscribers   atomic.Int64 // number of connected subscribers
 
 	keyInPathWarning sync.Once
@@ -77,6 +77,9 @@ func (s *server) start() error {
 		if s.startErr == nil {
 			s.spawn(s.sweepLoop)
 			s.spawn(func() { s.hub.waker.run(s.baseCtx.Done()) })
+			if s.options.validator != nil {
+				s.spawn(func() { s.tokens.run(s.baseCtx) })
+			}
 		}
 	})
 	if s.startErr == nil {

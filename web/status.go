@@ -9,8 +9,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/monitor"
 )
 
-// lazyWatcher holds the watcher of the network's status, which is started by the first request that needs it.
-type lazyWatcher struct {
+// statusWatcher holds the watcher of the network's status, which starts with the handler.
+type statusWatcher struct {
 	mu   sync.Mutex
 	live *monitor.Watcher
 }

@@ -27,7 +27,7 @@ func streamRoutes() []*route {
 }
 
 func listStreams(_ context.Context, c *call) (response, error) {
-	return response{value: names{c.advertised(streamsOf)}}, nil
+	return response{value: names{c.visible("stream", c.advertised(streamsOf))}}, nil
 }
 
 func publish(ctx context.Context, c *call) (response, error) {
@@ -228,7 +228,7 @@ func (w *streamWatch) reportOffline(s *server, name string) {
 	_ = when.Online(ctx)
 	cancel()
 	for when.Offline(w.source.ctx) == nil {
-		w.setOffline(offlineReason(w.consumer.Status(), name, s.advertised(streamsOf)))
+		w.setOffline(s.offlineReason(w.consumer.Status(), name))
 		if when.Online(w.source.ctx) != nil {
 			return
 		}
@@ -243,17 +243,21 @@ func (w *streamWatch) setOffline(reason string) {
 	w.publish(offlineEvent(reason).body)
 }
 
-// offlineReason explains why a consumer with the status s has no producer. names lists the streams of the network.
-func offlineReason(s streams.Status, name string, names []string) string {
-	switch {
+// offlineReason explains why a consumer with the given status has no producer.
+func (s *server) offlineReason(status streams.Status, name string) string {
+	switch names := s.advertised(streamsOf); {
 	case !slices.Contains(names, name):
-		return unknownName("stream", name, names).Error()
-	case len(s.Refused) > 0:
-		return fmt.Sprint(s.Refused[0])
-	case s.Reason != "":
-		return s.Reason
-	case s.Note != "":
-		return s.Note
+		p := toProblem(unknownName("stream", name, names))
+		if s.options.validator != nil { // Subscribers with different scopes share the event.
+			return p.redacted
+		}
+		return p.Message
+	case len(status.Refused) > 0:
+		return fmt.Sprint(status.Refused[0])
+	case status.Reason != "":
+		return status.Reason
+	case status.Note != "":
+		return status.Note
 	default:
 		return "no node produces it"
 	}

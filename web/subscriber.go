@@ -22,7 +22,7 @@ func followRoutes() []*route {
 				{"of", stringsParam, "A path below api/ to subscribe to, such as maps/visits, maps/visits/home, streams/prices or status. May be repeated."},
 				{"after", stringParam, "The ID of the last event received. An alternative to the Last-Event-ID header."},
 				{"changes", boolParam, "Skip the current contents and send only changes."},
-				briefParam, heartbeatParam,
+				briefParam, heartbeatParam, tokenParam,
 			}},
 	}
 }
@@ -145,6 +145,9 @@ func (s *subscriber) subscribe(ctx context.Context, path, at string) (*subscript
 		if parts[i], err = url.PathUnescape(p); err != nil {
 			return nil, invalidf("of", "invalid path %.80q: %v", path, err)
 		}
+	}
+	if err := s.checkSubscription(parts); err != nil {
+		return nil, err
 	}
 	switch {
 	case path == "status":

@@ -14,24 +14,29 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
 // Option configures a handler.
 type Option func(*options) error
 
 type options struct {
-	prefix      string // starts and ends with a slash
-	tokenHash   []byte // SHA-256 of the token; nil if no token is required
-	readOnly    bool
-	authorize   func(*http.Request) error
-	origins     []string
-	crossOrigin *http.CrossOriginProtection
-	collections map[collectionKey][]collections.Option // set by Collection
+	prefix         string               // starts and ends with a slash
+	tokenHash      []byte               // SHA-256 of the token; nil if no token is required
+	validator      *jwt.BearerValidator // nil if scoped tokens are not accepted
+	rateLimit      *int                 // nil for the default
+	readOnly       bool
+	authorize      func(*http.Request) error
+	origins        []string
+	crossOrigin    *http.CrossOriginProtection
+	collections    map[collectionKey][]collections.Option // set by Collection
+	allCollections []collections.Option                   // set by AllCollections
 }
 
 // Handler returns an HTTP handler that serves the dashboard and the API of a network. Create it once and reuse it,
 // because its requests share collection handles. It opens a collection on first use and closes it after five idle
-// minutes. After the network is closed, the handler responds with 503.
+// minutes. It records the events of the network from the moment it is created, for which it polls the status of other
+// nodes at a low rate. After the network is closed, the handler responds with 503.
 //
 // If an option is invalid, Handler logs the error to the node's logger and returns a handler that responds to every
 // request with 500 and that error.
@@ -50,6 +55,10 @@ func Handler(net *mosaik.Network, opts ...Option) http.Handler {
 		}
 	}
 	s.metrics = newMetrics(node.Of(net))
+	s.configureAccess()
+	if s.start() == nil {
+		s.liveWatcher()
+	}
 	return s
 }
 
@@ -68,8 +77,9 @@ func Prefix(path string) Option {
 const MinTokenLength = 16
 
 // Token requires every client to present token, and allows clients on other hosts. Programs send the header
-// "Authorization: Bearer TOKEN". A browser opens the page once with "?token=TOKEN" and receives a cookie. The token
-// must have at least [MinTokenLength] bytes. Use TLS on untrusted networks.
+// "Authorization: Bearer TOKEN". A browser opens the page once with "?token=TOKEN" and receives a cookie, and an
+// EventSource passes the same parameter. The token grants full access and must have at least [MinTokenLength] bytes. Use
+// TLS on untrusted networks; see [TLSConfig].
 func Token(token string) Option {
 	return func(o *options) error {
 		if token = input.Setting(token); len(token) < MinTokenLength {
@@ -81,8 +91,8 @@ func Token(token string) Option {
 	}
 }
 
-// Authorize delegates access control to the application, for example to its login. It takes precedence over [Token].
-// accept is called for each request except those for static assets and CORS preflights, and must be safe for concurrent
+// Authorize delegates access control to the application, for example to its login. It takes precedence over [Token]
+// and [ScopedTokens]. accept is called for each request except those for static assets and CORS preflights, and must be safe for concurrent
 // use.
 //
 // If accept returns nil, the request is allowed from any host. Otherwise the response has the error's message and the
@@ -146,4 +156,21 @@ func Collection(kind, name string, opts ...collections.Option) Option {
 		o.collections[at] = append(o.collections[at], opts...)
 		return nil
 	}
+}
+
+// AllCollections sets the options for the collections that have no [Collection] option, such as a secret that all
+// collections share.
+func AllCollections(opts ...collections.Option) Option {
+	return func(o *options) error {
+		o.allCollections = append(o.allCollections, opts...)
+		return nil
+	}
+}
+
+// optionsFor returns the options with which the handler opens a collection.
+func (o *options) optionsFor(key collectionKey) []collections.Option {
+	if own, ok := o.collections[key]; ok {
+		return slices.Clip(own)
+	}
+	return slices.Clip(o.allCollections)
 }

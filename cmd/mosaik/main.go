@@ -37,6 +37,7 @@
 // Control access:
 //
 //	ticket    generate keys, and issue, inspect, verify and revoke tickets
+//	token     generate keys, and issue, inspect and revoke tokens for the HTTP API
 //	tdx       build images and check quotes for Intel TDX attestation (experimental)
 //
 // Other commands:
@@ -131,7 +132,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(collectionCommands()...)
 	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
 		streamCommand(), lockCommand(), storeCommand(), deprecatedGroupCommand(), backupCommand(), mergeCommand(),
-		ticketCommand(), tdxCommand(), versionCommand(), webCommand(), dhtCommand())
+		ticketCommand(), tokenCommand(), tdxCommand(), versionCommand(), webCommand(), dhtCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	configureUsage(root)

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -16,11 +17,13 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/daemon"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/web"
 )
 
 func nodeCommand() *cobra.Command {
 	network := networkFlags{identityFlags: identityFlags{allowMissingTicket: true}}
 	var access accessFlags
+	var server serverFlags
 	var advertise, tags []string
 	var name, level, quota string
 	var noMapping bool
@@ -39,6 +42,9 @@ Three such nodes form a replicated store for shell scripts and programs in any l
 
 If "mosaik map put" makes the first write, the collection's keys and values are strings. If a Go
 program opens the collection first, the collection has that program's types.
+
+With --http, the node also serves the web page and the HTTP API, like "mosaik web". Unless a token
+is configured, it serves them only to direct clients on the same host.
 
 If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -64,7 +70,7 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 			if cfg.Access, err = access.options(); err != nil {
 				return err
 			}
-			if access.isSet() && len(cfg.Collections) == 0 {
+			if access.isSet() && len(cfg.Collections) == 0 && server.Address == "" {
 				return errors.New("--require-ticket applies to the collections that the node replicates, but no collection is specified")
 			}
 			var minLevel slog.Level
@@ -83,6 +89,9 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 			}
 			cfg.Network, cfg.Options, cfg.Out = args[0], opts, cmd.OutOrStdout()
 			cfg.Log = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: minLevel}))
+			if err := configureHTTP(cmd, &server, &cfg); err != nil {
+				return err
+			}
 			return daemon.Run(cmd.Context(), cfg)
 		},
 	}
@@ -101,10 +110,34 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 	flags.BoolVar(&noMapping, "no-port-mapping", false, "with --reach internet, do not request port mappings from the router (NAT-PMP, UPnP)")
 	flags.StringVar(&name, "name", "", "display name of the node (default HOSTNAME/PROGRAM)")
 	flags.StringArrayVar(&tags, "tag", nil, "`tag` that programs can use to select the node; may be repeated")
-	flags.StringVar(&cfg.HTTP, "http", "", "`address` for /ready, /metrics and /status, such as :8080; there is no authentication")
+	server.add(cmd, "", "`address` for the page and the API, such as :7070, and for /ready, /metrics and /status, which have no authentication")
+	flags.BoolVar(&cfg.NoAPI, "no-api", false, "with --http, serve only /ready, /metrics and /status")
 	flags.StringVar(&level, "log", "info", "minimum `level` of log messages on standard error: debug, info, warn or error")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the join information as one line of JSON, and again when the addresses change")
 	return cmd
+}
+
+// configureHTTP copies the flags of the HTTP server to cfg.
+func configureHTTP(cmd *cobra.Command, f *serverFlags, cfg *daemon.Config) (err error) {
+	if cfg.HTTP = f.Config; f.Address == "" {
+		if i := slices.IndexFunc(serverFlagNames, cmd.Flags().Changed); i >= 0 {
+			return fmt.Errorf("--%s requires --http", serverFlagNames[i])
+		}
+		return nil
+	}
+	if cfg.Web, err = f.options(); err != nil {
+		return err
+	}
+	switch token, err := f.staticToken(); {
+	case err != nil && f.tokenFile == "": // The variable may be meant for another program, and must not stop the node.
+		cfg.Log.Error("the page and the API are disabled", "err", err)
+		cfg.NoAPI = true
+	case err != nil:
+		return err
+	case token != "":
+		cfg.Web = append(cfg.Web, web.Token(token))
+	}
+	return nil
 }
 
 // checkDataDir rejects a data directory that is itself a store. That happens when a backup was restored into the data

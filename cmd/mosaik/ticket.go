@@ -43,11 +43,12 @@ Commands that join a network present a ticket with --identity node.key --ticket 
 
 TOKEN is a file name, - for standard input, or the token itself.`,
 	}
-	cmd.AddCommand(ticketKeygenCommand(), ticketIDCommand(), ticketIssueCommand(), ticketInspectCommand(), ticketVerifyCommand(), ticketRevokeCommand())
+	cmd.AddCommand(keygenCommand("tickets"), ticketIDCommand(), ticketIssueCommand(), ticketInspectCommand(), ticketVerifyCommand(), ticketRevokeCommand())
 	return cmd
 }
 
-func ticketKeygenCommand() *cobra.Command {
+// keygenCommand returns the subcommand that generates a key for signing "tickets" or "tokens".
+func keygenCommand(what string) *cobra.Command {
 	var alg string
 	cmd := &cobra.Command{
 		Use:   "keygen FILE",
@@ -73,7 +74,7 @@ FILE.pub is a JWK set. To rotate keys without a restart, add the new key to that
 			written := fmt.Sprintf("%s: private key for %s, keep it secret\n", args[0], key.Algorithm())
 			public, err := key.Public()
 			if err != nil { // HMAC has no public key
-				fmt.Fprintln(out, written+"every validator needs the same key, and can issue tickets with it")
+				fmt.Fprintln(out, written+"every validator needs the same key, and can issue "+what+" with it")
 				return nil
 			}
 			publicJWK, err := public.JWK()

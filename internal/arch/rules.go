@@ -51,6 +51,7 @@ var layers = []layer{
 	{10, "internal/metric", "registration of metrics"},
 	{10, "internal/tracing", "spans and trace contexts"},
 	{11, "tickets/...", "ticket types, which only programs import"},
+	{1, "internal/scope", "the scopes of access tokens; needs only input"},
 	{1, "internal/revocation", "revocation files, which validators read and the command writes"},
 	{11, "internal/handshake", "proof of a shared secret over a link"},
 	{20, "internal/transport", "the transport interface"},

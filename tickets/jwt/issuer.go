@@ -47,13 +47,24 @@ func (s *Signer) Issue(peer id.PeerID, life time.Duration, opts ...Option) (tick
 	if peer.IsZero() {
 		return tickets.Ticket{}, errors.New("jwt: issue a ticket: the peer's id is zero")
 	}
-	claims := jose.MapClaims{"sub": peer.String(), "jti": o.tokenID}
-	for name, value := range o.claims {
-		claims[name] = value
-	}
+	claims := jose.MapClaims{"sub": peer.String()}
 	if len(o.subject) > 0 {
 		claims["sub"], claims["cnf"] = o.subject[0], map[string]string{"jkt": Thumbprint(peer)}
 	}
+	text, err := s.sign("ticket", o, claims, life)
+	if err != nil {
+		return tickets.Ticket{}, err
+	}
+	return tickets.Ticket{Class: class, Data: []byte(text)}, nil
+}
+
+// sign adds the claims of the options and the lifetime to claims, and returns the signed token. what names the token in
+// errors.
+func (s *Signer) sign(what string, o *settings, claims jose.MapClaims, life time.Duration) (string, error) {
+	for name, value := range o.claims {
+		claims[name] = value
+	}
+	claims["jti"] = o.tokenID
 	if o.tokenID == "" {
 		claims["jti"] = rand.Text()
 	}
@@ -83,10 +94,10 @@ func (s *Signer) Issue(peer id.PeerID, life time.Duration, opts ...Option) (tick
 	}
 	text, err := token.SignedString(s.key.k.private)
 	if err != nil {
-		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: %w", err)
+		return "", fmt.Errorf("jwt: issue a %s: %w", what, err)
 	}
 	if len(text) > maxTokenSize {
-		return tickets.Ticket{}, fmt.Errorf("jwt: issue a ticket: the token has %s, at most %s are allowed", humanize.Count(len(text), "byte"), humanize.Number(maxTokenSize))
+		return "", fmt.Errorf("jwt: issue a %s: the token has %s, at most %s are allowed", what, humanize.Count(len(text), "byte"), humanize.Number(maxTokenSize))
 	}
-	return tickets.Ticket{Class: class, Data: []byte(text)}, nil
+	return text, nil
 }

@@ -10,7 +10,8 @@
 //
 // Every node can read the tickets of its peers, so each token is bound to one peer. Either its subject (sub) is the
 // peer's id, or its confirmation (cnf, RFC 7800) names the peer's key; see [Thumbprint]. [BindByAudience] and
-// [BindByClaim] add bindings for workload identities. Validators reject unbound tokens.
+// [BindByClaim] add bindings for workload identities. Validators reject unbound tokens. Only a
+// [BearerValidator] accepts them, for clients that are not nodes.
 //
 // # Algorithms
 //

@@ -23,6 +23,7 @@ const maxClockSkew = 30 * time.Second
 type validator struct {
 	*settings
 	signature id.ID
+	bearer    bool // tokens are not bound to a peer; see BearerValidator
 }
 
 var (
@@ -45,6 +46,14 @@ var (
 // removed from the [KeyFile]. It is also a [tickets.Warner]: a warning appears in the node's log and status if the
 // validator has no [Audience], and while one of its files is unusable.
 func NewValidator(opts ...Option) (tickets.Validator, error) {
+	v, err := validatorOf(opts)
+	if err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+func validatorOf(opts []Option) (*validator, error) {
 	s, err := (&settings{role: roleValidator}).with(opts)
 	switch {
 	case err != nil:
@@ -54,7 +63,7 @@ func NewValidator(opts ...Option) (tickets.Validator, error) {
 	case s.allowNonExpiring && s.maxLifetime > 0:
 		return nil, errors.New("jwt: new validator: AllowNonExpiring and MaxLifetime contradict each other")
 	}
-	return &validator{s, s.signature()}, nil
+	return &validator{settings: s, signature: s.signature()}, nil
 }
 
 // signature identifies the settings, regardless of the order of the options. It excludes the content of the key file
@@ -111,33 +120,45 @@ func (v *validator) Validate(ctx context.Context, data []byte, peer tickets.Subj
 }
 
 func (v *validator) validate(ctx context.Context, data []byte, peer id.PeerID, now time.Time) (e tickets.Expiration, err error) {
+	t, err := v.accept(ctx, data, peer, now)
+	if err != nil {
+		return e, err
+	}
+	return v.expires(&t), nil
+}
+
+// accept returns the claims of a token that meets all conditions.
+func (v *validator) accept(ctx context.Context, data []byte, peer id.PeerID, now time.Time) (t Token, err error) {
 	s, err := splitToken(data)
 	if err != nil {
-		return e, err
+		return t, err
 	}
 	if err := v.verify(s, now); err != nil {
-		return e, err
+		return t, err
 	}
-	t, err := s.decodeClaims()
-	if err != nil {
-		return e, err
+	if t, err = s.decodeClaims(); err != nil {
+		return t, err
 	}
 	if err := v.checkClaims(&t, peer, now); err != nil {
-		return e, err
+		return t, err
 	}
 	for _, check := range v.checks {
 		if err := check(ctx, t); err != nil {
-			return e, &rejection{err, math.MaxInt, t.Expires}
+			return t, &rejection{err, math.MaxInt, t.Expires}
 		}
 	}
-	return v.expires(&t), nil
+	return t, nil
 }
 
 // checkClaims returns the first error in the claims. It checks issuer, subject, binding and audience before the times,
 // so that [tickets.Check] reports the ticket that was meant for this validator.
 func (v *validator) checkClaims(t *Token, peer id.PeerID, now time.Time) error {
+	binding := checkUnbound(t)
+	if !v.bearer {
+		binding = v.checkBinding(t, peer)
+	}
 	for i, err := range []error{
-		oneOf("iss", v.issuers, t.Issuer), oneOf("sub", v.subject, t.Subject), v.checkBinding(t, peer), v.checkAudience(t, peer),
+		oneOf("iss", v.issuers, t.Issuer), oneOf("sub", v.subject, t.Subject), binding, v.checkAudience(t, peer),
 		v.checkCustomClaims(t), v.checkTimes(t, now), v.checkRevocation(t.ID, peer, now),
 	} {
 		if err != nil {

@@ -17,9 +17,11 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/web"
 )
 
 // Config configures [Run].
@@ -40,8 +42,12 @@ type Config struct {
 	Quota *int64
 	// Data is the directory for the node's key and store. If it is empty, all state is in memory.
 	Data string
-	// HTTP is the listen address for /ready, /status and /metrics. If it is empty, no HTTP server runs.
-	HTTP string
+	// HTTP describes the listener of the HTTP server. If its address is empty, no HTTP server runs.
+	HTTP httpserver.Config
+	// Web holds the options of the page and the API.
+	Web []web.Option
+	// NoAPI limits the HTTP server to /ready, /status and /metrics.
+	NoAPI bool
 	// JSON selects JSON output for the announcement.
 	JSON bool
 	// Out receives the announcements.
@@ -113,8 +119,12 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop(nil)
-	if err := d.serveHTTP(runCtx, &wg, stop); err != nil {
-		return err
+	if d.cfg.HTTP.Address != "" {
+		server, err := httpserver.Listen(runCtx, cfg.HTTP, cfg.Log)
+		if err != nil {
+			return err
+		}
+		wg.Go(func() { stop(d.serveHTTP(runCtx, server)) })
 	}
 	for _, r := range d.replicas {
 		wg.Go(func() {
@@ -154,14 +164,4 @@ func (d *daemon) openCollections() error {
 		d.replicas = append(d.replicas, replica{c, h})
 	}
 	return nil
-}
-
-// notReadyReason returns why a rolling update should wait for this node, or "" if the node is ready.
-func (d *daemon) notReadyReason() string {
-	for _, r := range d.replicas {
-		if s := r.Status(); !s.Group.Ready {
-			return r.label() + ": " + s.Group.Reason
-		}
-	}
-	return ""
 }

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/tickets/jwt"
+	"github.com/mosaik-go/mosaik/web"
+)
+
+// webTokenEnv is the environment variable that holds the static access token.
+const webTokenEnv = "MOSAIK_WEB_TOKEN"
+
+// maxWebTokenBytes limits the size of the token file.
+const maxWebTokenBytes = 4 << 10
+
+// serverFlags holds the flags of the HTTP server, which "mosaik node" and "mosaik web" share.
+type serverFlags struct {
+	httpserver.Config
+	tokenFile                               string
+	tokenKeys, tokenAudience, revokedTokens string
+	origins                                 []string
+	readOnly                                bool
+	rateLimit                               int
+}
+
+// serverFlagNames lists the flags that need --http.
+var serverFlagNames = []string{"tls-cert", "tls-key", "token-file", "token-keys", "token-audience", "revoked-tokens", "origin", "read-only", "rate-limit"}
+
+// add registers the flags. address and usage are the default and the help text of --http.
+func (f *serverFlags) add(cmd *cobra.Command, address, usage string) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.Address, "http", address, usage)
+	flags.StringVar(&f.CertFile, "tls-cert", "", "PEM `file` with the certificate chain for HTTPS; it is reloaded when it changes")
+	flags.StringVar(&f.KeyFile, "tls-key", "", "PEM `file` with the private key of the certificate; it is reloaded when it changes")
+	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a static token that grants full access and has at least 16 characters (default $"+webTokenEnv+")")
+	flags.StringVar(&f.tokenKeys, "token-keys", "", "`file` with the public keys that verify scoped tokens, from \"mosaik token keygen\"; it is reloaded when it changes")
+	flags.StringVar(&f.tokenAudience, "token-audience", "", "accept only scoped tokens that were issued for the audience with this `name`")
+	flags.StringVar(&f.revokedTokens, "revoked-tokens", "", "`file` with the ids of revoked tokens, one per line, in addition to those of \"mosaik token revoke\"; it is reloaded when it changes")
+	flags.StringArrayVar(&f.origins, "origin", nil, "`origin` of a web site whose pages may use the API, such as https://shop.example; may be repeated")
+	flags.BoolVar(&f.readOnly, "read-only", false, "reject all HTTP requests that may modify state")
+	flags.IntVar(&f.rateLimit, "rate-limit", web.DefaultRateLimit, "maximum `number` of requests per second for each token; 0 removes the limit")
+}
+
+// options returns the options of the handler, except for the static token.
+func (f *serverFlags) options() ([]web.Option, error) {
+	for _, o := range f.origins {
+		if err := http.NewCrossOriginProtection().AddTrustedOrigin(o); err != nil {
+			return nil, fmt.Errorf("--origin: %w", err)
+		}
+	}
+	if f.rateLimit < 0 {
+		return nil, fmt.Errorf("--rate-limit: %d is negative", f.rateLimit)
+	}
+	opts := []web.Option{web.Origins(f.origins...), web.RateLimit(f.rateLimit)}
+	if f.readOnly {
+		opts = append(opts, web.ReadOnly())
+	}
+	if f.tokenKeys == "" {
+		if f.tokenAudience != "" || f.revokedTokens != "" {
+			return nil, errors.New("--token-audience and --revoked-tokens require --token-keys")
+		}
+		return opts, nil
+	}
+	conditions := []jwt.Option{jwt.KeyFile(f.tokenKeys)}
+	if f.tokenAudience != "" {
+		conditions = append(conditions, jwt.Audience(f.tokenAudience))
+	}
+	if f.revokedTokens != "" {
+		conditions = append(conditions, jwt.RevokedFile(f.revokedTokens))
+	}
+	validator, err := jwt.NewBearerValidator(conditions...)
+	if err != nil {
+		return nil, errors.New(strings.NewReplacer("jwt: KeyFile", "--token-keys", "jwt: RevokedFile", "--revoked-tokens").Replace(err.Error()))
+	}
+	return append(opts, web.ScopedTokens(validator)), nil
+}
+
+// staticToken returns the token from --token-file or the environment, or "" if there is none.
+func (f *serverFlags) staticToken() (string, error) {
+	token, from := input.Setting(os.Getenv(webTokenEnv)), "$"+webTokenEnv
+	if f.tokenFile != "" {
+		text, err := input.ReadFile(f.tokenFile, maxWebTokenBytes)
+		if err != nil {
+			return "", fmt.Errorf("--token-file: %w", err)
+		}
+		if token, from = input.Setting(string(text)), "--token-file"; token == "" {
+			return "", errors.New("--token-file: the file is empty")
+		}
+	}
+	if token != "" && len(token) < web.MinTokenLength {
+		return "", fmt.Errorf("%s: the token has %d characters, want at least %d", from, len(token), web.MinTokenLength)
+	}
+	return token, nil
+}

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/tickets/jwt"
+	"github.com/mosaik-go/mosaik/web"
+)
+
+func tokenCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "token",
+		Short: "Generate keys, and issue, inspect and revoke tokens for the HTTP API",
+		Long: `A scoped token gives a client of the HTTP API limited access for a limited time. The holder of the
+private key issues tokens, and the servers need only the public key:
+
+  mosaik token keygen api.key        # writes api.key and api.key.pub
+  mosaik node shop --http :7070 --token-keys api.key.pub
+  mosaik token issue api.key --scope write:queue/jobs --scope 'read:prices*' >worker.token
+  mosaik token revoke shop worker.token
+
+TOKEN is a file name, - for standard input, or the token itself.`,
+	}
+	cmd.AddCommand(keygenCommand("tokens"), tokenIssueCommand(), tokenInspectCommand())
+	return cmd
+}
+
+func tokenIssueCommand() *cobra.Command {
+	var claims claimFlags
+	var scopes []string
+	var lifetime time.Duration
+	var rateLimit int
+	cmd := &cobra.Command{
+		Use:   "issue KEYFILE",
+		Short: "Issue a token and print it",
+		Long: `Issues a token and prints it. A scope is ACCESS:[KIND/]NAME. ACCESS is read, write or admin, and each
+level includes the preceding levels. NAME may end with *, which matches any suffix. KIND is a kind of
+collection, function or stream. The scope admin:* grants full access.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(scopes) == 0 {
+				return errors.New("--scope is missing; specify what the token allows, such as write:queue/jobs or read:*")
+			}
+			if _, err := scope.ParseSet(scopes); err != nil {
+				return fmt.Errorf("--%w", err)
+			}
+			if lifetime <= 0 {
+				return errors.New("--for: a token must expire; specify a duration such as 720h")
+			}
+			key, err := readSigningKey(args[0])
+			if err != nil {
+				return err
+			}
+			opts, err := claims.options()
+			if err != nil {
+				return err
+			}
+			if cmd.Flags().Changed("rate-limit") {
+				opts = append(opts, jwt.Claim(scope.RateClaim, rateLimit))
+			}
+			signer, err := jwt.NewIssuer(key, opts...)
+			if err != nil {
+				return err
+			}
+			token, err := web.IssueToken(signer, lifetime, scopes)
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), token)
+			return err
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringArrayVar(&scopes, "scope", nil, "`scope` of the token, such as write:queue/jobs; may be repeated")
+	flags.DurationVar(&lifetime, "for", 30*24*time.Hour, "how long the token is valid")
+	flags.StringVar(&claims.subject, "subject", "", "`name` of the holder, for your records")
+	flags.StringArrayVar(&claims.audiences, "audience", nil, "`name` that servers require with --token-audience; may be repeated")
+	flags.IntVar(&rateLimit, "rate-limit", 0, "maximum `number` of requests per second at each server, instead of the server's limit; 0 removes the limit")
+	return cmd
+}
+
+func tokenInspectCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "inspect TOKEN",
+		Short: "Show the id, scopes and expiry of a token, without verifying it",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			_, token, err := readTicket(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			var scopes []string
+			if json.Unmarshal(token.Claims[scope.Claim], &scopes) != nil {
+				return errors.New(`the token has no scopes; if it is a ticket, use "mosaik ticket inspect"`)
+			}
+			printScopedToken(cmd.OutOrStdout(), &token, scopes)
+			return nil
+		},
+	}
+}
+
+// printScopedToken prints the claims of a token, without the characters that could control a terminal.
+func printScopedToken(out io.Writer, t *jwt.Token, scopes []string) {
+	line := func(name, text string) {
+		if text != "" {
+			fmt.Fprintf(out, "%-11s %s\n", name, strings.Map(sanitizeRune, text))
+		}
+	}
+	line("id", t.ID)
+	line("subject", t.Subject)
+	for _, s := range scopes {
+		line("scope", s)
+	}
+	line("audience", strings.Join(t.Audience, ", "))
+	line("rate limit", string(t.Claims[scope.RateClaim]))
+	line("valid", describeExpiry(t.Expires, time.Now()))
+}

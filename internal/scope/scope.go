@@ -1,0 +1,117 @@
+// Package scope parses and evaluates the scopes of the access tokens of the HTTP API.
+package scope
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// These are the private claims of an access token.
+const (
+	// Claim holds the scopes, as a list of strings.
+	Claim = "mosaik_scope"
+	// RateClaim holds the rate limit of the token in requests per second. It replaces the server's limit.
+	RateClaim = "mosaik_rate"
+)
+
+// Access is a level of access. Each level includes the lower levels.
+type Access int
+
+// The levels of access.
+const (
+	Read Access = iota + 1
+	Write
+	Admin
+)
+
+var accessNames = []string{Read: "read", Write: "write", Admin: "admin"}
+
+// String returns the name of the level, such as "read".
+func (a Access) String() string { return accessNames[a] }
+
+// kinds lists the kinds of resources.
+var kinds = []string{"map", "set", "vec", "cell", "once", "queue", "lock", "keyedlock", "log", "function", "stream"}
+
+// Kind returns the canonical name of a kind of resource. It also accepts the plural, and "list" for "vec".
+func Kind(text string) (kind string, ok bool) {
+	if kind = strings.TrimSuffix(strings.ToLower(text), "s"); kind == "list" {
+		return "vec", true
+	}
+	return kind, slices.Contains(kinds, kind)
+}
+
+// Scope grants one level of access to the resources that match a pattern.
+type Scope struct {
+	access Access
+	kind   string // empty for all kinds
+	name   string
+	prefix bool // name is a prefix
+}
+
+// Parse parses a scope of the form ACCESS:[KIND/]NAME. NAME may end with an asterisk, and KIND may be an asterisk. A
+// name that contains a slash needs a KIND, so that a mistyped kind is an error.
+func Parse(text string) (Scope, error) {
+	level, pattern, _ := strings.Cut(input.Setting(text), ":")
+	s := Scope{access: Access(slices.Index(accessNames, strings.ToLower(strings.TrimSpace(level)))), name: input.Text(pattern)}
+	if kind, name, ok := strings.Cut(s.name, "/"); ok {
+		if s.name = input.Text(name); kind != "*" {
+			if s.kind, ok = Kind(kind); !ok {
+				return s, fmt.Errorf("scope %q: unknown kind %q: want * or one of %s", text, kind, strings.Join(kinds, ", "))
+			}
+		}
+	}
+	if s.access < Read || s.name == "" {
+		return s, fmt.Errorf("scope %q is not ACCESS:[KIND/]NAME, where ACCESS is read, write or admin, such as write:queue/jobs or read:*", text)
+	}
+	if s.name, s.prefix = strings.CutSuffix(s.name, "*"); strings.Contains(s.name, "*") {
+		return s, fmt.Errorf("scope %q: an asterisk is allowed only at the end of the name", text)
+	}
+	return s, nil
+}
+
+// String returns the canonical form of the scope.
+func (s Scope) String() string {
+	text := s.name
+	if s.prefix {
+		text += "*"
+	}
+	if s.kind != "" {
+		text = s.kind + "/" + text
+	} else if strings.Contains(text, "/") {
+		text = "*/" + text
+	}
+	return s.access.String() + ":" + text
+}
+
+// Set is the union of several scopes. The empty set allows nothing.
+type Set []Scope
+
+// ParseSet parses a list of scopes.
+func ParseSet(texts []string) (Set, error) {
+	set := make(Set, len(texts))
+	for i, text := range texts {
+		var err error
+		if set[i], err = Parse(text); err != nil {
+			return nil, err
+		}
+	}
+	return set, nil
+}
+
+// Allows reports whether the set grants access to a resource. name must be normalized with [input.Text].
+func (set Set) Allows(access Access, kind, name string) bool {
+	return slices.ContainsFunc(set, func(s Scope) bool {
+		return s.access >= access && (s.kind == "" || s.kind == kind) && (s.name == name || s.prefix && strings.HasPrefix(name, s.name))
+	})
+}
+
+// AllowsAll reports whether the set grants access to all resources.
+func (set Set) AllowsAll(access Access) bool { return set.Allows(access, "", "") }
+
+// AllowsAny reports whether the set grants access to any resource.
+func (set Set) AllowsAny(access Access) bool {
+	return slices.ContainsFunc(set, func(s Scope) bool { return s.access >= access })
+}

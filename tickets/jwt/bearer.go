@@ -1,0 +1,65 @@
+package jwt
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	jose "github.com/golang-jwt/jwt/v5"
+
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// IssueBearer returns a bearer token, which is bound to no peer and is valid for whoever presents it. Such a token is
+// not a ticket: only a [BearerValidator] accepts it. life and the options have the same meaning as in [Signer.Issue].
+func (s *Signer) IssueBearer(life time.Duration, opts ...Option) (string, error) {
+	o, err := s.settings.with(opts)
+	if err != nil {
+		return "", err
+	}
+	claims := jose.MapClaims{}
+	if len(o.subject) > 0 {
+		claims["sub"] = o.subject[0]
+	}
+	return s.sign("token", o, claims, life)
+}
+
+// BearerValidator validates bearer tokens, such as the access tokens of package web. It is safe for concurrent use.
+type BearerValidator struct{ v *validator }
+
+// NewBearerValidator returns a validator of bearer tokens. It takes the options of [NewValidator], except for
+// [BindByAudience] and [BindByClaim], and applies the same conditions except for the binding to a peer. Every node can
+// read the tickets of its peers, so it rejects tokens that are bound to a peer.
+func NewBearerValidator(opts ...Option) (*BearerValidator, error) {
+	v, err := validatorOf(opts)
+	if err != nil {
+		return nil, err
+	}
+	if len(v.binding) > 0 {
+		return nil, errors.New("jwt: new validator: a bearer token is not bound to a peer; remove BindByAudience and BindByClaim")
+	}
+	v.bearer = true
+	return &BearerValidator{v}, nil
+}
+
+// Validate checks a token in its compact form, and returns its claims and the time until which it is valid. That time
+// is zero if the token never expires.
+func (b *BearerValidator) Validate(ctx context.Context, token string) (Token, time.Time, error) {
+	t, err := b.v.accept(ctx, []byte(token), id.PeerID{}, time.Now())
+	if err != nil {
+		return Token{}, time.Time{}, err
+	}
+	return t, b.v.expires(&t).At, nil
+}
+
+// Revision returns a number that changes when the keys or the revocations change. A caller that caches the results of
+// Validate must then discard them.
+func (b *BearerValidator) Revision() uint64 { return b.v.Revision() }
+
+// checkUnbound returns an error if the token is a ticket.
+func checkUnbound(t *Token) error {
+	if _, err := id.ParsePeerID(t.Subject); err == nil || t.Confirms != "" {
+		return errors.New("the token is a ticket that is bound to a peer, not a bearer token")
+	}
+	return nil
+}

@@ -1,0 +1,113 @@
+package web
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// certificate is a TLS certificate that follows the changes of its two files. It is safe for concurrent use.
+type certificate struct {
+	certFile, keyFile fileutil.Reloader[string]
+	log               *slog.Logger
+
+	mu      sync.Mutex // guards the following fields
+	current *tls.Certificate
+	tried   [2]string // the contents of the files at the last attempt to combine them
+	err     error     // the result of that attempt
+	logged  string    // the last error that was logged
+}
+
+// TLSConfig returns the TLS configuration for an [http.Server], with a certificate chain and its private key from PEM
+// files, which may be the same file. New connections use a changed certificate within a second. While the files do not
+// form a valid pair, for example because only one of them has been replaced, the previous certificate remains in use and
+// the reason is logged once. A nil logger means [slog.Default].
+func TLSConfig(certFile, keyFile string, log *slog.Logger) (*tls.Config, error) {
+	c := &certificate{
+		certFile: fileutil.Reloader[string]{Path: certFile, Parse: fileutil.ParseSingle(cleanPEM), Quiet: true},
+		keyFile:  fileutil.Reloader[string]{Path: keyFile, Parse: fileutil.ParseSingle(cleanPEM), Quiet: true},
+		log:      cmp.Or(log, slog.Default()),
+	}
+	if err := c.reload(time.Now()); err != nil {
+		return nil, fmt.Errorf("web: TLSConfig: %w", err)
+	}
+	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+		return c.get(time.Now()), nil
+	}}, nil
+}
+
+// get returns the latest valid certificate.
+func (c *certificate) get(now time.Time) *tls.Certificate {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.reload(now); err == nil {
+		c.logged = ""
+	} else if err.Error() != c.logged {
+		c.logged = err.Error()
+		c.log.Warn("cannot reload the TLS certificate; the previous certificate remains in use", "err", err)
+	}
+	return c.current
+}
+
+// reload replaces c.current if the files have changed and form a valid pair. The caller must hold c.mu if c is shared.
+func (c *certificate) reload(now time.Time) error {
+	chain, err := c.certFile.Load(now)
+	if err != nil {
+		return err
+	}
+	key, err := c.keyFile.Load(now)
+	if err != nil {
+		return err
+	}
+	if c.tried == [2]string{chain, key} {
+		return c.err
+	}
+	c.tried = [2]string{chain, key}
+	pair, err := tls.X509KeyPair([]byte(chain), []byte(key))
+	if c.err = nil; err != nil {
+		c.err = fmt.Errorf("%s and %s: %s", c.certFile.Path, c.keyFile.Path, strings.TrimPrefix(err.Error(), "tls: "))
+		return c.err
+	}
+	if leaf, err := x509.ParseCertificate(pair.Certificate[0]); err == nil && now.After(leaf.NotAfter) {
+		c.log.Warn("the TLS certificate has expired", "file", c.certFile.Path, "expired", leaf.NotAfter)
+	} else if err == nil && c.current != nil {
+		c.log.Info("reloaded the TLS certificate", "file", c.certFile.Path, "expires", leaf.NotAfter)
+	}
+	c.current = &pair
+	return nil
+}
+
+// cleanPEM returns the PEM blocks of a file in canonical form. It rejects a file with an incomplete block, because
+// crypto/tls would silently serve a chain without its last certificate.
+func cleanPEM(file []byte) (string, error) {
+	var lines strings.Builder
+	for line := range strings.FieldsFuncSeq(input.Setting(string(file)), func(r rune) bool { return r == '\n' || r == '\r' }) {
+		lines.WriteString(input.Text(line) + "\n")
+	}
+	var out strings.Builder
+	blocks := 0
+	for block, rest := pem.Decode([]byte(lines.String())); block != nil; block, rest = pem.Decode(rest) {
+		if strings.Contains(block.Type, "ENCRYPTED") || block.Headers["DEK-Info"] != "" {
+			return "", errors.New(`the private key is encrypted; remove its passphrase with "openssl pkey"`)
+		}
+		blocks++
+		out.Write(pem.EncodeToMemory(block))
+	}
+	switch begun := strings.Count(lines.String(), "-----BEGIN"); {
+	case begun == 0:
+		return "", errors.New(`it is not a PEM file: no line starts with "-----BEGIN"`)
+	case blocks < begun:
+		return "", errors.New("a PEM block is incomplete or damaged")
+	}
+	return out.String(), nil
+}

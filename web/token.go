@@ -1,0 +1,213 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/tickets/jwt"
+)
+
+// ScopedTokens requires every client to present a token that v accepts, and limits the client to the scopes of its
+// token; see [IssueToken]. Clients present such a token in the same way as a [Token], and the two options can be
+// combined.
+//
+// A token must have an expiry, unless v allows otherwise, and an id (jti). Requests and event streams end within a
+// second after their token has expired or was revoked. To revoke tokens, use [RuntimeCollections], [jwt.Revoked] or
+// [jwt.RevokedFile].
+func ScopedTokens(v *jwt.BearerValidator) Option {
+	return func(o *options) error {
+		if v == nil {
+			return errors.New("web: ScopedTokens: the validator is nil")
+		}
+		o.validator = v
+		return nil
+	}
+}
+
+// IssueToken returns a token for [ScopedTokens] that is valid for the duration life.
+//
+// A scope has the form ACCESS:[KIND/]NAME, such as "write:queue/jobs" or "read:prices*". ACCESS is read, write or admin,
+// and each level includes the preceding levels. NAME may end with an asterisk, which matches any suffix. KIND is a kind
+// of collection, "function" or "stream". docs/access.md lists the access that each request needs.
+func IssueToken(signer *jwt.Signer, life time.Duration, scopes []string, opts ...jwt.Option) (string, error) {
+	set, err := scope.ParseSet(scopes)
+	if err != nil {
+		return "", fmt.Errorf("web: %w", err)
+	}
+	if len(set) == 0 {
+		return "", errors.New("web: a token needs at least one scope")
+	}
+	canonical := make([]string, len(set))
+	for i, s := range set {
+		canonical[i] = s.String()
+	}
+	return signer.IssueBearer(life, append([]jwt.Option{jwt.Claim(scope.Claim, canonical)}, opts...)...)
+}
+
+// scopedToken is a token whose signature and claims have been validated.
+type scopedToken struct {
+	text     string
+	id       string
+	scopes   scope.Set
+	expires  time.Time // zero if the token never expires
+	limiter  *rate.Limiter
+	revision atomic.Uint64 // revision of the validator at the last validation
+}
+
+const (
+	// tokenCheckInterval is the time between two checks of the tokens of the requests in flight.
+	tokenCheckInterval = 200 * time.Millisecond
+	// cachedTokens is the size of a generation of tokenCache.tokens.
+	cachedTokens = 10_000
+)
+
+// tokenCache validates scoped tokens, and cancels the requests whose token is no longer valid. It verifies the
+// signature of a token only once per revision of the validator. It is safe for concurrent use.
+type tokenCache struct {
+	server   *server
+	revision atomic.Uint64 // recent revision of the validator
+
+	mu       sync.Mutex // guards the following fields
+	tokens   generations[string, *scopedToken]
+	requests map[*scopedToken]map[*context.CancelCauseFunc]struct{} // the requests in flight, by token
+}
+
+// get returns the valid token with the given text.
+func (tc *tokenCache) get(ctx context.Context, text string) (*scopedToken, error) {
+	tc.mu.Lock()
+	t, ok := tc.tokens.get(text, cachedTokens)
+	tc.mu.Unlock()
+	if !ok {
+		fresh, err := tc.validate(ctx, text)
+		if err != nil {
+			return nil, err
+		}
+		tc.mu.Lock()
+		if t, ok = tc.tokens.get(text, cachedTokens); !ok { // Concurrent requests must share one rate limiter.
+			t = fresh
+			tc.tokens.put(text, t, cachedTokens)
+		}
+		tc.mu.Unlock()
+	}
+	return t, tc.check(ctx, t)
+}
+
+// validate verifies a token and parses its claims.
+func (tc *tokenCache) validate(ctx context.Context, text string) (*scopedToken, error) {
+	revision := tc.revision.Load()
+	claims, expires, err := tc.server.options.validator.Validate(ctx, text)
+	if err != nil {
+		return nil, invalidToken(err)
+	}
+	t := &scopedToken{text: text, id: claims.ID, expires: expires, limiter: tc.server.limits.newLimiter()}
+	t.revision.Store(revision)
+	var scopes []string
+	if json.Unmarshal(claims.Claims[scope.Claim], &scopes) != nil {
+		return nil, invalidToken(errors.New("the claim " + scope.Claim + " is not a list of scopes"))
+	}
+	if t.scopes, err = scope.ParseSet(scopes); err != nil {
+		return nil, invalidToken(err)
+	}
+	if t.id == "" {
+		return nil, invalidToken(errors.New("jti is missing, so the token cannot be revoked"))
+	}
+	if raw, ok := claims.Claims[scope.RateClaim]; ok {
+		var perSecond int
+		if json.Unmarshal(raw, &perSecond) != nil || perSecond < 0 {
+			return nil, invalidToken(errors.New("the claim " + scope.RateClaim + " is not a number of requests"))
+		}
+		t.limiter = rate.NewLimiter(rateOf(perSecond))
+	}
+	return t, nil
+}
+
+func invalidToken(cause error) error {
+	return errorf(functions.Unauthenticated, "invalid token: %v", cause)
+}
+
+// check returns an error if a token that was validated earlier is no longer valid.
+func (tc *tokenCache) check(ctx context.Context, t *scopedToken) error {
+	if !t.expires.IsZero() && !time.Now().Before(t.expires) {
+		return invalidToken(fmt.Errorf("the token has expired at %s", t.expires.UTC().Format(time.RFC3339)))
+	}
+	if revision := tc.revision.Load(); t.revision.Load() != revision {
+		if _, _, err := tc.server.options.validator.Validate(ctx, t.text); err != nil {
+			return invalidToken(err)
+		}
+		t.revision.Store(revision)
+	}
+	return nil
+}
+
+// tokenKey is the context key of the scoped token of a request.
+type tokenKey struct{}
+
+// bind returns a context that carries t and is canceled when t becomes invalid. The caller must call release.
+func (tc *tokenCache) bind(ctx context.Context, t *scopedToken) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, tokenKey{}, t))
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	if tc.requests == nil {
+		tc.requests = make(map[*scopedToken]map[*context.CancelCauseFunc]struct{})
+	}
+	if tc.requests[t] == nil {
+		tc.requests[t] = make(map[*context.CancelCauseFunc]struct{})
+	}
+	tc.requests[t][&cancel] = struct{}{}
+	return ctx, func() {
+		tc.mu.Lock()
+		delete(tc.requests[t], &cancel)
+		tc.mu.Unlock()
+		cancel(nil)
+	}
+}
+
+// errTokenEnded is the cause with which a request is canceled when its token becomes invalid. It is not a *problem,
+// whose effect would override the outcome of an interrupted write.
+var errTokenEnded = errors.New("the token has expired or was revoked during the request")
+
+// run follows the revision of the validator and checks the tokens of the requests in flight, until ctx is done.
+func (tc *tokenCache) run(ctx context.Context) {
+	tick := time.NewTicker(tokenCheckInterval)
+	defer tick.Stop()
+	for {
+		tc.revision.Store(tc.server.options.validator.Revision())
+		for _, t := range tc.inUse() {
+			if err := tc.check(ctx, t); err != nil && toProblem(err).Code == codeName(functions.Unauthenticated) {
+				tc.mu.Lock()
+				for cancel := range tc.requests[t] {
+					(*cancel)(errTokenEnded)
+				}
+				tc.mu.Unlock()
+			}
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// inUse returns the tokens that have requests in flight, and removes the other tokens from tc.requests.
+func (tc *tokenCache) inUse() (tokens []*scopedToken) {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	for t, requests := range tc.requests {
+		if len(requests) == 0 {
+			delete(tc.requests, t)
+		} else {
+			tokens = append(tokens, t)
+		}
+	}
+	return tokens
+}
