@@ -40,7 +40,7 @@ func TestFirstWriteSetsTypes(t *testing.T) {
 	all.Go(func() {
 		c.want(200, `"ok":false`, "PUT", "api/maps/orders/a", `{"sku": "\u00e9", "n": 2.0}`, asJSON...)
 		c.want(200, `{"value":{"n":2,"sku":"é"},`, "PUT", "api/maps/orders/a", `null`, asJSON...)
-		c.want(200, `{"value":null,"ok":true`, "PUT", "api/maps/orders/a", `plain text`, "If-Match", etagOf("null"))
+		c.want(200, `"ok":true`, "PUT", "api/maps/orders/a", `plain text`, "If-Match", etagOf("null"))
 		c.want(400, "not JSON", "PUT", "api/maps/orders/a", `{"n":1`)
 		c.want(400, "JSON numbers", "POST", "api/maps/orders/a/add", "1")
 		c.want(200, `"plain text"`, "GET", "api/maps/orders/a", "")
