@@ -12,7 +12,9 @@ import (
 	"time"
 )
 
-//go:embed page clients
+//go:generate go run ./internal/bundle clients
+
+//go:embed page clients/mosaik.py clients/mosaik.mjs
 var embedded embed.FS
 
 // file is an embedded static file.

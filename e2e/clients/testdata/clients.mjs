@@ -102,10 +102,10 @@ assert((await net.lock("nightly", (held) => held.token, { wait: 5000 })) > token
 
 // A lost lock throws after its function returns, unless the function itself has thrown.
 const spy = connect(),
-  ask = spy._ask.bind(spy);
+  ask = spy._transport.ask.bind(spy._transport);
 let response;
-spy._ask = async (...request) => (response = await ask(...request));
-const release = () => ask("POST", `locks/nightly/leases/${response.id}/release`);
+spy._transport.ask = async (...request) => (response = await ask(...request));
+const release = () => ask({ method: "POST", path: `locks/nightly/leases/${response.id}/release` });
 await fails("aborted", "unknown", "", () => spy.lock("nightly", release));
 await assert.rejects(
   spy.lock("nightly", () => release().then(() => Promise.reject(new RangeError()))),

@@ -95,10 +95,11 @@ with net.lock("nightly", wait=5, lease=20) as held:
 with net.lock("nightly", wait=5) as later:
     equal(later.token > held.token, True)
 
+
 # A lock that was lost raises at the end of its block, unless the block itself has raised.
 def lose(error: object = None) -> None:
     with net.lock("nightly", wait=5) as lock:
-        net._ask("POST", lock._path + "/release")
+        mosaik.run_blocking(lock._core._claim.ask("release"))
         if error:
             raise mosaik.Error("own", "from the block")
 

@@ -13,7 +13,7 @@ def wait_for(child: int) -> None:
 def local_ports() -> list[int]:
     """Return the local ports of the connections that a request leaves in the pool."""
     texts.get("a")
-    return [connection.sock.getsockname()[1] for connection in net._pool._idle]
+    return [connection.getsockname()[1] for _, connection in net._core._transport.cluster.servers[0]._idle]
 
 
 net = mosaik.connect(timeout=10)

@@ -1,0 +1,366 @@
+// The attempts of one request: retries, hedging and failover.
+//
+// A frozen or partitioned server cannot be told from a slow one. So when an attempt stays silent, the request is also
+// sent to the next server, and the first response wins. This is called hedging. It needs no health checks, and it
+// therefore also works behind a load balancer, where the client cannot choose the server.
+
+import { decoded, durationText, encoded, queryText } from "./encoding.mjs";
+import { isTemporary, MosaikError } from "./errors.mjs";
+import { isUntrusted, neverSent, randomKey } from "./platform.mjs";
+import { Backoff, onAbort, watchdog } from "./timing.mjs";
+/** @import { Cluster, Server } from "./cluster.mjs" */
+/** @import { HTTPClient, HTTPResponse } from "./platform.mjs" */
+
+const heartbeatInterval = 400;
+export const maxSilence = 2000; // without a heartbeat, after which a connection that cannot be hedged is given up
+const fastHedges = 8; // attempts that start at the hedge delay; later ones start at doubling intervals
+const maxHedgeInterval = 2000;
+const maxInFlight = 10; // attempts of one request
+const maxRejections = 20; // by other servers, after which a write concludes that the server it is pinned to is gone
+const settleTime = 2500; // how long a failed write waits for its other attempts, which may still succeed
+const pinnedWindow = 50_000; // how long to retry after a lost response; a busy server keeps a key for only 60 s
+const replicatedWindow = 300_000; // the same for a collection, which keeps a key for 10 minutes
+
+/**
+ * @typedef {"repeatable" | "replicated" | "pinned" | "once"} Delivery How a request is kept from taking effect twice.
+ *   "repeatable": a repetition is harmless. "replicated": the collection remembers the idempotency key, so any server
+ *   can handle an attempt. "pinned": one server process remembers the key; each attempt names it, and all others reject
+ *   it. "once": there is only one attempt.
+ *
+ * @typedef {object} APIRequest
+ * @property {string} method
+ * @property {string} path relative to the API's root
+ * @property {Record<string, any>} [query] numbers are durations
+ * @property {any} [body]
+ * @property {Record<string, string>} [headers]
+ * @property {Delivery} [delivery] "replicated" by default; ignored for GET
+ * @property {number} [timeout] for all attempts
+ * @property {Record<string, any>} [optional] parameters that earlier releases reject
+ * @property {number} [wait] how long the server may take to respond
+ * @property {boolean} [heartbeat] ask for heartbeats while the server waits; a pinned request always does
+ * @property {boolean} [stream] return as soon as a successful response has its headers
+ * @property {string} [key] the replicated idempotency key; random by default
+ * @property {AbortSignal} [signal] abandons the request, which then throws the signal's reason
+ * @property {number} [linger] how long after its start the request ignores the signal
+ *
+ * @typedef {object} Attempt
+ * @property {Server} server
+ * @property {AbortController} controller closes the connection
+ * @property {number} started
+ * @property {string} pin the Mosaik-Server header
+ * @property {string[]} optional the optional parameters that it has
+ *
+ * @typedef {{value: any, http: HTTPResponse, attempt: Attempt}} APIResponse
+ */
+
+/** The server cannot replicate the idempotency key, and no attempt was applied. */
+export class MustPinError extends Error {}
+
+/** Sends attempts of a request until one gets a final response or the deadline passes. */
+export class Attempts {
+  #cluster;
+  #request;
+  #deadline;
+  #retryUntil; // no attempt starts later
+  #write;
+  #delivery;
+  #pinned;
+  #body;
+  #key = "";
+  #optional;
+  #heartbeat;
+  #index; // of the server for the next attempt
+  #pin;
+  #backoff;
+  #started = performance.now();
+  #activeAt = this.#started;
+  #nextAt = this.#started;
+  #hedges = 0;
+  #rejections = 0;
+  #uncertain = false; // an attempt without a response may have been applied
+  #final = false; // no further attempt can change the error
+  #mustPin = false;
+  #wake = () => {};
+  /** @type {Attempt[]} */
+  #inFlight = [];
+  /** @type {Set<Server>} servers whose certificates are invalid */
+  #untrusted = new Set();
+  /** @type {MosaikError | undefined} of the latest attempt */
+  #error;
+  /** @type {APIResponse | MosaikError | undefined} the outcome of all attempts */
+  #outcome;
+
+  /** @param {Cluster} cluster @param {APIRequest} request @param {number} deadline */
+  constructor(cluster, request, deadline) {
+    this.#cluster = cluster;
+    this.#request = request;
+    this.#deadline = this.#retryUntil = deadline;
+    this.#write = request.method !== "GET";
+    this.#delivery = this.#write ? (request.delivery ?? "replicated") : "repeatable";
+    this.#pinned = this.#delivery === "pinned";
+    this.#body = request.body === undefined ? undefined : encoded(request.body);
+    /** @type {Record<string, any>} */
+    const optional = cluster.legacy ? {} : { ...request.optional };
+    this.#optional = optional;
+    this.#heartbeat = (request.heartbeat || this.#pinned) && !cluster.legacy;
+    this.#index = cluster.current;
+    this.#pin = cluster.servers[this.#index].id;
+    this.#backoff = new Backoff(cluster.servers.length);
+  }
+
+  /** @returns {Promise<APIResponse>} */
+  async run() {
+    const { signal, linger = 0, key } = this.#request;
+    const client = await this.#cluster.client();
+    if (this.#pinned) this.#key = await randomKey();
+    else if (this.#delivery === "replicated") this.#key = key ?? (await randomKey());
+    const forget = onAbort(signal, () => this.#wake());
+    try {
+      for (;;) {
+        if (this.#outcome instanceof MosaikError) throw this.#outcome;
+        if (this.#outcome) return this.#outcome;
+        const now = performance.now();
+        const stopAt = signal?.aborted ? this.#started + linger : Infinity;
+        if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw signal?.reason;
+        const nextAt = this.#final || this.#nextAt > this.#retryUntil ? Infinity : this.#nextAt;
+        if (now >= nextAt) {
+          this.#start(client);
+          continue;
+        }
+        const until = Math.min(this.#deadline, this.#silenceLimit());
+        if (now >= until || (nextAt === Infinity && this.#inFlight.length === 0)) throw this.#failure();
+        await new Promise((resolve) => {
+          const cancel = watchdog(Math.min(until, nextAt, stopAt) - now, () => this.#wake());
+          this.#wake = () => resolve(cancel());
+        });
+      }
+    } finally {
+      forget();
+      for (const attempt of this.#inFlight.splice(0)) attempt.controller.abort();
+    }
+  }
+
+  /** @param {HTTPClient} client */
+  #start(client) {
+    const { servers } = this.#cluster;
+    const server = servers[this.#index];
+    if (!this.#pinned) this.#index = (this.#index + 1) % servers.length;
+    if (this.#inFlight.length >= maxInFlight) this.#abandon(this.#inFlight[1]); // The first has had the most time.
+    const started = performance.now();
+    if (this.#inFlight.length > 0) this.#hedges++;
+    else this.#activeAt = started;
+    this.#nextAt = started + this.#patience(server);
+    const headers = this.#headers();
+    const pin = headers["Mosaik-Server"] ?? "";
+    const attempt = { server, controller: new AbortController(), started, pin, optional: Object.keys(this.#optional) };
+    this.#inFlight.push(attempt);
+    this.#exchange(client, attempt, headers).finally(() => this.#wake());
+  }
+
+  #headers() {
+    const headers = { ...this.#request.headers };
+    if (this.#cluster.token) headers.Authorization = "Bearer " + this.#cluster.token;
+    if (this.#heartbeat) headers["Mosaik-Heartbeat"] = durationText(heartbeatInterval);
+    if (this.#body !== undefined) {
+      headers["Content-Type"] = "application/json";
+      if (!this.#cluster.legacy) headers["Mosaik-Values"] = "json";
+    }
+    if (this.#key) headers["Idempotency-Key"] = this.#key;
+    // If the server is not known yet, its rejection identifies it. An earlier release rejects "any" as another server.
+    if (this.#pinned) headers["Mosaik-Server"] = this.#pin || "unknown";
+    else if (this.#key) Object.assign(headers, { "Mosaik-Server": "any", "Mosaik-Idempotency": "replicated" });
+    return headers;
+  }
+
+  /** Return how long the attempts in flight may be silent before another one starts. @param {Server} server */
+  #patience(server) {
+    if (this.#delivery === "once" || (this.#pinned && !server.balanced)) return Infinity;
+    const doublings = this.#pinned ? this.#hedges : Math.max(this.#hedges - fastHedges, 0);
+    const delay = Math.min(this.#cluster.hedgeDelay() * 2 ** doublings, maxHedgeInterval);
+    return delay + (this.#heartbeat ? heartbeatInterval : (this.#request.wait ?? 0)) + this.#uploadTime();
+  }
+
+  #uploadTime() {
+    return (this.#body?.length ?? 0) / 1000;
+  }
+
+  /** Return when a pinned request gives up its silent server, so that the program can continue at another. */
+  #silenceLimit() {
+    const watched = this.#pinned && this.#heartbeat && this.#cluster.hasAlternatives();
+    if (!watched || this.#inFlight.length === 0) return Infinity;
+    return this.#activeAt + heartbeatInterval + maxSilence + this.#uploadTime();
+  }
+
+  /**
+   * Send one attempt and record its result. It does nothing further once the attempt has been abandoned.
+   * @param {HTTPClient} client @param {Attempt} attempt @param {Record<string, string>} headers
+   */
+  async #exchange(client, attempt, headers) {
+    const { method, path, query, stream, wait } = this.#request;
+    const { server, controller } = attempt;
+    let http, result;
+    try {
+      const url = server.url + path + queryText({ ...query, ...this.#optional });
+      http = await client(url, { method, headers, body: this.#body, signal: controller.signal });
+      result = stream && http.status === 200 ? { status: 200 } : parseResponse(http, await this.#read(attempt, http));
+    } catch (e) {
+      if (!this.#inFlight.includes(attempt)) return;
+      this.#abandon(attempt, !neverSent(e));
+      if (isUntrusted(e) && this.#untrusted.add(server).size === this.#cluster.servers.length) this.#final = true;
+      return this.#retry(noResponse(server, e));
+    }
+    if (this.#outcome || !this.#inFlight.includes(attempt)) return;
+    this.#inFlight.splice(this.#inFlight.indexOf(attempt), 1);
+    const responder = http.header("mosaik-server");
+    server.id = responder || server.id;
+    if (result.status >= 300) {
+      return this.#failed(attempt, responder, new MosaikError(result.status, result.body), result.replicated);
+    }
+    this.#prefer(server);
+    if (!wait) this.#cluster.recordLatency(performance.now() - attempt.started);
+    this.#outcome = { value: result.body, http, attempt };
+  }
+
+  /**
+   * Read a body. While an attempt receives a successful response or heartbeats, the others are abandoned.
+   * @param {Attempt} attempt @param {HTTPResponse} http
+   */
+  async #read(attempt, http) {
+    const decoder = new TextDecoder();
+    for (let text = ""; ;) {
+      const part = await http.read();
+      if (!part) return text + decoder.decode();
+      text += decoder.decode(part, { stream: true });
+      if (http.status !== 200 || !this.#inFlight.includes(attempt)) continue;
+      for (const other of this.#inFlight.filter((a) => a !== attempt)) this.#abandon(other);
+      this.#hedges = 0;
+      this.#activeAt = performance.now();
+      this.#nextAt = this.#activeAt + this.#patience(attempt.server);
+    }
+  }
+
+  /**
+   * Decide what follows an error response.
+   * @param {Attempt} attempt @param {string} responder @param {MosaikError} error
+   * @param {boolean} [recorded] the error is the recorded outcome of the idempotency key
+   */
+  #failed({ server, pin, optional }, responder, error, recorded) {
+    if (pin && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
+      return this.#misdirected(server, responder, error);
+    }
+    if (error.status === 400 && optional.includes(error.field)) {
+      delete this.#optional[error.field];
+      this.#index = this.#cluster.servers.indexOf(server);
+      this.#nextAt = performance.now();
+      return;
+    }
+    if (error.effect === "unknown") this.#responseLost();
+    // The server that a request is pinned to would only replay its error, but a proxy's error says nothing about it.
+    const repeatable = !this.#pinned || !error._body.code || (error.effect === "none" && error.status !== 504);
+    if (isTemporary(error) && error.effect !== "applied" && repeatable) return this.#retry(error);
+    this.#prefer(server);
+    if (recorded || error.effect === "applied" || !this.#write) {
+      this.#outcome = error;
+      return;
+    }
+    this.#mustPin = error._body.pin === true;
+    this.#finish(error);
+  }
+
+  /**
+   * Handle a write that another server has rejected without applying it.
+   * @param {Server} server @param {string} responder @param {MosaikError} error
+   */
+  #misdirected(server, responder, error) {
+    this.#rejections++;
+    if (!this.#pinned) {
+      Object.assign(this.#cluster, { legacy: true, probeAt: performance.now() + 60_000 }); // an earlier release
+      this.#mustPin = !this.#uncertain;
+      this.#prefer(server);
+    } else if (this.#rejections > 1 && !this.#uncertain) {
+      server.balanced = true; // A restart explains only one rejection.
+    }
+    if (this.#mustPin || this.#rejections >= maxRejections) return this.#finish(error);
+    // Behind a load balancer, switching on every rejection could chase the rotation forever.
+    if (this.#canRepin() && (!server.balanced || !this.#pin || this.#rejections % 5 === 0)) this.#pin = responder;
+    this.#error = error;
+    this.#nextAt = performance.now();
+  }
+
+  #canRepin() {
+    return this.#pinned && !this.#uncertain && this.#inFlight.length === 0;
+  }
+
+  /** Schedule another attempt after a temporary failure. @param {MosaikError} error */
+  #retry(error) {
+    if (this.#final && this.#error) return;
+    this.#error = error;
+    this.#final ||= this.#delivery === "once";
+    if (this.#canRepin()) {
+      this.#index = (this.#index + 1) % this.#cluster.servers.length;
+      this.#pin = this.#cluster.servers[this.#index].id;
+    }
+    this.#nextAt = Math.min(this.#nextAt, performance.now() + this.#backoff.delay(error.message));
+  }
+
+  /** Start no further attempts, and give those in flight some time to succeed. @param {MosaikError} error */
+  #finish(error) {
+    this.#error = error;
+    this.#final = true;
+    this.#deadline = Math.min(this.#deadline, performance.now() + settleTime);
+  }
+
+  /** @param {Attempt} attempt @param {boolean} [sent] */
+  #abandon(attempt, sent = true) {
+    this.#inFlight.splice(this.#inFlight.indexOf(attempt), 1);
+    attempt.controller.abort();
+    if (sent && attempt.pin !== "unknown") this.#responseLost();
+  }
+
+  #responseLost() {
+    if (!this.#write || this.#uncertain) return;
+    this.#uncertain = true;
+    this.#retryUntil = Math.min(this.#retryUntil, performance.now() + (this.#pinned ? pinnedWindow : replicatedWindow));
+  }
+
+  /** @param {Server} server */
+  #prefer(server) {
+    this.#cluster.current = this.#cluster.servers.indexOf(server);
+    this.#cluster.respondedAt = performance.now();
+  }
+
+  /** Abandon all attempts, and return the exception for the request. */
+  #failure() {
+    let error = this.#error;
+    if (!error || (this.#inFlight.length > 0 && !this.#final && !error.status)) {
+      error = noResponse(this.#inFlight[0]?.server ?? this.#cluster.servers[this.#index], new Error("timed out"));
+      this.#cluster.respondedAt = -Infinity;
+    }
+    for (const attempt of [...this.#inFlight]) this.#abandon(attempt);
+    if (this.#mustPin && !this.#uncertain) return new MustPinError();
+    error.effect = this.#uncertain ? "unknown" : "none"; // A response describes only its own attempt.
+    return error;
+  }
+}
+
+/** Return the error for a request that got no response. @param {Server} server @param {any} cause */
+export function noResponse(server, cause) {
+  const advice = isUntrusted(cause) ? "; pass the CA's certificate as caFile" : "";
+  const message = `no response from ${server.url}: ${cause?.cause?.message || cause?.message}${advice}`;
+  return new MosaikError(0, { code: "unavailable", message }, cause);
+}
+
+/**
+ * Return the status and the decoded body of a complete response.
+ * @param {HTTPResponse} http @param {string} text @returns {{status: number, body?: any, replicated?: boolean}}
+ */
+function parseResponse(http, text) {
+  try {
+    // The status of a deferred response follows the heartbeats.
+    if (http.header("mosaik-deferred")) return decoded(text || " ");
+    return { status: http.status, body: decoded(text), replicated: http.header("mosaik-idempotency") !== "" };
+  } catch {
+    if (http.status < 300) throw new Error(`the response is incomplete or is not JSON: ${text.slice(0, 80)}`);
+    return { status: http.status, body: { message: text.slice(0, 500) } }; // an error page from a proxy
+  }
+}

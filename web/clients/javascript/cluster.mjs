@@ -1,0 +1,83 @@
+// The servers of a client, and what the client has learned about them.
+
+import { invalid } from "./errors.mjs";
+import { environment, fetchClient, privateCAClient } from "./platform.mjs";
+/** @import { HTTPClient } from "./platform.mjs" */
+
+const minHedgeDelay = 300;
+const maxHedgeDelay = 1000;
+
+/**
+ * @typedef {object} ConnectOptions
+ * @property {string} [token] defaults to the token in the URL and then to $MOSAIK_WEB_TOKEN
+ * @property {number} [timeout] limits each request, including its retries; the default is 30 s
+ * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
+ *   ones; defaults to $MOSAIK_WEB_CA_FILE
+ *
+ * @typedef {object} Server One URL of the API.
+ * @property {string} url the API's root, without the token
+ * @property {string} id the Mosaik-Server header of the latest response
+ * @property {boolean} balanced several server processes respond at this URL
+ */
+
+/** The configuration and the shared state of all requests. */
+export class Cluster {
+  #latency = 0; // moving average
+  #caFile;
+  /** @type {Promise<HTTPClient> | undefined} */
+  #client;
+
+  /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
+  constructor(address, { token = "", timeout = 30_000, caFile = environment("MOSAIK_WEB_CA_FILE") }) {
+    const origin = /^https?:/.test(import.meta.url) ? new URL(".", import.meta.url).href : "";
+    const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL"), "http://127.0.0.1:7070"].map(splitURLs);
+    const urls = choices.find((choice) => choice.length > 0) ?? [];
+    const tokens = [token, ...urls.map((url) => url.searchParams.get("token")), environment("MOSAIK_WEB_TOKEN")];
+    this.token = (tokens.find(Boolean) ?? "").trim();
+    this.timeout = timeout;
+    this.#caFile = urls.some((url) => url.protocol === "https:") ? caFile : "";
+    /** @type {Server[]} */
+    this.servers = urls.map((u) => ({ url: u.origin + u.pathname.replace(/\/*$/, "/api/"), id: "", balanced: false }));
+    this.current = 0; // index of the server that responded last; requests start there
+    this.respondedAt = -Infinity; // time of that response
+    this.legacy = false; // a server runs a release without replicated idempotency keys
+    this.probeAt = 0; // when to ask a server for its features again
+    this.keepsPaths = false; // a probe has shown that no proxy decodes paths
+  }
+
+  /** Report whether a request could reach another server. */
+  hasAlternatives() {
+    return this.servers.length > 1 || this.servers[0].balanced;
+  }
+
+  /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
+  hedgeDelay() {
+    return Math.min(Math.max(4 * this.#latency, minHedgeDelay), maxHedgeDelay);
+  }
+
+  /** @param {number} time */
+  recordLatency(time) {
+    this.#latency += (Math.min(time, maxHedgeDelay) - this.#latency) / 8;
+  }
+
+  /** @returns {Promise<HTTPClient>} */
+  async client() {
+    if (!this.#caFile) return fetchClient;
+    return (this.#client ??= privateCAClient(this.#caFile).catch((e) => {
+      this.#client = undefined;
+      throw invalid("caFile", `cannot load the CA certificates in ${this.#caFile}: ${e.message}`);
+    }));
+  }
+}
+
+/**
+ * Split at commas and white space. After a query, which may contain both, only a scheme starts a new URL.
+ * @param {string | string[]} address
+ */
+function splitURLs(address) {
+  return [address]
+    .flat()
+    .flatMap((text) => text.trim().split(text.includes("?") ? /[,\s]+(?=https?:\/\/|$)/ : /[,\s]+/))
+    .filter(Boolean)
+    .map((text) => new URL(/^https?:\/\//i.test(text) ? text : "http://" + text));
+}

@@ -1,0 +1,302 @@
+// Maps, sets, lists, cells and streams.
+
+import { durationText, keyText, positionPath, quoted } from "./encoding.mjs";
+import { invalid, isConflict, isMissing, MosaikError } from "./errors.mjs";
+import { subscribe } from "./events.mjs";
+/** @import { APIRequest } from "./attempts.mjs" */
+/** @import { FollowOptions } from "./events.mjs" */
+/** @import { Transport } from "./transport.mjs" */
+
+/**
+ * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
+ * @property {any} value
+ * @property {boolean} ok
+ * @property {number} version
+ *
+ * @typedef {object} ReadOptions
+ * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
+ *   the read may return stale data. Each page of a listing is a separate read.
+ *
+ * @typedef {Record<string, any> | Iterable<[any, any]>} Entries An object, a Map, or an array of [key, value].
+ */
+
+/** The base class of all collections. */
+export class Collection {
+  /** @param {Transport} transport @param {string} kind @param {string} name */
+  constructor(transport, kind, name) {
+    this.name = name;
+    /** @protected */
+    this._transport = transport;
+    /** @protected */
+    this._path = kind + "/" + quoted(name);
+  }
+
+  /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */
+  async _read({ strong = true, ...query } = {}, path = "") {
+    try {
+      return await this._transport.ask({
+        method: "GET",
+        path: this._path + path,
+        query: { ...query, strong: `${strong}` },
+      });
+    } catch (e) {
+      if (isMissing(e)) return undefined;
+      throw e;
+    }
+  }
+
+  /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] @returns {Promise<Outcome>} */
+  _write(method, path, request) {
+    return this._transport.ask({ ...request, method, path: this._path + path });
+  }
+
+  /** @protected @param {string} part @param {ReadOptions & Record<string, any>} query @returns {AsyncGenerator<any, void, void>} */
+  async *_pages(part, { strong = true, ...query }) {
+    do {
+      const page = await this._transport.ask({
+        method: "GET",
+        path: this._path,
+        query: { ...query, strong: `${strong}` },
+      });
+      yield* page[part];
+      query.after = page.next;
+    } while (query.after !== undefined);
+  }
+
+  /** Remove all elements. The result's value is the number removed. */
+  clear() {
+    return this._write("POST", "/clear");
+  }
+
+  /** Yield the current contents and then each change. See Network.follow. @param {FollowOptions} [options] */
+  follow(options) {
+    return subscribe(this._transport, [this._path], options);
+  }
+}
+
+/** A replicated map. A key is a string, or the JSON form of the map's Go key type. */
+export class MosaikMap extends Collection {
+  /** Return the value of a key, or undefined. @param {any} key @param {ReadOptions} [options] */
+  get(key, { strong } = {}) {
+    return this._read({ key: keyText(key), strong });
+  }
+
+  /** Set the value of a key, with an optional TTL. @param {any} key @param {any} value @param {{ttl?: number}} [options] */
+  put(key, value, { ttl = 0 } = {}) {
+    return this._write("PUT", "", { query: { key: keyText(key), ttl }, body: value });
+  }
+
+  /**
+   * Add to a number, and return the sum.
+   * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
+   */
+  async add(key, amount = 1, { ttl = 0 } = {}) {
+    return (await this._write("POST", "/add", { query: { key: keyText(key), ttl }, body: amount })).value;
+  }
+
+  /**
+   * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
+   * no value. It is called again if another write interferes.
+   * @param {any} key @param {(value: any) => any} change
+   */
+  async update(key, change) {
+    const query = { key: keyText(key) };
+    for (;;) {
+      let old;
+      /** @type {Record<string, string>} */
+      let headers = { "If-None-Match": "*" };
+      try {
+        const current = await this._transport.send({
+          method: "GET",
+          path: this._path,
+          query: { ...query, strong: true },
+        });
+        old = current.value;
+        headers = { "If-Match": current.http.header("etag").replace(/^W\//, "") }; // A compressing proxy makes it weak.
+      } catch (e) {
+        if (!isMissing(e)) throw e;
+      }
+      if (headers["If-Match"] === "") {
+        const message = "the response has no ETag: the proxy must pass this header on";
+        throw new MosaikError(0, { code: "failed_precondition", message });
+      }
+      const value = await change(old);
+      try {
+        await this._write("PUT", "", { query, body: value, headers });
+        return value;
+      } catch (e) {
+        if (!isConflict(e)) throw e;
+      }
+    }
+  }
+
+  /**
+   * Write and delete several keys atomically, if the keys in expect have those values and none in absent exists. If a
+   * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
+   * applies to the entries in put.
+   * @param {{expect?: Entries, absent?: any[], put?: Entries, delete?: any[], ttl?: number}} write
+   * @returns {Promise<Outcome>}
+   */
+  async txn({ expect = [], absent = [], put = [], delete: deleted = [], ttl = 0, ...unknown }) {
+    for (const name in unknown)
+      throw invalid(name, `txn has no option ${name}; use expect, absent, put, delete and ttl`);
+    const pairs = (/** @type {any} */ entries) =>
+      (Symbol.iterator in entries ? [...entries] : Object.entries(entries)).map(([key, value = null]) => ({
+        key,
+        value,
+      }));
+    const body = {
+      if: [...pairs(expect), ...absent.map((key) => ({ key, absent: true }))],
+      put: pairs(put).map((entry) => (ttl ? { ...entry, ttl: durationText(ttl) } : entry)),
+      delete: deleted,
+    };
+    try {
+      return await this._write("POST", "/txn", { body });
+    } catch (e) {
+      if (!isConflict(e)) throw e;
+      return { value: e._body.key, ok: false, version: 0 };
+    }
+  }
+
+  /** Remove a key. The result's ok reports whether it existed. @param {any} key */
+  delete(key) {
+    return this._write("DELETE", "", { query: { key: keyText(key) } });
+  }
+
+  /**
+   * Yield [key, value] in key order.
+   * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, any], void, void>}
+   */
+  async *items({ prefix, strong } = {}) {
+    for await (const { key, value } of this._pages("entries", { prefix, strong })) yield [key, value];
+  }
+
+  /** Yield the value of a key and then its changes. See Network.follow. @param {any} key @param {FollowOptions} [options] */
+  followKey(key, options) {
+    return subscribe(this._transport, [this._path + "/" + quoted(keyText(key))], options);
+  }
+}
+
+/** A replicated set. */
+export class MosaikSet extends Collection {
+  /** Report whether the set contains an element. @param {any} element @param {ReadOptions} [options] */
+  async has(element, { strong } = {}) {
+    return (await this._read({ key: keyText(element), strong })) === true;
+  }
+
+  /** Add an element with an optional TTL, and return whether it is new. @param {any} element @param {{ttl?: number}} [options] */
+  async add(element, { ttl = 0 } = {}) {
+    return (await this._write("PUT", "", { query: { key: keyText(element), ttl } })).ok;
+  }
+
+  /** Remove an element and return whether it existed. @param {any} element */
+  async remove(element) {
+    return (await this._write("DELETE", "", { query: { key: keyText(element) } })).ok;
+  }
+
+  /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
+  items({ prefix, strong } = {}) {
+    return this._pages("elements", { prefix, strong });
+  }
+}
+
+/** A replicated list. Positions start at 0. */
+export class List extends Collection {
+  /** Add an element at the end. @param {any} value */
+  append(value) {
+    return this._write("POST", "", { body: value });
+  }
+
+  /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
+  async get(position, { strong } = {}) {
+    return this._read({ strong }, positionPath(position));
+  }
+
+  /** Replace the element at a position. @param {number} position @param {any} value */
+  async put(position, value) {
+    return this._write("PUT", positionPath(position), { body: value });
+  }
+
+  /** Insert an element before a position. @param {number} position @param {any} value */
+  async insert(position, value) {
+    return this._write("POST", positionPath(position), { body: value });
+  }
+
+  /** Remove the element at a position. @param {number} position */
+  async delete(position) {
+    return this._write("DELETE", positionPath(position));
+  }
+
+  /** Remove the first or last element. ok is false if the list was empty. @param {{last?: boolean}} [options] */
+  pop({ last = false } = {}) {
+    return this._write("POST", "/pop", { query: { last } });
+  }
+
+  /** Yield the elements in order. @param {ReadOptions} [options] */
+  items({ strong } = {}) {
+    return this._pages("elements", { strong });
+  }
+}
+
+/** A single replicated value. */
+export class Cell extends Collection {
+  /** Return the value, or undefined. @param {ReadOptions} [options] */
+  get({ strong } = {}) {
+    return this._read({ strong });
+  }
+
+  /** Set the value. @param {any} value */
+  put(value) {
+    return this._write("PUT", "", { body: value });
+  }
+
+  /** Add to a number, and return the sum. @param {number | bigint} [amount] */
+  async add(amount = 1) {
+    return (await this._write("POST", "/add", { body: amount })).value;
+  }
+
+  /** Remove the value. */
+  clear() {
+    return this._write("DELETE", "");
+  }
+}
+
+/** A stream of items. */
+export class Stream {
+  #transport;
+  #path;
+
+  /** @param {Transport} transport @param {string} name */
+  constructor(transport, name) {
+    this.name = name;
+    this.#transport = transport;
+    this.#path = "streams/" + quoted(name);
+  }
+
+  /**
+   * Publish an item. This waits until the stream has a consumer. It does not fail over once the item is sent.
+   * @param {any} item @returns {Promise<void>}
+   */
+  async send(item) {
+    const query = { timeout: 10_000 }; // A consumer may start late.
+    await this.#transport.ask({ method: "POST", path: this.#path, query, body: item, delivery: "pinned" });
+  }
+
+  /** Yield items and gaps as events. See Network.follow. @param {FollowOptions} [options] */
+  follow(options) {
+    return subscribe(this.#transport, [this.#path], options);
+  }
+
+  /**
+   * Yield the items that are published from now on. A warning is logged when items are lost or the stream has no
+   * producer.
+   * @param {FollowOptions} [options]
+   */
+  async *items(options) {
+    for await (const { kind, value, lost, why } of this.follow(options)) {
+      if (kind === "item") yield value;
+      else if (kind === "gap") console.warn(`${lost ?? "some"} items of the stream ${this.name} are missing: ${why}`);
+      else if (kind === "offline") console.warn(`waiting for the stream ${this.name}: ${why}`);
+    }
+  }
+}

@@ -1,0 +1,69 @@
+// The errors of the client.
+
+const maxErrorLength = 2000; // characters of an error message that are sent; a queue keeps 1,024 bytes
+
+/**
+ * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
+ * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
+ * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
+ */
+export class MosaikError extends Error {
+  /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
+  constructor(status, body, cause) {
+    super(body?.message || `the server responded with HTTP status ${status}`, { cause });
+    this.name = "MosaikError";
+    /** @type {string} */
+    this.code = body?.code ?? ([502, 503, 504].includes(status) ? "unavailable" : "unknown");
+    /** @type {"none" | "applied" | "unknown"} */
+    this.effect = body?.effect ?? (status < 500 ? "none" : "unknown");
+    /** @type {string} */
+    this.field = body?.field ?? "";
+    this.status = status;
+    /** @type {Record<string, any>} */
+    this._body = body ?? {};
+    Object.defineProperty(this, "_body", { enumerable: false });
+  }
+}
+
+/** Throw this from a job's handler to make the job a dead letter without further attempts. */
+export class PermanentError extends Error {
+  name = "PermanentError";
+}
+
+/** Throw this from a job's handler to postpone the job. The attempt does not count. */
+export class Snooze extends Error {
+  /** @param {number} delay */
+  constructor(delay) {
+    super(`job snoozed for ${delay} ms`);
+    this.name = "Snooze";
+    this.delay = delay;
+  }
+}
+
+/** Return the error for a request that is not sent. @param {string} field @param {string} message */
+export const invalid = (field, message) => new MosaikError(0, { code: "invalid_argument", message, field });
+
+/**
+ * Report whether a later request can succeed without any change to the request or the configuration.
+ * @param {unknown} e
+ */
+export const isTemporary = (e) =>
+  e instanceof MosaikError && ([429, 499, 502, 503, 504].includes(e.status) || e.code === "unavailable");
+
+/** Report whether the collection exists but the element does not. @param {unknown} e */
+export const isMissing = (e) => e instanceof MosaikError && e.status === 404 && e.field !== "";
+
+/** Report whether a write was not applied because of its condition. @param {unknown} e @returns {e is MosaikError} */
+export const isConflict = (e) => e instanceof MosaikError && e.status === 412 && e.effect === "none";
+
+/** @param {unknown} e @param {...string} codes */
+export const hasCode = (e, ...codes) => e instanceof MosaikError && codes.includes(e.code);
+
+/** Describe a thrown value in a form that the server accepts. @param {unknown} error */
+export function errorMessage(error) {
+  try {
+    return new TextDecoder().decode(new TextEncoder().encode(String(error).slice(0, maxErrorLength))); // no lone surrogates
+  } catch {
+    return ""; // The value has no string form. The server records a default message.
+  }
+}

@@ -1,0 +1,165 @@
+// Event streams: subscriptions that resume at any server, and the responses of streaming functions.
+
+import { maxSilence, noResponse } from "./attempts.mjs";
+import { decoded, quoted } from "./encoding.mjs";
+import { isTemporary, MosaikError } from "./errors.mjs";
+import { Backoff, onAbort, sleep, watchdog } from "./timing.mjs";
+/** @import { APIResponse } from "./attempts.mjs" */
+/** @import { Transport } from "./transport.mjs" */
+
+const legacySilence = 75_000; // earlier releases send a heartbeat every 25 s
+const acceptEvents = { Accept: "text/event-stream" };
+
+/**
+ * @typedef {object} Event An event of a subscription.
+ * @property {string} of the subscribed path, such as maps/visits
+ * @property {string} kind "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
+ *   "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
+ *   reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
+ * @property {any} [key]
+ * @property {any} [new]
+ * @property {any} [old]
+ * @property {number} [at] position in a list
+ * @property {any} [value] an item of a stream, or the status
+ * @property {string} [from] the node that sent the item
+ * @property {number} [lost] number of items in a gap; undefined if unknown
+ * @property {string} [why]
+ *
+ * @typedef {object} FollowOptions
+ * @property {boolean} [changes] skips the current contents
+ * @property {AbortSignal} [signal] stops the subscription
+ */
+
+/**
+ * Yield the fields of each server-sent event, and close the connection at the end.
+ * @param {APIResponse} response @param {number} silence after which the connection counts as lost
+ * @param {AbortSignal} [signal] @returns {AsyncGenerator<Record<string, string>, void, void>}
+ */
+async function* readEvents({ http, attempt: { controller } }, silence, signal) {
+  const forget = onAbort(signal, () => controller.abort());
+  const decoder = new TextDecoder();
+  /** @type {Record<string, string>} */
+  let fields = {};
+  try {
+    for (let rest = ""; ;) {
+      const cancel = watchdog(silence, () => controller.abort(new Error(`no heartbeat for ${silence} ms`)));
+      const part = await http.read().finally(cancel); // Time spent in the caller does not count as silence.
+      if (!part) return;
+      const lines = decoder.decode(part, { stream: true }).split("\n");
+      lines[0] = rest + lines[0];
+      rest = /** @type {string} */ (lines.pop());
+      for (const line of lines) {
+        const colon = line.indexOf(": ");
+        if (colon > 0) fields[line.slice(0, colon)] = line.slice(colon + 2);
+        if (line !== "") continue;
+        if (fields.data) yield fields;
+        fields = {};
+      }
+    }
+  } finally {
+    forget();
+    controller.abort();
+  }
+}
+
+/**
+ * Yield the data of a stream's events, and resume at the next server whenever the connection is lost. A connection to a
+ * server that has confirmed its quorum starts with an event of the kind "connected".
+ * @param {Transport} transport @param {string} path @param {Record<string, any>} query @param {AbortSignal} [signal]
+ * @returns {AsyncGenerator<any, void, void>}
+ */
+export async function* resumableEvents(transport, path, query, signal) {
+  const { cluster } = transport;
+  /** @type {Record<string, string>} */
+  const headers = { ...acceptEvents };
+  for (let backoff = new Backoff(1); !signal?.aborted;) {
+    let response;
+    try {
+      response = await transport.send({
+        method: "GET",
+        path,
+        query,
+        headers,
+        wait: 1000,
+        heartbeat: true,
+        stream: true,
+        signal,
+      });
+    } catch (e) {
+      if (signal?.aborted) return;
+      if (!isTemporary(e)) throw e;
+      await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
+      continue;
+    }
+    const { server, controller } = response.attempt;
+    const heartbeats = response.http.header("mosaik-heartbeat") !== "";
+    const connected = performance.now();
+    let reason = `${server.url} closed the connection`;
+    try {
+      if (heartbeats) yield { kind: "connected" };
+      for await (const { id, data } of readEvents(response, heartbeats ? maxSilence : legacySilence, signal)) {
+        if (id) headers["Last-Event-ID"] = id;
+        yield decoded(data);
+      }
+    } catch (e) {
+      reason = noResponse(server, e).message;
+    } finally {
+      controller.abort();
+    }
+    if (signal?.aborted) return;
+    if (cluster.servers[cluster.current] === server) {
+      cluster.current = (cluster.current + 1) % cluster.servers.length;
+      cluster.respondedAt = -Infinity;
+    }
+    if (performance.now() > connected + 1000) backoff = new Backoff(1);
+    await sleep(backoff.delay(reason), signal);
+  }
+}
+
+/**
+ * Yield the events of the paths. See Network.follow.
+ * @param {Transport} transport @param {string[]} of @param {FollowOptions} [options]
+ * @returns {AsyncGenerator<Event, void, void>}
+ */
+export async function* subscribe(transport, of, { changes = false, signal } = {}) {
+  /** @type {Set<string>} collections whose latest event was "offline" */
+  const offline = new Set();
+  for await (const event of resumableEvents(transport, "follow", { of, changes }, signal)) {
+    if (event.kind === "connected") {
+      for (const path of offline) yield { of: path, kind: "online" };
+      offline.clear();
+      continue;
+    }
+    if (event.kind === "offline" && !event.of.startsWith("streams/")) offline.add(event.of);
+    else if (event.kind === "online") offline.delete(event.of);
+    yield event;
+  }
+}
+
+/**
+ * Call a streaming function once, and yield its items.
+ * @param {Transport} transport @param {string} name @param {any} argument @param {AbortSignal} [signal]
+ * @returns {AsyncGenerator<any, void, void>}
+ */
+export async function* streamCall(transport, name, argument, signal) {
+  const response = await transport.send({
+    method: "POST",
+    path: "functions/" + quoted(name),
+    body: argument,
+    headers: acceptEvents,
+    delivery: "once",
+    timeout: Infinity,
+    wait: Infinity,
+    stream: true,
+    signal,
+  });
+  try {
+    for await (const { event, data } of readEvents(response, Infinity, signal)) {
+      if (event === "error") throw new MosaikError(200, decoded(data).error);
+      yield decoded(data);
+    }
+  } catch (e) {
+    signal?.throwIfAborted();
+    throw e instanceof MosaikError ? e : Object.assign(noResponse(response.attempt.server, e), { effect: "unknown" });
+  }
+}

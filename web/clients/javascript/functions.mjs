@@ -1,0 +1,95 @@
+// Serves a function to callers in any language.
+
+import { encoded, quoted } from "./encoding.mjs";
+import { errorMessage, isMissing, isTemporary, MosaikError } from "./errors.mjs";
+import { Claim } from "./leases.mjs";
+import { runWorkers } from "./pool.mjs";
+import { Backoff, sleep, stopwatch } from "./timing.mjs";
+import { maxWait } from "./transport.mjs";
+/** @import { PoolOptions, Task } from "./pool.mjs" */
+/** @import { Transport } from "./transport.mjs" */
+
+/**
+ * @callback ServedFunction
+ * @param {any} argument
+ * @param {{signal: AbortSignal}} call signal is aborted when the caller has given up, and at the end of the grace period
+ * @returns {unknown}
+ */
+
+/**
+ * Poll for the calls of a function, and send their results. See Network.serve.
+ * @param {Transport} transport @param {string} name @param {ServedFunction} run @param {PoolOptions} options
+ */
+export function serveFunction(transport, name, run, options) {
+  const path = "functions/" + quoted(name);
+
+  /** @param {AbortSignal} draining @returns {Promise<Task | undefined>} */
+  const take = async (draining) => {
+    const grant = await pollCall(transport, path, draining);
+    if (!grant) return undefined;
+    // The lease only detects dead workers, and a call never moves to another one, so it can count from the response.
+    const claim = new Claim(transport, path + "/calls", grant, stopwatch(), true);
+    const process = async (/** @type {AbortSignal} */ signal) => {
+      claim.startRenewing();
+      await sendResult(claim, name, await callResult(name, () => run(grant.argument, { signal })));
+      await claim.stopRenewing();
+    };
+    const release = () => sendResult(claim, name, { declined: true });
+    return { lost: claim.signal, timeout: grant.timeout_ms ?? Infinity, process, release };
+  };
+  return runWorkers(take, options);
+}
+
+/** @param {Transport} transport @param {string} path @param {AbortSignal} signal */
+async function pollCall(transport, path, signal) {
+  const timeout = maxWait + transport.timeout;
+  for (const backoff = new Backoff(); ;) {
+    try {
+      // Abandoning a poll loses a call that is on its way. A poll that has just started most likely has one.
+      return await transport.ask({
+        method: "POST",
+        path: path + "/take",
+        query: { wait: maxWait },
+        delivery: "repeatable",
+        timeout,
+        wait: maxWait,
+        heartbeat: true,
+        signal,
+        linger: 1000,
+      });
+    } catch (e) {
+      if (!isTemporary(e)) throw e;
+      await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
+    }
+  }
+}
+
+/** Run the function, and return the body of its result. @param {string} name @param {() => unknown} run */
+async function callResult(name, run) {
+  try {
+    const value = (await run()) ?? null;
+    encoded(value); // A value that is not JSON is the function's error.
+    return { value };
+  } catch (e) {
+    if (e instanceof MosaikError) return { error: { code: e.code, message: errorMessage(e.message) } };
+    console.warn(`the function ${name} failed:`, e);
+    return { error: { code: "unknown", message: errorMessage(e) } };
+  }
+}
+
+/**
+ * Send a result. If the server rejects it, send the reason instead.
+ * @param {Claim} claim @param {string} name @param {Record<string, any>} body @returns {Promise<void>}
+ */
+async function sendResult(claim, name, body) {
+  try {
+    await claim.ask("result", { body, delivery: "repeatable", timeout: claim.duration });
+  } catch (e) {
+    if (e instanceof MosaikError && [400, 413].includes(e.status) && body.error?.code !== "internal") {
+      const message = `the function's result was rejected: ${e.message}`;
+      return sendResult(claim, name, { error: { code: "internal", message } });
+    }
+    // A missing call was canceled, or an earlier attempt has delivered the result.
+    if (!isMissing(e)) console.warn(`cannot send a result of the function ${name}: ${e}`);
+  }
+}

@@ -1,0 +1,170 @@
+// The renewal of leases, and locks.
+
+import { hasCode, MosaikError } from "./errors.mjs";
+import { sleep, stopwatch } from "./timing.mjs";
+import { withdrawTimeout } from "./transport.mjs";
+/** @import { APIRequest } from "./attempts.mjs" */
+/** @import { Transport } from "./transport.mjs" */
+
+const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as lost; the rest gives the program time to stop
+
+/**
+ * @typedef {object} HeldLock
+ * @property {number} token a fencing token, greater than all earlier tokens: the protected resource should reject lower
+ *   tokens
+ * @property {AbortSignal} signal aborted when another process may hold the lock
+ *
+ * @typedef {object} LockOptions
+ * @property {number} [wait] limits the wait for the lock: 0 means not to wait, and the default is no limit
+ * @property {number} [lease] 30 s by default. If this program crashes, the lock is free 2 s after the lease expires.
+ * @property {AbortSignal} [signal] cancels the wait
+ */
+
+/** @param {string} message @param {unknown} [cause] */
+const lostError = (message, cause) => new MosaikError(0, { code: "aborted", message, effect: "unknown" }, cause);
+
+/**
+ * A job, a lock or a function call that this process holds under a lease, which it renews. The lease is counted from
+ * the request that obtained or renewed it, because the response can be delayed indefinitely.
+ */
+export class Claim {
+  #transport;
+  #path;
+  #age;
+  #query;
+  #lost = new AbortController();
+  #stopped = new AbortController();
+  /** @type {Promise<unknown> | undefined} */
+  #running;
+
+  /**
+   * @param {Transport} transport @param {string} path the parent of the grant's ID
+   * @param {{id: string, lease_ms: number}} grant @param {() => number} age the greatest possible age of the lease
+   * @param {boolean} [fixed] renewals do not state the duration
+   */
+  constructor(transport, path, grant, age, fixed = false) {
+    this.#transport = transport;
+    this.#path = `${path}/${grant.id}`;
+    this.#age = age;
+    this.#query = fixed ? {} : { lease: grant.lease_ms };
+    this.duration = grant.lease_ms;
+    this.signal = this.#lost.signal; // aborted before another process can get the claim
+  }
+
+  /** Send a request about the claim, such as "done". @param {string} action @param {Partial<APIRequest>} [request] */
+  ask(action, request) {
+    return this.#transport.ask({ ...request, method: "POST", path: `${this.#path}/${action}` });
+  }
+
+  /** Renew the lease if a renewal is due, as after a long wait. Throw if the work must not start. */
+  async confirm() {
+    if (this.#age() < this.duration / 3) return;
+    await this.#renew(Math.min(this.duration, this.#transport.timeout)).catch(async (e) => {
+      // Let the replacement start. The response is always "aborted".
+      if (e._body?.superseded) await this.ask("return").catch(() => {});
+      throw lostError(`the lease could not be renewed: ${e.message}`, e);
+    });
+    if (this.#left() <= 0)
+      throw lostError(`renewing the lease of ${this.duration} ms took too long: use a longer lease`);
+  }
+
+  startRenewing() {
+    this.#running = Promise.all([this.#watch(), this.#renewLoop()]);
+  }
+
+  async stopRenewing() {
+    this.#stopped.abort();
+    await this.#running;
+  }
+
+  #left() {
+    return this.duration * leaseSafeFraction - this.#age();
+  }
+
+  /** @param {number} timeout */
+  async #renew(timeout) {
+    const age = stopwatch();
+    await this.ask("extend", { query: this.#query, delivery: "repeatable", timeout, signal: this.#stopped.signal });
+    this.#age = age;
+  }
+
+  async #watch() {
+    const { signal } = this.#stopped;
+    while (!signal.aborted && this.#left() > 0) await sleep(Math.min(this.#left(), 1000), signal);
+    if (!signal.aborted) this.#lost.abort(lostError("the lease was not renewed in time"));
+  }
+
+  async #renewLoop() {
+    const { signal } = this.#stopped;
+    for (let wait = this.duration / 3 - this.#age(); ;) {
+      await sleep(wait, signal);
+      if (signal.aborted) return;
+      try {
+        await this.#renew(Math.max(this.#left(), this.duration / 3));
+        wait = this.duration / 3 - this.#age();
+      } catch (e) {
+        if (signal.aborted) return;
+        this.#lost.abort(e);
+        const superseded = e instanceof MosaikError && e._body.superseded; // The replacement waits for this worker.
+        if (hasCode(e, "aborted", "not_found") && !superseded) return;
+        // The server may still hold the lease, and the program may still be working.
+        wait = superseded ? this.duration / 3 : Math.min(this.duration / 10, 2000);
+      }
+    }
+  }
+}
+
+/**
+ * Acquire the lock at a path, call run while holding it, and release it. See Network.lock.
+ * @template T
+ * @param {Transport} transport @param {string} name @param {string} path @param {Record<string, string>} query
+ * @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options] @returns {Promise<T>}
+ */
+export async function withLock(transport, name, path, query, run, { wait = Infinity, lease = 30_000, signal } = {}) {
+  const { claim, token } = await acquire(transport, path, { ...query, lease }, performance.now() + wait, signal);
+  claim.startRenewing();
+  let result;
+  try {
+    result = await run({ token, signal: claim.signal });
+  } catch (e) {
+    await releaseLock(claim, name).catch((problem) => console.warn(problem.message));
+    throw e;
+  }
+  await releaseLock(claim, name);
+  return result;
+}
+
+/**
+ * @param {Transport} transport @param {string} path @param {Record<string, any>} query @param {number} until
+ * @param {AbortSignal} [signal]
+ */
+async function acquire(transport, path, query, until, signal) {
+  const release = (/** @type {{id: string}} */ { id }) =>
+    transport.ask({ method: "POST", path: `${path}/leases/${id}/release`, timeout: withdrawTimeout });
+  for (;;) {
+    const { grant, age } = await transport.claim(path + "/acquire", query, until, release, signal);
+    const claim = new Claim(transport, path + "/leases", grant, age);
+    try {
+      await claim.confirm();
+      return { claim, token: grant.token };
+    } catch (e) {
+      await release(grant).catch(() => {});
+      if (performance.now() >= until) throw e;
+    }
+  }
+}
+
+/** Release a lock, and throw if it was lost or could not be released. @param {Claim} claim @param {string} name */
+async function releaseLock(claim, name) {
+  await claim.stopRenewing();
+  const failure = await claim.ask("release").then(
+    () => undefined,
+    (e) => e,
+  );
+  if (claim.signal.aborted || hasCode(failure, "aborted")) {
+    throw lostError(`the lock ${name} was lost: another process may have held it`, claim.signal.reason ?? failure);
+  }
+  if (!failure) return;
+  const message = `the lock ${name} was not released, and may be lost: ${failure.message}`;
+  throw new MosaikError(0, { code: failure.code, message, effect: "unknown" }, failure);
+}

@@ -1,0 +1,196 @@
+// The entry point.
+
+import { Cluster } from "./cluster.mjs";
+import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";
+import { configBody, parseCollection } from "./config.mjs";
+import { keyText, quoted } from "./encoding.mjs";
+import { streamCall, subscribe } from "./events.mjs";
+import { serveFunction } from "./functions.mjs";
+import { Queue } from "./jobs.mjs";
+import { withLock } from "./leases.mjs";
+import { Transport } from "./transport.mjs";
+/** @import { ConnectOptions } from "./cluster.mjs" */
+/** @import { CollectionConfig, CollectionInfo } from "./config.mjs" */
+/** @import { FollowOptions } from "./events.mjs" */
+/** @import { ServedFunction } from "./functions.mjs" */
+/** @import { HeldLock, LockOptions } from "./leases.mjs" */
+/** @import { PoolOptions } from "./pool.mjs" */
+
+/**
+ * Return a client for a network. No connection is opened until the first request.
+ *
+ * address is the URL of a server or a proxy, and may include the token. Several URLs are given as an array or separated
+ * by commas. The client starts with the first, and stays with the server that responded last. address defaults to the
+ * server that this file was loaded from, then to $MOSAIK_WEB_URL, and then to http://127.0.0.1:7070.
+ *
+ * @param {string | string[]} [address]
+ * @param {ConnectOptions} [options]
+ */
+export function connect(address, options) {
+  return new Network(address, options);
+}
+
+/** A client for a network. See connect. */
+export class Network {
+  /** @param {string | string[]} [address] @param {ConnectOptions} [options] */
+  constructor(address, options = {}) {
+    /** @private */
+    this._transport = new Transport(new Cluster(address, options));
+  }
+
+  /** Return a map. Like the other handles, it sends no request and does not create the collection. @param {string} name */
+  map(name) {
+    return new MosaikMap(this._transport, "maps", name);
+  }
+
+  /** Return a set. @param {string} name */
+  set(name) {
+    return new MosaikSet(this._transport, "sets", name);
+  }
+
+  /** Return a list, which is called a vec in Go. @param {string} name */
+  list(name) {
+    return new List(this._transport, "lists", name);
+  }
+
+  /** Return a cell, which holds a single value. @param {string} name */
+  cell(name) {
+    return new Cell(this._transport, "cells", name);
+  }
+
+  /** Return a write-once cell. The ok of put reports whether that write set the value. @param {string} name */
+  once(name) {
+    return new Cell(this._transport, "onces", name);
+  }
+
+  /** Return a job queue. @param {string} name */
+  queue(name) {
+    return new Queue(this._transport, "queues", name);
+  }
+
+  /** Return a stream. @param {string} name */
+  stream(name) {
+    return new Stream(this._transport, name);
+  }
+
+  /**
+   * Acquire a lock, call run while holding it, and return run's result. If the lock does not become free in time, the
+   * error has the code "aborted".
+   *
+   * After run has returned, lock throws a MosaikError if the lock was lost (code "aborted") or could not be released.
+   * An exception from run takes precedence.
+   *
+   * @template T
+   * @param {string} name @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
+   */
+  lock(name, run, options) {
+    return withLock(this._transport, name, "locks/" + quoted(name), {}, run, options);
+  }
+
+  /**
+   * Hold the lock for one key of a keyed lock. Different keys are independent. See lock.
+   *
+   * @template T
+   * @param {string} name @param {any} key @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
+   */
+  keyedLock(name, key, run, options) {
+    return withLock(this._transport, name, "keyedlocks/" + quoted(name), { key: keyText(key) }, run, options);
+  }
+
+  /**
+   * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
+   * this does nothing. If it has other settings, the error has the code "already_exists".
+   *
+   * @param {string} kind "map", "set", "list", "cell", "once", "queue", "lock" or "keyedlock"
+   * @param {string} name @param {CollectionConfig} [config]
+   */
+  async createCollection(kind, name, config = {}) {
+    const request = { method: "PUT", path: collectionPath(kind, name), body: configBody(config), wait: 2000 };
+    return parseCollection(await this._transport.ask({ ...request, delivery: "repeatable", heartbeat: true }));
+  }
+
+  /**
+   * Change the given settings of a collection. 0 removes a limit.
+   * @param {string} kind @param {string} name @param {CollectionConfig} config
+   */
+  async configureCollection(kind, name, config) {
+    const request = { method: "PATCH", path: collectionPath(kind, name), body: configBody(config), wait: 2000 };
+    return parseCollection(await this._transport.ask({ ...request, delivery: "pinned" }));
+  }
+
+  /** Return the collections that the nodes serve and the token may read. @returns {Promise<CollectionInfo[]>} */
+  async listCollections() {
+    return (await this._transport.ask({ method: "GET", path: "collections" })).collections.map(parseCollection);
+  }
+
+  /**
+   * Delete a collection and its contents from all nodes, and return whether it existed.
+   * @param {string} kind @param {string} name @returns {Promise<boolean>}
+   */
+  async deleteCollection(kind, name) {
+    // The request is pinned, because a delayed attempt at another server could delete a later collection.
+    return (
+      await this._transport.ask({ method: "DELETE", path: collectionPath(kind, name), delivery: "pinned", wait: 2000 })
+    ).ok;
+  }
+
+  /**
+   * Call a function on a node that serves it, and return its result. The function runs at most once. If the server fails
+   * during the call, the error has the effect "unknown".
+   *
+   * @param {string} name @param {any} [argument] @param {{timeout?: number}} [options]
+   */
+  call(name, argument = null, { timeout = this._transport.timeout } = {}) {
+    return this._transport.ask({
+      method: "POST",
+      path: "functions/" + quoted(name),
+      query: { timeout },
+      body: argument,
+      delivery: "pinned",
+      timeout: timeout + 5000,
+      wait: timeout,
+      heartbeat: true,
+    });
+  }
+
+  /**
+   * Call a streaming function and yield its items as they arrive.
+   * @param {string} name @param {any} [argument] @param {{signal?: AbortSignal}} [options]
+   */
+  callStream(name, argument = null, { signal } = {}) {
+    return streamCall(this._transport, name, argument, signal);
+  }
+
+  /**
+   * Serve a function to callers in any language, for up to workers calls at a time (4 by default).
+   *
+   * If run throws a MosaikError, the caller gets its code and message. Any other exception is logged, and the caller gets
+   * the code "unknown". serve waits during outages, and returns when it has drained.
+   *
+   * @param {string} name @param {ServedFunction} run @param {PoolOptions} [options]
+   */
+  serve(name, run, options) {
+    return serveFunction(this._transport, name, run, { workers: 4, ...options });
+  }
+
+  /** Return the status of the network: nodes, groups, streams, functions, problems and events. */
+  status() {
+    return this._transport.ask({ method: "GET", path: "status" });
+  }
+
+  /**
+   * Subscribe to paths such as "maps/visits", "maps/visits/home", "streams/prices" or "status" on one connection.
+   *
+   * Yields the current contents and then each change. Names and keys in the paths must be encoded with
+   * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal
+   * or a permanent error stops it.
+   *
+   * @param {string | string[]} of @param {FollowOptions} [options]
+   */
+  follow(of, options) {
+    return subscribe(this._transport, [of].flat(), options);
+  }
+}
+
+/** @param {string} kind @param {string} name */
+const collectionPath = (kind, name) => `collections/${quoted(kind === "list" ? "vec" : kind)}/${quoted(name)}`;

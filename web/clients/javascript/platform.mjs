@@ -1,0 +1,76 @@
+// What differs between browsers and Node.js: HTTP, random numbers and the environment.
+
+/**
+ * @typedef {object} HTTPRequest
+ * @property {string} method
+ * @property {Record<string, string>} headers
+ * @property {string | undefined} body
+ * @property {AbortSignal} signal
+ *
+ * @typedef {object} HTTPResponse
+ * @property {number} status
+ * @property {(name: string) => string} header returns "" for a missing header; name is in lower case
+ * @property {() => Promise<Uint8Array | undefined>} read returns the next part of the body, or undefined at its end
+ *
+ * @typedef {(url: string, request: HTTPRequest) => Promise<HTTPResponse>} HTTPClient
+ */
+
+/** Return an environment variable, or "". @param {string} name @returns {string} */
+export const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name] ?? "";
+
+/** Import a module of Node.js in a way that bundlers do not resolve. @param {string} name @returns {Promise<any>} */
+const importBuiltin = (name) => import(/* webpackIgnore: true */ /* @vite-ignore */ "node:" + name);
+
+/** Return a new idempotency key. crypto.randomUUID is missing on pages that were not loaded over TLS. */
+export async function randomKey() {
+  const source = globalThis.crypto ?? (await importBuiltin("crypto")).webcrypto; // Node.js 18 has no global crypto.
+  return Array.from(source.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
+}
+
+/** @type {HTTPClient} */
+export async function fetchClient(url, request) {
+  const response = await fetch(url, { ...request, cache: "no-store" });
+  const reader = response.body?.getReader();
+  return {
+    status: response.status,
+    header: (name) => response.headers.get(name) ?? "",
+    read: async () => (await reader?.read())?.value,
+  };
+}
+
+/**
+ * Return a client for Node.js that trusts only the certificate authorities in a PEM file, which fetch cannot do.
+ * @param {string} caFile @returns {Promise<HTTPClient>}
+ */
+export async function privateCAClient(caFile) {
+  const [https, fs] = await Promise.all([importBuiltin("https"), importBuiltin("fs/promises")]);
+  const ca = await fs.readFile(caFile, "utf8");
+  if (!ca.includes("-----BEGIN ")) throw new Error("the file has no certificate in PEM format");
+  const agent = new https.Agent({ ca, keepAlive: true });
+  return (url, { body, ...options }) => {
+    if (!url.startsWith("https:")) return fetchClient(url, { body, ...options });
+    return new Promise((resolve, reject) => {
+      const receive = (/** @type {any} */ response) => {
+        const parts = response[Symbol.asyncIterator]();
+        response.on("error", () => {}); // read reports it
+        resolve({
+          status: response.statusCode,
+          header: (name) => response.headers[name] ?? "",
+          read: async () => (await parts.next()).value,
+        });
+      };
+      const length = body === undefined ? {} : { "Content-Length": new TextEncoder().encode(body).length };
+      const request = https.request(url, { ...options, headers: { ...options.headers, ...length }, agent }, receive);
+      request.on("error", reject).end(body);
+    });
+  };
+}
+
+/** Report whether a server's certificate was rejected. @param {any} e */
+export const isUntrusted = (e) => /CERT|^UNABLE_TO_VERIFY/.test(String((e?.cause ?? e)?.code));
+
+/** Report whether a request failed before anything was sent. Browsers do not reveal that. @param {any} e */
+export const neverSent = (e) =>
+  ["ECONNREFUSED", "UND_ERR_CONNECT_TIMEOUT"].includes((e?.cause ?? e)?.code) ||
+  ["connect", "getaddrinfo"].includes((e?.cause ?? e)?.syscall) ||
+  isUntrusted(e);

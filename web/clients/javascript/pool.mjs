@@ -1,0 +1,105 @@
+// The worker pool, which serves jobs and function calls.
+
+import { invalid, MosaikError } from "./errors.mjs";
+import { onAbort, watchdog } from "./timing.mjs";
+
+const maxPolls = 4; // idle workers that wait at the server; the others wait for their turn in this process
+const maxWorkers = 1 << 16;
+
+/**
+ * @typedef {object} PoolOptions
+ * @property {number} [workers] the number of handlers that run concurrently
+ * @property {AbortSignal} [signal] drains the pool: it starts no further handlers, and returns when all have returned
+ * @property {number} [gracePeriod] how long the pool drains before it aborts the handlers' signals; 25 s by default
+ */
+
+/**
+ * @typedef {object} Task A job or a call that a worker has taken.
+ * @property {AbortSignal} lost aborted when its lease is lost
+ * @property {number} timeout limits the handler
+ * @property {(signal: AbortSignal, stopped: AbortSignal) => Promise<void>} process runs the handler with signal, and
+ *   sends its result; stopped is aborted at the end of the grace period
+ * @property {() => Promise<void>} release gives back a task that arrived too late to start
+ */
+
+/**
+ * Run workers that each take a task and process it, until the pool is stopped. An exception from take stops the pool
+ * and is thrown once it has drained.
+ * @param {(draining: AbortSignal) => Promise<Task | undefined>} take @param {PoolOptions} options
+ */
+export async function runWorkers(take, { workers = 1, gracePeriod = 25_000, signal }) {
+  if (!Number.isInteger(workers) || workers < 1 || workers > maxWorkers) {
+    throw invalid("workers", `workers must be between 1 and ${maxWorkers}, not ${workers}`);
+  }
+  const draining = new AbortController();
+  const stopped = new AbortController();
+  const polls = new Semaphore(maxPolls);
+  /** @type {Set<AbortController>} */
+  const handlers = new Set();
+  /** @type {unknown[]} */
+  const failures = [];
+
+  const process = async (/** @type {Task} */ task) => {
+    const handler = new AbortController();
+    const forget = onAbort(task.lost, () => handler.abort(task.lost.reason));
+    const cancel = watchdog(task.timeout, () => {
+      const message = `the handler exceeded its timeout of ${task.timeout} ms`;
+      handler.abort(new MosaikError(0, { code: "deadline_exceeded", message }));
+    });
+    handlers.add(handler);
+    try {
+      await task.process(handler.signal, stopped.signal);
+    } finally {
+      handlers.delete(handler);
+      cancel();
+      forget();
+    }
+  };
+
+  const work = async () => {
+    try {
+      while (!draining.signal.aborted) {
+        const task = await polls.run(() => take(draining.signal));
+        if (task) await (draining.signal.aborted ? task.release() : process(task));
+      }
+    } catch (e) {
+      if (!draining.signal.aborted) failures.push(e);
+      draining.abort();
+    }
+  };
+
+  let cancelGrace = () => {};
+  onAbort(draining.signal, () => {
+    cancelGrace = watchdog(gracePeriod, () => {
+      stopped.abort(new MosaikError(0, { code: "canceled", message: "the worker pool has stopped" }));
+      for (const handler of handlers) handler.abort(stopped.signal.reason);
+    });
+  });
+  const forget = onAbort(signal, () => draining.abort());
+  await Promise.all(Array.from({ length: workers }, work));
+  forget();
+  cancelGrace();
+  if (failures.length > 0) throw failures[0];
+}
+
+class Semaphore {
+  #free;
+  /** @type {(() => void)[]} */
+  #waiting = [];
+
+  /** @param {number} count */
+  constructor(count) {
+    this.#free = count;
+  }
+
+  /** @template T @param {() => Promise<T>} action @returns {Promise<T>} */
+  async run(action) {
+    if (this.#free-- <= 0) await new Promise((resolve) => this.#waiting.push(() => resolve(undefined)));
+    try {
+      return await action();
+    } finally {
+      this.#free++;
+      this.#waiting.shift()?.();
+    }
+  }
+}

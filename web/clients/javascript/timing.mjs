@@ -1,0 +1,74 @@
+// Clocks, timers and backoff.
+
+/**
+ * Wait for some time, or until the signal is aborted. A wait of more than 24 days ends early.
+ * @param {number} time @param {AbortSignal} [signal] @returns {Promise<void>}
+ */
+export function sleep(time, signal) {
+  return new Promise((done) => {
+    if (signal?.aborted) return done();
+    const end = () => {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", end);
+      done();
+    };
+    const timer = setTimeout(end, Math.min(Math.max(time, 0), 2 ** 31 - 1));
+    signal?.addEventListener("abort", end);
+  });
+}
+
+/**
+ * Call expire after some time, and return a function that cancels this. If the event loop was blocked, responses that
+ * arrived in the meantime are handled first, so that the program's own delay does not count as the server's silence.
+ * @param {number} time @param {() => void} expire
+ */
+export function watchdog(time, expire) {
+  if (time >= 2 ** 31) return () => {};
+  const due = performance.now() + time;
+  let timer = setTimeout(() => (performance.now() > due + 100 ? (timer = setTimeout(expire, 50)) : expire()), time);
+  return () => clearTimeout(timer);
+}
+
+/**
+ * Return a function that returns the time since this call. It takes the larger of two readings, because the wall clock
+ * can be set back and the monotonic clock can stop while the host is suspended.
+ */
+export function stopwatch() {
+  const wall = Date.now();
+  const monotonic = performance.now();
+  return () => Math.max(Date.now() - wall, performance.now() - monotonic);
+}
+
+/**
+ * Call listener when the signal is aborted, or now if it already is. Return a function that removes the listener.
+ * @param {AbortSignal | undefined} signal @param {() => void} listener
+ */
+export function onAbort(signal, listener) {
+  if (signal?.aborted) listener();
+  else signal?.addEventListener("abort", listener);
+  return () => signal?.removeEventListener("abort", listener);
+}
+
+/** Exponential backoff with jitter. After about a second, it logs the reason for the retries once. */
+export class Backoff {
+  #immediate;
+  #next = 50;
+  #logged = false;
+
+  /** @param {number} [immediate] the number of retries without a delay */
+  constructor(immediate = 0) {
+    this.#immediate = immediate;
+  }
+
+  /** Return the time until the next attempt. @param {string} reason */
+  delay(reason) {
+    if (this.#immediate-- > 0) return 0;
+    if (this.#next >= 800 && !this.#logged) {
+      this.#logged = true;
+      console.warn(`${reason}; retrying`);
+    }
+    const delay = this.#next * (0.5 + Math.random() / 2);
+    this.#next = Math.min(2 * this.#next, 1000);
+    return delay;
+  }
+}

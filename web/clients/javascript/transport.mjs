@@ -1,0 +1,132 @@
+// Sends requests with the protocol that the servers support, and polls for jobs and locks.
+
+import { Attempts, MustPinError } from "./attempts.mjs";
+import { hasCode, invalid, isTemporary, MosaikError } from "./errors.mjs";
+import { randomKey } from "./platform.mjs";
+import { Backoff, sleep, stopwatch } from "./timing.mjs";
+/** @import { APIRequest, APIResponse } from "./attempts.mjs" */
+/** @import { Cluster } from "./cluster.mjs" */
+
+export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
+const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
+const freshResponse = 1000; // how long a response shows that its server is alive
+export const withdrawTimeout = 1000;
+
+/** Sends the requests of one client. */
+export class Transport {
+  /** @param {Cluster} cluster */
+  constructor(cluster) {
+    this.cluster = cluster;
+    this.timeout = cluster.timeout;
+  }
+
+  /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
+  async ask(request) {
+    return (await this.send(request)).value;
+  }
+
+  /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
+  async send(request) {
+    const { cluster } = this;
+    const now = performance.now();
+    const deadline = now + (request.timeout ?? this.timeout);
+    const probeDeadline = Math.min(deadline, now + this.timeout);
+    await this.#checkPath(request, probeDeadline);
+    const repeatable = request.method === "GET" || request.delivery === "repeatable";
+    if (now >= cluster.probeAt && (request.heartbeat || !repeatable)) await this.#probe(request, probeDeadline);
+    if (repeatable) return new Attempts(cluster, request, deadline).run();
+    if ((request.delivery ?? "replicated") === "replicated") {
+      try {
+        if (!cluster.legacy) return await new Attempts(cluster, request, deadline).run();
+      } catch (e) {
+        if (!(e instanceof MustPinError)) throw e;
+      }
+      request = { ...request, delivery: "pinned" };
+    }
+    // This request cannot fail over once it is sent, so it must start at a server that is alive.
+    const stale = performance.now() > cluster.respondedAt + freshResponse;
+    if (stale && (cluster.hasAlternatives() || request.delivery === "once")) await this.#probe(request, probeDeadline);
+    return new Attempts(cluster, request, deadline).run();
+  }
+
+  /** Find a server that responds, and learn its features. @param {APIRequest} request @param {number} deadline */
+  async #probe({ signal }, deadline) {
+    const { cluster } = this;
+    const { value } = await new Attempts(cluster, { method: "GET", path: "about", signal }, deadline).run();
+    cluster.legacy = !value.features?.includes("replicated-idempotency");
+    cluster.probeAt = cluster.legacy ? performance.now() + probeInterval : Infinity;
+  }
+
+  /**
+   * Throw if fetch or a proxy would change which collection or function the path addresses.
+   * @param {APIRequest} request @param {number} deadline
+   */
+  async #checkPath({ path, signal }, deadline) {
+    const { cluster } = this;
+    const segments = path.split("/");
+    if (segments.includes(".") || segments.includes(".."))
+      throw invalid("name", `a URL cannot contain the name in ${path}`);
+    if (cluster.keepsPaths || !(path.includes("%2F") || segments.includes(""))) return;
+    try {
+      // This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
+      await new Attempts(
+        cluster,
+        { method: "GET", path: "maps%2Fprobe", query: { limit: "0" }, signal },
+        deadline,
+      ).run();
+    } catch (e) {
+      if (!(e instanceof MosaikError) || (e.status !== 404 && e.field !== "limit")) throw e;
+      cluster.keepsPaths = e.status === 404;
+      if (cluster.keepsPaths) return;
+    }
+    const { url } = cluster.servers[cluster.current];
+    const message = `the proxy at ${url} decodes paths, so the name in ${path} would address something else`;
+    throw invalid("name", message + "; use a name without slashes, or see docs/web.md");
+  }
+
+  /**
+   * Poll for a job or a lock until the time "until". Return the grant, and the greatest possible age of its lease.
+   *
+   * If nothing is granted in time, the grant is undefined for a job, and a lock throws "aborted". If the signal is
+   * aborted, a grant that was on its way is passed to release.
+   *
+   * @param {string} path @param {Record<string, any>} query @param {number} until
+   * @param {(grant: any) => Promise<unknown>} release @param {AbortSignal} [signal]
+   * @returns {Promise<{grant: any, age: () => number}>}
+   */
+  async claim(path, query, until, release, signal) {
+    // All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
+    const key = await randomKey();
+    const age = stopwatch();
+    const backoff = new Backoff();
+    /** @param {number} wait @returns {APIRequest} */
+    const poll = (wait) => ({
+      method: "POST",
+      path,
+      query: { ...query, wait, timeout: 10_000 },
+      wait: wait || 1,
+      heartbeat: true,
+      key,
+    });
+    signal?.throwIfAborted();
+    for (;;) {
+      try {
+        const wait = Math.min(Math.max(until - performance.now(), 0), maxWait);
+        const grant = await this.ask({ ...poll(wait), timeout: wait + this.timeout, signal });
+        if (grant || performance.now() >= until) return { grant, age };
+      } catch (e) {
+        // An earlier release withdraws the grant when the connection closes.
+        if (signal?.aborted && !this.cluster.legacy) {
+          const replay = new Attempts(this.cluster, poll(0), performance.now() + withdrawTimeout);
+          await replay
+            .run()
+            .then(({ value }) => value && release(value))
+            .catch(() => {});
+        }
+        signal?.throwIfAborted();
+        if (performance.now() >= until || !(hasCode(e, "aborted") || isTemporary(e))) throw e;
+        if (isTemporary(e)) await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
+      }
+    }
+  }
+}

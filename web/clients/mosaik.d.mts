@@ -1,0 +1,782 @@
+/**
+ * An event of a subscription.
+ */
+export type Event = {
+    /**
+     * the subscribed path, such as maps/visits
+     */
+    of: string;
+    /**
+     * "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or
+     * "removed"; and for streams "item". A "reset" is followed by all current elements and then by "ready". A "gap"
+     * reports lost items and the reason. "offline" and "online" report the availability of the collection or stream.
+     */
+    kind: string;
+    key?: any;
+    new?: any;
+    old?: any;
+    /**
+     * position in a list
+     */
+    at?: number | undefined;
+    /**
+     * an item of a stream, or the status
+     */
+    value?: any;
+    /**
+     * the node that sent the item
+     */
+    from?: string | undefined;
+    /**
+     * number of items in a gap; undefined if unknown
+     */
+    lost?: number | undefined;
+    why?: string | undefined;
+};
+export type FollowOptions = {
+    /**
+     * skips the current contents
+     */
+    changes?: boolean | undefined;
+    /**
+     * stops the subscription
+     */
+    signal?: AbortSignal | undefined;
+};
+export type PoolOptions = {
+    /**
+     * the number of handlers that run concurrently
+     */
+    workers?: number | undefined;
+    /**
+     * drains the pool: it starts no further handlers, and returns when all have returned
+     */
+    signal?: AbortSignal | undefined;
+    /**
+     * how long the pool drains before it aborts the handlers' signals; 25 s by default
+     */
+    gracePeriod?: number | undefined;
+};
+/**
+ * A job or a call that a worker has taken.
+ */
+export type Task = {
+    /**
+     * aborted when its lease is lost
+     */
+    lost: AbortSignal;
+    /**
+     * limits the handler
+     */
+    timeout: number;
+    /**
+     * runs the handler with signal, and
+     * sends its result; stopped is aborted at the end of the grace period
+     */
+    process: (signal: AbortSignal, stopped: AbortSignal) => Promise<void>;
+    /**
+     * gives back a task that arrived too late to start
+     */
+    release: () => Promise<void>;
+};
+export type ServedFunction = (argument: any, call: {
+    signal: AbortSignal;
+}) => unknown;
+export type HTTPRequest = {
+    method: string;
+    headers: Record<string, string>;
+    body: string | undefined;
+    signal: AbortSignal;
+};
+export type HTTPResponse = {
+    status: number;
+    /**
+     * returns "" for a missing header; name is in lower case
+     */
+    header: (name: string) => string;
+    /**
+     * returns the next part of the body, or undefined at its end
+     */
+    read: () => Promise<Uint8Array | undefined>;
+};
+export type HTTPClient = (url: string, request: HTTPRequest) => Promise<HTTPResponse>;
+/**
+ * How a request is kept from taking effect twice.
+ *   "repeatable": a repetition is harmless. "replicated": the collection remembers the idempotency key, so any server
+ *   can handle an attempt. "pinned": one server process remembers the key; each attempt names it, and all others reject
+ *   it. "once": there is only one attempt.
+ */
+export type Delivery = "repeatable" | "replicated" | "pinned" | "once";
+export type APIRequest = {
+    method: string;
+    /**
+     * relative to the API's root
+     */
+    path: string;
+    /**
+     * numbers are durations
+     */
+    query?: Record<string, any> | undefined;
+    body?: any;
+    headers?: Record<string, string> | undefined;
+    /**
+     * "replicated" by default; ignored for GET
+     */
+    delivery?: Delivery | undefined;
+    /**
+     * for all attempts
+     */
+    timeout?: number | undefined;
+    /**
+     * parameters that earlier releases reject
+     */
+    optional?: Record<string, any> | undefined;
+    /**
+     * how long the server may take to respond
+     */
+    wait?: number | undefined;
+    /**
+     * ask for heartbeats while the server waits; a pinned request always does
+     */
+    heartbeat?: boolean | undefined;
+    /**
+     * return as soon as a successful response has its headers
+     */
+    stream?: boolean | undefined;
+    /**
+     * the replicated idempotency key; random by default
+     */
+    key?: string | undefined;
+    /**
+     * abandons the request, which then throws the signal's reason
+     */
+    signal?: AbortSignal | undefined;
+    /**
+     * how long after its start the request ignores the signal
+     */
+    linger?: number | undefined;
+};
+export type Attempt = {
+    server: Server;
+    /**
+     * closes the connection
+     */
+    controller: AbortController;
+    started: number;
+    /**
+     * the Mosaik-Server header
+     */
+    pin: string;
+    /**
+     * the optional parameters that it has
+     */
+    optional: string[];
+};
+export type APIResponse = {
+    value: any;
+    http: HTTPResponse;
+    attempt: Attempt;
+};
+/**
+ * The result of a write. docs/collections.md defines value and ok for each write.
+ */
+export type Outcome = {
+    value: any;
+    ok: boolean;
+    version: number;
+};
+export type ReadOptions = {
+    /**
+     * true by default: the read is linearizable and fails without a quorum. If it is false,
+     * the read may return stale data. Each page of a listing is a separate read.
+     */
+    strong?: boolean | undefined;
+};
+/**
+ * An object, a Map, or an array of [key, value].
+ */
+export type Entries = Record<string, any> | Iterable<[any, any]>;
+/**
+ * How a queue retries failed jobs and keeps dead letters. The queue stores it, so it applies
+ *   to all workers. 0 selects the default, and so does a missing field, except in configureCollection.
+ */
+export type JobPolicy = {
+    /**
+     * attempts before a job becomes a dead letter; unlimited by default
+     */
+    maxAttempts?: number | undefined;
+    /**
+     * before the first retry; 1 s by default
+     */
+    backoff?: number | undefined;
+    /**
+     * 5 minutes by default
+     */
+    maxBackoff?: number | undefined;
+    /**
+     * growth of the backoff per attempt; 2 by default
+     */
+    multiplier?: number | undefined;
+    /**
+     * fraction by which a backoff varies; 0.25 by default
+     */
+    jitter?: number | undefined;
+    /**
+     * how long dead letters are kept; unlimited by default
+     */
+    failedTTL?: number | undefined;
+    /**
+     * number of dead letters that are kept; docs/jobs.md describes the default
+     */
+    maxFailed?: number | undefined;
+};
+export type CollectionConfig = {
+    /**
+     * limit of the size in bytes; 0 means no limit
+     */
+    quota?: number | undefined;
+    /**
+     * limit of the elements of a list or queue; 0 means no limit
+     */
+    bound?: number | undefined;
+    /**
+     * for a queue
+     */
+    policy?: JobPolicy | undefined;
+};
+/**
+ * A collection
+ *  that the nodes serve. source is "runtime", or "flag" if it is given on the nodes' command line. state is "ready" or
+ *  "creating".
+ */
+export type CollectionInfo = CollectionConfig & {
+    kind: string;
+    name: string;
+    source: string;
+    state: string;
+};
+export type HeldLock = {
+    /**
+     * a fencing token, greater than all earlier tokens: the protected resource should reject lower
+     * tokens
+     */
+    token: number;
+    /**
+     * aborted when another process may hold the lock
+     */
+    signal: AbortSignal;
+};
+export type LockOptions = {
+    /**
+     * limits the wait for the lock: 0 means not to wait, and the default is no limit
+     */
+    wait?: number | undefined;
+    /**
+     * 30 s by default. If this program crashes, the lock is free 2 s after the lease expires.
+     */
+    lease?: number | undefined;
+    /**
+     * cancels the wait
+     */
+    signal?: AbortSignal | undefined;
+};
+/**
+ * The W3C headers of a trace context.
+ */
+export type Trace = {
+    traceparent?: string;
+    tracestate?: string;
+    baggage?: string;
+};
+/**
+ * A claimed job. enqueued, lastError and trace are empty unless the queue is managed.
+ */
+export type Job = {
+    key: any;
+    value: any;
+    priority: any;
+    attempt: number;
+    /**
+     * the time of the push, in RFC 3339 format
+     */
+    enqueued: string;
+    /**
+     * the error of the latest failed attempt
+     */
+    lastError: string;
+    /**
+     * the trace context of the push
+     */
+    trace: Trace;
+    /**
+     * aborted when another worker may get the job, when a renewal finds that the job was
+     * replaced or removed, at the pool's timeout, and at the end of its grace period
+     */
+    signal: AbortSignal;
+};
+/**
+ * lease (30 s by default) is how long a job
+ *   stays hidden from other workers after this process has crashed. timeout limits each attempt.
+ */
+export type JobPoolOptions = PoolOptions & {
+    lease?: number;
+    timeout?: number;
+};
+/**
+ * A managed queue passes trace on to the worker.
+ */
+export type PushOptions = {
+    priority?: any;
+    delay?: number;
+    trace?: Trace;
+};
+export type ConnectOptions = {
+    /**
+     * defaults to the token in the URL and then to $MOSAIK_WEB_TOKEN
+     */
+    token?: string | undefined;
+    /**
+     * limits each request, including its retries; the default is 30 s
+     */
+    timeout?: number | undefined;
+    /**
+     * for Node.js: a PEM file with the certificate authorities to trust instead of the default
+     * ones; defaults to $MOSAIK_WEB_CA_FILE
+     */
+    caFile?: string | undefined;
+};
+/**
+ * One URL of the API.
+ */
+export type Server = {
+    /**
+     * the API's root, without the token
+     */
+    url: string;
+    /**
+     * the Mosaik-Server header of the latest response
+     */
+    id: string;
+    /**
+     * several server processes respond at this URL
+     */
+    balanced: boolean;
+};
+/** A single replicated value. */
+export class Cell extends Collection {
+    /** Return the value, or undefined. @param {ReadOptions} [options] */
+    get({ strong }?: ReadOptions): Promise<any>;
+    /** Set the value. @param {any} value */
+    put(value: any): Promise<Outcome>;
+    /** Add to a number, and return the sum. @param {number | bigint} [amount] */
+    add(amount?: number | bigint): Promise<any>;
+}
+/**
+ * Return a client for a network. No connection is opened until the first request.
+ *
+ * address is the URL of a server or a proxy, and may include the token. Several URLs are given as an array or separated
+ * by commas. The client starts with the first, and stays with the server that responded last. address defaults to the
+ * server that this file was loaded from, then to $MOSAIK_WEB_URL, and then to http://127.0.0.1:7070.
+ *
+ * @param {string | string[]} [address]
+ * @param {ConnectOptions} [options]
+ */
+export function connect(address?: string | string[], options?: ConnectOptions): Network;
+/** A replicated list. Positions start at 0. */
+export class List extends Collection {
+    /** Add an element at the end. @param {any} value */
+    append(value: any): Promise<Outcome>;
+    /** Return the element at a position, or undefined. @param {number} position @param {ReadOptions} [options] */
+    get(position: number, { strong }?: ReadOptions): Promise<any>;
+    /** Replace the element at a position. @param {number} position @param {any} value */
+    put(position: number, value: any): Promise<Outcome>;
+    /** Insert an element before a position. @param {number} position @param {any} value */
+    insert(position: number, value: any): Promise<Outcome>;
+    /** Remove the element at a position. @param {number} position */
+    delete(position: number): Promise<Outcome>;
+    /** Remove the first or last element. ok is false if the list was empty. @param {{last?: boolean}} [options] */
+    pop({ last }?: {
+        last?: boolean;
+    }): Promise<Outcome>;
+    /** Yield the elements in order. @param {ReadOptions} [options] */
+    items({ strong }?: ReadOptions): AsyncGenerator<any, void, void>;
+}
+/**
+ * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
+ * effect reports whether the request changed anything: "none", "applied" (a function ran and returned the error) or
+ * "unknown". field names the invalid part of the request, if known. status is the HTTP status, or 0.
+ */
+export class MosaikError extends Error {
+    /** @param {number} status @param {any} body with code, message, effect and field @param {unknown} [cause] */
+    constructor(status: number, body: any, cause?: unknown);
+    /** @type {string} */
+    code: string;
+    /** @type {"none" | "applied" | "unknown"} */
+    effect: "none" | "applied" | "unknown";
+    /** @type {string} */
+    field: string;
+    status: number;
+    /** @type {Record<string, any>} */
+    _body: Record<string, any>;
+}
+/** A replicated map. A key is a string, or the JSON form of the map's Go key type. */
+export class MosaikMap extends Collection {
+    /** Return the value of a key, or undefined. @param {any} key @param {ReadOptions} [options] */
+    get(key: any, { strong }?: ReadOptions): Promise<any>;
+    /** Set the value of a key, with an optional TTL. @param {any} key @param {any} value @param {{ttl?: number}} [options] */
+    put(key: any, value: any, { ttl }?: {
+        ttl?: number;
+    }): Promise<Outcome>;
+    /**
+     * Add to a number, and return the sum.
+     * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
+     */
+    add(key: any, amount?: number | bigint, { ttl }?: {
+        ttl?: number;
+    }): Promise<any>;
+    /**
+     * Atomically replace a value with change(value), and return the new value. change receives undefined if the key has
+     * no value. It is called again if another write interferes.
+     * @param {any} key @param {(value: any) => any} change
+     */
+    update(key: any, change: (value: any) => any): Promise<any>;
+    /**
+     * Write and delete several keys atomically, if the keys in expect have those values and none in absent exists. If a
+     * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
+     * applies to the entries in put.
+     * @param {{expect?: Entries, absent?: any[], put?: Entries, delete?: any[], ttl?: number}} write
+     * @returns {Promise<Outcome>}
+     */
+    txn({ expect, absent, put, delete: deleted, ttl, ...unknown }: {
+        expect?: Entries;
+        absent?: any[];
+        put?: Entries;
+        delete?: any[];
+        ttl?: number;
+    }): Promise<Outcome>;
+    /** Remove a key. The result's ok reports whether it existed. @param {any} key */
+    delete(key: any): Promise<Outcome>;
+    /**
+     * Yield [key, value] in key order.
+     * @param {ReadOptions & {prefix?: string}} [options] @returns {AsyncGenerator<[any, any], void, void>}
+     */
+    items({ prefix, strong }?: ReadOptions & {
+        prefix?: string;
+    }): AsyncGenerator<[any, any], void, void>;
+    /** Yield the value of a key and then its changes. See Network.follow. @param {any} key @param {FollowOptions} [options] */
+    followKey(key: any, options?: FollowOptions): AsyncGenerator<Event, void, void>;
+}
+/** A replicated set. */
+export class MosaikSet extends Collection {
+    /** Report whether the set contains an element. @param {any} element @param {ReadOptions} [options] */
+    has(element: any, { strong }?: ReadOptions): Promise<boolean>;
+    /** Add an element with an optional TTL, and return whether it is new. @param {any} element @param {{ttl?: number}} [options] */
+    add(element: any, { ttl }?: {
+        ttl?: number;
+    }): Promise<boolean>;
+    /** Remove an element and return whether it existed. @param {any} element */
+    remove(element: any): Promise<boolean>;
+    /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */
+    items({ prefix, strong }?: ReadOptions & {
+        prefix?: string;
+    }): AsyncGenerator<any, void, void>;
+}
+/** A client for a network. See connect. */
+export class Network {
+    /** @param {string | string[]} [address] @param {ConnectOptions} [options] */
+    constructor(address?: string | string[], options?: ConnectOptions);
+    /** @private */
+    private _transport;
+    /** Return a map. Like the other handles, it sends no request and does not create the collection. @param {string} name */
+    map(name: string): MosaikMap;
+    /** Return a set. @param {string} name */
+    set(name: string): MosaikSet;
+    /** Return a list, which is called a vec in Go. @param {string} name */
+    list(name: string): List;
+    /** Return a cell, which holds a single value. @param {string} name */
+    cell(name: string): Cell;
+    /** Return a write-once cell. The ok of put reports whether that write set the value. @param {string} name */
+    once(name: string): Cell;
+    /** Return a job queue. @param {string} name */
+    queue(name: string): Queue;
+    /** Return a stream. @param {string} name */
+    stream(name: string): Stream;
+    /**
+     * Acquire a lock, call run while holding it, and return run's result. If the lock does not become free in time, the
+     * error has the code "aborted".
+     *
+     * After run has returned, lock throws a MosaikError if the lock was lost (code "aborted") or could not be released.
+     * An exception from run takes precedence.
+     *
+     * @template T
+     * @param {string} name @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
+     */
+    lock<T>(name: string, run: (held: HeldLock) => Promise<T> | T, options?: LockOptions): Promise<T>;
+    /**
+     * Hold the lock for one key of a keyed lock. Different keys are independent. See lock.
+     *
+     * @template T
+     * @param {string} name @param {any} key @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
+     */
+    keyedLock<T>(name: string, key: any, run: (held: HeldLock) => Promise<T> | T, options?: LockOptions): Promise<T>;
+    /**
+     * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
+     * this does nothing. If it has other settings, the error has the code "already_exists".
+     *
+     * @param {string} kind "map", "set", "list", "cell", "once", "queue", "lock" or "keyedlock"
+     * @param {string} name @param {CollectionConfig} [config]
+     */
+    createCollection(kind: string, name: string, config?: CollectionConfig): Promise<CollectionInfo>;
+    /**
+     * Change the given settings of a collection. 0 removes a limit.
+     * @param {string} kind @param {string} name @param {CollectionConfig} config
+     */
+    configureCollection(kind: string, name: string, config: CollectionConfig): Promise<CollectionInfo>;
+    /** Return the collections that the nodes serve and the token may read. @returns {Promise<CollectionInfo[]>} */
+    listCollections(): Promise<CollectionInfo[]>;
+    /**
+     * Delete a collection and its contents from all nodes, and return whether it existed.
+     * @param {string} kind @param {string} name @returns {Promise<boolean>}
+     */
+    deleteCollection(kind: string, name: string): Promise<boolean>;
+    /**
+     * Call a function on a node that serves it, and return its result. The function runs at most once. If the server fails
+     * during the call, the error has the effect "unknown".
+     *
+     * @param {string} name @param {any} [argument] @param {{timeout?: number}} [options]
+     */
+    call(name: string, argument?: any, { timeout }?: {
+        timeout?: number;
+    }): Promise<any>;
+    /**
+     * Call a streaming function and yield its items as they arrive.
+     * @param {string} name @param {any} [argument] @param {{signal?: AbortSignal}} [options]
+     */
+    callStream(name: string, argument?: any, { signal }?: {
+        signal?: AbortSignal;
+    }): AsyncGenerator<any, void, void>;
+    /**
+     * Serve a function to callers in any language, for up to workers calls at a time (4 by default).
+     *
+     * If run throws a MosaikError, the caller gets its code and message. Any other exception is logged, and the caller gets
+     * the code "unknown". serve waits during outages, and returns when it has drained.
+     *
+     * @param {string} name @param {ServedFunction} run @param {PoolOptions} [options]
+     */
+    serve(name: string, run: ServedFunction, options?: PoolOptions): Promise<void>;
+    /** Return the status of the network: nodes, groups, streams, functions, problems and events. */
+    status(): Promise<any>;
+    /**
+     * Subscribe to paths such as "maps/visits", "maps/visits/home", "streams/prices" or "status" on one connection.
+     *
+     * Yields the current contents and then each change. Names and keys in the paths must be encoded with
+     * encodeURIComponent. After a lost connection, the generator resumes where it stopped, at any server. Only the signal
+     * or a permanent error stops it.
+     *
+     * @param {string | string[]} of @param {FollowOptions} [options]
+     */
+    follow(of: string | string[], options?: FollowOptions): AsyncGenerator<Event, void, void>;
+}
+/** Throw this from a job's handler to make the job a dead letter without further attempts. */
+export class PermanentError extends Error {
+}
+/**
+ * @typedef {{traceparent?: string, tracestate?: string, baggage?: string}} Trace The W3C headers of a trace context.
+ *
+ * @typedef {object} Job A claimed job. enqueued, lastError and trace are empty unless the queue is managed.
+ * @property {any} key
+ * @property {any} value
+ * @property {any} priority
+ * @property {number} attempt
+ * @property {string} enqueued the time of the push, in RFC 3339 format
+ * @property {string} lastError the error of the latest failed attempt
+ * @property {Trace} trace the trace context of the push
+ * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
+ *   replaced or removed, at the pool's timeout, and at the end of its grace period
+ *
+ * @typedef {PoolOptions & {lease?: number, timeout?: number}} JobPoolOptions lease (30 s by default) is how long a job
+ *   stays hidden from other workers after this process has crashed. timeout limits each attempt.
+ *
+ * @typedef {{priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
+ */
+/** A replicated job queue. The job with the highest priority is claimed first. */
+export class Queue extends Collection {
+    /**
+     * Add a job and return its key, which is random by default. A job with the same key is replaced.
+     * @param {any} value @param {PushOptions & {key?: any}} [options] @returns {Promise<any>}
+     */
+    push(value: any, { key, ...options }?: PushOptions & {
+        key?: any;
+    }): Promise<any>;
+    /**
+     * Add a job and return true, unless a job with this key is waiting or running, or was completed within uniqueFor.
+     * @param {any} value @param {PushOptions & {key: any, uniqueFor?: number}} options
+     */
+    pushUnique(value: any, { key, uniqueFor, ...options }: PushOptions & {
+        key: any;
+        uniqueFor?: number;
+    }): Promise<boolean>;
+    /** Return the value of a job, or undefined. @param {any} key @param {ReadOptions} [options] */
+    get(key: any, { strong }?: ReadOptions): Promise<any>;
+    /** Remove a job. The result's ok reports whether it existed. @param {any} key */
+    delete(key: any): Promise<Outcome>;
+    /** Make a failed (dead-letter) or delayed job ready. @param {any} key */
+    retry(key: any): Promise<Outcome>;
+    /** Make all dead letters ready, and return their number. @returns {Promise<number>} */
+    retryFailed(): Promise<number>;
+    /** Remove all dead letters, and return their number. @returns {Promise<number>} */
+    purgeFailed(): Promise<number>;
+    /**
+     * Yield jobs in dequeue order, with key, value, priority, state and attempts. A managed queue adds enqueued,
+     * last_error and failed_at where they apply.
+     * @param {ReadOptions & {state?: "ready" | "delayed" | "taken" | "failed"}} [options]
+     */
+    items({ state, strong }?: ReadOptions & {
+        state?: "ready" | "delayed" | "taken" | "failed";
+    }): AsyncGenerator<any, void, void>;
+    /** Return the number of jobs in each state, and the other statistics that docs/web.md lists. */
+    stats(): Promise<any>;
+    /** Return the queue's retry policy. */
+    policy(): Promise<JobPolicy>;
+    /** Replace the queue's retry policy, which makes the queue managed. @param {JobPolicy} policy */
+    setPolicy(policy: JobPolicy): Promise<void>;
+    /**
+     * Call handler for each job, for up to workers jobs at a time (1 by default), and renew the leases of running jobs.
+     *
+     * A job is completed when its handler returns. An exception is logged and is a failed attempt, which the queue retries
+     * according to its policy. The handler can also throw PermanentError or Snooze.
+     *
+     * A handler cannot be interrupted, so it should pass job.signal on to what it awaits. An exception after the grace
+     * period releases the job without using an attempt.
+     *
+     * The pool waits during outages. It drains and throws if the queue is missing or access is denied.
+     *
+     * @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options]
+     */
+    runPool(handler: (job: Job) => unknown, options?: JobPoolOptions): Promise<void>;
+    /**
+     * This is runPool with an unlimited grace period by default, so aborting the signal does not affect a running job.
+     * @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options]
+     */
+    work(handler: (job: Job) => unknown, options?: JobPoolOptions): Promise<void>;
+}
+/** Throw this from a job's handler to postpone the job. The attempt does not count. */
+export class Snooze extends Error {
+    /** @param {number} delay */
+    constructor(delay: number);
+    delay: number;
+}
+/** A stream of items. */
+export class Stream {
+    /** @param {Transport} transport @param {string} name */
+    constructor(transport: Transport, name: string);
+    name: string;
+    /**
+     * Publish an item. This waits until the stream has a consumer. It does not fail over once the item is sent.
+     * @param {any} item @returns {Promise<void>}
+     */
+    send(item: any): Promise<void>;
+    /** Yield items and gaps as events. See Network.follow. @param {FollowOptions} [options] */
+    follow(options?: FollowOptions): AsyncGenerator<Event, void, void>;
+    /**
+     * Yield the items that are published from now on. A warning is logged when items are lost or the stream has no
+     * producer.
+     * @param {FollowOptions} [options]
+     */
+    items(options?: FollowOptions): AsyncGenerator<any, void, unknown>;
+    #private;
+}
+/**
+ * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
+ * @property {any} value
+ * @property {boolean} ok
+ * @property {number} version
+ *
+ * @typedef {object} ReadOptions
+ * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
+ *   the read may return stale data. Each page of a listing is a separate read.
+ *
+ * @typedef {Record<string, any> | Iterable<[any, any]>} Entries An object, a Map, or an array of [key, value].
+ */
+/** The base class of all collections. */
+declare class Collection {
+    /** @param {Transport} transport @param {string} kind @param {string} name */
+    constructor(transport: Transport, kind: string, name: string);
+    name: string;
+    /** @protected */
+    protected _transport: Transport;
+    /** @protected */
+    protected _path: string;
+    /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */
+    protected _read({ strong, ...query }?: ReadOptions & Record<string, any>, path?: string): Promise<any>;
+    /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] @returns {Promise<Outcome>} */
+    protected _write(method: string, path: string, request?: Partial<APIRequest>): Promise<Outcome>;
+    /** @protected @param {string} part @param {ReadOptions & Record<string, any>} query @returns {AsyncGenerator<any, void, void>} */
+    protected _pages(part: string, { strong, ...query }: ReadOptions & Record<string, any>): AsyncGenerator<any, void, void>;
+    /** Remove all elements. The result's value is the number removed. */
+    clear(): Promise<Outcome>;
+    /** Yield the current contents and then each change. See Network.follow. @param {FollowOptions} [options] */
+    follow(options?: FollowOptions): AsyncGenerator<Event, void, void>;
+}
+/** Sends the requests of one client. */
+declare class Transport {
+    /** @param {Cluster} cluster */
+    constructor(cluster: Cluster);
+    cluster: Cluster;
+    timeout: number;
+    /** Send a request, and return the decoded body of its response. @param {APIRequest} request @returns {Promise<any>} */
+    ask(request: APIRequest): Promise<any>;
+    /** Send a request, and retry it after temporary failures. @param {APIRequest} request @returns {Promise<APIResponse>} */
+    send(request: APIRequest): Promise<APIResponse>;
+    /**
+     * Poll for a job or a lock until the time "until". Return the grant, and the greatest possible age of its lease.
+     *
+     * If nothing is granted in time, the grant is undefined for a job, and a lock throws "aborted". If the signal is
+     * aborted, a grant that was on its way is passed to release.
+     *
+     * @param {string} path @param {Record<string, any>} query @param {number} until
+     * @param {(grant: any) => Promise<unknown>} release @param {AbortSignal} [signal]
+     * @returns {Promise<{grant: any, age: () => number}>}
+     */
+    claim(path: string, query: Record<string, any>, until: number, release: (grant: any) => Promise<unknown>, signal?: AbortSignal): Promise<{
+        grant: any;
+        age: () => number;
+    }>;
+    #private;
+}
+/**
+ * @typedef {object} ConnectOptions
+ * @property {string} [token] defaults to the token in the URL and then to $MOSAIK_WEB_TOKEN
+ * @property {number} [timeout] limits each request, including its retries; the default is 30 s
+ * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
+ *   ones; defaults to $MOSAIK_WEB_CA_FILE
+ *
+ * @typedef {object} Server One URL of the API.
+ * @property {string} url the API's root, without the token
+ * @property {string} id the Mosaik-Server header of the latest response
+ * @property {boolean} balanced several server processes respond at this URL
+ */
+/** The configuration and the shared state of all requests. */
+declare class Cluster {
+    /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
+    constructor(address: string | string[] | undefined, { token, timeout, caFile }: ConnectOptions);
+    token: string;
+    timeout: number;
+    /** @type {Server[]} */
+    servers: Server[];
+    current: number;
+    respondedAt: number;
+    legacy: boolean;
+    probeAt: number;
+    keepsPaths: boolean;
+    /** Report whether a request could reach another server. */
+    hasAlternatives(): boolean;
+    /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
+    hedgeDelay(): number;
+    /** @param {number} time */
+    recordLatency(time: number): void;
+    /** @returns {Promise<HTTPClient>} */
+    client(): Promise<HTTPClient>;
+    #private;
+}
+export {};

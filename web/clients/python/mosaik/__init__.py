@@ -1,0 +1,60 @@
+"""Client for the HTTP API of a mosaik network. Requires Python 3.9 and only the standard library.
+
+    import mosaik
+
+    net = mosaik.connect("http://host1:7070,http://host2:7070,http://host3:7070")
+    net.map("visits").add("home")
+    for event in net.map("visits").follow():      # the current entries, then all changes
+        print(event.kind, event.key, event.new)
+
+connect_async returns the same interface for asyncio.
+
+Values are encoded with the json module, and durations are in seconds. Reads are linearizable by default. A request that
+fails temporarily is retried at the next server until its timeout, and takes effect at most once. All objects can be
+shared between threads, and a forked process opens its own connections.
+
+The manual is docs/howto/python.md.
+"""
+
+from ._blocking import Network, connect
+from ._blocking_collections import Cell, List, Map, Set, Stream
+from ._blocking_jobs import Job, Lease, Queue
+from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
+from ._config import CollectionInfo, JobPolicy
+from ._errors import Error, PermanentError, Snooze
+from ._events import Event
+from ._jobs import AsyncJob, AsyncQueue
+from ._leases import AsyncLease
+from ._network import AsyncNetwork, connect_async
+from ._runtime import AsyncFlag
+
+__all__ = [
+    "AsyncCell",
+    "AsyncFlag",
+    "AsyncJob",
+    "AsyncLease",
+    "AsyncList",
+    "AsyncMap",
+    "AsyncNetwork",
+    "AsyncQueue",
+    "AsyncSet",
+    "AsyncStream",
+    "Cell",
+    "CollectionInfo",
+    "Error",
+    "Event",
+    "Job",
+    "JobPolicy",
+    "Lease",
+    "List",
+    "Map",
+    "Network",
+    "Outcome",
+    "PermanentError",
+    "Queue",
+    "Set",
+    "Snooze",
+    "Stream",
+    "connect",
+    "connect_async",
+]

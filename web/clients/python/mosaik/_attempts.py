@@ -1,0 +1,370 @@
+"""The attempts of one request: retries, hedging and failover.
+
+A frozen or partitioned server cannot be told from a slow one. So when an attempt stays silent, the request is also sent
+to the next server, and the first response wins. This is called hedging. It needs no health checks, and it therefore
+also works behind a load balancer, where the client cannot choose the server.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import json
+import math
+import random
+import ssl
+import time
+import urllib.parse
+import uuid
+from typing import Any
+
+from ._cluster import Cluster
+from ._encoding import duration_string
+from ._errors import Error, is_temporary, logger, response_error
+from ._http import Exchange, Server
+from ._runtime import POLL_INTERVAL, Flag
+
+HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
+MAX_SILENCE = 2.0  # seconds without a heartbeat after which a connection that cannot be hedged is given up
+_FAST_HEDGES = 8  # attempts that start at the hedge delay; later ones start at doubling intervals
+_MAX_HEDGE_INTERVAL = 2.0  # seconds
+_MAX_IN_FLIGHT = 10  # attempts of one request
+_MAX_REJECTIONS = 20  # by other servers, after which a write concludes that the server it is pinned to is gone
+_SETTLE_TIME = 2.5  # seconds that a failed write waits for its other attempts, which may still succeed
+_PINNED_WINDOW = 50.0  # seconds to retry after a lost response; a busy server keeps a key for only 60
+_REPLICATED_WINDOW = 300.0  # the same for a collection, which keeps a key for 600
+
+
+class Delivery(enum.Enum):
+    """How a request is kept from taking effect twice."""
+
+    REPEATABLE = enum.auto()  # A repetition is harmless.
+    REPLICATED = enum.auto()  # The collection remembers the idempotency key, so any server can handle an attempt.
+    PINNED = enum.auto()  # One server process remembers the key. Each attempt names it, and all others reject it.
+    ONCE = enum.auto()  # There is only one attempt.
+
+
+@dataclasses.dataclass
+class Request:
+    method: str
+    path: str  # relative to the API's root
+    query: dict[str, Any] = dataclasses.field(default_factory=dict)
+    body: bytes = b""
+    headers: dict[str, str] = dataclasses.field(default_factory=dict)
+    delivery: Delivery = Delivery.REPLICATED  # ignored for GET
+    timeout: float | None = None  # for all attempts; None selects the client's timeout
+    optional: dict[str, str] = dataclasses.field(default_factory=dict)  # parameters that earlier releases reject
+    wait: float = 0  # how long the server may take to respond
+    heartbeat: bool = False  # ask for heartbeats while the server waits; a pinned request always does
+    stream: bool = False  # return as soon as a successful response has its headers
+    key: str = ""  # the replicated idempotency key; random by default
+    stop: Flag | None = None  # abandons the request with StoppedError
+    linger: float = 0  # how long after its start the request ignores stop
+
+
+@dataclasses.dataclass
+class Response:
+    value: Any
+    exchange: Exchange  # still open if the request has stream set
+
+
+class StoppedError(Exception):
+    """The stop flag of a request was set."""
+
+
+class MustPinError(Exception):
+    """The server cannot replicate the idempotency key, and no attempt was applied."""
+
+
+class Backoff:
+    """Exponential backoff with jitter. After about a second, it logs the reason for the retries once."""
+
+    def __init__(self, immediate: int = 0) -> None:
+        self._immediate, self._next, self._logged = immediate, 0.05, False
+
+    def delay(self, reason: object) -> float:
+        """Return the seconds until the next attempt."""
+        if self._immediate > 0:
+            self._immediate -= 1
+            return 0
+        if self._next >= 0.8 and not self._logged:
+            self._logged = True
+            logger.warning("%s; retrying", reason)
+        delay, self._next = self._next * random.uniform(0.5, 1), min(2 * self._next, 1.0)
+        return delay
+
+
+@dataclasses.dataclass(eq=False)
+class _Attempt:
+    exchange: Exchange
+    started: float
+    pin: str  # the Mosaik-Server header
+    optional: set[str]  # the optional parameters that it has
+
+
+class Attempts:
+    """Sends attempts of a request until one gets a final response or the deadline passes."""
+
+    def __init__(self, cluster: Cluster, request: Request, deadline: float) -> None:
+        self._cluster, self._request, self._deadline = cluster, request, deadline
+        self._write = request.method != "GET"
+        self._delivery = request.delivery if self._write else Delivery.REPEATABLE
+        self._pinned = self._delivery is Delivery.PINNED
+        self._key = request.key if request.key and not self._pinned else str(uuid.uuid4())
+        self._optional = {} if cluster.legacy else dict(request.optional)
+        self._heartbeat = (request.heartbeat or self._pinned) and not cluster.legacy
+        self._index = cluster.current  # of the server for the next attempt
+        self._pin = cluster.servers[self._index].id
+        self._in_flight: list[_Attempt] = []
+        self._backoff = Backoff(immediate=len(cluster.servers))
+        self._started = self._active_at = self._next_at = time.monotonic()
+        self._retry_until = deadline  # no attempt starts later
+        self._hedges = self._rejections = 0
+        self._untrusted: set[Server] = set()  # servers whose certificates are invalid
+        self._uncertain = False  # an attempt without a response may have been applied
+        self._error: Error | None = None  # of the latest attempt
+        self._final = False  # no further attempt can change the error
+        self._must_pin = False
+
+    async def run(self) -> Response:
+        request, runtime = self._request, self._cluster.runtime
+        try:
+            while True:
+                now = time.monotonic()
+                if (
+                    request.stop
+                    and request.stop.is_set()
+                    and (now >= self._started + request.linger or not self._in_flight)
+                ):
+                    raise StoppedError
+                next_at = math.inf if self._final or self._next_at > self._retry_until else self._next_at
+                if now >= next_at:
+                    await self._start()
+                    continue
+                until = min(self._deadline, self._silence_limit())
+                if now >= until or (next_at == math.inf and not self._in_flight):
+                    raise self._failure()
+                timeout = min(min(until, next_at) - now, POLL_INTERVAL if request.stop else 3600)
+                waiting = {attempt.exchange.fileno(): attempt for attempt in self._in_flight}
+                ready = await runtime.wait_sockets({fd: a.exchange.want for fd, a in waiting.items()}, timeout)
+                # A complete response takes precedence over a heartbeat of another attempt.
+                for fd in ready:
+                    if response := self._advance(waiting[fd]):
+                        return response
+                self._keep_responsive([waiting[fd] for fd in ready])
+        finally:
+            for attempt in self._in_flight:
+                attempt.exchange.close()
+
+    async def _start(self) -> None:
+        cluster, request = self._cluster, self._request
+        server = cluster.servers[self._index]
+        if not self._pinned:
+            self._index = (self._index + 1) % len(cluster.servers)
+        if len(self._in_flight) >= _MAX_IN_FLIGHT:
+            self._abandon(self._in_flight[1])  # The first attempt has had the most time to make progress.
+        self._hedges += bool(self._in_flight)
+        self._next_at = time.monotonic() + self._patience(server)
+        query = {**request.query, **self._optional}
+        target = request.path + ("?" + urllib.parse.urlencode(query, doseq=True) if query else "")
+        headers = self._headers()
+        try:
+            exchange = await cluster.exchange(server, request.method, target, headers, request.body)
+        except OSError as e:
+            self._retry(_no_response(server, e))
+            return
+        if not self._in_flight:
+            self._active_at = time.monotonic()
+        attempt = _Attempt(exchange, time.monotonic(), headers.get("Mosaik-Server", ""), set(self._optional))
+        self._in_flight.append(attempt)
+        self._advance(attempt)
+
+    def _headers(self) -> dict[str, str]:
+        headers = dict(self._request.headers)
+        if self._heartbeat:
+            headers["Mosaik-Heartbeat"] = duration_string(HEARTBEAT)
+        if self._request.body:
+            headers["Content-Type"] = "application/json"
+            if not self._cluster.legacy:
+                headers["Mosaik-Values"] = "json"
+        if self._pinned:  # If the server is not known yet, its rejection identifies it.
+            headers.update({"Idempotency-Key": self._key, "Mosaik-Server": self._pin or "unknown"})
+        elif self._delivery is Delivery.REPLICATED:  # An earlier release rejects "any" as the name of another server.
+            headers.update({"Idempotency-Key": self._key, "Mosaik-Server": "any", "Mosaik-Idempotency": "replicated"})
+        return headers
+
+    def _patience(self, server: Server) -> float:
+        """Return how long the attempts in flight may be silent before another one starts."""
+        if self._delivery is Delivery.ONCE or (self._pinned and not server.balanced):
+            return math.inf
+        doublings = self._hedges if self._pinned else max(self._hedges - _FAST_HEDGES, 0)
+        delay: float = min(self._cluster.hedge_delay() * 2 ** min(doublings, 8), _MAX_HEDGE_INTERVAL)
+        expected = HEARTBEAT if self._heartbeat else self._request.wait
+        return delay + expected + len(self._request.body) / 1e6
+
+    def _silence_limit(self) -> float:
+        """Return when a pinned request gives up its silent server, so that the program can continue at another."""
+        cluster = self._cluster
+        has_others = len(cluster.servers) > 1 or cluster.servers[0].balanced
+        if self._pinned and has_others and self._in_flight and self._heartbeat:
+            return (
+                max(self._active_at, self._in_flight[0].started)
+                + MAX_SILENCE
+                + HEARTBEAT
+                + len(self._request.body) / 1e6
+            )
+        return math.inf
+
+    def _keep_responsive(self, ready: list[_Attempt]) -> None:
+        """If an attempt is receiving a successful response or heartbeats, abandon the others."""
+        for attempt in ready:
+            if attempt in self._in_flight and attempt.exchange.status == 200:
+                for other in [a for a in self._in_flight if a is not attempt]:
+                    self._abandon(other)
+                self._hedges, self._active_at = 0, time.monotonic()
+                self._next_at = self._active_at + self._patience(attempt.exchange.server)
+                return
+
+    def _advance(self, attempt: _Attempt) -> Response | None:
+        """Continue an attempt whose socket is ready, and return its response if it has succeeded."""
+        exchange = attempt.exchange
+        try:
+            exchange.advance()
+            if self._request.stream and exchange.status == 200:
+                status, value = 200, None
+            elif exchange.done:
+                status, value = _parse_response(exchange)
+                exchange.close()
+            else:
+                return None
+        except OSError as e:
+            self._abandon(attempt)
+            if isinstance(e, ssl.SSLCertVerificationError):
+                self._untrusted.add(exchange.server)
+                self._final = self._final or len(self._untrusted) == len(self._cluster.servers)
+            self._retry(_no_response(exchange.server, e))
+            return None
+        self._in_flight.remove(attempt)
+        exchange.server.id = exchange.headers.get("mosaik-server", exchange.server.id)
+        if status >= 300:
+            self._failed(attempt, response_error(status, value))
+            return None
+        self._prefer(exchange.server)
+        if not self._request.wait:
+            self._cluster.record_latency(time.monotonic() - attempt.started)
+        return Response(value, exchange)
+
+    def _failed(self, attempt: _Attempt, error: Error) -> None:
+        """Decide what follows an error response."""
+        server, responder = attempt.exchange.server, attempt.exchange.headers.get("mosaik-server", "")
+        if attempt.pin and error.status == 409 and error.effect == "unknown" and responder not in ("", attempt.pin):
+            error.effect = "none"  # Another server has rejected this attempt without applying it.
+            self._misdirected(server, responder, error)
+            return
+        if error.status == 400 and error.field in attempt.optional:
+            self._optional.pop(error.field, None)
+            self._index, self._next_at = self._cluster.servers.index(server), time.monotonic()
+            return
+        if error.effect == "unknown":
+            self._response_lost()
+        # The server that a request is pinned to would only replay its error, but a proxy's error says nothing about it.
+        repeatable = not self._pinned or "code" not in error._body or (error.effect == "none" and error.status != 504)
+        if is_temporary(error) and error.effect != "applied" and repeatable:
+            self._retry(error)
+            return
+        self._prefer(server)
+        if "mosaik-idempotency" in attempt.exchange.headers or error.effect == "applied" or not self._write:
+            raise error  # This is the outcome of all attempts.
+        self._must_pin = bool(error._body.get("pin"))
+        self._finish(error)
+
+    def _misdirected(self, server: Server, responder: str, error: Error) -> None:
+        """Handle the rejection of a write that names another server."""
+        self._rejections += 1
+        if not self._pinned:  # The server runs an earlier release.
+            self._cluster.legacy, self._cluster.probe_at = True, time.monotonic() + 60
+            self._must_pin = not self._uncertain
+            self._prefer(server)
+        elif self._rejections > 1 and not self._uncertain:  # A restart explains only one rejection.
+            server.balanced = True
+        if self._must_pin or self._rejections >= _MAX_REJECTIONS:
+            self._finish(error)
+            return
+        # Behind a load balancer, switching on every rejection could chase the rotation forever.
+        if (
+            self._pinned
+            and not self._uncertain
+            and not self._in_flight
+            and (not server.balanced or self._rejections % 5 == 0 or not self._pin)
+        ):
+            self._pin = responder
+        self._error, self._next_at = error, time.monotonic()
+
+    def _retry(self, error: Error) -> None:
+        """Schedule another attempt after a temporary failure."""
+        if self._final and self._error:
+            return
+        self._error = error
+        self._final = self._final or self._delivery is Delivery.ONCE
+        if self._pinned and not self._uncertain and not self._in_flight:
+            self._index = (self._index + 1) % len(self._cluster.servers)
+            self._pin = self._cluster.servers[self._index].id
+        self._next_at = min(self._next_at, time.monotonic() + self._backoff.delay(error))
+
+    def _finish(self, error: Error) -> None:
+        """Start no further attempts, and give those in flight some time to succeed."""
+        self._error, self._final = error, True
+        self._deadline = min(self._deadline, time.monotonic() + _SETTLE_TIME)
+
+    def _abandon(self, attempt: _Attempt) -> None:
+        self._in_flight.remove(attempt)
+        attempt.exchange.close()
+        if attempt.exchange.sent and attempt.pin != "unknown":
+            self._response_lost()
+
+    def _response_lost(self) -> None:
+        if self._write and not self._uncertain:
+            self._uncertain = True
+            window = _PINNED_WINDOW if self._pinned else _REPLICATED_WINDOW
+            self._retry_until = min(self._retry_until, time.monotonic() + window)
+
+    def _prefer(self, server: Server) -> None:
+        self._cluster.current, self._cluster.responded_at = self._cluster.servers.index(server), time.monotonic()
+
+    def _failure(self) -> Exception:
+        """Abandon all attempts, and return the exception for the request."""
+        error = self._error
+        if error is None or (self._in_flight and not self._final and not error.status):
+            server = self._in_flight[0].exchange.server if self._in_flight else self._cluster.servers[self._index]
+            error = _no_response(server, TimeoutError("timed out"))
+            self._cluster.responded_at = 0
+        for attempt in list(self._in_flight):
+            self._abandon(attempt)
+        if self._must_pin and not self._uncertain:
+            return MustPinError()
+        if error.effect != "applied":  # A response describes only its own attempt.
+            error.effect = "unknown" if self._uncertain else "none"
+        return error
+
+
+def _no_response(server: Server, cause: OSError) -> Error:
+    advice = "; pass the CA's certificate as ca_file" if isinstance(cause, ssl.SSLCertVerificationError) else ""
+    error = Error("unavailable", f"no response from {server.url}: {cause}{advice}")
+    error.__cause__ = cause
+    return error
+
+
+def _parse_response(exchange: Exchange) -> tuple[int, Any]:
+    """Return the status and the decoded body of a complete response."""
+    status, text = exchange.status, bytes(exchange.body)
+    try:
+        if "mosaik-deferred" in exchange.headers:  # The status follows the heartbeats.
+            result = json.loads(text)
+            if result.get("replicated"):
+                exchange.headers["mosaik-idempotency"] = "replicated"
+            return result["status"], result.get("body")
+        return status, json.loads(text) if text else None
+    except ValueError as e:
+        if status < 300:
+            raise ConnectionError(f"the response is incomplete or is not JSON: {text[:80]!r}") from e
+        return status, {"message": text.decode(errors="replace")[:500]}  # an error page from a proxy

@@ -1,0 +1,172 @@
+"""The blocking interface of maps, sets, lists, cells and streams."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Callable, Generic, TypeVar
+
+from ._collections import AsyncCell, AsyncCollection, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
+from ._events import Event
+from ._runtime import iterate_blocking, run_blocking
+
+_C = TypeVar("_C", bound=AsyncCollection)
+
+
+class Collection(Generic[_C]):
+    """The methods that all collections have.
+
+    Reads are linearizable: they reflect every write that finished before they started, and they fail without a quorum.
+    With strong=False, a read needs no quorum and may return stale data. Each page of a listing is a separate read.
+    """
+
+    def __init__(self, core: _C) -> None:
+        self._core, self.name = core, core.name
+
+    def clear(self) -> Outcome:
+        """Remove all elements. The result's value is the number removed."""
+        return run_blocking(self._core.clear())
+
+    def follow(self, changes: bool = False) -> Iterator[Event]:
+        """Yield the current contents and then each change. See Network.follow."""
+        return iterate_blocking(self._core.follow(changes))
+
+
+class Map(Collection[AsyncMap]):
+    """A replicated map. A key is a string, or the JSON form of the map's Go key type."""
+
+    def get(self, key: Any, default: Any = None, strong: bool = True) -> Any:
+        """Return the value of a key, or default if the key does not exist. With strong=False the value may be stale."""
+        return run_blocking(self._core.get(key, default, strong))
+
+    def put(self, key: Any, value: Any, ttl: float = 0) -> Outcome:
+        """Set the value of a key. If ttl is not 0, the entry expires after that many seconds."""
+        return run_blocking(self._core.put(key, value, ttl))
+
+    def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
+        """Add to a number, and return the sum."""
+        return run_blocking(self._core.add(key, amount, ttl))
+
+    def update(self, key: Any, change: Callable[[Any], Any]) -> Any:
+        """Atomically replace a value with change(value), and return the new value.
+
+        change receives None if the key has no value. It is called again if another write interferes.
+        """
+        return run_blocking(self._core.update(key, change))
+
+    def txn(
+        self,
+        *,
+        expect: Mapping[Any, Any] | None = None,
+        absent: Iterable[Any] = (),
+        put: Mapping[Any, Any] | None = None,
+        delete: Iterable[Any] = (),
+        ttl: float = 0,
+    ) -> Outcome:
+        """Write and delete several keys atomically, if the keys in expect have those values and none in absent exists.
+
+        If a condition fails, nothing is written, the result's ok is false, and its value is the key of that condition.
+        ttl applies to the entries in put.
+        """
+        return run_blocking(self._core.txn(expect=expect, absent=absent, put=put, delete=delete, ttl=ttl))
+
+    def delete(self, key: Any) -> Outcome:
+        """Remove a key. The result's ok reports whether the key existed."""
+        return run_blocking(self._core.delete(key))
+
+    def items(self, prefix: str = "", strong: bool = True) -> Iterator[tuple[Any, Any]]:
+        """Yield (key, value) pairs in key order."""
+        return iterate_blocking(self._core.items(prefix, strong))
+
+    def follow_key(self, key: Any, changes: bool = False) -> Iterator[Event]:
+        """Yield the value of a key and then its changes. See Network.follow."""
+        return iterate_blocking(self._core.follow_key(key, changes))
+
+
+class Set(Collection[AsyncSet]):
+    """A replicated set."""
+
+    def has(self, element: Any, strong: bool = True) -> bool:
+        """Report whether the set contains an element."""
+        return run_blocking(self._core.has(element, strong))
+
+    def add(self, element: Any, ttl: float = 0) -> bool:
+        """Add an element and return whether it is new. If ttl is not 0, it expires after that many seconds."""
+        return run_blocking(self._core.add(element, ttl))
+
+    def remove(self, element: Any) -> bool:
+        """Remove an element and return whether it existed."""
+        return run_blocking(self._core.remove(element))
+
+    def items(self, prefix: str = "", strong: bool = True) -> Iterator[Any]:
+        """Yield the elements in order."""
+        return iterate_blocking(self._core.items(prefix, strong))
+
+
+class List(Collection[AsyncList]):
+    """A replicated list. Positions start at 0."""
+
+    def append(self, value: Any) -> Outcome:
+        """Add an element at the end."""
+        return run_blocking(self._core.append(value))
+
+    def get(self, position: int, default: Any = None, strong: bool = True) -> Any:
+        """Return the element at a position, or default if there is none."""
+        return run_blocking(self._core.get(position, default, strong))
+
+    def put(self, position: int, value: Any) -> Outcome:
+        """Replace the element at a position."""
+        return run_blocking(self._core.put(position, value))
+
+    def insert(self, position: int, value: Any) -> Outcome:
+        """Insert an element before a position."""
+        return run_blocking(self._core.insert(position, value))
+
+    def delete(self, position: int) -> Outcome:
+        """Remove the element at a position."""
+        return run_blocking(self._core.delete(position))
+
+    def pop(self, last: bool = False) -> Outcome:
+        """Remove the first or last element. The result's ok is false if the list was empty."""
+        return run_blocking(self._core.pop(last))
+
+    def items(self, strong: bool = True) -> Iterator[Any]:
+        """Yield the elements in order."""
+        return iterate_blocking(self._core.items(strong))
+
+
+class Cell(Collection[AsyncCell]):
+    """A single replicated value."""
+
+    def get(self, default: Any = None, strong: bool = True) -> Any:
+        """Return the value, or default if there is none."""
+        return run_blocking(self._core.get(default, strong))
+
+    def put(self, value: Any) -> Outcome:
+        """Set the value."""
+        return run_blocking(self._core.put(value))
+
+    def add(self, amount: Any = 1) -> Any:
+        """Add to a number, and return the sum."""
+        return run_blocking(self._core.add(amount))
+
+
+class Stream:
+    """A stream of items."""
+
+    def __init__(self, core: AsyncStream) -> None:
+        self._core, self.name = core, core.name
+
+    def send(self, item: Any) -> None:
+        """Publish an item. This waits until the stream has a consumer. It does not fail over once the item is sent."""
+        run_blocking(self._core.send(item))
+
+    def follow(self) -> Iterator[Event]:
+        """Yield items and gaps as events. See Network.follow."""
+        return iterate_blocking(self._core.follow())
+
+    def items(self) -> Iterator[Any]:
+        """Yield the items that are published from now on.
+
+        A warning is logged when items are lost or the stream has no producer.
+        """
+        return iterate_blocking(self._core.items())

@@ -1,0 +1,245 @@
+"""The blocking interface of queues, jobs and locks."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import threading
+from collections.abc import Iterator, Mapping
+from types import TracebackType
+from typing import Any, Callable
+
+from ._blocking_collections import Collection
+from ._collections import Outcome
+from ._config import JobPolicy
+from ._jobs import AsyncJob, AsyncJobSource, AsyncQueue
+from ._leases import AsyncLease
+from ._pool import StopEvent
+from ._runtime import iterate_blocking, run_blocking
+
+
+class Job:
+    """A job that this process has claimed. A "with" statement renews its lease until the block exits.
+
+    The job is completed if the block succeeds. An Exception is passed to fail and then propagates. PermanentError and
+    Snooze have their documented effects and do not propagate. KeyboardInterrupt and SystemExit release the job.
+
+    lost is a threading.Event that is set when another worker may get the job, or when a renewal finds that the job was
+    replaced or removed. If the lease has already expired, the "with" statement raises an Error with the code "aborted"
+    and does not run its block. canceled is set together with lost, and in a pool also at the timeout and at the end of
+    the grace period.
+
+    enqueued (an RFC 3339 time), last_error and trace (see Queue.push) are empty unless the queue is managed. For an
+    item of a log, key is the offset and enqueued is the time of the append.
+    """
+
+    def __init__(self, core: AsyncJob) -> None:
+        self._core = core
+        self.key, self.value, self.priority, self.attempt = core.key, core.value, core.priority, core.attempt
+        self.enqueued, self.last_error, self.trace = core.enqueued, core.last_error, core.trace
+        self.lost: threading.Event = core.lost._flag
+        self.canceled: threading.Event = core.canceled._flag
+
+    def done(self) -> None:
+        """Complete the job, which removes it from the queue. Fails with the code "aborted" if the job was lost."""
+        run_blocking(self._core.done())
+
+    def give_back(self, delay: float = 0) -> None:
+        """Release the job, so that it can be claimed again after delay seconds."""
+        run_blocking(self._core.give_back(delay))
+
+    def fail(self, error: object, permanent: bool = False) -> None:
+        """Report a failed attempt with an exception or a message.
+
+        The queue becomes managed, records the error and retries the job according to its policy. A permanent error
+        makes the job a dead letter. docs/howto/python.md describes the fallbacks for earlier releases.
+        """
+        run_blocking(self._core.fail(error, permanent))
+
+    def snooze(self, delay: float) -> None:
+        """Postpone the job by delay seconds. The attempt does not count, unless the server runs v0.3 or earlier."""
+        run_blocking(self._core.snooze(delay))
+
+    def __enter__(self) -> Job:
+        run_blocking(self._core.__aenter__())
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        return run_blocking(self._core.__aexit__(kind, error, trace))
+
+
+class Lease:
+    """A lock. See Network.lock.
+
+    token is a fencing token, greater than all earlier tokens: the protected resource should reject lower tokens. lost
+    is a threading.Event that is set when another process may hold the lock.
+    """
+
+    def __init__(self, core: AsyncLease) -> None:
+        self._core, self.name, self.token = core, core.name, 0
+        self.lost: threading.Event = core.lost._flag
+
+    def __enter__(self) -> Lease:
+        core = run_blocking(self._core.__aenter__())
+        self.token, self.lost = core.token, core.lost._flag
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        run_blocking(self._core.__aexit__(kind, error, trace))
+
+
+class JobSource:
+    """The methods that a queue shares with the worker group of a log."""
+
+    _core: AsyncJobSource
+
+    def retry_failed(self) -> int:
+        """Make all dead letters ready, and return their number."""
+        return run_blocking(self._core.retry_failed())
+
+    def purge_failed(self) -> int:
+        """Remove all dead letters, and return their number."""
+        return run_blocking(self._core.purge_failed())
+
+    def policy(self) -> JobPolicy:
+        """Return the retry policy."""
+        return run_blocking(self._core.policy())
+
+    def set_policy(self, policy: JobPolicy) -> None:
+        """Replace the retry policy, which applies to all workers."""
+        run_blocking(self._core.set_policy(policy))
+
+    def take(self, wait: float = 0, lease: float = 30.0) -> Job | None:
+        """Claim the next job, or return None if no job is ready within wait seconds."""
+        job = run_blocking(self._core.take(wait, lease))
+        return Job(job) if job else None
+
+    def jobs(self, lease: float = 30.0) -> Iterator[Job]:
+        """Claim and yield jobs forever, also across outages:
+
+        for job in net.queue("mails").jobs():
+            with job:                          # completes the job, or fails it on an exception
+                send(job.value)
+        """
+        return (Job(job) for job in iterate_blocking(self._core.jobs(lease)))
+
+    def run_pool(
+        self,
+        handler: Callable[[Job], object],
+        *,
+        workers: int = 1,
+        lease: float = 30.0,
+        timeout: float | None = None,
+        grace_period: float = 25.0,
+        stop: StopEvent | None = None,
+    ) -> None:
+        """Call handler for each job, in up to workers threads at a time, and renew the leases of running jobs.
+
+        A job is completed when its handler returns. An exception is logged and is a failed attempt, which the queue
+        retries according to its policy. The handler can also raise PermanentError or Snooze.
+
+        The pool drains when stop is set. If stop is None and this is the main thread, SIGINT and SIGTERM set it. The
+        pool then takes no further jobs, and returns when all handlers have returned.
+
+        A thread cannot be interrupted, so a long handler should check job.canceled and raise if it is set. That happens
+        after timeout seconds, after grace_period seconds of draining, and when the job is lost. An exception after the
+        grace period releases the job without using an attempt.
+
+        The pool waits during outages. It drains and raises an Error if the queue is missing or access is denied.
+        """
+        with stop_on_signals(stop) as event:
+            run_blocking(
+                self._core._run_pool(lambda job: handler(Job(job)), workers, lease, timeout, grace_period, event)
+            )
+
+
+class Queue(Collection[AsyncQueue], JobSource):
+    """A replicated job queue. The job with the highest priority is claimed first."""
+
+    _core: AsyncQueue
+
+    def push(
+        self, value: Any, key: Any = None, priority: Any = 0, delay: float = 0, trace: Mapping[str, str] | None = None
+    ) -> Any:
+        """Add a job and return its key, which is random by default. A job with the same key is replaced.
+
+        trace has the W3C headers traceparent, tracestate and baggage. A managed queue passes them on as Job.trace.
+        """
+        return run_blocking(self._core.push(value, key, priority, delay, trace))
+
+    def push_unique(
+        self,
+        value: Any,
+        key: Any,
+        priority: Any = 0,
+        delay: float = 0,
+        trace: Mapping[str, str] | None = None,
+        unique_for: float = 0,
+    ) -> bool:
+        """Add a job and return true, unless a job with this key is waiting or running.
+
+        The job is also skipped if one with this key was completed in the last unique_for seconds.
+        """
+        return run_blocking(self._core.push_unique(value, key, priority, delay, trace, unique_for))
+
+    def get(self, key: Any, default: Any = None, strong: bool = True) -> Any:
+        """Return the value of a job, or default if there is none."""
+        return run_blocking(self._core.get(key, default, strong))
+
+    def delete(self, key: Any) -> Outcome:
+        """Remove a job. The result's ok reports whether it existed."""
+        return run_blocking(self._core.delete(key))
+
+    def retry(self, key: Any) -> Outcome:
+        """Make a failed (dead-letter) or delayed job ready."""
+        return run_blocking(self._core.retry(key))
+
+    def items(self, state: str = "", strong: bool = True) -> Iterator[dict[str, Any]]:
+        """Yield jobs in dequeue order, with key, value, priority, state and attempts.
+
+        state selects "ready", "delayed", "taken" or "failed" (dead letters). A managed queue adds enqueued, last_error
+        and failed_at where they apply.
+        """
+        return iterate_blocking(self._core.items(state, strong))
+
+    def stats(self) -> dict[str, Any]:
+        """Return the number of jobs in each state, and the other statistics that docs/web.md lists."""
+        return run_blocking(self._core.stats())
+
+
+class _SignalEvent:
+    """A stop event without a lock, which a signal handler could not safely take."""
+
+    received = False
+
+    def is_set(self) -> bool:
+        return self.received
+
+
+@contextlib.contextmanager
+def stop_on_signals(stop: StopEvent | None) -> Iterator[StopEvent | None]:
+    """Provide stop, or else an event that the first SIGINT or SIGTERM sets. A second signal has its usual effect."""
+    if stop is not None or threading.current_thread() is not threading.main_thread():
+        yield stop
+        return
+    event = _SignalEvent()
+    previous = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+
+    def restore() -> None:
+        for number, handler in previous.items():
+            signal.signal(number, signal.SIG_DFL if handler is None else handler)
+
+    def receive(*_: object) -> None:
+        event.received = True
+        restore()
+
+    try:
+        for number in previous:
+            signal.signal(number, receive)
+        yield event
+    finally:
+        restore()

@@ -1,0 +1,76 @@
+"""The servers of a client, and what the client has learned about them."""
+
+from __future__ import annotations
+
+import os
+import re
+import ssl
+from collections.abc import Iterable, Mapping
+
+from ._http import Exchange, Server
+from ._runtime import Runtime
+
+_MIN_HEDGE_DELAY, _MAX_HEDGE_DELAY = 0.3, 1.0  # seconds
+
+
+class Cluster:
+    """The configuration and the shared state of all requests. Concurrent updates can only cost an extra attempt."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        url: str | Iterable[str],
+        token: str,
+        timeout: float,
+        ca_file: str | os.PathLike[str],
+        tls: ssl.SSLContext | None,
+    ) -> None:
+        urls = _split_urls(url) or _split_urls(os.environ.get("MOSAIK_WEB_URL", "")) or ["http://127.0.0.1:7070"]
+        self.runtime, self.timeout, self.servers = runtime, timeout, [Server(u) for u in urls]
+        tokens = [token, *(server.token for server in self.servers), os.environ.get("MOSAIK_WEB_TOKEN", "")]
+        self._token = next(filter(None, tokens), "").strip()
+        if tls is None and any(server.secure for server in self.servers):
+            tls = _tls_context(os.fspath(ca_file) or os.environ.get("MOSAIK_WEB_CA_FILE", ""))
+        self._tls = tls
+        self.current = 0  # index of the server that responded last; requests start there
+        self.responded_at = 0.0  # time of that response
+        self.legacy = False  # a server runs a release without replicated idempotency keys
+        self.probe_at = 0.0  # when to ask a server for its features again
+        self.keeps_paths = False  # a probe has shown that no proxy decodes paths
+        self._latency = 0.0  # moving average, in seconds
+
+    def hedge_delay(self) -> float:
+        """Return how long a silent attempt runs alone. It grows with the latency, so a busy server is not flooded."""
+        return min(max(4 * self._latency, _MIN_HEDGE_DELAY), _MAX_HEDGE_DELAY)
+
+    def record_latency(self, seconds: float) -> None:
+        self._latency += (min(seconds, _MAX_HEDGE_DELAY) - self._latency) / 8
+
+    async def exchange(
+        self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes
+    ) -> Exchange:
+        """Prepare an exchange on an idle or a new connection. Raise OSError if the host name is unknown."""
+        authorization = {"Authorization": "Bearer " + self._token} if self._token else {}
+        request = server.format_request(method, target, {**authorization, **headers}, body)
+        connection = server.take_connection()
+        addresses = [] if connection else await self.runtime.resolve(server.host, server.port)
+        return Exchange(server, request, connection, addresses, self._tls if server.secure else None)
+
+    def close(self) -> None:
+        for server in self.servers:
+            server.close()
+
+
+def _split_urls(urls: str | Iterable[str]) -> list[str]:
+    """Split at commas and white space. After a query, which may contain both, only a scheme starts a new URL."""
+    if not isinstance(urls, str):
+        return [url for text in urls for url in _split_urls(text)]
+    separator = r"[,\s]+(?=https?://|$)" if "?" in urls else r"[,\s]+"
+    return [url for url in re.split(separator, urls.strip()) if url]
+
+
+def _tls_context(ca_file: str) -> ssl.SSLContext:
+    try:
+        return ssl.create_default_context(cafile=ca_file or None)
+    except OSError as e:
+        raise ValueError(f"cannot load the CA certificates in {ca_file}: {e}") from e

@@ -1,0 +1,216 @@
+"""Maps, sets, lists, cells and streams. The blocking classes wrap these and document their methods."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import AsyncGenerator, Iterable, Mapping
+from typing import Any, Callable
+
+from ._attempts import Delivery, Request
+from ._encoding import consistency, duration_string, encoded, key_string, parameters, position_path, quoted
+from ._errors import Error, is_missing, logger
+from ._events import Event, closing, subscribe
+from ._transport import Transport
+
+
+@dataclasses.dataclass(frozen=True)
+class Outcome:
+    """The result of a write. docs/collections.md defines value and ok for each write."""
+
+    value: Any
+    ok: bool
+    version: int
+
+
+class AsyncCollection:
+    def __init__(self, transport: Transport, kind: str, name: str) -> None:
+        self._transport, self.name, self._path = transport, name, kind + "/" + quoted(name)
+
+    async def _read(self, default: Any, strong: bool, path: str = "", **query: Any) -> Any:
+        try:
+            return await self._transport.ask(
+                Request("GET", self._path + path, parameters(strong=consistency(strong), **query))
+            )
+        except Error as e:
+            if is_missing(e):
+                return default
+            raise
+
+    async def _write(
+        self, method: str, path: str = "", body: bytes = b"", headers: dict[str, str] | None = None, **query: Any
+    ) -> Outcome:
+        result = await self._transport.ask(Request(method, self._path + path, parameters(**query), body, headers or {}))
+        return Outcome(result["value"], result["ok"], result["version"])
+
+    async def _pages(self, part: str, strong: bool, **query: Any) -> AsyncGenerator[Any, None]:
+        while True:
+            page = await self._transport.ask(
+                Request("GET", self._path, parameters(strong=consistency(strong), **query))
+            )
+            for element in page[part]:
+                yield element
+            if "next" not in page:
+                return
+            query["after"] = page["next"]
+
+    async def clear(self) -> Outcome:
+        return await self._write("POST", "/clear")
+
+    def follow(self, changes: bool = False) -> AsyncGenerator[Event, None]:
+        return subscribe(self._transport, [self._path], changes)
+
+
+class AsyncMap(AsyncCollection):
+    """The asyncio form of Map."""
+
+    async def get(self, key: Any, default: Any = None, strong: bool = True) -> Any:
+        return await self._read(default, strong, key=key_string(key))
+
+    async def put(self, key: Any, value: Any, ttl: float = 0) -> Outcome:
+        return await self._write("PUT", "", encoded(value), key=key_string(key), ttl=ttl)
+
+    async def add(self, key: Any, amount: Any = 1, ttl: float = 0) -> Any:
+        return (await self._write("POST", "/add", encoded(amount), key=key_string(key), ttl=ttl)).value
+
+    async def update(self, key: Any, change: Callable[[Any], Any]) -> Any:
+        while True:
+            try:
+                current = await self._transport.send(
+                    Request("GET", self._path, parameters(key=key_string(key), strong=True))
+                )
+                # A proxy that compresses the response marks the ETag as weak.
+                old, condition = (
+                    current.value,
+                    {"If-Match": current.exchange.headers.get("etag", "").removeprefix("W/")},
+                )
+            except Error as e:
+                if not is_missing(e):
+                    raise
+                old, condition = None, {"If-None-Match": "*"}
+            if condition == {"If-Match": ""}:
+                raise Error("failed_precondition", "the response has no ETag: the proxy must pass this header on")
+            new = change(old)
+            try:
+                await self._write("PUT", "", encoded(new), condition, key=key_string(key))
+                return new
+            except Error as e:
+                if e.status != 412 or e.effect != "none":
+                    raise
+
+    async def txn(
+        self,
+        *,
+        expect: Mapping[Any, Any] | None = None,
+        absent: Iterable[Any] = (),
+        put: Mapping[Any, Any] | None = None,
+        delete: Iterable[Any] = (),
+        ttl: float = 0,
+    ) -> Outcome:
+        if isinstance(absent, str) or isinstance(delete, str):
+            raise TypeError("absent and delete must be lists of keys, not strings")
+        expiry = {"ttl": duration_string(ttl)} if ttl else {}
+        conditions = [{"key": key, "value": value} for key, value in (expect or {}).items()]
+        body = {
+            "if": conditions + [{"key": key, "absent": True} for key in absent],
+            "put": [{"key": key, "value": value, **expiry} for key, value in (put or {}).items()],
+            "delete": list(delete),
+        }
+        try:
+            return await self._write("POST", "/txn", encoded(body))
+        except Error as e:
+            if e.status != 412 or e.effect != "none":
+                raise
+            return Outcome(e._body.get("key"), False, 0)
+
+    async def delete(self, key: Any) -> Outcome:
+        return await self._write("DELETE", key=key_string(key))
+
+    async def items(self, prefix: str = "", strong: bool = True) -> AsyncGenerator[tuple[Any, Any], None]:
+        async for entry in self._pages("entries", strong, prefix=prefix):
+            yield entry["key"], entry["value"]
+
+    def follow_key(self, key: Any, changes: bool = False) -> AsyncGenerator[Event, None]:
+        return subscribe(self._transport, [self._path + "/" + quoted(key_string(key))], changes)
+
+
+class AsyncSet(AsyncCollection):
+    """The asyncio form of Set."""
+
+    async def has(self, element: Any, strong: bool = True) -> bool:
+        return bool(await self._read(False, strong, key=key_string(element)))
+
+    async def add(self, element: Any, ttl: float = 0) -> bool:
+        return (await self._write("PUT", key=key_string(element), ttl=ttl)).ok
+
+    async def remove(self, element: Any) -> bool:
+        return (await self._write("DELETE", key=key_string(element))).ok
+
+    def items(self, prefix: str = "", strong: bool = True) -> AsyncGenerator[Any, None]:
+        return self._pages("elements", strong, prefix=prefix)
+
+
+class AsyncList(AsyncCollection):
+    """The asyncio form of List."""
+
+    async def append(self, value: Any) -> Outcome:
+        return await self._write("POST", "", encoded(value))
+
+    async def get(self, position: int, default: Any = None, strong: bool = True) -> Any:
+        return await self._read(default, strong, position_path(position))
+
+    async def put(self, position: int, value: Any) -> Outcome:
+        return await self._write("PUT", position_path(position), encoded(value))
+
+    async def insert(self, position: int, value: Any) -> Outcome:
+        return await self._write("POST", position_path(position), encoded(value))
+
+    async def delete(self, position: int) -> Outcome:
+        return await self._write("DELETE", position_path(position))
+
+    async def pop(self, last: bool = False) -> Outcome:
+        return await self._write("POST", "/pop", last=last)
+
+    def items(self, strong: bool = True) -> AsyncGenerator[Any, None]:
+        return self._pages("elements", strong)
+
+
+class AsyncCell(AsyncCollection):
+    """The asyncio form of Cell."""
+
+    async def get(self, default: Any = None, strong: bool = True) -> Any:
+        return await self._read(default, strong)
+
+    async def put(self, value: Any) -> Outcome:
+        return await self._write("PUT", "", encoded(value))
+
+    async def add(self, amount: Any = 1) -> Any:
+        return (await self._write("POST", "/add", encoded(amount))).value
+
+    async def clear(self) -> Outcome:
+        return await self._write("DELETE")
+
+
+class AsyncStream:
+    """The asyncio form of Stream."""
+
+    def __init__(self, transport: Transport, name: str) -> None:
+        self._transport, self.name, self._path = transport, name, "streams/" + quoted(name)
+
+    async def send(self, item: Any) -> None:
+        query = parameters(timeout=10)  # The timeout lets a consumer start late.
+        await self._transport.ask(Request("POST", self._path, query, encoded(item), delivery=Delivery.PINNED))
+
+    def follow(self) -> AsyncGenerator[Event, None]:
+        return subscribe(self._transport, [self._path], False)
+
+    async def items(self) -> AsyncGenerator[Any, None]:
+        async with closing(self.follow()) as events:
+            async for event in events:
+                if event.kind == "item":
+                    yield event.value
+                elif event.kind == "gap":
+                    logger.warning(
+                        "%s items of the stream %s are missing: %s", event.lost or "some", self.name, event.why
+                    )
+                elif event.kind == "offline":
+                    logger.warning("waiting for the stream %s: %s", self.name, event.why)

@@ -1,0 +1,58 @@
+"""The encoding of names, keys, values and durations in requests and responses."""
+
+from __future__ import annotations
+
+import json
+import re
+import urllib.parse
+from typing import Any
+
+from ._errors import Error
+
+
+def quoted(name: str) -> str:
+    """Return a name as a path segment."""
+    return urllib.parse.quote(name, safe="")
+
+
+def position_path(position: int) -> str:
+    """Return the path suffix for a list position. A string such as "clear" would select another route."""
+    if not re.fullmatch(r"[-+]?[0-9]+", str(position)):
+        raise Error("invalid_argument", f"position must be an integer, not {position!r}", field="position")
+    return f"/{position}"
+
+
+def key_string(key: Any) -> str:
+    """Return a key or an element in the form used in a query."""
+    return key if isinstance(key, str) else encoded(key).decode()
+
+
+def encoded(value: Any) -> bytes:
+    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+
+
+def duration_string(seconds: float) -> str:
+    return f"{round(seconds * 1000)}ms"
+
+
+def parse_duration(text: str) -> float:
+    """Return the seconds of a Go duration such as "1m30s"."""
+    units = {"h": 3600, "m": 60, "s": 1, "ms": 1e-3, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
+    return sum(float(number) * units[unit] for number, unit in re.findall(r"([0-9.]+)([^0-9.]+)", text))
+
+
+def parameters(**values: Any) -> dict[str, Any]:
+    """Return the query parameters that are set. Numbers are durations in seconds. Only a key may be empty."""
+    query = {}
+    for name, value in values.items():
+        if value or name == "key":
+            if isinstance(value, bool):
+                query[name] = "true"
+            else:
+                query[name] = duration_string(value) if isinstance(value, (int, float)) else value
+    return query
+
+
+def consistency(strong: bool) -> str:
+    """Return the value of the parameter "strong". If it were omitted, the server could fall back to a stale read."""
+    return "true" if strong else "false"

@@ -1,0 +1,79 @@
+"""The exceptions of the client. All of them can be pickled, so they pass through multiprocessing."""
+
+from __future__ import annotations
+
+import logging
+import traceback
+from typing import Any
+
+logger = logging.getLogger("mosaik")
+
+_MAX_ERROR_LENGTH = 2000  # characters of an error message that are sent; a queue keeps 1,024 bytes
+
+
+class Error(Exception):
+    """A request failed.
+
+    code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable". effect reports
+    whether the request changed anything: "none", "applied" (a function ran and returned the error) or "unknown". field
+    names the invalid part of the request, if known. status is the HTTP status, or 0 if no server responded.
+    """
+
+    __module__ = "mosaik"
+
+    def __init__(self, code: str, message: str, effect: str = "none", field: str = "", status: int = 0) -> None:
+        super().__init__(message)
+        self.code, self.message, self.effect, self.field, self.status = code, message, effect, field, status
+        self._body: dict[str, Any] = {}  # the server's response
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _restore_error, (type(self), self.args), self.__dict__
+
+
+def _restore_error(kind: type[Error], args: tuple[Any, ...]) -> Error:
+    """Unpickle an error without calling its constructor, whose parameters differ from args."""
+    return kind.__new__(kind, *args)
+
+
+class PermanentError(Exception):
+    """Raise this while processing a job to make the job a dead letter without further attempts."""
+
+    __module__ = "mosaik"
+
+
+class Snooze(Exception):
+    """Raise this while processing a job to postpone the job by delay seconds. The attempt does not count."""
+
+    __module__ = "mosaik"
+
+    def __init__(self, delay: float) -> None:
+        super().__init__(delay)
+        self.delay = delay
+
+
+def response_error(status: int, body: Any) -> Error:
+    """Return the error that a response describes. The response may come from a proxy."""
+    body = body if isinstance(body, dict) else {}
+    message = body.get("message") or f"the server responded with HTTP status {status}"
+    effect = body.get("effect") or ("none" if status < 500 else "unknown")
+    code = body.get("code", "unavailable" if status in (502, 503, 504) else "unknown")
+    error = Error(code, message, effect, body.get("field", ""), status)
+    error._body = body
+    return error
+
+
+def is_temporary(error: Error) -> bool:
+    """Report whether a later request can succeed without any change to the request or the configuration."""
+    return error.status in (429, 499, 502, 503, 504) or error.code == "unavailable"
+
+
+def is_missing(error: Error) -> bool:
+    """Report whether the collection exists but the element does not."""
+    return error.status == 404 and bool(error.field)
+
+
+def error_message(error: object) -> str:
+    """Describe an exception or a message in a form that the server accepts."""
+    if isinstance(error, BaseException):
+        error = "".join(traceback.format_exception_only(type(error), error)).strip()
+    return str(error)[:_MAX_ERROR_LENGTH].encode(errors="replace").decode()  # replaces lone surrogates

@@ -1,0 +1,179 @@
+"""Event streams: subscriptions that resume at any server, and the responses of streaming functions."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import math
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from typing import Any
+
+from ._attempts import MAX_SILENCE, Backoff, Delivery, Request, Response, StoppedError
+from ._encoding import encoded, parameters, quoted
+from ._errors import Error, is_temporary, response_error
+from ._runtime import POLL_INTERVAL, Flag, Runtime, T, process_id
+from ._transport import Transport
+
+_LEGACY_SILENCE = 75.0  # seconds; earlier releases send a heartbeat every 25
+_ACCEPT_EVENTS = {"Accept": "text/event-stream"}
+
+
+@dataclasses.dataclass(frozen=True)
+class Event:
+    """An event of a subscription.
+
+    kind is "put", "deleted", "expired", "evicted" or "cleared"; for lists "inserted", "replaced" or "removed"; and for
+    streams "item". A "reset" is followed by all current elements and then by "ready". A "gap" reports lost items and
+    the reason. "offline" and "online" report the availability of the collection or stream.
+    """
+
+    of: str  # the subscribed path, such as maps/visits
+    kind: str
+    key: Any = None
+    new: Any = None
+    old: Any = None
+    at: int | None = None  # position in a list
+    value: Any = None  # an item of a stream, or the status
+    sender: str = ""  # the node that sent the item; "from" in the HTTP API
+    lost: int | None = None  # number of items in a gap; None if unknown
+    why: str = ""
+
+
+def _event(data: Mapping[str, Any]) -> Event:
+    known = {field.name: data[field.name] for field in dataclasses.fields(Event) if field.name in data}
+    return Event(**{**known, "sender": data.get("from", "")})
+
+
+class _EventReader:
+    """Parses the server-sent events of a response."""
+
+    def __init__(self, runtime: Runtime, response: Response, max_silence: float, stop: Flag | None = None) -> None:
+        self._runtime, self._exchange, self._max_silence, self._stop = runtime, response.exchange, max_silence, stop
+
+    async def next(self) -> dict[str, str] | None:
+        """Return the fields of the next event, or None at the end. Raise OSError if the connection is lost."""
+        fields: dict[str, str] = {}
+        while (line := await self._line()) is not None:
+            name, _, value = line.partition(": ")
+            if name:
+                fields[name] = value
+            elif not line and "data" in fields:
+                return fields
+        return None
+
+    async def _line(self) -> str | None:
+        exchange, searched = self._exchange, 0
+        if exchange.owner != process_id():  # Reading would steal events from the parent.
+            raise ConnectionError("the connection belongs to the parent process")
+        while (end := exchange.body.find(b"\n", searched)) < 0:
+            searched = len(exchange.body)
+            if exchange.done:
+                return None
+            await self._await_data()
+            exchange.advance()
+        line = exchange.body[:end].decode().rstrip("\r")
+        del exchange.body[: end + 1]
+        return line
+
+    async def _await_data(self) -> None:
+        until, interval = time.monotonic() + self._max_silence, POLL_INTERVAL if self._stop else 3600
+        wanted = {self._exchange.fileno(): self._exchange.want}
+        while not (self._stop and self._stop.is_set()):
+            if await self._runtime.wait_sockets(wanted, min(max(until - time.monotonic(), 0), interval)):
+                return
+            if time.monotonic() >= until:
+                raise TimeoutError(f"no heartbeat for {self._max_silence:g} s")
+        raise StoppedError
+
+
+@contextlib.asynccontextmanager
+async def closing(items: AsyncGenerator[T, None]) -> AsyncIterator[AsyncGenerator[T, None]]:
+    """Close a generator at the end of the block, like contextlib.aclosing of Python 3.10."""
+    try:
+        yield items
+    finally:
+        await items.aclose()
+
+
+async def resumable_events(
+    transport: Transport, path: str, query: dict[str, Any], stop: Flag | None = None
+) -> AsyncGenerator[dict[str, Any], None]:
+    """Yield the data of a stream's events, and resume at the next server whenever the connection is lost.
+
+    A connection to a server that has confirmed its quorum starts with an event of the kind "connected".
+    """
+    cluster, headers, backoff = transport.cluster, dict(_ACCEPT_EVENTS), Backoff(immediate=1)
+    while True:
+        request = Request("GET", path, query, headers=headers, wait=1, heartbeat=True, stream=True, stop=stop)
+        try:
+            response = await transport.send(request)
+        except Error as e:
+            if not is_temporary(e):
+                raise
+            await transport.runtime.sleep(backoff.delay(e))
+            continue
+        server, connected = response.exchange.server, time.monotonic()
+        heartbeats = "mosaik-heartbeat" in response.exchange.headers
+        reader = _EventReader(transport.runtime, response, MAX_SILENCE if heartbeats else _LEGACY_SILENCE, stop)
+        try:
+            if heartbeats:
+                yield {"kind": "connected"}
+            while fields := await reader.next():
+                if fields.get("id"):
+                    headers["Last-Event-ID"] = fields["id"]
+                yield json.loads(fields["data"])
+            reason = f"{server.url} closed the connection"
+        except OSError as e:
+            reason = f"no response from {server.url}: {e}"
+        finally:
+            response.exchange.close()
+        if cluster.servers[cluster.current] is server:
+            cluster.current, cluster.responded_at = (cluster.current + 1) % len(cluster.servers), 0
+        if time.monotonic() > connected + 1:
+            backoff = Backoff(immediate=1)
+        await transport.runtime.sleep(backoff.delay(reason))
+
+
+async def subscribe(transport: Transport, of: Sequence[str], changes: bool) -> AsyncGenerator[Event, None]:
+    """Yield the events of the paths. See Network.follow."""
+    offline: set[str] = set()  # collections whose latest event was "offline"
+    async with closing(resumable_events(transport, "follow", {**parameters(changes=changes), "of": of})) as events:
+        async for data in events:
+            if data["kind"] == "connected":
+                while offline:
+                    yield Event(offline.pop(), "online")
+                continue
+            event = _event(data)
+            if event.kind == "offline" and not event.of.startswith("streams/"):
+                offline.add(event.of)
+            elif event.kind == "online":
+                offline.discard(event.of)
+            yield event
+
+
+async def stream_call(transport: Transport, function: str, argument: Any) -> AsyncGenerator[Any, None]:
+    """Call a streaming function once, and yield its items."""
+    request = Request(
+        "POST",
+        "functions/" + quoted(function),
+        body=encoded(argument),
+        headers=_ACCEPT_EVENTS,
+        delivery=Delivery.ONCE,
+        timeout=math.inf,
+        wait=math.inf,
+        stream=True,
+    )
+    response = await transport.send(request)
+    reader = _EventReader(transport.runtime, response, math.inf)
+    try:
+        while fields := await reader.next():
+            data = json.loads(fields["data"])
+            if fields.get("event") == "error":
+                raise response_error(200, data["error"])
+            yield data
+    except OSError as e:
+        raise Error("unavailable", f"the connection to {response.exchange.server.url} was lost: {e}", "unknown") from e
+    finally:
+        response.exchange.close()

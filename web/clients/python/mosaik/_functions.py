@@ -1,0 +1,103 @@
+"""Serves a function to callers in any language."""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+from typing import Any, Callable
+
+from ._attempts import Backoff, Delivery, Request
+from ._encoding import encoded, parameters, quoted
+from ._errors import Error, error_message, is_missing, is_temporary, logger
+from ._leases import Claim
+from ._pool import Pool, StopEvent, handler_flag
+from ._runtime import Flag, HandlerCanceledError
+from ._transport import MAX_WAIT, Transport
+
+
+@dataclasses.dataclass
+class _Call:
+    claim: Claim
+    argument: Any
+    timeout: float | None  # seconds until the caller's deadline
+
+
+class FunctionServer:
+    """Polls for the calls of one function, and sends their results."""
+
+    def __init__(self, transport: Transport, name: str, function: Callable[[Any], object]) -> None:
+        self._transport, self._name, self._function = transport, name, function
+        self._path = "functions/" + quoted(name)
+
+    async def run(self, workers: int, grace_period: float, stop: StopEvent | None) -> None:
+        pool = Pool(
+            self._transport.runtime, self._take, self._process, lambda call: self._send(call, {"declined": True})
+        )
+        await pool.run(workers, grace_period, stop)
+
+    async def _take(self, draining: Flag) -> _Call | None:
+        transport, backoff = self._transport, Backoff()
+        # Abandoning a poll loses a call that is on its way. A poll that has just started most likely has one.
+        request = Request(
+            "POST",
+            self._path + "/take",
+            parameters(wait=MAX_WAIT),
+            delivery=Delivery.REPEATABLE,
+            timeout=MAX_WAIT + transport.timeout,
+            wait=MAX_WAIT,
+            heartbeat=True,
+            stop=draining,
+            linger=1,
+        )
+        while True:
+            try:
+                grant = await transport.ask(request)
+                break
+            except Error as e:
+                if not is_temporary(e):
+                    raise
+                await transport.runtime.wait_flag(draining, backoff.delay(e))
+        if grant is None:
+            return None
+        # The lease only detects dead workers, and a call never moves to another one, so it can count from the response.
+        claim = Claim(transport, self._path + "/calls", grant, time.monotonic(), fixed=True)
+        return _Call(claim, grant.get("argument"), grant["timeout_ms"] / 1000 if "timeout_ms" in grant else None)
+
+    async def _process(self, call: _Call, aborted: Flag) -> None:
+        canceled = handler_flag(call.claim.lost, aborted, call.timeout)
+        call.claim.start_renewing()
+        try:
+            value = await self._transport.runtime.run_handler(lambda: self._function(call.argument), canceled)
+            await self._send(call, {"value": value})
+        except BaseException as e:
+            if isinstance(e, Error):
+                error = {"code": e.code, "message": error_message(e.message)}
+            elif isinstance(e, HandlerCanceledError):
+                error = {
+                    "code": "deadline_exceeded" if time.monotonic() >= canceled.deadline else "canceled",
+                    "message": str(e),
+                }
+            else:
+                logger.warning("the function %s failed", self._name, exc_info=e)
+                error = {"code": "unknown", "message": error_message(e)}
+            await self._send(call, {"error": error})
+            if not isinstance(e, Exception):
+                raise
+        finally:
+            canceled.detach()
+            await call.claim.stop_renewing()
+
+    async def _send(self, call: _Call, result: dict[str, Any]) -> None:
+        """Send a result. If the server rejects it, send the reason instead."""
+        claim = call.claim
+        request = Request(
+            "POST", claim.path + "/result", body=encoded(result), delivery=Delivery.REPEATABLE, timeout=claim.duration
+        )
+        try:
+            await self._transport.send(request)
+        except Error as e:
+            rejected = {"error": {"code": "internal", "message": f"the function's result was rejected: {e}"}}
+            if e.status in (400, 413) and result.get("error", {}).get("code") != "internal":
+                await self._send(call, rejected)
+            elif not is_missing(e):  # A missing call was canceled, or an earlier attempt has delivered the result.
+                logger.warning("cannot send a result of the function %s: %s", self._name, e)

@@ -1,0 +1,271 @@
+"""HTTP/1.1 on non-blocking sockets.
+
+The standard library's client blocks on one connection. This one lets a request wait for several servers at once, in a
+thread or in an event loop.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import selectors
+import socket
+import ssl
+import urllib.parse
+from collections.abc import Generator, Mapping, Sequence
+from typing import Any
+
+from ._runtime import process_id, select_sockets
+
+_MAX_HEADER_BYTES = 1 << 16
+_MAX_BODY_BYTES = 1 << 28  # of a response, or of the unread part of an event stream
+_MAX_IDLE_CONNECTIONS = 64  # per server
+
+Steps = Generator[int, None, None]  # yields the selectors event that it waits for
+
+
+class Server:
+    """One URL of the API, with its idle connections.
+
+    There is no lock, because a fork could copy it in the locked state. list.append and list.pop are atomic.
+    """
+
+    def __init__(self, url: str) -> None:
+        parts = urllib.parse.urlsplit(url if "://" in url else "http://" + url)
+        if parts.scheme not in ("http", "https") or not parts.hostname:
+            raise ValueError(f"invalid URL {url!r}; want a URL such as http://127.0.0.1:7070")
+        self.secure = parts.scheme == "https"
+        self.host, self.port = parts.hostname, parts.port or (443 if self.secure else 80)
+        authority = parts.netloc.rpartition("@")[2]
+        self.authority = authority if authority.isascii() else authority.encode("idna").decode()
+        self.path = urllib.parse.quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=") + "/api/"
+        self.url = f"{parts.scheme}://{authority}{self.path}"  # for messages; it omits the token
+        self.token = urllib.parse.parse_qs(parts.query).get("token", [""])[0]
+        self.id = ""  # the Mosaik-Server header of the latest response
+        self.balanced = False  # several server processes respond at this URL
+        self.address_index = 0  # which address of the host is tried first
+        self._idle: list[tuple[tuple[int, int], socket.socket]] = []
+
+    def take_connection(self) -> socket.socket | None:
+        """Return the most recently used connection that is still open, if there is one."""
+        with contextlib.suppress(IndexError):
+            while True:
+                owner, connection = self._idle.pop()
+                # Processes that share a connection would read each other's responses. An idle connection becomes
+                # readable only when the server closes it.
+                if owner == process_id() and not select_sockets({connection.fileno(): selectors.EVENT_READ}, 0):
+                    return connection
+                connection.close()
+        return None
+
+    def keep_connection(self, connection: socket.socket) -> None:
+        if len(self._idle) < _MAX_IDLE_CONNECTIONS:
+            self._idle.append((process_id(), connection))
+        else:
+            connection.close()
+
+    def close(self) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                self._idle.pop()[1].close()
+
+    def format_request(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> bytes:
+        """Return the bytes of a request. target is relative to the API's root."""
+        lines = [f"{method} {self.path}{target} HTTP/1.1", f"Host: {self.authority}"]
+        for name, value in headers.items():
+            if re.search(r"[\r\n\0]", value):
+                raise ValueError(f"the header {name} contains a line break")
+            lines.append(f"{name}: {value}")
+        if method != "GET":
+            lines.append(f"Content-Length: {len(body)}")
+        return "\r\n".join([*lines, "", ""]).encode() + body
+
+
+class Exchange:
+    """One request and its response. The owner calls advance whenever the socket is ready for the event in want."""
+
+    def __init__(
+        self,
+        server: Server,
+        request: bytes,
+        connection: socket.socket | None,
+        addresses: Sequence[Any],
+        tls: ssl.SSLContext | None,
+    ) -> None:
+        self.server = server
+        self.sent = False  # the server may have received the request
+        self.status = 0  # 0 until the headers have arrived
+        self.headers: dict[str, str] = {}  # by lower-case name
+        self.body = bytearray()  # the reader of an event stream removes what it has parsed
+        self.done = False
+        self.want = selectors.EVENT_WRITE
+        self.owner = process_id()
+        self._socket = connection
+        self._buffer = bytearray()
+        self._steps = self._run(request, addresses, tls)
+
+    def fileno(self) -> int:
+        return self._connection().fileno()
+
+    def advance(self) -> None:
+        """Do as much as is possible without blocking. Raise OSError if the exchange has failed."""
+        try:
+            self.want = next(self._steps)
+        except StopIteration:
+            self.done = True
+        except ValueError as e:
+            raise ConnectionError(f"the response is not valid HTTP: {e}") from e
+
+    def close(self) -> None:
+        """Close the connection so that the server notices, even if a forked child has inherited the socket."""
+        connection, self._socket = self._socket, None
+        self._steps.close()
+        if connection is not None:
+            if self.owner == process_id():
+                with contextlib.suppress(OSError):
+                    connection.shutdown(socket.SHUT_RDWR)
+            connection.close()
+
+    def _connection(self) -> socket.socket:
+        if self._socket is None:
+            raise ConnectionError("the connection is closed")
+        return self._socket
+
+    def _run(self, request: bytes, addresses: Sequence[Any], tls: ssl.SSLContext | None) -> Steps:
+        if self._socket is None:
+            yield from self._connect(addresses)
+            if tls is not None:
+                yield from self._handshake(tls)
+        try:
+            yield from self._send(request)
+            reusable = True
+        except OSError:  # The server may have rejected a large body without reading it, so look for a response.
+            reusable = False
+        yield selectors.EVENT_READ
+        version = yield from self._read_headers()
+        if self.status in (204, 304):
+            pass
+        elif self.headers.get("transfer-encoding", "").lower() == "chunked":
+            yield from self._read_chunks()
+        elif "content-length" in self.headers:
+            yield from self._read_body(int(self.headers["content-length"]))
+        else:
+            reusable = False
+            yield from self._read_until_closed()
+        if reusable and version == "HTTP/1.1" and "close" not in self.headers.get("connection", "").lower():
+            connection, self._socket = self._connection(), None
+            self.server.keep_connection(connection)
+
+    def _connect(self, addresses: Sequence[Any]) -> Steps:
+        """Connect to the first address that accepts. While one does not respond, other attempts start at the next."""
+        first = self.server.address_index
+        for i in range(first, first + len(addresses)):
+            family, kind, protocol, _, address = addresses[i % len(addresses)]
+            self.server.address_index = i + 1
+            try:
+                self._socket = connection = socket.socket(family, kind, protocol)
+                connection.setblocking(False)
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                with contextlib.suppress(BlockingIOError):
+                    connection.connect(address)
+                yield selectors.EVENT_WRITE
+                if number := connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                    raise OSError(number, os.strerror(number))
+            except OSError:
+                if self._socket is not None:
+                    self._socket.close()
+                if i == first + len(addresses) - 1:
+                    raise
+            else:
+                self.server.address_index = i
+                return
+
+    def _handshake(self, tls: ssl.SSLContext) -> Steps:
+        connection = tls.wrap_socket(
+            self._connection(), server_hostname=self.server.host, do_handshake_on_connect=False
+        )
+        self._socket = connection
+        while True:
+            try:
+                connection.do_handshake()
+                return
+            except ssl.SSLWantReadError:
+                yield selectors.EVENT_READ
+            except ssl.SSLWantWriteError:
+                yield selectors.EVENT_WRITE
+
+    def _send(self, request: bytes) -> Steps:
+        self.sent, rest = True, memoryview(request)
+        while rest:
+            try:
+                rest = rest[self._connection().send(rest[: 1 << 16]) :]
+            except (BlockingIOError, ssl.SSLWantWriteError):
+                yield selectors.EVENT_WRITE
+            except ssl.SSLWantReadError:
+                yield selectors.EVENT_READ
+
+    def _receive(self) -> Generator[int, None, bool]:
+        """Add data to the buffer, and return false at the end of the connection."""
+        if len(self.body) > _MAX_BODY_BYTES:
+            raise ValueError(f"it exceeds {_MAX_BODY_BYTES} bytes")
+        if self.body:
+            yield selectors.EVENT_READ  # Let the owner consume the body, so that a fast stream does not fill memory.
+        while True:
+            try:
+                data = self._connection().recv(1 << 16)  # larger than a TLS record, so no decrypted data is left over
+            except (BlockingIOError, ssl.SSLWantReadError):
+                yield selectors.EVENT_READ
+            except ssl.SSLWantWriteError:
+                yield selectors.EVENT_WRITE
+            else:
+                self._buffer += data
+                return bool(data)
+
+    def _receive_more(self) -> Steps:
+        if not (yield from self._receive()):
+            raise ConnectionError("the server closed the connection")
+
+    def _read_until(self, delimiter: bytes) -> Generator[int, None, str]:
+        while (end := self._buffer.find(delimiter)) < 0:
+            if len(self._buffer) > _MAX_HEADER_BYTES:
+                raise ValueError(f"its headers exceed {_MAX_HEADER_BYTES} bytes")
+            yield from self._receive_more()
+        text = self._buffer[:end].decode("latin-1")
+        del self._buffer[: end + len(delimiter)]
+        return text
+
+    def _read_headers(self) -> Generator[int, None, str]:
+        """Read the status and the headers, and return the HTTP version."""
+        while True:
+            first, *lines = (yield from self._read_until(b"\r\n\r\n")).split("\r\n")
+            if not re.match(r"HTTP/1\.[01] [0-9]{3}", first):
+                raise ValueError(f"it starts with {first[:40]!r}")
+            if (status := int(first[9:12])) >= 200:
+                fields = (line.partition(":") for line in lines)
+                self.status, self.headers = status, {name.lower(): value.strip() for name, _, value in fields}
+                return first[:8]
+
+    def _read_body(self, size: int) -> Steps:
+        if size < 0:
+            raise ValueError("it has a negative length")
+        while size:
+            if not self._buffer:
+                yield from self._receive_more()
+            part = self._buffer[:size]
+            del self._buffer[:size]
+            self.body += part
+            size -= len(part)
+
+    def _read_chunks(self) -> Steps:
+        while size := int((yield from self._read_until(b"\r\n")).partition(";")[0], 16):
+            yield from self._read_body(size)
+            yield from self._read_until(b"\r\n")
+        while (yield from self._read_until(b"\r\n")):
+            pass  # trailers
+
+    def _read_until_closed(self) -> Steps:
+        while True:
+            yield from self._read_body(len(self._buffer))
+            if not (yield from self._receive()):
+                return

@@ -1,0 +1,269 @@
+"""Queues and their jobs. The blocking classes wrap these and document their methods."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from collections.abc import AsyncGenerator, Awaitable, Mapping
+from types import TracebackType
+from typing import Any, Callable
+
+from ._attempts import Request
+from ._collections import AsyncCollection, Outcome
+from ._config import JobPolicy, parse_policy, policy_body
+from ._encoding import encoded, key_string, parameters
+from ._errors import Error, PermanentError, Snooze, error_message, logger
+from ._leases import Claim
+from ._pool import Pool, StopEvent, handler_flag
+from ._runtime import AsyncFlag, Flag, HandlerCanceledError, process_id
+from ._transport import Transport
+
+
+class AsyncJob:
+    """The asyncio form of Job, for an "async with" statement."""
+
+    def __init__(self, claim: Claim, grant: Mapping[str, Any]) -> None:
+        self._claim = claim
+        self.key, self.value, self.priority = (
+            grant.get("key", grant.get("offset")),
+            grant.get("value"),
+            grant.get("priority"),
+        )
+        self.attempt: int = grant["attempt"]
+        self.enqueued: str = grant.get("enqueued", grant.get("time", ""))
+        self.last_error: str = grant.get("last_error", "")
+        self.trace: dict[str, str] = grant.get("trace", {})
+        self.lost = self.canceled = AsyncFlag(claim.lost)
+
+    async def done(self) -> None:
+        await self._claim.stop_renewing()
+        await self._claim.ask("done")
+
+    async def give_back(self, delay: float = 0) -> None:
+        await self._claim.stop_renewing()
+        await self._claim.ask("return", parameters(delay=delay))
+
+    async def fail(self, error: object, permanent: bool = False) -> None:
+        backoff = {} if permanent else {"backoff": "true"}
+        await self._settle("fail", parameters(permanent=permanent), encoded(error_message(error)), 0, **backoff)
+
+    async def snooze(self, delay: float) -> None:
+        await self._settle("snooze", parameters(delay=max(delay, 0)), b"", max(delay, 0))
+
+    async def _settle(self, action: str, query: dict[str, Any], body: bytes, delay: float, **optional: str) -> None:
+        """Send an action. If it is not supported, release the job with the delay instead."""
+        await self._claim.stop_renewing()
+        try:
+            await self._claim.ask(action, query, body, **optional)
+        except Error as e:
+            if e.code not in ("not_found", "failed_precondition"):
+                raise
+            if "permanent" in query:
+                logger.warning("job %s cannot become a dead letter and will be released: %s", self.key, e)
+            await self.give_back(delay)
+
+    async def _report(self, error: BaseException | None) -> None:
+        """Report an exception of the job's handler. None or an interruption releases the job without an attempt."""
+        try:
+            if isinstance(error, Snooze):
+                await self.snooze(error.delay)
+            elif isinstance(error, PermanentError):
+                logger.warning("job %s failed permanently: %s", self.key, error)
+                await self.fail(error, permanent=True)
+            elif isinstance(error, Exception):
+                await self.fail(error)
+            elif self._claim.transport.cluster.legacy:
+                await self.give_back()
+            else:
+                await self.snooze(0)
+        except Error as e:  # The lease will expire, and the handler's exception is more important.
+            logger.warning("cannot release job %s: %s", self.key, e)
+
+    async def __aenter__(self) -> AsyncJob:
+        if not self._claim.stopped.is_set():
+            await self._claim.confirm()
+        self._claim.start_renewing()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        if self._claim.stopped.is_set() or self._claim.owner != process_id():
+            return None  # The job is already finished, or this is a forked child and the parent still works on it.
+        if kind is None:
+            await self.done()
+            return None
+        await self._report(error)
+        return isinstance(error, (Snooze, PermanentError))
+
+
+class AsyncJobSource:
+    """The asyncio form of JobSource."""
+
+    _transport: Transport
+    _path: str  # has the routes "take" and "jobs/..."
+    _take_query: Mapping[str, Any] = {}
+
+    async def retry_failed(self) -> int:
+        return int((await self._transport.ask(Request("POST", self._path + "/jobs/failed/retry")))["value"])
+
+    async def purge_failed(self) -> int:
+        return int((await self._transport.ask(Request("POST", self._path + "/jobs/failed/purge")))["value"])
+
+    async def policy(self) -> JobPolicy:
+        return parse_policy(await self._transport.ask(Request("GET", self._path + "/jobs/policy")))
+
+    async def set_policy(self, policy: JobPolicy) -> None:
+        await self._transport.ask(Request("PUT", self._path + "/jobs/policy", body=encoded(policy_body(policy))))
+
+    async def take(self, wait: float = 0, lease: float = 30.0) -> AsyncJob | None:
+        return await self._take(wait, lease, None)
+
+    async def _take(self, wait: float, lease: float, stop: Flag | None) -> AsyncJob | None:
+        transport, jobs, until = self._transport, self._path + "/jobs", time.monotonic() + wait
+
+        async def release(grant: Mapping[str, Any]) -> None:
+            await transport.ask(Request("POST", f"{jobs}/{grant['id']}/snooze", timeout=1))
+
+        query = {**self._take_query, **parameters(lease=lease)}
+        while True:
+            try:
+                grant, requested = await transport.claim(self._path + "/take", query, until, release, stop)
+            except Error as e:
+                if e.status != 410:
+                    raise
+                logger.warning("%s: %s", self._path, e)  # A log has removed items before any worker took them.
+                continue
+            if grant is None:
+                return None
+            job = AsyncJob(Claim(transport, jobs, grant, requested), grant)
+            try:
+                await job._claim.confirm()
+                if "error" not in grant:
+                    return job
+                await job._report(PermanentError(grant["error"]))  # The server cannot render the item as JSON.
+            except Error as e:
+                logger.warning("skipping job %s: %s", job.key, e)
+            except BaseException:
+                with contextlib.suppress(Error):
+                    await release(grant)
+                raise
+            if time.monotonic() >= until:
+                return None
+
+    async def jobs(self, lease: float = 30.0) -> AsyncGenerator[AsyncJob, None]:
+        while True:
+            if job := await self.take(math.inf, lease):
+                yield job
+
+    async def run_pool(
+        self,
+        handler: Callable[[AsyncJob], Awaitable[object]],
+        *,
+        workers: int = 1,
+        lease: float = 30.0,
+        timeout: float | None = None,
+        grace_period: float = 25.0,
+        stop: StopEvent | None = None,
+    ) -> None:
+        """See JobSource.run_pool. Each handler runs in a task, which is canceled when job.canceled is set.
+
+        The pool drains when stop is set or when this coroutine is canceled. It installs no signal handlers.
+        """
+        await self._run_pool(handler, workers, lease, timeout, grace_period, stop)
+
+    async def _run_pool(
+        self,
+        handler: Callable[[AsyncJob], object],
+        workers: int,
+        lease: float,
+        timeout: float | None,
+        grace_period: float,
+        stop: StopEvent | None,
+    ) -> None:
+        runtime = self._transport.runtime
+
+        async def process(job: AsyncJob, aborted: Flag) -> None:
+            claim, canceled = job._claim, handler_flag(job._claim.lost, aborted, timeout)
+            job.canceled = AsyncFlag(canceled)
+            claim.start_renewing()
+            try:
+                await runtime.run_handler(lambda: handler(job), canceled)
+            except BaseException as e:
+                error: BaseException | None = e
+                if aborted.is_set() and not isinstance(e, (Snooze, PermanentError)):
+                    error = None
+                elif isinstance(e, HandlerCanceledError) and time.monotonic() >= canceled.deadline:
+                    error = TimeoutError(f"the attempt exceeded its timeout of {timeout:g} s")
+                if isinstance(error, Exception) and not isinstance(error, (Snooze, PermanentError)):
+                    logger.warning("attempt %d of job %s failed", job.attempt, job.key, exc_info=error)
+                if not claim.stopped.is_set():
+                    await job._report(error)
+                if not isinstance(e, Exception):
+                    raise
+                return
+            finally:
+                canceled.detach()
+            try:
+                if not claim.stopped.is_set():
+                    await job.done()
+            except Error as e:
+                logger.warning("job %s may run again: %s", job.key, e)
+
+        pool = Pool(
+            runtime, lambda draining: self._take(math.inf, lease, draining), process, lambda job: job._report(None)
+        )
+        await pool.run(workers, grace_period, stop)
+
+
+class AsyncQueue(AsyncCollection, AsyncJobSource):
+    """The asyncio form of Queue."""
+
+    async def push(
+        self, value: Any, key: Any = None, priority: Any = 0, delay: float = 0, trace: Mapping[str, str] | None = None
+    ) -> Any:
+        query = parameters(priority=key_string(priority), delay=delay)
+        if key is None:
+            return (
+                await self._transport.ask(Request("POST", self._path, query, encoded(value), trace_headers(trace)))
+            )["key"]
+        await self._write("PUT", "", encoded(value), trace_headers(trace), key=key_string(key), **query)
+        return key
+
+    async def push_unique(
+        self,
+        value: Any,
+        key: Any,
+        priority: Any = 0,
+        delay: float = 0,
+        trace: Mapping[str, str] | None = None,
+        unique_for: float = 0,
+    ) -> bool:
+        query = parameters(
+            key=key_string(key),
+            priority=key_string(priority),
+            delay=delay,
+            unique=not unique_for,
+            unique_for=unique_for,
+        )
+        return (await self._write("PUT", "", encoded(value), trace_headers(trace), **query)).ok
+
+    async def get(self, key: Any, default: Any = None, strong: bool = True) -> Any:
+        return await self._read(default, strong, key=key_string(key))
+
+    async def delete(self, key: Any) -> Outcome:
+        return await self._write("DELETE", key=key_string(key))
+
+    async def retry(self, key: Any) -> Outcome:
+        return await self._write("POST", "/retry", key=key_string(key))
+
+    def items(self, state: str = "", strong: bool = True) -> AsyncGenerator[dict[str, Any], None]:
+        return self._pages("entries", strong, state=state)
+
+    async def stats(self) -> dict[str, Any]:
+        return dict(await self._transport.ask(Request("GET", self._path + "/jobs/stats")))
+
+
+def trace_headers(trace: Mapping[str, str] | None) -> dict[str, str]:
+    return {name: trace[name] for name in ("traceparent", "tracestate", "baggage") if trace and name in trace}

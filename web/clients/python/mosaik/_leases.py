@@ -1,0 +1,158 @@
+"""The renewal of leases, and locks."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import time
+from collections.abc import Awaitable, Mapping
+from types import TracebackType
+from typing import Any, Callable
+
+from ._attempts import Delivery, Request, StoppedError
+from ._encoding import parameters
+from ._errors import Error, logger
+from ._runtime import AsyncFlag, Flag, process_id
+from ._transport import Transport
+
+_LEASE_SAFE_FRACTION = 0.9  # fraction of a lease after which it counts as lost; the rest gives the program time to stop
+
+
+class Claim:
+    """A job, a lock or a function call that this process holds under a lease, which it renews.
+
+    The lease is counted from the request that obtained or renewed it, because the response can be delayed indefinitely.
+    """
+
+    def __init__(
+        self, transport: Transport, path: str, grant: Mapping[str, Any], requested: float, fixed: bool = False
+    ) -> None:
+        """path is the parent of the grant's ID. If fixed is set, renewals do not state the duration."""
+        self.transport, self.path = transport, f"{path}/{grant['id']}"
+        self.grant = grant
+        self.duration: float = grant["lease_ms"] / 1000
+        self.lost = Flag()  # set before another process can get the claim
+        self.stopped = Flag()
+        self.owner = process_id()  # the process that renews the lease
+        self._query = {} if fixed else parameters(lease=self.duration)
+        self._join: Callable[[], Awaitable[None]] | None = None
+        self._count_from(requested)
+
+    async def ask(self, action: str, query: dict[str, Any] | None = None, body: bytes = b"", **optional: str) -> Any:
+        """Send a request that ends the claim, such as "done"."""
+        return await self.transport.ask(Request("POST", f"{self.path}/{action}", query or {}, body, optional=optional))
+
+    async def confirm(self) -> None:
+        """Renew the lease if a renewal is due, as after a long wait. Raise an Error if the work must not start."""
+        if time.monotonic() < self._renewed_at + self.duration / 3:
+            return
+        try:
+            await self._renew(min(self.duration, self.transport.timeout))
+        except Error as e:
+            if e._body.get("superseded"):  # Let the replacement start. The response is always "aborted".
+                with contextlib.suppress(Error):
+                    await self.ask("return")
+            raise Error("aborted", f"the lease could not be renewed: {e}", e.effect) from e
+        self.lost.clear()
+        if self.lost.is_set():
+            raise Error("aborted", f"renewing the lease of {self.duration:g} s took too long: use a longer lease")
+
+    def start_renewing(self) -> None:
+        self.owner = process_id()
+        self._join = self.transport.runtime.spawn(self._renew_loop(), "mosaik lease")
+
+    async def stop_renewing(self) -> None:
+        self.stopped.set()
+        self.lost.is_set()  # Record a deadline that has passed.
+        if self._join:
+            await self._join()
+        self.lost.deadline = math.inf
+
+    def _count_from(self, requested: float) -> None:
+        self._renewed_at, self.lost.deadline = requested, requested + self.duration * _LEASE_SAFE_FRACTION
+
+    async def _renew(self, timeout: float) -> None:
+        requested = time.monotonic()
+        request = Request(
+            "POST", self.path + "/extend", self._query, delivery=Delivery.REPEATABLE, timeout=timeout, stop=self.stopped
+        )
+        await self.transport.send(request)
+        self._count_from(requested)
+
+    async def _renew_loop(self) -> None:
+        due, warned = self._renewed_at + self.duration / 3, False
+        while not await self.transport.runtime.wait_flag(self.stopped, due - time.monotonic()):
+            try:
+                await self._renew(max(self.lost.deadline - time.monotonic(), self.duration / 3))
+                due = self._renewed_at + self.duration / 3
+            except StoppedError:
+                return
+            except Error as e:
+                if self.stopped.is_set():
+                    return
+                self.lost.set()
+                if not warned:
+                    logger.warning("the lease of %s is lost: %s", self.path.rsplit("/", 2)[0], e)
+                superseded = e._body.get("superseded")  # The queue holds the replacement back until this worker stops.
+                if e.code in ("aborted", "not_found") and not superseded:
+                    return
+                # The server may still hold the lease, and the program may still be working.
+                delay = self.duration / 3 if superseded else min(self.duration / 10, 2.0)
+                due, warned = time.monotonic() + delay, True
+
+
+class AsyncLease:
+    """The asyncio form of Lease, for an "async with" statement."""
+
+    _claim: Claim  # set while the lock is held
+
+    def __init__(self, transport: Transport, name: str, path: str, query: dict[str, Any], wait: float | None) -> None:
+        self._transport, self._lock_path, self._query, self._wait = transport, path, query, wait
+        self.name, self.token, self.lost = name, 0, AsyncFlag(Flag())
+
+    async def __aenter__(self) -> AsyncLease:
+        until = math.inf if self._wait is None else time.monotonic() + self._wait
+        transport, leases = self._transport, self._lock_path + "/leases"
+
+        async def release(grant: Mapping[str, Any]) -> None:
+            await transport.ask(Request("POST", f"{leases}/{grant['id']}/release", timeout=1))
+
+        while True:
+            grant, requested = await transport.claim(self._lock_path + "/acquire", self._query, until, release)
+            claim = Claim(transport, leases, grant, requested)
+            try:
+                await claim.confirm()
+                break
+            except BaseException as e:
+                with contextlib.suppress(Error):
+                    await release(grant)
+                if not isinstance(e, Error) or time.monotonic() >= until:
+                    raise
+        self._claim, self.token, self.lost = claim, grant.get("token", 0), AsyncFlag(claim.lost)
+        claim.start_renewing()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        claim, failure = self._claim, None
+        if claim.owner != process_id():
+            return  # This is a forked child, and the parent still holds the lock.
+        await claim.stop_renewing()
+        try:
+            await claim.ask("release")
+        except Error as e:
+            failure = e
+            if e.code == "aborted":
+                claim.lost.set()
+        if claim.lost.is_set():
+            problem = Error("aborted", f"the lock {self.name} was lost: another process may have held it", "unknown")
+        elif failure:
+            problem = Error(
+                failure.code, f"the lock {self.name} was not released, and may be lost: {failure}", "unknown"
+            )
+        else:
+            return
+        if kind is None:
+            raise problem from failure
+        logger.warning("%s", problem)  # The block's exception takes precedence.

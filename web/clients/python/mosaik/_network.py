@@ -1,0 +1,160 @@
+"""The entry point for asyncio. The blocking Network wraps AsyncNetwork and documents its methods."""
+
+from __future__ import annotations
+
+import builtins
+import os
+import ssl
+from collections.abc import AsyncGenerator, Awaitable, Iterable
+from typing import Any, Callable
+
+from ._attempts import Delivery, Request
+from ._cluster import Cluster
+from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream
+from ._config import CollectionInfo, JobPolicy, config_body, parse_collection
+from ._encoding import encoded, key_string, parameters, quoted
+from ._events import Event, stream_call, subscribe
+from ._functions import FunctionServer
+from ._jobs import AsyncQueue
+from ._leases import AsyncLease
+from ._pool import StopEvent
+from ._runtime import ASYNCIO
+from ._transport import Transport
+
+
+def connect_async(
+    url: str | Iterable[str] = "",
+    token: str = "",
+    timeout: float = 30.0,
+    *,
+    ca_file: str | os.PathLike[str] = "",
+    tls: ssl.SSLContext | None = None,
+) -> AsyncNetwork:
+    """Return a client for asyncio. The parameters are those of connect, and this function needs no await."""
+    return AsyncNetwork(Cluster(ASYNCIO, url, token, timeout, ca_file, tls))
+
+
+class AsyncNetwork:
+    """The asyncio form of Network. It is not bound to an event loop.
+
+    Canceling a request closes its connections. A canceled write may still be applied, at most once. Canceling the wait
+    for a job or a lock releases a grant that was on its way.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._transport = Transport(cluster)
+
+    def map(self, name: str) -> AsyncMap:
+        return AsyncMap(self._transport, "maps", name)
+
+    def set(self, name: str) -> AsyncSet:
+        return AsyncSet(self._transport, "sets", name)
+
+    def list(self, name: str) -> AsyncList:
+        return AsyncList(self._transport, "lists", name)
+
+    def cell(self, name: str) -> AsyncCell:
+        return AsyncCell(self._transport, "cells", name)
+
+    def once(self, name: str) -> AsyncCell:
+        return AsyncCell(self._transport, "onces", name)
+
+    def queue(self, name: str) -> AsyncQueue:
+        return AsyncQueue(self._transport, "queues", name)
+
+    def stream(self, name: str) -> AsyncStream:
+        return AsyncStream(self._transport, name)
+
+    def lock(self, name: str, wait: float | None = None, lease: float = 30.0) -> AsyncLease:
+        return AsyncLease(self._transport, name, "locks/" + quoted(name), parameters(lease=lease), wait)
+
+    def keyed_lock(self, name: str, key: Any, wait: float | None = None, lease: float = 30.0) -> AsyncLease:
+        query = parameters(key=key_string(key), lease=lease)
+        return AsyncLease(self._transport, name, "keyedlocks/" + quoted(name), query, wait)
+
+    async def create_collection(
+        self,
+        kind: str,
+        name: str,
+        *,
+        quota: int | None = None,
+        bound: int | None = None,
+        policy: JobPolicy | None = None,
+    ) -> CollectionInfo:
+        body = encoded(config_body(quota, bound, policy))
+        request = Request(
+            "PUT", _collection_path(kind, name), body=body, delivery=Delivery.REPEATABLE, wait=2, heartbeat=True
+        )
+        return parse_collection(await self._transport.ask(request))
+
+    async def configure_collection(
+        self,
+        kind: str,
+        name: str,
+        *,
+        quota: int | None = None,
+        bound: int | None = None,
+        policy: JobPolicy | None = None,
+    ) -> CollectionInfo:
+        body = encoded(config_body(quota, bound, policy))
+        request = Request("PATCH", _collection_path(kind, name), body=body, delivery=Delivery.PINNED, wait=2)
+        return parse_collection(await self._transport.ask(request))
+
+    async def list_collections(self) -> builtins.list[CollectionInfo]:
+        return [parse_collection(c) for c in (await self._transport.ask(Request("GET", "collections")))["collections"]]
+
+    async def delete_collection(self, kind: str, name: str) -> bool:
+        # The request is pinned, because a delayed attempt at another server could delete a later collection.
+        request = Request("DELETE", _collection_path(kind, name), delivery=Delivery.PINNED, wait=2)
+        return bool((await self._transport.ask(request))["ok"])
+
+    async def call(self, function: str, argument: Any = None, timeout: float | None = None) -> Any:
+        limit = self._transport.timeout if timeout is None else timeout
+        request = Request(
+            "POST",
+            "functions/" + quoted(function),
+            parameters(timeout=limit),
+            encoded(argument),
+            delivery=Delivery.PINNED,
+            timeout=limit + 5,
+            wait=limit,
+            heartbeat=True,
+        )
+        return await self._transport.ask(request)
+
+    def call_stream(self, function: str, argument: Any = None) -> AsyncGenerator[Any, None]:
+        return stream_call(self._transport, function, argument)
+
+    async def serve(
+        self,
+        name: str,
+        function: Callable[[Any], Awaitable[object]],
+        *,
+        workers: int = 4,
+        grace_period: float = 25.0,
+        stop: StopEvent | None = None,
+    ) -> None:
+        """See Network.serve. Each call runs in a task, which is canceled when its caller gives up.
+
+        The server drains when stop is set or when this coroutine is canceled. It installs no signal handlers.
+        """
+        await FunctionServer(self._transport, name, function).run(workers, grace_period, stop)
+
+    async def status(self) -> dict[str, Any]:
+        return dict(await self._transport.ask(Request("GET", "status")))
+
+    def follow(self, *of: str, changes: bool = False) -> AsyncGenerator[Event, None]:
+        return subscribe(self._transport, of, changes)
+
+    def close(self) -> None:
+        self._transport.cluster.close()
+
+    async def __aenter__(self) -> AsyncNetwork:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
+
+def _collection_path(kind: str, name: str) -> str:
+    return f"collections/{quoted('vec' if kind == 'list' else kind)}/{quoted(name)}"

@@ -1,0 +1,284 @@
+"""The operations that differ between blocking code and asyncio.
+
+The protocol is written once, as coroutines that wait only through a Runtime. AsyncioRuntime suspends them in the event
+loop. BlockingRuntime blocks the thread instead, so its coroutines never suspend, and run_blocking can run them without
+an event loop.
+"""
+
+from __future__ import annotations
+
+import abc
+import asyncio
+import contextlib
+import math
+import os
+import selectors
+import socket
+import threading
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Coroutine, Iterator, Mapping, Sequence
+from typing import Any, Callable, TypeVar
+
+T = TypeVar("T")
+
+POLL_INTERVAL = 0.1  # seconds between checks of a stop condition that cannot interrupt a wait
+
+
+class Flag(threading.Event):
+    """An event that is also set at its deadline, and whenever one of its parents is set.
+
+    The deadline needs no thread or timer, so it also holds while the code that would postpone it is blocked.
+    """
+
+    def __init__(self, *parents: Flag) -> None:
+        super().__init__()
+        self.deadline = math.inf  # on the time.monotonic clock
+        self.listeners: set[Callable[[], object]] = set()
+        self._parents = parents
+        for parent in parents:
+            parent.listeners.add(self.set)
+
+    def detach(self) -> None:
+        """Stop following the parents, so that they do not keep this flag alive."""
+        for parent in self._parents:
+            parent.listeners.discard(self.set)
+        self._parents = ()
+
+    def earliest_deadline(self) -> float:
+        return min([self.deadline, *(parent.earliest_deadline() for parent in self._parents)])
+
+    def set(self) -> None:
+        super().set()
+        for listener in list(self.listeners):
+            listener()
+
+    def is_set(self) -> bool:
+        if not super().is_set() and (time.monotonic() >= self.deadline or any(p.is_set() for p in self._parents)):
+            self.set()
+        return super().is_set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        until = math.inf if timeout is None else time.monotonic() + timeout
+        while not self.is_set():
+            now = time.monotonic()
+            if now >= until:
+                return False
+            super().wait(min(min(until, self.earliest_deadline()) - now, threading.TIMEOUT_MAX))
+        return True
+
+
+class AsyncFlag:
+    """The read-only asyncio form of an event such as Lease.lost."""
+
+    def __init__(self, flag: Flag) -> None:
+        self._flag = flag
+
+    def is_set(self) -> bool:
+        return self._flag.is_set()
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        """Wait until the flag is set or timeout seconds have passed, and return whether it is set."""
+        return await ASYNCIO.wait_flag(self._flag, math.inf if timeout is None else timeout)
+
+
+class Runtime(abc.ABC):
+    """Waits and starts concurrent work. Timeouts are in seconds and may be infinite, except in wait_sockets."""
+
+    @abc.abstractmethod
+    async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
+        """Return the file descriptors that are ready for their selectors.EVENT_READ or selectors.EVENT_WRITE."""
+
+    @abc.abstractmethod
+    async def wait_flag(self, flag: Flag, timeout: float) -> bool:
+        """Return whether the flag was set within the timeout."""
+
+    @abc.abstractmethod
+    async def resolve(self, host: str, port: int) -> Sequence[Any]:
+        """Return the result of socket.getaddrinfo for TCP."""
+
+    @abc.abstractmethod
+    def spawn(self, work: Coroutine[Any, Any, None], name: str) -> Callable[[], Awaitable[None]]:
+        """Run work concurrently, and return a function that waits for it to finish."""
+
+    @abc.abstractmethod
+    def semaphore(self, count: int) -> Callable[[], contextlib.AbstractAsyncContextManager[Any]]:
+        """Return a function whose context managers admit count holders at a time."""
+
+    @abc.abstractmethod
+    async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
+        """Run the user's code and return its result. Interrupt it when canceled is set, if that is possible."""
+
+    async def sleep(self, seconds: float) -> None:
+        await self.wait_flag(Flag(), seconds)
+
+
+class BlockingRuntime(Runtime):
+    async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
+        return select_sockets(wanted, timeout)
+
+    async def wait_flag(self, flag: Flag, timeout: float) -> bool:
+        return flag.wait(timeout)
+
+    async def resolve(self, host: str, port: int) -> Sequence[Any]:
+        return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+
+    def spawn(self, work: Coroutine[Any, Any, None], name: str) -> Callable[[], Awaitable[None]]:
+        thread, owner = threading.Thread(target=run_blocking, args=(work,), name=name, daemon=True), process_id()
+        thread.start()
+
+        async def join() -> None:
+            if owner == process_id():  # A forked child has only the thread that forked.
+                thread.join()
+
+        return join
+
+    def semaphore(self, count: int) -> Callable[[], contextlib.AbstractAsyncContextManager[Any]]:
+        semaphore = threading.Semaphore(count)
+
+        @contextlib.asynccontextmanager
+        async def hold() -> AsyncIterator[None]:
+            with semaphore:
+                yield
+
+        return hold
+
+    async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
+        result = handler()
+        if asyncio.iscoroutine(result):
+            result.close()
+            raise TypeError("the handler is a coroutine function: use mosaik.connect_async")
+        return result
+
+
+class AsyncioRuntime(Runtime):
+    async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
+        loop, woken = asyncio.get_running_loop(), asyncio.Event()
+        timer = loop.call_later(timeout, woken.set)
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(timer.cancel)
+            try:
+                for fd, events in wanted.items():
+                    reading = events == selectors.EVENT_READ
+                    (loop.add_reader if reading else loop.add_writer)(fd, woken.set)
+                    cleanup.callback(loop.remove_reader if reading else loop.remove_writer, fd)
+            except NotImplementedError:  # The default event loop of Windows cannot watch sockets.
+                while not woken.is_set() and not select_sockets(wanted, 0):  # noqa: ASYNC110
+                    await asyncio.sleep(0.002)
+            else:
+                await woken.wait()
+        return select_sockets(wanted, 0)
+
+    async def wait_flag(self, flag: Flag, timeout: float) -> bool:
+        loop, woken, until = asyncio.get_running_loop(), asyncio.Event(), time.monotonic() + timeout
+
+        def wake() -> None:
+            loop.call_soon_threadsafe(woken.set)
+
+        flag.listeners.add(wake)
+        try:
+            while not flag.is_set():
+                now = time.monotonic()
+                if now >= until:
+                    return False
+                woken.clear()
+                timer = loop.call_later(min(until, flag.earliest_deadline(), now + 3600) - now, woken.set)
+                try:
+                    await woken.wait()
+                finally:
+                    timer.cancel()
+            return True
+        finally:
+            flag.listeners.discard(wake)
+
+    async def resolve(self, host: str, port: int) -> Sequence[Any]:
+        try:
+            return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+        except socket.gaierror:
+            return await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+
+    def spawn(self, work: Coroutine[Any, Any, None], name: str) -> Callable[[], Awaitable[None]]:
+        task = asyncio.create_task(work, name=name)
+
+        async def join() -> None:
+            await asyncio.wait([task])  # Unlike "await task", this does not pass a cancellation on.
+
+        return join
+
+    def semaphore(self, count: int) -> Callable[[], contextlib.AbstractAsyncContextManager[Any]]:
+        semaphore = asyncio.Semaphore(count)
+        return lambda: semaphore
+
+    async def run_handler(self, handler: Callable[[], Any], canceled: Flag) -> Any:
+        awaitable = handler()
+        if not isinstance(awaitable, Awaitable):
+            return awaitable
+        task, woken = asyncio.ensure_future(awaitable), Flag(canceled)
+        task.add_done_callback(lambda _: woken.set())
+        try:
+            await self.wait_flag(woken, math.inf)
+        finally:
+            woken.detach()
+            task.cancel()
+            await asyncio.wait([task])
+        if task.cancelled():
+            raise HandlerCanceledError("the handler was canceled")
+        return task.result()
+
+
+class HandlerCanceledError(Exception):
+    """An asyncio handler ended with CancelledError. Unlike that exception, this one does not stop its worker."""
+
+
+BLOCKING, ASYNCIO = BlockingRuntime(), AsyncioRuntime()
+
+
+def run_blocking(work: Awaitable[T]) -> T:
+    """Run a coroutine that waits only through BlockingRuntime, and return its result."""
+    try:
+        work.__await__().send(None)
+    except StopIteration as returned:
+        result: T = returned.value
+        return result
+    raise RuntimeError("a coroutine of the blocking client was suspended")
+
+
+def iterate_blocking(items: AsyncGenerator[T, None]) -> Iterator[T]:
+    """Yield the items of an asynchronous generator that waits only through BlockingRuntime."""
+    try:
+        while True:
+            try:
+                item = run_blocking(items.__anext__())
+            except StopAsyncIteration:
+                return
+            yield item
+    finally:
+        with contextlib.suppress(RuntimeError):  # A signal handler has raised while the generator was running.
+            run_blocking(items.aclose())
+
+
+def select_sockets(wanted: Mapping[int, int], timeout: float) -> set[int]:
+    """Block until one of the file descriptors is ready, and return those that are."""
+    if not wanted:
+        time.sleep(timeout)
+        return set()
+    with getattr(selectors, "PollSelector", selectors.SelectSelector)() as selector:
+        for fd, events in wanted.items():
+            selector.register(fd, events)
+        return {key.fd for key, _ in selector.select(timeout)}
+
+
+_forks = 0  # number of forks since this module was imported
+
+
+def _count_fork() -> None:
+    global _forks
+    _forks += 1
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_count_fork)
+
+
+def process_id() -> tuple[int, int]:
+    """Identify this process. A descendant can get the same pid, and a fork in C code does not run Python's hooks."""
+    return os.getpid(), _forks

@@ -1,0 +1,132 @@
+"""Sends requests with the protocol that the servers support, and polls for jobs and locks."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import math
+import time
+import uuid
+from collections.abc import Awaitable
+from typing import Any, Callable
+
+from ._attempts import Attempts, Backoff, Delivery, MustPinError, Request, Response
+from ._cluster import Cluster
+from ._encoding import parameters
+from ._errors import Error, is_temporary
+from ._runtime import Flag
+
+MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
+_PROBE_INTERVAL = 60.0  # seconds after which a client checks whether an earlier release has been upgraded
+_FRESH_RESPONSE = 1.0  # seconds for which a response shows that its server is alive
+_WITHDRAW_TIMEOUT = 1.0  # seconds
+
+
+class Transport:
+    """Sends the requests of one client."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.runtime, self.timeout = cluster, cluster.runtime, cluster.timeout
+
+    async def ask(self, request: Request) -> Any:
+        """Send a request, and return the decoded body of its response."""
+        return (await self.send(request)).value
+
+    async def send(self, request: Request) -> Response:
+        """Send a request, and retry it after temporary failures."""
+        cluster, now = self.cluster, time.monotonic()
+        deadline = now + (self.timeout if request.timeout is None else request.timeout)
+        probe_deadline = min(deadline, now + self.timeout)
+        await self._check_path(request, probe_deadline)
+        repeatable = request.method == "GET" or request.delivery is Delivery.REPEATABLE
+        if now >= cluster.probe_at and (request.heartbeat or not repeatable):
+            await self._probe(request, probe_deadline)
+        if repeatable:
+            return await Attempts(cluster, request, deadline).run()
+        if request.delivery is Delivery.REPLICATED:
+            if not cluster.legacy:
+                with contextlib.suppress(MustPinError):
+                    return await Attempts(cluster, request, deadline).run()
+            request = dataclasses.replace(request, delivery=Delivery.PINNED)
+        # This request cannot fail over once it is sent, so it must start at a server that is alive.
+        has_others = len(cluster.servers) > 1 or cluster.servers[0].balanced
+        if (
+            has_others or request.delivery is Delivery.ONCE
+        ) and time.monotonic() > cluster.responded_at + _FRESH_RESPONSE:
+            await self._probe(request, probe_deadline)
+        return await Attempts(cluster, request, deadline).run()
+
+    async def _probe(self, request: Request, deadline: float) -> None:
+        """Find a server that responds, and learn its features."""
+        cluster = self.cluster
+        about = (await Attempts(cluster, Request("GET", "about", stop=request.stop), deadline).run()).value
+        cluster.legacy = "replicated-idempotency" not in about.get("features", ())
+        cluster.probe_at = time.monotonic() + _PROBE_INTERVAL if cluster.legacy else math.inf
+
+    async def _check_path(self, request: Request, deadline: float) -> None:
+        """Raise an Error if a proxy would change which collection or function the path addresses."""
+        cluster, path = self.cluster, request.path
+        if cluster.keeps_paths or not ("%2F" in path or {"", ".", ".."} & set(path.split("/"))):
+            return
+        try:  # This path does not exist. If a proxy decodes it, the server finds a route and rejects the request.
+            await Attempts(cluster, Request("GET", "maps%2Fprobe", {"limit": "0"}, stop=request.stop), deadline).run()
+        except Error as e:
+            if e.status == 404:
+                cluster.keeps_paths = True
+                return
+            if e.field != "limit":
+                raise
+        url = cluster.servers[cluster.current].url
+        message = f"the proxy at {url} decodes paths, so the name in {path} would address something else"
+        raise Error("invalid_argument", message + "; use a name without slashes, or see docs/web.md", field="name")
+
+    async def claim(
+        self,
+        path: str,
+        query: dict[str, Any],
+        until: float,
+        release: Callable[[Any], Awaitable[object]],
+        stop: Flag | None = None,
+    ) -> tuple[Any, float]:
+        """Poll for a job or a lock until the time "until", and return the grant and the earliest start of its lease.
+
+        If nothing is granted in time, return None for a job and raise "aborted" for a lock. If the wait is interrupted,
+        a grant that was on its way is passed to release.
+        """
+        # All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
+        key, requested, backoff = str(uuid.uuid4()), time.monotonic(), Backoff()
+
+        def poll(wait: float, timeout: float, stop: Flag | None) -> Request:
+            limits = parameters(wait=wait, timeout=10)
+            return Request(
+                "POST",
+                path,
+                {**query, **limits},
+                timeout=wait + timeout,
+                wait=wait or 0.001,
+                heartbeat=True,
+                key=key,
+                stop=stop,
+            )
+
+        try:
+            while True:
+                try:
+                    wait = min(max(until - time.monotonic(), 0), MAX_WAIT)
+                    grant = await self.ask(poll(wait, self.timeout, stop))
+                    if grant is not None or time.monotonic() >= until:
+                        return grant, requested
+                except Error as e:
+                    if time.monotonic() >= until or not (e.code == "aborted" or is_temporary(e)):
+                        raise
+                    if e.code != "aborted":
+                        await self.runtime.sleep(backoff.delay(e))
+        except (Error, GeneratorExit):
+            raise
+        except BaseException:
+            if not self.cluster.legacy:  # An earlier release withdraws the grant when the connection closes.
+                with contextlib.suppress(Error, MustPinError):
+                    deadline = time.monotonic() + _WITHDRAW_TIMEOUT
+                    if grant := (await Attempts(self.cluster, poll(0, 0, None), deadline).run()).value:
+                        await release(grant)
+            raise

@@ -1,0 +1,32 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+func TestSingleFilesAreCurrent(t *testing.T) {
+	for _, l := range languages {
+		want, err := l.bundle(os.DirFS("../../clients"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := os.ReadFile("../../clients/" + l.output); err != nil || string(got) != want {
+			t.Errorf("web/clients/%s differs from its sources (%v): run go generate ./web", l.output, err)
+		}
+	}
+}
+
+// In Python, the second declaration would silently replace the first.
+func TestDuplicateNameIsRejected(t *testing.T) {
+	_, err := languages[0].bundle(fstest.MapFS{
+		"python/mosaik/__init__.py": {Data: []byte("from ._a import f\nfrom ._b import g\n")},
+		"python/mosaik/_a.py":       {Data: []byte("_LIMIT = 1\n")},
+		"python/mosaik/_b.py":       {Data: []byte("def _LIMIT() -> None: ...\n")},
+	})
+	if err == nil || !strings.Contains(err.Error(), "both declare _LIMIT") {
+		t.Errorf("got %v, want an error about _LIMIT", err)
+	}
+}
