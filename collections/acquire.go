@@ -55,8 +55,13 @@ func openLock(net *mosaik.Network, k kind, name string, pair typePair, opts []Op
 	if err != nil {
 		return nil, err
 	}
+	return newLock(net, c, o.lease), nil
+}
+
+// newLock returns the lock of a replica handle or a client.
+func newLock(net *mosaik.Network, c *collection, ttl time.Duration) *lock {
 	l := &lock{
-		handle: handleOf(c), collection: c, self: net.Discovery().Describe(net.ID()), ttl: o.lease, clock: monotime.New(0),
+		handle: handleOf(c), collection: c, self: net.Discovery().Describe(net.ID()), ttl: ttl, clock: monotime.New(0),
 		leases: make(map[*Lease]struct{}), activeTurns: make(map[queuedTurn]bool),
 	}
 	acquireCtx, stop := context.WithCancelCause(context.Background())
@@ -64,8 +69,8 @@ func openLock(net *mosaik.Network, k kind, name string, pair typePair, opts []Op
 	c.turns.releaseGrant = func(ctx context.Context, key replica.Text, token uint64) {
 		_ = l.releaseToken(ctx, key, token) // on failure, the lease expires
 	}
-	l.unregister = c.service.onShutdown(l.shutdown)
-	return l, nil
+	l.unregister = c.hooks.onShutdown(l.shutdown)
+	return l
 }
 
 // offlineRetryDelay is the delay before a command is repeated that failed because the group was unavailable.
@@ -89,7 +94,7 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 		return nil, err
 	}
 	holder := row[8:] // the replica prepends the token
-	call := queuedTurn{l.newTurn(), key}
+	call := queuedTurn{turn: l.newTurn(), key: key}
 	l.trackCall(call, true)
 	defer l.trackCall(call, false)
 
@@ -128,7 +133,7 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 			responseLost = isTransient(err) // the next command reports other errors
 			continue                        // reenters the wait queue with the same turn
 		}
-		if err := l.awaitTurn(ctx, &cmd, func(m *stateMachine) int64 { return heldUntil(m, key) }); err != nil {
+		if err := l.awaitTurn(ctx, &cmd); err != nil {
 			l.abandonTurn(call)
 			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.name, ErrNotApplied, sentinel.Nested(err, ErrNotApplied))
 		}
@@ -138,9 +143,11 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 // recoverGrant returns a lease if the key is held by a grant to the call whose response was lost. Otherwise it returns
 // nil, and the call may have left the wait queue.
 func (l *lock) recoverGrant(ctx context.Context, call queuedTurn, ttl time.Duration) (*Lease, error) {
-	var row replica.Value
-	l.inspect(func(m *stateMachine) { row, _ = m.data.Value(string(call.key)) })
-	if own, err := l.encodeRow(0); err != nil || !strings.HasSuffix(row.Data, string(own[8:])) { // held by another node
+	row, _, err := l.readRow(ctx, []replica.Check{{Key: call.key}})
+	if err != nil {
+		return nil, err
+	}
+	if own, err := l.encodeRow(0); err != nil || !strings.HasSuffix(row.Value.Data, string(own[8:])) { // held by another node
 		return nil, err
 	}
 	a, _, err := l.apply(ctx, replica.LeaveCommand(call.turn, call.key))
@@ -207,7 +214,7 @@ func (l *lock) abandonAll(ctx context.Context, calls map[queuedTurn]bool) {
 		wg.Go(func() {
 			// The group applies a node's commands in order, so the callers' commands are applied before this command or never.
 			res, _, err := l.apply(ctx, replica.LeaveCommand(replica.NewTurn(0, l.turns.handle), key))
-			if err == nil && res.Token != 0 && calls[queuedTurn{res.Turn, key}] {
+			if err == nil && res.Token != 0 && calls[queuedTurn{turn: res.Turn, key: key}] {
 				_ = l.releaseToken(ctx, key, res.Token)
 			}
 		})
@@ -220,7 +227,7 @@ func (l *lock) releaseToken(ctx context.Context, key replica.Text, token uint64)
 	if err != nil {
 		return err
 	}
-	return l.applyIfRow(ctx, l.types.digest(), row, replica.Op{Act: replica.Delete, Key: key})
+	return l.applyIfRow(ctx, l.types.digest(), row, replica.Op{Act: replica.Delete, Key: key}, nil)
 }
 
 // renewToken makes the lease of a key expire after ttl if it is held with token. Otherwise it fails with [ErrLost].
@@ -229,16 +236,16 @@ func (l *lock) renewToken(ctx context.Context, key replica.Text, token uint64, t
 	if err != nil {
 		return err
 	}
-	return l.applyIfRow(ctx, l.types.digest(), row, replica.Op{Act: replica.Put, Key: key, Value: row, TTL: int64(ttl)})
+	return l.applyIfRow(ctx, l.types.digest(), row, replica.Op{Act: replica.Put, Key: key, Value: row, TTL: int64(ttl)}, nil)
 }
 
 // applyIfRow executes an operation if its key has the given row, whose type has the given digest. Otherwise it fails
-// with [ErrLost].
-func (l *lock) applyIfRow(ctx context.Context, digest uint64, row replica.Text, op replica.Op) error {
+// with [ErrLost]. once may be nil.
+func (l *lock) applyIfRow(ctx context.Context, digest uint64, row replica.Text, op replica.Op, once *replica.Once) error {
 	cmd := replica.NewCommand(digest, op)
-	cmd.If = []replica.Check{{Key: op.Key, Value: &row}}
+	cmd.If, cmd.Once = []replica.Check{{Key: op.Key, Value: &row}}, once
 	res, _, err := l.apply(ctx, cmd)
-	if err == nil && res.Problem != replica.None {
+	if err == nil && res.Problem != replica.None && res.Problem != replica.Duplicate {
 		err = fmt.Errorf("collections: lock %q: %w", l.name, ErrLost)
 	}
 	return err

@@ -35,8 +35,9 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 	if err != nil {
 		return out, err
 	}
-	ops := []replica.Op{op}
-	a, full, version, err := c.pushAll(ctx, ops, id.once(&replica.Command{Do: ops}, 0))
+	pushes := replica.Command{Do: []replica.Op{op}}
+	pushes.Once = id.once(&pushes, 0)
+	a, full, version, err := c.pushAll(ctx, pushes)
 	if err != nil {
 		return out, err
 	}
@@ -47,10 +48,11 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 	return Outcome[empty]{OK: a.OK, Version: version, Evicted: a.Evicted}, nil
 }
 
-// pushAll executes Push and Schedule operations as one command. full reports that nothing was executed because the
-// queue has no ready or delayed row to evict. The result is never nil. once may be nil; otherwise the command makes
-// the queue managed, so it needs no admission.
-func (c *collection) pushAll(ctx context.Context, ops []replica.Op, once *replica.Once) (a *result, full bool, version Version, err error) {
+// pushAll executes the Push and Schedule operations of pushes as one command, with its checks and its Once. full reports
+// that nothing was executed because the queue has no ready or delayed row to evict. The result is never nil. A command
+// with a Once makes the queue managed, so it needs no admission.
+func (c *collection) pushAll(ctx context.Context, pushes replica.Command) (a *result, full bool, version Version, err error) {
+	ops, once := pushes.Do, pushes.Once
 	if c.txn != nil {
 		a, full, err = c.admit(ctx, ops)
 		return a, full, 0, err
@@ -66,8 +68,11 @@ func (c *collection) pushAll(ctx context.Context, ops []replica.Op, once *replic
 		for _, op := range ops {
 			all = appendPush(all, op)
 		}
+		if c.client != nil { // the member runs this function again
+			all = ops
+		}
 		cmd := c.command(all...)
-		cmd.Once = once
+		cmd.If, cmd.Once = pushes.If, once
 		a, version, err = c.apply(ctx, cmd)
 		return a, a.Problem == replica.QueueFull, version, err
 	}
@@ -75,10 +80,17 @@ func (c *collection) pushAll(ctx context.Context, ops []replica.Op, once *replic
 		written, attempts := false, 0
 		version, err = c.transact(ctx, func(ctx context.Context, in core) (err error) {
 			tx := in.(*collection)
+			check := tx.command()
+			check.If, full, written = pushes.If, false, false
+			if len(check.If) > 0 {
+				if a, _, err = tx.apply(ctx, check); err != nil || a.Conflicted() {
+					return err
+				}
+			}
 			if a, full, err = tx.admit(ctx, ops); full {
 				tx.txn.writes = nil
 			}
-			if attempts++; attempts > strictAttempts {
+			if attempts++; attempts > strictAttempts && len(check.If) == 0 {
 				tx.txn.readsAll = false
 			}
 			written = len(tx.txn.writes) > 0
@@ -155,7 +167,7 @@ func appendPush(ops []replica.Op, op replica.Op) []replica.Op {
 // awaitFailed waits until the group's time has advanced. The leases from appendPush have then expired, and reads show
 // those jobs as failed.
 func (c *collection) awaitFailed(ctx context.Context) {
-	if c.txn != nil {
+	if c.txn != nil || c.client != nil { // a client's member has waited
 		return
 	}
 	var applied int64

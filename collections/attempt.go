@@ -142,9 +142,11 @@ func (a *attempt) reportFailure() error {
 	j := a.job
 	if j.coll.(*collection).instance.managed.Load() || isPermanent(a.err) {
 		if err := a.settle(a.fail); !errors.Is(err, groups.ErrNotKnownYet) {
-			var state replica.JobState
-			j.coll.(*collection).inspect(func(m *stateMachine) { state = m.data.Queue().Job(j.row.key).State })
-			a.logger().Warn("a job failed", "err", a.err, "dead_letter", state == replica.JobFailed)
+			x := &rowExchange{key: j.row.key, stale: true}
+			if err == nil {
+				_ = j.coll.(*collection).perform(a.ctx, x) // only for the log
+			}
+			a.logger().Warn("a job failed", "err", a.err, "dead_letter", x.row.Job.State == replica.JobFailed)
 			return err
 		}
 	}
@@ -164,7 +166,7 @@ func (a *attempt) logger() *slog.Logger {
 // in the middle of that write.
 func (c *collection) noteOwnReplacement(ctx context.Context, cmd *replica.Command) {
 	j, _ := ctx.Value(runningJobKey{}).(*job)
-	if j == nil || j.coll.(*collection).instance != c.instance {
+	if j == nil || !j.coll.(*collection).instance.isSame(c.instance) {
 		return
 	}
 	for i := range cmd.Do {

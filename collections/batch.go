@@ -92,7 +92,7 @@ func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 		var v Version
 		if act := b.ops[0].Act; act == replica.Push || act == replica.Schedule {
 			var full bool
-			if a, full, v, err = c.pushAll(ctx, b.ops, b.once); full && err == nil {
+			if a, full, v, err = c.pushAll(ctx, replica.Command{Do: b.ops, Once: b.once}); full && err == nil {
 				evicted, err = true, c.reject(ErrQueueFull)
 			}
 		} else {

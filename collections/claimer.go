@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
@@ -32,6 +34,9 @@ type claimer struct {
 	unregister   func()
 	shutdownOnce sync.Once
 
+	// readyJobs is the number of ready jobs that a client's member has reported last. The serve goroutine sets it.
+	readyJobs atomic.Int32
+
 	// mu guards the following fields, except wg.
 	mu      sync.Mutex
 	waiting []*claimRequest
@@ -56,7 +61,7 @@ func newClaimer(net *mosaik.Network, c *collection) *claimer {
 		logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
 	}
 	cl.claimCtx, cl.stop = context.WithCancel(c.lifetime)
-	cl.unregister = c.service.onShutdown(cl.shutdown)
+	cl.unregister = c.hooks.onShutdown(cl.shutdown)
 	return cl
 }
 
@@ -71,6 +76,9 @@ type claimRequest struct {
 // claimResponse is the response to a claimRequest.
 type claimResponse struct {
 	result
+	// origin and lastError describe the job; see job.
+	origin    replica.Origin
+	lastError string
 	// sentAt is the reading of the claimer's clock before the command was sent. The lease is measured from it.
 	sentAt time.Duration
 	err    error
@@ -122,6 +130,10 @@ func (c *claimer) claim(ctx context.Context, op replica.Op) (claimResponse, erro
 
 // serve claims jobs until no call is waiting.
 func (c *claimer) serve() {
+	if c.coll.client != nil {
+		c.serveClient()
+		return
+	}
 	losses := 0
 	for {
 		if c.claimCtx.Err() != nil {
@@ -273,11 +285,11 @@ func (c *claimer) serveBatch(batch []*claimRequest) (served int) {
 // skipUnreadable delays the jobs at the front of the queue that this program cannot decode. They use no attempt.
 func (c *claimer) skipUnreadable() {
 	c.warnUnreadable()
-	digest, n := c.coll.types.digest(), 0
-	c.coll.inspect(func(m *stateMachine) { n = m.data.Blocking(digest) })
-	if n == 0 {
+	blocking := &counterExchange{counter: blockingJobs}
+	if c.coll.perform(c.claimCtx, blocking) != nil || blocking.value == 0 {
 		return
 	}
+	n, own := int(min(blocking.value, math.MaxInt32)), c.coll.types.current.Load().row.Value
 	// A command without a type can claim any job. Errors are ignored: the next claim is blocked again and retries this.
 	claim := replica.NewCommand(0, replica.ClaimOp(c.worker, settleTimeout, 0))
 	responses, _ := c.execute(min(n, maxClaimBatch), func(int) replica.Command { return claim })
@@ -286,11 +298,9 @@ func (c *claimer) skipUnreadable() {
 			break
 		}
 		delay := skipDelay + time.Duration(n)*skipDelayPerJob
-		c.coll.inspect(func(m *stateMachine) {
-			if m.data.Readable(a.Value, digest) { // another worker claimed an unreadable job first
-				delay = 0
-			}
-		})
+		if _, err := replica.ConvertValue(a.typ, a.Value.Data, own); a.typ == own || err == nil {
+			delay = 0 // another worker claimed an unreadable job first
+		}
 		c.releaseUntried(a.ref(), delay)
 	}
 }
@@ -301,6 +311,9 @@ func (c *claimer) skipUnreadable() {
 // The handles of a node execute claims one at a time. Therefore, every job that the node has claimed since these
 // commands were sent was claimed by them.
 func (c *claimer) execute(n int, command func(i int) replica.Command) ([]claimResponse, error) {
+	if c.coll.client != nil {
+		return c.executeAtMember(n, command)
+	}
 	select {
 	case c.coll.instance.claimSem <- struct{}{}:
 		defer func() { <-c.coll.instance.claimSem }()
@@ -335,8 +348,22 @@ func (c *claimer) execute(n int, command func(i int) replica.Command) ([]claimRe
 				c.track(responses[i].ref())
 			}
 		}
+		c.coll.inspect(func(m *stateMachine) {
+			for i := range responses {
+				r := &responses[i]
+				r.origin, r.lastError = claimedJob(m, r.ref())
+			}
+		})
 		return responses, nil
 	}
+}
+
+// claimedJob returns what a managed queue has recorded about a claimed job.
+func claimedJob(m *stateMachine, claim replica.JobRef) (origin replica.Origin, lastError string) {
+	if q := m.data.Queue(); q.Managed() && q.ClaimState(claim) == replica.ClaimHeld {
+		return q.Origin(claim.Key), q.Job(claim.Key).LastError
+	}
+	return replica.Origin{}, ""
 }
 
 // releaseOrphans releases the jobs that this node claimed after a log position without receiving the response. It waits

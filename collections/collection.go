@@ -43,8 +43,16 @@ type collection struct {
 	// priorityTypes encodes the priorities of a queue in the same way as keys. It is nil for other kinds.
 	priorityTypes *types
 	instance      *instance
-	service       *nodeService
-	group         *groups.Group[replica.Command, query, *result]
+	// service and group are nil for a client.
+	service *nodeService
+	group   *groups.Group[replica.Command, query, *result]
+	// hooks run when the network is closed.
+	hooks *shutdownHooks
+	// client is nil unless the handle is a client.
+	client *client
+	// owner and offers are nil unless the handle is a proxy; see clientHost.proxy. owner is the handle that it borrows.
+	owner  *collection
+	offers *jobOffers
 	// txn is the transaction that this handle belongs to. It is nil for ordinary handles.
 	txn    *txn
 	tracer *tracing.Tracer
@@ -80,17 +88,7 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 	}
 	rawName := name
 	name = o.name
-	var priorities *types
-	priorityType := ""
-	if priorityPair != nil {
-		if priorities, err = typesOf(priorityPair, ""); err != nil {
-			return nil, err
-		}
-		if own := priorities.current.Load(); own != nil {
-			priorityType = own.row.Key
-		}
-	}
-	t, err := typesOf(pair, priorityType)
+	t, priorities, err := handleTypes(pair, priorityPair)
 	if err != nil {
 		return nil, err
 	}
@@ -99,10 +97,10 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 	if !votes {
 		group = append(group, groups.WithPreference(groups.Observer))
 	}
-	if net == nil {
-		return nil, fmt.Errorf("collections: %s %q: the network is nil", k.name, name)
+	own, err := newInstance(net, k, &o)
+	if err != nil {
+		return nil, err
 	}
-	own := &instance{kind: k, name: name, secret: o.secret, tickets: o.tickets, node: node.Of(net), describe: net.Discovery().Describe}
 	own.observer.Store(!votes)
 	logger := node.Of(net).Logger.With("collection", name, "kind", k.name)
 	own.memory.log = logger
@@ -130,6 +128,7 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 		return nil, fmt.Errorf("collections: %s %q: %w", k.name, name, err)
 	}
 	c.service.register(c.instance, g.ID())
+	c.hooks = &c.service.shutdownHooks
 	if p := groups.PreferenceOf(o.groups...); votes && p != groups.Observer && c.instance.observer.CompareAndSwap(true, false) {
 		_ = g.SetPreference(p) // fails only if the group has stopped, which later calls report
 	}
@@ -155,18 +154,46 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 			c.maintain(c.lifetime, logger)
 		}
 	})
+	c.startServing()
 	return c, nil
 }
 
-// inspect calls f with the local state machine. f must not modify it. If the handle is closed, f is not called. In a
-// transaction, f receives the transaction's copy, and the transaction then depends on the whole collection.
+// handleTypes returns the types for the arguments of openCollection. priorities is nil if priorityPair is.
+func handleTypes(pair, priorityPair typePair) (t, priorities *types, err error) {
+	priorityType := ""
+	if priorityPair != nil {
+		if priorities, err = typesOf(priorityPair, ""); err != nil {
+			return nil, nil, err
+		}
+		if own := priorities.current.Load(); own != nil {
+			priorityType = own.row.Key
+		}
+	}
+	t, err = typesOf(pair, priorityType)
+	return t, priorities, err
+}
+
+// inspect calls f with the local state machine. f must not modify it. If the handle is closed or is a client, f is
+// not called. In a transaction, f receives the transaction's copy, and the transaction then depends on the whole
+// collection.
 func (c *collection) inspect(f func(*stateMachine)) {
 	if t := c.txn; t != nil {
 		t.readsAll = true
 		f(t.copy)
 		return
 	}
-	_ = c.runQuery(context.Background(), queryFunc(f), groups.Weak)
+	if c.client == nil {
+		_ = c.runQuery(context.Background(), queryFunc(f), groups.Weak)
+	}
+}
+
+// schema returns the schema of the local replica, or the latest schema that a client has received.
+func (c *collection) schema() (s replica.Schema) {
+	if c.client != nil {
+		return *c.client.knownSchema.Load()
+	}
+	c.inspect(func(m *stateMachine) { s = *m.data.Schema() })
+	return s
 }
 
 // runQuery runs a query on the local state machine.
@@ -176,7 +203,12 @@ func (c *collection) runQuery(ctx context.Context, q query, consistency groups.C
 }
 
 // now returns the group's time in Unix nanoseconds.
-func (c *collection) now() int64 { return c.group.Time().UnixNano() }
+func (c *collection) now() int64 {
+	if c.client != nil {
+		return c.client.now()
+	}
+	return c.group.Time().UnixNano()
+}
 
 func (c *collection) length() (n int) {
 	c.inspect(func(m *stateMachine) {
@@ -187,9 +219,17 @@ func (c *collection) length() (n int) {
 	return n
 }
 
-func (c *collection) version() Version { return c.group.Committed() }
+func (c *collection) version() Version {
+	if c.client != nil {
+		return Version(c.client.lastVersion.Load())
+	}
+	return c.group.Committed()
+}
 
 func (c *collection) strong(ctx context.Context) error {
+	if c.client != nil {
+		return c.client.runDescribe(ctx, new(describeExchange))
+	}
 	return c.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Strong)
 }
 
@@ -200,9 +240,15 @@ func (c *collection) close() error {
 	if c.claimer != nil {
 		c.claimer.close()
 	}
+	if c.client == nil {
+		c.stopServing()
+	}
 	first := c.tasks.Close()
 	c.cancel()
 	c.tasks.Wait()
+	if c.client != nil {
+		return nil
+	}
 	if first {
 		unused, last := c.instance.removeHandle(c, c.types)
 		if unused && !last {
@@ -218,7 +264,7 @@ func (c *collection) close() error {
 }
 
 // background runs f in a goroutine that Close waits for. It returns false if the handle is closed.
-func (c *collection) background(f func()) bool { return c.tasks.TryGo(f) }
+func (c *collection) background(f func()) bool { return cmp.Or(c.owner, c).tasks.TryGo(f) }
 
 // apply executes a command in the group, or on the transaction's copy if the handle belongs to a transaction. The
 // result is never nil.
@@ -248,6 +294,9 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result,
 		if err := c.ensureDeclared(ctx); err != nil {
 			return new(result), 0, err
 		}
+	}
+	if c.client != nil {
+		return c.client.execute(ctx, cmd)
 	}
 	if err := c.checkSupported(ctx, &cmd); err != nil {
 		return new(result), 0, err
@@ -308,6 +357,23 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result,
 	}
 }
 
+// executeMany executes commands in one call of the group, without the preparations of execute.
+func (c *collection) executeMany(ctx context.Context, cmds ...replica.Command) ([]*result, error) {
+	if c.client == nil {
+		batch, err := c.group.ExecuteMany(ctx, cmds...)
+		return batch.Values, err
+	}
+	x := &writeExchange{commands: cmds}
+	if err := c.client.submit(ctx, x); err != nil {
+		return nil, err
+	}
+	results := make([]*result, len(cmds))
+	for i := range results {
+		results[i] = &x.results[i].result
+	}
+	return results, nil
+}
+
 // errUndecodable rejects a write that would remove a value that the caller cannot decode, and so lose it.
 var errUndecodable = fmt.Errorf("%w: the type of this program cannot hold the element", ErrTypeMismatch)
 
@@ -317,15 +383,19 @@ func (c *collection) ensureDeclared(ctx context.Context) error {
 	if c.declared.Load() {
 		return nil
 	}
-	var known bool
-	var err error
-	c.inspect(func(m *stateMachine) {
-		known, err = m.data.Schema().Knows(c.types.digest()), c.types.checkSchema(m.data.Schema())
-	})
-	if err != nil {
+	if c.owner != nil {
+		return c.sendDeclare(ctx)
+	}
+	if c.client != nil {
+		if err := c.client.prepareWrite(ctx); err != nil {
+			return err
+		}
+	}
+	schema := c.schema()
+	if err := c.types.checkSchema(&schema); err != nil {
 		return notApplied(err)
 	}
-	if !known {
+	if !schema.Knows(c.types.digest()) {
 		return c.sendDeclare(ctx)
 	}
 	c.declared.Store(true)
@@ -335,20 +405,26 @@ func (c *collection) ensureDeclared(ctx context.Context) error {
 // sendDeclare executes a Declare with the handle's types. If they are incompatible with the schema, it fails and the
 // other nodes log the mismatch.
 func (c *collection) sendDeclare(ctx context.Context) error {
+	if c.owner != nil {
+		c.declared.Store(true) // the client declares its types before it repeats the command
+		return errTypesUnknown
+	}
 	own := c.types.current.Load()
 	if own == nil {
 		return notApplied(errUndeclared)
 	}
-	op := replica.DeclareOp(own.row, c.capacity)
-	cmd := replica.Command{Do: []replica.Op{op}}
-	res, err := c.group.Execute(c.withSpanName(ctx, &cmd), cmd)
+	cmd := replica.Command{Do: []replica.Op{replica.DeclareOp(own.row, c.capacity)}}
+	results, err := c.executeMany(c.withSpanName(ctx, &cmd), cmd)
+	if err == nil && c.client != nil {
+		err = c.strong(ctx) // fetches the new schema
+	}
 	if err != nil && !errors.Is(err, ErrNotApplied) { // the caller's write has not been sent
 		err = fmt.Errorf("%w: declaring the type: %s", ErrNotApplied, err)
 	}
 	if err != nil {
 		return err
 	}
-	problem := res.Value.Problem
+	problem := results[0].Problem
 	c.declared.Store(problem == replica.None)
 	switch problem {
 	case replica.TypeMismatch:

@@ -52,6 +52,10 @@ type core interface {
 	// false and value receives the existing value.
 	writeIf(ctx context.Context, old any, r request, value any) (ok bool, v Version, err error)
 
+	// writeAll executes operations atomically if all conditions hold. Otherwise ok is false and failedKey receives the key
+	// of the first condition that failed.
+	writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (ok bool, v Version, err error)
+
 	// writeMany executes operations in batches. Outcome.Value is the number of added or removed rows.
 	writeMany(context.Context, iter.Seq[request]) (Outcome[int], error)
 
@@ -148,14 +152,18 @@ func scan[K comparable, V any](h handle, keys keyRange) iter.Seq2[K, V] {
 func watch[K comparable, V any](ctx context.Context, h handle, from Version) iter.Seq[Change[K, V]] {
 	return func(yield func(Change[K, V]) bool) {
 		h.core.watch(ctx, from, func(e *event) bool {
-			out := Change[K, V]{At: e.at, Version: e.version, Resume: e.resume}
-			if !e.read(&out.Key, &out.New, &out.Old) {
-				return true
-			}
-			out.Kind = e.kind
-			return yield(out)
+			change, ok := decodeChange[K, V](e)
+			return !ok || yield(change)
 		})
 	}
+}
+
+// decodeChange decodes a change. It returns false if the change must be skipped.
+func decodeChange[K comparable, V any](e *event) (Change[K, V], bool) {
+	out := Change[K, V]{At: e.at, Version: e.version, Resume: e.resume}
+	ok := e.read(&out.Key, &out.New, &out.Old)
+	out.Kind = e.kind
+	return out, ok
 }
 
 // write executes an operation and decodes the value of its result into Outcome.Value.

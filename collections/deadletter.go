@@ -47,6 +47,9 @@ func (c *collection) applyToFailed(ctx context.Context, act replica.Action) (Out
 		if total, version = total+res.Count, v; res.Count < replica.FailedBatchSize {
 			return countOutcome(total, version), nil
 		}
+		if c.client != nil {
+			failedBy = min(failedBy, c.now())
+		}
 		c.inspect(func(m *stateMachine) { failedBy = min(failedBy, m.data.Applied().Time) })
 	}
 }

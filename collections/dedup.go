@@ -36,6 +36,11 @@ func (c *collection) recorded(ctx context.Context, o *replica.Once, consistency 
 	if o == nil {
 		return nil, nil
 	}
+	if c.client != nil {
+		x := &recordedExchange{once: *o, stale: consistency == groups.Weak}
+		err = c.client.call(ctx, x, modeOf(x.stale))
+		return x.result, err
+	}
 	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
 		if first, ok := m.data.Recorded(o); ok {
 			res = &result{first, m.data.Schema().Type(first.Value.Type)}
@@ -69,7 +74,10 @@ var conflictBackoff = backoff.Exponential(time.Millisecond, 50*time.Millisecond)
 func (c *collection) modifyRowOnce(ctx context.Context, key replica.Text, o *replica.Once, change func(result) updateStep) (*result, Version, error) {
 	for conflicts := 0; ; conflicts++ {
 		checks := []replica.Check{{Key: key}}
-		row, _ := c.readRow(checks)
+		row, _, err := c.readRow(ctx, checks)
+		if err != nil {
+			return new(result), 0, err
+		}
 		s := change(row)
 		if s.err == nil {
 			s.err = c.expectRow(&checks[0], row)
@@ -90,9 +98,9 @@ func (c *collection) modifyRowOnce(ctx context.Context, key replica.Text, o *rep
 
 // lastSequence implements core.
 func (c *collection) lastSequence(ctx context.Context, source string) (last uint64, ok bool, err error) {
-	id := replica.NewOnceID(replica.OnceSource, source, 0)
-	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) { last, ok = m.data.LastSequence(id) }), groups.Strong)
-	return last, ok, err
+	x := &counterExchange{counter: latestSequence, name: source}
+	err = c.perform(ctx, x)
+	return x.value, x.found, err
 }
 
 // LastSequence returns the highest sequence number that the collection has accepted from a source; see [WithSequence].

@@ -36,6 +36,11 @@ func (d MapDef[K, V]) Reader(net *mosaik.Network) (*MapReader[K, V], error) {
 	return NewMapReader[K, V](net, d.name, d.opts...)
 }
 
+// Client is [NewMapClient].
+func (d MapDef[K, V]) Client(net *mosaik.Network) (*MapClient[K, V], error) {
+	return NewMapClient[K, V](net, d.name, d.opts...)
+}
+
 // SetDef is the declaration of a [Set].
 type SetDef[T comparable] struct{ definition }
 
@@ -52,6 +57,11 @@ func (d SetDef[T]) Writer(net *mosaik.Network) (*Set[T], error) {
 // Reader is [NewSetReader].
 func (d SetDef[T]) Reader(net *mosaik.Network) (*SetReader[T], error) {
 	return NewSetReader[T](net, d.name, d.opts...)
+}
+
+// Client is [NewSetClient].
+func (d SetDef[T]) Client(net *mosaik.Network) (*SetClient[T], error) {
+	return NewSetClient[T](net, d.name, d.opts...)
 }
 
 // VecDef is the declaration of a [Vec].
@@ -72,6 +82,11 @@ func (d VecDef[T]) Reader(net *mosaik.Network) (*VecReader[T], error) {
 	return NewVecReader[T](net, d.name, d.opts...)
 }
 
+// Client is [NewVecClient].
+func (d VecDef[T]) Client(net *mosaik.Network) (*VecClient[T], error) {
+	return NewVecClient[T](net, d.name, d.opts...)
+}
+
 // CellDef is the declaration of a [Cell].
 type CellDef[T any] struct{ definition }
 
@@ -88,6 +103,11 @@ func (d CellDef[T]) Writer(net *mosaik.Network) (*Cell[T], error) {
 // Reader is [NewCellReader].
 func (d CellDef[T]) Reader(net *mosaik.Network) (*CellReader[T], error) {
 	return NewCellReader[T](net, d.name, d.opts...)
+}
+
+// Client is [NewCellClient].
+func (d CellDef[T]) Client(net *mosaik.Network) (*CellClient[T], error) {
+	return NewCellClient[T](net, d.name, d.opts...)
 }
 
 // OnceDef is the declaration of a [Once].
@@ -108,6 +128,11 @@ func (d OnceDef[T]) Reader(net *mosaik.Network) (*OnceReader[T], error) {
 	return NewOnceReader[T](net, d.name, d.opts...)
 }
 
+// Client is [NewOnceClient].
+func (d OnceDef[T]) Client(net *mosaik.Network) (*OnceClient[T], error) {
+	return NewOnceClient[T](net, d.name, d.opts...)
+}
+
 // PriorityQueueDef is the declaration of a [PriorityQueue].
 type PriorityQueueDef[P cmp.Ordered, K comparable, V any] struct{ definition }
 
@@ -124,4 +149,9 @@ func (d PriorityQueueDef[P, K, V]) Writer(net *mosaik.Network) (*PriorityQueue[P
 // Reader is [NewPriorityQueueReader].
 func (d PriorityQueueDef[P, K, V]) Reader(net *mosaik.Network) (*PriorityQueueReader[P, K, V], error) {
 	return NewPriorityQueueReader[P, K, V](net, d.name, d.opts...)
+}
+
+// Client is [NewPriorityQueueClient].
+func (d PriorityQueueDef[P, K, V]) Client(net *mosaik.Network) (*PriorityQueueClient[P, K, V], error) {
+	return NewPriorityQueueClient[P, K, V](net, d.name, d.opts...)
 }

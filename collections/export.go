@@ -179,13 +179,13 @@ func (c *collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 		elements++
 		op, err := conv.op(c.kind, &e)
 		if err == nil {
-			err = e.restoreJob(&op, c.group.Time())
+			err = e.restoreJob(&op, time.Unix(0, c.now()))
 		}
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
 		if e.Expires != nil {
-			ttl := int64(e.Expires.Sub(c.group.Time()))
+			ttl := int64(e.Expires.Sub(time.Unix(0, c.now())))
 			if ttl <= 0 {
 				continue
 			}

@@ -6,8 +6,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -17,6 +19,8 @@ type instance struct {
 	kind kind
 	name string
 	node *node.Node
+	// access identifies the group and decides which clients are accepted.
+	access groupaccess.Access
 	// describe returns the name of a peer.
 	describe func(id.PeerID) string
 	// secret reports whether the collection was opened with a secret.
@@ -45,11 +49,36 @@ type instance struct {
 	// claimSem serializes the claims of all handles; see claimer.execute.
 	claimSem chan struct{}
 
+	// hostMu guards host and servable.
+	hostMu sync.Mutex
+	// host is nil until a client needs it. servable holds the handles that it can borrow, oldest first.
+	host     *clientHost
+	servable []*collection
+
 	// mu guards open, types.handles and writes to handleTypes.
 	mu sync.Mutex
 	// handleTypes holds the distinct types of the open handles. It is nil until the first handle is opened.
 	handleTypes atomic.Pointer[[]*types]
 	open        map[*collection]struct{}
+}
+
+// newInstance returns the instance for a new handle. A replica handle uses it only if it is the node's first.
+func newInstance(net *mosaik.Network, k kind, o *options) (*instance, error) {
+	if net == nil {
+		return nil, fmt.Errorf("collections: %s %q: the network is nil", k.name, o.name)
+	}
+	access, err := groupaccess.Of(o.key, k.signature(), o.groups)
+	if err != nil {
+		return nil, fmt.Errorf("collections: %s %q: %w", k.name, o.name, err)
+	}
+	return &instance{
+		kind: k, name: o.name, secret: o.secret, tickets: o.tickets, access: access, node: node.Of(net), describe: net.Discovery().Describe,
+	}, nil
+}
+
+// isSame reports whether two instances belong to the same collection on the same node. Each client has its own instance.
+func (i *instance) isSame(other *instance) bool {
+	return i.node == other.node && i.access.Group == other.access.Group
 }
 
 // observeToken raises the highest known fencing token to token.

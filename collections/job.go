@@ -125,19 +125,20 @@ func (r *PriorityQueueReader[P, K, V]) jobInfos(onlyFailed bool) iter.Seq[JobInf
 	return func(yield func(JobInfo[P, K, V]) bool) {
 		r.core.jobs(onlyFailed, func(x *row, j *replica.JobRow) bool {
 			e, ok := r.entry(x)
-			if !ok {
-				return true
-			}
-			info := JobInfo[P, K, V]{
-				Entry: e, State: JobState(j.Job.State), Attempts: int(j.Job.Attempts), Worker: j.Job.Worker,
-				Until: timeOrZero(j.Job.Until), Enqueued: timeOrZero(j.Origin.EnqueuedAt), LastError: j.Job.LastError,
-			}
-			if info.State == JobFailed {
-				info.FailedAt = timeOrZero(j.Job.Since)
-			}
-			return yield(info)
+			return !ok || yield(jobInfoOf(e, j))
 		})
 	}
+}
+
+func jobInfoOf[P cmp.Ordered, K comparable, V any](e Entry[P, K, V], j *replica.JobRow) JobInfo[P, K, V] {
+	info := JobInfo[P, K, V]{
+		Entry: e, State: JobState(j.Job.State), Attempts: int(j.Job.Attempts), Worker: j.Job.Worker,
+		Until: timeOrZero(j.Job.Until), Enqueued: timeOrZero(j.Origin.EnqueuedAt), LastError: j.Job.LastError,
+	}
+	if info.State == JobFailed {
+		info.FailedAt = timeOrZero(j.Job.Since)
+	}
+	return info
 }
 
 // Close closes the handle; see [Map]. It releases the jobs that the handle still holds, so other workers can claim them

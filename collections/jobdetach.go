@@ -71,16 +71,36 @@ func (c *collection) applyToLease(ctx context.Context, token LeaseToken, op func
 		return err
 	}
 	claim := replica.JobRef{Key: credential.key, Token: credential.number}
-	if err := c.verifyLease(ctx, func(m *stateMachine) bool {
-		_, proof := m.data.Queue().ClaimProof(claim)
-		return credential.matches([]byte(proof))
-	}); err != nil {
+	ops := []replica.Op{op(claim)}
+	cmd := c.command(ops...)
+	if cmd.Once, err = c.tokenOnce(ctx, token, ops[0]); err != nil {
 		return err
 	}
-	ops := []replica.Op{op(claim)}
-	a, _, err := c.apply(ctx, c.command(ops...))
-	if err != nil {
+	var a *result
+	switch err = c.verifyJobLease(ctx, credential); {
+	case err == nil:
+		a, _, err = c.apply(ctx, cmd)
+	case errors.Is(err, ErrLost):
+		a, _, err = c.recordedOr(ctx, cmd.Once, err)
+	}
+	if err != nil || a.Problem == replica.Duplicate {
 		return err
 	}
 	return c.reject(claimError(a, ops))
+}
+
+// verifyJobLease checks that a credential belongs to a claim of this queue. Otherwise it fails with [ErrLost].
+func (c *collection) verifyJobLease(ctx context.Context, credential *leaseCredential) error {
+	claim := replica.JobRef{Key: credential.key, Token: credential.number}
+	if credential.kind == claimedLease {
+		if *credential != *claimCredential(c.instance.access.Group, claim) {
+			return notApplied(errInvalidLeaseToken)
+		}
+		return nil
+	}
+	return verifyLease(func(stale bool) (bool, error) {
+		x := &claimExchange{claim: claim, stale: stale}
+		err := c.perform(ctx, x)
+		return credential.matches([]byte(x.proof)), err
+	})
 }

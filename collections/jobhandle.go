@@ -69,14 +69,9 @@ func (c *collection) claim(ctx context.Context, lease time.Duration) (*job, erro
 			return nil, err
 		}
 		j := &job{
-			coll: c, row: c.resultRow(&res.result), attempt: res.Count, token: res.Token, lease: lease,
+			coll: c, row: c.resultRow(&res.result), attempt: res.Count, token: res.Token, lease: lease, origin: res.origin, lastError: res.lastError,
 			extendSem: make(chan struct{}, 1), deadline: leaseDeadline(res.sentAt, lease), shortened: make(chan struct{}),
 		}
-		c.inspect(func(m *stateMachine) {
-			if q := m.data.Queue(); q.Managed() && q.ClaimState(j.ref()) == replica.ClaimHeld {
-				j.origin, j.lastError = q.Origin(res.Key), q.Job(res.Key).LastError
-			}
-		})
 		if j.ensureLease(ctx) == nil {
 			return j, nil
 		}

@@ -46,8 +46,13 @@ func (c *collection) attachTrace(ctx context.Context, cmd *replica.Command) {
 // returns ctx unchanged if the push was not traced or the queue was not managed. The context of a handler already has
 // this trace context.
 func (j *job) TraceContext(ctx context.Context) context.Context {
+	return withJobTrace(ctx, j.origin.Trace)
+}
+
+// withJobTrace returns ctx with an encoded jobTrace, which may be empty.
+func withJobTrace(ctx context.Context, encoded string) context.Context {
 	var t jobTrace
-	if j.origin.Trace == "" || wirefmt.Decode([]byte(j.origin.Trace), &t) != nil {
+	if encoded == "" || wirefmt.Decode([]byte(encoded), &t) != nil {
 		return ctx
 	}
 	return t.Context(ctx)

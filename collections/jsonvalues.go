@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
@@ -213,6 +214,9 @@ func (c *collection) prepareRequest(ctx context.Context, r *request) (replica.Op
 // replicasParseJSON reports whether the replicas can add JSON numbers and check JSON values for a write with the context
 // ctx. Earlier releases cannot, and only deduplication keeps them out of the collection.
 func (c *collection) replicasParseJSON(ctx context.Context) bool {
+	if c.client != nil && !c.client.passive {
+		c.client.activateDeduplication(ctx)
+	}
 	return c.instance.deduplicates.Load() || c.txn == nil && ctx.Value(writeIDKey{}) != nil
 }
 
@@ -225,6 +229,9 @@ func (c *collection) applyRemoval(ctx context.Context, op replica.Op) (res *resu
 	switch op.Value = c.types.goType(); {
 	case op.Value == "" || c.replicasParseJSON(ctx) || c.txn == nil && c.txnOf(ctx) != nil:
 		return c.applyOnce(ctx, c.command(op))
+	case c.client != nil:
+		return new(result), 0, fmt.Errorf("collections: %s %q: %w: a client with Go types can remove JSON values only if the collection deduplicates writes",
+			c.kind.name, c.name, groups.ErrNotKnownYet)
 	case c.txn != nil:
 		if res, version, err = c.apply(ctx, c.command(op)); err == nil && res.OK && !replica.HoldsJSON(string(op.Value), res.Value.Data) {
 			return new(result), 0, c.reject(errUndecodable)

@@ -43,14 +43,18 @@ func (l *KeyedLock) TryAcquire(ctx context.Context, key string) (*Lease, bool, e
 }
 
 func (l *KeyedLock) acquireKey(ctx context.Context, key string, wait bool) (*Lease, error) {
-	if len(key) > maxLockKey {
-		return nil, notApplied(fmt.Errorf("the key has %d bytes, and the limit is %d", len(key), maxLockKey))
-	}
-	encoded, err := l.encodeKey(&key)
+	encoded, err := l.encodeLockKey(key)
 	if err != nil {
 		return nil, err
 	}
 	return l.acquire(ctx, encoded, wait)
+}
+
+func (l *KeyedLock) encodeLockKey(key string) (replica.Text, error) {
+	if len(key) > maxLockKey {
+		return "", notApplied(fmt.Errorf("the key has %d bytes, and the limit is %d", len(key), maxLockKey))
+	}
+	return l.encodeKey(&key)
 }
 
 // Holder returns the name of the node that holds a key in the local replica. It returns false if the key is free.

@@ -95,6 +95,9 @@ func (k *leaseKeeper) observe(state replica.ClaimState) {
 func (k *leaseKeeper) watch() {
 	j := k.job
 	c := j.coll.(*collection)
+	if c.client != nil {
+		k.wg.Go(func() { k.watchAtMember(c.client) })
+	}
 	events, stop := c.instance.keys.watch(j.row.key)
 	defer stop()
 	for changed := true; k.ctx.Err() == nil; {
@@ -105,7 +108,7 @@ func (k *leaseKeeper) watch() {
 			}
 			return
 		}
-		if changed && !j.replacedItself.Load() {
+		if changed && c.client == nil && !j.replacedItself.Load() {
 			ctx, cancel := context.WithTimeout(k.ctx, left) // the state machine may be busy
 			state := replica.ClaimHeld
 			if c.runQuery(ctx, queryFunc(func(m *stateMachine) { state = m.data.Queue().ClaimState(j.ref()) }), groups.Weak) == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
 )
 
 // detachedHolding is the row of a lock whose lease is detached. It is a later version of the type holding, so nodes of
@@ -27,6 +28,19 @@ func (l *lock) detachedType() replica.RowType {
 	t := l.types.current.Load().row
 	t.Value = replica.TypeString(detachedCodec().Name(), codec.Description(detachedCodec()))
 	return t
+}
+
+// declareDetached adds detachedType to the schema.
+func (l *lock) declareDetached(ctx context.Context) error {
+	res, _, err := l.apply(ctx, replica.Command{Do: []replica.Op{replica.DeclareOp(l.detachedType(), 0)}})
+	switch {
+	case errors.Is(err, ErrOutcomeUnknown): // the caller's write has not been sent
+		return fmt.Errorf("%w: declaring the type: %s", groups.ErrOffline, err)
+	case err == nil && res.Problem != replica.None:
+		return notApplied(ErrTypeMismatch)
+	default:
+		return err
+	}
 }
 
 // Detach hands the lease over to the bearer of the returned token. The lock then stays held for the given duration,
@@ -48,10 +62,8 @@ func (ls *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, e
 		return "", lost
 	}
 	typ := l.detachedType()
-	known := false
-	l.inspect(func(m *stateMachine) { known = m.data.Schema().Knows(typ.Digest()) })
-	if !known {
-		if _, _, err := l.apply(ctx, replica.Command{Do: []replica.Op{replica.DeclareOp(typ, 0)}}); err != nil {
+	if schema := l.schema(); !schema.Knows(typ.Digest()) {
+		if err := l.declareDetached(ctx); err != nil {
 			return "", err
 		}
 	}
@@ -78,7 +90,7 @@ func (ls *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, e
 	after, err := detachedCodec().Append(nil, &row)
 	if err == nil {
 		put := replica.Op{Act: replica.Put, Key: ls.key, Value: replica.Text(after), TTL: int64(min(lease, maxLease))}
-		err = l.applyIfRow(ctx, typ.Digest(), replica.Text(before), put)
+		err = l.applyIfRow(ctx, typ.Digest(), replica.Text(before), put, nil)
 	}
 	if err != nil {
 		return "", err
@@ -116,21 +128,35 @@ func (l *lock) applyToDetached(ctx context.Context, token LeaseToken, act replic
 	if err != nil {
 		return err
 	}
-	typ := l.detachedType()
-	var stored replica.Value
-	if err := l.verifyLease(ctx, func(m *stateMachine) bool {
-		var row detachedHolding
-		stored, _ = m.data.Value(credential.key)
-		return m.data.Schema().Type(stored.Type) == typ.Value &&
-			detachedCodec().Decode([]byte(stored.Data), &row) == nil && credential.matches(row.Proof[:])
-	}); err != nil {
+	op := replica.Op{Act: act, Key: replica.Text(credential.key), TTL: int64(lease)}
+	once, err := l.tokenOnce(ctx, token, op)
+	if err != nil {
 		return err
 	}
-	op := replica.Op{Act: act, Key: replica.Text(credential.key), TTL: int64(lease)}
-	if act == replica.Put {
-		op.Value = replica.Text(stored.Data)
+	typ := l.detachedType()
+	x := &rowExchange{key: credential.key}
+	err = verifyLease(func(stale bool) (bool, error) {
+		var row detachedHolding
+		x.stale = stale
+		err := l.perform(ctx, x)
+		return x.typ == typ.Value && detachedCodec().Decode([]byte(x.row.Value.Data), &row) == nil &&
+			credential.matches(row.Proof[:]) && binary.BigEndian.Uint64(row.Token[:]) == credential.number, err
+	})
+	if errors.Is(err, ErrLost) {
+		first, _, replayErr := l.recordedOr(ctx, once, err)
+		if replayErr == nil && first.Problem == replica.CheckFailed {
+			return err
+		}
+		return replayErr
 	}
-	if err = l.applyIfRow(ctx, typ.Digest(), replica.Text(stored.Data), op); errors.Is(err, ErrLost) {
+	if err != nil {
+		return err
+	}
+	stored := replica.Text(x.row.Value.Data)
+	if act == replica.Put {
+		op.Value = stored
+	}
+	if err = l.applyIfRow(ctx, typ.Digest(), stored, op, once); errors.Is(err, ErrLost) {
 		return notApplied(ErrLost)
 	}
 	return err

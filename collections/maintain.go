@@ -71,6 +71,10 @@ func (c *collection) lastRejection() (text string) {
 
 // sleep waits for d. It returns false if ctx is done or the group stops first.
 func (c *collection) sleep(ctx context.Context, d time.Duration) bool {
+	if c.client != nil {
+		sleep(ctx, d, c.lifetime.Done())
+		return ctx.Err() == nil && c.lifetime.Err() == nil
+	}
 	timer, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	_ = c.group.When().Failed(timer) // returns early only if the group stops

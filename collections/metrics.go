@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/mosaik-go/mosaik/collections/internal/remote"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/status"
@@ -21,6 +22,7 @@ type instanceMetrics struct {
 	writes           [len(outcomes)]metric.Number
 	watchers, resets metric.Number
 	held, waiting    metric.Number // only for locks
+	clients          remote.Metrics
 
 	// jobs is the latest summary of a queue that the node's status has reported. It is nil before the first.
 	jobs atomic.Pointer[status.JobSummary]
@@ -64,6 +66,13 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	s.Gauge("watchers", "Number of active Watch loops.", func(i *instance) *metric.Number { return &i.metrics.watchers })
 	s.Counter("watch_resets_total", "Number of times a Watch loop missed changes and was reset to the current elements.",
 		func(i *instance) *metric.Number { return &i.metrics.resets })
+	s.Gauge("clients", "Number of clients on other nodes that use this replica.", func(i *instance) *metric.Number { return &i.metrics.clients.Sessions })
+	s.Counter("client_requests_total", "Requests of clients on other nodes that this replica has started to serve.",
+		func(i *instance) *metric.Number { return &i.metrics.clients.Requests })
+	s.Counter("client_requests_refused_total", "Requests of clients that were refused because too many were in progress.",
+		func(i *instance) *metric.Number { return &i.metrics.clients.Refused })
+	s.Counter("clients_denied_total", "Number of times a client was rejected because of its secret or its ticket.",
+		func(i *instance) *metric.Number { return &i.metrics.clients.Denied })
 
 	writes := s.Desc("writes_total", "Writes sent by this node, by outcome.", "outcome")
 	jobs := s.Desc("jobs", "Number of queue entries, by job state.", "state")

@@ -42,6 +42,7 @@ type options struct {
 	maxAttempts   uint64        // see MaxAttempts; zero: no limit
 	votes         bool          // see Voter
 	tickets       bool          // see RequireTicket
+	passive       bool          // see clientopt.Passive
 	groups        []groups.Option
 
 	rawName        string // name before normalization

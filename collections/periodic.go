@@ -108,12 +108,16 @@ func (c *collection) runPeriodic(ctx context.Context, p Periodic, build func(tim
 // step enqueues the ticks that are due, and returns how long to wait before the next step.
 func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 	c := s.c
-	last, registered := s.lastTick()
-	if !registered {
+	lastTick := &counterExchange{counter: latestTick, name: s.Name}
+	if err := c.perform(ctx, lastTick); err != nil {
+		return 0, err
+	}
+	last := time.Unix(0, int64(lastTick.value)).UTC()
+	if !lastTick.found {
 		_, _, err := c.apply(ctx, c.command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
 		return 0, err
 	}
-	now := c.group.Time().UTC()
+	now := time.Unix(0, c.now()).UTC()
 	ticks, skipped, err := dueTicks(s.Schedule, last, now, s.CatchUp)
 	if err != nil {
 		return 0, err
@@ -150,15 +154,6 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		s.blocked = false
 	}
 	return 0, nil
-}
-
-func (s *scheduler) lastTick() (last time.Time, registered bool) {
-	s.c.inspect(func(m *stateMachine) {
-		var nanos int64
-		nanos, registered = m.data.Queue().LastTick(s.Name)
-		last = time.Unix(0, nanos).UTC()
-	})
-	return last, registered
 }
 
 // dueTicks returns the latest ticks in the interval (last, now], at most limit of them, and whether it left out earlier

@@ -116,19 +116,25 @@ func (r *PriorityQueueReader[P, K, V]) all(descending bool) iter.Seq[Entry[P, K,
 func (r *PriorityQueueReader[P, K, V]) Watch(ctx context.Context, from Version) iter.Seq[Change[K, Entry[P, K, V]]] {
 	return func(yield func(Change[K, Entry[P, K, V]]) bool) {
 		r.core.watch(ctx, from, func(e *event) bool {
-			out := Change[K, Entry[P, K, V]]{At: e.at, Version: e.version, Resume: e.resume}
-			if !e.read(&out.Key, &out.New.Value, &out.Old.Value) {
-				return true
-			}
-			if out.Kind = e.kind; out.Kind == Put && e.new.read(nil, &out.New.Priority, nil) {
-				out.New.Key = out.Key
-			}
-			if e.old.typ != "" && e.old.read(nil, &out.Old.Priority, nil) {
-				out.Old.Key = out.Key
-			}
-			return yield(out)
+			change, ok := decodeQueueChange[P, K, V](e)
+			return !ok || yield(change)
 		})
 	}
+}
+
+// decodeQueueChange is decodeChange for a queue.
+func decodeQueueChange[P cmp.Ordered, K comparable, V any](e *event) (Change[K, Entry[P, K, V]], bool) {
+	out := Change[K, Entry[P, K, V]]{At: e.at, Version: e.version, Resume: e.resume}
+	if !e.read(&out.Key, &out.New.Value, &out.Old.Value) {
+		return out, false
+	}
+	if out.Kind = e.kind; out.Kind == Put && e.new.read(nil, &out.New.Priority, nil) {
+		out.New.Key = out.Key
+	}
+	if e.old.typ != "" && e.old.read(nil, &out.Old.Priority, nil) {
+		out.Old.Key = out.Key
+	}
+	return out, true
 }
 
 // Push adds an entry, or replaces the priority and value of an existing key. Outcome.Value is the previous value, and

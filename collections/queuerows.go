@@ -89,13 +89,18 @@ func (c *collection) jobs(onlyFailed bool, yield func(*row, *replica.JobRow) boo
 		rows = f.Queue().FailedJobs(now)
 	}
 	for x := range rows {
-		if x.Job = x.Job.AsOf(now); !f.Managed() {
-			x.Origin, x.Job.Since, x.Job.LastError = replica.Origin{}, 0, ""
-		}
-		if !yield(c.queueRow(f.Schema(), x.Row), &x) {
+		if x = visibleJob(x, f.Queue(), now); !yield(c.queueRow(f.Schema(), x.Row), &x) {
 			return
 		}
 	}
+}
+
+// visibleJob returns a row of a queue as reads show it at a time.
+func visibleJob(x replica.JobRow, q *replica.Queue, now int64) replica.JobRow {
+	if x.Job = x.Job.AsOf(now); !q.Managed() {
+		x.Origin, x.Job.Since, x.Job.LastError = replica.Origin{}, 0, ""
+	}
+	return x
 }
 
 // pop implements core.

@@ -1,6 +1,7 @@
 package collections
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -138,7 +139,7 @@ func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (rese
 
 // effectiveQuota returns the handle's own quota until it has been stored, and then the quota of the collection.
 func (c *collection) effectiveQuota() int64 {
-	if own := c.pendingQuota.Load(); own != nil {
+	if own := cmp.Or(c.owner, c).pendingQuota.Load(); own != nil {
 		return *own
 	}
 	return c.instance.usage.quota.Get()

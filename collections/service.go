@@ -1,11 +1,13 @@
 package collections
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/remote"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/names"
@@ -17,6 +19,7 @@ import (
 type nodeService struct {
 	shutdownHooks
 	metrics *metric.Set[instance]
+	clients *clientService
 
 	groupsMu sync.Mutex // guards groups
 	groups   map[id.ID]*instance
@@ -24,12 +27,23 @@ type nodeService struct {
 
 // serviceOf returns the service of a node. It is attached after the groups service, so it is closed first.
 func serviceOf(net *mosaik.Network) (*nodeService, error) {
+	clients, err := clientServiceOf(node.Of(net))
+	if err != nil {
+		return nil, err
+	}
 	return node.Attach(node.Of(net), "collections", func(n *node.Node) (*nodeService, error) {
 		part := metric.New(n.Metrics, "collections", metric.Label(n.NetworkName, n.Network))
-		s := &nodeService{groups: make(map[id.ID]*instance), metrics: metric.Register(part, newMetricSet(part))}
+		s := &nodeService{clients: clients, groups: make(map[id.ID]*instance), metrics: metric.Register(part, newMetricSet(part))}
 		if err := part.Err(); err != nil {
 			return nil, fmt.Errorf("collections: %w", err)
 		}
+		clients.replicas.Store(s)
+		remote.Serve(n, func(group id.ID) *remote.Endpoint {
+			if h := s.hostOf(group); h != nil {
+				return h.endpoint
+			}
+			return nil
+		})
 		return s, nil
 	})
 }
@@ -56,6 +70,21 @@ func (s *nodeService) unregister(i *instance) {
 		}
 	}
 	s.metrics.Remove(i)
+}
+
+// Close implements node.Service. The node's clients release their locks and jobs first, because they may use its replicas.
+func (s *nodeService) Close(ctx context.Context) error {
+	var closing sync.WaitGroup
+	closing.Go(func() { _ = s.clients.shutdownHooks.Close(ctx) })
+	err := s.shutdownHooks.Close(ctx)
+	closing.Wait()
+	s.groupsMu.Lock()
+	for _, i := range s.groups {
+		closing.Go(i.stopServing)
+	}
+	s.groupsMu.Unlock()
+	closing.Wait()
+	return err
 }
 
 // Kill implements node.Service.

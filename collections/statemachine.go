@@ -80,8 +80,10 @@ type result struct {
 }
 
 // Signature implements groups.Machine.
-func (m *stateMachine) Signature() id.ID {
-	return id.ID{}.Derive([]byte("mosaik collection v1"), []byte(m.kind.name))
+func (m *stateMachine) Signature() id.ID { return m.kind.signature() }
+
+func (k kind) signature() id.ID {
+	return id.ID{}.Derive([]byte("mosaik collection v1"), []byte(k.name))
 }
 
 // Apply implements groups.Machine.

@@ -26,12 +26,16 @@ type Status struct {
 	Note       string   // which option of this handle is not in effect, and why; usually empty
 	Jobs       JobStats // only for queues
 	Group      groups.Status
+
+	// Deduplicates reports whether deduplication is active; see [WithIdempotencyKey].
+	Deduplicates bool
 }
 
 func (c *collection) status() Status {
 	s := Status{Name: c.name, Kind: c.kind.name, Reader: c.reader, Len: c.length(), Group: c.group.Status()}
 	s.Online, s.Reason, s.Version = s.Group.Online, s.Group.Reason, s.Group.Committed
 	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
+	s.Deduplicates = c.instance.deduplicates.Load()
 	var schema replica.Schema
 	var overfull bool
 	c.inspect(func(m *stateMachine) {
@@ -47,7 +51,7 @@ func (c *collection) status() Status {
 		s.Note = "the program of a member was built with an earlier version of mosaik: its writes remove fields that it does not know"
 	}
 	s.Refused = c.lastRejection()
-	if err := c.types.checkSchema(&schema); err != nil {
+	if err := c.types.checkSchema(&schema); err != nil && c.owner == nil {
 		s.Reason = err.Error()
 	}
 	if schema.Declared() && c.capacity != 0 && c.capacity != schema.Capacity {

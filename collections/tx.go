@@ -210,7 +210,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 		}
 		if queued = turn != 0; !queued {
 			turn = c.newTurn()
-		} else if err := c.awaitTurn(ctx, &cmd, nil); err != nil {
+		} else if err := c.awaitTurn(ctx, &cmd); err != nil {
 			return 0, notApplied(err)
 		}
 	}

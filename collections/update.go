@@ -35,7 +35,10 @@ func (c *collection) update(ctx context.Context, key any, e updateFunc) (keep bo
 // callers are waiting for the row, the call joins the row's batch; see updateBatcher.
 func (c *collection) modifyRow(ctx context.Context, key replica.Text, change func(result) updateStep) (keep bool, version Version, err error) {
 	checks := []replica.Check{{Key: key}}
-	row, free := c.readRow(checks)
+	row, free, err := c.readRow(ctx, checks)
+	if err != nil {
+		return false, 0, err
+	}
 	if !free || c.updates.has(key) {
 		return c.batchUpdate(ctx, key, change)
 	}
@@ -59,13 +62,18 @@ func (c *collection) modifyRow(ctx context.Context, key replica.Text, change fun
 }
 
 // readRow returns the row that a check refers to. free is false if other callers are waiting for the row.
-func (c *collection) readRow(checks []replica.Check) (row result, free bool) {
+func (c *collection) readRow(ctx context.Context, checks []replica.Check) (row result, free bool, err error) {
+	if c.client != nil {
+		x := &rowExchange{key: string(checks[0].Key), stale: true} // the check detects an outdated row
+		err = c.client.call(ctx, x, callRead)
+		return x.result(), !x.contended, err
+	}
 	c.inspect(func(m *stateMachine) {
 		row.Value, row.OK = m.data.Value(string(checks[0].Key))
 		row.typ = m.data.Schema().Type(row.Value.Type)
 		free = m.data.WaitStatus(&replica.Command{If: checks}).First == 0
 	})
-	return row, free
+	return row, free, nil
 }
 
 // expectRow makes a check require that the row is unchanged.

@@ -120,7 +120,7 @@ func (c *collection) runUpdates(key replica.Text) {
 	turn, queued := c.newTurn(), false
 	for {
 		if queued {
-			_ = c.awaitTurn(c.lifetime, &replica.Command{If: []replica.Check{{Key: key}}, Turn: turn}, nil) // the command reports the error
+			_ = c.awaitTurn(c.lifetime, &replica.Command{If: []replica.Check{{Key: key}}, Turn: turn}) // the command reports the error
 		}
 		calls := c.updates.drain(key)
 		if len(calls) == 0 {
@@ -139,8 +139,11 @@ func (c *collection) runUpdates(key replica.Text) {
 // case the calls are queued again.
 func (c *collection) commitUpdates(key replica.Text, turn uint64, calls []*updateCall) (lost bool) {
 	checks := []replica.Check{{Key: key}}
-	row, _ := c.readRow(checks)
-	if err := c.expectRow(&checks[0], row); err != nil {
+	row, _, err := c.readRow(c.lifetime, checks)
+	if err == nil {
+		err = c.expectRow(&checks[0], row)
+	}
+	if err != nil {
 		c.abandonTurn(queuedTurn{turn: turn})
 		finishUpdates(calls, nil, 0, err)
 		return false

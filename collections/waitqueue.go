@@ -39,6 +39,8 @@ type queuedTurn struct {
 	turn uint64
 	// key selects the wait queue of a keyed lock. It is empty for other kinds.
 	key replica.Text
+	// keepGrant is set if a lock that was granted to the turn must not be released when the turn is abandoned.
+	keepGrant bool
 }
 
 // newTurn returns a turn behind all callers that are already waiting.
@@ -61,9 +63,14 @@ const (
 )
 
 // awaitTurn waits until a rejected command should be sent again: when no caller is ahead of it, when the callers ahead
-// must be probed, or when a probe must be answered. If busy is not nil, it returns the group's time until which no
-// command can succeed, or zero.
-func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command, busy func(*stateMachine) int64) error {
+// must be probed, or when a probe must be answered. A Grant also waits until its key is free.
+func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command) error {
+	if c.client != nil {
+		if err := c.client.call(ctx, &turnExchange{*cmd}, callPoll); !isTransient(err) || ctx.Err() != nil {
+			return err
+		}
+		return nil // the command reports the outage
+	}
 	var first uint64    // turn of the first caller ahead
 	var since time.Time // when that caller became able to proceed
 	var keyEvents <-chan struct{}
@@ -77,8 +84,8 @@ func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command, busy f
 		var until int64
 		var ahead replica.WaitStatus
 		c.inspect(func(m *stateMachine) {
-			if busy != nil {
-				until = busy(m)
+			if c.kind.isLock() {
+				until = heldUntil(m, cmd.Do[0].Key)
 			}
 			ahead = m.data.WaitStatus(cmd)
 		})
@@ -153,7 +160,7 @@ func (c *collection) removeAbandoned() {
 		t.mu.Unlock()
 		leaving := batch
 		for _, key := range slices.Sorted(maps.Keys(overflow)) {
-			leaving = append(leaving, queuedTurn{replica.NewTurn(0, t.handle), key})
+			leaving = append(leaving, queuedTurn{turn: replica.NewTurn(0, t.handle), key: key})
 		}
 		for chunk := range slices.Chunk(leaving, maxLeaveBatch) {
 			if !c.retry(c.lifetime, func(ctx context.Context) error { return c.leaveWaitQueues(ctx, chunk) }) {
@@ -179,12 +186,12 @@ func (c *collection) leaveWaitQueues(ctx context.Context, turns []queuedTurn) er
 		cmds[i] = replica.LeaveCommand(t.turn, t.key)
 	}
 	// The group applies a node's commands in order, so the callers' commands are applied before these or never.
-	res, err := c.group.ExecuteMany(ctx, cmds...)
+	results, err := c.executeMany(ctx, cmds...)
 	if errors.Is(err, groups.ErrNotKnownYet) { // v0.2 has no wait queue
 		return nil
 	}
-	for i, a := range res.Values {
-		if a.Token != 0 && a.Turn == turns[i].turn && c.turns.releaseGrant != nil {
+	for i, a := range results {
+		if a.Token != 0 && a.Turn == turns[i].turn && !turns[i].keepGrant && c.turns.releaseGrant != nil {
 			c.turns.releaseGrant(ctx, turns[i].key, a.Token)
 		}
 	}

@@ -88,8 +88,13 @@ func (e *event) read(key, newValue, oldValue any) bool {
 
 // watch implements core.
 func (c *collection) watch(ctx context.Context, from Version, yield func(*event) bool) {
+	c.streamChanges(ctx, from, c.eventsOf(yield), func(Version) bool { return true })
+}
+
+// eventsOf returns a function for streamChanges that passes the changes to yield.
+func (c *collection) eventsOf(yield func(*event) bool) func(*replica.Schema, *replica.Change, Version) bool {
 	var hidden *replica.Change // first of the two changes that import a failed job; see appendPush
-	c.streamChanges(ctx, from, func(s *replica.Schema, x *replica.Change, resume Version) bool {
+	return func(s *replica.Schema, x *replica.Change, resume Version) bool {
 		switch top := string(replica.TopPriority); {
 		case x.Priority == top:
 			hidden = x
@@ -103,7 +108,7 @@ func (c *collection) watch(ctx context.Context, from Version, yield func(*event)
 			kind: ChangeKind(x.Kind) + 1, at: x.Index, version: Version(x.Version), resume: resume,
 			new: c.rowOf(s, x.Key, x.Priority, x.New), old: c.rowOf(s, x.Key, x.OldPriority, x.Old),
 		})
-	})
+	}
 }
 
 // resume implements core.
@@ -120,8 +125,9 @@ const resumeWithReset Version = replica.NoPosition
 const changeReset replica.ChangeKind = 0
 
 // streamChanges calls yield with the changes after a version, until yield returns false, ctx is done or the handle is
-// closed.
-func (c *collection) streamChanges(ctx context.Context, from Version, yield func(*replica.Schema, *replica.Change, Version) bool) {
+// closed. Before it waits for further changes, it calls caughtUp with the position that it has reached, and stops if that
+// returns false.
+func (c *collection) streamChanges(ctx context.Context, from Version, yield func(*replica.Schema, *replica.Change, Version) bool, caughtUp func(Version) bool) {
 	n := &c.instance.metrics
 	n.watchers.Add(1)
 	defer n.watchers.Add(-1)
@@ -170,7 +176,7 @@ func (c *collection) streamChanges(ctx context.Context, from Version, yield func
 			}
 		}
 		last = current
-		if !awaitChange(ctx, committed, ahead) {
+		if !caughtUp(from) || !awaitChange(ctx, committed, ahead) {
 			return
 		}
 	}

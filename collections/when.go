@@ -22,10 +22,7 @@ func (c *collection) when() *When {
 }
 
 // checkSchema returns an error if the handle's types are incompatible with the collection.
-func (c *collection) checkSchema() (err error) {
-	c.inspect(func(m *stateMachine) { err = c.types.checkSchema(m.data.Schema()) })
-	return err
-}
+func (c *collection) checkSchema() error { return c.types.checkSchema(new(c.schema())) }
 
 // Online waits until the collection accepts writes and the local replica has caught up. It fails with [ErrTypeMismatch]
 // if the handle's types are incompatible with the collection.

@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
@@ -97,18 +98,30 @@ func (c *collection) decodeResult(a *result, v any) {
 
 // writeIf implements core.
 func (c *collection) writeIf(ctx context.Context, old any, r request, value any) (ok bool, version Version, err error) {
-	op, err := c.prepareRequest(ctx, &r)
+	res, version, err := c.applyIf(ctx, old, r)
 	if err != nil {
 		return false, 0, err
+	}
+	if res.Problem != replica.None {
+		c.decodeResult(res, value)
+	}
+	return res.Problem == replica.None, version, nil
+}
+
+// applyIf executes an operation if its row has the value old or, if old is nil, does not exist.
+func (c *collection) applyIf(ctx context.Context, old any, r request) (*result, Version, error) {
+	op, err := c.prepareRequest(ctx, &r)
+	if err != nil {
+		return nil, 0, err
 	}
 	check := replica.Check{Key: op.Key}
 	if old != nil {
 		if err := c.settleTypes(ctx, nil, old); err != nil {
-			return false, 0, err
+			return nil, 0, err
 		}
 		was, err := c.encodeValue(old)
 		if err != nil {
-			return false, 0, err
+			return nil, 0, err
 		}
 		check.Value = &was
 	}
@@ -117,33 +130,40 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 	}
 	cmd := c.command(op)
 	cmd.If = []replica.Check{check}
+	return c.applyChecked(ctx, cmd)
+}
+
+// applyChecked executes a write with checks. If a check fails only because of the form of the stored value, it repeats the
+// command; see adjustExpected.
+func (c *collection) applyChecked(ctx context.Context, cmd replica.Command) (*result, Version, error) {
 	id, err := c.writeID(ctx)
 	if err != nil {
-		return false, 0, err
+		return new(result), 0, err
 	}
-	if cmd.Once = id.once(&cmd, 0); cmd.Once != nil { // a check that fails only because of the type must not be recorded
-		c.inspect(func(m *stateMachine) {
-			cmd.Once.Tentative = len(m.data.Schema().Types) > 1 || hasJSONValues(m.data.Schema())
-		})
+	if cmd.Once = id.once(&cmd, 0); cmd.Once != nil { // such a failure must not be recorded
+		s := c.schema()
+		cmd.Once.Tentative = c.client != nil || len(s.Types) > 1 || hasJSONValues(&s) // a client's schema may be outdated
 	}
-	for {
+	for given := cmd.Do; ; {
 		res, version, err := c.apply(ctx, cmd)
+		if err != nil || res.Problem != replica.CheckFailed || res.Replayed {
+			return res, version, err
+		}
+		adjusted := slices.ContainsFunc(cmd.If, func(check replica.Check) bool {
+			return string(check.Key) == res.Key && c.adjustExpected(res, check.Value)
+		})
 		switch {
-		case err != nil:
-			return false, 0, err
-		case res.Problem == replica.None:
-			return true, version, nil
-		}
-		adjusted := !res.Replayed && c.adjustExpected(res, check.Value)
-		if adjusted && op.Value != "" {
-			cmd.Do = []replica.Op{op}
-			cmd.Do[0].Value = replica.Text(c.types.preserve(res.typ, res.Value.Data, string(op.Value)))
-		}
-		if !res.Replayed && cmd.Once != nil && cmd.Once.Tentative {
+		case adjusted:
+			cmd.Do = slices.Clone(cmd.Do)
+			for i, op := range given {
+				if string(op.Key) == res.Key && op.Value != "" {
+					cmd.Do[i].Value = replica.Text(c.types.preserve(res.typ, res.Value.Data, string(op.Value)))
+				}
+			}
+		case cmd.Once != nil && cmd.Once.Tentative:
 			cmd.Once.Tentative = false
-		} else if !adjusted {
-			c.decodeResult(res, value)
-			return false, version, nil
+		default:
+			return res, version, nil
 		}
 	}
 }
@@ -163,7 +183,8 @@ func (c *collection) adjustExpected(a *result, expected *replica.Text) bool {
 	return true
 }
 
-// remainingTTL returns the TTL for an Edit of a row in nanoseconds, or zero if the row does not expire.
+// remainingTTL returns the TTL for an Edit of a row in nanoseconds, or zero if the row does not expire. For a
+// client it returns zero, and the member fills in the TTL.
 func (c *collection) remainingTTL(key replica.Text) (ttl int64) {
 	c.inspect(func(m *stateMachine) {
 		if row, _ := m.data.Table().Get(string(key)); row.Expires != 0 {

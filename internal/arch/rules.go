@@ -53,6 +53,8 @@ var layers = []layer{
 	{11, "tickets/...", "ticket types, which only programs import"},
 	{1, "internal/scope", "the scopes of access tokens; needs only input"},
 	{1, "internal/revocation", "revocation files, which validators read and the command writes"},
+	{11, "internal/groupaccess", "who may use a group; needs only tickets"},
+	{0, "internal/clientopt", "options of collection clients that are not public"},
 	{11, "internal/handshake", "proof of a shared secret over a link"},
 	{20, "internal/transport", "the transport interface"},
 	{21, "internal/peerlink", "one link per peer; needs only a transport"},

@@ -36,6 +36,9 @@ const VersionManagedQueues = 6
 // VersionDeduplication is the first version whose collections can deduplicate writes.
 const VersionDeduplication = 7
 
+// VersionClients is the first version whose collections serve clients.
+const VersionClients = 7
+
 // VersionCheck returns an error if a peer that supports the given versions must be rejected. The peer displays the text
 // of the error. A VersionCheck must accept [SupportedVersions], must not block, and must be safe for concurrent use. Its
 // result may change over time.
@@ -72,6 +75,7 @@ var Protocols = map[string]uint8{
 	"circuit/1":          3,
 	"reach/1":            3,
 	"punch/1":            3,
+	"collections/1":      7,
 	"merge/1":            5,
 }
 

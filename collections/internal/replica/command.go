@@ -218,7 +218,7 @@ type Result struct {
 	Problem  Problem
 	OK       bool   // the row existed; for lists, the index was in range
 	Value    Value  // previous value of the row
-	Key      string // key of a popped or claimed row
+	Key      string // key of a popped or claimed row, or of a failed check
 	Priority string // priority of a popped or claimed row
 	Count    int    // number of rows that were added, changed or removed
 	Added    int    // number of rows that were added

@@ -250,7 +250,7 @@ func (r *Replica) evalCheck(c *Check, typ uint16, res *Result) bool {
 	case ok && c.Value != nil && r.schema.equal(v, Value{string(*c.Value), typ}):
 		return true
 	}
-	*res = Result{Problem: CheckFailed, OK: ok, Value: v}
+	*res = Result{Problem: CheckFailed, OK: ok, Value: v, Key: string(c.Key)}
 	return false
 }
 

@@ -1,0 +1,198 @@
+package collections
+
+import (
+	"context"
+	"io"
+	"iter"
+	"math/rand/v2"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// clientCore is the untyped interface of a *client; see core. The reads of core must not be used.
+type clientCore interface {
+	core
+	prepare(context.Context) error
+	describe(ctx context.Context, withStatus bool) (*describeExchange, error)
+	declare(context.Context) error
+	connection() Connection
+
+	// fetch reads one element. The result is never nil.
+	fetch(context.Context, rowQuery) (*fetched, error)
+
+	// pages reads pages and calls add for their elements, until add returns false, the elements end, or next returns false
+	// after a page. It returns the last page without its items.
+	pages(ctx context.Context, r pageRequest, add func(position int, f *fetched) bool, next func() bool) (Page[empty], error)
+
+	// changes is watch with an error. Unless follow is set, it returns when it has caught up.
+	changes(ctx context.Context, from Version, follow bool, yield func(*event) bool) error
+
+	// writeAtIf executes an operation on a list if the element at its index equals old. Otherwise ok is false and value
+	// receives the existing element.
+	writeAtIf(ctx context.Context, old any, r request, value any) (ok bool, v Version, err error)
+
+	// pushIf is writeIf for a push.
+	pushIf(ctx context.Context, old any, r request, value any) (Outcome[empty], error)
+
+	// takeLease claims a job that decode accepts. It returns nil if no job is ready within wait.
+	takeLease(ctx context.Context, lease, wait time.Duration, decode func(*row) bool) (*leasedJob, error)
+}
+
+// The following methods implement core. They fetch the schema before the collection encodes the arguments.
+
+func (cl *client) write(ctx context.Context, r request, value any) (bool, Version, error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return false, 0, err
+	}
+	return cl.collection.write(ctx, r, value)
+}
+
+func (cl *client) writeIf(ctx context.Context, old any, r request, value any) (bool, Version, error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return false, 0, err
+	}
+	return cl.collection.writeIf(ctx, old, r, value)
+}
+
+func (cl *client) writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (bool, Version, error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return false, 0, err
+	}
+	return cl.collection.writeAll(ctx, conditions, requests, failedKey)
+}
+
+func (cl *client) writeMany(ctx context.Context, all iter.Seq[request]) (Outcome[int], error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return Outcome[int]{}, err
+	}
+	return cl.collection.writeMany(ctx, all)
+}
+
+func (cl *client) update(ctx context.Context, key any, e updateFunc) (bool, Version, error) {
+	if err := cl.declare(ctx); err != nil {
+		return false, 0, err
+	}
+	return cl.collection.update(ctx, key, e)
+}
+
+func (cl *client) count(ctx context.Context, r request) (Outcome[int], error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return Outcome[int]{}, err
+	}
+	return cl.collection.count(ctx, r)
+}
+
+func (cl *client) pop(ctx context.Context, act replica.Action) (*row, Version, error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return nil, 0, err
+	}
+	return cl.collection.pop(ctx, act)
+}
+
+func (cl *client) removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return Outcome[int]{}, err
+	}
+	return cl.collection.removeRange(ctx, from, to, exclusive)
+}
+
+func (cl *client) push(ctx context.Context, r request, value any) (Outcome[empty], error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return Outcome[empty]{}, err
+	}
+	return cl.collection.push(ctx, r, value)
+}
+
+func (cl *client) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[int], error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return Outcome[int]{}, err
+	}
+	return cl.collection.enqueue(ctx, jobs)
+}
+
+func (cl *client) importLines(ctx context.Context, r io.Reader) (Outcome[int], error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return Outcome[int]{}, err
+	}
+	return cl.collection.importLines(ctx, r)
+}
+
+// declare implements clientCore.
+func (cl *client) declare(ctx context.Context) error { return cl.ensureDeclared(ctx) }
+
+// pushIf implements clientCore.
+func (cl *client) pushIf(ctx context.Context, old any, r request, value any) (out Outcome[empty], err error) {
+	if err := cl.prepareWrite(ctx); err != nil {
+		return out, err
+	}
+	res, version, err := cl.applyIf(ctx, old, r)
+	switch {
+	case err != nil:
+		return out, err
+	case res.Problem == replica.QueueFull:
+		return Outcome[empty]{Evicted: true}, notApplied(ErrQueueFull)
+	}
+	cl.decodeResult(res, value)
+	return Outcome[empty]{OK: !res.Conflicted(), Version: version, Evicted: res.Evicted}, nil
+}
+
+// writeAtIf implements clientCore. The rows of a list have no keys to check, so the command requires that the whole list is
+// unchanged since the element was read.
+func (cl *client) writeAtIf(ctx context.Context, old any, r request, value any) (ok bool, version Version, err error) {
+	if err := cl.declare(ctx); err != nil {
+		return false, 0, err
+	}
+	op, err := cl.encodeRequest(&r)
+	if err != nil {
+		return false, 0, err
+	}
+	expected, err := cl.encodeValue(old)
+	if err != nil {
+		return false, 0, err
+	}
+	id, err := cl.writeID(ctx)
+	if err != nil {
+		return false, 0, err
+	}
+	once := id.once(&replica.Command{If: []replica.Check{{Value: &expected}}, Do: []replica.Op{op}}, 0)
+	if once != nil {
+		once.Tentative = true
+	}
+	for conflicts := 1; ; conflicts++ {
+		x := &rowExchange{selector: rowByIndex, index: r.index}
+		if err := cl.call(ctx, x, callRead); err != nil {
+			return false, 0, err
+		}
+		cmd := cl.command(op)
+		cmd.Since, cmd.History, cmd.V3, cmd.Once = x.since, x.history, true, once
+		if !x.found || !cl.types.equals(x.typ, x.row.Value.Data, string(expected)) {
+			if once != nil { // the repetitions must not write either, unless an earlier attempt has written
+				res, version, err := cl.apply(ctx, replica.Command{Once: once})
+				if err != nil || res.OK {
+					return res.OK, version, err
+				}
+			}
+			cl.decodeResult(new(x.result()), value)
+			return false, x.version, nil
+		}
+		if res, version, err := cl.apply(ctx, cmd); err != nil || !res.Conflicted() {
+			return res.OK, version, err
+		}
+		cl.sleep(ctx, conflictBackoff.Delay(conflicts, rand.Float64())) // the next call reports a canceled context
+	}
+}
+
+// now returns the client's estimate of the group's time in Unix nanoseconds.
+func (cl *client) now() int64 {
+	r := cl.view.Load().route
+	if r != nil && r.host != nil {
+		return r.host.owner.now()
+	}
+	if r != nil {
+		if h := r.health(); h.Time != 0 {
+			return h.Time + int64(time.Since(h.Received))
+		}
+	}
+	return time.Now().UnixNano()
+}

@@ -1,0 +1,177 @@
+package collections
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// clientHandle provides the methods that are common to the clients of all kinds.
+type clientHandle struct{ core clientCore }
+
+func clientHandleOf(cl *client) clientHandle { return clientHandle{cl} }
+
+// openClientHandle opens a client. It also returns a handle for the writer type of its kind, which performs the writes.
+func openClientHandle(net *mosaik.Network, k kind, name string, pair, priorityPair typePair, opts []Option) (clientHandle, handle, error) {
+	cl, err := openClient(net, k, name, pair, priorityPair, opts)
+	if err != nil {
+		return clientHandle{}, handle{}, err
+	}
+	return clientHandleOf(cl), handleOf(cl), nil
+}
+
+// Len returns the number of elements.
+func (h clientHandle) Len(ctx context.Context) (int, error) {
+	x, err := h.core.describe(ctx, false)
+	if err != nil {
+		return 0, err
+	}
+	return x.length, nil
+}
+
+// Resume returns the current version, and the position from which Watch delivers the later changes; see [Change.Resume].
+func (h clientHandle) Resume(ctx context.Context) (resume, version Version, err error) {
+	x, err := h.core.describe(ctx, false)
+	if err != nil {
+		return 0, 0, err
+	}
+	return x.resume, x.version, nil
+}
+
+// Status returns the state of the collection on the member that the client uses. Its Group is set only if that member is
+// on this node. If the client's types are incompatible with the collection, Reason says so.
+func (h clientHandle) Status(ctx context.Context) (Status, error) {
+	x, err := h.core.describe(ctx, true)
+	if err != nil || x.status == nil {
+		return Status{}, err
+	}
+	if err := h.core.(*client).types.checkSchema(&x.schema); err != nil {
+		x.status.Reason = err.Error()
+	}
+	return *x.status, nil
+}
+
+// LastSequence returns the highest sequence number that the collection has accepted from a source; see [WithSequence].
+// It returns false if there is none. The read is always linearizable.
+func (h clientHandle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
+	return h.core.lastSequence(ctx, source)
+}
+
+// Declare adds the client's Go types to the collection's schema, which otherwise happens with the first write. It fails
+// with [ErrTypeMismatch] if they are incompatible.
+func (h clientHandle) Declare(ctx context.Context) error { return h.core.declare(ctx) }
+
+// Export writes a consistent snapshot of the collection, as the Export of a replica does. It fails if the member fails after
+// it has sent the first part.
+func (h clientHandle) Export(ctx context.Context, w io.Writer) error { return h.core.export(ctx, w) }
+
+// Close closes the client, and releases the jobs that it holds. Afterwards, calls fail with [ErrClosed]. Close is
+// idempotent.
+func (h clientHandle) Close() error { return h.core.close() }
+
+// Connection describes how a client reaches its collection.
+type Connection struct {
+	// Online reports whether the client has a member that responds and can reach a quorum. If not, Reason tells why.
+	Online bool
+	Reason string
+	// Member is the node that the client uses, or zero if it has none. Local reports whether that is the client's own node.
+	Member mosaik.PeerID
+	Local  bool
+}
+
+// Connection returns the current state of the client. It does not use the network.
+func (h clientHandle) Connection() Connection { return h.core.connection() }
+
+// connection implements clientCore.
+func (cl *client) connection() (c Connection) {
+	v := cl.view.Load()
+	if cl.lifetime.Err() != nil {
+		return Connection{Reason: "the client is closed"}
+	}
+	if c.Online = v.online(); !c.Online {
+		c.Reason = cl.problemOf(v).Error()
+	}
+	switch r := v.route; {
+	case r == nil:
+	case r.host != nil:
+		c.Member, c.Local = cl.instance.node.ID(), true
+	default:
+		c.Member = r.session.Peer()
+	}
+	return c
+}
+
+// ClientWhen waits for conditions of a client. Each method returns immediately if its condition holds, and fails if ctx is
+// done or the client is closed.
+type ClientWhen struct{ client clientCore }
+
+// When returns methods that wait for conditions of the client.
+func (h clientHandle) When() *ClientWhen { return &ClientWhen{h.core} }
+
+// Online waits until the client has a member that can reach a quorum. It fails with [ErrTypeMismatch] if the client's types
+// are incompatible with the collection, with [ErrAccessDenied] if the members reject the client, and with
+// [ErrClientsUnsupported] if they run an earlier release.
+func (w *ClientWhen) Online(ctx context.Context) error {
+	cl := w.client.(*client)
+	for {
+		v, err := cl.awaitView(ctx, "online", func(v *routeView) bool { return v.online() || v.final })
+		if err != nil {
+			return err
+		}
+		if !v.online() {
+			return fmt.Errorf("collections: %s %q: %w", cl.kind.name, cl.name, v.problem)
+		}
+		if err := cl.prepare(ctx); !errors.Is(err, groups.ErrOffline) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// Offline waits until the client has no member that responds and can reach a quorum. A client without calls in progress
+// notices a silent member only when the connection times out.
+func (w *ClientWhen) Offline(ctx context.Context) error {
+	_, err := w.client.(*client).awaitView(ctx, "offline", func(v *routeView) bool { return !v.online() })
+	return err
+}
+
+// awaitView waits until the client's view meets a condition. what describes the condition in errors.
+func (cl *client) awaitView(ctx context.Context, what string, ok func(*routeView) bool) (*routeView, error) {
+	for {
+		v := cl.view.Load()
+		var cause error
+		switch {
+		case cl.lifetime.Err() != nil:
+			cause = ErrClosed
+		case ok(v):
+			return v, nil
+		case ctx.Err() != nil && v.online():
+			cause = context.Cause(ctx)
+		case ctx.Err() != nil:
+			cause = fmt.Errorf("%w (%w)", context.Cause(ctx), cl.problemOf(v))
+		}
+		if cause != nil {
+			return nil, fmt.Errorf("collections: %s %q: wait until %s: %w", cl.kind.name, cl.name, what, cause)
+		}
+		select {
+		case <-v.changed:
+		case <-ctx.Done():
+		case <-cl.lifetime.Done():
+		}
+	}
+}
+
+// fetchValue reads the value of one element.
+func fetchValue[V any](ctx context.Context, c clientCore, q rowQuery) (out Outcome[V], err error) {
+	f, err := c.fetch(ctx, q)
+	if out.Version = f.version; err == nil {
+		out.OK, err = f.decode(nil, nil, &out.Value)
+	}
+	return out, err
+}
+
+// found converts the result of a read to the results of Get.
+func found[V any](out Outcome[V], err error) (V, bool, error) { return out.Value, out.OK, err }

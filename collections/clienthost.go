@@ -1,0 +1,195 @@
+package collections
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/remote"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/tracing"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// clientHost serves the clients of a collection, on this node and on others, through one replica handle. It stops when
+// that handle is closed, and the clients then reconnect. It is safe for concurrent use.
+type clientHost struct {
+	owner    *collection
+	endpoint *remote.Endpoint
+	// status is the latest result of health.
+	status atomic.Pointer[remote.Health]
+
+	// latest is the most recently created proxy.
+	latest  atomic.Pointer[collection]
+	mu      sync.Mutex // guards proxies, and writes to status
+	proxies map[uint64]*collection
+}
+
+const (
+	// announceInterval is the maximum time between two states that a member sends. They keep the clients' estimate of the
+	// group's time accurate.
+	announceInterval = time.Minute
+	// drainTimeout is how long a handle that is being closed waits for the writes of clients.
+	drainTimeout = time.Second
+	// maxProxies limits the cache of proxy handles. A schema has fewer types.
+	maxProxies = 512
+)
+
+// hostOf returns the host of a collection, or nil if the node has no handle to it.
+func (s *nodeService) hostOf(group id.ID) *clientHost {
+	s.groupsMu.Lock()
+	i := s.groups[group]
+	s.groupsMu.Unlock()
+	if i == nil {
+		return nil
+	}
+	i.hostMu.Lock()
+	defer i.hostMu.Unlock()
+	if i.host == nil && len(i.servable) > 0 {
+		i.host = newClientHost(i.servable[0])
+	}
+	return i.host
+}
+
+// startServing lets a replica handle serve clients.
+func (c *collection) startServing() {
+	i := c.instance
+	i.hostMu.Lock()
+	i.servable = append(i.servable, c)
+	i.hostMu.Unlock()
+	c.service.clients.notify(i.access.Group)
+}
+
+// stopServing moves the clients of a replica handle to another handle or member. It is idempotent.
+func (c *collection) stopServing() {
+	i := c.instance
+	i.hostMu.Lock()
+	i.servable = slices.DeleteFunc(i.servable, func(other *collection) bool { return other == c })
+	h := i.host
+	owned := h != nil && h.owner == c
+	if owned {
+		i.host = nil
+	}
+	i.hostMu.Unlock()
+	if owned {
+		h.setHealth(remote.Health{Err: ErrClosed})
+		h.endpoint.Close(drainTimeout)
+	}
+}
+
+// stopServing moves the clients of all handles to other members.
+func (i *instance) stopServing() {
+	i.hostMu.Lock()
+	h := i.host
+	i.servable = nil
+	i.hostMu.Unlock()
+	if h != nil {
+		h.owner.stopServing()
+	}
+}
+
+// newClientHost returns a running host. owner must not have stopped serving.
+func newClientHost(owner *collection) *clientHost {
+	h := &clientHost{owner: owner, proxies: make(map[uint64]*collection)}
+	i := owner.instance
+	h.status.Store(&remote.Health{State: h.readState()})
+	h.endpoint = remote.NewEndpoint(remote.NewGuard(i.node.Disc, i.access), h.serve, func() remote.State {
+		s := h.health().State
+		s.Time = max(owner.now(), 0)
+		return s
+	}, &i.metrics.clients)
+	owner.tasks.Go(h.run)
+	return h
+}
+
+func (h *clientHost) readState() remote.State {
+	s := h.owner.group.Status()
+	return remote.State{Online: s.Online, Reason: s.Reason, HasData: s.Failed == nil && (s.Online || s.Committed > 0)}
+}
+
+// health returns the state of the replica, without the group's time.
+func (h *clientHost) health() remote.Health {
+	s := *h.status.Load()
+	s.Deduplicates = h.owner.instance.deduplicates.Load()
+	return s
+}
+
+// setHealth records a state and wakes the clients on this node. A host that has stopped keeps its state.
+func (h *clientHost) setHealth(s remote.Health) {
+	h.mu.Lock()
+	if h.status.Load().Err == nil {
+		h.status.Store(&s)
+	}
+	h.mu.Unlock()
+	h.owner.service.clients.notify(h.owner.instance.access.Group)
+}
+
+// run tells the clients when the replica goes offline or online, until the handle is closed or the group stops.
+func (h *clientHost) run() {
+	defer h.owner.stopServing()
+	for when := h.owner.group.When(); ; {
+		wait, limit := when.Online, pollInterval // the reason changes while the replica is offline
+		if h.health().Online {
+			wait, limit = when.Offline, announceInterval
+		}
+		ctx, cancel := context.WithTimeout(h.owner.lifetime, limit)
+		err := wait(ctx)
+		cancel()
+		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			return
+		}
+		h.setHealth(remote.Health{State: h.readState()})
+		h.endpoint.Announce()
+	}
+}
+
+// proxy returns a handle that acts for the clients whose types have a digest. It cannot encode or decode anything.
+func (h *clientHost) proxy(digest uint64) *collection {
+	if p := h.latest.Load(); p != nil && p.types.digest() == digest {
+		return p
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := h.proxies[digest]
+	if p != nil {
+		return p
+	}
+	o := h.owner
+	p = &collection{
+		name: o.name, kind: o.kind, types: new(types), instance: o.instance, service: o.service, group: o.group, tracer: o.tracer,
+		owner: o, lifetime: o.lifetime, offers: newJobOffers(),
+	}
+	p.types.current.Store(&codecs{digest: digest})
+	p.declared.Store(true) // the client declares its types
+	p.turns.handle = rand.Uint64()
+	if len(h.proxies) >= maxProxies {
+		clear(h.proxies)
+	}
+	h.proxies[digest] = p
+	h.latest.Store(p)
+	return p
+}
+
+// errTypesUnknown is returned by a proxy handle where another handle would declare its types.
+var errTypesUnknown = fmt.Errorf("%w: the client must declare its types", ErrNotApplied)
+
+// serve implements remote.Handler.
+func (h *clientHost) serve(ctx context.Context, body []byte, send func(wirefmt.Message) error) wirefmt.Message {
+	var request requestMessage
+	if err := wirefmt.Decode(body, &request); err != nil {
+		return &responseMessage{err: memberErrorOf(notApplied(fmt.Errorf("the member does not support the request: %w", err)))}
+	}
+	if p := request.parent; p != nil {
+		ctx = tracing.Forward(p.Context(ctx), p)
+	}
+	response := &responseMessage{x: request.x}
+	if err := request.x.serve(ctx, h.proxy(request.digest), func() error { return send(response) }); err != nil {
+		response.err = memberErrorOf(err)
+	}
+	return response
+}

@@ -1,0 +1,204 @@
+package collections
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// This file takes jobs and acquires locks for the bearer of a LeaseToken, in one command. Nothing in the process
+// remembers such a lease. A call with an idempotency key never releases its lease, because a repetition at another
+// member may have returned it.
+
+// LeasedJob is a job that [PriorityQueueClient.TakeLease] has claimed.
+type LeasedJob[P cmp.Ordered, K comparable, V any] struct {
+	// Token extends and settles the job on any handle of the queue; see [PriorityQueue.ExtendLease].
+	Token LeaseToken
+	Entry Entry[P, K, V]
+	// Attempt, Enqueued and LastError are as for a [Job].
+	Attempt   int
+	Enqueued  time.Time
+	LastError string
+
+	trace string
+}
+
+// TraceContext returns ctx with the trace context of the job's push; see [Job.TraceContext].
+func (j LeasedJob[P, K, V]) TraceContext(ctx context.Context) context.Context {
+	return withJobTrace(ctx, j.trace)
+}
+
+// leasedJob is the untyped form of a LeasedJob.
+type leasedJob struct {
+	token     LeaseToken
+	attempt   int
+	origin    replica.Origin
+	lastError string
+}
+
+// leaseOnce returns the Once for the attempts to take a job or to acquire a key, or nil if ctx has no identity.
+func leaseOnce(ctx context.Context, act replica.Action, key replica.Text) (*replica.Once, error) {
+	id, err := writeIDOf(ctx)
+	once := id.once(&replica.Command{Do: []replica.Op{{Act: act, Key: key}}}, 0)
+	if once != nil {
+		once.Tentative = true
+	}
+	return once, err
+}
+
+// takeLease implements clientCore.
+func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, decode func(*row) bool) (*leasedJob, error) {
+	once, err := leaseOnce(ctx, replica.Claim, "")
+	if err = cmp.Or(err, checkLease(lease)); err != nil {
+		return nil, err
+	}
+	lease = min(lease, maxLease)
+	for deadline := time.Now().Add(min(wait, maxLease)); ; {
+		poll := &jobsExchange{want: 1, deadline: deadline, once: once}
+		if err := cl.prepare(ctx); err != nil {
+			return nil, err
+		}
+		mode := callRead
+		if time.Now().Before(deadline) {
+			mode = callPoll
+		}
+		if err := cl.call(ctx, poll, mode); err != nil || poll.ready == 0 {
+			return nil, err
+		}
+		r, err := cl.claimFor(ctx, lease, once)
+		if err != nil {
+			return nil, err
+		}
+		claim := replica.JobRef{Key: r.Key, Token: r.Token}
+		switch {
+		case !r.OK && r.Replayed: // a source has used the sequence number long ago
+			return nil, nil
+		case !r.OK:
+			continue
+		case r.Replayed: // the caller measures the lease from this call
+			res, _, err := cl.apply(ctx, cl.command(replica.ExtendOp(claim, lease)))
+			if err != nil || !res.OK {
+				return nil, err
+			}
+		case once == nil && ctx.Err() != nil:
+			cl.claimer.releaseUntried(claim, 0)
+			return nil, notApplied(context.Cause(ctx))
+		}
+		if decode(cl.resultRow(&r.result)) {
+			return &leasedJob{claimCredential(cl.instance.access.Group, claim).token(), r.Count, r.origin, r.lastError}, nil
+		}
+		cl.claimer.warnUnreadable()
+		if cl.claimer.releaseUntried(claim, undecodableDelay); once != nil {
+			return nil, nil // the key is used up
+		}
+	}
+}
+
+// claimFor sends one claim. Without an identity, it waits briefly for the response even if ctx is done, so that the caller
+// can release the job.
+func (cl *client) claimFor(ctx context.Context, lease time.Duration, once *replica.Once) (*writeResult, error) {
+	if err := cl.ensureDeclared(ctx); err != nil {
+		return nil, err
+	}
+	if once == nil {
+		caller := ctx
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(context.WithoutCancel(ctx))
+		defer cancel()
+		defer context.AfterFunc(caller, func() { time.AfterFunc(claimGrace, cancel) })()
+	}
+	x := &writeExchange{commands: []replica.Command{cl.command(replica.ClaimOp(cl.claimer.worker, lease, cl.maxAttempts))}}
+	x.commands[0].Once = once
+	if err := cl.submit(ctx, x); err != nil {
+		return nil, err
+	}
+	var err error
+	switch x.results[0].Problem {
+	case replica.UnknownTypes:
+		err = cl.sendDeclare(ctx)
+	case replica.Undecodable:
+		cl.claimer.skipUnreadable()
+	}
+	return &x.results[0], err
+}
+
+// claimGrace is how long claimFor waits for a response after its context is done.
+const claimGrace = 100 * time.Millisecond
+
+// acquireLease acquires an encoded key for the bearer of the returned token. The token is empty if the key does not become
+// available within wait.
+func (l *lock) acquireLease(ctx context.Context, key replica.Text, lease, wait time.Duration) (LeaseToken, error) {
+	once, err := leaseOnce(ctx, replica.Grant, key)
+	if err = cmp.Or(err, checkLease(lease)); err != nil {
+		return "", err
+	}
+	if err := l.ensureDeclared(ctx); err != nil { // newTurn needs the group's time
+		return "", err
+	}
+	lease = min(lease, maxLease)
+	credential := grantCredential(l.instance.access.Group, string(key), once)
+	row, err := detachedCodec().Append(nil, &detachedHolding{Holder: l.self, Proof: credential.proof()})
+	if err != nil {
+		return "", notApplied(err)
+	}
+	grant := replica.GrantOp(replica.Text(row[8:]), lease, l.instance.token.Load(), wait > 0) // the replica prepends the token
+	grant.Key = key
+	cmd := replica.NewCommand(l.detachedType().Digest(), grant)
+	cmd.Turn, cmd.Once = l.newTurn(), once
+
+	res, err := l.awaitGrant(ctx, &cmd, wait)
+	if err != nil || res.Token == 0 {
+		if wait > 0 || errors.Is(err, ErrOutcomeUnknown) {
+			l.abandonTurn(queuedTurn{turn: cmd.Turn, key: key, keepGrant: once != nil})
+		}
+		return "", err
+	}
+	if credential.number = res.Token; res.Replayed { // the caller measures the lease from this call
+		if err := l.extendDetached(withoutWriteID(ctx), credential.token(), lease); err != nil {
+			return "", err
+		}
+	}
+	return credential.token(), nil
+}
+
+// awaitGrant repeats a command with a Grant whenever it is its turn, until it succeeds or wait has elapsed.
+func (l *lock) awaitGrant(ctx context.Context, cmd *replica.Command, wait time.Duration) (*result, error) {
+	call := queuedTurn{turn: cmd.Turn, key: cmd.Do[0].Key, keepGrant: true}
+	l.trackCall(call, true)
+	defer l.trackCall(call, false)
+	waiting, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for {
+		res, _, err := l.apply(ctx, *cmd)
+		switch {
+		case err != nil:
+			return res, err
+		case res.Problem == replica.UnknownTypes:
+			if err := l.declareDetached(ctx); err != nil {
+				return res, err
+			}
+			continue
+		case res.Token != 0 || res.Replayed || wait <= 0:
+			return res, nil
+		}
+		switch err := l.awaitTurn(waiting, cmd); {
+		case err == nil && waiting.Err() == nil:
+		case ctx.Err() != nil || waiting.Err() == nil:
+			return res, notApplied(cmp.Or(err, context.Cause(ctx)))
+		case cmd.Once == nil: // the strong read distinguishes a held lock from a lost quorum
+			return res, l.strong(ctx)
+		default:
+			first, err := l.recorded(ctx, cmd.Once, groups.Strong)
+			return cmp.Or(first, res), err
+		}
+	}
+}
+
+// withoutWriteID returns a context for the commands that are not the caller's write.
+func withoutWriteID(ctx context.Context) context.Context {
+	return context.WithValue(ctx, writeIDKey{}, nil)
+}

@@ -1,0 +1,521 @@
+package collections
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// writeExchange executes commands. Claims, commands without operations and batches of commands are executed as one call
+// of the group, without the checks of collection.execute, so they must not grow the collection.
+type writeExchange struct {
+	commands []replica.Command
+
+	results []writeResult
+	// managed and deduplicates are the state of the collection afterwards.
+	managed, deduplicates bool
+	// readyJobs is the number of jobs that can be claimed after commands that claim jobs, up to maxClaimBatch.
+	readyJobs int
+
+	// The following fields save allocations for a single command.
+	oneCommand [1]replica.Command
+	oneResult  [1]writeResult
+}
+
+// writeResult is the result of a client's command.
+type writeResult struct {
+	result
+	version Version
+	// origin and lastError describe a claimed job; see job.
+	origin    replica.Origin
+	lastError string
+}
+
+// maxWriteBatch limits the commands of a writeExchange.
+const maxWriteBatch = 1024
+
+func (*writeExchange) method() method { return methodWrite }
+
+func (x *writeExchange) request(c *wirefmt.Cursor) {
+	if !c.Writes() {
+		x.commands = x.oneCommand[:0]
+	}
+	for i := range c.Length(len(x.commands), maxWriteBatch, 1) {
+		if !c.Writes() {
+			x.commands = append(x.commands, replica.Command{})
+		}
+		commandField(c, &x.commands[i])
+	}
+	if len(x.commands) == 0 {
+		c.Fail("a write has no commands")
+	}
+}
+
+func (x *writeExchange) response(c *wirefmt.Cursor) {
+	if !c.Writes() {
+		x.resetResults()
+	}
+	for i := range x.results {
+		r := &x.results[i]
+		resultFields(c, &r.result)
+		if wirefmt.Uint(c, &r.version); r.Token != 0 {
+			timeField(c, &r.origin.EnqueuedAt)
+			c.Text(&r.origin.Trace, maxWireText)
+			c.Text(&r.lastError, maxWireText)
+		}
+	}
+	c.Bool(&x.managed)
+	c.Bool(&x.deduplicates)
+	wirefmt.Int(c, &x.readyJobs, maxClaimBatch)
+}
+
+func (x *writeExchange) resetResults() {
+	if x.oneResult[0], x.results = (writeResult{}), x.oneResult[:]; len(x.commands) > 1 {
+		x.results = make([]writeResult, len(x.commands))
+	}
+}
+
+// commandField encodes or decodes a command in the format of the log.
+func commandField(c *wirefmt.Cursor, cmd *replica.Command) {
+	if !c.Writes() {
+		var encoded []byte
+		if c.Part(&encoded); c.Err() == nil {
+			if err := replica.Codec().Decode(encoded, cmd); err != nil {
+				c.Fail("%v", err)
+			}
+		}
+		return
+	}
+	buf := buffers.Get().(*[]byte)
+	defer buffers.Put(buf)
+	*buf, _ = replica.Codec().Append((*buf)[:0], cmd) // the member rejects what cannot be encoded
+	c.Part(buf)
+}
+
+func resultFields(c *wirefmt.Cursor, r *result) {
+	r.Result.Fields(c)
+	c.Bool(&r.Replayed)
+	wirefmt.Uint(c, &r.FirstVersion)
+	c.Text(&r.typ, maxWireText)
+}
+
+func (x *writeExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+	x.resetResults()
+	if first := &x.commands[0]; len(x.commands) == 1 && len(first.Do) > 0 && !isClaim(first) {
+		res, version, err := m.applyForClient(ctx, x.commands[0])
+		if err != nil {
+			return err
+		}
+		x.results[0].result, x.results[0].version = *res, version
+	} else if err := x.serveMany(ctx, m); err != nil {
+		return err
+	}
+	x.managed, x.deduplicates = m.instance.managed.Load(), m.instance.deduplicates.Load()
+	if first := &x.commands[0]; isClaim(first) && m.kind == kindQueue {
+		now := m.now()
+		m.inspect(func(sm *stateMachine) {
+			for i := range x.results {
+				r := &x.results[i]
+				r.origin, r.lastError = claimedJob(sm, replica.JobRef{Key: r.Key, Token: r.Token})
+			}
+			x.readyJobs, _, _ = sm.data.Claimable(now, first.Type, maxClaimBatch)
+		})
+		m.offers.settle(len(x.commands))
+	}
+	return nil
+}
+
+func (x *writeExchange) serveMany(ctx context.Context, m *collection) error {
+	for i := range x.commands {
+		if x.commands[i].MaxGrowth() > 0 {
+			return notApplied(errors.New("a batch of commands must not add elements"))
+		}
+		if err := m.checkSupported(ctx, &x.commands[i]); err != nil {
+			return err
+		}
+	}
+	batch, err := m.group.ExecuteMany(ctx, x.commands...)
+	for i, res := range batch.Values {
+		r := &x.results[i]
+		if r.result, r.version = *res, batch.Range.First+Version(i); res.Replayed {
+			r.version = Version(res.FirstVersion)
+		}
+		if len(x.commands) == 1 {
+			err = onceError(&res.Result)
+		}
+	}
+	return err
+}
+
+func isClaim(cmd *replica.Command) bool { return len(cmd.Do) == 1 && cmd.Do[0].Act == replica.Claim }
+
+// applyForClient executes a client's command on a proxy handle, and adds the steps that need a replica.
+func (c *collection) applyForClient(ctx context.Context, cmd replica.Command) (res *result, version Version, err error) {
+	isPush := func(op replica.Op) bool { return op.Act == replica.Push || op.Act == replica.Schedule }
+	switch {
+	case c.kind == kindQueue && len(cmd.Do) > 0 && isPush(cmd.Do[0]):
+		var full bool
+		if res, full, version, err = c.pushAll(ctx, cmd); full {
+			res = &result{Result: replica.Result{Problem: replica.QueueFull}}
+		}
+		if err == nil && slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.MarkedFailed() }) {
+			c.awaitFailed(ctx)
+		}
+	case c.kind.rows == replica.KindTable && cmd.V3 && !c.group.Takes(replica.Command{V3: true}):
+		cmd.Do = slices.Clone(cmd.Do)
+		for i := range cmd.Do {
+			if op := &cmd.Do[i]; op.Act == replica.Edit {
+				op.TTL = c.remainingTTL(op.Key)
+			}
+		}
+		fallthrough
+	default:
+		res, version, err = c.apply(ctx, cmd)
+	}
+	if errors.Is(err, errTypesUnknown) {
+		return &result{Result: replica.Result{Problem: replica.UnknownTypes}}, 0, nil
+	}
+	return res, version, err
+}
+
+// execute is collection.execute for a client whose types are declared.
+func (cl *client) execute(ctx context.Context, cmd replica.Command) (*result, Version, error) {
+	if cl.kind.prioritized {
+		cl.noteOwnReplacement(ctx, &cmd)
+	}
+	for {
+		x := new(writeExchange)
+		cmd.Type = cl.types.currentDigest(cmd.Type)
+		x.oneCommand[0], x.commands = cmd, x.oneCommand[:]
+		if err := cl.submit(ctx, x); err != nil {
+			return new(result), 0, err
+		}
+		r := &x.results[0]
+		if r.Problem != replica.UnknownTypes || cl.kind.isLock() && cmd.Type != cl.types.digest() {
+			return &r.result, r.version, nil
+		}
+		if err := cl.sendDeclare(ctx); err != nil {
+			return new(result), 0, err
+		}
+	}
+}
+
+// submit executes the commands of an exchange, each at most once. The commands of earlier calls that have returned are
+// applied before them or never, if the collection deduplicates writes.
+func (cl *client) submit(ctx context.Context, x *writeExchange) error {
+	if err := cl.fenceAbandoned(ctx); err != nil {
+		return err
+	}
+	first := &x.commands[0]
+	if first.Once != nil || len(first.Do) == 0 || first.Do[0].Act == replica.Declare { // repeating these is harmless
+		return cl.send(ctx, x, callWrite)
+	}
+	if !cl.usesSlots(ctx) {
+		return cl.send(ctx, x, callWriteOnce)
+	}
+	if !acquire(ctx, cl.slots.users, cl.lifetime.Done()) {
+		return cl.callError(context.Cause(cl.doneContext(ctx)), false)
+	}
+	defer func() { <-cl.slots.users }()
+	cl.slots.assign(x.commands)
+	err := cl.send(ctx, x, callWrite)
+	if retry, ok := errors.AsType[*rejectedRetry](err); ok {
+		err = cl.resolveRejection(ctx, x, retry)
+	}
+	for i := range x.results {
+		x.results[i].Replayed = false // the caller has made only one call
+	}
+	cl.slots.release(x.commands, errors.Is(err, ErrOutcomeUnknown))
+	return err
+}
+
+// doneContext returns ctx if it is done, and the client's lifetime otherwise.
+func (cl *client) doneContext(ctx context.Context) context.Context {
+	if ctx.Err() != nil {
+		return ctx
+	}
+	return cl.lifetime
+}
+
+// send performs a writeExchange and records the state that its response reports.
+func (cl *client) send(ctx context.Context, x *writeExchange, mode callMode) error {
+	if err := cl.call(ctx, x, mode); err != nil {
+		return err
+	}
+	i := cl.instance
+	if i.managed.Load() != x.managed || i.deduplicates.Load() != x.deduplicates {
+		i.managed.Store(x.managed)
+		i.deduplicates.Store(x.deduplicates)
+	}
+	cl.lastVersion.Store(uint64(x.results[len(x.results)-1].version))
+	return nil
+}
+
+// usesSlots reports whether a write gets a slot. It first tries to activate deduplication, unless the client is passive.
+func (cl *client) usesSlots(ctx context.Context) bool {
+	if !cl.passive {
+		return cl.activateDeduplication(ctx)
+	}
+	r := cl.view.Load().route
+	return cl.instance.deduplicates.Load() && (r == nil || r.host == nil) // a local replica fails only with its client
+}
+
+// activationRetryDelay is the time between two attempts to activate deduplication.
+const activationRetryDelay = 5 * time.Second
+
+// activateDeduplication activates deduplication unless a member does not support it, and reports whether it is active. Only
+// the first attempt delays writes, and later attempts run in the background.
+func (cl *client) activateDeduplication(ctx context.Context) bool {
+	if cl.instance.deduplicates.Load() {
+		return true
+	}
+	p := &cl.slots
+	if done := p.activation.Load(); done == nil || done.isDone() && time.Since(done.at) >= activationRetryDelay {
+		next := &activation{done: make(chan struct{}), first: done == nil || done.err == nil || isTransient(done.err)}
+		if p.activation.CompareAndSwap(done, next) && !cl.background(func() { cl.runActivation(next) }) {
+			close(next.done)
+		}
+	}
+	if a := p.activation.Load(); a.first {
+		select {
+		case <-a.done:
+		case <-ctx.Done():
+		}
+	}
+	return cl.instance.deduplicates.Load()
+}
+
+// activation is an attempt to activate deduplication.
+type activation struct {
+	// first is set unless the previous attempt has found a member without support.
+	first bool
+	done  chan struct{} // closed when the following fields are set
+	at    time.Time
+	err   error
+}
+
+func (a *activation) isDone() bool {
+	select {
+	case <-a.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (cl *client) runActivation(a *activation) {
+	defer close(a.done)
+	x := &writeExchange{commands: []replica.Command{{Once: &replica.Once{Mode: replica.OnceActivate}}}}
+	a.err = cl.send(cl.lifetime, x, callWrite)
+	if errors.Is(a.err, groups.ErrNotKnownYet) {
+		if a.at = time.Now(); a.first {
+			cl.logger.Warn("the client cannot deduplicate writes yet, so a member that fails can leave their outcome unknown", "err", a.err)
+		}
+	}
+}
+
+// slotPool holds the deduplication slots of a client. A slot is a replica.Once whose Sequence is that of its latest
+// command. It is safe for concurrent use.
+type slotPool struct {
+	// users holds a value for each call that has slots.
+	users chan struct{}
+	// fencing holds a value while a call fences the abandoned commands.
+	fencing    chan struct{}
+	activation atomic.Pointer[activation]
+
+	// hasAbandoned reports whether abandoned is not empty. It can be read without mu.
+	hasAbandoned atomic.Bool
+	mu           sync.Mutex // guards free and abandoned
+	free         []*replica.Once
+	// abandoned holds the slots whose latest command has an unknown outcome.
+	abandoned []abandonedSlot
+}
+
+type abandonedSlot struct {
+	once    *replica.Once
+	isClaim bool
+}
+
+func (p *slotPool) init() {
+	p.users, p.fencing = make(chan struct{}, maxClientCalls), make(chan struct{}, 1)
+}
+
+// assign gives each command the next sequence number of a free slot.
+func (p *slotPool) assign(commands []replica.Command) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range commands {
+		o := &replica.Once{Mode: replica.OnceSlot} // a new value, because a canceled call may still read the previous one
+		if n := len(p.free); n > 0 {
+			*o, p.free = *p.free[n-1], p.free[:n-1]
+		} else {
+			rand.Read(o.ID[:])
+		}
+		o.Sequence++
+		commands[i].Once = o
+	}
+}
+
+func (p *slotPool) release(commands []replica.Command, outcomeUnknown bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range commands {
+		if cmd := &commands[i]; outcomeUnknown {
+			p.abandoned = append(p.abandoned, abandonedSlot{cmd.Once, isClaim(cmd)})
+			p.hasAbandoned.Store(true)
+		} else {
+			p.free = append(p.free, cmd.Once)
+		}
+	}
+}
+
+// fenceAbandoned makes sure that the commands with an unknown outcome are not applied later. It sends an empty command with
+// the slot and sequence number of each, and only the first of the two takes effect. It releases the jobs that such commands
+// have claimed.
+func (cl *client) fenceAbandoned(ctx context.Context) error {
+	p := &cl.slots
+	if !p.hasAbandoned.Load() {
+		return nil
+	}
+	if !acquire(ctx, p.fencing, cl.lifetime.Done()) {
+		return cl.callError(context.Cause(cl.doneContext(ctx)), false)
+	}
+	defer func() { <-p.fencing }()
+	p.mu.Lock()
+	pending := slices.Clone(p.abandoned)
+	p.mu.Unlock()
+	for batch := range slices.Chunk(pending, maxFenceBatch) {
+		x := new(writeExchange)
+		for _, s := range batch {
+			x.commands = append(x.commands, replica.Command{Once: s.once})
+		}
+		err := cl.send(ctx, x, callWrite)
+		if err != nil && !errors.Is(err, ErrResultDropped) && !errors.Is(err, groups.ErrNotKnownYet) { // the latter: the state was lost
+			return cl.fenceError(ctx, err)
+		}
+		p.mu.Lock()
+		p.abandoned = p.abandoned[len(batch):]
+		p.hasAbandoned.Store(len(p.abandoned) > 0)
+		p.mu.Unlock()
+		p.release(x.commands, false)
+		for i, r := range x.results {
+			if ref := (replica.JobRef{Key: r.Key, Token: r.Token}); batch[i].isClaim && r.OK && cl.claimer != nil {
+				cl.claimer.track(ref)
+				cl.claimer.releaseUntried(ref, 0)
+			}
+		}
+	}
+	return nil
+}
+
+// maxFenceBatch keeps the response to a batch of fences within the size limit, even if each has the largest result.
+const maxFenceBatch = 8
+
+// fenceError returns the error of a write that was not sent, because the fences before it have failed with cause.
+func (cl *client) fenceError(ctx context.Context, cause error) error {
+	switch done := cl.doneContext(ctx); {
+	case !errors.Is(cause, ErrOutcomeUnknown):
+		return cause
+	case done.Err() != nil:
+		return cl.callError(context.Cause(done), false)
+	default:
+		return cl.callError(&clientError{kind: errNoQuorum, detail: cause.Error()}, false)
+	}
+}
+
+// resolveRejection finds out whether an earlier attempt has applied the commands that a member has rejected.
+func (cl *client) resolveRejection(ctx context.Context, x *writeExchange, retry *rejectedRetry) error {
+	fence := new(writeExchange)
+	for i := range x.commands {
+		fence.commands = append(fence.commands, replica.Command{Once: x.commands[i].Once})
+	}
+	switch err := cl.send(ctx, fence, callWrite); {
+	case err != nil:
+		return retry
+	case !fence.results[0].Replayed || fence.results[0].Problem == replica.Undecodable:
+		return retry.rejection
+	default:
+		x.results = fence.results
+		return nil
+	}
+}
+
+// recordedExchange looks up the result of a deduplicated command; see collection.recorded.
+type recordedExchange struct {
+	once  replica.Once
+	stale bool
+
+	result *result
+}
+
+func (*recordedExchange) method() method { return methodRecorded }
+
+func (x *recordedExchange) request(c *wirefmt.Cursor) {
+	x.once.Fields(c)
+	c.Bool(&x.stale)
+}
+
+func (x *recordedExchange) response(c *wirefmt.Cursor) {
+	if optionalField(c, &x.result) {
+		resultFields(c, x.result)
+	}
+}
+
+func (x *recordedExchange) serve(ctx context.Context, m *collection, _ func() error) (err error) {
+	x.result, err = m.recorded(ctx, &x.once, consistencyOf(x.stale))
+	return err
+}
+
+// turnExchange waits until a command should be sent again; see collection.awaitTurn.
+type turnExchange struct{ command replica.Command }
+
+func (*turnExchange) method() method              { return methodAwaitTurn }
+func (x *turnExchange) request(c *wirefmt.Cursor) { commandField(c, &x.command) }
+func (*turnExchange) response(*wirefmt.Cursor)    {}
+
+func (x *turnExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+	if m.kind.isLock() && len(x.command.Do) == 0 {
+		return notApplied(errors.New("the command has no operation"))
+	}
+	ctx, stop := m.untilRecorded(ctx, x.command.Once)
+	defer stop()
+	if err := m.awaitTurn(ctx, &x.command); err != nil && context.Cause(ctx) != errRecorded {
+		return err
+	}
+	return nil
+}
+
+// errRecorded is the cause with which untilRecorded cancels its context.
+var errRecorded = errors.New("another attempt with the same identity has succeeded")
+
+// recordedPollInterval is the interval at which untilRecorded checks the replica.
+const recordedPollInterval = 200 * time.Millisecond
+
+// untilRecorded returns a context that is canceled once the local replica has a result for o, which may be nil. It ends the
+// wait of a request that a concurrent attempt at another member has completed. The caller must call stop.
+func (c *collection) untilRecorded(ctx context.Context, o *replica.Once) (_ context.Context, stop func()) {
+	if o == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var polling sync.WaitGroup
+	polling.Go(func() {
+		for c.sleep(ctx, recordedPollInterval) {
+			if res, _ := c.recorded(ctx, o, groups.Weak); res != nil {
+				cancel(errRecorded)
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		polling.Wait()
+	}
+}

@@ -1,0 +1,151 @@
+// Package remote carries requests from the clients of collections to the members. It authenticates both sides, limits
+// the requests in flight and detects members that do not respond. It does not interpret requests and does not retry them.
+//
+// A client's node has one link to each member's node that it uses. The link carries one session per client, and each
+// session carries any number of concurrent calls. A call has one request, optional chunks and one response.
+package remote
+
+import (
+	"math"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/handshake"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// protocolClients is the protocol of a link.
+const protocolClients = "collections/1"
+
+const (
+	// MaxRequest and MaxResponse limit the size of a request, and of a chunk or a response, in bytes.
+	MaxRequest  = 3 << 20
+	MaxResponse = 12 << 20
+
+	// window is the number of chunks that a member sends before it needs credit.
+	window = 4
+	// maxReason limits the texts that explain a state or a rejection, in bytes.
+	maxReason = 4096
+	// handshakeTimeout limits how long either side waits for the first frame or for a session to be accepted.
+	handshakeTimeout = 10 * time.Second
+)
+
+// frameKind is the first byte of a frame. The numbers are part of the protocol.
+type frameKind uint8
+
+// The kinds of frames, with the fields that they use.
+const (
+	frameHello     frameKind = 1 // both sides, first: nonce
+	frameOpen      frameKind = 2 // client: session, group, proofs
+	frameAccept    frameKind = 3 // member: session, proofs, state
+	frameState     frameKind = 4 // member: session, state
+	frameClose     frameKind = 5 // both sides: session, denied, reason
+	frameRequest   frameKind = 6 // client: call, session, class, body
+	frameChunk     frameKind = 7 // member: call, body
+	frameResponse  frameKind = 8 // member: call, body
+	frameRefuse    frameKind = 9 // member, for a request that it has not started: call, reason
+	frameCancel    frameKind = 10
+	frameCredit    frameKind = 11 // client, for each consumed chunk: call
+	frameHeartbeat frameKind = 12 // member
+)
+
+// Class tells how long a call is expected to take.
+type Class uint8
+
+// The classes. The numbers are part of the protocol.
+const (
+	// Quorum calls finish promptly if the member can reach a quorum. A session whose Quorum calls make no progress is
+	// stalled.
+	Quorum Class = iota
+	// Local calls finish promptly without a quorum.
+	Local
+	// Waiting calls may take any time. They have their own limit, so that they cannot crowd out other calls.
+	Waiting
+
+	numClasses
+)
+
+// State is what a member reports about its replica.
+type State struct {
+	// Online reports whether the member can reach a quorum. If not, Reason tells why.
+	Online bool
+	Reason string
+	// HasData reports whether the replica has been online or holds stored data, so that stale reads are meaningful.
+	HasData      bool
+	Deduplicates bool
+	// Time is the group's time in Unix nanoseconds, or zero if it is unknown.
+	Time int64
+}
+
+func (s *State) fields(c *wirefmt.Cursor) {
+	c.Bool(&s.Online)
+	reasonField(c, &s.Reason)
+	c.Bool(&s.HasData)
+	c.Bool(&s.Deduplicates)
+	wirefmt.Int(c, &s.Time, math.MaxInt64)
+}
+
+// reasonField encodes or decodes a text, which is truncated if it is too long.
+func reasonField(c *wirefmt.Cursor, reason *string) {
+	if c.Writes() {
+		reason = new((*reason)[:min(len(*reason), maxReason)])
+	}
+	c.Text(reason, maxReason)
+}
+
+// header is the start of every frame. A request, a chunk or a response has its body after the header.
+type header struct {
+	kind          frameKind
+	class         Class
+	call, session uint64
+}
+
+func (h *header) fields(c *wirefmt.Cursor) {
+	wirefmt.Byte(c, &h.kind)
+	if wirefmt.Byte(c, &h.class); h.class >= numClasses {
+		c.Fail("invalid class %d", h.class)
+	}
+	wirefmt.Uint(c, &h.call)
+	wirefmt.Uint(c, &h.session)
+}
+
+// with returns the encoder of a frame with this header and a body, which may be nil.
+func (h header) with(body wirefmt.Message) func([]byte) []byte {
+	return func(dst []byte) []byte {
+		c := wirefmt.To(dst)
+		if h.fields(&c); body == nil {
+			return c.Written()
+		}
+		return wirefmt.Append(c.Written(), body)
+	}
+}
+
+// splitFrame returns the header and the body of a frame.
+func splitFrame(frame []byte) (h header, body []byte, err error) {
+	c := wirefmt.From(frame)
+	h.fields(&c)
+	c.Rest(&body)
+	return h, body, c.End()
+}
+
+// control is the body of the frames that manage links and sessions. Each kind of frame uses some of the fields.
+type control struct {
+	nonce  handshake.Nonce
+	group  id.ID
+	proofs proofs
+	state  State
+	// denied reports that the member has closed a session because of the client's secret or tickets.
+	denied bool
+	reason string
+}
+
+// Fields implements [wirefmt.Message].
+func (m *control) Fields(c *wirefmt.Cursor) {
+	c.Array(m.nonce[:])
+	c.Array(m.group[:])
+	c.Array(m.proofs[0][:])
+	c.Array(m.proofs[1][:])
+	m.state.fields(c)
+	c.Bool(&m.denied)
+	reasonField(c, &m.reason)
+}

@@ -1,0 +1,353 @@
+package remote
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/handshake"
+	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+const (
+	// maxLinkCalls and maxLinkBytes limit the calls in progress on one link and the size of their requests. A node accepts
+	// nodeFactor times as much on all links together. Waiting calls are counted separately from other calls.
+	maxLinkCalls = 16 << 10
+	maxLinkBytes = 32 << 20
+	nodeFactor   = 4
+	// maxSessions limits the sessions of one link.
+	maxSessions = 16 << 10
+	// maxIdleWorkers limits the goroutines that a link keeps for later calls. A new goroutine must first grow its stack.
+	maxIdleWorkers = 128
+	// heartbeatInterval is the interval of a member's heartbeats while the client waits for it.
+	heartbeatInterval = 250 * time.Millisecond
+)
+
+// load is the work in progress of a link or a node.
+type load struct{ calls, bytes atomic.Int64 }
+
+// add adds to the load and reports whether it is within factor times the limits of a link.
+func (l *load) add(calls, bytes, factor int64) bool {
+	calls, bytes = l.calls.Add(calls), l.bytes.Add(bytes)
+	return calls <= factor*maxLinkCalls && bytes <= factor*maxLinkBytes
+}
+
+// server serves the links of one node.
+type server struct {
+	node   *node.Node
+	lookup func(group id.ID) *Endpoint
+	// loads holds the load of Waiting calls at index 1, and of other calls at index 0.
+	loads [2]load
+}
+
+// Serve accepts links until the node is closed. lookup returns the endpoint of a collection, or nil if the node has no
+// replica of it.
+func Serve(n *node.Node, lookup func(group id.ID) *Endpoint) {
+	n.Host.Handle(protocolClients, (&server{node: n, lookup: lookup}).serveLink)
+}
+
+// serverLink is the member's side of a link.
+type serverLink struct {
+	server    *server
+	stream    transport.Stream
+	writer    *link.Writer
+	handshake handshake.Context
+	ctx       context.Context // canceled when the link ends
+	loads     [2]load         // see server.loads
+
+	work    chan *serverCall // unbuffered; passes a call to an idle worker
+	idle    atomic.Int32     // number of workers that wait for work
+	workers sync.WaitGroup
+
+	// heartbeat sends the next heartbeat. beating is set while it is scheduled.
+	heartbeat *time.Timer
+	beating   atomic.Bool
+
+	mu       sync.Mutex // guards the following fields, and serverSession.stopGuard
+	sessions map[uint64]*serverSession
+	calls    map[uint64]*serverCall
+}
+
+// serverSession is the member's side of a session.
+type serverSession struct {
+	id       uint64
+	link     *serverLink
+	endpoint *Endpoint
+	ctx      context.Context
+	cancel   context.CancelFunc
+	accepted atomic.Bool
+	// stopGuard ends the checks of the client's tickets. It is nil until they have started.
+	stopGuard func()
+}
+
+// serverCall is a call in progress.
+type serverCall struct {
+	header
+	endpoint *Endpoint
+	request  []byte
+	ctx      context.Context
+	cancel   context.CancelFunc
+	// unread holds a value for each chunk that the client has not consumed. It is nil unless the class is Waiting.
+	unread chan struct{}
+}
+
+func (s *server) serveLink(stream transport.Stream) {
+	ctx, cancel := context.WithCancel(context.Background())
+	l := &serverLink{
+		server: s, stream: stream, ctx: ctx, work: make(chan *serverCall),
+		writer:   link.NewWriter(stream, link.WriterConfig{MaxFrame: MaxResponse, Coalesce: true}),
+		sessions: make(map[uint64]*serverSession), calls: make(map[uint64]*serverCall),
+		handshake: handshake.Context{
+			Purpose: proofPurpose, Network: s.node.Network, Initiator: stream.Peer(), Acceptor: s.node.ID(), NonceA: handshake.NewNonce(),
+		},
+	}
+	l.heartbeat = time.AfterFunc(time.Hour, l.beat)
+	err := l.read()
+	cancel()
+	l.heartbeat.Stop()
+	l.writer.Abort(link.CodeOf(err))
+	l.mu.Lock()
+	sessions := slices.Collect(maps.Values(l.sessions))
+	l.mu.Unlock()
+	for _, session := range sessions {
+		session.close(false, "")
+	}
+	l.workers.Wait()
+}
+
+// Read reads from the stream and schedules a heartbeat, because a client that is sending also expects a sign of life.
+func (l *serverLink) Read(p []byte) (int, error) {
+	n, err := l.stream.Read(p)
+	if n > 0 {
+		l.scheduleHeartbeat()
+	}
+	return n, err
+}
+
+func (l *serverLink) scheduleHeartbeat() {
+	if !l.beating.Load() && l.ctx.Err() == nil && l.beating.CompareAndSwap(false, true) {
+		l.heartbeat.Reset(heartbeatInterval)
+	}
+}
+
+// beat sends a heartbeat, and schedules the next if calls are in progress.
+func (l *serverLink) beat() {
+	l.writer.TryAppend(header{kind: frameHeartbeat}.with(nil))
+	if l.beating.Store(false); l.loads[0].calls.Load()+l.loads[1].calls.Load() > 0 {
+		l.scheduleHeartbeat()
+	}
+}
+
+// read handles the client's frames until the link fails. Once a session is open, the heartbeats of the connection
+// replace the deadline.
+func (l *serverLink) read() error {
+	l.stream.SetReadDeadline(time.Now().Add(handshakeTimeout))
+	reader := link.NewReader(l, MaxRequest)
+	for first := true; ; first = false {
+		frame, err := reader.Next()
+		if err != nil {
+			return err
+		}
+		h, body, err := splitFrame(frame)
+		if err != nil || first != (h.kind == frameHello) {
+			return link.Violation("unexpected frame")
+		}
+		switch h.kind {
+		case frameRequest:
+			err = l.start(h, body)
+		case frameCancel, frameCredit:
+			l.steer(h)
+		default:
+			err = l.handleControl(h, body)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (l *serverLink) handleControl(h header, body []byte) error {
+	var m control
+	if err := wirefmt.Decode(body, &m); err != nil {
+		return link.Violation("%v", err)
+	}
+	l.mu.Lock()
+	s, count := l.sessions[h.session], len(l.sessions)
+	l.mu.Unlock()
+	switch {
+	case h.kind == frameHello:
+		l.handshake.NonceI = m.nonce
+		l.writer.Control(header{kind: frameHello}.with(&control{nonce: l.handshake.NonceA}))
+	case h.kind == frameOpen && s == nil && count >= maxSessions:
+		l.sendClose(h.session, false, "the node has too many clients at this member")
+	case h.kind == frameOpen && s == nil:
+		l.open(h.session, &m)
+	case h.kind != frameClose:
+		return link.Violation("unexpected frame %d", h.kind)
+	case s != nil:
+		s.close(false, "the client has closed the session")
+	}
+	return nil
+}
+
+func (l *serverLink) sendClose(session uint64, denied bool, reason string) {
+	l.writer.Control(header{kind: frameClose, session: session}.with(&control{denied: denied, reason: reason}))
+}
+
+// open checks the client's secret and tickets, and then accepts the session.
+func (l *serverLink) open(session uint64, m *control) {
+	e := l.server.lookup(m.group)
+	if e == nil {
+		l.sendClose(session, false, "the node does not have the collection open")
+		return
+	}
+	if !verify(&l.handshake, &e.guard.access, handshake.Initiator, m.proofs) {
+		e.metrics.Denied.Inc()
+		l.sendClose(session, true, "the member has another secret")
+		return
+	}
+	l.stream.SetReadDeadline(time.Time{})
+	s := &serverSession{id: session, link: l, endpoint: e}
+	s.ctx, s.cancel = context.WithCancel(l.ctx)
+	l.mu.Lock()
+	l.sessions[session] = s
+	l.mu.Unlock()
+	stop := e.guard.watch(l.stream.Peer(),
+		func() { e.accept(s, prove(&l.handshake, &e.guard.access, handshake.Acceptor)) },
+		func(reason string) {
+			e.metrics.Denied.Inc()
+			s.close(true, "the member does not accept this node's ticket: "+reason)
+		})
+	l.mu.Lock()
+	s.stopGuard = stop
+	l.mu.Unlock()
+	if s.ctx.Err() != nil {
+		stop()
+	}
+}
+
+// close ends a session and cancels its calls, which still send their responses. It is idempotent.
+func (s *serverSession) close(denied bool, reason string) {
+	l := s.link
+	l.mu.Lock()
+	open, stopGuard := l.sessions[s.id] == s, s.stopGuard
+	if open {
+		delete(l.sessions, s.id)
+		l.sendClose(s.id, denied, reason)
+	}
+	s.cancel()
+	l.mu.Unlock()
+	if stopGuard != nil {
+		stopGuard()
+	}
+	s.endpoint.remove(s)
+}
+
+// addLoad adds calls of a class to the loads of the link and the node, and reports whether both are within their limits.
+func (l *serverLink) addLoad(class Class, calls, bytes int64) bool {
+	i := 0
+	if class == Waiting {
+		i = 1
+	}
+	linkOK, nodeOK := l.loads[i].add(calls, bytes, 1), l.server.loads[i].add(calls, bytes, nodeFactor)
+	return linkOK && nodeOK
+}
+
+// start starts a call, or refuses it.
+func (l *serverLink) start(h header, request []byte) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.calls[h.call] != nil {
+		return link.Violation("call %d is in progress", h.call)
+	}
+	refuse := func(reason string) error {
+		l.writer.Control(header{kind: frameRefuse, call: h.call}.with(&control{reason: reason}))
+		return nil
+	}
+	s := l.sessions[h.session]
+	if s == nil || !s.accepted.Load() || s.endpoint.draining.Load() {
+		return refuse("the session is closed")
+	}
+	if !l.addLoad(h.class, 1, int64(len(request))) {
+		l.addLoad(h.class, -1, -int64(len(request)))
+		s.endpoint.metrics.Refused.Inc()
+		return refuse("the member has too many requests in progress")
+	}
+	c := &serverCall{header: h, endpoint: s.endpoint, request: bytes.Clone(request)}
+	c.ctx, c.cancel = context.WithCancel(s.ctx)
+	switch h.class {
+	case Quorum:
+		s.endpoint.quorumCalls.Add(1)
+	case Waiting:
+		c.unread = make(chan struct{}, window)
+	}
+	s.endpoint.metrics.Requests.Inc()
+	l.calls[h.call] = c
+	select {
+	case l.work <- c:
+	default:
+		l.workers.Go(func() { l.runWorker(c) })
+	}
+	return nil
+}
+
+// steer applies a cancellation or a credit to a call, unless it has finished.
+func (l *serverLink) steer(h header) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch c := l.calls[h.call]; {
+	case c == nil:
+	case h.kind == frameCancel:
+		c.cancel()
+	default:
+		select {
+		case <-c.unread:
+		default:
+		}
+	}
+}
+
+// runWorker serves a call, and then further calls unless enough workers are idle.
+func (l *serverLink) runWorker(c *serverCall) {
+	send := func(chunk wirefmt.Message) error {
+		select {
+		case c.unread <- struct{}{}:
+			return l.writer.Append(c.ctx, header{kind: frameChunk, call: c.call}.with(chunk))
+		case <-c.ctx.Done():
+			return context.Cause(c.ctx)
+		}
+	}
+	for {
+		l.finish(c, c.endpoint.handler(c.ctx, c.request, send))
+		if c = nil; l.idle.Add(1) <= maxIdleWorkers {
+			select {
+			case c = <-l.work:
+			case <-l.ctx.Done():
+			}
+		}
+		if l.idle.Add(-1); c == nil {
+			return
+		}
+	}
+}
+
+func (l *serverLink) finish(c *serverCall, response wirefmt.Message) {
+	if err := l.writer.Append(l.ctx, header{kind: frameResponse, call: c.call}.with(response)); err != nil {
+		l.stream.Abort(link.CodeOf(err))
+	}
+	c.cancel()
+	l.mu.Lock()
+	delete(l.calls, c.call)
+	l.mu.Unlock()
+	if l.addLoad(c.class, -1, -int64(len(c.request))); c.class == Quorum {
+		c.endpoint.quorumCalls.Add(-1)
+	}
+}

@@ -1,0 +1,346 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/handshake"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// DeniedError reports that one side does not accept the secret or the tickets of the other side.
+type DeniedError struct{ Reason string }
+
+func (e *DeniedError) Error() string { return e.Reason }
+
+// NotStartedError reports a call that the member has not started and never will.
+type NotStartedError struct{ Cause error }
+
+func (e *NotStartedError) Error() string { return e.Cause.Error() }
+func (e *NotStartedError) Unwrap() error { return e.Cause }
+
+var (
+	// ErrAbandoned reports that a call was given up because its abandon channel was closed.
+	ErrAbandoned = errors.New("the client has switched to another member")
+
+	errSessionClosed = errors.New("the session is closed")
+)
+
+// Config configures a [Session].
+type Config struct {
+	Guard *Guard
+	// StallTimeout is how long Quorum calls may make no progress, in addition to four round trips, before the session is
+	// stalled.
+	StallTimeout time.Duration
+	// Changed is called when the session's Health may have changed. It must not block or use the session.
+	Changed func()
+}
+
+// Health describes whether a session is usable.
+type Health struct {
+	State
+	// Received is when State arrived.
+	Received time.Time
+	// Err is the reason why the session has ended, or nil.
+	Err error
+	// Silent reports that the member does not respond, and Stalled that it responds but does not finish its Quorum calls.
+	Silent, Stalled bool
+	// Progressed reports whether a Quorum call has finished.
+	Progressed bool
+}
+
+// Session is the connection of one client to one member. It is safe for concurrent use.
+type Session struct {
+	link   *clientLink
+	id     uint64
+	config Config
+	// health is replaced while link.mu is held. Its Silent field is not set.
+	health atomic.Pointer[Health]
+	// settled is closed once the member has accepted the session or the session has ended.
+	settled   chan struct{}
+	stopGuard func()
+
+	// link.mu guards the following fields.
+	calls, quorumCalls int
+	// waited is how long Quorum calls have made no progress. progressed is set if one has finished since the last check.
+	waited     time.Duration
+	progressed bool
+	// closing is set by Close.
+	closing bool
+}
+
+// Open opens a session to a member. The error is a *[DeniedError] if either side does not accept the other, and
+// [ErrEarlierRelease] if the member does not serve clients. The caller must close the session.
+func (d *Dialer) Open(ctx context.Context, peer id.PeerID, config Config) (*Session, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	l := d.acquire(peer)
+	s := &Session{link: l, config: config, settled: make(chan struct{})}
+	s.health.Store(new(Health))
+	allowed := make(chan struct{})
+	s.stopGuard = config.Guard.watch(peer, func() { close(allowed) }, func(reason string) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		s.endLocked(&DeniedError{"this node does not accept the member's ticket: " + reason})
+		for _, c := range l.calls { // the member's responses can no longer be trusted
+			if c.session == s {
+				l.finishLocked(c, reply{err: s.health.Load().Err})
+			}
+		}
+	})
+	await := func(ready <-chan struct{}) error {
+		select {
+		case <-ready:
+		case <-s.settled:
+		case <-l.ctx.Done():
+			return context.Cause(l.ctx)
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		return s.health.Load().Err
+	}
+	err := await(l.ready)
+	if err == nil {
+		err = await(allowed)
+	}
+	if err == nil {
+		access := &config.Guard.access
+		l.mu.Lock()
+		l.lastID++
+		s.id = l.lastID
+		l.sessions[s.id] = s
+		l.mu.Unlock()
+		l.writer.Control(header{kind: frameOpen, session: s.id}.with(&control{group: access.Group, proofs: prove(&l.handshake, access, handshake.Initiator)}))
+		err = await(nil)
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Peer returns the member's id.
+func (s *Session) Peer() id.PeerID { return s.link.peer }
+
+// Health returns the current health.
+func (s *Session) Health() Health {
+	h := *s.health.Load()
+	h.Silent = s.link.silent.Load()
+	return h
+}
+
+func (s *Session) updateLocked(change func(*Health)) {
+	h := *s.health.Load()
+	change(&h)
+	s.health.Store(&h)
+	s.config.Changed()
+}
+
+func (s *Session) isSettled() bool {
+	select {
+	case <-s.settled:
+		return true
+	default:
+		return false
+	}
+}
+
+// handleLocked handles a frame of the member.
+func (s *Session) handleLocked(kind frameKind, m *control) {
+	switch accepted := s.isSettled(); {
+	case kind == frameClose && m.denied:
+		s.endLocked(&DeniedError{m.reason})
+	case kind == frameClose:
+		s.endLocked(errors.New(m.reason))
+	case !accepted && !verify(&s.link.handshake, &s.config.Guard.access, handshake.Acceptor, m.proofs):
+		s.endLocked(&DeniedError{"the member has not proved that it knows the secret"})
+	default:
+		if s.updateLocked(func(h *Health) { h.State, h.Received = m.state, time.Now() }); !accepted {
+			close(s.settled)
+		}
+	}
+}
+
+// endLocked records why the session has ended. Calls in progress still receive their responses.
+func (s *Session) endLocked(cause error) {
+	if s.health.Load().Err == nil {
+		s.updateLocked(func(h *Health) { h.Err = cause })
+	}
+	if !s.isSettled() {
+		close(s.settled)
+	}
+}
+
+func (s *Session) noteProgressLocked() {
+	s.progressed = true
+	if h := s.health.Load(); h.Stalled || !h.Progressed {
+		s.updateLocked(func(h *Health) { h.Stalled, h.Progressed = false, true })
+	}
+}
+
+// checkProgressLocked is called once per checkInterval.
+func (s *Session) checkProgressLocked(rtt time.Duration) {
+	if s.progressed {
+		s.waited, s.progressed = 0, false
+	} else if s.quorumCalls > 0 {
+		s.waited += checkInterval
+	}
+	if s.waited >= s.config.StallTimeout+4*rtt && !s.health.Load().Stalled {
+		s.updateLocked(func(h *Health) { h.Stalled = true })
+	}
+}
+
+// Close ends the session once its calls in progress have finished. It does not wait for that.
+func (s *Session) Close() {
+	s.link.mu.Lock()
+	defer s.link.mu.Unlock()
+	if !s.closing {
+		s.closing = true
+		s.endLocked(errSessionClosed)
+		s.releaseIfIdleLocked()
+	}
+}
+
+func (s *Session) releaseIfIdleLocked() {
+	if !s.closing || s.calls > 0 {
+		return
+	}
+	l := s.link
+	if s.stopGuard(); s.id != 0 {
+		delete(l.sessions, s.id)
+		l.writer.Control(header{kind: frameClose, session: s.id}.with(new(control)))
+	}
+	l.release()
+}
+
+// call is a call in progress.
+type call struct {
+	id      uint64
+	class   Class
+	session *Session
+	replies chan reply
+}
+
+// reply is a chunk, a response or the failure of a call.
+type reply struct {
+	body  []byte
+	chunk bool
+	err   error
+}
+
+// callPool holds calls whose replies were all received.
+var callPool = sync.Pool{New: func() any { return &call{replies: make(chan reply, window+1)} }}
+
+// finishLocked removes a call and delivers its last reply.
+func (l *clientLink) finishLocked(c *call, r reply) {
+	delete(l.calls, c.id)
+	s := c.session
+	if s.calls--; c.class == Quorum {
+		s.quorumCalls--
+	}
+	c.replies <- r
+	s.releaseIfIdleLocked()
+}
+
+// Call sends a request and returns the body of the response. It calls each for the chunks before the response, and stops
+// with the error of each. The member cancels the call if ctx is done or abandon is closed; abandon may be nil.
+//
+// If the error is a *[NotStartedError], the request has no effect. After any other error it may have an effect.
+func (s *Session) Call(ctx context.Context, abandon <-chan struct{}, class Class, request wirefmt.Message, each func([]byte) error) ([]byte, error) {
+	c, err := s.register(class)
+	if err != nil {
+		return nil, &NotStartedError{err}
+	}
+	l := s.link
+	if err := s.send(ctx, abandon, header{frameRequest, class, c.id, s.id}.with(request)); err != nil {
+		s.cancel(c)
+		return nil, &NotStartedError{err}
+	}
+	for err == nil {
+		select {
+		case r := <-c.replies:
+			if !r.chunk {
+				c.session = nil
+				callPool.Put(c)
+				return r.body, r.err
+			}
+			l.writer.Control(header{kind: frameCredit, call: c.id}.with(nil))
+			err = s.deliver(c, r.body, each)
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		case <-abandon:
+			err = ErrAbandoned
+		}
+	}
+	s.cancel(c)
+	return nil, err
+}
+
+// deliver passes a chunk to each. It cancels the call if each panics, which can be the body of a caller's loop.
+func (s *Session) deliver(c *call, chunk []byte, each func([]byte) error) error {
+	if each == nil {
+		return errors.New("the member has sent an unexpected chunk")
+	}
+	returned := false
+	defer func() {
+		if !returned {
+			s.cancel(c)
+		}
+	}()
+	err := each(chunk)
+	returned = true
+	return err
+}
+
+func (s *Session) register(class Class) (*call, error) {
+	l := s.link
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := s.health.Load().Err; err != nil {
+		return nil, err
+	}
+	c := callPool.Get().(*call)
+	l.lastID++
+	c.id, c.class, c.session = l.lastID, class, s
+	l.calls[c.id] = c
+	if s.calls++; class == Quorum {
+		s.quorumCalls++
+	}
+	l.scheduleCheckLocked()
+	return c, nil
+}
+
+// send queues a frame. It waits while the link's buffer is full.
+func (s *Session) send(ctx context.Context, abandon <-chan struct{}, frame func([]byte) []byte) error {
+	if s.link.writer.TryAppend(frame) {
+		return nil
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel(nil)
+	watcher.Go(func() {
+		select {
+		case <-abandon:
+			cancel(ErrAbandoned)
+		case <-ctx.Done():
+		}
+	})
+	return s.link.writer.Append(ctx, frame)
+}
+
+// cancel cancels a call unless it has finished.
+func (s *Session) cancel(c *call) {
+	l := s.link
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.calls[c.id] == c {
+		l.writer.Control(header{kind: frameCancel, call: c.id}.with(nil))
+		l.finishLocked(c, reply{})
+	}
+}

@@ -1,0 +1,52 @@
+package replica
+
+import (
+	"math"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// This file defines how parts of a replica are sent to clients.
+
+// Fields implements [wirefmt.Message].
+func (s *Schema) Fields(c *wirefmt.Cursor) {
+	if !c.Writes() {
+		*s = Schema{}
+	}
+	s.fields(c)
+}
+
+// Fields implements [wirefmt.Message].
+func (x *Change) Fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &x.Version)
+	if wirefmt.Byte(c, &x.Kind); x.Kind > ChangeRemoved {
+		c.Fail("invalid kind of change %d", x.Kind)
+	}
+	for _, text := range []*string{&x.Key, &x.Priority, &x.OldPriority} {
+		c.Text(text, maxTextSize)
+	}
+	wirefmt.Int(c, &x.Index, math.MaxInt)
+	x.New.fields(c)
+	x.Old.fields(c)
+}
+
+// Fields implements [wirefmt.Message]. It omits the expiry.
+func (r *Row) Fields(c *wirefmt.Cursor) {
+	c.Text(&r.Key, maxTextSize)
+	c.Text(&r.Priority, maxTextSize)
+	r.Value.fields(c)
+}
+
+// Fields implements [wirefmt.Message]. It omits what only the worker of a job may know.
+func (r *JobRow) Fields(c *wirefmt.Cursor) {
+	r.Row.Fields(c)
+	if wirefmt.Byte(c, &r.Job.State); r.Job.State >= numJobStates {
+		c.Fail("invalid job state %d", r.Job.State)
+	}
+	wirefmt.Uint(c, &r.Job.Attempts)
+	timeField(c, &r.Job.Until)
+	timeField(c, &r.Job.Since)
+	timeField(c, &r.Origin.EnqueuedAt)
+	c.Text(&r.Job.Worker, maxTextSize)
+	c.Text(&r.Job.LastError, maxTextSize)
+}

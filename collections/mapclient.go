@@ -1,0 +1,152 @@
+package collections
+
+import (
+	"context"
+	"io"
+	"iter"
+
+	"github.com/mosaik-go/mosaik"
+)
+
+// MapClient reads and writes a [Map] without holding a replica. It is not a member of the map's group, and sends each
+// operation to a member: to its own node if that has the map open, and otherwise to a nearby node. Its methods are safe for
+// concurrent use.
+//
+// Reads are linearizable, unless their context comes from [WithStaleReads]. If the member fails or loses its quorum, calls
+// continue at another member, and each write takes effect once. A call fails with groups.ErrOffline or, if it has sent a
+// write, with [ErrOutcomeUnknown] when no member has been available for groups.Consensus.Patience. See also [ErrNoMember],
+// [ErrAccessDenied] and [ErrClientsUnsupported].
+//
+// The first write activates deduplication; see [WithIdempotencyKey]. While a member runs an earlier release, that is not
+// possible, and a write fails with ErrOutcomeUnknown if its member fails.
+//
+// See docs/clients.md for the manual.
+type MapClient[K comparable, V any] struct {
+	clientHandle
+	writer Map[K, V]
+}
+
+// NewMapClient returns a client of the map with this name. It does not wait for other nodes, and never creates the map.
+// Pass the secret and the ticket validators of the members. The options that configure a replica have no effect.
+func NewMapClient[K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*MapClient[K, V], error) {
+	c, w, err := openClientHandle(net, kindMap, name, typePairOf[K, V]{}, nil, opts)
+	if err != nil {
+		return nil, err
+	}
+	return &MapClient[K, V]{c, Map[K, V]{MapReader[K, V]{w}}}, nil
+}
+
+// Get returns the value of a key. It returns false if the key is missing.
+func (m *MapClient[K, V]) Get(ctx context.Context, key K) (V, bool, error) {
+	return found(m.Lookup(ctx, key))
+}
+
+// Has reports whether the map contains a key.
+func (m *MapClient[K, V]) Has(ctx context.Context, key K) (bool, error) {
+	out, err := m.Lookup(ctx, key)
+	return out.OK, err
+}
+
+// Lookup is like Get, and also returns the version that it has read.
+func (m *MapClient[K, V]) Lookup(ctx context.Context, key K) (Outcome[V], error) {
+	return fetchValue[V](ctx, m.core, rowQuery{key: &key})
+}
+
+func decodeKeyValue[K, V any](_ int, f *fetched) (e KeyValue[K, V], ok bool) {
+	ok = f.read(&e.Key, nil, &e.Value)
+	return e, ok
+}
+
+// Page returns one page of entries in key order.
+func (m *MapClient[K, V]) Page(ctx context.Context, q PageQuery[K]) (Page[KeyValue[K, V]], error) {
+	return readPage(ctx, m.core, q.request(), decodeKeyValue[K, V])
+}
+
+// All returns the entries in key order. It reads them page by page, so it is not a snapshot: it returns each key that exists
+// throughout the loop exactly once, and may or may not show concurrent writes. An error ends the loop.
+func (m *MapClient[K, V]) All(ctx context.Context) iter.Seq2[KeyValue[K, V], error] {
+	return readAll(ctx, m.core, pageRequest{}, decodeKeyValue[K, V])
+}
+
+// Range is like All for the entries with from <= key < to; see [MapReader.Range].
+func (m *MapClient[K, V]) Range(ctx context.Context, from, to K) iter.Seq2[KeyValue[K, V], error] {
+	return readAll(ctx, m.core, pageRequest{from: &from, to: &to}, decodeKeyValue[K, V])
+}
+
+// Prefix is like All for the entries whose key starts with p; see [MapReader.Prefix].
+func (m *MapClient[K, V]) Prefix(ctx context.Context, p K) iter.Seq2[KeyValue[K, V], error] {
+	return readAll(ctx, m.core, pageRequest{prefix: &p}, decodeKeyValue[K, V])
+}
+
+// Watch returns the changes after a version; see [MapReader.Watch]. The member sends them only as fast as the loop consumes
+// them. If the member fails, Watch continues at another member without a gap or a repetition; if that happens during the
+// initial elements, it delivers a [Reset] and starts again. It waits while no member is available.
+func (m *MapClient[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Change[K, V]] {
+	return m.writer.Watch(ctx, from)
+}
+
+// Changes is like Watch, but ends when it has delivered all changes that were committed before the call. An error ends the
+// loop. With from zero, it returns a consistent snapshot of the map.
+func (m *MapClient[K, V]) Changes(ctx context.Context, from Version) iter.Seq2[Change[K, V], error] {
+	return readChanges(ctx, m.core, from, decodeChange[K, V])
+}
+
+// Put is [Map.Put].
+func (m *MapClient[K, V]) Put(ctx context.Context, key K, value V, opts ...PutOption) (Outcome[V], error) {
+	return m.writer.Put(ctx, key, value, opts...)
+}
+
+// PutIfAbsent is [Map.PutIfAbsent].
+func (m *MapClient[K, V]) PutIfAbsent(ctx context.Context, key K, value V, opts ...PutOption) (Outcome[V], error) {
+	return m.writer.PutIfAbsent(ctx, key, value, opts...)
+}
+
+// PutAll is [Map.PutAll].
+func (m *MapClient[K, V]) PutAll(ctx context.Context, entries iter.Seq2[K, V], opts ...PutOption) (Outcome[int], error) {
+	return m.writer.PutAll(ctx, entries, opts...)
+}
+
+// Delete is [Map.Delete].
+func (m *MapClient[K, V]) Delete(ctx context.Context, key K) (Outcome[V], error) {
+	return m.writer.Delete(ctx, key)
+}
+
+// DeleteMany is [Map.DeleteMany].
+func (m *MapClient[K, V]) DeleteMany(ctx context.Context, keys ...K) (Outcome[int], error) {
+	return m.writer.DeleteMany(ctx, keys...)
+}
+
+// CompareAndSwap is [Map.CompareAndSwap].
+func (m *MapClient[K, V]) CompareAndSwap(ctx context.Context, key K, old, new V, opts ...PutOption) (Outcome[V], error) {
+	return m.writer.CompareAndSwap(ctx, key, old, new, opts...)
+}
+
+// CompareAndDelete is [Map.CompareAndDelete].
+func (m *MapClient[K, V]) CompareAndDelete(ctx context.Context, key K, old V) (Outcome[V], error) {
+	return m.writer.CompareAndDelete(ctx, key, old)
+}
+
+// Update is [Map.Update].
+func (m *MapClient[K, V]) Update(ctx context.Context, key K, change func(value V, ok bool) (V, bool)) (Outcome[V], error) {
+	return m.writer.Update(ctx, key, change)
+}
+
+// Add is [Map.Add].
+func (m *MapClient[K, V]) Add(ctx context.Context, key K, n V, opts ...PutOption) (Outcome[V], error) {
+	return m.writer.Add(ctx, key, n, opts...)
+}
+
+// Apply is [Map.Apply].
+func (m *MapClient[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (Outcome[K], error) {
+	return m.writer.Apply(ctx, w)
+}
+
+// Clear is [Map.Clear].
+func (m *MapClient[K, V]) Clear(ctx context.Context) (Outcome[int], error) {
+	return m.writer.Clear(ctx)
+}
+
+// Import is [Map.Import].
+func (m *MapClient[K, V]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
+	return m.writer.Import(ctx, r)
+}

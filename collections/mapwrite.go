@@ -1,0 +1,84 @@
+package collections
+
+import (
+	"context"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// MapWrite is an atomic write to several keys of a map; see [Map.Apply].
+type MapWrite[K comparable, V any] struct {
+	If     []Condition[K, V]
+	Put    []MapPut[K, V]
+	Delete []K
+}
+
+// Condition requires that a key has a value or, if Absent is set, that the key is missing.
+type Condition[K comparable, V any] struct {
+	Key    K
+	Value  V
+	Absent bool
+}
+
+// MapPut sets the value of a key. The entry expires after TTL, unless that is zero; see [TTL].
+type MapPut[K comparable, V any] struct {
+	Key   K
+	Value V
+	TTL   time.Duration
+}
+
+// Apply performs the puts and then the deletes of w in one atomic write, if all of its conditions hold. OK reports whether
+// they did; if not, Outcome.Value is the key of the first condition that failed. Values are compared by their encodings.
+// The keys and values of w are limited to 1 MiB together.
+func (m *Map[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (out Outcome[K], err error) {
+	conditions := make([]condition, len(w.If))
+	for i := range w.If {
+		if conditions[i].key = &w.If[i].Key; !w.If[i].Absent {
+			conditions[i].value = &w.If[i].Value
+		}
+	}
+	requests := make([]request, 0, len(w.Put)+len(w.Delete))
+	for i := range w.Put {
+		p := &w.Put[i]
+		requests = append(requests, request{act: replica.Put, key: &p.Key, value: &p.Value, ttl: ttlOf([]PutOption{TTL(p.TTL)})})
+	}
+	for i := range w.Delete {
+		requests = append(requests, request{act: replica.Delete, key: &w.Delete[i]})
+	}
+	out.OK, out.Version, err = m.core.writeAll(ctx, conditions, requests, &out.Value)
+	return out, err
+}
+
+// condition is the untyped form of a Condition. value is nil if the key must be missing.
+type condition struct{ key, value any }
+
+// writeAll implements core.
+func (c *collection) writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (ok bool, version Version, err error) {
+	if err := c.ensureDeclared(ctx); err != nil {
+		return false, 0, err
+	}
+	ops := make([]replica.Op, len(requests))
+	for i := range requests {
+		if ops[i], err = c.encodeRequest(&requests[i]); err != nil {
+			return false, 0, err
+		}
+	}
+	cmd := c.command(ops...)
+	for _, cond := range conditions {
+		key, value, err := c.types.encode(cond.key, cond.value)
+		if err != nil {
+			return false, 0, c.reject(err)
+		}
+		check := replica.Check{Key: replica.Text(key)}
+		if cond.value != nil {
+			check.Value = new(replica.Text(value))
+		}
+		cmd.If = append(cmd.If, check)
+	}
+	res, version, err := c.applyChecked(ctx, cmd)
+	if err == nil && res.Conflicted() {
+		_ = c.types.decodeKey(res.Key, failedKey) // the handle has encoded this key
+	}
+	return err == nil && !res.Conflicted(), version, err
+}

@@ -1,0 +1,143 @@
+package collections
+
+import (
+	"context"
+	"io"
+	"iter"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+)
+
+// VecClient reads and writes a [Vec] without holding a replica; see [MapClient].
+type VecClient[T any] struct {
+	clientHandle
+	writer Vec[T]
+}
+
+// NewVecClient returns a client of the list with this name; see [NewMapClient]. [Bounded] applies if this client is the
+// first to declare types.
+func NewVecClient[T any](net *mosaik.Network, name string, opts ...Option) (*VecClient[T], error) {
+	c, w, err := openClientHandle(net, kindVec, name, typePairOf[empty, T]{}, nil, opts)
+	if err != nil {
+		return nil, err
+	}
+	return &VecClient[T]{c, Vec[T]{VecReader[T]{w}}}, nil
+}
+
+// Get returns the element at a position. It returns false if the position is out of range.
+func (v *VecClient[T]) Get(ctx context.Context, i int) (T, bool, error) {
+	return found(fetchValue[T](ctx, v.core, rowQuery{selector: rowByIndex, index: listIndex(i)}))
+}
+
+// Front returns the first element. It returns false if the list is empty.
+func (v *VecClient[T]) Front(ctx context.Context) (T, bool, error) { return v.Get(ctx, 0) }
+
+// Back returns the last element. It returns false if the list is empty.
+func (v *VecClient[T]) Back(ctx context.Context) (T, bool, error) {
+	return found(fetchValue[T](ctx, v.core, rowQuery{selector: rowByIndex, index: replica.Last}))
+}
+
+func decodePositioned[T any](position int, f *fetched) (e KeyValue[int, T], ok bool) {
+	e.Key, ok = position, f.read(nil, nil, &e.Value)
+	return e, ok
+}
+
+// Page returns the elements from a position on, each with its position. limit is as in [PageQuery].
+func (v *VecClient[T]) Page(ctx context.Context, from, limit int) (Page[KeyValue[int, T]], error) {
+	return readPage(ctx, v.core, pageRequest{JobQuery: JobQuery{Skip: from, Limit: limit}}, decodePositioned[T])
+}
+
+// All returns the positions and elements in order. It reads them page by page, so it can skip or repeat elements that
+// concurrent writes move; use Changes from version zero for a snapshot. An error ends the loop.
+func (v *VecClient[T]) All(ctx context.Context) iter.Seq2[KeyValue[int, T], error] {
+	return readAll(ctx, v.core, pageRequest{}, decodePositioned[T])
+}
+
+// CompareAndSwap replaces the element at a position if it equals old. OK reports whether it did; if not, Outcome.Value is
+// the existing element, or the zero value if the position is out of range. Any concurrent change of the list causes a retry.
+func (v *VecClient[T]) CompareAndSwap(ctx context.Context, i int, old, new T) (Outcome[T], error) {
+	return v.writeIf(ctx, old, request{act: replica.Replace, index: listIndex(i), value: &new}, new)
+}
+
+// CompareAndRemove removes the element at a position if it equals old; see [VecClient.CompareAndSwap].
+func (v *VecClient[T]) CompareAndRemove(ctx context.Context, i int, old T) (Outcome[T], error) {
+	return v.writeIf(ctx, old, request{act: replica.Remove, index: listIndex(i)}, old)
+}
+
+func (v *VecClient[T]) writeIf(ctx context.Context, old T, r request, written T) (out Outcome[T], err error) {
+	if out.OK, out.Version, err = v.core.writeAtIf(ctx, &old, r, &out.Value); out.OK {
+		out.Value = written
+	}
+	return out, err
+}
+
+// Watch returns the changes after a version; see [MapClient.Watch]. They have the position in At and no Key.
+func (v *VecClient[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
+	return v.writer.Watch(ctx, from)
+}
+
+// Changes returns the changes between a version and now; see [MapClient.Changes].
+func (v *VecClient[T]) Changes(ctx context.Context, from Version) iter.Seq2[Change[empty, T], error] {
+	return readChanges(ctx, v.core, from, decodeChange[empty, T])
+}
+
+// PushBack is [Vec.PushBack].
+func (v *VecClient[T]) PushBack(ctx context.Context, x T) (Outcome[T], error) {
+	return v.writer.PushBack(ctx, x)
+}
+
+// PushFront is [Vec.PushFront].
+func (v *VecClient[T]) PushFront(ctx context.Context, x T) (Outcome[T], error) {
+	return v.writer.PushFront(ctx, x)
+}
+
+// Insert is [Vec.Insert].
+func (v *VecClient[T]) Insert(ctx context.Context, i int, x T) (Outcome[T], error) {
+	return v.writer.Insert(ctx, i, x)
+}
+
+// Set is [Vec.Set].
+func (v *VecClient[T]) Set(ctx context.Context, i int, x T) (Outcome[T], error) {
+	return v.writer.Set(ctx, i, x)
+}
+
+// Extend is [Vec.Extend].
+func (v *VecClient[T]) Extend(ctx context.Context, elements ...T) (Outcome[int], error) {
+	return v.writer.Extend(ctx, elements...)
+}
+
+// PopBack is [Vec.PopBack].
+func (v *VecClient[T]) PopBack(ctx context.Context) (Outcome[T], error) {
+	return v.writer.PopBack(ctx)
+}
+
+// PopFront is [Vec.PopFront].
+func (v *VecClient[T]) PopFront(ctx context.Context) (Outcome[T], error) {
+	return v.writer.PopFront(ctx)
+}
+
+// Remove is [Vec.Remove].
+func (v *VecClient[T]) Remove(ctx context.Context, i int) (Outcome[T], error) {
+	return v.writer.Remove(ctx, i)
+}
+
+// Swap is [Vec.Swap].
+func (v *VecClient[T]) Swap(ctx context.Context, i, j int) (Outcome[T], error) {
+	return v.writer.Swap(ctx, i, j)
+}
+
+// Truncate is [Vec.Truncate].
+func (v *VecClient[T]) Truncate(ctx context.Context, n int) (Outcome[int], error) {
+	return v.writer.Truncate(ctx, n)
+}
+
+// Clear is [Vec.Clear].
+func (v *VecClient[T]) Clear(ctx context.Context) (Outcome[int], error) {
+	return v.writer.Clear(ctx)
+}
+
+// Import is [Vec.Import].
+func (v *VecClient[T]) Import(ctx context.Context, r io.Reader) (Outcome[int], error) {
+	return v.writer.Import(ctx, r)
+}
