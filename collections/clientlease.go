@@ -76,12 +76,15 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 		claim := replica.JobRef{Key: r.Key, Token: r.Token}
 		switch {
 		case !r.OK && r.Replayed: // a source has used the sequence number long ago
-			return nil, nil
+			return nil, notApplied(ErrLost)
 		case !r.OK:
 			continue
 		case r.Replayed: // the caller measures the lease from this call
 			res, _, err := cl.apply(ctx, cl.command(replica.ExtendOp(claim, lease)))
-			if err != nil || !res.OK {
+			if err == nil && !res.OK {
+				err = notApplied(ErrLost)
+			}
+			if err != nil {
 				return nil, err
 			}
 		case once == nil && ctx.Err() != nil:
@@ -93,7 +96,7 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 		}
 		cl.claimer.warnUnreadable()
 		if cl.claimer.releaseUntried(claim, undecodableDelay); once != nil {
-			return nil, nil // the key is used up
+			return nil, notApplied(ErrLost) // the key is used up
 		}
 	}
 }

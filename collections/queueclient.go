@@ -134,7 +134,7 @@ func (q *PriorityQueueClient[P, K, V]) PushIf(ctx context.Context, old *V, delay
 // client is closed, and any handle can extend or settle it with the token. The lease starts during the call.
 //
 // If the call is repeated with the same idempotency key (see [WithIdempotencyKey]), on any node, it returns the same job and
-// restarts its lease. It returns false if that job has been settled or lost in the meantime.
+// restarts its lease. It fails with [ErrLost] if that job has been settled or lost in the meantime.
 //
 // Unlike the token from [Job.Detach], the token is no secret, so the queue need not be managed.
 func (q *PriorityQueueClient[P, K, V]) TakeLease(ctx context.Context, lease, wait time.Duration) (LeasedJob[P, K, V], bool, error) {

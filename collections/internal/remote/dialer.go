@@ -71,6 +71,9 @@ type clientLink struct {
 	// heard is set whenever bytes arrive, and silent while the member has sent nothing for too long.
 	heard, silent atomic.Bool
 
+	// spareCalls holds calls whose replies were all received.
+	spareCalls sync.Pool
+
 	// mu guards the following fields and the mutable fields of the sessions.
 	mu       sync.Mutex
 	lastID   uint64

@@ -233,9 +233,6 @@ type reply struct {
 	err   error
 }
 
-// callPool holds calls whose replies were all received.
-var callPool = sync.Pool{New: func() any { return &call{replies: make(chan reply, window+1)} }}
-
 // finishLocked removes a call and delivers its last reply.
 func (l *clientLink) finishLocked(c *call, r reply) {
 	delete(l.calls, c.id)
@@ -266,7 +263,7 @@ func (s *Session) Call(ctx context.Context, abandon <-chan struct{}, class Class
 		case r := <-c.replies:
 			if !r.chunk {
 				c.session = nil
-				callPool.Put(c)
+				l.spareCalls.Put(c)
 				return r.body, r.err
 			}
 			l.writer.Control(header{kind: frameCredit, call: c.id}.with(nil))
@@ -304,7 +301,10 @@ func (s *Session) register(class Class) (*call, error) {
 	if err := s.health.Load().Err; err != nil {
 		return nil, err
 	}
-	c := callPool.Get().(*call)
+	c, _ := l.spareCalls.Get().(*call)
+	if c == nil {
+		c = &call{replies: make(chan reply, window+1)}
+	}
 	l.lastID++
 	c.id, c.class, c.session = l.lastID, class, s
 	l.calls[c.id] = c
