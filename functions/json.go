@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/functions/internal/engine"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // CallJSON calls a function without its Go types. The request and the responses are JSON; codec.JSON documents the
@@ -21,6 +22,7 @@ import (
 //
 // If the function takes a string, a request that is not a valid JSON string is used as the string itself. If it takes a
 // byte slice, a request that is not null and does not start with a quote or a bracket is used as the bytes themselves.
+// If it is served with [ServeJSON], a request that is not JSON and does not start like JSON is used as a string.
 //
 // The call waits for a handler. An error is the last value yielded, and is one of the errors of [Caller.Call]. If ctx
 // has no deadline, [Timeout] applies.
@@ -141,7 +143,7 @@ func jsonRequest(typ, request string) ([]byte, error) {
 		return nil, err
 	}
 	switch {
-	case description == "string":
+	case description == "string", typ == jsonvalue.Type && jsonvalue.IsPlainText(request):
 		if !strings.HasPrefix(strings.TrimSpace(request), `"`) || !json.Valid([]byte(request)) {
 			if err := input.CheckUTF8([]byte(request)); err != nil {
 				return nil, err

@@ -128,13 +128,8 @@ func serve[Q any](net *mosaik.Network, name, response string, opts []Option, fn 
 	if err != nil {
 		return nil, fmt.Errorf("functions: %q: request type: %w", name, err)
 	}
-	svc, err := attachService(net)
-	if err != nil {
-		return nil, err
-	}
-	h, err := svc.Serve(engine.HandlerConfig{
-		Function: idOf(name), Name: name, Request: typeString(requests), Response: response,
-		Concurrency: o.concurrency, Queue: o.queue, Policy: o.serving, Stream: strings.HasPrefix(response, streamPrefix),
+	return startHandler(net, name, o, engine.HandlerConfig{
+		Request: typeString(requests), Response: response, Stream: strings.HasPrefix(response, streamPrefix),
 		Resolve: func(request, wanted string) (any, error) {
 			if err := checkResponseType(response, wanted); err != nil {
 				return nil, err
@@ -157,6 +152,17 @@ func serve[Q any](net *mosaik.Network, name, response string, opts []Option, fn 
 			return body, nil
 		},
 	})
+}
+
+// startHandler completes cfg with a normalized name and the options, and starts serving the function.
+func startHandler(net *mosaik.Network, name string, o *options, cfg engine.HandlerConfig) (*Handler, error) {
+	svc, err := attachService(net)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Function, cfg.Name = idOf(name), name
+	cfg.Concurrency, cfg.Queue, cfg.Policy = o.concurrency, o.queue, o.serving
+	h, err := svc.Serve(cfg)
 	if err != nil {
 		if err = openError(err); err != ErrClosed {
 			err = fmt.Errorf("functions: %q: %w", name, err)

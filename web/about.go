@@ -17,7 +17,7 @@ type about struct {
 }
 
 // features is the value of about.Features.
-var features = []string{"heartbeat"}
+var features = []string{"json-values", "serve-functions", "heartbeat"}
 
 func aboutRoutes() []*route {
 	return []*route{

@@ -11,7 +11,7 @@ import (
 
 // routes returns all routes. If several match a request, the first is used.
 func routes() []*route {
-	all := slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes(), lockRoutes(), functionRoutes(), streamRoutes())
+	all := slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes(), lockRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes())
 	for _, r := range all {
 		r.segments = strings.Split(r.path, "/")
 		r.resource = r.segments[min(1, len(r.segments)-1)]

@@ -39,7 +39,7 @@ func parseKey(typ, part string) (collections.JSON, error) {
 
 // bodyAs converts the request body to JSON for the type typ. A body that is not declared as JSON is used literally if
 // typ is a string or bytes, or if it is not valid JSON, such as a timestamp. A byte-order mark is removed unless the
-// body is treated as raw bytes. For JSON values, a body that starts like an object or an array is always JSON.
+// body is treated as raw bytes. For JSON values, a body that starts like an object, an array or a string is always JSON.
 func (c *call) bodyAs(typ string) (collections.JSON, error) {
 	kind := jsoncollection.TypeDescription(typ)
 	switch {
@@ -50,8 +50,8 @@ func (c *call) bodyAs(typ string) (collections.JSON, error) {
 		return jsonString(string(c.body))
 	}
 	text := input.StripBOM(c.body)
-	if start := bytes.TrimSpace(text); typ == jsonvalue.Type && len(start) > 0 && (start[0] == '{' || start[0] == '[') {
-		return collections.JSON(text), nil // A typing error in an object must not turn it into a string.
+	if typ == jsonvalue.Type && (!c.plain || len(text) > 0 && !jsonvalue.IsPlainText(string(text))) {
+		return collections.JSON(text), nil
 	}
 	if c.plain && (kind == "string" || !json.Valid(text)) {
 		return jsonString(string(text))

@@ -99,6 +99,7 @@ var layers = []layer{
 	{66, "streams/...", "independent of groups and functions"},
 	{66, "functions/...", "independent of groups and streams"},
 	{70, "collections/...", "collections are state machines in groups"},
+	{72, "internal/callbroker", "calls for workers in other processes; needs functions"},
 	{72, "internal/jsoncollection", "collections as JSON, for the HTTP API and the command"},
 	{75, "web/...", "the HTTP API for all services"},
 	{80, "testnet", "test networks for all lower layers"},

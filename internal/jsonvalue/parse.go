@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/mosaik-go/mosaik/internal/input"
 )
@@ -24,6 +25,13 @@ func Parse(text []byte) (any, error) {
 	}
 	p := parser{text}
 	return p.value(MaxDepth)
+}
+
+// IsPlainText reports whether typed input stands for a string without quotes. That is so if it is neither empty nor JSON,
+// and does not start like an object, an array or a string, in which case it is probably JSON with a typing error.
+func IsPlainText(text string) bool {
+	text = strings.TrimSpace(text)
+	return text != "" && !strings.ContainsAny(text[:1], `{["`) && !json.Valid([]byte(text))
 }
 
 // parser reads valid JSON.

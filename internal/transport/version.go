@@ -77,6 +77,7 @@ var Protocols = map[string]uint8{
 	"punch/1":            3,
 	"collections/1":      7,
 	"merge/1":            5,
+	"functions-report/1": 7,
 }
 
 // String returns "version 2" or "versions 1 to 2".

@@ -99,10 +99,14 @@ func (c *Caller) finishAttempt(cand *candidate, r *result, err error) error {
 	case r.failure == nil || r.failure.Outcome == wire.Failed:
 		cand.recordResponse(r.load)
 		c.handOff(cand)
-		if r.failure != nil {
+		switch {
+		case r.failure == nil:
+			return nil
+		case r.failure.Detail == wire.DetailUnknown:
+			return fmt.Errorf("%w: %s", ErrUnknown, names.Line(r.failure.Text, wire.MaxText))
+		default:
 			return &Failure{*r.failure}
 		}
-		return nil
 	}
 	f := r.failure
 	cand.load = r.load

@@ -29,6 +29,7 @@ type HandlerConfig struct {
 	Queue             int    // maximum number of queued calls
 	Policy            admission.Policy
 	Stream            bool // the function responds with a stream of items
+	AnyResponse       bool // Serve encodes each response in the type that its caller expects
 
 	// Resolve returns the decoder for requests of a caller's type. It fails if the caller's types are incompatible with
 	// the function's types. It must be safe for concurrent use.
@@ -36,6 +37,14 @@ type HandlerConfig struct {
 
 	// Serve runs the program's function for one call, and returns the response or a failure.
 	Serve func(ctx context.Context, c *Call) ([]byte, *wire.Failure)
+}
+
+// responseFor returns the type of the responses to a caller that expects the type wanted.
+func (c *HandlerConfig) responseFor(wanted string) string {
+	if c.AnyResponse {
+		return wanted
+	}
+	return c.Response
 }
 
 // maxRejected is the maximum number of callers whose rejection a handler remembers.

@@ -19,8 +19,8 @@ func (s *Service) callLocal(ctx context.Context, c *Caller, p *pending, request 
 		timeout = max(1, time.Until(deadline))
 	}
 	p.binding = &clientBinding{}
-	if h.cfg.Response != c.cfg.Response {
-		p.binding.response = h.cfg.Response
+	if response := h.cfg.responseFor(c.cfg.Response); response != c.cfg.Response {
+		p.binding.response = response
 	}
 	r := &Call{port: &localPort{p}, caller: s.self, body: request, size: len(request), handler: h, nested: CallOf(ctx) != nil}
 	r.setTraceParent(s.node.Tracer.Parent(ctx), s)

@@ -187,13 +187,13 @@ func (srv *server) dispatch(c *Call) {
 	}
 	if b.handler != h {
 		types, err := h.cfg.Resolve(b.request, b.response)
-		if err == nil && b.expected != h.cfg.Response {
+		if response := h.cfg.responseFor(b.response); err == nil && b.expected != response {
 			if srv.hasActiveCalls(b) {
 				c.reject(wire.Busy, link.CodeOverloaded, "calls to a previous handler with different types are still running")
 				return
 			}
-			b.expected = h.cfg.Response
-			srv.Control((&wire.Frame{Kind: wire.KindBound, Binding: b.number, Response: h.cfg.Response}).Append)
+			b.expected = response
+			srv.Control((&wire.Frame{Kind: wire.KindBound, Binding: b.number, Response: response}).Append)
 		}
 		b.handler, b.types, b.err = h, types, err
 	}

@@ -91,6 +91,10 @@ type Failure struct {
 	Detail uint64
 }
 
+// DetailUnknown is the Detail of a Failed call whose outcome the handler does not know. The details of errors have odd
+// numbers. Earlier releases report such a failure as the function's error.
+const DetailUnknown = 2
+
 // codes maps the gRPC status codes to their names.
 var codes = [...]string{
 	1: "canceled", 2: "unknown", 3: "invalid argument", 4: "deadline exceeded", 5: "not found", 6: "already exists", 7: "permission denied",

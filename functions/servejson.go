@@ -1,0 +1,92 @@
+package functions
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/functions/internal/engine"
+	"github.com/mosaik-go/mosaik/functions/internal/wire"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/link"
+)
+
+// ServeJSON is like [Serve] for a function whose request and response are any JSON. It accepts callers of all types. It
+// converts the request of a typed caller to JSON as codec.JSON does, and the response to that caller's type as
+// codec.LenientJSON does. If the response does not fit, the caller receives an error with the code [Internal].
+//
+// A function that passes calls on to other processes can report two further outcomes, by returning one of these errors
+// itself, not an error that wraps it:
+//
+//   - [ErrNotBegun] declines the call. The caller retries it with another handler, or after a backoff.
+//   - [ErrOutcomeUnknown] reports that the call may have run. Callers of earlier releases receive an error with the code
+//     [Unavailable] instead.
+func ServeJSON(net *mosaik.Network, name string, fn func(ctx context.Context, request string) (string, error), opts ...Option) (*Handler, error) {
+	o, err := applyOptions(opts)
+	if err != nil {
+		return nil, err
+	}
+	if name, err = normalizeName(net, name); err != nil {
+		return nil, err
+	}
+	return startHandler(net, name, o, engine.HandlerConfig{
+		Request: jsonvalue.Type, Response: jsonvalue.Type, AnyResponse: true,
+		Resolve: resolveJSON,
+		Serve: func(ctx context.Context, c *engine.Call) ([]byte, *wire.Failure) {
+			types := c.Types().(*callerTypes)
+			var request json.RawMessage
+			if err := types.request.Decode(c.Body(), &request); err != nil {
+				return nil, o.encodeError(Errorf(InvalidArgument, "cannot decode the request: %w", err))
+			}
+			response, err := fn(ctx, string(request))
+			var body []byte
+			switch err {
+			case ErrNotBegun:
+				return nil, &wire.Failure{Outcome: wire.Busy, Code: uint64(link.CodeOverloaded)}
+			case ErrOutcomeUnknown:
+				return nil, &wire.Failure{Code: uint64(Unavailable), Detail: wire.DetailUnknown, Text: "the process that received the call has not responded"}
+			case nil:
+				body, err = types.encodeResponse(response)
+			}
+			if err != nil {
+				return nil, o.encodeError(err)
+			}
+			return body, nil
+		},
+	})
+}
+
+// callerTypes converts between JSON and the types of one caller.
+type callerTypes struct {
+	request, response codec.Codec[json.RawMessage]
+}
+
+// resolveJSON returns the *callerTypes for the type strings of a caller.
+func resolveJSON(request, response string) (any, error) {
+	if isStream(response) {
+		return nil, checkResponseType(jsonvalue.Type, response)
+	}
+	var t callerTypes
+	var err error
+	if t.request, err = codec.JSON(splitType(request)); err != nil {
+		return nil, fmt.Errorf("the request: %w", err)
+	}
+	if t.response, err = codec.LenientJSON(splitType(response)); err != nil {
+		return nil, fmt.Errorf("the response: %w", err)
+	}
+	return &t, nil
+}
+
+func (t *callerTypes) encodeResponse(response string) ([]byte, error) {
+	text, err := jsonvalue.Canonical(nil, []byte(response)) // An integer field accepts 1, but not 1.0.
+	if err != nil {
+		return nil, Errorf(Internal, "invalid response: %v", err)
+	}
+	body, err := encodeResponse(t.response, (*json.RawMessage)(&text))
+	if _, tooLarge := err.(*Error); err != nil && !tooLarge {
+		return nil, Errorf(Internal, "the response does not match the caller's type: %v", err)
+	}
+	return body, err
+}
