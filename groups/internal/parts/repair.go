@@ -15,7 +15,7 @@ import (
 const (
 	minRepairBackoff = 250 * time.Millisecond
 	maxRepairBackoff = 8 * time.Second
-	repairTimeout    = 30 * time.Second // see Set.Copy
+	repairTimeout    = 20 * time.Second // see Set.Copy; less than the time for which the receiver of a backup waits
 )
 
 // markDamagedLocked records that a file cannot be read, and starts its repair.

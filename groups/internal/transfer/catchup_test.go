@@ -175,3 +175,18 @@ func TestPeerFailuresAreReported(t *testing.T) {
 		t.Error("stuck although no peer has failed")
 	}
 }
+
+// Superseded fetches of a state with parts are progress as long as each lacks less than the one before.
+func TestFewerMissingPartsAreProgress(t *testing.T) {
+	t.Parallel()
+	o := newTestCatchUp()
+	for i, c := range []struct {
+		missing int64
+		stuck   bool
+	}{{900, false}, {500, false}, {300, false}, {200, false}, {400, false}, {600, true}, {500, false}} {
+		o.FetchStarted(uint64(1000 + i))
+		if o.PartsFetched(c.missing); o.isStuck() != c.stuck {
+			t.Errorf("fetch %d lacked %d bytes: stuck is %v", i, c.missing, o.isStuck())
+		}
+	}
+}

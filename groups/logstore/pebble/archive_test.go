@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -280,8 +281,10 @@ func (cl *archiveCluster) partFiles(i int) (paths []string) {
 func (cl *archiveCluster) waitFiles(i, least, most int) {
 	cl.t.Helper()
 	cl.net.WaitUntil("the files of the parts", func() error {
-		if n := len(cl.partFiles(i)); n < least || n > most {
-			return fmt.Errorf("node %d has %d files, want %d to %d", i, n, least, most)
+		files := cl.partFiles(i)
+		writing := slices.ContainsFunc(files, func(path string) bool { return strings.HasSuffix(path, ".new") })
+		if len(files) < least || len(files) > most || writing {
+			return fmt.Errorf("node %d has the files %v, want %d to %d parts", i, files, least, most)
 		}
 		return nil
 	})

@@ -24,6 +24,9 @@ func WithMemTable(n int) Option { return func(c *config) { c.memTableSize = n } 
 // WithFileWait sets how long the store waits for a file descriptor.
 func WithFileWait(d time.Duration) Option { return func(c *config) { c.fdTimeout = d } }
 
+// Layout returns the layout version of a store.
+func Layout(s logstore.Store) ([]byte, error) { return s.(*store).get(versionKey) }
+
 // OpenImage opens an image of a store that is not open.
 func OpenImage(fs vfs.FS, dir string, group id.ID, index uint64) (logstore.Image, error) {
 	return newImages(&store{fs: fs, dir: dir}, group).Open(index)

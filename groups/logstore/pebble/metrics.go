@@ -45,7 +45,7 @@ func newMetrics(reg prometheus.Registerer, s *store) *metrics {
 			}
 			return 0
 		}),
-		gauge("disk_bytes", "Disk space used by the database, excluding snapshot images.", func() float64 {
+		gauge("disk_bytes", "Disk space used by the database, excluding snapshot images and parts.", func() float64 {
 			if s.failure.Load() != nil {
 				return 0
 			}

@@ -106,7 +106,11 @@ func (s *store) load(memTableSize int) (err error) {
 	}()
 	s.opening.Store(true)
 	defer s.opening.Store(false)
+	scheduler := newCompactionScheduler(&s.hasParts)
 	listener := pebble.EventListener{
+		FlushEnd:        scheduler.flushed,
+		WriteStallBegin: func(pebble.WriteStallBeginInfo) { scheduler.setStalled(true) },
+		WriteStallEnd: func() { scheduler.setStalled(false) },
 		BackgroundError: func(err error) { s.fail(fmt.Errorf("background error: %w", err)) },
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			s.fail(fmt.Errorf("%w: %s: %v", logstore.ErrCorrupt, i.Path, i.Details))
@@ -131,7 +135,7 @@ func (s *store) load(memTableSize int) (err error) {
 	if err := checkWAL(s.guard, s.dir); err != nil {
 		return errors.Join(err, wals.close())
 	}
-	s.db, err = pebble.Open(s.dir, &pebble.Options{
+	opts := &pebble.Options{
 		FS:                          s.guard,
 		Lock:                        s.lock,
 		Cache:                       s.cache,
@@ -140,8 +144,11 @@ func (s *store) load(memTableSize int) (err error) {
 		FormatMajorVersion:          dbFormat,
 		MemTableSize:                uint64(memTableSize),
 		MemTableStopWritesThreshold: 4,
+		L0StopWritesThreshold:       stopWritesLevels,
 		FlushDelayDeleteRange:       reclaimDelay,
-	})
+	}
+	opts.Experimental.CompactionScheduler = scheduler
+	s.db, err = pebble.Open(s.dir, opts)
 	if err != nil {
 		return errors.Join(classifyOpenError(err), wals.close())
 	}
@@ -167,6 +174,7 @@ func (s *store) checkLayout() error {
 	case len(v) != 1 || v[0] != layoutVersion && v[0] != partsLayoutVersion:
 		return fmt.Errorf("the store has layout version %x, but this program supports only versions %d and %d", v, layoutVersion, partsLayoutVersion)
 	}
+	s.hasParts.Store(v[0] == partsLayoutVersion)
 	owner, err := s.get(ownerKey)
 	if err != nil {
 		return err
