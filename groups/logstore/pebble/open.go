@@ -110,7 +110,7 @@ func (s *store) load(memTableSize int) (err error) {
 	listener := pebble.EventListener{
 		FlushEnd:        scheduler.flushed,
 		WriteStallBegin: func(pebble.WriteStallBeginInfo) { scheduler.setStalled(true) },
-		WriteStallEnd: func() { scheduler.setStalled(false) },
+		WriteStallEnd:   func() { scheduler.setStalled(false) },
 		BackgroundError: func(err error) { s.fail(fmt.Errorf("background error: %w", err)) },
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			s.fail(fmt.Errorf("%w: %s: %v", logstore.ErrCorrupt, i.Path, i.Details))
