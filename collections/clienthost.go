@@ -132,7 +132,8 @@ func (h *clientHost) setHealth(s remote.Health) {
 // run tells the clients when the replica goes offline or online, until the handle is closed or the group stops.
 func (h *clientHost) run() {
 	defer h.owner.stopServing()
-	for when := h.owner.group.When(); ; {
+	// The sleep detects a group that has stopped while it was online.
+	for when := h.owner.group.When(); h.health().Err == nil && h.owner.sleep(h.owner.lifetime, time.Millisecond); {
 		wait, limit := when.Online, pollInterval // the reason changes while the replica is offline
 		if h.health().Online {
 			wait, limit = when.Offline, announceInterval
