@@ -125,9 +125,7 @@ func rootCommand() *cobra.Command {
   mosaik demo`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Version:       version(),
 	}
-	root.SetVersionTemplate("mosaik {{.Version}}\n")
 	root.AddCommand(statusCommands()...)
 	root.AddCommand(collectionCommands()...)
 	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
@@ -136,5 +134,6 @@ func rootCommand() *cobra.Command {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	configureUsage(root)
+	addVersionFlag(root)
 	return root
 }

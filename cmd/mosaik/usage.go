@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -14,30 +15,41 @@ import (
 )
 
 // helpWidth is the column at which flag descriptions wrap.
-const helpWidth = "98"
+const helpWidth = 98
 
-const usageTemplate = `Usage:
-  {{if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}
-{{- if .HasAvailableSubCommands}}
-
-Commands:{{range .Commands}}{{if .IsAvailableCommand}}
-  {{rpad .Name .NamePadding}}  {{.Short}}{{end}}{{end}}{{end}}
-{{- if .HasAvailableLocalFlags}}
-
-Flags:
-{{.LocalFlags.FlagUsagesWrapped ` + helpWidth + ` | trimTrailingWhitespaces}}{{end}}
-{{- if .HasAvailableSubCommands}}
-
-"{{.CommandPath}} COMMAND --help" shows the help for a command.{{end}}
-`
+// printUsage prints the usage line, the subcommands and the flags of cmd.
+//
+// The command does not use cobra's templates. Package text/template calls methods by name, so the linker would keep all
+// exported methods of all packages, which makes the program much larger on disk and in memory.
+func printUsage(cmd *cobra.Command) error {
+	var b strings.Builder
+	if cmd.HasAvailableSubCommands() {
+		fmt.Fprintf(&b, "Usage:\n  %s COMMAND\n\nCommands:\n", cmd.CommandPath())
+		for _, c := range cmd.Commands() {
+			if c.IsAvailableCommand() {
+				fmt.Fprintf(&b, "  %-*s  %s\n", c.NamePadding(), c.Name(), c.Short)
+			}
+		}
+	} else {
+		fmt.Fprintf(&b, "Usage:\n  %s\n", cmd.UseLine())
+	}
+	if cmd.HasAvailableLocalFlags() {
+		fmt.Fprintf(&b, "\nFlags:\n%s\n", strings.TrimRight(cmd.LocalFlags().FlagUsagesWrapped(helpWidth), " \n"))
+	}
+	if cmd.HasAvailableSubCommands() {
+		fmt.Fprintf(&b, "\n\"%s COMMAND --help\" shows the help for a command.\n", cmd.CommandPath())
+	}
+	_, err := io.WriteString(cmd.OutOrStderr(), b.String())
+	return err
+}
 
 // flagTypeNames maps a pflag type to its description in error messages.
 var flagTypeNames = map[string]string{"int": "a number", "float64": "a number", "duration": "a duration such as 5s or 2m", "bool": "true or false"}
 
-// configureUsage sets the usage template and the flag error handler of cmd and its subcommands, and makes each command
+// configureUsage sets the usage text and the flag error handler of cmd and its subcommands, and makes each command
 // validate its arguments against its usage line.
 func configureUsage(cmd *cobra.Command) {
-	cmd.SetUsageTemplate(usageTemplate)
+	cmd.SetUsageFunc(printUsage)
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // the flag may be valid for the intended subcommand
 			return unknownCommand(cmd, cmd.Flags().Arg(0))

@@ -12,11 +12,25 @@ func versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "mosaik %s\n", version())
-			return err
-		},
+		RunE:  func(cmd *cobra.Command, _ []string) error { return printVersion(cmd) },
 	}
+}
+
+// addVersionFlag adds --version to the root command, which must be runnable. Cobra's own flag needs a template for this
+// output; see [printUsage].
+func addVersionFlag(root *cobra.Command) {
+	requested, run := root.Flags().BoolP("version", "v", false, "version for mosaik"), root.RunE
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if *requested {
+			return printVersion(cmd)
+		}
+		return run(cmd, args)
+	}
+}
+
+func printVersion(cmd *cobra.Command) error {
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "mosaik %s\n", version())
+	return err
 }
 
 // version returns the module version, the Go version and the platform.
