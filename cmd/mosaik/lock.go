@@ -17,7 +17,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/input"
 )
 
 // Exit codes of "mosaik lock" for the cases in which the child's exit code does not apply. Codes 124 and above match
@@ -85,40 +87,6 @@ COMMAND, or with one of these codes:
 	return cmd
 }
 
-// locker is a plain lock, or one key of a keyed lock.
-type locker interface {
-	Acquire(context.Context) (*collections.Lease, error)
-	TryAcquire(context.Context) (*collections.Lease, bool, error)
-	Holder() (string, bool)
-	Status() collections.Status
-	Close() error
-}
-
-// keyLocker is the locker for one key of a keyed lock.
-type keyLocker struct {
-	*collections.KeyedLock
-	key string
-}
-
-func (l keyLocker) Acquire(ctx context.Context) (*collections.Lease, error) {
-	return l.KeyedLock.Acquire(ctx, l.key)
-}
-
-func (l keyLocker) TryAcquire(ctx context.Context) (*collections.Lease, bool, error) {
-	return l.KeyedLock.TryAcquire(ctx, l.key)
-}
-
-func (l keyLocker) Holder() (string, bool) { return l.KeyedLock.Holder(l.key) }
-
-// openLocker opens a key of a keyed lock, or a plain lock if key is empty.
-func openLocker(net *mosaik.Network, name, key string, opts []collections.Option) (locker, error) {
-	if key == "" {
-		return collections.NewLock(net, name, opts...)
-	}
-	l, err := collections.NewKeyedLock(net, name, opts...)
-	return keyLocker{l, key}, err
-}
-
 func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, command []string) error {
 	if _, err := exec.LookPath(command[0]); err != nil {
 		return startError(err)
@@ -144,15 +112,8 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 		return &exitError{exitLockFailed, err}
 	}
 	defer net.Close()
-	lockOpts = append(lockOpts, collections.LeaseTime(flags.lease))
-	if flags.join {
-		lockOpts = append(lockOpts, collections.Observer())
-	}
-	lock, err := openLocker(net, name, flags.key, lockOpts)
-	if err != nil {
-		return &exitError{exitLockFailed, err}
-	}
-	defer lock.Close()
+	lock := &locker{net: net, name: name, key: flags.key, opts: append(lockOpts, collections.LeaseTime(flags.lease))}
+	defer lock.close()
 
 	waitCtx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -167,10 +128,10 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	case s := <-signals:
 		stop()
 		<-acquired
-		// If the lock was acquired concurrently with the signal, lock.Close releases it.
+		// If the lock was acquired concurrently with the signal, lock.close releases it.
 		return &exitError{signalExitCode(s), errors.New("interrupted")}
 	}
-	if warnOtherKind(cmd, net, lock.Status()); err != nil {
+	if warnOtherKind(cmd, lock); err != nil {
 		return err
 	}
 	child := exec.Command(command[0], command[1:]...)
@@ -185,22 +146,36 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 	return result
 }
 
-// acquireLock acquires the lock, honoring --wait and --try. Without --try it keeps waiting while the lock's group is
-// offline. Errors are of type *exitError.
-func acquireLock(ctx context.Context, cmd *cobra.Command, lock locker, flags *lockFlags) (*collections.Lease, error) {
+// acquireLock opens and acquires the lock, honoring --join, --wait and --try. Without --try it keeps waiting while the
+// lock's group is offline. Errors are of type *exitError.
+func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *lockFlags) (*collections.Lease, error) {
+	waitCtx := ctx
 	if flags.wait > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, flags.wait)
+		waitCtx, cancel = context.WithTimeout(ctx, flags.wait)
 		defer cancel()
 	}
+	attempt := func(openErr error) (*collections.Lease, error) {
+		switch {
+		case openErr != nil:
+			return nil, openErr
+		case flags.try:
+			lease, _, err := lock.tryAcquire(waitCtx)
+			return lease, err
+		default:
+			defer reportOutage(waitCtx, cmd, lock)()
+			return lock.acquire(waitCtx)
+		}
+	}
+	// Any other member may be a command that is about to exit, so the holder then needs a replica of its own.
+	asClient := flags.join || collection.IsKept(waitCtx, lock.net, lock.kind(), lock.name)
 	var lease *collections.Lease
 	var err error
-	if flags.try {
-		lease, _, err = lock.TryAcquire(ctx)
-	} else {
-		stop := reportOutage(ctx, cmd, lock)
-		lease, err = lock.Acquire(ctx)
-		stop()
+	if asClient {
+		lease, err = attempt(lock.openClient())
+	}
+	if !asClient || errors.Is(err, collections.ErrClientsUnsupported) || errors.Is(err, collections.ErrAccessDenied) {
+		lease, err = attempt(lock.openReplica(flags.join))
 	}
 	switch {
 	case lease != nil:
@@ -208,11 +183,11 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock locker, flags *lo
 	case err != nil && !errors.Is(err, context.DeadlineExceeded):
 		return nil, &exitError{exitLockFailed, err}
 	}
-	if holder, held := lock.Holder(); held {
+	if holder, held := lock.holder(ctx); held {
 		return nil, &exitError{exitLockTimeout, fmt.Errorf("the lock was not free: held by %s", holder)}
 	}
-	if s := lock.Status(); !s.Online {
-		return nil, &exitError{exitLockTimeout, fmt.Errorf("the lock is offline or does not exist: %s", s.Reason)}
+	if online, reason := lock.state(); !online {
+		return nil, &exitError{exitLockTimeout, fmt.Errorf("the lock is offline or does not exist: %s", reason)}
 	}
 	return nil, &exitError{exitLockTimeout, errors.New("the lock was not free: other callers were ahead")}
 }
@@ -221,7 +196,7 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock locker, flags *lo
 const outageCheckInterval = 10 * time.Second
 
 // reportOutage prints the reason once if it finds the lock offline, until stop is called.
-func reportOutage(ctx context.Context, cmd *cobra.Command, lock locker) (stop func()) {
+func reportOutage(ctx context.Context, cmd *cobra.Command, lock *locker) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -231,8 +206,8 @@ func reportOutage(ctx context.Context, cmd *cobra.Command, lock locker) (stop fu
 				return
 			case <-checks:
 			}
-			if s := lock.Status(); !s.Online {
-				cmd.PrintErrf("mosaik: waiting: %s\n", s.Reason)
+			if online, reason := lock.state(); !online {
+				cmd.PrintErrf("mosaik: waiting: %s\n", reason)
 				return
 			}
 		}
@@ -245,14 +220,14 @@ func reportOutage(ctx context.Context, cmd *cobra.Command, lock locker) (stop fu
 
 // warnOtherKind warns if a peer has a lock with the same name and the other kind, because --key was probably added or
 // omitted by mistake.
-func warnOtherKind(cmd *cobra.Command, net *mosaik.Network, lock collections.Status) {
+func warnOtherKind(cmd *cobra.Command, lock *locker) {
 	other, advice := "keyedlock", "a keyed lock with this name exists, and this plain lock does not exclude its holders; did you omit --key?"
-	if lock.Kind == other {
+	if lock.kind() == other {
 		other, advice = "lock", "a plain lock with this name exists, and --key does not exclude its holders"
 	}
-	for peer := range net.Discovery().Catalog().Peers() {
+	for peer := range lock.net.Discovery().Catalog().Peers() {
 		for _, group := range peer.Groups() {
-			if peer.NameOf(group) == other+" "+lock.Name {
+			if peer.NameOf(group) == other+" "+input.Text(lock.name) {
 				cmd.PrintErrln("mosaik: warning:", advice)
 				return
 			}

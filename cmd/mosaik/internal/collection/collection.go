@@ -1,5 +1,6 @@
 // Package collection implements the subcommands of "mosaik map", "set", "vec", "cell" and "queue". It reads and writes
-// collections as JSON, so it does not need the Go types of the programs that use them.
+// collections as JSON, so it does not need the Go types of the programs that use them. It is a client of the
+// collections, and joins one only if all members run a release without the client protocol.
 package collection
 
 import (
@@ -14,7 +15,6 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
@@ -33,10 +33,7 @@ type Config struct {
 // text is a key or a value encoded as JSON.
 type text = collections.JSON
 
-// handle is an open collection of any kind.
-type handle = jsoncollection.Handle
-
-// exportable is implemented by the handles of all [Kinds].
+// exportable is implemented by the clients of all [Kinds].
 type exportable interface {
 	Export(ctx context.Context, w io.Writer) error
 	Import(ctx context.Context, r io.Reader) (collections.Outcome[int], error)
@@ -51,10 +48,11 @@ type Kind struct {
 	ImportHelp     string // one-line help of import
 	ImportExisting string // what import reports about elements that already existed
 	DeleteArgs     string // empty if the kind has no delete subcommand
-	open           jsoncollection.Opener
-	get            func(out *printer, h handle, args []string) error
+	open           jsoncollection.Kind
+	openTyped      jsoncollection.ClientOpener // declares the types that a first write sets
+	get            func(ctx context.Context, h handle, args []string) (text, bool, error)
 	put            func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error
-	remove         func(ctx context.Context, out *printer, h handle, args []string) error
+	remove         func(ctx context.Context, h handle, arg string) (collections.Outcome[text], error)
 	watch          func(ctx context.Context, out *printer, h handle)
 	CanExpire      bool
 }
@@ -62,60 +60,25 @@ type Kind struct {
 // Kinds lists the kinds of collections that have subcommands.
 var Kinds = []*Kind{mapKind, setKind, vecKind, cellKind, queueKind}
 
-// withHandle starts a node, opens the collection, waits until it is online, and calls do. If writes is set and the
-// collection has no types, it declares them first.
-func (k *Kind) withHandle(ctx context.Context, c Config, writes bool, do func(h handle) error) error {
-	c.Name = input.Text(c.Name)
-	return k.withOnline(ctx, c, func(net *mosaik.Network, h handle) error {
-		h, err := k.ensureTypes(ctx, net, c, h, writes)
-		if h != nil {
-			defer h.Close()
-		}
-		if err != nil {
-			return err
-		}
-		return do(h)
-	})
-}
-
-// withOnline is like withHandle, but neither waits for the collection's types nor declares them.
-func (k *Kind) withOnline(ctx context.Context, c Config, do func(*mosaik.Network, handle) error) error {
-	c.Name = input.Text(c.Name)
-	net, err := mosaik.New(ctx, c.Network, c.Options...)
-	if err != nil {
-		return err
-	}
-	defer net.Close()
-	h, err := k.open(net, c.Name, c.Access...)
-	if err != nil {
-		return err
-	}
-	defer h.Close()
-	if err := k.await(ctx, net, c, h); err != nil {
-		return err
-	}
-	return do(net, h)
-}
-
-func awaitOnline(ctx context.Context, h handle, wait time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	return h.When().Online(ctx)
-}
-
 // Get prints the element selected by args, or all elements.
 func (k *Kind) Get(ctx context.Context, c Config, args []string) error {
 	return k.withHandle(ctx, c, false, func(h handle) error {
-		if err := h.Strong(ctx); err != nil {
-			return err
+		if len(args) == 0 && k.GetArgs != "" {
+			return printElements(ctx, c.Out, h.Client.(exportable))
 		}
-		args, err := parseArgs(h.Status(), k.GetArgs, args)
+		args, err := parseArgs(h.status, k.GetArgs, args)
 		if err != nil {
 			return err
 		}
-		return withPrinter(ctx, c.Out, func(_ context.Context, out *printer) error {
-			return describeNotFound(k.GetArgs, args, k.get(out, h, args))
-		})
+		v, ok, err := k.get(ctx, h, args)
+		switch {
+		case err != nil && !isInvalidValue(err): // An argument of another type is not in the collection.
+			return err
+		case !ok:
+			return notFound(k.GetArgs, args)
+		}
+		_, err = fmt.Fprintln(c.Out, v)
+		return err
 	})
 }
 
@@ -126,7 +89,7 @@ func (k *Kind) Put(ctx context.Context, c Config, args []string, ttl time.Durati
 		opts = append(opts, collections.TTL(ttl))
 	}
 	return k.withHandle(ctx, c, true, func(h handle) error {
-		args, err := parseArgs(h.Status(), k.PutArgs, args)
+		args, err := parseArgs(h.status, k.PutArgs, args)
 		if err != nil {
 			return err
 		}
@@ -149,16 +112,28 @@ func typeError(err error) error {
 	return err
 }
 
+// isInvalidValue reports whether err is about a key or a value that the collection's types cannot represent.
+func isInvalidValue(err error) bool {
+	_, ok := errors.AsType[*codec.FieldError](err)
+	return ok || errors.Is(err, codec.ErrValue)
+}
+
 // Remove removes an element and prints it.
 func (k *Kind) Remove(ctx context.Context, c Config, args []string) error {
 	return k.withHandle(ctx, c, false, func(h handle) error {
-		args, err := parseArgs(h.Status(), k.DeleteArgs, args)
+		args, err := parseArgs(h.status, k.DeleteArgs, args)
 		if err != nil {
 			return err
 		}
-		return withPrinter(ctx, c.Out, func(ctx context.Context, out *printer) error {
-			return describeNotFound(k.DeleteArgs, args, k.remove(ctx, out, h, args))
-		})
+		o, err := k.remove(ctx, h, args[0])
+		switch {
+		case err != nil:
+			return err
+		case !o.OK:
+			return notFound(k.DeleteArgs, args)
+		}
+		_, err = fmt.Fprintln(c.Out, o.Value)
+		return err
 	})
 }
 
@@ -204,33 +179,13 @@ func (p *printer) line(parts ...text) {
 	}
 }
 
-// errNotFound is returned by a get or delete that finds nothing.
-var errNotFound = errors.New("there is no value")
-
-// describeNotFound replaces errNotFound with an error that names the missing key. The key is shown as JSON, which
-// reveals invisible characters such as a trailing carriage return. use names the argument as in a usage line.
-func describeNotFound(use string, args []string, err error) error {
-	if err != errNotFound || len(args) == 0 {
-		return err
+// notFound returns the error of a get or delete that finds nothing. The key is shown as JSON, which reveals invisible
+// characters such as a trailing carriage return. use names the argument as in a usage line.
+func notFound(use string, args []string) error {
+	if len(args) == 0 {
+		return errors.New("there is no value")
 	}
 	return fmt.Errorf("there is no %s %s", strings.ToLower(strings.Trim(use, "[]")), args[0])
-}
-
-// found prints v if ok is set, and otherwise returns errNotFound.
-func (p *printer) found(v text, ok bool) error {
-	if !ok {
-		return errNotFound
-	}
-	p.line(v)
-	return nil
-}
-
-// removed prints the value that a delete has removed.
-func (p *printer) removed(o collections.Outcome[text], err error) error {
-	if err != nil {
-		return err
-	}
-	return p.found(o.Value, o.OK)
 }
 
 func parsePosition(arg string) (int, error) {

@@ -17,7 +17,7 @@ func TestStateFilter(t *testing.T) {
 	for _, in := range []io.Reader{strings.NewReader(export), iotest.OneByteReader(strings.NewReader(export))} {
 		var out strings.Builder
 		filter := &stateFilter{out: &out}
-		if _, err := io.Copy(filter, in); err != nil || out.String() != want || filter.omitted != 2 {
+		if _, err := io.Copy(&lineWriter{each: filter.write}, in); err != nil || out.String() != want || filter.omitted != 2 {
 			t.Errorf("omitted %d states and wrote\n%s%v", filter.omitted, &out, err)
 		}
 	}

@@ -19,7 +19,7 @@ func (k *Kind) Import(ctx context.Context, c Config) (added, existing int, err e
 		if err != nil {
 			return err
 		}
-		o, err := h.(exportable).Import(ctx, bytes.NewReader(lines))
+		o, err := h.Client.(exportable).Import(ctx, bytes.NewReader(lines))
 		if added = o.Value; err == nil {
 			existing = max(0, countElements(lines, time.Now())-added)
 		}

@@ -2,6 +2,7 @@ package collection
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -11,7 +12,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/humanize"
@@ -33,20 +33,23 @@ func Jobs(ctx context.Context, c Config, state string, asJSON bool) error {
 		return fmt.Errorf("--state: unknown state %q: want ready, delayed, taken or failed", state)
 	}
 	return queueKind.withHandle(ctx, c, false, func(h handle) error {
-		if err := h.Strong(ctx); err != nil {
-			return err
-		}
+		var readErr error
 		jobs := func(yield func(jobInfo) bool) {
-			for j := range h.(*jsoncollection.Queue).Jobs() {
-				if (state == "" || j.State.String() == state) && !yield(j) {
+			for j, err := range asQueue(h).Jobs(ctx) {
+				if readErr = err; err != nil || (state == "" || j.State.String() == state) && !yield(j) {
 					return
 				}
 			}
 		}
 		if asJSON {
-			return writeJobLines(c.Out, jobs)
+			err := writeJobLines(c.Out, jobs)
+			return cmp.Or(readErr, err)
 		}
-		_, err := io.WriteString(c.Out, jobTable(jobs, h.Status().Jobs.Managed, time.Now()))
+		formatted := jobTable(jobs, h.status.Jobs.Managed, time.Now())
+		if readErr != nil {
+			return readErr
+		}
+		_, err := io.WriteString(c.Out, formatted)
 		return err
 	})
 }
@@ -108,23 +111,13 @@ func writeJSON(out io.Writer, v any) error {
 	return enc.Encode(v)
 }
 
-// withQueue calls do with a queue whose replica is up to date. The queue may have no types yet.
-func withQueue(ctx context.Context, c Config, do func(*jsoncollection.Queue) error) error {
-	return queueKind.withOnline(ctx, c, func(_ *mosaik.Network, h handle) error {
-		if err := h.Strong(ctx); err != nil {
-			return err
-		}
-		return do(h.(*jsoncollection.Queue))
-	})
-}
-
 // JobSummary prints the number of jobs in each state. For a managed queue, it also prints the wait of the oldest ready
 // job, the totals and the last error.
 func JobSummary(ctx context.Context, c Config, asJSON bool) error {
-	return withQueue(ctx, c, func(q *jsoncollection.Queue) error {
-		s := q.Status().Jobs
+	return queueKind.withOnline(ctx, c, func(h handle) error {
+		s := h.status.Jobs
 		if !s.Managed {
-			s.OldestReady = 0 // The new replica of this command does not know when the jobs were pushed.
+			s.OldestReady = 0 // The queue does not store when its jobs were pushed.
 		}
 		if asJSON {
 			return writeJSON(c.Out, status.JobSummary{
@@ -160,11 +153,11 @@ func summaryTable(s collections.JobStats) string {
 // Retry makes a failed (dead-letter) or delayed job ready.
 func Retry(ctx context.Context, c Config, name string) error {
 	return queueKind.withHandle(ctx, c, false, func(h handle) error {
-		key, err := parseArg(h.Status().Keys, name)
+		key, err := parseArg(h.status.Keys, name)
 		if err != nil {
 			return fmt.Errorf("KEY: %w", err)
 		}
-		o, err := h.(*jsoncollection.Queue).Retry(ctx, key)
+		o, err := asQueue(h).Retry(ctx, key)
 		if err == nil && !o.OK {
 			err = fmt.Errorf("no failed or delayed job has the key %s", key)
 		}
@@ -174,20 +167,20 @@ func Retry(ctx context.Context, c Config, name string) error {
 
 // RetryFailed makes all dead letters ready. It returns the number of changed jobs, also with an error.
 func RetryFailed(ctx context.Context, c Config) (int, error) {
-	return applyToFailed(ctx, c, (*jsoncollection.Queue).RetryFailed)
+	return applyToFailed(ctx, c, (*jsoncollection.QueueClient).RetryFailed)
 }
 
 // PurgeFailed removes all dead letters. It returns the number of removed jobs, also with an error.
 func PurgeFailed(ctx context.Context, c Config) (int, error) {
-	return applyToFailed(ctx, c, (*jsoncollection.Queue).PurgeFailed)
+	return applyToFailed(ctx, c, (*jsoncollection.QueueClient).PurgeFailed)
 }
 
-func applyToFailed(ctx context.Context, c Config, apply func(*jsoncollection.Queue, context.Context) (collections.Outcome[int], error)) (n int, err error) {
-	err = withQueue(ctx, c, func(q *jsoncollection.Queue) error {
-		if q.Status().Jobs.Failed == 0 {
+func applyToFailed(ctx context.Context, c Config, apply func(*jsoncollection.QueueClient, context.Context) (collections.Outcome[int], error)) (n int, err error) {
+	err = queueKind.withOnline(ctx, c, func(h handle) error {
+		if h.status.Jobs.Failed == 0 {
 			return nil // Do not make the queue managed without need.
 		}
-		o, err := apply(q, ctx)
+		o, err := apply(asQueue(h), ctx)
 		n = o.Value
 		return err
 	})

@@ -8,29 +8,28 @@ import (
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
+func asMap(h handle) *jsoncollection.MapClient     { return h.Client.(*jsoncollection.MapClient) }
+func asSet(h handle) *jsoncollection.SetClient     { return h.Client.(*jsoncollection.SetClient) }
+func asVec(h handle) *jsoncollection.VecClient     { return h.Client.(*jsoncollection.VecClient) }
+func asCell(h handle) *jsoncollection.CellClient   { return h.Client.(*jsoncollection.CellClient) }
+func asQueue(h handle) *jsoncollection.QueueClient { return h.Client.(*jsoncollection.QueueClient) }
+
 var mapKind = &Kind{
 	Name: "map", GetArgs: "[KEY]", PutArgs: "KEY VALUE", PutHelp: "Set the value of a key", DeleteArgs: "KEY", CanExpire: true,
 	ImportHelp: "Import elements from standard input, replacing existing keys", ImportExisting: "replaced",
-	open: jsoncollection.OpenMap,
-	get: func(out *printer, h handle, args []string) error {
-		m := h.(*jsoncollection.Map)
-		if len(args) == 1 {
-			return out.found(m.Get(text(args[0])))
-		}
-		for k, v := range m.All() {
-			out.line(k, v)
-		}
-		return nil
+	open: jsoncollection.Maps, openTyped: jsoncollection.TypedClient[string]("map"),
+	get: func(ctx context.Context, h handle, args []string) (text, bool, error) {
+		return asMap(h).Get(ctx, text(args[0]))
 	},
 	put: func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error {
-		_, err := h.(*jsoncollection.Map).Put(ctx, text(args[0]), text(args[1]), opts...)
+		_, err := asMap(h).Put(ctx, text(args[0]), text(args[1]), opts...)
 		return err
 	},
-	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
-		return out.removed(h.(*jsoncollection.Map).Delete(ctx, text(args[0])))
+	remove: func(ctx context.Context, h handle, arg string) (collections.Outcome[text], error) {
+		return asMap(h).Delete(ctx, text(arg))
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsoncollection.Map).Watch(ctx, 0) {
+		for c := range asMap(h).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), c.Key, c.New)
 		}
 	},
@@ -39,26 +38,20 @@ var mapKind = &Kind{
 var setKind = &Kind{
 	Name: "set", GetArgs: "[ELEMENT]", PutArgs: "ELEMENT", PutHelp: "Add an element", DeleteArgs: "ELEMENT", CanExpire: true,
 	ImportHelp: "Import elements from standard input", ImportExisting: "already present",
-	open: jsoncollection.OpenSet,
-	get: func(out *printer, h handle, args []string) error {
-		s := h.(*jsoncollection.Set)
-		if len(args) == 1 {
-			return out.found(text(args[0]), s.Has(text(args[0])))
-		}
-		for v := range s.All() {
-			out.line(v)
-		}
-		return nil
+	open: jsoncollection.Sets, openTyped: jsoncollection.TypedClient[string]("set"),
+	get: func(ctx context.Context, h handle, args []string) (text, bool, error) {
+		ok, err := asSet(h).Has(ctx, text(args[0]))
+		return text(args[0]), ok, err
 	},
 	put: func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error {
-		_, err := h.(*jsoncollection.Set).Add(ctx, text(args[0]), opts...)
+		_, err := asSet(h).Add(ctx, text(args[0]), opts...)
 		return err
 	},
-	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
-		return out.removed(h.(*jsoncollection.Set).Remove(ctx, text(args[0])))
+	remove: func(ctx context.Context, h handle, arg string) (collections.Outcome[text], error) {
+		return asSet(h).Remove(ctx, text(arg))
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsoncollection.Set).Watch(ctx, 0) {
+		for c := range asSet(h).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), c.Key)
 		}
 	},
@@ -67,34 +60,27 @@ var setKind = &Kind{
 var vecKind = &Kind{
 	Name: "vec", GetArgs: "[POSITION]", PutArgs: "VALUE", PutHelp: "Append an element", DeleteArgs: "POSITION",
 	ImportHelp: "Import elements from standard input and append them",
-	open:       jsoncollection.OpenVec,
-	get: func(out *printer, h handle, args []string) error {
-		v := h.(*jsoncollection.Vec)
-		if len(args) == 1 {
-			i, err := parsePosition(args[0])
-			if err != nil {
-				return err
-			}
-			return out.found(v.Get(i))
-		}
-		for _, x := range v.All() {
-			out.line(x)
-		}
-		return nil
-	},
-	put: func(ctx context.Context, h handle, args []string, _ []collections.PutOption) error {
-		_, err := h.(*jsoncollection.Vec).PushBack(ctx, text(args[0]))
-		return err
-	},
-	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
+	open:       jsoncollection.Vecs, openTyped: jsoncollection.TypedClient[string]("vec"),
+	get: func(ctx context.Context, h handle, args []string) (text, bool, error) {
 		i, err := parsePosition(args[0])
 		if err != nil {
-			return err
+			return "", false, err
 		}
-		return out.removed(h.(*jsoncollection.Vec).Remove(ctx, i))
+		return asVec(h).Get(ctx, i)
+	},
+	put: func(ctx context.Context, h handle, args []string, _ []collections.PutOption) error {
+		_, err := asVec(h).PushBack(ctx, text(args[0]))
+		return err
+	},
+	remove: func(ctx context.Context, h handle, arg string) (collections.Outcome[text], error) {
+		i, err := parsePosition(arg)
+		if err != nil {
+			return collections.Outcome[text]{}, err
+		}
+		return asVec(h).Remove(ctx, i)
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsoncollection.Vec).Watch(ctx, 0) {
+		for c := range asVec(h).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), text(strconv.Itoa(c.At)), c.New)
 		}
 	},
@@ -103,14 +89,16 @@ var vecKind = &Kind{
 var cellKind = &Kind{
 	Name: "cell", PutArgs: "VALUE", PutHelp: "Set the value",
 	ImportHelp: "Import the value from standard input", ImportExisting: "replaced",
-	open: jsoncollection.OpenCell,
-	get:  func(out *printer, h handle, _ []string) error { return out.found(h.(*jsoncollection.Cell).Load()) },
+	open: jsoncollection.Cells, openTyped: jsoncollection.TypedClient[string]("cell"),
+	get: func(ctx context.Context, h handle, _ []string) (text, bool, error) {
+		return asCell(h).Load(ctx)
+	},
 	put: func(ctx context.Context, h handle, args []string, _ []collections.PutOption) error {
-		_, err := h.(*jsoncollection.Cell).Store(ctx, text(args[0]))
+		_, err := asCell(h).Store(ctx, text(args[0]))
 		return err
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsoncollection.Cell).Watch(ctx, 0) {
+		for c := range asCell(h).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), c.New)
 		}
 	},
@@ -119,29 +107,22 @@ var cellKind = &Kind{
 var queueKind = &Kind{
 	Name: "queue", GetArgs: "[KEY]", PutArgs: "PRIORITY KEY VALUE", PutHelp: "Add or replace the entry for a key", DeleteArgs: "KEY",
 	ImportHelp: "Import entries from standard input, replacing existing keys", ImportExisting: "replaced",
-	open: jsoncollection.OpenQueue,
-	get: func(out *printer, h handle, args []string) error {
-		q := h.(*jsoncollection.Queue)
-		if len(args) == 1 {
-			return out.found(q.Get(text(args[0])))
-		}
-		for e := range q.Ascend() {
-			out.line(e.Priority, e.Key, e.Value)
-		}
-		return nil
+	open: jsoncollection.Queues, openTyped: jsoncollection.TypedClient[string]("queue"),
+	get: func(ctx context.Context, h handle, args []string) (text, bool, error) {
+		return asQueue(h).Get(ctx, text(args[0]))
 	},
 	put: func(ctx context.Context, h handle, args []string, _ []collections.PutOption) error {
-		o, err := h.(*jsoncollection.Queue).Push(ctx, text(args[0]), text(args[1]), text(args[2]))
+		o, err := asQueue(h).Push(ctx, text(args[0]), text(args[1]), text(args[2]))
 		if err == nil && o.Evicted {
 			return errEvicted
 		}
 		return err
 	},
-	remove: func(ctx context.Context, out *printer, h handle, args []string) error {
-		return out.removed(h.(*jsoncollection.Queue).Remove(ctx, text(args[0])))
+	remove: func(ctx context.Context, h handle, arg string) (collections.Outcome[text], error) {
+		return asQueue(h).Remove(ctx, text(arg))
 	},
 	watch: func(ctx context.Context, out *printer, h handle) {
-		for c := range h.(*jsoncollection.Queue).Watch(ctx, 0) {
+		for c := range asQueue(h).Watch(ctx, 0) {
 			out.line(text(c.Kind.String()), c.New.Priority, c.Key, c.New.Value)
 		}
 	},

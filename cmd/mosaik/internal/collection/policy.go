@@ -9,7 +9,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
 // PolicyChange holds the flags of "mosaik queue policy".
@@ -53,13 +52,21 @@ func (c PolicyChange) apply(p collections.JobPolicy) (_ collections.JobPolicy, c
 // Policy applies a change to the policy of a queue, and prints the result. Without a change it does not write. The read
 // and the write are separate, so of two concurrent changes the later can undo the earlier.
 func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) error {
-	return withQueue(ctx, c, func(q *jsoncollection.Queue) error {
-		if p, changed := change.apply(q.Policy()); changed {
-			if _, err := q.SetPolicy(ctx, p); err != nil {
+	return queueKind.withOnline(ctx, c, func(h handle) error {
+		q, s := asQueue(h), h.status
+		p, err := q.Policy(ctx)
+		if err != nil {
+			return err
+		}
+		if changed, ok := change.apply(p); ok {
+			if _, err := q.SetPolicy(ctx, changed); err != nil {
 				return err
 			}
+			if p, err = q.Policy(ctx); err != nil { // with the defaults filled in
+				return err
+			}
+			s.Jobs.Managed = true
 		}
-		p, s := q.Policy(), q.Status()
 		p.Jitter = max(p.Jitter, 0)
 		if asJSON {
 			return writeJSON(c.Out, policyJSON{
@@ -67,7 +74,7 @@ func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) err
 				Multiplier: p.Multiplier, Jitter: p.Jitter, FailedTTL: milliseconds(p.FailedTTL), MaxFailed: p.MaxFailed,
 			})
 		}
-		_, err := io.WriteString(c.Out, policyTable(p, s))
+		_, err = io.WriteString(c.Out, policyTable(p, s))
 		return err
 	})
 }

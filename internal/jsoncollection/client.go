@@ -1,0 +1,175 @@
+package jsoncollection
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
+)
+
+// The client types with JSON keys, values and priorities.
+type (
+	MapClient   = collections.MapClient[collections.JSON, collections.JSON]
+	SetClient   = collections.SetClient[collections.JSON]
+	VecClient   = collections.VecClient[collections.JSON]
+	CellClient  = collections.CellClient[collections.JSON]
+	OnceClient  = collections.OnceClient[collections.JSON]
+	QueueClient = collections.PriorityQueueClient[collections.JSON, collections.JSON, collections.JSON]
+)
+
+// Client has the methods that the clients of all kinds share.
+type Client interface {
+	When() *collections.ClientWhen
+	Connection() collections.Connection
+	Status(context.Context) (collections.Status, error)
+	Len(context.Context) (int, error)
+	Resume(context.Context) (resume, version collections.Version, err error)
+	Declare(context.Context) error
+	Close() error
+}
+
+// ClientOpener opens a client by name. The client is nil if it returns an error.
+type ClientOpener func(net *mosaik.Network, name string, opts ...collections.Option) (Client, error)
+
+// clientOpenerOf converts the constructor of a client to a [ClientOpener]. Its clients deduplicate writes only if the
+// collection already does, so they never lock earlier releases out of it.
+func clientOpenerOf[C Client](open func(*mosaik.Network, string, ...collections.Option) (C, error)) ClientOpener {
+	return func(net *mosaik.Network, name string, opts ...collections.Option) (Client, error) {
+		c, err := open(net, name, append(slices.Clip(opts), clientopt.Passive().(collections.Option))...)
+		if err != nil {
+			return nil, err // not c, which would be a non-nil interface
+		}
+		return c, nil
+	}
+}
+
+// Kind opens the JSON handles of one kind of collection.
+type Kind struct {
+	Client  ClientOpener
+	Replica Opener
+}
+
+// The kinds. The clients of Maps are of type *[MapClient], those of Sets are of type *[SetClient], and so on.
+var (
+	Maps       = Kind{clientOpenerOf(collections.NewMapClient[collections.JSON, collections.JSON]), OpenMap}
+	Sets       = Kind{clientOpenerOf(collections.NewSetClient[collections.JSON]), OpenSet}
+	Vecs       = Kind{clientOpenerOf(collections.NewVecClient[collections.JSON]), OpenVec}
+	Cells      = Kind{clientOpenerOf(collections.NewCellClient[collections.JSON]), OpenCell}
+	Onces      = Kind{clientOpenerOf(collections.NewOnceClient[collections.JSON]), OpenOnce}
+	Queues     = Kind{clientOpenerOf(collections.NewPriorityQueueClient[collections.JSON, collections.JSON, collections.JSON]), OpenQueue}
+	Locks      = Kind{clientOpenerOf(collections.NewLockClient), observing(OpenerOf(collections.NewLock))}
+	KeyedLocks = Kind{clientOpenerOf(collections.NewKeyedLockClient), observing(OpenerOf(collections.NewKeyedLock))}
+)
+
+// observing makes the replicas of open observers by default, as JSON handles are.
+func observing(open Opener) Opener {
+	return func(net *mosaik.Network, name string, opts ...collections.Option) (Handle, error) {
+		return open(net, name, append([]collections.Option{collections.Observer()}, opts...)...)
+	}
+}
+
+// TypedClient is like [Typed] for a client; see [Conn.DeclareTypes].
+func TypedClient[V any](kind string) ClientOpener {
+	switch kind {
+	case "map":
+		return clientOpenerOf(collections.NewMapClient[string, V])
+	case "set":
+		return clientOpenerOf(collections.NewSetClient[string])
+	case "vec":
+		return clientOpenerOf(collections.NewVecClient[V])
+	case "cell":
+		return clientOpenerOf(collections.NewCellClient[V])
+	case "once":
+		return clientOpenerOf(collections.NewOnceClient[V])
+	case "queue":
+		return clientOpenerOf(collections.NewPriorityQueueClient[int, string, V])
+	default:
+		panic(fmt.Sprintf("jsoncollection: kind %q has no types", kind))
+	}
+}
+
+// Conn is a client that also works with members of earlier releases, which do not serve clients. For such members, it
+// opens an observer replica on this node, which the client then uses. A Conn is safe for concurrent use.
+type Conn struct {
+	Client
+
+	net  *mosaik.Network
+	kind Kind
+	name string
+	opts []collections.Option
+
+	mu      sync.Mutex // guards the following fields
+	replica Handle     // nil unless the Conn has opened one
+	closed  bool
+}
+
+// Connect opens a collection without waiting for its members. Call [Conn.Online] before the client's methods.
+func (k Kind) Connect(net *mosaik.Network, name string, opts ...collections.Option) (*Conn, error) {
+	client, err := k.Client(net, name, opts...)
+	if err != nil {
+		return nil, err
+	}
+	c := &Conn{Client: client, net: net, kind: k, name: name, opts: opts}
+	return c, nil
+}
+
+// Online waits until a member that reaches a quorum serves the client. It fails if ctx is done or access is denied.
+func (c *Conn) Online(ctx context.Context) error {
+	for {
+		err := c.When().Online(ctx)
+		if !errors.Is(err, collections.ErrClientsUnsupported) || ctx.Err() != nil {
+			return err
+		}
+		replica, err := c.openReplica()
+		if err == nil {
+			err = replica.When().Online(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// openReplica returns the replica, and opens it if necessary.
+func (c *Conn) openReplica() (_ Handle, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.closed:
+		return nil, collections.ErrClosed
+	case c.replica == nil:
+		c.replica, err = c.kind.Replica(c.net, c.name, c.opts...)
+	}
+	return c.replica, err
+}
+
+// DeclareTypes declares the types of a [TypedClient]. It is not an error if the collection has other types by then.
+func (c *Conn) DeclareTypes(ctx context.Context, typed ClientOpener) error {
+	client, err := typed(c.net, c.name, c.opts...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	if err := client.Declare(ctx); !errors.Is(err, collections.ErrTypeMismatch) {
+		return err
+	}
+	return nil
+}
+
+// Close closes the client and the replica.
+func (c *Conn) Close() error {
+	c.mu.Lock()
+	c.closed = true
+	replica := c.replica
+	c.mu.Unlock()
+	err := c.Client.Close()
+	if replica != nil {
+		err = errors.Join(err, replica.Close())
+	}
+	return err
+}
