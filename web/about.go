@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"slices"
 
 	"github.com/mosaik-go/mosaik/internal/node"
 )
@@ -16,7 +17,7 @@ type about struct {
 	Features []string `json:"features"`
 }
 
-// features is the value of about.Features.
+// features lists the features that every handler has.
 var features = []string{"json-values", "serve-functions", "heartbeat"}
 
 func aboutRoutes() []*route {
@@ -27,5 +28,13 @@ func aboutRoutes() []*route {
 
 func getAbout(_ context.Context, c *call) (response, error) {
 	s := c.net.Status()
-	return response{value: about{Network: node.Of(c.net).NetworkName, Node: s.Label(), Version: s.Version, ReadOnly: !c.mayWrite(c.http), Features: features}}, nil
+	return response{value: about{Network: node.Of(c.net).NetworkName, Node: s.Label(), Version: s.Version, ReadOnly: !c.mayWrite(c.http), Features: c.features()}}, nil
+}
+
+// features returns the value of about.Features.
+func (s *server) features() []string {
+	if s.meta == nil {
+		return features
+	}
+	return append(slices.Clip(features), "runtime-collections")
 }

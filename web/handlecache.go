@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -60,7 +61,7 @@ func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCo
 		fresh := &cachedCollection{ready: make(chan struct{})}
 		cached, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
 		if cached == fresh { // Opening can block, so it happens outside the cache's lock.
-			cached.handle, cached.err = k.open(hc.server.net, key.name, hc.server.options.optionsFor(key)...)
+			cached.handle, cached.err = k.open(hc.server.net, key.name, hc.server.optionsFor(key)...)
 			if cached.err != nil {
 				hc.retire(cached) // The next request tries again.
 			}
@@ -87,10 +88,23 @@ func (hc *handleCache) put(cached *cachedCollection) {
 	}
 }
 
+// drop removes the collections that match from the cache. Each closes with its last user.
+func (hc *handleCache) drop(match func(collectionKey) bool) {
+	hc.mu.Lock()
+	keys := slices.Collect(maps.Keys(hc.entries))
+	hc.mu.Unlock()
+	for _, key := range slices.DeleteFunc(keys, func(key collectionKey) bool { return !match(key) }) {
+		if cached, ok := hc.lookup(key); ok {
+			hc.retire(cached)
+			hc.put(cached)
+		}
+	}
+}
+
 // checkExists returns an error if no node has the collection, so that a mistyped name does not create a new collection.
 // Collections configured with [Collection] are exempt.
 func (s *server) checkExists(ctx context.Context, k *kind, key collectionKey) error {
-	if s.options.collections[key] != nil {
+	if s.options.collections[key] != nil || s.isRuntime(key) {
 		return nil
 	}
 	return s.awaitDiscovery(ctx, func() error {

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/metastore"
 )
 
 const (
@@ -54,7 +55,7 @@ func functionsOf(p discovery.PeerInfo) []string { return namesOf(p, p.Functions(
 // namesAt returns the names of the collections of kind k that p has open.
 func (k *kind) namesAt(p discovery.PeerInfo) (out []string) {
 	for _, group := range namesOf(p, p.Groups()) {
-		if name, ok := strings.CutPrefix(group, k.name+" "); ok {
+		if name, ok := strings.CutPrefix(group, k.name+" "); ok && name != metastore.MapName {
 			out = append(out, name)
 		}
 	}

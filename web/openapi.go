@@ -166,8 +166,10 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 	case stringValue{}:
 		content := object{"schema": stringParam.schema()}
 		out["requestBody"] = object{"content": object{"application/json": content, "text/plain": content}}
-	default:
+	case numberValue{}:
 		out["requestBody"] = object{"content": object{"application/json": object{"schema": object{"type": "number"}}}}
+	default:
+		out["requestBody"] = object{"content": object{"application/json": object{"schema": schemas.Of(r.request)}}}
 	}
 	body, contentType := t.response, "application/json"
 	switch r.response {

@@ -11,7 +11,11 @@ import (
 
 // routes returns all routes. If several match a request, the first is used.
 func routes() []*route {
-	all := slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes(), lockRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes())
+	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes(), lockRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
+}
+
+// indexRoutes sets the fields that are derived from the paths.
+func indexRoutes(all []*route) []*route {
 	for _, r := range all {
 		r.segments = strings.Split(r.path, "/")
 		r.resource = r.segments[min(1, len(r.segments)-1)]

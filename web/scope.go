@@ -6,6 +6,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/metastore"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
@@ -26,7 +27,7 @@ func (s *server) mayWrite(r *http.Request) bool {
 }
 
 // checkScope returns an error if the request is outside the scope of its token. A route that addresses no single
-// resource needs access to all resources, unless it is listed here because it checks or filters for itself.
+// resource needs access to all resources, unless it filters its response or is in unscopedResources.
 func (c *call) checkScope() error {
 	access := scope.Read
 	if c.route.writes() {
@@ -35,7 +36,7 @@ func (c *call) checkScope() error {
 	kind, isResource := scope.Kind(c.route.resource)
 	switch name, named := c.pathParams["name"]; {
 	case isResource && named:
-		return c.require(access, kind, name)
+		return c.checkResource(access, kind, name)
 	case isResource && access == scope.Read, slices.Contains(unscopedResources, c.route.resource):
 		return nil
 	default:
@@ -43,15 +44,23 @@ func (c *call) checkScope() error {
 	}
 }
 
-// unscopedResources lists the paths below api/ that every valid token may request.
-var unscopedResources = []string{"about", "openapi.json", "follow"}
+// unscopedResources lists the paths below api/ whose routes need no scope, or check it themselves.
+var unscopedResources = []string{"about", "openapi.json", "follow", "collections", "tokens"}
 
 // checkSubscription returns an error if the token may not subscribe to the path with the given unescaped segments.
 func (c *call) checkSubscription(segments []string) error {
 	if kind, ok := scope.Kind(segments[0]); ok && len(segments) > 1 {
-		return c.require(scope.Read, kind, segments[1])
+		return c.checkResource(scope.Read, kind, segments[1])
 	}
 	return c.requireAll(scope.Read)
+}
+
+// checkResource returns an error unless the token grants access to a resource, and the API exposes it.
+func (c *call) checkResource(access scope.Access, kind, name string) error {
+	if err := c.require(access, kind, name); err != nil {
+		return err
+	}
+	return c.checkDefinition(kind, name)
 }
 
 // require returns an error unless the token grants access to a resource. The error does not depend on whether the
@@ -71,10 +80,12 @@ func (c *call) requireAll(access scope.Access) error {
 	return nil
 }
 
-// visible removes the names that the token may not read from a list of resources of one kind.
+// visible removes deleted collections, and the names that the token may not read, from a list of resources of one kind.
 func (c *call) visible(kind string, names []string) []string {
 	scopes := scopesOf(c.http)
-	return slices.DeleteFunc(names, func(name string) bool { return !scopes.Allows(scope.Read, kind, name) })
+	return slices.DeleteFunc(names, func(name string) bool {
+		return !scopes.Allows(scope.Read, kind, name) || c.isHidden(metastore.Key{Kind: kind, Name: name})
+	})
 }
 
 // redact returns p without the names of other resources, unless the client may read all resources.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/metastore"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
 	"github.com/mosaik-go/mosaik/status"
@@ -25,6 +26,7 @@ type server struct {
 	id             string // random value of the Mosaik-Server header; differs after a restart
 	metrics        *metrics
 	rateLimiters   rateLimiters
+	meta           *metastore.Store // nil without the option RuntimeCollections
 	tokens         tokenCache
 	requestSlots   chan struct{} // semaphore for requests in flight, excluding subscribers
 	largeBodySlots chan struct{} // semaphore for large request bodies
@@ -77,6 +79,9 @@ func (s *server) start() error {
 		if s.startErr == nil {
 			s.spawn(s.sweepLoop)
 			s.spawn(func() { s.hub.waker.run(s.baseCtx.Done()) })
+			if s.meta != nil {
+				s.spawn(s.dropDeleted)
+			}
 			if s.options.validator != nil {
 				s.spawn(func() { s.tokens.run(s.baseCtx) })
 			}

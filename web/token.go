@@ -145,7 +145,7 @@ func (tc *tokenCache) check(ctx context.Context, t *scopedToken) error {
 		}
 		t.revision.Store(revision)
 	}
-	return nil
+	return tc.server.checkRevocation(ctx, t.id)
 }
 
 // tokenKey is the context key of the scoped token of a request.

@@ -29,7 +29,7 @@ func (c *call) ensureTypes(ctx context.Context) (*collections.Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := append([]collections.Option{collections.Observer()}, c.options.optionsFor(c.collection.key)...)
+	opts := append([]collections.Option{collections.Observer()}, c.optionsFor(c.collection.key)...)
 	h, err := declare(c.net, c.collection.key.name, opts...)
 	if err != nil {
 		return nil, err

@@ -31,6 +31,8 @@ type options struct {
 	crossOrigin    *http.CrossOriginProtection
 	collections    map[collectionKey][]collections.Option // set by Collection
 	allCollections []collections.Option                   // set by AllCollections
+	runtime        bool                                   // set by RuntimeCollections
+	runtimeAccess  []collections.Option
 }
 
 // Handler returns an HTTP handler that serves the dashboard and the API of a network. Create it once and reuse it,
@@ -48,11 +50,11 @@ func Handler(net *mosaik.Network, opts ...Option) http.Handler {
 			err = opt(&s.options)
 		}
 		if err != nil {
-			node.Of(net).Logger.Error("web handler disabled: invalid option", "err", err)
-			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				http.Error(w, err.Error(), http.StatusInternalServerError)
-			})
+			return disabled(net, err)
 		}
+	}
+	if err := s.openMetastore(); err != nil && !errors.Is(err, node.ErrClosed) {
+		return disabled(net, err)
 	}
 	s.metrics = newMetrics(node.Of(net))
 	s.configureAccess()
@@ -60,6 +62,14 @@ func Handler(net *mosaik.Network, opts ...Option) http.Handler {
 		s.liveWatcher()
 	}
 	return s
+}
+
+// disabled logs an invalid option, and returns the handler that reports it.
+func disabled(net *mosaik.Network, err error) http.Handler {
+	node.Of(net).Logger.Error("web handler disabled: invalid option", "err", err)
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	})
 }
 
 // Prefix sets the path at which the handler is mounted, such as "/mosaik/". It is not needed behind [http.StripPrefix].
@@ -165,12 +175,4 @@ func AllCollections(opts ...collections.Option) Option {
 		o.allCollections = append(o.allCollections, opts...)
 		return nil
 	}
-}
-
-// optionsFor returns the options with which the handler opens a collection.
-func (o *options) optionsFor(key collectionKey) []collections.Option {
-	if own, ok := o.collections[key]; ok {
-		return slices.Clip(own)
-	}
-	return slices.Clip(o.allCollections)
 }

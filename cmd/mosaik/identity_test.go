@@ -130,8 +130,6 @@ func TestTicketFlagErrors(t *testing.T) {
 		"map get net m --require-ticket audience=orders":                  "keys=FILE is missing",
 		"map get net m --require-ticket keys=DIR/ops.key.pub,aud=orders":  `unknown setting "aud"`,
 		"map get net m --require-ticket keys=DIR/ops.key.pub,audience=":   "audience has no value",
-		"node net --require-ticket keys=DIR/ops.key.pub":                  "no collection is specified",
-		"web net --require-ticket keys=DIR/ops.key.pub":                   "requires --collection",
 		"web net --require-ticket keys=DIR/ops.key.pub --collection jobs": "is not KIND/NAME",
 		"ticket revoke DIR/revoked.txt laptop":                            "is not a node id",
 		"ticket revoke DIR/typo.txt 0123456789":                           "specify the file that the validators read",

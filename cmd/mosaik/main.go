@@ -2,9 +2,10 @@
 //
 // Run nodes:
 //
-//	node      run a long-lived node that replicates collections
-//	web       serve the web page and the HTTP API
-//	demo      demonstrate leader election and failover on one host
+//	node        run a long-lived node that replicates collections
+//	collection  create, configure, list and delete the collections of those nodes
+//	web         serve the web page and the HTTP API
+//	demo        demonstrate leader election and failover on one host
 //
 // Inspect a running network:
 //
@@ -130,7 +131,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(collectionCommands()...)
 	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
 		streamCommand(), lockCommand(), storeCommand(), deprecatedGroupCommand(), backupCommand(), mergeCommand(),
-		ticketCommand(), tokenCommand(), tdxCommand(), versionCommand(), webCommand(), dhtCommand())
+		ticketCommand(), tokenCommand(), runtimeCollectionCommand(), tdxCommand(), versionCommand(), webCommand(), dhtCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	configureUsage(root)

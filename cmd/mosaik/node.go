@@ -27,6 +27,7 @@ func nodeCommand() *cobra.Command {
 	var advertise, tags []string
 	var name, level, quota string
 	var noMapping bool
+	var maxAttempts int
 	cfg := daemon.Config{}
 	cmd := &cobra.Command{
 		Use:   "node NETWORK",
@@ -40,8 +41,11 @@ Three such nodes form a replicated store for shell scripts and programs in any l
   mosaik node shop --data shop-data --map stock --members 3 --reach lan --peer host1,host2,host3
   mosaik map put shop stock apples 12
 
-If "mosaik map put" makes the first write, the collection's keys and values are strings. If a Go
-program opens the collection first, the collection has that program's types.
+If "mosaik map put" makes the first write to such a collection, its keys and values are strings. If a
+Go program opens the collection first, the collection has that program's types.
+
+The node also replicates the collections that "mosaik collection create" or the HTTP API creates at
+run time. Their values are any JSON.
 
 With --http, the node also serves the web page and the HTTP API, like "mosaik web". Unless a token
 is configured, it serves them only to direct clients on the same host.
@@ -70,20 +74,14 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 			if cfg.Access, err = access.options(); err != nil {
 				return err
 			}
-			if access.isSet() && len(cfg.Collections) == 0 && server.Address == "" {
-				return errors.New("--require-ticket applies to the collections that the node replicates, but no collection is specified")
-			}
 			var minLevel slog.Level
 			if err := minLevel.UnmarshalText([]byte(level)); err != nil {
 				return fmt.Errorf("--log: unknown level %q: want debug, info, warn or error", level)
 			}
-			if quota != "" {
-				bytes, err := humanize.ParseBytes(input.Setting(quota))
-				if err != nil || bytes > math.MaxInt64 {
-					return fmt.Errorf("--quota: %q is not a size such as 512MiB or 2GB", quota)
-				}
-				cfg.Quota = new(int64(bytes))
+			if cfg.Quota, err = parseQuota(quota); err != nil {
+				return err
 			}
+			cfg.MaxAttempts = pointerIf(cmd.Flags().Changed("max-attempts"), maxAttempts)
 			if err := checkDataDir(cfg.Data); err != nil {
 				return fmt.Errorf("--data: %w", err)
 			}
@@ -106,6 +104,7 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and store; without it, both are lost when the node exits")
 	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present")
 	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection, such as 512MiB; it is stored in the collection, and 0 removes it")
+	flags.IntVar(&maxAttempts, "max-attempts", 0, "`number` of attempts after which a job of a --queue becomes a dead letter; it is stored in the queue, which it makes managed, and 0 removes it")
 	flags.StringArrayVar(&advertise, "advertise", nil, "`address` that other nodes dial, such as a router's forwarded port or a container's published port; may be repeated")
 	flags.BoolVar(&noMapping, "no-port-mapping", false, "with --reach internet, do not request port mappings from the router (NAT-PMP, UPnP)")
 	flags.StringVar(&name, "name", "", "display name of the node (default HOSTNAME/PROGRAM)")
@@ -115,6 +114,18 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 	flags.StringVar(&level, "log", "info", "minimum `level` of log messages on standard error: debug, info, warn or error")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the join information as one line of JSON, and again when the addresses change")
 	return cmd
+}
+
+// parseQuota parses the value of --quota. It returns nil for an empty value.
+func parseQuota(text string) (*int64, error) {
+	if text == "" {
+		return nil, nil
+	}
+	bytes, err := humanize.ParseBytes(input.Setting(text))
+	if err != nil || bytes > math.MaxInt64 {
+		return nil, fmt.Errorf("--quota: %q is not a size such as 512MiB or 2GB", text)
+	}
+	return new(int64(bytes)), nil
 }
 
 // configureHTTP copies the flags of the HTTP server to cfg.

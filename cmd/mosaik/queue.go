@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/collections"
@@ -66,7 +67,12 @@ func addPolicyCommand(add addSubcommandFunc) {
 	cmd.Long = `Prints the queue's policy, which applies to all workers, after changing the settings that are given
 as flags. A value of 0 restores a setting's default, except for --jitter.
 A change ` + managedWarning
-	flags := cmd.Flags()
+	addPolicyFlags(cmd.Flags(), &values)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print the policy as JSON")
+}
+
+// addPolicyFlags adds a flag for each setting of a queue's policy.
+func addPolicyFlags(flags *pflag.FlagSet, values *collections.JobPolicy) {
 	flags.IntVar(&values.MaxAttempts, "max-attempts", 0, "`number` of attempts after which a job becomes a dead letter")
 	flags.DurationVar(&values.Backoff, "backoff", 0, "delay after the first failed attempt; raises a lower maximum")
 	flags.DurationVar(&values.MaxBackoff, "max-backoff", 0, "maximum delay between attempts")
@@ -74,5 +80,4 @@ A change ` + managedWarning
 	flags.Float64Var(&values.Jitter, "jitter", 0, "`fraction` by which delays vary at random, from 0 to 1")
 	flags.DurationVar(&values.FailedTTL, "failed-ttl", 0, "how long to keep a dead letter")
 	flags.IntVar(&values.MaxFailed, "max-failed", 0, "`number` of dead letters to keep")
-	flags.BoolVar(&asJSON, "json", false, "print the policy as JSON")
 }

@@ -1,15 +1,20 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"regexp"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/metastore"
 	"github.com/mosaik-go/mosaik/internal/scope"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 	"github.com/mosaik-go/mosaik/web"
@@ -29,7 +34,7 @@ private key issues tokens, and the servers need only the public key:
 
 TOKEN is a file name, - for standard input, or the token itself.`,
 	}
-	cmd.AddCommand(keygenCommand("tokens"), tokenIssueCommand(), tokenInspectCommand())
+	cmd.AddCommand(keygenCommand("tokens"), tokenIssueCommand(), tokenInspectCommand(), tokenRevokeCommand())
 	return cmd
 }
 
@@ -104,6 +109,40 @@ func tokenInspectCommand() *cobra.Command {
 		},
 	}
 }
+
+func tokenRevokeCommand() *cobra.Command {
+	var flags metastoreFlags
+	cmd := &cobra.Command{
+		Use:   "revoke NETWORK TOKEN",
+		Short: "Revoke a token at all servers of a network",
+		Long: `Revokes a token, and returns when all running servers reject it. The "mosaik node" processes of the
+network store the revocation. TOKEN may also be the id that "mosaik token inspect" shows.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			_, token, err := readTicket(cmd, args[1])
+			if id := input.Setting(args[1]); errors.Is(err, fs.ErrNotExist) && tokenIDPattern.MatchString(id) {
+				token, err = jwt.Token{ID: id}, nil
+			}
+			if err != nil {
+				return err
+			}
+			if err := metastore.CheckTokenID(token.ID); err != nil {
+				return err
+			}
+			return flags.run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
+				if err := s.Revoke(ctx, token.ID, token.Expires); err != nil {
+					return err
+				}
+				_, err := fmt.Fprintf(cmd.OutOrStdout(), "token %s is revoked\n", strings.Map(sanitizeRune, token.ID))
+				return err
+			})
+		},
+	}
+	flags.add(cmd)
+	return cmd
+}
+
+// tokenIDPattern matches generated ids and UUIDs. It is strict so that a mistyped file name is not revoked as an id.
+var tokenIDPattern = regexp.MustCompile(`^([A-Z2-7]{26,}|[0-9a-fA-F-]{32,36})$`)
 
 // printScopedToken prints the claims of a token, without the characters that could control a terminal.
 func printScopedToken(out io.Writer, t *jwt.Token, scopes []string) {

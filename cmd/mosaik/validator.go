@@ -131,9 +131,6 @@ func (f *accessFlags) add(cmd *cobra.Command) {
 		"`settings` of the validator that the collection was created with, if it has changed since, or \"none\" if it had no validator; may be repeated")
 }
 
-// isSet reports whether either flag is set.
-func (f *accessFlags) isSet() bool { return len(f.current)+len(f.created) > 0 }
-
 // options returns the collection options for the validators, and for the secrets in the environment.
 func (f *accessFlags) options() ([]collections.Option, error) {
 	secrets, err := collectionSecretsFromEnv()
@@ -154,15 +151,14 @@ func (f *accessFlags) options() ([]collections.Option, error) {
 	return append(opts, collections.CreatedWith(append(secrets.creationOptions(), validators...)...)), err
 }
 
-// webOptions applies the validators and secrets to the given collections, each of which has the form KIND/NAME.
+// webOptions applies the validators and secrets to the run-time collections and to the given collections, each of which
+// has the form KIND/NAME.
 func (f *accessFlags) webOptions(names []string) (opts []web.Option, err error) {
 	access, err := f.options()
 	if err != nil {
 		return nil, err
 	}
-	if f.isSet() && len(names) == 0 {
-		return nil, errors.New("--require-ticket requires --collection, which names the collections that the validator applies to")
-	}
+	opts = append(opts, web.RuntimeCollections(access...))
 	if len(access) == 0 && len(names) > 0 {
 		return nil, errors.New("--collection requires --require-ticket or $" + collectionSecretEnv)
 	}

@@ -67,7 +67,7 @@ The paths /ready and /metrics need no token.`,
 	network.add(cmd)
 	access.add(cmd)
 	cfg.server.add(cmd, "127.0.0.1:7070", "`address` to serve HTTP on")
-	cmd.Flags().StringArrayVar(&collectionNames, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket and $"+collectionSecretEnv+" apply, such as queue/jobs; may be repeated")
+	cmd.Flags().StringArrayVar(&collectionNames, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket and $"+collectionSecretEnv+" apply in addition to the run-time collections, such as queue/jobs; may be repeated")
 	return cmd
 }
 

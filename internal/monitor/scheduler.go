@@ -91,7 +91,21 @@ func (s *scheduler) setIdle(idle bool) {
 }
 
 // interval returns the interval at which each node is polled.
-func (s *scheduler) interval() time.Duration { return max(s.every, s.stateInterval()) }
+func (s *scheduler) interval() time.Duration {
+	if s.idle {
+		return max(idleInterval, time.Duration(len(s.order))*time.Second/idleRequestRate)
+	}
+	return s.every
+}
+
+// tickPeriod returns how often the watcher must consult the scheduler.
+func (s *scheduler) tickPeriod(now time.Time) time.Duration {
+	urgent := func(peer id.PeerID) bool { return now.Before(s.targets[peer].urgentUntil) || s.targets[peer].broke }
+	if !s.idle || s.dirtyUrgent || s.catalogChanged || slices.ContainsFunc(s.order, urgent) {
+		return tick
+	}
+	return idleTick
+}
 
 // stateInterval returns the time between two states when nothing urgent happens.
 func (s *scheduler) stateInterval() time.Duration {

@@ -73,7 +73,7 @@ func TestPollSchedule(t *testing.T) {
 		states int // in 30 s
 		each   int // requests per node
 	}{
-		{5, false, 30, 30}, {100, false, 30, 30}, {300, false, 30, 10}, {1000, false, 30, 3}, {5, true, 6, 6},
+		{5, false, 30, 30}, {100, false, 30, 30}, {300, false, 30, 10}, {1000, false, 30, 3}, {5, true, 6, 6}, {60, true, 6, 1},
 	} {
 		a := newTestScheduler(x.nodes)
 		a.setIdle(x.rests)

@@ -25,8 +25,10 @@ const (
 	normalStateInterval = time.Second // between states, if nothing urgent happens
 	minStateInterval    = 100 * time.Millisecond
 
-	idleAfter    = 15 * time.Second // the watcher is idle after this time without a reader
-	idleInterval = 5 * time.Second  // between polls and between states, while the watcher is idle
+	idleAfter       = 15 * time.Second       // the watcher is idle after this time without a reader
+	idleInterval    = 5 * time.Second        // between polls and between states, while the watcher is idle
+	idleRequestRate = 2                      // requests per second while the watcher is idle, unless something urgent happens
+	idleTick        = 500 * time.Millisecond // replaces tick at such times
 )
 
 // Watcher maintains the state of a network. It polls all nodes periodically, more often after a change, and less often
@@ -36,6 +38,7 @@ type Watcher struct {
 	node *node.Node
 	stop context.CancelFunc
 	wg   sync.WaitGroup // tracks all goroutines
+	read chan struct{}  // signals that the state is read after an idle period; capacity 1
 
 	mu       sync.Mutex // guards the following fields
 	state    *State
@@ -47,7 +50,7 @@ type Watcher struct {
 // Start starts watching the network of a node and returns immediately. The watcher must be closed before the node.
 func Start(net *mosaik.Network) *Watcher {
 	ctx, stop := context.WithCancel(context.Background())
-	w := &Watcher{net: net, node: node.Of(net), stop: stop, changed: make(chan struct{}), lastRead: time.Now()}
+	w := &Watcher{net: net, node: node.Of(net), stop: stop, read: make(chan struct{}, 1), changed: make(chan struct{}), lastRead: time.Now()}
 	w.wg.Go(func() { w.run(ctx) })
 	return w
 }
@@ -58,6 +61,12 @@ func Start(net *mosaik.Network) *Watcher {
 func (w *Watcher) State(brief bool) (encoded []byte, changed <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if time.Since(w.lastRead) > idleAfter {
+		select {
+		case w.read <- struct{}{}:
+		default:
+		}
+	}
 	w.lastRead = time.Now()
 	if w.state == nil {
 		return nil, w.changed
@@ -109,7 +118,8 @@ func (w *Watcher) run(ctx context.Context) {
 	results := make(chan result, maxInFlight)
 	catalogChanged, unwatch := w.net.Discovery().Watch()
 	defer unwatch()
-	clock := time.NewTicker(tick)
+	period := tick
+	clock := time.NewTicker(period)
 	defer clock.Stop()
 	var analyzer Analyzer
 	p := newScheduler(w.net.ID(), w.node.Unlisted, time.Now())
@@ -123,6 +133,7 @@ func (w *Watcher) run(ctx context.Context) {
 		case r := <-results:
 			p.handleResult(r)
 		case <-clock.C:
+		case <-w.read:
 		}
 		now := time.Now()
 		p.setIdle(w.idle(now))
@@ -144,6 +155,10 @@ func (w *Watcher) run(ctx context.Context) {
 			s := analyzer.Update(p.round(now, w.node.NetworkName))
 			w.publish(s)
 			p.prioritize(now, analyzer.Urgent(s))
+		}
+		if next := p.tickPeriod(now); next != period {
+			period = next
+			clock.Reset(period)
 		}
 	}
 }

@@ -2,7 +2,7 @@
 
 import { h } from "./dom.js";
 import { count, number, rate, span, time } from "./format.js";
-import { levelOf } from "./groups.js";
+import { levelOf, memberCount } from "./groups.js";
 import { viewOf } from "./model.js";
 import { chart, emptyState, facts, link, mark, nodeLink, panel, problemsPanel, table, title } from "./parts.js";
 import { CollectionClient, isReadable, text } from "./collection-client.js";
@@ -14,7 +14,7 @@ export function list(model, filter, refresh) {
 		{ title: "Kind", cell: (g) => g.collection.kind, sort: (g) => g.collection.kind },
 		{ title: "Leader", class: "wide", cell: (g) => (g.leader ? nodeLink(model, g.leader) : "none"), sort: (g) => model.label(g.leader) },
 		{ title: "Elements", class: "num wide", cell: (g) => (isRestricted(g) ? "–" : number(g.collection.elements)), sort: (g) => g.collection.elements ?? 0, down: true },
-		{ title: "Replicas", class: "num", cell: (g) => number(g.members.length), sort: (g) => g.members.length, down: true },
+		{ title: "Replicas", class: "num", cell: (g) => memberCount(g), sort: (g) => g.members.length, down: true },
 		{ title: "Writes / s", class: "num trend", cell: (g) => [chart(`groups/${g.id}`), h("span", null, rate(g.rate))], sort: (g) => g.rate, down: true },
 	], rows, refresh);
 }
@@ -52,7 +52,7 @@ export function detail(model, kind, ...rest) {
 					h("li", { key: c.n, class: "change" }, h("time", { datetime: c.at }, time(c.at)), h("p", { class: "what" }, h("span", { class: "faint" }, c.kind), " ", h("code", null, c.text)))))),
 				panel("About", facts([
 					[kind === "keyedlock" ? "Held keys" : "Elements", g.collection.elements && number(g.collection.elements)],
-					["Replicas", link(`groups/${g.id}`, count(g.members.length, "node"))],
+					["Replicas", link(`groups/${g.id}`, memberCount(g))],
 					["Leader", g.leader ? nodeLink(model, g.leader) : "none"],
 					["Writes", [chart(`groups/${g.id}`), ` ${rate(g.rate)} / s`]],
 					["Requires", [g.collection.secret && "a secret", g.collection.tickets && "tickets"].filter(Boolean).join(" and ")],

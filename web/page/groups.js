@@ -21,14 +21,28 @@ function state(member) {
 	return member.online ? member.role : member.role === "failed" ? "failed" : "offline";
 }
 
-// pips draws a symbol for each member's state, followed by the number of online members.
+/**
+ * memberCount describes the voters that are running, such as "3" or "2 of 3", and adds the other members, as in "3 + 1".
+ * It counts as the problems do: a voter that the group has removed is still missing.
+ * @param {{members: {voter: boolean, answered: boolean, reachable: boolean, role?: string}[], voters: number, voters_expected?: number}} group
+ * @returns {string}
+ */
+export function memberCount(group) {
+	const running = group.members.filter((member) => (member.answered ? member.role !== "failed" : member.reachable));
+	const voters = running.filter((member) => member.voter).length;
+	const expected = Math.max(group.voters, group.voters_expected ?? 0);
+	const text = voters < expected ? `${voters} of ${expected}` : number(voters);
+	return running.length > voters ? `${text} + ${number(running.length - voters)}` : text;
+}
+
+// pips draws a symbol for each member's state and for each missing voter, followed by the member count.
 function pips(model, group) {
 	const words = group.members.map((member) => `${model.byNode.get(member.id)?.label ?? member.name ?? member.id.slice(0, 10)}: ${state(member)}`);
-	const here = group.members.filter((member) => member.online).length;
-	const all = group.members.length;
-	return h("span", { class: group.online ? "pips" : "pips off", title: words.join("\n") },
-		all <= 9 && group.members.map((member) => h("i", { key: member.id, class: state(member), "aria-hidden": "true" })),
-		h("span", null, here === all ? number(all) : `${here} of ${all}`));
+	const missing = Math.max(0, (group.voters_expected ?? 0) - group.voters);
+	const states = [...group.members.map((member) => [member.id, state(member)]), ...Array.from({ length: missing }, (_, i) => [`missing ${i}`, "unreachable"])];
+	return h("span", { class: group.online ? "pips" : "pips off", title: [...words, ...(missing > 0 ? [`${count(missing, "voter")} missing`] : [])].join("\n") },
+		states.length <= 9 && states.map(([key, name]) => h("i", { key, class: name, "aria-hidden": "true" })),
+		h("span", null, memberCount(group)));
 }
 
 function lag(group) {

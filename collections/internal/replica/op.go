@@ -13,6 +13,8 @@ import (
 //	action            At                        With
 //	Declare           capacity
 //	SetQuota          quota in bytes
+//	SetCapacity       capacity
+//	Configure         not zero: reset
 //	Grant             not zero: do not wait     token floor
 //	list actions      index                     second index of a Swap
 //	Push              1: import as a failed job
@@ -33,6 +35,20 @@ func DeclareOp(t RowType, capacity uint64) Op {
 
 // SetQuotaOp returns an operation that sets the quota in bytes. Zero removes the quota.
 func SetQuotaOp(bytes int64) Op { return Op{Act: SetQuota, At: uint64(bytes)} }
+
+// ConfigureOp returns the first operation of a command that changes the configuration. The command fails with
+// [Duplicate] if the source of its Once has already used a higher sequence number, so a delayed command cannot undo a
+// later one. With reset, the operation returns the collection to its initial state, except for the schema and the limits.
+func ConfigureOp(reset bool) Op {
+	if reset {
+		return Op{Act: Configure, At: 1}
+	}
+	return Op{Act: Configure}
+}
+
+// SetCapacityOp returns an operation that sets the capacity of a queue or a list; zero means unlimited. A longer list
+// loses its first elements. A longer queue keeps its rows, and does not grow.
+func SetCapacityOp(capacity uint64) Op { return Op{Act: SetCapacity, At: capacity} }
 
 // GrantOp returns an operation that grants a lock if it is free. The lock's row then holds a new fencing token followed
 // by holder, and expires after the lease.
@@ -167,3 +183,4 @@ func (o *operation) unique() bool        { return o.at != 0 }
 func (o *operation) uniqueFor() int64    { return int64(min(o.with, math.MaxInt64)) }
 func (o *operation) instant() int64      { return int64(min(o.with, math.MaxInt64)) }
 func (o *operation) untried() bool       { return o.at != 0 }
+func (o *operation) resets() bool        { return o.at != 0 }

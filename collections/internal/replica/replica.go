@@ -230,6 +230,12 @@ func (r *Replica) execute(c *Command) Result {
 			r.result.Problem = r.schema.declare(&r.op, r.applied.Time)
 		case SetQuota:
 			r.quota = r.op.quota()
+		case Configure:
+			if !r.configure(c.Once) {
+				return Result{Problem: Duplicate}
+			}
+		case SetCapacity:
+			r.setCapacity()
 		default:
 			r.rows.apply(r, &r.op, typ, &r.result)
 		}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -49,7 +50,7 @@ func (s *Schema) Declared() bool { return len(s.Types) > 0 }
 func (s *Schema) declare(op *operation, now int64) Problem {
 	t := op.rowType()
 	if !s.Declared() {
-		s.Key, s.Priority, s.Capacity = t.Key, t.Priority, op.capacity()
+		s.Key, s.Priority, s.Capacity = t.Key, t.Priority, cmp.Or(s.Capacity, op.capacity())
 	}
 	if s.CheckTypes(t) != nil {
 		s.Rejected, s.RejectedAt = t, max(now, 1)

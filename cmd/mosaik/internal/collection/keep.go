@@ -3,10 +3,11 @@ package collection
 import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/metastore"
 )
 
 // KeeperTag marks the peer entries of storage nodes, which replicate collections without knowing their types.
-const KeeperTag = "mosaik-node"
+const KeeperTag = metastore.NodeTag
 
 // Kept is a collection that this process replicates for other programs.
 type Kept interface {

@@ -20,6 +20,8 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/metastore"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/web"
 )
@@ -40,6 +42,8 @@ type Config struct {
 	// Quota is the size limit of each collection in bytes; see [collections.Quota]. Nil leaves the stored quotas
 	// unchanged.
 	Quota *int64
+	// MaxAttempts is stored in the policy of each queue in Collections. Nil leaves the policies unchanged.
+	MaxAttempts *int
 	// Data is the directory for the node's key and store. If it is empty, all state is in memory.
 	Data string
 	// HTTP describes the listener of the HTTP server. If its address is empty, no HTTP server runs.
@@ -79,13 +83,17 @@ type replica struct {
 type daemon struct {
 	cfg        Config
 	net        *mosaik.Network
-	nodeConfig *node.Config // the configuration that net was opened with
-	replicas   []replica
+	nodeConfig *node.Config      // the configuration that net was opened with
+	replicas   []replica         // the collections in cfg.Collections
+	keeper     *metastore.Keeper // replicates the run-time collections
 	metrics    *prometheus.Registry
 }
 
 // StoreName is the name of the store's subdirectory in the data directory.
 const StoreName = "store"
+
+// epochFileName is the name of the file in the data directory that lists the stored run-time collections.
+const epochFileName = "collections.json"
 
 // Run runs the node until ctx is canceled, and then shuts it down gracefully. It returns an error earlier if the HTTP
 // server fails, or if a collection fails on this node. A restart may repair the collection.
@@ -115,6 +123,9 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err := d.openCollections(); err != nil {
 		return err
 	}
+	if err := d.openKeeper(); err != nil {
+		return err
+	}
 	runCtx, stop := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -126,7 +137,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		}
 		wg.Go(func() { stop(d.serveHTTP(runCtx, server)) })
 	}
+	wg.Go(func() { stop(d.keeper.Run(runCtx)) })
 	for _, r := range d.replicas {
+		if q, ok := r.Kept.(jobQueue); ok && cfg.MaxAttempts != nil {
+			wg.Go(func() { d.storeMaxAttempts(runCtx, r, q) })
+		}
 		wg.Go(func() {
 			if r.When().Online(runCtx) == nil {
 				cfg.Log.Info("collection is online", "collection", r.label())
@@ -164,4 +179,21 @@ func (d *daemon) openCollections() error {
 		d.replicas = append(d.replicas, replica{c, h})
 	}
 	return nil
+}
+
+// openKeeper prepares the replication of the run-time collections.
+func (d *daemon) openKeeper() error {
+	store, err := metastore.Open(d.net, metastore.Options{Access: d.cfg.Access, Voter: true, Members: d.cfg.Members})
+	if err != nil {
+		return err
+	}
+	config := metastore.KeeperConfig{Quota: d.cfg.Quota}
+	if d.cfg.Data != "" {
+		config.EpochFile = filepath.Join(d.cfg.Data, epochFileName)
+	}
+	for _, c := range d.cfg.Collections {
+		config.Flagged = append(config.Flagged, metastore.Key{Kind: c.Kind, Name: input.Text(c.Name)})
+	}
+	d.keeper, err = metastore.NewKeeper(store, config)
+	return err
 }

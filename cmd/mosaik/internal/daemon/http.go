@@ -14,7 +14,7 @@ import (
 func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error {
 	routes := httpserver.Routes{API: http.NotFoundHandler(), Metrics: d.metrics, Status: http.HandlerFunc(d.serveStatus), Ready: d.checkReady}
 	if !d.cfg.NoAPI {
-		routes.API = web.Handler(d.net, append([]web.Option{web.AllCollections(d.cfg.Access...)}, d.cfg.Web...)...)
+		routes.API = web.Handler(d.net, append([]web.Option{web.AllCollections(d.cfg.Access...), web.RuntimeCollections(d.cfg.Access...)}, d.cfg.Web...)...)
 		d.cfg.Log.Info("serving the page and the API", "url", server.URL())
 	}
 	d.cfg.Log.Info("serving /ready, /metrics and /status", "address", server.Addr())
@@ -36,5 +36,5 @@ func (d *daemon) checkReady(context.Context) error {
 			return errors.New(r.label() + ": " + s.Group.Reason)
 		}
 	}
-	return nil
+	return d.keeper.Ready()
 }

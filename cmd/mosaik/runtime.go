@@ -1,0 +1,255 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/metastore"
+)
+
+// metastoreFlags holds the flags of the commands that use the shared state of the storage nodes.
+type metastoreFlags struct {
+	network networkFlags
+	access  accessFlags
+	wait    time.Duration
+}
+
+func (f *metastoreFlags) add(cmd *cobra.Command) {
+	f.network.add(cmd)
+	f.access.add(cmd)
+	cmd.Flags().DurationVar(&f.wait, "wait", 30*time.Second, "how long to wait for the nodes")
+}
+
+// run joins the network and calls do with a context that ends after --wait.
+func (f *metastoreFlags) run(ctx context.Context, network string, do func(context.Context, *metastore.Store) error) error {
+	opts, err := f.network.options()
+	if err != nil {
+		return err
+	}
+	access, err := f.access.options()
+	if err != nil {
+		return err
+	}
+	net, err := mosaik.New(ctx, network, opts...)
+	if err != nil {
+		return err
+	}
+	defer net.Close()
+	store, err := metastore.Open(net, metastore.Options{Access: access})
+	if err != nil {
+		return err
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, f.wait)
+	defer cancel()
+	start := time.Now()
+	switch err := do(waitCtx, store); {
+	case err != nil && ctx.Err() != nil:
+		return context.Cause(ctx)
+	case errors.Is(err, metastore.ErrNoStorageNodes) && net.Discovery().Catalog().Len() <= 1:
+		return inspect.NotFound(net, time.Since(start))
+	default:
+		return err
+	}
+}
+
+func runtimeCollectionCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "collection",
+		Short: "Create, configure, list and delete the collections of running nodes",
+		Long: `Manages the collections that the "mosaik node" processes of a network replicate. All these nodes pick
+up a change and remember it across restarts, including nodes that are down or are added later:
+
+  mosaik collection create shop queue orders --max-attempts 5
+  mosaik collection list shop
+
+KIND is one of ` + strings.Join(metastore.KindNames(), ", ") + `.
+If the nodes have a collection secret, set it in $` + collectionSecretEnv + `.`,
+	}
+	create := changeCollectionCommand("create", "Create a collection, unless it exists with these settings", (*metastore.Store).Create)
+	create.Long = `Creates a collection, and returns when all running nodes replicate it. Its keys are strings and its
+values are any JSON. A collection that has been deleted starts empty. Otherwise the command keeps the
+data that programs or the nodes' stores have under that name.`
+	configure := changeCollectionCommand("configure", "Change the given settings of a collection", (*metastore.Store).Configure)
+	cmd.AddCommand(create, configure, listCollectionsCommand(), deleteCollectionCommand())
+	return cmd
+}
+
+type changeFunc func(*metastore.Store, context.Context, metastore.Key, metastore.Config) (metastore.Definition, error)
+
+func changeCollectionCommand(verb, short string, change changeFunc) *cobra.Command {
+	var flags metastoreFlags
+	var settings settingsFlags
+	cmd := &cobra.Command{
+		Use:   verb + " NETWORK KIND NAME",
+		Short: short,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			key, err := metastore.ParseKey(args[1], args[2])
+			if err != nil {
+				return err
+			}
+			config, err := settings.config(cmd.Flags().Changed)
+			if err != nil {
+				return err
+			}
+			return flags.run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
+				d, err := change(s, ctx, key, config)
+				if err != nil {
+					return err
+				}
+				return printDefinitions(cmd.OutOrStdout(), d)
+			})
+		},
+	}
+	flags.add(cmd)
+	cmd.Flags().StringVar(&settings.quota, "quota", "", "maximum `size` of the collection, such as 512MiB; 0 removes the limit")
+	cmd.Flags().IntVar(&settings.bound, "bound", 0, "maximum `number` of elements of a vec or a queue; 0 removes the limit")
+	addPolicyFlags(cmd.Flags(), &settings.policy)
+	if verb == "create" {
+		cmd.Flags().BoolVar(&settings.untyped, "untyped", false, "let the first writer, such as a Go program, declare the types")
+	}
+	return cmd
+}
+
+// settingsFlags holds the settings of a run-time collection.
+type settingsFlags struct {
+	quota   string
+	bound   int
+	untyped bool
+	policy  collections.JobPolicy
+}
+
+// config returns the settings whose flags are set.
+func (f *settingsFlags) config(isSet func(flag string) bool) (c metastore.Config, err error) {
+	if c.Quota, err = parseQuota(f.quota); err != nil {
+		return c, err
+	}
+	if f.untyped {
+		c.Values = metastore.ValuesUntyped
+	}
+	c.Bound = pointerIf(isSet("bound"), f.bound)
+	ms := func(flag string, d time.Duration) *float64 {
+		return pointerIf(isSet(flag), float64(d)/float64(time.Millisecond))
+	}
+	p := metastore.Policy{
+		MaxAttempts: pointerIf(isSet("max-attempts"), f.policy.MaxAttempts), MaxFailed: pointerIf(isSet("max-failed"), f.policy.MaxFailed),
+		Multiplier: pointerIf(isSet("multiplier"), f.policy.Multiplier), Jitter: pointerIf(isSet("jitter"), f.policy.Jitter),
+		Backoff: ms("backoff", f.policy.Backoff), MaxBackoff: ms("max-backoff", f.policy.MaxBackoff), FailedTTL: ms("failed-ttl", f.policy.FailedTTL),
+	}
+	c.Policy = pointerIf(p != metastore.Policy{}, p)
+	return c, nil
+}
+
+// pointerIf returns a pointer to v, or nil if set is false.
+func pointerIf[T any](set bool, v T) *T {
+	if !set {
+		return nil
+	}
+	return &v
+}
+
+func listCollectionsCommand() *cobra.Command {
+	var flags metastoreFlags
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "list NETWORK",
+		Short: "List the collections of the nodes, including those given by flags",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return flags.run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
+				all, err := s.List(ctx)
+				if err != nil {
+					return err
+				}
+				if !asJSON {
+					return printDefinitions(cmd.OutOrStdout(), all...)
+				}
+				out := json.NewEncoder(cmd.OutOrStdout())
+				for _, d := range all {
+					err = errors.Join(err, out.Encode(d))
+				}
+				return err
+			})
+		},
+	}
+	flags.add(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON Lines")
+	return cmd
+}
+
+// printDefinitions prints a table of collections. It shows the settings with the names and the syntax of their flags.
+func printDefinitions(out io.Writer, all ...metastore.Definition) error {
+	t := table.Table{AlignLeft: true}
+	t.Row("KIND", "NAME", "SOURCE", "STATE", "SETTINGS")
+	for _, d := range all {
+		var settings []string
+		add := func(flag string, value any) { settings = append(settings, fmt.Sprint(flag, "=", value)) }
+		if d.Values != "" {
+			add("values", d.Values)
+		}
+		if d.Quota != nil && *d.Quota > 0 {
+			add("quota", strings.ReplaceAll(humanize.IBytes(uint64(*d.Quota)), " ", ""))
+		}
+		if d.Bound != nil && *d.Bound > 0 {
+			add("bound", *d.Bound)
+		}
+		if d.Policy != nil {
+			describePolicy(d.Policy, add)
+		}
+		t.Row(d.Kind, strings.Map(sanitizeRune, d.Name), d.Source, d.State, strings.Join(settings, " "))
+	}
+	_, err := io.WriteString(out, t.String())
+	return err
+}
+
+// describePolicy calls add with the flag and the value of each setting that p has.
+func describePolicy(p *metastore.Policy, add func(flag string, value any)) {
+	values := p.JobPolicy()
+	for _, s := range []struct {
+		flag  string
+		set   bool
+		value any
+	}{
+		{"max-attempts", p.MaxAttempts != nil, values.MaxAttempts}, {"backoff", p.Backoff != nil, values.Backoff},
+		{"max-backoff", p.MaxBackoff != nil, values.MaxBackoff}, {"multiplier", p.Multiplier != nil, values.Multiplier},
+		{"jitter", p.Jitter != nil, max(values.Jitter, 0)}, {"failed-ttl", p.FailedTTL != nil, values.FailedTTL},
+		{"max-failed", p.MaxFailed != nil, values.MaxFailed},
+	} {
+		if s.set {
+			add(s.flag, s.value)
+		}
+	}
+}
+
+func deleteCollectionCommand() *cobra.Command {
+	var flags metastoreFlags
+	cmd := &cobra.Command{
+		Use:   "delete NETWORK KIND NAME",
+		Short: "Delete a collection and its data on all nodes",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			key, err := metastore.ParseKey(args[1], args[2])
+			if err != nil {
+				return err
+			}
+			return flags.run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
+				existed, err := s.Delete(ctx, key)
+				if err == nil && !existed {
+					err = fmt.Errorf("the %v %w", key, metastore.ErrNotFound)
+				}
+				return err
+			})
+		},
+	}
+	flags.add(cmd)
+	return cmd
+}

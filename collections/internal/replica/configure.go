@@ -1,0 +1,35 @@
+package replica
+
+// These actions change the configuration of a collection of any kind. Their command must have a Once, which ensures that
+// all members know them. The numbers are stored in logs and must not change.
+const (
+	Configure   Action = 64 // see ConfigureOp
+	SetCapacity Action = 65 // see SetCapacityOp
+)
+
+// configure executes the Configure in r.op. It returns false if the command must not be executed.
+func (r *Replica) configure(o *Once) bool {
+	if o == nil {
+		return false
+	}
+	if last, ok := r.LastSequence(o.ID); ok && last > o.Sequence {
+		return false
+	}
+	if !r.op.resets() {
+		return true
+	}
+	r.rows.apply(r, &operation{act: Clear}, 0, &r.result)
+	r.dedup = new(dedupTable)
+	if q, ok := r.rows.(*Queue); ok {
+		q.activate(r)
+	}
+	return true
+}
+
+// setCapacity executes the SetCapacity in r.op.
+func (r *Replica) setCapacity() {
+	r.schema.Capacity = r.op.capacity()
+	if l, ok := r.rows.(*List); ok {
+		l.evict(r, false)
+	}
+}

@@ -1,0 +1,147 @@
+package metastore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+)
+
+// KeeperConfig configures a [Keeper].
+type KeeperConfig struct {
+	// EpochFile is the path of the file in which the keeper records which collections the node's store has. It is empty
+	// if the node has no durable store.
+	EpochFile string
+	// Flagged lists the collections that the node replicates regardless of their definitions.
+	Flagged []Key
+	// Quota is the quota of new collections that are created without one. It may be nil.
+	Quota *int64
+}
+
+// Keeper makes a storage node replicate the run-time collections. It has one worker for each collection, so that a slow
+// collection does not delay the others.
+type Keeper struct {
+	store  *Store
+	config KeeperConfig
+	epochs *epochFile
+
+	mu      sync.Mutex // guards the following fields, and the replica and joined fields of the workers
+	workers map[Key]*worker
+	started bool // the workers for the first complete set of definitions exist
+}
+
+// NewKeeper returns a keeper for a store that was opened with [Options.Voter].
+func NewKeeper(s *Store, config KeeperConfig) (*Keeper, error) {
+	epochs, err := readEpochFile(config.EpochFile)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range config.Flagged { // a deletion must not remove their data
+		if err := epochs.set(key, 0); err != nil {
+			return nil, err
+		}
+	}
+	return &Keeper{store: s, config: config, epochs: epochs, workers: make(map[Key]*worker)}, nil
+}
+
+// Run follows the definitions until ctx is done, and then returns nil. It returns an error earlier if the map or a
+// collection has failed on this node. The collections stay open until the node closes.
+func (k *Keeper) Run(ctx context.Context) error {
+	runCtx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var wg sync.WaitGroup
+	var watched *recordMap
+	for runCtx.Err() == nil {
+		v := k.store.view.Load()
+		if m := v.records; m != nil && m != watched {
+			watched = m
+			wg.Go(func() { watchFailure(runCtx, Key{"map", MapName}, m, fail) })
+		}
+		if v.current() {
+			k.dispatch(runCtx, v.records, &wg, fail)
+		}
+		select {
+		case <-v.changed:
+		case <-runCtx.Done():
+		}
+	}
+	wg.Wait()
+	if ctx.Err() != nil {
+		return nil
+	}
+	return context.Cause(runCtx)
+}
+
+// watchFailure calls fail if a replica fails before it is closed.
+func watchFailure(ctx context.Context, key Key, r Replica, fail context.CancelCauseFunc) {
+	if r.When().Failed(ctx) == nil {
+		fail(fmt.Errorf("%s %s has failed on this node: %w", key.Kind, key.Name, r.Status().Group.Failed))
+	}
+}
+
+// dispatch passes each definition to its worker, which it starts if necessary.
+func (k *Keeper) dispatch(ctx context.Context, m *recordMap, wg *sync.WaitGroup, fail context.CancelCauseFunc) {
+	var added []*worker
+	k.mu.Lock()
+	first := !k.started
+	for key, r := range recordsIn(m) {
+		w, flagged := k.workers[key], slices.Contains(k.config.Flagged, key)
+		if w == nil {
+			if kindOf(key.Kind) == nil || r.State == stateRemoved && !flagged && k.epochs.get(key) == 0 {
+				continue // a later release may know more kinds
+			}
+			w = &worker{keeper: k, records: m, key: key, flagged: flagged, wake: make(chan struct{}, 1), tasks: wg, fail: fail}
+			w.joined = first && r.State == stateActive
+			k.workers[key], added = w, append(added, w)
+		}
+		signal(w.wake)
+	}
+	k.started = true
+	k.mu.Unlock()
+	// Stored collections open first, because a node warns if it joins a new group while its store has unused groups.
+	for _, w := range added {
+		if r, _ := m.Get(w.key.mapKey()); r.State != stateRemoved && r.Epoch != 0 && k.epochs.get(w.key) == r.Epoch {
+			_ = w.open(ctx, &r) // the worker repeats it and logs the error
+		}
+	}
+	for _, w := range added {
+		wg.Go(func() { w.run(ctx) })
+	}
+}
+
+// retire removes an idle worker. It returns false if the worker has been woken again.
+func (k *Keeper) retire(w *worker) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(w.wake) > 0 {
+		return false
+	}
+	delete(k.workers, w.key)
+	return true
+}
+
+// Ready returns why a rolling restart should wait for this node, or nil. A collection that is created while the node is
+// running counts only after the node has joined it, so that a creation does not take all nodes out of service.
+func (k *Keeper) Ready() error {
+	if err := k.store.Ready(); err != nil {
+		return err
+	}
+	// A node that expects other members but has no flags exists for the run-time collections, and may not know them yet.
+	if k.store.opts.Members > 1 && len(k.config.Flagged) == 0 && !k.store.Settled() && !k.store.founding.Load() {
+		return errors.New("looking for the other nodes")
+	}
+	k.mu.Lock()
+	started, workers := k.started, slices.Collect(maps.Values(k.workers))
+	k.mu.Unlock()
+	if !started && k.store.view.Load().synced {
+		return errors.New("the run-time collections are not open yet")
+	}
+	for _, w := range workers {
+		if err := w.ready(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,217 @@
+package metastore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+)
+
+var prices = Key{"map", "prices"}
+
+func TestCreateConfigureDelete(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(3)
+		if all := must(c.stores[0].List(c.ctx))(t); len(all) > 0 || must(c.stores[0].Delete(c.ctx, prices))(t) || len(c.groups(0)) > 0 {
+			t.Errorf("before the first creation, the list is %v and the groups are %v", all, c.groups(0))
+		}
+		tool := must(Open(c.addProgram(), Options{}))(t)
+		for _, kind := range KindNames() {
+			d := must(tool.Create(c.ctx, Key{kind, "x"}, Config{}))(t)
+			for i := range 3 {
+				if !slices.Contains(c.groups(i), kind+" x") || d.State != "ready" || (d.Values == ValuesJSON) == kindOf(kind).isLock {
+					t.Errorf("after creating %+v, node %d has %v", d, i, c.groups(i))
+				}
+			}
+		}
+		queue := Key{"queue", "x"}
+		must(c.stores[1].Configure(c.ctx, queue, Config{Bound: new(2), Policy: &Policy{MaxAttempts: new(4)}}))(t)
+		must(c.stores[2].Configure(c.ctx, queue, Config{Quota: new(int64(999)), Policy: &Policy{Backoff: new(50.0)}}))(t)
+		q := must(collections.NewPriorityQueue[int, string, any](c.Node(0), "x"))(t)
+		if s, p := q.Status(), q.Policy(); s.Bound != 2 || s.Quota != 999 || p.MaxAttempts != 4 || p.Backoff != 50*time.Millisecond {
+			t.Errorf("got the bound %d, the quota %d and the policy %+v", s.Bound, s.Quota, p)
+		}
+		q.Close()
+		must(tool.Create(c.ctx, queue, Config{Bound: new(2)}))(t)
+		if _, err := tool.Create(c.ctx, queue, Config{Bound: new(3)}); !errors.Is(err, ErrExists) {
+			t.Errorf("creation with other settings: %v", err)
+		}
+		c.addNodes(1)
+		c.WaitFor("the added node", func() bool { return len(c.groups(4)) == len(kinds)+1 && c.keepers[4].Ready() == nil })
+		for _, kind := range KindNames() {
+			if !must(tool.Delete(c.ctx, Key{kind, "x"}))(t) || must(tool.Delete(c.ctx, Key{kind, "x"}))(t) {
+				t.Errorf("the %s was not deleted exactly once", kind)
+			}
+		}
+		for i := range c.stores {
+			if got := c.groups(i); len(got) != 1 {
+				t.Errorf("after the deletions, node %d has %v", i, got)
+			}
+		}
+	})
+}
+
+// A node is partitioned while a collection is deleted and created again. The longer it takes, the further the other
+// nodes get: they remove the node from the group, and then from the catalog.
+func TestPartitionedNodeDoesNotRestoreData(t *testing.T) {
+	t.Parallel()
+	for _, absence := range []time.Duration{0, 30 * time.Second, 7 * time.Minute} {
+		t.Run(absence.String(), func(t *testing.T) {
+			simulate(t, func(t *testing.T, c *cluster) {
+				c.addNodes(3)
+				must(c.stores[0].Create(c.ctx, prices, Config{}))(t)
+				c.put(2, "prices", "old")
+				c.Isolate(2)
+				time.Sleep(absence)
+				must(c.stores[0].Delete(c.ctx, prices))(t)
+				must(c.stores[1].Create(c.ctx, prices, Config{}))(t)
+				c.put(0, "prices", "new")
+				c.Heal()
+				c.WaitFor("three voters", func() bool {
+					n := c.Node(2).Status()
+					g := groupIn(&n, c.stores[2].groupOf(prices))
+					return hasJoined(g) && g.Voters == 3
+				})
+				time.Sleep(10 * time.Second) // long enough for a merge
+				c.wantOnly("prices", "new", 0, 1, 2)
+			})
+		})
+	}
+}
+
+func TestProgramKeepsDeletedCollectionOpen(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(3)
+		must(c.stores[0].Create(c.ctx, prices, Config{Quota: new(int64(100))}))(t)
+		m := must(collections.NewMap[string, int](c.addProgram(), "prices"))(t)
+		first := collections.WithSequence(c.ctx, "importer", 1)
+		must(m.Put(first, "old", 1))(t)
+		must(c.stores[0].Delete(c.ctx, prices))(t)
+		if _, deleted := c.stores[2].Lookup(prices); m.Strong(c.ctx) != nil || m.Len() > 0 || !deleted {
+			t.Errorf("the program sees %d entries after the deletion; hidden: %v", m.Len(), deleted)
+		}
+		must(m.Put(c.ctx, "between", 1))(t)
+		must(c.stores[1].Create(c.ctx, prices, Config{}))(t)
+		must(m.Put(first, "new", 1))(t) // the sequence numbers start again
+		// A node that was frozen during the deletion clears the collection only now.
+		if err := collectionadmin.Configure(c.ctx, m, collectionadmin.Settings{Revision: 1, Reset: true}); err != nil || m.Status().Quota != 0 {
+			t.Errorf("got %v and the quota %d", err, m.Status().Quota)
+		}
+		c.wantOnly("prices", "new", 0, 1, 2)
+		must(c.stores[0].Delete(c.ctx, prices))(t)
+		m.Close()
+		c.WaitFor("the removal", func() bool { return len(c.groups(0))+len(c.groups(1))+len(c.groups(2)) == 3 })
+	})
+}
+
+func TestCreateKeepsDataOfProgram(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(3)
+		m := must(collections.NewMap[string, int](c.addProgram(), "prices"))(t)
+		must(m.Put(c.ctx, "kept", 1))(t)
+		if d := must(c.stores[0].Create(c.ctx, prices, Config{}))(t); d.Values != ValuesUntyped || m.Strong(c.ctx) != nil || m.Len() != 1 {
+			t.Errorf("got %+v and %d entries", d, m.Len())
+		}
+	})
+}
+
+func TestFlagsCannotBeDeleted(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(3)
+		stock := Key{"map", "stock"}
+		must(c.stores[0].Create(c.ctx, prices, Config{}))(t)
+		flagged := c.Add(mosaik.WithTags(NodeTag))
+		c.DiscoverAll(c.ctx)
+		for _, key := range []Key{stock, prices} {
+			m := must(collections.NewMap[text, text](flagged, key.Name, collections.Voter()))(t)
+			c.WaitUntil("the flag's collection", func() error { return m.Strong(c.ctx) })
+		}
+		c.keep(3, Options{Voter: true, Members: 3}, stock, prices)
+		c.WaitFor("both flags in the list", func() bool {
+			all := must(c.stores[1].List(c.ctx))(t)
+			return len(all) == 2 && all[0].Source == "flag" && all[1].Source == "flag"
+		})
+		for _, key := range []Key{stock, prices} {
+			must(c.stores[0].Create(c.ctx, key, Config{}))(t)
+			if _, err := c.stores[0].Delete(c.ctx, key); !errors.Is(err, ErrFlagged) {
+				t.Errorf("deletion of %v: %v", key, err)
+			}
+		}
+	})
+}
+
+// The map stays invisible to nodes with another secret, and disappears if too few nodes can bootstrap it.
+func TestOtherNodesAreUnaffected(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(1)
+		c.addNodes(3, collections.WithSecret("the secret of the other team"))
+		must(c.stores[1].Create(c.ctx, prices, Config{}))(t)
+		if all := must(c.stores[0].List(c.ctx))(t); len(all) > 0 || len(c.groups(0)) > 0 {
+			t.Errorf("the node without the secret lists %v and has %v", all, c.groups(0))
+		}
+		ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
+		defer cancel()
+		if _, err := c.stores[0].Create(ctx, prices, Config{}); !errors.Is(err, ErrUnavailable) {
+			t.Errorf("creation on one of three nodes: %v", err)
+		}
+		if revoked, err := c.stores[0].Revoked(c.ctx, "id"); revoked || err != nil || c.keepers[0].Ready() != nil {
+			t.Errorf("got %v and %v; ready: %v", revoked, err, c.keepers[0].Ready())
+		}
+		c.WaitFor("the map to close", func() bool { return len(c.groups(0)) == 0 })
+	})
+}
+
+func TestRevocationAndReadiness(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(3)
+		if err := c.stores[0].Revoke(c.ctx, "stolen", time.Now().Add(time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		c.stores[3] = must(Open(c.addProgram(), Options{}))(t) // a server that starts later
+		for i, s := range c.stores {
+			if !must(s.Revoked(c.ctx, "stolen"))(t) || must(s.Revoked(c.ctx, "other"))(t) {
+				t.Errorf("node %d has the wrong revocations", i)
+			}
+		}
+		c.Pause(1)
+		c.Pause(2)
+		c.WaitFor("the loss of readiness", func() bool { return c.keepers[0].Ready() != nil })
+		late := c.Add()
+		if err := late.Discovery().SyncWith(c.ctx, c.Node(0).Addr()); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
+		defer cancel()
+		if _, err := must(Open(late, Options{}))(t).Revoked(ctx, "stolen"); !errors.Is(err, ErrUnavailable) {
+			t.Errorf("a server that cannot read the revocations got %v", err)
+		}
+		c.Resume(1)
+		c.Resume(2)
+		c.WaitUntil("readiness", c.keepers[0].Ready)
+	})
+}
+
+func TestInvalidSettings(t *testing.T) {
+	t.Parallel()
+	for i, c := range []struct {
+		kind   string
+		config Config
+	}{
+		{"map", Config{Bound: new(1)}}, {"map", Config{Policy: &Policy{}}}, {"map", Config{Values: "xml"}}, {"lock", Config{Quota: new(int64(1))}},
+		{"vec", Config{Bound: new(-1)}}, {"queue", Config{Policy: &Policy{Jitter: new(2.0)}}}, {"queue", Config{Policy: &Policy{Backoff: new(1e300)}}},
+	} {
+		if err := c.config.check(kindOf(c.kind)); !errors.Is(err, ErrInvalid) {
+			t.Errorf("case %d: got %v", i, err)
+		}
+	}
+	for _, key := range []Key{{"stream", "x"}, {"map", " "}, {"map", MapName}, {"map", "a\nb"}} {
+		if _, err := ParseKey(key.Kind, key.Name); !errors.Is(err, ErrInvalid) {
+			t.Errorf("%v: got %v", key, err)
+		}
+	}
+}

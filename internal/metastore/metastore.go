@@ -1,0 +1,378 @@
+// Package metastore keeps the state that the "mosaik node" processes of a network share: the definitions of run-time
+// collections, and the revoked access tokens.
+//
+// The state is a replicated map. It does not exist until its first use, so a network that uses neither feature has no
+// additional group. A [Store] opens the map when it needs to write, when a peer advertises the map, or when the node's
+// log store has it. A [Keeper] replicates the collections that the map defines.
+//
+// docs/decisions/0020-runtime-collections.md explains the life cycle of a collection.
+package metastore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/service"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+// MapName is the name of the replicated map. The HTTP API does not expose it.
+const MapName = "mosaik.meta"
+
+// NodeTag marks the peer entries of storage nodes, which replicate collections without knowing their types.
+const NodeTag = "mosaik-node"
+
+const (
+	// discoveryTimeout is how long after its start a node assumes that it may not know its peers yet.
+	discoveryTimeout = 3 * time.Second
+	// syncTimeout limits one attempt to catch up with the map.
+	syncTimeout = time.Second
+	// abandonAfter is how long the map stays open while no node has bootstrapped it and no call waits for it.
+	abandonAfter = 30 * time.Second
+	// fastBootstrapDelay replaces the default where a bootstrap cannot create a second history.
+	fastBootstrapDelay = 100 * time.Millisecond
+)
+
+// Options configures a [Store].
+type Options struct {
+	// Access holds the secret and the ticket validators of the map and of all run-time collections.
+	Access []collections.Option
+	// Voter is set on storage nodes. Other nodes open the map as observers.
+	Voter bool
+	// Members is the expected number of storage nodes, or zero if it is unknown.
+	Members int
+}
+
+type recordMap = collections.Map[string, record]
+
+// Store is a node's access to the shared state. It is safe for concurrent use, and closes with the node.
+type Store struct {
+	net     *mosaik.Network
+	opts    Options
+	log     *slog.Logger
+	group   id.ID
+	started time.Time
+	cancel  context.CancelFunc
+	tasks   service.TaskGroup
+
+	demand  chan struct{} // signals that a call needs the map; capacity 1
+	waiting atomic.Int64  // the number of calls that wait for the map
+	view    atomic.Pointer[view]
+	// founding is set while this node takes part in the bootstrap of the map, which does not affect its readiness.
+	founding atomic.Bool
+}
+
+// view is an immutable description of the local replica of the map. It is replaced after every change.
+type view struct {
+	records *recordMap // nil while the map is not open
+	// synced is set once the replica has caught up. A replica below version has since been reset, and is replaying.
+	synced  bool
+	version collections.Version
+	// absent is set if no known node has bootstrapped the map.
+	absent  bool
+	changed chan struct{} // closed when the view is replaced
+}
+
+// current reports whether the replica reflects all changes up to its last contact with a quorum.
+func (v *view) current() bool { return v.synced && v.records.Version() >= v.version }
+
+// Open returns the store of a node for the given access options. If the node already has that store, Open returns it and
+// ignores the other options.
+func Open(net *mosaik.Network, opts Options) (*Store, error) {
+	group, err := collectionadmin.GroupID("map", MapName, opts.Access)
+	if err != nil {
+		return nil, err
+	}
+	return node.Attach(node.Of(net), "metastore "+group.String(), func(n *node.Node) (*Store, error) {
+		stored := false
+		if lister, ok := n.Storage.(logstore.Lister); ok {
+			all, err := lister.Groups()
+			if err != nil {
+				return nil, fmt.Errorf("list the groups of the store: %w", err)
+			}
+			stored = slices.Contains(all, group)
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		s := &Store{net: net, opts: opts, log: n.Logger, group: group, started: time.Now(), cancel: cancel, demand: make(chan struct{}, 1)}
+		s.view.Store(&view{absent: !stored, changed: make(chan struct{})})
+		s.tasks.Go(func() { s.run(ctx, stored) })
+		return s, nil
+	})
+}
+
+// Describe implements node.Service. The store adds nothing to the node's status.
+func (*Store) Describe(*status.Node) {}
+
+// Close implements node.Service. The node closes the map together with its other groups.
+func (s *Store) Close(context.Context) error {
+	s.Kill()
+	return nil
+}
+
+// Kill implements node.Service.
+func (s *Store) Kill() {
+	s.tasks.Close()
+	s.cancel()
+	s.tasks.Wait()
+}
+
+// Changed returns a channel that is closed after the next change of the shared state.
+func (s *Store) Changed() <-chan struct{} { return s.view.Load().changed }
+
+// publish replaces the view. Only the goroutine of run calls it.
+func (s *Store) publish(v view) {
+	v.changed = make(chan struct{})
+	close(s.view.Swap(&v).changed)
+}
+
+// run opens the map whenever it is needed and follows its changes, until ctx is done.
+func (s *Store) run(ctx context.Context, stored bool) {
+	var ignored []id.PeerID
+	for stored || s.awaitNeed(ctx, ignored) {
+		s.founding.Store(!stored)
+		s.publish(view{})
+		s.founding.Store(!stored && s.opts.Voter && !s.bootstrapped(ctx))
+		records, err := collections.NewMap[string, record](s.net, MapName, s.mapOptions()...)
+		if err == nil {
+			err = s.follow(ctx, records)
+		}
+		if ctx.Err() != nil || errors.Is(err, node.ErrClosed) || errors.Is(err, groups.ErrClosed) {
+			return
+		}
+		if err != nil {
+			s.log.Error("cannot use the definitions of run-time collections and the revoked tokens", "err", err)
+			if records != nil || !sleep(ctx, abandonAfter) { // a Keeper reports the failure of an open map
+				return
+			}
+			continue
+		}
+		s.publish(view{absent: true})
+		_ = records.Close() // it has no state
+		stored, ignored = false, s.advertisers(s.group)
+	}
+}
+
+func (s *Store) mapOptions() []collections.Option {
+	opts := slices.Clone(s.opts.Access)
+	switch {
+	case !s.opts.Voter:
+		return append(opts, collections.Observer())
+	case s.opts.Members > 1:
+		return append(opts, collections.ExpectMembers(s.opts.Members), fastBootstrap())
+	case s.opts.Members == 1:
+		return append(opts, collections.ExpectMembers(1))
+	default:
+		return opts
+	}
+}
+
+func fastBootstrap() collections.Option {
+	return collections.WithGroup(groups.WithConsensus(groups.Consensus{BootstrapDelay: fastBootstrapDelay}))
+}
+
+// awaitNeed waits until a call needs the map or a peer advertises it. It returns false if ctx is done first. The peers
+// in ignored had the map open without a history. They count again once they have closed it or have a history.
+func (s *Store) awaitNeed(ctx context.Context, ignored []id.PeerID) bool {
+	changed, stop := s.net.Discovery().Watch()
+	defer stop()
+	for warned := s.opts.Voter; s.waiting.Load() == 0; {
+		peers := s.advertisers(s.group)
+		ignored = slices.DeleteFunc(ignored, func(p id.PeerID) bool { return !slices.Contains(peers, p) })
+		var recheck <-chan time.Time
+		if len(ignored) > 0 {
+			recheck = time.After(syncTimeout)
+		}
+		if len(peers) > len(ignored) {
+			break
+		}
+		warned = warned || s.warnOfOtherAccess()
+		select {
+		case <-changed:
+		case <-s.demand:
+		case <-recheck:
+			if s.bootstrapped(ctx) {
+				ignored = nil
+			}
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return ctx.Err() == nil
+}
+
+// follow publishes a view after each change of the map. It returns nil if the map should be closed, because no node has
+// bootstrapped it.
+func (s *Store) follow(ctx context.Context, records *recordMap) error {
+	s.publish(view{records: records})
+	for lastUse := time.Now(); ; {
+		syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
+		err := records.Strong(syncCtx)
+		if err == nil {
+			err = s.followChanges(ctx, records)
+		} else if failed := records.Status().Group.Failed; failed != nil || errors.Is(err, groups.ErrClosed) {
+			err = errors.Join(failed, err)
+		} else {
+			<-syncCtx.Done()
+			err = ctx.Err()
+		}
+		cancel()
+		if err != nil {
+			return err
+		}
+		absent := records.Status().Group.History == "" && !s.bootstrapped(ctx)
+		s.publish(view{records: records, absent: absent})
+		if !absent || s.waiting.Load() > 0 {
+			lastUse = time.Now()
+		} else if time.Since(lastUse) > abandonAfter {
+			return nil
+		}
+	}
+}
+
+// followChanges publishes a view after each change of a replica that has caught up. It returns nil if the replica was
+// reset.
+func (s *Store) followChanges(ctx context.Context, records *recordMap) error {
+	version := records.Version()
+	s.publish(view{records: records, synced: true, version: version})
+	s.founding.Store(false)
+	for range records.Watch(ctx, records.Resume()) {
+		now := records.Version()
+		if now < version {
+			return nil
+		}
+		version = now
+		s.publish(view{records: records, synced: true, version: version})
+	}
+	if err := errors.Join(ctx.Err(), records.Status().Group.Failed); err != nil {
+		return err
+	}
+	return groups.ErrClosed
+}
+
+// bootstrapped reports whether a peer that advertises the map has a history of it, or does not respond.
+func (s *Store) bootstrapped(ctx context.Context) bool {
+	peers := s.advertisers(s.group)
+	statuses := s.statusOf(ctx, peers)
+	return len(statuses) < len(peers) || slices.ContainsFunc(statuses, func(n status.Node) bool {
+		g := groupIn(&n, s.group)
+		return g != nil && g.History != ""
+	})
+}
+
+// ErrUnavailable reports that the shared state cannot be read or changed at the moment.
+var ErrUnavailable = errors.New("the shared state of the storage nodes is unavailable")
+
+// unavailable returns an error that wraps ErrUnavailable and explains why the map is offline.
+func (s *Store) unavailable() error {
+	if v := s.view.Load(); v.records != nil {
+		if reason := v.records.Status().Reason; reason != "" {
+			return fmt.Errorf("%w: %s", ErrUnavailable, reason)
+		}
+	}
+	return ErrUnavailable
+}
+
+// await waits until ok accepts the view.
+func (s *Store) await(ctx context.Context, ok func(*view) bool) (*view, error) {
+	for {
+		v := s.view.Load()
+		if ok(v) {
+			return v, nil
+		}
+		select {
+		case <-v.changed:
+		case <-ctx.Done():
+			return nil, s.unavailable()
+		}
+	}
+}
+
+// settled waits until the replica has caught up, or until it is known that the map does not exist.
+func (s *Store) settled(ctx context.Context) (*view, error) {
+	if v := s.view.Load(); v.current() {
+		return v, nil
+	}
+	if remaining := discoveryTimeout - time.Since(s.started); remaining > 0 {
+		discoveryCtx, cancel := context.WithTimeout(ctx, remaining)
+		_, err := s.await(discoveryCtx, (*view).current)
+		cancel()
+		if err != nil && ctx.Err() != nil {
+			return nil, err
+		}
+	}
+	return s.await(ctx, func(v *view) bool { return v.absent || v.current() })
+}
+
+// read returns the map for linearizable reads. The result is nil if the map does not exist.
+func (s *Store) read(ctx context.Context) (*recordMap, error) {
+	v, err := s.settled(ctx)
+	if err != nil || v.absent {
+		return nil, err
+	}
+	if v.records.Strong(ctx) != nil {
+		return nil, s.unavailable()
+	}
+	return v.records, nil
+}
+
+// write returns the map for writes and linearizable reads. It makes the storage nodes create the map if necessary.
+func (s *Store) write(ctx context.Context) (*recordMap, error) {
+	if !s.view.Load().current() {
+		if err := s.awaitStorageNode(ctx); err != nil {
+			return nil, err
+		}
+		s.waiting.Add(1)
+		defer s.waiting.Add(-1)
+		signal(s.demand)
+		if _, err := s.await(ctx, (*view).current); err != nil {
+			return nil, fmt.Errorf(`%w; a majority of the "mosaik node" processes must be running, with this release and the same collection secret`, err)
+		}
+		s.awaitPeers(ctx, 0, nil)
+	}
+	return s.read(ctx)
+}
+
+// Ready returns why a rolling restart should wait for this node's replica of the map, or nil. A map that no node has
+// bootstrapped does not count.
+func (s *Store) Ready() error {
+	switch v := s.view.Load(); {
+	case v.absent, s.founding.Load():
+		return nil
+	case v.current() && v.records.Status().Group.Ready:
+		return nil
+	default:
+		return s.unavailable()
+	}
+}
+
+// signal sends to a channel of capacity 1 without blocking.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// sleep waits for d. It returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,163 @@
+package metastore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+const (
+	// statusTimeout limits a status request. A peer that exceeds it is treated as down.
+	statusTimeout = time.Second
+	// peersTimeout is how long a call waits for slow peers after its change has been committed.
+	peersTimeout = 8 * time.Second
+	// peersInterval is the time between two status requests during that wait.
+	peersInterval = 25 * time.Millisecond
+)
+
+// ErrNoStorageNodes reports that the network has no node that could keep the shared state.
+var ErrNoStorageNodes = errors.New(`the network has no "mosaik node" process`)
+
+// advertisers returns the peers that have a group open.
+func (s *Store) advertisers(group id.ID) (peers []id.PeerID) {
+	for p := range s.net.Discovery().Catalog().InGroup(group) {
+		if p.ID() != s.net.ID() {
+			peers = append(peers, p.ID())
+		}
+	}
+	return peers
+}
+
+// storageNodes returns the storage nodes of the network, which may include this node.
+func (s *Store) storageNodes() (peers []id.PeerID) {
+	for p := range s.net.Discovery().Catalog().Tagged(NodeTag) {
+		if p.ID() != s.net.ID() {
+			peers = append(peers, p.ID())
+		}
+	}
+	if s.opts.Voter {
+		peers = append(peers, s.net.ID())
+	}
+	return peers
+}
+
+// awaitStorageNode returns ErrNoStorageNodes if discovery finds no storage node.
+func (s *Store) awaitStorageNode(ctx context.Context) error {
+	for len(s.storageNodes()) == 0 {
+		if time.Since(s.started) > discoveryTimeout || !sleep(ctx, peersInterval) {
+			return ErrNoStorageNodes
+		}
+	}
+	return nil
+}
+
+// statusOf returns the statuses of those nodes that respond.
+func (s *Store) statusOf(ctx context.Context, peers []id.PeerID) (all []status.Node) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, peer := range peers {
+		wg.Go(func() {
+			if n, err := s.nodeStatus(ctx, peer); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				all = append(all, n)
+			}
+		})
+	}
+	wg.Wait()
+	return all
+}
+
+// nodeStatus returns the status of any node. It repeats a request that the node is too busy to accept.
+func (s *Store) nodeStatus(ctx context.Context, peer id.PeerID) (status.Node, error) {
+	if peer == s.net.ID() {
+		return s.net.Status(), nil
+	}
+	for {
+		n, err := s.net.StatusOf(ctx, peer)
+		if link.CodeOf(err) != link.CodeOverloaded || !sleep(ctx, peersInterval) {
+			return n, err
+		}
+	}
+}
+
+// groupIn returns a group in the status of a node, or nil.
+func groupIn(n *status.Node, group id.ID) *status.Group {
+	if i := slices.IndexFunc(n.Groups, func(g status.Group) bool { return g.ID == group }); i >= 0 {
+		return &n.Groups[i]
+	}
+	return nil
+}
+
+// hasJoined reports whether a member is online and has its final role. g may be nil.
+func hasJoined(g *status.Group) bool { return g != nil && g.Online && g.Role != "learner" }
+
+// awaitPeers waits until all members of the map have applied it up to a version, and until done accepts the status of
+// each storage node among them. done may be nil. The wait is best effort: it skips nodes that do not respond, because
+// they catch up before they serve again, and it ends after peersTimeout.
+func (s *Store) awaitPeers(ctx context.Context, version collections.Version, done func(*status.Node) bool) {
+	ctx, cancel := context.WithTimeout(ctx, peersTimeout)
+	defer cancel()
+	storageNodes := s.storageNodes()
+	for pending := append(s.advertisers(s.group), s.net.ID()); ; {
+		statuses := s.statusOf(ctx, pending)
+		pending = nil
+		for _, n := range statuses {
+			g := groupIn(&n, s.group)
+			if g != nil && (!hasJoined(g) || g.Applied < uint64(version) || done != nil && slices.Contains(storageNodes, n.ID) && !done(&n)) {
+				pending = append(pending, n.ID)
+			}
+		}
+		if len(pending) == 0 || !sleep(ctx, peersInterval) {
+			return
+		}
+	}
+}
+
+// groupOf returns the id of a collection's group.
+func (s *Store) groupOf(key Key) id.ID {
+	group, _ := collectionadmin.GroupID(key.Kind, key.Name, s.opts.Access) // Open has checked the options
+	return group
+}
+
+// replicated returns the collections that storage nodes with the same access options replicate.
+func (s *Store) replicated(ctx context.Context) map[Key]bool {
+	keys := make(map[Key]bool)
+	for _, n := range s.statusOf(ctx, s.storageNodes()) {
+		for _, g := range n.Groups {
+			if key := (Key{g.Collection.Kind, g.Collection.Name}); key.Name != "" && g.Role != "observer" && g.ID != s.group && g.ID == s.groupOf(key) {
+				keys[key] = true
+			}
+		}
+	}
+	return keys
+}
+
+// usedByProgram reports whether a peer other than a storage node has a collection open.
+func (s *Store) usedByProgram(key Key) bool {
+	storageNodes := s.storageNodes()
+	return slices.ContainsFunc(s.advertisers(s.groupOf(key)), func(p id.PeerID) bool { return !slices.Contains(storageNodes, p) })
+}
+
+// warnOfOtherAccess logs a warning and returns true if a storage node has the map with other access options. The caller
+// has found no node with the same options.
+func (s *Store) warnOfOtherAccess() bool {
+	for p := range s.net.Discovery().Catalog().Tagged(NodeTag) {
+		if slices.ContainsFunc(p.Groups(), func(g id.ID) bool { return g != s.group && p.NameOf(g) == "map "+MapName }) {
+			s.log.Warn("a storage node has another collection secret or other ticket validators than this node, "+
+				"so its run-time collections and revoked tokens do not apply here", "peer", s.net.Discovery().Describe(p.ID()))
+			return true
+		}
+	}
+	return false
+}

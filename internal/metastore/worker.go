@@ -1,0 +1,290 @@
+package metastore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/node"
+)
+
+const (
+	// retryInterval is the time before a worker repeats a failed step, or checks a cleared collection again.
+	retryInterval = time.Second
+	// stepTimeout limits a step, so that a worker notices a new definition while its collection is offline.
+	stepTimeout = 5 * time.Second
+)
+
+// worker brings one collection on this node into the state that its definition describes. The workers of all storage
+// nodes do this concurrently, and each of their actions is safe to repeat.
+type worker struct {
+	keeper  *Keeper
+	records *recordMap
+	key     Key
+	flagged bool          // the node replicates the collection because of a flag
+	wake    chan struct{} // signals that the map has changed; capacity 1
+	tasks   *sync.WaitGroup
+	fail    context.CancelCauseFunc
+
+	// Only the worker's goroutine writes the following fields. It holds keeper.mu to write replica and joined.
+	replica  Replica // nil while the collection is not open
+	joined   bool    // the collection counts for readiness
+	revision uint64  // the highest revision seen
+}
+
+// run reconciles after each change of the map, until ctx is done or the collection has been removed.
+func (w *worker) run(ctx context.Context) {
+	var retry <-chan time.Time
+	for logged := ""; ; {
+		select {
+		case <-w.wake:
+		case <-retry:
+		case <-ctx.Done():
+			return
+		}
+		stepCtx, cancel := context.WithTimeout(ctx, stepTimeout)
+		settled, err := w.step(stepCtx, ctx)
+		cancel()
+		if err != nil && ctx.Err() == nil && err.Error() != logged {
+			logged = err.Error()
+			w.keeper.store.log.Warn("cannot apply the definition of a run-time collection yet", "collection", w.key.Kind+" "+w.key.Name, "err", err)
+		}
+		if retry = nil; err != nil || !settled {
+			retry = time.After(retryInterval)
+		} else if w.replica == nil && w.keeper.retire(w) {
+			return
+		}
+	}
+}
+
+// step performs the actions that the current definition requires. It returns false if it must be repeated even without a
+// change of the definition. lifetime is the context of the keeper.
+func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
+	r, ok := w.records.Get(w.key.mapKey())
+	if !w.keeper.store.view.Load().current() || ok && r.Revision < w.revision {
+		return false, nil // the replica of the map is replaying its log
+	}
+	if !ok {
+		return true, nil // only a tombstone justifies deleting data
+	}
+	w.revision = r.Revision
+	if err := w.updateFlagged(ctx, &r); err != nil || w.flagged && !r.exists() {
+		return true, err
+	}
+	if stored := w.keeper.epochs.get(w.key); stored != 0 && (stored < r.Epoch || stored == r.Epoch && r.State == stateRemoved) {
+		if err := w.remove(ctx); err != nil {
+			return false, err
+		}
+	}
+	if r.State == stateRemoved {
+		return true, nil
+	}
+	if w.replica == nil {
+		if err := w.open(lifetime, &r); err != nil {
+			return false, err
+		}
+	}
+	if r.Applied < r.Revision {
+		return true, w.apply(ctx, &r)
+	}
+	if r.State == stateCleared {
+		return false, w.finish(ctx, &r, "")
+	}
+	if !w.joined && w.replica.When().Online(ctx) == nil {
+		w.set(w.replica, true)
+	}
+	return w.joined, nil
+}
+
+func (w *worker) set(replica Replica, joined bool) {
+	w.keeper.mu.Lock()
+	defer w.keeper.mu.Unlock()
+	w.replica, w.joined = replica, joined
+}
+
+// ready returns why an active collection is not ready on this node, or nil.
+func (w *worker) ready() error {
+	w.keeper.mu.Lock()
+	replica, joined := w.replica, w.joined
+	w.keeper.mu.Unlock()
+	if r, _ := w.records.Get(w.key.mapKey()); !joined || r.State != stateActive {
+		return nil
+	}
+	if replica == nil {
+		return fmt.Errorf("%s %s: not open yet", w.key.Kind, w.key.Name)
+	}
+	if s := replica.Status(); !s.Group.Ready {
+		return fmt.Errorf("%s %s: %s", w.key.Kind, w.key.Name, s.Group.Reason)
+	}
+	return nil
+}
+
+// updateFlagged records whether this node has the collection as a flag. A flag for a deleted collection removes its
+// tombstone, or revives it if it is still open.
+func (w *worker) updateFlagged(ctx context.Context, r *record) (err error) {
+	self := w.keeper.store.net.ID()
+	if slices.Contains(r.Flagged, self) == w.flagged && (!w.flagged || r.exists()) {
+		return nil
+	}
+	members := w.records.Status().Group.Members
+	*r, err = update(ctx, w.records, w.key, func(r *record) error {
+		r.Flagged = slices.DeleteFunc(slices.Clone(r.Flagged), func(p id.PeerID) bool {
+			return p == self || !slices.ContainsFunc(members, func(m groups.Member) bool { return m.Peer == p })
+		})
+		switch {
+		case !w.flagged || r.State == 0:
+		case r.State == stateRemoved:
+			*r = record{}
+		case !r.exists():
+			r.revise()
+			r.State, r.Config, r.Recreated = stateCreating, Config{}, r.State == stateDeleting
+			fallthrough
+		default:
+			r.Flagged = append(r.Flagged, self)
+		}
+		return nil
+	})
+	return err
+}
+
+// open opens the collection as a voter.
+func (w *worker) open(lifetime context.Context, r *record) error {
+	s := w.keeper.store
+	if !w.flagged {
+		if err := w.keeper.epochs.set(w.key, r.Epoch); err != nil {
+			return err
+		}
+	}
+	meta := w.records.Status().Group
+	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)))
+	if r.State == stateCreating && !r.Adopted && slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter }) {
+		opts = append(opts, fastBootstrap())
+	}
+	if w.flagged {
+		opts = append(slices.Clone(s.opts.Access), collections.Voter()) // the group is already open with the options of the flags
+	}
+	replica, err := kindOf(w.key.Kind).open(s.net, w.key.Name, opts...)
+	if err != nil {
+		return err
+	}
+	w.set(replica, w.joined)
+	w.tasks.Go(func() { watchFailure(lifetime, w.key, replica, w.fail) })
+	return nil
+}
+
+// remove closes the collection and deletes it from the node's store.
+func (w *worker) remove(ctx context.Context) error {
+	s := w.keeper.store
+	if w.replica != nil {
+		_ = w.replica.Close() // reports that the last copy is lost, which is intended
+	}
+	w.set(nil, false)
+	if store := node.Of(s.net).Storage; store != nil {
+		if err := groups.DeleteStored(context.WithoutCancel(ctx), store, s.groupOf(w.key)); err != nil {
+			return err
+		}
+	}
+	s.log.Info("removed a deleted collection", "collection", w.key.Kind+" "+w.key.Name)
+	return w.keeper.epochs.set(w.key, 0)
+}
+
+// apply applies the pending revision to the collection, and records that in the definition.
+func (w *worker) apply(ctx context.Context, r *record) error {
+	if err := w.replica.When().Online(ctx); err != nil {
+		return errors.New(cmp.Or(w.replica.Status().Reason, err.Error()))
+	}
+	settings := collectionadmin.Settings{Revision: r.Revision, Quota: r.Config.Quota, Bound: r.Config.Bound}
+	if r.State == stateCreating && !kindOf(w.key.Kind).isLock {
+		settings.Quota = cmp.Or(settings.Quota, w.keeper.config.Quota)
+	}
+	if settings.Reset = r.State == stateDeleting || r.State == stateCreating && r.Recreated; settings.Reset {
+		settings.Quota, settings.Bound = new(valueOf(settings.Quota)), new(valueOf(settings.Bound))
+	}
+	if r.PolicyChanged {
+		settings.Policy = r.Config.Policy.JobPolicy()
+	}
+	if err := collectionadmin.Configure(ctx, w.replica, settings); err != nil {
+		return err
+	}
+	values := r.Config.Values
+	if r.State == stateCreating && values == ValuesJSON {
+		var err error
+		if values, err = w.declareJSON(ctx); err != nil {
+			return err
+		}
+	}
+	return w.finish(ctx, r, values)
+}
+
+// declareJSON declares JSON values unless the collection has types. It returns the resulting [Config.Values].
+func (w *worker) declareJSON(ctx context.Context) (string, error) {
+	if s := w.keeper.store; w.replica.Status().Values == nil {
+		typed, err := kindOf(w.key.Kind).openJSON(s.net, w.key.Name, s.opts.Access...)
+		if err != nil {
+			return "", err
+		}
+		defer typed.Close()
+		for w.replica.Status().Values == nil { // a writer declares its types in the background
+			if !sleep(ctx, peersInterval/5) {
+				return "", errors.New("the types are not declared")
+			}
+		}
+	}
+	if s := w.replica.Status(); s.Values[0] == jsonvalue.Type || s.Kind == "set" && s.Keys == stringType {
+		return ValuesJSON, nil
+	}
+	return ValuesUntyped, nil
+}
+
+// stringType is the type of strings in [collections.Status].
+const stringType = "postcard/1 string"
+
+// finish advances the state of a collection that has the revision of done.
+func (w *worker) finish(ctx context.Context, done *record, values string) error {
+	next := stateActive
+	if !done.exists() {
+		if next = stateCleared; w.removable() {
+			next = stateRemoved
+		}
+	}
+	if next == done.State && done.Applied == done.Revision {
+		return nil
+	}
+	_, err := update(ctx, w.records, w.key, func(r *record) error {
+		if r.Revision != done.Revision || r.State == stateRemoved || r.Applied == r.Revision && r.State == next {
+			return errUnchanged
+		}
+		r.State, r.Applied, r.PolicyChanged, r.Config.Values = next, r.Revision, false, values
+		return nil
+	})
+	return err
+}
+
+// removable reports whether every node that has a copy of the collection is a running storage node that follows the
+// definitions. No node can then keep the old history after the others have deleted it.
+func (w *worker) removable() bool {
+	s, own, meta := w.keeper.store, w.replica.Status().Group, w.records.Status().Group
+	storageNodes := s.storageNodes()
+	follows := func(peer id.PeerID) bool {
+		return slices.Contains(storageNodes, peer) && slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == peer && m.Reachable })
+	}
+	holders := s.advertisers(own.Group)
+	for _, m := range own.Members {
+		holders = append(holders, m.Peer)
+	}
+	for p := range s.net.Discovery().Catalog().Lost() {
+		if slices.Contains(p.Groups(), own.Group) {
+			return false
+		}
+	}
+	return own.Online && !slices.ContainsFunc(holders, func(p id.PeerID) bool { return !follows(p) })
+}
