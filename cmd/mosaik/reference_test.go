@@ -115,7 +115,7 @@ var envVars = []struct{ name, usedBy, meaning string }{
 	{"MOSAIK_COLLECTION_FORMER_SECRET", "`mosaik`", "A second collection secret, or `none`, that the command accepts during a rotation. It requires `MOSAIK_COLLECTION_FIRST_SECRET`."},
 	{"MOSAIK_COLLECTION_FIRST_SECRET", "`mosaik`", "The secret that the collections were created with, or `none`. The default is the current secret."},
 	{"MOSAIK_LOCK_TOKEN", "`mosaik lock`", "The fencing token. `mosaik lock` sets the variable for the command that it runs."},
-	{"MOSAIK_WEB_TOKEN", "`mosaik web`, clients", "The access token for the [HTTP API](web.md)."},
+	{"MOSAIK_WEB_TOKEN", "`mosaik node`, `mosaik web`, clients", "The [access token](access.md) for the HTTP API."},
 	{"MOSAIK_WEB_URL", "clients", "The URL of the HTTP API. The default is `http://127.0.0.1:7070`."},
 	{"MOSAIK_TESTNET_SEED", "package `testnet`", "The seed of a [simulated network](testing.md), to replay a failure. The default is random."},
 	{"MOSAIK_TIER", "mosaik's own tests", "The [test tier](../CONTRIBUTING.md): `default`, `ci` or `long`."},
