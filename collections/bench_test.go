@@ -192,3 +192,34 @@ func BenchmarkMapUpdate(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkClientPut compares the puts of 64 callers on a follower with those on a client.
+func BenchmarkClientPut(b *testing.B) {
+	for _, name := range []string{"follower", "client"} {
+		b.Run(name, func(b *testing.B) {
+			ctx, net := b.Context(), testnet.Loopback(b, 4)
+			net.DiscoverAll(ctx)
+			def := collections.DefineMap[int, [56]byte]("m", collections.ExpectMembers(3))
+			var members []*collections.Map[int, [56]byte]
+			for _, node := range net.Nodes()[:3] {
+				members = append(members, must(def.Writer(node)))
+			}
+			for _, m := range members {
+				must(m.Put(ctx, 0, [56]byte{}))
+			}
+			leader := members[0].Status().Group.Leader
+			put := members[(net.IndexOf(leader)+1)%3].Put
+			if name == "client" {
+				c := must(def.Client(net.Node(3)))
+				must(c.Put(ctx, 0, [56]byte{}))
+				put = c.Put
+				b.Log("the client uses the leader:", c.Connection().Member == leader)
+			}
+			var next atomic.Int64
+			runWriters(b, 64, func() error {
+				_, err := put(ctx, int(next.Add(1)%10_000), [56]byte{})
+				return err
+			})
+		})
+	}
+}

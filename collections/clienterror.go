@@ -54,7 +54,8 @@ func (cl *client) problemOf(v *routeView) error {
 	catalog, own := cl.instance.node.Disc.Catalog(), cl.instance.access.Group
 	for p := range catalog.All() {
 		for _, group := range p.Groups() {
-			if group != own && p.NameOf(group) == cl.kind.name+" "+cl.name {
+			unusable := group != own || p.ID() == cl.instance.node.ID() // the client would use an acceptable local replica
+			if unusable && p.NameOf(group) == cl.kind.name+" "+cl.name {
 				detail := cl.instance.describe(p.ID()) + " has opened the name with another secret or other ticket validators"
 				return &clientError{kind: ErrAccessDenied, detail: detail, transient: true}
 			}

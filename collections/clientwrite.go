@@ -279,7 +279,7 @@ func (cl *client) activateDeduplication(ctx context.Context) bool {
 	}
 	p := &cl.slots
 	if done := p.activation.Load(); done == nil || done.isDone() && time.Since(done.at) >= activationRetryDelay {
-		next := &activation{done: make(chan struct{}), first: done == nil || done.err == nil || isTransient(done.err)}
+		next := &activation{done: make(chan struct{}), first: done == nil || !errors.Is(done.err, groups.ErrNotKnownYet)}
 		if p.activation.CompareAndSwap(done, next) && !cl.background(func() { cl.runActivation(next) }) {
 			close(next.done)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
@@ -71,5 +72,25 @@ func TestManagedQueueNeedsUpgradedMembers(t *testing.T) {
 		check(t, oldQueue.Close())
 		net.WaitFor("the member to leave", func() bool { return len(q.Status().Group.Members) == 1 })
 		must(q.Enqueue(t.Context(), jobSpec{Key: "b"}))
+	})
+}
+
+// The trace context travels from a client through its member to the handler on another client.
+func TestTraceThroughClient(t *testing.T) {
+	spans := spantest.New()
+	simulated(t, func(t *testing.T, net *testnet.Sim) {
+		jobs := collections.DefinePriorityQueue[int, string, int]("jobs")
+		must(jobs.Writer(net.Add(mosaik.WithTracing(spans))))
+		client := must(jobs.Client(net.Add(mosaik.WithTracing(spans))))
+		net.DiscoverAll(t.Context())
+		ctx, end := spans.Start(withBaggage(t.Context(), "tenant=7"), "request")
+		must(client.Enqueue(ctx, jobSpec{Key: "enqueued"}))
+		end()
+		if got, want := describe(must(client.Take(t.Context(), time.Second)).TraceContext(t.Context())), describe(ctx); got != want {
+			t.Errorf("the job has %s, want %s", got, want)
+		}
+		if got := spans.Await(t, ctx, 1, net.Nodes()...); !strings.Contains(got, "enqueue jobs") {
+			t.Errorf("the trace is\n%s", got)
+		}
 	})
 }
