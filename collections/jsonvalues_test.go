@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -172,6 +173,39 @@ func TestAddJSONNumbers(t *testing.T) {
 		}
 		if o := mustWrite[text](t)(m.Add(ctx, `"n"`, `9223372036854775807`)); o.Value != `9313444029402185747` || !o.OK {
 			t.Errorf("Add beyond int64 as JSON: %+v", o)
+		}
+	})
+}
+
+// Clients convert values like replicas.
+func TestClientsAdoptJSONValues(t *testing.T) {
+	t.Parallel()
+	withNet(t, 2, func(t *testing.T, net *testnet.Net) {
+		ctx, m := t.Context(), openJSONValues(t, net.Node(0))
+		mustWrite[text](t)(m.Put(ctx, `"k"`, `{"sku":"a","n":1,"note":"x"}`))
+		orders, err := collections.NewMapClient[string, jsonOrder](net.Node(1), "m")
+		checkNoError(t, err)
+		defer orders.Close()
+		mustWrite[jsonOrder](t)(orders.CompareAndSwap(ctx, "k", jsonOrder{"a", 1}, jsonOrder{"b", 1}))
+		mustWrite[jsonOrder](t)(orders.Update(ctx, "k", func(o jsonOrder, _ bool) (jsonOrder, bool) { return jsonOrder{o.SKU, o.N + 1}, true }))
+		checkStored(t, m, `"k"`, `{"n":2,"note":"x","sku":"b"}`)
+
+		ints, err := collections.NewMapClient[string, int64](net.Node(1), "m")
+		checkNoError(t, err)
+		defer ints.Close()
+		mustWrite[int64](t)(ints.Add(ctx, "n", math.MaxInt64))
+		if _, err := ints.Add(ctx, "n", 1); !errors.Is(err, collections.ErrOverflow) {
+			t.Errorf("Add beyond int64: %v", err)
+		}
+		checkStored(t, m, `"n"`, `9223372036854775807`)
+
+		passive, err := collections.NewMapClient[text, text](net.Node(1), "fresh", clientopt.Passive().(collections.Option))
+		checkNoError(t, err)
+		defer passive.Close()
+		fresh := mustOpen[*collections.Map[string, any]](t)(collections.NewMap[string, any](net.Node(0), "fresh"))
+		mustWrite[any](t)(fresh.Put(ctx, "n", 1.5))
+		if o := mustWrite[text](t)(passive.Add(ctx, `"n"`, `2`)); o.Value != `3.5` || fresh.Status().Deduplicates {
+			t.Errorf("Add of a passive client: %+v, deduplication %v", o, fresh.Status().Deduplicates)
 		}
 	})
 }

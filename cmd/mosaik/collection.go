@@ -67,7 +67,9 @@ with a dash.`, k.Name),
 		return k.Get(cmd.Context(), c, args)
 	})
 	var ttl time.Duration
+	var jsonValues bool
 	put := addSubcommand(joinNonEmpty("put", name, k.PutArgs), k.PutHelp, func(cmd *cobra.Command, c collection.Config, args []string) error {
+		c.JSONValues = jsonValues
 		return k.Put(cmd.Context(), c, args, ttl)
 	})
 	if k.CanExpire {
@@ -92,8 +94,14 @@ with a dash.`, k.Name),
 	if k.Name == "queue" {
 		export.Flags().BoolVar(&jobStates, "job-states", false, "include job states (delayed, taken, failed), so that an import restores them")
 	}
-	addSubcommand(joinNonEmpty("import", name), k.ImportHelp, func(cmd *cobra.Command, c collection.Config, _ []string) error {
-		added, existing, err := k.Import(cmd.Context(), c)
+	var recordFlags recordFlags
+	importCmd := addSubcommand(joinNonEmpty("import", name), k.ImportHelp, func(cmd *cobra.Command, c collection.Config, _ []string) error {
+		fields, err := recordFlags.options(cmd, k)
+		if err != nil {
+			return err
+		}
+		c.JSONValues = jsonValues
+		added, existing, err := k.Import(cmd.Context(), c, fields)
 		if err == nil || added > 0 {
 			text := humanize.Count(added, "element") + " added"
 			if existing > 0 {
@@ -103,6 +111,12 @@ with a dash.`, k.Name),
 		}
 		return err
 	})
+	recordFlags.add(importCmd, k)
+	if k.Name != "set" {
+		for _, cmd := range []*cobra.Command{put, importCmd} {
+			cmd.Flags().BoolVar(&jsonValues, "json-values", false, "if the collection has no types yet, let its values be any JSON instead of strings")
+		}
+	}
 	return root
 }
 

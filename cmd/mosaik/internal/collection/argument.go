@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // parseArgs converts the arguments of a subcommand to JSON according to the collection's types. use names the arguments
@@ -36,8 +37,12 @@ func parseArgs(s collections.Status, use string, args []string) (out []string, e
 	return out, nil
 }
 
-// parseArg converts one argument to JSON. If typ is a string or bytes, an unquoted argument is used literally.
+// parseArg converts one argument to JSON. If typ is a string or bytes, an unquoted argument is used literally. For
+// JSON values, an argument that starts like an object, an array or a string is always JSON.
 func parseArg(typ, arg string) (text, error) {
+	if typ == jsonvalue.Type && arg != "" && !jsonvalue.IsPlainText(arg) {
+		return text(arg), nil
+	}
 	typ = jsoncollection.TypeDescription(typ)
 	isJSON := json.Valid([]byte(arg))
 	var value any

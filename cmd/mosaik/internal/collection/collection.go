@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // Config holds the settings that all subcommands share.
@@ -28,6 +29,12 @@ type Config struct {
 	In      io.Reader
 	Out     io.Writer
 	Log     io.Writer // receives progress messages and warnings
+
+	// JSONValues makes the first write to a collection without types declare JSON values instead of strings.
+	JSONValues bool
+	// checkFirstWrite is called before a write declares types, unless it is nil. It reports whether the write needs JSON
+	// values. If it fails, no types are declared.
+	checkFirstWrite func() (jsonValues bool, err error)
 }
 
 // text is a key or a value encoded as JSON.
@@ -47,9 +54,9 @@ type Kind struct {
 	PutHelp        string // one-line help of put
 	ImportHelp     string // one-line help of import
 	ImportExisting string // what import reports about elements that already existed
+	RecordsFlag    string // the flag with which import reads CSV or JSON records; empty if the kind has none
 	DeleteArgs     string // empty if the kind has no delete subcommand
 	open           jsoncollection.Kind
-	openTyped      jsoncollection.ClientOpener // declares the types that a first write sets
 	get            func(ctx context.Context, h handle, args []string) (text, bool, error)
 	put            func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error
 	remove         func(ctx context.Context, h handle, arg string) (collections.Outcome[text], error)
@@ -87,6 +94,15 @@ func (k *Kind) Put(ctx context.Context, c Config, args []string, ttl time.Durati
 	var opts []collections.PutOption
 	if ttl > 0 {
 		opts = append(opts, collections.TTL(ttl))
+	}
+	if c.JSONValues {
+		c.checkFirstWrite = func() (bool, error) {
+			value, err := parseArg(jsonvalue.Type, args[len(args)-1])
+			if err == nil {
+				_, err = jsonvalue.Parse([]byte(value))
+			}
+			return true, err
+		}
 	}
 	return k.withHandle(ctx, c, true, func(h handle) error {
 		args, err := parseArgs(h.status, k.PutArgs, args)

@@ -29,6 +29,9 @@ func (k *Kind) withHandle(ctx context.Context, c Config, writes bool, do func(h 
 		if err := k.ensureTypes(ctx, c, &h, writes); err != nil {
 			return err
 		}
+		if c.JSONValues && jsoncollection.TypeDescription(h.status.Values[0]) == "string" {
+			return fmt.Errorf("the values of the %s %q are strings, which --json-values cannot change; use a new %[1]s", k.Name, h.name)
+		}
 		return do(h)
 	})
 }
@@ -58,7 +61,7 @@ func (k *Kind) withOnline(ctx context.Context, c Config, do func(handle) error) 
 
 // ensureTypes waits until the collection has types, and updates the status of h. A Go program declares its types as
 // soon as it is online. If only storage nodes have the collection, no program will do so, and a read sees an empty
-// collection. If no program declares types, a write declares those of k.openTyped.
+// collection. If no program declares types, a write declares strings or JSON values.
 func (k *Kind) ensureTypes(ctx context.Context, c Config, h *handle, writes bool) (err error) {
 	if h.status.Values != nil {
 		return nil
@@ -81,7 +84,17 @@ func (k *Kind) ensureTypes(ctx context.Context, c Config, h *handle, writes bool
 	case !writes:
 		return fmt.Errorf("the %s %q exists, but no program has declared its types yet", k.Name, h.name)
 	}
-	if err = h.DeclareTypes(ctx, k.openTyped); err == nil {
+	var needsJSON bool
+	if c.checkFirstWrite != nil {
+		if needsJSON, err = c.checkFirstWrite(); err != nil {
+			return err
+		}
+	}
+	declare := jsoncollection.TypedClient[string](k.Name)
+	if needsJSON || c.JSONValues {
+		declare = jsoncollection.TypedClient[any](k.Name)
+	}
+	if err = h.DeclareTypes(ctx, declare); err == nil {
 		h.status, err = h.Status(ctx)
 	}
 	if err != nil {
