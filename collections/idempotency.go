@@ -71,6 +71,8 @@ type writeID struct {
 	sequence uint64
 	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
 	fingerprint *uint64
+	// tentative sets replica.Once.Tentative; see fingerprint.Tentative.
+	tentative bool
 }
 
 // writeIDKey is the context key of a *writeID.
@@ -84,7 +86,7 @@ func writeIDOf(ctx context.Context) (*writeID, error) {
 	}
 	if len(id.name) > 0 && len(id.name) <= MaxIdempotencyKey {
 		if hash, ok := fingerprint.From(ctx); ok {
-			id = &writeID{id.mode, id.name, id.sequence, &hash}
+			id = &writeID{id.mode, id.name, id.sequence, &hash, fingerprint.IsTentative(ctx)}
 		}
 		return id, nil
 	}
@@ -101,7 +103,7 @@ func (id *writeID) once(request *replica.Command, step uint64) *replica.Once {
 	if id == nil {
 		return nil
 	}
-	o := &replica.Once{Mode: id.mode, ID: replica.NewOnceID(id.mode, id.name, step), Sequence: id.sequence}
+	o := &replica.Once{Mode: id.mode, ID: replica.NewOnceID(id.mode, id.name, step), Sequence: id.sequence, Tentative: id.tentative}
 	switch {
 	case id.mode != replica.OnceKey:
 	case id.fingerprint != nil:

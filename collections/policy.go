@@ -35,6 +35,12 @@ type JobPolicy struct {
 	MaxFailed int
 }
 
+// Validate returns the error with which SetPolicy would reject the policy, or nil.
+func (p JobPolicy) Validate() error {
+	_, err := p.resolve()
+	return err
+}
+
 // resolve validates the policy and fills in its defaults.
 func (p JobPolicy) resolve() (replica.Policy, error) {
 	defaults := jobPolicyOf(replica.DefaultPolicy)

@@ -37,11 +37,16 @@ func (c *change) eventBody() string {
 	return string(append(b, '}'))
 }
 
-// convertChanges converts the sequence that a collection's Watch method returns. key and value are nil if the kind of
-// collection has no keys or no values.
-func convertChanges[K comparable, V any](seq iter.Seq[collections.Change[K, V]], key func(K) collections.JSON, value func(V) collections.JSON) iter.Seq[change] {
-	return func(yield func(change) bool) {
-		for c := range seq {
+// watcher has the methods with which a client reports changes.
+type watcher[K comparable, V any] interface {
+	Watch(context.Context, collections.Version) iter.Seq[collections.Change[K, V]]
+	Changes(context.Context, collections.Version) iter.Seq2[collections.Change[K, V], error]
+}
+
+// convertChanges implements kind.changes. key and value are nil if the kind of collection has no keys or no values.
+func convertChanges[K comparable, V any](ctx context.Context, w watcher[K, V], from collections.Version, follow bool, key func(K) collections.JSON, value func(V) collections.JSON) iter.Seq2[change, error] {
+	return func(yield func(change, error) bool) {
+		convert := func(c collections.Change[K, V], err error) bool {
 			out := change{kind: c.Kind, at: c.At, version: c.Version, resume: c.Resume}
 			if key != nil {
 				out.key = key(c.Key)
@@ -49,57 +54,65 @@ func convertChanges[K comparable, V any](seq iter.Seq[collections.Change[K, V]],
 			if value != nil {
 				out.new, out.old = value(c.New), value(c.Old)
 			}
-			if !yield(out) {
-				return
-			}
+			return yield(out, err)
+		}
+		if follow {
+			w.Watch(ctx, from)(func(c collections.Change[K, V]) bool { return convert(c, nil) })
+		} else {
+			w.Changes(ctx, from)(convert)
 		}
 	}
 }
 
 func identity(text collections.JSON) collections.JSON { return text }
 
-func watchMap(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return convertChanges(h.(*jsonMap).Watch(ctx, from), identity, identity)
+func mapChanges(ctx context.Context, h handle, from collections.Version, follow bool) iter.Seq2[change, error] {
+	return convertChanges(ctx, h.(*jsonMap), from, follow, identity, identity)
 }
 
-func watchSet(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return convertChanges(h.(*jsonSet).Watch(ctx, from), identity, nil)
+func setChanges(ctx context.Context, h handle, from collections.Version, follow bool) iter.Seq2[change, error] {
+	return convertChanges(ctx, h.(*jsonSet), from, follow, identity, nil)
 }
 
-func watchList(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return convertChanges(h.(*jsonList).Watch(ctx, from), nil, identity)
+func listChanges(ctx context.Context, h handle, from collections.Version, follow bool) iter.Seq2[change, error] {
+	return convertChanges(ctx, h.(*jsonList), from, follow, nil, identity)
 }
 
-func watchCell(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return convertChanges(h.(*jsonCell).Watch(ctx, from), nil, identity)
+func cellChanges(ctx context.Context, h handle, from collections.Version, follow bool) iter.Seq2[change, error] {
+	return convertChanges(ctx, h.(*jsonCell), from, follow, nil, identity)
 }
 
-func watchOnce(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return convertChanges(h.(*jsonOnce).Watch(ctx, from), nil, identity)
+func onceChanges(ctx context.Context, h handle, from collections.Version, follow bool) iter.Seq2[change, error] {
+	return convertChanges(ctx, h.(*jsonOnce), from, follow, nil, identity)
 }
 
-func watchQueue(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return convertChanges(h.(*jsonQueue).Watch(ctx, from), identity, func(e jsonEntry) collections.JSON {
-		if e.Priority == "" {
-			return ""
-		}
-		return queueEventValue(e.Priority, e.Value)
-	})
+func queueChanges(ctx context.Context, h handle, from collections.Version, follow bool) iter.Seq2[change, error] {
+	return convertChanges(ctx, h.(*jsonQueue), from, follow, identity, queueEventValue)
 }
 
-// watchLock reports changes of a lock's holder. The values are [holder] objects.
-func watchLock(ctx context.Context, h handle, from collections.Version) iter.Seq[change] {
-	return func(yield func(change) bool) {
-		for c := range h.(*collections.Lock).Watch(ctx, from) {
-			out := change{kind: c.Kind, version: c.Version, resume: c.Resume}
-			if c.New.Holder != "" {
-				// cannot fail
-				b, _ := json.Marshal(holder{Held: true, Holder: c.New.Holder, Token: binary.BigEndian.Uint64(c.New.Token[:])})
-				out.new = collections.JSON(b)
-			}
-			if !yield(out) {
+// lockChanges reports the changes of a lock's holder. The new values are [holder] objects, and there are no old values.
+func lockChanges(ctx context.Context, h handle, from collections.Version, follow bool) iter.Seq2[change, error] {
+	return func(yield func(change, error) bool) {
+		for c, err := range convertChanges(ctx, h.(*collections.LockClient), from, follow, nil, holderEventValue) {
+			if c.old = ""; !yield(c, err) {
 				return
 			}
 		}
 	}
+}
+
+// lockRow has the fields of the unexported value type of a lock.
+type lockRow = struct {
+	Token  [8]byte
+	Holder string
+}
+
+// holderEventValue encodes the row of a lock for an event. The result is empty for the zero row.
+func holderEventValue[R ~lockRow](r R) collections.JSON {
+	row := lockRow(r)
+	if row.Holder == "" {
+		return ""
+	}
+	text, _ := json.Marshal(holder{Held: true, Holder: row.Holder, Token: binary.BigEndian.Uint64(row.Token[:])}) // cannot fail
+	return collections.JSON(text)
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/fingerprint"
 )
 
 type writeResult = collections.Outcome[collections.JSON]
@@ -16,19 +18,16 @@ type writeResult = collections.Outcome[collections.JSON]
 type writeOp struct {
 	// key is the key or list index, for error messages. It is empty for collections with a single value.
 	key collections.JSON
-	// load reads the current value from the local replica.
-	load func() (collections.JSON, bool)
+	// reported is the value of the outcome after a precondition has held. If it is empty, that is the previous value.
+	reported collections.JSON
+	// load reads the current value.
+	load func() (collections.JSON, bool, error)
 	// always writes unconditionally.
 	always func() (writeResult, error)
 	// ifAbsent writes only if no value exists. It is nil if the operation requires an existing value.
 	ifAbsent func() (writeResult, error)
-	// ifEqual writes only if the current value equals its argument. It is nil if the value cannot be replaced.
-	ifEqual func(collections.JSON) (writeResult, error)
-}
-
-// equals returns a predicate that reports whether a value exists and equals want.
-func equals(want collections.JSON) func(collections.JSON, bool) bool {
-	return func(v collections.JSON, exists bool) bool { return exists && v == want }
+	// ifEqual writes only if the current value equals old. It is nil if the value cannot be replaced.
+	ifEqual func(ctx context.Context, old collections.JSON) (writeResult, error)
 }
 
 // strongETag removes the prefix of a weak ETag. A proxy adds it when it compresses a response, but the tag still
@@ -47,9 +46,14 @@ func listsETag(header, etag string) bool {
 
 // checkConditionsSupported rejects a write with precondition headers that its route would ignore.
 func (c *call) checkConditionsSupported() error {
-	if c.route.conditional || isSafeMethod(c.http.Method) {
+	if c.route.conditional || !c.route.writes() {
 		return nil
 	}
+	return c.rejectConditions()
+}
+
+// rejectConditions returns an error if the request has precondition headers.
+func (c *call) rejectConditions() error {
 	for _, name := range []string{"If-Match", "If-None-Match"} {
 		if c.http.Header.Get(name) != "" {
 			return invalidf(name, "this operation does not support preconditions; nothing was written")
@@ -60,7 +64,7 @@ func (c *call) checkConditionsSupported() error {
 
 // conditionalWrite performs w if the request's preconditions hold. If-Match requires the value to have the given ETag
 // or, with "*", to exist. "If-None-Match: *" requires that no value exists.
-func (c *call) conditionalWrite(ctx context.Context, h handle, w *writeOp) (response, error) {
+func (c *call) conditionalWrite(ctx context.Context, w *writeOp) (response, error) {
 	etag, ifNoneMatch := strongETag(c.http.Header.Get("If-Match")), c.http.Header.Get("If-None-Match")
 	switch {
 	case ifNoneMatch != "" && (ifNoneMatch != "*" || etag != ""):
@@ -72,37 +76,55 @@ func (c *call) conditionalWrite(ctx context.Context, h handle, w *writeOp) (resp
 	case ifNoneMatch != "":
 		o, err := w.ifAbsent()
 		if err == nil && !o.OK {
-			err = w.preconditionFailed("a value already exists")
+			err = preconditionFailed(w.key, "a value already exists")
 		}
+		o.Value = w.reported
 		return writeResponse(o, err)
 	case etag == "":
 		return writeResponse(w.always())
 	case w.ifEqual == nil:
 		return response{}, invalidf("If-Match", "the value cannot be replaced")
-	}
-	for synced := false; ; {
-		old, ok := w.load()
-		if !ok || etag != "*" && etag != etagOf(old) {
-			if synced {
-				return response{}, w.preconditionFailed(fmt.Sprintf("the value does not match the ETag %s", etag))
-			}
-			if err := h.Strong(ctx); err != nil { // The local replica may be older than what the client has seen.
-				return response{}, err
-			}
-			synced = true
-			continue
-		}
-		if o, err := w.ifEqual(old); err != nil || o.OK {
-			return writeResponse(o, err)
-		}
+	default:
+		return writeResponse(c.writeIfMatch(ctx, w, etag))
 	}
 }
 
-// preconditionFailed returns the 412 error for w.
-func (w *writeOp) preconditionFailed(reason string) error {
-	what := "nothing was written"
-	if w.key != "" {
-		what = fmt.Sprintf("nothing was written to %.80s", w.key)
+// writeIfMatch performs w if the value has an ETag.
+func (c *call) writeIfMatch(ctx context.Context, w *writeOp, etag string) (writeResult, error) {
+	for {
+		old, ok, err := w.load()
+		if err != nil {
+			return writeResult{}, err
+		}
+		if !ok || etag != "*" && etag != etagOf(old) {
+			break
+		}
+		// A conflict must not use up the idempotency key, because the next value may match too.
+		o, err := w.ifEqual(fingerprint.Tentative(ctx), old)
+		if o.Value = cmp.Or(w.reported, old); err != nil || o.OK {
+			return o, err
+		}
+		if c.keyed { // The key may be recorded as failed, in which case every further attempt fails.
+			if now, _, err := w.load(); err != nil || now == old {
+				break
+			}
+		}
 	}
-	return errorf(functions.FailedPrecondition, "%s: %s", what, reason).withStatus(http.StatusPreconditionFailed)
+	o, applied, err := c.skipWrite(ctx) // An earlier attempt may have changed the value.
+	if err == nil && !applied {
+		err = preconditionFailed(w.key, fmt.Sprintf("the value does not match the ETag %s", etag))
+	}
+	o.Value, o.OK = cmp.Or(w.reported, o.Value), true
+	return o, err
+}
+
+// preconditionFailed returns the 412 error for a write to key, which may be empty.
+func preconditionFailed(key collections.JSON, reason string) *problem {
+	what := "nothing was written"
+	if key != "" {
+		what = fmt.Sprintf("nothing was written to %.80s", key)
+	}
+	p := errorf(functions.FailedPrecondition, "%s: %s", what, reason).withStatus(http.StatusPreconditionFailed)
+	p.final = true
+	return p
 }

@@ -97,7 +97,7 @@ func TestMissingSecretWithUnresponsivePeer(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		if got := (&server{net: gateway}).requiredCredentials(ctx, mapKind, "m", nil); got != "a secret" {
+		if got := (&server{net: gateway}).requiredCredentials(ctx, mapKind, "m"); got != "a secret" {
 			t.Errorf("got %q", got)
 		}
 	})
@@ -122,6 +122,6 @@ func TestSecretDuringQuorumLoss(t *testing.T) {
 	// A new member can write before it votes, and the loss of a learner leaves the quorum intact.
 	net.WaitFor("both members vote", func() bool { return maps[0].Status().Group.Voters == 2 && maps[1].Status().Group.Voters == 2 })
 	net.Kill(1)
-	serve(t, net.Node(2), Collection("map", "m", secret)).want(503, "unavailable", "GET", "api/maps/m?timeout=5s", "")
+	serve(t, net.Node(2), Collection("map", "m", secret)).want(503, "unavailable", "GET", "api/maps/m?strong&timeout=5s", "")
 	serve(t, net.Node(2)).want(403, "requires a secret", "GET", "api/maps/m", "")
 }

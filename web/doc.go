@@ -8,6 +8,9 @@
 // including the Python client (mosaik.py) and the JavaScript client (mosaik.mjs). The handler describes its API at
 // api/openapi.json.
 //
+// Leases and idempotency keys are stored in the collections, so handlers on several nodes can serve the same clients
+// behind a load balancer; see [Ready].
+//
 // # Access control
 //
 // Without [Token] or [Authorize], the handler serves only clients on the same host. It rejects cross-origin browser

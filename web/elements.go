@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"encoding/json"
-	"iter"
 	"strconv"
 
 	"github.com/mosaik-go/mosaik/collections"
@@ -24,8 +23,8 @@ func setRoutes() []*route {
 			params: []param{prefixParam, afterParam, limitParam, strongParam, timeoutParam}},
 		{method: "GET", path: "api/sets/{name}/{key}", summary: "Check whether the set contains an element; responds with true or 404", serve: hasElement, response: true, params: []param{strongParam, timeoutParam}},
 		{method: "PUT", path: "api/sets/{name}/{key}", summary: "Add an element", serve: addElement, response: outcome{}, params: []param{ttlParam, timeoutParam}},
-		{method: "DELETE", path: "api/sets/{name}/{key}", summary: "Remove an element", serve: removeElement, response: outcome{}, params: wait},
-		{method: "POST", path: "api/sets/{name}/clear", summary: "Remove all elements", serve: clearHandler[*jsonSet](setKind), response: outcome{}, params: wait},
+		{method: "DELETE", path: "api/sets/{name}/{key}", summary: "Remove an element", serve: removeHandler((*jsonSet).Remove), response: outcome{}, params: wait},
+		{method: "POST", path: "api/sets/{name}/clear", summary: "Remove all elements", serve: clearHandler[*jsonSet], response: outcome{}, params: wait},
 	}
 }
 
@@ -36,7 +35,7 @@ func listRoutes() []*route {
 		{method: "GET", path: "api/lists/{name}", summary: "List elements in order", serve: listList, response: elements{},
 			params: []param{{"after", intParam, "Start after this position."}, limitParam, strongParam, timeoutParam}},
 		{method: "POST", path: "api/lists/{name}", summary: "Append the request body", serve: pushBack, request: anyValue{}, response: outcome{}, params: wait},
-		{method: "POST", path: "api/lists/{name}/clear", summary: "Remove all elements", serve: clearHandler[*jsonList](listKind), response: outcome{}, params: wait},
+		{method: "POST", path: "api/lists/{name}/clear", summary: "Remove all elements", serve: clearHandler[*jsonList], response: outcome{}, params: wait},
 		{method: "POST", path: "api/lists/{name}/pop", summary: "Remove and return the first or last element", serve: popElement, response: outcome{},
 			params: []param{{"last", boolParam, "Remove the last element instead of the first."}, timeoutParam}},
 		{method: "GET", path: "api/lists/{name}/{position}", summary: "Read the element at a zero-based position", serve: getElement, response: anyValue{}, params: []param{strongParam, timeoutParam}},
@@ -50,174 +49,109 @@ func cellRoutes() []*route {
 	read, wait := []param{strongParam, timeoutParam}, []param{timeoutParam}
 	return []*route{
 		cellKind.listRoute(),
-		{method: "GET", path: "api/cells/{name}", summary: "Read the value", serve: loadHandler[*jsonCell](cellKind), response: anyValue{}, params: read},
+		{method: "GET", path: "api/cells/{name}", summary: "Read the value", serve: loadHandler[*jsonCell], response: anyValue{}, params: read},
 		{method: "PUT", path: "api/cells/{name}", summary: "Set the value", serve: storeInCell, request: anyValue{}, response: outcome{}, conditional: true, params: wait},
 		{method: "DELETE", path: "api/cells/{name}", summary: "Remove the value", serve: clearCell, response: outcome{}, conditional: true, params: wait},
 		{method: "POST", path: "api/cells/{name}/add", summary: "Add the number in the request body to the value", serve: addToCell, request: numberValue{}, response: outcome{}, params: wait},
 		onceKind.listRoute(),
-		{method: "GET", path: "api/onces/{name}", summary: "Read the value", serve: loadHandler[*jsonOnce](onceKind), response: anyValue{}, params: read},
+		{method: "GET", path: "api/onces/{name}", summary: "Read the value", serve: loadHandler[*jsonOnce], response: anyValue{}, params: read},
 		{method: "PUT", path: "api/onces/{name}", summary: "Set the value unless it is already set; ok reports whether this request set it", serve: storeOnce, request: anyValue{}, response: outcome{}, conditional: true, params: wait},
 	}
 }
 
-// clearHandler returns a route handler that removes all elements of a collection of kind k.
+// clearHandler is the route handler that removes all elements of a collection.
 func clearHandler[H interface {
 	handle
 	Clear(context.Context) (collections.Outcome[int], error)
-}](k *kind) func(context.Context, *call) (response, error) {
+}](ctx context.Context, c *call) (response, error) {
+	return countResponse(remove(ctx, c, func() (collections.Outcome[int], error) { return handleOf[H](c).Clear(ctx) }))
+}
+
+// removeHandler returns a route handler for a write that has no effect unless the key in the path exists.
+func removeHandler[H handle](write func(H, context.Context, collections.JSON) (writeResult, error)) func(context.Context, *call) (response, error) {
 	return func(ctx context.Context, c *call) (response, error) {
-		h, err := openCollection[H](ctx, c, k)
+		key, err := c.key()
 		if err != nil {
 			return response{}, err
 		}
-		return countResponse(h.Clear(ctx))
+		return writeResponse(remove(ctx, c, func() (writeResult, error) { return write(handleOf[H](c), ctx, key) }))
 	}
-}
-
-// setTable adapts a set to the table interface. All values are empty.
-type setTable struct{ *jsonSet }
-
-func withEmptyValues(seq iter.Seq[collections.JSON]) iter.Seq2[collections.JSON, collections.JSON] {
-	return func(yield func(k, v collections.JSON) bool) {
-		for k := range seq {
-			if !yield(k, "") {
-				return
-			}
-		}
-	}
-}
-
-func (s setTable) All() iter.Seq2[collections.JSON, collections.JSON] {
-	return withEmptyValues(s.jsonSet.All())
-}
-
-func (s setTable) Prefix(p collections.JSON) iter.Seq2[collections.JSON, collections.JSON] {
-	return withEmptyValues(s.jsonSet.Prefix(p))
-}
-
-func (s setTable) Range(from, to collections.JSON) iter.Seq2[collections.JSON, collections.JSON] {
-	return withEmptyValues(s.jsonSet.Range(from, to))
 }
 
 func listSet(ctx context.Context, c *call) (response, error) {
-	s, err := openCollection[*jsonSet](ctx, c, setKind)
+	query, err := c.pageQuery()
 	if err != nil {
 		return response{}, err
 	}
-	out := elements{Elements: []json.RawMessage{}, Version: s.Version()}
-	rows, err := c.scan(setTable{s})
-	if err != nil {
-		return response{}, err
+	page, err := handleOf[*jsonSet](c).Page(ctx, query)
+	out := elements{Elements: make([]json.RawMessage, len(page.Items)), Version: page.Version}
+	for i, x := range page.Items {
+		out.Elements[i] = rawJSON(x)
 	}
-	out.Next = c.paginate(rows, func(k, _ collections.JSON) { out.Elements = append(out.Elements, rawJSON(k)) })
-	return response{value: out}, nil
+	if page.More {
+		out.Next = new(keyString(page.Items[len(page.Items)-1]))
+	}
+	return response{value: out}, err
 }
 
 // getFromSet implements kind.get.
-func getFromSet(h handle, key collections.JSON) (version collections.Version, value collections.JSON) {
-	version = readAtVersion(h, func() {
-		if value = ""; h.(*jsonSet).Has(key) {
-			value = "true"
-		}
-	})
-	return version, value
+func getFromSet(ctx context.Context, h handle, key collections.JSON) (writeResult, error) {
+	o, err := h.(*jsonSet).Lookup(ctx, key)
+	o.Value = "true"
+	return o, err
 }
 
 func hasElement(ctx context.Context, c *call) (response, error) {
-	s, err := openCollection[*jsonSet](ctx, c, setKind)
-	if err != nil {
-		return response{}, err
-	}
 	x, err := c.key()
 	if err != nil {
 		return response{}, err
 	}
-	if !s.Has(x) {
-		return response{}, c.keyNotFound(x)
-	}
-	return response{value: true}, nil
+	ok, err := handleOf[*jsonSet](c).Has(ctx, x)
+	return response{value: true}, c.checkFound(x, ok, err)
 }
 
 func addElement(ctx context.Context, c *call) (response, error) {
-	s, err := openCollection[*jsonSet](ctx, c, setKind)
-	if err != nil {
-		return response{}, err
-	}
-	if _, err := c.ensureTypes(ctx); err != nil {
+	if err := c.ensureTypes(ctx); err != nil {
 		return response{}, err
 	}
 	x, err := c.key()
 	if err != nil {
 		return response{}, err
 	}
-	return writeResponse(s.Add(ctx, x, c.putOptions()...))
-}
-
-func removeElement(ctx context.Context, c *call) (response, error) {
-	s, err := openCollection[*jsonSet](ctx, c, setKind)
-	if err != nil {
-		return response{}, err
-	}
-	x, err := c.key()
-	if err != nil {
-		return response{}, err
-	}
-	return writeResponse(s.Remove(ctx, x))
+	return writeResponse(handleOf[*jsonSet](c).Add(ctx, x, c.putOptions()...))
 }
 
 func listList(ctx context.Context, c *call) (response, error) {
-	l, err := openCollection[*jsonList](ctx, c, listKind)
-	if err != nil {
-		return response{}, err
+	from := 0
+	if after, ok := c.params["after"].(int); ok {
+		from = max(after+1, after) // The sum can overflow a 32-bit int.
 	}
-	out := elements{Elements: []json.RawMessage{}, Version: l.Version()}
-	after := queryParam(c, "after", -1)
-	out.Next = c.paginate(func(yield func(k, v collections.JSON) bool) {
-		for i, v := range l.All() {
-			if i > after && !yield(collections.JSON(strconv.Itoa(i)), v) {
-				return
-			}
-		}
-	}, func(_, v collections.JSON) { out.Elements = append(out.Elements, rawJSON(v)) })
-	return response{value: out}, nil
+	page, err := handleOf[*jsonList](c).Page(ctx, from, c.limit())
+	out := elements{Elements: make([]json.RawMessage, len(page.Items)), Version: page.Version}
+	for i, x := range page.Items {
+		out.Elements[i] = rawJSON(x.Value)
+	}
+	if page.More {
+		out.Next = new(strconv.Itoa(page.Items[len(page.Items)-1].Key))
+	}
+	return response{value: out}, err
 }
 
 func pushBack(ctx context.Context, c *call) (response, error) {
-	l, v, err := listAndValue(ctx, c)
+	v, err := c.bodyValue(ctx)
 	if err != nil {
 		return response{}, err
 	}
-	return writeResponse(l.PushBack(ctx, v))
-}
-
-// listAndValue opens the list and converts the request body to its element type.
-func listAndValue(ctx context.Context, c *call) (*jsonList, collections.JSON, error) {
-	l, err := openCollection[*jsonList](ctx, c, listKind)
-	if err != nil {
-		return nil, "", err
-	}
-	v, err := c.bodyValue(ctx)
-	return l, v, err
-}
-
-// bodyValue converts the request body to the value type of the call's collection.
-func (c *call) bodyValue(ctx context.Context) (collections.JSON, error) {
-	s, err := c.ensureTypes(ctx)
-	if err != nil {
-		return "", err
-	}
-	return c.bodyAs(s.Values[0])
+	return writeResponse(handleOf[*jsonList](c).PushBack(ctx, v))
 }
 
 func popElement(ctx context.Context, c *call) (response, error) {
-	l, err := openCollection[*jsonList](ctx, c, listKind)
-	if err != nil {
-		return response{}, err
-	}
-	if queryParam(c, "last", false) {
-		return writeResponse(l.PopBack(ctx))
-	}
-	return writeResponse(l.PopFront(ctx))
+	return writeResponse(remove(ctx, c, func() (writeResult, error) {
+		if queryParam(c, "last", false) {
+			return handleOf[*jsonList](c).PopBack(ctx)
+		}
+		return handleOf[*jsonList](c).PopFront(ctx)
+	}))
 }
 
 // position parses the list index in the path.
@@ -230,147 +164,124 @@ func (c *call) position() (int, error) {
 }
 
 func (c *call) positionNotFound(i int) error {
-	return notFoundf("position", "the list %q has no position %d", c.collection.key.name, i)
+	p := notFoundf("position", "the list %q has no position %d", c.collection.key.name, i)
+	p.final = true
+	return p
 }
 
 func getElement(ctx context.Context, c *call) (response, error) {
-	l, err := openCollection[*jsonList](ctx, c, listKind)
-	if err != nil {
-		return response{}, err
-	}
 	i, err := c.position()
 	if err != nil {
 		return response{}, err
 	}
-	v, ok := l.Get(i)
-	if !ok {
-		return response{}, c.positionNotFound(i)
+	v, ok, err := handleOf[*jsonList](c).Get(ctx, i)
+	if err == nil && !ok {
+		err = c.positionNotFound(i)
 	}
-	return response{value: rawJSON(v), etag: etagOf(v)}, nil
+	return valueResponse(v), err
 }
 
 func setElement(ctx context.Context, c *call) (response, error) {
-	l, v, err := listAndValue(ctx, c)
+	l := handleOf[*jsonList](c)
+	v, err := c.bodyValue(ctx)
 	if err != nil {
 		return response{}, err
 	}
-	return c.writeElement(ctx, l, func(ctx context.Context, l *jsonList, i int) (writeResult, error) { return l.Set(ctx, i, v) })
+	return c.writeElement(ctx, func(i int) (writeResult, error) { return l.Set(ctx, i, v) },
+		func(ctx context.Context, i int, old collections.JSON) (writeResult, error) {
+			return l.CompareAndSwap(ctx, i, old, v)
+		})
 }
 
 func removeListElement(ctx context.Context, c *call) (response, error) {
-	l, err := openCollection[*jsonList](ctx, c, listKind)
-	if err != nil {
-		return response{}, err
-	}
-	return c.writeElement(ctx, l, func(ctx context.Context, l *jsonList, i int) (writeResult, error) { return l.Remove(ctx, i) })
+	l := handleOf[*jsonList](c)
+	return c.writeElement(ctx, func(i int) (writeResult, error) {
+		return remove(ctx, c, func() (writeResult, error) { return l.Remove(ctx, i) })
+	}, l.CompareAndRemove)
 }
 
 func insertElement(ctx context.Context, c *call) (response, error) {
-	l, v, err := listAndValue(ctx, c)
+	v, err := c.bodyValue(ctx)
 	if err != nil {
 		return response{}, err
 	}
-	return c.writeElement(ctx, l, func(ctx context.Context, l *jsonList, i int) (writeResult, error) { return l.Insert(ctx, i, v) })
+	// The route has no preconditions.
+	return c.writeElement(ctx, func(i int) (writeResult, error) { return handleOf[*jsonList](c).Insert(ctx, i, v) }, nil)
 }
 
-// writeElement applies change at the list index in the path, subject to the request's preconditions.
-func (c *call) writeElement(ctx context.Context, l *jsonList, change func(context.Context, *jsonList, int) (writeResult, error)) (response, error) {
+// writeElement writes at the list index in the path, subject to the request's preconditions.
+func (c *call) writeElement(ctx context.Context, always func(int) (writeResult, error), ifEqual func(context.Context, int, collections.JSON) (writeResult, error)) (response, error) {
 	i, err := c.position()
 	if err != nil {
 		return response{}, err
 	}
-	return c.conditionalWrite(ctx, l, &writeOp{
-		key: collections.JSON(strconv.Itoa(i)), load: func() (collections.JSON, bool) { return l.Get(i) },
+	return c.conditionalWrite(ctx, &writeOp{
+		key:  collections.JSON(strconv.Itoa(i)),
+		load: func() (collections.JSON, bool, error) { return handleOf[*jsonList](c).Get(ctx, i) },
 		always: func() (writeResult, error) {
-			o, err := change(ctx, l, i)
+			o, err := always(i)
 			if err == nil && !o.OK {
 				err = c.positionNotFound(i)
 			}
 			return o, err
 		},
-		ifEqual: func(old collections.JSON) (o writeResult, err error) {
-			version, err := l.Tx(ctx, func(ctx context.Context, l *jsonList) error {
-				if o = (writeResult{}); !equals(old)(l.Get(i)) {
-					return nil
-				}
-				o, err = change(ctx, l, i)
-				return err
-			})
-			o.Version = version
-			return o, err
+		ifEqual: func(ctx context.Context, old collections.JSON) (writeResult, error) { return ifEqual(ctx, i, old) },
+	})
+}
+
+// loadHandler is the route handler that reads the value of a cell or a once.
+func loadHandler[H interface {
+	handle
+	Load(context.Context) (collections.JSON, bool, error)
+}](ctx context.Context, c *call) (response, error) {
+	v, ok, err := handleOf[H](c).Load(ctx)
+	if err == nil && !ok {
+		err = notFoundf("value", "the %s %q has no value", c.collection.key.kind, c.collection.key.name)
+	}
+	return valueResponse(v), err
+}
+
+func storeInCell(ctx context.Context, c *call) (response, error) {
+	h := handleOf[*jsonCell](c)
+	v, err := c.bodyValue(ctx)
+	if err != nil {
+		return response{}, err
+	}
+	return c.conditionalWrite(ctx, &writeOp{
+		reported: v, load: func() (collections.JSON, bool, error) { return h.Load(ctx) },
+		always:   func() (writeResult, error) { return h.Store(ctx, v) },
+		ifAbsent: func() (writeResult, error) { return h.StoreIfEmpty(ctx, v) },
+		ifEqual: func(ctx context.Context, old collections.JSON) (writeResult, error) {
+			return h.CompareAndSwap(ctx, old, v)
 		},
 	})
 }
 
-// loadHandler returns a route handler that reads the value of a cell or a once.
-func loadHandler[H interface {
-	handle
-	Load() (collections.JSON, bool)
-}](k *kind) func(context.Context, *call) (response, error) {
-	return func(ctx context.Context, c *call) (response, error) {
-		h, err := openCollection[H](ctx, c, k)
-		if err != nil {
-			return response{}, err
-		}
-		v, ok := h.Load()
-		if !ok {
-			return response{}, notFoundf("value", "the %s %q has no value", k.name, c.collection.key.name)
-		}
-		return response{value: rawJSON(v), etag: etagOf(v)}, nil
-	}
-}
-
-func storeInCell(ctx context.Context, c *call) (response, error) {
-	h, err := openCollection[*jsonCell](ctx, c, cellKind)
-	if err != nil {
-		return response{}, err
-	}
-	v, err := c.bodyValue(ctx)
-	if err != nil {
-		return response{}, err
-	}
-	return c.conditionalWrite(ctx, h, &writeOp{
-		load:     h.Load,
-		always:   func() (writeResult, error) { return h.Store(ctx, v) },
-		ifAbsent: func() (writeResult, error) { return h.StoreIfEmpty(ctx, v) },
-		ifEqual:  func(old collections.JSON) (writeResult, error) { return h.CompareAndSwap(ctx, old, v) },
-	})
-}
-
 func clearCell(ctx context.Context, c *call) (response, error) {
-	h, err := openCollection[*jsonCell](ctx, c, cellKind)
-	if err != nil {
-		return response{}, err
-	}
-	return c.conditionalWrite(ctx, h, &writeOp{
-		load:    h.Load,
-		always:  func() (writeResult, error) { return h.Clear(ctx) },
-		ifEqual: func(old collections.JSON) (writeResult, error) { return h.CompareAndClear(ctx, old) },
+	h := handleOf[*jsonCell](c)
+	return c.conditionalWrite(ctx, &writeOp{
+		load: func() (collections.JSON, bool, error) { return h.Load(ctx) },
+		always: func() (writeResult, error) {
+			return remove(ctx, c, func() (writeResult, error) { return h.Clear(ctx) })
+		},
+		ifEqual: h.CompareAndClear,
 	})
 }
 
 func storeOnce(ctx context.Context, c *call) (response, error) {
-	h, err := openCollection[*jsonOnce](ctx, c, onceKind)
-	if err != nil {
-		return response{}, err
-	}
 	v, err := c.bodyValue(ctx)
 	if err != nil {
 		return response{}, err
 	}
-	store := func() (writeResult, error) { return h.Store(ctx, v) }
-	return c.conditionalWrite(ctx, h, &writeOp{load: h.Load, always: store, ifAbsent: store})
+	store := func() (writeResult, error) { return handleOf[*jsonOnce](c).Store(ctx, v) }
+	return c.conditionalWrite(ctx, &writeOp{reported: v, always: store, ifAbsent: store})
 }
 
 func addToCell(ctx context.Context, c *call) (response, error) {
-	h, err := openCollection[*jsonCell](ctx, c, cellKind)
-	if err != nil {
-		return response{}, err
-	}
 	c.defaultIncrement()
 	n, err := c.bodyValue(ctx)
 	if err != nil {
 		return response{}, err
 	}
-	return writeResponse(h.Add(ctx, n))
+	return writeResponse(handleOf[*jsonCell](c).Add(ctx, n))
 }

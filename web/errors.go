@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -25,6 +26,12 @@ type problem struct {
 	Field   string `json:"field,omitempty"` // the parameter, header or field of the body that caused the error
 	// Superseded is set if the job was replaced or removed, and the queue waits until its worker has settled it.
 	Superseded bool `json:"superseded,omitempty"`
+	// Pin is set if the write can be deduplicated only by one server process; see serverHeader.
+	Pin bool `json:"pin,omitempty"`
+	// Key is the key of the condition that has failed a transaction.
+	Key json.RawMessage `json:"key,omitempty"`
+
+	final bool // if the collection stores the idempotency key, every repetition of the request fails in the same way
 
 	status   int    // HTTP status; zero means the default for Code
 	redacted string // Message without the names of other resources; empty if Message has none
@@ -35,7 +42,7 @@ type effect string
 
 const (
 	effectNone    effect = "none"    // The request had no effect and never will.
-	effectApplied effect = "applied" // A function ran and returned the error.
+	effectApplied effect = "applied" // A function ran and returned the error, or an earlier attempt was applied.
 	effectUnknown effect = "unknown" // The request may have taken effect, or may still do so.
 )
 
@@ -59,6 +66,11 @@ func notFoundf(field, format string, args ...any) *problem {
 	p := errorf(functions.NotFound, format, args...)
 	p.Field = field
 	return p
+}
+
+// keyReused returns the error for an idempotency key that belongs to another request.
+func keyReused() *problem {
+	return invalidf(idempotencyKeyHeader, "the Idempotency-Key was used for another request").withStatus(http.StatusUnprocessableEntity)
 }
 
 // withStatus overrides the HTTP status.
@@ -104,6 +116,12 @@ func toProblem(err error) *problem {
 	if e, ok := errors.AsType[*functions.Error](err); ok {
 		return &problem{Code: codeName(e.Code), Message: e.Message, Effect: effectApplied}
 	}
+	if errors.Is(err, collections.ErrKeyReused) {
+		return keyReused()
+	}
+	if errors.Is(err, collections.ErrResultDropped) {
+		return &problem{Code: codeName(functions.AlreadyExists), Message: err.Error(), Effect: effectApplied, final: true}
+	}
 	p := &problem{Code: codeName(codeOf(err)), Message: err.Error(), Effect: effectNone}
 	if errors.Is(err, groups.ErrOutcomeUnknown) {
 		p.Effect = effectUnknown
@@ -135,7 +153,7 @@ func codeOf(err error) functions.Code {
 		return functions.OutOfRange
 	case isAny(collections.ErrNotNumbers, collections.ErrTypeMismatch, functions.ErrTypeMismatch):
 		return functions.FailedPrecondition
-	case isAny(groups.ErrAccessMismatch):
+	case isAny(groups.ErrAccessMismatch, collections.ErrAccessDenied):
 		return functions.PermissionDenied
 	case isAny(collections.ErrLost):
 		return functions.Aborted

@@ -3,23 +3,21 @@ package web
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
 // collectionKey identifies a collection.
 type collectionKey struct{ kind, name string }
 
-// handleCache holds the collections that clients have requested. All requests for a collection share one handle.
+// handleCache holds the collections that clients have requested. All requests for a collection share one client.
 type handleCache struct {
 	refCache[collectionKey, *cachedCollection]
 	server *server
@@ -29,24 +27,97 @@ type handleCache struct {
 type cachedCollection struct {
 	refCount[collectionKey]
 
-	ready chan struct{} // closed once handle and err are set
-	handle
+	ready chan struct{} // closed once Conn and err are set
+	*jsoncollection.Conn
 	err error
 
-	synced atomic.Bool                        // the collection has been online, so the node has a replica
-	types  atomic.Pointer[collections.Status] // cached by call.schema; nil until the types are declared
+	period       atomic.Pointer[context.Context]    // see reachable
+	listeners    atomic.Int64                       // long polls and event streams with heartbeats
+	wasOnline    atomic.Bool                        // the collection has been online since it was opened
+	types        atomic.Pointer[collections.Status] // cached by call.loadTypes; nil until the types are declared
+	deduplicates atomic.Bool                        // the collection stores idempotency keys, or this server has sent one
 }
 
 const (
 	// handleIdleTimeout is how long an unused collection or producer stays open.
 	handleIdleTimeout = 5 * time.Minute
-	// initialSyncTimeout is how long a request waits for a collection to come online before it uses a stale replica.
-	initialSyncTimeout = 3 * time.Second
+	// connectTimeout is how long a collection may be offline after it was opened, and electionTimeout how long it may be
+	// offline later on, before its quorum counts as unreachable.
+	connectTimeout  = 3 * time.Second
+	electionTimeout = 1500 * time.Millisecond
+	// probeInterval and probeTimeout apply to the reads that check the quorum for listeners.
+	probeInterval = 500 * time.Millisecond
+	probeTimeout  = 2 * time.Second
+	// reconnectDelay is the delay after members have rejected this node.
+	reconnectDelay = 200 * time.Millisecond
 )
 
 func (c *cachedCollection) close() {
 	if <-c.ready; c.err == nil {
 		c.Close()
+	}
+}
+
+// reachable returns a context that is canceled once the quorum counts as unreachable. After the outage, it returns a new
+// context.
+func (c *cachedCollection) reachable() context.Context { return *c.period.Load() }
+
+// startPeriod replaces the result of reachable, and returns the function that cancels it.
+func (c *cachedCollection) startPeriod(ctx context.Context) context.CancelFunc {
+	period, end := context.WithCancel(ctx)
+	c.period.Store(&period)
+	return end
+}
+
+// monitor maintains the result of reachable until the collection is closed. endPeriod ends the current period.
+func (c *cachedCollection) monitor(ctx context.Context, endPeriod context.CancelFunc) {
+	defer func() { endPeriod() }()
+	for timeout := connectTimeout; ; timeout = electionTimeout {
+		outage := time.AfterFunc(timeout, endPeriod)
+		online := c.awaitOnline(ctx)
+		if !outage.Stop() && online {
+			endPeriod = c.startPeriod(ctx)
+		}
+		if !online {
+			return
+		}
+		c.wasOnline.Store(true)
+		for c.staysOnline(ctx) {
+			if c.listeners.Load() > 0 && !c.responds(ctx) {
+				endPeriod()
+				endPeriod = c.startPeriod(ctx)
+			}
+		}
+	}
+}
+
+// staysOnline waits for probeInterval, and reports whether the collection was open and online all that time.
+func (c *cachedCollection) staysOnline(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeInterval)
+	defer cancel()
+	return errors.Is(c.When().Offline(ctx), context.DeadlineExceeded)
+}
+
+// responds reports whether a linearizable read succeeds within probeTimeout. It detects an outage sooner than an idle group
+// or an idle connection does.
+func (c *cachedCollection) responds(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_, err := c.Len(ctx)
+	return err == nil
+}
+
+// awaitOnline waits until the collection is online. It returns false if ctx is done or the collection is closed.
+func (c *cachedCollection) awaitOnline(ctx context.Context) bool {
+	for {
+		if err := c.Online(ctx); err == nil || errors.Is(err, collections.ErrClosed) {
+			return err == nil
+		}
+		select {
+		case <-time.After(reconnectDelay):
+		case <-ctx.Done():
+			return false
+		}
 	}
 }
 
@@ -61,9 +132,12 @@ func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCo
 		fresh := &cachedCollection{ready: make(chan struct{})}
 		cached, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
 		if cached == fresh { // Opening can block, so it happens outside the cache's lock.
-			cached.handle, cached.err = k.open(hc.server.net, key.name, hc.server.optionsFor(key)...)
-			if cached.err != nil {
+			s := hc.server
+			if cached.Conn, cached.err = k.open.Connect(s.net, key.name, s.optionsFor(key)...); cached.err != nil {
 				hc.retire(cached) // The next request tries again.
+			} else {
+				endPeriod := fresh.startPeriod(s.baseCtx)
+				s.spawn(func() { fresh.monitor(s.baseCtx, endPeriod) })
 			}
 			close(cached.ready)
 		}
@@ -113,88 +187,4 @@ func (s *server) checkExists(ctx context.Context, k *kind, key collectionKey) er
 		}
 		return nil
 	})
-}
-
-// hasStaleSchema reports whether err may be due to the cached handle using an outdated version of the value type. A
-// handle keeps the version that was current at its first write.
-func (c *call) hasStaleSchema(err error) bool {
-	if _, ok := errors.AsType[*codec.FieldError](err); !ok || c.collection == nil {
-		return false
-	}
-	known := c.collection.types.Load()
-	return known != nil && len(c.collection.Status().Values) > len(known.Values)
-}
-
-// openCollection returns the collection named in the path once the node has a replica of it. With the strong parameter,
-// it also waits until the replica is up to date. The handle is valid until c.release is called.
-func openCollection[H handle](ctx context.Context, c *call, k *kind) (h H, err error) {
-	cached, err := c.handles.get(ctx, k, c.pathParams["name"])
-	if err != nil {
-		return h, err
-	}
-	c.collection = cached
-	if !cached.synced.Load() {
-		syncCtx, cancel := context.WithTimeout(ctx, initialSyncTimeout)
-		err := cached.When().Online(syncCtx)
-		cancel()
-		if err != nil && cached.Version() == 0 { // There is no stale replica to fall back on.
-			if what := c.requiredCredentials(ctx, k, cached.key.name, cached.Status().Group.Bonds); what != "" {
-				return h, errorf(functions.PermissionDenied, "the %s %q requires %s, which this node lacks: use web.Collection, or the --collection flag of mosaik web", k.name, cached.key.name, what)
-			}
-			err = cached.When().Online(ctx)
-		}
-		switch {
-		case err == nil:
-			cached.synced.Store(true)
-		case !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
-			return h, err
-		}
-	}
-	if queryParam(c, "strong", false) {
-		if err := cached.Strong(ctx); err != nil {
-			return h, err
-		}
-	}
-	return cached.handle.(H), nil
-}
-
-// release returns the call's collection to the cache.
-func (c *call) release() {
-	if c.collection != nil {
-		c.handles.put(c.collection)
-		c.collection = nil
-	}
-}
-
-// annotate adds advice to a type error, and replaces a timeout with the reason why the collection is offline.
-func (c *call) annotate(err error) error {
-	p := toProblem(err)
-	if c.rejectedByStringType(err) {
-		p.Message += stringTypeAdvice
-		return p
-	}
-	if c.collection == nil || p.Code != codeName(functions.DeadlineExceeded) && p.Code != codeName(functions.Unavailable) {
-		return err
-	}
-	if s := c.collection.Status(); !s.Online && s.Reason != "" {
-		return &problem{Code: codeName(functions.Unavailable), Message: fmt.Sprintf("the %s %q is offline: %s", s.Kind, s.Name, s.Reason), Effect: p.Effect}
-	}
-	return err
-}
-
-// schema returns a status with the types of the call's collection. Values is nil if no program has declared them.
-func (c *call) schema() *collections.Status {
-	if s := c.collection.types.Load(); s != nil {
-		return s
-	}
-	s := c.collection.Status()
-	if s.Values != nil {
-		c.collection.types.Store(&s) // Later declarations only add versions of these types.
-	}
-	return &s
-}
-
-// key returns the key in the path as JSON.
-func (c *call) key() (collections.JSON, error) {
-	return parseKey(c.schema().Keys, c.pathParams[keyParam])
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -18,17 +19,19 @@ func TestFailedOpenIsRetried(t *testing.T) {
 	gateway := testnet.Loopback(t, 1).Node(0)
 	h := Handler(gateway, Collection("map", "m", collections.Voter())).(*server)
 	failure := errors.New("open failed")
-	k := &kind{name: "map", open: func(*mosaik.Network, string, ...collections.Option) (handle, error) {
+	k := &kind{name: "map", open: jsoncollection.Kind{Client: func(*mosaik.Network, string, ...collections.Option) (handle, error) {
 		time.Sleep(100 * time.Millisecond)
 		return nil, failure
-	}}
+	}}}
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
 	first := make(chan error)
 	go func() {
 		_, err := h.handles.get(t.Context(), k, "m")
 		first <- err
 	}()
 	time.Sleep(50 * time.Millisecond) // The next request usually arrives while the open is in progress.
-	if _, err := h.handles.get(canceledContext, k, "m"); !errors.Is(err, context.Canceled) && !errors.Is(err, failure) {
+	if _, err := h.handles.get(canceled, k, "m"); !errors.Is(err, context.Canceled) && !errors.Is(err, failure) {
 		t.Errorf("canceled request: got %v", err)
 	}
 	if err := <-first; !errors.Is(err, failure) {

@@ -61,6 +61,7 @@ func TestHeartbeats(t *testing.T) {
 	program, gateway := twoNodes(t)
 	q := must[*collections.PriorityQueue[int, string, string]](t)(collections.NewPriorityQueue[int, string, string](program, "q"))
 	c := serve(t, gateway)
+	c.want(204, "", "POST", "api/queues/q/take", "") // Only a request without heartbeats waits for the bootstrap.
 
 	res, body := c.open("POST", "api/queues/q/take?wait=1m", heartbeatHeader, "1ms")
 	if got := res.Header.Get(heartbeatHeader); got != "100ms" {
@@ -96,6 +97,7 @@ func TestShutdownEndsLongRequests(t *testing.T) {
 	defer server.Close()
 	c := &client{t, server.URL + "/", server.Client()}
 	_, events := c.open("GET", "api/follow?of=queues/q")
+	c.want(204, "", "POST", "api/queues/q/take", "")
 	res, poll := c.open("POST", "api/queues/q/take?wait=5m", heartbeatHeader, "100ms")
 	skipHeartbeats(t, res, poll, 1)
 

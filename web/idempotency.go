@@ -3,9 +3,9 @@ package web
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
-	"io"
-	"net/http"
+	"fmt"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -14,8 +14,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
-// idempotencyCache stores the responses to requests with an Idempotency-Key, so that a retry does not repeat the
-// effect. It is safe for concurrent use.
+// idempotencyCache stores the responses to requests with an Idempotency-Key, so that a retry at this process does not
+// repeat the effect. It serves the requests whose key a collection may not store; see chooseDedup. It is safe for concurrent use.
 type idempotencyCache struct {
 	server    *server
 	mu        sync.Mutex
@@ -35,39 +35,18 @@ type idempotentRequest struct {
 	completedAt time.Time // guarded by idempotencyCache.mu
 }
 
-// serverHeader identifies the server process in each response. An idempotency key is known to only one process, so a
-// client sends the header with every attempt of a write, and all other processes reject that write.
-const serverHeader = "Mosaik-Server"
-
-// idempotencyHeader has the value "replicated" in a request whose key must be stored in the collection, and in a
-// response that every repetition of the request also gets.
-const idempotencyHeader = "Mosaik-Idempotency"
-
-// checkServer returns an error for a write that names another server.
-func (s *server) checkServer(r *http.Request) error {
-	if want := r.Header.Get(serverHeader); want == "" || want == s.id || isSafeMethod(r.Method) {
-		return nil
-	}
-	return &problem{Code: codeName(functions.Aborted), Effect: effectUnknown,
-		Message: "the request is addressed to another server, or to this server before it restarted: this attempt was not applied, but an earlier one may have been"}
-}
-
 const (
 	idempotencyTTL        = 10 * time.Minute // how long a response is stored
 	minIdempotencyTTL     = time.Minute      // how long a response is stored when the cache is full
 	maxIdempotentRequests = 100_000          // in flight or completed
 	maxIdempotencyBytes   = 64 << 20         // total size of the stored responses
-	maxIdempotencyKeyLen  = 255              // in bytes
 )
 
 // do runs the request once per Idempotency-Key and replays the stored response to retries. The request keeps running if
 // the client disconnects, unless the route claims a job or a lock. do calls free once the request's slots are no longer
 // needed.
-func (ic *idempotencyCache) do(ctx context.Context, c *call, key string, free func()) (response, error) {
-	if len(key) > maxIdempotencyKeyLen {
-		free()
-		return response{}, invalidf("Idempotency-Key", "the Idempotency-Key has %d bytes, at most %d are allowed", len(key), maxIdempotencyKeyLen)
-	}
+func (ic *idempotencyCache) do(ctx context.Context, c *call, free func()) (response, error) {
+	key := c.idempotencyKey
 	req := &idempotentRequest{key: key, digest: digestOf(c), done: make(chan struct{})}
 	ic.mu.Lock()
 	ic.sweepLocked()
@@ -86,13 +65,13 @@ func (ic *idempotencyCache) do(ctx context.Context, c *call, key string, free fu
 		return response{}, errorf(functions.ResourceExhausted, "too many requests with an Idempotency-Key in the last %v", minIdempotencyTTL)
 	case prev != nil && prev.digest != req.digest:
 		free()
-		return response{}, invalidf("Idempotency-Key", "the Idempotency-Key was used for another request").withStatus(http.StatusUnprocessableEntity)
+		return response{}, keyReused()
 	case prev != nil:
 		select {
 		case <-prev.done: // Wait for the original request.
 			if prev.abandoned {
 				c.extendWriteDeadline()
-				return ic.do(ctx, c, key, free) // This client is still connected, so run the request for it.
+				return ic.do(ctx, c, free) // This client is still connected, so run the request for it.
 			}
 		case <-ctx.Done():
 		}
@@ -165,6 +144,13 @@ func (req *idempotentRequest) bytes() int {
 	return len(text)
 }
 
+// has reports whether the cache has a request with the key.
+func (ic *idempotencyCache) has(key string) bool {
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
+	return ic.byKey[key] != nil
+}
+
 func (ic *idempotencyCache) forget(req *idempotentRequest) {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
@@ -191,13 +177,28 @@ func (ic *idempotencyCache) sweepLocked() {
 	}
 }
 
-// digestOf hashes the parts of a request that must be identical in a retry.
-func digestOf(c *call) (sum [sha256.Size]byte) {
-	h := sha256.New()
-	for _, part := range []string{c.http.Method, escapedPath(c.http.URL), c.http.URL.RawQuery, c.http.Header.Get("Content-Type"), c.http.Header.Get("If-Match"), c.http.Header.Get("If-None-Match")} {
-		_, _ = io.WriteString(h, part+"\n") // Writing to a hash cannot fail.
+// digestOf hashes the parts of a request that must be identical in a retry. It does not depend on the server's prefix or
+// on how the URL is encoded.
+func digestOf(c *call) [sha256.Size]byte {
+	buffer := buffers.Get().(*[]byte)
+	defer recycle(buffer)
+	add := func(part string) { *buffer = append(binary.AppendUvarint(*buffer, uint64(len(part))), part...) }
+	add(c.route.method)
+	for _, segment := range c.route.segments {
+		if add(segment); segment[0] == '{' {
+			add(c.pathParams[segment[1:len(segment)-1]])
+		}
 	}
-	h.Write(c.body)
-	h.Sum(sum[:0])
-	return sum
+	for _, p := range c.route.params {
+		if v, ok := c.params[p.name]; ok && p.name != waitParam.name && p.name != timeoutParam.name {
+			add(p.name)
+			add(fmt.Sprint(v))
+		}
+	}
+	h := c.http.Header
+	add(h.Get("Content-Type"))
+	add(strongETag(h.Get("If-Match")))
+	add(h.Get("If-None-Match"))
+	*buffer = append(*buffer, c.body...)
+	return sha256.Sum256(*buffer)
 }

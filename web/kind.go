@@ -5,20 +5,19 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
 // Short names for the types of package jsoncollection.
 type (
-	handle    = jsoncollection.Handle
-	jsonMap   = jsoncollection.Map
-	jsonSet   = jsoncollection.Set
-	jsonList  = jsoncollection.Vec
-	jsonCell  = jsoncollection.Cell
-	jsonOnce  = jsoncollection.Once
-	jsonQueue = jsoncollection.Queue
+	handle    = jsoncollection.Client
+	jsonMap   = jsoncollection.MapClient
+	jsonSet   = jsoncollection.SetClient
+	jsonList  = jsoncollection.VecClient
+	jsonCell  = jsoncollection.CellClient
+	jsonOnce  = jsoncollection.OnceClient
+	jsonQueue = jsoncollection.QueueClient
 	jsonEntry = jsoncollection.QueueEntry
 )
 
@@ -26,32 +25,32 @@ type (
 type kind struct {
 	name string // as in collections.Status
 	path string // path segment below api/
-	open jsoncollection.Opener
+	open jsoncollection.Kind
 
-	// watch calls the collection's Watch method.
-	watch func(context.Context, handle, collections.Version) iter.Seq[change]
+	// changes returns the changes after a position. If follow is set, it waits for further changes. It is nil for kinds
+	// that have no event stream.
+	changes func(ctx context.Context, h handle, from collections.Version, follow bool) iter.Seq2[change, error]
 
-	// get returns the value of a key and the version at which it was read. It is nil for kinds without keys.
-	get func(handle, collections.JSON) (collections.Version, collections.JSON)
+	// get returns the value of a key as it appears in events, and the version at which it was read. It is nil for kinds
+	// whose keys have no event stream.
+	get func(context.Context, handle, collections.JSON) (collections.Outcome[collections.JSON], error)
 }
 
 var (
-	mapKind   = &kind{"map", "maps", jsoncollection.OpenMap, watchMap, getFromMap}
-	setKind   = &kind{"set", "sets", jsoncollection.OpenSet, watchSet, getFromSet}
-	listKind  = &kind{"vec", "lists", jsoncollection.OpenVec, watchList, nil}
-	cellKind  = &kind{"cell", "cells", jsoncollection.OpenCell, watchCell, nil}
-	onceKind  = &kind{"once", "onces", jsoncollection.OpenOnce, watchOnce, nil}
-	queueKind = &kind{"queue", "queues", jsoncollection.OpenQueue, watchQueue, getFromQueue}
-	lockKind  = &kind{"lock", "locks", jsoncollection.OpenerOf(observeLock), watchLock, nil}
+	mapKind       = &kind{"map", "maps", jsoncollection.Maps, mapChanges, getFromMap}
+	setKind       = &kind{"set", "sets", jsoncollection.Sets, setChanges, getFromSet}
+	listKind      = &kind{"vec", "lists", jsoncollection.Vecs, listChanges, nil}
+	cellKind      = &kind{"cell", "cells", jsoncollection.Cells, cellChanges, nil}
+	onceKind      = &kind{"once", "onces", jsoncollection.Onces, onceChanges, nil}
+	queueKind     = &kind{"queue", "queues", jsoncollection.Queues, queueChanges, getFromQueue}
+	lockKind      = &kind{"lock", "locks", jsoncollection.Locks, lockChanges, nil}
+	keyedLockKind = &kind{"keyedlock", "keyedlocks", jsoncollection.KeyedLocks, nil, nil}
 
-	kinds = []*kind{mapKind, setKind, listKind, cellKind, onceKind, queueKind, lockKind}
+	kinds = []*kind{mapKind, setKind, listKind, cellKind, onceKind, queueKind, lockKind, keyedLockKind}
 )
 
-// observeLock opens a lock as an observer. The node should not vote, because it keeps the lock open only while clients
-// use it.
-func observeLock(net *mosaik.Network, name string, opts ...collections.Option) (*collections.Lock, error) {
-	return collections.NewLock(net, name, append([]collections.Option{collections.Observer()}, opts...)...)
-}
+// isLock reports whether the kind is a lock, whose types are fixed.
+func (k *kind) isLock() bool { return k == lockKind || k == keyedLockKind }
 
 func isKind(name string) bool {
 	return slices.ContainsFunc(kinds, func(k *kind) bool { return k.name == name })

@@ -246,9 +246,9 @@ func TestUntypedCollections(t *testing.T) {
 	c.want(200, `{"entries":[{"priority":7,"key":"a","value":"x",`, "GET", "api/queues/jobs", "")
 }
 
-// When the handler's node closes, its clients' jobs and locks are released immediately, subscribers are disconnected,
-// and new requests are rejected.
-func TestNodeCloseReleasesClaims(t *testing.T) {
+// When the handler's node closes, its clients keep their jobs and locks, subscribers are disconnected, and new requests
+// are rejected.
+func TestNodeCloseReleasesNothing(t *testing.T) {
 	t.Parallel()
 	program, gateway := twoNodes(t)
 	lock := must[*collections.Lock](t)(collections.NewLock(program, "nightly"))
@@ -273,12 +273,10 @@ func TestNodeCloseReleasesClaims(t *testing.T) {
 		t.Errorf("the event stream failed: %v", err)
 	}
 	c.want(503, `"code":"unavailable"`, "GET", "api/maps", "")
-	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second) // An unreleased lock would stay held for 10 s.
-	defer cancel()
-	if _, err := lock.Acquire(ctx); err != nil {
-		t.Error(err)
+	if _, ok, err := lock.TryAcquire(t.Context()); ok || err != nil {
+		t.Errorf("the lock is free: %v, %v", ok, err)
 	}
-	if _, err := q.Take(ctx, time.Minute); err != nil {
-		t.Error(err)
+	if jobs := q.Status().Jobs; jobs.Taken != 1 || jobs.Managed {
+		t.Errorf("got %+v, want one taken job in a queue that is not managed", jobs)
 	}
 }

@@ -2,6 +2,9 @@ package web
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
@@ -11,7 +14,7 @@ import (
 // holder describes the current holder of a lock.
 type holder struct {
 	Held   bool   `json:"held"`
-	Holder string `json:"holder,omitempty"` // node name; for an HTTP client, the name of its server
+	Holder string `json:"holder,omitempty"` // node name; for an HTTP client, the name of the server that granted the lease
 	Token  uint64 `json:"token,omitempty"`
 }
 
@@ -22,95 +25,182 @@ type held struct {
 	Lease int64  `json:"lease_ms"` // milliseconds; the lease started between request and response
 }
 
-// lockGrace is how long the server keeps a lock after its lease expires. It protects clients that count the lease from
-// the arrival of the response, provided that the response takes less time than this.
+// keyHolder is a held key of a keyed lock.
+type keyHolder struct {
+	Key    string `json:"key"`
+	Holder string `json:"holder"`
+}
+
+// holders is one page of a keyed lock.
+type holders struct {
+	Holders []keyHolder         `json:"holders"`
+	Next    *string             `json:"next,omitempty"` // value for the after parameter; nil on the last page
+	Version collections.Version `json:"version"`
+}
+
+// lockGrace is how long a lock stays held after the lease that the client knows. It protects clients that count the lease
+// from the arrival of the response, provided that the response takes less time than this.
 const lockGrace = 2 * time.Second
 
 func lockRoutes() []*route {
-	return []*route{
+	read, acquiring := []param{strongParam, timeoutParam}, []param{leaseParam, waitParam, timeoutParam}
+	all := []*route{
 		lockKind.listRoute(),
-		{method: "GET", path: "api/locks/{name}", summary: "Show the holder of a lock", serve: showLock, response: holder{}, params: []param{strongParam, timeoutParam}},
-		{method: "POST", path: "api/locks/{name}/acquire", summary: "Acquire a lock; responds with 409 if it does not become free in time", serve: acquire, response: held{}, claims: true,
-			params: []param{leaseParam, waitParam, timeoutParam}},
-		{method: "POST", path: "api/locks/{name}/leases/{id}/extend", summary: "Extend the lease of a lock", serve: extendLock, response: held{},
-			params: []param{leaseParam, timeoutParam}},
-		{method: "POST", path: "api/locks/{name}/leases/{id}/release", summary: "Release a lock", serve: releaseLock, response: outcome{},
-			params: []param{timeoutParam}},
+		{method: "GET", path: "api/locks/{name}", summary: "Show the holder of a lock", serve: showLock, response: holder{}, params: read},
+		{method: "POST", path: "api/locks/{name}/acquire", summary: "Acquire a lock; responds with 409 if it does not become free in time", serve: acquire, response: held{}, claims: true, params: acquiring},
+		keyedLockKind.listRoute(),
+		{method: "GET", path: "api/keyedlocks/{name}", summary: "List the held keys in order", serve: listHolders, response: holders{},
+			params: []param{prefixParam, afterParam, limitParam, strongParam, timeoutParam}},
+		{method: "GET", path: "api/keyedlocks/{name}/{key}", summary: "Show the holder of a key", serve: showLock, response: holder{}, queryKeyOnly: true, params: read},
+		{method: "POST", path: "api/keyedlocks/{name}/{key}/acquire", summary: "Acquire a key; responds with 409 if it does not become free in time", serve: acquire, response: held{},
+			claims: true, queryKeyOnly: true, params: acquiring},
 	}
+	for _, k := range []*kind{lockKind, keyedLockKind} {
+		lease := "api/" + k.path + "/{name}/leases/{id}"
+		all = append(all,
+			&route{method: "POST", path: lease + "/extend", summary: "Extend the lease of a lock", serve: extendLock, response: held{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
+			&route{method: "POST", path: lease + "/release", summary: "Release a lock", serve: releaseLock, response: outcome{}, params: []param{timeoutParam}})
+	}
+	return all
+}
+
+// locker has the methods of a lock, or of one key of a keyed lock.
+type locker interface {
+	Holder(context.Context) (string, bool, error)
+	AcquireLease(ctx context.Context, lease, wait time.Duration) (collections.LeaseToken, bool, error)
+	ExtendLease(context.Context, collections.LeaseToken, time.Duration) error
+	ReleaseLease(context.Context, collections.LeaseToken) error
+}
+
+// keyLocker implements locker for one key of a keyed lock.
+type keyLocker struct {
+	*collections.KeyedLockClient
+	key string
+}
+
+func (l keyLocker) Holder(ctx context.Context) (string, bool, error) {
+	return l.KeyedLockClient.Holder(ctx, l.key)
+}
+
+func (l keyLocker) AcquireLease(ctx context.Context, lease, wait time.Duration) (collections.LeaseToken, bool, error) {
+	return l.KeyedLockClient.AcquireLease(ctx, l.key, lease, wait)
+}
+
+// maxLockKey is the limit of [collections.KeyedLock] on the size of a key, in bytes.
+const maxLockKey = 4096
+
+// locker returns the lock that the call addresses.
+func (c *call) locker() (locker, error) {
+	if c.route.kind == lockKind {
+		return handleOf[*collections.LockClient](c), nil
+	}
+	key := c.pathParams[keyParam]
+	if len(key) > maxLockKey {
+		return nil, invalidf(keyParam, "the key has %d bytes, at most %d are allowed", len(key), maxLockKey)
+	}
+	_, err := jsonString(key)
+	return keyLocker{handleOf[*collections.KeyedLockClient](c), key}, err
 }
 
 func showLock(ctx context.Context, c *call) (response, error) {
-	l, err := openCollection[*collections.Lock](ctx, c, lockKind)
+	l, err := c.locker()
 	if err != nil {
 		return response{}, err
 	}
-	name, ok := l.Holder()
-	return response{value: holder{Held: ok, Holder: name}}, nil
+	name, ok, err := l.Holder(ctx)
+	return response{value: holder{Held: ok, Holder: name}}, err
+}
+
+func listHolders(ctx context.Context, c *call) (response, error) {
+	query := collections.PageQuery[string]{Limit: c.limit()}
+	if after, ok := c.params[afterParam.name].(string); ok {
+		query.After = &after
+	}
+	if prefix := queryParam(c, prefixParam.name, ""); prefix != "" {
+		query.Prefix = &prefix
+	}
+	page, err := handleOf[*collections.KeyedLockClient](c).Page(ctx, query)
+	out := holders{Holders: []keyHolder{}, Version: page.Version}
+	for _, x := range page.Items {
+		out.Holders = append(out.Holders, keyHolder{x.Key, x.Value})
+	}
+	if page.More {
+		out.Next = &page.Items[len(page.Items)-1].Key
+	}
+	return response{value: out}, err
 }
 
 func acquire(ctx context.Context, c *call) (response, error) {
-	l, err := openCollection[*collections.Lock](ctx, c, lockKind)
+	l, err := c.locker()
 	if err != nil {
 		return response{}, err
 	}
-	var lease *collections.Lease
-	if wait := c.wait(); wait > 0 {
-		waiting, cancel := context.WithTimeout(ctx, wait)
-		defer cancel()
-		lease, err = l.Acquire(waiting)
-		if err != nil && waiting.Err() != nil && ctx.Err() == nil && l.Status().Online {
-			err = nil // The lock did not become free in time.
-		}
-	} else {
-		lease, _, err = l.TryAcquire(ctx)
-	}
+	token, ok, err := l.AcquireLease(ctx, c.lease()+lockGrace, c.wait())
 	switch {
 	case err != nil:
-		return response{}, err
-	case lease == nil:
-		by, _ := l.Holder()
-		return response{}, errorf(functions.Aborted, "the lock %q is held by %s", c.collection.key.name, by)
-	}
-	id, err := c.claims.add(ctx, c, &claim{lease: lease, grace: lockGrace, release: lease.Release})
-	if err != nil {
-		return response{}, err
-	}
-	return response{value: held{id, lease.Token(), c.lease().Milliseconds()}}, nil
-}
-
-// lockClaim returns the claim for the lease ID in the path, or an error if the lock was lost.
-func (c *call) lockClaim() (*claim, error) {
-	cl := c.claims.get(c.pathParams["id"])
-	if cl != nil && cl.lease != nil {
-		select {
-		case <-cl.lease.Done():
-			c.claims.remove(cl)
-		default:
-			return cl, nil
+		return response{}, grantError(err)
+	case !ok:
+		what := c.collection.key.kind + " " + strconv.Quote(c.collection.key.name)
+		if key, keyed := c.pathParams[keyParam]; keyed {
+			what = fmt.Sprintf("key %.80q of the %s", key, what)
 		}
+		if by, _, _ := l.Holder(collections.WithStaleReads(ctx)); by != "" {
+			return response{}, errorf(functions.Aborted, "the %s is held by %s", what, by)
+		}
+		return response{}, errorf(functions.Aborted, "the %s is held, or another caller is waiting for it", what)
 	}
-	return nil, c.errLockLost()
-}
-
-func (c *call) errLockLost() error {
-	return errorf(functions.Aborted, "the lock is lost: lease %.40q has expired, was released, or belongs to another server", c.pathParams["id"])
-}
-
-func extendLock(_ context.Context, c *call) (response, error) {
-	cl, err := c.lockClaim()
-	if err != nil {
+	if err := c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return l.ReleaseLease(ctx, token) }); err != nil {
 		return response{}, err
 	}
-	if !c.claims.extend(cl, c.lease()) {
-		return response{}, c.errLockLost()
+	return c.heldResponse(token), nil
+}
+
+func (c *call) heldResponse(token collections.LeaseToken) response {
+	return response{value: held{string(token), token.FencingToken(), c.lease().Milliseconds()}}
+}
+
+// grantError explains the loss of a job or a lock that an earlier attempt with the same idempotency key was granted.
+func grantError(err error) error {
+	if !errors.Is(err, collections.ErrLost) {
+		return err
 	}
-	return response{value: held{cl.id, cl.lease.Token(), c.lease().Milliseconds()}}, nil
+	p := errorf(functions.Aborted, "the lease that was granted to this Idempotency-Key has ended; use a new key")
+	p.final = true
+	return p
+}
+
+// releaseTimeout limits how long the server tries to release what it cannot deliver.
+const releaseTimeout = 2 * time.Second
+
+// releaseIfAbandoned releases a job or a lock that was granted after its request was canceled, and returns the cause of
+// the cancellation. If the collection stores the idempotency key, the grant belongs to the client's other attempts.
+func (c *call) releaseIfAbandoned(ctx context.Context, release func(context.Context) error) error {
+	if c.keyed || c.http.Context().Err() == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	defer cancel()
+	_ = release(ctx) // If this fails, the lease expires.
+	return context.Cause(c.http.Context())
+}
+
+// lockError explains the loss of the lease in the path.
+func (c *call) lockError(err error) error {
+	if !errors.Is(err, collections.ErrLost) {
+		return err
+	}
+	p := errorf(functions.Aborted, "the lock is lost: lease %.40q has expired or was released", c.pathParams["id"])
+	p.final = true
+	return p
+}
+
+func extendLock(ctx context.Context, c *call) (response, error) {
+	l, _ := c.locker() // The path has no key.
+	token := collections.LeaseToken(c.pathParams["id"])
+	return c.heldResponse(token), c.lockError(l.ExtendLease(ctx, token, c.lease()+lockGrace))
 }
 
 func releaseLock(ctx context.Context, c *call) (response, error) {
-	cl, err := c.lockClaim()
-	if err != nil {
-		return response{}, err
-	}
-	return c.claims.finish(cl, cl.lease.Release(ctx))
+	l, _ := c.locker() // The path has no key.
+	return response{value: outcome{OK: true}}, c.lockError(l.ReleaseLease(ctx, collections.LeaseToken(c.pathParams["id"])))
 }

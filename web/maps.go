@@ -3,8 +3,7 @@ package web
 import (
 	"context"
 	"encoding/json"
-	"iter"
-	"strings"
+	"errors"
 	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
@@ -48,7 +47,7 @@ type entries struct {
 
 // Query parameters shared by several kinds of collections.
 var (
-	strongParam = param{"strong", boolParam, "Perform a linearizable read, which reflects every write committed before the request."}
+	strongParam = param{"strong", boolParam, "Reads are linearizable by default, and may be stale if no quorum is reachable. With true, they fail instead. With false, they may always be stale."}
 	ttlParam    = param{"ttl", durationParam, "Time to live (TTL). The entry expires after this duration."}
 	prefixParam = param{"prefix", stringParam, "Return only keys with this prefix."}
 	afterParam  = param{"after", stringParam, "Start after this key. Pass the next field of the previous page."}
@@ -58,7 +57,6 @@ var (
 const (
 	defaultLimit = 1000
 	maxLimit     = 10_000
-	maxPageBytes = 4 << 20 // size of the keys and values in a page, excluding the last entry
 )
 
 func mapRoutes() []*route {
@@ -66,7 +64,7 @@ func mapRoutes() []*route {
 		mapKind.listRoute(),
 		{method: "GET", path: "api/maps/{name}", summary: "List entries in key order", serve: listMap, response: entries{},
 			params: []param{prefixParam, afterParam, limitParam, strongParam, timeoutParam}},
-		{method: "GET", path: "api/maps/{name}/{key}", summary: "Read the value of a key", serve: getEntry, response: anyValue{},
+		{method: "GET", path: "api/maps/{name}/{key}", summary: "Read the value of a key", serve: getHandler[*jsonMap], response: anyValue{},
 			params: []param{strongParam, timeoutParam}},
 		{method: "PUT", path: "api/maps/{name}/{key}", summary: "Set the value of a key", serve: putEntry, request: anyValue{}, response: outcome{}, conditional: true,
 			params: []param{ttlParam, timeoutParam}},
@@ -74,111 +72,53 @@ func mapRoutes() []*route {
 			params: []param{timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/{key}/add", summary: "Add the number in the request body to the value of a key", serve: addToEntry, request: numberValue{}, response: outcome{},
 			params: []param{ttlParam, timeoutParam}},
-		{method: "POST", path: "api/maps/{name}/clear", summary: "Remove all entries", serve: clearHandler[*jsonMap](mapKind), response: outcome{},
+		{method: "POST", path: "api/maps/{name}/clear", summary: "Remove all entries", serve: clearHandler[*jsonMap], response: outcome{},
+			params: []param{timeoutParam}},
+		{method: "POST", path: "api/maps/{name}/txn", summary: "Put and delete several keys atomically; responds with 412 if a condition does not hold", serve: applyTransaction, request: transaction{}, response: outcome{},
 			params: []param{timeoutParam}},
 	}
 }
 
 func listMap(ctx context.Context, c *call) (response, error) {
-	m, err := openCollection[*jsonMap](ctx, c, mapKind)
+	query, err := c.pageQuery()
 	if err != nil {
 		return response{}, err
 	}
-	out := entries{Entries: []entry{}, Version: m.Version()}
-	rows, err := c.scan(m)
-	if err != nil {
-		return response{}, err
+	page, err := handleOf[*jsonMap](c).Page(ctx, query)
+	out := entries{Entries: make([]entry, len(page.Items)), Version: page.Version}
+	for i, x := range page.Items {
+		out.Entries[i] = entry{rawJSON(x.Key), rawJSON(x.Value)}
 	}
-	out.Next = c.paginate(rows, func(k, v collections.JSON) { out.Entries = append(out.Entries, entry{rawJSON(k), rawJSON(v)}) })
-	return response{value: out}, nil
+	if page.More {
+		out.Next = new(keyString(page.Items[len(page.Items)-1].Key))
+	}
+	return response{value: out}, err
 }
 
-// paginate passes one page of rows to add. If more rows remain, it returns the last key added, which is the value for
-// the after parameter and may be the empty string.
-func (c *call) paginate(rows iter.Seq2[collections.JSON, collections.JSON], add func(k, v collections.JSON)) (next *string) {
-	var last collections.JSON
-	n, size, limit := 0, 0, min(queryParam(c, "limit", defaultLimit), maxLimit)
-	for k, v := range rows {
-		if n >= limit || size > maxPageBytes {
-			return new(keyString(last))
+// limit returns the page size.
+func (c *call) limit() int { return min(queryParam(c, "limit", defaultLimit), maxLimit) }
+
+// pageQuery returns the page of a map or a set that the prefix, after and limit parameters select.
+func (c *call) pageQuery() (query collections.PageQuery[collections.JSON], err error) {
+	query.Limit = c.limit()
+	if c.untyped() {
+		return query, nil
+	}
+	if prefix := queryParam(c, "prefix", ""); prefix != "" {
+		if typ := jsoncollection.TypeDescription(c.types.Keys); typ != "string" {
+			return query, invalidf("prefix", "prefix requires string keys, but the key type is %s", typ)
 		}
-		add(k, v)
-		last, n, size = k, n+1, size+len(k)+len(v)
-	}
-	return nil
-}
-
-// table is a collection that iterates in key order.
-type table interface {
-	All() iter.Seq2[collections.JSON, collections.JSON]
-	Prefix(collections.JSON) iter.Seq2[collections.JSON, collections.JSON]
-	Range(from, to collections.JSON) iter.Seq2[collections.JSON, collections.JSON]
-}
-
-// scan returns the entries selected by the prefix and after parameters.
-func (c *call) scan(t table) (iter.Seq2[collections.JSON, collections.JSON], error) {
-	keys := c.schema().Keys
-	prefix, after := queryParam(c, "prefix", ""), queryParam(c, "after", "")
-	_, continues := c.params["after"]
-	stringKeys := jsoncollection.TypeDescription(keys) == "string"
-	if prefix != "" && !stringKeys && keys != "" {
-		return nil, invalidf("prefix", "prefix requires string keys, but the key type is %s", jsoncollection.TypeDescription(keys))
-	}
-	from, err := parseKey(keys, after)
-	if err != nil {
-		return nil, err
-	}
-	switch {
-	case !continues && prefix == "":
-		return t.All(), nil
-	case !continues:
-		start, err := jsonString(prefix)
-		return t.Prefix(start), err
-	case stringKeys:
-		return func(yield func(k, v collections.JSON) bool) {
-			for k, v := range t.Range(from, `""`) {
-				if k == from {
-					continue
-				}
-				if name := keyString(k); !strings.HasPrefix(name, prefix) && name > prefix || !yield(k, v) {
-					return
-				}
-			}
-		}, nil
-	}
-	order, err := sortKeyFunc(keys)
-	if err != nil {
-		return nil, err
-	}
-	bound, err := order(from)
-	if err != nil {
-		return nil, err
-	}
-	return func(yield func(k, v collections.JSON) bool) {
-		for k, v := range t.All() {
-			if at, err := order(k); err == nil && at > bound && !yield(k, v) {
-				return
-			}
+		text, err := jsonString(prefix)
+		if err != nil {
+			return query, err
 		}
-	}, nil
-}
-
-// sortKeyFunc returns a function that maps keys of type typ to strings that sort in the same order.
-func sortKeyFunc(typ string) (func(collections.JSON) (string, error), error) {
-	name, description, _ := strings.Cut(typ, " ")
-	keys, err := codec.JSON(name, description)
-	if err != nil {
-		return nil, err
+		query.Prefix = &text
 	}
-	order, err := codec.OrderingOf(name, description)
-	return func(k collections.JSON) (string, error) {
-		key := json.RawMessage(k)
-		encoded, err := keys.Append(nil, &key)
-		if err == nil {
-			encoded, err = order.Append(nil, encoded)
-		}
-		return string(encoded), err
-	}, err
+	if after, ok := c.params["after"].(string); ok {
+		query.After = new(collections.JSON)
+		*query.After, err = parseKey(c.types.Keys, after)
+	}
+	return query, err
 }
 
 // keyString returns the form of a key used in URLs: a string without quotes, and JSON for any other type.
@@ -190,55 +130,63 @@ func keyString(key collections.JSON) string {
 	return string(key)
 }
 
-func getEntry(ctx context.Context, c *call) (response, error) {
-	m, err := openCollection[*jsonMap](ctx, c, mapKind)
-	if err != nil {
-		return response{}, err
-	}
+// getHandler is the route handler that reads the value of a key.
+func getHandler[H interface {
+	handle
+	Get(context.Context, collections.JSON) (collections.JSON, bool, error)
+}](ctx context.Context, c *call) (response, error) {
 	key, err := c.key()
 	if err != nil {
 		return response{}, err
 	}
-	v, ok := m.Get(key)
-	if !ok {
-		return response{}, c.keyNotFound(key)
+	v, ok, err := handleOf[H](c).Get(ctx, key)
+	if err := c.checkFound(key, ok, err); err != nil {
+		return response{}, err
 	}
-	return response{value: rawJSON(v), etag: etagOf(v)}, nil
+	return valueResponse(v), nil
 }
 
-func (c *call) keyNotFound(key collections.JSON) error {
-	return notFoundf(keyParam, "the %s %q has no %.80s", c.collection.key.kind, c.collection.key.name, key)
+// valueResponse returns the response to the read of a value.
+func valueResponse(v collections.JSON) response { return response{value: rawJSON(v), etag: etagOf(v)} }
+
+// checkFound returns the error for the read of a key. A key that does not fit the key type is missing.
+func (c *call) checkFound(key collections.JSON, found bool, err error) error {
+	if err == nil && !found || errors.Is(err, codec.ErrValue) {
+		return notFoundf(keyParam, "the %s %q has no %.80s", c.collection.key.kind, c.collection.key.name, key)
+	}
+	return err
 }
 
 func putEntry(ctx context.Context, c *call) (response, error) {
-	m, err := openCollection[*jsonMap](ctx, c, mapKind)
-	if err != nil {
-		return response{}, err
-	}
 	key, value, err := c.keyAndValue(ctx)
 	if err != nil {
 		return response{}, err
 	}
-	return c.conditionalWrite(ctx, m, &writeOp{
-		key: key, load: func() (collections.JSON, bool) { return m.Get(key) },
-		always:   func() (writeResult, error) { return m.Put(ctx, key, value, c.putOptions()...) },
-		ifAbsent: func() (writeResult, error) { return m.PutIfAbsent(ctx, key, value, c.putOptions()...) },
-		ifEqual: func(old collections.JSON) (writeResult, error) {
-			return m.CompareAndSwap(ctx, key, old, value, c.putOptions()...)
+	m, opts := handleOf[*jsonMap](c), c.putOptions()
+	return c.conditionalWrite(ctx, &writeOp{
+		key: key, reported: value, load: func() (collections.JSON, bool, error) { return m.Get(ctx, key) },
+		always:   func() (writeResult, error) { return m.Put(ctx, key, value, opts...) },
+		ifAbsent: func() (writeResult, error) { return m.PutIfAbsent(ctx, key, value, opts...) },
+		ifEqual: func(ctx context.Context, old collections.JSON) (writeResult, error) {
+			return m.CompareAndSwap(ctx, key, old, value, opts...)
 		},
 	})
 }
 
 // keyAndValue returns the key in the path and the value in the body.
 func (c *call) keyAndValue(ctx context.Context) (key, value collections.JSON, err error) {
-	s, err := c.ensureTypes(ctx)
-	if err != nil {
-		return "", "", err
-	}
-	if key, err = c.key(); err == nil {
-		value, err = c.bodyAs(s.Values[0])
+	if value, err = c.bodyValue(ctx); err == nil {
+		key, err = c.key()
 	}
 	return key, value, err
+}
+
+// bodyValue converts the request body to the value type of the call's collection.
+func (c *call) bodyValue(ctx context.Context) (collections.JSON, error) {
+	if err := c.ensureTypes(ctx); err != nil {
+		return "", err
+	}
+	return c.bodyAs(c.types.Values[0])
 }
 
 func (c *call) putOptions() []collections.PutOption {
@@ -249,18 +197,26 @@ func (c *call) putOptions() []collections.PutOption {
 }
 
 func deleteEntry(ctx context.Context, c *call) (response, error) {
-	m, err := openCollection[*jsonMap](ctx, c, mapKind)
-	if err != nil {
-		return response{}, err
-	}
+	m := handleOf[*jsonMap](c)
+	return c.deleteKey(ctx, m.Get, m.Delete, m.CompareAndDelete)
+}
+
+// deleteKey removes the key in the path, subject to the request's preconditions.
+func (c *call) deleteKey(ctx context.Context,
+	get func(context.Context, collections.JSON) (collections.JSON, bool, error),
+	always func(context.Context, collections.JSON) (writeResult, error),
+	ifEqual func(ctx context.Context, key, old collections.JSON) (writeResult, error),
+) (response, error) {
 	key, err := c.key()
 	if err != nil {
 		return response{}, err
 	}
-	return c.conditionalWrite(ctx, m, &writeOp{
-		key: key, load: func() (collections.JSON, bool) { return m.Get(key) },
-		always:  func() (writeResult, error) { return m.Delete(ctx, key) },
-		ifEqual: func(old collections.JSON) (writeResult, error) { return m.CompareAndDelete(ctx, key, old) },
+	return c.conditionalWrite(ctx, &writeOp{
+		key: key, load: func() (collections.JSON, bool, error) { return get(ctx, key) },
+		always: func() (writeResult, error) {
+			return remove(ctx, c, func() (writeResult, error) { return always(ctx, key) })
+		},
+		ifEqual: func(ctx context.Context, old collections.JSON) (writeResult, error) { return ifEqual(ctx, key, old) },
 	})
 }
 
@@ -272,32 +228,15 @@ func (c *call) defaultIncrement() {
 }
 
 func addToEntry(ctx context.Context, c *call) (response, error) {
-	m, err := openCollection[*jsonMap](ctx, c, mapKind)
-	if err != nil {
-		return response{}, err
-	}
 	c.defaultIncrement()
 	key, n, err := c.keyAndValue(ctx)
 	if err != nil {
 		return response{}, err
 	}
-	return writeResponse(m.Add(ctx, key, n, c.putOptions()...))
+	return writeResponse(handleOf[*jsonMap](c).Add(ctx, key, n, c.putOptions()...))
 }
 
 // getFromMap implements kind.get.
-func getFromMap(h handle, key collections.JSON) (version collections.Version, value collections.JSON) {
-	version = readAtVersion(h, func() { value, _ = h.(*jsonMap).Get(key) })
-	return version, value
-}
-
-// readAtVersion calls read and returns the version of the collection that it saw. If writes interfere with every
-// attempt, the data read may be newer than the returned version.
-func readAtVersion(h handle, read func()) (v collections.Version) {
-	for range 10 {
-		v = h.Version()
-		if read(); h.Version() == v {
-			break
-		}
-	}
-	return v
+func getFromMap(ctx context.Context, h handle, key collections.JSON) (writeResult, error) {
+	return h.(*jsonMap).Lookup(ctx, key)
 }

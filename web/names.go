@@ -9,7 +9,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/metastore"
@@ -63,12 +62,11 @@ func (k *kind) namesAt(p discovery.PeerInfo) (out []string) {
 }
 
 // requiredCredentials asks up to three members of a collection which credentials it requires, and returns a phrase such
-// as "a secret". The result is empty if no credentials are required or no member responds. Bonded members are skipped
-// because they have already accepted this node's credentials.
-func (s *server) requiredCredentials(ctx context.Context, k *kind, name string, bonds []groups.Bond) string {
+// as "a secret". The result is empty if no credentials are required or no member responds.
+func (s *server) requiredCredentials(ctx context.Context, k *kind, name string) string {
 	queried := 0
 	for p := range s.net.Discovery().Catalog().Peers() {
-		if !slices.Contains(k.namesAt(p), name) || slices.ContainsFunc(bonds, func(b groups.Bond) bool { return b.Peer == p.ID() }) {
+		if !slices.Contains(k.namesAt(p), name) {
 			continue
 		}
 		if queried++; queried > 3 {

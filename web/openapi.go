@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/streams"
 	"github.com/mosaik-go/mosaik/web/internal/schema"
@@ -30,7 +31,7 @@ func openAPIRoutes() []*route {
 	return []*route{
 		{method: "GET", path: "api/openapi.json", summary: "Get this OpenAPI document, with the current types of all functions and streams and of this node's collections",
 			serve: getOpenAPI, response: map[string]any{},
-			params: []param{{"all", boolParam, "Open all collections to include their types. This node then keeps a replica of each for five minutes."}}},
+			params: []param{{"all", boolParam, "Include the types of all collections, and not only of those that this node has open."}}},
 	}
 }
 
@@ -84,7 +85,9 @@ func (s *server) openAPIDocument(resources []typedResource) object {
 		}
 	}
 	for _, r := range s.routes {
-		addRoute(r, r.path)
+		if !r.queryKeyOnly {
+			addRoute(r, r.path)
+		}
 	}
 	for _, r := range s.routes { // Added last, so that they never take the ID of an operation above.
 		if path := r.queryKeyPath(); path != "" {
@@ -150,8 +153,10 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 	if !isSafeMethod(r.method) && !t.streaming {
 		params = append(params, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string"},
 			"description": "A random string that is unique to the request and reused for its retries, so that the request takes effect at most once."})
+		params = append(params, object{"name": idempotencyHeader, "in": "header", "schema": object{"type": "string"},
+			"description": "With the value replicated, the request fails unless every server will recognize its Idempotency-Key."})
 		params = append(params, object{"name": serverHeader, "in": "header", "schema": object{"type": "string"},
-			"description": "The value from an earlier response. Send the same value with every attempt of a request: any other server rejects the request with 409."})
+			"description": "The value from an earlier response, for a request that only one server can deduplicate, such as a function call. Send the same value with every attempt of a request: any other server rejects the request with 409."})
 	}
 	out := object{"operationId": id, "summary": r.summary, "parameters": params}
 	if keyInPath {
@@ -185,7 +190,9 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 	headers := headerRefs(serverHeader)
 	success := object{"description": "Success", "headers": headers, "content": object{contentType: object{"schema": body}}}
 	if r.method == http.MethodGet && r.response == (anyValue{}) {
-		success["headers"] = headerRefs(serverHeader, "ETag")
+		success["headers"] = headerRefs(serverHeader, staleHeader, "ETag")
+	} else if r.method == http.MethodGet && r.kind != nil {
+		success["headers"] = headerRefs(serverHeader, staleHeader)
 	}
 	failure := object{"description": "Error", "headers": headers, "content": object{"application/json": object{"schema": schemas.Of(problem{})}}}
 	responses := object{"200": success, "default": failure}
@@ -199,6 +206,7 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 // responseHeaders describes the headers that [headerRefs] refers to.
 var responseHeaders = object{
 	"ETag":       object{"description": "Identifies the value. Send it as If-Match to write only if the value has not changed.", "schema": stringParam.schema()},
+	staleHeader:  object{"description": "Present if the read may miss recent writes, because no quorum was reachable.", "schema": stringParam.schema()},
 	serverHeader: object{"description": "Identifies the server process. It changes when the server restarts.", "schema": stringParam.schema()},
 }
 
@@ -268,7 +276,7 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 		return typedResource{path: "api/streams/{name}", request: schemaOf(codecName, description)}, err == nil
 	})
 	for _, k := range kinds {
-		if k == lockKind {
+		if k.isLock() {
 			continue
 		}
 		path := "api/" + k.path + "/{name}"
@@ -277,9 +285,12 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 		} else if k == listKind {
 			path += "/{position}"
 		}
-		names := k.namesAt(c.net.Discovery().Catalog().Local()) // already replicated on this node
-		if queryParam(c, "all", false) {
-			names = c.advertised(k.namesAt)
+		names := c.advertised(k.namesAt)
+		if !queryParam(c, "all", false) {
+			local := k.namesAt(c.net.Discovery().Catalog().Local())
+			names = slices.DeleteFunc(names, func(name string) bool {
+				return !slices.Contains(local, name) && !c.handles.has(collectionKey{k.name, name})
+			})
 		}
 		each(c.visible(k.name, names), func(name string) (typedResource, bool) {
 			ctx, cancel := context.WithTimeout(ctx, describeTimeout)
@@ -289,9 +300,11 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 				return typedResource{}, false
 			}
 			defer c.handles.put(o)
-			_ = o.When().Online(ctx) // An offline replica may still know its types.
-			s := o.Status()
-			if s.Values == nil {
+			if !o.wasOnline.Load() {
+				_ = o.Online(ctx) // Status reports the error.
+			}
+			s, err := o.Status(collections.WithStaleReads(ctx))
+			if err != nil || s.Values == nil {
 				return typedResource{}, false
 			}
 			codecName, description, _ := strings.Cut(s.Values[len(s.Values)-1], " ")

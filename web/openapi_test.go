@@ -68,7 +68,11 @@ func TestOpenAPI(t *testing.T) {
 		}
 	}
 	for _, r := range routes() {
-		o, ok := doc.Paths["/"+r.path][strings.ToLower(r.method)]
+		path := r.path
+		if r.queryKeyOnly {
+			path = r.queryKeyPath()
+		}
+		o, ok := doc.Paths["/"+path][strings.ToLower(r.method)]
 		params := strings.Count(r.path, "{") + len(r.params)
 		if r.conditional {
 			params += 2
@@ -77,7 +81,7 @@ func TestOpenAPI(t *testing.T) {
 			params += 3
 		}
 		if !isSafeMethod(r.method) {
-			params += 2 // Idempotency-Key and Mosaik-Server
+			params += 3 // Idempotency-Key, Mosaik-Idempotency and Mosaik-Server
 		}
 		if !ok || len(o.Parameters) != params {
 			t.Errorf("%s %s: got %+v", r.method, r.path, o)
@@ -141,10 +145,11 @@ func TestOpenAPIKeysAndHeaders(t *testing.T) {
 			if !slices.Contains(o.Parameters, parameter{"key", "query", true}) {
 				continue
 			}
-			withKey--
 			r, parts, err := s.findRoute(strings.ToUpper(method), path[1:], url.Values{"key": {"../k"}})
 			if err != nil || parts["key"] != "../k" || !strings.Contains(r.path, "{key}") {
 				t.Errorf("%s %s: the server does not accept the key: %v, %v", method, path, parts, err)
+			} else if !r.queryKeyOnly {
+				withKey--
 			}
 		}
 	}

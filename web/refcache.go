@@ -45,6 +45,14 @@ func (c *refCache[K, V]) lookup(key K) (v V, ok bool) {
 	return v, ok
 }
 
+// has reports whether a resource is cached.
+func (c *refCache[K, V]) has(key K) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, ok := c.entries[key]
+	return ok
+}
+
 // acquire returns the resource for key and adds a user, which the caller must release. If the resource is not cached,
 // acquire calls create with c.mu held, so create must not block.
 func (c *refCache[K, V]) acquire(key K, create func() (V, error)) (v V, err error) {

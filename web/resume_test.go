@@ -120,6 +120,9 @@ func TestDisconnectDuringReset(t *testing.T) {
 			check(m.Add(t.Context(), "0", 1))
 		}
 		time.Sleep(time.Minute) // The log is compacted, so the second node gets a snapshot and no changes.
+		if err := must[*collections.MapReader[string, int]](t)(collections.NewMapReader[string, int](nodes.Node(1), "m")).When().Online(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 
 		for query, want := range map[string]map[string]int{
 			"of=maps/m":         maps.Collect(m.All()),

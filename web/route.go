@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
 )
 
 // route is one operation of the API. The OpenAPI document is generated from the routes.
@@ -32,6 +34,8 @@ type route struct {
 	// claims is set if the route waits for a job or a lock. Such a request is canceled when its client disconnects, even
 	// if it has an Idempotency-Key, and when the server shuts down.
 	claims bool
+	// queryKeyOnly is set if the key must be in the query.
+	queryKeyOnly bool
 	// repeatable is set if a write can be repeated at any server without deduplication. It ignores the Idempotency-Key
 	// and Mosaik-Server headers.
 	repeatable bool
@@ -41,7 +45,7 @@ type route struct {
 	// The following fields are derived from path.
 	segments []string // path, split at slashes
 	resource string   // the segment below api/, such as "maps" or "functions"
-	kind     *kind    // nil unless resource is a kind of collection
+	kind     *kind    // nil unless the path names a collection
 }
 
 // writes reports whether the route can have side effects.
@@ -99,9 +103,17 @@ type call struct {
 	params     map[string]any    // parsed query parameters; read them with queryParam
 	heartbeat  time.Duration     // interval that the client has asked for; zero if it has not
 	body       []byte
-	plain      bool              // the Content-Type is neither JSON nor binary
-	binary     bool              // the Content-Type is application/octet-stream
-	collection *cachedCollection // set by openCollection, cleared by release
+	plain      bool // the Content-Type is neither JSON nor binary
+	binary     bool // the Content-Type is application/octet-stream
+
+	idempotencyKey string // empty if the call has none or ignores it
+	dedup          dedupMode
+	keyed          bool // the collection stores the idempotency key
+	final          bool // every repetition of the request gets the same response
+
+	collection *cachedCollection   // set by openCollection, cleared by release
+	types      *collections.Status // set by loadTypes; only the types and the version are meaningful
+	stale      bool                // reads may return stale data
 }
 
 // timeoutParam is accepted by every route that can block.

@@ -11,7 +11,7 @@ import (
 
 // routes returns all routes. If several match a request, the first is used.
 func routes() []*route {
-	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes(), lockRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
+	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes(), jobRoutes(), lockRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
 }
 
 // indexRoutes sets the fields that are derived from the paths.
@@ -20,7 +20,7 @@ func indexRoutes(all []*route) []*route {
 		r.segments = strings.Split(r.path, "/")
 		r.resource = r.segments[min(1, len(r.segments)-1)]
 		for _, k := range kinds {
-			if k.path == r.resource {
+			if k.path == r.resource && len(r.segments) > 2 {
 				r.kind = k
 			}
 		}
@@ -72,6 +72,8 @@ func (r *route) match(segments []string, hasKey bool) bool {
 		switch {
 		case hasKey && want == keySegment:
 			keyUsed = true
+		case want == keySegment && r.queryKeyOnly:
+			return false
 		case len(segments) == 0 || segments[0] != want && (want[0] != '{' || segments[0] == ""):
 			return false
 		default:

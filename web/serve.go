@@ -118,6 +118,7 @@ func writeError(w http.ResponseWriter, p *problem) {
 // Header values that responses share. They must not be modified.
 var (
 	revalidate      = []string{"private, no-cache"}
+	replicatedValue = []string{replicated}
 	jsonContentType = []string{"application/json"}
 )
 
@@ -234,22 +235,6 @@ func (c *call) serve(query url.Values) (status int) {
 	return c.respond(w, res, err, heartbeats.stop())
 }
 
-// execute runs a call whose body has been read. It calls free once the request's slots are no longer needed.
-func (c *call) execute(free func()) (response, error) {
-	if c.route.writes() && !c.route.repeatable {
-		// Checked after reading the body, so that a client that is still sending gets the response.
-		if err := c.checkServer(c.http); err != nil {
-			free()
-			return response{}, err
-		}
-		if key := c.http.Header.Get("Idempotency-Key"); key != "" {
-			return c.idempotency.do(c.http.Context(), c, key, free)
-		}
-	}
-	defer free()
-	return c.run(c.http.Context())
-}
-
 // respond writes the result of the call and returns its status. deferred is set if heartbeats have sent the headers.
 func (c *call) respond(w http.ResponseWriter, res response, err error, deferred bool) (status int) {
 	status = http.StatusOK
@@ -267,9 +252,12 @@ func (c *call) respond(w http.ResponseWriter, res response, err error, deferred 
 	case res.value == nil:
 		status = http.StatusNoContent
 	}
+	if c.final && !deferred {
+		w.Header()[idempotencyHeader] = replicatedValue
+	}
 	switch {
 	case deferred:
-		body, _ := encodeJSON(nil, deferredResult{Status: status, Body: res.value})
+		body, _ := encodeJSON(nil, deferredResult{Status: status, Body: res.value, Replicated: c.final})
 		_, _ = w.Write(body) // Without this line, the client treats the response as lost.
 	case p != nil:
 		writeError(w, p)
@@ -323,27 +311,22 @@ func (c *call) timeout() time.Duration {
 // wait returns how long the client wants to wait for a job or a lock.
 func (c *call) wait() time.Duration { return min(queryParam(c, "wait", time.Duration(0)), maxTimeout) }
 
-// run calls the route handler with the request's timeout. If the call fails because the cached handle has an outdated
-// schema, run retries once with a new handle.
+// run calls the route handler with the request's timeout.
 func (c *call) run(ctx context.Context) (response, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout())
-	defer cancel()
-	ctx, stop := c.requestContext(ctx)
-	defer stop()
-	defer c.release()
 	if c.route.forwardsTrace {
 		ctx = forwardTrace(ctx, c.http.Header)
 	}
-	a, err := c.route.serve(ctx, c)
-	if err != nil && c.hasStaleSchema(err) {
-		c.handles.retire(c.collection)
-		c.release()
-		a, err = c.route.serve(ctx, c)
+	if c.route.kind == nil || c.route.claims { // Other calls end when the node closes their collection.
+		var stop context.CancelFunc
+		ctx, stop = c.requestContext(ctx)
+		defer stop()
 	}
-	if err != nil {
-		err = c.annotate(err)
+	if c.route.kind != nil {
+		return c.runOnCollection(ctx)
 	}
-	return a, err
+	ctx, cancel := context.WithTimeout(ctx, c.timeout())
+	defer cancel()
+	return c.route.serve(ctx, c)
 }
 
 // requestContext returns a child of ctx that is also canceled when the call must end; see [call.lifetime].

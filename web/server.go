@@ -42,13 +42,13 @@ type server struct {
 
 	handles       handleCache
 	producers     producerCache
-	claims        claimTable
 	idempotency   idempotencyCache
 	schemas       schemaCache
 	hub           hub
 	statusWatcher statusWatcher
 	subscribers   atomic.Int64 // number of connected subscribers
 
+	lastReadyTargets atomic.Pointer[map[collectionKey]*kind] // see readyTargets
 	keyInPathWarning sync.Once
 }
 
@@ -60,7 +60,7 @@ func newServer(net *mosaik.Network) *server {
 	s.requestSlots, s.largeBodySlots = make(chan struct{}, s.limits.requests), make(chan struct{}, s.limits.largeBodies)
 	s.lifetimes = make(map[*http.Server]context.Context)
 	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())
-	s.handles.server, s.producers.server, s.hub.server, s.claims.server, s.idempotency.server = s, s, s, s, s
+	s.handles.server, s.producers.server, s.hub.server, s.idempotency.server = s, s, s, s
 	s.handles.idleTimeout, s.producers.idleTimeout, s.hub.idleTimeout = handleIdleTimeout, handleIdleTimeout, sourceIdleTimeout
 	s.producers.keepIdle = (*producer).wanted
 	s.hub.waker.ready = make(chan struct{}, 1)
@@ -131,7 +131,6 @@ func (s *server) sweepLoop() {
 		s.hub.sweep(closed)
 		s.idempotency.sweep()
 		s.producers.sweep(closed)
-		s.claims.sweep(closed)
 		s.handles.sweep(closed)
 	}
 }

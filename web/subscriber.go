@@ -41,14 +41,15 @@ type subscriber struct {
 
 // subscription is a subscriber's cursor in one feed.
 type subscription struct {
-	client   *subscriber
-	source   *source
-	feed     *feed
-	prefix   string              // start of each event's JSON object, including the "of" member
-	next     uint64              // sequence number of the next event to read
-	seen     collections.Version // events up to this version were already sent
-	position string              // this subscription's part of the event ID
-	offline  bool                // the last state sent to the client was offline
+	client     *subscriber
+	source     *source
+	feed       *feed
+	collection *cachedCollection   // nil unless the source is a collection
+	prefix     string              // start of each event's JSON object, including the "of" member
+	next       uint64              // sequence number of the next event to read
+	seen       collections.Version // events up to this version were already sent
+	position   string              // this subscription's part of the event ID
+	offline    bool                // the last state sent to the client was offline
 
 	// catchUp brings the client up to date. It is called once with fresh set when the subscription starts, and again
 	// whenever the feed has dropped unread events.
@@ -90,6 +91,17 @@ func serveEvents(out http.ResponseWriter, c *call) error {
 	defer s.unsubscribeAll()
 	if err := s.subscribeAll(); err != nil {
 		return err
+	}
+	for _, sub := range s.subscriptions {
+		if c.heartbeat == 0 || sub.collection == nil {
+			continue
+		}
+		sub.collection.listeners.Add(1)
+		defer sub.collection.listeners.Add(-1)
+		// Without a quorum, the client should try another server. The context lags behind the end of an outage.
+		if reachable := sub.collection.reachable(); reachable.Err() == nil || !sub.collection.Connection().Online {
+			defer context.AfterFunc(reachable, cancel)()
+		}
 	}
 	h := out.Header()
 	h.Set("Content-Type", "text/event-stream")
@@ -156,7 +168,7 @@ func (s *subscriber) subscribe(ctx context.Context, path, at string) (*subscript
 		return s.subscribeStream(parts[1], at)
 	}
 	for _, k := range kinds {
-		if parts[0] == k.path && (len(parts) == 2 || len(parts) == 3 && k.get != nil) && parts[1] != "" {
+		if parts[0] == k.path && k.changes != nil && (len(parts) == 2 || len(parts) == 3 && k.get != nil) && parts[1] != "" {
 			return s.subscribeCollection(ctx, k, parts[1:], at)
 		}
 	}

@@ -100,6 +100,9 @@ func TestScopes(t *testing.T) {
 	// Every route that addresses a resource rejects a token for other resources, and no route lets a reader write.
 	for _, r := range routes() {
 		path := strings.NewReplacer("{name}", "other", "{", "", "}", "").Replace(r.path)
+		if r.queryKeyOnly {
+			path = strings.Replace(r.queryKeyPath(), "{name}", "other", 1) + "?key=k"
+		}
 		if strings.Contains(r.path, "{name}") {
 			c.want(403, "", r.method, path, "", shop...)
 		}

@@ -16,34 +16,35 @@ import (
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
-// declareTimeout is how long a first write waits for a Go program to declare the types of a collection.
-const declareTimeout = time.Second
+const (
+	// declareTimeout is how long a first write waits for a Go program to declare the types of a collection.
+	declareTimeout    = time.Second
+	typesPollInterval = 50 * time.Millisecond
+)
 
-// ensureTypes returns the types of the call's collection for a write. If no program declares them within
-// declareTimeout, it declares the types that inferTypes chooses.
-func (c *call) ensureTypes(ctx context.Context) (*collections.Status, error) {
-	if s, err := c.awaitTypes(ctx, declareTimeout); s != nil || err != nil {
-		return s, err
-	}
-	declare, err := c.inferTypes()
-	if err != nil {
-		return nil, err
-	}
-	opts := append([]collections.Option{collections.Observer()}, c.optionsFor(c.collection.key)...)
-	h, err := declare(c.net, c.collection.key.name, opts...)
-	if err != nil {
-		return nil, err
-	}
-	defer h.Close()
-	return c.awaitTypes(ctx, maxTimeout)
-}
+// ensureTypes makes sure that the call's collection has types before a write; see inferTypes.
+func (c *call) ensureTypes(ctx context.Context) error { return c.declareTypes(ctx, c.inferTypes) }
 
-// awaitTypes waits for the collection's types to be declared. It returns nil and no error if wait elapses first.
-func (c *call) awaitTypes(ctx context.Context, wait time.Duration) (*collections.Status, error) {
-	if c.schema().Values == nil && !jsoncollection.AwaitTypes(ctx, c.collection.handle, wait) {
-		return nil, context.Cause(ctx)
+// declareTypes declares the types that choose returns, unless the collection has types or a program declares them within
+// declareTimeout. It updates c.types.
+func (c *call) declareTypes(ctx context.Context, choose func() (jsoncollection.ClientOpener, error)) error {
+	for start := time.Now(); c.untyped(); {
+		if time.Since(start) < declareTimeout {
+			select {
+			case <-time.After(typesPollInterval):
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+		} else if typed, err := choose(); err != nil {
+			return err
+		} else if err := c.collection.DeclareTypes(ctx, typed); err != nil {
+			return err
+		}
+		if err := c.loadTypes(ctx); err != nil {
+			return err
+		}
 	}
-	return c.schema(), nil
+	return nil
 }
 
 // valuesHeader is the request header with which a client asks that its first write declare JSON values.
@@ -52,7 +53,7 @@ const valuesHeader = "Mosaik-Values"
 // inferTypes returns an opener that declares the types implied by the first write to a collection. The values are
 // strings if the body is not sent as JSON, unless the write is an increment. Otherwise a string or a number declares its
 // own type, and anything else declares JSON values, as valuesHeader does. A value that is rejected declares nothing.
-func (c *call) inferTypes() (jsoncollection.Opener, error) {
+func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
 	kind, body := c.collection.key.kind, c.trimmedBody()
 	adds := strings.HasSuffix(c.route.path, "/add")
 	wanted := c.http.Header.Get(valuesHeader)
@@ -60,7 +61,7 @@ func (c *call) inferTypes() (jsoncollection.Opener, error) {
 	case wanted != "" && !strings.EqualFold(wanted, "json"):
 		return nil, invalidf(valuesHeader, "%s must be json, not %.40q", valuesHeader, wanted)
 	case kind == setKind.name, wanted == "" && !adds && (c.plain || c.binary || isString(body)):
-		return jsoncollection.Typed[string](kind), nil
+		return jsoncollection.TypedClient[string](kind), nil
 	}
 	text, err := c.bodyAs(jsonvalue.Type)
 	var value any
@@ -74,14 +75,14 @@ func (c *call) inferTypes() (jsoncollection.Opener, error) {
 	case err != nil:
 		return nil, invalidf("", "%v", err)
 	case wanted != "" || !isNumber:
-		return jsoncollection.Typed[any](kind), nil
+		return jsoncollection.TypedClient[any](kind), nil
 	case bytes.ContainsAny(body, ".eE"):
-		return jsoncollection.Typed[float64](kind), nil
+		return jsoncollection.TypedClient[float64](kind), nil
 	}
 	if _, err := strconv.ParseInt(string(body), 10, 64); err == nil {
-		return jsoncollection.Typed[int64](kind), nil
+		return jsoncollection.TypedClient[int64](kind), nil
 	}
-	return jsoncollection.Typed[any](kind), nil
+	return jsoncollection.TypedClient[any](kind), nil
 }
 
 // trimmedBody returns the request body without a byte-order mark and surrounding white space.
@@ -95,7 +96,7 @@ const stringTypeAdvice = ". The type was set by the first write or by a Go progr
 
 // rejectedByStringType reports whether a write failed because the collection's values are strings.
 func (c *call) rejectedByStringType(err error) bool {
-	if c.collection == nil {
+	if c.types == nil {
 		return false
 	}
 	body := c.trimmedBody()
@@ -103,6 +104,6 @@ func (c *call) rejectedByStringType(err error) bool {
 	if !other && !errors.Is(err, collections.ErrNotNumbers) {
 		return false
 	}
-	values := c.schema().Values
+	values := c.types.Values
 	return len(values) > 0 && jsoncollection.TypeDescription(values[0]) == "string"
 }

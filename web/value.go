@@ -61,7 +61,7 @@ func (c *call) bodyAs(typ string) (collections.JSON, error) {
 
 // canonicalKey converts a key from a URL to the exact JSON that the collection uses for it in changes.
 func (c *call) canonicalKey(part string) (collections.JSON, error) {
-	keys := c.schema().Keys
+	keys := c.types.Keys
 	key, err := parseKey(keys, part)
 	if err != nil || keys == "" {
 		return key, err

@@ -1,10 +1,13 @@
 package web
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/collections"
 )
@@ -14,6 +17,8 @@ type collectionWatch struct {
 	kind       *kind
 	collection *cachedCollection
 	source     *source
+	// published is the version of the latest change that the watch has received.
+	published atomic.Uint64
 
 	mu      sync.Mutex
 	keys    map[collections.JSON]*keyFeed // feeds for subscribers of a single key
@@ -70,15 +75,16 @@ func parsePosition(at string) (resume, version collections.Version) {
 // subscribeCollection subscribes to the collection named parts[0] or, if parts[1] exists, to that key in it.
 func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []string, at string) (*subscription, error) {
 	defer s.release()
-	if _, err := openCollection[handle](ctx, s.withName(parts[0]), k); err != nil {
-		return nil, s.annotate(err)
+	s.stale = s.heartbeat == 0 // Without heartbeats, an event stream stays open while the quorum is unreachable.
+	from, err := s.openForEvents(ctx, k, parts[0])
+	if err != nil {
+		return nil, s.annotate(err, false)
 	}
 	o := s.collection
 	source, err := s.hub.open(k.path+"/"+o.key.name, func(src *source) error {
 		s.handles.retain(o) // released when the source closes
 		w := &collectionWatch{kind: k, collection: o, source: src}
 		src.impl = w
-		from := o.Resume()
 		s.hub.spawn(src, func() {
 			defer s.handles.put(o)
 			w.run(from)
@@ -90,7 +96,7 @@ func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []s
 		return nil, err
 	}
 	w := source.impl.(*collectionWatch)
-	sub := &subscription{source: source, feed: source.feed, position: at, catchUp: w.catchUp}
+	sub := &subscription{source: source, feed: source.feed, position: at, catchUp: w.catchUp, collection: o}
 	if len(parts) == 1 {
 		return sub, nil
 	}
@@ -101,20 +107,41 @@ func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []s
 	}
 	kf := w.acquireKey(key)
 	sub.feed, sub.cleanup = kf.feed, func() { w.releaseKey(key) }
-	sub.catchUp = func(sub *subscription, _ uint64, fresh bool) error { return w.catchUpKey(sub, key, fresh) }
+	sub.catchUp = func(sub *subscription, _ uint64, _ bool) error { return w.catchUpKey(sub, key) }
 	return sub, nil
 }
 
-// withName sets the name of the collection that the call addresses, and returns the call.
-func (s *subscriber) withName(name string) *call {
-	s.pathParams = map[string]string{"name": name}
-	return s.call
+// openForEvents opens a collection, and returns a position from which a new source can watch it.
+func (s *subscriber) openForEvents(ctx context.Context, k *kind, name string) (from collections.Version, err error) {
+	if err := s.openCollection(ctx, k, name); err != nil {
+		return 0, err
+	}
+	ctx, _ = readContext(ctx, s.collection)
+	if s.collection.wasOnline.Load() && !s.collection.Connection().Online {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, staleTimeout)
+		defer cancel()
+	}
+	if err := s.loadTypes(ctx); err != nil {
+		return 0, err
+	}
+	from, _, err = s.collection.Resume(ctx)
+	return from, err
+}
+
+// readContext returns the context for the reads of an event stream, which are stale while the collection is offline.
+func readContext(ctx context.Context, c *cachedCollection) (_ context.Context, stale bool) {
+	if c.Connection().Online {
+		return ctx, false
+	}
+	return collections.WithStaleReads(ctx), true
 }
 
 // run publishes the changes after the position from until the source closes.
 func (w *collectionWatch) run(from collections.Version) {
 	lost := false
-	for c := range w.kind.watch(w.source.ctx, w.collection.handle, from) {
+	for c := range w.kind.changes(w.source.ctx, w.collection.Client, from, true) {
+		w.published.Store(uint64(c.version))
 		previous := from
 		from = c.resume
 		if c.kind == collections.Reset {
@@ -154,10 +181,10 @@ func (w *collectionWatch) eachFeed(do func(collections.JSON, *feed)) {
 
 // reportOffline notifies the subscribers whenever the collection goes offline or comes back online.
 func (w *collectionWatch) reportOffline() {
-	ctx, when := w.source.ctx, w.collection.When()
-	for when.Offline(ctx) == nil {
-		w.setOffline(w.collection.Status().Reason)
-		if when.Online(ctx) != nil {
+	ctx := w.source.ctx
+	for w.collection.When().Offline(ctx) == nil {
+		w.setOffline(cmp.Or(w.collection.Connection().Reason, noQuorum))
+		if !w.collection.awaitOnline(ctx) {
 			return
 		}
 		w.setOffline("")
@@ -206,48 +233,58 @@ func (w *collectionWatch) releaseKey(key collections.JSON) {
 	}
 }
 
-// canceledContext makes Watch return the available changes without waiting for more.
-var canceledContext = func() context.Context {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	return ctx
-}()
+// errBehindFeed disconnects a subscriber that would miss the changes between a stale read and the feed.
+var errBehindFeed = errors.New("the reachable member lacks changes that were already published")
 
-// currentPosition returns the position of a new subscriber. It reads the resume position before the version, so a
-// subscriber that reconnects may receive a change twice but never misses one.
-func (w *collectionWatch) currentPosition() (resume, version collections.Version) {
-	return w.collection.Resume(), w.collection.Version()
+// startCatchUp moves a subscription to the end of its feed. It returns the context for the subscription's reads, and a
+// position that is not before the end of the feed. Later reads may be newer than that position, so a subscriber that
+// reconnects may receive a change twice but never misses one.
+func (w *collectionWatch) startCatchUp(sub *subscription) (ctx context.Context, resume, version collections.Version, err error) {
+	sub.next = sub.feed.next()
+	published := collections.Version(w.published.Load())
+	ctx, stale := readContext(sub.client.ctx, w.collection)
+	if resume, version, err = w.collection.Resume(ctx); err == nil && stale && version < published {
+		err = errBehindFeed
+	}
+	return ctx, resume, version, err
 }
 
 // catchUp implements subscription.catchUp for a whole collection. It sends the changes since the subscriber's position
-// if the node still has them, and otherwise all elements.
+// if the member still has them, and otherwise all elements.
 func (w *collectionWatch) catchUp(sub *subscription, _ uint64, fresh bool) error {
-	sub.next = sub.feed.next()
-	resume, now := w.currentPosition()
+	ctx, resume, now, err := w.startCatchUp(sub)
+	if err != nil {
+		return err
+	}
 	if fresh && sub.position == "" && queryParam(sub.client.call, "changes", false) {
 		sub.seen = now
 		return w.sendReady(sub, formatPosition(resume, now))
 	}
-	return w.resume(sub, fresh, now, func(c *change) bool { return true }, nil)
+	return w.resume(ctx, sub, now, func(c *change) bool { return true }, nil)
 }
 
 // catchUpKey implements subscription.catchUp for a single key.
-func (w *collectionWatch) catchUpKey(sub *subscription, key collections.JSON, fresh bool) error {
-	sub.next = sub.feed.next()
-	resume, now := w.currentPosition()
+func (w *collectionWatch) catchUpKey(sub *subscription, key collections.JSON) error {
+	ctx, resume, now, err := w.startCatchUp(sub)
+	if err != nil {
+		return err
+	}
 	current := func() error {
-		version, value := w.kind.get(w.collection.handle, key)
-		sub.seen = version
+		o, err := w.kind.get(ctx, w.collection.Client, key)
+		if err != nil {
+			return err
+		}
+		sub.seen = o.Version
 		if err := sub.write(resetEvent); err != nil {
 			return err
 		}
-		if value != "" {
-			c := change{kind: collections.Put, key: key, new: value}
+		if o.OK {
+			c := change{kind: collections.Put, key: key, new: o.Value}
 			if err := sub.write(event{body: c.eventBody()}); err != nil {
 				return err
 			}
 		}
-		return w.sendReady(sub, formatPosition(resume, version))
+		return w.sendReady(sub, formatPosition(resume, o.Version))
 	}
 	if sub.position == "" {
 		if queryParam(sub.client.call, "changes", false) {
@@ -256,18 +293,21 @@ func (w *collectionWatch) catchUpKey(sub *subscription, key collections.JSON, fr
 		}
 		return current()
 	}
-	return w.resume(sub, fresh, now, func(c *change) bool { return c.key == key || c.kind == collections.Cleared }, current)
+	return w.resume(ctx, sub, now, func(c *change) bool { return c.key == key || c.kind == collections.Cleared }, current)
 }
 
-// resume sends the changes since the subscriber's position for which matches returns true. If the node no longer has
-// those changes, resume calls reset or, if reset is nil, sends all elements. now is a version that the replica had
+// resume sends the changes since the subscriber's position for which matches returns true. If the member no longer has
+// those changes, resume calls reset or, if reset is nil, sends all elements. now is a version that the member had
 // reached before the call.
-func (w *collectionWatch) resume(sub *subscription, fresh bool, now collections.Version, matches func(*change) bool, reset func() error) error {
+func (w *collectionWatch) resume(ctx context.Context, sub *subscription, now collections.Version, matches func(*change) bool, reset func() error) error {
 	from, seen := parsePosition(sub.position)
 	sub.seen = 0 // Disable duplicate suppression for the events below.
 	seen, isReset := max(seen, now), false
 	at := ""
-	for c := range w.kind.watch(canceledContext, w.collection.handle, from) {
+	for c, err := range w.kind.changes(ctx, w.collection.Client, from, false) {
+		if err != nil {
+			return err
+		}
 		if c.kind == collections.Reset {
 			if isReset = true; reset != nil {
 				return reset()

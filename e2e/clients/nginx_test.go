@@ -35,16 +35,16 @@ const (
 	reporting = "location /mosaik/ { proxy_pass " + manualAddress + "/; proxy_set_header X-Original-URI $request_uri; }"
 )
 
-// manualLocation returns the configuration that docs/web.md recommends.
+// manualLocation returns the location that docs/proxy.md recommends, for a single server.
 func manualLocation(t *testing.T) string {
 	t.Helper()
-	manual, err := os.ReadFile("../../docs/web.md")
+	manual, err := os.ReadFile("../../docs/proxy.md")
 	check(t, err)
-	found := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindSubmatch(manual)
+	found := regexp.MustCompile("(?s)```nginx\n.*?(location .*?)}\n```").FindSubmatch(manual)
 	if found == nil {
 		t.Fatal("the manual has no configuration for nginx")
 	}
-	return string(found[1])
+	return strings.Replace(string(found[1]), "http://mosaik", manualAddress, 1)
 }
 
 // startNginx runs nginx with one location in front of the server at upstream, and returns the URL of that location.

@@ -18,3 +18,14 @@ func From(ctx context.Context) (uint64, bool) {
 	hash, ok := ctx.Value(contextKey{}).(uint64)
 	return hash, ok
 }
+
+type tentativeKey struct{}
+
+// Tentative returns a context whose write uses up its idempotency key only if its conditions hold, so that the server can
+// try again with other conditions.
+func Tentative(ctx context.Context) context.Context {
+	return context.WithValue(ctx, tentativeKey{}, true)
+}
+
+// IsTentative reports whether ctx is from Tentative.
+func IsTentative(ctx context.Context) bool { return ctx.Value(tentativeKey{}) != nil }

@@ -6,20 +6,23 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 )
 
+type text = collections.JSON
+
 // The client types with JSON keys, values and priorities.
 type (
-	MapClient   = collections.MapClient[collections.JSON, collections.JSON]
-	SetClient   = collections.SetClient[collections.JSON]
-	VecClient   = collections.VecClient[collections.JSON]
-	CellClient  = collections.CellClient[collections.JSON]
-	OnceClient  = collections.OnceClient[collections.JSON]
-	QueueClient = collections.PriorityQueueClient[collections.JSON, collections.JSON, collections.JSON]
+	MapClient   = collections.MapClient[text, text]
+	SetClient   = collections.SetClient[text]
+	VecClient   = collections.VecClient[text]
+	CellClient  = collections.CellClient[text]
+	OnceClient  = collections.OnceClient[text]
+	QueueClient = collections.PriorityQueueClient[text, text, text]
 )
 
 // Client has the methods that the clients of all kinds share.
@@ -56,24 +59,28 @@ type Kind struct {
 
 // The kinds. The clients of Maps are of type *[MapClient], those of Sets are of type *[SetClient], and so on.
 var (
-	Maps       = Kind{clientOpenerOf(collections.NewMapClient[collections.JSON, collections.JSON]), OpenMap}
-	Sets       = Kind{clientOpenerOf(collections.NewSetClient[collections.JSON]), OpenSet}
-	Vecs       = Kind{clientOpenerOf(collections.NewVecClient[collections.JSON]), OpenVec}
-	Cells      = Kind{clientOpenerOf(collections.NewCellClient[collections.JSON]), OpenCell}
-	Onces      = Kind{clientOpenerOf(collections.NewOnceClient[collections.JSON]), OpenOnce}
-	Queues     = Kind{clientOpenerOf(collections.NewPriorityQueueClient[collections.JSON, collections.JSON, collections.JSON]), OpenQueue}
-	Locks      = Kind{clientOpenerOf(collections.NewLockClient), observing(OpenerOf(collections.NewLock))}
-	KeyedLocks = Kind{clientOpenerOf(collections.NewKeyedLockClient), observing(OpenerOf(collections.NewKeyedLock))}
+	Maps       = Kind{clientOpenerOf(collections.NewMapClient[text, text]), openerOf(collections.NewMap[text, text])}
+	Sets       = Kind{clientOpenerOf(collections.NewSetClient[text]), openerOf(collections.NewSet[text])}
+	Vecs       = Kind{clientOpenerOf(collections.NewVecClient[text]), openerOf(collections.NewVec[text])}
+	Cells      = Kind{clientOpenerOf(collections.NewCellClient[text]), openerOf(collections.NewCell[text])}
+	Onces      = Kind{clientOpenerOf(collections.NewOnceClient[text]), openerOf(collections.NewOnce[text])}
+	Queues     = Kind{clientOpenerOf(collections.NewPriorityQueueClient[text, text, text]), openerOf(collections.NewPriorityQueue[text, text, text])}
+	Locks      = Kind{clientOpenerOf(collections.NewLockClient), observing(openerOf(collections.NewLock))}
+	KeyedLocks = Kind{clientOpenerOf(collections.NewKeyedLockClient), observing(openerOf(collections.NewKeyedLock))}
 )
 
-// observing makes the replicas of open observers by default, as JSON handles are.
+// observing makes the replicas of a lock observers unless they have the option Voter, as JSON handles are.
 func observing(open Opener) Opener {
 	return func(net *mosaik.Network, name string, opts ...collections.Option) (Handle, error) {
-		return open(net, name, append([]collections.Option{collections.Observer()}, opts...)...)
+		if !clientopt.NeedsReplica(opts) {
+			opts = append([]collections.Option{collections.Observer()}, opts...)
+		}
+		return open(net, name, opts...)
 	}
 }
 
-// TypedClient is like [Typed] for a client; see [Conn.DeclareTypes].
+// TypedClient returns an opener for [Conn.DeclareTypes], with values of type V, string keys and int priorities. kind is
+// named as in [collections.Status]. TypedClient panics if the kind has no types, like a lock.
 func TypedClient[V any](kind string) ClientOpener {
 	switch kind {
 	case "map":
@@ -108,13 +115,20 @@ type Conn struct {
 	closed  bool
 }
 
-// Connect opens a collection without waiting for its members. Call [Conn.Online] before the client's methods.
+// Connect opens a collection without waiting for its members. Call [Conn.Online] before the client's methods. If opts has
+// options that only a replica applies, such as collections.Voter, Connect also opens a replica.
 func (k Kind) Connect(net *mosaik.Network, name string, opts ...collections.Option) (*Conn, error) {
 	client, err := k.Client(net, name, opts...)
 	if err != nil {
 		return nil, err
 	}
 	c := &Conn{Client: client, net: net, kind: k, name: name, opts: opts}
+	if clientopt.NeedsReplica(opts) {
+		if _, err := c.openReplica(); err != nil {
+			_ = client.Close()
+			return nil, err
+		}
+	}
 	return c, nil
 }
 
@@ -132,8 +146,12 @@ func (c *Conn) Online(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		time.Sleep(replicaDelay)
 	}
 }
+
+// replicaDelay gives a client time to find a replica that has come online.
+const replicaDelay = time.Millisecond
 
 // openReplica returns the replica, and opens it if necessary.
 func (c *Conn) openReplica() (_ Handle, err error) {

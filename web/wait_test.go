@@ -19,8 +19,8 @@ func awaitRequests(t *testing.T, h *server, n int) {
 	}
 }
 
-// startPost sends a POST with an Idempotency-Key in the background, and returns a function that disconnects the client.
-func (c *client) startPost(path, key string) (disconnect func()) {
+// startPost sends a pinned POST with an Idempotency-Key in the background, and returns a function that disconnects the client.
+func (c *client) startPost(path, key, server string) (disconnect func()) {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(c.t.Context())
 	req, err := http.NewRequestWithContext(ctx, "POST", c.base+path, nil)
@@ -28,6 +28,7 @@ func (c *client) startPost(path, key string) (disconnect func()) {
 		c.t.Fatal(err)
 	}
 	req.Header.Set("Idempotency-Key", key)
+	req.Header.Set(serverHeader, server)
 	go func() {
 		if res, err := c.http.Do(req); err == nil {
 			res.Body.Close()
@@ -58,18 +59,18 @@ func TestDisconnectCancelsWait(t *testing.T) {
 			c.want(200, "", "GET", "api/locks/nightly?strong", "")
 			awaitRequests(t, h, 0)
 
-			disconnect := c.startPost(x.path, "k")
+			disconnect := c.startPost(x.path, "k", h.id)
 			awaitRequests(t, h, 1)
 			disconnect()
 			awaitRequests(t, h, 0)
 
 			// The retry arrives before the server notices that the first connection is lost.
-			disconnect = c.startPost(x.path, "k")
+			disconnect = c.startPost(x.path, "k", h.id)
 			awaitRequests(t, h, 1)
 			body := make(chan string, 1)
 			go func() {
 				defer close(body)
-				body <- c.want(200, x.want, "POST", x.path, "", "Idempotency-Key", "k")
+				body <- c.want(200, x.want, "POST", x.path, "", "Idempotency-Key", "k", serverHeader, h.id)
 			}()
 			awaitRequests(t, h, 2)
 			disconnect()
@@ -82,7 +83,7 @@ func TestDisconnectCancelsWait(t *testing.T) {
 			if err := lease.Release(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			c.want(200, <-body, "POST", x.path, "", "Idempotency-Key", "k")
+			c.want(200, <-body, "POST", x.path, "", "Idempotency-Key", "k", serverHeader, h.id)
 			c.want(200, `"key":"b","value":"mail","state":"ready"}`, "GET", "api/queues/mails?strong", "")
 		})
 	}
@@ -98,13 +99,14 @@ func TestTakeWithShortWait(t *testing.T) {
 	}
 	c := serve(t, gateway)
 	c.want(200, `"attempt":1,`, "POST", "api/queues/mails/take?wait=1ns&lease=1h", "")
-	took := minTakeWait
-	for n := 0; n < 3 && took >= minTakeWait; n++ { // A busy host may delay a response.
+	const tooLong = 2 * time.Second
+	took := tooLong
+	for n := 0; n < 3 && took >= tooLong; n++ { // A busy host may delay a response.
 		start := time.Now()
 		c.want(204, "", "POST", "api/queues/mails/take?wait=100ms", "")
 		took = time.Since(start)
 	}
-	if took < 100*time.Millisecond || took >= minTakeWait {
+	if took < 100*time.Millisecond || took >= tooLong {
 		t.Errorf("wait=100ms took %v", took)
 	}
 }

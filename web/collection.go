@@ -1,0 +1,227 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/functions"
+)
+
+// This file runs the calls that address a collection.
+
+// staleHeader marks a read that may miss recent writes, because no quorum was reachable.
+const staleHeader = "Mosaik-Stale"
+
+// staleTimeout limits a read that has fallen back to stale data, unless the collection is still starting.
+const staleTimeout = 500 * time.Millisecond
+
+// handleOf returns the client of the call's collection. H must be the client type of the route's kind.
+func handleOf[H handle](c *call) H { return c.collection.Client.(H) }
+
+// runOnCollection calls the route handler with the collection that the path names. A read without the strong parameter
+// falls back to stale data if no quorum is reachable.
+func (c *call) runOnCollection(ctx context.Context) (response, error) {
+	deadline := time.Now().Add(c.timeout())
+	strong, explicit := c.params[strongParam.name].(bool)
+	c.stale = explicit && !strong
+	defer c.release()
+	res, err := c.attempt(ctx, deadline)
+	if err == nil || c.route.writes() || explicit || !c.isOffline(err) {
+		return res, err
+	}
+	if soon := time.Now().Add(staleTimeout); c.collection.wasOnline.Load() || deadline.Before(soon) || c.failsOver() {
+		deadline = soon
+	}
+	c.stale = true
+	if res, err = c.attempt(ctx, deadline); !c.isOffline(err) {
+		c.w.Header().Set(staleHeader, "true")
+		c.metrics.staleReads.Inc()
+	}
+	return res, err
+}
+
+// errTypesDeclared makes attempt repeat a call that has assumed a collection without types.
+var errTypesDeclared = errors.New("the types of the collection have just been declared")
+
+// attempt opens the collection and calls the route handler. It repeats the call once if the types have changed.
+func (c *call) attempt(ctx context.Context, deadline time.Time) (response, error) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	if c.stale {
+		ctx = collections.WithStaleReads(ctx)
+	}
+	for repeated := false; ; repeated = true {
+		if err := c.openCollection(ctx, c.route.kind, c.pathParams["name"]); err != nil {
+			return response{}, c.annotate(err, false)
+		}
+		stop := func() bool { return true }
+		if reachable := c.collection.reachable(); c.abortsWithoutQuorum() && reachable.Err() == nil {
+			stop = context.AfterFunc(reachable, cancel)
+		}
+		res, err := c.serveWithTypes(ctx)
+		aborted := !stop()
+		switch {
+		case err == nil:
+			return res, nil
+		case repeated:
+		case err == errTypesDeclared:
+			continue
+		case c.hasStaleSchema(ctx, err):
+			c.handles.retire(c.collection)
+			c.release()
+			continue
+		}
+		return response{}, c.annotate(err, aborted)
+	}
+}
+
+// serveWithTypes reads the types of the open collection and calls the route handler.
+func (c *call) serveWithTypes(ctx context.Context) (response, error) {
+	if c.route.claims && c.heartbeat != 0 {
+		c.collection.listeners.Add(1)
+		defer c.collection.listeners.Add(-1)
+	}
+	if err := c.loadTypes(ctx); err != nil {
+		return response{}, err
+	}
+	return c.serveOnce(ctx)
+}
+
+// failsOver reports whether the client has shown that it tries other servers.
+func (c *call) failsOver() bool {
+	return c.heartbeat != 0 || c.dedup == dedupRequired || c.http.Header[heartbeatHeader] != nil
+}
+
+// waitsForQuorum reports whether the call waits until its timeout while no quorum is reachable. It does if the client has
+// stated how long it waits or the collection may still be starting, unless there is an alternative: stale data or another
+// server.
+func (c *call) waitsForQuorum() bool {
+	_, hasTimeout := c.params["timeout"]
+	mayBeStale := !c.route.writes() && !queryParam(c, strongParam.name, false)
+	return (hasTimeout || c.wait() > 0 || !c.collection.wasOnline.Load()) && !mayBeStale && !c.failsOver()
+}
+
+// abortsWithoutQuorum reports whether the call fails as soon as the quorum is lost. A write that the client cannot repeat
+// waits for its outcome instead.
+func (c *call) abortsWithoutQuorum() bool {
+	mayRepeat := !c.route.writes() || c.route.claims || c.route.repeatable || c.dedup >= dedupPreferred
+	return mayRepeat && !c.stale && !c.waitsForQuorum()
+}
+
+// openCollection sets c.collection, unless it is set, and waits until the collection can serve the call. The caller must
+// call release, also after an error.
+func (c *call) openCollection(ctx context.Context, k *kind, name string) (err error) {
+	if c.collection == nil {
+		if c.collection, err = c.handles.get(ctx, k, name); err != nil {
+			return err
+		}
+	}
+	cached := c.collection
+	if c.stale && cached.wasOnline.Load() || cached.Connection().Online {
+		return nil
+	}
+	wait, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(cached.reachable(), cancel)()
+	switch err := cached.Online(wait); {
+	case errors.Is(err, collections.ErrAccessDenied):
+		return c.accessDenied(ctx, k, err)
+	case err == nil || wait.Err() == nil || ctx.Err() != nil:
+		return err
+	case c.stale:
+		return nil
+	case c.waitsForQuorum():
+		return cached.Online(ctx)
+	default:
+		return c.offline(effectNone)
+	}
+}
+
+// accessDenied returns the error for a collection whose members do not accept this node.
+func (c *call) accessDenied(ctx context.Context, k *kind, cause error) error {
+	name := c.collection.key.name
+	if what := c.requiredCredentials(ctx, k, name); what != "" {
+		return errorf(functions.PermissionDenied, "the %s %q requires %s, which this node lacks: use web.Collection, or the --collection flag of mosaik web", k.name, name, what)
+	}
+	return errorf(functions.PermissionDenied, "%v", cause)
+}
+
+// release returns the call's collection to the cache.
+func (c *call) release() {
+	if c.collection != nil {
+		c.handles.put(c.collection)
+		c.collection, c.types = nil, nil
+	}
+}
+
+// noQuorum is the reason for an outage that has just ended.
+const noQuorum = "no quorum was reachable"
+
+// offline returns the error for a collection whose quorum is unreachable.
+func (c *call) offline(e effect) *problem {
+	key, reason := c.collection.key, cmp.Or(c.collection.Connection().Reason, noQuorum)
+	return &problem{Code: codeName(functions.Unavailable), Message: fmt.Sprintf("the %s %q is offline: %s", key.kind, key.name, reason), Effect: e}
+}
+
+// isOffline reports whether err, which annotate has returned, is due to an unreachable quorum.
+func (c *call) isOffline(err error) bool {
+	return err != nil && c.collection != nil && toProblem(err).Code == codeName(functions.Unavailable) && c.baseCtx.Err() == nil
+}
+
+// annotate adds advice to a type error, and replaces a timeout with the reason why the collection is offline. aborted is
+// set if the call was canceled because the quorum was lost.
+func (c *call) annotate(err error, aborted bool) error {
+	p := toProblem(err)
+	interrupted := p.Code == codeName(functions.DeadlineExceeded) || p.Code == codeName(functions.Unavailable) || aborted && p.Code == codeName(functions.Canceled)
+	switch {
+	case c.rejectedByStringType(err):
+		p.Message += stringTypeAdvice
+		return p
+	case c.collection == nil || !interrupted || isUnsupported(err):
+		return err
+	case c.baseCtx.Err() != nil:
+		return &problem{Code: codeName(functions.Unavailable), Message: context.Cause(c.baseCtx).Error(), Effect: p.Effect}
+	case aborted || !c.collection.Connection().Online:
+		return c.offline(p.Effect)
+	default:
+		return err
+	}
+}
+
+// loadTypes sets c.types.
+func (c *call) loadTypes(ctx context.Context) error {
+	if c.types = c.collection.types.Load(); c.types != nil {
+		return nil
+	}
+	s, err := c.collection.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if c.types = &s; s.Values != nil {
+		c.collection.types.Store(&s) // Later declarations only add versions of these types.
+	}
+	return nil
+}
+
+// untyped reports whether no program has declared the types of the call's collection, which is therefore empty.
+func (c *call) untyped() bool { return c.types.Values == nil }
+
+// hasStaleSchema reports whether err may be due to the cached client using an outdated version of the value type. A
+// client keeps the version that was current at its first write.
+func (c *call) hasStaleSchema(ctx context.Context, err error) bool {
+	if _, ok := errors.AsType[*codec.FieldError](err); !ok || c.types == nil {
+		return false
+	}
+	s, err := c.collection.Status(ctx)
+	return err == nil && len(s.Values) > len(c.types.Values)
+}
+
+// key returns the key in the path as JSON.
+func (c *call) key() (collections.JSON, error) {
+	return parseKey(c.types.Keys, c.pathParams[keyParam])
+}

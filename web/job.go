@@ -1,0 +1,231 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// job is an entry that a client has claimed.
+type job struct {
+	ID string `json:"id"` // identifies the job in the paths below jobs
+	queued
+	Attempt int   `json:"attempt"`
+	Lease   int64 `json:"lease_ms"` // milliseconds; the lease started between request and response
+	// Trace is the trace context of the push. It is zero unless the queue is managed.
+	Trace traceContext `json:"trace,omitzero"`
+}
+
+// jobPolicy is the JSON form of a [collections.JobPolicy].
+type jobPolicy struct {
+	MaxAttempts int      `json:"max_attempts,omitzero"`
+	Backoff     duration `json:"backoff,omitzero"`
+	MaxBackoff  duration `json:"max_backoff,omitzero"`
+	Multiplier  float64  `json:"multiplier,omitzero"`
+	Jitter      float64  `json:"jitter,omitzero"`
+	FailedTTL   duration `json:"failed_ttl,omitzero"`
+	MaxFailed   int      `json:"max_failed,omitzero"`
+}
+
+// jobStats is the JSON form of [collections.JobStats].
+type jobStats struct {
+	Managed        bool   `json:"managed"`
+	Ready          int    `json:"ready"`
+	Delayed        int    `json:"delayed"`
+	Taken          int    `json:"taken"`
+	Failed         int    `json:"failed"`
+	OldestReady    int64  `json:"oldest_ready_ms"`
+	Completed      uint64 `json:"completed"`
+	FailedAttempts uint64 `json:"failed_attempts"`
+}
+
+var (
+	leaseParam = param{"lease", durationParam, "Duration of the lease. The default is 30s and the maximum is 1h."}
+	waitParam  = param{"wait", durationParam, "How long to wait for a job or for the lock. The default is not to wait, and the maximum is 5m."}
+)
+
+const (
+	minLease     = 100 * time.Millisecond // the minimum that package collections accepts
+	defaultLease = 30 * time.Second
+	maxLease     = time.Hour
+)
+
+func jobRoutes() []*route {
+	read, wait, delay := []param{strongParam, timeoutParam}, []param{timeoutParam}, []param{delayParam, timeoutParam}
+	return []*route{
+		{method: "POST", path: "api/queues/{name}/take", summary: "Claim the first ready entry as a job; responds with 204 if none is ready", serve: takeJob, response: job{}, noContent: "No entry is ready", claims: true,
+			params: []param{leaseParam, waitParam, timeoutParam}},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/done", summary: "Complete a job, which removes it from the queue", serve: doneJob, response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, response: outcome{}, params: delay},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body; a managed queue applies its retry policy, and other queues release the job", serve: failJob, request: stringValue{}, response: outcome{},
+			params: []param{
+				{"permanent", boolParam, "Make the job a dead letter without further attempts. This makes the queue managed."},
+				{"backoff", boolParam, "Apply the retry policy even if the queue is not managed yet. This makes the queue managed."},
+				timeoutParam,
+			}},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/snooze", summary: "Release or postpone a job without counting the attempt", serve: snoozeJob, response: outcome{}, params: delay},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
+		{method: "POST", path: "api/queues/{name}/jobs/failed/retry", summary: "Make all dead letters ready; this makes the queue managed", serve: deadLetterHandler((*jsonQueue).RetryFailed), response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/jobs/failed/purge", summary: "Remove all dead letters; this makes the queue managed", serve: deadLetterHandler((*jsonQueue).PurgeFailed), response: outcome{}, params: wait},
+		{method: "GET", path: "api/queues/{name}/jobs/stats", summary: "Count the jobs in each state", serve: getJobStats, response: jobStats{}, params: read},
+		{method: "GET", path: "api/queues/{name}/jobs/policy", summary: "Read the retry policy", serve: getPolicy, response: jobPolicy{}, params: read},
+		{method: "PUT", path: "api/queues/{name}/jobs/policy", summary: "Replace the retry policy; this makes the queue managed", serve: setPolicy, request: jobPolicy{}, response: outcome{}, params: wait},
+	}
+}
+
+// lease returns the lease duration that the client requested.
+func (c *call) lease() time.Duration { return min(queryParam(c, "lease", defaultLease), maxLease) }
+
+// delay returns the value of delayParam.
+func (c *call) delay() time.Duration { return queryParam(c, "delay", time.Duration(0)) }
+
+func takeJob(ctx context.Context, c *call) (response, error) {
+	q := handleOf[*jsonQueue](c)
+	j, ok, err := q.TakeLease(ctx, c.lease(), c.wait())
+	if err != nil || !ok {
+		return response{}, grantError(err)
+	}
+	if err := c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return q.FailLease(ctx, j.Token, collections.Snooze(0)) }); err != nil {
+		return response{}, err
+	}
+	out := job{ID: strconv.Itoa(j.Attempt) + "." + string(j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: c.lease().Milliseconds()}
+	out.Enqueued, out.LastError, out.Trace = j.Enqueued, j.LastError, traceContextOf(j.TraceContext(context.Background()))
+	return response{value: out}, nil
+}
+
+// jobID splits the job ID in the path. The queue reports a malformed token as lost.
+func (c *call) jobID() (attempt int, token collections.LeaseToken) {
+	number, rest, _ := strings.Cut(c.pathParams["id"], ".")
+	attempt, _ = strconv.Atoi(number)
+	return attempt, collections.LeaseToken(rest)
+}
+
+// jobResponse returns the response to an operation on the job in the path.
+func (c *call) jobResponse(err error) (response, error) {
+	if !errors.Is(err, collections.ErrLost) {
+		return response{value: outcome{OK: true}}, err
+	}
+	p := errorf(functions.Aborted, "unknown job %.40q: it was completed, returned or removed, or another worker claimed it after its lease expired", c.pathParams["id"])
+	if errors.Is(err, collections.ErrSuperseded) {
+		p.Message, p.Superseded = err.Error(), true
+	}
+	p.final = true
+	return response{}, p
+}
+
+func doneJob(ctx context.Context, c *call) (response, error) {
+	_, token := c.jobID()
+	return c.jobResponse(handleOf[*jsonQueue](c).CompleteLease(ctx, token))
+}
+
+func returnJob(ctx context.Context, c *call) (response, error) {
+	_, token := c.jobID()
+	return c.jobResponse(handleOf[*jsonQueue](c).ReleaseLease(ctx, token, c.delay()))
+}
+
+func snoozeJob(ctx context.Context, c *call) (response, error) {
+	_, token := c.jobID()
+	return c.jobResponse(handleOf[*jsonQueue](c).FailLease(ctx, token, collections.Snooze(c.delay())))
+}
+
+// extendJob extends the lease of a job. If a managed queue's job was replaced or removed, the request fails but still
+// extends the claim, so that the replacement does not start before the worker has stopped.
+func extendJob(ctx context.Context, c *call) (response, error) {
+	_, token := c.jobID()
+	return c.jobResponse(handleOf[*jsonQueue](c).ExtendLease(ctx, token, c.lease()))
+}
+
+// unmanagedBackoff replaces the retry policy while a member runs a release without managed queues.
+var unmanagedBackoff = backoff.Exponential(time.Second, 5*time.Minute)
+
+// failJob reports a failed attempt. Only its parameters make the queue managed.
+func failJob(ctx context.Context, c *call) (response, error) {
+	message, err := c.errorMessage()
+	if err != nil {
+		return response{}, err
+	}
+	q, cause := handleOf[*jsonQueue](c), errors.New(message)
+	attempt, token := c.jobID()
+	switch {
+	case queryParam(c, "permanent", false):
+		return c.jobResponse(c.managedError(q.FailLease(ctx, token, collections.Permanent(cause))))
+	case queryParam(c, "backoff", false) || c.keyed: // A queue that stores idempotency keys is managed.
+		if err = q.FailLease(ctx, token, cause); isUnsupported(err) && !c.keyed {
+			err = q.ReleaseLease(ctx, token, unmanagedBackoff.Delay(max(attempt, 1), 0.5))
+		}
+		return c.jobResponse(err)
+	}
+	switch s, err := q.Status(ctx); {
+	case err != nil:
+		return response{}, err
+	case s.Jobs.Managed:
+		return c.jobResponse(q.FailLease(ctx, token, cause))
+	default:
+		return c.jobResponse(q.ReleaseLease(ctx, token, 0))
+	}
+}
+
+// managedError converts the error of a write that needs a managed queue. If a member does not support that, the result is
+// permanent, because clients would retry after "unavailable".
+func (c *call) managedError(err error) error {
+	if isUnsupported(err) && !c.keyed {
+		return errorf(functions.FailedPrecondition, "%v", err)
+	}
+	return err
+}
+
+// errorMessage returns the body of a fail request, which is plain text or a JSON string.
+func (c *call) errorMessage() (string, error) {
+	body := input.StripBOM(c.body)
+	if c.plain || c.binary || len(body) == 0 {
+		return string(body), nil
+	}
+	var message string
+	if json.Unmarshal(body, &message) != nil {
+		return "", invalidf("", "the body must be the error message, as a JSON string or as plain text")
+	}
+	return message, nil
+}
+
+// deadLetterHandler returns a route handler that applies an operation to all dead letters.
+func deadLetterHandler(apply func(*jsonQueue, context.Context) (collections.Outcome[int], error)) func(context.Context, *call) (response, error) {
+	return func(ctx context.Context, c *call) (response, error) {
+		o, err := apply(handleOf[*jsonQueue](c), ctx)
+		return countResponse(o, c.managedError(err))
+	}
+}
+
+func getJobStats(ctx context.Context, c *call) (response, error) {
+	s, err := c.collection.Status(ctx)
+	j := s.Jobs
+	return response{value: jobStats{j.Managed, j.Ready, j.Delayed, j.Taken, j.Failed, j.OldestReady.Milliseconds(), j.Completed, j.FailedAttempts}}, err
+}
+
+func getPolicy(ctx context.Context, c *call) (response, error) {
+	p, err := handleOf[*jsonQueue](c).Policy(ctx)
+	return response{value: jobPolicy{p.MaxAttempts, duration(p.Backoff), duration(p.MaxBackoff), p.Multiplier, p.Jitter, duration(p.FailedTTL), p.MaxFailed}}, err
+}
+
+func setPolicy(ctx context.Context, c *call) (response, error) {
+	var p jobPolicy
+	if err := c.decodeObject(&p); err != nil {
+		return response{}, err
+	}
+	policy := collections.JobPolicy{
+		MaxAttempts: p.MaxAttempts, Backoff: time.Duration(p.Backoff), MaxBackoff: time.Duration(p.MaxBackoff),
+		Multiplier: p.Multiplier, Jitter: p.Jitter, FailedTTL: time.Duration(p.FailedTTL), MaxFailed: p.MaxFailed,
+	}
+	if err := policy.Validate(); err != nil {
+		return response{}, invalidf("", "%v", err)
+	}
+	version, err := handleOf[*jsonQueue](c).SetPolicy(ctx, policy)
+	return response{value: outcome{OK: true, Version: version}}, c.managedError(err)
+}

@@ -1,0 +1,113 @@
+package web
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+func TestReadsAreLinearizable(t *testing.T) {
+	withCluster(t, []*kind{mapKind}, func(c *cluster) {
+		for i := range 40 {
+			value := strconv.Itoa(100 + i)
+			c.want(i%4, 200, "", "PUT maps/c?key=k", value)
+			if r := c.want((i+1+i/4)%4, 200, value, "GET maps/c?key=k", ""); r.header.Get(staleHeader) != "" {
+				c.t.Errorf("read %d is marked as stale", i)
+			}
+		}
+		if groups := c.Node(outsider).Status().Groups; len(groups) > 0 {
+			c.t.Errorf("the node without replicas has joined %d groups", len(groups))
+		}
+	})
+}
+
+// A server without a quorum lets clients fail over quickly, and serves stale reads to those that accept them.
+func TestWithoutQuorum(t *testing.T) {
+	withCluster(t, []*kind{mapKind, queueKind, lockKind}, func(c *cluster) {
+		const limit = 3 * time.Second
+		servers := []int{0, outsider}
+		c.want(0, 200, "", "PUT maps/c?key=k", "1")
+		c.want(0, 200, "", "POST locks/c/acquire?lease=1h", "")
+		var pending sync.WaitGroup
+		for _, node := range servers {
+			if err := Ready(c.t.Context(), c.handlers[node]); err != nil {
+				c.t.Errorf("node %d: %v", node, err)
+			}
+			for request, last := range map[string]string{
+				"POST queues/c/take?wait=5m":   `{"status":503,`,
+				"POST locks/c/acquire?wait=5m": `{"status":503,`,
+				"GET follow?of=maps/c":         `"kind":"ready"`,
+			} {
+				pending.Go(func() {
+					r := c.want(node, 200, last, request, "", heartbeatHeader, "500ms")
+					if r.took < 10*time.Second || r.took > 10*time.Second+limit {
+						c.t.Errorf("node %d: %s ended after %v", node, request, r.took)
+					}
+				})
+			}
+		}
+		time.Sleep(10 * time.Second)
+		c.Partition(servers)
+		pending.Wait()
+		time.Sleep(5 * time.Second) // An idle group takes longer to notice the partition.
+		c.want(1, 200, "", "PUT maps/c?key=k", "2")
+
+		for _, node := range servers {
+			for _, request := range []string{"GET maps/c?key=k&strong", "PUT maps/c?key=k", "POST queues/c/take"} {
+				if r := c.want(node, 503, `"effect":"none"`, request, "3"); r.took > 2*time.Second || !strings.Contains(r.body, "is offline") {
+					c.t.Errorf("node %d: %s took %v: %s", node, request, r.took, r.body)
+				}
+			}
+			c.want(node, 503, "", "GET follow?of=maps/c&heartbeat=1s", "")
+			if r := c.want(node, 200, "1", "GET maps/c?key=k", ""); r.header.Get(staleHeader) != "true" {
+				c.t.Errorf("node %d: the read is not marked as stale", node)
+			}
+			if r := c.want(node, 200, "1", "GET maps/c?key=k&strong=false", ""); r.took > time.Second {
+				c.t.Errorf("node %d: a stale read took %v", node, r.took)
+			}
+			if err := Ready(c.t.Context(), c.handlers[node]); err == nil {
+				c.t.Errorf("node %d is ready", node)
+			}
+			// A client that states a timeout waits for the quorum.
+			pending.Go(func() { c.want(node, 200, "", fmt.Sprintf("PUT maps/c?key=%d&timeout=2m", node), "4") })
+		}
+		time.Sleep(3 * time.Second)
+		c.Heal()
+		pending.Wait()
+		for _, node := range servers {
+			c.want(node, 200, "2", "GET maps/c?key=k&strong", "")
+		}
+
+		// A node that has lost all peers stays unready after it has forgotten them.
+		c.Partition([]int{outsider})
+		time.Sleep(3 * time.Second)
+		c.want(outsider, 503, "is offline", "GET maps/c?key=k", "")
+		time.Sleep(3 * time.Minute)
+		if err := Ready(c.t.Context(), c.handlers[outsider]); err == nil {
+			c.t.Error("the isolated node is ready")
+		}
+	})
+}
+
+// The failure of a member is invisible to the clients of the other servers.
+func TestLeaderFailure(t *testing.T) {
+	withCluster(t, []*kind{mapKind}, func(c *cluster) {
+		sum := 0
+		for victim := range outsider {
+			for round := range 2 {
+				for _, node := range []int{(victim + 1) % outsider, outsider} {
+					sum++
+					c.want(node, 200, fmt.Sprintf(`{"value":%d,`, sum), "POST maps/c/add?key=k", "1", keyed(strconv.Itoa(sum))...)
+				}
+				if round == 0 {
+					c.Kill(victim)
+				}
+			}
+			c.Restart(victim)
+			time.Sleep(15 * time.Second)
+		}
+	})
+}

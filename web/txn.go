@@ -1,0 +1,118 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+)
+
+// transaction is the body of an atomic write to several keys of a map. Keys and values are JSON.
+type transaction struct {
+	If     []condition       `json:"if,omitempty"`
+	Put    []put             `json:"put,omitempty"`
+	Delete []json.RawMessage `json:"delete,omitempty"`
+}
+
+// condition requires that a key has a value, or that it is absent.
+type condition struct {
+	Key    json.RawMessage `json:"key"`
+	Value  json.RawMessage `json:"value,omitempty"`
+	Absent bool            `json:"absent,omitempty"`
+}
+
+// put sets the value of a key.
+type put struct {
+	Key   json.RawMessage `json:"key"`
+	Value json.RawMessage `json:"value"`
+	TTL   duration        `json:"ttl,omitzero"`
+}
+
+// duration is a non-negative time.Duration whose JSON is a string such as "30s".
+type duration time.Duration
+
+// MarshalText implements encoding.TextMarshaler.
+func (d duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *duration) UnmarshalText(text []byte) error {
+	v, err := time.ParseDuration(string(text))
+	if err != nil || v < 0 {
+		return fmt.Errorf("%.40q is not a duration such as 30s, 1500ms or 5m", text)
+	}
+	*d = duration(v)
+	return nil
+}
+
+// decodeObject is like decodeSettings, but requires a body.
+func (c *call) decodeObject(v any) error {
+	if len(c.trimmedBody()) == 0 {
+		return invalidf("", "the body must be one JSON object")
+	}
+	return c.decodeSettings(v)
+}
+
+type mapWrite = collections.MapWrite[collections.JSON, collections.JSON]
+
+// mapWrite validates and converts the transaction.
+func (t *transaction) mapWrite() (w mapWrite, err error) {
+	for i, x := range t.If {
+		if x.Key == nil || (x.Value == nil) != x.Absent {
+			return w, invalidf(fmt.Sprintf("if[%d]", i), `a condition needs a key, and either a value or "absent": true`)
+		}
+		w.If = append(w.If, collections.Condition[collections.JSON, collections.JSON]{Key: collections.JSON(x.Key), Value: collections.JSON(x.Value), Absent: x.Absent})
+	}
+	for i, x := range t.Put {
+		if x.Key == nil || x.Value == nil {
+			return w, invalidf(fmt.Sprintf("put[%d]", i), "a put needs a key and a value")
+		}
+		w.Put = append(w.Put, collections.MapPut[collections.JSON, collections.JSON]{Key: collections.JSON(x.Key), Value: collections.JSON(x.Value), TTL: time.Duration(x.TTL)})
+	}
+	for _, key := range t.Delete {
+		w.Delete = append(w.Delete, collections.JSON(key))
+	}
+	return w, nil
+}
+
+func applyTransaction(ctx context.Context, c *call) (response, error) {
+	var t transaction
+	if err := c.decodeObject(&t); err != nil {
+		return response{}, err
+	}
+	w, err := t.mapWrite()
+	if err != nil {
+		return response{}, err
+	}
+	if len(w.Put) > 0 {
+		err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) { return jsoncollection.TypedClient[any](mapKind.name), nil })
+		if err != nil {
+			return response{}, err
+		}
+	}
+	o, err := remove(ctx, c, func() (writeResult, error) { return handleOf[*jsonMap](c).Apply(ctx, w) })
+	if err != nil {
+		return response{}, err
+	}
+	if c.untyped() {
+		o.Value, o.OK = firstUnmetWhenEmpty(w)
+	}
+	if !o.OK {
+		p := preconditionFailed("", fmt.Sprintf("the condition on the key %.80s does not hold", o.Value))
+		p.Field, p.Key = "if", rawJSON(o.Value)
+		return response{}, p
+	}
+	return response{value: outcome{OK: true, Version: o.Version}}, nil
+}
+
+// firstUnmetWhenEmpty evaluates the conditions of a write to an empty map. If one fails, it returns its key and false.
+func firstUnmetWhenEmpty(w mapWrite) (key collections.JSON, ok bool) {
+	for _, x := range w.If {
+		if !x.Absent {
+			return x.Key, false
+		}
+	}
+	return "", true
+}
