@@ -144,7 +144,7 @@ func (a *attempt) reportFailure() error {
 		if err := a.settle(a.fail); !errors.Is(err, groups.ErrNotKnownYet) {
 			x := &rowExchange{key: j.row.key, stale: true}
 			if err == nil {
-				_ = j.coll.(*collection).perform(a.ctx, x) // only for the log
+				_ = j.coll.(*collection).perform(a.ctx, x) // only for the warning
 			}
 			a.logger().Warn("a job failed", "err", a.err, "dead_letter", x.row.Job.State == replica.JobFailed)
 			return err
@@ -157,6 +157,10 @@ func (a *attempt) reportFailure() error {
 
 func (a *attempt) logger() *slog.Logger {
 	c := a.job.coll.(*collection)
+	if c.kind == kindLog {
+		group, offset := replica.SplitJobKey(a.job.row.key)
+		return c.claimer.logger.With("workers", group, "offset", offset, "attempt", a.job.attempt)
+	}
 	key := c.types.current.Load().key.newValue()
 	a.job.row.read(key, nil, nil)
 	return c.claimer.logger.With("job", fmt.Sprint(reflect.ValueOf(key).Elem()), "attempt", a.job.attempt)

@@ -128,6 +128,16 @@ func (c *claimer) claim(ctx context.Context, op replica.Op) (claimResponse, erro
 	}
 }
 
+// start runs f in a goroutine that shutdown waits for. It returns false if the handle is closed.
+func (c *claimer) start(f func()) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed {
+		c.wg.Go(f)
+	}
+	return !c.closed
+}
+
 // serve claims jobs until no call is waiting.
 func (c *claimer) serve() {
 	if c.coll.client != nil {

@@ -105,7 +105,10 @@ func openClient(net *mosaik.Network, k kind, name string, pair, priorityPair typ
 		return nil, fmt.Errorf("collections: %s %q: %w", k.name, o.name, ErrClosed)
 	}
 	c.tasks.Go(func() { <-stopped })
-	if k.prioritized {
+	if k == kindLog {
+		own.initLog()
+	}
+	if k.prioritized || k == kindLog {
 		c.claimer = newClaimer(net, c)
 	}
 	return cl, nil

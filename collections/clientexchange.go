@@ -45,6 +45,13 @@ const (
 	methodAwaitJobs method = 9
 	methodClaim     method = 10
 	methodCounter   method = 11
+
+	methodLogLocate    method = 32
+	methodLogRead      method = 33
+	methodLogInspect   method = 34
+	methodCursorWait   method = 35
+	methodLogAwaitJobs method = 36
+	methodLogFetch     method = 37
 )
 
 // methods returns an empty exchange for each method.
@@ -60,6 +67,13 @@ var methods = map[method]func() exchange{
 	methodAwaitJobs: func() exchange { return new(jobsExchange) },
 	methodClaim:     func() exchange { return new(claimExchange) },
 	methodCounter:   func() exchange { return new(counterExchange) },
+
+	methodLogLocate:    func() exchange { return new(logLocate) },
+	methodLogRead:      func() exchange { return new(logRead) },
+	methodLogInspect:   func() exchange { return new(logInspect) },
+	methodCursorWait:   func() exchange { return new(cursorWait) },
+	methodLogAwaitJobs: func() exchange { return new(logAwaitJobs) },
+	methodLogFetch:     func() exchange { return new(logFetch) },
 }
 
 // maxWireText limits the strings in exchanges, in bytes.

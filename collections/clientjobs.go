@@ -258,10 +258,10 @@ func (x *claimExchange) response(c *wirefmt.Cursor) {
 }
 
 func (x *claimExchange) serve(ctx context.Context, m *collection, _ func() error) error {
-	if m.kind != kindQueue {
+	if m.kind != kindQueue && m.kind != kindLog {
 		return errNotAQueue
 	}
-	read := queryFunc(func(sm *stateMachine) { x.state, x.proof = sm.data.Queue().ClaimProof(x.claim) })
+	read := queryFunc(func(sm *stateMachine) { x.state, x.proof = sm.data.QueueOf(x.claim.Key).ClaimProof(x.claim) })
 	if !x.await {
 		return m.runQuery(ctx, read, consistencyOf(x.stale))
 	}

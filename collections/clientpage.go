@@ -119,6 +119,9 @@ func (x *pageExchange) response(c *wirefmt.Cursor) {
 }
 
 func (x *pageExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+	if m.kind == kindLog {
+		return notApplied(errors.New("a log has no pages"))
+	}
 	var f *replica.Frozen
 	if err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) { f = sm.freeze() }), consistencyOf(x.stale)); err != nil {
 		return err

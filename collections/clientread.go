@@ -149,8 +149,8 @@ func (x *rowExchange) serve(ctx context.Context, m *collection, _ func() error) 
 		switch x.row, x.found = (replica.JobRow{}), false; m.kind.rows {
 		case replica.KindList:
 			x.findInList(data)
-		case replica.KindQueue:
-			x.findInQueue(data.Queue(), m.now())
+		case replica.KindQueue, replica.KindLog:
+			x.findInQueue(data.QueueOf(x.key), m.now())
 		case replica.KindTable, replica.KindKeyedLock:
 			if row, ok := data.Table().Get(x.key); ok && (row.Expires == 0 || row.Expires > m.now()) {
 				x.row.Row, x.found = row, true

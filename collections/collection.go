@@ -67,7 +67,7 @@ type collection struct {
 	turns   turns
 	updates updateBatcher
 
-	// claimer claims jobs. It is nil unless the handle is a queue writer.
+	// claimer claims jobs. It is nil unless the handle is a queue writer or a log.
 	claimer *claimer
 	// maxAttempts is the value of MaxAttempts. Zero means no limit.
 	maxAttempts uint64
@@ -104,7 +104,12 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 	own.observer.Store(!votes)
 	logger := node.Of(net).Logger.With("collection", name, "kind", k.name)
 	own.memory.log = logger
-	g, err := groups.Join(net, o.key, func() *stateMachine { return newStateMachine(k, own) }, append(group, o.groups...)...)
+	var g *groups.Group[replica.Command, query, *result]
+	if k == kindLog {
+		g, err = joinLog(net, o.key, own, append(group, o.groups...))
+	} else {
+		g, err = groups.Join(net, o.key, func() *stateMachine { return newStateMachine(k, own) }, append(group, o.groups...)...)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("collections: %s %q: %w", k.name, name, err)
 	}
@@ -135,10 +140,10 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 	c.turns.handle = rand.Uint64()
 	lifetime, cancel := context.WithCancelCause(context.Background())
 	c.lifetime, c.cancel = lifetime, func() { cancel(ErrClosed) }
-	if k.prioritized && !reader {
+	if k.prioritized && !reader || k == kindLog {
 		c.claimer = newClaimer(net, c)
 	}
-	if o.quota != nil && !reader && !k.isLock() {
+	if o.quota != nil && !reader && !k.isLock() && k != kindLog {
 		c.pendingQuota.Store(o.quota)
 		c.tasks.Go(func() { c.storeQuota(*o.quota, logger) })
 	}
@@ -211,6 +216,9 @@ func (c *collection) now() int64 {
 }
 
 func (c *collection) length() (n int) {
+	if c.kind == kindLog {
+		return c.logLength()
+	}
 	c.inspect(func(m *stateMachine) {
 		if n = m.data.Len(); c.kind.rows != replica.KindQueue && m.data.NextDue() != 0 {
 			n -= m.data.Table().Overdue(c.now())

@@ -24,14 +24,21 @@ type jobTrace struct{ tracing.Parent }
 func (t *jobTrace) Fields(c *wirefmt.Cursor) { t.FieldsWithBaggage(c) }
 
 // attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
-// Baggage that does not fit into replica.MaxTraceSize is dropped.
 func (c *collection) attachTrace(ctx context.Context, cmd *replica.Command) {
 	if !cmd.V4 && cmd.Once == nil && !c.instance.managed.Load() || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
 		return
 	}
+	if encoded := c.encodeTrace(ctx); encoded != "" {
+		cmd.Do, cmd.V3, cmd.V4 = append([]replica.Op{{Act: replica.SetTrace, Value: encoded}}, cmd.Do...), true, true
+	}
+}
+
+// encodeTrace returns the trace context of ctx as a jobTrace, or an empty string if ctx has none. Baggage that does not fit
+// into replica.MaxTraceSize is dropped.
+func (c *collection) encodeTrace(ctx context.Context) replica.Text {
 	parent := cmp.Or(tracing.Forwarded(ctx), c.tracer.Parent(ctx))
 	if parent == nil {
-		return
+		return ""
 	}
 	t := jobTrace{*parent}
 	encoded := wirefmt.Append(nil, &t)
@@ -39,7 +46,7 @@ func (c *collection) attachTrace(ctx context.Context, cmd *replica.Command) {
 		t.Baggage = ""
 		encoded = wirefmt.Append(nil, &t)
 	}
-	cmd.Do, cmd.V3, cmd.V4 = append([]replica.Op{{Act: replica.SetTrace, Value: replica.Text(encoded)}}, cmd.Do...), true, true
+	return replica.Text(encoded)
 }
 
 // TraceContext returns ctx with the trace context and baggage of the job's push, so that new spans join that trace. It

@@ -111,7 +111,7 @@ func (k *leaseKeeper) watch() {
 		if changed && c.client == nil && !j.replacedItself.Load() {
 			ctx, cancel := context.WithTimeout(k.ctx, left) // the state machine may be busy
 			state := replica.ClaimHeld
-			if c.runQuery(ctx, queryFunc(func(m *stateMachine) { state = m.data.Queue().ClaimState(j.ref()) }), groups.Weak) == nil {
+			if c.runQuery(ctx, queryFunc(func(m *stateMachine) { state = m.data.QueueOf(j.row.key).ClaimState(j.ref()) }), groups.Weak) == nil {
 				k.observe(state)
 			}
 			cancel()

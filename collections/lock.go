@@ -26,10 +26,10 @@ const defaultLeaseTime = 10 * time.Second
 // See docs/locks.md for the manual.
 type Lock struct{ *lock }
 
-// LeaseTime sets how long a [Lock], or a key of a [KeyedLock], stays held after its holder's last renewal. The default is 10 s, and the minimum is
-// 100 ms. Nodes may use different values.
+// LeaseTime sets how long a [Lock], a key of a [KeyedLock] or a [Cursor] stays held after its holder's last renewal. The
+// default is 10 s, and the minimum is 100 ms. Nodes may use different values.
 //
-// The first renewal happens 100 ms after the grant. The initial lease is shorter, so that a caller that is partitioned
+// A lock's first renewal happens 100 ms after the grant. The initial lease is shorter, so that a caller that is partitioned
 // before it learns of the grant does not block the lock for long. It lasts a quarter of d or 1 s, whichever is longer,
 // but at most d.
 func LeaseTime(d time.Duration) Option {

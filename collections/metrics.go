@@ -26,6 +26,8 @@ type instanceMetrics struct {
 
 	// jobs is the latest summary of a queue that the node's status has reported. It is nil before the first.
 	jobs atomic.Pointer[status.JobSummary]
+	// log is the same for a log.
+	log atomic.Pointer[status.LogSummary]
 }
 
 // outcomes holds the values of the outcome label of writes_total.
@@ -82,6 +84,7 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	failedAttempts := s.Desc("job_attempts_failed_total", "Attempts of a managed queue that ended with an error, a panic or an expired lease.")
 	held := s.Desc("lock_held", "Number of leases of the lock that this node holds: at most 1, or one per key of a keyed lock.")
 	waiting := s.Desc("lock_waiting", "Number of calls on this node that are waiting for the lock.")
+	collectLog := logMetrics(s)
 	s.CollectExtra = func(key metric.Key, all []*instance, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, of func(*instance) *metric.Number, labels ...string) {
 			sum := int64(0)
@@ -97,6 +100,8 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 		case kindLock.name, kindKeyedLock.name:
 			show(held, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.metrics.held })
 			show(waiting, prometheus.GaugeValue, func(i *instance) *metric.Number { return &i.metrics.waiting })
+		case kindLog.name:
+			collectLog(key, all[0], out)
 		case kindQueue.name: // all replicas report the same counts
 			stats, ok := all[0].jobStats(scrapeTimeout)
 			if !ok {

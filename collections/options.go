@@ -43,6 +43,7 @@ type options struct {
 	votes         bool          // see Voter
 	tickets       bool          // see RequireTicket
 	passive       bool          // see clientopt.Passive
+	retention     logRetention  // see KeepBytes and KeepFor
 	groups        []groups.Option
 
 	rawName        string // name before normalization

@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -106,6 +107,11 @@ func (s *nodeService) Describe(n *status.Node) {
 			if i.kind == kindQueue {
 				// The minimum lets idle queues respond after a busy queue has used up the deadline.
 				c.Jobs = i.jobSummary(max(time.Until(deadline), time.Millisecond))
+			}
+			if i.kind == kindLog {
+				if c.Log = i.logSummary(max(time.Until(deadline), time.Millisecond)); c.Log != nil {
+					c.Elements = int(min(c.Log.Next-c.Log.Oldest, math.MaxInt))
+				}
 			}
 		}
 		n.Groups[g].Collection = c

@@ -22,6 +22,8 @@ type stateMachine struct {
 	// resultBatch is the size of the latest allocation of results.
 	resultBatch int
 	target      queryTarget
+	// parts holds the sealed items of a log. It is nil for other kinds.
+	parts *groups.Parts
 
 	// mu guards frozen, calls of data.Freeze and writes to indexed among concurrent queries.
 	mu     sync.Mutex
@@ -50,6 +52,7 @@ var (
 	kindQueue = kind{name: "queue", rows: replica.KindQueue, keyed: true, prioritized: true, valued: true}
 
 	kindKeyedLock = kind{name: "keyedlock", rows: replica.KindKeyedLock, keyed: true, valued: true}
+	kindLog       = kind{name: "log", rows: replica.KindLog, valued: true}
 )
 
 func (k kind) isLock() bool { return k == kindLock || k == kindKeyedLock }

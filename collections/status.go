@@ -10,7 +10,7 @@ import (
 // Status is the state of a collection on this node.
 type Status struct {
 	Name       string
-	Kind       string // "map", "set", "vec", "cell", "once", "queue", "lock" or "keyedlock"
+	Kind       string // "map", "set", "vec", "cell", "once", "queue", "lock", "keyedlock" or "log"
 	Reader     bool   // whether the handle is read-only
 	Online     bool   // whether the collection accepts writes
 	Reason     string // why the collection is offline or this handle cannot use it; otherwise empty
@@ -23,8 +23,9 @@ type Status struct {
 	Values     []string // versions of the value type, in the order of their first use
 	Bound      int      // capacity of a queue or a list; zero means unlimited
 	Refused    string   // time (UTC) and reason of the latest rejected type declaration; usually empty
-	Note       string   // which option of this handle is not in effect, and why; usually empty
+	Note       string   // which option of this handle is not in effect and why, or which consumer of a log is losing items; usually empty
 	Jobs       JobStats // only for queues
+	Log        LogInfo  // only for logs
 	Group      groups.Status
 
 	// Deduplicates reports whether deduplication is active; see [WithIdempotencyKey].
@@ -49,6 +50,9 @@ func (c *collection) status() Status {
 	}
 	if len(schema.Types) > 1 && !c.group.Takes(replica.Command{V3: true}) {
 		s.Note = "the program of a member was built with an earlier version of mosaik: its writes remove fields that it does not know"
+	}
+	if c.kind == kindLog {
+		c.describeLog(&s)
 	}
 	s.Refused = c.lastRejection()
 	if err := c.types.checkSchema(&schema); err != nil && c.owner == nil {

@@ -160,7 +160,7 @@ type Group struct {
 
 // Collection describes a data structure of package collections.
 type Collection struct {
-	// Kind is map, set, vec, cell, once, queue, lock or keyedlock.
+	// Kind is map, set, vec, cell, once, queue, lock, keyedlock or log.
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 	// Secret is true if a secret is required to open the collection.
@@ -172,6 +172,8 @@ type Collection struct {
 	Elements int `json:"elements,omitempty"`
 	// Jobs summarizes the jobs of a queue, under the same condition as Elements. It is zero for v0.3 and earlier.
 	Jobs JobSummary `json:"jobs,omitzero"`
+	// Log summarizes a log, under the same condition as Elements.
+	Log *LogSummary `json:"log,omitempty"`
 }
 
 // JobSummary summarizes the jobs in one replica of a queue. While the replica is busy, for example with restoring a

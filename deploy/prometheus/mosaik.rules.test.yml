@@ -177,3 +177,14 @@ tests:
           - {labels: 'ALERTS{alertname="MosaikQueueNotDraining", alertstate="firing", severity="warning", network="shop", collection="queue managed", collection_id="1"}', value: 1}
           - {labels: 'ALERTS{alertname="MosaikQueueNotDraining", alertstate="firing", severity="warning", network="shop", collection="queue abandoned", collection_id="2"}', value: 1}
       - {expr: 'count_over_time(ALERTS{collection_id=~"3|4"}[2h])', eval_time: 1h, exp_samples: []}
+
+  - name: a cursor falls behind and catches up, and a worker group loses items once
+    interval: 1m
+    input_series:
+      - {series: 'mosaik_collections_log_retention_used_ratio{network="shop", collection="log orders", collection_id="1", kind="cursor", consumer="audit"}', values: '0+0.1x8 0.8 0.8 0x120'}
+      - {series: 'mosaik_collections_log_lost_items{network="shop", collection="log orders", collection_id="1", kind="workers", consumer="mail"}', values: '0x19 7x120'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 7m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{alertname="MosaikLogConsumerBehind"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 1h, exp_samples: [{labels: '{alertname="MosaikLogItemsLost"}', value: 1}]}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m, exp_samples: []}

@@ -318,6 +318,43 @@ groups:
             fail or hang.
             Manual: jobs.md, Monitor a queue
 
+      - alert: MosaikLogConsumerBehind
+        expr: max by (network, collection, collection_id, kind, consumer) (mosaik_collections_log_retention_used_ratio) >= 0.75
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.collection }}: a consumer's backlog takes 75% of the log's retention"
+          description: >-
+            The consumer {{ $labels.consumer }} ({{ $labels.kind }}) is about to lose items. Start it or speed it up, raise the
+            retention, or delete the consumer if it is no longer used.
+            Manual: log.md, Monitor the lag
+
+      # A cursor's count returns to zero when it moves on. A worker group's count stays, so only its growth matters.
+      - alert: MosaikLogItemsLost
+        expr: |
+          max by (network, collection, collection_id, kind, consumer) (
+            mosaik_collections_log_lost_items{kind="cursor"} or delta(mosaik_collections_log_lost_items{kind="workers"}[1h])
+          ) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.collection }}: retention has removed items that a consumer had not processed"
+          description: >-
+            The consumer {{ $labels.consumer }} ({{ $labels.kind }}) has lost items. Repair its results from another source,
+            and let it continue with the oldest item.
+            Manual: log.md, Retention
+
+      - alert: MosaikLogDeadLetters
+        expr: max by (network, collection, collection_id, consumer) (mosaik_collections_log_failed_items) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.collection }}: a worker group has dead letters"
+          description: >-
+            The logs of the workers of {{ $labels.consumer }} show why the items fail. Retry the items before retention
+            removes them, or purge them.
+            Manual: log.md, Workers
+
       - alert: MosaikStreamDrops
         expr: |
           rate(mosaik_streams_producer_items_dropped_total[5m])

@@ -2,6 +2,7 @@ package alerts
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -37,7 +38,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, conflictFaults, callAndStreamFaults, jobFaults, backlogFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, conflictFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -319,6 +320,41 @@ func backlogFaults(w *testEnv) []fault {
 	next := 0
 	w.repeat(200*time.Millisecond, func(ctx context.Context) { next++; q.Push(ctx, 1, next, "a report") })
 	return []fault{{[]string{"MosaikQueueNotDraining queue reports"}, stop}}
+}
+
+// consumerFaults lets the cursors of two logs fall behind, and makes an item of a third log a dead letter.
+func consumerFaults(w *testEnv) []fault {
+	node := w.service("consumers", 1).Node(0)
+	check := func(err error) {
+		if err != nil {
+			w.Fatal(err)
+		}
+	}
+	// open returns a log with an idle cursor, and a function that appends to it.
+	open := func(name string, percent int) (*collections.Log[string], func()) {
+		l, err := collections.NewLog[string](node, name, collections.KeepBytes(100_000))
+		check(err)
+		return l, func() {
+			check(l.Cursor("audit").Seek(w.ctx, collections.Oldest()))
+			for range percent {
+				_, err := l.Append(w.ctx, strings.Repeat("x", 1000))
+				check(err)
+			}
+		}
+	}
+	_, fill := open("orders", 80)
+	_, overflow := open("clicks", 150)
+	fills, appendOne := open("fills", 1)
+	return []fault{
+		{[]string{"MosaikLogConsumerBehind log orders"}, fill},
+		{[]string{"MosaikLogConsumerBehind log clicks", "MosaikLogItemsLost log clicks"}, overflow},
+		{[]string{"MosaikLogDeadLetters log fills"}, func() {
+			appendOne()
+			job, err := fills.Workers("settlement").Take(w.ctx, time.Minute)
+			check(err)
+			check(job.Fail(w.ctx, collections.Permanent(errors.New("no such account"))))
+		}},
+	}
 }
 
 // quotaFaults fills the quota of a map.

@@ -134,6 +134,10 @@ var dashboard = []section{
 				{"max by (collection) (rate(mosaik_collections_jobs_completed_total{}[]))", "{{collection}}: completed"},
 				{"max by (collection) (rate(mosaik_collections_job_attempts_failed_total{}[]))", "{{collection}}: failed"},
 			}},
+		{kind: lines, title: "Log lag", description: "The age of the oldest item that a cursor or a worker group has not processed.", unit: "s",
+			queries: []query{{"max by (collection, consumer) (mosaik_collections_log_lag_seconds{})", "{{collection}}: {{consumer}}"}}},
+		{kind: lines, title: "Log retention used", description: "The share of a log's retention that a consumer's backlog takes. Near 100%, it loses items.", unit: "percentunit",
+			queries: []query{{"max by (collection, consumer) (mosaik_collections_log_retention_used_ratio{})", "{{collection}}: {{consumer}}"}}},
 		{kind: lines, title: "Locks", description: "Which node holds each lock, and how many calls wait for it.",
 			queries: []query{
 				{"sum by (collection, instance) (mosaik_collections_lock_held{})", "{{collection}} held by {{instance}}"},

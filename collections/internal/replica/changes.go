@@ -48,6 +48,8 @@ type changeLog struct {
 	blocks []block
 	len    int // number of changes in all blocks
 	size   int // memory of all blocks, in bytes
+	// disabled is set if nothing reads the changes.
+	disabled bool
 }
 
 type block struct {

@@ -104,7 +104,7 @@ func (c *Command) isFinal(res *Result) bool {
 	case o.Mode == OnceSlot:
 		return res.Problem != UnknownTypes // the sender declares the types and repeats the command
 	case o.Tentative:
-		claims := len(c.Do) > 0 && (c.Do[0].Act == Claim || c.Do[0].Act == Grant)
+		claims := len(c.Do) > 0 && (c.Do[0].Act == Claim || c.Do[0].Act == Grant || c.Do[0].Act == ClaimItems)
 		return res.Problem == None && (!claims || res.Token != 0)
 	default:
 		return res.Problem == None || res.Problem == CheckFailed || res.Problem == ClaimLost || res.Problem == Superseded

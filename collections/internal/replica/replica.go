@@ -21,6 +21,7 @@ const (
 	KindList
 	KindQueue
 	KindKeyedLock // a table with a wait queue per key
+	KindLog
 )
 
 // Value is an encoded value.
@@ -35,7 +36,7 @@ type LogPosition struct {
 	Time    int64 // the group's time in Unix nanoseconds; zero if unknown
 }
 
-// rows is implemented by Table, List and Queue.
+// rows is implemented by Table, List, Queue and Log.
 type rows interface {
 	len() int
 	has(key string) (Value, bool)                             // always false for lists
@@ -100,6 +101,8 @@ func New(kind Kind) *Replica {
 		r.rows = new(List)
 	case KindQueue:
 		r.rows = &Queue{queueRows: newQueueRows()}
+	case KindLog:
+		r.rows, r.dedup = newLog(), new(dedupTable)
 	default:
 		panic("replica: unknown kind") // callers pass constants
 	}
@@ -130,6 +133,8 @@ func (r *Replica) NextDue() int64 {
 	case *Table:
 		return earlier(rows.NextDue(), r.keyQueues.nextDue())
 	case *Queue:
+		return rows.nextDue()
+	case *Log:
 		return rows.nextDue()
 	default:
 		return 0
@@ -262,7 +267,9 @@ func (r *Replica) evalCheck(c *Check, typ uint16, res *Result) bool {
 
 // emit records a change and passes it to Sink.
 func (r *Replica) emit(c Change) {
-	c.Version, r.changed = r.applied.Version, r.applied.Version
+	if c.Version, r.changed = r.applied.Version, r.applied.Version; r.changes.disabled {
+		return
+	}
 	if r.v3 && len(r.schema.Types) > 1 && (c.Kind == ChangeDeleted || c.Kind == ChangeRemoved) && len(r.removed) < maxRemoved {
 		r.removed = append(r.removed, removedValue{c.Key, c.Old})
 	}

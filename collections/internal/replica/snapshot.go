@@ -65,7 +65,7 @@ const (
 	snapshotV1 uint8 = 1
 	snapshotV2 uint8 = 2 // adds the job states of a queue and the wait queue after the rows
 	snapshotV3 uint8 = 3 // adds the quota after the wait queue
-	snapshotV4 uint8 = 4 // a managed queue or a keyed lock
+	snapshotV4 uint8 = 4 // a managed queue, a keyed lock or a log
 	snapshotV5 uint8 = 5 // the deduplication records, followed by a snapshot of another version
 )
 
@@ -82,6 +82,9 @@ func (r *Replica) Restore(from io.Reader) error {
 	for c := range r.creations() {
 		r.account(&c)
 	}
+	if r.kind == KindLog {
+		r.size = r.Log().Bytes()
+	}
 	return err
 }
 
@@ -95,12 +98,12 @@ func (r *Replica) Fields(c *wirefmt.Cursor) {
 	if r.quota != 0 {
 		version = snapshotV3
 	}
-	if r.Managed() || r.kind == KindKeyedLock {
+	needsV4 := r.kind == KindKeyedLock || r.kind == KindLog
+	if r.Managed() || needsV4 {
 		version = snapshotV4
 	}
 	r.versionFields(c, &version)
-	supported := version >= snapshotV1 && version <= snapshotV3 && r.kind != KindKeyedLock ||
-		version == snapshotV4 && (isQueue || r.kind == KindKeyedLock)
+	supported := version >= snapshotV1 && version <= snapshotV3 && !needsV4 || version == snapshotV4 && (isQueue || needsV4)
 	if wirefmt.Uint(c, &kind); !supported || kind != r.kind {
 		c.Fail("unexpected version %d or kind %d", version, kind)
 	}

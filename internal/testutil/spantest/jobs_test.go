@@ -52,6 +52,37 @@ func TestTraceOfJob(t *testing.T) {
 	})
 }
 
+// The trace context travels from Append to a worker and to a reader on another node.
+func TestTraceOfLogItem(t *testing.T) {
+	spans := spantest.New()
+	simulated(t, func(t *testing.T, net *testnet.Sim) {
+		producer := must(collections.NewLog[int](net.Add(mosaik.WithTracing(spans)), "fills"))
+		consumer := must(collections.NewLogClient[int](net.Add(mosaik.WithTracing(spans)), "fills"))
+		net.DiscoverAll(t.Context())
+		ctx, end := spans.Start(withBaggage(t.Context(), "tenant=7"), "request")
+		must(producer.Append(ctx, 1))
+		end()
+
+		poolCtx, stop := context.WithCancel(t.Context())
+		defer stop()
+		check(t, consumer.Workers("w").RunPool(poolCtx, collections.Pool{}, func(handlerCtx context.Context, j *collections.LogJob[int]) error {
+			if got, want := describe(handlerCtx), describe(ctx); got != want {
+				t.Errorf("the handler has %s, want %s", got, want)
+			}
+			stop()
+			return nil
+		}))
+		for item := range consumer.Read(t.Context(), collections.Oldest(), collections.Next()) {
+			if got, want := describe(item.TraceContext(t.Context())), describe(ctx); got != want {
+				t.Errorf("the reader has %s, want %s", got, want)
+			}
+		}
+		if got := spans.Await(t, ctx, 1, net.Nodes()...); !strings.Contains(got, "append fills") || !strings.Contains(got, "process fills, consumer on 1") {
+			t.Errorf("the trace is\n%s", got)
+		}
+	})
+}
+
 // This test is here because it shares speaksUpTo with the tests of propagation.
 func TestManagedQueueNeedsUpgradedMembers(t *testing.T) {
 	simulated(t, func(t *testing.T, net *testnet.Sim) {

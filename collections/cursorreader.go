@@ -1,0 +1,284 @@
+package collections
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+var errCursorLost = fmt.Errorf("%w: the cursor has another reader, or was moved or deleted", ErrLost)
+
+// cursorRefOf returns the reader that a credential from grantCredential identifies. The credential's number is the
+// replica.CursorRef.History, which the reader learns with the grant.
+func cursorRefOf(credential *leaseCredential) replica.CursorRef {
+	proof := credential.proof()
+	return replica.CursorRef{Name: credential.key, Proof: string(proof[:]), History: credential.number}
+}
+
+// cursorGrant is the result of acquiring a cursor.
+type cursorGrant struct {
+	ref    replica.CursorRef
+	offset uint64
+	// fresh reports that the grant has created the cursor at the oldest item of a log that was not empty.
+	fresh bool
+	// sentAt is the reading of the handle's clock before the command was sent.
+	sentAt time.Duration
+}
+
+// acquire makes the bearer of a credential the active reader. It returns nil without an error if another reader stays active
+// for the duration of wait.
+func (c *cursor) acquire(ctx context.Context, credential *leaseCredential, lease, wait time.Duration) (*cursorGrant, error) {
+	if c.invalid != nil {
+		return nil, c.invalid
+	}
+	l, g := c.store.(*logCore), &cursorGrant{ref: cursorRefOf(credential)}
+	waitCtx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for {
+		start, err := l.locate(ctx, Oldest())
+		if err != nil {
+			return nil, asNotApplied(err)
+		}
+		g.sentAt, _ = l.clock.Read()
+		res, err := l.execute(ctx, replica.AcquireCursorOp(g.ref, l.nodeName, lease, start.at.offset))
+		switch {
+		case err != nil:
+			return nil, err
+		case res.Problem == replica.QueueFull:
+			return nil, errTooManyConsumers("cursor")
+		case res.OK:
+			g.ref.History, g.offset, g.fresh = res.Turn, res.Token, res.Added > 0 && start.at.offset < start.end
+			return g, nil
+		}
+		for x := (&cursorWait{name: c.name}); err == nil && !x.free; {
+			err = l.call(waitCtx, x, callPoll)
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil, notApplied(context.Cause(ctx))
+		case waitCtx.Err() != nil:
+			return nil, nil
+		case err != nil:
+			return nil, asNotApplied(err)
+		}
+		l.coll.sleep(ctx, contentionDelay) // the member's state or clock may differ from the leader's
+	}
+}
+
+// cursorWait waits for up to logPollTimeout until a cursor has no active reader.
+type cursorWait struct {
+	name string
+	free bool
+}
+
+func (*cursorWait) method() method               { return methodCursorWait }
+func (x *cursorWait) request(c *wirefmt.Cursor)  { c.Text(&x.name, replica.MaxNameSize) }
+func (x *cursorWait) response(c *wirefmt.Cursor) { c.Bool(&x.free) }
+
+func (x *cursorWait) serve(ctx context.Context, m *collection, _ func() error) error {
+	return m.pollLog(ctx, logPollTimeout, func() (bool, int64, error) {
+		var state replica.Cursor
+		_, err := m.viewLog(ctx, groups.Weak, func(sm *stateMachine) { state, _ = sm.data.Log().Cursor(x.name) })
+		x.free = err == nil && !state.Held(m.now())
+		return x.free, state.Until, err
+	})
+}
+
+// send executes an operation of a reader.
+func (c *cursor) send(ctx context.Context, op replica.Op) error {
+	if c.invalid != nil {
+		return c.invalid
+	}
+	switch res, err := c.store.(*logCore).execute(ctx, op); {
+	case err != nil:
+		return err
+	case res.Problem == replica.ClaimLost:
+		return notApplied(errCursorLost)
+	case res.Problem == replica.CheckFailed:
+		return notApplied(errors.New("the committed offset is beyond the end of the log"))
+	case res.Problem == replica.QueueFull:
+		return errTooManyConsumers("cursor")
+	default:
+		return nil
+	}
+}
+
+// cursorReader is one call of [Cursor.Tail] that has acquired the cursor.
+type cursorReader struct {
+	cursor *cursor
+	ref    replica.CursorRef
+	// stop ends the call with a cause.
+	stop context.CancelCauseFunc
+	// deadline is the reading of the handle's clock until which no other reader can take over, as a time.Duration.
+	deadline atomic.Int64
+	// renewed receives a value after deadline has increased.
+	renewed chan struct{}
+}
+
+func (c *cursor) tail(ctx context.Context, yield itemFunc) {
+	l := c.store.(*logCore)
+	credential := grantCredential(l.coll.instance.access.Group, c.name, nil)
+	r := &cursorReader{cursor: c, ref: cursorRefOf(credential), renewed: make(chan struct{}, 1)}
+	var g *cursorGrant
+	maybeGranted := false
+	err := l.persist(ctx, func() (err error) {
+		g, err = c.acquire(ctx, credential, l.lease, math.MaxInt64)
+		maybeGranted = maybeGranted || errors.Is(err, ErrOutcomeUnknown)
+		return err
+	})
+	switch {
+	case err == nil:
+		r.ref = g.ref
+		err = r.run(ctx, g, yield)
+	case maybeGranted:
+		r.release(ctx)
+	}
+	if err != nil {
+		yield(new(rawItem), err)
+	}
+}
+
+// run delivers the items while it keeps the lease. It has released the lease when it returns.
+func (r *cursorReader) run(ctx context.Context, g *cursorGrant, yield itemFunc) (err error) {
+	l := r.cursor.store.(*logCore)
+	ctx, r.stop = context.WithCancelCause(ctx)
+	r.noteRenewal(g.sentAt)
+	var renewing sync.WaitGroup
+	defer func() {
+		r.stop(nil)
+		renewing.Wait()
+		r.release(ctx)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.readers, r)
+	}()
+	if !l.addReader(r) {
+		return ErrClosed
+	}
+	r.cursor.latest.Store(r)
+	renewing.Go(func() { r.renew(ctx) })
+
+	s := logScan{log: l, at: AtOffset(g.offset), to: math.MaxUint64, follow: true, fromOldest: g.fresh}
+	var lost error
+	err = s.run(ctx, func(item *rawItem, err error) bool {
+		item.reader, lost = r, r.awaitLease(ctx)
+		return lost == nil && yield(item, err)
+	})
+	if lost != nil {
+		return lost
+	}
+	return err
+}
+
+// remaining returns how long no other reader can take over.
+func (r *cursorReader) remaining() time.Duration {
+	now, _ := r.cursor.store.(*logCore).clock.Read()
+	return time.Duration(r.deadline.Load()) - now
+}
+
+// awaitLease waits while the lease may have expired.
+func (r *cursorReader) awaitLease(ctx context.Context) error {
+	for r.remaining() <= 0 {
+		select {
+		case <-r.renewed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// noteRenewal records a successful command that was sent at a reading of the clock. All commands renew the lease for the same
+// duration, so the latest deadline is valid in whichever order they were applied.
+func (r *cursorReader) noteRenewal(sentAt time.Duration) {
+	deadline := int64(leaseDeadline(sentAt, r.cursor.store.(*logCore).lease))
+	for old := r.deadline.Load(); deadline > old && !r.deadline.CompareAndSwap(old, deadline); old = r.deadline.Load() {
+	}
+	select {
+	case r.renewed <- struct{}{}:
+	default:
+	}
+}
+
+// renew renews the lease whenever no commit has done so for about a third of its duration.
+func (r *cursorReader) renew(ctx context.Context) {
+	lease := r.cursor.store.(*logCore).lease
+	for ctx.Err() == nil {
+		if wait := r.remaining() - (leaseDeadline(0, lease) - lease/3); wait > 0 {
+			sleep(ctx, wait, nil)
+			continue
+		}
+		if err := r.commit(ctx, 0); errors.Is(err, ErrClosed) && !isTransient(err) {
+			r.stop(ErrClosed)
+		} else if err != nil {
+			sleep(ctx, min(lease/10, offlineRetryDelay), nil)
+		}
+	}
+}
+
+// commit commits an offset, which may be zero, and renews the lease unless it was released.
+func (r *cursorReader) commit(ctx context.Context, offset uint64) error {
+	sentAt, _ := r.cursor.store.(*logCore).clock.Read()
+	err := r.cursor.send(ctx, replica.CommitCursorOp(r.ref, offset, 0))
+	if err == nil {
+		r.noteRenewal(sentAt)
+	} else if errors.Is(err, ErrLost) {
+		r.stop(errCursorLost)
+	}
+	return err
+}
+
+// release ends the lease, even if ctx is done. If that fails, the lease expires.
+func (r *cursorReader) release(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
+	defer cancel()
+	_ = r.cursor.send(ctx, replica.ReleaseCursorOp(r.ref))
+}
+
+// commit implements [Cursor.Commit]. r is the reader that delivered the item, or nil.
+func (c *cursor) commit(ctx context.Context, r *cursorReader, offset uint64) error {
+	if r == nil || r.cursor.name != c.name || r.cursor.store != c.store {
+		r = c.latest.Load()
+	}
+	if r == nil {
+		return c.send(ctx, replica.CommitCursorOp(replica.CursorRef{Name: c.name}, offset, 0))
+	}
+	return r.commit(ctx, offset)
+}
+
+// addReader registers a reader for releaseReaders. It returns false if the handle is closed.
+func (l *logCore) addReader(r *cursorReader) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.readers != nil {
+		l.readers[r] = struct{}{}
+	}
+	return l.readers != nil
+}
+
+// releaseReaders ends the running calls of Cursor.Tail and releases their leases.
+func (l *logCore) releaseReaders(ctx context.Context) {
+	l.mu.Lock()
+	readers := l.readers
+	l.readers = nil
+	l.mu.Unlock()
+	var ops []replica.Op
+	for r := range readers {
+		r.stop(ErrClosed)
+		ops = append(ops, replica.ReleaseCursorOp(r.ref))
+	}
+	if len(ops) == 0 {
+		return
+	}
+	if _, _, err := l.coll.apply(ctx, replica.NewCommand(0, ops...)); err != nil {
+		l.logger.Info("cannot release cursors; other readers wait until their leases expire", "cursors", len(ops), "err", err)
+	}
+}

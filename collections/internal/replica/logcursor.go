@@ -1,0 +1,87 @@
+package replica
+
+import (
+	"iter"
+	"strings"
+)
+
+// Cursor is a named position in a log, with the lease of its latest reader.
+type Cursor struct {
+	// Next is the offset of the first item that is not committed.
+	Next uint64
+	// Reader is the name of the latest reader's node.
+	Reader string
+	// Until is when the lease expires, in Unix nanoseconds. It is zero after a release.
+	Until int64
+
+	proof string // see CursorRef.Proof
+	lease int64  // duration of the lease in nanoseconds
+	// fenced reports whether a seek has moved the cursor away from its reader. The lease keeps running, so that the next
+	// reader does not start before this one has stopped.
+	fenced bool
+}
+
+// Held reports whether a reader's lease is running at a time.
+func (c *Cursor) Held(now int64) bool { return c.Until > now }
+
+// Cursor returns the cursor with a name.
+func (l *Log) Cursor(name string) (Cursor, bool) { return l.cursors.Get(name) }
+
+// Cursors returns the cursors in the order of their names.
+func (l *Log) Cursors() iter.Seq2[string, Cursor] { return l.cursors.Scan }
+
+func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
+	c, exists := l.cursors.Get(op.key)
+	isReader := op.value != "" && op.value == c.proof
+	switch op.act {
+	case AcquireCursor:
+		if c.Held(r.applied.Time) && !isReader || len(op.value) != ProofSize {
+			return
+		}
+		if !exists {
+			c.Next, res.Added = min(max(op.offset(), l.floor), l.Next()), 1
+		}
+		c = Cursor{Next: c.Next, Reader: strings.Clone(op.worker()), Until: r.deadline(op.ttl), proof: strings.Clone(op.value), lease: max(op.ttl, 0)}
+		res.Token, res.Turn = c.Next, r.history.Of(r.applied.Version)
+	case CommitCursor:
+		if res.Problem = l.commit(r, op, &c, isReader); res.Problem != None {
+			return
+		}
+	case ReleaseCursor:
+		if !isReader {
+			res.Problem = ClaimLost
+			return
+		}
+		c.Until = 0
+	case SeekCursor:
+		c.Next, c.fenced = min(max(op.offset(), 1), l.Next()), true
+	case DeleteCursor:
+		_, res.OK = l.cursors.Delete(op.key)
+		return
+	}
+	if !exists && (l.cursors.Len() >= MaxConsumers || len(op.key) > MaxNameSize) {
+		*res = Result{Problem: QueueFull}
+		return
+	}
+	l.cursors.Set(strings.Clone(op.key), c)
+	res.OK = true
+}
+
+// commit executes a CommitCursor on c.
+func (l *Log) commit(r *Replica, op *operation, c *Cursor, isReader bool) Problem {
+	allowed := isReader && !c.fenced && (c.Until != 0 || op.ttl == 0) || op.value == "" && !c.Held(r.applied.Time)
+	switch {
+	case !allowed || !r.inHistory(op.history()):
+		return ClaimLost
+	case op.offset() >= l.Next():
+		return CheckFailed
+	}
+	c.Next = max(c.Next, op.offset()+1)
+	if isReader && c.Until != 0 {
+		if op.ttl > 0 {
+			c.lease = op.ttl
+		}
+		c.Until = r.deadline(c.lease)
+	}
+	return None
+}

@@ -1,0 +1,129 @@
+package replica
+
+import (
+	"math"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// maxSegmentSize is an upper bound on the size of a part or a tail, in bytes.
+const maxSegmentSize = 2 * maxPartSize
+
+// fields reads or writes a log without the content of its parts.
+func (l *Log) fields(c *wirefmt.Cursor) {
+	wirefmt.Int(c, &l.KeepBytes, math.MaxInt64)
+	wirefmt.Int(c, &l.KeepFor, math.MaxInt64)
+	c.Bool(&l.bytesSet)
+	c.Bool(&l.ageSet)
+	wirefmt.Uint(c, &l.floor)
+	timeField(c, &l.droppedTime)
+	wirefmt.Uint(c, &l.steps)
+	timeField(c, &l.swept)
+	l.itemFields(c)
+	l.cursorFields(c)
+	wirefmt.Each(c, l.workers.Len(), l.AllWorkers(), func(w **Workers, c *wirefmt.Cursor) {
+		if !c.Writes() {
+			*w = newWorkers("", "", 0)
+		}
+		(*w).fields(c)
+	}, func(w **Workers) {
+		if _, duplicate := l.workers.Set((*w).Name, *w); duplicate || (*w).Next > l.Next() {
+			c.Fail("invalid worker group %q", (*w).Name)
+		}
+	})
+}
+
+// itemFields reads or writes the list of parts and the tail.
+func (l *Log) itemFields(c *wirefmt.Cursor) {
+	first := l.segment(0).first
+	if wirefmt.Uint(c, &first); !c.Writes() {
+		l.tail = segment{first: first, next: first}
+	}
+	parts := func(yield func(segment) bool) {
+		for i := 0; i < len(l.parts) && yield(l.parts[i]); i++ {
+		}
+	}
+	wirefmt.Each(c, len(l.parts), parts, func(s *segment, c *wirefmt.Cursor) {
+		wirefmt.Uint(c, &s.next)
+		timeField(c, &s.firstTime)
+		timeField(c, &s.lastTime)
+		wirefmt.Int(c, &s.size, maxSegmentSize)
+		wirefmt.Int(c, &s.blocks, maxSegmentSize/blockSize)
+	}, func(s *segment) {
+		if s.first, s.start = l.tail.first, l.tail.start; s.next <= s.first || s.size == 0 || s.blocks == 0 {
+			c.Fail("invalid part at offset %d", s.first)
+		}
+		l.parts, l.tail = append(l.parts, *s), segment{first: s.next, next: s.next, start: s.start + int64(s.size)}
+	})
+	if c.Bytes(&l.tailData, maxSegmentSize); c.Writes() {
+		return
+	}
+	for b := Records(l.tailData); len(b) > 0; {
+		r, rest, err := b.Cut()
+		if err != nil || r.First != l.Next() {
+			c.Fail("invalid record at offset %d", l.Next())
+			return
+		}
+		l.noteRecord(r.Time, r.Next, len(l.tailData)-len(b), len(l.tailData)-len(rest))
+		b = rest
+	}
+	if first == 0 || l.floor < first || l.floor > l.Next() {
+		c.Fail("invalid oldest offset %d", l.floor)
+	}
+}
+
+func (l *Log) cursorFields(c *wirefmt.Cursor) {
+	type entry struct {
+		name string
+		Cursor
+	}
+	all := func(yield func(entry) bool) {
+		l.cursors.Scan(func(name string, x Cursor) bool { return yield(entry{name, x}) })
+	}
+	wirefmt.Each(c, l.cursors.Len(), all, func(e *entry, c *wirefmt.Cursor) {
+		c.Text(&e.name, MaxNameSize)
+		wirefmt.Uint(c, &e.Next)
+		c.Text(&e.Reader, maxTextSize)
+		timeField(c, &e.Until)
+		c.Text(&e.proof, ProofSize)
+		wirefmt.Int(c, &e.lease, math.MaxInt64)
+		c.Bool(&e.fenced)
+	}, func(e *entry) {
+		if _, duplicate := l.cursors.Set(e.name, e.Cursor); duplicate || e.Next == 0 || e.Next > l.Next() {
+			c.Fail("invalid cursor %q", e.name)
+		}
+	})
+}
+
+func (w *Workers) fields(c *wirefmt.Cursor) {
+	c.Text(&w.Name, MaxNameSize)
+	c.Text(&w.OrderBy, MaxNameSize)
+	wirefmt.Uint(c, &w.Next)
+	wirefmt.Uint(c, &w.Lost)
+	wirefmt.Uint(c, &w.Unreported)
+	q := w.Queue()
+	q.managed.fields(c)
+	q.fields(c)
+	q.jobFields(c)
+	waiting := func(yield func(string) bool) {
+		w.waiting.Scan(func(k string, _ struct{}) bool { return yield(k) })
+	}
+	const waitingSize = keyHashSize + 8
+	wirefmt.Each(c, w.waiting.Len(), waiting, func(k *string, c *wirefmt.Cursor) { c.Text(k, waitingSize) }, func(k *string) {
+		if w.waiting.Set(*k, struct{}{}); len(*k) != waitingSize {
+			c.Fail("invalid waiting item in %q", w.Name)
+		}
+	})
+	if c.Writes() {
+		return
+	}
+	for j := range q.Jobs() {
+		switch _, offset := SplitJobKey(j.Key); {
+		case j.Value.Data == "":
+		case len(j.Value.Data) != keyHashSize:
+			c.Fail("invalid job in %q", w.Name)
+		case j.Job.State != JobFailed:
+			w.active.Set(j.Value.Data, offset)
+		}
+	}
+}

@@ -1,0 +1,324 @@
+package replica
+
+import (
+	"encoding/binary"
+	"iter"
+	"strings"
+
+	"github.com/tidwall/btree"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// Limits and defaults of worker groups. They must not change, because replicas of all releases must agree on them.
+const (
+	// MaxOpen is the number of open items from which a group admits no further items.
+	MaxOpen = 100_000
+	// DefaultMaxAttempts is finite, because an item that keeps failing blocks its key.
+	DefaultMaxAttempts = 20
+	// DefaultMaxFailed is the number of dead letters that a group keeps unless its policy sets a number, up to MaxOpen.
+	DefaultMaxFailed = 10_000
+)
+
+// Workers is a worker group of a log. It admits the log's items in order. An admitted item is open until it is completed,
+// becomes a dead letter or is trimmed.
+//
+// An open item is a job in a managed queue, without its value. If the group is ordered, only one item of each key is a job,
+// and the others wait outside the queue.
+type Workers struct {
+	Name string
+	// OrderBy is the field that holds an item's key. It is empty if the group is not ordered.
+	OrderBy string
+	// Next is the offset of the first item that has not been admitted.
+	Next uint64
+	// Lost is the number of items that were trimmed before a worker completed them. Unreported is the share of Lost that no
+	// claim has reported yet.
+	Lost, Unreported uint64
+
+	// jobs holds the queue. The key of a row is its JobKey, and the value is the hash of its item's key.
+	jobs *Replica
+	// active maps the hash of each key that has open items to the offset of its job.
+	active btree.Map[string, uint64]
+	// waiting holds the other open items, each as the hash of its key followed by its offset.
+	waiting btree.Map[string, struct{}]
+}
+
+const keyHashSize = 8
+
+func newWorkers(name, orderBy string, next uint64) *Workers {
+	w := &Workers{Name: strings.Clone(name), OrderBy: strings.Clone(orderBy), Next: next, jobs: New(KindQueue)}
+	w.jobs.changes.disabled = true
+	w.Queue().managed = &managedState{policy: DefaultPolicy}
+	w.Queue().managed.policy.MaxFailed = DefaultMaxFailed
+	return w
+}
+
+func (w *Workers) copy() *Workers {
+	return &Workers{
+		Name: w.Name, OrderBy: w.OrderBy, Next: w.Next, Lost: w.Lost, Unreported: w.Unreported,
+		jobs: &Replica{kind: KindQueue, rows: w.Queue().frozen()}, active: *w.active.Copy(), waiting: *w.waiting.Copy(),
+	}
+}
+
+// Workers returns the worker group with a name, or nil if there is none.
+func (l *Log) Workers(name string) *Workers {
+	w, _ := l.workers.Get(name)
+	return w
+}
+
+// AllWorkers returns the worker groups in the order of their names.
+func (l *Log) AllWorkers() iter.Seq[*Workers] {
+	return func(yield func(*Workers) bool) {
+		l.workers.Scan(func(_ string, w *Workers) bool { return yield(w) })
+	}
+}
+
+// QueueOf returns the queue that holds the job with a key: the rows of a queue, or the queue of a log's worker group. It is
+// empty if that group does not exist.
+func (r *Replica) QueueOf(key string) *Queue {
+	if r.kind != KindLog {
+		return r.Queue()
+	}
+	name, _ := SplitJobKey(key)
+	if w := r.Log().Workers(name); w != nil {
+		return w.Queue()
+	}
+	return &Queue{queueRows: newQueueRows()}
+}
+
+// Queue returns the group's jobs. The caller must not modify them.
+func (w *Workers) Queue() *Queue { return w.jobs.Queue() }
+
+// Open returns the number of open items.
+func (w *Workers) Open() int { return w.Queue().live() + w.waiting.Len() }
+
+// Room returns the number of items that the group may still admit.
+func (w *Workers) Room() int { return max(MaxOpen-w.Open(), 0) }
+
+// Unfinished returns the offset of the oldest job that is not a dead letter, or Next if there is none.
+func (w *Workers) Unfinished() uint64 {
+	if row := order(w.Queue().byState[:JobFailed]).highest(); row != "" {
+		_, offset := SplitJobKey(row.key())
+		return offset
+	}
+	return w.Next
+}
+
+// Claimable returns the number of jobs that a claim at now may find without admitting items, and the next time at which a
+// delay or lease expires. It counts a job that is about to become a dead letter, because that frees its key.
+func (w *Workers) Claimable(now int64) (n int, next int64) {
+	q := w.Queue()
+	for range q.overdue(now) {
+		n++
+	}
+	return n + q.byState[JobReady].len, q.nextDueAfter(now)
+}
+
+func (l *Log) applyWorkersOp(r *Replica, op *operation, res *Result) {
+	name, offset := op.key, uint64(0)
+	if op.act < Append {
+		name, offset = SplitJobKey(op.key)
+	}
+	w := l.Workers(name)
+	if w == nil && op.act == OpenWorkers {
+		if l.workers.Len() >= MaxConsumers || len(name) > MaxNameSize || len(op.to) > MaxNameSize {
+			res.Problem = QueueFull
+			return
+		}
+		w = newWorkers(name, op.to, min(max(op.offset(), l.floor), l.Next()))
+		l.workers.Set(w.Name, w)
+		res.Added = 1
+	}
+	if w == nil {
+		if op.act == ClaimItems {
+			res.Problem = CheckFailed
+		}
+		return
+	}
+	w.advance(l, r.applied.Time)
+	switch op.act {
+	case OpenWorkers:
+		res.OK, res.Key = true, w.OrderBy
+	case ClaimItems:
+		l.claim(r, w, op, res)
+	case SeekWorkers:
+		moved := newWorkers(name, w.OrderBy, min(max(op.offset(), 1), l.Next()))
+		moved.Queue().managed = w.Queue().managed
+		l.workers.Set(moved.Name, moved)
+		res.OK = true
+	case DeleteWorkers:
+		_, res.OK = l.workers.Delete(name)
+	case Complete, Extend, Release, Fail, Detach:
+		w.settle(op, offset, res)
+	case Retry, RetryFailed:
+		w.retry(op, res)
+	case SetPolicy, PurgeFailed:
+		w.administer(op, res)
+	}
+	w.Queue().enforceRetention(w.jobs)
+}
+
+// advance moves the group's clock, and counts the items that the log has trimmed as lost.
+func (w *Workers) advance(l *Log, now int64) {
+	q := w.Queue()
+	w.jobs.applied = LogPosition{Version: l.steps, Time: now}
+	var failing []string
+	for p := range q.overdue(now) {
+		if p.job.nextState() == JobFailed {
+			failing = append(failing, p.Data)
+		}
+	}
+	q.expire(w.jobs, now)
+	for _, hash := range failing {
+		w.activateNext(hash)
+	}
+	if w.Next < l.floor {
+		w.lose(l.floor - w.Next)
+		w.Next = l.floor
+	}
+	// A taken job is not lost, because its worker has the value. A delayed job is counted when it becomes ready.
+	for row := q.ready().highest(); row != ""; row = q.ready().highest() {
+		p := row.queueItem()
+		if _, offset := SplitJobKey(p.key); offset >= l.floor {
+			break
+		}
+		q.remove(w.jobs, p.key, ChangeDeleted, new(Result))
+		w.lose(1)
+		w.activateNext(p.Data)
+	}
+}
+
+func (w *Workers) lose(n uint64) { w.Lost, w.Unreported = w.Lost+n, w.Unreported+n }
+
+// open makes an item a job, or lets it wait if its key has a job. hash is empty if the group is not ordered.
+func (w *Workers) open(hash string, offset uint64) {
+	if hash != "" {
+		if _, busy := w.active.Get(hash); busy {
+			w.waiting.Set(string(binary.BigEndian.AppendUint64([]byte(hash), offset)), struct{}{})
+			return
+		}
+		w.active.Set(hash, offset)
+	}
+	priority := string(binary.BigEndian.AppendUint64(nil, ^offset)) // the oldest item is claimed first
+	w.Queue().push(w.jobs, &operation{act: Push, key: JobKey(w.Name, offset), to: priority}, Value{hash, 1}, new(Result))
+}
+
+// activateNext must be called when the job of a key has ended. It makes the key's oldest waiting item a job.
+func (w *Workers) activateNext(hash string) {
+	if hash == "" {
+		return
+	}
+	w.active.Delete(hash)
+	next := ""
+	w.waiting.Ascend(hash, func(k string, _ struct{}) bool {
+		next = k
+		return false
+	})
+	if strings.HasPrefix(next, hash) {
+		w.waiting.Delete(next)
+		w.open(next[:keyHashSize], binary.BigEndian.Uint64([]byte(next[keyHashSize:])))
+	}
+}
+
+// claim executes a ClaimItems.
+func (l *Log) claim(r *Replica, w *Workers, op *operation, res *Result) {
+	var req ClaimRequest
+	if wirefmt.Decode([]byte(op.value), &req) != nil || !r.inHistory(req.History) {
+		req = ClaimRequest{}
+	}
+	if req.Floor > l.floor {
+		l.floor = min(req.Floor, l.Next())
+		w.advance(l, r.applied.Time)
+	}
+	if req.Fresh && w.Queue().Len() == 0 && w.Queue().Totals() == (Totals{}) {
+		w.Lost, w.Unreported = 0, 0
+	}
+	var out Claims
+	if w.Unreported > 0 && len(req.Leases) > 0 {
+		out.Lost, out.Oldest, w.Unreported, req.Leases = w.Unreported, l.floor, 0, nil
+	}
+	w.admit(l, &req)
+	q, claim := w.Queue(), operation{act: Claim, to: op.worker(), at: req.MaxAttempts}
+	if claim.at == 0 {
+		claim.at = DefaultMaxAttempts
+	}
+	for _, lease := range req.Leases {
+		var job Result
+		l.steps++
+		w.jobs.applied.Version, claim.ttl = l.steps, int64(lease)
+		if q.claim(w.jobs, &claim, 0, &job); !job.OK {
+			break
+		}
+		_, offset := SplitJobKey(job.Key)
+		out.Jobs, res.Token = append(out.Jobs, ItemClaim{offset, job.Token, uint64(job.Count)}), job.Token
+	}
+	out.More = q.byState[JobReady].len > 0 || w.OrderBy == "" && w.Next < l.Next() && w.Room() > 0
+	res.OK, res.Key = true, string(wirefmt.Append(nil, &out))
+}
+
+// admit opens further items: in an ordered group those whose keys the request holds, and otherwise as many as it can claim.
+func (w *Workers) admit(l *Log, req *ClaimRequest) {
+	for ; w.Next < l.Next() && w.Room() > 0; w.Next++ {
+		switch {
+		case w.OrderBy == "" && w.Queue().byState[JobReady].len < len(req.Leases):
+			w.open("", w.Next)
+		case w.OrderBy != "" && w.OrderBy == req.OrderBy && w.Next >= req.From && w.Next-req.From < uint64(len(req.Keys)):
+			w.open(string(binary.BigEndian.AppendUint64(nil, req.Keys[w.Next-req.From])), w.Next)
+		default:
+			return
+		}
+	}
+}
+
+// settle executes a worker's operation on its job.
+func (w *Workers) settle(op *operation, offset uint64, res *Result) {
+	q := w.Queue()
+	p, ok := q.item(op.key)
+	if !ok || p.state() == JobFailed && op.act != Complete { // the key may have moved on, so the job must not run again
+		return
+	}
+	var inner Result
+	q.applyClaimOp(w.jobs, op, &inner)
+	if active, _ := w.active.Get(p.Data); active == offset && !q.isLive(op.key) {
+		w.activateNext(p.Data)
+	}
+	res.OK = inner.OK
+}
+
+// retry executes a Retry or a RetryFailed. The dead letters of a key run in the order of their offsets, after its current job.
+func (w *Workers) retry(op *operation, res *Result) {
+	q := w.Queue()
+	var failed []queueItem
+	if op.act == RetryFailed {
+		for row := range order(q.byState[JobFailed:]).claimOrder() {
+			failed = append(failed, row.queueItem())
+		}
+	} else if p, ok := q.item(op.key); ok && p.state() == JobFailed {
+		failed = append(failed, p)
+	} else {
+		q.retry(w.jobs, op.key, res)
+	}
+	for _, p := range failed {
+		q.remove(w.jobs, p.key, ChangeDeleted, new(Result))
+		_, offset := SplitJobKey(p.key)
+		w.open(p.Data, offset)
+		res.OK, res.Count = true, res.Count+1
+	}
+}
+
+// administer executes a SetPolicy or a PurgeFailed.
+func (w *Workers) administer(op *operation, res *Result) {
+	q := w.Queue()
+	if op.act == PurgeFailed {
+		for res.Count = q.failed.Len(); q.failed.Len() > 0; {
+			_, key := earliest(&q.failed)
+			q.remove(w.jobs, key, ChangeDeleted, new(Result))
+		}
+		return
+	}
+	q.applyManagedOp(w.jobs, op, 0, res)
+	p := &q.managed.policy
+	if p.MaxFailed = min(p.MaxFailed, MaxOpen); p.MaxFailed == 0 {
+		p.MaxFailed = DefaultMaxFailed
+	}
+}

@@ -1,0 +1,163 @@
+package collections
+
+import (
+	"context"
+	"io"
+	"iter"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/groups"
+)
+
+// Log is a replica of an append-only sequence of items. Each item has an offset, and stays readable until retention removes
+// it; see [KeepBytes] and [KeepFor]. With a store, the items are on disk and may be far larger than memory. Without a store,
+// they are in memory. A [LogClient] has the same operations without a replica.
+//
+// Read and Tail keep no state in the log. A [Cursor] stores the position of one reader, and [Workers] share the items among
+// many processes. All methods are safe for concurrent use. docs/log.md describes the guarantees.
+type Log[T any] struct {
+	logOps[T]
+	replica handle
+}
+
+// NewLog opens the log with this name, and keeps a replica of it on this node. It does not wait for other nodes.
+//
+// Set [ExpectMembers] if several nodes open the log. Without it, two nodes that cannot reach each other may both bootstrap the
+// log. When they meet, the items of one history are appended to the other and get new offsets; see [ErrHistoryChanged].
+func NewLog[T any](net *mosaik.Network, name string, opts ...Option) (*Log[T], error) {
+	store, h, err := openLog(net, name, typePairOf[empty, T]{}, opts)
+	if err != nil {
+		return nil, err
+	}
+	return &Log[T]{logOps[T]{logHandle{store}}, h}, nil
+}
+
+// LogDef is the declaration of a [Log].
+type LogDef[T any] struct{ definition }
+
+// DefineLog declares a [Log]; see [DefineMap].
+func DefineLog[T any](name string, opts ...Option) LogDef[T] {
+	return LogDef[T]{definition{name, opts}}
+}
+
+// Writer is [NewLog].
+func (d LogDef[T]) Writer(net *mosaik.Network) (*Log[T], error) {
+	return NewLog[T](net, d.name, d.opts...)
+}
+
+// Len returns the number of retained items in the local replica.
+func (l *Log[T]) Len() int { return l.replica.Len() }
+
+// Version returns the version of the local replica. Versions count writes of all kinds, so they differ from offsets.
+func (l *Log[T]) Version() Version { return l.replica.Version() }
+
+// Strong waits until this node has applied every write that was committed before the call; see [Map.Strong].
+func (l *Log[T]) Strong(ctx context.Context) error { return l.replica.Strong(ctx) }
+
+// When returns methods that wait for conditions of the log.
+func (l *Log[T]) When() *When { return l.replica.When() }
+
+// Status returns the state of the log on this node.
+func (l *Log[T]) Status() Status { return l.replica.Status() }
+
+// Backup writes the log to w with its items, cursors, worker groups and sources; see [Map.Backup].
+func (l *Log[T]) Backup(ctx context.Context, w io.Writer) (Version, error) {
+	return l.replica.Backup(ctx, w)
+}
+
+// RecoveryPlan returns what Recover would do; see [Map.RecoveryPlan].
+func (l *Log[T]) RecoveryPlan(ctx context.Context) (groups.Plan, error) {
+	return l.replica.RecoveryPlan(ctx)
+}
+
+// Recover resumes the log after a permanent quorum loss; see [Map.Recover]. New items get the offsets of any items that only
+// the missing nodes had. A reader that has seen such an item receives [ErrHistoryChanged].
+func (l *Log[T]) Recover(ctx context.Context, p groups.Plan) error { return l.replica.Recover(ctx, p) }
+
+// Merge merges the log with a conflicting history; see [Map.Merge]. The items of the losing history get new offsets.
+func (l *Log[T]) Merge(ctx context.Context, history string) error {
+	return l.replica.Merge(ctx, history)
+}
+
+// RemoveMember removes a node that will not return; see [Map.RemoveMember].
+func (l *Log[T]) RemoveMember(ctx context.Context, peer mosaik.PeerID) error {
+	return l.replica.RemoveMember(ctx, peer)
+}
+
+// logOps provides the methods of [Log] and [LogClient] that depend on the type of the items.
+type logOps[T any] struct{ logHandle }
+
+// Append appends the items atomically, at consecutive offsets, and returns once a quorum has stored them. Members with a store
+// sync them to disk first. The encoded items may total [MaxAppendBytes]; a larger call fails with groups.ErrTooLarge. Without
+// items, Last is First-1.
+//
+// The error wraps [ErrNotApplied] or [ErrOutcomeUnknown]. To repeat an append safely, use AppendFrom or [WithIdempotencyKey].
+func (l logOps[T]) Append(ctx context.Context, items ...T) (Span, error) {
+	return l.store.append(ctx, len(items), func(i int) any { return &items[i] })
+}
+
+// AppendFrom is like Append, but the log accepts each sequence number of a source only once, without a time limit; see
+// [WithSequence]. A repetition appends nothing and returns no error. It returns the original span if the number is the
+// source's highest, and the zero Span otherwise.
+func (l logOps[T]) AppendFrom(ctx context.Context, source string, sequence uint64, items ...T) (Span, error) {
+	return l.Append(WithSequence(ctx, source, sequence), items...)
+}
+
+// Read returns the items from one position up to another, in order. It resolves both positions when the loop starts, and ends
+// early if the log ends before to. Positions are linearizable, so a Read to [Next] includes every item that was acknowledged
+// before the loop. With [WithStaleReads], Read instead uses the items that the replica has, and needs no quorum.
+//
+// After [ErrTrimmed] or [ErrUndecodable], the loop may continue with the following items. The item that accompanies such an
+// error has the offset of the last skipped item, and no value. Any other error ends the sequence, including the cause of a
+// done context.
+func (l logOps[T]) Read(ctx context.Context, from, to Position) iter.Seq2[Item[T], error] {
+	return itemsOf[T](func(yield itemFunc) { l.store.read(ctx, from, to, yield) })
+}
+
+// Tail is like Read without an end: it waits for further items until ctx is done or the handle is closed. It also waits while
+// the log is offline, and continues without gaps or repetitions.
+//
+// Tail resolves from when the loop starts. To fix the position of [Next] earlier, call Resolve.
+func (l logOps[T]) Tail(ctx context.Context, from Position) iter.Seq2[Item[T], error] {
+	return itemsOf[T](func(yield itemFunc) { l.store.tail(ctx, from, yield) })
+}
+
+// itemsOf decodes the items that scan delivers.
+func itemsOf[T any](scan func(itemFunc)) iter.Seq2[Item[T], error] {
+	return func(yield func(Item[T], error) bool) {
+		var item Item[T]
+		scan(func(raw *rawItem, err error) bool {
+			err = itemOf(raw, err, &item)
+			return yield(item, err)
+		})
+	}
+}
+
+// logHandle provides the methods of [Log] and [LogClient] that do not depend on the type of the items.
+type logHandle struct{ store logStore }
+
+// Resolve resolves a position like Read. It returns a position that no longer moves, like [Item.Resume], and the offset of the
+// item that follows it.
+func (l logHandle) Resolve(ctx context.Context, p Position) (Position, uint64, error) {
+	return l.store.resolve(ctx, p)
+}
+
+// Info returns the extent and the retention of the log, and the progress of its cursors and worker groups. The read is
+// linearizable, unless ctx is from [WithStaleReads].
+func (l logHandle) Info(ctx context.Context) (LogInfo, error) { return l.store.info(ctx) }
+
+// LastSequence returns the highest sequence number that the log has accepted from a source, or false if there is none. The
+// read is linearizable.
+func (l logHandle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
+	return l.store.lastSequence(ctx, source)
+}
+
+// SetRetention changes the limits of the log. It accepts [KeepBytes] and [KeepFor], and leaves a limit that is not given
+// unchanged. Items beyond the new limits are removed immediately.
+func (l logHandle) SetRetention(ctx context.Context, limits ...Option) error {
+	return l.store.setRetention(ctx, limits)
+}
+
+// Close closes the handle; see [Map.Close]. It releases the cursors and jobs that the handle holds, so that other processes
+// take over immediately. Running reads end with [ErrClosed].
+func (l logHandle) Close() error { return l.store.close() }

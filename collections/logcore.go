@@ -1,0 +1,221 @@
+package collections
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/monotime"
+	"github.com/mosaik-go/mosaik/internal/node"
+)
+
+// MaxAppendBytes limits the encoded items of one append to a [Log]. Each item also counts 1 to 3 bytes for its length.
+const MaxAppendBytes = groups.MaxCallBytes - 4096
+
+// logStore hides a *logCore from generic code, for the same reason as core.
+type logStore interface {
+	// append appends n items. item returns a pointer to each of them.
+	append(ctx context.Context, n int, item func(i int) any) (Span, error)
+	read(ctx context.Context, from, to Position, yield itemFunc)
+	tail(ctx context.Context, from Position, yield itemFunc)
+	resolve(context.Context, Position) (Position, uint64, error)
+	info(context.Context) (LogInfo, error)
+	lastSequence(ctx context.Context, source string) (uint64, bool, error)
+	setRetention(context.Context, []Option) error
+	close() error
+}
+
+// logCore implements both [Log] and [LogClient]. It writes with commands and reads with exchanges, which a replica handle
+// serves itself.
+type logCore struct {
+	coll   *collection
+	logger *slog.Logger
+	// nodeName identifies this node as the reader of a cursor.
+	nodeName string
+	clock    *monotime.Clock // measures the leases of cursors
+	// lease is the lease time of Cursor.Tail.
+	lease time.Duration
+
+	// retention holds the handle's options, and retentionStored is set once they are in effect. retentionSem serializes the
+	// attempts to store them.
+	retention       logRetention
+	retentionStored atomic.Bool
+	retentionSem    chan struct{}
+
+	// unregister removes the shutdown hook.
+	unregister func()
+	// mu guards readers.
+	mu sync.Mutex
+	// readers holds the running calls of Cursor.Tail. It is nil once the handle is closed.
+	readers map[*cursorReader]struct{}
+}
+
+// openLog opens a replica of a log.
+func openLog(net *mosaik.Network, name string, pair typePair, opts []Option) (logStore, handle, error) {
+	c, err := openCollection(net, kindLog, name, false, pair, nil, opts)
+	if err != nil {
+		return nil, handle{}, err
+	}
+	l := newLogCore(net, c, opts)
+	if !l.retentionStored.Load() {
+		c.background(func() { c.retry(c.lifetime, l.storeRetention) })
+	}
+	return l, handleOf(c), nil
+}
+
+// newLogCore wraps a collection that was opened with opts.
+func newLogCore(net *mosaik.Network, c *collection, opts []Option) *logCore {
+	o, _ := parseOptions(c.name, opts) // opening the collection has checked them
+	l := &logCore{
+		coll: c, logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
+		nodeName: net.Discovery().Describe(net.ID()), clock: monotime.New(0), lease: min(o.lease, maxLease),
+		retention: o.retention, retentionSem: make(chan struct{}, 1), readers: make(map[*cursorReader]struct{}),
+	}
+	l.retentionStored.Store(o.retention == logRetention{})
+	l.unregister = c.hooks.onShutdown(l.releaseReaders)
+	return l
+}
+
+// close implements logStore.
+func (l *logCore) close() error {
+	l.unregister()
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
+	l.releaseReaders(ctx)
+	return l.coll.close()
+}
+
+// lastSequence implements logStore.
+func (l *logCore) lastSequence(ctx context.Context, source string) (uint64, bool, error) {
+	return l.coll.lastSequence(ctx, source)
+}
+
+// call performs an exchange at the handle's replica, or at a client's member.
+func (l *logCore) call(ctx context.Context, x exchange, mode callMode) error {
+	if cl := l.coll.client; cl != nil {
+		return cl.call(ctx, x, mode)
+	}
+	return x.serve(ctx, l.coll, nil)
+}
+
+// prepare must be called before items are decoded. It fails if the handle's type is incompatible with the log.
+func (l *logCore) prepare(ctx context.Context) error {
+	switch cl := l.coll.client; {
+	case cl != nil:
+		return cl.prepare(ctx)
+	case l.coll.declared.Load():
+		return nil
+	default:
+		return l.coll.checkSchema()
+	}
+}
+
+// execute executes an operation that does not depend on the type of the items. The result is never nil.
+func (l *logCore) execute(ctx context.Context, op replica.Op) (*result, error) {
+	res, _, err := l.coll.apply(ctx, replica.NewCommand(0, op))
+	return res, err
+}
+
+// executeOnce is like execute for a write that is the whole of a user's call, so that an idempotency key applies to it.
+func (l *logCore) executeOnce(ctx context.Context, op replica.Op) (*result, error) {
+	res, _, err := l.coll.applyOnce(ctx, replica.NewCommand(0, op))
+	return res, err
+}
+
+// append implements logStore.
+func (l *logCore) append(ctx context.Context, n int, item func(i int) any) (Span, error) {
+	id, err := writeIDOf(ctx)
+	if err == nil {
+		err = l.storeRetention(ctx)
+	}
+	if cl := l.coll.client; err == nil && cl != nil {
+		err = cl.prepareWrite(ctx)
+	}
+	if err != nil {
+		return Span{}, err
+	}
+	items, err := l.encodeItems(n, item)
+	if err != nil {
+		return Span{}, err
+	}
+	cmd := l.coll.command(replica.AppendOp(items, ""))
+	cmd.Once = id.once(&cmd, 0) // a repetition has another trace context
+	cmd.Do[0] = replica.AppendOp(items, l.coll.encodeTrace(ctx))
+	res, _, err := l.coll.apply(ctx, cmd)
+	switch {
+	case err != nil || res.Problem == replica.Duplicate:
+		return Span{}, err
+	case res.Problem != replica.None:
+		return Span{}, notApplied(replica.ErrMalformedRecord)
+	default:
+		return Span{res.Token, res.Token + uint64(res.Count) - 1}, nil
+	}
+}
+
+// encodeItems returns the argument of replica.AppendOp.
+func (l *logCore) encodeItems(n int, item func(i int) any) (_ replica.Text, err error) {
+	codecs := l.coll.types.pin()
+	if codecs == nil {
+		return "", notApplied(errUndeclared)
+	}
+	value, all := buffers.Get().(*[]byte), buffers.Get().(*[]byte)
+	defer buffers.Put(value)
+	defer buffers.Put(all)
+	*all = (*all)[:0]
+	for i := range n {
+		if *value, err = codecs.value.append((*value)[:0], item(i)); err != nil {
+			return "", notApplied(fmt.Errorf("item %d of %d: %w", i+1, n, err))
+		}
+		if len(*all)+len(*value) <= MaxAppendBytes {
+			*all = replica.AppendItem(*all, *value)
+		} else {
+			err = groups.ErrTooLarge
+		}
+		if err != nil || len(*all) > MaxAppendBytes {
+			*value = nil // do not keep a huge buffer in the pool
+			return "", fmt.Errorf("collections: %w: item %d of %d takes the append beyond %d bytes", groups.ErrTooLarge, i+1, n, MaxAppendBytes)
+		}
+	}
+	return replica.Text(*all), nil
+}
+
+// consumerName normalizes and checks the name of a cursor or a worker group.
+func consumerName(what, name string) (string, error) {
+	name = input.Text(name)
+	if name == "" || len(name) > replica.MaxNameSize || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
+		return name, notApplied(fmt.Errorf("the name of a %s must be 1 to %d bytes of text on one line, not %.64q", what, replica.MaxNameSize, name))
+	}
+	return name, nil
+}
+
+// errTooManyConsumers reports the result replica.QueueFull of an operation that creates a cursor or a worker group.
+func errTooManyConsumers(what string) error {
+	return notApplied(fmt.Errorf("the log has reached its limit of %d %ss; delete one that is not in use", replica.MaxConsumers, what))
+}
+
+// seek moves a cursor or a worker group to a position.
+func (l *logCore) seek(ctx context.Context, act replica.Action, name string, p Position) (*result, error) {
+	x, err := l.locateStart(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	id, err := writeIDOf(ctx)
+	if err != nil {
+		return nil, err
+	}
+	request := replica.NewCommand(0, replica.SeekOp(act, name+"\n"+p.String(), 0)) // a repetition may resolve p differently
+	cmd := replica.NewCommand(0, replica.SeekOp(act, name, x.at.offset))
+	cmd.Once = id.once(&request, 0)
+	res, _, err := l.coll.apply(ctx, cmd)
+	return res, err
+}

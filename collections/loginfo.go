@@ -1,0 +1,151 @@
+package collections
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// LogInfo describes a [Log] and its consumers.
+type LogInfo struct {
+	// Oldest is the offset of the oldest retained item, and Next is the offset that the next item will get. They are equal if
+	// the log is empty.
+	Oldest, Next uint64
+	// OldestTime is the time of the oldest retained item. It is zero if the log is empty.
+	OldestTime time.Time
+	// Bytes is the size that KeepBytes limits. It includes expired items whose space has not been freed yet.
+	Bytes int64
+	// KeepBytes and KeepFor are the limits in effect. Zero means no limit.
+	KeepBytes int64
+	KeepFor   time.Duration
+
+	// Cursors and Workers are sorted by name.
+	Cursors []CursorInfo
+	Workers []WorkersInfo
+}
+
+// Progress describes how far a cursor or a worker group has processed a [Log].
+type Progress struct {
+	Name string
+	// Offset is the offset of the oldest item that is neither committed, completed nor a dead letter.
+	Offset uint64
+	// Lag is the number of such items, and LagTime is the age of the oldest one that is retained.
+	Lag     uint64
+	LagTime time.Duration
+	// RetentionUsed shows how close the consumer is to losing an item, from 0 to 1. It is the larger of two shares: of
+	// [KeepBytes] that the items from Offset on take, and of [KeepFor] that LagTime takes. Items can be lost from 0.875 on.
+	RetentionUsed float64
+	// Lost is the number of items that were trimmed before they were processed. A cursor counts them until it moves past them,
+	// and a worker group until the next Seek.
+	Lost uint64
+}
+
+// CursorInfo describes a [Cursor].
+type CursorInfo struct {
+	Progress
+	// Reader is the name of the active reader's node. It is empty if there is no active reader.
+	Reader string
+}
+
+// WorkersInfo describes a worker group; see [Workers].
+type WorkersInfo struct {
+	Progress
+	// OrderBy is the field of [OrderBy]. It is empty if the group is not ordered.
+	OrderBy string
+	Policy  JobPolicy
+	// Jobs describes the items that the group has made available as jobs. Use Lag for the backlog.
+	Jobs JobStats
+}
+
+// info implements logStore.
+func (l *logCore) info(ctx context.Context) (LogInfo, error) {
+	x := &logInspect{stale: isStale(ctx)}
+	if err := l.call(ctx, x, readMode(ctx)); err != nil {
+		return LogInfo{}, err
+	}
+	return x.info, nil
+}
+
+// logInfo describes the local replica of a log. It estimates times that are in unreadable parts, or in any part once ctx is done.
+func (c *collection) logInfo(ctx context.Context, consistency groups.Consistency) (info LogInfo, err error) {
+	var admitted []uint64 // replica.Workers.Next of each group
+	v, err := c.viewLog(ctx, consistency, func(m *stateMachine) {
+		now := c.now()
+		for name, x := range m.data.Log().Cursors() {
+			if !x.Held(now) {
+				x.Reader = ""
+			}
+			info.Cursors = append(info.Cursors, CursorInfo{Progress{Name: name, Offset: x.Next}, x.Reader})
+		}
+		for w := range m.data.Log().AllWorkers() {
+			progress := Progress{Name: w.Name, Offset: w.Unfinished(), Lag: uint64(w.Open()), Lost: w.Lost}
+			info.Workers = append(info.Workers, WorkersInfo{progress, w.OrderBy, jobPolicyOf(w.Queue().Policy()), jobStatsOf(w.Queue(), now)})
+			admitted = append(admitted, w.Next)
+		}
+	})
+	if err != nil {
+		return LogInfo{}, err
+	}
+	v.readBestEffort(ctx)
+	info.Oldest, _ = v.Oldest(v.read, v.now)
+	info.Next, info.Bytes, info.KeepBytes, info.KeepFor = v.Next(), v.Bytes(), v.KeepBytes, v.KeepFor
+	if info.Oldest < info.Next {
+		t, _ := v.TimeOf(v.read, info.Oldest)
+		info.OldestTime = timeOrZero(t)
+	}
+	for i := range info.Cursors {
+		p := &info.Cursors[i].Progress
+		v.measure(p, p.Offset, info.Oldest)
+	}
+	for i := range info.Workers {
+		v.measure(&info.Workers[i].Progress, admitted[i], info.Oldest)
+	}
+	return info, nil
+}
+
+// measure completes the progress of a consumer that has not started any item from the offset next on.
+func (v *logView) measure(p *Progress, next, oldest uint64) {
+	p.Lost += max(oldest, next) - next
+	p.Lag += v.Next() - max(oldest, next)
+	if first := max(p.Offset, oldest); first < v.Next() {
+		t, _ := v.TimeOf(v.read, first)
+		p.LagTime = time.Duration(max(v.now-t, 0))
+	}
+	if v.KeepBytes > 0 {
+		p.RetentionUsed = float64(v.BytesFrom(p.Offset)) / float64(v.KeepBytes)
+	}
+	if v.KeepFor > 0 {
+		p.RetentionUsed = max(p.RetentionUsed, float64(p.LagTime)/float64(v.KeepFor))
+	}
+	if p.RetentionUsed > 1 || p.Offset < oldest {
+		p.RetentionUsed = 1
+	}
+}
+
+// logInspect reads a [LogInfo].
+type logInspect struct {
+	stale bool
+	info  LogInfo
+}
+
+func (*logInspect) method() method              { return methodLogInspect }
+func (x *logInspect) request(c *wirefmt.Cursor) { c.Bool(&x.stale) }
+
+// response sends the result as JSON, so that later releases can add fields.
+func (x *logInspect) response(c *wirefmt.Cursor) {
+	var text []byte
+	if c.Writes() {
+		text, _ = json.Marshal(&x.info) // a failure leaves text that the client rejects
+	}
+	if c.Part(&text); !c.Writes() && json.Unmarshal(text, &x.info) != nil {
+		c.Fail("invalid description of a log")
+	}
+}
+
+func (x *logInspect) serve(ctx context.Context, m *collection, _ func() error) (err error) {
+	x.info, err = m.logInfo(ctx, consistencyOf(x.stale))
+	return err
+}

@@ -1,0 +1,255 @@
+package collections
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// Workers is a named worker group of a [Log]. Any number of processes share its items, and each item is processed at least
+// once. Items are jobs as in a [PriorityQueue], with leases, retries and dead letters. Other worker groups, cursors and reads
+// are independent.
+//
+// The log creates the group when it is first used, and keeps it until Delete. A group does not prevent retention from removing
+// items. Its methods are safe for concurrent use.
+type Workers[T any] struct{ *workers }
+
+// Workers returns a handle to the worker group with a name of 1 to 256 bytes. It does not contact the log.
+func (l logOps[T]) Workers(name string, opts ...WorkersOption) *Workers[T] {
+	return &Workers[T]{newWorkers(l.store, name, opts)}
+}
+
+// WorkersOption configures a handle to a worker group.
+type WorkersOption func(*workersOptions)
+
+type workersOptions struct {
+	orderBy   string
+	start     Position
+	onTrimmed func(*TrimmedError)
+}
+
+// OrderBy makes a field of the items their key. An item is not delivered before every earlier item with the same key is
+// completed or has become a dead letter. Other keys continue meanwhile, until 100,000 items are open.
+//
+// The field has its name in the JSON form of the item (see codec.JSON), with dots between the names of nested fields. Items
+// that lack the field share one key. The field is stored when the group is created. A handle without the option uses the
+// stored field, and a handle with another field fails.
+func OrderBy(field string) WorkersOption {
+	return func(o *workersOptions) { o.orderBy = input.Text(field) }
+}
+
+// StartAt sets where a new worker group starts. The default is [Oldest]. It has no effect on an existing group.
+func StartAt(p Position) WorkersOption { return func(o *workersOptions) { o.start = p } }
+
+// OnTrimmed makes [Workers.RunPool] call f and continue when the group has lost items, instead of returning the error. f may be
+// called concurrently.
+func OnTrimmed(f func(*TrimmedError)) WorkersOption {
+	return func(o *workersOptions) { o.onTrimmed = f }
+}
+
+// LogJob is an item of a [Log] that this process has claimed. Except for Item, its methods are those of [Job].
+type LogJob[T any] struct {
+	*job
+	item Item[T]
+}
+
+// Item returns the job's item.
+func (j *LogJob[T]) Item() Item[T] { return j.item }
+
+// Take claims the oldest ready item, and waits if there is none or the log is offline. The item is hidden from the group's other
+// workers for the duration of the lease, which must be at least 100 ms; see [PriorityQueue.Take].
+//
+// If retention has removed items that the group had not completed, one call of one worker fails with [ErrTrimmed], and the group
+// continues with the oldest retained item. An item that T cannot decode is not returned, and counts as a failed attempt.
+func (w *Workers[T]) Take(ctx context.Context, lease time.Duration) (*LogJob[T], error) {
+	for {
+		j, raw, err := w.take(ctx, lease)
+		if err != nil {
+			return nil, err
+		}
+		out := &LogJob[T]{job: j}
+		if err = itemOf(raw, nil, &out.item); err == nil {
+			return out, nil
+		}
+		w.warnUndecodable(err)
+		_ = j.Fail(ctx, err) // otherwise the lease expires
+	}
+}
+
+// RunPool processes the group's items with a pool of concurrent handlers until ctx is done. Results, leases and draining are as
+// in [PriorityQueue.RunPool], and the handler's context has the trace context of the item's append.
+//
+// If the group has lost items, the pool that learns of it drains and returns [ErrTrimmed], unless the handle has the option
+// [OnTrimmed].
+func (w *Workers[T]) RunPool(ctx context.Context, pool Pool, handler func(ctx context.Context, job *LogJob[T]) error) error {
+	if handler == nil {
+		return notApplied(errors.New("the handler is nil"))
+	}
+	return w.runPool(ctx, pool, func(ctx context.Context, lease time.Duration) (*job, func(context.Context) error, error) {
+		job, err := w.Take(ctx, lease)
+		if err != nil {
+			return nil, nil, err
+		}
+		return job.job, func(ctx context.Context) error { return handler(ctx, job) }, nil
+	})
+}
+
+// LeasedItem is an item that [Workers.TakeLease] has claimed.
+type LeasedItem[T any] struct {
+	Token LeaseToken
+	Item  Item[T]
+	// Attempt is the number of the current attempt, starting at 1.
+	Attempt int
+	// LastError describes the latest failed attempt. It is empty if no attempt has failed.
+	LastError string
+}
+
+// TakeLease is like Take, but does not bind the lease to this process. Any handle to the group can use the token with
+// ExtendLease, CompleteLease, FailLease and ReleaseLease.
+//
+// TakeLease returns false if no item becomes ready within wait. If wait is zero, it makes one linearizable check. With
+// [WithIdempotencyKey], a repetition returns the same item and restarts its lease, or fails with [ErrLost] if that lease is over.
+func (w *Workers[T]) TakeLease(ctx context.Context, lease, wait time.Duration) (out LeasedItem[T], ok bool, err error) {
+	token, claimed, err := w.takeLease(ctx, lease, wait, func(raw *rawItem) error { return itemOf(raw, nil, &out.Item) })
+	if claimed == nil {
+		return LeasedItem[T]{}, false, err
+	}
+	out.Token, out.Attempt, out.LastError = token, int(claimed.job.Attempts), claimed.job.LastError
+	return out, true, nil
+}
+
+// FailedItem is a dead letter of a worker group.
+type FailedItem[T any] struct {
+	Item Item[T]
+	// Unavailable is [ErrTrimmed] or [ErrUndecodable] if Item has no value, and nil otherwise.
+	Unavailable error
+	Attempts    int
+	// Worker is the name of the node that made the last attempt, and LastError describes that attempt.
+	Worker, LastError string
+	// FailedAt is when the item became a dead letter, on the group's clock.
+	FailedAt time.Time
+}
+
+// FailedJobs returns the dead letters in the order of their offsets. An error ends the sequence.
+func (w *Workers[T]) FailedJobs(ctx context.Context) iter.Seq2[FailedItem[T], error] {
+	return func(yield func(FailedItem[T], error) bool) {
+		err := w.failedJobs(ctx, func(x *jobItem) bool {
+			out := FailedItem[T]{Attempts: int(x.job.Attempts), Worker: x.job.Worker, LastError: x.job.LastError, FailedAt: timeOrZero(x.job.Since)}
+			if x.item.decode == nil {
+				out.Unavailable = ErrTrimmed
+			}
+			out.Unavailable = itemOf(&x.item, out.Unavailable, &out.Item)
+			return yield(out, nil)
+		})
+		if err != nil {
+			yield(FailedItem[T]{}, err)
+		}
+	}
+}
+
+// SetPolicy replaces the group's policy, and creates the group if necessary. The defaults differ from those of a queue: an item
+// becomes a dead letter after 20 attempts, and the group keeps 10,000 dead letters. MaxFailed is at most 100,000.
+func (w *workers) SetPolicy(ctx context.Context, p JobPolicy) error {
+	resolved, err := p.resolve()
+	if err == nil && p.MaxFailed > replica.MaxOpen {
+		err = errors.New("invalid JobPolicy.MaxFailed: a worker group keeps at most 100,000 dead letters")
+	}
+	if err != nil {
+		return notApplied(err)
+	}
+	if _, err := w.create(ctx, w.options.start); err != nil {
+		return err
+	}
+	_, err = w.administer(ctx, replica.SetPolicyOp(resolved), 0)
+	return err
+}
+
+// Retry makes the dead letter or the delayed item with an offset ready, and resets its attempts. It reports whether there was
+// such an item. A dead letter of an ordered group waits for the item of its key that is currently being processed.
+func (w *workers) Retry(ctx context.Context, offset uint64) (bool, error) {
+	res, err := w.administer(ctx, replica.Op{Act: replica.Retry}, offset)
+	return res.OK, err
+}
+
+// RetryFailed is Retry for all dead letters. It returns their number.
+func (w *workers) RetryFailed(ctx context.Context) (int, error) {
+	res, err := w.administer(ctx, replica.Op{Act: replica.RetryFailed}, 0)
+	return res.Count, err
+}
+
+// PurgeFailed removes all dead letters, and returns their number.
+func (w *workers) PurgeFailed(ctx context.Context) (int, error) {
+	res, err := w.administer(ctx, replica.Op{Act: replica.PurgeFailed}, 0)
+	return res.Count, err
+}
+
+// administer executes an operation of queues on the group, or on its job with an offset.
+func (w *workers) administer(ctx context.Context, op replica.Op, offset uint64) (*result, error) {
+	if w.invalid != nil {
+		return new(result), w.invalid
+	}
+	op.Key = replica.Text(replica.JobKey(w.name, offset))
+	return w.store.(*logCore).executeOnce(ctx, op)
+}
+
+// Seek makes the group continue at a position, and creates the group if necessary. It forgets the group's open items, dead
+// letters and [Progress.Lost]. Running handlers lose their jobs, but may overlap with the next handlers until they notice it.
+func (w *workers) Seek(ctx context.Context, p Position) error {
+	if _, err := w.create(ctx, p); err != nil {
+		return err
+	}
+	_, err := w.store.(*logCore).seek(ctx, replica.SeekWorkers, w.name, p)
+	return err
+}
+
+// Delete removes the group from the log, and reports whether it existed. Running calls of Take and RunPool fail with [ErrLost].
+// A later call creates the group again.
+func (w *workers) Delete(ctx context.Context) (bool, error) {
+	if w.invalid != nil {
+		return false, w.invalid
+	}
+	res, err := w.store.(*logCore).executeOnce(ctx, replica.Op{Act: replica.DeleteWorkers, Key: replica.Text(w.name)})
+	if err == nil {
+		w.forget()
+	}
+	return res.OK, err
+}
+
+// ExtendLease is [Job.Extend] for the lease of TakeLease or [Job.Detach]. If the token is malformed or its job is lost, the error
+// wraps [ErrLost].
+func (w *workers) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
+	if err := checkLease(lease); err != nil {
+		return err
+	}
+	return w.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ExtendOp(j, min(lease, maxLease)) })
+}
+
+// CompleteLease is [Job.Done] for a lease; see ExtendLease.
+func (w *workers) CompleteLease(ctx context.Context, token LeaseToken) error {
+	return w.applyToLease(ctx, token, replica.CompleteOp)
+}
+
+// FailLease is [Job.Fail] for a lease; see ExtendLease.
+func (w *workers) FailLease(ctx context.Context, token LeaseToken, cause error) error {
+	return w.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return failureOp(j, cause) })
+}
+
+// ReleaseLease is [Job.Return] for a lease; see ExtendLease.
+func (w *workers) ReleaseLease(ctx context.Context, token LeaseToken, after time.Duration) error {
+	return w.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ReleaseOp(j, max(after, 0)) })
+}
+
+func (w *workers) applyToLease(ctx context.Context, token LeaseToken, op func(replica.JobRef) replica.Op) error {
+	credential, err := parseLeaseToken(token)
+	if err != nil {
+		return err
+	}
+	if group, _ := replica.SplitJobKey(credential.key); group != w.name {
+		return notApplied(errInvalidLeaseToken)
+	}
+	return w.store.(*logCore).coll.applyToLease(ctx, token, op)
+}

@@ -1,0 +1,59 @@
+package status
+
+import "fmt"
+
+// LogSummary summarizes one replica of a log. While the replica is busy, its node repeats the previous summary.
+type LogSummary struct {
+	// Oldest is the offset of the oldest retained item, and Next is the offset that the next item will get.
+	Oldest uint64 `json:"oldest"`
+	Next   uint64 `json:"next"`
+	// Bytes is the size of the stored items.
+	Bytes int64 `json:"bytes"`
+	// KeepBytes is the limit on Bytes, and KeepFor is the limit on the age of items in milliseconds. Zero means no limit.
+	KeepBytes int64   `json:"keep_bytes,omitempty"`
+	KeepFor   float64 `json:"keep_for_ms,omitempty"`
+	// Consumers holds up to 32 cursors and worker groups, starting with those that are closest to losing items.
+	Consumers []LogConsumer `json:"consumers,omitempty"`
+	// Omitted is the number of further consumers.
+	Omitted int `json:"omitted,omitempty"`
+}
+
+// LogConsumer describes a cursor or a worker group of a log.
+type LogConsumer struct {
+	// Kind is cursor or workers.
+	Kind string `json:"kind"`
+	Name string `json:"name"`
+	// Offset is the offset of the oldest unprocessed item.
+	Offset uint64 `json:"offset"`
+	// Lag is the number of unprocessed items, and LagTime is the age of the oldest one in milliseconds.
+	Lag     uint64  `json:"lag"`
+	LagTime float64 `json:"lag_ms"`
+	// RetentionUsed is the share of the log's retention that the unprocessed items take, from 0 to 1.
+	RetentionUsed float64 `json:"retention_used"`
+	// Lost is the number of items that were trimmed before they were processed.
+	Lost uint64 `json:"lost,omitempty"`
+	// Reader is the name of the node that is a cursor's active reader.
+	Reader string `json:"reader,omitempty"`
+	// Taken is the number of items that workers have claimed, and Failed is the number of dead letters.
+	Taken  int `json:"taken,omitempty"`
+	Failed int `json:"failed,omitempty"`
+}
+
+// RetentionWarning is the [LogConsumer.RetentionUsed] from which a consumer is reported as about to lose items.
+const RetentionWarning = 0.75
+
+// Warning describes that the consumer has lost items or is about to. It is empty otherwise.
+func (c LogConsumer) Warning() string {
+	what := "cursor"
+	if c.Kind == "workers" {
+		what = "worker group"
+	}
+	switch {
+	case c.Lost > 0:
+		return fmt.Sprintf("retention has removed items that %s %q had not processed (%d lost)", what, c.Name, c.Lost)
+	case c.RetentionUsed >= RetentionWarning:
+		return fmt.Sprintf("%s %q is about to lose items: its backlog takes %.0f %% of the log's retention", what, c.Name, 100*c.RetentionUsed)
+	default:
+		return ""
+	}
+}
