@@ -3,8 +3,8 @@ package replica
 // These actions change the configuration of a collection of any kind. Their command must have a Once, which ensures that
 // all members know them. The numbers are stored in logs and must not change.
 const (
-	Configure   Action = 64 // see ConfigureOp
-	SetCapacity Action = 65 // see SetCapacityOp
+	Configure   Action = 80 // see ConfigureOp
+	SetCapacity Action = 81 // see SetCapacityOp
 )
 
 // configure executes the Configure in r.op. It returns false if the command must not be executed.
