@@ -98,7 +98,10 @@ func (tc *tokenCache) get(ctx context.Context, text string) (*scopedToken, error
 		}
 		tc.mu.Unlock()
 	}
-	return t, tc.check(ctx, t)
+	if err := tc.check(ctx, t); err != nil {
+		return nil, err
+	}
+	return t, tc.server.checkRevocation(ctx, t.id)
 }
 
 // validate verifies a token and parses its claims.
@@ -134,7 +137,7 @@ func invalidToken(cause error) error {
 	return errorf(functions.Unauthenticated, "invalid token: %v", cause)
 }
 
-// check returns an error if a token that was validated earlier is no longer valid.
+// check returns an error if the validator no longer accepts a token.
 func (tc *tokenCache) check(ctx context.Context, t *scopedToken) error {
 	if !t.expires.IsZero() && !time.Now().Before(t.expires) {
 		return invalidToken(fmt.Errorf("the token has expired at %s", t.expires.UTC().Format(time.RFC3339)))
@@ -145,7 +148,7 @@ func (tc *tokenCache) check(ctx context.Context, t *scopedToken) error {
 		}
 		t.revision.Store(revision)
 	}
-	return tc.server.checkRevocation(ctx, t.id)
+	return nil
 }
 
 // tokenKey is the context key of the scoped token of a request.
@@ -182,7 +185,11 @@ func (tc *tokenCache) run(ctx context.Context) {
 	for {
 		tc.revision.Store(tc.server.options.validator.Revision())
 		for _, t := range tc.inUse() {
-			if err := tc.check(ctx, t); err != nil && toProblem(err).Code == codeName(functions.Unauthenticated) {
+			err := tc.check(ctx, t)
+			if meta := tc.server.meta; err == nil && meta != nil && meta.Settled() { // Waiting would delay the other tokens.
+				err = tc.server.checkRevocation(ctx, t.id)
+			}
+			if err != nil && toProblem(err).Code == codeName(functions.Unauthenticated) {
 				tc.mu.Lock()
 				for cancel := range tc.requests[t] {
 					(*cancel)(errTokenEnded)

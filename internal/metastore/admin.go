@@ -65,7 +65,7 @@ func (s *Store) List(ctx context.Context) ([]Definition, error) {
 	if err := s.awaitStorageNode(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := s.settled(ctx); err != nil {
+	if err := s.Sync(ctx); err != nil {
 		return nil, err
 	}
 	replicated := s.replicated(ctx) // before the read, so that a new run-time collection is not mistaken for a flag

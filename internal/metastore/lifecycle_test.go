@@ -215,3 +215,22 @@ func TestInvalidSettings(t *testing.T) {
 		}
 	}
 }
+
+// A program with a replica is partitioned for so long that the nodes remove the deleted collection without it.
+func TestPartitionedProgramDoesNotRestoreData(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(3)
+		must(c.stores[0].Create(c.ctx, prices, Config{}))(t)
+		m := must(collections.NewMap[string, any](c.addProgram(), "prices"))(t)
+		must(m.Put(c.ctx, "old", true))(t)
+		c.Isolate(3)
+		must(c.stores[0].Delete(c.ctx, prices))(t)
+		c.WaitFor("the removal", func() bool { return len(c.groups(0)) == 1 })
+		must(c.stores[1].Create(c.ctx, prices, Config{}))(t)
+		c.put(0, "prices", "new")
+		c.Heal()
+		c.WaitFor("the program", func() bool { return m.Has("new") })
+		time.Sleep(10 * time.Second) // long enough for a merge
+		c.wantOnly("prices", "new", 0, 1, 2, 3)
+	})
+}

@@ -39,6 +39,9 @@ const (
 	discoveryTimeout = 3 * time.Second
 	// syncTimeout limits one attempt to catch up with the map.
 	syncTimeout = time.Second
+	// readTimeout limits a linearizable read, so that the client of a partitioned server can fail over. It allows for a
+	// leader election.
+	readTimeout = 4 * time.Second
 	// abandonAfter is how long the map stays open while no node has bootstrapped it and no call waits for it.
 	abandonAfter = 30 * time.Second
 	// fastBootstrapDelay replaces the default where a bootstrap cannot create a second history.
@@ -317,6 +320,8 @@ func (s *Store) settled(ctx context.Context) (*view, error) {
 
 // read returns the map for linearizable reads. The result is nil if the map does not exist.
 func (s *Store) read(ctx context.Context) (*recordMap, error) {
+	ctx, cancel := context.WithTimeout(ctx, max(discoveryTimeout-time.Since(s.started), 0)+readTimeout)
+	defer cancel()
 	v, err := s.settled(ctx)
 	if err != nil || v.absent {
 		return nil, err

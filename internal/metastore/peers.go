@@ -49,9 +49,9 @@ func (s *Store) storageNodes() (peers []id.PeerID) {
 	return peers
 }
 
-// awaitStorageNode returns ErrNoStorageNodes if discovery finds no storage node.
+// awaitStorageNode returns ErrNoStorageNodes if discovery finds no storage node, and the map is not known to exist.
 func (s *Store) awaitStorageNode(ctx context.Context) error {
-	for len(s.storageNodes()) == 0 {
+	for len(s.storageNodes()) == 0 && !s.view.Load().synced {
 		if time.Since(s.started) > discoveryTimeout || !sleep(ctx, peersInterval) {
 			return ErrNoStorageNodes
 		}
