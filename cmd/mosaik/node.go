@@ -41,9 +41,8 @@ Three such nodes form a replicated store for shell scripts and programs in any l
   mosaik node shop --data shop-data --map stock --members 3 --reach lan --peer host1,host2,host3
   mosaik map put shop stock apples 12
 
-If "mosaik map put" makes the first write to such a collection, its keys and values are strings; with
---json-values, the values can be any JSON. If a Go program opens the collection first, the
-collection has that program's types.
+If "mosaik map put" makes the first write to such a collection, its keys and values are strings.
+If a Go program opens the collection first, the collection has that program's types.
 
 The node also replicates the collections that "mosaik collection create" or the HTTP API creates at
 run time. Their values are any JSON.

@@ -68,8 +68,8 @@ func runtimeCollectionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "collection",
 		Short: "Create, configure, list and delete the collections of running nodes",
-		Long: `Manages the collections that the "mosaik node" processes of a network replicate. All these nodes pick
-up a change and remember it across restarts, including nodes that are down or are added later:
+		Long: `Manages the collections that the "mosaik node" processes of a network replicate. All these nodes
+pick up a change and remember it across restarts, including nodes that are down or are added later:
 
   mosaik collection create shop queue orders --max-attempts 5
   mosaik collection list shop
@@ -79,8 +79,8 @@ If the nodes have a collection secret, set it in $` + collectionSecretEnv + `.`,
 	}
 	create := changeCollectionCommand("create", "Create a collection, unless it exists with these settings", (*metastore.Store).Create)
 	create.Long = `Creates a collection, and returns when all running nodes replicate it. Its keys are strings and its
-values are any JSON. A collection that has been deleted starts empty. Otherwise the command keeps the
-data that programs or the nodes' stores have under that name.`
+values are any JSON. A collection that has been deleted starts empty. Otherwise the command keeps
+the data that programs or the nodes' stores have under that name.`
 	configure := changeCollectionCommand("configure", "Change the given settings of a collection", (*metastore.Store).Configure)
 	cmd.AddCommand(create, configure, listCollectionsCommand(), deleteCollectionCommand())
 	return cmd

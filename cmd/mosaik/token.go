@@ -46,9 +46,9 @@ func tokenIssueCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "issue KEYFILE",
 		Short: "Issue a token and print it",
-		Long: `Issues a token and prints it. A scope is ACCESS:[KIND/]NAME. ACCESS is read, write or admin, and each
-level includes the preceding levels. NAME may end with *, which matches any suffix. KIND is a kind of
-collection, function or stream. The scope admin:* grants full access.`,
+		Long: `Issues a token and prints it. A scope is ACCESS:[KIND/]NAME. ACCESS is read, write or admin, and
+each level includes the preceding levels. NAME may end with *, which matches any suffix. KIND is a
+kind of collection, function or stream. The scope admin:* grants full access.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(scopes) == 0 {
 				return errors.New("--scope is missing; specify what the token allows, such as write:queue/jobs or read:*")

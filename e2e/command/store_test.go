@@ -201,6 +201,35 @@ func TestStore(t *testing.T) {
 	s.want(s.admin, 200, `{"cents":2}`, 1, "GET api/maps/prices?key=new&strong")
 }
 
+// A node is down for so long that the others remove two deleted collections without it, and create one of them again.
+func TestStoreAfterLongAbsence(t *testing.T) {
+	tier.Need(t, tier.Long, "the nodes wait five minutes for a member that is down")
+	t.Parallel()
+	s := newStore(t)
+	s.start(1, 2, 3)
+	for _, name := range []string{"again", "gone"} {
+		s.want(s.admin, 200, "", 1, "PUT api/collections/map/"+name)
+		s.want(s.admin, 200, "", 3, "PUT api/maps/"+name+"?key=old 1")
+	}
+	s.stop(3)
+	for _, name := range []string{"again", "gone"} {
+		s.want(s.admin, 200, `{"ok":true}`, 1, "DELETE api/collections/map/"+name)
+	}
+	for _, name := range []string{"again", "gone"} {
+		s.nodes[1].Find(7*time.Minute, "removed a deleted collection.*map "+name)
+	}
+	s.want(s.admin, 200, "", 2, "PUT api/collections/map/again")
+	s.want(s.admin, 200, "", 2, "PUT api/maps/again?key=new 2")
+	s.start(3)
+	for _, name := range []string{"again", "gone"} {
+		s.nodes[3].Find(time.Minute, "removed a deleted collection.*map "+name)
+	}
+	s.want(s.admin, 200, `{"entries":[{"key":"new","value":2}]`, 3, "GET api/maps/again?strong")
+	if listing := s.stop(3); strings.Contains(listing, "map gone") {
+		t.Errorf("the store of node 3 has\n%s", listing)
+	}
+}
+
 // A node without a token serves its data only to direct clients, and has no additional group.
 func TestNodeWithoutToken(t *testing.T) {
 	tier.Need(t, tier.CI, "it runs real processes")

@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
 var prices = Key{"map", "prices"}
@@ -62,6 +63,9 @@ func TestPartitionedNodeDoesNotRestoreData(t *testing.T) {
 	t.Parallel()
 	for _, absence := range []time.Duration{0, 30 * time.Second, 7 * time.Minute} {
 		t.Run(absence.String(), func(t *testing.T) {
+			if absence > 0 {
+				tier.Need(t, tier.CI, "it simulates a long partition")
+			}
 			simulate(t, func(t *testing.T, c *cluster) {
 				c.addNodes(3)
 				must(c.stores[0].Create(c.ctx, prices, Config{}))(t)
@@ -218,6 +222,7 @@ func TestInvalidSettings(t *testing.T) {
 
 // A program with a replica is partitioned for so long that the nodes remove the deleted collection without it.
 func TestPartitionedProgramDoesNotRestoreData(t *testing.T) {
+	tier.Need(t, tier.CI, "it simulates a long partition")
 	simulate(t, func(t *testing.T, c *cluster) {
 		c.addNodes(3)
 		must(c.stores[0].Create(c.ctx, prices, Config{}))(t)

@@ -26,7 +26,7 @@ export class Model {
 		this.byNode = new Map(this.nodes.map((node) => [node.id, node]));
 		disambiguate(this.nodes);
 		this.groups = state.groups;
-		this.collections = state.groups.filter((group) => group.collection);
+		this.collections = state.groups.filter((group) => group.collection && group.collection.name !== "mosaik.meta"); // The API hides that map.
 		this.streams = streamsOf(state.streams);
 		this.functions = functionsOf(state.functions);
 		this.problems = state.problems;
