@@ -65,11 +65,11 @@ type Table struct {
 	cancel    context.CancelFunc
 	work      sync.WaitGroup
 	openFiles chan struct{} // semaphore for reads from the store
-	newDamage chan struct{} // ends the backoff of runRepair
+	newDamage chan struct{} // interrupts the backoff of runRepair
 
 	mu      sync.Mutex // guards all following fields, and the mutable fields of all sets, parts and files
 	stopped bool
-	changed chan struct{} // closed at the next change; nil if nobody waits
+	changed chan struct{} // closed at the next change; nil if no goroutine waits
 	files   map[id.ID]*file
 	kept    []*file // see Keep
 

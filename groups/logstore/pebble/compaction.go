@@ -28,7 +28,7 @@ const (
 type compactionScheduler struct {
 	// deferring is true if compactions are deferred.
 	deferring *atomic.Bool
-	// wake makes run check for a compaction, and finished reports that the running compaction has ended. Both have
+	// wake makes run check for a compaction, and finished reports that the running compaction has finished. Both have
 	// capacity one.
 	wake, finished chan struct{}
 	stop           chan struct{}

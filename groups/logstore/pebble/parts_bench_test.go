@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,8 +54,9 @@ func dirSize(dir string) (size int64) {
 
 // BenchmarkParts appends random commands of 256 KiB to an archive on one durable member, whose store also has a quiet
 // group, and restarts the member. It reports the bytes written to the disk per byte appended, the peak disk use beyond
-// the retained parts, the peak memory of the process, and the time and the bytes read for the restart. Run one size at
-// a time, with at least 4,096 iterations per GiB retained:
+// the retained parts, the peak memory of the process, and the time and the bytes read for the restart. Finally, a second
+// member joins while commands are appended at half the rate. Run one size at a time, with at least 4,096 iterations per
+// GiB retained:
 //
 //	go test -run '^$' -bench 'Parts/10GiB' -benchtime 50000x
 func BenchmarkParts(b *testing.B) {
@@ -69,10 +72,13 @@ func benchmarkParts(b *testing.B, retained int64) {
 	ctx, dir := context.Background(), b.TempDir()
 	net, key := testnet.Loopback(b, 1), groups.RandomKey()
 	var store logstore.Store
+	join := func(i int, store logstore.Store, opt groups.Option) *archiveGroup {
+		return joinArchive(b, net.Node(i), key, archives(benchPartSize, int(retained/benchPartSize)),
+			fastBootstrap, opt, groups.WithStorage(store), groups.WithRetention(groups.Retention{MaxBytes: 64 << 20}))
+	}
 	start := func() *archiveGroup {
 		store = open(b, dir)
-		g := joinArchive(b, net.Node(0), key, archives(benchPartSize, int(retained/benchPartSize)),
-			fastBootstrap, groups.FoundAlone(), groups.WithStorage(store), groups.WithRetention(groups.Retention{MaxBytes: 64 << 20}))
+		g := join(0, store, groups.FoundAlone())
 		if _, err := g.Query(ctx, struct{}{}, groups.Strong); err != nil {
 			b.Fatal(err)
 		}
@@ -107,10 +113,11 @@ func benchmarkParts(b *testing.B, retained int64) {
 	noise := make([]byte, 2*benchCommandSize)
 	rand.NewChaCha8([32]byte{}).Read(noise)
 	b.SetBytes(benchCommandSize)
-	benchload.Run(b, 4, 1, func() error {
+	write := func() error {
 		_, err := g.Execute(ctx, noise[rand.N(benchCommandSize):][:benchCommandSize])
 		return err
-	})
+	}
+	benchload.Run(b, 4, 1, write)
 	b.StopTimer()
 	close(done)
 	appended := int64(b.N) * benchCommandSize
@@ -121,8 +128,33 @@ func benchmarkParts(b *testing.B, retained int64) {
 	store.Close()
 	read, began := procValue(b, "io", "rchar"), time.Now()
 	net.Restart(0)
-	start()
+	g = start()
 	b.ReportMetric(time.Since(began).Seconds(), "restart-s")
 	b.ReportMetric((procValue(b, "io", "rchar")-read)/(1<<20), "restart-read-MiB")
 	b.ReportMetric(procValue(b, "status", "VmHWM")/(1<<10), "peak-RSS-MiB")
+
+	second := open(b, b.TempDir())
+	defer second.Close()
+	net.Add()
+	defer net.Kill(1)
+	net.DiscoverAll(ctx)
+	late, began := join(1, second, groups.WithPreference(groups.Observer)), time.Now()
+	pace := time.NewTicker(2 * b.Elapsed() / time.Duration(b.N))
+	defer pace.Stop()
+	var writers sync.WaitGroup
+	var commands atomic.Int64
+	for range 4 {
+		writers.Go(func() {
+			for ; !late.Status().Online; <-pace.C {
+				if err := write(); err != nil {
+					b.Error(err)
+					return
+				}
+				commands.Add(1)
+			}
+		})
+	}
+	writers.Wait()
+	b.ReportMetric(time.Since(began).Seconds(), "join-s")
+	b.ReportMetric(float64(commands.Load())*benchCommandSize/1e6/time.Since(began).Seconds(), "join-append-MB/s")
 }
