@@ -62,25 +62,33 @@ func TestPartsInMemory(t *testing.T) {
 }
 
 // A fetch takes several times as long as the other members retain a snapshot, while parts are added and deleted. The
-// new member keeps the parts of each attempt, reports no failure, and votes only once it has caught up.
+// new member keeps the parts of each attempt, reports no failure, and votes only once it has caught up. The others
+// retain only a limited number of deleted parts for it.
 func TestJoinOutlastsSnapshots(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
+	if !inSubprocess() {
+		runInSubprocess(t) // Pebble's global pools cannot be shared between virtual and real time.
+		return
+	}
 	simulated(t, func(t *testing.T, sim *testnet.Sim) {
 		const keep = 150
 		cl := newArchiveCluster(t, sim.Net, 2, keep)
-		cl.add(nil)
-		cl.add(nil)
+		cl.add(vfs.NewMem())
+		cl.add(vfs.NewMem())
 		cl.waitVoters(2)
 		cl.write(0, keep)
 		cl.waitCompacted(0, 1)
-		late := cl.add(nil)
+		late := cl.add(vfs.NewMem())
 		for i := range late {
 			sim.SetLink(i, late, testnet.Link{Delay: time.Millisecond, Bandwidth: 2 * testPartSize})
 		}
 		for !cl.groups[late].Status().Online { // 2 parts per second are added, and 4 are fetched.
 			if st := cl.groups[0].Status(); st.Voters > 2 && cl.metric(late, "snapshots_installed_total") == 0 {
 				t.Fatalf("the new member votes without the state: %s", st)
+			}
+			if n := len(cl.partFiles(0)); n > keep+30 { // Four times MaxBytes are 16 parts.
+				t.Fatalf("the fetch makes a member retain %d deleted parts", n-keep)
 			}
 			cl.write(0, 1)
 			time.Sleep(500 * time.Millisecond)
