@@ -95,25 +95,25 @@ func (s *Snapshots) Pin(marker uint64) {
 	defer s.mu.Unlock()
 	if x := s.byMarker[marker]; x != nil && x.data != nil && s.pinned == nil {
 		x.readers++
-		s.pinned = x
+		s.pinned, s.pinnedParts = x, x.parts.Clone()
 	}
 }
 
-// unpin returns a reader of the pinned snapshot, or nil if there is none.
-func (s *Snapshots) unpin() *reader {
+// unpin returns a reader of the pinned snapshot, or nil if there is none, and the parts of the snapshot.
+func (s *Snapshots) unpin() (*reader, *parts.Set) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x := s.pinned
+	x, set := s.pinned, s.pinnedParts
 	if x == nil {
-		return nil
+		return nil, nil
 	}
-	s.pinned = nil
-	return &reader{snapshot: x, snapshots: s}
+	s.pinned, s.pinnedParts = nil, nil
+	return &reader{snapshot: x, snapshots: s}, set
 }
 
 // Restore installs the pinned snapshot, whose last command has the given user index. The applier calls it.
 func (s *Snapshots) Restore(user core.Index) error {
-	x := s.unpin()
+	x, set := s.unpin()
 	if x == nil {
 		return errors.New("groups: the snapshot that the engine starts from is missing")
 	}
@@ -121,7 +121,6 @@ func (s *Snapshots) Restore(user core.Index) error {
 	if s.machine == nil {
 		return errors.New("groups: the state is in a snapshot, but the state machine is not a Snapshotter")
 	}
-	set := x.parts.Clone()
 	if set != nil {
 		set.Repair()
 	} else if len(x.manifest.Parts) > 0 {

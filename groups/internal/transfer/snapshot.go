@@ -41,7 +41,6 @@ func (s *Snapshots) free(x *snapshot) {
 	if x.view != nil {
 		s.release(x.view)
 	}
-	x.parts.Release()
 }
 
 // add registers a snapshot. It returns false after Close.
@@ -74,6 +73,7 @@ func (s *Snapshots) dropLocked(x *snapshot) {
 	delete(s.byMarker, x.marker)
 	x.cancel()
 	x.dropped = true
+	x.parts.Release() // an idle stream may retain the snapshot for a long time, but does not need its parts
 	if x.readers == 0 {
 		s.free(x)
 	}

@@ -124,10 +124,11 @@ type Snapshots struct {
 
 	fetch *fetch // in progress or waiting for Install; owned by the group's loop
 
-	mu       sync.Mutex // guards all following fields
-	byMarker map[uint64]*snapshot
-	pinned   *snapshot // see Pin
-	closed   bool
+	mu          sync.Mutex // guards all following fields
+	byMarker    map[uint64]*snapshot
+	pinned      *snapshot  // see Pin
+	pinnedParts *parts.Set // parts of pinned
+	closed      bool
 }
 
 // New returns the Snapshots of a group. It takes ownership of the snapshots in saved, which may be nil. m is nil if the

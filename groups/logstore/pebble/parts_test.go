@@ -87,7 +87,7 @@ func TestJoinOutlastsSnapshots(t *testing.T) {
 			if st := cl.groups[0].Status(); st.Voters > 2 && cl.metric(late, "snapshots_installed_total") == 0 {
 				t.Fatalf("the new member votes without the state: %s", st)
 			}
-			if n := len(cl.partFiles(0)); n > keep+30 { // Four times MaxBytes are 16 parts.
+			if n := max(len(cl.partFiles(0)), len(cl.partFiles(1))); n > keep+25 { // Four times MaxBytes are 16 parts.
 				t.Fatalf("the fetch makes a member retain %d deleted parts", n-keep)
 			}
 			cl.write(0, 1)
