@@ -2,6 +2,7 @@ package replica
 
 import (
 	"math"
+	"strings"
 	"time"
 
 	"github.com/tidwall/btree"
@@ -24,9 +25,15 @@ const (
 	maxSmallResult  = 64
 	maxLargeResults = 64 << 20
 
+	// slotTimeStep is how much older than the slot's latest command the time of its record can be.
+	slotTimeStep = time.Second
+
 	// maxExpiriesPerCommand limits the work that one command spends on expired records.
 	maxExpiriesPerCommand = 1024
 )
+
+// maxBufferSize limits the buffer that a dedupTable keeps, in bytes.
+const maxBufferSize = 4 << 10
 
 // dedupTable holds the records of the commands with a [Once]. The zero value is empty.
 type dedupTable struct {
@@ -37,6 +44,10 @@ type dedupTable struct {
 	expiring, large btree.Map[string, struct{}]
 	largeBytes      int
 	accepted        sequenceSets
+
+	// scratch and buffer are used by encode.
+	scratch record
+	buffer  []byte
 }
 
 // record is the result of a key's command, or of the command with the highest sequence number of a slot or a source.
@@ -86,15 +97,49 @@ func (rec *record) largeSize() int {
 func (t *dedupTable) get(id OnceID) (rec record, ok bool) {
 	encoded, ok := t.records.Get(string(id[:]))
 	if ok {
-		_ = wirefmt.Decode([]byte(encoded), &rec) // put has encoded it
+		rec.decode(packed(encoded))
 	}
 	return rec, ok
 }
 
+// decode reads the output of Fields without allocating, because every write of a client needs its slot's record. The
+// strings of the result share the memory of p.
+func (rec *record) decode(p packed) {
+	p = p[copy(rec.id[:], p):]
+	number := func() (x uint64) {
+		x, p = p.uvarint() // also reads the modes, problems and Booleans, which are below 128
+		return x
+	}
+	text := func() (s string) {
+		s, p = p.cutString()
+		return s
+	}
+	rec.mode, rec.sequence, rec.digest = OnceMode(number()), number(), number()
+	rec.at = LogPosition{number(), int64(number())}
+	rec.result = Result{
+		Problem: Problem(number()), OK: number() != 0, Evicted: number() != 0, Value: Value{Type: uint16(number()), Data: text()},
+		Key: text(), Priority: text(), Count: int(number()), Added: int(number()), Token: number(), Turn: number(),
+	}
+}
+
+// encode returns the encoding of a record.
+func (t *dedupTable) encode(rec *record) string {
+	t.scratch = *rec // rec would escape to the heap
+	t.buffer = wirefmt.Append(t.buffer[:0], &t.scratch)
+	encoded := string(t.buffer)
+	if t.scratch = (record{}); cap(t.buffer) > maxBufferSize {
+		t.buffer = nil
+	}
+	return encoded
+}
+
 // put stores a record. A previous record with the same id must have been unlinked.
 func (t *dedupTable) put(rec *record) {
-	encoded := string(wirefmt.Append(make([]byte, 0, 128), rec))
+	encoded := t.encode(rec)
 	id := encoded[:len(rec.id)]
+	if rec.mode == OnceSlot { // the key outlives this encoding; see overwrite
+		id = strings.Clone(id)
+	}
 	t.records.Delete(id) // Set would keep the previous key, and with it the previous encoding
 	t.records.Set(id, encoded)
 	age := dueKey(rec.at.Time, id)
@@ -105,6 +150,20 @@ func (t *dedupTable) put(rec *record) {
 		t.large.Set(age, struct{}{})
 		t.largeBytes += n
 	}
+}
+
+// overwrite replaces the record of a busy slot without touching the indexes, so rec keeps the time of old. It returns false
+// if rec is not the latest command of a slot, or if the indexes must change.
+func (t *dedupTable) overwrite(old, rec *record) bool {
+	next := rec.mode == OnceSlot && old.mode == OnceSlot && rec.sequence > old.sequence
+	if !next || rec.at.Time-old.at.Time >= int64(slotTimeStep) || (old.largeSize() > 0) != (rec.largeSize() > 0) {
+		return false
+	}
+	rec.at.Time = old.at.Time
+	encoded := t.encode(rec)
+	t.records.Set(encoded[:len(rec.id)], encoded)
+	t.largeBytes += rec.largeSize() - old.largeSize()
+	return true
 }
 
 // unlink removes a record from the indexes.
@@ -169,12 +228,14 @@ func (t *dedupTable) add(o *Once, at LogPosition, res *Result) {
 	if o.Mode != OnceKey {
 		t.accepted.add(o.ID, o.Sequence)
 	}
-	if old, ok := t.get(o.ID); ok {
+	if old, ok := t.get(o.ID); !ok {
+		t.put(&rec)
+	} else if !t.overwrite(&old, &rec) {
 		if t.unlink(&old); old.sequence > o.Sequence {
 			rec, rec.at.Time = old, at.Time
 		}
+		t.put(&rec)
 	}
-	t.put(&rec)
 	for t.largeBytes > maxLargeResults {
 		rec := t.oldest(&t.large)
 		t.unlink(&rec)
@@ -219,7 +280,9 @@ func (t *dedupTable) nextDue() int64 {
 }
 
 func (t *dedupTable) copy() *dedupTable {
-	return &dedupTable{*t.records.Copy(), *t.expiring.Copy(), *t.large.Copy(), t.largeBytes, t.accepted.copy()}
+	return &dedupTable{
+		records: *t.records.Copy(), expiring: *t.expiring.Copy(), large: *t.large.Copy(), largeBytes: t.largeBytes, accepted: t.accepted.copy(),
+	}
 }
 
 // fields reads or writes the table in a snapshot.
@@ -227,7 +290,7 @@ func (t *dedupTable) fields(c *wirefmt.Cursor) {
 	all := func(yield func(record) bool) {
 		t.records.Scan(func(_, encoded string) bool {
 			var rec record
-			_ = wirefmt.Decode([]byte(encoded), &rec) // put has encoded it
+			rec.decode(packed(encoded))
 			return yield(rec)
 		})
 	}

@@ -76,10 +76,23 @@ func TestDeduplicationMatchesModel(t *testing.T) {
 				if got, want := restored.dedup.accepted.gaps.Values(), d.dedup.accepted.gaps.Values(); !reflect.DeepEqual(got, want) {
 					t.Fatalf("the restored gap counts are %v, want %v", got, want)
 				}
+				if restored.dedup.largeBytes != d.dedup.largeBytes || restored.dedup.large.Len() != d.dedup.large.Len() {
+					t.Fatalf("the large results have %d bytes, and %d after a restore", d.dedup.largeBytes, restored.dedup.largeBytes)
+				}
 				d.Replica = restored
 			}
 		}
 	})
+}
+
+func TestRecordDecodeMatchesFields(t *testing.T) {
+	want := record{OnceID{1, 15: 2}, OnceSlot, Last, 300, LogPosition{400, 500}, Result{
+		Problem: Duplicate, OK: true, Value: Value{"value", 200}, Key: "key", Priority: "p", Count: 600, Added: 700, Token: 800, Turn: 900,
+	}}
+	var got record
+	if got.decode(packed(new(dedupTable).encode(&want))); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
 }
 
 func TestSourceTracksItsHighestGaps(t *testing.T) {

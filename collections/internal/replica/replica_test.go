@@ -284,9 +284,9 @@ func TestConditions(t *testing.T) {
 		want Result
 	}{
 		{Command{Type: 99, Do: []Op{put("a", "1")}}, Result{Problem: UnknownTypes}},
-		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}}, Do: []Op{put("a", "2")}}, Result{Problem: CheckFailed}},
+		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}}, Do: []Op{put("a", "2")}}, Result{Problem: CheckFailed, Key: "a"}},
 		{Command{Type: typ, If: []Check{{Key: "a"}}, Do: []Op{put("a", "1"), put("b", "2")}}, Result{Count: 2, Added: 2}},
-		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}, {Key: "b"}}, Do: []Op{put("a", "3")}}, Result{Problem: CheckFailed, OK: true, Value: Value{"2", 1}}},
+		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}, {Key: "b"}}, Do: []Op{put("a", "3")}}, Result{Problem: CheckFailed, OK: true, Value: Value{"2", 1}, Key: "b"}},
 		{Command{Type: typ, If: []Check{{Key: "a", Value: &one}, {Key: "b", Value: &two}}, Do: []Op{put("a", "3")}}, Result{OK: true, Value: Value{"1", 1}, Count: 1}},
 		{Command{Type: typ, Since: 12, Do: []Op{put("a", "4")}}, Result{Problem: VersionConflict}},
 		{Command{Type: typ, Since: 14, Do: []Op{{Act: Delete, Key: "a"}}}, Result{OK: true, Value: Value{"3", 1}, Count: 1}},
