@@ -150,7 +150,7 @@ type staleReadsKey struct{}
 
 // WithStaleReads returns a context with which the reads of a client are not linearizable. They return the state of one
 // member as it is, which may be behind the client's own writes and earlier reads. In return they save the member a round
-// trip to the leader, and work without a quorum. Writes and replica handles ignore it.
+// trip to the leader, and work without a quorum. Writes ignore it, and so do replica handles other than a [Log].
 func WithStaleReads(ctx context.Context) context.Context {
 	return context.WithValue(ctx, staleReadsKey{}, true)
 }

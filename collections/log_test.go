@@ -261,6 +261,23 @@ func TestLogTailAndAppendFromSurviveFailover(t *testing.T) {
 	})
 }
 
+// A stale read needs no quorum.
+func TestLogStaleRead(t *testing.T) {
+	withLog(t, func(t *testing.T, c *logCluster) {
+		l := c.add()
+		appendPayments(t, l, 1, 5, 0)
+		time.Sleep(time.Second)
+		c.Partition([]int{0, 3}, []int{1}, []int{2})
+		time.Sleep(10 * time.Second)
+		if got := describeItems(l.Read(collections.WithStaleReads(t.Context()), collections.Oldest(), collections.Next()), -1); got != "1-5" {
+			t.Errorf("the stale read returned %q", got)
+		}
+		if err := lastError(l.Read(t.Context(), collections.Oldest(), collections.Next())); !errors.Is(err, groups.ErrOffline) {
+			t.Errorf("the linearizable read returned %v", err)
+		}
+	})
+}
+
 func TestLogTailEnds(t *testing.T) {
 	withLog(t, func(t *testing.T, c *logCluster) {
 		l := c.add()
@@ -344,6 +361,34 @@ func TestLogSnapshotAndBackup(t *testing.T) {
 				t.Errorf("Read from an item that the backup lacks returned %v", err)
 			}
 			must(restored.Append(t.Context(), payment{}))
+		}
+	})
+}
+
+// Without ExpectMembers, two sides of a partition bootstrap the log. The merge keeps the items of both, and a reader on the
+// losing side learns that its offsets have changed.
+func TestLogMerge(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		net.Isolate(1)
+		time.Sleep(10 * time.Second)
+		var logs [2]*collections.Log[payment]
+		var seen [2]collections.Position
+		for i := range logs {
+			logs[i] = openPayments(t, net.Node(i), collections.WithGroup(groups.FoundAlone()))
+			must(logs[i].Append(t.Context(), payment{N: i}))
+			seen[i], _, _ = logs[i].Resolve(t.Context(), collections.Next())
+		}
+		net.Heal()
+		net.WaitFor("the merge", func() bool { return logs[0].Len() == 2 && logs[1].Len() == 2 })
+		changed := 0
+		for i, l := range logs {
+			if errors.Is(lastError(l.Read(t.Context(), seen[i], collections.Next())), collections.ErrHistoryChanged) {
+				changed++
+			}
+		}
+		if note := logs[0].Status().Note; changed != 1 || !strings.Contains(note, "ExpectMembers") {
+			t.Errorf("%d readers saw another history, and the note is %q", changed, note)
 		}
 	})
 }

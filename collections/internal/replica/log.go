@@ -81,6 +81,8 @@ func (l *Log) apply(r *Replica, op *operation, typ uint16, res *Result) {
 	switch op.act {
 	case Append:
 		l.append(r, op, typ, res)
+	case Clear:
+		l.clear(r)
 	case SetRetention:
 		l.setRetention(r, op)
 	case AcquireCursor, CommitCursor, ReleaseCursor, SeekCursor, DeleteCursor:
@@ -115,6 +117,17 @@ func (l *Log) append(r *Replica, op *operation, typ uint16, res *Result) {
 	if res.Count > 0 {
 		l.trimToSize(first)
 	}
+}
+
+// clear removes the items, the consumers and the limits. Offsets continue, so that no reader mistakes a new item for an old one.
+func (l *Log) clear(r *Replica) {
+	for len(l.parts) > 0 {
+		l.dropPart()
+	}
+	next, cleared := l.Next(), newLog()
+	cleared.Store, cleared.steps, cleared.droppedTime = l.Store, l.steps, max(l.droppedTime, l.tail.lastTime)
+	cleared.floor, cleared.tail = next, segment{first: next, next: next}
+	*l, r.changed = *cleared, r.applied.Version
 }
 
 // partSize returns the size in bytes that the records of a part may reach.

@@ -282,6 +282,21 @@ func TestLogSealsByAge(t *testing.T) {
 	}
 }
 
+func TestLogClear(t *testing.T) {
+	l := newTestLog(t)
+	l.do(SetRetentionOp(8000, -1, true), OpenWorkersOp("w", "", 1), SeekOp(SeekCursor, "c", 1))
+	l.append(slices.Repeat([]string{strings.Repeat("x", 100)}, 30)...)
+	l.do(Op{Act: Clear})
+	l.restore()
+	_, hasCursor := l.log().Cursor("c")
+	if log := l.log(); len(l.parts()) > 0 || log.len() > 0 || log.Bytes() > 0 || hasCursor || log.Workers("w") != nil || log.KeepBytes != DefaultKeepBytes {
+		t.Errorf("after Clear, the log is %+v", log.View())
+	}
+	if res := l.append("a"); res.Token != 31 {
+		t.Errorf("the next offset is %d", res.Token)
+	}
+}
+
 // A merge proposes the commands of one history again in another, where their offsets refer to other items.
 func TestLogIgnoresOffsetsOfOtherHistories(t *testing.T) {
 	l := newTestLog(t)
