@@ -243,6 +243,14 @@ export type CollectionConfig = {
      * for a queue
      */
     policy?: JobPolicy | undefined;
+    /**
+     * how much a log keeps; 0 means no limit
+     */
+    keepBytes?: number | undefined;
+    /**
+     * how long a log keeps an item; 0 means no limit
+     */
+    keepFor?: number | undefined;
 };
 /**
  * A collection
@@ -330,6 +338,75 @@ export type PushOptions = {
     delay?: number;
     trace?: Trace;
 };
+/**
+ * "oldest", "next", an offset, a time, or the resume field of an item.
+ */
+export type Position = number | string | Date;
+/**
+ * The offsets of an append. Offsets start at 1.
+ */
+export type Span = {
+    first: number;
+    last: number;
+};
+export type LogItem = {
+    offset: number;
+    value: any;
+    /**
+     * of the append, in RFC 3339 format
+     */
+    time: string;
+    /**
+     * the position just after this item; unlike an offset, it detects a changed history
+     */
+    resume: string;
+    /**
+     * the trace context of the append
+     */
+    trace?: Trace | undefined;
+    /**
+     * why the server cannot render the value as JSON; value is then undefined
+     */
+    error?: string | undefined;
+};
+/**
+ * With a source and a sequence number, an append is skipped unless the number is higher
+ *  than the source's earlier numbers, so a producer can repeat it after a crash. A repetition of the latest number
+ *  returns the original offsets, and a lower number returns 0 for both.
+ */
+export type AppendOptions = {
+    source?: string | undefined;
+    sequence?: number | bigint | undefined;
+    trace?: Trace | undefined;
+};
+export type LogReadOptions = {
+    /**
+     * If the retention policy has removed unread items, log a warning and continue with the
+     * oldest item. By default, the reader throws a TrimmedError.
+     */
+    skipTrimmed?: boolean | undefined;
+    /**
+     * stops the reader
+     */
+    signal?: AbortSignal | undefined;
+};
+export type HeldCursor = {
+    /**
+     * yields the items after the
+     * latest commit, and throws if the cursor is lost
+     */
+    tail: (options?: {
+        skipTrimmed?: boolean;
+    }) => AsyncGenerator<LogItem, void, void>;
+    /**
+     * records that this item and all earlier ones are finished
+     */
+    commit: (item: LogItem) => Promise<void>;
+    /**
+     * aborted when another reader may hold the cursor
+     */
+    signal: AbortSignal;
+};
 export type ConnectOptions = {
     /**
      * defaults to the token in the URL and then to $MOSAIK_WEB_TOKEN
@@ -382,6 +459,19 @@ export class Cell extends Collection {
  * @param {ConnectOptions} [options]
  */
 export function connect(address?: string | string[], options?: ConnectOptions): Network;
+/** A position that the log stores for one reader at a time. */
+export class Cursor extends Consumer {
+    /** @param {Transport} transport @param {string} parent @param {string} name @param {Log} log */
+    constructor(transport: Transport, parent: string, name: string, log: Log);
+    /**
+     * Wait for the cursor, call run while holding it, and return run's result, as Network.lock does. The next reader repeats
+     * the items that were not committed.
+     * @template T
+     * @param {(cursor: HeldCursor) => Promise<T> | T} run @param {LockOptions} [options]
+     */
+    hold<T>(run: (cursor: HeldCursor) => Promise<T> | T, options?: LockOptions): Promise<T>;
+    #private;
+}
 /** A replicated list. Positions start at 0. */
 export class List extends Collection {
     /** Add an element at the end. @param {any} value */
@@ -400,6 +490,87 @@ export class List extends Collection {
     }): Promise<Outcome>;
     /** Yield the elements in order. @param {ReadOptions} [options] */
     items({ strong }?: ReadOptions): AsyncGenerator<any, void, void>;
+}
+/**
+ * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
+ *
+ * @typedef {{first: number, last: number}} Span The offsets of an append. Offsets start at 1.
+ *
+ * @typedef {object} LogItem
+ * @property {number} offset
+ * @property {any} value
+ * @property {string} time of the append, in RFC 3339 format
+ * @property {string} resume the position just after this item; unlike an offset, it detects a changed history
+ * @property {Trace} [trace] the trace context of the append
+ * @property {string} [error] why the server cannot render the value as JSON; value is then undefined
+ *
+ * @typedef {object} AppendOptions With a source and a sequence number, an append is skipped unless the number is higher
+ *   than the source's earlier numbers, so a producer can repeat it after a crash. A repetition of the latest number
+ *   returns the original offsets, and a lower number returns 0 for both.
+ * @property {string} [source]
+ * @property {number | bigint} [sequence]
+ * @property {Trace} [trace]
+ *
+ * @typedef {object} LogReadOptions
+ * @property {boolean} [skipTrimmed] If the retention policy has removed unread items, log a warning and continue with the
+ *   oldest item. By default, the reader throws a TrimmedError.
+ * @property {AbortSignal} [signal] stops the reader
+ *
+ * @typedef {object} HeldCursor
+ * @property {(options?: {skipTrimmed?: boolean}) => AsyncGenerator<LogItem, void, void>} tail yields the items after the
+ *   latest commit, and throws if the cursor is lost
+ * @property {(item: LogItem) => Promise<void>} commit records that this item and all earlier ones are finished
+ * @property {AbortSignal} signal aborted when another reader may hold the cursor
+ */
+/** A durable, append-only log. */
+export class Log {
+    /** @param {Transport} transport @param {string} name */
+    constructor(transport: Transport, name: string);
+    name: string;
+    /** Append an item. @param {any} value @param {AppendOptions} [options] */
+    append(value: any, options?: AppendOptions): Promise<Span>;
+    /**
+     * Append items atomically, up to about 1 MiB.
+     * @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
+     */
+    appendBatch(values: any[], { source, sequence, trace }?: AppendOptions): Promise<Span>;
+    /**
+     * Return the highest sequence number that the log has accepted from a source, or undefined.
+     * @param {string} source @returns {Promise<number | bigint | undefined>}
+     */
+    sequence(source: string): Promise<number | bigint | undefined>;
+    /**
+     * Yield the items from start up to, but not including, end.
+     * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
+     */
+    read({ start, end, skipTrimmed, signal }?: LogReadOptions & {
+        start?: Position;
+        end?: Position;
+    }): AsyncGenerator<LogItem, void, void>;
+    /**
+     * Yield the items from start on, and wait for new ones. After a lost connection, resume at any server.
+     * @param {LogReadOptions & {start?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
+     */
+    tail({ start, skipTrimmed, signal }?: LogReadOptions & {
+        start?: Position;
+    }): AsyncGenerator<LogItem, void, void>;
+    /** Return the log's offsets, size and retention, and the progress of its cursors and worker groups. */
+    info(): Promise<any>;
+    /** Return a cursor: a position that the log stores for one reader at a time. @param {string} name */
+    cursor(name: string): Cursor;
+    /**
+     * Return a worker group, whose members share the items. The first take creates the group.
+     *
+     * Items with the same value in the field orderBy, such as "order.account", are processed one at a time and in order.
+     * start is the position of a new group, by default the oldest item.
+     *
+     * @param {string} name @param {{orderBy?: string, start?: Position}} [options]
+     */
+    workers(name: string, { orderBy, start }?: {
+        orderBy?: string;
+        start?: Position;
+    }): Workers;
+    #private;
 }
 /**
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
@@ -499,6 +670,8 @@ export class Network {
     once(name: string): Cell;
     /** Return a job queue. @param {string} name */
     queue(name: string): Queue;
+    /** Return a durable log. @param {string} name */
+    log(name: string): Log;
     /** Return a stream. @param {string} name */
     stream(name: string): Stream;
     /**
@@ -523,7 +696,7 @@ export class Network {
      * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
      * this does nothing. If it has other settings, the error has the code "already_exists".
      *
-     * @param {string} kind "map", "set", "list", "cell", "once", "queue", "lock" or "keyedlock"
+     * @param {string} kind "map", "set", "list", "cell", "once", "queue", "log", "lock" or "keyedlock"
      * @param {string} name @param {CollectionConfig} [config]
      */
     createCollection(kind: string, name: string, config?: CollectionConfig): Promise<CollectionInfo>;
@@ -686,6 +859,33 @@ export class Stream {
     items(options?: FollowOptions): AsyncGenerator<any, void, unknown>;
     #private;
 }
+/** A log has removed items before they were read. lost is their number, and oldest is the first remaining offset. */
+export class TrimmedError extends MosaikError {
+    /** @param {string} message @param {number} lost @param {number} oldest */
+    constructor(message: string, lost: number, oldest: number);
+    lost: number;
+    oldest: number;
+}
+/** A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item. */
+export class Workers extends Consumer {
+    /** @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query */
+    constructor(transport: Transport, parent: string, name: string, query: Record<string, any>);
+    /** Process the items. See Queue.runPool. @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options] */
+    runPool(handler: (job: Job) => unknown, options?: JobPoolOptions): Promise<void>;
+    /** Yield the dead letters, with offset, value, attempts, last_error and failed_at. @returns {AsyncGenerator<any, void, void>} */
+    failed(): AsyncGenerator<any, void, void>;
+    /** Make a dead letter ready, and return whether it existed. @param {number} offset */
+    retry(offset: number): Promise<boolean>;
+    /** Make all dead letters ready, and return their number. @returns {Promise<number>} */
+    retryFailed(): Promise<number>;
+    /** Remove all dead letters, and return their number. @returns {Promise<number>} */
+    purgeFailed(): Promise<number>;
+    /** Return the retry policy. */
+    policy(): Promise<JobPolicy>;
+    /** Replace the retry policy, which applies to all workers of the group. @param {JobPolicy} policy */
+    setPolicy(policy: JobPolicy): Promise<void>;
+    #private;
+}
 /**
  * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
  * @property {any} value
@@ -717,6 +917,24 @@ declare class Collection {
     clear(): Promise<Outcome>;
     /** Yield the current contents and then each change. See Network.follow. @param {FollowOptions} [options] */
     follow(options?: FollowOptions): AsyncGenerator<Event, void, void>;
+}
+/** The methods that cursors and worker groups share. */
+declare class Consumer {
+    /** @param {Transport} transport @param {string} parent @param {string} name */
+    constructor(transport: Transport, parent: string, name: string);
+    name: string;
+    /** @protected */
+    protected _transport: Transport;
+    /** @protected */
+    protected _path: string;
+    /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] */
+    protected _ask(method: string, path: string, request?: Partial<APIRequest>): Promise<any>;
+    /** Return the progress, including the offset of the oldest unfinished item and the lag. */
+    info(): Promise<any>;
+    /** Continue at a position. Current readers and workers lose their leases. @param {Position} to */
+    seek(to: Position): Promise<void>;
+    /** Delete the stored progress, and return whether there was any. @returns {Promise<boolean>} */
+    delete(): Promise<boolean>;
 }
 /** Sends the requests of one client. */
 declare class Transport {

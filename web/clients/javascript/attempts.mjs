@@ -259,7 +259,8 @@ export class Attempts {
     const repeatable = !this.#pinned || !error._body.code || (error.effect === "none" && error.status !== 504);
     if (isTemporary(error) && error.effect !== "applied" && repeatable) return this.#retry(error);
     this.#prefer(server);
-    if (recorded || error.effect === "applied" || !this.#write) {
+    error._body.replicated = recorded;
+ if (recorded || error.effect === "applied" || !this.#write) {
       this.#outcome = error;
       return;
     }

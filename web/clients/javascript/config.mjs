@@ -18,6 +18,8 @@ import { invalid } from "./errors.mjs";
  * @property {number} [quota] limit of the size in bytes; 0 means no limit
  * @property {number} [bound] limit of the elements of a list or queue; 0 means no limit
  * @property {JobPolicy} [policy] for a queue
+ * @property {number} [keepBytes] how much a log keeps; 0 means no limit
+ * @property {number} [keepFor] how long a log keeps an item; 0 means no limit
  *
  * @typedef {CollectionConfig & {kind: string, name: string, source: string, state: string}} CollectionInfo A collection
  *   that the nodes serve. source is "runtime", or "flag" if it is given on the nodes' command line. state is "ready" or
@@ -63,7 +65,12 @@ export function parsePolicy(body) {
 }
 
 /** @param {CollectionConfig} config */
-export const configBody = ({ policy, ...rest }) => ({ ...rest, ...(policy && { policy: policyBody(policy, true) }) });
+export function configBody({ policy, keepBytes, keepFor, ...rest }) {
+  return { ...rest, policy: policy && policyBody(policy, true), keep_bytes: keepBytes, keep_for_ms: keepFor };
+}
 
 /** @param {any} body @returns {CollectionInfo} */
-export const parseCollection = ({ policy, ...rest }) => ({ ...rest, ...(policy && { policy: parsePolicy(policy) }) });
+export function parseCollection({ policy, keep_bytes: keepBytes, keep_for_ms: keepFor, ...rest }) {
+  const converted = Object.entries({ policy: policy && parsePolicy(policy), keepBytes, keepFor });
+  return { ...rest, ...Object.fromEntries(converted.filter(([, value]) => value !== undefined)) };
+}

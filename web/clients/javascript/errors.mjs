@@ -25,6 +25,17 @@ export class MosaikError extends Error {
   }
 }
 
+/** A log has removed items before they were read. lost is their number, and oldest is the first remaining offset. */
+export class TrimmedError extends MosaikError {
+  /** @param {string} message @param {number} lost @param {number} oldest */
+  constructor(message, lost, oldest) {
+    super(410, { code: "out_of_range", message });
+    this.name = "TrimmedError";
+    this.lost = lost;
+    this.oldest = oldest;
+  }
+}
+
 /** Throw this from a job's handler to make the job a dead letter without further attempts. */
 export class PermanentError extends Error {
   name = "PermanentError";

@@ -17,8 +17,25 @@
  */
 
 import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";
-import { MosaikError, PermanentError, Snooze } from "./errors.mjs";
+import { MosaikError, PermanentError, Snooze, TrimmedError } from "./errors.mjs";
 import { Queue } from "./jobs.mjs";
+import { Cursor, Log, Workers } from "./log.mjs";
 import { connect, Network } from "./network.mjs";
 
-export { Cell, connect, List, MosaikError, MosaikMap, MosaikSet, Network, PermanentError, Queue, Snooze, Stream };
+export {
+  Cell,
+  connect,
+  Cursor,
+  List,
+  Log,
+  MosaikError,
+  MosaikMap,
+  MosaikSet,
+  Network,
+  PermanentError,
+  Queue,
+  Snooze,
+  Stream,
+  TrimmedError,
+  Workers,
+};

@@ -3,7 +3,7 @@
 import { Collection } from "./collections.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
 import { keyText } from "./encoding.mjs";
-import { errorMessage, hasCode, PermanentError, Snooze } from "./errors.mjs";
+import { errorMessage, hasCode, MosaikError, PermanentError, Snooze } from "./errors.mjs";
 import { Claim } from "./leases.mjs";
 import { runWorkers } from "./pool.mjs";
 import { withdrawTimeout } from "./transport.mjs";
@@ -118,7 +118,7 @@ export class Queue extends Collection {
    * @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options]
    */
   runPool(handler, options = {}) {
-    return runJobs(this._transport, this._path, handler, options);
+    return runJobs(this._transport, this._path, {}, handler, options);
   }
 
   /**
@@ -131,24 +131,34 @@ export class Queue extends Collection {
 }
 
 /** @param {any} body @param {PushOptions} options @param {Record<string, any>} query */
-function pushRequest(body, { priority = 0, delay = 0, trace = {} }, query) {
+function pushRequest(body, { priority = 0, delay = 0, trace }, query) {
+  return { query: { ...query, priority: keyText(priority), delay }, body, headers: traceHeaders(trace) };
+}
+
+/** @param {Trace} [trace] */
+export function traceHeaders(trace = {}) {
   const names = ["traceparent", "tracestate", "baggage"];
-  const headers = Object.fromEntries(Object.entries(trace).filter(([name, value]) => value && names.includes(name)));
-  return { query: { ...query, priority: keyText(priority), delay }, body, headers };
+  return Object.fromEntries(Object.entries(trace).filter(([name, value]) => value && names.includes(name)));
 }
 
 /**
  * Run a pool for the jobs below a path that has the routes "take" and "jobs/ID".
- * @param {Transport} transport @param {string} path @param {(job: Job) => unknown} handler
- * @param {JobPoolOptions} options
+ * @param {Transport} transport @param {string} path @param {Record<string, any>} query of each take
+ * @param {(job: Job) => unknown} handler @param {JobPoolOptions} options
  */
-export function runJobs(transport, path, handler, { lease = 30_000, timeout, ...options }) {
+export function runJobs(transport, path, query, handler, { lease = 30_000, timeout, ...options }) {
   const release = (/** @type {{id: string}} */ { id }) =>
     transport.ask({ method: "POST", path: `${path}/jobs/${id}/snooze`, timeout: withdrawTimeout });
 
   /** @param {AbortSignal} draining @returns {Promise<Task | undefined>} */
   const take = async (draining) => {
-    const { grant, age } = await transport.claim(path + "/take", { lease }, Infinity, release, draining);
+    const taken = await transport.claim(path + "/take", { ...query, lease }, Infinity, release, draining).catch((e) => {
+      if (!(e instanceof MosaikError) || e.status !== 410) throw e;
+      console.warn(`${path}: ${e.message}`); // A log has removed items before any worker took them.
+    });
+    if (!taken) return undefined;
+    const { age } = taken;
+    const grant = { key: taken.grant.offset, enqueued: taken.grant.time, ...taken.grant }; // the fields of a log item
     const claim = new Claim(transport, path + "/jobs", grant, age);
     try {
       await claim.confirm();
@@ -175,6 +185,7 @@ async function processJob(claim, grant, handler, signal, stopped) {
   let settle = () => claim.ask("done");
   claim.startRenewing();
   try {
+    if (grant.error) throw new PermanentError(grant.error); // The server cannot render the item as JSON.
     await handler({ key, value, priority, attempt, enqueued, lastError, trace, signal });
   } catch (error) {
     const interrupted = stopped.aborted && !(error instanceof Snooze || error instanceof PermanentError);

@@ -115,22 +115,24 @@ export class Claim {
 }
 
 /**
- * Acquire the lock at a path, call run while holding it, and release it. See Network.lock.
+ * Acquire the lock or cursor at a path, call run while holding it, and release it. See Network.lock.
  * @template T
- * @param {Transport} transport @param {string} name @param {string} path @param {Record<string, string>} query
- * @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options] @returns {Promise<T>}
+ * @param {Transport} transport @param {string} name for messages @param {string} path
+ * @param {Record<string, string>} query @param {LockOptions | undefined} options
+ * @param {(claim: Claim, grant: any) => Promise<T> | T} run @returns {Promise<T>}
  */
-export async function withLock(transport, name, path, query, run, { wait = Infinity, lease = 30_000, signal } = {}) {
-  const { claim, token } = await acquire(transport, path, { ...query, lease }, performance.now() + wait, signal);
+export async function withLease(transport, name, path, query, options, run) {
+  const { wait = Infinity, lease = 30_000, signal } = options ?? {};
+  const { claim, grant } = await acquire(transport, path, { ...query, lease }, performance.now() + wait, signal);
   claim.startRenewing();
   let result;
   try {
-    result = await run({ token, signal: claim.signal });
+    result = await run(claim, grant);
   } catch (e) {
-    await releaseLock(claim, name).catch((problem) => console.warn(problem.message));
+    await releaseLease(claim, name).catch((problem) => console.warn(problem.message));
     throw e;
   }
-  await releaseLock(claim, name);
+  await releaseLease(claim, name);
   return result;
 }
 
@@ -146,7 +148,7 @@ async function acquire(transport, path, query, until, signal) {
     const claim = new Claim(transport, path + "/leases", grant, age);
     try {
       await claim.confirm();
-      return { claim, token: grant.token };
+      return { claim, grant };
     } catch (e) {
       await release(grant).catch(() => {});
       if (performance.now() >= until) throw e;
@@ -154,17 +156,17 @@ async function acquire(transport, path, query, until, signal) {
   }
 }
 
-/** Release a lock, and throw if it was lost or could not be released. @param {Claim} claim @param {string} name */
-async function releaseLock(claim, name) {
+/** Release a lease, and throw if it was lost or could not be released. @param {Claim} claim @param {string} name */
+async function releaseLease(claim, name) {
   await claim.stopRenewing();
   const failure = await claim.ask("release").then(
     () => undefined,
     (e) => e,
   );
   if (claim.signal.aborted || hasCode(failure, "aborted")) {
-    throw lostError(`the lock ${name} was lost: another process may have held it`, claim.signal.reason ?? failure);
+    throw lostError(`the ${name} was lost: another process may have held it`, claim.signal.reason ?? failure);
   }
   if (!failure) return;
-  const message = `the lock ${name} was not released, and may be lost: ${failure.message}`;
+  const message = `the ${name} was not released, and may be lost: ${failure.message}`;
   throw new MosaikError(0, { code: failure.code, message, effect: "unknown" }, failure);
 }

@@ -7,7 +7,8 @@ import { keyText, quoted } from "./encoding.mjs";
 import { streamCall, subscribe } from "./events.mjs";
 import { serveFunction } from "./functions.mjs";
 import { Queue } from "./jobs.mjs";
-import { withLock } from "./leases.mjs";
+import { withLease } from "./leases.mjs";
+import { Log } from "./log.mjs";
 import { Transport } from "./transport.mjs";
 /** @import { ConnectOptions } from "./cluster.mjs" */
 /** @import { CollectionConfig, CollectionInfo } from "./config.mjs" */
@@ -68,6 +69,11 @@ export class Network {
     return new Queue(this._transport, "queues", name);
   }
 
+  /** Return a durable log. @param {string} name */
+  log(name) {
+    return new Log(this._transport, name);
+  }
+
   /** Return a stream. @param {string} name */
   stream(name) {
     return new Stream(this._transport, name);
@@ -84,7 +90,9 @@ export class Network {
    * @param {string} name @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
    */
   lock(name, run, options) {
-    return withLock(this._transport, name, "locks/" + quoted(name), {}, run, options);
+    return withLease(this._transport, "lock " + name, "locks/" + quoted(name), {}, options, ({ signal }, { token }) =>
+      run({ token, signal }),
+    );
   }
 
   /**
@@ -94,14 +102,17 @@ export class Network {
    * @param {string} name @param {any} key @param {(held: HeldLock) => Promise<T> | T} run @param {LockOptions} [options]
    */
   keyedLock(name, key, run, options) {
-    return withLock(this._transport, name, "keyedlocks/" + quoted(name), { key: keyText(key) }, run, options);
+    const path = "keyedlocks/" + quoted(name);
+    return withLease(this._transport, "lock " + name, path, { key: keyText(key) }, options, ({ signal }, { token }) =>
+      run({ token, signal }),
+    );
   }
 
   /**
    * Create a collection of JSON values on all nodes, and wait until it is usable. If it exists with the same settings,
    * this does nothing. If it has other settings, the error has the code "already_exists".
    *
-   * @param {string} kind "map", "set", "list", "cell", "once", "queue", "lock" or "keyedlock"
+   * @param {string} kind "map", "set", "list", "cell", "once", "queue", "log", "lock" or "keyedlock"
    * @param {string} name @param {CollectionConfig} [config]
    */
   async createCollection(kind, name, config = {}) {

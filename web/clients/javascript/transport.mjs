@@ -96,8 +96,8 @@ export class Transport {
    */
   async claim(path, query, until, release, signal) {
     // All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
-    const key = await randomKey();
-    const age = stopwatch();
+    let key = await randomKey();
+ let age = stopwatch();
     const backoff = new Backoff();
     /** @param {number} wait @returns {APIRequest} */
     const poll = (wait) => ({
@@ -124,6 +124,10 @@ export class Transport {
             .catch(() => {});
         }
         signal?.throwIfAborted();
+        if (e instanceof MosaikError && e.code === "aborted" && e._body.replicated) {
+          [key, age] = [await randomKey(), stopwatch()]; // The grant for the old key has expired.
+          continue;
+        }
         if (performance.now() >= until || !(hasCode(e, "aborted") || isTemporary(e))) throw e;
         if (isTemporary(e)) await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
       }

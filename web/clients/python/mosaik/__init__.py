@@ -19,34 +19,42 @@ The manual is docs/howto/python.md.
 from ._blocking import Network, connect
 from ._blocking_collections import Cell, List, Map, Set, Stream
 from ._blocking_jobs import Job, Lease, Queue
+from ._blocking_log import Cursor, Log, Workers
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
 from ._config import CollectionInfo, JobPolicy
-from ._errors import Error, PermanentError, Snooze
+from ._errors import Error, PermanentError, Snooze, TrimmedError
 from ._events import Event
 from ._jobs import AsyncJob, AsyncQueue
 from ._leases import AsyncLease
+from ._log import AsyncCursor, AsyncLog, AsyncWorkers, LogItem, Span
 from ._network import AsyncNetwork, connect_async
 from ._runtime import AsyncFlag
 
 __all__ = [
     "AsyncCell",
+    "AsyncCursor",
     "AsyncFlag",
     "AsyncJob",
     "AsyncLease",
     "AsyncList",
+    "AsyncLog",
     "AsyncMap",
     "AsyncNetwork",
     "AsyncQueue",
     "AsyncSet",
     "AsyncStream",
+    "AsyncWorkers",
     "Cell",
     "CollectionInfo",
+    "Cursor",
     "Error",
     "Event",
     "Job",
     "JobPolicy",
     "Lease",
     "List",
+    "Log",
+    "LogItem",
     "Map",
     "Network",
     "Outcome",
@@ -54,7 +62,10 @@ __all__ = [
     "Queue",
     "Set",
     "Snooze",
+    "Span",
     "Stream",
+    "TrimmedError",
+    "Workers",
     "connect",
     "connect_async",
 ]

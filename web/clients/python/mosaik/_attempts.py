@@ -273,7 +273,8 @@ class Attempts:
             self._retry(error)
             return
         self._prefer(server)
-        if "mosaik-idempotency" in attempt.exchange.headers or error.effect == "applied" or not self._write:
+        error._body["replicated"] = "mosaik-idempotency" in attempt.exchange.headers
+        if error._body["replicated"] or error.effect == "applied" or not self._write:
             raise error  # This is the outcome of all attempts.
         self._must_pin = bool(error._body.get("pin"))
         self._finish(error)

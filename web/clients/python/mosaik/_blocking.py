@@ -10,6 +10,7 @@ from typing import Any, Callable
 
 from ._blocking_collections import Cell, List, Map, Set, Stream
 from ._blocking_jobs import Lease, Queue, stop_on_signals
+from ._blocking_log import Log
 from ._cluster import Cluster
 from ._config import CollectionInfo, JobPolicy
 from ._events import Event
@@ -79,6 +80,10 @@ class Network:
         """Return a job queue."""
         return Queue(self._core.queue(name))
 
+    def log(self, name: str) -> Log:
+        """Return a durable log."""
+        return Log(self._core.log(name))
+
     def stream(self, name: str) -> Stream:
         """Return a stream."""
         return Stream(self._core.stream(name))
@@ -107,14 +112,23 @@ class Network:
         quota: int | None = None,
         bound: int | None = None,
         policy: JobPolicy | None = None,
+        keep_bytes: int | None = None,
+        keep_for: float | None = None,
     ) -> CollectionInfo:
         """Create a collection of JSON values on all nodes, and wait until it is usable.
 
-        kind is "map", "set", "list", "cell", "once", "queue", "lock" or "keyedlock". quota limits the size in bytes,
-        bound limits the elements of a list or queue, and policy applies to a queue. If the collection exists with the
-        same settings, this does nothing. If it has other settings, the Error has the code "already_exists".
+        kind is "map", "set", "list", "cell", "once", "queue", "log", "lock" or "keyedlock". quota limits the size in
+        bytes, bound limits the elements of a list or queue, and policy applies to a queue. keep_bytes and keep_for are
+        the retention limits of a log.
+
+        If the collection exists with the same settings, this does nothing. If it has other settings, the Error has the
+        code "already_exists".
         """
-        return run_blocking(self._core.create_collection(kind, name, quota=quota, bound=bound, policy=policy))
+        return run_blocking(
+            self._core.create_collection(
+                kind, name, quota=quota, bound=bound, policy=policy, keep_bytes=keep_bytes, keep_for=keep_for
+            )
+        )
 
     def configure_collection(
         self,
@@ -124,9 +138,15 @@ class Network:
         quota: int | None = None,
         bound: int | None = None,
         policy: JobPolicy | None = None,
+        keep_bytes: int | None = None,
+        keep_for: float | None = None,
     ) -> CollectionInfo:
         """Change the settings that are not None. 0 removes a limit. See create_collection."""
-        return run_blocking(self._core.configure_collection(kind, name, quota=quota, bound=bound, policy=policy))
+        return run_blocking(
+            self._core.configure_collection(
+                kind, name, quota=quota, bound=bound, policy=policy, keep_bytes=keep_bytes, keep_for=keep_for
+            )
+        )
 
     def list_collections(self) -> builtins.list[CollectionInfo]:
         """Return the collections that the nodes serve and the token may read, sorted by name."""

@@ -38,6 +38,8 @@ class CollectionInfo:
     quota: int = 0  # bytes; 0 means no limit
     bound: int = 0  # elements; 0 means no limit
     policy: JobPolicy | None = None
+    keep_bytes: int = 0  # of a log; 0 means no limit
+    keep_for: float = 0  # seconds for which a log keeps an item; 0 means no limit
 
 
 def policy_body(policy: JobPolicy) -> dict[str, Any]:
@@ -57,9 +59,17 @@ def parse_policy(body: Mapping[str, Any]) -> JobPolicy:
     return JobPolicy(**values)
 
 
-def config_body(quota: int | None, bound: int | None, policy: JobPolicy | None) -> dict[str, Any]:
+def config_body(
+    quota: int | None, bound: int | None, policy: JobPolicy | None, keep_bytes: int | None, keep_for: float | None
+) -> dict[str, Any]:
     """Return the given settings of a collection."""
-    body: dict[str, Any] = {name: value for name, value in (("quota", quota), ("bound", bound)) if value is not None}
+    limits = {
+        "quota": quota,
+        "bound": bound,
+        "keep_bytes": keep_bytes,
+        "keep_for_ms": keep_for and round(keep_for * 1000),
+    }
+    body: dict[str, Any] = {name: value for name, value in limits.items() if value is not None}
     if policy is not None:
         given = body["policy"] = {
             name: value for name, value in dataclasses.asdict(policy).items() if value is not None
@@ -73,4 +83,4 @@ def parse_collection(body: Mapping[str, Any]) -> CollectionInfo:
     known = {field.name: body[field.name] for field in dataclasses.fields(CollectionInfo) if field.name in body}
     if "policy" in known:
         known["policy"] = parse_policy(known["policy"])
-    return CollectionInfo(**known)
+    return CollectionInfo(**known, keep_for=body.get("keep_for_ms", 0) / 1000)

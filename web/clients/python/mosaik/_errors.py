@@ -30,6 +30,16 @@ class Error(Exception):
         return _restore_error, (type(self), self.args), self.__dict__
 
 
+class TrimmedError(Error):
+    """A log has removed items before they were read. lost is their number, and oldest is the first remaining offset."""
+
+    __module__ = "mosaik"
+
+    def __init__(self, message: str, lost: int, oldest: int) -> None:
+        super().__init__("out_of_range", message, status=410)
+        self.lost, self.oldest = lost, oldest
+
+
 def _restore_error(kind: type[Error], args: tuple[Any, ...]) -> Error:
     """Unpickle an error without calling its constructor, whose parameters differ from args."""
     return kind.__new__(kind, *args)

@@ -106,7 +106,10 @@ class AsyncLease:
 
     _claim: Claim  # set while the lock is held
 
-    def __init__(self, transport: Transport, name: str, path: str, query: dict[str, Any], wait: float | None) -> None:
+    def __init__(
+        self, transport: Transport, name: str, path: str, query: dict[str, Any], wait: float | None, kind: str = "lock"
+    ) -> None:
+        self._description = f"the {kind} {name}"
         self._transport, self._lock_path, self._query, self._wait = transport, path, query, wait
         self.name, self.token, self.lost = name, 0, AsyncFlag(Flag())
 
@@ -146,10 +149,10 @@ class AsyncLease:
             if e.code == "aborted":
                 claim.lost.set()
         if claim.lost.is_set():
-            problem = Error("aborted", f"the lock {self.name} was lost: another process may have held it", "unknown")
+            problem = Error("aborted", f"{self._description} was lost: another process may have held it", "unknown")
         elif failure:
             problem = Error(
-                failure.code, f"the lock {self.name} was not released, and may be lost: {failure}", "unknown"
+                failure.code, f"{self._description} was not released, and may be lost: {failure}", "unknown"
             )
         else:
             return

@@ -17,6 +17,7 @@ from ._events import Event, stream_call, subscribe
 from ._functions import FunctionServer
 from ._jobs import AsyncQueue
 from ._leases import AsyncLease
+from ._log import AsyncLog
 from ._pool import StopEvent
 from ._runtime import ASYNCIO
 from ._transport import Transport
@@ -62,6 +63,9 @@ class AsyncNetwork:
     def queue(self, name: str) -> AsyncQueue:
         return AsyncQueue(self._transport, "queues", name)
 
+    def log(self, name: str) -> AsyncLog:
+        return AsyncLog(self._transport, name)
+
     def stream(self, name: str) -> AsyncStream:
         return AsyncStream(self._transport, name)
 
@@ -80,8 +84,10 @@ class AsyncNetwork:
         quota: int | None = None,
         bound: int | None = None,
         policy: JobPolicy | None = None,
+        keep_bytes: int | None = None,
+        keep_for: float | None = None,
     ) -> CollectionInfo:
-        body = encoded(config_body(quota, bound, policy))
+        body = encoded(config_body(quota, bound, policy, keep_bytes, keep_for))
         request = Request(
             "PUT", _collection_path(kind, name), body=body, delivery=Delivery.REPEATABLE, wait=2, heartbeat=True
         )
@@ -95,8 +101,10 @@ class AsyncNetwork:
         quota: int | None = None,
         bound: int | None = None,
         policy: JobPolicy | None = None,
+        keep_bytes: int | None = None,
+        keep_for: float | None = None,
     ) -> CollectionInfo:
-        body = encoded(config_body(quota, bound, policy))
+        body = encoded(config_body(quota, bound, policy, keep_bytes, keep_for))
         request = Request("PATCH", _collection_path(kind, name), body=body, delivery=Delivery.PINNED, wait=2)
         return parse_collection(await self._transport.ask(request))
 

@@ -117,6 +117,9 @@ class Transport:
                     if grant is not None or time.monotonic() >= until:
                         return grant, requested
                 except Error as e:
+                    if e.code == "aborted" and e._body.get("replicated"):  # The grant for this key has expired.
+                        key, requested = str(uuid.uuid4()), time.monotonic()
+                        continue
                     if time.monotonic() >= until or not (e.code == "aborted" or is_temporary(e)):
                         raise
                     if e.code != "aborted":

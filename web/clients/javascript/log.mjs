@@ -1,0 +1,281 @@
+// The durable log, with its cursors and worker groups.
+
+import { parsePolicy, policyBody } from "./config.mjs";
+import { quoted } from "./encoding.mjs";
+import { invalid, MosaikError, TrimmedError } from "./errors.mjs";
+import { resumableEvents } from "./events.mjs";
+import { runJobs, traceHeaders } from "./jobs.mjs";
+import { withLease } from "./leases.mjs";
+/** @import { APIRequest } from "./attempts.mjs" */
+/** @import { JobPolicy } from "./config.mjs" */
+/** @import { Job, JobPoolOptions, Trace } from "./jobs.mjs" */
+/** @import { LockOptions } from "./leases.mjs" */
+/** @import { Transport } from "./transport.mjs" */
+
+/**
+ * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
+ *
+ * @typedef {{first: number, last: number}} Span The offsets of an append. Offsets start at 1.
+ *
+ * @typedef {object} LogItem
+ * @property {number} offset
+ * @property {any} value
+ * @property {string} time of the append, in RFC 3339 format
+ * @property {string} resume the position just after this item; unlike an offset, it detects a changed history
+ * @property {Trace} [trace] the trace context of the append
+ * @property {string} [error] why the server cannot render the value as JSON; value is then undefined
+ *
+ * @typedef {object} AppendOptions With a source and a sequence number, an append is skipped unless the number is higher
+ *   than the source's earlier numbers, so a producer can repeat it after a crash. A repetition of the latest number
+ *   returns the original offsets, and a lower number returns 0 for both.
+ * @property {string} [source]
+ * @property {number | bigint} [sequence]
+ * @property {Trace} [trace]
+ *
+ * @typedef {object} LogReadOptions
+ * @property {boolean} [skipTrimmed] If the retention policy has removed unread items, log a warning and continue with the
+ *   oldest item. By default, the reader throws a TrimmedError.
+ * @property {AbortSignal} [signal] stops the reader
+ *
+ * @typedef {object} HeldCursor
+ * @property {(options?: {skipTrimmed?: boolean}) => AsyncGenerator<LogItem, void, void>} tail yields the items after the
+ *   latest commit, and throws if the cursor is lost
+ * @property {(item: LogItem) => Promise<void>} commit records that this item and all earlier ones are finished
+ * @property {AbortSignal} signal aborted when another reader may hold the cursor
+ */
+
+/** A durable, append-only log. */
+export class Log {
+  #transport;
+  #path;
+
+  /** @param {Transport} transport @param {string} name */
+  constructor(transport, name) {
+    this.name = name;
+    this.#transport = transport;
+    this.#path = "logs/" + quoted(name);
+  }
+
+  /** Append an item. @param {any} value @param {AppendOptions} [options] */
+  append(value, options) {
+    return this.appendBatch([value], options);
+  }
+
+  /**
+   * Append items atomically, up to about 1 MiB.
+   * @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
+   */
+  async appendBatch(values, { source, sequence, trace } = {}) {
+    if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
+    return this.#transport.ask({
+      method: "POST",
+      path: this.#path + "/batch",
+      query: { source, sequence: sequence?.toString() },
+      body: values,
+      headers: traceHeaders(trace),
+      delivery: source ? "repeatable" : "replicated",
+    });
+  }
+
+  /**
+   * Return the highest sequence number that the log has accepted from a source, or undefined.
+   * @param {string} source @returns {Promise<number | bigint | undefined>}
+   */
+  async sequence(source) {
+    const { sequence } = await this.#transport.ask({
+      method: "GET",
+      path: this.#path + "/sequence",
+      query: { source },
+    });
+    return sequence ?? undefined;
+  }
+
+  /**
+   * Yield the items from start up to, but not including, end.
+   * @param {LogReadOptions & {start?: Position, end?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
+   */
+  async *read({ start = "oldest", end = "next", skipTrimmed = false, signal } = {}) {
+    const query = { from: positionText(start), to: positionText(end) };
+    for (let more = true; more && !signal?.aborted;) {
+      let page;
+      try {
+        page = await this.#transport.ask({ method: "GET", path: this.#path + "/items", query, signal });
+      } catch (e) {
+        if (signal?.aborted) return;
+        if (!(e instanceof MosaikError) || e.status !== 410) throw e;
+        this.#trimmed(e._body, skipTrimmed);
+        page = { items: [], next: String(e._body.oldest), more };
+      }
+      yield* page.items;
+      ({ next: query.from, more } = page);
+    }
+  }
+
+  /**
+   * Yield the items from start on, and wait for new ones. After a lost connection, resume at any server.
+   * @param {LogReadOptions & {start?: Position}} [options] @returns {AsyncGenerator<LogItem, void, void>}
+   */
+  async *tail({ start = "oldest", skipTrimmed = false, signal } = {}) {
+    const events = resumableEvents(this.#transport, this.#path + "/tail", { from: positionText(start) }, signal);
+    for await (const { kind, ...event } of events) {
+      if (signal?.aborted) return;
+      if (kind === "item") yield event;
+      else if (kind === "trimmed") this.#trimmed(event, skipTrimmed);
+      else if (kind === "error" && event.error.history_changed) throw new MosaikError(409, event.error);
+    }
+  }
+
+  /** @param {Record<string, any>} loss @param {boolean} skip */
+  #trimmed({ lost, oldest }, skip) {
+    const message = `the log ${this.name} has removed ${lost} unread items, and now starts at offset ${oldest}`;
+    if (!skip) throw new TrimmedError(message, lost, oldest);
+    console.warn(message);
+  }
+
+  /** Return the log's offsets, size and retention, and the progress of its cursors and worker groups. */
+  info() {
+    return this.#transport.ask({ method: "GET", path: this.#path });
+  }
+
+  /** Return a cursor: a position that the log stores for one reader at a time. @param {string} name */
+  cursor(name) {
+    return new Cursor(this.#transport, `${this.#path}/cursors`, name, this);
+  }
+
+  /**
+   * Return a worker group, whose members share the items. The first take creates the group.
+   *
+   * Items with the same value in the field orderBy, such as "order.account", are processed one at a time and in order.
+   * start is the position of a new group, by default the oldest item.
+   *
+   * @param {string} name @param {{orderBy?: string, start?: Position}} [options]
+   */
+  workers(name, { orderBy, start = "" } = {}) {
+    return new Workers(this.#transport, `${this.#path}/workers`, name, {
+      order_by: orderBy,
+      start: positionText(start),
+    });
+  }
+}
+
+/** The methods that cursors and worker groups share. */
+class Consumer {
+  /** @param {Transport} transport @param {string} parent @param {string} name */
+  constructor(transport, parent, name) {
+    this.name = name;
+    /** @protected */
+    this._transport = transport;
+    /** @protected */
+    this._path = `${parent}/${quoted(name)}`;
+  }
+
+  /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] */
+  _ask(method, path, request) {
+    return this._transport.ask({ ...request, method, path: this._path + path });
+  }
+
+  /** Return the progress, including the offset of the oldest unfinished item and the lag. */
+  info() {
+    return this._ask("GET", "");
+  }
+
+  /** Continue at a position. Current readers and workers lose their leases. @param {Position} to */
+  async seek(to) {
+    await this._ask("POST", "/seek", { query: { to: positionText(to) } });
+  }
+
+  /** Delete the stored progress, and return whether there was any. @returns {Promise<boolean>} */
+  async delete() {
+    return (await this._ask("DELETE", "")).ok;
+  }
+}
+
+/** A position that the log stores for one reader at a time. */
+export class Cursor extends Consumer {
+  #log;
+
+  /** @param {Transport} transport @param {string} parent @param {string} name @param {Log} log */
+  constructor(transport, parent, name, log) {
+    super(transport, parent, name);
+    this.#log = log;
+  }
+
+  /**
+   * Wait for the cursor, call run while holding it, and return run's result, as Network.lock does. The next reader repeats
+   * the items that were not committed.
+   * @template T
+   * @param {(cursor: HeldCursor) => Promise<T> | T} run @param {LockOptions} [options]
+   */
+  hold(run, options) {
+    const log = this.#log;
+    const message = `the cursor ${this.name} was lost: another reader may hold it`;
+    return withLease(this._transport, "cursor " + this.name, this._path, {}, options, (claim, { from: start }) =>
+      run({
+        signal: claim.signal,
+        async *tail({ skipTrimmed } = {}) {
+          yield* log.tail({ start, skipTrimmed, signal: claim.signal });
+          throw new MosaikError(0, { code: "aborted", message }, claim.signal.reason);
+        },
+        async commit({ offset, resume }) {
+          await claim.ask("commit", { query: { offset: String(offset) }, delivery: "repeatable" });
+          start = resume;
+        },
+      }),
+    );
+  }
+}
+
+/** A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item. */
+export class Workers extends Consumer {
+  #query;
+
+  /** @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query */
+  constructor(transport, parent, name, query) {
+    super(transport, parent, name);
+    this.#query = query;
+  }
+
+  /** Process the items. See Queue.runPool. @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options] */
+  runPool(handler, options = {}) {
+    return runJobs(this._transport, this._path, this.#query, handler, options);
+  }
+
+  /** Yield the dead letters, with offset, value, attempts, last_error and failed_at. @returns {AsyncGenerator<any, void, void>} */
+  async *failed() {
+    let after;
+    do {
+      /** @type {{items: any[], next?: string}} */
+      const page = await this._ask("GET", "/jobs/failed", { query: { after } });
+      yield* page.items;
+      after = page.next;
+    } while (after !== undefined);
+  }
+
+  /** Make a dead letter ready, and return whether it existed. @param {number} offset */
+  async retry(offset) {
+    return (await this._ask("POST", "/jobs/failed/retry", { query: { offset: String(offset) } })).value > 0;
+  }
+
+  /** Make all dead letters ready, and return their number. @returns {Promise<number>} */
+  async retryFailed() {
+    return (await this._ask("POST", "/jobs/failed/retry")).value;
+  }
+
+  /** Remove all dead letters, and return their number. @returns {Promise<number>} */
+  async purgeFailed() {
+    return (await this._ask("POST", "/jobs/failed/purge")).value;
+  }
+
+  /** Return the retry policy. */
+  async policy() {
+    return parsePolicy(await this._ask("GET", "/jobs/policy"));
+  }
+
+  /** Replace the retry policy, which applies to all workers of the group. @param {JobPolicy} policy */
+  async setPolicy(policy) {
+    await this._ask("PUT", "/jobs/policy", { body: policyBody(policy, false) });
+  }
+}
+
+/** @param {Position} position */
+const positionText = (position) => (position instanceof Date ? position.toISOString() : String(position));

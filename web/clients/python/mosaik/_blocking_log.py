@@ -1,0 +1,151 @@
+"""The blocking interface of the durable log."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable, Iterator, Mapping
+from types import TracebackType
+from typing import Any
+
+from ._blocking_jobs import JobSource
+from ._log import AsyncConsumer, AsyncCursor, AsyncLog, AsyncWorkers, LogItem, Position, Span
+from ._runtime import iterate_blocking, run_blocking
+
+
+class Log:
+    """A durable, append-only log.
+
+    A position is "oldest", "next", an offset, a datetime, or the resume field of an item. If the retention policy has
+    removed items before they were read, a reader raises TrimmedError. With skip_trimmed=True, it logs a warning and
+    continues with the oldest item instead.
+    """
+
+    def __init__(self, core: AsyncLog) -> None:
+        self._core, self.name = core, core.name
+
+    def append(
+        self, value: Any, *, source: str = "", sequence: int | None = None, trace: Mapping[str, str] | None = None
+    ) -> Span:
+        """Append an item. See append_batch."""
+        return run_blocking(self._core.append(value, source=source, sequence=sequence, trace=trace))
+
+    def append_batch(
+        self,
+        values: Iterable[Any],
+        *,
+        source: str = "",
+        sequence: int | None = None,
+        trace: Mapping[str, str] | None = None,
+    ) -> Span:
+        """Append items atomically, up to about 1 MiB, and return their offsets.
+
+        With a source and a sequence number, the append is skipped unless the number is higher than the source's earlier
+        numbers, so a producer can repeat it after a crash. A repetition of the latest number returns the original
+        offsets, and a lower number returns Span(0, 0).
+        """
+        return run_blocking(self._core.append_batch(values, source=source, sequence=sequence, trace=trace))
+
+    def sequence(self, source: str) -> int | None:
+        """Return the highest sequence number that the log has accepted from a source, or None."""
+        return run_blocking(self._core.sequence(source))
+
+    def read(
+        self, start: Position = "oldest", end: Position = "next", *, skip_trimmed: bool = False
+    ) -> Iterator[LogItem]:
+        """Yield the items from start up to, but not including, end."""
+        return iterate_blocking(self._core.read(start, end, skip_trimmed=skip_trimmed))
+
+    def tail(self, start: Position = "oldest", *, skip_trimmed: bool = False) -> Iterator[LogItem]:
+        """Yield the items from start on, and wait for new ones. After a lost connection, resume at any server."""
+        return iterate_blocking(self._core.tail(start, skip_trimmed=skip_trimmed))
+
+    def info(self) -> dict[str, Any]:
+        """Return the log's offsets, size and retention, and the progress of its cursors and worker groups."""
+        return run_blocking(self._core.info())
+
+    def cursor(self, name: str, wait: float | None = None, lease: float = 30.0) -> Cursor:
+        """Return a cursor for a "with" statement. wait and lease are those of Network.lock."""
+        return Cursor(self._core.cursor(name, wait, lease))
+
+    def workers(self, name: str, *, order_by: str = "", start: Position = "") -> Workers:
+        """Return a worker group, whose members share the items. The first take creates the group.
+
+        Items with the same value in the field order_by, such as "order.account", are processed one at a time and in
+        order. start is the position of a new group, by default the oldest item.
+        """
+        return Workers(self._core.workers(name, order_by=order_by, start=start))
+
+
+class Consumer:
+    """The methods that cursors and worker groups share."""
+
+    def __init__(self, core: AsyncConsumer) -> None:
+        self._consumer, self.name = core, core.name
+
+    def info(self) -> dict[str, Any]:
+        """Return the progress, including the offset of the oldest unfinished item and the lag."""
+        return run_blocking(self._consumer.info())
+
+    def seek(self, to: Position) -> None:
+        """Continue at a position. Current readers and workers lose their leases."""
+        run_blocking(self._consumer.seek(to))
+
+    def delete(self) -> bool:
+        """Delete the stored progress, and return whether there was any."""
+        return run_blocking(self._consumer.delete())
+
+
+class Cursor(Consumer):
+    """A position that the log stores for one reader at a time. A "with" statement waits for the cursor and holds it:
+
+    with log.cursor("billing") as cursor:
+        for item in cursor.tail():
+            charge(item.value)
+            cursor.commit(item)
+
+    The next reader repeats the items that were not committed.
+    """
+
+    def __init__(self, core: AsyncCursor) -> None:
+        super().__init__(core)
+        self._core = core
+
+    @property
+    def lost(self) -> threading.Event:
+        """The event that is set when another reader may hold the cursor."""
+        return self._core.lost._flag
+
+    def tail(self, *, skip_trimmed: bool = False) -> Iterator[LogItem]:
+        """Yield the items after the latest commit. Raise an Error with the code "aborted" if the cursor is lost."""
+        return iterate_blocking(self._core.tail(skip_trimmed=skip_trimmed))
+
+    def commit(self, item: LogItem) -> None:
+        """Record that this item and all earlier ones are finished."""
+        run_blocking(self._core.commit(item))
+
+    def __enter__(self) -> Cursor:
+        run_blocking(self._core.__aenter__())
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        run_blocking(self._core.__aexit__(kind, error, trace))
+
+
+class Workers(Consumer, JobSource):
+    """A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item."""
+
+    _core: AsyncWorkers
+
+    def __init__(self, core: AsyncWorkers) -> None:
+        super().__init__(core)
+        self._core = core
+
+    def failed(self) -> Iterator[dict[str, Any]]:
+        """Yield the dead letters, with offset, value, attempts, last_error and failed_at."""
+        return iterate_blocking(self._core.failed())
+
+    def retry(self, offset: int) -> bool:
+        """Make a dead letter ready, and return whether it existed."""
+        return run_blocking(self._core.retry(offset))

@@ -1,0 +1,226 @@
+"""The durable log, with its cursors and worker groups. The blocking classes wrap these and document their methods."""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+from collections.abc import AsyncGenerator, Iterable, Mapping
+from types import TracebackType
+from typing import Any, Union
+
+from ._attempts import Delivery, Request, StoppedError
+from ._encoding import encoded, parameters, quoted
+from ._errors import Error, TrimmedError, logger, response_error
+from ._events import closing, resumable_events
+from ._jobs import AsyncJobSource, trace_headers
+from ._leases import AsyncLease
+from ._runtime import AsyncFlag, Flag
+from ._transport import Transport
+
+Position = Union[int, str, datetime.datetime]
+
+
+@dataclasses.dataclass(frozen=True)
+class Span:
+    """The offsets of the first and the last item of an append. Offsets start at 1."""
+
+    first: int
+    last: int
+
+
+@dataclasses.dataclass(frozen=True)
+class LogItem:
+    """An item of a log."""
+
+    offset: int
+    value: Any
+    time: str  # of the append, in RFC 3339 format
+    resume: str  # the position just after this item; unlike an offset, it detects a log whose history has changed
+    trace: Mapping[str, str] = dataclasses.field(default_factory=dict)  # the trace context of the append
+    error: str = ""  # why the server cannot render the value as JSON; value is then None
+
+
+class AsyncLog:
+    """The asyncio form of Log."""
+
+    def __init__(self, transport: Transport, name: str) -> None:
+        self._transport, self.name, self._path = transport, name, "logs/" + quoted(name)
+
+    async def append(
+        self, value: Any, *, source: str = "", sequence: int | None = None, trace: Mapping[str, str] | None = None
+    ) -> Span:
+        return await self.append_batch([value], source=source, sequence=sequence, trace=trace)
+
+    async def append_batch(
+        self,
+        values: Iterable[Any],
+        *,
+        source: str = "",
+        sequence: int | None = None,
+        trace: Mapping[str, str] | None = None,
+    ) -> Span:
+        if isinstance(values, (str, bytes, Mapping)):
+            raise TypeError(f"values must be a list of items, not a {type(values).__name__}")
+        query = parameters(source=source, sequence="" if sequence is None else str(sequence))
+        delivery = Delivery.REPEATABLE if query else Delivery.REPLICATED
+        request = Request("POST", self._path + "/batch", query, encoded(list(values)), trace_headers(trace), delivery)
+        span = await self._transport.ask(request)
+        return Span(span["first"], span["last"])
+
+    async def sequence(self, source: str) -> int | None:
+        response = await self._transport.ask(Request("GET", self._path + "/sequence", {"source": source}))
+        sequence: int | None = response["sequence"]
+        return sequence
+
+    async def read(
+        self, start: Position = "oldest", end: Position = "next", *, skip_trimmed: bool = False
+    ) -> AsyncGenerator[LogItem, None]:
+        query = {"from": _position(start), "to": _position(end)}
+        while True:
+            try:
+                page = await self._transport.ask(Request("GET", self._path + "/items", query))
+            except Error as e:
+                if e.status != 410:
+                    raise
+                self._trimmed(e._body, skip_trimmed)
+                query["from"] = str(e._body["oldest"])
+                continue
+            for item in page["items"]:
+                yield _log_item(item)
+            if not page.get("more"):
+                return
+            query["from"] = page["next"]
+
+    def tail(self, start: Position = "oldest", *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem, None]:
+        return self._tail(_position(start), skip_trimmed, None)
+
+    async def _tail(self, start: str, skip_trimmed: bool, stop: Flag | None) -> AsyncGenerator[LogItem, None]:
+        async with closing(resumable_events(self._transport, self._path + "/tail", {"from": start}, stop)) as events:
+            async for event in events:
+                if event["kind"] == "item":
+                    yield _log_item(event)
+                elif event["kind"] == "trimmed":
+                    self._trimmed(event, skip_trimmed)
+                elif event["kind"] == "error" and event["error"].get("history_changed"):
+                    raise response_error(409, event["error"])
+
+    def _trimmed(self, loss: Mapping[str, Any], skip: bool) -> None:
+        message = (
+            f"the log {self.name} has removed {loss['lost']} unread items, and now starts at offset {loss['oldest']}"
+        )
+        if not skip:
+            raise TrimmedError(message, loss["lost"], loss["oldest"])
+        logger.warning("%s", message)
+
+    async def info(self) -> dict[str, Any]:
+        return dict(await self._transport.ask(Request("GET", self._path)))
+
+    def cursor(self, name: str, wait: float | None = None, lease: float = 30.0) -> AsyncCursor:
+        return AsyncCursor(self, name, wait, lease)
+
+    def workers(self, name: str, *, order_by: str = "", start: Position = "") -> AsyncWorkers:
+        return AsyncWorkers(self, name, parameters(order_by=order_by, start=_position(start)))
+
+
+class AsyncConsumer:
+    """The asyncio form of Consumer."""
+
+    def __init__(self, log: AsyncLog, kind: str, name: str) -> None:
+        self._log, self._transport, self.name, self._path = (
+            log,
+            log._transport,
+            name,
+            f"{log._path}/{kind}/{quoted(name)}",
+        )
+
+    async def info(self) -> dict[str, Any]:
+        return dict(await self._transport.ask(Request("GET", self._path)))
+
+    async def seek(self, to: Position) -> None:
+        await self._transport.ask(Request("POST", self._path + "/seek", {"to": _position(to)}))
+
+    async def delete(self) -> bool:
+        return bool((await self._transport.ask(Request("DELETE", self._path)))["ok"])
+
+
+class AsyncCursor(AsyncConsumer):
+    """The asyncio form of Cursor, for an "async with" statement."""
+
+    def __init__(self, log: AsyncLog, name: str, wait: float | None, lease: float) -> None:
+        super().__init__(log, "cursors", name)
+        self._lease = AsyncLease(self._transport, name, self._path, parameters(lease=lease), wait, "cursor")
+        self._from = ""  # the position after the latest commit; empty unless the cursor is held
+
+    @property
+    def lost(self) -> AsyncFlag:
+        return self._lease.lost
+
+    async def tail(self, *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem, None]:
+        self._check_held()
+        try:
+            async with closing(self._log._tail(self._from, skip_trimmed, self.lost._flag)) as items:
+                async for item in items:
+                    self._check_held()
+                    yield item
+        except StoppedError:
+            self._check_held()
+
+    async def commit(self, item: LogItem) -> None:
+        self._check_held()
+        path, query = self._lease._claim.path + "/commit", {"offset": item.offset}
+        try:
+            await self._transport.ask(Request("POST", path, query, delivery=Delivery.REPEATABLE))
+        except Error as e:
+            if e.code == "aborted":
+                self.lost._flag.set()
+            raise
+        self._from = item.resume
+
+    def _check_held(self) -> None:
+        if not self._from:
+            raise RuntimeError(f'the cursor {self.name} is not held: use it in a "with" statement')
+        if self.lost.is_set():
+            raise Error("aborted", f"the cursor {self.name} was lost: another reader may hold it") from None
+
+    async def __aenter__(self) -> AsyncCursor:
+        self._from = (await self._lease.__aenter__())._claim.grant["from"]
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._from = ""
+        await self._lease.__aexit__(kind, error, trace)
+
+
+class AsyncWorkers(AsyncConsumer, AsyncJobSource):
+    """The asyncio form of Workers."""
+
+    def __init__(self, log: AsyncLog, name: str, take_query: Mapping[str, Any]) -> None:
+        super().__init__(log, "workers", name)
+        self._take_query = take_query
+
+    async def failed(self) -> AsyncGenerator[dict[str, Any], None]:
+        query: dict[str, Any] = {}
+        while True:
+            page = await self._transport.ask(Request("GET", self._path + "/jobs/failed", query))
+            for item in page["items"]:
+                yield item
+            if "next" not in page:
+                return
+            query["after"] = page["next"]
+
+    async def retry(self, offset: int) -> bool:
+        request = Request("POST", self._path + "/jobs/failed/retry", {"offset": offset})
+        return bool((await self._transport.ask(request))["value"])
+
+
+def _position(position: Position) -> str:
+    """Return a position in the API's form. A time without a time zone is local time."""
+    return position.astimezone().isoformat() if isinstance(position, datetime.datetime) else str(position)
+
+
+def _log_item(data: Mapping[str, Any]) -> LogItem:
+    return LogItem(
+        data["offset"], data.get("value"), data["time"], data["resume"], data.get("trace", {}), data.get("error", "")
+    )
