@@ -16,10 +16,11 @@ apt_get() {
 # install_tools installs the Debian packages of the programs that are missing. It fails if it cannot install them.
 install_tools() {
 	local tool missing=()
-	for tool in chromium:chromium curl:curl gcc:gcc gunicorn:gunicorn ip:iproute2 node:nodejs python3:python3 \
-		shellcheck:shellcheck; do
+	for tool in chromium:chromium curl:curl gcc:gcc gunicorn:gunicorn ip:iproute2 node:nodejs npm:npm \
+		openssl:openssl python3:python3 shellcheck:shellcheck; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
 	done
+	python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
 	if [ ${#missing[@]} -gt 0 ] && ! apt_get install -y --no-install-recommends "${missing[@]}"; then
 		echo "cannot install ${missing[*]}: install these programs, or run as root on Debian" >&2
 		return 1

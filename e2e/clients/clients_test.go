@@ -10,11 +10,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/e2e/internal/build"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/testutil/leak"
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
@@ -25,9 +27,21 @@ import (
 	"github.com/mosaik-go/mosaik/web"
 )
 
+// binary builds the command on first use, and returns its path.
+var binary func() (string, error)
+
 func TestMain(m *testing.M) {
 	parallel.Tests(8) // Most tests wait for leases.
-	os.Exit(leak.Check(m.Run()))
+	dir, err := os.MkdirTemp("", "mosaik-clients-")
+	if err != nil {
+		panic(err)
+	}
+	binary = sync.OnceValues(func() (string, error) {
+		return filepath.Join(dir, "mosaik"), build.Programs(dir, nil, "./cmd/mosaik")
+	})
+	code := leak.Check(m.Run())
+	os.RemoveAll(dir)
+	os.Exit(code)
 }
 
 // client is an interpreter with the module for its language.
@@ -51,11 +65,11 @@ func eachClient(t *testing.T, test func(*testing.T, client)) {
 }
 
 // command returns a command that runs a script from testdata, named without its extension, against the server at url.
-// Its working directory contains copies of the script and of the client's module.
+// Its working directory contains copies of the script, its helpers and the client's single file.
 func (c client) command(t *testing.T, url, script string, args ...string) *exec.Cmd {
 	t.Helper()
 	dir := t.TempDir()
-	for _, from := range []string{"../../web/clients/mosaik" + c.extension, "testdata/" + script + c.extension} {
+	for _, from := range []string{"../../web/clients/mosaik" + c.extension, "testdata/support" + c.extension, "testdata/" + script + c.extension} {
 		text, err := os.ReadFile(from)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, filepath.Base(from)), text, 0o600)

@@ -61,17 +61,18 @@ func TestWorkerReportsFailures(t *testing.T) {
 	})
 }
 
-// A worker releases a failed job if the queue is not managed, or if the server lacks the routes fail and snooze.
+// With an earlier release, a worker releases a failed job if the queue is not managed, or if the server lacks the routes
+// fail and snooze.
 func TestWorkerFallsBackToRelease(t *testing.T) {
 	eachClient(t, func(t *testing.T, c client) {
-		for name, actions := range map[string][]string{"current server": {"fail"}, "earlier server": {"fail", "permanent"}} {
+		for name, actions := range map[string][]string{"plain queue": {"fail"}, "missing routes": {"fail", "permanent"}} {
 			t.Run(name, func(t *testing.T) {
 				f := newLeaseFixture(t)
 				url := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					if action := path.Base(r.URL.Path); name == "earlier server" && (action == "fail" || action == "snooze") {
+					if action := path.Base(r.URL.Path); name == "missing routes" && (action == "fail" || action == "snooze") {
 						r.URL.Path += "-unknown"
 					}
-					f.handler.ServeHTTP(w, r)
+					earlierRelease(f.handler).ServeHTTP(w, r)
 				}))
 				script := proctest.Start(t, c.command(t, url, "jobs", "3600"))
 				for _, action := range append(actions, "snooze") {

@@ -50,6 +50,22 @@ func manualLocation(t *testing.T) string {
 // startNginx runs nginx with one location in front of the server at upstream, and returns the URL of that location.
 func startNginx(t *testing.T, location, upstream string) string {
 	t.Helper()
+	return runNginx(t, "", strings.ReplaceAll(location, manualAddress, upstream)) + "/mosaik/"
+}
+
+// roundRobin runs nginx with its defaults and the given directives in front of the servers at urls, and returns its URL.
+func roundRobin(t *testing.T, directives string, urls ...string) string {
+	t.Helper()
+	var servers string
+	for _, u := range urls {
+		servers += "server " + strings.TrimPrefix(u, "http://") + ";"
+	}
+	return runNginx(t, "upstream nodes {"+servers+"}", directives+" location / { proxy_pass http://nodes; }")
+}
+
+// runNginx runs nginx with directives for its http block and for its only server, and returns the server's URL.
+func runNginx(t *testing.T, upstreams, server string) string {
+	t.Helper()
 	program := tier.Tool(t, "nginx")
 	listener, err := net.Listen("tcp", "127.0.0.1:0") // finds a free port
 	check(t, err)
@@ -58,8 +74,8 @@ func startNginx(t *testing.T, location, upstream string) string {
 		http {
 			access_log off;
 			client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
-			server { listen %s; %s }
-		}`, listener.Addr(), strings.ReplaceAll(location, manualAddress, upstream))
+			%s server { listen %s; %s }
+		}`, upstreams, listener.Addr(), server)
 	check(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(config), 0o600))
 	listener.Close()
 	nginx := proctest.Start(t, exec.Command(program, "-e", "stderr", "-p", dir, "-c", "nginx.conf"))
@@ -75,7 +91,7 @@ func startNginx(t *testing.T, location, upstream string) string {
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
-	return fmt.Sprintf("http://%s/mosaik/", listener.Addr())
+	return "http://" + listener.Addr().String()
 }
 
 // request sends a request, with a bearer token unless that is empty, and returns the status and the body of the response.

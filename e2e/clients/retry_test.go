@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +25,9 @@ import (
 //	a!, b!  that server handles the request, and the response is lost
 //	busy    429 with the effect "none", which a v0.3 server sends before it checks Mosaik-Server
 //	denied  403 with the effect "none"
+//	502, 504  server a handles the request, and a proxy responds with that status
+//	a?      server a handles the request, and never responds
+//	old     a v0.3 server responds
 type balancer struct {
 	servers  map[string]http.Handler
 	mu       sync.Mutex
@@ -46,6 +50,13 @@ func (b *balancer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "denied":
 		w.WriteHeader(http.StatusForbidden)
 		io.WriteString(w, `{"code":"permission_denied","message":"denied","effect":"none"}`)
+	case "502", "504":
+		b.servers["a"].ServeHTTP(httptest.NewRecorder(), r)
+		status, _ := strconv.Atoi(step)
+		http.Error(w, "<html>gateway error</html>", status)
+	case "a?":
+		b.servers["a"].ServeHTTP(httptest.NewRecorder(), r)
+		<-r.Context().Done()
 	case "a!", "b!":
 		b.servers[step[:1]].ServeHTTP(httptest.NewRecorder(), r)
 		panic(http.ErrAbortHandler)
@@ -54,39 +65,80 @@ func (b *balancer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// earlierRelease makes a handler behave like v0.3 where the clients can tell the difference.
+func earlierRelease(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/api/about" {
+			about := httptest.NewRecorder()
+			h.ServeHTTP(about, r)
+			maps.Copy(w.Header(), about.Header())
+			io.WriteString(w, strings.Replace(about.Body.String(), `"features"`, `"unknown!"`, 1))
+			return
+		}
+		for _, name := range []string{"Mosaik-Heartbeat", "Mosaik-Idempotency", "Mosaik-Values"} {
+			r.Header.Del(name)
+		}
+		if r.Header.Get("Mosaik-Server") == "any" {
+			r.Header.Set("Mosaik-Server", "another")
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
 // A write is applied at most once, and its error has the effect "none" only if it was not applied.
 func TestWriteAppliedAtMostOnce(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for backoffs")
-	cases := map[string]struct {
-		outcome string
-		value   int
-	}{
-		"a! a":        {"1", 1},
-		"a! busy a":   {"1", 1},
-		"busy a":      {"1", 1},
-		"b":           {"1", 1}, // a restart
-		"b b! b":      {"1", 1},
-		"b a b":       {"1", 1}, // round robin
-		"b! a":        {"1", 1},
-		"a! b":        {"unknown", 1},
-		"a! busy b":   {"unknown", 1},
-		"a! denied":   {"unknown", 1},
-		"b a b! a":    {"unknown", 1},
-		"busy denied": {"none", 0},
+	// The outcomes are the sum or the error's effect, with replicated keys and with an earlier release. An empty outcome
+	// skips the case. Only the outcome "none" leaves the counter at 0.
+	cases := map[string]struct{ replicated, pinned string }{
+		"a! a":        {"1", "1"},
+		"a! busy a":   {"1", "1"},
+		"busy a":      {"1", "1"},
+		"b":           {"1", "1"}, // a restart
+		"b b! b":      {"1", "1"},
+		"b a b":       {"1", "1"}, // round robin
+		"b! a":        {"1", "1"},
+		"a! b a":      {"1", "1"},
+		"502 a":       {"1", "1"},
+		"504 502 a":   {"1", "1"},
+		"504 b":       {"1", "unknown"},
+		"a! b":        {"1", "unknown"},
+		"a! busy b":   {"1", "unknown"},
+		"b a b! a":    {"1", "unknown"},
+		"a! denied":   {"unknown", "unknown"},
+		"busy denied": {"none", "none"},
+		"a? b":        {"1", ""},
+		"a? a? a? b":  {"1", ""},
+		"a? denied":   {"unknown", ""},
+		"old":         {"1", ""}, // a rolling upgrade
+		"a! old b":    {"1", ""},
+		"a! old":      {"unknown", ""},
 	}
 	eachClient(t, func(t *testing.T, c client) {
-		gateway := testnet.Loopback(t, 1).Node(0)
-		counts := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](gateway, "counts"))
-		url := serve(t, &balancer{servers: map[string]http.Handler{"a": web.Handler(gateway), "b": web.Handler(gateway)}, attempts: make(map[string]int)})
-		keys := slices.Sorted(maps.Keys(cases))
-		script := proctest.Start(t, c.command(t, url, "retry", keys...))
-		for _, key := range keys {
-			outcome := script.Next()
-			check(t, counts.Strong(t.Context()))
-			if value, _ := counts.Get(key); outcome != cases[key].outcome || value != cases[key].value {
-				t.Errorf("%s: got the outcome %s and the value %d, want %+v", key, outcome, value, cases[key])
+		for _, pinned := range []bool{false, true} {
+			gateway := testnet.Loopback(t, 1).Node(0)
+			counts := must[*collections.Map[string, int]](t)(collections.NewMap[string, int](gateway, "counts"))
+			servers := map[string]http.Handler{"a": web.Handler(gateway), "b": web.Handler(gateway), "old": earlierRelease(web.Handler(gateway))}
+			want := make(map[string]string)
+			for key, outcomes := range cases {
+				want[key] = map[bool]string{false: outcomes.replicated, true: outcomes.pinned}[pinned]
 			}
+			maps.DeleteFunc(want, func(_, outcome string) bool { return outcome == "" })
+			if pinned {
+				servers["a"], servers["b"] = earlierRelease(servers["a"]), earlierRelease(servers["b"])
+			}
+			_, err := counts.Put(t.Context(), "first", 0) // A hedged attempt would consume a step, so wait for the bootstrap.
+			check(t, err)
+			keys := slices.Sorted(maps.Keys(want))
+			script := proctest.Start(t, c.command(t, serve(t, &balancer{servers: servers, attempts: make(map[string]int)}), "retry", keys...))
+			for _, key := range keys {
+				outcome := script.Next()
+				check(t, counts.Strong(t.Context()))
+				if value, _ := counts.Get(key); outcome != want[key] || value > 1 || (value == 0) != (outcome == "none") {
+					t.Errorf("%s (pinned: %v): got the outcome %s and the value %d, want %s", key, pinned, outcome, value, want[key])
+				}
+			}
+			script.Finish()
 		}
-		script.Finish()
 	})
 }

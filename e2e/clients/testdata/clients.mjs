@@ -1,25 +1,12 @@
 // Exercises the whole API of mosaik.mjs against the network of TestClients.
 import assert from "node:assert/strict";
 import { connect } from "./mosaik.mjs";
+import { all, equal, fails } from "./support.mjs";
 
-const net = connect(),
-  equal = assert.deepEqual;
-
-async function fails(code, effect, field, run) {
-  await assert.rejects(run, (e) => {
-    equal([e.code, e.effect, e.field], [code, effect, field]);
-    return true;
-  });
-}
+const net = connect();
 
 async function first(events) {
   for await (const event of events) return event;
-}
-
-async function all(items) {
-  const out = [];
-  for await (const item of items) out.push(item);
-  return out;
 }
 
 const texts = net.map("texts");
@@ -93,7 +80,9 @@ equal(await all(jobs.items()), []);
 const token = await net.lock(
   "nightly",
   async (held) => {
-    await fails("aborted", "none", "", () => net.lock("nightly", () => assert.fail("the lock has two holders"), { wait: 0 }));
+    await fails("aborted", "none", "", () =>
+      net.lock("nightly", () => assert.fail("the lock has two holders"), { wait: 0 }),
+    );
     return held.token;
   },
   { wait: 5000, lease: 20_000 },

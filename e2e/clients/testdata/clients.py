@@ -1,26 +1,13 @@
 """Exercises the whole API of mosaik.py against the network of TestClients."""
 
+import os
 import threading
+import urllib.request
 
 import mosaik
+from support import equal, fails
 
 net = mosaik.connect()
-
-
-def equal(got: object, want: object) -> None:
-    if got != want:
-        raise AssertionError(f"got {got!r}, want {want!r}")
-
-
-def fails(code: str, effect: str, field: str, do) -> mosaik.Error:  # type: ignore[no-untyped-def]
-    try:
-        do()
-    except mosaik.Error as e:
-        equal((e.code, e.effect, e.field), (code, effect, field))
-        return e
-    raise AssertionError(f"no error, want {code}")
-
-
 texts = net.map("texts")
 for key in ("a b", "ä/ö", "..", "", '"quoted"', "7", "%2F", "🙂"):
     for value in ("", "line\nline", "\\ \" '", "🙂 <b>", "x" * 100_000):
@@ -40,8 +27,10 @@ numbers.put(1, 2**53 + 1)
 equal(numbers.get(1), 2**53 + 1)
 equal(numbers.add(1, -1), 2**53)
 threads = [threading.Thread(target=lambda: numbers.update(2, lambda n: (n or 0) + 1)) for _ in range(8)]
-[t.start() for t in threads]
-[t.join() for t in threads]
+for thread in threads:
+    thread.start()
+for thread in threads:
+    thread.join()
 equal(numbers.get(2, strong=True), 8)
 
 prices = net.cell("price")
@@ -62,7 +51,7 @@ equal(
     (list(lines.items()), lines.get(1), lines.get(7), lines.pop().value, lines.pop(last=True).value),
     (["a", "b", "d"], "b", None, "a", "d"),
 )
-fails("invalid_argument", "none", "position", lambda: lines.insert("clear", "x"))
+fails("invalid_argument", "none", "position", lambda: lines.insert("clear", "x"))  # type: ignore[arg-type]
 equal(lines.clear().value, 1)
 
 equal(net.call("double", 21), 42)
@@ -99,15 +88,13 @@ with net.lock("nightly", wait=5) as later:
 # A lock that was lost raises at the end of its block, unless the block itself has raised.
 def lose(error: object = None) -> None:
     with net.lock("nightly", wait=5) as lock:
-        mosaik.run_blocking(lock._core._claim.ask("release"))
+        urllib.request.urlopen(f"{os.environ['MOSAIK_WEB_URL']}/api/{lock._core._claim.path}/release", b"")
         if error:
             raise mosaik.Error("own", "from the block")
 
 
 fails("aborted", "unknown", "", lose)
 fails("own", "none", "", lambda: lose(True))
-
-equal(mosaik._event({"of": "streams/notes", "kind": "gap", "why": "not kept"}).lost, None)
 
 # The test adds to a number 20 times, and restarts the server meanwhile.
 print("restart", flush=True)

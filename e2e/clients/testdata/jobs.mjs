@@ -7,10 +7,18 @@ const queue = connect().queue("jobs"),
   lines = createInterface({ input: process.stdin })[Symbol.asyncIterator](),
   input = async () => (await lines.next()).value;
 
-await queue.push("", { key: "first", trace: { traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" } });
+await queue.push("", {
+  key: "first",
+  trace: { traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" },
+});
 await queue.work(
   async (job) => {
-    console.log(job.key, String(job.attempt), job.enqueued ? "managed" : "plain", job.trace.traceparent?.slice(0, 7) ?? "");
+    console.log(
+      job.key,
+      String(job.attempt),
+      job.enqueued ? "managed" : "plain",
+      job.trace.traceparent?.slice(0, 7) ?? "",
+    );
     const action = await input();
     if (action === "fail") throw new Error("bad \ud800 input");
     if (action === "permanent") throw new PermanentError("no such user");

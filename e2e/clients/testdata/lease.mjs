@@ -18,7 +18,8 @@ async function work(name, signal) {
 }
 
 try {
-  if (process.argv[2] === "job") await net.queue("jobs").work((job) => work(job.key, job.signal), { lease, signal: stop.signal });
+  if (process.argv[2] === "job")
+    await net.queue("jobs").work((job) => work(job.key, job.signal), { lease, signal: stop.signal });
   else await net.lock("nightly", (held) => work("nightly", held.signal), { wait: 0, lease });
 } catch (e) {
   console.log(e.code);

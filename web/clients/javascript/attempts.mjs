@@ -260,7 +260,7 @@ export class Attempts {
     if (isTemporary(error) && error.effect !== "applied" && repeatable) return this.#retry(error);
     this.#prefer(server);
     error._body.replicated = recorded;
- if (recorded || error.effect === "applied" || !this.#write) {
+    if (recorded || error.effect === "applied" || !this.#write) {
       this.#outcome = error;
       return;
     }

@@ -97,7 +97,7 @@ export class Transport {
   async claim(path, query, until, release, signal) {
     // All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
     let key = await randomKey();
- let age = stopwatch();
+    let age = stopwatch();
     const backoff = new Backoff();
     /** @param {number} wait @returns {APIRequest} */
     const poll = (wait) => ({

@@ -25,11 +25,9 @@ class AsyncJob:
 
     def __init__(self, claim: Claim, grant: Mapping[str, Any]) -> None:
         self._claim = claim
-        self.key, self.value, self.priority = (
-            grant.get("key", grant.get("offset")),
-            grant.get("value"),
-            grant.get("priority"),
-        )
+        self.key: Any = grant.get("key", grant.get("offset"))
+        self.value: Any = grant.get("value")
+        self.priority: Any = grant.get("priority")
         self.attempt: int = grant["attempt"]
         self.enqueued: str = grant.get("enqueued", grant.get("time", ""))
         self.last_error: str = grant.get("last_error", "")

@@ -1,0 +1,171 @@
+"""The blocking client of features_test.go: features.py SCENARIO."""
+
+import datetime
+import os
+import pickle
+import signal as signals
+import sys
+import threading
+from typing import Any
+
+import mosaik
+from support import equal, fails, wait_until
+
+net = mosaik.connect()
+
+
+def collections() -> None:
+    equal(net.create_collection("map", "py", quota=1 << 20).quota, 1 << 20)
+    net.create_collection("map", "py", quota=1 << 20)
+    fails("already_exists", "none", "", lambda: net.create_collection("map", "py", quota=1 << 21))
+    equal(net.configure_collection("map", "py", quota=1 << 21).quota, 1 << 21)
+    equal([(c.kind, c.quota) for c in net.list_collections() if c.name == "py"], [("map", 1 << 21)])
+
+    accounts = net.map("py")
+    equal(accounts.txn(absent=["ann"], put={"ann": 10**30, "bob": {"n": [None]}}).ok, True)
+    conflict = accounts.txn(expect={"bob": {"n": [None]}, "ann": 1}, delete=["bob"])
+    equal((conflict.ok, conflict.value), (False, "ann"))
+    equal(accounts.txn(expect={"ann": 10**30}, put={"eve": None}, delete=["bob"]).ok, True)
+    equal(dict(accounts.items()), {"ann": 10**30, "eve": None})
+    equal((accounts.get("eve", "missing"), accounts.get("bob", "missing")), (None, "missing"))
+    equal((net.delete_collection("map", "py"), net.delete_collection("map", "py")), (True, False))
+
+    net.create_collection("keyedlock", "py")
+    with net.keyed_lock("py", "a/1", wait=0) as first, net.keyed_lock("py", "", wait=0):
+        error = fails("aborted", "none", "", net.keyed_lock("py", "a/1", wait=0).__enter__)
+    with net.keyed_lock("py", "a/1", wait=0) as second:
+        assert second.token > first.token
+
+    for original in (error, mosaik.TrimmedError("text", 3, 4), mosaik.Snooze(5), mosaik.PermanentError("text")):
+        copy = pickle.loads(pickle.dumps(original))
+        equal((type(copy), str(copy), vars(copy)), (type(original), str(original), vars(original)))
+
+
+def pool() -> None:
+    policy = mosaik.JobPolicy(max_attempts=2, backoff=0.05)
+    net.create_collection("queue", "py-pool", policy=policy)
+    queue, stop, barrier = net.queue("py-pool"), threading.Event(), threading.Barrier(6)
+    equal((queue.policy().max_attempts, queue.policy().backoff), (2, 0.05))
+    runs: list[tuple[str, int]] = []
+
+    def handle(job: mosaik.Job) -> None:
+        runs.append((job.key, job.attempt))
+        if job.value == "concurrent":
+            barrier.wait(30)
+        elif job.key == "flaky" and job.attempt == 1:
+            raise ValueError("once")
+        elif job.key == "permanent":
+            raise mosaik.PermanentError("no such user")
+        elif job.key == "snooze" and runs.count(("snooze", 1)) == 1:
+            raise mosaik.Snooze(0.05)
+        elif job.key in ("slow", "stuck"):
+            job.canceled.wait()
+            raise TimeoutError("canceled")
+
+    def run(**options: Any) -> threading.Thread:
+        stop.clear()
+        thread = threading.Thread(target=queue.run_pool, args=[handle], kwargs={"stop": stop, **options}, daemon=True)
+        thread.start()
+        return thread
+
+    for i in range(6):
+        queue.push("concurrent", key=str(i))
+    for key in ("flaky", "permanent", "snooze", "slow"):
+        equal((queue.push_unique("", key), queue.push_unique("", key)), (True, False))
+    thread = run(workers=6, timeout=0.2)
+    wait_until(lambda: all(job["state"] == "failed" for job in queue.items()))
+    stop.set()
+    thread.join()
+    attempts = [("flaky", 1), ("flaky", 2), ("permanent", 1), ("slow", 1), ("slow", 2), ("snooze", 1), ("snooze", 1)]
+    equal(sorted(runs), [(str(i), 1) for i in range(6)] + attempts)
+    equal((queue.stats()["failed"], queue.delete("slow").ok, queue.retry_failed()), (2, True, 1))
+    queue.clear()
+
+    # A handler that is canceled after the grace period uses no attempt.
+    queue.push("", key="stuck")
+    thread = run(grace_period=0.1)
+    wait_until(lambda: ("stuck", 1) in runs)
+    stop.set()
+    thread.join()
+    equal([(job["state"], job.get("attempts", 0)) for job in queue.items()], [("ready", 0)])
+
+    fails("not_found", "none", "", lambda: net.queue("missing").run_pool(handle, workers=2))
+
+
+def signal() -> None:
+    def handle(job: mosaik.Job) -> None:
+        print("run", job.key)
+        wait_until(lambda: signals.getsignal(signals.SIGTERM) == signals.SIG_DFL)
+        print("draining")
+        input()
+
+    net.queue("jobs").run_pool(handle)
+
+
+def log() -> None:
+    equal(net.create_collection("log", "py", keep_for=3600).keep_for, 3600)
+    events = net.log("py")
+    equal(events.append({"account": "a", "n": 10**30}), mosaik.Span(1, 1))
+    batch = [{"account": "ab"[n % 2], "n": n} for n in range(2, 8)]
+    for _ in range(2):
+        equal(events.append_batch(batch, source="import", sequence=0), mosaik.Span(2, 7))
+    equal((events.sequence("import"), events.sequence("other"), events.info()["next"]), (0, None, 8))
+    items = list(events.read())
+    equal([item.value["n"] for item in items], [10**30, *range(2, 8)])
+    equal([item.offset for item in events.read(items[1].resume, 5)], [3, 4])
+    equal(list(events.read(datetime.datetime.now() + datetime.timedelta(hours=1))), [])
+    tail = events.tail(7)
+    equal(next(tail), items[6])
+    events.append({"account": "a", "n": 8})
+    equal(next(tail).offset, 8)
+
+    with events.cursor("billing") as cursor:
+        fails("aborted", "none", "", events.cursor("billing", wait=0).__enter__)
+        cursor.commit([item for _, item in zip(range(3), cursor.tail())][1])
+
+    def read_until_fenced() -> None:
+        with events.cursor("billing", wait=0) as cursor:
+            item = next(cursor.tail())
+            equal(item.offset, 3)
+            cursor.seek("next")
+            cursor.commit(item)
+
+    fails("aborted", "none", "", read_until_fenced)
+    equal((cursor.info()["lag"], cursor.delete()), (0, True))
+
+    workers, stop, done = events.workers("mail", order_by="account"), threading.Event(), []
+
+    def handle(job: mosaik.Job) -> None:
+        done.append((job.value["account"], job.key))
+        if len(done) == 8:
+            stop.set()
+        if job.key == 8:
+            raise mosaik.PermanentError("no address")
+
+    workers.run_pool(handle, workers=3, stop=stop)
+    equal([offset for account, offset in done if account == "a"], [1, 2, 4, 6, 8])
+    equal(([item["offset"] for item in workers.failed()], workers.retry(8), workers.purge_failed()), ([8], True, 0))
+
+
+def serve() -> None:
+    def reprice(quote: dict[str, Any]) -> object:
+        if quote["Symbol"] == "missing":
+            raise mosaik.Error("not_found", "missing symbol")
+        if quote["Symbol"] == "crash":
+            raise KeyError("crash")
+        return {**quote, "Cents": float("nan") if quote["Symbol"] == "NaN" else quote["Cents"] + 1}
+
+    net.serve("reprice", reprice)
+
+
+def tls() -> None:
+    url, ca_file = os.environ["MOSAIK_WEB_URL"], sys.argv[2]
+    texts = mosaik.connect(ca_file=ca_file).map("texts")
+    texts.put("large", "x" * 500_000)
+    equal(len(texts.get("large")), 500_000)
+    equal(next(event for event in texts.follow() if event.kind == "put").key, "large")
+    for untrusted in (net, mosaik.connect(url.replace("127.0.0.1", "localhost"), ca_file=ca_file)):
+        assert "certificate" in str(fails("unavailable", "none", "", untrusted.map("texts").clear))
+
+
+globals()[sys.argv[1]]()

@@ -1,0 +1,14 @@
+// A TypeScript program that uses the installed package. .ci/clients compiles and runs it. It sends no request.
+import { connect, MosaikError, type Job, type Queue } from "mosaik-client";
+
+const net = connect(["http://127.0.0.1:1", "http://127.0.0.1:2"], { timeout: 1000 });
+const queue: Queue = net.queue("mails");
+
+await queue.runPool((job: Job) => job.signal.throwIfAborted(), { workers: 2, signal: AbortSignal.abort() });
+
+export async function typesOnly(): Promise<number> {
+  // @ts-expect-error The declarations reject an unknown option.
+  await queue.push("to ann", { prio: 1 });
+  const effect: "none" | "applied" | "unknown" = new MosaikError(0, {}).effect;
+  return net.lock(effect, (held) => held.token);
+}
