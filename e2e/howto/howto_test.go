@@ -48,7 +48,7 @@ func TestPages(t *testing.T) {
 		}
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
 			t.Parallel()
-			runSteps(t, bin, steps)
+			runSteps(t, bin, steps, fileBlock.FindAllStringSubmatch(string(text), -1))
 		})
 	}
 }
@@ -62,6 +62,7 @@ type step struct {
 
 var (
 	consoleBlock = regexp.MustCompile("(?s)```console\n(.*?)```")
+	fileBlock    = regexp.MustCompile("(?s)```(?:python|nginx)\n(# (\\w+\\.\\w+)\n.*?)```") // a file that starts with its name
 	prompt       = regexp.MustCompile(`^host([1-9])\$ (.*)$`)
 )
 
@@ -81,6 +82,14 @@ func parseSteps(page string) (steps []step) {
 	return steps
 }
 
+const (
+	// scpScript implements "scp FILE... HOST:". The directories of the hosts are siblings.
+	scpScript = "#!/bin/bash\ntarget=${!#}\nexec cp \"${@:1:$#-1}\" \"../${target%:}\"\n"
+
+	// nginxScript runs the real nginx without switching to another user, which a user namespace does not have.
+	nginxScript = "#!/bin/sh\nPATH=${PATH#*:} exec nginx -g 'user root; master_process off;' \"$@\"\n"
+)
+
 // buildPrograms builds the programs that the pages use and returns their directory.
 func buildPrograms(t *testing.T) string {
 	t.Helper()
@@ -91,6 +100,8 @@ func buildPrograms(t *testing.T) string {
 	}
 	err = errors.Join(
 		os.Symlink(self, filepath.Join(bin, "curl")), // see TestMain
+		os.WriteFile(filepath.Join(bin, "scp"), []byte(scpScript), 0o755),
+		os.WriteFile(filepath.Join(bin, "nginx"), []byte(nginxScript), 0o755),
 		build.Programs(bin, pagePrograms(t), "./cmd/mosaik", "./examples/pricebook", "./examples/theater", "./examples/shop"),
 		build.Programs(filepath.Join(bin, "pricebook2"), changedPricebook(t), "./examples/pricebook"))
 	if err != nil {
@@ -174,8 +185,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// runSteps runs the steps of one page on a new set of hosts.
-func runSteps(t *testing.T, bin string, steps []step) {
+// runSteps runs the steps of one page on a new set of hosts, each of which has the files that the page lists.
+func runSteps(t *testing.T, bin string, steps []step, files [][]string) {
 	count := 0
 	for _, s := range steps {
 		count = max(count, s.host+1)
@@ -191,8 +202,14 @@ func runSteps(t *testing.T, bin string, steps []step) {
 		fmt.Fprintf(&names, "%s host%d\n", net.Addr(i), i+1)
 	}
 	hosts := make([]*shell, count)
+	parent := t.TempDir()
 	for i := range hosts {
-		hosts[i] = newShell(t, net, i, bin, names.String())
+		hosts[i] = newShell(t, net, i, parent, bin, names.String())
+		for _, file := range files {
+			if err := os.WriteFile(filepath.Join(hosts[i].dir, file[2]), []byte(file[1]), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
 	}
 	for _, s := range steps {
 		hosts[s.host].run(s)
@@ -208,10 +225,11 @@ type shell struct {
 	commands int
 }
 
-func newShell(t *testing.T, net *netlab.Network, i int, bin, names string) *shell {
+func newShell(t *testing.T, net *netlab.Network, i int, parent, bin, names string) *shell {
 	t.Helper()
-	s := &shell{t: t, name: fmt.Sprintf("host%d", i+1), dir: t.TempDir()}
-	if err := os.WriteFile(filepath.Join(s.dir, ".hosts"), []byte(names), 0o644); err != nil {
+	s := &shell{t: t, name: fmt.Sprintf("host%d", i+1)}
+	s.dir = filepath.Join(parent, s.name)
+	if err := errors.Join(os.Mkdir(s.dir, 0o700), os.WriteFile(filepath.Join(s.dir, ".hosts"), []byte(names), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command("sh", "-c", "mount -t proc proc /proc && mount --bind .hosts /etc/hosts && echo "+s.name+" >/proc/sys/kernel/hostname && exec bash")

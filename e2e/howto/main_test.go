@@ -29,16 +29,23 @@ func TestMain(m *testing.M) {
 	os.Exit(netlab.Main(func() int { return leak.Check(m.Run()) }))
 }
 
-// curl sends a request: [-X METHOD] [-d BODY] [-o FILE] ADDRESS.
+// curl sends a request: [-X METHOD] [-d BODY] [-o FILE] [--cacert FILE] ADDRESS.
 func curl(args []string) error {
 	flags := flag.NewFlagSet("curl", flag.ContinueOnError)
 	method := flags.String("X", "GET", "")
 	body := flags.String("d", "", "")
 	file := flags.String("o", "", "")
+	caFile := flags.String("cacert", "", "")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	r, err := http.NewRequest(*method, "http://"+flags.Arg(0), strings.NewReader(*body))
+	url := flags.Arg(0)
+	if *caFile != "" {
+		os.Setenv("SSL_CERT_FILE", *caFile)
+	} else {
+		url = "http://" + url
+	}
+	r, err := http.NewRequest(*method, url, strings.NewReader(*body))
 	if err != nil {
 		return err
 	}
