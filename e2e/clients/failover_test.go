@@ -17,8 +17,8 @@ import (
 )
 
 // failover runs both clients with a list of URLs and behind a round-robin nginx. Each has a subscription, a waiting
-// worker and a lock when the fault begins at the first server. It then writes, and nothing may pause for long. The fault
-// lasts until the clients are finished, and no write may be applied again when it ends.
+// worker and a lock when the fault starts at the first server. It then writes, and nothing may pause for long. The fault
+// lasts until the clients are finished, and no write may be applied again afterwards.
 func failover(t *testing.T, urls []string, begin, end func()) {
 	// Only the long tier has an idle host. A client that does not fail over exceeds any limit.
 	limit := tier.Pick(0, 12*time.Second, 3*time.Second)

@@ -65,7 +65,7 @@ func (b *balancer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// earlierRelease makes a handler behave like v0.3 where the clients can tell the difference.
+// earlierRelease makes a handler behave like v0.3 in everything that the clients depend on.
 func earlierRelease(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/api/about" {

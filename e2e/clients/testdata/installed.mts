@@ -6,7 +6,7 @@ const queue: Queue = net.queue("mails");
 
 await queue.runPool((job: Job) => job.signal.throwIfAborted(), { workers: 2, signal: AbortSignal.abort() });
 
-export async function typesOnly(): Promise<number> {
+export async function typesOnly(): Promise<number | bigint> {
   // @ts-expect-error The declarations reject an unknown option.
   await queue.push("to ann", { prio: 1 });
   const effect: "none" | "applied" | "unknown" = new MosaikError(0, {}).effect;

@@ -1,6 +1,6 @@
 // The attempts of one request: retries, hedging and failover.
 //
-// A frozen or partitioned server cannot be told from a slow one. So when an attempt stays silent, the request is also
+// A frozen or partitioned server looks like a slow one. So when an attempt stays silent, the request is also
 // sent to the next server, and the first response wins. This is called hedging. It needs no health checks, and it
 // therefore also works behind a load balancer, where the client cannot choose the server.
 
@@ -149,7 +149,7 @@ export class Attempts {
     const started = performance.now();
     if (this.#inFlight.length > 0) this.#hedges++;
     else this.#activeAt = started;
-    this.#nextAt = started + this.#patience(server);
+    this.#nextAt = started + this.#allowedSilence(server);
     const headers = this.#headers();
     const pin = headers["Mosaik-Server"] ?? "";
     const attempt = { server, controller: new AbortController(), started, pin, optional: Object.keys(this.#optional) };
@@ -173,7 +173,7 @@ export class Attempts {
   }
 
   /** Return how long the attempts in flight may be silent before another one starts. @param {Server} server */
-  #patience(server) {
+  #allowedSilence(server) {
     if (this.#delivery === "once" || (this.#pinned && !server.balanced)) return Infinity;
     const doublings = this.#pinned ? this.#hedges : Math.max(this.#hedges - fastHedges, 0);
     const delay = Math.min(this.#cluster.hedgeDelay() * 2 ** doublings, maxHedgeInterval);
@@ -235,7 +235,7 @@ export class Attempts {
       for (const other of this.#inFlight.filter((a) => a !== attempt)) this.#abandon(other);
       this.#hedges = 0;
       this.#activeAt = performance.now();
-      this.#nextAt = this.#activeAt + this.#patience(attempt.server);
+      this.#nextAt = this.#activeAt + this.#allowedSilence(attempt.server);
     }
   }
 
@@ -255,7 +255,7 @@ export class Attempts {
       return;
     }
     if (error.effect === "unknown") this.#responseLost();
-    // The server that a request is pinned to would only replay its error, but a proxy's error says nothing about it.
+    // The server that a request is pinned to would only replay its error, but a proxy's error does not come from it.
     const repeatable = !this.#pinned || !error._body.code || (error.effect === "none" && error.status !== 504);
     if (isTemporary(error) && error.effect !== "applied" && repeatable) return this.#retry(error);
     this.#prefer(server);

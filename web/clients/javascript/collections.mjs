@@ -11,7 +11,7 @@ import { subscribe } from "./events.mjs";
  * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
  * @property {any} value
  * @property {boolean} ok
- * @property {number} version
+ * @property {number | bigint} version
  *
  * @typedef {object} ReadOptions
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,

@@ -10,8 +10,8 @@ const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as l
 
 /**
  * @typedef {object} HeldLock
- * @property {number} token a fencing token, greater than all earlier tokens: the protected resource should reject lower
- *   tokens
+ * @property {number | bigint} token a fencing token, greater than all earlier tokens: the protected resource should
+ *   reject lower tokens
  * @property {AbortSignal} signal aborted when another process may hold the lock
  *
  * @typedef {object} LockOptions

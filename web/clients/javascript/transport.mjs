@@ -10,7 +10,7 @@ import { Backoff, sleep, stopwatch } from "./timing.mjs";
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
 const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
 const freshResponse = 1000; // how long a response shows that its server is alive
-export const withdrawTimeout = 1000;
+export const withdrawTimeout = 2000; // for each request that releases a grant after an interruption
 
 /** Sends the requests of one client. */
 export class Transport {

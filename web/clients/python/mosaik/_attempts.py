@@ -1,6 +1,6 @@
 """The attempts of one request: retries, hedging and failover.
 
-A frozen or partitioned server cannot be told from a slow one. So when an attempt stays silent, the request is also sent
+A frozen or partitioned server looks like a slow one. So when an attempt stays silent, the request is also sent
 to the next server, and the first response wins. This is called hedging. It needs no health checks, and it therefore
 also works behind a load balancer, where the client cannot choose the server.
 """
@@ -164,7 +164,7 @@ class Attempts:
         if len(self._in_flight) >= _MAX_IN_FLIGHT:
             self._abandon(self._in_flight[1])  # The first attempt has had the most time to make progress.
         self._hedges += bool(self._in_flight)
-        self._next_at = time.monotonic() + self._patience(server)
+        self._next_at = time.monotonic() + self._allowed_silence(server)
         query = {**request.query, **self._optional}
         target = request.path + ("?" + urllib.parse.urlencode(query, doseq=True) if query else "")
         headers = self._headers()
@@ -193,7 +193,7 @@ class Attempts:
             headers.update({"Idempotency-Key": self._key, "Mosaik-Server": "any", "Mosaik-Idempotency": "replicated"})
         return headers
 
-    def _patience(self, server: Server) -> float:
+    def _allowed_silence(self, server: Server) -> float:
         """Return how long the attempts in flight may be silent before another one starts."""
         if self._delivery is Delivery.ONCE or (self._pinned and not server.balanced):
             return math.inf
@@ -222,7 +222,7 @@ class Attempts:
                 for other in [a for a in self._in_flight if a is not attempt]:
                     self._abandon(other)
                 self._hedges, self._active_at = 0, time.monotonic()
-                self._next_at = self._active_at + self._patience(attempt.exchange.server)
+                self._next_at = self._active_at + self._allowed_silence(attempt.exchange.server)
                 return
 
     def _advance(self, attempt: _Attempt) -> Response | None:
@@ -267,7 +267,7 @@ class Attempts:
             return
         if error.effect == "unknown":
             self._response_lost()
-        # The server that a request is pinned to would only replay its error, but a proxy's error says nothing about it.
+        # The server that a request is pinned to would only replay its error, but a proxy's error does not come from it.
         repeatable = not self._pinned or "code" not in error._body or (error.effect == "none" and error.status != 504)
         if is_temporary(error) and error.effect != "applied" and repeatable:
             self._retry(error)

@@ -64,7 +64,7 @@ class Log:
         return run_blocking(self._core.info())
 
     def cursor(self, name: str, wait: float | None = None, lease: float = 30.0) -> Cursor:
-        """Return a cursor for a "with" statement. wait and lease are those of Network.lock."""
+        """Return a cursor for a "with" statement. Network.lock describes wait and lease."""
         return Cursor(self._core.cursor(name, wait, lease))
 
     def workers(self, name: str, *, order_by: str = "", start: Position = "") -> Workers:

@@ -17,7 +17,7 @@ from ._errors import Error, PermanentError, Snooze, error_message, logger
 from ._leases import Claim
 from ._pool import Pool, StopEvent, handler_flag
 from ._runtime import AsyncFlag, Flag, HandlerCanceledError, process_id
-from ._transport import Transport
+from ._transport import WITHDRAW_TIMEOUT, Transport
 
 
 class AsyncJob:
@@ -122,7 +122,7 @@ class AsyncJobSource:
         transport, jobs, until = self._transport, self._path + "/jobs", time.monotonic() + wait
 
         async def release(grant: Mapping[str, Any]) -> None:
-            await transport.ask(Request("POST", f"{jobs}/{grant['id']}/snooze", timeout=1))
+            await transport.ask(Request("POST", f"{jobs}/{grant['id']}/snooze", timeout=WITHDRAW_TIMEOUT))
 
         query = {**self._take_query, **parameters(lease=lease)}
         while True:

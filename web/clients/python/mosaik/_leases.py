@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import math
 import time
@@ -13,7 +14,7 @@ from ._attempts import Delivery, Request, StoppedError
 from ._encoding import parameters
 from ._errors import Error, logger
 from ._runtime import AsyncFlag, Flag, process_id
-from ._transport import Transport
+from ._transport import WITHDRAW_TIMEOUT, Transport
 
 _LEASE_SAFE_FRACTION = 0.9  # fraction of a lease after which it counts as lost; the rest gives the program time to stop
 
@@ -113,22 +114,24 @@ class AsyncLease:
         self._transport, self._lock_path, self._query, self._wait = transport, path, query, wait
         self.name, self.token, self.lost = name, 0, AsyncFlag(Flag())
 
+    async def _release(self, grant: Mapping[str, Any]) -> None:
+        """Release a lease without delaying an interruption for long."""
+        path = f"{self._lock_path}/leases/{grant['id']}/release"
+        await self._transport.ask(Request("POST", path, timeout=WITHDRAW_TIMEOUT))
+
     async def __aenter__(self) -> AsyncLease:
         until = math.inf if self._wait is None else time.monotonic() + self._wait
         transport, leases = self._transport, self._lock_path + "/leases"
 
-        async def release(grant: Mapping[str, Any]) -> None:
-            await transport.ask(Request("POST", f"{leases}/{grant['id']}/release", timeout=1))
-
         while True:
-            grant, requested = await transport.claim(self._lock_path + "/acquire", self._query, until, release)
+            grant, requested = await transport.claim(self._lock_path + "/acquire", self._query, until, self._release)
             claim = Claim(transport, leases, grant, requested)
             try:
                 await claim.confirm()
                 break
             except BaseException as e:
                 with contextlib.suppress(Error):
-                    await release(grant)
+                    await self._release(grant)
                 if not isinstance(e, Error) or time.monotonic() >= until:
                     raise
         self._claim, self.token, self.lost = claim, grant.get("token", 0), AsyncFlag(claim.lost)
@@ -141,13 +144,17 @@ class AsyncLease:
         claim, failure = self._claim, None
         if claim.owner != process_id():
             return  # This is a forked child, and the parent still holds the lock.
-        await claim.stop_renewing()
         try:
+            await claim.stop_renewing()
             await claim.ask("release")
         except Error as e:
             failure = e
             if e.code == "aborted":
                 claim.lost.set()
+        except asyncio.CancelledError:
+            with contextlib.suppress(Error):
+                await self._release(claim.grant)
+            raise
         if claim.lost.is_set():
             problem = Error("aborted", f"{self._description} was lost: another process may have held it", "unknown")
         elif failure:

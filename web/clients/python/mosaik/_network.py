@@ -31,7 +31,7 @@ def connect_async(
     ca_file: str | os.PathLike[str] = "",
     tls: ssl.SSLContext | None = None,
 ) -> AsyncNetwork:
-    """Return a client for asyncio. The parameters are those of connect, and this function needs no await."""
+    """Return a client for asyncio. It has the same parameters as connect, and needs no await."""
     return AsyncNetwork(Cluster(ASYNCIO, url, token, timeout, ca_file, tls))
 
 

@@ -19,7 +19,7 @@ from ._runtime import Flag
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
 _PROBE_INTERVAL = 60.0  # seconds after which a client checks whether an earlier release has been upgraded
 _FRESH_RESPONSE = 1.0  # seconds for which a response shows that its server is alive
-_WITHDRAW_TIMEOUT = 1.0  # seconds
+WITHDRAW_TIMEOUT = 2.0  # seconds for each request that releases a grant after an interruption
 
 
 class Transport:
@@ -129,7 +129,7 @@ class Transport:
         except BaseException:
             if not self.cluster.legacy:  # An earlier release withdraws the grant when the connection closes.
                 with contextlib.suppress(Error, MustPinError):
-                    deadline = time.monotonic() + _WITHDRAW_TIMEOUT
+                    deadline = time.monotonic() + WITHDRAW_TIMEOUT
                     if grant := (await Attempts(self.cluster, poll(0, 0, None), deadline).run()).value:
                         await release(grant)
             raise
