@@ -55,7 +55,7 @@ func TestPoolDrainsOnSignal(t *testing.T) {
 	script.Expect("^draining$")
 	script.Send("finish")
 	script.Finish()
-	if j := f.awaitJob(collections.JobReady); j.Key != "second" || j.Attempts != 0 || f.jobs.Len() != 1 {
+	if j := f.awaitJob(collections.JobReady); j.Entry.Key != "second" || j.Attempts != 0 || f.jobs.Len() != 1 {
 		t.Errorf("got %+v among %d jobs, want only the second job, without attempts", j, f.jobs.Len())
 	}
 }
@@ -73,8 +73,9 @@ func TestServeFunction(t *testing.T) {
 			nodes := testnet.Loopback(t, 2)
 			nodes.DiscoverAll(t.Context())
 			script := proctest.Start(t, c.command(t, serve(t, web.Handler(nodes.Node(0))), c.script, "serve"))
+			caller := must[*functions.Caller[quote, quote]](t)(functions.NewCaller[quote, quote](nodes.Node(1), "reprice"))
 			call := func(ctx context.Context, symbol string) (quote, error) {
-				return functions.Call[quote, quote](ctx, nodes.Node(1), "reprice", quote{symbol, 1 << 60})
+				return caller.Call(ctx, quote{symbol, 1 << 60})
 			}
 			if got, err := call(t.Context(), "ETH"); err != nil || got != (quote{"ETH", 1<<60 + 1}) {
 				t.Errorf("got %v, %v", got, err)
