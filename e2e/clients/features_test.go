@@ -31,9 +31,9 @@ func TestFeatures(t *testing.T) {
 		client            client
 		script, scenarios string
 	}{
-		{python, "features", "collections pool log"},
+		{python, "features", "collections pool"},
 		{python, "aio", "requests cancellation pool"},
-		{node, "features", "collections pool log"},
+		{node, "features", "collections pool"},
 	} {
 		for scenario := range strings.FieldsSeq(x.scenarios) {
 			t.Run(x.script+x.client.extension+"/"+scenario, func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -91,16 +92,18 @@ func eachLease(t *testing.T, test func(t *testing.T, f *leaseFixture, c client, 
 // A client does not start work whose lease expired while the response was in flight.
 func TestExpiredLeaseDoesNotStartWork(t *testing.T) {
 	eachLease(t, func(t *testing.T, f *leaseFixture, c client, what string) {
-		var delayed atomic.Bool
-		script := f.start(c, what, "1", func(action string, w http.ResponseWriter, r *http.Request) bool {
-			if action != "take" && action != "acquire" || delayed.Swap(true) {
-				return false
+		var first sync.Once // It also holds back the hedged attempts.
+		script := f.start(c, what, "1", func(action string, w http.ResponseWriter, r *http.Request) (responded bool) {
+			if action == "take" || action == "acquire" {
+				first.Do(func() {
+					responded = true
+					f.delay(w, r, func() {
+						f.takeOver(what)
+						f.push("second")
+					})
+				})
 			}
-			f.delay(w, r, func() {
-				f.takeOver(what)
-				f.push("second")
-			})
-			return true
+			return responded
 		})
 		if got, want := script.Next(), map[string]string{"job": "started second", "lock": "aborted"}[what]; got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -276,7 +276,7 @@ export class Attempts {
     this.#rejections++;
     if (!this.#pinned) {
       Object.assign(this.#cluster, { legacy: true, probeAt: performance.now() + 60_000 }); // an earlier release
-      this.#mustPin = !this.#uncertain;
+      this.#mustPin = !this.#uncertain && this.#inFlight.length === 0;
       this.#prefer(server);
     } else if (this.#rejections > 1 && !this.#uncertain) {
       server.balanced = true; // A restart explains only one rejection.

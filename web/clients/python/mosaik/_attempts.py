@@ -284,7 +284,7 @@ class Attempts:
         self._rejections += 1
         if not self._pinned:  # The server runs an earlier release.
             self._cluster.legacy, self._cluster.probe_at = True, time.monotonic() + 60
-            self._must_pin = not self._uncertain
+            self._must_pin = not self._uncertain and not self._in_flight
             self._prefer(server)
         elif self._rejections > 1 and not self._uncertain:  # A restart explains only one rejection.
             server.balanced = True

@@ -114,6 +114,8 @@ class Exchange:
             self.want = next(self._steps)
         except StopIteration:
             self.done = True
+        except OSError:  # A certificate error is also a ValueError.
+            raise
         except ValueError as e:
             raise ConnectionError(f"the response is not valid HTTP: {e}") from e
 
