@@ -183,7 +183,7 @@ export type APIResponse = {
 export type Outcome = {
     value: any;
     ok: boolean;
-    version: number;
+    version: number | bigint;
 };
 export type ReadOptions = {
     /**
@@ -265,10 +265,10 @@ export type CollectionInfo = CollectionConfig & {
 };
 export type HeldLock = {
     /**
-     * a fencing token, greater than all earlier tokens: the protected resource should reject lower
-     * tokens
+     * a fencing token, greater than all earlier tokens: the protected resource should
+     * reject lower tokens
      */
-    token: number;
+    token: number | bigint;
     /**
      * aborted when another process may hold the lock
      */
@@ -890,7 +890,7 @@ export class Workers extends Consumer {
  * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
  * @property {any} value
  * @property {boolean} ok
- * @property {number} version
+ * @property {number | bigint} version
  *
  * @typedef {object} ReadOptions
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
