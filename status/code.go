@@ -215,3 +215,11 @@ const (
 // CodeQueueNotDraining means that the ready jobs of a queue have waited for a long time, and that their number does not
 // fall. It appears in the problems of the web page and its API.
 const CodeQueueNotDraining Code = "queue-not-draining"
+
+// Codes of the problems of a log's consumers. They appear in the problems of the web page and its API.
+const (
+	// CodeLogConsumerBehind means that retention is about to remove items that a cursor or a worker group has not processed.
+	CodeLogConsumerBehind Code = "log-consumer-behind"
+	// CodeLogItemsLost means that retention has removed such items.
+	CodeLogItemsLost Code = "log-items-lost"
+)

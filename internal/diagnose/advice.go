@@ -308,6 +308,13 @@ var advice = map[status.Code]Advice{
 		Action: `Start workers, or raise their concurrency. If workers are running, "mosaik queue jobs" shows whether ` +
 			"their jobs fail or hang, and whether jobs of higher priority keep them busy.",
 	},
+	status.CodeLogConsumerBehind: {
+		Action: `Start the consumer, make it faster, or raise the log's retention. If it is no longer needed, delete it with "mosaik log forget".`,
+	},
+	status.CodeLogItemsLost: {
+		Action: `The log no longer has these items. To accept the loss, move the consumer with "mosaik log seek". ` +
+			"Raise the log's retention to prevent further losses.",
+	},
 }
 
 // notes has an entry for the codes that nodes report in notes. The kinds are part of the web API and must not change.

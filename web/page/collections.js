@@ -3,6 +3,7 @@
 import { h } from "./dom.js";
 import { count, number, rate, span, time } from "./format.js";
 import { levelOf, memberCount } from "./groups.js";
+import { consumersPanel, extentPanel } from "./log.js";
 import { viewOf } from "./model.js";
 import { chart, emptyState, facts, link, mark, nodeLink, panel, problemsPanel, table, title } from "./parts.js";
 import { CollectionClient, isReadable, text } from "./collection-client.js";
@@ -45,9 +46,11 @@ export function detail(model, kind, ...rest) {
 		h("div", { class: "columns two" },
 			h("div", { class: "column" }, client
 				? h("section", { class: "panel", "aria-label": "Content" }, toolbar(client), problem(client), canAdd(client) && addForm(client), content(client))
+				: kind === "log" ? consumersPanel(g.collection.log, refresh)
 				: panel("Content", emptyState(`This page cannot show the content of a ${kinds[kind] ?? kind}.`))),
 			h("div", { class: "column" },
 				g.collection.jobs && jobsPanel(g.collection.jobs),
+				g.collection.log && extentPanel(g.collection.log),
 				client && panel("Latest changes", client.changes.length === 0 ? emptyState("No changes since this page was opened.") : h("ol", { class: "events" }, client.changes.map((c) =>
 					h("li", { key: c.n, class: "change" }, h("time", { datetime: c.at }, time(c.at)), h("p", { class: "what" }, h("span", { class: "faint" }, c.kind), " ", h("code", null, c.text)))))),
 				panel("About", facts([

@@ -19,6 +19,15 @@ export function short(n) {
 	return number(n);
 }
 
+/**
+ * size formats a number of bytes with a binary unit.
+ * @param {number} bytes
+ */
+export function size(bytes) {
+	const unit = Math.min(4, Math.floor(Math.log2(Math.max(bytes, 1)) / 10));
+	return unit === 0 ? `${bytes} B` : `${(bytes / 1024 ** unit).toFixed(1)} ${"KMGT"[unit - 1]}iB`;
+}
+
 // rate formats a per-second rate.
 export function rate(n) {
 	if (!n) {

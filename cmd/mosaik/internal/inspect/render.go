@@ -164,7 +164,7 @@ func Groups(n status.Network) string {
 			}
 			t.Row(truncateLabel(m.Label(), maxLabel), role, state, behind, kind)
 		}
-		notes := slices.Clone(groupNotes(&g))
+		notes := groupNotes(&g)
 		if jobs := g.Collection.Jobs; jobs.Managed {
 			notes = append(notes, "jobs: "+jobs.String())
 		}
@@ -280,12 +280,20 @@ func nodeNotes(n status.Network) (out []string) {
 	return out
 }
 
-// groupNotes returns the reason why a group is offline, followed by its notes.
-func groupNotes(g *status.Group) []string {
-	if g.Online {
-		return g.Notes
+// groupNotes returns the reason why a group is offline, followed by its notes and the warnings about a log's consumers.
+func groupNotes(g *status.Group) (notes []string) {
+	if !g.Online {
+		notes = append(notes, state(g)+": "+g.Reason)
 	}
-	return append([]string{state(g) + ": " + g.Reason}, g.Notes...)
+	notes = append(notes, g.Notes...)
+	if log := g.Collection.Log; log != nil {
+		for _, c := range log.Consumers {
+			if warning := c.Warning(); warning != "" {
+				notes = append(notes, warning)
+			}
+		}
+	}
+	return notes
 }
 
 // paragraph returns part preceded by a blank line, or an empty string if part is empty.

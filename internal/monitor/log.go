@@ -1,0 +1,36 @@
+package monitor
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/internal/diagnose"
+	"github.com/mosaik-go/mosaik/status"
+)
+
+// logFindings returns a finding for each log with a consumer that is about to lose items, and one for each log with a
+// consumer that has lost items. Each describes the consumer that is most affected.
+func (v *view) logFindings() (out []finding) {
+	for i := range v.Groups {
+		g := &v.Groups[i]
+		if g.Collection.Log == nil || !g.Online || len(g.Collection.Log.Consumers) == 0 {
+			continue
+		}
+		consumers := g.Collection.Log.Consumers
+		if at := slices.IndexFunc(consumers, func(c status.LogConsumer) bool { return c.Lost == 0 && c.Warning() != "" }); at >= 0 {
+			f := v.groupFinding(g, "log-consumer-behind", diagnose.Warn)
+			f.Text, f.plural = f.subject+" has a consumer that is about to lose items", "logs have consumers that are about to lose items"
+			f.node, f.resolveDelay = g.Leader, shortGrace
+			v.setCause(&f, status.CodeLogConsumerBehind, consumers[at].Warning())
+			out = append(out, f)
+		}
+		if worst := slices.MaxFunc(consumers, func(a, b status.LogConsumer) int { return cmp.Compare(a.Lost, b.Lost) }); worst.Lost > 0 {
+			f := v.groupFinding(g, "log-items-lost", diagnose.Error)
+			f.Text, f.plural = f.subject+" has a consumer that has lost items", "logs have consumers that have lost items"
+			f.node = g.Leader
+			v.setCause(&f, status.CodeLogItemsLost, worst.Warning())
+			out = append(out, f)
+		}
+	}
+	return out
+}
