@@ -103,7 +103,7 @@ func (c *cursor) send(ctx context.Context, op replica.Op) error {
 	case res.Problem == replica.ClaimLost:
 		return notApplied(errCursorLost)
 	case res.Problem == replica.CheckFailed:
-		return notApplied(errors.New("the committed offset is beyond the end of the log"))
+		return rejected(errors.New("the committed offset is beyond the end of the log"))
 	case res.Problem == replica.QueueFull:
 		return errTooManyConsumers("cursor")
 	default:

@@ -76,9 +76,9 @@ func (w *workers) create(ctx context.Context, at Position) (fresh bool, err erro
 	case res.Problem == replica.QueueFull:
 		return false, errTooManyConsumers("worker group")
 	case field != "" && res.Key == "":
-		return false, notApplied(fmt.Errorf("worker group %q is not ordered; delete it or use another name to order by %q", w.name, field))
+		return false, rejected(fmt.Errorf("worker group %q is not ordered; delete it or use another name to order by %q", w.name, field))
 	case field != "" && res.Key != field:
-		return false, notApplied(fmt.Errorf("worker group %q is ordered by %q; delete it or use another name to order by %q", w.name, res.Key, field))
+		return false, rejected(fmt.Errorf("worker group %q is ordered by %q; delete it or use another name to order by %q", w.name, res.Key, field))
 	default:
 		return res.Added > 0 && at == Oldest() && start.at.offset < start.end, nil
 	}

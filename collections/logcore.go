@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/monotime"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
 // MaxAppendBytes limits the encoded items of one append to a [Log]. Each item also counts 1 to 3 bytes for its length.
@@ -189,18 +190,21 @@ func (l *logCore) encodeItems(n int, item func(i int) any) (_ replica.Text, err 
 	return replica.Text(*all), nil
 }
 
+// rejected is like notApplied for a call that would fail again, so that the HTTP API does not invite a retry.
+func rejected(err error) error { return notApplied(sentinel.Invalid(err)) }
+
 // consumerName normalizes and checks the name of a cursor or a worker group.
 func consumerName(what, name string) (string, error) {
 	name = input.Text(name)
 	if name == "" || len(name) > replica.MaxNameSize || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
-		return name, notApplied(fmt.Errorf("the name of a %s must be 1 to %d bytes of text on one line, not %.64q", what, replica.MaxNameSize, name))
+		return name, rejected(fmt.Errorf("the name of a %s must be 1 to %d bytes of text on one line, not %.64q", what, replica.MaxNameSize, name))
 	}
 	return name, nil
 }
 
 // errTooManyConsumers reports the result replica.QueueFull of an operation that creates a cursor or a worker group.
 func errTooManyConsumers(what string) error {
-	return notApplied(fmt.Errorf("the log has reached its limit of %d %ss; delete one that is not in use", replica.MaxConsumers, what))
+	return rejected(fmt.Errorf("the log has reached its limit of %d %ss; delete one that is not in use", replica.MaxConsumers, what))
 }
 
 // seek moves a cursor or a worker group to a position.

@@ -79,7 +79,7 @@ func (l *logCore) checkField(ctx context.Context, field string) error {
 	}
 	text, err := codec.JSONSchema(replica.SplitType(own.row.Value))
 	if err != nil {
-		return notApplied(fmt.Errorf("OrderBy: the items have no JSON form: %w", err))
+		return rejected(fmt.Errorf("OrderBy: the items have no JSON form: %w", err))
 	}
 	for name := range strings.SplitSeq(field, ".") {
 		var schema struct {
@@ -92,9 +92,9 @@ func (l *logCore) checkField(ctx context.Context, field string) error {
 		case ok:
 			text = next
 		case len(schema.Properties) > 0:
-			return notApplied(fmt.Errorf("OrderBy: there is no field %q, only %s", name, strings.Join(slices.Sorted(maps.Keys(schema.Properties)), ", ")))
+			return rejected(fmt.Errorf("OrderBy: there is no field %q, only %s", name, strings.Join(slices.Sorted(maps.Keys(schema.Properties)), ", ")))
 		case hasType && schema.Type != "object":
-			return notApplied(fmt.Errorf("OrderBy: there is no field %q, because the JSON form is of type %s", name, schema.Type))
+			return rejected(fmt.Errorf("OrderBy: there is no field %q, because the JSON form is of type %s", name, schema.Type))
 		default:
 			return nil
 		}

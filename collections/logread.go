@@ -82,7 +82,7 @@ func (l *logCore) locate(ctx context.Context, p Position) (*logLocate, error) {
 func (l *logCore) locateStart(ctx context.Context, p Position) (*logLocate, error) {
 	x, err := l.locate(ctx, p)
 	if err == nil && x.at.offset > x.end {
-		err = fmt.Errorf("the offset %d is beyond the end of the log, whose next offset is %d", x.at.offset, x.end)
+		err = rejected(fmt.Errorf("the offset %d is beyond the end of the log, whose next offset is %d", x.at.offset, x.end))
 	}
 	return x, asNotApplied(err)
 }

@@ -159,7 +159,7 @@ func (w *workers) SetPolicy(ctx context.Context, p JobPolicy) error {
 		err = errors.New("invalid JobPolicy.MaxFailed: a worker group keeps at most 100,000 dead letters")
 	}
 	if err != nil {
-		return notApplied(err)
+		return rejected(err)
 	}
 	if _, err := w.create(ctx, w.options.start); err != nil {
 		return err

@@ -101,7 +101,7 @@ func (s *server) admit(r *http.Request, relPath string) (_ *http.Request, releas
 
 // takeToken charges a request to a token bucket. whose describes the bucket for the error.
 func (s *server) takeToken(r *http.Request, relPath string, bucket *rate.Limiter, whose string) error {
-	if relPath == followPath { // Wait instead of rejecting, because EventSource does not retry after an error status.
+	if isEventSourcePath(relPath) { // Wait instead of rejecting, because EventSource does not retry after an error status.
 		ctx, cancel := context.WithTimeout(r.Context(), s.limits.uploadTimeout)
 		defer cancel()
 		if bucket.Wait(ctx) == nil {

@@ -150,7 +150,7 @@ func (s *server) findToken(r *http.Request, relPath string) (*scopedToken, error
 	if scheme, token, ok := strings.Cut(header, " "); ok && strings.EqualFold(scheme, "Bearer") {
 		return s.checkToken(r.Context(), strings.TrimSpace(token))
 	}
-	if relPath == followPath {
+	if isEventSourcePath(relPath) {
 		if token := s.tokenInQuery(r); token != "" {
 			return s.checkToken(r.Context(), token)
 		}

@@ -31,7 +31,7 @@ func (c *call) runOnCollection(ctx context.Context) (response, error) {
 	c.stale = explicit && !strong
 	defer c.release()
 	res, err := c.attempt(ctx, deadline)
-	if err == nil || c.route.writes() || explicit || !c.isOffline(err) {
+	if err == nil || c.route.writes() || explicit || c.route.neverStale || !c.isOffline(err) {
 		return res, err
 	}
 	if soon := time.Now().Add(staleTimeout); c.collection.wasOnline.Load() || deadline.Before(soon) || c.failsOver() {
@@ -102,14 +102,14 @@ func (c *call) failsOver() bool {
 // server.
 func (c *call) waitsForQuorum() bool {
 	_, hasTimeout := c.params["timeout"]
-	mayBeStale := !c.route.writes() && !queryParam(c, strongParam.name, false)
+	mayBeStale := !c.route.writes() && !c.route.neverStale && !queryParam(c, strongParam.name, false)
 	return (hasTimeout || c.wait() > 0 || !c.collection.wasOnline.Load()) && !mayBeStale && !c.failsOver()
 }
 
 // abortsWithoutQuorum reports whether the call fails as soon as the quorum is lost. A write that the client cannot repeat
 // waits for its outcome instead.
 func (c *call) abortsWithoutQuorum() bool {
-	mayRepeat := !c.route.writes() || c.route.claims || c.route.repeatable || c.dedup >= dedupPreferred
+	mayRepeat := !c.route.writes() || c.route.claims || c.repeatable() || c.dedup >= dedupPreferred
 	return mayRepeat && !c.stale && !c.waitsForQuorum()
 }
 

@@ -124,7 +124,7 @@ func (c *call) execute(free func()) (res response, err error) {
 		}
 	}()
 	ctx := c.http.Context()
-	if c.route.writes() && !c.route.repeatable {
+	if c.route.writes() && !c.repeatable() {
 		// Checked after reading the body, so that a client that is still sending gets the response.
 		if err := c.chooseDedup(); err != nil {
 			return response{}, err

@@ -30,6 +30,13 @@ type problem struct {
 	Pin bool `json:"pin,omitempty"`
 	// Key is the key of the condition that has failed a transaction.
 	Key json.RawMessage `json:"key,omitempty"`
+	// Lost is the number of items that retention has removed from a log before they were read, or an upper bound if
+	// Estimated is set. Oldest is the offset at which the log now starts.
+	Lost      uint64 `json:"lost,omitempty"`
+	Oldest    uint64 `json:"oldest,omitempty"`
+	Estimated bool   `json:"estimated,omitempty"`
+	// HistoryChanged is set if a position belongs to another history of a log.
+	HistoryChanged bool `json:"history_changed,omitempty"`
 
 	final bool // if the collection stores the idempotency key, every repetition of the request fails in the same way
 
@@ -116,6 +123,9 @@ func toProblem(err error) *problem {
 	if e, ok := errors.AsType[*functions.Error](err); ok {
 		return &problem{Code: codeName(e.Code), Message: e.Message, Effect: effectApplied}
 	}
+	if p := logProblem(err); p != nil {
+		return p
+	}
 	if errors.Is(err, collections.ErrKeyReused) {
 		return keyReused()
 	}
@@ -151,7 +161,7 @@ func codeOf(err error) functions.Code {
 		return functions.InvalidArgument
 	case isAny(collections.ErrOverflow):
 		return functions.OutOfRange
-	case isAny(collections.ErrNotNumbers, collections.ErrTypeMismatch, functions.ErrTypeMismatch):
+	case isAny(collections.ErrNotNumbers, collections.ErrTypeMismatch, functions.ErrTypeMismatch), sentinel.IsInvalid(err):
 		return functions.FailedPrecondition
 	case isAny(groups.ErrAccessMismatch, collections.ErrAccessDenied):
 		return functions.PermissionDenied

@@ -96,9 +96,30 @@ func takeJob(ctx context.Context, c *call) (response, error) {
 	if err := c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return q.FailLease(ctx, j.Token, collections.Snooze(0)) }); err != nil {
 		return response{}, err
 	}
-	out := job{ID: strconv.Itoa(j.Attempt) + "." + string(j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: c.lease().Milliseconds()}
+	out := job{ID: jobID(j.Attempt, j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: c.lease().Milliseconds()}
 	out.Enqueued, out.LastError, out.Trace = j.Enqueued, j.LastError, traceContextOf(j.TraceContext(context.Background()))
 	return response{value: out}, nil
+}
+
+// jobSource has the methods for claimed jobs that a queue and the worker group of a log share.
+type jobSource interface {
+	CompleteLease(context.Context, collections.LeaseToken) error
+	ReleaseLease(ctx context.Context, token collections.LeaseToken, after time.Duration) error
+	FailLease(ctx context.Context, token collections.LeaseToken, cause error) error
+	ExtendLease(ctx context.Context, token collections.LeaseToken, lease time.Duration) error
+}
+
+// jobs returns the queue or the worker group in the path.
+func (c *call) jobs() jobSource {
+	if c.route.kind == logKind {
+		return c.workers()
+	}
+	return handleOf[*jsonQueue](c)
+}
+
+// jobID returns the ID of a claimed job.
+func jobID(attempt int, token collections.LeaseToken) string {
+	return strconv.Itoa(attempt) + "." + string(token)
 }
 
 // jobID splits the job ID in the path. The queue reports a malformed token as lost.
@@ -123,24 +144,24 @@ func (c *call) jobResponse(err error) (response, error) {
 
 func doneJob(ctx context.Context, c *call) (response, error) {
 	_, token := c.jobID()
-	return c.jobResponse(handleOf[*jsonQueue](c).CompleteLease(ctx, token))
+	return c.jobResponse(c.jobs().CompleteLease(ctx, token))
 }
 
 func returnJob(ctx context.Context, c *call) (response, error) {
 	_, token := c.jobID()
-	return c.jobResponse(handleOf[*jsonQueue](c).ReleaseLease(ctx, token, c.delay()))
+	return c.jobResponse(c.jobs().ReleaseLease(ctx, token, c.delay()))
 }
 
 func snoozeJob(ctx context.Context, c *call) (response, error) {
 	_, token := c.jobID()
-	return c.jobResponse(handleOf[*jsonQueue](c).FailLease(ctx, token, collections.Snooze(c.delay())))
+	return c.jobResponse(c.jobs().FailLease(ctx, token, collections.Snooze(c.delay())))
 }
 
 // extendJob extends the lease of a job. If a managed queue's job was replaced or removed, the request fails but still
 // extends the claim, so that the replacement does not start before the worker has stopped.
 func extendJob(ctx context.Context, c *call) (response, error) {
 	_, token := c.jobID()
-	return c.jobResponse(handleOf[*jsonQueue](c).ExtendLease(ctx, token, c.lease()))
+	return c.jobResponse(c.jobs().ExtendLease(ctx, token, c.lease()))
 }
 
 // unmanagedBackoff replaces the retry policy while a member runs a release without managed queues.
@@ -211,20 +232,33 @@ func getJobStats(ctx context.Context, c *call) (response, error) {
 
 func getPolicy(ctx context.Context, c *call) (response, error) {
 	p, err := handleOf[*jsonQueue](c).Policy(ctx)
-	return response{value: jobPolicy{p.MaxAttempts, duration(p.Backoff), duration(p.MaxBackoff), p.Multiplier, p.Jitter, duration(p.FailedTTL), p.MaxFailed}}, err
+	return response{value: jobPolicyOf(p)}, err
 }
 
-func setPolicy(ctx context.Context, c *call) (response, error) {
+func jobPolicyOf(p collections.JobPolicy) jobPolicy {
+	return jobPolicy{p.MaxAttempts, duration(p.Backoff), duration(p.MaxBackoff), p.Multiplier, p.Jitter, duration(p.FailedTTL), p.MaxFailed}
+}
+
+// policyInBody returns the valid policy in the request body.
+func (c *call) policyInBody() (collections.JobPolicy, error) {
 	var p jobPolicy
 	if err := c.decodeObject(&p); err != nil {
-		return response{}, err
+		return collections.JobPolicy{}, err
 	}
 	policy := collections.JobPolicy{
 		MaxAttempts: p.MaxAttempts, Backoff: time.Duration(p.Backoff), MaxBackoff: time.Duration(p.MaxBackoff),
 		Multiplier: p.Multiplier, Jitter: p.Jitter, FailedTTL: time.Duration(p.FailedTTL), MaxFailed: p.MaxFailed,
 	}
 	if err := policy.Validate(); err != nil {
-		return response{}, invalidf("", "%v", err)
+		return policy, invalidf("", "%v", err)
+	}
+	return policy, nil
+}
+
+func setPolicy(ctx context.Context, c *call) (response, error) {
+	policy, err := c.policyInBody()
+	if err != nil {
+		return response{}, err
 	}
 	version, err := handleOf[*jsonQueue](c).SetPolicy(ctx, policy)
 	return response{value: outcome{OK: true, Version: version}}, c.managedError(err)

@@ -18,6 +18,7 @@ type (
 	jsonCell  = jsoncollection.CellClient
 	jsonOnce  = jsoncollection.OnceClient
 	jsonQueue = jsoncollection.QueueClient
+	jsonLog   = jsoncollection.LogClient
 	jsonEntry = jsoncollection.QueueEntry
 )
 
@@ -45,8 +46,9 @@ var (
 	queueKind     = &kind{"queue", "queues", jsoncollection.Queues, queueChanges, getFromQueue}
 	lockKind      = &kind{"lock", "locks", jsoncollection.Locks, lockChanges, nil}
 	keyedLockKind = &kind{"keyedlock", "keyedlocks", jsoncollection.KeyedLocks, nil, nil}
+	logKind       = &kind{"log", "logs", jsoncollection.Logs, nil, nil}
 
-	kinds = []*kind{mapKind, setKind, listKind, cellKind, onceKind, queueKind, lockKind, keyedLockKind}
+	kinds = []*kind{mapKind, setKind, listKind, cellKind, onceKind, queueKind, lockKind, keyedLockKind, logKind}
 )
 
 // isLock reports whether the kind is a lock, whose types are fixed.
@@ -54,4 +56,9 @@ func (k *kind) isLock() bool { return k == lockKind || k == keyedLockKind }
 
 func isKind(name string) bool {
 	return slices.ContainsFunc(kinds, func(k *kind) bool { return k.name == name })
+}
+
+// watchable is implemented by the clients of the kinds that have changes.
+type watchable interface {
+	Resume(context.Context) (resume, version collections.Version, err error)
 }

@@ -228,7 +228,7 @@ func (k paramKind) schema() object {
 	switch k {
 	case stringsParam:
 		return object{"type": "array", "items": object{"type": "string"}}
-	case intParam:
+	case intParam, uint64Param:
 		return object{"type": "integer", "minimum": 0}
 	case durationParam:
 		return object{"type": "string", "examples": []string{"30s"}}

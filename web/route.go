@@ -39,6 +39,8 @@ type route struct {
 	// repeatable is set if a write can be repeated at any server without deduplication. It ignores the Idempotency-Key
 	// and Mosaik-Server headers.
 	repeatable bool
+	// neverStale is set if a read fails without a quorum, as if it had the parameter strong.
+	neverStale bool
 
 	metrics routeMetrics
 
@@ -64,6 +66,7 @@ const (
 	stringParam   paramKind = "text"
 	stringsParam  paramKind = "texts" // may be repeated
 	intParam      paramKind = "number"
+	uint64Param   paramKind = "offset"
 	durationParam paramKind = "span" // parsed by time.ParseDuration
 	boolParam     paramKind = "flag"
 )
@@ -115,6 +118,9 @@ type call struct {
 	types      *collections.Status // set by loadTypes; only the types and the version are meaningful
 	stale      bool                // reads may return stale data
 }
+
+// repeatable reports whether a write can be repeated at any server without an idempotency key.
+func (c *call) repeatable() bool { return c.route.repeatable || c.params[sequenceParam.name] != nil }
 
 // timeoutParam is accepted by every route that can block.
 var timeoutParam = param{"timeout", durationParam, "Timeout of the request. The default is 10s and the maximum is 5m."}
@@ -181,6 +187,12 @@ func (k paramKind) parse(name string, values []string) (any, error) {
 			return nil, invalidf(name, "%s must be a non-negative integer, not %.40q", name, v)
 		}
 		return int(n), nil
+	case uint64Param:
+		n, err := strconv.ParseUint(v, 10, 64)
+		if err != nil {
+			return nil, invalidf(name, "%s must be an integer from 0 to 2^64-1, not %.40q", name, v)
+		}
+		return n, nil
 	case durationParam:
 		d, err := time.ParseDuration(v)
 		if err != nil || d < 0 {

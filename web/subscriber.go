@@ -32,6 +32,7 @@ func followRoutes() []*route {
 type subscriber struct {
 	*call
 	ctx           context.Context
+	cancel        context.CancelFunc
 	out           http.ResponseWriter
 	control       *http.ResponseController
 	wakeup        chan struct{} // signals that a feed has new events; capacity 1
@@ -76,42 +77,67 @@ func (s *subscriber) wake() {
 	}
 }
 
-func serveEvents(out http.ResponseWriter, c *call) error {
+// newSubscriber counts a call as a subscriber until end is called.
+func (c *call) newSubscriber(out http.ResponseWriter) (s *subscriber, end func(), err error) {
 	if n := c.subscribers.Add(1); n > int64(c.limits.subscribers) {
 		c.subscribers.Add(-1)
-		return errorf(functions.ResourceExhausted, "too many subscribers: the limit is %d", c.limits.subscribers)
+		return nil, nil, errorf(functions.ResourceExhausted, "too many subscribers: the limit is %d", c.limits.subscribers)
 	}
-	defer c.subscribers.Add(-1)
 	c.metrics.subscribers.Inc()
-	defer c.metrics.subscribers.Dec()
-	s := &subscriber{call: c, out: out, control: http.NewResponseController(out), wakeup: make(chan struct{}, 1)}
 	ctx, cancel := c.requestContext(c.http.Context())
-	defer cancel()
-	s.ctx = ctx
+	return &subscriber{call: c, ctx: ctx, cancel: cancel, out: out, control: http.NewResponseController(out), wakeup: make(chan struct{}, 1)}, func() {
+		cancel()
+		c.metrics.subscribers.Dec()
+		c.subscribers.Add(-1)
+	}, nil
+}
+
+// begin starts the response. It returns false if the response has no body.
+func (s *subscriber) begin() bool {
+	h := s.out.Header()
+	h.Set("Content-Type", "text/event-stream")
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Accel-Buffering", "no") // Disable response buffering in nginx.
+	if s.http.Method == http.MethodHead {
+		return false
+	}
+	s.buffer("retry: 1000\n\n")
+	return true
+}
+
+// endWithoutQuorum calls end when the quorum of a collection becomes unreachable, so that a client that has asked for
+// heartbeats tries another server. It does nothing for other clients, or after stop.
+func (s *subscriber) endWithoutQuorum(c *cachedCollection, end func()) (stop func()) {
+	if s.heartbeat == 0 || c == nil {
+		return func() {}
+	}
+	c.listeners.Add(1)
+	stopWatching := func() bool { return true }
+	if reachable := c.reachable(); reachable.Err() == nil || !c.Connection().Online { // It lags behind the end of an outage.
+		stopWatching = context.AfterFunc(reachable, end)
+	}
+	return func() {
+		stopWatching()
+		c.listeners.Add(-1)
+	}
+}
+
+func serveEvents(out http.ResponseWriter, c *call) error {
+	s, end, err := c.newSubscriber(out)
+	if err != nil {
+		return err
+	}
+	defer end()
 	defer s.unsubscribeAll()
 	if err := s.subscribeAll(); err != nil {
 		return err
 	}
 	for _, sub := range s.subscriptions {
-		if c.heartbeat == 0 || sub.collection == nil {
-			continue
-		}
-		sub.collection.listeners.Add(1)
-		defer sub.collection.listeners.Add(-1)
-		// Without a quorum, the client should try another server. The context lags behind the end of an outage.
-		if reachable := sub.collection.reachable(); reachable.Err() == nil || !sub.collection.Connection().Online {
-			defer context.AfterFunc(reachable, cancel)()
-		}
+		defer s.endWithoutQuorum(sub.collection, s.cancel)()
 	}
-	h := out.Header()
-	h.Set("Content-Type", "text/event-stream")
-	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no") // Disable response buffering in nginx.
-	if c.http.Method == http.MethodHead {
-		return nil
+	if s.begin() {
+		_ = s.run() // The status was already sent, so an error cannot be reported.
 	}
-	s.buffer("retry: 1000\n\n")
-	_ = s.run() // The status was already sent, so an error cannot be reported.
 	return nil
 }
 
@@ -164,6 +190,8 @@ func (s *subscriber) subscribe(ctx context.Context, path, at string) (*subscript
 	switch {
 	case path == "status":
 		return s.subscribeStatus()
+	case parts[0] == logKind.path:
+		return nil, invalidf("of", "a log has its own event stream at %s", tailPath)
 	case len(parts) == 2 && parts[0] == "streams" && parts[1] != "":
 		return s.subscribeStream(parts[1], at)
 	}

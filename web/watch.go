@@ -125,7 +125,7 @@ func (s *subscriber) openForEvents(ctx context.Context, k *kind, name string) (f
 	if err := s.loadTypes(ctx); err != nil {
 		return 0, err
 	}
-	from, _, err = s.collection.Resume(ctx)
+	from, _, err = s.collection.Client.(watchable).Resume(ctx)
 	return from, err
 }
 
@@ -243,7 +243,7 @@ func (w *collectionWatch) startCatchUp(sub *subscription) (ctx context.Context, 
 	sub.next = sub.feed.next()
 	published := collections.Version(w.published.Load())
 	ctx, stale := readContext(sub.client.ctx, w.collection)
-	if resume, version, err = w.collection.Resume(ctx); err == nil && stale && version < published {
+	if resume, version, err = w.collection.Client.(watchable).Resume(ctx); err == nil && stale && version < published {
 		err = errBehindFeed
 	}
 	return ctx, resume, version, err

@@ -22,6 +22,7 @@ type (
 	VecClient   = collections.VecClient[text]
 	CellClient  = collections.CellClient[text]
 	OnceClient  = collections.OnceClient[text]
+	LogClient   = collections.LogClient[text]
 	QueueClient = collections.PriorityQueueClient[text, text, text]
 )
 
@@ -31,7 +32,6 @@ type Client interface {
 	Connection() collections.Connection
 	Status(context.Context) (collections.Status, error)
 	Len(context.Context) (int, error)
-	Resume(context.Context) (resume, version collections.Version, err error)
 	Declare(context.Context) error
 	Close() error
 }
@@ -65,6 +65,7 @@ var (
 	Cells      = Kind{clientOpenerOf(collections.NewCellClient[text]), openerOf(collections.NewCell[text])}
 	Onces      = Kind{clientOpenerOf(collections.NewOnceClient[text]), openerOf(collections.NewOnce[text])}
 	Queues     = Kind{clientOpenerOf(collections.NewPriorityQueueClient[text, text, text]), openerOf(collections.NewPriorityQueue[text, text, text])}
+	Logs       = Kind{clientOpenerOf(collections.NewLogClient[text]), openerOf(collections.NewLog[text])}
 	Locks      = Kind{clientOpenerOf(collections.NewLockClient), observing(openerOf(collections.NewLock))}
 	KeyedLocks = Kind{clientOpenerOf(collections.NewKeyedLockClient), observing(openerOf(collections.NewKeyedLock))}
 )
@@ -95,6 +96,8 @@ func TypedClient[V any](kind string) ClientOpener {
 		return clientOpenerOf(collections.NewOnceClient[V])
 	case "queue":
 		return clientOpenerOf(collections.NewPriorityQueueClient[int, string, V])
+	case "log":
+		return clientOpenerOf(collections.NewLogClient[V])
 	default:
 		panic(fmt.Sprintf("jsoncollection: kind %q has no types", kind))
 	}

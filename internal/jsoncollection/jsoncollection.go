@@ -21,7 +21,6 @@ type Handle interface {
 	Status() collections.Status
 	Strong(context.Context) error
 	Version() collections.Version
-	Resume() collections.Version
 	Close() error
 }
 

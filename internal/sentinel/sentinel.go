@@ -53,6 +53,20 @@ func IsExactly(err, target error) bool {
 // hasKind reports whether err is or wraps a sentinel of the given kind.
 func hasKind(err error, kind Kind) bool { return errors.Is(err, &sentinel{kind: kind}) }
 
+// Invalid marks the cause of a call that was not applied and would fail again, such as an invalid argument. The result has
+// the message of err, and wraps it.
+func Invalid(err error) error { return invalid{err} }
+
+// IsInvalid reports whether err is or wraps a result of [Invalid].
+func IsInvalid(err error) bool {
+	_, ok := errors.AsType[invalid](err)
+	return ok
+}
+
+type invalid struct{ error }
+
+func (e invalid) Unwrap() error { return e.error }
+
 // Nested prepares an error that comes from the application for being wrapped in the error of a call. Such an error, for
 // example the result of a callback or the cause of a canceled context, may contain the outcome of another call. outcome
 // is the outcome of the enclosing call, or nil if the call ran.

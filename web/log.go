@@ -1,0 +1,253 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+)
+
+// logItem is an item of a log.
+type logItem struct {
+	Offset uint64          `json:"offset"`
+	Time   time.Time       `json:"time,omitzero"`
+	Value  json.RawMessage `json:"value,omitempty"`
+	Error  string          `json:"error,omitempty"` // why the item has no value
+	// Resume is the position after the item.
+	Resume collections.Position `json:"resume"`
+	Trace  traceContext         `json:"trace,omitzero"` // of the append
+}
+
+// logPage is one page of a log.
+type logPage struct {
+	Items []logItem            `json:"items"`
+	Next  collections.Position `json:"next"` // value for the from parameter
+	More  bool                 `json:"more"` // the page has ended before the range
+}
+
+// logSpan holds the offsets of an append.
+type logSpan struct {
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"`
+}
+
+// sourceSequence is the highest sequence number of a source.
+type sourceSequence struct {
+	Sequence *uint64 `json:"sequence"` // nil if the log has accepted none
+}
+
+// logInfo is the JSON form of [collections.LogInfo].
+type logInfo struct {
+	Oldest     uint64        `json:"oldest"`
+	Next       uint64        `json:"next"`
+	Bytes      int64         `json:"bytes"`
+	OldestTime time.Time     `json:"oldest_time,omitzero"`
+	KeepBytes  int64         `json:"keep_bytes"`
+	KeepFor    int64         `json:"keep_for_ms"`
+	Cursors    []cursorInfo  `json:"cursors"`
+	Workers    []workersInfo `json:"workers"`
+}
+
+// positionSyntax ends the description of a parameter that is a position.
+const positionSyntax = "oldest, next, an offset, a time in RFC 3339 format, or the resume field of an item"
+
+var (
+	fromParam     = param{"from", stringParam, "Position of the first item: " + positionSyntax + ". The default is oldest."}
+	sourceParam   = param{"source", stringParam, "Name of the producer that has numbered its appends."}
+	sequenceParam = param{"sequence", uint64Param, "Number of this append. The log accepts each number of a source once, without a time limit. An Idempotency-Key is then ignored."}
+)
+
+// maxLogPageBytes is the size of the values after which a page ends.
+const maxLogPageBytes = 4 << 20
+
+func logRoutes() []*route {
+	appending := []param{sourceParam, sequenceParam, timeoutParam}
+	return slices.Concat([]*route{
+		logKind.listRoute(),
+		{method: "GET", path: "api/logs/{name}", summary: "Show the offsets, the retention and the consumers of a log", serve: showLog, response: logInfo{}, params: []param{strongParam, timeoutParam}},
+		{method: "POST", path: "api/logs/{name}", summary: "Append the request body", serve: appendItem, request: anyValue{}, response: logSpan{}, forwardsTrace: true, params: appending},
+		{method: "POST", path: "api/logs/{name}/batch", summary: "Append the elements of a JSON array atomically", serve: appendBatch, request: []json.RawMessage{}, response: logSpan{}, forwardsTrace: true, params: appending},
+		{method: "GET", path: "api/logs/{name}/sequence", summary: "Read the highest sequence number that the log has accepted from a source", serve: showSequence, response: sourceSequence{}, neverStale: true,
+			params: []param{sourceParam, timeoutParam}},
+		{method: "GET", path: "api/logs/{name}/items", summary: "Read items; responds with 410 if retention has removed the first one", serve: readLog, response: logPage{}, neverStale: true,
+			params: []param{fromParam, {"to", stringParam, "Position before which to stop. The default is next."}, limitParam, timeoutParam}},
+		{method: "GET", path: tailPath, summary: "Receive items as server-sent events; Last-Event-ID resumes at any server", stream: serveTail, response: eventStreamBody{}, neverStale: true,
+			params: []param{fromParam, heartbeatParam, tokenParam}},
+	}, cursorRoutes(), workerRoutes())
+}
+
+// logProblem converts the errors that only logs have. It returns nil for other errors.
+func logProblem(err error) *problem {
+	if e, ok := errors.AsType[*collections.TrimmedError](err); ok {
+		p := errorf(functions.OutOfRange, "%v", e).withStatus(http.StatusGone)
+		p.Lost, p.Oldest, p.Estimated = e.Lost, e.Oldest, e.Estimated
+		return p
+	}
+	if errors.Is(err, collections.ErrHistoryChanged) {
+		p := errorf(functions.Aborted, "%v", err)
+		p.HistoryChanged = true
+		return p
+	}
+	return nil
+}
+
+// logPosition returns the value of a parameter that is a position, or def if the request does not have it.
+func (c *call) logPosition(name string, def collections.Position) (collections.Position, error) {
+	text, ok := c.params[name].(string)
+	if !ok {
+		return def, nil
+	}
+	return parseLogPosition(name, text)
+}
+
+// parseLogPosition parses a position. field names the parameter or header.
+func parseLogPosition(field, text string) (collections.Position, error) {
+	p, err := collections.ParsePosition(text)
+	if at := strings.LastIndexByte(text, ' '); err != nil && at >= 0 { // In a query, the plus of a time zone means a space.
+		p, err = collections.ParsePosition(text[:at] + "+" + text[at+1:])
+	}
+	if err != nil {
+		return p, invalidf(field, "%s must be %s, not %.64q", field, positionSyntax, text)
+	}
+	return p, nil
+}
+
+// itemOf converts an item. unavailable is the reason why it has no value, or nil.
+func itemOf(item collections.Item[collections.JSON], unavailable error) logItem {
+	out := logItem{Offset: item.Offset, Time: item.Time, Value: rawJSON(item.Value), Resume: item.Resume(), Trace: traceContextOf(item.TraceContext(context.Background()))}
+	if unavailable != nil {
+		out.Error = unavailable.Error()
+	}
+	return out
+}
+
+func showLog(ctx context.Context, c *call) (response, error) {
+	info, err := c.logInfo(ctx)
+	return response{value: info}, err
+}
+
+func (c *call) logInfo(ctx context.Context) (logInfo, error) {
+	i, err := handleOf[*jsonLog](c).Info(ctx)
+	out := logInfo{i.Oldest, i.Next, i.Bytes, i.OldestTime, i.KeepBytes, i.KeepFor.Milliseconds(), []cursorInfo{}, []workersInfo{}}
+	for _, x := range i.Cursors {
+		out.Cursors = append(out.Cursors, cursorInfo{progressOf(x.Progress), x.Reader})
+	}
+	for _, x := range i.Workers {
+		out.Workers = append(out.Workers, workersInfo{progressOf(x.Progress), x.OrderBy, x.Jobs.Taken, x.Jobs.Delayed, x.Jobs.Failed, jobPolicyOf(x.Policy)})
+	}
+	return out, err
+}
+
+func appendItem(ctx context.Context, c *call) (response, error) {
+	return c.appendToLog(ctx, func() ([]collections.JSON, error) {
+		value, err := c.bodyAs(c.types.Values[0])
+		return []collections.JSON{value}, err
+	})
+}
+
+func appendBatch(ctx context.Context, c *call) (response, error) {
+	var elements []json.RawMessage
+	if err := json.Unmarshal(c.trimmedBody(), &elements); err != nil || elements == nil {
+		if _, syntax := errors.AsType[*json.SyntaxError](err); syntax {
+			return response{}, invalidf("", "the body must be one JSON array of items: %v", err)
+		}
+		return response{}, invalidf("", "the body must be a JSON array of items")
+	}
+	res, err := c.appendToLog(ctx, func() ([]collections.JSON, error) {
+		values := make([]collections.JSON, len(elements))
+		for i, e := range elements {
+			values[i] = collections.JSON(e)
+		}
+		return values, nil
+	})
+	if _, ok := errors.AsType[*codec.FieldError](err); ok {
+		p := toProblem(err)
+		p.Message = err.Error() // It names the item.
+		err = errors.Join(p, err)
+	}
+	return res, err
+}
+
+// appendToLog appends the values that body returns once the log has types. A first append declares JSON values.
+func (c *call) appendToLog(ctx context.Context, body func() ([]collections.JSON, error)) (response, error) {
+	_, hasSource := c.params[sourceParam.name]
+	sequence, hasSequence := c.params[sequenceParam.name].(uint64)
+	source, err := c.source()
+	switch {
+	case hasSource && !hasSequence:
+		return response{}, invalidf(sequenceParam.name, "source requires the parameter sequence")
+	case hasSequence && err != nil:
+		return response{}, err
+	}
+	if err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) { return jsoncollection.TypedClient[any](logKind.name), nil }); err != nil {
+		return response{}, err
+	}
+	values, err := body()
+	if err != nil {
+		return response{}, err
+	}
+	if hasSequence {
+		ctx = collections.WithSequence(ctx, source, sequence)
+	}
+	span, err := handleOf[*jsonLog](c).Append(ctx, values...)
+	return response{value: logSpan{span.First, span.Last}}, err
+}
+
+// source returns the value of sourceParam, which is required.
+func (c *call) source() (string, error) {
+	source := queryParam(c, sourceParam.name, "")
+	if input.Text(source) == "" || len(source) > collections.MaxIdempotencyKey {
+		return "", invalidf(sourceParam.name, "the parameter source must have 1 to %d bytes", collections.MaxIdempotencyKey)
+	}
+	return source, nil
+}
+
+func showSequence(ctx context.Context, c *call) (response, error) {
+	source, err := c.source()
+	if err != nil {
+		return response{}, err
+	}
+	n, ok, err := handleOf[*jsonLog](c).LastSequence(ctx, source)
+	if !ok {
+		return response{value: sourceSequence{}}, err
+	}
+	return response{value: sourceSequence{&n}}, err
+}
+
+// readLog returns a page without gaps. If retention overtakes the read, the page ends, and the next request fails.
+func readLog(ctx context.Context, c *call) (response, error) {
+	from, err := c.logPosition(fromParam.name, collections.Oldest())
+	if err != nil {
+		return response{}, err
+	}
+	to, err := c.logPosition("to", collections.Next())
+	if err != nil {
+		return response{}, err
+	}
+	l, page, size := handleOf[*jsonLog](c), logPage{Items: []logItem{}}, 0
+	for item, err := range l.Read(ctx, from, to) {
+		trimmed := errors.Is(err, collections.ErrTrimmed)
+		if page.More = len(page.Items) == c.limit() || size >= maxLogPageBytes || trimmed && len(page.Items) > 0; page.More {
+			break
+		}
+		if err != nil && !errors.Is(err, collections.ErrUndecodable) {
+			return response{}, err
+		}
+		out := itemOf(item, err)
+		page.Items, page.Next = append(page.Items, out), out.Resume
+		size += len(out.Value) + len(out.Trace.Baggage)
+	}
+	if len(page.Items) == 0 {
+		page.Next, _, err = l.Resolve(ctx, from)
+	}
+	return response{value: page}, err
+}

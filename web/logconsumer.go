@@ -1,0 +1,315 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// progress is the JSON form of [collections.Progress].
+type progress struct {
+	Name          string  `json:"name"`
+	Offset        uint64  `json:"offset"`
+	Lag           uint64  `json:"lag"`
+	LagTime       int64   `json:"lag_ms"`
+	RetentionUsed float64 `json:"retention_used"`
+	Lost          uint64  `json:"lost"`
+}
+
+func progressOf(p collections.Progress) progress {
+	return progress{p.Name, p.Offset, p.Lag, p.LagTime.Milliseconds(), p.RetentionUsed, p.Lost}
+}
+
+// cursorInfo describes a cursor.
+type cursorInfo struct {
+	progress
+	Reader string `json:"reader"` // node name; for an HTTP client, the name of the server that granted the lease
+}
+
+// workersInfo describes a worker group.
+type workersInfo struct {
+	progress
+	OrderBy string    `json:"order_by"`
+	Taken   int       `json:"taken"`
+	Delayed int       `json:"delayed"`
+	Failed  int       `json:"failed"`
+	Policy  jobPolicy `json:"policy"`
+}
+
+// heldCursor is the response to a request that acquires a cursor.
+type heldCursor struct {
+	ID     string               `json:"id"`   // identifies the lease in the paths below leases
+	From   collections.Position `json:"from"` // of the first uncommitted item
+	Offset uint64               `json:"offset"`
+	Lease  int64                `json:"lease_ms"`
+}
+
+// logJob is an item that a client has claimed.
+type logJob struct {
+	ID string `json:"id"` // identifies the job in the paths below jobs
+	logItem
+	Attempt   int    `json:"attempt"`
+	Lease     int64  `json:"lease_ms"`
+	LastError string `json:"last_error,omitempty"`
+}
+
+// failedItem is a dead letter of a worker group.
+type failedItem struct {
+	logItem
+	Attempts  int       `json:"attempts"`
+	Worker    string    `json:"worker"`
+	LastError string    `json:"last_error"`
+	FailedAt  time.Time `json:"failed_at"`
+}
+
+// failedItems is one page of dead letters.
+type failedItems struct {
+	Items []failedItem `json:"items"`
+	Next  string       `json:"next,omitempty"` // value for the after parameter; empty on the last page
+}
+
+var seekParam = param{"to", stringParam, "The new position: " + positionSyntax + "."}
+
+func cursorRoutes() []*route {
+	const cursor = "api/logs/{name}/cursors/{cursor}"
+	wait := []param{timeoutParam}
+	return []*route{
+		{method: "GET", path: cursor, summary: "Show the progress of a cursor", serve: showCursor, response: cursorInfo{}, params: []param{strongParam, timeoutParam}},
+		{method: "DELETE", path: cursor, summary: "Delete a cursor", serve: deleteConsumer, response: outcome{}, params: wait},
+		{method: "POST", path: cursor + "/seek", summary: "Move or create a cursor; its reader loses its lease", serve: seekConsumer, response: outcome{}, params: []param{seekParam, timeoutParam}},
+		{method: "POST", path: cursor + "/acquire", summary: "Become the reader of a cursor; responds with 409 if it does not become free in time", serve: acquireCursor, response: heldCursor{}, claims: true,
+			params: []param{leaseParam, waitParam, timeoutParam}},
+		{method: "POST", path: cursor + "/leases/{id}/commit", summary: "Store that an item and all earlier items are processed, and extend the lease", serve: commitCursor, response: outcome{}, repeatable: true,
+			params: []param{{"offset", uint64Param, "Offset of the last processed item."}, timeoutParam}},
+		{method: "POST", path: cursor + "/leases/{id}/extend", summary: "Extend the lease of a cursor", serve: extendCursor, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
+		{method: "POST", path: cursor + "/leases/{id}/release", summary: "Release a cursor", serve: releaseCursor, response: outcome{}, params: wait},
+	}
+}
+
+func workerRoutes() []*route {
+	const group = "api/logs/{name}/workers/{group}"
+	read, wait, delay := []param{strongParam, timeoutParam}, []param{timeoutParam}, []param{delayParam, timeoutParam}
+	return []*route{
+		{method: "GET", path: group, summary: "Show the progress of a worker group", serve: showWorkers, response: workersInfo{}, params: read},
+		{method: "DELETE", path: group, summary: "Delete a worker group", serve: deleteConsumer, response: outcome{}, params: wait},
+		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{}, params: []param{seekParam, timeoutParam}},
+		{method: "POST", path: group + "/take", summary: "Claim the oldest ready item as a job; responds with 204 if none is ready, and once with 410 if the group has lost items",
+			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{
+				leaseParam, waitParam,
+				{"order_by", stringParam, "Items with the same value in this field, such as order.account, are processed in order. It is stored when the group is created."},
+				{"start", stringParam, "Position at which a new group starts. The default is oldest."},
+				timeoutParam,
+			}},
+		{method: "POST", path: group + "/jobs/{id}/done", summary: "Complete a job", serve: doneJob, response: outcome{}, params: wait},
+		{method: "POST", path: group + "/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, response: outcome{}, params: delay},
+		{method: "POST", path: group + "/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body, and apply the retry policy", serve: failItem, request: stringValue{}, response: outcome{},
+			params: []param{
+				{"permanent", boolParam, "Make the job a dead letter without further attempts."},
+				{"backoff", boolParam, "Accepted as for a queue. A worker group always applies its retry policy."},
+				timeoutParam,
+			}},
+		{method: "POST", path: group + "/jobs/{id}/snooze", summary: "Release or postpone a job without counting the attempt", serve: snoozeJob, response: outcome{}, params: delay},
+		{method: "POST", path: group + "/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
+		{method: "GET", path: group + "/jobs/failed", summary: "List the dead letters", serve: listFailedItems, response: failedItems{}, neverStale: true,
+			params: []param{{"after", uint64Param, "Start after this offset. Pass the next field of the previous page."}, limitParam, timeoutParam}},
+		{method: "POST", path: group + "/jobs/failed/retry", summary: "Make one or all dead letters ready", serve: retryFailedItems, response: outcome{},
+			params: []param{{"offset", uint64Param, "Offset of the item. By default, all dead letters are retried."}, timeoutParam}},
+		{method: "POST", path: group + "/jobs/failed/purge", summary: "Remove all dead letters", serve: purgeFailedItems, response: outcome{}, params: wait},
+		{method: "GET", path: group + "/jobs/policy", summary: "Read the retry policy", serve: getWorkersPolicy, response: jobPolicy{}, params: read},
+		{method: "PUT", path: group + "/jobs/policy", summary: "Replace the retry policy, and create the group if needed", serve: setWorkersPolicy, request: jobPolicy{}, response: outcome{}, params: wait},
+	}
+}
+
+func (c *call) cursor() *collections.Cursor[collections.JSON] {
+	return handleOf[*jsonLog](c).Cursor(c.pathParams["cursor"])
+}
+
+func (c *call) workers(opts ...collections.WorkersOption) *collections.Workers[collections.JSON] {
+	return handleOf[*jsonLog](c).Workers(c.pathParams["group"], opts...)
+}
+
+// consumer has the methods that cursors and worker groups share.
+type consumer interface {
+	Seek(context.Context, collections.Position) error
+	Delete(context.Context) (bool, error)
+}
+
+// consumer returns the cursor or the worker group in the path.
+func (c *call) consumer() consumer {
+	if _, ok := c.pathParams["cursor"]; ok {
+		return c.cursor()
+	}
+	return c.workers()
+}
+
+func seekConsumer(ctx context.Context, c *call) (response, error) {
+	to, err := parseLogPosition(seekParam.name, queryParam(c, seekParam.name, ""))
+	if err == nil {
+		err = c.consumer().Seek(ctx, to)
+	}
+	return response{value: outcome{OK: true}}, err
+}
+
+func deleteConsumer(ctx context.Context, c *call) (response, error) {
+	ok, err := c.consumer().Delete(ctx)
+	return response{value: outcome{OK: ok}}, err
+}
+
+func showCursor(ctx context.Context, c *call) (response, error) {
+	info, err := c.logInfo(ctx)
+	name := input.Text(c.pathParams["cursor"])
+	at := slices.IndexFunc(info.Cursors, func(x cursorInfo) bool { return x.Name == name })
+	switch {
+	case err != nil:
+		return response{}, err
+	case at < 0:
+		return response{}, notFoundf("cursor", "the log has no cursor %.80q", name)
+	}
+	return response{value: info.Cursors[at]}, nil
+}
+
+func acquireCursor(ctx context.Context, c *call) (response, error) {
+	cursor := c.cursor()
+	lease, ok, err := cursor.AcquireLease(ctx, c.lease(), c.wait())
+	switch {
+	case err != nil:
+		return response{}, err
+	case !ok:
+		return response{}, errorf(functions.Aborted, "the cursor %.80q has another reader", c.pathParams["cursor"])
+	}
+	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return cursor.ReleaseLease(ctx, lease.Token) })
+	return response{value: heldCursor{string(lease.Token), collections.AtOffset(lease.Offset), lease.Offset, c.lease().Milliseconds()}}, err
+}
+
+// cursorResponse returns the response to an operation on the lease in the path.
+func (c *call) cursorResponse(err error) (response, error) {
+	if !errors.Is(err, collections.ErrLost) {
+		return response{value: outcome{OK: true}}, err
+	}
+	p := errorf(functions.Aborted, "the cursor is lost: lease %.40q was released or taken over, or the cursor was moved or deleted", c.pathParams["id"])
+	p.final = true
+	return response{}, p
+}
+
+func commitCursor(ctx context.Context, c *call) (response, error) {
+	offset, ok := c.params["offset"].(uint64)
+	if !ok {
+		return response{}, invalidf("offset", "the parameter offset is missing")
+	}
+	return c.cursorResponse(c.cursor().CommitLease(ctx, collections.LeaseToken(c.pathParams["id"]), offset))
+}
+
+func extendCursor(ctx context.Context, c *call) (response, error) {
+	return c.cursorResponse(c.cursor().ExtendLease(ctx, collections.LeaseToken(c.pathParams["id"]), c.lease()))
+}
+
+func releaseCursor(ctx context.Context, c *call) (response, error) {
+	return c.cursorResponse(c.cursor().ReleaseLease(ctx, collections.LeaseToken(c.pathParams["id"])))
+}
+
+// workersInfo describes the worker group in the path. It fails if the group does not exist.
+func (c *call) workersInfo(ctx context.Context) (workersInfo, error) {
+	info, err := c.logInfo(ctx)
+	name := input.Text(c.pathParams["group"])
+	at := slices.IndexFunc(info.Workers, func(x workersInfo) bool { return x.Name == name })
+	switch {
+	case err != nil:
+		return workersInfo{}, err
+	case at < 0:
+		return workersInfo{}, notFoundf("group", "the log has no worker group %.80q", name)
+	}
+	return info.Workers[at], nil
+}
+
+func showWorkers(ctx context.Context, c *call) (response, error) {
+	info, err := c.workersInfo(ctx)
+	return response{value: info}, err
+}
+
+func getWorkersPolicy(ctx context.Context, c *call) (response, error) {
+	info, err := c.workersInfo(ctx)
+	return response{value: info.Policy}, err
+}
+
+func setWorkersPolicy(ctx context.Context, c *call) (response, error) {
+	policy, err := c.policyInBody()
+	if err == nil {
+		err = c.workers().SetPolicy(ctx, policy)
+	}
+	return response{value: outcome{OK: true}}, err
+}
+
+func takeItem(ctx context.Context, c *call) (response, error) {
+	start, err := c.logPosition("start", collections.Oldest())
+	if err != nil {
+		return response{}, err
+	}
+	opts := []collections.WorkersOption{collections.StartAt(start)}
+	if field := queryParam(c, "order_by", ""); field != "" {
+		opts = append(opts, collections.OrderBy(field))
+	}
+	w := c.workers(opts...)
+	j, ok, err := w.TakeLease(ctx, c.lease(), c.wait())
+	if err != nil || !ok {
+		return response{}, err
+	}
+	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return w.FailLease(ctx, j.Token, collections.Snooze(0)) })
+	return response{value: logJob{jobID(j.Attempt, j.Token), itemOf(j.Item, nil), j.Attempt, c.lease().Milliseconds(), j.LastError}}, err
+}
+
+func failItem(ctx context.Context, c *call) (response, error) {
+	message, err := c.errorMessage()
+	if err != nil {
+		return response{}, err
+	}
+	cause := errors.New(message)
+	if queryParam(c, "permanent", false) {
+		cause = collections.Permanent(cause)
+	}
+	_, token := c.jobID()
+	return c.jobResponse(c.workers().FailLease(ctx, token, cause))
+}
+
+func listFailedItems(ctx context.Context, c *call) (response, error) {
+	page, size := failedItems{Items: []failedItem{}}, 0
+	for f, err := range c.workers().FailedJobs(ctx) {
+		switch {
+		case err != nil:
+			return response{}, err
+		case f.Item.Offset <= queryParam(c, "after", uint64(0)):
+			continue
+		case len(page.Items) == c.limit() || size >= maxLogPageBytes:
+			page.Next = strconv.FormatUint(page.Items[len(page.Items)-1].Offset, 10)
+			return response{value: page}, nil
+		}
+		page.Items = append(page.Items, failedItem{itemOf(f.Item, f.Unavailable), f.Attempts, f.Worker, f.LastError, f.FailedAt})
+		size += len(f.Item.Value) + len(f.LastError)
+	}
+	return response{value: page}, nil
+}
+
+// countedResponse returns the response to a write that has changed n dead letters.
+func countedResponse(n int, err error) (response, error) {
+	return countResponse(collections.Outcome[int]{Value: n, OK: n > 0}, err)
+}
+
+func retryFailedItems(ctx context.Context, c *call) (response, error) {
+	offset, single := c.params["offset"].(uint64)
+	if !single {
+		return countedResponse(c.workers().RetryFailed(ctx))
+	}
+	if ok, err := c.workers().Retry(ctx, offset); !ok {
+		return countedResponse(0, err)
+	}
+	return countedResponse(1, nil)
+}
+
+func purgeFailedItems(ctx context.Context, c *call) (response, error) {
+	return countedResponse(c.workers().PurgeFailed(ctx))
+}
