@@ -22,6 +22,8 @@ func init() {
 
 func (h handle) untyped() core { return h.core }
 
+func (l *Log[T]) untyped() core { return l.replica.core }
+
 // groupIDOf implements collectionadmin.GroupID.
 func groupIDOf(kindName, name string, opts any) (id.ID, error) {
 	o, err := parseOptions(name, opts.([]Option))
@@ -44,6 +46,12 @@ func (c *collection) configure(ctx context.Context, s collectionadmin.Settings) 
 	}
 	if s.Bound != nil {
 		ops = append(ops, replica.SetCapacityOp(uint64(*s.Bound)))
+	}
+	if s.KeepBytes != nil {
+		ops = append(ops, logRetention{bytes: *s.KeepBytes, hasBytes: true}.op(true))
+	}
+	if s.KeepFor != nil {
+		ops = append(ops, logRetention{age: *s.KeepFor, hasAge: true}.op(true))
 	}
 	if p, ok := s.Policy.(JobPolicy); ok {
 		resolved, err := p.resolve()

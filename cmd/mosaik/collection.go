@@ -21,17 +21,9 @@ func collectionCommands() (cmds []*cobra.Command) {
 // collectionRunFunc runs a subcommand of a collection. args holds the arguments after the collection's name.
 type collectionRunFunc func(cmd *cobra.Command, c collection.Config, args []string) error
 
-func collectionCommand(k *collection.Kind) *cobra.Command {
-	root := &cobra.Command{
-		Use:   k.Name,
-		Short: fmt.Sprintf("Read, write and watch a %s of a running network", k.Name),
-		Long: fmt.Sprintf(`Reads and writes a %s that nodes of a running network have opened.
-
-Keys and values are JSON. Strings and bytes need no quotes; quoted bytes are Base64, which is how
-get prints them. The parts of an element are separated by tabs. Put -- before arguments that start
-with a dash.`, k.Name),
-	}
-	addSubcommand := func(use, short string, run collectionRunFunc) *cobra.Command {
+// subcommandsOf returns a function that adds subcommands to the command of a kind of collection.
+func subcommandsOf(root *cobra.Command) addSubcommandFunc {
+	return func(use, short string, run collectionRunFunc) *cobra.Command {
 		var flags networkFlags
 		var access accessFlags
 		var wait time.Duration
@@ -59,6 +51,19 @@ with a dash.`, k.Name),
 		root.AddCommand(cmd)
 		return cmd
 	}
+}
+
+func collectionCommand(k *collection.Kind) *cobra.Command {
+	root := &cobra.Command{
+		Use:   k.Name,
+		Short: fmt.Sprintf("Read, write and watch a %s of a running network", k.Name),
+		Long: fmt.Sprintf(`Reads and writes a %s that nodes of a running network have opened.
+
+Keys and values are JSON. Strings and bytes need no quotes; quoted bytes are Base64, which is how
+get prints them. The parts of an element are separated by tabs. Put -- before arguments that start
+with a dash.`, k.Name),
+	}
+	addSubcommand := subcommandsOf(root)
 	name, getTarget, all := "NETWORK NAME", "one element or all elements", "all elements"
 	if k.GetArgs == "" {
 		getTarget, all = "the value", "the value"

@@ -23,6 +23,7 @@
 //	vec       read, write and watch a list
 //	cell      read, write and watch a cell
 //	queue     read, write and watch a priority queue and its jobs
+//	log       append to a log, read it, and manage its consumers
 //	lock      run a command while holding a lock
 //	call      call a function
 //	serve     serve a function by running a command
@@ -130,7 +131,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(statusCommands()...)
 	root.AddCommand(collectionCommands()...)
 	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
-		streamCommand(), lockCommand(), storeCommand(), deprecatedGroupCommand(), backupCommand(), mergeCommand(),
+		streamCommand(), lockCommand(), logCommand(), storeCommand(), deprecatedGroupCommand(), backupCommand(), mergeCommand(),
 		ticketCommand(), tokenCommand(), runtimeCollectionCommand(), tdxCommand(), versionCommand(), webCommand(), dhtCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()

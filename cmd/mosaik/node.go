@@ -28,6 +28,7 @@ func nodeCommand() *cobra.Command {
 	var name, level, quota string
 	var noMapping bool
 	var maxAttempts int
+	var retention retentionFlags
 	cfg := daemon.Config{}
 	cmd := &cobra.Command{
 		Use:   "node NETWORK",
@@ -78,8 +79,14 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 			if err := minLevel.UnmarshalText([]byte(level)); err != nil {
 				return fmt.Errorf("--log: unknown level %q: want debug, info, warn or error", level)
 			}
-			if cfg.Quota, err = parseQuota(quota); err != nil {
+			if cfg.Quota, err = parseSize("quota", quota); err != nil {
 				return err
+			}
+			if cfg.Retention, err = retention.options(cmd); err != nil {
+				return err
+			}
+			if len(cfg.Retention) > 0 && !cmd.Flags().Changed("event-log") {
+				return errors.New("--keep-bytes and --keep-for require --event-log, which names the logs that they apply to")
 			}
 			cfg.MaxAttempts = pointerIf(cmd.Flags().Changed("max-attempts"), maxAttempts)
 			if err := checkDataDir(cfg.Data); err != nil {
@@ -101,9 +108,11 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 	}
 	flags.Var(&collectionFlag{&cfg.Collections, "lock", openLock}, "lock", "`name` of a lock to replicate; may be repeated")
 	flags.Var(&collectionFlag{&cfg.Collections, "keyedlock", openKeyedLock}, "keyedlock", "`name` of a keyed lock to replicate; may be repeated")
+	flags.Var(&collectionFlag{&cfg.Collections, "log", collection.LogKind.Keep}, "event-log", "`name` of a log to replicate; may be repeated")
+	retention.add(cmd, "each --event-log")
 	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and store; without it, both are lost when the node exits")
 	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present")
-	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection, such as 512MiB; it is stored in the collection, and 0 removes it")
+	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection except logs, such as 512MiB; it is stored in the collection, and 0 removes it")
 	flags.IntVar(&maxAttempts, "max-attempts", 0, "`number` of attempts after which a job of a --queue becomes a dead letter; it is stored in the queue, which it makes managed, and 0 removes it")
 	flags.StringArrayVar(&advertise, "advertise", nil, "`address` that other nodes dial, such as a router's forwarded port or a container's published port; may be repeated")
 	flags.BoolVar(&noMapping, "no-port-mapping", false, "with --reach internet, do not request port mappings from the router (NAT-PMP, UPnP)")
@@ -116,14 +125,14 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 	return cmd
 }
 
-// parseQuota parses the value of --quota. It returns nil for an empty value.
-func parseQuota(text string) (*int64, error) {
+// parseSize parses the value of a flag that is a number of bytes. It returns nil for an empty value.
+func parseSize(flag, text string) (*int64, error) {
 	if text == "" {
 		return nil, nil
 	}
 	bytes, err := humanize.ParseBytes(input.Setting(text))
 	if err != nil || bytes > math.MaxInt64 {
-		return nil, fmt.Errorf("--quota: %q is not a size such as 512MiB or 2GB", text)
+		return nil, fmt.Errorf("--%s: %q is not a size such as 512MiB or 2GB", flag, text)
 	}
 	return new(int64(bytes)), nil
 }

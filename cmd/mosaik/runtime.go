@@ -116,6 +116,7 @@ func changeCollectionCommand(verb, short string, change changeFunc) *cobra.Comma
 	cmd.Flags().StringVar(&settings.quota, "quota", "", "maximum `size` of the collection, such as 512MiB; 0 removes the limit")
 	cmd.Flags().IntVar(&settings.bound, "bound", 0, "maximum `number` of elements of a vec or a queue; 0 removes the limit")
 	addPolicyFlags(cmd.Flags(), &settings.policy)
+	settings.retention.add(cmd, "a log")
 	if verb == "create" {
 		cmd.Flags().BoolVar(&settings.untyped, "untyped", false, "let the first writer, such as a Go program, declare the types")
 	}
@@ -124,15 +125,19 @@ func changeCollectionCommand(verb, short string, change changeFunc) *cobra.Comma
 
 // settingsFlags holds the settings of a run-time collection.
 type settingsFlags struct {
-	quota   string
-	bound   int
-	untyped bool
-	policy  collections.JobPolicy
+	quota     string
+	bound     int
+	untyped   bool
+	policy    collections.JobPolicy
+	retention retentionFlags
 }
 
 // config returns the settings whose flags are set.
 func (f *settingsFlags) config(isSet func(flag string) bool) (c metastore.Config, err error) {
-	if c.Quota, err = parseQuota(f.quota); err != nil {
+	if c.Quota, err = parseSize("quota", f.quota); err != nil {
+		return c, err
+	}
+	if c.KeepBytes, err = parseSize("keep-bytes", f.retention.bytes); err != nil {
 		return c, err
 	}
 	if f.untyped {
@@ -142,6 +147,7 @@ func (f *settingsFlags) config(isSet func(flag string) bool) (c metastore.Config
 	ms := func(flag string, d time.Duration) *float64 {
 		return pointerIf(isSet(flag), float64(d)/float64(time.Millisecond))
 	}
+	c.KeepFor = ms("keep-for", f.retention.age)
 	p := metastore.Policy{
 		MaxAttempts: pointerIf(isSet("max-attempts"), f.policy.MaxAttempts), MaxFailed: pointerIf(isSet("max-failed"), f.policy.MaxFailed),
 		Multiplier: pointerIf(isSet("multiplier"), f.policy.Multiplier), Jitter: pointerIf(isSet("jitter"), f.policy.Jitter),
@@ -202,6 +208,12 @@ func printDefinitions(out io.Writer, all ...metastore.Definition) error {
 		}
 		if d.Bound != nil && *d.Bound > 0 {
 			add("bound", *d.Bound)
+		}
+		if d.KeepBytes != nil {
+			add("keep-bytes", strings.ReplaceAll(humanize.IBytes(uint64(*d.KeepBytes)), " ", ""))
+		}
+		if d.KeepFor != nil && *d.KeepFor > 0 {
+			add("keep-for", time.Duration(*d.KeepFor*float64(time.Millisecond)))
 		}
 		if d.Policy != nil {
 			describePolicy(d.Policy, add)

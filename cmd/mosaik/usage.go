@@ -94,6 +94,7 @@ func configureUsage(cmd *cobra.Command) {
 var synonyms = map[string][]string{
 	"get": {"list", "ls", "read", "show"}, "put": {"add", "set", "push", "write"}, "delete": {"remove", "rm", "del"},
 	"pub": {"publish", "write", "send"}, "sub": {"subscribe", "read", "watch"}, "watch": {"follow", "tail"},
+	"append": {"put", "add", "write"}, "read": {"get", "cat"}, "tail": {"follow", "watch"}, "cursors": {"info", "lag", "workers"},
 	"node": {"start", "run", "join"}, "status": {"info", "show"}, "peers": {"nodes", "members"},
 }
 
@@ -150,7 +151,7 @@ func checkNegativeFlags(cmd *cobra.Command) (err error) {
 }
 
 // dataArgs lists the arguments that carry user data and may therefore be empty.
-var dataArgs = []string{"KEY", "ELEMENT", "VALUE", "JSON"}
+var dataArgs = []string{"KEY", "ELEMENT", "VALUE", "VALUE...", "JSON"}
 
 // checkArgs validates args against a usage line such as "delete DIR GROUP...". Arguments in brackets are optional.
 func checkArgs(use string, args []string) error {

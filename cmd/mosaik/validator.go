@@ -162,7 +162,7 @@ func (f *accessFlags) webOptions(names []string) (opts []web.Option, err error) 
 	if len(access) == 0 && len(names) > 0 {
 		return nil, errors.New("--collection requires --require-ticket or $" + collectionSecretEnv)
 	}
-	kinds := []string{"lock", "once"}
+	kinds := []string{"lock", "keyedlock", "once", "log"}
 	for _, k := range collection.Kinds {
 		kinds = append(kinds, k.Name)
 	}

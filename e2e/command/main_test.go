@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"testing"
 	"time"
 
@@ -20,9 +21,10 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/parallel"
 )
 
-// TestMain builds mosaik. The test binary also serves as the helper programs "typednode", "skewed" and "worker".
+// TestMain builds mosaik. The test binary also serves as the helper programs "typednode", "skewed", "worker" and
+// "logworker".
 func TestMain(m *testing.M) {
-	testscript.Main(suite{m}, map[string]func(){"typednode": typedNodeMain, "skewed": skewedNodeMain, "worker": workerMain})
+	testscript.Main(suite{m}, map[string]func(){"typednode": typedNodeMain, "skewed": skewedNodeMain, "worker": workerMain, "logworker": logWorkerMain})
 }
 
 // suite runs the tests in private namespaces, with mosaik on PATH.
@@ -81,6 +83,32 @@ func workerMain() {
 		stop()
 		return errors.New("no route\n\x1b[2Jto host")
 	})
+}
+
+// logWorkerMain turns the first items of the log "orders" into dead letters of the worker group "billing", and exits. The
+// second argument is their number.
+func logWorkerMain() {
+	check := func(err error) {
+		if err != nil {
+			panic(err)
+		}
+	}
+	ctx, stop := context.WithTimeout(context.Background(), time.Minute)
+	defer stop()
+	n, err := strconv.Atoi(os.Args[2])
+	check(err)
+	net, err := mosaik.New(ctx, os.Args[1])
+	check(err)
+	defer net.Close()
+	log, err := collections.NewLogClient[collections.JSON](net, "orders")
+	check(err)
+	workers := log.Workers("billing")
+	check(workers.SetPolicy(ctx, collections.JobPolicy{MaxAttempts: 1}))
+	for range n {
+		job, err := workers.Take(ctx, time.Minute)
+		check(err)
+		check(job.Fail(ctx, errors.New("no route\n\x1b[2Jto host")))
+	}
 }
 
 // skewedNodeMain runs a node whose clock is five minutes behind.

@@ -4,6 +4,7 @@ package collectionadmin
 
 import (
 	"context"
+	"time"
 
 	"github.com/mosaik-go/mosaik/id"
 )
@@ -12,12 +13,15 @@ import (
 type Settings struct {
 	// Revision orders the changes. A change has no effect if one with the same or a higher revision was applied.
 	Revision uint64
-	// Reset first removes all elements, locks, records of deduplication, and the policy and statistics of a queue. The
-	// types remain.
+	// Reset first removes all elements, locks, records of deduplication, the policy and statistics of a queue, and the
+	// consumers and retention of a log. The types and the next offset of a log remain.
 	Reset bool
 	// Quota and Bound replace the limits, unless they are nil. Zero removes a limit.
 	Quota *int64
 	Bound *int
+	// KeepBytes and KeepFor replace the retention of a log, unless they are nil. Zero removes a limit.
+	KeepBytes *int64
+	KeepFor   *time.Duration
 	// Policy is a collections.JobPolicy that replaces the policy of a queue, or nil.
 	Policy any
 }

@@ -31,9 +31,11 @@ type Definition struct {
 	State  string `json:"state"`  // "creating" or "ready"
 	Values string `json:"values,omitempty"`
 	// The following settings are nil if they have never been configured at run time.
-	Quota  *int64  `json:"quota,omitempty"`
-	Bound  *int    `json:"bound,omitempty"`
-	Policy *Policy `json:"policy,omitempty"`
+	Quota     *int64   `json:"quota,omitempty"`
+	Bound     *int     `json:"bound,omitempty"`
+	Policy    *Policy  `json:"policy,omitempty"`
+	KeepBytes *int64   `json:"keep_bytes,omitempty"`
+	KeepFor   *float64 `json:"keep_for_ms,omitempty"`
 }
 
 func flagDefinition(key Key) Definition {
@@ -42,7 +44,7 @@ func flagDefinition(key Key) Definition {
 
 func definitionOf(m *recordMap, key Key, r *record) Definition {
 	c := r.Config
-	d := Definition{key.Kind, key.Name, "runtime", "ready", c.Values, c.Quota, c.Bound, c.Policy}
+	d := Definition{key.Kind, key.Name, "runtime", "ready", c.Values, c.Quota, c.Bound, c.Policy, c.KeepBytes, c.KeepFor}
 	if r.State == stateCreating {
 		d.State = "creating"
 	}
@@ -124,7 +126,7 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 		return Definition{}, err
 	}
 	d, err := s.Get(ctx, key)
-	switch existing := (Config{d.Values, d.Quota, d.Bound, d.Policy}); {
+	switch existing := (Config{d.Values, d.Quota, d.Bound, d.Policy, d.KeepBytes, d.KeepFor}); {
 	case err == nil && !existing.includes(config):
 		return d, fmt.Errorf("the %v %w", key, ErrExists)
 	case err == nil && d.Source == "flag":

@@ -64,6 +64,9 @@ type Config struct {
 	Quota  *int64  `json:"quota,omitempty"`  // see collections.Quota
 	Bound  *int    `json:"bound,omitempty"`  // see collections.Bounded
 	Policy *Policy `json:"policy,omitempty"`
+
+	KeepBytes *int64   `json:"keep_bytes,omitempty"`  // see collections.KeepBytes
+	KeepFor   *float64 `json:"keep_for_ms,omitempty"` // in milliseconds; see collections.KeepFor
 }
 
 // Policy holds the settings of a [collections.JobPolicy], with durations in milliseconds. Zero selects the default,
@@ -81,6 +84,7 @@ type Policy struct {
 // with returns c with the settings that are set in change.
 func (c Config) with(change Config) Config {
 	c.Values, c.Quota, c.Bound = cmp.Or(change.Values, c.Values), cmp.Or(change.Quota, c.Quota), cmp.Or(change.Bound, c.Bound)
+	c.KeepBytes, c.KeepFor = cmp.Or(change.KeepBytes, c.KeepBytes), cmp.Or(change.KeepFor, c.KeepFor)
 	if p := change.Policy; p != nil {
 		old := valueOf(c.Policy)
 		c.Policy = &Policy{
@@ -91,10 +95,13 @@ func (c Config) with(change Config) Config {
 	return c
 }
 
+// defaultKeepBytes is the default of [collections.KeepBytes].
+const defaultKeepBytes = 1 << 30
+
 // includes reports whether applying other to c would have no effect.
 func (c Config) includes(other Config) bool {
 	effective := func(c Config) []any {
-		return []any{c.Values, valueOf(c.Quota), valueOf(c.Bound), valueOf(c.Policy).JobPolicy()}
+		return []any{c.Values, valueOf(c.Quota), valueOf(c.Bound), valueOf(c.Policy).JobPolicy(), *cmp.Or(c.KeepBytes, new(int64(defaultKeepBytes))), valueOf(c.KeepFor)}
 	}
 	return reflect.DeepEqual(effective(c), effective(c.with(other)))
 }
@@ -110,6 +117,12 @@ func (c Config) check(k *kind) error {
 		return invalidf("a quota or a bound cannot be negative")
 	case c.Bound != nil && !k.bounded:
 		return invalidf("a %s has no bound; only a vec and a queue do", k.name)
+	case c.Quota != nil && k.isLog:
+		return invalidf("a log has no quota; its retention limits its size")
+	case (c.KeepBytes != nil || c.KeepFor != nil) && !k.isLog:
+		return invalidf("a %s has no retention; only a log does", k.name)
+	case valueOf(c.KeepBytes) < 0 || valueOf(c.KeepFor) < 0:
+		return invalidf("the retention cannot be negative")
 	case c.Policy == nil:
 		return nil
 	case k.name != "queue":
@@ -125,10 +138,6 @@ func (c Config) check(k *kind) error {
 
 // JobPolicy returns the policy in the form of package collections.
 func (p Policy) JobPolicy() collections.JobPolicy {
-	duration := func(ms *float64) time.Duration {
-		const limit = math.MaxInt64 / 2 // converts without overflow
-		return time.Duration(min(max(valueOf(ms)*float64(time.Millisecond), -limit), limit))
-	}
 	out := collections.JobPolicy{
 		MaxAttempts: valueOf(p.MaxAttempts), Backoff: duration(p.Backoff), MaxBackoff: duration(p.MaxBackoff),
 		Multiplier: valueOf(p.Multiplier), FailedTTL: duration(p.FailedTTL), MaxFailed: valueOf(p.MaxFailed),
@@ -137,6 +146,12 @@ func (p Policy) JobPolicy() collections.JobPolicy {
 		out.Jitter = cmp.Or(*p.Jitter, -1)
 	}
 	return out
+}
+
+// duration converts a number of milliseconds. It returns zero if ms is nil.
+func duration(ms *float64) time.Duration {
+	const limit = math.MaxInt64 / 2 // converts without overflow
+	return time.Duration(min(max(valueOf(ms)*float64(time.Millisecond), -limit), limit))
 }
 
 // valueOf returns the value at p, or the zero value if p is nil.

@@ -21,8 +21,8 @@ type kind struct {
 	name string
 	// open opens a replica without declaring types, and openJSON opens one that declares JSON values. openJSON is nil
 	// for locks.
-	open, openJSON  opener
-	isLock, bounded bool
+	open, openJSON         opener
+	isLock, isLog, bounded bool
 }
 
 type text = collections.JSON
@@ -34,6 +34,7 @@ var kinds = []*kind{
 	{name: "cell", open: openerOf(collections.NewCell[text]), openJSON: openerOf(collections.NewCell[any])},
 	{name: "once", open: openerOf(collections.NewOnce[text]), openJSON: openerOf(collections.NewOnce[any])},
 	{name: "queue", open: openerOf(collections.NewPriorityQueue[text, text, text]), openJSON: openerOf(collections.NewPriorityQueue[int, string, any]), bounded: true},
+	{name: "log", open: openerOf(collections.NewLog[text]), openJSON: openerOf(collections.NewLog[any]), isLog: true},
 	{name: "lock", open: openerOf(collections.NewLock), isLock: true},
 	{name: "keyedlock", open: openerOf(collections.NewKeyedLock), isLock: true},
 }

@@ -57,6 +57,42 @@ func TestCreateConfigureDelete(t *testing.T) {
 	})
 }
 
+// A log gets its retention from its definition. Its deletion removes items and consumers, even if a program keeps it open.
+func TestLog(t *testing.T) {
+	simulate(t, func(t *testing.T, c *cluster) {
+		c.addNodes(3)
+		key, store := Key{"log", "orders"}, c.stores[0]
+		must(store.Create(c.ctx, key, Config{KeepBytes: new(int64(8000))}))(t)
+		must(store.Configure(c.ctx, key, Config{KeepFor: new(3_600_000.0)}))(t)
+		log := must(collections.NewLog[any](c.addProgram(), key.Name, collections.Observer()))(t)
+		c.WaitUntil("the program's replica", func() error { return log.Strong(c.ctx) })
+		for i := range 200 { // several parts and a tail
+			must(log.Append(c.ctx, i))(t)
+		}
+		if err := errors.Join(log.Cursor("a").Seek(c.ctx, collections.Oldest()), log.Workers("b").Seek(c.ctx, collections.Oldest())); err != nil {
+			t.Fatal(err)
+		}
+		if i := must(log.Info(c.ctx))(t); i.KeepBytes != 8000 || i.KeepFor != time.Hour || i.Oldest != 1 {
+			t.Errorf("before the deletion: %+v", i)
+		}
+		for key, config := range map[Key]Config{key: {Quota: new(int64(1))}, prices: {KeepFor: new(1.0)}, {"log", "other"}: {KeepBytes: new(int64(-1))}} {
+			if _, err := store.Create(c.ctx, key, config); !errors.Is(err, ErrInvalid) {
+				t.Errorf("creating the %v: %v", key, err)
+			}
+		}
+		if _, err := store.Create(c.ctx, key, Config{KeepBytes: new(int64(0))}); !errors.Is(err, ErrExists) {
+			t.Errorf("creation with another retention: %v", err)
+		}
+
+		must(store.Delete(c.ctx, key))(t)
+		must(store.Create(c.ctx, key, Config{}))(t)
+		i := must(log.Info(c.ctx))(t)
+		if i.Oldest != 201 || i.Next != 201 || i.Bytes != 0 || i.KeepBytes != defaultKeepBytes || i.KeepFor != 0 || len(i.Cursors)+len(i.Workers) > 0 {
+			t.Errorf("after the deletion: %+v", i)
+		}
+	})
+}
+
 // A node is partitioned while a collection is deleted and created again. The longer it takes, the further the other
 // nodes get: they remove the node from the group, and then from the catalog.
 func TestPartitionedNodeDoesNotRestoreData(t *testing.T) {

@@ -202,8 +202,11 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 	if err := w.replica.When().Online(ctx); err != nil {
 		return errors.New(cmp.Or(w.replica.Status().Reason, err.Error()))
 	}
-	settings := collectionadmin.Settings{Revision: r.Revision, Quota: r.Config.Quota, Bound: r.Config.Bound}
-	if r.State == stateCreating && !kindOf(w.key.Kind).isLock {
+	settings := collectionadmin.Settings{Revision: r.Revision, Quota: r.Config.Quota, Bound: r.Config.Bound, KeepBytes: r.Config.KeepBytes}
+	if r.Config.KeepFor != nil {
+		settings.KeepFor = new(duration(r.Config.KeepFor))
+	}
+	if k := kindOf(w.key.Kind); r.State == stateCreating && !k.isLock && !k.isLog {
 		settings.Quota = cmp.Or(settings.Quota, w.keeper.config.Quota)
 	}
 	if settings.Reset = r.State == stateDeleting || r.State == stateCreating && r.Recreated; settings.Reset {

@@ -43,19 +43,25 @@ func parseArg(typ, arg string) (text, error) {
 	if typ == jsonvalue.Type && arg != "" && !jsonvalue.IsPlainText(arg) {
 		return text(arg), nil
 	}
-	typ = jsoncollection.TypeDescription(typ)
-	isJSON := json.Valid([]byte(arg))
-	var value any
-	switch {
-	case isJSON && (strings.HasPrefix(arg, `"`) || typ != "string" && typ != "[]u8"):
+	if json.Valid([]byte(arg)) && (strings.HasPrefix(arg, `"`) || !isText(typ)) {
 		return text(arg), nil
-	case typ == "[]u8":
+	}
+	return quote(typ, arg)
+}
+
+// isText reports whether typ is a string or bytes.
+func isText(typ string) bool {
+	typ = jsoncollection.TypeDescription(typ)
+	return typ == "string" || typ == "[]u8"
+}
+
+// quote converts literal text to a JSON string, which is Base64 if typ is bytes.
+func quote(typ, arg string) (text, error) {
+	var value any = arg
+	if jsoncollection.TypeDescription(typ) == "[]u8" {
 		value = []byte(arg)
-	default:
-		if err := input.CheckUTF8([]byte(arg)); err != nil {
-			return "", err
-		}
-		value = arg
+	} else if err := input.CheckUTF8([]byte(arg)); err != nil {
+		return "", err
 	}
 	b, err := json.Marshal(value)
 	return text(b), err

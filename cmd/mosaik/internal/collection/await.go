@@ -43,7 +43,7 @@ func surveyOf(net *mosaik.Network, kind, name string) (o survey) {
 				o.keepers++
 			case peerKind == kind:
 				o.others++
-			case slices.ContainsFunc(Kinds, func(other *Kind) bool { return other.Name == peerKind }):
+			case peerKind == "log" || slices.ContainsFunc(Kinds, func(other *Kind) bool { return other.Name == peerKind }):
 				o.otherKind = peerKind
 			}
 		}

@@ -42,6 +42,8 @@ type Config struct {
 	// Quota is the size limit of each collection in bytes; see [collections.Quota]. Nil leaves the stored quotas
 	// unchanged.
 	Quota *int64
+	// Retention holds the limits of each log in Collections.
+	Retention []collections.Option
 	// MaxAttempts is stored in the policy of each queue in Collections. Nil leaves the policies unchanged.
 	MaxAttempts *int
 	// Data is the directory for the node's key and store. If it is empty, all state is in memory.
@@ -164,7 +166,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 
 // openCollections opens the configured collections.
 func (d *daemon) openCollections() error {
-	opts := slices.Clone(d.cfg.Access)
+	opts := slices.Concat(d.cfg.Access, d.cfg.Retention)
 	if d.cfg.Quota != nil {
 		opts = append(opts, collections.Quota(*d.cfg.Quota))
 	}

@@ -1,0 +1,247 @@
+package collection
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/humanize"
+	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+)
+
+// Limits of appending from standard input, in bytes of JSON.
+const (
+	// maxLineBytes exceeds the limit of an append, because JSON can be much longer than the encoded item.
+	maxLineBytes = 8 << 20
+	// batchBytes is the size of the input buffer, and so of a batch of short lines.
+	batchBytes = collections.MaxAppendBytes / 2
+)
+
+// AppendOptions holds the flags of "mosaik log append".
+type AppendOptions struct {
+	// Source names standard input, so that each of its items is appended once in all runs. It may be empty.
+	Source string
+	// Text makes each argument or line a string, even if it is valid JSON.
+	Text bool
+}
+
+// AppendResult counts the items that [Append] has processed.
+type AppendResult struct {
+	// Appended is the number of appended items, and Last is the offset of the last of them.
+	Appended int
+	Last     uint64
+	// Skipped is the number of items that earlier runs with the same source have appended.
+	Skipped int
+}
+
+// Append appends args atomically or, if there are none, one item for each line of c.In. It never appends an item after one
+// that has failed. The result is valid also with an error.
+func Append(ctx context.Context, c Config, args []string, o AppendOptions) (AppendResult, error) {
+	a := &appender{source: o.Source}
+	c.checkFirstWrite = func() (needsJSON bool, err error) { return true, nil }
+	err := LogKind.withHandle(ctx, c, true, func(h handle) error {
+		a.log = asLog(h)
+		parser := itemParser{typ: h.status.Values[0], literal: o.Text}
+		if len(args) > 0 {
+			return a.appendArgs(ctx, parser, args)
+		}
+		return a.appendLines(ctx, parser, c.In)
+	})
+	return a.result, err
+}
+
+// itemParser converts arguments and lines to JSON.
+type itemParser struct {
+	typ     string // the log's value type
+	literal bool   // see AppendOptions.Text
+}
+
+// parse converts one item. Text that is not JSON becomes a string only if lenient is set and the text does not start like
+// an object or an array, so that a damaged record is not appended as a string.
+func (p itemParser) parse(s string, lenient bool) (text, error) {
+	if p.literal {
+		return quote(p.typ, s)
+	}
+	if isText(p.typ) {
+		return parseArg(p.typ, s)
+	}
+	if err := input.CheckUTF8([]byte(s)); err != nil {
+		return "", err
+	}
+	err := json.Unmarshal([]byte(s), new(json.RawMessage))
+	switch trimmed := strings.TrimSpace(s); {
+	case err == nil:
+		return text(trimmed), nil
+	case strings.HasPrefix(trimmed, "{") || strings.HasPrefix(trimmed, "["):
+		return "", fmt.Errorf("invalid JSON: %w; put each item on one line, as jq -c does, or use --text for strings", err)
+	case lenient:
+		return quote(p.typ, s)
+	default:
+		return "", fmt.Errorf("invalid JSON: %w; use --text to append each line as a string", err)
+	}
+}
+
+// appender appends the items of one input in order.
+//
+// With a source, the sequence number of a batch is the number of items before it, plus one. A run may form other batches
+// than an earlier one, whose last append may even arrive late. Both then use the same number for the first item that the
+// log lacks, and the returned span tells how many items the log has accepted with that number.
+type appender struct {
+	log    *jsoncollection.LogClient
+	source string
+	result AppendResult
+	// consumed is the number of items of the input that have been appended or skipped. stored is the number of items of the
+	// source that the log is known to have.
+	consumed, stored uint64
+}
+
+// appendArgs appends the arguments in one batch.
+func (a *appender) appendArgs(ctx context.Context, p itemParser, args []string) (err error) {
+	values := make([]text, len(args))
+	for i, arg := range args {
+		if values[i], err = p.parse(arg, true); err != nil {
+			return fmt.Errorf("VALUE %d: %w", i+1, err)
+		}
+	}
+	span, err := a.log.Append(ctx, values...)
+	a.result = AppendResult{Appended: span.Len(), Last: span.Last}
+	return typeError(err)
+}
+
+// appendLines appends the lines of in. A batch holds the complete lines that have arrived, so a slow input is not delayed.
+// Blank lines are items only if p.literal is set.
+func (a *appender) appendLines(ctx context.Context, p itemParser, in io.Reader) error {
+	if err := a.findStored(ctx); err != nil {
+		return err
+	}
+	r := bufio.NewReaderSize(input.Reader(in), batchBytes)
+	var batch lineBatch
+	for n := 1; ; n++ {
+		line, err := readLine(r)
+		if !p.literal {
+			line = strings.TrimPrefix(line, "\uFEFF") // Each of several concatenated files can have a byte-order mark.
+		}
+		if err == nil && (p.literal || strings.TrimSpace(line) != "") {
+			var value text
+			if value, err = p.parse(line, false); err == nil {
+				batch.lines, batch.values = append(batch.lines, n), append(batch.values, value)
+			}
+		}
+		if buffered, _ := r.Peek(r.Buffered()); err == nil && bytes.IndexByte(buffered, '\n') >= 0 {
+			continue
+		}
+		if err := a.appendBatch(ctx, batch); err != nil {
+			return err
+		}
+		switch batch = (lineBatch{batch.lines[:0], batch.values[:0]}); {
+		case err == io.EOF && a.consumed < a.stored:
+			return fmt.Errorf("the input has %s, but the log already has %s of the source %q; give each file its own --source",
+				humanize.Count(a.consumed, "item"), humanize.Number(a.stored), a.source)
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return fmt.Errorf("line %d: %w", n, err)
+		}
+	}
+}
+
+// readLine returns the next line without its line break. The last line needs none, unless an error has ended the input.
+func readLine(r *bufio.Reader) (string, error) {
+	var line []byte
+	for {
+		part, err := r.ReadSlice('\n')
+		switch line = append(line, part...); {
+		case len(line) > maxLineBytes:
+			return "", fmt.Errorf("it is longer than %d MiB", maxLineBytes>>20)
+		case err == nil || err == io.EOF && len(line) > 0:
+			return strings.TrimSuffix(strings.TrimSuffix(string(line), "\n"), "\r"), nil
+		case err != bufio.ErrBufferFull:
+			return "", err
+		}
+	}
+}
+
+// lineBatch holds items and their line numbers.
+type lineBatch struct {
+	lines  []int
+	values []text
+}
+
+// appendBatch appends the items of b that the log lacks. If the log rejects them as too large or invalid, it continues with
+// smaller batches, until the error is about a single line.
+func (a *appender) appendBatch(ctx context.Context, b lineBatch) error {
+	for limit := len(b.values); len(b.values) > 0; {
+		n := int(min(a.stored-a.consumed, uint64(len(b.values))))
+		if a.result.Skipped += n; n == 0 {
+			size := min(limit, len(b.values))
+			var err error
+			switch n, err = a.append(ctx, b.values[:size]); {
+			case err == nil:
+			case size > 1 && (errors.Is(err, groups.ErrTooLarge) || isInvalidValue(err)):
+				limit = size / 2
+			case size > 1:
+				return fmt.Errorf("lines %d to %d: %w", b.lines[0], b.lines[size-1], err)
+			default:
+				return fmt.Errorf("line %d: %w", b.lines[0], typeError(err))
+			}
+		}
+		a.consumed += uint64(n)
+		b = lineBatch{b.lines[n:], b.values[n:]}
+	}
+	return nil
+}
+
+// append appends the values that follow the stored items. It returns how many of them the log has accepted, which can be
+// fewer if another run with the same source is faster.
+func (a *appender) append(ctx context.Context, values []text) (n int, err error) {
+	var span collections.Span
+	if a.source == "" {
+		span, err = a.log.Append(ctx, values...)
+	} else {
+		span, err = a.log.AppendFrom(ctx, a.source, a.stored+1, values...)
+	}
+	switch {
+	case err != nil:
+		return 0, err
+	case span.Len() == 0:
+		return 0, a.findStored(ctx)
+	}
+	n = min(span.Len(), len(values))
+	a.stored += uint64(span.Len())
+	a.result.Appended += n
+	a.result.Last = span.First + uint64(n) - 1
+	return n, nil
+}
+
+// findStored determines how many items of the source the log has.
+func (a *appender) findStored(ctx context.Context) error {
+	if a.source == "" {
+		return nil
+	}
+	for previous := uint64(0); ; {
+		first, ok, err := a.log.LastSequence(ctx, a.source)
+		if err != nil || !ok {
+			return err
+		}
+		span, err := a.log.AppendFrom(ctx, a.source, first) // A repetition returns the original span.
+		stored := first - 1 + uint64(span.Len())
+		switch {
+		case err != nil:
+			return err
+		case span.Len() > 0 && stored >= a.stored:
+			a.stored = stored
+			return nil
+		case first == previous:
+			return fmt.Errorf("another program has used the source %q with its own sequence numbers; choose another name", a.source)
+		}
+		previous = first
+	}
+}

@@ -1,0 +1,125 @@
+package collection
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+// testLog is a log of T and a JSON client of it.
+type testLog[T any] struct {
+	t      *testing.T
+	log    *collections.Log[T]
+	client *jsoncollection.LogClient
+}
+
+func newTestLog[T any](t *testing.T) testLog[T] {
+	node := testnet.Simulated(t, 1).Node(0)
+	log, err := collections.NewLog[T](node, "l")
+	if err == nil {
+		_, err = log.Append(t.Context())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	client, err := collections.NewLogClient[text](node, "l")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return testLog[T]{t, log, client}
+}
+
+func (l testLog[T]) appendLines(o AppendOptions, in io.Reader) (AppendResult, error) {
+	a := &appender{log: l.client, source: o.Source}
+	err := a.appendLines(l.t.Context(), itemParser{typ: l.log.Status().Values[0], literal: o.Text}, in)
+	return a.result, err
+}
+
+func (l testLog[T]) values() (all []T) {
+	for item, err := range l.log.Read(l.t.Context(), collections.Oldest(), collections.Next()) {
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		all = append(all, item.Value)
+	}
+	return all
+}
+
+// Input works as editors save it, or the error names the line. The lines before an error are appended.
+func TestAppendLines(t *testing.T) {
+	t.Parallel()
+	type order struct{ ID string }
+	large := strings.Repeat("x", collections.MaxAppendBytes)
+	for name, c := range map[string]struct {
+		in        io.Reader
+		want, err string
+	}{
+		"marks, CRLF and blank lines": {in: strings.NewReader("\uFEFF{\"ID\":\"a\"}\r\n \r\n\uFEFF {\"ID\":\"b\"}"), want: "[{a} {b}]"},
+		"UTF-16":                      {in: strings.NewReader("\xff\xfe{\x00}\x00\r\x00\n\x00"), want: "[{}]"},
+		"Latin-1":                     {strings.NewReader("{}\n{\"ID\":\"M\xfcller\"}\n"), "[{}]", "line 2: the text is not UTF-8"},
+		"indented":                    {strings.NewReader("{\n  \"ID\": \"a\"\n}\n"), "[]", "line 1: invalid JSON: unexpected end of JSON input; put each item on one line"},
+		"CSV":                         {strings.NewReader("ID,Name\n"), "[]", "use --text"},
+		"wrong type":                  {strings.NewReader("{}\n{}\n\n{\"ID\":5}\n{}\n"), "[{} {}]", "line 4: field ID"},
+		"too large":                   {strings.NewReader("{}\n{\"ID\":\"" + large + "\"}\n{}\n"), "[{}]", "line 2: "},
+		"read error within a line":    {io.MultiReader(strings.NewReader("{}\n{}"), iotest.ErrReader(errors.New("broken"))), "[{}]", "line 2: broken"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newTestLog[order](t)
+				_, err := l.appendLines(AppendOptions{}, c.in)
+				if got := fmt.Sprint(l.values()); got != c.want || (err == nil) != (c.err == "") || !strings.Contains(fmt.Sprint(err), c.err) {
+					t.Errorf("got %.100s, %v; want %s, %q", got, err, c.want, c.err)
+				}
+			})
+		})
+	}
+}
+
+// chunks returns a reader that delivers n lines at a time.
+func chunks(lines []string, n int) io.Reader {
+	var parts []io.Reader
+	for chunk := range slices.Chunk(lines, n) {
+		parts = append(parts, strings.NewReader(strings.Join(chunk, "\n")+"\n"))
+	}
+	return io.MultiReader(parts...)
+}
+
+// Runs with one source append each line once and in order, even if they overlap and form different batches.
+func TestAppendFromSourceOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l, o := newTestLog[string](t), AppendOptions{Source: "file", Text: true}
+		var lines []string
+		for i := range 60 {
+			lines = append(lines, fmt.Sprint(i))
+		}
+		if r, err := l.appendLines(o, chunks(lines[:10], 4)); err != nil || r != (AppendResult{Appended: 10, Last: 10}) {
+			t.Fatalf("first run: %+v, %v", r, err)
+		}
+		var wg sync.WaitGroup
+		for _, n := range []int{1, 3, 7} {
+			wg.Go(func() {
+				if r, err := l.appendLines(o, chunks(lines, n)); err != nil || r.Appended+r.Skipped != len(lines) {
+					t.Errorf("batches of %d: %+v, %v", n, r, err)
+				}
+			})
+		}
+		wg.Wait()
+		if got := l.values(); !slices.Equal(got, lines) {
+			t.Errorf("the log has %q", got)
+		}
+		if _, err := l.appendLines(o, chunks(lines[:5], 5)); err == nil || !strings.Contains(err.Error(), "the input has 5 items, but the log already has 60") {
+			t.Errorf("a shorter file: %v", err)
+		}
+	})
+}
