@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hibiken/asynq"
+
+	"github.com/mosaik-go/mosaik/bench/server"
 )
 
 // redisConfig takes the port and the password.
@@ -28,16 +30,16 @@ type asynqQueue struct {
 }
 
 func openAsynq(ctx context.Context, dir string, c *cleanup) (queue, error) {
-	port, err := freePort()
+	port, err := server.FreePort()
 	if err != nil {
 		return nil, err
 	}
 	// The spare connections are for the dequeue loop and the background tasks.
 	redis := asynq.RedisClientOpt{Addr: fmt.Sprintf("127.0.0.1:%d", port), Password: rand.Text(), PoolSize: max(handlers, producers) + 10}
-	server := exec.Command("redis-server", "-")
-	server.Dir, server.Stdin = dir, strings.NewReader(fmt.Sprintf(redisConfig, port, redis.Password))
+	cmd := exec.Command("redis-server", "-")
+	cmd.Dir, cmd.Stdin = dir, strings.NewReader(fmt.Sprintf(redisConfig, port, redis.Password))
 	a := asynqQueue{redis, asynq.NewClient(redis), asynq.NewInspector(redis)}
-	err = startServer(ctx, server, nil, c, func(context.Context) error { return a.producer.Ping() })
+	err = server.Start(ctx, cmd, nil, c.add, func(context.Context) error { return a.producer.Ping() })
 	c.add(func() {
 		a.producer.Close()
 		a.inspector.Close()
@@ -56,13 +58,13 @@ func (a asynqQueue) prefill(ctx context.Context, jobs []job) error {
 }
 
 func (a asynqQueue) startWorkers(_ context.Context, handle func(string)) (func() error, error) {
-	server := asynq.NewServer(a.redis, asynq.Config{Concurrency: handlers, TaskCheckInterval: time.Millisecond, LogLevel: asynq.ErrorLevel})
-	err := server.Start(asynq.HandlerFunc(func(_ context.Context, t *asynq.Task) error {
+	workers := asynq.NewServer(a.redis, asynq.Config{Concurrency: handlers, TaskCheckInterval: time.Millisecond, LogLevel: asynq.ErrorLevel})
+	err := workers.Start(asynq.HandlerFunc(func(_ context.Context, t *asynq.Task) error {
 		handle(string(t.Payload()))
 		return nil
 	}))
 	return func() error {
-		server.Shutdown()
+		workers.Shutdown()
 		return nil
 	}, err
 }

@@ -57,7 +57,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/mosaik-go/mosaik/bench/report"
 )
@@ -184,19 +183,4 @@ func (c *cleanup) tempDir() (string, error) {
 		c.add(func() { os.RemoveAll(dir) })
 	}
 	return dir, err
-}
-
-// poll calls check until it returns nil. If ctx is done first, the error includes the last error of check.
-func poll(ctx context.Context, check func() error) error {
-	for {
-		err := check()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mosaik-go/mosaik/bench/server"
 )
 
 const (
@@ -21,7 +23,7 @@ const (
 	prefillBatch = 1000
 
 	turnTimeout       = 5 * time.Minute  // limits all measurements of one system in one round
-	startTimeout      = time.Minute      // limits the wait for a server or a leader
+	startTimeout      = time.Minute      // limits the wait for a leader
 	completionTimeout = 30 * time.Second // limits the wait for completions after the last handler has started
 )
 
@@ -177,7 +179,7 @@ func (d *driver) process(ctx context.Context, jobs []job, produce func(*recorder
 	}
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
-	return rec, poll(ctx, func() error {
+	return rec, server.Poll(ctx, func() error {
 		completed, remaining, err := d.queue.counts(ctx)
 		if err == nil && (completed != d.total || remaining != 0) {
 			err = fmt.Errorf("%d of %d jobs are completed, and %d remain", completed, d.total, remaining)

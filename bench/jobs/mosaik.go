@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/bench/server"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
@@ -49,7 +50,7 @@ func startCluster(ctx context.Context, dir string, c *cleanup) (mosaikQueue, err
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	var followers []*priorityQueue
-	err := poll(ctx, func() error {
+	err := server.Poll(ctx, func() error {
 		followers = nil
 		for i, q := range queues {
 			s := q.Status()

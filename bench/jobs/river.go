@@ -19,6 +19,8 @@ import (
 	"github.com/riverqueue/river"
 	"github.com/riverqueue/river/riverdriver/riverpgxv5"
 	"github.com/riverqueue/river/rivermigrate"
+
+	"github.com/mosaik-go/mosaik/bench/server"
 )
 
 const riverWorkerConns = 10
@@ -83,16 +85,16 @@ func startPostgres(ctx context.Context, dir string, c *cleanup) (url string, err
 		return "", fmt.Errorf("initdb: %w\n%s", err, out)
 	}
 
-	port, err := freePort()
+	port, err := server.FreePort()
 	if err != nil {
 		return "", err
 	}
-	server := exec.Command(filepath.Join(bin, "postgres"), "-D", data, "-p", strconv.Itoa(port),
+	cmd := exec.Command(filepath.Join(bin, "postgres"), "-D", data, "-p", strconv.Itoa(port),
 		"--listen_addresses=127.0.0.1", "--unix_socket_directories=", "--fsync=on", "--synchronous_commit=on",
 		"--shared_buffers=512MB", "--max_wal_size=4GB", fmt.Sprintf("--max_connections=%d", *pgConns+riverWorkerConns+10))
-	server.Dir = dir
+	cmd.Dir = dir
 	url = fmt.Sprintf("postgres://bench:%s@127.0.0.1:%d/postgres?sslmode=disable", password, port)
-	return url, startServer(ctx, server, owner, c, func(ctx context.Context) error {
+	return url, server.Start(ctx, cmd, owner, c.add, func(ctx context.Context) error {
 		conn, err := pgx.Connect(ctx, url)
 		if err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -17,6 +18,9 @@ func Thousands(v float64) string {
 	}
 	return digits
 }
+
+// Median returns the median of values, which must not be empty.
+func Median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 // Host describes the Go version and the CPU.
 func Host() string {

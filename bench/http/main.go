@@ -1,0 +1,128 @@
+// Command http compares the HTTP API of "mosaik node" with etcd's HTTP gateway, and prints the medians and ratios as a
+// Markdown table.
+//
+//	cd bench && go run ./http [-rounds 3] [-time 3s]
+//
+// Each system runs as three processes on loopback, with default settings and their data in a temporary directory.
+// TMPDIR selects the disk; it must not be a tmpfs. Both sync a write on a quorum before they acknowledge it, and both
+// serve plain HTTP/1.1. mosaik also encrypts the traffic between its nodes and checks a bearer token. The systems
+// alternate within each round. The command runs only on Linux.
+//
+// Requests use 1,000 keys with 64-byte values, and all gets are linearizable. 64 connections are spread evenly over the
+// members. A single connection spends a third of the time at each member, so the leader's position does not matter.
+//
+// The rows with an idempotency key show what the Python and JavaScript clients send. etcd has no such keys, so these rows
+// are compared with its plain puts.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"go.etcd.io/etcd/server/v3/etcdmain"
+
+	"github.com/mosaik-go/mosaik/bench/report"
+)
+
+var (
+	rounds   = flag.Int("rounds", 3, "number of rounds")
+	duration = flag.Duration("time", 3*time.Second, "duration of each measurement")
+)
+
+// row is one measurement.
+type row struct {
+	operation   operation
+	connections int
+}
+
+var rows = []row{{put, 1}, {put, 64}, {keyedPut, 1}, {keyedPut, 64}, {get, 1}, {get, 64}}
+
+func main() {
+	if len(os.Args) > 1 && os.Args[1] == etcdArgument {
+		etcdmain.Main(os.Args[1:])
+		return
+	}
+	log.SetFlags(0)
+	flag.Parse()
+	if *rounds < 1 || *duration <= 0 {
+		log.Fatal("-rounds and -time must be positive")
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx)
+	stop()
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context) error {
+	dir, err := os.MkdirTemp("", "bench-http-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	command := filepath.Join(dir, "mosaik")
+	build := exec.CommandContext(ctx, "go", "build", "-C", "..", "-o", command, "./cmd/mosaik")
+	if output, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("build mosaik: %w\n%s", err, output)
+	}
+
+	fmt.Printf("%s; load average %s at the start.\n", report.Host(), report.Load())
+	systems := []system{mosaikSystem(command), etcdSystem()}
+	rates := []map[row][]float64{{}, {}}
+	for round := range *rounds {
+		for turn := range systems {
+			i := (round + turn) % len(systems) // Each round starts with a different system.
+			if err := measureAll(ctx, systems[i], dir, rates[i]); err != nil {
+				return fmt.Errorf("%s: %w", systems[i].name, err)
+			}
+		}
+	}
+
+	fmt.Printf("\nMedians of %d rounds, in requests per second.\n\n", *rounds)
+	fmt.Print("| request | connections | mosaik | etcd | ratio |\n|---|---|---|---|---|\n")
+	for _, r := range rows {
+		ours, theirs := report.Median(rates[0][r]), report.Median(rates[1][r])
+		fmt.Printf("| %s | %d | %s | %s | %.2f |\n", r.operation, r.connections, report.Thousands(ours), report.Thousands(theirs), ours/theirs)
+	}
+	return nil
+}
+
+// measureAll starts a new cluster and appends the rate of each row to rates.
+func measureAll(ctx context.Context, s system, parent string, rates map[row][]float64) error {
+	dir, err := os.MkdirTemp(parent, s.name)
+	if err != nil {
+		return err
+	}
+	var stops []func()
+	defer func() {
+		for _, stop := range slices.Backward(stops) {
+			stop()
+		}
+	}()
+	addresses, err := s.start(ctx, dir, func(stop func()) { stops = append(stops, stop) })
+	if err != nil {
+		return err
+	}
+	if err := fill(s, addresses[0]); err != nil {
+		return err
+	}
+	for _, r := range rows {
+		rate, err := measure(ctx, s, addresses, r)
+		if err != nil {
+			return fmt.Errorf("%s: %w", r.operation, err)
+		}
+		log.Printf("%s, %s, %d connections: %.0f/s", s.name, r.operation, r.connections, rate)
+		rates[r] = append(rates[r], rate)
+	}
+	return nil
+}
