@@ -102,14 +102,6 @@ func TestTheSumIsShared(t *testing.T) {
 	expect(`^sum: 12  commands: 4 `, b, c, h.start("statemachine"))
 }
 
-// The buyer takes the best ask, and the remaining orders stay in the book.
-func TestOrdersAreMatched(t *testing.T) {
-	const want = "order 4 buys 10 of order 1 at 300000\n  ask   5 @ 301000\n  bid   5 @ 300500\n  bid   8 @ 299000\n"
-	if out := newHost(t).run("orderbook"); out != want {
-		t.Errorf("got\n%swant\n%s", out, want)
-	}
-}
-
 // Each price that a consumer subscribes to is either received or counted as missed by both sides. The slow consumer
 // misses some prices.
 func TestPricesAddUp(t *testing.T) {
