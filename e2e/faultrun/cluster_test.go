@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/testutil/logcheck"
 	"github.com/mosaik-go/mosaik/internal/testutil/netlab"
 )
 
@@ -36,8 +37,9 @@ type cluster struct {
 	timeline     *os.File
 	diverged     [numKinds]map[uint64]bool // commands that nodes reported as dropped by a merge
 	events       map[string]int
-	ran          map[uint64]int // how often the last function of a chain started, by call id
-	observations []workerEvent  // observations of the nodes, if settings.Workers is set
+	ran          map[uint64]int   // how often the last function of a chain started, by call id
+	observations []workerEvent    // observations of the nodes, if settings.Workers is set
+	logEvents    []logcheck.Event // observations of the nodes, if settings.Log is set
 }
 
 // testTimeout bounds operations that are normally fast but can be slow on a loaded host.
@@ -56,6 +58,9 @@ func newCluster(t testing.TB, n int, durable bool, set settings) *cluster {
 	}
 	if set.Workers {
 		c.names = workerGroupNames
+	}
+	if set.Log {
+		c.names = []string{"log"}
 	}
 	for k := range c.diverged {
 		c.diverged[k] = make(map[uint64]bool)

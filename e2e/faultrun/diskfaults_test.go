@@ -52,19 +52,25 @@ func diskFull(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
 // whether they failed. The store preallocates its WAL in steps of about 18 MiB, so fill sends large commands to use up
 // that space.
 func (fi *faultInjector) fill(ctx context.Context, n *node, group int, timeout time.Duration) (failed bool, err error) {
-	p, client := n.process(), fi.load.newClientID()
+	p := n.process()
 	if p == nil {
 		return false, nil
 	}
 	fi.c.logf("the disk of node %d is full", n.index)
 	n.setDegraded(true)
-	number := uint64(0)
+	write := func() { fi.sleep(ctx, 50*time.Millisecond) } // the nodes generate the load themselves
+	if fi.load != nil {
+		client, number := fi.load.newClientID(), uint64(0)
+		write = func() {
+			number++
+			fi.load.sendLarge(client, p, number, group, 64<<10)
+		}
+	}
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline) && fi.sleep(ctx, time.Millisecond); {
 		if err := fi.c.fillDisk(n.index); err != nil { // repeated because the store also deletes files
 			return false, err
 		}
-		number++
-		fi.load.sendLarge(client, p, number, group, 64<<10)
+		write()
 		st := n.status()
 		failed = st != nil
 		for _, g := range st {

@@ -5,5 +5,5 @@
 // records a history while a faultInjector applies the faults. The checks in check_test.go and collections_check_test.go
 // then verify the history, and stall_test.go measures availability. node_test.go is the program that each node runs,
 // and process_test.go controls it from the test. The workers_*.go files contain a second workload, for managed queues
-// and keyed locks, and its checks.
+// and keyed locks, and its checks. The log_*.go files run the workload of package logcheck.
 package faultrun

@@ -118,7 +118,12 @@ func replaceHost(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
 		return err
 	}
 	defer release()
-	n := fi.c.nodes[i]
+	return fi.replace(ctx, fi.c.nodes[i], rng)
+}
+
+// replace is replaceHost for a node that the caller has reserved.
+func (fi *faultInjector) replace(ctx context.Context, n *node, rng *rand.Rand) error {
+	i := n.index
 	n.kill()
 	n.mu.Lock()
 	n.seed = fmt.Sprint(fi.c.name, " node ", i, " after life ", n.incarnations)

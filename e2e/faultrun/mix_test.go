@@ -119,6 +119,11 @@ var mixes = []mix{
 		faults:   join(netFaults, killFaults, []*fault{suspendFault, suspendFault, restartFault, restartFault}),
 	},
 	{
+		name: "log-3", nodes: 3, durable: true, maxDelay: 6 * time.Second,
+		settings: settings{Expect: 3, Snapshots: true, RemoveDurableAfter: 10 * time.Second, Patience: 4 * time.Second, Log: true},
+		faults:   join(netFaults, killFaults, logFaults, []*fault{suspendFault, restartFault}),
+	},
+	{
 		name: "available-durable-5", nodes: 5, durable: true, maxDelay: 4 * time.Second,
 		settings: settings{Expect: 5, Available: 3 * time.Second, Patience: 4 * time.Second},
 		faults:   join(netFaults, netFaults, killFaults, []*fault{suspendFault, restartFault}),
@@ -173,9 +178,12 @@ func TestMixes(t *testing.T) {
 				seed = rand.Uint64()
 			}
 			t.Logf("seed %d", seed)
-			if m.settings.Workers {
+			switch {
+			case m.settings.Workers:
 				m.runWorkers(t, length, seed)
-			} else {
+			case m.settings.Log:
+				m.runLog(t, length, seed)
+			default:
 				m.run(t, length, seed)
 			}
 		})
@@ -190,6 +198,25 @@ func (m *mix) selectedFaults() (faults []*fault) {
 		}
 	}
 	return faults
+}
+
+// startSelfDriven starts the cluster of a mix whose nodes generate the load themselves.
+func (m *mix) startSelfDriven(t *testing.T) (*cluster, *faultInjector) {
+	c := newCluster(t, m.nodes, m.durable, m.settings)
+	c.startAll()
+	return c, &faultInjector{c: c, faults: m.selectedFaults(), maxDelay: m.maxDelay, serial: m.serial, count: make(map[string]int)}
+}
+
+// runToEnd injects faults for a time, waits until the cluster is healthy, and reports the faults that failed.
+func (fi *faultInjector) runToEnd(t *testing.T, length time.Duration, seed uint64) {
+	ctx, cancel := context.WithTimeout(t.Context(), length)
+	defer cancel()
+	fi.run(ctx, seed)
+	fi.c.logf("all faults have stopped")
+	fi.awaitHealthy(t.Context())
+	for _, err := range fi.errs {
+		t.Error(err)
+	}
 }
 
 // run runs the mix once and checks the results.

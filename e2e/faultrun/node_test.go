@@ -19,6 +19,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/testutil/logcheck"
 )
 
 // This file is the program of a node's process. It reads requests as JSON lines from stdin, handles them concurrently,
@@ -50,6 +51,7 @@ type settings struct {
 	Leases             time.Duration // WithLeaseReads; zero disables lease reads
 	Collections        bool          // run collections instead of the three state machines
 	Workers            bool          // run the workload of workers_node_test.go instead of the three state machines
+	Log                bool          // run the workload of log_node_test.go instead of the three state machines
 	Chains             bool          // also run call chains
 	PurgeAfter         time.Duration // discovery's PurgeAfter; if set, each node is introduced to only one peer, once
 }
@@ -57,7 +59,7 @@ type settings struct {
 // request is one line of input to a node's process.
 type request struct {
 	N           uint64
-	Kind        string // do, read, all, status, transfer, disk, backup, mirror, chain, drain or close
+	Kind        string // do, read, all, status, transfer, disk, backup, mirror, chain, drain, entries or close
 	Group       int
 	Command     command       `json:",omitzero"`
 	Key         uint32        `json:",omitempty"`
@@ -78,26 +80,28 @@ const (
 
 // reply is one line of output from a node's process. It is the response to request N, or a notification if N is zero.
 type reply struct {
-	N         uint64        `json:",omitempty"`
-	Outcome   string        `json:",omitempty"`
-	Err       string        `json:",omitempty"`
-	Response  response      `json:",omitzero"`
-	Index     groups.Index  `json:",omitempty"`
-	Status    []groupStatus `json:",omitempty"`
-	Clock     time.Time     `json:",omitzero"`  // status: the node's wall clock
-	Started   time.Time     `json:",omitzero"`  // status: the wall clock when the process started
-	Peers     int           `json:",omitempty"` // status: the number of known peers
-	Duplicate bool          `json:",omitempty"` // status: another node uses this node's identity
-	Queue     *queueState   `json:",omitempty"` // drain: the state of the queue
+	N         uint64           `json:",omitempty"`
+	Outcome   string           `json:",omitempty"`
+	Err       string           `json:",omitempty"`
+	Response  response         `json:",omitzero"`
+	Index     groups.Index     `json:",omitempty"`
+	Status    []groupStatus    `json:",omitempty"`
+	Clock     time.Time        `json:",omitzero"`  // status: the node's wall clock
+	Started   time.Time        `json:",omitzero"`  // status: the wall clock when the process started
+	Peers     int              `json:",omitempty"` // status: the number of known peers
+	Duplicate bool             `json:",omitempty"` // status: another node uses this node's identity
+	Queue     *queueState      `json:",omitempty"` // drain: the state of the queue
+	Entries   []logcheck.Entry `json:",omitempty"` // entries: the items of the log
 
-	Up          bool          `json:",omitempty"` // the node has started
-	ID          mosaik.PeerID `json:",omitzero"`
-	Corrupt     bool          `json:",omitempty"` // the store is corrupt, and the process exits
-	Group       int           `json:",omitempty"` // the group that Diverged and Event refer to
-	Diverged    []uint64      `json:",omitempty"` // commands that a merge dropped
-	Event       string        `json:",omitempty"`
-	Ran         uint64        `json:",omitempty"` // id of a call for which the last function of a chain has started
-	Observation *workerEvent  `json:",omitempty"` // an observation of a workerNode
+	Up          bool            `json:",omitempty"` // the node has started
+	ID          mosaik.PeerID   `json:",omitzero"`
+	Corrupt     bool            `json:",omitempty"` // the store is corrupt, and the process exits
+	Group       int             `json:",omitempty"` // the group that Diverged and Event refer to
+	Diverged    []uint64        `json:",omitempty"` // commands that a merge dropped
+	Event       string          `json:",omitempty"`
+	Ran         uint64          `json:",omitempty"` // id of a call for which the last function of a chain has started
+	Observation *workerEvent    `json:",omitempty"` // an observation of a workerNode
+	LogEvent    *logcheck.Event `json:",omitempty"` // an observation of a logNode
 }
 
 // groupStatus is the part of a group's status that the tests use.
@@ -200,8 +204,13 @@ func serve(s *nodeSpec, emit func(reply)) (err error) {
 			return err
 		}
 	}
+	if s.Settings.Log {
+		if n.log, err = s.startLog(ctx, net, emit); err != nil {
+			return err
+		}
+	}
 	for kind := range numKinds {
-		if n.collections != nil || n.workers != nil {
+		if n.collections != nil || n.workers != nil || n.log != nil {
 			break
 		}
 		g, err := s.join(net, kind)
@@ -261,7 +270,7 @@ func (s *nodeSpec) options() []groups.Option {
 	if set.Leases > 0 {
 		opts = append(opts, groups.WithLeaseReads(set.Leases))
 	}
-	if set.Snapshots && (set.Collections || set.Workers) {
+	if set.Snapshots && (set.Collections || set.Workers || set.Log) {
 		opts = append(opts, groups.WithRetention(shortRetention))
 	}
 	return opts
@@ -295,6 +304,7 @@ type server struct {
 	groups      []*group
 	collections *collectionSet // nil unless Settings.Collections is set
 	workers     *workerNode    // nil unless Settings.Workers is set
+	log         *logNode       // nil unless Settings.Log is set
 
 	mirror *mirror                           // mirror of the map collection
 	chain  *functions.Caller[chainCall, int] // nil unless Settings.Chains is set
@@ -347,6 +357,8 @@ func (s *server) serve(ctx context.Context, q request) {
 		err = callChain(ctx, s.chain, q)
 	case "drain":
 		r.Queue, err = s.workers.drain(ctx)
+	case "entries":
+		r.Entries, err = s.log.drain(ctx)
 	case "status":
 		r.Clock, r.Started = time.Now(), processStart
 		known := s.net.Discovery().Status()
@@ -356,6 +368,9 @@ func (s *server) serve(ctx context.Context, q request) {
 		}
 		if s.workers != nil {
 			r.Status = s.workers.statuses()
+		}
+		if s.log != nil {
+			r.Status = []groupStatus{statusOf(s.log.Log.Status().Group)}
 		}
 		for _, g := range s.groups {
 			r.Status = append(r.Status, statusOf(g.Status()))

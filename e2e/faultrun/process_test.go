@@ -153,6 +153,12 @@ func (p *process) handleNotification(r reply) {
 		c.observations = append(c.observations, *r.Observation)
 		return
 	}
+	if r.LogEvent != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.logEvents = append(c.logEvents, *r.LogEvent)
+		return
+	}
 	if r.Ran != 0 {
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -3,7 +3,6 @@
 package faultrun
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -20,18 +19,9 @@ import (
 
 // runWorkers runs a mix with settings.Workers once and checks the results. The nodes generate the load themselves.
 func (m *mix) runWorkers(t *testing.T, length time.Duration, seed uint64) {
-	c := newCluster(t, m.nodes, m.durable, m.settings)
-	c.startAll()
+	c, fi := m.startSelfDriven(t)
 	h := &workerHistory{firstTick: c.awaitTick(0)}
-	fi := &faultInjector{c: c, faults: m.selectedFaults(), maxDelay: m.maxDelay, serial: m.serial, count: make(map[string]int)}
-	ctx, cancel := context.WithTimeout(t.Context(), length)
-	defer cancel()
-	fi.run(ctx, seed)
-	c.logf("all faults have stopped")
-	fi.awaitHealthy(t.Context())
-	for _, err := range fi.errs {
-		t.Error(err)
-	}
+	fi.runToEnd(t, length, seed)
 	h.lastTick = c.awaitTick(tickNumber(time.Now()))
 	h.final = c.drainQueue()
 	for _, n := range c.nodes {

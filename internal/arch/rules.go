@@ -103,6 +103,7 @@ var layers = []layer{
 	{72, "internal/callbroker", "calls for workers in other processes; needs functions"},
 	{72, "internal/jsoncollection", "collections as JSON, for the HTTP API and the command"},
 	{73, "internal/metastore", "run-time collections and revoked tokens, for the HTTP API and the command"},
+	{72, "internal/testutil/logcheck", "a workload and checks for fault tests of a log"},
 	{75, "web/...", "the HTTP API for all services"},
 	{80, "testnet", "test networks for all lower layers"},
 	{80, "internal/arch", "checks the import graph and imports nothing"},
