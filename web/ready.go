@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/metastore"
 )
 
 const (
@@ -52,7 +53,7 @@ func Ready(ctx context.Context, handler http.Handler) error {
 }
 
 // readyTargets returns some of the collections that nodes advertise. If there are none, it returns the previous result,
-// because a node that is partitioned eventually forgets its peers.
+// without deleted collections, because a node that is partitioned eventually forgets its peers.
 func (s *server) readyTargets() map[collectionKey]*kind {
 	all := make(map[collectionKey]*kind)
 	for _, k := range kinds {
@@ -64,7 +65,8 @@ func (s *server) readyTargets() map[collectionKey]*kind {
 	if len(all) > 0 {
 		s.lastReadyTargets.Store(&all)
 	} else if last := s.lastReadyTargets.Load(); last != nil {
-		return *last
+		all = maps.Clone(*last)
+		maps.DeleteFunc(all, func(key collectionKey, _ *kind) bool { return s.isHidden(metastore.Key{Kind: key.kind, Name: key.name}) })
 	}
 	return all
 }

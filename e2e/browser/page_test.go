@@ -50,6 +50,11 @@ func TestPageShowsNewLeader(t *testing.T) {
 		t.Errorf("the failover took more than %v", maxFailoverTime)
 	}
 	page.wait("the problem, and what to do", fmt.Sprintf("document.querySelector('.problem')?.textContent.includes(%q) && document.querySelector('.problem .todo').textContent.includes('Restart the program')", leader+" does not respond"))
+	// The member counts use the same numbers as the problems: for a removed voter, a lost quorum, and an observer.
+	page.wait("the member counts", `(import(new URL('page/groups.js', location)).then(({ memberCount }) => {
+		const up = { voter: true, answered: true }, down = { voter: true, answered: false, reachable: false }, observer = { answered: true };
+		window.counts = [{ voters: 2, voters_expected: 3, members: [up, up] }, { voters: 3, members: [up, down, down] }, { voters: 1, members: [up, observer] }].map(memberCount).join();
+	}), window.counts === '2 of 3,1 of 3,1 + 1')`)
 	for _, pageErr := range page.takeErrors() {
 		t.Error(pageErr)
 	}

@@ -199,6 +199,15 @@ func TestStore(t *testing.T) {
 	s.want(worker, 401, "revoked", 1, "GET api/about")
 	s.want(s.admin, 200, `"max_attempts":3`, 2, "GET api/collections/queue/jobs")
 	s.want(s.admin, 200, `{"cents":2}`, 1, "GET api/maps/prices?key=new&strong")
+
+	// A server stays ready when the collections that it has probed are deleted.
+	s.start(3)
+	s.await(200, "ready", 4, "GET ready")
+	for _, path := range []string{"map/prices", "set/tags", "queue/jobs"} {
+		s.await(200, `"ok"`, 4, "DELETE api/collections/"+path)
+	}
+	s.await(200, `{"names":[]}`, 4, "GET api/maps")
+	s.await(200, "ready", 4, "GET ready")
 }
 
 // A node is down for so long that the others remove two deleted collections without it, and create one of them again.
