@@ -40,6 +40,7 @@ type client struct {
 	// inFlight holds a value for each call in progress at another node, except for calls that wait.
 	inFlight chan struct{}
 	slots    slotPool
+	batcher  writeBatcher
 
 	// knownSchema is the schema of the latest response that had one. It is never nil.
 	knownSchema atomic.Pointer[replica.Schema]

@@ -9,6 +9,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -354,5 +356,43 @@ func TestClientPrefersLocalThenNearMember(t *testing.T) {
 		net.WaitFor("the client uses the local replica", func() bool { return c.Connection().Local })
 		checkNoError(t, local.Close())
 		expect(t, "1 false")(brief(c.Add(t.Context(), "n", 1)))
+	})
+}
+
+// Concurrent writes share requests, and each still gets its own result and is checked against the quota. The results are
+// too large for one response.
+func TestClientBatchesConcurrentWrites(t *testing.T) {
+	t.Parallel()
+	withSim(t, 2, func(t *testing.T, net *testnet.Sim) {
+		const n, size = 24, 700_000
+		net.SetLinks(testnet.Link{Delay: time.Millisecond})
+		ctx := t.Context()
+		m := mustOpen[*collections.Map[int, string]](t)(collections.NewMap[int, string](net.Node(0), "m"))
+		c := mustConnect[*collections.MapClient[int, string]](t)(collections.NewMapClient[int, string](net.Node(1), "m"))
+		concurrently := func(do func(i int)) {
+			var writers sync.WaitGroup
+			for i := range n {
+				writers.Go(func() { do(i) })
+			}
+			writers.Wait()
+		}
+		mustWrite[int](t)(c.Clear(ctx))
+		concurrently(func(i int) { must(m.Put(ctx, i, strings.Repeat("x", size+i))) })
+		concurrently(func(i int) {
+			out, err := c.Delete(ctx, i)
+			expect(t, fmt.Sprint(size+i))(len(out.Value), err)
+		})
+
+		awaitQuota(mustOpen[*collections.Map[int, string]](t)(collections.NewMap[int, string](net.Node(0), "m", collections.Quota(10_500))), 10_500)
+		time.Sleep(time.Second)
+		var stored atomic.Int32
+		concurrently(func(i int) {
+			if _, err := c.Put(ctx, i, strings.Repeat("x", 1000)); err == nil {
+				stored.Add(1)
+			} else {
+				checkIs(t, err, collections.ErrQuotaExceeded, collections.ErrNotApplied)
+			}
+		})
+		expect(t, "10 10")(stored.Load(), m.Len())
 	})
 }

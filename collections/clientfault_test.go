@@ -81,7 +81,7 @@ func TestClientFailsOver(t *testing.T) {
 				}
 				var writers sync.WaitGroup
 				end := time.Now().Add(3 * time.Second)
-				for range 4 {
+				for range 8 { // enough for batches
 					writers.Go(func() {
 						for time.Now().Before(end) {
 							start := time.Now()

@@ -188,6 +188,9 @@ func (c *claimer) serveClient() {
 			c.failWaiting(err)
 			return
 		}
+		if !cl.instance.deduplicates.Load() {
+			x.ready = min(x.ready, maxUndeduplicatedClaims)
+		}
 		batch, more := c.nextBatch(x.ready)
 		if !more {
 			return

@@ -2,11 +2,9 @@ package collections
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -15,7 +13,7 @@ import (
 )
 
 // writeExchange executes commands. Claims, commands without operations and batches of commands are executed as one call
-// of the group, without the checks of collection.execute, so they must not grow the collection.
+// of the group, without the steps of collection.execute; see reserveForBatch.
 type writeExchange struct {
 	commands []replica.Command
 
@@ -37,7 +35,16 @@ type writeResult struct {
 	// origin and lastError describe a claimed job; see job.
 	origin    replica.Origin
 	lastError string
+	// omitted reports that the response had no room for the result. The client repeats the command to get it.
+	omitted bool
 }
+
+func (r *writeResult) size() int {
+	return len(r.Key) + len(r.Priority) + len(r.Value.Data) + len(r.typ)
+}
+
+// maxUndeduplicatedClaims keeps the response to claims that cannot be repeated within the size limit.
+const maxUndeduplicatedClaims = 8
 
 // maxWriteBatch limits the commands of a writeExchange.
 const maxWriteBatch = 1024
@@ -63,9 +70,15 @@ func (x *writeExchange) response(c *wirefmt.Cursor) {
 	if !c.Writes() {
 		x.resetResults()
 	}
+	size := 0
 	for i := range x.results {
 		r := &x.results[i]
+		r.omitted = size > maxPageBytes && x.commands[i].Once != nil
+		if c.Bool(&r.omitted); r.omitted {
+			continue
+		}
 		resultFields(c, &r.result)
+		size += r.size()
 		if wirefmt.Uint(c, &r.version); r.Token != 0 {
 			timeField(c, &r.origin.EnqueuedAt)
 			c.Text(&r.origin.Trace, maxWireText)
@@ -135,15 +148,20 @@ func (x *writeExchange) serve(ctx context.Context, m *collection, _ func() error
 
 func (x *writeExchange) serveMany(ctx context.Context, m *collection) error {
 	for i := range x.commands {
-		if x.commands[i].MaxGrowth() > 0 {
-			return notApplied(errors.New("a batch of commands must not add elements"))
-		}
 		if err := m.checkSupported(ctx, &x.commands[i]); err != nil {
 			return err
 		}
 	}
+	reserved, err := m.reserveForBatch(x.commands)
+	if err != nil {
+		return err
+	}
+	defer m.instance.usage.release(reserved)
 	batch, err := m.group.ExecuteMany(ctx, x.commands...)
 	for i, res := range batch.Values {
+		if cmd := &x.commands[i]; len(cmd.Do) > 0 && !isClaim(cmd) {
+			m.instance.metrics.recordWrite(res, nil)
+		}
 		r := &x.results[i]
 		if r.result, r.version = *res, batch.Range.First+Version(i); res.Replayed {
 			r.version = Version(res.FirstVersion)
@@ -199,6 +217,9 @@ func (cl *client) execute(ctx context.Context, cmd replica.Command) (*result, Ve
 			return new(result), 0, err
 		}
 		r := &x.results[0]
+		if r.Problem == replica.Undecodable {
+			return new(result), 0, notApplied(errUndecodable)
+		}
 		if r.Problem != replica.UnknownTypes || cl.kind.isLock() && cmd.Type != cl.types.digest() {
 			return &r.result, r.version, nil
 		}
@@ -226,7 +247,7 @@ func (cl *client) submit(ctx context.Context, x *writeExchange) error {
 	}
 	defer func() { <-cl.slots.users }()
 	cl.slots.assign(x.commands)
-	err := cl.send(ctx, x, callWrite)
+	err := cl.sendWithSlots(ctx, x)
 	if retry, ok := errors.AsType[*rejectedRetry](err); ok {
 		err = cl.resolveRejection(ctx, x, retry)
 	}
@@ -250,6 +271,19 @@ func (cl *client) send(ctx context.Context, x *writeExchange, mode callMode) err
 	if err := cl.call(ctx, x, mode); err != nil {
 		return err
 	}
+	for i := range x.results {
+		if x.results[i].omitted {
+			again := &writeExchange{commands: []replica.Command{{Once: x.commands[i].Once}}}
+			switch err := cl.call(ctx, again, callWrite); {
+			case errors.Is(err, ErrResultDropped):
+				x.results[i].Problem = replica.ResultDropped
+			case err != nil:
+				return cl.callError(err, true)
+			default:
+				x.results[i] = again.results[0]
+			}
+		}
+	}
 	i := cl.instance
 	if i.managed.Load() != x.managed || i.deduplicates.Load() != x.deduplicates {
 		i.managed.Store(x.managed)
@@ -257,195 +291,6 @@ func (cl *client) send(ctx context.Context, x *writeExchange, mode callMode) err
 	}
 	cl.lastVersion.Store(uint64(x.results[len(x.results)-1].version))
 	return nil
-}
-
-// usesSlots reports whether a write gets a slot. It first tries to activate deduplication, unless the client is passive.
-func (cl *client) usesSlots(ctx context.Context) bool {
-	if !cl.passive {
-		return cl.activateDeduplication(ctx)
-	}
-	r := cl.view.Load().route
-	return cl.instance.deduplicates.Load() && (r == nil || r.host == nil) // a local replica fails only with its client
-}
-
-// activationRetryDelay is the time between two attempts to activate deduplication.
-const activationRetryDelay = 5 * time.Second
-
-// activateDeduplication activates deduplication unless a member does not support it, and reports whether it is active. Only
-// the first attempt delays writes, and later attempts run in the background.
-func (cl *client) activateDeduplication(ctx context.Context) bool {
-	if cl.instance.deduplicates.Load() {
-		return true
-	}
-	p := &cl.slots
-	if done := p.activation.Load(); done == nil || done.isDone() && time.Since(done.at) >= activationRetryDelay {
-		next := &activation{done: make(chan struct{}), first: done == nil || !errors.Is(done.err, groups.ErrNotKnownYet)}
-		if p.activation.CompareAndSwap(done, next) && !cl.background(func() { cl.runActivation(next) }) {
-			close(next.done)
-		}
-	}
-	if a := p.activation.Load(); a.first {
-		select {
-		case <-a.done:
-		case <-ctx.Done():
-		}
-	}
-	return cl.instance.deduplicates.Load()
-}
-
-// activation is an attempt to activate deduplication.
-type activation struct {
-	// first is set unless the previous attempt has found a member without support.
-	first bool
-	done  chan struct{} // closed when the following fields are set
-	at    time.Time
-	err   error
-}
-
-func (a *activation) isDone() bool {
-	select {
-	case <-a.done:
-		return true
-	default:
-		return false
-	}
-}
-
-func (cl *client) runActivation(a *activation) {
-	defer close(a.done)
-	x := &writeExchange{commands: []replica.Command{{Once: &replica.Once{Mode: replica.OnceActivate}}}}
-	a.err = cl.send(cl.lifetime, x, callWrite)
-	if errors.Is(a.err, groups.ErrNotKnownYet) {
-		if a.at = time.Now(); a.first {
-			cl.logger.Warn("the client cannot deduplicate writes yet, so a member that fails can leave their outcome unknown", "err", a.err)
-		}
-	}
-}
-
-// slotPool holds the deduplication slots of a client. A slot is a replica.Once whose Sequence is that of its latest
-// command. It is safe for concurrent use.
-type slotPool struct {
-	// users holds a value for each call that has slots.
-	users chan struct{}
-	// fencing holds a value while a call fences the abandoned commands.
-	fencing    chan struct{}
-	activation atomic.Pointer[activation]
-
-	// hasAbandoned reports whether abandoned is not empty. It can be read without mu.
-	hasAbandoned atomic.Bool
-	mu           sync.Mutex // guards free and abandoned
-	free         []*replica.Once
-	// abandoned holds the slots whose latest command has an unknown outcome.
-	abandoned []abandonedSlot
-}
-
-type abandonedSlot struct {
-	once    *replica.Once
-	isClaim bool
-}
-
-func (p *slotPool) init() {
-	p.users, p.fencing = make(chan struct{}, maxClientCalls), make(chan struct{}, 1)
-}
-
-// assign gives each command the next sequence number of a free slot.
-func (p *slotPool) assign(commands []replica.Command) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for i := range commands {
-		o := &replica.Once{Mode: replica.OnceSlot} // a new value, because a canceled call may still read the previous one
-		if n := len(p.free); n > 0 {
-			*o, p.free = *p.free[n-1], p.free[:n-1]
-		} else {
-			rand.Read(o.ID[:])
-		}
-		o.Sequence++
-		commands[i].Once = o
-	}
-}
-
-func (p *slotPool) release(commands []replica.Command, outcomeUnknown bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for i := range commands {
-		if cmd := &commands[i]; outcomeUnknown {
-			p.abandoned = append(p.abandoned, abandonedSlot{cmd.Once, isClaim(cmd)})
-			p.hasAbandoned.Store(true)
-		} else {
-			p.free = append(p.free, cmd.Once)
-		}
-	}
-}
-
-// fenceAbandoned makes sure that the commands with an unknown outcome are not applied later. It sends an empty command with
-// the slot and sequence number of each, and only the first of the two takes effect. It releases the jobs that such commands
-// have claimed.
-func (cl *client) fenceAbandoned(ctx context.Context) error {
-	p := &cl.slots
-	if !p.hasAbandoned.Load() {
-		return nil
-	}
-	if !acquire(ctx, p.fencing, cl.lifetime.Done()) {
-		return cl.callError(context.Cause(cl.doneContext(ctx)), false)
-	}
-	defer func() { <-p.fencing }()
-	p.mu.Lock()
-	pending := slices.Clone(p.abandoned)
-	p.mu.Unlock()
-	for batch := range slices.Chunk(pending, maxFenceBatch) {
-		x := new(writeExchange)
-		for _, s := range batch {
-			x.commands = append(x.commands, replica.Command{Once: s.once})
-		}
-		err := cl.send(ctx, x, callWrite)
-		if err != nil && !errors.Is(err, ErrResultDropped) && !errors.Is(err, groups.ErrNotKnownYet) { // the latter: the state was lost
-			return cl.fenceError(ctx, err)
-		}
-		p.mu.Lock()
-		p.abandoned = p.abandoned[len(batch):]
-		p.hasAbandoned.Store(len(p.abandoned) > 0)
-		p.mu.Unlock()
-		p.release(x.commands, false)
-		for i, r := range x.results {
-			if ref := (replica.JobRef{Key: r.Key, Token: r.Token}); batch[i].isClaim && r.OK && cl.claimer != nil {
-				cl.claimer.track(ref)
-				cl.claimer.releaseUntried(ref, 0)
-			}
-		}
-	}
-	return nil
-}
-
-// maxFenceBatch keeps the response to a batch of fences within the size limit, even if each has the largest result.
-const maxFenceBatch = 8
-
-// fenceError returns the error of a write that was not sent, because the fences before it have failed with cause.
-func (cl *client) fenceError(ctx context.Context, cause error) error {
-	switch done := cl.doneContext(ctx); {
-	case !errors.Is(cause, ErrOutcomeUnknown):
-		return cause
-	case done.Err() != nil:
-		return cl.callError(context.Cause(done), false)
-	default:
-		return cl.callError(&clientError{kind: errNoQuorum, detail: cause.Error()}, false)
-	}
-}
-
-// resolveRejection finds out whether an earlier attempt has applied the commands that a member has rejected.
-func (cl *client) resolveRejection(ctx context.Context, x *writeExchange, retry *rejectedRetry) error {
-	fence := new(writeExchange)
-	for i := range x.commands {
-		fence.commands = append(fence.commands, replica.Command{Once: x.commands[i].Once})
-	}
-	switch err := cl.send(ctx, fence, callWrite); {
-	case err != nil:
-		return retry
-	case !fence.results[0].Replayed || fence.results[0].Problem == replica.Undecodable:
-		return retry.rejection
-	default:
-		x.results = fence.results
-		return nil
-	}
 }
 
 // recordedExchange looks up the result of a deduplicated command; see collection.recorded.
