@@ -11,7 +11,7 @@ import (
 )
 
 // Cursor is a named position that is stored in a [Log], so that a reader continues where it or its predecessor stopped. One
-// reader is active at a time. Others wait, and one of them takes over when the active reader ends or crashes.
+// reader is active at a time. Others wait, and one of them takes over when the active reader stops or crashes.
 //
 // The log creates the cursor at [Oldest] when it is first used, and keeps it until Delete. A cursor does not prevent retention
 // from removing items. Its methods are safe for concurrent use.
@@ -24,7 +24,7 @@ func (l logOps[T]) Cursor(name string) *Cursor[T] { return &Cursor[T]{newCursor(
 // [Log.Tail]. Items that are delivered but not committed are delivered again to the next reader.
 //
 // Tail renews the reader's lease in the background and releases it when the loop ends. After a crash, the next reader waits for
-// the lease to expire; see [LeaseTime]. While Tail cannot renew the lease in time, it delivers nothing. It ends with [ErrLost]
+// the lease to expire; see [LeaseTime]. While Tail cannot renew the lease in time, it delivers nothing. It fails with [ErrLost]
 // if another reader has taken over, or after a Seek or a Delete.
 //
 // Every Tail reports [ErrTrimmed] until the cursor has moved past the lost items. To accept the loss, commit the item that
@@ -123,7 +123,7 @@ func (c *cursor) CommitLease(ctx context.Context, token LeaseToken, offset uint6
 	return c.applyToLease(ctx, token, func(ref replica.CursorRef) replica.Op { return replica.CommitCursorOp(ref, offset, 0) })
 }
 
-// ReleaseLease ends the lease of AcquireLease, so that another reader can take over immediately.
+// ReleaseLease releases the lease of AcquireLease, so that another reader can take over immediately.
 func (c *cursor) ReleaseLease(ctx context.Context, token LeaseToken) error {
 	return c.applyToLease(ctx, token, replica.ReleaseCursorOp)
 }

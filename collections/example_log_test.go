@@ -140,7 +140,7 @@ func ExampleLog_logToMap() {
 // ledger is a state machine that turns deposits into balances.
 type ledger struct {
 	balance int
-	// offset is that of the latest deposit, and output is what that deposit produced.
+	// offset identifies the latest deposit, and output is what that deposit produced.
 	offset uint64
 	output []int
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // A worker claims items in three steps: it waits at a member until the group has work (logAwaitJobs), executes a claim, and
-// reads the claimed items (logFetch). The handle's claimer then tracks, renews and settles the jobs like those of a queue.
+// reads the claimed items (logFetch). The handle's claimer then tracks, renews and settles them like the jobs of a queue.
 
 var errWorkersDeleted = notApplied(fmt.Errorf("%w: the worker group was deleted", ErrLost))
 

@@ -56,7 +56,7 @@ func (w *workers) awaitOrCreate(ctx context.Context, x *logAwaitJobs) error {
 }
 
 // errKeyUsedUp reports that an idempotency key belongs to a claim that has ended, so that it cannot claim another item.
-var errKeyUsedUp = notApplied(fmt.Errorf("%w: the job of the idempotency key has ended", ErrLost))
+var errKeyUsedUp = notApplied(fmt.Errorf("%w: the job of the idempotency key is settled or lost", ErrLost))
 
 // claimLease executes a claim of one item. It returns neither an item nor an error if the caller should try again.
 func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease time.Duration, decode func(*rawItem) error) (ref replica.JobRef, _ *jobItem, _ error) {

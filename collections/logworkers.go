@@ -51,7 +51,7 @@ func OnTrimmed(f func(*TrimmedError)) WorkersOption {
 	return func(o *workersOptions) { o.onTrimmed = f }
 }
 
-// LogJob is an item of a [Log] that this process has claimed. Except for Item, its methods are those of [Job].
+// LogJob is an item of a [Log] that this process has claimed. Except for Item, it has the methods of [Job].
 type LogJob[T any] struct {
 	*job
 	item Item[T]
@@ -151,7 +151,7 @@ func (w *Workers[T]) FailedJobs(ctx context.Context) iter.Seq2[FailedItem[T], er
 	}
 }
 
-// SetPolicy replaces the group's policy, and creates the group if necessary. The defaults differ from those of a queue: an item
+// SetPolicy replaces the group's policy, and creates the group if necessary. The defaults differ from a queue's: an item
 // becomes a dead letter after 20 attempts, and the group keeps 10,000 dead letters. MaxFailed is at most 100,000.
 func (w *workers) SetPolicy(ctx context.Context, p JobPolicy) error {
 	resolved, err := p.resolve()

@@ -82,7 +82,7 @@ func ReleaseCursorOp(c CursorRef) Op {
 	return Op{Act: ReleaseCursor, Key: Text(c.Name), Value: Text(c.Proof)}
 }
 
-// SeekOp returns a SeekCursor or a SeekWorkers. The offset is that of the next item to deliver.
+// SeekOp returns a SeekCursor or a SeekWorkers. The offset identifies the next item to deliver.
 func SeekOp(act Action, name string, offset uint64) Op {
 	return Op{Act: act, Key: Text(name), At: offset}
 }
