@@ -3,6 +3,7 @@ package clients
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -36,6 +37,10 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
+	os.Setenv("PYTHONPATH", dir) // All scripts share one copy of the Python client, so that it is compiled once.
+	if err := copyFile("../../web/clients/mosaik.py", dir); err != nil {
+		panic(err)
+	}
 	binary = sync.OnceValues(func() (string, error) {
 		return filepath.Join(dir, "mosaik"), build.Programs(dir, nil, "./cmd/mosaik")
 	})
@@ -65,22 +70,25 @@ func eachClient(t *testing.T, test func(*testing.T, client)) {
 }
 
 // command returns a command that runs a script from testdata, named without its extension, against the server at url.
-// Its working directory contains copies of the script, its helpers and the client's single file.
+// Its working directory contains copies of the script and its helpers. The script imports the client's single file.
 func (c client) command(t *testing.T, url, script string, args ...string) *exec.Cmd {
 	t.Helper()
 	dir := t.TempDir()
-	for _, from := range []string{"../../web/clients/mosaik" + c.extension, "testdata/support" + c.extension, "testdata/" + script + c.extension} {
-		text, err := os.ReadFile(from)
-		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, filepath.Base(from)), text, 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+	check(t, errors.Join(copyFile("testdata/support"+c.extension, dir), copyFile("testdata/"+script+c.extension, dir)))
+	if c == node {
+		check(t, copyFile("../../web/clients/mosaik.mjs", dir))
 	}
 	cmd := exec.Command(tier.Tool(t, c.program), append([]string{script + c.extension}, args...)...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "MOSAIK_WEB_URL="+url, "PYTHONUNBUFFERED=1")
 	return cmd
+}
+
+func copyFile(from, dir string) error {
+	text, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, filepath.Base(from)), text, 0o600)
 }
 
 // serve serves a handler on loopback until the test finishes, and returns its URL.

@@ -77,7 +77,7 @@ func TestFailover(t *testing.T) {
 
 // The first server loses its peers, but still responds to clients.
 func TestFailoverFromPartitionedServer(t *testing.T) {
-	tier.Need(t, tier.CI, "it waits for elections in real time")
+	tier.Need(t, tier.Long, "it waits for elections in real time")
 	sim := testnet.Simulated(t, 3)
 	sim.DiscoverAll(t.Context())
 	var urls []string
