@@ -31,9 +31,9 @@ func TestFeatures(t *testing.T) {
 		client            client
 		script, scenarios string
 	}{
-		{python, "features", "collections pool"},
+		{python, "features", "collections pool log"},
 		{python, "aio", "requests cancellation pool"},
-		{node, "features", "collections pool"},
+		{node, "features", "collections pool log"},
 	} {
 		for scenario := range strings.FieldsSeq(x.scenarios) {
 			t.Run(x.script+x.client.extension+"/"+scenario, func(t *testing.T) {
