@@ -73,7 +73,7 @@ func (cl *client) sendWithSlots(ctx context.Context, x *writeExchange) error {
 		}
 		return cl.callError(context.Cause(ctx), b.sent)
 	}
-	if errors.Is(b.err, errBatchRefused) {
+	if errors.Is(b.err, errBatchRejected) {
 		err := cl.send(ctx, x, callWrite)
 		if errors.Is(b.err, ErrOutcomeUnknown) && errors.Is(err, ErrNotApplied) {
 			return &rejectedRetry{cl.callError(err, true), err}
@@ -87,8 +87,8 @@ func (cl *client) sendWithSlots(ctx context.Context, x *writeExchange) error {
 	return onceError(&x.results[0].Result)
 }
 
-// errBatchRefused makes a client send the commands of a batch separately.
-var errBatchRefused = errors.New("the commands must be sent separately")
+// errBatchRejected makes a client send the commands of a batch separately.
+var errBatchRejected = errors.New("the commands must be sent separately")
 
 // addToBatch adds a command to the next batch, and returns that batch and the command's index.
 func (cl *client) addToBatch(cmd replica.Command) (*writeBatch, int) {
@@ -127,8 +127,8 @@ func (cl *client) sendBatches() {
 		w.pending[0], w.pending, b.sent = nil, w.pending[1:], true
 		w.mu.Unlock()
 		b.err = cl.send(cl.lifetime, &b.exchange, callWrite)
-		if retry, ok := b.err.(*rejectedRetry); ok && !errors.Is(retry, errBatchRefused) { // each caller resolves its own command
-			b.err = cl.callError(errBatchRefused, true)
+		if retry, ok := b.err.(*rejectedRetry); ok && !errors.Is(retry, errBatchRejected) { // each caller resolves its own command
+			b.err = cl.callError(errBatchRejected, true)
 		}
 		close(b.done)
 	}
@@ -150,5 +150,5 @@ func (c *collection) reserveForBatch(cmds []replica.Command) (reserved int64, er
 	case c.instance.usage.reserveEstimate(growth, quota):
 		return growth, nil
 	}
-	return 0, notApplied(errBatchRefused)
+	return 0, notApplied(errBatchRejected)
 }

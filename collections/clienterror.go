@@ -28,7 +28,7 @@ var (
 	errNoQuorum = errors.New("the collection is offline")
 )
 
-// clientError tells why a client has no usable member.
+// clientError describes why a client has no usable member.
 type clientError struct {
 	kind   error
 	detail string
@@ -82,7 +82,7 @@ func (cl *client) callError(cause error, maybeApplied bool) error {
 var wireErrors = []error{
 	ErrNotApplied, ErrOutcomeUnknown, groups.ErrOffline, groups.ErrOverloaded, groups.ErrTooLarge, groups.ErrNotKnownYet,
 	groups.ErrReplaced, ErrTypeMismatch, ErrQuotaExceeded, ErrQueueFull, ErrKeyReused, ErrResultDropped, ErrLost,
-	errMemberUnreachable, codec.ErrValue, groups.ErrPartDamaged, errBatchRefused,
+	errMemberUnreachable, codec.ErrValue, groups.ErrPartDamaged, errBatchRejected,
 }
 
 // memberError is an error that a member has returned.

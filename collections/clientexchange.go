@@ -134,7 +134,7 @@ func optionalField[T any](c *wirefmt.Cursor, p **T) bool {
 	return set
 }
 
-// callMode tells what a call needs from a member, and whether it may be repeated.
+// callMode describes what a call needs from a member, and whether it may be repeated.
 type callMode uint8
 
 const (

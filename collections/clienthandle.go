@@ -75,7 +75,7 @@ func (h clientHandle) Close() error { return h.core.close() }
 
 // Connection describes how a client reaches its collection.
 type Connection struct {
-	// Online reports whether the client has a member that responds and can reach a quorum. If not, Reason tells why.
+	// Online reports whether the client has a member that responds and can reach a quorum. If not, Reason describes why.
 	Online bool
 	Reason string
 	// Member is the node that the client uses, or zero if it has none. Local reports whether that is the client's own node.

@@ -13,7 +13,7 @@ import (
 )
 
 // A client claims jobs in two steps. It waits at its member until jobs are ready, which writes nothing, and then sends one
-// command per job. The response tells how many jobs are left, so a busy worker skips the first step.
+// command per job. The response describes how many jobs are left, so a busy worker skips the first step.
 
 // jobOffers tells the clients that wait at a member about ready jobs, in FIFO order. It offers each job to one client only,
 // so that idle clients do not all send a command for it. It is safe for concurrent use.

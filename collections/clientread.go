@@ -96,7 +96,7 @@ func (cl *client) runDescribe(ctx context.Context, x *describeExchange) error {
 	return err
 }
 
-// rowSelector tells how a rowExchange finds its row.
+// rowSelector describes how a rowExchange finds its row.
 type rowSelector uint8
 
 // The selectors. The numbers are part of the protocol.

@@ -90,7 +90,7 @@ func (r *route) fitness() fitness {
 type routeView struct {
 	route   *route // nil if there is none
 	fitness fitness
-	// problem tells why the client is offline. It is nil if the client is online or has not found a member.
+	// problem describes why the client is offline. It is nil if the client is online or has not found a member.
 	problem error
 	// final reports that calls fail with the problem instead of waiting.
 	final bool
@@ -404,7 +404,7 @@ func (r *router) publish(now time.Time) {
 	}
 }
 
-// diagnose tells why the client is offline, and whether waiting is pointless.
+// diagnose describes why the client is offline, and whether waiting is pointless.
 func (r *router) diagnose(now time.Time) (problem error, final bool) {
 	if r.current != nil {
 		switch h := r.current.health(); {

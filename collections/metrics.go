@@ -71,8 +71,8 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	s.Gauge("clients", "Number of clients on other nodes that use this replica.", func(i *instance) *metric.Number { return &i.metrics.clients.Sessions })
 	s.Counter("client_requests_total", "Requests of clients on other nodes that this replica has started to serve.",
 		func(i *instance) *metric.Number { return &i.metrics.clients.Requests })
-	s.Counter("client_requests_refused_total", "Requests of clients that were refused because too many were in progress.",
-		func(i *instance) *metric.Number { return &i.metrics.clients.Refused })
+	s.Counter("client_requests_rejected_total", "Requests of clients that were rejected because too many were in progress.",
+		func(i *instance) *metric.Number { return &i.metrics.clients.Rejected })
 	s.Counter("clients_denied_total", "Number of times a client was rejected because of its secret or its ticket.",
 		func(i *instance) *metric.Number { return &i.metrics.clients.Denied })
 

@@ -155,7 +155,7 @@ func (l *clientLink) run() {
 	}
 }
 
-// Read reads from the stream and records the sign of life.
+// Read reads from the stream and records that the member has sent something.
 func (l *clientLink) Read(p []byte) (int, error) {
 	n, err := l.stream.Read(p)
 	if n > 0 {
@@ -206,10 +206,10 @@ func (l *clientLink) handle(h header, body []byte, m *control) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch h.kind {
-	case frameChunk, frameResponse, frameRefuse:
+	case frameChunk, frameResponse, frameReject:
 		switch c := l.calls[h.call]; {
 		case c == nil:
-		case h.kind == frameRefuse:
+		case h.kind == frameReject:
 			l.finishLocked(c, reply{err: &NotStartedError{errors.New(m.reason)}})
 		case h.kind == frameResponse:
 			if c.class == Quorum {

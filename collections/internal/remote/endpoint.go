@@ -20,7 +20,7 @@ type Handler func(ctx context.Context, request []byte, send func(wirefmt.Message
 type Metrics struct {
 	Sessions metric.Number // open sessions
 	Requests metric.Number // requests that were started
-	Refused  metric.Number // requests that exceeded a limit
+	Rejected metric.Number // requests that exceeded a limit
 	Denied   metric.Number // sessions that were closed because of a secret or a ticket
 }
 

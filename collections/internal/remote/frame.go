@@ -43,13 +43,13 @@ const (
 	frameRequest   frameKind = 6 // client: call, session, class, body
 	frameChunk     frameKind = 7 // member: call, body
 	frameResponse  frameKind = 8 // member: call, body
-	frameRefuse    frameKind = 9 // member, for a request that it has not started: call, reason
+	frameReject    frameKind = 9 // member, for a request that it has not started: call, reason
 	frameCancel    frameKind = 10
 	frameCredit    frameKind = 11 // client, for each consumed chunk: call
 	frameHeartbeat frameKind = 12 // member
 )
 
-// Class tells how long a call is expected to take.
+// Class describes how long a call is expected to take.
 type Class uint8
 
 // The classes. The numbers are part of the protocol.
@@ -67,7 +67,7 @@ const (
 
 // State is what a member reports about its replica.
 type State struct {
-	// Online reports whether the member can reach a quorum. If not, Reason tells why.
+	// Online reports whether the member can reach a quorum. If not, Reason describes why.
 	Online bool
 	Reason string
 	// HasData reports whether the replica has been online or holds stored data, so that stale reads are meaningful.

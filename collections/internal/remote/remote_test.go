@@ -86,7 +86,7 @@ func TestClientRejectsMemberWithoutSecret(t *testing.T) {
 }
 
 // A member serves no request of a session that it has not accepted.
-func TestMemberRefusesRequestWithoutSession(t *testing.T) {
+func TestMemberRejectsRequestWithoutSession(t *testing.T) {
 	handler := func(context.Context, []byte, func(wirefmt.Message) error) wirefmt.Message { return payload{} }
 	withSession(t, handler, func(t *testing.T, s *Session, m *Metrics) {
 		s.id++
@@ -97,7 +97,7 @@ func TestMemberRefusesRequestWithoutSession(t *testing.T) {
 	})
 }
 
-// Calls beyond the limit are refused, waiting calls have their own limit, and canceled calls free their share.
+// Calls beyond the limit are rejected, waiting calls have their own limit, and canceled calls free their share.
 func TestMemberLimitsRequestsInProgress(t *testing.T) {
 	handler := func(ctx context.Context, request []byte, _ func(wirefmt.Message) error) wirefmt.Message {
 		if len(request) > 1 {
@@ -115,7 +115,7 @@ func TestMemberLimitsRequestsInProgress(t *testing.T) {
 		for m.Requests.Get() < maxLinkBytes/size {
 			time.Sleep(time.Millisecond)
 		}
-		if _, err := s.Call(ctx, nil, Waiting, payload{0}, nil); !errors.As(err, new(*NotStartedError)) || m.Refused.Get() != 1 {
+		if _, err := s.Call(ctx, nil, Waiting, payload{0}, nil); !errors.As(err, new(*NotStartedError)) || m.Rejected.Get() != 1 {
 			t.Errorf("a call beyond the limit returned %v", err)
 		}
 		if _, err := s.Call(ctx, nil, Quorum, payload{0}, nil); err != nil {

@@ -123,7 +123,7 @@ func (s *server) serveLink(stream transport.Stream) {
 	l.workers.Wait()
 }
 
-// Read reads from the stream and schedules a heartbeat, because a client that is sending also expects a sign of life.
+// Read reads from the stream and schedules a heartbeat, because a client that is sending also expects one.
 func (l *serverLink) Read(p []byte) (int, error) {
 	n, err := l.stream.Read(p)
 	if n > 0 {
@@ -261,25 +261,25 @@ func (l *serverLink) addLoad(class Class, calls, bytes int64) bool {
 	return linkOK && nodeOK
 }
 
-// start starts a call, or refuses it.
+// start starts a call, or rejects it.
 func (l *serverLink) start(h header, request []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.calls[h.call] != nil {
 		return link.Violation("call %d is in progress", h.call)
 	}
-	refuse := func(reason string) error {
-		l.writer.Control(header{kind: frameRefuse, call: h.call}.with(&control{reason: reason}))
+	reject := func(reason string) error {
+		l.writer.Control(header{kind: frameReject, call: h.call}.with(&control{reason: reason}))
 		return nil
 	}
 	s := l.sessions[h.session]
 	if s == nil || !s.accepted.Load() || s.endpoint.draining.Load() {
-		return refuse("the session is closed")
+		return reject("the session is closed")
 	}
 	if !l.addLoad(h.class, 1, int64(len(request))) {
 		l.addLoad(h.class, -1, -int64(len(request)))
-		s.endpoint.metrics.Refused.Inc()
-		return refuse("the member has too many requests in progress")
+		s.endpoint.metrics.Rejected.Inc()
+		return reject("the member has too many requests in progress")
 	}
 	c := &serverCall{header: h, endpoint: s.endpoint, request: bytes.Clone(request)}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
