@@ -72,7 +72,7 @@ func (c *cachedCollection) startPeriod(ctx context.Context) context.CancelFunc {
 // monitor maintains the result of reachable until the collection is closed. endPeriod ends the current period.
 func (c *cachedCollection) monitor(ctx context.Context, endPeriod context.CancelFunc) {
 	defer func() { endPeriod() }()
-	for timeout := connectTimeout; ; timeout = electionTimeout {
+	for timeout := connectTimeout; ctx.Err() == nil; timeout = electionTimeout {
 		outage := time.AfterFunc(timeout, endPeriod)
 		online := c.awaitOnline(ctx)
 		if !outage.Stop() && online {

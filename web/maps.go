@@ -147,7 +147,9 @@ func getHandler[H interface {
 }
 
 // valueResponse returns the response to the read of a value.
-func valueResponse(v collections.JSON) response { return response{value: rawJSON(v), etag: etagOf(v)} }
+func valueResponse(v collections.JSON) response {
+	return response{value: storedJSON(v), etag: etagOf(v)}
+}
 
 // checkFound returns the error for the read of a key. A key that does not fit the key type is missing.
 func (c *call) checkFound(key collections.JSON, found bool, err error) error {

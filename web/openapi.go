@@ -169,8 +169,8 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 	case anyValue{}:
 		out["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": t.request}}}
 	case stringValue{}:
-		content := object{"schema": stringParam.schema()}
-		out["requestBody"] = object{"content": object{"application/json": content, "text/plain": content}}
+		// Code generators reject text/plain as a second content type.
+		out["requestBody"] = object{"description": "Plain text is also accepted.", "content": object{"application/json": object{"schema": stringParam.schema()}}}
 	case numberValue{}:
 		out["requestBody"] = object{"content": object{"application/json": object{"schema": object{"type": "number"}}}}
 	default:

@@ -15,15 +15,28 @@ var proxyHeaders = []string{
 	"X-Forwarded-Server", "X-Real-IP", originalURIHeader,
 }
 
+// proxyHeaderKeys and originalURIKey are the canonical forms, which can be looked up without an allocation.
+var (
+	proxyHeaderKeys = canonicalKeys(proxyHeaders)
+	originalURIKey  = http.CanonicalHeaderKey(originalURIHeader)
+)
+
+func canonicalKeys(names []string) (keys []string) {
+	for _, name := range names {
+		keys = append(keys, http.CanonicalHeaderKey(name))
+	}
+	return keys
+}
+
 // originalURIHeader is the header in which a proxy can pass the request target that it received.
 const originalURIHeader = "X-Original-URI"
 
 // proxyEvidence describes the sign that a request came through a proxy. An empty result does not prove that the request
 // is direct: a proxy that uses HTTP/1.1 and adds no header, or that forwards TCP connections, cannot be detected.
 func proxyEvidence(r *http.Request) string {
-	for _, name := range proxyHeaders {
-		if r.Header.Get(name) != "" {
-			return "the header " + name
+	for i, key := range proxyHeaderKeys {
+		if values := r.Header[key]; len(values) > 0 && values[0] != "" {
+			return "the header " + proxyHeaders[i]
 		}
 	}
 	// nginx without proxy_http_version adds no header, but sends this combination. Direct HTTP/1.0 clients such as ab and
@@ -38,7 +51,7 @@ func proxyEvidence(r *http.Request) string {
 // segments. The request would then address a different key or collection than the client intended. Other rewrites, such
 // as a removed prefix, are allowed.
 func checkOriginalPath(r *http.Request) error {
-	original, _, _ := strings.Cut(r.Header.Get(originalURIHeader), "?")
+	original, _, _ := strings.Cut(r.Header.Get(originalURIKey), "?")
 	if original == "" {
 		return nil
 	}
@@ -63,7 +76,7 @@ func ambiguousSegments(escaped string) (n int) {
 // warnKeyInPath logs one warning per handler if a request has its key in the path and came through a proxy that does
 // not report the original path. The server cannot tell whether that proxy has changed the path.
 func (c *call) warnKeyInPath(query url.Values) {
-	if !slices.Contains(c.route.segments, keySegment) || query.Has(keyParam) || c.http.Header.Get(originalURIHeader) != "" {
+	if !slices.Contains(c.route.segments, keySegment) || query.Has(keyParam) || c.http.Header.Get(originalURIKey) != "" {
 		return
 	}
 	if evidence := proxyEvidence(c.http); evidence != "" {

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 )
 
@@ -146,8 +147,14 @@ func writeJSON(w http.ResponseWriter, status int, a response) {
 	recycle(buffer)
 }
 
+// storedJSON is the whole body of a response to a read. A collection has produced it, so it needs no validation.
+type storedJSON collections.JSON
+
 // encodeJSON appends the JSON of v and a line break to dst.
 func encodeJSON(dst []byte, v any) ([]byte, error) {
+	if stored, ok := v.(storedJSON); ok {
+		return append(append(dst, stored...), '\n'), nil
+	}
 	b := bytes.NewBuffer(dst)
 	out := json.NewEncoder(b)
 	out.SetEscapeHTML(false)
@@ -359,10 +366,11 @@ func (c *call) streamContext() (context.Context, context.CancelFunc) {
 // releases.
 func (c *call) readBody(w http.ResponseWriter) (free func(), err error) {
 	free = func() {}
-	header := c.http.Header.Get("Content-Type")
-	kind, _, err := mime.ParseMediaType(header)
-	if header != "" && err != nil && !errors.Is(err, mime.ErrInvalidMediaParameter) {
-		return nil, invalidf("Content-Type", "invalid Content-Type %.80q; send a single type, such as application/json", header)
+	kind := c.http.Header.Get("Content-Type")
+	if header := kind; header != "" && header != jsonContentType[0] {
+		if kind, _, err = mime.ParseMediaType(header); err != nil && !errors.Is(err, mime.ErrInvalidMediaParameter) {
+			return nil, invalidf("Content-Type", "invalid Content-Type %.80q; send a single type, such as application/json", header)
+		}
 	}
 	c.binary = kind == "application/octet-stream"
 	c.plain = !c.binary && kind != "application/json" && !strings.HasSuffix(kind, "+json")

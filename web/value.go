@@ -96,6 +96,9 @@ func jsonString(s string) (collections.JSON, error) {
 	if err := input.CheckUTF8([]byte(s)); err != nil {
 		return "", invalidf("", "%v", err)
 	}
+	if !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == '"' || r == '\\' }) {
+		return collections.JSON(`"` + s + `"`), nil
+	}
 	b, err := json.Marshal(s)
 	return collections.JSON(b), err
 }
