@@ -66,7 +66,9 @@ func (s *server) readyTargets() map[collectionKey]*kind {
 		s.lastReadyTargets.Store(&all)
 	} else if last := s.lastReadyTargets.Load(); last != nil {
 		all = maps.Clone(*last)
-		maps.DeleteFunc(all, func(key collectionKey, _ *kind) bool { return s.isHidden(metastore.Key{Kind: key.kind, Name: key.name}) })
+		maps.DeleteFunc(all, func(key collectionKey, _ *kind) bool {
+			return s.isHidden(metastore.Key{Kind: key.kind, Name: key.name})
+		})
 	}
 	return all
 }

@@ -73,8 +73,8 @@ type Store struct {
 	demand  chan struct{} // signals that a call needs the map; capacity 1
 	waiting atomic.Int64  // the number of calls that wait for the map
 	view    atomic.Pointer[view]
-	// founding is set while this node takes part in the bootstrap of the map, which does not affect its readiness.
-	founding atomic.Bool
+	// bootstrapping is set while this node takes part in the bootstrap of the map, which does not affect its readiness.
+	bootstrapping atomic.Bool
 }
 
 // view is an immutable description of the local replica of the map. It is replaced after every change.
@@ -144,9 +144,9 @@ func (s *Store) publish(v view) {
 func (s *Store) run(ctx context.Context, stored bool) {
 	var ignored []id.PeerID
 	for stored || s.awaitNeed(ctx, ignored) {
-		s.founding.Store(!stored)
+		s.bootstrapping.Store(!stored)
 		s.publish(view{})
-		s.founding.Store(!stored && s.opts.Voter && !s.bootstrapped(ctx))
+		s.bootstrapping.Store(!stored && s.opts.Voter && !s.bootstrapped(ctx))
 		records, err := collections.NewMap[string, record](s.net, MapName, s.mapOptions()...)
 		if err == nil {
 			err = s.follow(ctx, records)
@@ -249,7 +249,7 @@ func (s *Store) follow(ctx context.Context, records *recordMap) error {
 func (s *Store) followChanges(ctx context.Context, records *recordMap) error {
 	version := records.Version()
 	s.publish(view{records: records, synced: true, version: version})
-	s.founding.Store(false)
+	s.bootstrapping.Store(false)
 	for range records.Watch(ctx, records.Resume()) {
 		now := records.Version()
 		if now < version {
@@ -353,7 +353,7 @@ func (s *Store) write(ctx context.Context) (*recordMap, error) {
 // bootstrapped does not count.
 func (s *Store) Ready() error {
 	switch v := s.view.Load(); {
-	case v.absent, s.founding.Load():
+	case v.absent, s.bootstrapping.Load():
 		return nil
 	case v.current() && v.records.Status().Group.Ready:
 		return nil

@@ -44,7 +44,7 @@ type record struct {
 	// Revision increases with each requested change, also across deletions. Applied is the revision that the collection
 	// is known to have.
 	Revision, Applied uint64
-	// Epoch is the revision at which the storage nodes began to replicate the collection. What a node has stored for an
+	// Epoch is the revision at which the storage nodes started to replicate the collection. What a node has stored for an
 	// earlier epoch belongs to a deleted collection.
 	Epoch uint64
 	// Recreated is set if the collection has been deleted before, so that its creation must clear it.
