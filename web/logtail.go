@@ -51,8 +51,10 @@ type (
 // logTail sends the items of a log to one client. It reads only as fast as the client does, because the log retains the
 // items.
 type logTail struct {
-	mu sync.Mutex // guards the output of the subscriber
 	*subscriber
+	// writing has a value while a goroutine uses the output. It is not a mutex, because it is held during writes, and
+	// waiting for a mutex stops the clock of a synctest bubble.
+	writing chan struct{}
 }
 
 // tailStart is the resolved start of a tail.
@@ -84,7 +86,7 @@ func serveTail(out http.ResponseWriter, c *call) error {
 	if !s.begin() {
 		return nil
 	}
-	t := &logTail{subscriber: s}
+	t := &logTail{subscriber: s, writing: make(chan struct{}, 1)}
 	if err == nil {
 		err = t.run(start)
 	}
@@ -116,7 +118,7 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 	aborted := !stop()
 	switch {
 	case errors.Is(err, collections.ErrTrimmed):
-		start.from = from // Only the original position tells whether the loss is an estimate.
+		start.from = from // Only the original position shows whether the loss is an estimate.
 	case err != nil && !errors.Is(err, collections.ErrUndecodable):
 		return start, c.annotate(err, aborted)
 	}
@@ -156,8 +158,8 @@ func (t *logTail) run(start tailStart) error {
 
 // send buffers an event, which has no ID if id is empty. It blocks while a full buffer is written.
 func (t *logTail) send(id string, event any) (err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	t.writing <- struct{}{}
+	defer func() { <-t.writing }()
 	if id != "" {
 		t.buffer("id: " + id + "\n")
 	}
@@ -186,12 +188,12 @@ func (t *logTail) flushUntilDone(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		t.mu.Lock()
+		t.writing <- struct{}{}
 		if idle {
 			t.buffer(heartbeatComment)
 		}
 		err := t.flush()
-		t.mu.Unlock()
+		<-t.writing
 		if err != nil {
 			return
 		}

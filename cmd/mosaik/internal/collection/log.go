@@ -17,7 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
-// LogKind describes logs. Their subcommands differ from those of [Kinds], which therefore does not list it.
+// LogKind describes logs. [Kinds] does not list it, because logs have other subcommands.
 var LogKind = &Kind{Name: "log", open: jsoncollection.Logs}
 
 // logItem is an item whose value is JSON.
@@ -48,7 +48,7 @@ func writeItem(out io.Writer, item logItem, asJSON bool) error {
 }
 
 // printItems prints items until the first error, and calls printed after each. If the error only concerns some items, it
-// tells how to continue after them: skip is a format for the offset of the next item.
+// explains how to continue after them: skip is a format for the offset of the next item.
 func printItems(out io.Writer, items iter.Seq2[logItem, error], asJSON bool, skip string, printed func(logItem) (more bool)) error {
 	for item, err := range items {
 		if errors.Is(err, collections.ErrTrimmed) || errors.Is(err, collections.ErrUndecodable) {

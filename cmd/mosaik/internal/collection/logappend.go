@@ -93,7 +93,7 @@ func (p itemParser) parse(s string, lenient bool) (text, error) {
 //
 // With a source, the sequence number of a batch is the number of items before it, plus one. A run may form other batches
 // than an earlier one, whose last append may even arrive late. Both then use the same number for the first item that the
-// log lacks, and the returned span tells how many items the log has accepted with that number.
+// log lacks, and the returned span reports how many items the log has accepted with that number.
 type appender struct {
 	log    *jsoncollection.LogClient
 	source string
