@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -74,6 +75,9 @@ func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
 		return nil, invalidf("", "the amount must be a number, not %.40q", body)
 	case err != nil:
 		return nil, invalidf("", "%v", err)
+	case wanted == "" && !isNumber && c.hasEarlierForm():
+		return nil, invalidf("", "the %s %q has no types yet, and this form of the request can declare only strings and numbers. "+
+			"To store any JSON, pass the key as ?key=KEY, send the header %s: json, or download the current client", kind, c.collection.key.name, valuesHeader)
 	case wanted != "" || !isNumber:
 		return jsoncollection.TypedClient[any](kind), nil
 	case bytes.ContainsAny(body, ".eE"):
@@ -83,6 +87,13 @@ func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
 		return jsoncollection.TypedClient[int64](kind), nil
 	}
 	return jsoncollection.TypedClient[any](kind), nil
+}
+
+// hasEarlierForm reports whether a request has its key in the path or comes from a client of an earlier release. Its
+// program may rely on the rejection of an object, for example to fall back to a string that older Go programs can read.
+func (c *call) hasEarlierForm() bool {
+	keyInPath := slices.Contains(c.route.segments, keySegment) && !c.http.URL.Query().Has(keyParam)
+	return keyInPath || isFromEarlierClient(c.http, c.idempotencyKey)
 }
 
 // trimmedBody returns the request body without a byte-order mark and surrounding white space.

@@ -38,7 +38,8 @@ func TestFirstWriteSetsTypes(t *testing.T) {
 		c.want(400, "use a new collection", "POST", "api/maps/notes/a/add", "1", asJSON...)
 	})
 	all.Go(func() {
-		c.want(200, `"ok":false`, "PUT", "api/maps/orders/a", `{"sku": "\u00e9", "n": 2.0}`, asJSON...)
+		c.want(400, "pass the key as", "PUT", "api/maps/orders/a", `{}`, asJSON...)
+		c.want(200, `"ok":false`, "PUT", "api/maps/orders?key=a", `{"sku": "\u00e9", "n": 2.0}`, asJSON...)
 		c.want(200, `{"value":{"n":2,"sku":"é"},`, "PUT", "api/maps/orders/a", `null`, asJSON...)
 		c.want(200, `"ok":true`, "PUT", "api/maps/orders/a", `plain text`, "If-Match", etagOf("null"))
 		c.want(400, "not JSON", "PUT", "api/maps/orders/a", `{"n":1`)
