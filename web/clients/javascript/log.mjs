@@ -25,9 +25,9 @@ import { withLease } from "./leases.mjs";
  * @property {Trace} [trace] the trace context of the append
  * @property {string} [error] why the server cannot render the value as JSON; value is then undefined
  *
- * @typedef {object} AppendOptions With a source and a sequence number, an append is skipped unless the number is higher
- *   than the source's earlier numbers, so a producer can repeat it after a crash. A repetition of the latest number
- *   returns the original offsets, and a lower number returns 0 for both.
+ * @typedef {object} AppendOptions The log accepts each sequence number of a source once, in any order, so a producer
+ *   can repeat an append after a crash. A repetition of the highest number returns the original offsets, and a
+ *   repetition of a lower number returns 0 for both.
  * @property {string} [source]
  * @property {number | bigint} [sequence]
  * @property {Trace} [trace]

@@ -39,9 +39,9 @@ class Log:
     ) -> Span:
         """Append items atomically, up to about 1 MiB, and return their offsets.
 
-        With a source and a sequence number, the append is skipped unless the number is higher than the source's earlier
-        numbers, so a producer can repeat it after a crash. A repetition of the latest number returns the original
-        offsets, and a lower number returns Span(0, 0).
+        The log accepts each sequence number of a source once, in any order, so a producer can repeat an append after a
+        crash. A repetition of the highest number returns the original offsets, and a repetition of a lower number
+        returns Span(0, 0).
         """
         return run_blocking(self._core.append_batch(values, source=source, sequence=sequence, trace=trace))
 
