@@ -133,6 +133,13 @@ const scenarios = {
       [1, 2, 4, 6, 8],
     );
     equal([(await all(workers.failed())).map((item) => item.offset), await workers.retry(8)], [[8], true]);
+
+    const configured = events.workers("new", { orderBy: "account", start: 5 });
+    const moved = events.workers("moved", { orderBy: "account" });
+    await configured.setPolicy({ maxAttempts: 2 });
+    await moved.seek(5);
+    for (const info of [await configured.info(), await moved.info()])
+      equal([info.order_by, info.offset], ["account", 5]);
   },
 
   serve: () =>

@@ -146,6 +146,12 @@ def log() -> None:
     equal([offset for account, offset in done if account == "a"], [1, 2, 4, 6, 8])
     equal(([item["offset"] for item in workers.failed()], workers.retry(8), workers.purge_failed()), ([8], True, 0))
 
+    configured, moved = events.workers("new", order_by="account", start=5), events.workers("moved", order_by="account")
+    configured.set_policy(mosaik.JobPolicy(max_attempts=2))
+    moved.seek(5)
+    for group in configured, moved:
+        equal((group.info()["order_by"], group.info()["offset"]), ("account", 5))
+
 
 def serve() -> None:
     def reprice(quote: dict[str, Any]) -> object:

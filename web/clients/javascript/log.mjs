@@ -143,7 +143,7 @@ export class Log {
   }
 
   /**
-   * Return a worker group, whose members share the items. The first take creates the group.
+   * Return a worker group, whose members share the items. The first runPool, seek or setPolicy creates it.
    *
    * Items with the same value in the field orderBy, such as "order.account", are processed one at a time and in order.
    * start is the position of a new group, by default the oldest item.
@@ -235,6 +235,11 @@ export class Workers extends Consumer {
     this.#query = query;
   }
 
+  /** Continue at a position. Current workers lose their leases. @override @param {Position} to */
+  async seek(to) {
+    await this._ask("POST", "/seek", { query: { to: positionText(to), order_by: this.#query.order_by } });
+  }
+
   /** Process the items. See Queue.runPool. @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options] */
   runPool(handler, options = {}) {
     return runJobs(this._transport, this._path, this.#query, handler, options);
@@ -273,7 +278,7 @@ export class Workers extends Consumer {
 
   /** Replace the retry policy, which applies to all workers of the group. @param {JobPolicy} policy */
   async setPolicy(policy) {
-    await this._ask("PUT", "/jobs/policy", { body: policyBody(policy, false) });
+    await this._ask("PUT", "/jobs/policy", { query: this.#query, body: policyBody(policy, false) });
   }
 }
 

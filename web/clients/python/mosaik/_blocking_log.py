@@ -68,7 +68,7 @@ class Log:
         return Cursor(self._core.cursor(name, wait, lease))
 
     def workers(self, name: str, *, order_by: str = "", start: Position = "") -> Workers:
-        """Return a worker group, whose members share the items. The first take creates the group.
+        """Return a worker group, whose members share the items. The first take, seek or set_policy creates it.
 
         Items with the same value in the field order_by, such as "order.account", are processed one at a time and in
         order. start is the position of a new group, by default the oldest item.

@@ -113,7 +113,8 @@ class AsyncJobSource:
         return parse_policy(await self._transport.ask(Request("GET", self._path + "/jobs/policy")))
 
     async def set_policy(self, policy: JobPolicy) -> None:
-        await self._transport.ask(Request("PUT", self._path + "/jobs/policy", body=encoded(policy_body(policy))))
+        path, body = self._path + "/jobs/policy", encoded(policy_body(policy))
+        await self._transport.ask(Request("PUT", path, dict(self._take_query), body))
 
     async def take(self, wait: float = 0, lease: float = 30.0) -> AsyncJob | None:
         return await self._take(wait, lease, None)

@@ -200,6 +200,10 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
         super().__init__(log, "workers", name)
         self._take_query = take_query
 
+    async def seek(self, to: Position) -> None:
+        query = parameters(to=_position(to), order_by=self._take_query.get("order_by", ""))
+        await self._transport.ask(Request("POST", self._path + "/seek", query))
+
     async def failed(self) -> AsyncGenerator[dict[str, Any], None]:
         query: dict[str, Any] = {}
         while True:
