@@ -74,7 +74,11 @@ type failedItems struct {
 	Next  string       `json:"next,omitempty"` // value for the after parameter; empty on the last page
 }
 
-var seekParam = param{"to", stringParam, "The new position: " + positionSyntax + "."}
+var (
+	seekParam    = param{"to", stringParam, "The new position: " + positionSyntax + "."}
+	orderByParam = param{"order_by", stringParam, "Items with the same value in this field, such as order.account, are processed in order. It is stored when the group is created."}
+	startParam   = param{"start", stringParam, "Position at which a new group starts. The default is oldest."}
+)
 
 func cursorRoutes() []*route {
 	const cursor = "api/logs/{name}/cursors/{cursor}"
@@ -98,14 +102,9 @@ func workerRoutes() []*route {
 	return []*route{
 		{method: "GET", path: group, summary: "Show the progress of a worker group", serve: showWorkers, response: workersInfo{}, params: read},
 		{method: "DELETE", path: group, summary: "Delete a worker group", serve: deleteConsumer, response: outcome{}, params: wait},
-		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{}, params: []param{seekParam, timeoutParam}},
+		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{}, params: []param{seekParam, orderByParam, timeoutParam}},
 		{method: "POST", path: group + "/take", summary: "Claim the oldest ready item as a job; responds with 204 if none is ready, and once with 410 if the group has lost items",
-			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{
-				leaseParam, waitParam,
-				{"order_by", stringParam, "Items with the same value in this field, such as order.account, are processed in order. It is stored when the group is created."},
-				{"start", stringParam, "Position at which a new group starts. The default is oldest."},
-				timeoutParam,
-			}},
+			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{leaseParam, waitParam, orderByParam, startParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/{id}/done", summary: "Complete a job", serve: doneJob, response: outcome{}, params: wait},
 		{method: "POST", path: group + "/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, response: outcome{}, params: delay},
 		{method: "POST", path: group + "/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body, and apply the retry policy", serve: failItem, request: stringValue{}, response: outcome{},
@@ -122,7 +121,8 @@ func workerRoutes() []*route {
 			params: []param{{"offset", uint64Param, "Offset of the item. By default, all dead letters are retried."}, timeoutParam}},
 		{method: "POST", path: group + "/jobs/failed/purge", summary: "Remove all dead letters", serve: purgeFailedItems, response: outcome{}, params: wait},
 		{method: "GET", path: group + "/jobs/policy", summary: "Read the retry policy", serve: getWorkersPolicy, response: jobPolicy{}, params: read},
-		{method: "PUT", path: group + "/jobs/policy", summary: "Replace the retry policy, and create the group if needed", serve: setWorkersPolicy, request: jobPolicy{}, response: outcome{}, params: wait},
+		{method: "PUT", path: group + "/jobs/policy", summary: "Replace the retry policy, and create the group if needed", serve: setWorkersPolicy, request: jobPolicy{}, response: outcome{},
+			params: []param{orderByParam, startParam, timeoutParam}},
 	}
 }
 
@@ -130,8 +130,21 @@ func (c *call) cursor() *collections.Cursor[collections.JSON] {
 	return handleOf[*jsonLog](c).Cursor(c.pathParams["cursor"])
 }
 
+// workers returns the worker group in the path, with the order that the request names.
 func (c *call) workers(opts ...collections.WorkersOption) *collections.Workers[collections.JSON] {
+	if field := queryParam(c, orderByParam.name, ""); field != "" {
+		opts = append(opts, collections.OrderBy(field))
+	}
 	return handleOf[*jsonLog](c).Workers(c.pathParams["group"], opts...)
+}
+
+// startingWorkers is like workers, for a request that may create the group at a position that it names.
+func (c *call) startingWorkers() (*collections.Workers[collections.JSON], error) {
+	start, err := c.logPosition(startParam.name, collections.Oldest())
+	if err != nil {
+		return nil, err
+	}
+	return c.workers(collections.StartAt(start)), nil
 }
 
 // consumer has the methods that cursors and worker groups share.
@@ -239,22 +252,21 @@ func getWorkersPolicy(ctx context.Context, c *call) (response, error) {
 
 func setWorkersPolicy(ctx context.Context, c *call) (response, error) {
 	policy, err := c.policyInBody()
-	if err == nil {
-		err = c.workers().SetPolicy(ctx, policy)
-	}
-	return response{value: outcome{OK: true}}, err
-}
-
-func takeItem(ctx context.Context, c *call) (response, error) {
-	start, err := c.logPosition("start", collections.Oldest())
 	if err != nil {
 		return response{}, err
 	}
-	opts := []collections.WorkersOption{collections.StartAt(start)}
-	if field := queryParam(c, "order_by", ""); field != "" {
-		opts = append(opts, collections.OrderBy(field))
+	w, err := c.startingWorkers()
+	if err != nil {
+		return response{}, err
 	}
-	w := c.workers(opts...)
+	return response{value: outcome{OK: true}}, w.SetPolicy(ctx, policy)
+}
+
+func takeItem(ctx context.Context, c *call) (response, error) {
+	w, err := c.startingWorkers()
+	if err != nil {
+		return response{}, err
+	}
 	j, ok, err := w.TakeLease(ctx, c.lease(), c.wait())
 	if err != nil || !ok {
 		return response{}, err

@@ -102,14 +102,27 @@ func TestEveryNetworkCommandReadsTicket(t *testing.T) {
 	}
 	for _, cmd := range commands {
 		args := strings.Fields(cmd.CommandPath())[1:]
-		for range strings.Fields(cmd.Use)[1:] {
-			args = append(args, os.Args[0]) // valid as a name and as a program
+		for _, operand := range strings.Fields(cmd.Use)[1:] {
+			switch {
+			case strings.HasPrefix(operand, "KIND"):
+				args = append(args, "map")
+			case strings.HasPrefix(operand, "POSITION"):
+				args = append(args, "oldest")
+			case operand == "TOKEN":
+				args = append(args, "123e4567-e89b-42d3-a456-426614174000")
+			default:
+				args = append(args, os.Args[0]) // valid as a name and as a program
+			}
 		}
 		args = append(args, "--identity", f.path("own.key"), "--ticket", f.path("other.jwt"))
 		want := "bound to another peer"
 		switch cmd.Name() {
 		case "node": // it would wait for a valid ticket
 			args, want = append(args, "--data", f.dir), "--identity and --data are mutually exclusive"
+		case "seek", "forget":
+			if cmd.Parent().Name() == "log" {
+				args = append(args, "--cursor", "audit")
+			}
 		case "dht":
 			args = append(args, "--router", router.LocalAddr().String())
 		case "web":
@@ -232,7 +245,9 @@ func TestCommandsWithTicket(t *testing.T) {
 
 	daemonID, identity := f.identity("keeper")
 	daemon := rootCommand()
-	daemon.SetArgs(slices.Concat([]string{"node", network.Name(), "--peer", service.Addr().String(), "--queue", "jobs"}, identity, requireArgs))
+	// A client uses any member that accepts its ticket, so every member needs the revocations.
+	daemon.SetArgs(slices.Concat([]string{"node", network.Name(), "--peer", service.Addr().String(), "--queue", "jobs"}, identity,
+		[]string{"--require-ticket", requireArgs[1] + ",revoked=" + f.path("revoked.txt")}))
 	daemon.SetOut(io.Discard)
 	daemon.SetErr(io.Discard)
 	var running sync.WaitGroup

@@ -111,7 +111,7 @@ if retention removes items before it has read them.`
 	})
 	tail.Long = "Prints items as they are appended, until it is interrupted." + output + `
 
-With --cursor, it waits to become the cursor's only reader, and continues where the last one stopped.
+With --cursor, it waits to become the cursor's only reader and continues where the last one stopped.
 A new cursor starts at the oldest item. An item is committed once it is written to standard output,
 even if the next program in a pipeline has not processed it. After a crash, items can be repeated.`
 	tail.Flags().StringVar(&tailFrom, "from", "next", "`position` of the first item")
@@ -130,8 +130,8 @@ func addConsumerCommands(add addSubcommandFunc) {
 		return collection.Cursors(cmd.Context(), c, asJSON)
 	})
 	cursors.Long = `Prints the size of the log, and a line for each cursor and worker group. OFFSET is its oldest
-unprocessed item, LAG is the number of such items, and AGE is the age of the oldest. RETENTION is the
-share of the log's retention that they take, and LOST counts the items that retention has removed
+unprocessed item, LAG is the number of such items, and AGE is the age of the oldest. RETENTION is
+the share of the log's retention that they take, and LOST counts the items that retention removed
 before they were processed.`
 	cursors.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 

@@ -370,9 +370,9 @@ export type LogItem = {
     error?: string | undefined;
 };
 /**
- * With a source and a sequence number, an append is skipped unless the number is higher
- *  than the source's earlier numbers, so a producer can repeat it after a crash. A repetition of the latest number
- *  returns the original offsets, and a lower number returns 0 for both.
+ * The log accepts each sequence number of a source once, in any order, so a producer
+ *  can repeat an append after a crash. A repetition of the highest number returns the original offsets, and a
+ *  repetition of a lower number returns 0 for both.
  */
 export type AppendOptions = {
     source?: string | undefined;
@@ -504,9 +504,9 @@ export class List extends Collection {
  * @property {Trace} [trace] the trace context of the append
  * @property {string} [error] why the server cannot render the value as JSON; value is then undefined
  *
- * @typedef {object} AppendOptions With a source and a sequence number, an append is skipped unless the number is higher
- *   than the source's earlier numbers, so a producer can repeat it after a crash. A repetition of the latest number
- *   returns the original offsets, and a lower number returns 0 for both.
+ * @typedef {object} AppendOptions The log accepts each sequence number of a source once, in any order, so a producer
+ *   can repeat an append after a crash. A repetition of the highest number returns the original offsets, and a
+ *   repetition of a lower number returns 0 for both.
  * @property {string} [source]
  * @property {number | bigint} [sequence]
  * @property {Trace} [trace]
@@ -559,7 +559,7 @@ export class Log {
     /** Return a cursor: a position that the log stores for one reader at a time. @param {string} name */
     cursor(name: string): Cursor;
     /**
-     * Return a worker group, whose members share the items. The first take creates the group.
+     * Return a worker group, whose members share the items. The first runPool, seek or setPolicy creates it.
      *
      * Items with the same value in the field orderBy, such as "order.account", are processed one at a time and in order.
      * start is the position of a new group, by default the oldest item.

@@ -31,7 +31,8 @@ missing = call("get_api_maps_name_get", "counts", key="none")
 assert isinstance(missing, models.Problem), missing
 assert (missing.code, missing.field) == ("not_found", "key")
 
-move = models.Transaction(if_=[models.Condition(key="a/b", value=3)], put=[models.Put(key="c", value=3)], delete=["a/b"])
+unchanged = models.Condition(key="a/b", value=3)
+move = models.Transaction(if_=[unchanged], put=[models.Put(key="c", value=3)], delete=["a/b"])
 assert call("post_api_maps_name_txn", "counts", body=move).ok
 assert call("post_api_maps_name_txn", "counts", body=move).key == "a/b"
 
