@@ -56,11 +56,12 @@ func (n *Node) serveBackup(s transport.Stream) {
 		s.Close()
 		return
 	}
-	n.Logger.Debug("failed to serve a backup", "peer", s.Peer(), "err", err)
-	if out.wroteHeader {
+	if out.wroteHeader { // the response can no longer carry the cause
+		n.Logger.Warn("aborted a backup", "group", req.Group.Short(), "err", err)
 		s.Abort(link.CodeCancelled) // the client rejects an incomplete backup
 		return
 	}
+	n.Logger.Debug("failed to serve a backup", "peer", s.Peer(), "err", err)
 	if out.writeHeader(responseHeader{Error: err.Error()}) != nil {
 		s.Abort(link.CodeCancelled)
 		return
@@ -144,7 +145,11 @@ func (w *responseWriter) writeHeader(v responseHeader) error {
 // caller must discard the output.
 func (n *Node) BackupOf(ctx context.Context, peer id.PeerID, group id.ID, w io.Writer) error {
 	req := &backupRequest{Group: group}
-	return n.requestLocal(ctx, peer, protocolBackup, req, &req.Proof, w, "does not support backups")
+	err := n.requestLocal(ctx, peer, protocolBackup, req, &req.Proof, w, "does not support backups")
+	if err != nil && ctx.Err() == nil && link.CodeOf(err) == link.CodeCancelled {
+		return fmt.Errorf("%s has aborted the backup, and its log shows the cause: %w", n.Names.Describe(peer), err)
+	}
+	return err
 }
 
 // requestLocal sends a request to a node of the same user on this host and copies the response body to w. It first sets

@@ -19,6 +19,10 @@ import (
 type fakeGroups struct{ *service }
 
 func (fakeGroups) Backup(_ context.Context, what id.ID, w io.Writer) error {
+	if what == id.Of("damaged") {
+		_, err := w.Write([]byte("the first part"))
+		return errors.Join(err, errors.New("the second part is damaged"))
+	}
 	if what != id.Of("held") {
 		return errors.New("there is none")
 	}
@@ -53,6 +57,9 @@ func TestBackupOf(t *testing.T) {
 	}
 	if err := other.BackupOf(t.Context(), n.ID(), id.Of("other"), &got); err == nil || !strings.Contains(err.Error(), "there is none") {
 		t.Errorf("an unknown group: %v", err)
+	}
+	if err := other.BackupOf(t.Context(), n.ID(), id.Of("damaged"), io.Discard); err == nil || !strings.Contains(err.Error(), "its log shows the cause") {
+		t.Errorf("a failure after the first bytes: %v", err)
 	}
 	if err := other.MergeOn(t.Context(), n.ID(), id.Of("held"), "history"); err != nil {
 		t.Errorf("merge: %v", err)
