@@ -59,6 +59,13 @@ func TestServerFrozenForLong(t *testing.T) {
 	server := s.web()
 	subscribers, worker := s.subscribers(server.url), s.script(t, python, server.url, "deployment", "worker")
 	worker.Expect("^run first$")
+	t.Cleanup(func() {
+		if t.Failed() { // The stacks show whether the server has exited or is blocked.
+			server.Signal(syscall.SIGQUIT)
+			err := server.Wait()
+			t.Logf("the server (%v):\n%s\nthe node:\n%s", err, server.Output(), s.nodes[0].Output())
+		}
+	})
 	server.Signal(syscall.SIGSTOP)
 	time.Sleep(80 * time.Second) // the duration of the fault
 	server.Signal(syscall.SIGCONT)
