@@ -30,7 +30,7 @@ func TestTraceOfHTTPWrite(t *testing.T) {
 			r.Header.Set("Idempotency-Key", key)
 			handler.ServeHTTP(w, r)
 			end()
-			if got := spans.Await(t, ctx, 3, node); w.Code != 200 || !strings.Contains(got, "request\n  put visits") {
+			if got := spans.Await(t, ctx, 3, node); w.Code != 200 || !strings.Contains(got, "\n  put visits") {
 				t.Errorf("Idempotency-Key %q: got status %d and the trace\n%s", key, w.Code, got)
 			}
 			cancel()

@@ -87,7 +87,8 @@ func (k *Kind) await(ctx context.Context, net *mosaik.Network, c Config, conn *j
 		switch {
 		case o.otherKind != "" && !o.found():
 			return fmt.Errorf("%q is a %s: use \"mosaik %s\"", c.Name, o.otherKind, o.otherKind)
-		case timedOut && o.found() && !rejected && errors.Is(err, collections.ErrAccessDenied):
+		// A short wait can end before the rejection of a ticket is final. Its reason is reported by the next case.
+		case timedOut && o.found() && !rejected && errors.Is(err, collections.ErrAccessDenied) && !strings.Contains(err.Error(), "'s ticket: "):
 			return fmt.Errorf("the %s %q is offline: its programs open it with a different secret or different ticket validators than this command; "+
 				"give their secret in $MOSAIK_COLLECTION_SECRET (after a change also the original one, in $MOSAIK_COLLECTION_FIRST_SECRET), "+
 				"their validators with --require-ticket, and a ticket with --identity and --ticket", k.Name, c.Name)
