@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/bench/server"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
 )
 
@@ -18,7 +19,7 @@ const replicas = 3
 // replica is a durable node with the log.
 type replica struct {
 	*collections.Log[[]byte]
-	store *pebble.Store
+	store logstore.Store
 	net   *mosaik.Network
 }
 
