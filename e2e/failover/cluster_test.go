@@ -119,11 +119,11 @@ func (c *cluster) startNode(i int) {
 	c.nodes[i] = c.startOn(i, name, cmd)
 }
 
-// startProxy starts nginx with its default timeouts and retries, and returns its URL.
+// startProxy starts nginx with the timeouts of docs/proxy.md and its default retries, and returns its URL.
 func (c *cluster) startProxy() string {
 	dir, servers := c.t.TempDir(), ""
 	for _, address := range c.addresses() {
-		servers += "server " + address + httpPort + "; "
+		servers += "server " + address + httpPort + " fail_timeout=1s; "
 	}
 	c.must(os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, `daemon off; master_process off; pid nginx.pid;
 		events { worker_connections 4096; }
@@ -131,7 +131,7 @@ func (c *cluster) startProxy() string {
 			access_log off;
 			client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
 			upstream nodes { %s }
-			server { listen 127.0.0.1:8080; location / { proxy_pass http://nodes; } }
+			server { listen 127.0.0.1:8080; location / { proxy_pass http://nodes; proxy_connect_timeout 1s; } }
 		}`, servers), 0o600))
 	c.startOn(appHost, "nginx", exec.Command(tier.Tool(c.t, "nginx"), "-e", "stderr", "-p", dir, "-c", "nginx.conf"))
 	c.await("nginx", func() error { // nginx writes the file when it listens

@@ -38,7 +38,7 @@ func startNginx(t *testing.T, servers []*httptest.Server) string {
 	for i, s := range servers {
 		config = strings.Replace(config, fmt.Sprintf("host%d:7070", i+1), s.Listener.Addr().String(), 1)
 	}
-	if !strings.Contains(config, address) || strings.Contains(config, ":7070;") {
+	if !strings.Contains(config, address) || strings.Contains(config, ":7070 ") {
 		t.Fatalf("the manual has unexpected addresses:\n%s", config)
 	}
 	dir := t.TempDir()
