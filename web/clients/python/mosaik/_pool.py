@@ -44,13 +44,19 @@ class Pool(Generic[T]):
             raise ValueError(f"workers must be between 1 and {_MAX_WORKERS}, not {workers}")
         runtime, polls, finished = self._runtime, self._runtime.semaphore(_MAX_POLLS), [Flag() for _ in range(workers)]
 
+        def draining() -> bool:
+            """Check stop as well, so that no task starts before the loop below has noticed it."""
+            if stop and stop.is_set():
+                self._draining.set()
+            return self._draining.is_set()
+
         async def work(done: Flag) -> None:
             try:
                 while True:
                     async with polls():
-                        task = None if self._draining.is_set() else await self._take(self._draining)
+                        task = None if draining() else await self._take(self._draining)
                     if task is not None:
-                        await (self._release(task) if self._draining.is_set() else self._process(task, self._aborted))
+                        await (self._release(task) if draining() else self._process(task, self._aborted))
                     elif self._draining.is_set():
                         return
             except StoppedError:
@@ -65,8 +71,8 @@ class Pool(Generic[T]):
         try:
             for done in finished:
                 joins.append(runtime.spawn(work(done), "mosaik worker"))
-            while not (stop and stop.is_set()) and not await runtime.wait_flag(self._draining, POLL_INTERVAL):
-                pass
+            while not draining():
+                await runtime.wait_flag(self._draining, POLL_INTERVAL)
         finally:
             self._draining.set()
             try:
