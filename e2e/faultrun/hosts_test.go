@@ -85,7 +85,15 @@ func TestClonedAndRolledBackDisksAreDetected(t *testing.T) {
 	c := newCluster(t, 3, true, settings{Expect: 3})
 	c.startAll()
 	fi := &faultInjector{c: c, load: startClients(c, 10*time.Millisecond, 1), count: make(map[string]int)}
-	if err := fi.clone(t.Context(), c.nodes[0], time.Second, 1); err != nil {
+	rng := rand.New(rand.NewPCG(1, 0))
+	original, err := fi.pickFollower(rng)
+	for deadline := time.Now().Add(testTimeout); err != nil; original, err = fi.pickFollower(rng) { // each node leads a group
+		if err := transferLeadership(fi, t.Context(), rng); err != nil || time.Now().After(deadline) {
+			t.Fatalf("every node still leads a group: %v", err)
+		}
+		c.mustBeHealthy()
+	}
+	if err := fi.clone(t.Context(), c.nodes[original], time.Second, 1); err != nil {
 		t.Error(err)
 	}
 	follower := (c.awaitLeader(registerGroup) + 1) % 3 // its leader knows what it has acknowledged
