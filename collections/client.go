@@ -62,7 +62,7 @@ func init() {
 	}
 }
 
-// openClient returns a client and starts its search for a member. The arguments are those of openCollection.
+// openClient returns a client and starts its search for a member. It takes the same arguments as openCollection.
 func openClient(net *mosaik.Network, k kind, name string, pair, priorityPair typePair, opts []Option) (*client, error) {
 	o, err := parseOptions(name, opts)
 	if err != nil {

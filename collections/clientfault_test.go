@@ -17,7 +17,7 @@ import (
 )
 
 // memberFaults make a member unusable for the client on node 3. Each returns the function that ends the fault.
-var memberFaults = map[string]func(net *testnet.Sim, member int) (mend func()){
+var memberFaults = map[string]func(net *testnet.Sim, member int) (repair func()){
 	"kill":      func(net *testnet.Sim, i int) func() { net.Kill(i); return func() {} },
 	"close":     func(net *testnet.Sim, i int) func() { net.Close(i); return func() {} },
 	"freeze":    func(net *testnet.Sim, i int) func() { net.Pause(i); return func() { net.Resume(i) } },
@@ -93,12 +93,12 @@ func TestClientFailsOver(t *testing.T) {
 					})
 				}
 				time.Sleep(500 * time.Millisecond)
-				mend := fault(net, member)
+				repair := fault(net, member)
 				writers.Wait()
 				if memberOf(net, c) == member {
 					t.Error("the client still uses the failed member")
 				}
-				mend()
+				repair()
 				time.Sleep(5 * time.Second) // delayed copies of the writes arrive
 				expect(t, fmt.Sprint(acknowledged.Load(), true))(c.Get(ctx, "n"))
 				expect(t, fmt.Sprint(acknowledged.Load()))(watched.Load())

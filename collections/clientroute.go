@@ -19,7 +19,7 @@ import (
 )
 
 // A client uses one member at a time. When that member fails, the router opens sessions to the other members, and switches
-// only to a member that is in a better state. So a false alarm does not interrupt calls that have nowhere else to go.
+// only to a member that is in a better state. So a false positive does not interrupt calls that have nowhere else to go.
 
 const (
 	// dialStagger is how long the router waits for one member before it also tries the next.

@@ -79,7 +79,7 @@ func (cl *client) runActivation(a *activation) {
 	}
 }
 
-// slotPool holds the deduplication slots of a client. A slot is a replica.Once whose Sequence is that of its latest
+// slotPool holds the deduplication slots of a client. A slot is a replica.Once whose Sequence is the number of its latest
 // command. It is safe for concurrent use.
 type slotPool struct {
 	// users holds a value for each call that has slots.

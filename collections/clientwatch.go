@@ -123,7 +123,7 @@ func (cl *client) changes(ctx context.Context, from Version, follow bool, yield 
 // first change of that write.
 type partialWrite struct {
 	version uint64
-	// delivered counts the changes that the loop has received, and seen those of the current stream.
+	// delivered counts the changes that the loop has received, and seen counts the changes of the current stream.
 	delivered, seen int
 }
 

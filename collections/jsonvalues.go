@@ -73,7 +73,7 @@ func (anyCoder) resolve(string) (func([]byte, any) error, error) {
 
 func (anyCoder) newValue() any { return new(any) }
 
-// convertingCoder stores the values of a Go type as JSON. The embedded coder is that of the Go type.
+// convertingCoder stores the values of a Go type as JSON. It embeds the coder of the Go type.
 type convertingCoder struct {
 	coder
 	json codec.Codec[json.RawMessage] // converts between JSON and the encoding of the Go type

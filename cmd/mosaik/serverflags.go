@@ -43,7 +43,7 @@ func (f *serverFlags) add(cmd *cobra.Command, address, usage string) {
 	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a static token that grants full access and has at least 16 characters (default $"+webTokenEnv+")")
 	flags.StringVar(&f.tokenKeys, "token-keys", "", "`file` with the public keys that verify scoped tokens, from \"mosaik token keygen\"; it is reloaded when it changes")
 	flags.StringVar(&f.tokenAudience, "token-audience", "", "accept only scoped tokens that were issued for the audience with this `name`")
-	flags.StringVar(&f.revokedTokens, "revoked-tokens", "", "`file` with the ids of revoked tokens, one per line, in addition to those of \"mosaik token revoke\"; it is reloaded when it changes")
+	flags.StringVar(&f.revokedTokens, "revoked-tokens", "", "`file` with the ids of revoked tokens, one per line, in addition to the ids from \"mosaik token revoke\"; it is reloaded when it changes")
 	flags.StringArrayVar(&f.origins, "origin", nil, "`origin` of a web site whose pages may use the API, such as https://shop.example; may be repeated")
 	flags.BoolVar(&f.readOnly, "read-only", false, "reject all HTTP requests that may modify state")
 	flags.IntVar(&f.rateLimit, "rate-limit", web.DefaultRateLimit, "maximum `number` of requests per second for each token; 0 removes the limit")

@@ -16,7 +16,7 @@ const (
 	RecordTTL = 10 * time.Minute
 	// MinRecordTTL is how long such a record is kept while the collection has MaxRecords of them.
 	MinRecordTTL = time.Minute
-	// MaxRecords limits the records of keys and slots, and MaxSources limits those of sources.
+	// MaxRecords limits the records of keys and slots, and MaxSources limits the records of sources.
 	MaxRecords = 500_000
 	MaxSources = 65_536
 

@@ -144,7 +144,7 @@ func TestDeduplicationLimits(t *testing.T) {
 		d.Apply(LogPosition{d.Applied().Version + 1, d.NextCleanup()}, &Command{})
 	}
 	if n := d.dedup.records.Len(); n != MaxSources {
-		t.Errorf("%d records remain, want only those of the sources", n)
+		t.Errorf("%d records remain, want only the records of the sources", n)
 	}
 }
 
