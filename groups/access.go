@@ -5,7 +5,15 @@ import (
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 )
 
-func init() { groupaccess.Of = accessOf }
+func init() {
+	groupaccess.Of = accessOf
+	groupaccess.WithMergeGuard = func(mayMerge func() bool) any {
+		return Option(func(o *options) error {
+			o.mayMerge = mayMerge
+			return nil
+		})
+	}
+}
 
 // accessOf implements groupaccess.Of.
 func accessOf(key any, signature id.ID, opts any) (groupaccess.Access, error) {

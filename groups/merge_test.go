@@ -8,9 +8,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -317,4 +319,35 @@ func TestMergeOfFiveHistories(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// A guard on either leader postpones a merge until it agrees.
+func TestMergeGuard(t *testing.T) {
+	t.Parallel()
+	for guarded, name := range []string{"winner", "loser"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				net, key := testnet.Simulated(t, 2), groups.RandomKey()
+				net.Isolate(0)
+				var allowed atomic.Bool
+				opts := make([][]groups.Option, 2)
+				opts[guarded] = append(opts[guarded], groupaccess.WithMergeGuard(allowed.Load).(groups.Option))
+				gs := []*counterGroup{join(t, net.Node(0), key, opts[0]...), join(t, net.Node(1), key, opts[1]...)}
+				for _, g := range []*counterGroup{gs[0], gs[0], gs[1]} {
+					within(t, time.Minute, "bootstrap", g.When().IsLeader)
+					execute(t, g, 1)
+				}
+				net.Heal()
+				net.DiscoverAll(t.Context())
+				time.Sleep(time.Minute)
+				if gs[0].Status().History == gs[1].Status().History {
+					t.Fatal("the histories have merged despite the guard")
+				}
+				allowed.Store(true)
+				waitForCommonLeader(t, gs, 2*time.Minute)
+				equal(t, "sum", query(t, gs[1], groups.Strong).Value, 3)
+			})
+		})
+	}
 }

@@ -148,6 +148,7 @@ type options struct {
 	codec          any     // a codec.Codec[C], or nil
 	merge          core.MergePolicy
 	resolve        any           // a func(Divergence[C]) []C, or nil
+	mayMerge       func() bool   // see groupaccess.WithMergeGuard
 	forkAfter      time.Duration // set by AvailabilityFirst; zero means consistency first
 	waitForUpgrade bool          // set by WaitForUpgrade
 	leaseError     time.Duration // set by WithLeaseReads; zero disables lease reads

@@ -24,6 +24,10 @@ type Access struct {
 // this variable.
 var Of func(key any, signature id.ID, options any) (Access, error)
 
+// WithMergeGuard returns a groups.Option that postpones merges of histories while mayMerge returns false on the leader of
+// either history. mayMerge must not block. Package groups sets this variable.
+var WithMergeGuard func(mayMerge func() bool) any
+
 // Accepts reports whether two handles on one node may share a replica: they must have the same validators, and a secret
 // in common.
 func (a *Access) Accepts(other *Access) bool {

@@ -103,9 +103,18 @@ func (c *conflictDetector) blocks(h *wire.Hello) bool {
 	return !ordered || c.now-at >= orderTTL
 }
 
+// vetoed reports whether [Config.MayMerge] postpones all merges.
+func (c *conflictDetector) vetoed() bool { return c.cfg.MayMerge != nil && !c.cfg.MayMerge() }
+
+// mayAbsorb reports whether this history may absorb a peer's history.
+func (c *conflictDetector) mayAbsorb(h *wire.Hello) bool { return !c.blocks(h) && !c.vetoed() }
+
 // mayMergeInto reports whether this history may merge into a peer's history. During a conflict it does not merge into
 // an unrelated third history either, because the other side of the conflict could do the same.
 func (c *conflictDetector) mayMergeInto(h *wire.Hello) bool {
+	if c.vetoed() {
+		return false
+	}
 	if c.conflictsWith(h) {
 		return !c.blocks(h)
 	}
@@ -127,7 +136,7 @@ func (c *conflictDetector) annotateHello(m, theirs *wire.Hello) {
 	}
 }
 
-// rejectAbsorb rejects a request to absorb a conflicting history. It responds like a frozen history with the lowest
+// rejectAbsorb rejects a request to absorb another history. It responds like a frozen history with the lowest
 // possible key, which makes leaders of all releases thaw their history immediately.
 func (c *conflictDetector) rejectAbsorb(from id.PeerID, m *wire.Absorb) {
 	c.send(from, &wire.Verdict{HistoryID: m.From, Of: c.historyID, Attempt: m.Attempt, Verdict: wire.Busy, Forced: math.MaxUint64})
