@@ -20,7 +20,6 @@ import (
 
 // lock implements [Lock] and [KeyedLock]. Each held key is a row of a table. A Lock has only the empty key.
 type lock struct {
-	handle
 	*collection
 	self string
 	ttl  time.Duration
@@ -46,22 +45,41 @@ type holding struct {
 	Holder string  // name of the node
 }
 
-func openLock(net *mosaik.Network, k kind, name string, pair typePair, opts []Option) (*lock, error) {
+// lockHandle provides what [Lock] and [KeyedLock] have in common.
+type lockHandle struct {
+	handle
+	lock lockCore
+}
+
+// lockCore hides a *lock from other packages, for the same reason as core.
+type lockCore interface {
+	acquire(ctx context.Context, key replica.Text, wait bool) (*Lease, error)
+	acquireLease(ctx context.Context, key replica.Text, lease, wait time.Duration) (LeaseToken, error)
+	extendDetached(ctx context.Context, token LeaseToken, lease time.Duration) error
+	applyToDetached(ctx context.Context, token LeaseToken, act replica.Action, lease time.Duration) error
+	encodeKey(key any) (replica.Text, error)
+	raiseToken(seen uint64)
+	closeLock() error
+}
+
+func (l *lock) raiseToken(seen uint64) { l.instance.observeToken(seen) }
+
+func openLock(net *mosaik.Network, k kind, name string, pair typePair, opts []Option) (lockHandle, error) {
 	o, err := parseOptions(name, opts)
 	if err != nil {
-		return nil, err
+		return lockHandle{}, err
 	}
 	c, err := openCollection(net, k, name, false, pair, nil, opts)
 	if err != nil {
-		return nil, err
+		return lockHandle{}, err
 	}
 	return newLock(net, c, o.lease), nil
 }
 
 // newLock returns the lock of a replica handle or a client.
-func newLock(net *mosaik.Network, c *collection, ttl time.Duration) *lock {
+func newLock(net *mosaik.Network, c *collection, ttl time.Duration) lockHandle {
 	l := &lock{
-		handle: handleOf(c), collection: c, self: net.Discovery().Describe(net.ID()), ttl: ttl, clock: monotime.New(0),
+		collection: c, self: net.Discovery().Describe(net.ID()), ttl: ttl, clock: monotime.New(0),
 		leases: make(map[*Lease]struct{}), activeTurns: make(map[queuedTurn]bool),
 	}
 	acquireCtx, stop := context.WithCancelCause(context.Background())
@@ -70,7 +88,7 @@ func newLock(net *mosaik.Network, c *collection, ttl time.Duration) *lock {
 		_ = l.releaseToken(ctx, key, token) // on failure, the lease expires
 	}
 	l.unregister = c.hooks.onShutdown(l.shutdown)
-	return l
+	return lockHandle{handleOf(c), l}
 }
 
 // offlineRetryDelay is the delay before a command is repeated that failed because the group was unavailable.

@@ -14,7 +14,7 @@ import (
 type clientCore interface {
 	core
 	prepare(context.Context) error
-	describe(ctx context.Context, withStatus bool) (*describeExchange, error)
+	describe(ctx context.Context, withStatus bool) (*summary, error)
 	declare(context.Context) error
 	connection() Connection
 

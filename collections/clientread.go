@@ -21,7 +21,11 @@ func schemaFields(c *wirefmt.Cursor, s *replica.Schema) { s.Fields(c) }
 // describeExchange reads the schema and the summary of a collection.
 type describeExchange struct {
 	stale, withStatus bool
+	summary
+}
 
+// summary is the result of a describeExchange.
+type summary struct {
 	schema          replica.Schema
 	length          int
 	version, resume Version
@@ -82,9 +86,9 @@ func positionOf(r *replica.Replica) (version, resume Version) {
 }
 
 // describe reads the summary of the collection with the consistency of ctx, and records its schema.
-func (cl *client) describe(ctx context.Context, withStatus bool) (*describeExchange, error) {
+func (cl *client) describe(ctx context.Context, withStatus bool) (*summary, error) {
 	x := &describeExchange{stale: isStale(ctx), withStatus: withStatus}
-	return x, cl.runDescribe(ctx, x)
+	return &x.summary, cl.runDescribe(ctx, x)
 }
 
 func (cl *client) runDescribe(ctx context.Context, x *describeExchange) error {

@@ -14,7 +14,8 @@ import (
 // The compiler instantiates a generic type for each combination of type arguments and in each package that uses it,
 // together with all generic types reachable from its fields and signatures. To keep compile time and binaries small,
 // the generic code of this package only converts keys and values to pointers. A *collection does all other work, and
-// the generic code sees it only through the core interface.
+// the generic code sees it only through the core interface. The same applies to the signatures of all methods of a
+// type that other packages can reach, including unexported methods. A test in internal/arch checks the result.
 
 // core is the untyped interface of a *collection. Arguments of type any are pointers to the caller's keys, priorities
 // and values.

@@ -2,7 +2,9 @@ package collections
 
 import (
 	"context"
+	"fmt"
 
+	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 )
@@ -14,12 +16,42 @@ func init() {
 		o, err := parseOptions("any", opts.([]Option))
 		return err == nil && (o.votes || o.quota != nil)
 	}
+	clientopt.OpenTyped = func(net any, kind, name string, values clientopt.Values, opts any) (any, error) {
+		return openTyped(net.(*mosaik.Network), kind, name, values, opts.([]Option))
+	}
 	clientopt.Skip = func(ctx context.Context, handle any) (clientopt.Outcome, error) {
-		return handle.(interface{ untypedClient() *client }).untypedClient().skip(ctx)
+		return handle.(interface{ untypedClient() clientCore }).untypedClient().(*client).skip(ctx)
 	}
 }
 
-func (h clientHandle) untypedClient() *client { return h.core.(*client) }
+// openTyped implements clientopt.OpenTyped.
+func openTyped(net *mosaik.Network, kindName, name string, values clientopt.Values, opts []Option) (clientHandle, error) {
+	pairs := [...]struct{ keyed, unkeyed typePair }{
+		clientopt.Strings:  {typePairOf[string, string]{}, typePairOf[empty, string]{}},
+		clientopt.Integers: {typePairOf[string, int64]{}, typePairOf[empty, int64]{}},
+		clientopt.Floats:   {typePairOf[string, float64]{}, typePairOf[empty, float64]{}},
+		clientopt.JSON:     {typePairOf[string, any]{}, typePairOf[empty, any]{}},
+	}[values]
+	for _, k := range []kind{kindMap, kindSet, kindVec, kindCell, kindOnce, kindQueue, kindLog} {
+		if k.name != kindName {
+			continue
+		}
+		pair, priorityPair := pairs.unkeyed, typePair(nil)
+		switch {
+		case !k.valued:
+			pair = typePairOf[string, empty]{}
+		case k.prioritized:
+			pair, priorityPair = pairs.keyed, typePairOf[int, empty]{}
+		case k.keyed:
+			pair = pairs.keyed
+		}
+		h, _, err := openClientHandle(net, k, name, pair, priorityPair, opts)
+		return h, err
+	}
+	return clientHandle{}, fmt.Errorf("collections: a %s has no types to declare", kindName)
+}
+
+func (h clientHandle) untypedClient() clientCore { return h.core }
 
 // skip implements clientopt.Skip with a command whose checks contradict each other.
 func (cl *client) skip(ctx context.Context) (clientopt.Outcome, error) {

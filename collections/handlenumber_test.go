@@ -23,7 +23,7 @@ func TestHandleNumberCollision(t *testing.T) {
 			return l
 		}
 		holder, other := open(), open()
-		other.turns.handle = holder.turns.handle
+		other.lock.(*lock).turns.handle = holder.lock.(*lock).turns.handle
 		lease, err := holder.Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)

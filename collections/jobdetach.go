@@ -32,7 +32,7 @@ func (j *job) Detach(ctx context.Context, lease time.Duration) (LeaseToken, erro
 		j.credential = newLeaseCredential(j.row.key, j.token)
 	}
 	proof, lease := j.credential.proof(), min(lease, maxLease)
-	now, _ := j.claimer().clock.Read()
+	now, _ := claimerOf(j).clock.Read()
 	j.limitDeadline(leaseDeadline(now, lease))
 	if err := j.settle(ctx, replica.DetachOp(j.ref(), lease, string(proof[:]))); err != nil {
 		return "", err

@@ -100,19 +100,20 @@ const undecodableDelay = 10 * time.Second
 
 // skip releases a job that this program cannot decode. The attempt does not count.
 func (j *job) skip() {
-	cl := j.claimer()
+	cl := claimerOf(j)
 	cl.warnUnreadable()
 	cl.releaseUntried(j.ref(), undecodableDelay)
 }
 
-func (j *job) claimer() *claimer { return j.coll.(*collection).claimer }
+// claimerOf is not a method, because its result would make a *collection reachable from generic code; see core.
+func claimerOf(j *job) *claimer { return j.coll.(*collection).claimer }
 
 // remaining returns how long the job stays exclusive to this worker, and a channel that is closed if Extend shortens
 // that time.
 func (j *job) remaining() (time.Duration, <-chan struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	now, _ := j.claimer().clock.Read()
+	now, _ := claimerOf(j).clock.Read()
 	return max(j.deadline-now, 0), j.shortened
 }
 
@@ -177,7 +178,7 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 		return notApplied(context.Cause(ctx))
 	}
 	lease = min(lease, maxLease)
-	sentAt, _ := j.claimer().clock.Read()
+	sentAt, _ := claimerOf(j).clock.Read()
 	until := leaseDeadline(sentAt, lease)
 	j.mu.Lock()
 	if j.settlement != nil && j.settleOps[0].Act == replica.Detach {
@@ -186,7 +187,7 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 	}
 	j.mu.Unlock()
 	j.limitDeadline(until)
-	err := j.claimer().send(ctx, replica.ExtendOp(j.ref(), lease))
+	err := claimerOf(j).send(ctx, replica.ExtendOp(j.ref(), lease))
 	if err == nil || errors.Is(err, ErrSuperseded) {
 		j.mu.Lock()
 		defer j.mu.Unlock()

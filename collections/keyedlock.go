@@ -17,7 +17,7 @@ import (
 // A key is any valid UTF-8 string of up to 4,096 bytes. Keys are compared exactly.
 //
 // See docs/locks.md for the manual.
-type KeyedLock struct{ *lock }
+type KeyedLock struct{ lockHandle }
 
 const maxLockKey = 4096
 
@@ -47,14 +47,14 @@ func (l *KeyedLock) acquireKey(ctx context.Context, key string, wait bool) (*Lea
 	if err != nil {
 		return nil, err
 	}
-	return l.acquire(ctx, encoded, wait)
+	return l.lock.acquire(ctx, encoded, wait)
 }
 
 func (l *KeyedLock) encodeLockKey(key string) (replica.Text, error) {
 	if len(key) > maxLockKey {
 		return "", notApplied(fmt.Errorf("the key has %d bytes, and the limit is %d", len(key), maxLockKey))
 	}
-	return l.encodeKey(&key)
+	return l.lock.encodeKey(&key)
 }
 
 // Holder returns the name of the node that holds a key in the local replica. It returns false if the key is free.
@@ -75,17 +75,17 @@ func (l *KeyedLock) Holders() iter.Seq2[string, string] {
 }
 
 // RaiseToken makes later leases of all keys receive fencing tokens higher than seen; see [Lock.RaiseToken].
-func (l *KeyedLock) RaiseToken(seen uint64) { l.instance.observeToken(seen) }
+func (l *KeyedLock) RaiseToken(seen uint64) { l.lock.raiseToken(seen) }
 
 // ExtendLease extends a detached lease; see [Lock.ExtendLease].
 func (l *KeyedLock) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
-	return l.extendDetached(ctx, token, lease)
+	return l.lock.extendDetached(ctx, token, lease)
 }
 
 // ReleaseLease releases a detached lease; see [Lock.ReleaseLease].
 func (l *KeyedLock) ReleaseLease(ctx context.Context, token LeaseToken) error {
-	return l.applyToDetached(ctx, token, replica.Delete, 0)
+	return l.lock.applyToDetached(ctx, token, replica.Delete, 0)
 }
 
 // Close releases the keys that this handle holds, and closes the handle; see [Lock.Close].
-func (l *KeyedLock) Close() error { return l.closeLock() }
+func (l *KeyedLock) Close() error { return l.lock.closeLock() }

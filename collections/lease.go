@@ -13,7 +13,7 @@ import (
 
 // Lease is the right to hold a [Lock], or a key of a [KeyedLock], until the lease is released or expires. Its methods are safe for concurrent use.
 type Lease struct {
-	lock *lock
+	lock lockCore
 	// key is the encoded key. It is empty for a Lock.
 	key   replica.Text
 	token uint64
@@ -51,6 +51,8 @@ const (
 
 // initialLease returns the duration of the initial lease. It never exceeds the lease time.
 func initialLease(ttl time.Duration) time.Duration { return max(ttl/4, min(ttl, minInitialLease)) }
+
+func lockOf(ls *Lease) *lock { return ls.lock.(*lock) }
 
 // startLease starts renewing a lease that was granted for ttl. sentAt is the clock reading before the request was sent.
 func (l *lock) startLease(key replica.Text, token uint64, sentAt, ttl time.Duration) (*Lease, error) {
@@ -90,7 +92,7 @@ func leaseDeadline(sentAt, ttl time.Duration) time.Duration {
 func (ls *Lease) remaining() time.Duration {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	now, _ := ls.lock.clock.Read()
+	now, _ := lockOf(ls).clock.Read()
 	if now >= ls.deadline {
 		ls.closeDoneLocked()
 	}
@@ -124,7 +126,7 @@ func (ls *Lease) keepAlive(ctx context.Context, delay time.Duration) {
 	defer close(ls.stopped)
 	defer ls.finish()
 	for next := time.Now().Add(delay); ; {
-		if !ls.lock.sleep(ctx, min(time.Until(next), ls.remaining(), ls.lock.ttl/10)) || ls.remaining() == 0 {
+		if l := lockOf(ls); !l.sleep(ctx, min(time.Until(next), ls.remaining(), l.ttl/10)) || ls.remaining() == 0 {
 			return
 		}
 		if time.Now().Before(next) {
@@ -144,7 +146,7 @@ func (ls *Lease) finish() {
 	lost := ls.release == nil
 	ls.mu.Unlock()
 	if lost {
-		ls.lock.removeLease(ls)
+		lockOf(ls).removeLease(ls)
 	}
 }
 
@@ -162,13 +164,14 @@ func (l *lock) removeLease(lease *Lease) {
 func (ls *Lease) renew(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, ls.remaining())
 	defer cancel()
-	sentAt, _ := ls.lock.clock.Read()
-	if err := ls.lock.renewToken(ctx, ls.key, ls.token, ls.lock.ttl); err != nil {
+	l := lockOf(ls)
+	sentAt, _ := l.clock.Read()
+	if err := l.renewToken(ctx, ls.key, ls.token, l.ttl); err != nil {
 		return sentinel.IsExactly(err, ErrClosed) || errors.Is(err, ErrLost)
 	}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.deadline = leaseDeadline(sentAt, ls.lock.ttl)
+	ls.deadline = leaseDeadline(sentAt, l.ttl)
 	return false
 }
 
@@ -185,13 +188,13 @@ func (ls *Lease) Release(ctx context.Context) error {
 		case <-release.done:
 		case <-ctx.Done():
 			cause := sentinel.Nested(context.Cause(ctx), ErrOutcomeUnknown)
-			return fmt.Errorf("collections: lock %q: %w: %w", ls.lock.name, ErrOutcomeUnknown, cause)
+			return fmt.Errorf("collections: lock %q: %w: %w", lockOf(ls).name, ErrOutcomeUnknown, cause)
 		}
 	}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if release.err == nil && ls.reported {
-		return fmt.Errorf("collections: lock %q: %w", ls.lock.name, ErrLost)
+		return fmt.Errorf("collections: lock %q: %w", lockOf(ls).name, ErrLost)
 	}
 	ls.reported = true
 	return release.err
@@ -215,13 +218,14 @@ func (ls *Lease) startRelease() *future {
 	f := &future{done: make(chan struct{})}
 	ls.release = f
 	ls.stop()
-	if !ls.lock.background(func() {
+	l := lockOf(ls)
+	if !l.background(func() {
 		defer close(f.done)
-		defer ls.lock.removeLease(ls)
+		defer l.removeLease(ls)
 		<-ls.done // wait for keepAlive, so that no renewal follows the release
-		ctx, cancel := context.WithTimeout(ls.lock.lifetime, max(ls.lock.ttl, settleTimeout))
+		ctx, cancel := context.WithTimeout(l.lifetime, max(l.ttl, settleTimeout))
 		defer cancel()
-		f.err = ls.lock.releaseToken(ctx, ls.key, ls.token)
+		f.err = l.releaseToken(ctx, ls.key, ls.token)
 	}) {
 		f.err = notApplied(ErrClosed)
 		close(f.done)

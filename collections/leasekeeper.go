@@ -38,7 +38,7 @@ type leaseKeeper struct {
 func startLeaseKeeper(j *job, cancelHandler context.CancelCauseFunc) *leaseKeeper {
 	k := &leaseKeeper{job: j, cancelHandler: cancelHandler}
 	k.ctx, k.cancel = context.WithCancel(context.Background())
-	if !j.claimer().cancelOnClose(j, k.lose) {
+	if !claimerOf(j).cancelOnClose(j, k.lose) {
 		k.cancel()
 		return nil
 	}
@@ -54,7 +54,7 @@ func startLeaseKeeper(j *job, cancelHandler context.CancelCauseFunc) *leaseKeepe
 // stop stops the keeper and returns the state of the claim, as far as the keeper knows it.
 func (k *leaseKeeper) stop() replica.ClaimState {
 	stopped := k.ctx.Err() != nil
-	k.job.claimer().cancelOnClose(k.job, nil)
+	claimerOf(k.job).cancelOnClose(k.job, nil)
 	k.cancel()
 	if k.start.Stop() {
 		k.wg.Done()

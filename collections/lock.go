@@ -24,7 +24,7 @@ const defaultLeaseTime = 10 * time.Second
 // Each Lock is a Raft group. For many locks, use a [KeyedLock].
 //
 // See docs/locks.md for the manual.
-type Lock struct{ *lock }
+type Lock struct{ lockHandle }
 
 // LeaseTime sets how long a [Lock], a key of a [KeyedLock] or a [Cursor] stays held after its holder's last renewal. The
 // default is 10 s, and the minimum is 100 ms. Nodes may use different values.
@@ -69,7 +69,7 @@ func (l Lock) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, ho
 // lease because it has already accepted a higher token. That can happen if all members of an in-memory lock have
 // stopped and their clocks were set back, or if the resource previously received tokens from another source. RaiseToken
 // has no effect while a member runs v0.2.
-func (l *Lock) RaiseToken(seen uint64) { l.instance.observeToken(seen) }
+func (l *Lock) RaiseToken(seen uint64) { l.lock.raiseToken(seen) }
 
 // Acquire waits until the lock is free and acquires it. Callers on all nodes are served in FIFO order. Callers that
 // crash while waiting delay the remaining callers by about a second in total. Acquire keeps waiting while the lock
@@ -79,18 +79,18 @@ func (l *Lock) RaiseToken(seen uint64) { l.instance.observeToken(seen) }
 // have been granted to the caller. It is then released in the background or, if the group is unreachable, becomes free
 // after the [LeaseTime].
 func (l *Lock) Acquire(ctx context.Context) (*Lease, error) {
-	return l.acquire(ctx, "", true)
+	return l.lock.acquire(ctx, "", true)
 }
 
 // TryAcquire acquires the lock if it is free and no other caller is waiting for it. Otherwise it returns false. It
 // waits only for the group's response. It reports the same errors as [Lock.Acquire], and also fails if the lock stays
 // offline.
 func (l *Lock) TryAcquire(ctx context.Context) (*Lease, bool, error) {
-	e, err := l.acquire(ctx, "", false)
+	e, err := l.lock.acquire(ctx, "", false)
 	return e, e != nil, err
 }
 
 // Close releases the lock if this handle holds it, and closes the handle. Waiting callers fail with [ErrClosed]. If the
 // group is unreachable for two seconds, the lock becomes free after the [LeaseTime]. Closing the network has the same
 // effect.
-func (l Lock) Close() error { return l.closeLock() }
+func (l Lock) Close() error { return l.lock.closeLock() }

@@ -17,23 +17,23 @@ type LockClient struct {
 
 // NewLockClient returns a client of the lock with this name; see [NewMapClient]. [LeaseTime] applies to its leases.
 func NewLockClient(net *mosaik.Network, name string, opts ...Option) (*LockClient, error) {
-	cl, l, err := openLockClient(net, kindLock, name, typePairOf[empty, holding]{}, opts)
+	h, l, err := openLockClient(net, kindLock, name, typePairOf[empty, holding]{}, opts)
 	if err != nil {
 		return nil, err
 	}
-	return &LockClient{clientHandleOf(cl), Lock{l}}, nil
+	return &LockClient{h, Lock{l}}, nil
 }
 
-func openLockClient(net *mosaik.Network, k kind, name string, pair typePair, opts []Option) (*client, *lock, error) {
+func openLockClient(net *mosaik.Network, k kind, name string, pair typePair, opts []Option) (clientHandle, lockHandle, error) {
 	o, err := parseOptions(name, opts)
 	if err != nil {
-		return nil, nil, err
+		return clientHandle{}, lockHandle{}, err
 	}
 	cl, err := openClient(net, k, name, pair, nil, opts)
 	if err != nil {
-		return nil, nil, err
+		return clientHandle{}, lockHandle{}, err
 	}
-	return cl, newLock(net, cl.collection, o.lease), nil
+	return clientHandleOf(cl), newLock(net, cl.collection, o.lease), nil
 }
 
 // Holder returns the name of the node that holds the lock. It returns false if the lock is free.
@@ -59,7 +59,7 @@ func (l *LockClient) Changes(ctx context.Context, from Version) iter.Seq2[Change
 // If the call is repeated with the same idempotency key (see [WithIdempotencyKey]), on any node, it returns the same token
 // and restarts the lease. It fails with [ErrLost] if that lease has expired or was released in the meantime.
 func (l *LockClient) AcquireLease(ctx context.Context, lease, wait time.Duration) (LeaseToken, bool, error) {
-	token, err := l.writer.acquireLease(ctx, "", lease, wait)
+	token, err := l.writer.lock.acquireLease(ctx, "", lease, wait)
 	return token, token != "", err
 }
 
@@ -97,11 +97,11 @@ type KeyedLockClient struct {
 
 // NewKeyedLockClient returns a client of the keyed lock with this name; see [NewLockClient].
 func NewKeyedLockClient(net *mosaik.Network, name string, opts ...Option) (*KeyedLockClient, error) {
-	cl, l, err := openLockClient(net, kindKeyedLock, name, typePairOf[string, holding]{}, opts)
+	h, l, err := openLockClient(net, kindKeyedLock, name, typePairOf[string, holding]{}, opts)
 	if err != nil {
 		return nil, err
 	}
-	return &KeyedLockClient{clientHandleOf(cl), KeyedLock{l}}, nil
+	return &KeyedLockClient{h, KeyedLock{l}}, nil
 }
 
 // Holder returns the name of the node that holds a key. It returns false if the key is free.
@@ -131,7 +131,7 @@ func (l *KeyedLockClient) AcquireLease(ctx context.Context, key string, lease, w
 	if err != nil {
 		return "", false, err
 	}
-	token, err := l.writer.acquireLease(ctx, encoded, lease, wait)
+	token, err := l.writer.lock.acquireLease(ctx, encoded, lease, wait)
 	return token, token != "", err
 }
 

@@ -56,7 +56,7 @@ func (ls *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, e
 	if err := checkLease(lease); err != nil {
 		return "", err
 	}
-	l := ls.lock
+	l := lockOf(ls)
 	lost := fmt.Errorf("collections: lock %q: %w", l.name, ErrLost)
 	if ls.remaining() == 0 {
 		return "", lost
@@ -107,12 +107,12 @@ func (ls *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, e
 // ExtendLease makes a detached lease expire after the given duration from now, which must be at least 100 ms; see
 // [Lease.Detach]. If the token is malformed or its lease has expired or was released, the error wraps [ErrLost].
 func (l *Lock) ExtendLease(ctx context.Context, token LeaseToken, lease time.Duration) error {
-	return l.extendDetached(ctx, token, lease)
+	return l.lock.extendDetached(ctx, token, lease)
 }
 
 // ReleaseLease releases a detached lease. It reports the same errors as [Lock.ExtendLease].
 func (l *Lock) ReleaseLease(ctx context.Context, token LeaseToken) error {
-	return l.applyToDetached(ctx, token, replica.Delete, 0)
+	return l.lock.applyToDetached(ctx, token, replica.Delete, 0)
 }
 
 func (l *lock) extendDetached(ctx context.Context, token LeaseToken, lease time.Duration) error {

@@ -230,7 +230,7 @@ func (w *workers) serve() {
 		err := l.persist(ctx, func() error { return w.open(ctx) })
 		if err == nil && !x.ready {
 			x = logAwaitJobs{name: w.name, demand: n, wait: logPollTimeout}
-			err = l.persist(ctx, func() error { return w.await(ctx, &x) })
+			err = l.persist(ctx, func() error { return l.awaitJobs(ctx, w, &x) })
 		}
 		if err == nil && x.ready {
 			var progress bool
@@ -262,9 +262,9 @@ func (w *workers) failWaiting(ctx context.Context, err error) {
 	}
 }
 
-// await waits at a member for work.
-func (w *workers) await(ctx context.Context, x *logAwaitJobs) error {
-	err := w.store.(*logCore).call(ctx, x, callPoll)
+// awaitJobs waits at a member until a worker group has work.
+func (l *logCore) awaitJobs(ctx context.Context, w *workers, x *logAwaitJobs) error {
+	err := l.call(ctx, x, callPoll)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err == nil && x.missing && w.opened { // if this handle has deleted the group, the next call creates it again

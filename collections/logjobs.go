@@ -224,9 +224,8 @@ func (x *logFetch) readItems(v *logView) error {
 	return nil
 }
 
-// fetch executes x and prepares its items for decoding.
-func (w *workers) fetch(ctx context.Context, x *logFetch, mode callMode) error {
-	l := w.store.(*logCore)
+// fetchJobs executes x and prepares its items for decoding.
+func (l *logCore) fetchJobs(ctx context.Context, x *logFetch, mode callMode) error {
 	if err := l.call(ctx, x, mode); err != nil || len(x.items) == 0 {
 		return err
 	}
@@ -250,7 +249,7 @@ func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, 
 		for _, c := range claims[len(items):] {
 			x.offsets = append(x.offsets, c.Offset)
 		}
-		if err := w.fetch(ctx, x, callPoll); err != nil || len(x.items) == 0 {
+		if err := w.store.(*logCore).fetchJobs(ctx, x, callPoll); err != nil || len(x.items) == 0 {
 			return items, err
 		}
 		items = append(items, x.items...)
@@ -262,7 +261,7 @@ func (w *workers) fetchClaimed(ctx context.Context, claims []replica.ItemClaim, 
 func (w *workers) failedJobs(ctx context.Context, yield func(*jobItem) bool) error {
 	for after := uint64(0); w.invalid == nil; {
 		x := &logFetch{name: w.name, after: after, stale: isStale(ctx)}
-		if err := w.fetch(ctx, x, readMode(ctx)); err != nil || len(x.items) == 0 {
+		if err := w.store.(*logCore).fetchJobs(ctx, x, readMode(ctx)); err != nil || len(x.items) == 0 {
 			return err
 		}
 		for i := range x.items {

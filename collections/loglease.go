@@ -18,7 +18,7 @@ func (w *workers) takeLease(ctx context.Context, lease, wait time.Duration, deco
 	lease = min(lease, maxLease)
 	for deadline := time.Now().Add(min(wait, maxLease)); ; {
 		x := &logAwaitJobs{name: w.name, demand: 1, wait: min(max(time.Until(deadline), 0), logPollTimeout), strong: true, once: once}
-		if err := w.awaitOrCreate(ctx, x); err != nil {
+		if err := w.store.(*logCore).awaitOrCreate(ctx, w, x); err != nil {
 			return "", nil, asNotApplied(err)
 		}
 		if !x.ready && !time.Now().Before(deadline) {
@@ -41,18 +41,18 @@ func (w *workers) takeLease(ctx context.Context, lease, wait time.Duration, deco
 	}
 }
 
-// awaitOrCreate is like await. It writes to the log only if the group does not exist or is ordered in another way, because
+// awaitOrCreate is like awaitJobs. It writes to the log only if the group does not exist or is ordered in another way, because
 // callers of TakeLease may use a new handle for each call.
-func (w *workers) awaitOrCreate(ctx context.Context, x *logAwaitJobs) error {
+func (l *logCore) awaitOrCreate(ctx context.Context, w *workers, x *logAwaitJobs) error {
 	x.orderBy = w.options.orderBy
-	if err := w.store.(*logCore).call(ctx, x, callPoll); err != nil || !x.missing {
+	if err := l.call(ctx, x, callPoll); err != nil || !x.missing {
 		return err
 	}
 	w.forget()
 	if err := w.open(ctx); err != nil {
 		return err
 	}
-	return w.await(ctx, x)
+	return l.awaitJobs(ctx, w, x)
 }
 
 // errKeyUsedUp reports that an idempotency key belongs to a claim that has ended, so that it cannot claim another item.

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
@@ -188,7 +189,9 @@ func (c *call) appendToLog(ctx context.Context, body func() ([]collections.JSON,
 	case hasSequence && err != nil:
 		return response{}, err
 	}
-	if err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) { return jsoncollection.TypedClient[any](logKind.name), nil }); err != nil {
+	if err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
+		return jsoncollection.TypedClient(logKind.name, clientopt.JSON), nil
+	}); err != nil {
 		return response{}, err
 	}
 	values, err := body()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
@@ -87,7 +88,9 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	if len(w.Put) > 0 {
-		err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) { return jsoncollection.TypedClient[any](mapKind.name), nil })
+		err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
+			return jsoncollection.TypedClient(mapKind.name, clientopt.JSON), nil
+		})
 		if err != nil {
 			return response{}, err
 		}

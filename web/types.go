@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
@@ -62,7 +63,7 @@ func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
 	case wanted != "" && !strings.EqualFold(wanted, "json"):
 		return nil, invalidf(valuesHeader, "%s must be json, not %.40q", valuesHeader, wanted)
 	case kind == setKind.name, wanted == "" && !adds && (c.plain || c.binary || isString(body)):
-		return jsoncollection.TypedClient[string](kind), nil
+		return jsoncollection.TypedClient(kind, clientopt.Strings), nil
 	}
 	text, err := c.bodyAs(jsonvalue.Type)
 	var value any
@@ -79,14 +80,14 @@ func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
 		return nil, invalidf("", "the %s %q has no types yet, and this form of the request can declare only strings and numbers. "+
 			"To store any JSON, pass the key as ?key=KEY, send the header %s: json, or download the current client", kind, c.collection.key.name, valuesHeader)
 	case wanted != "" || !isNumber:
-		return jsoncollection.TypedClient[any](kind), nil
+		return jsoncollection.TypedClient(kind, clientopt.JSON), nil
 	case bytes.ContainsAny(body, ".eE"):
-		return jsoncollection.TypedClient[float64](kind), nil
+		return jsoncollection.TypedClient(kind, clientopt.Floats), nil
 	}
 	if _, err := strconv.ParseInt(string(body), 10, 64); err == nil {
-		return jsoncollection.TypedClient[int64](kind), nil
+		return jsoncollection.TypedClient(kind, clientopt.Integers), nil
 	}
-	return jsoncollection.TypedClient[any](kind), nil
+	return jsoncollection.TypedClient(kind, clientopt.JSON), nil
 }
 
 // hasEarlierForm reports whether a request has its key in the path or comes from a client of an earlier release. Its

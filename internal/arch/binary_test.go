@@ -1,7 +1,9 @@
 package arch
 
 import (
+	"bytes"
 	"debug/elf"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
@@ -52,5 +54,23 @@ func TestMinimalProgramOmitsOptionalCode(t *testing.T) {
 				t.Errorf("examples/statemachine links %s, such as %s; go build -ldflags=-dumpdep shows what refers to it", what, s.Name)
 			}
 		}
+	}
+}
+
+// A package that uses collections must not compile the B-trees of the replicas again, which takes about four seconds. The
+// comment in collections/core.go explains what makes that happen. Package web uses every kind of handle.
+func TestHandlesDoNotExposeReplicas(t *testing.T) {
+	tier.Need(t, tier.CI, "it compiles a large package")
+	t.Parallel()
+	archive, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-f", "{{.Export}}", Module+"/web").Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	content, err := os.ReadFile(strings.TrimSpace(string(archive)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if bytes.Contains(content, []byte("github.com/tidwall/btree.(*Map[")) {
+		t.Error("package web instantiates btree.Map, so an exported name of package collections refers to the replica's types")
 	}
 }

@@ -12,6 +12,22 @@ var Passive func() any
 // collection: Voter or Quota. Package collections sets this variable.
 var NeedsReplica func(opts any) bool
 
+// Values is the type of the values that [OpenTyped] declares.
+type Values int
+
+// The types are string, int64, float64 and any.
+const (
+	Strings Values = iota
+	Integers
+	Floats
+	JSON
+)
+
+// OpenTyped opens a client that has string keys, int priorities and the given values, and only the methods that the
+// clients of all kinds share. It declares these types without instantiating a generic client. net is a *mosaik.Network,
+// kind is named as in collections.Status, and opts is a []collections.Option. Package collections sets this variable.
+var OpenTyped func(net any, kind, name string, values Values, opts any) (any, error)
+
 // Skip uses up the idempotency key of ctx for a write that has no effect, on a client with JSON values. If an earlier
 // write with that key was applied, Skip returns its outcome instead. Package collections sets this variable.
 var Skip func(ctx context.Context, client any) (Outcome, error)

@@ -3,7 +3,6 @@ package jsoncollection
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -80,27 +79,13 @@ func observing(open Opener) Opener {
 	}
 }
 
-// TypedClient returns an opener for [Conn.DeclareTypes], with values of type V, string keys and int priorities. kind is
-// named as in [collections.Status]. TypedClient panics if the kind has no types, like a lock.
-func TypedClient[V any](kind string) ClientOpener {
-	switch kind {
-	case "map":
-		return clientOpenerOf(collections.NewMapClient[string, V])
-	case "set":
-		return clientOpenerOf(collections.NewSetClient[string])
-	case "vec":
-		return clientOpenerOf(collections.NewVecClient[V])
-	case "cell":
-		return clientOpenerOf(collections.NewCellClient[V])
-	case "once":
-		return clientOpenerOf(collections.NewOnceClient[V])
-	case "queue":
-		return clientOpenerOf(collections.NewPriorityQueueClient[int, string, V])
-	case "log":
-		return clientOpenerOf(collections.NewLogClient[V])
-	default:
-		panic(fmt.Sprintf("jsoncollection: kind %q has no types", kind))
-	}
+// TypedClient returns an opener for [Conn.DeclareTypes], with the given values, string keys and int priorities. kind is
+// named as in [collections.Status]. The opener fails if the kind has no types, like a lock.
+func TypedClient(kind string, values clientopt.Values) ClientOpener {
+	return clientOpenerOf(func(net *mosaik.Network, name string, opts ...collections.Option) (Client, error) {
+		c, err := clientopt.OpenTyped(net, kind, name, values, opts)
+		return c.(Client), err
+	})
 }
 
 // Conn is a client that also works with members of earlier releases, which do not serve clients. For such members, it

@@ -3,50 +3,30 @@ package metastore
 import (
 	"slices"
 
-	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
 // Replica is a collection of any kind that this node replicates.
-type Replica interface {
-	When() *collections.When
-	Status() collections.Status
-	Close() error
-}
-
-type opener func(*mosaik.Network, string, ...collections.Option) (Replica, error)
+type Replica = jsoncollection.Handle
 
 // kind describes a kind of collection that can be created at run time.
 type kind struct {
 	name string
-	// open opens a replica without declaring types, and openJSON opens one that declares JSON values. openJSON is nil
-	// for locks.
-	open, openJSON         opener
+	// open opens a replica without declaring types.
+	open                   jsoncollection.Opener
 	isLock, isLog, bounded bool
 }
 
-type text = collections.JSON
-
 var kinds = []*kind{
-	{name: "map", open: openerOf(collections.NewMap[text, text]), openJSON: openerOf(collections.NewMap[string, any])},
-	{name: "set", open: openerOf(collections.NewSet[text]), openJSON: openerOf(collections.NewSet[string])},
-	{name: "vec", open: openerOf(collections.NewVec[text]), openJSON: openerOf(collections.NewVec[any]), bounded: true},
-	{name: "cell", open: openerOf(collections.NewCell[text]), openJSON: openerOf(collections.NewCell[any])},
-	{name: "once", open: openerOf(collections.NewOnce[text]), openJSON: openerOf(collections.NewOnce[any])},
-	{name: "queue", open: openerOf(collections.NewPriorityQueue[text, text, text]), openJSON: openerOf(collections.NewPriorityQueue[int, string, any]), bounded: true},
-	{name: "log", open: openerOf(collections.NewLog[text]), openJSON: openerOf(collections.NewLog[any]), isLog: true},
-	{name: "lock", open: openerOf(collections.NewLock), isLock: true},
-	{name: "keyedlock", open: openerOf(collections.NewKeyedLock), isLock: true},
-}
-
-func openerOf[R Replica](open func(*mosaik.Network, string, ...collections.Option) (R, error)) opener {
-	return func(net *mosaik.Network, name string, opts ...collections.Option) (Replica, error) {
-		r, err := open(net, name, opts...)
-		if err != nil {
-			return nil, err // not r, which would be a non-nil interface
-		}
-		return r, nil
-	}
+	{name: "map", open: jsoncollection.Maps.Replica},
+	{name: "set", open: jsoncollection.Sets.Replica},
+	{name: "vec", open: jsoncollection.Vecs.Replica, bounded: true},
+	{name: "cell", open: jsoncollection.Cells.Replica},
+	{name: "once", open: jsoncollection.Onces.Replica},
+	{name: "queue", open: jsoncollection.Queues.Replica, bounded: true},
+	{name: "log", open: jsoncollection.Logs.Replica, isLog: true},
+	{name: "lock", open: jsoncollection.Locks.Replica, isLock: true},
+	{name: "keyedlock", open: jsoncollection.KeyedLocks.Replica, isLock: true},
 }
 
 // kindOf returns the kind with a name, or nil.

@@ -168,7 +168,7 @@ func TestFlagsCannotBeDeleted(t *testing.T) {
 		flagged := c.Add(mosaik.WithTags(NodeTag))
 		c.DiscoverAll(c.ctx)
 		for _, key := range []Key{stock, prices} {
-			m := must(collections.NewMap[text, text](flagged, key.Name, collections.Voter()))(t)
+			m := must(collections.NewMap[collections.JSON, collections.JSON](flagged, key.Name, collections.Voter()))(t)
 			c.WaitUntil("the flag's collection", func() error { return m.Strong(c.ctx) })
 		}
 		c.keep(3, Options{Voter: true, Members: 3}, stock, prices)

@@ -7,12 +7,16 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
@@ -22,6 +26,8 @@ const (
 	retryInterval = time.Second
 	// stepTimeout limits a step, so that a worker notices a new definition while its collection is offline.
 	stepTimeout = 5 * time.Second
+	// mergeWindow is how long a collection may start a merge after its epoch has been confirmed.
+	mergeWindow = 2 * time.Second
 )
 
 // worker brings one collection on this node into the state that its definition describes. The workers of all storage
@@ -34,6 +40,9 @@ type worker struct {
 	wake    chan struct{} // signals that the map has changed; capacity 1
 	tasks   *sync.WaitGroup
 	fail    context.CancelCauseFunc
+
+	mergeWanted atomic.Bool               // the collection has met another history
+	confirmed   atomic.Pointer[time.Time] // the start of the last linearizable read that found the local epoch
 
 	// Only the worker's goroutine writes the following fields. It holds keeper.mu to write replica and joined.
 	replica  Replica // nil while the collection is not open
@@ -69,11 +78,16 @@ func (w *worker) run(ctx context.Context) {
 // step performs the actions that the current definition requires. It returns false if it must be repeated even without a
 // change of the definition. lifetime is the context of the keeper.
 func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
+	confirmed := w.confirmed.Load()
+	if started := time.Now(); w.mergeWanted.Swap(false) && w.records.Strong(ctx) == nil {
+		confirmed = &started
+	}
 	r, ok := w.records.Get(w.key.mapKey())
 	if !w.keeper.store.view.Load().current() || ok && r.Revision < w.revision {
 		return false, nil // the replica of the map is replaying its log
 	}
 	if !ok {
+		w.confirmed.Store(confirmed)
 		return true, nil // only a tombstone justifies deleting data
 	}
 	w.revision = r.Revision
@@ -88,6 +102,7 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 	if r.State == stateRemoved {
 		return true, nil
 	}
+	w.confirmed.Store(confirmed) // an outdated copy has been removed
 	if w.replica == nil {
 		if err := w.open(lifetime, &r); err != nil {
 			return false, err
@@ -103,6 +118,18 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 		w.set(w.replica, true)
 	}
 	return w.joined, nil
+}
+
+// mayMerge reports whether the local history of the collection may merge with another one. After a partition, it may
+// belong to a collection that has been deleted and created again, and a merge would restore the deleted data. The worker
+// therefore reads the definition linearizably first, and removes such a history.
+func (w *worker) mayMerge() bool {
+	if at := w.confirmed.Load(); at != nil && time.Since(*at) < mergeWindow {
+		return true
+	}
+	w.mergeWanted.Store(true)
+	signal(w.wake)
+	return false
 }
 
 func (w *worker) set(replica Replica, joined bool) {
@@ -165,7 +192,8 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 		}
 	}
 	meta := w.records.Status().Group
-	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)))
+	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)),
+		collections.WithGroup(groupaccess.WithMergeGuard(w.mayMerge).(groups.Option)))
 	if r.State == stateCreating && !r.Adopted && slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter }) {
 		opts = append(opts, fastBootstrap())
 	}
@@ -231,21 +259,26 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 // declareJSON declares JSON values unless the collection has types. It returns the resulting [Config.Values].
 func (w *worker) declareJSON(ctx context.Context) (string, error) {
 	if s := w.keeper.store; w.replica.Status().Values == nil {
-		typed, err := kindOf(w.key.Kind).openJSON(s.net, w.key.Name, s.opts.Access...)
+		typed, err := jsoncollection.TypedClient(w.key.Kind, clientopt.JSON)(s.net, w.key.Name, s.opts.Access...)
 		if err != nil {
 			return "", err
 		}
 		defer typed.Close()
-		for w.replica.Status().Values == nil { // a writer declares its types in the background
-			if !sleep(ctx, peersInterval/5) {
-				return "", errors.New("the types are not declared")
-			}
+		if err := typed.Declare(ctx); err != nil && !errors.Is(err, collections.ErrTypeMismatch) {
+			return "", err
+		}
+		if err := w.replica.Strong(ctx); err != nil {
+			return "", err
 		}
 	}
-	if s := w.replica.Status(); s.Values[0] == jsonvalue.Type || s.Kind == "set" && s.Keys == stringType {
+	switch s := w.replica.Status(); {
+	case len(s.Values) == 0:
+		return "", errors.New("the types are not declared")
+	case s.Values[0] == jsonvalue.Type || s.Kind == "set" && s.Keys == stringType:
 		return ValuesJSON, nil
+	default:
+		return ValuesUntyped, nil
 	}
-	return ValuesUntyped, nil
 }
 
 // stringType is the type of strings in [collections.Status].

@@ -66,9 +66,9 @@ func (j *Job) nextState() JobState {
 	return JobReady
 }
 
-// release ends the current claim. The job fails if it has used all attempts, and is otherwise ready after delay
+// release ends a job's current claim. The job fails if it has used all attempts, and is otherwise ready after delay
 // nanoseconds.
-func (j *Job) release(r *Replica, delay int64) {
+func (r *Replica) release(j *Job, delay int64) {
 	j.Token, j.Proof = 0, ""
 	j.State, j.Since, j.Until = j.nextState(), max(r.applied.Time, 0), 0
 	if j.State == JobReady && delay > 0 {
@@ -235,7 +235,7 @@ func (q *Queue) applyClaimOp(r *Replica, op *operation, res *Result) {
 				j.MaxAttempts = j.Attempts + 1
 			}
 		}
-		if j.release(r, op.ttl); j.State == JobReady && j.Attempts == 0 {
+		if r.release(&j, op.ttl); j.State == JobReady && j.Attempts == 0 {
 			j = Job{Since: j.Since, LastError: j.LastError}
 		}
 	}

@@ -243,7 +243,7 @@ func (q *Queue) fail(r *Replica, op *operation, j *Job) {
 	if op.permanent() {
 		j.MaxAttempts = max(j.Attempts, 1)
 	}
-	j.release(r, m.policy.backoff(j.Attempts, op.claim()))
+	r.release(j, m.policy.backoff(j.Attempts, op.claim()))
 }
 
 // enforceRetention removes the oldest failed jobs until the policy's limits hold.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
@@ -90,9 +91,9 @@ func (k *Kind) ensureTypes(ctx context.Context, c Config, h *handle, writes bool
 			return err
 		}
 	}
-	declare := jsoncollection.TypedClient[string](k.Name)
+	declare := jsoncollection.TypedClient(k.Name, clientopt.Strings)
 	if needsJSON || c.JSONValues {
-		declare = jsoncollection.TypedClient[any](k.Name)
+		declare = jsoncollection.TypedClient(k.Name, clientopt.JSON)
 	}
 	if err = h.DeclareTypes(ctx, declare); err == nil {
 		h.status, err = h.Status(ctx)
