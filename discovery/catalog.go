@@ -1,12 +1,14 @@
 package discovery
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
+	"github.com/mosaik-go/mosaik/discovery/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 )
 
@@ -28,35 +30,40 @@ type snapshot struct {
 	// lostAt holds the time at which each lost peer was lost, in Unix milliseconds.
 	lostAt map[id.PeerID]int64
 	rtt    map[id.PeerID]time.Duration
-	index  func() index
+	// merged holds the entries that have more groups than their records; see groupList.
+	merged map[id.PeerID]*wire.Entry
+	// fullEntries holds the signed entries that have MaxGroups groups.
+	fullEntries []PeerEntry
+	// entries holds the entries of signed, unsigned and lost, in that order.
+	entries []*wire.Entry
+	// index is built on first use, and is shared by consecutive snapshots with the same entries.
+	index func() index
 }
 
-// index maps groups, streams and functions to their peers. It is built on first use.
-type index struct{ groups, streams, functions map[id.ID][]*catalog.Record }
+// index maps groups, streams and functions to the positions of their peers in snapshot.entries.
+type index struct{ groups, streams, functions map[id.ID][]int32 }
 
 var noPeers = &snapshot{index: func() index { return index{} }}
 
-func (s *snapshot) makeIndex() index {
-	x := index{make(map[id.ID][]*catalog.Record), make(map[id.ID][]*catalog.Record), make(map[id.ID][]*catalog.Record)}
-	for _, list := range [][]*catalog.Record{s.signed, s.unsigned, s.lost} {
-		for _, r := range list {
-			for _, g := range r.Entry.Groups {
-				x.groups[g.ID] = append(x.groups[g.ID], r)
-			}
-			for _, g := range r.Entry.Streams {
-				x.streams[g.ID] = append(x.streams[g.ID], r)
-			}
-			for _, g := range r.Entry.Functions {
-				x.functions[g.ID] = append(x.functions[g.ID], r)
+func makeIndex(entries []*wire.Entry) index {
+	x := index{make(map[id.ID][]int32), make(map[id.ID][]int32), make(map[id.ID][]int32)}
+	for i, e := range entries {
+		add := func(to map[id.ID][]int32, list []wire.Named) {
+			for _, item := range list {
+				to[item.ID] = append(to[item.ID], int32(i))
 			}
 		}
+		add(x.groups, e.Groups)
+		add(x.streams, e.Streams)
+		add(x.functions, e.Functions)
 	}
 	return x
 }
 
-func newSnapshot(c *catalog.Core, rtt map[id.PeerID]time.Duration, maxRTT time.Duration) *snapshot {
+// newSnapshot returns the content of a catalog. previous is nil for the first snapshot.
+func newSnapshot(c *catalog.Core, rtt map[id.PeerID]time.Duration, maxRTT time.Duration, merged map[id.PeerID]*wire.Entry, previous *snapshot) *snapshot {
 	local := c.Local()
-	s := &snapshot{network: local.Entry.Network, signed: c.Signed(), unsigned: c.Unsigned(), rtt: rtt}
+	s := &snapshot{network: local.Entry.Network, signed: c.Signed(), unsigned: c.Unsigned(), rtt: rtt, merged: merged}
 	if c.NumLost() > 0 {
 		s.splitLost(c)
 	}
@@ -69,8 +76,39 @@ func newSnapshot(c *catalog.Core, rtt map[id.PeerID]time.Duration, maxRTT time.D
 		s.unsigned = slices.DeleteFunc(slices.Clone(unsigned), hidden)
 	}
 	s.local = s.info(local)
-	s.index = sync.OnceValue(s.makeIndex)
+	entries := make([]*wire.Entry, 0, len(s.signed)+len(s.unsigned)+len(s.lost))
+	for _, list := range [][]*catalog.Record{s.signed, s.unsigned, s.lost} {
+		for _, r := range list {
+			if entries = append(entries, s.entryOf(r)); r.Signed != nil && hasFullGroups(r.Entry) {
+				s.fullEntries = append(s.fullEntries, PeerEntry{r.Entry})
+			}
+		}
+	}
+	if previous != nil && slices.Equal(entries, previous.entries) {
+		s.entries, s.index = previous.entries, previous.index
+	} else {
+		s.entries, s.index = entries, sync.OnceValue(func() index { return makeIndex(entries) })
+	}
 	return s
+}
+
+// entryOf returns the entry of a record with all of its groups.
+func (s *snapshot) entryOf(r *catalog.Record) *wire.Entry {
+	if hasFullGroups(r.Entry) {
+		return cmp.Or(s.merged[r.Entry.Peer], r.Entry)
+	}
+	return r.Entry
+}
+
+// recordAt returns the record for a position in s.entries.
+func (s *snapshot) recordAt(i int) *catalog.Record {
+	if i < len(s.signed) {
+		return s.signed[i]
+	}
+	if i -= len(s.signed); i < len(s.unsigned) {
+		return s.unsigned[i]
+	}
+	return s.lost[i-len(s.unsigned)]
 }
 
 // splitLost moves the lost peers from s.signed to s.lost.
@@ -91,7 +129,7 @@ func (s *snapshot) splitLost(c *catalog.Core) {
 func (s *snapshot) info(r *catalog.Record) PeerInfo {
 	p := r.Entry.Peer
 	rtt, ok := s.rtt[p]
-	return PeerInfo{PeerEntry: PeerEntry{r.Entry}, rtt: rtt, measured: ok, signed: r.Signed, seenAt: r.LastSeen, lostAt: s.lostAt[p]}
+	return PeerInfo{PeerEntry: PeerEntry{s.entryOf(r)}, rtt: rtt, measured: ok, signed: r.Signed, seenAt: r.LastSeen, lostAt: s.lostAt[p]}
 }
 
 func (c Catalog) snap() *snapshot {
@@ -135,17 +173,17 @@ func (c Catalog) Lost() iter.Seq[PeerInfo] { return c.seq(c.snap().lost) }
 // InGroup returns the peers that advertise membership in the group. Lost peers are included, at the end, because a
 // group waits for its members.
 func (c Catalog) InGroup(group id.ID) iter.Seq[PeerInfo] {
-	return c.seq(c.snap().index().groups[group])
+	return c.at(c.snap().index().groups[group])
 }
 
 // WithStream returns the peers that advertise the stream. Lost peers are included, at the end.
 func (c Catalog) WithStream(stream id.ID) iter.Seq[PeerInfo] {
-	return c.seq(c.snap().index().streams[stream])
+	return c.at(c.snap().index().streams[stream])
 }
 
 // WithFunction returns the peers that advertise the function. Lost peers are included, at the end.
 func (c Catalog) WithFunction(function id.ID) iter.Seq[PeerInfo] {
-	return c.seq(c.snap().index().functions[function])
+	return c.at(c.snap().index().functions[function])
 }
 
 // Tagged returns the peers that have the named tag.
@@ -154,6 +192,16 @@ func (c Catalog) Tagged(name string) iter.Seq[PeerInfo] {
 	return func(yield func(PeerInfo) bool) {
 		for p := range c.Peers() {
 			if p.HasTagID(tag) && !yield(p) {
+				return
+			}
+		}
+	}
+}
+
+func (c Catalog) at(positions []int32) iter.Seq[PeerInfo] {
+	return func(yield func(PeerInfo) bool) {
+		for _, i := range positions {
+			if !yield(c.s.info(c.s.recordAt(int(i)))) {
 				return
 			}
 		}

@@ -156,11 +156,14 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 	} else {
 		d.host.Handle(protocolGossip, d.serveGossip)
 		d.host.Handle(protocolSync, d.serveSync)
+		d.host.Handle(protocolGroups, d.serveGroups)
 	}
 	go d.books.run() // stopped and awaited by Close and Kill
 	d.loops.Go(d.runStore)
 	d.loops.Go(d.runNeighbors)
 	d.loops.Go(d.runAnnounce)
+	d.loops.Go(d.runGroupChanges)
+	d.loops.Go(d.runGroupLists)
 	d.loops.Go(d.runProbes)
 	d.loops.Go(d.runMeasurements)
 	d.loops.Go(d.runConnMonitor)
@@ -279,6 +282,7 @@ func (na nodeAgent) Kill() {
 func (d *Discovery) stopAccepting() {
 	d.host.Handle(protocolGossip, transport.Reject)
 	d.host.Handle(protocolSync, transport.Reject)
+	d.host.Handle(protocolGroups, transport.Reject)
 	d.stopLoops()
 	d.loops.Wait()
 }

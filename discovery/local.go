@@ -25,12 +25,16 @@ type localEntry struct {
 	changed chan struct{}
 
 	// The remaining fields are guarded by sem.
-	start int64 // the entry's incarnation
-	since int64 // when the incarnation started, by the store's clock
+	start  int64 // the entry's incarnation
+	since  int64 // when the incarnation started, by the store's clock
+	groups joinedGroups
 }
 
 func newLocalEntry(start, now int64) *localEntry {
-	return &localEntry{sem: make(chan struct{}, 1), changed: make(chan struct{}, 1), start: start, since: now}
+	return &localEntry{
+		sem: make(chan struct{}, 1), changed: make(chan struct{}, 1), start: start, since: now,
+		groups: joinedGroups{names: make(map[id.ID]string), changed: make(chan struct{}, 1)},
+	}
 }
 
 func (e *localEntry) lock()   { e.sem <- struct{}{} }
@@ -125,15 +129,7 @@ func onlyOfClass(all []tickets.Ticket, t tickets.Ticket) bool {
 	return found
 }
 
-// AddGroup and the following methods implement [agent.Agent].
-func (na nodeAgent) AddGroup(group id.ID, name string) error {
-	return na.updateLocal("add a group", addNamed(fieldGroups, withName(group, name)))
-}
-
-func (na nodeAgent) RemoveGroups(groups ...id.ID) error {
-	return na.updateLocal("remove groups", removeIDs(fieldGroups, groups))
-}
-
+// AddStream and the following methods implement [agent.Agent].
 func (na nodeAgent) AddStream(stream id.ID, name string) error {
 	return na.updateLocal("add a stream", addNamed(fieldStreams, withName(stream, name)))
 }
@@ -150,15 +146,26 @@ func (na nodeAgent) RemoveFunctions(functions ...id.ID) error {
 	return na.updateLocal("remove functions", removeIDs(fieldFunctions, functions))
 }
 
-// updateLocal applies an edit to the local entry, signs and publishes the result, and schedules its announcement.
-func (d *Discovery) updateLocal(what string, change edit) error {
+// updateLocal applies edits to the local entry, signs and publishes the result, and schedules its announcement.
+func (d *Discovery) updateLocal(what string, changes ...edit) error {
 	d.local.lock()
 	defer d.local.unlock()
 	if d.closed() {
 		return fmt.Errorf("discovery: %s: %w", what, ErrClosed)
 	}
+	return d.updateLocked(what, changes...)
+}
+
+// updateLocked is updateLocal with the lock held. It includes the pending changes of the groups, so that an edit cannot
+// take the space that they need.
+func (d *Discovery) updateLocked(what string, changes ...edit) error {
+	var groups *groupList
+	if d.local.groups.pending {
+		groups = &groupList{groups: d.local.groups.sorted()}
+		changes = append(changes, setGroups(groups.groups))
+	}
 	before := PeerEntry{d.store.local().Entry.Entry}
-	after, err := before.editAt(time.UnixMilli(d.local.timestamp(d.store.now())), change)
+	after, err := before.editAt(time.UnixMilli(d.local.timestamp(d.store.now())), changes...)
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
@@ -172,6 +179,9 @@ func (d *Discovery) updateLocal(what string, change edit) error {
 	}
 	d.store.change(func(c *catalog.Core, now int64) urgency {
 		c.SetLocal(&catalog.Record{Entry: signed.s.Entry, Signed: signed.s, Heartbeat: c.Local().Heartbeat, LastSeen: now})
+		if groups != nil {
+			d.store.groupLists[d.self], d.local.groups.pending = groups, false
+		}
 		return flushNow
 	})
 	d.local.announce()

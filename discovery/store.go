@@ -48,6 +48,8 @@ type store struct {
 	mu   sync.Mutex
 	core *catalog.Core
 	rtt  rtt.Table
+	// groupLists holds the complete groups of the nodes whose entries are full, including this node.
+	groupLists map[id.PeerID]*groupList
 	// events holds the events that have not been published yet.
 	events []Event
 	// dirty is true if the snapshot is out of date.
@@ -84,6 +86,7 @@ func newStore(d *Discovery, first SignedPeerEntry) *store {
 			Refill:     contentRefill,
 		}),
 		rtt:             make(rtt.Table),
+		groupLists:      make(map[id.PeerID]*groupList),
 		rejected:        make(map[string]uint64),
 		rejectedByPeers: make(map[string]uint64),
 		warnedAt:        make(map[string]time.Time),
@@ -164,7 +167,7 @@ func (s *store) flushLocked() {
 	for p, e := range s.rtt {
 		estimates[p] = e.Smoothed
 	}
-	snap := newSnapshot(s.core, estimates, s.maxRTT)
+	snap := newSnapshot(s.core, estimates, s.maxRTT, s.mergeGroupListsLocked(), s.current.Load())
 	s.current.Store(snap)
 	s.metrics.catalogSize.set(len(snap.signed) + len(snap.unsigned))
 	s.metrics.lost.set(len(snap.lost))

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"sync"
 
 	"github.com/zeebo/blake3"
 )
@@ -54,7 +55,9 @@ const deriveDomain = "mosaik-go 2026 id.Derive v1"
 // splits of the same bytes produce different ids. BLAKE3's derive-key mode separates the results from [Of] and from
 // plain hashes.
 func (d ID) Derive(parts ...[]byte) ID {
-	h := blake3.NewDeriveKey(deriveDomain)
+	h := derivers.Get().(*blake3.Hasher)
+	defer derivers.Put(h)
+	h.Reset()
 	h.Write(d[:])
 	var n [8]byte
 	for _, p := range parts {
@@ -66,6 +69,9 @@ func (d ID) Derive(parts ...[]byte) ID {
 	h.Sum(out[:0])
 	return out
 }
+
+// derivers holds the hashers of Derive, each of which takes 10 KB.
+var derivers = sync.Pool{New: func() any { return blake3.NewDeriveKey(deriveDomain) }}
 
 // IsZero reports whether d is the zero value.
 func (d ID) IsZero() bool { return d == ID{} }

@@ -58,10 +58,15 @@ type Env struct {
 
 // Agent advertises a node's services and controls the shutdown of discovery. It is safe for concurrent use.
 type Agent interface {
-	// AddGroup advertises that this node is a member of the group. The name is for display.
+	// AddGroup advertises that this node is a member of the group. The name is for display. If the node has many
+	// groups, this change and those of RemoveGroups reach the local entry after a short delay.
 	AddGroup(group id.ID, name string) error
 	// RemoveGroups stops advertising the groups.
 	RemoveGroups(groups ...id.ID) error
+
+	// PeersWithUnknownGroups returns the peers that may have more groups than the catalog lists, because their complete
+	// list has not been fetched yet.
+	PeersWithUnknownGroups() []id.PeerID
 
 	// AddStream advertises that this node produces the stream. The name is for display.
 	AddStream(stream id.ID, name string) error

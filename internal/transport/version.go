@@ -62,6 +62,7 @@ var Protocols = map[string]uint8{
 	"hello/1":            1,
 	"discovery/gossip/4": 1,
 	"discovery/sync/4":   1,
+	"discovery/groups/1": 7,
 	"groups/1":           1,
 	"groups-state/1":     1,
 	"streams/1":          1,

@@ -102,6 +102,8 @@ type Contacts struct {
 	list    map[id.PeerID]*Contact
 	// members holds the expected members of each group.
 	members map[id.ID][]id.PeerID
+	// expectedBy holds the number of groups that expect each peer.
+	expectedBy map[id.PeerID]int
 	// numMissing is the number of contacts that were not in the catalog at the last call to Due.
 	numMissing int
 	// reached holds the next result of TakeReached.
@@ -112,11 +114,12 @@ type Contacts struct {
 // NewContacts returns an empty list. Remembered contacts are dropped after they have been silent for seekFor.
 func NewContacts(self id.PeerID, seekFor time.Duration, rng *rand.Rand) *Contacts {
 	return &Contacts{
-		self:    self,
-		seekFor: seekFor,
-		rng:     rng,
-		list:    make(map[id.PeerID]*Contact),
-		members: make(map[id.ID][]id.PeerID),
+		self:       self,
+		seekFor:    seekFor,
+		rng:        rng,
+		list:       make(map[id.PeerID]*Contact),
+		members:    make(map[id.ID][]id.PeerID),
+		expectedBy: make(map[id.PeerID]int),
 	}
 }
 

@@ -96,9 +96,11 @@ func (c *Contact) replaceAddrs(addrs []string) {
 // SetMembers sets the peers that a group expects to return, even after a graceful shutdown. They are dialed
 // indefinitely with a short backoff. Each call replaces the group's previous list.
 func (c *Contacts) SetMembers(group id.ID, members []id.PeerAddr) {
+	previous := c.members[group]
 	delete(c.members, group)
 	for _, m := range members {
 		c.members[group] = append(c.members[group], m.ID)
+		c.expectedBy[m.ID]++
 		k := c.list[m.ID]
 		if k == nil {
 			k = c.put(m.ID)
@@ -109,14 +111,12 @@ func (c *Contacts) SetMembers(group id.ID, members []id.PeerAddr) {
 		}
 		k.replaceAddrs(m.Addrs)
 	}
-	expected := make(map[id.PeerID]bool)
-	for _, list := range c.members {
-		for _, p := range list {
-			expected[p] = true
+	for _, p := range previous {
+		if c.expectedBy[p]--; c.expectedBy[p] > 0 {
+			continue
 		}
-	}
-	for p, k := range c.list {
-		if k.Member && !expected[p] {
+		delete(c.expectedBy, p)
+		if k := c.list[p]; k != nil && k.Member {
 			k.Member = false
 			if k.Origin == 0 || k.departed && k.Origin <= Remembered {
 				delete(c.list, p)

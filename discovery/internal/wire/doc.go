@@ -17,6 +17,7 @@
 //	heartbeat  peer[32] start:varint version:varint at:varint signature[64]
 //	departure  peer[32] start:varint at:varint signature[64]
 //	update     (1 signed | 2 heartbeat | 3 departure | 4 signed heartbeat) age:varint
+//	group list n (group[32] name:text)…                         the whole response of discovery/groups/1, unframed
 //
 //	frames     1 greeting   isolated:bool clock:varint update   first frame of each side of a gossip link
 //	           2 updates    n update…

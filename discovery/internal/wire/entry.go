@@ -159,6 +159,25 @@ func (e *Entry) size() int {
 	return n
 }
 
+// MinSize returns the size that [Entry.Fit] could reduce the entry to if it had the given number of groups.
+func (e *Entry) MinSize(groups int) int {
+	other := *e
+	other.Tags, other.Streams, other.Groups, other.Functions = nil, nil, nil, nil
+	return other.size() + (len(e.Tags)+len(e.Streams)+groups+len(e.Functions))*(id.Size+1)
+}
+
+// GroupList is the complete list of a peer's groups, which may be longer than an entry allows.
+type GroupList []Named
+
+// Limits of a GroupList.
+const (
+	MaxJoinedGroups   = 16384
+	MaxGroupListBytes = 3 + MaxJoinedGroups*(id.Size+1+names.Max)
+)
+
+// Fields implements [wirefmt.Message].
+func (l *GroupList) Fields(c *wirefmt.Cursor) { named(c, (*[]Named)(l), MaxJoinedGroups) }
+
 // Fields implements [wirefmt.Message]. It covers everything after the format byte.
 func (e *Entry) Fields(c *wirefmt.Cursor) {
 	c.Array(e.Network[:])

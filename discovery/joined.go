@@ -1,0 +1,134 @@
+package discovery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mosaik-go/mosaik/discovery/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// MaxJoinedGroups is the number of groups that a node can join. Its entry holds [MaxGroups] of them, and its peers fetch
+// the others directly from the node. The entries in a [Catalog] list all groups, but those in events do not.
+const MaxJoinedGroups = 16384
+
+// Signing the entry takes time proportional to its size, so a node with many groups batches their changes.
+const (
+	unbatchedGroups    = 64 // up to this number of groups, a change is visible immediately
+	minGroupsDelay     = 20 * time.Millisecond
+	groupsDelayPerItem = 20 * time.Microsecond
+)
+
+// joinedGroups holds the groups of this node. localEntry.sem guards its fields.
+type joinedGroups struct {
+	names map[id.ID]string
+	// pending is true if the local entry does not reflect names yet.
+	pending bool
+	// changed signals that pending was set. Its capacity is one.
+	changed chan struct{}
+}
+
+// AddGroup implements [agent.Agent].
+func (na nodeAgent) AddGroup(group id.ID, name string) error {
+	return na.changeGroups("add a group", func(names map[id.ID]string) (bool, error) {
+		name = withName(group, name).Name
+		old, known := names[group]
+		if known && (name == "" || name == old) {
+			return false, nil
+		}
+		if !known && len(names) == MaxJoinedGroups {
+			return false, &LimitError{"groups", len(names) + 1, MaxJoinedGroups}
+		}
+		if size := na.store.local().Entry.MinSize(min(len(names)+1, MaxGroups)); !known && size > MaxEntryBytes {
+			return false, &LimitError{"bytes of the entry", size, MaxEntryBytes}
+		}
+		names[group] = name
+		return true, nil
+	})
+}
+
+// RemoveGroups implements [agent.Agent].
+func (na nodeAgent) RemoveGroups(groups ...id.ID) error {
+	return na.changeGroups("remove groups", func(names map[id.ID]string) (bool, error) {
+		before := len(names)
+		for _, group := range groups {
+			delete(names, group)
+		}
+		return len(names) != before, nil
+	})
+}
+
+// changeGroups applies a change to the node's groups. change reports whether it has changed anything.
+func (d *Discovery) changeGroups(what string, change func(names map[id.ID]string) (bool, error)) error {
+	d.local.lock()
+	defer d.local.unlock()
+	if d.closed() {
+		return fmt.Errorf("discovery: %s: %w", what, ErrClosed)
+	}
+	g := &d.local.groups
+	changed, err := change(g.names)
+	if err != nil {
+		return fmt.Errorf("discovery: %s: %w", what, err)
+	}
+	if g.pending = g.pending || changed; len(g.names) <= unbatchedGroups {
+		return d.updateLocked(what)
+	}
+	select {
+	case g.changed <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+// runGroupChanges publishes the batched changes of the node's groups.
+func (d *Discovery) runGroupChanges() {
+	for {
+		select {
+		case <-d.loopCtx.Done():
+			return
+		case <-d.local.groups.changed:
+		}
+		select {
+		case <-d.loopCtx.Done():
+			return
+		case <-time.After(minGroupsDelay + time.Duration(len(d.Me().entry().Groups))*groupsDelayPerItem):
+		}
+		if err := d.updateLocal("update the groups"); err != nil && !d.closed() {
+			d.log.Warn("failed to announce this node's groups", "err", err)
+		}
+	}
+}
+
+// sorted returns the groups in the order of an entry.
+func (g *joinedGroups) sorted() []wire.Named {
+	all := make([]wire.Named, 0, len(g.names))
+	for group, name := range g.names {
+		all = append(all, wire.Named{ID: group, Name: name})
+	}
+	slices.SortFunc(all, func(a, b wire.Named) int { return a.ID.Compare(b.ID) })
+	return all
+}
+
+// setGroups lists as many of the groups as an entry can hold. Groups that are listed already stay listed, because nodes
+// of earlier releases see no others.
+func setGroups(all []wire.Named) edit {
+	return func(e *wire.Entry) bool {
+		free := MaxGroups
+		for _, g := range e.Groups {
+			if contains(all, g.ID) {
+				free--
+			}
+		}
+		listed := make([]wire.Named, 0, min(len(all), MaxGroups))
+		for _, g := range all {
+			if contains(e.Groups, g.ID) {
+				listed = append(listed, g)
+			} else if free > 0 {
+				listed, free = append(listed, g), free-1
+			}
+		}
+		e.Groups = listed
+		return true
+	}
+}
