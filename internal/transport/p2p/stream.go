@@ -38,6 +38,8 @@ type stream struct {
 	headerMu      sync.Mutex  // held while the header is sent
 	headerPending atomic.Bool // this side opened the stream and has not sent the header
 	released      atomic.Bool // Close or Abort has been called
+
+	burst burst // used only if the connection is relayed
 }
 
 // open opens a stream on this specific connection.
@@ -110,7 +112,7 @@ func (s *stream) Read(b []byte) (int, error) {
 func (s *stream) Write(b []byte) (int, error) {
 	n, sent, err := s.sendHeader(b)
 	if !sent {
-		n, err = s.raw.Write(b)
+		n, err = s.writeRaw(b)
 	}
 	s.conn.host.metrics.egress.Add(float64(n))
 	return n, s.translate(err)

@@ -129,7 +129,7 @@ func (c *Conn) install(s Carrier, seq, received uint64) error {
 	}
 	c.carrier, c.via, c.minSeq = s, s.Peer(), seq+1
 	c.sent = max(received, c.acked)
-	c.progressAt, c.probeOffset = time.Now(), 0
+	c.progressAt, c.probeOffset, c.pacer = time.Now(), 0, pacer{limit: initialPacingLimit}
 	c.ackDue, c.finSent = true, false
 	c.changed.Broadcast()
 	c.deferred = append(c.deferred, func() { c.receiveLoop(s) }, func() { c.sendLoop(s) })
@@ -230,6 +230,9 @@ func (c *Conn) handleFrame(s link.Stream, f *frame) bool {
 		return false
 	}
 	if f.ack > c.acked {
+		if c.acked < c.probeOffset && c.probeOffset <= f.ack {
+			c.pacer.sample(time.Since(c.probeSentAt))
+		}
 		c.out.Next(int(f.ack - c.acked))
 		releaseBuffer(&c.out)
 		c.acked = f.ack

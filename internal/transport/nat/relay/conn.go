@@ -50,6 +50,7 @@ type Conn struct {
 	progressAt  time.Time    // when out last became non-empty or was partly acknowledged
 	probeOffset uint64       // offset whose acknowledgment measures the path's latency; unset if <= acked
 	probeSentAt time.Time    // when the data up to probeOffset was sent
+	pacer       pacer
 
 	in       bytes.Buffer // received but not read
 	received uint64       // offset after the last received byte
@@ -68,7 +69,7 @@ type Conn struct {
 }
 
 func newConn(spawn func(func()) bool, dialed bool) *Conn {
-	c := &Conn{spawn: spawn, lost: make(chan struct{}, 1)}
+	c := &Conn{spawn: spawn, lost: make(chan struct{}, 1), pacer: pacer{limit: initialPacingLimit}}
 	c.changed = sync.NewCond(&c.mu)
 	if dialed {
 		rand.Read(c.session[:])
@@ -154,11 +155,11 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// acknowledgeLocked schedules an acknowledgment. It is sent immediately if the peer's window may be running out, and
+// acknowledgeLocked schedules an acknowledgment. It is sent immediately if the peer's pacer may be waiting for it, and
 // after ackDelay otherwise.
 func (c *Conn) acknowledgeLocked() {
 	switch unacked := c.readOffsetLocked() - c.lastAck; {
-	case unacked >= window/4:
+	case unacked >= PacedChunk:
 		c.ackDue = true
 		c.changed.Broadcast()
 	case unacked > 0 && c.ackTimer == nil:
@@ -201,6 +202,7 @@ func (c *Conn) Write(b []byte) (n int, err error) {
 			c.progressAt = time.Now()
 		}
 		c.out.Write(b[:room])
+		c.pacer.admitted = max(c.pacer.admitted-room, 0)
 		b, n = b[room:], n+room
 		c.changed.Broadcast()
 		if len(b) == 0 {
@@ -299,6 +301,13 @@ func (c *Conn) setDeadline(d *deadline, t time.Time) error {
 	if c.closed || c.err != nil {
 		return io.ErrClosedPipe
 	}
+	c.armLocked(d, t)
+	c.changed.Broadcast()
+	return nil
+}
+
+// armLocked moves a deadline to t. The zero time clears it.
+func (c *Conn) armLocked(d *deadline, t time.Time) {
 	d.stop()
 	d.at = t
 	if !t.IsZero() {
@@ -308,8 +317,6 @@ func (c *Conn) setDeadline(d *deadline, t time.Time) error {
 			c.changed.Broadcast()
 		})
 	}
-	c.changed.Broadcast()
-	return nil
 }
 
 // deadline is a read or write deadline. Its timer wakes the blocked calls.
