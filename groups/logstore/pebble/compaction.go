@@ -2,16 +2,14 @@ package pebble
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
 // Each of Pebble's compactions rewrites the live entries of a busy log, although the group deletes them seconds later.
-// By default, a compaction follows every second flush, so each entry is written about three times. A store with parts
-// writes each entry once more, to its part. It compensates by deferring compactions, so that most entries are deleted
-// before a compaction sees them. The cost is the disk space of the deleted entries in the meantime.
+// By default, a compaction follows every second flush, so each entry is written about three times. The store defers
+// compactions, so that most entries are deleted before a compaction sees them. The cost is the disk space of the deleted entries in the meantime.
 //
 // Pebble's value separation would avoid the rewrites too, but Pebble 2.1 panics in a background goroutine if a blob file
 // is damaged or missing.
@@ -26,8 +24,6 @@ const (
 
 // compactionScheduler implements pebble.CompactionScheduler. It runs one compaction at a time, as Pebble does by default.
 type compactionScheduler struct {
-	// deferring is true if compactions are deferred.
-	deferring *atomic.Bool
 	// wake makes run check for a compaction, and finished reports that the running compaction has finished. Both have
 	// capacity one.
 	wake, finished chan struct{}
@@ -44,8 +40,8 @@ type compactionScheduler struct {
 	stalled bool
 }
 
-func newCompactionScheduler(deferring *atomic.Bool) *compactionScheduler {
-	return &compactionScheduler{deferring: deferring, wake: make(chan struct{}, 1), finished: make(chan struct{}, 1), stop: make(chan struct{})}
+func newCompactionScheduler() *compactionScheduler {
+	return &compactionScheduler{wake: make(chan struct{}, 1), finished: make(chan struct{}, 1), stop: make(chan struct{})}
 }
 
 // flushed is called after each flush.
@@ -70,7 +66,7 @@ func (c *compactionScheduler) setStalled(stalled bool) {
 func (c *compactionScheduler) delay() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.deferring.Load() || c.stalled || c.bytes >= maxDeferredBytes || c.flushes >= maxDeferredFlushes {
+	if c.stalled || c.bytes >= maxDeferredBytes || c.flushes >= maxDeferredFlushes {
 		c.allowedAt = time.Time{}
 	}
 	if d := time.Until(c.allowedAt); d > 0 {

@@ -28,12 +28,11 @@ func (db *waitingDB) Schedule(h pebble.CompactionGrantHandle) bool {
 	return true
 }
 
-// Compactions are deferred only in a store with parts, and only within the limits.
+// Compactions are deferred within the limits.
 func TestCompactionsAreDeferred(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var deferring atomic.Bool
-		db, c := new(waitingDB), newCompactionScheduler(&deferring)
+		db, c := new(waitingDB), newCompactionScheduler()
 		c.Register(1, db)
 		defer c.Unregister()
 		flush := func(n int, bytes uint64) {
@@ -51,9 +50,6 @@ func TestCompactionsAreDeferred(t *testing.T) {
 				t.Errorf("%s: %d compactions, want %d", when, n, want)
 			}
 		}
-		flush(3, 1)
-		check("without parts", 3)
-		deferring.Store(true)
 		flush(2*maxDeferredFlushes, 1)
 		check("small flushes", 2)
 		flush(9, maxDeferredBytes/4)

@@ -205,7 +205,13 @@ type imageWriter struct {
 	block []byte
 	// size is the number of content bytes written.
 	size uint64
+	// unsynced is the number of bytes that were written to the file since its last sync.
+	unsynced int
 }
+
+// maxUnsyncedBytes limits the dirty pages of an image. The syncs of the log would otherwise wait for the disk to write
+// all of a large image.
+const maxUnsyncedBytes = 4 << 20
 
 func (w *imageWriter) Write(p []byte) (int, error) {
 	if w.file == nil {
@@ -229,6 +235,12 @@ func (w *imageWriter) Write(p []byte) (int, error) {
 func (w *imageWriter) flush() error {
 	if len(w.block) == 0 {
 		return nil
+	}
+	if w.unsynced += len(w.block); w.unsynced > maxUnsyncedBytes {
+		if err := w.file.SyncData(); err != nil {
+			return err
+		}
+		w.unsynced = len(w.block)
 	}
 	_, err := w.file.Write(appendChecksum(w.block, w.block))
 	w.block = w.block[:0]

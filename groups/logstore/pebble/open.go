@@ -106,7 +106,7 @@ func (s *store) load(memTableSize int) (err error) {
 	}()
 	s.opening.Store(true)
 	defer s.opening.Store(false)
-	scheduler := newCompactionScheduler(&s.hasParts)
+	scheduler := newCompactionScheduler()
 	listener := pebble.EventListener{
 		FlushEnd:        scheduler.flushed,
 		WriteStallBegin: func(pebble.WriteStallBeginInfo) { scheduler.setStalled(true) },
@@ -174,7 +174,6 @@ func (s *store) checkLayout() error {
 	case len(v) != 1 || v[0] != layoutVersion && v[0] != partsLayoutVersion:
 		return fmt.Errorf("the store has layout version %x, but this program supports only versions %d and %d", v, layoutVersion, partsLayoutVersion)
 	}
-	s.hasParts.Store(v[0] == partsLayoutVersion)
 	owner, err := s.get(ownerKey)
 	if err != nil {
 		return err

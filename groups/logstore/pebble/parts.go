@@ -80,7 +80,6 @@ func (s *store) setLayout(version byte) error {
 	if v, err := s.get(versionKey); err != nil || bytes.Equal(v, []byte{version}) {
 		return err
 	}
-	s.hasParts.Store(version == partsLayoutVersion)
 	return s.writeSync(&job{kv: &keyValue{versionKey, []byte{version}}})
 }
 
