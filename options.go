@@ -268,6 +268,17 @@ func WithMetrics(r prometheus.Registerer) Option {
 	}
 }
 
+// WithAggregatedMetrics merges the series of all groups into one set of series with the group_id "all", and does the same
+// for each kind of collection except queues and logs. Use it on a node with thousands of groups, which otherwise exports
+// about 70 series for each. Counters, histograms and sizes are summed, and the other gauges show the worst value of any
+// group. The option has no effect without [WithMetrics].
+func WithAggregatedMetrics() Option {
+	return func(c *node.Config) error {
+		c.AggregateMetrics = true
+		return nil
+	}
+}
+
 // WithTracing enables OpenTelemetry tracing of calls to groups, collections and functions, and of stream items. Pass
 // the provider that creates the program's own spans; docs/tracing.md describes the spans of mosaik. By default, or if p
 // is nil, tracing is disabled.

@@ -138,7 +138,9 @@ type options struct {
 	consensus      Consensus
 	retention      Retention
 	preference     Preference
-	voteInMemory   bool // set by VoteInMemory
+	leaderTag      string // set by PreferLeader
+	lacksLeaderTag bool   // leaderTag is set, and the node did not have that tag at Join
+	voteInMemory   bool   // set by VoteInMemory
 	expect         int
 	foundAlone     bool
 	storage        logstore.Store
@@ -154,9 +156,10 @@ type options struct {
 	leaseError     time.Duration // set by WithLeaseReads; zero disables lease reads
 	start          *Source       // set by StartFrom; nil starts with an empty state
 
-	shared         core.Parts // shared settings that were set explicitly
-	local          []string   // names of the member-local options that were passed
-	givenConsensus Consensus  // as passed to WithConsensus, without defaults
+	shared          core.Parts // shared settings that were set explicitly
+	local           []string   // names of the member-local options that were passed
+	defaultMaxBytes bool       // Retention.MaxBytes was not set
+	givenConsensus  Consensus  // as passed to WithConsensus, without defaults
 }
 
 // Option configures [Join]. The options for shared settings can also be passed to [Group.Configure].
@@ -250,7 +253,7 @@ type Retention struct {
 	// MaxEntries and MaxBytes limit the log, even if other members still need its entries. While members fetch a
 	// snapshot, the log may grow to four times these limits. A group with fewer than three voters compacts only at
 	// these limits, because a merge with another history needs the log. The defaults are 100,000 (or Keep, if that is
-	// larger) and 128 MiB. MaxEntries must be at least Keep.
+	// larger) and 128 MiB (or, on disk, the size of the snapshot, if that is larger). MaxEntries must be at least Keep.
 	MaxEntries int
 	MaxBytes   int64
 

@@ -118,6 +118,10 @@ func (o *options) ignoredOptions(first *options) []string {
 			if first.preference == Observer { // the caller can use SetPreference, as package collections does
 				continue
 			}
+		case "PreferLeader":
+			if o.leaderTag == first.leaderTag {
+				continue
+			}
 		case "VoteInMemory":
 			if o.voteInMemory == first.voteInMemory {
 				continue

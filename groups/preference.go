@@ -2,9 +2,11 @@ package groups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/internal/input"
 )
 
 // Preference determines whether a member votes and whether it becomes the leader.
@@ -34,6 +36,30 @@ func WithPreference(p Preference) Option {
 	}
 }
 
+// PreferLeader makes the group prefer a leader on a node with the given tag, such as the region of most callers. A call
+// on the leader takes one round trip to a quorum, and a call on a follower takes another round trip to the leader.
+//
+// Pass the option on all members. A [Normal] member whose node lacks the tag when it joins reports the preference
+// [Reluctant]. It takes part in the bootstrap and in leader elections without delay, so availability is unchanged. If it
+// wins, it transfers leadership as soon as a voter with the tag is healthy. See mosaik.WithTags.
+func PreferLeader(tag string) Option {
+	return func(o *options) error {
+		if o.leaderTag = input.Setting(tag); o.leaderTag == "" {
+			return errors.New("groups: PreferLeader: the tag is empty")
+		}
+		o.local = append(o.local, "PreferLeader")
+		return nil
+	}
+}
+
+// applyLeaderTag returns the preference that a member has after [PreferLeader] if it asks for p.
+func (o *options) applyLeaderTag(p Preference) Preference {
+	if p == Normal && o.lacksLeaderTag {
+		return Reluctant
+	}
+	return p
+}
+
 // PreferenceOf returns the preference of the last valid [WithPreference] in opts, or [Normal] if there is none. It is
 // for programs that pass options through to [Join] and may call [Group.SetPreference] later.
 func PreferenceOf(opts ...Option) Preference {
@@ -49,6 +75,7 @@ func PreferenceOf(opts ...Option) Preference {
 // SetPreference changes this member's preference for all handles of the node, until the group is closed. It returns
 // immediately, and the leader promotes or demotes the member soon afterwards. A leader that runs v0.2 ignores the
 // change. An [Observer] that is waiting for other members to bootstrap the group can bootstrap it after the change.
+// [PreferLeader] also applies to the new preference.
 //
 // SetPreference fails with [ErrClosed] if the handle or the group is closed. It also returns an error if p is invalid.
 func (g *Group[C, Q, R]) SetPreference(p Preference) error {
@@ -60,7 +87,7 @@ func (g *Group[C, Q, R]) SetPreference(p Preference) error {
 	if err := g.checkUsable(ctx); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
-	if _, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestPreference, Preference: core.Preference(p)}); err != nil {
+	if _, err := g.host.Request(ctx, g.done, &core.Request{Kind: core.RequestPreference, Preference: core.Preference(g.options.applyLeaderTag(p))}); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package metric
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -41,45 +42,84 @@ type Set[T any] struct {
 	// series. It must not use the set. Set it before the first Add.
 	OnRemove func(Key)
 
-	mu      sync.Mutex // guards the following field
+	// Retire, if not nil, adds the counters that CollectExtra emits for an object with [AllID] to total, when the object is
+	// removed. CollectExtra then also receives total, as its last object. Set it before the first Add.
+	Retire func(total, removed *T)
+
+	mu      sync.Mutex // guards the following fields
 	objects map[*T]Key
+	retired map[Key]*retired[T]
+}
+
+// retired holds the counters of the removed objects of a key with [AllID], so that their sums never decrease.
+type retired[T any] struct {
+	counters []int64 // by series; zero for gauges
+	total    T
 }
 
 // Key identifies the object that a series describes.
 type Key struct{ Name, ID string }
 
+// AllID is the [Key.ID] of objects that are different, but share their series to keep the number of series small. See
+// [Set.Aggregate].
+const AllID = "all"
+
+// Combiner combines the values of two objects with the same key.
+type Combiner func(a, b int64) int64
+
+// Sum returns the sum of two values.
+func Sum(a, b int64) int64 { return a + b }
+
+// Min returns the smaller value.
+func Min(a, b int64) int64 { return min(a, b) }
+
+// Max returns the larger value.
+func Max(a, b int64) int64 { return max(a, b) }
+
 // series is a metric that every object has.
 type series[T any] struct {
-	desc   *prometheus.Desc
-	kind   prometheus.ValueType
-	useMax bool // export the maximum of all objects with the same key instead of the sum
-	value  func(*T) int64
+	desc *prometheus.Desc
+	kind prometheus.ValueType
+	name string
+	// combine applies to objects with the same key, and aggregate replaces it for AllID.
+	combine, aggregate Combiner
+	value              func(*T) int64
 }
 
 // NewSet returns a set without series. Its labels are label and label_id, for example stream and stream_id.
 func NewSet[T any](sub *Subsystem, label string) *Set[T] {
-	return &Set[T]{subsystem: sub, label: label, objects: make(map[*T]Key)}
+	return &Set[T]{subsystem: sub, label: label, objects: make(map[*T]Key), retired: make(map[Key]*retired[T])}
 }
 
 // Counter adds a counter. The values of objects with the same key are summed.
 func (s *Set[T]) Counter(name, help string, field func(*T) *Number) {
-	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.CounterValue, false, loadNumber(field)})
+	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.CounterValue, name, Sum, Sum, loadNumber(field)})
 }
 
 // Gauge adds a gauge. The values of objects with the same key are summed.
 func (s *Set[T]) Gauge(name, help string, field func(*T) *Number) {
-	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, false, loadNumber(field)})
+	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, name, Sum, Sum, loadNumber(field)})
 }
 
 // MaxGauge adds a gauge that exports the maximum value of the objects with the same key.
 func (s *Set[T]) MaxGauge(name, help string, field func(*T) *Number) {
-	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, true, loadNumber(field)})
+	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, name, Max, Max, loadNumber(field)})
 }
 
 // GaugeFunc adds a gauge that is computed during a scrape. The values of objects with the same key are summed. value
 // must be safe for concurrent use, even after Remove.
 func (s *Set[T]) GaugeFunc(name, help string, value func(*T) int) {
-	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, false, func(x *T) int64 { return int64(value(x)) }})
+	s.series = append(s.series, series[T]{s.desc(name, help), prometheus.GaugeValue, name, Sum, Sum, func(x *T) int64 { return int64(value(x)) }})
+}
+
+// Aggregate sets how the named series combine the values of objects with the id [AllID]. If with is nil, the series are
+// omitted for those objects.
+func (s *Set[T]) Aggregate(with Combiner, names ...string) {
+	for i := range s.series {
+		if slices.Contains(names, s.series[i].name) {
+			s.series[i].aggregate = with
+		}
+	}
 }
 
 // loadNumber adapts the accessor of a Number to a function that returns its value.
@@ -110,7 +150,9 @@ func (s *Set[T]) Remove(obj *T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key, ok := s.objects[obj]
-	delete(s.objects, obj)
+	if delete(s.objects, obj); ok && key.ID == AllID {
+		s.retireLocked(key, obj)
+	}
 	if !ok || s.OnRemove == nil {
 		return
 	}
@@ -120,6 +162,22 @@ func (s *Set[T]) Remove(obj *T) {
 		}
 	}
 	s.OnRemove(key)
+}
+
+func (s *Set[T]) retireLocked(key Key, obj *T) {
+	r := s.retired[key]
+	if r == nil {
+		r = &retired[T]{counters: make([]int64, len(s.series))}
+		s.retired[key] = r
+	}
+	for i, x := range s.series {
+		if x.kind == prometheus.CounterValue {
+			r.counters[i] += x.value(obj)
+		}
+	}
+	if s.Retire != nil {
+		s.Retire(&r.total, obj)
+	}
 }
 
 // Describe implements [prometheus.Collector].
@@ -135,22 +193,41 @@ func (s *Set[T]) Describe(out chan<- *prometheus.Desc) {
 // Collect implements [prometheus.Collector].
 func (s *Set[T]) Collect(out chan<- prometheus.Metric) {
 	s.mu.Lock()
-	byKey := make(map[Key][]*T, len(s.objects))
+	byKey := make(map[Key][]*T)
 	for obj, key := range s.objects {
 		byKey[key] = append(byKey[key], obj)
 	}
+	removed := make(map[Key]*retired[T], len(s.retired)) // a copy, so that no object is counted twice
+	for key, r := range s.retired {
+		if removed[key] = (&retired[T]{counters: slices.Clone(r.counters)}); s.Retire != nil {
+			s.Retire(&removed[key].total, &r.total)
+		}
+	}
 	s.mu.Unlock()
+	values, combiners := make([]int64, len(s.series)), make([]Combiner, len(s.series))
 	for key, objects := range byKey {
-		for _, x := range s.series {
-			value := int64(0)
-			for _, obj := range objects {
-				if n := x.value(obj); x.useMax {
-					value = max(value, n)
-				} else {
-					value += n
+		for i, x := range s.series {
+			if values[i], combiners[i] = x.value(objects[0]), x.combine; key.ID == AllID {
+				combiners[i] = x.aggregate
+			}
+		}
+		for _, obj := range objects[1:] { // one pass, because thousands of objects do not fit into the CPU's cache
+			for i, combine := range combiners {
+				if combine != nil {
+					values[i] = combine(values[i], s.series[i].value(obj))
 				}
 			}
-			out <- prometheus.MustNewConstMetric(x.desc, x.kind, float64(value), key.Name, key.ID)
+		}
+		if r := removed[key]; r != nil {
+			for i, n := range r.counters {
+				values[i] += n
+			}
+			objects = append(objects, &r.total)
+		}
+		for i, x := range s.series {
+			if combiners[i] != nil {
+				out <- prometheus.MustNewConstMetric(x.desc, x.kind, float64(values[i]), key.Name, key.ID)
+			}
 		}
 		if s.CollectExtra != nil {
 			s.CollectExtra(key, objects, out)

@@ -58,6 +58,9 @@ type Config struct {
 	Tracing     trace.TracerProvider // nil disables tracing
 	Discovery   discovery.Config
 
+	// AggregateMetrics merges the series of groups and collections.
+	AggregateMetrics bool
+
 	// RawSecret is Secret before normalization. Nodes of earlier versions use this form in their proofs.
 	RawSecret string
 

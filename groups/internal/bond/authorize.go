@@ -35,7 +35,7 @@ func (m *Mesh) admitLocked(l *localGroup, now time.Time) {
 	}
 	defer l.admission.Tick(now) // the next call follows within reconcileInterval
 	for _, e := range l.listed {
-		m.admitPeerLocked(l, e, now)
+		m.admitPeerLocked(l, *e.entry, now)
 	}
 	if !l.self.HasGroup(l.Group) {
 		return
@@ -91,9 +91,9 @@ func (l *localGroup) denialsLocked(now time.Time) (out []PeerRejection) {
 		return nil
 	}
 	for _, e := range l.listed {
-		if v := l.admission.Check(e, now); v.Decision != admission.Allowed && !v.Since.IsZero() {
+		if v := l.admission.Check(*e.entry, now); v.Decision != admission.Allowed && !v.Since.IsZero() {
 			r := Rejection{Code: link.CodeGroupNotAllowed, Reason: truncateReason(v.Reason)}
-			out = append(out, PeerRejection{Rejection: r, Peer: e.ID(), State: backoff.State{Since: v.Since, NextAttempt: v.Retry}})
+			out = append(out, PeerRejection{Rejection: r, Peer: e.id, State: backoff.State{Since: v.Since, NextAttempt: v.Retry}})
 		}
 	}
 	return out

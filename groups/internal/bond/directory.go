@@ -9,6 +9,10 @@ import (
 
 // Directory is the mesh's view of the node's catalog.
 type Directory interface {
+	// Update makes the following methods reflect the current catalog. It returns the groups that a node has started or
+	// stopped to list since the last call, and the nodes whose entries have changed.
+	Update() (groups []id.ID, peers []id.PeerID)
+
 	// Members returns the other peers whose entries list the group.
 	Members(group id.ID) iter.Seq[discovery.PeerInfo]
 

@@ -25,16 +25,6 @@ import (
 // hellos need no extra round trip. A proof includes the nonce that it responds to, and is ignored if that nonce is
 // outdated.
 
-// startHandshakesLocked starts a handshake for each group that the peer lists and that has no bond to it, unless the
-// bond is in backoff.
-func (m *Mesh) startHandshakesLocked(x *mux, now time.Time) {
-	for _, l := range m.groups {
-		if _, listed := l.listed.find(x.Peer); listed && m.attemptDueLocked(l, x.Peer, now) {
-			m.sendHelloLocked(l, x)
-		}
-	}
-}
-
 // sendHelloLocked starts a handshake from this side.
 func (m *Mesh) sendHelloLocked(l *localGroup, x *mux) *Bond {
 	b := &Bond{
@@ -69,7 +59,7 @@ func (m *Mesh) onHello(x *mux, f helloFrame) {
 		m.rejectLocked(l, x, link.CodeUnknownPeer, "the peer's entry does not list the group yet")
 	default:
 		x.waiting[l.Group] = f
-		m.admitPeerLocked(l, e, time.Now())
+		m.admitPeerLocked(l, *e.entry, time.Now())
 	}
 }
 
@@ -120,6 +110,8 @@ func (m *Mesh) onProof(x *mux, f proofFrame) {
 	delete(l.rejected, x.Peer)
 	b.since = time.Now()
 	b.isUp.Store(true)
+	delete(x.handshakes, b)
+	x.establishedAt = b.since
 	l.Sink.Up(b)
 }
 
@@ -189,7 +181,7 @@ func (m *Mesh) onClose(x *mux, f closeFrame) {
 
 // recordRejectionLocked records a rejection and reports it to the sink unless it is a repetition.
 func (m *Mesh) recordRejectionLocked(l *localGroup, peer id.PeerID, r Rejection) {
-	m.settled = false
+	m.unsettled[l] = struct{}{}
 	now := time.Now()
 	if old := l.rejected[peer]; old != nil && old.Code == link.CodeGroupFailed && r.Code == link.CodeGroupNotFound {
 		r = old.Rejection // keep the more specific cause
@@ -201,10 +193,14 @@ func (m *Mesh) recordRejectionLocked(l *localGroup, peer id.PeerID, r Rejection)
 	}
 }
 
-// expireHandshakesLocked rejects the handshakes that have timed out.
+// expireHandshakesLocked rejects the handshakes that have timed out. While other handshakes on the link succeed, the peer
+// is only busy with them, and a repetition would add to its load.
 func (m *Mesh) expireHandshakesLocked(x *mux, now time.Time) {
-	for _, b := range x.bonds {
-		if !b.isUp.Load() && now.Sub(b.since) > handshakeTimeout {
+	if now.Sub(x.establishedAt) <= handshakeTimeout {
+		return
+	}
+	for b := range x.handshakes {
+		if now.Sub(b.since) > handshakeTimeout {
 			m.rejectLocked(b.group, x, link.CodeGroupTimeout, "the handshake timed out")
 		}
 	}

@@ -47,34 +47,47 @@ type Mesh struct {
 	ctx    context.Context
 	wg     sync.WaitGroup // the loop and ticket checks
 
-	mu      sync.Mutex // guards all following fields and the mutable fields of localGroup, mux and Bond
-	groups  map[id.ID]*localGroup
-	links   *peerlink.Table[*mux]
-	settled bool // no bond is missing or rejected, so periodic reconciliation can skip the groups
-	closed  bool
+	mu     sync.Mutex // guards all following fields and the mutable fields of localGroup, mux and Bond
+	groups map[id.ID]*localGroup
+	links  *peerlink.Table[*mux]
+	// unsettled holds the groups that the next reconciliation must look at. The others wait for a change of the catalog
+	// or for a link.
+	unsettled map[*localGroup]struct{}
+	unlinked  map[id.PeerID]struct{} // peers without a link for which a handshake is due
+	recount   bool                   // unlinked may be outdated, because a group or an entry has changed
+	closed    bool
 }
 
 // localGroup is the mesh's state for one group of this node.
 type localGroup struct {
 	GroupConfig
-	listed    peerList
+	listed    peerList    // the versions may be outdated while the group is settled
 	listedIDs []id.PeerID // IDs of the peers in listed; nil until the catalog is read
 	rejected  map[id.PeerID]*PeerRejection
 
 	admission        *admission.Controller // nil if the group has no validators
-	self             discovery.PeerInfo    // this node's peer entry
+	self             discovery.PeerInfo    // this node's peer entry, if admission is set
 	ownTicketDecided bool                  // whether the validators have decided on this node's ticket
 	ownRejection     string                // reason last passed to Sink.OwnTicketChecked
 }
 
-// peerList holds peer entries sorted by ID. It uses less memory than a map, which matters with thousands of groups.
-type peerList []discovery.PeerInfo
+// listedPeer is a peer whose entry lists a group.
+type listedPeer struct {
+	id      id.PeerID
+	version discovery.Version
+	// entry is nil unless the group has validators. Other groups are rarely relisted, and would each retain another
+	// version of the entry.
+	entry *discovery.PeerInfo
+}
 
-// find returns the entry of a peer, and whether there is one.
-func (l peerList) find(peer id.PeerID) (discovery.PeerInfo, bool) {
-	i, ok := slices.BinarySearchFunc(l, peer, func(e discovery.PeerInfo, peer id.PeerID) int { return e.ID().Compare(peer) })
+// peerList holds peers sorted by ID. It uses less memory than a map, which matters with thousands of groups.
+type peerList []listedPeer
+
+// find returns a peer, and whether it is listed.
+func (l peerList) find(peer id.PeerID) (listedPeer, bool) {
+	i, ok := slices.BinarySearchFunc(l, peer, func(e listedPeer, peer id.PeerID) int { return e.id.Compare(peer) })
 	if !ok {
-		return discovery.PeerInfo{}, false
+		return listedPeer{}, false
 	}
 	return l[i], true
 }
@@ -89,6 +102,9 @@ func Start(env Env) *Mesh {
 		ctx:    ctx,
 		cancel: cancel,
 		groups: make(map[id.ID]*localGroup),
+
+		unsettled: make(map[*localGroup]struct{}),
+		unlinked:  make(map[id.PeerID]struct{}),
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -117,7 +133,7 @@ func (m *Mesh) Add(l GroupConfig) {
 	if len(l.Validators) > 0 {
 		fresh.admission = admission.New(admission.Policy{Validators: l.Validators}, m.checkTickets)
 	}
-	m.groups[l.Group] = fresh
+	m.groups[l.Group], m.unsettled[fresh] = fresh, struct{}{}
 	m.wake()
 }
 
@@ -133,7 +149,9 @@ func (m *Mesh) remove(group id.ID, code link.Code, reason string) {
 	if m.groups[group] == nil {
 		return
 	}
+	delete(m.unsettled, m.groups[group])
 	delete(m.groups, group)
+	m.recount = len(m.unlinked) > 0
 	for x := range m.links.All() {
 		delete(x.waiting, group)
 		if b := x.bonds[group]; b != nil {
@@ -196,14 +214,13 @@ func (m *Mesh) loop() {
 	defer m.env.Host.Watch(m.onTransportEvent)()
 	ticker := time.NewTicker(reconcileInterval)
 	defer ticker.Stop()
-	for relist, force := true, true; ; {
-		m.reconcile(time.Now(), relist, force)
-		relist, force = false, false
+	for update := true; ; {
+		m.reconcile(time.Now(), update)
+		update = false
 		select {
 		case <-changed:
-			relist, force = true, true
+			update = true
 		case <-m.wakeup:
-			force = true
 		case <-ticker.C:
 		case <-m.ctx.Done():
 			return
@@ -223,25 +240,40 @@ func (m *Mesh) onTransportEvent(ev transport.Event) {
 	}
 }
 
-// reconcile opens and closes links and bonds to match the catalog. It rereads the catalog for all groups if relist is
-// set, and only for new groups otherwise. Unless force is set, it skips the groups while the mesh is settled.
-func (m *Mesh) reconcile(now time.Time, relist, force bool) {
+// reconcile opens and closes links and bonds to match the catalog. If update is set, it rereads the catalog. It looks only
+// at the unsettled groups.
+func (m *Mesh) reconcile(now time.Time, update bool) {
+	var groups []id.ID
+	var peers []id.PeerID
+	if update {
+		groups, peers = m.env.Directory.Update()
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
 		return
 	}
-	var due map[id.PeerID]bool
-	if force || !m.settled {
-		due = m.dueLocked(now, relist)
+	if m.updateLocked(groups, peers); m.recount {
+		m.recount = false
+		clear(m.unlinked)
+		for _, l := range m.groups {
+			m.unsettled[l] = struct{}{}
+		}
 	}
-	for peer := range due {
+	if len(m.unsettled) > 0 {
+		groups := m.unsettled
+		m.unsettled = make(map[*localGroup]struct{})
+		for l := range groups {
+			m.reconcileGroupLocked(l, now)
+		}
+	}
+	for peer := range m.unlinked {
+		if _, linked := m.links.Get(peer); linked {
+			delete(m.unlinked, peer) // open has started the handshakes
+		}
 		m.links.Need(peer, now)
 	}
 	for x := range m.links.All() {
-		if len(due) > 0 {
-			m.startHandshakesLocked(x, now)
-		}
 		m.expireHandshakesLocked(x, now)
 		m.recheckVersionsLocked(x)
 		if len(x.bonds) > 0 {
@@ -251,24 +283,25 @@ func (m *Mesh) reconcile(now time.Time, relist, force bool) {
 	m.links.Tick(now)
 }
 
-// dueLocked returns the peers for which a bond is missing and an attempt is due.
-func (m *Mesh) dueLocked(now time.Time, relist bool) map[id.PeerID]bool {
-	due := make(map[id.PeerID]bool)
-	settled := true
-	for _, l := range m.groups {
-		if relist || l.listedIDs == nil {
-			m.relistLocked(l)
-		}
-		m.admitLocked(l, now)
-		for _, peer := range l.listedIDs {
-			if m.attemptDueLocked(l, peer, now) {
-				due[peer] = true
-			}
-		}
-		settled = settled && !l.hasRetries() && l.admission == nil // verdicts change over time
+// reconcileGroupLocked starts the handshakes that are due for a group, and records which links it needs.
+func (m *Mesh) reconcileGroupLocked(l *localGroup, now time.Time) {
+	if l.listedIDs == nil {
+		m.relistLocked(l)
 	}
-	m.settled = settled && len(due) == 0
-	return due
+	m.admitLocked(l, now)
+	for _, peer := range l.listedIDs {
+		if !m.attemptDueLocked(l, peer, now) {
+			continue
+		}
+		if x, linked := m.links.Get(peer); linked {
+			m.sendHelloLocked(l, x)
+		} else {
+			m.unlinked[peer] = struct{}{}
+		}
+	}
+	if l.hasRetries() || l.admission != nil { // verdicts change over time
+		m.unsettled[l] = struct{}{}
+	}
 }
 
 // hasRetries reports whether any rejected bond may be retried. Peers on which the group has failed are not retried
@@ -282,16 +315,44 @@ func (l *localGroup) hasRetries() bool {
 	return false
 }
 
+// updateLocked relists the groups that a change of the catalog can affect: those whose members have changed, and those
+// that depend on the tickets or versions of entries, which are always unsettled.
+func (m *Mesh) updateLocked(groups []id.ID, peers []id.PeerID) {
+	if len(groups) == 0 && len(peers) == 0 {
+		return
+	}
+	for _, peer := range peers {
+		m.links.Retry(peer)
+	}
+	for _, group := range groups {
+		if l := m.groups[group]; l != nil {
+			m.unsettled[l] = struct{}{}
+		}
+	}
+	for l := range m.unsettled {
+		m.relistLocked(l)
+	}
+	m.recount = len(m.unlinked) > 0
+}
+
 // relistLocked reads from the catalog which peers list the group. A changed entry clears the backoff for its peer.
 func (m *Mesh) relistLocked(l *localGroup) {
-	listed := peerList(slices.SortedFunc(m.env.Directory.Members(l.Group), func(a, b discovery.PeerInfo) int { return a.ID().Compare(b.ID()) }))
+	var listed peerList
+	for e := range m.env.Directory.Members(l.Group) {
+		p := listedPeer{id: e.ID(), version: e.Version()}
+		if l.admission != nil {
+			p.entry = new(e)
+		}
+		listed = append(listed, p)
+	}
+	slices.SortFunc(listed, func(a, b listedPeer) int { return a.id.Compare(b.id) })
 	for _, e := range listed {
-		peer := e.ID()
+		peer := e.id
 		old, known := l.listed.find(peer)
 		if r := l.rejected[peer]; !known && r != nil && r.Code == link.CodeGroupFailed {
 			delete(l.rejected, peer) // the peer has rejoined the group
 		}
-		if known && old.Version() != e.Version() {
+		if known && old.version != e.version {
 			if r := l.rejected[peer]; r != nil {
 				r.NextAttempt = time.Time{}
 			}
@@ -299,15 +360,17 @@ func (m *Mesh) relistLocked(l *localGroup) {
 		}
 	}
 	for _, e := range l.listed {
-		if _, still := listed.find(e.ID()); !still {
-			m.unlistLocked(l, e.ID())
+		if _, still := listed.find(e.id); !still {
+			m.unlistLocked(l, e.id)
 		}
 	}
-	l.listed, l.self = listed, m.env.Directory.Local()
-	if l.listedIDs == nil || !slices.EqualFunc(listed, l.listedIDs, func(e discovery.PeerInfo, peer id.PeerID) bool { return e.ID() == peer }) {
+	if l.listed = listed; l.admission != nil {
+		l.self = m.env.Directory.Local()
+	}
+	if l.listedIDs == nil || !slices.EqualFunc(listed, l.listedIDs, func(e listedPeer, peer id.PeerID) bool { return e.id == peer }) {
 		l.listedIDs = make([]id.PeerID, len(listed))
 		for i, e := range listed {
-			l.listedIDs[i] = e.ID()
+			l.listedIDs[i] = e.id
 		}
 		l.Sink.Listed(l.listedIDs)
 		for peer, r := range l.rejected {
@@ -330,8 +393,8 @@ func (m *Mesh) attemptDueLocked(l *localGroup, peer id.PeerID, now time.Time) bo
 	if l.admission == nil {
 		return true
 	}
-	e, _ := l.listed.find(peer)
-	return l.admission.Check(e, now).Decision == admission.Allowed
+	e, listed := l.listed.find(peer)
+	return listed && l.admission.Check(*e.entry, now).Decision == admission.Allowed
 }
 
 // bondLocked returns the group's bond to a peer, even during the handshake, or nil if there is none.
@@ -344,7 +407,7 @@ func (m *Mesh) bondLocked(l *localGroup, peer id.PeerID) *Bond {
 
 // downLocked removes a bond and notifies the sink if the bond was established.
 func (m *Mesh) downLocked(b *Bond, closed bool, reason string) {
-	m.settled = false
+	m.unsettled[b.group] = struct{}{}
 	b.reason = reason
 	b.mux.setLocked(b.group.Group, nil)
 	if b.isUp.CompareAndSwap(true, false) {

@@ -17,8 +17,8 @@ type mux struct {
 	*peerlink.Link
 	mesh *Mesh
 
-	// channels maps incoming channel numbers to bonds, with nil for closed channels. The slice is copied on write.
-	channels atomic.Pointer[[]*Bond]
+	// channels maps incoming channel numbers to bonds, with nil for closed channels. The slice is copied when it grows.
+	channels atomic.Pointer[[]atomic.Pointer[Bond]]
 
 	level atomic.Uint32 // protocol level of the peer, which precedes its first hello; see wire.Level
 
@@ -28,6 +28,10 @@ type mux struct {
 	numbers map[id.ID]uint32 // channel number of each group that has ever used this link
 	// waiting holds the hellos that are waiting for a ticket check.
 	waiting map[id.ID]helloFrame
+	// handshakes holds the bonds that are not established yet.
+	handshakes map[*Bond]struct{}
+	// establishedAt is when the latest bond on this link was established.
+	establishedAt time.Time
 }
 
 // maxBatch limits the number of messages that are delivered to a group at once.
@@ -36,16 +40,22 @@ const maxBatch = 256
 // open initializes a new link. It is called with mu held.
 func (m *Mesh) open(l *peerlink.Link) *mux {
 	x := &mux{
-		Link:    l,
-		mesh:    m,
-		bonds:   make(map[id.ID]*Bond),
-		numbers: make(map[id.ID]uint32),
-		waiting: make(map[id.ID]helloFrame),
+		Link:       l,
+		mesh:       m,
+		bonds:      make(map[id.ID]*Bond),
+		numbers:    make(map[id.ID]uint32),
+		waiting:    make(map[id.ID]helloFrame),
+		handshakes: make(map[*Bond]struct{}),
 	}
-	x.channels.Store(new([]*Bond))
+	x.channels.Store(new([]atomic.Pointer[Bond]))
 	x.Control(prefaceFrame{}.append)
 	x.Control(levelFrame{}.append) // before all proofs, so that the level is known when a bond comes up
-	m.startHandshakesLocked(x, time.Now())
+	now := time.Now()
+	for _, l := range m.groups {
+		if _, listed := l.listed.find(x.Peer); listed && m.attemptDueLocked(l, x.Peer, now) {
+			m.sendHelloLocked(l, x)
+		}
+	}
 	return x
 }
 
@@ -64,7 +74,7 @@ func (x *mux) bondAt(channel uint32) *Bond {
 	if int64(channel) >= int64(len(table)) {
 		return nil
 	}
-	return table[channel]
+	return table[channel].Load()
 }
 
 // channelLocked returns the group's channel number, and assigns one if necessary.
@@ -80,14 +90,20 @@ func (x *mux) channelLocked(group id.ID) uint32 {
 // setLocked makes b the receiver of the group's frames. If b is nil, the frames are dropped.
 func (x *mux) setLocked(group id.ID, b *Bond) {
 	n := x.channelLocked(group)
-	table := make([]*Bond, len(x.numbers))
-	copy(table, *x.channels.Load())
-	table[n] = b
-	x.channels.Store(&table)
+	table := *x.channels.Load()
+	if int(n) >= len(table) {
+		grown := make([]atomic.Pointer[Bond], 2*n+1)
+		for i := range table {
+			grown[i].Store(table[i].Load())
+		}
+		table = grown
+		x.channels.Store(&grown)
+	}
+	delete(x.handshakes, table[n].Swap(b))
 	if b == nil {
 		delete(x.bonds, group)
 	} else {
-		x.bonds[group] = b
+		x.bonds[group], x.handshakes[b] = b, struct{}{}
 	}
 }
 

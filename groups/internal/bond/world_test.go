@@ -89,6 +89,16 @@ func (w *world) node() *testNode {
 	}
 }
 
+// Update implements Directory. It reports every group as changed.
+func (n *testNode) Update() (groups []id.ID, peers []id.PeerID) {
+	n.world.mu.Lock()
+	defer n.world.mu.Unlock()
+	for group := range n.world.entries {
+		groups = append(groups, group)
+	}
+	return groups, nil
+}
+
 func (n *testNode) Members(group id.ID) iter.Seq[discovery.PeerInfo] {
 	n.world.mu.Lock()
 	defer n.world.mu.Unlock()

@@ -52,6 +52,9 @@ func (c *compactor) tick() {
 		return
 	}
 	c.lastCheck = c.now
+	if c.cfg.SnapshotBytes != nil && c.r.snapshots.persistent {
+		c.cfg.MaxLogBytes = max(c.r.minLogBytes, c.cfg.SnapshotBytes())
+	}
 	first, err := c.log.FirstIndex()
 	if err != nil {
 		return

@@ -15,15 +15,16 @@ import (
 // the leader. See join.go and leave.go for examples.
 type confChanger struct {
 	component
-	planDue      bool                        // run plan in the next Flush
-	lastPlan     time.Duration               // time of the last plan
-	stable       bool                        // the last plan found nothing to do or to wait for
-	pending      bool                        // a change is in the log but not applied
-	pendingIndex uint64                      // raft index of that change
-	joins        []joinRequest               // join requests, oldest first
-	leaving      map[uint64]bool             // members that asked to be removed
-	expelled     map[id.PeerID]time.Duration // peers that a user asked to remove, with the time of the last request
-	probation    map[id.PeerID]time.Duration // peers that were removed for silence, with the time of removal
+	planDue        bool                        // run plan in the next Flush
+	lastPlan       time.Duration               // time of the last plan
+	stable         bool                        // the last plan found nothing to do or to wait for
+	waitsForAbsent bool                        // the last plan found nothing to wait for except the removal of absent members
+	pending        bool                        // a change is in the log but not applied
+	pendingIndex   uint64                      // raft index of that change
+	joins          []joinRequest               // join requests, oldest first
+	leaving        map[uint64]bool             // members that asked to be removed
+	expelled       map[id.PeerID]time.Duration // peers that a user asked to remove, with the time of the last request
+	probation      map[id.PeerID]time.Duration // peers that were removed for silence, with the time of removal
 
 	intent   member.Op     // change that is waiting for the members to respond; zero if none
 	probedAt time.Duration // time at which the members were probed
@@ -148,9 +149,25 @@ func (c *confChanger) tick() {
 }
 
 // policyChanged makes the leader plan soon, because the policy determines the number of voters.
-func (c *confChanger) policyChanged() { c.stable = false }
+func (c *confChanger) policyChanged() { c.stable, c.waitsForAbsent = false, false }
 
-func (c *confChanger) idle() bool { return !c.planDue && c.stable && !c.pending && len(c.joins) == 0 }
+func (c *confChanger) idle() bool {
+	return !c.planDue && (c.stable || c.waitsForAbsent) && !c.pending && len(c.joins) == 0
+}
+
+// stableExceptAbsent reports whether the membership would be stable if its absent members were healthy. A learner that is
+// not caught up may be needed to replace one of them.
+func (c *confChanger) stableExceptAbsent(states []member.State) bool {
+	states = slices.Clone(states)
+	for i := range states {
+		if s := &states[i]; c.r.monitor.absent(c.table.Get(s.ID)) {
+			s.Healthy, s.Closing = true, false
+		} else if !s.Voter && !s.Observer && !s.CaughtUp {
+			return false
+		}
+	}
+	return member.Stable(states, c.policy.MaxVoters)
+}
 
 // onJoin handles a join request. New members start as learners.
 func (c *confChanger) onJoin(from id.PeerID, m *wire.Join) {
@@ -231,6 +248,7 @@ func (c *confChanger) plan() {
 	states := c.r.monitor.states(0)
 	op, ok := member.Plan(states, c.policy.MaxVoters)
 	c.stable = !ok && member.Stable(states, c.policy.MaxVoters)
+	c.waitsForAbsent = !ok && !c.stable && c.stableExceptAbsent(states)
 	if c.cfg.Bugs.UnsafeRemoval {
 		op, ok = unsafeRemovalPlan(states, op, ok)
 	}

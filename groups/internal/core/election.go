@@ -175,7 +175,8 @@ func (e *election) tickCampaign() {
 // stalled and, for a limited time, if it prefers not to lead. The time limit also applies to an observer, which votes
 // only if it has recovered the group and may then be the only member with the whole log.
 func (e *election) suppressCampaign() bool {
-	return e.r.disk.stalled() || e.cfg.Preference != Normal && e.now < e.r.leaderChangedAt+reluctantFactor*e.cfg.ElectionTimeout
+	delays := e.cfg.Preference == Observer || e.cfg.Preference == Reluctant && !e.cfg.Standby
+	return e.r.disk.stalled() || delays && e.now < e.r.leaderChangedAt+reluctantFactor*e.cfg.ElectionTimeout
 }
 
 // campaignIfSoleVoter lets a restarted sole voter campaign immediately instead of waiting for a leader that cannot

@@ -114,11 +114,24 @@ func (hm *healthMonitor) health(row *member.Row) (healthy, dead bool) {
 			return hm.now-p.lastSeen < maxMissedHeartbeats*hm.cfg.Heartbeat && !hm.logStalled(row.ID), false
 		}
 	}
-	limit := hm.cfg.VolatileRemoval
+	return false, hm.departed[row.ID] || hm.silence(row) >= hm.removalTimeout(row) || hm.r.confChanger.isExpelled(row.Peer)
+}
+
+// removalTimeout returns the silence after which a member without a bond is treated as dead.
+func (hm *healthMonitor) removalTimeout(row *member.Row) time.Duration {
 	if row.Durable {
-		limit = hm.cfg.DurableRemoval
+		return hm.cfg.DurableRemoval
 	}
-	return false, hm.departed[row.ID] || hm.silence(row) >= limit || hm.r.confChanger.isExpelled(row.Peer)
+	return hm.cfg.VolatileRemoval
+}
+
+// absent reports whether another member has no bond, is away and is not dead yet.
+func (hm *healthMonitor) absent(row *member.Row) bool {
+	if row.ID == hm.self || hm.bondedWith(row.Peer) || hm.silence(row) < hm.cfg.VolatileRemoval {
+		return false
+	}
+	_, dead := hm.health(row)
+	return !dead
 }
 
 // silence returns the time since the leader last heard from a member.

@@ -129,7 +129,7 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 
 // condition returns the condition flags that this member announces.
 func (h *hellos) condition() wire.Condition {
-	c := wire.ConditionPresent
+	c := wire.ConditionPresent | wire.TakesOlderSnapshots
 	if h.cfg.VoteInMemory {
 		c |= wire.WantsVote
 	}

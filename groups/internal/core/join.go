@@ -89,9 +89,7 @@ const (
 
 // next returns the action that is due.
 func (j *joiner) next() joinStep {
-	voters := 1 // unjoined potential voters, including this member
-	selfReluctant, me := j.rank(j.cfg.Self, uint8(j.cfg.Preference))
-	rank := 0
+	voters := 1     // unjoined potential voters, including this member
 	silent := false // a newly bonded peer has not sent its hello yet
 	for _, peerID := range j.bonded() {
 		p := j.peers[peerID]
@@ -104,12 +102,8 @@ func (j *joiner) next() joinStep {
 			j.setBlocked(false, false)
 			return stepJoin
 		}
-		if h.Preference == member.Observer {
-			continue
-		}
-		voters++
-		if reluctant, hash := j.rank(peerID, h.Preference); compareRank(reluctant, hash, selfReluctant, me) < 0 {
-			rank++
+		if h.Preference != member.Observer {
+			voters++
 		}
 	}
 	j.tickObstacles()
@@ -120,15 +114,31 @@ func (j *joiner) next() joinStep {
 	// A listed peer may have a history, and an expected member should vote, so wait for them. The wait is limited
 	// unless this member knows that a history exists.
 	if (j.listedPeerMissing() || voters < j.r.bootstrapper.expected()) &&
-		(j.removed && j.listedPeerMissing() || j.now < since+2*wait) || j.now < since+wait+time.Duration(rank)*rankDelay {
+		(j.removed && j.listedPeerMissing() || j.now < since+2*wait) || j.now < since+wait ||
+		j.now < since+wait+time.Duration(j.position())*rankDelay {
 		return stepWait
 	}
 	return stepBootstrap
 }
 
+// position returns the number of unjoined potential voters that rank before this member.
+func (j *joiner) position() (before int) {
+	selfReluctant, me := j.rank(j.cfg.Self, uint8(j.cfg.Preference))
+	for _, peerID := range j.bonded() {
+		h := j.peers[peerID].hello
+		if h == nil || j.hasEnded(h.HistoryID) || h.Preference == member.Observer {
+			continue
+		}
+		if reluctant, hash := j.rank(peerID, h.Preference); compareRank(reluctant, hash, selfReluctant, me) < 0 {
+			before++
+		}
+	}
+	return before
+}
+
 // bootstrapDelay returns how long this member looks for a history before it bootstraps one, if it has the lowest rank.
 func (j *joiner) bootstrapDelay() time.Duration {
-	if j.cfg.Preference == Reluctant {
+	if j.cfg.Preference == Reluctant && !j.cfg.Standby {
 		return j.cfg.BootstrapDelay * reluctantFactor
 	}
 	return j.cfg.BootstrapDelay
@@ -280,6 +290,7 @@ const formerText = "removed from the group; waiting for another member in order 
 func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
 	r.advance(now)
 	if !slices.Equal(list, r.joiner.obstacles) {
+		r.joiner.recordBlocked() // the previous obstacles may have lasted until now
 		r.joiner.obstacles = list
 		r.statusChanged()
 	}
@@ -299,11 +310,16 @@ func (j *joiner) bootstrapBlocked() bool {
 // history.
 func (j *joiner) wasRemoved() bool { return j.removed && j.cfg.Durable && !j.cfg.FoundAlone }
 
-// tickObstacles records when obstacles last blocked the bootstrap. It also updates overdue and blocked for the status.
-func (j *joiner) tickObstacles() {
+// recordBlocked restarts the bootstrap delay if a peer that may lead to other members blocks the bootstrap.
+func (j *joiner) recordBlocked() {
 	if slices.ContainsFunc(j.obstacles, func(o Obstacle) bool { return j.blocks(o) && !o.Listed && !o.Discovery }) {
 		j.lastBlocked = j.now
 	}
+}
+
+// tickObstacles records when obstacles last blocked the bootstrap. It also updates overdue and blocked for the status.
+func (j *joiner) tickObstacles() {
+	j.recordBlocked()
 	overdue := j.now >= j.unjoinedSince+j.bootstrapDelay()
 	if j.pendingDiscovery() != "" {
 		j.delayedTo = j.now - j.cfg.BootstrapDelay

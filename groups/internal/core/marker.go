@@ -41,9 +41,9 @@ func (ms *markers) startAt(index uint64) { ms.latest = index }
 
 func (ms *markers) idle() bool { return !ms.wanted && ms.proposed == 0 }
 
-// onMemberAdded requests a marker in advance if a new member will need a snapshot.
+// onMemberAdded requests a marker in advance if a new member will need a snapshot, and none is suitable.
 func (ms *markers) onMemberAdded() {
-	if first, err := ms.log.FirstIndex(); err == nil && first > firstIndex+1 && ms.cfg.Snapshots {
+	if first, err := ms.log.FirstIndex(); err == nil && first > firstIndex+1 && ms.cfg.Snapshots && ms.r.sender.offer() == nil {
 		ms.want(ms.now)
 	}
 }

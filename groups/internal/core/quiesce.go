@@ -2,6 +2,8 @@ package core
 
 import (
 	"bytes"
+	"cmp"
+	"math"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -10,8 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// A group without work is quiescent: all members are present, have the whole log, know that it is committed and have
-// applied it, and no member is waiting for anything. The only remaining task is failure detection, which does not need
+// A group without work is quiescent: all members that are not absent have the whole log, know that it is committed and
+// have applied it, and no member is waiting for anything. A member is absent if it has had no bond for so long that only
+// its removal is left to wait for. The only remaining task is failure detection, which does not need
 // the engine. The driver stops ticking the engine and exchanges pulses instead. A pulse is a raft heartbeat without a
 // commit index or context, and Pulsed is its response. The driver can coalesce the pulses of all groups into one frame
 // per peer.
@@ -21,13 +24,17 @@ import (
 // on the leader always go through the engines and wake them. A quiescent follower treats the heartbeats of read rounds
 // as pulses; see [HeartbeatState].
 //
-// The driver wakes the engine on any event, or when a member has been silent for two heartbeat intervals. The engine
-// then replays the ticks since the last contact, so that elections and the leader's step-down happen at the same time
+// The driver wakes the engine on any event, when a member has been silent for two heartbeat intervals, or when an absent
+// member is due for removal. The engine then replays the ticks since the last contact, so that elections and the leader's step-down happen at the same time
 // as they would without quiescence.
 
 // quiesceDelay is how long a member must be idle before it quiesces, or two heartbeat intervals if that is longer. It
 // exceeds stablePlanInterval and compactInterval, so that those checks run first.
 const quiesceDelay = 1200 * time.Millisecond
+
+// maxAbsentQuiescence limits the quiescence of a leader with an absent member. Ticks can be lost, so counting them for the
+// whole removal timeout could delay the removal.
+const maxAbsentQuiescence = 2 * time.Minute
 
 // quiescer decides when a group may quiesce.
 type quiescer struct {
@@ -52,7 +59,10 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 	x := &Quiescence{IsLeader: q.isLeader(), Term: q.term, Leader: q.lead, HeartbeatTicks: every,
 		limit: min(2*every, election), contact: q.r.election.contact}
 	for _, row := range q.table.All() {
-		if row.ID != q.self && (x.IsLeader || row.ID == q.lead) {
+		if x.IsLeader && q.r.monitor.absent(row) {
+			remaining := min(q.r.monitor.removalTimeout(row)-q.r.monitor.silence(row), maxAbsentQuiescence)
+			x.wakeAt = min(cmp.Or(x.wakeAt, math.MaxInt), max(int(remaining/q.cfg.Tick), 1))
+		} else if row.ID != q.self && (x.IsLeader || row.ID == q.lead) {
 			x.Peers, x.members = append(x.Peers, row.Peer), append(x.members, row.ID)
 		}
 	}
@@ -112,6 +122,7 @@ type Quiescence struct {
 	Peers          []id.PeerID // on the leader, all other members; on a follower, the leader
 
 	limit   int // ticks of silence after which the engine is woken
+	wakeAt  int // value of ticks at which the engine is woken; zero means never
 	contact leaderContact
 	ticks   int // ticks since the engine quiesced
 	// lastHeard holds, for each element of Peers, the value of ticks at its last message.
@@ -119,14 +130,14 @@ type Quiescence struct {
 	members   []uint64 // member IDs that correspond to Peers
 }
 
-// Tick counts a tick. It returns true if a peer has been silent for too long. The driver must then wake the engine and
-// pass this tick to it.
+// Tick counts a tick. It returns true if a peer has been silent for too long or a timer is due. The driver must then wake
+// the engine and pass this tick to it.
 func (q *Quiescence) Tick() bool {
 	silent := q.contact.ticks // the leader's silence may predate the quiescence
 	if q.IsLeader {
 		silent = q.ticks - q.oldest()
 	}
-	if silent+1 > q.limit {
+	if silent+1 > q.limit || q.wakeAt != 0 && q.ticks+1 >= q.wakeAt {
 		return true
 	}
 	q.ticks++

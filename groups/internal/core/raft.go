@@ -120,11 +120,11 @@ func (r *Replica) persist(m *raftpb.Message) {
 		b.State = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	}
 	if m.Snapshot != nil {
-		if err := r.fetcher.install(m.Snapshot); err != nil {
+		var err error
+		if b.Begin, err = r.fetcher.install(m.Snapshot); err != nil {
 			r.abort(err)
 			return
 		}
-		b.Begin = m.Snapshot.GetMetadata()
 	}
 	b.Entries = m.Entries
 	seq, ok := r.disk.submit(b)

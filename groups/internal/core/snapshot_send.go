@@ -49,10 +49,7 @@ func (s raftStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error
 // Snapshot implements raft.Storage. The result contains only a reference to the state.
 func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	r := s.r
-	var sn *snapshot
-	if first, err := r.log.FirstIndex(); err == nil {
-		sn = r.snapshots.offer(first, r.conf, r.leader.stuck())
-	}
+	sn := r.sender.offer()
 	if sn == nil {
 		r.markers.want(r.now)
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
@@ -64,6 +61,26 @@ func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 		Metadata: &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: sn.conf},
 		Data:     appendReference(sn.root, sn.forced),
 	}, nil
+}
+
+// offer returns the snapshot to send to a lagging member, or nil if none is suitable.
+func (s *snapshotSender) offer() *snapshot {
+	first, err := s.log.FirstIndex()
+	if err != nil {
+		return nil
+	}
+	return s.r.snapshots.offer(first, s.installable, s.r.leader.stuck())
+}
+
+// installable reports whether all members can install a snapshot with the given configuration. Members that run an earlier
+// release must be listed in it.
+func (s *snapshotSender) installable(conf *raftpb.ConfState) bool {
+	for _, row := range s.table.All() {
+		if p := s.peers[row.Peer]; row.ID != s.self && !inConf(conf, row.ID) && (p == nil || p.condition&wire.TakesOlderSnapshots == 0) {
+			return false
+		}
+	}
+	return true
 }
 
 // appendReference encodes the data of a MsgSnap: the root, and a byte that is 1 if the snapshot was forced and so has

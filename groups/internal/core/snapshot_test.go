@@ -94,7 +94,7 @@ func TestOfferedSnapshot(t *testing.T) {
 		if x.agreed {
 			s.agree(10, Root{1})
 		}
-		if got := s.offer(x.first, x.conf, x.alone) != nil; got != x.want {
+		if got := s.offer(x.first, func(c *raftpb.ConfState) bool { return covers(c, x.conf) }, x.alone) != nil; got != x.want {
 			t.Errorf("%s: offered %v", name, got)
 		}
 	}

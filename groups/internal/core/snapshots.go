@@ -45,6 +45,9 @@ import (
 // Steps 1 to 3 are in marker.go, steps 1 and 4 in snapshot_send.go, and steps 5 and 6 in fetch.go. This file manages
 // the local snapshots. The driver writes, serves and fetches them in package transfer.
 //
+// If the members have a persistent snapshot from before d's addition, b sends that, and no member writes a new one. Raft
+// ignores a snapshot that does not list its receiver, so d adds itself for that step; see fetcher.step.
+//
 // There is one special case. Committing a marker may require a voter that itself needs a snapshot. The leader then
 // forces a snapshot at its current position and sends that. A forced snapshot has no agreed root, and only the leader
 // serves it.
@@ -207,12 +210,11 @@ func (s *snapshots) checkRoot(sn *snapshot) {
 }
 
 // offer returns the snapshot to send to a lagging member, or nil if none is suitable. The log must continue where the
-// snapshot ends, and the snapshot's configuration must include all members, because raft ignores a snapshot that does
-// not list its receiver. If stuck is set, the leader cannot commit a root, so a forced snapshot is acceptable.
-func (s *snapshots) offer(logFirst uint64, conf *raftpb.ConfState, stuck bool) *snapshot {
+// snapshot ends, and installable must accept the snapshot's configuration. If stuck is set, the leader cannot commit a root, so a forced snapshot is acceptable.
+func (s *snapshots) offer(logFirst uint64, installable func(*raftpb.ConfState) bool, stuck bool) *snapshot {
 	for _, sn := range slices.Backward(s.all) {
 		ready := sn.offerable() || sn.forced && sn.written && !sn.invalid && stuck
-		if ready && sn.index+1 >= logFirst && covers(sn.conf, conf) {
+		if ready && sn.index+1 >= logFirst && installable(sn.conf) {
 			return sn
 		}
 	}

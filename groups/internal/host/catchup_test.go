@@ -37,7 +37,7 @@ func TestObsoleteFetchFailureIsCleared(t *testing.T) {
 				}
 				g = newTestGroup(t, e, &sumMachine{}, GroupConfig{})
 				tick := func() {
-					g.tick(0, new(bond.PulseBatch))
+					g.tickOrPark(0, false, new(bond.PulseBatch))
 					synctest.Wait()
 				}
 				tick()

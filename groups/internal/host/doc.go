@@ -43,8 +43,9 @@
 //	statemachine.go             the state machine interface, and detection of slow calls
 //	workers.go, timer.go        the worker pool, and the timer for the engine's deadlines
 //	calls.go, direct.go         calls, strong reads and the applied index
-//	peers.go                    events from the mesh
-//	quiesce.go, balance.go      ticks, idle groups and leader balancing
+//	directory.go, peers.go      the catalog for the mesh, and events from the mesh
+//	ticker.go, quiesce.go       ticks and idle groups
+//	balance.go                  leader balancing
 //	state.go, reasons.go        status, and the reasons why a group is offline
 //	events.go, isolation.go     events and log messages
 //	history.go, conflict.go     merges, quorum loss and administrative requests

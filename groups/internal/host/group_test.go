@@ -90,7 +90,7 @@ func TestSlowStateMachineDoesNotBlockEngine(t *testing.T) {
 	}
 	before := flushes.Load()
 	for flushes.Load() < before+10 {
-		g.tick(0, new(bond.PulseBatch))
+		g.tickOrPark(0, false, new(bond.PulseBatch))
 		runtime.Gosched()
 	}
 	select {
@@ -161,13 +161,13 @@ func TestQueuedCallTimesOut(t *testing.T) {
 		wg.Go(func() { g.Do(context.Background(), second) })
 		synctest.Wait()
 		time.Sleep(2900 * time.Millisecond)
-		g.tick(0, new(bond.PulseBatch))
+		g.tickOrPark(0, false, new(bond.PulseBatch))
 		synctest.Wait()
 		if second.completed.Load() {
 			t.Fatal("the queued call failed too early")
 		}
 		time.Sleep(200 * time.Millisecond)
-		g.tick(0, new(bond.PulseBatch))
+		g.tickOrPark(0, false, new(bond.PulseBatch))
 		synctest.Wait()
 		if !second.completed.Load() || second.Failure != core.FailedOverloaded {
 			t.Fatalf("the queued call: completed %v, failure %d, want overloaded", second.completed.Load(), second.Failure)
@@ -204,7 +204,7 @@ func TestQueuedCallWaitsWhileCallsCommit(t *testing.T) {
 		}
 		for range 5 * every / (100 * time.Millisecond) {
 			time.Sleep(100 * time.Millisecond)
-			g.tick(0, new(bond.PulseBatch))
+			g.tickOrPark(0, false, new(bond.PulseBatch))
 			synctest.Wait()
 		}
 		wg.Wait()
@@ -217,7 +217,7 @@ func TestDetachedCallsCountTowardWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		held := core.Load{Calls: 2}
 		g := newTestGroup(t, &fakeEngine{before: func(out *core.Output) { out.Detached = held }}, &sumMachine{}, GroupConfig{MaxCalls: 2})
-		g.tick(0, new(bond.PulseBatch))
+		g.tickOrPark(0, false, new(bond.PulseBatch))
 		synctest.Wait()
 		c := newTestCall("x")
 		var wg sync.WaitGroup
@@ -227,7 +227,7 @@ func TestDetachedCallsCountTowardWindow(t *testing.T) {
 			t.Fatalf("the call is not queued: completed %v, failure %d", c.completed.Load(), c.Failure)
 		}
 		held.Calls = 1
-		g.tick(0, new(bond.PulseBatch))
+		g.tickOrPark(0, false, new(bond.PulseBatch))
 		wg.Wait()
 		if c.Failure != 0 {
 			t.Errorf("failure %d", c.Failure)
@@ -263,7 +263,7 @@ func TestPanicInApply(t *testing.T) {
 		}
 	}
 	close(release)
-	g.tick(0, new(bond.PulseBatch))
+	g.tickOrPark(0, false, new(bond.PulseBatch))
 	wg.Wait()
 	if calls[0].Failure != 0 || g.Applied() != 1 {
 		t.Errorf("the call before the poison: failure %d, %d commands applied", calls[0].Failure, g.Applied())
@@ -395,7 +395,7 @@ func TestReceiveBackpressure(t *testing.T) {
 		e := &fakeEngine{before: func(*core.Output) { once.Do(func() { close(inside); <-stuck }) }}
 		g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
 		a, b := new(bond.Bond), new(bond.Bond)
-		g.tick(0, new(bond.PulseBatch))
+		g.tickOrPark(0, false, new(bond.PulseBatch))
 		<-inside
 		var wg sync.WaitGroup
 		var third atomic.Bool

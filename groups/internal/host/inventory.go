@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"sync"
@@ -28,6 +27,9 @@ type inventory struct {
 	store        logstore.Store
 	since        time.Time // time of the first use
 	groups       []inventoryEntry
+	stored       map[id.ID]bool // IDs of groups
+	held         []id.ID        // IDs in stored or joined; never nil
+	withoutNote  []id.ID        // IDs of the groups that have no note
 	joined       map[id.ID]bool // IDs that the node has joined, including former IDs and predecessors
 	keepsTypedID map[id.ID]bool // results of Service.KeepsTypedID
 }
@@ -40,6 +42,13 @@ type inventoryEntry struct {
 
 func (e inventoryEntry) String() string {
 	return names.Label(e.note.Name, cmp.Or(e.note.ID, e.id).Short())
+}
+
+func (inv *inventory) markJoined(group id.ID) {
+	if !inv.joined[group] && !inv.stored[group] {
+		inv.held = append(inv.held, group)
+	}
+	inv.joined[group] = true
 }
 
 // orphans returns the groups that this node has not joined.
@@ -72,13 +81,16 @@ func (invs *inventories) open(store logstore.Store) (inv *inventory, first bool,
 	if err != nil {
 		return nil, false, err
 	}
-	inv = &inventory{store: store, since: time.Now(), joined: make(map[id.ID]bool)}
+	inv = &inventory{store: store, since: time.Now(), joined: make(map[id.ID]bool), stored: make(map[id.ID]bool), held: append([]id.ID{}, all...)}
 	for _, g := range all {
 		note, err := ReadNote(store, g)
 		if err != nil {
 			return nil, false, err
 		}
 		inv.groups = append(inv.groups, inventoryEntry{g, note})
+		if inv.stored[g] = true; note == (Note{}) {
+			inv.withoutNote = append(inv.withoutNote, g)
+		}
 	}
 	invs.all = append(invs.all, inv)
 	return inv, true, nil
@@ -102,12 +114,8 @@ func (invs *inventories) join(store logstore.Store, group, predecessor id.ID, fo
 	}
 	var all, old []id.ID
 	if inv != nil {
-		all = slices.AppendSeq(make([]id.ID, 0, len(inv.groups)), maps.Keys(inv.joined))
-		for _, g := range inv.groups {
-			if all = append(all, g.id); g.note == (Note{}) && !inv.joined[g.id] {
-				old = append(old, g.id)
-			}
-		}
+		all = slices.Clip(inv.held)
+		old = slices.DeleteFunc(slices.Clone(inv.withoutNote), func(g id.ID) bool { return inv.joined[g] })
 	}
 	if former != nil && store.Durable() {
 		x.former = former(all, old)
@@ -115,11 +123,11 @@ func (invs *inventories) join(store logstore.Store, group, predecessor id.ID, fo
 	if inv == nil {
 		return x, nil
 	}
-	inv.joined[predecessor] = true
+	inv.markJoined(predecessor)
 	x.fresh = true
 	for _, g := range allIDs(group, x.former) {
-		inv.joined[g] = true
-		x.fresh = x.fresh && !slices.ContainsFunc(inv.groups, func(h inventoryEntry) bool { return h.id == g })
+		inv.markJoined(g)
+		x.fresh = x.fresh && !inv.stored[g]
 	}
 	if x.fresh {
 		x.orphans = inv.orphans()

@@ -34,7 +34,7 @@ func TestRemoveRetriesAcrossHistoryChange(t *testing.T) {
 			}
 		}
 		g := newTestGroup(t, e, &sumMachine{}, GroupConfig{})
-		g.tick(0, new(bond.PulseBatch))
+		g.tickOrPark(0, false, new(bond.PulseBatch))
 		synctest.Wait()
 		if sent, err := g.Remove(t.Context(), nil, peer); !sent || err != nil || received != len(then) {
 			t.Errorf("after %d requests: sent %v, %v", received, sent, err)

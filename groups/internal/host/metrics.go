@@ -24,6 +24,7 @@ type metrics struct {
 	pulseFrames     prometheus.Counter
 	leaderTransfers prometheus.Counter
 	groups          *metric.Set[groupMetrics]
+	aggregate       bool // all groups share their series
 }
 
 func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
@@ -42,7 +43,11 @@ func newMetrics(reg prometheus.Registerer, network string) (*metrics, error) {
 // group registers and returns the metrics of a group. They are exported until unregister is called.
 func (m *metrics) group(name string, group id.ID) *groupMetrics {
 	g := new(groupMetrics)
-	m.groups.Add(metric.Key{Name: metric.Label(name, group), ID: group.Short()}, g)
+	key := metric.Key{Name: metric.Label(name, group), ID: group.Short()}
+	if m.aggregate {
+		key = metric.Key{Name: metric.AllID, ID: metric.AllID}
+	}
+	m.groups.Add(key, g)
 	return g
 }
 
@@ -248,6 +253,8 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s.Counter("merges_total", "Merges of the group's histories seen by this member.", func(m *groupMetrics) *metric.Number { return &m.merges })
 	s.Counter("forks_total", "Times that this member continued in a forked history after quorum loss.", func(m *groupMetrics) *metric.Number { return &m.forks })
 	s.Counter("diverged_commands_total", "Commands of merged histories that were not reapplied unchanged.", func(m *groupMetrics) *metric.Number { return &m.divergedCommands })
+	s.Aggregate(metric.Min, "online", "voters_expendable")
+	s.Aggregate(metric.Sum, "leads", "log_entries", "log_bytes")
 
 	calls := s.Desc("calls_total", "Calls of this member by outcome.", "outcome")
 	latency := s.Desc("call_duration_seconds", "Time from submitting a call until its commands are applied on this member.")
@@ -255,31 +262,30 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	snapshots := s.Desc("snapshots_written_total", "Snapshots written, by outcome.", "outcome")
 	rejected := s.Desc("bonds_refused_total", "Rejected bonds, by reason.", "reason")
 	ahead := s.Desc("time_ahead_seconds", "Offset of the group's time from this node's clock; negative if the group's time is behind.")
+	s.Retire = (*groupMetrics).addCounters
 	s.CollectExtra = func(key metric.Key, ms []*groupMetrics, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 			out <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{key.Name, key.ID}, labels...)...)
 		}
-		sum := func(of func(*groupMetrics) *metric.Number) (total float64) {
-			for _, m := range ms {
-				total += float64(of(m).Get())
-			}
-			return total
+		total := new(groupMetrics)
+		for _, m := range ms {
+			total.addCounters(m)
 		}
 		for i, o := range outcomes {
-			if n := sum(func(m *groupMetrics) *metric.Number { return &m.calls[i] }); o.failure == 0 || n > 0 {
-				show(calls, prometheus.CounterValue, n, o.label)
+			if n := total.calls[i].Get(); o.failure == 0 || n > 0 {
+				show(calls, prometheus.CounterValue, float64(n), o.label)
 			}
 		}
-		show(snapshots, prometheus.CounterValue, sum(func(m *groupMetrics) *metric.Number { return &m.snapshots }), "written")
-		show(snapshots, prometheus.CounterValue, sum(func(m *groupMetrics) *metric.Number { return &m.snapshotsFailed }), "failed")
-		for reason, n := range sumRejections(ms) {
+		show(snapshots, prometheus.CounterValue, float64(total.snapshots.Get()), "written")
+		show(snapshots, prometheus.CounterValue, float64(total.snapshotsFailed.Get()), "failed")
+		for reason, n := range total.rejections {
 			show(rejected, prometheus.CounterValue, float64(n), reason)
 		}
 		if seconds, known := maxClockOffset(ms); known {
 			show(ahead, prometheus.GaugeValue, seconds)
 		}
-		out <- histogramOf(latency, firstCallBucket, key, ms, func(m *groupMetrics) *histogram { return &m.latency })
-		out <- histogramOf(fetches, firstFetchBucket, key, ms, func(m *groupMetrics) *histogram { return &m.fetchTime })
+		out <- total.latency.export(latency, firstCallBucket, key)
+		out <- total.fetchTime.export(fetches, firstFetchBucket, key)
 	}
 	return s
 }
@@ -297,33 +303,48 @@ func maxClockOffset(ms []*groupMetrics) (ahead float64, known bool) {
 	return ahead, known
 }
 
-// sumRejections sums the rejected bonds by reason.
-func sumRejections(ms []*groupMetrics) map[string]uint64 {
-	sum := make(map[string]uint64)
-	for _, m := range ms {
-		m.rejectionsMu.Lock()
-		for reason, n := range m.rejections {
-			sum[reason] += n
+// addCounters adds the calls, snapshots, rejections and histograms of another group. Only the caller may use m.
+func (m *groupMetrics) addCounters(other *groupMetrics) {
+	add := func(to, n *metric.Number) {
+		if x := n.Get(); x != 0 {
+			to.Set(to.Get() + x)
 		}
-		m.rejectionsMu.Unlock()
 	}
-	return sum
+	for i := range other.calls {
+		add(&m.calls[i], &other.calls[i])
+	}
+	add(&m.snapshots, &other.snapshots)
+	add(&m.snapshotsFailed, &other.snapshotsFailed)
+	m.latency.add(&other.latency)
+	m.fetchTime.add(&other.fetchTime)
+	other.rejectionsMu.Lock()
+	defer other.rejectionsMu.Unlock()
+	for reason, n := range other.rejections {
+		if m.rejections == nil {
+			m.rejections = make(map[string]uint64)
+		}
+		m.rejections[reason] += n
+	}
 }
 
-func histogramOf(desc *prometheus.Desc, first time.Duration, key metric.Key, ms []*groupMetrics, of func(*groupMetrics) *histogram) prometheus.Metric {
+// add adds the observations of another histogram.
+func (h *histogram) add(other *histogram) {
+	for i := range other.counts {
+		if n := other.counts[i].Load(); n != 0 {
+			h.counts[i].Add(n)
+		}
+	}
+	h.sum.Add(other.sum.Load())
+}
+
+// export returns the histogram as a metric. first is the upper bound of the first bucket.
+func (h *histogram) export(desc *prometheus.Desc, first time.Duration, key metric.Key) prometheus.Metric {
 	bounds := make(map[float64]uint64, buckets)
 	var count uint64
-	var sum time.Duration
-	for i := range buckets + 1 {
-		for _, m := range ms {
-			count += of(m).counts[i].Load()
-		}
-		if i < buckets {
+	for i := range h.counts {
+		if count += h.counts[i].Load(); i < buckets {
 			bounds[(first << i).Seconds()] = count
 		}
 	}
-	for _, m := range ms {
-		sum += time.Duration(of(m).sum.Load())
-	}
-	return prometheus.MustNewConstHistogram(desc, count, sum.Seconds(), bounds, key.Name, key.ID)
+	return prometheus.MustNewConstHistogram(desc, count, time.Duration(h.sum.Load()).Seconds(), bounds, key.Name, key.ID)
 }

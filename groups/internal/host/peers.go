@@ -1,30 +1,15 @@
 package host
 
 import (
-	"iter"
 	"maps"
 	"slices"
 
-	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
-
-// directory adapts the node's catalog to bond.Directory.
-type directory struct{ *discovery.Discovery }
-
-var _ bond.Directory = directory{}
-
-// Members implements bond.Directory.
-func (d directory) Members(group id.ID) iter.Seq[discovery.PeerInfo] {
-	return d.Catalog().InGroup(group)
-}
-
-// Local implements bond.Directory.
-func (d directory) Local() discovery.PeerInfo { return d.Catalog().Local() }
 
 // announceVoters asks discovery to keep looking for the durable voters. Such a voter returns with the same identity,
 // even after a graceful shutdown, and the group may need it for a quorum.

@@ -1,8 +1,6 @@
 package host
 
 import (
-	"time"
-
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
@@ -53,25 +51,41 @@ func (g *Group) wakeLocked() *core.Quiescence {
 		g.quiescence = nil
 		clear(g.pulseBonds)
 		g.svc.metrics.quiescent.Dec()
+		if g.parked {
+			g.parked = false
+			g.svc.ticker.unpark(g)
+		}
 	}
 	return x
 }
 
-// tick is called by the node's ticker with the tick number turn. It adds the pulses that are due to pulses.
-func (g *Group) tick(turn int, pulses *bond.PulseBatch) {
+// tickOrPark is called by the node's ticker with the tick number turn. It adds the pulses that are due to pulses. If
+// mayPark is set, it may return true, and is then called again only when the next pulses are due or the group has woken.
+func (g *Group) tickOrPark(turn int, mayPark bool, pulses *bond.PulseBatch) (parked bool) {
 	g.mu.Lock()
-	if g.mailbox.closed {
-		g.mu.Unlock()
-		return
+	ticks := 1
+	if g.parked {
+		ticks = turn - g.parkedAt
 	}
-	if x := g.quiescence; x != nil && !g.mailbox.looping && !g.mailbox.window.blocked && !x.Tick() {
-		if x.IsLeader && turn%x.HeartbeatTicks == 0 {
-			for _, b := range g.pulseBonds {
-				pulses.Add(b, wire.Pulse{Member: x.Leader, Term: x.Term})
-			}
-		}
+	if g.parked = false; g.mailbox.closed {
 		g.mu.Unlock()
-		return
+		return false
+	}
+	if x := g.quiescence; x != nil && !g.mailbox.looping && !g.mailbox.window.blocked {
+		for ticks > 0 && !x.Tick() {
+			ticks--
+		}
+		if ticks == 0 {
+			if x.IsLeader && turn%x.HeartbeatTicks == 0 {
+				for _, b := range g.pulseBonds {
+					pulses.Add(b, wire.Pulse{Member: x.Leader, Term: x.Term})
+				}
+			}
+			parked = mayPark && x.HeartbeatTicks%tickBatch == 0
+			g.parked, g.parkedAt = parked, turn
+			g.mu.Unlock()
+			return parked
+		}
 	}
 	expired, failure, cause := g.expireQueuedLocked(g.svc.now())
 	g.mailbox.in.tick = true
@@ -81,6 +95,7 @@ func (g *Group) tick(turn int, pulses *bond.PulseBatch) {
 		g.metrics.countOutcome(failure)
 		c.complete(0, failure, cause)
 	}
+	return false
 }
 
 // handleHeartbeat handles a heartbeat or heartbeat response without waking the engine, if [core.HeartbeatState] allows
@@ -135,24 +150,3 @@ func (g *Group) Pulsed(b *bond.Bond, m wire.Pulsed) {
 
 // pulseSize is the size in bytes that a pulse counts for in a mailbox.
 const pulseSize = 64
-
-// runTicker ticks all groups of the node until done is closed.
-func (s *Service) runTicker(ticks <-chan time.Time, done <-chan struct{}) {
-	var all []*Group
-	var pulses bond.PulseBatch
-	for turn := 0; ; turn++ {
-		select {
-		case <-ticks:
-		case <-done:
-			return
-		}
-		all = s.allGroups(all[:0])
-		for _, g := range all {
-			g.tick(turn, &pulses)
-		}
-		pulses.Send()
-		if turn%balanceTicks == 0 {
-			s.balance(all)
-		}
-	}
-}

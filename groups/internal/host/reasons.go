@@ -198,7 +198,7 @@ func quorumNextStep(s *State, rejected []bond.PeerRejection) reason.Reason {
 // inOtherGroupsOnly reports whether a peer is connected and is in some groups, but not in this group.
 func (g *Group) inOtherGroupsOnly(peer id.PeerID) bool {
 	p, known := g.svc.node.Disc.Catalog().Get(peer)
-	return known && len(p.Groups()) > 0 && !p.HasGroup(g.cfg.ID) && g.svc.node.Host.Connected(peer)
+	return known && !p.HasGroup(g.cfg.ID) && len(p.Groups()) > 0 && g.svc.node.Host.Connected(peer)
 }
 
 // Note returns the notes of the group in state s as one message. It is usually empty.
@@ -389,6 +389,12 @@ func (l *loop) knownObstacles() []core.Obstacle {
 			add(false, false, "bootstrap peer %s has not responded; start it, or remove it from the list", peer)
 		}
 	}
+	for _, p := range l.svc.peersWithUnknownGroups() {
+		if l.cfg.Engine.Durable || !l.svc.node.Agent.ExitedLocally(p.Addr()) {
+			add(false, true, "peer %s has more groups than its peer entry lists, and has not sent the complete list yet; "+
+				"unless it responds, its peer entry expires at %s", disc.Describe(p.ID()), humanize.Timestamp(disc.ExpiresAt(p)))
+		}
+	}
 	l.forEachUnbonded(func(p discovery.PeerInfo, r *bond.PeerRejection) {
 		denied := r != nil && r.Code == link.CodeGroupNotAllowed && !r.Remote
 		switch {
@@ -417,6 +423,16 @@ func (l *loop) knownObstacles() []core.Obstacle {
 		Text: fmt.Sprintf("and %d more peers", len(more)), Rejected: more[0].Rejected,
 		Listed: !slices.ContainsFunc(more, func(o core.Obstacle) bool { return !o.Listed }),
 	})
+}
+
+// peersWithUnknownGroups returns the peers, including lost peers, that may be in any group.
+func (s *Service) peersWithUnknownGroups() (peers []discovery.PeerInfo) {
+	unknown, catalog := s.node.Agent.PeersWithUnknownGroups(), s.node.Disc.Catalog()
+	if len(unknown) == 0 {
+		return nil
+	}
+	peers = slices.AppendSeq(slices.Collect(catalog.Peers()), catalog.Lost())
+	return slices.DeleteFunc(peers, func(p discovery.PeerInfo) bool { return !slices.Contains(unknown, p.ID()) })
 }
 
 // forEachUnbonded calls do for each peer that lists the group and has no bond to this node. The rejection is nil if

@@ -51,7 +51,7 @@ func TestReset(t *testing.T) {
 			e.user, e.raft = 0, 0
 		}
 	}
-	g.tick(0, new(bond.PulseBatch))
+	g.tickOrPark(0, false, new(bond.PulseBatch))
 	read := make(chan error)
 	go func() { _, err := g.AwaitRead(context.Background(), NewRead()); read <- err }()
 	fresh := newTestCall("new")
@@ -67,7 +67,7 @@ func TestReset(t *testing.T) {
 	if old.First != 6 || fresh.First != 1 || g.Applied() != 1 || m.reset != 1 || m.sum != 1 {
 		t.Errorf("old call at %d, new at %d, applied %d, %d resets, sum %d", old.First, fresh.First, g.Applied(), m.reset, m.sum)
 	}
-	g.tick(0, new(bond.PulseBatch))
+	g.tickOrPark(0, false, new(bond.PulseBatch))
 	g.wg.Wait()
 	if e.applied != e.raft {
 		t.Errorf("the engine's applied index is %d, want %d", e.applied, e.raft)

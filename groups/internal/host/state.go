@@ -185,6 +185,7 @@ func (g *Group) Time(at time.Duration) time.Time {
 // publish publishes a new engine status, updates the metrics and emits the resulting events.
 func (l *loop) publish(status *core.Status) {
 	now := l.svc.now()
+	l.isUnjoined.Store(status.Role == core.RoleUnjoined)
 	before, after := l.state.update(func(s *State) {
 		before := s.Status
 		if s.Leader != status.Leader {

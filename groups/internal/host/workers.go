@@ -2,21 +2,29 @@ package host
 
 import "sync"
 
-// maxIdleWorkers limits the number of idle goroutines in a pool.
+// maxIdleWorkers limits the number of idle goroutines in a pool. It is also the number of goroutines from which jobs are
+// queued.
 const maxIdleWorkers = 16
 
-// workerPool runs the loops and appliers of all groups of a node. It keeps a few idle goroutines because their stacks
-// have already grown. The small stack of a new goroutine is copied several times on the way into the engine, which
-// would cost a busy group a fifth of its time. The zero value is ready for use.
+// workerPool runs the loops and appliers of all groups of a node. It reuses goroutines because their stacks have already
+// grown. The small stack of a new goroutine is copied several times on the way into the engine, which would cost a busy
+// group a fifth of its time. The zero value is ready for use.
+//
+// A tick can start the loops of thousands of groups at once. Their jobs wait in a queue, which the running goroutines
+// drain. Jobs may block in application code, so one more goroutine is always starting while the queue is not empty.
 type workerPool struct {
 	wg sync.WaitGroup
 
-	mu     sync.Mutex // guards all following fields
-	idle   []chan func()
-	closed bool
+	mu      sync.Mutex // guards all following fields
+	idle    []chan func()
+	workers int      // goroutines that run a job or are idle
+	queue   []func() // oldest first; each group has at most two jobs
+	// starting is set while a goroutine has been started for the queue and has not taken a job.
+	starting bool
+	closed   bool
 }
 
-// run runs the job on an idle or a new goroutine. It does not block.
+// run runs the job on an idle or a new goroutine, or queues it. It does not block.
 func (p *workerPool) run(job func()) {
 	p.mu.Lock()
 	if last := len(p.idle) - 1; last >= 0 {
@@ -26,26 +34,64 @@ func (p *workerPool) run(job func()) {
 		worker <- job
 		return
 	}
-	p.mu.Unlock()
-	p.wg.Go(func() { p.work(job) })
+	defer p.mu.Unlock()
+	if p.workers < maxIdleWorkers {
+		p.workers++
+		p.wg.Go(func() { p.work(job) })
+		return
+	}
+	p.queue = append(p.queue, job)
+	p.growLocked()
 }
 
-// work runs jobs until the pool is closed or has enough idle goroutines.
+// overloaded reports whether many jobs are waiting for a goroutine.
+func (p *workerPool) overloaded() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.queue) > maxIdleWorkers
+}
+
+// growLocked starts a goroutine for the queue, unless the queue is empty or one is already starting.
+func (p *workerPool) growLocked() {
+	if p.starting || len(p.queue) == 0 {
+		return
+	}
+	p.starting = true
+	p.workers++
+	p.wg.Go(func() {
+		p.work(func() {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.starting = false
+		})
+	})
+}
+
+// work runs jobs until the queue is empty, and the pool is closed or has enough idle goroutines.
 func (p *workerPool) work(job func()) {
 	jobs := make(chan func(), 1)
-	for more := true; more; job, more = <-jobs {
+	for job != nil {
 		job()
 		p.mu.Lock()
-		if p.closed || len(p.idle) >= maxIdleWorkers {
+		if len(p.queue) > 0 {
+			job, p.queue[0], p.queue = p.queue[0], nil, p.queue[1:]
+			p.growLocked()
+			p.mu.Unlock()
+			continue
+		}
+		if p.queue = nil; p.closed || len(p.idle) >= maxIdleWorkers {
+			p.workers--
 			p.mu.Unlock()
 			return
 		}
 		p.idle = append(p.idle, jobs)
 		p.mu.Unlock()
+		job = <-jobs // nil once the pool is closed
 	}
 }
 
-// close stops the idle goroutines and, if wait is set, waits for the running jobs. run must not be called afterward.
+// close stops the idle goroutines and, if wait is set, waits for the running and queued jobs. run must not be called
+// afterward.
 func (p *workerPool) close(wait bool) {
 	p.mu.Lock()
 	p.closed = true

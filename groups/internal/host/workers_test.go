@@ -41,6 +41,21 @@ func TestWorkerPoolRunsEveryJob(t *testing.T) {
 	})
 }
 
+// Queued jobs start even if all earlier jobs block.
+func TestBlockedJobsDoNotDelayOthers(t *testing.T) {
+	t.Parallel()
+	var c workerPool
+	var started sync.WaitGroup
+	started.Add(10 * maxIdleWorkers)
+	for range 10 * maxIdleWorkers {
+		c.run(func() {
+			started.Done()
+			started.Wait()
+		})
+	}
+	c.close(true)
+}
+
 // A job may start another job, as a loop does when it starts an applier.
 func TestJobStartsAnother(t *testing.T) {
 	t.Parallel()

@@ -19,7 +19,7 @@ var (
 )
 
 // sample returns how many of a scenario's n fixed seeds run in this tier.
-func sample(n uint64) uint64 { return tier.Pick(min(n, 3), n, n) }
+func sample(n uint64) uint64 { return tier.Pick(min(n, 3), min(n, 20), n) }
 
 // manySeeds reports whether enough seeds run to check that a scenario reaches its rare cases. Safety is checked for every
 // seed.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -168,5 +169,32 @@ func TestReadsDoNotWakeFollowers(t *testing.T) {
 	}
 	if got := s.driverHeartbeats - before; got < 100 { // a read needs one response; see core/direct.go
 		t.Errorf("only %d heartbeats were handled without the engine", got)
+	}
+}
+
+// A group quiesces while a durable member is down, and still removes that member on time or takes it back.
+func TestQuiescenceWithAbsentMember(t *testing.T) {
+	t.Parallel()
+	for _, returns := range []bool{false, true} {
+		s := durableFixture(t, 1, 3)
+		absent := s.other(s.leader())
+		s.Crash(absent, false)
+		crashed := s.Now()
+		s.add(s.leader(), time.Second)
+		s.within(15*time.Second, "quiescence", s.quiescent)
+		before := s.quiescentTicks
+		s.Run(4 * time.Minute)
+		if got, all := s.quiescentTicks-before, 2*int(4*time.Minute/tick); got < all*95/100 {
+			t.Errorf("the members were quiescent for %d of %d ticks", got, all)
+		}
+		if returns {
+			n := s.Start(slices.Index(s.nodes, absent), core.Normal, 3)
+			s.within(5*time.Second, "the member's return", func() bool { return s.Converged() && s.isVoter(n) && len(n.Log) == 1 })
+			continue
+		}
+		s.within(time.Minute, "the removal", func() bool { return !s.isVoter(absent) })
+		if took := s.Now() - crashed; took < 5*time.Minute || took > 5*time.Minute+2*time.Second {
+			t.Errorf("removed after %v, want 5m", took)
+		}
 	}
 }

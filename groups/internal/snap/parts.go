@@ -73,7 +73,7 @@ type partSource struct {
 	lastFailure string
 }
 
-// PartAssignment tells the driver to fetch a part from a peer. The driver reports the result with OnResponse or Fail.
+// PartAssignment instructs the driver to fetch a part from a peer. The driver reports the result with OnResponse or Fail.
 type PartAssignment struct {
 	Peer   id.PeerID
 	Part   PartRef

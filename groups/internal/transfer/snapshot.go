@@ -33,10 +33,14 @@ type snapshot struct {
 // written reports whether the snapshot can be served.
 func (s *snapshot) written() bool { return s.manifest != nil }
 
-// free releases the resources of a snapshot.
+// free releases the resources of a snapshot. The caller must hold s.mu.
 func (s *Snapshots) free(x *snapshot) {
-	if x.data != nil {
+	switch {
+	case x.data == nil:
+	case s.closed:
 		x.data.Close()
+	default: // closing a deleted file frees its blocks, which takes about a second per GB
+		s.work.Go(func() { x.data.Close() })
 	}
 	if x.view != nil {
 		s.release(x.view)
@@ -55,6 +59,18 @@ func (s *Snapshots) add(x *snapshot) bool {
 	}
 	s.byMarker[x.marker] = x
 	return true
+}
+
+// MaxSize returns the size in bytes of the largest written snapshot, without its parts. It is zero if there is none.
+func (s *Snapshots) MaxSize() (size int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, x := range s.byMarker {
+		if x.written() {
+			size = max(size, x.manifest.Size)
+		}
+	}
+	return size
 }
 
 // Drop deletes the snapshot at a marker.
@@ -86,7 +102,7 @@ func (s *Snapshots) releaseLocked(x *snapshot) {
 	}
 }
 
-// markUsed tells the engine that a member is reading a snapshot.
+// markUsed reports to the engine that a member is reading a snapshot.
 func (s *Snapshots) markUsed(x *snapshot) {
 	if now := int64(s.driver.Now()); now-x.used.Load() >= int64(usedInterval) {
 		x.used.Store(now)

@@ -9,12 +9,13 @@ const Level = 2
 type Condition uint64
 
 const (
-	ConditionPresent Condition = 1 << iota // always set, so that a condition is never zero
-	Closing                                // the sender is shutting down but remains a member
-	Stalled                                // the sender's disk does not confirm writes
-	WantsVote                              // the sender wants to vote although its log is volatile
-	DetectsConflicts                       // the sender's release sets Protected and understands MergeOrder
-	Protected                              // the sender's history is on disk and was bootstrapped by a quorum
+	ConditionPresent    Condition = 1 << iota // always set, so that a condition is never zero
+	Closing                                   // the sender is shutting down but remains a member
+	Stalled                                   // the sender's disk does not confirm writes
+	WantsVote                                 // the sender wants to vote although its log is volatile
+	DetectsConflicts                          // the sender's release sets Protected and understands MergeOrder
+	Protected                                 // the sender's history is on disk and was bootstrapped by a quorum
+	TakesOlderSnapshots                       // the sender can install a snapshot from before its addition
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
