@@ -188,7 +188,7 @@ func (s *clientService) subscribe(cl *client) (unsubscribe func()) {
 	}
 }
 
-// notify tells the clients of a collection that the node's replica was opened or closed, or has changed its state.
+// notify informs the clients of a collection that the node's replica was opened or closed, or has changed its state.
 func (s *clientService) notify(group id.ID) {
 	s.clientsMu.Lock()
 	defer s.clientsMu.Unlock()

@@ -43,7 +43,7 @@ func (h clientHandle) Resume(ctx context.Context) (resume, version Version, err 
 }
 
 // Status returns the state of the collection on the member that the client uses. Its Group is set only if that member is
-// on this node. If the client's types are incompatible with the collection, Reason says so.
+// on this node. If the client's types are incompatible with the collection, Reason reports that.
 func (h clientHandle) Status(ctx context.Context) (Status, error) {
 	x, err := h.core.describe(ctx, true)
 	if err != nil || x.status == nil {

@@ -129,7 +129,7 @@ func (h *clientHost) setHealth(s remote.Health) {
 	h.owner.service.clients.notify(h.owner.instance.access.Group)
 }
 
-// run tells the clients when the replica goes offline or online, until the handle is closed or the group stops.
+// run notifies the clients when the replica goes offline or online, until the handle is closed or the group stops.
 func (h *clientHost) run() {
 	defer h.owner.stopServing()
 	// The sleep detects a group that has stopped while it was online.

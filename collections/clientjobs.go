@@ -15,7 +15,7 @@ import (
 // A client claims jobs in two steps. It waits at its member until jobs are ready, which writes nothing, and then sends one
 // command per job. The response describes how many jobs are left, so a busy worker skips the first step.
 
-// jobOffers tells the clients that wait at a member about ready jobs, in FIFO order. It offers each job to one client only,
+// jobOffers notifies the clients that wait at a member of ready jobs, in FIFO order. It offers each job to one client only,
 // so that idle clients do not all send a command for it. It is safe for concurrent use.
 type jobOffers struct {
 	// head holds a value while a client is first in the queue. Only that client watches the replica.
@@ -282,7 +282,7 @@ func (x *claimExchange) serve(ctx context.Context, m *collection, _ func() error
 	}
 }
 
-// watchAtMember tells the keeper of a client's job when the job is replaced or removed.
+// watchAtMember notifies the keeper of a client's job when the job is replaced or removed.
 func (k *leaseKeeper) watchAtMember(cl *client) {
 	for !k.superseded.Load() {
 		x := &claimExchange{claim: k.job.ref(), await: true}

@@ -143,7 +143,7 @@ func (p *partialWrite) isRepetition(w *watchedChange, from Version) bool {
 	return false
 }
 
-// restartableWatch is a watchExchange that tells its partialWrite when a stream starts.
+// restartableWatch is a watchExchange that notifies its partialWrite when a stream starts.
 type restartableWatch struct {
 	*watchExchange
 	partial *partialWrite

@@ -15,7 +15,7 @@ type typePair interface {
 	appendBound(dst []byte, c coder, o *codec.Ordering, v any) ([]byte, error)
 
 	// newIndexMap returns an empty index map with capacity for n entries, and a slot of the same types.
-	newIndexMap(n int) (indexMap, slot)
+	newIndexMap(n int, hotOnly bool) (indexMap, slot)
 }
 
 type typePairOf[K comparable, V any] struct{}
@@ -33,8 +33,8 @@ func (typePairOf[K, V]) appendBound(dst []byte, c coder, o *codec.Ordering, v an
 	return codec.AppendBound(dst, c.(coderOf[K]).codec, o, v.(*K))
 }
 
-func (typePairOf[K, V]) newIndexMap(n int) (indexMap, slot) {
-	return &indexMapOf[K, V]{entries: make(map[K]V, n)}, new(slotOf[K, V])
+func (typePairOf[K, V]) newIndexMap(n int, hotOnly bool) (indexMap, slot) {
+	return &indexMapOf[K, V]{entries: make(map[K]V, n), hotOnly: hotOnly}, new(slotOf[K, V])
 }
 
 // coder is a codec without type parameters: it receives values as pointers.

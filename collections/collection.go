@@ -156,7 +156,7 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 			logger.Warn("this program cannot use the collection", "err", err)
 			_ = c.sendDeclare(c.lifetime) // makes the other nodes log the mismatch
 		} else if !reader && (t.current.Load() != nil || o.votes) {
-			c.maintain(c.lifetime, logger)
+			c.startMaintenance(logger)
 		}
 	})
 	c.startServing()
@@ -258,6 +258,7 @@ func (c *collection) close() error {
 		return nil
 	}
 	if first {
+		c.instance.parked.remove(c)
 		unused, last := c.instance.removeHandle(c, c.types)
 		if unused && !last {
 			c.inspect(func(m *stateMachine) {
@@ -265,7 +266,7 @@ func (c *collection) close() error {
 			})
 		}
 		if last {
-			c.service.unregister(c.instance)
+			c.service.unregister(c.instance, c.group.ID())
 		}
 	}
 	return c.group.Close()

@@ -13,7 +13,11 @@ import (
 // in the background after repeated reads by key, so nodes that only write or watch have no index.
 type index struct {
 	types *types
-	// complete is set once the index contains all rows.
+	// hotOnly is set if the index has only the keys that are read often; see hotKeys.
+	hotOnly bool
+	// growth is the number of bytes by which writes have enlarged the values of a hot index.
+	growth int64
+	// complete is set once the index has been built.
 	complete atomic.Bool
 	// backlog collects the changes that are applied while the index is being built.
 	backlog []replica.Change
@@ -52,25 +56,30 @@ func (m *stateMachine) dropIndex(match func(*index) bool) {
 // updateIndexes applies a change to all indexes.
 func (m *stateMachine) updateIndexes(c *replica.Change) {
 	for _, x := range m.indexes() {
-		if x.complete.Load() {
-			x.apply(m.data.Schema(), c)
-		} else {
+		switch {
+		case !x.complete.Load():
 			x.backlog = append(x.backlog, *c)
+		case x.growth > maxHotIndex/8, !x.hotOnly && fullIndexSize(m.data) > maxFullIndex+maxFullIndex/8:
+			m.dropIndex(func(o *index) bool { return o == x })
+		default:
+			x.apply(m.data.Schema(), c, !x.hotOnly)
 		}
 	}
 }
 
 // apply applies a change to the index. It skips keys and values that cannot be decoded; the handles report the type
-// mismatch.
-func (x *index) apply(s *replica.Schema, c *replica.Change) {
+// mismatch. Unless add is set, it also skips keys that the index does not have.
+func (x *index) apply(s *replica.Schema, c *replica.Change, add bool) {
 	if c.Kind == replica.ChangeCleared {
 		x.values.clear()
 		return
 	}
 	key, value := x.scratch.pointers()
-	if x.types.decodeKey(c.Key, key) == nil {
+	if x.types.decodeKey(c.Key, key) == nil && (add || x.values.has(x.scratch)) {
 		if c.Kind == replica.ChangePut && x.types.decodeValue(s.Type(c.New.Type), c.New.Data, value) == nil {
-			x.values.set(x.scratch, c.Expires)
+			if x.values.set(x.scratch, c.Expires); !add {
+				x.growth += int64(len(c.New.Data) - len(c.Old.Data))
+			}
 		} else {
 			x.values.remove(x.scratch)
 		}
@@ -82,7 +91,7 @@ func (x *index) apply(s *replica.Schema, c *replica.Change) {
 func (t *queryTarget) lookupRow(a *lookup) {
 	m := t.stateMachine.(*stateMachine)
 	a.found, a.expires = m.lookupRow(a.coll.(*collection).types, a.query.(slot))
-	a.rowCount = m.data.Len()
+	a.rowCount, a.large = m.data.Len(), fullIndexSize(m.data) > maxFullIndex
 }
 
 // lookupRow finds the row for the key in a slot and decodes its value into the slot.
@@ -104,7 +113,7 @@ func (c *collection) get(a *lookup) bool {
 	a.found, a.expires, a.rowCount = false, 0, 0
 	_, _ = c.group.Query(context.Background(), a.query, groups.Weak)
 	if a.rowCount > 0 {
-		c.recordIndexMiss(a.rowCount)
+		c.recordIndexMiss(a)
 	}
 	return a.found && (a.expires == 0 || a.expires > c.now())
 }
@@ -114,21 +123,34 @@ const indexMissRatio = 16
 
 // recordIndexMiss counts a read by key that found no index, and starts building the index after enough misses. [JSON]
 // handles have no index, because different JSON strings can denote the same key.
-func (c *collection) recordIndexMiss(rows int) {
-	t := c.types
-	if t.json || !c.kind.indexed || t.misses.Add(1) <= int64(rows/indexMissRatio) || !t.indexing.CompareAndSwap(false, true) {
+func (c *collection) recordIndexMiss(a *lookup) {
+	t, large := c.types, a.large
+	switch {
+	case t.json || !c.kind.indexed:
 		return
+	case !large:
+		if t.misses.Add(1) <= int64(a.rowCount/indexMissRatio) {
+			return
+		}
+	case !a.found || !t.hot.sampleDue():
+		return
+	default:
+		key, _ := a.query.(slot).pointers()
+		if encoded, err := t.encodeKey(key); err != nil || !t.hot.add(encoded) {
+			return
+		}
 	}
-	if !c.background(c.buildIndex) {
+	if t.indexing.CompareAndSwap(false, true) && !c.background(func() { c.buildIndex(large) }) {
 		t.indexing.Store(false)
 	}
 }
 
-// buildIndex builds the index from a snapshot of the rows, while reads and writes continue.
-func (c *collection) buildIndex() {
+// buildIndex builds the index from a snapshot of the rows, while reads and writes continue. It then replaces the
+// previous index of the handle's types, if there is one.
+func (c *collection) buildIndex(hotOnly bool) {
 	defer c.types.indexing.Store(false)
 	c.types.misses.Store(0)
-	x := &index{types: c.types}
+	x := &index{types: c.types, hotOnly: hotOnly}
 	var source *stateMachine
 	var rows *replica.Frozen
 	c.inspect(func(m *stateMachine) {
@@ -143,22 +165,29 @@ func (c *collection) buildIndex() {
 			source.dropIndex(func(o *index) bool { return o == x })
 		}
 	}()
-	x.values, x.scratch = c.types.pair.newIndexMap(rows.Len())
-	for row := range rows.Table().Range("", "") {
-		if c.lifetime.Err() != nil {
-			return
-		}
-		x.apply(rows.Schema(), &replica.Change{Kind: replica.ChangePut, Key: row.Key, New: row.Value, Expires: row.Expires})
+	add := func(row replica.Row) bool {
+		x.apply(rows.Schema(), &replica.Change{Kind: replica.ChangePut, Key: row.Key, New: row.Value, Expires: row.Expires}, true)
+		return c.lifetime.Err() == nil
+	}
+	if hotOnly {
+		x.values, x.scratch = c.types.pair.newIndexMap(0, true)
+		c.types.hot.fill(rows.Table(), add)
+	} else {
+		x.values, x.scratch = c.types.pair.newIndexMap(rows.Len(), false)
+		rows.Table().Range("", "")(add)
+	}
+	if c.lifetime.Err() != nil {
+		return
 	}
 	c.inspect(func(m *stateMachine) {
 		if m != source { // a snapshot has replaced the state machine
 			return
 		}
 		for i := range x.backlog {
-			x.apply(m.data.Schema(), &x.backlog[i])
+			x.apply(m.data.Schema(), &x.backlog[i], !hotOnly)
 		}
 		x.backlog = nil
 		x.complete.Store(true)
-		m.setIndexes(func(all []*index) []*index { return all })
+		m.dropIndex(func(o *index) bool { return o != x && o.types == x.types })
 	})
 }

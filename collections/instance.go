@@ -36,6 +36,7 @@ type instance struct {
 	usage   usage
 	memory  memoryWatch
 	keys    keyWatchers
+	parked  parkedMaintainers
 	// managed reports whether the local replica is a managed queue.
 	managed atomic.Bool
 	// deduplicates reports whether the local replica has activated deduplication.
@@ -143,7 +144,8 @@ func (i *instance) inUse() bool {
 	return len(i.open) > 0
 }
 
-// publish copies the schema, fencing token and sizes from the replica to the instance and its handles.
+// publish copies the schema, fencing token and sizes from the replica to the instance and its handles, and
+// starts the background work that has become necessary.
 func (m *stateMachine) publish() {
 	for _, v := range typesOrNil(m.instance.handleTypes.Load()) {
 		v.adoptSchema(m.data.Schema())
@@ -159,4 +161,5 @@ func (m *stateMachine) publish() {
 	m.instance.usage.size.Set(m.data.Size())
 	m.instance.usage.quota.Set(m.data.Quota())
 	m.instance.memory.observe(m.data.Size())
+	m.instance.parked.wake(m.data)
 }

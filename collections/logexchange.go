@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"math"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
@@ -91,6 +92,8 @@ const (
 	maxLogBatch = 1 << 20
 	// maxLogResponse limits the records in a response, in bytes.
 	maxLogResponse = 4 << 20
+	// maxReplayPause limits the pause after reading a large batch, which is otherwise as long as the read.
+	maxReplayPause = 20 * time.Millisecond
 )
 
 // logRead reads a batch of items. If the member has none yet, it waits for up to logPollTimeout.
@@ -129,7 +132,11 @@ func typeListFields(c *wirefmt.Cursor, types *[]string) {
 
 func (x *logRead) serve(ctx context.Context, m *collection, _ func() error) error {
 	return m.pollLog(ctx, logPollTimeout, func() (done bool, _ int64, err error) {
+		start, version := time.Now(), m.version()
 		err = m.readLog(ctx, groups.Weak, nil, x.read)
+		if len(x.records) >= maxLogBatch/2 && m.version() != version { // a replay yields to concurrent appends
+			sleep(ctx, min(time.Since(start), maxReplayPause), nil)
+		}
 		if err == nil && x.diverged { // this member may be behind the one that the reader used before
 			err = m.readLog(ctx, groups.Strong, nil, x.read)
 		}

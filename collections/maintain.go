@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -17,27 +20,88 @@ const (
 	expiryGrace = 2 * time.Second
 )
 
-// maintain runs the background work of a writer until ctx is done. It declares the writer's types, removes expired
-// entries when no other write does, and logs rejected type declarations.
-func (c *collection) maintain(ctx context.Context, logger *slog.Logger) {
-	if c.group.When().Online(ctx) == nil {
-		_ = c.ensureDeclared(ctx) // writes report the error
+// maintainer does the background work of a writer. It removes expired entries when no other write does, and logs rejected
+// type declarations. It has a goroutine only while an entry is due to expire, so an idle collection needs none.
+type maintainer struct {
+	coll   *collection
+	logger *slog.Logger
+	// rejectedAt is the replica.Schema.RejectedAt that needs no more logging.
+	rejectedAt int64
+}
+
+// parkedMaintainers holds the maintainers of a collection that have no goroutine. It is safe for concurrent use.
+type parkedMaintainers struct {
+	nonEmpty atomic.Bool
+	// rejectedAt is the rejectedAt of all parked maintainers.
+	rejectedAt atomic.Int64
+
+	mu  sync.Mutex // guards all
+	all []*maintainer
+}
+
+// startMaintenance declares the writer's types, and runs its maintainer until that has no more work.
+func (c *collection) startMaintenance(logger *slog.Logger) {
+	if c.group.When().Online(c.lifetime) == nil {
+		_ = c.ensureDeclared(c.lifetime) // writes report the error
 	}
-	logged := c.lastRejection()
+	(&maintainer{c, logger, c.schema().RejectedAt}).run()
+}
+
+// hasWork reports whether the maintainer must run.
+func (x *maintainer) hasWork(r *replica.Replica) bool {
+	return r.NextCleanup() != 0 || r.Schema().RejectedAt != x.rejectedAt
+}
+
+// update replaces the parked maintainers with the result of change.
+func (p *parkedMaintainers) update(change func([]*maintainer) []*maintainer) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.all = change(p.all)
+	if p.nonEmpty.Store(len(p.all) > 0); len(p.all) > 0 {
+		p.rejectedAt.Store(p.all[0].rejectedAt)
+	}
+}
+
+// wake starts the maintainers for which a command has created work.
+func (p *parkedMaintainers) wake(r *replica.Replica) {
+	if !p.nonEmpty.Load() || r.NextCleanup() == 0 && r.Schema().RejectedAt == p.rejectedAt.Load() {
+		return
+	}
+	p.update(func(all []*maintainer) []*maintainer {
+		return slices.DeleteFunc(all, func(x *maintainer) bool { return x.hasWork(r) && x.coll.background(x.run) })
+	})
+}
+
+// remove removes the maintainer of a closed handle.
+func (p *parkedMaintainers) remove(c *collection) {
+	p.update(func(all []*maintainer) []*maintainer {
+		return slices.DeleteFunc(all, func(x *maintainer) bool { return x.coll == c })
+	})
+}
+
+// run returns when the handle is closed or the maintainer is parked.
+func (x *maintainer) run() {
+	c, ctx := x.coll, x.coll.lifetime
 	for {
-		committed := c.group.When().Committed()
-		if r := c.lastRejection(); r != logged {
-			if logged = r; r != "" {
-				logger.Warn("a program with incompatible types cannot use the collection", "refused", r)
-			}
-		}
 		var next int64
-		c.inspect(func(m *stateMachine) { next = m.data.NextCleanup() })
-		if next == 0 {
-			if _, err := committed.Changed(ctx); err != nil {
-				return
+		var rejection string
+		running := false
+		c.inspect(func(m *stateMachine) { // no command is applied meanwhile, so wake cannot miss the maintainer
+			if running = x.hasWork(m.data); !running {
+				c.instance.parked.update(func(all []*maintainer) []*maintainer { return append(all, x) })
+			} else if s := m.data.Schema(); s.RejectedAt != x.rejectedAt {
+				x.rejectedAt, rejection = s.RejectedAt, describeRejection(s)
 			}
-			if !c.sleep(ctx, pollInterval) {
+			next = m.data.NextCleanup()
+		})
+		if rejection != "" {
+			x.logger.Warn("a program with incompatible types cannot use the collection", "refused", rejection)
+		}
+		if !running {
+			return
+		}
+		if next == 0 {
+			if !c.sleep(ctx, pollInterval) { // limits the rate of warnings
 				return
 			}
 			continue
@@ -58,15 +122,13 @@ func (c *collection) maintain(ctx context.Context, logger *slog.Logger) {
 	}
 }
 
-// lastRejection describes the latest rejected type declaration: its time and how the types differ. It returns an empty
+// describeRejection describes the latest rejected type declaration: its time and how the types differ. It returns an empty
 // string if no declaration was rejected.
-func (c *collection) lastRejection() (text string) {
-	c.inspect(func(m *stateMachine) {
-		if s := m.data.Schema(); s.RejectedAt != 0 && !adoptsInstead(s) {
-			text = fmt.Sprintf("%s: %v", time.Unix(0, s.RejectedAt).UTC().Format(time.DateTime), s.CheckTypes(s.Rejected))
-		}
-	})
-	return text
+func describeRejection(s *replica.Schema) string {
+	if s.RejectedAt == 0 || adoptsInstead(s) {
+		return ""
+	}
+	return fmt.Sprintf("%s: %v", time.Unix(0, s.RejectedAt).UTC().Format(time.DateTime), s.CheckTypes(s.Rejected))
 }
 
 // sleep waits for d. It returns false if ctx is done or the group stops first.

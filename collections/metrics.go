@@ -75,6 +75,8 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 		func(i *instance) *metric.Number { return &i.metrics.clients.Rejected })
 	s.Counter("clients_denied_total", "Number of times a client was rejected because of its secret or its ticket.",
 		func(i *instance) *metric.Number { return &i.metrics.clients.Denied })
+	s.Aggregate(metric.Sum, "elements", "size_bytes")
+	s.Aggregate(nil, "quota_bytes")
 
 	writes := s.Desc("writes_total", "Writes sent by this node, by outcome.", "outcome")
 	jobs := s.Desc("jobs", "Number of queue entries, by job state.", "state")
@@ -85,6 +87,11 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	held := s.Desc("lock_held", "Number of leases of the lock that this node holds: at most 1, or one per key of a keyed lock.")
 	waiting := s.Desc("lock_waiting", "Number of calls on this node that are waiting for the lock.")
 	collectLog := logMetrics(s)
+	s.Retire = func(total, removed *instance) {
+		for o := range outcomes {
+			total.metrics.writes[o].Set(total.metrics.writes[o].Get() + removed.metrics.writes[o].Get())
+		}
+	}
 	s.CollectExtra = func(key metric.Key, all []*instance, out chan<- prometheus.Metric) {
 		show := func(desc *prometheus.Desc, kind prometheus.ValueType, of func(*instance) *metric.Number, labels ...string) {
 			sum := int64(0)

@@ -20,7 +20,9 @@ import (
 type nodeService struct {
 	shutdownHooks
 	metrics *metric.Set[instance]
-	clients *clientService
+	// aggregate is set if most collections share their series.
+	aggregate bool
+	clients   *clientService
 
 	groupsMu sync.Mutex // guards groups
 	groups   map[id.ID]*instance
@@ -35,6 +37,7 @@ func serviceOf(net *mosaik.Network) (*nodeService, error) {
 	return node.Attach(node.Of(net), "collections", func(n *node.Node) (*nodeService, error) {
 		part := metric.New(n.Metrics, "collections", metric.Label(n.NetworkName, n.Network))
 		s := &nodeService{clients: clients, groups: make(map[id.ID]*instance), metrics: metric.Register(part, newMetricSet(part))}
+		s.aggregate = n.AggregateMetrics
 		if err := part.Err(); err != nil {
 			return nil, fmt.Errorf("collections: %w", err)
 		}
@@ -54,21 +57,23 @@ func (s *nodeService) register(i *instance, group id.ID) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
 	s.groups[group] = i
-	s.metrics.Add(metric.Key{Name: metric.Label(i.kind.name+" "+i.name, group), ID: group.Short()}, i)
+	key := metric.Key{Name: metric.Label(i.kind.name+" "+i.name, group), ID: group.Short()}
+	if s.aggregate && i.kind != kindQueue && i.kind != kindLog {
+		key = metric.Key{Name: i.kind.name, ID: metric.AllID}
+	}
+	s.metrics.Add(key, i)
 }
 
 // unregister removes a collection from the node's status and metrics, unless another handle has been opened in the
 // meantime.
-func (s *nodeService) unregister(i *instance) {
+func (s *nodeService) unregister(i *instance, group id.ID) {
 	s.groupsMu.Lock()
 	defer s.groupsMu.Unlock()
 	if i.inUse() {
 		return
 	}
-	for group, x := range s.groups {
-		if x == i {
-			delete(s.groups, group)
-		}
+	if s.groups[group] == i {
+		delete(s.groups, group)
 	}
 	s.metrics.Remove(i)
 }

@@ -38,12 +38,12 @@ func TestOpenDuringLastClose(t *testing.T) {
 		t.Error("another handle is open")
 	}
 	second := open()
-	s.unregister(i) // on behalf of the first handle
+	s.unregister(i, group) // on behalf of the first handle
 	if got := reported(); got.Name != "m" {
 		t.Errorf("with a handle the status has %+v", got)
 	}
 	i.removeHandle(second, second.types)
-	s.unregister(i)
+	s.unregister(i, group)
 	if got := reported(); got.Name != "" {
 		t.Errorf("without a handle the status has %+v", got)
 	}

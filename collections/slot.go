@@ -29,6 +29,8 @@ type lookup struct {
 	expires int64 // Unix nanoseconds; zero means never
 	// rowCount is the number of rows in the table if the lookup found no index, and zero otherwise.
 	rowCount int
+	// large is set with rowCount if the table is too large for an index of all rows.
+	large bool
 }
 
 // query is a read of the local state machine. It stores its own result.
@@ -47,7 +49,9 @@ func (s *slotOf[K, V]) run(t *queryTarget) {
 	if all := t.indexMaps.Load(); all != nil {
 		for _, x := range *all {
 			if x, ok := x.(*indexMapOf[K, V]); ok {
-				s.value, s.found = x.entries[s.key]
+				if s.value, s.found = x.entries[s.key]; !s.found && x.hotOnly {
+					break
+				}
 				if len(x.expiries) > 0 {
 					s.expires = x.expiries[s.key]
 				}
@@ -60,6 +64,7 @@ func (s *slotOf[K, V]) run(t *queryTarget) {
 
 // indexMap holds the decoded values of a table by key. Its only implementation is *indexMapOf[K, V].
 type indexMap interface {
+	has(slot) bool
 	set(s slot, expires int64)
 	remove(slot)
 	clear()
@@ -68,6 +73,12 @@ type indexMap interface {
 type indexMapOf[K comparable, V any] struct {
 	entries  map[K]V
 	expiries map[K]int64 // Unix nanoseconds; only for entries that expire
+	hotOnly  bool        // a key that is missing here may exist in the table
+}
+
+func (x *indexMapOf[K, V]) has(in slot) bool {
+	_, ok := x.entries[in.(*slotOf[K, V]).key]
+	return ok
 }
 
 func (x *indexMapOf[K, V]) set(in slot, expires int64) {

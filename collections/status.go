@@ -54,7 +54,7 @@ func (c *collection) status() Status {
 	if c.kind == kindLog {
 		c.describeLog(&s)
 	}
-	s.Refused = c.lastRejection()
+	s.Refused = describeRejection(&schema)
 	if err := c.types.checkSchema(&schema); err != nil && c.owner == nil {
 		s.Reason = err.Error()
 	}

@@ -40,6 +40,8 @@ type types struct {
 	misses atomic.Int64
 	// indexing is set while an index is being built.
 	indexing atomic.Bool
+	// hot selects the keys of the index if the table is large.
+	hot hotKeys
 }
 
 // decoder decodes src into the zero value that v points to.

@@ -113,6 +113,7 @@ func TestWatchResets(t *testing.T) {
 		// An empty collection yields only the Reset, and a loop can resume from it.
 		mustWrite[int](t)(m.Clear(t.Context()))
 		late.Close()
+		time.Sleep(time.Minute) // the members drop the snapshot from before the Clear
 		late = mustOpen[*collections.MapReader[int, int]](t)(collections.NewMapReader[int, int](net.Node(3), "m", few))
 		end = checkChanges(t, late, end, "reset")
 		mustWrite[int](t)(m.Put(t.Context(), 3, 3))
