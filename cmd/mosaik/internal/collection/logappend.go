@@ -133,6 +133,8 @@ func (a *appender) appendLines(ctx context.Context, p itemParser, in io.Reader) 
 			var value text
 			if value, err = p.parse(line, false); err == nil {
 				batch.lines, batch.values = append(batch.lines, n), append(batch.values, value)
+			} else if strings.Contains(strings.TrimSpace(line), "\r") {
+				err = errors.New("the lines end with a carriage return only; save the input with LF or CRLF line endings")
 			}
 		}
 		if buffered, _ := r.Peek(r.Buffered()); err == nil && bytes.IndexByte(buffered, '\n') >= 0 {

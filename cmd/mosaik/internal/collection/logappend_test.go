@@ -68,6 +68,7 @@ func TestAppendLines(t *testing.T) {
 		"UTF-16":                      {in: strings.NewReader("\xff\xfe{\x00}\x00\r\x00\n\x00"), want: "[{}]"},
 		"Latin-1":                     {strings.NewReader("{}\n{\"ID\":\"M\xfcller\"}\n"), "[{}]", "line 2: the text is not UTF-8"},
 		"indented":                    {strings.NewReader("{\n  \"ID\": \"a\"\n}\n"), "[]", "line 1: invalid JSON: unexpected end of JSON input; put each item on one line"},
+		"CR only":                     {strings.NewReader("{}\r{}\r"), "[]", "line 1: the lines end with a carriage return only"},
 		"CSV":                         {strings.NewReader("ID,Name\n"), "[]", "use --text"},
 		"wrong type":                  {strings.NewReader("{}\n{}\n\n{\"ID\":5}\n{}\n"), "[{} {}]", "line 4: field ID"},
 		"too large":                   {strings.NewReader("{}\n{\"ID\":\"" + large + "\"}\n{}\n"), "[{}]", "line 2: "},
