@@ -40,6 +40,13 @@ unpack_server() {
 	fi
 }
 
+# cross_check OS/ARCH builds the command for another system, and vets the code and the tests for it.
+cross_check() {
+	local go=(env "GOOS=${1%/*}" "GOARCH=${1#*/}" GOGC=400 go) unoptimized=(-gcflags='all=-N -l -dwarf=false')
+	"${go[@]}" build "${unoptimized[@]}" -ldflags=-w -o /dev/null ./cmd/mosaik &&
+		"${go[@]}" vet "${unoptimized[@]}" ./... && "${go[@]}" vet -C e2e "${unoptimized[@]}" ./...
+}
+
 # packages_with PATTERN lists the packages of the main module that have a Go file with a line that matches.
 packages_with() {
 	git grep --untracked -lE "$1" -- '*.go' ':!bench' ':!e2e' | xargs -n1 dirname | sed 's#^#./#' | sort -u

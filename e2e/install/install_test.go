@@ -142,9 +142,14 @@ func TestInstall(t *testing.T) {
 	cache := t.TempDir() // One path for all cases lets them share the build cache.
 	proxy := publishZip(t)
 
-	t.Run("module zip", func(t *testing.T) { newUser(t, cache, proxy).runFirstProgram("") })
+	const slow = "it compiles all dependencies in a new module cache"
+	t.Run("module zip", func(t *testing.T) {
+		tier.Need(t, tier.Long, slow)
+		newUser(t, cache, proxy).runFirstProgram("")
+	})
 
 	t.Run("git URL", func(t *testing.T) {
+		tier.Need(t, tier.Long, slow)
 		tier.Tool(t, "git")
 		u := newUser(t, cache)
 		u.runFirstProgram(strings.Replace(block(t, "docs/install.md", "insteadOf"), "/srv/git/mosaik", publishGit(u), 1))
