@@ -35,7 +35,7 @@ const (
 	anyServer = "any"
 )
 
-// dedupMode tells whether a call stores its idempotency key in the collection.
+// dedupMode determines whether a call stores its idempotency key in the collection.
 type dedupMode uint8
 
 const (
@@ -97,7 +97,7 @@ var (
 	earlierJavaScriptKey = regexp.MustCompile(`^[0-9a-f]{32}$`)
 )
 
-// isFromEarlierClient reports whether a request looks like that of a client of an earlier release, which pins only its
+// isFromEarlierClient reports whether a request appears to come from a client of an earlier release, which pins only its
 // retries. Such a client must not activate deduplication, because that locks earlier releases out of the collection.
 // The Python client sends no User-Agent, and the JavaScript client uses fetch, which sends Accept-Language.
 func isFromEarlierClient(r *http.Request, key string) bool {

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// heartbeatHeader asks the server to send data at an interval while a request is pending, so that the client can tell
+	// heartbeatHeader asks the server to send data at an interval while a request is pending, so that the client can distinguish
 	// a waiting server from a frozen or unreachable one.
 	heartbeatHeader = "Mosaik-Heartbeat"
 	// deferredHeader marks a response whose status was sent before the result was known; see deferredResult.
@@ -61,7 +61,7 @@ type heartbeats struct {
 }
 
 // startHeartbeats takes the response from the call and starts its heartbeats. It returns nil if the client has not
-// asked for them, or accepts an event stream, which has heartbeats of its own.
+// asked for them, or accepts an event stream, which has its own heartbeats.
 func (c *call) startHeartbeats() *heartbeats {
 	if c.heartbeat == 0 || strings.Contains(c.http.Header.Get("Accept"), "text/event-stream") {
 		return nil

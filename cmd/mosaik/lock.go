@@ -167,7 +167,7 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 			return lock.acquire(waitCtx)
 		}
 	}
-	// Any other member may be a command that is about to exit, so the holder then needs a replica of its own.
+	// Any other member may be a command that is about to exit, so the holder then needs its own replica.
 	asClient := flags.join || collection.IsKept(waitCtx, lock.net, lock.kind(), lock.name)
 	var lease *collections.Lease
 	var err error

@@ -81,7 +81,7 @@ type call struct {
 	argument string
 	lease    chan time.Duration // delivers the lease from the poll that has received the call; zero declines the call
 	extended chan struct{}      // capacity 1; signals a renewal of the lease
-	result   chan Report        // capacity 1; written by whoever removes the call from Broker.calls
+	result   chan Report        // capacity 1; written by the goroutine that removes the call from Broker.calls
 }
 
 // Call is a call that a worker must run.

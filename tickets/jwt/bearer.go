@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
-// IssueBearer returns a bearer token, which is bound to no peer and is valid for whoever presents it. Such a token is
+// IssueBearer returns a bearer token, which is bound to no peer and is valid for any client that presents it. Such a token is
 // not a ticket: only a [BearerValidator] accepts it. life and the options have the same meaning as in [Signer.Issue].
 func (s *Signer) IssueBearer(life time.Duration, opts ...Option) (string, error) {
 	o, err := s.settings.with(opts)
