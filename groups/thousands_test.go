@@ -37,12 +37,14 @@ func TestThousandsOfGroups(t *testing.T) {
 			first = append(first, join(t, net.Node(0), keys[i]))
 		}
 		for _, g := range first {
+			within(t, time.Minute, "bootstrap", g.When().Online)
 			execute(t, g, 7)
 		}
 		for _, key := range keys {
 			others = append(others, join(t, net.Node(1), key), join(t, net.Node(2), key))
 		}
 		for i, g := range others {
+			within(t, time.Minute, "join", g.When().Online)
 			equal(t, "sum", query(t, g, groups.Strong).Value, 7)
 			equal(t, "history", g.Status().History, first[i/2].Status().History)
 		}
