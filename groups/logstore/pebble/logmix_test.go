@@ -161,6 +161,10 @@ func TestLogUnderFaults(t *testing.T) {
 	tier.Need(t, tier.Long, "it simulates minutes of load")
 	for run := range 5 {
 		t.Run(strconv.Itoa(run), func(t *testing.T) {
+			if !inSubprocess() {
+				runInSubprocess(t)
+				return
+			}
 			// A store with a failed disk blocks its goroutines forever, which synctest reports when the test has ended.
 			defer func() {
 				if r := recover(); r != nil && !strings.Contains(fmt.Sprint(r), "main bubble goroutine has exited") {
