@@ -59,7 +59,7 @@ type Env struct {
 // Agent advertises a node's services and controls the shutdown of discovery. It is safe for concurrent use.
 type Agent interface {
 	// AddGroup advertises that this node is a member of the group. The name is for display. If the node has many
-	// groups, this change and those of RemoveGroups reach the local entry after a short delay.
+	// groups, AddGroup and RemoveGroups update the local entry asynchronously, in batches.
 	AddGroup(group id.ID, name string) error
 	// RemoveGroups stops advertising the groups.
 	RemoveGroups(groups ...id.ID) error
