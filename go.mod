@@ -34,6 +34,7 @@ require (
 	go.yaml.in/yaml/v3 v3.0.6 // tests: strict parsing of the Kubernetes manifest in the manual
 	golang.org/x/crypto v0.59.0 // Argon2id for the network secret
 	golang.org/x/net v0.62.0 // Multicast DNS messages, only in internal/rendezvous/mdns: a parser with bounded allocations on hostile input
+	golang.org/x/sync v0.25.0 // errgroup: concurrent syncs in the durable log store
 	golang.org/x/sys v0.50.0 // the host's addresses without netlink; tests: network namespaces
 	golang.org/x/term v0.48.0 // terminal detection
 	golang.org/x/text v0.44.0 // Unicode normalization and byte-order marks in names and files
@@ -110,6 +111,5 @@ require (
 	go.opentelemetry.io/otel/log v1.48.0 // indirect
 	go.opentelemetry.io/otel/metric v1.48.0 // indirect
 	golang.org/x/exp v0.0.0-20261113113407-e3970619a1a4 // indirect
-	golang.org/x/sync v0.25.0 // indirect
 	lukechampine.com/blake3 v1.4.1 // indirect
 )

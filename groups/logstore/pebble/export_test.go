@@ -24,6 +24,11 @@ func WithMemTable(n int) Option { return func(c *config) { c.memTableSize = n } 
 // WithFileWait sets how long the store waits for a file descriptor.
 func WithFileWait(d time.Duration) Option { return func(c *config) { c.fdTimeout = d } }
 
+// WithEntryFiles sets the size from which an entry's data goes to a file, and the size from which a group starts a new file.
+func WithEntryFiles(entryBytes int, fileBytes int64) Option {
+	return func(c *config) { c.minFileEntryBytes, c.entryFileBytes = entryBytes, fileBytes }
+}
+
 // Layout returns the layout version of a store.
 func Layout(s logstore.Store) ([]byte, error) { return s.(*store).get(versionKey) }
 

@@ -77,7 +77,7 @@ func TestCrash(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		fs := vfs.NewCrashableMem()
 		table := pebble.WithMemTable(64 << (10 + 8*(seed%2)))
-		s := open(t, "store", pebble.WithFS(fs), table)
+		s := open(t, "store", pebble.WithFS(fs), table, pebble.WithEntryFiles(2000, 20_000))
 		l, n := openLog(t, s, group)
 		w := &workload{rng: rng}
 		var acknowledged int
@@ -289,6 +289,8 @@ func TestDiskFault(t *testing.T) {
 		{"the log cannot be synced", syscall.EIO, file(".log", errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo)},
 		{"no space for tables", syscall.ENOSPC, file(".sst", errorfs.OpCreate, errorfs.OpFileWrite)},
 		{"no space for a new log", syscall.ENOSPC, file(".log", errorfs.OpCreate, errorfs.OpReuseForWrite)},
+		{"no space for an entry file", syscall.ENOSPC, file("entries", errorfs.OpCreate, errorfs.OpFileWriteAt)},
+		{"an entry file cannot be synced", syscall.EIO, file("entries", errorfs.OpFileSync, errorfs.OpFileSyncData)},
 		{"the manifest cannot be written", syscall.EIO, file("MANIFEST", errorfs.OpFileWrite, errorfs.OpFileSync)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -309,7 +311,7 @@ func diskFault(t *testing.T, cause error, match func(errorfs.Op) bool, seed uint
 	if seed == 0 {
 		_, log = io.Pipe() // never read
 	}
-	s := open(t, "store", pebble.WithFS(errorfs.Wrap(mem, f)), pebble.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
+	s := open(t, "store", pebble.WithFS(errorfs.Wrap(mem, f)), pebble.WithEntryFiles(2900, 10_000), pebble.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 	l, n := openLog(t, s, group)
 	idle, idleNotifications := openLog(t, s, otherGroup)
 	w := &workload{rng: rng}
@@ -319,10 +321,9 @@ func diskFault(t *testing.T, cause error, match func(errorfs.Op) bool, seed uint
 	f.after.Store(int64(rng.IntN(5)))
 	f.on.Store(true)
 	acknowledged := len(w.lastIndices)
-	big := strings.Repeat("y", 1<<20)
 	for start := time.Now(); ; {
 		b := w.batch()
-		b.Entries[0].Data = append(b.Entries[0].Data, big...) // Large entries fill the memtable and force flushes.
+		b.Record = make([]byte, 1<<20) // It fills the memtable and forces flushes.
 		seq, _, err := l.Submit(b)
 		if err == nil {
 			err = n.wait(seq)

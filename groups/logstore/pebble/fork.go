@@ -2,10 +2,7 @@ package pebble
 
 import (
 	"bytes"
-	"encoding/binary"
-	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/mosaik-go/mosaik/groups/logstore"
@@ -31,58 +28,38 @@ func (l *log) changedEntries(entries []*raftpb.Entry) (out []*raftpb.Entry, err 
 		}
 	}
 	for _, e := range entries[len(written):] {
-		if index := e.GetIndex(); index < l.next {
-			old := l.tail[index-l.tailFirst]
-			if old == e || old.GetType() == e.GetType() && old.GetTerm() == e.GetTerm() && bytes.Equal(old.Data, e.Data) {
-				continue
-			}
+		if index := e.GetIndex(); index >= l.next || !entriesEqual(l.tail[index-l.tailFirst], e) {
+			out = append(out, e)
 		}
-		out = append(out, e)
 	}
 	return out, nil
 }
 
 // changedOnDisk returns the entries that differ from their counterparts in the database.
 func (l *log) changedOnDisk(entries []*raftpb.Entry) (out []*raftpb.Entry, err error) {
-	done, err := l.store.startRead()
+	first := entries[0].GetIndex()
+	end := first + uint64(len(entries))
+	r, err := l.store.readEntries(first, entryKey(l.group, first), entryKey(l.group, end))
 	if err != nil {
 		return nil, err
 	}
-	defer done()
-	first := entries[0].GetIndex()
-	it, err := l.store.db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(l.group, first), UpperBound: entryKey(l.group, first+uint64(len(entries))),
-	})
-	if err != nil {
-		return nil, classify(err)
-	}
-	defer it.Close()
-	n := 0
-	for ok := it.First(); ok; ok = it.Next() {
-		e := entries[n]
-		if index := indexOf(it.Key()); index != e.GetIndex() {
-			return nil, fmt.Errorf("%w: entries %d to %d are missing", logstore.ErrCorrupt, e.GetIndex(), index-1)
-		}
-		v, err := it.ValueAndErr()
+	defer r.close()
+	for _, e := range entries {
+		stored, err := r.advanceBefore(end)
 		if err != nil {
-			return nil, classify(err)
+			return nil, err
 		}
-		if !entryEqual(v, e) {
+		old, err := r.load(stored)
+		if err != nil {
+			return nil, err
+		}
+		if !entriesEqual(old, e) {
 			out = append(out, e)
 		}
-		n++
-	}
-	if err := it.Error(); err != nil {
-		return nil, classify(err)
-	}
-	if n < len(entries) {
-		return nil, fmt.Errorf("%w: entries from %d on are missing", logstore.ErrCorrupt, entries[n].GetIndex())
 	}
 	return out, nil
 }
 
-// entryEqual reports whether v is the encoding of e.
-func entryEqual(v []byte, e *raftpb.Entry) bool {
-	return len(v) == entryHeaderSize+len(e.Data) && v[0] == byte(e.GetType()) && binary.BigEndian.Uint64(v[1:]) == e.GetTerm() &&
-		bytes.Equal(v[entryHeaderSize:], e.Data)
+func entriesEqual(a, b *raftpb.Entry) bool {
+	return a == b || a.GetType() == b.GetType() && a.GetTerm() == b.GetTerm() && bytes.Equal(a.Data, b.Data)
 }

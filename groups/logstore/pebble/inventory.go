@@ -124,7 +124,7 @@ func (inv *inventory) check(fs vfs.FS, dir string) error {
 	if !db.Exists {
 		for _, n := range names {
 			// Pebble writes the manifest and its marker before any of these files.
-			if _, _, log := wal.ParseLogFilename(n); log || strings.HasSuffix(n, ".sst") || strings.HasPrefix(n, "OPTIONS-") || n == imagesDir {
+			if _, _, log := wal.ParseLogFilename(n); log || strings.HasSuffix(n, ".sst") || strings.HasPrefix(n, "OPTIONS-") || n == imagesDir || n == entriesDir {
 				return fmt.Errorf("%w: marker.manifest is missing, but %s exists", logstore.ErrCorrupt, n)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 // The database has the following keys. The first byte is 1 for the data of the store and 2 for the data of a group.
 //
 //	1 'v'              version of this layout, one byte
+//	1 'f' number       entry file: its group, and the highest index in it
 //	1 'o'              identity of the node that owns the store
 //	1 'p' network      peer addresses, see logstore.AddressBook
 //	2 group 'b'        position before the first entry, as a raftpb.SnapshotMetadata
@@ -21,7 +22,7 @@ import (
 //	2 group 'n'        note, see logstore.Notebook
 //	2 group 'r'        the engine's record
 //	2 group 's'        schema of the commands
-//	2 group 'e' index  log entry: type, term, data
+//	2 group 'e' index  log entry, see entries.go
 //
 // Integers in keys are big-endian, so entries sort by index. Pebble checksums all keys and values.
 const (
@@ -34,16 +35,13 @@ const (
 	recordField byte = 'r'
 	schemaField byte = 's'
 	stateField  byte = 'h'
-
-	layoutVersion byte = 1
-	// partsLayoutVersion marks a store in which a group has parts. The keys are the same, but releases that would ignore
-	// the parts reject the version.
-	partsLayoutVersion byte = 2
 )
 
 var (
 	versionKey = []byte{storeSpace, 'v'}
 	ownerKey   = []byte{storeSpace, 'o'}
+	// filesEnd is the exclusive upper bound of the keys of entry files.
+	filesEnd = []byte{storeSpace, 'f' + 1}
 )
 
 func peersKey(network id.ID) []byte { return append([]byte{storeSpace, 'p'}, network[:]...) }
@@ -95,31 +93,17 @@ func decodeBase(b []byte) (*raftpb.SnapshotMetadata, error) {
 	return m, nil
 }
 
-// entryHeaderSize is the size of the type and term that precede the data of an entry.
-const entryHeaderSize = 1 + 8
-
-func putEntry(b []byte, e *raftpb.Entry) {
-	b[0] = byte(e.GetType())
-	binary.BigEndian.PutUint64(b[1:], e.GetTerm())
-	copy(b[entryHeaderSize:], e.Data)
+func fileKey(number uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{storeSpace, 'f'}, number)
 }
 
-// decodeEntry decodes an entry. It does not retain b.
-func decodeEntry(index uint64, b []byte) (*raftpb.Entry, error) {
-	if len(b) < entryHeaderSize {
-		return nil, fmt.Errorf("%w: entry %d has %d bytes", logstore.ErrCorrupt, index, len(b))
-	}
-	t, term := raftpb.EntryType(b[0]), binary.BigEndian.Uint64(b[1:])
-	e := &raftpb.Entry{Type: &t, Term: &term, Index: &index}
-	if len(b) > entryHeaderSize {
-		e.Data = append([]byte(nil), b[entryHeaderSize:]...)
-	}
-	return e, nil
+func encodeFile(group id.ID, f entryFile) []byte {
+	return binary.BigEndian.AppendUint64(group[:], f.last)
 }
 
-func termOf(index uint64, b []byte) (uint64, error) {
-	if len(b) < entryHeaderSize {
-		return 0, fmt.Errorf("%w: entry %d has %d bytes", logstore.ErrCorrupt, index, len(b))
+func decodeFile(key, v []byte) (id.ID, entryFile, error) {
+	if len(key) != 2+8 || len(v) != id.Size+8 {
+		return id.ID{}, entryFile{}, fmt.Errorf("%w: description of an entry file with %d bytes", logstore.ErrCorrupt, len(v))
 	}
-	return binary.BigEndian.Uint64(b[1:]), nil
+	return id.ID(v), entryFile{number: binary.BigEndian.Uint64(key[2:]), last: binary.BigEndian.Uint64(v[id.Size:])}, nil
 }

@@ -3,10 +3,10 @@ package pebble
 import (
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 
-	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -129,47 +129,33 @@ func (l *log) load() error {
 	return l.scan()
 }
 
-// scan reads every entry once, so that Pebble verifies the checksums, and fills the tail.
+// scan reads every entry once, which verifies the checksums, and fills the tail.
 func (l *log) scan() error {
-	done, err := l.store.startRead()
+	first := l.base.GetIndex() + 1
+	r, err := l.store.readEntries(first, entryKey(l.group, 0), entriesEnd(l.group))
 	if err != nil {
 		return err
 	}
-	defer done()
-	first := l.base.GetIndex() + 1
-	it, err := l.store.db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(l.group, 0), UpperBound: entriesEnd(l.group),
-	})
-	if err != nil {
-		return classify(err)
-	}
-	defer it.Close()
+	defer r.close()
 	l.next, l.tailFirst = first, first
-	for ok := it.First(); ok; ok = it.Next() {
-		index := indexOf(it.Key())
-		if index < first {
-			return fmt.Errorf("%w: entry %d precedes the first index %d", logstore.ErrCorrupt, index, first)
+	for {
+		stored, err := r.advance()
+		if err == io.EOF {
+			break
 		}
-		if index != l.next {
-			return fmt.Errorf("%w: entries %d to %d are missing", logstore.ErrCorrupt, l.next, index-1)
-		}
-		v, err := it.ValueAndErr()
 		if err != nil {
-			return classify(err)
+			return err
 		}
-		e, err := decodeEntry(index, v)
+		e, err := r.load(stored)
 		if err != nil {
 			return err
 		}
 		l.next++
-		l.sizes.add(index, len(v))
+		l.sizes.add(stored.index, stored.size())
 		l.tail = append(l.tail, e)
-		l.tailBytes += len(v)
-		l.writtenIndex = index
+		l.tailBytes += stored.size()
+		l.writtenIndex = stored.index
 		l.trimTail()
-	}
-	if err := it.Error(); err != nil {
-		return classify(err)
 	}
 	if l.state.GetCommit() >= l.next {
 		return fmt.Errorf("%w: the commit index is %d, but the last entry is %d", logstore.ErrCorrupt, l.state.GetCommit(), l.next-1)
@@ -216,7 +202,8 @@ func (l *log) Term(i uint64) (uint64, error) {
 	if err != nil {
 		return 0, l.failRead(err)
 	}
-	return termOf(i, v)
+	e, err := parseEntry(i, v)
+	return e.term, err
 }
 
 // Entries implements raft.Storage.
@@ -256,43 +243,24 @@ func countFitting(entries []*raftpb.Entry, used, maxSize uint64) int {
 
 // read reads the entries in [lo, hi) from the database, limited to maxSize bytes.
 func (l *log) read(lo, hi, maxSize uint64) (out []*raftpb.Entry, size uint64, err error) {
-	done, err := l.store.startRead()
+	r, err := l.store.readEntries(lo, entryKey(l.group, lo), entryKey(l.group, hi))
 	if err != nil {
 		return nil, 0, err
 	}
-	defer done()
-	it, err := l.store.db.NewIter(&pebble.IterOptions{
-		LowerBound: entryKey(l.group, lo), UpperBound: entryKey(l.group, hi),
-	})
-	if err != nil {
-		return nil, 0, classify(err)
-	}
-	defer it.Close()
-	at := lo
-	for ok := it.First(); ok; ok = it.Next() {
-		if index := indexOf(it.Key()); index != at {
-			return nil, 0, fmt.Errorf("%w: entries %d to %d are missing", logstore.ErrCorrupt, at, index-1)
-		}
-		v, err := it.ValueAndErr()
+	defer r.close()
+	for range hi - lo {
+		stored, err := r.advanceBefore(hi)
 		if err != nil {
-			return nil, 0, classify(err)
+			return nil, 0, err
 		}
-		if size+uint64(len(v)) > maxSize && len(out) > 0 {
+		if size += uint64(stored.size()); size > maxSize && len(out) > 0 {
 			return out, maxSize, nil
 		}
-		e, err := decodeEntry(at, v)
+		e, err := r.load(stored)
 		if err != nil {
 			return nil, 0, err
 		}
 		out = append(out, e)
-		size += uint64(len(v))
-		at++
-	}
-	if err := it.Error(); err != nil {
-		return nil, 0, classify(err)
-	}
-	if at != hi {
-		return nil, 0, fmt.Errorf("%w: entries %d to %d are missing", logstore.ErrCorrupt, at, hi-1)
 	}
 	return out, size, nil
 }

@@ -45,11 +45,11 @@ func newMetrics(reg prometheus.Registerer, s *store) *metrics {
 			}
 			return 0
 		}),
-		gauge("disk_bytes", "Disk space used by the database, excluding snapshot images and parts.", func() float64 {
+		gauge("disk_bytes", "Disk space used by the database and the entry files, excluding snapshot images and parts.", func() float64 {
 			if s.failure.Load() != nil {
 				return 0
 			}
-			return float64(s.diskUsage.Load())
+			return float64(s.diskUsage.Load()) + float64(s.files.bytes.Load())
 		}),
 	}
 	if reg != nil {

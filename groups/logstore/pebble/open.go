@@ -152,32 +152,23 @@ func (s *store) load(memTableSize int) (err error) {
 	if err != nil {
 		return errors.Join(classifyOpenError(err), wals.close())
 	}
-	if err := s.checkLayout(); err != nil {
-		return errors.Join(err, s.db.Close(), wals.close())
-	}
-	if err := errors.Join(s.removeTempImages(imagesDir), s.removeTempImages(partsDir)); err != nil {
+	if err := s.loadContents(); err != nil {
 		return errors.Join(err, s.db.Close(), wals.close())
 	}
 	s.guard.arm()
 	return nil
 }
 
-// checkLayout verifies the layout version of the database, or writes it if the database is new. It also reads the
-// owner.
-func (s *store) checkLayout() error {
-	v, err := s.get(versionKey)
-	switch {
-	case err != nil:
+// loadContents reads the layout version, the owner and the list of entry files, and removes what a crash left behind.
+func (s *store) loadContents() error {
+	if err := s.loadLayout(); err != nil {
 		return err
-	case v == nil:
-		return s.db.Set(versionKey, []byte{layoutVersion}, pebble.Sync)
-	case len(v) != 1 || v[0] != layoutVersion && v[0] != partsLayoutVersion:
-		return fmt.Errorf("the store has layout version %x, but this program supports only versions %d and %d", v, layoutVersion, partsLayoutVersion)
 	}
 	owner, err := s.get(ownerKey)
 	if err != nil {
 		return err
 	}
 	copy(s.owner[:], owner)
-	return nil
+	s.files.fs, s.files.root, s.files.dir = s.guard, s.dir, s.fs.PathJoin(s.dir, entriesDir)
+	return errors.Join(s.files.load(s.db), s.removeTempImages(imagesDir), s.removeTempImages(partsDir))
 }

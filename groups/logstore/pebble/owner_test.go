@@ -23,9 +23,9 @@ func TestRootKeepsTheOwner(t *testing.T) {
 	if err := os.Chown(home, service, service+1); err != nil {
 		t.Fatal(err)
 	}
-	s := open(t, filepath.Join(home, "new", "store"))
+	s := open(t, filepath.Join(home, "new", "store"), smallEntryFiles)
 	l, n := openLog(t, s, group)
-	put(t, l, n, logstore.Batch{Entries: entries(1, 3, 1, "x"), State: state(1, 0, 0), Record: []byte("r")})
+	put(t, l, n, logstore.Batch{Entries: entries(1, 3, 1, large), State: state(1, 0, 0), Record: []byte("r")})
 	image, err := l.Images().Create(7)
 	if err != nil {
 		t.Fatal(err)

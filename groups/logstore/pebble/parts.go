@@ -12,7 +12,7 @@ import (
 
 // Parts are stored in the files parts/<group>/<hash>, in the format of images. The metadata of a file is its hash, so
 // that a file under the wrong name is detected. The directory of a group exists from Enable until Disable, and the
-// database has partsLayoutVersion while any such directory exists.
+// database has at least partsLayout while any such directory exists.
 const partsDir = "parts"
 
 // parts implements logstore.Parts for one group.
@@ -42,7 +42,7 @@ func (p *parts) Enable() error {
 	s := p.store
 	s.layoutMu.Lock()
 	defer s.layoutMu.Unlock()
-	if err := s.setLayout(partsLayoutVersion); err != nil {
+	if err := s.setLayout(partsLayout); err != nil {
 		return err
 	}
 	err := s.fs.MkdirAll(p.dir, 0o700)
@@ -72,15 +72,15 @@ func (p *parts) Disable() error {
 	if others, err := listDir(s.fs, p.root); err != nil || len(others) > 0 {
 		return err
 	}
-	return s.setLayout(layoutVersion)
+	return s.setLayout(plainLayout)
 }
 
-// setLayout changes the layout version of the database. The caller must hold layoutMu.
+// setLayout changes the layout version that the database has without entry files. The caller must hold layoutMu.
 func (s *store) setLayout(version byte) error {
 	if v, err := s.get(versionKey); err != nil || bytes.Equal(v, []byte{version}) {
 		return err
 	}
-	return s.writeSync(&job{kv: &keyValue{versionKey, []byte{version}}})
+	return s.writeSync(&job{layout: version})
 }
 
 // Create implements logstore.Parts.

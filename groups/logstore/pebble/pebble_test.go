@@ -199,6 +199,8 @@ func TestMatchesMemoryLog(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		fs := vfs.NewMem()
 		opts := []pebble.Option{pebble.WithFS(fs), pebble.WithTail(rapid.SampledFrom([]int{1, 200, 1 << 20}).Draw(rt, "tail"))}
+		// The data of an entry has 5 to 14 bytes, so all, some or none of the entries are in files.
+		opts = append(opts, pebble.WithEntryFiles(rapid.SampledFrom([]int{1, 7, 100}).Draw(rt, "file entry"), 50))
 		s := open(t, "store", opts...)
 		l, n := openLog(t, s, group)
 		other, otherNotifications := openLog(t, s, id.Of("another group"))
@@ -500,7 +502,7 @@ func TestCompactFreesSpace(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
 	dir := t.TempDir()
-	s := open(t, dir)
+	s := open(t, dir, noEntryFiles)
 	l, n := openLog(t, s, group)
 	data := make([]byte, 1<<20)
 	for i := range data {

@@ -2,6 +2,7 @@ package pebble
 
 import (
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -11,10 +12,12 @@ import (
 
 // job is one queued write. Fields with a zero value are ignored, and fill applies the others.
 type job struct {
-	// log is the log to which the remaining fields apply. It is nil if the job writes only kv.
+	// log is the log to which the remaining fields apply. It is nil if the job writes only kv or layout.
 	log *log
 	// kv is a key that does not belong to a log.
 	kv *keyValue
+	// layout replaces the layout version that the store has without entry files.
+	layout byte
 
 	// base replaces the position before the first entry.
 	base *raftpb.SnapshotMetadata
@@ -135,6 +138,7 @@ func (q *queue) queuedBytes() int {
 // and notifies their logs and callers.
 func (s *store) runWriter() {
 	defer close(s.queue.writerDone)
+	defer s.files.startRemover()()
 	// Pebble's own disk health check is active only with its default file system.
 	slow := time.AfterFunc(s.slowThreshold, func() {
 		if s.failure.Load() == nil {
@@ -196,10 +200,17 @@ func (s *store) commit(jobs []*job) (bytes int, err error) {
 			return 0, err
 		}
 	}
-	bytes = b.Len()
+	if err := s.layout.update(b, s.files.inUse()); err != nil {
+		return 0, err
+	}
+	if bytes, err = s.files.sync(); err != nil {
+		return 0, err
+	}
+	bytes += b.Len()
 	if err := b.Commit(pebble.Sync); err != nil {
 		return 0, err
 	}
+	s.files.removeObsolete()
 	return bytes, b.Close()
 }
 
@@ -213,12 +224,18 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 			return err
 		}
 	}
+	if j.layout != 0 {
+		s.layout.withoutFiles = j.layout
+	}
 	if j.log == nil {
 		return nil
 	}
 	group := j.log.group
 	if j.clear {
 		if err := b.DeleteRange(entryKey(group, 0), entriesEnd(group), nil); err != nil {
+			return err
+		}
+		if err := s.files.drop(b, group, math.MaxUint64); err != nil {
 			return err
 		}
 	}
@@ -228,6 +245,9 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 			return err
 		}
 		if err := b.Set(fieldKey(group, baseField), v, nil); err != nil {
+			return err
+		}
+		if err := s.files.drop(b, group, j.base.GetIndex()); err != nil {
 			return err
 		}
 	}
@@ -255,10 +275,7 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 		}
 	}
 	for _, e := range j.entries {
-		op := b.SetDeferred(entryKeySize, entryHeaderSize+len(e.Data))
-		copy(op.Key, entryKey(group, e.GetIndex()))
-		putEntry(op.Value, e)
-		if err := op.Finish(); err != nil {
+		if err := s.putEntry(b, group, e); err != nil {
 			return err
 		}
 	}
