@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/zeebo/blake3"
 )
@@ -11,8 +12,13 @@ import (
 // fingerprintDomain separates fingerprints from all other uses of BLAKE3 in this module.
 const fingerprintDomain = "mosaik-go 2026 codec schema v1"
 
+// hashers holds the hashers of fingerprint, each of which takes 10 KB.
+var hashers = sync.Pool{New: func() any { return blake3.NewDeriveKey(fingerprintDomain) }}
+
 func fingerprint(description string) (sum [32]byte) {
-	h := blake3.NewDeriveKey(fingerprintDomain)
+	h := hashers.Get().(*blake3.Hasher)
+	defer hashers.Put(h)
+	h.Reset()
 	h.WriteString(description)
 	h.Sum(sum[:0])
 	return sum
