@@ -89,9 +89,29 @@ type campaignSchedule struct {
 	next     time.Duration // time of the next campaign; zero if there is none
 	interval time.Duration // interval between campaigns
 	end      time.Duration // no campaign starts after this time
+	checked  time.Duration // time at which the schedule was made, or of the latest tick since then
 }
 
 func (c *campaignSchedule) idle() bool { return c.next == 0 }
+
+// tick reports whether a campaign is due, and then schedules the next one. interval is the normal time between ticks.
+func (c *campaignSchedule) tick(now, interval time.Duration) (due bool) {
+	if c.idle() {
+		return false
+	}
+	// An overloaded node loses ticks, and its messages are as late. If that time counted, all turns would be due at once,
+	// and each campaign would cancel the previous one before its votes arrived.
+	if lost := now - c.checked - interval; lost > interval {
+		c.next, c.end = c.next+lost, c.end+lost
+	}
+	if c.checked = now; now < c.next {
+		return false
+	}
+	if c.next = now + c.interval; c.next > c.end {
+		*c = campaignSchedule{}
+	}
+	return true
+}
 
 // onLeaderLost forgets the leader and schedules campaigns, for example after the leader's connection closed. That does
 // not prove that the leader is down, but campaigning is harmless: members that still hear from the leader reject the
@@ -144,6 +164,7 @@ func (e *election) scheduleCampaigns(gone uint64, delay int) {
 		next:     start + time.Duration(delay+mine)*step,
 		interval: time.Duration(len(turns)) * step,
 		end:      start + e.cfg.ElectionTimeout,
+		checked:  e.now,
 	}
 }
 
@@ -159,14 +180,7 @@ func (e *election) tickElectable() {
 
 // tickCampaign campaigns if it is this member's turn.
 func (e *election) tickCampaign() {
-	c := &e.schedule
-	if c.next == 0 || e.now < c.next {
-		return
-	}
-	if c.next = e.now + c.interval; c.next > c.end {
-		*c = campaignSchedule{}
-	}
-	if e.lead == 0 && e.role != raft.StateLeader && e.isVoter() && !e.r.leases.promised() {
+	if e.schedule.tick(e.now, e.cfg.Tick) && e.lead == 0 && e.role != raft.StateLeader && e.isVoter() && !e.r.leases.promised() {
 		e.rn.Campaign()
 	}
 }
@@ -235,11 +249,13 @@ type leaderContact struct {
 	age          int    // time since lateness last changed
 }
 
-func (c *leaderContact) tick() {
-	c.ticks++
-	if c.age++; c.age >= latenessHalfLife {
-		c.lateness, c.age = c.lateness/2, 0
-	}
+func (c *leaderContact) tick() { c.skip(1) }
+
+// skip counts several ticks.
+func (c *leaderContact) skip(ticks int) {
+	c.ticks += ticks
+	c.age += ticks
+	c.lateness, c.age = c.lateness>>(c.age/latenessHalfLife), c.age%latenessHalfLife
 }
 
 // record records a message from a leader whose heartbeat interval is beat ticks.

@@ -1,17 +1,27 @@
 package host
 
-import "sync"
+import (
+	"runtime"
+	"sync"
+)
 
 // maxIdleWorkers limits the number of idle goroutines in a pool. It is also the number of goroutines from which jobs are
 // queued.
 const maxIdleWorkers = 16
+
+// jobsPerYield is the number of queued jobs after which a goroutine yields its processor, which is about a millisecond of
+// work.
+const jobsPerYield = 32
 
 // workerPool runs the loops and appliers of all groups of a node. It reuses goroutines because their stacks have already
 // grown. The small stack of a new goroutine is copied several times on the way into the engine, which would cost a busy
 // group a fifth of its time. The zero value is ready for use.
 //
 // A tick can start the loops of thousands of groups at once. Their jobs wait in a queue, which the running goroutines
-// drain. Jobs may block in application code, so one more goroutine is always starting while the queue is not empty.
+// drain. Jobs may block in application code, so one more goroutine is always about to take a job while the queue is not empty.
+//
+// The goroutines yield often, so that the readers of the links are not starved. Messages that wait in a link would cause
+// timeouts and elections, whereas a group handles the messages in its mailbox before its next tick.
 type workerPool struct {
 	wg sync.WaitGroup
 
@@ -19,9 +29,9 @@ type workerPool struct {
 	idle    []chan func()
 	workers int      // goroutines that run a job or are idle
 	queue   []func() // oldest first; each group has at most two jobs
-	// starting is set while a goroutine has been started for the queue and has not taken a job.
-	starting bool
-	closed   bool
+	// ready is the number of goroutines that have been started for the queue or have yielded, and have not run since.
+	ready  int
+	closed bool
 }
 
 // run runs the job on an idle or a new goroutine, or queues it. It does not block.
@@ -51,18 +61,18 @@ func (p *workerPool) overloaded() bool {
 	return len(p.queue) > maxIdleWorkers
 }
 
-// growLocked starts a goroutine for the queue, unless the queue is empty or one is already starting.
+// growLocked starts a goroutine for the queue, unless the queue is empty or a goroutine is ready.
 func (p *workerPool) growLocked() {
-	if p.starting || len(p.queue) == 0 {
+	if p.ready > 0 || len(p.queue) == 0 {
 		return
 	}
-	p.starting = true
+	p.ready++
 	p.workers++
 	p.wg.Go(func() {
 		p.work(func() {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.starting = false
+			p.ready--
 		})
 	})
 }
@@ -70,11 +80,20 @@ func (p *workerPool) growLocked() {
 // work runs jobs until the queue is empty, and the pool is closed or has enough idle goroutines.
 func (p *workerPool) work(job func()) {
 	jobs := make(chan func(), 1)
-	for job != nil {
+	for dequeued := 0; job != nil; {
 		job()
 		p.mu.Lock()
+		if dequeued >= jobsPerYield && len(p.queue) > 0 {
+			dequeued = 0
+			p.ready++
+			p.mu.Unlock()
+			runtime.Gosched()
+			p.mu.Lock()
+			p.ready--
+		}
 		if len(p.queue) > 0 {
 			job, p.queue[0], p.queue = p.queue[0], nil, p.queue[1:]
+			dequeued++
 			p.growLocked()
 			p.mu.Unlock()
 			continue
