@@ -13,7 +13,7 @@ import (
 )
 
 // Other nodes join the groups that a node's peer entry has no room for. They have so many groups that the idle ones are
-// ticked in batches. Those keep their leaders, and still replace a silent leader in time.
+// parked. Those keep their leaders, and still replace a silent leader and remove an absent member in time.
 func TestThousandsOfGroups(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes seconds of CPU time")
 	t.Parallel()
@@ -30,6 +30,11 @@ func TestThousandsOfGroups(t *testing.T) {
 			join(t, net.Node(0), groups.RandomKey())
 		}
 		net.WaitFor("a full entry", func() bool { return len(net.Node(0).Discovery().Me().Groups()) == discovery.MaxGroups })
+		durableKey, timeouts := groups.RandomKey(), groups.Consensus{RemoveAfter: 5 * time.Second, RemoveDurableAfter: 15 * time.Second}
+		var durable *counterGroup
+		for _, node := range net.Nodes() {
+			durable = join(t, node, durableKey, groups.WithStorage(newFakeDisk()), groups.ExpectMembers(3), groups.WithConsensus(timeouts))
+		}
 		var keys []groups.Key
 		var first, others []*counterGroup
 		for i := range shared {
@@ -63,6 +68,12 @@ func TestThousandsOfGroups(t *testing.T) {
 			if leader, ok := g.Leader(); !ok || leader == net.Node(0).ID() {
 				t.Fatalf("no new leader: %v", g.Status())
 			}
+		}
+		net.Kill(0)
+		killed := time.Now()
+		net.WaitFor("the removal of the durable member", func() bool { return durable.Status().Voters == 2 })
+		if took := time.Since(killed); took < 10*time.Second || took > 25*time.Second {
+			t.Errorf("the durable member was removed %v after it had stopped", took)
 		}
 	})
 }

@@ -124,7 +124,7 @@ func FuzzFrames(f *testing.F) {
 
 func TestPulseFramesRejectBadInput(t *testing.T) {
 	t.Parallel()
-	x := new(mux)
+	x := &mux{mesh: new(Mesh)}
 	x.channels.Store(new([]atomic.Pointer[Bond]))
 	for name, handle := range map[string]func([]byte) error{"pulses": x.onPulses, "responses": x.onPulsed} {
 		for _, body := range [][]byte{{0x80}, {1}, {1, 0x80}, bytes.Repeat([]byte{0xff}, 30), {0xff, 0xff, 0xff, 0xff, 0x7f, 1, 1}} {

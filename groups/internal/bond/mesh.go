@@ -42,6 +42,8 @@ type Mesh struct {
 	env  Env
 	self id.PeerID
 
+	parked parkedBonds
+
 	wakeup chan struct{} // buffered; wakes the loop
 	cancel context.CancelFunc
 	ctx    context.Context
@@ -102,6 +104,7 @@ func Start(env Env) *Mesh {
 		ctx:    ctx,
 		cancel: cancel,
 		groups: make(map[id.ID]*localGroup),
+		parked: parkedBonds{byLink: make(map[*mux][]parkedBond)},
 
 		unsettled: make(map[*localGroup]struct{}),
 		unlinked:  make(map[id.PeerID]struct{}),

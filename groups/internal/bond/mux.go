@@ -22,6 +22,10 @@ type mux struct {
 
 	level atomic.Uint32 // protocol level of the peer, which precedes its first hello; see wire.Level
 
+	// The reader of the link reuses these buffers.
+	pulses    []channelPulse
+	responses pulseFrame
+
 	// Mesh.mu guards the following fields.
 	closed  bool // whether the link is closed
 	bonds   map[id.ID]*Bond
@@ -66,6 +70,7 @@ func (x *mux) OnClose(cause error) {
 	for _, b := range x.bonds {
 		x.mesh.downLocked(b, closed, fmt.Sprintf("the link was closed: %v", cause))
 	}
+	x.mesh.parked.forgetLink(x)
 }
 
 // bondAt returns the bond for an incoming channel number, or nil if there is none.
@@ -99,7 +104,10 @@ func (x *mux) setLocked(group id.ID, b *Bond) {
 		table = grown
 		x.channels.Store(&grown)
 	}
-	delete(x.handshakes, table[n].Swap(b))
+	if old := table[n].Swap(b); old != nil {
+		delete(x.handshakes, old)
+		old.Unpark()
+	}
 	if b == nil {
 		delete(x.bonds, group)
 	} else {

@@ -28,23 +28,36 @@ type pulseFrame struct {
 	count int
 }
 
-// Add adds a pulse for the peer of a bond. It drops the pulse if the bond is down.
-func (pb *PulseBatch) Add(b *Bond, m wire.Pulse) {
-	if !b.isUp.Load() {
-		return
-	}
-	if pb.frames == nil {
-		pb.frames = make(map[*mux]*pulseFrame)
-	}
-	p := pb.frames[b.mux]
-	if p == nil {
-		p = new(pulseFrame)
-		pb.frames[b.mux] = p
-	}
-	p.body = binary.AppendUvarint(p.body, uint64(b.out))
+func (p *pulseFrame) addPulse(channel uint32, m wire.Pulse) {
+	p.body = binary.AppendUvarint(p.body, uint64(channel))
 	p.body = binary.AppendUvarint(p.body, m.Member)
 	p.body = binary.AppendUvarint(p.body, m.Term)
 	p.count++
+}
+
+func (p *pulseFrame) addResponse(channel uint32, term uint64) {
+	p.body = binary.AppendUvarint(p.body, uint64(channel))
+	p.body = binary.AppendUvarint(p.body, term)
+	p.count++
+}
+
+// Add adds a pulse for the peer of a bond. It drops the pulse if the bond is down.
+func (pb *PulseBatch) Add(b *Bond, m wire.Pulse) {
+	if b.isUp.Load() {
+		pb.frameFor(b.mux).addPulse(b.out, m)
+	}
+}
+
+func (pb *PulseBatch) frameFor(x *mux) *pulseFrame {
+	if pb.frames == nil {
+		pb.frames = make(map[*mux]*pulseFrame)
+	}
+	p := pb.frames[x]
+	if p == nil {
+		p = new(pulseFrame)
+		pb.frames[x] = p
+	}
+	return p
 }
 
 // Send sends the collected pulses without blocking. A link whose send buffer is full drops them.
@@ -65,44 +78,58 @@ func (x *mux) sendPulses(k frameKind, p *pulseFrame) {
 	}
 }
 
-// onPulses delivers pulses to their groups and sends the responses in one frame.
-func (x *mux) onPulses(body []byte) error {
-	var responses pulseFrame
+// pulseChunk is the number of pulses that are decoded at a time.
+const pulseChunk = 256
+
+// decodePulses decodes a frame of pulses or of responses, and passes its elements to handle in chunks.
+func (x *mux) decodePulses(body []byte, responses bool, handle func([]channelPulse)) error {
+	chunk := x.pulses[:0]
+	defer func() { x.pulses = chunk }()
 	for c := wirefmt.From(body); c.Remaining() > 0; {
-		var channel uint32
-		var pulse wire.Pulse
-		wirefmt.Uint(&c, &channel)
-		if pulse.Fields(&c); c.Err() != nil {
+		var m channelPulse
+		if wirefmt.Uint(&c, &m.channel); responses {
+			var response wire.Pulsed
+			response.Fields(&c)
+			m.Term = response.Term
+		} else {
+			m.Fields(&c)
+		}
+		if c.Err() != nil {
 			return c.Err()
 		}
-		b := x.bondAt(channel)
-		if b == nil || !b.isUp.Load() {
-			continue // sent before the peer saw our close
+		if chunk = append(chunk, m); len(chunk) == pulseChunk || c.Remaining() == 0 {
+			handle(chunk)
+			chunk = chunk[:0]
 		}
-		if b.group.Sink.Pulse(b, pulse) {
-			responses.body = binary.AppendUvarint(responses.body, uint64(b.out))
-			responses.body = binary.AppendUvarint(responses.body, pulse.Term)
-			responses.count++
-		}
-	}
-	if responses.count > 0 {
-		x.sendPulses(kindPulsed, &responses)
 	}
 	return nil
 }
 
+// onPulses delivers pulses to their groups and sends the responses in one frame. It drops the pulses that were sent before
+// the peer saw that a bond was closed.
+func (x *mux) onPulses(body []byte) error {
+	responses := &x.responses
+	responses.body, responses.count = responses.body[:0], 0
+	err := x.decodePulses(body, false, func(pulses []channelPulse) {
+		for _, m := range x.mesh.parked.takePulses(x, pulses, responses) {
+			if b := x.bondAt(m.channel); b != nil && b.isUp.Load() && b.group.Sink.Pulse(b, m.Pulse) {
+				responses.addResponse(b.out, m.Term)
+			}
+		}
+	})
+	if err == nil && responses.count > 0 {
+		x.sendPulses(kindPulsed, responses)
+	}
+	return err
+}
+
 // onPulsed delivers pulse responses to their groups.
 func (x *mux) onPulsed(body []byte) error {
-	for c := wirefmt.From(body); c.Remaining() > 0; {
-		var channel uint32
-		var response wire.Pulsed
-		wirefmt.Uint(&c, &channel)
-		if response.Fields(&c); c.Err() != nil {
-			return c.Err()
+	return x.decodePulses(body, true, func(responses []channelPulse) {
+		for _, m := range x.mesh.parked.takeResponses(x, responses) {
+			if b := x.bondAt(m.channel); b != nil && b.isUp.Load() {
+				b.group.Sink.Pulsed(b, wire.Pulsed{Term: m.Term})
+			}
 		}
-		if b := x.bondAt(channel); b != nil && b.isUp.Load() {
-			b.group.Sink.Pulsed(b, response)
-		}
-	}
-	return nil
+	})
 }

@@ -145,6 +145,34 @@ func (q *Quiescence) Tick() bool {
 	return false
 }
 
+// MaxSilence returns the ticks of a peer's silence after which the engine must be woken.
+func (q *Quiescence) MaxSilence() int { return q.limit }
+
+// Silence returns the ticks since the last message from Peers[i].
+func (q *Quiescence) Silence(i int) int {
+	if q.IsLeader {
+		return q.ticks - q.lastHeard[i]
+	}
+	return q.contact.ticks
+}
+
+// Deadline returns the ticks after which a timer of the engine is due, and false if there is no timer.
+func (q *Quiescence) Deadline() (ticks int, ok bool) { return q.wakeAt - q.ticks, q.wakeAt != 0 }
+
+// Skip counts ticks for which the driver has not called Tick, because it has monitored the pulses by other means. None of
+// them may have been late. silence returns the new value of Silence.
+func (q *Quiescence) Skip(ticks int, silence func(i int) int) {
+	q.ticks += ticks
+	q.contact.skip(ticks)
+	for i := range q.Peers {
+		silent := silence(i)
+		q.lastHeard[i] = max(q.lastHeard[i], q.ticks-silent)
+		if !q.IsLeader {
+			q.contact.leader, q.contact.term, q.contact.ticks = q.Leader, q.Term, silent
+		}
+	}
+}
+
 func (q *Quiescence) oldest() int {
 	oldest := q.ticks
 	for _, at := range q.lastHeard {

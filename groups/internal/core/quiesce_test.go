@@ -1,6 +1,7 @@
 package core
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
@@ -47,6 +48,28 @@ func TestQuiescenceHandlesPulses(t *testing.T) {
 	for range 100 {
 		if alone.Tick() {
 			t.Fatal("a sole member woke up")
+		}
+	}
+}
+
+// Skip has the same effect as ticks and punctual pulses.
+func TestQuiescenceSkip(t *testing.T) {
+	t.Parallel()
+	const ticks, silence = 1003, 3
+	for _, leads := range []bool{false, true} {
+		fresh := func() *Quiescence {
+			return &Quiescence{IsLeader: leads, Term: 7, Leader: 70, HeartbeatTicks: 5, Peers: []id.PeerID{{1}}, limit: 10,
+				wakeAt: 2000, lastHeard: make([]int, 1), contact: leaderContact{lateness: 64, age: 250}}
+		}
+		want, got := fresh(), fresh()
+		for i := 1; i <= ticks; i++ {
+			if want.Tick(); i%5 == 0 {
+				want.MarkAlive(id.PeerID{1})
+			}
+		}
+		got.Skip(ticks, func(int) int { return silence })
+		if remaining, _ := got.Deadline(); !reflect.DeepEqual(got, want) || got.Silence(0) != silence || remaining != 2000-ticks {
+			t.Errorf("after Skip: %+v, want %+v", got, want)
 		}
 	}
 }

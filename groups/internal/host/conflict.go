@@ -36,7 +36,7 @@ func (g *Group) Merge(ctx context.Context, done <-chan struct{}, history string)
 
 // Merge implements node.Merger.
 func (s *Service) Merge(ctx context.Context, group id.ID, history string) error {
-	for _, g := range s.allGroups(nil) {
+	for _, g := range s.allGroups() {
 		if g.cfg.ID != group {
 			continue
 		}

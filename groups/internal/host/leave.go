@@ -287,7 +287,6 @@ func (s *Service) releaseLater(m *membership, exited <-chan struct{}, release fu
 		release()
 		s.mu.Lock()
 		delete(s.groups, m.group.cfg.ID)
-		s.groupsChanged.Store(true)
 		s.mu.Unlock()
 		s.metrics.unregister(m.group.metrics)
 		m.group.log.Info("state machine call returned after close; log released")
@@ -305,7 +304,6 @@ func (s *Service) withdraw(g *Group, closeBonds func(id.ID)) {
 func (s *Service) removeMembership(m *membership) {
 	s.mu.Lock()
 	delete(s.groups, m.group.cfg.ID)
-	s.groupsChanged.Store(true)
 	close(m.closed)
 	s.mu.Unlock()
 	s.markInactive(m.group)

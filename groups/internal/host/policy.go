@@ -283,7 +283,7 @@ func (g *Group) upgradeReason(s *State) reason.Reason {
 // hasSuccessor reports whether this node is in a group that takes over the state of this group. If it is not, the node
 // runs the earlier program.
 func (g *Group) hasSuccessor() bool {
-	for _, other := range g.svc.allGroups(nil) {
+	for _, other := range g.svc.allGroups() {
 		if other.cfg.Predecessor == g.cfg.ID {
 			return true
 		}

@@ -48,44 +48,30 @@ func (l *loop) quiesceLocked() {
 func (g *Group) wakeLocked() *core.Quiescence {
 	x := g.quiescence
 	if x != nil {
+		g.unparkLocked()
 		g.quiescence = nil
 		clear(g.pulseBonds)
 		g.svc.metrics.quiescent.Dec()
-		if g.parked {
-			g.parked = false
-			g.svc.ticker.unpark(g)
-		}
 	}
 	return x
 }
 
-// tickOrPark is called by the node's ticker with the tick number turn. It adds the pulses that are due to pulses. If
-// mayPark is set, it may return true, and is then called again only when the next pulses are due or the group has woken.
-func (g *Group) tickOrPark(turn int, mayPark bool, pulses *bond.PulseBatch) (parked bool) {
+// tickOrPark is called by the node's ticker with the tick number turn. It adds the pulses that are due to pulses. It returns
+// true if the group needs no further ticks, because it is closed, or because mayPark is set and it has parked.
+func (g *Group) tickOrPark(turn int, mayPark bool, pulses *bond.PulseBatch) (done bool) {
 	g.mu.Lock()
-	ticks := 1
-	if g.parked {
-		ticks = turn - g.parkedAt
-	}
-	if g.parked = false; g.mailbox.closed {
+	if g.mailbox.closed {
 		g.mu.Unlock()
-		return false
+		return true
 	}
-	if x := g.quiescence; x != nil && !g.mailbox.looping && !g.mailbox.window.blocked {
-		for ticks > 0 && !x.Tick() {
-			ticks--
-		}
-		if ticks == 0 {
-			if x.IsLeader && turn%x.HeartbeatTicks == 0 {
-				for _, b := range g.pulseBonds {
-					pulses.Add(b, wire.Pulse{Member: x.Leader, Term: x.Term})
-				}
+	if x := g.quiescence; x != nil && !g.mailbox.looping && !g.mailbox.window.blocked && !x.Tick() {
+		defer g.mu.Unlock()
+		if x.IsLeader && turn%x.HeartbeatTicks == 0 {
+			for _, b := range g.pulseBonds {
+				pulses.Add(b, wire.Pulse{Member: x.Leader, Term: x.Term})
 			}
-			parked = mayPark && x.HeartbeatTicks%tickBatch == 0
-			g.parked, g.parkedAt = parked, turn
-			g.mu.Unlock()
-			return parked
 		}
+		return mayPark && g.parkLocked(turn)
 	}
 	expired, failure, cause := g.expireQueuedLocked(g.svc.now())
 	g.mailbox.in.tick = true
@@ -115,6 +101,7 @@ func (g *Group) handleHeartbeat(b *bond.Bond, m wire.Message) bool {
 		return true
 	}
 	response, later := g.heartbeats.Handle(b.Peer(), x)
+	g.unparkLocked()
 	if later && (g.quiescence == nil || !g.quiescence.MarkAlive(b.Peer())) { // a quiescent engine treats it as a pulse
 		g.mailbox.in.deferHeartbeat(peerEvent{kind: peerMessage, bond: b, msg: m})
 	}
@@ -128,6 +115,7 @@ func (g *Group) handleHeartbeat(b *bond.Bond, m wire.Message) bool {
 // Pulse implements bond.Sink.
 func (g *Group) Pulse(b *bond.Bond, m wire.Pulse) (respond bool) {
 	g.mu.Lock()
+	g.unparkLocked()
 	if x := g.quiescence; x != nil && !x.IsLeader && g.pulseBonds[0] == b && x.HandlePulse(b.Peer(), &m) {
 		g.mu.Unlock()
 		return true
@@ -140,6 +128,7 @@ func (g *Group) Pulse(b *bond.Bond, m wire.Pulse) (respond bool) {
 // Pulsed implements bond.Sink.
 func (g *Group) Pulsed(b *bond.Bond, m wire.Pulsed) {
 	g.mu.Lock()
+	g.unparkLocked()
 	if x := g.quiescence; x != nil && x.IsLeader && x.HandlePulsed(b.Peer(), &m) {
 		g.mu.Unlock()
 		return

@@ -185,7 +185,9 @@ func (g *Group) Time(at time.Duration) time.Time {
 // publish publishes a new engine status, updates the metrics and emits the resulting events.
 func (l *loop) publish(status *core.Status) {
 	now := l.svc.now()
-	l.isUnjoined.Store(status.Role == core.RoleUnjoined)
+	if l.isUnjoined.Store(status.Role == core.RoleUnjoined); status.Role != core.RoleUnjoined {
+		l.stopWaiting()
+	}
 	before, after := l.state.update(func(s *State) {
 		before := s.Status
 		if s.Leader != status.Leader {
@@ -232,7 +234,7 @@ func (l *loop) bondsChanged() {
 
 // Describe adds the groups to the node's status. Offline groups come first and replaced groups last.
 func (s *Service) Describe(n *status.Node) {
-	for _, g := range s.allGroups(nil) {
+	for _, g := range s.allGroups() {
 		n.Groups = append(n.Groups, g.describe())
 	}
 	slices.SortFunc(n.Groups, func(a, b status.Group) int {

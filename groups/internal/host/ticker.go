@@ -1,8 +1,7 @@
 package host
 
 import (
-	"cmp"
-	"slices"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -11,13 +10,8 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 )
 
-// Visiting thousands of quiescent groups on every tick would be most of the work of an idle node. A node with more than
-// batchedTickGroups groups therefore parks its quiescent groups. It visits them only on every tickBatch-th tick, when their
-// pulses are due, and counts the skipped ticks then. A parked group notices a silent peer up to four ticks earlier or later.
-const (
-	batchedTickGroups = 512
-	tickBatch         = 5
-)
+// manyGroups is the number of groups above which a node parks its quiescent groups and limits its bootstraps.
+const manyGroups = 512
 
 // A node that opens thousands of groups cannot bootstrap them all at once: their elections would time out while the
 // messages wait. An unjoined member measures its delays with the clock, and starts a bootstrap only on a tick. The ticker
@@ -26,56 +20,68 @@ const (
 // ticks, except for leaders, whose followers expect heartbeats.
 const (
 	maxSettling = 128
+	// overloadTicks is the interval in ticks at which an overloaded node ticks all groups.
+	overloadTicks = 5
 	// minWaitingTicks ensures progress even if many groups never settle.
 	minWaitingTicks = 4
 	// settlingTimeout is how long an unjoined member counts as settling after its last request.
 	settlingTimeout = 5 * time.Second
 )
 
-// ticker ticks all groups of a node. Only its goroutine uses the fields before mu.
+// ticker ticks the groups of a node. Only its goroutine uses the fields before mu.
 type ticker struct {
-	all    []*Group
-	active []*Group // the groups that are not parked
-	pulses bond.PulseBatch
+	mesh      *bond.Mesh
+	active    []*Group       // the groups that are not parked
+	deadlines map[*Group]int // the ticks at which parked groups must be unparked
+	pulses    bond.PulseBatch
 
-	waiting     []*Group // the unjoined members that are not settling; used only during tick
-	nextWaiting int      // the position among them at which the next tick starts
+	// waiting holds the unjoined members that are not settling, and are therefore not in active. It also holds former ones,
+	// whose field waitsForTick is false.
+	waiting []*Group
 
-	mu    sync.Mutex // guards woken; lock Group.mu first
-	woken []*Group   // the groups that have been unparked since the last tick
+	mu    sync.Mutex // guards all following fields; lock Group.mu first
+	turn  int        // number of the latest tick
+	added []*Group   // the groups that have been opened or unparked since then
 }
 
-// unpark makes a group receive every tick again.
-func (t *ticker) unpark(g *Group) {
+// add makes a new or parked group receive ticks, until it is parked or closed. It returns the number of the latest tick.
+func (t *ticker) add(g *Group) (turn int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.woken = append(t.woken, g)
+	t.added = append(t.added, g)
+	return t.turn
 }
 
-// tick ticks the groups that are due. If changed is set, t.all has changed. overloaded means that the work of the last tick
-// is not done.
-func (t *ticker) tick(now time.Duration, turn int, changed, overloaded bool) {
-	many := len(t.all) > batchedTickGroups
-	skip := many && overloaded && turn%tickBatch != 0
-	t.mu.Lock()
-	due := append(t.active, t.woken...)
-	clear(t.woken)
-	t.woken = t.woken[:0]
-	t.mu.Unlock()
-	if changed || turn%tickBatch == 0 {
-		clear(due) // releases the groups that have been closed
-		due = append(due[:0], t.all...)
+// unparkDue unparks the groups that have a silent peer or a timer that is due.
+func (t *ticker) unparkDue(turn int) {
+	for _, sink := range t.mesh.TickParked(turn, &t.pulses) {
+		sink.(*Group).unpark()
 	}
-	t.active = due[:0]
-	settling := 0
-	for _, g := range due {
-		if turn < g.nextTurn {
-			continue // it woke just before its last visit, so it is listed twice
+	if turn%bond.ParkedTicks != 0 {
+		return
+	}
+	for g, deadline := range t.deadlines {
+		if turn >= deadline {
+			delete(t.deadlines, g)
+			g.unpark()
 		}
-		g.nextTurn = turn + 1
-		if unjoined := g.isUnjoined.Load(); many && unjoined && now >= time.Duration(g.settlingUntil.Load()) {
-			t.active, t.waiting = append(t.active, g), append(t.waiting, g)
-		} else if skip && !changed && g.State().Role != core.RoleLeader {
+	}
+}
+
+// tick ticks the groups that are due. many means that the node has more than manyGroups groups, and overloaded that the
+// work of the last tick is not done.
+func (t *ticker) tick(now time.Duration, turn int, many, overloaded bool) {
+	t.unparkDue(turn)
+	t.mu.Lock()
+	due := append(t.active, t.added...)
+	t.turn, t.added = turn, nil
+	t.mu.Unlock()
+	t.active = due[:0]
+	skip, settling := many && overloaded && turn%overloadTicks != 0, 0
+	for _, g := range due {
+		if unjoined := g.isUnjoined.Load(); many && unjoined && g.startWaiting(now) {
+			t.waiting = append(t.waiting, g)
+		} else if skip && g.State().Role != core.RoleLeader {
 			t.active = append(t.active, g)
 		} else if !g.tickOrPark(turn, many, &t.pulses) {
 			if t.active = append(t.active, g); unjoined || !g.State().Online {
@@ -83,14 +89,40 @@ func (t *ticker) tick(now time.Duration, turn int, changed, overloaded bool) {
 			}
 		}
 	}
-	t.pulses.Send()
-	budget := min(max(maxSettling-settling, minWaitingTicks), len(t.waiting))
-	for ; budget > 0 && !skip; budget-- {
-		t.nextWaiting = (t.nextWaiting + 1) % len(t.waiting)
-		t.waiting[t.nextWaiting].tickOrPark(turn, false, &t.pulses)
+	clear(due[len(t.active):])
+	if !skip {
+		t.tickWaiting(turn, max(maxSettling-settling, minWaitingTicks))
 	}
-	clear(t.waiting)
-	t.waiting = t.waiting[:0]
+	t.pulses.Send()
+}
+
+// tickWaiting ticks up to budget waiting members. It chooses them at random, so that nodes rarely start competing ballots.
+func (t *ticker) tickWaiting(turn, budget int) {
+	for budget > 0 && len(t.waiting) > 0 {
+		i, last := rand.IntN(len(t.waiting)), len(t.waiting)-1
+		g := t.waiting[i]
+		t.waiting[i], t.waiting[last] = t.waiting[last], nil
+		if t.waiting = t.waiting[:last]; g.waitsForTick.CompareAndSwap(true, false) && !g.tickOrPark(turn, false, &t.pulses) {
+			t.active = append(t.active, g)
+			budget--
+		}
+	}
+}
+
+// startWaiting reports whether an unjoined member can be moved to ticker.waiting.
+func (g *Group) startWaiting(now time.Duration) bool {
+	g.waitsForTick.Store(true) // first, so that either stopWaiting or the following check sees a concurrent change
+	if g.isUnjoined.Load() && now >= time.Duration(g.settlingUntil.Load()) {
+		return true
+	}
+	return !g.waitsForTick.CompareAndSwap(true, false) // otherwise stopWaiting has added the group again
+}
+
+// stopWaiting makes a waiting member receive every tick. The loop calls it after it has changed isUnjoined or settlingUntil.
+func (g *Group) stopWaiting() {
+	if g.waitsForTick.CompareAndSwap(true, false) {
+		g.svc.ticker.add(g)
+	}
 }
 
 // noteSettling is called for each message of an unjoined member.
@@ -98,28 +130,25 @@ func (l *loop) noteSettling(m wire.Message) {
 	switch m.(type) {
 	case *wire.Prepare, *wire.Promise, *wire.Accept, *wire.Accepted, *wire.Join:
 		l.settlingUntil.Store(int64(l.svc.now() + settlingTimeout))
+		l.stopWaiting()
 	}
 }
 
 // runTicker ticks all groups of the node until done is closed.
 func (s *Service) runTicker(ticks <-chan time.Time, done <-chan struct{}) {
 	t := &s.ticker
-	t.nextWaiting = int(random() >> 40) // so that nodes rarely start competing ballots
+	t.mesh, t.deadlines = s.mesh, make(map[*Group]int)
 	for turn, nextBalance := 0, 0; ; turn++ {
 		select {
 		case <-ticks:
 		case <-done:
 			return
 		}
-		changed := s.groupsChanged.Swap(false)
-		if changed {
-			t.all = s.allGroups(nil)
-			slices.SortFunc(t.all, func(a, b *Group) int { return cmp.Compare(a.number, b.number) })
-		}
-		t.tick(s.now(), turn, changed, s.workers.overloaded())
+		count := s.countGroups()
+		t.tick(s.now(), turn, count > manyGroups, s.workers.overloaded())
 		if turn >= nextBalance {
-			if nextBalance = turn + balanceTicks; !s.balance(t.all) {
-				nextBalance += min(len(t.all)/groupsPerBalanceTick, maxBalancePause)
+			if nextBalance = turn + balanceTicks; !s.balance(s.allGroups()) {
+				nextBalance += min(count/groupsPerBalanceTick, maxBalancePause)
 			}
 		}
 	}
