@@ -44,6 +44,8 @@ type peer struct {
 	hello        *wire.Hello   // latest hello, or nil
 	ackedVersion uint64        // version of this member's hello that the peer acknowledged
 
+	lastAck appendAck // the latest acknowledgment of an append on this bond
+
 	commandType  string           // the peer's Config.Type
 	condition    wire.Condition   // from its last hello; zero if unknown or its release sends none
 	preference   statedPreference // from its last hello

@@ -9,7 +9,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/groups/logstore"
-	"github.com/mosaik-go/mosaik/id"
 )
 
 // Limits for the raft library.
@@ -177,14 +176,15 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 	if !ok {
 		return
 	}
-	if p := r.peers[to]; p == nil || !p.up {
+	p := r.peers[to]
+	if p == nil || !p.up {
 		r.rn.ReportUnreachable(m.GetTo())
 		if m.GetType() == raftpb.MsgSnap {
 			r.rn.SnapshotFailed(m.GetTo())
 		}
 		return
 	}
-	if r.confirmer.intercept(m) {
+	if r.confirmer.intercept(m) || p.lastAck.repeats(m, r.historyID, r.commitIndex) {
 		return
 	}
 	if m.GetType() == raftpb.MsgTimeoutNow {
@@ -193,43 +193,6 @@ func (r *Replica) sendRaft(m *raftpb.Message) {
 	if !r.coalesce(to, m) {
 		r.send(to, r.withTime(m))
 	}
-}
-
-// coalesce replaces the last queued message to a peer with m if m supersedes it, and reports whether it did. Under
-// load, a leader advances the commit index and appends the next entry in the same Flush, and a follower receives both
-// together, so one message in each direction is enough.
-func (ms *membership) coalesce(to id.PeerID, m *raftpb.Message) bool {
-	typ := m.GetType()
-	if typ != raftpb.MsgApp && typ != raftpb.MsgAppResp {
-		return false
-	}
-	for i := len(ms.out.Send) - 1; i >= 0; i-- {
-		e := &ms.out.Send[i]
-		if e.To != to {
-			continue
-		}
-		last, ok := e.Message.(*wire.Raft)
-		if !ok || last.HistoryID != ms.historyID || !supersedes(m, last.Msg) {
-			return false
-		}
-		e.Message = ms.withTime(m)
-		return true
-	}
-	return false
-}
-
-// supersedes reports whether m makes an earlier message redundant. That holds for an empty append that only carried a
-// commit index, and for an acknowledgment of the same or a lower index.
-func supersedes(m, earlier *raftpb.Message) bool {
-	if earlier.GetType() != m.GetType() || earlier.GetTo() != m.GetTo() || earlier.GetFrom() != m.GetFrom() ||
-		earlier.GetTerm() != m.GetTerm() {
-		return false
-	}
-	if m.GetType() == raftpb.MsgApp {
-		return len(earlier.Entries) == 0 && earlier.GetIndex() == m.GetIndex() && earlier.GetLogTerm() == m.GetLogTerm() &&
-			earlier.GetCommit() <= m.GetCommit()
-	}
-	return !earlier.GetReject() && !m.GetReject() && earlier.GetIndex() <= m.GetIndex()
 }
 
 // updateSoftState handles a change of role, term or leader.

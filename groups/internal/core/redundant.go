@@ -1,0 +1,73 @@
+package core
+
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// This file omits the raft messages that carry no information. Raft tolerates the loss of any message, so that cannot
+// affect safety.
+
+// appendAck is an acknowledgment of an append, with the sender's commit index at the time.
+type appendAck struct {
+	history             wire.HistoryID
+	term, index, commit uint64
+}
+
+// repeats records m if it is an acknowledgment, and reports whether it can be omitted. A leader announces a new commit
+// index with an empty append, to which raft responds with its previous acknowledgment. With a single caller, these responses
+// are a quarter of all messages.
+//
+// If the previous acknowledgment was lost, the leader sends another append after its next heartbeat. That one is
+// acknowledged, unless the commit index has advanced again.
+func (a *appendAck) repeats(m *raftpb.Message, history wire.HistoryID, commit uint64) bool {
+	if m.GetType() != raftpb.MsgAppResp {
+		return false
+	}
+	last := *a
+	if m.GetReject() {
+		*a = appendAck{}
+		return false
+	}
+	*a = appendAck{history, m.GetTerm(), m.GetIndex(), commit}
+	return last.history == a.history && last.term == a.term && last.index == a.index && last.commit < commit
+}
+
+// coalesce replaces the last queued message to a peer with m if m supersedes it, and reports whether it did. Under
+// load, a leader advances the commit index and appends the next entry in the same Flush, and a follower receives both
+// together, so one message in each direction is enough.
+func (ms *membership) coalesce(to id.PeerID, m *raftpb.Message) bool {
+	typ := m.GetType()
+	if typ != raftpb.MsgApp && typ != raftpb.MsgAppResp {
+		return false
+	}
+	for i := len(ms.out.Send) - 1; i >= 0; i-- {
+		e := &ms.out.Send[i]
+		if e.To != to {
+			continue
+		}
+		last, ok := e.Message.(*wire.Raft)
+		if !ok || last.HistoryID != ms.historyID || !supersedes(m, last.Msg) {
+			return false
+		}
+		e.Message = ms.withTime(m)
+		return true
+	}
+	return false
+}
+
+// supersedes reports whether m makes an earlier message redundant. That holds for an empty append that only carried a
+// commit index, and for an acknowledgment of the same or a lower index.
+func supersedes(m, earlier *raftpb.Message) bool {
+	if earlier.GetType() != m.GetType() || earlier.GetTo() != m.GetTo() || earlier.GetFrom() != m.GetFrom() ||
+		earlier.GetTerm() != m.GetTerm() {
+		return false
+	}
+	if m.GetType() == raftpb.MsgApp {
+		return len(earlier.Entries) == 0 && earlier.GetIndex() == m.GetIndex() && earlier.GetLogTerm() == m.GetLogTerm() &&
+			earlier.GetCommit() <= m.GetCommit()
+	}
+	return !earlier.GetReject() && !m.GetReject() && earlier.GetIndex() <= m.GetIndex()
+}
