@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -44,14 +45,17 @@ func BenchmarkLargeMap(b *testing.B) {
 			ctx, c := b.Context(), startCluster(b, true, nil)
 			all, leader := openMap[uint64, string](c)
 			heap, start := liveHeap(), time.Now()
-			var slowest time.Duration
+			var slowest, slowestInSnapshot time.Duration
 			var prober sync.WaitGroup
 			probing, stop := context.WithCancel(ctx)
 			prober.Go(func() {
 				for ; probing.Err() == nil; time.Sleep(10 * time.Millisecond) {
-					at := time.Now()
+					inSnapshot, at := c.writesSnapshot(), time.Now()
 					must(leader.Put(ctx, 0, value))
-					slowest = max(slowest, time.Since(at))
+					took := time.Since(at)
+					if slowest = max(slowest, took); inSnapshot || c.writesSnapshot() {
+						slowestInSnapshot = max(slowestInSnapshot, took)
+					}
 				}
 			})
 			fill(ctx, leader, count)
@@ -60,6 +64,7 @@ func BenchmarkLargeMap(b *testing.B) {
 			stop()
 			prober.Wait()
 			b.ReportMetric(float64(slowest.Milliseconds()), "slowest-write-ms")
+			b.ReportMetric(float64(slowestInSnapshot.Milliseconds()), "slowest-in-snapshot-ms")
 			b.ReportMetric((liveHeap()-heap)/members/mebibyte, "heap-MiB/node")
 
 			written, start := bytesWritten(), time.Now()
@@ -79,6 +84,11 @@ func BenchmarkLargeMap(b *testing.B) {
 			b.ReportMetric(0, "ns/op")
 		})
 	}
+}
+
+// writesSnapshot reports whether any store has an incomplete snapshot file.
+func (c *cluster) writesSnapshot() bool {
+	return len(must(filepath.Glob(filepath.Join(c.dir, "*", "images", "*", "*.new")))) > 0
 }
 
 // awaitIdleDisk waits until snapshots and compactions have finished.

@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -34,9 +33,8 @@ const (
 	minFileEntryBytes = 128 << 10
 	// entryFileBytes is the size from which a group starts a new file.
 	entryFileBytes = 8 << 20
-
-	maxConcurrentSyncs = 8  // entry files that one commit writes at the same time
-	maxQueuedRemovals  = 64 // commits whose files wait for their removal; further commits block
+	// maxConcurrentSyncs is the number of files that one commit writes at the same time.
+	maxConcurrentSyncs = 8
 )
 
 // entryFile describes one entry file.
@@ -78,9 +76,6 @@ type entryFiles struct {
 	// writes and obsolete collect the work of the current commit.
 	writes   []fileWrite
 	obsolete []uint64
-	// removals passes obsolete files to the goroutine that removes them, because removing many files takes long.
-	removals chan []uint64
-	remover  sync.WaitGroup
 }
 
 func (f *entryFiles) path(number uint64) string {
@@ -162,8 +157,8 @@ func (f *entryFiles) add(b *pebble.Batch, group id.ID, e *raftpb.Entry) (dataRef
 	return ref, b.Set(fileKey(file.number), encodeFile(group, *file), nil)
 }
 
-// drop unlists in b the files of the group that have no entry after the index upTo. They are removed by the next call of
-// removeObsolete.
+// drop unlists in b the files of the group that have no entry after the index upTo. The next task of takeObsolete
+// removes them.
 func (f *entryFiles) drop(b *pebble.Batch, group id.ID, upTo uint64) error {
 	var kept []entryFile
 	for _, file := range f.byGroup[group] {
@@ -240,27 +235,13 @@ func (f *entryFiles) write(w fileWrite) (err error) {
 	return file.SyncData()
 }
 
-// startRemover starts the goroutine that removes obsolete files. The returned function waits until it has removed them
-// all.
-func (f *entryFiles) startRemover() (stop func()) {
-	f.removals = make(chan []uint64, maxQueuedRemovals)
-	f.remover.Go(func() {
-		for numbers := range f.removals {
-			for _, number := range numbers {
-				_ = f.fs.Remove(f.path(number)) // A disk error fails the store, and a missing file is harmless.
-			}
-		}
-	})
-	return func() {
-		close(f.removals)
-		f.remover.Wait()
+// takeObsolete returns a task that removes the dropped files. The batch that unlists them must be synced.
+func (f *entryFiles) takeObsolete() reclaimTask {
+	numbers := f.obsolete
+	if f.obsolete = nil; numbers == nil {
+		return reclaimTask{}
 	}
-}
-
-// removeObsolete queues the dropped files for removal. The batch that unlists them must be synced.
-func (f *entryFiles) removeObsolete() {
-	if len(f.obsolete) > 0 {
-		f.removals <- f.obsolete
-		f.obsolete = nil
-	}
+	return reclaimTask{steps: len(numbers), step: func(remaining int) {
+		_ = f.fs.Remove(f.path(numbers[remaining])) // A disk error fails the store, and a missing file is harmless.
+	}}
 }

@@ -158,7 +158,7 @@ func (imgs *images) List() ([]uint64, error) {
 
 // Drop implements logstore.Images.
 func (imgs *images) Drop(index uint64) error {
-	err := imgs.fs.Remove(imgs.path(index))
+	err := imgs.store.reclaimer.removeImage(imgs.fs, imgs.path(index))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("pebble: drop image %d: %w", index, err)
 	}
@@ -167,11 +167,24 @@ func (imgs *images) Drop(index uint64) error {
 
 // Open implements logstore.Images.
 func (imgs *images) Open(index uint64) (logstore.Image, error) {
+	release := imgs.store.reclaimer.useImage(imgs.path(index))
 	im, err := openImage(imgs.fs, fmt.Sprint("image ", index), imgs.path(index))
 	if err != nil {
+		release()
 		return nil, err
 	}
-	return im, nil
+	return usedImage{im, release}, nil
+}
+
+// usedImage is an image whose space is not freed before it is closed.
+type usedImage struct {
+	*image
+	release func()
+}
+
+func (im usedImage) Close() error {
+	defer im.release()
+	return im.image.Close()
 }
 
 // openImage opens the file at path and reads its metadata. name describes it in errors.
@@ -211,7 +224,7 @@ type imageWriter struct {
 
 // maxUnsyncedBytes limits the dirty pages of an image. The syncs of the log would otherwise wait for the disk to write
 // all of a large image.
-const maxUnsyncedBytes = 4 << 20
+const maxUnsyncedBytes = 1 << 20
 
 func (w *imageWriter) Write(p []byte) (int, error) {
 	if w.file == nil {

@@ -138,7 +138,7 @@ func (q *queue) queuedBytes() int {
 // and notifies their logs and callers.
 func (s *store) runWriter() {
 	defer close(s.queue.writerDone)
-	defer s.files.startRemover()()
+	defer s.reclaimer.stop()
 	// Pebble's own disk health check is active only with its default file system.
 	slow := time.AfterFunc(s.slowThreshold, func() {
 		if s.failure.Load() == nil {
@@ -210,7 +210,7 @@ func (s *store) commit(jobs []*job) (bytes int, err error) {
 	if err := b.Commit(pebble.Sync); err != nil {
 		return 0, err
 	}
-	s.files.removeObsolete()
+	s.reclaimer.add(s.files.takeObsolete())
 	return bytes, b.Close()
 }
 
