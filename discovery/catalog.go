@@ -46,7 +46,11 @@ type index struct{ groups, streams, functions map[id.ID][]int32 }
 var noPeers = &snapshot{index: func() index { return index{} }}
 
 func makeIndex(entries []*wire.Entry) index {
-	x := index{make(map[id.ID][]int32), make(map[id.ID][]int32), make(map[id.ID][]int32)}
+	groups := 0
+	for _, e := range entries {
+		groups = max(groups, len(e.Groups))
+	}
+	x := index{make(map[id.ID][]int32, groups), make(map[id.ID][]int32), make(map[id.ID][]int32)}
 	for i, e := range entries {
 		add := func(to map[id.ID][]int32, list []wire.Named) {
 			for _, item := range list {

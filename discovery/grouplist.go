@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
@@ -57,7 +56,7 @@ func (s *store) mergeGroupListsLocked() map[PeerID]*wire.Entry {
 		}
 		if list.base != r.Entry {
 			e := *r.Entry
-			e.Groups = wire.SortNamed(slices.Concat(list.groups, e.Groups))
+			e.Groups = wire.MergeNamed(list.groups, e.Groups)
 			list.base, list.merged = r.Entry, &e
 		}
 		merged[p] = list.merged

@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -23,6 +24,10 @@ const (
 // joinedGroups holds the groups of this node. localEntry.sem guards its fields.
 type joinedGroups struct {
 	names map[id.ID]string
+	// previous is the latest result of sorted, and added holds the groups that have been added or renamed since. Both are
+	// nil after a removal.
+	previous []wire.Named
+	added    []id.ID
 	// pending is true if the local entry does not reflect names yet.
 	pending bool
 	// changed signals that pending was set. Its capacity is one.
@@ -31,7 +36,8 @@ type joinedGroups struct {
 
 // AddGroup implements [agent.Agent].
 func (na nodeAgent) AddGroup(group id.ID, name string) error {
-	return na.changeGroups("add a group", func(names map[id.ID]string) (bool, error) {
+	return na.changeGroups("add a group", func(g *joinedGroups) (bool, error) {
+		names := g.names
 		name = withName(group, name).Name
 		old, known := names[group]
 		if known && (name == "" || name == old) {
@@ -43,31 +49,34 @@ func (na nodeAgent) AddGroup(group id.ID, name string) error {
 		if size := na.store.local().Entry.MinSize(min(len(names)+1, MaxGroups)); !known && size > MaxEntryBytes {
 			return false, &LimitError{"bytes of the entry", size, MaxEntryBytes}
 		}
-		names[group] = name
+		if names[group] = name; g.previous != nil {
+			g.added = append(g.added, group)
+		}
 		return true, nil
 	})
 }
 
 // RemoveGroups implements [agent.Agent].
 func (na nodeAgent) RemoveGroups(groups ...id.ID) error {
-	return na.changeGroups("remove groups", func(names map[id.ID]string) (bool, error) {
-		before := len(names)
+	return na.changeGroups("remove groups", func(g *joinedGroups) (bool, error) {
+		before := len(g.names)
 		for _, group := range groups {
-			delete(names, group)
+			delete(g.names, group)
 		}
-		return len(names) != before, nil
+		g.previous, g.added = nil, nil
+		return len(g.names) != before, nil
 	})
 }
 
 // changeGroups applies a change to the node's groups. change reports whether it has changed anything.
-func (d *Discovery) changeGroups(what string, change func(names map[id.ID]string) (bool, error)) error {
+func (d *Discovery) changeGroups(what string, change func(*joinedGroups) (bool, error)) error {
 	d.local.lock()
 	defer d.local.unlock()
 	if d.closed() {
 		return fmt.Errorf("discovery: %s: %w", what, ErrClosed)
 	}
 	g := &d.local.groups
-	changed, err := change(g.names)
+	changed, err := change(g)
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
@@ -100,14 +109,17 @@ func (d *Discovery) runGroupChanges() {
 	}
 }
 
-// sorted returns the groups in the order of an entry.
+// sorted returns the groups in the order of an entry. The result must not be modified.
 func (g *joinedGroups) sorted() []wire.Named {
-	all := make([]wire.Named, 0, len(g.names))
-	for group, name := range g.names {
-		all = append(all, wire.Named{ID: group, Name: name})
+	if g.previous == nil {
+		g.added = slices.Collect(maps.Keys(g.names))
 	}
-	slices.SortFunc(all, func(a, b wire.Named) int { return a.ID.Compare(b.ID) })
-	return all
+	added := make([]wire.Named, len(g.added))
+	for i, group := range g.added {
+		added[i] = wire.Named{ID: group, Name: g.names[group]}
+	}
+	g.previous, g.added = wire.MergeNamed(wire.SortNamed(added), g.previous), nil
+	return g.previous
 }
 
 // setGroups lists as many of the groups as an entry can hold. Groups that are listed already stay listed, because nodes
@@ -121,8 +133,12 @@ func setGroups(all []wire.Named) edit {
 			}
 		}
 		listed := make([]wire.Named, 0, min(len(all), MaxGroups))
+		old := e.Groups
 		for _, g := range all {
-			if contains(e.Groups, g.ID) {
+			for len(old) > 0 && old[0].ID.Compare(g.ID) < 0 {
+				old = old[1:]
+			}
+			if len(old) > 0 && old[0].ID == g.ID {
 				listed = append(listed, g)
 			} else if free > 0 {
 				listed, free = append(listed, g), free-1

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -90,6 +91,23 @@ func SortNamed(list []Named) []Named {
 		return -1
 	})
 	return slices.CompactFunc(list, func(a, b Named) bool { return a.ID == b.ID })
+}
+
+// MergeNamed returns the same as [SortNamed] for the concatenation of two results of SortNamed, in linear time. It does not
+// modify a and b.
+func MergeNamed(a, b []Named) []Named {
+	out := make([]Named, 0, len(a)+len(b))
+	for len(a) > 0 && len(b) > 0 {
+		switch order := a[0].ID.Compare(b[0].ID); {
+		case order < 0:
+			out, a = append(out, a[0]), a[1:]
+		case order > 0:
+			out, b = append(out, b[0]), b[1:]
+		default:
+			out, a, b = append(out, Named{ID: a[0].ID, Name: cmp.Or(a[0].Name, b[0].Name)}), a[1:], b[1:]
+		}
+	}
+	return append(append(out, a...), b...)
 }
 
 // Fit drops display names until the entry is within MaxEntryBytes or has no such names left. It works backward through

@@ -51,10 +51,14 @@ func (x *groupNameIndex) lookup(name string, catalog discovery.Catalog, now time
 		return x.byName[name]
 	}
 	x.catalog, x.builtAt, x.byName = catalog, now, make(map[string][]peerGroups)
-	local := catalog.Local()
+	joined := catalog.Local().Groups()
 	for p := range catalog.Peers() {
+		local := joined // Both lists are sorted.
 		for _, group := range p.Groups() {
-			if local.HasGroup(group) {
+			for len(local) > 0 && local[0].Compare(group) < 0 {
+				local = local[1:]
+			}
+			if len(local) > 0 && local[0] == group {
 				continue
 			}
 			called := p.NameOf(group)
