@@ -293,6 +293,7 @@ func (l *log) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 	}
 	oldNext := l.next
 	if b.Begin != nil {
+		j.wasEmpty = l.next == l.base.GetIndex()+1
 		l.base = b.Begin
 		l.next, l.tailFirst = b.Begin.GetIndex()+1, b.Begin.GetIndex()+1
 		l.tail, l.tailBytes, l.sizes = nil, 0, sizes{}

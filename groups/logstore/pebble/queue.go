@@ -23,6 +23,8 @@ type job struct {
 	base *raftpb.SnapshotMetadata
 	// clear deletes all entries.
 	clear bool
+	// wasEmpty is true if clear finds no entries. A needless range deletion would slow down the reads of all groups.
+	wasEmpty bool
 	// deleted is a range of entries to delete, after clear and before entries are written.
 	deleted span
 	state   *raftpb.HardState
@@ -231,10 +233,12 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 		return nil
 	}
 	group := j.log.group
-	if j.clear {
+	if j.clear && !j.wasEmpty {
 		if err := b.DeleteRange(entryKey(group, 0), entriesEnd(group), nil); err != nil {
 			return err
 		}
+	}
+	if j.clear {
 		if err := s.files.drop(b, group, math.MaxUint64); err != nil {
 			return err
 		}
