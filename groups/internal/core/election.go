@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	turnsPerTimeout = 10 // turns per election timeout; see scheduleCampaigns
-	reluctantFactor = 3  // multiplies the delays of a member that prefers not to lead
+	turnsPerTimeout  = 10 // turns per election timeout; see scheduleCampaigns
+	lateTicksPerTick = 4  // see campaignSchedule.tick
+	reluctantFactor  = 3  // multiplies the delays of a member that prefers not to lead
 )
 
 // election decides when this member campaigns. Raft counts the votes.
@@ -100,8 +101,10 @@ func (c *campaignSchedule) tick(now, interval time.Duration) (due bool) {
 		return false
 	}
 	// An overloaded node loses ticks, and its messages are as late. If that time counted, all turns would be due at once,
-	// and each campaign would cancel the previous one before its votes arrived.
-	if lost := now - c.checked - interval; lost > interval {
+	// and each campaign would cancel the previous one before its votes arrived. An election needs several messages per
+	// member, each of which waits as long as a tick does, so a late tick counts only as a fraction of a tick.
+	if gap := now - c.checked; gap > 2*interval {
+		lost := gap - interval/lateTicksPerTick
 		c.next, c.end = c.next+lost, c.end+lost
 	}
 	if c.checked = now; now < c.next {

@@ -89,19 +89,19 @@ func TestSuccessorLacksEntries(t *testing.T) {
 	}
 }
 
-// A member campaigns after the same number of ticks, however late they are.
+// Late ticks postpone the campaigns, and by the same number of ticks however late they are.
 func TestCampaignsFollowTheTicks(t *testing.T) {
 	t.Parallel()
 	const tick = 100 * time.Millisecond
-	for _, gap := range []time.Duration{tick, 5 * tick, 50 * tick} {
+	for gap, want := range map[time.Duration][]int{tick: {2, 6, 10}, 5 * tick: {8, 24, 40}, 50 * tick: {8, 24, 40}} {
 		c := campaignSchedule{checked: time.Second, next: time.Second + 2*tick, interval: 4 * tick, end: 2 * time.Second}
 		var due []int
-		for i := 1; i <= 20; i++ {
+		for i := 1; i <= 100; i++ {
 			if c.tick(time.Second+time.Duration(i)*gap, tick) {
 				due = append(due, i)
 			}
 		}
-		if want := []int{2, 6, 10}; !slices.Equal(due, want) {
+		if !slices.Equal(due, want) {
 			t.Errorf("with a tick every %v, the campaigns are at the ticks %v, want %v", gap, due, want)
 		}
 	}
