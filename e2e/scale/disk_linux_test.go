@@ -27,11 +27,17 @@ func (*discard) Restore(io.Reader) error                    { return nil }
 func (*discard) WriteTo(io.Writer) (int64, error)           { return 0, nil }
 func (*discard) Release()                                   {}
 
-// BenchmarkLargeCommands executes 1 GiB of incompressible 256 KiB commands from four callers on three members with stores.
-// It compares that with appending the same data to three files, with one fdatasync for every four commands. Run it with
+// BenchmarkLargeCommands executes 1 GiB of incompressible 256 KiB commands on three members with stores. It compares that
+// with appending the same data to three files, with one fdatasync for as many commands as there are callers. Run it with
 // -benchtime 1x.
 func BenchmarkLargeCommands(b *testing.B) {
-	const total, callers = 1 << 30, 4
+	for _, callers := range []int{4, 16} {
+		b.Run(strconv.Itoa(callers), func(b *testing.B) { measureLargeCommands(b, callers) })
+	}
+}
+
+func measureLargeCommands(b *testing.B, callers int) {
+	const total = 1 << 30
 	command := make([]byte, 256<<10)
 	rand.Read(command)
 	c := startCluster(b, true, nil)
