@@ -49,6 +49,7 @@
 //	join.go, bootstrap.go, seed.go          joining or bootstrapping the first history
 //	history.go                              entering and leaving histories
 //	raft.go, filter.go, disk.go, log.go     raft messages and log entries
+//	redundant.go                            raft messages that need not be sent
 //	calls.go, time.go                       calls, reads and group time
 //	election.go, leader.go                  leader election and leader state
 //	confirm.go, lease.go                    read rounds and leader leases

@@ -44,7 +44,8 @@
 //	workers.go, timer.go        the worker pool, and the timer for the engine's deadlines
 //	calls.go, direct.go         calls, strong reads and the applied index
 //	directory.go, peers.go      the catalog for the mesh, and events from the mesh
-//	ticker.go, quiesce.go       ticks and idle groups
+//	ticker.go                   ticks
+//	quiesce.go, parking.go      idle groups
 //	balance.go                  leader balancing
 //	state.go, reasons.go        status, and the reasons why a group is offline
 //	events.go, isolation.go     events and log messages

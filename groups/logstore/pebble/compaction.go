@@ -12,7 +12,7 @@ import (
 // compactions, so that most entries are deleted before a compaction sees them. The cost is the disk space of the deleted entries in the meantime.
 //
 // Pebble's value separation would avoid the rewrites too, but Pebble 2.1 panics in a background goroutine if a blob file
-// is damaged or missing.
+// is damaged or missing. Large entries bypass Pebble instead; see entryfiles.go.
 const (
 	maxDeferredBytes   = 160 << 20        // bytes that are flushed between two compactions
 	maxDeferredFlushes = 20               // flushes between two compactions; each adds a level that reads must search
