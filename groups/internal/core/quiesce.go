@@ -165,7 +165,8 @@ func (q *Quiescence) Skip(ticks int, silence func(i int) int) {
 	q.ticks += ticks
 	q.contact.skip(ticks)
 	for i := range q.Peers {
-		silent := silence(i)
+		// Tick stops at the limit too. Replaying more ticks could make a leader step down although it has a quorum.
+		silent := min(silence(i), q.limit)
 		q.lastHeard[i] = max(q.lastHeard[i], q.ticks-silent)
 		if !q.IsLeader {
 			q.contact.leader, q.contact.term, q.contact.ticks = q.Leader, q.Term, silent
