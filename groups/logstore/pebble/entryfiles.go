@@ -40,7 +40,7 @@ const (
 // entryFile describes one entry file.
 type entryFile struct {
 	number uint64
-	// last is the highest index of an entry in the file.
+	// last is an upper bound for the indices of the log's entries in the file.
 	last uint64
 	size int64
 	// sealed is true if the file was written before the store was opened.
@@ -155,6 +155,19 @@ func (f *entryFiles) add(b *pebble.Batch, group id.ID, e *raftpb.Entry) (dataRef
 	file.size += int64(ref.size)
 	f.bytes.Add(int64(ref.size))
 	return ref, b.Set(fileKey(file.number), encodeFile(group, *file), nil)
+}
+
+// truncate records in b that the files of the group have no entries from an index on.
+func (f *entryFiles) truncate(b *pebble.Batch, group id.ID, from uint64) error {
+	for i := range f.byGroup[group] {
+		if file := &f.byGroup[group][i]; file.last >= from {
+			file.last = from - 1
+			if err := b.Set(fileKey(file.number), encodeFile(group, *file), nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // drop unlists in b the files of the group that have no entry after the index upTo. The next task of takeObsolete

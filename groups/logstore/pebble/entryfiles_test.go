@@ -124,6 +124,26 @@ func TestEntryFilesSurviveCrashes(t *testing.T) {
 	}
 }
 
+// The files of replaced entries are removed by the next compaction, even if the log never reaches their indices again.
+func TestFilesOfReplacedEntriesAreRemoved(t *testing.T) {
+	t.Parallel()
+	fs := vfs.NewMem()
+	s := open(t, "store", pebble.WithFS(fs), smallEntryFiles)
+	l, n := openLog(t, s, group)
+	put(t, l, n, logstore.Batch{Entries: entries(1, 20, 1, large)})
+	put(t, l, n, logstore.Batch{Entries: entries(2, 3, 2, "small"), State: state(2, 0, 3)})
+	closeAll(t, l, s)
+	s = open(t, "store", pebble.WithFS(fs))
+	l, _ = openLog(t, s, group)
+	if err := l.Compact(1); err != nil {
+		t.Fatal(err)
+	}
+	closeAll(t, l, s)
+	if files := countEntryFiles(fs); files > 0 {
+		t.Errorf("%d files are left", files)
+	}
+}
+
 func TestDamagedEntryFile(t *testing.T) {
 	t.Parallel()
 	if !inSubprocess() {

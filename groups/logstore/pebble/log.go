@@ -307,6 +307,11 @@ func (l *log) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 	if b.Begin != nil && !j.clear {
 		j.deleted = span{l.next, oldNext}
 	}
+	if b.Begin == nil && len(b.Entries) > 0 && b.Entries[0].GetIndex() < oldNext {
+		j.replacedFrom = b.Entries[0].GetIndex()
+	} else if j.deleted.from < j.deleted.to {
+		j.replacedFrom = j.deleted.from
+	}
 	commitOnly := b.Begin == nil && b.Record == nil && b.Schema == nil && len(b.Entries) == 0
 	if b.State != nil {
 		commitOnly = commitOnly && b.State.GetTerm() == l.state.GetTerm() && b.State.GetVote() == l.state.GetVote()

@@ -27,10 +27,12 @@ type job struct {
 	wasEmpty bool
 	// deleted is a range of entries to delete, after clear and before entries are written.
 	deleted span
-	state   *raftpb.HardState
-	record  []byte
-	schema  []byte
-	entries []*raftpb.Entry
+	// replacedFrom, if not zero, is the index from which all previous entries are deleted or replaced.
+	replacedFrom uint64
+	state        *raftpb.HardState
+	record       []byte
+	schema       []byte
+	entries      []*raftpb.Entry
 
 	// seq, if not zero, is reported to the log once the job is synced.
 	seq uint64
@@ -257,6 +259,11 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 	}
 	if j.deleted.from < j.deleted.to {
 		if err := b.DeleteRange(entryKey(group, j.deleted.from), entryKey(group, j.deleted.to), nil); err != nil {
+			return err
+		}
+	}
+	if j.replacedFrom != 0 {
+		if err := s.files.truncate(b, group, j.replacedFrom); err != nil {
 			return err
 		}
 	}
