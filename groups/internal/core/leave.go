@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/mosaik-go/mosaik/groups/internal/member"
@@ -364,7 +365,22 @@ func (d *departure) transferLeadership() {
 		d.r.confChanger.schedulePlan()
 		return
 	}
+	if d.rn.BasicStatus().LeadTransferee == best {
+		d.repeatTimeoutNow(best)
+		return
+	}
 	d.rn.TransferLeader(best)
+}
+
+// repeatTimeoutNow asks the target of the transfer in progress again to campaign. Raft asks only once, and the target ignores
+// that if it has not applied the latest configuration change yet.
+func (d *departure) repeatTimeoutNow(target uint64) {
+	last, err := d.log.LastIndex()
+	d.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
+		if m == target && err == nil && p.Match == last {
+			d.r.sendRaft(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: new(d.self), To: &target, Term: new(d.term)})
+		}
+	})
 }
 
 // departing reports whether a member has asked to be removed or has left without confirmation. It still counts toward
