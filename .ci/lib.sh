@@ -40,11 +40,15 @@ unpack_server() {
 	fi
 }
 
-# cross_check OS/ARCH builds the command for another system, and vets the code and the tests for it.
+unoptimized=(-gcflags='all=-N -l -dwarf=false')
+
+# cross_build OS/ARCH builds the command for another system.
+cross_build() { GOOS=${1%/*} GOARCH=${1#*/} GOGC=400 go build "${unoptimized[@]}" -ldflags=-w -o /dev/null ./cmd/mosaik; }
+
+# cross_check OS/ARCH also vets the code and the tests for that system.
 cross_check() {
-	local go=(env "GOOS=${1%/*}" "GOARCH=${1#*/}" GOGC=400 go) unoptimized=(-gcflags='all=-N -l -dwarf=false')
-	"${go[@]}" build "${unoptimized[@]}" -ldflags=-w -o /dev/null ./cmd/mosaik &&
-		"${go[@]}" vet "${unoptimized[@]}" ./... && "${go[@]}" vet -C e2e "${unoptimized[@]}" ./...
+	local go=(env "GOOS=${1%/*}" "GOARCH=${1#*/}" GOGC=400 go)
+	cross_build "$1" && "${go[@]}" vet "${unoptimized[@]}" ./... && "${go[@]}" vet -C e2e "${unoptimized[@]}" ./...
 }
 
 # packages_with PATTERN lists the packages of the main module that have a Go file with a line that matches.
