@@ -8,7 +8,7 @@ import (
 
 // The pulses of a quiescent group never change. A group can therefore park its bonds, and the mesh then sends, responds to
 // and monitors their pulses without the group. The state of all parked bonds of a link is in one array, so a pulse costs a
-// few nanoseconds instead of several cache misses. The peer cannot tell whether a bond is parked.
+// few nanoseconds instead of several cache misses. Parking is invisible to the peer.
 
 // ParkedTicks is the number of ticks between two scans of the parked bonds.
 const ParkedTicks = 5

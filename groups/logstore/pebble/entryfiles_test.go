@@ -180,7 +180,7 @@ func TestDamagedEntryFile(t *testing.T) {
 	}
 }
 
-// The layout version is that of parts again when the last entry file is gone, also after a restart.
+// A store with parts returns to layout version 2 when its last entry file is removed, also after a restart.
 func TestLayoutWithEntryFilesAndParts(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewMem()
