@@ -7,14 +7,21 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 )
 
 // Root returns the absolute path of the repository's root directory.
-func Root() string {
-	_, file, _, _ := runtime.Caller(0)
-	return filepath.Join(filepath.Dir(file), "..", "..", "..")
-}
+func Root() string { return root }
+
+// root is derived from the directory in which a test starts, because a build with -trimpath knows no source paths.
+var root = func() string {
+	dir, _ := os.Getwd()
+	for parent := filepath.Dir(dir); parent != dir; dir, parent = parent, filepath.Dir(parent) {
+		if _, err := os.Stat(filepath.Join(dir, "e2e", "go.mod")); err == nil {
+			break
+		}
+	}
+	return dir
+}()
 
 // Programs builds packages of the main module, given relative to [Root]. out is the file for a single package, or an
 // existing directory. overlay maps file names, relative to Root, to contents that the compiler reads instead; the files
