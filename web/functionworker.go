@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/callbroker"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
+	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
 // This file has the routes with which HTTP clients serve functions.
@@ -51,15 +52,15 @@ type callReceipt struct{}
 
 func functionWorkerRoutes() []*route {
 	return []*route{
-		{method: "POST", path: "api/functions/{name}/take", summary: "Serve a function: wait for its next call", serve: takeCall,
+		{method: "POST", path: "api/functions/{name}/take", summary: "Serve a function: wait for its next call", serve: takeCall, access: scope.Consume,
 			response: takenCall{}, noContent: "No call has arrived", claims: true, repeatable: true, timeout: defaultCallWait + defaultTimeout,
 			params: []param{
 				{"wait", durationParam, "How long to wait for a call. The default is 25s and the maximum is 5m."},
 				{"lease", durationParam, "How long the worker may be silent before the outcome of the call is unknown. The default is 10s and the maximum is 5m."},
 			}},
-		{method: "POST", path: "api/functions/{name}/calls/{id}/extend", summary: "Renew the lease of a running call", serve: extendCall,
+		{method: "POST", path: "api/functions/{name}/calls/{id}/extend", summary: "Renew the lease of a running call", serve: extendCall, access: scope.Consume,
 			response: callReceipt{}, repeatable: true, params: []param{timeoutParam}},
-		{method: "POST", path: "api/functions/{name}/calls/{id}/result", summary: "End a call with a value or an error, or decline it", serve: endCall,
+		{method: "POST", path: "api/functions/{name}/calls/{id}/result", summary: "End a call with a value or an error, or decline it", serve: endCall, access: scope.Consume,
 			request: callResult{}, response: callReceipt{}, repeatable: true, params: []param{timeoutParam}},
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
 // job is an entry that a client has claimed.
@@ -61,18 +62,18 @@ const (
 func jobRoutes() []*route {
 	read, wait, delay := []param{strongParam, timeoutParam}, []param{timeoutParam}, []param{delayParam, timeoutParam}
 	return []*route{
-		{method: "POST", path: "api/queues/{name}/take", summary: "Claim the first ready entry as a job; responds with 204 if none is ready", serve: takeJob, response: job{}, noContent: "No entry is ready", claims: true,
+		{method: "POST", path: "api/queues/{name}/take", summary: "Claim the first ready entry as a job; responds with 204 if none is ready", serve: takeJob, access: scope.Consume, response: job{}, noContent: "No entry is ready", claims: true,
 			params: []param{leaseParam, waitParam, timeoutParam}},
-		{method: "POST", path: "api/queues/{name}/jobs/{id}/done", summary: "Complete a job, which removes it from the queue", serve: doneJob, response: outcome{}, params: wait},
-		{method: "POST", path: "api/queues/{name}/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, response: outcome{}, params: delay},
-		{method: "POST", path: "api/queues/{name}/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body; a managed queue applies its retry policy, and other queues release the job", serve: failJob, request: stringValue{}, response: outcome{},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/done", summary: "Complete a job, which removes it from the queue", serve: doneJob, access: scope.Consume, response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, access: scope.Consume, response: outcome{}, params: delay},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body; a managed queue applies its retry policy, and other queues release the job", serve: failJob, access: scope.Consume, request: stringValue{}, response: outcome{},
 			params: []param{
 				{"permanent", boolParam, "Make the job a dead letter without further attempts. This makes the queue managed."},
 				{"backoff", boolParam, "Apply the retry policy even if the queue is not managed yet. This makes the queue managed."},
 				timeoutParam,
 			}},
-		{method: "POST", path: "api/queues/{name}/jobs/{id}/snooze", summary: "Release or postpone a job without counting the attempt", serve: snoozeJob, response: outcome{}, params: delay},
-		{method: "POST", path: "api/queues/{name}/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/snooze", summary: "Release or postpone a job without counting the attempt", serve: snoozeJob, access: scope.Consume, response: outcome{}, params: delay},
+		{method: "POST", path: "api/queues/{name}/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, access: scope.Consume, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
 		{method: "POST", path: "api/queues/{name}/jobs/failed/retry", summary: "Make all dead letters ready; this makes the queue managed", serve: deadLetterHandler((*jsonQueue).RetryFailed), response: outcome{}, params: wait},
 		{method: "POST", path: "api/queues/{name}/jobs/failed/purge", summary: "Remove all dead letters; this makes the queue managed", serve: deadLetterHandler((*jsonQueue).PurgeFailed), response: outcome{}, params: wait},
 		{method: "GET", path: "api/queues/{name}/jobs/stats", summary: "Count the jobs in each state", serve: getJobStats, response: jobStats{}, params: read},

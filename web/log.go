@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
 // logItem is an item of a log.
@@ -75,15 +76,15 @@ func logRoutes() []*route {
 	return slices.Concat([]*route{
 		logKind.listRoute(),
 		{method: "GET", path: "api/logs/{name}", summary: "Show the offsets, the retention and the consumers of a log", serve: showLog, response: logInfo{}, params: []param{strongParam, timeoutParam}},
-		{method: "POST", path: "api/logs/{name}", summary: "Append the request body", serve: appendItem, request: anyValue{}, response: logSpan{}, forwardsTrace: true, params: appending},
-		{method: "POST", path: "api/logs/{name}/batch", summary: "Append the elements of a JSON array atomically", serve: appendBatch, request: []json.RawMessage{}, response: logSpan{}, forwardsTrace: true, params: appending},
-		{method: "GET", path: "api/logs/{name}/sequence", summary: "Read the highest sequence number that the log has accepted from a source", serve: showSequence, response: sourceSequence{}, neverStale: true,
+		{method: "POST", path: "api/logs/{name}", summary: "Append the request body", serve: appendItem, access: scope.Produce, request: anyValue{}, response: logSpan{}, forwardsTrace: true, params: appending},
+		{method: "POST", path: "api/logs/{name}/batch", summary: "Append the elements of a JSON array atomically", serve: appendBatch, access: scope.Produce, request: []json.RawMessage{}, response: logSpan{}, forwardsTrace: true, params: appending},
+		{method: "GET", path: "api/logs/{name}/sequence", summary: "Read the highest sequence number that the log has accepted from a source", serve: showSequence, access: scope.Produce, response: sourceSequence{}, neverStale: true,
 			params: []param{sourceParam, timeoutParam}},
 		{method: "GET", path: "api/logs/{name}/items", summary: "Read items; responds with 410 if retention has removed the first one", serve: readLog, response: logPage{}, neverStale: true,
 			params: []param{fromParam, {"to", stringParam, "Position before which to stop. The default is next."}, limitParam, timeoutParam}},
 		{method: "GET", path: tailPath, summary: "Receive items as server-sent events; Last-Event-ID resumes at any server", stream: serveTail, response: eventStreamBody{}, neverStale: true,
 			params: []param{fromParam, heartbeatParam, tokenParam}},
-	}, cursorRoutes(), workerRoutes())
+	}, allowedBy(scope.Consume, cursorRoutes()), allowedBy(scope.Consume, workerRoutes()))
 }
 
 // logProblem converts the errors that only logs have. It returns nil for other errors.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
 // queued is an entry of a queue. See [collections.JobInfo].
@@ -49,10 +50,10 @@ func queueRoutes() []*route {
 		queueKind.listRoute(),
 		{method: "GET", path: "api/queues/{name}", summary: "List entries in dequeue order", serve: listQueue, response: jobs{},
 			params: []param{{"after", intParam, "Number of entries to skip. Pass the next field of the previous page."}, {"state", stringParam, "Return only entries in this state: ready, delayed, taken or failed."}, limitParam, strongParam, timeoutParam}},
-		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, request: anyValue{}, response: pushed{}, forwardsTrace: true,
+		{method: "POST", path: "api/queues/{name}", summary: "Enqueue the request body under a random key; requires string keys", serve: pushNew, access: scope.Produce, request: anyValue{}, response: pushed{}, forwardsTrace: true,
 			params: []param{priorityParam, delayParam, timeoutParam}},
 		{method: "GET", path: "api/queues/{name}/{key}", summary: "Read the value of a key", serve: getHandler[*jsonQueue], response: anyValue{}, params: []param{strongParam, timeoutParam}},
-		{method: "PUT", path: "api/queues/{name}/{key}", summary: "Add or replace the entry for a key", serve: pushEntry, request: anyValue{}, response: outcome{}, conditional: true, forwardsTrace: true,
+		{method: "PUT", path: "api/queues/{name}/{key}", summary: "Add or replace the entry for a key", serve: pushEntry, access: scope.Produce, request: anyValue{}, response: outcome{}, conditional: true, forwardsTrace: true,
 			params: []param{
 				priorityParam, delayParam, timeoutParam,
 				{"unique", boolParam, "Skip the entry if its key is ready, delayed or taken; ok reports whether it was added. This makes the queue managed."},
@@ -126,7 +127,12 @@ func pushNew(ctx context.Context, c *call) (response, error) {
 }
 
 func pushEntry(ctx context.Context, c *call) (response, error) {
-	return c.push(ctx, c.pathParams[keyParam])
+	res, err := c.push(ctx, c.pathParams[keyParam])
+	if o, ok := res.value.(outcome); ok && !scopesOf(c.http).Allows(scope.Read, queueKind.name, c.collection.key.name) {
+		o.Value = nil // The replaced entry may belong to another producer.
+		res.value = o
+	}
+	return res, err
 }
 
 // push enqueues the request body under a key in the form of a URL.

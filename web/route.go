@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
 // route is one operation of the API. The OpenAPI document is generated from the routes.
@@ -26,6 +27,9 @@ type route struct {
 	stream func(http.ResponseWriter, *call) error
 	// timeout is the default timeout of the route. Zero means defaultTimeout.
 	timeout time.Duration
+	// access is a narrow access, such as scope.Produce, that allows the route. With or without it, scope.Read allows a
+	// read and scope.Write allows a write.
+	access scope.Access
 
 	// conditional is set if the route supports If-Match and If-None-Match.
 	conditional bool

@@ -98,7 +98,7 @@ func (c *call) definitionKey(access scope.Access) (metastore.Key, error) {
 	if err != nil {
 		return key, metastoreProblem(err)
 	}
-	return key, c.require(access, key.Kind, key.Name)
+	return key, requireAccess(scopesOf(c.http), access, key.Kind, key.Name)
 }
 
 func getDefinition(ctx context.Context, c *call) (response, error) {
@@ -137,7 +137,7 @@ func deleteDefinition(ctx context.Context, c *call) (response, error) {
 
 func revokeToken(ctx context.Context, c *call) (response, error) {
 	var req revocation
-	if err := errors.Join(c.requireAll(scope.Admin), c.decodeSettings(&req)); err != nil {
+	if err := errors.Join(requireAccessToAll(scopesOf(c.http), scope.Admin), c.decodeSettings(&req)); err != nil {
 		return response{}, toProblem(err)
 	}
 	token := jwt.Token{ID: input.Setting(req.ID)}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -23,24 +24,47 @@ func scopesOf(r *http.Request) scope.Set {
 
 // mayWrite reports whether the client of an admitted request may write to any resource.
 func (s *server) mayWrite(r *http.Request) bool {
-	return !s.options.readOnly && scopesOf(r).AllowsAny(scope.Write)
+	return !s.options.readOnly && !scopesOf(r).ReadOnly()
 }
 
-// checkScope returns an error if the request is outside the scope of its token. A route that addresses no single
-// resource needs access to all resources, unless it filters its response or is in unscopedResources.
+// allowedBy sets the access of each route, and returns the routes.
+func allowedBy(access scope.Access, routes []*route) []*route {
+	for _, r := range routes {
+		r.access = access
+	}
+	return routes
+}
+
+// checkScope returns an error if the request is outside the scope of its token, or if the API does not expose its
+// resource.
 func (c *call) checkScope() error {
-	access := scope.Read
-	if c.route.writes() {
-		access = scope.Write
+	if err := c.route.checkAccess(scopesOf(c.http), c.pathParams); err != nil {
+		return err
 	}
 	kind, isResource := scope.Kind(c.route.resource)
-	switch name, named := c.pathParams["name"]; {
+	if name, named := c.pathParams["name"]; isResource && named {
+		return c.checkDefinition(kind, name)
+	}
+	return nil
+}
+
+// checkAccess returns an error unless the scopes allow a request to r. A route that addresses no single resource needs
+// access to all resources, unless it filters its response or is in unscopedResources.
+func (r *route) checkAccess(scopes scope.Set, pathParams map[string]string) error {
+	access := scope.Read
+	if r.writes() {
+		access = scope.Write
+	}
+	kind, isResource := scope.Kind(r.resource)
+	switch name, named := pathParams["name"]; {
+	case isResource && named && scopes.Allows(access, kind, input.Text(name)):
+		return nil
 	case isResource && named:
-		return c.checkResource(access, kind, name)
-	case isResource && access == scope.Read, slices.Contains(unscopedResources, c.route.resource):
+		return requireAccess(scopes, cmp.Or(r.access, access), kind, name)
+	case isResource && access == scope.Read, slices.Contains(unscopedResources, r.resource):
 		return nil
 	default:
-		return c.requireAll(access)
+		return requireAccessToAll(scopes, access)
 	}
 }
 
@@ -49,42 +73,39 @@ var unscopedResources = []string{"about", "openapi.json", "follow", "collections
 
 // checkSubscription returns an error if the token may not subscribe to the path with the given unescaped segments.
 func (c *call) checkSubscription(segments []string) error {
-	if kind, ok := scope.Kind(segments[0]); ok && len(segments) > 1 {
-		return c.checkResource(scope.Read, kind, segments[1])
+	kind, isResource := scope.Kind(segments[0])
+	if !isResource || len(segments) == 1 {
+		return requireAccessToAll(scopesOf(c.http), scope.Read)
 	}
-	return c.requireAll(scope.Read)
-}
-
-// checkResource returns an error unless the token grants access to a resource, and the API exposes it.
-func (c *call) checkResource(access scope.Access, kind, name string) error {
-	if err := c.require(access, kind, name); err != nil {
+	if err := requireAccess(scopesOf(c.http), scope.Read, kind, segments[1]); err != nil {
 		return err
 	}
-	return c.checkDefinition(kind, name)
+	return c.checkDefinition(kind, segments[1])
 }
 
-// require returns an error unless the token grants access to a resource. The error does not depend on whether the
+// requireAccess returns an error unless the scopes grant access to a resource. The error does not depend on whether the
 // resource exists.
-func (c *call) require(access scope.Access, kind, name string) error {
-	if name = input.Text(name); !scopesOf(c.http).Allows(access, kind, name) {
+func requireAccess(scopes scope.Set, access scope.Access, kind, name string) error {
+	name = input.Text(name)
+	if !scopes.Allows(access, kind, name) {
 		return errorf(functions.PermissionDenied, "the token lacks the scope %.120q", access.String()+":"+kind+"/"+name)
 	}
 	return nil
 }
 
-// requireAll returns an error unless the token grants access to all resources.
-func (c *call) requireAll(access scope.Access) error {
-	if !scopesOf(c.http).AllowsAll(access) {
+// requireAccessToAll returns an error unless the scopes grant access to all resources.
+func requireAccessToAll(scopes scope.Set, access scope.Access) error {
+	if !scopes.AllowsAll(access) {
 		return errorf(functions.PermissionDenied, "the token lacks the scope %q", access.String()+":*")
 	}
 	return nil
 }
 
-// visible removes deleted collections, and the names that the token may not read, from a list of resources of one kind.
+// visible removes deleted collections, and the names outside the token's scopes, from a list of resources of one kind.
 func (c *call) visible(kind string, names []string) []string {
 	scopes := scopesOf(c.http)
 	return slices.DeleteFunc(names, func(name string) bool {
-		return !scopes.Allows(scope.Read, kind, name) || c.isHidden(metastore.Key{Kind: kind, Name: name})
+		return !scopes.Covers(kind, name) || c.isHidden(metastore.Key{Kind: kind, Name: name})
 	})
 }
 

@@ -169,12 +169,13 @@ func (s *server) serveOptions(w http.ResponseWriter, r *http.Request, relPath st
 	var notFound error
 	exists := false
 	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
-		if _, _, err := s.findRoute(method, relPath, query); err != nil {
+		route, pathParams, err := s.findRoute(method, relPath, query)
+		if err != nil {
 			notFound = err
 			continue
 		}
 		exists = true
-		if isSafeMethod(method) || s.mayWrite(r) {
+		if isSafeMethod(method) || s.mayWrite(r) && route.checkAccess(scopesOf(r), pathParams) == nil {
 			allow = append(allow, method)
 		}
 	}

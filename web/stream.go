@@ -15,13 +15,14 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/scope"
 	"github.com/mosaik-go/mosaik/streams"
 )
 
 func streamRoutes() []*route {
 	return []*route{
 		{method: "GET", path: "api/streams", summary: "List the streams that nodes produce", serve: listStreams, response: names{}},
-		{method: "POST", path: "api/streams/{name}", summary: "Publish the request body as an item; waits for a consumer", serve: publish, request: anyValue{}, response: outcome{},
+		{method: "POST", path: "api/streams/{name}", summary: "Publish the request body as an item; waits for a consumer", serve: publish, access: scope.Produce, request: anyValue{}, response: outcome{},
 			params: []param{timeoutParam}},
 	}
 }

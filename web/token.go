@@ -35,9 +35,17 @@ func ScopedTokens(v *jwt.BearerValidator) Option {
 
 // IssueToken returns a token for [ScopedTokens] that is valid for the duration life.
 //
-// A scope has the form ACCESS:[KIND/]NAME, such as "write:queue/jobs" or "read:prices*". ACCESS is read, write or admin,
-// and each level includes the preceding levels. NAME may end with an asterisk, which matches any suffix. KIND is a kind
-// of collection, "function" or "stream". docs/access.md lists the access that each request needs.
+// A scope has the form ACCESS:[KIND/]NAME, such as "consume:queue/jobs" or "read:prices*". NAME may end with an asterisk,
+// which matches any suffix. KIND is a kind of collection, "function" or "stream". ACCESS is one of the following:
+//
+//   - read allows reads and event streams.
+//   - call allows calling a function.
+//   - produce allows pushing to a queue, appending to a log and publishing to a stream, but not reading.
+//   - consume allows reading, taking jobs, using the cursors and worker groups of a log, and serving a function.
+//   - write allows all of the above, and all other writes.
+//   - admin also allows creating, configuring and deleting a collection.
+//
+// docs/access.md has the details.
 func IssueToken(signer *jwt.Signer, life time.Duration, scopes []string, opts ...jwt.Option) (string, error) {
 	set, err := scope.ParseSet(scopes)
 	if err != nil {

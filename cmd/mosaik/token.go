@@ -29,7 +29,7 @@ private key issues tokens, and the servers need only the public key:
 
   mosaik token keygen api.key        # writes api.key and api.key.pub
   mosaik node shop --http :7070 --token-keys api.key.pub
-  mosaik token issue api.key --scope write:queue/jobs --scope 'read:prices*' >worker.token
+  mosaik token issue api.key --scope consume:queue/jobs --scope 'read:prices*' >worker.token
   mosaik token revoke shop worker.token
 
 TOKEN is a file name, - for standard input, or the token itself.`,
@@ -46,12 +46,20 @@ func tokenIssueCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "issue KEYFILE",
 		Short: "Issue a token and print it",
-		Long: `Issues a token and prints it. A scope is ACCESS:[KIND/]NAME. ACCESS is read, write or admin, and
-each level includes the preceding levels. NAME may end with *, which matches any suffix. KIND is a
-kind of collection, function or stream. The scope admin:* grants full access.`,
+		Long: `Issues a token and prints it. A scope is ACCESS:[KIND/]NAME. NAME may end with *, which matches
+any suffix. KIND is a kind of collection, function or stream. Use the narrowest ACCESS that suffices:
+
+  read     read, and subscribe to events
+  call     call a function
+  produce  push to a queue, append to a log, or publish to a stream
+  consume  read, take jobs, use the cursors and worker groups of a log, or serve a function
+  write    all of the above, and all other writes
+  admin    also create, configure and delete a collection
+
+The scope admin:* grants full access.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(scopes) == 0 {
-				return errors.New("--scope is missing; specify what the token allows, such as write:queue/jobs or read:*")
+				return errors.New("--scope is missing; specify what the token allows, such as consume:queue/jobs or read:*")
 			}
 			if _, err := scope.ParseSet(scopes); err != nil {
 				return fmt.Errorf("--%w", err)
@@ -83,7 +91,7 @@ kind of collection, function or stream. The scope admin:* grants full access.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVar(&scopes, "scope", nil, "`scope` of the token, such as write:queue/jobs; may be repeated")
+	flags.StringArrayVar(&scopes, "scope", nil, "`scope` of the token, such as consume:queue/jobs; may be repeated")
 	flags.DurationVar(&lifetime, "for", 30*24*time.Hour, "how long the token is valid")
 	flags.StringVar(&claims.subject, "subject", "", "`name` of the holder, for your records")
 	flags.StringArrayVar(&claims.audiences, "audience", nil, "`name` that servers require with --token-audience; may be repeated")

@@ -17,20 +17,41 @@ const (
 	RateClaim = "mosaik_rate"
 )
 
-// Access is a level of access. Each level includes the lower levels.
+// Access is a class of operations on a resource.
 type Access int
 
-// The levels of access.
+// The classes of access. Admin includes Write, and Write includes all others. Consume includes Read.
 const (
-	Read Access = iota + 1
+	Read    Access = iota + 1
+	Call           // call a function
+	Produce        // push to a queue, append to a log, or publish to a stream
+	Consume        // take jobs or calls, and use the cursors and worker groups of a log
 	Write
 	Admin
 )
 
-var accessNames = []string{Read: "read", Write: "write", Admin: "admin"}
+var accessNames = []string{Read: "read", Call: "call", Produce: "produce", Consume: "consume", Write: "write", Admin: "admin"}
 
-// String returns the name of the level, such as "read".
+// String returns the name of the access, such as "read".
 func (a Access) String() string { return accessNames[a] }
+
+// includes reports whether a grants the operations of other.
+func (a Access) includes(other Access) bool {
+	return a == other || a == Admin || a == Write && other != Admin || a == Consume && other == Read
+}
+
+// limitedKinds lists the kinds of resources for each access that does not apply to all kinds.
+var limitedKinds = map[Access][]string{
+	Call:    {"function"},
+	Produce: {"queue", "log", "stream"},
+	Consume: {"queue", "log", "stream", "function"},
+}
+
+// appliesTo reports whether the access exists for a kind of resource.
+func (a Access) appliesTo(kind string) bool {
+	only, limited := limitedKinds[a]
+	return !limited || slices.Contains(only, kind)
+}
 
 // kinds lists the kinds of resources.
 var kinds = []string{"map", "set", "vec", "cell", "once", "queue", "lock", "keyedlock", "log", "function", "stream"}
@@ -43,10 +64,10 @@ func Kind(text string) (kind string, ok bool) {
 	return kind, slices.Contains(kinds, kind)
 }
 
-// Scope grants one level of access to the resources that match a pattern.
+// Scope grants one class of access to the resources that match a pattern.
 type Scope struct {
 	access Access
-	kind   string // empty for all kinds
+	kind   string // empty for all kinds to which the access applies
 	name   string
 	prefix bool // name is a prefix
 }
@@ -64,7 +85,10 @@ func Parse(text string) (Scope, error) {
 		}
 	}
 	if s.access < Read || s.name == "" {
-		return s, fmt.Errorf("scope %q is not ACCESS:[KIND/]NAME, where ACCESS is read, write or admin, such as write:queue/jobs or read:*", text)
+		return s, fmt.Errorf("scope %q is not ACCESS:[KIND/]NAME, such as consume:queue/jobs or read:*; ACCESS is one of %s", text, strings.Join(accessNames[Read:], ", "))
+	}
+	if s.kind != "" && !s.access.appliesTo(s.kind) {
+		return s, fmt.Errorf("scope %q: the access %s does not apply to a %s: want one of %s", text, s.access, s.kind, strings.Join(limitedKinds[s.access], ", "))
 	}
 	if s.name, s.prefix = strings.CutSuffix(s.name, "*"); strings.Contains(s.name, "*") {
 		return s, fmt.Errorf("scope %q: an asterisk is allowed only at the end of the name", text)
@@ -86,6 +110,11 @@ func (s Scope) String() string {
 	return s.access.String() + ":" + text
 }
 
+// matches reports whether the scope applies to a resource.
+func (s Scope) matches(kind, name string) bool {
+	return s.access.appliesTo(kind) && (s.kind == "" || s.kind == kind) && (s.name == name || s.prefix && strings.HasPrefix(name, s.name))
+}
+
 // Set is the union of several scopes. The empty set allows nothing.
 type Set []Scope
 
@@ -103,15 +132,18 @@ func ParseSet(texts []string) (Set, error) {
 
 // Allows reports whether the set grants access to a resource. name must be normalized with [input.Text].
 func (set Set) Allows(access Access, kind, name string) bool {
-	return slices.ContainsFunc(set, func(s Scope) bool {
-		return s.access >= access && (s.kind == "" || s.kind == kind) && (s.name == name || s.prefix && strings.HasPrefix(name, s.name))
-	})
+	return slices.ContainsFunc(set, func(s Scope) bool { return s.access.includes(access) && s.matches(kind, name) })
 }
 
 // AllowsAll reports whether the set grants access to all resources.
 func (set Set) AllowsAll(access Access) bool { return set.Allows(access, "", "") }
 
-// AllowsAny reports whether the set grants access to any resource.
-func (set Set) AllowsAny(access Access) bool {
-	return slices.ContainsFunc(set, func(s Scope) bool { return s.access >= access })
+// Covers reports whether the set grants any access to a resource. name must be normalized with [input.Text].
+func (set Set) Covers(kind, name string) bool {
+	return slices.ContainsFunc(set, func(s Scope) bool { return s.matches(kind, name) })
+}
+
+// ReadOnly reports whether the set grants no access other than [Read].
+func (set Set) ReadOnly() bool {
+	return !slices.ContainsFunc(set, func(s Scope) bool { return s.access != Read })
 }

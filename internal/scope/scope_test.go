@@ -21,6 +21,17 @@ func TestAllows(t *testing.T) {
 		{"read:*/a/b", Read, "stream", "a/b", true},
 		{"admin:map/*", Read, "", "", false},
 		{"admin:a*", Read, "", "", false},
+		{"write:f", Call, "function", "f", true},
+		{"write:f", Consume, "function", "f", true},
+		{"call:f", Call, "function", "f", true},
+		{"call:f", Consume, "function", "f", false},
+		{"produce:log/a", Produce, "log", "a", true},
+		{"produce:log/a", Read, "log", "a", false},
+		{"consume:a", Read, "log", "a", true},
+		{"consume:a", Read, "map", "a", false},
+		{"consume:a", Produce, "log", "a", false},
+		{"consume:a", Write, "log", "a", false},
+		{"consume:*", Read, "", "", false},
 	} {
 		s, err := Parse(c.scope)
 		again, _ := Parse(s.String())
@@ -31,7 +42,7 @@ func TestAllows(t *testing.T) {
 }
 
 func TestInvalidScopes(t *testing.T) {
-	for _, text := range []string{"", "read", ":a", "read:", "own:a", "read:mpa/a", "read:map/", "read:*a", "read:a*b*"} {
+	for _, text := range []string{"", "read", ":a", "read:", "own:a", "read:mpa/a", "read:map/", "read:*a", "read:a*b*", "call:queue/a", "produce:function/a", "consume:map/a"} {
 		if s, err := Parse(text); err == nil {
 			t.Errorf("%q was parsed as %v", text, s)
 		}
