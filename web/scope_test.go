@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/streams"
 )
 
 // Each narrow scope allows exactly the listed routes of a resource, and write allows all of them.
@@ -39,6 +40,18 @@ func (c *cluster) withScopes() func(scopes string) []string {
 		c.t.Fatal(err)
 	}
 	return func(scopes string) []string { return bearer(i.issue(time.Hour, scopes)) }
+}
+
+// The error of a publish that times out lists only the streams that the token may know.
+func TestFailedPublishHidesOtherStreams(t *testing.T) {
+	withCluster(t, nil, func(c *cluster) {
+		issue := c.withScopes()
+		must[*streams.Producer[int]](c.t)(streams.Produce[int](c.Node(outsider), streams.Named("hidden")))
+		c.want(outsider, 503, "hidden", "POST streams/mine?timeout=200ms", "1", issue("write:*")...)
+		if r := c.want(outsider, 503, "no node has a stream", "POST streams/mine?timeout=200ms", "1", issue("produce:mine")...); strings.Contains(r.body, "hidden") {
+			c.t.Errorf("the error reveals a name: %s", r.body)
+		}
+	})
 }
 
 func TestProducersAndConsumers(t *testing.T) {

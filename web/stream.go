@@ -55,7 +55,7 @@ func publish(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		if s := p.Status(); ctx.Err() != nil && s.Reason != "" {
 			if unknown := c.checkStreamExists(p, name); unknown != nil {
-				s.Reason = unknown.Error()
+				s.Reason = redact(c.http, toProblem(unknown)).Message
 			}
 			err = fmt.Errorf("%w: %s", streams.ErrOffline, s.Reason)
 		}
