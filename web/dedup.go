@@ -83,7 +83,7 @@ func (c *call) chooseDedup() error {
 	case where != "":
 		c.dedup = dedupRequired
 	case key == "" || c.route.kind == nil:
-	case pinnedServer(c.http) != "" || isFromEarlierClient(c.http, key) || c.idempotency.has(key):
+	case pinnedServer(c.http) != "" || isFromEarlierClient(c.http, key) || c.idempotency.has(c):
 		c.dedup = dedupIfActive
 	default:
 		c.dedup = dedupPreferred

@@ -42,6 +42,9 @@ type problem struct {
 
 	status   int    // HTTP status; zero means the default for Code
 	redacted string // Message without the names of other resources; empty if Message has none
+	// bearerError is the error code of RFC 6750 for the WWW-Authenticate header. It is empty unless a token was rejected.
+	bearerError string
+	allow       string // the Allow header of a 405
 }
 
 // effect reports whether a failed request has changed anything.

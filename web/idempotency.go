@@ -11,54 +11,96 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // idempotencyCache stores the responses to requests with an Idempotency-Key, so that a retry at this process does not
 // repeat the effect. It serves the requests whose key a collection may not store; see chooseDedup. It is safe for concurrent use.
+//
+// The tokens share its capacity. While the cache is full, only the tokens that use at least an equal share lose their
+// responses early and cannot add keys. The other tokens can fill the cache up to twice its capacity.
 type idempotencyCache struct {
-	server    *server
-	mu        sync.Mutex
-	byKey     map[string]*idempotentRequest
+	server  *server
+	mu      sync.Mutex
+	byKey   map[cacheKey]*idempotentRequest
+	byToken map[string]*tokenUsage // by token id; clients without a scoped token share the empty id
+	size    int                    // total size of the stored responses, in bytes
+}
+
+// tokenUsage is the part of an idempotencyCache that one token uses.
+type tokenUsage struct {
+	id        string
+	requests  int                  // in flight or completed
 	size      int                  // total size of the stored responses, in bytes
 	completed []*idempotentRequest // requests with a stored response, oldest first
 }
 
+// cacheKey is the hash of an Idempotency-Key and of the resource that it applies to. It does not include the token, because
+// a client may renew its token between two attempts.
+type cacheKey [sha256.Size]byte
+
+func cacheKeyOf(c *call) cacheKey {
+	return sha256.Sum256(fmt.Appendf(nil, "%s %q %s", c.route.resource, input.Text(c.pathParams["name"]), c.idempotencyKey))
+}
+
 // idempotentRequest is an in-flight or completed request with an Idempotency-Key.
 type idempotentRequest struct {
-	key         string
+	key         cacheKey
 	digest      [sha256.Size]byte // detects the reuse of a key for a different request
 	done        chan struct{}     // closed once response, err and abandoned are set
 	response    response
 	err         error
-	abandoned   bool      // the client disconnected and the request had no effect
-	completedAt time.Time // guarded by idempotencyCache.mu
+	abandoned   bool        // the client disconnected and the request had no effect
+	usage       *tokenUsage // guarded by idempotencyCache.mu
+	completedAt time.Time   // guarded by idempotencyCache.mu
 }
 
 const (
 	idempotencyTTL        = 10 * time.Minute // how long a response is stored
 	minIdempotencyTTL     = time.Minute      // how long a response is stored when the cache is full
-	maxIdempotentRequests = 100_000          // in flight or completed
-	maxIdempotencyBytes   = 64 << 20         // total size of the stored responses
+	maxIdempotentRequests = 100_000          // capacity in requests, in flight or completed
+	maxIdempotencyBytes   = 64 << 20         // capacity in bytes of stored responses
 )
 
-// do runs the request once per Idempotency-Key and replays the stored response to retries. The request keeps running if
-// the client disconnects, unless the route claims a job or a lock. do calls free once the request's slots are no longer
-// needed.
-func (ic *idempotencyCache) do(ctx context.Context, c *call, free func()) (response, error) {
-	key := c.idempotencyKey
-	req := &idempotentRequest{key: key, digest: digestOf(c), done: make(chan struct{})}
+// add adds a request for the token with an id. If the cache has the key, add returns the earlier request instead. full is
+// set if the token cannot add a key.
+func (ic *idempotencyCache) add(req *idempotentRequest, tokenID string) (prev *idempotentRequest, full bool) {
 	ic.mu.Lock()
-	ic.sweepLocked()
-	prev := ic.byKey[key]
-	full := prev == nil && (len(ic.byKey) >= maxIdempotentRequests || ic.size >= maxIdempotencyBytes)
-	if prev == nil && !full {
-		if ic.byKey == nil {
-			ic.byKey = make(map[string]*idempotentRequest)
-		}
-		ic.byKey[key] = req
+	defer ic.mu.Unlock()
+	if prev = ic.byKey[req.key]; prev != nil {
+		return prev, false
 	}
-	ic.mu.Unlock()
+	usage := ic.byToken[tokenID]
+	if usage == nil {
+		usage = &tokenUsage{id: tokenID}
+	}
+	ic.expireLocked(usage)
+	if ic.isFullForLocked(usage) {
+		return nil, true
+	}
+	if ic.byKey == nil {
+		ic.byKey, ic.byToken = make(map[cacheKey]*idempotentRequest), make(map[string]*tokenUsage)
+	}
+	req.usage, ic.byKey[req.key], ic.byToken[tokenID] = usage, req, usage
+	usage.requests++
+	return nil, false
+}
+
+// isFullForLocked reports whether the cache has no room for another request of a token.
+func (ic *idempotencyCache) isFullForLocked(usage *tokenUsage) bool {
+	reached := func(total, own, capacity int) bool {
+		return total >= 2*capacity || total >= capacity && own >= capacity/len(ic.byToken)
+	}
+	return reached(len(ic.byKey), usage.requests, maxIdempotentRequests) || reached(ic.size, usage.size, maxIdempotencyBytes)
+}
+
+// do runs the request once per Idempotency-Key and resource, and replays the stored response to retries. The request keeps
+// running if the client disconnects, unless the route claims a job or a lock. do calls free once the request's slots are no
+// longer needed.
+func (ic *idempotencyCache) do(ctx context.Context, c *call, free func()) (response, error) {
+	req := &idempotentRequest{key: cacheKeyOf(c), digest: digestOf(c), done: make(chan struct{})}
+	prev, full := ic.add(req, tokenIDOf(c.http))
 	switch {
 	case full:
 		free()
@@ -114,6 +156,7 @@ func (ic *idempotencyCache) execute(ctx context.Context, req *idempotentRequest,
 		if r := recover(); r != nil { // net/http does not recover panics in this goroutine.
 			node.Of(c.net).Logger.Error("panic in an HTTP API request", "panic", r, "stack", string(debug.Stack()))
 			req.err = &problem{Code: codeName(functions.Internal), Message: "internal server error; see the server's log", Effect: effectUnknown}
+			ic.store(req)
 		}
 	}()
 	req.response, req.err = c.run(ctx)
@@ -132,48 +175,72 @@ func (ic *idempotencyCache) execute(ctx context.Context, req *idempotentRequest,
 			req.err = err
 		}
 	}
+	ic.store(req)
+}
+
+// store records that a request has its response.
+func (ic *idempotencyCache) store(req *idempotentRequest) {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	req.completedAt = time.Now()
-	ic.completed = append(ic.completed, req)
+	req.usage.completed = append(req.usage.completed, req)
+	req.usage.size += req.bytes()
 	ic.size += req.bytes()
 }
 
+// bytes returns the size of the stored response or error.
 func (req *idempotentRequest) bytes() int {
+	if req.err != nil {
+		return len(req.err.Error())
+	}
 	text, _ := req.response.value.(json.RawMessage)
 	return len(text)
 }
 
-// has reports whether the cache has a request with the key.
-func (ic *idempotencyCache) has(key string) bool {
+// has reports whether the cache has a request with the key of a call.
+func (ic *idempotencyCache) has(c *call) bool {
+	key := cacheKeyOf(c)
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	return ic.byKey[key] != nil
 }
 
+// forget removes a request that has no stored response.
 func (ic *idempotencyCache) forget(req *idempotentRequest) {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
+	ic.forgetLocked(req)
+}
+
+func (ic *idempotencyCache) forgetLocked(req *idempotentRequest) {
 	delete(ic.byKey, req.key)
+	req.usage.requests--
+	if req.usage.requests == 0 {
+		delete(ic.byToken, req.usage.id)
+	}
 }
 
 // sweep removes expired responses.
 func (ic *idempotencyCache) sweep() {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
-	ic.sweepLocked()
+	for _, usage := range ic.byToken {
+		ic.expireLocked(usage)
+	}
 }
 
-func (ic *idempotencyCache) sweepLocked() {
-	for len(ic.completed) > 0 {
-		age := time.Since(ic.completed[0].completedAt)
-		if age < minIdempotencyTTL || age < idempotencyTTL && len(ic.byKey) < maxIdempotentRequests && ic.size < maxIdempotencyBytes {
+// expireLocked removes the expired responses of one token.
+func (ic *idempotencyCache) expireLocked(usage *tokenUsage) {
+	for len(usage.completed) > 0 {
+		oldest := usage.completed[0]
+		if age := time.Since(oldest.completedAt); age < minIdempotencyTTL || age < idempotencyTTL && !ic.isFullForLocked(usage) {
 			return
 		}
-		delete(ic.byKey, ic.completed[0].key)
-		ic.size -= ic.completed[0].bytes()
-		ic.completed[0] = nil
-		ic.completed = ic.completed[1:]
+		usage.completed[0] = nil
+		usage.completed = usage.completed[1:]
+		usage.size -= oldest.bytes()
+		ic.size -= oldest.bytes()
+		ic.forgetLocked(oldest)
 	}
 }
 

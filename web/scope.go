@@ -22,6 +22,14 @@ func scopesOf(r *http.Request) scope.Set {
 	return fullAccess
 }
 
+// tokenIDOf returns the id of the scoped token of an admitted request, or "" if it has none.
+func tokenIDOf(r *http.Request) string {
+	if t, ok := r.Context().Value(tokenKey{}).(*scopedToken); ok {
+		return t.id
+	}
+	return ""
+}
+
 // mayWrite reports whether the client of an admitted request may write to any resource.
 func (s *server) mayWrite(r *http.Request) bool {
 	return !s.options.readOnly && !scopesOf(r).ReadOnly()
@@ -88,7 +96,7 @@ func (c *call) checkSubscription(segments []string) error {
 func requireAccess(scopes scope.Set, access scope.Access, kind, name string) error {
 	name = input.Text(name)
 	if !scopes.Allows(access, kind, name) {
-		return errorf(functions.PermissionDenied, "the token lacks the scope %.120q", access.String()+":"+kind+"/"+name)
+		return missingScope(access.String() + ":" + kind + "/" + name)
 	}
 	return nil
 }
@@ -96,9 +104,16 @@ func requireAccess(scopes scope.Set, access scope.Access, kind, name string) err
 // requireAccessToAll returns an error unless the scopes grant access to all resources.
 func requireAccessToAll(scopes scope.Set, access scope.Access) error {
 	if !scopes.AllowsAll(access) {
-		return errorf(functions.PermissionDenied, "the token lacks the scope %q", access.String()+":*")
+		return missingScope(access.String() + ":*")
 	}
 	return nil
+}
+
+// missingScope returns the error for a request that needs the given scope.
+func missingScope(needed string) error {
+	p := errorf(functions.PermissionDenied, "the token lacks the scope %.120q", needed)
+	p.bearerError = "insufficient_scope"
+	return p
 }
 
 // visible removes deleted collections, and the names outside the token's scopes, from a list of resources of one kind.
