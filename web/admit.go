@@ -118,7 +118,9 @@ func (s *server) takeToken(r *http.Request, relPath string, bucket *rate.Limiter
 // authentication error, and removes what the token may not read.
 func accessError(r *http.Request, p *problem) *problem {
 	if errors.Is(context.Cause(r.Context()), errTokenEnded) {
-		return &problem{Code: codeName(functions.Unauthenticated), Message: "invalid token: " + errTokenEnded.Error(), Effect: p.Effect}
+		ended := invalidToken(errTokenEnded)
+		ended.Effect = p.Effect
+		return ended
 	}
 	return redact(r, p)
 }

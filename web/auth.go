@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
+	"errors"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -108,7 +109,7 @@ func (s *server) handleCORS(w http.ResponseWriter, r *http.Request) bool {
 	}
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Credentials", "true")
-	h.Set("Access-Control-Expose-Headers", "ETag, Retry-After, Mosaik-Server, Mosaik-Idempotency, Mosaik-Heartbeat, Mosaik-Deferred, Mosaik-Stale")
+	h.Set("Access-Control-Expose-Headers", "ETag, Retry-After, WWW-Authenticate, Mosaik-Server, Mosaik-Idempotency, Mosaik-Heartbeat, Mosaik-Deferred, Mosaik-Stale")
 	h.Set("Cross-Origin-Resource-Policy", "cross-origin")
 	if r.Method != http.MethodOptions || r.Header.Get("Access-Control-Request-Method") == "" {
 		return false
@@ -182,7 +183,25 @@ func (s *server) findToken(r *http.Request, relPath string) (*scopedToken, error
 }
 
 func errInvalidToken() error {
-	return errorf(functions.Unauthenticated, `invalid token: send the header "Authorization: Bearer TOKEN"`)
+	return invalidToken(errors.New(`send the header "Authorization: Bearer TOKEN"`))
+}
+
+// invalidToken returns the error for a request whose token is not accepted.
+func invalidToken(cause error) *problem {
+	p := errorf(functions.Unauthenticated, "invalid token: %v", cause)
+	p.bearerError = "invalid_token"
+	return p
+}
+
+// setChallenges sets the WWW-Authenticate header of the response to a failed request. The first challenge of a 401 has no
+// parameters, because existing clients compare it literally.
+func setChallenges(h http.Header, p *problem) {
+	if p.httpStatus() == http.StatusUnauthorized {
+		h.Set("WWW-Authenticate", "Bearer")
+	}
+	if p.bearerError != "" {
+		h.Add("WWW-Authenticate", `Bearer error="`+p.bearerError+`"`)
+	}
 }
 
 // checkToken validates the text of a token. The result is nil for the static token.

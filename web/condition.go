@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/collections"
@@ -34,28 +35,59 @@ type writeOp struct {
 // identifies the exact value.
 func strongETag(etag string) string { return strings.TrimPrefix(strings.TrimSpace(etag), "W/") }
 
-// listsETag reports whether the If-None-Match header of a read matches etag.
-func listsETag(header, etag string) bool {
-	for listed := range strings.SplitSeq(header, ",") {
-		if strongETag(listed) == etag {
-			return true
+// listsETag reports whether the lines of an If-Match or If-None-Match header match an existing value. etag is empty if the
+// value has none.
+func listsETag(lines []string, etag string) bool {
+	for _, line := range lines {
+		for listed := range strings.SplitSeq(line, ",") {
+			if listed = strongETag(listed); listed == "*" || listed == etag && etag != "" {
+				return true
+			}
 		}
 	}
 	return false
 }
 
-// checkConditionsSupported rejects a write with precondition headers that its route would ignore.
-func (c *call) checkConditionsSupported() error {
-	if c.route.conditional || !c.route.writes() {
+// checkReadConditions evaluates the preconditions of a successful read, whose ETag may be empty.
+func checkReadConditions(h http.Header, etag string) (notModified bool, err error) {
+	if lines := h["If-Match"]; lines != nil && !listsETag(lines, etag) {
+		return false, errorf(functions.FailedPrecondition, "the value does not match the If-Match header").withStatus(http.StatusPreconditionFailed)
+	}
+	return listsETag(h["If-None-Match"], etag), nil
+}
+
+// writeHeaders lists the headers that restrict when or how a write is applied, in canonical form.
+var writeHeaders = []string{"If-Match", "If-None-Match", idempotencyKeyHeader, idempotencyHeader, serverHeader, valuesHeader}
+
+// checkWriteHeaders rejects a write that would otherwise be applied without a restriction that its client has asked for:
+// one of writeHeaders is empty or has several values, or the route does not support preconditions.
+func (c *call) checkWriteHeaders() error {
+	if !c.route.writes() {
 		return nil
 	}
-	return c.rejectConditions()
+	if !c.route.conditional {
+		if err := c.rejectConditions(); err != nil {
+			return err
+		}
+	}
+	for _, name := range writeHeaders {
+		switch values := c.http.Header[name]; {
+		case len(values) == 0:
+		case slices.ContainsFunc(values, func(v string) bool { return v != values[0] }):
+			return invalidf(name, "the header %s has %d values; nothing was written", name, len(values))
+		case name == "If-Match" && strongETag(values[0]) == "": // An empty list matches no value; see RFC 9110, section 13.1.1.
+			return preconditionFailed("", "the header If-Match has no ETag")
+		case strings.TrimSpace(values[0]) == "":
+			return invalidf(name, "the header %s is empty; nothing was written", name)
+		}
+	}
+	return nil
 }
 
 // rejectConditions returns an error if the request has precondition headers.
 func (c *call) rejectConditions() error {
 	for _, name := range []string{"If-Match", "If-None-Match"} {
-		if c.http.Header.Get(name) != "" {
+		if c.http.Header[name] != nil {
 			return invalidf(name, "this operation does not support preconditions; nothing was written")
 		}
 	}

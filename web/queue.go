@@ -150,7 +150,8 @@ func (c *call) push(ctx context.Context, keyText string) (response, error) {
 		return response{}, err
 	}
 	q := handleOf[*jsonQueue](c)
-	if unique, uniqueFor := queryParam(c, "unique", false), queryParam(c, "unique_for", time.Duration(0)); unique || uniqueFor > 0 {
+	uniqueFor, hasUniqueFor := c.params["unique_for"].(time.Duration)
+	if queryParam(c, "unique", hasUniqueFor) || uniqueFor > 0 {
 		if err := c.rejectConditions(); err != nil {
 			return response{}, err
 		}

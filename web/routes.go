@@ -57,12 +57,19 @@ func (s *server) findRoute(method, path string, query url.Values) (*route, map[s
 		}
 	}
 	if allowed != nil {
-		return nil, nil, errorf(functions.Unimplemented, "method %s not allowed; use one of %s", method, strings.Join(allowed, ", ")).withStatus(http.StatusMethodNotAllowed)
+		return nil, nil, methodNotAllowed(method, allowed)
 	}
 	if len(segments) > 1 && strings.TrimSuffix(resource, "s") == listKind.name {
 		return nil, nil, errorf(functions.NotFound, "unknown path %.80q: the path of a vec is api/lists/NAME", path)
 	}
 	return nil, nil, errorf(functions.NotFound, "unknown path %.80q: api/openapi.json lists all paths. Pass a key that contains a slash in the query parameter key, because proxies may decode %%2F", path)
+}
+
+// methodNotAllowed returns the error for a path that supports only other methods. GET implies HEAD.
+func methodNotAllowed(method string, allowed []string) *problem {
+	p := errorf(functions.Unimplemented, "method %s not allowed; use one of %s", method, strings.Join(allowed, ", "))
+	p.allow = strings.Replace(strings.Join(allowed, ", "), http.MethodGet, "GET, HEAD", 1)
+	return p.withStatus(http.StatusMethodNotAllowed)
 }
 
 // match reports whether the path segments match r. If the query has a key, the path must omit the key segment.

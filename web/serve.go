@@ -68,13 +68,17 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	switch p := (*problem)(nil); {
-	case err == nil:
+	case err == nil && isSafeMethod(r.Method):
 		files[""].serve(w, r)
+	case err == nil:
+		writeError(w, methodNotAllowed(r.Method, []string{http.MethodGet}))
 	case errors.As(err, &p) && p.httpStatus() == http.StatusUnauthorized && s.options.usesTokens():
+		setChallenges(w.Header(), p)
 		w.Header().Set("Content-Type", contentTypes[".html"])
 		w.WriteHeader(http.StatusUnauthorized)
 		_, _ = io.WriteString(w, loginPage)
 	default:
+		setChallenges(w.Header(), toProblem(err))
 		http.Error(w, err.Error(), toProblem(err).httpStatus())
 	}
 }
@@ -110,9 +114,10 @@ func writeError(w http.ResponseWriter, p *problem) {
 	switch status := p.httpStatus(); status {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		h.Set("Retry-After", "1")
-	case http.StatusUnauthorized:
-		h.Set("WWW-Authenticate", "Bearer")
+	case http.StatusMethodNotAllowed:
+		h.Set("Allow", p.allow)
 	}
+	setChallenges(h, p)
 	writeJSON(w, p.httpStatus(), response{value: p})
 }
 
@@ -123,13 +128,18 @@ var (
 	jsonContentType = []string{"application/json"}
 )
 
+// setCacheHeaders sets the headers with which a client revalidates a response. etag may be empty.
+func setCacheHeaders(h http.Header, etag string) {
+	h["Cache-Control"] = revalidate
+	if etag != "" {
+		h["Etag"] = []string{etag}
+	}
+}
+
 // writeJSON writes a response with a JSON body, or 204 if it has no value.
 func writeJSON(w http.ResponseWriter, status int, a response) {
 	h := w.Header()
-	h["Cache-Control"] = revalidate
-	if a.etag != "" {
-		h["Etag"] = []string{a.etag}
-	}
+	setCacheHeaders(h, a.etag)
 	if a.value == nil {
 		w.WriteHeader(http.StatusNoContent)
 		return
@@ -222,7 +232,7 @@ func (c *call) serve(query url.Values) (status int) {
 		err = c.parseHeartbeat()
 	}
 	if err == nil {
-		err = c.checkConditionsSupported()
+		err = c.checkWriteHeaders()
 	}
 	if err == nil && c.route.stream != nil {
 		if err = c.route.stream(w, c); err == nil {
@@ -247,14 +257,18 @@ func (c *call) serve(query url.Values) (status int) {
 func (c *call) respond(w http.ResponseWriter, res response, err error, deferred bool) (status int) {
 	status = http.StatusOK
 	var p *problem
+	notModified := false
+	if err == nil && !c.sent && !c.route.writes() {
+		notModified, err = checkReadConditions(c.http.Header, res.etag)
+	}
 	switch {
 	case err != nil:
 		p = c.errorResponse(c.http, err)
 		status, res = p.httpStatus(), response{value: p}
 	case c.sent:
 		return status
-	case !c.route.writes() && res.etag != "" && listsETag(c.http.Header.Get("If-None-Match"), res.etag):
-		w.Header().Set("ETag", res.etag)
+	case notModified:
+		setCacheHeaders(w.Header(), res.etag)
 		w.WriteHeader(http.StatusNotModified)
 		return http.StatusNotModified
 	case res.value == nil:

@@ -141,10 +141,6 @@ func (tc *tokenCache) validate(ctx context.Context, text string) (*scopedToken, 
 	return t, nil
 }
 
-func invalidToken(cause error) error {
-	return errorf(functions.Unauthenticated, "invalid token: %v", cause)
-}
-
 // check returns an error if the validator no longer accepts a token.
 func (tc *tokenCache) check(ctx context.Context, t *scopedToken) error {
 	if !t.expires.IsZero() && !time.Now().Before(t.expires) {
