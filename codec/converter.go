@@ -35,8 +35,8 @@ type zeroValue struct {
 }
 
 func zeroOf(s *shape, path string) zeroValue {
-	var w fromJSON
-	if err := w.appendZero(s, path); err != nil {
+	w := fromJSON{path: []byte(path)}
+	if err := w.appendZero(s); err != nil {
 		return zeroValue{err: fmt.Errorf("%w: %w", ErrValue, err)}
 	}
 	return zeroValue{raw: w.out}

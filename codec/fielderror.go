@@ -1,7 +1,5 @@
 package codec
 
-import "fmt"
-
 // FieldError identifies the part of a JSON value that does not match the type. It is wrapped by the [ErrValue] that a
 // codec from [JSON] returns.
 type FieldError struct {
@@ -15,8 +13,3 @@ func (e *FieldError) Error() string { return e.err.Error() }
 
 // Unwrap returns the underlying error.
 func (e *FieldError) Unwrap() error { return e.err }
-
-// fieldError returns a FieldError whose message starts with the field at path.
-func fieldError(path, format string, args ...any) error {
-	return &FieldError{path, fmt.Errorf("%s "+format, append([]any{subject(path)}, args...)...)}
-}

@@ -4,8 +4,9 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
+	"iter"
+	"maps"
 	"math/big"
 	"slices"
 	"strconv"
@@ -15,83 +16,97 @@ import (
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
-// fromJSON encodes a parsed JSON value as postcard, according to a shape.
+// maxMissingBytes limits the encoding of the fields that are missing from one JSON value. Without it, a list of empty
+// objects could have an encoding of any size.
+const maxMissingBytes = 8 << 20
+
+var errMissingBytes = fmt.Errorf("the zero values of the missing fields take more than %d MiB", maxMissingBytes>>20)
+
+// fromJSON encodes a JSON value as postcard, according to a shape.
 type fromJSON struct {
 	out []byte
+	// path is the location of the current value, for error messages.
+	path []byte
+	// missing is the number of bytes in out that belong to missing fields.
+	missing int
 	// key is true while a map key is encoded.
 	key bool
-	// lenient selects the rules of LenientJSON.
+	// lenient selects the rules of LenientJSON. Replicas use them to decide whether a command succeeds, so the set of values
+	// that they accept must not change.
 	lenient bool
 }
 
-// value appends the encoding of v. path is the location of v, for error messages.
-func (fj *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
-	if v == nil && fj.lenient {
-		return fj.appendZero(s, path)
+// value appends the encoding of v.
+func (fj *fromJSON) value(s *shape, v jsonvalue.Raw, depth int) (err error) {
+	if v.IsNull() && fj.lenient {
+		return fj.appendZero(s)
 	}
 	switch s.kind {
 	case kBool:
-		b, ok := v.(bool)
-		if !ok {
-			return s.mismatchError(v, path)
+		if !v.IsBool() {
+			return fj.mismatchError(s, v)
 		}
 		fj.out = append(fj.out, 0)
-		if b {
+		if string(v) == "true" {
 			fj.out[len(fj.out)-1] = 1
 		}
 		return nil
 	case kU8, kU16, kU32, kU64, kUint, kI8, kI16, kI32, kI64, kInt:
-		return fj.appendInteger(s, v, path)
-	case kF32, kF32Key, kF64, kF64Key:
-		return fj.appendFloat(s, v, path)
-	case kString:
-		text, ok := v.(string)
+		n, ok := parseInteger(s.kind, string(v))
 		if !ok {
-			return s.mismatchError(v, path)
+			return fj.mismatchError(s, v)
 		}
-		fj.out = append(appendUvarint(fj.out, uint64(len(text))), text...)
+		fj.out = appendNumber(fj.out, s.kind, n)
+		return nil
+	case kF32, kF32Key, kF64, kF64Key:
+		return fj.appendFloat(s, v)
+	case kString:
+		if !v.IsString() {
+			return fj.mismatchError(s, v)
+		}
+		fj.appendString(v.Text())
 		return nil
 	case kBinary, kProto:
 		start := len(fj.out)
-		if fj.out, err = appendOpaque(fj.out, s, v, path); err == nil {
+		if err = fj.appendOpaque(s, v); err == nil {
 			fj.out = insertLength(fj.out, start)
 		}
 		return err
 	case kTime:
-		text, _ := v.(string)
-		t, err := time.Parse(time.RFC3339Nano, text)
+		t, err := time.Parse(time.RFC3339Nano, v.Text())
+		if err != nil && !fj.lenient {
+			t, err = parseExpandedTime(v.Text())
+		}
 		if err != nil {
-			return s.mismatchError(v, path)
+			return fj.mismatchError(s, v)
 		}
 		fj.out = appendTime(fj.out, t)
 		return nil
 	case kBigInt:
-		n, _ := v.(json.Number)
-		x, ok := new(big.Int).SetString(n.String(), 10)
+		x, ok := parseBigInt(v)
 		if !ok {
-			return s.mismatchError(v, path)
+			return fj.mismatchError(s, v)
 		}
 		fj.out = appendBigInt(fj.out, x)
 		return nil
 	case kBigRat:
-		text, _ := v.(string)
+		text := v.Text()
 		x, ok := new(big.Rat), len(text) <= maxRatBits && !strings.ContainsAny(text, "eEpP")
 		if ok {
 			_, ok = x.SetString(text)
 		}
 		if !ok {
-			return s.mismatchError(v, path)
+			return fj.mismatchError(s, v)
 		}
 		fj.out, err = appendBigRat(fj.out, x)
 		return err
 	case kRaw, kArray:
-		list, ok := v.([]any)
-		if !ok || len(list) != s.len {
-			return s.mismatchError(v, path)
+		if !v.IsArray() || v.Len() != s.len {
+			return fj.mismatchError(s, v)
 		}
-		return fj.appendElems(s.elem, list, path, depth)
+		return fj.appendElems(s.elem, v, depth)
 	case kStruct:
-		return fj.appendStruct(s, v, path, depth)
+		return fj.appendStruct(s, v, depth)
 	}
 	if depth == 0 {
 		return errDepth
@@ -99,181 +114,243 @@ func (fj *fromJSON) value(s *shape, v any, path string, depth int) (err error) {
 	depth--
 	switch s.kind {
 	case kOption:
-		if v == nil {
+		if v.IsNull() {
 			fj.out = append(fj.out, 0)
 			return nil
 		}
 		if s.elem.kind == kOption {
-			list, ok := v.([]any)
-			if !ok || len(list) != 1 {
-				return s.mismatchError(v, path)
+			if !v.IsArray() || v.Len() != 1 {
+				return fj.mismatchError(s, v)
 			}
-			v = list[0]
+			for _, inner := range v.Elements() {
+				v = inner
+			}
 		}
 		fj.out = append(fj.out, 1)
-		return fj.value(s.elem, v, path, depth)
+		return fj.value(s.elem, v, depth)
 	case kSlice, kBytes:
-		if text, ok := v.(string); ok && s.kind == kBytes && s.elem.kind == kU8 {
-			raw, err := base64.StdEncoding.DecodeString(text)
+		if v.IsString() && s.kind == kBytes && s.elem.kind == kU8 {
+			raw, err := base64.StdEncoding.DecodeString(v.Text())
 			if err != nil {
-				return fieldError(path, "must be Base64: %w", err)
+				return fj.errorf("must be Base64: %w", err)
 			}
 			fj.out = append(appendUvarint(fj.out, uint64(len(raw))), raw...)
 			return nil
 		}
-		list, ok := v.([]any)
-		if !ok && v != nil {
-			return s.mismatchError(v, path)
+		if !v.IsArray() && !v.IsNull() {
+			return fj.mismatchError(s, v)
 		}
-		fj.out = appendUvarint(fj.out, uint64(len(list)))
-		return fj.appendElems(s.elem, list, path, depth)
+		fj.out = appendUvarint(fj.out, uint64(v.Len()))
+		return fj.appendElems(s.elem, v, depth)
 	case kMap:
-		return fj.appendMap(s, v, path, depth)
+		return fj.appendMap(s, v, depth)
 	case kUnion:
-		object, _ := v.(map[string]any)
-		for tag, payload := range object {
-			n, err := strconv.ParseUint(tag, 10, 32)
-			c := s.caseOf(uint32(n))
-			if len(object) != 1 || err != nil || c == nil {
-				break
-			}
-			fj.out = appendUvarint(fj.out, n)
-			return fj.value(c.payload, payload, joinPath(path, "("+tag+")"), depth)
-		}
-		var tags []string
-		for _, c := range s.cases {
-			tags = append(tags, strconv.Quote(strconv.FormatUint(uint64(c.tag), 10)))
-		}
-		return fieldError(path, "must be an object with one of the keys %s, not %s", joinNames(tags), summarize(v))
+		return fj.appendUnion(s, v, depth)
 	default:
 		return fmt.Errorf("kind %d has no JSON form", s.kind)
 	}
 }
 
-func (fj *fromJSON) appendElems(elem *shape, list []any, path string, depth int) error {
-	for i, v := range list {
-		if err := fj.value(elem, v, fmt.Sprintf("%s[%d]", path, i), depth); err != nil {
+// enter sets the path to a field of the value whose path has the length parent.
+func (fj *fromJSON) enter(parent int, name string) {
+	if fj.path = fj.path[:parent]; parent > 0 {
+		fj.path = append(fj.path, '.')
+	}
+	fj.path = append(fj.path, name...)
+}
+
+// errorf returns a FieldError whose message starts with the current field.
+func (fj *fromJSON) errorf(format string, args ...any) error {
+	path := string(fj.path)
+	return &FieldError{path, fmt.Errorf("%s "+format, append([]any{subject(path)}, args...)...)}
+}
+
+func (fj *fromJSON) appendString(text string) {
+	fj.out = append(appendUvarint(fj.out, uint64(len(text))), text...)
+}
+
+func (fj *fromJSON) appendElems(elem *shape, list jsonvalue.Raw, depth int) error {
+	parent := len(fj.path)
+	for i, v := range list.Elements() {
+		fj.path = append(strconv.AppendInt(append(fj.path[:parent], '['), int64(i), 10), ']')
+		if err := fj.value(elem, v, depth); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (fj *fromJSON) appendStruct(s *shape, v any, path string, depth int) error {
-	object, ok := v.(map[string]any)
-	if !ok {
-		return s.mismatchError(v, path)
+// collectMembers returns the members of an object, of which at most want are valid. Unless the rules are lenient, it
+// rejects a repeated name, and stops after the first member too many.
+func (fj *fromJSON) collectMembers(v jsonvalue.Raw, want int) (map[string]jsonvalue.Raw, error) {
+	object := make(map[string]jsonvalue.Raw)
+	for name, member := range v.Members() {
+		if object[name] != nil && !fj.lenient {
+			return nil, fj.errorf("has two members named %.40q", name)
+		}
+		if object[name] = member; len(object) > want && !fj.lenient {
+			break
+		}
 	}
-	found := 0
+	return object, nil
+}
+
+// allMembers returns the members of an object and their number. If the rules are lenient, the last member with a name
+// replaces the earlier ones.
+func (fj *fromJSON) allMembers(v jsonvalue.Raw) (iter.Seq2[string, jsonvalue.Raw], int) {
+	if !fj.lenient {
+		return v.Members(), v.Len()
+	}
+	object := maps.Collect(v.Members())
+	return maps.All(object), len(object)
+}
+
+func (fj *fromJSON) appendStruct(s *shape, v jsonvalue.Raw, depth int) error {
+	if !v.IsObject() {
+		return fj.mismatchError(s, v)
+	}
+	object, err := fj.collectMembers(v, len(s.fields))
+	if err != nil {
+		return err
+	}
+	found, parent := 0, len(fj.path)
 	for _, f := range s.fields {
-		at := joinPath(path, f.name)
+		fj.enter(parent, f.name)
 		name := f.name
 		if fj.lenient {
 			name, _ = jsonvalue.FindMember(object, f.name, s.hasField)
 		}
-		part, present := object[name]
-		if !present {
-			if err := fj.appendZero(f.shape, at); err != nil {
-				return err
-			}
-			continue
+		if part := object[name]; part != nil {
+			found++
+			err = fj.value(f.shape, part, depth)
+		} else {
+			err = fj.appendMissing(f.shape)
 		}
-		found++
-		if err := fj.value(f.shape, part, at, depth); err != nil {
+		if err != nil {
 			return err
 		}
 	}
-	if found == len(object) || fj.lenient && (found > 0 || path != "" || len(s.fields) == 0) {
+	if found == len(object) || fj.lenient && (found > 0 || parent > 0 || len(s.fields) == 0) {
 		return nil
 	}
-	for _, f := range s.fields {
-		delete(object, f.name)
-	}
+	path := string(fj.path[:parent])
 	for name := range object {
-		return &FieldError{joinPath(path, name), fmt.Errorf("unknown field %.40q in %s; valid fields are %s", name, subject(path), s.fieldNames())}
+		if !s.hasField(name) {
+			return &FieldError{joinPath(path, name), fmt.Errorf("unknown field %.40q in %s; valid fields are %s", name, subject(path), s.fieldNames())}
+		}
 	}
 	return nil
 }
 
-func (fj *fromJSON) appendMap(s *shape, v any, path string, depth int) error {
+func (fj *fromJSON) appendUnion(s *shape, v jsonvalue.Raw, depth int) error {
+	object, err := fj.collectMembers(v, 1)
+	if err != nil {
+		return err
+	}
+	for tag, payload := range object {
+		n, err := strconv.ParseUint(tag, 10, 32)
+		c := s.caseOf(uint32(n))
+		if len(object) != 1 || err != nil || c == nil {
+			break
+		}
+		fj.out = appendUvarint(fj.out, n)
+		fj.enter(len(fj.path), "("+tag+")")
+		return fj.value(c.payload, payload, depth)
+	}
+	var tags []string
+	for _, c := range s.cases {
+		tags = append(tags, strconv.Quote(strconv.FormatUint(uint64(c.tag), 10)))
+	}
+	return fj.errorf("must be an object with one of the keys %s, not %s", joinNames(tags), summarize(v))
+}
+
+func (fj *fromJSON) appendMap(s *shape, v jsonvalue.Raw, depth int) (err error) {
 	var entries []mapEntry
-	pairs, isList := v.([]any)
-	object, isObject := v.(map[string]any)
-	if v != nil && !(isList && !s.key.isObjectKey() || isObject && s.key.isObjectKey()) {
-		return s.mismatchError(v, path)
+	parent := len(fj.path)
+	switch {
+	case v.IsNull():
+		fj.out = append(fj.out, 0)
+	case v.IsObject() && s.key.isObjectKey():
+		entries, err = fj.appendMembers(s, v, depth)
+	case v.IsArray() && !s.key.isObjectKey():
+		entries, err = fj.appendPairs(s, v, depth)
+	default:
+		err = fj.mismatchError(s, v)
 	}
-	for text, value := range object {
-		key := any(text)
-		if s.key.isInteger() {
-			key = json.Number(text)
-		}
-		pairs = append(pairs, []any{key, value})
-	}
-	fj.out = appendUvarint(fj.out, uint64(len(pairs)))
-	for _, p := range pairs {
-		pair, _ := p.([]any)
-		if len(pair) != 2 {
-			return fieldError(path, "must be a list of pairs, but contains %s", summarize(p))
-		}
-		e, outer := mapEntry{key: len(fj.out)}, fj.key
-		fj.key = true
-		err := fj.value(s.key, pair[0], path+"[key]", depth)
-		if fj.key = outer; err != nil {
-			return err
-		}
-		e.value = len(fj.out)
-		if err := fj.value(s.elem, pair[1], fmt.Sprintf("%s[%v]", path, pair[0]), depth); err != nil {
-			return err
-		}
-		e.end = len(fj.out)
-		entries = append(entries, e)
-	}
-	if len(entries) == 0 {
-		return nil
+	if err != nil || len(entries) == 0 {
+		return err
 	}
 	m := mapScratch{entries: entries}
 	if _, err := m.sort(fj.out); err != nil {
+		path := string(fj.path[:parent])
 		return &FieldError{path, fmt.Errorf("%s: %w", subject(path), err)}
 	}
 	return nil
 }
 
-func (fj *fromJSON) appendInteger(s *shape, v any, path string) error {
-	text, ok := v.(json.Number)
-	if !ok {
-		return s.mismatchError(v, path)
+// appendMembers appends a map whose JSON is an object, and returns its unsorted entries.
+func (fj *fromJSON) appendMembers(s *shape, v jsonvalue.Raw, depth int) ([]mapEntry, error) {
+	members, n := fj.allMembers(v)
+	entries, parent := make([]mapEntry, 0, n), len(fj.path)
+	fj.out = appendUvarint(fj.out, uint64(n))
+	for name, value := range members {
+		start := len(fj.out)
+		if !s.key.isInteger() {
+			fj.appendString(name)
+		} else if key, ok := parseInteger(s.key.kind, name); ok {
+			fj.out = appendNumber(fj.out, s.key.kind, key)
+		} else {
+			fj.path = append(fj.path[:parent], "[key]"...)
+			return nil, fj.errorf("must be %s, not %.40s", s.key.goSyntax(), name)
+		}
+		middle := len(fj.out)
+		fj.path = append(append(append(fj.path[:parent], '['), name...), ']')
+		if err := fj.value(s.elem, value, depth); err != nil {
+			return nil, err
+		}
+		entries = append(entries, mapEntry{start, middle, len(fj.out)})
 	}
-	var n number
-	if i, err := strconv.ParseInt(text.String(), 10, 64); err == nil {
-		n = number{uint64(i), i < 0}
-	} else if n.bits, err = strconv.ParseUint(text.String(), 10, 64); err != nil {
-		return s.mismatchError(v, path)
-	}
-	if !n.fits(s.kind) {
-		return s.mismatchError(v, path)
-	}
-	fj.out = appendNumber(fj.out, s.kind, n)
-	return nil
+	return entries, nil
 }
 
-func (fj *fromJSON) appendFloat(s *shape, v any, path string) error {
-	var f float64
-	switch v := v.(type) {
-	case string:
-		var ok bool
-		if f, ok = jsonFloats[v]; !ok {
-			return s.mismatchError(v, path)
+// appendPairs appends a map whose JSON is a list of pairs, and returns its unsorted entries.
+func (fj *fromJSON) appendPairs(s *shape, v jsonvalue.Raw, depth int) (entries []mapEntry, err error) {
+	parent := len(fj.path)
+	fj.out = appendUvarint(fj.out, uint64(v.Len()))
+	for _, p := range v.Elements() {
+		if fj.path = fj.path[:parent]; !p.IsArray() || p.Len() != 2 {
+			return nil, fj.errorf("must be a list of pairs, but contains %s", summarize(p))
 		}
-	case json.Number:
-		var err error
-		if f, err = strconv.ParseFloat(v.String(), s.min*8); err != nil {
-			return s.mismatchError(v, path)
+		var pair [2]jsonvalue.Raw
+		for i, part := range p.Elements() {
+			pair[i] = part
 		}
-	default:
-		return s.mismatchError(v, path)
+		start, outer := len(fj.out), fj.key
+		fj.key, fj.path = true, append(fj.path, "[key]"...)
+		err := fj.value(s.key, pair[0], depth)
+		if fj.key = outer; err != nil {
+			return nil, err
+		}
+		middle := len(fj.out)
+		fj.path = append(append(append(fj.path[:parent], '['), bytes.Trim(pair[0], `"`)...), ']')
+		if err := fj.value(s.elem, pair[1], depth); err != nil {
+			return nil, err
+		}
+		entries = append(entries, mapEntry{start, middle, len(fj.out)})
+	}
+	return entries, nil
+}
+
+func (fj *fromJSON) appendFloat(s *shape, v jsonvalue.Raw) (err error) {
+	f, ok := jsonFloats[v.Text()]
+	if v.IsNumber() {
+		f, err = strconv.ParseFloat(string(v), s.min*8)
+		ok = err == nil
+	}
+	if !ok {
+		return fj.mismatchError(s, v)
 	}
 	if fj.key {
-		var err error
 		fj.out, err = appendFloatKey(fj.out, f, s.min)
 		return err
 	}
@@ -281,27 +358,44 @@ func (fj *fromJSON) appendFloat(s *shape, v any, path string) error {
 	return nil
 }
 
-// appendZero appends the zero value of a field that is missing from the JSON input.
-func (fj *fromJSON) appendZero(s *shape, path string) error {
+// appendMissing appends the zero value of a field that is missing from the JSON input.
+func (fj *fromJSON) appendMissing(s *shape) error {
+	if fj.lenient {
+		return fj.appendZero(s)
+	}
+	if s.min > maxMissingBytes-fj.missing {
+		return errMissingBytes
+	}
+	start := len(fj.out)
+	err := fj.appendZero(s)
+	fj.missing += len(fj.out) - start
+	return err
+}
+
+// appendZero appends the zero value of s.
+func (fj *fromJSON) appendZero(s *shape) error {
+	parent := len(fj.path)
 	switch s.kind {
 	case kStruct:
 		for _, f := range s.fields {
-			if err := fj.appendZero(f.shape, joinPath(path, f.name)); err != nil {
+			fj.enter(parent, f.name)
+			if err := fj.appendZero(f.shape); err != nil {
 				return err
 			}
 		}
+		fj.path = fj.path[:parent]
 	case kArray:
 		for range s.len {
-			if err := fj.appendZero(s.elem, path); err != nil || s.elem.min == 0 {
+			if err := fj.appendZero(s.elem); err != nil || s.elem.min == 0 {
 				return err
 			}
 		}
 	case kUnion:
-		return fieldError(path, "is missing")
+		return fj.errorf("is missing")
 	case kBinary:
 		v := newStandardValue(s)
 		if v == nil {
-			return fieldError(path, "is missing")
+			return fj.errorf("is missing")
 		}
 		start := len(fj.out)
 		var err error
@@ -319,28 +413,30 @@ func (fj *fromJSON) appendZero(s *shape, path string) error {
 }
 
 // appendOpaque appends the bytes that the binary methods of the type would write for v.
-func appendOpaque(dst []byte, s *shape, v any, path string) ([]byte, error) {
-	text, ok := v.(string)
-	if !ok {
-		return dst, s.mismatchError(v, path)
+func (fj *fromJSON) appendOpaque(s *shape, v jsonvalue.Raw) error {
+	if !v.IsString() {
+		return fj.mismatchError(s, v)
 	}
+	text := v.Text()
 	raw, err := base64.StdEncoding.DecodeString(text)
 	if newStandardValue(s) == nil {
 		if err != nil {
-			return dst, fieldError(path, "must be Base64: %w", err)
+			return fj.errorf("must be Base64: %w", err)
 		}
-		return append(dst, raw...), nil
+		fj.out = append(fj.out, raw...)
+		return nil
 	}
 	binary, errText := binaryFromText(s, text)
 	switch {
 	case errText == nil:
-		return append(dst, binary...), nil
+		fj.out = append(fj.out, binary...)
 	// The value has no text form, like an invalid address with a port.
 	case err == nil && newStandardValue(s).UnmarshalBinary(raw) == nil:
-		return append(dst, raw...), nil
+		fj.out = append(fj.out, raw...)
 	default:
-		return dst, fieldError(path, "must be %s: %w", s.name, errText)
+		return fj.errorf("must be %s: %w", s.name, errText)
 	}
+	return nil
 }
 
 // binaryFromText converts the text form of a standard library value to its binary form.
@@ -356,59 +452,26 @@ func binaryFromText(s *shape, text string) ([]byte, error) {
 	return appendWithMethod(nil, x)
 }
 
-// appendCBOR encodes a parsed JSON value as the closest CBOR types.
-func appendCBOR(dst []byte, v any) ([]byte, error) {
-	var b bytes.Buffer
-	err := marshalCBORTo(&b, convertNumbers(v))
-	return append(dst, b.Bytes()...), err
-}
-
-// convertNumbers replaces each json.Number in v with an integer if possible, and with a float otherwise.
-func convertNumbers(v any) any {
-	switch v := v.(type) {
-	case json.Number:
-		if i, err := strconv.ParseInt(v.String(), 10, 64); err == nil {
-			return i
-		}
-		if u, err := strconv.ParseUint(v.String(), 10, 64); err == nil {
-			return u
-		}
-		f, _ := v.Float64()
-		return f
-	case map[string]any:
-		for name := range v {
-			v[name] = convertNumbers(v[name])
-		}
-	case []any:
-		for i := range v {
-			v[i] = convertNumbers(v[i])
-		}
-	}
-	return v
-}
-
 // mismatchError returns the error for a JSON value v that does not match s.
-func (s *shape) mismatchError(v any, path string) error {
+func (fj *fromJSON) mismatchError(s *shape, v jsonvalue.Raw) error {
 	want := s.goSyntax()
 	if s.kind == kStruct && len(s.fields) > 0 {
 		want = "an object with the fields " + s.fieldNames()
 	}
-	return fieldError(path, "must be %s, not %s", want, summarize(v))
+	return fj.errorf("must be %s, not %s", want, summarize(v))
 }
 
 // summarize returns a short description of a JSON value, for error messages.
-func summarize(v any) string {
-	switch v := v.(type) {
-	case map[string]any:
+func summarize(v jsonvalue.Raw) string {
+	switch {
+	case v.IsObject():
 		return "an object"
-	case []any:
-		return "a list of length " + strconv.Itoa(len(v))
-	case string:
-		return fmt.Sprintf("%.40q", v)
-	case nil:
-		return "null"
+	case v.IsArray():
+		return "a list of length " + strconv.Itoa(v.Len())
+	case v.IsString():
+		return fmt.Sprintf("%.40q", v.Text())
 	default:
-		return fmt.Sprintf("%.40v", v)
+		return fmt.Sprintf("%.40s", []byte(v))
 	}
 }
 

@@ -23,14 +23,15 @@ type FormatResolver[T any] interface {
 //   - A map whose keys are neither strings nor integers is a list of pairs: [[key, value], …].
 //   - A pointer to a pointer is wrapped in a list, as in null, [null] or [value], so that distinct values have distinct
 //     JSON.
+//   - A time before the year 0 or after the year 9999 has a sign or more digits, as in "12000-01-31T00:00:00Z".
 //   - Non-finite floats are the strings "NaN", "+Inf" and "-Inf".
 //   - Protobuf messages and the output of binary methods are Base64. However, url.URL and the types of net/netip use
 //     their text form if they have one.
 //   - Untyped JSON, which "mosaik stream pub --format json" sends, is passed through unchanged.
 //
-// Append encodes fields that are missing from the JSON as zero. If the JSON does not match the type, Append returns an
-// [ErrValue] that names the field, the expected type and the actual value; see [FieldError]. The output of Decode is at
-// most proportional to the length of the input and the description.
+// Append encodes fields that are missing from the JSON as zero, up to 8 MiB for one value. If the JSON does not match the
+// type, or an object has two members with the same name, Append returns an [ErrValue] that names the field; see
+// [FieldError]. The output of Decode is at most proportional to the length of the input and the description.
 func JSON(name, description string) (Codec[json.RawMessage], error) {
 	if name == "binary/1" && description == untypedJSON {
 		return untypedJSONCodec{}, nil
@@ -58,6 +59,9 @@ func JSON(name, description string) (Codec[json.RawMessage], error) {
 //   - It ignores members that a struct lacks. At the top level, it rejects an object in which no member matches.
 //   - If no member has the name of a field, it uses a member whose name differs only in case.
 //   - It encodes null as the zero value, if the type has one.
+//   - If two members have the same name, it uses the last.
+//
+// Unlike JSON, it accepts only the years 0 to 9999 in a time.
 func LenientJSON(name, description string) (Codec[json.RawMessage], error) {
 	c, err := JSON(name, description)
 	if typed, ok := c.(jsonCodec); ok {
@@ -91,21 +95,19 @@ func (c jsonCodec) Append(dst []byte, v *json.RawMessage) ([]byte, error) {
 	if err != nil {
 		return dst, fmt.Errorf("%w: %w", ErrValue, err)
 	}
-	var out []byte
+	w := fromJSON{out: dst, lenient: c.lenient}
 	switch {
 	case c.root == nil:
-		out, err = appendCBOR(dst, value)
+		err = w.appendCBOR(value, MaxDepth)
 	case c.name != "postcard/1": // A top-level value has no length prefix.
-		out, err = appendOpaque(dst, c.root, value, "")
+		err = w.appendOpaque(c.root, value)
 	default:
-		w := fromJSON{out: dst, lenient: c.lenient}
-		err = w.value(c.root, value, "", MaxDepth)
-		out = w.out
+		err = w.value(c.root, value, MaxDepth)
 	}
 	if err != nil {
 		return dst, fmt.Errorf("%w: %w", ErrValue, err)
 	}
-	return out, nil
+	return w.out, nil
 }
 
 // Decode implements [Codec].

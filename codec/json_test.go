@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"math/big"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -43,6 +45,24 @@ func TestRandomJSON(t *testing.T) {
 }
 
 func FuzzRandomJSON(f *testing.F) { f.Fuzz(rapid.MakeFuzz(jsonProperty)) }
+
+// The JSON of every time converts back, also outside the years that RFC 3339 allows.
+func TestJSONOfAnyTime(t *testing.T) {
+	t.Parallel()
+	typed := Must(For[time.Time]())
+	c := Must(JSON(typed.Name(), Description(typed)))
+	rapid.Check(t, func(t *rapid.T) {
+		at := time.Unix(rapid.Int64().Draw(t, "seconds"), rapid.Int64Range(0, 999999999).Draw(t, "nanoseconds"))
+		var text json.RawMessage
+		raw, err := typed.Append(nil, &at)
+		if err = errors.Join(err, c.Decode(raw, &text)); err != nil {
+			t.Fatal(err)
+		}
+		if again, err := c.Append(nil, &text); err != nil || !bytes.Equal(again, raw) {
+			t.Fatalf("%s is encoded as %x, want %x: %v", text, again, raw, err)
+		}
+	})
+}
 
 type jsonSample struct {
 	Name  string
@@ -124,25 +144,29 @@ func TestJSONErrors(t *testing.T) {
 	t.Parallel()
 	_, c := sampleJSON(t)
 	for text, want := range map[string]string{
-		`{"Name":"x"`:               "not JSON",
-		`{} {}`:                     "more than one value",
-		"{\"Name\":\"M\xfcller\"}":  "byte 11 is 0xfc; in Windows-1252 or Latin-1 it is ü",
-		`{"Name":"\ud83d"}`:         `unpaired surrogate: \ud83d`,
-		`{"Name":"\ud83d\ud83d"}`:   `unpaired surrogate: \ud83d`,
-		`{"Name":"\\\udc00x"}`:      `unpaired surrogate: \udc00`,
-		`[]`:                        "the value must be an object with the fields Name, Price, Count",
-		`{"Nam":"x"}`:               `unknown field "Nam" in the value; valid fields are Name, Price`,
-		`{"Name":5}`:                "field Name must be string, not 5",
-		`{"Price":"5"}`:             `field Price must be float64, not "5"`,
-		`{"Count":70000}`:           "field Count must be uint16, not 70000",
-		`{"Count":-1}`:              "field Count must be uint16, not -1",
-		`{"Count":1.5}`:             "field Count must be uint16, not 1.5",
-		`{"At":"yesterday"}`:        `field At must be time.Time, not "yesterday"`,
-		`{"Data":"?"}`:              "field Data must be Base64",
-		`{"Tags":{"a":1,"b":"2"}}`:  `field Tags[b] must be int64, not "2"`,
-		`{"Next":{"Next":{"X":1}}}`: `unknown field "X" in field Next.Next`,
-		`{"Ways":[{"2":{}}]}`:       `field Ways[0] must be an object with one of the keys "0", "3", not an object`,
-		`{"Ways":[{"0":1},5]}`:      `field Ways[1] must be an object with one of the keys "0", "3", not 5`,
+		`{"Name":"x"`:                           "not JSON",
+		`{} {}`:                                 "more than one value",
+		"{\"Name\":\"M\xfcller\"}":              "byte 11 is 0xfc; in Windows-1252 or Latin-1 it is ü",
+		`{"Name":"\ud83d"}`:                     `unpaired surrogate: \ud83d`,
+		`{"Name":"\ud83d\ud83d"}`:               `unpaired surrogate: \ud83d`,
+		`{"Name":"\\\udc00x"}`:                  `unpaired surrogate: \udc00`,
+		`[]`:                                    "the value must be an object with the fields Name, Price, Count",
+		`{"Nam":"x"}`:                           `unknown field "Nam" in the value; valid fields are Name, Price`,
+		`{"Name":"a","Name":"b"}`:               `two members named "Name"`,
+		`{"Tags":{"a":1,"a":2}}`:                "field Tags: ",
+		`{"At":"10100-02-29T00:00:00Z"}`:        "field At must be time.Time",
+		`{"At":"999999999999-01-01T00:00:00Z"}`: "field At must be time.Time",
+		`{"Name":5}`:                            "field Name must be string, not 5",
+		`{"Price":"5"}`:                         `field Price must be float64, not "5"`,
+		`{"Count":70000}`:                       "field Count must be uint16, not 70000",
+		`{"Count":-1}`:                          "field Count must be uint16, not -1",
+		`{"Count":1.5}`:                         "field Count must be uint16, not 1.5",
+		`{"At":"yesterday"}`:                    `field At must be time.Time, not "yesterday"`,
+		`{"Data":"?"}`:                          "field Data must be Base64",
+		`{"Tags":{"a":1,"b":"2"}}`:              `field Tags[b] must be int64, not "2"`,
+		`{"Next":{"Next":{"X":1}}}`:             `unknown field "X" in field Next.Next`,
+		`{"Ways":[{"2":{}}]}`:                   `field Ways[0] must be an object with one of the keys "0", "3", not an object`,
+		`{"Ways":[{"0":1},5]}`:                  `field Ways[1] must be an object with one of the keys "0", "3", not 5`,
 	} {
 		raw := json.RawMessage(text)
 		if _, err := c.Append(nil, &raw); !errors.Is(err, ErrValue) || !strings.Contains(err.Error(), want) {
@@ -232,6 +256,65 @@ func TestUntypedJSON(t *testing.T) {
 		}
 		if err := c.Decode([]byte(bad), &again); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%q is decoded: %v", bad, err)
+		}
+	}
+}
+
+// Many small values need no more memory than one large value, and missing fields cannot inflate the encoding without limit.
+func TestJSONInputMemory(t *testing.T) {
+	text := json.RawMessage("[" + strings.Repeat(`{"A":[]},{},`, 10_000) + "{}]")
+	for _, c := range []struct {
+		description string
+		want        error
+	}{
+		{"[]{A []u32}", nil},
+		{"[]{A []u32, B [4096]u8}", errMissingBytes},
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		out, err := Must(JSON("postcard/1", c.description)).Append(nil, &text)
+		runtime.ReadMemStats(&after)
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: got %d bytes and %v, want %v", c.description, len(out), err, c.want)
+		}
+		if used := after.TotalAlloc - before.TotalAlloc; err == nil && used > 10*uint64(len(text)) {
+			t.Errorf("%s: allocated %d bytes for %d bytes of input", c.description, used, len(text))
+		}
+	}
+}
+
+// Replicas decide with LenientJSON whether a command succeeds, so it accepts the same values in every release.
+func TestLenientJSONRulesAreFixed(t *testing.T) {
+	t.Parallel()
+	typed := Must(For[jsonSample](terms(Member[term, literal](0), Member[term, note](3))))
+	c := Must(LenientJSON(typed.Name(), Description(typed)))
+	for text, want := range map[string]bool{
+		`{"Name":1,"Name":"b"}`:          true,
+		`{"Tags":{"a":"x","a":2}}`:       true,
+		`{"At":"10000-01-01T00:00:00Z"}`: false,
+	} {
+		if _, err := c.Append(nil, new(json.RawMessage(text))); (err == nil) != want {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+// Integers keep all their digits, and CBOR rejects values that it would change or could not decode.
+func TestJSONNumbersAtTheLimits(t *testing.T) {
+	t.Parallel()
+	postcard, cbor := Must(JSON("postcard/1", Description(Must(For[big.Int]())))), Must(JSON("cbor/1", ""))
+	for _, c := range []Codec[json.RawMessage]{postcard, cbor} {
+		for _, text := range []string{"18446744073709551617", "-" + strings.Repeat("1234500000", 1000)} {
+			var again json.RawMessage
+			encoded, err := c.Append(nil, new(json.RawMessage(text)))
+			if err = errors.Join(err, c.Decode(encoded, &again)); err != nil || string(again) != text {
+				t.Errorf("%s: %.40s became %.40s, %v", c.Name(), text, again, err)
+			}
+		}
+	}
+	for _, text := range []string{"1e999", `{"a":1,"a":2}`, strings.Repeat("[", MaxDepth+1) + strings.Repeat("]", MaxDepth+1)} {
+		if _, err := cbor.Append(nil, new(json.RawMessage(text))); !errors.Is(err, ErrValue) {
+			t.Errorf("%s: got %v, want ErrValue", text, err)
 		}
 	}
 }

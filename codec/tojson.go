@@ -263,6 +263,8 @@ func toJSONTypes(v any) any {
 			v[i] = toJSONTypes(v[i])
 		}
 		return v
+	case big.Int:
+		return &v // Only the pointer implements json.Marshaler.
 	case cbor.Tag:
 		return toJSONTypes(v.Content)
 	case float64:

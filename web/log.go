@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,9 +13,11 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
@@ -157,26 +160,37 @@ func appendItem(ctx context.Context, c *call) (response, error) {
 }
 
 func appendBatch(ctx context.Context, c *call) (response, error) {
-	var elements []json.RawMessage
-	if err := json.Unmarshal(c.trimmedBody(), &elements); err != nil || elements == nil {
-		if _, syntax := errors.AsType[*json.SyntaxError](err); syntax {
-			return response{}, invalidf("", "the body must be one JSON array of items: %v", err)
-		}
-		return response{}, invalidf("", "the body must be a JSON array of items")
+	values, err := c.batchItems()
+	if err != nil {
+		return response{}, err
 	}
-	res, err := c.appendToLog(ctx, func() ([]collections.JSON, error) {
-		values := make([]collections.JSON, len(elements))
-		for i, e := range elements {
-			values[i] = collections.JSON(e)
-		}
-		return values, nil
-	})
+	res, err := c.appendToLog(ctx, func() ([]collections.JSON, error) { return values, nil })
 	if _, ok := errors.AsType[*codec.FieldError](err); ok {
 		p := toProblem(err)
 		p.Message = err.Error() // It names the item.
 		err = errors.Join(p, err)
 	}
 	return res, err
+}
+
+// batchItems splits the body of a batch into its items. It counts them first, because each needs memory.
+func (c *call) batchItems() ([]collections.JSON, error) {
+	body := jsonvalue.Raw(c.trimmedBody())
+	if !json.Valid(body) {
+		return nil, invalidf("", "the body must be one JSON array of items: %v", json.Unmarshal(body, new(struct{})))
+	}
+	if !body.IsArray() {
+		return nil, invalidf("", "the body must be a JSON array of items")
+	}
+	n := body.Len()
+	if n > collections.MaxAppendBytes { // An item takes at least one byte.
+		return nil, fmt.Errorf("%w: %d items take the append beyond %d bytes", groups.ErrTooLarge, n, collections.MaxAppendBytes)
+	}
+	values := make([]collections.JSON, n)
+	for i, item := range body.Elements() {
+		values[i] = collections.JSON(item)
+	}
+	return values, nil
 }
 
 // appendToLog appends the values that body returns once the log has types. A first append declares JSON values.

@@ -66,11 +66,11 @@ func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
 		return jsoncollection.TypedClient(kind, clientopt.Strings), nil
 	}
 	text, err := c.bodyAs(jsonvalue.Type)
-	var value any
+	var value jsonvalue.Raw
 	if err == nil {
-		value, err = jsonvalue.Parse([]byte(text))
+		value, err = jsonvalue.Canonical(nil, []byte(text))
 	}
-	_, isNumber := value.(json.Number)
+	isNumber := err == nil && value.IsNumber()
 	switch {
 	case adds && !isNumber:
 		return nil, invalidf("", "the amount must be a number, not %.40q", body)

@@ -31,27 +31,6 @@ const (
 	MaxDigits = 1000 // digits of a number
 )
 
-// Canonical appends the canonical form of text to dst. It returns dst and the error of [Parse] if text is not an
-// acceptable value.
-func Canonical(dst, text []byte) ([]byte, error) {
-	v, err := Parse(text)
-	if err != nil {
-		return dst, err
-	}
-	return appendValue(dst, v), nil
-}
-
-// Equal reports whether two texts denote the same value. Numbers are compared by their exact value, so 1e+20 equals
-// 100000000000000000000. Text that [Parse] rejects equals only itself.
-func Equal(a, b string) bool {
-	if a == b {
-		return true
-	}
-	x, errX := Parse([]byte(a))
-	y, errY := Parse([]byte(b))
-	return errX == nil && errY == nil && equal(x, y)
-}
-
 // equal compares two results of Parse.
 func equal(a, b any) bool {
 	switch a := a.(type) {

@@ -8,15 +8,16 @@ import (
 )
 
 var canonicalForms = map[string]string{
-	` { "b" : [ 1 , true , null , { } , [ ] ] , "a" : false } `: `{"a":false,"b":[1,true,null,{},[]]}`,
-	`{"10":1,"9":2,"é":3,"Z":4}`:                                `{"10":1,"9":2,"Z":4,"é":3}`,
-	`"\u00e9\ud83d\ude00\/\u003c\t\u000A\"\\,:"`:                `"é😀/<\u0009\n\"\\,:"`,
-	`[1.0,1e0,10e-1,100e-2,1.50,15E-1,1e3,-2.5e+1]`:             `[1,1,1,1,1.5,1.5,1000,-25]`,
-	`[-0,-0.0,0e99999999999999999999,0.000]`:                    `[0,0,0,0]`,
-	`[1e-06,0.0000001,1e-07,5e-324,1e308,0.1]`:                  `[0.000001,1e-7,1e-7,5e-324,1e+308,0.1]`,
-	`[9007199254740991.0,9007199254740992.0,1e20,1.5e300]`:      `[9007199254740991,9.007199254740992e+15,1e+20,1.5e+300]`,
-	`[9007199254740993,-10769150350006150715113082367]`:         `[9007199254740993,-10769150350006150715113082367]`,
-	`0.12345678901234567890123`:                                 `0.12345678901234567890123`,
+	` { "b" : [ 1 , true , null , { } , [ ] ] , "a" : false } `:          `{"a":false,"b":[1,true,null,{},[]]}`,
+	`{"10":1,"9":2,"é":3,"Z":4}`:                                         `{"10":1,"9":2,"Z":4,"é":3}`,
+	`"\u00e9\ud83d\ude00\/\u003c\t\u000A\"\\,:"`:                         `"é😀/<\u0009\n\"\\,:"`,
+	`[1.0,1e0,10e-1,100e-2,1.50,15E-1,1e3,-2.5e+1]`:                      `[1,1,1,1,1.5,1.5,1000,-25]`,
+	`[-0,-0.0,0e99999999999999999999,0.000]`:                             `[0,0,0,0]`,
+	`[1e-06,0.0000001,1e-07,5e-324,1e308,0.1]`:                           `[0.000001,1e-7,1e-7,5e-324,1e+308,0.1]`,
+	`[9007199254740991.0,9007199254740992.0,1e20,1.5e300]`:               `[9007199254740991,9.007199254740992e+15,1e+20,1.5e+300]`,
+	`[9007199254740993,-10769150350006150715113082367]`:                  `[9007199254740993,-10769150350006150715113082367]`,
+	`{"a]":{"z":[],"y":1},"a\\":2,"a\"":3,"a\n":4,"a\t":5,"a":6,"a ":7}`: `{"a":6,"a\u0009":5,"a\n":4,"a ":7,"a\"":3,"a\\":2,"a]":{"y":1,"z":[]}}`,
+	`0.12345678901234567890123`:                                          `0.12345678901234567890123`,
 }
 
 func TestCanonical(t *testing.T) {
@@ -44,6 +45,9 @@ func TestCanonical(t *testing.T) {
 		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Parse(%.40s): got %v, want an error with %q", text, err, want)
 		}
+		if _, err := Canonical(nil, []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Canonical(%.40s): got %v, want an error with %q", text, err, want)
+		}
 	}
 }
 
@@ -54,15 +58,30 @@ func FuzzCanonical(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		once, err := Canonical(nil, []byte(text))
+		before, errParse := Parse([]byte(text))
+		if (err == nil) != (errParse == nil) {
+			t.Fatalf("%s: Canonical returned %v, and Parse returned %v", text, err, errParse)
+		}
 		if err != nil {
 			return
 		}
-		before, _ := Parse([]byte(text))
 		after, err := Parse(once)
 		if err != nil || !reflect.DeepEqual(before, after) || string(appendValue(nil, after)) != string(once) {
 			t.Errorf("%s became %s and then %v, %v", text, once, after, err)
 		}
 	})
+}
+
+// Many small values need no more memory than one large value.
+func TestCanonicalBuildsNoTree(t *testing.T) {
+	text := []byte("[" + strings.Repeat(`{"":{}},[],`, 20_000) + "1]")
+	if n := testing.AllocsPerRun(1, func() {
+		if _, err := Canonical(nil, text); err != nil {
+			t.Error(err)
+		}
+	}); n > 100 {
+		t.Errorf("%v allocations", n)
+	}
 }
 
 func TestEqual(t *testing.T) {
@@ -72,6 +91,7 @@ func TestEqual(t *testing.T) {
 	}{
 		{`{"a":1e20, "b":"é"}`, `{"b":"\u00e9","a":100000000000000000000}`, true},
 		{`9007199254740993`, `9007199254740992`, false},
+		{`9007199254740993`, `9007199254740993.0`, true},
 		{`[1,2]`, `[2,1]`, false},
 		{`{"a":null}`, `{}`, false},
 		{`"1"`, `1`, false},

@@ -91,7 +91,7 @@ func mergeArrays(stored, seen, next []any) []any {
 // FindMember returns the name of the member of an object that holds a struct field. That is the field's own name or,
 // failing that, the first name that differs only in case and for which isField returns false. If there is no such
 // member, FindMember returns the field's name and false.
-func FindMember(object map[string]any, field string, isField func(string) bool) (string, bool) {
+func FindMember[V any](object map[string]V, field string, isField func(string) bool) (string, bool) {
 	if _, ok := object[field]; ok {
 		return field, true
 	}

@@ -109,9 +109,12 @@ func Add(a, b string) (string, error) {
 
 // numberOf returns the canonical form of text if it is empty or a number.
 func numberOf(text string) (string, bool) {
-	v, _ := Parse([]byte(cmp.Or(text, "0")))
-	n, ok := v.(json.Number)
-	return string(n), ok
+	raw, err := Check([]byte(cmp.Or(text, "0")))
+	if err != nil || !raw.IsNumber() {
+		return "", false
+	}
+	n, err := canonicalNumber(string(raw))
+	return string(n), err == nil
 }
 
 func integerOf(literal string) *big.Int {

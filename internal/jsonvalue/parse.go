@@ -6,26 +6,21 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	"github.com/mosaik-go/mosaik/internal/input"
 )
 
 // Parse decodes a value into the types that encoding/json uses for an interface, with each number as a json.Number in
 // canonical form. It rejects text that JSON libraries interpret differently or cannot read: invalid UTF-8, unpaired
 // surrogates, duplicate names, non-integers beyond the range of a float64, and values beyond the limits.
 func Parse(text []byte) (any, error) {
-	if err := input.CheckUTF8(text); err != nil {
+	raw, err := Check(text)
+	if err != nil {
 		return nil, err
 	}
-	if !json.Valid(text) {
-		return nil, fmt.Errorf("not JSON: %w", json.Unmarshal(text, new(struct{})))
-	}
-	if err := CheckSurrogates(text); err != nil {
-		return nil, err
-	}
-	p := parser{text}
+	p := parser{raw}
 	return p.value(MaxDepth)
 }
+
+var errDepth = fmt.Errorf("arrays and objects are nested more than %d levels deep", MaxDepth)
 
 // IsPlainText reports whether typed input stands for a string without quotes. That is so if it is neither empty nor JSON,
 // and does not start like an object, an array or a string, in which case it is probably JSON with a typing error.
@@ -51,43 +46,73 @@ func (p *parser) take(n int) []byte {
 	return head
 }
 
+// atEnd reports whether the current array or object has no further values.
+func (p *parser) atEnd() bool {
+	b := p.peek()
+	return b == ']' || b == '}'
+}
+
+// next returns the text of the next value or name.
+func (p *parser) next() Raw {
+	if b := p.peek(); b != '"' && b != '[' && b != '{' {
+		n := 1
+		for n < len(p.rest) && p.rest[n] > ' ' && p.rest[n] != ',' && p.rest[n] != ']' && p.rest[n] != '}' {
+			n++
+		}
+		return p.take(n)
+	}
+	for i, depth := 0, 0; ; i++ {
+		switch p.rest[i] {
+		case '"':
+			for i++; p.rest[i] != '"'; i++ {
+				if p.rest[i] == '\\' {
+					i++
+				}
+			}
+		case '[', '{':
+			depth++
+		case ']', '}':
+			depth--
+		}
+		if depth == 0 {
+			return p.take(i + 1)
+		}
+	}
+}
+
 func (p *parser) value(depth int) (any, error) {
 	switch b := p.peek(); {
 	case (b == '{' || b == '[') && depth == 0:
-		return nil, fmt.Errorf("arrays and objects are nested more than %d levels deep", MaxDepth)
+		return nil, errDepth
 	case b == '{':
 		return p.object(depth - 1)
 	case b == '[':
 		return p.array(depth - 1)
-	case b == '"':
-		return p.string()
-	case b == 't':
-		p.take(len("true"))
-		return true, nil
-	case b == 'f':
-		p.take(len("false"))
-		return false, nil
-	case b == 'n':
-		p.take(len("null"))
+	}
+	switch v := p.next(); {
+	case v.IsString():
+		return v.Text(), nil
+	case v.IsBool():
+		return v[0] == 't', nil
+	case v.IsNull():
 		return nil, nil
 	default:
-		return canonicalNumber(string(p.take(len(p.rest) - len(bytes.TrimLeft(p.rest, "+-.0123456789eE")))))
+		return canonicalNumber(string(v))
 	}
 }
 
 func (p *parser) object(depth int) (any, error) {
 	object := make(map[string]any)
 	for p.take(1); p.peek() != '}'; {
-		name, err := p.string()
+		name := p.next().Text()
+		if _, ok := object[name]; ok {
+			return nil, DuplicateError(name)
+		}
+		v, err := p.value(depth)
 		if err != nil {
 			return nil, err
 		}
-		if _, ok := object[name]; ok {
-			return nil, fmt.Errorf("an object has two members named %.40q", name)
-		}
-		if object[name], err = p.value(depth); err != nil {
-			return nil, err
-		}
+		object[name] = v
 	}
 	p.take(1)
 	return object, nil
@@ -106,25 +131,9 @@ func (p *parser) array(depth int) (any, error) {
 	return list, nil
 }
 
-func (p *parser) string() (string, error) {
-	end, escaped := 1, false
-	for ; p.rest[end] != '"'; end++ {
-		if p.rest[end] == '\\' {
-			end, escaped = end+1, true
-		}
-	}
-	quoted := p.take(end + 1)
-	if !escaped {
-		return string(quoted[1:end]), nil
-	}
-	var s string
-	err := json.Unmarshal(quoted, &s)
-	return s, err
-}
-
-// CheckSurrogates returns an error if the valid JSON in text contains an unpaired UTF-16 surrogate escape. Programs
+// checkSurrogates returns an error if the valid JSON in text contains an unpaired UTF-16 surrogate escape. Programs
 // that truncate strings can produce these.
-func CheckSurrogates(text []byte) error {
+func checkSurrogates(text []byte) error {
 	for {
 		at := bytes.IndexByte(text, '\\')
 		if at < 0 {

@@ -99,7 +99,7 @@ func (k *Kind) Put(ctx context.Context, c Config, args []string, ttl time.Durati
 		c.checkFirstWrite = func() (bool, error) {
 			value, err := parseArg(jsonvalue.Type, args[len(args)-1])
 			if err == nil {
-				_, err = jsonvalue.Parse([]byte(value))
+				_, err = jsonvalue.Canonical(nil, []byte(value))
 			}
 			return true, err
 		}
