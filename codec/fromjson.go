@@ -153,7 +153,8 @@ func (fj *fromJSON) value(s *shape, v jsonvalue.Raw, depth int) (err error) {
 
 // enter sets the path to a field of the value whose path has the length parent.
 func (fj *fromJSON) enter(parent int, name string) {
-	if fj.path = fj.path[:parent]; parent > 0 {
+	fj.path = fj.path[:parent]
+	if parent > 0 {
 		fj.path = append(fj.path, '.')
 	}
 	fj.path = append(fj.path, name...)
@@ -180,19 +181,19 @@ func (fj *fromJSON) appendElems(elem *shape, list jsonvalue.Raw, depth int) erro
 	return nil
 }
 
-// collectMembers returns the members of an object, of which at most want are valid. Unless the rules are lenient, it
-// rejects a repeated name, and stops after the first member too many.
-func (fj *fromJSON) collectMembers(v jsonvalue.Raw, want int) (map[string]jsonvalue.Raw, error) {
-	object := make(map[string]jsonvalue.Raw)
+// collectMembers adds the members of v to object, of which at most want are valid. Unless the rules are lenient, it rejects
+// a repeated name, and stops after the first member too many. The caller creates object, so that it can stay on the stack.
+func (fj *fromJSON) collectMembers(object map[string]jsonvalue.Raw, v jsonvalue.Raw, want int) error {
 	for name, member := range v.Members() {
 		if object[name] != nil && !fj.lenient {
-			return nil, fj.errorf("has two members named %.40q", name)
+			return fj.errorf("has two members named %.40q", name)
 		}
-		if object[name] = member; len(object) > want && !fj.lenient {
+		object[name] = member
+		if len(object) > want && !fj.lenient {
 			break
 		}
 	}
-	return object, nil
+	return nil
 }
 
 // allMembers returns the members of an object and their number. If the rules are lenient, the last member with a name
@@ -209,7 +210,8 @@ func (fj *fromJSON) appendStruct(s *shape, v jsonvalue.Raw, depth int) error {
 	if !v.IsObject() {
 		return fj.mismatchError(s, v)
 	}
-	object, err := fj.collectMembers(v, len(s.fields))
+	object := make(map[string]jsonvalue.Raw)
+	err := fj.collectMembers(object, v, len(s.fields))
 	if err != nil {
 		return err
 	}
@@ -243,8 +245,8 @@ func (fj *fromJSON) appendStruct(s *shape, v jsonvalue.Raw, depth int) error {
 }
 
 func (fj *fromJSON) appendUnion(s *shape, v jsonvalue.Raw, depth int) error {
-	object, err := fj.collectMembers(v, 1)
-	if err != nil {
+	object := make(map[string]jsonvalue.Raw)
+	if err := fj.collectMembers(object, v, 1); err != nil {
 		return err
 	}
 	for tag, payload := range object {
@@ -318,7 +320,8 @@ func (fj *fromJSON) appendPairs(s *shape, v jsonvalue.Raw, depth int) (entries [
 	parent := len(fj.path)
 	fj.out = appendUvarint(fj.out, uint64(v.Len()))
 	for _, p := range v.Elements() {
-		if fj.path = fj.path[:parent]; !p.IsArray() || p.Len() != 2 {
+		fj.path = fj.path[:parent]
+		if !p.IsArray() || p.Len() != 2 {
 			return nil, fj.errorf("must be a list of pairs, but contains %s", summarize(p))
 		}
 		var pair [2]jsonvalue.Raw
@@ -328,7 +331,8 @@ func (fj *fromJSON) appendPairs(s *shape, v jsonvalue.Raw, depth int) (entries [
 		start, outer := len(fj.out), fj.key
 		fj.key, fj.path = true, append(fj.path, "[key]"...)
 		err := fj.value(s.key, pair[0], depth)
-		if fj.key = outer; err != nil {
+		fj.key = outer
+		if err != nil {
 			return nil, err
 		}
 		middle := len(fj.out)

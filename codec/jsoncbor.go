@@ -43,7 +43,8 @@ func (fj *fromJSON) appendCBOR(v jsonvalue.Raw, depth int) error {
 
 func (fj *fromJSON) appendCBORMap(v jsonvalue.Raw, depth int) error {
 	members, n := fj.allMembers(v)
-	if fj.appendCBORHead(cborMap, n); n == 0 {
+	fj.appendCBORHead(cborMap, n)
+	if n == 0 {
 		return nil
 	}
 	m := mapScratch{entries: make([]mapEntry, 0, n)}
