@@ -31,6 +31,9 @@ func Ready(ctx context.Context, handler http.Handler) error {
 	if err := s.start(); err != nil {
 		return err
 	}
+	if s.options.requireRevocations && !s.meta.Settled() {
+		return errRevocationsUnknown
+	}
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	var probes sync.WaitGroup
 	defer probes.Wait()

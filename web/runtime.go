@@ -32,14 +32,36 @@ func RuntimeCollections(access ...collections.Option) Option {
 	}
 }
 
+// RequireRevocations makes the handler respond to scoped tokens with 503 until it has read the revocations from a quorum
+// of the "mosaik node" processes. [Ready] fails during that time. It needs [ScopedTokens] and [RuntimeCollections], and
+// applies to all handlers of the node that have the same access options.
+//
+// Use it in every network that has such processes. Without it, a handler that finds none of them within 3 s of its start
+// cannot tell an outage from a network without them. Unless its node has stored the revocations, it then logs a warning
+// and accepts revoked tokens until it finds one.
+func RequireRevocations() Option {
+	return func(o *options) error {
+		o.requireRevocations = true
+		return nil
+	}
+}
+
 // openMetastore sets s.meta if the handler has the option RuntimeCollections.
 func (s *server) openMetastore() (err error) {
-	if s.options.runtime {
-		if s.meta, err = metastore.Open(s.net, metastore.Options{Access: s.options.runtimeAccess}); err != nil {
-			return fmt.Errorf("web: RuntimeCollections: %w", err)
-		}
-		s.routes = append(s.routes, indexRoutes(runtimeRoutes())...)
+	if s.options.requireRevocations && (!s.options.runtime || s.options.validator == nil) {
+		return errors.New("web: RequireRevocations needs the options ScopedTokens and RuntimeCollections")
 	}
+	if !s.options.runtime {
+		return nil
+	}
+	s.meta, err = metastore.Open(s.net, metastore.Options{Access: s.options.runtimeAccess})
+	if err != nil {
+		return fmt.Errorf("web: RuntimeCollections: %w", err)
+	}
+	if s.options.requireRevocations {
+		s.meta.RequireRevocations()
+	}
+	s.routes = append(s.routes, indexRoutes(runtimeRoutes())...)
 	return nil
 }
 
@@ -261,6 +283,8 @@ func (s *server) dropDeleted() {
 	}
 }
 
+var errRevocationsUnknown = errors.New(`this server cannot check whether tokens are revoked, because it has not reached a quorum of the "mosaik node" processes`)
+
 // checkRevocation returns an error if a token is revoked, or if the server does not know the revocations yet.
 func (s *server) checkRevocation(ctx context.Context, tokenID string) error {
 	if s.meta == nil {
@@ -273,7 +297,7 @@ func (s *server) checkRevocation(ctx context.Context, tokenID string) error {
 	}
 	switch revoked, err := s.meta.Revoked(ctx, tokenID); {
 	case err != nil:
-		return errorf(functions.Unavailable, "this server cannot check whether the token is revoked")
+		return errorf(functions.Unavailable, "%v", errRevocationsUnknown)
 	case revoked:
 		return invalidToken(errors.New("the token is revoked"))
 	}

@@ -21,8 +21,8 @@ import (
 // combined.
 //
 // A token must have an expiry, unless v allows otherwise, and an id (jti). Requests and event streams end within a
-// second after their token has expired or was revoked. To revoke tokens, use [RuntimeCollections], [jwt.Revoked] or
-// [jwt.RevokedFile].
+// second after their token has expired or was revoked. To revoke tokens, use [RuntimeCollections] together with
+// [RequireRevocations], or use [jwt.Revoked] or [jwt.RevokedFile].
 func ScopedTokens(v *jwt.BearerValidator) Option {
 	return func(o *options) error {
 		if v == nil {

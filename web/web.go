@@ -33,6 +33,8 @@ type options struct {
 	allCollections []collections.Option                   // set by AllCollections
 	runtime        bool                                   // set by RuntimeCollections
 	runtimeAccess  []collections.Option
+
+	requireRevocations bool
 }
 
 // Handler returns an HTTP handler that serves the dashboard and the API of a network. Create it once and reuse it,

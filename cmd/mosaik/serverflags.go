@@ -27,12 +27,12 @@ type serverFlags struct {
 	tokenFile                               string
 	tokenKeys, tokenAudience, revokedTokens string
 	origins                                 []string
-	readOnly                                bool
+	readOnly, requireRevocations            bool
 	rateLimit                               int
 }
 
 // serverFlagNames lists the flags that need --http.
-var serverFlagNames = []string{"tls-cert", "tls-key", "token-file", "token-keys", "token-audience", "revoked-tokens", "origin", "read-only", "rate-limit"}
+var serverFlagNames = []string{"tls-cert", "tls-key", "token-file", "token-keys", "token-audience", "revoked-tokens", "require-revocations", "origin", "read-only", "rate-limit"}
 
 // add registers the flags. address and usage are the default and the help text of --http.
 func (f *serverFlags) add(cmd *cobra.Command, address, usage string) {
@@ -44,6 +44,7 @@ func (f *serverFlags) add(cmd *cobra.Command, address, usage string) {
 	flags.StringVar(&f.tokenKeys, "token-keys", "", "`file` with the public keys that verify scoped tokens, from \"mosaik token keygen\"; it is reloaded when it changes")
 	flags.StringVar(&f.tokenAudience, "token-audience", "", "accept only scoped tokens that were issued for the audience with this `name`")
 	flags.StringVar(&f.revokedTokens, "revoked-tokens", "", "`file` with the ids of revoked tokens, one per line, in addition to the ids from \"mosaik token revoke\"; it is reloaded when it changes")
+	flags.BoolVar(&f.requireRevocations, "require-revocations", false, "respond to scoped tokens with 503 until the server has read the revocations from a quorum of the \"mosaik node\" processes")
 	flags.StringArrayVar(&f.origins, "origin", nil, "`origin` of a web site whose pages may use the API, such as https://shop.example; may be repeated")
 	flags.BoolVar(&f.readOnly, "read-only", false, "reject all HTTP requests that may modify state")
 	flags.IntVar(&f.rateLimit, "rate-limit", web.DefaultRateLimit, "maximum `number` of requests per second for each token; 0 removes the limit")
@@ -67,7 +68,13 @@ func (f *serverFlags) options() ([]web.Option, error) {
 		if f.tokenAudience != "" || f.revokedTokens != "" {
 			return nil, errors.New("--token-audience and --revoked-tokens require --token-keys")
 		}
+		if f.requireRevocations {
+			return nil, errors.New("--require-revocations requires --token-keys")
+		}
 		return opts, nil
+	}
+	if f.requireRevocations {
+		opts = append(opts, web.RequireRevocations())
 	}
 	conditions := []jwt.Option{jwt.KeyFile(f.tokenKeys)}
 	if f.tokenAudience != "" {

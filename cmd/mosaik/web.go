@@ -18,6 +18,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
+	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/web"
 )
@@ -32,6 +33,10 @@ type webConfig struct {
 	server      serverFlags
 	collections []web.Option // options for the collections that require tickets or secrets
 	out, errOut io.Writer
+
+	access []collections.Option // of the run-time collections and the revocations
+	// usesMarker is set if a revocationMarker decides whether revocations are required.
+	usesMarker bool
 }
 
 func webCommand() *cobra.Command {
@@ -52,6 +57,9 @@ token. Set a static token with --token-file or $` + webTokenEnv + `, or accept s
 --token-keys; otherwise the command generates a token and prints it as part of the URL. Always use
 tokens behind a reverse proxy, because the server cannot detect every proxy on the same host.
 
+Once the command has read the revocations of a network, it records that in the user's cache directory,
+and --require-revocations becomes the default for that network on this host.
+
 The paths /ready and /metrics need no token.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if cfg.options, err = network.options(); err != nil {
@@ -60,6 +68,11 @@ The paths /ready and /metrics need no token.`,
 			if cfg.collections, err = access.webOptions(collectionNames); err != nil {
 				return err
 			}
+			cfg.access, err = access.options()
+			if err != nil {
+				return err
+			}
+			cfg.usesMarker = cfg.server.tokenKeys != "" && !cmd.Flags().Changed("require-revocations")
 			cfg.network, cfg.out, cfg.errOut = args[0], cmd.OutOrStdout(), cmd.ErrOrStderr()
 			return cfg.run(cmd.Context())
 		},
@@ -101,6 +114,16 @@ func (c *webConfig) run(ctx context.Context) error {
 		return err
 	}
 	defer network.Close()
+	if c.usesMarker {
+		marker, err := openRevocationMarker(network, c.access, log)
+		if err != nil {
+			return err
+		}
+		defer marker.close()
+		if marker.exists {
+			opts = append(opts, web.RequireRevocations())
+		}
+	}
 	api := web.Handler(network, append(opts, c.collections...)...)
 	fmt.Fprintln(c.out, page)
 	var wg sync.WaitGroup

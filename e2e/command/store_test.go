@@ -45,7 +45,7 @@ func newStore(t *testing.T) *store {
 // command returns a mosaik command, in which NET stands for the network.
 func (s *store) command(args string) *exec.Cmd {
 	cmd := exec.Command("mosaik", strings.Fields(strings.ReplaceAll(args, "NET", s.t.Name()))...)
-	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "MOSAIK_COLLECTION_SECRET=the secret of these collections")
+	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "MOSAIK_COLLECTION_SECRET=the secret of these collections", "XDG_CACHE_HOME="+s.dir)
 	return cmd
 }
 

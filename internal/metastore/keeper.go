@@ -129,7 +129,7 @@ func (k *Keeper) Ready() error {
 		return err
 	}
 	// A node that expects other members but has no flags exists for the run-time collections, and may not know them yet.
-	if k.store.opts.Members > 1 && len(k.config.Flagged) == 0 && !k.store.Settled() && !k.store.bootstrapping.Load() {
+	if k.store.opts.Members > 1 && len(k.config.Flagged) == 0 && !k.store.discovered() && !k.store.bootstrapping.Load() {
 		return errors.New("looking for the other nodes")
 	}
 	k.mu.Lock()

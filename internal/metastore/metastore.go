@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -75,6 +76,10 @@ type Store struct {
 	view    atomic.Pointer[view]
 	// bootstrapping is set while this node takes part in the bootstrap of the map, which does not affect its readiness.
 	bootstrapping atomic.Bool
+
+	required      atomic.Bool // see Store.RequireRevocations
+	quorumSeen    atomic.Bool // this node has seen a quorum of the storage nodes that it expects
+	absentWarning sync.Once
 }
 
 // view is an immutable description of the local replica of the map. It is replaced after every change.
@@ -111,6 +116,7 @@ func Open(net *mosaik.Network, opts Options) (*Store, error) {
 		s := &Store{net: net, opts: opts, log: n.Logger, group: group, started: time.Now(), cancel: cancel, demand: make(chan struct{}, 1)}
 		s.view.Store(&view{absent: !stored, changed: make(chan struct{})})
 		s.tasks.Go(func() { s.run(ctx, stored) })
+		s.tasks.Go(func() { s.watchForQuorum(ctx) })
 		return s, nil
 	})
 }
@@ -235,8 +241,11 @@ func (s *Store) follow(ctx context.Context, records *recordMap) error {
 			return err
 		}
 		absent := records.Status().Group.History == "" && !s.bootstrapped(ctx)
+		if !absent {
+			s.RequireRevocations() // they still exist when the peers that have them stop
+		}
 		s.publish(view{records: records, absent: absent})
-		if !absent || s.waiting.Load() > 0 {
+		if s.waiting.Load() > 0 {
 			lastUse = time.Now()
 		} else if time.Since(lastUse) > abandonAfter {
 			return nil
@@ -316,6 +325,12 @@ func (s *Store) settled(ctx context.Context) (*view, error) {
 		}
 	}
 	return s.await(ctx, func(v *view) bool { return v.absent || v.current() })
+}
+
+// discovered reports whether settled would return without waiting.
+func (s *Store) discovered() bool {
+	v := s.view.Load()
+	return v.current() || v.absent && time.Since(s.started) > discoveryTimeout
 }
 
 // read returns the map for linearizable reads. The result is nil if the map does not exist.

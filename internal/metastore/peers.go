@@ -59,6 +59,20 @@ func (s *Store) awaitStorageNode(ctx context.Context) error {
 	return nil
 }
 
+// watchForQuorum sets s.quorumSeen once the catalog has a quorum of the expected storage nodes, unless ctx is done first.
+func (s *Store) watchForQuorum(ctx context.Context) {
+	changed, stop := s.net.Discovery().Watch()
+	defer stop()
+	for s.opts.Members > 1 && len(s.storageNodes()) <= s.opts.Members/2 {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+	s.quorumSeen.Store(true)
+}
+
 // statusOf returns the statuses of those nodes that respond.
 func (s *Store) statusOf(ctx context.Context, peers []id.PeerID) (all []status.Node) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)

@@ -14,8 +14,11 @@ import (
 
 // The keys of the map have one of these prefixes.
 const (
-	collectionPrefix = "collection/" // followed by KIND/NAME
-	revokedPrefix    = "revoked/"    // followed by the id of a token; the record is zero
+	// collectionPrefix is followed by KIND/NAME.
+	collectionPrefix = "collection/"
+	// revokedPrefix is followed by the id of a token. The record has only a Revision, which is the expiry of the token in
+	// Unix seconds, or zero if that is unknown.
+	revokedPrefix = "revoked/"
 )
 
 // state is the stage in the life cycle of a collection. The numbers are stored and must not change.

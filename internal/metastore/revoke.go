@@ -31,15 +31,17 @@ func (s *Store) Revoke(ctx context.Context, tokenID string, expires time.Time) e
 	if err != nil {
 		return err
 	}
-	var opts []collections.PutOption
-	if ttl := time.Until(expires.Add(revocationGrace)); !expires.IsZero() {
-		opts = append(opts, collections.TTL(max(ttl, revocationGrace)))
-	}
-	if len(opts) == 0 {
-		_, err = m.Put(ctx, revokedPrefix+tokenID, record{})
-	} else { // The expiry comes from a token that may be forged, so it must not shorten an earlier revocation.
-		_, err = m.PutIfAbsent(ctx, revokedPrefix+tokenID, record{}, opts...)
-	}
+	_, err = m.Tx(ctx, func(tx *collections.Tx[string, record]) error {
+		// Several tokens may have the id, and the expiry may come from a forged token, so the latest expiry counts.
+		key, until := revokedPrefix+tokenID, uint64(max(expires.Unix(), 1))
+		switch earlier, ok := tx.Get(key); {
+		case expires.IsZero() || ok && earlier.Revision == 0:
+			tx.Put(key, record{})
+		case until > earlier.Revision:
+			tx.Put(key, record{Revision: until}, collections.TTL(max(time.Until(expires.Add(revocationGrace)), revocationGrace)))
+		}
+		return nil
+	})
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
@@ -47,22 +49,56 @@ func (s *Store) Revoke(ctx context.Context, tokenID string, expires time.Time) e
 	return nil
 }
 
+// RequireRevocations makes [Store.Revoked] wait for the map even if no known node has it. The storage nodes then create
+// the map if it does not exist. It cannot be undone.
+func (s *Store) RequireRevocations() {
+	if s.required.CompareAndSwap(false, true) {
+		s.waiting.Add(1)
+		signal(s.demand)
+	}
+}
+
+// AwaitRevocations waits until this node has read the map, without making the storage nodes create it.
+func (s *Store) AwaitRevocations(ctx context.Context) error {
+	_, err := s.await(ctx, (*view).current)
+	return err
+}
+
 // Revoked reports whether the token with an id is revoked. It reads the local replica. If that has not caught up since
 // the node started, Revoked waits until it has or ctx is done, and then fails with [ErrUnavailable].
+//
+// If no known node has the map, no token is revoked, unless the node has a reason to expect the map; see expectsMap.
 func (s *Store) Revoked(ctx context.Context, tokenID string) (bool, error) {
 	for {
 		v, err := s.settled(ctx)
-		if err != nil || v.absent {
+		switch {
+		case err != nil:
 			return false, err
+		case !v.absent:
+			if revoked := v.records.Has(revokedPrefix + tokenID); revoked || v.current() {
+				return revoked, nil
+			}
+		case !s.expectsMap():
+			s.absentWarning.Do(s.warnWithoutStorageNodes)
+			return false, nil
+		case !sleep(ctx, peersInterval):
+			return false, s.unavailable()
 		}
-		if revoked := v.records.Has(revokedPrefix + tokenID); revoked || v.current() {
-			return revoked, nil
-		}
+	}
+}
+
+// expectsMap reports whether nodes that are down or unreachable may have the map although no known node has it. That is
+// assumed after RequireRevocations, and on a storage node that has not seen a quorum of the others.
+func (s *Store) expectsMap() bool { return s.required.Load() || !s.quorumSeen.Load() }
+
+func (s *Store) warnWithoutStorageNodes() {
+	if len(s.storageNodes()) == 0 {
+		s.log.Warn(`accepting scoped tokens without checking the revocations of "mosaik token revoke", because no "mosaik node" process was found; ` +
+			"if the network has such processes, use --require-revocations or web.RequireRevocations")
 	}
 }
 
 // Settled reports whether [Store.Revoked] would return without waiting.
 func (s *Store) Settled() bool {
-	v := s.view.Load()
-	return v.current() || v.absent && time.Since(s.started) > discoveryTimeout
+	return s.view.Load().current() || s.discovered() && !s.expectsMap()
 }
