@@ -245,6 +245,7 @@ func describePolicy(p *metastore.Policy, add func(flag string, value any)) {
 
 func deleteCollectionCommand() *cobra.Command {
 	var flags metastoreFlags
+	var forgetPrograms bool
 	cmd := &cobra.Command{
 		Use:   "delete NETWORK KIND NAME",
 		Short: "Delete a collection and its data on all nodes",
@@ -255,6 +256,11 @@ func deleteCollectionCommand() *cobra.Command {
 			}
 			return flags.run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
 				existed, err := s.Delete(ctx, key)
+				if err == nil && forgetPrograms {
+					var kept bool
+					kept, err = s.ForgetPrograms(ctx, key)
+					existed = existed || kept
+				}
 				if err == nil && !existed {
 					err = fmt.Errorf("the %v %w", key, metastore.ErrNotFound)
 				}
@@ -263,5 +269,7 @@ func deleteCollectionCommand() *cobra.Command {
 		},
 	}
 	flags.add(cmd)
+	cmd.Flags().BoolVar(&forgetPrograms, "forget-programs", false,
+		"let the nodes remove the empty collection although Go programs have stored it; first delete it from their stores, or its data can return")
 	return cmd
 }

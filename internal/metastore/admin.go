@@ -20,7 +20,7 @@ var (
 	ErrNotFound = errors.New("does not exist")
 	ErrExists   = errors.New("already exists with other settings")
 	ErrFlagged  = errors.New(`is given by a flag of "mosaik node", so it cannot be changed or deleted at run time`)
-	ErrTooMany  = fmt.Errorf("a network can have at most %d run-time collections", MaxCollections)
+	ErrTooMany  = fmt.Errorf("a network can have at most %d run-time collections, including deleted collections that the nodes keep for programs", MaxCollections)
 )
 
 // Definition describes a collection of the storage nodes.
@@ -213,7 +213,7 @@ func (s *Store) Configure(ctx context.Context, key Key, change Config) (Definiti
 
 // Delete deletes a collection, and returns false if it did not exist. When Delete returns, the collection is empty. The
 // storage nodes have also deleted it from their stores, unless one of its members is down or is a program. In that case
-// they do so later.
+// they do so later. If a program has stored the collection, they do so only after [Store.ForgetPrograms].
 func (s *Store) Delete(ctx context.Context, key Key) (bool, error) {
 	m, _, err := s.openForChange(ctx, key)
 	if m == nil && errors.Is(err, ErrNotFound) {

@@ -16,6 +16,8 @@ import (
 const (
 	// collectionPrefix is followed by KIND/NAME.
 	collectionPrefix = "collection/"
+	// programPrefix is followed by KIND/NAME of a collection that a program has stored. The record is zero.
+	programPrefix = "program/"
 	// revokedPrefix is followed by the id of a token. The record has only a Revision, which is the expiry of the token in
 	// Unix seconds, or zero if that is unknown.
 	revokedPrefix = "revoked/"
@@ -30,8 +32,8 @@ const (
 	stateActive
 	// stateDeleting makes the storage nodes clear the collection, through its own log.
 	stateDeleting
-	// stateCleared keeps the empty collection open while a member is down or a program uses it. If it is created again,
-	// it continues the same history, so those members cannot bring old data back.
+	// stateCleared keeps the empty collection open while a member is down, or a program uses it or has stored it. If it is
+	// created again, it continues the same history, so those members cannot bring old data back.
 	stateCleared
 	// stateRemoved makes the storage nodes close the collection and delete it from their stores.
 	stateRemoved

@@ -48,6 +48,8 @@ type worker struct {
 	replica  Replica // nil while the collection is not open
 	joined   bool    // the collection counts for readiness
 	revision uint64  // the highest revision seen
+	// storageNodes lists the members that are known to be storage nodes, which they remain while they are down.
+	storageNodes []id.PeerID
 }
 
 // run reconciles after each change of the map, until ctx is done or the collection has been removed.
@@ -67,7 +69,8 @@ func (w *worker) run(ctx context.Context) {
 			logged = err.Error()
 			w.keeper.store.log.Warn("cannot apply the definition of a run-time collection yet", "collection", w.key.Kind+" "+w.key.Name, "err", err)
 		}
-		if retry = nil; err != nil || !settled {
+		retry = time.After(memberCheckInterval)
+		if err != nil || !settled {
 			retry = time.After(retryInterval)
 		} else if w.replica == nil && w.keeper.retire(w) {
 			return
@@ -112,7 +115,11 @@ func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 		return true, w.apply(ctx, &r)
 	}
 	if r.State == stateCleared {
-		return false, w.finish(ctx, &r, "")
+		return w.storedByProgram(), w.finish(ctx, &r, "")
+	}
+	err = w.recordPrograms(ctx)
+	if err != nil {
+		return false, err
 	}
 	if !w.joined && w.replica.When().Online(ctx) == nil {
 		w.set(w.replica, true)
@@ -230,6 +237,10 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 	if err := w.replica.When().Online(ctx); err != nil {
 		return errors.New(cmp.Or(w.replica.Status().Reason, err.Error()))
 	}
+	err := w.recordPrograms(ctx)
+	if err != nil {
+		return err
+	}
 	settings := collectionadmin.Settings{Revision: r.Revision, Quota: r.Config.Quota, Bound: r.Config.Bound, KeepBytes: r.Config.KeepBytes}
 	if r.Config.KeepFor != nil {
 		settings.KeepFor = new(duration(r.Config.KeepFor))
@@ -248,7 +259,6 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 	}
 	values := r.Config.Values
 	if r.State == stateCreating && values == ValuesJSON {
-		var err error
 		if values, err = w.declareJSON(ctx); err != nil {
 			return err
 		}
@@ -322,5 +332,5 @@ func (w *worker) removable() bool {
 			return false
 		}
 	}
-	return own.Online && !slices.ContainsFunc(holders, func(p id.PeerID) bool { return !follows(p) })
+	return own.Online && !w.storedByProgram() && !slices.ContainsFunc(holders, func(p id.PeerID) bool { return !follows(p) })
 }
