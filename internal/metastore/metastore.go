@@ -324,10 +324,10 @@ func (s *Store) settled(ctx context.Context) (*view, error) {
 			return nil, err
 		}
 	}
-	return s.await(ctx, func(v *view) bool { return v.absent || v.current() })
+	return s.await(ctx, func(v *view) bool { return v.absent && !s.required.Load() || v.current() })
 }
 
-// discovered reports whether settled would return without waiting.
+// discovered reports whether the replica has caught up, or the search for peers has found none that has the map.
 func (s *Store) discovered() bool {
 	v := s.view.Load()
 	return v.current() || v.absent && time.Since(s.started) > discoveryTimeout

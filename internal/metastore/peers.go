@@ -3,6 +3,7 @@ package metastore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -49,10 +50,14 @@ func (s *Store) storageNodes() (peers []id.PeerID) {
 	return peers
 }
 
-// awaitStorageNode returns ErrNoStorageNodes if discovery finds no storage node, and the map is not known to exist.
+// awaitStorageNode returns ErrNoStorageNodes if discovery finds no storage node, and the map is not known to exist. If
+// the map is required, the error is ErrUnavailable instead.
 func (s *Store) awaitStorageNode(ctx context.Context) error {
 	for len(s.storageNodes()) == 0 && !s.view.Load().synced {
 		if time.Since(s.started) > discoveryTimeout || !sleep(ctx, peersInterval) {
+			if s.required.Load() {
+				return fmt.Errorf(`%w: no "mosaik node" process is reachable`, ErrUnavailable)
+			}
 			return ErrNoStorageNodes
 		}
 	}

@@ -49,8 +49,8 @@ func (s *Store) Revoke(ctx context.Context, tokenID string, expires time.Time) e
 	return nil
 }
 
-// RequireRevocations makes [Store.Revoked] wait for the map even if no known node has it. The storage nodes then create
-// the map if it does not exist. It cannot be undone.
+// RequireRevocations makes [Store.Revoked] and all other reads wait for the map even if no known node has it. The storage
+// nodes then create the map if it does not exist. It cannot be undone.
 func (s *Store) RequireRevocations() {
 	if s.required.CompareAndSwap(false, true) {
 		s.waiting.Add(1)

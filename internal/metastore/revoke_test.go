@@ -38,6 +38,9 @@ func TestStartWithoutStorageNodes(t *testing.T) {
 		c.Partition([]int{0, 1, 2}, []int{3}, []int{4})
 		c.wantUnknown(server)
 		c.wantUnknown(replacement)
+		if all, err := server.List(c.ctx); !errors.Is(err, ErrUnavailable) {
+			t.Errorf("the server lists %v with the error %v", all, err)
+		}
 		c.Heal()
 		c.DiscoverAll(c.ctx)
 		if !must(server.Revoked(c.ctx, "stolen"))(t) {
