@@ -14,9 +14,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// LeaseToken is the credential for a detached lease of a job or a lock; see [Job.Detach] and [Lease.Detach]. Any
-// writer or client of the collection can use it. It is opaque and URL-safe. Except for the tokens of
-// [PriorityQueueClient.TakeLease], it is unguessable, and the collection stores only a hash of it.
+// LeaseToken identifies a detached lease of a job, a lock or a cursor; see [Job.Detach] and [Lease.Detach]. Any writer or
+// client of the collection can use it. It is opaque and URL-safe.
+//
+// A token prevents mistakes, such as settling a job that another worker has since claimed. It is not access control,
+// because some tokens can be computed: a token for any claimed job from the job's key or offset and a counter, and the token
+// of a lock or a cursor from the idempotency key with which it was acquired. Protect the collection with a secret or
+// tickets, and its HTTP API with scopes.
 type LeaseToken string
 
 // FencingToken returns the fencing token of a lock's lease; see [Lease.Token]. It returns zero if t is malformed.
@@ -63,7 +67,8 @@ func newLeaseCredential(key string, number uint64) *leaseCredential {
 	return l
 }
 
-// claimCredential returns the credential for a claim that the queue stores no proof for. Its secret is a checksum.
+// claimCredential returns the credential for a claim of a queue or a worker group, which stores no proof for it. Its secret
+// is only a checksum of public values.
 func claimCredential(group id.ID, claim replica.JobRef) *leaseCredential {
 	sum := group.Derive([]byte("claim token"), binary.BigEndian.AppendUint64(nil, claim.Token), []byte(claim.Key))
 	return &leaseCredential{kind: claimedLease, secret: [leaseSecretSize]byte(sum[:]), number: claim.Token, key: claim.Key}
