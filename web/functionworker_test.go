@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode/utf8"
 
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/testnet"
@@ -240,4 +241,14 @@ func TestWorkerOutlivesServer(t *testing.T) {
 		defer h.Close()
 		l.post(1, 409, "own/take", "")
 	})
+}
+
+func TestLongErrorMessageIsMarked(t *testing.T) {
+	t.Parallel()
+	for _, message := range []string{strings.Repeat("é", maxErrorMessage/2), "x" + strings.Repeat("é", maxErrorMessage/2)} {
+		r, err := (&callFailure{Message: message}).report()
+		if err != nil || len(r.Text) > maxErrorMessage || !utf8.ValidString(r.Text) || (r.Text == message) == strings.HasSuffix(r.Text, "(truncated)") {
+			t.Errorf("a message of %d bytes became %d bytes that end with %q; error: %v", len(message), len(r.Text), r.Text[len(r.Text)-20:], err)
+		}
+	}
 }
