@@ -196,6 +196,24 @@ func (c *call) decodeSettings(v any) error {
 	case err != nil:
 		return invalidf("", "invalid body: %s", strings.TrimPrefix(err.Error(), "json: "))
 	}
+	return checkUniqueFields(body)
+}
+
+// checkUniqueFields returns an error if a valid JSON object repeats a field. Package json keeps only the last value, which
+// would drop the conditions or writes in the others.
+func checkUniqueFields(object []byte) error {
+	in := json.NewDecoder(bytes.NewReader(object))
+	_, _ = in.Token() // the opening brace
+	var seen []string
+	for in.More() {
+		token, _ := in.Token()
+		name, _ := token.(string)
+		if slices.ContainsFunc(seen, func(s string) bool { return strings.EqualFold(s, name) }) {
+			return invalidf(name, "the field %s is repeated", name)
+		}
+		seen = append(seen, name)
+		_ = in.Decode(&struct{}{}) // It skips a value of any type.
+	}
 	return nil
 }
 
