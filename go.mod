@@ -35,7 +35,7 @@ require (
 	golang.org/x/crypto v0.59.0 // Argon2id for the network secret
 	golang.org/x/net v0.62.0 // Multicast DNS messages, only in internal/rendezvous/mdns: a parser with bounded allocations on hostile input
 	golang.org/x/sync v0.25.0 // errgroup: concurrent syncs in the durable log store
-	golang.org/x/sys v0.50.0 // the host's addresses without netlink; tests: network namespaces
+	golang.org/x/sys v0.50.0 // the host's addresses without netlink; socket options; tests: network namespaces
 	golang.org/x/term v0.48.0 // terminal detection
 	golang.org/x/text v0.44.0 // Unicode normalization and byte-order marks in names and files
 	golang.org/x/time v0.16.0 // rate limits

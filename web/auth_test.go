@@ -42,7 +42,7 @@ func TestAccessControl(t *testing.T) {
 		{"rebinding", open, 403, "GET", "api/maps", "Host=evil.example:7070"},
 		{"rebinding of the page", open, 403, "GET", "", "Host=evil.example:7070"},
 		{"proxy", open, 403, "GET", "api/maps", "X-Forwarded-For=192.0.2.1"},
-		{"own page", open, 404, "PUT", "api/maps/m/a", "Sec-Fetch-Site=same-origin"},
+		{"own page", open, 503, "PUT", "api/maps/m/a", "Sec-Fetch-Site=same-origin"},
 		{"form of another site", open, 403, "POST", "api/maps/m/clear", "Sec-Fetch-Site=cross-site"},
 		{"form in an old browser", open, 403, "POST", "api/maps/m/clear", "Origin=https://evil.example"},
 		{"read by another site", open, 403, "GET", "api/maps", "Sec-Fetch-Site=cross-site|Sec-Fetch-Mode=cors"},

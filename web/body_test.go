@@ -58,18 +58,16 @@ func TestMissingBodyGetsResponse(t *testing.T) {
 	}
 }
 
-// A request with a large body does not wait forever for a slot.
-func TestLargeBodyRejectedWhenSlotsAreFull(t *testing.T) {
+// A request with a large body does not wait forever for memory.
+func TestLargeBodyRejectedWhenBudgetIsUsedUp(t *testing.T) {
 	t.Parallel()
 	gateway := testnet.Loopback(t, 1).Node(0)
 	h := Handler(gateway).(*server)
 	h.limits.uploadTimeout, h.limits.smallBody = 200*time.Millisecond, 10
-	for range cap(h.largeBodySlots) {
-		h.largeBodySlots <- struct{}{}
-	}
+	defer h.memory.charge(forBodies, h.memory.limit/2).release()
 	c := serveHandler(t, gateway, h)
-	c.want(429, "large bodies", "PUT", "api/maps/m/a", "more than ten bytes")
-	c.want(404, "", "PUT", "api/maps/m/a", "small")
+	c.want(429, "MiB of memory", "PUT", "api/maps/m/a", "more than ten bytes")
+	c.want(400, "invalid result", "POST", "api/functions/f/calls/1/result", "small")
 }
 
 // The response to HEAD completes even on a route whose GET response never does.

@@ -27,6 +27,9 @@ func handleOf[H handle](c *call) H { return c.collection.Client.(H) }
 // falls back to stale data if no quorum is reachable.
 func (c *call) runOnCollection(ctx context.Context) (response, error) {
 	deadline := time.Now().Add(c.timeout())
+	if wait := c.wait(); wait > 0 {
+		c.waitEnd = time.Now().Add(max(wait, min(queryParam(c, "timeout", time.Duration(0)), maxTimeout)))
+	}
 	strong, explicit := c.params[strongParam.name].(bool)
 	c.stale = explicit && !strong
 	defer c.release()
@@ -62,6 +65,8 @@ func (c *call) attempt(ctx context.Context, deadline time.Time) (response, error
 		stop := func() bool { return true }
 		if reachable := c.collection.reachable(); c.abortsWithoutQuorum() && reachable.Err() == nil {
 			stop = context.AfterFunc(reachable, cancel)
+		} else if !c.waitEnd.IsZero() {
+			stop = c.collection.onOutageAfter(c.waitEnd, cancel)
 		}
 		res, err := c.serveWithTypes(ctx)
 		aborted := !stop()
@@ -89,6 +94,13 @@ func (c *call) serveWithTypes(ctx context.Context) (response, error) {
 	if err := c.loadTypes(ctx); err != nil {
 		return response{}, err
 	}
+	if c.route.paged() && c.page == nil {
+		page, err := c.memory.reserve(ctx, forResults, pageMemory)
+		if err != nil {
+			return response{}, err
+		}
+		c.page = page
+	}
 	return c.serveOnce(ctx)
 }
 
@@ -97,9 +109,9 @@ func (c *call) failsOver() bool {
 	return c.heartbeat != 0 || c.dedup == dedupRequired || c.http.Header[heartbeatHeader] != nil
 }
 
-// waitsForQuorum reports whether the call waits until its timeout while no quorum is reachable. It does if the client has
-// stated how long it waits or the collection may still be starting, unless there is an alternative: stale data or another
-// server.
+// waitsForQuorum reports whether the call waits until its timeout or c.waitEnd while no quorum is reachable. It does if the
+// client has stated how long it waits or the collection may still be starting, unless there is an alternative: stale data or
+// another server.
 func (c *call) waitsForQuorum() bool {
 	_, hasTimeout := c.params["timeout"]
 	mayBeStale := !c.route.writes() && !c.route.neverStale && !queryParam(c, strongParam.name, false)
@@ -135,11 +147,14 @@ func (c *call) openCollection(ctx context.Context, k *kind, name string) (err er
 		return err
 	case c.stale:
 		return nil
-	case c.waitsForQuorum():
-		return cached.Online(ctx)
-	default:
+	case !c.waitsForQuorum():
 		return c.offline(effectNone)
+	case c.waitEnd.IsZero():
+		return cached.Online(ctx)
 	}
+	ctx, stop := context.WithDeadline(ctx, c.waitEnd)
+	defer stop()
+	return cached.Online(ctx)
 }
 
 // accessDenied returns the error for a collection whose members do not accept this node.

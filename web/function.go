@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -70,7 +69,7 @@ func callFunction(ctx context.Context, c *call) (response, error) {
 	name := input.Text(c.pathParams["name"])
 	if err := c.awaitDiscovery(ctx, func() error {
 		if names := c.advertised(functionsOf); !slices.Contains(names, name) {
-			return unknownName("function", name, names)
+			return c.missingName("function", name, names)
 		}
 		return nil
 	}); err != nil {
@@ -109,8 +108,8 @@ func (c *call) callStreaming(name, argument string) (response, error) {
 	}
 	ctx, cancel := c.streamContext()
 	defer cancel()
-	out := &itemWriter{call: c, control: http.NewResponseController(c.w), events: strings.Contains(c.http.Header.Get("Accept"), "text/event-stream")}
-	_ = out.control.SetWriteDeadline(time.Time{}) // The first item may take arbitrarily long.
+	out := &itemWriter{call: c, events: acceptsEvents(c.http)}
+	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Time{}) // The first item may take arbitrarily long.
 	stop := out.startHeartbeats(cancel)
 	defer stop()
 	for text, err := range functions.CallJSON(ctx, c.net, name, argument, functions.Timeout(streamTimeout)) {
@@ -127,10 +126,9 @@ func (c *call) callStreaming(name, argument string) (response, error) {
 
 // itemWriter writes the response of a streaming function.
 type itemWriter struct {
-	call    *call
-	control *http.ResponseController
-	events  bool       // server-sent events instead of JSON Lines
-	mu      sync.Mutex // guards the response and call.sent while heartbeats run
+	call   *call
+	events bool       // server-sent events instead of JSON Lines
+	mu     sync.Mutex // guards the response and call.sent while heartbeats run
 }
 
 // write sends text to the client, after the headers if they were not sent yet.
@@ -148,12 +146,9 @@ func (w *itemWriter) write(text string) error {
 		h.Set("Cache-Control", "no-store")
 		h.Set("X-Accel-Buffering", "no")
 	}
-	_ = w.control.SetWriteDeadline(time.Now().Add(c.limits.writeTimeout))
-	if _, err := io.WriteString(c.w, text); err != nil {
-		return err
-	}
-	defer w.control.SetWriteDeadline(time.Time{}) // See subscriber.flush.
-	return w.control.Flush()
+	free, _ := c.holdResponse(len(text), true)
+	defer free()
+	return writeAndFlush(c.w, []byte(text), c.limits.writeTimeout)
 }
 
 // item sends one JSON value. fields are lines that precede it in a server-sent event.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
@@ -32,7 +33,7 @@ type cachedCollection struct {
 	err error
 
 	period       atomic.Pointer[context.Context]    // see reachable
-	listeners    atomic.Int64                       // long polls and event streams with heartbeats
+	listeners    atomic.Int64                       // requests that need to learn of an outage quickly
 	wasOnline    atomic.Bool                        // the collection has been online since it was opened
 	types        atomic.Pointer[collections.Status] // cached by call.loadTypes; nil until the types are declared
 	deduplicates atomic.Bool                        // the collection stores idempotency keys, or this server has sent one
@@ -61,6 +62,27 @@ func (c *cachedCollection) close() {
 // reachable returns a context that is canceled once the quorum counts as unreachable. After the outage, it returns a new
 // context.
 func (c *cachedCollection) reachable() context.Context { return *c.period.Load() }
+
+// onOutage calls end once the quorum counts as unreachable, and probes the quorum until then. The caller must call stop,
+// which returns false if end was called.
+func (c *cachedCollection) onOutage(end func()) (stop func() bool) {
+	c.listeners.Add(1)
+	stopWatching := func() bool { return true }
+	if reachable := c.reachable(); reachable.Err() == nil || !c.Connection().Online { // It lags behind the end of an outage.
+		stopWatching = context.AfterFunc(reachable, end)
+	}
+	return func() bool {
+		c.listeners.Add(-1)
+		return stopWatching()
+	}
+}
+
+// onOutageAfter is like onOutage, but starts at the given time.
+func (c *cachedCollection) onOutageAfter(start time.Time, end func()) (stop func() bool) {
+	started := make(chan func() bool, 1)
+	timer := time.AfterFunc(time.Until(start), func() { started <- c.onOutage(end) })
+	return func() bool { return timer.Stop() || (<-started)() }
+}
 
 // startPeriod replaces the result of reachable, and returns the function that cancels it.
 func (c *cachedCollection) startPeriod(ctx context.Context) context.CancelFunc {
@@ -176,15 +198,20 @@ func (hc *handleCache) drop(match func(collectionKey) bool) {
 }
 
 // checkExists returns an error if no node has the collection, so that a mistyped name does not create a new collection.
-// Collections configured with [Collection] are exempt.
+// Collections configured with [Collection] are exempt. If no node has any collection, the server cannot distinguish a wrong
+// name from an outage, and reports the outage.
 func (s *server) checkExists(ctx context.Context, k *kind, key collectionKey) error {
 	if s.options.collections[key] != nil || s.isRuntime(key) {
 		return nil
 	}
 	return s.awaitDiscovery(ctx, func() error {
-		if names := s.advertised(k.namesAt); !slices.Contains(names, key.name) {
-			return unknownName(strings.TrimSuffix(k.path, "s"), key.name, names)
+		what, names := strings.TrimSuffix(k.path, "s"), s.advertised(k.namesAt)
+		switch {
+		case slices.Contains(names, key.name):
+			return nil
+		case !s.seesGroups():
+			return errorf(functions.Unavailable, "cannot find the %s %.80q: no node that stores collections is reachable", what, key.name)
 		}
-		return nil
+		return unknownName(what, key.name, names)
 	})
 }

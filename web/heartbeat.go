@@ -3,7 +3,6 @@ package web
 import (
 	"io"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 )
@@ -63,7 +62,7 @@ type heartbeats struct {
 // startHeartbeats takes the response from the call and starts its heartbeats. It returns nil if the client has not
 // asked for them, or accepts an event stream, which has its own heartbeats.
 func (c *call) startHeartbeats() *heartbeats {
-	if c.heartbeat == 0 || strings.Contains(c.http.Header.Get("Accept"), "text/event-stream") {
+	if c.heartbeat == 0 || acceptsEvents(c.http) {
 		return nil
 	}
 	h, w := new(heartbeats), c.w

@@ -65,8 +65,8 @@ func TestUnusualKeysAndInvalidRequests(t *testing.T) {
 	c.want(400, "must be string, not 5", "PUT", at+"/a", `5`, "Content-Type", "application/json; charset=utf-8")
 	c.want(200, "", "PUT", at+"/a", strings.Repeat("x", 2000))
 	c.want(413, "larger than 2000 bytes", "PUT", at+"/a", strings.Repeat("x", 2001))
-	if len(h.requestSlots) != 0 || len(h.largeBodySlots) != 0 {
-		t.Errorf("%d requests and %d large bodies still hold slots", len(h.requestSlots), len(h.largeBodySlots))
+	if len(h.requestSlots) != 0 || h.memory.usage(forBodies) != 0 {
+		t.Errorf("%d requests and %d bytes of bodies are still reserved", len(h.requestSlots), h.memory.usage(forBodies))
 	}
 }
 

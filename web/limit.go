@@ -11,10 +11,9 @@ type limits struct {
 	requests      int // concurrent requests, excluding subscribers
 	subscribers   int
 	body          int64         // maximum size of a request body, in bytes
-	smallBody     int64         // size in bytes from which a body needs a large-body slot
-	largeBodies   int           // concurrent requests with a large body
+	smallBody     int64         // size in bytes from which a body or a response counts against the memory budget
 	uploadTimeout time.Duration // time for the client to send a body
-	writeTimeout  time.Duration // time for the client to read a write
+	writeTimeout  time.Duration // time for the client to read flushThreshold bytes
 	heartbeat     time.Duration // interval between comments on an idle event stream
 	perSecond     rate.Limit    // rate limit per token, or per client address if there are no tokens
 	burst         int           // burst size of that limit
@@ -23,7 +22,10 @@ type limits struct {
 	streams int
 }
 
+// memoryBudget is the limit of a server's budget, in bytes.
+const memoryBudget = 128 << 20
+
 var defaultLimits = limits{
-	requests: 1000, subscribers: 20_000, body: 8 << 20, smallBody: 64 << 10, largeBodies: 16, uploadTimeout: 30 * time.Second, writeTimeout: 15 * time.Second,
+	requests: 1000, subscribers: 20_000, body: 8 << 20, smallBody: 64 << 10, uploadTimeout: 30 * time.Second, writeTimeout: 15 * time.Second,
 	heartbeat: 25 * time.Second, perSecond: DefaultRateLimit, burst: 2 * DefaultRateLimit, streams: 500,
 }

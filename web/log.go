@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,11 +12,9 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
@@ -160,10 +157,11 @@ func appendItem(ctx context.Context, c *call) (response, error) {
 }
 
 func appendBatch(ctx context.Context, c *call) (response, error) {
-	values, err := c.batchItems()
+	values, free, err := batchItems(ctx, c)
 	if err != nil {
 		return response{}, err
 	}
+	defer free()
 	res, err := c.appendToLog(ctx, func() ([]collections.JSON, error) { return values, nil })
 	if _, ok := errors.AsType[*codec.FieldError](err); ok {
 		p := toProblem(err)
@@ -171,26 +169,6 @@ func appendBatch(ctx context.Context, c *call) (response, error) {
 		err = errors.Join(p, err)
 	}
 	return res, err
-}
-
-// batchItems splits the body of a batch into its items. It counts them first, because each needs memory.
-func (c *call) batchItems() ([]collections.JSON, error) {
-	body := jsonvalue.Raw(c.trimmedBody())
-	if !json.Valid(body) {
-		return nil, invalidf("", "the body must be one JSON array of items: %v", json.Unmarshal(body, new(struct{})))
-	}
-	if !body.IsArray() {
-		return nil, invalidf("", "the body must be a JSON array of items")
-	}
-	n := body.Len()
-	if n > collections.MaxAppendBytes { // An item takes at least one byte.
-		return nil, fmt.Errorf("%w: %d items take the append beyond %d bytes", groups.ErrTooLarge, n, collections.MaxAppendBytes)
-	}
-	values := make([]collections.JSON, n)
-	for i, item := range body.Elements() {
-		values[i] = collections.JSON(item)
-	}
-	return values, nil
 }
 
 // appendToLog appends the values that body returns once the log has types. A first append declares JSON values.

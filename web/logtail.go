@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"path"
-	"strings"
 	"sync"
 	"time"
 
@@ -13,18 +11,6 @@ import (
 )
 
 const tailPath = "api/logs/{name}/tail"
-
-var tailPattern = strings.Replace(tailPath, "{name}", "*", 1)
-
-// isEventSourcePath reports whether an escaped path is meant for an EventSource, which cannot send headers and does not
-// retry after an error status.
-func isEventSourcePath(relPath string) bool {
-	if !strings.HasSuffix(relPath, "/tail") {
-		return relPath == followPath
-	}
-	ok, _ := path.Match(tailPattern, relPath) // The pattern is valid.
-	return ok
-}
 
 // The events of a tail.
 type (
@@ -50,12 +36,21 @@ type (
 
 // logTail sends the items of a log to one client. It reads only as fast as the client does, because the log retains the
 // items.
+//
+// An iteration over the log holds a batch of items, so the tail never waits long for the client inside one. It sends small
+// amounts as they arrive, and reads a backlog in turns, each of which reserves memory.
 type logTail struct {
 	*subscriber
-	// writing has a value while a goroutine uses the output. It is not a mutex, because it is held during writes, and
-	// waiting for a mutex stops the clock of a synctest bubble.
-	writing chan struct{}
+	output tailOutput
+	from   collections.Position // of the next item
 }
+
+const (
+	// turnMemory covers a batch of items and the events in the output.
+	turnMemory = 2 << 20
+	// turnDuration is the time after which a turn ends, so that a slow client leaves the memory to others.
+	turnDuration = 250 * time.Millisecond
+)
 
 // tailStart is the resolved start of a tail.
 type tailStart struct {
@@ -86,12 +81,12 @@ func serveTail(out http.ResponseWriter, c *call) error {
 	if !s.begin() {
 		return nil
 	}
-	t := &logTail{subscriber: s, writing: make(chan struct{}, 1)}
+	t := &logTail{subscriber: s, output: tailOutput{client: s, sent: make(chan struct{}, 1)}, from: start.from}
 	if err == nil {
 		err = t.run(start)
 	}
 	if err != nil && s.ctx.Err() == nil {
-		_ = t.send("", errorEvent{"error", c.errorResponse(c.http, err)})
+		_, _ = t.output.add("", errorEvent{"error", c.errorResponse(c.http, err)})
 	}
 	_ = s.flush() // The status was already sent, so an error cannot be reported.
 	return nil
@@ -133,70 +128,90 @@ func (t *logTail) run(start tailStart) error {
 	defer cancel()
 	wg.Go(func() {
 		defer cancel()
-		t.flushUntilDone(ctx)
+		t.output.run(ctx)
 	})
 	defer t.endWithoutQuorum(t.collection, cancel)()
-	if err := t.send(start.id.String(), startEvent{"start", start.offset}); err != nil {
-		return err
-	}
-	for item, err := range handleOf[*jsonLog](t.call).Tail(ctx, start.from) {
-		var event any
-		switch loss, trimmed := errors.AsType[*collections.TrimmedError](err); {
-		case trimmed:
-			event = trimmedEvent{"trimmed", loss.Lost, loss.Oldest, loss.Estimated}
-		case err == nil || errors.Is(err, collections.ErrUndecodable):
-			event = itemEvent{"item", itemOf(item, err)}
-		default:
-			return t.annotate(err, ctx.Err() != nil)
+	_, err := t.output.add(start.id.String(), startEvent{"start", start.offset})
+	for err == nil {
+		err = t.sendSmallAmount(ctx)
+		if err == nil {
+			err = t.takeTurn(ctx)
 		}
-		if err := t.send(item.Resume().String(), event); err != nil {
+	}
+	return t.annotate(err, ctx.Err() != nil)
+}
+
+// sendSmallAmount sends items as they arrive. It returns nil before an item that would exceed freeBacklog bytes in total.
+func (t *logTail) sendSmallAmount(ctx context.Context) error {
+	sent := 0
+	for item, unavailable := range handleOf[*jsonLog](t.call).Tail(ctx, t.from) {
+		if unavailable == nil && sent+len(item.Value) > freeBacklog {
+			return nil
+		}
+		size, err := t.send(item, unavailable)
+		sent += size
+		if err != nil || sent > 2*freeBacklog { // Items without a value also take room.
 			return err
 		}
 	}
-	return nil
+	return context.Cause(ctx)
 }
 
-// send buffers an event, which has no ID if id is empty. It blocks while a full buffer is written.
-func (t *logTail) send(id string, event any) (err error) {
-	t.writing <- struct{}{}
-	defer func() { <-t.writing }()
-	if id != "" {
-		t.buffer("id: " + id + "\n")
+// takeTurn waits for memory, and sends a part of the backlog. It keeps the memory for a large item until the client has read it.
+func (t *logTail) takeTurn(ctx context.Context) error {
+	if !t.output.awaitRoom(ctx) {
+		return context.Cause(ctx)
 	}
-	t.buffer("data: ")
-	if *t.pending, err = encodeJSON(*t.pending, event); err != nil {
-		*t.pending = (*t.pending)[:0] // The client resumes after the last event that it has received.
+	memory, err := t.memory.reserve(ctx, forSubscribers, turnMemory)
+	if err != nil {
 		return err
 	}
-	if t.buffer("\n"); len(*t.pending) >= flushThreshold {
-		return t.flush()
+	defer memory.release()
+	if err := t.sendBacklog(ctx); err != nil {
+		return err
 	}
-	t.wake()
+	memory.resize(max(t.output.unsent()-2*freeBacklog, 0)) // Any tail may buffer that much.
+	if !t.output.awaitRoom(ctx) {
+		return context.Cause(ctx)
+	}
 	return nil
 }
 
-// flushUntilDone writes the buffered events, so that the reader can wait for items. It sends a comment while there are none.
-func (t *logTail) flushUntilDone(ctx context.Context) {
-	heartbeat := time.NewTimer(t.commentInterval())
-	defer heartbeat.Stop()
-	for {
-		idle := false
-		select {
-		case <-t.wakeup:
-		case <-heartbeat.C:
-			idle = true
-		case <-ctx.Done():
-			return
+// sendBacklog sends the items that the member has, for up to turnDuration after the first.
+func (t *logTail) sendBacklog(ctx context.Context) error {
+	reading, cancel := context.WithTimeout(ctx, defaultTimeout) // Do not hold the memory through an outage.
+	defer cancel()
+	turn, endTurn := context.WithCancel(reading)
+	defer endTurn()
+	l := handleOf[*jsonLog](t.call)
+	_, end, _ := l.Resolve(collections.WithStaleReads(reading), collections.Next()) // After an error, the turn has one item.
+	startTimer := sync.OnceFunc(func() { time.AfterFunc(turnDuration, endTurn) })
+	for item, unavailable := range l.Tail(reading, t.from) {
+		if reading.Err() != nil {
+			break
 		}
-		t.writing <- struct{}{}
-		if idle {
-			t.buffer(heartbeatComment)
+		startTimer()
+		if _, err := t.send(item, unavailable); err != nil {
+			return err
 		}
-		err := t.flush()
-		<-t.writing
-		if err != nil {
-			return
+		if item.Offset+1 >= end || turn.Err() != nil || !t.output.awaitRoom(turn) {
+			break
 		}
-		heartbeat.Reset(t.commentInterval())
 	}
+	return context.Cause(ctx)
+}
+
+// send buffers the event for a result of Tail, and returns its size. It returns an error that ends the tail.
+func (t *logTail) send(item collections.Item[collections.JSON], unavailable error) (size int, err error) {
+	var event any
+	switch loss, trimmed := errors.AsType[*collections.TrimmedError](unavailable); {
+	case trimmed:
+		event = trimmedEvent{"trimmed", loss.Lost, loss.Oldest, loss.Estimated}
+	case unavailable == nil || errors.Is(unavailable, collections.ErrUndecodable):
+		event = itemEvent{"item", itemOf(item, unavailable)}
+	default:
+		return 0, unavailable
+	}
+	t.from = item.Resume()
+	return t.output.add(t.from.String(), event)
 }

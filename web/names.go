@@ -37,6 +37,29 @@ func (s *server) advertised(namesIn func(discovery.PeerInfo) []string) []string 
 	return slices.Compact(all)
 }
 
+// seesGroups reports whether this node or any of its peers is a member of a group.
+func (s *server) seesGroups() bool {
+	catalog := s.net.Discovery().Catalog()
+	for p := range catalog.Peers() {
+		if len(p.Groups()) > 0 {
+			return true
+		}
+	}
+	return len(catalog.Local().Groups()) > 0
+}
+
+// missingName returns the error for a function or a stream that is not among the advertised names. A server that knows no
+// names, no peers and no groups has probably started before the other nodes, so it reports an outage.
+func (s *server) missingName(what, name string, names []string) error {
+	for range s.net.Discovery().Catalog().Peers() {
+		return unknownName(what, name, names)
+	}
+	if len(names) > 0 || s.seesGroups() {
+		return unknownName(what, name, names)
+	}
+	return errorf(functions.Unavailable, "cannot find the %s %.80q: no other node is reachable", what, name)
+}
+
 // namesOf returns the names that p advertises for ids, skipping unnamed IDs.
 func namesOf(p discovery.PeerInfo, ids []id.ID) (out []string) {
 	for _, x := range ids {

@@ -2,6 +2,8 @@ package web
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -109,5 +111,70 @@ func TestLeaderFailure(t *testing.T) {
 			c.Restart(victim)
 			time.Sleep(15 * time.Second)
 		}
+	})
+}
+
+// Without a quorum, every route responds by the end of its wait or its timeout.
+func TestWaitAndTimeoutWithoutQuorum(t *testing.T) {
+	withCluster(t, kinds, func(c *cluster) {
+		const limit = 3 * time.Second
+		placeholder := regexp.MustCompile(`{\w+}`)
+		sendAll := func(late time.Duration, params ...param) {
+			var pending sync.WaitGroup
+			for _, r := range routes() {
+				for _, p := range params {
+					if r.kind == nil || !slices.Contains(r.params, p) {
+						continue
+					}
+					path, query := r.path, fmt.Sprintf("?%s=%v", p.name, limit)
+					if keyed := r.queryKeyPath(); keyed != "" {
+						path, query = keyed, query+"&key=1"
+					}
+					request := r.method + " " + placeholder.ReplaceAllString(strings.TrimPrefix(path, "api/"), "c") + query
+					for _, node := range []int{0, outsider} {
+						pending.Go(func() {
+							got := c.do(node, request, "1")
+							if got.took > limit+late || r.claims && (got.status != 503 || got.took < limit) {
+								c.t.Errorf("node %d: %s: got %d after %v: %s", node, request, got.status, got.took, got.body)
+							}
+						})
+					}
+				}
+			}
+			pending.Wait()
+		}
+		for _, k := range kinds {
+			c.do(0, "GET "+k.path+"/c", "")
+			c.do(outsider, "GET "+k.path+"/c", "")
+		}
+		c.Partition([]int{0, outsider})
+		sendAll(probeInterval+probeTimeout, waitParam) // The servers have not detected the outage yet.
+		time.Sleep(10 * time.Second)
+		sendAll(0, waitParam)
+		sendAll(staleTimeout, timeoutParam)
+	})
+}
+
+// A server that has started before the other nodes reports an outage instead of missing names, and lets an EventSource
+// reconnect.
+func TestServerWithoutPeers(t *testing.T) {
+	withCluster(t, []*kind{queueKind}, func(c *cluster) {
+		c.want(outsider, 404, "no node has a queue", "POST queues/other/take", "")
+		c.Partition([]int{outsider})
+		c.Kill(outsider)
+		c.Restart(outsider)
+		for _, request := range []string{"POST queues/c/take", "GET follow?of=queues/c", "POST functions/f", "POST streams/s"} {
+			c.want(outsider, 503, "is reachable", request, "")
+		}
+		const accept, events = "Accept", "text/event-stream"
+		for _, request := range []string{"GET follow?of=queues/c", "GET logs/c/tail?from=next"} {
+			c.want(outsider, 200, retryField, request, "", accept, events)
+			c.want(outsider, 503, "is reachable", request+"&heartbeat=1s", "", accept, events)
+		}
+		c.want(outsider, 400, "", "GET follow", "", accept, events)
+
+		// The same applies to a failure before the request reaches its route.
+		c.Node(outsider).Close()
+		c.want(outsider, 200, `: {"code":"unavailable"`, "GET follow?of=queues/c", "", accept, events)
 	})
 }

@@ -57,6 +57,9 @@ type route struct {
 // writes reports whether the route can have side effects.
 func (r *route) writes() bool { return !isSafeMethod(r.method) }
 
+// paged reports whether the route responds with a page of a listing.
+func (r *route) paged() bool { return slices.Contains(r.params, limitParam) }
+
 // param describes a query parameter.
 type param struct {
 	name        string
@@ -120,6 +123,8 @@ type call struct {
 
 	collection *cachedCollection   // set by openCollection, cleared by release
 	types      *collections.Status // set by loadTypes; only the types and the version are meaningful
+	page       *reservation        // memory for reading a page; nil for other routes
+	waitEnd    time.Time           // when a call with a wait stops waiting for a quorum; zero for other calls
 	stale      bool                // reads may return stale data
 }
 

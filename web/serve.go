@@ -6,10 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"mime"
 	"net/http"
 	"net/url"
-	"os"
 	"path"
 	"strings"
 	"time"
@@ -63,7 +61,11 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			p := s.errorResponse(r, err)
 			s.metrics.recordRejected(p.httpStatus())
-			writeError(w, p)
+			if isEventSourcePath(relPath) && needsReconnect(r, p) {
+				writeReconnect(w, p)
+			} else {
+				writeError(w, p)
+			}
 		}
 		return
 	}
@@ -118,7 +120,12 @@ func writeError(w http.ResponseWriter, p *problem) {
 		h.Set("Allow", p.allow)
 	}
 	setChallenges(h, p)
-	writeJSON(w, p.httpStatus(), response{value: p})
+	status, body := encodeBody(p.httpStatus(), p)
+	defer recycle(body)
+	setCacheHeaders(h, "")
+	h["Content-Type"] = jsonContentType
+	w.WriteHeader(status)
+	_, _ = w.Write(*body) // An error means that the client has disconnected.
 }
 
 // Header values that responses share. They must not be modified.
@@ -136,25 +143,16 @@ func setCacheHeaders(h http.Header, etag string) {
 	}
 }
 
-// writeJSON writes a response with a JSON body, or 204 if it has no value.
-func writeJSON(w http.ResponseWriter, status int, a response) {
-	h := w.Header()
-	setCacheHeaders(h, a.etag)
-	if a.value == nil {
-		w.WriteHeader(http.StatusNoContent)
-		return
-	}
+// encodeBody returns the JSON of a response in a buffer from buffers. If v has no JSON form, it returns an error response.
+func encodeBody(status int, v any) (int, *[]byte) {
 	buffer := buffers.Get().(*[]byte)
-	body, err := encodeJSON(*buffer, a.value)
+	body, err := encodeJSON(*buffer, v)
 	if err != nil {
 		status = http.StatusInternalServerError
 		body, _ = encodeJSON(*buffer, &problem{Code: codeName(functions.Internal), Message: "cannot encode the response as JSON: " + err.Error(), Effect: effectUnknown})
 	}
-	h["Content-Type"] = jsonContentType
-	w.WriteHeader(status)
-	_, _ = w.Write(body) // An error means that the client has disconnected.
 	*buffer = body
-	recycle(buffer)
+	return status, buffer
 }
 
 // storedJSON is the whole body of a response to a read. A collection has produced it, so it needs no validation.
@@ -249,6 +247,11 @@ func (c *call) serve(query url.Values) (status int) {
 	c.extendWriteDeadline()
 	heartbeats := c.startHeartbeats()
 	defer heartbeats.stop() // after a panic
+	defer func() {
+		if c.page != nil {
+			c.page.release()
+		}
+	}()
 	res, err := c.execute(free)
 	return c.respond(w, res, err, heartbeats.stop())
 }
@@ -280,18 +283,47 @@ func (c *call) respond(w http.ResponseWriter, res response, err error, deferred 
 	switch {
 	case deferred:
 		body, _ := encodeJSON(nil, deferredResult{Status: status, Body: res.value, Replicated: c.final})
-		_, _ = w.Write(body) // Without this line, the client treats the response as lost.
+		free, _ := c.holdResponse(len(body), true)
+		defer free()
+		_ = writeSteadily(w, body, c.limits.writeTimeout) // Without this line, the client treats the response as lost.
+	case p != nil && c.route.stream != nil && needsReconnect(c.http, p):
+		writeReconnect(w, p)
 	case p != nil:
 		writeError(w, p)
+	case res.value == nil:
+		setCacheHeaders(w.Header(), res.etag)
+		w.WriteHeader(status)
 	default:
-		writeJSON(w, status, res)
+		return c.writeValue(w, res)
 	}
 	return status
 }
 
+// writeValue writes a successful response that has a body, and returns its status.
+func (c *call) writeValue(w http.ResponseWriter, res response) int {
+	status, body := encodeBody(http.StatusOK, res.value)
+	defer recycle(body)
+	free, err := c.holdResponse(len(*body), c.route.writes() || c.page != nil)
+	if c.page != nil {
+		c.page.release()
+	}
+	if err != nil {
+		return c.respond(w, response{}, err, false)
+	}
+	defer free()
+	setCacheHeaders(w.Header(), res.etag)
+	w.Header()["Content-Type"] = jsonContentType
+	w.WriteHeader(status)
+	_ = writeSteadily(w, *body, c.limits.writeTimeout) // An error means that the client has disconnected.
+	return status
+}
+
 // acquireSlots takes a request slot, or fails immediately if none is free, and reads the request body. The returned
-// function releases the slot and any large-body slot.
+// function releases the slot and the memory of the body.
 func (c *call) acquireSlots() (free func(), err error) {
+	if c.route.writes() && c.memory.usage(forResults) > c.memory.limit { // The response to a write cannot be dropped.
+		return nil, c.memory.errNoMemory()
+	}
 	select {
 	case c.requestSlots <- struct{}{}:
 	default:
@@ -375,46 +407,4 @@ func (c *call) streamContext() (context.Context, context.CancelFunc) {
 		cancel()
 		stop()
 	}
-}
-
-// readBody reads the request body into c.body. A large body first waits for a slot, which the returned function
-// releases.
-func (c *call) readBody(w http.ResponseWriter) (free func(), err error) {
-	free = func() {}
-	kind := c.http.Header.Get("Content-Type")
-	if header := kind; header != "" && header != jsonContentType[0] {
-		if kind, _, err = mime.ParseMediaType(header); err != nil && !errors.Is(err, mime.ErrInvalidMediaParameter) {
-			return nil, invalidf("Content-Type", "invalid Content-Type %.80q; send a single type, such as application/json", header)
-		}
-	}
-	c.binary = kind == "application/octet-stream"
-	c.plain = !c.binary && kind != "application/json" && !strings.HasSuffix(kind, "+json")
-	in := http.MaxBytesReader(w, c.http.Body, c.limits.body)
-	c.body, err = io.ReadAll(io.LimitReader(in, c.limits.smallBody))
-	if err == nil && int64(len(c.body)) == c.limits.smallBody {
-		wait := time.NewTimer(c.limits.uploadTimeout / 2) // Leave half of the time for the rest of the body.
-		defer wait.Stop()
-		select {
-		case c.largeBodySlots <- struct{}{}:
-			free = func() { <-c.largeBodySlots }
-		case <-wait.C:
-			return nil, errorf(functions.ResourceExhausted, "too many requests with large bodies in flight: the limit is %d", c.limits.largeBodies)
-		case <-c.http.Context().Done():
-			return nil, context.Cause(c.http.Context())
-		}
-		var rest []byte
-		rest, err = io.ReadAll(in)
-		c.body = append(c.body, rest...)
-	}
-	if err == nil {
-		return free, nil
-	}
-	free()
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil, errorf(functions.DeadlineExceeded, "the body did not arrive within %v", c.limits.uploadTimeout).withStatus(http.StatusRequestTimeout)
-	}
-	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return nil, errorf(functions.ResourceExhausted, "the body is larger than %d bytes", c.limits.body).withStatus(http.StatusRequestEntityTooLarge)
-	}
-	return nil, errorf(functions.InvalidArgument, "cannot read the body: %v", err)
 }

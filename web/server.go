@@ -19,17 +19,17 @@ import (
 
 // server implements the handler and holds the state that its requests share. It closes with the node.
 type server struct {
-	net            *mosaik.Network
-	options        options
-	limits         limits
-	routes         []*route
-	id             string // random value of the Mosaik-Server header; differs after a restart
-	metrics        *metrics
-	rateLimiters   rateLimiters
-	meta           *metastore.Store // nil without the option RuntimeCollections
-	tokens         tokenCache
-	requestSlots   chan struct{} // semaphore for requests in flight, excluding subscribers
-	largeBodySlots chan struct{} // semaphore for large request bodies
+	net          *mosaik.Network
+	options      options
+	limits       limits
+	routes       []*route
+	id           string // random value of the Mosaik-Server header; differs after a restart
+	metrics      *metrics
+	rateLimiters rateLimiters
+	meta         *metastore.Store // nil without the option RuntimeCollections
+	tokens       tokenCache
+	requestSlots chan struct{} // semaphore for requests in flight, excluding subscribers
+	memory       budget
 
 	startOnce sync.Once
 	startErr  error           // set by startOnce
@@ -57,7 +57,7 @@ func newServer(net *mosaik.Network) *server {
 		net: net, limits: defaultLimits, routes: routes(), id: rand.Text(),
 		options: options{prefix: "/", crossOrigin: http.NewCrossOriginProtection(), collections: make(map[collectionKey][]collections.Option)},
 	}
-	s.requestSlots, s.largeBodySlots = make(chan struct{}, s.limits.requests), make(chan struct{}, s.limits.largeBodies)
+	s.requestSlots, s.memory.limit = make(chan struct{}, s.limits.requests), memoryBudget
 	s.lifetimes = make(map[*http.Server]context.Context)
 	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())
 	s.handles.server, s.producers.server, s.hub.server, s.idempotency.server = s, s, s, s

@@ -92,7 +92,7 @@ func (c *call) checkStreamExists(p *producer, name string) error {
 		return nil
 	}
 	others := slices.DeleteFunc(c.advertised(streamsOf), func(other string) bool { return other == name })
-	return unknownName("stream", name, others)
+	return c.missingName("stream", name, others)
 }
 
 // producerCache holds the producers through which clients publish. All requests for a stream share one producer.

@@ -34,7 +34,6 @@ type subscriber struct {
 	ctx           context.Context
 	cancel        context.CancelFunc
 	out           http.ResponseWriter
-	control       *http.ResponseController
 	wakeup        chan struct{} // signals that a feed has new events; capacity 1
 	subscriptions []*subscription
 	pending       *[]byte // output that has not been flushed; nil if there is none
@@ -85,7 +84,7 @@ func (c *call) newSubscriber(out http.ResponseWriter) (s *subscriber, end func()
 	}
 	c.metrics.subscribers.Inc()
 	ctx, cancel := c.requestContext(c.http.Context())
-	return &subscriber{call: c, ctx: ctx, cancel: cancel, out: out, control: http.NewResponseController(out), wakeup: make(chan struct{}, 1)}, func() {
+	return &subscriber{call: c, ctx: ctx, cancel: cancel, out: out, wakeup: make(chan struct{}, 1)}, func() {
 		cancel()
 		c.metrics.subscribers.Dec()
 		c.subscribers.Add(-1)
@@ -94,14 +93,11 @@ func (c *call) newSubscriber(out http.ResponseWriter) (s *subscriber, end func()
 
 // begin starts the response. It returns false if the response has no body.
 func (s *subscriber) begin() bool {
-	h := s.out.Header()
-	h.Set("Content-Type", "text/event-stream")
-	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no") // Disable response buffering in nginx.
+	setEventStreamHeaders(s.out.Header())
 	if s.http.Method == http.MethodHead {
 		return false
 	}
-	s.buffer("retry: 1000\n\n")
+	s.buffer(retryField)
 	return true
 }
 
@@ -111,15 +107,8 @@ func (s *subscriber) endWithoutQuorum(c *cachedCollection, end func()) (stop fun
 	if s.heartbeat == 0 || c == nil {
 		return func() {}
 	}
-	c.listeners.Add(1)
-	stopWatching := func() bool { return true }
-	if reachable := c.reachable(); reachable.Err() == nil || !c.Connection().Online { // It lags behind the end of an outage.
-		stopWatching = context.AfterFunc(reachable, end)
-	}
-	return func() {
-		stopWatching()
-		c.listeners.Add(-1)
-	}
+	stopWatching := c.onOutage(end)
+	return func() { stopWatching() }
 }
 
 func serveEvents(out http.ResponseWriter, c *call) error {
@@ -295,7 +284,14 @@ func (sub *subscription) write(e event) error {
 	}
 	s.buffer("\ndata: ")
 	s.buffer(sub.prefix)
-	s.buffer(e.body)
+	body := e.body
+	for ; len(body) > flushThreshold; body = body[flushThreshold:] { // Subscribers share a large event instead of copying it.
+		s.buffer(body[:flushThreshold])
+		if err := s.flush(); err != nil {
+			return err
+		}
+	}
+	s.buffer(body)
 	s.buffer("\n\n")
 	if len(*s.pending) < flushThreshold {
 		return nil
@@ -321,18 +317,13 @@ func (s *subscriber) buffer(text string) {
 	*s.pending = append(*s.pending, text...)
 }
 
-// flush sends the buffered output. It fails if the client does not read it within the write timeout.
+// flush sends the buffered output. It fails if the client stops reading for the write timeout.
 func (s *subscriber) flush() error {
 	if s.pending == nil {
 		return nil
 	}
-	// If deadlines are unsupported, the server's timeouts apply.
-	_ = s.control.SetWriteDeadline(time.Now().Add(s.limits.writeTimeout))
-	_, err := s.out.Write(*s.pending)
+	err := writeAndFlush(s.out, *s.pending, s.limits.writeTimeout)
 	recycle(s.pending)
-	if s.pending = nil; err == nil {
-		err = s.control.Flush()
-	}
-	_ = s.control.SetWriteDeadline(time.Time{}) // HTTP/2 resets a stream at its deadline even if no write is pending.
+	s.pending = nil
 	return err
 }

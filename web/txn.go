@@ -4,11 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // transaction is the body of an atomic write to several keys of a map. Keys and values are JSON.
@@ -78,7 +81,46 @@ func (t *transaction) mapWrite() (w mapWrite, err error) {
 	return w, nil
 }
 
+const (
+	// maxOperations is more than the number of conditions, puts and deletes that fit into one command.
+	maxOperations = groups.MaxCallBytes / 5
+	// operationMemory is the memory for each of them in addition to its text, in bytes.
+	operationMemory = 320
+)
+
+// countOperations returns the number of elements in the lists of a transaction, without decoding them. It rejects a body
+// that has too many, or that has a list twice, because encoding/json would keep only the last.
+func countOperations(body jsonvalue.Raw) (n int, err error) {
+	if !json.Valid(body) {
+		return 0, nil // Decoding reports the error before it allocates.
+	}
+	seen := make(map[string]bool)
+	for name, list := range body.Members() {
+		name = strings.ToLower(name) // as in encoding/json
+		if seen[name] {
+			return 0, invalidf(name, "%v", jsonvalue.DuplicateError(name))
+		}
+		if name == "if" || name == "put" || name == "delete" {
+			seen[name] = true
+		}
+		n += list.Len()
+	}
+	if n > maxOperations {
+		return 0, fmt.Errorf("%w: %d conditions, puts and deletes take the write beyond %d bytes", groups.ErrTooLarge, n, groups.MaxCallBytes)
+	}
+	return n, nil
+}
+
 func applyTransaction(ctx context.Context, c *call) (response, error) {
+	n, err := countOperations(c.trimmedBody())
+	if err != nil {
+		return response{}, err
+	}
+	free, err := c.reserveList(ctx, n*operationMemory)
+	if err != nil {
+		return response{}, err
+	}
+	defer free()
 	var t transaction
 	if err := c.decodeObject(&t); err != nil {
 		return response{}, err

@@ -96,7 +96,10 @@ func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []s
 		return nil, err
 	}
 	w := source.impl.(*collectionWatch)
-	sub := &subscription{source: source, feed: source.feed, position: at, catchUp: w.catchUp, collection: o}
+	sub := &subscription{source: source, feed: source.feed, position: at, collection: o}
+	sub.catchUp = func(sub *subscription, _ uint64, fresh bool) error {
+		return catchUpWithinBudget(sub, func(write func(event) error) error { return w.catchUp(sub, write, fresh) })
+	}
 	if len(parts) == 1 {
 		return sub, nil
 	}
@@ -107,7 +110,9 @@ func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []s
 	}
 	kf := w.acquireKey(key)
 	sub.feed, sub.cleanup = kf.feed, func() { w.releaseKey(key) }
-	sub.catchUp = func(sub *subscription, _ uint64, _ bool) error { return w.catchUpKey(sub, key) }
+	sub.catchUp = func(sub *subscription, _ uint64, _ bool) error {
+		return catchUpWithinBudget(sub, func(write func(event) error) error { return w.catchUpKey(sub, write, key) })
+	}
 	return sub, nil
 }
 
@@ -251,7 +256,7 @@ func (w *collectionWatch) startCatchUp(sub *subscription) (ctx context.Context, 
 
 // catchUp implements subscription.catchUp for a whole collection. It sends the changes since the subscriber's position
 // if the member still has them, and otherwise all elements.
-func (w *collectionWatch) catchUp(sub *subscription, _ uint64, fresh bool) error {
+func (w *collectionWatch) catchUp(sub *subscription, write func(event) error, fresh bool) error {
 	ctx, resume, now, err := w.startCatchUp(sub)
 	if err != nil {
 		return err
@@ -260,11 +265,11 @@ func (w *collectionWatch) catchUp(sub *subscription, _ uint64, fresh bool) error
 		sub.seen = now
 		return w.sendReady(sub, formatPosition(resume, now))
 	}
-	return w.resume(ctx, sub, now, func(c *change) bool { return true }, nil)
+	return w.resume(ctx, sub, write, now, func(c *change) bool { return true }, nil)
 }
 
 // catchUpKey implements subscription.catchUp for a single key.
-func (w *collectionWatch) catchUpKey(sub *subscription, key collections.JSON) error {
+func (w *collectionWatch) catchUpKey(sub *subscription, write func(event) error, key collections.JSON) error {
 	ctx, resume, now, err := w.startCatchUp(sub)
 	if err != nil {
 		return err
@@ -280,7 +285,7 @@ func (w *collectionWatch) catchUpKey(sub *subscription, key collections.JSON) er
 		}
 		if o.OK {
 			c := change{kind: collections.Put, key: key, new: o.Value}
-			if err := sub.write(event{body: c.eventBody()}); err != nil {
+			if err := write(event{body: c.eventBody()}); err != nil {
 				return err
 			}
 		}
@@ -293,13 +298,13 @@ func (w *collectionWatch) catchUpKey(sub *subscription, key collections.JSON) er
 		}
 		return current()
 	}
-	return w.resume(ctx, sub, now, func(c *change) bool { return c.key == key || c.kind == collections.Cleared }, current)
+	return w.resume(ctx, sub, write, now, func(c *change) bool { return c.key == key || c.kind == collections.Cleared }, current)
 }
 
 // resume sends the changes since the subscriber's position for which matches returns true. If the member no longer has
 // those changes, resume calls reset or, if reset is nil, sends all elements. now is a version that the member had
 // reached before the call.
-func (w *collectionWatch) resume(ctx context.Context, sub *subscription, now collections.Version, matches func(*change) bool, reset func() error) error {
+func (w *collectionWatch) resume(ctx context.Context, sub *subscription, write func(event) error, now collections.Version, matches func(*change) bool, reset func() error) error {
 	from, seen := parsePosition(sub.position)
 	sub.seen = 0 // Disable duplicate suppression for the events below.
 	seen, isReset := max(seen, now), false
@@ -325,7 +330,7 @@ func (w *collectionWatch) resume(ctx context.Context, sub *subscription, now col
 		}
 		from = c.resume
 		if matches(&c) {
-			if err := sub.write(n); err != nil {
+			if err := write(n); err != nil {
 				return err
 			}
 		}

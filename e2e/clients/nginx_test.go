@@ -44,7 +44,7 @@ func manualLocation(t *testing.T) string {
 	if found == nil {
 		t.Fatal("the manual has no configuration for nginx")
 	}
-	return strings.Replace(string(found[1]), "http://mosaik", manualAddress, 1)
+	return strings.ReplaceAll(string(found[1]), "http://mosaik", manualAddress)
 }
 
 // startNginx runs nginx with one location in front of the server at upstream, and returns the URL of that location.

@@ -151,11 +151,11 @@ func (s *Server) Serve(ctx context.Context, routes Routes) error {
 	served := make(chan error, 1)
 	go func() {
 		if s.tls == nil {
-			served <- server.Serve(s.listener)
+			served <- server.Serve(web.Listener(s.listener))
 			return
 		}
 		server.ErrorLog = errorLog(s.log)
-		served <- server.ServeTLS(s.listener, "", "")
+		served <- server.ServeTLS(web.Listener(s.listener), "", "")
 	}()
 	select {
 	case err := <-served:

@@ -1,0 +1,47 @@
+package web
+
+import (
+	"net/http"
+	"slices"
+	"time"
+)
+
+// pageMemory is the memory that is reserved while a page is read. The response is then charged with its actual size.
+const pageMemory = 4 << 20
+
+// holdResponse charges a large response to the budget until free is called. If other clients have left too many responses
+// unread, it fails unless the response is required, because the request has had an effect or has reserved memory.
+func (s *server) holdResponse(size int, required bool) (free func(), err error) {
+	switch {
+	case int64(size) < s.limits.smallBody:
+		return func() {}, nil
+	case !required && s.memory.usage(forResults) > s.memory.limit/4*3:
+		return nil, s.memory.errNoMemory()
+	}
+	return s.memory.charge(forResults, size).release, nil
+}
+
+// writeSteadily writes output of any size. The timeout applies to each part of flushThreshold bytes, so that it ends only
+// a client that has stopped reading.
+func writeSteadily(w http.ResponseWriter, output []byte, timeout time.Duration) error {
+	control := http.NewResponseController(w)
+	for part := range slices.Chunk(output, flushThreshold) {
+		_ = control.SetWriteDeadline(time.Now().Add(timeout)) // If deadlines are unsupported, the server's timeouts apply.
+		if _, err := w.Write(part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeAndFlush is like writeSteadily for a streaming response. It leaves no deadline, because HTTP/2 resets a stream at its
+// deadline even if no write is pending.
+func writeAndFlush(w http.ResponseWriter, output []byte, timeout time.Duration) error {
+	control := http.NewResponseController(w)
+	defer control.SetWriteDeadline(time.Time{})
+	if err := writeSteadily(w, output, timeout); err != nil {
+		return err
+	}
+	_ = control.SetWriteDeadline(time.Now().Add(timeout))
+	return control.Flush()
+}
