@@ -47,7 +47,7 @@ func tokenIssueCommand() *cobra.Command {
 		Use:   "issue KEYFILE",
 		Short: "Issue a token and print it",
 		Long: `Issues a token and prints it. A scope is ACCESS:[KIND/]NAME. NAME may end with *, which matches
-any suffix. KIND is a kind of collection, function or stream. Use the narrowest ACCESS that suffices:
+any suffix. KIND is a kind of collection, function or stream. Use the narrowest ACCESS:
 
   read     read, and subscribe to events
   call     call a function

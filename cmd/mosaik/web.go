@@ -57,8 +57,8 @@ token. Set a static token with --token-file or $` + webTokenEnv + `, or accept s
 --token-keys; otherwise the command generates a token and prints it as part of the URL. Always use
 tokens behind a reverse proxy, because the server cannot detect every proxy on the same host.
 
-Once the command has read the revocations of a network, it records that in the user's cache directory,
-and --require-revocations becomes the default for that network on this host.
+Once the command has read the revocations of a network, it records that in the user's cache
+directory, and --require-revocations becomes the default for that network on this host.
 
 The paths /ready and /metrics need no token.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
