@@ -114,9 +114,12 @@ export type APIRequest = {
      */
     path: string;
     /**
-     * numbers are durations
+     * see queryText
      */
     query?: Record<string, any> | undefined;
+    /**
+     * must not be undefined if the property exists
+     */
     body?: any;
     headers?: Record<string, string> | undefined;
     /**
@@ -393,17 +396,19 @@ export type LogReadOptions = {
 export type HeldCursor = {
     /**
      * yields the items after the
-     * latest commit, and throws if the cursor is lost
+     * latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
      */
     tail: (options?: {
         skipTrimmed?: boolean;
     }) => AsyncGenerator<LogItem, void, void>;
     /**
-     * records that this item and all earlier ones are finished
+     * records that this item and all earlier ones are finished. It waits
+     * during outages.
      */
     commit: (item: LogItem) => Promise<void>;
     /**
-     * aborted when another reader may hold the cursor
+     * aborted when another reader may hold the cursor. A signal cannot be reset, so if the
+     * program has read this property, tail throws after an outage that outlasts the lease.
      */
     signal: AbortSignal;
 };
@@ -518,9 +523,11 @@ export class List extends Collection {
  *
  * @typedef {object} HeldCursor
  * @property {(options?: {skipTrimmed?: boolean}) => AsyncGenerator<LogItem, void, void>} tail yields the items after the
- *   latest commit, and throws if the cursor is lost
- * @property {(item: LogItem) => Promise<void>} commit records that this item and all earlier ones are finished
- * @property {AbortSignal} signal aborted when another reader may hold the cursor
+ *   latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
+ * @property {(item: LogItem) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
+ *   during outages.
+ * @property {AbortSignal} signal aborted when another reader may hold the cursor. A signal cannot be reset, so if the
+ *   program has read this property, tail throws after an outage that outlasts the lease.
  */
 /** A durable, append-only log. */
 export class Log {
@@ -822,7 +829,8 @@ export class Queue extends Collection {
      * A handler cannot be interrupted, so it should pass job.signal on to what it awaits. An exception after the grace
      * period releases the job without using an attempt.
      *
-     * The pool waits during outages. It drains and throws if the queue is missing or access is denied.
+     * The pool waits during outages. It drains and throws if the queue was never found, if it is deleted, or if access is
+     * denied.
      *
      * @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options]
      */
@@ -987,6 +995,7 @@ declare class Cluster {
     legacy: boolean;
     probeAt: number;
     keepsPaths: boolean;
+    reached: ReachedCollections;
     /** Report whether a request could reach another server. */
     hasAlternatives(): boolean;
     /** Return how long a silent attempt runs alone. It grows with the latency, so that a busy server is not flooded. */
@@ -995,6 +1004,14 @@ declare class Cluster {
     recordLatency(time: number): void;
     /** @returns {Promise<HTTPClient>} */
     client(): Promise<HTTPClient>;
+    #private;
+}
+/** The collections that a client has found. If such a collection disappears without a deletion, its nodes are down. */
+declare class ReachedCollections {
+    /** Record that the collections of a request exist. @param {APIRequest} request */
+    add(request: APIRequest): void;
+    /** Report whether a request addresses collections, and all of them were found before. @param {APIRequest} request */
+    has(request: APIRequest): boolean;
     #private;
 }
 export {};

@@ -78,6 +78,8 @@ const scenarios = {
     );
 
     await fails("not_found", "none", "", () => net.queue("missing").runPool(handle, { workers: 2 }));
+    await net.deleteCollection("queue", "js-pool"); // A deletion is not an outage.
+    await fails("not_found", "none", "", () => queue.runPool(handle));
   },
 
   async log() {

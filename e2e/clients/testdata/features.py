@@ -90,6 +90,8 @@ def pool() -> None:
     equal([(job["state"], job.get("attempts", 0)) for job in queue.items()], [("ready", 0)])
 
     fails("not_found", "none", "", lambda: net.queue("missing").run_pool(handle, workers=2))
+    net.delete_collection("queue", "py-pool")  # A deletion is not an outage.
+    fails("not_found", "none", "", lambda: queue.run_pool(handle))
 
 
 def signal() -> None:

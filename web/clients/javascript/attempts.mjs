@@ -5,14 +5,15 @@
 // therefore also works behind a load balancer, where the client cannot choose the server.
 
 import { decoded, durationText, encoded, queryText } from "./encoding.mjs";
-import { isTemporary, MosaikError } from "./errors.mjs";
+import { isMissing, isTemporary, mayBeOutage, MosaikError } from "./errors.mjs";
 import { isUntrusted, neverSent, randomKey } from "./platform.mjs";
-import { Backoff, onAbort, watchdog } from "./timing.mjs";
+import { Backoff, onAbort, stopwatch, watchdog } from "./timing.mjs";
 /** @import { Cluster, Server } from "./cluster.mjs" */
 /** @import { HTTPClient, HTTPResponse } from "./platform.mjs" */
 
 const heartbeatInterval = 400;
 export const maxSilence = 2000; // without a heartbeat, after which a connection that cannot be hedged is given up
+export const maxResponseLength = 1 << 28; // characters of a response or an event
 const fastHedges = 8; // attempts that start at the hedge delay; later ones start at doubling intervals
 const maxHedgeInterval = 2000;
 const maxInFlight = 10; // attempts of one request
@@ -30,8 +31,8 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @typedef {object} APIRequest
  * @property {string} method
  * @property {string} path relative to the API's root
- * @property {Record<string, any>} [query] numbers are durations
- * @property {any} [body]
+ * @property {Record<string, any>} [query] see queryText
+ * @property {any} [body] must not be undefined if the property exists
  * @property {Record<string, string>} [headers]
  * @property {Delivery} [delivery] "replicated" by default; ignored for GET
  * @property {number} [timeout] for all attempts
@@ -75,6 +76,7 @@ export class Attempts {
   #started = performance.now();
   #activeAt = this.#started;
   #nextAt = this.#started;
+  #keyAge = stopwatch(); // since the first attempt that may have been applied
   #hedges = 0;
   #rejections = 0;
   #uncertain = false; // an attempt without a response may have been applied
@@ -98,7 +100,8 @@ export class Attempts {
     this.#write = request.method !== "GET";
     this.#delivery = this.#write ? (request.delivery ?? "replicated") : "repeatable";
     this.#pinned = this.#delivery === "pinned";
-    this.#body = request.body === undefined ? undefined : encoded(request.body);
+    this.#body = "body" in request ? encoded(request.body) : undefined;
+    queryText(request.query ?? {}); // An invalid parameter must not count as a failed attempt.
     /** @type {Record<string, any>} */
     const optional = cluster.legacy ? {} : { ...request.optional };
     this.#optional = optional;
@@ -124,7 +127,8 @@ export class Attempts {
         if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw signal?.reason;
         const nextAt = this.#final || this.#nextAt > this.#retryUntil ? Infinity : this.#nextAt;
         if (now >= nextAt) {
-          this.#start(client);
+          if (this.#mayHaveLostKey()) this.#final = true;
+          else this.#start(client);
           continue;
         }
         const until = Math.min(this.#deadline, this.#silenceLimit());
@@ -149,12 +153,26 @@ export class Attempts {
     const started = performance.now();
     if (this.#inFlight.length > 0) this.#hedges++;
     else this.#activeAt = started;
+    if (!this.#mayBeApplied()) this.#keyAge = stopwatch();
     this.#nextAt = started + this.#allowedSilence(server);
     const headers = this.#headers();
     const pin = headers["Mosaik-Server"] ?? "";
     const attempt = { server, controller: new AbortController(), started, pin, optional: Object.keys(this.#optional) };
     this.#inFlight.push(attempt);
     this.#exchange(client, attempt, headers).finally(() => this.#wake());
+  }
+
+  #mayBeApplied() {
+    return this.#uncertain || this.#inFlight.length > 0;
+  }
+
+  #keyWindow() {
+    return this.#pinned ? pinnedWindow : replicatedWindow;
+  }
+
+  /** Report whether another attempt could apply the write twice, as after this process was frozen or suspended. */
+  #mayHaveLostKey() {
+    return this.#key !== "" && this.#mayBeApplied() && this.#keyAge() > this.#keyWindow() + (this.#request.wait ?? 0);
   }
 
   #headers() {
@@ -214,8 +232,9 @@ export class Attempts {
     const responder = http.header("mosaik-server");
     server.id = responder || server.id;
     if (result.status >= 300) {
-      return this.#failed(attempt, responder, new MosaikError(result.status, result.body), result.replicated);
+      return this.#failed(attempt, responder, this.#responseError(result), result.replicated);
     }
+    this.#cluster.reached.add(this.#request);
     this.#prefer(server);
     if (!wait) this.#cluster.recordLatency(performance.now() - attempt.started);
     this.#outcome = { value: result.body, http, attempt };
@@ -231,12 +250,22 @@ export class Attempts {
       const part = await http.read();
       if (!part) return text + decoder.decode();
       text += decoder.decode(part, { stream: true });
+      if (text.length > maxResponseLength) throw new Error(`the response exceeds ${maxResponseLength} characters`);
       if (http.status !== 200 || !this.#inFlight.includes(attempt)) continue;
       for (const other of this.#inFlight.filter((a) => a !== attempt)) this.#abandon(other);
       this.#hedges = 0;
       this.#activeAt = performance.now();
       this.#nextAt = this.#activeAt + this.#allowedSilence(attempt.server);
     }
+  }
+
+  /** Return the error of a response, and record whether it found the collection. @param {{status: number, body?: any}} response */
+  #responseError({ status, body }) {
+    const { reached } = this.#cluster;
+    const error = new MosaikError(status, body);
+    if (error.code === "aborted" || isMissing(error)) reached.add(this.#request);
+    else if (mayBeOutage(error) && reached.has(this.#request)) error.code = "unavailable";
+    return error;
   }
 
   /**
@@ -276,7 +305,7 @@ export class Attempts {
     this.#rejections++;
     if (!this.#pinned) {
       Object.assign(this.#cluster, { legacy: true, probeAt: performance.now() + 60_000 }); // an earlier release
-      this.#mustPin = !this.#uncertain && this.#inFlight.length === 0;
+      this.#mustPin = !this.#mayBeApplied();
       this.#prefer(server);
     } else if (this.#rejections > 1 && !this.#uncertain) {
       server.balanced = true; // A restart explains only one rejection.
@@ -289,7 +318,7 @@ export class Attempts {
   }
 
   #canRepin() {
-    return this.#pinned && !this.#uncertain && this.#inFlight.length === 0;
+    return this.#pinned && !this.#mayBeApplied();
   }
 
   /** Schedule another attempt after a temporary failure. @param {MosaikError} error */
@@ -321,7 +350,7 @@ export class Attempts {
   #responseLost() {
     if (!this.#write || this.#uncertain) return;
     this.#uncertain = true;
-    this.#retryUntil = Math.min(this.#retryUntil, performance.now() + (this.#pinned ? pinnedWindow : replicatedWindow));
+    this.#retryUntil = Math.min(this.#retryUntil, performance.now() + this.#keyWindow());
   }
 
   /** @param {Server} server */
@@ -356,10 +385,15 @@ export function noResponse(server, cause) {
  * @param {HTTPResponse} http @param {string} text @returns {{status: number, body?: any, replicated?: boolean}}
  */
 function parseResponse(http, text) {
+  if (http.status >= 300 && http.status < 400) {
+    const message = `the request was redirected to ${http.header("location") || "another URL"}; connect to that server`;
+    return { status: http.status, body: { message } };
+  }
   try {
     // The status of a deferred response follows the heartbeats.
-    if (http.header("mosaik-deferred")) return decoded(text || " ");
-    return { status: http.status, body: decoded(text), replicated: http.header("mosaik-idempotency") !== "" };
+    if (http.header("mosaik-deferred")) return decoded(text);
+    const body = http.status === 204 ? undefined : decoded(text);
+    return { status: http.status, body, replicated: http.header("mosaik-idempotency") !== "" };
   } catch {
     if (http.status < 300) throw new Error(`the response is incomplete or is not JSON: ${text.slice(0, 80)}`);
     return { status: http.status, body: { message: text.slice(0, 500) } }; // an error page from a proxy

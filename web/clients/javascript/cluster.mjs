@@ -2,10 +2,13 @@
 
 import { invalid } from "./errors.mjs";
 import { environment, fetchClient, privateCAClient } from "./platform.mjs";
+/** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
 
 const minHedgeDelay = 300;
 const maxHedgeDelay = 1000;
+const maxReached = 1 << 16; // collections that a client remembers; for further ones, a 404 is always final
+const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlocks|logs)\/[^/]+/;
 
 /**
  * @typedef {object} ConnectOptions
@@ -43,6 +46,7 @@ export class Cluster {
     this.legacy = false; // a server runs a release without replicated idempotency keys
     this.probeAt = 0; // when to ask a server for its features again
     this.keepsPaths = false; // a probe has shown that no proxy decodes paths
+    this.reached = new ReachedCollections();
   }
 
   /** Report whether a request could reach another server. */
@@ -69,6 +73,27 @@ export class Cluster {
     }));
   }
 }
+
+/** The collections that a client has found. If such a collection disappears without a deletion, its nodes are down. */
+class ReachedCollections {
+  /** @type {Set<string>} */
+  #paths = new Set();
+
+  /** Record that the collections of a request exist. @param {APIRequest} request */
+  add(request) {
+    for (const path of collectionsOf(request)) if (this.#paths.size < maxReached) this.#paths.add(path);
+  }
+
+  /** Report whether a request addresses collections, and all of them were found before. @param {APIRequest} request */
+  has(request) {
+    const paths = collectionsOf(request);
+    return paths.length > 0 && paths.every((path) => this.#paths.has(path));
+  }
+}
+
+/** Return the paths of the collections that a request addresses. @param {APIRequest} request @returns {string[]} */
+const collectionsOf = ({ path, query }) =>
+  (query?.of ?? [path]).flatMap((/** @type {string} */ p) => collectionPrefix.exec(p) ?? []);
 
 /**
  * Split at commas and white space. After a query, which may contain both, only a scheme starts a new URL.

@@ -1,6 +1,6 @@
 // Maps, sets, lists, cells and streams.
 
-import { durationText, keyText, positionPath, quoted } from "./encoding.mjs";
+import { durationText, identifier, keyText, positionPath, quoted } from "./encoding.mjs";
 import { invalid, isConflict, isMissing, MosaikError } from "./errors.mjs";
 import { subscribe } from "./events.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
@@ -78,12 +78,12 @@ export class Collection {
 export class MosaikMap extends Collection {
   /** Return the value of a key, or undefined. @param {any} key @param {ReadOptions} [options] */
   get(key, { strong } = {}) {
-    return this._read({ key: keyText(key), strong });
+    return this._read({ key, strong });
   }
 
   /** Set the value of a key, with an optional TTL. @param {any} key @param {any} value @param {{ttl?: number}} [options] */
   put(key, value, { ttl = 0 } = {}) {
-    return this._write("PUT", "", { query: { key: keyText(key), ttl }, body: value });
+    return this._write("PUT", "", { query: { key, ttl }, body: value });
   }
 
   /**
@@ -91,7 +91,7 @@ export class MosaikMap extends Collection {
    * @param {any} key @param {number | bigint} [amount] @param {{ttl?: number}} [options]
    */
   async add(key, amount = 1, { ttl = 0 } = {}) {
-    return (await this._write("POST", "/add", { query: { key: keyText(key), ttl }, body: amount })).value;
+    return (await this._write("POST", "/add", { query: { key, ttl }, body: amount })).value;
   }
 
   /**
@@ -100,7 +100,7 @@ export class MosaikMap extends Collection {
    * @param {any} key @param {(value: any) => any} change
    */
   async update(key, change) {
-    const query = { key: keyText(key) };
+    const query = { key };
     for (;;) {
       let old;
       /** @type {Record<string, string>} */
@@ -140,15 +140,10 @@ export class MosaikMap extends Collection {
   async txn({ expect = [], absent = [], put = [], delete: deleted = [], ttl = 0, ...unknown }) {
     for (const name in unknown)
       throw invalid(name, `txn has no option ${name}; use expect, absent, put, delete and ttl`);
-    const pairs = (/** @type {any} */ entries) =>
-      (Symbol.iterator in entries ? [...entries] : Object.entries(entries)).map(([key, value = null]) => ({
-        key,
-        value,
-      }));
     const body = {
-      if: [...pairs(expect), ...absent.map((key) => ({ key, absent: true }))],
-      put: pairs(put).map((entry) => (ttl ? { ...entry, ttl: durationText(ttl) } : entry)),
-      delete: deleted,
+      if: [...txnEntries("expect", expect), ...absent.map((key) => ({ key: identifier("key", key), absent: true }))],
+      put: txnEntries("put", put).map((entry) => ((ttl ?? 0) === 0 ? entry : { ...entry, ttl: durationText(ttl) })),
+      delete: deleted.map((key) => identifier("key", key)),
     };
     try {
       return await this._write("POST", "/txn", { body });
@@ -160,7 +155,7 @@ export class MosaikMap extends Collection {
 
   /** Remove a key. The result's ok reports whether it existed. @param {any} key */
   delete(key) {
-    return this._write("DELETE", "", { query: { key: keyText(key) } });
+    return this._write("DELETE", "", { query: { key } });
   }
 
   /**
@@ -177,21 +172,31 @@ export class MosaikMap extends Collection {
   }
 }
 
+/** Return the entries of a transaction in the API's form. @param {string} field @param {any} entries */
+function txnEntries(field, entries) {
+  if (entries instanceof Promise) throw invalid(field, `${field} is a Promise; await it`);
+  return (Symbol.iterator in entries ? [...entries] : Object.entries(entries)).map((entry) => {
+    if (!Array.isArray(entry) || entry[1] === undefined)
+      throw invalid(field, `each entry of ${field} needs a key and a value other than undefined`);
+    return { key: identifier("key", entry[0]), value: entry[1] };
+  });
+}
+
 /** A replicated set. */
 export class MosaikSet extends Collection {
   /** Report whether the set contains an element. @param {any} element @param {ReadOptions} [options] */
   async has(element, { strong } = {}) {
-    return (await this._read({ key: keyText(element), strong })) === true;
+    return (await this._read({ key: element, strong })) === true;
   }
 
   /** Add an element with an optional TTL, and return whether it is new. @param {any} element @param {{ttl?: number}} [options] */
   async add(element, { ttl = 0 } = {}) {
-    return (await this._write("PUT", "", { query: { key: keyText(element), ttl } })).ok;
+    return (await this._write("PUT", "", { query: { key: element, ttl } })).ok;
   }
 
   /** Remove an element and return whether it existed. @param {any} element */
   async remove(element) {
-    return (await this._write("DELETE", "", { query: { key: keyText(element) } })).ok;
+    return (await this._write("DELETE", "", { query: { key: element } })).ok;
   }
 
   /** Yield the elements in order. @param {ReadOptions & {prefix?: string}} [options] */

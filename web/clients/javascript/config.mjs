@@ -1,6 +1,6 @@
 // The settings of collections and the retry policy of queues.
 
-import { durationText, parseDuration } from "./encoding.mjs";
+import { durationText, parseDuration, wholeMilliseconds } from "./encoding.mjs";
 import { invalid } from "./errors.mjs";
 
 /**
@@ -51,7 +51,7 @@ export function policyBody(policy, milliseconds) {
     if (!field) throw invalid(name, `a policy has no field ${name}; use ${Object.keys(policyFields).join(", ")}`);
     if (value === undefined) continue;
     if (!policyDurations.includes(field)) body[field] = value;
-    else if (milliseconds) body[field + "_ms"] = Math.round(value);
+    else if (milliseconds) body[field + "_ms"] = wholeMilliseconds(value);
     else body[field] = durationText(value);
   }
   return body;

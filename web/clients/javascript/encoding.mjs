@@ -5,23 +5,52 @@ import { invalid } from "./errors.mjs";
 // BigInts pass through JSON.stringify and JSON.parse as strings with this prefix. It never leaves the process.
 const bigIntPrefix = Array.from({ length: 3 }, () => Math.random().toString(36).slice(2)).join("") + ":";
 
-/** @param {any} value @returns {string} */
+/** Return a value as JSON. Throw if JSON.stringify would drop or replace a part of it. @param {any} value @returns {string} */
 export function encoded(value) {
   let found = false;
-  const text = JSON.stringify(value ?? null, (_, v) => {
-    if (typeof v === "number" && !Number.isFinite(v)) throw invalid("", `JSON cannot represent ${v}`);
+  const text = JSON.stringify([value], function (name, v) {
+    wellFormed("", name);
+    if (typeof v === "string") return wellFormed("", v);
+    const problem = unrepresentable(this, name, v);
+    if (problem) throw invalid("", `JSON cannot represent ${problem}`);
     if (typeof v !== "bigint") return v;
     found = true;
     return bigIntPrefix + v;
-  });
+  }).slice(1, -1);
   return found ? text.replace(new RegExp(`"${bigIntPrefix}(-?\\d+)"`, "g"), "$1") : text;
+}
+
+/**
+ * Describe a member of an object or an array that has no JSON form, or return "".
+ * @param {any} parent @param {string} name @param {any} value the member, or the result of its toJSON method
+ */
+function unrepresentable(parent, name, value) {
+  if (value === undefined) return Array.isArray(parent) ? "undefined; use null" : ""; // A missing property is undefined.
+  if (value === null) return parent[name] instanceof Date ? "an invalid Date" : "";
+  if (typeof value === "number") return Number.isFinite(value) ? "" : String(value);
+  if (typeof value === "function" || typeof value === "symbol") return "a " + typeof value;
+  if (typeof value !== "object" || Array.isArray(value)) return "";
+  const prototype = Object.getPrototypeOf(value);
+  const plain = !prototype || !Object.getPrototypeOf(prototype);
+  const builtin = Object.prototype.toString.call(value) !== "[object Object]"; // such as a Map, an Error or a Promise
+  if (!builtin && (plain || Object.keys(value).length > 0)) return "";
+  return `this ${value.constructor?.name || "object"}; convert it to a plain object, an array or a string`;
+}
+
+/**
+ * Return a string, or throw if it has a lone surrogate, which UTF-8 encoders replace with U+FFFD.
+ * @param {string} field @param {string} text
+ */
+function wellFormed(field, text) {
+  if (!/\p{Surrogate}/u.test(text)) return text;
+  throw invalid(field, `the string ${JSON.stringify(text.slice(0, 80))} has a lone surrogate`);
 }
 
 /** Parse JSON. An integer outside the safe range becomes a BigInt. @param {string} text @returns {any} */
 export function decoded(text) {
-  if (text === "") return undefined;
-  if (!/\d{16}/.test(text)) return JSON.parse(text);
-  const safe = text.replace(/"(?:[^"\\]+|\\.)*"|-?\d[\d.eE+-]*/g, (part) =>
+  const value = JSON.parse(text); // The pattern below takes linear time only if every string is terminated.
+  if (!/\d{16}/.test(text)) return value;
+  const safe = text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (part) =>
     /^-?\d{16,}$/.test(part) && !Number.isSafeInteger(Number(part)) ? `"${bigIntPrefix}${part}"` : part,
   );
   return JSON.parse(safe, (_, v) =>
@@ -30,10 +59,27 @@ export function decoded(text) {
 }
 
 /** Return a name as a path segment. @param {string} name */
-export const quoted = (name) => encodeURIComponent(name);
+export function quoted(name) {
+  if (["string", "number", "bigint"].includes(typeof name)) return encodeURIComponent(wellFormed("name", `${name}`));
+  throw invalid("name", `a name must be a string, not ${name === null ? null : typeof name}`);
+}
 
-/** Return a key or an element in the form used in a query. @param {any} key @returns {string} */
-export const keyText = (key) => (typeof key === "string" ? key : encoded(key));
+/**
+ * Return a key or a sequence number. Throw if it is missing, or if it may have been rounded to another one.
+ * @template T @param {string} field @param {T} id
+ */
+export function identifier(field, id) {
+  if (id === undefined || id === null) throw invalid(field, `the ${field} is ${id}`);
+  if (Number.isInteger(id) && !Number.isSafeInteger(id))
+    throw invalid(field, `the ${field} ${id} is outside the range of safe integers; use a BigInt`);
+  return id;
+}
+
+/** Return a string unchanged, and any other value as JSON. @param {any} value @returns {string} */
+export const plainText = (value) => (typeof value === "string" ? value : encoded(value));
+
+/** Return a key or an element in the form used in a URL. @param {any} key */
+export const keyText = (key) => wellFormed("key", plainText(identifier("key", key)));
 
 /**
  * Return the path suffix for a list position. A string such as "clear" would select another route.
@@ -44,8 +90,11 @@ export function positionPath(position) {
   throw invalid("position", `position must be an integer, not ${position}`);
 }
 
-/** @param {number} milliseconds */
-export const durationText = (milliseconds) => Math.round(milliseconds) + "ms";
+/** Round a duration. Only 0 becomes 0, which means "no limit" or "the default". @param {number} time */
+export const wholeMilliseconds = (time) => Math.round(time) || Math.sign(time);
+
+/** @param {number} time */
+export const durationText = (time) => wholeMilliseconds(time) + "ms";
 
 /** Return the milliseconds of a Go duration such as "1m30s". @param {string} text */
 export function parseDuration(text) {
@@ -54,17 +103,21 @@ export function parseDuration(text) {
   return [...text.matchAll(/([\d.]+)([^\d.]+)/g)].reduce((sum, [, n, unit]) => sum + Number(n) * units[unit], 0);
 }
 
+const textParameters = ["source", "prefix", "order_by"];
+
 /**
- * Return a query string with the parameters that are set. Numbers are durations. Only a key may be empty.
+ * Return a query string with the parameters that are set. Numbers are durations. A key is always set, and may have any
+ * type.
  * @param {Record<string, any>} query
  */
 export function queryText(query) {
   const search = new URLSearchParams();
   for (const [name, value] of Object.entries(query)) {
-    for (const v of [value].flat()) {
-      if (typeof v === "number" ? v > 0 : v || name === "key")
-        search.append(name, typeof v === "number" ? durationText(v) : String(v));
-    }
+    if (name === "key") search.append(name, keyText(value));
+    else if (textParameters.includes(name) && typeof (value ?? "") !== "string")
+      throw invalid(name, `${name} must be a string, not ${typeof value}`);
+    else if (typeof value === "number" && value !== 0) search.append(name, durationText(value));
+    else for (const v of [value].flat().filter(Boolean)) search.append(name, wellFormed(name, String(v)));
   }
   return `${search}` && "?" + search;
 }

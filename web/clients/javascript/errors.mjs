@@ -64,6 +64,13 @@ export const isTemporary = (e) =>
 /** Report whether the collection exists but the element does not. @param {unknown} e */
 export const isMissing = (e) => e instanceof MosaikError && e.status === 404 && e.field !== "";
 
+/**
+ * Report whether a 404 may be caused by an outage: the server sees no node with the collection, or a proxy has no
+ * server. Earlier releases distinguish the first case from a deleted collection only in the message.
+ * @param {MosaikError} e
+ */
+export const mayBeOutage = (e) => e.status === 404 && (!e._body.code || e.message.startsWith("no node has "));
+
 /** Report whether a write was not applied because of its condition. @param {unknown} e @returns {e is MosaikError} */
 export const isConflict = (e) => e instanceof MosaikError && e.status === 412 && e.effect === "none";
 

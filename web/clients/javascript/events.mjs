@@ -1,6 +1,6 @@
 // Event streams: subscriptions that resume at any server, and the responses of streaming functions.
 
-import { maxSilence, noResponse } from "./attempts.mjs";
+import { maxResponseLength, maxSilence, noResponse } from "./attempts.mjs";
 import { decoded, quoted } from "./encoding.mjs";
 import { isTemporary, MosaikError } from "./errors.mjs";
 import { Backoff, onAbort, sleep, watchdog } from "./timing.mjs";
@@ -48,6 +48,7 @@ async function* readEvents({ http, attempt: { controller } }, silence, signal) {
       const lines = decoder.decode(part, { stream: true }).split("\n");
       lines[0] = rest + lines[0];
       rest = /** @type {string} */ (lines.pop());
+      if (rest.length > maxResponseLength) throw new Error(`an event exceeds ${maxResponseLength} characters`);
       for (const line of lines) {
         const colon = line.indexOf(": ");
         if (colon > 0) fields[line.slice(0, colon)] = line.slice(colon + 2);

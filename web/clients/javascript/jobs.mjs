@@ -2,7 +2,7 @@
 
 import { Collection } from "./collections.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
-import { keyText } from "./encoding.mjs";
+import { plainText } from "./encoding.mjs";
 import { errorMessage, hasCode, MosaikError, PermanentError, Snooze } from "./errors.mjs";
 import { Claim } from "./leases.mjs";
 import { runWorkers } from "./pool.mjs";
@@ -42,7 +42,7 @@ export class Queue extends Collection {
     if (key === undefined) {
       return (await this._transport.ask({ method: "POST", path: this._path, ...pushRequest(value, options, {}) })).key;
     }
-    await this._write("PUT", "", pushRequest(value, options, { key: keyText(key) }));
+    await this._write("PUT", "", pushRequest(value, options, { key }));
     return key;
   }
 
@@ -51,23 +51,23 @@ export class Queue extends Collection {
    * @param {any} value @param {PushOptions & {key: any, uniqueFor?: number}} options
    */
   async pushUnique(value, { key, uniqueFor = 0, ...options }) {
-    const query = { key: keyText(key), unique: !uniqueFor, unique_for: uniqueFor };
+    const query = { key, unique: !uniqueFor, unique_for: uniqueFor };
     return (await this._write("PUT", "", pushRequest(value, options, query))).ok;
   }
 
   /** Return the value of a job, or undefined. @param {any} key @param {ReadOptions} [options] */
   get(key, { strong } = {}) {
-    return this._read({ key: keyText(key), strong });
+    return this._read({ key, strong });
   }
 
   /** Remove a job. The result's ok reports whether it existed. @param {any} key */
   delete(key) {
-    return this._write("DELETE", "", { query: { key: keyText(key) } });
+    return this._write("DELETE", "", { query: { key } });
   }
 
   /** Make a failed (dead-letter) or delayed job ready. @param {any} key */
   retry(key) {
-    return this._write("POST", "/retry", { query: { key: keyText(key) } });
+    return this._write("POST", "/retry", { query: { key } });
   }
 
   /** Make all dead letters ready, and return their number. @returns {Promise<number>} */
@@ -113,7 +113,8 @@ export class Queue extends Collection {
    * A handler cannot be interrupted, so it should pass job.signal on to what it awaits. An exception after the grace
    * period releases the job without using an attempt.
    *
-   * The pool waits during outages. It drains and throws if the queue is missing or access is denied.
+   * The pool waits during outages. It drains and throws if the queue was never found, if it is deleted, or if access is
+   * denied.
    *
    * @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options]
    */
@@ -132,8 +133,15 @@ export class Queue extends Collection {
 
 /** @param {any} body @param {PushOptions} options @param {Record<string, any>} query */
 function pushRequest(body, { priority = 0, delay = 0, trace }, query) {
-  return { query: { ...query, priority: keyText(priority), delay }, body, headers: traceHeaders(trace) };
+  return {
+    query: { ...query, priority: plainText(priority), delay: delayParameter(delay) },
+    body,
+    headers: traceHeaders(trace),
+  };
 }
+
+/** A negative delay is due now. @param {number} delay */
+const delayParameter = (delay) => (delay < 0 ? 0 : delay);
 
 /** @param {Trace} [trace] */
 export function traceHeaders(trace = {}) {
@@ -163,7 +171,7 @@ export function runJobs(transport, path, query, handler, { lease = 30_000, timeo
     try {
       await claim.confirm();
     } catch (e) {
-      console.warn(`skipping job ${keyText(grant.key)}: ${/** @type {Error} */ (e).message}`);
+      console.warn(`skipping job ${plainText(grant.key)}: ${/** @type {Error} */ (e).message}`);
       return undefined;
     }
     return {
@@ -189,11 +197,11 @@ async function processJob(claim, grant, handler, signal, stopped) {
     await handler({ key, value, priority, attempt, enqueued, lastError, trace, signal });
   } catch (error) {
     const interrupted = stopped.aborted && !(error instanceof Snooze || error instanceof PermanentError);
-    if (!interrupted && !(error instanceof Snooze)) console.warn(`the job ${keyText(key)} failed:`, error);
+    if (!interrupted && !(error instanceof Snooze)) console.warn(`the job ${plainText(key)} failed:`, error);
     settle = () => failJob(claim, interrupted ? new Snooze(0) : error);
   }
   await claim.stopRenewing();
-  await settle().catch((e) => console.warn(`the job ${keyText(key)} may run again: ${e.message}`));
+  await settle().catch((e) => console.warn(`the job ${plainText(key)} may run again: ${e.message}`));
 }
 
 /**
@@ -201,7 +209,7 @@ async function processJob(claim, grant, handler, signal, stopped) {
  * @param {Claim} claim @param {unknown} error
  */
 async function failJob(claim, error) {
-  const query = error instanceof Snooze ? { delay: error.delay } : {};
+  const query = error instanceof Snooze ? { delay: delayParameter(error.delay) } : {};
   const permanent = error instanceof PermanentError;
   try {
     if (error instanceof Snooze) await claim.ask("snooze", { query });

@@ -1,7 +1,7 @@
 // The renewal of leases, and locks.
 
-import { hasCode, MosaikError } from "./errors.mjs";
-import { sleep, stopwatch } from "./timing.mjs";
+import { hasCode, isTemporary, MosaikError } from "./errors.mjs";
+import { Backoff, sleep, stopwatch } from "./timing.mjs";
 import { withdrawTimeout } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
@@ -48,7 +48,11 @@ export class Claim {
     this.#age = age;
     this.#query = fixed ? {} : { lease: grant.lease_ms };
     this.duration = grant.lease_ms;
-    this.signal = this.#lost.signal; // aborted before another process can get the claim
+  }
+
+  /** The signal that is aborted before another process can get the claim. regain replaces it. */
+  get signal() {
+    return this.#lost.signal;
   }
 
   /** Send a request about the claim, such as "done". @param {string} action @param {Partial<APIRequest>} [request] */
@@ -66,6 +70,37 @@ export class Claim {
     });
     if (this.#left() <= 0)
       throw lostError(`renewing the lease of ${this.duration} ms took too long: use a longer lease`);
+  }
+
+  /** Send a repeatable request about the claim until a server responds. @param {string} action @param {Record<string, any>} query */
+  askThroughOutages(action, query) {
+    return this.#throughOutages(() => this.ask(action, { query, delivery: "repeatable" }));
+  }
+
+  /**
+   * If the lease has expired, wait until it is renewed. Throw if the server rejects the renewal. This is only valid for a
+   * cursor, whose renewal proves that no other reader has held it in the meantime.
+   */
+  async regain() {
+    while (this.signal.aborted || this.#left() <= 0) {
+      await this.#throughOutages(() => this.#renew(this.#transport.timeout)).catch((e) => {
+        this.#lost.abort(e);
+        throw e;
+      });
+      if (this.signal.aborted) this.#lost = new AbortController();
+    }
+  }
+
+  /** @param {() => Promise<unknown>} request */
+  async #throughOutages(request) {
+    for (const backoff = new Backoff(); ;) {
+      try {
+        return await request();
+      } catch (e) {
+        if (!isTemporary(e) || this.#stopped.signal.aborted) throw e;
+        await sleep(backoff.delay(/** @type {Error} */ (e).message), this.#stopped.signal);
+      }
+    }
   }
 
   startRenewing() {
@@ -90,8 +125,11 @@ export class Claim {
 
   async #watch() {
     const { signal } = this.#stopped;
-    while (!signal.aborted && this.#left() > 0) await sleep(Math.min(this.#left(), 1000), signal);
-    if (!signal.aborted) this.#lost.abort(lostError("the lease was not renewed in time"));
+    while (!signal.aborted) {
+      const left = this.#left();
+      if (left <= 0) this.#lost.abort(lostError("the lease was not renewed in time"));
+      await sleep(Math.min(left > 0 ? left : this.duration / 10, 1000), signal);
+    }
   }
 
   async #renewLoop() {
@@ -104,7 +142,7 @@ export class Claim {
         wait = this.duration / 3 - this.#age();
       } catch (e) {
         if (signal.aborted) return;
-        this.#lost.abort(e);
+        if (!isTemporary(e) || this.#left() <= 0) this.#lost.abort(e); // regain may have renewed the lease.
         const superseded = e instanceof MosaikError && e._body.superseded; // The replacement waits for this worker.
         if (hasCode(e, "aborted", "not_found") && !superseded) return;
         // The server may still hold the lease, and the program may still be working.

@@ -1,7 +1,7 @@
 // The durable log, with its cursors and worker groups.
 
 import { parsePolicy, policyBody } from "./config.mjs";
-import { quoted } from "./encoding.mjs";
+import { identifier, quoted } from "./encoding.mjs";
 import { invalid, MosaikError, TrimmedError } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
 import { runJobs, traceHeaders } from "./jobs.mjs";
@@ -9,7 +9,7 @@ import { withLease } from "./leases.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { Job, JobPoolOptions, Trace } from "./jobs.mjs" */
-/** @import { LockOptions } from "./leases.mjs" */
+/** @import { Claim, LockOptions } from "./leases.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
 /**
@@ -39,9 +39,11 @@ import { withLease } from "./leases.mjs";
  *
  * @typedef {object} HeldCursor
  * @property {(options?: {skipTrimmed?: boolean}) => AsyncGenerator<LogItem, void, void>} tail yields the items after the
- *   latest commit, and throws if the cursor is lost
- * @property {(item: LogItem) => Promise<void>} commit records that this item and all earlier ones are finished
- * @property {AbortSignal} signal aborted when another reader may hold the cursor
+ *   latest commit. It yields nothing while the lease cannot be renewed, and throws if the cursor is lost.
+ * @property {(item: LogItem) => Promise<void>} commit records that this item and all earlier ones are finished. It waits
+ *   during outages.
+ * @property {AbortSignal} signal aborted when another reader may hold the cursor. A signal cannot be reset, so if the
+ *   program has read this property, tail throws after an outage that outlasts the lease.
  */
 
 /** A durable, append-only log. */
@@ -70,7 +72,7 @@ export class Log {
     return this.#transport.ask({
       method: "POST",
       path: this.#path + "/batch",
-      query: { source, sequence: sequence?.toString() },
+      query: { source, sequence: identifier("sequence", sequence ?? "").toString() },
       body: values,
       headers: traceHeaders(trace),
       delivery: source ? "repeatable" : "replicated",
@@ -207,22 +209,52 @@ export class Cursor extends Consumer {
    * @param {(cursor: HeldCursor) => Promise<T> | T} run @param {LockOptions} [options]
    */
   hold(run, options) {
-    const log = this.#log;
-    const message = `the cursor ${this.name} was lost: another reader may hold it`;
-    return withLease(this._transport, "cursor " + this.name, this._path, {}, options, (claim, { from: start }) =>
-      run({
-        signal: claim.signal,
-        async *tail({ skipTrimmed } = {}) {
-          yield* log.tail({ start, skipTrimmed, signal: claim.signal });
-          throw new MosaikError(0, { code: "aborted", message }, claim.signal.reason);
-        },
-        async commit({ offset, resume }) {
-          await claim.ask("commit", { query: { offset: String(offset) }, delivery: "repeatable" });
-          start = resume;
-        },
-      }),
+    return withLease(this._transport, "cursor " + this.name, this._path, {}, options, (claim, { from }) =>
+      run(heldCursor(this.#log, this.name, claim, from)),
     );
   }
+}
+
+/**
+ * @param {Log} log @param {string} name @param {Claim} claim @param {string} committed the position after the latest commit
+ * @returns {HeldCursor}
+ */
+function heldCursor(log, name, claim, committed) {
+  /** @type {AbortSignal | undefined} the signal that the program has */
+  let exposed;
+
+  /** Wait until the lease is valid, and throw if the cursor is lost. */
+  async function confirm() {
+    try {
+      exposed?.throwIfAborted();
+      await claim.regain();
+      exposed?.throwIfAborted();
+    } catch (e) {
+      const message = `the cursor ${name} was lost: another reader may hold it`;
+      throw new MosaikError(0, { code: "aborted", message }, e);
+    }
+  }
+
+  return {
+    get signal() {
+      return (exposed ??= claim.signal);
+    },
+    async *tail({ skipTrimmed } = {}) {
+      for (let start = committed; ;) {
+        await confirm();
+        for await (const item of log.tail({ start, skipTrimmed, signal: claim.signal })) {
+          await confirm();
+          start = item.resume;
+          yield item;
+        }
+      }
+    },
+    async commit({ offset, resume }) {
+      await claim.askThroughOutages("commit", { offset: String(offset) });
+      committed = resume;
+      await confirm().catch(() => {}); // The commit was applied. tail and hold report a loss.
+    },
+  };
 }
 
 /** A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item. */

@@ -3,7 +3,7 @@
 import { Cluster } from "./cluster.mjs";
 import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";
 import { configBody, parseCollection } from "./config.mjs";
-import { keyText, quoted } from "./encoding.mjs";
+import { quoted } from "./encoding.mjs";
 import { streamCall, subscribe } from "./events.mjs";
 import { serveFunction } from "./functions.mjs";
 import { Queue } from "./jobs.mjs";
@@ -103,7 +103,7 @@ export class Network {
    */
   keyedLock(name, key, run, options) {
     const path = "keyedlocks/" + quoted(name);
-    return withLease(this._transport, "lock " + name, path, { key: keyText(key) }, options, ({ signal }, { token }) =>
+    return withLease(this._transport, "lock " + name, path, { key }, options, ({ signal }, { token }) =>
       run({ token, signal }),
     );
   }

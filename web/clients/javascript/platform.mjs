@@ -15,6 +15,8 @@
  * @typedef {(url: string, request: HTTPRequest) => Promise<HTTPResponse>} HTTPClient
  */
 
+const maxRedirects = 20; // as in fetch
+
 /** Return an environment variable, or "". @param {string} name @returns {string} */
 export const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name] ?? "";
 
@@ -27,12 +29,32 @@ export async function randomKey() {
   return Array.from(source.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
 }
 
+/**
+ * Send a write, and follow only the redirects that keep its method. After any other, fetch would send a GET, whose
+ * response looks like the success of the write.
+ * @param {string} url @param {HTTPRequest} request
+ */
+async function fetchWrite(url, request) {
+  const headers = { ...request.headers };
+  for (let redirects = 0; ; redirects++) {
+    const response = await fetch(url, { ...request, headers, cache: "no-store", redirect: "manual" });
+    const location = response.headers.get("location");
+    if (![307, 308].includes(response.status) || !location || redirects === maxRedirects) return response;
+    await response.body?.cancel();
+    const next = new URL(location, url);
+    if (next.origin !== new URL(url).origin) delete headers.Authorization;
+    url = next.href;
+  }
+}
+
 /** @type {HTTPClient} */
 export async function fetchClient(url, request) {
-  const response = await fetch(url, { ...request, cache: "no-store" });
+  const response = await (request.method === "GET"
+    ? fetch(url, { ...request, cache: "no-store" })
+    : fetchWrite(url, request));
   const reader = response.body?.getReader();
   return {
-    status: response.status,
+    status: response.type === "opaqueredirect" ? 302 : response.status, // Browsers hide the status of a redirect.
     header: (name) => response.headers.get(name) ?? "",
     read: async () => (await reader?.read())?.value,
   };

@@ -109,12 +109,15 @@ export class Transport {
       key,
     });
     signal?.throwIfAborted();
-    for (;;) {
+    // Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
+    for (let found = this.cluster.reached.has(poll(0)); ;) {
       try {
-        const wait = Math.min(Math.max(until - performance.now(), 0), maxWait);
+        const wait = Math.min(Math.max(until - performance.now(), 0), found ? maxWait : 0);
         const grant = await this.ask({ ...poll(wait), timeout: wait + this.timeout, signal });
         if (grant || performance.now() >= until) return { grant, age };
+        found = true;
       } catch (e) {
+        found ||= hasCode(e, "aborted");
         // An earlier release withdraws the grant when the connection closes.
         if (signal?.aborted && !this.cluster.legacy) {
           const replay = new Attempts(this.cluster, poll(0), performance.now() + withdrawTimeout);

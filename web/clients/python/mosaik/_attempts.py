@@ -16,13 +16,14 @@ import ssl
 import time
 import urllib.parse
 import uuid
+from collections.abc import Sequence
 from typing import Any
 
 from ._cluster import Cluster
 from ._encoding import duration_string
-from ._errors import Error, is_temporary, logger, response_error
+from ._errors import Error, is_missing, is_temporary, logger, may_be_outage, response_error
 from ._http import Exchange, Server
-from ._runtime import POLL_INTERVAL, Flag
+from ._runtime import POLL_INTERVAL, Flag, Stopwatch
 
 HEARTBEAT = 0.4  # seconds between the heartbeats that the client requests
 MAX_SILENCE = 2.0  # seconds without a heartbeat after which a connection that cannot be hedged is given up
@@ -60,6 +61,11 @@ class Request:
     key: str = ""  # the replicated idempotency key; random by default
     stop: Flag | None = None  # abandons the request with StoppedError
     linger: float = 0  # how long after its start the request ignores stop
+
+    def targets(self) -> Sequence[str]:
+        """Return the paths that the request addresses."""
+        paths: Sequence[str] = self.query.get("of", [self.path])
+        return paths
 
 
 @dataclasses.dataclass
@@ -119,6 +125,8 @@ class Attempts:
         self._backoff = Backoff(immediate=len(cluster.servers))
         self._started = self._active_at = self._next_at = time.monotonic()
         self._retry_until = deadline  # no attempt starts later
+        self._key_window = _PINNED_WINDOW if self._pinned else _REPLICATED_WINDOW
+        self._key_age = Stopwatch()  # since the first attempt that may have been applied
         self._hedges = self._rejections = 0
         self._untrusted: set[Server] = set()  # servers whose certificates are invalid
         self._uncertain = False  # an attempt without a response may have been applied
@@ -139,7 +147,10 @@ class Attempts:
                     raise StoppedError
                 next_at = math.inf if self._final or self._next_at > self._retry_until else self._next_at
                 if now >= next_at:
-                    await self._start()
+                    if self._may_have_lost_key():
+                        self._final = True
+                    else:
+                        self._start()
                     continue
                 until = min(self._deadline, self._silence_limit())
                 if now >= until or (next_at == math.inf and not self._in_flight):
@@ -156,20 +167,22 @@ class Attempts:
             for attempt in self._in_flight:
                 attempt.exchange.close()
 
-    async def _start(self) -> None:
+    def _start(self) -> None:
         cluster, request = self._cluster, self._request
         server = cluster.servers[self._index]
         if not self._pinned:
             self._index = (self._index + 1) % len(cluster.servers)
         if len(self._in_flight) >= _MAX_IN_FLIGHT:
             self._abandon(self._in_flight[1])  # The first attempt has had the most time to make progress.
+        if not self._may_be_applied():
+            self._key_age = Stopwatch()
         self._hedges += bool(self._in_flight)
         self._next_at = time.monotonic() + self._allowed_silence(server)
         query = {**request.query, **self._optional}
         target = request.path + ("?" + urllib.parse.urlencode(query, doseq=True) if query else "")
         headers = self._headers()
         try:
-            exchange = await cluster.exchange(server, request.method, target, headers, request.body)
+            exchange = cluster.exchange(server, request.method, target, headers, request.body)
         except OSError as e:
             self._retry(_no_response(server, e))
             return
@@ -178,6 +191,14 @@ class Attempts:
         attempt = _Attempt(exchange, time.monotonic(), headers.get("Mosaik-Server", ""), set(self._optional))
         self._in_flight.append(attempt)
         self._advance(attempt)
+
+    def _may_be_applied(self) -> bool:
+        return self._uncertain or bool(self._in_flight)
+
+    def _may_have_lost_key(self) -> bool:
+        """Report whether another attempt could apply the write twice, as after this process was frozen or suspended."""
+        keyed = self._delivery in (Delivery.REPLICATED, Delivery.PINNED)
+        return keyed and self._may_be_applied() and self._key_age.elapsed() > self._key_window + self._request.wait
 
     def _headers(self) -> dict[str, str]:
         headers = dict(self._request.headers)
@@ -247,12 +268,22 @@ class Attempts:
         self._in_flight.remove(attempt)
         exchange.server.id = exchange.headers.get("mosaik-server", exchange.server.id)
         if status >= 300:
-            self._failed(attempt, response_error(status, value))
+            self._failed(attempt, self._response_error(status, value))
             return None
+        self._cluster.reached.add(self._request.targets())
         self._prefer(exchange.server)
         if not self._request.wait:
             self._cluster.record_latency(time.monotonic() - attempt.started)
         return Response(value, exchange)
+
+    def _response_error(self, status: int, body: Any) -> Error:
+        """Return the error of a response, and record whether it found the collection."""
+        error, reached, targets = response_error(status, body), self._cluster.reached, self._request.targets()
+        if error.code == "aborted" or is_missing(error):
+            reached.add(targets)
+        elif may_be_outage(error) and reached.has(targets):
+            error.code = "unavailable"
+        return error
 
     def _failed(self, attempt: _Attempt, error: Error) -> None:
         """Decide what follows an error response."""
@@ -284,7 +315,7 @@ class Attempts:
         self._rejections += 1
         if not self._pinned:  # The server runs an earlier release.
             self._cluster.legacy, self._cluster.probe_at = True, time.monotonic() + 60
-            self._must_pin = not self._uncertain and not self._in_flight
+            self._must_pin = not self._may_be_applied()
             self._prefer(server)
         elif self._rejections > 1 and not self._uncertain:  # A restart explains only one rejection.
             server.balanced = True
@@ -294,8 +325,7 @@ class Attempts:
         # Behind a load balancer, switching on every rejection could chase the rotation forever.
         if (
             self._pinned
-            and not self._uncertain
-            and not self._in_flight
+            and not self._may_be_applied()
             and (not server.balanced or self._rejections % 5 == 0 or not self._pin)
         ):
             self._pin = responder
@@ -307,7 +337,7 @@ class Attempts:
             return
         self._error = error
         self._final = self._final or self._delivery is Delivery.ONCE
-        if self._pinned and not self._uncertain and not self._in_flight:
+        if self._pinned and not self._may_be_applied():
             self._index = (self._index + 1) % len(self._cluster.servers)
             self._pin = self._cluster.servers[self._index].id
         self._next_at = min(self._next_at, time.monotonic() + self._backoff.delay(error))
@@ -326,8 +356,7 @@ class Attempts:
     def _response_lost(self) -> None:
         if self._write and not self._uncertain:
             self._uncertain = True
-            window = _PINNED_WINDOW if self._pinned else _REPLICATED_WINDOW
-            self._retry_until = min(self._retry_until, time.monotonic() + window)
+            self._retry_until = min(self._retry_until, time.monotonic() + self._key_window)
 
     def _prefer(self, server: Server) -> None:
         self._cluster.current, self._cluster.responded_at = self._cluster.servers.index(server), time.monotonic()
@@ -358,13 +387,16 @@ def _no_response(server: Server, cause: OSError) -> Error:
 def _parse_response(exchange: Exchange) -> tuple[int, Any]:
     """Return the status and the decoded body of a complete response."""
     status, text = exchange.status, bytes(exchange.body)
+    if 300 <= status < 400:
+        location = exchange.headers.get("location", "another URL")
+        return status, {"message": f"the request was redirected to {location}; connect to that server"}
     try:
         if "mosaik-deferred" in exchange.headers:  # The status follows the heartbeats.
             result = json.loads(text)
             if result.get("replicated"):
                 exchange.headers["mosaik-idempotency"] = "replicated"
             return result["status"], result.get("body")
-        return status, json.loads(text) if text else None
+        return status, None if status == 204 else json.loads(text)
     except ValueError as e:
         if status < 300:
             raise ConnectionError(f"the response is incomplete or is not JSON: {text[:80]!r}") from e

@@ -149,7 +149,8 @@ class JobSource:
         after timeout seconds, after grace_period seconds of draining, and when the job is lost. An exception after the
         grace period releases the job without using an attempt.
 
-        The pool waits during outages. It drains and raises an Error if the queue is missing or access is denied.
+        The pool waits during outages. It drains and raises an Error if the queue was never found, if it is deleted, or
+        if access is denied.
         """
         with stop_on_signals(stop) as event:
             run_blocking(

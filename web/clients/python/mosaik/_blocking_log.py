@@ -112,15 +112,22 @@ class Cursor(Consumer):
 
     @property
     def lost(self) -> threading.Event:
-        """The event that is set when another reader may hold the cursor."""
+        """The event that is set when another reader may hold the cursor.
+
+        tail and commit clear it if they find after an outage that no other reader has taken over.
+        """
         return self._core.lost._flag
 
     def tail(self, *, skip_trimmed: bool = False) -> Iterator[LogItem]:
-        """Yield the items after the latest commit. Raise an Error with the code "aborted" if the cursor is lost."""
+        """Yield the items after the latest commit.
+
+        It yields nothing while the lease cannot be renewed, and raises an Error with the code "aborted" if the cursor
+        is lost.
+        """
         return iterate_blocking(self._core.tail(skip_trimmed=skip_trimmed))
 
     def commit(self, item: LogItem) -> None:
-        """Record that this item and all earlier ones are finished."""
+        """Record that this item and all earlier ones are finished. This waits during outages."""
         run_blocking(self._core.commit(item))
 
     def __enter__(self) -> Cursor:

@@ -11,6 +11,31 @@ from ._http import Exchange, Server
 from ._runtime import Runtime
 
 _MIN_HEDGE_DELAY, _MAX_HEDGE_DELAY = 0.3, 1.0  # seconds
+_MAX_REACHED = 1 << 16  # collections that a client remembers; for further ones, a 404 is always final
+_COLLECTION_PREFIX = re.compile(r"(?:maps|sets|lists|cells|onces|queues|locks|keyedlocks|logs)/[^/]+")
+
+
+class ReachedCollections:
+    """The collections that a client has found. If such a collection disappears without a deletion, its nodes are down.
+
+    The methods take paths below the API's root, and ignore those that are not part of a collection.
+    """
+
+    def __init__(self) -> None:
+        self._paths: set[str] = set()
+
+    def add(self, paths: Iterable[str]) -> None:
+        if len(self._paths) < _MAX_REACHED:
+            self._paths.update(_collections_of(paths))
+
+    def has(self, paths: Iterable[str]) -> bool:
+        """Report whether the paths address collections, and all of them were found before."""
+        collections = _collections_of(paths)
+        return bool(collections) and collections <= self._paths
+
+
+def _collections_of(paths: Iterable[str]) -> set[str]:
+    return {match[0] for match in map(_COLLECTION_PREFIX.match, paths) if match}
 
 
 class Cluster:
@@ -37,6 +62,7 @@ class Cluster:
         self.legacy = False  # a server runs a release without replicated idempotency keys
         self.probe_at = 0.0  # when to ask a server for its features again
         self.keeps_paths = False  # a probe has shown that no proxy decodes paths
+        self.reached = ReachedCollections()
         self._latency = 0.0  # moving average, in seconds
 
     def hedge_delay(self) -> float:
@@ -46,15 +72,11 @@ class Cluster:
     def record_latency(self, seconds: float) -> None:
         self._latency += (min(seconds, _MAX_HEDGE_DELAY) - self._latency) / 8
 
-    async def exchange(
-        self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes
-    ) -> Exchange:
-        """Prepare an exchange on an idle or a new connection. Raise OSError if the host name is unknown."""
+    def exchange(self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Exchange:
+        """Prepare an exchange on an idle or a new connection. Raise OSError if no socket can be created."""
         authorization = {"Authorization": "Bearer " + self._token} if self._token else {}
         request = server.format_request(method, target, {**authorization, **headers}, body)
-        connection = server.take_connection()
-        addresses = [] if connection else await self.runtime.resolve(server.host, server.port)
-        return Exchange(server, request, connection, addresses, self._tls if server.secure else None)
+        return Exchange(server, request, self._tls if server.secure else None)
 
     def close(self) -> None:
         for server in self.servers:

@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Mapping
 from typing import Any
 
-from ._encoding import duration_string, parse_duration
+from ._encoding import duration_string, milliseconds, parse_duration
 
 _POLICY_DURATIONS = ("backoff", "max_backoff", "failed_ttl")
 
@@ -67,7 +67,7 @@ def config_body(
         "quota": quota,
         "bound": bound,
         "keep_bytes": keep_bytes,
-        "keep_for_ms": keep_for and round(keep_for * 1000),
+        "keep_for_ms": keep_for and milliseconds(keep_for),
     }
     body: dict[str, Any] = {name: value for name, value in limits.items() if value is not None}
     if policy is not None:
@@ -75,7 +75,7 @@ def config_body(
             name: value for name, value in dataclasses.asdict(policy).items() if value is not None
         }
         for name in given.keys() & _POLICY_DURATIONS:
-            given[name + "_ms"] = round(given.pop(name) * 1000)
+            given[name + "_ms"] = milliseconds(given.pop(name))
     return body
 
 

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 import urllib.parse
 from typing import Any
 
 from ._errors import Error
+
+_TEXT_PARAMETERS = ("source", "prefix", "order_by")
+_CONVERTED_NAME = re.compile(r'[{,]"(?:-?[0-9][0-9.e+-]*|true|false|null)":')  # may come from a key that is not a str
 
 
 def quoted(name: str) -> str:
@@ -24,15 +28,36 @@ def position_path(position: int) -> str:
 
 def key_string(key: Any) -> str:
     """Return a key or an element in the form used in a query."""
-    return key if isinstance(key, str) else encoded(key).decode()
+    if key is None:
+        raise Error("invalid_argument", "the key is None", field="key")
+    return plain_text(key)
+
+
+def plain_text(value: Any) -> str:
+    """Return a string unchanged, and any other value as JSON."""
+    return value if isinstance(value, str) else encoded(value).decode()
 
 
 def encoded(value: Any) -> bytes:
-    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+    """Return a value as JSON. Raise TypeError or ValueError if JSON cannot represent it."""
+    text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+    if _CONVERTED_NAME.search(text):
+        json.loads(text, object_pairs_hook=_check_names)
+    return text.encode()
+
+
+def _check_names(members: list[tuple[str, object]]) -> None:
+    if len(dict(members)) < len(members):
+        raise ValueError('two keys of a dict have the same form in JSON, such as 1 and "1"')
+
+
+def milliseconds(seconds: float) -> int:
+    """Round a duration. Only 0 becomes 0, which means "no limit" or "the default"."""
+    return round(seconds * 1000) or (int(math.copysign(1, seconds)) if seconds else 0)
 
 
 def duration_string(seconds: float) -> str:
-    return f"{round(seconds * 1000)}ms"
+    return f"{milliseconds(seconds)}ms"
 
 
 def parse_duration(text: str) -> float:
@@ -45,6 +70,8 @@ def parameters(**values: Any) -> dict[str, Any]:
     """Return the query parameters that are set. Numbers are durations in seconds. Only a key may be empty."""
     query = {}
     for name, value in values.items():
+        if name in _TEXT_PARAMETERS and not isinstance(value, (str, type(None))):
+            raise Error("invalid_argument", f"{name} must be a string, not {type(value).__name__}", field=name)
         if value or name == "key":
             if isinstance(value, bool):
                 query[name] = "true"

@@ -82,6 +82,14 @@ def is_missing(error: Error) -> bool:
     return error.status == 404 and bool(error.field)
 
 
+def may_be_outage(error: Error) -> bool:
+    """Report whether a 404 may be caused by an outage: no visible node has the collection, or a proxy has no server.
+
+    Earlier releases distinguish the first case from a deleted collection only in the message.
+    """
+    return error.status == 404 and ("code" not in error._body or error.message.startswith("no node has "))
+
+
 def error_message(error: object) -> str:
     """Describe an exception or a message in a form that the server accepts."""
     if isinstance(error, BaseException):

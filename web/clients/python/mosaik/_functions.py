@@ -11,7 +11,7 @@ from ._encoding import encoded, parameters, quoted
 from ._errors import Error, error_message, is_missing, is_temporary, logger
 from ._leases import Claim
 from ._pool import Pool, StopEvent, handler_flag
-from ._runtime import Flag, HandlerCanceledError
+from ._runtime import Flag, HandlerCanceledError, Stopwatch
 from ._transport import MAX_WAIT, Transport
 
 
@@ -60,7 +60,7 @@ class FunctionServer:
         if grant is None:
             return None
         # The lease only detects dead workers, and a call never moves to another one, so it can count from the response.
-        claim = Claim(transport, self._path + "/calls", grant, time.monotonic(), fixed=True)
+        claim = Claim(transport, self._path + "/calls", grant, Stopwatch(), fixed=True)
         return _Call(claim, grant.get("argument"), grant["timeout_ms"] / 1000 if "timeout_ms" in grant else None)
 
     async def _process(self, call: _Call, aborted: Flag) -> None:

@@ -16,6 +16,7 @@ import urllib.parse
 from collections.abc import Generator, Mapping, Sequence
 from typing import Any
 
+from ._resolver import Lookup, Resolver
 from ._runtime import process_id, select_sockets
 
 _MAX_HEADER_BYTES = 1 << 16
@@ -44,6 +45,7 @@ class Server:
         self.token = urllib.parse.parse_qs(parts.query).get("token", [""])[0]
         self.id = ""  # the Mosaik-Server header of the latest response
         self.balanced = False  # several server processes respond at this URL
+        self.resolver = Resolver(self.host, self.port)
         self.address_index = 0  # which address of the host is tried first
         self._idle: list[tuple[tuple[int, int], socket.socket]] = []
 
@@ -85,14 +87,8 @@ class Server:
 class Exchange:
     """One request and its response. The owner calls advance whenever the socket is ready for the event in want."""
 
-    def __init__(
-        self,
-        server: Server,
-        request: bytes,
-        connection: socket.socket | None,
-        addresses: Sequence[Any],
-        tls: ssl.SSLContext | None,
-    ) -> None:
+    def __init__(self, server: Server, request: bytes, tls: ssl.SSLContext | None) -> None:
+        """Prepare an exchange on an idle or a new connection."""
         self.server = server
         self.sent = False  # the server may have received the request
         self.status = 0  # 0 until the headers have arrived
@@ -101,12 +97,13 @@ class Exchange:
         self.done = False
         self.want = selectors.EVENT_WRITE
         self.owner = process_id()
-        self._socket = connection
+        self._socket = server.take_connection()
+        self._resolved: socket.socket | None = None  # what the exchange waits for while the host is being resolved
         self._buffer = bytearray()
-        self._steps = self._run(request, addresses, tls)
+        self._steps = self._run(request, None if self._socket else server.resolver.lookup(), tls)
 
     def fileno(self) -> int:
-        return self._connection().fileno()
+        return (self._resolved or self._connection()).fileno()
 
     def advance(self) -> None:
         """Do as much as is possible without blocking. Raise OSError if the exchange has failed."""
@@ -134,9 +131,10 @@ class Exchange:
             raise ConnectionError("the connection is closed")
         return self._socket
 
-    def _run(self, request: bytes, addresses: Sequence[Any], tls: ssl.SSLContext | None) -> Steps:
-        if self._socket is None:
-            yield from self._connect(addresses)
+    def _run(self, request: bytes, lookup: Lookup | None, tls: ssl.SSLContext | None) -> Steps:
+        if lookup is not None:
+            yield from self._await_lookup(lookup)
+            yield from self._connect(lookup.addresses())
             if tls is not None:
                 yield from self._handshake(tls)
         try:
@@ -158,6 +156,12 @@ class Exchange:
         if reusable and version == "HTTP/1.1" and "close" not in self.headers.get("connection", "").lower():
             connection, self._socket = self._connection(), None
             self.server.keep_connection(connection)
+
+    def _await_lookup(self, lookup: Lookup) -> Steps:
+        while not lookup.done:
+            with lookup.finished.dup() as self._resolved:  # An event loop allows one reader for each descriptor.
+                yield selectors.EVENT_READ
+            self._resolved = None
 
     def _connect(self, addresses: Sequence[Any]) -> Steps:
         """Connect to the first address that accepts. While one does not respond, other attempts start at the next."""

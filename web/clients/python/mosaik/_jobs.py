@@ -12,7 +12,7 @@ from typing import Any, Callable
 from ._attempts import Request
 from ._collections import AsyncCollection, Outcome
 from ._config import JobPolicy, parse_policy, policy_body
-from ._encoding import encoded, key_string, parameters
+from ._encoding import encoded, key_string, parameters, plain_text
 from ._errors import Error, PermanentError, Snooze, error_message, logger
 from ._leases import Claim
 from ._pool import Pool, StopEvent, handler_flag
@@ -128,7 +128,7 @@ class AsyncJobSource:
         query = {**self._take_query, **parameters(lease=lease)}
         while True:
             try:
-                grant, requested = await transport.claim(self._path + "/take", query, until, release, stop)
+                grant, age = await transport.claim(self._path + "/take", query, until, release, stop)
             except Error as e:
                 if e.status != 410:
                     raise
@@ -136,7 +136,7 @@ class AsyncJobSource:
                 continue
             if grant is None:
                 return None
-            job = AsyncJob(Claim(transport, jobs, grant, requested), grant)
+            job = AsyncJob(Claim(transport, jobs, grant, age), grant)
             try:
                 await job._claim.confirm()
                 if "error" not in grant:
@@ -222,7 +222,7 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
     async def push(
         self, value: Any, key: Any = None, priority: Any = 0, delay: float = 0, trace: Mapping[str, str] | None = None
     ) -> Any:
-        query = parameters(priority=key_string(priority), delay=delay)
+        query = parameters(priority=plain_text(priority), delay=delay)
         if key is None:
             return (
                 await self._transport.ask(Request("POST", self._path, query, encoded(value), trace_headers(trace)))
@@ -241,7 +241,7 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
     ) -> bool:
         query = parameters(
             key=key_string(key),
-            priority=key_string(priority),
+            priority=plain_text(priority),
             delay=delay,
             unique=not unique_for,
             unique_for=unique_for,

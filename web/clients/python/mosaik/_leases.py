@@ -10,10 +10,10 @@ from collections.abc import Awaitable, Mapping
 from types import TracebackType
 from typing import Any, Callable
 
-from ._attempts import Delivery, Request, StoppedError
+from ._attempts import Backoff, Delivery, Request, StoppedError
 from ._encoding import parameters
-from ._errors import Error, logger
-from ._runtime import AsyncFlag, Flag, process_id
+from ._errors import Error, is_temporary, logger
+from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
 from ._transport import WITHDRAW_TIMEOUT, Transport
 
 _LEASE_SAFE_FRACTION = 0.9  # fraction of a lease after which it counts as lost; the rest gives the program time to stop
@@ -26,7 +26,7 @@ class Claim:
     """
 
     def __init__(
-        self, transport: Transport, path: str, grant: Mapping[str, Any], requested: float, fixed: bool = False
+        self, transport: Transport, path: str, grant: Mapping[str, Any], age: Stopwatch, fixed: bool = False
     ) -> None:
         """path is the parent of the grant's ID. If fixed is set, renewals do not state the duration."""
         self.transport, self.path = transport, f"{path}/{grant['id']}"
@@ -37,7 +37,7 @@ class Claim:
         self.owner = process_id()  # the process that renews the lease
         self._query = {} if fixed else parameters(lease=self.duration)
         self._join: Callable[[], Awaitable[None]] | None = None
-        self._count_from(requested)
+        self._count_from(age)
 
     async def ask(self, action: str, query: dict[str, Any] | None = None, body: bytes = b"", **optional: str) -> Any:
         """Send a request that ends the claim, such as "done"."""
@@ -45,7 +45,7 @@ class Claim:
 
     async def confirm(self) -> None:
         """Renew the lease if a renewal is due, as after a long wait. Raise an Error if the work must not start."""
-        if time.monotonic() < self._renewed_at + self.duration / 3:
+        if self._until_renewal() > 0:
             return
         try:
             await self._renew(min(self.duration, self.transport.timeout))
@@ -58,6 +58,32 @@ class Claim:
         if self.lost.is_set():
             raise Error("aborted", f"renewing the lease of {self.duration:g} s took too long: use a longer lease")
 
+    async def ask_through_outages(self, action: str, query: dict[str, Any]) -> None:
+        """Send a repeatable request about the claim until a server responds."""
+        request = Request("POST", f"{self.path}/{action}", query, delivery=Delivery.REPEATABLE)
+        await self._through_outages(lambda: self.transport.send(request))
+
+    async def regain(self) -> None:
+        """If the lease has expired, wait until it is renewed. lost stays set if the server rejects the renewal.
+
+        This is only valid for a cursor, whose renewal proves that no other reader has held it in the meantime.
+        """
+        with contextlib.suppress(Error, StoppedError):
+            while self.lost.is_set() and self.owner == process_id():
+                await self._through_outages(lambda: self._renew(self.transport.timeout))
+                self.lost.clear()
+
+    async def _through_outages(self, request: Callable[[], Awaitable[object]]) -> None:
+        backoff = Backoff()
+        while True:
+            try:
+                await request()
+                return
+            except Error as e:
+                if not is_temporary(e) or self.stopped.is_set():
+                    raise
+                await self.transport.runtime.sleep(backoff.delay(e))
+
     def start_renewing(self) -> None:
         self.owner = process_id()
         self._join = self.transport.runtime.spawn(self._renew_loop(), "mosaik lease")
@@ -67,39 +93,44 @@ class Claim:
         self.lost.is_set()  # Record a deadline that has passed.
         if self._join:
             await self._join()
-        self.lost.deadline = math.inf
+        self.lost.expire_after(self._age, math.inf)
 
-    def _count_from(self, requested: float) -> None:
-        self._renewed_at, self.lost.deadline = requested, requested + self.duration * _LEASE_SAFE_FRACTION
+    def _count_from(self, age: Stopwatch) -> None:
+        self._age = age
+        self.lost.expire_after(age, self.duration * _LEASE_SAFE_FRACTION)
+
+    def _until_renewal(self) -> float:
+        return self.duration / 3 - self._age.elapsed()
 
     async def _renew(self, timeout: float) -> None:
-        requested = time.monotonic()
+        age = Stopwatch()
         request = Request(
             "POST", self.path + "/extend", self._query, delivery=Delivery.REPEATABLE, timeout=timeout, stop=self.stopped
         )
         await self.transport.send(request)
-        self._count_from(requested)
+        self._count_from(age)
 
     async def _renew_loop(self) -> None:
-        due, warned = self._renewed_at + self.duration / 3, False
-        while not await self.transport.runtime.wait_flag(self.stopped, due - time.monotonic()):
+        delay, warned = self._until_renewal(), False
+        while not await self.transport.runtime.wait_flag(self.stopped, delay):
             try:
                 await self._renew(max(self.lost.deadline - time.monotonic(), self.duration / 3))
-                due = self._renewed_at + self.duration / 3
+                delay = self._until_renewal()
             except StoppedError:
                 return
             except Error as e:
                 if self.stopped.is_set():
                     return
-                self.lost.set()
+                if not is_temporary(e):  # Otherwise the deadline decides, because regain may have renewed the lease.
+                    self.lost.set()
                 if not warned:
-                    logger.warning("the lease of %s is lost: %s", self.path.rsplit("/", 2)[0], e)
+                    logger.warning("the lease of %s was not renewed: %s", self.path.rsplit("/", 2)[0], e)
                 superseded = e._body.get("superseded")  # The queue holds the replacement back until this worker stops.
                 if e.code in ("aborted", "not_found") and not superseded:
                     return
                 # The server may still hold the lease, and the program may still be working.
                 delay = self.duration / 3 if superseded else min(self.duration / 10, 2.0)
-                due, warned = time.monotonic() + delay, True
+                warned = True
 
 
 class AsyncLease:
@@ -124,8 +155,8 @@ class AsyncLease:
         transport, leases = self._transport, self._lock_path + "/leases"
 
         while True:
-            grant, requested = await transport.claim(self._lock_path + "/acquire", self._query, until, self._release)
-            claim = Claim(transport, leases, grant, requested)
+            grant, age = await transport.claim(self._lock_path + "/acquire", self._query, until, self._release)
+            claim = Claim(transport, leases, grant, age)
             try:
                 await claim.confirm()
                 break

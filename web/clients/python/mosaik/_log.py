@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import datetime
 from collections.abc import AsyncGenerator, Iterable, Mapping
@@ -68,7 +69,7 @@ class AsyncLog:
         return Span(span["first"], span["last"])
 
     async def sequence(self, source: str) -> int | None:
-        response = await self._transport.ask(Request("GET", self._path + "/sequence", {"source": source}))
+        response = await self._transport.ask(Request("GET", self._path + "/sequence", parameters(source=source)))
         sequence: int | None = response["sequence"]
         return sequence
 
@@ -156,29 +157,33 @@ class AsyncCursor(AsyncConsumer):
         return self._lease.lost
 
     async def tail(self, *, skip_trimmed: bool = False) -> AsyncGenerator[LogItem, None]:
-        self._check_held()
-        try:
-            async with closing(self._log._tail(self._from, skip_trimmed, self.lost._flag)) as items:
-                async for item in items:
-                    self._check_held()
-                    yield item
-        except StoppedError:
-            self._check_held()
+        start = self._from
+        while True:
+            await self._confirm()
+            with contextlib.suppress(StoppedError):  # The lease has expired.
+                async with closing(self._log._tail(start, skip_trimmed, self.lost._flag)) as items:
+                    async for item in items:
+                        await self._confirm()
+                        start = item.resume
+                        yield item
 
     async def commit(self, item: LogItem) -> None:
-        self._check_held()
-        path, query = self._lease._claim.path + "/commit", {"offset": item.offset}
+        await self._confirm()
+        claim = self._lease._claim
         try:
-            await self._transport.ask(Request("POST", path, query, delivery=Delivery.REPEATABLE))
+            await claim.ask_through_outages("commit", {"offset": item.offset})
         except Error as e:
             if e.code == "aborted":
-                self.lost._flag.set()
+                claim.lost.set()
             raise
         self._from = item.resume
+        await claim.regain()  # The lease may have expired while the commit was waiting.
 
-    def _check_held(self) -> None:
+    async def _confirm(self) -> None:
+        """Wait until the lease is valid, and raise an Error if the cursor is lost."""
         if not self._from:
             raise RuntimeError(f'the cursor {self.name} is not held: use it in a "with" statement')
+        await self._lease._claim.regain()
         if self.lost.is_set():
             raise Error("aborted", f"the cursor {self.name} was lost: another reader may hold it") from None
 

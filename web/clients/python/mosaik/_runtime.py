@@ -13,15 +13,29 @@ import contextlib
 import math
 import os
 import selectors
-import socket
 import threading
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Coroutine, Iterator, Mapping
 from typing import Any, Callable, TypeVar
 
 T = TypeVar("T")
 
 POLL_INTERVAL = 0.1  # seconds between checks of a stop condition that cannot interrupt a wait
+_WALL_CLOCK_INTERVAL = 1.0  # seconds between checks of the wall clock, which can jump during a wait
+
+
+class Stopwatch:
+    """Measures the time since its creation.
+
+    It takes the larger of two readings, because the wall clock can be set back and the monotonic clock can stop while
+    the host is suspended.
+    """
+
+    def __init__(self) -> None:
+        self.monotonic, self.wall = time.monotonic(), time.time()
+
+    def elapsed(self) -> float:
+        return max(time.monotonic() - self.monotonic, time.time() - self.wall)
 
 
 class Flag(threading.Event):
@@ -33,6 +47,7 @@ class Flag(threading.Event):
     def __init__(self, *parents: Flag) -> None:
         super().__init__()
         self.deadline = math.inf  # on the time.monotonic clock
+        self._wall_deadline = math.inf
         self.listeners: set[Callable[[], object]] = set()
         self._parents = parents
         for parent in parents:
@@ -44,8 +59,14 @@ class Flag(threading.Event):
             parent.listeners.discard(self.set)
         self._parents = ()
 
-    def earliest_deadline(self) -> float:
-        return min([self.deadline, *(parent.earliest_deadline() for parent in self._parents)])
+    def expire_after(self, start: Stopwatch, seconds: float) -> None:
+        """Set the deadline to the time at which a stopwatch shows seconds."""
+        self.deadline, self._wall_deadline = start.monotonic + seconds, start.wall + seconds
+
+    def next_check(self) -> float:
+        """Return the time.monotonic time at which a waiter must call is_set again."""
+        wall_check = time.monotonic() + _WALL_CLOCK_INTERVAL if self._wall_deadline < math.inf else math.inf
+        return min([self.deadline, wall_check, *(parent.next_check() for parent in self._parents)])
 
     def set(self) -> None:
         super().set()
@@ -53,7 +74,8 @@ class Flag(threading.Event):
             listener()
 
     def is_set(self) -> bool:
-        if not super().is_set() and (time.monotonic() >= self.deadline or any(p.is_set() for p in self._parents)):
+        expired = time.monotonic() >= self.deadline or time.time() >= self._wall_deadline
+        if not super().is_set() and (expired or any(p.is_set() for p in self._parents)):
             self.set()
         return super().is_set()
 
@@ -63,7 +85,7 @@ class Flag(threading.Event):
             now = time.monotonic()
             if now >= until:
                 return False
-            super().wait(min(min(until, self.earliest_deadline()) - now, threading.TIMEOUT_MAX))
+            super().wait(min(min(until, self.next_check()) - now, threading.TIMEOUT_MAX))
         return True
 
 
@@ -93,10 +115,6 @@ class Runtime(abc.ABC):
         """Return whether the flag was set within the timeout."""
 
     @abc.abstractmethod
-    async def resolve(self, host: str, port: int) -> Sequence[Any]:
-        """Return the result of socket.getaddrinfo for TCP."""
-
-    @abc.abstractmethod
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> Callable[[], Awaitable[None]]:
         """Run work concurrently, and return a function that waits for it to finish."""
 
@@ -118,9 +136,6 @@ class BlockingRuntime(Runtime):
 
     async def wait_flag(self, flag: Flag, timeout: float) -> bool:
         return flag.wait(timeout)
-
-    async def resolve(self, host: str, port: int) -> Sequence[Any]:
-        return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> Callable[[], Awaitable[None]]:
         thread, owner = threading.Thread(target=run_blocking, args=(work,), name=name, daemon=True), process_id()
@@ -181,7 +196,7 @@ class AsyncioRuntime(Runtime):
                 if now >= until:
                     return False
                 woken.clear()
-                timer = loop.call_later(min(until, flag.earliest_deadline(), now + 3600) - now, woken.set)
+                timer = loop.call_later(min(until, flag.next_check(), now + 3600) - now, woken.set)
                 try:
                     await woken.wait()
                 finally:
@@ -189,12 +204,6 @@ class AsyncioRuntime(Runtime):
             return True
         finally:
             flag.listeners.discard(wake)
-
-    async def resolve(self, host: str, port: int) -> Sequence[Any]:
-        try:
-            return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-        except socket.gaierror:
-            return await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> Callable[[], Awaitable[None]]:
         task = asyncio.create_task(work, name=name)

@@ -14,7 +14,7 @@ from ._attempts import Attempts, Backoff, Delivery, MustPinError, Request, Respo
 from ._cluster import Cluster
 from ._encoding import parameters
 from ._errors import Error, is_temporary
-from ._runtime import Flag
+from ._runtime import Flag, Stopwatch
 
 MAX_WAIT = 25.0  # seconds that a single request waits; proxies close idle requests after 30 or 60
 _PROBE_INTERVAL = 60.0  # seconds after which a client checks whether an earlier release has been upgraded
@@ -87,14 +87,16 @@ class Transport:
         until: float,
         release: Callable[[Any], Awaitable[object]],
         stop: Flag | None = None,
-    ) -> tuple[Any, float]:
-        """Poll for a job or a lock until the time "until", and return the grant and the earliest start of its lease.
+    ) -> tuple[Any, Stopwatch]:
+        """Poll for a job or a lock until the time "until", and return the grant and the greatest age of its lease.
 
         If nothing is granted in time, return None for a job and raise "aborted" for a lock. If the wait is interrupted,
         a grant that was on its way is passed to release.
         """
         # All polls have the same key, so a grant to an abandoned attempt is delivered by the next poll.
-        key, requested, backoff = str(uuid.uuid4()), time.monotonic(), Backoff()
+        key, age, backoff = str(uuid.uuid4()), Stopwatch(), Backoff()
+        # Polls do not wait until one has found the collection, so that a later 404 counts as an outage.
+        found = self.cluster.reached.has([path])
 
         def poll(wait: float, timeout: float, stop: Flag | None) -> Request:
             limits = parameters(wait=wait, timeout=10)
@@ -112,13 +114,15 @@ class Transport:
         try:
             while True:
                 try:
-                    wait = min(max(until - time.monotonic(), 0), MAX_WAIT)
+                    wait = min(max(until - time.monotonic(), 0), MAX_WAIT if found else 0)
                     grant = await self.ask(poll(wait, self.timeout, stop))
                     if grant is not None or time.monotonic() >= until:
-                        return grant, requested
+                        return grant, age
+                    found = True
                 except Error as e:
+                    found = found or e.code == "aborted"
                     if e.code == "aborted" and e._body.get("replicated"):  # The grant for this key has expired.
-                        key, requested = str(uuid.uuid4()), time.monotonic()
+                        key, age = str(uuid.uuid4()), Stopwatch()
                         continue
                     if time.monotonic() >= until or not (e.code == "aborted" or is_temporary(e)):
                         raise
