@@ -89,6 +89,9 @@ func (c *collection) runPeriodic(ctx context.Context, p Periodic, build func(tim
 	if err != nil {
 		return err
 	}
+	if dependsOnHost(p.Schedule) {
+		c.claimer.logger.Warn("a periodic job uses time.Local, so processes in different time zones enqueue different ticks; pass a named location to Cron", "schedule", p.Name)
+	}
 	s := &scheduler{Periodic: p, c: c, build: build}
 	for err = c.activate(ctx); err == nil && ctx.Err() == nil; {
 		var wait time.Duration
