@@ -57,6 +57,20 @@ func TestArchitecturePageIsComplete(t *testing.T) {
 	}
 }
 
+// TestWorkflowRunsAllLongParts checks that the scheduled workflow has a job for each part of .ci/long.
+func TestWorkflowRunsAllLongParts(t *testing.T) {
+	t.Parallel()
+	_, matrix, _ := strings.Cut(readFile(t, ".github/workflows/ci.yml"), "part: [")
+	matrix, _, _ = strings.Cut(matrix, "]")
+	var parts []string
+	for _, m := range regexp.MustCompile(`(?m)^part_(\w+)\(\)`).FindAllStringSubmatch(readFile(t, ".ci/long"), -1) {
+		parts = append(parts, m[1])
+	}
+	if want := strings.Join(parts, ", "); matrix != want {
+		t.Errorf("the workflow runs the parts [%s], want [%s]", matrix, want)
+	}
+}
+
 // TestLayerDiagramNamesExistingPackages checks the package names in docs/pictures/layers.svg.
 func TestLayerDiagramNamesExistingPackages(t *testing.T) {
 	t.Parallel()
