@@ -12,8 +12,12 @@ import (
 // string on a simulated network.
 func describeReachability(o transport.Reachability, table *names.Table) string {
 	at := strings.Join(o.Observed, " and ")
-	blocker := "a firewall blocks inbound connections"
-	if o.Translated {
+	blocker, where := "a firewall blocks inbound connections", "there"
+	switch {
+	case o.BlockedAfterMapping:
+		blocker = "the router has mapped the port, but this host's firewall probably blocks inbound connections"
+		where = "in this host's firewall"
+	case o.Translated:
 		blocker = "a router blocks inbound connections"
 	}
 	relays := make([]string, len(o.Relays))
@@ -43,7 +47,7 @@ func describeReachability(o transport.Reachability, table *names.Table) string {
 		return text
 	case len(o.Relays) == 0:
 		return "others cannot reach this node: they see it at " + at + ", where " + blocker +
-			", and no peer relays for it. Open the node's port there for TCP and UDP, or start a node elsewhere that others can reach"
+			", and no peer relays for it. Open the node's port " + where + " for TCP and UDP, or start a node elsewhere that others can reach"
 	}
 	return "others reach this node through " + strings.Join(relays, " and ") + ": they see it at " + at + ", where " + blocker
 }

@@ -26,6 +26,8 @@ func TestDescribeReachability(t *testing.T) {
 		"address reach it through db1":    {Reach: internet, Known: true, Open: true, Relays: []PeerID{relay}},
 		"through db1 (07":                 {Reach: internet, Known: true, Translated: true, Relays: []PeerID{relay}},
 		"where a router blocks":           {Reach: internet, Known: true, Translated: true, Observed: []string{"192.0.2.1"}},
+		"but this host's firewall":        {Reach: internet, Known: true, Translated: true, BlockedAfterMapping: true, Relays: []PeerID{relay}},
+		"port in this host's firewall":    {Reach: internet, Known: true, Translated: true, BlockedAfterMapping: true},
 		"where a firewall blocks":         {Reach: internet, Known: true},
 		"no peer relays for it. Open the": {Reach: internet, Known: true},
 	} {

@@ -16,6 +16,8 @@ type Reachability struct {
 	Private bool
 	// Translated reports whether an observed address belongs to a NAT instead of this host.
 	Translated bool
+	// BlockedAfterMapping reports whether a dial-back failed at an address whose ports the router forwards to the host.
+	BlockedAfterMapping bool
 
 	Relays  []id.PeerID // relays through which peers reach the host, sorted by id
 	Relayed int         // number of peers for which this host is a relay

@@ -53,6 +53,17 @@ func (pm *portMapping) unconfirmedAddrs(observed observations) (out []ExternalAd
 	return out
 }
 
+// blocked reports whether a dial-back to the mapped ports has failed. The cause is then probably the host's firewall. If
+// peers observe another address than the router's, the cause is a second NAT instead.
+func (pm *portMapping) blocked(observed observations) bool {
+	for _, o := range observed {
+		if len(pm.Ports) > 0 && o.ip == pm.Addr && o.tested && len(o.open) == 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // needsMapping reports whether a host should request a port mapping. advertised is [Config.Advertised].
 func needsMapping(listenIPs []netip.Addr, advertised bool, addrs []observedAddr) bool {
 	listenIPs = slices.DeleteFunc(slices.Clone(listenIPs), func(ip netip.Addr) bool { return !ip.Is4() || !ip.IsGlobalUnicast() })

@@ -64,3 +64,26 @@ func TestUnconfirmedAddrs(t *testing.T) {
 		}
 	}
 }
+
+// A failed dial-back is attributed to the host only if it went to a port that the router forwards.
+func TestMappingBlocked(t *testing.T) {
+	t.Parallel()
+	router := netip.MustParseAddr("203.0.113.7")
+	for _, c := range []struct {
+		name     string
+		mapping  portmap.Mapping
+		observed observation
+		want     bool
+	}{
+		{"dial-back failed", testMapping("203.0.113.7"), observation{ip: router, tested: true}, true},
+		{"dial-back in progress", testMapping("203.0.113.7"), observation{ip: router}, false},
+		{"dial-back succeeded", testMapping("203.0.113.7"), observation{ip: router, tested: true, open: []Port{{Number: 7}}}, false},
+		{"second NAT", testMapping("100.64.0.7"), observation{ip: router, tested: true}, false},
+		{"lost mapping", portmap.Mapping{Addr: router}, observation{ip: router, tested: true}, false},
+	} {
+		m := portMapping{Mapping: c.mapping}
+		if got := m.blocked(observations{{1}: &c.observed}); got != c.want {
+			t.Errorf("%s: got %v", c.name, got)
+		}
+	}
+}

@@ -261,6 +261,7 @@ func (m *Manager) Status() (out transport.Reachability) {
 			}
 		}
 	}
+	out.BlockedAfterMapping = m.mapping.blocked(m.observed)
 	out.Relays = slices.SortedFunc(maps.Keys(m.reservations), id.PeerID.Compare)
 	out.Relayed, _ = m.server.Load()
 	return out
