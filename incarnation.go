@@ -27,7 +27,7 @@ func (f incarnationFile) Load() (transport.Incarnation, error) {
 	}
 	n, err := strconv.ParseInt(input.Setting(string(text)), 10, 64)
 	if err != nil || n < 0 {
-		return 0, fmt.Errorf("%s does not contain a valid incarnation", string(f))
+		return 0, fmt.Errorf("%s: %w", string(f), transport.ErrInvalidIncarnation)
 	}
 	return transport.Incarnation(n), nil
 }

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/catalog"
@@ -51,6 +52,8 @@ type addressBook struct {
 	writtenAt time.Time
 	// failed is true if the last write failed.
 	failed bool
+	// loaded is true once the book has been read. Until then it is not overwritten. UseAddressBook also sets it.
+	loaded atomic.Bool
 }
 
 // bookEntry is the stored form of one peer.
@@ -72,43 +75,72 @@ func newBookWriter(d *Discovery) *bookWriter {
 
 // UseAddressBook implements [agent.Agent].
 func (na nodeAgent) UseAddressBook(b agent.AddressBook) {
-	if !na.books.add(b) {
+	book := na.books.add(b)
+	if book == nil {
 		return
 	}
-	peers, err := na.loadPeers(b)
+	err := na.books.load(book)
 	if err != nil {
-		na.log.Warn("failed to read the address book; it will be overwritten", "err", err)
+		na.log.Warn("failed to read the address book; retrying in the background", "err", err)
 	}
-	if len(peers) == 0 {
-		return
-	}
-	na.neighbors.mu.Lock()
-	for _, e := range peers {
-		na.neighbors.contacts.Remember(e.Peer, e.Seen)
-	}
-	na.neighbors.awaitBookLocked(peers)
-	na.neighbors.mu.Unlock()
-	na.neighbors.wake()
-	na.log.Info("dialing peers from the address book", "peers", len(peers))
 }
 
-// add registers a book. It returns false if the book is already registered.
-func (b *bookWriter) add(book agent.AddressBook) bool {
+// add registers a book. It returns nil if the book is already registered.
+func (b *bookWriter) add(book agent.AddressBook) *addressBook {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if reflect.TypeOf(book).Comparable() && slices.ContainsFunc(b.all, func(old *addressBook) bool { return old.AddressBook == book }) {
-		return false
+		return nil
 	}
-	b.all = append(b.all, &addressBook{AddressBook: book})
-	return true
+	added := &addressBook{AddressBook: book}
+	b.all = append(b.all, added)
+	return added
 }
 
-func (d *Discovery) loadPeers(b agent.AddressBook) ([]bookEntry, error) {
-	data, err := b.LoadPeers(d.env.Network)
-	if err != nil || len(data) == 0 {
-		return nil, err
+// load reads a book and dials its peers. A book with invalid content counts as empty.
+func (b *bookWriter) load(book *addressBook) error {
+	d := b.d
+	data, err := book.LoadPeers(d.env.Network)
+	if err != nil {
+		return err
 	}
-	return decodeBook(data, d.self, time.Now())
+	defer book.loaded.Store(true)
+	if len(data) == 0 {
+		return nil
+	}
+	peers, err := decodeBook(data, d.self, time.Now())
+	if err != nil {
+		d.log.Warn("failed to read the address book; it will be overwritten", "err", err)
+	}
+	if len(peers) == 0 {
+		return nil
+	}
+	d.neighbors.mu.Lock()
+	for _, e := range peers {
+		d.neighbors.contacts.Remember(e.Peer, e.Seen)
+	}
+	d.neighbors.awaitBookLocked(peers)
+	d.neighbors.mu.Unlock()
+	d.neighbors.wake()
+	d.log.Info("dialing peers from the address book", "peers", len(peers))
+	return nil
+}
+
+// loadAll retries the books that could not be read, and returns all books that have been read.
+func (b *bookWriter) loadAll() (loaded []*addressBook) {
+	b.mu.Lock()
+	all := slices.Clone(b.all)
+	b.mu.Unlock()
+	for _, book := range all {
+		var err error
+		if !book.loaded.Load() {
+			err = b.load(book)
+		}
+		if err == nil {
+			loaded = append(loaded, book)
+		}
+	}
+	return loaded
 }
 
 // decodeBook parses a book and drops unusable entries.
@@ -158,9 +190,7 @@ func (b *bookWriter) run() {
 // save writes each book that is out of date, or every book if force is true. It never writes an empty list, because the
 // previous content is more useful at the next start.
 func (b *bookWriter) save(force bool) {
-	b.mu.Lock()
-	all := slices.Clone(b.all)
-	b.mu.Unlock()
+	all := b.loadAll()
 	if len(all) == 0 {
 		return
 	}

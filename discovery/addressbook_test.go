@@ -16,17 +16,18 @@ import (
 
 // memBook is an in-memory address book.
 type memBook struct {
-	mu     sync.Mutex
-	data   []byte
-	writes int
-	err    error
-	hang   chan struct{} // if not nil, SavePeers blocks on it
+	mu      sync.Mutex
+	data    []byte
+	writes  int
+	err     error         // returned by SavePeers
+	loadErr error         // returned by LoadPeers
+	hang    chan struct{} // if not nil, SavePeers blocks on it
 }
 
 func (b *memBook) LoadPeers(id.ID) ([]byte, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.data, nil
+	return b.data, b.loadErr
 }
 
 func (b *memBook) SavePeers(_ id.ID, data []byte) error {
@@ -152,6 +153,26 @@ func TestAddressBookFaults(t *testing.T) {
 			t.Errorf("a hung disk blocked Close for %v", d)
 		}
 		close(hung.hang)
+	})
+}
+
+// A book that cannot be read is not overwritten, and its peers are dialed once it can be read.
+func TestUnreadableAddressBookIsKept(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		book, remembered, seed := new(memBook), w.node(), w.node()
+		n := w.start(nodeOptions{bootstrap: []*testNode{remembered}, book: book})
+		waitConverged(t, time.Second, n, remembered)
+		n.stop()
+		book.loadErr = errors.New("permission denied")
+		n = w.start(nodeOptions{key: n.key, bootstrap: []*testNode{seed}, book: book})
+		time.Sleep(2 * bookInitialDelay)
+		if text, _ := book.state(); !book.has(remembered) {
+			t.Fatalf("the book was overwritten with %s", text)
+		}
+		book.mu.Lock()
+		book.loadErr = nil
+		book.mu.Unlock()
+		waitConverged(t, 2*bookCheckInterval, n, remembered, seed)
 	})
 }
 

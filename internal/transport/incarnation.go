@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -26,6 +27,9 @@ const (
 	raiseInterval = 10 * time.Second
 )
 
+// ErrInvalidIncarnation reports that an [IncarnationStore] was read, but that its content is not an incarnation.
+var ErrInvalidIncarnation = errors.New("invalid incarnation")
+
 // IncarnationStore persists the last incarnation of a node across restarts.
 type IncarnationStore interface {
 	Load() (Incarnation, error) // returns zero if no incarnation is stored
@@ -44,7 +48,8 @@ type IncarnationCounter struct {
 	limiter *rate.Limiter
 }
 
-// NewIncarnationCounter returns a counter that starts above the last incarnation in the configured store.
+// NewIncarnationCounter returns a counter that starts above the last incarnation in the configured store. If the store
+// cannot be read, the counter never overwrites it, because it may hold a higher incarnation.
 func NewIncarnationCounter(cfg *Config, log *slog.Logger) *IncarnationCounter {
 	clock := cfg.Clock
 	if clock == nil {
@@ -61,6 +66,9 @@ func NewIncarnationCounter(cfg *Config, log *slog.Logger) *IncarnationCounter {
 		last, err := l.store.Load()
 		if err != nil {
 			log.Warn("failed to read the last incarnation; relying on peers to report it", "err", err)
+			if !errors.Is(err, ErrInvalidIncarnation) {
+				l.store = nil
+			}
 		}
 		l.current = max(l.current, last+1)
 		l.warnIfUnsaved(l.save())

@@ -10,19 +10,22 @@ import (
 	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// fakeStore is an IncarnationStore that can fail.
+// fakeStore is an IncarnationStore whose reads can fail.
 type fakeStore struct {
 	last transport.Incarnation
 	err  error
 }
 
-func (s *fakeStore) Load() (transport.Incarnation, error) { return s.last, s.err }
+func (s *fakeStore) Load() (transport.Incarnation, error) {
+	if s.err != nil {
+		return 0, s.err
+	}
+	return s.last, nil
+}
 
 func (s *fakeStore) Save(i transport.Incarnation) error {
-	if s.err == nil {
-		s.last = i
-	}
-	return s.err
+	s.last = i
+	return nil
 }
 
 func TestIncarnationCounter(t *testing.T) {
@@ -44,8 +47,9 @@ func TestIncarnationCounter(t *testing.T) {
 				t.Errorf("after %d at %v: %d, saved %d, want %d", c.last, c.clock, got, m.last, c.want)
 			}
 		}
-		if got := newCounter(&fakeStore{err: errors.New("broken disk")}, time.Now()).Incarnation(); got != now {
-			t.Errorf("with a failing store: %d", got)
+		unreadable := &fakeStore{last: now + 5000, err: errors.New("broken disk")}
+		if got := newCounter(unreadable, time.Now()).Incarnation(); got != now || unreadable.last != now+5000 {
+			t.Errorf("with an unreadable store: %d, saved %d", got, unreadable.last)
 		}
 
 		m := new(fakeStore)
