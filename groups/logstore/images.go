@@ -16,8 +16,9 @@ type Images interface {
 	// exits.
 	Create(index uint64) (ImageWriter, error)
 
-	// Open opens the image with the given index, or fails with [ErrNoImage]. An open image stays readable until it is
-	// closed, even if it is dropped.
+	// Open opens the image with the given index, or fails with [ErrNoImage]. It fails with [ErrCorrupt] if the image is
+	// known to be damaged; the group then tries to start without it. An open image stays readable until it is closed,
+	// even if it is dropped.
 	Open(index uint64) (Image, error)
 
 	// List returns the indices of all committed images in ascending order.

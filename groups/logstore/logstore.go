@@ -67,6 +67,13 @@ type Lister interface {
 	Groups() ([]id.ID, error)
 }
 
+// Eraser is an optional interface of a [Store] that can delete a log that [Store.Open] rejects as damaged.
+type Eraser interface {
+	// EraseLog resets the log of a group to its initial, empty state without reading it, and blocks until the change is
+	// safe. It keeps the group's images and note. It fails with [ErrOpen] if the log is open.
+	EraseLog(group id.ID) error
+}
+
 // AddressBook is an optional interface of a durable [Store] that also stores the addresses of the node's peers, so that
 // the node can find them after a restart.
 type AddressBook interface {

@@ -254,15 +254,9 @@ func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) 
 	if !keep {
 		s.node.Agent.SetExpectedMembers(g.cfg.ID, nil)
 	}
-	release := func() {
-		if !keep {
-			g.deleteLog()
-		}
-		g.closeLog()
-		if !keep {
-			g.deleteSnapshots() // after the log, which may depend on them
-			g.deleteLeftovers()
-		}
+	release := g.deleteStored
+	if keep {
+		release = g.closeLog
 	}
 	if isClosed(exited) {
 		release()

@@ -47,9 +47,6 @@ func WriteNote(store logstore.Store, group id.ID, n Note) error {
 	return saveNote(store, group, n.encode())
 }
 
-// ForgetNote deletes the note of a group.
-func ForgetNote(store logstore.Store, group id.ID) error { return saveNote(store, group, nil) }
-
 func saveNote(store logstore.Store, group id.ID, note []byte) error {
 	if book, ok := store.(logstore.Notebook); ok && store.Durable() {
 		return book.SaveNote(group, note)

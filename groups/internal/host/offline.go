@@ -10,13 +10,14 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
 )
 
-// OpenOffline reads the log of a stopped member. It does not delete unreadable snapshots.
+// OpenOffline reads the log of a stopped member.
 func OpenOffline(log logstore.Log) (*core.Offline, error) { return readOffline(log, nil) }
 
 func readOffline(log logstore.Log, onApply func(*core.Apply, *transfer.Saved) error) (*core.Offline, error) {
-	saved, err := transfer.OpenSaved(readOnlyImages{log.Images()}, slog.New(slog.DiscardHandler))
+	saved, err := transfer.OpenSaved(log.Images(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
@@ -56,11 +57,6 @@ func ReadOffline(log logstore.Log, start func(state io.Reader, parts []snap.Part
 	})
 }
 
-// readOnlyImages is a snapshot store that ignores deletions.
-type readOnlyImages struct{ logstore.Images }
-
-func (readOnlyImages) Drop(uint64) error { return nil }
-
 // ErrNotEmpty reports that a store already holds data of a group.
 var ErrNotEmpty = errors.New("the store already has the group")
 
@@ -80,17 +76,33 @@ func Restore(log logstore.Log) (logstore.ImageWriter, error) {
 	return images.Create(transfer.Backup)
 }
 
-// Forget deletes all data of a group from the store of a stopped node and closes the log. It deletes the membership
-// record first.
-func Forget(log logstore.Log) error {
+// Forget deletes all data of a group whose log is not open. If the store is a logstore.Eraser, the log may be damaged.
+func Forget(store logstore.Store, group id.ID) error {
+	if eraser, ok := store.(logstore.Eraser); ok {
+		if err := eraser.EraseLog(group); err != nil {
+			return err
+		}
+	}
+	log, err := store.Open(group, func(uint64, error) {})
+	if err != nil {
+		return err
+	}
+	return forgetOpen(store, group, log)
+}
+
+// forgetOpen deletes all data of a group and closes its log. It stops at the first error, because the log depends on
+// the snapshots, and the note identifies both.
+func forgetOpen(store logstore.Store, group id.ID, log logstore.Log) error {
 	images := log.Images()
 	b := logstore.Forget()
 	b.Schema = []byte{}
-	if _, _, err := log.Submit(b); err != nil {
+	_, _, err := log.Submit(b)
+	err = errors.Join(err, log.Close()) // Close waits for the batch
+	if err != nil {
 		return err
 	}
-	if err := log.Close(); err != nil { // waits for the batch
+	if err := transfer.Forget(images); err != nil {
 		return err
 	}
-	return transfer.Forget(images)
+	return saveNote(store, group, nil)
 }

@@ -180,16 +180,6 @@ func (l *loop) fetchFinished(ev *transfer.Event) {
 	}
 }
 
-// deleteSnapshots deletes all snapshots after the node has left the group.
-func (g *Group) deleteSnapshots() {
-	if g.store == nil || !g.cfg.Engine.Durable {
-		return
-	}
-	if err := transfer.Forget(g.store.Images()); err != nil {
-		g.log.Warn("cannot delete the snapshots of a group that was left", "err", err)
-	}
-}
-
 // A stuck member does not send new calls, so they are known to have no effect, and they fail after Config.Patience. See
 // [transfer.CatchUp].
 

@@ -55,18 +55,6 @@ func (g *Group) persisted(seq uint64, err error) {
 	})
 }
 
-// deleteLog empties the log after the node has left the group, so that the node does not restart as a removed member.
-func (g *Group) deleteLog() {
-	if g.store == nil || !g.cfg.Engine.Durable {
-		return
-	}
-	b := logstore.Forget()
-	b.Schema = []byte{}
-	if _, _, err := g.store.Submit(b); err != nil {
-		g.log.Warn("cannot delete the log of a group that was left; at the next start this member learns that it was removed", "err", err)
-	}
-}
-
 // closeLog closes the log. The engine must have stopped.
 func (g *Group) closeLog() {
 	if g.store == nil {
@@ -242,24 +230,20 @@ func allIDs(group id.ID, former []Former) []id.ID {
 	return out
 }
 
-// deleteLeftovers deletes the remaining data after the node has left the group: the note, and everything stored under
-// other IDs, which the next Join would otherwise find.
-func (g *Group) deleteLeftovers() {
-	if !g.cfg.Engine.Durable {
+// deleteStored closes the log and deletes the group's data after the node has left the group, so that the node does not
+// restart as a removed member. This includes the data under other IDs, which the next Join would otherwise find.
+func (g *Group) deleteStored() {
+	if g.store == nil || !g.cfg.Engine.Durable {
+		g.closeLog()
 		return
 	}
-	err := ForgetNote(g.cfg.Storage, g.storedAs)
+	err := forgetOpen(g.cfg.Storage, g.storedAs, g.store)
 	for _, group := range allIDs(g.cfg.ID, g.former) {
-		if group == g.storedAs || len(g.former) == 0 {
-			continue
+		if group != g.storedAs {
+			err = errors.Join(err, Forget(g.cfg.Storage, group))
 		}
-		log, failed := g.cfg.Storage.Open(group, func(uint64, error) {})
-		if failed == nil {
-			failed = errors.Join(Forget(log), ForgetNote(g.cfg.Storage, group))
-		}
-		err = errors.Join(err, failed)
 	}
 	if err != nil {
-		g.log.Warn("cannot delete all stored data of a group that was left", "err", err)
+		g.log.Warn("cannot delete all stored data of a group that was left; stop the node and run mosaik store delete", "err", err)
 	}
 }

@@ -48,13 +48,6 @@ func (s *Snapshots) partsIn(m *snap.Manifest) *parts.Set {
 	return s.parts.NewSet(m.Parts)
 }
 
-// CaughtUp releases the parts that were kept for a later fetch, or that an earlier run left behind.
-func (s *Snapshots) CaughtUp() {
-	if s.parts != nil && s.fetch == nil {
-		s.parts.Keep(nil)
-	}
-}
-
 // repairChunkSize is the size in bytes of the requests that repair a part.
 const repairChunkSize = 256 << 10
 

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -14,12 +15,13 @@ import (
 
 // Saved holds the snapshots that were in a member's store at startup.
 type Saved struct {
-	all    []*snapshot
-	engine []core.SavedSnapshot
+	all     []*snapshot
+	engine  []core.SavedSnapshot
+	corrupt []uint64 // names of the snapshots whose metadata is invalid
 }
 
-// OpenSaved opens the snapshots in a store. It deletes unreadable snapshots; the member then uses an older snapshot or
-// fetches one from other members.
+// OpenSaved opens the snapshots in a store, which it does not modify. It skips corrupt snapshots; the member then uses
+// an older snapshot or its log. It fails after any other error, because the snapshot may be intact.
 func OpenSaved(store logstore.Images, log *slog.Logger) (*Saved, error) {
 	saved := new(Saved)
 	if !store.Lasting() {
@@ -34,12 +36,14 @@ func OpenSaved(store logstore.Images, log *slog.Logger) (*Saved, error) {
 			continue
 		}
 		x, state, err := load(store, index)
-		if err != nil {
-			log.Warn("cannot use a snapshot", "name", index, "err", err)
-			if err := store.Drop(index); err != nil {
-				log.Warn("cannot delete a snapshot", "name", index, "err", err)
-			}
+		if errors.Is(err, logstore.ErrCorrupt) {
+			log.Warn("skipping a corrupt snapshot", "name", index, "err", err)
+			saved.corrupt = append(saved.corrupt, index)
 			continue
+		}
+		if err != nil {
+			saved.Close()
+			return nil, err
 		}
 		x.marker = uint64(len(saved.all) + 1)
 		saved.all = append(saved.all, x)
@@ -48,21 +52,37 @@ func OpenSaved(store logstore.Images, log *slog.Logger) (*Saved, error) {
 	return saved, nil
 }
 
+// load opens a snapshot and decodes its metadata. The error wraps logstore.ErrCorrupt if the metadata is invalid.
 func load(store logstore.Images, index uint64) (*snapshot, *core.State, error) {
 	data, err := store.Open(index)
 	if err != nil {
 		return nil, nil, err
 	}
 	raw := data.Meta()
+	var state *core.State
 	manifest, err := snap.DecodeManifest(raw)
-	if err != nil {
-		return nil, nil, errors.Join(err, data.Close())
+	if err == nil {
+		state, err = core.DecodeState(manifest.Engine)
 	}
-	state, err := core.DecodeState(manifest.Engine)
 	if err != nil {
-		return nil, nil, errors.Join(err, data.Close())
+		data.Close()
+		return nil, nil, fmt.Errorf("%w: %w", err, logstore.ErrCorrupt)
 	}
 	return &snapshot{name: index, cancel: func() {}, root: snap.RootOf(raw), manifest: manifest, raw: raw, data: data}, state, nil
+}
+
+// CaughtUp deletes the data that a member with a complete state no longer needs: the corrupt snapshots and the parts of
+// an earlier run, and the parts that were kept for a later fetch. Only the group's loop may call it.
+func (s *Snapshots) CaughtUp() {
+	for _, name := range s.corrupt {
+		if err := s.store.Drop(name); err != nil {
+			s.log.Warn("cannot delete a corrupt snapshot", "name", name, "err", err)
+		}
+	}
+	s.corrupt = nil
+	if s.parts != nil && s.fetch == nil {
+		s.parts.Keep(nil)
+	}
 }
 
 // Engine returns the engine's part of the snapshots.
@@ -88,6 +108,20 @@ func (s *Saved) Close() {
 }
 
 func content(data logstore.Image) io.Reader { return io.NewSectionReader(data, 0, data.Size()) }
+
+// checkedReader records a failed read, which a state machine may mistake for the end of its state.
+type checkedReader struct {
+	src io.Reader
+	err error // never io.EOF
+}
+
+func (r *checkedReader) Read(p []byte) (int, error) {
+	n, err := r.src.Read(p)
+	if err != nil && err != io.EOF {
+		r.err = err
+	}
+	return n, err
+}
 
 // Pin retains the snapshot with a marker until [Snapshots.Restore] has read it, even if the engine drops it first.
 func (s *Snapshots) Pin(marker uint64) {
@@ -129,7 +163,9 @@ func (s *Snapshots) Restore(user core.Index) error {
 	var err error
 	p := s.driver.Guard(func() {
 		var prepared any
-		prepared, err = s.machine.Prepare(content(x.data), set)
+		in := &checkedReader{src: content(x.data)}
+		prepared, err = s.machine.Prepare(in, set)
+		err = cmp.Or(err, in.err)
 		if err == nil {
 			s.machine.Install(prepared, user)
 		}

@@ -41,7 +41,7 @@ func (s *Snapshots) DropBackup() error { return s.store.Drop(Backup) }
 // Seed writes the initial snapshot of a new history. A [Seeded] event reports the result.
 func (s *Snapshots) Seed(m *core.Marker) {
 	ctx, cancel := context.WithCancel(s.ctx)
-	x := &snapshot{marker: m.ID, name: m.Index, cancel: cancel, alwaysStore: true}
+	x := &snapshot{marker: m.ID, name: newName(), cancel: cancel, alwaysStore: true}
 	if !s.add(x) {
 		cancel()
 		return

@@ -122,7 +122,8 @@ type Snapshots struct {
 	stop context.CancelFunc
 	work sync.WaitGroup // goroutines that write or fetch snapshots
 
-	fetch *fetch // in progress or waiting for Install; owned by the group's loop
+	fetch   *fetch   // in progress or waiting for Install; owned by the group's loop
+	corrupt []uint64 // names of the snapshots that OpenSaved skipped; owned by the group's loop
 
 	mu          sync.Mutex // guards all following fields
 	byMarker    map[uint64]*snapshot
@@ -144,7 +145,7 @@ func New(d Driver, group id.ID, m Snapshotter, store logstore.Images, table *par
 			x.parts = s.partsIn(x.manifest)
 			s.add(x)
 		}
-		saved.all = nil
+		saved.all, s.corrupt = nil, saved.corrupt
 	}
 	return s
 }

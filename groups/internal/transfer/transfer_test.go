@@ -14,7 +14,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
-	"github.com/mosaik-go/mosaik/groups/logstore"
 )
 
 // firstMarker returns a marker with ID 1.
@@ -166,8 +165,8 @@ func TestFinalState(t *testing.T) {
 	})
 }
 
-// A snapshot survives a restart, even if the engine drops it before the state machine has read it. Damaged snapshots
-// are deleted.
+// A snapshot survives a restart, even if the engine drops it before the state machine has read it. A corrupt snapshot
+// is skipped.
 func TestSavedSnapshotSurvivesRestart(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		store := durableImages{memory(t)}
@@ -190,7 +189,7 @@ func TestSavedSnapshotSurvivesRestart(t *testing.T) {
 		if err != nil || len(saved.Engine()) != 1 {
 			t.Fatal(saved, err)
 		}
-		if list, _ := store.List(); len(list) != 1 {
+		if list, _ := store.List(); len(list) != 2 {
 			t.Errorf("the store has %v", list)
 		}
 		next := &testMember{events: make(chan Event, 10)}
@@ -205,8 +204,9 @@ func TestSavedSnapshotSurvivesRestart(t *testing.T) {
 		if err := next.snapshots.Restore(3); err == nil {
 			t.Error("restored twice")
 		}
-		if _, err := store.Open(7); !errors.Is(err, logstore.ErrNoImage) {
-			t.Errorf("the dropped snapshot is still there: %v", err)
+		next.snapshots.CaughtUp()
+		if list, _ := store.List(); len(list) > 0 {
+			t.Errorf("the store still has %v", list)
 		}
 	})
 }

@@ -24,6 +24,8 @@ const (
 
 // compactionScheduler implements pebble.CompactionScheduler. It runs one compaction at a time, as Pebble does by default.
 type compactionScheduler struct {
+	// onRegister is called while the database opens, before its first flush or compaction.
+	onRegister func()
 	// wake makes run check for a compaction, and finished reports that the running compaction has finished. Both have
 	// capacity one.
 	wake, finished chan struct{}
@@ -40,8 +42,8 @@ type compactionScheduler struct {
 	stalled bool
 }
 
-func newCompactionScheduler() *compactionScheduler {
-	return &compactionScheduler{wake: make(chan struct{}, 1), finished: make(chan struct{}, 1), stop: make(chan struct{})}
+func newCompactionScheduler(onRegister func()) *compactionScheduler {
+	return &compactionScheduler{onRegister: onRegister, wake: make(chan struct{}, 1), finished: make(chan struct{}, 1), stop: make(chan struct{})}
 }
 
 // flushed is called after each flush.
@@ -103,6 +105,7 @@ func (c *compactionScheduler) run(db pebble.DBForCompaction) {
 
 // Register implements pebble.CompactionScheduler.
 func (c *compactionScheduler) Register(_ int, db pebble.DBForCompaction) {
+	c.onRegister()
 	c.wg.Go(func() { c.run(db) })
 }
 

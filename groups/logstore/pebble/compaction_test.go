@@ -32,7 +32,7 @@ func (db *waitingDB) Schedule(h pebble.CompactionGrantHandle) bool {
 func TestCompactionsAreDeferred(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, c := new(waitingDB), newCompactionScheduler()
+		db, c := new(waitingDB), newCompactionScheduler(func() {})
 		c.Register(1, db)
 		defer c.Unregister()
 		flush := func(n int, bytes uint64) {

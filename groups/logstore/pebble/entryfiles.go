@@ -2,7 +2,6 @@ package pebble
 
 import (
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"os"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 )
 
@@ -82,7 +80,8 @@ func (f *entryFiles) path(number uint64) string {
 	return f.fs.PathJoin(f.dir, strconv.FormatUint(number, 10))
 }
 
-// load reads the list of files from the database, verifies that they exist, and removes all other files.
+// load reads the list of files from the database and removes all other files. A missing file affects only its group,
+// and is reported when that group's log is opened.
 func (f *entryFiles) load(db *pebble.DB) error {
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: fileKey(0), UpperBound: filesEnd})
 	if err != nil {
@@ -101,13 +100,12 @@ func (f *entryFiles) load(db *pebble.DB) error {
 			return err
 		}
 		info, err := f.fs.Stat(f.path(file.number))
-		if errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("%w: %s/%d is missing", logstore.ErrCorrupt, entriesDir, file.number)
-		}
-		if err != nil {
+		if err == nil {
+			file.size = info.Size()
+		} else if !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
-		file.size, file.sealed = info.Size(), true
+		file.sealed = true
 		f.byGroup[group] = append(f.byGroup[group], file)
 		f.bytes.Add(file.size)
 		f.lastNumber, listed[file.number] = file.number, true

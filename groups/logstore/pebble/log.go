@@ -67,20 +67,11 @@ type pendingBatch struct{ seq, last uint64 }
 
 // Open implements logstore.Store.
 func (s *store) Open(group id.ID, notify func(uint64, error)) (logstore.Log, error) {
-	s.mu.Lock()
-	switch {
-	case s.closing:
-		s.mu.Unlock()
-		return nil, logstore.ErrClosed
-	case s.open[group] != nil:
-		s.mu.Unlock()
-		return nil, fmt.Errorf("%w: group %s", logstore.ErrOpen, group.Short())
+	l, err := s.addLog(group, notify)
+	if err != nil {
+		return nil, err
 	}
-	l := &log{store: s, group: group, notify: notify}
-	l.images = newImages(s, group)
-	s.open[group] = l
-	s.mu.Unlock()
-	err := l.load()
+	err = l.load()
 	if p := s.failure.Load(); p != nil {
 		err = *p
 	}
@@ -88,6 +79,34 @@ func (s *store) Open(group id.ID, notify func(uint64, error)) (logstore.Log, err
 		s.removeLog(l)
 		return nil, fmt.Errorf("pebble: log of group %s: %w", group.Short(), err)
 	}
+	return l, nil
+}
+
+var _ logstore.Eraser = (*store)(nil)
+
+// EraseLog implements logstore.Eraser.
+func (s *store) EraseLog(group id.ID) error {
+	l, err := s.addLog(group, func(uint64, error) {})
+	if err != nil {
+		return err
+	}
+	defer s.removeLog(l)
+	b := logstore.Forget()
+	return s.writeSync(&job{log: l, clear: true, base: b.Begin, state: b.State, record: b.Record, schema: []byte{}})
+}
+
+// addLog returns the log of a group without loading it, and registers it as open.
+func (s *store) addLog(group id.ID, notify func(uint64, error)) (*log, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.closing:
+		return nil, logstore.ErrClosed
+	case s.open[group] != nil:
+		return nil, fmt.Errorf("%w: group %s", logstore.ErrOpen, group.Short())
+	}
+	l := &log{store: s, group: group, notify: notify, images: newImages(s, group)}
+	s.open[group] = l
 	return l, nil
 }
 

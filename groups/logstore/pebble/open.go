@@ -106,7 +106,7 @@ func (s *store) load(memTableSize int) (err error) {
 	}()
 	s.opening.Store(true)
 	defer s.opening.Store(false)
-	scheduler := newCompactionScheduler()
+	scheduler := newCompactionScheduler(s.guard.arm)
 	listener := pebble.EventListener{
 		FlushEnd:        scheduler.flushed,
 		WriteStallBegin: func(pebble.WriteStallBeginInfo) { scheduler.setStalled(true) },
@@ -155,7 +155,6 @@ func (s *store) load(memTableSize int) (err error) {
 	if err := s.loadContents(); err != nil {
 		return errors.Join(err, s.db.Close(), wals.close())
 	}
-	s.guard.arm()
 	return nil
 }
 

@@ -66,7 +66,11 @@ func (p *parts) Disable() error {
 	if _, err := s.fs.Stat(p.root); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err := errors.Join(p.syncImages(), s.fs.RemoveAll(p.dir), syncDir(s.fs, p.root)); err != nil {
+	err := p.syncImages() // Otherwise an image could reappear without its parts after a crash.
+	if err == nil {
+		err = errors.Join(s.fs.RemoveAll(p.dir), syncDir(s.fs, p.root))
+	}
+	if err != nil {
 		return fmt.Errorf("pebble: delete parts: %w", err)
 	}
 	if others, err := listDir(s.fs, p.root); err != nil || len(others) > 0 {

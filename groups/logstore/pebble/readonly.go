@@ -168,6 +168,9 @@ func (o *overlay) Lock(name string) (io.Closer, error) {
 
 func (o *overlay) List(dir string) ([]string, error) {
 	names, err := o.FS.List(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	names = slices.DeleteFunc(names, func(n string) bool {

@@ -100,3 +100,22 @@ func sizes(files map[string]string) map[string]int {
 	}
 	return out
 }
+
+// A read-only store reports a directory that it cannot list, even if it has written to that directory in memory.
+func TestReadOnlyReportsFailedListing(t *testing.T) {
+	t.Parallel()
+	f := &faults{err: syscall.EIO, match: func(op errorfs.Op) bool { return op.Kind == errorfs.OpList }}
+	s := open(t, t.TempDir(), pebble.WithFS(errorfs.Wrap(vfs.Default, f)), pebble.ReadOnly())
+	l, _ := openLog(t, s, group)
+	defer closeAll(t, l, s)
+	w, err := l.Images().Create(7)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Abort()
+	f.on.Store(true)
+	defer f.on.Store(false)
+	if list, err := l.Images().List(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("got %v, %v", list, err)
+	}
+}
