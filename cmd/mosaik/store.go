@@ -101,14 +101,22 @@ func storeListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "list DIR",
 		Short: "List the groups in the store of a stopped node",
+		Long:  "Lists the groups in the store of a stopped node. The exit code is 1 if a group cannot be read.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStore(cmd, args[0], false, func(_ logstore.Store, all []groups.StoredGroup) error {
 				out := cmd.OutOrStdout()
 				if len(all) == 0 {
 					fmt.Fprintln(out, "the store holds no groups")
 				}
+				var unreadable []string
 				for i := range all {
 					printStored(out, &all[i])
+					if all[i].Err != nil {
+						unreadable = append(unreadable, groupLabel(&all[i]))
+					}
+				}
+				if len(unreadable) > 0 {
+					return fmt.Errorf("%s cannot be read: %s", humanize.Count(len(unreadable), "group"), strings.Join(unreadable, ", "))
 				}
 				return nil
 			})

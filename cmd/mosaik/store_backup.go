@@ -34,13 +34,16 @@ Group.Backup.`,
 				if err != nil {
 					return err
 				}
-				return createFileAtomic(args[2], func(w io.Writer) error {
-					index, err := groups.BackupStore(cmd.Context(), store, selected[0].Group, w)
-					if err == nil {
-						fmt.Fprintf(cmd.OutOrStdout(), "wrote the state of group %s after %s to %s\n", groupLabel(&selected[0]), humanize.Count(index, "command"), args[2])
-					}
+				var index groups.Index
+				err = createFileAtomic(args[2], func(w io.Writer) (err error) {
+					index, err = groups.BackupStore(cmd.Context(), store, selected[0].Group, w)
 					return err
 				})
+				if err != nil {
+					return err
+				}
+				fmt.Fprintf(cmd.OutOrStdout(), "wrote the state of group %s after %s to %s\n", groupLabel(&selected[0]), humanize.Count(index, "command"), args[2])
+				return nil
 			})
 		},
 	}
@@ -53,7 +56,7 @@ func createFileAtomic(path string, write func(io.Writer) error) error {
 		return fmt.Errorf("%s already exists", path)
 	}
 	part := path + ".part"
-	err := fileutil.AtomicFile{Path: path, TempPath: part, Exclusive: true}.Write(func(w io.Writer) error {
+	err := fileutil.AtomicFile{Path: path, TempPath: part, Exclusive: true, NoReplace: true}.Write(func(w io.Writer) error {
 		out := bufio.NewWriterSize(w, 1<<20)
 		if err := write(out); err != nil {
 			return err
@@ -205,7 +208,8 @@ func storeDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete DIR GROUP...",
 		Short: "Delete groups from the store of a stopped node",
-		Long: `Prints the stored information about each group. With --yes, it also deletes the groups.
+		Long: `Prints the stored information about each group. With --yes, it also deletes the groups, including
+those whose log or snapshots are damaged.
 
 ` + groupArgHelp + `
 

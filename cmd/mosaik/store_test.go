@@ -3,6 +3,9 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -167,5 +170,44 @@ func TestSelectGroups(t *testing.T) {
 		} else if len(got) != 1 || got[0].Group.String()[:2] != want {
 			t.Errorf("%q: got %+v, want %s", name, got, want)
 		}
+	}
+}
+
+// blobs is a state machine that accepts large commands.
+type blobs struct{}
+
+func (blobs) Signature() id.ID                      { return id.Of("blobs v1") }
+func (blobs) Apply(groups.ApplyContext, []byte) int { return 0 }
+func (blobs) Query(struct{}) int                    { return 0 }
+
+// A group with a damaged entry file makes "store list" fail, and "store delete" removes it.
+func TestStoreWithDamagedEntryFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	store, err := pebble.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	net := testnet.Loopback(t, 0)
+	g, err := groups.Join(net.Add(mosaik.WithStorage(store)), groups.RandomKey(), func() *blobs { return new(blobs) },
+		groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond, Patience: time.Minute}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = g.Execute(t.Context(), make([]byte, 200<<10))
+	net.Close(0)
+	if err := errors.Join(err, store.Close(), os.Truncate(filepath.Join(dir, "entries", "1"), 10)); err != nil {
+		t.Fatal(err)
+	}
+	text, err := run(t, "store", "list", dir)
+	if err == nil || !strings.Contains(err.Error(), "1 group cannot be read") {
+		t.Errorf("listing the damaged group: got %v", err)
+	}
+	mustContain(t, text, g.ID().String(), "entries/1 is damaged")
+	if _, err := run(t, "store", "delete", dir, g.ID().String(), "--yes"); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := run(t, "store", "list", dir); err != nil || !strings.Contains(text, "holds no groups") {
+		t.Errorf("after the deletion: %q, %v", text, err)
 	}
 }
