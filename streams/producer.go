@@ -233,7 +233,8 @@ func (p *sharedProducer[T]) decode(item []byte) (commit func(buf []byte, parent 
 // Undelivered returns an iterator over the items sent after this call that are not added to any consumer's queue. This
 // happens if there is no consumer, if no consumer wants the item's key, or if all matching queues are full. The
 // iterator blocks for the next such item, and stops when ctx is done or the producer is closed. It buffers up to
-// [BufferSize] items and then drops the oldest. The buffer is released when ctx is done.
+// [BufferSize] items and then drops the oldest, which it logs as a warning; [Stats] counts all undelivered items. The
+// buffer is released when ctx is done.
 func (p *Producer[T]) Undelivered(ctx context.Context) iter.Seq[T] {
 	u := p.sink.Undelivered()
 	context.AfterFunc(ctx, u.Close)

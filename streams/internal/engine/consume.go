@@ -96,7 +96,7 @@ func (s *Service) reconcileSource(src *Source, catalog discovery.Catalog, plan *
 			continue
 		}
 		s.unsubscribe(sub, link.CodeSuccess, "the producer has withdrawn the stream")
-		delete(src.subs, sub.peer)
+		src.removeProducer(sub.peer)
 	}
 	plan.wakeAt(src.admission.Tick(plan.now))
 }
@@ -106,7 +106,7 @@ func (s *Service) trackProducer(src *Source, p discovery.PeerInfo, plan *pass) {
 	sub := src.subs[p.ID()]
 	if sub == nil {
 		sub = &subscription{src: src, peer: p.ID(), version: p.Version()}
-		src.subs[p.ID()] = sub
+		src.addProducer(sub)
 	}
 	sub.lastSeenPass = plan.number
 	if sub.version != p.Version() {

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -76,8 +77,10 @@ type Source struct {
 	counted            uint64 // the part of bytes that has been added to the metrics
 
 	// The following fields are owned by the loop.
-	subs         map[id.PeerID]*subscription
-	measureStart time.Time // when chooseNearest first needed round-trip times; zero if never
+	subs           map[id.PeerID]*subscription
+	departed       []id.PeerID // producers that no longer have a subscription, in order of departure
+	departedWarned bool        // the warning about maxDeparted has been logged
+	measureStart   time.Time   // when chooseNearest first needed round-trip times; zero if never
 }
 
 func newSource(svc *Service, cfg SourceConfig) *Source {
@@ -318,20 +321,38 @@ func (s *Source) position(p id.PeerID) (position, bool) {
 	return at, ok
 }
 
-// maxPositions limits the number of producers whose positions a source remembers.
-const maxPositions = 4096
-
 // setPosition records the starting position of a new subscription to a producer.
 func (s *Source) setPosition(p id.PeerID, at position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, known := s.positions[p]; !known && len(s.positions) >= maxPositions {
-		for other := range s.positions {
-			delete(s.positions, other)
-			break
-		}
-	}
 	s.positions[p] = at
+}
+
+// maxDeparted limits the number of departed producers whose positions a source remembers.
+const maxDeparted = 4096
+
+// addProducer starts tracking a producer. If it has returned, its position no longer counts against maxDeparted.
+func (s *Source) addProducer(sub *subscription) {
+	s.subs[sub.peer] = sub
+	s.departed = slices.DeleteFunc(s.departed, func(p id.PeerID) bool { return p == sub.peer })
+}
+
+// removeProducer stops tracking a producer. It keeps the position, so that a gap is reported if the producer returns.
+func (s *Source) removeProducer(p id.PeerID) {
+	delete(s.subs, p)
+	s.departed = append(s.departed, p)
+	if len(s.departed) <= maxDeparted {
+		return
+	}
+	s.mu.Lock()
+	delete(s.positions, s.departed[0])
+	s.mu.Unlock()
+	s.departed = s.departed[1:]
+	if !s.departedWarned {
+		s.departedWarned = true
+		s.svc.log.Warn("the consumer is forgetting the producers that departed first; if one returns, its missed items are not reported as a gap",
+			"stream", s.cfg.Name, "limit", maxDeparted)
+	}
 }
 
 // Channels returns the open channels.

@@ -8,7 +8,7 @@ import (
 )
 
 // Undelivered reads the items that were not added to any consumer's queue. It buffers as many items as a consumer's
-// queue, and then drops the oldest.
+// queue, and then drops the oldest with a warning.
 type Undelivered struct {
 	sink *Sink
 	wake chan struct{} // capacity 1; signals a new item or closing
@@ -16,6 +16,7 @@ type Undelivered struct {
 	mu     sync.Mutex // guards all following fields
 	queue  [][]byte
 	closed bool
+	warned bool // a drop has been logged since the queue was last empty
 }
 
 // Undelivered returns a reader for the undelivered items that are sent after this call.
@@ -40,6 +41,10 @@ func (u *Undelivered) push(framed []byte) {
 	if len(u.queue) >= u.sink.cfg.Queue.Items {
 		u.queue[0] = nil
 		u.queue = u.queue[1:]
+		if !u.warned {
+			u.warned = true
+			u.sink.svc.log.Warn("the reader of Undelivered is too slow, so it misses the oldest items", "stream", u.sink.cfg.Name, "limit", u.sink.cfg.Queue.Items)
+		}
 	}
 	u.queue = append(u.queue, bytes.Clone(framed))
 	select {
@@ -57,6 +62,7 @@ func (u *Undelivered) Next(ctx context.Context) ([]byte, bool) {
 			item := u.queue[0]
 			u.queue[0] = nil
 			u.queue = u.queue[1:]
+			u.warned = u.warned && len(u.queue) > 0
 			u.mu.Unlock()
 			return item, true
 		}
