@@ -63,8 +63,8 @@ func (c Code) String() string { return wire.CodeName(uint64(c)) }
 // errors.Is at the caller.
 type Error struct {
 	Code    Code
-	Message string
-	Err     error // the original error if its type is declared with [Details]; otherwise nil
+	Message string // truncated to 4 KiB and marked as such if it was longer
+	Err     error  // the original error if its type is declared with [Details]; otherwise nil
 }
 
 // Errorf returns an [Error] with a code, for a function to return. An error that is wrapped with %w is also sent to the
@@ -88,13 +88,13 @@ func (e *Error) Unwrap() error { return e.Err }
 // detailCodec encodes and decodes errors of a type that is declared with [Details].
 type detailCodec struct {
 	digest uint64
-	encode func(error) ([]byte, bool)
+	encode func(error) ([]byte, error) // returns nil, nil if the error does not have the type
 	decode func(string) error
 }
 
 // Details declares an error type E whose values are sent to the caller, so that errors.As finds an E in the error of a
 // call. Both sides must set the option. Package codec must be able to encode E; a struct with exported fields
-// qualifies.
+// qualifies. If a value cannot be encoded or exceeds 24 KiB, the caller receives only the message, which says so.
 func Details[E error]() Option {
 	return func(o *options) error {
 		c, err := codec.For[E]()
@@ -103,13 +103,16 @@ func Details[E error]() Option {
 		}
 		o.details = append(o.details, detailCodec{
 			digest: digest(typeString(c)),
-			encode: func(err error) ([]byte, bool) {
+			encode: func(err error) ([]byte, error) {
 				var e E
 				if !errors.As(err, &e) {
-					return nil, false
+					return nil, nil
 				}
-				b, err := c.Append(nil, &e)
-				return b, err == nil && len(b) <= wire.MaxDetail
+				b, err := c.Append([]byte{}, &e)
+				if err == nil && len(b) > wire.MaxDetail {
+					err = fmt.Errorf("they have %d bytes; the limit is %d", len(b), wire.MaxDetail)
+				}
+				return b, err
 			},
 			decode: func(s string) error {
 				var e E
@@ -133,14 +136,27 @@ func (o *options) encodeError(err error) *wire.Failure {
 	} else if errors.Is(err, context.Canceled) {
 		f.Code = uint64(Canceled)
 	}
-	f.Text = f.Text[:min(len(f.Text), wire.MaxText)]
+	omitted := ""
 	for _, d := range o.details {
-		if b, ok := d.encode(err); ok {
-			f.Detail, f.Details = d.digest, string(b)
+		b, failed := d.encode(err)
+		if failed != nil {
+			omitted = " (details omitted: " + truncate(failed.Error(), wire.MaxText/4) + ")"
+		} else if b != nil {
+			f.Detail, f.Details, omitted = d.digest, string(b), ""
 			break
 		}
 	}
+	f.Text = truncate(f.Text, wire.MaxText-len(omitted)) + omitted
 	return f
+}
+
+// truncate limits text to a size in bytes. It marks a truncated text, and does not split a character.
+func truncate(text string, limit int) string {
+	const mark = " (truncated)"
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit-len(mark)], "") + mark
 }
 
 // callError is the error of a call that received no response from the function.
