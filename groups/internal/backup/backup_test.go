@@ -14,6 +14,7 @@ import (
 	"github.com/zeebo/blake3"
 	"go.uber.org/goleak"
 
+	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/id"
 )
 
@@ -97,6 +98,28 @@ func TestRoundTrip(t *testing.T) {
 	calls[1].Time = time.UnixMilli(1234).UTC()
 	if _, _, got, err := read(writeAs(t, &timed, nil, calls...)); err != nil || !reflect.DeepEqual(got, calls) {
 		t.Errorf("with times: %v, %v", got, err)
+	}
+}
+
+// A call at the limits can be read again, and the writer rejects a call past them.
+func TestLimitsOfCalls(t *testing.T) {
+	t.Parallel()
+	timed := header
+	timed.Timed = true
+	latest := clock.FromTime(time.Date(3000, 1, 1, 0, 0, 0, 0, time.UTC)).UTC()
+	largest := Call{First: 8, Count: maxContentSize, Time: latest, Payload: make([]byte, maxContentSize-64)}
+	if _, _, got, err := read(writeAs(t, &timed, nil, largest)); err != nil || !reflect.DeepEqual(got, []Call{largest}) {
+		t.Errorf("read %d calls: %v", len(got), err)
+	}
+	for name, c := range map[string]Call{
+		"count":   {First: 8, Count: maxContentSize + 1},
+		"time":    {First: 8, Time: time.UnixMilli(int64(maxTime) + 1)},
+		"payload": {First: 8, Payload: append(largest.Payload, 0)},
+	} {
+		w, err := NewWriter(io.Discard, &timed)
+		if err != nil || w.WriteCall(c) == nil {
+			t.Errorf("a call past the limit of its %s was written: %v", name, err)
+		}
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/id"
 )
 
@@ -51,7 +52,9 @@ const (
 const (
 	maxIndex        = 1 << 62 // leaves room for new commands after a restore
 	maxCommandsSize = 4 << 10 // size of Header.Commands in bytes
-	maxTime         = 1 << 42 // time of a call in milliseconds since the Unix epoch
+
+	// maxTime is the latest time of a call in milliseconds since the Unix epoch. It is the latest time of a group.
+	maxTime = uint64(clock.MaxTime / clock.Time(time.Millisecond))
 )
 
 // ErrFormat is returned for data that is not a complete, valid backup.

@@ -89,10 +89,11 @@ func (w *Writer) flushState() {
 	w.stateDone = true
 }
 
-// WriteCall appends a call, which must directly follow the last command in the backup.
+// WriteCall appends a call, which must directly follow the last command in the backup. It rejects a call that the
+// reader would reject.
 func (w *Writer) WriteCall(c Call) error {
 	w.flushState()
-	if c.First != w.last+1 || c.Count < 0 || len(c.Payload) > maxContentSize-64 {
+	if c.First != w.last+1 || c.Count < 0 || c.Count > maxContentSize || len(c.Payload) > maxContentSize-64 || milliseconds(c.Time) > maxTime {
 		return fmt.Errorf("backup: invalid call with %d commands at index %d after index %d", c.Count, c.First, w.last)
 	}
 	w.last += uint64(c.Count)

@@ -272,6 +272,9 @@ func (w *imageWriter) Commit(meta []byte) error {
 }
 
 func (w *imageWriter) finish(meta []byte) error {
+	if len(meta) > maxMetaSize {
+		return fmt.Errorf("the metadata has %d bytes; the limit is %d", len(meta), maxMetaSize)
+	}
 	if err := w.flush(); err != nil {
 		return err
 	}

@@ -74,3 +74,19 @@ func TestLargeCommandsAreCompacted(t *testing.T) {
 		t.Errorf("after a restart the value has %d bytes and starts with %.1q", len(got), got)
 	}
 }
+
+// An image whose metadata is too large to be opened again is not committed.
+func TestImageMetadataLimit(t *testing.T) {
+	t.Parallel()
+	s := open(t, t.TempDir())
+	l, _ := openLog(t, s, group)
+	defer closeAll(t, l, s)
+	w, err := l.Images().Create(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = w.Commit(make([]byte, 64<<20+1))
+	if list, _ := l.Images().List(); err == nil || len(list) > 0 {
+		t.Errorf("the store has the images %v after %v", list, err)
+	}
+}
