@@ -35,9 +35,6 @@ type Key struct {
 	unnormalized id.ID
 }
 
-// maxFormerSecrets limits the number of former secrets in a key. The oldest are dropped.
-const maxFormerSecrets = 8
-
 // RandomKey returns a new random key.
 func RandomKey() Key { return Key{secret: id.Random()} }
 
@@ -53,7 +50,7 @@ func (k Key) Formerly(old Key) Key {
 		return k
 	}
 	for _, secret := range append([]id.ID{old.origin()}, old.formerSecrets()...) {
-		if !secret.IsZero() && secret != k.origin() && !slices.Contains(k.formerSecrets(), secret) && len(k.former) < maxFormerSecrets*id.Size {
+		if !secret.IsZero() && secret != k.origin() && !slices.Contains(k.formerSecrets(), secret) {
 			k.former += string(secret[:])
 		}
 	}
