@@ -109,7 +109,8 @@ func (s *syncLimiter) acquireInbound(ctx context.Context, p PeerID) (done func()
 
 // Dial adds the peers as contacts, connects to each peer and synchronizes catalogs with it. It dials up to eight peers
 // concurrently, and returns when all attempts have finished or ctx is done. The error joins all failures. Unreachable
-// peers are retried in the background, with backoff, until they are in the catalog.
+// peers are retried in the background, with backoff, until they are in the catalog. This applies to the 256 most recent
+// contacts.
 //
 // Even if ctx has no deadline, a connection attempt times out after about 10 s, and an exchange after 30 s.
 func (d *Discovery) Dial(ctx context.Context, peers ...PeerAddr) error {

@@ -1,6 +1,7 @@
 package jwt
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -148,5 +149,24 @@ func TestConcatenatedKeySets(t *testing.T) {
 	}
 	if _, err := parseKeys([]byte(text[:len(text)-5])); err == nil {
 		t.Error("a file whose last set is incomplete was accepted")
+	}
+}
+
+// A file with more keys than the limit is rejected as a whole, so that none of its keys is ignored.
+func TestKeyFilePastTheLimit(t *testing.T) {
+	t.Parallel()
+	var jwks []string
+	for range maxKeys + 1 {
+		k, err := GenerateKey("EdDSA")
+		if err != nil {
+			t.Fatal(err)
+		}
+		jwks = append(jwks, string(jwkOf(k.k.public).canonical()))
+	}
+	for count, want := range map[int]error{maxKeys: nil, maxKeys + 1: errTooManyKeys} {
+		path := keyFileWith(t, "keys.json", `{"keys": [`+strings.Join(jwks[:count], ",")+`]}`)
+		if _, err := NewValidator(KeyFile(path), Audience("orders")); !errors.Is(err, want) {
+			t.Errorf("%d keys: %v, want %v", count, err, want)
+		}
 	}
 }

@@ -374,6 +374,7 @@ func TestCheckNamesExceededLimit(t *testing.T) {
 		"tags":                {Tags: make([]Named, MaxTags+1)},
 		"streams":             {Streams: make([]Named, MaxStreams+1)},
 		"groups":              {Groups: make([]Named, MaxGroups+1)},
+		"functions":           {Functions: make([]Named, MaxFunctions+1)},
 		"tickets":             {Tickets: make([]tickets.Ticket, MaxTickets+1)},
 		"addresses":           {Addrs: make([]string, MaxAddrs+1)},
 		"bytes of the name":   {Name: strings.Repeat("n", 65)},
