@@ -56,7 +56,7 @@ const maxClientCalls = 1024
 func init() {
 	clientopt.Passive = func() any {
 		return Option(func(o *options) error {
-			o.passive = true
+			o.passive, o.shared = true, true
 			return nil
 		})
 	}
@@ -91,6 +91,7 @@ func openClient(net *mosaik.Network, k kind, name string, pair, priorityPair typ
 		wake: make(chan struct{}, 1), inFlight: make(chan struct{}, maxClientCalls), releaseValidators: n.UseValidators(own.access.Validators),
 	}
 	c.client, c.turns.handle = cl, rand.Uint64()
+	o.warnIgnored(cl.logger, k, roleClient)
 	cl.slots.init()
 	cl.view.Store(&routeView{changed: make(chan struct{})})
 	cl.knownSchema.Store(new(replica.Schema))

@@ -114,6 +114,7 @@ func openCollection(net *mosaik.Network, k kind, name string, reader bool, pair,
 		return nil, fmt.Errorf("collections: %s %q: %w", k.name, name, err)
 	}
 	input.WarnIfNormalized(node.Of(net).Logger, k.name, rawName, name)
+	o.warnIgnored(logger, k, replicaRole(reader))
 	c := &collection{
 		name: name, kind: k, reader: reader, capacity: o.capacity, types: t, priorityTypes: priorities,
 		instance: own, group: g, maxAttempts: o.maxAttempts, tracer: node.Of(net).Tracer,

@@ -2,6 +2,7 @@ package collections
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/mosaik-go/mosaik"
 )
@@ -17,13 +18,17 @@ type definition struct {
 	opts []Option
 }
 
+func define(name string, opts []Option) definition {
+	return definition{name, append(slices.Clip(opts), sharedByRoles)}
+}
+
 // MapDef is the declaration of a [Map].
 type MapDef[K comparable, V any] struct{ definition }
 
 // DefineMap declares a [Map] with a name and the options for all its handles. Invalid options are reported when the map
 // is opened.
 func DefineMap[K comparable, V any](name string, opts ...Option) MapDef[K, V] {
-	return MapDef[K, V]{definition{name, opts}}
+	return MapDef[K, V]{define(name, opts)}
 }
 
 // Writer is [NewMap].
@@ -46,7 +51,7 @@ type SetDef[T comparable] struct{ definition }
 
 // DefineSet declares a [Set]; see [DefineMap].
 func DefineSet[T comparable](name string, opts ...Option) SetDef[T] {
-	return SetDef[T]{definition{name, opts}}
+	return SetDef[T]{define(name, opts)}
 }
 
 // Writer is [NewSet].
@@ -69,7 +74,7 @@ type VecDef[T any] struct{ definition }
 
 // DefineVec declares a [Vec]; see [DefineMap].
 func DefineVec[T any](name string, opts ...Option) VecDef[T] {
-	return VecDef[T]{definition{name, opts}}
+	return VecDef[T]{define(name, opts)}
 }
 
 // Writer is [NewVec].
@@ -92,7 +97,7 @@ type CellDef[T any] struct{ definition }
 
 // DefineCell declares a [Cell]; see [DefineMap].
 func DefineCell[T any](name string, opts ...Option) CellDef[T] {
-	return CellDef[T]{definition{name, opts}}
+	return CellDef[T]{define(name, opts)}
 }
 
 // Writer is [NewCell].
@@ -115,7 +120,7 @@ type OnceDef[T any] struct{ definition }
 
 // DefineOnce declares a [Once]; see [DefineMap].
 func DefineOnce[T any](name string, opts ...Option) OnceDef[T] {
-	return OnceDef[T]{definition{name, opts}}
+	return OnceDef[T]{define(name, opts)}
 }
 
 // Writer is [NewOnce].
@@ -138,7 +143,7 @@ type PriorityQueueDef[P cmp.Ordered, K comparable, V any] struct{ definition }
 
 // DefinePriorityQueue declares a [PriorityQueue]; see [DefineMap].
 func DefinePriorityQueue[P cmp.Ordered, K comparable, V any](name string, opts ...Option) PriorityQueueDef[P, K, V] {
-	return PriorityQueueDef[P, K, V]{definition{name, opts}}
+	return PriorityQueueDef[P, K, V]{define(name, opts)}
 }
 
 // Writer is [NewPriorityQueue].

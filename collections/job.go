@@ -14,13 +14,13 @@ import (
 // becomes a dead letter: it stays in the state [JobFailed] until [PriorityQueue.Retry] is called. By default there is
 // no limit. The limit of the handle that last claimed the job applies, unless the queue's [JobPolicy] sets a limit.
 func MaxAttempts(n int) Option {
-	return func(o *options) error {
+	return scopeMaxAttempts.of(func(o *options) error {
 		if n < 1 {
 			return fmt.Errorf("collections: MaxAttempts: %d is less than 1", n)
 		}
 		o.maxAttempts = uint64(n)
 		return nil
-	}
+	})
 }
 
 // Job is an entry of a [PriorityQueue] that this process has claimed with [PriorityQueue.Take]. Its methods are safe

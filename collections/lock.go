@@ -33,13 +33,13 @@ type Lock struct{ lockHandle }
 // before it learns of the grant does not block the lock for long. It lasts a quarter of d or 1 s, whichever is longer,
 // but at most d.
 func LeaseTime(d time.Duration) Option {
-	return func(o *options) error {
+	return scopeLeaseTime.of(func(o *options) error {
 		if d < 100*time.Millisecond {
 			return fmt.Errorf("collections: LeaseTime: %v is less than 100ms", d)
 		}
 		o.lease = d
 		return nil
-	}
+	})
 }
 
 // NewLock opens the lock with this name. Set [ExpectMembers] to prevent split brain: without it, two nodes that cannot

@@ -37,7 +37,7 @@ type LogDef[T any] struct{ definition }
 
 // DefineLog declares a [Log]; see [DefineMap].
 func DefineLog[T any](name string, opts ...Option) LogDef[T] {
-	return LogDef[T]{definition{name, opts}}
+	return LogDef[T]{define(name, opts)}
 }
 
 // Writer is [NewLog].

@@ -17,26 +17,26 @@ import (
 // The limit is stored in the log. A [Log] handle sets it when it opens, so a node that restarts with an old value restores
 // that value and logs the change. A [LogClient] sets it only if it was never set. See also [Log.SetRetention].
 func KeepBytes(n int64) Option {
-	return func(o *options) error {
+	return scopeKeepBytes.of(func(o *options) error {
 		if n < 0 {
 			return fmt.Errorf("collections: KeepBytes: %d is negative", n)
 		}
 		o.retention.bytes, o.retention.hasBytes = n, true
 		return nil
-	}
+	})
 }
 
 // KeepFor limits the age of the items of a [Log], on the group's clock. Reads omit an item as soon as it has expired, and its
 // space is freed later. The default is zero, which means no limit. The size limit still applies, and the option is stored in
 // the same way; see [KeepBytes]. Other collections ignore the option.
 func KeepFor(d time.Duration) Option {
-	return func(o *options) error {
+	return scopeKeepFor.of(func(o *options) error {
 		if d < 0 {
 			return fmt.Errorf("collections: KeepFor: %v is negative", d)
 		}
 		o.retention.age, o.retention.hasAge = d, true
 		return nil
-	}
+	})
 }
 
 // logRetention holds the limits that options have requested.
@@ -116,6 +116,7 @@ func (l *logCore) setRetention(ctx context.Context, limits []Option) error {
 	if err != nil {
 		return notApplied(err)
 	}
+	o.warnUnlessRetention(l.logger)
 	if err := l.storeRetention(ctx); err != nil { // the handle's options must not take effect later
 		return err
 	}

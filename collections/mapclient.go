@@ -27,7 +27,8 @@ type MapClient[K comparable, V any] struct {
 }
 
 // NewMapClient returns a client of the map with this name. It does not wait for other nodes, and never creates the map.
-// Pass the secret and the ticket validators of the members. The options that configure a replica have no effect.
+// Pass the secret and the ticket validators of the members. The options that configure a replica have no effect; see
+// [Option].
 func NewMapClient[K comparable, V any](net *mosaik.Network, name string, opts ...Option) (*MapClient[K, V], error) {
 	c, w, err := openClientHandle(net, kindMap, name, typePairOf[K, V]{}, nil, opts)
 	if err != nil {

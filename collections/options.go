@@ -28,7 +28,9 @@ var (
 	ErrTypeMismatch = errors.New("collections: the collection has another type")
 )
 
-// Option configures a handle.
+// Option configures a handle. A handle logs a warning for an option that does not apply to its kind, such as [Quota] for
+// a log, or to its role, such as Quota for a client. The options of a definition, such as [DefineMap], are shared by all
+// roles, so they are checked only against the kind.
 type Option func(*options) error
 
 type options struct {
@@ -49,6 +51,9 @@ type options struct {
 	rawName        string // name before normalization
 	twoSecrets     bool   // see WithChangingSecret
 	secretOptional bool   // see WithSecretOptional
+
+	scopes []*optionScope // of the given options that only some handles apply
+	shared bool           // see sharedByRoles
 }
 
 func parseOptions(name string, opts []Option) (options, error) {
@@ -145,27 +150,29 @@ func RequireTicket(v tickets.Validator) Option {
 }
 
 // WithStorage stores the local replica on disk; see [groups.WithStorage]. The default is the store of the network.
-func WithStorage(s logstore.Store) Option { return WithGroup(groups.WithStorage(s)) }
+func WithStorage(s logstore.Store) Option {
+	return scopeWithStorage.of(WithGroup(groups.WithStorage(s)))
+}
 
 // ExpectMembers sets the expected number of writers. More than half of them must be present to bootstrap the
 // collection; see [groups.ExpectMembers]. Set it wherever writes must not be lost. Without it, two nodes that cannot
 // reach each other may both bootstrap the collection (split brain), and the two histories are merged when they meet.
-func ExpectMembers(n int) Option { return WithGroup(groups.ExpectMembers(n)) }
+func ExpectMembers(n int) Option { return scopeExpectMembers.of(WithGroup(groups.ExpectMembers(n))) }
 
 // Observer gives this node a replica without a vote. The node reads and writes like any other writer, but never
 // bootstraps the collection. Use it for short-lived processes such as workers, which should not count toward the
 // quorum. A node that keeps the collection in memory has no vote anyway if other nodes keep it on disk, but without
 // this option it may bootstrap the collection while those nodes are down. See docs/howto/servers-and-workers.md.
-func Observer() Option { return WithGroup(groups.WithPreference(groups.Observer)) }
+func Observer() Option { return scopeObserver.of(WithGroup(groups.WithPreference(groups.Observer))) }
 
 // Voter lets a [JSON] handle vote and bootstrap the collection, as handles with Go types do by default. Use it for a
 // process that stores collections for other programs without knowing their types. Such a handle declares no types; the
-// first writer with Go types does. Readers ignore the option.
+// first writer with Go types does. Readers and clients ignore the option.
 func Voter() Option {
-	return func(o *options) error {
+	return scopeVoter.of(func(o *options) error {
 		o.votes = true
 		return nil
-	}
+	})
 }
 
 // WithGroup passes options to the group of the collection.
@@ -186,13 +193,13 @@ func WithGroup(opts ...groups.Option) Option {
 // Adding an element to a full list evicts the first element, or the last element if the new element is added at the
 // front. A list that v0.2 filled beyond the limit evicts nothing while it is larger than the limit.
 func Bounded(n int) Option {
-	return func(o *options) error {
+	return scopeBounded.of(func(o *options) error {
 		if n < 1 {
 			return fmt.Errorf("collections: Bounded: %d is less than 1", n)
 		}
 		o.capacity = uint64(n)
 		return nil
-	}
+	})
 }
 
 // PutOption configures a write to a [Map] or a [Set].

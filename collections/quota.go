@@ -24,19 +24,19 @@ var ErrQuotaExceeded = errors.New("the quota of the collection is exceeded")
 //
 // The quota is stored in the collection and applies to all writers, including writers without the option. The writer
 // that most recently opened the collection with the option sets the quota and logs the change, so a node that restarts
-// with an old value restores that value. Quota(0) removes the limit. Readers, locks and logs ignore the option.
+// with an old value restores that value. Quota(0) removes the limit. Readers, clients, locks and logs ignore the option.
 //
 // Each node checks only its own writes, so concurrent writes on several nodes can exceed the limit by their size. The
 // first quota is stored once every member is reachable and no member runs v0.3 or earlier. Until then it applies only
 // to this handle, and the node logs a warning.
 func Quota(bytes int64) Option {
-	return func(o *options) error {
+	return scopeQuota.of(func(o *options) error {
 		if bytes < 0 {
 			return fmt.Errorf("collections: Quota: %d is negative", bytes)
 		}
 		o.quota = &bytes
 		return nil
-	}
+	})
 }
 
 // usage tracks the size of a collection on this node. It is safe for concurrent use.

@@ -4,8 +4,9 @@ package clientopt
 import "context"
 
 // Passive returns a collections.Option with which a client deduplicates its writes only if the collection already does.
-// Such a client never locks earlier releases out of a collection, unless the caller gives a write an identity. Package
-// collections sets this variable.
+// Such a client never locks earlier releases out of a collection, unless the caller gives a write an identity. It does
+// not warn about options for replicas, because its opener passes the same options to both. Package collections sets
+// this variable.
 var Passive func() any
 
 // NeedsReplica reports whether opts, a []collections.Option, has an option that only a replica applies to the

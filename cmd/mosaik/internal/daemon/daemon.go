@@ -164,17 +164,25 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	return nil
 }
 
+// optionsFor returns the options that apply to the configured collections of a kind.
+func (cfg *Config) optionsFor(kind string) []collections.Option {
+	opts := slices.Clone(cfg.Access)
+	switch {
+	case kind == "log":
+		opts = append(opts, cfg.Retention...)
+	case cfg.Quota != nil && kind != "lock" && kind != "keyedlock":
+		opts = append(opts, collections.Quota(*cfg.Quota))
+	}
+	if cfg.Members > 0 {
+		opts = append(opts, collections.ExpectMembers(cfg.Members))
+	}
+	return opts
+}
+
 // openCollections opens the configured collections.
 func (d *daemon) openCollections() error {
-	opts := slices.Concat(d.cfg.Access, d.cfg.Retention)
-	if d.cfg.Quota != nil {
-		opts = append(opts, collections.Quota(*d.cfg.Quota))
-	}
-	if d.cfg.Members > 0 {
-		opts = append(opts, collections.ExpectMembers(d.cfg.Members))
-	}
 	for _, c := range d.cfg.Collections {
-		h, err := c.Open(d.net, c.Name, opts...)
+		h, err := c.Open(d.net, c.Name, d.cfg.optionsFor(c.Kind)...)
 		if err != nil {
 			return fmt.Errorf("open %s: %w", c.label(), err)
 		}

@@ -1,0 +1,96 @@
+package collections
+
+import (
+	"bytes"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/logstore"
+)
+
+// Every option states which kinds and roles warn about it.
+func TestOptionScopes(t *testing.T) {
+	t.Parallel()
+	const all = "map set vec cell once queue log lock keyedlock"
+	cases := map[string]struct {
+		option           Option
+		kinds, ignoredBy string
+	}{
+		"Bounded":            {Bounded(1), "vec queue", ""},
+		"CreatedWith":        {CreatedWith(Quota(1)), all, ""},
+		"ExpectMembers":      {ExpectMembers(3), all, "client"},
+		"KeepBytes":          {KeepBytes(0), "log", ""},
+		"KeepFor":            {KeepFor(time.Hour), "log", ""},
+		"LeaseTime":          {LeaseTime(defaultLeaseTime), "log lock keyedlock", ""},
+		"MaxAttempts":        {MaxAttempts(1), "queue log", "reader"},
+		"Observer":           {Observer(), all, "client"},
+		"Quota":              {Quota(0), "map set vec cell once queue", "reader client"},
+		"RequireTicket":      {RequireTicket(nil), all, ""},
+		"Voter":              {Voter(), all, "reader client"},
+		"WithChangedSecret":  {WithChangedSecret("a", "b"), all, ""},
+		"WithChangingSecret": {WithChangingSecret("a", "b"), all, ""},
+		"WithGroup":          {WithGroup(), all, ""},
+		"WithSecret":         {WithSecret("a"), all, ""},
+		"WithSecretOptional": {WithSecretOptional(), all, ""},
+		"WithStorage":        {WithStorage(logstore.Memory()), all, "client"},
+	}
+	if got, want := slices.Sorted(maps.Keys(cases)), exportedOptions(t); !slices.Equal(got, want) {
+		t.Fatalf("the table has the options %v, and the package has %v", got, want)
+	}
+	for name, c := range cases {
+		o := options{rawName: "c"}
+		if err := c.option(&o); err != nil {
+			t.Fatal(err)
+		}
+		for _, k := range []kind{kindMap, kindSet, kindVec, kindCell, kindOnce, kindQueue, kindLog, kindLock, kindKeyedLock} {
+			for _, r := range []role{roleWriter, roleReader, roleClient} {
+				for _, o.shared = range []bool{false, true} {
+					var want string
+					if !slices.Contains(strings.Fields(c.kinds), k.name) {
+						want = name + " does not apply to a " + k.name
+					} else if strings.Contains(c.ignoredBy, string(r)) && !o.shared {
+						want = name + " does not apply to a " + string(r)
+					}
+					var log bytes.Buffer
+					o.warnIgnored(slog.New(slog.NewTextHandler(&log, nil)), k, r)
+					if got := log.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != min(len(want), 1) {
+						t.Errorf("%s for the %s of a %s (shared: %v): got %q, want %q", name, r, k.name, o.shared, got, want)
+					}
+				}
+			}
+		}
+	}
+}
+
+// exportedOptions returns the sorted names of the package's exported functions that return an Option.
+func exportedOptions(t *testing.T) (names []string) {
+	paths, _ := filepath.Glob("*.go") // The pattern is valid.
+	for _, path := range paths {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, decl := range file.Decls {
+			f, ok := decl.(*ast.FuncDecl)
+			if !ok || !f.Name.IsExported() || f.Type.Results.NumFields() != 1 {
+				continue
+			}
+			if result, ok := f.Type.Results.List[0].Type.(*ast.Ident); ok && result.Name == "Option" {
+				names = append(names, f.Name.Name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return names
+}
