@@ -34,6 +34,8 @@ type parkedMaintainers struct {
 	nonEmpty atomic.Bool
 	// rejectedAt is the rejectedAt of all parked maintainers.
 	rejectedAt atomic.Int64
+	// current is the state machine that applies commands. After a reset, reads see its predecessor until it has caught up.
+	current atomic.Pointer[stateMachine]
 
 	mu  sync.Mutex // guards all
 	all []*maintainer
@@ -72,6 +74,18 @@ func (p *parkedMaintainers) wake(r *replica.Replica) {
 	})
 }
 
+// follow records the state machine that now applies commands, and starts the maintainers for which it has work.
+func (p *parkedMaintainers) follow(m *stateMachine) {
+	p.current.Store(m)
+	p.wake(m.data)
+}
+
+// isReplaced reports whether m is a state from before a reset, which does not show the work that the current state has.
+func (p *parkedMaintainers) isReplaced(m *stateMachine) bool {
+	current := p.current.Load()
+	return current != nil && current != m
+}
+
 // remove removes the maintainer of a closed handle.
 func (p *parkedMaintainers) remove(c *collection) {
 	p.update(func(all []*maintainer) []*maintainer {
@@ -87,7 +101,12 @@ func (x *maintainer) run() {
 		var rejection string
 		running := false
 		c.inspect(func(m *stateMachine) { // no command is applied meanwhile, so wake cannot miss the maintainer
-			if running = x.hasWork(m.data); !running {
+			if c.instance.parked.isReplaced(m) {
+				running = true
+				return
+			}
+			running = x.hasWork(m.data)
+			if !running {
 				c.instance.parked.update(func(all []*maintainer) []*maintainer { return append(all, x) })
 			} else if s := m.data.Schema(); s.RejectedAt != x.rejectedAt {
 				x.rejectedAt, rejection = s.RejectedAt, describeRejection(s)
@@ -101,7 +120,7 @@ func (x *maintainer) run() {
 			return
 		}
 		if next == 0 {
-			if !c.sleep(ctx, pollInterval) { // limits the rate of warnings
+			if !c.sleep(ctx, pollInterval) { // limits the rate of warnings and of reads of a replaced state
 				return
 			}
 			continue

@@ -134,7 +134,7 @@ func (m *stateMachine) Continue(history string, from []groups.Ancestor) {
 	}
 	m.frozen = nil
 	m.data.SetHistory(replica.NewHistory(history, forks))
-	m.instance.parked.wake(m.data) // the machine may just have replaced another
+	m.instance.parked.follow(m)
 }
 
 // Query implements groups.Machine.
