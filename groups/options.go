@@ -226,7 +226,7 @@ func ExpectMembers(n int) Option {
 // [ExpectMembers] requires.
 func FoundAlone() Option {
 	return func(o *options) error {
-		o.foundAlone = true
+		o.foundAlone, o.local = true, append(o.local, "FoundAlone")
 		return nil
 	}
 }
