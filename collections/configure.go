@@ -2,6 +2,7 @@ package collections
 
 import (
 	"context"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/id"
@@ -13,6 +14,9 @@ func init() {
 	collectionadmin.GroupID = groupIDOf
 	collectionadmin.Configure = func(ctx context.Context, h any, s collectionadmin.Settings) error {
 		return h.(interface{ untyped() core }).untyped().(*collection).configure(ctx, s)
+	}
+	collectionadmin.Time = func(h any) time.Time {
+		return h.(interface{ untyped() core }).untyped().(*collection).group.Time()
 	}
 	collectionadmin.CheckPolicy = func(p any) error {
 		_, err := p.(JobPolicy).resolve()

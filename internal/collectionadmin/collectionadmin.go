@@ -34,6 +34,9 @@ var (
 	// Configure applies settings through a replica, and activates deduplication.
 	Configure func(ctx context.Context, handle any, s Settings) error
 
+	// Time returns the time of a replica's group, or the zero time if it is unknown.
+	Time func(handle any) time.Time
+
 	// CheckPolicy returns an error if a collections.JobPolicy is invalid.
 	CheckPolicy func(policy any) error
 )

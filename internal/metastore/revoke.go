@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 )
 
 // maxTokenIDBytes limits the id of a revoked token.
@@ -24,6 +25,18 @@ func CheckTokenID(tokenID string) error {
 // revocationGrace is how long a revocation outlasts its token, to allow for leeway and for clocks that are behind.
 const revocationGrace = 24 * time.Hour
 
+// revocationTTL returns how long to keep the revocation of a token, or zero to keep it forever. The revocation outlasts the
+// token by both the local clock and the group's time, because either may be wrong. If both show that the token expired
+// long ago, both may be wrong.
+func revocationTTL(expires, local, group time.Time) time.Duration {
+	end := expires.Add(revocationGrace)
+	ttl := max(end.Sub(local), end.Sub(group))
+	if expires.IsZero() || ttl <= 0 {
+		return 0
+	}
+	return max(ttl, revocationGrace)
+}
+
 // Revoke revokes the token with an id, and waits until all reachable servers know it. expires is the expiry of the
 // token. If it is zero, the revocation is kept forever.
 func (s *Store) Revoke(ctx context.Context, tokenID string, expires time.Time) error {
@@ -31,14 +44,15 @@ func (s *Store) Revoke(ctx context.Context, tokenID string, expires time.Time) e
 	if err != nil {
 		return err
 	}
+	ttl := revocationTTL(expires, time.Now(), collectionadmin.Time(m))
 	_, err = m.Tx(ctx, func(tx *collections.Tx[string, record]) error {
 		// Several tokens may have the id, and the expiry may come from a forged token, so the latest expiry counts.
 		key, until := revokedPrefix+tokenID, uint64(max(expires.Unix(), 1))
 		switch earlier, ok := tx.Get(key); {
-		case expires.IsZero() || ok && earlier.Revision == 0:
+		case ttl == 0 || ok && earlier.Revision == 0:
 			tx.Put(key, record{})
 		case until > earlier.Revision:
-			tx.Put(key, record{Revision: until}, collections.TTL(max(time.Until(expires.Add(revocationGrace)), revocationGrace)))
+			tx.Put(key, record{Revision: until}, collections.TTL(ttl))
 		}
 		return nil
 	})
