@@ -186,6 +186,10 @@ func (c *collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 		}
 		if e.Expires != nil {
 			ttl := int64(e.Expires.Sub(time.Unix(0, c.now())))
+			if ttl <= 0 && time.Until(*e.Expires) > time.Minute {
+				return nil, fmt.Errorf("line %d: the element has expired on the group's clock, but not on this node's clock; "+
+					"correct the clock or the group's time first", n)
+			}
 			if ttl <= 0 {
 				continue
 			}
