@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups/internal/backup"
@@ -20,7 +21,8 @@ import (
 
 // Source provides the initial state of a group. See [StartFrom].
 type Source struct {
-	open func(context.Context) (io.ReadCloser, error)
+	open        func(context.Context) (io.ReadCloser, error)
+	withoutTime bool
 
 	// Predecessor sets the following functions instead of open.
 	predecessorID   func(Key, options) id.ID
@@ -36,6 +38,15 @@ func BackupFile(path string) Source {
 // BackupFrom returns a source that reads the backup that open returns. open is called in the background. If opening or
 // reading fails, it is called again with a backoff of up to 30 s. Its context is canceled when the group stops.
 func BackupFrom(open func(context.Context) (io.ReadCloser, error)) Source { return Source{open: open} }
+
+// WithoutTime returns a source with the same state, from which a group starts at the time of the wall clocks instead of
+// the source's time. It repairs a group whose time is far ahead. [ApplyContext.Time] then decreases once, so the state
+// machine must correct the times that it has stored. Do not use it for a collection, whose leases and entries would not
+// expire until the source's time.
+func (s Source) WithoutTime() Source {
+	s.withoutTime = true
+	return s
+}
 
 // StartFrom bootstraps a new group from a saved state instead of an empty state. The state machine must be a
 // [Snapshotter]. Its signature may differ from the state machine that wrote the backup, provided that its Restore can
@@ -84,6 +95,9 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 		b, err := readBackup(ctx, in, newRestorable(), own)
 		if from, ok := in.(*predecessorReader); ok && err == nil {
 			b.Now = from.now
+		}
+		if start.withoutTime && err == nil {
+			b.Time, b.Now = time.Time{}, nil
 		}
 		return b, err
 	}

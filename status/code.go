@@ -86,6 +86,10 @@ const (
 	CodeUnjoinedGroups Code = "unjoined-groups"
 	// CodeNameReused means that another group has the same name but a different id.
 	CodeNameReused Code = "name-reused"
+	// CodeTimeBehind means that the group's time is more than a minute behind the node's clock.
+	CodeTimeBehind Code = "time-behind"
+	// CodeTimeAhead means that the group's time is more than a minute ahead of the node's clock.
+	CodeTimeAhead Code = "time-ahead"
 )
 
 // These codes report that two nodes reject each other. They appear with nodes, groups, streams and functions.

@@ -31,10 +31,11 @@
 //
 // Back up and repair:
 //
-//	backup    back up the groups of running nodes
-//	merge     merge two conflicting histories of a group
-//	store     list, back up, restore, recover or delete the groups of a stopped node
-//	group     deprecated name of store
+//	backup        back up the groups of running nodes
+//	merge         merge two conflicting histories of a group
+//	advance-time  advance a group's time that is behind the clocks
+//	store         list, back up, restore, recover or delete the groups of a stopped node
+//	group         deprecated name of store
 //
 // Control access:
 //
@@ -132,7 +133,8 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(collectionCommands()...)
 	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
 		streamCommand(), lockCommand(), logCommand(), storeCommand(), deprecatedGroupCommand(), backupCommand(), mergeCommand(),
-		ticketCommand(), tokenCommand(), runtimeCollectionCommand(), tdxCommand(), versionCommand(), webCommand(), dhtCommand())
+		advanceTimeCommand(), ticketCommand(), tokenCommand(), runtimeCollectionCommand(), tdxCommand(),
+		versionCommand(), webCommand(), dhtCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	configureUsage(root)

@@ -89,7 +89,7 @@ func TestPackageCommentListsAllCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got, want []string
-	for _, m := range regexp.MustCompile(`(?m)^//\t([a-z]+)  `).FindAllSubmatch(source, -1) {
+	for _, m := range regexp.MustCompile(`(?m)^//\t([a-z-]+)  `).FindAllSubmatch(source, -1) {
 		got = append(got, string(m[1]))
 	}
 	for _, cmd := range visibleCommands(rootCommand()) {

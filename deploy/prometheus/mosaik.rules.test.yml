@@ -188,3 +188,14 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{alertname="MosaikLogConsumerBehind"}', value: 1}]}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 1h, exp_samples: [{labels: '{alertname="MosaikLogItemsLost"}', value: 1}]}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m, exp_samples: []}
+
+  - name: the group's time is behind one clock, ahead of another, and near a third
+    interval: 15s
+    input_series:
+      - {series: 'mosaik_groups_time_ahead_seconds{job="shop", instance="host1", network="shop", group="stock", group_id="1"}', values: '-86400+0x40'}
+      - {series: 'mosaik_groups_time_ahead_seconds{job="shop", instance="host2", network="shop", group="stock", group_id="1"}', values: '61x40'}
+      - {series: 'mosaik_groups_time_ahead_seconds{job="shop", instance="host3", network="shop", group="stock", group_id="1"}', values: '59x40'}
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="MosaikTimeDiffers", alertstate="firing"})'
+        eval_time: 6m
+        exp_samples: [{labels: '{instance="host1"}', value: 1}, {labels: '{instance="host2"}', value: 1}]

@@ -76,6 +76,17 @@ groups:
             or merge them if they belong together.
             Manual: groups-operation.md, Two installations meet
 
+      - alert: MosaikTimeDiffers
+        expr: abs(mosaik_groups_time_ahead_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: the group's time differs from the node's clock"
+          description: >-
+            Check the host's clock. If it is right, the group's time is wrong, and so are the times of new log items and
+            of periodic jobs. `mosaik groups {{ $labels.network }}` shows the direction and the repair.
+            Manual: groups-time.md, When the time and a clock differ
+
       - alert: MosaikMemberStuck
         expr: mosaik_groups_stuck == 1 unless mosaik_groups_disk_stalled_seconds > 0
         for: 5m

@@ -126,6 +126,14 @@ var advice = map[status.Code]Advice{
 		Action: "No action is needed if the program is still starting. Otherwise stop the node and list the groups with " +
 			`"mosaik store list".`,
 	},
+	status.CodeTimeBehind: {
+		Action: `Check this host's clock. If it is right, run "mosaik advance-time", which makes all data older by the ` +
+			"difference. See docs/groups-time.md.",
+	},
+	status.CodeTimeAhead: {
+		Action: "Check this host's clock. If it is right, the group's time is wrong and cannot be set back: copy the " +
+			"data to a new group. See docs/groups-time.md.",
+	},
 	status.CodeNameReused: {
 		Action: "If the group's secret or ticket validators were changed, pass the original values to CreatedWith.",
 	},
@@ -355,6 +363,8 @@ var notes = map[status.Code]Note{
 	status.CodeElectionTimeoutShort: {"settings", Info, "the ElectionTimeout of {who} is too short for {group}"},
 	status.CodeUnjoinedGroups:       {"orphans", Info, "the store of {who} has groups that the node has not joined"},
 	status.CodeNameReused:           {OtherKind, Info, "{who} knows another group with the name of {group}"},
+	status.CodeTimeBehind:           {"clock", Warn, "the time of {group} is behind the clock of {who}"},
+	status.CodeTimeAhead:            {"clock", Warn, "the time of {group} is ahead of the clock of {who}"},
 	status.CodeMergeBlocked:         {"histories", Warn, "a history of {group} on {who} is waiting to be merged"},
 	status.CodeMerging:              {"merging", Info, "{group} is merging with another history"},
 }

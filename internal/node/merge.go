@@ -14,8 +14,8 @@ import (
 // [mergeRequest] in JSON. Authorization and the response work as in [protocolBackup], but the response has no body.
 const protocolMerge = "merge/1"
 
-// mergeTimeout limits a merge. It is shorter than the client's timeout for the response.
-const mergeTimeout = 2*stallTimeout - ioTimeout
+// actionTimeout limits a merge or a similar action. It is shorter than the client's timeout for the response.
+const actionTimeout = 2*stallTimeout - ioTimeout
 
 type mergeRequest struct {
 	Proof   string `json:"proof"`
@@ -31,12 +31,18 @@ type Merger interface {
 // serveMerge handles a merge request.
 func (n *Node) serveMerge(s transport.Stream) {
 	var req mergeRequest
-	if readRequest(s, &req) != nil {
+	serveAction(s, &req, func() error { return n.merge(req) })
+}
+
+// serveAction reads a request into req, runs the action, and responds with its error.
+func serveAction(s transport.Stream, req any, action func() error) {
+	if readRequest(s, req) != nil {
 		s.Abort(link.CodeProtocolViolation)
 		return
 	}
 	var response responseHeader
-	if err := n.merge(req); err != nil {
+	err := action()
+	if err != nil {
 		response.Error = err.Error()
 	}
 	if (&responseWriter{s: s}).writeHeader(response) != nil {
@@ -50,14 +56,19 @@ func (n *Node) merge(req mergeRequest) error {
 	if !n.verifyProof(req.Proof) {
 		return errors.New("the node merges histories only for processes of its user on its host")
 	}
+	return withService(n, func(ctx context.Context, m Merger) error { return m.Merge(ctx, req.Group, req.History) })
+}
+
+// withService calls do with the node's group service, which implements S.
+func withService[S any](n *Node, do func(context.Context, S) error) error {
 	n.mu.Lock()
 	services := n.services
 	n.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), mergeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), actionTimeout)
 	defer cancel()
 	for _, a := range services {
-		if m, ok := a.service.(Merger); ok {
-			return m.Merge(ctx, req.Group, req.History)
+		if service, ok := a.service.(S); ok {
+			return do(ctx, service)
 		}
 	}
 	return errors.New("the node has no groups")

@@ -215,6 +215,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		host.Handle(protocolStatus, n.serveStatus)
 		host.Handle(protocolBackup, n.serveBackup)
 		host.Handle(protocolMerge, n.serveMerge)
+		host.Handle(protocolTime, n.serveTime)
 	}
 	if n.missedDefaultPort() {
 		_, _ = Attach(n, "port check", startPortCheck) // fails only on a closed node

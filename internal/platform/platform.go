@@ -1,5 +1,5 @@
-// Package platform hides the differences between Windows and Unix in file operations, error codes and terminals. On Unix
-// the file operations are the same as in package os.
+// Package platform hides the differences between Windows and Unix in file operations, error codes, terminals and clocks.
+// On Unix the file operations are the same as in package os.
 package platform
 
 import (

@@ -19,7 +19,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 7}
+var SupportedVersions = Versions{Min: 1, Max: 8}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -79,6 +79,7 @@ var Protocols = map[string]uint8{
 	"collections/1":      7,
 	"merge/1":            5,
 	"functions-report/1": 7,
+	"time/1":             8,
 }
 
 // String returns "version 2" or "versions 1 to 2".

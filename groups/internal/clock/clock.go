@@ -1,9 +1,9 @@
 // Package clock implements group time. It reads no clocks itself; the caller passes in all readings.
 //
 // The leader determines the group time. A new leader continues from the time that the previous leader sent, advances it
-// with a monotonic clock, and slews it slowly toward its own wall clock. Group time therefore passes like real time,
-// whichever member leads and whatever its wall clock shows. The wall clock is used directly only if no member knows the
-// group time, for example after all members have restarted.
+// with a monotonic clock, and slews it slowly toward the wall clocks of the voters; see [Walls]. Group time therefore
+// passes like real time, whichever member leads and whatever its wall clock shows. It jumps only if no member knows it,
+// for example after all members have restarted, or at a user's request.
 package clock
 
 import "time"
@@ -37,6 +37,11 @@ func FromTime(t time.Time) Time {
 type Reading struct {
 	Monotonic time.Duration // time since an arbitrary origin, including system suspension
 	Wall      Time          // zero if the node has no wall clock
+}
+
+// SteppedSince reports whether the wall clock was set by more than limit since an earlier reading.
+func (r Reading) SteppedSince(earlier Reading, limit time.Duration) bool {
+	return r.Wall != 0 && !r.Wall.Near(earlier.Wall+Time(r.Monotonic-earlier.Monotonic), limit)
 }
 
 // Parameters of the clock correction.
@@ -128,18 +133,28 @@ func (c *Clock) ObservePeer(mono time.Duration, t Time, term uint64) {
 	}
 }
 
-// Lead slews the clock and returns the time for the leader of the given term. last is the latest time in the log. The
-// result is zero if the node has no wall clock and does not know the group time.
+// Jump starts the clock at t, or advances it to t. It does nothing if the clock is already past t.
+func (c *Clock) Jump(mono time.Duration, t Time) {
+	if t = min(t, MaxTime); t > c.LeaderTime(mono) {
+		c.set(mono, t)
+	}
+}
+
+// SlewDue reports whether Lead would use the wall time of a reading.
+func (c Clock) SlewDue(mono time.Duration) bool { return c.elapsed(mono) >= minSlewInterval }
+
+// Lead slews the clock toward r.Wall, unless that is zero, and returns the time for the leader of the given term. last is
+// the latest time in the log, at which a stopped clock starts. The result is zero if the group time is unknown.
 func (c *Clock) Lead(r Reading, last Time, term uint64) Time {
 	c.term = term
 	previous := c.LeaderTime(r.Monotonic)
 	now, elapsed := max(previous, last), c.elapsed(r.Monotonic)
 	switch {
 	case !c.running:
-		if now = max(now, min(r.Wall, MaxTime)); now == 0 {
+		if now == 0 {
 			return 0
 		}
-	case elapsed >= minSlewInterval && r.Wall != 0:
+	case c.SlewDue(r.Monotonic) && r.Wall != 0:
 		limit := Time(min(elapsed, maxSlewInterval) / SlewDivisor)
 		now = max(now+min(max(r.Wall-now, -limit), limit), last)
 	case now == previous:

@@ -23,6 +23,10 @@ func TestLead(t *testing.T) {
 		c.ObserveLeader(at, t, 1)
 		return c
 	}
+	jumped := func(c Clock, to Time) Clock {
+		c.Jump(time.Hour, to)
+		return c
+	}
 	for _, c := range []struct {
 		name  string
 		clock Clock
@@ -30,12 +34,13 @@ func TestLead(t *testing.T) {
 		last  Time // latest time in the log
 		want  Time
 	}{
-		{"first leader", Clock{}, Reading{time.Hour, day}, 0, day},
-		{"without a wall clock", Clock{}, Reading{time.Hour, 0}, 0, 0},
-		{"without a wall clock, non-empty log", Clock{}, Reading{time.Hour, 0}, day, day},
-		{"all restarted", Clock{}, Reading{time.Hour, 2 * day}, day, 2 * day},
+		{"first leader", Clock{}, Reading{time.Hour, day}, 0, 0},
+		{"first leader after a jump", jumped(Clock{}, day), Reading{time.Hour, day}, 0, day},
+		{"all restarted", Clock{}, Reading{time.Hour, 2 * day}, day, day},
+		{"all restarted, after a jump", jumped(Clock{}, 2*day), Reading{time.Hour, 0}, day, 2 * day},
+		{"jump backward", jumped(observed(2*day, time.Hour), day), Reading{time.Hour, 0}, day, 2 * day},
 		{"all restarted, wall clock behind", Clock{}, Reading{time.Hour, day}, 2 * day, 2 * day},
-		{"wall clock out of range", Clock{}, Reading{time.Hour, 1<<63 - 1}, 0, MaxTime},
+		{"jump out of range", jumped(Clock{}, 1<<63-1), Reading{time.Hour, 0}, 0, MaxTime},
 		{"failover", observed(day, time.Hour), Reading{time.Hour + time.Second, day + sec}, day, day + sec},
 		{"failover, wall clock ahead", observed(day, time.Hour), Reading{time.Hour + time.Second, 2 * day}, day, day + sec + sec/1000},
 		{"failover, wall clock behind", observed(day, time.Hour), Reading{time.Hour + time.Second, 1}, day, day + sec - sec/1000},
@@ -178,6 +183,9 @@ func (mm *modelMember) receive(m *model, l message) {
 // appendEntry makes the leader append an entry and send its time to the other members.
 func (m *model) appendEntry() {
 	l := m.members[m.leader]
+	if !l.Running() {
+		l.Jump(m.reading(l).Monotonic, m.reading(l).Wall)
+	}
 	now := l.Lead(m.reading(l), m.last(), m.term)
 	m.log = append(m.log, entry{m.real, now})
 	for i, x := range m.members {

@@ -44,6 +44,9 @@ type peer struct {
 	hello        *wire.Hello   // latest hello, or nil
 	ackedVersion uint64        // version of this member's hello that the peer acknowledged
 
+	helloAt    time.Duration // monotonic reading at which hello arrived
+	sentClocks clock.Reading // this member's clocks at the time of its latest hello to the peer
+
 	lastAck appendAck // the latest acknowledgment of an append on this bond
 
 	commandType  string           // the peer's Config.Type

@@ -15,7 +15,8 @@ import (
 // helloInterval is the retry interval for unacknowledged hellos and for join requests.
 const helloInterval = 500 * time.Millisecond
 
-// hellos exchanges Hello messages, in which members announce their identity, their history and their commit index.
+// hellos exchanges Hello messages, in which members announce their identity, their history, their commit index and their
+// wall clock.
 //
 // Example: c announces its departure to a and b.
 //
@@ -109,8 +110,9 @@ func (h *hellos) sendHello(peerID id.PeerID, ask bool) {
 		Expect: h.r.joiner.initialPolicy.Expect, Heartbeat: h.cfg.Heartbeat, Leaving: h.r.departure.isLeaving(),
 		Joining: h.joining(), Leader: h.leaderPeer(), Commands: h.userIndex, Forced: h.ancestry.Forced, Cut: h.compactedIndex(),
 		Parents: h.ancestry.Parents, Frozen: h.mergeState.Phase == genesis.Frozen, Gone: h.endedHistories,
-		Condition: h.condition(),
+		Condition: h.condition() | wire.HasWall, Wall: h.clocks.Wall,
 	}
+	p.sentClocks = h.clocks
 	h.r.conflicts.annotateHello(m, p.hello)
 	m.Committed, m.CommittedTerm = h.lastCommitted()
 	if !h.historyID.IsZero() {
@@ -143,8 +145,12 @@ func (h *hellos) condition() wire.Condition {
 }
 
 // tick resends unacknowledged hellos and polls the peers outside this history. After an election timeout without a
-// leader it polls all peers.
+// leader it polls all peers. It also announces that the wall clock was set.
 func (h *hellos) tick() {
+	if len(h.bondedIf(func(p *peer) bool { return h.clocks.SteppedSince(p.sentClocks, wallPrecision) })) > 0 {
+		h.announce()
+		return
+	}
 	lost := h.rn != nil && h.lead == 0 && h.now-h.r.leaderChangedAt >= h.cfg.ElectionTimeout
 	due := h.bondedIf(func(p *peer) bool { return lost || p.ackedVersion != h.version || h.isOutsider(p) })
 	for _, peerID := range due {
@@ -172,6 +178,7 @@ func (h *hellos) onHello(from id.PeerID, m *wire.Hello) {
 		return // stale
 	}
 	p.hello, p.condition, p.preference = m, m.Condition, statedPreference{m.Member, m.Preference}
+	p.helloAt = h.clocks.Monotonic
 	switch {
 	case m.Condition&wire.Stalled == 0:
 		p.stalledSince = 0

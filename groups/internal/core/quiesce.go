@@ -58,6 +58,9 @@ func (q *quiescer) quiescence(busy bool) *Quiescence {
 	every, election := int(q.leaderHeartbeat()/q.cfg.Tick), int(q.leaderTimeout()/q.cfg.Tick)
 	x := &Quiescence{IsLeader: q.isLeader(), Term: q.term, Leader: q.lead, HeartbeatTicks: every,
 		limit: min(2*every, election), contact: q.r.election.contact}
+	if q.r.timekeeper.provisional {
+		x.wakeAt = int(wallPollInterval / q.cfg.Tick) // NTP may confirm the wall clock without setting it
+	}
 	for _, row := range q.table.All() {
 		if x.IsLeader && q.r.monitor.absent(row) {
 			remaining := min(q.r.monitor.removalTimeout(row)-q.r.monitor.silence(row), maxAbsentQuiescence)

@@ -3,6 +3,7 @@ package core
 import (
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/member"
 	"github.com/mosaik-go/mosaik/groups/internal/recovery"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
@@ -17,10 +18,11 @@ const (
 	RequestPlan                              // report what a recovery would do
 	RequestRecover                           // recover with exactly the survivors of Plan
 	RequestPolicy                            // apply Update to the group's policy
-	RequestCancel                            // cancel Target, a policy or merge request; has no response
+	RequestCancel                            // cancel Target, a policy, merge or time request; has no response
 	RequestRemove                            // remove Peer if it is disconnected; responds once the leader is notified
 	RequestPreference                        // set this member's Preference; responds immediately
 	RequestMerge                             // merge with History despite a conflict; responds after the merge
+	RequestTime                              // advance the group time to the wall clocks; responds once the new time is committed
 )
 
 // Request is an administrative request from a user. The driver must not modify it until it has the response.
@@ -44,19 +46,21 @@ type Request struct {
 	// history is this member's history at the time of the request.
 	history HistoryID
 
-	// The following fields track a policy change. A merge uses sent and canceled as well.
+	// The following fields track a policy change. Merge and time requests use sent and canceled as well.
 	change    uint64 // identifies the change in the log
 	sent      bool   // the change may be in the log or in flight
 	revision  uint64 // revision of the last attempt
 	committed bool   // the change is committed
 	canceled  bool
+
+	wall clock.Time // this member's wall clock when it first sent a RequestTime
 }
 
 // Response is the result of a Request. Failure is an error message, or empty on success.
 type Response struct {
 	Request *Request
 	Failure string
-	Outcome Failure // for a failed policy or merge request, whether it may have taken effect
+	Outcome Failure // for a failed policy, merge or time request, whether it may have taken effect
 	Plan    *Plan
 }
 
@@ -101,7 +105,7 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 	q.since, q.lastAttempt, q.history = r.now, r.now-transferRetryInterval, r.historyID
 	r.guard(func() {
 		switch q.Kind {
-		case RequestTransfer, RequestPolicy, RequestMerge:
+		case RequestTransfer, RequestPolicy, RequestMerge, RequestTime:
 			if q.Kind == RequestPolicy {
 				q.change = r.newID()
 			}
@@ -181,7 +185,7 @@ func samePeers(plan []Survivor, peers []id.PeerID, self id.PeerID) bool {
 
 func (e *env) addResponse(a Response) { e.out.Responses = append(e.out.Responses, a) }
 
-// tick advances pending leadership transfers, merges and policy changes.
+// tick advances the pending requests.
 func (rq *requestQueue) tick() {
 	kept := rq.pending[:0]
 	for _, q := range rq.pending {
@@ -211,6 +215,8 @@ func (rq *requestQueue) process(q *Request) (response Response, done bool) {
 		return rq.r.policies.process(q)
 	case RequestMerge:
 		return rq.r.conflicts.process(q)
+	case RequestTime:
+		return rq.r.timekeeper.process(q)
 	}
 	done, failure := rq.processTransfer(q)
 	return Response{Request: q, Failure: failure}, done

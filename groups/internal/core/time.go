@@ -8,11 +8,12 @@ import (
 )
 
 // The leader stamps the entries that it proposes with the group time. A call has the time of the latest stamp at or
-// before its entry, so its time depends only on the log. Package clock defines how the leader computes the time.
+// before its entry, so its time depends only on the log. Package clock and [timekeeper] define how the leader
+// computes the time.
 //
 // Followers learn the time from the leader's appends, heartbeats and snapshots. A member that has just started and is
 // about to be elected learns it from vote responses and hellos. A vote response includes the term of the leader that
-// its time came from; see [clock.Clock.Learn].
+// its time came from; see [clock.Clock.ObservePeer].
 
 // SetClocks implements Engine.
 func (r *Replica) SetClocks(at clock.Reading) { r.clocks = at }
@@ -20,10 +21,10 @@ func (r *Replica) SetClocks(at clock.Reading) { r.clocks = at }
 // LearnTime implements Engine.
 func (r *Replica) LearnTime(t clock.Time) { r.clock.ObservePeer(r.clocks.Monotonic, t, 0) }
 
-// advanceClock moves the leader's group time toward its wall clock.
+// advanceClock moves the leader's group time toward the wall clocks of the voters.
 func (l *leaderState) advanceClock() {
 	if l.isLeader() && !l.TailUnknown {
-		l.clock.Lead(l.clocks, l.Time, l.term)
+		l.r.timekeeper.lead()
 	}
 }
 

@@ -36,17 +36,15 @@ func (g *Group) Merge(ctx context.Context, done <-chan struct{}, history string)
 
 // Merge implements node.Merger.
 func (s *Service) Merge(ctx context.Context, group id.ID, history string) error {
-	for _, g := range s.allGroups() {
-		if g.cfg.ID != group {
-			continue
-		}
-		outcome, err := g.Merge(ctx, nil, history)
-		if outcome == core.FailedUnknown {
-			return fmt.Errorf("the merge may have started: %w", err)
-		}
+	g, err := s.groupByID(group)
+	if err != nil {
 		return err
 	}
-	return fmt.Errorf("the node is not in group %s", group.Short())
+	outcome, err := g.Merge(ctx, nil, history)
+	if outcome == core.FailedUnknown {
+		return fmt.Errorf("the merge may have started: %w", err)
+	}
+	return err
 }
 
 // bootstrapPeers returns the node's bootstrap peers. The ID of a peer is zero if it is not known yet.

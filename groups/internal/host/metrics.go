@@ -295,8 +295,9 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 func maxClockOffset(ms []*groupMetrics) (ahead float64, known bool) {
 	for _, m := range ms {
 		if c := m.clock.Load(); c != nil {
-			if x, ok := c.offset(); ok && (!known || math.Abs(x) > math.Abs(ahead)) {
-				ahead, known = x, true
+			x, ok := c.offset()
+			if ok && (!known || x.Abs().Seconds() > math.Abs(ahead)) {
+				ahead, known = x.Seconds(), true
 			}
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 // A store identifies groups by ID. To show their names, it keeps a note for each group that the node has joined:
 //
-//	version:1 online:1 id:32 name
+//	version:1 flags:1 id:32 name
 //
 // The version is 1. Releases up to v0.2 write no notes.
 
@@ -16,15 +16,26 @@ type Note struct {
 	Name   string
 	ID     id.ID // current ID of the group; the store may hold it under a former ID
 	Online bool  // whether the group has been online on this node under that ID
+
+	TimeBehind bool // see [core.Config.TimeWasBehind]
 }
 
 const noteHeaderSize = 1 + 1 + id.Size
+
+// The flags of a note.
+const (
+	noteOnline = 1 << iota
+	noteTimeBehind
+)
 
 func (n *Note) encode() []byte {
 	b := make([]byte, 2, noteHeaderSize+len(n.Name))
 	b[0] = 1
 	if n.Online {
-		b[1] = 1
+		b[1] |= noteOnline
+	}
+	if n.TimeBehind {
+		b[1] |= noteTimeBehind
 	}
 	return append(append(b, n.ID[:]...), n.Name...)
 }
@@ -39,7 +50,10 @@ func ReadNote(store logstore.Store, group id.ID) (n Note, err error) {
 	if err != nil || len(b) < noteHeaderSize || b[0] != 1 {
 		return n, err
 	}
-	return Note{Name: string(b[noteHeaderSize:]), ID: id.ID(b[2:noteHeaderSize]), Online: b[1] == 1}, nil
+	return Note{
+		Name: string(b[noteHeaderSize:]), ID: id.ID(b[2:noteHeaderSize]),
+		Online: b[1]&noteOnline != 0, TimeBehind: b[1]&noteTimeBehind != 0,
+	}, nil
 }
 
 // WriteNote stores the note of a group, if the store supports notes.
@@ -54,18 +68,22 @@ func saveNote(store logstore.Store, group id.ID, note []byte) error {
 	return nil
 }
 
-// updateNote stores the group's name and ID if they have changed.
-func (g *Group) updateNote() {
-	was, err := ReadNote(g.cfg.Storage, g.storedAs)
-	if err != nil {
-		g.log.Warn("cannot read the group's note from the store", "err", err)
-		return
-	}
-	now := Note{Name: g.cfg.Name, ID: g.cfg.ID, Online: was.Online && was.ID == g.cfg.ID}
+// updateNote stores the group's name and ID if they differ from the stored note.
+func (g *Group) updateNote(was Note) {
+	now := Note{Name: g.cfg.Name, ID: g.cfg.ID, Online: was.Online && was.ID == g.cfg.ID, TimeBehind: was.TimeBehind}
+	g.note.Store(&now)
 	g.idChanged.Store(g.storedAs != g.cfg.ID && !now.Online)
 	if now != was {
 		g.writeNoteAsync(now)
 	}
+}
+
+// currentNote returns the group's latest note.
+func (g *Group) currentNote() Note {
+	if n := g.note.Load(); n != nil {
+		return *n
+	}
+	return Note{Name: g.cfg.Name, ID: g.cfg.ID}
 }
 
 // writeNoteAsync writes the note in the background, because the disk may be slow.
@@ -87,7 +105,9 @@ func (g *Group) writeNoteAsync(n Note) {
 // finishIDChange records that the group is online under its current ID.
 func (l *loop) finishIDChange() {
 	if l.idChanged.CompareAndSwap(true, false) {
-		l.writeNoteAsync(Note{Name: l.cfg.Name, ID: l.cfg.ID, Online: true})
+		n := l.currentNote()
+		n.Online = true
+		l.writeNoteAsync(n)
 	}
 }
 

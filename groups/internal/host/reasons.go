@@ -231,6 +231,10 @@ func (g *Group) notes(s *State) reason.List {
 		notes.Addf(status.CodeSnapshotFailed, "this member cannot write a snapshot for other members (failing for %s): %v",
 			humanize.Duration(g.svc.now()-u.Since), u.Err)
 	}
+	ahead, _ := g.clock.offset()
+	if r := timeNote(ahead); !r.IsZero() {
+		notes = append(notes, r)
+	}
 	notes.Add(status.CodeNameReused, g.nameClashNote())
 	notes.Add(status.CodeMembersOutdated, g.upgradeNote(s))
 	if parts, diff := g.policyDiff(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.

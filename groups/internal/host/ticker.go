@@ -138,6 +138,7 @@ func (l *loop) noteSettling(m wire.Message) {
 func (s *Service) runTicker(ticks <-chan time.Time, done <-chan struct{}) {
 	t := &s.ticker
 	t.mesh, t.deadlines = s.mesh, make(map[*Group]int)
+	var clocks clockWatcher
 	for turn, nextBalance := 0, 0; ; turn++ {
 		select {
 		case <-ticks:
@@ -146,6 +147,9 @@ func (s *Service) runTicker(ticks <-chan time.Time, done <-chan struct{}) {
 		}
 		count := s.countGroups()
 		t.tick(s.now(), turn, count > manyGroups, s.workers.overloaded())
+		if turn%clockWatchTicks == 0 {
+			clocks.check(readClocks(s.monotonic), s.allGroups)
+		}
 		if turn >= nextBalance {
 			if nextBalance = turn + balanceTicks; !s.balance(s.allGroups()) {
 				nextBalance += min(count/groupsPerBalanceTick, maxBalancePause)

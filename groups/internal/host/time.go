@@ -1,11 +1,18 @@
 package host
 
 import (
+	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
+	"github.com/mosaik-go/mosaik/groups/internal/core"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/monotime"
+	"github.com/mosaik-go/mosaik/internal/reason"
+	"github.com/mosaik-go/mosaik/status"
 )
 
 // groupClock publishes the engine's latest group clock to callers.
@@ -14,10 +21,10 @@ type groupClock struct {
 	current   atomic.Pointer[clock.Clock]
 }
 
-// reading reads the node's monotonic and wall clocks.
-func (c *groupClock) reading() clock.Reading {
-	now, wall := c.monotonic.Read()
-	return clock.Reading{Monotonic: now, Wall: clock.Time(max(wall.UnixNano(), 0))}
+// readClocks reads the node's monotonic and wall clocks.
+func readClocks(monotonic *monotime.Clock) clock.Reading {
+	now, wall := monotonic.Read()
+	return clock.Reading{Monotonic: now, Wall: clock.FromTime(wall)}
 }
 
 // update stores the engine's clock. A running clock is not replaced by a stopped clock, so a member that rejoins as a
@@ -42,14 +49,68 @@ func (c *groupClock) now() (t clock.Time, known bool) {
 	return at.Now(now), true
 }
 
-// offset returns how many seconds the group time is ahead of the node's wall clock, and whether the group time is
-// known.
-func (c *groupClock) offset() (seconds float64, known bool) {
-	at, now := c.current.Load(), c.reading()
+// offset returns how far the group time is ahead of the node's wall clock, and whether the group time is known.
+func (c *groupClock) offset() (ahead time.Duration, known bool) {
+	at, now := c.current.Load(), readClocks(c.monotonic)
 	if at == nil || !at.Running() || now.Wall == 0 {
 		return 0, false
 	}
-	return time.Duration(at.Now(now.Monotonic) - now.Wall).Seconds(), true
+	return time.Duration(at.Now(now.Monotonic) - now.Wall), true
+}
+
+// timeNote describes a group time that is ahead of the node's clock by the given offset. It returns the zero Reason if
+// the two agree.
+func timeNote(ahead time.Duration) reason.Reason {
+	switch {
+	case ahead > clock.Tolerance:
+		return reason.Newf(status.CodeTimeAhead, "the group's time is %s ahead of this node's clock", humanize.Duration(ahead))
+	case ahead < -clock.Tolerance:
+		return reason.Newf(status.CodeTimeBehind, "the group's time is %s behind this node's clock", humanize.Duration(-ahead))
+	default:
+		return reason.Reason{}
+	}
+}
+
+// checkTime runs on each tick. It logs when the group time starts or stops differing from the node's clock, and stores
+// whether it is far behind; see [core.Config.TimeWasBehind].
+func (l *loop) checkTime() {
+	ahead, known := l.clock.offset()
+	if !known {
+		return
+	}
+	note := timeNote(ahead)
+	switch {
+	case note.Code == l.loggedTimeNote:
+	case note.IsZero():
+		l.log.Info("the group's time agrees with this node's clock again")
+	default:
+		l.log.Warn(note.Text+"; check the clocks, and see docs/groups-time.md", "code", note.Code)
+	}
+	l.loggedTimeNote = note.Code
+	stored := l.currentNote()
+	if behind := ahead < -clock.MaxUnconfirmedJump; behind != stored.TimeBehind {
+		stored.TimeBehind = behind
+		l.writeNoteAsync(stored)
+	}
+}
+
+// AdvanceTime advances the group time to the wall clocks of the voters. On error, outcome reports whether the request may
+// have taken effect.
+func (g *Group) AdvanceTime(ctx context.Context, done <-chan struct{}) (outcome core.Failure, err error) {
+	return g.cancelableRequest(ctx, done, &core.Request{Kind: core.RequestTime})
+}
+
+// AdvanceTime implements node.TimeAdvancer.
+func (s *Service) AdvanceTime(ctx context.Context, group id.ID) error {
+	g, err := s.groupByID(group)
+	if err != nil {
+		return err
+	}
+	outcome, err := g.AdvanceTime(ctx, nil)
+	if outcome == core.FailedUnknown {
+		return fmt.Errorf("the time may have advanced: %w", err)
+	}
+	return err
 }
 
 // Now returns this member's estimate of the group time, or the zero Time if it has none.

@@ -391,6 +391,9 @@ func (n *Node) post(e core.Envelope) {
 	if b == nil || w.blocked[[2]int{n.Index, to}] || w.Rng.Float64() < w.Net.Loss {
 		return
 	}
+	if w.Level != nil {
+		e.Message = wire.ForLevel(min(w.Level(n), w.Level(w.nodes[to])), e.Message)
+	}
 	bytes := wire.Append(nil, e.Message)
 	arrive := func(at time.Duration) {
 		epoch := b.epoch

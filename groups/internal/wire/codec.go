@@ -71,6 +71,8 @@ func newMessage(kind byte) Message {
 		return new(MergeOrder)
 	case kindFence:
 		return new(Fence)
+	case kindAdvanceTime:
+		return new(AdvanceTime)
 	case kindPulse:
 		return new(Pulse)
 	case kindPulsed:
@@ -145,6 +147,9 @@ func (m *Hello) Fields(c *wirefmt.Cursor) {
 		if wirefmt.Uint(c, &m.Condition); m.Condition == 0 {
 			c.Fail("hello has a zero condition")
 		}
+	}
+	if m.Condition&HasWall != 0 {
+		groupTime(c, &m.Wall)
 	}
 }
 

@@ -2,7 +2,7 @@ package wire
 
 // Level is the protocol level of this release. Members exchange their levels when they connect, so that a group can
 // have members of several releases. A release that sends no level has level 0.
-const Level = 2
+const Level = 3
 
 // Condition is a set of flags that describe the sender of a Hello. It was added in level 1. Receivers ignore unknown
 // bits.
@@ -16,6 +16,7 @@ const (
 	DetectsConflicts                          // the sender's release sets Protected and understands MergeOrder
 	Protected                                 // the sender's history is on disk and was bootstrapped by a quorum
 	TakesOlderSnapshots                       // the sender can install a snapshot from before its addition
+	HasWall                                   // the hello has the field Wall, and the sender understands AdvanceTime; added in level 3
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
@@ -23,6 +24,11 @@ func ForLevel(level int, m Message) Message {
 	if h, ok := m.(*Hello); ok && level < 1 && h.Condition != 0 {
 		old := *h
 		old.Condition = 0
+		return &old
+	}
+	if h, ok := m.(*Hello); ok && level < 3 && h.Condition&HasWall != 0 {
+		old := *h
+		old.Condition &^= HasWall
 		return &old
 	}
 	if f, ok := m.(*Forward); ok && level < 2 && f.Traced {

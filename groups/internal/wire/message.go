@@ -111,6 +111,8 @@ type Hello struct {
 	Time clock.Time // group time; zero if the sender does not know it
 
 	Condition Condition // flags that describe the sender; zero if they were not sent
+
+	Wall clock.Time // the sender's wall clock; sent only with the condition HasWall
 }
 
 // Gone records that the history From has ended and that its members have moved to the history Into.

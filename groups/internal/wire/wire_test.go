@@ -90,12 +90,18 @@ func drawMessage(t *rapid.T) Message {
 	n := func(what string) uint64 { return number.Draw(t, what) }
 	flag := func(what string) bool { return rapid.Bool().Draw(t, what) }
 	preference := rapid.Uint8Range(0, MaxPreference).Draw(t, "preference")
-	switch rapid.IntRange(0, 16).Draw(t, "kind") {
+	switch rapid.IntRange(0, 17).Draw(t, "kind") {
 	case 0:
-		return &Hello{Seq: n("seq"), Heard: n("heard"), Ask: flag("ask"), HistoryID: g, Nonce: n("nonce"), Member: n("member"), Preference: preference,
+		m := &Hello{Seq: n("seq"), Heard: n("heard"), Ask: flag("ask"), HistoryID: g, Nonce: n("nonce"), Member: n("member"), Preference: preference,
 			Leaving: flag("leaving"), Joining: flag("joining"), Leader: drawPeer(t), Commands: n("commands"), Forced: n("forced"), Cut: n("cut"), Frozen: flag("frozen"),
 			Committed: n("committed"), CommittedTerm: n("its term"), Time: drawTime(t), Types: drawTypes(t),
 			Condition: Condition(rapid.SampledFrom([]uint64{0, 1, 5, math.MaxUint64}).Draw(t, "condition"))}
+		if m.Condition&HasWall != 0 {
+			m.Wall = drawTime(t)
+		}
+		return m
+	case 17:
+		return &AdvanceTime{HistoryID: g, To: drawTime(t)}
 	case 1:
 		return &Join{HistoryID: g, Member: n("member"), Nonce: n("nonce"), Preference: preference, Durable: flag("durable")}
 	case 2:
