@@ -24,18 +24,13 @@ type batch struct {
 }
 
 // splitBatches splits the operations of a write into commands, and may reorder ops. id is the identity of the write, or
-// nil. splitBatches fails if an operation is too large for a command.
-func splitBatches(k kind, ops []replica.Op, id *writeID) (batches []batch, err error) {
-	for i := range ops {
-		if ops[i].Size()+opOverhead > groups.MaxCallBytes {
-			return nil, notApplied(groups.ErrTooLarge)
-		}
-	}
+// nil.
+func splitBatches(k kind, ops []replica.Op, id *writeID) (batches []batch) {
 	var first *replica.Once
 	switch {
 	case id == nil || len(ops) == 0:
 	case id.mode == replica.OnceSource: // a sequence number identifies one command
-		return []batch{{ops, id.once(nil, 0)}}, nil
+		return []batch{{ops, id.once(nil, 0)}}
 	default:
 		if k.rows == replica.KindTable { // a repetition may iterate over a Go map in another order
 			slices.SortStableFunc(ops, func(a, b replica.Op) int { return cmp.Compare(a.Key, b.Key) })
@@ -59,7 +54,17 @@ func splitBatches(k kind, ops []replica.Op, id *writeID) (batches []batch, err e
 		}
 		batches, ops = append(batches, b), ops[n:]
 	}
-	return batches, nil
+	return batches
+}
+
+// fitsCommand reports whether the command for a single operation is within the size limit. digest is its Type.
+func fitsCommand(digest uint64, op replica.Op) bool {
+	if op.Size()+opOverhead <= groups.MaxCallBytes {
+		return true
+	}
+	cmd := replica.NewCommand(digest, op)
+	encoded, err := replica.Codec().Append(nil, &cmd)
+	return err == nil && len(encoded) <= groups.MaxCallBytes
 }
 
 // writeMany implements core. If a request cannot be encoded, nothing is written.
@@ -82,10 +87,12 @@ func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 	if err != nil {
 		return Outcome[int]{}, err
 	}
-	batches, err := splitBatches(c.kind, ops, id)
-	if err != nil {
-		return Outcome[int]{}, err
+	for _, op := range ops {
+		if !fitsCommand(c.types.digest(), op) {
+			return Outcome[int]{}, notApplied(groups.ErrTooLarge)
+		}
 	}
+	batches := splitBatches(c.kind, ops, id)
 	version, sum, evicted := c.version(), 0, false
 	for _, b := range batches {
 		var a *result

@@ -8,11 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
@@ -138,9 +138,11 @@ func (c *collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 	own := c.types.pin()
 	conv := newJSONConverter(&replica.Schema{Key: own.row.Key, Priority: own.row.Priority, Types: []string{own.row.Value}})
 	lines := bufio.NewScanner(input.Reader(r))
-	lines.Buffer(nil, math.MaxInt) // field names can make a line much larger than the encoded element
+	maxLine := maxExportLine(own.row.Key, own.row.Value)
+	lines.Buffer(nil, maxLine)
 	hasHeader, hasTrailer, elements := false, false, 0
-	for n := 1; lines.Scan(); n++ {
+	n, start := 1, time.Unix(0, c.now())
+	for ; lines.Scan(); n++ {
 		line := bytes.TrimSpace(lines.Bytes())
 		if err := input.CheckUTF8(line); err != nil {
 			return nil, fmt.Errorf("line %d: %w", n, err)
@@ -179,33 +181,47 @@ func (c *collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 		elements++
 		op, err := conv.op(c.kind, &e)
 		if err == nil {
-			err = e.restoreJob(&op, time.Unix(0, c.now()))
+			err = e.restoreJob(&op, start)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
-		if e.Expires != nil {
-			ttl := int64(e.Expires.Sub(time.Unix(0, c.now())))
-			if ttl <= 0 && time.Until(*e.Expires) > time.Minute {
-				return nil, fmt.Errorf("line %d: the element has expired on the group's clock, but not on this node's clock; "+
-					"correct the clock or the group's time first", n)
-			}
-			if ttl <= 0 {
-				continue
-			}
-			if op.Act == replica.Put {
-				op.TTL = ttl
-			}
+		switch {
+		case e.Expires == nil:
+		case op.Act != replica.Put:
+			return nil, fmt.Errorf(`line %d: "expires" is not allowed in a %s`, n, c.kind.name)
+		case !e.Expires.After(start) && time.Until(*e.Expires) > time.Minute:
+			return nil, fmt.Errorf("line %d: the element has expired on the group's clock, but not on this node's clock; "+
+				"correct the clock or the group's time first", n)
+		case !e.Expires.After(start):
+			continue
+		default:
+			op.TTL = int64(e.Expires.Sub(start))
 		}
 		ops = append(ops, op)
 	}
-	if err := lines.Err(); err != nil {
+	switch err := lines.Err(); {
+	case errors.Is(err, bufio.ErrTooLong):
+		return nil, fmt.Errorf("line %d is longer than %d MiB", n, maxLine>>20)
+	case err != nil:
 		return nil, err
 	}
 	if hasHeader && !hasTrailer {
 		return nil, errors.New("the input is truncated: the trailer is missing")
 	}
+	elapsed := c.now() - start.UnixNano() // The input may have arrived slowly.
+	for i := range ops {
+		if ops[i].TTL > 0 {
+			ops[i].TTL = max(ops[i].TTL-max(elapsed, 0), 1)
+		}
+	}
 	return ops, nil
+}
+
+// maxExportLine returns a size in bytes that no line of an export with these types exceeds. The JSON for one encoded byte
+// can include all field names of a type, but the codec limits it to about 1 KiB.
+func maxExportLine(keyType, valueType string) int {
+	return groups.MaxCallBytes * min(32+len(keyType)+len(valueType), 1100)
 }
 
 // jsonConverter converts elements to and from JSON, using the type descriptions of a schema.

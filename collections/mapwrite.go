@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
 )
 
 // MapWrite is an atomic write to several keys of a map; see [Map.Apply].
@@ -59,9 +60,14 @@ func (c *collection) writeAll(ctx context.Context, conditions []condition, reque
 		return false, 0, err
 	}
 	ops := make([]replica.Op, len(requests))
+	size := 0 // stops the encoding of a write that is too large, which may be far larger than its JSON
 	for i := range requests {
 		if ops[i], err = c.encodeRequest(&requests[i]); err != nil {
 			return false, 0, err
+		}
+		size += ops[i].Size()
+		if size > groups.MaxCallBytes {
+			return false, 0, c.reject(groups.ErrTooLarge)
 		}
 	}
 	cmd := c.command(ops...)
@@ -69,6 +75,10 @@ func (c *collection) writeAll(ctx context.Context, conditions []condition, reque
 		key, value, err := c.types.encode(cond.key, cond.value)
 		if err != nil {
 			return false, 0, c.reject(err)
+		}
+		size += len(key) + len(value)
+		if size > groups.MaxCallBytes {
+			return false, 0, c.reject(groups.ErrTooLarge)
 		}
 		check := replica.Check{Key: replica.Text(key)}
 		if cond.value != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -12,7 +13,9 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/records"
+	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
@@ -20,10 +23,16 @@ import (
 // how many elements were added and how many already existed. In a map, a queue or a cell, imported values replace
 // existing values. If err is not nil, only added is valid.
 //
-// Records, and an export of JSON values, declare JSON values in a collection that has no types.
+// Records, and an export whose values are not strings, declare JSON values in a collection that has no types.
 func (k *Kind) Import(ctx context.Context, c Config, fields *records.Options) (added, existing int, err error) {
-	in := &importInput{kind: k, fields: fields, read: sync.OnceValues(func() ([]byte, error) { return io.ReadAll(input.Reader(c.In)) })}
-	c.checkFirstWrite = in.checkFirstWrite
+	if fields == nil {
+		return k.importExport(ctx, c)
+	}
+	in := &importInput{kind: k, fields: *fields, read: sync.OnceValues(func() ([]byte, error) { return io.ReadAll(input.Reader(c.In)) })}
+	c.checkFirstWrite = func() (bool, error) {
+		_, _, err := in.lines(records.Types{Key: "postcard/1 string", Priority: "postcard/1 i64", Value: jsonvalue.Type})
+		return true, err
+	}
 	err = k.withHandle(ctx, c, true, func(h handle) error {
 		s := h.status
 		lines, warnings, err := in.lines(records.Types{Key: s.Keys, Priority: s.Priorities, Value: s.Values[len(s.Values)-1]})
@@ -33,10 +42,38 @@ func (k *Kind) Import(ctx context.Context, c Config, fields *records.Options) (a
 		if err != nil {
 			return err
 		}
-		o, err := h.Client.(exportable).Import(ctx, bytes.NewReader(lines))
-		if added = o.Value; err == nil {
-			existing = max(0, countElements(lines, time.Now())-added)
-		} else if fields == nil && k.RecordsFlag != "" && !isExport(lines) {
+		added, existing, err = importLines(ctx, h, bytes.NewReader(lines))
+		return err
+	})
+	return added, existing, err
+}
+
+// maxHeadBytes is the size of the start of an export from which the command determines its format.
+const maxHeadBytes = 8 << 20
+
+// importExport implements Import for an export. It passes the input on as it arrives, so that a line that is too long is
+// rejected before the rest is read.
+func (k *Kind) importExport(ctx context.Context, c Config) (added, existing int, err error) {
+	in := input.Reader(c.In)
+	readHead := sync.OnceValues(func() ([]byte, error) { return io.ReadAll(io.LimitReader(in, maxHeadBytes)) })
+	c.checkFirstWrite = func() (bool, error) {
+		head, err := readHead()
+		if err != nil {
+			return false, err
+		}
+		return k.needsJSONValues(head)
+	}
+	err = k.withHandle(ctx, c, true, func(h handle) error {
+		head, err := readHead()
+		if err != nil {
+			return err
+		}
+		all := io.Reader(bytes.NewReader(head))
+		if len(head) == maxHeadBytes {
+			all = io.MultiReader(all, in)
+		}
+		added, existing, err = importLines(ctx, h, all)
+		if err != nil && k.RecordsFlag != "" && !isExport(head) {
 			err = fmt.Errorf("%w; to import CSV or JSON records, use %s", err, k.RecordsFlag)
 		}
 		return err
@@ -44,18 +81,32 @@ func (k *Kind) Import(ctx context.Context, c Config, fields *records.Options) (a
 	return added, existing, err
 }
 
-// importInput is the input of an import.
+// importLines imports the lines of an export, and counts the elements.
+func importLines(ctx context.Context, h handle, r io.Reader) (added, existing int, err error) {
+	total, now := 0, time.Now()
+	counter := &lineWriter{each: func(lines []byte) error {
+		total += countElements(lines, now)
+		return nil
+	}}
+	o, err := h.Client.(exportable).Import(ctx, io.TeeReader(r, counter))
+	if err != nil {
+		return o.Value, 0, err
+	}
+	return o.Value, max(0, total+countElements(counter.pending, now)-o.Value), nil
+}
+
+// importInput is the input of an import of records.
 type importInput struct {
 	kind   *Kind
-	fields *records.Options // nil for an export
+	fields records.Options
 	read   func() ([]byte, error)
 }
 
 // lines returns the input as an export for a collection with the given types.
 func (in *importInput) lines(types records.Types) (lines []byte, warnings []string, err error) {
 	text, err := in.read()
-	if err != nil || in.fields == nil {
-		return text, nil, err
+	if err != nil {
+		return nil, nil, err
 	}
 	switch in.kind.Name {
 	case setKind.Name:
@@ -66,7 +117,7 @@ func (in *importInput) lines(types records.Types) (lines []byte, warnings []stri
 	if in.kind.Name != queueKind.Name {
 		types.Priority = ""
 	}
-	table, err := records.Parse(text, *in.fields)
+	table, err := records.Parse(text, in.fields)
 	if err == nil {
 		lines, err = table.Convert(types)
 		warnings = table.Warnings
@@ -77,23 +128,38 @@ func (in *importInput) lines(types records.Types) (lines []byte, warnings []stri
 	return lines, warnings, err
 }
 
-// checkFirstWrite implements Config.checkFirstWrite.
-func (in *importInput) checkFirstWrite() (jsonValues bool, err error) {
-	text, _, err := in.lines(records.Types{Key: "postcard/1 string", Priority: "postcard/1 i64", Value: jsonvalue.Type})
-	if err != nil || in.fields != nil {
-		return true, err
+// needsJSONValues implements Config.checkFirstWrite for an export that starts with head. It fails if the types that the
+// command can declare would not fit the next attempt either.
+func (k *Kind) needsJSONValues(head []byte) (bool, error) {
+	if k.RecordsFlag != "" && !isExport(head) {
+		return false, fmt.Errorf("nothing was imported: the input is not an export; to import CSV or JSON records, use %s", k.RecordsFlag)
 	}
-	if in.kind.RecordsFlag != "" && !isExport(text) { // Strings would be the wrong type for the next attempt.
-		return false, fmt.Errorf("nothing was imported: the input is not an export; to import CSV or JSON records, use %s", in.kind.RecordsFlag)
+	var header struct{ Keys, Values string }
+	if json.NewDecoder(bytes.NewReader(head)).Decode(&header) != nil {
+		return false, nil // The import reports the error.
 	}
-	var header struct{ Values string }
-	return json.NewDecoder(bytes.NewReader(text)).Decode(&header) == nil && header.Values == jsonvalue.Type, nil
+	if (k.Name == mapKind.Name || k.Name == setKind.Name || k.Name == queueKind.Name) && !isJSONString(header.Keys) {
+		return false, fmt.Errorf("nothing was imported: the %s has no types yet, and only a Go program can declare the key type %s",
+			k.Name, jsoncollection.TypeDescription(header.Keys))
+	}
+	return k.Name != setKind.Name && !isJSONString(header.Values), nil
+}
+
+// isJSONString reports whether the values of a type are JSON strings. An unknown type counts as a string.
+func isJSONString(typ string) bool {
+	name, description, _ := strings.Cut(typ, " ")
+	text, err := codec.JSONSchema(name, description)
+	var schema struct{ Type any }
+	return err != nil || json.Unmarshal(text, &schema) == nil && schema.Type == "string"
 }
 
 // isExport reports whether text is empty or starts with the header or an element of an export.
 func isExport(text []byte) bool {
 	var first map[string]json.RawMessage
 	err := json.NewDecoder(bytes.NewReader(text)).Decode(&first)
+	if errors.Is(err, io.ErrUnexpectedEOF) && len(text) == maxHeadBytes {
+		return true // The first line is too long to tell.
+	}
 	element := true
 	for name := range first {
 		name = strings.ToLower(name) // as in encoding/json

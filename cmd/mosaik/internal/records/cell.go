@@ -87,9 +87,12 @@ func (t *Table) parseCell(cell string, typ cellType) (any, error) {
 		return nil, fmt.Errorf("%.40q is neither true nor false", cell)
 	case jsonvalue.IsPlainText(cell):
 		return cell, nil
-	default:
-		return jsonvalue.Parse([]byte(cell))
 	}
+	canonical, err := jsonvalue.Canonical(nil, []byte(cell))
+	if err != nil {
+		return nil, err
+	}
+	return parseValue(canonical), nil
 }
 
 // notNumber returns the error for a cell that should be a number.

@@ -15,6 +15,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
@@ -46,7 +47,7 @@ type Table struct {
 // record is one row or object.
 type record struct {
 	line int
-	// values holds a string for each cell of a CSV row, and the result of jsonvalue.Parse for each member of an object.
+	// values holds a string for each cell of a CSV row, and the result of parseValue for each member of an object.
 	values map[string]any
 }
 
@@ -120,13 +121,9 @@ func (t *Table) parseJSON(text []byte) error {
 		if raw == nil {
 			continue
 		}
-		v, err := jsonvalue.Parse(raw)
+		object, err := parseRecord(raw)
 		if err != nil {
 			return fmt.Errorf("line %d: %w", line, err)
-		}
-		object, ok := v.(map[string]any)
-		if !ok {
-			return fmt.Errorf("line %d: a record must be an object, not %.40s", line, raw)
 		}
 		for _, name := range slices.Sorted(maps.Keys(object)) {
 			if !known[name] {
@@ -135,6 +132,38 @@ func (t *Table) parseJSON(text []byte) error {
 		}
 		t.records = append(t.records, record{line, object})
 	}
+}
+
+// maxFields is more than the number of members that an object of the maximum size can have.
+const maxFields = groups.MaxCallBytes / len(`"":0,`)
+
+// parseRecord returns the members of a JSON object.
+func parseRecord(text []byte) (map[string]any, error) {
+	canonical, err := jsonvalue.Canonical(nil, text)
+	raw := jsonvalue.Raw(canonical)
+	switch {
+	case err != nil:
+		return nil, err
+	case !raw.IsObject():
+		return nil, fmt.Errorf("a record must be an object, not %.40s", text)
+	case raw.Len() > maxFields:
+		return nil, fmt.Errorf("the record has more than %d fields", maxFields)
+	}
+	object := make(map[string]any)
+	for name, member := range raw.Members() {
+		object[name] = parseValue(member)
+	}
+	return object, nil
+}
+
+// parseValue decodes canonical JSON like jsonvalue.Parse, but leaves an array or an object as a json.RawMessage, which needs
+// far less memory.
+func parseValue(raw jsonvalue.Raw) any {
+	if raw.IsArray() || raw.IsObject() {
+		return json.RawMessage(raw)
+	}
+	v, _ := jsonvalue.Parse(raw) // Canonical JSON is acceptable.
+	return v
 }
 
 // syntaxError locates the error in the record that starts at an offset and a line of text.

@@ -180,3 +180,15 @@ func FuzzConvert(f *testing.F) {
 		}
 	})
 }
+
+// A record of many small values is not decoded into a tree.
+func TestManySmallValues(t *testing.T) {
+	text := `{"id":"a","list":[` + strings.Repeat("{},", 50_000) + "{}]}"
+	if n := testing.AllocsPerRun(1, func() {
+		if _, err := convert(text, byID, jsonMap); err != nil {
+			t.Error(err)
+		}
+	}); n > 1000 {
+		t.Errorf("%v allocations", n)
+	}
+}
