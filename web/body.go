@@ -19,7 +19,7 @@ import (
 )
 
 // bodyCopies is the memory that a request needs, as a multiple of the size of its body.
-const bodyCopies = 4
+const bodyCopies = 5
 
 // readBody reads the request body into c.body. A large body first waits for memory, which the returned function releases.
 func (c *call) readBody(w http.ResponseWriter) (free func(), err error) {

@@ -118,21 +118,26 @@ func TestCatchUpWaitsForMemory(t *testing.T) {
 	})
 }
 
-// Unread responses count against the budget. Small reads always work, and writes work while there is room for their responses.
+// Unread responses count against the budget. Reads of small values and writes continue while there is room for them.
 func TestStalledResponsesAreBounded(t *testing.T) {
 	withCluster(t, []*kind{mapKind}, func(c *cluster) {
 		memory := &c.handlers[0].(*server).memory
 		memory.limit = 1 << 20
 		c.want(0, 200, "", "PUT maps/c?key=large", `"`+strings.Repeat("x", 200_000)+`"`)
+		occupied := memory.charge(forResults, 1)
+		c.want(0, 429, "memory", "GET maps/c?key=large&timeout=1s", "") // It needs a reservation.
+		occupied.release()
+		c.want(0, 200, "", "PUT maps/c?key=medium", `"`+strings.Repeat("x", 100_000)+`"`)
+		time.Sleep(largeValuePeriod)
 		var stalled []func()
 		for range 10 {
-			stalled = append(stalled, c.stall(0, "GET maps/c?key=large"))
+			stalled = append(stalled, c.stall(0, "GET maps/c?key=medium"))
 			time.Sleep(time.Second)
 		}
-		c.want(0, 429, "memory", "GET maps/c?key=large", "")
+		c.want(0, 429, "memory", "GET maps/c?key=medium", "")
 		c.want(0, 429, "memory", "GET maps/c?timeout=1s", "")
 		c.want(0, 200, "", "PUT maps/c?key=small", `"x"`)
-		full := memory.charge(forResults, memory.limit/4)
+		full := memory.charge(forResults, memory.limit/2)
 		c.want(0, 429, `"effect":"none"`, "PUT maps/c?key=small", `"y"`)
 		c.want(0, 200, `"x"`, "GET maps/c?key=small", "")
 		full.release()

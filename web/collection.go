@@ -94,14 +94,18 @@ func (c *call) serveWithTypes(ctx context.Context) (response, error) {
 	if err := c.loadTypes(ctx); err != nil {
 		return response{}, err
 	}
-	if c.route.paged() && c.page == nil {
-		page, err := c.memory.reserve(ctx, forResults, pageMemory)
+	if c.readMemory == nil && (c.route.paged() || !c.route.writes() && c.route.kind != logKind && c.collection.largeValues.recent()) {
+		memory, err := c.memory.reserve(ctx, forResults, readMemory)
 		if err != nil {
 			return response{}, err
 		}
-		c.page = page
+		c.readMemory = memory
 	}
-	return c.serveOnce(ctx)
+	res, err := c.serveOnce(ctx)
+	if value, _ := res.value.(storedJSON); err == nil && max(len(value), len(c.body)) >= largeValue {
+		c.collection.largeValues.record()
+	}
+	return res, err
 }
 
 // failsOver reports whether the client has shown that it tries other servers.

@@ -43,11 +43,12 @@ type logTail struct {
 	*subscriber
 	output tailOutput
 	from   collections.Position // of the next item
+	next   uint64               // the offset of that item
 }
 
 const (
 	// turnMemory covers a batch of items and the events in the output.
-	turnMemory = 2 << 20
+	turnMemory = 4 << 20
 	// turnDuration is the time after which a turn ends, so that a slow client leaves the memory to others.
 	turnDuration = 250 * time.Millisecond
 )
@@ -81,7 +82,7 @@ func serveTail(out http.ResponseWriter, c *call) error {
 	if !s.begin() {
 		return nil
 	}
-	t := &logTail{subscriber: s, output: tailOutput{client: s, sent: make(chan struct{}, 1)}, from: start.from}
+	t := &logTail{subscriber: s, output: tailOutput{client: s, sent: make(chan struct{}, 1)}, from: start.from, next: start.offset}
 	if err == nil {
 		err = t.run(start)
 	}
@@ -98,6 +99,13 @@ func (c *call) startTail(ctx context.Context, from collections.Position) (start 
 	defer cancel()
 	if err := c.openCollection(ctx, logKind, c.pathParams["name"]); err != nil {
 		return start, c.annotate(err, false)
+	}
+	if c.collection.largeValues.recent() { // The read below may fetch a large item.
+		memory, err := c.memory.reserve(ctx, forSubscribers, turnMemory)
+		if err != nil {
+			return start, err
+		}
+		defer memory.release()
 	}
 	stop := func() bool { return true }
 	if reachable := c.collection.reachable(); reachable.Err() == nil {
@@ -133,12 +141,22 @@ func (t *logTail) run(start tailStart) error {
 	defer t.endWithoutQuorum(t.collection, cancel)()
 	_, err := t.output.add(start.id.String(), startEvent{"start", start.offset})
 	for err == nil {
-		err = t.sendSmallAmount(ctx)
+		if !t.collection.largeValues.recent() || t.next >= t.end(ctx) { // Otherwise the next item may be large.
+			err = t.sendSmallAmount(ctx)
+		}
 		if err == nil {
 			err = t.takeTurn(ctx)
 		}
 	}
 	return t.annotate(err, ctx.Err() != nil)
+}
+
+// end returns the offset after the last item that the member has, or zero if it cannot be read.
+func (t *logTail) end(ctx context.Context) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
+	defer cancel()
+	_, end, _ := handleOf[*jsonLog](t.call).Resolve(collections.WithStaleReads(ctx), collections.Next())
+	return end
 }
 
 // sendSmallAmount sends items as they arrive. It returns nil before an item that would exceed freeBacklog bytes in total.
@@ -183,10 +201,9 @@ func (t *logTail) sendBacklog(ctx context.Context) error {
 	defer cancel()
 	turn, endTurn := context.WithCancel(reading)
 	defer endTurn()
-	l := handleOf[*jsonLog](t.call)
-	_, end, _ := l.Resolve(collections.WithStaleReads(reading), collections.Next()) // After an error, the turn has one item.
+	end := t.end(reading) // If it is unknown, the turn has one item.
 	startTimer := sync.OnceFunc(func() { time.AfterFunc(turnDuration, endTurn) })
-	for item, unavailable := range l.Tail(reading, t.from) {
+	for item, unavailable := range handleOf[*jsonLog](t.call).Tail(reading, t.from) {
 		if reading.Err() != nil {
 			break
 		}
@@ -194,7 +211,7 @@ func (t *logTail) sendBacklog(ctx context.Context) error {
 		if _, err := t.send(item, unavailable); err != nil {
 			return err
 		}
-		if item.Offset+1 >= end || turn.Err() != nil || !t.output.awaitRoom(turn) {
+		if t.next >= end || turn.Err() != nil || !t.output.awaitRoom(turn) {
 			break
 		}
 	}
@@ -212,6 +229,9 @@ func (t *logTail) send(item collections.Item[collections.JSON], unavailable erro
 	default:
 		return 0, unavailable
 	}
-	t.from = item.Resume()
+	if len(item.Value) >= largeValue {
+		t.collection.largeValues.record()
+	}
+	t.from, t.next = item.Resume(), item.Offset+1
 	return t.output.add(t.from.String(), event)
 }

@@ -3,11 +3,41 @@ package web
 import (
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
-// pageMemory is the memory that is reserved while a page is read. The response is then charged with its actual size.
-const pageMemory = 4 << 20
+const (
+	// readMemory is reserved while a page or a large value is read. The response is then charged with its actual size.
+	readMemory = 6 << 20
+	// The size of a value is unknown before it is read. Once a request has read or written largeValue bytes, the reads of its
+	// collection reserve memory for largeValuePeriod.
+	largeValue       = 128 << 10
+	largeValuePeriod = time.Minute
+)
+
+// occurrence records when a large value was last seen. It is safe for concurrent use.
+type occurrence struct{ last atomic.Pointer[time.Time] }
+
+func (o *occurrence) record() { o.last.Store(new(time.Now())) }
+
+// recent reports whether record was called within largeValuePeriod.
+func (o *occurrence) recent() bool {
+	last := o.last.Load()
+	return last != nil && time.Since(*last) < largeValuePeriod
+}
+
+// maxPageEncoders is the number of pages that a server encodes at a time. Encoding briefly needs three times the memory of a page.
+const maxPageEncoders = 2
+
+// encodeResult is encodeBody for a successful response.
+func (c *call) encodeResult(v any) (status int, body *[]byte) {
+	if c.route.paged() {
+		c.pageEncoders <- struct{}{}
+		defer func() { <-c.pageEncoders }()
+	}
+	return encodeBody(http.StatusOK, v)
+}
 
 // holdResponse charges a large response to the budget until free is called. If other clients have left too many responses
 // unread, it fails unless the response is required, because the request has had an effect or has reserved memory.
@@ -15,7 +45,7 @@ func (s *server) holdResponse(size int, required bool) (free func(), err error) 
 	switch {
 	case int64(size) < s.limits.smallBody:
 		return func() {}, nil
-	case !required && s.memory.usage(forResults) > s.memory.limit/4*3:
+	case !required && s.memory.usage(forResults) > s.memory.limit/2:
 		return nil, s.memory.errNoMemory()
 	}
 	return s.memory.charge(forResults, size).release, nil

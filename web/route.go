@@ -123,7 +123,7 @@ type call struct {
 
 	collection *cachedCollection   // set by openCollection, cleared by release
 	types      *collections.Status // set by loadTypes; only the types and the version are meaningful
-	page       *reservation        // memory for reading a page; nil for other routes
+	readMemory *reservation        // nil unless the call reads a page or may read a large value
 	waitEnd    time.Time           // when a call with a wait stops waiting for a quorum; zero for other calls
 	stale      bool                // reads may return stale data
 }

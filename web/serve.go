@@ -248,8 +248,8 @@ func (c *call) serve(query url.Values) (status int) {
 	heartbeats := c.startHeartbeats()
 	defer heartbeats.stop() // after a panic
 	defer func() {
-		if c.page != nil {
-			c.page.release()
+		if c.readMemory != nil {
+			c.readMemory.release()
 		}
 	}()
 	res, err := c.execute(free)
@@ -301,11 +301,11 @@ func (c *call) respond(w http.ResponseWriter, res response, err error, deferred 
 
 // writeValue writes a successful response that has a body, and returns its status.
 func (c *call) writeValue(w http.ResponseWriter, res response) int {
-	status, body := encodeBody(http.StatusOK, res.value)
+	status, body := c.encodeResult(res.value)
 	defer recycle(body)
-	free, err := c.holdResponse(len(*body), c.route.writes() || c.page != nil)
-	if c.page != nil {
-		c.page.release()
+	free, err := c.holdResponse(len(*body), c.route.writes() || c.readMemory != nil)
+	if c.readMemory != nil {
+		c.readMemory.release()
 	}
 	if err != nil {
 		return c.respond(w, response{}, err, false)

@@ -29,6 +29,7 @@ type server struct {
 	meta         *metastore.Store // nil without the option RuntimeCollections
 	tokens       tokenCache
 	requestSlots chan struct{} // semaphore for requests in flight, excluding subscribers
+	pageEncoders chan struct{} // semaphore for encoding pages
 	memory       budget
 
 	startOnce sync.Once
@@ -58,6 +59,7 @@ func newServer(net *mosaik.Network) *server {
 		options: options{prefix: "/", crossOrigin: http.NewCrossOriginProtection(), collections: make(map[collectionKey][]collections.Option)},
 	}
 	s.requestSlots, s.memory.limit = make(chan struct{}, s.limits.requests), memoryBudget
+	s.pageEncoders = make(chan struct{}, maxPageEncoders)
 	s.lifetimes = make(map[*http.Server]context.Context)
 	s.baseCtx, s.cancel = context.WithCancelCause(context.Background())
 	s.handles.server, s.producers.server, s.hub.server, s.idempotency.server = s, s, s, s

@@ -49,12 +49,9 @@ type rewriter struct {
 	parser
 	out     []byte
 	number  func(string) (json.Number, error)
-	members []span // the members of the open objects, innermost last
+	members []int // where the members of the open objects start in out, innermost last
 	scratch []byte
 }
-
-// span is the position of a member in the output.
-type span struct{ start, end int }
 
 func (w *rewriter) copyValue(depth int) error {
 	switch b := w.peek(); {
@@ -99,12 +96,14 @@ func (w *rewriter) copyObject(depth int) error {
 		if len(w.members) > outer {
 			w.out = append(w.out, ',')
 		}
-		start := len(w.out)
+		if len(w.members) == cap(w.members) {
+			w.members = slices.Grow(w.members, len(w.members)) // Doubling leaves less garbage than append does.
+		}
+		w.members = append(w.members, len(w.out))
 		w.out = append(AppendString(w.out, w.next().Text()), ':')
 		if err := w.copyValue(depth); err != nil {
 			return err
 		}
-		w.members = append(w.members, span{start, len(w.out)})
 	}
 	err := w.sortMembers(w.members[outer:])
 	w.out, w.members = append(w.out, w.take(1)...), w.members[:outer]
@@ -112,25 +111,31 @@ func (w *rewriter) copyObject(depth int) error {
 }
 
 // sortMembers sorts the members at the end of the output by name. It fails if two have the same name.
-func (w *rewriter) sortMembers(members []span) error {
-	compare := func(a, b span) int { return compareNames(w.out[a.start+1:], w.out[b.start+1:]) }
-	if !slices.IsSortedFunc(members, compare) {
-		start := members[0].start
+func (w *rewriter) sortMembers(members []int) error {
+	if len(members) < 2 {
+		return nil
+	}
+	compare := func(a, b int) int { return compareNames(w.out[a+1:], w.out[b+1:]) }
+	start, sorted := members[0], slices.IsSortedFunc(members, compare)
+	if !sorted {
 		slices.SortFunc(members, compare)
-		w.scratch = slices.Grow(w.scratch[:0], len(w.out)-start+1)
-		for i, m := range members {
-			at := start + len(w.scratch)
-			w.scratch = append(append(w.scratch, w.out[m.start:m.end]...), ',')
-			members[i] = span{at, at + m.end - m.start}
-		}
-		copy(w.out[start:], w.scratch)
 	}
 	for i := 1; i < len(members); i++ {
 		if compare(members[i-1], members[i]) == 0 {
-			name := parser{w.out[members[i].start:]}
+			name := parser{w.out[members[i]:]}
 			return DuplicateError(name.next().Text())
 		}
 	}
+	if sorted {
+		return nil
+	}
+	w.scratch = slices.Grow(w.scratch[:0], len(w.out)-start+1)
+	for _, at := range members {
+		member := parser{w.out[at:]}
+		w.scratch = append(append(w.scratch, member.next()...), ':')
+		w.scratch = append(append(w.scratch, member.next()...), ',')
+	}
+	copy(w.out[start:], w.scratch)
 	return nil
 }
 
