@@ -4,14 +4,14 @@ package platform
 
 import (
 	"errors"
-	"net"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// LimitUnsent makes writes to a connection block while the kernel holds more than size bytes that it has not sent yet. It
+// LimitUnsent makes writes to a TCP connection block while the kernel holds more than size bytes that it has not sent yet. It
 // does not limit the data in flight. It has no effect on systems other than Linux and macOS.
-func LimitUnsent(conn *net.TCPConn, size int) error {
+func LimitUnsent(conn syscall.Conn, size int) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return err

@@ -2,7 +2,7 @@
 
 package platform
 
-import "net"
+import "syscall"
 
 // LimitUnsent has no effect on this system.
-func LimitUnsent(*net.TCPConn, int) error { return nil }
+func LimitUnsent(syscall.Conn, int) error { return nil }
