@@ -181,7 +181,6 @@ func TestOversizedContentIsNotDecoded(t *testing.T) {
 			t.Errorf("%s: allocated %d bytes for a body of %d bytes", request, used, len(body))
 		}
 	}
-	c.want(400, "two members", "POST", "api/maps/json/txn", `{"delete":["a"],"Delete":["b"]}`)
 }
 
 // A client that reads slowly but steadily receives large items, events and pages.

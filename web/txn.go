@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
@@ -89,20 +88,12 @@ const (
 )
 
 // countOperations returns the number of elements in the lists of a transaction, without decoding them. It rejects a body
-// that has too many, or that has a list twice, because encoding/json would keep only the last.
+// that has too many.
 func countOperations(body jsonvalue.Raw) (n int, err error) {
 	if !json.Valid(body) {
 		return 0, nil // Decoding reports the error before it allocates.
 	}
-	seen := make(map[string]bool)
-	for name, list := range body.Members() {
-		name = strings.ToLower(name) // as in encoding/json
-		if seen[name] {
-			return 0, invalidf(name, "%v", jsonvalue.DuplicateError(name))
-		}
-		if name == "if" || name == "put" || name == "delete" {
-			seen[name] = true
-		}
+	for _, list := range body.Members() {
 		n += list.Len()
 	}
 	if n > maxOperations {

@@ -141,3 +141,24 @@ func TestLoadBalancer(t *testing.T) {
 		t.Errorf("%d servers have responded", len(c.servers))
 	}
 }
+
+// An EventSource stops after an error status, so nginx must pass its request to a server that is up.
+func TestEventSourceThroughLoadBalancer(t *testing.T) {
+	tier.Need(t, tier.CI, "it runs nginx")
+	t.Parallel()
+	_, servers := startServers(t, 3)
+	servers[0].Close()
+	for _, path := range []string{"follow?of=status", "logs/missing/tail"} {
+		api := startNginx(t, servers) // A new nginx has not marked the server as down.
+		for range servers {
+			req, err := http.NewRequestWithContext(t.Context(), "GET", api+path, nil)
+			check(t, err)
+			res, err := http.DefaultClient.Do(req)
+			check(t, err)
+			res.Body.Close()
+			if res.Header.Get("Mosaik-Server") == "" {
+				t.Errorf("%s: nginx has responded with %s", path, res.Status)
+			}
+		}
+	}
+}

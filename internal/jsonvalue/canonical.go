@@ -123,7 +123,7 @@ func (w *rewriter) sortMembers(members []int) error {
 	for i := 1; i < len(members); i++ {
 		if compare(members[i-1], members[i]) == 0 {
 			name := parser{w.out[members[i]:]}
-			return DuplicateError(name.next().Text())
+			return duplicateError(name.next().Text())
 		}
 	}
 	if sorted {
@@ -139,8 +139,8 @@ func (w *rewriter) sortMembers(members []int) error {
 	return nil
 }
 
-// DuplicateError returns the error for an object that has two members with the same name.
-func DuplicateError(name string) error {
+// duplicateError returns the error for an object that has two members with the same name.
+func duplicateError(name string) error {
 	return fmt.Errorf("an object has two members named %.40q", name)
 }
 

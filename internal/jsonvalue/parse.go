@@ -106,7 +106,7 @@ func (p *parser) object(depth int) (any, error) {
 	for p.take(1); p.peek() != '}'; {
 		name := p.next().Text()
 		if _, ok := object[name]; ok {
-			return nil, DuplicateError(name)
+			return nil, duplicateError(name)
 		}
 		v, err := p.value(depth)
 		if err != nil {
