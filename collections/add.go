@@ -42,9 +42,9 @@ func (c *Cell[T]) Add(ctx context.Context, n T) (Outcome[T], error) {
 
 // add executes an Add and decodes the sum into value. While some member does not support that operation, add falls back
 // to a read-modify-write.
-func (c *collection) add(ctx context.Context, op replica.Op, value any) (had bool, version Version, err error) {
+func (c *collection) add(ctx context.Context, op replica.Op, value any) (out Outcome[empty], err error) {
 	if err := c.ensureDeclared(ctx); err != nil {
-		return false, 0, err
+		return out, err
 	}
 	op.To = c.types.goType()
 	identified := ctx.Value(writeIDKey{}) != nil // such a write needs members that support the operation
@@ -56,11 +56,11 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (had boo
 		}
 		if identified || !errors.Is(err, groups.ErrNotKnownYet) {
 			c.decodeResult(res, value)
-			return res.OK, version, err
+			return res.outcome(version), err
 		}
 	}
 	own, sum := c.types.pin().row.Value, ""
-	_, version, err = c.modifyRow(ctx, op.Key, func(row result) updateStep {
+	_, out.Version, err = c.modifyRow(ctx, op.Key, func(row result) updateStep {
 		was, err := c.types.checkValue(row.typ, row.Value.Data)
 		if err != nil {
 			return updateStep{err: notApplied(err)}
@@ -69,13 +69,13 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (had boo
 		if sum, problem = replica.Sum(own, string(was), string(op.Value), string(op.To)); problem != replica.None {
 			return updateStep{err: c.sumError(problem)}
 		}
-		had = row.OK
-		return c.putStep(op.Key, had, replica.Text(sum))
+		out.OK = row.OK
+		return c.putStep(op.Key, row.OK, replica.Text(sum))
 	})
 	if err == nil {
 		err = c.types.decodeValue(own, sum, value)
 	}
-	return had, version, err
+	return out, err
 }
 
 func (c *collection) sumError(p replica.Problem) error {

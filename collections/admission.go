@@ -45,7 +45,7 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 		return Outcome[empty]{Evicted: true}, c.reject(ErrQueueFull)
 	}
 	c.decodeResult(a, value)
-	return Outcome[empty]{OK: a.OK, Version: version, Evicted: a.Evicted}, nil
+	return Outcome[empty]{OK: a.OK, Version: version, Evicted: a.Evicted, Duplicate: a.Replayed}, nil
 }
 
 // pushAll executes the Push and Schedule operations of pushes as one command, with its checks and its Once. full reports

@@ -93,7 +93,7 @@ func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 		}
 	}
 	batches := splitBatches(c.kind, ops, id)
-	version, sum, evicted := c.version(), 0, false
+	version, sum, evicted, duplicate := c.version(), 0, false, false
 	for _, b := range batches {
 		var a *result
 		var v Version
@@ -115,9 +115,9 @@ func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 		} else {
 			sum += a.Added
 		}
-		version, evicted = v, evicted || a.Evicted
+		version, evicted, duplicate = v, evicted || a.Evicted, a.Replayed
 	}
-	out := countOutcome(sum, version)
+	out := countOutcome(sum, version, duplicate)
 	out.Evicted = evicted
 	return out, err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
 )
 
 // clientCore is the untyped interface of a *client; see core. The reads of core must not be used.
@@ -28,9 +29,9 @@ type clientCore interface {
 	// changes is watch with an error. Unless follow is set, it returns when it has caught up.
 	changes(ctx context.Context, from Version, follow bool, yield func(*event) bool) error
 
-	// writeAtIf executes an operation on a list if the element at its index equals old. Otherwise ok is false and value
+	// writeAtIf executes an operation on a list if the element at its index equals old. Otherwise OK is false and value
 	// receives the existing element.
-	writeAtIf(ctx context.Context, old any, r request, value any) (ok bool, v Version, err error)
+	writeAtIf(ctx context.Context, old any, r request, value any) (Outcome[empty], error)
 
 	// pushIf is writeIf for a push.
 	pushIf(ctx context.Context, old any, r request, value any) (Outcome[empty], error)
@@ -41,23 +42,23 @@ type clientCore interface {
 
 // The following methods implement core. They fetch the schema before the collection encodes the arguments.
 
-func (cl *client) write(ctx context.Context, r request, value any) (bool, Version, error) {
+func (cl *client) write(ctx context.Context, r request, value any) (Outcome[empty], error) {
 	if err := cl.prepareWrite(ctx); err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	return cl.collection.write(ctx, r, value)
 }
 
-func (cl *client) writeIf(ctx context.Context, old any, r request, value any) (bool, Version, error) {
+func (cl *client) writeIf(ctx context.Context, old any, r request, value any) (Outcome[empty], error) {
 	if err := cl.prepareWrite(ctx); err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	return cl.collection.writeIf(ctx, old, r, value)
 }
 
-func (cl *client) writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (bool, Version, error) {
+func (cl *client) writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (Outcome[empty], error) {
 	if err := cl.prepareWrite(ctx); err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	return cl.collection.writeAll(ctx, conditions, requests, failedKey)
 }
@@ -69,9 +70,9 @@ func (cl *client) writeMany(ctx context.Context, all iter.Seq[request]) (Outcome
 	return cl.collection.writeMany(ctx, all)
 }
 
-func (cl *client) update(ctx context.Context, key any, e updateFunc) (bool, Version, error) {
+func (cl *client) update(ctx context.Context, key any, e updateFunc) (Outcome[empty], error) {
 	if err := cl.declare(ctx); err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	return cl.collection.update(ctx, key, e)
 }
@@ -83,9 +84,9 @@ func (cl *client) count(ctx context.Context, r request) (Outcome[int], error) {
 	return cl.collection.count(ctx, r)
 }
 
-func (cl *client) pop(ctx context.Context, act replica.Action) (*row, Version, error) {
+func (cl *client) pop(ctx context.Context, act replica.Action) (*row, Outcome[empty], error) {
 	if err := cl.prepareWrite(ctx); err != nil {
-		return nil, 0, err
+		return nil, Outcome[empty]{}, err
 	}
 	return cl.collection.pop(ctx, act)
 }
@@ -134,26 +135,26 @@ func (cl *client) pushIf(ctx context.Context, old any, r request, value any) (ou
 		return Outcome[empty]{Evicted: true}, notApplied(ErrQueueFull)
 	}
 	cl.decodeResult(res, value)
-	return Outcome[empty]{OK: !res.Conflicted(), Version: version, Evicted: res.Evicted}, nil
+	return Outcome[empty]{OK: !res.Conflicted(), Version: version, Evicted: res.Evicted, Duplicate: res.Replayed}, nil
 }
 
 // writeAtIf implements clientCore. The rows of a list have no keys to check, so the command requires that the whole list is
 // unchanged since the element was read.
-func (cl *client) writeAtIf(ctx context.Context, old any, r request, value any) (ok bool, version Version, err error) {
+func (cl *client) writeAtIf(ctx context.Context, old any, r request, value any) (Outcome[empty], error) {
 	if err := cl.declare(ctx); err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	op, err := cl.encodeRequest(&r)
 	if err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	expected, err := cl.encodeValue(old)
 	if err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	id, err := cl.writeID(ctx)
 	if err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	once := id.once(&replica.Command{If: []replica.Check{{Value: &expected}}, Do: []replica.Op{op}}, 0)
 	if once != nil {
@@ -162,22 +163,29 @@ func (cl *client) writeAtIf(ctx context.Context, old any, r request, value any) 
 	for conflicts := 1; ; conflicts++ {
 		x := &rowExchange{selector: rowByIndex, index: r.index}
 		if err := cl.call(ctx, x, callRead); err != nil {
-			return false, 0, err
+			return Outcome[empty]{}, err
 		}
 		cmd := cl.command(op)
 		cmd.Since, cmd.History, cmd.V3, cmd.Once = x.since, x.history, true, once
 		if !x.found || !cl.types.equals(x.typ, x.row.Value.Data, string(expected)) {
-			if once != nil { // the repetitions must not write either, unless an earlier attempt has written
+			if identifiesItem(ctx) {
+				if first, err := cl.recorded(ctx, once, groups.Strong); err != nil || first != nil {
+					noteDuplicate(ctx, once)
+					return Outcome[empty]{OK: err == nil, Version: x.version, Duplicate: err == nil}, err
+				}
+			} else if once != nil { // the repetitions must not write either, unless an earlier attempt has written
 				res, version, err := cl.apply(ctx, replica.Command{Once: once})
 				if err != nil || res.OK {
-					return res.OK, version, err
+					return res.outcome(version), err
 				}
 			}
 			cl.decodeResult(new(x.result()), value)
-			return false, x.version, nil
+			return Outcome[empty]{Version: x.version}, nil
 		}
 		if res, version, err := cl.apply(ctx, cmd); err != nil || !res.Conflicted() {
-			return res.OK, version, err
+			out := res.outcome(version)
+			out.OK = out.OK || out.Duplicate && identifiesItem(ctx)
+			return out, err
 		}
 		cl.sleep(ctx, conflictBackoff.Delay(conflicts, rand.Float64())) // the next call reports a canceled context
 	}

@@ -82,7 +82,7 @@ func (cl *client) callError(cause error, maybeApplied bool) error {
 var wireErrors = []error{
 	ErrNotApplied, ErrOutcomeUnknown, groups.ErrOffline, groups.ErrOverloaded, groups.ErrTooLarge, groups.ErrNotKnownYet,
 	groups.ErrReplaced, ErrTypeMismatch, ErrQuotaExceeded, ErrQueueFull, ErrKeyReused, ErrResultDropped, ErrLost,
-	errMemberUnreachable, codec.ErrValue, groups.ErrPartDamaged, errBatchRejected,
+	errMemberUnreachable, codec.ErrValue, groups.ErrPartDamaged, errBatchRejected, ErrSequenceForgotten, ErrSequenceMissing, errTooManySources,
 }
 
 // memberError is an error that a member has returned.

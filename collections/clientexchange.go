@@ -45,6 +45,7 @@ const (
 	methodAwaitJobs method = 9
 	methodClaim     method = 10
 	methodCounter   method = 11
+	methodSources   method = 12
 
 	methodLogLocate    method = 32
 	methodLogRead      method = 33
@@ -52,6 +53,7 @@ const (
 	methodCursorWait   method = 35
 	methodLogAwaitJobs method = 36
 	methodLogFetch     method = 37
+	methodLogItemMark  method = 38
 )
 
 // methods returns an empty exchange for each method.
@@ -67,6 +69,7 @@ var methods = map[method]func() exchange{
 	methodAwaitJobs: func() exchange { return new(jobsExchange) },
 	methodClaim:     func() exchange { return new(claimExchange) },
 	methodCounter:   func() exchange { return new(counterExchange) },
+	methodSources:   func() exchange { return new(sourcesExchange) },
 
 	methodLogLocate:    func() exchange { return new(logLocate) },
 	methodLogRead:      func() exchange { return new(logRead) },
@@ -74,6 +77,7 @@ var methods = map[method]func() exchange{
 	methodCursorWait:   func() exchange { return new(cursorWait) },
 	methodLogAwaitJobs: func() exchange { return new(logAwaitJobs) },
 	methodLogFetch:     func() exchange { return new(logFetch) },
+	methodLogItemMark:  func() exchange { return new(logItemMark) },
 }
 
 // maxWireText limits the strings in exchanges, in bytes.
@@ -328,6 +332,9 @@ func (cl *client) attempt(ctx context.Context, r *route, x exchange, mode callMo
 }
 
 func (cl *client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s *remote.Session, x exchange, class remote.Class, each func() bool) error {
+	if err := adaptToMember(x, s.Version()); err != nil {
+		return err
+	}
 	if class != remote.Waiting {
 		if !acquire(ctx, cl.inFlight, abandon) {
 			return &remote.NotStartedError{Cause: remote.ErrAbandoned}

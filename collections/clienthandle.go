@@ -11,9 +11,12 @@ import (
 )
 
 // clientHandle provides the methods that are common to the clients of all kinds.
-type clientHandle struct{ core clientCore }
+type clientHandle struct {
+	sourceHandle
+	core clientCore
+}
 
-func clientHandleOf(cl *client) clientHandle { return clientHandle{cl} }
+func clientHandleOf(cl *client) clientHandle { return clientHandle{sourceHandle{cl}, cl} }
 
 // openClientHandle opens a client. It also returns a handle for the writer type of its kind, which performs the writes.
 func openClientHandle(net *mosaik.Network, k kind, name string, pair, priorityPair typePair, opts []Option) (clientHandle, handle, error) {
@@ -53,12 +56,6 @@ func (h clientHandle) Status(ctx context.Context) (Status, error) {
 		x.status.Reason = err.Error()
 	}
 	return *x.status, nil
-}
-
-// LastSequence returns the highest sequence number that the collection has accepted from a source; see [WithSequence].
-// It returns false if there is none. The read is always linearizable.
-func (h clientHandle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
-	return h.core.lastSequence(ctx, source)
 }
 
 // Declare adds the client's Go types to the collection's schema, which otherwise happens with the first write. It fails

@@ -29,6 +29,15 @@ type Outcome[T any] struct {
 
 	// Evicted reports that a full [Bounded] queue did not keep an entry that the write pushed.
 	Evicted bool
+
+	// Duplicate reports that the write was not applied, because an earlier attempt with the same identity was; see
+	// [WithIdempotencyKey], [WithSequence] and [LogJob.ExactlyOnce]. That attempt may be one that a client has made for this call.
+	Duplicate bool
+}
+
+// outcome returns the outcome of a command without its value.
+func (r *result) outcome(version Version) Outcome[empty] {
+	return Outcome[empty]{OK: r.OK, Version: version, Duplicate: r.Replayed}
 }
 
 // collection is the untyped handle behind collections of all kinds. The exported handles wrap it and add Go types; see
@@ -287,6 +296,9 @@ func (c *collection) apply(ctx context.Context, cmd replica.Command) (*result, V
 		return &w, 0, err
 	}
 	w, version, err := c.execute(ctx, cmd)
+	if w.Replayed {
+		noteDuplicate(ctx, cmd.Once)
+	}
 	if len(cmd.Do) > 0 {
 		c.instance.metrics.recordWrite(w, err)
 	}

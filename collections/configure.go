@@ -39,9 +39,6 @@ func groupIDOf(kindName, name string, opts any) (id.ID, error) {
 	return access.Group, err
 }
 
-// configurationSource is the source whose sequence numbers are the revisions of the configuration.
-var configurationSource = replica.NewOnceID(replica.OnceSource, "\x00configuration", 0)
-
 // configure implements collectionadmin.Configure.
 func (c *collection) configure(ctx context.Context, s collectionadmin.Settings) error {
 	ops := []replica.Op{replica.ConfigureOp(s.Reset)}
@@ -65,7 +62,7 @@ func (c *collection) configure(ctx context.Context, s collectionadmin.Settings) 
 		ops = append(ops, replica.SetPolicyOp(resolved))
 	}
 	cmd := replica.Command{Do: ops, V3: true, V4: c.kind.prioritized}
-	cmd.Once = &replica.Once{Mode: replica.OnceSource, ID: configurationSource, Sequence: s.Revision}
+	cmd.Once = &replica.Once{Mode: replica.OnceSource, ID: replica.ConfigurationSource, Sequence: s.Revision}
 	if err := c.checkSupported(ctx, &cmd); err != nil {
 		return err
 	}

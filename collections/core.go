@@ -34,7 +34,7 @@ type core interface {
 	recover(context.Context, groups.Plan) error
 	merge(context.Context, string) error
 	removeMember(context.Context, mosaik.PeerID) error
-	lastSequence(ctx context.Context, source string) (uint64, bool, error)
+	sourceStore
 
 	// get looks up the key in a slot and stores its value in the slot. It returns false if the key is missing.
 	get(*lookup) bool
@@ -45,17 +45,16 @@ type core interface {
 	// watch calls yield with the changes after a version, in order, until yield returns false.
 	watch(ctx context.Context, from Version, yield func(*event) bool)
 
-	// write executes an operation and decodes the value of its result into value, unless value is nil. ok is the OK
-	// field of the result.
-	write(ctx context.Context, r request, value any) (ok bool, v Version, err error)
+	// write executes an operation and decodes the value of its result into value, unless value is nil.
+	write(ctx context.Context, r request, value any) (Outcome[empty], error)
 
-	// writeIf executes an operation if its row has the value old or, if old is nil, does not exist. Otherwise ok is
+	// writeIf executes an operation if its row has the value old or, if old is nil, does not exist. Otherwise OK is
 	// false and value receives the existing value.
-	writeIf(ctx context.Context, old any, r request, value any) (ok bool, v Version, err error)
+	writeIf(ctx context.Context, old any, r request, value any) (Outcome[empty], error)
 
-	// writeAll executes operations atomically if all conditions hold. Otherwise ok is false and failedKey receives the key
+	// writeAll executes operations atomically if all conditions hold. Otherwise OK is false and failedKey receives the key
 	// of the first condition that failed.
-	writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (ok bool, v Version, err error)
+	writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (Outcome[empty], error)
 
 	// writeMany executes operations in batches. Outcome.Value is the number of added or removed rows.
 	writeMany(context.Context, iter.Seq[request]) (Outcome[int], error)
@@ -63,8 +62,8 @@ type core interface {
 	// count executes an operation. Outcome.Value is the number of changed rows.
 	count(context.Context, request) (Outcome[int], error)
 
-	// update performs a read-modify-write on the row with a key. keep reports whether the row exists afterwards.
-	update(ctx context.Context, key any, e updateFunc) (keep bool, v Version, err error)
+	// update performs a read-modify-write on the row with a key. OK reports whether the row exists afterwards.
+	update(ctx context.Context, key any, e updateFunc) (Outcome[empty], error)
 
 	// transact runs do on a copy of the collection, and retries until its writes commit without a conflict.
 	transact(ctx context.Context, do func(context.Context, core) error) (Version, error)
@@ -82,7 +81,7 @@ type core interface {
 	peek(highest bool) *row // returns nil if the queue is empty
 	queue(descending bool, yield func(*row) bool)
 	jobs(onlyFailed bool, yield func(*row, *replica.JobRow) bool)
-	pop(context.Context, replica.Action) (*row, Version, error) // returns nil if no entry is ready
+	pop(context.Context, replica.Action) (*row, Outcome[empty], error) // returns nil if no entry is ready
 	removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error)
 	push(ctx context.Context, r request, value any) (Outcome[empty], error) // decodes the replaced value into value
 	claim(ctx context.Context, lease time.Duration) (*job, error)
@@ -167,19 +166,27 @@ func decodeChange[K comparable, V any](e *event) (Change[K, V], bool) {
 	return out, ok
 }
 
+// withValue returns an outcome with a value.
+func withValue[V any](o Outcome[empty], value V) Outcome[V] {
+	return Outcome[V]{Value: value, OK: o.OK, Version: o.Version, Evicted: o.Evicted, Duplicate: o.Duplicate}
+}
+
 // write executes an operation and decodes the value of its result into Outcome.Value.
-func write[V any](ctx context.Context, h handle, r request) (out Outcome[V], err error) {
-	out.OK, out.Version, err = h.core.write(ctx, r, &out.Value)
-	return out, err
+func write[V any](ctx context.Context, h handle, r request) (Outcome[V], error) {
+	var value V
+	out, err := h.core.write(ctx, r, &value)
+	return withValue(out, value), err
 }
 
 // writeIf executes an operation if a condition holds; see core. On success, Outcome.Value is written; otherwise it is
 // the existing value.
-func writeIf[V any](ctx context.Context, h handle, old any, r request, written V) (out Outcome[V], err error) {
-	if out.OK, out.Version, err = h.core.writeIf(ctx, old, r, &out.Value); out.OK {
-		out.Value = written
+func writeIf[V any](ctx context.Context, h handle, old any, r request, written V) (Outcome[V], error) {
+	var value V
+	out, err := h.core.writeIf(ctx, old, r, &value)
+	if out.OK {
+		value = written
 	}
-	return out, err
+	return withValue(out, value), err
 }
 
 // deleteMany removes the rows with the given keys.
@@ -202,16 +209,16 @@ type updateFunc struct {
 }
 
 // update replaces the value of a row with the result of change.
-func update[V any](ctx context.Context, h handle, key any, change func(V, bool) (V, bool)) (out Outcome[V], err error) {
+func update[V any](ctx context.Context, h handle, key any, change func(V, bool) (V, bool)) (Outcome[V], error) {
 	var oldValue, newValue V
-	out.OK, out.Version, err = h.core.update(ctx, key, updateFunc{&oldValue, &newValue, func(had bool) (keep bool) {
+	out, err := h.core.update(ctx, key, updateFunc{&oldValue, &newValue, func(had bool) (keep bool) {
 		newValue, keep = change(oldValue, had)
 		return keep
 	}})
-	if err == nil {
-		out.Value = newValue
+	if err != nil {
+		return Outcome[V]{}, err
 	}
-	return out, err
+	return withValue(out, newValue), nil
 }
 
 // keysOf returns the first element of each pair.

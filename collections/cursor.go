@@ -87,6 +87,8 @@ type CursorLease struct {
 	Token LeaseToken
 	// Offset is the offset of the first uncommitted item.
 	Offset uint64
+	// From is the position before that item. Unlike AtOffset, it lets a read mark a loss as estimated.
+	From Position
 }
 
 // AcquireLease makes the caller the cursor's active reader without binding the lease to this process, for example on behalf of
@@ -106,7 +108,11 @@ func (c *cursor) AcquireLease(ctx context.Context, lease, wait time.Duration) (C
 		return CursorLease{}, false, err
 	}
 	credential.number = g.ref.History
-	return CursorLease{credential.token(), g.offset}, true, nil
+	from := AtOffset(g.offset)
+	if g.estimated {
+		from = AtTime(time.Time{}) // resolves to offset 1, like the position of the Seek
+	}
+	return CursorLease{credential.token(), g.offset, from}, true, nil
 }
 
 // ExtendLease makes the lease of AcquireLease expire after the given duration from now. It succeeds even after the lease has

@@ -29,6 +29,8 @@ type cursorGrant struct {
 	offset uint64
 	// fresh reports that the grant has created the cursor at the oldest item of a log that was not empty.
 	fresh bool
+	// estimated reports that offset is only a lower bound, because the cursor was moved to a time whose items are trimmed.
+	estimated bool
 	// sentAt is the reading of the handle's clock before the command was sent.
 	sentAt time.Duration
 }
@@ -56,6 +58,7 @@ func (c *cursor) acquire(ctx context.Context, credential *leaseCredential, lease
 			return nil, errTooManyConsumers("cursor")
 		case res.OK:
 			g.ref.History, g.offset, g.fresh = res.Turn, res.Token, res.Added > 0 && start.at.offset < start.end
+			g.estimated = res.Estimated()
 			return g, nil
 		}
 		for x := (&cursorWait{name: c.name}); err == nil && !x.free; {
@@ -166,7 +169,7 @@ func (r *cursorReader) run(ctx context.Context, g *cursorGrant, yield itemFunc) 
 	r.cursor.latest.Store(r)
 	renewing.Go(func() { r.renew(ctx) })
 
-	s := logScan{log: l, at: AtOffset(g.offset), to: math.MaxUint64, follow: true, fromOldest: g.fresh}
+	s := logScan{log: l, at: AtOffset(g.offset), to: math.MaxUint64, follow: true, fromOldest: g.fresh, estimated: g.estimated}
 	var lost error
 	err = s.run(ctx, func(item *rawItem, err error) bool {
 		item.reader, lost = r, r.awaitLease(ctx)

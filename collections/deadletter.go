@@ -42,10 +42,10 @@ func (c *collection) applyToFailed(ctx context.Context, act replica.Action) (Out
 		cmd.Once = id.once(&request, step)
 		res, v, err := c.apply(ctx, cmd)
 		if err != nil {
-			return countOutcome(total, version), err
+			return countOutcome(total, version, false), err
 		}
 		if total, version = total+res.Count, v; res.Count < replica.FailedBatchSize {
-			return countOutcome(total, version), nil
+			return countOutcome(total, version, res.Replayed), nil
 		}
 		if c.client != nil {
 			failedBy = min(failedBy, c.now())

@@ -62,6 +62,7 @@ func (c *collection) recordedOr(ctx context.Context, o *replica.Once, cause erro
 	case res == nil:
 		return new(result), 0, cause
 	default:
+		noteDuplicate(ctx, o)
 		return res, Version(res.FirstVersion), nil
 	}
 }
@@ -94,17 +95,4 @@ func (c *collection) modifyRowOnce(ctx context.Context, key replica.Text, o *rep
 			c.sleep(ctx, conflictBackoff.Delay(conflicts, rand.Float64()))
 		}
 	}
-}
-
-// lastSequence implements core.
-func (c *collection) lastSequence(ctx context.Context, source string) (last uint64, ok bool, err error) {
-	x := &counterExchange{counter: latestSequence, name: source}
-	err = c.perform(ctx, x)
-	return x.value, x.found, err
-}
-
-// LastSequence returns the highest sequence number that the collection has accepted from a source; see [WithSequence].
-// It returns false if there is none. The read is linearizable, and returns the errors of Strong.
-func (h handle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
-	return h.core.lastSequence(ctx, source)
 }

@@ -77,12 +77,12 @@ func (j *job) doneAndEnqueue(ctx context.Context, next []jobRequest) error {
 func (c *collection) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[int], error) {
 	if len(jobs) > 0 {
 		if _, err := c.prepareRequest(ctx, &jobs[0].request); err != nil {
-			return countOutcome(0, c.version()), fmt.Errorf("job 0: %w", err)
+			return countOutcome(0, c.version(), false), fmt.Errorf("job 0: %w", err)
 		}
 	}
 	ops, err := c.appendEnqueues(nil, jobs)
 	if err != nil || len(ops) == 0 {
-		return countOutcome(0, c.version()), err
+		return countOutcome(0, c.version(), false), err
 	}
 	if c.claimer != nil && c.instance.managed.Load() && ops[0].TTL == 0 {
 		c.claimer.expectJobs(len(ops))
@@ -91,7 +91,7 @@ func (c *collection) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[in
 	if err == nil && res.Problem == replica.QueueFull {
 		return Outcome[int]{}, c.reject(errNoRoom)
 	}
-	return countOutcome(res.Count, version), err
+	return countOutcome(res.Count, version, res.Replayed), err
 }
 
 // errNoRoom is the [ErrQueueFull] of an Enqueue, which also fails if the queue is full of waiting jobs.

@@ -68,6 +68,33 @@ func ExampleWorkers_RunPool() {
 	// {ann -3}
 }
 
+// The first attempt fails after its write, and the second attempt does not repeat that write.
+func ExampleLogJob_ExactlyOnce() {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	net, fastBootstrap := exampleNode("example exactly once")
+	defer net.Close()
+	fills := must(collections.NewLog[int](net, "fills", fastBootstrap))
+	fees := must(collections.NewMap[string, int](net, "fees", fastBootstrap))
+	must(fills.Append(ctx, 5))
+
+	check(fills.Workers("settlement").RunPool(ctx, collections.Pool{Workers: 8}, func(ctx context.Context, job *collections.LogJob[int]) error {
+		fee, err := fees.Add(job.ExactlyOnce(ctx, "fee"), "total", job.Item().Value)
+		if err != nil {
+			return err
+		}
+		fmt.Println(fee.Value, fee.Duplicate)
+		if !fee.Duplicate {
+			return collections.Snooze(0)
+		}
+		stop()
+		return nil
+	}))
+	// Output:
+	// 5 false
+	// 5 true
+}
+
 // The line number is the sequence number, so an interrupted import can start again from the first line.
 func ExampleLog_fileToLog() {
 	ctx := context.Background()
@@ -78,7 +105,7 @@ func ExampleLog_fileToLog() {
 	for _, content := range []string{"a\nb\n", "a\nb\nc\n"} { // the first run stops early
 		file := bufio.NewScanner(strings.NewReader(content))
 		for n := uint64(1); file.Scan(); n++ {
-			must(lines.AppendFrom(ctx, "orders.csv", n, file.Text()))
+			must(lines.Append(collections.WithSequenceAfter(ctx, "orders.csv", n-1, n), file.Text()))
 		}
 	}
 	printLog(lines)
@@ -130,7 +157,7 @@ func ExampleLog_logToMap() {
 		check(err)
 		for visit, err := range visits.Read(ctx, collections.AtOffset(last+1), collections.Next()) {
 			check(err)
-			must(counts.Add(collections.WithSequence(ctx, "visits", visit.Offset), visit.Value, 1))
+			must(counts.Add(collections.WithSequenceAfter(ctx, "visits", visit.Offset-1, visit.Offset), visit.Value, 1))
 		}
 	}
 	fmt.Println(counts.Get("home"))

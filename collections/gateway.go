@@ -60,7 +60,7 @@ func (cl *client) skip(ctx context.Context) (clientopt.Outcome, error) {
 	if err != nil {
 		return clientopt.Outcome{}, err
 	}
-	first := clientopt.Outcome{Applied: res.Problem == replica.None, Version: uint64(version), Evicted: res.Evicted}
+	first := clientopt.Outcome{Applied: res.Problem == replica.None || res.Problem == replica.Duplicate, Version: uint64(version), Evicted: res.Evicted}
 	if first.Applied {
 		var value JSON
 		cl.decodeResult(res, &value)

@@ -11,12 +11,13 @@ import (
 
 // handle provides the methods that are common to all kinds of collections.
 type handle struct {
+	sourceHandle
 	core core
 	// slots pools *slotOf[K, V] values, so that reads by key do not allocate.
 	slots *sync.Pool
 }
 
-func handleOf(c core) handle { return handle{c, new(sync.Pool)} }
+func handleOf(c core) handle { return handle{sourceHandle{c}, c, new(sync.Pool)} }
 
 // openHandle opens a collection and wraps it in a handle.
 func openHandle(net *mosaik.Network, k kind, name string, reader bool, pair, priorityPair typePair, opts []Option) (handle, error) {

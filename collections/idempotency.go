@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
@@ -22,14 +23,25 @@ var (
 	// collection has dropped its result to save memory. The write was not applied again.
 	ErrResultDropped = errors.New("collections: an earlier attempt applied the write, and its result is no longer available")
 
+	// ErrSequenceForgotten reports that a collection cannot tell whether it has accepted a sequence number, because the source
+	// has had too many gaps since. An earlier write with that number may have been applied. This one was not, so the error wraps
+	// [ErrNotApplied]. Retrying does not help.
+	ErrSequenceForgotten = fmt.Errorf("%w: the collection no longer knows whether it has accepted this sequence number", ErrNotApplied)
+
+	// ErrSequenceMissing reports that a collection lacks the previous write of [WithSequenceAfter], for example because it was
+	// restored from a backup or created again. The producer should continue after LastSequence. The error wraps [ErrNotApplied].
+	ErrSequenceMissing = fmt.Errorf("%w: the collection does not have the previous write of the source", ErrNotApplied)
+
 	errTooManyKeys = fmt.Errorf("%w: the collection has recorded %d idempotency keys within %v",
 		groups.ErrOverloaded, replica.MaxRecords, replica.MinRecordTTL)
-	errTooManySources = fmt.Errorf("%w: the collection has reached its limit of %d sources", ErrNotApplied, replica.MaxSources)
+	errTooManySources = fmt.Errorf("%w: the collection has reached its limit of %d sources; delete those whose producers have finished",
+		ErrNotApplied, replica.MaxSources)
+	errTooManyGaps = fmt.Errorf("%w: the collection tracks too many unfinished items of worker groups", groups.ErrOverloaded)
 )
 
 // WithIdempotencyKey returns a context with which a write takes effect at most once. If the write is repeated with the
-// same key, on any handle of any node and also after restarts, it is not applied again and returns the first outcome.
-// So it is safe to repeat a write after [ErrOutcomeUnknown]:
+// same key, on any handle of any node and also after restarts, it is not applied again and returns the first outcome
+// with Duplicate set. So it is safe to repeat a write after [ErrOutcomeUnknown]:
 //
 //	_, err := balances.Add(collections.WithIdempotencyKey(ctx, payment.ID), "alice", 100)
 //
@@ -48,20 +60,46 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 }
 
 // WithSequence returns a context with which a write or a transaction takes effect at most once, without a time limit.
-// The collection accepts each sequence number of a source once, in any order. Use it to process each item of a log or
-// each line of a file exactly once, with the item's offset as the sequence number.
+// The collection accepts each sequence number of a source once, in any order. Use it for a producer that numbers its input,
+// such as the lines of a file or the items of a [Cursor]. Workers use [LogJob.ExactlyOnce] instead.
 //
-// A write whose number was already accepted has no effect and returns no error. If that number is the source's highest,
-// the write returns the first outcome. Otherwise only Outcome.Version is meaningful. A write that fails with
-// [ErrNotApplied] does not use up its number. A batch, such as PutAll, is atomic and limited to 1 MiB.
+// A write whose number was already accepted has no effect, returns no error and sets Outcome.Duplicate. If that number is the
+// source's highest, the write returns the first outcome. Otherwise only Version and Duplicate are meaningful. A write that
+// fails with [ErrNotApplied] does not use up its number. A batch, such as PutAll, is atomic and limited to 1 MiB.
 //
-// The name of a source has 1 to [MaxIdempotencyKey] bytes, and a collection remembers up to 65,536 sources forever.
-// Numbers may be skipped. The collection tracks a source's highest 4,096 gaps, and treats the numbers in lower gaps as
-// accepted.
+// The name of a source has 1 to [MaxIdempotencyKey] bytes. A collection keeps up to 65,536 sources, each until DeleteSource.
+// Numbers may be skipped. The collection tracks a source's highest 4,096 gaps, and lower numbers fail with
+// [ErrSequenceForgotten].
 //
-// WithSequence replaces an idempotency key in ctx, and activates deduplication like [WithIdempotencyKey].
+// WithSequence replaces any other identity in ctx, and activates deduplication like [WithIdempotencyKey].
 func WithSequence(ctx context.Context, source string, sequence uint64) context.Context {
-	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.OnceSource, name: source, sequence: sequence})
+	return WithSequenceAfter(ctx, source, 0, sequence)
+}
+
+// WithSequenceAfter is like [WithSequence], but the write fails with [ErrSequenceMissing] unless the collection has accepted the
+// number previous from the source. Zero means no condition. A sequential producer passes the number of its previous write, so
+// that it leaves no gap if the collection loses its latest writes, and can always continue after LastSequence.
+//
+// With a condition, the write fails with groups.ErrNotKnownYet while a member runs an earlier release.
+func WithSequenceAfter(ctx context.Context, source string, previous, sequence uint64) context.Context {
+	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.OnceSource, name: source, sequence: sequence, after: previous})
+}
+
+// DetectDuplicate returns a context for one write, and a function that reports whether that write was a duplicate. It provides
+// [Outcome].Duplicate for the writes that return no Outcome, such as Append and Tx.
+func DetectDuplicate(ctx context.Context) (_ context.Context, duplicate func() bool) {
+	detected := new(atomic.Bool)
+	return context.WithValue(ctx, duplicateKey{}, detected), detected.Load
+}
+
+// duplicateKey is the context key of the *atomic.Bool of DetectDuplicate.
+type duplicateKey struct{}
+
+// noteDuplicate records that the command with o was a repetition. A slot is not the caller's identity, so it does not count.
+func noteDuplicate(ctx context.Context, o *replica.Once) {
+	if detected, ok := ctx.Value(duplicateKey{}).(*atomic.Bool); ok && o != nil && o.Mode != replica.OnceSlot {
+		detected.Store(true)
+	}
 }
 
 // writeID is the identity that the caller has given to a write.
@@ -69,33 +107,52 @@ type writeID struct {
 	mode     replica.OnceMode
 	name     string
 	sequence uint64
+	// after and item are the fields of replica.Once.
+	after uint64
+	item  *replica.ItemMark
 	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
 	fingerprint *uint64
 	// tentative sets replica.Once.Tentative; see fingerprint.Tentative.
 	tentative bool
 }
 
-// writeIDKey is the context key of a *writeID.
+// writeIDKey is the context key of a *writeID or a writeIDFunc.
 type writeIDKey struct{}
 
+// writeIDFunc determines the identity of a write when the write starts.
+type writeIDFunc func(context.Context) (*writeID, error)
+
 // writeIDOf returns the identity of the write that has the context ctx, or nil if it has none.
-func writeIDOf(ctx context.Context) (*writeID, error) {
-	id, _ := ctx.Value(writeIDKey{}).(*writeID)
-	if id == nil {
-		return nil, nil
+func writeIDOf(ctx context.Context) (id *writeID, err error) {
+	switch v := ctx.Value(writeIDKey{}).(type) {
+	case *writeID:
+		id, err = v, v.checkName()
+	case writeIDFunc:
+		id, err = v(ctx)
 	}
+	if id == nil || err != nil {
+		return nil, err
+	}
+	if hash, ok := fingerprint.From(ctx); ok {
+		id = new(*id)
+		id.fingerprint, id.tentative = &hash, fingerprint.IsTentative(ctx)
+	}
+	return id, nil
+}
+
+func (id *writeID) checkName() error {
 	if len(id.name) > 0 && len(id.name) <= MaxIdempotencyKey {
-		if hash, ok := fingerprint.From(ctx); ok {
-			id = &writeID{id.mode, id.name, id.sequence, &hash, fingerprint.IsTentative(ctx)}
-		}
-		return id, nil
+		return nil
 	}
 	what := "an idempotency key"
 	if id.mode == replica.OnceSource {
 		what = "the name of a source"
 	}
-	return nil, notApplied(fmt.Errorf("%s must have 1 to %d bytes, not %d", what, MaxIdempotencyKey, len(id.name)))
+	return notApplied(fmt.Errorf("%s must have 1 to %d bytes, not %d", what, MaxIdempotencyKey, len(id.name)))
 }
+
+// maxStepSuffix limits what once appends to the name of a source, in bytes.
+const maxStepSuffix = 32
 
 // once returns the replica.Once for a command of the write, or nil if id is nil. request describes the whole write, and
 // step numbers its commands from zero.
@@ -105,6 +162,10 @@ func (id *writeID) once(request *replica.Command, step uint64) *replica.Once {
 	}
 	o := &replica.Once{Mode: id.mode, ID: replica.NewOnceID(id.mode, id.name, step), Sequence: id.sequence, Tentative: id.tentative}
 	switch {
+	case id.mode == replica.OnceSource && step == 0:
+		o.Name, o.After, o.Item = id.name, id.after, id.item
+	case id.item != nil:
+		o.Name, o.Item = fmt.Sprintf("%s\x00%d", id.name, step), id.item
 	case id.mode != replica.OnceKey:
 	case id.fingerprint != nil:
 		o.Digest = *id.fingerprint
@@ -138,6 +199,12 @@ func onceError(res *replica.Result) error {
 		return errTooManyKeys
 	case replica.TooManySources:
 		return errTooManySources
+	case replica.TooManyGaps:
+		return errTooManyGaps
+	case replica.Forgotten:
+		return ErrSequenceForgotten
+	case replica.Missing:
+		return ErrSequenceMissing
 	default:
 		return nil
 	}

@@ -91,7 +91,7 @@ func TestIdempotencyKeyCoversEveryWrite(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		h := open(1)
 		for i, outcome := range run(h) {
-			if outcome != first[i] {
+			if outcome != strings.Replace(first[i], "Duplicate:false", "Duplicate:true", 1) {
 				t.Errorf("write %d returned %s and then %s", i, first[i], outcome)
 			}
 		}

@@ -5,11 +5,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
+	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -41,8 +43,14 @@ type instance struct {
 	managed atomic.Bool
 	// deduplicates reports whether the local replica has activated deduplication.
 	deduplicates atomic.Bool
-	// metEarlierRelease is set once a peer that cannot deduplicate has tried to connect to the group.
-	metEarlierRelease atomic.Bool
+	// format and mayDrop are the replica.Format and MayDrop of the local replica, and sources is its number of sources.
+	format  atomic.Uint32
+	mayDrop atomic.Bool
+	sources metric.Number
+	// formatFailedAt is when the members were last found not to support a higher format, or nil.
+	formatFailedAt atomic.Pointer[time.Time]
+	// earlierVersions has the bit 1<<v set once a peer of the earlier protocol version v has tried to connect to the group.
+	earlierVersions atomic.Uint64
 	// snapshotVersion is the requiredVersion of the latest snapshot that this node took or restored.
 	snapshotVersion atomic.Uint32
 	// pushesInFlight is the number of rows that this node is pushing to a queue.
@@ -156,6 +164,13 @@ func (m *stateMachine) publish() {
 	if deduplicates := m.data.Deduplicates(); deduplicates != m.instance.deduplicates.Load() {
 		m.instance.deduplicates.Store(deduplicates)
 	}
+	if format := uint32(m.data.Format()); format != m.instance.format.Load() {
+		m.instance.format.Store(format)
+	}
+	if mayDrop := m.data.MayDrop(); mayDrop != m.instance.mayDrop.Load() {
+		m.instance.mayDrop.Store(mayDrop)
+	}
+	m.instance.sources.Set(int64(m.data.SourceCount()))
 	m.instance.observeToken(m.data.Token())
 	m.instance.metrics.elements.Set(int64(m.data.Len()))
 	m.instance.usage.size.Set(m.data.Size())

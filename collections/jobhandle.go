@@ -26,6 +26,8 @@ type job struct {
 	// origin and lastError are zero unless the queue is managed.
 	origin    replica.Origin
 	lastError string
+	// history is the replica.History.Number in which the job of a log was claimed.
+	history uint64
 	// replacedItself is set once the job's handler has started a write that may replace or remove the job.
 	replacedItself atomic.Bool
 

@@ -24,6 +24,8 @@ type JobStats struct {
 	Completed uint64
 	// FailedAttempts is the number of attempts that ended with an error, a panic or an expired lease.
 	FailedAttempts uint64
+	// Dropped is the number of dead letters that were removed because of [JobPolicy].MaxFailed or its default.
+	Dropped uint64
 	// LastError describes the latest failed attempt, and LastErrorAt is its time on the group's clock. Both are zero if no
 	// attempt has failed.
 	LastError   string
@@ -37,7 +39,7 @@ func jobStatsOf(q *replica.Queue, now int64) JobStats {
 		Managed: q.Managed(),
 		Ready:   states[replica.JobReady], Delayed: states[replica.JobDelayed],
 		Taken: states[replica.JobTaken], Failed: states[replica.JobFailed],
-		Completed: totals.Completed, FailedAttempts: totals.FailedAttempts,
+		Completed: totals.Completed, FailedAttempts: totals.FailedAttempts, Dropped: totals.Dropped,
 		LastError: totals.LastError, LastErrorAt: timeOrZero(totals.LastErrorAt),
 	}
 	if since := q.OldestReady(now); since != 0 {

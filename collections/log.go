@@ -29,7 +29,7 @@ func NewLog[T any](net *mosaik.Network, name string, opts ...Option) (*Log[T], e
 	if err != nil {
 		return nil, err
 	}
-	return &Log[T]{logOps[T]{logHandle{store}}, h}, nil
+	return &Log[T]{logOps[T]{logHandleOf(store)}, h}, nil
 }
 
 // LogDef is the declaration of a [Log].
@@ -98,7 +98,7 @@ func (l logOps[T]) Append(ctx context.Context, items ...T) (Span, error) {
 
 // AppendFrom is like Append, but the log accepts each sequence number of a source only once, without a time limit; see
 // [WithSequence]. A repetition appends nothing and returns no error. It returns the original span if the number is the
-// source's highest, and the zero Span otherwise.
+// source's highest, and the zero Span otherwise. [DetectDuplicate] tells a repetition from the first call.
 func (l logOps[T]) AppendFrom(ctx context.Context, source string, sequence uint64, items ...T) (Span, error) {
 	return l.Append(WithSequence(ctx, source, sequence), items...)
 }
@@ -134,7 +134,14 @@ func itemsOf[T any](scan func(itemFunc)) iter.Seq2[Item[T], error] {
 }
 
 // logHandle provides the methods of [Log] and [LogClient] that do not depend on the type of the items.
-type logHandle struct{ store logStore }
+type logHandle struct {
+	sourceHandle
+	store logStore
+}
+
+func logHandleOf(store logStore) logHandle {
+	return logHandle{sourceHandle{store.(*logCore).coll}, store}
+}
 
 // Resolve resolves a position like Read. It returns a position that no longer moves, like [Item.Resume], and the offset of the
 // item that follows it.
@@ -145,12 +152,6 @@ func (l logHandle) Resolve(ctx context.Context, p Position) (Position, uint64, e
 // Info returns the extent and the retention of the log, and the progress of its cursors and worker groups. The read is
 // linearizable, unless ctx is from [WithStaleReads].
 func (l logHandle) Info(ctx context.Context) (LogInfo, error) { return l.store.info(ctx) }
-
-// LastSequence returns the highest sequence number that the log has accepted from a source, or false if there is none. The
-// read is linearizable.
-func (l logHandle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
-	return l.store.lastSequence(ctx, source)
-}
 
 // SetRetention changes the limits of the log. It accepts [KeepBytes] and [KeepFor], and leaves a limit that is not given
 // unchanged. Items beyond the new limits are removed immediately.

@@ -299,7 +299,7 @@ func (w *workers) serveBatch(ctx context.Context, ahead replica.Lookahead) (prog
 	}
 	claims, err := w.claimsOf(res)
 	if claims.Lost > 0 {
-		w.loss = &TrimmedError{Lost: claims.Lost, Oldest: claims.Oldest}
+		w.loss = &TrimmedError{Lost: claims.Lost, Oldest: claims.Oldest, Estimated: res.Estimated()}
 	}
 	for _, c := range claims.Jobs {
 		cl.track(w.refOf(c))
@@ -318,7 +318,7 @@ func (w *workers) serveBatch(ctx context.Context, ahead replica.Lookahead) (prog
 		j := &job{
 			coll: l.coll, row: &row{coll: l.coll, key: w.refOf(c).Key}, attempt: int(c.Attempt), token: c.Token, lease: r.lease,
 			origin: replica.Origin{EnqueuedAt: x.item.time.UnixNano(), Trace: x.item.trace}, lastError: x.job.LastError,
-			extendSem: make(chan struct{}, 1), deadline: leaseDeadline(sentAt, min(r.lease, leases[i])), shortened: make(chan struct{}),
+			history: ahead.History, extendSem: make(chan struct{}, 1), deadline: leaseDeadline(sentAt, min(r.lease, leases[i])), shortened: make(chan struct{}),
 		}
 		if batch = batch[1:]; !r.respond(takeResponse{job: j, item: &x.item}) {
 			cl.releaseUntried(j.ref(), 0)

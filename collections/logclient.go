@@ -20,7 +20,7 @@ func NewLogClient[T any](net *mosaik.Network, name string, opts ...Option) (*Log
 	if err != nil {
 		return nil, err
 	}
-	return &LogClient[T]{logOps[T]{logHandle{store}}, h}, nil
+	return &LogClient[T]{logOps[T]{logHandleOf(store)}, h}, nil
 }
 
 // Client is [NewLogClient].

@@ -31,7 +31,6 @@ type logStore interface {
 	tail(ctx context.Context, from Position, yield itemFunc)
 	resolve(context.Context, Position) (Position, uint64, error)
 	info(context.Context) (LogInfo, error)
-	lastSequence(ctx context.Context, source string) (uint64, bool, error)
 	setRetention(context.Context, []Option) error
 	close() error
 }
@@ -94,11 +93,6 @@ func (l *logCore) close() error {
 	defer cancel()
 	l.releaseReaders(ctx)
 	return l.coll.close()
-}
-
-// lastSequence implements logStore.
-func (l *logCore) lastSequence(ctx context.Context, source string) (uint64, bool, error) {
-	return l.coll.lastSequence(ctx, source)
 }
 
 // call performs an exchange at the handle's replica, or at a client's member.
@@ -217,8 +211,8 @@ func (l *logCore) seek(ctx context.Context, act replica.Action, name string, p P
 	if err != nil {
 		return nil, err
 	}
-	request := replica.NewCommand(0, replica.SeekOp(act, name+"\n"+p.String(), 0)) // a repetition may resolve p differently
-	cmd := replica.NewCommand(0, replica.SeekOp(act, name, x.at.offset))
+	request := replica.NewCommand(0, replica.SeekOp(act, name+"\n"+p.String(), 0, false)) // a repetition may resolve p differently
+	cmd := replica.NewCommand(0, replica.SeekOp(act, name, x.at.offset, x.estimated))
 	cmd.Once = id.once(&request, 0)
 	res, _, err := l.coll.apply(ctx, cmd)
 	return res, err

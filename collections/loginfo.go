@@ -3,8 +3,10 @@ package collections
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
@@ -38,9 +40,11 @@ type Progress struct {
 	// RetentionUsed shows how close the consumer is to losing an item, from 0 to 1. It is the larger of two shares: of
 	// [KeepBytes] that the items from Offset on take, and of [KeepFor] that LagTime takes. Items can be lost from 0.875 on.
 	RetentionUsed float64
-	// Lost is the number of items that were trimmed before they were processed. A cursor counts them until it moves past them,
-	// and a worker group until the next Seek.
+	// Lost is the number of items that were trimmed before they were processed, and of the dead letters that a worker group has
+	// dropped. A cursor counts them until it moves past them, and a worker group until the next Seek.
 	Lost uint64
+	// Estimated reports that Lost is only an upper bound; see [TrimmedError].
+	Estimated bool
 }
 
 // CursorInfo describes a [Cursor].
@@ -58,6 +62,8 @@ type WorkersInfo struct {
 	Policy  JobPolicy
 	// Jobs describes the items that the group has made available as jobs. Use Lag for the backlog.
 	Jobs JobStats
+	// Note describes why the group cannot make full progress, or is about to drop dead letters. It is usually empty.
+	Note string
 }
 
 // info implements logStore.
@@ -78,11 +84,13 @@ func (c *collection) logInfo(ctx context.Context, consistency groups.Consistency
 			if !x.Held(now) {
 				x.Reader = ""
 			}
-			info.Cursors = append(info.Cursors, CursorInfo{Progress{Name: name, Offset: x.Next}, x.Reader})
+			info.Cursors = append(info.Cursors, CursorInfo{Progress{Name: name, Offset: x.Next, Estimated: x.Estimated}, x.Reader})
 		}
 		for w := range m.data.Log().AllWorkers() {
-			progress := Progress{Name: w.Name, Offset: w.Unfinished(), Lag: uint64(w.Open()), Lost: w.Lost}
-			info.Workers = append(info.Workers, WorkersInfo{progress, w.OrderBy, jobPolicyOf(w.Queue().Policy()), jobStatsOf(w.Queue(), now)})
+			progress := Progress{Name: w.Name, Offset: w.Unfinished(), Lag: uint64(w.Open()), Lost: w.Lost, Estimated: w.Estimated}
+			x := WorkersInfo{Progress: progress, OrderBy: w.OrderBy, Policy: jobPolicyOf(w.Queue().Policy()), Jobs: jobStatsOf(w.Queue(), now)}
+			x.Lost, x.Note = x.Lost+x.Jobs.Dropped, workersNote(w, &x, m.data.Log().Next())
+			info.Workers = append(info.Workers, x)
 			admitted = append(admitted, w.Next)
 		}
 	})
@@ -104,6 +112,22 @@ func (c *collection) logInfo(ctx context.Context, consistency groups.Consistency
 		v.measure(&info.Workers[i].Progress, admitted[i], info.Oldest)
 	}
 	return info, nil
+}
+
+// workersNote returns the Note of a worker group in a log whose next offset is end.
+func workersNote(w *replica.Workers, x *WorkersInfo, end uint64) string {
+	switch {
+	case w.Room() == 0 && w.Next < end:
+		return fmt.Sprintf("worker group %q has reached its limit of %d open items, so %d later items of all keys wait; the oldest open item has offset %d",
+			w.Name, replica.MaxOpen, end-w.Next, x.Offset)
+	case x.Jobs.Failed*4 >= x.Policy.MaxFailed*3:
+		return fmt.Sprintf("worker group %q has %d dead letters, and drops the oldest beyond %d; retry or purge them, or raise MaxFailed",
+			w.Name, x.Jobs.Failed, x.Policy.MaxFailed)
+	case w.HasWaiting(missingKey):
+		return fmt.Sprintf("worker group %q has items without the field %q, which share one key and wait for each other", w.Name, w.OrderBy)
+	default:
+		return ""
+	}
 }
 
 // measure completes the progress of a consumer that has not started any item from the offset next on.

@@ -95,10 +95,16 @@ func (x *logAwaitJobs) check(ctx context.Context, m *collection, consistency gro
 		}
 		x.ahead.From = max(next, retained)
 		admissible := min(v.Next()-x.ahead.From, uint64(room))
-		x.ready = x.ready || retained > next || admissible > 0
-		if err == nil && x.ahead.OrderBy != "" && admissible > 0 && claimable < x.demand {
-			x.ahead.Keys, err = v.keys(x.ahead.OrderBy, x.ahead.From, x.ahead.From+min(admissible, lookaheadItems))
+		x.ready = x.ready || retained > next
+		if err != nil || x.ahead.OrderBy == "" || admissible == 0 || claimable >= x.demand {
+			x.ready = x.ready || admissible > 0
+			return err
 		}
+		keys, inexact, err := v.keys(x.ahead.OrderBy, x.ahead.From, x.ahead.From+min(admissible, lookaheadItems))
+		if len(inexact) > 0 {
+			keys, err = admissibleKeys(ctx, m, x.name, keys, inexact)
+		}
+		x.ahead.Keys, x.ready = keys, x.ready || len(keys) > 0
 		return err
 	})
 	return again, err
@@ -112,6 +118,8 @@ type jobItem struct {
 	job replica.Job
 	// record holds only the item. It is empty if the item is trimmed.
 	record replica.Records
+	// identity is set only by takeLease.
+	identity ItemIdentity
 }
 
 // logFetch reads the items of jobs. The response has the first of them, up to about maxLogBatch bytes.

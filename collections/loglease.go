@@ -32,7 +32,11 @@ func (w *workers) takeLease(ctx context.Context, lease, wait time.Duration, deco
 		ref, item, err := w.claimLease(ctx, cmd, lease, decode)
 		switch {
 		case item != nil:
-			return claimCredential(w.store.(*logCore).coll.instance.access.Group, ref).token(), item, nil
+			log := w.store.(*logCore).coll
+			if claimed, err := identifyItem(ctx, log, ref, x.ahead.History, item.item.time.UnixNano()); err == nil {
+				item.identity = claimed.identity()
+			}
+			return claimCredential(log.instance.access.Group, ref).token(), item, nil
 		case err != nil:
 			return "", nil, err
 		case len(x.ahead.Keys) == 0: // another worker has claimed the item first
@@ -70,7 +74,7 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 	}
 	claims, err := w.claimsOf(res)
 	if claims.Lost > 0 {
-		err = notApplied(&TrimmedError{Lost: claims.Lost, Oldest: claims.Oldest})
+		err = notApplied(&TrimmedError{Lost: claims.Lost, Oldest: claims.Oldest, Estimated: res.Estimated()})
 	}
 	if len(claims.Jobs) == 0 {
 		return ref, nil, err

@@ -40,13 +40,13 @@ func (c *collection) describeLog(s *Status) {
 	}
 }
 
-// consumers returns the cursors and worker groups, starting with those that are closest to losing items.
+// consumers returns the cursors and worker groups, starting with those that have a warning or are closest to losing items.
 func (i *LogInfo) consumers() []status.LogConsumer {
 	all := make([]status.LogConsumer, 0, len(i.Cursors)+len(i.Workers))
 	add := func(kind string, p Progress) *status.LogConsumer {
 		all = append(all, status.LogConsumer{
 			Kind: kind, Name: p.Name, Offset: p.Offset, Lag: p.Lag, LagTime: float64(p.LagTime.Milliseconds()),
-			RetentionUsed: p.RetentionUsed, Lost: p.Lost,
+			RetentionUsed: p.RetentionUsed, Lost: p.Lost, Estimated: p.Estimated,
 		})
 		return &all[len(all)-1]
 	}
@@ -55,10 +55,10 @@ func (i *LogInfo) consumers() []status.LogConsumer {
 	}
 	for _, x := range i.Workers {
 		c := add("workers", x.Progress)
-		c.Taken, c.Failed = x.Jobs.Taken, x.Jobs.Failed
+		c.Taken, c.Failed, c.Dropped, c.Note = x.Jobs.Taken, x.Jobs.Failed, x.Jobs.Dropped, x.Note
 	}
 	slices.SortStableFunc(all, func(a, b status.LogConsumer) int {
-		return cmp.Or(cmp.Compare(b.RetentionUsed, a.RetentionUsed), cmp.Compare(b.Lag, a.Lag))
+		return cmp.Or(cmp.Compare(min(len(b.Warning()), 1), min(len(a.Warning()), 1)), cmp.Compare(b.RetentionUsed, a.RetentionUsed), cmp.Compare(b.Lag, a.Lag))
 	})
 	return all
 }
@@ -102,7 +102,7 @@ func logMetrics(s *metric.Set[instance]) func(metric.Key, *instance, chan<- prom
 	lag := consumer("log_lag_items", "Items that a cursor or a worker group has not processed yet.")
 	lagTime := consumer("log_lag_seconds", "Age of the oldest item that a cursor or a worker group has not processed yet.")
 	used := consumer("log_retention_used_ratio", "Share of the log's retention that the unprocessed items of a cursor or a worker group take.")
-	lost := consumer("log_lost_items", "Items that were trimmed before a cursor or a worker group processed them.")
+	lost := consumer("log_lost_items", "Items that were trimmed before a cursor or a worker group processed them, and dropped dead letters.")
 	failed := consumer("log_failed_items", "Dead letters of a worker group.")
 	return func(key metric.Key, i *instance, out chan<- prometheus.Metric) {
 		info, ok := i.logInfo(scrapeTimeout)

@@ -33,10 +33,12 @@ type workersOptions struct {
 }
 
 // OrderBy makes a field of the items their key. An item is not delivered before every earlier item with the same key is
-// completed or has become a dead letter. Other keys continue meanwhile, until 100,000 items are open.
+// completed or has become a dead letter. Other keys continue meanwhile, until 100,000 items are open; [WorkersInfo].Note then
+// names the item that they wait for.
 //
-// The field has its name in the JSON form of the item (see codec.JSON), with dots between the names of nested fields. Items
-// that lack the field share one key. The field is stored when the group is created. A handle without the option uses the
+// The field has its name in the JSON form of the item (see codec.JSON), with dots between the names of nested fields. As in
+// encoding/json, a name that differs in case matches if the item lacks the exact name. Items that lack the field share one key.
+// The field is stored when the group is created. A handle without the option uses the
 // stored field, and a handle with another field fails.
 func OrderBy(field string) WorkersOption {
 	return func(o *workersOptions) { o.orderBy = input.Text(field) }
@@ -51,7 +53,7 @@ func OnTrimmed(f func(*TrimmedError)) WorkersOption {
 	return func(o *workersOptions) { o.onTrimmed = f }
 }
 
-// LogJob is an item of a [Log] that this process has claimed. Except for Item, it has the methods of [Job].
+// LogJob is an item of a [Log] that this process has claimed. Except for Item and ExactlyOnce, it has the methods of [Job].
 type LogJob[T any] struct {
 	*job
 	item Item[T]
@@ -106,6 +108,8 @@ type LeasedItem[T any] struct {
 	Attempt int
 	// LastError describes the latest failed attempt. It is empty if no attempt has failed.
 	LastError string
+	// Identity makes the writes for the item take effect once.
+	Identity ItemIdentity
 }
 
 // TakeLease is like Take, but does not bind the lease to this process. Any handle to the group can use the token with
@@ -118,7 +122,7 @@ func (w *Workers[T]) TakeLease(ctx context.Context, lease, wait time.Duration) (
 	if claimed == nil {
 		return LeasedItem[T]{}, false, err
 	}
-	out.Token, out.Attempt, out.LastError = token, int(claimed.job.Attempts), claimed.job.LastError
+	out.Token, out.Attempt, out.LastError, out.Identity = token, int(claimed.job.Attempts), claimed.job.LastError, claimed.identity
 	return out, true, nil
 }
 
@@ -153,6 +157,7 @@ func (w *Workers[T]) FailedJobs(ctx context.Context) iter.Seq2[FailedItem[T], er
 
 // SetPolicy replaces the group's policy, and creates the group if necessary. The defaults differ from a queue's: an item
 // becomes a dead letter after 20 attempts, and the group keeps 10,000 dead letters. MaxFailed is at most 100,000.
+// Older dead letters are dropped, and count as [Progress].Lost.
 func (w *workers) SetPolicy(ctx context.Context, p JobPolicy) error {
 	resolved, err := p.resolve()
 	if err == nil && p.MaxFailed > replica.MaxOpen {

@@ -100,8 +100,8 @@ func (r MapReader[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Chang
 func (m *Map[K, V]) Put(ctx context.Context, key K, value V, opts ...PutOption) (Outcome[V], error) {
 	s := slotWith[K, V](m.handle, key) // saves three allocations
 	s.value = value
-	had, version, err := m.core.write(ctx, request{act: replica.Put, key: &s.key, value: &s.value, ttl: ttlOf(opts)}, &s.prev)
-	out := Outcome[V]{Value: s.prev, OK: had, Version: version}
+	written, err := m.core.write(ctx, request{act: replica.Put, key: &s.key, value: &s.value, ttl: ttlOf(opts)}, &s.prev)
+	out := withValue(written, s.prev)
 	s.prev = *new(V)
 	s.clear()
 	m.slots.Put(s)

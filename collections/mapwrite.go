@@ -32,7 +32,7 @@ type MapPut[K comparable, V any] struct {
 // Apply performs the puts and then the deletes of w in one atomic write, if all of its conditions hold. OK reports whether
 // they did; if not, Outcome.Value is the key of the first condition that failed. Values are compared by their encodings.
 // The keys and values of w are limited to 1 MiB together.
-func (m *Map[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (out Outcome[K], err error) {
+func (m *Map[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (Outcome[K], error) {
 	conditions := make([]condition, len(w.If))
 	for i := range w.If {
 		if conditions[i].key = &w.If[i].Key; !w.If[i].Absent {
@@ -47,38 +47,39 @@ func (m *Map[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (out Outcome[K]
 	for i := range w.Delete {
 		requests = append(requests, request{act: replica.Delete, key: &w.Delete[i]})
 	}
-	out.OK, out.Version, err = m.core.writeAll(ctx, conditions, requests, &out.Value)
-	return out, err
+	var failed K
+	out, err := m.core.writeAll(ctx, conditions, requests, &failed)
+	return withValue(out, failed), err
 }
 
 // condition is the untyped form of a Condition. value is nil if the key must be missing.
 type condition struct{ key, value any }
 
 // writeAll implements core.
-func (c *collection) writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (ok bool, version Version, err error) {
+func (c *collection) writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (out Outcome[empty], err error) {
 	if err := c.ensureDeclared(ctx); err != nil {
-		return false, 0, err
+		return out, err
 	}
 	ops := make([]replica.Op, len(requests))
 	size := 0 // stops the encoding of a write that is too large, which may be far larger than its JSON
 	for i := range requests {
 		if ops[i], err = c.encodeRequest(&requests[i]); err != nil {
-			return false, 0, err
+			return out, err
 		}
 		size += ops[i].Size()
 		if size > groups.MaxCallBytes {
-			return false, 0, c.reject(groups.ErrTooLarge)
+			return out, c.reject(groups.ErrTooLarge)
 		}
 	}
 	cmd := c.command(ops...)
 	for _, cond := range conditions {
 		key, value, err := c.types.encode(cond.key, cond.value)
 		if err != nil {
-			return false, 0, c.reject(err)
+			return out, c.reject(err)
 		}
 		size += len(key) + len(value)
 		if size > groups.MaxCallBytes {
-			return false, 0, c.reject(groups.ErrTooLarge)
+			return out, c.reject(groups.ErrTooLarge)
 		}
 		check := replica.Check{Key: replica.Text(key)}
 		if cond.value != nil {
@@ -90,5 +91,7 @@ func (c *collection) writeAll(ctx context.Context, conditions []condition, reque
 	if err == nil && res.Conflicted() {
 		_ = c.types.decodeKey(res.Key, failedKey) // the handle has encoded this key
 	}
-	return err == nil && !res.Conflicted(), version, err
+	out = res.outcome(version)
+	out.OK = err == nil && !res.Conflicted()
+	return out, err
 }

@@ -65,6 +65,7 @@ func newMetricSet(part *metric.Subsystem) *metric.Set[instance] {
 	s.MaxGauge("elements", "Number of elements in the local replica.", func(i *instance) *metric.Number { return &i.metrics.elements })
 	s.MaxGauge("size_bytes", "Total size of the encoded keys, priorities and values in the local replica.", func(i *instance) *metric.Number { return &i.usage.size })
 	s.MaxGauge("quota_bytes", "Limit on size_bytes; zero if there is none.", func(i *instance) *metric.Number { return &i.usage.quota })
+	s.MaxGauge("sources", "Number of sources of sequence numbers in the local replica; at most 65,536.", func(i *instance) *metric.Number { return &i.sources })
 	s.Gauge("watchers", "Number of active Watch loops.", func(i *instance) *metric.Number { return &i.metrics.watchers })
 	s.Counter("watch_resets_total", "Number of times a Watch loop missed changes and was reset to the current elements.",
 		func(i *instance) *metric.Number { return &i.metrics.resets })

@@ -30,8 +30,8 @@ type JobPolicy struct {
 
 	// FailedTTL is how long a dead letter is kept after its last attempt. By default there is no limit.
 	FailedTTL time.Duration
-	// MaxFailed is the number of dead letters that are kept; the oldest are removed first. The default is the capacity of
-	// a [Bounded] queue, and no limit otherwise.
+	// MaxFailed is the number of dead letters that are kept; the oldest are removed first, and counted in
+	// [JobStats].Dropped. The default is the capacity of a [Bounded] queue, and no limit otherwise.
 	MaxFailed int
 }
 

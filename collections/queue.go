@@ -146,10 +146,10 @@ func (q *PriorityQueue[P, K, V]) Push(ctx context.Context, priority P, key K, va
 	return q.push(ctx, request{act: replica.Push, priority: &priority, key: &key, value: &value})
 }
 
-func (q *PriorityQueue[P, K, V]) push(ctx context.Context, r request) (out Outcome[V], err error) {
-	pushed, err := q.core.push(ctx, r, &out.Value)
-	out.OK, out.Version, out.Evicted = pushed.OK, pushed.Version, pushed.Evicted
-	return out, err
+func (q *PriorityQueue[P, K, V]) push(ctx context.Context, r request) (Outcome[V], error) {
+	var previous V
+	out, err := q.core.push(ctx, r, &previous)
+	return withValue(out, previous), err
 }
 
 // PushAll pushes entries in order and in batches, like [Map.PutAll]. Outcome.Value is the number of new keys. Evicted
@@ -178,11 +178,10 @@ func (q *PriorityQueue[P, K, V]) PopMax(ctx context.Context) (Outcome[Entry[P, K
 	return q.pop(ctx, replica.PopMax)
 }
 
-func (q *PriorityQueue[P, K, V]) pop(ctx context.Context, act replica.Action) (out Outcome[Entry[P, K, V]], err error) {
-	x, version, err := q.core.pop(ctx, act)
-	out.Value, _ = q.entry(x)
-	out.OK, out.Version = x != nil, version
-	return out, err
+func (q *PriorityQueue[P, K, V]) pop(ctx context.Context, act replica.Action) (Outcome[Entry[P, K, V]], error) {
+	x, out, err := q.core.pop(ctx, act)
+	entry, _ := q.entry(x)
+	return withValue(out, entry), err
 }
 
 // Remove removes the entry with a key. Outcome.Value is the removed value, and OK reports whether the key existed.

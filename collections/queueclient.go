@@ -115,7 +115,7 @@ func (q *PriorityQueueClient[P, K, V]) Descend(ctx context.Context) iter.Seq2[En
 
 // PushIf is like PushAfter, but pushes the entry only if its key has the value *old or, if old is nil, is missing. OK reports
 // whether it did. Outcome.Value is the value that the key had, or the zero value if it was missing.
-func (q *PriorityQueueClient[P, K, V]) PushIf(ctx context.Context, old *V, delay time.Duration, priority P, key K, value V) (out Outcome[V], err error) {
+func (q *PriorityQueueClient[P, K, V]) PushIf(ctx context.Context, old *V, delay time.Duration, priority P, key K, value V) (Outcome[V], error) {
 	r := request{act: replica.Push, priority: &priority, key: &key, value: &value}
 	if delay > 0 {
 		r.act, r.ttl = replica.Schedule, int64(delay)
@@ -124,9 +124,9 @@ func (q *PriorityQueueClient[P, K, V]) PushIf(ctx context.Context, old *V, delay
 	if old != nil {
 		expected = old
 	}
-	pushed, err := q.core.pushIf(ctx, expected, r, &out.Value)
-	out.OK, out.Version, out.Evicted = pushed.OK, pushed.Version, pushed.Evicted
-	return out, err
+	var previous V
+	out, err := q.core.pushIf(ctx, expected, r, &previous)
+	return withValue(out, previous), err
 }
 
 // TakeLease claims the ready job with the highest priority for the bearer of a token, and waits up to wait for one. It

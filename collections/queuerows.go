@@ -104,12 +104,12 @@ func visibleJob(x replica.JobRow, q *replica.Queue, now int64) replica.JobRow {
 }
 
 // pop implements core.
-func (c *collection) pop(ctx context.Context, act replica.Action) (*row, Version, error) {
+func (c *collection) pop(ctx context.Context, act replica.Action) (*row, Outcome[empty], error) {
 	res, version, err := c.applyRemoval(ctx, replica.Op{Act: act})
 	if err != nil || !res.OK {
-		return nil, version, err
+		return nil, res.outcome(version), err
 	}
-	return c.resultRow(res), version, nil
+	return c.resultRow(res), res.outcome(version), nil
 }
 
 // resultRow returns the queue row in the result of a pop or a claim.
@@ -139,5 +139,5 @@ func (c *collection) removeRange(ctx context.Context, from, to any, exclusive bo
 		}
 	}
 	res, version, err := c.applyOnce(ctx, c.command(op))
-	return countOutcome(res.Count, version), err
+	return countOutcome(res.Count, version, res.Replayed), err
 }

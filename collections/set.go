@@ -70,8 +70,9 @@ func (r SetReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[T
 
 // Add adds an element. OK reports whether it is new.
 func (s *Set[T]) Add(ctx context.Context, v T, opts ...PutOption) (Outcome[T], error) {
-	had, version, err := s.core.write(ctx, request{act: replica.Put, key: &v, ttl: ttlOf(opts)}, nil)
-	return Outcome[T]{Value: v, OK: !had && err == nil, Version: version}, err
+	out, err := s.core.write(ctx, request{act: replica.Put, key: &v, ttl: ttlOf(opts)}, nil)
+	out.OK = !out.OK && err == nil
+	return withValue(out, v), err
 }
 
 // AddAll adds elements in batches, like [Map.PutAll]. Outcome.Value is the number of new elements.
@@ -87,8 +88,8 @@ func (s *Set[T]) AddAll(ctx context.Context, elements ...T) (Outcome[int], error
 
 // Remove removes an element. OK reports whether the set contained it.
 func (s *Set[T]) Remove(ctx context.Context, v T) (Outcome[T], error) {
-	had, version, err := s.core.write(ctx, request{act: replica.Delete, key: &v}, nil)
-	return Outcome[T]{Value: v, OK: had, Version: version}, err
+	out, err := s.core.write(ctx, request{act: replica.Delete, key: &v}, nil)
+	return withValue(out, v), err
 }
 
 // RemoveAll removes elements in batches, like [Map.PutAll]. It ignores missing elements. Outcome.Value is the number of

@@ -1,6 +1,7 @@
 package collections
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -23,13 +24,15 @@ type Status struct {
 	Values     []string // versions of the value type, in the order of their first use
 	Bound      int      // capacity of a queue or a list; zero means unlimited
 	Refused    string   // time (UTC) and reason of the latest rejected type declaration; usually empty
-	Note       string   // which option of this handle is not in effect and why, or which consumer of a log is losing items; usually empty
+	Note       string   // which option of this handle is not in effect and why, or which limit is close or exceeded; usually empty
 	Jobs       JobStats // only for queues
 	Log        LogInfo  // only for logs
 	Group      groups.Status
 
 	// Deduplicates reports whether deduplication is active; see [WithIdempotencyKey].
 	Deduplicates bool
+	// Sources is the number of sources; see [WithSequence].
+	Sources int
 }
 
 func (c *collection) status() Status {
@@ -37,6 +40,7 @@ func (c *collection) status() Status {
 	s.Online, s.Reason, s.Version = s.Group.Online, s.Group.Reason, s.Group.Committed
 	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
 	s.Deduplicates = c.instance.deduplicates.Load()
+	s.Sources = int(c.instance.sources.Get())
 	var schema replica.Schema
 	var overfull bool
 	c.inspect(func(m *stateMachine) {
@@ -54,6 +58,10 @@ func (c *collection) status() Status {
 	if c.kind == kindLog {
 		c.describeLog(&s)
 	}
+	if s.Jobs.Dropped > 0 {
+		s.Note = fmt.Sprintf("the queue has dropped %d dead letters, because it had too many; raise JobPolicy.MaxFailed or resolve them earlier", s.Jobs.Dropped)
+	}
+	s.Note = cmp.Or(sourcesNote(s.Sources), s.Note)
 	s.Refused = describeRejection(&schema)
 	if err := c.types.checkSchema(&schema); err != nil && c.owner == nil {
 		s.Reason = err.Error()

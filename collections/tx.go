@@ -151,6 +151,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 	if first, err := c.recorded(ctx, once, groups.Weak); err != nil {
 		return 0, err
 	} else if first != nil {
+		noteDuplicate(ctx, once)
 		return Version(first.FirstVersion), nil
 	}
 	var turn uint64 // zero until the transaction conflicts or finds other callers waiting

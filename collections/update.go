@@ -7,28 +7,29 @@ import (
 )
 
 // update implements core.
-func (c *collection) update(ctx context.Context, key any, e updateFunc) (keep bool, version Version, err error) {
+func (c *collection) update(ctx context.Context, key any, e updateFunc) (out Outcome[empty], err error) {
 	if err := c.settleTypes(ctx, key, nil); err != nil {
-		return false, 0, err
+		return out, err
 	}
 	k, err := c.encodeKey(key)
 	if err != nil {
-		return false, 0, err
+		return out, err
 	}
 	id, err := c.writeID(ctx)
 	if err != nil {
-		return false, 0, err
+		return out, err
 	}
 	change := func(row result) updateStep { return c.computeStep(k, row, &e) }
 	if id == nil {
-		return c.modifyRow(ctx, k, change)
+		out.OK, out.Version, err = c.modifyRow(ctx, k, change)
+		return out, err
 	}
 	res, version, err := c.modifyRowOnce(ctx, k, id.tentativeOnce(&k), change)
 	if res.Replayed {
 		setZero(e.newValue)
 		c.decodeResult(res, e.newValue)
 	}
-	return res.OK, version, err
+	return res.outcome(version), err
 }
 
 // modifyRow performs a read-modify-write on a row. It tries once on its own. If that attempt conflicts, or other

@@ -65,11 +65,13 @@ func (v *VecClient[T]) CompareAndRemove(ctx context.Context, i int, old T) (Outc
 	return v.writeIf(ctx, old, request{act: replica.Remove, index: listIndex(i)}, old)
 }
 
-func (v *VecClient[T]) writeIf(ctx context.Context, old T, r request, written T) (out Outcome[T], err error) {
-	if out.OK, out.Version, err = v.core.writeAtIf(ctx, &old, r, &out.Value); out.OK {
-		out.Value = written
+func (v *VecClient[T]) writeIf(ctx context.Context, old T, r request, written T) (Outcome[T], error) {
+	var value T
+	out, err := v.core.writeAtIf(ctx, &old, r, &value)
+	if out.OK {
+		value = written
 	}
-	return out, err
+	return withValue(out, value), err
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. They have the position in At and no Key.

@@ -70,22 +70,23 @@ func (c *collection) command(ops ...replica.Op) replica.Command {
 }
 
 // write implements core.
-func (c *collection) write(ctx context.Context, r request, value any) (ok bool, version Version, err error) {
+func (c *collection) write(ctx context.Context, r request, value any) (Outcome[empty], error) {
 	op, err := c.prepareRequest(ctx, &r)
 	if err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	if op.Act == replica.Add {
 		return c.add(ctx, op, value)
 	}
 	var res *result
+	var version Version
 	if op.Act == replica.Remove {
 		res, version, err = c.applyRemoval(ctx, op)
 	} else {
 		res, version, err = c.applyOnce(ctx, c.command(op))
 	}
 	c.decodeResult(res, value)
-	return res.OK, version, err
+	return res.outcome(version), err
 }
 
 // decodeResult decodes the value of a result into v, unless v is nil. It leaves the zero value if the result has no
@@ -97,15 +98,17 @@ func (c *collection) decodeResult(a *result, v any) {
 }
 
 // writeIf implements core.
-func (c *collection) writeIf(ctx context.Context, old any, r request, value any) (ok bool, version Version, err error) {
+func (c *collection) writeIf(ctx context.Context, old any, r request, value any) (Outcome[empty], error) {
 	res, version, err := c.applyIf(ctx, old, r)
 	if err != nil {
-		return false, 0, err
+		return Outcome[empty]{}, err
 	}
 	if res.Problem != replica.None {
 		c.decodeResult(res, value)
 	}
-	return res.Problem == replica.None, version, nil
+	out := res.outcome(version)
+	out.OK = res.Problem == replica.None || res.Problem == replica.Duplicate && identifiesItem(ctx)
+	return out, nil
 }
 
 // applyIf executes an operation if its row has the value old or, if old is nil, does not exist.
@@ -140,7 +143,8 @@ func (c *collection) applyChecked(ctx context.Context, cmd replica.Command) (*re
 	if err != nil {
 		return new(result), 0, err
 	}
-	if cmd.Once = id.once(&cmd, 0); cmd.Once != nil { // such a failure must not be recorded
+	cmd.Once = id.once(&cmd, 0)
+	if cmd.Once != nil && cmd.Once.Item == nil { // such a failure must not be recorded
 		s := c.schema()
 		cmd.Once.Tentative = c.client != nil || len(s.Types) > 1 || hasJSONValues(&s) // a client's schema may be outdated
 	}
@@ -201,9 +205,9 @@ func (c *collection) count(ctx context.Context, r request) (Outcome[int], error)
 		return Outcome[int]{}, err
 	}
 	res, version, err := c.applyOnce(ctx, c.command(op))
-	return countOutcome(res.Count, version), err
+	return countOutcome(res.Count, version, res.Replayed), err
 }
 
-func countOutcome(n int, version Version) Outcome[int] {
-	return Outcome[int]{Value: n, OK: n > 0, Version: version}
+func countOutcome(n int, version Version, duplicate bool) Outcome[int] {
+	return Outcome[int]{Value: n, OK: n > 0, Version: version, Duplicate: duplicate}
 }

@@ -30,8 +30,14 @@ type LogConsumer struct {
 	LagTime float64 `json:"lag_ms"`
 	// RetentionUsed is the share of the log's retention that the unprocessed items take, from 0 to 1.
 	RetentionUsed float64 `json:"retention_used"`
-	// Lost is the number of items that were trimmed before they were processed.
-	Lost uint64 `json:"lost,omitempty"`
+	// Lost is the number of items that were trimmed before they were processed, plus Dropped. If Estimated is set, it is an
+	// upper bound.
+	Lost      uint64 `json:"lost,omitempty"`
+	Estimated bool   `json:"estimated,omitempty"`
+	// Dropped is the number of dead letters that a worker group has removed because it had too many.
+	Dropped uint64 `json:"dropped,omitempty"`
+	// Note describes why a worker group cannot make full progress, or is about to drop dead letters.
+	Note string `json:"note,omitempty"`
 	// Reader is the name of the node that is a cursor's active reader.
 	Reader string `json:"reader,omitempty"`
 	// Taken is the number of items that workers have claimed, and Failed is the number of dead letters.
@@ -42,18 +48,22 @@ type LogConsumer struct {
 // RetentionWarning is the [LogConsumer.RetentionUsed] from which a consumer is reported as about to lose items.
 const RetentionWarning = 0.75
 
-// Warning describes that the consumer has lost items or is about to. It is empty otherwise.
+// Warning describes that the consumer has lost items or is about to. Otherwise it returns Note.
 func (c LogConsumer) Warning() string {
 	what := "cursor"
 	if c.Kind == "workers" {
 		what = "worker group"
 	}
 	switch {
+	case c.Lost > 0 && c.Lost == c.Dropped:
+		return fmt.Sprintf("%s %q has dropped %d dead letters, because it had too many", what, c.Name, c.Dropped)
+	case c.Lost > 0 && c.Estimated:
+		return fmt.Sprintf("retention has removed items that %s %q had not processed (up to %d lost)", what, c.Name, c.Lost)
 	case c.Lost > 0:
 		return fmt.Sprintf("retention has removed items that %s %q had not processed (%d lost)", what, c.Name, c.Lost)
 	case c.RetentionUsed >= RetentionWarning:
 		return fmt.Sprintf("%s %q is about to lose items: its backlog takes %.0f %% of the log's retention", what, c.Name, 100*c.RetentionUsed)
 	default:
-		return ""
+		return c.Note
 	}
 }

@@ -94,9 +94,9 @@ func settle(ctx context.Context, net *mosaik.Network) error {
 	}
 	pool := collections.Pool{Workers: 8, Lease: lease}
 	return in.Workers("settlement").RunPool(ctx, pool, func(ctx context.Context, job *collections.LogJob[Fill]) error {
-		offset, f := job.Item().Offset, job.Item().Value
-		_, debitErr := accounts.Add(collections.WithSequence(ctx, "debits", offset), f.Buyer, -f.Price*f.Amount)
-		_, creditErr := accounts.Add(collections.WithSequence(ctx, "credits", offset), f.Seller, f.Price*f.Amount)
+		f := job.Item().Value
+		_, debitErr := accounts.Add(job.ExactlyOnce(ctx, "debit"), f.Buyer, -f.Price*f.Amount)
+		_, creditErr := accounts.Add(job.ExactlyOnce(ctx, "credit"), f.Seller, f.Price*f.Amount)
 		return errors.Join(debitErr, creditErr)
 	})
 }

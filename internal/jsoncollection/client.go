@@ -3,6 +3,7 @@ package jsoncollection
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -32,6 +33,8 @@ type Client interface {
 	Status(context.Context) (collections.Status, error)
 	Len(context.Context) (int, error)
 	Declare(context.Context) error
+	Sources(context.Context) iter.Seq2[collections.Source, error]
+	DeleteSource(ctx context.Context, name string) (bool, error)
 	Close() error
 }
 

@@ -39,6 +39,9 @@ const VersionDeduplication = 7
 // VersionClients is the first version whose collections serve clients.
 const VersionClients = 7
 
+// VersionFormat5 is the first version whose collections can have format 5.
+const VersionFormat5 = 8
+
 // VersionCheck returns an error if a peer that supports the given versions must be rejected. The peer displays the text
 // of the error. A VersionCheck must accept [SupportedVersions], must not block, and must be safe for concurrent use. Its
 // result may change over time.

@@ -73,6 +73,9 @@ type Session struct {
 	closing bool
 }
 
+// Version returns the latest protocol version of the member.
+func (s *Session) Version() uint8 { return s.link.stream.PeerVersions().Max }
+
 // Open opens a session to a member. The error is a *[DeniedError] if either side does not accept the other, and
 // [ErrEarlierRelease] if the member does not serve clients. The caller must close the session.
 func (d *Dialer) Open(ctx context.Context, peer id.PeerID, config Config) (*Session, error) {

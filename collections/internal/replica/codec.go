@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Codec returns the codec of commands. Except for [Command.V4] and [Command.Once], it writes and reads the same bytes as codec.For.
+// Codec returns the codec of commands. Except for [Command.V4], [Command.Once] and [Command.Format], it writes and reads the same bytes as codec.For.
 var Codec = sync.OnceValue(func() codec.Codec[Command] { return commandCodec{codec.Must(codec.For[Command]())} })
 
 // commandCodec has a handwritten fast path for the most common commands, which have one operation and no checks.
@@ -23,15 +23,49 @@ func (c commandCodec) Resolve(description string) (codec.Decoder[Command], error
 	return codec.Resolve(c.Codec, description)
 }
 
-// Append implements codec.Codec. A Once follows the rest of the command, and is followed by its length and levelOnce.
+// Append implements codec.Codec. The rest of the command is followed by one of two trailers, or by none:
+//
+//	Once, length (1 byte), levelOnce
+//	formatTrailer, length (2 bytes, big-endian), levelFormat
 func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 	dst, err := c.appendBody(dst, v)
-	if err != nil || v.Once == nil {
-		return dst, err
-	}
 	start := len(dst)
-	dst = wirefmt.Append(dst, v.Once)
-	return append(dst, byte(len(dst)-start), levelOnce), nil
+	switch {
+	case err != nil:
+		return dst, err
+	case v.Format != 0:
+		dst = wirefmt.Append(dst, &formatTrailer{v.Format, v.Once})
+		return append(binary.BigEndian.AppendUint16(dst, uint16(len(dst)-start)), levelFormat), nil
+	case v.Once != nil:
+		dst = wirefmt.Append(dst, v.Once)
+		return append(dst, byte(len(dst)-start), levelOnce), nil
+	default:
+		return dst, nil
+	}
+}
+
+// formatTrailer holds the fields that a command with a Format has in addition to its body.
+type formatTrailer struct {
+	format Format
+	once   *Once
+}
+
+// Fields implements [wirefmt.Message].
+func (t *formatTrailer) Fields(c *wirefmt.Cursor) {
+	t.format.Fields(c)
+	hasOnce := t.once != nil
+	c.Bool(&hasOnce)
+	if !hasOnce {
+		return
+	}
+	if !c.Writes() {
+		t.once = new(Once)
+	}
+	t.once.Fields(c)
+	if t.once.Mode == OnceSource && t.once.Item == nil {
+		c.Text(&t.once.Name, MaxSourceName)
+		wirefmt.Uint(c, &t.once.After)
+	}
 }
 
 // appendBody appends a command without its Once.
@@ -66,6 +100,7 @@ const (
 	levelV3
 	levelV4
 	levelOnce
+	levelFormat
 )
 
 func (c *Command) level() byte {
@@ -86,12 +121,15 @@ func (c commandCodec) decodeGeneric(src []byte, v *Command) error {
 		src = append(src[:len(src)-1:len(src)-1], levelV3)
 	}
 	err := c.Codec.Decode(src, v)
-	v.V4, v.Once = v4, nil
+	v.V4, v.Once, v.Format = v4, nil, 0
 	return err
 }
 
 // Decode implements codec.Codec.
 func (c commandCodec) Decode(src []byte, v *Command) error {
+	if len(src) >= 3 && src[len(src)-1] == levelFormat {
+		return c.decodeWithFormat(src, v)
+	}
 	end := len(src) - 2
 	if end < 0 || src[end+1] != levelOnce || int(src[end]) > end {
 		return c.decodeBody(src, v)
@@ -100,8 +138,27 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 	if err := wirefmt.Decode(src[start:end], once); err != nil {
 		return err
 	}
+	if once.Item != nil {
+		return wirefmt.ErrMalformed
+	}
 	err := c.decodeBody(src[:start], v)
 	v.Once = once
+	return err
+}
+
+// decodeWithFormat decodes a command that ends with levelFormat.
+func (c commandCodec) decodeWithFormat(src []byte, v *Command) error {
+	end := len(src) - 3
+	start := end - int(binary.BigEndian.Uint16(src[end:]))
+	if start < 0 {
+		return wirefmt.ErrMalformed
+	}
+	var trailer formatTrailer
+	if err := wirefmt.Decode(src[start:end], &trailer); err != nil {
+		return err
+	}
+	err := c.decodeBody(src[:start], v)
+	v.Format, v.Once = trailer.format, trailer.once
 	return err
 }
 

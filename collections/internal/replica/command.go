@@ -106,6 +106,10 @@ type Command struct {
 	// Once deduplicates the command, unless it is nil. The first such command activates deduplication and makes a queue
 	// managed. Like V4, Once is not part of the codec's description, and earlier releases cannot decode the command.
 	Once *Once `mosaik:"-"`
+
+	// Format raises the format of the collection, unless it is zero. It must be at least NeededFormat. It is not part of the
+	// codec's description either.
+	Format Format `mosaik:"-"`
 }
 
 // NewCommand returns a command with the operations and sets V3 and V4 if they need them. typ is the [Command.Type].
@@ -211,6 +215,9 @@ const (
 	ResultDropped           // an earlier command with the same Once succeeded, and its result is not kept
 	TooManyRecords          // there is no room for the record of a new key or slot
 	TooManySources          // there is no room for the record of a new source
+	Forgotten               // the source cannot tell whether it has accepted the sequence number
+	Missing                 // the source has not accepted Once.After
+	TooManyGaps             // there is no room for the offsets of unfinished items
 )
 
 // Result is the result of a command. For a command with several operations, only the counts are meaningful.
@@ -222,7 +229,7 @@ type Result struct {
 	Priority string // priority of a popped or claimed row
 	Count    int    // number of rows that were added, changed or removed
 	Added    int    // number of rows that were added
-	Evicted  bool   // a full queue evicted a row in the operation that pushed it
+	Evicted  bool   // a full queue evicted a row in the operation that pushed it; for logs, see Result.Estimated
 	Token    uint64 // token of a Grant or a Claim; zero if there is none
 	Turn     uint64 // when leaving the wait queue: the turn that was granted Token
 

@@ -7,6 +7,9 @@ const (
 	SetCapacity Action = 81 // see SetCapacityOp
 )
 
+// ConfigurationSource is the source whose sequence numbers are the revisions of the configuration.
+var ConfigurationSource = NewOnceID(OnceSource, "\x00configuration", 0)
+
 // configure executes the Configure in r.op. It returns false if the command must not be executed.
 func (r *Replica) configure(o *Once) bool {
 	if o == nil {
@@ -19,7 +22,7 @@ func (r *Replica) configure(o *Once) bool {
 		return true
 	}
 	r.rows.apply(r, &operation{act: Clear}, 0, &r.result)
-	r.dedup = new(dedupTable)
+	r.dedup = &dedupTable{forgets: r.dedup.forgets}
 	if q, ok := r.rows.(*Queue); ok {
 		q.activate(r)
 	}

@@ -45,6 +45,11 @@ type dedupTable struct {
 	largeBytes      int
 	accepted        sequenceSets
 
+	// forgets is set from Format5 on, which uses the following fields; see source.go.
+	forgets   bool
+	forgotten sequenceSets
+	sources   btree.Map[string, sourceInfo] // by id
+
 	// scratch and buffer are used by encode.
 	scratch record
 	buffer  []byte
@@ -183,15 +188,32 @@ func (t *dedupTable) oldest(index *btree.Map[string, struct{}]) record {
 	return rec
 }
 
-// lookup returns the result for a repeated command. It returns false if the command is new.
+// judge decides whether a command with o must not be executed, and then returns its result. It also returns the Once with which
+// the command must be recorded otherwise.
+func (t *dedupTable) judge(o *Once) (_ *Once, _ Result, decided bool) {
+	o, problem := t.resolve(o)
+	if o.After != 0 && !t.accepted.contains(o.ID, o.After) && !t.forgotten.contains(o.ID, o.After) {
+		problem = Missing
+	}
+	if problem != None {
+		return o, Result{Problem: problem}, true
+	}
+	res, repeated := t.lookup(o)
+	return o, res, repeated
+}
+
+// lookup returns the result for a command that is a repetition, or may be one. It returns false if the command is new.
 func (t *dedupTable) lookup(o *Once) (Result, bool) {
-	if o.Mode != OnceKey && !t.accepted.contains(o.ID, o.Sequence) {
+	forgotten := o.Mode == OnceSource && t.isForgotten(o.ID, o.Sequence)
+	if o.Mode != OnceKey && !forgotten && !t.accepted.contains(o.ID, o.Sequence) {
 		return Result{}, false
 	}
 	rec, ok := t.get(o.ID)
 	switch {
 	case !ok:
 		return Result{}, false
+	case forgotten && rec.sequence != o.Sequence:
+		return Result{Problem: Forgotten}, true
 	case o.Mode == OnceKey && rec.digest != o.Digest:
 		return Result{Problem: KeyReused}, true
 	case o.Mode != OnceKey && rec.sequence != o.Sequence, o.Mode == OnceSource && rec.result.Problem == ResultDropped:
@@ -203,9 +225,15 @@ func (t *dedupTable) lookup(o *Once) (Result, bool) {
 
 // makeRoom ensures that the command can be recorded, or returns why it cannot.
 func (t *dedupTable) makeRoom(o *Once, now int64) Problem {
+	if o.Item != nil {
+		t.forgetFinished(o)
+		if t.rangeCount() >= maxItemRanges {
+			return TooManyGaps
+		}
+	}
 	full := t.expiring.Len() >= MaxRecords
 	if o.Mode == OnceSource {
-		full = t.records.Len()-t.expiring.Len() >= MaxSources
+		full = t.sourceCount() >= MaxSources
 	}
 	if !full {
 		return None
@@ -226,7 +254,10 @@ func (t *dedupTable) makeRoom(o *Once, now int64) Problem {
 func (t *dedupTable) add(o *Once, at LogPosition, res *Result) {
 	rec := record{o.ID, o.Mode, o.Sequence, o.Digest, at, *res}
 	if o.Mode != OnceKey {
-		t.accepted.add(o.ID, o.Sequence)
+		overLimit := t.accepted.add(o.ID, o.Sequence)
+		if overLimit {
+			t.limitGaps(o)
+		}
 	}
 	if old, ok := t.get(o.ID); !ok {
 		t.put(&rec)
@@ -282,6 +313,7 @@ func (t *dedupTable) nextDue() int64 {
 func (t *dedupTable) copy() *dedupTable {
 	return &dedupTable{
 		records: *t.records.Copy(), expiring: *t.expiring.Copy(), large: *t.large.Copy(), largeBytes: t.largeBytes, accepted: t.accepted.copy(),
+		forgets: t.forgets, forgotten: t.forgotten.copy(), sources: *t.sources.Copy(),
 	}
 }
 

@@ -95,16 +95,6 @@ func TestRecordDecodeMatchesFields(t *testing.T) {
 	}
 }
 
-func TestSourceTracksItsHighestGaps(t *testing.T) {
-	d := newDedupTest()
-	for n := range uint64(MaxGaps + 2) {
-		d.put(OnceSource, "s", 2*n, "")
-	}
-	if lowest, second := d.put(OnceSource, "s", 1, ""), d.put(OnceSource, "s", 3, ""); !lowest.Replayed || second.Replayed {
-		t.Errorf("got %+v for the merged gap and %+v for the next", lowest, second)
-	}
-}
-
 func TestLargeResultsAreDroppedButNotRepeated(t *testing.T) {
 	d, large := newDedupTest(), strings.Repeat("x", 1<<20)
 	for i := range maxLargeResults>>20 + 2 {

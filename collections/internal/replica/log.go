@@ -198,6 +198,9 @@ func (l *Log) setRetention(r *Replica, op *operation) {
 		l.KeepBytes, l.bytesSet = bytes, true
 	}
 	if age >= 0 && (override || !l.ageSet) {
+		if r.format >= Format5 && l.isExtendedBy(age) {
+			l.expiredBefore = l.cutoff(r.applied.Time)
+		}
 		l.KeepFor, l.ageSet = age, true
 	}
 	if l.tail.size > l.partSize() {
@@ -205,6 +208,25 @@ func (l *Log) setRetention(r *Replica, op *operation) {
 	}
 	l.trimToSize(l.Next() - 1)
 	l.expire(r, r.applied.Time)
+}
+
+// isExtendedBy reports whether an age limit keeps items for longer than the current one.
+func (l *Log) isExtendedBy(age time.Duration) bool {
+	return l.KeepFor > 0 && (age == 0 || age > l.KeepFor)
+}
+
+// SetsRetention reports whether the command has a SetRetention.
+func (c *Command) SetsRetention() bool {
+	return slices.ContainsFunc(c.Do, func(op Op) bool { return op.Act == SetRetention })
+}
+
+// RaisesAge reports whether a command raises or removes the age limit. Before Format5, that makes expired items readable again.
+func (l *Log) RaisesAge(c *Command) bool {
+	return slices.ContainsFunc(c.Do, func(o Op) bool {
+		op := o.plain()
+		_, age, override := op.retention()
+		return op.act == SetRetention && override && l.isExtendedBy(age)
+	})
 }
 
 // RetentionSet reports whether each limit has been set explicitly.
@@ -242,7 +264,7 @@ func (l *Log) expire(r *Replica, now int64) {
 	if r.size = l.Bytes(); l.swept != now/1e9 {
 		l.swept = now / 1e9
 		for w := range l.AllWorkers() {
-			w.advance(l, now)
+			w.advance(r, l)
 		}
 	}
 }

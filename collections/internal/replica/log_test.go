@@ -284,7 +284,7 @@ func TestLogSealsByAge(t *testing.T) {
 
 func TestLogClear(t *testing.T) {
 	l := newTestLog(t)
-	l.do(SetRetentionOp(8000, -1, true), OpenWorkersOp("w", "", 1), SeekOp(SeekCursor, "c", 1))
+	l.do(SetRetentionOp(8000, -1, true), OpenWorkersOp("w", "", 1), SeekOp(SeekCursor, "c", 1, false))
 	l.append(slices.Repeat([]string{strings.Repeat("x", 100)}, 30)...)
 	l.do(Op{Act: Clear})
 	l.restore()

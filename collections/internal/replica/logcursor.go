@@ -13,6 +13,8 @@ type Cursor struct {
 	Reader string
 	// Until is when the lease expires, in Unix nanoseconds. It is zero after a release.
 	Until int64
+	// Estimated reports that Next is only a lower bound; see SeekOp.
+	Estimated bool
 
 	proof string // see CursorRef.Proof
 	lease int64  // duration of the lease in nanoseconds
@@ -41,8 +43,8 @@ func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
 		if !exists {
 			c.Next, res.Added = min(max(op.offset(), l.floor), l.Next()), 1
 		}
-		c = Cursor{Next: c.Next, Reader: strings.Clone(op.worker()), Until: r.deadline(op.ttl), proof: strings.Clone(op.value), lease: max(op.ttl, 0)}
-		res.Token, res.Turn = c.Next, r.history.Of(r.applied.Version)
+		c = Cursor{Next: c.Next, Estimated: c.Estimated, Reader: strings.Clone(op.worker()), Until: r.deadline(op.ttl), proof: strings.Clone(op.value), lease: max(op.ttl, 0)}
+		res.Token, res.Turn, res.Evicted = c.Next, r.history.Of(r.applied.Version), c.Estimated
 	case CommitCursor:
 		if res.Problem = l.commit(r, op, &c, isReader); res.Problem != None {
 			return
@@ -55,6 +57,7 @@ func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
 		c.Until = 0
 	case SeekCursor:
 		c.Next, c.fenced = min(max(op.offset(), 1), l.Next()), true
+		c.Estimated = op.estimated() && r.format >= Format5
 	case DeleteCursor:
 		_, res.OK = l.cursors.Delete(op.key)
 		return
@@ -76,7 +79,7 @@ func (l *Log) commit(r *Replica, op *operation, c *Cursor, isReader bool) Proble
 	case op.offset() >= l.Next():
 		return CheckFailed
 	}
-	c.Next = max(c.Next, op.offset()+1)
+	c.Next, c.Estimated = max(c.Next, op.offset()+1), c.Estimated && op.offset() < c.Next
 	if isReader && c.Until != 0 {
 		if op.ttl > 0 {
 			c.lease = op.ttl

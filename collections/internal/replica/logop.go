@@ -82,10 +82,20 @@ func ReleaseCursorOp(c CursorRef) Op {
 	return Op{Act: ReleaseCursor, Key: Text(c.Name), Value: Text(c.Proof)}
 }
 
-// SeekOp returns a SeekCursor or a SeekWorkers. The offset identifies the next item to deliver.
-func SeekOp(act Action, name string, offset uint64) Op {
-	return Op{Act: act, Key: Text(name), At: offset}
+// SeekOp returns a SeekCursor or a SeekWorkers. The offset identifies the next item to deliver. estimated reports that it is only a
+// lower bound, which takes effect from Format5 on.
+func SeekOp(act Action, name string, offset uint64, estimated bool) Op {
+	op := Op{Act: act, Key: Text(name), At: offset}
+	if estimated {
+		op.With = 1
+	}
+	return op
 }
+
+func (o *operation) estimated() bool { return o.with != 0 }
+
+// Estimated reports that the offset of an AcquireCursor is a lower bound, or that the loss of a ClaimItems is an upper bound.
+func (r *Result) Estimated() bool { return r.Evicted }
 
 // OpenWorkersOp returns an operation that creates a worker group at the offset start, unless it exists. The result has the
 // group's [Workers.OrderBy] in Key and counts a new group in Added. It has the problem [QueueFull] if the log has no room for

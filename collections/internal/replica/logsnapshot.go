@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"encoding/binary"
 	"math"
 
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -31,6 +32,23 @@ func (l *Log) fields(c *wirefmt.Cursor) {
 			c.Fail("invalid worker group %q", (*w).Name)
 		}
 	})
+}
+
+// extensionFields reads or writes what Format5 adds to a log.
+func (l *Log) extensionFields(c *wirefmt.Cursor) {
+	timeField(c, &l.expiredBefore)
+	for _, name := range l.cursors.Keys() {
+		x, _ := l.cursors.Get(name)
+		c.Bool(&x.Estimated)
+		if !c.Writes() {
+			l.cursors.Set(name, x)
+		}
+	}
+	for w := range l.AllWorkers() {
+		c.Bool(&w.Estimated)
+		wirefmt.Uint(c, &w.convertedAt)
+		wirefmt.Uint(c, &w.Queue().managed.totals.Dropped)
+	}
 }
 
 // itemFields reads or writes the list of parts and the tail.
@@ -112,13 +130,17 @@ func (w *Workers) fields(c *wirefmt.Cursor) {
 	wirefmt.Each(c, w.waiting.Len(), waiting, func(k *string, c *wirefmt.Cursor) { c.Text(k, waitingSize) }, func(k *string) {
 		if w.waiting.Set(*k, struct{}{}); len(*k) != waitingSize {
 			c.Fail("invalid waiting item in %q", w.Name)
+			return
 		}
+		w.unfinished.Insert(binary.BigEndian.Uint64([]byte((*k)[keyHashSize:])))
 	})
 	if c.Writes() {
 		return
 	}
 	for j := range q.Jobs() {
-		switch _, offset := SplitJobKey(j.Key); {
+		_, offset := SplitJobKey(j.Key)
+		w.unfinished.Insert(offset)
+		switch {
 		case j.Value.Data == "":
 		case len(j.Value.Data) != keyHashSize:
 			c.Fail("invalid job in %q", w.Name)

@@ -28,6 +28,8 @@ type LogView struct {
 	floor uint64
 	// droppedTime is the time of the last item in the latest dropped part.
 	droppedTime int64
+	// expiredBefore is the cutoff of earlier age limits. It keeps items expired when the limit is raised.
+	expiredBefore int64
 	// The slices only grow at their ends, so that views can share them.
 	parts     []segment
 	tail      segment
@@ -145,9 +147,9 @@ func (v *LogView) Dropped(t int64) bool { return v.segment(0).first > 1 && v.dro
 // cutoff returns the lowest time of an item that has not expired at now.
 func (v *LogView) cutoff(now int64) int64 {
 	if v.KeepFor == 0 {
-		return 0
+		return v.expiredBefore
 	}
-	return now - int64(v.KeepFor) + 1
+	return max(now-int64(v.KeepFor)+1, v.expiredBefore)
 }
 
 // Oldest returns the offset of the oldest item that is retained at a time, or Next if there is none. With an error, it

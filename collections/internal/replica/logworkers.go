@@ -34,13 +34,20 @@ type Workers struct {
 	// Lost is the number of items that were trimmed before a worker completed them. Unreported is the share of Lost that no
 	// claim has reported yet.
 	Lost, Unreported uint64
+	// Estimated reports that Lost is only an upper bound; see SeekOp.
+	Estimated bool
 
+	// convertedAt is the value of Next when the log got Format5, or zero if the group is newer.
+	convertedAt uint64
 	// jobs holds the queue. The key of a row is its JobKey, and the value is the hash of its item's key.
 	jobs *Replica
 	// active maps the hash of each key that has open items to the offset of its job.
 	active btree.Map[string, uint64]
 	// waiting holds the other open items, each as the hash of its key followed by its offset.
 	waiting btree.Map[string, struct{}]
+	// unfinished holds the offsets of the open items and the dead letters. It is derived from jobs and waiting, and is empty in a
+	// copy.
+	unfinished btree.Set[uint64]
 }
 
 const keyHashSize = 8
@@ -48,6 +55,10 @@ const keyHashSize = 8
 func newWorkers(name, orderBy string, next uint64) *Workers {
 	w := &Workers{Name: strings.Clone(name), OrderBy: strings.Clone(orderBy), Next: next, jobs: New(KindQueue)}
 	w.jobs.changes.disabled = true
+	w.jobs.onRemove = func(key string) {
+		_, offset := SplitJobKey(key)
+		w.unfinished.Delete(offset)
+	}
 	w.Queue().managed = &managedState{policy: DefaultPolicy}
 	w.Queue().managed.policy.MaxFailed = DefaultMaxFailed
 	return w
@@ -55,7 +66,7 @@ func newWorkers(name, orderBy string, next uint64) *Workers {
 
 func (w *Workers) copy() *Workers {
 	return &Workers{
-		Name: w.Name, OrderBy: w.OrderBy, Next: w.Next, Lost: w.Lost, Unreported: w.Unreported,
+		Name: w.Name, OrderBy: w.OrderBy, Next: w.Next, Lost: w.Lost, Unreported: w.Unreported, Estimated: w.Estimated, convertedAt: w.convertedAt,
 		jobs: &Replica{kind: KindQueue, rows: w.Queue().frozen()}, active: *w.active.Copy(), waiting: *w.waiting.Copy(),
 	}
 }
@@ -104,6 +115,40 @@ func (w *Workers) Unfinished() uint64 {
 	return w.Next
 }
 
+// maxFinishedScan limits the unfinished offsets that one call of Finished visits.
+const maxFinishedScan = 256
+
+// Finished returns up to [MaxFinished] ranges of offsets that the group will not deliver again unless it is moved. There can be
+// as many such ranges as unfinished items, so choice selects where the sample starts. Random choices soon cover all of them.
+func (w *Workers) Finished(choice uint64) (ranges []Range) {
+	n := w.unfinished.Len()
+	start := int(choice % uint64(n+1))
+	for k := 0; k <= min(n, maxFinishedScan) && len(ranges) < MaxFinished; k++ {
+		i := (start + k) % (n + 1)
+		below, _ := w.unfinished.GetAt(i - 1) // zero for the first range
+		above, ok := w.unfinished.GetAt(i)
+		if !ok {
+			above = w.Next
+		}
+		if below+1 < above {
+			ranges = append(ranges, Range{below + 1, above - 1})
+		}
+	}
+	return ranges
+}
+
+// HasWaiting reports whether items wait for the job of the key with a hash.
+func (w *Workers) HasWaiting(hash uint64) bool {
+	_, ok := w.firstWaiting(string(binary.BigEndian.AppendUint64(nil, hash)))
+	return ok
+}
+
+// HasOpenFromEarlierFormat reports whether the key with a hash has open items that were admitted before Format5.
+func (w *Workers) HasOpenFromEarlierFormat(hash uint64) bool {
+	offset, ok := w.active.Get(string(binary.BigEndian.AppendUint64(nil, hash)))
+	return ok && offset < w.convertedAt
+}
+
 // Claimable returns the number of jobs that a claim at now may find without admitting items, and the next time at which a
 // delay or lease expires. It counts a job that is about to become a dead letter, because that frees its key.
 func (w *Workers) Claimable(now int64) (n int, next int64) {
@@ -135,7 +180,7 @@ func (l *Log) applyWorkersOp(r *Replica, op *operation, res *Result) {
 		}
 		return
 	}
-	w.advance(l, r.applied.Time)
+	w.advance(r, l)
 	switch op.act {
 	case OpenWorkers:
 		res.OK, res.Key = true, w.OrderBy
@@ -143,7 +188,8 @@ func (l *Log) applyWorkersOp(r *Replica, op *operation, res *Result) {
 		l.claim(r, w, op, res)
 	case SeekWorkers:
 		moved := newWorkers(name, w.OrderBy, min(max(op.offset(), 1), l.Next()))
-		moved.Queue().managed = w.Queue().managed
+		moved.Queue().managed, moved.Estimated = w.Queue().managed, op.estimated() && r.format >= Format5
+		moved.Queue().managed.totals.Dropped = 0
 		l.workers.Set(moved.Name, moved)
 		res.OK = true
 	case DeleteWorkers:
@@ -156,12 +202,13 @@ func (l *Log) applyWorkersOp(r *Replica, op *operation, res *Result) {
 		w.administer(op, res)
 	}
 	w.Queue().enforceRetention(w.jobs)
+	r.mayDrop = r.mayDrop || w.jobs.mayDrop
 }
 
 // advance moves the group's clock, and counts the items that the log has trimmed as lost.
-func (w *Workers) advance(l *Log, now int64) {
-	q := w.Queue()
-	w.jobs.applied = LogPosition{Version: l.steps, Time: now}
+func (w *Workers) advance(r *Replica, l *Log) {
+	q, now := w.Queue(), r.applied.Time
+	w.jobs.applied, w.jobs.format = LogPosition{Version: l.steps, Time: now}, r.format
 	var failing []string
 	for p := range q.overdue(now) {
 		if p.job.nextState() == JobFailed {
@@ -192,6 +239,7 @@ func (w *Workers) lose(n uint64) { w.Lost, w.Unreported = w.Lost+n, w.Unreported
 
 // open makes an item a job, or lets it wait if its key has a job. hash is empty if the group is not ordered.
 func (w *Workers) open(hash string, offset uint64) {
+	w.unfinished.Insert(offset)
 	if hash != "" {
 		if _, busy := w.active.Get(hash); busy {
 			w.waiting.Set(string(binary.BigEndian.AppendUint64([]byte(hash), offset)), struct{}{})
@@ -209,15 +257,19 @@ func (w *Workers) activateNext(hash string) {
 		return
 	}
 	w.active.Delete(hash)
-	next := ""
-	w.waiting.Ascend(hash, func(k string, _ struct{}) bool {
-		next = k
-		return false
-	})
-	if strings.HasPrefix(next, hash) {
+	if next, ok := w.firstWaiting(hash); ok {
 		w.waiting.Delete(next)
 		w.open(next[:keyHashSize], binary.BigEndian.Uint64([]byte(next[keyHashSize:])))
 	}
+}
+
+// firstWaiting returns the element of waiting for the oldest waiting item of a key.
+func (w *Workers) firstWaiting(hash string) (first string, ok bool) {
+	w.waiting.Ascend(hash, func(k string, _ struct{}) bool {
+		first = k
+		return false
+	})
+	return first, strings.HasPrefix(first, hash)
 }
 
 // claim executes a ClaimItems.
@@ -228,7 +280,7 @@ func (l *Log) claim(r *Replica, w *Workers, op *operation, res *Result) {
 	}
 	if req.Floor > l.floor {
 		l.floor = min(req.Floor, l.Next())
-		w.advance(l, r.applied.Time)
+		w.advance(r, l)
 	}
 	if req.Fresh && w.Queue().Len() == 0 && w.Queue().Totals() == (Totals{}) {
 		w.Lost, w.Unreported = 0, 0
@@ -236,6 +288,7 @@ func (l *Log) claim(r *Replica, w *Workers, op *operation, res *Result) {
 	var out Claims
 	if w.Unreported > 0 && len(req.Leases) > 0 {
 		out.Lost, out.Oldest, w.Unreported, req.Leases = w.Unreported, l.floor, 0, nil
+		res.Evicted = w.Estimated
 	}
 	w.admit(l, &req)
 	q, claim := w.Queue(), operation{act: Claim, to: op.worker(), at: req.MaxAttempts}

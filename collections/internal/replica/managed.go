@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"math"
 	"strings"
 
@@ -45,6 +46,8 @@ type Totals struct {
 	Completed uint64
 	// FailedAttempts counts Fail operations and expired leases.
 	FailedAttempts uint64
+	// Dropped counts the failed jobs that were removed because there were too many, from Format5 on.
+	Dropped uint64
 	// LastError is the error of the latest failed attempt, and LastErrorAt is its time in Unix nanoseconds.
 	LastError   string
 	LastErrorAt int64
@@ -248,13 +251,18 @@ func (q *Queue) fail(r *Replica, op *operation, j *Job) {
 
 // enforceRetention removes the oldest failed jobs until the policy's limits hold.
 func (q *Queue) enforceRetention(r *Replica) {
-	limit := q.managed.policy.MaxFailed
-	if limit == 0 {
-		limit = r.schema.Capacity
+	limit := cmp.Or(q.managed.policy.MaxFailed, r.schema.Capacity, math.MaxUint64)
+	if q.failed.Len() > 0 && uint64(q.failed.Len()+q.byState[JobTaken].len) >= limit || uint64(q.byState[JobTaken].len) > limit {
+		r.mayDrop = true
 	}
 	for q.failed.Len() > 0 {
-		if due := q.failedDue(); (limit == 0 || uint64(q.failed.Len()) <= limit) && (due == 0 || due > r.applied.Time) {
+		due := q.failedDue()
+		expired := due != 0 && due <= r.applied.Time
+		if !expired && uint64(q.failed.Len()) <= limit {
 			return
+		}
+		if !expired && r.format >= Format5 {
+			q.managed.totals.Dropped++
 		}
 		_, key := earliest(&q.failed)
 		q.remove(r, key, ChangeExpired, new(Result))

@@ -24,6 +24,9 @@ const (
 	OnceSource
 
 	numOnceModes
+
+	// onceItem is the encoded mode of an OnceSource with an Item.
+	onceItem OnceMode = 4
 )
 
 // OnceID identifies a key, a slot or a source within a collection.
@@ -52,12 +55,36 @@ type Once struct {
 	// Echo replaces the result of a successful command by what its last operation wrote: Value is the operation's value,
 	// and OK is false for a Delete.
 	Echo bool
+
+	// The following fields are for sources, and take effect only in a command with Format5.
+
+	// Name is the name of the source. It may be empty unless Item is set.
+	Name string
+	// After is a number that the source must have accepted, or zero. The command fails with [Missing] otherwise.
+	After uint64
+	// Item is set if Sequence is an offset in a worker group. The source then follows from Name and Item instead of ID.
+	Item *ItemMark
 }
 
-// Fields implements [wirefmt.Message].
+// Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item is set.
 func (o *Once) Fields(c *wirefmt.Cursor) {
-	if wirefmt.Byte(c, &o.Mode); o.Mode >= numOnceModes {
-		c.Fail("invalid deduplication mode %d", o.Mode)
+	mode := o.Mode
+	if o.Item != nil {
+		mode = onceItem
+	}
+	wirefmt.Byte(c, &mode)
+	switch {
+	case mode > onceItem:
+		c.Fail("invalid deduplication mode %d", mode)
+	case c.Writes():
+	case mode == onceItem:
+		o.Mode, o.Item = OnceSource, new(ItemMark)
+	default:
+		o.Mode = mode
+	}
+	if o.Item != nil {
+		c.Text(&o.Name, MaxSourceName)
+		o.Item.Fields(c)
 	}
 	c.Array(o.ID[:])
 	wirefmt.Uint(c, &o.Sequence)
@@ -98,12 +125,12 @@ func (c *Command) RequestDigest() uint64 {
 
 // isFinal reports whether res is the result that repetitions of the command must receive. A slot records every result,
 // so that a delayed copy of a rejected command cannot take effect later. A key or a sequence number of a source stays
-// unused after a rejection that the caller sees as an error.
+// unused after a rejection that the caller sees as an error. An item stays unused until a write has taken effect.
 func (c *Command) isFinal(res *Result) bool {
 	switch o := c.Once; {
 	case o.Mode == OnceSlot:
 		return res.Problem != UnknownTypes // the sender declares the types and repeats the command
-	case o.Tentative:
+	case o.Tentative, o.Item != nil:
 		claims := len(c.Do) > 0 && (c.Do[0].Act == Claim || c.Do[0].Act == Grant || c.Do[0].Act == ClaimItems)
 		return res.Problem == None && (!claims || res.Token != 0)
 	default:
@@ -115,13 +142,14 @@ func (c *Command) isFinal(res *Result) bool {
 // collection.
 func (r *Replica) Deduplicates() bool { return r.dedup != nil }
 
-// Recorded returns the result that a command with o would have because it is a repetition. It returns false if the
-// command would be executed.
+// Recorded returns the result that a command with o would have because it is or may be a repetition. It returns false
+// if the command would be executed.
 func (r *Replica) Recorded(o *Once) (Result, bool) {
 	if r.dedup == nil || o.Mode == OnceActivate {
 		return Result{}, false
 	}
-	return r.dedup.lookup(o)
+	_, res, decided := r.dedup.judge(o)
+	return res, decided
 }
 
 // LastSequence returns the highest sequence number that was accepted from a source. It returns false if there is none.
@@ -150,7 +178,8 @@ func (r *Replica) applyOnce(c *Command) Result {
 	if o.Mode == OnceActivate {
 		return r.dispatch(c)
 	}
-	if res, repeated := r.dedup.lookup(o); repeated {
+	o, res, decided := r.dedup.judge(o)
+	if decided {
 		if c.Turn != 0 { // the caller has nothing to wait for any more
 			r.dispatch(new(LeaveCommand(c.Turn, Text(c.lockKey()))))
 		}
@@ -159,7 +188,7 @@ func (r *Replica) applyOnce(c *Command) Result {
 	if problem := r.dedup.makeRoom(o, now); problem != None {
 		return Result{Problem: problem}
 	}
-	res := r.dispatch(c)
+	res = r.dispatch(c)
 	if o.Echo && res.Problem == None && len(c.Do) > 0 {
 		op := &c.Do[len(c.Do)-1]
 		if res.OK, res.Value = op.Act != Delete, (Value{}); res.OK {
@@ -168,6 +197,9 @@ func (r *Replica) applyOnce(c *Command) Result {
 	}
 	if c.isFinal(&res) {
 		r.dedup.add(o, LogPosition{r.applied.Version, now}, &res)
+		if c.Format >= Format5 && o.Name != "" {
+			r.dedup.noteSource(o)
+		}
 	}
 	return res
 }

@@ -288,6 +288,9 @@ func (q *Queue) remove(r *Replica, key string, kind ChangeKind, res *Result) {
 	q.unlink(&p)
 	res.OK, res.Value = true, p.Value
 	res.Count++
+	if r.onRemove != nil {
+		r.onRemove(key)
+	}
 	r.emit(Change{Kind: kind, Key: key, OldPriority: p.priority(), Old: p.Value})
 }
 

@@ -50,6 +50,7 @@ type rows interface {
 // methods may be called concurrently with each other, except for Freeze and Restore.
 type Replica struct {
 	kind    Kind
+	format  Format
 	applied LogPosition
 	// createdAt is the time of the first command, in Unix nanoseconds; see Since.
 	createdAt int64
@@ -69,8 +70,12 @@ type Replica struct {
 	// keyQueues replaces waiters and lastGrant in a keyed lock.
 	keyQueues expiringMap[keyQueue]
 
-	// dedup is nil until the first command with a Once.
+	// dedup is nil until the first command with a Once or a Format.
 	dedup *dedupTable
+	// mayDrop is set once the failed and taken jobs of a queue reach the limit on dead letters. It is not replicated.
+	mayDrop bool
+	// onRemove is called with the key of each row that is removed from a queue, except by a Clear. It may be nil.
+	onRemove func(key string)
 
 	changes changeLog
 	// history is nil until SetHistory is called.
@@ -117,6 +122,14 @@ func (r *Replica) History() *History { return r.history }
 
 // Applied returns the log position of the last applied command.
 func (r *Replica) Applied() LogPosition { return r.applied }
+
+// Created returns the time of the first command in Unix nanoseconds. It differs between collections that were bootstrapped
+// separately, and survives a recovery and a restore.
+func (r *Replica) Created() int64 { return r.createdAt }
+
+// MayDrop reports whether the collection has come close to dropping a dead letter since this replica was created. It counts
+// them only from Format5 on.
+func (r *Replica) MayDrop() bool { return r.mayDrop }
 
 // Changed returns the version of the latest change.
 func (r *Replica) Changed() uint64 { return r.changed }
@@ -175,6 +188,9 @@ func (r *Replica) Apply(at LogPosition, c *Command) Result {
 	}
 	at.Time = max(at.Time, r.applied.Time)
 	r.applied, r.step = at, 0
+	if c.Format > r.format {
+		r.raiseFormat(c.Format)
+	}
 	if at.Time > 0 {
 		r.rows.expire(r, at.Time)
 	}
@@ -184,7 +200,7 @@ func (r *Replica) Apply(at LogPosition, c *Command) Result {
 	switch {
 	case r.kind == KindKeyedLock:
 		r.keyQueues.expire(at.Time)
-	case r.kind == KindQueue && (c.V4 || c.Once != nil) && !r.Managed():
+	case r.kind == KindQueue && (c.V4 || c.Once != nil || c.Format != 0) && !r.Managed():
 		r.Queue().activate(r)
 	}
 	if c.Once != nil {
@@ -241,6 +257,10 @@ func (r *Replica) execute(c *Command) Result {
 			}
 		case SetCapacity:
 			r.setCapacity()
+		case DeleteSource:
+			if r.format >= Format5 {
+				r.dedup.deleteSources(&r.op, &r.result)
+			}
 		default:
 			r.rows.apply(r, &r.op, typ, &r.result)
 		}

@@ -11,13 +11,14 @@ import (
 )
 
 // A set of sequence numbers is stored as disjoint ranges. A source that skips numbers adds a range with each command, so
-// the number of ranges is limited: beyond either limit, the two lowest ranges of the set are merged, and the numbers
-// between them count as accepted. Replicas must agree on the limits, so they must not change.
+// the number of ranges is limited; see dedupTable.limitGaps. Replicas must agree on the limits, so they must not change.
 const (
 	// MaxGaps limits the gaps between the accepted numbers of one source.
 	MaxGaps = 4096
 	// maxRanges limits the ranges of all sets. Each set can have one range regardless.
 	maxRanges = 1 << 20
+	// maxItemRanges replaces both limits for the unfinished items of worker groups, which are never forgotten.
+	maxItemRanges = 2 * maxRanges
 )
 
 // sequenceSets holds the accepted sequence numbers of each slot and source. The zero value is empty.
@@ -65,8 +66,8 @@ func (s *sequenceSets) contains(id OnceID, n uint64) bool {
 	return ok && n <= r.last
 }
 
-// add adds a number that the set does not contain.
-func (s *sequenceSets) add(id OnceID, n uint64) {
+// add adds a number that the set does not contain. It reports whether that has added a gap beyond a limit.
+func (s *sequenceSets) add(id OnceID, n uint64) (overLimit bool) {
 	below, hasBelow := s.atOrBelow(id, n)
 	above, hasAbove := s.atOrAbove(id, n)
 	next, newGaps := sequenceRange{id, n, n}, 0
@@ -82,15 +83,58 @@ func (s *sequenceSets) add(id OnceID, n uint64) {
 	}
 	s.set(next)
 	if newGaps == 0 {
-		return
+		return false
 	}
-	if gaps := s.addGaps(id, newGaps); newGaps > 0 && (gaps > MaxGaps || s.ranges.Len() > maxRanges) {
-		lowest, _ := s.atOrAbove(id, 0)
-		second, _ := s.atOrAbove(id, lowest.last+1)
-		s.ranges.Delete(second)
-		s.set(sequenceRange{id, lowest.first, second.last})
-		s.addGaps(id, -1)
+	gaps := s.addGaps(id, newGaps)
+	return newGaps > 0 && (gaps > MaxGaps || s.len() > maxRanges)
+}
+
+// addRange adds a range of numbers, and returns the range of the set that then contains it.
+func (s *sequenceSets) addRange(r sequenceRange) sequenceRange {
+	if below, ok := s.atOrBelow(r.id, r.first); ok && below.last >= max(r.first, 1)-1 {
+		r.first, r.last = below.first, max(r.last, below.last)
 	}
+	if above, ok := s.atOrBelow(r.id, min(r.last, math.MaxUint64-1)+1); ok {
+		r.last = max(r.last, above.last)
+	}
+	s.removeWithin(r)
+	if _, others := s.atOrAbove(r.id, 0); others {
+		s.addGaps(r.id, 1)
+	}
+	s.set(r)
+	return r
+}
+
+// removeWithin removes the ranges of a set that lie entirely within r.
+func (s *sequenceSets) removeWithin(r sequenceRange) {
+	for inner, ok := s.atOrAbove(r.id, r.first); ok && inner.last <= r.last; inner, ok = s.atOrAbove(r.id, r.first) {
+		s.ranges.Delete(inner)
+		if s.gapsOf(r.id) > 0 {
+			s.addGaps(r.id, -1)
+		}
+	}
+}
+
+// maybeMerged returns the lowest range of a set that is at a limit. Before Format5, that range may include numbers that were
+// never accepted.
+func (s *sequenceSets) maybeMerged(id OnceID) (sequenceRange, bool) {
+	if s.gapsOf(id) < MaxGaps && s.len() < maxRanges {
+		return sequenceRange{}, false
+	}
+	return s.atOrAbove(id, 0)
+}
+
+// len returns the number of ranges in all sets.
+func (s *sequenceSets) len() int {
+	if s.ranges == nil {
+		return 0
+	}
+	return s.ranges.Len()
+}
+
+func (s *sequenceSets) gapsOf(id OnceID) int {
+	n, _ := s.gaps.Get(string(id[:]))
+	return n
 }
 
 func (s *sequenceSets) set(r sequenceRange) {
@@ -113,12 +157,7 @@ func (s *sequenceSets) addGaps(id OnceID, delta int) int {
 }
 
 // remove removes a whole set.
-func (s *sequenceSets) remove(id OnceID) {
-	for r, ok := s.atOrAbove(id, 0); ok; r, ok = s.atOrAbove(id, 0) {
-		s.ranges.Delete(r)
-	}
-	s.gaps.Delete(string(id[:]))
-}
+func (s *sequenceSets) remove(id OnceID) { s.removeWithin(sequenceRange{id, 0, math.MaxUint64}) }
 
 func (s *sequenceSets) copy() sequenceSets {
 	if s.ranges == nil {

@@ -18,7 +18,7 @@ type Frozen struct {
 // Apply.
 func (r *Replica) Freeze() *Frozen {
 	f := &Frozen{Replica{
-		kind: r.kind, applied: r.applied, createdAt: r.createdAt, changed: r.changed, token: r.token,
+		kind: r.kind, format: r.format, applied: r.applied, createdAt: r.createdAt, changed: r.changed, token: r.token,
 		size: r.size, quota: r.quota, schema: r.schema, rows: r.rows.frozen(), history: r.history, waiters: r.waiters,
 	}}
 	if r.kind == KindKeyedLock {
@@ -67,6 +67,7 @@ const (
 	snapshotV3 uint8 = 3 // adds the quota after the wait queue
 	snapshotV4 uint8 = 4 // a managed queue, a keyed lock or a log
 	snapshotV5 uint8 = 5 // the deduplication records, followed by a snapshot of another version
+	snapshotV6 uint8 = 6 // a Format, the content of version 5, and the fields that the format adds
 )
 
 // WriteTo writes the collection. Equal collections are written as equal bytes.
@@ -90,6 +91,14 @@ func (r *Replica) Restore(from io.Reader) error {
 
 // Fields implements [wirefmt.Message]. It defines the snapshot format.
 func (r *Replica) Fields(c *wirefmt.Cursor) {
+	r.baseFields(c)
+	if r.format != 0 && c.Err() == nil {
+		r.extensionFields(c)
+	}
+}
+
+// baseFields reads or writes what all formats have.
+func (r *Replica) baseFields(c *wirefmt.Cursor) {
 	version, kind := snapshotV1, r.kind
 	q, isQueue := r.rows.(*Queue)
 	if isQueue && q.jobs.Len() > 0 || len(r.waiters) > 0 {
@@ -135,13 +144,21 @@ func (r *Replica) Fields(c *wirefmt.Cursor) {
 	}
 }
 
-// versionFields reads or writes the version of the format, and the deduplication records that precede it.
+// versionFields reads or writes the version of the snapshot, and the Format and the deduplication records that precede it.
 func (r *Replica) versionFields(c *wirefmt.Cursor, version *uint8) {
 	first := *version
-	if r.dedup != nil {
+	switch {
+	case r.format != 0:
+		first = snapshotV6
+	case r.dedup != nil:
 		first = snapshotV5
 	}
-	if wirefmt.Uint(c, &first); first != snapshotV5 {
+	wirefmt.Uint(c, &first)
+	switch first {
+	case snapshotV6:
+		r.format.Fields(c)
+	case snapshotV5:
+	default:
 		*version = first
 		return
 	}

@@ -1,0 +1,86 @@
+package replica
+
+import "github.com/mosaik-go/mosaik/internal/wirefmt"
+
+// Format is the level of a collection's state and commands. It only increases, with a command that has a higher
+// [Command.Format]. A release that does not know the format can neither apply that command nor read later snapshots, so package
+// collections keeps such releases out of the collection.
+//
+// Zero stands for the formats up to 4, in which managed queues and deduplication are activated separately.
+type Format uint8
+
+const (
+	// Format5 implies deduplication and a managed queue, and adds:
+	//
+	//   - the names of sources, their forgotten numbers, [Once.After], [Once.Item] and DeleteSource;
+	//   - the count of dropped dead letters;
+	//   - for logs, the permanence of expiry and the mark of an estimated position.
+	Format5 Format = 5
+
+	latestFormat = Format5
+)
+
+// Fields implements [wirefmt.Message].
+func (f *Format) Fields(c *wirefmt.Cursor) {
+	wirefmt.Byte(c, f)
+	if *f < Format5 || *f > latestFormat {
+		c.Fail("unknown format %d", *f)
+	}
+}
+
+// Format returns the format of the collection.
+func (r *Replica) Format() Format { return r.format }
+
+// raiseFormat converts the state to a higher format.
+func (r *Replica) raiseFormat(f Format) {
+	if r.dedup == nil {
+		r.dedup = new(dedupTable)
+	}
+	if r.format < Format5 {
+		r.dedup.startForgetting()
+		if l, ok := r.rows.(*Log); ok {
+			for w := range l.AllWorkers() {
+				w.convertedAt = w.Next
+			}
+		}
+	}
+	r.format = f
+}
+
+// NeededFormat returns the format without which the command cannot be executed.
+func (c *Command) NeededFormat() Format {
+	if c.Once != nil && (c.Once.Item != nil || c.Once.After != 0) || len(c.Do) > 0 && c.Do[0].Act == DeleteSource {
+		return Format5
+	}
+	return 0
+}
+
+// PreferredFormat returns the format in which the command has its whole effect. If that is higher than NeededFormat, the command
+// still works as in earlier releases without it.
+func (c *Command) PreferredFormat() Format {
+	if c.Once != nil && c.Once.Name != "" {
+		return Format5
+	}
+	for i := range c.Do {
+		op := c.Do[i].plain()
+		if (op.act == SeekCursor || op.act == SeekWorkers) && op.estimated() {
+			return Format5
+		}
+	}
+	return c.NeededFormat()
+}
+
+// extensionFields reads or writes what a snapshot of Format5 has after the fields of earlier formats.
+func (r *Replica) extensionFields(c *wirefmt.Cursor) {
+	r.dedup.sourceFields(c)
+	switch rows := r.rows.(type) {
+	case *Queue:
+		if rows.managed == nil {
+			c.Fail("a queue in format %d is not managed", r.format)
+			return
+		}
+		wirefmt.Uint(c, &rows.managed.totals.Dropped)
+	case *Log:
+		rows.extensionFields(c)
+	}
+}

@@ -1,0 +1,233 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/mosaik-go/mosaik/internal/testutil/tier"
+)
+
+// write applies a Put with a source in Format5, after encoding and decoding it.
+func (d *dedupTest) write(t *testing.T, o Once) Result {
+	t.Helper()
+	o.Mode, o.ID = OnceSource, NewOnceID(OnceSource, o.Name, 0)
+	sent := NewCommand(d.typ, Op{Act: Put, Key: "k"})
+	sent.Once, sent.Format = &o, Format5
+	var cmd Command
+	encoded, _ := Codec().Append(nil, &sent)
+	if err := Codec().Decode(encoded, &cmd); err != nil {
+		t.Fatal(err)
+	}
+	return d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, &cmd)
+}
+
+// reload replaces the replica by one that is restored from its snapshot.
+func (d *dedupTest) reload(t *testing.T) {
+	t.Helper()
+	var first, second bytes.Buffer
+	d.Freeze().WriteTo(&first)
+	d.Replica = New(KindTable)
+	if err := d.Restore(bytes.NewReader(first.Bytes())); err != nil {
+		t.Fatal(err)
+	}
+	if d.Freeze().WriteTo(&second); !bytes.Equal(first.Bytes(), second.Bytes()) {
+		t.Fatal("the restored replica writes another snapshot")
+	}
+}
+
+func verdict(res Result) string {
+	switch {
+	case res.Replayed:
+		return "duplicate"
+	case res.Problem == None:
+		return "applied"
+	default:
+		return map[Problem]string{Forgotten: "forgotten", Missing: "missing"}[res.Problem]
+	}
+}
+
+func TestSequenceSetsMatchModel(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var sets sequenceSets
+		var model [2][42]bool
+		for range rapid.IntRange(1, 20).Draw(t, "ranges") {
+			set, first := rapid.IntRange(0, 1).Draw(t, "set"), rapid.Uint64Range(0, 30).Draw(t, "first")
+			last, id := first+rapid.Uint64Range(0, 10).Draw(t, "length"), OnceID{byte(set)}
+			sets.addRange(sequenceRange{id, first, last})
+			ranges := 0
+			for n := range uint64(len(model[set])) {
+				model[set][n] = model[set][n] || first <= n && n <= last
+				if model[set][n] && (n == 0 || !model[set][n-1]) {
+					ranges++
+				}
+				if sets.contains(id, n) != model[set][n] {
+					t.Fatalf("contains(%d) is %v", n, !model[set][n])
+				}
+			}
+			if gaps := sets.gapsOf(id); gaps != ranges-1 {
+				t.Fatalf("%d ranges have %d gaps", ranges, gaps)
+			}
+		}
+	})
+}
+
+// A number in a gap that the source no longer tracks is rejected, whichever format the collection had at the limit.
+func TestSourceRejectsForgottenNumbers(t *testing.T) {
+	for _, early := range []bool{false, true} {
+		d := newDedupTest()
+		for n := uint64(1); n <= MaxGaps+2; n++ {
+			if early {
+				d.put(OnceSource, "s", 2*n, "")
+			} else {
+				d.write(t, Once{Name: "s", Sequence: 2 * n})
+			}
+		}
+		if got := verdict(d.put(OnceSource, "s", 3, "")); got != "forgotten" {
+			t.Errorf("early %v: the lowest gap is %s", early, got)
+		}
+		for n := uint64(3); n <= MaxGaps+1; n++ { // closes the other gaps
+			if got := verdict(d.write(t, Once{Name: "s", Sequence: 2*n + 1})); got != "applied" {
+				t.Fatalf("early %v: number %d is %s", early, 2*n+1, got)
+			}
+		}
+		d.reload(t)
+		for n, want := range map[uint64]string{3: "forgotten", 5: "applied", 100: "duplicate"} {
+			if got := verdict(d.write(t, Once{Name: "s", Sequence: n})); got != want {
+				t.Errorf("early %v: number %d is %s, want %s", early, n, got, want)
+			}
+		}
+	}
+}
+
+func TestItemGenerations(t *testing.T) {
+	d := newDedupTest()
+	for i, c := range []struct {
+		created       time.Duration
+		history       uint64
+		offset        uint64
+		time          time.Duration
+		want, meaning string
+	}{
+		{time.Hour, 1, 1, 10, "applied", "a first item"},
+		{time.Hour, 1, 3, 30, "applied", "an item that a recovery will lose"},
+		{time.Hour, 2, 4, 60, "applied", "a new item after the recovery"},
+		{time.Hour, 2, 3, 50, "applied", "a new item at the lost offset"},
+		{time.Hour, 2, 3, 50, "duplicate", "its repetition"},
+		{time.Hour, 2, 1, 10, "duplicate", "an inherited item"},
+		{time.Hour, 2, 2, 20, "applied", "an inherited item without a write"},
+		{time.Hour, 1, 5, 70, "forgotten", "a late write from the lost history"},
+		{2 * time.Hour, 3, 1, 5, "applied", "an item of a log that was bootstrapped separately"},
+	} {
+		mark := &ItemMark{Created: int64(c.created), History: c.history, Time: int64(c.time)}
+		if got := verdict(d.write(t, Once{Name: "s", Sequence: c.offset, Item: mark})); got != c.want {
+			t.Errorf("%d: %s is %s, want %s", i, c.meaning, got, c.want)
+		}
+		d.reload(t)
+	}
+	cmd := NewCommand(0, DeleteSourceOp("s", nil))
+	if res := d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, &cmd); res.Count != 3 || d.SourceCount() != 0 || d.dedup.rangeCount() != 0 {
+		t.Errorf("%d generations are deleted; %d sources and %d ranges are left", res.Count, d.SourceCount(), d.dedup.rangeCount())
+	}
+}
+
+// A worker group with skewed keys delivers items to handlers that skip some, fail before or after their write, and leave dead
+// letters that are retried at the end. The target applies each write once, and its memory does not grow with the finished items.
+func TestItemsTakeEffectOnce(t *testing.T) {
+	total := tier.Pick[uint64](30_000, 150_000, 1_000_000)
+	rng, l, target := rand.New(rand.NewPCG(1, 2)), newTestLog(t), newDedupTest()
+	l.do(OpenWorkersOp("w", "key", 1), SetRetentionOp(0, -1, true))
+	for range total / 1000 {
+		l.append(slices.Repeat([]string{""}, 1000)...)
+	}
+	skips := func(offset uint64) bool { return offset%3 == 0 }
+	applied, mostRanges, retried := make([]int, total+1), 0, false
+	for claims := 0; ; claims++ {
+		req := ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: l.log().Workers("w").Next}}
+		for offset := req.From; offset < req.From+64 && l.log().Workers("w").Open() < 10_000; offset++ {
+			req.Keys = append(req.Keys, offset%2*(1+offset%1000)) // every second item has key 0
+		}
+		jobs := l.claim(req, 64).Jobs
+		if w := l.log().Workers("w"); len(jobs) == 0 && w.Next > total {
+			if retried {
+				break
+			}
+			retried = true
+			l.at.Time += int64(72 * time.Hour)
+			l.do(Op{Act: RetryFailed, Key: Text(JobKey("w", 0))})
+		}
+		for _, j := range jobs {
+			ref, fate := JobRef{JobKey("w", j.Offset), j.Token}, rng.IntN(100)
+			if fate != 0 && !skips(j.Offset) {
+				mark := &ItemMark{Finished: l.log().Workers("w").Finished(rng.Uint64())}
+				switch got := verdict(target.write(t, Once{Name: "s", Sequence: j.Offset, Item: mark})); got {
+				case "applied":
+					applied[j.Offset]++
+				case "forgotten":
+					t.Fatalf("the unfinished item %d is forgotten", j.Offset)
+				}
+			}
+			switch {
+			case fate < 2 && !retried && j.Offset%8 < 2:
+				l.do(FailOp(ref, "", true))
+			case fate < 5:
+				l.do(ReleaseUntriedOp(ref, 0))
+			default:
+				l.do(CompleteOp(ref))
+			}
+		}
+		if mostRanges = max(mostRanges, target.dedup.rangeCount()); claims%4000 == 100 {
+			l.restore()
+			target.reload(t)
+		}
+	}
+	for offset := uint64(1); offset <= total; offset++ {
+		if n := applied[offset]; n > 1 || n == 0 != skips(offset) {
+			t.Fatalf("the write of item %d was applied %d times", offset, n)
+		}
+	}
+	if n := target.dedup.rangeCount(); mostRanges > 22_000 || n > MaxGaps+100 {
+		t.Errorf("the target had up to %d ranges for 10,000 open items, and has %d for none", mostRanges, n)
+	}
+}
+
+func TestItemsBeyondTheLimitOfRangesAreRejected(t *testing.T) {
+	tier.Need(t, tier.Long, "it needs two million ranges")
+	d := newDedupTest()
+	for n := range uint64(maxItemRanges) {
+		d.write(t, Once{Name: "s", Sequence: 2*n + 1, Item: new(ItemMark)})
+	}
+	next := Once{Name: "s", Sequence: 2, Item: new(ItemMark)}
+	if res := d.write(t, next); res.Problem != TooManyGaps {
+		t.Errorf("got %+v at the limit", res)
+	}
+	next.Item.Finished = []Range{{3, 1000}}
+	if got := verdict(d.write(t, next)); got != "applied" {
+		t.Errorf("after items have finished, the write is %s", got)
+	}
+}
+
+// The bytes are stored in logs, and earlier releases must reject them instead of executing a part.
+func TestEncodingOfFormat5(t *testing.T) {
+	for want, once := range map[string]*Once{
+		"00000001520000000000000000020500000204":                                                      nil,
+		"000000015200000000000000000205010300000000000000000000000000000000070000000173060" + "01a04": {Mode: OnceSource, Name: "s", Sequence: 7, After: 6},
+	} {
+		cmd := NewCommand(0, Op{Act: DeleteSource})
+		cmd.Once, cmd.Format = once, Format5
+		encoded, _ := Codec().Append(nil, &cmd)
+		var decoded Command
+		if err := Codec().Decode(encoded, &decoded); err != nil || fmt.Sprintf("%x", encoded) != want || !reflect.DeepEqual(decoded, cmd) {
+			t.Errorf("%x decodes as %+v, %v", encoded, decoded, err)
+		}
+		if Codec().(commandCodec).Codec.Decode(encoded, new(Command)) == nil {
+			t.Errorf("the generic codec accepts %x", encoded)
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package collections
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"iter"
+	"strings"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+// Source describes a source of sequence numbers; see [WithSequence] and [LogJob.ExactlyOnce].
+type Source struct {
+	// Name is the name of the source. If the collection has not stored the name, it is "#" followed by a hash.
+	Name string
+	// Last is the highest number that the collection has accepted.
+	Last uint64
+	// Time is the time of the latest accepted write, on the group's clock.
+	Time time.Time
+}
+
+// sourceHandle provides the methods for sources, which all replicas and clients have.
+type sourceHandle struct{ sources sourceStore }
+
+// sourceStore hides a *collection from generic code, for the same reason as core.
+type sourceStore interface {
+	perform(context.Context, exchange) error
+	deleteSource(ctx context.Context, name string) (bool, error)
+}
+
+// LastSequence returns the highest sequence number that the collection has accepted from a source; see [WithSequence].
+// It returns false if there is none. The read is always linearizable.
+func (h sourceHandle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
+	x := &counterExchange{counter: latestSequence, name: source}
+	err := h.sources.perform(ctx, x)
+	return x.value, x.found, err
+}
+
+// Sources returns the sources of the collection in no particular order. It reads them linearizably, page by page, and an error
+// ends the sequence.
+func (h sourceHandle) Sources(ctx context.Context) iter.Seq2[Source, error] {
+	return func(yield func(Source, error) bool) {
+		for x := new(sourcesExchange); ; {
+			if err := h.sources.perform(ctx, x); err != nil {
+				yield(Source{}, err)
+				return
+			}
+			for _, s := range x.page {
+				if s.Name == "" {
+					s.Name = "#" + hex.EncodeToString(s.ID[:])
+				}
+				if !yield(Source{s.Name, s.Last, timeOrZero(s.Time)}, nil) {
+					return
+				}
+			}
+			if len(x.page) < maxSourcesPage {
+				return
+			}
+			x = &sourcesExchange{after: x.page[len(x.page)-1].ID[:]}
+		}
+	}
+}
+
+// DeleteSource removes the source with a [Source.Name], and reports whether it existed. The collection then accepts each of its
+// numbers again, so delete a source only after its producer has finished.
+//
+// DeleteSource fails with groups.ErrNotKnownYet while a member runs an earlier release.
+func (h sourceHandle) DeleteSource(ctx context.Context, name string) (bool, error) {
+	return h.sources.deleteSource(ctx, name)
+}
+
+// deleteSource implements sourceStore.
+func (c *collection) deleteSource(ctx context.Context, name string) (bool, error) {
+	switch {
+	case c.reader || c.txn != nil:
+		return false, c.reject(errors.New("a source cannot be deleted by a reader or within a transaction"))
+	case name == "" || len(name) > replica.MaxSourceName:
+		return false, rejected(fmt.Errorf("the name of a source must have 1 to %d bytes, not %d", replica.MaxSourceName, len(name)))
+	}
+	var id []byte
+	if hash, ok := strings.CutPrefix(name, "#"); ok && len(hash) == 2*len(replica.OnceID{}) {
+		id, _ = hex.DecodeString(hash) // the replica ignores a partial id
+	}
+	res, _, err := c.applyOnce(ctx, replica.NewCommand(0, replica.DeleteSourceOp(name, id)))
+	return res.OK, err
+}
+
+// sourcesNote warns of the limit on sources. It is empty while the collection has less than three quarters of them.
+func sourcesNote(n int) string {
+	if n < replica.MaxSources*3/4 {
+		return ""
+	}
+	return fmt.Sprintf("the collection has %d of at most %d sources; delete those whose producers have finished", n, replica.MaxSources)
+}
+
+// maxSourcesPage limits the sources in one response.
+const maxSourcesPage = 256
+
+// sourcesExchange reads the sources after an id.
+type sourcesExchange struct {
+	after []byte
+	page  []replica.Source
+}
+
+func (*sourcesExchange) method() method { return methodSources }
+
+func (x *sourcesExchange) request(c *wirefmt.Cursor) { c.Bytes(&x.after, len(replica.OnceID{})) }
+
+func (x *sourcesExchange) response(c *wirefmt.Cursor) {
+	wirefmt.List(c, &x.page, maxSourcesPage, len(replica.OnceID{}), (*replica.Source).Fields)
+}
+
+func (x *sourcesExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+	return m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
+		x.page = nil
+		for s := range sm.data.Sources(x.after) {
+			x.page = append(x.page, s)
+			if len(x.page) == maxSourcesPage {
+				return
+			}
+		}
+	}), groups.Strong)
+}
