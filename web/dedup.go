@@ -147,9 +147,15 @@ func (c *call) execute(free func()) (res response, err error) {
 	return c.idempotency.do(ctx, c, free)
 }
 
-// serveOnce calls the route handler with a context that makes its write take effect once, if the collection stores the
-// idempotency key of the call.
+// serveOnce calls the route handler with a context that makes its write take effect once, if the call has an
+// identity that the collection stores.
 func (c *call) serveOnce(ctx context.Context) (response, error) {
+	switch identified, err := identifyWrite(ctx, c); {
+	case err != nil:
+		return response{}, err
+	case identified != nil:
+		return serveIdentified(identified, c)
+	}
 	deduplicates := &c.collection.deduplicates
 	switch {
 	case c.dedup == dedupNone || deduplicates.Load():

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -37,6 +38,10 @@ type problem struct {
 	Estimated bool   `json:"estimated,omitempty"`
 	// HistoryChanged is set if a position belongs to another history of a log.
 	HistoryChanged bool `json:"history_changed,omitempty"`
+	// SequenceMissing is set if a log lacks the previous append of a source. SequenceForgotten is set if a collection cannot
+	// tell whether it has applied the write.
+	SequenceMissing   bool `json:"sequence_missing,omitempty"`
+	SequenceForgotten bool `json:"sequence_forgotten,omitempty"`
 
 	final bool // if the collection stores the idempotency key, every repetition of the request fails in the same way
 
@@ -126,7 +131,7 @@ func toProblem(err error) *problem {
 	if e, ok := errors.AsType[*functions.Error](err); ok {
 		return &problem{Code: codeName(e.Code), Message: e.Message, Effect: effectApplied}
 	}
-	if p := logProblem(err); p != nil {
+	if p := cmp.Or(logProblem(err), sequenceProblem(err)); p != nil {
 		return p
 	}
 	if errors.Is(err, collections.ErrKeyReused) {

@@ -13,7 +13,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
-	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
@@ -40,6 +39,8 @@ type logPage struct {
 type logSpan struct {
 	First uint64 `json:"first"`
 	Last  uint64 `json:"last"`
+	// Duplicate is set if an earlier append with the same sequence number, or item and step, was applied instead.
+	Duplicate bool `json:"duplicate,omitempty"`
 }
 
 // sourceSequence is the highest sequence number of a source.
@@ -62,17 +63,13 @@ type logInfo struct {
 // positionSyntax ends the description of a parameter that is a position.
 const positionSyntax = "oldest, next, an offset, a time in RFC 3339 format, or the resume field of an item"
 
-var (
-	fromParam     = param{"from", stringParam, "Position of the first item: " + positionSyntax + ". The default is oldest."}
-	sourceParam   = param{"source", stringParam, "Name of the producer that has numbered its appends."}
-	sequenceParam = param{"sequence", uint64Param, "Number of this append. The log accepts each number of a source once, without a time limit. An Idempotency-Key is then ignored."}
-)
+var fromParam = param{"from", stringParam, "Position of the first item: " + positionSyntax + ". The default is oldest."}
 
 // maxLogPageBytes is the size of the values after which a page ends.
 const maxLogPageBytes = 4 << 20
 
 func logRoutes() []*route {
-	appending := []param{sourceParam, sequenceParam, timeoutParam}
+	appending := []param{sourceParam, sequenceParam, previousParam, itemParam, stepParam, timeoutParam}
 	return slices.Concat([]*route{
 		logKind.listRoute(),
 		{method: "GET", path: "api/logs/{name}", summary: "Show the offsets, the retention and the consumers of a log", serve: showLog, response: logInfo{}, params: []param{strongParam, timeoutParam}},
@@ -144,7 +141,7 @@ func (c *call) logInfo(ctx context.Context) (logInfo, error) {
 		out.Cursors = append(out.Cursors, cursorInfo{progressOf(x.Progress), x.Reader})
 	}
 	for _, x := range i.Workers {
-		out.Workers = append(out.Workers, workersInfo{progressOf(x.Progress), x.OrderBy, x.Jobs.Taken, x.Jobs.Delayed, x.Jobs.Failed, jobPolicyOf(x.Policy)})
+		out.Workers = append(out.Workers, workersInfo{progressOf(x.Progress), x.OrderBy, x.Jobs.Taken, x.Jobs.Delayed, x.Jobs.Failed, jobPolicyOf(x.Policy), x.Jobs.Dropped, x.Note})
 	}
 	return out, err
 }
@@ -173,15 +170,6 @@ func appendBatch(ctx context.Context, c *call) (response, error) {
 
 // appendToLog appends the values that body returns once the log has types. A first append declares JSON values.
 func (c *call) appendToLog(ctx context.Context, body func() ([]collections.JSON, error)) (response, error) {
-	_, hasSource := c.params[sourceParam.name]
-	sequence, hasSequence := c.params[sequenceParam.name].(uint64)
-	source, err := c.source()
-	switch {
-	case hasSource && !hasSequence:
-		return response{}, invalidf(sequenceParam.name, "source requires the parameter sequence")
-	case hasSequence && err != nil:
-		return response{}, err
-	}
 	if err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
 		return jsoncollection.TypedClient(logKind.name, clientopt.JSON), nil
 	}); err != nil {
@@ -191,24 +179,12 @@ func (c *call) appendToLog(ctx context.Context, body func() ([]collections.JSON,
 	if err != nil {
 		return response{}, err
 	}
-	if hasSequence {
-		ctx = collections.WithSequence(ctx, source, sequence)
-	}
 	span, err := handleOf[*jsonLog](c).Append(ctx, values...)
-	return response{value: logSpan{span.First, span.Last}}, err
-}
-
-// source returns the value of sourceParam, which is required.
-func (c *call) source() (string, error) {
-	source := queryParam(c, sourceParam.name, "")
-	if input.Text(source) == "" || len(source) > collections.MaxIdempotencyKey {
-		return "", invalidf(sourceParam.name, "the parameter source must have 1 to %d bytes", collections.MaxIdempotencyKey)
-	}
-	return source, nil
+	return response{value: logSpan{First: span.First, Last: span.Last}}, err
 }
 
 func showSequence(ctx context.Context, c *call) (response, error) {
-	source, err := c.source()
+	source, err := sourceOf(c)
 	if err != nil {
 		return response{}, err
 	}

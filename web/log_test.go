@@ -34,12 +34,16 @@ func TestLogAppendAndRead(t *testing.T) {
 		c.want(outsider, 200, `{"sequence":null}`, "GET logs/c/sequence?source=s", "")
 		c.once(200, `{"first":1,"last":1}`, "POST logs/c", `{"b": 1, "a": 18446744073709551616}`, "traceparent", parent)
 		for node := range c.handlers { // The key is ignored, so it can be reused.
-			c.want(node, 200, `{"first":2,"last":3}`, "POST logs/c/batch?source=s&sequence=7", "\uFEFF[null, \"x\"]\r\n", keyed("k")...)
+			want := `{"first":2,"last":3,"duplicate":true}`
+			if node == 0 {
+				want = `{"first":2,"last":3}`
+			}
+			c.want(node, 200, want, "POST logs/c/batch?source=s&sequence=7", "\uFEFF[null, \"x\"]\r\n", keyed("k")...)
 		}
 		time.Sleep(time.Minute)
 		between := time.Now().Add(-time.Second).In(time.FixedZone("", 3600)).Format(time.RFC3339)
 		c.want(1, 200, `{"first":4,"last":4}`, "POST logs/c?source=s&sequence=18446744073709551615", "4", keyed("k")...)
-		c.want(2, 200, `{"first":0,"last":0}`, "POST logs/c?source=s&sequence=7", "5")
+		c.want(2, 200, `{"first":0,"last":0,"duplicate":true}`, "POST logs/c?source=s&sequence=7", "5")
 		c.want(outsider, 200, `{"sequence":18446744073709551615}`, "GET logs/c/sequence?source=s", "")
 
 		var page struct{ Next string }

@@ -20,10 +20,11 @@ type progress struct {
 	LagTime       int64   `json:"lag_ms"`
 	RetentionUsed float64 `json:"retention_used"`
 	Lost          uint64  `json:"lost"`
+	Estimated     bool    `json:"estimated,omitempty"` // lost is an upper bound
 }
 
 func progressOf(p collections.Progress) progress {
-	return progress{p.Name, p.Offset, p.Lag, p.LagTime.Milliseconds(), p.RetentionUsed, p.Lost}
+	return progress{p.Name, p.Offset, p.Lag, p.LagTime.Milliseconds(), p.RetentionUsed, p.Lost, p.Estimated}
 }
 
 // cursorInfo describes a cursor.
@@ -40,6 +41,8 @@ type workersInfo struct {
 	Delayed int       `json:"delayed"`
 	Failed  int       `json:"failed"`
 	Policy  jobPolicy `json:"policy"`
+	Dropped uint64    `json:"dropped,omitempty"` // dead letters beyond max_failed; included in lost
+	Note    string    `json:"note,omitempty"`
 }
 
 // heldCursor is the response to a request that acquires a cursor.
@@ -57,6 +60,8 @@ type logJob struct {
 	Attempt   int    `json:"attempt"`
 	Lease     int64  `json:"lease_ms"`
 	LastError string `json:"last_error,omitempty"`
+	// Identity is the item parameter of the writes that must take effect once for this item.
+	Identity collections.ItemIdentity `json:"identity,omitempty"`
 }
 
 // failedItem is a dead letter of a worker group.
@@ -197,7 +202,7 @@ func acquireCursor(ctx context.Context, c *call) (response, error) {
 		return response{}, errorf(functions.Aborted, "the cursor %.80q has another reader", c.pathParams["cursor"])
 	}
 	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return cursor.ReleaseLease(ctx, lease.Token) })
-	return response{value: heldCursor{string(lease.Token), collections.AtOffset(lease.Offset), lease.Offset, c.lease().Milliseconds()}}, err
+	return response{value: heldCursor{string(lease.Token), lease.From, lease.Offset, c.lease().Milliseconds()}}, err
 }
 
 // cursorResponse returns the response to an operation on the lease in the path.
@@ -272,7 +277,7 @@ func takeItem(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return w.FailLease(ctx, j.Token, collections.Snooze(0)) })
-	return response{value: logJob{jobID(j.Attempt, j.Token), itemOf(j.Item, nil), j.Attempt, c.lease().Milliseconds(), j.LastError}}, err
+	return response{value: logJob{jobID(j.Attempt, j.Token), itemOf(j.Item, nil), j.Attempt, c.lease().Milliseconds(), j.LastError, j.Identity}}, err
 }
 
 func failItem(ctx context.Context, c *call) (response, error) {

@@ -17,6 +17,8 @@ type outcome struct {
 	OK      bool                `json:"ok"`
 	Version collections.Version `json:"version"`
 	Evicted bool                `json:"evicted,omitempty"` // a full queue did not keep the pushed entry
+	// Duplicate is set if an earlier write with the same item and step was applied instead.
+	Duplicate bool `json:"duplicate,omitempty"`
 }
 
 // writeResponse converts the result of a write to a response.

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -116,7 +117,7 @@ func pushNew(ctx context.Context, c *call) (response, error) {
 	key := rand.Text()
 	if c.keyed { // Every server must choose the same key.
 		digest := digestOf(c)
-		sum := sha256.Sum256(append(digest[:], c.idempotencyKey...))
+		sum := sha256.Sum256([]byte(cmp.Or(stableItemKey(c), string(digest[:])+c.idempotencyKey)))
 		key = base32.StdEncoding.EncodeToString(sum[:])[:len(key)]
 	}
 	res, err := c.push(ctx, key)

@@ -118,7 +118,7 @@ type call struct {
 
 	idempotencyKey string // empty if the call has none or ignores it
 	dedup          dedupMode
-	keyed          bool // the collection stores the idempotency key
+	keyed          bool // the collection stores the idempotency key, or another identity of the write
 	final          bool // every repetition of the request gets the same response
 
 	collection *cachedCollection   // set by openCollection, cleared by release
@@ -129,7 +129,9 @@ type call struct {
 }
 
 // repeatable reports whether a write can be repeated at any server without an idempotency key.
-func (c *call) repeatable() bool { return c.route.repeatable || c.params[sequenceParam.name] != nil }
+func (c *call) repeatable() bool {
+	return c.route.repeatable || c.params[sequenceParam.name] != nil || c.params[itemParam.name] != nil
+}
 
 // timeoutParam is accepted by every route that can block.
 var timeoutParam = param{"timeout", durationParam, "Timeout of the request. The default is 10s and the maximum is 5m."}

@@ -11,7 +11,9 @@ import (
 
 // routes returns all routes. If several match a request, the first is used.
 func routes() []*route {
-	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes(), jobRoutes(), lockRoutes(), logRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
+	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(),
+		acceptingItems(slices.Concat(mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes())),
+		jobRoutes(), lockRoutes(), logRoutes(), sourceRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
 }
 
 // indexRoutes sets the fields that are derived from the paths.

@@ -1,0 +1,167 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// This file handles the writes that a sequence number or the item of a worker group identifies, and the sources that record them.
+
+var (
+	sourceParam   = param{"source", stringParam, "Name of the producer that has numbered its appends."}
+	sequenceParam = param{"sequence", uint64Param, "Number of this append. The log accepts each number of a source once, without a time limit. An Idempotency-Key is then ignored."}
+	previousParam = param{"previous", uint64Param, "Number of the source's previous append. If the log does not have it, the response is 409 with sequence_missing."}
+
+	itemParam = param{"item", stringParam, "The identity of an item that a worker group has delivered. The write takes effect once for that item and step, without a time limit. An Idempotency-Key is then ignored."}
+	stepParam = param{"step", stringParam, "Name of this write among the writes for the item."}
+)
+
+// acceptingItems adds itemParam and stepParam to the writes among the routes, and returns the routes.
+func acceptingItems(routes []*route) []*route {
+	for _, r := range routes {
+		if r.writes() {
+			r.params = slices.Concat(r.params, []param{itemParam, stepParam})
+		}
+	}
+	return routes
+}
+
+// identifyWrite returns ctx with the identity that the parameters of a call give to its write. It returns nil if they give none.
+func identifyWrite(ctx context.Context, c *call) (context.Context, error) {
+	has := func(p param) bool { return c.params[p.name] != nil }
+	switch {
+	case !c.route.writes() || c.route.repeatable:
+		return nil, nil
+	case has(itemParam) || has(stepParam):
+		item, step := queryParam(c, itemParam.name, ""), queryParam(c, stepParam.name, "")
+		if item == "" || step == "" || has(sourceParam) || has(sequenceParam) || has(previousParam) {
+			return nil, invalidf(itemParam.name, "the parameters item and step require each other, and exclude source, sequence and previous")
+		}
+		return collections.ItemIdentity(item).ExactlyOnce(ctx, step), nil
+	case has(sequenceParam):
+		source, err := sourceOf(c)
+		previous, sequence := queryParam(c, previousParam.name, uint64(0)), queryParam(c, sequenceParam.name, uint64(0))
+		return collections.WithSequenceAfter(ctx, source, previous, sequence), err
+	case has(previousParam), has(sourceParam) && slices.Contains(c.route.params, sequenceParam):
+		return nil, invalidf(sequenceParam.name, "source and previous require the parameter sequence")
+	default:
+		return nil, nil
+	}
+}
+
+// serveIdentified calls the route handler with the result of identifyWrite, and marks the response to a duplicate.
+func serveIdentified(ctx context.Context, c *call) (response, error) {
+	c.keyed = true
+	ctx, isDuplicate := collections.DetectDuplicate(ctx)
+	res, err := c.route.serve(ctx, c)
+	switch v := res.value.(type) {
+	case outcome:
+		v.Duplicate = isDuplicate()
+		res.value = v
+	case pushed:
+		v.Duplicate = isDuplicate()
+		res.value = v
+	case logSpan:
+		v.Duplicate = isDuplicate()
+		res.value = v
+	}
+	return res, err
+}
+
+// stableItemKey returns text that is the same in all requests for one item and step, or "" if the call names no item.
+func stableItemKey(c *call) string {
+	stable, _, _ := strings.Cut(queryParam(c, itemParam.name, ""), ".")
+	if stable == "" {
+		return ""
+	}
+	return stable + "." + queryParam(c, stepParam.name, "")
+}
+
+// sequenceProblem converts the errors of sequence numbers. It returns nil for other errors.
+func sequenceProblem(err error) *problem {
+	missing := errors.Is(err, collections.ErrSequenceMissing)
+	if !missing && !errors.Is(err, collections.ErrSequenceForgotten) {
+		return nil
+	}
+	p := errorf(functions.Aborted, "%v", err)
+	p.SequenceMissing, p.SequenceForgotten = missing, !missing
+	return p
+}
+
+// sourceOf returns the value of sourceParam, which is required.
+func sourceOf(c *call) (string, error) {
+	source := queryParam(c, sourceParam.name, "")
+	if input.Text(source) == "" || len(source) > collections.MaxIdempotencyKey {
+		return "", invalidf(sourceParam.name, "the parameter source must have 1 to %d bytes", collections.MaxIdempotencyKey)
+	}
+	return source, nil
+}
+
+// sourceInfo is the JSON form of [collections.Source].
+type sourceInfo struct {
+	Name string    `json:"name"`
+	Last uint64    `json:"last"`
+	Time time.Time `json:"time,omitzero"`
+}
+
+// sourcePage is one page of the sources of a collection.
+type sourcePage struct {
+	Sources []sourceInfo `json:"sources"`
+	Next    string       `json:"next,omitempty"` // value for the after parameter; empty on the last page
+}
+
+func sourceRoutes() (routes []*route) {
+	for _, k := range kinds {
+		if k.isLock() {
+			continue
+		}
+		path := "api/" + k.path + "/{name}/sources"
+		routes = append(routes,
+			&route{method: "GET", path: path + "/list", summary: "List the sources of sequence numbers by name", serve: listSources, response: sourcePage{}, neverStale: true,
+				params: []param{{"after", stringParam, "Start after this name. Pass the next field of the previous page."}, limitParam, timeoutParam}},
+			&route{method: "POST", path: path + "/delete", summary: "Delete a source, so that its numbers are accepted again", serve: deleteSource, response: outcome{},
+				params: []param{{sourceParam.name, stringParam, "Name of the source."}, timeoutParam}})
+	}
+	return routes
+}
+
+func listSources(ctx context.Context, c *call) (response, error) {
+	page, after := sourcePage{Sources: []sourceInfo{}}, queryParam(c, "after", "")
+	truncate := func() {
+		slices.SortFunc(page.Sources, func(a, b sourceInfo) int { return cmp.Compare(a.Name, b.Name) })
+		end := min(c.limit(), len(page.Sources))
+		for end < len(page.Sources) && page.Sources[end].Name == page.Sources[end-1].Name { // A page never ends within a name.
+			end++
+		}
+		if end < len(page.Sources) || page.Next != "" {
+			page.Sources, page.Next = page.Sources[:end], page.Sources[end-1].Name
+		}
+	}
+	for s, err := range c.collection.Sources(ctx) {
+		if err != nil {
+			return response{}, err
+		}
+		if s.Name <= after || page.Next != "" && s.Name > page.Next {
+			continue
+		}
+		page.Sources = append(page.Sources, sourceInfo(s))
+		if len(page.Sources)%(2*c.limit()) == 0 {
+			truncate()
+		}
+	}
+	truncate()
+	return response{value: page}, nil
+}
+
+func deleteSource(ctx context.Context, c *call) (response, error) {
+	ok, err := c.collection.DeleteSource(ctx, queryParam(c, sourceParam.name, ""))
+	return response{value: outcome{OK: ok}}, err
+}
