@@ -180,6 +180,10 @@ export type APIResponse = {
     http: HTTPResponse;
     attempt: Attempt;
 };
+export type ItemQuery = {
+    item: string;
+    step: string;
+};
 /**
  * The result of a write. docs/collections.md defines value and ok for each write.
  */
@@ -187,6 +191,10 @@ export type Outcome = {
     value: any;
     ok: boolean;
     version: number | bigint;
+    /**
+     * an earlier write for the same item was applied instead; see Job.exactlyOnce
+     */
+    duplicate?: boolean | undefined;
 };
 export type ReadOptions = {
     /**
@@ -324,6 +332,15 @@ export type Job = {
      * replaced or removed, at the pool's timeout, and at the end of its grace period
      */
     signal: AbortSignal;
+    /**
+     * returns a collection
+     * or a log whose write takes effect once for this item of a log and this step, as in
+     * job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect
+     * and may return no value, and its Outcome or Span has duplicate set. docs/log.md describes the guarantee.
+     */
+    exactlyOnce: <T extends {
+        _forItem(query: ItemQuery): T;
+    }>(target: T, step: string) => T;
 };
 /**
  * lease (30 s by default) is how long a job
@@ -347,10 +364,12 @@ export type PushOptions = {
 export type Position = number | string | Date;
 /**
  * The offsets of an append. Offsets start at 1.
+ *   duplicate reports that an earlier append with the same sequence number or for the same item was applied instead.
  */
 export type Span = {
     first: number;
     last: number;
+    duplicate?: boolean;
 };
 export type LogItem = {
     offset: number;
@@ -380,6 +399,11 @@ export type LogItem = {
 export type AppendOptions = {
     source?: string | undefined;
     sequence?: number | bigint | undefined;
+    /**
+     * the number of the source's previous append. If the log does not have it, as
+     * after a restore, the append fails with the code "aborted".
+     */
+    previous?: number | bigint | undefined;
     trace?: Trace | undefined;
 };
 export type LogReadOptions = {
@@ -499,7 +523,8 @@ export class List extends Collection {
 /**
  * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
  *
- * @typedef {{first: number, last: number}} Span The offsets of an append. Offsets start at 1.
+ * @typedef {{first: number, last: number, duplicate?: boolean}} Span The offsets of an append. Offsets start at 1.
+ *   duplicate reports that an earlier append with the same sequence number or for the same item was applied instead.
  *
  * @typedef {object} LogItem
  * @property {number} offset
@@ -514,6 +539,8 @@ export class List extends Collection {
  *   repetition of a lower number returns 0 for both.
  * @property {string} [source]
  * @property {number | bigint} [sequence]
+ * @property {number | bigint} [previous] the number of the source's previous append. If the log does not have it, as
+ *   after a restore, the append fails with the code "aborted".
  * @property {Trace} [trace]
  *
  * @typedef {object} LogReadOptions
@@ -534,13 +561,15 @@ export class Log {
     /** @param {Transport} transport @param {string} name */
     constructor(transport: Transport, name: string);
     name: string;
+    /** Implement Job.exactlyOnce. @param {ItemQuery} query @returns {Log} */
+    _forItem(query: ItemQuery): Log;
     /** Append an item. @param {any} value @param {AppendOptions} [options] */
     append(value: any, options?: AppendOptions): Promise<Span>;
     /**
      * Append items atomically, up to about 1 MiB.
      * @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
      */
-    appendBatch(values: any[], { source, sequence, trace }?: AppendOptions): Promise<Span>;
+    appendBatch(values: any[], { source, sequence, previous, trace }?: AppendOptions): Promise<Span>;
     /**
      * Return the highest sequence number that the log has accepted from a source, or undefined.
      * @param {string} source @returns {Promise<number | bigint | undefined>}
@@ -773,6 +802,10 @@ export class PermanentError extends Error {
  * @property {Trace} trace the trace context of the push
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
+ * @property {<T extends {_forItem(query: ItemQuery): T}>(target: T, step: string) => T} exactlyOnce returns a collection
+ *   or a log whose write takes effect once for this item of a log and this step, as in
+ *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect
+ *   and may return no value, and its Outcome or Span has duplicate set. docs/log.md describes the guarantee.
  *
  * @typedef {PoolOptions & {lease?: number, timeout?: number}} JobPoolOptions lease (30 s by default) is how long a job
  *   stays hidden from other workers after this process has crashed. timeout limits each attempt.
@@ -899,6 +932,7 @@ export class Workers extends Consumer {
  * @property {any} value
  * @property {boolean} ok
  * @property {number | bigint} version
+ * @property {boolean} [duplicate] an earlier write for the same item was applied instead; see Job.exactlyOnce
  *
  * @typedef {object} ReadOptions
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
@@ -915,6 +949,8 @@ declare class Collection {
     protected _transport: Transport;
     /** @protected */
     protected _path: string;
+    /** Implement Job.exactlyOnce. @param {ItemQuery} query @returns {this} */
+    _forItem(query: ItemQuery): this;
     /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */
     protected _read({ strong, ...query }?: ReadOptions & Record<string, any>, path?: string): Promise<any>;
     /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] @returns {Promise<Outcome>} */

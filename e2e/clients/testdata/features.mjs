@@ -87,8 +87,8 @@ const scenarios = {
     const events = net.log("js");
     equal(await events.append({ account: "a", n: large }), { first: 1, last: 1 });
     const batch = [2, 3, 4, 5, 6, 7].map((n) => ({ account: "ab"[n % 2], n }));
-    for (let i = 0; i < 2; i++)
-      equal(await events.appendBatch(batch, { source: "import", sequence: 0 }), { first: 2, last: 7 });
+    for (const repetition of [{}, { duplicate: true }])
+      equal(await events.appendBatch(batch, { source: "import", sequence: 0 }), { first: 2, last: 7, ...repetition });
     equal(
       [await events.sequence("import"), await events.sequence("other"), (await events.info()).next],
       [0, undefined, 8],
@@ -142,6 +142,22 @@ const scenarios = {
     await moved.seek(5);
     for (const info of [await configured.info(), await moved.info()])
       equal([info.order_by, info.offset], ["account", 5]);
+
+    await fails("aborted", "none", "", () => events.append({}, { source: "gap", sequence: 2, previous: 1 }));
+    await net.createCollection("map", "js-sums");
+    const [sums, settled] = [net.map("js-sums"), new AbortController()];
+    const /** @type {boolean[]} */ repeated = [];
+    await events.workers("once", { orderBy: "none" }).runPool(
+      async (job) => {
+        await job.exactlyOnce(sums, "fee").add("fees", 5);
+        await job.exactlyOnce(sums, "count").update("count", (n = 0) => n + 1);
+        const { duplicate = false } = await job.exactlyOnce(events, "copy").append({});
+        if (repeated.push(duplicate) === 1) throw new Snooze(0);
+        settled.abort();
+      },
+      { signal: settled.signal },
+    );
+    equal([repeated, await sums.get("fees"), await sums.get("count")], [[false, true], 5, 1]);
   },
 
   serve: () =>

@@ -154,6 +154,21 @@ def log() -> None:
     for group in configured, moved:
         equal((group.info()["order_by"], group.info()["offset"]), ("account", 5))
 
+    fails("aborted", "none", "", lambda: events.append({}, source="gap", sequence=2, previous=1))
+    net.create_collection("map", "py-sums")
+    sums, stop, repeated = net.map("py-sums"), threading.Event(), []
+
+    def settle(job: mosaik.Job) -> None:
+        job.exactly_once(sums, "fee").add("fees", 5)
+        job.exactly_once(sums, "count").update("count", lambda n: (n or 0) + 1)
+        repeated.append(job.exactly_once(events, "copy").append({}).duplicate)
+        if len(repeated) == 1:
+            raise mosaik.Snooze(0)
+        stop.set()
+
+    events.workers("once", order_by="none").run_pool(settle, stop=stop)
+    equal((repeated, sums.get("fees"), sums.get("count")), ([False, True], 5, 1))
+
 
 def serve() -> None:
     def reprice(quote: dict[str, Any]) -> object:

@@ -3,15 +3,17 @@
 import { durationText, identifier, keyText, positionPath, quoted } from "./encoding.mjs";
 import { invalid, isConflict, isMissing, MosaikError } from "./errors.mjs";
 import { subscribe } from "./events.mjs";
+import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { FollowOptions } from "./events.mjs" */
-/** @import { Transport } from "./transport.mjs" */
+/** @import { ItemQuery, Transport } from "./transport.mjs" */
 
 /**
  * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
  * @property {any} value
  * @property {boolean} ok
  * @property {number | bigint} version
+ * @property {boolean} [duplicate] an earlier write for the same item was applied instead; see Job.exactlyOnce
  *
  * @typedef {object} ReadOptions
  * @property {boolean} [strong] true by default: the read is linearizable and fails without a quorum. If it is false,
@@ -29,6 +31,12 @@ export class Collection {
     this._transport = transport;
     /** @protected */
     this._path = kind + "/" + quoted(name);
+  }
+
+  /** Implement Job.exactlyOnce. @param {ItemQuery} query @returns {this} */
+  _forItem(query) {
+    const _transport = new ItemTransport(this._transport.cluster, query);
+    return Object.assign(Object.create(Object.getPrototypeOf(this)), this, { _transport });
   }
 
   /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */

@@ -10,7 +10,7 @@ import { withdrawTimeout } from "./transport.mjs";
 /** @import { ReadOptions } from "./collections.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { PoolOptions, Task } from "./pool.mjs" */
-/** @import { Transport } from "./transport.mjs" */
+/** @import { ItemQuery, Transport } from "./transport.mjs" */
 
 /**
  * @typedef {{traceparent?: string, tracestate?: string, baggage?: string}} Trace The W3C headers of a trace context.
@@ -25,6 +25,10 @@ import { withdrawTimeout } from "./transport.mjs";
  * @property {Trace} trace the trace context of the push
  * @property {AbortSignal} signal aborted when another worker may get the job, when a renewal finds that the job was
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
+ * @property {<T extends {_forItem(query: ItemQuery): T}>(target: T, step: string) => T} exactlyOnce returns a collection
+ *   or a log whose write takes effect once for this item of a log and this step, as in
+ *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect
+ *   and may return no value, and its Outcome or Span has duplicate set. docs/log.md describes the guarantee.
  *
  * @typedef {PoolOptions & {lease?: number, timeout?: number}} JobPoolOptions lease (30 s by default) is how long a job
  *   stays hidden from other workers after this process has crashed. timeout limits each attempt.
@@ -190,11 +194,20 @@ export function runJobs(transport, path, query, handler, { lease = 30_000, timeo
  */
 async function processJob(claim, grant, handler, signal, stopped) {
   const { key, value, priority, attempt, enqueued = "", last_error: lastError = "", trace = {} } = grant;
+  /** @type {Job["exactlyOnce"]} */
+  const exactlyOnce = (target, step) => {
+    if (grant.identity) return target._forItem({ item: grant.identity, step });
+    const message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded";
+    throw new MosaikError(0, { code: "failed_precondition", message });
+  };
+  // The method is not enumerable, so that a job can be copied and compared as data.
+  const job = { key, value, priority, attempt, enqueued, lastError, trace, signal, exactlyOnce };
+  Object.defineProperty(job, "exactlyOnce", { enumerable: false });
   let settle = () => claim.ask("done");
   claim.startRenewing();
   try {
     if (grant.error) throw new PermanentError(grant.error); // The server cannot render the item as JSON.
-    await handler({ key, value, priority, attempt, enqueued, lastError, trace, signal });
+    await handler(job);
   } catch (error) {
     const interrupted = stopped.aborted && !(error instanceof Snooze || error instanceof PermanentError);
     if (!interrupted && !(error instanceof Snooze)) console.warn(`the job ${plainText(key)} failed:`, error);

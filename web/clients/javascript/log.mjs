@@ -6,16 +6,18 @@ import { invalid, MosaikError, TrimmedError } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
 import { runJobs, traceHeaders } from "./jobs.mjs";
 import { withLease } from "./leases.mjs";
+import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { Job, JobPoolOptions, Trace } from "./jobs.mjs" */
 /** @import { Claim, LockOptions } from "./leases.mjs" */
-/** @import { Transport } from "./transport.mjs" */
+/** @import { ItemQuery, Transport } from "./transport.mjs" */
 
 /**
  * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
  *
- * @typedef {{first: number, last: number}} Span The offsets of an append. Offsets start at 1.
+ * @typedef {{first: number, last: number, duplicate?: boolean}} Span The offsets of an append. Offsets start at 1.
+ *   duplicate reports that an earlier append with the same sequence number or for the same item was applied instead.
  *
  * @typedef {object} LogItem
  * @property {number} offset
@@ -30,6 +32,8 @@ import { withLease } from "./leases.mjs";
  *   repetition of a lower number returns 0 for both.
  * @property {string} [source]
  * @property {number | bigint} [sequence]
+ * @property {number | bigint} [previous] the number of the source's previous append. If the log does not have it, as
+ *   after a restore, the append fails with the code "aborted".
  * @property {Trace} [trace]
  *
  * @typedef {object} LogReadOptions
@@ -58,6 +62,11 @@ export class Log {
     this.#path = "logs/" + quoted(name);
   }
 
+  /** Implement Job.exactlyOnce. @param {ItemQuery} query @returns {Log} */
+  _forItem(query) {
+    return new Log(new ItemTransport(this.#transport.cluster, query), this.name);
+  }
+
   /** Append an item. @param {any} value @param {AppendOptions} [options] */
   append(value, options) {
     return this.appendBatch([value], options);
@@ -67,12 +76,16 @@ export class Log {
    * Append items atomically, up to about 1 MiB.
    * @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
    */
-  async appendBatch(values, { source, sequence, trace } = {}) {
+  async appendBatch(values, { source, sequence, previous, trace } = {}) {
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
     return this.#transport.ask({
       method: "POST",
       path: this.#path + "/batch",
-      query: { source, sequence: identifier("sequence", sequence ?? "").toString() },
+      query: {
+        source,
+        sequence: identifier("sequence", sequence ?? "").toString(),
+        previous: identifier("previous", previous || "").toString(),
+      },
       body: values,
       headers: traceHeaders(trace),
       delivery: source ? "repeatable" : "replicated",

@@ -7,6 +7,8 @@ import { Backoff, sleep, stopwatch } from "./timing.mjs";
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Cluster } from "./cluster.mjs" */
 
+/** @typedef {{item: string, step: string}} ItemQuery */
+
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
 const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
 const freshResponse = 1000; // how long a response shows that its server is alive
@@ -135,5 +137,22 @@ export class Transport {
         if (isTemporary(e)) await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
       }
     }
+  }
+}
+
+/** Sends writes that take effect once for an item of a worker group. */
+export class ItemTransport extends Transport {
+  #query;
+
+  /** @param {Cluster} cluster @param {ItemQuery} query */
+  constructor(cluster, query) {
+    super(cluster);
+    this.#query = query;
+  }
+
+  /** @override @param {APIRequest} request */
+  send(request) {
+    if (request.method === "GET") return super.send(request);
+    return super.send({ ...request, query: { ...request.query, ...this.#query }, delivery: "repeatable" });
   }
 }

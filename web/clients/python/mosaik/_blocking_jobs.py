@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import signal
 import threading
 from collections.abc import Iterator, Mapping
 from types import TracebackType
-from typing import Any, Callable
+from typing import Any, Callable, Protocol, TypeVar
 
 from ._blocking_collections import Collection
 from ._collections import Outcome
@@ -16,6 +17,15 @@ from ._jobs import AsyncJob, AsyncJobSource, AsyncQueue
 from ._leases import AsyncLease
 from ._pool import StopEvent
 from ._runtime import iterate_blocking, run_blocking
+
+
+class Target(Protocol):
+    """A collection or a log."""
+
+    _core: Any
+
+
+_Target = TypeVar("_Target", bound=Target)
 
 
 class Job:
@@ -39,6 +49,18 @@ class Job:
         self.enqueued, self.last_error, self.trace = core.enqueued, core.last_error, core.trace
         self.lost: threading.Event = core.lost._flag
         self.canceled: threading.Event = core.canceled._flag
+
+    def exactly_once(self, target: _Target, step: str) -> _Target:
+        """Return a collection or a log whose write takes effect once for this item of a log and this step.
+
+            job.exactly_once(fees, "fee").add(account, 5)
+
+        A step covers one write to each collection. A repetition has no effect and may return no value, and its Outcome
+        or Span has duplicate set. docs/log.md describes the guarantee.
+        """
+        bound = copy.copy(target)
+        bound._core = self._core.exactly_once(target._core, step)
+        return bound
 
     def done(self) -> None:
         """Complete the job, which removes it from the queue. Fails with the code "aborted" if the job was lost."""

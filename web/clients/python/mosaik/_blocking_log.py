@@ -24,10 +24,16 @@ class Log:
         self._core, self.name = core, core.name
 
     def append(
-        self, value: Any, *, source: str = "", sequence: int | None = None, trace: Mapping[str, str] | None = None
+        self,
+        value: Any,
+        *,
+        source: str = "",
+        sequence: int | None = None,
+        previous: int = 0,
+        trace: Mapping[str, str] | None = None,
     ) -> Span:
         """Append an item. See append_batch."""
-        return run_blocking(self._core.append(value, source=source, sequence=sequence, trace=trace))
+        return run_blocking(self._core.append(value, source=source, sequence=sequence, previous=previous, trace=trace))
 
     def append_batch(
         self,
@@ -35,15 +41,21 @@ class Log:
         *,
         source: str = "",
         sequence: int | None = None,
+        previous: int = 0,
         trace: Mapping[str, str] | None = None,
     ) -> Span:
         """Append items atomically, up to about 1 MiB, and return their offsets.
 
         The log accepts each sequence number of a source once, in any order, so a producer can repeat an append after a
         crash. A repetition of the highest number returns the original offsets, and a repetition of a lower number
-        returns Span(0, 0).
+        returns Span(0, 0). Both have duplicate set.
+
+        previous is the number of the source's previous append. If the log does not have it, as after a restore, the
+        append fails with the code "aborted".
         """
-        return run_blocking(self._core.append_batch(values, source=source, sequence=sequence, trace=trace))
+        return run_blocking(
+            self._core.append_batch(values, source=source, sequence=sequence, previous=previous, trace=trace)
+        )
 
     def sequence(self, source: str) -> int | None:
         """Return the highest sequence number that the log has accepted from a source, or None."""

@@ -15,11 +15,15 @@ from ._transport import Transport
 
 @dataclasses.dataclass(frozen=True)
 class Outcome:
-    """The result of a write. docs/collections.md defines value and ok for each write."""
+    """The result of a write. docs/collections.md defines value and ok for each write.
+
+    duplicate reports that an earlier write for the same item was applied instead; see Job.exactly_once.
+    """
 
     value: Any
     ok: bool
     version: int
+    duplicate: bool = dataclasses.field(default=False, compare=False, repr=False)
 
 
 class AsyncCollection:
@@ -40,7 +44,7 @@ class AsyncCollection:
         self, method: str, path: str = "", body: bytes = b"", headers: dict[str, str] | None = None, **query: Any
     ) -> Outcome:
         result = await self._transport.ask(Request(method, self._path + path, parameters(**query), body, headers or {}))
-        return Outcome(result["value"], result["ok"], result["version"])
+        return Outcome(result["value"], result["ok"], result["version"], result.get("duplicate", False))
 
     async def _pages(self, part: str, strong: bool, **query: Any) -> AsyncGenerator[Any, None]:
         while True:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import math
 import time
 from collections.abc import AsyncGenerator, Awaitable, Mapping
 from types import TracebackType
-from typing import Any, Callable
+from typing import Any, Callable, Protocol, TypeVar
 
 from ._attempts import Request
 from ._collections import AsyncCollection, Outcome
@@ -17,7 +18,16 @@ from ._errors import Error, PermanentError, Snooze, error_message, logger
 from ._leases import Claim
 from ._pool import Pool, StopEvent, handler_flag
 from ._runtime import AsyncFlag, Flag, HandlerCanceledError, process_id
-from ._transport import WITHDRAW_TIMEOUT, Transport
+from ._transport import WITHDRAW_TIMEOUT, ItemTransport, Transport
+
+
+class AsyncTarget(Protocol):
+    """A collection or a log."""
+
+    _transport: Transport
+
+
+_AsyncTarget = TypeVar("_AsyncTarget", bound=AsyncTarget)
 
 
 class AsyncJob:
@@ -33,6 +43,15 @@ class AsyncJob:
         self.last_error: str = grant.get("last_error", "")
         self.trace: dict[str, str] = grant.get("trace", {})
         self.lost = self.canceled = AsyncFlag(claim.lost)
+        self._identity: str = grant.get("identity", "")
+
+    def exactly_once(self, target: _AsyncTarget, step: str) -> _AsyncTarget:
+        if not self._identity:
+            message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded"
+            raise Error("failed_precondition", message)
+        bound = copy.copy(target)
+        bound._transport = ItemTransport(target._transport.cluster, {"item": self._identity, "step": step})
+        return bound
 
     async def done(self) -> None:
         await self._claim.stop_renewing()

@@ -23,10 +23,14 @@ Position = Union[int, str, datetime.datetime]
 
 @dataclasses.dataclass(frozen=True)
 class Span:
-    """The offsets of the first and the last item of an append. Offsets start at 1."""
+    """The offsets of the first and the last item of an append. Offsets start at 1.
+
+    duplicate reports that an earlier append with the same sequence number or for the same item was applied instead.
+    """
 
     first: int
     last: int
+    duplicate: bool = dataclasses.field(default=False, compare=False, repr=False)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -48,9 +52,15 @@ class AsyncLog:
         self._transport, self.name, self._path = transport, name, "logs/" + quoted(name)
 
     async def append(
-        self, value: Any, *, source: str = "", sequence: int | None = None, trace: Mapping[str, str] | None = None
+        self,
+        value: Any,
+        *,
+        source: str = "",
+        sequence: int | None = None,
+        previous: int = 0,
+        trace: Mapping[str, str] | None = None,
     ) -> Span:
-        return await self.append_batch([value], source=source, sequence=sequence, trace=trace)
+        return await self.append_batch([value], source=source, sequence=sequence, previous=previous, trace=trace)
 
     async def append_batch(
         self,
@@ -58,15 +68,18 @@ class AsyncLog:
         *,
         source: str = "",
         sequence: int | None = None,
+        previous: int = 0,
         trace: Mapping[str, str] | None = None,
     ) -> Span:
         if isinstance(values, (str, bytes, Mapping)):
             raise TypeError(f"values must be a list of items, not a {type(values).__name__}")
-        query = parameters(source=source, sequence="" if sequence is None else str(sequence))
+        query = parameters(
+            source=source, sequence="" if sequence is None else str(sequence), previous=str(previous or "")
+        )
         delivery = Delivery.REPEATABLE if query else Delivery.REPLICATED
         request = Request("POST", self._path + "/batch", query, encoded(list(values)), trace_headers(trace), delivery)
         span = await self._transport.ask(request)
-        return Span(span["first"], span["last"])
+        return Span(span["first"], span["last"], span.get("duplicate", False))
 
     async def sequence(self, source: str) -> int | None:
         response = await self._transport.ask(Request("GET", self._path + "/sequence", parameters(source=source)))

@@ -137,3 +137,17 @@ class Transport:
                     if grant := (await Attempts(self.cluster, poll(0, 0, None), deadline).run()).value:
                         await release(grant)
             raise
+
+
+class ItemTransport(Transport):
+    """Sends writes that take effect once for an item of a worker group. query has the parameters item and step."""
+
+    def __init__(self, cluster: Cluster, query: dict[str, str]) -> None:
+        super().__init__(cluster)
+        self._query = query
+
+    async def send(self, request: Request) -> Response:
+        if request.method != "GET":
+            query = {**request.query, **self._query}
+            request = dataclasses.replace(request, query=query, delivery=Delivery.REPEATABLE)
+        return await super().send(request)
