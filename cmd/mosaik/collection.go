@@ -86,6 +86,7 @@ with a dash.`, k.Name),
 			return k.Remove(cmd.Context(), c, args)
 		})
 	}
+	addSourceCommands(addSubcommand, k)
 	if k.Name == "queue" {
 		addJobCommands(addSubcommand)
 	}
@@ -123,6 +124,21 @@ with a dash.`, k.Name),
 		}
 	}
 	return root
+}
+
+// addSourceCommands adds the subcommands that list and delete the sources of a collection.
+func addSourceCommands(add addSubcommandFunc, k *collection.Kind) {
+	var asJSON bool
+	add("sources NETWORK NAME", "Print the sources of sequence numbers, starting with the longest idle", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+		return k.Sources(cmd.Context(), c, asJSON)
+	}).Flags().BoolVar(&asJSON, "json", false, "print JSON Lines")
+	add("delete-source NETWORK NAME SOURCE...", "Delete sources, so that their numbers are accepted again", func(cmd *cobra.Command, c collection.Config, args []string) error {
+		n, err := k.DeleteSources(cmd.Context(), c, args)
+		if err == nil || n > 0 {
+			fmt.Fprintln(cmd.ErrOrStderr(), humanize.Count(n, "source"), "deleted")
+		}
+		return err
+	})
 }
 
 // joinNonEmpty joins the non-empty parts with spaces. At least one part must be non-empty.

@@ -30,6 +30,7 @@ or the member "resume" of an item that --json has printed.`,
 	addReadCommands(add)
 	addConsumerCommands(add)
 	addDeadLetterCommands(add)
+	addSourceCommands(add, collection.LogKind)
 	return root
 }
 
@@ -60,7 +61,8 @@ input (JSON Lines), and skips blank lines. It stops at the first invalid line, a
 lines before it. If the log has no types yet, its items become JSON values.
 
 With --source, the command can be repeated after a failure, or after the file has grown: it skips
-as many items as the log has received from that source. Give each file its own source.
+as many items as the log has received from that source. Give each file its own source. If the log
+loses earlier items meanwhile, as in a restore, the command fails, and the next run appends them.
 
   mosaik log append shop orders --source orders-2026-01 < orders-2026-01.jsonl`
 	cmd.Flags().StringVar(&o.Source, "source", "", "`name` of the input, so that each of its items is appended exactly once in all runs")
@@ -132,7 +134,7 @@ func addConsumerCommands(add addSubcommandFunc) {
 	cursors.Long = `Prints the size of the log, and a line for each cursor and worker group. OFFSET is its oldest
 unprocessed item, LAG is the number of such items, and AGE is the age of the oldest. RETENTION is
 the share of the log's retention that they take, and LOST counts the items that retention removed
-before they were processed.`
+before they were processed, and the dead letters that a worker group has dropped.`
 	cursors.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 
 	var consumer collection.Consumer

@@ -101,6 +101,11 @@ type appender struct {
 	// consumed is the number of items of the input that have been appended or skipped. stored is the number of items of the
 	// source that the log is known to have.
 	consumed, stored uint64
+	// previous is the sequence number of the last stored batch, or zero. Each append depends on it, so the items of the source
+	// have no gap and the highest number tells how many there are.
+	previous uint64
+	// unconditional is set if the log's members cannot check previous.
+	unconditional bool
 }
 
 // appendArgs appends the arguments in one batch.
@@ -208,19 +213,41 @@ func (a *appender) append(ctx context.Context, values []text) (n int, err error)
 	if a.source == "" {
 		span, err = a.log.Append(ctx, values...)
 	} else {
-		span, err = a.log.AppendFrom(ctx, a.source, a.stored+1, values...)
+		span, err = a.appendAfter(ctx, a.previous, a.stored+1, values)
 	}
 	switch {
+	case errors.Is(err, collections.ErrSequenceMissing):
+		return 0, fmt.Errorf("the log has lost earlier items of the source %q; run the command again with the whole input", a.source)
+	case errors.Is(err, collections.ErrSequenceForgotten), err == nil && span.Len() == 0:
+		return 0, a.findStored(ctx)
 	case err != nil:
 		return 0, err
-	case span.Len() == 0:
-		return 0, a.findStored(ctx)
 	}
 	n = min(span.Len(), len(values))
-	a.stored += uint64(span.Len())
+	a.previous, a.stored = a.stored+1, a.stored+uint64(span.Len())
 	a.result.Appended += n
 	a.result.Last = span.First + uint64(n) - 1
 	return n, nil
+}
+
+// appendAfter appends values with a sequence number, if the log has accepted the number previous. While a member runs an earlier
+// release, it can only compare previous with the highest number, in a separate step.
+func (a *appender) appendAfter(ctx context.Context, previous, sequence uint64, values []text) (collections.Span, error) {
+	if !a.unconditional {
+		span, err := a.log.Append(collections.WithSequenceAfter(ctx, a.source, previous, sequence), values...)
+		a.unconditional = errors.Is(err, groups.ErrNotKnownYet)
+		if !a.unconditional {
+			return span, err
+		}
+	}
+	last, _, err := a.log.LastSequence(ctx, a.source)
+	if err == nil && last < previous {
+		err = collections.ErrSequenceMissing
+	}
+	if err != nil {
+		return collections.Span{}, err
+	}
+	return a.log.AppendFrom(ctx, a.source, sequence, values...)
 }
 
 // findStored determines how many items of the source the log has.
@@ -228,22 +255,24 @@ func (a *appender) findStored(ctx context.Context) error {
 	if a.source == "" {
 		return nil
 	}
-	for previous := uint64(0); ; {
+	for tried := uint64(0); ; {
 		first, ok, err := a.log.LastSequence(ctx, a.source)
 		if err != nil || !ok {
 			return err
 		}
-		span, err := a.log.AppendFrom(ctx, a.source, first) // A repetition returns the original span.
+		span, err := a.appendAfter(ctx, 1, first, nil) // A repetition returns the original span.
 		stored := first - 1 + uint64(span.Len())
 		switch {
+		case errors.Is(err, collections.ErrSequenceMissing):
+			return fmt.Errorf("the log has later items of the source %q, but not its first; to append the whole input, run delete-source or choose another name", a.source)
 		case err != nil:
 			return err
 		case span.Len() > 0 && stored >= a.stored:
-			a.stored = stored
+			a.previous, a.stored = first, stored
 			return nil
-		case first == previous:
+		case first == tried:
 			return fmt.Errorf("another program has used the source %q with its own sequence numbers; choose another name", a.source)
 		}
-		previous = first
+		tried = first
 	}
 }

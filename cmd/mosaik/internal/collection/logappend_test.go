@@ -124,3 +124,33 @@ func TestAppendFromSourceOnce(t *testing.T) {
 		}
 	})
 }
+
+// readerFunc is an input that calls a function when it is reached, and has no data.
+type readerFunc func()
+
+func (f readerFunc) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+// A run stops if the log loses the earlier items of its source, so that the next run skips no line that the log lacks.
+func TestAppendFromSourceAfterALoss(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l, o := newTestLog[string](t), AppendOptions{Source: "file", Text: true}
+		lose := readerFunc(func() { l.log.DeleteSource(t.Context(), "file") })
+		r, err := l.appendLines(o, io.MultiReader(strings.NewReader("a\nb\n"), lose, strings.NewReader("c\n")))
+		if r.Appended != 2 || err == nil || !strings.Contains(err.Error(), "line 3: the log has lost earlier items") {
+			t.Errorf("the run during the loss: %+v, %v", r, err)
+		}
+		if r, err := l.appendLines(o, strings.NewReader("a\nb\nc\n")); r.Appended != 3 || err != nil {
+			t.Errorf("the next run: %+v, %v", r, err)
+		}
+
+		o.Source = "continued by an earlier release"
+		l.log.AppendFrom(t.Context(), o.Source, 3, "c")
+		if r, err := l.appendLines(o, strings.NewReader("a\nb\nc\n")); r.Skipped != 0 || err == nil || !strings.Contains(err.Error(), "but not its first") {
+			t.Errorf("a source without its first items: %+v, %v", r, err)
+		}
+	})
+}

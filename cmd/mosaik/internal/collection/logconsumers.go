@@ -49,13 +49,14 @@ func summarize(info collections.LogInfo) status.LogSummary {
 	s := status.LogSummary{Oldest: info.Oldest, Next: info.Next, Bytes: info.Bytes, KeepBytes: info.KeepBytes, KeepFor: milliseconds(info.KeepFor)}
 	add := func(p collections.Progress, c status.LogConsumer) {
 		c.Name, c.Offset, c.Lag, c.LagTime, c.RetentionUsed, c.Lost = p.Name, p.Offset, p.Lag, milliseconds(p.LagTime), p.RetentionUsed, p.Lost
+		c.Estimated = p.Estimated
 		s.Consumers = append(s.Consumers, c)
 	}
 	for _, c := range info.Cursors {
 		add(c.Progress, status.LogConsumer{Kind: "cursor", Reader: c.Reader})
 	}
 	for _, w := range info.Workers {
-		add(w.Progress, status.LogConsumer{Kind: "workers", Taken: w.Jobs.Taken, Failed: w.Jobs.Failed})
+		add(w.Progress, status.LogConsumer{Kind: "workers", Taken: w.Jobs.Taken, Failed: w.Jobs.Failed, Dropped: w.Jobs.Dropped, Note: w.Note})
 	}
 	return s
 }
@@ -97,7 +98,11 @@ func consumerTable(consumers []status.LogConsumer) string {
 		case c.Reader != "":
 			state = "read by " + names.Line(c.Reader, maxErrorWidth)
 		}
-		t.Row(c.Kind, c.Name, strconv.FormatUint(c.Offset, 10), humanize.Number(c.Lag), age, fmt.Sprintf("%.0f %%", 100*c.RetentionUsed), humanize.Number(c.Lost), state)
+		lost := humanize.Number(c.Lost)
+		if c.Estimated && c.Lost > 0 {
+			lost = "up to " + lost
+		}
+		t.Row(c.Kind, c.Name, strconv.FormatUint(c.Offset, 10), humanize.Number(c.Lag), age, fmt.Sprintf("%.0f %%", 100*c.RetentionUsed), lost, state)
 	}
 	return t.String()
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 )
 
 // PolicyChange holds the flags of "mosaik queue policy".
@@ -49,8 +50,29 @@ func (c PolicyChange) apply(p collections.JobPolicy) (_ collections.JobPolicy, c
 	return p, changed
 }
 
-// Policy applies a change to the policy of a queue, and prints the result. Without a change it does not write. The read
-// and the write are separate, so of two concurrent changes the later can undo the earlier.
+// policySource numbers the changes of a policy, so that only one of several concurrent changes is based on the same policy.
+const policySource = "mosaik queue policy"
+
+// store applies the change to the stored policy. It starts again if another run of the command changes the policy meanwhile.
+func (c PolicyChange) store(ctx context.Context, q *jsoncollection.QueueClient) error {
+	for {
+		revision, _, err := q.LastSequence(ctx, policySource)
+		if err != nil {
+			return err
+		}
+		p, err := q.Policy(ctx)
+		if err != nil {
+			return err
+		}
+		p, _ = c.apply(p)
+		write, isDuplicate := collections.DetectDuplicate(collections.WithSequence(ctx, policySource, revision+1))
+		if _, err := q.SetPolicy(write, p); err != nil || !isDuplicate() {
+			return err
+		}
+	}
+}
+
+// Policy applies a change to the policy of a queue, and prints the result. Without a change it does not write.
 func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) error {
 	return queueKind.withOnline(ctx, c, func(h handle) error {
 		q, s := asQueue(h), h.status
@@ -58,8 +80,8 @@ func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) err
 		if err != nil {
 			return err
 		}
-		if changed, ok := change.apply(p); ok {
-			if _, err := q.SetPolicy(ctx, changed); err != nil {
+		if _, ok := change.apply(p); ok {
+			if err := change.store(ctx, q); err != nil {
 				return err
 			}
 			if p, err = q.Policy(ctx); err != nil { // with the defaults filled in
