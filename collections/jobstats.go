@@ -1,6 +1,7 @@
 package collections
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -46,6 +47,14 @@ func jobStatsOf(q *replica.Queue, now int64) JobStats {
 		s.OldestReady = time.Duration(max(now-since, 0))
 	}
 	return s
+}
+
+// droppedNote reports the dropped dead letters of a queue. It is empty if there are none.
+func droppedNote(n uint64) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the queue has dropped %d dead letters, because it had too many", n)
 }
 
 // timeOrZero converts Unix nanoseconds to a time in UTC. It converts zero to the zero time.

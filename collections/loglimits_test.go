@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/status"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -53,6 +54,9 @@ func TestBoundedQueueCountsDroppedDeadLetters(t *testing.T) {
 			checkNoError(t, must(q.Take(ctx, time.Hour)).Fail(ctx, collections.Permanent(errors.New("invalid"))))
 		}
 		checkNote(t, q.Status(), "has dropped 3 dead letters")
+		if g := net.Node(0).Status().Groups[0]; !slices.Contains(g.NoteCodes, status.CodeDeadLettersDropped) || len(g.Notes) != len(g.NoteCodes) {
+			t.Errorf("the node's status has the notes %q with the codes %q", g.Notes, g.NoteCodes)
+		}
 	})
 }
 

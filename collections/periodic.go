@@ -15,7 +15,8 @@ import (
 // Periodic configures [PriorityQueue.RunPeriodic].
 type Periodic struct {
 	// Name identifies the schedule within the queue, which stores the latest tick under it. It is required, and may have
-	// up to 256 bytes. A queue remembers the 4,096 names with the most recent ticks.
+	// up to 256 bytes. A queue remembers the 4,096 names with the most recent ticks, and RunPeriodic
+	// logs a warning if its name is displaced.
 	Name string
 	// Schedule defines the ticks. It is required.
 	Schedule Schedule
@@ -81,6 +82,8 @@ type scheduler struct {
 	build func(tick time.Time) []jobRequest
 	// blocked is set while the queue has no room, so that only the first rejection is logged.
 	blocked bool
+	// registered is set once the queue has known the schedule.
+	registered bool
 }
 
 // runPeriodic implements core.
@@ -116,6 +119,10 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	last := time.Unix(0, int64(lastTick.value)).UTC()
+	if s.registered && !lastTick.found {
+		c.claimer.logger.Warn("the queue has forgotten a periodic schedule, for example because it has more than 4,096; ticks that were due are skipped", "schedule", s.Name)
+	}
+	s.registered = lastTick.found
 	if !lastTick.found {
 		_, _, err := c.apply(ctx, c.command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
 		return 0, err

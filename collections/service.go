@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/reason"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -113,6 +114,12 @@ func (s *nodeService) Describe(n *status.Node) {
 				// The minimum lets idle queues respond after a busy queue has used up the deadline.
 				c.Jobs = i.jobSummary(max(time.Until(deadline), time.Millisecond))
 			}
+			if note := sourcesNote(int(i.sources.Get())); note != "" {
+				reason.AddGroupNote(&n.Groups[g], status.CodeSourcesNearLimit, note)
+			}
+			if note := droppedNote(c.Jobs.Dropped); note != "" {
+				reason.AddGroupNote(&n.Groups[g], status.CodeDeadLettersDropped, note)
+			}
 			if i.kind == kindLog {
 				if c.Log = i.logSummary(max(time.Until(deadline), time.Millisecond)); c.Log != nil {
 					c.Elements = int(min(c.Log.Next-c.Log.Oldest, math.MaxInt))
@@ -132,7 +139,7 @@ func (i *instance) jobSummary(timeout time.Duration) status.JobSummary {
 	if s, ok := i.jobStats(timeout); ok {
 		i.metrics.jobs.Store(&status.JobSummary{
 			Managed: s.Managed, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
-			OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts,
+			OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts, Dropped: s.Dropped,
 			LastError: names.Line(s.LastError, maxStatusError), LastErrorAt: s.LastErrorAt,
 		})
 	}

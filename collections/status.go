@@ -58,10 +58,7 @@ func (c *collection) status() Status {
 	if c.kind == kindLog {
 		c.describeLog(&s)
 	}
-	if s.Jobs.Dropped > 0 {
-		s.Note = fmt.Sprintf("the queue has dropped %d dead letters, because it had too many; raise JobPolicy.MaxFailed or resolve them earlier", s.Jobs.Dropped)
-	}
-	s.Note = cmp.Or(sourcesNote(s.Sources), s.Note)
+	s.Note = cmp.Or(sourcesNote(s.Sources), droppedNote(s.Jobs.Dropped), s.Note)
 	s.Refused = describeRejection(&schema)
 	if err := c.types.checkSchema(&schema); err != nil && c.owner == nil {
 		s.Reason = err.Error()

@@ -224,6 +224,16 @@ const CodeQueueNotDraining Code = "queue-not-draining"
 const (
 	// CodeLogConsumerBehind means that retention is about to remove items that a cursor or a worker group has not processed.
 	CodeLogConsumerBehind Code = "log-consumer-behind"
-	// CodeLogItemsLost means that retention has removed such items.
+	// CodeLogItemsLost means that retention has removed such items, or that a worker group has dropped dead letters.
 	CodeLogItemsLost Code = "log-items-lost"
+	// CodeLogWorkersLimited means that a worker group is close to or at a limit, or that its items lack their key.
+	CodeLogWorkersLimited Code = "log-workers-limited"
+)
+
+// Codes of the notes of collections.
+const (
+	// CodeSourcesNearLimit means that a collection has at least three quarters of the sources that it can hold.
+	CodeSourcesNearLimit Code = "sources-near-limit"
+	// CodeDeadLettersDropped means that a queue has dropped dead letters because it had too many.
+	CodeDeadLettersDropped Code = "dead-letters-dropped"
 )

@@ -196,6 +196,8 @@ type JobSummary struct {
 	Completed uint64 `json:"completed,omitempty"`
 	// FailedAttempts is the number of attempts that have failed since the queue became managed.
 	FailedAttempts uint64 `json:"failed_attempts,omitempty"`
+	// Dropped is the number of dead letters that the queue has removed because it had too many.
+	Dropped uint64 `json:"dropped,omitempty"`
 	// LastError is the error of the latest failed attempt. In a [Node], it is one line of at most 256 bytes.
 	LastError string `json:"last_error,omitempty"`
 	// LastErrorAt is the time of that attempt, on the group's clock.

@@ -46,6 +46,7 @@ type jobStats struct {
 	OldestReady    int64  `json:"oldest_ready_ms"`
 	Completed      uint64 `json:"completed"`
 	FailedAttempts uint64 `json:"failed_attempts"`
+	Dropped        uint64 `json:"dropped,omitempty"` // dead letters beyond max_failed
 }
 
 var (
@@ -228,7 +229,7 @@ func deadLetterHandler(apply func(*jsonQueue, context.Context) (collections.Outc
 func getJobStats(ctx context.Context, c *call) (response, error) {
 	s, err := c.collection.Status(ctx)
 	j := s.Jobs
-	return response{value: jobStats{j.Managed, j.Ready, j.Delayed, j.Taken, j.Failed, j.OldestReady.Milliseconds(), j.Completed, j.FailedAttempts}}, err
+	return response{value: jobStats{j.Managed, j.Ready, j.Delayed, j.Taken, j.Failed, j.OldestReady.Milliseconds(), j.Completed, j.FailedAttempts, j.Dropped}}, err
 }
 
 func getPolicy(ctx context.Context, c *call) (response, error) {

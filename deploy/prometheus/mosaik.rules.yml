@@ -349,7 +349,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.collection }}: retention has removed items that a consumer had not processed"
+          summary: "{{ $labels.collection }}: a consumer has lost items to retention or as dropped dead letters"
           description: >-
             The consumer {{ $labels.consumer }} ({{ $labels.kind }}) has lost items. Repair its results from another source,
             and let it continue with the oldest item.

@@ -320,8 +320,18 @@ var advice = map[status.Code]Advice{
 		Action: `Start the consumer, make it faster, or raise the log's retention. If it is no longer needed, delete it with "mosaik log forget".`,
 	},
 	status.CodeLogItemsLost: {
-		Action: `The log no longer has these items. To accept the loss, move the consumer with "mosaik log seek". ` +
-			"Raise the log's retention to prevent further losses.",
+		Action: `The consumer will not receive these items. To accept the loss, move the consumer with "mosaik log seek". ` +
+			"To prevent further losses, raise the log's retention, or MaxFailed if dead letters were dropped.",
+	},
+	status.CodeLogWorkersLimited: {
+		Action: `Find out why the oldest item fails or hangs, resolve the dead letters that "mosaik log failed" lists, ` +
+			"and check that the items have the field of OrderBy.",
+	},
+	status.CodeSourcesNearLimit: {
+		Action: `List the sources with "mosaik KIND sources", and delete those of finished producers with "mosaik KIND delete-source".`,
+	},
+	status.CodeDeadLettersDropped: {
+		Action: `Retry or purge dead letters earlier, or raise the limit with "mosaik queue policy --max-failed".`,
 	},
 }
 
@@ -367,4 +377,6 @@ var notes = map[status.Code]Note{
 	status.CodeTimeAhead:            {"clock", Warn, "the time of {group} is ahead of the clock of {who}"},
 	status.CodeMergeBlocked:         {"histories", Warn, "a history of {group} on {who} is waiting to be merged"},
 	status.CodeMerging:              {"merging", Info, "{group} is merging with another history"},
+	status.CodeSourcesNearLimit:     {OtherKind, Warn, "{group} is close to its limit of sources"},
+	status.CodeDeadLettersDropped:   {OtherKind, Info, "{group} has dropped dead letters"},
 }

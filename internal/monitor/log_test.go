@@ -27,6 +27,8 @@ func TestLogConsumerFallsBehind(t *testing.T) {
 	report(status.LogConsumer{RetentionUsed: 1, Lost: 12})
 	expect(t, "problems", fx.problems(),
 		`error: orders has a consumer that has lost items; retention has removed items that cursor "audit" had not processed (12 lost)`)
+	report(status.LogConsumer{Note: "all keys wait"})
+	expect(t, "problems", fx.problems(), "warn: orders has a worker group that needs attention; all keys wait")
 	report(status.LogConsumer{})
 	expect(t, "problems", fx.problems())
 }

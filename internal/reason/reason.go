@@ -5,6 +5,7 @@ package reason
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/internal/link"
@@ -67,6 +68,11 @@ func (l List) Codes() (codes []status.Code) {
 
 // String returns the messages, separated by semicolons.
 func (l List) String() string { return strings.Join(l.Texts(), "; ") }
+
+// AddGroupNote appends a note and its code to the status of a group.
+func AddGroupNote(g *status.Group, code status.Code, text string) {
+	g.Notes, g.NoteCodes = append(slices.Clip(g.Notes), text), append(slices.Clip(g.NoteCodes), code)
+}
 
 // AddNote appends a note and its code to the status of a node.
 func AddNote(n *status.Node, code status.Code, text string) {
