@@ -43,7 +43,7 @@ type exportedValue struct {
 
 var exportedValues = rapid.Custom(func(t *rapid.T) exportedValue {
 	v := exportedValue{
-		Time:  time.Unix(rapid.Int64().Draw(t, "seconds"), rapid.Int64Range(0, 999999999).Draw(t, "nanoseconds")),
+		Time:  time.Unix(rapid.Int64().Draw(t, "seconds")*1_000_000_007, rapid.Int64Range(0, 999999999).Draw(t, "nanoseconds")), // The factor reaches distant years.
 		Rat:   big.NewRat(rapid.Int64().Draw(t, "numerator"), rapid.Int64Min(1).Draw(t, "denominator")),
 		Float: rapid.OneOf(rapid.Float32(), rapid.Just(float32(math.NaN())), rapid.Just(float32(math.Inf(-1)))).Draw(t, "float"),
 		Bytes: rapid.SliceOf(rapid.Byte()).Draw(t, "bytes"),
