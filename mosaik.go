@@ -136,7 +136,8 @@ func init() { node.Of = func(network any) *node.Node { return network.(*Network)
 // call. The node runs until [Network.Close]. Without options it has a new random identity and reach [Host].
 func New(ctx context.Context, network string, opts ...Option) (*Network, error) {
 	given := network
-	if network = input.Setting(given); network == "" {
+	network = input.Setting(given)
+	if network == "" {
 		return nil, fmt.Errorf("mosaik: open: the network name is empty")
 	}
 	cfg := node.Config{

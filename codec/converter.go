@@ -278,7 +278,8 @@ func (conv *conversion) convertMap(s *shape, depth int) error {
 		e, outer := mapEntry{key: len(conv.out)}, conv.key
 		conv.key = true
 		err := conv.value(s.key, depth)
-		if conv.key = outer; err != nil {
+		conv.key = outer
+		if err != nil {
 			return err
 		}
 		key := conv.buf[start:conv.pos]

@@ -108,7 +108,8 @@ func TestConvertUnionsAndZeros(t *testing.T) {
 		c, err := Convert(name, from, to)
 		if err == nil {
 			var out []byte
-			if out, err = c.Append([]byte("x"), []byte(raw)); string(out) != "x" {
+			out, err = c.Append([]byte("x"), []byte(raw))
+			if string(out) != "x" {
 				t.Errorf("%s to %s: %x", from, to, out)
 			}
 		}

@@ -82,7 +82,8 @@ func TestRaw(t *testing.T) {
 	if err := c.Decode(src, &back); err != nil || string(back) != "bytes" {
 		t.Fatalf("%q, %v", back, err)
 	}
-	if src[0] = 'X'; back[0] != 'b' {
+	src[0] = 'X'
+	if back[0] != 'b' {
 		t.Error("Decode retains its input")
 	}
 	if err := c.Decode(nil, &back); err != nil || back != nil {

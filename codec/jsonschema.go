@@ -42,7 +42,8 @@ type schemaWriter struct {
 type object = map[string]any
 
 func (w *schemaWriter) schemaOf(s *shape) object {
-	if w.budget--; w.budget < 0 || w.active[s] {
+	w.budget--
+	if w.budget < 0 || w.active[s] {
 		return object{}
 	}
 	w.active[s] = true

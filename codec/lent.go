@@ -11,7 +11,8 @@ func (pc *postcard[T]) DecodeLent(src []byte, v *T) error {
 
 // DecodeLent is like Decode, but the value aliases src.
 func (rawCodec[T]) DecodeLent(src []byte, v *T) error {
-	if *v = nil; len(src) > 0 {
+	*v = nil
+	if len(src) > 0 {
 		*v = src[:len(src):len(src)]
 	}
 	return nil

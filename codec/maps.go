@@ -61,7 +61,8 @@ func appendMap(dst []byte, s *shape, p unsafe.Pointer, depth int) (_ []byte, err
 	defer s.release(m)
 	*(*unsafe.Pointer)(m.table.p) = table
 	m.entries = m.entries[:0]
-	if dst = appendUvarint(dst, uint64(m.table.Len())); m.table.Len() == 0 {
+	dst = appendUvarint(dst, uint64(m.table.Len()))
+	if m.table.Len() == 0 {
 		return dst, nil
 	}
 	for m.iter.Reset(m.table.Value); m.iter.Next(); {

@@ -194,7 +194,8 @@ func (r *reader) readOrderedNumber() (n number, err error) {
 		return n, errTruncated
 	}
 	size := int(r.buf[r.pos]) - orderedZero
-	if n.negative = size < 0; n.negative {
+	n.negative = size < 0
+	if n.negative {
 		size = -size
 		n.bits = math.MaxUint64
 	}

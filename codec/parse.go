@@ -85,7 +85,8 @@ func (p *parser) open(k kind) *shape {
 }
 
 func (p *parser) shape() (*shape, error) {
-	if p.depth++; p.depth > maxParseDepth {
+	p.depth++
+	if p.depth > maxParseDepth {
 		return nil, fmt.Errorf("nested deeper than %d", maxParseDepth)
 	}
 	defer func() { p.depth-- }()
@@ -208,7 +209,8 @@ func (p *parser) leaf() (*shape, error) {
 			case '(':
 				depth++
 			case ')':
-				if depth--; depth == 0 {
+				depth--
+				if depth == 0 {
 					s := &shape{kind: k, name: p.rest[from:i]}
 					p.rest = p.rest[i+1:]
 					return s, nil

@@ -177,7 +177,8 @@ func (r *resolver) fill(s *shape, m match, path string) (err error) {
 	case isList(from) && isList(to):
 		s.kind = kSlice
 	case isArray(from) && isArray(to):
-		if s.kind = kArray; from.len != to.len {
+		s.kind = kArray
+		if from.len != to.len {
 			return m.mismatchError(path)
 		}
 	case optional && from.kind != kOption && to.elem.kind != kOption && from.min > 0:

@@ -94,7 +94,8 @@ func (r *reader) readBigInt(x *big.Int) error {
 	if last == 0 {
 		return errDigits
 	}
-	if x.SetBits(words); sign < 0 {
+	x.SetBits(words)
+	if sign < 0 {
 		x.Neg(x)
 	}
 	return nil

@@ -66,7 +66,8 @@ func TestWriteAbandonedDuringOutage(t *testing.T) {
 				defer cancel()
 				calls := 0
 				err := increment(ctx, worker, func() {
-					if calls++; calls < 3 { // the second conflict puts the caller into the wait queue
+					calls++
+					if calls < 3 { // the second conflict puts the caller into the wait queue
 						mustWrite[int](t)(server.Put(t.Context(), 1, 10*calls))
 						return
 					}

@@ -126,7 +126,8 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 		sentAt, _ := l.clock.Read()
 		switch res, _, err := l.apply(ctx, cmd); {
 		case err != nil:
-			if responseLost = responseLost || errors.Is(err, ErrOutcomeUnknown); shouldRetry(err) {
+			responseLost = responseLost || errors.Is(err, ErrOutcomeUnknown)
+			if shouldRetry(err) {
 				continue
 			}
 			if queued || responseLost {
@@ -143,7 +144,8 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 		case !wait:
 			return nil, nil
 		}
-		if queued = true; responseLost {
+		queued = true
+		if responseLost {
 			lease, err := l.recoverGrant(ctx, call, ttl)
 			if lease != nil {
 				return lease, nil

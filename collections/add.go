@@ -66,7 +66,8 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (out Out
 			return updateStep{err: notApplied(err)}
 		}
 		var problem replica.Problem
-		if sum, problem = replica.Sum(own, string(was), string(op.Value), string(op.To)); problem != replica.None {
+		sum, problem = replica.Sum(own, string(was), string(op.Value), string(op.To))
+		if problem != replica.None {
 			return updateStep{err: c.sumError(problem)}
 		}
 		out.OK = row.OK

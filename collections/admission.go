@@ -87,10 +87,12 @@ func (c *collection) pushAll(ctx context.Context, pushes replica.Command) (a *re
 					return err
 				}
 			}
-			if a, full, err = tx.admit(ctx, ops); full {
+			a, full, err = tx.admit(ctx, ops)
+			if full {
 				tx.txn.writes = nil
 			}
-			if attempts++; attempts > strictAttempts && len(check.If) == 0 {
+			attempts++
+			if attempts > strictAttempts && len(check.If) == 0 {
 				tx.txn.readsAll = false
 			}
 			written = len(tx.txn.writes) > 0

@@ -67,7 +67,8 @@ func callHandler(ctx context.Context, handler func(context.Context) error) error
 		defer func() {
 			if !returned {
 				p := &panicError{value: recover(), stack: debug.Stack()}
-				if err = p; p.value == nil {
+				err = p
+				if p.value == nil {
 					p.value = "the handler called runtime.Goexit"
 				}
 			}
@@ -103,7 +104,8 @@ func (a *attempt) report() {
 	case a.err == nil:
 		err = a.settle(j.Done)
 	case a.claim == replica.ClaimGone: // the lease has expired or will expire
-		if err = a.err; c.claimer.claimCtx.Err() == nil { // otherwise Close releases the job
+		err = a.err
+		if c.claimer.claimCtx.Err() == nil { // otherwise Close releases the job
 			c.claimer.untrack(j.token)
 		}
 	case snoozed:

@@ -166,7 +166,8 @@ func (c *claimer) serve() {
 			if expected == 0 {
 				continue
 			}
-			if batch, more = c.nextBatch(min(expected, maxClaimBatch)); !more {
+			batch, more = c.nextBatch(min(expected, maxClaimBatch))
+			if !more {
 				return
 			}
 			c.serveBatch(batch) // if the claims overtake the jobs, the next iterations claim them
@@ -227,7 +228,8 @@ func (c *claimer) awaitJobs(committed groups.Watch, next int64) (expected int, e
 	c.mu.Lock()
 	c.wake = wake
 	c.mu.Unlock()
-	if _, err = committed.Changed(ctx); ctx.Err() != nil && c.claimCtx.Err() == nil {
+	_, err = committed.Changed(ctx)
+	if ctx.Err() != nil && c.claimCtx.Err() == nil {
 		err = nil
 	}
 	c.mu.Lock()
@@ -354,7 +356,8 @@ func (c *claimer) execute(n int, command func(i int) replica.Command) ([]claimRe
 		}
 		responses := make([]claimResponse, n)
 		for i, r := range res.Values {
-			if responses[i] = (claimResponse{result: *r, sentAt: sentAt}); r.OK {
+			responses[i] = (claimResponse{result: *r, sentAt: sentAt})
+			if r.OK {
 				c.track(responses[i].ref())
 			}
 		}

@@ -183,7 +183,8 @@ func (s *clientService) subscribe(cl *client) (unsubscribe func()) {
 	return func() {
 		s.clientsMu.Lock()
 		defer s.clientsMu.Unlock()
-		if delete(s.clients[group], cl); len(s.clients[group]) == 0 {
+		delete(s.clients[group], cl)
+		if len(s.clients[group]) == 0 {
 			delete(s.clients, group)
 		}
 	}

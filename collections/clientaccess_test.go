@@ -23,7 +23,8 @@ func checkDenied(t *testing.T, c *counterClient, reason string) {
 	_, _, readErr := c.Get(collections.WithStaleReads(t.Context()), "k")
 	_, writeErr := c.Put(t.Context(), "k", 99)
 	for _, err := range []error{readErr, writeErr} {
-		if checkIs(t, err, collections.ErrAccessDenied, collections.ErrNotApplied); err != nil && !strings.Contains(err.Error(), reason) {
+		checkIs(t, err, collections.ErrAccessDenied, collections.ErrNotApplied)
+		if err != nil && !strings.Contains(err.Error(), reason) {
 			t.Errorf("the error %q does not contain %q", err, reason)
 		}
 	}
@@ -133,7 +134,8 @@ func TestClientWithEarlierRelease(t *testing.T) {
 		c, start := newCounterClient(t, net.Node(0)), time.Now()
 		checkIs(t, c.When().Online(ctx), collections.ErrClientsUnsupported)
 		_, err := c.Put(ctx, "k", 1)
-		if checkIs(t, err, collections.ErrClientsUnsupported, collections.ErrNotApplied); time.Since(start) > 500*time.Millisecond {
+		checkIs(t, err, collections.ErrClientsUnsupported, collections.ErrNotApplied)
+		if time.Since(start) > 500*time.Millisecond {
 			t.Errorf("the errors took %v", time.Since(start))
 		}
 		openCounters(t, net.Node(0), collections.Observer())

@@ -97,7 +97,8 @@ func (m *requestMessage) Fields(c *wirefmt.Cursor) {
 	if c.Writes() {
 		number = m.x.method()
 	}
-	if wirefmt.Byte(c, &number); !c.Writes() {
+	wirefmt.Byte(c, &number)
+	if !c.Writes() {
 		create := methods[number]
 		if create == nil {
 			c.Fail("unknown method %d", number)
@@ -130,8 +131,10 @@ func (m *responseMessage) Fields(c *wirefmt.Cursor) {
 // optionalField encodes or decodes whether a pointer is set, and returns that. When decoding, it allocates the value.
 func optionalField[T any](c *wirefmt.Cursor, p **T) bool {
 	set := *p != nil
-	if c.Bool(&set); !c.Writes() {
-		if *p = nil; set {
+	c.Bool(&set)
+	if !c.Writes() {
+		*p = nil
+		if set {
 			*p = new(T)
 		}
 	}

@@ -158,7 +158,8 @@ func TestClientWatchResumesWithinAWrite(t *testing.T) {
 			if err != nil || change.At != next {
 				t.Fatalf("got %+v and the error %v, want an insertion at %d", change, err, next)
 			}
-			if next++; next == 100 {
+			next++
+			if next == 100 {
 				net.Kill(memberOf(net, c))
 			}
 		}

@@ -89,7 +89,8 @@ func (cl *client) connection() (c Connection) {
 	if cl.lifetime.Err() != nil {
 		return Connection{Reason: "the client is closed"}
 	}
-	if c.Online = v.online(); !c.Online {
+	c.Online = v.online()
+	if !c.Online {
 		c.Reason = cl.problemOf(v).Error()
 	}
 	switch r := v.route; {
@@ -164,7 +165,8 @@ func (cl *client) awaitView(ctx context.Context, what string, ok func(*routeView
 // fetchValue reads the value of one element.
 func fetchValue[V any](ctx context.Context, c clientCore, q rowQuery) (out Outcome[V], err error) {
 	f, err := c.fetch(ctx, q)
-	if out.Version = f.version; err == nil {
+	out.Version = f.version
+	if err == nil {
 		out.OK, err = f.decode(nil, nil, &out.Value)
 	}
 	return out, err

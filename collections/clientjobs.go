@@ -53,7 +53,8 @@ func (o *jobOffers) offer(ready, want int, wake context.CancelFunc) (n int, retr
 	if !now.Before(o.expiry) {
 		o.open = 0
 	}
-	if n = min(ready-o.open, want); n > 0 {
+	n = min(ready-o.open, want)
+	if n > 0 {
 		o.open, o.expiry = o.open+n, now.Add(offerTimeout)
 		return n, 0
 	}
@@ -71,7 +72,8 @@ func (o *jobOffers) offer(ready, want int, wake context.CancelFunc) (n int, retr
 func (c *collection) claimable(ctx context.Context, consistency groups.Consistency) (n int, next time.Duration, err error) {
 	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
 		now, due := c.now(), int64(0)
-		if n, due, _ = m.data.Claimable(now, c.types.digest(), maxClaimBatch); due != 0 {
+		n, due, _ = m.data.Claimable(now, c.types.digest(), maxClaimBatch)
+		if due != 0 {
 			next = time.Duration(max(due-now, 0)) + contentionDelay
 		}
 	}), consistency)
@@ -106,7 +108,8 @@ func (c *collection) awaitOffer(ctx context.Context, want int) (int, error) {
 		_, err = committed.Changed(wait)
 		woken := wait.Err() != nil
 		timer.Stop()
-		if wake(); err != nil && !woken {
+		wake()
+		if err != nil && !woken {
 			return 0, notApplied(err)
 		}
 	}
@@ -132,7 +135,8 @@ func (x *jobsExchange) request(c *wirefmt.Cursor) {
 	wirefmt.Int(c, &x.want, maxClaimBatch)
 	limited, wait := !x.deadline.IsZero(), max(time.Until(x.deadline), 0)
 	c.Bool(&limited)
-	if wirefmt.Int(c, &wait, math.MaxInt64); limited && !c.Writes() {
+	wirefmt.Int(c, &wait, math.MaxInt64)
+	if limited && !c.Writes() {
 		x.deadline = time.Now().Add(wait)
 	}
 	if optionalField(c, &x.once) {
@@ -147,7 +151,8 @@ func (x *jobsExchange) serve(ctx context.Context, m *collection, _ func() error)
 		return errNotAQueue
 	}
 	ready, _, err := m.claimable(ctx, groups.Weak)
-	if x.ready, _ = m.offers.offer(ready, max(x.want, 1), nil); x.ready > 0 || err != nil {
+	x.ready, _ = m.offers.offer(ready, max(x.want, 1), nil)
+	if x.ready > 0 || err != nil {
 		return err
 	}
 	if x.deadline.IsZero() {
@@ -195,7 +200,8 @@ func (c *claimer) serveClient() {
 		if !more {
 			return
 		}
-		if c.readyJobs.Store(0); len(batch) > 0 {
+		c.readyJobs.Store(0)
+		if len(batch) > 0 {
 			c.serveBatch(batch)
 		} else if err != nil {
 			c.coll.sleep(c.claimCtx, offlineRetryDelay)
@@ -228,7 +234,8 @@ func (c *claimer) executeAtMember(n int, command func(i int) replica.Command) ([
 		c.readyJobs.Store(int32(x.readyJobs))
 		responses := make([]claimResponse, n)
 		for i, r := range x.results {
-			if responses[i] = (claimResponse{result: r.result, origin: r.origin, lastError: r.lastError, sentAt: sentAt}); r.OK {
+			responses[i] = (claimResponse{result: r.result, origin: r.origin, lastError: r.lastError, sentAt: sentAt})
+			if r.OK {
 				c.track(responses[i].ref())
 			}
 		}

@@ -197,7 +197,8 @@ func TestLockClientSurvivesItsMember(t *testing.T) {
 				}
 				expect(t, "[0 0 0 0] 1")(tokens, len(must(collect(holder.Holders(ctx)))))
 				mustRelease(t, lease)
-				if waiters.Wait(); !slices.IsSorted(tokens) || tokens[0] <= lease.Token() {
+				waiters.Wait()
+				if !slices.IsSorted(tokens) || tokens[0] <= lease.Token() {
 					t.Errorf("the waiters got the tokens %v after %d", tokens, lease.Token())
 				}
 			})

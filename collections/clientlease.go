@@ -95,7 +95,8 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 			return &leasedJob{claimCredential(cl.instance.access.Group, claim).token(), r.Count, r.origin, r.lastError}, nil
 		}
 		cl.claimer.warnUnreadable()
-		if cl.claimer.releaseUntried(claim, undecodableDelay); once != nil {
+		cl.claimer.releaseUntried(claim, undecodableDelay)
+		if once != nil {
 			return nil, notApplied(ErrLost) // the key is used up
 		}
 	}
@@ -160,7 +161,8 @@ func (l *lock) acquireLease(ctx context.Context, key replica.Text, lease, wait t
 		}
 		return "", err
 	}
-	if credential.number = res.Token; res.Replayed { // the caller measures the lease from this call
+	credential.number = res.Token
+	if res.Replayed { // the caller measures the lease from this call
 		if err := l.extendDetached(withoutWriteID(ctx), credential.token(), lease); err != nil {
 			return "", err
 		}

@@ -100,7 +100,8 @@ func (x *pageExchange) request(c *wirefmt.Cursor) {
 	for _, text := range []*string{&x.from, &x.to, &x.cursor} {
 		c.Text(text, maxWireText)
 	}
-	if wirefmt.Byte(c, &x.order); optionalField(c, &x.state) {
+	wirefmt.Byte(c, &x.order)
+	if optionalField(c, &x.state) {
 		wirefmt.Byte(c, x.state)
 	}
 	wirefmt.Int(c, &x.skip, math.MaxInt)
@@ -131,7 +132,8 @@ func (x *pageExchange) serve(ctx context.Context, m *collection, _ func() error)
 	size := 0
 	for cursor, row := range x.source(f, m.kind, m.now()) {
 		if x.state == nil || row.Job.State == *x.state {
-			if x.more = len(x.rows) >= x.limit || size >= maxPageBytes; x.more {
+			x.more = len(x.rows) >= x.limit || size >= maxPageBytes
+			if x.more {
 				break
 			}
 			x.rows = append(x.rows, row)
@@ -159,7 +161,8 @@ func (x *pageExchange) source(f *replica.Frozen, k kind, now int64) iter.Seq2[st
 				rows = q.FailedJobsAfter(x.cursor, now)
 			}
 			for cursor, row := range rows {
-				if skipped++; skipped > x.skip && !yield(cursor, visibleJob(row, q, now)) {
+				skipped++
+				if skipped > x.skip && !yield(cursor, visibleJob(row, q, now)) {
 					return
 				}
 			}
@@ -220,9 +223,11 @@ func (cl *client) encodePageRequest(r *pageRequest) (*pageExchange, error) {
 	if r.after != nil {
 		x.from = max(x.from, bound(r.after)+"\x00")
 	}
-	if bound(r.prefix); r.prefix != nil && err == nil {
+	bound(r.prefix)
+	if r.prefix != nil && err == nil {
 		from, to, _ := cl.types.encodeRange(keyRange{from: r.prefix, prefix: true})
-		if x.from = max(x.from, from); x.to == "" || to != "" && to < x.to {
+		x.from = max(x.from, from)
+		if x.to == "" || to != "" && to < x.to {
 			x.to = to
 		}
 	}

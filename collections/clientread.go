@@ -58,7 +58,8 @@ func (x *describeExchange) response(c *wirefmt.Cursor) {
 	if c.Writes() {
 		text, _ = json.Marshal(withoutGroup) // a failure leaves text that the client rejects
 	}
-	if c.Part(&text); !c.Writes() && json.Unmarshal(text, withoutGroup) != nil {
+	c.Part(&text)
+	if !c.Writes() && json.Unmarshal(text, withoutGroup) != nil {
 		c.Fail("invalid status")
 	}
 }
@@ -66,11 +67,13 @@ func (x *describeExchange) response(c *wirefmt.Cursor) {
 func (x *describeExchange) serve(ctx context.Context, m *collection, _ func() error) error {
 	err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
 		x.schema, x.policy = *sm.data.Schema(), replica.DefaultPolicy
-		if x.version, x.resume = positionOf(sm.data); m.kind == kindQueue {
+		x.version, x.resume = positionOf(sm.data)
+		if m.kind == kindQueue {
 			x.policy = sm.data.Queue().Policy()
 		}
 	}), consistencyOf(x.stale))
-	if x.length = m.length(); x.withStatus {
+	x.length = m.length()
+	if x.withStatus {
 		x.status = new(m.status())
 	}
 	if err == nil { // the reads above return nothing if the handle is closed
@@ -170,7 +173,8 @@ func (x *rowExchange) findInList(data *replica.Replica) {
 	if i == replica.Last {
 		i = n - 1
 	}
-	if x.found = i < n; x.found {
+	x.found = i < n
+	if x.found {
 		x.row.Value = data.List().Get(int(i))
 	}
 	x.since, x.history = max(data.Since(data.Changed()), 1), data.History().Number()
@@ -232,7 +236,8 @@ func (cl *client) fetch(ctx context.Context, q rowQuery) (*fetched, error) {
 	}
 	x := &rowExchange{selector: q.selector, index: q.index, stale: isStale(ctx)}
 	var err error
-	if x.key, err = cl.types.encodeKey(q.key); cl.types.current.Load() == nil {
+	x.key, err = cl.types.encodeKey(q.key)
+	if cl.types.current.Load() == nil {
 		return &fetched{version: cl.version()}, nil // a collection without types is empty
 	} else if err != nil {
 		return new(fetched), notApplied(err)

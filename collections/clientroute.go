@@ -162,7 +162,8 @@ func (cl *client) runRouter() {
 	for {
 		now := time.Now()
 		timer.Stop()
-		if r.choose(now); r.current.fitness() >= healthy {
+		r.choose(now)
+		if r.current.fitness() >= healthy {
 			stopWatching()
 			r.endSearch()
 			catalogChanged, stopWatching = nil, func() {}
@@ -254,7 +255,8 @@ func (r *router) switchTo(next *route) {
 		}
 		defer old.retire()
 	}
-	if r.current = nil; next != nil {
+	r.current = nil
+	if next != nil {
 		r.current = &route{host: next.host, session: next.session}
 		r.current.retired, r.current.retire = context.WithCancel(r.lifetime)
 		r.instance.deduplicates.Store(next.health().Deduplicates)
@@ -343,7 +345,8 @@ func (r *router) distance(p discovery.PeerInfo) int {
 	}
 	rtt, ok := r.instance.node.Host.RTT(p.ID())
 	if !ok {
-		if rtt, ok = p.RTT(); !ok {
+		rtt, ok = p.RTT()
+		if !ok {
 			rtt = unknownRTT
 		}
 	}
@@ -394,7 +397,8 @@ func (r *router) publish(now time.Time) {
 	if r.current != nil && r.current.health().Deduplicates {
 		r.instance.deduplicates.Store(true)
 	}
-	if r.everOnline = r.everOnline || v.online(); !v.online() {
+	r.everOnline = r.everOnline || v.online()
+	if !v.online() {
 		v.problem, v.final = r.diagnose(now)
 	}
 	old := r.view.Load()

@@ -73,7 +73,8 @@ func (cl *client) runActivation(a *activation) {
 	x := &writeExchange{commands: []replica.Command{{Once: &replica.Once{Mode: replica.OnceActivate}}}}
 	a.err = cl.send(cl.lifetime, x, callWrite)
 	if errors.Is(a.err, groups.ErrNotKnownYet) {
-		if a.at = time.Now(); a.first {
+		a.at = time.Now()
+		if a.first {
 			cl.logger.Warn("the client cannot deduplicate writes yet, so a member that fails can leave their outcome unknown", "err", a.err)
 		}
 	}

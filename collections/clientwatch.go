@@ -71,7 +71,8 @@ func (x *watchExchange) serve(ctx context.Context, m *collection, flush func() e
 		size += len(change.Key) + len(change.Priority) + len(change.OldPriority) + len(change.New.Data) + len(change.Old.Data)
 		return len(x.changes) < maxChunkChanges && size < maxChunkBytes || send()
 	}, func(position Version) bool {
-		if x.caughtUp, x.reached = true, position; (len(x.changes) > 0 || position != sent) && !send() {
+		x.caughtUp, x.reached = true, position
+		if (len(x.changes) > 0 || position != sent) && !send() {
 			return false
 		}
 		sent, finished = position, !x.follow
@@ -93,7 +94,8 @@ func (cl *client) changes(ctx context.Context, from Version, follow bool, yield 
 	each := func() bool {
 		if len(x.changes) > 0 {
 			cl.learnSchema(&x.schema)
-			if mismatch = notApplied(cl.types.checkSchema(&x.schema)); mismatch != nil {
+			mismatch = notApplied(cl.types.checkSchema(&x.schema))
+			if mismatch != nil {
 				return false
 			}
 		}
@@ -102,7 +104,8 @@ func (cl *client) changes(ctx context.Context, from Version, follow bool, yield 
 			if partial.isRepetition(w, x.from) {
 				continue
 			}
-			if x.from = w.resume; !deliver(&x.schema, &w.Change, w.resume) {
+			x.from = w.resume
+			if !deliver(&x.schema, &w.Change, w.resume) {
 				return false
 			}
 		}
@@ -136,7 +139,8 @@ func (p *partialWrite) isRepetition(w *watchedChange, from Version) bool {
 		*p = partialWrite{}
 		return false
 	}
-	if p.seen++; p.seen <= p.delivered {
+	p.seen++
+	if p.seen <= p.delivered {
 		return true
 	}
 	p.delivered++
@@ -212,7 +216,8 @@ func (x *exportExchange) serve(ctx context.Context, m *collection, flush func() 
 	if err == nil {
 		err = w.send()
 	}
-	if x.data = nil; errors.Is(err, errStopped) {
+	x.data = nil
+	if errors.Is(err, errStopped) {
 		return errStopped
 	}
 	return err
@@ -227,7 +232,8 @@ type exportWriter struct {
 func (w *exportWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) && err == nil {
 		part := p[n:min(len(p), n+maxChunkBytes-len(w.x.data))]
-		if w.x.data, n = append(w.x.data, part...), n+len(part); len(w.x.data) == maxChunkBytes {
+		w.x.data, n = append(w.x.data, part...), n+len(part)
+		if len(w.x.data) == maxChunkBytes {
 			err = w.send()
 		}
 	}

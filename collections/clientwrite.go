@@ -74,12 +74,14 @@ func (x *writeExchange) response(c *wirefmt.Cursor) {
 	for i := range x.results {
 		r := &x.results[i]
 		r.omitted = size > maxPageBytes && x.commands[i].Once != nil
-		if c.Bool(&r.omitted); r.omitted {
+		c.Bool(&r.omitted)
+		if r.omitted {
 			continue
 		}
 		resultFields(c, &r.result)
 		size += r.size()
-		if wirefmt.Uint(c, &r.version); r.Token != 0 {
+		wirefmt.Uint(c, &r.version)
+		if r.Token != 0 {
 			timeField(c, &r.origin.EnqueuedAt)
 			c.Text(&r.origin.Trace, maxWireText)
 			c.Text(&r.lastError, maxWireText)
@@ -91,7 +93,8 @@ func (x *writeExchange) response(c *wirefmt.Cursor) {
 }
 
 func (x *writeExchange) resetResults() {
-	if x.oneResult[0], x.results = (writeResult{}), x.oneResult[:]; len(x.commands) > 1 {
+	x.oneResult[0], x.results = (writeResult{}), x.oneResult[:]
+	if len(x.commands) > 1 {
 		x.results = make([]writeResult, len(x.commands))
 	}
 }
@@ -100,7 +103,8 @@ func (x *writeExchange) resetResults() {
 func commandField(c *wirefmt.Cursor, cmd *replica.Command) {
 	if !c.Writes() {
 		var encoded []byte
-		if c.Part(&encoded); c.Err() == nil {
+		c.Part(&encoded)
+		if c.Err() == nil {
 			if err := replica.Codec().Decode(encoded, cmd); err != nil {
 				c.Fail("%v", err)
 			}
@@ -163,7 +167,8 @@ func (x *writeExchange) serveMany(ctx context.Context, m *collection) error {
 			m.instance.metrics.recordWrite(res, nil)
 		}
 		r := &x.results[i]
-		if r.result, r.version = *res, batch.Range.First+Version(i); res.Replayed {
+		r.result, r.version = *res, batch.Range.First+Version(i)
+		if res.Replayed {
 			r.version = Version(res.FirstVersion)
 		}
 		if len(x.commands) == 1 {
@@ -181,7 +186,8 @@ func (c *collection) applyForClient(ctx context.Context, cmd replica.Command) (r
 	switch {
 	case c.kind == kindQueue && len(cmd.Do) > 0 && isPush(cmd.Do[0]):
 		var full bool
-		if res, full, version, err = c.pushAll(ctx, cmd); full {
+		res, full, version, err = c.pushAll(ctx, cmd)
+		if full {
 			res = &result{Result: replica.Result{Problem: replica.QueueFull}}
 		}
 		if err == nil && slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.MarkedFailed() }) {

@@ -230,7 +230,8 @@ func (c *collection) length() (n int) {
 		return c.logLength()
 	}
 	c.inspect(func(m *stateMachine) {
-		if n = m.data.Len(); c.kind.rows != replica.KindQueue && m.data.NextDue() != 0 {
+		n = m.data.Len()
+		if c.kind.rows != replica.KindQueue && m.data.NextDue() != 0 {
 			n -= m.data.Table().Overdue(c.now())
 		}
 	})

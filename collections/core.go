@@ -124,7 +124,8 @@ func slotWith[K comparable, V any](h handle, key K) *slotOf[K, V] {
 // get returns the value of a key, unless the key is missing or has expired.
 func get[K comparable, V any](h handle, key K) (v V, ok bool) {
 	s := slotWith[K, V](h, key)
-	if ok = h.core.get(&s.lookup); ok {
+	ok = h.core.get(&s.lookup)
+	if ok {
 		v = s.value
 	}
 	s.clear()

@@ -44,7 +44,8 @@ func (c *collection) applyToFailed(ctx context.Context, act replica.Action) (Out
 		if err != nil {
 			return countOutcome(total, version, false), err
 		}
-		if total, version = total+res.Count, v; res.Count < replica.FailedBatchSize {
+		total, version = total+res.Count, v
+		if res.Count < replica.FailedBatchSize {
 			return countOutcome(total, version, res.Replayed), nil
 		}
 		if c.client != nil {

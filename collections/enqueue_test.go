@@ -37,7 +37,8 @@ func TestUniqueJobs(t *testing.T) {
 		value := 0
 		check := func(state string, window time.Duration, want int) {
 			t.Helper()
-			if value++; mustEnqueue(t, qs[1], intSpec{Key: "a", Value: value, Unique: true, UniqueFor: window}) != want {
+			value++
+			if mustEnqueue(t, qs[1], intSpec{Key: "a", Value: value, Unique: true, UniqueFor: window}) != want {
 				t.Errorf("a unique job beside a %s job did not add %d jobs", state, want)
 			}
 		}
@@ -45,7 +46,8 @@ func TestUniqueJobs(t *testing.T) {
 		check("ready", 0, 0)
 		job := mustTake(t, qs[0], time.Minute)
 		check("taken", 0, 0)
-		if checkNoError(t, job.Done(t.Context())); job.Entry().Value != 1 {
+		checkNoError(t, job.Done(t.Context()))
+		if job.Entry().Value != 1 {
 			t.Errorf("the job has the value %d", job.Entry().Value)
 		}
 		time.Sleep(4 * time.Second)

@@ -58,7 +58,8 @@ func ExampleWorkers_RunPool() {
 
 	settlement := fills.Workers("settlement", collections.OrderBy("Account"))
 	check(settlement.RunPool(ctx, collections.Pool{Workers: 8}, func(ctx context.Context, job *collections.LogJob[Fill]) error {
-		if fmt.Println(job.Item().Value); job.Item().Offset == 2 {
+		fmt.Println(job.Item().Value)
+		if job.Item().Offset == 2 {
 			stop() // the pool drains
 		}
 		return nil
@@ -211,7 +212,8 @@ func ExampleLog_logToStateMachineToLog() {
 				break
 			}
 			must(balances.AppendFrom(ctx, "ledger", item.Offset, output...))
-			if check(cursor.Commit(ctx, item)); item.Offset == 3 {
+			check(cursor.Commit(ctx, item))
+			if item.Offset == 3 {
 				break
 			}
 		}

@@ -122,7 +122,8 @@ func ExampleMapReader_Watch() {
 	var from collections.Version // save this position to resume later, on any node
 	for c := range jobs.Watch(ctx, 1) {
 		fmt.Printf("%v %s %q\n", c.Kind, c.Key, c.New)
-		if from = c.Resume; c.Kind == collections.Deleted {
+		from = c.Resume
+		if c.Kind == collections.Deleted {
 			break
 		}
 	}

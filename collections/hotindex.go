@@ -84,7 +84,8 @@ func (h *hotKeys) fill(table *replica.Table, add func(replica.Row) bool) {
 			continue
 		}
 		// The second overhead is for the key in h.indexed.
-		if size += int64(len(row.Key)+len(row.Value.Data)) + 2*indexEntryOverhead; size > maxHotIndex || !add(row) {
+		size += int64(len(row.Key)+len(row.Value.Data)) + 2*indexEntryOverhead
+		if size > maxHotIndex || !add(row) {
 			break
 		}
 		kept = append(kept, row.Key)

@@ -149,7 +149,8 @@ func TestConcurrentRepetitionsAreAppliedOnce(t *testing.T) {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 					_, keyed := m.Update(collections.WithIdempotencyKey(ctx, fmt.Sprint(i)), "keyed", func(n int, _ bool) (int, bool) { return n + 1, true })
 					_, numbered := m.Add(collections.WithSequence(ctx, "file", uint64(3*(writes-i))), "numbered", 1)
-					if cancel(); keyed == nil && numbered == nil {
+					cancel()
+					if keyed == nil && numbered == nil {
 						i++
 					}
 				}

@@ -70,7 +70,8 @@ func TestIdleMaps(t *testing.T) {
 			return sum
 		}
 		before := counters()
-		if m.Close(); counters() != before {
+		m.Close()
+		if counters() != before {
 			t.Errorf("closing a map has changed the counters from %v to %v", before, counters())
 		}
 	})

@@ -77,7 +77,8 @@ func (x *index) apply(s *replica.Schema, c *replica.Change, add bool) {
 	key, value := x.scratch.pointers()
 	if x.types.decodeKey(c.Key, key) == nil && (add || x.values.has(x.scratch)) {
 		if c.Kind == replica.ChangePut && x.types.decodeValue(s.Type(c.New.Type), c.New.Data, value) == nil {
-			if x.values.set(x.scratch, c.Expires); !add {
+			x.values.set(x.scratch, c.Expires)
+			if !add {
 				x.growth += int64(len(c.New.Data) - len(c.Old.Data))
 			}
 		} else {

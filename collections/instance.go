@@ -125,7 +125,8 @@ func (i *instance) addHandle(handle *collection, t *types) (*types, error) {
 		i.open, i.claimSem = make(map[*collection]struct{}), make(chan struct{}, 1)
 	}
 	i.open[handle] = struct{}{}
-	if use.handles++; use.handles == 1 {
+	use.handles++
+	if use.handles == 1 {
 		all = append(slices.Clip(all), use)
 		i.handleTypes.Store(&all)
 	}
@@ -138,7 +139,8 @@ func (i *instance) removeHandle(handle *collection, t *types) (unused, last bool
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	delete(i.open, handle)
-	if t.handles--; t.handles == 0 {
+	t.handles--
+	if t.handles == 0 {
 		rest := slices.DeleteFunc(slices.Clone(typesOrNil(i.handleTypes.Load())), func(v *types) bool { return v == t })
 		i.handleTypes.Store(&rest)
 	}

@@ -204,7 +204,8 @@ func TestJobSettlement(t *testing.T) {
 		}
 		checkNoJob(t, q)
 		start := time.Now()
-		if job = mustTake(t, q, time.Second); job.Attempt() != 3 || time.Since(start) < 29*time.Second {
+		job = mustTake(t, q, time.Second)
+		if job.Attempt() != 3 || time.Since(start) < 29*time.Second {
 			t.Errorf("attempt %d after %v", job.Attempt(), time.Since(start))
 		}
 		time.Sleep(2 * time.Second)

@@ -29,7 +29,8 @@ func TestPoolReportsAResultAfterAnOutage(t *testing.T) {
 			return nil
 		})
 		time.Sleep(30 * time.Second)
-		if checkJobs(t, qs[0], ""); runs.Load() != 1 {
+		checkJobs(t, qs[0], "")
+		if runs.Load() != 1 {
 			t.Errorf("the job ran %d times", runs.Load())
 		}
 	})
@@ -47,7 +48,8 @@ func TestPoolStopsReportingAfterItsGracePeriod(t *testing.T) {
 		})
 		<-isolated
 		start := time.Now()
-		if stop(); time.Since(start) > 7*time.Second {
+		stop()
+		if time.Since(start) > 7*time.Second {
 			t.Errorf("the pool stopped after %v", time.Since(start))
 		}
 	})

@@ -68,7 +68,8 @@ func withJobTrace(ctx context.Context, encoded string) context.Context {
 // startSpan returns the context for the job's handler, and a function that ends the handler's span with its result.
 func (j *job) startSpan(ctx context.Context) (context.Context, func(error)) {
 	c := j.coll.(*collection)
-	if ctx = j.TraceContext(ctx); j.origin.Trace == "" || !c.tracer.Traces(ctx) {
+	ctx = j.TraceContext(ctx)
+	if j.origin.Trace == "" || !c.tracer.Traces(ctx) {
 		return ctx, func(error) {}
 	}
 	attributes := append(c.attributes("process"), jobAttempt.Int(j.attempt))

@@ -114,7 +114,8 @@ func TestJSONAndTypedHandlesInteroperate(t *testing.T) {
 		mustWrite[int](t)(typed.Update(t.Context(), 1, func(v int, _ bool) (int, bool) { return v + 1, true }))
 		checkEntries(t, typed.All(), map[int]int{1: 102, 2: 100})
 		for c := range json.Watch(t.Context(), from) {
-			if seen = append(seen, c.Kind.String()+" "+string(c.Key+c.New)); len(seen) == 4 {
+			seen = append(seen, c.Kind.String()+" "+string(c.Key+c.New))
+			if len(seen) == 4 {
 				break
 			}
 		}

@@ -61,7 +61,8 @@ func TestKeysAreIndependent(t *testing.T) {
 			t.Errorf("tokens %d, %d, %d; the other key is held: %v", a.Token(), empty.Token(), again.Token(), held)
 		}
 		checkNoError(t, locks[1].Close())
-		if checkNoError(t, locks[0].Strong(t.Context())); locks[0].Len() != 0 {
+		checkNoError(t, locks[0].Strong(t.Context()))
+		if locks[0].Len() != 0 {
 			t.Errorf("%d keys are held after Close", locks[0].Len())
 		}
 		for _, key := range []string{strings.Repeat("k", 4097), "\xff"} {
@@ -102,7 +103,8 @@ func TestAcquireWaitsThroughQuorumLoss(t *testing.T) {
 				for i, node := range []int{3, 2, 3, 2} {
 					startGoroutine(t, func(ctx context.Context) {
 						lease, err := acquire[node](ctx)
-						if order <- i; err != nil {
+						order <- i
+						if err != nil {
 							t.Errorf("waiter %d: %v", i, err)
 							return
 						}
@@ -139,7 +141,8 @@ func TestCrashedWaiterIsSkippedWhileOtherKeysAreBusy(t *testing.T) {
 		})
 		mustRelease(t, held)
 		start := time.Now()
-		if mustAcquireKey(t, locks[1], "a"); time.Since(start) > 1500*time.Millisecond {
+		mustAcquireKey(t, locks[1], "a")
+		if time.Since(start) > 1500*time.Millisecond {
 			t.Errorf("the crashed waiter blocked the key for %v", time.Since(start))
 		}
 	})
@@ -160,7 +163,8 @@ func TestKeyedLockExcludesUnderContention(t *testing.T) {
 					// Some callers give up, also while their grant is in flight.
 					ctx, cancel := context.WithTimeout(t.Context(), []time.Duration{time.Minute, time.Minute, 3 * time.Millisecond}[i%3])
 					lease, err := locks[w%3].Acquire(ctx, key)
-					if cancel(); errors.Is(err, context.DeadlineExceeded) && i%3 == 2 {
+					cancel()
+					if errors.Is(err, context.DeadlineExceeded) && i%3 == 2 {
 						continue
 					} else if err != nil {
 						t.Error(err)
@@ -181,7 +185,8 @@ func TestKeyedLockExcludesUnderContention(t *testing.T) {
 			})
 		}
 		start := time.Now()
-		if wg.Wait(); grants < 84 || time.Since(start) > 2*time.Second { // an abandoned grant would block its key for 2.5 s
+		wg.Wait()
+		if grants < 84 || time.Since(start) > 2*time.Second { // an abandoned grant would block its key for 2.5 s
 			t.Errorf("%d grants in %v", grants, time.Since(start))
 		}
 	})

@@ -25,7 +25,8 @@ func (w *keyWatchers) watch(key string) (events <-chan struct{}, stop func()) {
 	return ch, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if delete(w.byKey[key], ch); len(w.byKey[key]) == 0 {
+		delete(w.byKey[key], ch)
+		if len(w.byKey[key]) == 0 {
 			delete(w.byKey, key)
 		}
 	}

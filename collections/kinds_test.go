@@ -250,7 +250,8 @@ func TestBoundedVec(t *testing.T) {
 				t.Errorf("%s: the list has %v, want %v", what, got, want)
 			}
 			for c := range other.Watch(ctx, resume) {
-				if resume = c.Resume; c.Kind == collections.Inserted {
+				resume = c.Resume
+				if c.Kind == collections.Inserted {
 					watched = slices.Insert(watched, c.At, c.New)
 				} else {
 					watched = slices.Delete(watched, c.At, c.At+1)

@@ -145,7 +145,8 @@ func (k *leaseKeeper) renew() {
 		if k.ctx.Err() != nil || settled {
 			return
 		}
-		if retry = inFlight; retry { // the settlement can still fail
+		retry = inFlight
+		if retry { // the settlement can still fail
 			continue
 		}
 		switch err := j.Extend(k.ctx, j.lease); {

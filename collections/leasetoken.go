@@ -78,7 +78,8 @@ func claimCredential(group id.ID, claim replica.JobRef) *leaseCredential {
 // If once is not nil, all attempts with that identity get the same secret.
 func grantCredential(group id.ID, key string, once *replica.Once) *leaseCredential {
 	l := newLeaseCredential(key, 0)
-	if l.kind = grantedLease; once != nil {
+	l.kind = grantedLease
+	if once != nil {
 		sum := group.Derive([]byte("lease token"), once.ID[:], binary.BigEndian.AppendUint64(nil, once.Sequence))
 		l.secret = [leaseSecretSize]byte(sum[:])
 	}

@@ -24,7 +24,8 @@ func checkForgeriesFail(t *testing.T, token collections.LeaseToken, use func(col
 	checkLost(t, "an empty token", use(""))
 	for i := range token {
 		forged := []byte(token)
-		if forged[i] = 'A'; token[i] == 'A' {
+		forged[i] = 'A'
+		if token[i] == 'A' {
 			forged[i] = 'Q'
 		}
 		checkLost(t, "a forged token", use(collections.LeaseToken(forged)))

@@ -55,7 +55,8 @@ func TestAcquireReturnsAtItsDeadlineDuringAnOutage(t *testing.T) {
 		for range 3 { // the first calls start before the node has noticed the outage
 			ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)
 			_, err := locks[1].Acquire(ctx, "a")
-			if cancel(); !errors.Is(err, context.DeadlineExceeded) {
+			cancel()
+			if !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("Acquire returned %v", err)
 			}
 		}

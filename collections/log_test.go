@@ -137,7 +137,8 @@ func describeItems(items iter.Seq2[paymentItem, error], limit int) string {
 		default:
 			parts, first = append(parts, fmt.Sprint(item.Offset)), item.Offset
 		}
-		if last, limit = item.Offset, limit-1; limit == 0 {
+		last, limit = item.Offset, limit-1
+		if limit == 0 {
 			break
 		}
 	}
@@ -236,10 +237,12 @@ func TestLogTailAndAppendFromSurviveFailover(t *testing.T) {
 			for n := 1; n <= 60; {
 				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 				span, err := writer.AppendFrom(ctx, "file", uint64(n), payment{N: n})
-				if cancel(); err == nil && span.First != uint64(n) {
+				cancel()
+				if err == nil && span.First != uint64(n) {
 					t.Errorf("sequence number %d has the span %v", n, span)
 				}
-				if time.Sleep(50 * time.Millisecond); err == nil {
+				time.Sleep(50 * time.Millisecond)
+				if err == nil {
 					n++
 				}
 			}

@@ -50,7 +50,8 @@ func newWorkers(store logStore, name string, opts []WorkersOption) *workers {
 	for _, opt := range opts {
 		opt(&w.options)
 	}
-	if w.name, w.invalid = consumerName("worker group", name); w.invalid == nil && w.options.orderBy != "" {
+	w.name, w.invalid = consumerName("worker group", name)
+	if w.invalid == nil && w.options.orderBy != "" {
 		_, w.invalid = consumerName("field", w.options.orderBy)
 	}
 	return w
@@ -169,7 +170,8 @@ func (w *workers) take(ctx context.Context, lease time.Duration) (*job, *rawItem
 	for ctx.Err() == nil {
 		req := &takeRequest{ctx, min(lease, maxLease), make(chan takeResponse)}
 		w.mu.Lock()
-		if w.serving = w.serving || cl.start(w.serve); !w.serving {
+		w.serving = w.serving || cl.start(w.serve)
+		if !w.serving {
 			w.mu.Unlock()
 			return nil, nil, notApplied(ErrClosed)
 		}
@@ -234,7 +236,8 @@ func (w *workers) serve() {
 		}
 		if err == nil && x.ready {
 			var progress bool
-			if progress, x.ready, err = w.serveBatch(ctx, x.ahead); progress {
+			progress, x.ready, err = w.serveBatch(ctx, x.ahead)
+			if progress {
 				misses = 0
 			} else if err == nil { // other nodes have claimed the items first
 				misses = min(misses+1, 16)
@@ -320,7 +323,8 @@ func (w *workers) serveBatch(ctx context.Context, ahead replica.Lookahead) (prog
 			origin: replica.Origin{EnqueuedAt: x.item.time.UnixNano(), Trace: x.item.trace}, lastError: x.job.LastError,
 			history: ahead.History, extendSem: make(chan struct{}, 1), deadline: leaseDeadline(sentAt, min(r.lease, leases[i])), shortened: make(chan struct{}),
 		}
-		if batch = batch[1:]; !r.respond(takeResponse{job: j, item: &x.item}) {
+		batch = batch[1:]
+		if !r.respond(takeResponse{job: j, item: &x.item}) {
 			cl.releaseUntried(j.ref(), 0)
 		}
 	}

@@ -64,11 +64,13 @@ func (x *logLocate) resolve(v *logView) (err error) {
 	case positionOffset:
 		offset = x.position.offset
 	case positionTime:
-		if offset, x.estimated = 1, v.Dropped(x.position.time); !x.estimated {
+		offset, x.estimated = 1, v.Dropped(x.position.time)
+		if !x.estimated {
 			offset, err = v.Search(v.read, x.position.time)
 		}
 	}
-	if x.at = AtOffset(offset); x.position.kind == positionOffset && x.position.time != 0 {
+	x.at = AtOffset(offset)
+	if x.position.kind == positionOffset && x.position.time != 0 {
 		x.at = x.position
 		x.diverged, err = v.diverges(x.at)
 	} else if err == nil && offset <= x.end {

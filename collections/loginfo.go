@@ -164,7 +164,8 @@ func (x *logInspect) response(c *wirefmt.Cursor) {
 	if c.Writes() {
 		text, _ = json.Marshal(&x.info) // a failure leaves text that the client rejects
 	}
-	if c.Part(&text); !c.Writes() && json.Unmarshal(text, &x.info) != nil {
+	c.Part(&text)
+	if !c.Writes() && json.Unmarshal(text, &x.info) != nil {
 		c.Fail("invalid description of a log")
 	}
 }

@@ -75,13 +75,15 @@ func (x *logAwaitJobs) check(ctx context.Context, m *collection, consistency gro
 	var unfinished, next uint64
 	inspect := func(sm *stateMachine) {
 		w := sm.data.Log().Workers(x.name)
-		if x.ready, x.missing = false, w == nil || x.orderBy != "" && x.orderBy != w.OrderBy; x.missing {
+		x.ready, x.missing = false, w == nil || x.orderBy != "" && x.orderBy != w.OrderBy
+		if x.missing {
 			return
 		}
 		claimable, again = w.Claimable(m.now())
 		room, unfinished, next = w.Room(), w.Unfinished(), w.Next
 		x.ahead = replica.Lookahead{History: sm.data.History().Number(), OrderBy: w.OrderBy}
-		if x.ready = claimable > 0 || w.Unreported > 0; !x.ready && x.once != nil {
+		x.ready = claimable > 0 || w.Unreported > 0
+		if !x.ready && x.once != nil {
 			_, x.ready = sm.data.Recorded(x.once)
 		}
 	}
@@ -162,7 +164,8 @@ func (x *logFetch) serve(ctx context.Context, m *collection, _ func() error) (er
 	switch {
 	case len(x.offsets) > 0:
 		reached := func() bool { return m.version() >= x.version }
-		if err = m.pollLog(ctx, logPollTimeout, func() (bool, int64, error) { return reached(), 0, nil }); !reached() {
+		err = m.pollLog(ctx, logPollTimeout, func() (bool, int64, error) { return reached(), 0, nil })
+		if !reached() {
 			return err
 		}
 	case !x.stale:
@@ -197,7 +200,8 @@ func (x *logFetch) selectJobs(m *stateMachine, now int64) {
 
 // readItems sets the records. Consecutive offsets share one read.
 func (x *logFetch) readItems(v *logView) error {
-	if x.types = v.types; len(x.items) == 0 {
+	x.types = v.types
+	if len(x.items) == 0 {
 		return nil
 	}
 	lowest := slices.MinFunc(x.items, func(a, b jobItem) int { return cmp.Compare(a.item.offset, b.item.offset) })
@@ -220,7 +224,8 @@ func (x *logFetch) readItems(v *logView) error {
 				continue
 			}
 			x.items[i].record = r.SingleRecord(item)
-			if size, i = size+len(x.items[i].record), i+1; i == len(x.items) || size >= maxLogBatch {
+			size, i = size+len(x.items[i].record), i+1
+			if i == len(x.items) || size >= maxLogBatch {
 				x.items = x.items[:i]
 				return nil
 			}
@@ -273,7 +278,8 @@ func (w *workers) failedJobs(ctx context.Context, yield func(*jobItem) bool) err
 			return err
 		}
 		for i := range x.items {
-			if after = x.items[i].item.offset; !yield(&x.items[i]) {
+			after = x.items[i].item.offset
+			if !yield(&x.items[i]) {
 				return nil
 			}
 		}

@@ -123,7 +123,8 @@ func appendObjects(t *testing.T, l *collections.Log[any], field string, accounts
 func takeAll(t *testing.T, w *collections.Workers[any]) (jobs []collections.LeasedItem[any], offsets string) {
 	for {
 		job, ok, err := w.TakeLease(t.Context(), time.Hour, time.Second)
-		if checkNoError(t, err); !ok {
+		checkNoError(t, err)
+		if !ok {
 			return jobs, offsets
 		}
 		jobs, offsets = append(jobs, job), offsets+fmt.Sprint(job.Item.Offset)

@@ -140,7 +140,8 @@ func (c *collection) pollLog(ctx context.Context, timeout time.Duration, check f
 		timer, cancel := context.WithTimeout(ctx, wait)
 		_, err = committed.Changed(timer)
 		timedOut := timer.Err() != nil && ctx.Err() == nil
-		if cancel(); err != nil && !timedOut {
+		cancel()
+		if err != nil && !timedOut {
 			return err
 		}
 	}

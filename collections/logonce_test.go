@@ -46,7 +46,8 @@ func TestWorkersTakeEffectExactlyOnce(t *testing.T) {
 			batch := payments(first, first+199, 0)
 			for i := range batch {
 				p := &batch[i]
-				if p.Account = fmt.Sprint(p.N % 2 * p.N % 50); !skips(p.N) {
+				p.Account = fmt.Sprint(p.N % 2 * p.N % 50)
+				if !skips(p.N) {
 					want[p.Account] += p.N
 				}
 			}
@@ -107,7 +108,8 @@ func TestWorkersTakeEffectExactlyOnce(t *testing.T) {
 			waitForLag(total * (5 - step) / 12)
 			net.Kill(victim)
 			time.Sleep(time.Second)
-			if net.Restart(victim); victim >= 3 {
+			net.Restart(victim)
+			if victim >= 3 {
 				startWorker(victim)
 			} else {
 				openMember(victim)

@@ -158,7 +158,8 @@ func ParsePosition(text string) (Position, error) {
 	if offset, err := strconv.ParseUint(number, 10, 64); err == nil {
 		p := AtOffset(offset)
 		millis, err := strconv.ParseUint(mark, 16, 43) // 43 bits of milliseconds fit into int64 nanoseconds
-		if p.time = int64(millis) * int64(time.Millisecond); !marked || err == nil {
+		p.time = int64(millis) * int64(time.Millisecond)
+		if !marked || err == nil {
 			return p, nil
 		}
 	}
@@ -178,7 +179,8 @@ func (p *Position) UnmarshalText(text []byte) (err error) {
 }
 
 func (p *Position) fields(c *wirefmt.Cursor) {
-	if wirefmt.Byte(c, &p.kind); p.kind > positionTime {
+	wirefmt.Byte(c, &p.kind)
+	if p.kind > positionTime {
 		c.Fail("invalid kind of position %d", p.kind)
 	}
 	wirefmt.Uint(c, &p.offset)

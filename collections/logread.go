@@ -40,7 +40,8 @@ func (r *rawItem) decodeInto(v any) error {
 
 // describeRecord sets the fields that the items of a record share. types holds the versions of the value type.
 func (l *logCore) describeRecord(item *rawItem, r *replica.Record, types []string) {
-	if item.time = timeOrZero(r.Time); item.trace != string(r.Trace) {
+	item.time = timeOrZero(r.Time)
+	if item.trace != string(r.Trace) {
 		item.trace = string(r.Trace)
 	}
 	err := replica.ErrMalformedRecord
@@ -111,7 +112,8 @@ func (l *logCore) read(ctx context.Context, from, to Position, yield itemFunc) {
 		s, err = l.scanFrom(ctx, from)
 	}
 	if err == nil {
-		if s.to = min(end.at.offset, end.end); end.estimated {
+		s.to = min(end.at.offset, end.end)
+		if end.estimated {
 			_, s.to, err = l.resolve(ctx, Oldest())
 		}
 	}
@@ -181,7 +183,8 @@ func (s *logScan) run(ctx context.Context, yield itemFunc) error {
 func (s *logScan) skipTrimmed(start uint64, yield itemFunc) bool {
 	loss := TrimmedError{Oldest: start, Estimated: s.estimated}
 	expected := s.fromOldest
-	if s.fromOldest, s.estimated = false, false; start <= s.at.offset {
+	s.fromOldest, s.estimated = false, false
+	if start <= s.at.offset {
 		return true
 	}
 	end := min(start, s.to)
@@ -206,7 +209,8 @@ func (s *logScan) deliver(ctx context.Context, x *logRead, yield itemFunc) (more
 			s.log.describeRecord(&raw, r, x.types)
 		}
 		raw.offset, raw.value = item.Offset, item.Value
-		if s.at.offset, s.at.time = item.Offset+1, r.Time; !yield(&raw, nil) || s.at.offset >= s.to {
+		s.at.offset, s.at.time = item.Offset+1, r.Time
+		if !yield(&raw, nil) || s.at.offset >= s.to {
 			return false, nil
 		}
 	}

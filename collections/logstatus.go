@@ -120,7 +120,8 @@ func logMetrics(s *metric.Set[instance]) func(metric.Key, *instance, chan<- prom
 			gauge(lag, float64(c.Lag))
 			gauge(lagTime, c.LagTime/1000)
 			gauge(used, c.RetentionUsed)
-			if gauge(lost, float64(c.Lost)); c.Kind == "workers" {
+			gauge(lost, float64(c.Lost))
+			if c.Kind == "workers" {
 				gauge(failed, float64(c.Failed))
 			}
 		}

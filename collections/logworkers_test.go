@@ -85,7 +85,8 @@ func TestWorkersKeepOrderPerKey(t *testing.T) {
 				time.Sleep(rand.N(100 * time.Millisecond))
 				mu.Lock()
 				defer mu.Unlock()
-				if running[e.Account] = false; job.Attempt() == 1 && e.N%7 == 0 {
+				running[e.Account] = false
+				if job.Attempt() == 1 && e.N%7 == 0 {
 					return errors.New("busy")
 				}
 				handled[i].Add(1)
@@ -123,7 +124,8 @@ func TestWorkersOnlyOneKeyWaits(t *testing.T) {
 		checkNoError(t, takeOffset(t, w, 4).Done(ctx))
 		checkNoError(t, poison.Fail(ctx, errors.New("no funds")))
 		checkNoItem(t, w) // the backoff blocks the key
-		if poison = takeOffset(t, w, 1); poison.Attempt() != 2 || poison.LastError() != "no funds" {
+		poison = takeOffset(t, w, 1)
+		if poison.Attempt() != 2 || poison.LastError() != "no funds" {
 			t.Errorf("attempt %d follows %q", poison.Attempt(), poison.LastError())
 		}
 		checkNoError(t, poison.Fail(ctx, errors.New("still no funds")))
@@ -245,7 +247,8 @@ func TestWorkersLeaseWorksOnAnyNode(t *testing.T) {
 		checkNoError(t, there.ExtendLease(ctx, leased.Token, time.Hour))
 		checkNoError(t, here.FailLease(ctx, leased.Token, errors.New("busy")))
 		checkLost(t, "a settled lease", there.CompleteLease(ctx, leased.Token))
-		if leased = take(ctx, l, time.Minute); leased.Attempt != 2 || leased.LastError != "busy" {
+		leased = take(ctx, l, time.Minute)
+		if leased.Attempt != 2 || leased.LastError != "busy" {
 			t.Errorf("the second lease is %+v", leased)
 		}
 		checkNoError(t, here.CompleteLease(ctx, leased.Token))

@@ -59,7 +59,8 @@ func (p *parkedMaintainers) update(change func([]*maintainer) []*maintainer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.all = change(p.all)
-	if p.nonEmpty.Store(len(p.all) > 0); len(p.all) > 0 {
+	p.nonEmpty.Store(len(p.all) > 0)
+	if len(p.all) > 0 {
 		p.rejectedAt.Store(p.all[0].rejectedAt)
 	}
 }

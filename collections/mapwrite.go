@@ -35,7 +35,8 @@ type MapPut[K comparable, V any] struct {
 func (m *Map[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (Outcome[K], error) {
 	conditions := make([]condition, len(w.If))
 	for i := range w.If {
-		if conditions[i].key = &w.If[i].Key; !w.If[i].Absent {
+		conditions[i].key = &w.If[i].Key
+		if !w.If[i].Absent {
 			conditions[i].value = &w.If[i].Value
 		}
 	}

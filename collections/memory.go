@@ -25,7 +25,8 @@ func (w *memoryWatch) observe(size int64) {
 	if size >= checked && size < checked+memoryCheckStep {
 		return
 	}
-	if w.checked.Store(size); size < checked {
+	w.checked.Store(size)
+	if size < checked {
 		return
 	}
 	switch u, warned := memory.Read(), w.warned.Load(); {

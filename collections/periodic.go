@@ -177,10 +177,12 @@ func dueTicks(s Schedule, last, now time.Time, limit int) (ticks []time.Time, sk
 		ticks = ticks[:0]
 		allowed := int64(now.Sub(from)/minInterval) + maxTickBurst
 		for tick := s.Next(from); tick.After(from) && !tick.After(now); from, tick = tick, s.Next(tick) {
-			if allowed--; allowed < 0 {
+			allowed--
+			if allowed < 0 {
 				return nil, false, notApplied(fmt.Errorf("the schedule has more than one tick per %v", minInterval))
 			}
-			if ticks = append(ticks, tick); len(ticks) > limit+1 {
+			ticks = append(ticks, tick)
+			if len(ticks) > limit+1 {
 				ticks = ticks[1:]
 			}
 		}

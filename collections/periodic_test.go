@@ -35,7 +35,8 @@ func TestEachTickIsEnqueuedOnce(t *testing.T) {
 		startPool(t, qs[(leader+1)%3], collections.Pool{}, func(_ context.Context, job *intJob) error {
 			mu.Lock()
 			defer mu.Unlock()
-			if ticks = append(ticks, job.Entry().Value); job.Enqueued().Unix() < int64(job.Entry().Value) {
+			ticks = append(ticks, job.Entry().Value)
+			if job.Enqueued().Unix() < int64(job.Entry().Value) {
 				t.Errorf("tick %s was enqueued early, at %v", job.Entry().Key, job.Enqueued())
 			}
 			return nil

@@ -289,7 +289,8 @@ func TestReplacementWaitsForTheOldHandler(t *testing.T) {
 				mustEnqueue(t, qs[0], intSpec{Key: "a", Value: 1})
 				events := make(chan string, 8)
 				handler := func(ctx context.Context, job *intJob) error {
-					if events <- fmt.Sprint("start ", job.Entry().Value); job.Entry().Value == 1 {
+					events <- fmt.Sprint("start ", job.Entry().Value)
+					if job.Entry().Value == 1 {
 						events <- fmt.Sprint(runFor(ctx, time.Hour))
 						time.Sleep(5 * time.Second)
 						events <- "return"

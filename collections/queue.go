@@ -128,7 +128,8 @@ func decodeQueueChange[P cmp.Ordered, K comparable, V any](e *event) (Change[K, 
 	if !e.read(&out.Key, &out.New.Value, &out.Old.Value) {
 		return out, false
 	}
-	if out.Kind = e.kind; out.Kind == Put && e.new.read(nil, &out.New.Priority, nil) {
+	out.Kind = e.kind
+	if out.Kind == Put && e.new.read(nil, &out.New.Priority, nil) {
 		out.New.Key = out.Key
 	}
 	if e.old.typ != "" && e.old.read(nil, &out.Old.Priority, nil) {

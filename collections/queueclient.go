@@ -49,7 +49,8 @@ func (q *PriorityQueueClient[P, K, V]) Lookup(ctx context.Context, key K) (Outco
 func (q *PriorityQueueClient[P, K, V]) fetch(ctx context.Context, query rowQuery) (out Outcome[JobInfo[P, K, V]], err error) {
 	f, err := q.core.fetch(ctx, query)
 	var e Entry[P, K, V]
-	if out.Version = f.version; err == nil {
+	out.Version = f.version
+	if err == nil {
 		out.OK, err = f.decode(&e.Key, &e.Priority, &e.Value)
 	}
 	if out.OK {

@@ -68,7 +68,8 @@ func (c *collection) queue(descending bool, yield func(*row) bool) {
 		return
 	}
 	var rows iter.Seq[replica.Row]
-	if rows = f.Queue().Ascend(); descending {
+	rows = f.Queue().Ascend()
+	if descending {
 		rows = f.Queue().Descend()
 	}
 	for x := range rows {
@@ -89,7 +90,8 @@ func (c *collection) jobs(onlyFailed bool, yield func(*row, *replica.JobRow) boo
 		rows = f.Queue().FailedJobs(now)
 	}
 	for x := range rows {
-		if x = visibleJob(x, f.Queue(), now); !yield(c.queueRow(f.Schema(), x.Row), &x) {
+		x = visibleJob(x, f.Queue(), now)
+		if !yield(c.queueRow(f.Schema(), x.Row), &x) {
 			return
 		}
 	}
@@ -97,7 +99,8 @@ func (c *collection) jobs(onlyFailed bool, yield func(*row, *replica.JobRow) boo
 
 // visibleJob returns a row of a queue as reads show it at a time.
 func visibleJob(x replica.JobRow, q *replica.Queue, now int64) replica.JobRow {
-	if x.Job = x.Job.AsOf(now); !q.Managed() {
+	x.Job = x.Job.AsOf(now)
+	if !q.Managed() {
 		x.Origin, x.Job.Since, x.Job.LastError = replica.Origin{}, 0, ""
 	}
 	return x

@@ -85,7 +85,8 @@ func (u *usage) release(growth int64) {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.inFlight -= growth; u.released != nil {
+	u.inFlight -= growth
+	if u.released != nil {
 		close(u.released)
 		u.released = nil
 	}

@@ -85,7 +85,8 @@ func (t *types) hasStringKeys() bool {
 func prefixEnd(p string) string {
 	next := []byte(p)
 	for n := len(next); n > 0; n-- {
-		if next[n-1]++; next[n-1] != 0 {
+		next[n-1]++
+		if next[n-1] != 0 {
 			return string(next[:n])
 		}
 	}

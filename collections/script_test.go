@@ -71,7 +71,8 @@ func runScripts(t *testing.T, scripts []script) {
 					waitOnline(t, st.all[i])
 				}
 				for step := range strings.Lines(steps) {
-					if step = strings.TrimSpace(step); step != "" {
+					step = strings.TrimSpace(step)
+					if step != "" {
 						st.step(step)
 					}
 				}

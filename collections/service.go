@@ -121,7 +121,8 @@ func (s *nodeService) Describe(n *status.Node) {
 				reason.AddGroupNote(&n.Groups[g], status.CodeDeadLettersDropped, note)
 			}
 			if i.kind == kindLog {
-				if c.Log = i.logSummary(max(time.Until(deadline), time.Millisecond)); c.Log != nil {
+				c.Log = i.logSummary(max(time.Until(deadline), time.Millisecond))
+				if c.Log != nil {
 					c.Elements = int(min(c.Log.Next-c.Log.Oldest, math.MaxInt))
 				}
 			}

@@ -49,7 +49,8 @@ func (s *slotOf[K, V]) run(t *queryTarget) {
 	if all := t.indexMaps.Load(); all != nil {
 		for _, x := range *all {
 			if x, ok := x.(*indexMapOf[K, V]); ok {
-				if s.value, s.found = x.entries[s.key]; !s.found && x.hotOnly {
+				s.value, s.found = x.entries[s.key]
+				if !s.found && x.hotOnly {
 					break
 				}
 				if len(x.expiries) > 0 {

@@ -15,7 +15,8 @@ func TestFrozenCopyIsCollected(t *testing.T) {
 	m := newStateMachine(kindMap, new(instance))
 	read := weak.Make(m.freeze())
 	m.Apply(groups.ApplyContext{Index: 1}, replica.Command{})
-	if runtime.GC(); read.Value() != nil {
+	runtime.GC()
+	if read.Value() != nil {
 		t.Error("the frozen copy is still reachable")
 	}
 	runtime.KeepAlive(m)

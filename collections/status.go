@@ -44,7 +44,8 @@ func (c *collection) status() Status {
 	var schema replica.Schema
 	var overfull bool
 	c.inspect(func(m *stateMachine) {
-		if schema, overfull = *m.data.Schema(), m.data.Overfull(); c.kind.prioritized {
+		schema, overfull = *m.data.Schema(), m.data.Overfull()
+		if c.kind.prioritized {
 			s.Jobs = jobStatsOf(m.data.Queue(), c.now())
 		}
 	})

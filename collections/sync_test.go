@@ -363,7 +363,8 @@ func TestSyncConcurrentReads(t *testing.T) {
 		}()
 		states := 0
 		for was, n := -1, 0; n < 10_000; time.Sleep(100 * time.Microsecond) {
-			if n = r.Len(); n == was {
+			n = r.Len()
+			if n == was {
 				continue
 			}
 			if err := checkRange(r, n); err != nil {

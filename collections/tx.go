@@ -209,7 +209,8 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 			queued = err != nil && (queued || turn != 0 && errors.Is(err, ErrOutcomeUnknown))
 			return version, err
 		}
-		if queued = turn != 0; !queued {
+		queued = turn != 0
+		if !queued {
 			turn = c.newTurn()
 		} else if err := c.awaitTurn(ctx, &cmd); err != nil {
 			return 0, notApplied(err)

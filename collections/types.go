@@ -71,7 +71,8 @@ func typesOf(p typePair, priorityType string) (*types, error) {
 	if t.value, err = p.valueCoder(); err != nil {
 		return nil, fmt.Errorf("collections: values: %w", err)
 	}
-	if t.json = isJSON(t.key) || isJSON(t.value); t.json {
+	t.json = isJSON(t.key) || isJSON(t.value)
+	if t.json {
 		return t, nil
 	}
 	err = t.setCodecs(t.key, t.value, priorityType)

@@ -183,7 +183,8 @@ func TestWatchMatchesReadsAcrossVersions(t *testing.T) {
 		mustWrite[int](t)(new.Extend(t.Context(), 1, 70_000, 3))
 		var mirror []uint16
 		for c := range old.Watch(t.Context(), 0) {
-			if mirror = slices.Insert(mirror, c.At, c.New); len(mirror) == 3 {
+			mirror = slices.Insert(mirror, c.At, c.New)
+			if len(mirror) == 3 {
 				break
 			}
 		}
@@ -315,7 +316,8 @@ func TestAddedFieldWithMarshaler(t *testing.T) {
 		mustWrite[before](t)(old.Put(t.Context(), "old", before{4}))
 		calls := 0
 		add := func(v after) after {
-			if calls++; calls > 9 {
+			calls++
+			if calls > 9 {
 				t.Fatal("too many retries")
 			}
 			return after{v.N + 1, opaqueID{1, 2}}

@@ -119,7 +119,8 @@ func (c *collection) putStep(key replica.Text, exists bool, value replica.Text) 
 
 // rowAfter returns the row that results from a step.
 func (c *collection) rowAfter(s *updateStep) (row result) {
-	if row.OK = s.keep; s.keep {
+	row.OK = s.keep
+	if s.keep {
 		row.Value.Data, row.typ = string(s.op.Value), c.types.pin().row.Value
 	}
 	return row

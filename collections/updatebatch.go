@@ -129,7 +129,8 @@ func (c *collection) runUpdates(key replica.Text) {
 			}
 			return
 		}
-		if queued = c.commitUpdates(key, turn, calls); !queued {
+		queued = c.commitUpdates(key, turn, calls)
+		if !queued {
 			turn = c.newTurn()
 		}
 	}
@@ -208,7 +209,8 @@ func (c *collection) collectSteps(key replica.Text, row result, calls []*updateC
 			finishUpdates([]*updateCall{x}, nil, 0, s.err)
 			continue
 		}
-		if size += s.op.Size() + opOverhead; size > batchSize && len(in) > 0 {
+		size += s.op.Size() + opOverhead
+		if size > batchSize && len(in) > 0 {
 			x.sent.Store(false)
 			c.updates.add(key, true, calls[i:]...)
 			break

@@ -102,7 +102,8 @@ func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command) error 
 			if ahead.First != first {
 				first, since = ahead.First, time.Now()
 			}
-			if left = time.Until(since.Add(probeDelay)); ahead.Deadline != 0 {
+			left = time.Until(since.Add(probeDelay))
+			if ahead.Deadline != 0 {
 				left = time.Duration(ahead.Deadline - c.now())
 			}
 			left += time.Duration(ahead.Handles-1) * probeStagger
@@ -114,7 +115,8 @@ func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command) error 
 			}
 		}
 		if keyEvents != nil {
-			if sleep(ctx, min(left, pollInterval), keyEvents); ctx.Err() != nil {
+			sleep(ctx, min(left, pollInterval), keyEvents)
+			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
 			continue
@@ -145,7 +147,8 @@ func (c *collection) abandonTurn(turn queuedTurn) {
 		t.overflow[turn.key] = true
 		return
 	}
-	if t.abandoned = append(t.abandoned, turn); len(t.abandoned) == 1 {
+	t.abandoned = append(t.abandoned, turn)
+	if len(t.abandoned) == 1 {
 		c.background(c.removeAbandoned)
 	}
 }
@@ -168,7 +171,8 @@ func (c *collection) removeAbandoned() {
 			}
 		}
 		t.mu.Lock()
-		if t.abandoned = t.abandoned[len(batch):]; t.overflow != nil && len(t.abandoned) == 0 {
+		t.abandoned = t.abandoned[len(batch):]
+		if t.overflow != nil && len(t.abandoned) == 0 {
 			t.abandoned = batch[:1] // another round removes the turns that did not fit
 		}
 		more = len(t.abandoned) > 0

@@ -159,7 +159,8 @@ func TestWatchResetsInNewHistory(t *testing.T) {
 			}
 			at = checkChanges(t, &m.MapReader, at, fmt.Sprintf("reset, put 2=%d", writes-1))
 			mustWrite[int](t)(m.Put(t.Context(), 3, 3))
-			if checkChanges(t, &m.MapReader, at, "put 3=3"); t.Failed() {
+			checkChanges(t, &m.MapReader, at, "put 3=3")
+			if t.Failed() {
 				t.Fatalf("the new history is %s", what)
 			}
 		})

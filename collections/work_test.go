@@ -130,7 +130,8 @@ func TestLostTakeUsesNoAttempt(t *testing.T) {
 					work := func(q *jobQueue) (stop func()) {
 						return startGoroutine(t, func(ctx context.Context) {
 							_ = q.Work(ctx, time.Second, func(ctx context.Context, job *intJob) error {
-								if runs.Add(1); job.Attempt() != 1 || ctx.Err() != nil {
+								runs.Add(1)
+								if job.Attempt() != 1 || ctx.Err() != nil {
 									t.Errorf("attempt %d, context %v", job.Attempt(), ctx.Err())
 								}
 								return nil
@@ -182,7 +183,8 @@ type color struct{ name string }
 func (c color) MarshalBinary() ([]byte, error) { return []byte(c.name), nil }
 
 func (c *color) UnmarshalBinary(b []byte) error {
-	if c.name = string(b); c.name != "red" {
+	c.name = string(b)
+	if c.name != "red" {
 		return errors.New("unknown color")
 	}
 	return nil
@@ -194,7 +196,8 @@ func workUntilLast[V any](t *testing.T, q *collections.PriorityQueue[int, string
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
 	err := q.Work(ctx, time.Minute, func(_ context.Context, job *collections.Job[int, string, V]) error {
-		if keys = append(keys, job.Entry().Key); job.Entry().Key == "last" {
+		keys = append(keys, job.Entry().Key)
+		if job.Entry().Key == "last" {
 			cancel()
 		}
 		return nil

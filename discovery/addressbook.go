@@ -212,7 +212,8 @@ func (b *bookWriter) save(force bool) {
 		if err != nil && !book.failed {
 			b.d.log.Warn("failed to write the address book; after a restart this node will know only previously saved peers", "err", err)
 		}
-		if book.failed = err != nil; book.failed {
+		book.failed = err != nil
+		if book.failed {
 			book.written = nil // retry at the next check
 		}
 	}

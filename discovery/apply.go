@@ -95,7 +95,8 @@ func (d *Discovery) propagate(out catalog.Outcome, from PeerID, r *forwardBudget
 		return
 	}
 	if r != nil {
-		if r.left--; r.left < 0 {
+		r.left--
+		if r.left < 0 {
 			d.neighbors.scheduleSyncAll(from)
 			return
 		}
@@ -191,7 +192,8 @@ func (d *Discovery) Insert(e PeerEntry) bool {
 	ok := false
 	d.store.change(func(c *catalog.Core, now int64) urgency {
 		before := c.GetUnsigned(e.ID())
-		if _, ok = c.Insert(e.entry(), now); !ok {
+		_, ok = c.Insert(e.entry(), now)
+		if !ok {
 			return flushNone
 		}
 		kind := Discovered
@@ -224,7 +226,8 @@ func (d *Discovery) Remove(p PeerID) bool {
 	removed := false
 	d.store.change(func(c *catalog.Core, now int64) urgency {
 		r := c.Remove(p)
-		if removed = r != nil; !removed {
+		removed = r != nil
+		if !removed {
 			return flushNone
 		}
 		d.store.departedLocked(r, Removed)

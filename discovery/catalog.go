@@ -83,7 +83,8 @@ func newSnapshot(c *catalog.Core, rtt map[id.PeerID]time.Duration, maxRTT time.D
 	entries := make([]*wire.Entry, 0, len(s.signed)+len(s.unsigned)+len(s.lost))
 	for _, list := range [][]*catalog.Record{s.signed, s.unsigned, s.lost} {
 		for _, r := range list {
-			if entries = append(entries, s.entryOf(r)); r.Signed != nil && hasFullGroups(r.Entry) {
+			entries = append(entries, s.entryOf(r))
+			if r.Signed != nil && hasFullGroups(r.Entry) {
 				s.fullEntries = append(s.fullEntries, PeerEntry{r.Entry})
 			}
 		}
@@ -109,7 +110,8 @@ func (s *snapshot) recordAt(i int) *catalog.Record {
 	if i < len(s.signed) {
 		return s.signed[i]
 	}
-	if i -= len(s.signed); i < len(s.unsigned) {
+	i -= len(s.signed)
+	if i < len(s.unsigned) {
 		return s.unsigned[i]
 	}
 	return s.lost[i-len(s.unsigned)]

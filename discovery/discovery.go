@@ -225,7 +225,8 @@ func (d *Discovery) register(s transport.Stream) link.Code {
 func (d *Discovery) untrackStream(s transport.Stream) {
 	d.mu.Lock()
 	delete(d.streams, s)
-	if d.perPeer[s.Peer()]--; d.perPeer[s.Peer()] == 0 {
+	d.perPeer[s.Peer()]--
+	if d.perPeer[s.Peer()] == 0 {
 		delete(d.perPeer, s.Peer())
 	}
 	d.mu.Unlock()

@@ -27,7 +27,8 @@ func TestEvents(t *testing.T) {
 			break
 		}
 		for e := range quick {
-			if got = append(got, e.Peer); len(got) == 3 {
+			got = append(got, e.Peer)
+			if len(got) == 3 {
 				break
 			}
 		}

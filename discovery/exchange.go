@@ -62,7 +62,8 @@ func (x *exchange) read() (wire.Frame, error) {
 	if err != nil {
 		return nil, err
 	}
-	if x.readBudget -= len(body); x.readBudget < 0 {
+	x.readBudget -= len(body)
+	if x.readBudget < 0 {
 		return nil, violation("more than %d bytes in one exchange", maxSyncReadBytes)
 	}
 	f, err := wire.Decode(body)
@@ -269,13 +270,15 @@ func (x *exchange) send(ctx context.Context, entries, heartbeats []PeerID) error
 	var frame wire.Updates
 	size := 0
 	add := func(u wire.Update) error {
-		if x.sendBudget -= u.Size(); x.sendBudget < 0 {
+		x.sendBudget -= u.Size()
+		if x.sendBudget < 0 {
 			x.more = true
 			return nil
 		}
 		frame = append(frame, u)
 		x.sent++
-		if size += u.Size(); size < batchBytes && len(frame) < wire.MaxUpdates {
+		size += u.Size()
+		if size < batchBytes && len(frame) < wire.MaxUpdates {
 			return nil
 		}
 		err := x.write(ctx, frame)

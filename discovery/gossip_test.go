@@ -144,7 +144,8 @@ func TestChangesSpread(t *testing.T) {
 		}
 		n := 0
 		for p := range b.Catalog().Tagged("y") {
-			if n++; p.ID() != a.self {
+			n++
+			if p.ID() != a.self {
 				t.Errorf("%v has the tag", p.ID())
 			}
 		}

@@ -46,7 +46,8 @@ func (s *store) mergeGroupListsLocked() map[PeerID]*wire.Entry {
 	for p, list := range s.groupLists {
 		r := s.core.Local()
 		if p != r.Entry.Peer {
-			if r = s.core.Get(p); r != nil && r.Entry.Start != list.version.Start {
+			r = s.core.Get(p)
+			if r != nil && r.Entry.Start != list.version.Start {
 				r = nil
 			}
 		}

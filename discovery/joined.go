@@ -49,7 +49,8 @@ func (na nodeAgent) AddGroup(group id.ID, name string) error {
 		if size := na.store.local().Entry.MinSize(min(len(names)+1, MaxGroups)); !known && size > MaxEntryBytes {
 			return false, &LimitError{"bytes of the entry", size, MaxEntryBytes}
 		}
-		if names[group] = name; g.previous != nil {
+		names[group] = name
+		if g.previous != nil {
 			g.added = append(g.added, group)
 		}
 		return true, nil
@@ -80,7 +81,8 @@ func (d *Discovery) changeGroups(what string, change func(*joinedGroups) (bool, 
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
-	if g.pending = g.pending || changed; len(g.names) <= unbatchedGroups {
+	g.pending = g.pending || changed
+	if len(g.names) <= unbatchedGroups {
 		return d.updateLocked(what)
 	}
 	select {

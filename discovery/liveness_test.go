@@ -63,7 +63,8 @@ func TestCrashesAreDetected(t *testing.T) {
 				lost := 0
 				for p := range nodes[0].Catalog().Lost() {
 					since, ok := p.LostSince()
-					if lost++; p.ID() != nodes[3].self || !ok || since.Before(startedAt) {
+					lost++
+					if p.ID() != nodes[3].self || !ok || since.Before(startedAt) {
 						t.Errorf("lost %v since %v", p, since)
 					}
 				}

@@ -81,7 +81,8 @@ func (d *Discovery) measure(p PeerID) {
 	err := d.host.Connect(ctx, PeerAddr{ID: p})
 	m := d.measurements
 	m.mu.Lock()
-	if delete(m.busy, p); err != nil {
+	delete(m.busy, p)
+	if err != nil {
 		m.failed[p] = time.Now()
 	}
 	m.mu.Unlock()

@@ -70,7 +70,8 @@ func (d *Discovery) raiseIncarnation() {
 func (d *Discovery) checkClockDrift(p PeerID, peerTime time.Time) {
 	offset := peerTime.Sub(d.env.Clock())
 	ahead := offset > 0
-	if offset = max(offset, -offset); offset <= d.cfg.MaxClockDrift {
+	offset = max(offset, -offset)
+	if offset <= d.cfg.MaxClockDrift {
 		return
 	}
 	s := d.store

@@ -363,7 +363,8 @@ func (s *store) markLost(p PeerID, incarnation transport.Incarnation) (lost bool
 			return flushNone
 		}
 		r := c.MarkLost(p, now)
-		if lost = r != nil; !lost {
+		lost = r != nil
+		if !lost {
 			return flushNone
 		}
 		s.events = append(s.events, Event{Kind: Departed, Peer: p, Entry: PeerEntry{r.Entry}, Reason: Lost})
@@ -385,7 +386,8 @@ func (s *store) isLost(l peerInstance) bool {
 func (s *store) markReachable(p PeerID) (found bool) {
 	s.change(func(c *catalog.Core, now int64) urgency {
 		r := c.MarkReachable(p)
-		if found = r != nil; !found {
+		found = r != nil
+		if !found {
 			return flushNone
 		}
 		s.discoveredLocked(r)

@@ -200,7 +200,8 @@ func (d *Discovery) runSync(ctx context.Context, p PeerID) error {
 				err = errUnfinished
 			}
 		}
-		if status.Err = err; err != nil || !x.more {
+		status.Err = err
+		if err != nil || !x.more {
 			break
 		}
 	}

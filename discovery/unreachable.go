@@ -98,7 +98,8 @@ func (u *unreachableSet) startDial(source string, site transport.Site, now time.
 	return func(err error) {
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		if a.Err = err; err == nil {
+		a.Err = err
+		if err == nil {
 			u.attempts = slices.DeleteFunc(u.attempts, func(o *announcedDial) bool { return o == a })
 		}
 	}

@@ -20,7 +20,8 @@ func callAll(t *testing.T, ctx context.Context, c *functions.Caller[string, stri
 		if _, twice := out[p.ID()]; twice {
 			t.Errorf("%v responded twice", p)
 		}
-		if out[p.ID()] = r.Err; r.Err == nil && r.Value != "x" {
+		out[p.ID()] = r.Err
+		if r.Err == nil && r.Value != "x" {
 			t.Errorf("%v returned %q", p, r.Value)
 		}
 	}

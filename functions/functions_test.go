@@ -177,7 +177,8 @@ func TestLargeMessagesAndStreamBackpressure(t *testing.T) {
 			if len(s) != 100_000 {
 				t.Fatal("an item has the wrong length")
 			}
-			if got++; got == 1 {
+			got++
+			if got == 1 {
 				time.Sleep(10 * time.Second)
 				if n := sent.Load(); n > 20 {
 					t.Errorf("%d items were sent to a caller that consumed one", n)
@@ -297,7 +298,8 @@ func TestContextCancelsStream(t *testing.T) {
 			started := time.Now()
 			var last error
 			for _, err := range caller[string, string](t, node, "endless").CallStream(ctx, "") {
-				if last = err; time.Since(started) > 10*time.Second {
+				last = err
+				if time.Since(started) > 10*time.Second {
 					break
 				}
 				time.Sleep(time.Millisecond)

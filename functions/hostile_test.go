@@ -340,7 +340,8 @@ func TestCallJSONRetriesTypeRequest(t *testing.T) {
 		serve(t, net.Node(0), "f", echo)
 		asked := 0
 		node.Of(net.Node(0)).Host.Handle(wire.TypesProtocol, func(s transport.Stream) {
-			if asked++; asked < 3 {
+			asked++
+			if asked < 3 {
 				s.Abort(link.CodeOverloaded)
 				return
 			}
@@ -375,7 +376,8 @@ func TestCallersShareBinding(t *testing.T) {
 					return
 				}
 				var f wire.Frame
-				if f.Decode(body); f.Kind == wire.KindBind {
+				f.Decode(body)
+				if f.Kind == wire.KindBind {
 					bindings++
 				} else if f.Kind == wire.KindCall {
 					s.Write(framed(wire.Frame{Kind: wire.KindReply, Call: f.Call, Size: f.Size, Body: f.Body}))

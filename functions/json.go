@@ -115,7 +115,8 @@ func fetchTypes(ctx context.Context, svc *engine.Service, name string, o *option
 			return cfg, ErrClosed
 		}
 		for _, p := range peers {
-			if cfg.Request, cfg.Response, last = svc.Types(ctx, p.ID(), cfg.Function); last == nil {
+			cfg.Request, cfg.Response, last = svc.Types(ctx, p.ID(), cfg.Function)
+			if last == nil {
 				return cfg, nil
 			}
 		}

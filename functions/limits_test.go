@@ -52,7 +52,8 @@ func TestStreamItemPastTheLimit(t *testing.T) {
 		}
 		var sizes []int
 		for item, failed := range caller[int, string](t, net.Node(1), "grow").CallStream(t.Context(), largest) {
-			if err = failed; err == nil {
+			err = failed
+			if err == nil {
 				sizes = append(sizes, len(item))
 			}
 		}

@@ -96,7 +96,8 @@ func TestClosingHandlerGetsNoCalls(t *testing.T) {
 					return
 				}
 				var f wire.Frame
-				if f.Decode(body); f.Kind == wire.KindCall {
+				f.Decode(body)
+				if f.Kind == wire.KindCall {
 					t.Error("the closing node received another call")
 				}
 			}

@@ -186,7 +186,8 @@ func TestStreamLastsAsLongAsTheTicket(t *testing.T) {
 		})
 		ticks, ended := 0, error(nil)
 		for _, err := range caller[string, string](t, net.Node(1), "ticks").CallStream(t.Context(), "") {
-			if ended = err; err == nil {
+			ended = err
+			if err == nil {
 				ticks++
 			}
 		}

@@ -101,7 +101,8 @@ func (g *Group[C, Q, R]) currentView(ctx context.Context, op string) (view View,
 		current := false
 		var failed error
 		err := g.host.RunOnApplier(ctx, func() {
-			if current = g.adapter.resetCount() == resets; current { // retry if the member was reset
+			current = g.adapter.resetCount() == resets
+			if current { // retry if the member was reset
 				index = g.adapter.index
 				view, failed = g.adapter.View()
 			}

@@ -116,7 +116,8 @@ type failingWriter struct{ left int }
 var errFull = errors.New("no space left")
 
 func (w *failingWriter) Write(p []byte) (int, error) {
-	if w.left -= len(p); w.left < 0 {
+	w.left -= len(p)
+	if w.left < 0 {
 		return 0, errFull
 	}
 	return len(p), nil

@@ -99,7 +99,8 @@ func BackupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Wr
 		if err != nil {
 			return err
 		}
-		if stored.fill(o, log); stored.Self.IsZero() {
+		stored.fill(o, log)
+		if stored.Self.IsZero() {
 			return errors.New(stored.Why)
 		}
 		last, err = writeStoredBackup(ctx, log, &stored, w)
@@ -232,7 +233,8 @@ func checkNotStored(store logstore.Store, group id.ID) error {
 	all, err := l.Groups()
 	for _, g := range all {
 		note, failed := host.ReadNote(store, g)
-		if err = errors.Join(err, failed); note.ID == group {
+		err = errors.Join(err, failed)
+		if note.ID == group {
 			return ErrStored
 		}
 	}

@@ -71,7 +71,8 @@ func (v snapView) WriteTo(w io.Writer) (int64, error) {
 	n := int64(0)
 	if v.diverge {
 		k, err := w.Write(binary.AppendVarint(nil, 0)) // changes the bytes but not the sum
-		if n += int64(k); err != nil {
+		n += int64(k)
+		if err != nil {
 			return n, err
 		}
 	}
@@ -79,7 +80,8 @@ func (v snapView) WriteTo(w io.Writer) (int64, error) {
 	for _, a := range v.amounts {
 		b = binary.AppendVarint(b[:0], a)
 		k, err := w.Write(b)
-		if n += int64(k); err != nil {
+		n += int64(k)
+		if err != nil {
 			return n, err
 		}
 	}

@@ -127,7 +127,8 @@ func (c Consensus) defaultVariants() (out []Consensus) {
 				*d = 0
 			}
 		}
-		if x = x.withDefaults(); !slices.Contains(out, x) {
+		x = x.withDefaults()
+		if !slices.Contains(out, x) {
 			out = append(out, x)
 		}
 	}

@@ -182,7 +182,8 @@ func WithName(name string) Option {
 func WithConsensus(c Consensus) Option {
 	return func(o *options) error {
 		o.consensus, o.givenConsensus = c, c
-		if o.shared &^= core.PartMaxVoters; c.MaxVoters != 0 {
+		o.shared &^= core.PartMaxVoters
+		if c.MaxVoters != 0 {
 			o.shared |= core.PartMaxVoters
 		}
 		return nil

@@ -89,7 +89,8 @@ func newPayloadWriter(types wire.Types, own schema) *payloadWriter {
 	}
 	w.header = types.Head(own.description)
 	if active := types.Last(); active != "" {
-		if w.lossCheck, w.err = newLossCheck(active, own.description); w.lossCheck != nil {
+		w.lossCheck, w.err = newLossCheck(active, own.description)
+		if w.lossCheck != nil {
 			w.converter, w.err = codec.Convert(own.codec, own.description, active)
 		}
 	}

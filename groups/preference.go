@@ -44,7 +44,8 @@ func WithPreference(p Preference) Option {
 // wins, it transfers leadership as soon as a voter with the tag is healthy. See mosaik.WithTags.
 func PreferLeader(tag string) Option {
 	return func(o *options) error {
-		if o.leaderTag = input.Setting(tag); o.leaderTag == "" {
+		o.leaderTag = input.Setting(tag)
+		if o.leaderTag == "" {
 			return errors.New("groups: PreferLeader: the tag is empty")
 		}
 		o.local = append(o.local, "PreferLeader")

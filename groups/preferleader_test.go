@@ -37,7 +37,8 @@ func TestPreferLeader(t *testing.T) {
 			start := time.Now()
 			execute(t, gs[i], 1)
 			took := time.Since(start)
-			if t.Logf("a call on member %d takes %v", i, took); took < want || took > want+roundTrip/4 {
+			t.Logf("a call on member %d takes %v", i, took)
+			if took < want || took > want+roundTrip/4 {
 				t.Errorf("want %v", want)
 			}
 		}

@@ -98,7 +98,8 @@ func (s *schema) Fields(c *wirefmt.Cursor) {
 	if s.untyped {
 		version = 2
 	}
-	if wirefmt.Byte(c, &version); version < 1 || version > schemaVersion {
+	wirefmt.Byte(c, &version)
+	if version < 1 || version > schemaVersion {
 		c.FailWith(errors.New("unknown format version"))
 	}
 	c.Array(s.fingerprint[:])

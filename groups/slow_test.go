@@ -80,7 +80,8 @@ func TestBlockedQueryHonorsContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		_, err := g.Query(ctx, false, c)
 		cancel()
-		if wantError(t, err, context.DeadlineExceeded, groups.ErrNotApplied); errors.Is(err, groups.ErrOutcomeUnknown) {
+		wantError(t, err, context.DeadlineExceeded, groups.ErrNotApplied)
+		if errors.Is(err, groups.ErrOutcomeUnknown) {
 			t.Errorf("the error wraps both outcomes: %v", err)
 		}
 	}
@@ -159,7 +160,8 @@ func TestSlowStateMachineIsReported(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 			defer cancel()
 			_, err := g.Execute(ctx, 1)
-			if wantError(t, err, context.DeadlineExceeded); !strings.Contains(err.Error(), tc.want) {
+			wantError(t, err, context.DeadlineExceeded)
+			if !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("execute: %v", err)
 			}
 			if err := g.When().Committed().Reaches(ctx, 100); !strings.Contains(err.Error(), tc.want) {

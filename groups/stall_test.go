@@ -55,7 +55,8 @@ type hangingLog struct {
 
 func (l *hangingLog) Submit(b logstore.Batch) (uint64, bool, error) {
 	_, _, err := l.Log.Submit(b)
-	if l.seq++; !l.store.hangs.Load() {
+	l.seq++
+	if !l.store.hangs.Load() {
 		return l.seq, true, err
 	}
 	l.store.mu.Lock()
@@ -127,7 +128,8 @@ func TestHungDiskIsReported(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		_, err := gs[0].Execute(ctx, 1)
-		if wantError(t, err, groups.ErrStuck); !strings.Contains(err.Error(), "its disk is stalled") {
+		wantError(t, err, groups.ErrStuck)
+		if !strings.Contains(err.Error(), "its disk is stalled") {
 			t.Errorf("execute on the node with the disk: %v", err)
 		}
 	})
@@ -200,7 +202,8 @@ func TestRemoveMemberWithHungDisk(t *testing.T) {
 			gs, peer := joinAll(t, net.Net, groups.RandomKey()), net.Node(2).ID()
 			within(t, 10*time.Second, "transfer", ctxArg(gs[0].LeadershipTransfer, net.Node(0).ID()))
 			err := gs[by].RemoveMember(t.Context(), peer)
-			if wantError(t, err, groups.ErrNotApplied); !strings.Contains(err.Error(), "is connected") {
+			wantError(t, err, groups.ErrNotApplied)
+			if !strings.Contains(err.Error(), "is connected") {
 				t.Errorf("before: %v", err)
 			}
 			bad.hangs.Store(true)

@@ -60,7 +60,8 @@ type blockView [][]byte
 func (v blockView) WriteTo(w io.Writer) (n int64, err error) {
 	for _, b := range v {
 		k, err := w.Write(b)
-		if n += int64(k); err != nil {
+		n += int64(k)
+		if err != nil {
 			return n, err
 		}
 	}

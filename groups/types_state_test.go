@@ -64,7 +64,8 @@ func joinOldRegister(t *testing.T, net *mosaik.Network, key groups.Key, opts ...
 
 func joinNewRegister(t *testing.T, net *mosaik.Network, key groups.Key, opts ...groups.Option) versionedMember {
 	add := func(s *registerStateWithNotes, p paymentWithNote) {
-		if s.Total += p.Amount; p.Note != "" {
+		s.Total += p.Amount
+		if p.Note != "" {
 			s.Notes = append(slices.Clone(s.Notes), p.Note)
 		}
 	}

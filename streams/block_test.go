@@ -90,7 +90,8 @@ func TestStalledConsumersAreDisconnected(t *testing.T) {
 				var stuck []*streams.Consumer[int]
 				for i := range missed {
 					stuck = append(stuck, consume[int](t, net.Node(at), fastBackoff, streams.OnGap(func(g streams.Gap) {
-						if missed[i] += g.Lost; !g.Exact || g.Cause != streams.Lagged {
+						missed[i] += g.Lost
+						if !g.Exact || g.Cause != streams.Lagged {
 							t.Errorf("%+v, want an exact gap with the cause Lagged", g)
 						}
 					})))
@@ -133,7 +134,8 @@ func TestStalledConsumersAreDisconnected(t *testing.T) {
 				for i, c := range stuck {
 					received := len(drain(t, c))
 					within(t, time.Minute, "subscribed again", subscribed(c.When()))
-					if received += len(drain(t, c)); uint64(received)+missed[i] != count {
+					received += len(drain(t, c))
+					if uint64(received)+missed[i] != count {
 						t.Errorf("received %d and missed %d of %d", received, missed[i], count)
 					}
 				}
@@ -230,9 +232,12 @@ func TestCloseReportsUnsentItems(t *testing.T) {
 						if err != nil || received != 50 || missed > 0 {
 							t.Errorf("%v; received %d and missed %d of 50", err, received, missed)
 						}
-					} else if received = len(drain(t, c)); !errors.Is(err, streams.ErrUnsent) || !strings.Contains(err.Error(), "40") ||
-						received != 10 || missed != 40 {
-						t.Errorf("%v; received %d and missed %d of 50", err, received, missed)
+					} else {
+						received = len(drain(t, c))
+						if !errors.Is(err, streams.ErrUnsent) || !strings.Contains(err.Error(), "40") ||
+							received != 10 || missed != 40 {
+							t.Errorf("%v; received %d and missed %d of 50", err, received, missed)
+						}
 					}
 					if again := p.Close(); again != err {
 						t.Errorf("the second Close returned %v, the first %v", again, err)
@@ -258,7 +263,8 @@ func TestCloseWaitsForSlowConsumer(t *testing.T) {
 					defer cancel()
 					for range c.All(ctx) {
 						time.Sleep(200 * time.Millisecond)
-						if n++; n == 100 {
+						n++
+						if n == 100 {
 							break
 						}
 					}

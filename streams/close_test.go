@@ -201,7 +201,8 @@ func breakWhileSubscribing(t *testing.T, after time.Duration) (saw bool) {
 	// Keep sending, because a consumer that subscribes after the last item receives nothing.
 	sent, received, last := 5, 0, 0
 	for ; last < sent || sent == 5; time.Sleep(time.Second) {
-		if sent++; sent > 60 {
+		sent++
+		if sent > 60 {
 			t.Fatalf("items stopped arriving: %v, %v", p.Status(), in.Status())
 		}
 		send(t, p, sent)

@@ -44,7 +44,8 @@ func TestSendAfterOnlyConsumerIsDisconnected(t *testing.T) {
 					ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 					err := p.Send(ctx, i)
 					cancel()
-					if waits = errors.Is(err, context.DeadlineExceeded); waits {
+					waits = errors.Is(err, context.DeadlineExceeded)
+					if waits {
 						break
 					}
 					if err != nil {

@@ -145,7 +145,8 @@ func ExampleOnLag() {
 		}
 	}
 	for i := range in.All(ctx) {
-		if received++; i == 99 {
+		received++
+		if i == 99 {
 			break // the newest item is never dropped
 		}
 	}

@@ -186,7 +186,8 @@ func TestKeys(t *testing.T) {
 			if v != (price{"SOL", n}) {
 				t.Errorf("%v is undelivered", v)
 			}
-			if n++; n == 3 {
+			n++
+			if n == 3 {
 				break
 			}
 		}

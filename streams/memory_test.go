@@ -84,7 +84,8 @@ func TestReuseMemory(t *testing.T) {
 		for c, in := range consumers {
 			v := receivePage(t, in, i)
 			// retaining v keeps the garbage collector from reusing the address
-			if kept[c] = append(kept[c], v); len(v.Body) < 30_000 {
+			kept[c] = append(kept[c], v)
+			if len(v.Body) < 30_000 {
 				continue
 			}
 			if addresses[c] == nil {

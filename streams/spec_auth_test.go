@@ -438,7 +438,8 @@ func TestRefusalStaysInTheStatus(t *testing.T) {
 		refused := func() bool { return refusedWith(second.Status().Refused, streams.NoCapacity) }
 		net.WaitFor("the refusal of the second", refused)
 		for range 500 {
-			if time.Sleep(7 * time.Millisecond); !refused() {
+			time.Sleep(7 * time.Millisecond)
+			if !refused() {
 				t.Fatalf("the refusal disappeared from the status:\n%v", second.Status())
 			}
 		}

@@ -131,7 +131,8 @@ func randomSchedule(rng *rand.Rand, nodes int, length time.Duration, kinds []Fau
 				size = 1 + rng.IntN(nodes-1)
 			}
 			f.Nodes = rng.Perm(nodes)[:size]
-			if at += f.For; at > length {
+			at += f.For
+			if at > length {
 				break
 			}
 			out = append(out, f)

@@ -161,7 +161,8 @@ type generations[K comparable, V any] struct{ current, previous map[K]V }
 func (g *generations[K, V]) get(key K, size int) (V, bool) {
 	v, ok := g.current[key]
 	if !ok {
-		if v, ok = g.previous[key]; ok {
+		v, ok = g.previous[key]
+		if ok {
 			g.put(key, v, size)
 		}
 	}

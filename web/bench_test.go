@@ -39,11 +39,13 @@ func BenchmarkHandler(b *testing.B) {
 			w := &discardWriter{header: make(http.Header)}
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				if body.Reset(text); withKey {
+				body.Reset(text)
+				if withKey {
 					r.Header.Set(idempotencyKeyHeader, strconv.Itoa(i))
 				}
 				clear(w.header)
-				if h.ServeHTTP(w, r); w.status != http.StatusOK {
+				h.ServeHTTP(w, r)
+				if w.status != http.StatusOK {
 					b.Fatalf("got the status %d", w.status)
 				}
 			}

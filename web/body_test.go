@@ -52,7 +52,8 @@ func TestMissingBodyGetsResponse(t *testing.T) {
 			t.Errorf("%q: %v", x.request, err)
 			continue
 		}
-		if res.Body.Close(); res.StatusCode != x.status {
+		res.Body.Close()
+		if res.StatusCode != x.status {
 			t.Errorf("%q: got %s, want %d", x.request, res.Status, x.status)
 		}
 	}
@@ -81,7 +82,8 @@ func TestHeadOfEventStreamCompletes(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", method, err)
 		}
-		if res.Body.Close(); res.StatusCode != 200 {
+		res.Body.Close()
+		if res.StatusCode != 200 {
 			t.Errorf("%s: got %s", method, res.Status)
 		}
 	}

@@ -94,7 +94,8 @@ func queueChanges(ctx context.Context, h handle, from collections.Version, follo
 func lockChanges(ctx context.Context, h handle, from collections.Version, follow bool) iter.Seq2[change, error] {
 	return func(yield func(change, error) bool) {
 		for c, err := range convertChanges(ctx, h.(*collections.LockClient), from, follow, nil, holderEventValue) {
-			if c.old = ""; !yield(c, err) {
+			c.old = ""
+			if !yield(c, err) {
 				return
 			}
 		}

@@ -214,14 +214,16 @@ func (c *call) annotate(err error, aborted bool) error {
 
 // loadTypes sets c.types.
 func (c *call) loadTypes(ctx context.Context) error {
-	if c.types = c.collection.types.Load(); c.types != nil {
+	c.types = c.collection.types.Load()
+	if c.types != nil {
 		return nil
 	}
 	s, err := c.collection.Status(ctx)
 	if err != nil {
 		return err
 	}
-	if c.types = &s; s.Values != nil {
+	c.types = &s
+	if s.Values != nil {
 		c.collection.types.Store(&s) // Later declarations only add versions of these types.
 	}
 	return nil

@@ -40,7 +40,8 @@ func strongETag(etag string) string { return strings.TrimPrefix(strings.TrimSpac
 func listsETag(lines []string, etag string) bool {
 	for _, line := range lines {
 		for listed := range strings.SplitSeq(line, ",") {
-			if listed = strongETag(listed); listed == "*" || listed == etag && etag != "" {
+			listed = strongETag(listed)
+			if listed == "*" || listed == etag && etag != "" {
 				return true
 			}
 		}
@@ -133,7 +134,8 @@ func (c *call) writeIfMatch(ctx context.Context, w *writeOp, etag string) (write
 		}
 		// A conflict must not use up the idempotency key, because the next value may match too.
 		o, err := w.ifEqual(fingerprint.Tentative(ctx), old)
-		if o.Value = cmp.Or(w.reported, old); err != nil || o.OK {
+		o.Value = cmp.Or(w.reported, old)
+		if err != nil || o.OK {
 			return o, err
 		}
 		if c.keyed { // The key may be recorded as failed, in which case every further attempt fails.

@@ -170,7 +170,8 @@ func (c *call) serveOnce(ctx context.Context) (response, error) {
 	default:
 		deduplicates.Store(true) // before the write, because its retry may be pinned
 	}
-	if c.keyed = c.dedup != dedupNone && deduplicates.Load(); c.keyed {
+	c.keyed = c.dedup != dedupNone && deduplicates.Load()
+	if c.keyed {
 		digest := digestOf(c)
 		res, err := c.route.serve(collections.WithIdempotencyKey(fingerprint.With(ctx, binary.BigEndian.Uint64(digest[:])), c.idempotencyKey), c)
 		if c.dedup != dedupIfActive || !isUnsupported(err) {

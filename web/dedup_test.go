@@ -100,7 +100,8 @@ func TestConcurrentAttemptsShareTheGrant(t *testing.T) {
 			for node := range c.handlers {
 				attempts.Go(func() {
 					r := c.want(node, 200, "", fmt.Sprintf("POST %s?wait=%ds", path, 20+node), "", keyed("k")...)
-					if ids[i][node] = r.id(); r.took > 6*time.Second {
+					ids[i][node] = r.id()
+					if r.took > 6*time.Second {
 						c.t.Errorf("%s took %v at node %d", path, r.took, node)
 					}
 				})

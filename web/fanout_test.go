@@ -154,7 +154,8 @@ func latency(t *testing.T, c *client) (times []time.Duration) {
 			break
 		}
 		_, _ = io.Copy(io.Discard, res.Body)
-		if res.Body.Close(); res.StatusCode != http.StatusOK {
+		res.Body.Close()
+		if res.StatusCode != http.StatusOK {
 			t.Errorf("got %s", res.Status)
 		}
 		times = append(times, time.Since(start))

@@ -58,7 +58,8 @@ func (l *workerLab) post(server, status int, path, body string) string {
 	r := httptest.NewRequest("POST", "http://localhost/api/functions/"+path, strings.NewReader(body))
 	r.RemoteAddr = "127.0.0.1:1"
 	w := httptest.NewRecorder()
-	if l.servers[server].ServeHTTP(w, r); w.Code != status {
+	l.servers[server].ServeHTTP(w, r)
+	if w.Code != status {
 		l.t.Errorf("POST %s: got %d %.200s, want %d", path, w.Code, w.Body, status)
 	}
 	return w.Body.String()

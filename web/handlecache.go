@@ -55,7 +55,8 @@ const (
 )
 
 func (c *cachedCollection) close() {
-	if <-c.ready; c.err == nil {
+	<-c.ready
+	if c.err == nil {
 		c.Close()
 	}
 }

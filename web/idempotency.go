@@ -68,7 +68,8 @@ const (
 func (ic *idempotencyCache) add(req *idempotentRequest, tokenID string) (prev *idempotentRequest, full bool) {
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
-	if prev = ic.byKey[req.key]; prev != nil {
+	prev = ic.byKey[req.key]
+	if prev != nil {
 		return prev, false
 	}
 	usage := ic.byToken[tokenID]
@@ -252,7 +253,8 @@ func digestOf(c *call) [sha256.Size]byte {
 	add := func(part string) { *buffer = append(binary.AppendUvarint(*buffer, uint64(len(part))), part...) }
 	add(c.route.method)
 	for _, segment := range c.route.segments {
-		if add(segment); segment[0] == '{' {
+		add(segment)
+		if segment[0] == '{' {
 			add(c.pathParams[segment[1:len(segment)-1]])
 		}
 	}

@@ -122,7 +122,8 @@ func TestUploadTimeoutAndRateLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if res.Body.Close(); res.StatusCode != 408 {
+	res.Body.Close()
+	if res.StatusCode != 408 {
 		t.Errorf("a slow body: got %s", res.Status)
 	}
 	for range 4 {

@@ -100,7 +100,8 @@ func TestQueues(t *testing.T) {
 	c.want(200, `"ok":true`, "POST", "api/queues/mails/jobs/"+j.ID+"/return?delay=1h", "")
 	c.want(204, "", "POST", "api/queues/mails/take", "")
 	c.want(200, `"ok":true`, "POST", "api/queues/mails/a/retry", "")
-	if j = take(""); string(j.Key) != `"a"` {
+	j = take("")
+	if string(j.Key) != `"a"` {
 		t.Errorf("got %+v", j)
 	}
 	c.want(200, `"key":"`, "POST", "api/queues/mails", "to carl")

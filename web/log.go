@@ -208,7 +208,8 @@ func readLog(ctx context.Context, c *call) (response, error) {
 	l, page, size := handleOf[*jsonLog](c), logPage{Items: []logItem{}}, 0
 	for item, err := range l.Read(ctx, from, to) {
 		trimmed := errors.Is(err, collections.ErrTrimmed)
-		if page.More = len(page.Items) == c.limit() || size >= maxLogPageBytes || trimmed && len(page.Items) > 0; page.More {
+		page.More = len(page.Items) == c.limit() || size >= maxLogPageBytes || trimmed && len(page.Items) > 0
+		if page.More {
 			break
 		}
 		if err != nil && !errors.Is(err, collections.ErrUndecodable) {

@@ -48,7 +48,8 @@ func TestLogAppendAndRead(t *testing.T) {
 
 		var page struct{ Next string }
 		r := c.want(outsider, 200, `"value":{"a":18446744073709551616,"b":1}`, "GET logs/c/items?limit=2", "")
-		if _ = json.Unmarshal([]byte(r.body), &page); !strings.Contains(r.body, parent[:35]) || !strings.Contains(r.body, `"value":null`) || !strings.HasSuffix(r.body, `"more":true}`) {
+		_ = json.Unmarshal([]byte(r.body), &page)
+		if !strings.Contains(r.body, parent[:35]) || !strings.Contains(r.body, `"value":null`) || !strings.HasSuffix(r.body, `"more":true}`) {
 			c.t.Errorf("the first page is %s", r.body)
 		}
 		c.want(1, 200, `"value":"x","resume":"4@`, "GET logs/c/items?to=4&from="+page.Next, "")
@@ -71,7 +72,8 @@ func TestLogAppendAndRead(t *testing.T) {
 		c.trim()
 		var loss problem
 		r = c.want(outsider, 410, `"code":"out_of_range"`, "GET logs/c/items?from=2", "")
-		if _ = json.Unmarshal([]byte(r.body), &loss); loss.Oldest < 10 || loss.Lost != loss.Oldest-2 {
+		_ = json.Unmarshal([]byte(r.body), &loss)
+		if loss.Oldest < 10 || loss.Lost != loss.Oldest-2 {
 			c.t.Errorf("the loss is %s", r.body)
 		}
 		c.want(1, 200, fmt.Sprintf(`{"items":[{"offset":%d,`, loss.Oldest), "GET logs/c/items", "")

@@ -92,7 +92,8 @@ func (s *server) requiredCredentials(ctx context.Context, k *kind, name string) 
 		if !slices.Contains(k.namesAt(p), name) {
 			continue
 		}
-		if queried++; queried > 3 {
+		queried++
+		if queried > 3 {
 			break
 		}
 		peerCtx, cancel := context.WithTimeout(ctx, peerStatusTimeout)
@@ -156,7 +157,8 @@ func (s *server) awaitDiscovery(ctx context.Context, check func() error) error {
 // names or, if there are too many, the most similar names.
 func unknownName(what, name string, names []string) error {
 	p := errorf(functions.NotFound, "no node has a %s %.80q", what, name)
-	if p.redacted = p.Message; len(names) == 0 {
+	p.redacted = p.Message
+	if len(names) == 0 {
 		p.Message += ": there are no " + what + "s"
 		return p
 	}

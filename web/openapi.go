@@ -251,7 +251,8 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 	slots := make(chan struct{}, describeConcurrency)
 	each := func(names []string, fetch func(name string) (typedResource, bool)) {
 		for _, name := range names {
-			if remaining--; remaining < 0 || ctx.Err() != nil {
+			remaining--
+			if remaining < 0 || ctx.Err() != nil {
 				return
 			}
 			slots <- struct{}{}

@@ -29,7 +29,8 @@ func localRequest(method, target, body string, headers ...string) *http.Request 
 func wantResponse(t *testing.T, h http.Handler, r *http.Request, status int, part string) {
 	t.Helper()
 	w := httptest.NewRecorder()
-	if h.ServeHTTP(w, r); w.Code != status || !strings.Contains(w.Body.String(), part) {
+	h.ServeHTTP(w, r)
+	if w.Code != status || !strings.Contains(w.Body.String(), part) {
 		t.Errorf("%s %s %s %v: got %d %s, want %d and %s", r.Method, r.RequestURI, r.Proto, r.Header, w.Code, w.Body, status, part)
 	}
 }

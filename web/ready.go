@@ -45,7 +45,8 @@ func Ready(ctx context.Context, handler http.Handler) error {
 	}
 	var err error
 	for range targets {
-		if err = <-results; err == nil {
+		err = <-results
+		if err == nil {
 			return nil
 		}
 	}

@@ -39,7 +39,8 @@ func (r *refCount[K]) refs() *refCount[K] { return r }
 func (c *refCache[K, V]) lookup(key K) (v V, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if v, ok = c.entries[key]; ok {
+	v, ok = c.entries[key]
+	if ok {
 		v.refs().users++
 	}
 	return v, ok

@@ -26,10 +26,12 @@ func TestSweepClosesOnlyIdleResources(t *testing.T) {
 		c.release(idle)
 		time.Sleep(2 * time.Minute)
 		c.release(recent)
-		if c.sweep(false); busy.closed || !idle.closed || recent.closed {
+		c.sweep(false)
+		if busy.closed || !idle.closed || recent.closed {
 			t.Errorf("closed: busy %v, idle %v, recent %v; want only idle", busy.closed, idle.closed, recent.closed)
 		}
-		if c.sweep(true); !busy.closed || !recent.closed {
+		c.sweep(true)
+		if !busy.closed || !recent.closed {
 			t.Error("the final sweep left a resource open")
 		}
 		if c.release(busy) {
@@ -45,7 +47,8 @@ func TestRetiredResourceClosesWithLastUser(t *testing.T) {
 	c.retain(old)
 	c.retire(old)
 	replacement := acquireFake(&c, "a")
-	if c.retire(old); replacement == old || acquireFake(&c, "a") != replacement {
+	c.retire(old)
+	if replacement == old || acquireFake(&c, "a") != replacement {
 		t.Error("the cache does not hold the replacement")
 	}
 	if first, last := c.release(old), c.release(old); first || !last {

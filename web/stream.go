@@ -278,7 +278,8 @@ func (w *streamWatch) catchUp(sub *subscription, lost uint64, fresh bool) error 
 	}
 	missed := sub.position != ""
 	sub.next = next
-	if sub.position = w.position(next); missed {
+	sub.position = w.position(next)
+	if missed {
 		if err := sub.write(event{body: gapBody(0, "this server does not have the events after the given ID")}); err != nil {
 			return err
 		}

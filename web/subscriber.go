@@ -142,7 +142,8 @@ func (s *subscriber) subscribeAll() error {
 	}
 	at := make([]string, len(names))
 	if after != "" {
-		if at = strings.Split(after, ","); len(at) != len(names) || strings.ContainsAny(after, "\r\n") {
+		at = strings.Split(after, ",")
+		if len(at) != len(names) || strings.ContainsAny(after, "\r\n") {
 			return invalidf("after", "%.80q is not a valid event ID for %d subscriptions", after, len(names))
 		}
 	}

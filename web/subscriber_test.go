@@ -33,7 +33,8 @@ func (c *client) follow(after string, paths ...string) *eventReader {
 	c.t.Cleanup(cancel)
 	query := make([]string, len(paths))
 	for i, p := range paths {
-		if query[i] = "of=" + url.QueryEscape(p); strings.HasPrefix(p, "&") {
+		query[i] = "of=" + url.QueryEscape(p)
+		if strings.HasPrefix(p, "&") {
 			query[i] = p[1:]
 		}
 	}
@@ -167,7 +168,8 @@ func TestSubscribeToStatus(t *testing.T) {
 	program, gateway := twoNodes(t)
 	l := serve(t, gateway).follow("", "status")
 	for text := ""; !strings.Contains(text, program.ID().String()); {
-		if text = l.next(); !strings.HasPrefix(text, `{"of":"status","kind":"status","value":{`) {
+		text = l.next()
+		if !strings.HasPrefix(text, `{"of":"status","kind":"status","value":{`) {
 			t.Fatalf("got %.200s", text)
 		}
 	}
@@ -187,7 +189,8 @@ func TestIdleSubscriberStaysConnected(t *testing.T) {
 	for _, http2 := range []bool{false, true} {
 		server := httptest.NewUnstartedServer(h)
 		server.Config.WriteTimeout, server.Config.ReadTimeout = 300*time.Millisecond, 300*time.Millisecond
-		if server.EnableHTTP2 = http2; http2 {
+		server.EnableHTTP2 = http2
+		if http2 {
 			server.StartTLS()
 		} else {
 			server.Start()

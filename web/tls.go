@@ -74,7 +74,8 @@ func (c *certificate) reload(now time.Time) error {
 	}
 	c.tried = [2]string{chain, key}
 	pair, err := tls.X509KeyPair([]byte(chain), []byte(key))
-	if c.err = nil; err != nil {
+	c.err = nil
+	if err != nil {
 		c.err = fmt.Errorf("%s and %s: %s", c.certFile.Path, c.keyFile.Path, strings.TrimPrefix(err.Error(), "tls: "))
 		return c.err
 	}

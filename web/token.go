@@ -100,7 +100,8 @@ func (tc *tokenCache) get(ctx context.Context, text string) (*scopedToken, error
 			return nil, err
 		}
 		tc.mu.Lock()
-		if t, ok = tc.tokens.get(text, cachedTokens); !ok { // Concurrent requests must share one rate limiter.
+		t, ok = tc.tokens.get(text, cachedTokens)
+		if !ok { // Concurrent requests must share one rate limiter.
 			t = fresh
 			tc.tokens.put(text, t, cachedTokens)
 		}

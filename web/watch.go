@@ -232,7 +232,8 @@ func (w *collectionWatch) releaseKey(key collections.JSON) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if f := w.keys[key]; f != nil {
-		if f.users--; f.users == 0 {
+		f.users--
+		if f.users == 0 {
 			delete(w.keys, key)
 		}
 	}
@@ -314,7 +315,8 @@ func (w *collectionWatch) resume(ctx context.Context, sub *subscription, write f
 			return err
 		}
 		if c.kind == collections.Reset {
-			if isReset = true; reset != nil {
+			isReset = true
+			if reset != nil {
 				return reset()
 			}
 			seen = c.version // The reset may come from another history with lower versions.

@@ -94,7 +94,8 @@ const MinTokenLength = 16
 // TLS on untrusted networks; see [TLSConfig].
 func Token(token string) Option {
 	return func(o *options) error {
-		if token = input.Setting(token); len(token) < MinTokenLength {
+		token = input.Setting(token)
+		if len(token) < MinTokenLength {
 			return fmt.Errorf("web: Token: the token has %d characters, want at least %d", len(token), MinTokenLength)
 		}
 		sum := sha256.Sum256([]byte(token))
@@ -158,7 +159,8 @@ func Origins(origins ...string) Option {
 // a voting member and creates the collection if it does not exist.
 func Collection(kind, name string, opts ...collections.Option) Option {
 	return func(o *options) error {
-		if name = input.Text(name); name == "" {
+		name = input.Text(name)
+		if name == "" {
 			return errors.New("web: Collection: the name is empty")
 		}
 		if !isKind(kind) {

@@ -108,7 +108,8 @@ func measure(s system, callers int, d time.Duration) (result, error) {
 	for i := range callers {
 		wg.Go(func() {
 			for last := time.Now(); last.Sub(start) < d; {
-				if _, errs[i] = call(text); errs[i] != nil {
+				_, errs[i] = call(text)
+				if errs[i] != nil {
 					return
 				}
 				now := time.Now()

@@ -116,7 +116,8 @@ func start(ctx context.Context, system, root string, durable bool) (*cluster, er
 	for i := range configs {
 		configs[i].Keys = true
 		wg.Go(func() {
-			if t.members[i], errs[i] = systems[system](ctx, configs[i]); errs[i] == nil {
+			t.members[i], errs[i] = systems[system](ctx, configs[i])
+			if errs[i] == nil {
 				errs[i] = waitReady(ctx, t.members[i])
 			}
 		})

@@ -233,7 +233,8 @@ func (r *recorder) handle(payload string) {
 		r.err = fmt.Errorf("job %d ran twice", id)
 	default:
 		r.seen[i], r.last = true, time.Now()
-		if r.started++; r.started == 1 {
+		r.started++
+		if r.started == 1 {
 			r.first = r.last
 		}
 		if r.started == r.target {
@@ -246,7 +247,8 @@ func (r *recorder) handle(payload string) {
 func (r *recorder) wait(ctx context.Context, n int) (time.Time, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.target = n; r.started < n {
+	r.target = n
+	if r.started < n {
 		r.mu.Unlock()
 		select {
 		case <-r.reached:

@@ -70,7 +70,8 @@ func (s *fileStore) write(data []byte) error {
 	errs := make([]error, len(s.files))
 	for i, f := range s.files {
 		writers.Go(func() {
-			if _, errs[i] = f.Write(data); errs[i] == nil {
+			_, errs[i] = f.Write(data)
+			if errs[i] == nil {
 				errs[i] = unix.Fdatasync(int(f.Fd()))
 			}
 		})

@@ -219,7 +219,8 @@ func (c *largeCluster) measureReplay(ctx context.Context) error {
 			var err error
 			_, rates[i], err = c.appendWhile(ctx, func(int64) bool { return phase.Err() == nil })
 			cancel()
-			if reader.Wait(); err != nil {
+			reader.Wait()
+			if err != nil {
 				return err
 			}
 		}

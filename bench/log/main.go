@@ -115,7 +115,8 @@ func compare(ctx context.Context) error {
 				appends[i], replays[i] = append(appends[i], appendRate), append(replays[i], replayRate)
 			}
 		}
-		if printRow(w.String(), appends); w.batch > 1 {
+		printRow(w.String(), appends)
+		if w.batch > 1 {
 			printRow(fmt.Sprintf("replay %d B", w.size), replays)
 		}
 	}
@@ -147,7 +148,8 @@ func measure(ctx context.Context, s system, w workload) (appendRate, replayRate 
 	defer st.close()
 	start := time.Now()
 	n, err := w.run(ctx, st.append, func(int64) bool { return time.Since(start) < *duration })
-	if appendRate = float64(n) / time.Since(start).Seconds(); err != nil || w.batch == 1 {
+	appendRate = float64(n) / time.Since(start).Seconds()
+	if err != nil || w.batch == 1 {
 		return appendRate, 0, err
 	}
 	start = time.Now()
@@ -169,7 +171,8 @@ func (w workload) run(ctx context.Context, appendItems func(context.Context, [][
 				for k := range items {
 					items[k] = random[rand.N(len(random)-w.size):][:w.size]
 				}
-				if errs[i] = appendItems(ctx, items); errs[i] == nil {
+				errs[i] = appendItems(ctx, items)
+				if errs[i] == nil {
 					appended.Add(int64(w.batch))
 				}
 			}

@@ -193,7 +193,8 @@ func fileNamePrefix(name string) string {
 		}
 		return '-'
 	}, name)
-	if name = strings.Trim(name, "-"); name == "" {
+	name = strings.Trim(name, "-")
+	if name == "" {
 		return ""
 	}
 	const maxLen = 100 // bytes; file systems allow 255

@@ -131,7 +131,8 @@ func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, comm
 		// If the lock was acquired concurrently with the signal, lock.close releases it.
 		return &exitError{signalExitCode(s), errors.New("interrupted")}
 	}
-	if warnOtherKind(cmd, lock); err != nil {
+	warnOtherKind(cmd, lock)
+	if err != nil {
 		return err
 	}
 	child := exec.Command(command[0], command[1:]...)

@@ -144,7 +144,8 @@ func TestKubernetesManifest(t *testing.T) {
 	known := []string{mosaik.ReachEnv, mosaik.PeersEnv, mosaik.SecretEnv}
 	env := make(map[string]string)
 	for _, v := range c.Env {
-		if env[v.Name] = v.Value; !slices.Contains(known, v.Name) || (v.Value == "") == (v.ValueFrom.SecretKeyRef.Key == "") {
+		env[v.Name] = v.Value
+		if !slices.Contains(known, v.Name) || (v.Value == "") == (v.ValueFrom.SecretKeyRef.Key == "") {
 			t.Errorf("invalid environment variable %+v", v)
 		}
 	}

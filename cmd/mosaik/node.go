@@ -139,7 +139,8 @@ func parseSize(flag, text string) (*int64, error) {
 
 // configureHTTP copies the flags of the HTTP server to cfg.
 func configureHTTP(cmd *cobra.Command, f *serverFlags, cfg *daemon.Config) (err error) {
-	if cfg.HTTP = f.Config; f.Address == "" {
+	cfg.HTTP = f.Config
+	if f.Address == "" {
 		if i := slices.IndexFunc(serverFlagNames, cmd.Flags().Changed); i >= 0 {
 			return fmt.Errorf("--%s requires --http", serverFlagNames[i])
 		}

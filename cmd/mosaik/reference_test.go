@@ -95,7 +95,8 @@ func TestPackageCommentListsAllCommands(t *testing.T) {
 	for _, cmd := range visibleCommands(rootCommand()) {
 		want = append(want, cmd.Name())
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("the package comment lists %q, want %q", got, want)
 	}
 }

@@ -98,7 +98,8 @@ func (f *serverFlags) staticToken() (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("--token-file: %w", err)
 		}
-		if token, from = input.Setting(string(text)), "--token-file"; token == "" {
+		token, from = input.Setting(string(text)), "--token-file"
+		if token == "" {
 			return "", errors.New("--token-file: the file is empty")
 		}
 	}

@@ -296,7 +296,8 @@ tables:
 				p.Registers[name] = c.Registers[name]
 			}
 			if p.ACPI == attest.ACPIMeasured {
-				if p.Steps = acpiTableSteps(c.Events); p.Steps == nil {
+				p.Steps = acpiTableSteps(c.Events)
+				if p.Steps == nil {
 					return errors.New("--acpi measured: there is no event log that lists the ACPI tables; with QUOTE, specify the log with --log")
 				}
 			}

@@ -52,7 +52,8 @@ image under emulation, run EMULATE=1 image/run.sh.`,
 			switch attest.ACPI(acpi) {
 			case "":
 			case attest.ACPIConfined:
-				if s.Confined = true; !cmd.Flags().Changed("append") {
+				s.Confined = true
+				if !cmd.Flags().Changed("append") {
 					s.CommandLine = guest.BaseCommandLine
 				}
 			default:

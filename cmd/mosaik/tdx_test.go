@@ -72,7 +72,8 @@ func fakeIntelService(t *testing.T, change func(path string, h http.Header, body
 			w.Header().Set(header, url.PathEscape(chain))
 		}
 		if change != nil {
-			if body = change(r.URL.Path, w.Header(), body); body == "" {
+			body = change(r.URL.Path, w.Header(), body)
+			if body == "" {
 				http.NotFound(w, r)
 				return
 			}

@@ -56,7 +56,8 @@ func keygenCommand(what string) *cobra.Command {
 		Long: `Writes a new private key to FILE for the issuer, and its public key to FILE.pub for all nodes.
 FILE.pub is a JWK set. To rotate keys without a restart, add the new key to that set.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if alg = strings.ToUpper(input.Setting(alg)); alg == "EDDSA" {
+			alg = strings.ToUpper(input.Setting(alg))
+			if alg == "EDDSA" {
 				alg = "EdDSA"
 			}
 			key, err := jwt.GenerateKey(alg)

@@ -141,7 +141,8 @@ func (p panel) size() (w, h int) {
 		w = 12
 	}
 	if h == 0 {
-		if h = 7; p.kind == stat || p.kind == alertStat {
+		h = 7
+		if p.kind == stat || p.kind == alertStat {
 			h = 4
 		}
 	}

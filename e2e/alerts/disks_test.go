@@ -53,7 +53,8 @@ func (d *disk) sync() error {
 	if hung != nil {
 		<-hung
 	}
-	if time.Sleep(slow); broken {
+	time.Sleep(slow)
+	if broken {
 		return syscall.EIO
 	}
 	return nil

@@ -72,12 +72,14 @@ func TestGetFromLargeMap(t *testing.T) {
 		get(valueSize, func(int) {}, "k7")
 		times = append(times, time.Since(start))
 	}
-	if slices.Sort(times); times[2] > maxTime {
+	slices.Sort(times)
+	if times[2] > maxTime {
 		t.Errorf("map get took %v, want a median of at most %v", times, maxTime)
 	}
 	get(valueSize, func(pid int) {
 		peak, private := memoryOf(t, pid, "VmHWM"), memoryOf(t, pid, "RssAnon")
-		if t.Logf("one key: peak RSS %d KiB, private %d KiB, %v", peak>>10, private>>10, times); peak > maxMemory {
+		t.Logf("one key: peak RSS %d KiB, private %d KiB, %v", peak>>10, private>>10, times)
+		if peak > maxMemory {
 			t.Errorf("the peak RSS is %d bytes, want at most %d", peak, maxMemory)
 		}
 		var n status.Network
@@ -91,7 +93,8 @@ func TestGetFromLargeMap(t *testing.T) {
 	}, "k7")
 	get(entries*valueSize, func(pid int) {
 		private := memoryOf(t, pid, "RssAnon")
-		if t.Logf("all keys: private %d KiB", private>>10); private > maxMemory {
+		t.Logf("all keys: private %d KiB", private>>10)
+		if private > maxMemory {
 			t.Errorf("printing all entries takes %d bytes of private memory, want at most %d", private, maxMemory)
 		}
 	})

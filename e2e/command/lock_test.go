@@ -46,7 +46,8 @@ func (l *lockProcess) start() *lockProcess {
 func (l *lockProcess) expectLine(want string) {
 	l.t.Helper()
 	line := l.Next() + "\n"
-	if l.consumed += line; line != want {
+	l.consumed += line
+	if line != want {
 		l.t.Fatalf("the command printed %q, want %q", line, want)
 	}
 }
@@ -116,7 +117,8 @@ func TestLockWaitIsInterruptible(t *testing.T) {
 	t.Parallel()
 	l := newLockProcess(t, "echo no", "--join")
 	l.Process = proctest.Start(t, l.cmd, proctest.MergeStderr())
-	if l.consumed = l.Next() + "\n"; !strings.HasPrefix(l.consumed, "mosaik: waiting: ") {
+	l.consumed = l.Next() + "\n"
+	if !strings.HasPrefix(l.consumed, "mosaik: waiting: ") {
 		t.Errorf("the command printed %q", l.consumed)
 	}
 	l.Signal(syscall.SIGTERM)

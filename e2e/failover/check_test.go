@@ -73,7 +73,8 @@ var model = porcupine.Model{
 			value++
 			result = value
 		case opSwap:
-			if result = 0; value == c.Old {
+			result = 0
+			if value == c.Old {
 				result, value = 1, c.Value
 			}
 		}

@@ -95,7 +95,8 @@ func (d *goDriver) execute(ctx context.Context, r request) (value int64, err err
 	case opPush:
 		o, err = d.jobs.Push(ctx, 0, fmt.Sprint(r.Value), r.Value)
 	case opSwap:
-		if o, err = d.registers.CompareAndSwap(ctx, r.Key, r.Old, r.Value); o.OK {
+		o, err = d.registers.CompareAndSwap(ctx, r.Key, r.Old, r.Value)
+		if o.OK {
 			return 1, err
 		}
 		return 0, err

@@ -148,7 +148,8 @@ func (w *workload) call(d driver, r request) call {
 	case <-time.After(setupTimeout):
 		x.err = "the driver does not respond"
 	}
-	if x.end = w.now(); x.err != "" || x.end-x.start > time.Second {
+	x.end = w.now()
+	if x.err != "" || x.end-x.start > time.Second {
 		w.c.logf("%v", x)
 	}
 	w.mu.Lock()

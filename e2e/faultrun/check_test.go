@@ -28,7 +28,8 @@ type checkResult struct {
 
 func (r *checkResult) violate(count *int, format string, args ...any) {
 	if count != nil {
-		if *count++; *count > 5 {
+		*count++
+		if *count > 5 {
 			return // five examples of each kind are enough
 		}
 	}

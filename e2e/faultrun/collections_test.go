@@ -313,7 +313,8 @@ func (cs *collectionSet) read(ctx context.Context, group int, key uint32) (a res
 		a.Value, _ = cs.once.Load()
 	case collVec:
 		err = cs.vec.Strong(ctx)
-		if a.Value, _ = cs.vec.Front(); key == opLast {
+		a.Value, _ = cs.vec.Front()
+		if key == opLast {
 			a.Value, _ = cs.vec.Back()
 		}
 	case collQueue:

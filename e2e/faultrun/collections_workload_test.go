@@ -29,18 +29,21 @@ func nextCollectionRequest(cmdID uint64, group int, key uint32, seen int64, rng 
 	}
 	switch c.Op {
 	case 0:
-		if c.Key = key; group == collVec || group == collQueue {
+		c.Key = key
+		if group == collVec || group == collQueue {
 			c.Key = uint32(pick(opFirst, opLast))
 		}
 		return request{Kind: "read", Group: group, Key: c.Key}
 	case opCAS:
-		if c.Old = seen; group == collOnce {
+		c.Old = seen
+		if group == collOnce {
 			c.Old = 0
 		}
 	case opSetTTL:
 		c.Old = 100 + rng.Int64N(2000)
 	case opDelete:
-		if c.New = 0; group == collCell || group == collMap && rng.IntN(2) == 0 {
+		c.New = 0
+		if group == collCell || group == collMap && rng.IntN(2) == 0 {
 			c.Old = seen
 		}
 	case opPushLast:

@@ -41,8 +41,11 @@ func diskFull(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
 			fi.countOutcome("disk full, restart succeeded")
 			fi.sleep(ctx, randDuration(rng, 0, 2*time.Second))
 			n.kill()
-		} else if fi.countOutcome("disk full, restart failed"); !strings.Contains(first.Error(), noSpace) {
-			err = errors.Join(err, first)
+		} else {
+			fi.countOutcome("disk full, restart failed")
+			if !strings.Contains(first.Error(), noSpace) {
+				err = errors.Join(err, first)
+			}
 		}
 	}
 	return errors.Join(err, fi.c.freeDisk(i), n.start())

@@ -39,7 +39,8 @@ func (d *faultyDisk) setSyncDelay(delay time.Duration) {
 		close(d.hung)
 		d.hung = nil
 	}
-	if d.delay = max(0, delay); delay == hangForever {
+	d.delay = max(0, delay)
+	if delay == hangForever {
 		d.hung = make(chan struct{})
 	}
 }

@@ -263,7 +263,8 @@ func TestLongestStall(t *testing.T) {
 		m := topologySample{at: when, topology: topology{healthy: good}}
 		m.voters[counterGroup], m.quorum[counterGroup] = 0b111, 2
 		for i := range 3 {
-			if m.links[i] = 0b111; slices.Contains(cut, i) {
+			m.links[i] = 0b111
+			if slices.Contains(cut, i) {
 				m.links[i] = 0
 			}
 		}

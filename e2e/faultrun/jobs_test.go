@@ -73,7 +73,8 @@ func (w *workload) useJobs(ctx context.Context, client int, p *process, number u
 	if rng.IntN(5) == 0 {
 		q.Command.Op, q.Command.New = opReleaseJob, rng.Int64N(500)
 	}
-	if o = w.call(client, p, q); o.Outcome == outcomeOK || !p.wasShutDown() {
+	o = w.call(client, p, q)
+	if o.Outcome == outcomeOK || !p.wasShutDown() {
 		return
 	}
 	back := *o // a graceful shutdown may have released the job

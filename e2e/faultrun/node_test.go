@@ -384,7 +384,8 @@ func (s *server) serve(ctx context.Context, q request) {
 	}
 	if err != nil {
 		r.Err = err.Error()
-		if r.Outcome = outcomeUnknown; errors.Is(err, groups.ErrNotApplied) {
+		r.Outcome = outcomeUnknown
+		if errors.Is(err, groups.ErrNotApplied) {
 			r.Outcome = outcomeNotApplied
 		}
 	}

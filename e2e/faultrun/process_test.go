@@ -162,7 +162,8 @@ func (p *process) handleNotification(r reply) {
 	if r.Ran != 0 {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.ran[r.Ran]++; c.ran[r.Ran] > 1 {
+		c.ran[r.Ran]++
+		if c.ran[r.Ran] > 1 {
 			c.events[eventRanTwice]++
 		}
 		return

@@ -88,7 +88,8 @@ func (m *stateMachine) Signature() id.ID { return id.Of("fault run " + kindNames
 
 func (m *stateMachine) Apply(_ groups.ApplyContext, c command) response {
 	now, a := c.apply(m.state.Cells[c.Key])
-	if m.state.Cells[c.Key] = now; now == 0 {
+	m.state.Cells[c.Key] = now
+	if now == 0 {
 		delete(m.state.Cells, c.Key)
 	}
 	m.state.Log = append(m.state.Log, c.ID)

@@ -97,7 +97,8 @@ func (v *workerResult) checkTasks(h *workerHistory) {
 		}
 		switch t.Kind {
 		case taskUnique:
-			if uniqueKeys[t.Key]++; uniqueKeys[t.Key] == 2 {
+			uniqueKeys[t.Key]++
+			if uniqueKeys[t.Key] == 2 {
 				v.violate(&v.duplicated, "two unique jobs with key %q ran", t.Key)
 			}
 		case taskChild:

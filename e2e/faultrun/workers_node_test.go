@@ -173,7 +173,8 @@ func (w *workerNode) record(r workerEvent) { w.emit(reply{Observation: &r}) }
 
 // beforeClose drains the pool in half of the calls. Otherwise the network is closed under the running handlers.
 func (w *workerNode) beforeClose() {
-	if w.stopProducers(); rand.N(2) == 0 {
+	w.stopProducers()
+	if rand.N(2) == 0 {
 		w.stopPool()
 		w.pool.Wait()
 	}
@@ -217,7 +218,8 @@ func (w *workerNode) enqueue(ctx context.Context, t task) {
 	defer cancel()
 	r := workerEvent{Kind: observedEnqueue, Task: t, From: hostTime(), Outcome: outcomeOK}
 	_, err := w.queue.Enqueue(ctx, t.spec())
-	if r.To = hostTime(); errors.Is(err, groups.ErrNotApplied) {
+	r.To = hostTime()
+	if errors.Is(err, groups.ErrNotApplied) {
 		r.Outcome = outcomeNotApplied
 	} else if err != nil {
 		r.Outcome = outcomeUnknown
@@ -264,7 +266,8 @@ func (w *workerNode) sample(r workerEvent, duration time.Duration, counts func(t
 		now := hostTime() // read first, so that valid was also true at this time
 		ok := valid()
 		if ok && counts(now) {
-			if r.To = now; r.From == 0 {
+			r.To = now
+			if r.From == 0 {
 				r.From = now
 			}
 		}
@@ -355,7 +358,8 @@ func (w *workerNode) useDetachedLease(ctx context.Context, t task) {
 	if w.locks.ExtendLease(ctx, token, detachedLease) != nil {
 		return
 	}
-	if w.recordDetached(t.Parent, start); rand.N(4) > 0 {
+	w.recordDetached(t.Parent, start)
+	if rand.N(4) > 0 {
 		w.record(workerEvent{Kind: observedRelease, ID: t.Parent, From: hostTime()})
 		w.locks.ReleaseLease(ctx, token) // after an error the lease expires
 	}

@@ -35,7 +35,8 @@ func assertFast(t *testing.T, limit time.Duration, run func() time.Duration) {
 	var all []time.Duration
 	for range 5 {
 		took := run()
-		if all = append(all, took); took < limit {
+		all = append(all, took)
+		if took < limit {
 			t.Logf("it took %v", all)
 			return
 		}

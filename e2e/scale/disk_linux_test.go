@@ -70,7 +70,8 @@ func measureLargeCommands(b *testing.B, callers int) {
 			f := must(os.Create(filepath.Join(c.dir, "file"+strconv.Itoa(i))))
 			defer f.Close()
 			for n := 1; n <= total/len(command); n++ {
-				if must(f.Write(command)); n%callers == 0 {
+				must(f.Write(command))
+				if n%callers == 0 {
 					must(0, syscall.Fdatasync(int(f.Fd())))
 				}
 			}

@@ -53,7 +53,8 @@ func BenchmarkLargeMap(b *testing.B) {
 					inSnapshot, at := c.writesSnapshot(), time.Now()
 					must(leader.Put(ctx, 0, value))
 					took := time.Since(at)
-					if slowest = max(slowest, took); inSnapshot || c.writesSnapshot() {
+					slowest = max(slowest, took)
+					if inSnapshot || c.writesSnapshot() {
 						slowestInSnapshot = max(slowestInSnapshot, took)
 					}
 				}

@@ -38,7 +38,8 @@ var binDir string
 
 func TestMain(m *testing.M) {
 	flag.StringVar(&binDir, "upgrade.dir", "", "absolute path of a directory for the builds; reusing it lets Go cache them (default: temporary)")
-	if flag.Parse(); binDir == "" {
+	flag.Parse()
+	if binDir == "" {
 		var err error
 		if binDir, err = os.MkdirTemp("", "mosaik-upgrade-"); err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -67,7 +67,8 @@ func (b *book) place(o Order) (fills []Fill) {
 			f.Buyer, f.Seller = f.Seller, f.Buyer
 		}
 		fills, o.Amount = append(fills, f), o.Amount-f.Amount
-		if resting.Amount -= f.Amount; resting.Amount == 0 {
+		resting.Amount -= f.Amount
+		if resting.Amount == 0 {
 			*other = slices.Delete(*other, 0, 1)
 		}
 	}

@@ -43,7 +43,8 @@ func (l *limiter) allow(ctx context.Context, client string, now time.Time) (bool
 	passed := false
 	_, err := l.counts.Tx(ctx, func(tx *collections.Tx[window, int]) error {
 		n, _ := tx.Get(w)
-		if passed = n < l.limit; passed {
+		passed = n < l.limit
+		if passed {
 			tx.Put(w, n+1, collections.TTL(2*time.Second))
 		}
 		return nil

@@ -272,7 +272,8 @@ func TestLogAgainstModel(t *testing.T) {
 				}
 				want, size := 0, uint64(0)
 				for _, m := range model[lo:hi] {
-					if size += uint64(m.size) + entryOverhead; size > maxSize && want > 0 {
+					size += uint64(m.size) + entryOverhead
+					if size > maxSize && want > 0 {
 						break
 					}
 					want++

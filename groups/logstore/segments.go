@@ -66,7 +66,8 @@ func (s *segments) slice(lo, hi, maxSize uint64) []*raftpb.Entry {
 	part := p.entries[lo-p.first : min(hi-p.first, uint64(len(p.entries)))]
 	size := uint64(0)
 	for k, e := range part {
-		if size += uint64(entrySize(e)); size > maxSize && k > 0 {
+		size += uint64(entrySize(e))
+		if size > maxSize && k > 0 {
 			return part[:k:k]
 		}
 	}
@@ -80,7 +81,8 @@ func (s *segments) slice(lo, hi, maxSize uint64) []*raftpb.Entry {
 			i++
 		}
 		e := s.parts[i].entries[at-s.parts[i].first]
-		if size += uint64(entrySize(e)); size > maxSize {
+		size += uint64(entrySize(e))
+		if size > maxSize {
 			break
 		}
 		out = append(out, e)

@@ -119,7 +119,8 @@ func (o *owner) expectAllowed(want ...string) {
 			got = append(got, name)
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		o.Errorf("allowed peers are %v, want %v: %+v", got, want, o.verdicts)
 	}
 }
@@ -219,7 +220,8 @@ func newRevokingValidator() *revokingValidator {
 	o := new(revokingValidator)
 	o.revoke("")
 	o.validator = func(_ context.Context, data string) (e tickets.Expiration, err error) {
-		if o.checked.Add(1); data == *o.revoked.Load() {
+		o.checked.Add(1)
+		if data == *o.revoked.Load() {
 			err = errors.New("revoked")
 		}
 		return e, err

@@ -117,7 +117,8 @@ func TestDefectsAreTested(t *testing.T) {
 		for _, m := range numbers.FindAllStringSubmatch(text, -1) {
 			for number := range strings.SplitSeq(m[1], ", ") {
 				n, err := strconv.Atoi(number)
-				if tested[n] = true; err != nil || n < 1 || n >= len(defects) {
+				tested[n] = true
+				if err != nil || n < 1 || n >= len(defects) {
 					t.Errorf("%s names defect %s, which is not in the list", path, number)
 				}
 			}

@@ -123,7 +123,8 @@ func TestNamedTestsExist(t *testing.T) {
 	named := 0
 	walk(t, ".md", func(path, text string) {
 		for _, name := range testName.FindAllString(fenced.ReplaceAllString(text, ""), -1) {
-			if named++; !tests[name] {
+			named++
+			if !tests[name] {
 				t.Errorf("%s names %s, which does not exist", path, name)
 			}
 		}

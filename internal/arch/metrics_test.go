@@ -40,7 +40,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 			}
 			for _, m := range metricName.FindAllStringSubmatch(strings.Split(line, "|")[1], -1) {
 				name := strings.TrimPrefix(strings.TrimPrefix(m[1], c.prefix), "_")
-				if documented[name] = true; !defined[name] {
+				documented[name] = true
+				if !defined[name] {
 					t.Errorf("%s lists %s%s, which does not exist", page, c.prefix, name)
 				}
 			}

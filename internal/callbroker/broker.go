@@ -185,7 +185,8 @@ func (b *Broker) retain(name string) (*function, error) {
 func (b *Broker) release(f *function) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if f.users--; f.users == 0 {
+	f.users--
+	if f.users == 0 {
 		f.idleSince = time.Now()
 		b.rt.Wake()
 	}
@@ -230,7 +231,8 @@ func (b *Broker) run(ctx context.Context, f *function, argument string) (string,
 func offer(f *function, c *call, shared <-chan struct{}) (lease time.Duration) {
 	wait, start := soleWait, time.Now()
 	if deadline, ok := c.ctx.Deadline(); ok { // The caller must learn before its deadline that the call has not begun.
-		if wait = min(wait, deadline.Sub(start)/2); wait < sharedWait {
+		wait = min(wait, deadline.Sub(start)/2)
+		if wait < sharedWait {
 			wait = 0
 		}
 	}

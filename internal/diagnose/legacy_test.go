@@ -87,7 +87,8 @@ func TestInferCodesOfEarlierReleases(t *testing.T) {
 		if err := json.Unmarshal([]byte(body), &n); err != nil {
 			t.Fatalf("%s: %v", body, err)
 		}
-		if InferCodes(&n); c.field.code(&n) != c.want {
+		InferCodes(&n)
+		if c.field.code(&n) != c.want {
 			t.Errorf("%q has the code %q, want %q", c.message, c.field.code(&n), c.want)
 		}
 	}
@@ -105,7 +106,8 @@ func TestInferCodesKeepsSentCodes(t *testing.T) {
 		}
 	}
 	got := build()
-	if InferCodes(&got); !reflect.DeepEqual(got, build()) {
+	InferCodes(&got)
+	if !reflect.DeepEqual(got, build()) {
 		t.Errorf("InferCodes changed the status to %+v", got)
 	}
 }
@@ -116,7 +118,8 @@ func TestInferCodesAlignsLists(t *testing.T) {
 	for _, sent := range [][]status.Code{{status.CodeAlone}, {status.CodeAlone, status.CodeUnknown, status.CodeClockSkew}} {
 		n := status.Node{Notes: []string{"first", "second"}, NoteCodes: sent}
 		want := []status.Code{status.CodeAlone, status.CodeUnknown}
-		if InferCodes(&n); !reflect.DeepEqual(n.NoteCodes, want) {
+		InferCodes(&n)
+		if !reflect.DeepEqual(n.NoteCodes, want) {
 			t.Errorf("the codes %q became %q, want %q", sent, n.NoteCodes, want)
 		}
 	}

@@ -222,7 +222,8 @@ func (r *Reloader[T]) readFiles() ([]File, error) {
 		if errors.Is(err, fs.ErrNotExist) { // deleted after it was listed
 			continue
 		}
-		if remaining -= len(text); remaining < 0 {
+		remaining -= len(text)
+		if remaining < 0 {
 			return nil, fmt.Errorf("%s: its files have more than %d bytes together", r.Path, MaxReloadBytes)
 		}
 		file := File{Name: e.Name(), Text: string(text), inDir: true}

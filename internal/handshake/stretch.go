@@ -16,7 +16,8 @@ import (
 func StretchKey(secret, salt []byte, passes, kib uint32) [32]byte {
 	k := [32]byte(argon2.IDKey(secret, salt, passes, kib, 1, 32))
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
-	if metrics.Read(heap); heap[0].Value.Uint64() < 8*uint64(kib)<<10 {
+	metrics.Read(heap)
+	if heap[0].Value.Uint64() < 8*uint64(kib)<<10 {
 		debug.FreeOSMemory()
 	}
 	return k

@@ -42,7 +42,8 @@ func Timestamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 
 // Duration formats a duration with limited precision. Below one second it uses milliseconds. Otherwise it uses the
 // largest nonzero unit of days, hours, minutes and seconds, followed by the next smaller unit unless that is zero.
 func Duration(d time.Duration) string {
-	if d = max(0, d); d < time.Second {
+	d = max(0, d)
+	if d < time.Second {
 		if ms := d.Round(time.Millisecond).Milliseconds(); ms > 0 && ms < 1000 {
 			return fmt.Sprintf("%dms", ms)
 		}

@@ -79,7 +79,8 @@ func (b *Batch) writeTo(write func([]byte) error) error {
 
 // reset empties the batch. It releases a large buffer after shrinkAfterWrites consecutive small writes.
 func (b *Batch) reset() {
-	if b.smallWrites++; len(b.buf) > cap(b.buf)/8 {
+	b.smallWrites++
+	if len(b.buf) > cap(b.buf)/8 {
 		b.smallWrites = 0
 	}
 	b.buf = b.buf[:0]

@@ -94,8 +94,11 @@ func (r *Reader) fill(n int) error {
 		}
 		if m > 0 {
 			empty = 0
-		} else if empty++; empty == maxEmptyReads {
-			return io.ErrNoProgress
+		} else {
+			empty++
+			if empty == maxEmptyReads {
+				return io.ErrNoProgress
+			}
 		}
 	}
 	return nil

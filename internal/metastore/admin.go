@@ -77,7 +77,8 @@ func (s *Store) List(ctx context.Context) ([]Definition, error) {
 	}
 	all := []Definition{}
 	for key, r := range recordsIn(m) {
-		if delete(replicated, key); r.exists() {
+		delete(replicated, key)
+		if r.exists() {
 			all = append(all, definitionOf(m, key, &r))
 		}
 	}
@@ -157,7 +158,8 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 		case !isOpen && open >= MaxCollections:
 			return ErrTooMany
 		}
-		if r.revise(); !isOpen {
+		r.revise()
+		if !isOpen {
 			r.Epoch, r.Adopted = r.Revision, adopted
 		}
 		r.Recreated, r.State, r.Config, r.PolicyChanged = r.State != 0, stateCreating, config, config.Policy != nil
@@ -224,7 +226,8 @@ func (s *Store) Delete(ctx context.Context, key Key) (bool, error) {
 	}
 	existed := false
 	r, err := update(ctx, m, key, func(r *record) error {
-		if existed = r.exists(); !existed {
+		existed = r.exists()
+		if !existed {
 			return errUnchanged // an earlier attempt may still be in progress
 		}
 		r.revise()

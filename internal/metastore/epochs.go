@@ -55,7 +55,8 @@ func (f *epochFile) set(key Key, epoch uint64) error {
 	}
 	next := map[string]uint64{}
 	maps.Copy(next, f.epochs)
-	if next[key.mapKey()] = epoch; epoch == 0 {
+	next[key.mapKey()] = epoch
+	if epoch == 0 {
 		delete(next, key.mapKey())
 	}
 	if f.path != "" {

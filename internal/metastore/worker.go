@@ -248,7 +248,8 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 	if k := kindOf(w.key.Kind); r.State == stateCreating && !k.isLock && !k.isLog {
 		settings.Quota = cmp.Or(settings.Quota, w.keeper.config.Quota)
 	}
-	if settings.Reset = r.State == stateDeleting || r.State == stateCreating && r.Recreated; settings.Reset {
+	settings.Reset = r.State == stateDeleting || r.State == stateCreating && r.Recreated
+	if settings.Reset {
 		settings.Quota, settings.Bound = new(valueOf(settings.Quota)), new(valueOf(settings.Bound))
 	}
 	if r.PolicyChanged {
@@ -298,7 +299,8 @@ const stringType = "postcard/1 string"
 func (w *worker) finish(ctx context.Context, done *record, values string) error {
 	next := stateActive
 	if !done.exists() {
-		if next = stateCleared; w.removable() {
+		next = stateCleared
+		if w.removable() {
 			next = stateRemoved
 		}
 	}

@@ -150,7 +150,8 @@ func (s *Set[T]) Remove(obj *T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key, ok := s.objects[obj]
-	if delete(s.objects, obj); ok && key.ID == AllID {
+	delete(s.objects, obj)
+	if ok && key.ID == AllID {
 		s.retireLocked(key, obj)
 	}
 	if !ok || s.OnRemove == nil {
@@ -199,7 +200,8 @@ func (s *Set[T]) Collect(out chan<- prometheus.Metric) {
 	}
 	removed := make(map[Key]*retired[T], len(s.retired)) // a copy, so that no object is counted twice
 	for key, r := range s.retired {
-		if removed[key] = (&retired[T]{counters: slices.Clone(r.counters)}); s.Retire != nil {
+		removed[key] = (&retired[T]{counters: slices.Clone(r.counters)})
+		if s.Retire != nil {
 			s.Retire(&removed[key].total, &r.total)
 		}
 	}
@@ -207,7 +209,8 @@ func (s *Set[T]) Collect(out chan<- prometheus.Metric) {
 	values, combiners := make([]int64, len(s.series)), make([]Combiner, len(s.series))
 	for key, objects := range byKey {
 		for i, x := range s.series {
-			if values[i], combiners[i] = x.value(objects[0]), x.combine; key.ID == AllID {
+			values[i], combiners[i] = x.value(objects[0]), x.combine
+			if key.ID == AllID {
 				combiners[i] = x.aggregate
 			}
 		}

@@ -141,11 +141,13 @@ func TestRates(t *testing.T) {
 	for _, n := range fx.nodes {
 		n.Groups[0].Applied = 5 // An in-memory member has restarted.
 	}
-	if fx.after(time.Second); fx.state.Groups[0].Rate != 0 {
+	fx.after(time.Second)
+	if fx.state.Groups[0].Rate != 0 {
 		t.Errorf("after a restart: %v commands per second", fx.state.Groups[0].Rate)
 	}
 	fx.nodes = nil
-	if fx.after(time.Second); len(fx.analyzer.rates.readings) != 0 {
+	fx.after(time.Second)
+	if len(fx.analyzer.rates.readings) != 0 {
 		t.Errorf("%d counters remain for nodes that have left", len(fx.analyzer.rates.readings))
 	}
 }

@@ -69,7 +69,8 @@ func TestNodesReportCodes(t *testing.T) {
 				}
 			}
 			remote, err := net.Node(3).StatusOf(t.Context(), net.Node(0).ID())
-			if check(nil, err); !slices.Contains(statusCodes(t, remote), want) {
+			check(nil, err)
+			if !slices.Contains(statusCodes(t, remote), want) {
 				t.Errorf("the status that a peer receives has no code %q:\n%v", want, remote)
 			}
 		}

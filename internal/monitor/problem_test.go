@@ -110,7 +110,8 @@ func TestProblems(t *testing.T) {
 				return nil
 			}
 			if x.passes > 0 {
-				if fx.after(x.passes); find() != nil {
+				fx.after(x.passes)
+				if find() != nil {
 					t.Errorf("the fault is already a problem after %v", x.passes)
 				}
 				fx.after(3 * time.Second)
@@ -271,13 +272,15 @@ func TestTransientFaultNeedsTwoResponses(t *testing.T) {
 		}
 	}
 	g.Online, g.Reason = false, "joining: waiting for the leader"
-	if last(idleInterval); len(fx.state.Problems) > 0 {
+	last(idleInterval)
+	if len(fx.state.Problems) > 0 {
 		t.Errorf("problems after one response with the fault: %q", fx.problems())
 	}
 	g.Online = true
 	last(idleInterval)
 	g.Online = false
-	if last(3 * idleInterval); len(fx.state.Problems) != 1 {
+	last(3 * idleInterval)
+	if len(fx.state.Problems) != 1 {
 		t.Errorf("problems after three responses with the fault: %q", fx.problems())
 	}
 }

@@ -37,7 +37,8 @@ func TestQueueNotDraining(t *testing.T) {
 			c := &fx.node("db1").Groups[0].Collection
 			for round := range 40 {
 				*c = status.Collection{Kind: "queue", Name: "orders", Jobs: x.jobs(round)}
-				if fx.after(5 * time.Second); x.want == "" {
+				fx.after(5 * time.Second)
+				if x.want == "" {
 					expect(t, "problems", fx.problems())
 				}
 			}

@@ -34,7 +34,8 @@ func newTestScheduler(nodes int) *testScheduler {
 // immediately.
 func (s *testScheduler) advance(d time.Duration) time.Duration {
 	for start := s.now; ; {
-		if s.now = s.now.Add(tick); s.now.Sub(start) > d {
+		s.now = s.now.Add(tick)
+		if s.now.Sub(start) > d {
 			return d
 		}
 		if s.refreshDue(s.now) {
@@ -54,7 +55,8 @@ func (s *testScheduler) advance(d time.Duration) time.Duration {
 func (s *testScheduler) run(d time.Duration) (states, requests int) {
 	clear(s.requests)
 	for end := s.now.Add(d); s.now.Before(end); {
-		if s.advance(end.Sub(s.now)); s.stateDue(s.now) {
+		s.advance(end.Sub(s.now))
+		if s.stateDue(s.now) {
 			s.round(s.now, "")
 			states++
 		}
@@ -119,7 +121,8 @@ func TestUrgentChangesAreReportedImmediately(t *testing.T) {
 	}
 	first, lost, last := a.own.Peers[0].ID, a.own.Peers[1].ID, a.own.Peers[2].ID
 	a.prioritize(a.now, []id.PeerID{first})
-	if a.run(5 * time.Second); a.requests[first] < 18 || a.requests[first] > 21 || a.requests[lost] != 0 || a.requests[last] != 5 {
+	a.run(5 * time.Second)
+	if a.requests[first] < 18 || a.requests[first] > 21 || a.requests[lost] != 0 || a.requests[last] != 5 {
 		t.Errorf("in 5 s the urgent node was polled %d times, the lost node %d times, and the third node %d times", a.requests[first], a.requests[lost], a.requests[last])
 	}
 	a.fail[last] = errors.New("mosaik: status of x: it is on fire")
@@ -129,7 +132,8 @@ func TestUrgentChangesAreReportedImmediately(t *testing.T) {
 	}
 	a.own.Peers[1].Lost = time.Time{}
 	a.refresh(a.now, a.own, func(*status.Peer) bool { return false })
-	if a.run(time.Second); a.requests[lost] == 0 {
+	a.run(time.Second)
+	if a.requests[lost] == 0 {
 		t.Error("a node that has returned is not polled")
 	}
 }

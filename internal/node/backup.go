@@ -194,7 +194,8 @@ func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string
 	case header.Error != "":
 		return fmt.Errorf("%s: %s", n.Names.Describe(peer), header.Error)
 	}
-	if _, err = io.Copy(w, in); ctx.Err() != nil {
+	_, err = io.Copy(w, in)
+	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	return err

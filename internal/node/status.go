@@ -24,7 +24,8 @@ func (n *Node) describe(allPeers bool) status.Node {
 		Notes: disc.Notes(), NoteCodes: disc.NoteCodes(),
 		Reach: disc.Reach, Connections: make([]status.Connection, 0, len(disc.Connections)),
 	}
-	if out.At = time.Now(); n.Clock != nil {
+	out.At = time.Now()
+	if n.Clock != nil {
 		out.At = n.Clock()
 	}
 	conns := make(map[id.PeerID]discovery.ConnectionStatus)

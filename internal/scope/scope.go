@@ -58,7 +58,8 @@ var kinds = []string{"map", "set", "vec", "cell", "once", "queue", "lock", "keye
 
 // Kind returns the canonical name of a kind of resource. It also accepts the plural, and "list" for "vec".
 func Kind(text string) (kind string, ok bool) {
-	if kind = strings.TrimSuffix(strings.ToLower(text), "s"); kind == "list" {
+	kind = strings.TrimSuffix(strings.ToLower(text), "s")
+	if kind == "list" {
 		return "vec", true
 	}
 	return kind, slices.Contains(kinds, kind)
@@ -78,8 +79,10 @@ func Parse(text string) (Scope, error) {
 	level, pattern, _ := strings.Cut(input.Setting(text), ":")
 	s := Scope{access: Access(slices.Index(accessNames, strings.ToLower(strings.TrimSpace(level)))), name: input.Text(pattern)}
 	if kind, name, ok := strings.Cut(s.name, "/"); ok {
-		if s.name = input.Text(name); kind != "*" {
-			if s.kind, ok = Kind(kind); !ok {
+		s.name = input.Text(name)
+		if kind != "*" {
+			s.kind, ok = Kind(kind)
+			if !ok {
 				return s, fmt.Errorf("scope %q: unknown kind %q: want * or one of %s", text, kind, strings.Join(kinds, ", "))
 			}
 		}
@@ -90,7 +93,8 @@ func Parse(text string) (Scope, error) {
 	if s.kind != "" && !s.access.appliesTo(s.kind) {
 		return s, fmt.Errorf("scope %q: the access %s does not apply to a %s: want one of %s", text, s.access, s.kind, strings.Join(limitedKinds[s.access], ", "))
 	}
-	if s.name, s.prefix = strings.CutSuffix(s.name, "*"); strings.Contains(s.name, "*") {
+	s.name, s.prefix = strings.CutSuffix(s.name, "*")
+	if strings.Contains(s.name, "*") {
 		return s, fmt.Errorf("scope %q: an asterisk is allowed only at the end of the name", text)
 	}
 	return s, nil

@@ -33,7 +33,8 @@ func (t *Tracer) Parent(ctx context.Context) *Parent {
 	}
 	span, members := trace.SpanContextFromContext(ctx), ""
 	if b := baggage.FromContext(ctx); b.Len() > 0 {
-		if members = b.String(); len(members) > MaxBaggage {
+		members = b.String()
+		if len(members) > MaxBaggage {
 			members = ""
 		}
 	}
@@ -68,7 +69,8 @@ func (p *Parent) WithBaggage(ctx context.Context) context.Context {
 
 // Fields implements [wirefmt.Message] for the span context, which must be valid. A malformed trace state is dropped.
 func (p *Parent) Fields(c *wirefmt.Cursor) {
-	if p.spanFields(c); !c.Writes() && !p.IsValid() {
+	p.spanFields(c)
+	if !c.Writes() && !p.IsValid() {
 		c.Fail("the span has no id")
 	}
 }
@@ -82,7 +84,8 @@ func (p *Parent) FieldsWithBaggage(c *wirefmt.Cursor) {
 func (p *Parent) spanFields(c *wirefmt.Cursor) {
 	traceID, spanID, flags, state := p.TraceID(), p.SpanID(), p.TraceFlags(), ""
 	if c.Writes() && p.TraceState().Len() > 0 {
-		if state = p.TraceState().String(); len(state) > maxTraceState {
+		state = p.TraceState().String()
+		if len(state) > maxTraceState {
 			state = ""
 		}
 	}

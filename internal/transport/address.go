@@ -134,7 +134,8 @@ func SplitHostPort(text string) (host string, port int, err error) {
 			}
 		}
 	} else if last >= 0 && !strings.HasSuffix(text, "]") {
-		if host = text[:last]; !isPort(text[last+1:]) {
+		host = text[:last]
+		if !isPort(text[last+1:]) {
 			return "", 0, fmt.Errorf("the port %q is not a number up to 65535", text[last+1:])
 		}
 		port, _ = strconv.Atoi(text[last+1:])

@@ -60,7 +60,8 @@ func Each[T any](c *Cursor, n int, all iter.Seq[T], each func(*T, *Cursor), add 
 	}
 	for range n {
 		x = zero
-		if each(&x, c); c.err != nil {
+		each(&x, c)
+		if c.err != nil {
 			return
 		}
 		add(&x)

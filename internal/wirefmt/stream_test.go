@@ -22,7 +22,8 @@ type names struct {
 func (m *names) Fields(c *wirefmt.Cursor) {
 	c.Text(&m.title, 8)
 	wirefmt.Each(c, len(m.list), slices.Values(m.list), func(v *string, c *wirefmt.Cursor) { c.Text(v, 1<<20) }, func(v *string) {
-		if m.list = append(m.list, *v); *v == "wrong" {
+		m.list = append(m.list, *v)
+		if *v == "wrong" {
 			c.Fail("a wrong name")
 		}
 	})
@@ -76,7 +77,8 @@ func TestChunkedErrors(t *testing.T) {
 	t.Parallel()
 	m, broken, calls := largeMessage(), errors.New("broken"), 0
 	n, err := wirefmt.Write(writerFunc(func(p []byte) (int, error) {
-		if calls++; calls == 3 {
+		calls++
+		if calls == 3 {
 			return 5, broken
 		}
 		return len(p), nil

@@ -136,7 +136,8 @@ func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](c *Cursor, v *T) {
 // Int encodes or decodes an integer from 0 to limit.
 func Int[T ~int | ~int64](c *Cursor, v *T, limit T) {
 	x := uint64(*v)
-	if Uint(c, &x); c.writes {
+	Uint(c, &x)
+	if c.writes {
 		return
 	}
 	if x > uint64(limit) {
@@ -201,7 +202,8 @@ func (c *Cursor) Bool(v *bool) {
 		}
 		c.b = append(c.b, x)
 	} else if x := c.next(1); x != nil {
-		if *v = x[0] == 1; x[0] > 1 {
+		*v = x[0] == 1
+		if x[0] > 1 {
 			c.Fail("%d is neither true nor false", x[0])
 		}
 	}
@@ -270,7 +272,8 @@ func List[T any](c *Cursor, v *[]T, limit, size int, each func(*T, *Cursor)) {
 		}
 	}
 	for i := range *v {
-		if each(&(*v)[i], c); c.err != nil {
+		each(&(*v)[i], c)
+		if c.err != nil {
 			return
 		}
 	}

@@ -84,7 +84,8 @@ func TestSignedProfile(t *testing.T) {
 		"acpi":      func(p *attest.Profile) { p.ACPI = attest.ACPIMeasured },
 	} {
 		q := p
-		if change(&q); q.SignedBy(public(key)) {
+		change(&q)
+		if q.SignedBy(public(key)) {
 			t.Errorf("%s is not signed", name)
 		}
 	}

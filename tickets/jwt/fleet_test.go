@@ -66,7 +66,8 @@ func TestRandomRenewals(t *testing.T) {
 				if err == nil {
 					err = net.Node(i).Discovery().AddTicket(ticket)
 				}
-				if p.carries = append(p.carries, ticket.ID()); err == nil && len(p.carries) > 2 {
+				p.carries = append(p.carries, ticket.ID())
+				if err == nil && len(p.carries) > 2 {
 					err = net.Node(i).Discovery().RemoveTicket(p.carries[0])
 					p.carries = p.carries[1:]
 				}

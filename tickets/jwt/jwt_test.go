@@ -122,7 +122,8 @@ func TestAlgorithms(t *testing.T) {
 			step := max(1, len(ticket.Data)/50) // RSA and P-521 are slow.
 			for i := 0; i < len(ticket.Data); i += step {
 				changed := []byte(string(ticket.Data))
-				if changed[i] ^= 1; changed[i] == '/' { // Skip the separating dots.
+				changed[i] ^= 1
+				if changed[i] == '/' { // Skip the separating dots.
 					continue
 				}
 				if _, err := v.validate(t.Context(), changed, holder, noon); err == nil {

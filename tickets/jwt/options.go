@@ -101,7 +101,8 @@ func Issuer(names ...string) Option {
 		if s.role == roleIssuer {
 			s.issuers = nil
 		}
-		if s.addStrings("Issuer", &s.issuers, names); s.role == roleIssuer && len(s.issuers) > 1 {
+		s.addStrings("Issuer", &s.issuers, names)
+		if s.role == roleIssuer && len(s.issuers) > 1 {
 			s.fail("Issuer", errors.New("an issuer has one name"))
 		}
 	}
@@ -155,7 +156,8 @@ func Keys(keys ...Key) Option {
 				s.fail("Keys", errors.New("a key is the zero value"))
 			}
 		}
-		if s.keys = append(slices.Clip(s.keys), keys...); len(s.keys) > maxKeys {
+		s.keys = append(slices.Clip(s.keys), keys...)
+		if len(s.keys) > maxKeys {
 			s.fail("Keys", errTooManyKeys)
 		}
 	}
@@ -194,7 +196,8 @@ func AllowNonExpiring() Option {
 func Leeway(d time.Duration) Option {
 	return func(s *settings) {
 		s.requireRole(roleValidator, "Leeway")
-		if s.leeway = d; d < 0 {
+		s.leeway = d
+		if d < 0 {
 			s.fail("Leeway", fmt.Errorf("%v, want 0 or more", d))
 		}
 	}

@@ -204,7 +204,8 @@ func fromPEM(text string) (keys []Key, err error) {
 	rest := []byte(strings.Join(lines, "\n"))
 	for {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			break
 		}
 		if block.Type == "EC PARAMETERS" { // OpenSSL writes this block before a key.
@@ -214,7 +215,8 @@ func fromPEM(text string) (keys []Key, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if keys = append(keys, k); len(keys) > maxKeys {
+		keys = append(keys, k)
+		if len(keys) > maxKeys {
 			return nil, errTooManyKeys
 		}
 	}
@@ -302,12 +304,14 @@ func fromJSONValue(text []byte) (parsedKeys, error) {
 			k, err = j.key()
 		}
 		if err != nil {
-			if last = err; signs && all.unusable == nil {
+			last = err
+			if signs && all.unusable == nil {
 				all.unusable = fmt.Errorf("the key %s of the key file cannot be used: %w", quote(j.ID), err)
 			}
 			continue
 		}
-		if all.keys = append(all.keys, k); len(all.keys) > maxKeys {
+		all.keys = append(all.keys, k)
+		if len(all.keys) > maxKeys {
 			return parsedKeys{}, errTooManyKeys
 		}
 	}

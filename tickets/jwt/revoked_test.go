@@ -175,7 +175,8 @@ func TestRevocationAfterRenewal(t *testing.T) {
 				if call() == nil {
 					t.Error("the node is still accepted")
 				}
-				if renew(); call() == nil {
+				renew()
+				if call() == nil {
 					t.Error("a new token is accepted")
 				}
 			})

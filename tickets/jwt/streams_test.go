@@ -96,7 +96,8 @@ func openPairs(t *testing.T, net *testnet.Sim, producing bool, nodeZeroOpts ...s
 		if err != nil {
 			t.Fatal(err)
 		}
-		if p.t = t; i == 0 {
+		p.t = t
+		if i == 0 {
 			first = p
 		} else {
 			pairs = append(pairs, p)

@@ -112,7 +112,8 @@ func TestClaims(t *testing.T) {
 	} {
 		all := claims{"sub": holder.String(), "exp": at(time.Hour)}
 		for name, value := range c.claims {
-			if all[name] = value; value == nil {
+			all[name] = value
+			if value == nil {
 				delete(all, name)
 			}
 		}
@@ -319,7 +320,8 @@ func TestCustomCheck(t *testing.T) {
 	revoked := errors.New("revoked")
 	var asked []string
 	v := newValidator(t, Keys(k), Check(func(ctx context.Context, token Token) error {
-		if asked = append(asked, token.ID); token.ID == "2" {
+		asked = append(asked, token.ID)
+		if token.ID == "2" {
 			return revoked
 		}
 		return ctx.Err()

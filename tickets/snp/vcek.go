@@ -77,11 +77,13 @@ func parseVCEK(der []byte) (*vcek, error) {
 		return nil, fmt.Errorf("the VCEK is malformed: %w", err)
 	}
 	k := &vcek{Certificate: c}
-	if k.key, _ = c.PublicKey.(*ecdsa.PublicKey); k.key == nil || k.key.Curve != elliptic.P384() {
+	k.key, _ = c.PublicKey.(*ecdsa.PublicKey)
+	if k.key == nil || k.key.Curve != elliptic.P384() {
 		return nil, fmt.Errorf("the certificate %.64q is not a VCEK: its key is not on P-384", c.Subject.CommonName)
 	}
 	chip := extension(c, 4) // raw bytes, not ASN.1
-	if copy(k.id.chip[:], chip); len(chip) != len(k.id.chipID())/2 {
+	copy(k.id.chip[:], chip)
+	if len(chip) != len(k.id.chipID())/2 {
 		return nil, fmt.Errorf("the certificate %.64q is not a VCEK: it has no chip id", c.Subject.CommonName)
 	}
 	parts := [8]int{1, 2, 4, 5, 6, 7, 3, 8} // the extension number for each byte of a TCB

@@ -36,7 +36,8 @@ const maxChain = 3
 func parseChain(data []byte) (chain []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block
-		if block, data = pem.Decode(data); block == nil {
+		block, data = pem.Decode(data)
+		if block == nil {
 			break
 		}
 		if len(chain) == maxChain {

@@ -129,7 +129,8 @@ func parseQuote(raw []byte) (*quote, error) {
 	size := bodySize
 	if q.version > quoteVersion {
 		kind := c.uint16()
-		if size = int(c.uint32()); kind < 2 || kind > 4 || size < bodySize || size > maxBodySize {
+		size = int(c.uint32())
+		if kind < 2 || kind > 4 || size < bodySize || size > maxBodySize {
 			return nil, fmt.Errorf("the quote has a body of type %d with %d bytes, want a TD report", kind, size)
 		}
 	}

@@ -31,7 +31,8 @@ func (n *node[T]) check(t interface{ Fatalf(string, ...any) }, root bool) (size,
 	}
 	for i, k := range n.children {
 		s, d := k.check(t, false)
-		if size += s; i > 0 && d != depth {
+		size += s
+		if i > 0 && d != depth {
 			t.Fatalf("leaves are at depths %d and %d", d, depth)
 		}
 		depth = d
@@ -70,7 +71,8 @@ func TestListMatchesSlice(t *testing.T) {
 				}
 			case 4, 5:
 				for range min(count, len(want)) {
-					if at = min(at, len(want)-1); act == 5 {
+					at = min(at, len(want)-1)
+					if act == 5 {
 						at = (at*31 + 7) % len(want)
 					}
 					if got := l.Remove(at); got != want[at] {

@@ -93,7 +93,8 @@ func (d *Dialer) acquire(peer id.PeerID) *clientLink {
 	if l == nil || l.ctx.Err() != nil {
 		l = &clientLink{dialer: d, peer: peer, ready: make(chan struct{}), sessions: make(map[uint64]*Session), calls: make(map[uint64]*call)}
 		l.ctx, l.fail = context.WithCancelCause(d.ctx)
-		if d.links[peer] = l; !d.tasks.TryGo(l.run) {
+		d.links[peer] = l
+		if !d.tasks.TryGo(l.run) {
 			l.fail(node.ErrClosed)
 		}
 	}
@@ -106,8 +107,10 @@ func (l *clientLink) release() {
 	d := l.dialer
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if l.users--; l.users == 0 {
-		if l.fail(&link.CloseError{Code: link.CodeUnneeded}); d.links[l.peer] == l {
+	l.users--
+	if l.users == 0 {
+		l.fail(&link.CloseError{Code: link.CodeUnneeded})
+		if d.links[l.peer] == l {
 			delete(d.links, l.peer)
 		}
 	}
@@ -159,7 +162,8 @@ func (l *clientLink) run() {
 func (l *clientLink) Read(p []byte) (int, error) {
 	n, err := l.stream.Read(p)
 	if n > 0 {
-		if l.heard.Store(true); l.silent.Load() {
+		l.heard.Store(true)
+		if l.silent.Load() {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			l.setSilentLocked(false)
@@ -248,10 +252,12 @@ func (l *clientLink) check() {
 	rtt, _ := l.dialer.node.Host.RTT(l.peer)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.checking = false; l.ctx.Err() != nil {
+	l.checking = false
+	if l.ctx.Err() != nil {
 		return
 	}
-	if l.silence += checkInterval; l.heard.Swap(false) {
+	l.silence += checkInterval
+	if l.heard.Swap(false) {
 		l.silence = 0
 	}
 	l.setSilentLocked(l.silence >= silenceTimeout+2*rtt)

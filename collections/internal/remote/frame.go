@@ -102,7 +102,8 @@ type header struct {
 
 func (h *header) fields(c *wirefmt.Cursor) {
 	wirefmt.Byte(c, &h.kind)
-	if wirefmt.Byte(c, &h.class); h.class >= numClasses {
+	wirefmt.Byte(c, &h.class)
+	if h.class >= numClasses {
 		c.Fail("invalid class %d", h.class)
 	}
 	wirefmt.Uint(c, &h.call)
@@ -113,7 +114,8 @@ func (h *header) fields(c *wirefmt.Cursor) {
 func (h header) with(body wirefmt.Message) func([]byte) []byte {
 	return func(dst []byte) []byte {
 		c := wirefmt.To(dst)
-		if h.fields(&c); body == nil {
+		h.fields(&c)
+		if body == nil {
 			return c.Written()
 		}
 		return wirefmt.Append(c.Written(), body)

@@ -144,7 +144,8 @@ func TestStreamHasFlowControl(t *testing.T) {
 		received := 0
 		_, err := s.Call(t.Context(), nil, Waiting, payload{}, func(chunk []byte) error {
 			time.Sleep(time.Second)
-			if received++; int(chunk[0]) != received-1 || int(sent.Load()) > received+window {
+			received++
+			if int(chunk[0]) != received-1 || int(sent.Load()) > received+window {
 				t.Errorf("chunk %d is %v, and %d were sent", received, chunk, sent.Load())
 			}
 			return nil

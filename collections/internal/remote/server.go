@@ -141,7 +141,8 @@ func (l *serverLink) scheduleHeartbeat() {
 // beat sends a heartbeat, and schedules the next if calls are in progress.
 func (l *serverLink) beat() {
 	l.writer.TryAppend(header{kind: frameHeartbeat}.with(nil))
-	if l.beating.Store(false); l.loads[0].calls.Load()+l.loads[1].calls.Load() > 0 {
+	l.beating.Store(false)
+	if l.loads[0].calls.Load()+l.loads[1].calls.Load() > 0 {
 		l.scheduleHeartbeat()
 	}
 }
@@ -327,13 +328,15 @@ func (l *serverLink) runWorker(c *serverCall) {
 	}
 	for {
 		l.finish(c, c.endpoint.handler(c.ctx, c.request, send))
-		if c = nil; l.idle.Add(1) <= maxIdleWorkers {
+		c = nil
+		if l.idle.Add(1) <= maxIdleWorkers {
 			select {
 			case c = <-l.work:
 			case <-l.ctx.Done():
 			}
 		}
-		if l.idle.Add(-1); c == nil {
+		l.idle.Add(-1)
+		if c == nil {
 			return
 		}
 	}
@@ -347,7 +350,8 @@ func (l *serverLink) finish(c *serverCall, response wirefmt.Message) {
 	l.mu.Lock()
 	delete(l.calls, c.call)
 	l.mu.Unlock()
-	if l.addLoad(c.class, -1, -int64(len(c.request))); c.class == Quorum {
+	l.addLoad(c.class, -1, -int64(len(c.request)))
+	if c.class == Quorum {
 		c.endpoint.quorumCalls.Add(-1)
 	}
 }

@@ -163,7 +163,8 @@ func (s *Session) handleLocked(kind frameKind, m *control) {
 	case !accepted && !verify(&s.link.handshake, &s.config.Guard.access, handshake.Acceptor, m.proofs):
 		s.endLocked(&DeniedError{"the member has not proved that it knows the secret"})
 	default:
-		if s.updateLocked(func(h *Health) { h.State, h.Received = m.state, time.Now() }); !accepted {
+		s.updateLocked(func(h *Health) { h.State, h.Received = m.state, time.Now() })
+		if !accepted {
 			close(s.settled)
 		}
 	}
@@ -214,7 +215,8 @@ func (s *Session) releaseIfIdleLocked() {
 		return
 	}
 	l := s.link
-	if s.stopGuard(); s.id != 0 {
+	s.stopGuard()
+	if s.id != 0 {
 		delete(l.sessions, s.id)
 		l.writer.Control(header{kind: frameClose, session: s.id}.with(new(control)))
 	}
@@ -240,7 +242,8 @@ type reply struct {
 func (l *clientLink) finishLocked(c *call, r reply) {
 	delete(l.calls, c.id)
 	s := c.session
-	if s.calls--; c.class == Quorum {
+	s.calls--
+	if c.class == Quorum {
 		s.quorumCalls--
 	}
 	c.replies <- r
@@ -311,7 +314,8 @@ func (s *Session) register(class Class) (*call, error) {
 	l.lastID++
 	c.id, c.class, c.session = l.lastID, class, s
 	l.calls[c.id] = c
-	if s.calls++; class == Quorum {
+	s.calls++
+	if class == Quorum {
 		s.quorumCalls++
 	}
 	l.scheduleCheckLocked()

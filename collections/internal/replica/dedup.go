@@ -67,7 +67,8 @@ type record struct {
 // Fields implements [wirefmt.Message].
 func (rec *record) Fields(c *wirefmt.Cursor) {
 	c.Array(rec.id[:])
-	if wirefmt.Byte(c, &rec.mode); rec.mode == OnceActivate || rec.mode >= numOnceModes {
+	wirefmt.Byte(c, &rec.mode)
+	if rec.mode == OnceActivate || rec.mode >= numOnceModes {
 		c.Fail("invalid deduplication mode %d", rec.mode)
 	}
 	wirefmt.Uint(c, &rec.sequence)
@@ -132,7 +133,8 @@ func (t *dedupTable) encode(rec *record) string {
 	t.scratch = *rec // rec would escape to the heap
 	t.buffer = wirefmt.Append(t.buffer[:0], &t.scratch)
 	encoded := string(t.buffer)
-	if t.scratch = (record{}); cap(t.buffer) > maxBufferSize {
+	t.scratch = (record{})
+	if cap(t.buffer) > maxBufferSize {
 		t.buffer = nil
 	}
 	return encoded
@@ -262,7 +264,8 @@ func (t *dedupTable) add(o *Once, at LogPosition, res *Result) {
 	if old, ok := t.get(o.ID); !ok {
 		t.put(&rec)
 	} else if !t.overwrite(&old, &rec) {
-		if t.unlink(&old); old.sequence > o.Sequence {
+		t.unlink(&old)
+		if old.sequence > o.Sequence {
 			rec, rec.at.Time = old, at.Time
 		}
 		t.put(&rec)

@@ -61,7 +61,8 @@ func TestDeduplicationMatchesModel(t *testing.T) {
 			}
 			switch {
 			case !res.Replayed:
-				if m.accepted[sequence], m.at = true, d.now; sequence >= m.highest {
+				m.accepted[sequence], m.at = true, d.now
+				if sequence >= m.highest {
 					m.highest, m.first = sequence, res
 					m.first.Replayed, m.first.FirstVersion = true, d.Applied().Version
 				}
@@ -90,7 +91,8 @@ func TestRecordDecodeMatchesFields(t *testing.T) {
 		Problem: Duplicate, OK: true, Value: Value{"value", 200}, Key: "key", Priority: "p", Count: 600, Added: 700, Token: 800, Turn: 900,
 	}}
 	var got record
-	if got.decode(packed(new(dedupTable).encode(&want))); got != want {
+	got.decode(packed(new(dedupTable).encode(&want)))
+	if got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -113,7 +115,8 @@ func TestDeduplicationLimits(t *testing.T) {
 	tier.Need(t, tier.CI, "it fills the table with 500,000 records")
 	d := newDedupTest()
 	for i := range MaxRecords {
-		if d.put(OnceKey, fmt.Sprint(i), 0, ""); i < MaxSources {
+		d.put(OnceKey, fmt.Sprint(i), 0, "")
+		if i < MaxSources {
 			d.put(OnceSource, fmt.Sprint(i), 0, "")
 		}
 	}
@@ -127,7 +130,8 @@ func TestDeduplicationLimits(t *testing.T) {
 			t.Errorf("mode %d, name %s: got the problem %d, want %d", c.mode, c.name, got, c.want)
 		}
 	}
-	if d.now++; d.put(OnceKey, "new", 0, "").Problem != None {
+	d.now++
+	if d.put(OnceKey, "new", 0, "").Problem != None {
 		t.Error("a record that is a minute old does not make room")
 	}
 	for d.NextCleanup() != 0 {

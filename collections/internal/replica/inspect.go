@@ -29,7 +29,8 @@ func (r *Replica) Readable(v Value, digest uint64) bool {
 // limit. unreadable reports whether it found other rows.
 func (r *Replica) Claimable(now int64, digest uint64, limit int) (n int, next int64, unreadable bool) {
 	q := r.Queue()
-	if n, next = q.Available(now); len(r.schema.Types) < 2 {
+	n, next = q.Available(now)
+	if len(r.schema.Types) < 2 {
 		return min(n, limit), next, false
 	}
 	n = 0

@@ -191,7 +191,8 @@ func (q *Queue) setJob(r *Replica, p *queueItem, j Job) {
 		j.Since, j.LastError = 0, ""
 	}
 	q.unlink(p)
-	if p.job = &j; j == (Job{}) {
+	p.job = &j
+	if j == (Job{}) {
 		p.job = nil
 	}
 	q.link(p)
@@ -201,7 +202,8 @@ func (q *Queue) setJob(r *Replica, p *queueItem, j Job) {
 // retry makes a failed or delayed row ready and resets its attempts.
 func (q *Queue) retry(r *Replica, key string, res *Result) {
 	if p, ok := q.item(key); ok && p.job != nil {
-		if res.OK = p.state() == JobFailed || p.state() == JobDelayed; res.OK {
+		res.OK = p.state() == JobFailed || p.state() == JobDelayed
+		if res.OK {
 			j := q.freshJob(r, key, 0)
 			j.LastError = p.job.LastError
 			q.setJob(r, &p, j)
@@ -231,11 +233,13 @@ func (q *Queue) applyClaimOp(r *Replica, op *operation, res *Result) {
 		q.fail(r, op, &j)
 	case Release:
 		if op.untried() && j.Attempts > 0 {
-			if j.Attempts--; q.managed != nil && j.nextState() == JobFailed { // the limit was lowered after earlier attempts
+			j.Attempts--
+			if q.managed != nil && j.nextState() == JobFailed { // the limit was lowered after earlier attempts
 				j.MaxAttempts = j.Attempts + 1
 			}
 		}
-		if r.release(&j, op.ttl); j.State == JobReady && j.Attempts == 0 {
+		r.release(&j, op.ttl)
+		if j.State == JobReady && j.Attempts == 0 {
 			j = Job{Since: j.Since, LastError: j.LastError}
 		}
 	}
@@ -245,7 +249,8 @@ func (q *Queue) applyClaimOp(r *Replica, op *operation, res *Result) {
 func (q *Queue) complete(r *Replica, p *queueItem, res *Result) {
 	q.remove(r, p.key, ChangeDeleted, res)
 	if m := q.managed; m != nil {
-		if m.totals.Completed++; p.UniqueFor > 0 {
+		m.totals.Completed++
+		if p.UniqueFor > 0 {
 			m.completed.set(p.key, max(r.applied.Time, 0), r.deadline(p.UniqueFor))
 		}
 	}

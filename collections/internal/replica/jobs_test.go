@@ -64,7 +64,8 @@ func (q *modelQueue) apply(at LogPosition, op Op, token uint64) (key string) {
 		if op.Act == PopMin {
 			sign = 1
 		}
-		if i = q.first(sign); i < 0 {
+		i = q.first(sign)
+		if i < 0 {
 			break
 		}
 		j := &(*q)[i]

@@ -96,7 +96,8 @@ func (l *Log) apply(r *Replica, op *operation, typ uint16, res *Result) {
 // append adds the items of an operation. It adds none if they are malformed.
 func (l *Log) append(r *Replica, op *operation, typ uint16, res *Result) {
 	for rest, ok := op.value, true; rest != ""; {
-		if _, rest, ok = cutSized(rest); !ok || typ == 0 {
+		_, rest, ok = cutSized(rest)
+		if !ok || typ == 0 {
 			res.Problem = CheckFailed
 			return
 		}
@@ -261,7 +262,8 @@ func (l *Log) expire(r *Replica, now int64) {
 	for due := l.dropDue(); due != 0 && due <= now; due = l.dropDue() {
 		l.dropPart()
 	}
-	if r.size = l.Bytes(); l.swept != now/1e9 {
+	r.size = l.Bytes()
+	if l.swept != now/1e9 {
 		l.swept = now / 1e9
 		for w := range l.AllWorkers() {
 			w.advance(r, l)

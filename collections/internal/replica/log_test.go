@@ -276,7 +276,8 @@ func TestLogSealsByAge(t *testing.T) {
 			t.Errorf("%+v: the tail is due after %v", c, due)
 		}
 		l.at.Time += int64(c.due)
-		if l.do(); (l.log().tail.size == 0) != (c.due != 0) {
+		l.do()
+		if (l.log().tail.size == 0) != (c.due != 0) {
 			t.Errorf("%+v: the tail has %d bytes", c, l.log().tail.size)
 		}
 	}

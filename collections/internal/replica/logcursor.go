@@ -46,7 +46,8 @@ func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
 		c = Cursor{Next: c.Next, Estimated: c.Estimated, Reader: strings.Clone(op.worker()), Until: r.deadline(op.ttl), proof: strings.Clone(op.value), lease: max(op.ttl, 0)}
 		res.Token, res.Turn, res.Evicted = c.Next, r.history.Of(r.applied.Version), c.Estimated
 	case CommitCursor:
-		if res.Problem = l.commit(r, op, &c, isReader); res.Problem != None {
+		res.Problem = l.commit(r, op, &c, isReader)
+		if res.Problem != None {
 			return
 		}
 	case ReleaseCursor:

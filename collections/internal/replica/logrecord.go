@@ -66,8 +66,10 @@ func (r *Record) SingleRecord(item Item) Records {
 func cutSized[B ~[]byte | ~string](b B) (field, rest B, ok bool) {
 	var size uint64
 	for i := 0; i < len(b) && i < binary.MaxVarintLen32; i++ {
-		if size |= uint64(b[i]&0x7f) << (7 * i); b[i] < 0x80 {
-			if b = b[i+1:]; size > uint64(len(b)) {
+		size |= uint64(b[i]&0x7f) << (7 * i)
+		if b[i] < 0x80 {
+			b = b[i+1:]
+			if size > uint64(len(b)) {
 				break
 			}
 			return b[:size], b[size:], true
@@ -87,7 +89,8 @@ func (b Records) Cut() (r Record, rest Records, err error) {
 	r.First = in.uvarint()
 	r.Next = r.First + in.uvarint()
 	r.Type = uint16(in.uvarint())
-	if r.Trace, r.items, ok = cutSized(in.rest); !ok || in.bad || r.Next <= r.First || r.Next-r.First > uint64(len(r.items)) {
+	r.Trace, r.items, ok = cutSized(in.rest)
+	if !ok || in.bad || r.Next <= r.First || r.Next-r.First > uint64(len(r.items)) {
 		return r, nil, ErrMalformedRecord
 	}
 	return r, rest, nil
@@ -110,7 +113,8 @@ func (b Records) Items() iter.Seq2[*Record, Item] {
 			}
 			for offset, items := r.First, r.items; offset < r.Next; offset++ {
 				value, others, ok := cutSized(items)
-				if items = others; !ok || !yield(&r, Item{offset, value}) {
+				items = others
+				if !ok || !yield(&r, Item{offset, value}) {
 					return
 				}
 			}

@@ -54,7 +54,8 @@ func (l *Log) extensionFields(c *wirefmt.Cursor) {
 // itemFields reads or writes the list of parts and the tail.
 func (l *Log) itemFields(c *wirefmt.Cursor) {
 	first := l.segment(0).first
-	if wirefmt.Uint(c, &first); !c.Writes() {
+	wirefmt.Uint(c, &first)
+	if !c.Writes() {
 		l.tail = segment{first: first, next: first}
 	}
 	parts := func(yield func(segment) bool) {
@@ -68,12 +69,14 @@ func (l *Log) itemFields(c *wirefmt.Cursor) {
 		wirefmt.Int(c, &s.size, maxSegmentSize)
 		wirefmt.Int(c, &s.blocks, maxSegmentSize/blockSize)
 	}, func(s *segment) {
-		if s.first, s.start = l.tail.first, l.tail.start; s.next <= s.first || s.size == 0 || s.blocks == 0 {
+		s.first, s.start = l.tail.first, l.tail.start
+		if s.next <= s.first || s.size == 0 || s.blocks == 0 {
 			c.Fail("invalid part at offset %d", s.first)
 		}
 		l.parts, l.tail = append(l.parts, *s), segment{first: s.next, next: s.next, start: s.start + int64(s.size)}
 	})
-	if c.Bytes(&l.tailData, maxSegmentSize); c.Writes() {
+	c.Bytes(&l.tailData, maxSegmentSize)
+	if c.Writes() {
 		return
 	}
 	for b := Records(l.tailData); len(b) > 0; {
@@ -128,7 +131,8 @@ func (w *Workers) fields(c *wirefmt.Cursor) {
 	}
 	const waitingSize = keyHashSize + 8
 	wirefmt.Each(c, w.waiting.Len(), waiting, func(k *string, c *wirefmt.Cursor) { c.Text(k, waitingSize) }, func(k *string) {
-		if w.waiting.Set(*k, struct{}{}); len(*k) != waitingSize {
+		w.waiting.Set(*k, struct{}{})
+		if len(*k) != waitingSize {
 			c.Fail("invalid waiting item in %q", w.Name)
 			return
 		}

@@ -299,7 +299,8 @@ func (l *Log) claim(r *Replica, w *Workers, op *operation, res *Result) {
 		var job Result
 		l.steps++
 		w.jobs.applied.Version, claim.ttl = l.steps, int64(lease)
-		if q.claim(w.jobs, &claim, 0, &job); !job.OK {
+		q.claim(w.jobs, &claim, 0, &job)
+		if !job.OK {
 			break
 		}
 		_, offset := SplitJobKey(job.Key)
@@ -371,7 +372,8 @@ func (w *Workers) administer(op *operation, res *Result) {
 	}
 	q.applyManagedOp(w.jobs, op, 0, res)
 	p := &q.managed.policy
-	if p.MaxFailed = min(p.MaxFailed, MaxOpen); p.MaxFailed == 0 {
+	p.MaxFailed = min(p.MaxFailed, MaxOpen)
+	if p.MaxFailed == 0 {
 		p.MaxFailed = DefaultMaxFailed
 	}
 }

@@ -155,7 +155,8 @@ func (q *Queue) precheck(r *Replica, c *Command) Problem {
 			if isLive || !known && (q.isLive(op.key) || q.isDuplicate(r, &op)) {
 				continue
 			}
-			if live, changed[op.key] = live+1, true; live > limit {
+			live, changed[op.key] = live+1, true
+			if live > limit {
 				return QueueFull
 			}
 		case Push, Schedule:
@@ -189,7 +190,8 @@ func (q *Queue) applyManagedOp(r *Replica, op *operation, typ uint16, res *Resul
 		q.applyClaimOp(r, op, res)
 	case SetPolicy:
 		var p Policy
-		if res.OK = wirefmt.Decode([]byte(op.value), &p) == nil; res.OK {
+		res.OK = wirefmt.Decode([]byte(op.value), &p) == nil
+		if res.OK {
 			m.policy, r.changed = p, r.applied.Version
 		}
 	case SetTrace:

@@ -142,7 +142,8 @@ func TestUnusedKeysTakeNoMemory(t *testing.T) {
 		elapsed time.Duration
 		want    int
 	}{{0, 2}, {2 * time.Second, 1}, {time.Duration(abandonedQueueTTL), 0}} {
-		if apply(step.elapsed, 0, Op{Act: Delete}, "released"); r.keyQueues.len() != step.want {
+		apply(step.elapsed, 0, Op{Act: Delete}, "released")
+		if r.keyQueues.len() != step.want {
 			t.Errorf("after %v, %d keys have state, want %d", step.elapsed, r.keyQueues.len(), step.want)
 		}
 	}

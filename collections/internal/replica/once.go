@@ -102,7 +102,8 @@ func (c *Command) RequestDigest() uint64 {
 	for _, check := range c.If {
 		exists := check.Value != nil
 		text(check.Key)
-		if w.Bool(&exists); exists {
+		w.Bool(&exists)
+		if exists {
 			text(*check.Value)
 		}
 	}
@@ -191,7 +192,8 @@ func (r *Replica) applyOnce(c *Command) Result {
 	res = r.dispatch(c)
 	if o.Echo && res.Problem == None && len(c.Do) > 0 {
 		op := &c.Do[len(c.Do)-1]
-		if res.OK, res.Value = op.Act != Delete, (Value{}); res.OK {
+		res.OK, res.Value = op.Act != Delete, (Value{})
+		if res.OK {
 			res.Value = Value{string(op.Value), r.schema.find(c.Type)}
 		}
 	}

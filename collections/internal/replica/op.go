@@ -119,7 +119,8 @@ func FailOp(j JobRef, message string, permanent bool) Op {
 // EnqueueOp turns a Push or a Schedule into an Enqueue, which never evicts a row: its whole command fails with
 // [QueueFull] instead. A unique Enqueue does nothing if its key is live, or was completed within window.
 func EnqueueOp(push Op, unique bool, window time.Duration) Op {
-	if push.Act = Enqueue; unique {
+	push.Act = Enqueue
+	if unique {
 		push.At, push.With = 1, uint64(window)
 	}
 	return push

@@ -53,8 +53,11 @@ func (s *Schema) mergeFields(old, next Value) Value {
 		typ := uint16(i)
 		if i == len(s.Types) {
 			typ = old.Type // try the old type first
-		} else if typ++; typ == old.Type || typ == next.Type {
-			continue
+		} else {
+			typ++
+			if typ == old.Type || typ == next.Type {
+				continue
+			}
 		}
 		into, before := conversionOf(nextType, s.Type(typ)), old.Data
 		if into.merge == nil || !into.fits(next.Data) {

@@ -153,7 +153,8 @@ func TestDowngrade(t *testing.T) {
 	if !ok || old.V3 || old.Do[1].Act != Put || old.Do[1].TTL != 7 || cmd.Do[1].Act != Edit {
 		t.Errorf("%+v becomes %+v, %v", cmd, old, ok)
 	}
-	if cmd = NewCommand(1, Op{Act: Claim}); !cmd.V3 {
+	cmd = NewCommand(1, Op{Act: Claim})
+	if !cmd.V3 {
 		t.Error("a Claim does not set V3")
 	} else if _, ok := cmd.Downgrade(); ok {
 		t.Error("a Claim was downgraded")

@@ -207,7 +207,8 @@ func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool
 	if had {
 		q.supersede(r, &old)
 		q.unlink(&old)
-		if oldPriority = old.priority(); oldPriority == op.priority() {
+		oldPriority = old.priority()
+		if oldPriority == op.priority() {
 			p.orderKey = old.orderKey // the row keeps its position
 		}
 	} else {

@@ -11,7 +11,8 @@ func (q *Queue) fields(c *wirefmt.Cursor) {
 	all := func(yield func(queueItem) bool) {
 		for row := range q.all().ascend("") {
 			p := row.queueItem()
-			if p.Origin = q.originOf(&p); !yield(p) {
+			p.Origin = q.originOf(&p)
+			if !yield(p) {
 				return
 			}
 		}
@@ -20,7 +21,8 @@ func (q *Queue) fields(c *wirefmt.Cursor) {
 	wirefmt.Each(c, q.Len(), all, func(p *queueItem, c *wirefmt.Cursor) {
 		c.Text(&p.orderKey, maxTextSize)
 		c.Text(&p.key, maxTextSize)
-		if p.Value.fields(c); q.managed != nil {
+		p.Value.fields(c)
+		if q.managed != nil {
 			timeField(c, &p.EnqueuedAt)
 			wirefmt.Int(c, &p.UniqueFor, math.MaxInt64)
 			c.Text(&p.Trace, MaxTraceSize)
@@ -35,7 +37,8 @@ func (q *Queue) fields(c *wirefmt.Cursor) {
 			c.Fail("invalid enqueue time of %q", p.key)
 		default:
 			item := *p
-			if last = p.orderKey; q.managed == nil {
+			last = p.orderKey
+			if q.managed == nil {
 				item.EnqueuedAt = q.restoredAt
 			}
 			q.put(&item)
@@ -60,7 +63,8 @@ func (q *Queue) jobFields(c *wirefmt.Cursor) {
 		wirefmt.Uint(c, &e.MaxAttempts)
 		timeField(c, &e.Until)
 		wirefmt.Uint(c, &e.Token)
-		if c.Text(&e.Worker, maxTextSize); q.managed != nil {
+		c.Text(&e.Worker, maxTextSize)
+		if q.managed != nil {
 			timeField(c, &e.Since)
 			c.Text(&e.LastError, MaxErrorSize)
 			c.Text(&e.Proof, ProofSize)
@@ -81,7 +85,8 @@ func (q *Queue) jobFields(c *wirefmt.Cursor) {
 
 // fields reads or writes the state of a managed queue, which precedes the rows in a snapshot.
 func (m *managedState) fields(c *wirefmt.Cursor) {
-	if timeField(c, &m.since); m.since%millisecond != 0 {
+	timeField(c, &m.since)
+	if m.since%millisecond != 0 {
 		c.Fail("invalid activation time")
 	}
 	m.policy.Fields(c)

@@ -225,7 +225,8 @@ func (r *Replica) dispatch(c *Command) Result {
 func (r *Replica) execute(c *Command) Result {
 	var typ uint16
 	if c.Type != 0 {
-		if typ = r.schema.find(c.Type); typ == 0 {
+		typ = r.schema.find(c.Type)
+		if typ == 0 {
 			return Result{Problem: UnknownTypes}
 		}
 	}
@@ -287,7 +288,8 @@ func (r *Replica) evalCheck(c *Check, typ uint16, res *Result) bool {
 
 // emit records a change and passes it to Sink.
 func (r *Replica) emit(c Change) {
-	if c.Version, r.changed = r.applied.Version, r.applied.Version; r.changes.disabled {
+	c.Version, r.changed = r.applied.Version, r.applied.Version
+	if r.changes.disabled {
 		return
 	}
 	if r.v3 && len(r.schema.Types) > 1 && (c.Kind == ChangeDeleted || c.Kind == ChangeRemoved) && len(r.removed) < maxRemoved {

@@ -74,7 +74,8 @@ func (s *Schema) fields(c *wirefmt.Cursor) {
 		c.Text(t, maxTextSize)
 	}
 	types := s.Types
-	if wirefmt.List(c, &types, maxTypes, 1, func(t *string, c *wirefmt.Cursor) { c.Text(t, maxTextSize) }); c.Writes() {
+	wirefmt.List(c, &types, maxTypes, 1, func(t *string, c *wirefmt.Cursor) { c.Text(t, maxTextSize) })
+	if c.Writes() {
 		return
 	}
 	for _, t := range types {

@@ -148,7 +148,8 @@ func (s *sequenceSets) set(r sequenceRange) {
 func (s *sequenceSets) addGaps(id OnceID, delta int) int {
 	key := string(id[:])
 	n, _ := s.gaps.Get(key)
-	if n += delta; n == 0 {
+	n += delta
+	if n == 0 {
 		s.gaps.Delete(key)
 	} else {
 		s.gaps.Set(key, n)
@@ -183,7 +184,8 @@ func (s *sequenceSets) fields(c *wirefmt.Cursor) {
 			c.Fail("invalid range of sequence numbers")
 			return
 		}
-		if s.set(*r); sameSet {
+		s.set(*r)
+		if sameSet {
 			s.addGaps(r.id, 1)
 		}
 		previous = new(*r)

@@ -113,7 +113,8 @@ func (r *Replica) baseFields(c *wirefmt.Cursor) {
 	}
 	r.versionFields(c, &version)
 	supported := version >= snapshotV1 && version <= snapshotV3 && !needsV4 || version == snapshotV4 && (isQueue || needsV4)
-	if wirefmt.Uint(c, &kind); !supported || kind != r.kind {
+	wirefmt.Uint(c, &kind)
+	if !supported || kind != r.kind {
 		c.Fail("unexpected version %d or kind %d", version, kind)
 	}
 	wirefmt.Uint(c, &r.applied.Version)
@@ -123,20 +124,23 @@ func (r *Replica) baseFields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &r.token)
 	r.schema.fields(c)
 	if isQueue && !c.Writes() {
-		if q.restoredAt = r.applied.Time; version == snapshotV4 {
+		q.restoredAt = r.applied.Time
+		if version == snapshotV4 {
 			q.managed = new(managedState)
 		}
 	}
 	if r.Managed() {
 		q.managed.fields(c)
 	}
-	if r.rows.fields(c); version == snapshotV1 {
+	r.rows.fields(c)
+	if version == snapshotV1 {
 		return
 	}
 	if isQueue {
 		q.jobFields(c)
 	}
-	if waitQueueFields(c, &r.waiters); version >= snapshotV3 {
+	waitQueueFields(c, &r.waiters)
+	if version >= snapshotV3 {
 		wirefmt.Int(c, &r.quota, math.MaxInt64)
 	}
 	if r.kind == KindKeyedLock {
@@ -176,7 +180,8 @@ func timeField(c *wirefmt.Cursor, v *int64) { wirefmt.Int(c, v, math.MaxInt64) }
 const maxTextSize = 2 << 20
 
 func (v *Value) fields(c *wirefmt.Cursor) {
-	if wirefmt.Uint(c, &v.Type); v.Type > maxTypes {
+	wirefmt.Uint(c, &v.Type)
+	if v.Type > maxTypes {
 		c.Fail("invalid type index %d", v.Type)
 	}
 	c.Text(&v.Data, maxTextSize)

@@ -37,7 +37,8 @@ func (d *dedupTest) reload(t *testing.T) {
 	if err := d.Restore(bytes.NewReader(first.Bytes())); err != nil {
 		t.Fatal(err)
 	}
-	if d.Freeze().WriteTo(&second); !bytes.Equal(first.Bytes(), second.Bytes()) {
+	d.Freeze().WriteTo(&second)
+	if !bytes.Equal(first.Bytes(), second.Bytes()) {
 		t.Fatal("the restored replica writes another snapshot")
 	}
 }
@@ -182,7 +183,8 @@ func TestItemsTakeEffectOnce(t *testing.T) {
 				l.do(CompleteOp(ref))
 			}
 		}
-		if mostRanges = max(mostRanges, target.dedup.rangeCount()); claims%4000 == 100 {
+		mostRanges = max(mostRanges, target.dedup.rangeCount())
+		if claims%4000 == 100 {
 			l.restore()
 			target.reload(t)
 		}

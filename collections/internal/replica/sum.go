@@ -74,7 +74,8 @@ func Sum(typ, a, b, limit string) (string, Problem) {
 func (t *Table) add(r *Replica, op *operation, typ uint16, res *Result) {
 	old, had := t.cell(op.key)
 	own, data := r.schema.Type(typ), old.Data
-	if res.OK, res.Value = had, old.Value; had && old.Type != typ {
+	res.OK, res.Value = had, old.Value
+	if had && old.Type != typ {
 		var err error
 		if data, err = ConvertValue(r.schema.Type(old.Type), data, own); err != nil {
 			res.Problem = Undecodable
@@ -86,7 +87,8 @@ func (t *Table) add(r *Replica, op *operation, typ uint16, res *Result) {
 		return
 	}
 	next := cell{Value{"", typ}, old.expires}
-	if next.Data, res.Problem = Sum(own, data, op.value, op.to); res.Problem != None {
+	next.Data, res.Problem = Sum(own, data, op.value, op.to)
+	if res.Problem != None {
 		return
 	}
 	if !had {

@@ -64,7 +64,8 @@ func TestTree(t *testing.T) {
 			var got []string
 			c.ascend(from, func(p packed) bool {
 				k, x := p.parts()
-				if got = append(got, k); x != c.want[k] || c.get(k) != p {
+				got = append(got, k)
+				if x != c.want[k] || c.get(k) != p {
 					t.Errorf("seed %d, copy %d: %q has %+v, want %+v", seed, i, k, x, c.want[k])
 				}
 				return true
@@ -118,7 +119,8 @@ func TestLargeTree(t *testing.T) {
 	}
 	for step := range 10 * n { // removes most rows and adds some back
 		i := r.IntN(n)
-		if present[i] = !present[i] && r.IntN(20) == 0; present[i] {
+		present[i] = !present[i] && r.IntN(20) == 0
+		if present[i] {
 			tr.set(key(i), pack(key(i), cell{}))
 		} else {
 			tr.remove(key(i))

@@ -115,7 +115,8 @@ func (r *Replica) WaitStatus(c *Command) (a WaitStatus) {
 	for i := range waiters {
 		w := &waiters[i]
 		if !responded && w.probedAt != 0 && sameHandle(w.turn, c.Turn) {
-			if responded = true; w.turn == c.Turn {
+			responded = true
+			if w.turn == c.Turn {
 				a.RespondAt = w.probedAt + probeTimeout/2
 			}
 		}
@@ -199,7 +200,8 @@ func (r *Replica) probeWaiters(turn uint64, deps []uint64) bool {
 		if !w.precedes(turn, deps) {
 			continue
 		}
-		if blocked = true; w.probedAt == 0 {
+		blocked = true
+		if w.probedAt == 0 {
 			w.probedAt = r.applied.Time
 		}
 	}

@@ -19,7 +19,8 @@ func (s *Schema) Fields(c *wirefmt.Cursor) {
 // Fields implements [wirefmt.Message].
 func (x *Change) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &x.Version)
-	if wirefmt.Byte(c, &x.Kind); x.Kind > ChangeRemoved {
+	wirefmt.Byte(c, &x.Kind)
+	if x.Kind > ChangeRemoved {
 		c.Fail("invalid kind of change %d", x.Kind)
 	}
 	for _, text := range []*string{&x.Key, &x.Priority, &x.OldPriority} {
@@ -40,7 +41,8 @@ func (r *Row) Fields(c *wirefmt.Cursor) {
 // Fields implements [wirefmt.Message]. It omits what only the worker of a job may know.
 func (r *JobRow) Fields(c *wirefmt.Cursor) {
 	r.Row.Fields(c)
-	if wirefmt.Byte(c, &r.Job.State); r.Job.State >= numJobStates {
+	wirefmt.Byte(c, &r.Job.State)
+	if r.Job.State >= numJobStates {
 		c.Fail("invalid job state %d", r.Job.State)
 	}
 	wirefmt.Uint(c, &r.Job.Attempts)

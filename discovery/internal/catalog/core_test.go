@@ -393,7 +393,8 @@ func TestUpdatesAgeAcrossHops(t *testing.T) {
 		}
 		now += 100_000
 		var ok bool
-		if u, ok = c.Lookup(p, now); !ok || u.Age != now-t0 {
+		u, ok = c.Lookup(p, now)
+		if !ok || u.Age != now-t0 {
 			t.Fatalf("after %d ms its age is %d, %v", now-t0, u.Age, ok)
 		}
 	}

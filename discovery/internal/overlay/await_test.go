@@ -24,10 +24,12 @@ func TestAwaitCoversNewAddress(t *testing.T) {
 	c.Add(id.PeerAddr{ID: p, Addrs: []string{"new"}}, Found)
 	c.EndBackoff(p)
 	c.Await(p)
-	if c.Done(p, failed, now); len(c.Awaited()) != 1 || due() != 1 {
+	c.Done(p, failed, now)
+	if len(c.Awaited()) != 1 || due() != 1 {
 		t.Fatal("the new address is not tried at once")
 	}
-	if c.Done(p, failed, now); len(c.Awaited()) != 0 || due() != 0 {
+	c.Done(p, failed, now)
+	if len(c.Awaited()) != 0 || due() != 0 {
 		t.Error("the contact is awaited or due after the new address has failed")
 	}
 }

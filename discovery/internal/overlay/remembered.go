@@ -112,7 +112,8 @@ func (c *Contacts) SetMembers(group id.ID, members []id.PeerAddr) {
 		k.replaceAddrs(m.Addrs)
 	}
 	for _, p := range previous {
-		if c.expectedBy[p]--; c.expectedBy[p] > 0 {
+		c.expectedBy[p]--
+		if c.expectedBy[p] > 0 {
 			continue
 		}
 		delete(c.expectedBy, p)

@@ -82,7 +82,8 @@ func TestRememberedContactsAreRemoved(t *testing.T) {
 	}
 
 	c = NewContacts(id.PeerID{}, -1, c.rng)
-	if c.Remember(at(peer(1), "/a"), t0); len(c.All()) != 0 {
+	c.Remember(at(peer(1), "/a"), t0)
+	if len(c.All()) != 0 {
 		t.Error("a contact was remembered although remembering is disabled")
 	}
 }

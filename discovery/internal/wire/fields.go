@@ -16,14 +16,16 @@ func millis(c *wirefmt.Cursor, t *int64) {
 	if c.Writes() {
 		return
 	}
-	if *t = int64(ms); ms > maxTime {
+	*t = int64(ms)
+	if ms > maxTime {
 		c.Fail("time of %d ms out of range", ms)
 	}
 }
 
 // name encodes or decodes a display name, which may be empty.
 func name(c *wirefmt.Cursor, v *string) {
-	if c.Text(v, names.Max); !names.Valid(*v) {
+	c.Text(v, names.Max)
+	if !names.Valid(*v) {
 		c.Fail("name contains invalid characters")
 	}
 }

@@ -77,7 +77,8 @@ func (Done) Append(dst []byte) []byte { return append(dst, frameDone) }
 func (g *Greeting) Fields(c *wirefmt.Cursor) {
 	c.Bool(&g.Isolated)
 	millis(c, &g.Clock)
-	if g.Self.Fields(c); g.Self.Entry == nil {
+	g.Self.Fields(c)
+	if g.Self.Entry == nil {
 		c.Fail("greeting without an entry")
 	}
 }

@@ -62,7 +62,8 @@ func (o *Open) Append(dst []byte) []byte { return wirefmt.Append(append(dst, fra
 // Fields implements [wirefmt.Message].
 func (o *Open) Fields(c *wirefmt.Cursor) {
 	c.Array(o.Salt[:])
-	if millis(c, &o.Step); o.Step == 0 {
+	millis(c, &o.Step)
+	if o.Step == 0 {
 		c.Fail("step is zero")
 	}
 	buckets := uint8(bits.TrailingZeros(uint(len(o.Digests))))
@@ -81,7 +82,8 @@ func (o *Open) Fields(c *wirefmt.Cursor) {
 	if o.Self.Entry == nil && c.Remaining() == 0 {
 		return
 	}
-	if o.Self.Fields(c); o.Self.Entry == nil {
+	o.Self.Fields(c)
+	if o.Self.Entry == nil {
 		c.Fail("open frame with an update that is not an entry")
 	}
 }
@@ -95,7 +97,8 @@ func (rs *Rows) Append(dst []byte) []byte { return wirefmt.Append(append(dst, fr
 // Fields implements [wirefmt.Message].
 func (rs *Rows) Fields(c *wirefmt.Cursor) {
 	wirefmt.List(c, &rs.Buckets, MaxBuckets, 1, func(b *uint32, c *wirefmt.Cursor) {
-		if wirefmt.Uint(c, b); *b >= MaxBuckets {
+		wirefmt.Uint(c, b)
+		if *b >= MaxBuckets {
 			c.Fail("bucket %d out of range", *b)
 		}
 	})

@@ -53,7 +53,8 @@ func TestCandidateBackoffGrowsAndResets(t *testing.T) {
 	if last != busyBackoff.Max {
 		t.Errorf("the maximum backoff is %v", last)
 	}
-	if c.recordResponse(5); c.load != 5 || c.backoff != 0 || now.Before(c.retryAt) {
+	c.recordResponse(5)
+	if c.load != 5 || c.backoff != 0 || now.Before(c.retryAt) {
 		t.Errorf("after a response: %+v", c)
 	}
 }

@@ -80,7 +80,8 @@ func (r *remainder) Fill(out *link.Batch) (more bool) {
 	if r.unsent != nil {
 		r.unsent.Add(-int64(n))
 	}
-	if r.rest = r.rest[n:]; len(r.rest) > 0 {
+	r.rest = r.rest[n:]
+	if len(r.rest) > 0 {
 		return true
 	}
 	close(r.done)

@@ -87,7 +87,8 @@ func (c *client) propagate(ctx context.Context, f *wire.Frame) {
 // setTraceParent stores the caller's trace context, which may be nil.
 func (c *Call) setTraceParent(parent *tracing.Parent, s *Service) {
 	if parent != nil && s.node.Tracer != nil {
-		if c.parent = parent; parent.Sampled() {
+		c.parent = parent
+		if parent.Sampled() {
 			c.arrived = time.Now()
 		}
 	}

@@ -82,7 +82,8 @@ func (p *partReader) Read(b []byte) (int, error) {
 		if p.missing == 0 {
 			return 0, io.EOF
 		}
-		if r.nextFrame(); r.err == nil && (r.kind != kindPartData || int64(len(r.rest)) > p.missing) {
+		r.nextFrame()
+		if r.err == nil && (r.kind != kindPartData || int64(len(r.rest)) > p.missing) {
 			r.fail(fmt.Sprintf("the part before byte %d has the wrong size", r.offset))
 		}
 		p.missing -= int64(len(r.rest))

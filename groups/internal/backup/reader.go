@@ -45,7 +45,8 @@ func NewReader(src io.Reader) (*Reader, error) {
 	}
 	r.hash.Write(prefix)
 	r.offset = int64(len(magic))
-	if r.nextFrame(); r.err != nil {
+	r.nextFrame()
+	if r.err != nil {
 		return nil, r.err
 	}
 	if r.kind != kindHeader {
@@ -159,7 +160,8 @@ func (r *Reader) Next() (Call, error) {
 		if n <= 0 || at > maxTime {
 			return Call{}, r.fail("invalid time")
 		}
-		if c.Payload = c.Payload[n:]; at > 0 {
+		c.Payload = c.Payload[n:]
+		if at > 0 {
 			c.Time = time.UnixMilli(int64(at)).UTC()
 		}
 	}

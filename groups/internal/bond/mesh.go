@@ -256,7 +256,8 @@ func (m *Mesh) reconcile(now time.Time, update bool) {
 	if m.closed {
 		return
 	}
-	if m.updateLocked(groups, peers); m.recount {
+	m.updateLocked(groups, peers)
+	if m.recount {
 		m.recount = false
 		clear(m.unlinked)
 		for _, l := range m.groups {
@@ -367,7 +368,8 @@ func (m *Mesh) relistLocked(l *localGroup) {
 			m.unlistLocked(l, e.id)
 		}
 	}
-	if l.listed = listed; l.admission != nil {
+	l.listed = listed
+	if l.admission != nil {
 		l.self = m.env.Directory.Local()
 	}
 	if l.listedIDs == nil || !slices.EqualFunc(listed, l.listedIDs, func(e listedPeer, peer id.PeerID) bool { return e.id == peer }) {

@@ -44,7 +44,8 @@ func (b *Bond) Park(p Parking) {
 	pb := &b.mesh.parked
 	pb.mu.Lock()
 	defer pb.mu.Unlock()
-	if b.lastHeard = p.LastHeard; b.mux.bondAt(b.in) != b {
+	b.lastHeard = p.LastHeard
+	if b.mux.bondAt(b.in) != b {
 		return
 	}
 	table := pb.byLink[b.mux]
@@ -88,7 +89,8 @@ func (m *Mesh) TickParked(turn int, pulses *PulseBatch) (silent []Sink) {
 	pb := &m.parked
 	pb.mu.Lock()
 	defer pb.mu.Unlock()
-	if pb.turn = turn; turn%ParkedTicks != 0 {
+	pb.turn = turn
+	if turn%ParkedTicks != 0 {
 		return nil
 	}
 	for x, table := range pb.byLink {

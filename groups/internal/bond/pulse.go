@@ -87,7 +87,8 @@ func (x *mux) decodePulses(body []byte, responses bool, handle func([]channelPul
 	defer func() { x.pulses = chunk }()
 	for c := wirefmt.From(body); c.Remaining() > 0; {
 		var m channelPulse
-		if wirefmt.Uint(&c, &m.channel); responses {
+		wirefmt.Uint(&c, &m.channel)
+		if responses {
 			var response wire.Pulsed
 			response.Fields(&c)
 			m.Term = response.Term
@@ -97,7 +98,8 @@ func (x *mux) decodePulses(body []byte, responses bool, handle func([]channelPul
 		if c.Err() != nil {
 			return c.Err()
 		}
-		if chunk = append(chunk, m); len(chunk) == pulseChunk || c.Remaining() == 0 {
+		chunk = append(chunk, m)
+		if len(chunk) == pulseChunk || c.Remaining() == 0 {
 			handle(chunk)
 			chunk = chunk[:0]
 		}

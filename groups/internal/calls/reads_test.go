@@ -121,10 +121,12 @@ func TestReadRoundOutlivesVoters(t *testing.T) {
 	if second == nil {
 		t.Fatal("no new round")
 	}
-	if q.Confirmed(first, 5, 0); len(m.sent) != 0 {
+	q.Confirmed(first, 5, 0)
+	if len(m.sent) != 0 {
 		t.Fatalf("the response to the first round finished the second: %+v", m.sent)
 	}
-	if q.Confirmed(second, 6, 0); len(m.sent) != 2 {
+	q.Confirmed(second, 6, 0)
+	if len(m.sent) != 2 {
 		t.Fatalf("responses %+v, want one to each peer", m.sent)
 	}
 }

@@ -62,7 +62,8 @@ const (
 func (s *Session) Submit(c *Call) {
 	payload := c.Payload
 	if c.Types != s.types && s.types != "" {
-		if payload = s.rewrite(c, payload); payload == nil {
+		payload = s.rewrite(c, payload)
+		if payload == nil {
 			s.failOutdated(c)
 			return
 		}
@@ -147,7 +148,8 @@ func (s *Session) rewrite(c *Call, payload []byte) []byte {
 	if s.Rewrite == nil {
 		return nil
 	}
-	if payload = s.Rewrite(payload, c.Count, c.Types, s.types); payload != nil {
+	payload = s.Rewrite(payload, c.Count, c.Types, s.types)
+	if payload != nil {
 		c.Types = s.types
 	}
 	return payload
@@ -188,7 +190,8 @@ func (s *Session) ExpandTypes() {
 		item := &s.calls[i].item
 		whole := s.types.SelfDescribing(item.Payload)
 		more := len(whole) - len(item.Payload)
-		if item.Payload = whole; s.calls[i].call == nil {
+		item.Payload = whole
+		if s.calls[i].call == nil {
 			s.detached.Bytes += more
 		}
 		s.bytes += more

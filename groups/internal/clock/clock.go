@@ -91,7 +91,8 @@ func (c Clock) elapsed(mono time.Duration) time.Duration {
 func (c *Clock) set(mono time.Duration, t Time) {
 	ahead := time.Duration(0)
 	if c.running {
-		if ahead = time.Duration(c.Now(mono) - t); ahead < 0 || ahead > maxAhead {
+		ahead = time.Duration(c.Now(mono) - t)
+		if ahead < 0 || ahead > maxAhead {
 			ahead = 0
 		}
 	}
@@ -135,7 +136,8 @@ func (c *Clock) ObservePeer(mono time.Duration, t Time, term uint64) {
 
 // Jump starts the clock at t, or advances it to t. It does nothing if the clock is already past t.
 func (c *Clock) Jump(mono time.Duration, t Time) {
-	if t = min(t, MaxTime); t > c.LeaderTime(mono) {
+	t = min(t, MaxTime)
+	if t > c.LeaderTime(mono) {
 		c.set(mono, t)
 	}
 }

@@ -47,14 +47,17 @@ func TestProbation(t *testing.T) {
 		t.Error("a peer that was never silent is on probation")
 	}
 	c.startProbation(peerID)
-	if c.now += minProbationUptime - 1; !c.onProbation(peerID) {
+	c.now += minProbationUptime - 1
+	if !c.onProbation(peerID) {
 		t.Error("probation ended before minProbationUptime")
 	}
-	if c.now++; c.onProbation(peerID) {
+	c.now++
+	if c.onProbation(peerID) {
 		t.Error("still on probation after minProbationUptime")
 	}
 	c.peers[peerID].upSince = c.now
-	if c.now = time.Hour + probationPeriod; c.onProbation(peerID) {
+	c.now = time.Hour + probationPeriod
+	if c.onProbation(peerID) {
 		t.Error("still on probation after probationPeriod")
 	}
 	c.startProbation(id.PeerID{3})
@@ -68,10 +71,12 @@ func TestConfChangerTracksPendingChange(t *testing.T) {
 	t.Parallel()
 	c := newTestConfChanger()
 	planned := func() bool { was := c.planDue; c.planDue = false; return was }
-	if planned(); c.idle() {
+	planned()
+	if c.idle() {
 		t.Error("idle before the membership was found to be stable")
 	}
-	if c.stable = true; !c.idle() {
+	c.stable = true
+	if !c.idle() {
 		t.Error("not idle although the membership is stable")
 	}
 	c.onAppended(7)
@@ -87,16 +92,19 @@ func TestConfChangerTracksPendingChange(t *testing.T) {
 	if !c.isExpelled(id.PeerID{4}) {
 		t.Error("the expel request expired immediately")
 	}
-	if c.onApplied(9, member.Op{Kind: member.Remove, Member: wire.Member{ID: 4}}); c.pending || len(c.leaving) != 0 || c.isExpelled(id.PeerID{4}) {
+	c.onApplied(9, member.Op{Kind: member.Remove, Member: wire.Member{ID: 4}})
+	if c.pending || len(c.leaving) != 0 || c.isExpelled(id.PeerID{4}) {
 		t.Errorf("after the removal: %+v", c)
 	}
 	planned()
 	c.now += planInterval
-	if c.tick(); planned() {
+	c.tick()
+	if planned() {
 		t.Error("planned early although the membership is stable")
 	}
 	c.now += stablePlanInterval
-	if c.tick(); !planned() {
+	c.tick()
+	if !planned() {
 		t.Error("did not plan after stablePlanInterval")
 	}
 }

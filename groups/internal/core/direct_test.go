@@ -199,7 +199,8 @@ func (c *cluster) stepUntil(t *testing.T, what string, cond func() bool) {
 		if c.deliver() {
 			continue
 		}
-		if c.now += testTick; c.now > end {
+		c.now += testTick
+		if c.now > end {
 			t.Fatalf("timed out waiting for %s", what)
 		}
 		for _, n := range c.nodes {

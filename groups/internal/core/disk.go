@@ -140,7 +140,8 @@ func (d *disk) tick() {
 		return
 	}
 	was := d.stalled()
-	if d.ticks++; d.stalled() != was {
+	d.ticks++
+	if d.stalled() != was {
 		d.statusChanged()
 	}
 }
@@ -159,7 +160,8 @@ func (r *Replica) Persisted(now time.Duration, seq uint64, err error) {
 	if d.stalled() {
 		r.statusChanged()
 	}
-	if d.restart(r.now); seq >= d.lastSeq {
+	d.restart(r.now)
+	if seq >= d.lastSeq {
 		d.stall = stall{}
 	}
 	r.guard(func() { d.onSynced(seq, r.respond) })

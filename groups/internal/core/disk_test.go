@@ -30,7 +30,8 @@ func TestDiskKeepsOrder(t *testing.T) {
 	}
 	one := []*raftpb.Message{new(raftpb.Message)}
 
-	if d.afterSync(0, note("safe")); d.holdResponses(0, one) == nil || d.pendingCallback() != nil {
+	d.afterSync(0, note("safe"))
+	if d.holdResponses(0, one) == nil || d.pendingCallback() != nil {
 		t.Error("a response was held although no write is pending")
 	}
 	first := write()

@@ -312,7 +312,8 @@ func TestRemovedDurableMemberNeverBootstraps(t *testing.T) {
 	if r, err = New(cfg, l); err != nil {
 		t.Fatal(err)
 	}
-	if runFor(r, 0, 3*time.Second); r.historyID.IsZero() {
+	runFor(r, 0, 3*time.Second)
+	if r.historyID.IsZero() {
 		t.Error("FoundAlone is ignored")
 	}
 }

@@ -66,7 +66,8 @@ func (e *election) tick() {
 // the leader's heartbeat interval requires a longer timeout.
 func (e *election) tickRaft() {
 	if need := e.leaderTimeout(); need > e.cfg.ElectionTimeout {
-		if e.tickCredit += e.cfg.ElectionTimeout; e.tickCredit < need {
+		e.tickCredit += e.cfg.ElectionTimeout
+		if e.tickCredit < need {
 			return
 		}
 		e.tickCredit -= need
@@ -107,10 +108,12 @@ func (c *campaignSchedule) tick(now, interval time.Duration) (due bool) {
 		lost := gap - interval/lateTicksPerTick
 		c.next, c.end = c.next+lost, c.end+lost
 	}
-	if c.checked = now; now < c.next {
+	c.checked = now
+	if now < c.next {
 		return false
 	}
-	if c.next = now + c.interval; c.next > c.end {
+	c.next = now + c.interval
+	if c.next > c.end {
 		*c = campaignSchedule{}
 	}
 	return true

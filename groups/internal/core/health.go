@@ -207,7 +207,8 @@ func (hm *healthMonitor) logStalled(m uint64) bool {
 
 // tickDisks announces when the local disk stalls or recovers, and checks whether a quorum of disks is working.
 func (hm *healthMonitor) tickDisks() {
-	if hm.r.disk.tick(); hm.r.hellos.condition() != hm.r.hellos.announced {
+	hm.r.disk.tick()
+	if hm.r.hellos.condition() != hm.r.hellos.announced {
 		hm.r.hellos.announce()
 	}
 	if hm.rn == nil {

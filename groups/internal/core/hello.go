@@ -163,7 +163,8 @@ func (h *hellos) announceLeader() {
 	if !h.leaderChanged {
 		return
 	}
-	if h.leaderChanged = false; h.lead == 0 {
+	h.leaderChanged = false
+	if h.lead == 0 {
 		return
 	}
 	for _, peerID := range h.bondedIf(h.isOutsider) {

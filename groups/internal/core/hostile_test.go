@@ -292,7 +292,8 @@ func FuzzReceive(f *testing.F) {
 	kinds := make(map[byte]int)
 	for _, m := range seen {
 		b := wire.Append(nil, m)
-		if kinds[b[0]]++; kinds[b[0]] < 4 {
+		kinds[b[0]]++
+		if kinds[b[0]] < 4 {
 			f.Add(b)
 		}
 	}

@@ -39,7 +39,8 @@ func TestDepartureSteps(t *testing.T) {
 	} {
 		v := &newBareReplica().departure
 		v.now = time.Hour
-		if v.activate(c.keep, c.mustConfirm); v.activate(true, true) {
+		v.activate(c.keep, c.mustConfirm)
+		if v.activate(true, true) {
 			t.Errorf("%s: a second departure started", c.name)
 		}
 		s := c.now
@@ -73,7 +74,8 @@ func TestCancelDeparture(t *testing.T) {
 		t.Error("the departure could not be canceled")
 	}
 	v.activate(false, true)
-	if v.finish(); v.cancel() {
+	v.finish()
+	if v.cancel() {
 		t.Error("a completed departure was canceled")
 	}
 }

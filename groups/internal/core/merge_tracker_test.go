@@ -114,7 +114,8 @@ func TestOutgoingMerge(t *testing.T) {
 	if len(sizes) != 3 || sizes[0] != 1 || sizes[1] != maxReproposeCalls {
 		t.Errorf("chunks of %v calls", sizes)
 	}
-	if m.onThaw(); m.prepared(4) {
+	m.onThaw()
+	if m.prepared(4) {
 		t.Error("prepared after the attempt was abandoned")
 	}
 }

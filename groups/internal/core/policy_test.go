@@ -102,7 +102,8 @@ func TestPolicyOutcomes(t *testing.T) {
 	c.crash(f[1], false)
 	c.advance(5 * time.Second)
 	q = f[0].request(&Request{Kind: RequestPolicy, Update: update})
-	if c.advance(9 * time.Second); f[0].responses[q] != nil {
+	c.advance(9 * time.Second)
+	if f[0].responses[q] != nil {
 		t.Fatalf("failed before Patience expired: %+v", f[0].responses[q])
 	}
 	c.advance(2 * time.Second)

@@ -310,8 +310,11 @@ func (q *quiescer) heartbeatState() (b HeartbeatState) {
 	b = HeartbeatState{historyID: q.historyID, self: q.self, leader: q.lead, term: q.term}
 	if !q.isLeader() {
 		b.peer = q.leaderPeer()
-	} else if b.confirmed = q.r.reads.Rounds; q.r.reads.RoundInFlight() && b.confirmed > 0 {
-		b.confirmed-- // only one round runs at a time
+	} else {
+		b.confirmed = q.r.reads.Rounds
+		if q.r.reads.RoundInFlight() && b.confirmed > 0 {
+			b.confirmed-- // only one round runs at a time
+		}
 	}
 	if q.isLeader() {
 		b.direct = q.r.confirmer.directState()

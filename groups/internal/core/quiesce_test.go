@@ -63,7 +63,8 @@ func TestQuiescenceSkip(t *testing.T) {
 		}
 		want, got := fresh(), fresh()
 		for i := 1; i <= ticks; i++ {
-			if want.Tick(); i%5 == 0 {
+			want.Tick()
+			if i%5 == 0 {
 				want.MarkAlive(id.PeerID{1})
 			}
 		}
@@ -71,7 +72,8 @@ func TestQuiescenceSkip(t *testing.T) {
 		if remaining, _ := got.Deadline(); !reflect.DeepEqual(got, want) || got.Silence(0) != silence || remaining != 2000-ticks {
 			t.Errorf("after Skip: %+v, want %+v", got, want)
 		}
-		if got.Skip(20, func(int) int { return 14 }); got.Silence(0) != got.MaxSilence() || !got.Tick() {
+		got.Skip(20, func(int) int { return 14 })
+		if got.Silence(0) != got.MaxSilence() || !got.Tick() {
 			t.Errorf("a silence beyond the limit counts as %d ticks", got.Silence(0))
 		}
 	}

@@ -214,7 +214,8 @@ func (r *Replica) updateSoftState(rd *raft.Ready) {
 	if lead != r.lead || term != r.term && lead != 0 {
 		r.leaderChanged = true
 	}
-	if wasLeader = wasLeader && role == raft.StateLeader; !wasLeader && r.role == raft.StateLeader {
+	wasLeader = wasLeader && role == raft.StateLeader
+	if !wasLeader && r.role == raft.StateLeader {
 		r.stepDown()
 	}
 	campaigned := role == raft.StateCandidate && (r.role != role || r.term != term)

@@ -54,16 +54,19 @@ func TestAbortedRoundResumesWrites(t *testing.T) {
 			v.r.rounds.pause(2)
 			v.r.rounds.pause(1)
 		}
-		if v.r.rounds.unpause(3); !v.r.rounds.paused() {
+		v.r.rounds.unpause(3)
+		if !v.r.rounds.paused() {
 			t.Error("aborting an unknown round resumed the member")
 		}
-		if v.r.rounds.unpause(1); v.r.rounds.paused() != two {
+		v.r.rounds.unpause(1)
+		if v.r.rounds.paused() != two {
 			t.Errorf("second round active = %v: paused after the first was aborted = %v", two, v.r.rounds.paused())
 		}
 		if two {
 			v.now += pauseTimeout
 			v.r.rounds.pause(1)
-			if v.r.rounds.unpause(1); v.r.rounds.paused() {
+			v.r.rounds.unpause(1)
+			if v.r.rounds.paused() {
 				t.Error("an expired round keeps the member paused")
 			}
 		}

@@ -119,7 +119,8 @@ func TestSentSnapshotTimesOut(t *testing.T) {
 	v.now += time.Second
 	expect(t, "expired without progress", v.expire(pending), []uint64{3})
 	v.expire(pending)
-	if v.expire(nil); !v.idle() {
+	v.expire(nil)
+	if !v.idle() {
 		t.Errorf("sent = %v after all members installed their snapshots", v.sent)
 	}
 }
@@ -152,10 +153,12 @@ func TestFetchBackoffAndVerification(t *testing.T) {
 	if f.idle() || !f.verifyRoot(19, Root{2}) || f.verifyRoot(20, Root{2}) || !f.verifyRoot(20, Root{1}) || !f.idle() {
 		t.Errorf("wrong result of root verification: %+v", f)
 	}
-	if f.start(m, Root{1}, false); f.id != 9 {
+	f.start(m, Root{1}, false)
+	if f.id != 9 {
 		t.Errorf("fetch ID = %d, want 9", f.id)
 	}
-	if f.leaveHistory(); !f.idle() || f.notBefore != 0 || f.lastID != 9 {
+	f.leaveHistory()
+	if !f.idle() || f.notBefore != 0 || f.lastID != 9 {
 		t.Errorf("after leaving the history: %+v", f)
 	}
 }

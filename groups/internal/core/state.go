@@ -67,7 +67,8 @@ func (s *State) version() byte {
 // Fields implements [wirefmt.Message]. In version 1 the ancestry is in format 1, and there is no policy.
 func (s *State) Fields(c *wirefmt.Cursor) {
 	version := s.version()
-	if wirefmt.Byte(c, &version); version < stateFormat1 || version > stateVersion {
+	wirefmt.Byte(c, &version)
+	if version < stateFormat1 || version > stateVersion {
 		c.Fail("version %d", version)
 		return
 	}
@@ -77,7 +78,8 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 	} else {
 		s.Ancestry.Fields(c)
 		s.MergeState.Fields(c)
-		if s.Policy.Fields(c); !c.Writes() && !(s.Policy.Valid() && s.Ancestry.Policy.Valid()) {
+		s.Policy.Fields(c)
+		if !c.Writes() && !(s.Policy.Valid() && s.Ancestry.Policy.Valid()) {
 			c.Fail("invalid policy")
 		}
 	}
@@ -86,7 +88,8 @@ func (s *State) Fields(c *wirefmt.Cursor) {
 	wire.Conf(c, &s.Conf)
 	wirefmt.Uint(c, &s.UserIndex)
 	if version == stateVersion {
-		if wirefmt.Int(c, &s.Time, clock.MaxTime); s.Time == 0 {
+		wirefmt.Int(c, &s.Time, clock.MaxTime)
+		if s.Time == 0 {
 			c.Fail("no time")
 		}
 	}

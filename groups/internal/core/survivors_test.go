@@ -81,7 +81,8 @@ func TestSurvivorWithAppendInMailbox(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			for _, s := range left {
-				if n.dead = !slices.Contains(left, n); n.dead {
+				n.dead = !slices.Contains(left, n)
+				if n.dead {
 					s.eng.ProcessExited(c.now, n.eng.cfg.BootNonce)
 				}
 			}

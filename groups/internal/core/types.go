@@ -127,7 +127,8 @@ func (pm *policyManager) onTypesCommitted(before wire.Types) error {
 		return nil
 	}
 	if before == "" && pm.untyped {
-		if pm.typedAt = pm.delivered + 1; now.Last() != pm.cfg.Type && pm.cfg.Type != "" {
+		pm.typedAt = pm.delivered + 1
+		if now.Last() != pm.cfg.Type && pm.cfg.Type != "" {
 			return errUntyped
 		}
 	}

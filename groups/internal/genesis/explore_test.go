@@ -263,7 +263,8 @@ func (w *world) run(live bool) error {
 		}
 		next := make(map[uint64]uint64)
 		for _, c := range h.log {
-			if next[c.session]++; next[c.session] != c.number {
+			next[c.session]++
+			if next[c.session] != c.number {
 				return fmt.Errorf("call %d of session %d is at the position of call %d", c.number, c.session, next[c.session])
 			}
 		}

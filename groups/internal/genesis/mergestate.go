@@ -95,7 +95,8 @@ func (e *Entry) Fields(c *wirefmt.Cursor) {
 			flags |= 1 << i
 		}
 	}
-	if wirefmt.Byte(c, &flags); flags > 7 {
+	wirefmt.Byte(c, &flags)
+	if flags > 7 {
 		c.Fail("invalid entry flags %x", flags)
 	}
 	if !c.Writes() {
@@ -172,7 +173,8 @@ func (s *MergeState) Fence() bool {
 
 // Fields implements [wirefmt.Message].
 func (s *MergeState) Fields(c *wirefmt.Cursor) {
-	if wirefmt.Byte(c, &s.Phase); s.Phase > Fenced {
+	wirefmt.Byte(c, &s.Phase)
+	if s.Phase > Fenced {
 		c.Fail("invalid phase %d", s.Phase)
 	}
 	freeze := Entry{Attempt: s.Attempt, Other: s.Into, Key: s.Key}
@@ -187,7 +189,8 @@ func (s *MergeState) Fields(c *wirefmt.Cursor) {
 // Fields implements [wirefmt.Message]. An Absorption is encoded like its log entry.
 func (a *Absorption) Fields(c *wirefmt.Cursor) {
 	e := Entry{Attempt: a.Attempt, Other: a.From, Finalized: a.Finalized, Commands: a.Commands, Lost: a.Lost}
-	if lengthPrefixed(c, &e); !c.Writes() {
+	lengthPrefixed(c, &e)
+	if !c.Writes() {
 		*a = Absorption{From: e.Other, Attempt: e.Attempt, Finalized: e.Finalized, Commands: e.Commands, Lost: e.Lost}
 	}
 }
@@ -198,7 +201,8 @@ func lengthPrefixed(c *wirefmt.Cursor, e *Entry) {
 	if c.Writes() {
 		b = e.Append(nil)
 	}
-	if c.Part(&b); c.Writes() || c.Err() != nil {
+	c.Part(&b)
+	if c.Writes() || c.Err() != nil {
 		return
 	}
 	if err := wirefmt.Decode(b, e); err != nil {

@@ -123,7 +123,8 @@ func (a *applier) run() (again bool) {
 		a.mu.Lock()
 		next := a.applyQueue.dequeue(done)
 		if next == nil {
-			if again = a.applyQueue.reportDue() && a.mailbox.claim(); again {
+			again = a.applyQueue.reportDue() && a.mailbox.claim()
+			if again {
 				a.mailbox.in.wake = true
 			}
 			a.mu.Unlock()

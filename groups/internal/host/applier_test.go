@@ -46,7 +46,8 @@ func TestApplyQueuePreservesOrder(t *testing.T) {
 		clear(got)
 		done = got
 	}
-	if done = o.dequeue(done); len(done) != 2 || o.dequeue(done) != nil || o.applying {
+	done = o.dequeue(done)
+	if len(done) != 2 || o.dequeue(done) != nil || o.applying {
 		t.Error("the applier did not exit after the last task")
 	}
 }

@@ -41,7 +41,8 @@ func TestBalanceConverges(t *testing.T) {
 				}
 				groups[m.group].leader = m.to
 			}
-			if still++; len(moves) > 0 {
+			still++
+			if len(moves) > 0 {
 				still = 0
 			}
 		}

@@ -77,7 +77,8 @@ func TestSingleSlowYieldIsTolerated(t *testing.T) {
 	yields := 0
 	g := batcher{now: func() time.Duration { return clock }}
 	g.yield = func() {
-		if yields++; yields%100 == 0 {
+		yields++
+		if yields%100 == 0 {
 			clock += 3 * time.Millisecond
 		}
 	}

@@ -25,7 +25,8 @@ func (d *directory) Update() (groups []id.ID, peers []id.PeerID) {
 		for p := range all {
 			old := previous[p.ID()]
 			d.entries[p.ID()] = p.PeerEntry
-			if delete(previous, p.ID()); old != p.PeerEntry {
+			delete(previous, p.ID())
+			if old != p.PeerEntry {
 				groups, peers = appendDifference(groups, old.Groups(), p.Groups()), append(peers, p.ID())
 			}
 		}

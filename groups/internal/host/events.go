@@ -318,7 +318,8 @@ func (d *divergences) add(u *DivergenceRecord) {
 		if x.State == nil {
 			continue
 		}
-		if states++; states > maxDivergedStates || d.closed {
+		states++
+		if states > maxDivergedStates || d.closed {
 			dropped = append(dropped, x)
 		}
 	}

@@ -188,7 +188,8 @@ func TestQueuedCallWaitsWhileCallsCommit(t *testing.T) {
 		start := time.Now()
 		committed := 0
 		g := newTestGroup(t, &fakeEngine{gate: func(n int) int { // commits one call per interval
-			if n = min(n, int(time.Since(start)/every)-committed); n > 0 {
+			n = min(n, int(time.Since(start)/every)-committed)
+			if n > 0 {
 				committed++
 				return 1
 			}

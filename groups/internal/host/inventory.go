@@ -74,7 +74,8 @@ func (invs *inventories) open(store logstore.Store) (inv *inventory, first bool,
 	if !ok || !store.Durable() || !reflect.TypeOf(store).Comparable() {
 		return nil, false, nil
 	}
-	if inv = invs.find(store); inv != nil {
+	inv = invs.find(store)
+	if inv != nil {
 		return inv, false, nil
 	}
 	all, err := l.Groups()
@@ -88,7 +89,8 @@ func (invs *inventories) open(store logstore.Store) (inv *inventory, first bool,
 			return nil, false, err
 		}
 		inv.groups = append(inv.groups, inventoryEntry{g, note})
-		if inv.stored[g] = true; note == (Note{}) {
+		inv.stored[g] = true
+		if note == (Note{}) {
 			inv.withoutNote = append(inv.withoutNote, g)
 		}
 	}

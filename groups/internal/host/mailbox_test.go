@@ -93,7 +93,8 @@ func TestMailboxBlocksReaders(t *testing.T) {
 		}
 		var b batch
 		mu.Lock()
-		if m.drain(&b); len(b.peers) != 2 || b.peers[0].bond != peer || b.peers[1].bond != other {
+		m.drain(&b)
+		if len(b.peers) != 2 || b.peers[0].bond != peer || b.peers[1].bond != other {
 			t.Errorf("drained %d messages, want one from each peer", len(b.peers))
 		}
 		mu.Unlock()

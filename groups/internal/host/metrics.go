@@ -343,7 +343,8 @@ func (h *histogram) export(desc *prometheus.Desc, first time.Duration, key metri
 	bounds := make(map[float64]uint64, buckets)
 	var count uint64
 	for i := range h.counts {
-		if count += h.counts[i].Load(); i < buckets {
+		count += h.counts[i].Load()
+		if i < buckets {
 			bounds[(first << i).Seconds()] = count
 		}
 	}

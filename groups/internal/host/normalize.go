@@ -33,7 +33,8 @@ func (s *Service) KeepsTypedID(store logstore.Store, name string, typed, normali
 	if inv.keepsTypedID == nil {
 		inv.keepsTypedID = make(map[id.ID]bool)
 	}
-	if inv.keepsTypedID[typed] = keep; keep {
+	inv.keepsTypedID[typed] = keep
+	if keep {
 		s.log.Warn("the store has two groups whose names or secrets differ only in white space, quotes or Unicode normalization; "+
 			"they stay separate on this node, but nodes that do not have both in their store open the other one: copy this one to a distinct name",
 			"group", name, "id", typed.Short(), "other", normalized.Short())

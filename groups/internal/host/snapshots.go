@@ -245,7 +245,8 @@ func (g *Group) expireQueuedLocked(now time.Duration) (expired []*Call, failure 
 	if s == nil || s.Since > before {
 		return nil, 0, nil
 	}
-	if expired = g.mailbox.window.expire(before, nil); len(expired) == 0 {
+	expired = g.mailbox.window.expire(before, nil)
+	if len(expired) == 0 {
 		return nil, 0, nil
 	}
 	return expired, FailedStuck, s.Err()

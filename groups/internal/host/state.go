@@ -185,7 +185,8 @@ func (g *Group) Time(at time.Duration) time.Time {
 // publish publishes a new engine status, updates the metrics and emits the resulting events.
 func (l *loop) publish(status *core.Status) {
 	now := l.svc.now()
-	if l.isUnjoined.Store(status.Role == core.RoleUnjoined); status.Role != core.RoleUnjoined {
+	l.isUnjoined.Store(status.Role == core.RoleUnjoined)
+	if status.Role != core.RoleUnjoined {
 		l.stopWaiting()
 	}
 	before, after := l.state.update(func(s *State) {

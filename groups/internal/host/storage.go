@@ -40,7 +40,8 @@ func (n *persistNotifier) persisted(seq uint64, err error) {
 func (n *persistNotifier) connect(g *Group) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.group = g; n.seq > 0 || n.err != nil {
+	n.group = g
+	if n.seq > 0 || n.err != nil {
 		g.persisted(n.seq, n.err)
 	}
 }

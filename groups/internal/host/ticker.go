@@ -84,7 +84,8 @@ func (t *ticker) tick(now time.Duration, turn int, many, overloaded bool) {
 		} else if skip && g.State().Role != core.RoleLeader {
 			t.active = append(t.active, g)
 		} else if !g.tickOrPark(turn, many, &t.pulses) {
-			if t.active = append(t.active, g); unjoined || !g.State().Online {
+			t.active = append(t.active, g)
+			if unjoined || !g.State().Online {
 				settling++
 			}
 		}
@@ -102,7 +103,8 @@ func (t *ticker) tickWaiting(turn, budget int) {
 		i, last := rand.IntN(len(t.waiting)), len(t.waiting)-1
 		g := t.waiting[i]
 		t.waiting[i], t.waiting[last] = t.waiting[last], nil
-		if t.waiting = t.waiting[:last]; g.waitsForTick.CompareAndSwap(true, false) && !g.tickOrPark(turn, false, &t.pulses) {
+		t.waiting = t.waiting[:last]
+		if g.waitsForTick.CompareAndSwap(true, false) && !g.tickOrPark(turn, false, &t.pulses) {
 			t.active = append(t.active, g)
 			budget--
 		}
@@ -151,7 +153,8 @@ func (s *Service) runTicker(ticks <-chan time.Time, done <-chan struct{}) {
 			clocks.check(readClocks(s.monotonic), s.allGroups)
 		}
 		if turn >= nextBalance {
-			if nextBalance = turn + balanceTicks; !s.balance(s.allGroups()) {
+			nextBalance = turn + balanceTicks
+			if !s.balance(s.allGroups()) {
 				nextBalance += min(count/groupsPerBalanceTick, maxBalancePause)
 			}
 		}

@@ -24,7 +24,8 @@ type wakeTimer struct {
 func (t *wakeTimer) set(at time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.deadline = at; !t.running {
+	t.deadline = at
+	if !t.running {
 		t.startLocked()
 	}
 }
@@ -59,7 +60,8 @@ func (t *wakeTimer) fire() {
 func (t *wakeTimer) stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.stopped = true; t.timer != nil {
+	t.stopped = true
+	if t.timer != nil {
 		t.timer.Stop()
 	}
 }

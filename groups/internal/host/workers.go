@@ -98,7 +98,8 @@ func (p *workerPool) work(job func()) {
 			p.mu.Unlock()
 			continue
 		}
-		if p.queue = nil; p.closed || len(p.idle) >= maxIdleWorkers {
+		p.queue = nil
+		if p.closed || len(p.idle) >= maxIdleWorkers {
 			p.workers--
 			p.mu.Unlock()
 			return

@@ -28,7 +28,8 @@ func (t *Table) Fields(c *wirefmt.Cursor) {
 		if c.Writes() || c.Err() != nil {
 			return
 		}
-		if (*r).Member = op.Member; t.rows[op.Member.ID] != nil {
+		(*r).Member = op.Member
+		if t.rows[op.Member.ID] != nil {
 			c.Fail("duplicate member %d", op.Member.ID)
 		}
 		t.rows[op.Member.ID] = *r

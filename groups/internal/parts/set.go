@@ -19,7 +19,8 @@ type part struct {
 }
 
 func (t *Table) releasePartLocked(p *part) {
-	if p.refs--; p.refs == 0 && p.file != nil {
+	p.refs--
+	if p.refs == 0 && p.file != nil {
 		t.releaseLocked(p.file)
 	}
 }

@@ -231,7 +231,8 @@ func (t *Table) acquireLocked(hash id.ID, size int64) *file {
 
 // releaseLocked releases a reference to a file, and schedules its removal if that was the last one.
 func (t *Table) releaseLocked(f *file) {
-	if f.refs--; f.refs > 0 {
+	f.refs--
+	if f.refs > 0 {
 		return
 	}
 	delete(t.damaged, f)
@@ -264,7 +265,8 @@ func (t *Table) runRemover() {
 		}
 		t.mu.Lock()
 		for _, f := range files {
-			if f.removing = false; f.refs == 0 {
+			f.removing = false
+			if f.refs == 0 {
 				delete(t.files, f.hash)
 			}
 		}

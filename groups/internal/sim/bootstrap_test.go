@@ -120,7 +120,8 @@ func TestForgottenBallotIsCaught(t *testing.T) {
 	}
 	for seed := uint64(1); seed <= n && (caught == 0 || *rates > 0); seed++ {
 		if _, err := runBootstrap(t, seed, core.InjectedBugs{ForgetBallot: true}); err != nil && strings.Contains(err.Error(), "others in") {
-			if caught++; caught == 1 {
+			caught++
+			if caught == 1 {
 				t.Logf("seed %d: %v", seed, err)
 			}
 		}

@@ -58,7 +58,8 @@ func TestInjectedBugsAreCaught(t *testing.T) {
 				if err == nil || errors.Is(err, errQuorumLost) || errors.Is(err, errUnchecked) {
 					continue
 				}
-				if caught++; caught == 1 {
+				caught++
+				if caught == 1 {
 					first, cause = seed, err
 				}
 			}

@@ -36,7 +36,8 @@ func TestDurable(t *testing.T) {
 				} else if err != nil {
 					t.Errorf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestDurable/%s -sim.first=%d -sim.seeds=1 -sim.trace -v",
 						seed, err, name, seed)
-					if failures++; failures == 3 {
+					failures++
+					if failures == 3 {
 						t.Fatal("too many failures")
 					}
 				}

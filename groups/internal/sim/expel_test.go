@@ -42,7 +42,8 @@ func TestMemberRemoval(t *testing.T) {
 				} else if err != nil {
 					t.Errorf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestMemberRemoval/%s -sim.first=%d -sim.seeds=1 -sim.trace -v",
 						seed, err, name, seed)
-					if failures++; failures == 3 {
+					failures++
+					if failures == 3 {
 						t.Fatal("too many failures")
 					}
 				}
@@ -63,7 +64,8 @@ func TestUnsafeExpelIsCaught(t *testing.T) {
 	for seed := range uint64(n) {
 		_, err := runRemovals(t, seed, AllDisks, Bugs{Core: core.InjectedBugs{UnsafeExpel: true}}, time.Second)
 		if err != nil && !errors.Is(err, errUnchecked) {
-			if caught++; caught == 1 {
+			caught++
+			if caught == 1 {
 				t.Logf("seed %d: %.200v", seed, err)
 			}
 		}

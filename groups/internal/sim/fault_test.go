@@ -62,7 +62,8 @@ func TestSimulation(t *testing.T) {
 		} else if err != nil {
 			t.Errorf("seed %d: %v\nrun again: go test ./groups/internal/sim -run TestSimulation -sim.first=%d -sim.seeds=1 -sim.trace -v",
 				seed, err, seed)
-			if failures++; failures == 5 {
+			failures++
+			if failures == 5 {
 				t.Fatal("too many failures")
 			}
 		}

@@ -38,7 +38,8 @@ func TestLeases(t *testing.T) {
 				}
 				if err != nil && !errors.Is(err, errQuorumLost) {
 					t.Errorf("seed %d: %v\nrun again: go test ./groups/internal/sim -run 'TestLeases/%s' -sim.first=%d -sim.seeds=1 -sim.trace -v", seed, err, name, seed)
-					if failures++; failures == 3 {
+					failures++
+					if failures == 3 {
 						t.Fatal("too many failures")
 					}
 				}

@@ -142,7 +142,8 @@ func (w *World) Start(index int, pref core.Preference, expect int) *Node {
 	if err != nil {
 		panic(err)
 	}
-	if n.disk = w.Disks[index]; n.disk != nil {
+	n.disk = w.Disks[index]
+	if n.disk != nil {
 		log = n.disk.start(n)
 	}
 	cfg := n.config(pref, expect)
@@ -296,7 +297,8 @@ func (n *Node) flush() {
 	out := &n.out
 	n.quiescence = out.Quiescence
 	n.lease = out.Lease
-	if n.flushAt = out.FlushAt; n.flushAt != 0 {
+	n.flushAt = out.FlushAt
+	if n.flushAt != 0 {
 		at := n.flushAt
 		n.w.After(time.Duration(float64(at-n.clock())/n.rate)+1, func() {
 			if n.flushAt == at {

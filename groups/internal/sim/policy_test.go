@@ -31,7 +31,8 @@ func TestPolicyChanges(t *testing.T) {
 				} else if err != nil {
 					t.Errorf("seed %d: %.2000v\nrun again: go test ./groups/internal/sim -run TestPolicyChanges/%s -sim.first=%d -sim.seeds=1 -sim.trace -v",
 						seed, err, name, seed)
-					if failures++; failures == 3 {
+					failures++
+					if failures == 3 {
 						t.Fatal("too many failures")
 					}
 				}

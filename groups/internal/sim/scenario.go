@@ -353,7 +353,8 @@ func (s *Scenario) client(c int) {
 		left = 2 + w.Rng.IntN(3)
 	}
 	then := func() {
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			w.After(time.Duration(1+w.Rng.IntN(200))*time.Millisecond, func() { s.client(c) })
 		}
 	}

@@ -78,7 +78,8 @@ func TestSpareTakesTheVote(t *testing.T) {
 		}
 		for range 3 {
 			n := s.other(spare)
-			if n = restart(n, 3*time.Second); seed%3 == 0 {
+			n = restart(n, 3*time.Second)
+			if seed%3 == 0 {
 				n = restart(n, 3*time.Second)
 			}
 			s.within(10*time.Second, "convergence", s.Converged)

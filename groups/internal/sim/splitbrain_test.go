@@ -34,7 +34,8 @@ func (r *splitRun) client(c int) {
 		w.After(time.Duration(50+w.Rng.IntN(400))*time.Millisecond, func() { r.client(c) })
 	}
 	var o *Op
-	if o = (&Op{Client: c, Register: "x"}); w.Rng.IntN(3) == 0 {
+	o = (&Op{Client: c, Register: "x"})
+	if w.Rng.IntN(3) == 0 {
 		w.Read(n, o, next)
 	} else {
 		r.seq++

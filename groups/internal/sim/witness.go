@@ -85,7 +85,8 @@ func checkWitness(history []*Op, log []Entry) error {
 			if k > 0 {
 				value = values[o.Register][k-1]
 			}
-			if fits = value == o.Result; fits {
+			fits = value == o.Result
+			if fits {
 				chosen[i] = pos
 				break
 			}

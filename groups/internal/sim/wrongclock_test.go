@@ -41,7 +41,8 @@ func (f *fixture) restartWith(skews ...time.Duration) {
 		return !ok || from.Index == 0 || !strings.HasSuffix(x.Msg.GetType().String(), "Vote")
 	}
 	for i, skew := range skews {
-		if f.Skews[i] = skew; skew != down {
+		f.Skews[i] = skew
+		if skew != down {
 			f.Start(i, core.Normal, len(skews))
 		}
 	}

@@ -59,7 +59,8 @@ func (f *RequestFrame) Fields(c *wirefmt.Cursor) {
 	if !f.Manifest {
 		item = f.Chunk + 1
 	}
-	if wirefmt.Int(c, &item, math.MaxInt32); !c.Writes() {
+	wirefmt.Int(c, &item, math.MaxInt32)
+	if !c.Writes() {
 		f.Request = Request{Manifest: item == 0, Chunk: max(item-1, 0)}
 	}
 	if c.Writes() && f.Part.Hash.IsZero() || !c.Writes() && c.Remaining() == 0 {

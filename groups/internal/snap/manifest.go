@@ -48,7 +48,8 @@ func (m *Manifest) Fields(c *wirefmt.Cursor) {
 	if len(m.Parts) > 0 {
 		version = partsManifestVersion
 	}
-	if wirefmt.Byte(c, &version); version == partsManifestVersion {
+	wirefmt.Byte(c, &version)
+	if version == partsManifestVersion {
 		wirefmt.List(c, &m.Parts, MaxManifestSize, 2+id.Size, (*PartRef).Fields)
 		wirefmt.Ascending(c, m.Parts, func(a, b PartRef) int { return cmp.Compare(a.Key, b.Key) })
 	}

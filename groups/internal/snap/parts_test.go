@@ -54,8 +54,10 @@ func TestPartPlan(t *testing.T) {
 					plan.Fail(now, x, "is down")
 					continue
 				}
-				if plan.OnResponse(now, x, status); status == StatusOK {
-					if fetched[x.Part.Key] = true; x.Peer == leader {
+				plan.OnResponse(now, x, status)
+				if status == StatusOK {
+					fetched[x.Part.Key] = true
+					if x.Peer == leader {
 						fromLeader++
 					}
 				}

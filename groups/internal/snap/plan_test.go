@@ -236,7 +236,8 @@ func TestPlanTimesOut(t *testing.T) {
 	p = s.plan(1, 1)
 	a := p.Next(0)[0]
 	p.OnResponse(0, a.Peer, a.Request, StatusOK, []byte("nonsense"))
-	if p.Next(0); p.Err() == nil {
+	p.Next(0)
+	if p.Err() == nil {
 		t.Error("the fetch continues although all sources sent wrong data")
 	}
 }

@@ -79,7 +79,8 @@ type brokenWriter struct{ left int }
 var errBroken = errors.New("broken")
 
 func (w *brokenWriter) Write(p []byte) (int, error) {
-	if w.left -= len(p); w.left < 0 {
+	w.left -= len(p)
+	if w.left < 0 {
 		return 0, errBroken
 	}
 	return len(p), nil
@@ -178,7 +179,8 @@ func TestRequestEncoding(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		q := RequestFrame{Group: id.Of("g"), Root: id.Of("r")}
-		if q.Manifest = rapid.Bool().Draw(t, "manifest"); !q.Manifest {
+		q.Manifest = rapid.Bool().Draw(t, "manifest")
+		if !q.Manifest {
 			q.Chunk = rapid.IntRange(0, math.MaxInt32-1).Draw(t, "chunk")
 		}
 		raw := wirefmt.Append(nil, &q)

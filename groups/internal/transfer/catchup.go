@@ -84,7 +84,8 @@ func (c *CatchUp) checkSuperseded(index uint64) {
 	if before == 0 || index <= before {
 		return
 	}
-	if c.superseded++; c.superseded < maxSuperseded {
+	c.superseded++
+	if c.superseded < maxSuperseded {
 		return
 	}
 	option := "MaxBytes"

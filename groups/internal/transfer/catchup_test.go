@@ -71,7 +71,8 @@ func TestStuckWithoutAKnownCause(t *testing.T) {
 	}
 	o := newTestCatchUp()
 	o.clock.now += time.Hour
-	if o.Tick(o.clock.now, lagging(), func() bool { return true }); o.isStuck() {
+	o.Tick(o.clock.now, lagging(), func() bool { return true })
+	if o.isStuck() {
 		t.Error("stuck while commands are being applied")
 	}
 }
@@ -112,7 +113,8 @@ func TestStuckUntilNextFetchProgresses(t *testing.T) {
 		}
 		more := lagging()
 		more.Fetch = &core.FetchStatus{Done: 10, Total: 20}
-		if o.after(0, more); o.isStuck() != x.stuck {
+		o.after(0, more)
+		if o.isStuck() != x.stuck {
 			t.Errorf("%s: stuck: %v", name, o.isStuck())
 		}
 	}
@@ -145,7 +147,8 @@ func TestCompactionSupersedesFetches(t *testing.T) {
 		}
 		online := lagging()
 		online.Online, online.RaftIndex = true, index
-		if o.after(0, online); o.isStuck() {
+		o.after(0, online)
+		if o.isStuck() {
 			t.Errorf("online, and stuck: %s", o.stuck)
 		}
 	}
@@ -171,7 +174,8 @@ func TestPeerFailuresAreReported(t *testing.T) {
 	if !o.isStuck() || len(o.stuck.Peers) != 1 || len(o.shown[1].Peers) != 2 {
 		t.Errorf("stuck: %v", o.stuck)
 	}
-	if o.PeerDown(two); o.isStuck() {
+	o.PeerDown(two)
+	if o.isStuck() {
 		t.Error("stuck although no peer has failed")
 	}
 }
@@ -185,7 +189,8 @@ func TestFewerMissingPartsAreProgress(t *testing.T) {
 		stuck   bool
 	}{{900, false}, {500, false}, {300, false}, {200, false}, {400, false}, {600, true}, {500, false}} {
 		o.FetchStarted(uint64(1000 + i))
-		if o.PartsFetched(c.missing); o.isStuck() != c.stuck {
+		o.PartsFetched(c.missing)
+		if o.isStuck() != c.stuck {
 			t.Errorf("fetch %d lacked %d bytes: stuck is %v", i, c.missing, o.isStuck())
 		}
 	}

@@ -172,7 +172,8 @@ func (f *fetch) run() ([]byte, error) {
 	var reported int64
 	for {
 		if f.manifest == nil {
-			if f.manifest, f.raw = plan.Manifest(); f.manifest != nil {
+			f.manifest, f.raw = plan.Manifest()
+			if f.manifest != nil {
 				if err := f.fetchParts(); err != nil {
 					return nil, err
 				}

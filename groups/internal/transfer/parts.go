@@ -141,7 +141,8 @@ func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func(
 			default:
 				plan.OnResponse(now(), r.PartAssignment, r.status)
 				if r.status == snap.StatusOK {
-					if p.stored++; !slices.Contains(p.sources, r.Peer) {
+					p.stored++
+					if !slices.Contains(p.sources, r.Peer) {
 						p.sources = append(p.sources, r.Peer)
 					}
 				}
@@ -163,7 +164,8 @@ func (p *partFetch) run(ctx context.Context, refs []snap.PartRef, progress func(
 func (p *partFetch) fetchOne(ctx context.Context, a snap.PartAssignment) (r partResult) {
 	r.PartAssignment = a
 	s, err := p.driver.Open(ctx, a.Peer)
-	if r.err = err; err != nil {
+	r.err = err
+	if err != nil {
 		return r
 	}
 	defer context.AfterFunc(ctx, func() { s.Abort(link.CodeCancelled) })()

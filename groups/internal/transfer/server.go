@@ -77,7 +77,8 @@ func (srv *Server) acquire(peer id.PeerID) link.Code {
 func (srv *Server) release(peer id.PeerID) {
 	srv.mu.Lock()
 	srv.total--
-	if srv.streams[peer]--; srv.streams[peer] == 0 {
+	srv.streams[peer]--
+	if srv.streams[peer] == 0 {
 		delete(srv.streams, peer)
 	}
 	srv.mu.Unlock()

@@ -122,7 +122,8 @@ type boundedWriter struct {
 
 func (w *boundedWriter) Write(p []byte) (int, error) {
 	w.size += len(p)
-	if w.full = w.full || w.limit > 0 && w.size > w.limit; w.full {
+	w.full = w.full || w.limit > 0 && w.size > w.limit
+	if w.full {
 		w.to.Abort()
 		return len(p), nil
 	}

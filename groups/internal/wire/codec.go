@@ -144,7 +144,8 @@ func (m *Hello) Fields(c *wirefmt.Cursor) {
 	groupTime(c, &m.Time)
 	types(c, &m.Types)
 	if m.Condition != 0 {
-		if wirefmt.Uint(c, &m.Condition); m.Condition == 0 {
+		wirefmt.Uint(c, &m.Condition)
+		if m.Condition == 0 {
 			c.Fail("hello has a zero condition")
 		}
 	}
@@ -197,7 +198,8 @@ func (m *Forward) Fields(c *wirefmt.Cursor) {
 
 // Fields implements [wirefmt.Message].
 func (it *Item) Fields(c *wirefmt.Cursor) {
-	if wirefmt.Uint(c, &it.Count); it.Count == 0 {
+	wirefmt.Uint(c, &it.Count)
+	if it.Count == 0 {
 		c.Fail("call has no commands")
 	}
 	c.Part(&it.Payload)
@@ -241,7 +243,8 @@ func (m *Member) Fields(c *wirefmt.Cursor) {
 }
 
 func preference(c *wirefmt.Cursor, v *uint8) {
-	if wirefmt.Byte(c, v); *v > MaxPreference {
+	wirefmt.Byte(c, v)
+	if *v > MaxPreference {
 		c.Fail("invalid preference %d", *v)
 	}
 }

@@ -188,7 +188,8 @@ func (b *Ballot) Fields(c *wirefmt.Cursor) {
 
 // forkReason encodes or decodes the reason for a fork.
 func forkReason(c *wirefmt.Cursor, v *Reason) {
-	if wirefmt.Byte(c, v); *v < Proven || *v > Availability {
+	wirefmt.Byte(c, v)
+	if *v < Proven || *v > Availability {
 		c.Fail("invalid fork reason %d", *v)
 	}
 }

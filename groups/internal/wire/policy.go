@@ -73,14 +73,16 @@ func (p *Policy) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &p.Revision)
 	wirefmt.Uint(c, &p.Change)
 	if merge&withTypes != 0 {
-		if types(c, &p.Types); p.Types == "" {
+		types(c, &p.Types)
+		if p.Types == "" {
 			c.Fail("policy has the types flag but no types")
 		}
 	}
 	if c.Writes() {
 		return
 	}
-	if p.Merge = MergePolicy(merge &^ withTypes); *p != (Policy{}) && !p.Valid() {
+	p.Merge = MergePolicy(merge &^ withTypes)
+	if *p != (Policy{}) && !p.Valid() {
 		c.Fail("invalid policy")
 	}
 }

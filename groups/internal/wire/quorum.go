@@ -46,7 +46,8 @@ func (*NoMajority) kind() byte { return kindNoMajority }
 func (m *NoMajority) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &m.Voters)
 	wirefmt.Uint(c, &m.Here)
-	if wirefmt.Byte(c, &m.Next); m.Next >= numNextSteps {
+	wirefmt.Byte(c, &m.Next)
+	if m.Next >= numNextSteps {
 		c.Fail("invalid next step %d", m.Next)
 	}
 	wirefmt.List(c, &m.Absent, MaxAbsent, minAbsentSize, (*Absent).Fields)

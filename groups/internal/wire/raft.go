@@ -71,7 +71,8 @@ func (h *header) fields(c *wirefmt.Cursor, x *Raft) {
 	wirefmt.Uint(c, &h.index)
 	wirefmt.Uint(c, &h.commit)
 	if h.flags&flagTime != 0 {
-		if groupTime(c, &x.Time); x.Time == 0 {
+		groupTime(c, &x.Time)
+		if x.Time == 0 {
 			c.Fail("message has the time flag but no time")
 		}
 		if isVote(h.typ) {
@@ -111,7 +112,8 @@ func (x *Raft) Fields(c *wirefmt.Cursor) {
 		x.Msg = m
 	}
 	if flags&flagContext != 0 {
-		if c.Bytes(&x.Msg.Context, math.MaxInt); len(x.Msg.Context) == 0 {
+		c.Bytes(&x.Msg.Context, math.MaxInt)
+		if len(x.Msg.Context) == 0 {
 			c.Fail("message has the context flag but no context")
 		}
 	}
@@ -135,7 +137,8 @@ func (e *decodedEntry) fields(c *wirefmt.Cursor) {
 	wirefmt.Byte(c, &typ)
 	wirefmt.Uint(c, &e.term)
 	c.Part(&e.entry.Data)
-	if e.typ = raftpb.EntryType(typ); e.typ != raftpb.EntryNormal && e.typ != raftpb.EntryConfChangeV2 {
+	e.typ = raftpb.EntryType(typ)
+	if e.typ != raftpb.EntryNormal && e.typ != raftpb.EntryConfChangeV2 {
 		c.Fail("invalid entry type %d", typ)
 	}
 }

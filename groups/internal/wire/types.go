@@ -43,7 +43,8 @@ func (t Types) valid() bool {
 	count := 0
 	for rest := t; rest != ""; count++ {
 		var ok bool
-		if _, rest, ok = rest.next(); !ok {
+		_, rest, ok = rest.next()
+		if !ok {
 			return false
 		}
 	}
@@ -51,7 +52,8 @@ func (t Types) valid() bool {
 }
 
 func types(c *wirefmt.Cursor, t *Types) {
-	if c.Text((*string)(t), MaxTypesSize); !t.valid() {
+	c.Text((*string)(t), MaxTypesSize)
+	if !t.valid() {
 		c.Fail("invalid list of types")
 	}
 }
@@ -101,7 +103,8 @@ func markOf(description string) (mark [markSize]byte) {
 // carry the full description.
 func (t Types) find(mark [markSize]byte) (description string, ok bool) {
 	for t != "" {
-		if description, t, ok = t.next(); !ok {
+		description, t, ok = t.next()
+		if !ok {
 			return "", false
 		}
 		if markOf(description) == mark {

@@ -59,7 +59,8 @@ func TestTypesAreBounded(t *testing.T) {
 		t.Errorf("%q", list)
 	}
 	long := strings.Repeat("x", MaxTypesSize/2)
-	if list = list.Add(long).Add(long + "y"); !list.valid() || list.Last() != long+"y" {
+	list = list.Add(long).Add(long + "y")
+	if !list.valid() || list.Last() != long+"y" {
 		t.Error("the list is too large")
 	}
 	for _, bad := range []Types{"\x05abc", "\xff", Types(strings.Repeat("\x01a", MaxTypes+1))} {
@@ -78,7 +79,8 @@ func FuzzTypes(f *testing.F) {
 	f.Fuzz(func(t *testing.T, encoded, payload []byte, description string) {
 		var list Types
 		c := wirefmt.From(append(binary.AppendUvarint(nil, uint64(len(encoded))), encoded...))
-		if types(&c, &list); c.Err() != nil {
+		types(&c, &list)
+		if c.Err() != nil {
 			return
 		}
 		if list != Types(encoded) || c.Remaining() > 0 || list != "" && !list.Has(list.Last()) {

@@ -54,7 +54,8 @@ func (a *archive) Apply(_ groups.ApplyContext, data []byte) archiveState {
 	if a.tail == nil {
 		a.tail = make([]byte, 0, a.partSize)
 	}
-	if a.tail = append(a.tail, data...); len(a.tail) >= a.partSize {
+	a.tail = append(a.tail, data...)
+	if len(a.tail) >= a.partSize {
 		a.parts.Put(a.next, a.tail)
 		a.next, a.tail = a.next+1, nil
 	}
@@ -260,7 +261,8 @@ func (cl *archiveCluster) check(nodes ...int) {
 			}
 			got = append(got, b...)
 		}
-		if got = append(got, s.tail...); !bytes.Equal(got, cl.written[s.first*testPartSize:]) {
+		got = append(got, s.tail...)
+		if !bytes.Equal(got, cl.written[s.first*testPartSize:]) {
 			cl.t.Fatalf("node %d has %d wrong bytes in parts %d to %d; %d bytes were written", i, len(got), s.first, s.next, len(cl.written))
 		}
 	}

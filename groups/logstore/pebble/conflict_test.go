@@ -94,7 +94,8 @@ func TestInstallationsStayApart(t *testing.T) {
 		return !slices.ContainsFunc(cl.groups, func(g *journalGroup) bool { return len(g.Members()) != 4 }) && conflictsMetric(t, reg) == 0
 	})
 	res, err := cl.groups[0].Query(ctx, struct{}{}, groups.Strong)
-	if slices.Sort(res.Value); err != nil || !slices.Equal(res.Value, []string{"more", "production", "staging"}) {
+	slices.Sort(res.Value)
+	if err != nil || !slices.Equal(res.Value, []string{"more", "production", "staging"}) {
 		t.Errorf("after the merge: %q, %v", res.Value, err)
 	}
 }

@@ -183,7 +183,8 @@ func (f *entryFiles) drop(b *pebble.Batch, group id.ID, upTo uint64) error {
 		f.obsolete = append(f.obsolete, file.number)
 		f.bytes.Add(-file.size)
 	}
-	if f.byGroup[group] = kept; kept == nil {
+	f.byGroup[group] = kept
+	if kept == nil {
 		delete(f.byGroup, group)
 	}
 	return nil
@@ -249,7 +250,8 @@ func (f *entryFiles) write(w fileWrite) (err error) {
 // takeObsolete returns a task that removes the dropped files. The batch that unlists them must be synced.
 func (f *entryFiles) takeObsolete() reclaimTask {
 	numbers := f.obsolete
-	if f.obsolete = nil; numbers == nil {
+	f.obsolete = nil
+	if numbers == nil {
 		return reclaimTask{}
 	}
 	return reclaimTask{steps: len(numbers), step: func(remaining int) {

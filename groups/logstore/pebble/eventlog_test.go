@@ -77,7 +77,8 @@ func TestEventLogSurvivesPowerLoss(t *testing.T) {
 	for i, l := range logs {
 		next := before.Oldest
 		for item, err := range l.Read(ctx, collections.AtOffset(next), collections.Next()) {
-			if check(err); item.Offset != next || string(item.Value) != string(value(next)) {
+			check(err)
+			if item.Offset != next || string(item.Value) != string(value(next)) {
 				t.Fatalf("node %d has a wrong item at offset %d", i, next)
 			}
 			next++
@@ -89,7 +90,8 @@ func TestEventLogSurvivesPowerLoss(t *testing.T) {
 	lease, _, err := logs[1].Cursor("audit").AcquireLease(ctx, time.Minute, 0)
 	check(err)
 	job, err = logs[2].Workers("w").Take(ctx, time.Minute)
-	if check(err); lease.Offset != 100 || job.Item().Offset != 121 {
+	check(err)
+	if lease.Offset != 100 || job.Item().Offset != 121 {
 		t.Errorf("the cursor continues at %d, and the workers at %d", lease.Offset, job.Item().Offset)
 	}
 }
@@ -177,7 +179,8 @@ func BenchmarkEventLogReplay(b *testing.B) {
 						if err != nil {
 							b.Fatal(err)
 						}
-						if n++; n == b.N {
+						n++
+						if n == b.N {
 							break
 						}
 					}

@@ -42,7 +42,8 @@ func TestDescriptorShortageIsRetried(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				at := fmt.Sprint(op.Kind, op.Path)
-				if attempts[at]++; attempts[at] <= 2 {
+				attempts[at]++
+				if attempts[at] <= 2 {
 					return &os.PathError{Op: "open", Path: op.Path, Err: none}
 				}
 				return nil

@@ -249,7 +249,8 @@ func (w *imageWriter) flush() error {
 	if len(w.block) == 0 {
 		return nil
 	}
-	if w.unsynced += len(w.block); w.unsynced > maxUnsyncedBytes {
+	w.unsynced += len(w.block)
+	if w.unsynced > maxUnsyncedBytes {
 		if err := w.file.SyncData(); err != nil {
 			return err
 		}

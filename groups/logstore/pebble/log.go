@@ -253,7 +253,8 @@ func (l *log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 // the first entry always fits.
 func countFitting(entries []*raftpb.Entry, used, maxSize uint64) int {
 	for n, e := range entries {
-		if used += entryHeaderSize + uint64(len(e.Data)); used > maxSize && (n > 0 || used > entryHeaderSize+uint64(len(e.Data))) {
+		used += entryHeaderSize + uint64(len(e.Data))
+		if used > maxSize && (n > 0 || used > entryHeaderSize+uint64(len(e.Data))) {
 			return n
 		}
 	}
@@ -272,7 +273,8 @@ func (l *log) read(lo, hi, maxSize uint64) (out []*raftpb.Entry, size uint64, er
 		if err != nil {
 			return nil, 0, err
 		}
-		if size += uint64(stored.size()); size > maxSize && len(out) > 0 {
+		size += uint64(stored.size())
+		if size > maxSize && len(out) > 0 {
 			return out, maxSize, nil
 		}
 		e, err := r.load(stored)

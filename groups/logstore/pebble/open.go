@@ -99,7 +99,8 @@ func (s *store) load(memTableSize int) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			var ok bool
-			if err, ok = v.(error); !ok {
+			err, ok = v.(error)
+			if !ok {
 				err = fmt.Errorf("database: %v", v)
 			}
 		}

@@ -244,7 +244,8 @@ func TestPowerLossWithParts(t *testing.T) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if steps++; acknowledged.Load() > 0 && steps%tier.Pick(11, 11, 2) == 0 {
+		steps++
+		if acknowledged.Load() > 0 && steps%tier.Pick(11, 11, 2) == 0 {
 			n := acknowledged.Load()
 			crashes = append(crashes, crash{mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * rng.IntN(3), RNG: rng}), n})
 		}

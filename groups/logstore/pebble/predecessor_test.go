@@ -45,7 +45,8 @@ func TestRolloutOnDisk(t *testing.T) {
 	gs := make([]*countersGroup, 3)
 	join := func(i int, g *countersGroup, err error) {
 		t.Helper()
-		if gs[i] = g; err != nil {
+		gs[i] = g
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -136,7 +137,8 @@ func TestNodeDownDuringRollout(t *testing.T) {
 	gs := make([]*countersGroup, 3)
 	join := func(i int, g *countersGroup, err error) {
 		t.Helper()
-		if gs[i] = g; err != nil {
+		gs[i] = g
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

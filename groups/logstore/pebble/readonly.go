@@ -74,7 +74,8 @@ func (o *overlay) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 
 // copyUp copies a file to mem if it is not there yet, and returns its name in mem.
 func (o *overlay) copyUp(name string) (memName string, err error) {
-	if memName, _ = o.find(name); memName != "" {
+	memName, _ = o.find(name)
+	if memName != "" {
 		return memName, nil
 	}
 	from, err := o.Open(name)

@@ -51,7 +51,8 @@ func (r *reclaimer) start() {
 	r.wg.Go(func() {
 		for t := range tasks {
 			for remaining := t.steps - 1; remaining >= 0; remaining-- {
-				if t.step(remaining); len(tasks) > maxReclaimTasks/2 {
+				t.step(remaining)
+				if len(tasks) > maxReclaimTasks/2 {
 					continue
 				}
 				select {
@@ -97,7 +98,8 @@ func (r *reclaimer) useImage(path string) (release func()) {
 	defer r.mu.Unlock()
 	use := r.uses[path]
 	if use == nil {
-		if use = new(imageUse); r.uses == nil {
+		use = new(imageUse)
+		if r.uses == nil {
 			r.uses = make(map[string]*imageUse)
 		}
 		r.uses[path] = use
@@ -106,8 +108,10 @@ func (r *reclaimer) useImage(path string) (release func()) {
 	return sync.OnceFunc(func() {
 		var task reclaimTask
 		r.mu.Lock()
-		if use.readers--; use.readers == 0 {
-			if task = use.reclaim; r.uses[path] == use {
+		use.readers--
+		if use.readers == 0 {
+			task = use.reclaim
+			if r.uses[path] == use {
 				delete(r.uses, path)
 			}
 		}

@@ -75,7 +75,8 @@ func (m *soleMember) checkState(g *archiveGroup) error {
 		}
 		got = append(got, b...)
 	}
-	if got = append(got, res.Value.tail...); !bytes.Equal(got, m.written) {
+	got = append(got, res.Value.tail...)
+	if !bytes.Equal(got, m.written) {
 		return fmt.Errorf("%w: it has %d bytes, and %d were written", errWrongState, len(got), len(m.written))
 	}
 	return nil
@@ -141,7 +142,8 @@ func (f *singleFault) MaybeError(op errorfs.Op) error {
 	if f.failed != nil || !strings.Contains(op.Path, f.path) {
 		return nil
 	}
-	if f.skip--; f.skip >= 0 {
+	f.skip--
+	if f.skip >= 0 {
 		return nil
 	}
 	f.failed = &os.PathError{Op: fmt.Sprint("operation of kind ", int(op.Kind)), Path: op.Path, Err: f.errno}

@@ -83,7 +83,8 @@ func (b *bootstrapper) resolve(ctx context.Context) error {
 	var lookups sync.WaitGroup
 	for i, name := range names {
 		lookups.Go(func() {
-			if found[i], errs[i] = b.lookup(ctx, name, allowed); len(found[i]) > 0 && !b.failed {
+			found[i], errs[i] = b.lookup(ctx, name, allowed)
+			if len(found[i]) > 0 && !b.failed {
 				startGrace()
 			}
 		})

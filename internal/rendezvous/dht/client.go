@@ -98,7 +98,8 @@ func (c *client) run() {
 		}
 		c.mu.Lock()
 		k, ok := c.calls[m.Transaction]
-		if ok = ok && k.to == netip.AddrPortFrom(from.Addr().Unmap(), from.Port()); ok {
+		ok = ok && k.to == netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+		if ok {
 			delete(c.calls, m.Transaction)
 		}
 		c.mu.Unlock()

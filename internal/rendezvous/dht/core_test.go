@@ -120,14 +120,17 @@ func TestDialHistory(t *testing.T) {
 		t.Error("want exactly one dial in flight per address")
 	}
 	for i := range 10 {
-		if all.finish(a, id.PeerID{}, now); claim(a, time.Second) || !claim(a, 13*time.Second) {
+		all.finish(a, id.PeerID{}, now)
+		if claim(a, time.Second) || !claim(a, 13*time.Second) {
 			t.Errorf("after failure %d the backoff is not between 1 and 13 s", i+1)
 		}
 	}
-	if all.finish(a, foreignPeer, now); claim(a, time.Minute) {
+	all.finish(a, foreignPeer, now)
+	if claim(a, time.Minute) {
 		t.Error("redialed the address of a present peer")
 	}
-	if present = false; !claim(a, time.Minute) {
+	present = false
+	if !claim(a, time.Minute) {
 		t.Error("did not redial the address of a lost peer")
 	}
 	for i := range maxDialHistory {

@@ -78,7 +78,8 @@ func (w *worker) dial(ctx context.Context, node agent.Node, addrs []netip.AddrPo
 				node.Found(id.PeerAddr{ID: peerID, Addrs: siteOf(a)})
 			}
 		})
-		if limit--; limit == 0 || !sleep(ctx, dialInterval) || !node.Alone() && w.numMet(node) >= enoughPeers {
+		limit--
+		if limit == 0 || !sleep(ctx, dialInterval) || !node.Alone() && w.numMet(node) >= enoughPeers {
 			return
 		}
 	}

@@ -258,7 +258,8 @@ func TestRelayRecordIsRepublished(t *testing.T) {
 			time.Sleep(recoveryTimeout - 5*time.Second)
 			reader := n.start(name, 2)
 			n.await(10*time.Second, "the first round completes", reader.roundDone.Load)
-			if reader.stop(); len(reader.found) != 1 || reader.found[0].Addrs[0] != want {
+			reader.stop()
+			if len(reader.found) != 1 || reader.found[0].Addrs[0] != want {
 				t.Errorf("the %s finds %v, want %s", name, reader.found, want)
 			}
 		}
@@ -337,7 +338,8 @@ func TestNodesBehindOneAddressAreNotBanned(t *testing.T) {
 		time.Sleep(time.Minute)
 		mu.Lock()
 		defer mu.Unlock()
-		if t.Log("packets to one node within 10 s:", peak); peak >= 50 {
+		t.Log("packets to one node within 10 s:", peak)
+		if peak >= 50 {
 			t.Error("the address is banned")
 		}
 	})

@@ -209,7 +209,8 @@ func (s *search) seenAt() (best netip.Addr) {
 	votes := make(map[netip.Addr]int)
 	for _, p := range s.candidates {
 		if p.observedIP.IsValid() {
-			if votes[p.observedIP]++; votes[p.observedIP] > votes[best] {
+			votes[p.observedIP]++
+			if votes[p.observedIP] > votes[best] {
 				best = p.observedIP
 			}
 		}

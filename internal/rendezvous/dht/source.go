@@ -134,7 +134,8 @@ var (
 func (s *Source) report(node agent.Node, w *worker, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.err, w.works = err, err == nil; w.works {
+	w.err, w.works = err, err == nil
+	if w.works {
 		w.fails = 0
 		node.SetError(nil)
 		return

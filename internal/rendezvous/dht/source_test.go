@@ -234,7 +234,8 @@ func TestRelayLookupWaitsForDials(t *testing.T) {
 			return nil, false
 		})
 		n.start("alone", 2)
-		if time.Sleep(tickInterval + relayLookupDelay); read.Load() {
+		time.Sleep(tickInterval + relayLookupDelay)
+		if read.Load() {
 			t.Error("relay records were read while a dial was in flight")
 		}
 		n.await(2*time.Second, "relay records are read", read.Load)

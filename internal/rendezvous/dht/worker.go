@@ -76,11 +76,15 @@ func (w *worker) firstRound(ctx context.Context, node agent.Node) error {
 		}
 		w.source.report(node, w, err)
 		if err == nil {
-			if refreshes++; refreshes == 1 {
+			refreshes++
+			if refreshes == 1 {
 				dialed = time.Now()
 			}
-		} else if fails++; fails == maxFailures || w.source.otherWorks(w) || !sleep(ctx, firstRetryDelay) {
-			return err
+		} else {
+			fails++
+			if fails == maxFailures || w.source.otherWorks(w) || !sleep(ctx, firstRetryDelay) {
+				return err
+			}
 		}
 	}
 	for self := node.Self().ID; w.numMet(node) == 0 && w.connecting(self) && time.Since(dialed) < relayLookupDelay; {
@@ -132,7 +136,8 @@ func (w *worker) run(ctx context.Context, node agent.Node) {
 		}
 		now := time.Now()
 		wasAlone, hadLost := alone, lost
-		if alone, lost = node.Alone(), node.NumLost(); alone != wasAlone || lost > hadLost {
+		alone, lost = node.Alone(), node.NumLost()
+		if alone != wasAlone || lost > hadLost {
 			since = now
 		}
 		interval := refreshInterval(alone, now.Sub(since))

@@ -19,7 +19,8 @@ func TestFirstRound(t *testing.T) {
 	from := netip.MustParseAddr("192.168.1.2")
 	h.add(now, from, endpoint{ip: from, tcp: 4001}, 0)
 	due, _ := h.next(now, func(endpoint) bool { return true })
-	if now = now.Add(firstRoundDuration); f.tryComplete(now, 1, h) {
+	now = now.Add(firstRoundDuration)
+	if f.tryComplete(now, 1, h) {
 		t.Error("the round completed while a dial was in flight")
 	}
 	h.checked(now, due[0]) // the check failed

@@ -159,7 +159,8 @@ func (h hints) checked(now time.Time, c check) {
 		return
 	}
 	n.busy = false
-	if n.fails++; c.ok {
+	n.fails++
+	if c.ok {
 		n.fails = 0
 	} else {
 		n.notBefore = now.Add(checkBackoff.Delay(n.fails, 0))

@@ -58,7 +58,8 @@ func TestHintIsCheckedOnce(t *testing.T) {
 	for _, c := range due {
 		h.checked(now, c)
 	}
-	if h.next(now.Add(3*checkBackoff.Max), all); len(h) != 0 {
+	h.next(now.Add(3*checkBackoff.Max), all)
+	if len(h) != 0 {
 		t.Errorf("%d idle neighbors were not removed", len(h))
 	}
 }

@@ -153,7 +153,8 @@ func TestSchedules(t *testing.T) {
 		t.Error("the response was not suppressed after enough other nodes responded")
 	}
 	r.last = t0
-	if r.onQuery(t0, 0, subtypePTR); r.at.Sub(t0) < minResponseInterval {
+	r.onQuery(t0, 0, subtypePTR)
+	if r.at.Sub(t0) < minResponseInterval {
 		t.Errorf("second response is due after %v", r.at.Sub(t0))
 	}
 }

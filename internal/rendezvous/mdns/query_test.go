@@ -86,7 +86,8 @@ func TestKnownAnswers(t *testing.T) {
 func TestBrowserGetsEveryNode(t *testing.T) {
 	t.Parallel()
 	var r pendingResponse
-	if r.onQuery(t0, 10, 0); !r.at.IsZero() {
+	r.onQuery(t0, 10, 0)
+	if !r.at.IsZero() {
 		t.Error("a response without records is due")
 	}
 	r.onQuery(t0, 10, subtypePTR)

@@ -35,7 +35,8 @@ type announceSchedule struct {
 // about once a second.
 func (s *announceSchedule) advance(now time.Time, alone bool, numPeers int) {
 	delay := min(minAloneInterval<<min(s.sent, 10), maxAloneInterval)
-	if s.sent++; !alone && s.sent >= initialQueries {
+	s.sent++
+	if !alone && s.sent >= initialQueries {
 		delay = max(minConnectedInterval, time.Duration(numPeers)*intervalPerPeer)
 	}
 	s.at = now.Add(jitter(delay))
@@ -59,7 +60,8 @@ func (r *pendingResponse) onQuery(now time.Time, numPeers int, set recordSet) {
 	if set&^r.set&subtypePTR != 0 {
 		r.others = 0
 	}
-	if r.set |= set; set == 0 || !r.at.IsZero() {
+	r.set |= set
+	if set == 0 || !r.at.IsZero() {
 		return
 	}
 	span := min(responseJitter+time.Duration(numPeers)*responseJitterPerPeer, maxResponseJitter)
@@ -72,14 +74,16 @@ func (r *pendingResponse) onQuery(now time.Time, numPeers int, set recordSet) {
 // onOtherResponse counts a response from another node. A node that queries for the subtype needs only a few responses,
 // but a browser needs a response from every node.
 func (r *pendingResponse) onOtherResponse() {
-	if r.others++; r.others >= suppressThreshold {
+	r.others++
+	if r.others >= suppressThreshold {
 		r.remove(subtypePTR)
 	}
 }
 
 // remove removes records from the pending response, and cancels the response if none remain.
 func (r *pendingResponse) remove(set recordSet) {
-	if r.set &^= set; r.set == 0 {
+	r.set &^= set
+	if r.set == 0 {
 		r.at = time.Time{}
 	}
 }

@@ -102,7 +102,8 @@ func (l *rateLimiter) admit(now time.Time, from netip.Addr, relevant bool) (ok b
 		l.since, l.packets = now, 0
 		clear(l.from)
 	}
-	if l.packets++; l.packets >= maxWindowPackets {
+	l.packets++
+	if l.packets >= maxWindowPackets {
 		delay = rateWindow - now.Sub(l.since)
 	}
 	if !relevant {

@@ -179,7 +179,8 @@ func (w *Workload) followCursor(ctx context.Context) {
 		if !receive(item, err) || cursor.Commit(ctx, item) != nil {
 			return
 		}
-		if w.record(Event{Kind: Committed, Offset: item.Offset}); rand.N(200) == 0 {
+		w.record(Event{Kind: Committed, Offset: item.Offset})
+		if rand.N(200) == 0 {
 			return
 		}
 	}

@@ -30,7 +30,8 @@ func newOutput(onLine func(string)) *output {
 
 func (o *output) Write(b []byte) (int, error) {
 	for line := range bytes.Lines(b) {
-		if o.partial = append(o.partial, line...); line[len(line)-1] == '\n' || len(o.partial) > maxOutput {
+		o.partial = append(o.partial, line...)
+		if line[len(line)-1] == '\n' || len(o.partial) > maxOutput {
 			o.flush()
 		}
 	}

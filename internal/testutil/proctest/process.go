@@ -96,7 +96,8 @@ func TryStart(t testing.TB, cmd *exec.Cmd, opts ...Option) (*Process, error) {
 	killWithParent(cmd)
 
 	started, reap := make(chan error), make(chan struct{})
-	if p.reap = sync.OnceFunc(func() { close(reap) }); !s.zombie {
+	p.reap = sync.OnceFunc(func() { close(reap) })
+	if !s.zombie {
 		p.reap()
 	}
 	go p.run(s.via, started, reap)
@@ -117,7 +118,8 @@ func (p *Process) run(via func(start func() error) error, started chan<- error, 
 		_ = p.cmd.Process.Kill()
 		_ = p.cmd.Wait()
 	}
-	if started <- err; err != nil {
+	started <- err
+	if err != nil {
 		return
 	}
 	<-reap

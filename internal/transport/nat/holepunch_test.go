@@ -47,7 +47,8 @@ func TestHolePunchRolesAlternate(t *testing.T) {
 		var roles []bool
 		for range 2 {
 			a, b := exchangePunch(dialer.propose, acceptor.accept)
-			if roles = append(roles, a); a == b {
+			roles = append(roles, a)
+			if a == b {
 				t.Errorf("after an attempt that stopped at message %d, both sides have client=%v", read, a)
 			}
 		}

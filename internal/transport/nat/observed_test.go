@@ -57,7 +57,8 @@ func TestObservationsAreBounded(t *testing.T) {
 	if len(o) != maxObservations || o[last] == nil || o.shouldQuery(last, now) || !o.shouldQuery(last, now.Add(2*observationRefresh)) {
 		t.Errorf("table has %d observations, or has the wrong ones", len(o))
 	}
-	if o.expire(now.Add(2 * observationTTL)); len(o) > 0 {
+	o.expire(now.Add(2 * observationTTL))
+	if len(o) > 0 {
 		t.Errorf("%d observations did not expire", len(o))
 	}
 }

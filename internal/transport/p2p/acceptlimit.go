@@ -40,7 +40,8 @@ type addrBucket struct {
 // prefixOf returns the key of the bucket for an address.
 func prefixOf(a netip.Addr) netip.Prefix {
 	bits := ipv6PrefixBits
-	if a = a.Unmap().WithZone(""); a.Is4() {
+	a = a.Unmap().WithZone("")
+	if a.Is4() {
 		bits = a.BitLen()
 	}
 	p, _ := a.Prefix(bits) // This fails only for the zero address, and then returns the zero prefix.

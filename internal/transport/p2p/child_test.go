@@ -123,7 +123,8 @@ func (c *child) connectTo(to id.PeerAddr) {
 	c.t.Helper()
 	var got string
 	for start := time.Now(); time.Since(start) < testTimeout; { // The first attempts can time out on a loaded system.
-		if got = c.command("connect %s", to); got == "<nil>" {
+		got = c.command("connect %s", to)
+		if got == "<nil>" {
 			return
 		}
 	}

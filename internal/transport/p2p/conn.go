@@ -85,7 +85,8 @@ func (h *host) connOf(raw network.Conn) *conn {
 	}
 	if raw.As(&c.activity) {
 		c.transport = "tcp"
-		if c.circuit = circuitOf(c.activity); c.circuit != nil {
+		c.circuit = circuitOf(c.activity)
+		if c.circuit != nil {
 			c.transport = c.circuit.transport
 		}
 	}
@@ -150,7 +151,8 @@ func (h *host) removeConn(raw network.Conn) *conn {
 		return nil
 	}
 	c := list[i]
-	if h.conns[p] = slices.Delete(list, i, i+1); len(list) == 1 {
+	h.conns[p] = slices.Delete(list, i, i+1)
+	if len(list) == 1 {
 		delete(h.conns, p)
 	}
 	return c

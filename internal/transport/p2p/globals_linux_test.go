@@ -40,7 +40,8 @@ func TestProcessStateIsUnchanged(t *testing.T) {
 	if !slices.Equal(os.Environ(), before) {
 		t.Error("the environment has changed")
 	}
-	if gologshim.Logger("program").Error("own message"); !strings.Contains(libp2p.String(), "own message") {
+	gologshim.Logger("program").Error("own message")
+	if !strings.Contains(libp2p.String(), "own message") {
 		t.Error("the program's handler for libp2p was replaced")
 	}
 	if standard.Len() > 0 {

@@ -76,7 +76,8 @@ func (ctl *control) readLoop() {
 		if s := now / int64(time.Second); s != second {
 			second, frames = s, 0
 		}
-		if frames++; frames > maxControlRate {
+		frames++
+		if frames > maxControlRate {
 			c.close(link.CodeOverloaded)
 			return
 		}

@@ -87,7 +87,8 @@ func resolveHost(ctx context.Context, family, name string, suffixes []string, dn
 	}
 	var sites []transport.Site
 	for _, ip := range ips {
-		if ip = ip.Unmap(); !transport.LinkLocal(ip) {
+		ip = ip.Unmap()
+		if !transport.LinkLocal(ip) {
 			ip = ip.WithZone("")
 		} else if ip.Zone() == "" {
 			continue
@@ -132,7 +133,8 @@ func splitContact(address string) (family, name string, suffixes []string, err e
 	}
 	first, rest := ma.SplitFirst(m)
 	families := map[int]string{ma.P_IP4: "ip4", ma.P_IP6: "ip6", ma.P_DNS: "ip", ma.P_DNS4: "ip4", ma.P_DNS6: "ip6"}
-	if family = families[first.Protocol().Code]; family == "" || len(rest) == 0 {
+	family = families[first.Protocol().Code]
+	if family == "" || len(rest) == 0 {
 		return "", "", nil, fmt.Errorf("address %q: want an address such as /ip4/10.0.0.5/tcp/4001 or /dns/node-1.example/tcp/4001", address)
 	}
 	return family, first.Value() + zone, []string{rest.String()}, nil

@@ -79,7 +79,8 @@ func (s *laggingStream) Read(b []byte) (int, error) {
 	if len(s.rest) == 0 {
 		p := <-s.chunks
 		time.Sleep(time.Until(p.due))
-		if s.rest = p.data; p.err != nil {
+		s.rest = p.data
+		if p.err != nil {
 			s.chunks <- p
 			return 0, p.err
 		}

@@ -120,7 +120,8 @@ func (h natHost) RelayCandidates(limit int, onlyIPv4 bool) (out []id.PeerID) {
 	defer h.mu.Unlock()
 	examined := 0
 	for p, st := range h.peers {
-		if examined++; len(out) == limit || examined > 64*limit {
+		examined++
+		if len(out) == limit || examined > 64*limit {
 			break
 		}
 		if len(st.usable) == 0 && slices.ContainsFunc(st.addrs, public) {

@@ -63,7 +63,8 @@ func (hs *handshakeTracker) done(p peer.ID) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	w := hs.peers[p]
-	if w.count--; w.count == 0 {
+	w.count--
+	if w.count == 0 {
 		delete(hs.peers, p)
 		close(w.idle)
 	}

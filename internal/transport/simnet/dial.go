@@ -133,7 +133,8 @@ func (d *dial) attemptFailed(cause *link.CloseError) {
 	if cause.Code != link.CodeTimeout && cause.Code != link.CodeUnexpectedClose {
 		d.rejection = cause
 	}
-	if d.pending--; d.pending > 0 {
+	d.pending--
+	if d.pending > 0 {
 		return
 	}
 	err := d.rejection

@@ -32,7 +32,8 @@ func TestRetryStateBacksOffAndGivesUp(t *testing.T) {
 	if tries < 5 || tries > 20 || a.due(now.Add(time.Hour)) {
 		t.Errorf("gave up after %d tries, next attempt due: %v", tries, a.due(now.Add(time.Hour)))
 	}
-	if a.retryNow(); !a.due(now) || a.last.Failures != 0 {
+	a.retryNow()
+	if !a.due(now) || a.last.Failures != 0 {
 		t.Errorf("after a change: %+v", a)
 	}
 }
@@ -57,10 +58,12 @@ func TestChannelSetTracksOnlineState(t *testing.T) {
 			t.Errorf("with %d peers online is %v", n+1, got)
 		}
 	}
-	if r.remove(channels[0]); wakeups != 4 || len(r.Peers()) != 2 {
+	r.remove(channels[0])
+	if wakeups != 4 || len(r.Peers()) != 2 {
 		t.Errorf("%d wakeups, %d peers", wakeups, len(r.Peers()))
 	}
-	if r.refresh(); r.WaitOnline(t.Context(), true) != nil {
+	r.refresh()
+	if r.WaitOnline(t.Context(), true) != nil {
 		t.Error("not online with two peers")
 	}
 	cause := errors.New("closed")
@@ -68,7 +71,8 @@ func TestChannelSetTracksOnlineState(t *testing.T) {
 	if err := r.WaitPeers(t.Context(), func(p []discovery.PeerInfo) bool { return len(p) == 9 }); err != cause {
 		t.Errorf("WaitPeers returned %v", err)
 	}
-	if r.markChanged(); r.online.Load() {
+	r.markChanged()
+	if r.online.Load() {
 		t.Error("online after close")
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())

@@ -135,7 +135,8 @@ func (s *Source) Next() (item []byte, from *ConsumerSide, gap Gap, err error) {
 			s.items++
 			s.bytes += uint64(len(item))
 			c.side.markConsumed(size)
-			if s.sent = nil; c.traces != nil {
+			s.sent = nil
+			if c.traces != nil {
 				s.sent = c.traces.next()
 			}
 			s.setHasMore(len(rest) > 0)

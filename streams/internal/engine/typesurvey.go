@@ -103,7 +103,8 @@ func (s *Service) surveyPeers(sink *Sink, peers []id.PeerID) (out typeSurvey) {
 	var requests sync.WaitGroup
 	slots := make(chan struct{}, maxSurveyRequests)
 	for _, peer := range peers {
-		if slots <- struct{}{}; ctx.Err() != nil {
+		slots <- struct{}{}
+		if ctx.Err() != nil {
 			break
 		}
 		requests.Go(func() {

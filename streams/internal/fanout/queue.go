@@ -263,7 +263,8 @@ func (q *Queue) Dequeue(dst []Chunk, max int) ([]Chunk, Batch, bool) {
 		}
 		n := q.sendable(s, max-b.Bytes)
 		if s.run.Traces != nil {
-			if n = usage.fit(s.run, s.from, n); n == 0 {
+			n = usage.fit(s.run, s.from, n)
+			if n == 0 {
 				break
 			}
 		}

@@ -80,7 +80,8 @@ func openVolume(b []byte, maxSize uint64) (volume io.Reader, size uint64) {
 	if len(b) < header || b[0] != lzmaProperties {
 		return nil, 0
 	}
-	if size = binary.LittleEndian.Uint64(b[5:]); size > maxSize {
+	size = binary.LittleEndian.Uint64(b[5:])
+	if size > maxSize {
 		return nil, 0
 	}
 	r, err := lzma.NewReader(bytes.NewReader(b))

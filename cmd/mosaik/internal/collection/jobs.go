@@ -36,7 +36,8 @@ func Jobs(ctx context.Context, c Config, state string, asJSON bool) error {
 		var readErr error
 		jobs := func(yield func(jobInfo) bool) {
 			for j, err := range asQueue(h).Jobs(ctx) {
-				if readErr = err; err != nil || (state == "" || j.State.String() == state) && !yield(j) {
+				readErr = err
+				if err != nil || (state == "" || j.State.String() == state) && !yield(j) {
 					return
 				}
 			}

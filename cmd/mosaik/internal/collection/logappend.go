@@ -187,7 +187,8 @@ type lineBatch struct {
 func (a *appender) appendBatch(ctx context.Context, b lineBatch) error {
 	for limit := len(b.values); len(b.values) > 0; {
 		n := int(min(a.stored-a.consumed, uint64(len(b.values))))
-		if a.result.Skipped += n; n == 0 {
+		a.result.Skipped += n
+		if n == 0 {
 			size := min(limit, len(b.values))
 			var err error
 			switch n, err = a.append(ctx, b.values[:size]); {

@@ -90,7 +90,8 @@ func (chk *checker) checkSite(ctx context.Context, check string, s transport.Sit
 			peer, err := node.Of(chk.net).Host.Identify(ctx, transport.Site{a})
 			mu.Lock()
 			defer mu.Unlock()
-			if errs[protocol(a)] = err; err == nil {
+			errs[protocol(a)] = err
+			if err == nil {
 				peerID = peer
 			}
 		})

@@ -81,7 +81,8 @@ func testDeb(t testing.TB, files map[string][]byte) []byte {
 		text []byte
 	}{{"debian-binary", []byte("2.0\n")}, {"control.tar.xz", []byte("odd")}, {"data.tar.xz", compressXZ(t, data.Bytes())}} {
 		out = fmt.Appendf(out, "%-16s%-12d%-6d%-6d%-8s%-10d`\n", part.name, 0, 0, 0, "100644", len(part.text))
-		if out = append(out, part.text...); len(part.text)%2 == 1 {
+		out = append(out, part.text...)
+		if len(part.text)%2 == 1 {
 			out = append(out, '\n')
 		}
 	}

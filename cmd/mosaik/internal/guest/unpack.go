@@ -30,7 +30,8 @@ func limitContent(content io.Reader, fileSize int64) *limitedContent {
 // Read implements io.Reader.
 func (c *limitedContent) Read(p []byte) (int, error) {
 	n, err := c.Reader.Read(p)
-	if c.remaining -= int64(n); c.remaining < 0 {
+	c.remaining -= int64(n)
+	if c.remaining < 0 {
 		return 0, errRatio
 	}
 	return n, err

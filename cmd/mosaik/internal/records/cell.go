@@ -129,7 +129,8 @@ func (t *Table) inferType(column string) (cellType, error) {
 		} else if _, ok := parseNumber(cell, !t.options.DecimalComma); ok {
 			ambiguous = cmp.Or(ambiguous, &t.records[i])
 		} else {
-			if text = cmp.Or(text, &t.records[i]); amount.MatchString(cell) {
+			text = cmp.Or(text, &t.records[i])
+			if amount.MatchString(cell) {
 				amounts++
 			}
 		}

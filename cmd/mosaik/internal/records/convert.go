@@ -181,7 +181,8 @@ func (c *converter) planValue(typ string) error {
 		return fmt.Errorf("the values are %s, so name their %s with --value; the input has %s", jsoncollection.TypeDescription(typ), c.noun(), jsoncollection.ListNames(payload))
 	}
 	if c.value.field != "" {
-		if fields = []string{c.value.field}; typ != jsonvalue.Type {
+		fields = []string{c.value.field}
+		if typ != jsonvalue.Type {
 			return nil
 		}
 	}

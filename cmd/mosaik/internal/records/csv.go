@@ -110,7 +110,8 @@ func headerName(cell string) string { return strings.Join(strings.Fields(input.T
 func (t *Table) setHeader(line int, cells []string) ([]string, error) {
 	columns := make(map[string]int)
 	for i, cell := range cells {
-		if cells[i] = headerName(cell); cells[i] == "" {
+		cells[i] = headerName(cell)
+		if cells[i] == "" {
 			continue
 		}
 		if other, ok := columns[cells[i]]; ok {

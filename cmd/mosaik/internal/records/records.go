@@ -84,7 +84,8 @@ func Parse(text []byte, o Options) (*Table, error) {
 func checkEncoding(text []byte) error {
 	n := 0
 	for line := range bytes.Lines(text) {
-		if n++; bytes.IndexByte(line, 0) >= 0 {
+		n++
+		if bytes.IndexByte(line, 0) >= 0 {
 			return fmt.Errorf("line %d has a NUL byte, so the input is not text, or is UTF-16 without a byte-order mark; save it as CSV or JSON in UTF-8", n)
 		}
 		if err := input.CheckUTF8(line); err != nil {

@@ -84,7 +84,8 @@ func elements(list []byte) iter.Seq[[]byte] {
 		for rest := list[1 : len(list)-1]; len(rest) > 0; {
 			var value []byte
 			var ok bool
-			if value, rest, ok = next(rest); !ok || !yield(value) {
+			value, rest, ok = next(rest)
+			if !ok || !yield(value) {
 				return
 			}
 		}
@@ -101,10 +102,12 @@ func entries(dict []byte) iter.Seq2[string, []byte] {
 		for rest := dict[1 : len(dict)-1]; len(rest) > 0; {
 			var key, value []byte
 			var ok bool
-			if key, rest, ok = next(rest); !ok || key[0] < '0' || key[0] > '9' {
+			key, rest, ok = next(rest)
+			if !ok || key[0] < '0' || key[0] > '9' {
 				return
 			}
-			if value, rest, ok = next(rest); !ok || !yield(string(parseString(key)), value) {
+			value, rest, ok = next(rest)
+			if !ok || !yield(string(parseString(key)), value) {
 				return
 			}
 		}

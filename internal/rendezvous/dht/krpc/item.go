@@ -75,7 +75,8 @@ func (i *Item) read(key string, v []byte) itemParts {
 		i.Salt = b
 	case "seq":
 		n, ok := parseInt(v)
-		if i.Seq = n; ok {
+		i.Seq = n
+		if ok {
 			return hasSeq
 		}
 	case "sig":

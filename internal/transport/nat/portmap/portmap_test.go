@@ -47,7 +47,8 @@ func (g *fakeGateway) with(do func()) {
 func (g *fakeGateway) add(ctx context.Context, p Port, preferred uint16) (l lease, err error) {
 	var hangs bool
 	g.with(func() {
-		if g.adds, hangs = g.adds+1, g.hangs; g.down {
+		g.adds, hangs = g.adds+1, g.hangs
+		if g.down {
 			err = errDown
 		} else {
 			g.expires[p] = time.Now().Add(g.lifetime)
@@ -67,7 +68,8 @@ func (g *fakeGateway) remove(_ context.Context, p Port, _ uint16) error {
 
 func (g *fakeGateway) check(context.Context) (external netip.Addr, lost bool, err error) {
 	g.with(func() {
-		if lost, g.lost = g.lost, false; g.down {
+		lost, g.lost = g.lost, false
+		if g.down {
 			err = errDown
 		}
 	})

@@ -64,7 +64,8 @@ func search(ctx context.Context, group netip.AddrPort) iter.Seq[string] {
 				return
 			}
 			if at := parseLocation(b[:n], from); at != "" && !slices.Contains(seen, at) {
-				if seen = append(seen, at); !yield(at) || len(seen) == maxDevices {
+				seen = append(seen, at)
+				if !yield(at) || len(seen) == maxDevices {
 					return
 				}
 			}

@@ -131,7 +131,8 @@ func surviveLoss(t *testing.T, rng *rand.Rand) {
 		case <-near.Lost():
 		case <-time.After(time.Duration(rng.IntN(100)) * time.Millisecond):
 		}
-		if attempts++; attempts > 10_000 {
+		attempts++
+		if attempts > 10_000 {
 			t.Fatal("the connection makes no progress")
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+rng.IntN(2000))*time.Millisecond)

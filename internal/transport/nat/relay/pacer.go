@@ -34,7 +34,8 @@ type pacer struct {
 func (p *pacer) sample(rtt time.Duration) {
 	rtt = max(rtt, 1)
 	filtered := min(rtt, p.lastRTT) // one late acknowledgment is not congestion
-	if p.lastRTT = rtt; p.baseRTT == 0 || rtt < p.baseRTT {
+	p.lastRTT = rtt
+	if p.baseRTT == 0 || rtt < p.baseRTT {
 		p.baseRTT = rtt
 	}
 	if !p.limited || filtered == 0 {

@@ -206,7 +206,8 @@ func TestLimits(t *testing.T) {
 		from.join(relayNode)
 
 		s, err := late.Open(t.Context(), relayNode.ID(), relay.ServerProtocol)
-		if late.join(relayNode); err != nil {
+		late.join(relayNode)
+		if err != nil {
 			s, err = late.Open(t.Context(), relayNode.ID(), relay.ServerProtocol)
 		}
 		if err != nil {
@@ -260,10 +261,12 @@ func TestRevokeStale(t *testing.T) {
 			n, _ := relayNode.server.Load()
 			return n
 		}
-		if relayNode.server.RevokeStale(append(relayNode.Addr().Addrs, "another")); reservations() != 1 {
+		relayNode.server.RevokeStale(append(relayNode.Addr().Addrs, "another"))
+		if reservations() != 1 {
 			t.Error("the reservation was revoked although its addresses are current")
 		}
-		if relayNode.server.RevokeStale([]string{"another"}); reservations() != 0 {
+		relayNode.server.RevokeStale([]string{"another"})
+		if reservations() != 0 {
 			t.Error("the reservation with a stale address was not revoked")
 		}
 		if _, err := s.Read(make([]byte, 1)); err == nil {

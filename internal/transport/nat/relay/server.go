@@ -102,7 +102,8 @@ func (srv *Server) serveReservation(s link.Stream, from id.PeerID) error {
 	srv.mu.Lock()
 	full := srv.reservations[from] == 0 && len(srv.reservations) >= srv.limits.Reservations
 	if !full {
-		if srv.reservations[from]++; srv.reservations[from] == 1 {
+		srv.reservations[from]++
+		if srv.reservations[from] == 1 {
 			srv.host.AddMetrics(1, 0, 0)
 		}
 		srv.grantedAddrs[s] = addrs
@@ -115,7 +116,8 @@ func (srv *Server) serveReservation(s link.Stream, from id.PeerID) error {
 		srv.mu.Lock()
 		defer srv.mu.Unlock()
 		delete(srv.grantedAddrs, s)
-		if srv.reservations[from]--; srv.reservations[from] == 0 {
+		srv.reservations[from]--
+		if srv.reservations[from] == 0 {
 			delete(srv.reservations, from)
 			srv.host.AddMetrics(-1, 0, 0)
 		}
@@ -188,7 +190,8 @@ func (srv *Server) removeCircuit(from, to id.PeerID) {
 	srv.circuits--
 	srv.host.AddMetrics(0, -1, 0)
 	for _, p := range []id.PeerID{from, to} {
-		if srv.peerCircuits[p]--; srv.peerCircuits[p] == 0 {
+		srv.peerCircuits[p]--
+		if srv.peerCircuits[p] == 0 {
 			delete(srv.peerCircuits, p)
 		}
 	}

@@ -59,7 +59,8 @@ func (c dhcpClient) acquire(attempts int) (*lease, error) {
 		if err == nil {
 			return l, nil
 		}
-		if attempts--; attempts <= 0 {
+		attempts--
+		if attempts <= 0 {
 			return nil, fmt.Errorf("acquire a DHCP lease for %s: %w", c.Name, err)
 		}
 		// An attempt fails immediately while the interface is not ready.
