@@ -49,12 +49,12 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (out Out
 	op.To = c.types.goType()
 	identified := ctx.Value(writeIDKey{}) != nil // such a write needs members that support the operation
 	supported := c.types.pin().row.Value != jsonvalue.Type || c.replicasParseJSON(ctx)
-	if cmd := c.command(op); supported && (identified || c.client != nil || c.group.Takes(cmd)) {
+	if cmd := c.command(op); supported && (identified || c.client != nil || c.group.Supports(cmd)) {
 		res, version, err := c.applyOnce(ctx, cmd)
 		if err == nil {
 			err = c.sumError(res.Problem)
 		}
-		if identified || !errors.Is(err, groups.ErrNotKnownYet) {
+		if identified || !errors.Is(err, groups.ErrUnsupportedByMember) {
 			c.decodeResult(res, value)
 			return res.outcome(version), err
 		}

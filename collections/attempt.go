@@ -143,7 +143,7 @@ func (a *attempt) fail(ctx context.Context) error { return a.job.Fail(ctx, a.err
 func (a *attempt) reportFailure() error {
 	j := a.job
 	if j.coll.(*collection).instance.managed.Load() || isPermanent(a.err) {
-		if err := a.settle(a.fail); !errors.Is(err, groups.ErrNotKnownYet) {
+		if err := a.settle(a.fail); !errors.Is(err, groups.ErrUnsupportedByMember) {
 			x := &rowExchange{key: j.row.key, stale: true}
 			if err == nil {
 				_ = j.coll.(*collection).perform(a.ctx, x) // only for the warning

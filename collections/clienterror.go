@@ -80,7 +80,7 @@ func (cl *client) callError(cause error, maybeApplied bool) error {
 // wireErrors lists the errors that errors.Is still finds after a member has sent an error. The positions are part of the
 // protocol, so add new errors at the end.
 var wireErrors = []error{
-	ErrNotApplied, ErrOutcomeUnknown, groups.ErrOffline, groups.ErrOverloaded, groups.ErrTooLarge, groups.ErrNotKnownYet,
+	ErrNotApplied, ErrOutcomeUnknown, groups.ErrOffline, groups.ErrOverloaded, groups.ErrTooLarge, groups.ErrUnsupportedByMember,
 	groups.ErrReplaced, ErrTypeMismatch, ErrQuotaExceeded, ErrQueueFull, ErrKeyReused, ErrResultDropped, ErrLost,
 	errMemberUnreachable, codec.ErrValue, groups.ErrPartDamaged, errBatchRejected, ErrSequenceForgotten, ErrSequenceMissing, errTooManySources,
 }

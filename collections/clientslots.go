@@ -36,7 +36,7 @@ func (cl *client) activateDeduplication(ctx context.Context) bool {
 	}
 	p := &cl.slots
 	if done := p.activation.Load(); done == nil || done.isDone() && time.Since(done.at) >= activationRetryDelay {
-		next := &activation{done: make(chan struct{}), first: done == nil || !errors.Is(done.err, groups.ErrNotKnownYet)}
+		next := &activation{done: make(chan struct{}), first: done == nil || !errors.Is(done.err, groups.ErrUnsupportedByMember)}
 		if p.activation.CompareAndSwap(done, next) && !cl.background(func() { cl.runActivation(next) }) {
 			close(next.done)
 		}
@@ -72,7 +72,7 @@ func (cl *client) runActivation(a *activation) {
 	defer close(a.done)
 	x := &writeExchange{commands: []replica.Command{{Once: &replica.Once{Mode: replica.OnceActivate}}}}
 	a.err = cl.send(cl.lifetime, x, callWrite)
-	if errors.Is(a.err, groups.ErrNotKnownYet) {
+	if errors.Is(a.err, groups.ErrUnsupportedByMember) {
 		a.at = time.Now()
 		if a.first {
 			cl.logger.Warn("the client cannot deduplicate writes yet, so a member that fails can leave their outcome unknown", "err", a.err)
@@ -156,7 +156,7 @@ func (cl *client) fenceAbandoned(ctx context.Context) error {
 			x.commands = append(x.commands, replica.Command{Once: s.once})
 		}
 		err := cl.send(ctx, x, callWrite)
-		if err != nil && !errors.Is(err, ErrResultDropped) && !errors.Is(err, groups.ErrNotKnownYet) { // the latter: the state was lost
+		if err != nil && !errors.Is(err, ErrResultDropped) && !errors.Is(err, groups.ErrUnsupportedByMember) { // the latter: the state was lost
 			return cl.fenceError(ctx, err)
 		}
 		p.mu.Lock()

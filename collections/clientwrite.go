@@ -193,7 +193,7 @@ func (c *collection) applyForClient(ctx context.Context, cmd replica.Command) (r
 		if err == nil && slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.MarkedFailed() }) {
 			c.awaitFailed(ctx)
 		}
-	case c.kind.rows == replica.KindTable && cmd.V3 && !c.group.Takes(replica.Command{V3: true}):
+	case c.kind.rows == replica.KindTable && cmd.V3 && !c.group.Supports(replica.Command{V3: true}):
 		cmd.Do = slices.Clone(cmd.Do)
 		for i := range cmd.Do {
 			if op := &cmd.Do[i]; op.Act == replica.Edit {

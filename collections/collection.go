@@ -343,13 +343,13 @@ func (c *collection) execute(ctx context.Context, cmd replica.Command) (*result,
 	for {
 		cmd.Type = c.types.currentDigest(cmd.Type)
 		newer := cmd.V3 || cmd.Turn != 0
-		if newer && !c.group.Takes(replica.Command{V3: true}) {
+		if newer && !c.group.Supports(replica.Command{V3: true}) {
 			if older, ok := cmd.Downgrade(); ok {
 				cmd = older
 			}
 		}
 		res, err := c.group.Execute(ctx, cmd)
-		if newer && errors.Is(err, groups.ErrNotKnownYet) {
+		if newer && errors.Is(err, groups.ErrUnsupportedByMember) {
 			if older, ok := cmd.Downgrade(); ok {
 				cmd = older
 				continue

@@ -205,7 +205,7 @@ func TestUnreachableMemberDefersManagedQueue(t *testing.T) {
 		mustWrite[int](t)(qs[0].Push(t.Context(), 0, "a", 0))
 		net.Isolate(2)
 		time.Sleep(7 * time.Second)
-		if _, err := qs[0].Enqueue(t.Context(), intSpec{Key: "b"}); !errors.Is(err, groups.ErrNotKnownYet) || !strings.Contains(err.Error(), "cannot be reached") {
+		if _, err := qs[0].Enqueue(t.Context(), intSpec{Key: "b"}); !errors.Is(err, groups.ErrUnsupportedByMember) || !strings.Contains(err.Error(), "cannot be reached") {
 			t.Errorf("Enqueue returned %v", err)
 		}
 		startPool(t, qs[0], collections.Pool{}, func(context.Context, *intJob) error { return nil })

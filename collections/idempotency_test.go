@@ -205,7 +205,7 @@ func TestDeduplicationWithEarlierReleases(t *testing.T) {
 		net.DiscoverAll(t.Context())
 		m, ctx := openCounters(t, net.Node(0)), collections.WithIdempotencyKey(t.Context(), "k")
 		old := openCounters(t, previous, collections.Observer())
-		if _, err := m.Add(ctx, "a", 1); !errors.Is(err, groups.ErrNotKnownYet) {
+		if _, err := m.Add(ctx, "a", 1); !errors.Is(err, groups.ErrUnsupportedByMember) {
 			t.Errorf("beside an earlier release: got %v", err)
 		}
 		old.Close()

@@ -36,8 +36,8 @@ type Job[P cmp.Ordered, K comparable, V any] struct {
 // at least once. [PriorityQueue.RunPool] runs these steps in a loop.
 //
 // Waiting calls on one handle are served in FIFO order. If ctx is done first, the error wraps [ErrNotApplied] and no
-// job is claimed. Take waits while the queue is offline. It fails with groups.ErrNotKnownYet while a member runs a
-// release without job support.
+// job is claimed. Take waits while the queue is offline. It fails with groups.ErrUnsupportedByMember while a member
+// runs a release without job support.
 //
 // At least half of the lease remains when Take returns. After a late response, Take first renews the lease, and
 // lengthens it if the network is too slow for the requested duration. If a response is lost, the node releases the job

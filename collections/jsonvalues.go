@@ -231,7 +231,7 @@ func (c *collection) applyRemoval(ctx context.Context, op replica.Op) (res *resu
 		return c.applyOnce(ctx, c.command(op))
 	case c.client != nil:
 		return new(result), 0, fmt.Errorf("collections: %s %q: %w: a client with Go types can remove JSON values only if the collection deduplicates writes",
-			c.kind.name, c.name, groups.ErrNotKnownYet)
+			c.kind.name, c.name, groups.ErrUnsupportedByMember)
 	case c.txn != nil:
 		if res, version, err = c.apply(ctx, c.command(op)); err == nil && res.OK && !replica.HoldsJSON(string(op.Value), res.Value.Data) {
 			return new(result), 0, c.reject(errUndecodable)

@@ -378,7 +378,7 @@ func TestLogMerge(t *testing.T) {
 		var logs [2]*collections.Log[payment]
 		var seen [2]collections.Position
 		for i := range logs {
-			logs[i] = openPayments(t, net.Node(i), collections.WithGroup(groups.FoundAlone()))
+			logs[i] = openPayments(t, net.Node(i), collections.WithGroup(groups.BootstrapAlone()))
 			must(logs[i].Append(t.Context(), payment{N: i}))
 			seen[i], _, _ = logs[i].Resolve(t.Context(), collections.Next())
 		}

@@ -58,7 +58,7 @@ type options struct {
 
 func parseOptions(name string, opts []Option) (options, error) {
 	o := options{name: input.Text(name), rawName: name, lease: defaultLeaseTime}
-	o.key = groups.OpenKey("collection " + o.name).FormerlySpelled(groups.OpenKey("collection " + name))
+	o.key = groups.OpenKey("collection " + o.name).FormerlyUnnormalized(groups.OpenKey("collection " + name))
 	if o.name == "" {
 		return o, errors.New("collections: the name is empty")
 	}
@@ -134,7 +134,7 @@ func (o *options) requireKey(k groups.Key) {
 	o.secret = true
 	key := k.Derive(o.key.String())
 	for _, before := range o.key.Former() {
-		key = key.FormerlySpelled(k.Derive(before.String())) // the last key uses the name before normalization
+		key = key.FormerlyUnnormalized(k.Derive(before.String())) // the last key uses the name before normalization
 	}
 	o.key = key
 }

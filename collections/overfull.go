@@ -22,7 +22,7 @@ func (c *collection) preserveOverfull(ctx context.Context, cmd *replica.Command)
 	c.inspect(readLength)
 	switch {
 	case !bounded:
-	case !c.group.Takes(replica.Command{V3: true}): // v0.2 members can still grow the list
+	case !c.group.Supports(replica.Command{V3: true}): // v0.2 members can still grow the list
 		cmd.V3 = false
 	case !c.lengthConfirmed.Load(): // this node may not have applied the whole log yet
 		if err := c.strong(ctx); err != nil {

@@ -106,12 +106,12 @@ func TestFormat5WithAnEarlierRelease(t *testing.T) {
 		client := connectCounters(t, net.Node(1))
 		must(client.Add(collections.WithSequence(ctx, "first", 1), "n", 1))
 		_, err := client.Add(collections.WithSequenceAfter(ctx, "first", 1, 2), "n", 1)
-		checkIs(t, err, groups.ErrNotKnownYet)
+		checkIs(t, err, groups.ErrUnsupportedByMember)
 
 		m := openCounters(t, net.Node(0))
 		net.WaitFor("two members", func() bool { return len(m.Status().Group.Members) == 2 })
 		must(m.Add(collections.WithSequence(ctx, "first", 2), "n", 1))
-		if _, err := m.DeleteSource(ctx, "first"); !errors.Is(err, groups.ErrNotKnownYet) {
+		if _, err := m.DeleteSource(ctx, "first"); !errors.Is(err, groups.ErrUnsupportedByMember) {
 			t.Errorf("DeleteSource beside an earlier release: %v", err)
 		}
 		unnamed := sourceNames(t, m)

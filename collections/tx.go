@@ -169,7 +169,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 		if t == nil {
 			return 0, notApplied(ErrClosed)
 		}
-		t.downgrade = !c.group.Takes(replica.Command{V3: true})
+		t.downgrade = !c.group.Supports(replica.Command{V3: true})
 		if !t.base.Schema().Knows(c.types.digest()) {
 			c.declared.Store(false) // the group switched to a history that lacks the types
 			continue

@@ -395,7 +395,7 @@ func TestMergeWithIncompatibleTypes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := testnet.Simulated(t, 2)
 		net.Partition([]int{0}, []int{1})
-		alone := collections.WithGroup(groups.FoundAlone())
+		alone := collections.WithGroup(groups.BootstrapAlone())
 		first := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](net.Node(0), "m", alone))
 		other := mustOpen[*collections.Map[int, int]](t)(collections.NewMap[int, int](net.Node(1), "m", alone))
 		want := map[string]int{}

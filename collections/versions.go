@@ -99,7 +99,7 @@ func (c *collection) checkMemberVersions(ctx context.Context, version uint8) err
 }
 
 // checkSupported sets the format of a command, and checks that all members can apply it. Otherwise the error wraps
-// groups.ErrNotKnownYet.
+// groups.ErrUnsupportedByMember.
 func (c *collection) checkSupported(ctx context.Context, cmd *replica.Command) error {
 	cmd.Format = cmd.NeededFormat()
 	if cmd.Format == 0 && prefersFormat5(c, cmd) {
@@ -145,7 +145,7 @@ func supportsFormat5(ctx context.Context, c *collection) (bool, error) {
 		}
 	}
 	err := requireVersion(ctx, c, transport.VersionFormat5)
-	if errors.Is(err, groups.ErrNotKnownYet) {
+	if errors.Is(err, groups.ErrUnsupportedByMember) {
 		failedAt.Store(new(time.Now()))
 		return false, nil
 	}
@@ -162,7 +162,7 @@ func requireVersion(ctx context.Context, c *collection, required uint8) error {
 		return err
 	}
 	err := c.checkMemberVersions(ctx, required)
-	if err == nil && !c.group.Takes(replica.Command{V3: true}) {
+	if err == nil && !c.group.Supports(replica.Command{V3: true}) {
 		err = errors.New("the upgrade from v0.2 has not finished")
 	}
 	switch {
@@ -172,11 +172,11 @@ func requireVersion(ctx context.Context, c *collection, required uint8) error {
 		return notApplied(context.Cause(ctx))
 	default:
 		return fmt.Errorf("collections: %s %q: %w: %w; this call needs %s, so upgrade or remove that member first",
-			c.kind.name, c.name, groups.ErrNotKnownYet, err, versionedFeatures[required].name)
+			c.kind.name, c.name, groups.ErrUnsupportedByMember, err, versionedFeatures[required].name)
 	}
 }
 
-var errEarlierMember = fmt.Errorf("collections: %w: the client's member runs an earlier release; upgrade it first", groups.ErrNotKnownYet)
+var errEarlierMember = fmt.Errorf("collections: %w: the client's member runs an earlier release; upgrade it first", groups.ErrUnsupportedByMember)
 
 // adaptToMember prepares a client's exchange for a member with a protocol version. The member decides whether a command keeps its
 // format.

@@ -191,7 +191,7 @@ func (c *collection) leaveWaitQueues(ctx context.Context, turns []queuedTurn) er
 	}
 	// The group applies a node's commands in order, so the callers' commands are applied before these or never.
 	results, err := c.executeMany(ctx, cmds...)
-	if errors.Is(err, groups.ErrNotKnownYet) { // v0.2 has no wait queue
+	if errors.Is(err, groups.ErrUnsupportedByMember) { // v0.2 has no wait queue
 		return nil
 	}
 	for i, a := range results {

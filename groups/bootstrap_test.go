@@ -12,10 +12,10 @@ import (
 )
 
 // wantBootstrapBlocked checks that a member has not bootstrapped a group, and that its status lists all given reasons
-// and suggests FoundAlone.
+// and suggests BootstrapAlone.
 func wantBootstrapBlocked(t *testing.T, s groups.Status, reasons ...string) {
 	t.Helper()
-	wantBootstrapBlockedBy(t, s, append(reasons, "groups.FoundAlone()")...)
+	wantBootstrapBlockedBy(t, s, append(reasons, "groups.BootstrapAlone()")...)
 }
 
 func wantBootstrapBlockedBy(t *testing.T, s groups.Status, reasons ...string) {
@@ -49,7 +49,7 @@ func TestSilentBootstrapPeerBlocksBootstrap(t *testing.T) {
 			t.Errorf("%d warnings, want one", n)
 		}
 
-		sure := join(t, net.Node(2), groups.RandomKey(), groups.FoundAlone())
+		sure := join(t, net.Node(2), groups.RandomKey(), groups.BootstrapAlone())
 		within(t, 5*time.Second, "online", sure.When().Online)
 
 		net.Restart(0) // the restarted node discovers the others
@@ -131,7 +131,7 @@ func TestDurableWithoutExpectMembers(t *testing.T) {
 		for _, opts := range [][]groups.Option{
 			{},
 			{groups.WithStorage(newFakeDisk()), groups.ExpectMembers(1)},
-			{groups.WithStorage(newFakeDisk()), groups.FoundAlone()},
+			{groups.WithStorage(newFakeDisk()), groups.BootstrapAlone()},
 		} {
 			join(t, net.Node(0), groups.RandomKey(), opts...)
 		}

@@ -76,7 +76,7 @@ func TestSameNameWarning(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		wantBootstrapBlocked(t, held.Status(), "the secret is being changed", "CreatedWith")
 		held.Close()
-		within(t, time.Minute, "online", join(node, changing, orders, groups.FoundAlone()).When().Online)
+		within(t, time.Minute, "online", join(node, changing, orders, groups.BootstrapAlone()).When().Online)
 	})
 }
 

@@ -57,16 +57,21 @@ func (k Key) Formerly(old Key) Key {
 	return k
 }
 
-// FormerlySpelled is like [Key.Formerly] for an old key that was derived from the same name without normalization.
+// FormerlyUnnormalized is like [Key.Formerly] for an old key that was derived from the same name without normalization.
 // Without normalization, different spellings of a name identify different groups. If a node's store contains the group
 // of old and also the group of k or of another spelling, [Join] keeps the groups separate and uses old for this one.
-// [KeyFrom], [OpenKey] and [Key.Derive] call FormerlySpelled for the strings that they normalize.
-func (k Key) FormerlySpelled(old Key) Key {
+// [KeyFrom], [OpenKey] and [Key.Derive] call FormerlyUnnormalized for the strings that they normalize.
+func (k Key) FormerlyUnnormalized(old Key) Key {
 	if unnormalized := cmp.Or(old.unnormalized, old.origin()); !k.IsZero() && !unnormalized.IsZero() && unnormalized != k.origin() {
 		k.unnormalized = unnormalized
 	}
 	return k.Formerly(old)
 }
+
+// FormerlySpelled is like [Key.Formerly] for an old key that was derived from the same name without normalization.
+//
+// Deprecated: Use [Key.FormerlyUnnormalized].
+func (k Key) FormerlySpelled(old Key) Key { return k.FormerlyUnnormalized(old) }
 
 // Changing returns the transitional key for rotating the secret of a running group from k to next. The group keeps its
 // id, its members and its data, and accepts peers that know either secret. Do a rolling restart with this key, and then
@@ -154,7 +159,7 @@ func KeyFrom(secret string) Key {
 	}
 	k := keyFrom(clean)
 	if clean != secret {
-		k = k.FormerlySpelled(keyFrom(secret)) // the key that earlier releases derived
+		k = k.FormerlyUnnormalized(keyFrom(secret)) // the key that earlier releases derived
 	}
 	return k
 }
@@ -196,7 +201,7 @@ func (k Key) Derive(label string) Key {
 		derived = derived.Formerly(before.derive(clean))
 		derived = derived.Formerly(before.derive(label)) // earlier releases did not normalize the label
 	}
-	return derived.FormerlySpelled(Key{secret: cmp.Or(k.unnormalized, k.origin())}.derive(label))
+	return derived.FormerlyUnnormalized(Key{secret: cmp.Or(k.unnormalized, k.origin())}.derive(label))
 }
 
 func (k Key) derive(label string) Key {
@@ -219,7 +224,7 @@ func KeyOf(v tickets.Validator) Key {
 
 // OpenKey returns the key of a group that is open to every node of the network. The key is derived from the name alone
 // and is not secret. Restrict access with the network secret or with [RequireTicket].
-func OpenKey(name string) Key { return openKey(input.Text(name)).FormerlySpelled(openKey(name)) }
+func OpenKey(name string) Key { return openKey(input.Text(name)).FormerlyUnnormalized(openKey(name)) }
 
 func openKey(name string) Key {
 	return Key{secret: id.ID{}.Derive([]byte("groups.OpenKey"), []byte(name))}

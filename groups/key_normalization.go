@@ -7,7 +7,7 @@ import (
 
 // keepSpelling returns the key with which to join the group. If the store has the group under the unnormalized key of
 // v0.2, and the normalized key belongs to a different group, it returns the unnormalized key and updates the keys in o
-// to match. See [Key.FormerlySpelled].
+// to match. See [Key.FormerlyUnnormalized].
 func (o *options) keepSpelling(service *host.Service, key Key, signature id.ID) (Key, error) {
 	origin := o.origin(key)
 	normalized, unnormalized := origin.key.origin(), origin.key.unnormalized

@@ -142,7 +142,7 @@ type options struct {
 	lacksLeaderTag bool   // leaderTag is set, and the node did not have that tag at Join
 	voteInMemory   bool   // set by VoteInMemory
 	expect         int
-	foundAlone     bool
+	bootstrapAlone bool
 	storage        logstore.Store
 	key            Key // as passed to Join
 	validators     []tickets.Validator
@@ -214,7 +214,7 @@ func ExpectMembers(n int) Option {
 	}
 }
 
-// FoundAlone lets this member bootstrap the group even if the group may already exist on peers that it cannot reach.
+// BootstrapAlone lets this member bootstrap the group even if the group may already exist on peers that it cannot reach.
 // Without this option, a member does not bootstrap in the following cases, which Status().Reason reports:
 //
 //   - A peer is rejected because of its network secret, its ticket or its command type.
@@ -223,14 +223,19 @@ func ExpectMembers(n int) Option {
 //   - This member's store belonged to the group before the member was removed.
 //
 // Use the option for a single start, when you know that those peers have no data that you need. If the group does
-// exist, the result is a second history; see [Group.Divergences]. FoundAlone does not replace the votes that
+// exist, the result is a second history; see [Group.Divergences]. BootstrapAlone does not replace the votes that
 // [ExpectMembers] requires.
-func FoundAlone() Option {
+func BootstrapAlone() Option {
 	return func(o *options) error {
-		o.foundAlone, o.local = true, append(o.local, "FoundAlone")
+		o.bootstrapAlone, o.local = true, append(o.local, "BootstrapAlone")
 		return nil
 	}
 }
+
+// FoundAlone lets this member bootstrap the group even if the group may already exist.
+//
+// Deprecated: Use [BootstrapAlone].
+func FoundAlone() Option { return BootstrapAlone() }
 
 // Retention configures log compaction and snapshot transfer. It applies only if the state machine is a [Snapshotter]. A
 // zero field selects its default. The settings are local to each member, but the leader's settings decide when

@@ -27,8 +27,8 @@ import (
 // group wait and fail with [ErrOffline] after [Consensus.Patience]. Status().Ready is true on a node that is waiting
 // for more nodes with the new program, so that the rollout can continue.
 //
-// The earlier group is joined with the options of the new group, except [FoundAlone], so a node that cannot reach the
-// earlier group does not start without its state. opts override these options; for example, pass [WithCodec] if the
+// The earlier group is joined with the options of the new group, except [BootstrapAlone], so a node that cannot reach
+// the earlier group does not start without its state. opts override these options; for example, pass [WithCodec] if the
 // earlier commands need their own codec.
 //
 // A command submitted with [Group.Feed] can be lost if the leader fails during the switch and the submitting member
@@ -50,7 +50,7 @@ func Predecessor[M Machine[C, Q, R], C, Q, R any](newMachine func() M, opts ...O
 		return gid
 	}
 	return Source{predecessorID: group, joinPredecessor: func(net *mosaik.Network, key Key, successorID id.ID, o options) (predecessorGroup, error) {
-		o.codec, o.resolve, o.start, o.name, o.foundAlone = nil, nil, nil, "", false
+		o.codec, o.resolve, o.start, o.name, o.bootstrapAlone = nil, nil, nil, "", false
 		inherit := func(to *options) error {
 			*to = o
 			return nil

@@ -164,8 +164,8 @@ func TestRolloutOfNewStateMachine(t *testing.T) {
 	})
 }
 
-// A node with FoundAlone that cannot reach the earlier group does not bootstrap an empty group. It waits for the state
-// and reports the reason.
+// A node with BootstrapAlone that cannot reach the earlier group does not bootstrap an empty group. It waits for the
+// state and reports the reason.
 func TestUnreachablePredecessorBlocksBootstrap(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -180,7 +180,7 @@ func TestUnreachablePredecessorBlocksBootstrap(t *testing.T) {
 		sum := execute(t, old[1], 5).Value
 		net.Close(0)
 		net.Partition([]int{0}, []int{1, 2})
-		g, err := groups.Join(net.Restart(0), key, newSnapCounterV2, groups.FoundAlone(), groups.StartFrom(groups.Predecessor(newSnapCounter)))
+		g, err := groups.Join(net.Restart(0), key, newSnapCounterV2, groups.BootstrapAlone(), groups.StartFrom(groups.Predecessor(newSnapCounter)))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -159,7 +159,7 @@ func TestRejectedTicketBlocksBootstrap(t *testing.T) {
 		gs := joinWithTickets(t, net, v)
 		time.Sleep(time.Minute)
 		wantBootstrapBlockedBy(t, gs[2].Status(), "reject this node's ticket", "has no ticket of class", "this node needs a valid ticket")
-		if reason := gs[2].Status().Reason; strings.Contains(reason, "FoundAlone") {
+		if reason := gs[2].Status().Reason; strings.Contains(reason, "BootstrapAlone") {
 			t.Errorf("the reason advises a group that no other node can join: %s", reason)
 		}
 		for _, g := range gs[:2] {
@@ -172,15 +172,15 @@ func TestRejectedTicketBlocksBootstrap(t *testing.T) {
 	})
 }
 
-// With FoundAlone, a node whose own ticket is rejected bootstraps a separate history, and reports the problem before
+// With BootstrapAlone, a node whose own ticket is rejected bootstraps a separate history, and reports the problem before
 // and after. Once it has a valid ticket, the histories merge.
-func TestRejectedTicketWithFoundAlone(t *testing.T) {
+func TestRejectedTicketWithBootstrapAlone(t *testing.T) {
 	simulated(t, 3, func(t *testing.T, net *testnet.Sim) {
 		v := tickettest.New("i")
 		v.Give(t, time.Hour, net.Node(0), net.Node(1))
 		var gs []*counterGroup
 		for _, node := range net.Nodes() {
-			gs = append(gs, join(t, node, groups.KeyOf(v), groups.RequireTicket(v), groups.FoundAlone()))
+			gs = append(gs, join(t, node, groups.KeyOf(v), groups.RequireTicket(v), groups.BootstrapAlone()))
 		}
 		rejected := func(text string) bool {
 			return strings.Contains(text, "the group's validators reject its ticket") && strings.Contains(text, "has no ticket of class")

@@ -99,13 +99,13 @@ func TestStartWithoutTime(t *testing.T) {
 	})
 }
 
-// Configure rejects FoundAlone like every option that is not a shared setting.
-func TestConfigureRejectsFoundAlone(t *testing.T) {
+// Configure rejects BootstrapAlone like every option that is not a shared setting.
+func TestConfigureRejectsBootstrapAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		g := joinTimeRecorder(t, testnet.Simulated(t, 1).Node(0), groups.RandomKey())
-		err := g.Configure(t.Context(), groups.MergeSurface(), groups.FoundAlone())
-		if !errors.Is(err, groups.ErrNotApplied) || !strings.Contains(err.Error(), "FoundAlone") {
+		err := g.Configure(t.Context(), groups.MergeSurface(), groups.BootstrapAlone())
+		if !errors.Is(err, groups.ErrNotApplied) || !strings.Contains(err.Error(), "BootstrapAlone") {
 			t.Errorf("Configure: %v", err)
 		}
 	})

@@ -94,7 +94,7 @@ func TestAllRestartDuringAnUpgrade(t *testing.T) {
 		c.crash()
 		c.start(joinNew, joinNew, joinOld)
 		c.compare()
-		wantNotKnownYet(t, c.gs[1], 30, "lunch", "field Note")
+		wantUnsupportedByMember(t, c.gs[1], 30, "lunch", "field Note")
 		c.pay(40, "")
 		c.crash()
 		c.start(joinOld, joinNew, joinNew) // one member is rolled back
@@ -129,8 +129,8 @@ func TestMembersWithTwoNewTypes(t *testing.T) {
 			g.online(t)
 		}
 		c.pay(20, "")
-		wantNotKnownYet(t, c.gs[1], 30, "lunch", "field Note")
-		wantNotKnownYet(t, c.gs[2], 30, "lunch", "field Note")
+		wantUnsupportedByMember(t, c.gs[1], 30, "lunch", "field Note")
+		wantUnsupportedByMember(t, c.gs[2], 30, "lunch", "field Note")
 
 		restart(0, joinNew)
 		c.gs[0].online(t)
@@ -150,7 +150,7 @@ func TestMembersWithTwoNewTypes(t *testing.T) {
 
 // restoreBackup bootstraps a new group from a backup with the given program.
 func restoreBackup(t *testing.T, net *mosaik.Network, program joinFunc, data []byte) versionedMember {
-	return program(t, net, groups.RandomKey(), startFromBytes(data, new(atomic.Int32)), groups.FoundAlone())
+	return program(t, net, groups.RandomKey(), startFromBytes(data, new(atomic.Int32)), groups.BootstrapAlone())
 }
 
 // Backups made during or after an upgrade can be restored. This holds for backups of a running group, and for backups

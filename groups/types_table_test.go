@@ -130,20 +130,20 @@ func (c typeChange[Old, New]) test(t *testing.T, name string) {
 				asOld, asNew = append(asOld, groups.WithCodec(c.oldCodec)), append(asNew, groups.WithCodec(c.newCodec))
 			}
 			key, disk := groups.RandomKey(), groups.WithStorage(newFakeDisk())
-			old := joinReceipts[Old](t, net.Node(0), key, append(asOld, disk, groups.FoundAlone())...)
+			old := joinReceipts[Old](t, net.Node(0), key, append(asOld, disk, groups.BootstrapAlone())...)
 			old.mustExecute(c.old)
 			now := joinReceipts[New](t, net.Node(1), key, asNew...)
 			now.wantState(1, c.asNew)
 			count := 1
 			if c.rejectsAll {
-				now.wantRejected(c.compatible, groups.ErrNotKnownYet, c.wantErr)
+				now.wantRejected(c.compatible, groups.ErrUnsupportedByMember, c.wantErr)
 			} else {
 				now.mustExecute(c.compatible)
 				count++
 				old.wantState(count, c.asOld)
 			}
 			if c.wantErr != "" {
-				now.wantRejected(c.newOnly, groups.ErrNotKnownYet, c.wantErr)
+				now.wantRejected(c.newOnly, groups.ErrUnsupportedByMember, c.wantErr)
 			}
 			old.mustExecute(c.old)
 			count++
@@ -164,7 +164,7 @@ func (c typeChange[Old, New]) test(t *testing.T, name string) {
 
 			// Start the new program from the old program's snapshot.
 			key = groups.RandomKey()
-			old = joinReceipts[Old](t, net.Node(0), key, append(asOld, smallRetention(64), groups.FoundAlone())...)
+			old = joinReceipts[Old](t, net.Node(0), key, append(asOld, smallRetention(64), groups.BootstrapAlone())...)
 			for count = 0; !old.Status().LogCut; count++ {
 				old.mustExecute(c.old)
 				time.Sleep(100 * time.Millisecond)
@@ -266,7 +266,7 @@ func testRejectedChange[Old, New any](t *testing.T, name string, old Old, now Ne
 	t.Run(name, func(t *testing.T) {
 		simulated(t, 2, func(t *testing.T, net *testnet.Sim) {
 			key, disk := groups.RandomKey(), groups.WithStorage(newFakeDisk())
-			g := joinReceipts[Old](t, net.Node(0), key, disk, groups.FoundAlone())
+			g := joinReceipts[Old](t, net.Node(0), key, disk, groups.BootstrapAlone())
 			g.mustExecute(old)
 			joinReceipts[New](t, net.Node(1), key).wantRejected(now, groups.ErrNotApplied, substr)
 			g.mustExecute(old)

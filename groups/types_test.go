@@ -88,7 +88,7 @@ func (m typedMember[C]) pay(amount int64, note string) error {
 }
 
 func (m typedMember[C]) takes(amount int64, note string) bool {
-	return m.Takes(m.command(amount, note))
+	return m.Supports(m.command(amount, note))
 }
 
 func (m typedMember[C]) lines(t *testing.T) string {
@@ -105,11 +105,12 @@ func mustPay(t *testing.T, g versionedMember, amount int, note string) {
 	}
 }
 
-// wantNotKnownYet checks that a command fails with ErrNotKnownYet, and that the error contains all substrings.
-func wantNotKnownYet(t *testing.T, g versionedMember, amount int64, note string, substr ...string) {
+// wantUnsupportedByMember checks that a command fails with ErrUnsupportedByMember, and that the error contains all
+// substrings.
+func wantUnsupportedByMember(t *testing.T, g versionedMember, amount int64, note string, substr ...string) {
 	t.Helper()
 	err := g.pay(amount, note)
-	wantError(t, err, groups.ErrNotKnownYet, groups.ErrNotApplied)
+	wantError(t, err, groups.ErrUnsupportedByMember, groups.ErrNotApplied)
 	for _, text := range substr {
 		if !strings.Contains(err.Error(), text) {
 			t.Errorf("%q does not contain %q", err, text)
@@ -149,10 +150,10 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 			pays(gs[i], 10+i, "")
 			if i < 2 {
 				pays(gs[2], 20+i, "")
-				wantNotKnownYet(t, gs[i], 30, "lunch", "field Note", "runs an older program")
-				wantNotKnownYet(t, gs[i], 1<<40, "", "overflows uint32")
+				wantUnsupportedByMember(t, gs[i], 30, "lunch", "field Note", "runs an older program")
+				wantUnsupportedByMember(t, gs[i], 1<<40, "", "overflows uint32")
 				if gs[i].takes(30, "lunch") || gs[i].takes(1<<40, "") || !gs[i].takes(30, "") {
-					t.Errorf("member %d: Takes returned the wrong result", i)
+					t.Errorf("member %d: Supports returned the wrong result", i)
 				}
 				for n := range gs {
 					wantUpgradeStatus(t, net.Node(n), gs[n], i)
@@ -161,7 +162,7 @@ func TestCommandsChangeWhileMembersRestart(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		if !gs[0].takes(40, "lunch") {
-			t.Error("Takes is false although all members support the new field")
+			t.Error("Supports is false although all members support the new field")
 		}
 		pays(gs[0], 40, "lunch")
 		for _, g := range gs {
@@ -222,7 +223,7 @@ func TestRollbackDuringUpgrade(t *testing.T) {
 			mustPay(t, g, i+1, "")
 		}
 		time.Sleep(3 * time.Second)
-		wantNotKnownYet(t, gs[2], 4, "lunch", "field Note")
+		wantUnsupportedByMember(t, gs[2], 4, "lunch", "field Note")
 		gs[2].Close()
 		gs[2] = joinOld(t, net.Node(2), key)
 		mustPay(t, gs[2], 5, "")
@@ -241,7 +242,7 @@ func TestCommandBeforeTheGroupIsKnown(t *testing.T) {
 		g := joinNew(t, net.Node(1), key)
 		done := make(chan error, 1)
 		go func() { done <- g.pay(2, "lunch") }()
-		wantError(t, <-done, groups.ErrNotKnownYet)
+		wantError(t, <-done, groups.ErrUnsupportedByMember)
 		mustPay(t, g, 3, "")
 		for _, g := range []versionedMember{old, g} {
 			equal(t, "state", g.lines(t), "{a b 1} {a b 3}")
@@ -326,10 +327,10 @@ func TestDownMemberBlocksNewCommands(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		net.Isolate(2)
-		wantNotKnownYet(t, gs[0], 10, "lunch", "field Note")
+		wantUnsupportedByMember(t, gs[0], 10, "lunch", "field Note")
 		within(t, time.Minute, "all know the note", func(ctx context.Context) error {
 			for {
-				if err := gs[0].pay(10, "lunch"); !errors.Is(err, groups.ErrNotKnownYet) {
+				if err := gs[0].pay(10, "lunch"); !errors.Is(err, groups.ErrUnsupportedByMember) {
 					return err
 				}
 				select {

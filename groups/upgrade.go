@@ -11,9 +11,9 @@ import (
 )
 
 // WaitForUpgrade makes this member's calls wait if their commands use something, such as a new field, that the program
-// of another member does not support. By default such calls fail with [ErrNotKnownYet]. A call waits until all members
-// support its commands, or until its context is done. It does not block later calls. Calls also wait for members that
-// are down, so remove a permanently lost member with [Group.RemoveMember].
+// of another member does not support. By default such calls fail with [ErrUnsupportedByMember]. A call waits until all
+// members support its commands, or until its context is done. It does not block later calls. Calls also wait for
+// members that are down, so remove a permanently lost member with [Group.RemoveMember].
 func WaitForUpgrade() Option {
 	return func(o *options) error {
 		o.waitForUpgrade, o.local = true, append(o.local, "WaitForUpgrade")
@@ -21,11 +21,11 @@ func WaitForUpgrade() Option {
 	}
 }
 
-// Takes reports whether the group currently accepts cmd. It returns false while the program of some member does not
-// support the command; [Group.Execute] would then fail with [ErrNotKnownYet], or wait if [WaitForUpgrade] is set. Use
-// Takes to fall back to an older form of the command during an upgrade. The result is based on this member's latest
-// view of the group, so Execute may still fail.
-func (g *Group[C, Q, R]) Takes(cmd C) bool {
+// Supports reports whether the group currently accepts cmd. It returns false while the program of some member does not
+// support the command; [Group.Execute] would then fail with [ErrUnsupportedByMember], or wait if [WaitForUpgrade] is
+// set. Use Supports to fall back to an older form of the command during an upgrade. The result is based on this
+// member's latest view of the group, so Execute may still fail.
+func (g *Group[C, Q, R]) Supports(cmd C) bool {
 	w := g.payloadWriter(g.host.State().Policy.Types)
 	if w.lossCheck == nil {
 		return w.err == nil
@@ -37,6 +37,11 @@ func (g *Group[C, Q, R]) Takes(cmd C) bool {
 	_, unsupported := w.convert(payload, 1)
 	return unsupported == nil
 }
+
+// Takes reports whether the group currently accepts cmd.
+//
+// Deprecated: Use [Group.Supports].
+func (g *Group[C, Q, R]) Takes(cmd C) bool { return g.Supports(cmd) }
 
 // awaitTypeChange waits until the command types of the log differ from types, and returns the new types. unsupported is
 // the reason why types cannot represent the commands of the call. Without WaitForUpgrade, it fails as soon as a member
@@ -54,7 +59,7 @@ func (g *Group[C, Q, R]) awaitTypeChange(ctx context.Context, op string, types w
 	if err == nil && changed(s) {
 		return s.Policy.Types, nil
 	}
-	e := &callError{op: op, outcome: ErrNotKnownYet, cause: errors.New(trimCodecError(unsupported)), note: g.host.UpgradeBlockers(s)}
+	e := &callError{op: op, outcome: ErrUnsupportedByMember, cause: errors.New(trimCodecError(unsupported)), note: g.host.UpgradeBlockers(s)}
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:

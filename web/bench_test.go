@@ -25,7 +25,7 @@ func (w *discardWriter) Write(p []byte) (int, error) { return len(p), nil }
 // BenchmarkHandler measures the handler on a map with one member, without net/http.
 func BenchmarkHandler(b *testing.B) {
 	node := testnet.Loopback(b, 1).Node(0)
-	m := valueOf[*collections.Map[string, string]](b)(collections.NewMap[string, string](node, "m", collections.WithGroup(groups.FoundAlone())))
+	m := valueOf[*collections.Map[string, string]](b)(collections.NewMap[string, string](node, "m", collections.WithGroup(groups.BootstrapAlone())))
 	value := strings.Repeat("v", 100)
 	valueOf[collections.Outcome[string]](b)(m.Put(b.Context(), "k", value))
 	const token = "a-token-for-the-benchmark"

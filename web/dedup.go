@@ -113,7 +113,7 @@ func mustPin(reason string) error {
 }
 
 // isUnsupported reports whether a write was rejected because a member may run an earlier release.
-func isUnsupported(err error) bool { return errors.Is(err, groups.ErrNotKnownYet) }
+func isUnsupported(err error) bool { return errors.Is(err, groups.ErrUnsupportedByMember) }
 
 // execute runs a call whose body has been read. It calls free once the request's slots are no longer needed.
 func (c *call) execute(free func()) (res response, err error) {

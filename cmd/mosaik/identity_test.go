@@ -195,7 +195,7 @@ func TestCommandsWithTicket(t *testing.T) {
 	f.check(service.Discovery().AddTicket(ticket))
 	valid, err := jwt.NewValidator(jwt.KeyFile(f.path("ops.key.pub")), jwt.Audience("orders"), jwt.RevokedFile(f.path("revoked.txt")))
 	f.check(err)
-	guarded := []collections.Option{collections.RequireTicket(valid), collections.WithGroup(groups.FoundAlone())}
+	guarded := []collections.Option{collections.RequireTicket(valid), collections.WithGroup(groups.BootstrapAlone())}
 	queue, err := collections.NewPriorityQueue[int, string, string](service, "jobs", guarded...)
 	f.check(err)
 	first, err := jwt.NewValidator(jwt.KeyFile(f.path("ops.key.pub")))

@@ -82,7 +82,8 @@ func TestWrongSecret(t *testing.T) {
 	right.awaitVoters(2)
 }
 
-// A host whose only peer address is stale reports that address. It does not bootstrap a group unless FoundAlone is set.
+// A host whose only peer address is stale reports that address. It does not bootstrap a group unless BootstrapAlone is
+// set.
 func TestStaleAddress(t *testing.T) {
 	d := deploy(t, 2)
 	old := d.addr(0)

@@ -114,7 +114,7 @@ func serve(args []string) error {
 		settings = append(settings, groups.ExpectMembers(*expect))
 	}
 	if *alone {
-		settings = append(settings, groups.FoundAlone())
+		settings = append(settings, groups.BootstrapAlone())
 	}
 	prices, err := groups.Join(net, groups.KeyFrom("the price book"), newPriceBook, settings...)
 	if err != nil {

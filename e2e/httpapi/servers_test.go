@@ -28,7 +28,7 @@ func check(t *testing.T, err error) {
 func startServers(t *testing.T, n int) (*testnet.Net, []*httptest.Server) {
 	t.Helper()
 	net := testnet.Loopback(t, n+1)
-	member, alone := net.Node(n), collections.WithGroup(groups.FoundAlone())
+	member, alone := net.Node(n), collections.WithGroup(groups.BootstrapAlone())
 	counts, err := collections.NewMap[string, int](member, "counts", alone)
 	check(t, err)
 	orders, err := collections.NewMap[string, order](member, "orders", alone)

@@ -50,7 +50,7 @@ var advice = map[status.Code]Advice{
 	},
 	status.CodeBootstrapBlocked: {
 		Action: "Start the nodes that the reason names, or correct their settings. If they are permanently lost, start " +
-			"one node with groups.FoundAlone().",
+			"one node with groups.BootstrapAlone().",
 		Connectivity: true,
 	},
 	status.CodeBootstrapVoteHeld: {

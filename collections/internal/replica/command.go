@@ -91,8 +91,8 @@ type Command struct {
 
 	// V3 is set if the command needs version 3 of the replica: the actions after lastV2, the preservation of fields
 	// that the writer's type lacks (see [Replica.preserveFields]), and the capacity of lists. Version 2 replicas do not
-	// have this field. The group rejects such a command with groups.ErrNotKnownYet until all members support it, so no
-	// member executes it differently.
+	// have this field. The group rejects such a command with groups.ErrUnsupportedByMember until all members support
+	// it, so no member executes it differently.
 	V3 bool
 
 	// V4 is set if the command needs a managed queue, and makes the queue managed. It implies V3.

@@ -288,7 +288,7 @@ func TestResumeRejectsCorruptLog(t *testing.T) {
 	}
 }
 
-// A removed durable member does not bootstrap a new history, even after a restart, unless FoundAlone is set.
+// A removed durable member does not bootstrap a new history, even after a restart, unless BootstrapAlone is set.
 func TestRemovedDurableMemberNeverBootstraps(t *testing.T) {
 	t.Parallel()
 	l := newSlowLog(t)
@@ -308,13 +308,13 @@ func TestRemovedDurableMemberNeverBootstraps(t *testing.T) {
 		}
 	}
 	cfg := durableConfig(3)
-	cfg.FoundAlone = true
+	cfg.BootstrapAlone = true
 	if r, err = New(cfg, l); err != nil {
 		t.Fatal(err)
 	}
 	runFor(r, 0, 3*time.Second)
 	if r.historyID.IsZero() {
-		t.Error("FoundAlone is ignored")
+		t.Error("BootstrapAlone is ignored")
 	}
 }
 

@@ -298,7 +298,7 @@ func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
 
 // blocks reports whether an obstacle prevents this member from bootstrapping a group or voting in a bootstrap.
 func (j *joiner) blocks(o Obstacle) bool {
-	return !j.cfg.FoundAlone && (o.Rejected || o.Discovery || genesis.Quorum(j.r.bootstrapper.expected()) == 1)
+	return !j.cfg.BootstrapAlone && (o.Rejected || o.Discovery || genesis.Quorum(j.r.bootstrapper.expected()) == 1)
 }
 
 // bootstrapBlocked reports whether this member must not bootstrap a group or vote in a bootstrap.
@@ -308,7 +308,7 @@ func (j *joiner) bootstrapBlocked() bool {
 
 // wasRemoved reports whether this member's durable log was part of the group, so that it must not bootstrap a second
 // history.
-func (j *joiner) wasRemoved() bool { return j.removed && j.cfg.Durable && !j.cfg.FoundAlone }
+func (j *joiner) wasRemoved() bool { return j.removed && j.cfg.Durable && !j.cfg.BootstrapAlone }
 
 // recordBlocked restarts the bootstrap delay if a peer that may lead to other members blocks the bootstrap.
 func (j *joiner) recordBlocked() {

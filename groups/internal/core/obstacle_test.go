@@ -29,7 +29,7 @@ func bootstrapsDespite(t *testing.T, list []Obstacle, set func(*Config)) (during
 func TestObstaclesBlockBootstrap(t *testing.T) {
 	t.Parallel()
 	rejected, silent, listed := Obstacle{Text: "rejected", Rejected: true}, Obstacle{Text: "silent"}, Obstacle{Text: "listed", Listed: true}
-	alone := func(c *Config) { c.FoundAlone = true }
+	alone := func(c *Config) { c.BootstrapAlone = true }
 	for _, x := range []struct {
 		name   string
 		list   []Obstacle
@@ -41,7 +41,7 @@ func TestObstaclesBlockBootstrap(t *testing.T) {
 		{"rejected", []Obstacle{rejected}, nil, false, 3 * time.Second},
 		{"silent", []Obstacle{silent}, nil, false, 3 * time.Second},
 		{"listed", []Obstacle{listed}, nil, false, 0},
-		{"FoundAlone", []Obstacle{rejected, silent, listed}, alone, true, 0},
+		{"BootstrapAlone", []Obstacle{rejected, silent, listed}, alone, true, 0},
 	} {
 		during, after := bootstrapsDespite(t, x.list, x.set)
 		if during != x.during || after < x.after || after > x.after+time.Second {

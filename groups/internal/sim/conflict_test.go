@@ -140,7 +140,7 @@ func TestConflictingHistoriesMergeOnlyByOrder(t *testing.T) {
 func TestNoMergeThroughThirdHistory(t *testing.T) {
 	x := newTwoHistories(t, 2, [2]bool{true, true}, [2]bool{})
 	x.partition(func(i int) int { return i / 4 }, 5)
-	x.Tune = func(c *core.Config) { c.FoundAlone = true }
+	x.Tune = func(c *core.Config) { c.BootstrapAlone = true }
 	third := x.Start(4, core.Normal, 1)
 	for range 3 {
 		x.add(third, 30*time.Second)
@@ -194,7 +194,7 @@ func TestNoConflict(t *testing.T) {
 		s.partition(func(i int) int { return i }, 2)
 		for i := range 2 {
 			s.Disks[i] = s.newDisk()
-			s.Tune = func(c *core.Config) { c.FoundAlone = true }
+			s.Tune = func(c *core.Config) { c.BootstrapAlone = true }
 			s.add(s.Start(i, core.Normal, 1), 30*time.Second)
 		}
 		s.Heal()

@@ -78,7 +78,7 @@ func benchmarkParts(b *testing.B, retained int64) {
 	}
 	start := func() *archiveGroup {
 		store = open(b, dir)
-		g := join(0, store, groups.FoundAlone())
+		g := join(0, store, groups.BootstrapAlone())
 		if _, err := g.Query(ctx, struct{}{}, groups.Strong); err != nil {
 			b.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func benchmarkParts(b *testing.B, retained int64) {
 		store.Close()
 	}()
 
-	quiet, err := groups.Join(net.Node(0), key, newJournal, fastBootstrap, groups.FoundAlone(), groups.WithStorage(store))
+	quiet, err := groups.Join(net.Node(0), key, newJournal, fastBootstrap, groups.BootstrapAlone(), groups.WithStorage(store))
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -234,16 +234,16 @@ func TestBackupOfParts(t *testing.T) {
 			t.Fatal(err)
 		}
 		closeAll(t, target)
-		restored := cl.add(fs, groups.FoundAlone())
+		restored := cl.add(fs, groups.BootstrapAlone())
 		cl.check(restored)
 		cl.stop(restored)
 		cl.restart(restored)
 		cl.check(restored)
 		cl.stop(restored)
 	}
-	cl.check(cl.add(nil, groups.FoundAlone(), startFrom(running.Bytes())))
+	cl.check(cl.add(nil, groups.BootstrapAlone(), startFrom(running.Bytes())))
 
-	g, err := groups.Join(cl.net.Add(), cl.key, newCounters, fastBootstrap, groups.FoundAlone(), startFrom(running.Bytes()))
+	g, err := groups.Join(cl.net.Add(), cl.key, newCounters, fastBootstrap, groups.BootstrapAlone(), startFrom(running.Bytes()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -281,7 +281,7 @@ func TestDivergenceWithParts(t *testing.T) {
 		sim.Cut(0, 1)
 		var written [2][]byte
 		for i := range written {
-			cl.groups = append(cl.groups, joinArchive(t, cl.net.Node(i), cl.key, cl.newArchive, append(cl.opts, groups.FoundAlone())...))
+			cl.groups = append(cl.groups, joinArchive(t, cl.net.Node(i), cl.key, cl.newArchive, append(cl.opts, groups.BootstrapAlone())...))
 			cl.written = nil
 			cl.write(i, 12-2*i)
 			cl.waitCompacted(i)
@@ -297,7 +297,7 @@ func TestDivergenceWithParts(t *testing.T) {
 		if n, err := cl.groups[1].Divergences()[0].Snapshot.WriteTo(&backup); err != nil || n != int64(backup.Len()) {
 			t.Fatalf("wrote %d of %d bytes: %v", n, backup.Len(), err)
 		}
-		cl.groups[1] = joinArchive(t, cl.net.Node(1), groups.RandomKey(), cl.newArchive, groups.FoundAlone(), startFrom(backup.Bytes()))
+		cl.groups[1] = joinArchive(t, cl.net.Node(1), groups.RandomKey(), cl.newArchive, groups.BootstrapAlone(), startFrom(backup.Bytes()))
 		cl.written = written[1]
 		cl.check(1)
 	})

@@ -96,7 +96,7 @@ func TestManagedQueueNeedsUpgradedMembers(t *testing.T) {
 		_, policyErr := q.SetPolicy(t.Context(), collections.JobPolicy{})
 		poolErr := q.RunPool(t.Context(), collections.Pool{}, func(context.Context, *job) error { return nil })
 		for _, err := range []error{enqueueErr, policyErr, poolErr} {
-			if !errors.Is(err, groups.ErrNotKnownYet) || !strings.Contains(err.Error(), "old-worker") {
+			if !errors.Is(err, groups.ErrUnsupportedByMember) || !strings.Contains(err.Error(), "old-worker") {
 				t.Errorf("got %v, want an error that names the member", err)
 			}
 		}

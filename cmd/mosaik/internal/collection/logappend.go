@@ -236,7 +236,7 @@ func (a *appender) append(ctx context.Context, values []text) (n int, err error)
 func (a *appender) appendAfter(ctx context.Context, previous, sequence uint64, values []text) (collections.Span, error) {
 	if !a.unconditional {
 		span, err := a.log.Append(collections.WithSequenceAfter(ctx, a.source, previous, sequence), values...)
-		a.unconditional = errors.Is(err, groups.ErrNotKnownYet)
+		a.unconditional = errors.Is(err, groups.ErrUnsupportedByMember)
 		if !a.unconditional {
 			return span, err
 		}
