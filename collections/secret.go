@@ -17,7 +17,7 @@ import (
 //
 // The arguments stay the same after any number of changes, and they grant no access. Other options among them are
 // ignored. All handles on one node must have the same current secret and validators; otherwise opening fails with
-// [groups.ErrAccessMismatch]. See docs/secrets.md.
+// [groups.ErrAccessMismatch]. See docs/secret-rotation.md.
 func CreatedWith(opts ...Option) Option {
 	return func(o *options) error {
 		first, err := parseOptions(o.rawName, opts)

@@ -108,7 +108,7 @@ var envVars = []struct{ name, usedBy, meaning string }{
 	{"MOSAIK_DHT_ROUTERS", "every node", "Comma-separated addresses of DHT bootstrap routers, which replace the public routers."},
 	{"MOSAIK_MDNS", "every node", "`off` disables Multicast DNS. The default is `on`."},
 	{"MOSAIK_SECRET", "every node", "The network secret. If the variable is set but empty, the network is open and the node logs a warning."},
-	{"MOSAIK_FORMER_SECRET", "every node", "A second network secret that the node accepts during a [rotation](secrets.md)."},
+	{"MOSAIK_FORMER_SECRET", "every node", "A second network secret that the node accepts during a [rotation](secret-rotation.md)."},
 	{"MOSAIK_SECRET_OPTIONAL", "every node", "`on` also admits peers without a secret, while a secret is being added or removed. The default is `off`."},
 	{"MOSAIK_REGISTRY", "every node", "The absolute path of the directory through which nodes on one host discover each other. " +
 		"By default, nodes use both `$XDG_RUNTIME_DIR/mosaik` and `mosaik-UID` in the temporary directory."},
@@ -116,7 +116,7 @@ var envVars = []struct{ name, usedBy, meaning string }{
 	{"MOSAIK_COLLECTION_FORMER_SECRET", "`mosaik`", "A second collection secret, or `none`, that the command accepts during a rotation. It requires `MOSAIK_COLLECTION_FIRST_SECRET`."},
 	{"MOSAIK_COLLECTION_FIRST_SECRET", "`mosaik`", "The secret that the collections were created with, or `none`. The default is the current secret."},
 	{"MOSAIK_LOCK_TOKEN", "`mosaik lock`", "The fencing token. `mosaik lock` sets the variable for the command that it runs."},
-	{"MOSAIK_WEB_TOKEN", "`mosaik node`, `mosaik web`, clients", "The [access token](access.md) for the HTTP API."},
+	{"MOSAIK_WEB_TOKEN", "`mosaik node`, `mosaik web`, clients", "The [access token](http-access.md) for the HTTP API."},
 	{"MOSAIK_WEB_URL", "clients", "The URLs of the HTTP API, separated by commas. The default is `http://127.0.0.1:7070`."},
 	{"MOSAIK_WEB_CA_FILE", "clients", "A PEM file with the certificate authorities to trust for HTTPS, instead of the system's."},
 	{"MOSAIK_TESTNET_SEED", "package `testnet`", "The seed of a [simulated network](testing.md), to replay a failure. The default is random."},

@@ -847,7 +847,7 @@ export class Queue extends Collection {
     items({ state, strong }?: ReadOptions & {
         state?: "ready" | "delayed" | "taken" | "failed";
     }): AsyncGenerator<any, void, void>;
-    /** Return the number of jobs in each state, and the other statistics that docs/web.md lists. */
+    /** Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists. */
     stats(): Promise<any>;
     /** Return the queue's retry policy. */
     policy(): Promise<JobPolicy>;

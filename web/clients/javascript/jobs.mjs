@@ -93,7 +93,7 @@ export class Queue extends Collection {
     return this._pages("entries", { state, strong });
   }
 
-  /** Return the number of jobs in each state, and the other statistics that docs/web.md lists. */
+  /** Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists. */
   stats() {
     return this._transport.ask({ method: "GET", path: this._path + "/jobs/stats" });
   }

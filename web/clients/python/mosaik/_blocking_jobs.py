@@ -74,7 +74,7 @@ class Job:
         """Report a failed attempt with an exception or a message.
 
         The queue becomes managed, records the error and retries the job according to its policy. A permanent error
-        makes the job a dead letter. docs/howto/python.md describes the fallbacks for earlier releases.
+        makes the job a dead letter. docs/upgrading.md describes the fallbacks for earlier releases.
         """
         run_blocking(self._core.fail(error, permanent))
 
@@ -230,7 +230,7 @@ class Queue(Collection[AsyncQueue], JobSource):
         return iterate_blocking(self._core.items(state, strong))
 
     def stats(self) -> dict[str, Any]:
-        """Return the number of jobs in each state, and the other statistics that docs/web.md lists."""
+        """Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists."""
         return run_blocking(self._core.stats())
 
 

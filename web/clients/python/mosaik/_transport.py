@@ -78,7 +78,7 @@ class Transport:
                 raise
         url = cluster.servers[cluster.current].url
         message = f"the proxy at {url} decodes paths, so the name in {path} would address something else"
-        raise Error("invalid_argument", message + "; use a name without slashes, or see docs/web.md", field="name")
+        raise Error("invalid_argument", message + "; use a name without slashes, or see docs/proxy.md", field="name")
 
     async def claim(
         self,
