@@ -241,3 +241,23 @@ func anchors(page string) map[string]bool {
 	}
 	return out
 }
+
+// TestSourcesNameExistingPages checks the pages that comments, help texts and error messages refer to.
+func TestSourcesNameExistingPages(t *testing.T) {
+	t.Parallel()
+	page := regexp.MustCompile(`\bdocs/[\w/-]+\.md\b`)
+	named := 0
+	for _, suffix := range []string{".go", ".py", ".mjs"} {
+		walk(t, suffix, func(path, text string) {
+			for _, name := range page.FindAllString(text, -1) {
+				named++
+				if _, err := os.Stat(filepath.Join(root, name)); err != nil {
+					t.Errorf("%s names %s, which does not exist", path, name)
+				}
+			}
+		})
+	}
+	if named < 20 {
+		t.Errorf("only %d pages are named", named)
+	}
+}
