@@ -21,14 +21,14 @@
 //
 // # Packages
 //
-//   - [github.com/mosaik-go/mosaik/collections] provides replicated maps, sets, lists, cells, job queues and locks.
+//   - [github.com/mosaik-go/mosaik/collections] provides replicated maps, sets, lists, cells, job queues, locks and logs.
 //   - [github.com/mosaik-go/mosaik/groups] replicates your own state machine with Raft. It handles bootstrap, leader
 //     election and membership changes.
 //   - [github.com/mosaik-go/mosaik/streams] provides typed publish and subscribe with backpressure.
 //   - [github.com/mosaik-go/mosaik/functions] provides typed, load-balanced RPC.
 //   - [github.com/mosaik-go/mosaik/discovery] maintains the catalog of peers and reports joins and departures.
 //   - [github.com/mosaik-go/mosaik/tickets] restricts access by credentials, such as JWTs or hardware attestation.
-//   - [github.com/mosaik-go/mosaik/web] serves a status page and an HTTP API for programs in other languages.
+//   - [github.com/mosaik-go/mosaik/web] serves a dashboard and an HTTP API for programs in other languages.
 //   - [github.com/mosaik-go/mosaik/testnet] runs networks inside tests, with simulated faults and virtual time.
 //
 // The mosaik command, in cmd/mosaik, inspects and operates a running network.

@@ -1,5 +1,5 @@
-// Package collections provides replicated data structures. Each node that opens a collection holds a full replica:
-// reads are local, and writes are replicated to all nodes.
+// Package collections provides replicated data structures: maps, sets, lists, cells, job queues, locks and logs. All
+// nodes of a network that open the same kind and name share one collection.
 //
 //	prices, err := collections.NewMap[string, int](net, "prices")
 //	...
@@ -7,20 +7,101 @@
 //	_, err = prices.Put(ctx, "BTC", 64000) // returns once a quorum has stored the write and this node has applied it
 //	price, ok := prices.Get("BTC")         // reads the local replica
 //
-// [Map], [Set], [Vec], [Cell], [Once] and [PriorityQueue] each have a writer type and a read-only type. A PriorityQueue
-// also serves as a job queue with at-least-once delivery. [Lock] is a distributed lock with leases and fencing tokens,
-// and [KeyedLock] holds one such lock per key. [Log] is a sequence of events that may be larger than memory, with cursors
-// and worker groups. Each kind also has a client type, such as [MapClient], which holds no replica and sends its
-// operations to a member.
+// With these defaults, the data is in memory and lasts until the last process exits. See the section "Options for
+// production" for durable data.
 //
-// Each collection is a Raft group (see package groups) and has the guarantees of a group. An acknowledged write is
-// preserved as long as a quorum of the voters survives. By default up to five writers vote; readers and observers do
-// not. Each write is applied exactly once, in the same order on all nodes. The error of a failed write wraps
-// [ErrNotApplied] or [ErrOutcomeUnknown].
+// # Kinds
 //
-// Reads reflect the writes that this node has applied. They include all of the node's own writes, but may lag behind
-// the writes of other nodes. After Strong returns, reads reflect every write that was committed before the call. All
-// readers on a node share the returned values, so do not modify their slices, maps or pointers.
+//   - [Map] holds values by key, and [Set] holds distinct elements. Both are sorted, and their entries can have a [TTL].
+//   - [Vec] is a list.
+//   - [Cell] holds one value, and [Once] holds a value whose first write wins.
+//   - [PriorityQueue] holds entries by priority. It is also a job queue with at-least-once delivery.
+//   - [Lock] is a distributed lock with leases and fencing tokens, and [KeyedLock] holds one such lock per key.
+//   - [Log] is a sequence of events that may be larger than memory.
 //
-// See docs/collections.md, docs/clients.md, docs/jobs.md, docs/locks.md and docs/log.md for the manual.
+// # Writer, reader or client
+//
+// A process uses a collection through a handle, which has one of three roles:
+//
+//	role     constructor    replica   vote   reads                         writes
+//	writer   NewMap         full      yes    local, possibly stale         yes
+//	reader   NewMapReader   full      no     local, possibly stale         no
+//	client   NewMapClient   none      no     at a member, linearizable     yes
+//
+// Use a writer on the long-lived servers that store the collection. Only a writer bootstraps a collection, and by default
+// up to five writers vote. Use a reader in a process that needs fast reads and does not write. Use a client in all other
+// processes, such as workers and commands: it needs no memory for the data, fetches nothing at startup and fails over
+// between members. A process that needs local reads and writes, but must not count toward the quorum, opens a writer with
+// [Observer]. Locks and logs have no reader.
+//
+// A writer embeds its reader, so its read methods are listed under the reader type. For example, a [Map] has
+// [MapReader.Get], [MapReader.Watch] and [MapReader.Close].
+//
+// A definition, such as [DefineMap], keeps the name, the types and the options in one place for all roles:
+//
+//	var Prices = collections.DefineMap[string, int]("prices", collections.ExpectMembers(3))
+//
+//	prices, err := Prices.Writer(net) // on three servers
+//	prices, err := Prices.Client(net) // in all other processes
+//
+// # Options for production
+//
+//   - [ExpectMembers] sets the number of writers, more than half of which must be present to bootstrap the collection.
+//     Without it, nodes that cannot reach each other may each bootstrap the collection (split brain).
+//   - [mosaik.WithStorage] and [mosaik.WithKeyFile] keep the replicas and the identity of a node across restarts.
+//   - [mosaik.WithReach] lets nodes on different hosts discover each other.
+//   - [mosaik.WithSecret] keeps other nodes out of the network. [WithSecret] and [RequireTicket] restrict one collection.
+//     They are part of its id, so a later change takes extra steps; see [CreatedWith].
+//   - [Quota] limits the size of a collection, which every replica holds in memory. [Bounded] limits the length of a
+//     queue or a list, and [KeepBytes] and [KeepFor] set the retention of a log.
+//
+// Each of three servers then opens a durable map like this:
+//
+//	store, err := pebble.Open("/var/lib/shop/store") // package groups/logstore/pebble
+//	...
+//	net, err := mosaik.New(ctx, "shop", mosaik.WithReach(mosaik.LAN), mosaik.WithSecret(secret),
+//		mosaik.WithStorage(store), mosaik.WithKeyFile("/var/lib/shop/node.key"))
+//	...
+//	stock, err := collections.NewMap[string, int](net, "stock", collections.ExpectMembers(3), collections.Quota(512<<20))
+//
+// # Writes and their errors
+//
+// Each collection is a Raft group and has the guarantees of package [groups]. An acknowledged write is preserved as long
+// as a quorum of the voters survives. Each write is applied exactly once, in the same order on all nodes. Most writes
+// return an [Outcome]. [Map.Update], [Map.Tx] and [Map.Apply] change values without losing concurrent writes.
+//
+// Constructors do not wait for other nodes, but a write waits until the collection is online. The error of a failed write
+// wraps [ErrNotApplied] if the write had no effect, and [ErrOutcomeUnknown] if it may have been applied. To make a
+// repetition safe in the second case, give the write an identity with [WithIdempotencyKey] or [WithSequence].
+//
+// # Reads
+//
+// The reads of a writer or a reader reflect the writes that this node has applied. They include all of the node's own
+// writes, but may lag behind the writes of other nodes. After [MapReader.Strong] returns, reads reflect every write that
+// was committed before the call. All readers on a node share the returned values, so do not modify their slices, maps or
+// pointers. The reads of a client are linearizable, unless their context comes from [WithStaleReads].
+//
+// [MapReader.Watch] yields the current entries and then each [Change].
+//
+// # Jobs
+//
+// [PriorityQueue.Enqueue] adds a [JobSpec], and [PriorityQueue.RunPool] runs a handler for each [Job] with the settings
+// of a [Pool]. A job whose handler fails is retried according to the queue's [JobPolicy]; a handler can also return
+// [Permanent] or [Snooze]. A job runs again if its worker crashes, so handlers must be idempotent.
+// [PriorityQueue.RunPeriodic] enqueues jobs on a schedule from [Cron] or [Every].
+//
+// # Locks
+//
+// [Lock.Acquire] returns a [Lease], which is renewed until it is released or lost. Stop working when [Lease.Done] is
+// closed, and pass [Lease.Token] to the protected resource, so that it can reject earlier holders.
+//
+// # Logs
+//
+// [Log.Append] adds items and returns their offsets as a [Span]. [Log.Read] and [Log.Tail] start at a [Position]:
+// [Oldest], [Next], [AtOffset] or [AtTime]. A [Cursor] stores the position of one reader in the log, and [Workers] share
+// the items among many processes.
+//
+// # Manual
+//
+// The manual is in the directory docs of the repository. Start with the section "Share data" of docs/README.md.
 package collections
