@@ -35,7 +35,7 @@
 // [Observer]. Locks and logs have no reader.
 //
 // A writer embeds its reader, so its read methods are listed under the reader type. For example, a [Map] has
-// [MapReader.Get], [MapReader.Watch] and [MapReader.Close].
+// [MapReader.Get], [MapReader.All] and [MapReader.Watch].
 //
 // A definition, such as [DefineMap], keeps the name, the types and the options in one place for all roles:
 //
