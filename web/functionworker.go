@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/functions"
-	"github.com/mosaik-go/mosaik/internal/callbroker"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 	"github.com/mosaik-go/mosaik/internal/scope"
+	"github.com/mosaik-go/mosaik/web/internal/callbroker"
 )
 
 // This file has the routes with which HTTP clients serve functions.

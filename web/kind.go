@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
 // Short names for the types of package jsoncollection.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/metastore"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 )
 
 const (

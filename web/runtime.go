@@ -13,8 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/metastore"
 	"github.com/mosaik-go/mosaik/internal/scope"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/metastore"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/mosaik-go/mosaik/internal/monitor"
+	"github.com/mosaik-go/mosaik/internal/app/monitor"
 )
 
 // statusWatcher holds the watcher of the network's status, which starts with the handler.

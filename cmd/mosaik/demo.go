@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/mosaik-go/mosaik/internal/demo"
+	"github.com/mosaik-go/mosaik/internal/app/demo"
 )
 
 func demoCommand() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
 // holderTimeout limits the read of a lock's holder, which only adds detail to an error.

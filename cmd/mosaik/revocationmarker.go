@@ -9,8 +9,8 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/fileutil"
-	"github.com/mosaik-go/mosaik/internal/metastore"
 )
 
 // revocationMarker is a file that records that a network has revocations. "mosaik web" has no store, so it could not

@@ -16,7 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/metastore"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 )
 
 // metastoreFlags holds the flags of the commands that use the shared state of the storage nodes.

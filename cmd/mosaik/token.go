@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/metastore"
 	"github.com/mosaik-go/mosaik/internal/scope"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 	"github.com/mosaik-go/mosaik/web"

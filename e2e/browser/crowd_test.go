@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
-	"github.com/mosaik-go/mosaik/internal/monitor"
+	"github.com/mosaik-go/mosaik/internal/app/monitor"
 	"github.com/mosaik-go/mosaik/status"
 )
 

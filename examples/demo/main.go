@@ -12,7 +12,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/mosaik-go/mosaik/internal/demo"
+	"github.com/mosaik-go/mosaik/internal/app/demo"
 )
 
 func main() {

@@ -80,7 +80,7 @@ var layers = []layer{
 	{41, "internal/service", "common parts of the services that attach to a node"},
 	{50, ".", "the public node, which does not know the services that use it"},
 	{51, "internal/testutil/tickettest", "tickets for test nodes"},
-	{58, "internal/monitor", "polls the status of nodes, independently of their services"},
+	{58, "internal/app/monitor", "polls the status of nodes, independently of their services"},
 	{51, "internal/testutil/spantest", "records the spans of test nodes"},
 	{59, "groups/internal/clock", "group time, without I/O"},
 	{62, "groups/internal/backup", "the backup file format"},
@@ -100,15 +100,15 @@ var layers = []layer{
 	{66, "streams/...", "independent of groups and functions"},
 	{66, "functions/...", "independent of groups and streams"},
 	{70, "collections/...", "collections are state machines in groups"},
-	{72, "internal/callbroker", "calls for workers in other processes; needs functions"},
-	{72, "internal/jsoncollection", "collections as JSON, for the HTTP API and the command"},
-	{73, "internal/metastore", "run-time collections and revoked tokens, for the HTTP API and the command"},
+	{72, "web/internal/callbroker", "calls for HTTP workers; needs functions, but not the server"},
+	{72, "internal/app/jsoncollection", "collections as JSON, for the HTTP API and the command"},
+	{73, "internal/app/metastore", "run-time collections and revoked tokens, for the HTTP API and the command"},
 	{72, "internal/testutil/logcheck", "a workload and checks for fault tests of a log"},
 	{75, "web/...", "the HTTP API for all services"},
 	{80, "testnet", "test networks for all lower layers"},
 	{80, "internal/arch", "checks the import graph and imports nothing"},
 	{80, "deploy", "alerts and dashboards; it has no code"},
-	{80, "internal/demo", "a program that two main packages share"},
+	{80, "internal/app/demo", "a program that two main packages share"},
 	{90, "examples/...", "programs"},
 	{90, "cmd/...", "programs"},
 }
@@ -146,7 +146,7 @@ var restrictions = []restriction{
 	{"pgregory.net/rapid", nil, nil, "for tests"},
 	{"net", []string{"net/netip", "net/url"}, []string{"internal/transport/p2p", "internal/rendezvous/mdns", "internal/transport/nat/portmap", "internal/rendezvous/dht", "internal/testutil/dhttest", "discovery", "web/...", "cmd/...", "examples/..."},
 		"sockets belong to the transport; the exceptions read interface addresses or implement external protocols"},
-	{"os/exec", nil, []string{"cmd/...", "examples/...", "internal/demo", "internal/testutil/netlab", "internal/testutil/proctest", "internal/testutil/tier"}, "the library must not start processes"},
+	{"os/exec", nil, []string{"cmd/...", "examples/...", "internal/app/demo", "internal/testutil/netlab", "internal/testutil/proctest", "internal/testutil/tier"}, "the library must not start processes"},
 }
 
 // Package describes a package to check.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/records"
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 

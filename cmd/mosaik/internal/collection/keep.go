@@ -3,7 +3,7 @@ package collection
 import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/metastore"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 )
 
 // KeeperTag marks the peer entries of storage nodes, which replicate collections without knowing their types.

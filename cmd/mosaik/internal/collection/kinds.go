@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
 func asMap(h handle) *jsoncollection.MapClient     { return h.Client.(*jsoncollection.MapClient) }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
-	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
 // LogKind describes logs. [Kinds] does not list it, because logs have other subcommands.

@@ -3,7 +3,7 @@ package metastore
 import (
 	"slices"
 
-	"github.com/mosaik-go/mosaik/internal/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
 // Replica is a collection of any kind that this node replicates.
