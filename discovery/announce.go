@@ -19,60 +19,60 @@ const (
 )
 
 // runAnnounce gossips changes to the local entry and sends periodic heartbeats.
-func (d *Discovery) runAnnounce() {
+func (le *localEntry) runAnnounce() {
 	limiter := rate.NewLimiter(rate.Every(announceRefill), announceBurst)
-	timer := time.NewTimer(d.nextHeartbeatDelay())
+	timer := time.NewTimer(le.nextHeartbeatDelay())
 	defer timer.Stop()
 	for {
 		select {
-		case <-d.loopCtx.Done():
+		case <-le.d.loopCtx.Done():
 			return
 		case <-timer.C:
-			d.sendHeartbeat()
-			timer.Reset(d.nextHeartbeatDelay())
-		case <-d.host.AddrsChanged():
-			d.updateAddrs()
-		case <-d.local.changed:
-			if limiter.Wait(d.loopCtx) != nil {
+			le.sendHeartbeat()
+			timer.Reset(le.nextHeartbeatDelay())
+		case <-le.d.host.AddrsChanged():
+			le.updateAddrs()
+		case <-le.changed:
+			if limiter.Wait(le.d.loopCtx) != nil {
 				return
 			}
-			d.neighbors.broadcast(d.store.local(), PeerID{}) // intermediate versions are skipped
+			le.d.neighbors.broadcast(le.d.store.local(), PeerID{}) // intermediate versions are skipped
 		}
 	}
 }
 
 // nextHeartbeatDelay returns the jittered delay until the next heartbeat.
-func (d *Discovery) nextHeartbeatDelay() time.Duration {
-	j := d.cfg.AnnounceJitter
-	return scale(d.cfg.heartbeatInterval(d.store.size()), 1-j+2*j*rand.Float64())
+func (le *localEntry) nextHeartbeatDelay() time.Duration {
+	j := le.d.cfg.AnnounceJitter
+	return scale(le.d.cfg.heartbeatInterval(le.d.store.size()), 1-j+2*j*rand.Float64())
 }
 
 // sendHeartbeat signs a heartbeat and queues it for the neighbors.
-func (d *Discovery) sendHeartbeat() {
-	d.local.lock()
-	defer d.local.unlock()
+func (le *localEntry) sendHeartbeat() {
+	le.lock()
+	defer le.unlock()
 	var b *wire.Heartbeat
-	d.store.change(func(c *catalog.Core, now int64) urgency {
+	le.d.store.change(func(c *catalog.Core, now int64) urgency {
 		l := c.Local()
-		b = &wire.Heartbeat{Peer: d.self, Start: l.Entry.Start, Version: l.Entry.Update, At: max(d.local.timestamp(now), l.LastAlive()+1)}
-		b.Sign(d.env.Network, d.env.Key)
+		b = &wire.Heartbeat{Peer: le.d.self, Start: l.Entry.Start, Version: l.Entry.Update, At: max(le.timestamp(now), l.LastAlive()+1)}
+		b.Sign(le.d.env.Network, le.d.env.Key)
 		c.SetLocal(&catalog.Record{Entry: l.Entry, Signed: l.Signed, Heartbeat: b, LastSeen: now})
 		return flushLazy
 	})
-	d.neighbors.queueHeartbeat(wire.Update{Heartbeat: b}, PeerID{})
+	le.d.neighbors.queueHeartbeat(wire.Update{Heartbeat: b}, PeerID{})
 }
 
 // updateAddrs copies the host's current addresses into the local entry.
-func (d *Discovery) updateAddrs() {
-	addrs := d.localAddr().Addrs
-	if slices.Equal(addrs, d.Me().entry().Addrs) {
+func (le *localEntry) updateAddrs() {
+	addrs := le.d.localAddr().Addrs
+	if slices.Equal(addrs, le.d.Me().entry().Addrs) {
 		return
 	}
-	if err := d.updateLocal("update addresses", setAddrs(addrs)); err != nil {
-		d.log.Warn("failed to announce this node's addresses", "err", err)
+	if err := le.update("update addresses", setAddrs(addrs)); err != nil {
+		le.d.log.Warn("failed to announce this node's addresses", "err", err)
 	}
-	d.registry.notifyAddrsChanged()
-	notifySources(d.sources)
+	le.d.registry.notifyAddrsChanged()
+	notifySources(le.d.sources)
 }
 
 // localAddr returns the addresses for the local entry, sorted and truncated to the entry's limits. A host with many

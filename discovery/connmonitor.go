@@ -26,8 +26,9 @@ const (
 )
 
 // connMonitor tracks which peers are reachable. The host's callbacks must not block, so they only record the latest
-// event for each peer, and runConnMonitor processes the events.
+// event for each peer, and run processes the events.
 type connMonitor struct {
+	d *Discovery
 	// kick signals that events are pending. Its capacity is one.
 	kick chan struct{}
 	// slots is a semaphore that limits concurrent redials.
@@ -50,12 +51,12 @@ type redial struct {
 	incarnation transport.Incarnation
 }
 
-func newConnMonitor() *connMonitor {
+func newConnMonitor(d *Discovery) *connMonitor {
 	return &connMonitor{
-		kick:    make(chan struct{}, 1),
-		slots:   make(chan struct{}, maxRedials),
-		pending: make(map[PeerID]transport.Event),
-
+		d:        d,
+		kick:     make(chan struct{}, 1),
+		slots:    make(chan struct{}, maxRedials),
+		pending:  make(map[PeerID]transport.Event),
 		redials:  make(map[PeerID]*redial),
 		rejected: make(map[PeerID]transport.Event),
 	}
@@ -130,35 +131,35 @@ func (c *connMonitor) drain() map[PeerID]transport.Event {
 	return events
 }
 
-// runConnMonitor processes the host's connection events.
-func (d *Discovery) runConnMonitor() {
-	cancel := d.host.Watch(d.conns.onEvent)
+// run processes the host's connection events.
+func (c *connMonitor) run() {
+	cancel := c.d.host.Watch(c.onEvent)
 	defer cancel()
 	for {
-		d.adoptIncarnation()
+		c.d.local.adoptIncarnation()
 		select {
-		case <-d.loopCtx.Done():
+		case <-c.d.loopCtx.Done():
 			return
-		case <-d.conns.kick:
+		case <-c.kick:
 		}
-		for p, e := range d.conns.drainRejected() {
+		for p, e := range c.drainRejected() {
 			if e.Code == link.CodeBadProof {
-				d.recordSecretMismatch(p)
+				c.d.recordSecretMismatch(p)
 			} else {
-				d.warnIncompatible(p, e.Detail)
+				c.d.warnIncompatible(p, e.Detail)
 			}
 		}
-		for p, e := range d.conns.drain() {
+		for p, e := range c.drain() {
 			switch e.Kind {
 			case transport.Connected:
-				d.onConnected(peerInstance{p, e.Incarnation})
+				c.onConnected(peerInstance{p, e.Incarnation})
 			case transport.Disconnected:
-				if timeout := redialTimeout(e.Code); timeout > 0 && d.store.known(p) {
-					a := d.conns.startRedial(d.loopCtx, e)
-					d.loops.Go(func() { d.redial(p, a, timeout) })
+				if timeout := redialTimeout(e.Code); timeout > 0 && c.d.store.known(p) {
+					a := c.startRedial(c.d.loopCtx, e)
+					c.d.loops.Go(func() { c.redial(p, a, timeout) })
 				}
 			case transport.DuplicateIdentity:
-				d.reportDuplicate(0)
+				c.d.reportDuplicate(0)
 			}
 		}
 	}
@@ -179,38 +180,38 @@ func redialTimeout(code link.Code) time.Duration {
 }
 
 // onConnected handles a new connection to a peer.
-func (d *Discovery) onConnected(l peerInstance) {
+func (c *connMonitor) onConnected(l peerInstance) {
 	p := l.peer
-	d.mismatches.forget(p)
-	if d.store.markReachable(p) {
-		d.log.Info("peer reached again", "peer", p)
-		d.neighbors.resetBackoff(p)
+	c.d.mismatches.forget(p)
+	if c.d.store.markReachable(p) {
+		c.d.log.Info("peer reached again", "peer", p)
+		c.d.neighbors.resetBackoff(p)
 	}
-	d.sampleRTT(p)
-	d.registry.onConnected(l)
+	c.d.prober.sample(p)
+	c.d.registry.onConnected(l)
 }
 
 // redial reconnects to a peer, or marks the peer as lost if that fails.
-func (d *Discovery) redial(p PeerID, a *redial, timeout time.Duration) {
+func (c *connMonitor) redial(p PeerID, a *redial, timeout time.Duration) {
 	var commit func()
 	var lost error
 	defer func() {
-		d.conns.finishRedial(p, a, commit)
+		c.finishRedial(p, a, commit)
 		if lost != nil {
-			d.log.Info("peer lost", "peer", p, "err", lost)
-			d.presumeDead(peerInstance{p, a.incarnation}, presumeDeadAfter)
+			c.d.log.Info("peer lost", "peer", p, "err", lost)
+			c.presumeDead(peerInstance{p, a.incarnation}, presumeDeadAfter)
 		}
 	}()
 	select {
-	case d.conns.slots <- struct{}{}:
-		defer func() { <-d.conns.slots }()
+	case c.slots <- struct{}{}:
+		defer func() { <-c.slots }()
 	case <-a.ctx.Done():
 		return
 	}
 	ctx, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()
 	grace := time.After(inboundGrace)
-	err := d.host.Connect(ctx, PeerAddr{ID: p})
+	err := c.d.host.Connect(ctx, PeerAddr{ID: p})
 	if err == nil || rejectedByPeer(err) {
 		return
 	}
@@ -220,7 +221,7 @@ func (d *Discovery) redial(p PeerID, a *redial, timeout time.Duration) {
 		return
 	}
 	commit = func() {
-		if d.loopCtx.Err() == nil && !d.host.Connected(p) && d.store.markLost(p, a.incarnation) {
+		if c.d.loopCtx.Err() == nil && !c.d.host.Connected(p) && c.d.store.markLost(p, a.incarnation) {
 			lost = err
 		}
 	}
@@ -228,15 +229,15 @@ func (d *Discovery) redial(p PeerID, a *redial, timeout time.Duration) {
 
 // onDialFailure handles a failed dial to a peer that was not connected. The failure alone proves little, because the
 // peer may be behind a NAT. The peer is marked as lost only if it has also missed three heartbeats.
-func (d *Discovery) onDialFailure(p PeerID, err error) {
+func (c *connMonitor) onDialFailure(p PeerID, err error) {
 	if !errors.Is(err, transport.ErrUnreachable) && !errors.Is(err, context.DeadlineExceeded) || rejectedByPeer(err) {
 		return
 	}
-	maxSilence := scale(d.cfg.heartbeatInterval(d.store.size()), 3*(1+d.cfg.AnnounceJitter))
-	if d.store.silence(p) > maxSilence && !d.host.Connected(p) && d.store.markLost(p, 0) {
-		d.log.Info("peer lost", "peer", p, "err", err)
-		if r := d.store.record(p); r != nil {
-			d.presumeDead(peerInstance{p, transport.Incarnation(r.Entry.Start)}, 0)
+	maxSilence := scale(c.d.cfg.heartbeatInterval(c.d.store.size()), 3*(1+c.d.cfg.AnnounceJitter))
+	if c.d.store.silence(p) > maxSilence && !c.d.host.Connected(p) && c.d.store.markLost(p, 0) {
+		c.d.log.Info("peer lost", "peer", p, "err", err)
+		if r := c.d.store.record(p); r != nil {
+			c.presumeDead(peerInstance{p, transport.Incarnation(r.Entry.Start)}, 0)
 		}
 	}
 }
@@ -245,4 +246,20 @@ func (d *Discovery) onDialFailure(p PeerID, err error) {
 func rejectedByPeer(err error) bool {
 	closed, ok := errors.AsType[*link.CloseError](err)
 	return ok && closed.Remote && closed.Code != link.CodeUnexpectedClose && closed.Code != link.CodeTimeout && closed.Code != link.CodeShutdown
+}
+
+// presumeDeadAfter is how long a peer must stay lost before its incarnation is presumed dead, so that an older node
+// with the same identity may take over. It is longer than a transient connection failure.
+const presumeDeadAfter = 15 * time.Second
+
+// presumeDead waits for the delay and then declares the incarnation dead if it is still lost.
+func (c *connMonitor) presumeDead(l peerInstance, delay time.Duration) {
+	select {
+	case <-time.After(delay):
+	case <-c.d.loopCtx.Done():
+		return
+	}
+	if c.d.store.isLost(l) {
+		c.d.host.Supersede(l.peer, l.incarnation, transport.SilentForever)
+	}
 }

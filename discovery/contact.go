@@ -79,7 +79,7 @@ func (d *Discovery) checkTarget(s *overlay.Target) {
 	d.warnIfLoopbackOnly(s.Addrs)
 	p, err := d.host.Identify(ctx, s.Addrs)
 	if err == nil && p != d.self && !d.store.known(p) {
-		err = d.connectAndSync(ctx, PeerAddr{ID: p, Addrs: s.Addrs})
+		err = d.syncs.connectAndSync(ctx, PeerAddr{ID: p, Addrs: s.Addrs})
 	}
 	s.Rejected, s.Err = PeerID{}, err
 	switch {

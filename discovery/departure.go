@@ -29,15 +29,7 @@ func (d *Discovery) announceDeparture(ctx context.Context) {
 	if d.env.Unlisted {
 		return
 	}
-	local := d.store.local()
-	d.local.lock()
-	depart := &wire.Departure{Peer: d.self, Start: local.Start(), At: max(d.local.timestamp(d.store.now()), local.Entry.Entry.Update)}
-	d.local.unlock()
-	if local.Heartbeat != nil {
-		depart.At = max(depart.At, local.Heartbeat.At)
-	}
-	depart.Sign(d.env.Network, d.env.Key)
-	updates := wire.Updates{{Departure: depart}}
+	updates := wire.Updates{{Departure: d.local.signDeparture()}}
 
 	var wg sync.WaitGroup
 	links := d.neighbors.close()
@@ -57,6 +49,19 @@ func (d *Discovery) announceDeparture(ctx context.Context) {
 		wg.Go(func() { d.notify(ctx, p, updates) })
 	}
 	wg.Wait()
+}
+
+// signDeparture returns a departure that is at least as new as the entry and the latest heartbeat.
+func (le *localEntry) signDeparture() *wire.Departure {
+	local := le.d.store.local()
+	le.lock()
+	depart := &wire.Departure{Peer: le.d.self, Start: local.Start(), At: max(le.timestamp(le.d.store.now()), local.Entry.Entry.Update)}
+	le.unlock()
+	if local.Heartbeat != nil {
+		depart.At = max(depart.At, local.Heartbeat.At)
+	}
+	depart.Sign(le.d.env.Network, le.d.env.Key)
+	return depart
 }
 
 // linger keeps a link open for a short time, so that it can forward other departures.
@@ -104,10 +109,10 @@ func (d *Discovery) notify(ctx context.Context, p PeerID, updates wire.Updates) 
 	if err != nil {
 		return
 	}
-	if !d.trackStream(s) {
+	if !d.streams.track(s) {
 		return
 	}
-	defer d.untrackStream(s)
+	defer d.streams.untrack(s)
 	x := d.newExchange(s)
 	if deadline, ok := ctx.Deadline(); ok {
 		s.SetReadDeadline(deadline)

@@ -6,11 +6,11 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/discovery/internal/overlay"
 	"github.com/mosaik-go/mosaik/internal/agent"
-	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/metric"
 	"github.com/mosaik-go/mosaik/internal/monotime"
 	"github.com/mosaik-go/mosaik/internal/names"
@@ -35,7 +35,9 @@ type Discovery struct {
 	store      *store
 	neighbors  *neighborSet
 	scores     *scoreboard
-	syncs      *syncLimiter
+	syncs      *syncer
+	streams    *streamSet
+	prober     *rttProber
 	conns      *connMonitor
 	mismatches *mismatchTable
 	// registry is nil if the same-host registry is disabled.
@@ -55,20 +57,8 @@ type Discovery struct {
 	stopLoops context.CancelFunc
 	loops     sync.WaitGroup
 
-	measurements *measurements
-
-	// mu guards stopping, closing, streams and perPeer.
-	mu sync.Mutex
 	// stopping is set when Close or Kill is called.
-	stopping bool
-	// closing is set when no more streams may be registered.
-	closing bool
-	streams map[transport.Stream]struct{}
-	// perPeer counts the open streams of each peer.
-	perPeer map[PeerID]int
-	// tasks tracks the stream handlers. Tasks are added only with mu held and closing unset.
-	tasks sync.WaitGroup
-
+	stopping atomic.Bool
 	// done is closed when Close or Kill has finished.
 	done chan struct{}
 	// closeErr is returned by later calls to Close. It is written before done is closed.
@@ -113,10 +103,7 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 		self:       env.Host.ID(),
 		log:        env.Logger,
 		bus:        newEventBus(),
-		conns:      newConnMonitor(),
 		mismatches: newMismatchTable(),
-		streams:    make(map[transport.Stream]struct{}),
-		perPeer:    make(map[PeerID]int),
 		done:       make(chan struct{}),
 	}
 	first, err := d.initialEntry()
@@ -134,11 +121,13 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 	}
 	rng := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	d.store = newStore(d, first)
-	d.local = newLocalEntry(first.s.Start, d.store.now())
+	d.local = newLocalEntry(d, first.s.Start)
 	d.neighbors = newNeighborSet(d, rng)
-	d.scores = newScoreboard()
-	d.syncs = newSyncLimiter()
-	d.measurements = newMeasurements()
+	d.scores = newScoreboard(d)
+	d.syncs = newSyncer(d)
+	d.streams = newStreamSet(d.store)
+	d.conns = newConnMonitor(d)
+	d.prober = newRTTProber(d)
 	d.books = newBookWriter(d)
 	d.sources = newSources(d, env.Sources)
 	for _, a := range env.Bootstrap {
@@ -155,20 +144,20 @@ func start(env agent.Env, cfg Config) (*Discovery, error) {
 		d.host.Handle(protocolSync, transport.Reject)
 	} else {
 		d.host.Handle(protocolGossip, d.serveGossip)
-		d.host.Handle(protocolSync, d.serveSync)
+		d.host.Handle(protocolSync, d.syncs.serve)
 		d.host.Handle(protocolGroups, d.serveGroups)
 	}
 	go d.books.run() // stopped and awaited by Close and Kill
 	d.loops.Go(d.runStore)
-	d.loops.Go(d.runNeighbors)
-	d.loops.Go(d.runAnnounce)
-	d.loops.Go(d.runGroupChanges)
+	d.loops.Go(d.neighbors.run)
+	d.loops.Go(d.local.runAnnounce)
+	d.loops.Go(d.local.runGroupChanges)
 	d.loops.Go(d.runGroupLists)
-	d.loops.Go(d.runProbes)
-	d.loops.Go(d.runMeasurements)
-	d.loops.Go(d.runConnMonitor)
+	d.loops.Go(d.prober.runProbes)
+	d.loops.Go(d.prober.runMeasurements)
+	d.loops.Go(d.conns.run)
 	if d.registry != nil {
-		d.loops.Go(d.runRegistry)
+		d.loops.Go(d.registry.run)
 	}
 	if !env.Unlisted && !env.Transient {
 		d.loops.Go(d.runFormerProbes)
@@ -190,62 +179,12 @@ func (d *Discovery) initialEntry() (SignedPeerEntry, error) {
 	return e.Sign(d.env.Key)
 }
 
-// maxStreamsPerPeer limits the inbound and outbound discovery streams of one peer. A correct peer needs only a few.
-const maxStreamsPerPeer = 64
-
-// trackStream registers a stream so that Close can abort it and wait for its handler. If discovery is closing or the
-// peer has too many streams, it aborts the stream and returns false. Otherwise the caller must call untrackStream.
-func (d *Discovery) trackStream(s transport.Stream) bool {
-	code := d.register(s)
-	switch code {
-	case 0:
-		return true
-	case link.CodeOverloaded:
-		d.store.countRejection("overloaded")
-	}
-	s.Abort(code)
-	return false
-}
-
-func (d *Discovery) register(s transport.Stream) link.Code {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch {
-	case d.closing:
-		return link.CodeShutdown
-	case d.perPeer[s.Peer()] >= maxStreamsPerPeer:
-		return link.CodeOverloaded
-	}
-	d.streams[s] = struct{}{}
-	d.perPeer[s.Peer()]++
-	d.tasks.Add(1)
-	return 0
-}
-
-func (d *Discovery) untrackStream(s transport.Stream) {
-	d.mu.Lock()
-	delete(d.streams, s)
-	d.perPeer[s.Peer()]--
-	if d.perPeer[s.Peer()] == 0 {
-		delete(d.perPeer, s.Peer())
-	}
-	d.mu.Unlock()
-	d.tasks.Done()
-}
-
 // closed reports whether Close or Kill has been called.
-func (d *Discovery) closed() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.stopping
-}
+func (d *Discovery) closed() bool { return d.stopping.Load() }
 
 // startShutdown returns true for the first caller. Later callers block until the shutdown is complete and get false.
 func (d *Discovery) startShutdown() bool {
-	d.mu.Lock()
-	first := !d.stopping
-	d.stopping = true
-	d.mu.Unlock()
+	first := !d.stopping.Swap(true)
 	if !first {
 		<-d.done
 	}
@@ -290,26 +229,10 @@ func (d *Discovery) stopAccepting() {
 
 // finishShutdown aborts the remaining streams, waits for their handlers and closes the subscriptions.
 func (d *Discovery) finishShutdown() {
-	d.mu.Lock()
-	d.closing = true
-	for s := range d.streams {
-		s.Abort(link.CodeShutdown)
-	}
-	d.mu.Unlock()
-	d.tasks.Wait()
+	d.streams.close()
 	d.books.wait()
 	d.registry.release()
 	d.store.flush()
 	d.bus.close()
 	d.metrics.withdraw()
-}
-
-// background runs fn in a goroutine that Close waits for. If discovery is already closing, fn is not run, because the
-// stream is about to be aborted.
-func (d *Discovery) background(s transport.Stream, fn func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.closing {
-		d.tasks.Go(fn)
-	}
 }

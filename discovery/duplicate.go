@@ -61,22 +61,6 @@ func (na nodeAgent) HasDuplicate() bool {
 	return na.store.duplicateLocked() != nil
 }
 
-// presumeDeadAfter is how long a peer must stay lost before its incarnation is presumed dead, so that an older node
-// with the same identity may take over. It is longer than a transient connection failure.
-const presumeDeadAfter = 15 * time.Second
-
-// presumeDead waits for the delay and then declares the incarnation dead if it is still lost.
-func (d *Discovery) presumeDead(l peerInstance, delay time.Duration) {
-	select {
-	case <-time.After(delay):
-	case <-d.loopCtx.Done():
-		return
-	}
-	if d.store.isLost(l) {
-		d.host.Supersede(l.peer, l.incarnation, transport.SilentForever)
-	}
-}
-
 // recordDuplicate records another node with this node's identity. It emits an event and returns true, unless the same
 // duplicate was reported recently.
 func (s *store) recordDuplicate(start int64) bool {

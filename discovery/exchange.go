@@ -75,16 +75,13 @@ func (x *exchange) read() (wire.Frame, error) {
 
 func (x *exchange) write(ctx context.Context, f wire.Frame) error { return x.w.Append(ctx, f.Append) }
 
-// heartbeatResolution returns the granularity, in milliseconds, at which a sync compares heartbeat times. It is a third
-// of PurgeAfter.
-func (d *Discovery) heartbeatResolution() int64 { return max(1, d.cfg.PurgeAfter.Milliseconds()/3) }
-
 // initiate runs the initiator's side of the exchange.
 func (x *exchange) initiate(ctx context.Context) error {
 	deadline, _ := ctx.Deadline()
 	x.stream.SetReadDeadline(deadline)
 	items := x.d.store.items()
-	open := &wire.Open{Step: x.d.heartbeatResolution()}
+	purgeAfter := x.d.cfg.PurgeAfter.Milliseconds()
+	open := &wire.Open{Step: max(1, purgeAfter/3)} // the resolution at which heartbeat times are compared
 	if !x.d.env.Unlisted {
 		open.Self = x.d.store.local()
 	}
@@ -98,7 +95,8 @@ func (x *exchange) initiate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	plan := antientropy.Compare(antientropy.In(items, differing, buckets), rows, open.Step, x.d.acceptable())
+	recent := func(r *wire.Row) bool { return r.Age <= purgeAfter } // older rows are not requested
+	plan := antientropy.Compare(antientropy.In(items, differing, buckets), rows, open.Step, recent)
 	if !x.d.env.Unlisted {
 		if err := x.send(ctx, plan.Send, plan.SendHeartbeats); err != nil {
 			return err
@@ -144,12 +142,6 @@ func (x *exchange) readRows(buckets int) (differing []uint32, rows []wire.Row, e
 			return nil, nil, violation("got %T, want rows", f)
 		}
 	}
-}
-
-// acceptable returns a predicate that reports whether a remote row is recent enough to request.
-func (d *Discovery) acceptable() func(*wire.Row) bool {
-	oldest := d.cfg.PurgeAfter.Milliseconds()
-	return func(r *wire.Row) bool { return r.Age <= oldest }
 }
 
 // serve runs the responder's side of the exchange.

@@ -55,7 +55,7 @@ func (d *Discovery) runFormerProbes() {
 			if len(addrList) == 0 {
 				continue // the next event restarts the timer
 			}
-			if d.alone() {
+			if d.neighbors.alone() {
 				d.probeFormerAddrs(addrList)
 				tries++
 			}

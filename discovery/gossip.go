@@ -37,12 +37,12 @@ func (d *Discovery) dialLink(p PeerID) {
 		d.neighbors.dialFailed(p, err)
 		return
 	}
-	if !d.trackStream(s) {
+	if !d.streams.track(s) {
 		d.neighbors.dialFailed(p, &link.CloseError{Code: link.CodeOverloaded})
 		return
 	}
-	go func() { // Close waits for this goroutine through trackStream
-		defer d.untrackStream(s)
+	go func() { // Close waits for this goroutine through streamSet
+		defer d.streams.untrack(s)
 		n, r, err := d.greetOutbound(s)
 		if err != nil {
 			d.abortStream(s, err)
@@ -56,7 +56,7 @@ func (d *Discovery) dialLink(p PeerID) {
 // greetOutbound exchanges greetings on an outbound stream and registers the link.
 func (d *Discovery) greetOutbound(s transport.Stream) (*neighbor, *link.Reader, error) {
 	s.SetReadDeadline(time.Now().Add(greetTimeout))
-	n := d.newNeighbor(s, true)
+	n := newNeighbor(s, true)
 	r := link.NewReader(s, wire.MaxGossipFrame)
 	d.neighbors.greet(n)
 	if _, err := d.readGreeting(s, r); err != nil {
@@ -72,10 +72,10 @@ func (d *Discovery) greetOutbound(s transport.Stream) (*neighbor, *link.Reader, 
 
 // serveGossip handles a link that a peer opened.
 func (d *Discovery) serveGossip(s transport.Stream) {
-	if !d.trackStream(s) {
+	if !d.streams.track(s) {
 		return
 	}
-	defer d.untrackStream(s)
+	defer d.streams.untrack(s)
 	s.SetReadDeadline(time.Now().Add(greetTimeout))
 	r := link.NewReader(s, wire.MaxGossipFrame)
 	g, err := d.readGreeting(s, r)
@@ -91,7 +91,7 @@ func (d *Discovery) serveGossip(s transport.Stream) {
 	d.runLink(n, r)
 }
 
-func (d *Discovery) newNeighbor(s transport.Stream, dialed bool) *neighbor {
+func newNeighbor(s transport.Stream, dialed bool) *neighbor {
 	return &neighbor{
 		peer:   s.Peer(),
 		dialed: dialed,
@@ -104,7 +104,7 @@ func (d *Discovery) newNeighbor(s transport.Stream, dialed bool) *neighbor {
 
 // readGreeting reads the peer's greeting and applies the entry in it.
 func (d *Discovery) readGreeting(s transport.Stream, r *link.Reader) (*wire.Greeting, error) {
-	f, err := d.readFrame(r)
+	f, err := readFrame(r)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func violation(format string, args ...any) error {
 	return &violationError{fmt.Sprintf(format, args...)}
 }
 
-func (d *Discovery) readFrame(r *link.Reader) (wire.Frame, error) {
+func readFrame(r *link.Reader) (wire.Frame, error) {
 	body, err := r.Next()
 	if err != nil {
 		return nil, err
@@ -184,15 +184,13 @@ func (d *Discovery) abortStream(s transport.Stream, err error) {
 	switch {
 	case errors.Is(err, wire.ErrBadSignature):
 		s.Abort(link.CodeProtocolViolation)
-		d.logPenalty("peer banned", s.Peer(), err.Error())
-		d.store.countRejection("banned")
-		d.host.Ban(s.Peer(), banDuration)
+		d.scores.ban(s.Peer(), err.Error())
 		return
 	case isViolation:
 		code = link.CodeProtocolViolation
-		d.penalize(s.Peer(), cause.what)
+		d.scores.penalize(s.Peer(), cause.what)
 	case isClosed && !closed.Remote && closed.Code == link.CodeFrameTooLarge:
-		d.penalize(s.Peer(), "frame too large")
+		d.scores.penalize(s.Peer(), "frame too large")
 	case isTimeout(err):
 		code = link.CodeTimeout
 	}
@@ -232,7 +230,7 @@ func (d *Discovery) runLink(n *neighbor, r *link.Reader) {
 func (d *Discovery) readLink(n *neighbor, r *link.Reader) error {
 	limiter := rate.NewLimiter(workRate, workBurst)
 	for {
-		f, err := d.readFrame(r)
+		f, err := readFrame(r)
 		if err != nil {
 			return err
 		}
@@ -318,7 +316,7 @@ func (ns *neighborSet) admit(s transport.Stream, isolated bool) (*neighbor, link
 	if n := ns.links[drop]; n != nil {
 		ns.closeLink(n)
 	}
-	n := ns.d.newNeighbor(s, false)
+	n := newNeighbor(s, false)
 	ns.greetLocked(n)
 	ns.addLocked(n)
 	return n, 0
@@ -363,7 +361,7 @@ func (ns *neighborSet) remove(n *neighbor, failed bool) bool {
 
 // dialFailed records a dial that did not result in a link.
 func (ns *neighborSet) dialFailed(p PeerID, err error) {
-	ns.d.onDialFailure(p, err)
+	ns.d.conns.onDialFailure(p, err)
 	if ns.d.loopCtx.Err() == nil {
 		ns.d.log.Debug("failed to open a gossip link", "peer", p, "err", err)
 	}

@@ -67,10 +67,10 @@ func (s *store) mergeGroupListsLocked() map[PeerID]*wire.Entry {
 
 // serveGroups sends the complete list of this node's groups.
 func (d *Discovery) serveGroups(s transport.Stream) {
-	if !d.trackStream(s) {
+	if !d.streams.track(s) {
 		return
 	}
-	defer d.untrackStream(s)
+	defer d.streams.untrack(s)
 	list := wire.GroupList(d.Me().entry().Groups)
 	s.SetWriteDeadline(time.Now().Add(groupListTimeout))
 	if _, err := s.Write(wirefmt.Append(nil, &list)); err != nil {

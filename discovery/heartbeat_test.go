@@ -12,7 +12,7 @@ func TestHeartbeatAgeIsNeverNegative(t *testing.T) {
 		a := w.node()
 		b := w.node(a)
 		waitConverged(t, 10*time.Second, a, b)
-		a.sendHeartbeat()
+		a.local.sendHeartbeat()
 		a.neighbors.mu.Lock()
 		a.neighbors.flushHeartbeats(time.Now().Add(-time.Second))
 		a.neighbors.mu.Unlock()

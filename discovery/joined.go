@@ -36,7 +36,7 @@ type joinedGroups struct {
 
 // AddGroup implements [agent.Agent].
 func (na nodeAgent) AddGroup(group id.ID, name string) error {
-	return na.changeGroups("add a group", func(g *joinedGroups) (bool, error) {
+	return na.local.changeGroups("add a group", func(g *joinedGroups) (bool, error) {
 		names := g.names
 		name = withName(group, name).Name
 		old, known := names[group]
@@ -59,7 +59,7 @@ func (na nodeAgent) AddGroup(group id.ID, name string) error {
 
 // RemoveGroups implements [agent.Agent].
 func (na nodeAgent) RemoveGroups(groups ...id.ID) error {
-	return na.changeGroups("remove groups", func(g *joinedGroups) (bool, error) {
+	return na.local.changeGroups("remove groups", func(g *joinedGroups) (bool, error) {
 		before := len(g.names)
 		for _, group := range groups {
 			delete(g.names, group)
@@ -70,20 +70,20 @@ func (na nodeAgent) RemoveGroups(groups ...id.ID) error {
 }
 
 // changeGroups applies a change to the node's groups. change reports whether it has changed anything.
-func (d *Discovery) changeGroups(what string, change func(*joinedGroups) (bool, error)) error {
-	d.local.lock()
-	defer d.local.unlock()
-	if d.closed() {
+func (le *localEntry) changeGroups(what string, change func(*joinedGroups) (bool, error)) error {
+	le.lock()
+	defer le.unlock()
+	if le.d.closed() {
 		return fmt.Errorf("discovery: %s: %w", what, ErrClosed)
 	}
-	g := &d.local.groups
+	g := &le.groups
 	changed, err := change(g)
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
 	g.pending = g.pending || changed
 	if len(g.names) <= unbatchedGroups {
-		return d.updateLocked(what)
+		return le.updateLocked(what)
 	}
 	select {
 	case g.changed <- struct{}{}:
@@ -93,20 +93,20 @@ func (d *Discovery) changeGroups(what string, change func(*joinedGroups) (bool, 
 }
 
 // runGroupChanges publishes the batched changes of the node's groups.
-func (d *Discovery) runGroupChanges() {
+func (le *localEntry) runGroupChanges() {
 	for {
 		select {
-		case <-d.loopCtx.Done():
+		case <-le.d.loopCtx.Done():
 			return
-		case <-d.local.groups.changed:
+		case <-le.groups.changed:
 		}
 		select {
-		case <-d.loopCtx.Done():
+		case <-le.d.loopCtx.Done():
 			return
-		case <-time.After(minGroupsDelay + time.Duration(len(d.Me().entry().Groups))*groupsDelayPerItem):
+		case <-time.After(minGroupsDelay + time.Duration(len(le.d.Me().entry().Groups))*groupsDelayPerItem):
 		}
-		if err := d.updateLocal("update the groups"); err != nil && !d.closed() {
-			d.log.Warn("failed to announce this node's groups", "err", err)
+		if err := le.update("update the groups"); err != nil && !le.d.closed() {
+			le.d.log.Warn("failed to announce this node's groups", "err", err)
 		}
 	}
 }

@@ -16,9 +16,10 @@ import (
 // program that sustains more than one change per millisecond is throttled.
 const maxVersionLead = time.Second
 
-// localEntry serializes changes to this node's entry. The entry itself is kept in the store. The lock is a channel
-// instead of a mutex because its holder may sleep.
+// localEntry signs and announces this node's entry, heartbeats and departure, and assigns their timestamps under one
+// lock. The entry itself is kept in the store. The lock is a channel instead of a mutex because its holder may sleep.
 type localEntry struct {
+	d *Discovery
 	// sem is the lock. Its capacity is one.
 	sem chan struct{}
 	// changed signals that there is a version to announce. Its capacity is one.
@@ -30,23 +31,23 @@ type localEntry struct {
 	groups joinedGroups
 }
 
-func newLocalEntry(start, now int64) *localEntry {
+func newLocalEntry(d *Discovery, start int64) *localEntry {
 	return &localEntry{
-		sem: make(chan struct{}, 1), changed: make(chan struct{}, 1), start: start, since: now,
+		d: d, sem: make(chan struct{}, 1), changed: make(chan struct{}, 1), start: start, since: d.store.now(),
 		groups: joinedGroups{names: make(map[id.ID]string), changed: make(chan struct{}, 1)},
 	}
 }
 
-func (e *localEntry) lock()   { e.sem <- struct{}{} }
-func (e *localEntry) unlock() { <-e.sem }
+func (le *localEntry) lock()   { le.sem <- struct{}{} }
+func (le *localEntry) unlock() { <-le.sem }
 
 // timestamp returns the time to use in versions and heartbeats. It is the incarnation plus the elapsed time, so changes
 // to the wall clock do not affect it.
-func (e *localEntry) timestamp(now int64) int64 { return e.start + now - e.since }
+func (le *localEntry) timestamp(now int64) int64 { return le.start + now - le.since }
 
-func (e *localEntry) announce() {
+func (le *localEntry) announce() {
 	select {
-	case e.changed <- struct{}{}:
+	case le.changed <- struct{}{}:
 	default:
 	}
 }
@@ -75,32 +76,32 @@ func (d *Discovery) AddTags(names ...string) error {
 		}
 		input.WarnIfNormalized(d.log, "tag", name, clean)
 	}
-	return d.updateLocal("add tags", addTags(names))
+	return d.local.update("add tags", addTags(names))
 }
 
 // RemoveTags removes tags from this node's entry.
 func (d *Discovery) RemoveTags(names ...string) error {
-	return d.updateLocal("remove tags", removeTags(names))
+	return d.local.update("remove tags", removeTags(names))
 }
 
 // AddTicket adds a ticket to this node's entry. Every node in the network can read the ticket.
 func (d *Discovery) AddTicket(t tickets.Ticket) error {
-	return d.updateLocal("add ticket", addTicket(t))
+	return d.local.update("add ticket", addTicket(t))
 }
 
 // RemoveTicket removes the ticket with the given ID from this node's entry.
 func (d *Discovery) RemoveTicket(ticket id.ID) error {
-	return d.updateLocal("remove ticket", removeTickets(func(t tickets.Ticket) bool { return t.ID() == ticket }))
+	return d.local.update("remove ticket", removeTickets(func(t tickets.Ticket) bool { return t.ID() == ticket }))
 }
 
 // RemoveTicketsOf removes all tickets of a class from this node's entry.
 func (d *Discovery) RemoveTicketsOf(class id.ID) error {
-	return d.updateLocal("remove tickets", ofClass(class))
+	return d.local.update("remove tickets", ofClass(class))
 }
 
 // ReplaceTicket atomically replaces all tickets of t's class in this node's entry with t.
 func (d *Discovery) ReplaceTicket(t tickets.Ticket) error {
-	return d.updateLocal("replace ticket", func(e *wire.Entry) bool {
+	return d.local.update("replace ticket", func(e *wire.Entry) bool {
 		if len(e.Tickets) > 0 && onlyOfClass(e.Tickets, t) {
 			return false
 		}
@@ -131,91 +132,91 @@ func onlyOfClass(all []tickets.Ticket, t tickets.Ticket) bool {
 
 // AddStream and the following methods implement [agent.Agent].
 func (na nodeAgent) AddStream(stream id.ID, name string) error {
-	return na.updateLocal("add a stream", addNamed(fieldStreams, withName(stream, name)))
+	return na.local.update("add a stream", addNamed(fieldStreams, withName(stream, name)))
 }
 
 func (na nodeAgent) RemoveStreams(streams ...id.ID) error {
-	return na.updateLocal("remove streams", removeIDs(fieldStreams, streams))
+	return na.local.update("remove streams", removeIDs(fieldStreams, streams))
 }
 
 func (na nodeAgent) AddFunction(function id.ID, name string) error {
-	return na.updateLocal("add a function", addNamed(fieldFunctions, withName(function, name)))
+	return na.local.update("add a function", addNamed(fieldFunctions, withName(function, name)))
 }
 
 func (na nodeAgent) RemoveFunctions(functions ...id.ID) error {
-	return na.updateLocal("remove functions", removeIDs(fieldFunctions, functions))
+	return na.local.update("remove functions", removeIDs(fieldFunctions, functions))
 }
 
-// updateLocal applies edits to the local entry, signs and publishes the result, and schedules its announcement.
-func (d *Discovery) updateLocal(what string, changes ...edit) error {
-	d.local.lock()
-	defer d.local.unlock()
-	if d.closed() {
+// update applies edits to the local entry, signs and publishes the result, and schedules its announcement.
+func (le *localEntry) update(what string, changes ...edit) error {
+	le.lock()
+	defer le.unlock()
+	if le.d.closed() {
 		return fmt.Errorf("discovery: %s: %w", what, ErrClosed)
 	}
-	return d.updateLocked(what, changes...)
+	return le.updateLocked(what, changes...)
 }
 
-// updateLocked is updateLocal with the lock held. It includes the pending changes of the groups, so that an edit cannot
+// updateLocked is update with the lock held. It includes the pending changes of the groups, so that an edit cannot
 // take the space that they need.
-func (d *Discovery) updateLocked(what string, changes ...edit) error {
+func (le *localEntry) updateLocked(what string, changes ...edit) error {
 	var groups *groupList
-	if d.local.groups.pending {
-		groups = &groupList{groups: d.local.groups.sorted()}
+	if le.groups.pending {
+		groups = &groupList{groups: le.groups.sorted()}
 		changes = append(changes, setGroups(groups.groups))
 	}
-	before := PeerEntry{d.store.local().Entry.Entry}
-	after, err := before.editAt(time.UnixMilli(d.local.timestamp(d.store.now())), changes...)
+	before := PeerEntry{le.d.store.local().Entry.Entry}
+	after, err := before.editAt(time.UnixMilli(le.timestamp(le.d.store.now())), changes...)
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
 	if after.e == before.e {
 		return nil
 	}
-	d.throttle(after.entry().Update)
-	signed, err := after.Sign(d.env.Key)
+	le.throttle(after.entry().Update)
+	signed, err := after.Sign(le.d.env.Key)
 	if err != nil {
 		return fmt.Errorf("discovery: %s: %w", what, err)
 	}
-	d.store.change(func(c *catalog.Core, now int64) urgency {
+	le.d.store.change(func(c *catalog.Core, now int64) urgency {
 		c.SetLocal(&catalog.Record{Entry: signed.s.Entry, Signed: signed.s, Heartbeat: c.Local().Heartbeat, LastSeen: now})
 		if groups != nil {
-			d.store.groupLists[d.self], d.local.groups.pending = groups, false
+			le.d.store.groupLists[le.d.self], le.groups.pending = groups, false
 		}
 		return flushNow
 	})
-	d.local.announce()
+	le.announce()
 	return nil
 }
 
 // adoptIncarnation signs the local entry again if the host has raised its incarnation.
-func (d *Discovery) adoptIncarnation() {
-	start := int64(d.host.Incarnation())
-	if d.store.local().Start() >= start {
+func (le *localEntry) adoptIncarnation() {
+	start := int64(le.d.host.Incarnation())
+	if le.d.store.local().Start() >= start {
 		return
 	}
-	d.local.lock()
-	defer d.local.unlock()
-	e := *d.store.local().Entry.Entry
+	le.lock()
+	defer le.unlock()
+	e := *le.d.store.local().Entry.Entry
 	e.Start, e.Update = start, start
-	signed := wire.SignEntry(&e, d.env.Key)
-	d.store.change(func(c *catalog.Core, now int64) urgency {
-		d.local.start, d.local.since = start, now
-		d.store.duplicate = nil // this node has superseded the duplicate, which is detected again if it still runs
+	signed := wire.SignEntry(&e, le.d.env.Key)
+	le.d.store.change(func(c *catalog.Core, now int64) urgency {
+		le.start, le.since = start, now
+		le.d.store.duplicate = nil // this node has superseded the duplicate, which is detected again if it still runs
 		c.SetLocal(&catalog.Record{Entry: signed.Entry, Signed: signed, LastSeen: now})
 		return flushNow
 	})
-	d.local.announce()
-	d.registry.notifyAddrsChanged()
-	notifySources(d.sources)
+	le.announce()
+	le.d.registry.notifyAddrsChanged()
+	notifySources(le.d.sources)
 }
 
 // throttle sleeps until the version is at most maxVersionLead ahead of the clock.
-func (d *Discovery) throttle(version int64) {
-	if ahead := time.Duration(version-d.local.timestamp(d.store.now()))*time.Millisecond - maxVersionLead; ahead > 0 {
+func (le *localEntry) throttle(version int64) {
+	if ahead := time.Duration(version-le.timestamp(le.d.store.now()))*time.Millisecond - maxVersionLead; ahead > 0 {
 		select {
 		case <-time.After(ahead):
-		case <-d.loopCtx.Done():
+		case <-le.d.loopCtx.Done():
 		}
 	}
 }

@@ -13,8 +13,10 @@ const (
 	measureRetryDelay = time.Minute
 )
 
-// measurements holds the pending requests for round-trip times.
-type measurements struct {
+// rttProber measures round-trip times. It samples the open connections, probes random peers, and connects to the peers
+// that services ask for. At most one requested measurement of a peer is in flight.
+type rttProber struct {
+	d *Discovery
 	// kick signals that wanted has changed. Its capacity is one.
 	kick chan struct{}
 
@@ -26,69 +28,67 @@ type measurements struct {
 	failed map[PeerID]time.Time
 }
 
-func newMeasurements() *measurements {
-	return &measurements{kick: make(chan struct{}, 1), busy: make(map[PeerID]bool), failed: make(map[PeerID]time.Time)}
+func newRTTProber(d *Discovery) *rttProber {
+	return &rttProber{d: d, kick: make(chan struct{}, 1), busy: make(map[PeerID]bool), failed: make(map[PeerID]time.Time)}
 }
 
 // Measure implements [agent.Agent].
 func (na nodeAgent) Measure(peers []PeerID) {
-	m := na.measurements
-	m.mu.Lock()
-	m.wanted = append(m.wanted[:0], peers[:min(len(peers), maxMeasurements)]...)
-	m.mu.Unlock()
+	rp := na.prober
+	rp.mu.Lock()
+	rp.wanted = append(rp.wanted[:0], peers[:min(len(peers), maxMeasurements)]...)
+	rp.mu.Unlock()
 	select {
-	case m.kick <- struct{}{}:
+	case rp.kick <- struct{}{}:
 	default:
 	}
 }
 
 // runMeasurements starts measurements as they are requested.
-func (d *Discovery) runMeasurements() {
+func (rp *rttProber) runMeasurements() {
 	for {
 		select {
-		case <-d.loopCtx.Done():
+		case <-rp.d.loopCtx.Done():
 			return
-		case <-d.measurements.kick:
-			d.startMeasurements(time.Now())
+		case <-rp.kick:
+			rp.startMeasurements(time.Now())
 		}
 	}
 }
 
 // startMeasurements starts the requested measurements that are not already known, in flight or recently failed.
-func (d *Discovery) startMeasurements(now time.Time) {
-	m := d.measurements
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for p, at := range m.failed {
+func (rp *rttProber) startMeasurements(now time.Time) {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	for p, at := range rp.failed {
 		if now.Sub(at) >= measureRetryDelay {
-			delete(m.failed, p)
+			delete(rp.failed, p)
 		}
 	}
-	for _, p := range m.wanted {
-		if _, failed := m.failed[p]; failed || m.busy[p] || len(m.busy) >= maxMeasurements || p == d.self || d.store.measured(p) {
+	for _, p := range rp.wanted {
+		if _, failed := rp.failed[p]; failed || rp.busy[p] || len(rp.busy) >= maxMeasurements || p == rp.d.self || rp.d.store.measured(p) {
 			continue
 		}
-		m.busy[p] = true
-		d.loops.Go(func() { d.measure(p) })
+		rp.busy[p] = true
+		rp.d.loops.Go(func() { rp.measure(p) })
 	}
-	m.wanted = m.wanted[:0]
+	rp.wanted = rp.wanted[:0]
 }
 
 // measure connects to a peer, which makes the host measure the round-trip time.
-func (d *Discovery) measure(p PeerID) {
-	ctx, cancel := context.WithTimeout(d.loopCtx, probeTimeout)
+func (rp *rttProber) measure(p PeerID) {
+	ctx, cancel := context.WithTimeout(rp.d.loopCtx, probeTimeout)
 	defer cancel()
-	err := d.host.Connect(ctx, PeerAddr{ID: p})
-	m := d.measurements
-	m.mu.Lock()
-	delete(m.busy, p)
+	err := rp.d.host.Connect(ctx, PeerAddr{ID: p})
+	rp.mu.Lock()
+	delete(rp.busy, p)
 	if err != nil {
-		m.failed[p] = time.Now()
+		rp.failed[p] = time.Now()
 	}
-	m.mu.Unlock()
+	rp.mu.Unlock()
 	if err == nil {
-		d.sampleRTT(p) // notifies the watchers of a first measurement
-	} else if d.loopCtx.Err() == nil {
-		d.onDialFailure(p, err)
+		rp.sample(p) // notifies the watchers of a first measurement
+	} else if rp.d.loopCtx.Err() == nil {
+		rp.d.conns.onDialFailure(p, err)
 	}
 }

@@ -62,7 +62,7 @@ type pendingHeartbeat struct {
 // neighborSet manages a node's gossip links and the contacts that it is trying to reach.
 type neighborSet struct {
 	d *Discovery
-	// kick wakes runNeighbors. Its capacity is one.
+	// kick wakes run. Its capacity is one.
 	kick chan struct{}
 
 	// mu guards all following fields.
@@ -149,14 +149,13 @@ func (ns *neighborSet) resetBackoff(p PeerID) {
 	ns.wake()
 }
 
-// runNeighbors maintains the gossip links and dials the contacts.
-func (d *Discovery) runNeighbors() {
-	ns := d.neighbors
+// run maintains the gossip links and dials the contacts.
+func (ns *neighborSet) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
-		case <-d.loopCtx.Done():
+		case <-ns.d.loopCtx.Done():
 			return
 		case <-ns.kick:
 		case <-timer.C:
@@ -245,7 +244,7 @@ func (ns *neighborSet) stepSyncs(now time.Time) (next time.Time) {
 }
 
 func (ns *neighborSet) syncNeighbor(n *neighbor) {
-	err := ns.d.runSync(ns.d.loopCtx, n.peer)
+	err := ns.d.syncs.run(ns.d.loopCtx, n.peer)
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
 	ns.activeSyncs--
@@ -346,7 +345,7 @@ func (ns *neighborSet) closeLink(n *neighbor) {
 	if ns.links[n.peer] == n {
 		ns.core.StartClose(n.peer)
 	}
-	ns.d.background(n.stream, func() {
+	ns.d.streams.background(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), linkCloseTimeout)
 		defer cancel()
 		n.w.Close(ctx)
@@ -356,4 +355,12 @@ func (ns *neighborSet) closeLink(n *neighbor) {
 			n.stream.Abort(link.CodeSuccess)
 		}
 	})
+}
+
+// alone reports whether the node has no neighbors.
+func (ns *neighborSet) alone() bool {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	_, alone := ns.core.Alone()
+	return alone
 }

@@ -19,29 +19,29 @@ const (
 	maxConnsForProbe = 32
 )
 
-// runProbes measures round-trip times.
-func (d *Discovery) runProbes() {
+// runProbes samples the open connections and probes other peers, both periodically.
+func (rp *rttProber) runProbes() {
 	sampleTick := time.NewTicker(sampleInterval)
 	defer sampleTick.Stop()
-	probe := time.NewTimer(d.nextProbe())
+	probe := time.NewTimer(rp.nextProbe())
 	defer probe.Stop()
 	for {
 		select {
-		case <-d.loopCtx.Done():
+		case <-rp.d.loopCtx.Done():
 			return
 		case <-sampleTick.C:
-			for _, p := range d.host.Peers() {
-				d.sampleRTT(p)
+			for _, p := range rp.d.host.Peers() {
+				rp.sample(p)
 			}
 		case <-probe.C:
-			d.probe()
-			probe.Reset(d.nextProbe())
+			rp.probe()
+			probe.Reset(rp.nextProbe())
 		}
 	}
 }
 
-func (d *Discovery) nextProbe() time.Duration {
-	return scale(d.cfg.RTTProbeInterval, 0.5+rand.Float64())
+func (rp *rttProber) nextProbe() time.Duration {
+	return scale(rp.d.cfg.RTTProbeInterval, 0.5+rand.Float64())
 }
 
 // measured reports whether the round-trip time to a peer is known.
@@ -52,10 +52,10 @@ func (s *store) measured(p PeerID) bool {
 	return ok
 }
 
-// sampleRTT records the round-trip time that the host has measured for a peer.
-func (d *Discovery) sampleRTT(p PeerID) {
-	if rtt, ok := d.host.RTT(p); ok {
-		nodeAgent{d}.ObserveRTT(p, rtt)
+// sample records the round-trip time that the host has measured for a peer.
+func (rp *rttProber) sample(p PeerID) {
+	if rtt, ok := rp.d.host.RTT(p); ok {
+		nodeAgent{rp.d}.ObserveRTT(p, rtt)
 	}
 }
 
@@ -80,22 +80,22 @@ func (na nodeAgent) ObserveRTT(p PeerID, rtt time.Duration) {
 }
 
 // probe connects to a few random peers, so that the host measures their round-trip times.
-func (d *Discovery) probe() {
-	connected := d.host.Peers()
-	n := min(d.cfg.RTTProbes, maxConnsForProbe-len(connected))
+func (rp *rttProber) probe() {
+	connected := rp.d.host.Peers()
+	n := min(rp.d.cfg.RTTProbes, maxConnsForProbe-len(connected))
 	if n <= 0 {
 		return
 	}
-	others := slices.DeleteFunc(d.store.candidates(), func(p PeerID) bool { return slices.Contains(connected, p) })
+	others := slices.DeleteFunc(rp.d.store.candidates(), func(p PeerID) bool { return slices.Contains(connected, p) })
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	var wg sync.WaitGroup
 	for _, p := range others[:min(n, len(others))] {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(d.loopCtx, probeTimeout)
+			ctx, cancel := context.WithTimeout(rp.d.loopCtx, probeTimeout)
 			defer cancel()
-			if err := d.host.Connect(ctx, PeerAddr{ID: p}); err != nil && d.loopCtx.Err() == nil {
-				d.log.Debug("probe failed", "peer", p, "err", err)
-				d.onDialFailure(p, err)
+			if err := rp.d.host.Connect(ctx, PeerAddr{ID: p}); err != nil && rp.d.loopCtx.Err() == nil {
+				rp.d.log.Debug("probe failed", "peer", p, "err", err)
+				rp.d.conns.onDialFailure(p, err)
 			}
 		})
 	}

@@ -56,7 +56,7 @@ func (r *hostRegistry) watchProcess(f local.Entry) {
 	r.d.loops.Go(func() {
 		defer r.exits.remove(l)
 		if f.AwaitExit(r.d.loopCtx) {
-			r.d.onProcessExit(l)
+			r.d.conns.onProcessExit(l)
 		}
 	})
 }
@@ -83,15 +83,15 @@ func (e *exitWatcher) remove(l peerInstance) {
 
 // onProcessExit marks a peer as lost after its process has exited. The peer stays in the catalog briefly, because
 // services may still have to read its last messages.
-func (d *Discovery) onProcessExit(l peerInstance) {
-	d.host.ReportExit(l.peer, l.incarnation)
+func (c *connMonitor) onProcessExit(l peerInstance) {
+	c.d.host.ReportExit(l.peer, l.incarnation)
 	select {
 	case <-time.After(inboundGrace):
-	case <-d.loopCtx.Done():
+	case <-c.d.loopCtx.Done():
 		return
 	}
-	if d.store.markLost(l.peer, l.incarnation) {
-		d.log.Info("peer lost", "peer", l.peer, "err", "its process on this host has exited")
-		d.presumeDead(l, 0)
+	if c.d.store.markLost(l.peer, l.incarnation) {
+		c.d.log.Info("peer lost", "peer", l.peer, "err", "its process on this host has exited")
+		c.presumeDead(l, 0)
 	}
 }

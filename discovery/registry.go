@@ -28,7 +28,7 @@ type hostRegistry struct {
 	// arrived receives newly connected peers.
 	arrived chan peerInstance
 	exits   exitWatcher
-	// stopped is closed when runRegistry has exited.
+	// stopped is closed when run has exited.
 	stopped chan struct{}
 
 	// mu guards all following fields.
@@ -96,35 +96,34 @@ func claim(reg *local.Registry) error {
 	}
 }
 
-// runRegistry publishes this node and polls for other nodes.
-func (d *Discovery) runRegistry() {
-	s := d.registry
-	defer close(s.stopped)
-	s.poll(true)
-	d.firstRound.registryRead.Store(true)
-	if len(s.regs) == 0 {
+// run publishes this node and polls for other nodes.
+func (r *hostRegistry) run() {
+	defer close(r.stopped)
+	r.poll(true)
+	r.d.firstRound.registryRead.Store(true)
+	if len(r.regs) == 0 {
 		return
 	}
 	timer := time.NewTimer(registryPollAlone)
 	defer timer.Stop()
 	for {
 		select {
-		case <-d.loopCtx.Done():
+		case <-r.d.loopCtx.Done():
 			return
-		case <-s.addrsChanged:
-			s.poll(true)
-		case p := <-s.missing:
-			for _, reg := range s.regs {
+		case <-r.addrsChanged:
+			r.poll(true)
+		case p := <-r.missing:
+			for _, reg := range r.regs {
 				reg.Unreachable(p)
 			}
-		case l := <-s.arrived:
-			if !s.watchPeer(l) {
+		case l := <-r.arrived:
+			if !r.watchPeer(l) {
 				timer.Reset(registryPollAlone) // the peer may be about to publish itself
 			}
 		case <-timer.C:
-			s.poll(false)
+			r.poll(false)
 			interval := registryPollConnected
-			if d.alone() {
+			if r.d.neighbors.alone() {
 				interval = registryPollAlone
 			}
 			timer.Reset(interval)
@@ -243,12 +242,4 @@ func (r *hostRegistry) status() RegistryStatus {
 		return RegistryStatus{Dirs: slices.Clone(r.dirs), Err: errors.Join(r.errs...)}
 	}
 	return RegistryStatus{Dirs: usable}
-}
-
-// alone reports whether the node has no neighbors.
-func (d *Discovery) alone() bool {
-	d.neighbors.mu.Lock()
-	defer d.neighbors.mu.Unlock()
-	_, alone := d.neighbors.core.Alone()
-	return alone
 }

@@ -28,8 +28,9 @@ const (
 // maxScores limits the number of peers that are tracked. The least recently seen peer is evicted first.
 const maxScores = 1024
 
-// scoreboard tracks each peer's protocol violations and sync requests.
+// scoreboard tracks each peer's protocol violations and sync requests, and disconnects or bans violators.
 type scoreboard struct {
+	d *Discovery
 	// warnings rate-limits the log messages about violations.
 	warnings *rate.Limiter
 
@@ -43,8 +44,8 @@ type peerScore struct {
 	serves  *rate.Limiter
 }
 
-func newScoreboard() *scoreboard {
-	return &scoreboard{warnings: rate.NewLimiter(rate.Every(warnInterval), warnBurst), peers: make(map[PeerID]*peerScore)}
+func newScoreboard(d *Discovery) *scoreboard {
+	return &scoreboard{d: d, warnings: rate.NewLimiter(rate.Every(warnInterval), warnBurst), peers: make(map[PeerID]*peerScore)}
 }
 
 // getLocked returns a peer's score, creating it if necessary.
@@ -103,23 +104,28 @@ const (
 )
 
 // logPenalty logs the action taken against a misbehaving peer.
-func (d *Discovery) logPenalty(what string, p PeerID, reason string) {
+func (s *scoreboard) logPenalty(what string, p PeerID, reason string) {
 	level := slog.LevelWarn
-	if !d.scores.warnings.Allow() {
+	if !s.warnings.Allow() {
 		level = slog.LevelDebug
 	}
-	d.log.Log(d.loopCtx, level, what, "peer", p, "reason", reason)
+	s.d.log.Log(s.d.loopCtx, level, what, "peer", p, "reason", reason)
 }
 
 // penalize closes the connections of a peer that violated the protocol, and bans the peer on its third strike.
-func (d *Discovery) penalize(p PeerID, what string) {
-	d.store.countRejection("violation")
-	if d.scores.strike(p, time.Now()) {
-		d.logPenalty("peer banned", p, what)
-		d.store.countRejection("banned")
-		d.host.Ban(p, banDuration)
+func (s *scoreboard) penalize(p PeerID, what string) {
+	s.d.store.countRejection("violation")
+	if s.strike(p, time.Now()) {
+		s.ban(p, what)
 		return
 	}
-	d.logPenalty("peer disconnected", p, what)
-	d.host.Disconnect(p, link.CodeProtocolViolation)
+	s.logPenalty("peer disconnected", p, what)
+	s.d.host.Disconnect(p, link.CodeProtocolViolation)
+}
+
+// ban rejects the connections of a peer for banDuration.
+func (s *scoreboard) ban(p PeerID, reason string) {
+	s.logPenalty("peer banned", p, reason)
+	s.d.store.countRejection("banned")
+	s.d.host.Ban(p, banDuration)
 }

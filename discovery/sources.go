@@ -45,7 +45,7 @@ func (s *source) Listeners() []transport.Listener { return s.d.host.Listeners() 
 func (s *source) AddAddrs(a PeerAddr)             { s.d.host.Learn(a) }
 func (s *source) Unlisted() bool                  { return s.d.env.Unlisted }
 func (s *source) AddrsChanged() <-chan struct{}   { return s.addrsChanged }
-func (s *source) Alone() bool                     { return s.d.alone() }
+func (s *source) Alone() bool                     { return s.d.neighbors.alone() }
 func (s *source) NumPeers() int                   { return s.d.store.size() }
 func (s *source) Knows(p PeerID) bool             { return s.d.store.known(p) }
 func (s *source) ObservePublicIP(ip netip.Addr)   { s.d.unreachable.addOwn(ip) }

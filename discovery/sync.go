@@ -35,8 +35,9 @@ var ErrSelf = errors.New("discovery: the peer is this node")
 // errUnfinished reports that a sync reached maxSyncRounds. The updates transferred so far remain applied.
 var errUnfinished = errors.New("catalogs differ too much for one sync")
 
-// syncLimiter limits the syncs in progress, in total and per peer.
-type syncLimiter struct {
+// syncer runs and serves catalog syncs. At most one sync per peer is in progress in each direction.
+type syncer struct {
+	d *Discovery
 	// serving is a semaphore for inbound syncs.
 	serving chan struct{}
 
@@ -47,8 +48,9 @@ type syncLimiter struct {
 	last     SyncStatus
 }
 
-func newSyncLimiter() *syncLimiter {
-	return &syncLimiter{
+func newSyncer(d *Discovery) *syncer {
+	return &syncer{
+		d:        d,
 		serving:  make(chan struct{}, maxServedSyncs),
 		outbound: make(map[PeerID]chan struct{}),
 		inbound:  make(map[PeerID]bool),
@@ -56,22 +58,22 @@ func newSyncLimiter() *syncLimiter {
 }
 
 // acquireOutbound waits until this node has no other outbound sync with the peer.
-func (s *syncLimiter) acquireOutbound(ctx context.Context, p PeerID) (done func(), err error) {
+func (sy *syncer) acquireOutbound(ctx context.Context, p PeerID) (done func(), err error) {
 	for {
-		s.mu.Lock()
-		busy := s.outbound[p]
+		sy.mu.Lock()
+		busy := sy.outbound[p]
 		if busy == nil {
 			finished := make(chan struct{})
-			s.outbound[p] = finished
-			s.mu.Unlock()
+			sy.outbound[p] = finished
+			sy.mu.Unlock()
 			return func() {
-				s.mu.Lock()
-				delete(s.outbound, p)
-				s.mu.Unlock()
+				sy.mu.Lock()
+				delete(sy.outbound, p)
+				sy.mu.Unlock()
 				close(finished)
 			}, nil
 		}
-		s.mu.Unlock()
+		sy.mu.Unlock()
 		select {
 		case <-busy:
 		case <-ctx.Done():
@@ -82,24 +84,24 @@ func (s *syncLimiter) acquireOutbound(ctx context.Context, p PeerID) (done func(
 
 // acquireInbound waits for a slot to serve the peer. It fails if the peer is already being served or the wait times
 // out.
-func (s *syncLimiter) acquireInbound(ctx context.Context, p PeerID) (done func(), ok bool) {
-	s.mu.Lock()
-	if s.inbound[p] {
-		s.mu.Unlock()
+func (sy *syncer) acquireInbound(ctx context.Context, p PeerID) (done func(), ok bool) {
+	sy.mu.Lock()
+	if sy.inbound[p] {
+		sy.mu.Unlock()
 		return nil, false
 	}
-	s.inbound[p] = true
-	s.mu.Unlock()
+	sy.inbound[p] = true
+	sy.mu.Unlock()
 	forget := func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.inbound, p)
+		sy.mu.Lock()
+		defer sy.mu.Unlock()
+		delete(sy.inbound, p)
 	}
 	timeout := time.NewTimer(syncQueueTimeout)
 	defer timeout.Stop()
 	select {
-	case s.serving <- struct{}{}:
-		return func() { <-s.serving; forget() }, true
+	case sy.serving <- struct{}{}:
+		return func() { <-sy.serving; forget() }, true
 	case <-timeout.C:
 	case <-ctx.Done():
 	}
@@ -128,7 +130,7 @@ func (d *Discovery) Dial(ctx context.Context, peers ...PeerAddr) error {
 		d.neighbors.startAttempt(a)
 		wg.Go(func() {
 			defer func() { <-slots }()
-			errs[i] = d.connectAndSync(ctx, a)
+			errs[i] = d.syncs.connectAndSync(ctx, a)
 			d.neighbors.finishAttempt(a.ID, errs[i])
 		})
 	}
@@ -146,21 +148,21 @@ func (d *Discovery) SyncWith(ctx context.Context, peer PeerAddr) error {
 	case peer.ID == d.self:
 		return ErrSelf
 	}
-	return d.connectAndSync(ctx, peer)
+	return d.syncs.connectAndSync(ctx, peer)
 }
 
 // connectAndSync connects to a peer and synchronizes catalogs with it.
-func (d *Discovery) connectAndSync(ctx context.Context, a PeerAddr) error {
+func (sy *syncer) connectAndSync(ctx context.Context, a PeerAddr) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(d.loopCtx, cancel)()
+	defer context.AfterFunc(sy.d.loopCtx, cancel)()
 	if len(a.Addrs) > 0 {
-		d.host.Learn(a)
+		sy.d.host.Learn(a)
 	}
-	if err := d.host.Connect(ctx, a); err != nil {
-		return fmt.Errorf("discovery: reach %s: %w", d.Describe(a.ID), err)
+	if err := sy.d.host.Connect(ctx, a); err != nil {
+		return fmt.Errorf("discovery: reach %s: %w", sy.d.Describe(a.ID), err)
 	}
-	return d.runSync(ctx, a.ID)
+	return sy.run(ctx, a.ID)
 }
 
 // dialContact makes one attempt to reach a contact and records the result.
@@ -168,7 +170,7 @@ func (d *Discovery) dialContact(a PeerAddr) {
 	ctx, cancel := context.WithTimeout(d.loopCtx, 2*dialTimeout)
 	defer cancel()
 	d.warnIfLoopbackOnly(a.Addrs)
-	err := d.connectAndSync(ctx, a)
+	err := d.syncs.connectAndSync(ctx, a)
 	if err != nil && d.loopCtx.Err() == nil {
 		d.log.Debug("contact not reached", "peer", a.ID, "err", err)
 	}
@@ -178,17 +180,17 @@ func (d *Discovery) dialContact(a PeerAddr) {
 	}
 }
 
-// runSync synchronizes catalogs with a peer, as the initiator.
-func (d *Discovery) runSync(ctx context.Context, p PeerID) error {
-	done, err := d.syncs.acquireOutbound(ctx, p)
+// run synchronizes catalogs with a peer, as the initiator.
+func (sy *syncer) run(ctx context.Context, p PeerID) error {
+	done, err := sy.acquireOutbound(ctx, p)
 	if err != nil {
-		return fmt.Errorf("discovery: sync with %s: %w", d.Describe(p), err)
+		return fmt.Errorf("discovery: sync with %s: %w", sy.d.Describe(p), err)
 	}
 	defer done()
 	status := SyncStatus{Peer: p, At: time.Now()}
 	canRetry := true
 	for round := 1; ; round++ {
-		x, err := d.exchangeWith(ctx, p)
+		x, err := sy.exchangeWith(ctx, p)
 		if canRetry && x != nil && isConnectionLoss(err) && ctx.Err() == nil {
 			canRetry = false // retry once, because the connection may predate a restart of the peer
 			continue
@@ -206,13 +208,13 @@ func (d *Discovery) runSync(ctx context.Context, p PeerID) error {
 		}
 	}
 	status.Took = time.Since(status.At)
-	d.syncs.setLast(status)
+	sy.setLast(status)
 	if status.Err != nil {
-		d.metrics.syncsFailed.Inc()
-		return fmt.Errorf("discovery: sync with %s: %w", d.Describe(p), status.Err)
+		sy.d.metrics.syncsFailed.Inc()
+		return fmt.Errorf("discovery: sync with %s: %w", sy.d.Describe(p), status.Err)
 	}
-	d.metrics.syncs.Inc()
-	d.log.Debug("catalogs synchronized", "peer", p, "sent", status.Sent, "received", status.Received, "took", status.Took)
+	sy.d.metrics.syncs.Inc()
+	sy.d.log.Debug("catalogs synchronized", "peer", p, "sent", status.Sent, "received", status.Received, "took", status.Took)
 	return nil
 }
 
@@ -226,41 +228,41 @@ func isConnectionLoss(err error) bool {
 	return code == link.CodeUnexpectedClose || code == link.CodeSupplanted
 }
 
-func (s *syncLimiter) setLast(status SyncStatus) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.last = status
+func (sy *syncer) setLast(status SyncStatus) {
+	sy.mu.Lock()
+	defer sy.mu.Unlock()
+	sy.last = status
 }
 
-func (d *Discovery) exchangeWith(ctx context.Context, p PeerID) (*exchange, error) {
+func (sy *syncer) exchangeWith(ctx context.Context, p PeerID) (*exchange, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	s, err := d.host.Open(ctx, p, protocolSync)
+	s, err := sy.d.host.Open(ctx, p, protocolSync)
 	if err != nil {
 		return nil, err
 	}
-	if !d.trackStream(s) {
-		if !d.closed() {
+	if !sy.d.streams.track(s) {
+		if !sy.d.closed() {
 			return nil, &link.CloseError{Code: link.CodeOverloaded}
 		}
 		return nil, ErrClosed
 	}
-	defer d.untrackStream(s)
+	defer sy.d.streams.untrack(s)
 	defer context.AfterFunc(ctx, func() { s.Abort(link.CodeCancelled) })()
-	x := d.newExchange(s)
-	return x, d.closeExchange(ctx, x, x.initiate(ctx))
+	x := sy.d.newExchange(s)
+	return x, sy.closeExchange(ctx, x, x.initiate(ctx))
 }
 
 // closeExchange closes the stream of an exchange. A completed exchange succeeds even if closing fails, because the peer
 // may have closed the stream first.
-func (d *Discovery) closeExchange(ctx context.Context, x *exchange, err error) error {
-	d.store.flush()
+func (sy *syncer) closeExchange(ctx context.Context, x *exchange, err error) error {
+	sy.d.store.flush()
 	if err == nil {
 		x.w.Close(ctx)
 		x.stream.Close()
 		return nil
 	}
-	d.abortStream(x.stream, err)
+	sy.d.abortStream(x.stream, err)
 	x.w.Abort(link.CodeOf(err))
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -268,26 +270,26 @@ func (d *Discovery) closeExchange(ctx context.Context, x *exchange, err error) e
 	return err
 }
 
-// serveSync handles an inbound sync or notification.
-func (d *Discovery) serveSync(s transport.Stream) {
-	if !d.trackStream(s) {
+// serve handles an inbound sync or notification.
+func (sy *syncer) serve(s transport.Stream) {
+	if !sy.d.streams.track(s) {
 		return
 	}
-	defer d.untrackStream(s)
-	if !d.scores.allowSync(s.Peer(), time.Now()) {
-		d.store.countRejection("overloaded")
+	defer sy.d.streams.untrack(s)
+	if !sy.d.scores.allowSync(s.Peer(), time.Now()) {
+		sy.d.store.countRejection("overloaded")
 		s.Abort(link.CodeOverloaded)
 		return
 	}
-	done, ok := d.syncs.acquireInbound(d.loopCtx, s.Peer())
+	done, ok := sy.acquireInbound(sy.d.loopCtx, s.Peer())
 	if !ok {
-		d.store.countRejection("overloaded")
+		sy.d.store.countRejection("overloaded")
 		s.Abort(link.CodeOverloaded)
 		return
 	}
 	defer done()
-	ctx, cancel := context.WithTimeout(d.loopCtx, syncTimeout)
+	ctx, cancel := context.WithTimeout(sy.d.loopCtx, syncTimeout)
 	defer cancel()
-	x := d.newExchange(s)
-	d.closeExchange(ctx, x, x.serve(ctx))
+	x := sy.d.newExchange(s)
+	sy.closeExchange(ctx, x, x.serve(ctx))
 }
