@@ -202,7 +202,7 @@ func (g *Group[C, Q, R]) Committed() Index { return Index(g.host.Applied()) }
 // Members returns all members, including this one, sorted by peer id. It is empty until this member has joined.
 func (g *Group[C, Q, R]) Members() []Member {
 	s := g.host.State()
-	return members(g.host, s, g.host.NextType(s))
+	return members(g.host, s, g.host.Types().Next(s))
 }
 
 // Bonds returns the established bonds, sorted by peer id.
@@ -211,7 +211,7 @@ func (g *Group[C, Q, R]) Bonds() []Bond { return wantBonds(g.host, g.host.State(
 // Status returns this member's view of the group. It also works after the group is closed.
 func (g *Group[C, Q, R]) Status() Status {
 	s := g.host.State()
-	next := g.host.NextType(s)
+	next := g.host.Types().Next(s)
 	st := Status{
 		role:      g.host.RoleName(s),
 		names:     g.host.Names(),
@@ -264,7 +264,7 @@ func members(g *host.Group, s *host.State, next string) []Member {
 			Reachable:  m.Reachable,
 			LastSeen:   g.Time(m.LastSeen),
 			Stalled:    g.Time(m.Stalled),
-			Outdated:   g.UpgradeBlocker(s, m.Peer, next) != "",
+			Outdated:   g.Types().Blocker(s, m.Peer, next) != "",
 		})
 	}
 	return out

@@ -152,7 +152,7 @@ func (g *Group) AwaitRead(ctx context.Context, r *Read) (reusable bool, err erro
 	select {
 	case <-r.done:
 		if r.round != 0 {
-			g.callerResumed(r.round)
+			g.direct.callerResumed(r.round)
 		}
 		if !r.ok && r.cause != nil {
 			return true, r.cause

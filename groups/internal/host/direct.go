@@ -21,6 +21,7 @@ const directTimeout = time.Millisecond
 //
 // Both lists are bounded by the number of callers plus the reads that they cancel within directTimeout.
 type directReads struct {
+	g     *Group
 	timer wakeTimer // fires at deadline; has its own lock
 
 	// Group.mu guards the following fields.
@@ -36,49 +37,47 @@ type directReads struct {
 }
 
 // confirmLocked confirms a read with a direct round if possible, and with the engine otherwise.
-func (g *Group) confirmLocked(r *Read) {
+func (d *directReads) confirmLocked(r *Read) {
 	if r.Span != nil { // only the engine records the time of confirmation
-		g.mailbox.in.reads = append(g.mailbox.in.reads, r)
-		g.startLoopLocked()
+		d.g.mailbox.in.reads = append(d.g.mailbox.in.reads, r)
+		d.g.startLoopLocked()
 		return
 	}
-	g.direct.next = append(g.direct.next, r)
-	g.startRoundLocked()
+	d.next = append(d.next, r)
+	d.startRoundLocked()
 }
 
 // startRoundLocked starts the next round if reads are waiting and the previous round has finished. If no direct round
 // is possible, it passes the reads to the engine.
-func (g *Group) startRoundLocked() {
-	d := &g.direct
+func (d *directReads) startRoundLocked() {
 	if len(d.next) == 0 || len(d.reads) > 0 || d.resuming > 0 {
 		return
 	}
-	now := g.svc.now()
+	now := d.g.svc.now()
 	var request *wire.Raft
-	if g.directBond != nil && g.quiescence == nil {
-		request, d.index = g.heartbeats.StartRound(now, directTimeout, d.rounds+1)
+	if d.g.directBond != nil && d.g.idle.quiescence == nil {
+		request, d.index = d.g.heartbeats.StartRound(now, directTimeout, d.rounds+1)
 	}
 	if request == nil {
-		g.fallBackToEngineLocked()
+		d.fallBackToEngineLocked()
 		return
 	}
 	d.rounds++
 	d.reads, d.next = d.next, d.reads
-	d.request, d.bond, d.deadline = request, g.directBond, now+directTimeout
+	d.request, d.bond, d.deadline = request, d.g.directBond, now+directTimeout
 	d.timer.set(d.deadline)
 	if !d.bond.Send(request) {
-		g.fallBackToEngineLocked()
+		d.fallBackToEngineLocked()
 	}
 }
 
-// handleDirectResponseLocked serves the reads of the current round if m is its response. It returns false if the
+// handleResponseLocked serves the reads of the current round if m is its response. It returns false if the
 // message is for the engine.
-func (g *Group) handleDirectResponseLocked(from *bond.Bond, m *wire.Raft) bool {
+func (d *directReads) handleResponseLocked(from *bond.Bond, m *wire.Raft) bool {
 	if !core.IsDirectResponse(m) {
 		return false
 	}
-	d := &g.direct
-	if len(d.reads) == 0 || from != d.bond || !g.heartbeats.Confirms(d.request, m) {
+	if len(d.reads) == 0 || from != d.bond || !d.g.heartbeats.Confirms(d.request, m) {
 		return true
 	}
 	if len(d.reads) > 1 { // the last caller to resume starts the next round and is not part of it
@@ -88,42 +87,41 @@ func (g *Group) handleDirectResponseLocked(from *bond.Bond, m *wire.Raft) bool {
 		if d.resuming > 0 {
 			r.round = d.rounds
 		}
-		g.progress.serve(r, d.index) // with the lock held, so that a change of history resubmits the read
+		d.g.progress.serve(r, d.index) // with the lock held, so that a change of history resubmits the read
 	}
 	d.reads = recycle(d.reads)
-	g.startRoundLocked()
+	d.startRoundLocked()
 	return true
 }
 
 // callerResumed records that a caller that shared the given round with other callers has resumed.
-func (g *Group) callerResumed(round uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if d := &g.direct; round == d.rounds && d.resuming > 0 {
+func (d *directReads) callerResumed(round uint64) {
+	d.g.mu.Lock()
+	defer d.g.mu.Unlock()
+	if round == d.rounds && d.resuming > 0 {
 		d.resuming--
-		g.startRoundLocked()
+		d.startRoundLocked()
 	}
 }
 
 // expireRound aborts the last round if its deadline is not after now. That happens if the response is late, or if a
 // caller has canceled its read or is still waiting for the state machine.
-func (g *Group) expireRound(now time.Duration) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if d := &g.direct; d.deadline <= now && !g.mailbox.closed {
-		g.fallBackToEngineLocked()
+func (d *directReads) expireRound(now time.Duration) {
+	d.g.mu.Lock()
+	defer d.g.mu.Unlock()
+	if d.deadline <= now && !d.g.mailbox.closed {
+		d.fallBackToEngineLocked()
 	}
 }
 
 // fallBackToEngineLocked aborts the round in flight, if any, and moves all waiting reads to the mailbox.
-func (g *Group) fallBackToEngineLocked() {
-	d := &g.direct
+func (d *directReads) fallBackToEngineLocked() {
 	for _, r := range d.reads {
 		r.DirectTimedOut = true
 	}
 	if len(d.reads)+len(d.next) > 0 {
-		g.mailbox.in.reads = append(append(g.mailbox.in.reads, d.reads...), d.next...)
-		g.startLoopLocked()
+		d.g.mailbox.in.reads = append(append(d.g.mailbox.in.reads, d.reads...), d.next...)
+		d.g.startLoopLocked()
 	}
 	d.reads, d.next, d.resuming = recycle(d.reads), recycle(d.next), 0
 }

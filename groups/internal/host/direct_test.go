@@ -34,9 +34,9 @@ func TestDirectReadTimeoutFallsBackToEngine(t *testing.T) {
 	g.mu.Lock()
 	g.direct.reads, g.direct.deadline = []*Read{r}, due
 	g.mu.Unlock()
-	g.expireRound(due - 1) // the timer of an earlier round
-	g.expireRound(due)
-	g.expireRound(due)
+	g.direct.expireRound(due - 1) // the timer of an earlier round
+	g.direct.expireRound(due)
+	g.direct.expireRound(due)
 	if got := <-received; got != &r.Read || !got.DirectTimedOut {
 		t.Errorf("the engine received %+v", got)
 	}
@@ -77,8 +77,8 @@ func TestDirectResponseServesRead(t *testing.T) {
 func TestReadWaitsForNextDirectRound(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(g *Group){
-		"all callers resume": func(g *Group) { g.callerResumed(2) },
-		"a caller cancels":   func(g *Group) { g.expireRound(g.direct.deadline) },
+		"all callers resume": func(g *Group) { g.direct.callerResumed(2) },
+		"a caller cancels":   func(g *Group) { g.direct.expireRound(g.direct.deadline) },
 	} {
 		received := make(chan *core.Read, 1)
 		e := &fakeEngine{}
@@ -98,8 +98,8 @@ func TestReadWaitsForNextDirectRound(t *testing.T) {
 		if !first.completed.Load() || !second.completed.Load() || first.round != 2 || second.round != 2 {
 			t.Fatalf("%s: the response did not serve the reads of its round", name)
 		}
-		g.callerResumed(1) // a caller of the previous round
-		g.callerResumed(2)
+		g.direct.callerResumed(1) // a caller of the previous round
+		g.direct.callerResumed(2)
 		g.mu.Lock()
 		if late.completed.Load() || len(d.next) != 1 {
 			t.Errorf("%s: the later read does not wait for the next round", name)

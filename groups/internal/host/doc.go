@@ -25,6 +25,9 @@
 //	*loop                       on the loop, which owns the fields of loop
 //	*applier, *applierCall      on the applier, which owns the fields of applier
 //	*Group                      on any goroutine; methods ending in Locked require Group.mu
+//	*directReads, *idleState    like *Group
+//	*leaver, *groupStore        on any goroutine, unless the method states otherwise
+//	*tickGate                   on the loop and on the node's ticker
 //	*mailbox, *window           with Group.mu held
 //	*applyQueue, *batch         with Group.mu held; the loop owns a batch once it has drained it
 //	*Service                    on any goroutine; runTicker and balance on the node's ticker
@@ -50,7 +53,7 @@
 //	state.go, reasons.go        status, and the reasons why a group is offline
 //	events.go, isolation.go     events and log messages
 //	history.go, conflict.go     merges, quorum loss and administrative requests
-//	policy.go                   replicated settings, command types and predecessors
+//	policy.go, types.go         replicated settings and predecessors; command types
 //	snapshots.go                the connection to package transfer
 //	storage.go, note.go         the log and the group's note in the store
 //	inventory.go, offline.go    stored groups that are not joined; stores of stopped nodes

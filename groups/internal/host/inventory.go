@@ -172,12 +172,12 @@ func (s *Service) warnOrphans(ctx context.Context, store logstore.Store) {
 
 // orphanNote describes the stored groups that this node has not joined. It does so immediately if this group is new to
 // the store, and after orphanDelay otherwise.
-func (g *Group) orphanNote() string {
-	others, delayPassed := g.svc.stores.orphans(g.cfg.Storage)
-	if len(others) == 0 || !g.fresh && !delayPassed {
+func (gs *groupStore) orphanNote() string {
+	others, delayPassed := gs.g.svc.stores.orphans(gs.g.cfg.Storage)
+	if len(others) == 0 || !gs.fresh && !delayPassed {
 		return ""
 	}
-	if !g.fresh {
+	if !gs.fresh {
 		return "the store holds " + describeOrphans(others)
 	}
 	return "the store has no log of this group, but holds " + describeOrphans(others)

@@ -38,15 +38,15 @@ func TestOrphanedGroupsAreReported(t *testing.T) {
 					t.Errorf("join %d: %+v, %v", i, x, err)
 				}
 			}
-			g := &Group{svc: s, cfg: GroupConfig{Storage: store}}
-			if text := g.orphanNote(); text != "" {
+			gs := &groupStore{g: &Group{svc: s, cfg: GroupConfig{Storage: store}}}
+			if text := gs.orphanNote(); text != "" {
 				t.Errorf("note before the delay: %q", text)
 			}
 			s.warnOrphans(context.Background(), store)
 			if logged := strings.Contains(log.String(), "level=WARN") && strings.Contains(log.String(), right.Short()); logged != c.logged {
 				t.Errorf("warned %v, want %v:\n%s", logged, c.logged, &log)
 			}
-			if text := g.orphanNote(); strings.Contains(text, right.Short()) != c.logged {
+			if text := gs.orphanNote(); strings.Contains(text, right.Short()) != c.logged {
 				t.Errorf("note %q, want one: %v", text, c.logged)
 			}
 		}

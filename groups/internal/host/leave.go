@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -36,48 +37,76 @@ var errNotLeft = errors.New("the group failed on this node, so the other members
 // handoverTimeout is how long a departure waits for a state handover that makes no progress.
 const handoverTimeout = 2 * time.Second
 
+// leaver runs the departure of a member. The goroutine that closes the group waits in depart, and the loop reports the
+// engine's progress with handleOutput.
+type leaver struct {
+	g              *Group
+	left           chan struct{} // closed when the engine reports that the departure is complete
+	abandoned      bool          // no other member has the state; written before left is closed
+	canceled       chan struct{} // buffered; signaled when a leave request is canceled
+	membershipKept bool          // the membership and the log are kept; written before the group is closed
+
+	// lastHandover is the time at which the engine last reported that a departure is waiting for another member to
+	// receive the state. It is zero if that never happened.
+	lastHandover atomic.Int64
+}
+
+// handleOutput records what a flush reports about the departure. Only the loop calls it.
+func (lv *leaver) handleOutput(out *core.Output) {
+	if out.HandingOver {
+		lv.lastHandover.Store(int64(lv.g.svc.now()))
+	}
+	if out.Left && !isClosed(lv.left) {
+		lv.abandoned = out.Abandoned
+		close(lv.left)
+	}
+	if out.LeaveCanceled {
+		lv.canceled <- struct{}{}
+	}
+}
+
 // depart rejects new calls, finishes the calls in flight, transfers leadership and, depending on how, gives up the
 // membership. It returns when that is done or the group has stopped. It also returns when ctx is done, unless another
 // member is still receiving the state.
-func (g *Group) depart(ctx context.Context, how departure) error {
-	g.mu.Lock()
-	g.leaving = true
-	g.applyQueue.eager = true
-	g.mailbox.in.departure = how
-	g.startLoopLocked()
-	g.mu.Unlock()
+func (lv *leaver) depart(ctx context.Context, how departure) error {
+	lv.g.mu.Lock()
+	lv.g.leaving = true
+	lv.g.applyQueue.eager = true
+	lv.g.mailbox.in.departure = how
+	lv.g.startLoopLocked()
+	lv.g.mu.Unlock()
 	done := ctx.Done()
 	for {
 		select {
-		case <-g.left:
-			return g.checkDataLoss(how)
-		case <-g.done:
-			if isClosed(g.left) {
-				return g.checkDataLoss(how)
+		case <-lv.left:
+			return lv.checkDataLoss(how)
+		case <-lv.g.done:
+			if isClosed(lv.left) {
+				return lv.checkDataLoss(how)
 			}
-			return g.notLeftError(how)
+			return lv.notLeftError(how)
 		case <-done:
 		}
 		switch {
 		case how == departRequest:
-			return g.cancelLeave(context.Cause(ctx))
-		case g.handoverActive():
+			return lv.cancel(context.Cause(ctx))
+		case lv.handoverActive():
 			done = after(handoverTimeout)
 			continue
 		case how == departShutdown:
-			g.log.Warn("closed without transferring leadership", "err", context.Cause(ctx))
+			lv.g.log.Warn("closed without transferring leadership", "err", context.Cause(ctx))
 			return nil
 		default:
-			g.log.Warn("left the group without an acknowledgment", "err", context.Cause(ctx))
-			return fmt.Errorf("groups: leave %s: not acknowledged: %w", g.cfg.label(), context.Cause(ctx))
+			lv.g.log.Warn("left the group without an acknowledgment", "err", context.Cause(ctx))
+			return fmt.Errorf("groups: leave %s: not acknowledged: %w", lv.g.cfg.label(), context.Cause(ctx))
 		}
 	}
 }
 
 // handoverActive reports whether another member is receiving the state and making progress.
-func (g *Group) handoverActive() bool {
-	at := time.Duration(g.lastHandover.Load())
-	return at != 0 && g.svc.now()-at < handoverTimeout
+func (lv *leaver) handoverActive() bool {
+	at := time.Duration(lv.lastHandover.Load())
+	return at != 0 && lv.g.svc.now()-at < handoverTimeout
 }
 
 func after(d time.Duration) <-chan struct{} {
@@ -88,59 +117,67 @@ func after(d time.Duration) <-chan struct{} {
 
 // checkDataLoss runs after a departure. It returns an error that wraps ErrLastCopy if the remaining members do not have
 // the state.
-func (g *Group) checkDataLoss(how departure) error {
-	s := g.State()
+func (lv *leaver) checkDataLoss(how departure) error {
+	s := lv.g.State()
 	switch {
-	case how == departShutdown || g.cfg.Engine.Durable || s.Committed == 0:
+	case how == departShutdown || lv.g.cfg.Engine.Durable || s.Committed == 0:
 		return nil
-	case g.abandoned:
-		g.log.Warn("the last member with the state has left: commands are lost", "commands", s.Committed)
-		return fmt.Errorf("groups: close %s: %w: %s lost", g.cfg.label(), ErrLastCopy, humanize.Count(s.Committed, "command"))
+	case lv.abandoned:
+		lv.g.log.Warn("the last member with the state has left: commands are lost", "commands", s.Committed)
+		return fmt.Errorf("groups: close %s: %w: %s lost", lv.g.cfg.label(), ErrLastCopy, humanize.Count(s.Committed, "command"))
 	case len(s.Members) == 1 && s.Role == core.RoleLeader:
-		g.log.Info("the last member of an in-memory group has left; the state is discarded", "commands", s.Committed)
+		lv.g.log.Info("the last member of an in-memory group has left; the state is discarded", "commands", s.Committed)
 	}
 	return nil
 }
 
-// cancelLeave cancels a leave request. It returns nil if the group has acknowledged the request in the meantime.
-func (g *Group) cancelLeave(cause error) error {
-	g.mu.Lock()
-	g.mailbox.in.departure = departCancel
-	g.startLoopLocked()
-	g.mu.Unlock()
+// cancel cancels a leave request. It returns nil if the group has acknowledged the request in the meantime.
+func (lv *leaver) cancel(cause error) error {
+	lv.g.mu.Lock()
+	lv.g.mailbox.in.departure = departCancel
+	lv.g.startLoopLocked()
+	lv.g.mu.Unlock()
 	select {
-	case <-g.left:
+	case <-lv.left:
 		return nil
-	case <-g.done:
-		return g.notLeftError(departRequest)
-	case <-g.leaveCanceled:
+	case <-lv.g.done:
+		return lv.notLeftError(departRequest)
+	case <-lv.canceled:
 	}
-	g.mu.Lock()
-	g.leaving = false
-	g.mu.Unlock()
-	return fmt.Errorf("groups: leave %s: %w: %w", g.cfg.label(), errStillMember, cause)
+	lv.g.mu.Lock()
+	lv.g.leaving = false
+	lv.g.mu.Unlock()
+	return fmt.Errorf("groups: leave %s: %w: %w", lv.g.cfg.label(), errStillMember, cause)
 }
 
 // notLeftError returns the error for a departure that was interrupted because the group stopped.
-func (g *Group) notLeftError(how departure) error {
-	cause := g.Err()
+func (lv *leaver) notLeftError(how departure) error {
+	cause := lv.g.Err()
 	if how == departShutdown || how == departExit && cause == ErrClosed {
 		return nil
 	}
 	what := "not acknowledged"
-	if g.cfg.Engine.Durable {
+	if lv.g.cfg.Engine.Durable {
 		what = "not left, the log is kept"
 	}
-	return fmt.Errorf("groups: leave %s: %s: %w: %w", g.cfg.label(), what, errNotLeft, cause)
+	return fmt.Errorf("groups: leave %s: %s: %w: %w", lv.g.cfg.label(), what, errNotLeft, cause)
 }
 
-// closedLeaveError returns the result of Leave on a closed group: nil if the member has left, and an error if it has
+// closedError returns the result of Leave on a closed group: nil if the member has left, and an error if it has
 // kept its membership.
-func (g *Group) closedLeaveError() error {
-	if !g.membershipKept {
+func (lv *leaver) closedError() error {
+	if !lv.membershipKept {
 		return nil
 	}
-	return fmt.Errorf("groups: leave %s: the group is already closed, so the membership and the log are kept: %w", g.cfg.label(), ErrClosed)
+	return fmt.Errorf("groups: leave %s: the group is already closed, so the membership and the log are kept: %w", lv.g.cfg.label(), ErrClosed)
+}
+
+// closeMode returns how the member departs when the application closes the group.
+func (lv *leaver) closeMode() departure {
+	if lv.g.cfg.Engine.Durable {
+		return departShutdown
+	}
+	return departExit
 }
 
 // departTimeout limits how long the last Close of a group waits for the departure to be acknowledged. stopGrace is
@@ -182,14 +219,6 @@ func (s *Service) abortClose(m *membership) {
 	m.closed = make(chan struct{})
 }
 
-// closeMode returns how the member departs when the application closes the group.
-func (g *Group) closeMode() departure {
-	if g.cfg.Engine.Durable {
-		return departShutdown
-	}
-	return departExit
-}
-
 // Release releases the reference from one Join. Releasing the last reference leaves the group, or shuts the member down
 // if its log is durable. Release waits for that for up to departTimeout, or longer while another member is receiving
 // the state. The only errors are ErrMachineBusy and ErrLastCopy.
@@ -207,7 +236,7 @@ func (s *Service) Release(g *Group) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), departTimeout)
 	defer cancel()
-	if err := s.closeGroup(ctx, m, g.closeMode()); errors.Is(err, ErrMachineBusy) || errors.Is(err, ErrLastCopy) {
+	if err := s.closeGroup(ctx, m, g.leaver.closeMode()); errors.Is(err, ErrMachineBusy) || errors.Is(err, ErrLastCopy) {
 		return err
 	}
 	return nil
@@ -224,13 +253,13 @@ func (s *Service) Leave(ctx context.Context, g *Group) (gone bool, err error) {
 	m := s.groups[g.cfg.ID]
 	s.mu.Unlock()
 	if m == nil || m.group != g {
-		return true, g.closedLeaveError()
+		return true, g.leaver.closedError()
 	}
 	if !s.claimClose(ctx, m, false) {
 		if ctx.Err() != nil {
 			return false, context.Cause(ctx)
 		}
-		return true, g.closedLeaveError()
+		return true, g.leaver.closedError()
 	}
 	err = s.closeGroup(ctx, m, departRequest)
 	return !errors.Is(err, errStillMember), err
@@ -242,21 +271,21 @@ func (s *Service) Leave(ctx context.Context, g *Group) (gone bool, err error) {
 // finishes the cleanup later.
 func (s *Service) closeGroup(ctx context.Context, m *membership, how departure) error {
 	g := m.group
-	err := g.depart(ctx, how)
+	err := g.leaver.depart(ctx, how)
 	if errors.Is(err, errStillMember) {
 		s.abortClose(m)
 		return err
 	}
 	keep := how == departShutdown || errors.Is(err, errNotLeft)
-	g.membershipKept = keep && g.cfg.Engine.Durable
+	g.leaver.membershipKept = keep && g.cfg.Engine.Durable
 	exited := g.stop(ctx) // before the bonds close, so that the peers learn that this member has stopped
 	s.withdraw(g, s.mesh.Remove)
 	if !keep {
 		s.node.Agent.SetExpectedMembers(g.cfg.ID, nil)
 	}
-	release := g.deleteStored
+	release := g.store.delete
 	if keep {
-		release = g.closeLog
+		release = g.store.closeLog
 	}
 	if isClosed(exited) {
 		release()
@@ -333,7 +362,7 @@ func (s *Service) Close(ctx context.Context) error {
 			if !s.claimClose(context.Background(), m, false) {
 				return
 			}
-			err := s.closeGroup(ctx, m, m.group.closeMode())
+			err := s.closeGroup(ctx, m, m.group.leaver.closeMode())
 			// Ignore errNotLeft, because the application did not ask to leave.
 			if err != nil && (!errors.Is(err, errNotLeft) || errors.Is(err, ErrMachineBusy)) {
 				mu.Lock()
@@ -368,13 +397,13 @@ func (s *Service) Kill() {
 			if !s.claimClose(context.Background(), m, false) {
 				return // the call that closed the group has closed the log
 			}
-			m.group.membershipKept = m.group.cfg.Engine.Durable
+			m.group.leaver.membershipKept = m.group.cfg.Engine.Durable
 			switch {
 			case isClosed(exited):
-				m.group.closeLog()
+				m.group.store.closeLog()
 				s.removeMembership(m)
 			default:
-				s.releaseLater(m, exited, m.group.closeLog)
+				s.releaseLater(m, exited, m.group.store.closeLog)
 			}
 		})
 	}

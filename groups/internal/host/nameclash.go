@@ -120,6 +120,14 @@ type clashWarning struct {
 	until time.Duration
 }
 
+// textAt returns the warning, or an empty string if w is nil or has expired.
+func (w *clashWarning) textAt(now time.Duration) string {
+	if w == nil || now >= w.until {
+		return ""
+	}
+	return w.text
+}
+
 // checkNameClash runs on each tick, before the engine can bootstrap the group. It warns once if the member has seen a
 // name clash and has not found its own group within the bootstrap delay.
 func (l *loop) checkNameClash(now time.Duration) {
@@ -145,14 +153,6 @@ func (l *loop) checkNameClash(now time.Duration) {
 		return // all groups with the same state machine type share this name
 	}
 	l.log.Warn(text)
-}
-
-// nameClashNote returns the warning of checkNameClash, or an empty string if there is none or it has expired.
-func (g *Group) nameClashNote() string {
-	if n := g.clashWarning.Load(); n != nil && g.svc.now() < n.until {
-		return n.text
-	}
-	return ""
 }
 
 // nameClashObstacle returns the reason why a member whose key is being changed must not bootstrap the group, or an

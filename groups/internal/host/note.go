@@ -69,31 +69,31 @@ func saveNote(store logstore.Store, group id.ID, note []byte) error {
 }
 
 // updateNote stores the group's name and ID if they differ from the stored note.
-func (g *Group) updateNote(was Note) {
-	now := Note{Name: g.cfg.Name, ID: g.cfg.ID, Online: was.Online && was.ID == g.cfg.ID, TimeBehind: was.TimeBehind}
-	g.note.Store(&now)
-	g.idChanged.Store(g.storedAs != g.cfg.ID && !now.Online)
+func (gs *groupStore) updateNote(was Note) {
+	now := Note{Name: gs.g.cfg.Name, ID: gs.g.cfg.ID, Online: was.Online && was.ID == gs.g.cfg.ID, TimeBehind: was.TimeBehind}
+	gs.note.Store(&now)
+	gs.idChanged.Store(gs.storedAs != gs.g.cfg.ID && !now.Online)
 	if now != was {
-		g.writeNoteAsync(now)
+		gs.writeNoteAsync(now)
 	}
 }
 
 // currentNote returns the group's latest note.
-func (g *Group) currentNote() Note {
-	if n := g.note.Load(); n != nil {
+func (gs *groupStore) currentNote() Note {
+	if n := gs.note.Load(); n != nil {
 		return *n
 	}
-	return Note{Name: g.cfg.Name, ID: g.cfg.ID}
+	return Note{Name: gs.g.cfg.Name, ID: gs.g.cfg.ID}
 }
 
 // writeNoteAsync writes the note in the background, because the disk may be slow.
-func (g *Group) writeNoteAsync(n Note) {
-	g.note.Store(&n)
-	g.svc.background(func() {
-		g.noteMu.Lock()
-		defer g.noteMu.Unlock()
-		if err := WriteNote(g.cfg.Storage, g.storedAs, *g.note.Load()); err != nil {
-			g.log.Info("cannot write the group's note to the store", "err", err)
+func (gs *groupStore) writeNoteAsync(n Note) {
+	gs.note.Store(&n)
+	gs.g.svc.background(func() {
+		gs.noteMu.Lock()
+		defer gs.noteMu.Unlock()
+		if err := WriteNote(gs.g.cfg.Storage, gs.storedAs, *gs.note.Load()); err != nil {
+			gs.g.log.Info("cannot write the group's note to the store", "err", err)
 		}
 	})
 }
@@ -103,17 +103,17 @@ func (g *Group) writeNoteAsync(n Note) {
 // quorum.
 
 // finishIDChange records that the group is online under its current ID.
-func (l *loop) finishIDChange() {
-	if l.idChanged.CompareAndSwap(true, false) {
-		n := l.currentNote()
+func (gs *groupStore) finishIDChange() {
+	if gs.idChanged.CompareAndSwap(true, false) {
+		n := gs.currentNote()
 		n.Online = true
-		l.writeNoteAsync(n)
+		gs.writeNoteAsync(n)
 	}
 }
 
 // awaitsIDChange reports whether the group is offline because most nodes still use its former ID.
-func (g *Group) awaitsIDChange(s *State) bool {
-	return g.idChanged.Load() && !s.Online && s.Err == nil && len(s.Missing) > 0
+func (gs *groupStore) awaitsIDChange(s *State) bool {
+	return gs.idChanged.Load() && !s.Online && s.Err == nil && len(s.Missing) > 0
 }
 
 const idChangedReason = "the group id has changed on this node because of a new key or release; the group continues here when " +

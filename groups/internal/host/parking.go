@@ -11,36 +11,36 @@ import (
 // timer of its engine. It notices silence and timers up to bond.ParkedTicks-1 ticks late.
 
 // parkLocked parks a quiescent group at the tick number turn, and reports whether that was possible. Only the ticker calls it.
-func (g *Group) parkLocked(turn int) bool {
-	x := g.quiescence
+func (s *idleState) parkLocked(turn int) bool {
+	x := s.quiescence
 	if x.HeartbeatTicks%bond.ParkedTicks != 0 {
 		return false
 	}
-	g.parked, g.parkedAt = true, turn
-	for i, b := range g.pulseBonds {
+	s.parked, s.parkedAt = true, turn
+	for i, b := range s.bonds {
 		b.Park(bond.Parking{
 			Pulse: wire.Pulse{Member: x.Leader, Term: x.Term}, Sends: x.IsLeader,
 			Interval: x.HeartbeatTicks, MaxSilence: x.MaxSilence(), LastHeard: turn - x.Silence(i),
 		})
 	}
 	if ticks, ok := x.Deadline(); ok {
-		g.svc.ticker.deadlines[g] = turn + ticks
+		s.g.svc.ticker.deadlines[s.g] = turn + ticks
 	}
 	return true
 }
 
 // unparkLocked makes a parked group receive ticks and pulses again, and counts the ticks that it has missed.
-func (g *Group) unparkLocked() {
-	if !g.parked {
+func (s *idleState) unparkLocked() {
+	if !s.parked {
 		return
 	}
-	g.parked = false
-	turn := g.svc.ticker.add(g) // before the bonds are unparked, so that no pulse is skipped
-	g.quiescence.Skip(turn-g.parkedAt, func(i int) int { return max(turn-g.pulseBonds[i].Unpark(), 0) })
+	s.parked = false
+	turn := s.g.svc.ticker.add(s.g) // before the bonds are unparked, so that no pulse is skipped
+	s.quiescence.Skip(turn-s.parkedAt, func(i int) int { return max(turn-s.bonds[i].Unpark(), 0) })
 }
 
-func (g *Group) unpark() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.unparkLocked()
+func (s *idleState) unpark() {
+	s.g.mu.Lock()
+	defer s.g.mu.Unlock()
+	s.unparkLocked()
 }

@@ -126,7 +126,7 @@ func (g *Group) Receive(b *bond.Bond, msgs []wire.Message, size int) {
 	// a direct response may arrive with other messages; the engine ignores it
 	for i := 0; i < len(msgs) && len(g.direct.reads) > 0; i++ {
 		if x, ok := msgs[i].(*wire.Raft); ok {
-			g.handleDirectResponseLocked(b, x)
+			g.direct.handleResponseLocked(b, x)
 		}
 	}
 	if g.mailbox.receive(b, msgs, size) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -20,7 +21,7 @@ import (
 func (g *Group) Configure(ctx context.Context, done <-chan struct{}, w core.PolicyUpdate, resolve func([]core.Item) []core.Resolved) (outcome core.Failure, err error) {
 	outcome, err = g.cancelableRequest(ctx, done, &core.Request{Kind: core.RequestPolicy, Update: w, Resolve: resolve})
 	if err == nil {
-		g.recordPolicy(w)
+		g.requested.record(w)
 	}
 	return outcome, err
 }
@@ -57,22 +58,28 @@ func (g *Group) cancelableRequest(ctx context.Context, done <-chan struct{}, q *
 	}
 }
 
-// recordPolicy records a successful update, which supersedes the policy that this member was started with.
-func (g *Group) recordPolicy(w core.PolicyUpdate) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.requested = core.PolicyUpdate{Parts: g.requested.Parts | w.Parts, Policy: w.ApplyTo(g.requested.Policy)}
+// requestedPolicy holds the parts of the policy that this member was started with or has configured since.
+type requestedPolicy struct {
+	mu     sync.Mutex
+	update core.PolicyUpdate
 }
 
-// policyDiff returns the parts in which the group's policy differs from the policy that this member requested, and a
+// record records a successful update, which supersedes the policy that this member was started with.
+func (r *requestedPolicy) record(w core.PolicyUpdate) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.update = core.PolicyUpdate{Parts: r.update.Parts | w.Parts, Policy: w.ApplyTo(r.update.Policy)}
+}
+
+// diff returns the parts in which the group's policy differs from the policy that this member requested, and a
 // description of the difference.
-func (g *Group) policyDiff(s *State) (core.Parts, string) {
+func (r *requestedPolicy) diff(s *State) (core.Parts, string) {
 	if !s.Policy.Valid() {
 		return 0, ""
 	}
-	g.mu.Lock()
-	w := g.requested
-	g.mu.Unlock()
+	r.mu.Lock()
+	w := r.update
+	r.mu.Unlock()
 	parts := w.Diff(s.Policy)
 	if parts == 0 {
 		return 0, ""
@@ -110,19 +117,19 @@ func FormatPolicy(p core.Policy, parts core.Parts) string {
 
 // describeExtendedTimeout explains that this member uses the election timeout wait instead of its own. It returns an
 // empty string if wait is zero.
-func (g *Group) describeExtendedTimeout(wait time.Duration) string {
+func describeExtendedTimeout(own, wait time.Duration) string {
 	if wait == 0 {
 		return ""
 	}
 	return fmt.Sprintf("the ElectionTimeout of this member, %v, is too short for the leader's heartbeat interval: it uses %v instead",
-		g.cfg.Engine.ElectionTimeout, wait)
+		own, wait)
 }
 
 // reportPolicy logs changes of the policy. It also logs, once, how the policy differs from the requested policy.
 func (l *loop) reportPolicy(before, after *State) {
 	if after.ExtendedTimeout != 0 && after.ExtendedTimeout != l.loggedTimeout {
 		l.loggedTimeout = after.ExtendedTimeout
-		l.log.Warn(l.describeExtendedTimeout(after.ExtendedTimeout))
+		l.log.Warn(describeExtendedTimeout(l.cfg.Engine.ElectionTimeout, after.ExtendedTimeout))
 	}
 	l.recordType(before, after)
 	if !after.Online {
@@ -130,7 +137,7 @@ func (l *loop) reportPolicy(before, after *State) {
 	}
 	if !l.policyCompared {
 		l.policyCompared = true
-		switch parts, text := l.policyDiff(after); parts {
+		switch parts, text := l.requested.diff(after); parts {
 		case 0:
 		case core.PartExpect: // only matters during the bootstrap
 			l.log.Info(text)
@@ -144,82 +151,6 @@ func (l *loop) reportPolicy(before, after *State) {
 	}
 }
 
-// NextType returns the command type of the newest program among the members, if the group does not accept all commands
-// of that type yet. Otherwise it returns an empty string.
-func (g *Group) NextType(s *State) (next string) {
-	c, active := &g.cfg.Engine, s.Policy.Types.Last()
-	newer := func(t string) {
-		if t != "" && t != active && t != next && c.Covers(active, t) != nil && (next == "" || c.Covers(t, next) == nil) {
-			next = t
-		}
-	}
-	if active == "" || s.Err != nil {
-		return ""
-	}
-	newer(c.Type)
-	for i := range s.Bonds {
-		if !slices.ContainsFunc(s.Conflicts, func(c core.Conflict) bool { return slices.Contains(c.Peers, s.Bonds[i].Peer) }) {
-			newer(s.Bonds[i].Type)
-		}
-	}
-	return next
-}
-
-// UpgradeBlocker returns the reason why a member prevents the group from accepting commands of type next, or an empty
-// string if it does not.
-func (g *Group) UpgradeBlocker(s *State, peer id.PeerID, next string) string {
-	if next == "" {
-		return ""
-	}
-	c, own := &g.cfg.Engine, g.cfg.Engine.Type
-	if peer != c.Self {
-		i := slices.IndexFunc(s.Bonds, func(b BondInfo) bool { return b.Peer == peer })
-		if i < 0 {
-			return "is disconnected"
-		}
-		own = s.Bonds[i].Type
-	}
-	switch {
-	case c.Covers(own, next) == nil:
-		return ""
-	case c.Covers(next, own) == nil:
-		return "runs an older program"
-	default:
-		return "runs another program"
-	}
-}
-
-// UpgradeBlockers describes the members that prevent the group from accepting all commands of this member's program. It
-// returns an empty string if the group accepts them all.
-func (g *Group) UpgradeBlockers(s *State) string {
-	if c, active := &g.cfg.Engine, s.Policy.Types.Last(); active == "" || active == c.Type || c.Covers(active, c.Type) == nil {
-		return ""
-	}
-	return g.describeBlockers(s, g.cfg.Engine.Type)
-}
-
-// describeBlockers describes the members that prevent the group from accepting commands of type next.
-func (g *Group) describeBlockers(s *State, next string) string {
-	var blockers []string
-	for _, m := range s.Members {
-		if cause := g.UpgradeBlocker(s, m.Peer, next); cause != "" {
-			blockers = append(blockers, g.Names().Describe(m.Peer)+" "+cause)
-		}
-	}
-	if len(blockers) > maxListed {
-		blockers = append(blockers[:maxListed], fmt.Sprintf("and %d more", len(blockers)-maxListed))
-	}
-	return strings.Join(blockers, ", ")
-}
-
-// upgradeNote describes what a rolling upgrade is waiting for. The message is the same on all members.
-func (g *Group) upgradeNote(s *State) string {
-	if blockers := g.describeBlockers(s, g.NextType(s)); blockers != "" {
-		return "the group does not accept all commands of the newest program yet: " + blockers
-	}
-	return ""
-}
-
 // recordType logs a change of the active command type and writes the new type to the store.
 func (l *loop) recordType(before, after *State) {
 	now := after.Policy.Types.Last()
@@ -227,10 +158,10 @@ func (l *loop) recordType(before, after *State) {
 		return
 	}
 	l.log.Info("command type activated", "type", now, "after", after.Committed)
-	if l.store == nil || l.cfg.SchemaOf == nil {
+	if l.store.log == nil || l.cfg.SchemaOf == nil {
 		return
 	}
-	if err := storeSchema(l.store, l.cfg.SchemaOf(now)); err != nil {
+	if err := storeSchema(l.store.log, l.cfg.SchemaOf(now)); err != nil {
 		l.log.Warn("cannot store the command type", "err", err)
 	}
 }
@@ -244,31 +175,20 @@ func settings(p core.Policy) core.Policy {
 // During the rollout of a program with a new state machine, an upgraded node is a member of two groups. The new group
 // starts once enough nodes are upgraded, and its predecessor accepts commands until then.
 
-// predecessor returns the group whose state this group takes over, or nil if this node is not in it.
-func (g *Group) predecessor() *Group {
-	if g.cfg.Predecessor.IsZero() {
-		return nil
-	}
-	g.svc.mu.Lock()
-	defer g.svc.mu.Unlock()
-	if m := g.svc.groups[g.cfg.Predecessor]; m != nil {
-		return m.group
-	}
-	return nil
-}
-
 // Ready reports whether a rolling restart may continue with the next node. That is true if the group is online on this
 // node, if it needs more upgraded nodes while this node is online in the predecessor, or if it needs more nodes with
 // its new ID.
-func (g *Group) Ready(s *State) bool { return s.Online || g.awaitsUpgrade(s) || g.awaitsIDChange(s) }
+func (g *Group) Ready(s *State) bool {
+	return s.Online || g.awaitsUpgrade(s) || g.store.awaitsIDChange(s)
+}
 
 // awaitsUpgrade reports whether the group has not started because its predecessor is still in use.
 func (g *Group) awaitsUpgrade(s *State) bool {
-	if s.Err != nil || s.Role != core.RoleUnjoined {
+	if s.Err != nil || s.Role != core.RoleUnjoined || g.cfg.Predecessor.IsZero() {
 		return false
 	}
-	old := g.predecessor()
-	return old != nil && old.State().Online
+	old, err := g.svc.groupByID(g.cfg.Predecessor)
+	return err == nil && old.State().Online
 }
 
 // upgradeReason reports how many more upgraded nodes the group needs.
@@ -280,15 +200,10 @@ func (g *Group) upgradeReason(s *State) reason.Reason {
 	return reason.New(status.CodeBootstrapping, "enough nodes have the new program: the group is about to start")
 }
 
-// hasSuccessor reports whether this node is in a group that takes over the state of this group. If it is not, the node
-// runs the earlier program.
-func (g *Group) hasSuccessor() bool {
-	for _, other := range g.svc.allGroups() {
-		if other.cfg.Predecessor == g.cfg.ID {
-			return true
-		}
-	}
-	return false
+// hasSuccessor reports whether this node is in a group that takes over the state of the given group. If it is not, the
+// node runs the earlier program.
+func (s *Service) hasSuccessor(group id.ID) bool {
+	return slices.ContainsFunc(s.allGroups(), func(g *Group) bool { return g.cfg.Predecessor == group })
 }
 
 // Fence makes the group reject all further commands, and waits until the fence is committed. It returns an error if ctx

@@ -4,6 +4,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
+	"github.com/mosaik-go/mosaik/id"
 )
 
 // On a node with many groups, most groups are quiescent most of the time. Their engines are not called, and the ticker
@@ -18,6 +19,43 @@ type fastPath struct {
 	directBond *bond.Bond // bond to heartbeats.DirectPeer; nil if there is none
 }
 
+// idleState records whether a group is active, quiescent or parked. Only a quiescent group is parked, and a quiescent
+// group has a bond to each peer with which it exchanges pulses. Group.mu guards the fields.
+type idleState struct {
+	g          *Group
+	quiescence *core.Quiescence // nil unless the engine is quiescent
+	bonds      []*bond.Bond     // bonds to quiescence.Peers, which carry the pulses
+	parked     bool             // the group gets no ticks or pulses; see parkLocked
+	parkedAt   int              // number of the tick at which it was parked
+}
+
+// enterLocked makes the group quiescent. It returns false if one of the peers has no bond.
+func (s *idleState) enterLocked(x *core.Quiescence, bonds map[id.PeerID]*bond.Bond) bool {
+	s.bonds = s.bonds[:0]
+	for _, peerID := range x.Peers {
+		b := bonds[peerID]
+		if b == nil {
+			return false
+		}
+		s.bonds = append(s.bonds, b)
+	}
+	s.quiescence = x
+	s.g.svc.metrics.quiescent.Inc()
+	return true
+}
+
+// wakeLocked leaves the quiescent state and returns it. It returns nil if the group was not quiescent.
+func (s *idleState) wakeLocked() *core.Quiescence {
+	x := s.quiescence
+	if x != nil {
+		s.unparkLocked()
+		s.quiescence = nil
+		clear(s.bonds)
+		s.g.svc.metrics.quiescent.Dec()
+	}
+	return x
+}
+
 // quiesceLocked quiesces the engine if the last flush allowed it. The loop calls it when the mailbox is empty, just
 // before it exits.
 func (l *loop) quiesceLocked() {
@@ -26,16 +64,10 @@ func (l *loop) quiesceLocked() {
 	if x == nil || l.mailbox.closed {
 		return
 	}
-	l.pulseBonds = l.pulseBonds[:0]
-	for _, peerID := range x.Peers {
-		b := l.bonds[peerID]
-		if b == nil {
-			return
-		}
-		l.pulseBonds = append(l.pulseBonds, b)
+	entered := l.idle.enterLocked(x, l.bonds)
+	if !entered {
+		return
 	}
-	l.quiescence = x
-	l.svc.metrics.quiescent.Inc()
 
 	// An idle group does not need the slices that were kept for reuse.
 	l.mailbox.in, l.batch, l.out, l.newTasks = batch{}, batch{}, core.Output{}, nil
@@ -43,18 +75,6 @@ func (l *loop) quiesceLocked() {
 	if len(l.applyQueue.tasks) == 0 {
 		l.applyQueue.tasks = nil
 	}
-}
-
-// wakeLocked leaves the quiescent state and returns it. It returns nil if the group was not quiescent.
-func (g *Group) wakeLocked() *core.Quiescence {
-	x := g.quiescence
-	if x != nil {
-		g.unparkLocked()
-		g.quiescence = nil
-		clear(g.pulseBonds)
-		g.svc.metrics.quiescent.Dec()
-	}
-	return x
 }
 
 // tickOrPark is called by the node's ticker with the tick number turn. It adds the pulses that are due to pulses. It returns
@@ -65,14 +85,14 @@ func (g *Group) tickOrPark(turn int, mayPark bool, pulses *bond.PulseBatch) (don
 		g.mu.Unlock()
 		return true
 	}
-	if x := g.quiescence; x != nil && !g.mailbox.looping && !g.mailbox.window.blocked && !x.Tick() {
+	if x := g.idle.quiescence; x != nil && !g.mailbox.looping && !g.mailbox.window.blocked && !x.Tick() {
 		defer g.mu.Unlock()
 		if x.IsLeader && turn%x.HeartbeatTicks == 0 {
-			for _, b := range g.pulseBonds {
+			for _, b := range g.idle.bonds {
 				pulses.Add(b, wire.Pulse{Member: x.Leader, Term: x.Term})
 			}
 		}
-		return mayPark && g.parkLocked(turn)
+		return mayPark && g.idle.parkLocked(turn)
 	}
 	expired, failure, cause := g.expireQueuedLocked(g.svc.now())
 	g.mailbox.in.tick = true
@@ -97,13 +117,13 @@ func (g *Group) handleHeartbeat(b *bond.Bond, m wire.Message) bool {
 		g.mu.Unlock()
 		return false
 	}
-	if g.handleDirectResponseLocked(b, x) {
+	if g.direct.handleResponseLocked(b, x) {
 		g.mu.Unlock()
 		return true
 	}
 	response, later := g.heartbeats.Handle(b.Peer(), x)
-	g.unparkLocked()
-	if later && (g.quiescence == nil || !g.quiescence.MarkAlive(b.Peer())) { // a quiescent engine treats it as a pulse
+	g.idle.unparkLocked()
+	if later && (g.idle.quiescence == nil || !g.idle.quiescence.MarkAlive(b.Peer())) { // a quiescent engine treats it as a pulse
 		g.mailbox.in.deferHeartbeat(peerEvent{kind: peerMessage, bond: b, msg: m})
 	}
 	g.mu.Unlock()
@@ -116,8 +136,8 @@ func (g *Group) handleHeartbeat(b *bond.Bond, m wire.Message) bool {
 // Pulse implements bond.Sink.
 func (g *Group) Pulse(b *bond.Bond, m wire.Pulse) (respond bool) {
 	g.mu.Lock()
-	g.unparkLocked()
-	if x := g.quiescence; x != nil && !x.IsLeader && g.pulseBonds[0] == b && x.HandlePulse(b.Peer(), &m) {
+	g.idle.unparkLocked()
+	if x := g.idle.quiescence; x != nil && !x.IsLeader && g.idle.bonds[0] == b && x.HandlePulse(b.Peer(), &m) {
 		g.mu.Unlock()
 		return true
 	}
@@ -129,8 +149,8 @@ func (g *Group) Pulse(b *bond.Bond, m wire.Pulse) (respond bool) {
 // Pulsed implements bond.Sink.
 func (g *Group) Pulsed(b *bond.Bond, m wire.Pulsed) {
 	g.mu.Lock()
-	g.unparkLocked()
-	if x := g.quiescence; x != nil && x.IsLeader && x.HandlePulsed(b.Peer(), &m) {
+	g.idle.unparkLocked()
+	if x := g.idle.quiescence; x != nil && x.IsLeader && x.HandlePulsed(b.Peer(), &m) {
 		g.mu.Unlock()
 		return
 	}

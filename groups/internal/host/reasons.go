@@ -71,7 +71,7 @@ func (g *Group) offlineReason(s *State) reason.Reason {
 		parts = append(parts, fmt.Sprintf("no bond to %s: %s", g.Names().Describe(r.Peer), r))
 	}
 	if s.Role == core.RoleUnjoined && !upgradePending && len(s.Bonds) == 0 && len(rejected) == 0 {
-		if n := g.peersInOtherGroups(); n > 0 {
+		if n := g.svc.peersInOtherGroups(g.cfg.ID); n > 0 {
 			parts = append(parts, fmt.Sprintf("no peer is in this group, and %s in others: "+
 				"members need the same key, state machine signature and validators", humanize.Count(n, "peer")))
 		}
@@ -132,7 +132,7 @@ func (g *Group) failureCode(err error) status.Code {
 // be wrong while the voters are running.
 func (g *Group) quorumReason(s *State, rejected []bond.PeerRejection) reason.Reason {
 	var causes reason.List
-	if g.awaitsIDChange(s) {
+	if g.store.awaitsIDChange(s) {
 		causes.Add(status.CodeIDChanged, idChangedReason)
 	}
 	if len(s.Missing) > 0 && s.Role != core.RoleUnjoined {
@@ -155,7 +155,7 @@ func (g *Group) quorumReason(s *State, rejected []bond.PeerRejection) reason.Rea
 		}
 		b.WriteString([]string{"; missing: ", "; "}[min(listed, 1)])
 		listed++
-		if g.inOtherGroupsOnly(m.Peer) && !g.awaitsIDChange(s) {
+		if g.svc.inOtherGroupsOnly(g.cfg.ID, m.Peer) && !g.store.awaitsIDChange(s) {
 			fmt.Fprintf(&b, "%s, which is running but is only in other groups", g.svc.node.Names.Describe(m.Peer))
 			next = reason.New(status.CodeVersionMismatch,
 				"a later version of the program may have replaced this group: start the same version on all nodes")
@@ -195,10 +195,10 @@ func quorumNextStep(s *State, rejected []bond.PeerRejection) reason.Reason {
 	return reason.Reason{Text: s.NextStep}
 }
 
-// inOtherGroupsOnly reports whether a peer is connected and is in some groups, but not in this group.
-func (g *Group) inOtherGroupsOnly(peer id.PeerID) bool {
-	p, known := g.svc.node.Disc.Catalog().Get(peer)
-	return known && !p.HasGroup(g.cfg.ID) && len(p.Groups()) > 0 && g.svc.node.Host.Connected(peer)
+// inOtherGroupsOnly reports whether a peer is connected and is in some groups, but not in the given group.
+func (s *Service) inOtherGroupsOnly(group id.ID, peer id.PeerID) bool {
+	p, known := s.node.Disc.Catalog().Get(peer)
+	return known && !p.HasGroup(group) && len(p.Groups()) > 0 && s.node.Host.Connected(peer)
 }
 
 // Note returns the notes of the group in state s as one message. It is usually empty.
@@ -217,7 +217,7 @@ func (g *Group) notes(s *State) reason.List {
 		notes.Addf(status.CodeTransferStalled, "this member has lost %s of the state to damaged or missing files, and needs another member with an intact copy",
 			humanize.Count(n, "part"))
 	}
-	notes.Add(status.CodeUnjoinedGroups, g.orphanNote())
+	notes.Add(status.CodeUnjoinedGroups, g.store.orphanNote())
 	if s.Mismatch != "" {
 		notes.Add(status.CodeStateDiverged, "this member's state may have diverged from the group: "+s.Mismatch)
 	}
@@ -235,12 +235,12 @@ func (g *Group) notes(s *State) reason.List {
 	if r := timeNote(ahead); !r.IsZero() {
 		notes = append(notes, r)
 	}
-	notes.Add(status.CodeNameReused, g.nameClashNote())
-	notes.Add(status.CodeMembersOutdated, g.upgradeNote(s))
-	if parts, diff := g.policyDiff(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.
+	notes.Add(status.CodeNameReused, g.clashWarning.Load().textAt(g.svc.now()))
+	notes.Add(status.CodeMembersOutdated, g.types.note(s))
+	if parts, diff := g.requested.diff(s); parts != core.PartExpect { // ExpectMembers only matters during the bootstrap.
 		notes.Add(status.CodeSettingsDiffer, diff)
 	}
-	notes.Add(status.CodeElectionTimeoutShort, g.describeExtendedTimeout(s.ExtendedTimeout))
+	notes.Add(status.CodeElectionTimeoutShort, describeExtendedTimeout(g.cfg.Engine.ElectionTimeout, s.ExtendedTimeout))
 	if r := g.svc.discoveryNote(); !r.IsZero() && !s.BootstrapBlocked {
 		notes = append(notes, r)
 	}
@@ -263,13 +263,13 @@ func (s *State) ownTicketNote() string {
 	return "this node has no bonds, because the group's validators reject its ticket: " + s.TicketRejection + "; " + remedy(link.CodeGroupNotAllowed)
 }
 
-// peersInOtherGroups returns the number of peers that are only in other groups. It returns zero if any peer is in this
-// group.
-func (g *Group) peersInOtherGroups() int {
+// peersInOtherGroups returns the number of peers that are only in other groups. It returns zero if any peer is in the
+// given group.
+func (s *Service) peersInOtherGroups(group id.ID) int {
 	n := 0
-	for p := range g.svc.node.Disc.Catalog().Peers() {
+	for p := range s.node.Disc.Catalog().Peers() {
 		switch {
-		case p.HasGroup(g.cfg.ID):
+		case p.HasGroup(group):
 			return 0
 		case len(p.Groups()) > 0:
 			n++

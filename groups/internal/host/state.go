@@ -185,10 +185,7 @@ func (g *Group) Time(at time.Duration) time.Time {
 // publish publishes a new engine status, updates the metrics and emits the resulting events.
 func (l *loop) publish(status *core.Status) {
 	now := l.svc.now()
-	l.isUnjoined.Store(status.Role == core.RoleUnjoined)
-	if status.Role != core.RoleUnjoined {
-		l.stopWaiting()
-	}
+	l.gate.setUnjoined(status.Role == core.RoleUnjoined)
 	before, after := l.state.update(func(s *State) {
 		before := s.Status
 		if s.Leader != status.Leader {
@@ -196,21 +193,21 @@ func (l *loop) publish(status *core.Status) {
 		}
 		s.Status = *status
 		l.metrics.updateStatus(&before, status) // inside update, so that it cannot run after markStopped
-		l.metrics.upgradeBlocked.Set(oneIf(l.upgradeNote(s) != ""))
+		l.metrics.upgradeBlocked.Set(oneIf(l.types.note(s) != ""))
 	})
 	if before == after {
 		return
 	}
 	if status.Online {
 		l.publishReset()
-		l.finishIDChange()
+		l.store.finishIDChange()
 	}
 	l.announceVoters(status)
 	l.discardSeed(status)
 	if status.Online {
 		l.snapshots.CaughtUp()
 	}
-	if status.Fenced && !before.Fenced && l.hasSuccessor() {
+	if status.Fenced && !before.Fenced && l.svc.hasSuccessor(l.cfg.ID) {
 		l.svc.metrics.unregister(l.metrics) // the group is obsolete and must not trigger alerts
 	}
 	l.mu.Lock()
@@ -229,7 +226,7 @@ func (l *loop) bondsChanged() {
 	l.state.update(func(s *State) {
 		s.Bonds = infos
 		l.metrics.bonds.Set(int64(len(infos)))
-		l.metrics.upgradeBlocked.Set(oneIf(l.upgradeNote(s) != ""))
+		l.metrics.upgradeBlocked.Set(oneIf(l.types.note(s) != ""))
 	})
 }
 
@@ -250,7 +247,7 @@ const (
 
 func (g *Group) describe() status.Group {
 	s := g.State()
-	table, next := g.svc.names, g.NextType(s)
+	table, next := g.svc.names, g.types.Next(s)
 	reason, notes := g.offlineReason(s), g.notes(s)
 	out := status.Group{
 		ID: g.cfg.ID, Name: g.cfg.Name, History: HistoryName(s.HistoryID), Conflicts: s.ConflictNames(), Role: g.RoleName(s),
@@ -273,7 +270,7 @@ func (g *Group) describe() status.Group {
 	for _, m := range s.Members {
 		x := status.Member{
 			ID: m.Peer, Name: table.Name(m.Peer), Voter: m.Voter, Durable: m.Durable, Reachable: m.Reachable,
-			Seen: g.Time(m.LastSeen), Stalled: g.Time(m.Stalled), Outdated: g.UpgradeBlocker(s, m.Peer, next) != "",
+			Seen: g.Time(m.LastSeen), Stalled: g.Time(m.Stalled), Outdated: g.types.Blocker(s, m.Peer, next) != "",
 		}
 		if m.Preference != core.Normal {
 			x.Preference = preferenceNames[m.Preference]

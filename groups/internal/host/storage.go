@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/core"
@@ -56,13 +57,29 @@ func (g *Group) persisted(seq uint64, err error) {
 	})
 }
 
+// groupStore is the data of one group in the node's store: its log and its note. Both are kept under the same ID, which
+// may be a former ID of the group.
+type groupStore struct {
+	// The following fields are constant once the group is in use.
+
+	g        *Group
+	log      logstore.Log // the engine's log, which the driver closes; nil in tests
+	storedAs id.ID        // ID of the group in the store
+	former   []Former     // earlier IDs of the group
+	fresh    bool         // a durable store had no data of the group when the node first used it
+
+	note      atomic.Pointer[Note] // latest note, which may not be written yet; nil if it is unknown
+	noteMu    sync.Mutex           // held while the note is written
+	idChanged atomic.Bool          // the group's ID has changed, and it has not been online since
+}
+
 // closeLog closes the log. The engine must have stopped.
-func (g *Group) closeLog() {
-	if g.store == nil {
+func (gs *groupStore) closeLog() {
+	if gs.log == nil {
 		return
 	}
-	if err := g.store.Close(); err != nil {
-		g.log.Warn("cannot close the log", "err", err)
+	if err := gs.log.Close(); err != nil {
+		gs.g.log.Warn("cannot close the log", "err", err)
 	}
 }
 
@@ -231,20 +248,20 @@ func allIDs(group id.ID, former []Former) []id.ID {
 	return out
 }
 
-// deleteStored closes the log and deletes the group's data after the node has left the group, so that the node does not
+// delete closes the log and deletes the group's data after the node has left the group, so that the node does not
 // restart as a removed member. This includes the data under other IDs, which the next Join would otherwise find.
-func (g *Group) deleteStored() {
-	if g.store == nil || !g.cfg.Engine.Durable {
-		g.closeLog()
+func (gs *groupStore) delete() {
+	if gs.log == nil || !gs.g.cfg.Engine.Durable {
+		gs.closeLog()
 		return
 	}
-	err := forgetOpen(g.cfg.Storage, g.storedAs, g.store)
-	for _, group := range allIDs(g.cfg.ID, g.former) {
-		if group != g.storedAs {
-			err = errors.Join(err, Forget(g.cfg.Storage, group))
+	err := forgetOpen(gs.g.cfg.Storage, gs.storedAs, gs.log)
+	for _, group := range allIDs(gs.g.cfg.ID, gs.former) {
+		if group != gs.storedAs {
+			err = errors.Join(err, Forget(gs.g.cfg.Storage, group))
 		}
 	}
 	if err != nil {
-		g.log.Warn("cannot delete all stored data of a group that was left; stop the node and run mosaik store delete", "err", err)
+		gs.g.log.Warn("cannot delete all stored data of a group that was left; stop the node and run mosaik store delete", "err", err)
 	}
 }

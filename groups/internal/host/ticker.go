@@ -3,6 +3,7 @@ package host
 import (
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/bond"
@@ -36,7 +37,7 @@ type ticker struct {
 	pulses    bond.PulseBatch
 
 	// waiting holds the unjoined members that are not settling, and are therefore not in active. It also holds former ones,
-	// whose field waitsForTick is false.
+	// whose tickGate.waiting is false.
 	waiting []*Group
 
 	mu    sync.Mutex // guards all following fields; lock Group.mu first
@@ -55,7 +56,7 @@ func (t *ticker) add(g *Group) (turn int) {
 // unparkDue unparks the groups that have a silent peer or a timer that is due.
 func (t *ticker) unparkDue(turn int) {
 	for _, sink := range t.mesh.TickParked(turn, &t.pulses) {
-		sink.(*Group).unpark()
+		sink.(*Group).idle.unpark()
 	}
 	if turn%bond.ParkedTicks != 0 {
 		return
@@ -63,7 +64,7 @@ func (t *ticker) unparkDue(turn int) {
 	for g, deadline := range t.deadlines {
 		if turn >= deadline {
 			delete(t.deadlines, g)
-			g.unpark()
+			g.idle.unpark()
 		}
 	}
 }
@@ -79,7 +80,7 @@ func (t *ticker) tick(now time.Duration, turn int, many, overloaded bool) {
 	t.active = due[:0]
 	skip, settling := many && overloaded && turn%overloadTicks != 0, 0
 	for _, g := range due {
-		if unjoined := g.isUnjoined.Load(); many && unjoined && g.startWaiting(now) {
+		if unjoined := g.gate.unjoined.Load(); many && unjoined && g.gate.startWaiting(now) {
 			t.waiting = append(t.waiting, g)
 		} else if skip && g.State().Role != core.RoleLeader {
 			t.active = append(t.active, g)
@@ -104,35 +105,53 @@ func (t *ticker) tickWaiting(turn, budget int) {
 		g := t.waiting[i]
 		t.waiting[i], t.waiting[last] = t.waiting[last], nil
 		t.waiting = t.waiting[:last]
-		if g.waitsForTick.CompareAndSwap(true, false) && !g.tickOrPark(turn, false, &t.pulses) {
+		if g.gate.waiting.CompareAndSwap(true, false) && !g.tickOrPark(turn, false, &t.pulses) {
 			t.active = append(t.active, g)
 			budget--
 		}
 	}
 }
 
-// startWaiting reports whether an unjoined member can be moved to ticker.waiting.
-func (g *Group) startWaiting(now time.Duration) bool {
-	g.waitsForTick.Store(true) // first, so that either stopWaiting or the following check sees a concurrent change
-	if g.isUnjoined.Load() && now >= time.Duration(g.settlingUntil.Load()) {
-		return true
-	}
-	return !g.waitsForTick.CompareAndSwap(true, false) // otherwise stopWaiting has added the group again
+// tickGate decides whether an unjoined member receives every tick or waits in ticker.waiting. The ticker and the loop
+// use it without a lock. The goroutine that resets waiting returns the group to the ticker, so that happens exactly
+// once.
+type tickGate struct {
+	g             *Group
+	unjoined      atomic.Bool  // the latest status has RoleUnjoined
+	settlingUntil atomic.Int64 // a time.Duration; see settlingTimeout
+	waiting       atomic.Bool  // the group is in ticker.waiting
 }
 
-// stopWaiting makes a waiting member receive every tick. The loop calls it after it has changed isUnjoined or settlingUntil.
-func (g *Group) stopWaiting() {
-	if g.waitsForTick.CompareAndSwap(true, false) {
-		g.svc.ticker.add(g)
+// setUnjoined records whether the member is unjoined. A member that has joined receives every tick.
+func (t *tickGate) setUnjoined(unjoined bool) {
+	t.unjoined.Store(unjoined)
+	if !unjoined {
+		t.stopWaiting()
+	}
+}
+
+// startWaiting reports whether an unjoined member can be moved to ticker.waiting.
+func (t *tickGate) startWaiting(now time.Duration) bool {
+	t.waiting.Store(true) // first, so that either stopWaiting or the following check sees a concurrent change
+	if t.unjoined.Load() && now >= time.Duration(t.settlingUntil.Load()) {
+		return true
+	}
+	return !t.waiting.CompareAndSwap(true, false) // otherwise stopWaiting has added the group again
+}
+
+// stopWaiting makes a waiting member receive every tick. It must follow the change of unjoined or settlingUntil.
+func (t *tickGate) stopWaiting() {
+	if t.waiting.CompareAndSwap(true, false) {
+		t.g.svc.ticker.add(t.g)
 	}
 }
 
 // noteSettling is called for each message of an unjoined member.
-func (l *loop) noteSettling(m wire.Message) {
+func (t *tickGate) noteSettling(m wire.Message) {
 	switch m.(type) {
 	case *wire.Prepare, *wire.Promise, *wire.Accept, *wire.Accepted, *wire.Join:
-		l.settlingUntil.Store(int64(l.svc.now() + settlingTimeout))
-		l.stopWaiting()
+		t.settlingUntil.Store(int64(t.g.svc.now() + settlingTimeout))
+		t.stopWaiting()
 	}
 }
 

@@ -87,10 +87,10 @@ func (l *loop) checkTime() {
 		l.log.Warn(note.Text+"; check the clocks, and see docs/groups-time.md", "code", note.Code)
 	}
 	l.loggedTimeNote = note.Code
-	stored := l.currentNote()
+	stored := l.store.currentNote()
 	if behind := ahead < -clock.MaxUnconfirmedJump; behind != stored.TimeBehind {
 		stored.TimeBehind = behind
-		l.writeNoteAsync(stored)
+		l.store.writeNoteAsync(stored)
 	}
 }
 
