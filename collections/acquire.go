@@ -69,17 +69,17 @@ func openLock(net *mosaik.Network, k kind, name string, pair typePair, opts []Op
 	if err != nil {
 		return lockHandle{}, err
 	}
-	c, err := openCollection(net, k, name, false, pair, nil, opts)
+	c, err := openMember(net, k, &o, false, pair, nil)
 	if err != nil {
 		return lockHandle{}, err
 	}
-	return newLock(net, c, o.lease), nil
+	return lockHandle{replicaHandle(c, nil), newLock(c.collection, o.lease)}, nil
 }
 
 // newLock returns the lock of a replica handle or a client.
-func newLock(net *mosaik.Network, c *collection, ttl time.Duration) lockHandle {
+func newLock(c *collection, ttl time.Duration) *lock {
 	l := &lock{
-		collection: c, self: net.Discovery().Describe(net.ID()), ttl: ttl, clock: monotime.New(0),
+		collection: c, self: c.instance.nodeName(), ttl: ttl, clock: monotime.New(0),
 		leases: make(map[*Lease]struct{}), activeTurns: make(map[queuedTurn]bool),
 	}
 	acquireCtx, stop := context.WithCancelCause(context.Background())
@@ -88,7 +88,7 @@ func newLock(net *mosaik.Network, c *collection, ttl time.Duration) lockHandle {
 		_ = l.releaseToken(ctx, key, token) // on failure, the lease expires
 	}
 	l.unregister = c.hooks.onShutdown(l.shutdown)
-	return lockHandle{handleOf(c), l}
+	return l
 }
 
 // offlineRetryDelay is the delay before a command is repeated that failed because the group was unavailable.
@@ -99,7 +99,7 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(l.acquireCtx, func() { cancel(ErrClosed) })()
-	shouldRetry := func(err error) bool { return wait && isTransient(err) && l.sleep(ctx, offlineRetryDelay) }
+	shouldRetry := func(err error) bool { return wait && isTransient(err) && l.backend.sleep(ctx, offlineRetryDelay) }
 
 	// Once the types are declared, the group's time is known, which newTurn needs.
 	for err := l.ensureDeclared(ctx); err != nil; err = l.ensureDeclared(ctx) {
@@ -124,7 +124,7 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 		cmd := l.command(grant)
 		cmd.Turn = call.turn
 		sentAt, _ := l.clock.Read()
-		switch res, _, err := l.apply(ctx, cmd); {
+		switch res, _, err := l.backend.apply(ctx, cmd); {
 		case err != nil:
 			responseLost = responseLost || errors.Is(err, ErrOutcomeUnknown)
 			if shouldRetry(err) {
@@ -153,7 +153,7 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 			responseLost = isTransient(err) // the next command reports other errors
 			continue                        // reenters the wait queue with the same turn
 		}
-		if err := l.awaitTurn(ctx, &cmd); err != nil {
+		if err := l.backend.awaitTurn(ctx, &cmd); err != nil {
 			l.abandonTurn(call)
 			return nil, fmt.Errorf("collections: lock %q: %w: %w", l.name, ErrNotApplied, sentinel.Nested(err, ErrNotApplied))
 		}
@@ -163,14 +163,14 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 // recoverGrant returns a lease if the key is held by a grant to the call whose response was lost. Otherwise it returns
 // nil, and the call may have left the wait queue.
 func (l *lock) recoverGrant(ctx context.Context, call queuedTurn, ttl time.Duration) (*Lease, error) {
-	row, _, err := l.readRow(ctx, []replica.Check{{Key: call.key}})
+	row, _, err := l.backend.readRow(ctx, []replica.Check{{Key: call.key}})
 	if err != nil {
 		return nil, err
 	}
 	if own, err := l.encodeRow(0); err != nil || !strings.HasSuffix(row.Value.Data, string(own[8:])) { // held by another node
 		return nil, err
 	}
-	a, _, err := l.apply(ctx, replica.LeaveCommand(call.turn, call.key))
+	a, _, err := l.backend.apply(ctx, replica.LeaveCommand(call.turn, call.key))
 	if err != nil || a.Token == 0 || a.Turn != call.turn {
 		return nil, err
 	}
@@ -233,7 +233,7 @@ func (l *lock) abandonAll(ctx context.Context, calls map[queuedTurn]bool) {
 	for _, key := range keysOfTurns(calls) {
 		wg.Go(func() {
 			// The group applies a node's commands in order, so the callers' commands are applied before this command or never.
-			res, _, err := l.apply(ctx, replica.LeaveCommand(replica.NewTurn(0, l.turns.handle), key))
+			res, _, err := l.backend.apply(ctx, replica.LeaveCommand(replica.NewTurn(0, l.turns.handle), key))
 			if err == nil && res.Token != 0 && calls[queuedTurn{turn: res.Turn, key: key}] {
 				_ = l.releaseToken(ctx, key, res.Token)
 			}
@@ -264,7 +264,7 @@ func (l *lock) renewToken(ctx context.Context, key replica.Text, token uint64, t
 func (l *lock) applyIfRow(ctx context.Context, digest uint64, row replica.Text, op replica.Op, once *replica.Once) error {
 	cmd := replica.NewCommand(digest, op)
 	cmd.If, cmd.Once = []replica.Check{{Key: op.Key, Value: &row}}, once
-	res, _, err := l.apply(ctx, cmd)
+	res, _, err := l.backend.apply(ctx, cmd)
 	if err == nil && res.Problem != replica.None && res.Problem != replica.Duplicate {
 		err = fmt.Errorf("collections: lock %q: %w", l.name, ErrLost)
 	}
@@ -286,7 +286,7 @@ func (l *lock) closeLock() error {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	l.shutdown(ctx)
-	return l.collection.close()
+	return l.backend.close()
 }
 
 // shutdown releases the handle's leases and rejects further acquisitions.

@@ -48,8 +48,8 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (out Out
 	}
 	op.To = c.types.goType()
 	identified := ctx.Value(writeIDKey{}) != nil // such a write needs members that support the operation
-	supported := c.types.pin().row.Value != jsonvalue.Type || c.replicasParseJSON(ctx)
-	if cmd := c.command(op); supported && (identified || c.client != nil || c.group.Supports(cmd)) {
+	supported := c.types.pin().row.Value != jsonvalue.Type || c.backend.replicasParseJSON(ctx)
+	if cmd := c.command(op); supported && (identified || c.backend.supports(cmd)) {
 		res, version, err := c.applyOnce(ctx, cmd)
 		if err == nil {
 			err = c.sumError(res.Problem)

@@ -8,23 +8,23 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-func (c *collection) backup(ctx context.Context, w io.Writer) (Version, error) {
+func (c *replicaView) backup(ctx context.Context, w io.Writer) (Version, error) {
 	return c.group.Backup(ctx, w)
 }
 
-func (c *collection) recoveryPlan(ctx context.Context) (groups.Plan, error) {
+func (c *replicaView) recoveryPlan(ctx context.Context) (groups.Plan, error) {
 	return c.group.RecoveryPlan(ctx)
 }
 
-func (c *collection) recover(ctx context.Context, p groups.Plan) error {
+func (c *replicaView) recover(ctx context.Context, p groups.Plan) error {
 	return c.group.Recover(ctx, p)
 }
 
-func (c *collection) merge(ctx context.Context, history string) error {
+func (c *replicaView) merge(ctx context.Context, history string) error {
 	return c.group.Merge(ctx, history)
 }
 
-func (c *collection) removeMember(ctx context.Context, peer mosaik.PeerID) error {
+func (c *replicaView) removeMember(ctx context.Context, peer mosaik.PeerID) error {
 	return c.group.RemoveMember(ctx, peer)
 }
 

@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"errors"
+	"io"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -27,17 +28,20 @@ const strictAttempts = 3
 
 // push implements core.
 func (c *collection) push(ctx context.Context, r request, value any) (out Outcome[empty], err error) {
+	if err := c.backend.prepareWrite(ctx); err != nil {
+		return out, err
+	}
 	op, err := c.prepareRequest(ctx, &r)
 	if err != nil {
 		return out, err
 	}
-	id, err := c.writeID(ctx)
+	id, err := c.backend.writeID(ctx)
 	if err != nil {
 		return out, err
 	}
 	pushes := replica.Command{Do: []replica.Op{op}}
 	pushes.Once = id.once(&pushes, 0)
-	a, full, version, err := c.pushAll(ctx, pushes)
+	a, full, version, err := c.backend.pushAll(ctx, pushes)
 	if err != nil {
 		return out, err
 	}
@@ -48,15 +52,9 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 	return Outcome[empty]{OK: a.OK, Version: version, Evicted: a.Evicted, Duplicate: a.Replayed}, nil
 }
 
-// pushAll executes the Push and Schedule operations of pushes as one command, with its checks and its Once. full reports
-// that nothing was executed because the queue has no ready or delayed row to evict. The result is never nil. A command
-// with a Once makes the queue managed, so it needs no admission.
-func (c *collection) pushAll(ctx context.Context, pushes replica.Command) (a *result, full bool, version Version, err error) {
+// pushAll implements backend. A command with a Once makes the queue managed, so it needs no admission.
+func (c *member) pushAll(ctx context.Context, pushes replica.Command) (a *result, full bool, version Version, err error) {
 	ops, once := pushes.Do, pushes.Once
-	if c.txn != nil {
-		a, full, err = c.admit(ctx, ops)
-		return a, full, 0, err
-	}
 	if err := c.ensureDeclared(ctx); err != nil {
 		c.instance.metrics.recordWrite(new(result), err)
 		return new(result), false, 0, err
@@ -68,9 +66,6 @@ func (c *collection) pushAll(ctx context.Context, pushes replica.Command) (a *re
 		for _, op := range ops {
 			all = appendPush(all, op)
 		}
-		if c.client != nil { // the member runs this function again
-			all = ops
-		}
 		cmd := c.command(all...)
 		cmd.If, cmd.Once = pushes.If, once
 		a, version, err = c.apply(ctx, cmd)
@@ -78,8 +73,7 @@ func (c *collection) pushAll(ctx context.Context, pushes replica.Command) (a *re
 	}
 	for confirmed := false; ; confirmed = true {
 		written, attempts := false, 0
-		version, err = c.transact(ctx, func(ctx context.Context, in core) (err error) {
-			tx := in.(*collection)
+		version, err = c.runTxn(ctx, func(ctx context.Context, tx *txn) (err error) {
 			check := tx.command()
 			check.If, full, written = pushes.If, false, false
 			if len(check.If) > 0 {
@@ -89,13 +83,13 @@ func (c *collection) pushAll(ctx context.Context, pushes replica.Command) (a *re
 			}
 			a, full, err = tx.admit(ctx, ops)
 			if full {
-				tx.txn.writes = nil
+				tx.writes = nil
 			}
 			attempts++
 			if attempts > strictAttempts && len(check.If) == 0 {
-				tx.txn.readsAll = false
+				tx.readsAll = false
 			}
-			written = len(tx.txn.writes) > 0
+			written = len(tx.writes) > 0
 			return err
 		})
 		if err == nil && !written && !confirmed { // no command has confirmed that the local replica is current
@@ -110,9 +104,26 @@ func (c *collection) pushAll(ctx context.Context, pushes replica.Command) (a *re
 	}
 }
 
+// pushAll implements backend. The member decides about admission.
+func (cl *client) pushAll(ctx context.Context, pushes replica.Command) (a *result, full bool, version Version, err error) {
+	if err := cl.ensureDeclared(ctx); err != nil {
+		return new(result), false, 0, err
+	}
+	cmd := cl.command(pushes.Do...)
+	cmd.If, cmd.Once = pushes.If, pushes.Once
+	a, version, err = cl.apply(ctx, cmd)
+	return a, a.Problem == replica.QueueFull, version, err
+}
+
+// pushAll implements backend.
+func (t *txn) pushAll(ctx context.Context, pushes replica.Command) (a *result, full bool, version Version, err error) {
+	a, full, err = t.admit(ctx, pushes.Do)
+	return a, full, 0, err
+}
+
 // needsAdmission reports whether the operations need an admission transaction. others is the number of rows that
 // concurrent calls on this node are pushing.
-func (c *collection) needsAdmission(ops []replica.Op, others int) (needs bool) {
+func (c *member) needsAdmission(ops []replica.Op, others int) (needs bool) {
 	var highest replica.Text
 	failed := false
 	for i := range ops {
@@ -124,13 +135,13 @@ func (c *collection) needsAdmission(ops []replica.Op, others int) (needs bool) {
 	return needs
 }
 
-// admit executes Push and Schedule operations in the handle's transaction. It never evicts a taken or failed job.
-func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *result, full bool, err error) {
+// admit executes Push and Schedule operations in the transaction. It never evicts a taken or failed job.
+func (t *txn) admit(ctx context.Context, ops []replica.Op) (sum *result, full bool, err error) {
 	sum = new(result)
 	for _, op := range ops {
-		switch admission, victim := c.txn.copy.data.Admission(string(op.Key), string(op.To), c.now()); {
+		switch admission, victim := t.copy.data.Admission(string(op.Key), string(op.To), t.now()); {
 		case admission == replica.Displace:
-			if _, _, err := c.apply(ctx, c.command(replica.Op{Act: replica.Delete, Key: replica.Text(victim)})); err != nil {
+			if _, _, err := t.apply(ctx, t.command(replica.Op{Act: replica.Delete, Key: replica.Text(victim)})); err != nil {
 				return new(result), false, err
 			}
 		case admission == replica.Full, admission == replica.Drop, admission == replica.SelfEvict && op.MarkedFailed():
@@ -138,7 +149,7 @@ func (c *collection) admit(ctx context.Context, ops []replica.Op) (sum *result, 
 			sum.Added++ // counted like a row that evicts itself
 			continue
 		}
-		res, _, err := c.apply(ctx, c.command(appendPush(nil, op)...))
+		res, _, err := t.apply(ctx, t.command(appendPush(nil, op)...))
 		if err != nil {
 			return new(result), false, err
 		}
@@ -168,12 +179,18 @@ func appendPush(ops []replica.Op, op replica.Op) []replica.Op {
 
 // awaitFailed waits until the group's time has advanced. The leases from appendPush have then expired, and reads show
 // those jobs as failed.
-func (c *collection) awaitFailed(ctx context.Context) {
-	if c.txn != nil || c.client != nil { // a client's member has waited
-		return
-	}
+func (c *member) awaitFailed(ctx context.Context) {
 	var applied int64
 	c.inspect(func(m *stateMachine) { applied = m.data.Applied().Time })
 	for c.now() <= applied && ctx.Err() == nil && c.sleep(ctx, time.Millisecond) {
 	}
+}
+
+// importLines implements core. It returns once reads show the imported dead letters as failed.
+func (c *member) importLines(ctx context.Context, r io.Reader) (Outcome[int], error) {
+	out, err := c.collection.importLines(ctx, r)
+	if c.kind.prioritized && err == nil {
+		c.awaitFailed(ctx)
+	}
+	return out, err
 }

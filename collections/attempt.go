@@ -84,7 +84,7 @@ func callHandler(ctx context.Context, handler func(context.Context) error) error
 // report settles the job according to the handler's result, and logs failures.
 func (a *attempt) report() {
 	j := a.job
-	c := j.coll.(*collection)
+	c := claimerOf(j)
 	p, panicked := errors.AsType[*panicError](a.err)
 	if panicked {
 		a.logger().Error("a job's handler panicked", "panic", fmt.Sprint(p.value), "stack", string(p.stack))
@@ -105,8 +105,8 @@ func (a *attempt) report() {
 		err = a.settle(j.Done)
 	case a.claim == replica.ClaimGone: // the lease has expired or will expire
 		err = a.err
-		if c.claimer.claimCtx.Err() == nil { // otherwise Close releases the job
-			c.claimer.untrack(j.token)
+		if c.claimCtx.Err() == nil { // otherwise Close releases the job
+			c.untrack(j.token)
 		}
 	case snoozed:
 		err = a.settle(a.fail)
@@ -123,7 +123,7 @@ func (a *attempt) report() {
 // settle calls send, which settles the job. While a managed queue is unavailable, settle repeats the call until the
 // lease expires or the worker is told to stop, so that a short outage does not cause the job to run again.
 func (a *attempt) settle(send func(context.Context) error) error {
-	c := a.job.coll.(*collection)
+	c := claimerOf(a.job).coll
 	for maybeApplied := false; ; {
 		err := send(a.ctx)
 		if maybeApplied && errors.Is(err, ErrLost) { // most likely an earlier call has settled the job
@@ -131,7 +131,7 @@ func (a *attempt) settle(send func(context.Context) error) error {
 		}
 		maybeApplied = maybeApplied || errors.Is(err, ErrOutcomeUnknown)
 		unavailable := isTransient(err) || errors.Is(err, context.DeadlineExceeded)
-		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.instance.managed.Load() || !c.sleep(a.workerCtx, offlineRetryDelay) {
+		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.instance.managed.Load() || !c.backend.sleep(a.workerCtx, offlineRetryDelay) {
 			return err
 		}
 	}
@@ -142,11 +142,11 @@ func (a *attempt) fail(ctx context.Context) error { return a.job.Fail(ctx, a.err
 // reportFailure records a failed attempt. A queue that is not managed becomes managed only for a permanent error.
 func (a *attempt) reportFailure() error {
 	j := a.job
-	if j.coll.(*collection).instance.managed.Load() || isPermanent(a.err) {
+	if claimerOf(j).coll.instance.managed.Load() || isPermanent(a.err) {
 		if err := a.settle(a.fail); !errors.Is(err, groups.ErrUnsupportedByMember) {
 			x := &rowExchange{key: j.row.key, stale: true}
 			if err == nil {
-				_ = j.coll.(*collection).perform(a.ctx, x) // only for the warning
+				_ = claimerOf(j).coll.backend.perform(a.ctx, x, callRead) // only for the warning
 			}
 			a.logger().Warn("a job failed", "err", a.err, "dead_letter", x.row.Job.State == replica.JobFailed)
 			return err
@@ -158,21 +158,21 @@ func (a *attempt) reportFailure() error {
 }
 
 func (a *attempt) logger() *slog.Logger {
-	c := a.job.coll.(*collection)
+	c := claimerOf(a.job).coll
 	if c.kind == kindLog {
 		group, offset := replica.SplitJobKey(a.job.row.key)
-		return c.claimer.logger.With("workers", group, "offset", offset, "attempt", a.job.attempt)
+		return claimerOf(a.job).logger.With("workers", group, "offset", offset, "attempt", a.job.attempt)
 	}
 	key := c.types.current.Load().key.newValue()
 	a.job.row.read(key, nil, nil)
-	return c.claimer.logger.With("job", fmt.Sprint(reflect.ValueOf(key).Elem()), "attempt", a.job.attempt)
+	return claimerOf(a.job).logger.With("job", fmt.Sprint(reflect.ValueOf(key).Elem()), "attempt", a.job.attempt)
 }
 
 // noteOwnReplacement records that a handler is about to replace or remove its own job. The handler is then not canceled
 // in the middle of that write.
 func (c *collection) noteOwnReplacement(ctx context.Context, cmd *replica.Command) {
 	j, _ := ctx.Value(runningJobKey{}).(*job)
-	if j == nil || !j.coll.(*collection).instance.isSame(c.instance) {
+	if j == nil || !claimerOf(j).coll.instance.isSame(c.instance) {
 		return
 	}
 	for i := range cmd.Do {

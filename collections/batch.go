@@ -69,6 +69,9 @@ func fitsCommand(digest uint64, op replica.Op) bool {
 
 // writeMany implements core. If a request cannot be encoded, nothing is written.
 func (c *collection) writeMany(ctx context.Context, all iter.Seq[request]) (Outcome[int], error) {
+	if err := c.backend.prepareWrite(ctx); err != nil {
+		return Outcome[int]{}, err
+	}
 	var ops []replica.Op
 	for r := range all {
 		op, err := c.prepareRequest(ctx, &r)
@@ -83,7 +86,7 @@ func (c *collection) writeMany(ctx context.Context, all iter.Seq[request]) (Outc
 // writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches removed
 // (for deletes) or added (otherwise). If an operation is too large for a command, nothing is written.
 func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcome[int], error) {
-	id, err := c.writeID(ctx)
+	id, err := c.backend.writeID(ctx)
 	if err != nil {
 		return Outcome[int]{}, err
 	}
@@ -93,19 +96,19 @@ func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 		}
 	}
 	batches := splitBatches(c.kind, ops, id)
-	version, sum, evicted, duplicate := c.version(), 0, false, false
+	version, sum, evicted, duplicate := c.backend.version(), 0, false, false
 	for _, b := range batches {
 		var a *result
 		var v Version
 		if act := b.ops[0].Act; act == replica.Push || act == replica.Schedule {
 			var full bool
-			if a, full, v, err = c.pushAll(ctx, replica.Command{Do: b.ops, Once: b.once}); full && err == nil {
+			if a, full, v, err = c.backend.pushAll(ctx, replica.Command{Do: b.ops, Once: b.once}); full && err == nil {
 				evicted, err = true, c.reject(ErrQueueFull)
 			}
 		} else {
 			cmd := c.command(b.ops...)
 			cmd.Once = b.once
-			a, v, err = c.apply(ctx, cmd)
+			a, v, err = c.backend.apply(ctx, cmd)
 		}
 		if err != nil {
 			break

@@ -37,7 +37,7 @@ func NewCellReader[T any](net *mosaik.Network, name string, opts ...Option) (*Ce
 }
 
 // Load returns the value. It returns false if the cell is empty.
-func (r *CellReader[T]) Load() (T, bool) { return get[empty, T](r.handle, empty{}) }
+func (r *CellReader[T]) Load() (T, bool) { return get[empty, T](&r.handle, empty{}) }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. They have no Key.
 func (r CellReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {
@@ -107,7 +107,7 @@ func NewOnceReader[T any](net *mosaik.Network, name string, opts ...Option) (*On
 }
 
 // Load returns the value. It returns false if the value is not set.
-func (r *OnceReader[T]) Load() (T, bool) { return get[empty, T](r.handle, empty{}) }
+func (r *OnceReader[T]) Load() (T, bool) { return get[empty, T](&r.handle, empty{}) }
 
 // Watch returns the changes after a version; see [MapReader.Watch]. They have no Key.
 func (r OnceReader[T]) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, T]] {

@@ -5,27 +5,25 @@ import (
 	"errors"
 	"log/slog"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/monotime"
-	"github.com/mosaik-go/mosaik/internal/node"
 )
 
 // claimer claims jobs for the Take calls that are waiting on a handle, in FIFO order. A single goroutine serves all
 // waiting calls, so the workers of one handle do not compete with each other.
 type claimer struct {
-	coll   *collection
-	worker string // name of the node
-	logger *slog.Logger
-	clock  *monotime.Clock // measures leases on this node
-	warned sync.Once       // see warnUnreadable
+	jobWriter
+	source claimSource
+	// maxAttempts is the value of MaxAttempts. Zero means no limit.
+	maxAttempts uint64
+	worker      string // name of the node
+	logger      *slog.Logger
+	clock       *monotime.Clock // measures leases on this node
+	warned      sync.Once       // see warnUnreadable
 
 	// claimCtx is canceled to stop claiming jobs, before the lifetime of the collection is.
 	claimCtx context.Context
@@ -33,9 +31,6 @@ type claimer struct {
 	// unregister removes the shutdown hook.
 	unregister   func()
 	shutdownOnce sync.Once
-
-	// readyJobs is the number of ready jobs that a client's member has reported last. The serve goroutine sets it.
-	readyJobs atomic.Int32
 
 	// mu guards the following fields, except wg.
 	mu      sync.Mutex
@@ -54,15 +49,27 @@ type claimer struct {
 	wg sync.WaitGroup
 }
 
-func newClaimer(net *mosaik.Network, c *collection) *claimer {
+func newClaimer(c *collection, o *options) *claimer {
 	cl := &claimer{
-		coll: c, worker: net.Discovery().Describe(net.ID()), clock: monotime.New(0),
+		jobWriter: jobWriter{c}, maxAttempts: o.maxAttempts, worker: c.instance.nodeName(), clock: monotime.New(0),
 		held: make(map[uint64]replica.JobRef), handlers: make(map[*job]func()),
-		logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
+		logger: c.newLogger(),
 	}
 	cl.claimCtx, cl.stop = context.WithCancel(c.lifetime)
 	cl.unregister = c.hooks.onShutdown(cl.shutdown)
+	c.closers = append(c.closers, cl.close)
 	return cl
+}
+
+// claimSource is the part of a claimer that depends on whether the handle has a replica.
+type claimSource interface {
+	// serve claims jobs until no call is waiting.
+	serve()
+	// execute executes n commands that each claim a job, and tracks the claimed jobs.
+	execute(n int, command func(i int) replica.Command) ([]claimResponse, error)
+	// watchClaim starts to tell a keeper when its job is replaced or removed. The keeper calls the result after each event on
+	// the job's key, with a limit for the time that the call may take.
+	watchClaim(*leaseKeeper) (check func(limit time.Duration))
 }
 
 // claimRequest is a waiting call of Take.
@@ -100,8 +107,8 @@ const (
 	skipDelayPerJob = 2 * time.Millisecond
 )
 
-// claim waits for a job. It returns immediately if ctx is done.
-func (c *claimer) claim(ctx context.Context, op replica.Op) (claimResponse, error) {
+// awaitClaim waits for a job. It returns immediately if ctx is done.
+func (c *claimer) awaitClaim(ctx context.Context, op replica.Op) (claimResponse, error) {
 	if ctx.Err() != nil {
 		return claimResponse{}, notApplied(context.Cause(ctx))
 	}
@@ -114,7 +121,7 @@ func (c *claimer) claim(ctx context.Context, op replica.Op) (claimResponse, erro
 	c.waiting = append(c.waiting, req)
 	if !c.serving {
 		c.serving = true
-		c.wg.Go(c.serve)
+		c.wg.Go(c.source.serve)
 	}
 	c.mu.Unlock()
 	select {
@@ -138,64 +145,6 @@ func (c *claimer) start(f func()) bool {
 	return !c.closed
 }
 
-// serve claims jobs until no call is waiting.
-func (c *claimer) serve() {
-	if c.coll.client != nil {
-		c.serveClient()
-		return
-	}
-	losses := 0
-	for {
-		if c.claimCtx.Err() != nil {
-			c.failWaiting(ErrClosed)
-			return
-		}
-		committed := c.coll.group.When().Committed()
-		n, next := c.available()
-		batch, more := c.nextBatch(n)
-		if !more {
-			return
-		}
-		if len(batch) == 0 {
-			losses = 0
-			expected, err := c.awaitJobs(committed, next)
-			if err != nil {
-				c.failWaiting(err)
-				return
-			}
-			if expected == 0 {
-				continue
-			}
-			batch, more = c.nextBatch(min(expected, maxClaimBatch))
-			if !more {
-				return
-			}
-			c.serveBatch(batch) // if the claims overtake the jobs, the next iterations claim them
-			continue
-		}
-		if got := c.serveBatch(batch); got > 0 {
-			losses = 0
-			continue
-		}
-		losses = min(losses+1, 16)
-		c.coll.sleep(c.claimCtx, rand.N(time.Duration(losses)*contentionDelay)+1)
-	}
-}
-
-// available returns how many waiting calls can get a job now, and the group's time at which the next job becomes ready.
-// That time is zero if no job is due.
-func (c *claimer) available() (n int, next int64) {
-	c.mu.Lock()
-	limit := min(max(len(c.waiting), 1), maxClaimBatch)
-	c.mu.Unlock()
-	now, unreadable := c.coll.now(), false
-	c.coll.inspect(func(m *stateMachine) { n, next, unreadable = m.data.Claimable(now, c.coll.types.digest(), limit) })
-	if unreadable {
-		c.warnUnreadable()
-	}
-	return n, next
-}
-
 // warnUnreadable logs once that the queue has jobs that this program cannot decode.
 func (c *claimer) warnUnreadable() {
 	c.warned.Do(func() {
@@ -217,27 +166,6 @@ func (c *claimer) nextBatch(n int) ([]*claimRequest, bool) {
 	return batch, true
 }
 
-// awaitJobs waits until the queue changes, the group's time reaches next, or expectJobs is called. In the last case, it
-// returns the number of expected jobs.
-func (c *claimer) awaitJobs(committed groups.Watch, next int64) (expected int, err error) {
-	ctx, wake := context.WithCancel(c.claimCtx)
-	defer wake()
-	if next != 0 {
-		defer time.AfterFunc(max(time.Duration(next-c.coll.now()), 0)+contentionDelay, wake).Stop()
-	}
-	c.mu.Lock()
-	c.wake = wake
-	c.mu.Unlock()
-	_, err = committed.Changed(ctx)
-	if ctx.Err() != nil && c.claimCtx.Err() == nil {
-		err = nil
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	expected, c.expected, c.wake = c.expected, 0, nil
-	return expected, err
-}
-
 // expectJobs announces that this handle is about to enqueue n ready jobs. Idle workers then send their claims right
 // behind the jobs instead of waiting for the commit, which saves a round trip.
 func (c *claimer) expectJobs(n int) {
@@ -252,7 +180,7 @@ func (c *claimer) expectJobs(n int) {
 // serveBatch tries to claim a job for each call. It returns the number of calls that received a job or an error, and
 // queues the others again.
 func (c *claimer) serveBatch(batch []*claimRequest) (served int) {
-	responses, err := c.execute(len(batch), func(i int) replica.Command { return c.coll.command(batch[i].op) })
+	responses, err := c.source.execute(len(batch), func(i int) replica.Command { return c.coll.command(batch[i].op) })
 	switch {
 	case err == nil:
 	case c.claimCtx.Err() != nil:
@@ -298,13 +226,13 @@ func (c *claimer) serveBatch(batch []*claimRequest) (served int) {
 func (c *claimer) skipUnreadable() {
 	c.warnUnreadable()
 	blocking := &counterExchange{counter: blockingJobs}
-	if c.coll.perform(c.claimCtx, blocking) != nil || blocking.value == 0 {
+	if c.coll.backend.perform(c.claimCtx, blocking, callRead) != nil || blocking.value == 0 {
 		return
 	}
 	n, own := int(min(blocking.value, math.MaxInt32)), c.coll.types.current.Load().row.Value
 	// A command without a type can claim any job. Errors are ignored: the next claim is blocked again and retries this.
 	claim := replica.NewCommand(0, replica.ClaimOp(c.worker, settleTimeout, 0))
-	responses, _ := c.execute(min(n, maxClaimBatch), func(int) replica.Command { return claim })
+	responses, _ := c.source.execute(min(n, maxClaimBatch), func(int) replica.Command { return claim })
 	for _, a := range responses {
 		if !a.OK {
 			break
@@ -317,87 +245,12 @@ func (c *claimer) skipUnreadable() {
 	}
 }
 
-// execute executes n commands that each claim a job, and tracks the claimed jobs. If the outcome is unknown, it
-// releases any jobs that were claimed before it returns the error.
-//
-// The handles of a node execute claims one at a time. Therefore, every job that the node has claimed since these
-// commands were sent was claimed by them.
-func (c *claimer) execute(n int, command func(i int) replica.Command) ([]claimResponse, error) {
-	if c.coll.client != nil {
-		return c.executeAtMember(n, command)
-	}
-	select {
-	case c.coll.instance.claimSem <- struct{}{}:
-		defer func() { <-c.coll.instance.claimSem }()
-	case <-c.claimCtx.Done():
-		return nil, notApplied(ErrClosed)
-	}
-	cmds := make([]replica.Command, n)
-	for {
-		if err := c.coll.ensureDeclared(c.coll.lifetime); err != nil {
-			return nil, err
-		}
-		for i := range cmds {
-			cmds[i] = command(i)
-		}
-		var before replica.LogPosition
-		c.coll.inspect(func(m *stateMachine) { before = m.data.Applied() })
-		sentAt, _ := c.clock.Read()
-		res, err := c.coll.group.ExecuteMany(c.coll.lifetime, cmds...)
-		if errors.Is(err, ErrOutcomeUnknown) {
-			c.releaseOrphans(before)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if res.Values[0].Problem == replica.UnknownTypes { // the group switched to a history that lacks the types
-			c.coll.declared.Store(false)
-			continue
-		}
-		responses := make([]claimResponse, n)
-		for i, r := range res.Values {
-			responses[i] = (claimResponse{result: *r, sentAt: sentAt})
-			if r.OK {
-				c.track(responses[i].ref())
-			}
-		}
-		c.coll.inspect(func(m *stateMachine) {
-			for i := range responses {
-				r := &responses[i]
-				r.origin, r.lastError = claimedJob(m, r.ref())
-			}
-		})
-		return responses, nil
-	}
-}
-
 // claimedJob returns what a managed queue has recorded about a claimed job.
 func claimedJob(m *stateMachine, claim replica.JobRef) (origin replica.Origin, lastError string) {
 	if q := m.data.Queue(); q.Managed() && q.ClaimState(claim) == replica.ClaimHeld {
 		return q.Origin(claim.Key), q.Job(claim.Key).LastError
 	}
 	return replica.Origin{}, ""
-}
-
-// releaseOrphans releases the jobs that this node claimed after a log position without receiving the response. It waits
-// until the group is reachable.
-func (c *claimer) releaseOrphans(since replica.LogPosition) {
-	// The group applies a node's commands in order, so the claims are applied before this command or never.
-	if !c.coll.retry(c.coll.lifetime, func(ctx context.Context) error {
-		_, err := c.coll.group.Execute(ctx, replica.Command{})
-		return err
-	}) {
-		return
-	}
-	f := c.coll.frozen()
-	if f == nil {
-		return
-	}
-	for token, key := range f.Queue().ClaimedSince(c.worker, since) {
-		if ref := (replica.JobRef{Key: key, Token: token}); c.track(ref) {
-			c.releaseUntried(ref, 0)
-		}
-	}
 }
 
 // releaseUntried releases a held job that no worker has received. The job becomes ready after delay, and the attempt
@@ -494,7 +347,7 @@ func (c *claimer) settle(ctx context.Context, ops []replica.Op) *future {
 // send executes a command whose first operation refers to a job of this handle. It fails with [ErrLost] if another
 // worker holds the job, or if the job was replaced or removed.
 func (c *claimer) send(ctx context.Context, ops ...replica.Op) error {
-	res, _, err := c.coll.apply(ctx, c.coll.command(ops...))
+	res, _, err := c.coll.backend.apply(ctx, c.coll.command(ops...))
 	if err != nil {
 		return err
 	}
@@ -549,7 +402,7 @@ func (c *claimer) shutdown(ctx context.Context) {
 		if len(ops) == 0 {
 			return
 		}
-		if _, _, err := c.coll.apply(ctx, c.coll.command(ops...)); err != nil {
+		if _, _, err := c.coll.backend.apply(ctx, c.coll.command(ops...)); err != nil {
 			c.logger.Info("cannot release jobs; they stay claimed until their leases expire", "jobs", len(ops), "err", err)
 		}
 	})

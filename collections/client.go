@@ -2,11 +2,10 @@ package collections
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/remote"
@@ -19,17 +18,16 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// A client builds the same commands as a replica handle, with the same code. It differs only in the few functions of
-// collection that need the group or the replica. There it sends an exchange to a member, which runs that function on a
-// proxy handle; see clientHost.
-
-// client is the untyped handle behind the clients of all kinds. Its collection has no group.
+// client is the backend of a handle without a replica. It sends each command and each read as an exchange to a member,
+// which serves it on a [proxy].
 type client struct {
 	*collection
 	clients *clientService
 	logger  *slog.Logger
 	// passive is set by clientopt.Passive.
 	passive bool
+	// claimer is set for queues and logs.
+	claimer *claimer
 	// releaseValidators removes the warnings about the ticket validators from the node's status.
 	releaseValidators func()
 
@@ -62,41 +60,28 @@ func init() {
 	}
 }
 
-// openClient returns a client and starts its search for a member. It takes the same arguments as openCollection.
-func openClient(net *mosaik.Network, k kind, name string, pair, priorityPair typePair, opts []Option) (*client, error) {
-	o, err := parseOptions(name, opts)
+// openClient returns a client and starts its search for a member. It takes the same arguments as newCollection.
+func openClient(net *mosaik.Network, k kind, o *options, pair, priorityPair typePair) (*client, error) {
+	c, err := newCollection(net, k, o, pair, priorityPair)
 	if err != nil {
 		return nil, err
 	}
-	t, priorities, err := handleTypes(pair, priorityPair)
-	if err != nil {
-		return nil, err
-	}
-	own, err := newInstance(net, k, &o)
-	if err != nil {
-		return nil, err
-	}
-	n := node.Of(net)
+	n, own := node.Of(net), c.instance
 	clients, err := clientServiceOf(n)
 	if err != nil {
-		return nil, fmt.Errorf("collections: %s %q: %w", k.name, o.name, err)
+		return nil, c.openError(err)
 	}
-	input.WarnIfNormalized(n.Logger, k.name, name, o.name)
-	c := &collection{
-		name: o.name, kind: k, capacity: o.capacity, types: t, priorityTypes: priorities,
-		instance: own, hooks: &clients.shutdownHooks, maxAttempts: o.maxAttempts, tracer: n.Tracer,
-	}
+	input.WarnIfNormalized(n.Logger, k.name, o.rawName, o.name)
 	cl := &client{
-		collection: c, clients: clients, passive: o.passive, logger: n.Logger.With("collection", o.name, "kind", k.name),
+		collection: c, clients: clients, passive: o.passive, logger: c.newLogger(),
 		wake: make(chan struct{}, 1), inFlight: make(chan struct{}, maxClientCalls), releaseValidators: n.UseValidators(own.access.Validators),
 	}
-	c.client, c.turns.handle = cl, rand.Uint64()
+	c.backend, c.hooks = cl, &clients.shutdownHooks
 	o.warnIgnored(cl.logger, k, roleClient)
 	cl.slots.init()
 	cl.view.Store(&routeView{changed: make(chan struct{})})
 	cl.knownSchema.Store(new(replica.Schema))
-	lifetime, cancel := context.WithCancelCause(clients.ctx)
-	c.lifetime, c.cancel = lifetime, func() { cancel(ErrClosed) }
+	c.startLifetime(clients.ctx)
 	stopped := make(chan struct{})
 	if !clients.routers.TryGo(func() {
 		defer close(stopped)
@@ -104,14 +89,11 @@ func openClient(net *mosaik.Network, k kind, name string, pair, priorityPair typ
 	}) {
 		c.cancel()
 		cl.releaseValidators()
-		return nil, fmt.Errorf("collections: %s %q: %w", k.name, o.name, ErrClosed)
+		return nil, c.openError(ErrClosed)
 	}
 	c.tasks.Go(func() { <-stopped })
 	if k == kindLog {
 		own.initLog()
-	}
-	if k.prioritized || k == kindLog {
-		c.claimer = newClaimer(net, c)
 	}
 	return cl, nil
 }
@@ -140,12 +122,72 @@ func (cl *client) prepare(ctx context.Context) error {
 	return nil
 }
 
-// prepareWrite must be called before a write encodes anything.
+// prepareWrite implements backend.
 func (cl *client) prepareWrite(ctx context.Context) error {
 	if cl.declared.Load() {
 		return nil
 	}
 	return cl.strong(ctx) // also fetches the schema
+}
+
+// The following methods implement backend.
+
+func (cl *client) close() error {
+	cl.runClosers()
+	cl.stopTasks()
+	return nil
+}
+
+func (cl *client) declare(ctx context.Context) error { return cl.sendDeclare(ctx, cl.strong) }
+
+func (*client) writeID(ctx context.Context) (*writeID, error) { return writeIDOf(ctx) }
+
+func (cl *client) apply(ctx context.Context, cmd replica.Command) (*result, Version, error) {
+	return cl.applyInGroup(ctx, cmd, cl.execute)
+}
+
+func (cl *client) applyMany(ctx context.Context, cmds ...replica.Command) ([]*result, error) {
+	x := &writeExchange{commands: cmds}
+	if err := cl.submit(ctx, x); err != nil {
+		return nil, err
+	}
+	results := make([]*result, len(cmds))
+	for i := range results {
+		results[i] = &x.results[i].result
+	}
+	return results, nil
+}
+
+func (*client) abort(error) {}
+
+func (cl *client) awaitTurn(ctx context.Context, cmd *replica.Command) error {
+	if err := cl.perform(ctx, &turnExchange{*cmd}, callPoll); !isTransient(err) || ctx.Err() != nil {
+		return err
+	}
+	return nil // the command reports the outage
+}
+
+func (*client) supports(replica.Command) bool { return true } // the member checks that
+
+func (*client) inspect(func(*stateMachine)) {}
+
+func (cl *client) readRow(ctx context.Context, checks []replica.Check) (row result, free bool, err error) {
+	x := &rowExchange{key: string(checks[0].Key), stale: true} // the check detects an outdated row
+	err = cl.perform(ctx, x, callRead)
+	return x.result(), !x.contended, err
+}
+
+func (cl *client) schema() replica.Schema { return *cl.knownSchema.Load() }
+
+func (cl *client) version() Version { return Version(cl.lastVersion.Load()) }
+
+func (cl *client) strong(ctx context.Context) error {
+	return cl.runDescribe(ctx, new(describeExchange))
+}
+
+func (cl *client) sleep(ctx context.Context, d time.Duration) bool {
+	sleep(ctx, d, cl.lifetime.Done())
+	return ctx.Err() == nil && cl.lifetime.Err() == nil
 }
 
 // clientService holds the state that all clients of a node share.

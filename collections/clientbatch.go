@@ -134,9 +134,9 @@ func (cl *client) sendBatches() {
 	}
 }
 
-// reserveForBatch checks that a proxy handle may execute commands without the steps of collection.execute, and reserves
+// reserveForBatch checks that a proxy handle may execute commands without the steps of member.execute, and reserves
 // their growth. The caller must release the reserved bytes.
-func (c *collection) reserveForBatch(cmds []replica.Command) (reserved int64, err error) {
+func (c *member) reserveForBatch(cmds []replica.Command) (reserved int64, err error) {
 	growth := int64(0)
 	for i := range cmds {
 		growth += cmds[i].MaxGrowth()

@@ -2,8 +2,6 @@ package collections
 
 import (
 	"context"
-	"io"
-	"iter"
 	"math/rand/v2"
 	"time"
 
@@ -11,12 +9,12 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 )
 
-// clientCore is the untyped interface of a *client; see core. The reads of core must not be used.
+// clientCore is the untyped interface of a *client; see core.
 type clientCore interface {
 	core
 	prepare(context.Context) error
 	describe(ctx context.Context, withStatus bool) (*summary, error)
-	declare(context.Context) error
+	ensureDeclared(context.Context) error
 	connection() Connection
 
 	// fetch reads one element. The result is never nil.
@@ -40,93 +38,17 @@ type clientCore interface {
 	takeLease(ctx context.Context, lease, wait time.Duration, decode func(*row) bool) (*leasedJob, error)
 }
 
-// The following methods implement core. They fetch the schema before the collection encodes the arguments.
-
-func (cl *client) write(ctx context.Context, r request, value any) (Outcome[empty], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return Outcome[empty]{}, err
-	}
-	return cl.collection.write(ctx, r, value)
-}
-
-func (cl *client) writeIf(ctx context.Context, old any, r request, value any) (Outcome[empty], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return Outcome[empty]{}, err
-	}
-	return cl.collection.writeIf(ctx, old, r, value)
-}
-
-func (cl *client) writeAll(ctx context.Context, conditions []condition, requests []request, failedKey any) (Outcome[empty], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return Outcome[empty]{}, err
-	}
-	return cl.collection.writeAll(ctx, conditions, requests, failedKey)
-}
-
-func (cl *client) writeMany(ctx context.Context, all iter.Seq[request]) (Outcome[int], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return Outcome[int]{}, err
-	}
-	return cl.collection.writeMany(ctx, all)
-}
+// update implements core. It declares the types first, because it decodes the row before it writes.
 
 func (cl *client) update(ctx context.Context, key any, e updateFunc) (Outcome[empty], error) {
-	if err := cl.declare(ctx); err != nil {
+	if err := cl.ensureDeclared(ctx); err != nil {
 		return Outcome[empty]{}, err
 	}
 	return cl.collection.update(ctx, key, e)
 }
 
-func (cl *client) count(ctx context.Context, r request) (Outcome[int], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return Outcome[int]{}, err
-	}
-	return cl.collection.count(ctx, r)
-}
-
-func (cl *client) pop(ctx context.Context, act replica.Action) (*row, Outcome[empty], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return nil, Outcome[empty]{}, err
-	}
-	return cl.collection.pop(ctx, act)
-}
-
-func (cl *client) removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return Outcome[int]{}, err
-	}
-	return cl.collection.removeRange(ctx, from, to, exclusive)
-}
-
-func (cl *client) push(ctx context.Context, r request, value any) (Outcome[empty], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return Outcome[empty]{}, err
-	}
-	return cl.collection.push(ctx, r, value)
-}
-
-func (cl *client) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[int], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return Outcome[int]{}, err
-	}
-	return cl.collection.enqueue(ctx, jobs)
-}
-
-func (cl *client) importLines(ctx context.Context, r io.Reader) (Outcome[int], error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return Outcome[int]{}, err
-	}
-	return cl.collection.importLines(ctx, r)
-}
-
-// declare implements clientCore.
-func (cl *client) declare(ctx context.Context) error { return cl.ensureDeclared(ctx) }
-
 // pushIf implements clientCore.
 func (cl *client) pushIf(ctx context.Context, old any, r request, value any) (out Outcome[empty], err error) {
-	if err := cl.prepareWrite(ctx); err != nil {
-		return out, err
-	}
 	res, version, err := cl.applyIf(ctx, old, r)
 	switch {
 	case err != nil:
@@ -141,7 +63,7 @@ func (cl *client) pushIf(ctx context.Context, old any, r request, value any) (ou
 // writeAtIf implements clientCore. The rows of a list have no keys to check, so the command requires that the whole list is
 // unchanged since the element was read.
 func (cl *client) writeAtIf(ctx context.Context, old any, r request, value any) (Outcome[empty], error) {
-	if err := cl.declare(ctx); err != nil {
+	if err := cl.ensureDeclared(ctx); err != nil {
 		return Outcome[empty]{}, err
 	}
 	op, err := cl.encodeRequest(&r)
@@ -162,7 +84,7 @@ func (cl *client) writeAtIf(ctx context.Context, old any, r request, value any) 
 	}
 	for conflicts := 1; ; conflicts++ {
 		x := &rowExchange{selector: rowByIndex, index: r.index}
-		if err := cl.call(ctx, x, callRead); err != nil {
+		if err := cl.perform(ctx, x, callRead); err != nil {
 			return Outcome[empty]{}, err
 		}
 		cmd := cl.command(op)

@@ -26,7 +26,7 @@ type exchange interface {
 	response(c *wirefmt.Cursor)
 	// serve runs on a member's proxy handle and sets the fields of the response. A stream calls flush to send them as a
 	// chunk; the client may then change the fields of the request.
-	serve(ctx context.Context, m *collection, flush func() error) error
+	serve(ctx context.Context, m *member, flush func() error) error
 }
 
 // method identifies the type of an exchange.
@@ -180,19 +180,11 @@ func consistencyOf(stale bool) groups.Consistency {
 	return groups.Strong
 }
 
-// call performs an exchange. If the member fails, call repeats the exchange at another member as far as the mode allows,
+// perform implements backend. If the member fails, it repeats the exchange at another member as far as the mode allows,
 // until the collection has been unavailable for Consensus.Patience. The error wraps [ErrNotApplied], or [ErrOutcomeUnknown]
 // for a write.
-func (cl *client) call(ctx context.Context, x exchange, mode callMode) error {
+func (cl *client) perform(ctx context.Context, x exchange, mode callMode) error {
 	return cl.stream(ctx, x, mode, nil)
-}
-
-// perform performs a read on the local replica, or at a client's member.
-func (c *collection) perform(ctx context.Context, x exchange) error {
-	if c.client != nil {
-		return c.client.call(ctx, x, callRead)
-	}
-	return x.serve(ctx, c, nil)
 }
 
 // retryBackoff spaces the attempts of a call while the client's view does not change.
@@ -209,7 +201,7 @@ type rejectedRetry struct {
 
 func (e *rejectedRetry) Unwrap() error { return e.error }
 
-// stream is like call for an exchange with chunks. It calls each for every chunk, and stops without an error if each
+// stream is like perform for an exchange with chunks. It calls each for every chunk, and stops without an error if each
 // returns false.
 func (cl *client) stream(ctx context.Context, x exchange, mode callMode, each func() bool) error {
 	var deadline time.Time // zero until the call has to wait or an attempt has failed
@@ -331,7 +323,7 @@ func (cl *client) attempt(ctx context.Context, r *route, x exchange, mode callMo
 			return nil
 		}
 	}
-	return x.serve(ctx, r.host.proxy(cl.types.digest()), flush)
+	return x.serve(ctx, &r.host.proxy(cl.types.digest()).member, flush)
 }
 
 func (cl *client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s *remote.Session, x exchange, class remote.Class, each func() bool) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/groups"
@@ -20,11 +21,19 @@ func clientHandleOf(cl *client) clientHandle { return clientHandle{sourceHandle{
 
 // openClientHandle opens a client. It also returns a handle for the writer type of its kind, which performs the writes.
 func openClientHandle(net *mosaik.Network, k kind, name string, pair, priorityPair typePair, opts []Option) (clientHandle, handle, error) {
-	cl, err := openClient(net, k, name, pair, priorityPair, opts)
+	o, err := parseOptions(name, opts)
 	if err != nil {
 		return clientHandle{}, handle{}, err
 	}
-	return clientHandleOf(cl), handleOf(cl), nil
+	cl, err := openClient(net, k, &o, pair, priorityPair)
+	if err != nil {
+		return clientHandle{}, handle{}, err
+	}
+	writer := handle{sourceHandle: sourceHandle{cl}, core: cl, slots: new(sync.Pool)}
+	if k.prioritized {
+		writer.jobs = newClientClaimer(cl, &o)
+	}
+	return clientHandleOf(cl), writer, nil
 }
 
 // Len returns the number of elements.
@@ -60,7 +69,7 @@ func (h clientHandle) Status(ctx context.Context) (Status, error) {
 
 // Declare adds the client's Go types to the collection's schema, which otherwise happens with the first write. It fails
 // with [ErrTypeMismatch] if they are incompatible.
-func (h clientHandle) Declare(ctx context.Context) error { return h.core.declare(ctx) }
+func (h clientHandle) Declare(ctx context.Context) error { return h.core.ensureDeclared(ctx) }
 
 // Export writes a consistent snapshot of the collection, as the Export of a replica does. It fails if the member fails after
 // it has sent the first part.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,15 +18,15 @@ import (
 // clientHost serves the clients of a collection, on this node and on others, through one replica handle. It stops when
 // that handle is closed, and the clients then reconnect. It is safe for concurrent use.
 type clientHost struct {
-	owner    *collection
+	owner    *member
 	endpoint *remote.Endpoint
 	// status is the latest result of health.
 	status atomic.Pointer[remote.Health]
 
 	// latest is the most recently created proxy.
-	latest  atomic.Pointer[collection]
+	latest  atomic.Pointer[proxy]
 	mu      sync.Mutex // guards proxies, and writes to status
-	proxies map[uint64]*collection
+	proxies map[uint64]*proxy
 }
 
 const (
@@ -57,7 +56,7 @@ func (s *nodeService) hostOf(group id.ID) *clientHost {
 }
 
 // startServing lets a replica handle serve clients.
-func (c *collection) startServing() {
+func (c *member) startServing() {
 	i := c.instance
 	i.hostMu.Lock()
 	i.servable = append(i.servable, c)
@@ -66,10 +65,10 @@ func (c *collection) startServing() {
 }
 
 // stopServing moves the clients of a replica handle to another handle or member. It is idempotent.
-func (c *collection) stopServing() {
+func (c *member) stopServing() {
 	i := c.instance
 	i.hostMu.Lock()
-	i.servable = slices.DeleteFunc(i.servable, func(other *collection) bool { return other == c })
+	i.servable = slices.DeleteFunc(i.servable, func(other *member) bool { return other == c })
 	h := i.host
 	owned := h != nil && h.owner == c
 	if owned {
@@ -94,8 +93,8 @@ func (i *instance) stopServing() {
 }
 
 // newClientHost returns a running host. owner must not have stopped serving.
-func newClientHost(owner *collection) *clientHost {
-	h := &clientHost{owner: owner, proxies: make(map[uint64]*collection)}
+func newClientHost(owner *member) *clientHost {
+	h := &clientHost{owner: owner, proxies: make(map[uint64]*proxy)}
 	i := owner.instance
 	h.status.Store(&remote.Health{State: h.readState()})
 	h.endpoint = remote.NewEndpoint(remote.NewGuard(i.node.Disc, i.access), h.serve, func() remote.State {
@@ -149,8 +148,8 @@ func (h *clientHost) run() {
 	}
 }
 
-// proxy returns a handle that acts for the clients whose types have a digest. It cannot encode or decode anything.
-func (h *clientHost) proxy(digest uint64) *collection {
+// proxy returns the proxy for the clients whose types have a digest.
+func (h *clientHost) proxy(digest uint64) *proxy {
 	if p := h.latest.Load(); p != nil && p.types.digest() == digest {
 		return p
 	}
@@ -160,14 +159,7 @@ func (h *clientHost) proxy(digest uint64) *collection {
 	if p != nil {
 		return p
 	}
-	o := h.owner
-	p = &collection{
-		name: o.name, kind: o.kind, types: new(types), instance: o.instance, service: o.service, group: o.group, tracer: o.tracer,
-		owner: o, lifetime: o.lifetime, offers: newJobOffers(),
-	}
-	p.types.current.Store(&codecs{digest: digest})
-	p.declared.Store(true) // the client declares its types
-	p.turns.handle = rand.Uint64()
+	p = newProxy(h.owner, digest)
 	if len(h.proxies) >= maxProxies {
 		clear(h.proxies)
 	}
@@ -175,9 +167,6 @@ func (h *clientHost) proxy(digest uint64) *collection {
 	h.latest.Store(p)
 	return p
 }
-
-// errTypesUnknown is returned by a proxy handle where another handle would declare its types.
-var errTypesUnknown = fmt.Errorf("%w: the client must declare its types", ErrNotApplied)
 
 // serve implements remote.Handler.
 func (h *clientHost) serve(ctx context.Context, body []byte, send func(wirefmt.Message) error) wirefmt.Message {
@@ -189,7 +178,7 @@ func (h *clientHost) serve(ctx context.Context, body []byte, send func(wirefmt.M
 		ctx = tracing.Forward(p.Context(ctx), p)
 	}
 	response := &responseMessage{x: request.x}
-	if err := request.x.serve(ctx, h.proxy(request.digest), func() error { return send(response) }); err != nil {
+	if err := request.x.serve(ctx, &h.proxy(request.digest).member, func() error { return send(response) }); err != nil {
 		response.err = memberErrorOf(err)
 	}
 	return response

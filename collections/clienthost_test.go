@@ -28,7 +28,8 @@ func TestMemberSurvivesInvalidRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, rng := testnet.Simulated(t, 1), rand.New(rand.NewPCG(1, 2))
 		for _, k := range []kind{kindMap, kindVec, kindQueue, kindKeyedLock} {
-			c, err := openCollection(net.Node(0), k, "c", false, typePairOf[string, int]{}, nil, []Option{Bounded(1)})
+			o, _ := parseOptions("c", []Option{Bounded(1)})
+			c, err := openMember(net.Node(0), k, &o, false, typePairOf[string, int]{}, nil)
 			if err != nil || c.ensureDeclared(t.Context()) != nil {
 				t.Fatal("cannot open the collection: ", err)
 			}

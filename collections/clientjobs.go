@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -69,7 +70,7 @@ func (o *jobOffers) offer(ready, want int, wake context.CancelFunc) (n int, retr
 
 // claimable returns how many jobs a proxy handle's clients can claim now, and the time until that may change without a
 // command. The time is zero if no job is due.
-func (c *collection) claimable(ctx context.Context, consistency groups.Consistency) (n int, next time.Duration, err error) {
+func (c *member) claimable(ctx context.Context, consistency groups.Consistency) (n int, next time.Duration, err error) {
 	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
 		now, due := c.now(), int64(0)
 		n, due, _ = m.data.Claimable(now, c.types.digest(), maxClaimBatch)
@@ -81,7 +82,7 @@ func (c *collection) claimable(ctx context.Context, consistency groups.Consisten
 }
 
 // awaitOffer waits until jobs are offered to the caller, and returns their number.
-func (c *collection) awaitOffer(ctx context.Context, want int) (int, error) {
+func (c *member) awaitOffer(ctx context.Context, want int) (int, error) {
 	if !acquire(ctx, c.offers.head, nil) {
 		return 0, notApplied(context.Cause(ctx))
 	}
@@ -146,7 +147,7 @@ func (x *jobsExchange) request(c *wirefmt.Cursor) {
 
 func (x *jobsExchange) response(c *wirefmt.Cursor) { wirefmt.Int(c, &x.ready, maxClaimBatch) }
 
-func (x *jobsExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *jobsExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	if m.kind != kindQueue {
 		return errNotAQueue
 	}
@@ -176,9 +177,23 @@ func (x *jobsExchange) serve(ctx context.Context, m *collection, _ func() error)
 	return err
 }
 
-// serveClient is claimer.serve for a client.
-func (c *claimer) serveClient() {
-	cl := c.coll.client
+// clientClaims is the claimSource of a client.
+type clientClaims struct {
+	*claimer
+	client *client
+	// readyJobs is the number of ready jobs that the member has reported last.
+	readyJobs atomic.Int32
+}
+
+func newClientClaimer(cl *client, o *options) *claimer {
+	cl.claimer = newClaimer(cl.collection, o)
+	cl.claimer.source = &clientClaims{claimer: cl.claimer, client: cl}
+	return cl.claimer
+}
+
+// serve implements claimSource.
+func (c *clientClaims) serve() {
+	cl := c.client
 	for {
 		c.mu.Lock()
 		x := &jobsExchange{want: min(len(c.waiting), maxClaimBatch), ready: int(c.readyJobs.Load())}
@@ -186,7 +201,7 @@ func (c *claimer) serveClient() {
 		var err error
 		if x.ready == 0 && x.want > 0 {
 			if err = cl.prepare(c.claimCtx); err == nil {
-				err = cl.call(c.claimCtx, x, callPoll)
+				err = cl.perform(c.claimCtx, x, callPoll)
 			}
 		}
 		if c.claimCtx.Err() != nil || err != nil && !isTransient(err) {
@@ -204,15 +219,15 @@ func (c *claimer) serveClient() {
 		if len(batch) > 0 {
 			c.serveBatch(batch)
 		} else if err != nil {
-			c.coll.sleep(c.claimCtx, offlineRetryDelay)
+			c.coll.backend.sleep(c.claimCtx, offlineRetryDelay)
 		}
 	}
 }
 
-// executeAtMember is claimer.execute for a client. If the outcome is unknown, the client's next write releases the claimed
+// execute implements claimSource. If the outcome is unknown, the client's next write releases the claimed
 // jobs; see client.fenceAbandoned.
-func (c *claimer) executeAtMember(n int, command func(i int) replica.Command) ([]claimResponse, error) {
-	cl := c.coll.client
+func (c *clientClaims) execute(n int, command func(i int) replica.Command) ([]claimResponse, error) {
+	cl := c.client
 	for {
 		if err := cl.ensureDeclared(cl.lifetime); err != nil {
 			return nil, err
@@ -226,7 +241,7 @@ func (c *claimer) executeAtMember(n int, command func(i int) replica.Command) ([
 			return nil, err
 		}
 		if x.results[0].Problem == replica.UnknownTypes { // the group switched to a history that lacks the types
-			if err := cl.sendDeclare(cl.lifetime); err != nil {
+			if err := cl.declare(cl.lifetime); err != nil {
 				return nil, err
 			}
 			continue
@@ -267,7 +282,7 @@ func (x *claimExchange) response(c *wirefmt.Cursor) {
 	c.Text(&x.proof, replica.ProofSize)
 }
 
-func (x *claimExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *claimExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	if m.kind != kindQueue && m.kind != kindLog {
 		return errNotAQueue
 	}
@@ -293,11 +308,17 @@ func (x *claimExchange) serve(ctx context.Context, m *collection, _ func() error
 func (k *leaseKeeper) watchAtMember(cl *client) {
 	for !k.superseded.Load() {
 		x := &claimExchange{claim: k.job.ref(), await: true}
-		if cl.call(k.ctx, x, callPoll) == nil && !k.job.replacedItself.Load() {
+		if cl.perform(k.ctx, x, callPoll) == nil && !k.job.replacedItself.Load() {
 			k.observe(x.state)
 		}
 		if !cl.sleep(k.ctx, pollInterval) {
 			return
 		}
 	}
+}
+
+// watchClaim implements claimSource. The member reports the changes, so there is nothing to check.
+func (c *clientClaims) watchClaim(k *leaseKeeper) func(time.Duration) {
+	k.wg.Go(func() { k.watchAtMember(c.client) })
+	return func(time.Duration) {}
 }

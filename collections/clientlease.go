@@ -66,7 +66,7 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 		if time.Now().Before(deadline) {
 			mode = callPoll
 		}
-		if err := cl.call(ctx, poll, mode); err != nil || poll.ready == 0 {
+		if err := cl.perform(ctx, poll, mode); err != nil || poll.ready == 0 {
 			return nil, err
 		}
 		r, err := cl.claimFor(ctx, lease, once)
@@ -115,7 +115,7 @@ func (cl *client) claimFor(ctx context.Context, lease time.Duration, once *repli
 		defer cancel()
 		defer context.AfterFunc(caller, func() { time.AfterFunc(claimGrace, cancel) })()
 	}
-	x := &writeExchange{commands: []replica.Command{cl.command(replica.ClaimOp(cl.claimer.worker, lease, cl.maxAttempts))}}
+	x := &writeExchange{commands: []replica.Command{cl.command(replica.ClaimOp(cl.claimer.worker, lease, cl.claimer.maxAttempts))}}
 	x.commands[0].Once = once
 	if err := cl.submit(ctx, x); err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (cl *client) claimFor(ctx context.Context, lease time.Duration, once *repli
 	var err error
 	switch x.results[0].Problem {
 	case replica.UnknownTypes:
-		err = cl.sendDeclare(ctx)
+		err = cl.declare(ctx)
 	case replica.Undecodable:
 		cl.claimer.skipUnreadable()
 	}
@@ -178,7 +178,7 @@ func (l *lock) awaitGrant(ctx context.Context, cmd *replica.Command, wait time.D
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for {
-		res, _, err := l.apply(ctx, *cmd)
+		res, _, err := l.backend.apply(ctx, *cmd)
 		switch {
 		case err != nil:
 			return res, err
@@ -190,12 +190,12 @@ func (l *lock) awaitGrant(ctx context.Context, cmd *replica.Command, wait time.D
 		case res.Token != 0 || res.Replayed || wait <= 0:
 			return res, nil
 		}
-		switch err := l.awaitTurn(waiting, cmd); {
+		switch err := l.backend.awaitTurn(waiting, cmd); {
 		case err == nil && waiting.Err() == nil:
 		case ctx.Err() != nil || waiting.Err() == nil:
 			return res, notApplied(cmp.Or(err, context.Cause(ctx)))
 		case cmd.Once == nil: // the strong read distinguishes a held lock from a lost quorum
-			return res, l.strong(ctx)
+			return res, l.backend.strong(ctx)
 		default:
 			first, err := l.recorded(ctx, cmd.Once, groups.Strong)
 			return cmp.Or(first, res), err

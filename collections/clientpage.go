@@ -119,7 +119,7 @@ func (x *pageExchange) response(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &x.resume)
 }
 
-func (x *pageExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *pageExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	if m.kind == kindLog {
 		return notApplied(errors.New("a log has no pages"))
 	}
@@ -244,7 +244,7 @@ func (cl *client) pages(ctx context.Context, r pageRequest, add func(position in
 		return p, notApplied(err)
 	}
 	for x.stale = isStale(ctx); ; {
-		if err := cl.call(ctx, x, modeOf(x.stale)); err != nil {
+		if err := cl.perform(ctx, x, modeOf(x.stale)); err != nil {
 			return p, err
 		}
 		cl.learnSchema(&x.schema)

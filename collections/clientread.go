@@ -64,7 +64,7 @@ func (x *describeExchange) response(c *wirefmt.Cursor) {
 	}
 }
 
-func (x *describeExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *describeExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
 		x.schema, x.policy = *sm.data.Schema(), replica.DefaultPolicy
 		x.version, x.resume = positionOf(sm.data)
@@ -74,7 +74,7 @@ func (x *describeExchange) serve(ctx context.Context, m *collection, _ func() er
 	}), consistencyOf(x.stale))
 	x.length = m.length()
 	if x.withStatus {
-		x.status = new(m.status())
+		x.status = new(m.replicaStatus())
 	}
 	if err == nil { // the reads above return nothing if the handle is closed
 		err = m.runQuery(ctx, queryFunc(func(*stateMachine) {}), groups.Weak)
@@ -95,7 +95,7 @@ func (cl *client) describe(ctx context.Context, withStatus bool) (*summary, erro
 }
 
 func (cl *client) runDescribe(ctx context.Context, x *describeExchange) error {
-	err := cl.call(ctx, x, modeOf(x.stale))
+	err := cl.perform(ctx, x, modeOf(x.stale))
 	if err == nil {
 		cl.learnSchema(&x.schema)
 		cl.lastVersion.Store(uint64(x.version))
@@ -150,7 +150,7 @@ func (x *rowExchange) response(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &x.history)
 }
 
-func (x *rowExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *rowExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	return m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
 		data := sm.data
 		switch x.row, x.found = (replica.JobRow{}), false; m.kind.rows {
@@ -242,7 +242,7 @@ func (cl *client) fetch(ctx context.Context, q rowQuery) (*fetched, error) {
 	} else if err != nil {
 		return new(fetched), notApplied(err)
 	}
-	if err := cl.call(ctx, x, modeOf(x.stale)); err != nil {
+	if err := cl.perform(ctx, x, modeOf(x.stale)); err != nil {
 		return new(fetched), err
 	}
 	return &fetched{row{cl.collection, x.row.Key, x.row.Priority, x.row.Value.Data, x.typ}, x.row, x.found, x.version}, nil
@@ -279,7 +279,7 @@ func (x *counterExchange) response(c *wirefmt.Cursor) {
 	c.Bool(&x.found)
 }
 
-func (x *counterExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *counterExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	if x.counter != latestSequence && m.kind != kindQueue {
 		return errNotAQueue
 	}

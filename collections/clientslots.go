@@ -165,7 +165,7 @@ func (cl *client) fenceAbandoned(ctx context.Context) error {
 		p.mu.Unlock()
 		p.release(x.commands, false)
 		for i, r := range x.results {
-			if ref := (replica.JobRef{Key: r.Key, Token: r.Token}); batch[i].isClaim && r.OK && cl.claimer != nil {
+			if ref := (replica.JobRef{Key: r.Key, Token: r.Token}); batch[i].isClaim && r.OK {
 				cl.claimer.track(ref)
 				cl.claimer.releaseUntried(ref, 0)
 			}

@@ -16,7 +16,7 @@ const (
 	maxChunkBytes   = 256 << 10
 )
 
-// watchExchange streams the changes after a position; see collection.streamChanges.
+// watchExchange streams the changes after a position; see replicaView.streamChanges.
 type watchExchange struct {
 	from Version
 	// sync makes the member catch up with the leader first. follow makes it wait for further changes.
@@ -52,7 +52,7 @@ func (x *watchExchange) response(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &x.reached)
 }
 
-func (x *watchExchange) serve(ctx context.Context, m *collection, flush func() error) (err error) {
+func (x *watchExchange) serve(ctx context.Context, m *member, flush func() error) (err error) {
 	if x.sync {
 		if err := m.strong(ctx); err != nil {
 			return err
@@ -158,7 +158,7 @@ func (x *restartableWatch) request(c *wirefmt.Cursor) {
 	x.watchExchange.request(c)
 }
 
-func (x *restartableWatch) serve(ctx context.Context, m *collection, flush func() error) error {
+func (x *restartableWatch) serve(ctx context.Context, m *member, flush func() error) error {
 	x.partial.seen = 0
 	return x.watchExchange.serve(ctx, m, flush)
 }
@@ -201,7 +201,7 @@ func (x *exportExchange) request(c *wirefmt.Cursor) {
 
 func (x *exportExchange) response(c *wirefmt.Cursor) { c.Part(&x.data) }
 
-func (x *exportExchange) serve(ctx context.Context, m *collection, flush func() error) error {
+func (x *exportExchange) serve(ctx context.Context, m *member, flush func() error) error {
 	switch {
 	case x.started:
 		return notApplied(errors.New("the export is incomplete, because the client has lost the member that was sending it"))

@@ -13,7 +13,7 @@ import (
 )
 
 // writeExchange executes commands. Claims, commands without operations and batches of commands are executed as one call
-// of the group, without the steps of collection.execute; see reserveForBatch.
+// of the group, without the steps of member.execute; see reserveForBatch.
 type writeExchange struct {
 	commands []replica.Command
 
@@ -124,7 +124,7 @@ func resultFields(c *wirefmt.Cursor, r *result) {
 	c.Text(&r.typ, maxWireText)
 }
 
-func (x *writeExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *writeExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	x.resetResults()
 	if first := &x.commands[0]; len(x.commands) == 1 && len(first.Do) > 0 && !isClaim(first) {
 		res, version, err := m.applyForClient(ctx, x.commands[0])
@@ -150,7 +150,7 @@ func (x *writeExchange) serve(ctx context.Context, m *collection, _ func() error
 	return nil
 }
 
-func (x *writeExchange) serveMany(ctx context.Context, m *collection) error {
+func (x *writeExchange) serveMany(ctx context.Context, m *member) error {
 	for i := range x.commands {
 		if err := m.checkSupported(ctx, &x.commands[i]); err != nil {
 			return err
@@ -181,7 +181,7 @@ func (x *writeExchange) serveMany(ctx context.Context, m *collection) error {
 func isClaim(cmd *replica.Command) bool { return len(cmd.Do) == 1 && cmd.Do[0].Act == replica.Claim }
 
 // applyForClient executes a client's command on a proxy handle, and adds the steps that need a replica.
-func (c *collection) applyForClient(ctx context.Context, cmd replica.Command) (res *result, version Version, err error) {
+func (c *member) applyForClient(ctx context.Context, cmd replica.Command) (res *result, version Version, err error) {
 	isPush := func(op replica.Op) bool { return op.Act == replica.Push || op.Act == replica.Schedule }
 	switch {
 	case c.kind == kindQueue && len(cmd.Do) > 0 && isPush(cmd.Do[0]):
@@ -210,7 +210,7 @@ func (c *collection) applyForClient(ctx context.Context, cmd replica.Command) (r
 	return res, version, err
 }
 
-// execute is collection.execute for a client whose types are declared.
+// execute is member.execute for a client whose types are declared.
 func (cl *client) execute(ctx context.Context, cmd replica.Command) (*result, Version, error) {
 	if cl.kind.prioritized {
 		cl.noteOwnReplacement(ctx, &cmd)
@@ -229,7 +229,7 @@ func (cl *client) execute(ctx context.Context, cmd replica.Command) (*result, Ve
 		if r.Problem != replica.UnknownTypes || cl.kind.isLock() && cmd.Type != cl.types.digest() {
 			return &r.result, r.version, nil
 		}
-		if err := cl.sendDeclare(ctx); err != nil {
+		if err := cl.declare(ctx); err != nil {
 			return new(result), 0, err
 		}
 	}
@@ -274,13 +274,13 @@ func (cl *client) doneContext(ctx context.Context) context.Context {
 
 // send performs a writeExchange and records the state that its response reports.
 func (cl *client) send(ctx context.Context, x *writeExchange, mode callMode) error {
-	if err := cl.call(ctx, x, mode); err != nil {
+	if err := cl.perform(ctx, x, mode); err != nil {
 		return err
 	}
 	for i := range x.results {
 		if x.results[i].omitted {
 			again := &writeExchange{commands: []replica.Command{{Once: x.commands[i].Once}}}
-			switch err := cl.call(ctx, again, callWrite); {
+			switch err := cl.perform(ctx, again, callWrite); {
 			case errors.Is(err, ErrResultDropped):
 				x.results[i].Problem = replica.ResultDropped
 			case err != nil:
@@ -320,19 +320,27 @@ func (x *recordedExchange) response(c *wirefmt.Cursor) {
 	}
 }
 
-func (x *recordedExchange) serve(ctx context.Context, m *collection, _ func() error) (err error) {
-	x.result, err = m.recorded(ctx, &x.once, consistencyOf(x.stale))
+func (x *recordedExchange) serve(ctx context.Context, m *member, _ func() error) error {
+	x.result = nil
+	err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
+		if first, ok := sm.data.Recorded(&x.once); ok {
+			x.result = &result{first, sm.data.Schema().Type(first.Value.Type)}
+		}
+	}), consistencyOf(x.stale))
+	if x.result != nil {
+		return onceError(&x.result.Result)
+	}
 	return err
 }
 
-// turnExchange waits until a command should be sent again; see collection.awaitTurn.
+// turnExchange waits until a command should be sent again; see replicaView.awaitTurn.
 type turnExchange struct{ command replica.Command }
 
 func (*turnExchange) method() method              { return methodAwaitTurn }
 func (x *turnExchange) request(c *wirefmt.Cursor) { commandField(c, &x.command) }
 func (*turnExchange) response(*wirefmt.Cursor)    {}
 
-func (x *turnExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *turnExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	if m.kind.isLock() && len(x.command.Do) == 0 {
 		return notApplied(errors.New("the command has no operation"))
 	}
@@ -352,7 +360,7 @@ const recordedPollInterval = 200 * time.Millisecond
 
 // untilRecorded returns a context that is canceled once the local replica has a result for o, which may be nil. It ends the
 // wait of a request that a concurrent attempt at another member has completed. The caller must call stop.
-func (c *collection) untilRecorded(ctx context.Context, o *replica.Once) (_ context.Context, stop func()) {
+func (c *member) untilRecorded(ctx context.Context, o *replica.Once) (_ context.Context, stop func()) {
 	if o == nil {
 		return ctx, func() {}
 	}

@@ -13,10 +13,10 @@ import (
 func init() {
 	collectionadmin.GroupID = groupIDOf
 	collectionadmin.Configure = func(ctx context.Context, h any, s collectionadmin.Settings) error {
-		return h.(interface{ untyped() core }).untyped().(*collection).configure(ctx, s)
+		return h.(interface{ untyped() core }).untyped().(*member).configure(ctx, s)
 	}
 	collectionadmin.Time = func(h any) time.Time {
-		return h.(interface{ untyped() core }).untyped().(*collection).group.Time()
+		return h.(interface{ untyped() core }).untyped().(*member).group.Time()
 	}
 	collectionadmin.CheckPolicy = func(p any) error {
 		_, err := p.(JobPolicy).resolve()
@@ -40,7 +40,7 @@ func groupIDOf(kindName, name string, opts any) (id.ID, error) {
 }
 
 // configure implements collectionadmin.Configure.
-func (c *collection) configure(ctx context.Context, s collectionadmin.Settings) error {
+func (c *member) configure(ctx context.Context, s collectionadmin.Settings) error {
 	ops := []replica.Op{replica.ConfigureOp(s.Reset)}
 	if s.Quota != nil {
 		ops = append(ops, replica.SetQuotaOp(*s.Quota))

@@ -13,35 +13,17 @@ import (
 
 // The compiler instantiates a generic type for each combination of type arguments and in each package that uses it,
 // together with all generic types reachable from its fields and signatures. To keep compile time and binaries small,
-// the generic code of this package only converts keys and values to pointers. A *collection does all other work, and
-// the generic code sees it only through the core interface. The same applies to the signatures of all methods of a
+// the generic code of this package only converts keys and values to pointers. Untyped code does all other work, and
+// the generic code sees it only through the following interfaces. The same applies to the signatures of all methods of a
 // type that other packages can reach, including unexported methods. A test in internal/arch checks the result.
 
-// core is the untyped interface of a *collection. Arguments of type any are pointers to the caller's keys, priorities
-// and values.
+// core is the untyped interface of the handles of all roles. Arguments of type any are pointers to the caller's keys,
+// priorities and values.
 type core interface {
-	length() int
-	version() Version
-	resume() Version
-	strong(context.Context) error
+	sourceStore
 	close() error
 	export(context.Context, io.Writer) error
 	importLines(context.Context, io.Reader) (Outcome[int], error)
-	when() *When
-	status() Status
-	backup(context.Context, io.Writer) (Version, error)
-	recoveryPlan(context.Context) (groups.Plan, error)
-	recover(context.Context, groups.Plan) error
-	merge(context.Context, string) error
-	removeMember(context.Context, mosaik.PeerID) error
-	sourceStore
-
-	// get looks up the key in a slot and stores its value in the slot. It returns false if the key is missing.
-	get(*lookup) bool
-
-	// scan calls yield with the rows of a table in a range, in the order of their keys, until yield returns false.
-	scan(keys keyRange, yield func(*row) bool)
-
 	// watch calls yield with the changes after a version, in order, until yield returns false.
 	watch(ctx context.Context, from Version, yield func(*event) bool)
 
@@ -65,11 +47,35 @@ type core interface {
 	// update performs a read-modify-write on the row with a key. OK reports whether the row exists afterwards.
 	update(ctx context.Context, key any, e updateFunc) (Outcome[empty], error)
 
-	// transact runs do on a copy of the collection, and retries until its writes commit without a conflict.
-	transact(ctx context.Context, do func(context.Context, core) error) (Version, error)
+	// The following methods are for queues.
+	pop(context.Context, replica.Action) (*row, Outcome[empty], error) // returns nil if no entry is ready
+	removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error)
+	push(ctx context.Context, r request, value any) (Outcome[empty], error) // decodes the replaced value into value
+}
 
-	// put adds a write to a transaction without making the transaction depend on the row.
-	put(request)
+// replicaCore adds what only a *member and a *txn can do, because it needs a local replica.
+type replicaCore interface {
+	core
+	length() int
+	version() Version
+	resume() Version
+	strong(context.Context) error
+	when() *When
+	status() Status
+	backup(context.Context, io.Writer) (Version, error)
+	recoveryPlan(context.Context) (groups.Plan, error)
+	recover(context.Context, groups.Plan) error
+	merge(context.Context, string) error
+	removeMember(context.Context, mosaik.PeerID) error
+
+	// get looks up the key in a slot and stores its value in the slot. It returns false if the key is missing.
+	get(*lookup) bool
+
+	// scan calls yield with the rows of a table in a range, in the order of their keys, until yield returns false.
+	scan(keys keyRange, yield func(*row) bool)
+
+	// transact runs do on a copy of the collection, and retries until its writes commit without a conflict.
+	transact(ctx context.Context, do func(context.Context, handle) error) (Version, error)
 
 	// The following methods read lists. The index replica.Last selects the last element.
 	at(i uint64) *row // returns nil if i is out of range
@@ -81,14 +87,21 @@ type core interface {
 	peek(highest bool) *row // returns nil if the queue is empty
 	queue(descending bool, yield func(*row) bool)
 	jobs(onlyFailed bool, yield func(*row, *replica.JobRow) bool)
-	pop(context.Context, replica.Action) (*row, Outcome[empty], error) // returns nil if no entry is ready
-	removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error)
-	push(ctx context.Context, r request, value any) (Outcome[empty], error) // decodes the replaced value into value
+	policy() JobPolicy
+}
+
+// txnCore adds what only a *txn can do.
+type txnCore interface {
+	// put adds a write to the transaction without making the transaction depend on the row.
+	put(request)
+}
+
+// jobCore is the untyped interface of a queue's jobs. A *claimer implements it, and txnJobs within a transaction.
+type jobCore interface {
 	claim(ctx context.Context, lease time.Duration) (*job, error)
 	enqueue(context.Context, []jobRequest) (Outcome[int], error)
 	runPool(context.Context, Pool, takeFunc) error
 	runPeriodic(ctx context.Context, p Periodic, build func(tick time.Time) []jobRequest) error
-	policy() JobPolicy
 	setPolicy(context.Context, JobPolicy) (Version, error)
 	applyToFailed(context.Context, replica.Action) (Outcome[int], error)
 	applyToLease(context.Context, LeaseToken, func(replica.JobRef) replica.Op) error
@@ -111,20 +124,20 @@ func open[K comparable, V any](net *mosaik.Network, k kind, name string, reader 
 }
 
 // slotWith returns a pooled slot that holds key. The caller must clear the slot and return it to the pool.
-func slotWith[K comparable, V any](h handle, key K) *slotOf[K, V] {
+func slotWith[K comparable, V any](h *handle, key K) *slotOf[K, V] {
 	s, _ := h.slots.Get().(*slotOf[K, V])
 	if s == nil {
 		s = new(slotOf[K, V])
-		s.coll, s.query = h.core, s
+		s.query = s
 	}
 	s.key = key
 	return s
 }
 
 // get returns the value of a key, unless the key is missing or has expired.
-func get[K comparable, V any](h handle, key K) (v V, ok bool) {
+func get[K comparable, V any](h *handle, key K) (v V, ok bool) {
 	s := slotWith[K, V](h, key)
-	ok = h.core.get(&s.lookup)
+	ok = h.local.get(&s.lookup)
 	if ok {
 		v = s.value
 	}
@@ -139,7 +152,7 @@ func get[K comparable, V any](h handle, key K) (v V, ok bool) {
 //go:noinline
 func scan[K comparable, V any](h handle, keys keyRange) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
-		h.core.scan(keys, func(r *row) bool {
+		h.local.scan(keys, func(r *row) bool {
 			var k K
 			var v V
 			return !r.read(&k, nil, &v) || yield(k, v)

@@ -72,7 +72,7 @@ func (c *cursor) acquire(ctx context.Context, credential *leaseCredential, lease
 		case err != nil:
 			return nil, asNotApplied(err)
 		}
-		l.coll.sleep(ctx, contentionDelay) // the member's state or clock may differ from the leader's
+		l.coll.backend.sleep(ctx, contentionDelay) // the member's state or clock may differ from the leader's
 	}
 }
 
@@ -86,7 +86,7 @@ func (*cursorWait) method() method               { return methodCursorWait }
 func (x *cursorWait) request(c *wirefmt.Cursor)  { c.Text(&x.name, replica.MaxNameSize) }
 func (x *cursorWait) response(c *wirefmt.Cursor) { c.Bool(&x.free) }
 
-func (x *cursorWait) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *cursorWait) serve(ctx context.Context, m *member, _ func() error) error {
 	return m.pollLog(ctx, logPollTimeout, func() (bool, int64, error) {
 		var state replica.Cursor
 		_, err := m.viewLog(ctx, groups.Weak, func(sm *stateMachine) { state, _ = sm.data.Log().Cursor(x.name) })
@@ -281,7 +281,7 @@ func (l *logCore) releaseReaders(ctx context.Context) {
 	if len(ops) == 0 {
 		return
 	}
-	if _, _, err := l.coll.apply(ctx, replica.NewCommand(0, ops...)); err != nil {
+	if _, _, err := l.coll.backend.apply(ctx, replica.NewCommand(0, ops...)); err != nil {
 		l.logger.Info("cannot release cursors; other readers wait until their leases expire", "cursors", len(ops), "err", err)
 	}
 }

@@ -20,27 +20,27 @@ func (r *PriorityQueueReader[P, K, V]) FailedJobs() iter.Seq[JobInfo[P, K, V]] {
 // Outcome.Value is the number of jobs. They are changed in atomic batches of 4,096, and after an error Outcome.Value
 // counts the completed batches. Jobs that fail after the first batch are not included.
 func (q *PriorityQueue[P, K, V]) RetryFailed(ctx context.Context) (Outcome[int], error) {
-	return q.core.applyToFailed(ctx, replica.RetryFailed)
+	return q.jobs.applyToFailed(ctx, replica.RetryFailed)
 }
 
 // PurgeFailed removes all dead letters. Like [PriorityQueue.RetryFailed], it works in batches and makes the queue
 // managed.
 func (q *PriorityQueue[P, K, V]) PurgeFailed(ctx context.Context) (Outcome[int], error) {
-	return q.core.applyToFailed(ctx, replica.PurgeFailed)
+	return q.jobs.applyToFailed(ctx, replica.PurgeFailed)
 }
 
-// applyToFailed implements core.
-func (c *collection) applyToFailed(ctx context.Context, act replica.Action) (Outcome[int], error) {
-	id, err := c.writeID(ctx)
+// applyToFailed implements jobCore.
+func (w jobWriter) applyToFailed(ctx context.Context, act replica.Action) (Outcome[int], error) {
+	id, err := w.coll.backend.writeID(ctx)
 	if err != nil {
 		return Outcome[int]{}, err
 	}
-	total, version, failedBy := 0, c.version(), int64(math.MaxInt64)
+	total, version, failedBy := 0, w.coll.backend.version(), int64(math.MaxInt64)
 	request := replica.NewCommand(0, replica.FailedJobsOp(act, failedBy))
 	for step := uint64(0); ; step++ {
 		cmd := replica.NewCommand(0, replica.FailedJobsOp(act, failedBy))
 		cmd.Once = id.once(&request, step)
-		res, v, err := c.apply(ctx, cmd)
+		res, v, err := w.coll.backend.apply(ctx, cmd)
 		if err != nil {
 			return countOutcome(total, version, false), err
 		}
@@ -48,9 +48,8 @@ func (c *collection) applyToFailed(ctx context.Context, act replica.Action) (Out
 		if res.Count < replica.FailedBatchSize {
 			return countOutcome(total, version, res.Replayed), nil
 		}
-		if c.client != nil {
-			failedBy = min(failedBy, c.now())
-		}
-		c.inspect(func(m *stateMachine) { failedBy = min(failedBy, m.data.Applied().Time) })
+		appliedAt := w.coll.backend.now() // a client has no better bound
+		w.coll.backend.inspect(func(m *stateMachine) { appliedAt = m.data.Applied().Time })
+		failedBy = min(failedBy, appliedAt)
 	}
 }

@@ -13,22 +13,14 @@ import (
 // This file applies the writes of a replica that have a writeID. Only the commands of the caller's write carry the id.
 // Other commands that use the same context, such as declarations and renewals, do not.
 
-// writeID returns the identity of a write. The writes within a transaction have none, because its commit has.
-func (c *collection) writeID(ctx context.Context) (*writeID, error) {
-	if c.txn != nil {
-		return nil, nil
-	}
-	return writeIDOf(ctx)
-}
-
 // applyOnce is apply for a write that consists of one command.
 func (c *collection) applyOnce(ctx context.Context, cmd replica.Command) (*result, Version, error) {
-	id, err := c.writeID(ctx)
+	id, err := c.backend.writeID(ctx)
 	if err != nil {
 		return new(result), 0, err
 	}
 	cmd.Once = id.once(&cmd, 0)
-	return c.apply(ctx, cmd)
+	return c.backend.apply(ctx, cmd)
 }
 
 // recorded returns the result of an earlier command with the same Once, or nil if there is none.
@@ -36,20 +28,9 @@ func (c *collection) recorded(ctx context.Context, o *replica.Once, consistency 
 	if o == nil {
 		return nil, nil
 	}
-	if c.client != nil {
-		x := &recordedExchange{once: *o, stale: consistency == groups.Weak}
-		err = c.client.call(ctx, x, modeOf(x.stale))
-		return x.result, err
-	}
-	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
-		if first, ok := m.data.Recorded(o); ok {
-			res = &result{first, m.data.Schema().Type(first.Value.Type)}
-		}
-	}), consistency)
-	if res != nil {
-		err = onceError(&res.Result)
-	}
-	return res, err
+	x := &recordedExchange{once: *o, stale: consistency == groups.Weak}
+	err = c.backend.perform(ctx, x, modeOf(x.stale))
+	return x.result, err
 }
 
 // recordedOr handles a write that failed with cause before it was sent. An earlier attempt may have caused the failure by
@@ -75,7 +56,7 @@ var conflictBackoff = backoff.Exponential(time.Millisecond, 50*time.Millisecond)
 func (c *collection) modifyRowOnce(ctx context.Context, key replica.Text, o *replica.Once, change func(result) updateStep) (*result, Version, error) {
 	for conflicts := 0; ; conflicts++ {
 		checks := []replica.Check{{Key: key}}
-		row, _, err := c.readRow(ctx, checks)
+		row, _, err := c.backend.readRow(ctx, checks)
 		if err != nil {
 			return new(result), 0, err
 		}
@@ -88,11 +69,11 @@ func (c *collection) modifyRowOnce(ctx context.Context, key replica.Text, o *rep
 		}
 		cmd := c.command(s.op)
 		cmd.If, cmd.Once = checks, o
-		if res, version, err := c.apply(ctx, cmd); err != nil || !res.Conflicted() || res.Replayed {
+		if res, version, err := c.backend.apply(ctx, cmd); err != nil || !res.Conflicted() || res.Replayed {
 			return res, version, err
 		}
 		if conflicts > 0 { // the next command reports a canceled context
-			c.sleep(ctx, conflictBackoff.Delay(conflicts, rand.Float64()))
+			c.backend.sleep(ctx, conflictBackoff.Delay(conflicts, rand.Float64()))
 		}
 	}
 }

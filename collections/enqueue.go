@@ -53,7 +53,7 @@ func jobRequests[P cmp.Ordered, K comparable, V any](jobs []JobSpec[P, K, V]) []
 //
 // After [ErrOutcomeUnknown], it is safe to repeat the call within the jobs' UniqueFor.
 func (q *PriorityQueue[P, K, V]) Enqueue(ctx context.Context, jobs ...JobSpec[P, K, V]) (Outcome[int], error) {
-	return q.core.enqueue(ctx, jobRequests(jobs))
+	return q.jobs.enqueue(ctx, jobRequests(jobs))
 }
 
 // DoneAndEnqueue completes the job and enqueues the next jobs on the same queue in one atomic write. It does not
@@ -66,30 +66,38 @@ func (j *Job[P, K, V]) DoneAndEnqueue(ctx context.Context, next ...JobSpec[P, K,
 }
 
 func (j *job) doneAndEnqueue(ctx context.Context, next []jobRequest) error {
-	ops, err := j.coll.(*collection).appendEnqueues([]replica.Op{replica.CompleteOp(j.ref())}, next)
+	ops, err := claimerOf(j).appendEnqueues([]replica.Op{replica.CompleteOp(j.ref())}, next)
 	if err != nil {
 		return err
 	}
 	return j.settle(ctx, ops...)
 }
 
-// enqueue implements core.
-func (c *collection) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[int], error) {
+// enqueue implements jobCore.
+func (c *claimer) enqueue(ctx context.Context, jobs []jobRequest) (Outcome[int], error) {
+	return c.enqueueJobs(ctx, jobs, c.expectJobs)
+}
+
+// enqueueJobs executes an Enqueue. It calls announce before it sends ready jobs to a managed queue.
+func (w jobWriter) enqueueJobs(ctx context.Context, jobs []jobRequest, announce func(n int)) (Outcome[int], error) {
+	if err := w.coll.backend.prepareWrite(ctx); err != nil {
+		return Outcome[int]{}, err
+	}
 	if len(jobs) > 0 {
-		if _, err := c.prepareRequest(ctx, &jobs[0].request); err != nil {
-			return countOutcome(0, c.version(), false), fmt.Errorf("job 0: %w", err)
+		if _, err := w.coll.prepareRequest(ctx, &jobs[0].request); err != nil {
+			return countOutcome(0, w.coll.backend.version(), false), fmt.Errorf("job 0: %w", err)
 		}
 	}
-	ops, err := c.appendEnqueues(nil, jobs)
+	ops, err := w.appendEnqueues(nil, jobs)
 	if err != nil || len(ops) == 0 {
-		return countOutcome(0, c.version(), false), err
+		return countOutcome(0, w.coll.backend.version(), false), err
 	}
-	if c.claimer != nil && c.instance.managed.Load() && ops[0].TTL == 0 {
-		c.claimer.expectJobs(len(ops))
+	if w.coll.instance.managed.Load() && ops[0].TTL == 0 {
+		announce(len(ops))
 	}
-	res, version, err := c.applyOnce(ctx, c.command(ops...))
+	res, version, err := w.coll.applyOnce(ctx, w.coll.command(ops...))
 	if err == nil && res.Problem == replica.QueueFull {
-		return Outcome[int]{}, c.reject(errNoRoom)
+		return Outcome[int]{}, w.coll.reject(errNoRoom)
 	}
 	return countOutcome(res.Count, version, res.Replayed), err
 }
@@ -103,9 +111,9 @@ func (noRoomError) Error() string        { return "the queue has no room for the
 func (noRoomError) Is(target error) bool { return errors.Is(ErrQueueFull, target) }
 
 // appendEnqueues encodes jobs and appends their operations.
-func (c *collection) appendEnqueues(ops []replica.Op, jobs []jobRequest) ([]replica.Op, error) {
+func (w jobWriter) appendEnqueues(ops []replica.Op, jobs []jobRequest) ([]replica.Op, error) {
 	for i := range jobs {
-		op, err := c.encodeRequest(&jobs[i].request)
+		op, err := w.coll.encodeRequest(&jobs[i].request)
 		if err != nil {
 			return nil, fmt.Errorf("job %d: %w", i, err)
 		}

@@ -46,7 +46,7 @@ type exportElement struct {
 	Until *time.Time `json:"until,omitempty"`
 }
 
-func (c *collection) export(ctx context.Context, w io.Writer) error {
+func (c *replicaView) export(ctx context.Context, w io.Writer) error {
 	f := c.frozen()
 	if f == nil {
 		return ErrClosed
@@ -126,11 +126,7 @@ func (c *collection) importLines(ctx context.Context, r io.Reader) (Outcome[int]
 	if err != nil {
 		return Outcome[int]{}, fmt.Errorf("collections: import into %s %q: %w: %w", c.kind.name, c.name, ErrNotApplied, sentinel.Nested(err, ErrNotApplied))
 	}
-	out, err := c.writeBatches(ctx, ops)
-	if c.kind.prioritized && err == nil {
-		c.awaitFailed(ctx)
-	}
-	return out, err
+	return c.writeBatches(ctx, ops)
 }
 
 // parseExport reads an export and returns the operations that add its elements.
@@ -141,7 +137,7 @@ func (c *collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 	maxLine := maxExportLine(own.row.Key, own.row.Value)
 	lines.Buffer(nil, maxLine)
 	hasHeader, hasTrailer, elements := false, false, 0
-	n, start := 1, time.Unix(0, c.now())
+	n, start := 1, time.Unix(0, c.backend.now())
 	for ; lines.Scan(); n++ {
 		line := bytes.TrimSpace(lines.Bytes())
 		if err := input.CheckUTF8(line); err != nil {
@@ -209,7 +205,7 @@ func (c *collection) parseExport(r io.Reader) (ops []replica.Op, err error) {
 	if hasHeader && !hasTrailer {
 		return nil, errors.New("the input is truncated: the trailer is missing")
 	}
-	elapsed := c.now() - start.UnixNano() // The input may have arrived slowly.
+	elapsed := c.backend.now() - start.UnixNano() // The input may have arrived slowly.
 	for i := range ops {
 		if ops[i].TTL > 0 {
 			ops[i].TTL = max(ops[i].TTL-max(elapsed, 0), 1)

@@ -91,7 +91,7 @@ func (x *index) apply(s *replica.Schema, c *replica.Change, add bool) {
 // lookupRow serves a lookup from the encoded rows, without an index.
 func (t *queryTarget) lookupRow(a *lookup) {
 	m := t.stateMachine.(*stateMachine)
-	a.found, a.expires = m.lookupRow(a.coll.(*collection).types, a.query.(slot))
+	a.found, a.expires = m.lookupRow(a.types.(*types), a.query.(slot))
 	a.rowCount, a.large = m.data.Len(), fullIndexSize(m.data) > maxFullIndex
 }
 
@@ -106,12 +106,9 @@ func (m *stateMachine) lookupRow(t *types, s slot) (has bool, expires int64) {
 	return has && t.decodeValue(m.data.Schema().Type(row.Value.Type), row.Value.Data, value) == nil, row.Expires
 }
 
-// get implements core.
-func (c *collection) get(a *lookup) bool {
-	if c.txn != nil {
-		return c.getInTxn(c.txn, a.query.(slot))
-	}
-	a.found, a.expires, a.rowCount = false, 0, 0
+// get implements replicaCore.
+func (c *replicaView) get(a *lookup) bool {
+	a.types, a.found, a.expires, a.rowCount = c.types, false, 0, 0
 	_, _ = c.group.Query(context.Background(), a.query, groups.Weak)
 	if a.rowCount > 0 {
 		c.recordIndexMiss(a)
@@ -124,7 +121,7 @@ const indexMissRatio = 16
 
 // recordIndexMiss counts a read by key that found no index, and starts building the index after enough misses. [JSON]
 // handles have no index, because different JSON strings can denote the same key.
-func (c *collection) recordIndexMiss(a *lookup) {
+func (c *replicaView) recordIndexMiss(a *lookup) {
 	t, large := c.types, a.large
 	switch {
 	case t.json || !c.kind.indexed:
@@ -148,13 +145,13 @@ func (c *collection) recordIndexMiss(a *lookup) {
 
 // buildIndex builds the index from a snapshot of the rows, while reads and writes continue. It then replaces the
 // previous index of the handle's types, if there is one.
-func (c *collection) buildIndex(hotOnly bool) {
+func (c *replicaView) buildIndex(hotOnly bool) {
 	defer c.types.indexing.Store(false)
 	c.types.misses.Store(0)
 	x := &index{types: c.types, hotOnly: hotOnly}
 	var source *stateMachine
 	var rows *replica.Frozen
-	c.inspect(func(m *stateMachine) {
+	c.backend.inspect(func(m *stateMachine) {
 		source, rows = m, m.freeze()
 		m.setIndexes(func(all []*index) []*index { return append(all, x) })
 	})
@@ -180,7 +177,7 @@ func (c *collection) buildIndex(hotOnly bool) {
 	if c.lifetime.Err() != nil {
 		return
 	}
-	c.inspect(func(m *stateMachine) {
+	c.backend.inspect(func(m *stateMachine) {
 		if m != source { // a snapshot has replaced the state machine
 			return
 		}

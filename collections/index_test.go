@@ -25,7 +25,7 @@ func TestIndexIsBuiltDuringWrites(t *testing.T) {
 	}
 	defer json.Close()
 	indexes := func() (all []*index) {
-		json.core.(*collection).inspect(func(m *stateMachine) { all = m.indexes() })
+		json.core.(*member).inspect(func(m *stateMachine) { all = m.indexes() })
 		return all
 	}
 	entries := func(yield func(int, int) bool) {
@@ -118,7 +118,7 @@ func TestHotIndex(t *testing.T) {
 			for range 100 {
 				check(from, to)
 			}
-			m.core.(*collection).inspect(func(m *stateMachine) {
+			m.core.(*member).inspect(func(m *stateMachine) {
 				if all := m.indexes(); len(all) == 1 && all[0].complete.Load() && all[0].hotOnly == hotOnly {
 					entries := all[0].values.(*indexMapOf[int, int]).entries
 					indexed = !hotOnly || len(entries) <= hotLimit

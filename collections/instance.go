@@ -62,13 +62,13 @@ type instance struct {
 	hostMu sync.Mutex
 	// host is nil until a client needs it. servable holds the handles that it can borrow, oldest first.
 	host     *clientHost
-	servable []*collection
+	servable []*member
 
 	// mu guards open, types.handles and writes to handleTypes.
 	mu sync.Mutex
 	// handleTypes holds the distinct types of the open handles. It is nil until the first handle is opened.
 	handleTypes atomic.Pointer[[]*types]
-	open        map[*collection]struct{}
+	open        map[*member]struct{}
 }
 
 // newInstance returns the instance for a new handle. A replica handle uses it only if it is the node's first.
@@ -90,6 +90,9 @@ func (i *instance) isSame(other *instance) bool {
 	return i.node == other.node && i.access.Group == other.access.Group
 }
 
+// nodeName returns the name with which this node holds locks, jobs and cursors.
+func (i *instance) nodeName() string { return i.describe(i.node.ID()) }
+
 // observeToken raises the highest known fencing token to token.
 func (i *instance) observeToken(token uint64) {
 	for known := i.token.Load(); token > known && !i.token.CompareAndSwap(known, token); known = i.token.Load() {
@@ -106,7 +109,7 @@ func typesOrNil(p *[]*types) []*types {
 
 // addHandle registers a handle and returns the types that it must use: handles with the same Go types share one types
 // value and one index. addHandle fails if another handle on this node has incompatible types.
-func (i *instance) addHandle(handle *collection, t *types) (*types, error) {
+func (i *instance) addHandle(handle *member, t *types) (*types, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	all, own, use := typesOrNil(i.handleTypes.Load()), t.row(), t
@@ -122,7 +125,7 @@ func (i *instance) addHandle(handle *collection, t *types) (*types, error) {
 		}
 	}
 	if i.open == nil {
-		i.open, i.claimSem = make(map[*collection]struct{}), make(chan struct{}, 1)
+		i.open, i.claimSem = make(map[*member]struct{}), make(chan struct{}, 1)
 	}
 	i.open[handle] = struct{}{}
 	use.handles++
@@ -135,7 +138,7 @@ func (i *instance) addHandle(handle *collection, t *types) (*types, error) {
 
 // removeHandle unregisters a handle. It reports whether the handle was the last user of its types, and whether it was
 // the last handle.
-func (i *instance) removeHandle(handle *collection, t *types) (unused, last bool) {
+func (i *instance) removeHandle(handle *member, t *types) (unused, last bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	delete(i.open, handle)

@@ -48,7 +48,7 @@ type Job[P cmp.Ordered, K comparable, V any] struct {
 // a short delay, and use no attempt.
 func (q *PriorityQueue[P, K, V]) Take(ctx context.Context, lease time.Duration) (*Job[P, K, V], error) {
 	for {
-		j, err := q.core.claim(ctx, lease)
+		j, err := q.jobs.claim(ctx, lease)
 		if err != nil {
 			return nil, err
 		}
@@ -123,7 +123,7 @@ func (r *PriorityQueueReader[P, K, V]) Jobs() iter.Seq[JobInfo[P, K, V]] { retur
 
 func (r *PriorityQueueReader[P, K, V]) jobInfos(onlyFailed bool) iter.Seq[JobInfo[P, K, V]] {
 	return func(yield func(JobInfo[P, K, V]) bool) {
-		r.core.jobs(onlyFailed, func(x *row, j *replica.JobRow) bool {
+		r.local.jobs(onlyFailed, func(x *row, j *replica.JobRow) bool {
 			e, ok := r.entry(x)
 			return !ok || yield(jobInfoOf(e, j))
 		})

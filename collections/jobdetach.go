@@ -19,7 +19,7 @@ func (j *job) Detach(ctx context.Context, lease time.Duration) (LeaseToken, erro
 	if err := checkLease(lease); err != nil {
 		return "", err
 	}
-	if c := j.coll.(*collection); c.txnOf(ctx) != nil {
+	if c := claimerOf(j).coll; c.txnOf(ctx) != nil {
 		return "", notApplied(errors.New("a job cannot be detached within a transaction"))
 	}
 	select { // a renewal in flight must not be applied after the Detach
@@ -46,61 +46,61 @@ func (q *PriorityQueue[P, K, V]) ExtendLease(ctx context.Context, token LeaseTok
 	if err := checkLease(lease); err != nil {
 		return err
 	}
-	return q.core.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ExtendOp(j, min(lease, maxLease)) })
+	return q.jobs.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ExtendOp(j, min(lease, maxLease)) })
 }
 
 // CompleteLease is [Job.Done] for a detached lease; see [PriorityQueue.ExtendLease].
 func (q *PriorityQueue[P, K, V]) CompleteLease(ctx context.Context, token LeaseToken) error {
-	return q.core.applyToLease(ctx, token, replica.CompleteOp)
+	return q.jobs.applyToLease(ctx, token, replica.CompleteOp)
 }
 
 // FailLease is [Job.Fail] for a detached lease; see [PriorityQueue.ExtendLease].
 func (q *PriorityQueue[P, K, V]) FailLease(ctx context.Context, token LeaseToken, cause error) error {
-	return q.core.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return failureOp(j, cause) })
+	return q.jobs.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return failureOp(j, cause) })
 }
 
 // ReleaseLease is [Job.Return] for a detached lease; see [PriorityQueue.ExtendLease].
 func (q *PriorityQueue[P, K, V]) ReleaseLease(ctx context.Context, token LeaseToken, after time.Duration) error {
-	return q.core.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ReleaseOp(j, max(after, 0)) })
+	return q.jobs.applyToLease(ctx, token, func(j replica.JobRef) replica.Op { return replica.ReleaseOp(j, max(after, 0)) })
 }
 
-// applyToLease implements core.
-func (c *collection) applyToLease(ctx context.Context, token LeaseToken, op func(replica.JobRef) replica.Op) error {
+// applyToLease implements jobCore.
+func (w jobWriter) applyToLease(ctx context.Context, token LeaseToken, op func(replica.JobRef) replica.Op) error {
 	credential, err := parseLeaseToken(token)
 	if err != nil {
 		return err
 	}
 	claim := replica.JobRef{Key: credential.key, Token: credential.number}
 	ops := []replica.Op{op(claim)}
-	cmd := c.command(ops...)
-	if cmd.Once, err = c.tokenOnce(ctx, token, ops[0]); err != nil {
+	cmd := w.coll.command(ops...)
+	if cmd.Once, err = w.coll.tokenOnce(ctx, token, ops[0]); err != nil {
 		return err
 	}
 	var a *result
-	switch err = c.verifyJobLease(ctx, credential); {
+	switch err = w.verifyJobLease(ctx, credential); {
 	case err == nil:
-		a, _, err = c.apply(ctx, cmd)
+		a, _, err = w.coll.backend.apply(ctx, cmd)
 	case errors.Is(err, ErrLost):
-		a, _, err = c.recordedOr(ctx, cmd.Once, err)
+		a, _, err = w.coll.recordedOr(ctx, cmd.Once, err)
 	}
 	if err != nil || a.Problem == replica.Duplicate {
 		return err
 	}
-	return c.reject(claimError(a, ops))
+	return w.coll.reject(claimError(a, ops))
 }
 
 // verifyJobLease checks that a credential belongs to a claim of this queue. Otherwise it fails with [ErrLost].
-func (c *collection) verifyJobLease(ctx context.Context, credential *leaseCredential) error {
+func (w jobWriter) verifyJobLease(ctx context.Context, credential *leaseCredential) error {
 	claim := replica.JobRef{Key: credential.key, Token: credential.number}
 	if credential.kind == claimedLease {
-		if *credential != *claimCredential(c.instance.access.Group, claim) {
+		if *credential != *claimCredential(w.coll.instance.access.Group, claim) {
 			return notApplied(errInvalidLeaseToken)
 		}
 		return nil
 	}
 	return verifyLease(func(stale bool) (bool, error) {
 		x := &claimExchange{claim: claim, stale: stale}
-		err := c.perform(ctx, x)
+		err := w.coll.backend.perform(ctx, x, callRead)
 		return credential.matches([]byte(x.proof)), err
 	})
 }

@@ -16,7 +16,7 @@ import (
 // job is the untyped part of a [Job]: a queue entry that this process has claimed. A worker settles a job by completing,
 // failing, releasing or detaching it.
 type job struct {
-	coll core
+	claimer jobCore // a *claimer; see claimerOf
 	// row is the entry at the time of the claim.
 	row     *row
 	attempt int
@@ -54,30 +54,28 @@ const (
 	maxLease = 100 * 365 * 24 * time.Hour // longer leases are capped, so that the deadline cannot overflow
 )
 
-var errClaimInTxn = errors.New("a job cannot be taken within a transaction")
-
-// claim implements core.
-func (c *collection) claim(ctx context.Context, lease time.Duration) (*job, error) {
-	if c.txn != nil || c.txnOf(ctx) != nil {
-		return nil, c.reject(errClaimInTxn)
+// claim implements jobCore.
+func (c *claimer) claim(ctx context.Context, lease time.Duration) (*job, error) {
+	if c.coll.txnOf(ctx) != nil {
+		return nil, c.coll.reject(errClaimInTxn)
 	}
 	if err := checkLease(lease); err != nil {
 		return nil, err
 	}
 	lease = min(lease, maxLease)
 	for {
-		res, err := c.claimer.claim(ctx, replica.ClaimOp(c.claimer.worker, lease, c.maxAttempts))
+		res, err := c.awaitClaim(ctx, replica.ClaimOp(c.worker, lease, c.maxAttempts))
 		if err != nil {
 			return nil, err
 		}
 		j := &job{
-			coll: c, row: c.resultRow(&res.result), attempt: res.Count, token: res.Token, lease: lease, origin: res.origin, lastError: res.lastError,
+			claimer: c, row: c.coll.resultRow(&res.result), attempt: res.Count, token: res.Token, lease: lease, origin: res.origin, lastError: res.lastError,
 			extendSem: make(chan struct{}, 1), deadline: leaseDeadline(res.sentAt, lease), shortened: make(chan struct{}),
 		}
 		if j.ensureLease(ctx) == nil {
 			return j, nil
 		}
-		c.claimer.releaseUntried(res.ref(), 0)
+		c.releaseUntried(res.ref(), 0)
 	}
 }
 
@@ -108,7 +106,7 @@ func (j *job) skip() {
 }
 
 // claimerOf is not a method, because its result would make a *collection reachable from generic code; see core.
-func claimerOf(j *job) *claimer { return j.coll.(*collection).claimer }
+func claimerOf(j *job) *claimer { return j.claimer.(*claimer) }
 
 // remaining returns how long the job stays exclusive to this worker, and a channel that is closed if Extend shortens
 // that time.
@@ -214,13 +212,13 @@ func (j *job) ref() replica.JobRef { return replica.JobRef{Key: j.row.key, Token
 // settle sends the command that settles the job and waits for its result. The first operation refers to the job.
 // Repeated calls share one command.
 func (j *job) settle(ctx context.Context, ops ...replica.Op) error {
-	c := j.coll.(*collection)
-	if t := c.txnOf(ctx); t != nil {
+	c := claimerOf(j)
+	if t := c.coll.txnOf(ctx); t != nil {
 		return c.settleInTxn(t, j, ops)
 	}
 	j.mu.Lock()
 	if j.settlement == nil {
-		j.settlement, j.settleOps = c.claimer.settle(ctx, ops), ops
+		j.settlement, j.settleOps = c.settle(ctx, ops), ops
 	}
 	settlement, same := j.settlement, j.settleOps[0].Act == ops[0].Act && slices.Equal(j.settleOps[1:], ops[1:])
 	j.mu.Unlock()
@@ -247,11 +245,11 @@ func (j *job) settle(ctx context.Context, ops ...replica.Op) error {
 }
 
 // settleInTxn settles a job as part of a transaction.
-func (c *collection) settleInTxn(t *txn, j *job, ops []replica.Op) error {
-	cmd := c.command(ops...)
-	res, err := t.apply(&cmd, c.now())
+func (c *claimer) settleInTxn(t *txn, j *job, ops []replica.Op) error {
+	cmd := c.coll.command(ops...)
+	res, err := t.stageVisible(&cmd, c.coll.backend.now())
 	if cause := claimError(&res, ops); err == nil && cause != nil {
-		t.fail(cause)
+		t.abort(cause)
 		err = notApplied(cause)
 	}
 	t.onCommit = append(t.onCommit, func() {
@@ -260,7 +258,7 @@ func (c *collection) settleInTxn(t *txn, j *job, ops []replica.Op) error {
 		j.mu.Lock()
 		j.settlement, j.settleOps = s, ops
 		j.mu.Unlock()
-		c.claimer.untrack(j.token)
+		c.untrack(j.token)
 	})
 	return err
 }

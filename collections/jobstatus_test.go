@@ -65,7 +65,7 @@ func TestNodeStatusSummarizesJobs(t *testing.T) {
 
 		// Removing a claimed job notifies its worker from within Apply, which then blocks.
 		release, removed := make(chan struct{}), make(chan error)
-		q.core.(*collection).inspect(func(m *stateMachine) { m.data.Notify = func(key string) { <-release } })
+		q.core.(*member).inspect(func(m *stateMachine) { m.data.Notify = func(key string) { <-release } })
 		go func() {
 			_, err := q.Remove(ctx, job.Entry().Key)
 			removed <- err

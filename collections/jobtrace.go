@@ -24,7 +24,7 @@ type jobTrace struct{ tracing.Parent }
 func (t *jobTrace) Fields(c *wirefmt.Cursor) { t.FieldsWithBaggage(c) }
 
 // attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
-func (c *collection) attachTrace(ctx context.Context, cmd *replica.Command) {
+func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
 	if !cmd.V4 && cmd.Once == nil && !c.instance.managed.Load() || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
 		return
 	}
@@ -67,7 +67,7 @@ func withJobTrace(ctx context.Context, encoded string) context.Context {
 
 // startSpan returns the context for the job's handler, and a function that ends the handler's span with its result.
 func (j *job) startSpan(ctx context.Context) (context.Context, func(error)) {
-	c := j.coll.(*collection)
+	c := claimerOf(j).coll
 	ctx = j.TraceContext(ctx)
 	if j.origin.Trace == "" || !c.tracer.Traces(ctx) {
 		return ctx, func(error) {}

@@ -185,7 +185,7 @@ func (t *types) goType() replica.Text {
 // encodes its first value. It does not wait for the group if the key or the value cannot be encoded. Both may be nil.
 func (c *collection) settleTypes(ctx context.Context, key, value any) error {
 	t := c.types
-	if t.json || t.pinned.Load() || c.declared.Load() || c.txn != nil || c.txnOf(ctx) != nil {
+	if t.json || t.pinned.Load() || c.declared.Load() || c.txnOf(ctx) != nil {
 		return nil
 	}
 	_, err := t.encodeKey(key)
@@ -211,39 +211,56 @@ func (c *collection) prepareRequest(ctx context.Context, r *request) (replica.Op
 	return c.encodeRequest(r)
 }
 
-// replicasParseJSON reports whether the replicas can add JSON numbers and check JSON values for a write with the context
-// ctx. Earlier releases cannot, and only deduplication keeps them out of the collection.
-func (c *collection) replicasParseJSON(ctx context.Context) bool {
-	if c.client != nil && !c.client.passive {
-		c.client.activateDeduplication(ctx)
-	}
-	return c.instance.deduplicates.Load() || c.txn == nil && ctx.Value(writeIDKey{}) != nil
+func (c *member) replicasParseJSON(ctx context.Context) bool {
+	return c.instance.deduplicates.Load() || ctx.Value(writeIDKey{}) != nil
 }
 
+func (cl *client) replicasParseJSON(ctx context.Context) bool {
+	if !cl.passive {
+		cl.activateDeduplication(ctx)
+	}
+	return cl.instance.deduplicates.Load() || ctx.Value(writeIDKey{}) != nil
+}
+
+func (t *txn) replicasParseJSON(context.Context) bool { return t.instance.deduplicates.Load() }
+
 // applyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
-// element. If the replicas cannot check that for JSON values, a transaction does.
-func (c *collection) applyRemoval(ctx context.Context, op replica.Op) (res *result, version Version, err error) {
+// element.
+func (c *collection) applyRemoval(ctx context.Context, op replica.Op) (*result, Version, error) {
 	if err := c.settleTypes(ctx, nil, nil); err != nil {
 		return new(result), 0, err
 	}
-	switch op.Value = c.types.goType(); {
-	case op.Value == "" || c.replicasParseJSON(ctx) || c.txn == nil && c.txnOf(ctx) != nil:
+	op.Value = c.types.goType()
+	if op.Value == "" || c.backend.replicasParseJSON(ctx) {
 		return c.applyOnce(ctx, c.command(op))
-	case c.client != nil:
-		return new(result), 0, fmt.Errorf("collections: %s %q: %w: a client with Go types can remove JSON values only if the collection deduplicates writes",
-			c.kind.name, c.name, groups.ErrUnsupportedByMember)
-	case c.txn != nil:
-		if res, version, err = c.apply(ctx, c.command(op)); err == nil && res.OK && !replica.HoldsJSON(string(op.Value), res.Value.Data) {
-			return new(result), 0, c.reject(errUndecodable)
-		}
-		return res, version, err
 	}
-	version, err = c.transact(ctx, func(ctx context.Context, tx core) error {
-		res, _, _ = tx.(*collection).applyRemoval(ctx, op) // an error aborts the transaction
+	return c.backend.removeJSON(ctx, op)
+}
+
+// removeJSON implements backend. It checks the element in a transaction.
+func (c *member) removeJSON(ctx context.Context, op replica.Op) (res *result, version Version, err error) {
+	if c.txnOf(ctx) != nil { // apply rejects the context of a transaction
+		return c.applyOnce(ctx, c.command(op))
+	}
+	version, err = c.runTxn(ctx, func(ctx context.Context, t *txn) error {
+		res, _, _ = t.applyRemoval(ctx, op) // an error aborts the transaction
 		return nil
 	})
 	if err != nil {
 		return new(result), 0, err
 	}
 	return res, version, nil
+}
+
+func (t *txn) removeJSON(ctx context.Context, op replica.Op) (*result, Version, error) {
+	res, version, err := t.apply(ctx, t.command(op))
+	if err == nil && res.OK && !replica.HoldsJSON(string(op.Value), res.Value.Data) {
+		return new(result), 0, t.reject(errUndecodable)
+	}
+	return res, version, err
+}
+
+func (cl *client) removeJSON(context.Context, replica.Op) (*result, Version, error) {
+	return new(result), 0, fmt.Errorf("collections: %s %q: %w: a client with Go types can remove JSON values only if the collection deduplicates writes",
+		cl.kind.name, cl.name, groups.ErrUnsupportedByMember)
 }

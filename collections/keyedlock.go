@@ -59,7 +59,7 @@ func (l *KeyedLock) encodeLockKey(key string) (replica.Text, error) {
 
 // Holder returns the name of the node that holds a key in the local replica. It returns false if the key is free.
 func (l *KeyedLock) Holder(key string) (string, bool) {
-	h, ok := get[string, holding](l.handle, key)
+	h, ok := get[string, holding](&l.handle, key)
 	return h.Holder, ok
 }
 

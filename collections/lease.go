@@ -126,7 +126,7 @@ func (ls *Lease) keepAlive(ctx context.Context, delay time.Duration) {
 	defer close(ls.stopped)
 	defer ls.finish()
 	for next := time.Now().Add(delay); ; {
-		if l := lockOf(ls); !l.sleep(ctx, min(time.Until(next), ls.remaining(), l.ttl/10)) || ls.remaining() == 0 {
+		if l := lockOf(ls); !l.backend.sleep(ctx, min(time.Until(next), ls.remaining(), l.ttl/10)) || ls.remaining() == 0 {
 			return
 		}
 		if time.Now().Before(next) {

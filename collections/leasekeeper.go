@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
-	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
@@ -94,10 +93,8 @@ func (k *leaseKeeper) observe(state replica.ClaimState) {
 // or removed. It does not depend on the network.
 func (k *leaseKeeper) watch() {
 	j := k.job
-	c := j.coll.(*collection)
-	if c.client != nil {
-		k.wg.Go(func() { k.watchAtMember(c.client) })
-	}
+	c := claimerOf(j).coll
+	check := claimerOf(j).source.watchClaim(k)
 	events, stop := c.instance.keys.watch(j.row.key)
 	defer stop()
 	for changed := true; k.ctx.Err() == nil; {
@@ -108,13 +105,8 @@ func (k *leaseKeeper) watch() {
 			}
 			return
 		}
-		if changed && c.client == nil && !j.replacedItself.Load() {
-			ctx, cancel := context.WithTimeout(k.ctx, left) // the state machine may be busy
-			state := replica.ClaimHeld
-			if c.runQuery(ctx, queryFunc(func(m *stateMachine) { state = m.data.QueueOf(j.row.key).ClaimState(j.ref()) }), groups.Weak) == nil {
-				k.observe(state)
-			}
-			cancel()
+		if changed && !j.replacedItself.Load() {
+			check(left)
 			changed = false
 			continue
 		}

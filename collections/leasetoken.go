@@ -129,6 +129,6 @@ func verifyLease(valid func(stale bool) (bool, error)) error {
 
 // tokenOnce returns the Once for an operation on the lease with a token, or nil if ctx has no identity.
 func (c *collection) tokenOnce(ctx context.Context, token LeaseToken, op replica.Op) (*replica.Once, error) {
-	id, err := c.writeID(ctx)
+	id, err := c.backend.writeID(ctx)
 	return id.once(&replica.Command{If: []replica.Check{{Key: replica.Text(token)}}, Do: []replica.Op{op}}, 0), err
 }

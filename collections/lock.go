@@ -54,7 +54,7 @@ func NewLock(net *mosaik.Network, name string, opts ...Option) (*Lock, error) {
 
 // Holder returns the name of the node that holds the lock. It returns false if the lock is free.
 func (l *Lock) Holder() (string, bool) {
-	h, ok := get[empty, holding](l.handle, empty{})
+	h, ok := get[empty, holding](&l.handle, empty{})
 	return h.Holder, ok
 }
 

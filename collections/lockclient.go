@@ -29,11 +29,11 @@ func openLockClient(net *mosaik.Network, k kind, name string, pair typePair, opt
 	if err != nil {
 		return clientHandle{}, lockHandle{}, err
 	}
-	cl, err := openClient(net, k, name, pair, nil, opts)
+	cl, err := openClient(net, k, &o, pair, nil)
 	if err != nil {
 		return clientHandle{}, lockHandle{}, err
 	}
-	return clientHandleOf(cl), newLock(net, cl.collection, o.lease), nil
+	return clientHandleOf(cl), lockHandle{lock: newLock(cl.collection, o.lease)}, nil
 }
 
 // Holder returns the name of the node that holds the lock. It returns false if the lock is free.

@@ -32,7 +32,7 @@ func (l *lock) detachedType() replica.RowType {
 
 // declareDetached adds detachedType to the schema.
 func (l *lock) declareDetached(ctx context.Context) error {
-	res, _, err := l.apply(ctx, replica.Command{Do: []replica.Op{replica.DeclareOp(l.detachedType(), 0)}})
+	res, _, err := l.backend.apply(ctx, replica.Command{Do: []replica.Op{replica.DeclareOp(l.detachedType(), 0)}})
 	switch {
 	case errors.Is(err, ErrOutcomeUnknown): // the caller's write has not been sent
 		return fmt.Errorf("%w: declaring the type: %s", groups.ErrOffline, err)
@@ -62,7 +62,7 @@ func (ls *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, e
 		return "", lost
 	}
 	typ := l.detachedType()
-	if schema := l.schema(); !schema.Knows(typ.Digest()) {
+	if schema := l.backend.schema(); !schema.Knows(typ.Digest()) {
 		if err := l.declareDetached(ctx); err != nil {
 			return "", err
 		}
@@ -138,7 +138,7 @@ func (l *lock) applyToDetached(ctx context.Context, token LeaseToken, act replic
 	err = verifyLease(func(stale bool) (bool, error) {
 		var row detachedHolding
 		x.stale = stale
-		err := l.perform(ctx, x)
+		err := l.backend.perform(ctx, x, callRead)
 		return x.typ == typ.Value && detachedCodec().Decode([]byte(x.row.Value.Data), &row) == nil &&
 			credential.matches(row.Proof[:]) && binary.BigEndian.Uint64(row.Token[:]) == credential.number, err
 	})

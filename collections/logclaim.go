@@ -112,7 +112,7 @@ func (w *workers) claimCommand(ahead replica.Lookahead, leases []time.Duration) 
 	l := w.store.(*logCore)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	req := replica.ClaimRequest{Lookahead: ahead, Leases: leases, MaxAttempts: l.coll.maxAttempts, Fresh: w.fresh}
+	req := replica.ClaimRequest{Lookahead: ahead, Leases: leases, MaxAttempts: l.claimer.maxAttempts, Fresh: w.fresh}
 	w.fresh = false
 	return replica.NewCommand(0, replica.ClaimItemsOp(w.name, l.nodeName, &req))
 }
@@ -166,7 +166,7 @@ func (w *workers) take(ctx context.Context, lease time.Duration) (*job, *rawItem
 	if err := checkLease(lease); err != nil {
 		return nil, nil, err
 	}
-	cl := w.store.(*logCore).coll.claimer
+	cl := w.store.(*logCore).claimer
 	for ctx.Err() == nil {
 		req := &takeRequest{ctx, min(lease, maxLease), make(chan takeResponse)}
 		w.mu.Lock()
@@ -220,7 +220,7 @@ func (w *workers) requeue(batch []*takeRequest) {
 // serve claims items until no call is waiting.
 func (w *workers) serve() {
 	l := w.store.(*logCore)
-	ctx := l.coll.claimer.claimCtx
+	ctx := l.claimer.claimCtx
 	var x logAwaitJobs
 	for n, misses := w.demand(), 0; n > 0; n = w.demand() {
 		if w.loss != nil {
@@ -288,14 +288,14 @@ func (w *workers) serveBatch(ctx context.Context, ahead replica.Lookahead) (prog
 	for i, r := range batch {
 		leases[i] = r.lease
 	}
-	cmd, cl := w.claimCommand(ahead, leases), l.coll.claimer
+	cmd, cl := w.claimCommand(ahead, leases), l.claimer
 	w.slot.Sequence++
 	cmd.Once = new(w.slot)
 	var res *result
 	var version Version
 	sentAt, _ := cl.clock.Read()
 	if err := l.persist(ctx, func() (err error) {
-		res, version, err = l.coll.apply(l.coll.lifetime, cmd) // shutdown waits for the result and releases the jobs
+		res, version, err = l.coll.backend.apply(l.coll.lifetime, cmd) // shutdown waits for the result and releases the jobs
 		return err
 	}); err != nil {
 		return false, false, err
@@ -319,7 +319,7 @@ func (w *workers) serveBatch(ctx context.Context, ahead replica.Lookahead) (prog
 		}
 		r, x := batch[0], &items[i]
 		j := &job{
-			coll: l.coll, row: &row{coll: l.coll, key: w.refOf(c).Key}, attempt: int(c.Attempt), token: c.Token, lease: r.lease,
+			claimer: cl, row: &row{coll: l.coll, key: w.refOf(c).Key}, attempt: int(c.Attempt), token: c.Token, lease: r.lease,
 			origin: replica.Origin{EnqueuedAt: x.item.time.UnixNano(), Trace: x.item.trace}, lastError: x.job.LastError,
 			history: ahead.History, extendSem: make(chan struct{}, 1), deadline: leaseDeadline(sentAt, min(r.lease, leases[i])), shortened: make(chan struct{}),
 		}
@@ -337,7 +337,7 @@ func (w *workers) refOf(c replica.ItemClaim) replica.JobRef {
 
 // runPool implements [Workers.RunPool].
 func (w *workers) runPool(ctx context.Context, pool Pool, take takeFunc) error {
-	return w.store.(*logCore).coll.runPool(ctx, pool, func(ctx context.Context, lease time.Duration) (*job, func(context.Context) error, error) {
+	return w.store.(*logCore).claimer.runPool(ctx, pool, func(ctx context.Context, lease time.Duration) (*job, func(context.Context) error, error) {
 		for {
 			j, handler, err := take(ctx, lease)
 			loss, trimmed := errors.AsType[*TrimmedError](err)

@@ -29,11 +29,15 @@ func (d LogDef[T]) Client(net *mosaik.Network) (*LogClient[T], error) {
 }
 
 func openLogClient(net *mosaik.Network, name string, pair typePair, opts []Option) (logStore, clientHandle, error) {
-	cl, err := openClient(net, kindLog, name, pair, nil, opts)
+	o, err := parseOptions(name, opts)
 	if err != nil {
 		return nil, clientHandle{}, err
 	}
-	return newLogCore(net, cl.collection, opts), clientHandleOf(cl), nil
+	cl, err := openClient(net, kindLog, &o, pair, nil)
+	if err != nil {
+		return nil, clientHandle{}, err
+	}
+	return newLogCore(newClientClaimer(cl, &o), cl, &o), clientHandleOf(cl), nil
 }
 
 // Len returns the number of retained items.

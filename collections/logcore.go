@@ -16,7 +16,6 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/monotime"
-	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
@@ -38,8 +37,10 @@ type logStore interface {
 // logCore implements both [Log] and [LogClient]. It writes with commands and reads with exchanges, which a replica handle
 // serves itself.
 type logCore struct {
-	coll   *collection
-	logger *slog.Logger
+	coll    *collection
+	role    logRole
+	claimer *claimer
+	logger  *slog.Logger
 	// nodeName identifies this node as the reader of a cursor.
 	nodeName string
 	clock    *monotime.Clock // measures the leases of cursors
@@ -60,25 +61,37 @@ type logCore struct {
 	readers map[*cursorReader]struct{}
 }
 
+// logRole is the part of a logCore that differs between a *member and a *client.
+type logRole interface {
+	// prepare must be called before items are decoded. It fails if the handle's type is incompatible with the log.
+	prepare(context.Context) error
+	// retentionOp returns the operation that stores the limits of the handle's options.
+	retentionOp(context.Context, logRetention) (replica.Op, error)
+}
+
 // openLog opens a replica of a log.
 func openLog(net *mosaik.Network, name string, pair typePair, opts []Option) (logStore, handle, error) {
-	c, err := openCollection(net, kindLog, name, false, pair, nil, opts)
+	o, err := parseOptions(name, opts)
 	if err != nil {
 		return nil, handle{}, err
 	}
-	l := newLogCore(net, c, opts)
+	c, err := openMember(net, kindLog, &o, false, pair, nil)
+	if err != nil {
+		return nil, handle{}, err
+	}
+	l := newLogCore(newMemberClaimer(c, &o), c, &o)
 	if !l.retentionStored.Load() {
 		c.background(func() { c.retry(c.lifetime, l.storeRetention) })
 	}
-	return l, handleOf(c), nil
+	return l, replicaHandle(c, nil), nil
 }
 
-// newLogCore wraps a collection that was opened with opts.
-func newLogCore(net *mosaik.Network, c *collection, opts []Option) *logCore {
-	o, _ := parseOptions(c.name, opts) // opening the collection has checked them
+// newLogCore builds a log on the collection of a claimer.
+func newLogCore(claimer *claimer, role logRole, o *options) *logCore {
+	c := claimer.coll
 	l := &logCore{
-		coll: c, logger: node.Of(net).Logger.With("collection", c.name, "kind", c.kind.name),
-		nodeName: net.Discovery().Describe(net.ID()), clock: monotime.New(0), lease: min(o.lease, maxLease),
+		coll: c, role: role, claimer: claimer, logger: claimer.logger, nodeName: c.instance.nodeName(),
+		clock: monotime.New(0), lease: min(o.lease, maxLease),
 		retention: o.retention, retentionSem: make(chan struct{}, 1), readers: make(map[*cursorReader]struct{}),
 	}
 	l.retentionStored.Store(o.retention == logRetention{})
@@ -92,32 +105,25 @@ func (l *logCore) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	l.releaseReaders(ctx)
-	return l.coll.close()
+	return l.coll.backend.close()
 }
 
 // call performs an exchange at the handle's replica, or at a client's member.
 func (l *logCore) call(ctx context.Context, x exchange, mode callMode) error {
-	if cl := l.coll.client; cl != nil {
-		return cl.call(ctx, x, mode)
-	}
-	return x.serve(ctx, l.coll, nil)
+	return l.coll.backend.perform(ctx, x, mode)
 }
 
-// prepare must be called before items are decoded. It fails if the handle's type is incompatible with the log.
-func (l *logCore) prepare(ctx context.Context) error {
-	switch cl := l.coll.client; {
-	case cl != nil:
-		return cl.prepare(ctx)
-	case l.coll.declared.Load():
+// prepare implements logRole.
+func (c *member) prepare(context.Context) error {
+	if c.declared.Load() {
 		return nil
-	default:
-		return l.coll.checkSchema()
 	}
+	return c.checkSchema()
 }
 
 // execute executes an operation that does not depend on the type of the items. The result is never nil.
 func (l *logCore) execute(ctx context.Context, op replica.Op) (*result, error) {
-	res, _, err := l.coll.apply(ctx, replica.NewCommand(0, op))
+	res, _, err := l.coll.backend.apply(ctx, replica.NewCommand(0, op))
 	return res, err
 }
 
@@ -133,8 +139,8 @@ func (l *logCore) append(ctx context.Context, n int, item func(i int) any) (Span
 	if err == nil {
 		err = l.storeRetention(ctx)
 	}
-	if cl := l.coll.client; err == nil && cl != nil {
-		err = cl.prepareWrite(ctx)
+	if err == nil {
+		err = l.coll.backend.prepareWrite(ctx)
 	}
 	if err != nil {
 		return Span{}, err
@@ -146,7 +152,7 @@ func (l *logCore) append(ctx context.Context, n int, item func(i int) any) (Span
 	cmd := l.coll.command(replica.AppendOp(items, ""))
 	cmd.Once = id.once(&cmd, 0) // a repetition has another trace context
 	cmd.Do[0] = replica.AppendOp(items, l.coll.encodeTrace(ctx))
-	res, _, err := l.coll.apply(ctx, cmd)
+	res, _, err := l.coll.backend.apply(ctx, cmd)
 	switch {
 	case err != nil || res.Problem == replica.Duplicate:
 		return Span{}, err
@@ -214,6 +220,6 @@ func (l *logCore) seek(ctx context.Context, act replica.Action, name string, p P
 	request := replica.NewCommand(0, replica.SeekOp(act, name+"\n"+p.String(), 0, false)) // a repetition may resolve p differently
 	cmd := replica.NewCommand(0, replica.SeekOp(act, name, x.at.offset, x.estimated))
 	cmd.Once = id.once(&request, 0)
-	res, _, err := l.coll.apply(ctx, cmd)
+	res, _, err := l.coll.backend.apply(ctx, cmd)
 	return res, err
 }

@@ -41,7 +41,7 @@ func (x *logLocate) response(c *wirefmt.Cursor) {
 	c.Bool(&x.diverged)
 }
 
-func (x *logLocate) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *logLocate) serve(ctx context.Context, m *member, _ func() error) error {
 	if x.position.kind != positionNext || x.stale {
 		if err := m.readLog(ctx, groups.Weak, nil, x.resolve); err != nil || x.stale || x.settled() {
 			x.diverged = x.diverged && x.at.offset <= x.end // a stale replica may just lack the item
@@ -132,7 +132,7 @@ func typeListFields(c *wirefmt.Cursor, types *[]string) {
 	wirefmt.List(c, types, math.MaxUint16, 1, func(t *string, c *wirefmt.Cursor) { c.Text(t, groups.MaxCallBytes) })
 }
 
-func (x *logRead) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *logRead) serve(ctx context.Context, m *member, _ func() error) error {
 	return m.pollLog(ctx, logPollTimeout, func() (done bool, _ int64, err error) {
 		start, version := time.Now(), m.version()
 		err = m.readLog(ctx, groups.Weak, nil, x.read)

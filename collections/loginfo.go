@@ -76,7 +76,7 @@ func (l *logCore) info(ctx context.Context) (LogInfo, error) {
 }
 
 // logInfo describes the local replica of a log. It estimates times that are in unreadable parts, or in any part once ctx is done.
-func (c *collection) logInfo(ctx context.Context, consistency groups.Consistency) (info LogInfo, err error) {
+func (c *replicaView) logInfo(ctx context.Context, consistency groups.Consistency) (info LogInfo, err error) {
 	var admitted []uint64 // replica.Workers.Next of each group
 	v, err := c.viewLog(ctx, consistency, func(m *stateMachine) {
 		now := c.now()
@@ -170,7 +170,7 @@ func (x *logInspect) response(c *wirefmt.Cursor) {
 	}
 }
 
-func (x *logInspect) serve(ctx context.Context, m *collection, _ func() error) (err error) {
+func (x *logInspect) serve(ctx context.Context, m *member, _ func() error) (err error) {
 	x.info, err = m.logInfo(ctx, consistencyOf(x.stale))
 	return err
 }

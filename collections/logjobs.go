@@ -54,7 +54,7 @@ func (x *logAwaitJobs) response(c *wirefmt.Cursor) {
 	x.ahead.Fields(c)
 }
 
-func (x *logAwaitJobs) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *logAwaitJobs) serve(ctx context.Context, m *member, _ func() error) error {
 	if x.strong {
 		if err := m.strong(ctx); err != nil {
 			return err
@@ -70,7 +70,7 @@ func (x *logAwaitJobs) serve(ctx context.Context, m *collection, _ func() error)
 }
 
 // check sets the response. It returns the group's time at which a job becomes ready, or zero.
-func (x *logAwaitJobs) check(ctx context.Context, m *collection, consistency groups.Consistency) (again int64, err error) {
+func (x *logAwaitJobs) check(ctx context.Context, m *member, consistency groups.Consistency) (again int64, err error) {
 	var claimable, room int
 	var unfinished, next uint64
 	inspect := func(sm *stateMachine) {
@@ -159,7 +159,7 @@ func (x *logFetch) response(c *wirefmt.Cursor) {
 	typeListFields(c, &x.types)
 }
 
-func (x *logFetch) serve(ctx context.Context, m *collection, _ func() error) (err error) {
+func (x *logFetch) serve(ctx context.Context, m *member, _ func() error) (err error) {
 	x.items = nil
 	switch {
 	case len(x.offsets) > 0:
@@ -242,7 +242,7 @@ func (l *logCore) fetchJobs(ctx context.Context, x *logFetch, mode callMode) err
 	if err := l.call(ctx, x, mode); err != nil || len(x.items) == 0 {
 		return err
 	}
-	if err := l.prepare(ctx); err != nil {
+	if err := l.role.prepare(ctx); err != nil {
 		return err
 	}
 	for i := range x.items {

@@ -63,7 +63,7 @@ func (v *logView) keys(field string, from, to uint64) (keys []uint64, inexact []
 // admissibleKeys returns the keys with which a claim may admit items. Members of v0.4 give missingKey to an item whose field has
 // another case, and the items of one key must never be open under two hashes. Such items therefore get their own key only in
 // replica.Format5, and only once the earlier items with missingKey have finished.
-func admissibleKeys(ctx context.Context, m *collection, group string, keys []uint64, inexact []int) ([]uint64, error) {
+func admissibleKeys(ctx context.Context, m *member, group string, keys []uint64, inexact []int) ([]uint64, error) {
 	supported, err := supportsFormat5(ctx, m)
 	if supported && m.instance.format.Load() == 0 {
 		_, err = m.group.Execute(ctx, replica.Command{Format: replica.Format5})
@@ -111,7 +111,7 @@ func hashField(document json.RawMessage, path []string) (hash uint64, exact bool
 // checkField returns an error if the handle's type cannot have a field, so that a misspelled name does not give all items the
 // same key.
 func (l *logCore) checkField(ctx context.Context, field string) error {
-	if err := l.prepare(ctx); err != nil {
+	if err := l.role.prepare(ctx); err != nil {
 		return err
 	}
 	own := l.coll.types.current.Load()

@@ -65,7 +65,7 @@ var errKeyUsedUp = notApplied(fmt.Errorf("%w: the job of the idempotency key is 
 // claimLease executes a claim of one item. It returns neither an item nor an error if the caller should try again.
 func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease time.Duration, decode func(*rawItem) error) (ref replica.JobRef, _ *jobItem, _ error) {
 	l := w.store.(*logCore)
-	res, version, err := l.coll.apply(ctx, cmd)
+	res, version, err := l.coll.backend.apply(ctx, cmd)
 	if err != nil {
 		return ref, nil, err
 	}
@@ -83,7 +83,7 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 	items, err := w.fetchClaimed(ctx, claims.Jobs, version)
 	if err != nil {
 		if cmd.Once == nil { // no repetition will receive the job
-			l.coll.claimer.releaseUntried(ref, 0)
+			l.claimer.releaseUntried(ref, 0)
 		}
 		return ref, nil, claimedBefore(err)
 	}

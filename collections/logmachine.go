@@ -52,7 +52,7 @@ const repairTimeout = 10 * time.Second
 var errNotALog = notApplied(errors.New("the collection is not a log"))
 
 // viewLog takes a view of a log. If also is not nil, it is called with the same state.
-func (c *collection) viewLog(ctx context.Context, consistency groups.Consistency, also func(*stateMachine)) (*logView, error) {
+func (c *replicaView) viewLog(ctx context.Context, consistency groups.Consistency, also func(*stateMachine)) (*logView, error) {
 	v := new(logView)
 	if c.kind != kindLog {
 		return v, errNotALog
@@ -70,7 +70,7 @@ func (c *collection) viewLog(ctx context.Context, consistency groups.Consistency
 func (v *logView) readBestEffort(ctx context.Context) { v.read = partReader(ctx, v.parts, 0) }
 
 // readLog calls read with a view of the log, and again with a new view if a part is removed while read runs.
-func (c *collection) readLog(ctx context.Context, consistency groups.Consistency, also func(*stateMachine), read func(*logView) error) error {
+func (c *replicaView) readLog(ctx context.Context, consistency groups.Consistency, also func(*stateMachine), read func(*logView) error) error {
 	for attempt := 0; ; attempt++ {
 		v, err := c.viewLog(ctx, consistency, also)
 		if err == nil {
@@ -120,7 +120,7 @@ const logPollTimeout = 5 * time.Second
 // pollLog calls check after each command until it is done or the timeout has passed. check may also return a group's
 // time at which it must be called again. After the timeout, pollLog fails with groups.ErrOffline if this member is offline,
 // so that a client moves to another member.
-func (c *collection) pollLog(ctx context.Context, timeout time.Duration, check func() (done bool, again int64, err error)) error {
+func (c *replicaView) pollLog(ctx context.Context, timeout time.Duration, check func() (done bool, again int64, err error)) error {
 	for deadline := time.Now().Add(timeout); ; {
 		committed := c.group.When().Committed()
 		done, again, err := check()

@@ -107,7 +107,7 @@ func withItem(ctx context.Context, step string, identify func(context.Context) (
 // identifier returns a function that identifies the item of a log's job. itemTime is in Unix nanoseconds.
 func (j *job) identifier(itemTime int64) func(context.Context) (*claimedItem, error) {
 	return func(ctx context.Context) (*claimedItem, error) {
-		return identifyItem(ctx, j.coll.(*collection), j.ref(), j.history, itemTime)
+		return identifyItem(ctx, claimerOf(j).coll, j.ref(), j.history, itemTime)
 	}
 }
 
@@ -115,11 +115,7 @@ func (j *job) identifier(itemTime int64) func(context.Context) (*claimedItem, er
 func identifyItem(ctx context.Context, log *collection, claim replica.JobRef, history uint64, itemTime int64) (_ *claimedItem, err error) {
 	group, offset := replica.SplitJobKey(claim.Key)
 	x := &logItemMark{group: group, choice: rand.NewPCG(claim.Token, offset).Uint64()}
-	if log.client != nil {
-		err = log.client.call(ctx, x, callStale)
-	} else {
-		err = x.serve(ctx, log, nil)
-	}
+	err = log.backend.perform(ctx, x, callStale)
 	switch {
 	case err != nil:
 		return nil, asNotApplied(err)
@@ -148,7 +144,7 @@ func (x *logItemMark) request(c *wirefmt.Cursor) {
 
 func (x *logItemMark) response(c *wirefmt.Cursor) { x.mark.Fields(c) }
 
-func (x *logItemMark) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *logItemMark) serve(ctx context.Context, m *member, _ func() error) error {
 	_, err := m.viewLog(ctx, groups.Weak, func(sm *stateMachine) {
 		x.mark = replica.ItemMark{Created: sm.data.Created(), History: sm.data.History().Number()}
 		if w := sm.data.Log().Workers(x.group); w != nil {

@@ -153,7 +153,7 @@ func (s *logScan) run(ctx context.Context, yield itemFunc) error {
 			if err := s.log.call(ctx, x, mode); err != nil || len(x.records) == 0 {
 				return err
 			}
-			return s.log.prepare(ctx)
+			return s.log.role.prepare(ctx)
 		}
 		var err error
 		if s.follow {
@@ -229,7 +229,7 @@ func (l *logCore) persist(ctx context.Context, try func() error) error {
 			return context.Cause(ctx)
 		case !isTransient(err) || ctx.Err() != nil:
 			return err
-		case l.coll.sleep(ctx, offlineRetryDelay):
+		case l.coll.backend.sleep(ctx, offlineRetryDelay):
 		case ctx.Err() != nil:
 			return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		default:

@@ -71,23 +71,33 @@ func (l *logCore) storeRetention(ctx context.Context) error {
 	if l.retentionStored.Load() {
 		return nil
 	}
-	isReplica, r := l.coll.client == nil, l.retention
-	if isReplica {
-		var bytesSet, ageSet bool
-		v, err := l.coll.viewLog(ctx, groups.Strong, func(m *stateMachine) { bytesSet, ageSet = m.data.Log().RetentionSet() })
-		if err != nil {
-			return asNotApplied(err)
-		}
-		if r.hasBytes && bytesSet && r.bytes != v.KeepBytes {
-			l.logger.Warn("this node changes the size limit of a log", "from", v.KeepBytes, "to", r.bytes)
-		}
-		if r.hasAge && ageSet && r.age != v.KeepFor {
-			l.logger.Warn("this node changes the age limit of a log", "from", v.KeepFor, "to", r.age)
-		}
+	op, err := l.role.retentionOp(ctx, l.retention)
+	if err == nil {
+		_, err = l.execute(ctx, op)
 	}
-	_, err := l.execute(ctx, r.op(isReplica))
 	l.retentionStored.Store(err == nil)
 	return asNotApplied(err)
+}
+
+// retentionOp implements logRole. A member overrides the stored limits, and logs each change.
+func (c *member) retentionOp(ctx context.Context, r logRetention) (replica.Op, error) {
+	var bytesSet, ageSet bool
+	v, err := c.viewLog(ctx, groups.Strong, func(m *stateMachine) { bytesSet, ageSet = m.data.Log().RetentionSet() })
+	if err != nil {
+		return replica.Op{}, err
+	}
+	if r.hasBytes && bytesSet && r.bytes != v.KeepBytes {
+		c.newLogger().Warn("this node changes the size limit of a log", "from", v.KeepBytes, "to", r.bytes)
+	}
+	if r.hasAge && ageSet && r.age != v.KeepFor {
+		c.newLogger().Warn("this node changes the age limit of a log", "from", v.KeepFor, "to", r.age)
+	}
+	return r.op(true), nil
+}
+
+// retentionOp implements logRole. A client sets only the limits that were never set.
+func (*client) retentionOp(_ context.Context, r logRetention) (replica.Op, error) {
+	return r.op(false), nil
 }
 
 // asNotApplied converts the error of a step that precedes the caller's write. It returns nil if err is nil.

@@ -16,7 +16,7 @@ import (
 )
 
 // logLength returns the number of retained items of a log.
-func (c *collection) logLength() int {
+func (c *replicaView) logLength() int {
 	v, err := c.viewLog(c.lifetime, groups.Weak, nil)
 	if err != nil {
 		return 0
@@ -27,7 +27,7 @@ func (c *collection) logLength() int {
 }
 
 // describeLog adds the state of a log to a status.
-func (c *collection) describeLog(s *Status) {
+func (c *replicaView) describeLog(s *Status) {
 	s.Log, _ = c.logInfo(c.lifetime, groups.Weak) // a closed handle has no state
 	for _, consumer := range s.Log.consumers() {
 		if warning := consumer.Warning(); warning != "" {

@@ -256,5 +256,5 @@ func (w *workers) applyToLease(ctx context.Context, token LeaseToken, op func(re
 	if group, _ := replica.SplitJobKey(credential.key); group != w.name {
 		return notApplied(errInvalidLeaseToken)
 	}
-	return w.store.(*logCore).coll.applyToLease(ctx, token, op)
+	return w.store.(*logCore).claimer.applyToLease(ctx, token, op)
 }

@@ -1,7 +1,6 @@
 package collections
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -23,7 +22,7 @@ const (
 // maintainer does the background work of a writer. It removes expired entries when no other write does, and logs rejected
 // type declarations. It has a goroutine only while an entry is due to expire, so an idle collection needs none.
 type maintainer struct {
-	coll   *collection
+	coll   *member
 	logger *slog.Logger
 	// rejectedAt is the replica.Schema.RejectedAt that needs no more logging.
 	rejectedAt int64
@@ -42,7 +41,7 @@ type parkedMaintainers struct {
 }
 
 // startMaintenance declares the writer's types, and runs its maintainer until that has no more work.
-func (c *collection) startMaintenance(logger *slog.Logger) {
+func (c *member) startMaintenance(logger *slog.Logger) {
 	if c.group.When().Online(c.lifetime) == nil {
 		_ = c.ensureDeclared(c.lifetime) // writes report the error
 	}
@@ -88,7 +87,7 @@ func (p *parkedMaintainers) isReplaced(m *stateMachine) bool {
 }
 
 // remove removes the maintainer of a closed handle.
-func (p *parkedMaintainers) remove(c *collection) {
+func (p *parkedMaintainers) remove(c *member) {
 	p.update(func(all []*maintainer) []*maintainer {
 		return slices.DeleteFunc(all, func(x *maintainer) bool { return x.coll == c })
 	})
@@ -149,16 +148,4 @@ func describeRejection(s *replica.Schema) string {
 		return ""
 	}
 	return fmt.Sprintf("%s: %v", time.Unix(0, s.RejectedAt).UTC().Format(time.DateTime), s.CheckTypes(s.Rejected))
-}
-
-// sleep waits for d. It returns false if ctx is done or the group stops first.
-func (c *collection) sleep(ctx context.Context, d time.Duration) bool {
-	if c.client != nil {
-		sleep(ctx, d, c.lifetime.Done())
-		return ctx.Err() == nil && c.lifetime.Err() == nil
-	}
-	timer, cancel := context.WithTimeout(ctx, d)
-	defer cancel()
-	_ = c.group.When().Failed(timer) // returns early only if the group stops
-	return timer.Err() != nil && ctx.Err() == nil
 }

@@ -10,24 +10,24 @@ import (
 )
 
 // activate makes the queue managed. It waits while the queue is offline or a member is unreachable.
-func (c *collection) activate(ctx context.Context) error {
-	if c.txn != nil || c.txnOf(ctx) != nil {
-		return c.reject(errors.New("workers and schedules cannot run within a transaction"))
+func (c *claimer) activate(ctx context.Context) error {
+	if c.coll.txnOf(ctx) != nil {
+		return c.coll.reject(errWorkersInTxn)
 	}
-	for warned := false; !c.instance.managed.Load(); {
-		_, _, err := c.apply(ctx, c.command(replica.Op{Act: replica.Activate}))
+	for warned := false; !c.coll.instance.managed.Load(); {
+		_, _, err := c.coll.backend.apply(ctx, c.coll.command(replica.Op{Act: replica.Activate}))
 		switch {
 		case err == nil:
 			return nil
 		case errors.Is(err, errMemberUnreachable):
 			if !warned {
-				c.claimer.logger.Warn("waiting for a member before the queue becomes managed", "err", err)
+				c.logger.Warn("waiting for a member before the queue becomes managed", "err", err)
 			}
 			warned = true
 		case !isTransient(err):
 			return err
 		}
-		if !c.sleep(ctx, pollInterval) && ctx.Err() != nil {
+		if !c.coll.backend.sleep(ctx, pollInterval) && ctx.Err() != nil {
 			return notApplied(context.Cause(ctx))
 		}
 	}

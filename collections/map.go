@@ -41,11 +41,11 @@ func NewMapReader[K comparable, V any](net *mosaik.Network, name string, opts ..
 }
 
 // Get returns the value of a key. It returns false if the key is missing.
-func (r *MapReader[K, V]) Get(key K) (V, bool) { return get[K, V](r.handle, key) }
+func (r *MapReader[K, V]) Get(key K) (V, bool) { return get[K, V](&r.handle, key) }
 
 // Has reports whether the map contains a key.
 func (r *MapReader[K, V]) Has(key K) bool {
-	_, ok := get[K, V](r.handle, key)
+	_, ok := get[K, V](&r.handle, key)
 	return ok
 }
 
@@ -98,7 +98,7 @@ func (r MapReader[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Chang
 
 // Put sets the value of a key. Outcome.Value is the previous value, and OK reports whether the key existed.
 func (m *Map[K, V]) Put(ctx context.Context, key K, value V, opts ...PutOption) (Outcome[V], error) {
-	s := slotWith[K, V](m.handle, key) // saves three allocations
+	s := slotWith[K, V](&m.handle, key) // saves three allocations
 	s.value = value
 	written, err := m.core.write(ctx, request{act: replica.Put, key: &s.key, value: &s.value, ttl: ttlOf(opts)}, &s.prev)
 	out := withValue(written, s.prev)

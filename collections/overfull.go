@@ -12,7 +12,7 @@ import (
 
 // preserveOverfull clears V3 in a command that inserts into a list that exceeds its capacity. Transactions make this
 // decision in txn.compatible.
-func (c *collection) preserveOverfull(ctx context.Context, cmd *replica.Command) error {
+func (c *member) preserveOverfull(ctx context.Context, cmd *replica.Command) error {
 	inserts := func(op replica.Op) bool { return op.Act == replica.Insert }
 	if c.kind.rows != replica.KindList || cmd.Since != 0 || !slices.ContainsFunc(cmd.Do, inserts) {
 		return nil

@@ -70,7 +70,7 @@ func (q *PriorityQueue[P, K, V]) RunPeriodic(ctx context.Context, periodic Perio
 	if build == nil {
 		return notApplied(errors.New("the function that builds the job is nil"))
 	}
-	return q.core.runPeriodic(ctx, periodic, func(tick time.Time) []jobRequest {
+	return q.jobs.runPeriodic(ctx, periodic, func(tick time.Time) []jobRequest {
 		return jobRequests([]JobSpec[P, K, V]{build(tick)})
 	})
 }
@@ -78,31 +78,31 @@ func (q *PriorityQueue[P, K, V]) RunPeriodic(ctx context.Context, periodic Perio
 // scheduler is the state of one call of RunPeriodic.
 type scheduler struct {
 	Periodic
-	c     *collection
-	build func(tick time.Time) []jobRequest
+	claimer *claimer
+	build   func(tick time.Time) []jobRequest
 	// blocked is set while the queue has no room, so that only the first rejection is logged.
 	blocked bool
 	// registered is set once the queue has known the schedule.
 	registered bool
 }
 
-// runPeriodic implements core.
-func (c *collection) runPeriodic(ctx context.Context, p Periodic, build func(time.Time) []jobRequest) error {
+// runPeriodic implements jobCore.
+func (c *claimer) runPeriodic(ctx context.Context, p Periodic, build func(time.Time) []jobRequest) error {
 	p, err := p.resolve()
 	if err != nil {
 		return err
 	}
 	if dependsOnHost(p.Schedule) {
-		c.claimer.logger.Warn("a periodic job uses time.Local, so processes in different time zones enqueue different ticks; pass a named location to Cron", "schedule", p.Name)
+		c.logger.Warn("a periodic job uses time.Local, so processes in different time zones enqueue different ticks; pass a named location to Cron", "schedule", p.Name)
 	}
-	s := &scheduler{Periodic: p, c: c, build: build}
+	s := &scheduler{Periodic: p, claimer: c, build: build}
 	for err = c.activate(ctx); err == nil && ctx.Err() == nil; {
 		var wait time.Duration
 		if wait, err = s.step(ctx); isTransient(err) {
 			wait, err = tickRetryDelay, nil
 		}
-		if err == nil && wait > 0 && !c.sleep(ctx, wait) {
-			err = c.strong(ctx) // reports why the group has stopped
+		if err == nil && wait > 0 && !c.coll.backend.sleep(ctx, wait) {
+			err = c.coll.backend.strong(ctx) // reports why the group has stopped
 		}
 	}
 	if ctx.Err() != nil {
@@ -113,21 +113,21 @@ func (c *collection) runPeriodic(ctx context.Context, p Periodic, build func(tim
 
 // step enqueues the ticks that are due, and returns how long to wait before the next step.
 func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
-	c := s.c
+	c := s.claimer.coll
 	lastTick := &counterExchange{counter: latestTick, name: s.Name}
-	if err := c.perform(ctx, lastTick); err != nil {
+	if err := c.backend.perform(ctx, lastTick, callRead); err != nil {
 		return 0, err
 	}
 	last := time.Unix(0, int64(lastTick.value)).UTC()
 	if s.registered && !lastTick.found {
-		c.claimer.logger.Warn("the queue has forgotten a periodic schedule, for example because it has more than 4,096; ticks that were due are skipped", "schedule", s.Name)
+		s.claimer.logger.Warn("the queue has forgotten a periodic schedule, for example because it has more than 4,096; ticks that were due are skipped", "schedule", s.Name)
 	}
 	s.registered = lastTick.found
 	if !lastTick.found {
-		_, _, err := c.apply(ctx, c.command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
+		_, _, err := c.backend.apply(ctx, c.command(replica.Op{Act: replica.RegisterSchedule, Key: replica.Text(s.Name)}))
 		return 0, err
 	}
-	now := time.Unix(0, c.now()).UTC()
+	now := time.Unix(0, c.backend.now()).UTC()
 	ticks, skipped, err := dueTicks(s.Schedule, last, now, s.CatchUp)
 	if err != nil {
 		return 0, err
@@ -139,18 +139,18 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		return time.Minute, nil
 	}
 	for i, tick := range ticks {
-		ops, err := c.appendEnqueues([]replica.Op{replica.TickOp(s.Name, tick.UnixNano())}, s.build(tick))
+		ops, err := s.claimer.appendEnqueues([]replica.Op{replica.TickOp(s.Name, tick.UnixNano())}, s.build(tick))
 		if err != nil {
 			return 0, err
 		}
-		res, _, err := c.apply(ctx, c.command(ops...))
+		res, _, err := c.backend.apply(ctx, c.command(ops...))
 		if res.Problem == replica.QueueFull {
 			err = errNoRoom
 		}
 		switch {
 		case errors.Is(err, ErrQueueFull), errors.Is(err, ErrQuotaExceeded):
 			if !s.blocked {
-				c.claimer.logger.Warn("cannot enqueue a periodic job; retrying", "schedule", s.Name, "err", err)
+				s.claimer.logger.Warn("cannot enqueue a periodic job; retrying", "schedule", s.Name, "err", err)
 			}
 			s.blocked = true
 			return pollInterval, nil
@@ -159,7 +159,7 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 		case res.Problem != replica.None: // another process was faster, or the tick is not yet due
 			return tickRetryDelay, nil
 		case i == 0 && skipped:
-			c.claimer.logger.Warn("skipped missed ticks of a periodic job", "schedule", s.Name, "after", last, "before", tick)
+			s.claimer.logger.Warn("skipped missed ticks of a periodic job", "schedule", s.Name, "after", last, "before", tick)
 		}
 		s.blocked = false
 	}

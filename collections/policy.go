@@ -85,27 +85,27 @@ func jobPolicyOf(p replica.Policy) JobPolicy {
 }
 
 // Policy returns the queue's policy in the local replica, with the defaults for the backoff filled in.
-func (r *PriorityQueueReader[P, K, V]) Policy() JobPolicy { return r.core.policy() }
+func (r *PriorityQueueReader[P, K, V]) Policy() JobPolicy { return r.local.policy() }
 
 // SetPolicy replaces the queue's policy and makes the queue managed; see [PriorityQueue]. The new attempt limit and
 // backoff apply from each job's next claim or failure on. Dead letters beyond the new limits are removed immediately.
 func (q *PriorityQueue[P, K, V]) SetPolicy(ctx context.Context, p JobPolicy) (Version, error) {
-	return q.core.setPolicy(ctx, p)
+	return q.jobs.setPolicy(ctx, p)
 }
 
-// policy implements core.
-func (c *collection) policy() JobPolicy {
+// policy implements replicaCore.
+func (c *replicaView) policy() JobPolicy {
 	p := replica.DefaultPolicy
-	c.inspect(func(m *stateMachine) { p = m.data.Queue().Policy() })
+	c.backend.inspect(func(m *stateMachine) { p = m.data.Queue().Policy() })
 	return jobPolicyOf(p)
 }
 
-// setPolicy implements core.
-func (c *collection) setPolicy(ctx context.Context, p JobPolicy) (Version, error) {
+// setPolicy implements jobCore.
+func (w jobWriter) setPolicy(ctx context.Context, p JobPolicy) (Version, error) {
 	resolved, err := p.resolve()
 	if err != nil {
-		return 0, c.reject(err)
+		return 0, w.coll.reject(err)
 	}
-	_, version, err := c.applyOnce(ctx, replica.NewCommand(0, replica.SetPolicyOp(resolved)))
+	_, version, err := w.coll.applyOnce(ctx, replica.NewCommand(0, replica.SetPolicyOp(resolved)))
 	return version, err
 }

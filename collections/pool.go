@@ -74,7 +74,7 @@ func (q *PriorityQueue[P, K, V]) RunPool(ctx context.Context, pool Pool, handler
 	if handler == nil {
 		return notApplied(errors.New("the handler is nil"))
 	}
-	return q.core.runPool(ctx, pool, q.boundTake(handler))
+	return q.jobs.runPool(ctx, pool, q.boundTake(handler))
 }
 
 // takeFunc claims a job and returns it with a function that calls the user's handler for it.
@@ -90,8 +90,8 @@ func (q *PriorityQueue[P, K, V]) boundTake(handler func(context.Context, *Job[P,
 	}
 }
 
-// runPool implements core.
-func (c *collection) runPool(ctx context.Context, pool Pool, take takeFunc) error {
+// runPool implements jobCore.
+func (c *claimer) runPool(ctx context.Context, pool Pool, take takeFunc) error {
 	pool, err := pool.resolve()
 	if err != nil {
 		return err
@@ -131,7 +131,7 @@ func (c *collection) runPool(ctx context.Context, pool Pool, take takeFunc) erro
 
 // runWorker runs one handler at a time until take fails. It claims the next job while the result of the previous job is
 // in flight, so a worker needs one round trip per job.
-func (c *collection) runWorker(claimCtx, handlerCtx context.Context, pool Pool, take takeFunc) error {
+func (c *claimer) runWorker(claimCtx, handlerCtx context.Context, pool Pool, take takeFunc) error {
 	var reporting sync.WaitGroup
 	defer reporting.Wait()
 	for {

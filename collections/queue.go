@@ -67,30 +67,30 @@ func (r *PriorityQueueReader[P, K, V]) entry(x *row) (e Entry[P, K, V], ok bool)
 
 // Get returns the value of a key. It returns false if the key is missing.
 func (r *PriorityQueueReader[P, K, V]) Get(key K) (V, bool) {
-	e, ok := r.entry(r.core.entry(&key))
+	e, ok := r.entry(r.local.entry(&key))
 	return e.Value, ok
 }
 
 // Has reports whether the queue contains a key.
 func (r *PriorityQueueReader[P, K, V]) Has(key K) bool {
-	_, ok := r.entry(r.core.entry(&key))
+	_, ok := r.entry(r.local.entry(&key))
 	return ok
 }
 
 // Priority returns the priority of a key. It returns false if the key is missing.
 func (r *PriorityQueueReader[P, K, V]) Priority(key K) (P, bool) {
-	e, ok := r.entry(r.core.entry(&key))
+	e, ok := r.entry(r.local.entry(&key))
 	return e.Priority, ok
 }
 
 // Min returns the oldest entry of the lowest priority. It returns false if the queue is empty.
 func (r *PriorityQueueReader[P, K, V]) Min() (Entry[P, K, V], bool) {
-	return r.entry(r.core.peek(false))
+	return r.entry(r.local.peek(false))
 }
 
 // Max returns the oldest entry of the highest priority. It returns false if the queue is empty.
 func (r *PriorityQueueReader[P, K, V]) Max() (Entry[P, K, V], bool) {
-	return r.entry(r.core.peek(true))
+	return r.entry(r.local.peek(true))
 }
 
 // Ascend returns the entries from the lowest priority to the highest, as of the start of the loop.
@@ -105,7 +105,7 @@ func (r *PriorityQueueReader[P, K, V]) Descend() iter.Seq[Entry[P, K, V]] {
 
 func (r *PriorityQueueReader[P, K, V]) all(descending bool) iter.Seq[Entry[P, K, V]] {
 	return func(yield func(Entry[P, K, V]) bool) {
-		r.core.queue(descending, func(x *row) bool {
+		r.local.queue(descending, func(x *row) bool {
 			e, ok := r.entry(x)
 			return !ok || yield(e)
 		})

@@ -16,14 +16,14 @@ func (c *collection) adoptPriorityType(s *replica.Schema) {
 
 // encodePriority returns the ordered encoding of a priority.
 func (c *collection) encodePriority(p any) (replica.Text, error) {
-	c.inspect(func(m *stateMachine) { c.adoptPriorityType(m.data.Schema()) })
+	c.backend.inspect(func(m *stateMachine) { c.adoptPriorityType(m.data.Schema()) })
 	text, err := c.priorityTypes.encodeKey(p)
 	return replica.Text(text), c.reject(err)
 }
 
 // encodePriorityBound returns the ordered encoding of a range bound, which need not be a valid priority.
 func (c *collection) encodePriorityBound(p any) (replica.Text, error) {
-	c.inspect(func(m *stateMachine) { c.adoptPriorityType(m.data.Schema()) })
+	c.backend.inspect(func(m *stateMachine) { c.adoptPriorityType(m.data.Schema()) })
 	text, err := c.priorityTypes.encodeBound(p)
 	return replica.Text(text), c.reject(err)
 }
@@ -35,8 +35,8 @@ func (c *collection) queueRow(s *replica.Schema, x replica.Row) *row {
 }
 
 // findInQueue returns the row that pick selects, or nil if pick finds no row.
-func (c *collection) findInQueue(pick func(*replica.Queue) (replica.Row, bool)) (r *row) {
-	c.inspect(func(m *stateMachine) {
+func (c *replicaView) findInQueue(pick func(*replica.Queue) (replica.Row, bool)) (r *row) {
+	c.backend.inspect(func(m *stateMachine) {
 		if x, has := pick(m.data.Queue()); has {
 			r = c.queueRow(m.data.Schema(), x)
 		}
@@ -44,8 +44,8 @@ func (c *collection) findInQueue(pick func(*replica.Queue) (replica.Row, bool)) 
 	return r
 }
 
-// entry implements core.
-func (c *collection) entry(key any) *row {
+// entry implements replicaCore.
+func (c *replicaView) entry(key any) *row {
 	k, err := c.types.encodeKey(key)
 	if err != nil {
 		return nil
@@ -53,16 +53,16 @@ func (c *collection) entry(key any) *row {
 	return c.findInQueue(func(q *replica.Queue) (replica.Row, bool) { return q.Get(k) })
 }
 
-// peek implements core.
-func (c *collection) peek(highest bool) *row {
+// peek implements replicaCore.
+func (c *replicaView) peek(highest bool) *row {
 	if highest {
 		return c.findInQueue((*replica.Queue).Max)
 	}
 	return c.findInQueue((*replica.Queue).Min)
 }
 
-// queue implements core.
-func (c *collection) queue(descending bool, yield func(*row) bool) {
+// queue implements replicaCore.
+func (c *replicaView) queue(descending bool, yield func(*row) bool) {
 	f := c.frozen()
 	if f == nil {
 		return
@@ -79,8 +79,8 @@ func (c *collection) queue(descending bool, yield func(*row) bool) {
 	}
 }
 
-// jobs implements core.
-func (c *collection) jobs(onlyFailed bool, yield func(*row, *replica.JobRow) bool) {
+// jobs implements replicaCore.
+func (c *replicaView) jobs(onlyFailed bool, yield func(*row, *replica.JobRow) bool) {
 	f := c.frozen()
 	if f == nil {
 		return
@@ -108,6 +108,9 @@ func visibleJob(x replica.JobRow, q *replica.Queue, now int64) replica.JobRow {
 
 // pop implements core.
 func (c *collection) pop(ctx context.Context, act replica.Action) (*row, Outcome[empty], error) {
+	if err := c.backend.prepareWrite(ctx); err != nil {
+		return nil, Outcome[empty]{}, err
+	}
 	res, version, err := c.applyRemoval(ctx, replica.Op{Act: act})
 	if err != nil || !res.OK {
 		return nil, res.outcome(version), err
@@ -117,12 +120,15 @@ func (c *collection) pop(ctx context.Context, act replica.Action) (*row, Outcome
 
 // resultRow returns the queue row in the result of a pop or a claim.
 func (c *collection) resultRow(a *result) *row {
-	c.inspect(func(m *stateMachine) { c.adoptPriorityType(m.data.Schema()) })
+	c.backend.inspect(func(m *stateMachine) { c.adoptPriorityType(m.data.Schema()) })
 	return &row{coll: c, key: a.Key, priority: a.Priority, value: a.Value.Data, typ: a.typ}
 }
 
 // removeRange implements core. A nil bound means unbounded. If exclusive is set, entries at the bounds are kept.
 func (c *collection) removeRange(ctx context.Context, from, to any, exclusive bool) (Outcome[int], error) {
+	if err := c.backend.prepareWrite(ctx); err != nil {
+		return Outcome[int]{}, err
+	}
 	op := replica.Op{Act: replica.DeleteRange}
 	var err error
 	if from != nil {

@@ -1,7 +1,6 @@
 package collections
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,7 +92,7 @@ func (u *usage) release(growth int64) {
 }
 
 // checkQuota checks a command against the quota. The caller must release the reserved bytes when the command finishes.
-func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (reserved int64, err error) {
+func (c *member) checkQuota(ctx context.Context, cmd *replica.Command) (reserved int64, err error) {
 	u := &c.instance.usage
 	if quota := c.effectiveQuota(); quota == 0 {
 		return 0, nil
@@ -139,15 +138,15 @@ func (c *collection) checkQuota(ctx context.Context, cmd *replica.Command) (rese
 }
 
 // effectiveQuota returns the handle's own quota until it has been stored, and then the quota of the collection.
-func (c *collection) effectiveQuota() int64 {
-	if own := cmp.Or(c.owner, c).pendingQuota.Load(); own != nil {
+func (c *replicaView) effectiveQuota() int64 {
+	if own := c.pendingQuota.Load(); own != nil {
 		return *own
 	}
 	return c.instance.usage.quota.Get()
 }
 
 // storeQuota stores the handle's quota in the collection. It retries until it succeeds or the handle closes.
-func (c *collection) storeQuota(quota int64, logger *slog.Logger) {
+func (c *member) storeQuota(quota int64, logger *slog.Logger) {
 	for warned := false; ; {
 		err := c.tryStoreQuota(quota, logger)
 		if err == nil {
@@ -166,7 +165,7 @@ func (c *collection) storeQuota(quota int64, logger *slog.Logger) {
 
 var errQuotaDeferred = errors.New("a member may not support quotas")
 
-func (c *collection) tryStoreQuota(quota int64, logger *slog.Logger) error {
+func (c *member) tryStoreQuota(quota int64, logger *slog.Logger) error {
 	err := c.strong(c.lifetime)
 	stored := c.instance.usage.quota.Get()
 	if err != nil || stored == quota {

@@ -1,12 +1,10 @@
 package collections
 
-import (
-	"github.com/mosaik-go/mosaik/collections/internal/replica"
-)
+import "github.com/mosaik-go/mosaik/collections/internal/replica"
 
 // row is an encoded element.
 type row struct {
-	coll                 core // handle whose types decode the row
+	coll                 any // the *collection whose types decode the row; see core
 	key, priority, value string
 	typ                  string // type string of the value
 }
@@ -26,8 +24,8 @@ func (r *row) read(key, priority, value any) bool {
 		(value == nil || c.types.decodeValue(r.typ, r.value, value) == nil)
 }
 
-// scan implements core. It skips expired rows.
-func (c *collection) scan(keys keyRange, yield func(*row) bool) {
+// scan implements replicaCore. It skips expired rows.
+func (c *replicaView) scan(keys keyRange, yield func(*row) bool) {
 	from, to, ok := c.types.encodeRange(keys)
 	if !ok {
 		return
@@ -47,9 +45,9 @@ func (c *collection) scan(keys keyRange, yield func(*row) bool) {
 	}
 }
 
-// at implements core.
-func (c *collection) at(i uint64) (r *row) {
-	c.inspect(func(m *stateMachine) {
+// at implements replicaCore.
+func (c *replicaView) at(i uint64) (r *row) {
+	c.backend.inspect(func(m *stateMachine) {
 		l := m.data.List()
 		n := uint64(l.Len())
 		if i == replica.Last {
@@ -63,8 +61,8 @@ func (c *collection) at(i uint64) (r *row) {
 	return r
 }
 
-// list implements core.
-func (c *collection) list(yield func(int, *row) bool) {
+// list implements replicaCore.
+func (c *replicaView) list(yield func(int, *row) bool) {
 	f := c.frozen()
 	if f == nil {
 		return
@@ -76,8 +74,8 @@ func (c *collection) list(yield func(int, *row) bool) {
 	}
 }
 
-// position implements core. The search is linear.
-func (c *collection) position(value any) (int, bool) {
+// position implements replicaCore. The search is linear.
+func (c *replicaView) position(value any) (int, bool) {
 	f := c.frozen()
 	if f == nil || f.Len() == 0 { // encoding pins the types, which may not be known yet
 		return 0, false

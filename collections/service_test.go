@@ -25,8 +25,8 @@ func TestOpenDuringLastClose(t *testing.T) {
 		s.Describe(&n)
 		return n.Groups[0].Collection
 	}
-	open := func() *collection {
-		c := new(collection)
+	open := func() *member {
+		c := &member{replicaView: replicaView{collection: new(collection)}}
 		if c.types, err = i.addHandle(c, types); err != nil {
 			t.Fatal(err)
 		}

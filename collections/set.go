@@ -36,7 +36,7 @@ func NewSetReader[T comparable](net *mosaik.Network, name string, opts ...Option
 
 // Has reports whether the set contains an element.
 func (r *SetReader[T]) Has(v T) bool {
-	_, ok := get[T, empty](r.handle, v)
+	_, ok := get[T, empty](&r.handle, v)
 	return ok
 }
 

@@ -22,7 +22,7 @@ func (s *slotOf[K, V]) clear() { s.key, s.value = *new(K), *new(V) }
 
 // lookup is the untyped state of a read by key.
 type lookup struct {
-	coll  core
+	types any   // the *types that decode the row; see core
 	query query // the enclosing slot
 
 	found   bool

@@ -29,28 +29,43 @@ type sourceHandle struct{ sources sourceStore }
 
 // sourceStore hides a *collection from generic code, for the same reason as core.
 type sourceStore interface {
-	perform(context.Context, exchange) error
+	lastSequence(ctx context.Context, source string) (uint64, bool, error)
+	// sourcesAfter returns a page of the sources after an id.
+	sourcesAfter(ctx context.Context, id []byte) ([]replica.Source, error)
 	deleteSource(ctx context.Context, name string) (bool, error)
 }
 
 // LastSequence returns the highest sequence number that the collection has accepted from a source; see [WithSequence].
 // It returns false if there is none. The read is always linearizable.
 func (h sourceHandle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
+	return h.sources.lastSequence(ctx, source)
+}
+
+// lastSequence implements sourceStore.
+func (c *collection) lastSequence(ctx context.Context, source string) (uint64, bool, error) {
 	x := &counterExchange{counter: latestSequence, name: source}
-	err := h.sources.perform(ctx, x)
+	err := c.backend.perform(ctx, x, callRead)
 	return x.value, x.found, err
+}
+
+// sourcesAfter implements sourceStore.
+func (c *collection) sourcesAfter(ctx context.Context, id []byte) ([]replica.Source, error) {
+	x := &sourcesExchange{after: id}
+	err := c.backend.perform(ctx, x, callRead)
+	return x.page, err
 }
 
 // Sources returns the sources of the collection in no particular order. It reads them linearizably, page by page, and an error
 // ends the sequence.
 func (h sourceHandle) Sources(ctx context.Context) iter.Seq2[Source, error] {
 	return func(yield func(Source, error) bool) {
-		for x := new(sourcesExchange); ; {
-			if err := h.sources.perform(ctx, x); err != nil {
+		for after := []byte(nil); ; {
+			page, err := h.sources.sourcesAfter(ctx, after)
+			if err != nil {
 				yield(Source{}, err)
 				return
 			}
-			for _, s := range x.page {
+			for _, s := range page {
 				if s.Name == "" {
 					s.Name = "#" + hex.EncodeToString(s.ID[:])
 				}
@@ -58,10 +73,10 @@ func (h sourceHandle) Sources(ctx context.Context) iter.Seq2[Source, error] {
 					return
 				}
 			}
-			if len(x.page) < maxSourcesPage {
+			if len(page) < maxSourcesPage {
 				return
 			}
-			x = &sourcesExchange{after: x.page[len(x.page)-1].ID[:]}
+			after = page[len(page)-1].ID[:]
 		}
 	}
 }
@@ -74,11 +89,13 @@ func (h sourceHandle) DeleteSource(ctx context.Context, name string) (bool, erro
 	return h.sources.deleteSource(ctx, name)
 }
 
+var errCannotDeleteSource = errors.New("a source cannot be deleted by a reader or within a transaction")
+
 // deleteSource implements sourceStore.
 func (c *collection) deleteSource(ctx context.Context, name string) (bool, error) {
 	switch {
-	case c.reader || c.txn != nil:
-		return false, c.reject(errors.New("a source cannot be deleted by a reader or within a transaction"))
+	case c.reader:
+		return false, c.reject(errCannotDeleteSource)
 	case name == "" || len(name) > replica.MaxSourceName:
 		return false, rejected(fmt.Errorf("the name of a source must have 1 to %d bytes, not %d", replica.MaxSourceName, len(name)))
 	}
@@ -115,7 +132,7 @@ func (x *sourcesExchange) response(c *wirefmt.Cursor) {
 	wirefmt.List(c, &x.page, maxSourcesPage, len(replica.OnceID{}), (*replica.Source).Fields)
 }
 
-func (x *sourcesExchange) serve(ctx context.Context, m *collection, _ func() error) error {
+func (x *sourcesExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	return m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
 		x.page = nil
 		for s := range sm.data.Sources(x.after) {

@@ -35,7 +35,17 @@ type Status struct {
 	Sources int
 }
 
-func (c *collection) status() Status {
+// status implements replicaCore.
+func (c *replicaView) status() Status {
+	s := c.replicaStatus()
+	if err := c.checkSchema(); err != nil {
+		s.Reason = err.Error()
+	}
+	return s
+}
+
+// replicaStatus returns the status without checking the handle's types.
+func (c *replicaView) replicaStatus() Status {
 	s := Status{Name: c.name, Kind: c.kind.name, Reader: c.reader, Len: c.length(), Group: c.group.Status()}
 	s.Online, s.Reason, s.Version = s.Group.Online, s.Group.Reason, s.Group.Committed
 	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
@@ -43,7 +53,7 @@ func (c *collection) status() Status {
 	s.Sources = int(c.instance.sources.Get())
 	var schema replica.Schema
 	var overfull bool
-	c.inspect(func(m *stateMachine) {
+	c.backend.inspect(func(m *stateMachine) {
 		schema, overfull = *m.data.Schema(), m.data.Overfull()
 		if c.kind.prioritized {
 			s.Jobs = jobStatsOf(m.data.Queue(), c.now())
@@ -61,9 +71,6 @@ func (c *collection) status() Status {
 	}
 	s.Note = cmp.Or(sourcesNote(s.Sources), droppedNote(s.Jobs.Dropped), s.Note)
 	s.Refused = describeRejection(&schema)
-	if err := c.types.checkSchema(&schema); err != nil && c.owner == nil {
-		s.Reason = err.Error()
-	}
 	if schema.Declared() && c.capacity != 0 && c.capacity != schema.Capacity {
 		s.Note = fmt.Sprintf("the %s holds %d entries, this node asked for %d", s.Kind, schema.Capacity, c.capacity)
 	}

@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"errors"
+	"io"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
@@ -28,8 +29,8 @@ type Tx[K comparable, V any] struct{ m *Map[K, V] }
 //		return nil
 //	})
 func (m *Map[K, V]) Tx(ctx context.Context, do func(*Tx[K, V]) error) (Version, error) {
-	return m.core.transact(ctx, func(_ context.Context, c core) error {
-		return do(&Tx[K, V]{&Map[K, V]{MapReader[K, V]{handleOf(c)}}})
+	return m.local.transact(ctx, func(_ context.Context, h handle) error {
+		return do(&Tx[K, V]{&Map[K, V]{MapReader[K, V]{h}}})
 	})
 }
 
@@ -45,21 +46,21 @@ func (tx *Tx[K, V]) Len() int { return tx.m.Len() }
 
 // Put sets the value of a key. If the key or value cannot be encoded, the transaction is aborted.
 func (tx *Tx[K, V]) Put(key K, value V, opts ...PutOption) {
-	tx.m.core.put(request{act: replica.Put, key: &key, value: &value, ttl: ttlOf(opts)})
+	tx.m.core.(txnCore).put(request{act: replica.Put, key: &key, value: &value, ttl: ttlOf(opts)})
 }
 
 // Delete removes a key if it exists.
-func (tx *Tx[K, V]) Delete(key K) { tx.m.core.put(request{act: replica.Delete, key: &key}) }
+func (tx *Tx[K, V]) Delete(key K) { tx.m.core.(txnCore).put(request{act: replica.Delete, key: &key}) }
 
-// put implements core.
-func (c *collection) put(r request) {
-	if op, err := c.encodeRequest(&r); err == nil {
-		if op.Act == replica.Put && c.types.converts() && c.txn.readSet[string(op.Key)] != nil {
-			row, _ := c.txn.copy.data.Table().Get(string(op.Key))
-			op.Value = replica.Text(c.types.preserve(c.txn.copy.data.Schema().Type(row.Value.Type), row.Value.Data, string(op.Value)))
+// put implements txnCore.
+func (t *txn) put(r request) {
+	if op, err := t.encodeRequest(&r); err == nil {
+		if op.Act == replica.Put && t.types.converts() && t.readSet[string(op.Key)] != nil {
+			row, _ := t.copy.data.Table().Get(string(op.Key))
+			op.Value = replica.Text(t.types.preserve(t.copy.data.Schema().Type(row.Value.Type), row.Value.Data, string(op.Value)))
 		}
-		cmd := c.command(op)
-		c.txn.stage(&cmd, c.now())
+		cmd := t.command(op)
+		t.stage(&cmd, t.now())
 	}
 }
 
@@ -73,7 +74,7 @@ func (c *collection) put(r request) {
 //
 // do may be called several times, so it must have no side effects.
 func (s *Set[T]) Tx(ctx context.Context, do func(ctx context.Context, tx *Set[T]) error) (Version, error) {
-	return s.core.transact(ctx, func(ctx context.Context, c core) error { return do(ctx, &Set[T]{SetReader[T]{handleOf(c)}}) })
+	return s.local.transact(ctx, func(ctx context.Context, h handle) error { return do(ctx, &Set[T]{SetReader[T]{h}}) })
 }
 
 // Tx runs do as an optimistic transaction over several elements, like [Set.Tx]. Any concurrent change of the list
@@ -88,24 +89,25 @@ func (s *Set[T]) Tx(ctx context.Context, do func(ctx context.Context, tx *Set[T]
 //		return err
 //	})
 func (v *Vec[T]) Tx(ctx context.Context, do func(ctx context.Context, tx *Vec[T]) error) (Version, error) {
-	return v.core.transact(ctx, func(ctx context.Context, c core) error { return do(ctx, &Vec[T]{VecReader[T]{handleOf(c)}}) })
+	return v.local.transact(ctx, func(ctx context.Context, h handle) error { return do(ctx, &Vec[T]{VecReader[T]{h}}) })
 }
 
 // Tx runs do as an optimistic transaction over several entries, like [Set.Tx]. Any concurrent change of the queue
 // causes a retry.
 func (q *PriorityQueue[P, K, V]) Tx(ctx context.Context, do func(ctx context.Context, tx *PriorityQueue[P, K, V]) error) (Version, error) {
-	return q.core.transact(ctx, func(ctx context.Context, c core) error {
-		return do(ctx, &PriorityQueue[P, K, V]{PriorityQueueReader[P, K, V]{handleOf(c)}})
+	return q.local.transact(ctx, func(ctx context.Context, h handle) error {
+		return do(ctx, &PriorityQueue[P, K, V]{PriorityQueueReader[P, K, V]{h}})
 	})
 }
 
-// txn is a transaction in progress. Its writes are applied immediately to a private copy of the collection. On commit
+// txn is the backend of a transaction. Its writes are applied immediately to a private copy of the collection. On commit
 // they are sent to the group as one command, on the condition that nothing the transaction has read has changed. Only
 // the goroutine that runs the transaction uses it.
 type txn struct {
-	base  *replica.Frozen
-	copy  *stateMachine
-	types *types
+	replicaView
+	parent *member
+	base   *replica.Frozen
+	copy   *stateMachine
 	// readSet holds the original value of each row that the transaction depends on, or nil for a missing row; see
 	// replica.Check.
 	readSet map[string]*replica.Text
@@ -138,11 +140,15 @@ func (c *collection) txnOf(ctx context.Context) *txn {
 	return t
 }
 
-// transact implements core.
-func (c *collection) transact(ctx context.Context, do func(context.Context, core) error) (Version, error) {
-	if c.txn != nil {
-		return 0, c.reject(errNestedTxn)
-	}
+// transact implements replicaCore.
+func (c *member) transact(ctx context.Context, do func(context.Context, handle) error) (Version, error) {
+	return c.runTxn(ctx, func(ctx context.Context, t *txn) error {
+		return do(ctx, replicaHandle(t, txnJobs{jobWriter{t.collection}}))
+	})
+}
+
+// runTxn runs do on a copy of the collection, and retries until its writes commit without a conflict.
+func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) error) (Version, error) {
 	id, err := writeIDOf(ctx)
 	if err != nil {
 		return 0, err
@@ -174,10 +180,7 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 			c.declared.Store(false) // the group switched to a history that lacks the types
 			continue
 		}
-		err := do(context.WithValue(ctx, txnKey{}, t), &collection{
-			name: c.name, kind: c.kind, types: c.types, priorityTypes: c.priorityTypes,
-			instance: c.instance, group: c.group, txn: t,
-		})
+		err := do(context.WithValue(ctx, txnKey{}, t), t)
 		if err == nil {
 			err = t.err
 		}
@@ -219,12 +222,18 @@ func (c *collection) transact(ctx context.Context, do func(context.Context, core
 }
 
 // beginTx starts a transaction on the current state. It returns nil if the handle is closed.
-func (c *collection) beginTx() (t *txn) {
+func (c *member) beginTx() (t *txn) {
 	c.inspect(func(m *stateMachine) {
 		base := m.freeze()
 		own := &stateMachine{kind: m.kind, instance: m.instance, data: &m.clone().Replica}
-		t = &txn{base: base, copy: own, types: c.types, readSet: make(map[string]*replica.Text), readsAll: m.kind.rows != replica.KindTable}
+		t = &txn{base: base, copy: own, parent: c, readSet: make(map[string]*replica.Text), readsAll: m.kind.rows != replica.KindTable}
 	})
+	if t == nil {
+		return nil
+	}
+	t.replicaView = c.replicaView
+	t.collection = &collection{backend: t, name: c.name, kind: c.kind, types: c.types, priorityTypes: c.priorityTypes, instance: c.instance}
+	t.declared.Store(true) // runTxn checks that
 	return t
 }
 
@@ -253,35 +262,77 @@ func (t *txn) dependOn(key string, now int64) {
 	}
 	text, err := t.types.checkValue(t.base.Schema().Type(row.Value.Type), row.Value.Data)
 	if err != nil {
-		t.fail(err)
+		t.abort(err)
 	}
 	t.readSet[key] = &text
 }
 
-// getInTxn looks up the key of a slot in the transaction's copy.
-func (c *collection) getInTxn(t *txn, s slot) bool {
+// get implements replicaCore. The transaction then depends on the row.
+func (t *txn) get(a *lookup) bool {
+	s := a.query.(slot)
 	key, _ := s.pointers()
-	k, err := c.types.encodeKey(key)
+	k, err := t.types.encodeKey(key)
 	if err != nil {
-		t.fail(err)
+		t.abort(err)
 		return false
 	}
-	now := c.now()
+	now := t.now()
 	t.dependOn(k, now)
-	has, expires := t.copy.lookupRow(c.types, s)
+	has, expires := t.copy.lookupRow(t.types, s)
 	return has && (expires == 0 || expires > now)
 }
 
-// fail aborts the transaction. The first error is kept.
-func (t *txn) fail(err error) {
+// inspect implements backend. The transaction then depends on the whole collection.
+func (t *txn) inspect(f func(*stateMachine)) {
+	t.readsAll = true
+	f(t.copy)
+}
+
+// apply implements backend.
+func (t *txn) apply(_ context.Context, cmd replica.Command) (*result, Version, error) {
+	res, err := t.stageVisible(&cmd, t.now())
+	if res.Problem == replica.Undecodable {
+		err = t.reject(errUndecodable)
+	}
+	return &res, 0, err
+}
+
+// perform implements backend. Exchanges read the replica, not the copy.
+func (t *txn) perform(ctx context.Context, x exchange, mode callMode) error {
+	return t.parent.perform(ctx, x, mode)
+}
+
+// writeID implements backend. The writes within a transaction have no identity, because its commit has one.
+func (*txn) writeID(context.Context) (*writeID, error) { return nil, nil }
+
+func (*txn) declare(context.Context) error { return nil }
+
+func (*txn) close() error { return nil }
+
+// importLines implements core. An import depends on the whole collection, so that its keys need no checks.
+func (t *txn) importLines(ctx context.Context, r io.Reader) (Outcome[int], error) {
+	t.readsAll = true
+	return t.collection.importLines(ctx, r)
+}
+
+func (t *txn) transact(context.Context, func(context.Context, handle) error) (Version, error) {
+	return 0, t.reject(errNestedTxn)
+}
+
+func (t *txn) deleteSource(context.Context, string) (bool, error) {
+	return false, t.reject(errCannotDeleteSource)
+}
+
+// abort implements backend. It keeps the transaction from committing. The first error is kept.
+func (t *txn) abort(err error) {
 	if t.err == nil {
 		t.err = err
 	}
 }
 
-// apply stages a command whose result is visible to the transaction's function, so the transaction depends on the
+// stageVisible stages a command whose result is visible to the transaction's function, so the transaction depends on the
 // affected rows.
-func (t *txn) apply(cmd *replica.Command, now int64) (result, error) {
+func (t *txn) stageVisible(cmd *replica.Command, now int64) (result, error) {
 	for i := range cmd.If {
 		t.dependOn(string(cmd.If[i].Key), now)
 	}

@@ -15,7 +15,7 @@ func (c *collection) update(ctx context.Context, key any, e updateFunc) (out Out
 	if err != nil {
 		return out, err
 	}
-	id, err := c.writeID(ctx)
+	id, err := c.backend.writeID(ctx)
 	if err != nil {
 		return out, err
 	}
@@ -36,7 +36,7 @@ func (c *collection) update(ctx context.Context, key any, e updateFunc) (out Out
 // callers are waiting for the row, the call joins the row's batch; see updateBatcher.
 func (c *collection) modifyRow(ctx context.Context, key replica.Text, change func(result) updateStep) (keep bool, version Version, err error) {
 	checks := []replica.Check{{Key: key}}
-	row, free, err := c.readRow(ctx, checks)
+	row, free, err := c.backend.readRow(ctx, checks)
 	if err != nil {
 		return false, 0, err
 	}
@@ -52,7 +52,7 @@ func (c *collection) modifyRow(ctx context.Context, key replica.Text, change fun
 	}
 	cmd := c.command(s.op)
 	cmd.If = checks
-	res, version, err := c.apply(ctx, cmd)
+	res, version, err := c.backend.apply(ctx, cmd)
 	if err == nil && res.Conflicted() {
 		return c.batchUpdate(ctx, key, change)
 	}
@@ -60,21 +60,6 @@ func (c *collection) modifyRow(ctx context.Context, key replica.Text, change fun
 		return false, 0, err
 	}
 	return s.keep, version, nil
-}
-
-// readRow returns the row that a check refers to. free is false if other callers are waiting for the row.
-func (c *collection) readRow(ctx context.Context, checks []replica.Check) (row result, free bool, err error) {
-	if c.client != nil {
-		x := &rowExchange{key: string(checks[0].Key), stale: true} // the check detects an outdated row
-		err = c.client.call(ctx, x, callRead)
-		return x.result(), !x.contended, err
-	}
-	c.inspect(func(m *stateMachine) {
-		row.Value, row.OK = m.data.Value(string(checks[0].Key))
-		row.typ = m.data.Schema().Type(row.Value.Type)
-		free = m.data.WaitStatus(&replica.Command{If: checks}).First == 0
-	})
-	return row, free, nil
 }
 
 // expectRow makes a check require that the row is unchanged.

@@ -120,7 +120,7 @@ func (c *collection) runUpdates(key replica.Text) {
 	turn, queued := c.newTurn(), false
 	for {
 		if queued {
-			_ = c.awaitTurn(c.lifetime, &replica.Command{If: []replica.Check{{Key: key}}, Turn: turn}) // the command reports the error
+			_ = c.backend.awaitTurn(c.lifetime, &replica.Command{If: []replica.Check{{Key: key}}, Turn: turn}) // the command reports the error
 		}
 		calls := c.updates.drain(key)
 		if len(calls) == 0 {
@@ -140,7 +140,7 @@ func (c *collection) runUpdates(key replica.Text) {
 // case the calls are queued again.
 func (c *collection) commitUpdates(key replica.Text, turn uint64, calls []*updateCall) (lost bool) {
 	checks := []replica.Check{{Key: key}}
-	row, _, err := c.readRow(c.lifetime, checks)
+	row, _, err := c.backend.readRow(c.lifetime, checks)
 	if err == nil {
 		err = c.expectRow(&checks[0], row)
 	}
@@ -156,7 +156,7 @@ func (c *collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 	}
 	cmd := c.command(ops...)
 	cmd.If, cmd.Turn = checks, turn
-	res, version, err := c.apply(c.batchContext(calls), cmd)
+	res, version, err := c.backend.apply(c.batchContext(calls), cmd)
 	if err == nil && res.Conflicted() {
 		for _, x := range calls {
 			x.sent.Store(false)

@@ -41,7 +41,7 @@ func (r *VecReader[T]) Get(i int) (v T, ok bool) { return r.value(listIndex(i)) 
 
 // value decodes the element at an index, which may be replica.Last.
 func (r *VecReader[T]) value(i uint64) (v T, ok bool) {
-	x := r.core.at(i)
+	x := r.local.at(i)
 	ok = x != nil && x.read(nil, nil, &v)
 	return v, ok
 }
@@ -55,7 +55,7 @@ func (r *VecReader[T]) Back() (v T, ok bool) { return r.value(replica.Last) }
 // All returns the positions and elements in order, as of the start of the loop.
 func (r *VecReader[T]) All() iter.Seq2[int, T] {
 	return func(yield func(int, T) bool) {
-		r.core.list(func(i int, x *row) bool {
+		r.local.list(func(i int, x *row) bool {
 			var v T
 			return !x.read(nil, nil, &v) || yield(i, v)
 		})
@@ -64,7 +64,7 @@ func (r *VecReader[T]) All() iter.Seq2[int, T] {
 
 // Index returns the position of the first element that equals v, or false if no element does. Elements are compared by
 // their encodings. The search is linear.
-func (r *VecReader[T]) Index(v T) (int, bool) { return r.core.position(&v) }
+func (r *VecReader[T]) Index(v T) (int, bool) { return r.local.position(&v) }
 
 // Contains reports whether an element equals v; see [VecReader.Index].
 func (r *VecReader[T]) Contains(v T) bool {

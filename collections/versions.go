@@ -77,7 +77,7 @@ func (m *stateMachine) noteSnapshot() {
 }
 
 // checkMemberVersions checks that every member speaks at least the given protocol version.
-func (c *collection) checkMemberVersions(ctx context.Context, version uint8) error {
+func (c *member) checkMemberVersions(ctx context.Context, version uint8) error {
 	var unreachable error
 	metEarlier := c.instance.earlierVersions.Load()&(1<<version-1) != 0
 	for _, m := range c.group.Members() {
@@ -100,7 +100,7 @@ func (c *collection) checkMemberVersions(ctx context.Context, version uint8) err
 
 // checkSupported sets the format of a command, and checks that all members can apply it. Otherwise the error wraps
 // groups.ErrUnsupportedByMember.
-func (c *collection) checkSupported(ctx context.Context, cmd *replica.Command) error {
+func (c *member) checkSupported(ctx context.Context, cmd *replica.Command) error {
 	cmd.Format = cmd.NeededFormat()
 	if cmd.Format == 0 && prefersFormat5(c, cmd) {
 		supported, err := supportsFormat5(ctx, c)
@@ -117,7 +117,7 @@ func (c *collection) checkSupported(ctx context.Context, cmd *replica.Command) e
 
 // prefersFormat5 reports whether a command should have replica.Format5 if the members support it. Other commands leave the
 // collection readable for v0.4.
-func prefersFormat5(c *collection, cmd *replica.Command) (prefers bool) {
+func prefersFormat5(c *member, cmd *replica.Command) (prefers bool) {
 	switch {
 	case cmd.PreferredFormat() != 0:
 		return true
@@ -133,7 +133,7 @@ func prefersFormat5(c *collection, cmd *replica.Command) (prefers bool) {
 
 // supportsFormat5 reports whether all members support replica.Format5. After a negative result, only one call per
 // formatRetryDelay asks them again.
-func supportsFormat5(ctx context.Context, c *collection) (bool, error) {
+func supportsFormat5(ctx context.Context, c *member) (bool, error) {
 	if c.instance.format.Load() != 0 {
 		return true, nil
 	}
@@ -154,7 +154,7 @@ func supportsFormat5(ctx context.Context, c *collection) (bool, error) {
 }
 
 // requireVersion checks that the collection may require a protocol version of its members.
-func requireVersion(ctx context.Context, c *collection, required uint8) error {
+func requireVersion(ctx context.Context, c *member, required uint8) error {
 	if c.instance.requiredVersion() >= required {
 		return nil
 	}

@@ -47,7 +47,7 @@ type queuedTurn struct {
 func (c *collection) newTurn() uint64 {
 	for {
 		last := c.turns.last.Load()
-		next := max(uint64(max(c.now(), 0)/1000), last+1)
+		next := max(uint64(max(c.backend.now(), 0)/1000), last+1)
 		if c.turns.last.CompareAndSwap(last, next) {
 			return replica.NewTurn(next, c.turns.handle)
 		}
@@ -64,13 +64,7 @@ const (
 
 // awaitTurn waits until a rejected command should be sent again: when no caller is ahead of it, when the callers ahead
 // must be probed, or when a probe must be answered. A Grant also waits until its key is free.
-func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command) error {
-	if c.client != nil {
-		if err := c.client.call(ctx, &turnExchange{*cmd}, callPoll); !isTransient(err) || ctx.Err() != nil {
-			return err
-		}
-		return nil // the command reports the outage
-	}
+func (c *replicaView) awaitTurn(ctx context.Context, cmd *replica.Command) error {
 	var first uint64    // turn of the first caller ahead
 	var since time.Time // when that caller became able to proceed
 	var keyEvents <-chan struct{}
@@ -83,7 +77,7 @@ func (c *collection) awaitTurn(ctx context.Context, cmd *replica.Command) error 
 		committed := c.group.When().Committed()
 		var until int64
 		var ahead replica.WaitStatus
-		c.inspect(func(m *stateMachine) {
+		c.backend.inspect(func(m *stateMachine) {
 			if c.kind.isLock() {
 				until = heldUntil(m, cmd.Do[0].Key)
 			}
@@ -190,7 +184,7 @@ func (c *collection) leaveWaitQueues(ctx context.Context, turns []queuedTurn) er
 		cmds[i] = replica.LeaveCommand(t.turn, t.key)
 	}
 	// The group applies a node's commands in order, so the callers' commands are applied before these or never.
-	results, err := c.executeMany(ctx, cmds...)
+	results, err := c.backend.applyMany(ctx, cmds...)
 	if errors.Is(err, groups.ErrUnsupportedByMember) { // v0.2 has no wait queue
 		return nil
 	}
@@ -213,7 +207,7 @@ func (t *turns) pending() []queuedTurn {
 func (c *collection) retry(ctx context.Context, try func(context.Context) error) bool {
 	policy := backoff.Exponential(10*time.Millisecond, time.Second)
 	for failures := 1; try(ctx) != nil; failures++ {
-		if !c.sleep(ctx, policy.Delay(failures, rand.Float64())) {
+		if !c.backend.sleep(ctx, policy.Delay(failures, rand.Float64())) {
 			return false
 		}
 	}

@@ -87,7 +87,7 @@ func (e *event) read(key, newValue, oldValue any) bool {
 }
 
 // watch implements core.
-func (c *collection) watch(ctx context.Context, from Version, yield func(*event) bool) {
+func (c *replicaView) watch(ctx context.Context, from Version, yield func(*event) bool) {
 	c.streamChanges(ctx, from, c.eventsOf(yield), func(Version) bool { return true })
 }
 
@@ -111,10 +111,10 @@ func (c *collection) eventsOf(yield func(*event) bool) func(*replica.Schema, *re
 	}
 }
 
-// resume implements core.
-func (c *collection) resume() Version {
+// resume implements replicaCore.
+func (c *replicaView) resume() Version {
 	at := resumeWithReset // returned if the handle is closed
-	c.inspect(func(m *stateMachine) { at = Version(m.data.History().Position(m.data.Applied().Version)) })
+	c.backend.inspect(func(m *stateMachine) { at = Version(m.data.History().Position(m.data.Applied().Version)) })
 	return at
 }
 
@@ -127,7 +127,7 @@ const changeReset replica.ChangeKind = 0
 // streamChanges calls yield with the changes after a version, until yield returns false, ctx is done or the handle is
 // closed. Before it waits for further changes, it calls caughtUp with the position that it has reached, and stops if that
 // returns false.
-func (c *collection) streamChanges(ctx context.Context, from Version, yield func(*replica.Schema, *replica.Change, Version) bool, caughtUp func(Version) bool) {
+func (c *replicaView) streamChanges(ctx context.Context, from Version, yield func(*replica.Schema, *replica.Change, Version) bool, caughtUp func(Version) bool) {
 	n := &c.instance.metrics
 	n.watchers.Add(1)
 	defer n.watchers.Add(-1)
@@ -140,7 +140,7 @@ func (c *collection) streamChanges(ctx context.Context, from Version, yield func
 		var schema replica.Schema
 		var history *replica.History
 		var ahead bool
-		c.inspect(func(m *stateMachine) {
+		c.backend.inspect(func(m *stateMachine) {
 			var ok bool
 			current, schema, history = m, *m.data.Schema(), m.data.History()
 			changes, ok = m.data.ChangesAfter(uint64(from))
@@ -196,7 +196,7 @@ func awaitChange(ctx context.Context, committed groups.Watch, ahead bool) bool {
 }
 
 // yieldSnapshot yields the current elements, preceded by a Reset if the loop has seen earlier changes.
-func (c *collection) yieldSnapshot(f *replica.Frozen, from Version, yield func(*replica.Schema, *replica.Change, Version) bool) bool {
+func (c *replicaView) yieldSnapshot(f *replica.Frozen, from Version, yield func(*replica.Schema, *replica.Change, Version) bool) bool {
 	version := f.Applied().Version
 	// one element is held back, because the last has a different Resume
 	next, now := replica.Change{Kind: changeReset, Version: version}, c.now()

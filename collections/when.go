@@ -14,15 +14,15 @@ type When struct {
 	changed     func() Version
 }
 
-func (c *collection) when() *When {
+func (c *replicaView) when() *When {
 	return &When{c.group.When(), c.checkSchema, func() (v Version) {
-		c.inspect(func(m *stateMachine) { v = Version(m.data.Changed()) })
+		c.backend.inspect(func(m *stateMachine) { v = Version(m.data.Changed()) })
 		return v
 	}}
 }
 
 // checkSchema returns an error if the handle's types are incompatible with the collection.
-func (c *collection) checkSchema() error { return c.types.checkSchema(new(c.schema())) }
+func (c *collection) checkSchema() error { return c.types.checkSchema(new(c.backend.schema())) }
 
 // Online waits until the collection accepts writes and the local replica has caught up. It fails with [ErrTypeMismatch]
 // if the handle's types are incompatible with the collection.

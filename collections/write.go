@@ -12,8 +12,8 @@ import (
 // This file implements the single-row writes that all kinds share.
 
 // frozen returns an immutable copy of the collection, or nil if the handle is closed.
-func (c *collection) frozen() (f *replica.Frozen) {
-	c.inspect(func(m *stateMachine) { f = m.freeze() })
+func (c *replicaView) frozen() (f *replica.Frozen) {
+	c.backend.inspect(func(m *stateMachine) { f = m.freeze() })
 	return f
 }
 
@@ -27,8 +27,8 @@ func notApplied(err error) error {
 
 // reject is like notApplied, and also aborts the handle's transaction.
 func (c *collection) reject(err error) error {
-	if err != nil && c.txn != nil {
-		c.txn.fail(err)
+	if err != nil {
+		c.backend.abort(err)
 	}
 	return notApplied(err)
 }
@@ -71,6 +71,9 @@ func (c *collection) command(ops ...replica.Op) replica.Command {
 
 // write implements core.
 func (c *collection) write(ctx context.Context, r request, value any) (Outcome[empty], error) {
+	if err := c.backend.prepareWrite(ctx); err != nil {
+		return Outcome[empty]{}, err
+	}
 	op, err := c.prepareRequest(ctx, &r)
 	if err != nil {
 		return Outcome[empty]{}, err
@@ -113,6 +116,9 @@ func (c *collection) writeIf(ctx context.Context, old any, r request, value any)
 
 // applyIf executes an operation if its row has the value old or, if old is nil, does not exist.
 func (c *collection) applyIf(ctx context.Context, old any, r request) (*result, Version, error) {
+	if err := c.backend.prepareWrite(ctx); err != nil {
+		return nil, 0, err
+	}
 	op, err := c.prepareRequest(ctx, &r)
 	if err != nil {
 		return nil, 0, err
@@ -139,17 +145,20 @@ func (c *collection) applyIf(ctx context.Context, old any, r request) (*result, 
 // applyChecked executes a write with checks. If a check fails only because of the form of the stored value, it repeats the
 // command; see adjustExpected.
 func (c *collection) applyChecked(ctx context.Context, cmd replica.Command) (*result, Version, error) {
-	id, err := c.writeID(ctx)
+	id, err := c.backend.writeID(ctx)
 	if err != nil {
 		return new(result), 0, err
 	}
 	cmd.Once = id.once(&cmd, 0)
 	if cmd.Once != nil && cmd.Once.Item == nil { // such a failure must not be recorded
-		s := c.schema()
-		cmd.Once.Tentative = c.client != nil || len(s.Types) > 1 || hasJSONValues(&s) // a client's schema may be outdated
+		cmd.Once.Tentative = true // a client cannot tell whether values have several forms
+		once := cmd.Once
+		c.backend.inspect(func(m *stateMachine) {
+			once.Tentative = len(m.data.Schema().Types) > 1 || hasJSONValues(m.data.Schema())
+		})
 	}
 	for given := cmd.Do; ; {
-		res, version, err := c.apply(ctx, cmd)
+		res, version, err := c.backend.apply(ctx, cmd)
 		if err != nil || res.Problem != replica.CheckFailed || res.Replayed {
 			return res, version, err
 		}
@@ -190,9 +199,9 @@ func (c *collection) adjustExpected(a *result, expected *replica.Text) bool {
 // remainingTTL returns the TTL for an Edit of a row in nanoseconds, or zero if the row does not expire. For a
 // client it returns zero, and the member fills in the TTL.
 func (c *collection) remainingTTL(key replica.Text) (ttl int64) {
-	c.inspect(func(m *stateMachine) {
+	c.backend.inspect(func(m *stateMachine) {
 		if row, _ := m.data.Table().Get(string(key)); row.Expires != 0 {
-			ttl = max(row.Expires-c.now(), 1)
+			ttl = max(row.Expires-c.backend.now(), 1)
 		}
 	})
 	return ttl
@@ -200,6 +209,9 @@ func (c *collection) remainingTTL(key replica.Text) (ttl int64) {
 
 // count implements core.
 func (c *collection) count(ctx context.Context, r request) (Outcome[int], error) {
+	if err := c.backend.prepareWrite(ctx); err != nil {
+		return Outcome[int]{}, err
+	}
 	op, err := c.prepareRequest(ctx, &r)
 	if err != nil {
 		return Outcome[int]{}, err
