@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // FaultKind is the type of a [Fault].
@@ -164,7 +166,7 @@ func (s *Sim) Play(ctx context.Context, schedule Schedule) {
 		} else {
 			next = waiting[0].At
 		}
-		if !sleepUntil(ctx, start.Add(next)) {
+		if !backoff.Sleep(ctx, time.Until(start.Add(next))) {
 			return
 		}
 		if revertNext {
@@ -176,18 +178,6 @@ func (s *Sim) Play(ctx context.Context, schedule Schedule) {
 		running = append(running, waiting[0])
 		waiting = waiting[1:]
 		slices.SortStableFunc(running, func(a, b Fault) int { return cmp.Compare(a.At+a.For, b.At+b.For) })
-	}
-}
-
-// sleepUntil sleeps until t. It returns false if ctx is done first.
-func sleepUntil(ctx context.Context, t time.Time) bool {
-	timer := time.NewTimer(time.Until(t))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

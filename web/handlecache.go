@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
@@ -137,9 +138,7 @@ func (c *cachedCollection) awaitOnline(ctx context.Context) bool {
 		if err := c.Online(ctx); err == nil || errors.Is(err, collections.ErrClosed) {
 			return err == nil
 		}
-		select {
-		case <-time.After(reconnectDelay):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, reconnectDelay) {
 			return false
 		}
 	}

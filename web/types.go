@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
@@ -32,9 +33,7 @@ func (c *call) ensureTypes(ctx context.Context) error { return c.declareTypes(ct
 func (c *call) declareTypes(ctx context.Context, choose func() (jsoncollection.ClientOpener, error)) error {
 	for start := time.Now(); c.untyped(); {
 		if time.Since(start) < declareTimeout {
-			select {
-			case <-time.After(typesPollInterval):
-			case <-ctx.Done():
+			if !backoff.Sleep(ctx, typesPollInterval) {
 				return context.Cause(ctx)
 			}
 		} else if typed, err := choose(); err != nil {

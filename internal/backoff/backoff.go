@@ -1,7 +1,8 @@
-// Package backoff computes exponential backoff with jitter.
+// Package backoff computes exponential backoff with jitter, and waits between attempts.
 package backoff
 
 import (
+	"context"
 	"math"
 	"math/rand/v2"
 	"time"
@@ -52,4 +53,16 @@ func (s *State) RecordFailure(p Policy, now time.Time) {
 	}
 	s.Failures++
 	s.NextAttempt = now.Add(p.Delay(s.Failures, rand.Float64()))
+}
+
+// Sleep waits for d. It returns false if ctx is done first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
@@ -162,7 +163,7 @@ func (s *Store) run(ctx context.Context, stored bool) {
 		}
 		if err != nil {
 			s.log.Error("cannot use the definitions of run-time collections and the revoked tokens", "err", err)
-			if records != nil || !sleep(ctx, abandonAfter) { // a Keeper reports the failure of an open map
+			if records != nil || !backoff.Sleep(ctx, abandonAfter) { // a Keeper reports the failure of an open map
 				return
 			}
 			continue
@@ -382,17 +383,5 @@ func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
-	}
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

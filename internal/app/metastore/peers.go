@@ -10,6 +10,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/status"
@@ -54,7 +55,7 @@ func (s *Store) storageNodes() (peers []id.PeerID) {
 // the map is required, the error is ErrUnavailable instead.
 func (s *Store) awaitStorageNode(ctx context.Context) error {
 	for len(s.storageNodes()) == 0 && !s.view.Load().synced {
-		if time.Since(s.started) > discoveryTimeout || !sleep(ctx, peersInterval) {
+		if time.Since(s.started) > discoveryTimeout || !backoff.Sleep(ctx, peersInterval) {
 			if s.required.Load() {
 				return fmt.Errorf(`%w: no "mosaik node" process is reachable`, ErrUnavailable)
 			}
@@ -104,7 +105,7 @@ func (s *Store) nodeStatus(ctx context.Context, peer id.PeerID) (status.Node, er
 	}
 	for {
 		n, err := s.net.StatusOf(ctx, peer)
-		if link.CodeOf(err) != link.CodeOverloaded || !sleep(ctx, peersInterval) {
+		if link.CodeOf(err) != link.CodeOverloaded || !backoff.Sleep(ctx, peersInterval) {
 			return n, err
 		}
 	}
@@ -137,7 +138,7 @@ func (s *Store) awaitPeers(ctx context.Context, version collections.Version, don
 				pending = append(pending, n.ID)
 			}
 		}
-		if len(pending) == 0 || !sleep(ctx, peersInterval) {
+		if len(pending) == 0 || !backoff.Sleep(ctx, peersInterval) {
 			return
 		}
 	}

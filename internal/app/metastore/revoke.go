@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 )
 
@@ -95,7 +96,7 @@ func (s *Store) Revoked(ctx context.Context, tokenID string) (bool, error) {
 		case !s.expectsMap():
 			s.absentWarning.Do(s.warnWithoutStorageNodes)
 			return false, nil
-		case !sleep(ctx, peersInterval):
+		case !backoff.Sleep(ctx, peersInterval):
 			return false, s.unavailable()
 		}
 	}

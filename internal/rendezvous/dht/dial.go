@@ -9,6 +9,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 )
 
@@ -79,7 +80,7 @@ func (w *worker) dial(ctx context.Context, node agent.Node, addrs []netip.AddrPo
 			}
 		})
 		limit--
-		if limit == 0 || !sleep(ctx, dialInterval) || !node.Alone() && w.numMet(node) >= enoughPeers {
+		if limit == 0 || !backoff.Sleep(ctx, dialInterval) || !node.Alone() && w.numMet(node) >= enoughPeers {
 			return
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/dht/krpc"
 	"github.com/mosaik-go/mosaik/internal/testutil/dhttest"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -294,7 +295,7 @@ func TestSlowRouterNames(t *testing.T) {
 						<-ctx.Done()
 					case host == "dead.test":
 						return []netip.Addr{netip.MustParseAddr("127.0.8.1")}, nil
-					case sleep(ctx, c.delay):
+					case backoff.Sleep(ctx, c.delay):
 						return []netip.Addr{router.Addr()}, nil
 					}
 					return nil, ctx.Err()

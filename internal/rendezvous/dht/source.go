@@ -163,17 +163,6 @@ func (s *Source) otherWorks(w *worker) bool {
 	return slices.ContainsFunc(s.workers, func(o *worker) bool { return o != w && o.works })
 }
 
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // refreshInterval returns the time between refreshes, given how long the node has been alone or connected. A node that
 // is alone refreshes often, because another node may be about to start. A connected node only looks for other
 // partitions of the network, which are likely just after startup or after the loss of a peer.

@@ -64,7 +64,7 @@ var (
 func (w *worker) firstRound(ctx context.Context, node agent.Node) error {
 	w.starting = true
 	defer func() { w.starting = false }()
-	if !sleep(ctx, tickInterval) || !node.Alone() && !sampled(node.NumPeers()) {
+	if !backoff.Sleep(ctx, tickInterval) || !node.Alone() && !sampled(node.NumPeers()) {
 		return nil
 	}
 	var dialed time.Time // when the first dials started
@@ -82,13 +82,13 @@ func (w *worker) firstRound(ctx context.Context, node agent.Node) error {
 			}
 		} else {
 			fails++
-			if fails == maxFailures || w.source.otherWorks(w) || !sleep(ctx, firstRetryDelay) {
+			if fails == maxFailures || w.source.otherWorks(w) || !backoff.Sleep(ctx, firstRetryDelay) {
 				return err
 			}
 		}
 	}
 	for self := node.Self().ID; w.numMet(node) == 0 && w.connecting(self) && time.Since(dialed) < relayLookupDelay; {
-		if !sleep(ctx, dialInterval) {
+		if !backoff.Sleep(ctx, dialInterval) {
 			return nil
 		}
 	}

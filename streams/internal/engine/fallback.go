@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/streams/internal/wire"
 )
 
@@ -127,7 +128,7 @@ func (s *Service) runFallback(sink *Sink) {
 		case <-f.ctx.Done():
 			return
 		}
-		if !sleep(f.ctx, defaultTypeDelay) { // gives a consumer that can convert the items time to resubscribe
+		if !backoff.Sleep(f.ctx, defaultTypeDelay) { // gives a consumer that can convert the items time to resubscribe
 			return
 		}
 		if !isDefault && len(sink.Channels()) > 0 {
@@ -224,14 +225,4 @@ func (s *Sink) typeUnknownReason() string {
 		return s.fallback.problem
 	}
 	return "no program has declared the item type yet"
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -115,7 +116,7 @@ func IsKept(ctx context.Context, net *mosaik.Network, kind, name string) bool {
 	defer cancel()
 	for {
 		complete := node.Of(net).Agent.FirstRoundPending() == ""
-		if kept := surveyOf(net, kind, input.Text(name)).keepers > 0; kept || complete || !sleep(ctx, pollInterval) {
+		if kept := surveyOf(net, kind, input.Text(name)).keepers > 0; kept || complete || !backoff.Sleep(ctx, pollInterval) {
 			return kept
 		}
 	}

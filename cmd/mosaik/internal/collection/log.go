@@ -15,6 +15,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // LogKind describes logs. [Kinds] does not list it, because logs have other subcommands.
@@ -119,7 +120,7 @@ func tailCursor(ctx context.Context, out io.Writer, cursor *collections.Cursor[t
 	wg.Go(func() {
 		for range changed {
 			for err := cursor.Commit(commitCtx, *last.Load()); err != nil; err = cursor.Commit(commitCtx, *last.Load()) {
-				if errors.Is(err, collections.ErrLost) || !sleep(commitCtx, checkInterval) {
+				if errors.Is(err, collections.ErrLost) || !backoff.Sleep(commitCtx, checkInterval) {
 					return // Tail reports a lost cursor.
 				}
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 )
@@ -72,7 +73,7 @@ func (k *Kind) ensureTypes(ctx context.Context, c Config, h *handle, writes bool
 		wait = 0
 	}
 	for deadline := time.Now().Add(wait); h.status.Values == nil && time.Now().Before(deadline); {
-		if !sleep(ctx, pollInterval) {
+		if !backoff.Sleep(ctx, pollInterval) {
 			return context.Cause(ctx)
 		}
 		if h.status, err = h.Status(ctx); err != nil {
@@ -102,14 +103,4 @@ func (k *Kind) ensureTypes(ctx context.Context, c Config, h *handle, writes bool
 		return fmt.Errorf("the %s %q has no types yet, and declaring them failed: %w", k.Name, h.name, err)
 	}
 	return nil
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // policyRetryInterval is the time between two attempts to store the policy of a queue.
@@ -32,9 +33,6 @@ func (d *daemon) storeMaxAttempts(ctx context.Context, r replica, q jobQueue) {
 		if !warned {
 			d.cfg.Log.Warn("--max-attempts does not apply yet", "collection", r.label(), "err", err)
 		}
-		select {
-		case <-time.After(policyRetryInterval):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, policyRetryInterval)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/discovery"
 	"github.com/mosaik-go/mosaik/internal/agent"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/rendezvous/mdns"
 	"github.com/mosaik-go/mosaik/internal/transport"
@@ -34,10 +35,7 @@ type lanCheck struct {
 func (chk *checker) checkLAN(ctx context.Context) *lanCheck {
 	c := &lanCheck{heard: chk.awaitAnnouncement(ctx), hint: node.Of(chk.net).DiscoveryAdvice()}
 	if c.heard {
-		select {
-		case <-time.After(lanDialTime):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, lanDialTime)
 	}
 	s := chk.net.Discovery().Status()
 	for _, w := range s.Ways {
@@ -70,9 +68,7 @@ func (chk *checker) awaitAnnouncement(ctx context.Context) bool {
 		l, ok := s.(*mdns.Source)
 		return ok && l.Heard()
 	}) {
-		select {
-		case <-time.After(lanPollInterval):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, lanPollInterval) {
 			return false
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/discovery"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/status"
@@ -65,9 +66,7 @@ func Run(ctx context.Context, cfg Config) error {
 		if err := show(cfg, screen, view); err != nil || !cfg.Watch {
 			return err
 		}
-		select {
-		case <-time.After(watchInterval):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, watchInterval) {
 			return nil
 		}
 		syncCatalog(ctx, net, respondingPeers(view.Nodes))
