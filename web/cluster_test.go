@@ -45,7 +45,7 @@ func withCluster(t *testing.T, kinds []*kind, test func(*cluster)) {
 			c.handlers[i] = quietHandler(node)
 			for _, k := range kinds {
 				if i != outsider {
-					valueOf[any](t)(k.open.Replica(node, "c", collections.Voter(), collections.ExpectMembers(3)))
+					valueOf[any](t)(k.Replica(node, "c", collections.Voter(), collections.ExpectMembers(3)))
 				}
 			}
 		}
@@ -118,6 +118,6 @@ func (c *cluster) etag(path string) string {
 
 // deduplicates reports whether a collection has activated deduplication.
 func (c *cluster) deduplicates(k *kind) bool {
-	client := must[handle](c.t)(k.open.Client(c.Node(0), "c"))
+	client := must[handle](c.t)(k.Client(c.Node(0), "c"))
 	return valueOf[collections.Status](c.t)(client.Status(c.t.Context())).Deduplicates
 }

@@ -165,7 +165,7 @@ func (c *call) openCollection(ctx context.Context, k *kind, name string) (err er
 func (c *call) accessDenied(ctx context.Context, k *kind, cause error) error {
 	name := c.collection.key.name
 	if what := c.requiredCredentials(ctx, k, name); what != "" {
-		return errorf(functions.PermissionDenied, "the %s %q requires %s, which this node lacks: use web.Collection, or the --collection flag of mosaik web", k.name, name, what)
+		return errorf(functions.PermissionDenied, "the %s %q requires %s, which this node lacks: use web.Collection, or the --collection flag of mosaik web", k.Name, name, what)
 	}
 	return errorf(functions.PermissionDenied, "%v", cause)
 }

@@ -146,7 +146,7 @@ func (c *cachedCollection) awaitOnline(ctx context.Context) bool {
 
 // get returns a collection, opening it if necessary. The caller must pass it to put when it is done.
 func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCollection, error) {
-	key := collectionKey{k.name, input.Text(name)}
+	key := collectionKey{k.Name, input.Text(name)}
 	cached, ok := hc.lookup(key)
 	if !ok {
 		if err := hc.server.checkExists(ctx, k, key); err != nil {
@@ -156,7 +156,7 @@ func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCo
 		cached, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
 		if cached == fresh { // Opening can block, so it happens outside the cache's lock.
 			s := hc.server
-			if cached.Conn, cached.err = k.open.Connect(s.net, key.name, s.optionsFor(key)...); cached.err != nil {
+			if cached.Conn, cached.err = k.Connect(s.net, key.name, s.optionsFor(key)...); cached.err != nil {
 				hc.retire(cached) // The next request tries again.
 			} else {
 				endPeriod := fresh.startPeriod(s.baseCtx)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
@@ -19,21 +18,24 @@ func TestFailedOpenIsRetried(t *testing.T) {
 	gateway := testnet.Loopback(t, 1).Node(0)
 	h := Handler(gateway, Collection("map", "m", collections.Voter())).(*server)
 	failure := errors.New("open failed")
-	k := &kind{name: "map", open: jsoncollection.Kind{Client: func(*mosaik.Network, string, ...collections.Option) (handle, error) {
-		time.Sleep(100 * time.Millisecond)
+	opening, proceed := make(chan struct{}), make(chan struct{})
+	k := &kind{Kind: &jsoncollection.Kind{Name: "map", Client: func(*mosaik.Network, string, ...collections.Option) (handle, error) {
+		close(opening)
+		<-proceed
 		return nil, failure
 	}}}
-	canceled, cancel := context.WithCancel(t.Context())
-	cancel()
 	first := make(chan error)
 	go func() {
 		_, err := h.handles.get(t.Context(), k, "m")
 		first <- err
 	}()
-	time.Sleep(50 * time.Millisecond) // The next request usually arrives while the open is in progress.
-	if _, err := h.handles.get(canceled, k, "m"); !errors.Is(err, context.Canceled) && !errors.Is(err, failure) {
+	<-opening
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := h.handles.get(canceled, k, "m"); !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled request: got %v", err)
 	}
+	close(proceed)
 	if err := <-first; !errors.Is(err, failure) {
 		t.Errorf("got %v", err)
 	}

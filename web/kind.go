@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"iter"
-	"slices"
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
@@ -22,11 +21,10 @@ type (
 	jsonEntry = jsoncollection.QueueEntry
 )
 
-// kind describes one kind of collection, such as maps.
+// kind adds the path and the event streams to a kind of collection.
 type kind struct {
-	name string // as in collections.Status
+	*jsoncollection.Kind
 	path string // path segment below api/
-	open jsoncollection.Kind
 
 	// changes returns the changes after a position. If follow is set, it waits for further changes. It is nil for kinds
 	// that have no event stream.
@@ -38,25 +36,18 @@ type kind struct {
 }
 
 var (
-	mapKind       = &kind{"map", "maps", jsoncollection.Maps, mapChanges, getFromMap}
-	setKind       = &kind{"set", "sets", jsoncollection.Sets, setChanges, getFromSet}
-	listKind      = &kind{"vec", "lists", jsoncollection.Vecs, listChanges, nil}
-	cellKind      = &kind{"cell", "cells", jsoncollection.Cells, cellChanges, nil}
-	onceKind      = &kind{"once", "onces", jsoncollection.Onces, onceChanges, nil}
-	queueKind     = &kind{"queue", "queues", jsoncollection.Queues, queueChanges, getFromQueue}
-	lockKind      = &kind{"lock", "locks", jsoncollection.Locks, lockChanges, nil}
-	keyedLockKind = &kind{"keyedlock", "keyedlocks", jsoncollection.KeyedLocks, nil, nil}
-	logKind       = &kind{"log", "logs", jsoncollection.Logs, nil, nil}
+	mapKind       = &kind{jsoncollection.Maps, "maps", mapChanges, getFromMap}
+	setKind       = &kind{jsoncollection.Sets, "sets", setChanges, getFromSet}
+	listKind      = &kind{jsoncollection.Vecs, "lists", listChanges, nil}
+	cellKind      = &kind{jsoncollection.Cells, "cells", cellChanges, nil}
+	onceKind      = &kind{jsoncollection.Onces, "onces", onceChanges, nil}
+	queueKind     = &kind{jsoncollection.Queues, "queues", queueChanges, getFromQueue}
+	lockKind      = &kind{jsoncollection.Locks, "locks", lockChanges, nil}
+	keyedLockKind = &kind{jsoncollection.KeyedLocks, "keyedlocks", nil, nil}
+	logKind       = &kind{jsoncollection.Logs, "logs", nil, nil}
 
 	kinds = []*kind{mapKind, setKind, listKind, cellKind, onceKind, queueKind, lockKind, keyedLockKind, logKind}
 )
-
-// isLock reports whether the kind is a lock, whose types are fixed.
-func (k *kind) isLock() bool { return k == lockKind || k == keyedLockKind }
-
-func isKind(name string) bool {
-	return slices.ContainsFunc(kinds, func(k *kind) bool { return k.name == name })
-}
 
 // watchable is implemented by the clients of the kinds that have changes.
 type watchable interface {

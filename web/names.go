@@ -77,7 +77,7 @@ func functionsOf(p discovery.PeerInfo) []string { return namesOf(p, p.Functions(
 // namesAt returns the names of the collections of kind k that p has open.
 func (k *kind) namesAt(p discovery.PeerInfo) (out []string) {
 	for _, group := range namesOf(p, p.Groups()) {
-		if name, ok := strings.CutPrefix(group, k.name+" "); ok && name != metastore.MapName {
+		if name, ok := strings.CutPrefix(group, k.Name+" "); ok && name != metastore.MapName {
 			out = append(out, name)
 		}
 	}
@@ -104,7 +104,7 @@ func (s *server) requiredCredentials(ctx context.Context, k *kind, name string) 
 		}
 		for _, g := range st.Groups {
 			switch c := g.Collection; {
-			case c.Kind != k.name || c.Name != name:
+			case c.Kind != k.Name || c.Name != name:
 			case c.Secret && c.Tickets:
 				return "a secret and a ticket"
 			case c.Secret:
@@ -122,7 +122,7 @@ func (s *server) requiredCredentials(ctx context.Context, k *kind, name string) 
 // listRoute returns the route that lists the collections of kind k.
 func (k *kind) listRoute() *route {
 	return &route{method: "GET", path: "api/" + k.path, summary: "List the " + k.path + " of the network", response: names{}, serve: func(_ context.Context, c *call) (response, error) {
-		return response{value: names{c.visible(k.name, c.advertised(k.namesAt))}}, nil
+		return response{value: names{c.visible(k.Name, c.advertised(k.namesAt))}}, nil
 	}}
 }
 

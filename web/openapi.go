@@ -277,7 +277,7 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 		return typedResource{path: "api/streams/{name}", request: schemaOf(codecName, description)}, err == nil
 	})
 	for _, k := range kinds {
-		if k.isLock() {
+		if k.IsLock {
 			continue
 		}
 		path := "api/" + k.path + "/{name}"
@@ -290,10 +290,10 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 		if !queryParam(c, "all", false) {
 			local := k.namesAt(c.net.Discovery().Catalog().Local())
 			names = slices.DeleteFunc(names, func(name string) bool {
-				return !slices.Contains(local, name) && !c.handles.has(collectionKey{k.name, name})
+				return !slices.Contains(local, name) && !c.handles.has(collectionKey{k.Name, name})
 			})
 		}
-		each(c.visible(k.name, names), func(name string) (typedResource, bool) {
+		each(c.visible(k.Name, names), func(name string) (typedResource, bool) {
 			ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 			defer cancel()
 			o, err := c.handles.get(ctx, k, name)

@@ -129,7 +129,7 @@ func pushNew(ctx context.Context, c *call) (response, error) {
 
 func pushEntry(ctx context.Context, c *call) (response, error) {
 	res, err := c.push(ctx, c.pathParams[keyParam])
-	if o, ok := res.value.(outcome); ok && !scopesOf(c.http).Allows(scope.Read, queueKind.name, c.collection.key.name) {
+	if o, ok := res.value.(outcome); ok && !scopesOf(c.http).Allows(scope.Read, queueKind.Name, c.collection.key.name) {
 		o.Value = nil // The replaced entry may belong to another producer.
 		res.value = o
 	}

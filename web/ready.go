@@ -62,7 +62,7 @@ func (s *server) readyTargets() map[collectionKey]*kind {
 	all := make(map[collectionKey]*kind)
 	for _, k := range kinds {
 		for _, name := range s.advertised(k.namesAt) {
-			all[collectionKey{k.name, name}] = k
+			all[collectionKey{k.Name, name}] = k
 		}
 	}
 	maps.DeleteFunc(all, func(collectionKey, *kind) bool { return len(all) > maxReadyProbes })
@@ -80,7 +80,7 @@ func (s *server) readyTargets() map[collectionKey]*kind {
 // probe performs a linearizable read of a collection. Members that do not serve this node count as reachable, because
 // another server would fare no better.
 func (s *server) probe(ctx context.Context, k *kind, key collectionKey) error {
-	client, err := k.open.Client(s.net, key.name, s.optionsFor(key)...)
+	client, err := k.Client(s.net, key.name, s.optionsFor(key)...)
 	if err != nil {
 		return err
 	}

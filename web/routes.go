@@ -61,7 +61,7 @@ func (s *server) findRoute(method, path string, query url.Values) (*route, map[s
 	if allowed != nil {
 		return nil, nil, methodNotAllowed(method, allowed)
 	}
-	if len(segments) > 1 && strings.TrimSuffix(resource, "s") == listKind.name {
+	if len(segments) > 1 && strings.TrimSuffix(resource, "s") == listKind.Name {
 		return nil, nil, errorf(functions.NotFound, "unknown path %.80q: the path of a vec is api/lists/NAME", path)
 	}
 	return nil, nil, errorf(functions.NotFound, "unknown path %.80q: api/openapi.json lists all paths. Pass a key that contains a slash in the query parameter key, because proxies may decode %%2F", path)

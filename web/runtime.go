@@ -257,7 +257,7 @@ func (c *call) checkDefinition(kind, name string) error {
 
 // isHidden reports whether the API treats a collection as missing, although nodes may have it open.
 func (s *server) isHidden(key metastore.Key) bool {
-	if key.Name == metastore.MapName && key.Kind == mapKind.name {
+	if key.Name == metastore.MapName && key.Kind == mapKind.Name {
 		return true
 	}
 	if s.meta == nil {

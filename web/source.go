@@ -120,7 +120,7 @@ type sourcePage struct {
 
 func sourceRoutes() (routes []*route) {
 	for _, k := range kinds {
-		if k.isLock() {
+		if k.IsLock {
 			continue
 		}
 		path := "api/" + k.path + "/{name}/sources"

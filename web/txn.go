@@ -122,7 +122,7 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 	}
 	if len(w.Put) > 0 {
 		err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
-			return jsoncollection.TypedClient(mapKind.name, clientopt.JSON), nil
+			return jsoncollection.TypedClient(mapKind.Name, clientopt.JSON), nil
 		})
 		if err != nil {
 			return response{}, err

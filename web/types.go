@@ -61,7 +61,7 @@ func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
 	switch {
 	case wanted != "" && !strings.EqualFold(wanted, "json"):
 		return nil, invalidf(valuesHeader, "%s must be json, not %.40q", valuesHeader, wanted)
-	case kind == setKind.name, wanted == "" && !adds && (c.plain || c.binary || isString(body)):
+	case kind == setKind.Name, wanted == "" && !adds && (c.plain || c.binary || isString(body)):
 		return jsoncollection.TypedClient(kind, clientopt.Strings), nil
 	}
 	text, err := c.bodyAs(jsonvalue.Type)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
@@ -163,7 +164,7 @@ func Collection(kind, name string, opts ...collections.Option) Option {
 		if name == "" {
 			return errors.New("web: Collection: the name is empty")
 		}
-		if !isKind(kind) {
+		if jsoncollection.KindOf(kind) == nil {
 			return fmt.Errorf("web: Collection: unknown kind %q", kind)
 		}
 		at := collectionKey{kind, name}

@@ -169,7 +169,7 @@ func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *l
 		}
 	}
 	// Any other member may be a command that is about to exit, so the holder then needs its own replica.
-	asClient := flags.join || collection.IsKept(waitCtx, lock.net, lock.kind(), lock.name)
+	asClient := flags.join || collection.IsKept(waitCtx, lock.net, lock.kind().Name, lock.name)
 	var lease *collections.Lease
 	var err error
 	if asClient {
@@ -223,7 +223,7 @@ func reportOutage(ctx context.Context, cmd *cobra.Command, lock *locker) (stop f
 // omitted by mistake.
 func warnOtherKind(cmd *cobra.Command, lock *locker) {
 	other, advice := "keyedlock", "a keyed lock with this name exists, and this plain lock does not exclude its holders; did you omit --key?"
-	if lock.kind() == other {
+	if lock.kind().Name == other {
 		other, advice = "lock", "a plain lock with this name exists, and --key does not exclude its holders"
 	}
 	for peer := range lock.net.Discovery().Catalog().Peers() {

@@ -28,21 +28,17 @@ type locker struct {
 	state      func() (online bool, reason string)
 }
 
-// kind returns the lock's kind as in [collections.Status].
-func (l *locker) kind() string {
+// kind returns the lock's kind.
+func (l *locker) kind() *jsoncollection.Kind {
 	if l.key == "" {
-		return "lock"
+		return jsoncollection.Locks
 	}
-	return "keyedlock"
+	return jsoncollection.KeyedLocks
 }
 
 // openClient makes l use a client.
 func (l *locker) openClient() error {
-	kind := jsoncollection.Locks
-	if l.key != "" {
-		kind = jsoncollection.KeyedLocks
-	}
-	client, err := kind.Client(l.net, l.name, l.opts...)
+	client, err := l.kind().Client(l.net, l.name, l.opts...)
 	switch c := client.(type) {
 	case *collections.LockClient:
 		l.acquire, l.tryAcquire = c.Acquire, c.TryAcquire

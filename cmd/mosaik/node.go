@@ -9,13 +9,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/daemon"
-	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/web"
 )
@@ -88,7 +86,9 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 			if len(cfg.Retention) > 0 && !cmd.Flags().Changed("event-log") {
 				return errors.New("--keep-bytes and --keep-for require --event-log, which names the logs that they apply to")
 			}
-			cfg.MaxAttempts = pointerIf(cmd.Flags().Changed("max-attempts"), maxAttempts)
+			if cmd.Flags().Changed("max-attempts") {
+				cfg.MaxAttempts = &maxAttempts
+			}
 			if err := checkDataDir(cfg.Data); err != nil {
 				return fmt.Errorf("--data: %w", err)
 			}
@@ -104,11 +104,11 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 	access.add(cmd)
 	flags := cmd.Flags()
 	for _, k := range collection.Kinds {
-		flags.Var(&collectionFlag{&cfg.Collections, k.Name, k.Keep}, k.Name, "`name` of a "+k.Name+" to replicate; may be repeated")
+		flags.Var(&collectionFlag{&cfg.Collections, k.Name}, k.Name, "`name` of a "+k.Name+" to replicate; may be repeated")
 	}
-	flags.Var(&collectionFlag{&cfg.Collections, "lock", openLock}, "lock", "`name` of a lock to replicate; may be repeated")
-	flags.Var(&collectionFlag{&cfg.Collections, "keyedlock", openKeyedLock}, "keyedlock", "`name` of a keyed lock to replicate; may be repeated")
-	flags.Var(&collectionFlag{&cfg.Collections, "log", collection.LogKind.Keep}, "event-log", "`name` of a log to replicate; may be repeated")
+	flags.Var(&collectionFlag{&cfg.Collections, "lock"}, "lock", "`name` of a lock to replicate; may be repeated")
+	flags.Var(&collectionFlag{&cfg.Collections, "keyedlock"}, "keyedlock", "`name` of a keyed lock to replicate; may be repeated")
+	flags.Var(&collectionFlag{&cfg.Collections, "log"}, "event-log", "`name` of a log to replicate; may be repeated")
 	retention.add(cmd, "each --event-log")
 	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and store; without it, both are lost when the node exits")
 	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present")
@@ -176,32 +176,15 @@ func checkDataDir(dir string) error {
 	return nil
 }
 
-func openLock(net *mosaik.Network, name string, opts ...collections.Option) (collection.Kept, error) {
-	l, err := collections.NewLock(net, name, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return l, nil
-}
-
-func openKeyedLock(net *mosaik.Network, name string, opts ...collections.Option) (collection.Kept, error) {
-	l, err := collections.NewKeyedLock(net, name, opts...)
-	if err != nil {
-		return nil, err
-	}
-	return l, nil
-}
-
 // collectionFlag is a repeatable flag that appends collections of one kind to a list.
 type collectionFlag struct {
 	list *[]daemon.Collection
 	kind string
-	open func(*mosaik.Network, string, ...collections.Option) (collection.Kept, error)
 }
 
 // Set implements pflag.Value.
 func (f *collectionFlag) Set(name string) error {
-	*f.list = append(*f.list, daemon.Collection{Kind: f.kind, Name: name, Open: f.open})
+	*f.list = append(*f.list, daemon.Collection{Kind: f.kind, Name: name})
 	return nil
 }
 

@@ -13,9 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
 )
 
@@ -74,7 +76,7 @@ pick up a change and remember it across restarts, including nodes that are down 
   mosaik collection create shop queue orders --max-attempts 5
   mosaik collection list shop
 
-KIND is one of ` + strings.Join(metastore.KindNames(), ", ") + `.
+KIND is one of ` + strings.Join(jsoncollection.KindNames(), ", ") + `.
 If the nodes have a collection secret, set it in $` + collectionSecretEnv + `.`,
 	}
 	create := changeCollectionCommand("create", "Create a collection, unless it exists with these settings", (*metastore.Store).Create)
@@ -143,26 +145,16 @@ func (f *settingsFlags) config(isSet func(flag string) bool) (c metastore.Config
 	if f.untyped {
 		c.Values = metastore.ValuesUntyped
 	}
-	c.Bound = pointerIf(isSet("bound"), f.bound)
-	ms := func(flag string, d time.Duration) *float64 {
-		return pointerIf(isSet(flag), float64(d)/float64(time.Millisecond))
+	if isSet("bound") {
+		c.Bound = &f.bound
 	}
-	c.KeepFor = ms("keep-for", f.retention.age)
-	p := metastore.Policy{
-		MaxAttempts: pointerIf(isSet("max-attempts"), f.policy.MaxAttempts), MaxFailed: pointerIf(isSet("max-failed"), f.policy.MaxFailed),
-		Multiplier: pointerIf(isSet("multiplier"), f.policy.Multiplier), Jitter: pointerIf(isSet("jitter"), f.policy.Jitter),
-		Backoff: ms("backoff", f.policy.Backoff), MaxBackoff: ms("max-backoff", f.policy.MaxBackoff), FailedTTL: ms("failed-ttl", f.policy.FailedTTL),
+	if isSet("keep-for") {
+		c.KeepFor = new(float64(f.retention.age) / float64(time.Millisecond))
 	}
-	c.Policy = pointerIf(p != metastore.Policy{}, p)
+	if p := (collection.PolicyChange{Values: f.policy, IsSet: isSet}).Settings(); p != (metastore.Policy{}) {
+		c.Policy = &p
+	}
 	return c, nil
-}
-
-// pointerIf returns a pointer to v, or nil if set is false.
-func pointerIf[T any](set bool, v T) *T {
-	if !set {
-		return nil
-	}
-	return &v
 }
 
 func listCollectionsCommand() *cobra.Command {

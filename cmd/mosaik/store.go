@@ -15,6 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/names"
 )
@@ -294,11 +295,11 @@ func groupLabel(g *groups.StoredGroup) string {
 	return names.Label(g.Name, cmp.Or(g.Known, g.Group).Short())
 }
 
-// collectionName returns the collection name in a group name such as "map prices", or "" if the group is not a
+// collectionName returns the collection name in a group name such as "map prices", or "" if the group is a log or not a
 // collection.
 func collectionName(group string) string {
 	kind, name, _ := strings.Cut(group, " ")
-	if !slices.Contains([]string{"map", "set", "vec", "cell", "once", "queue", "lock", "keyedlock"}, kind) {
+	if k := jsoncollection.KindOf(kind); k == nil || k == jsoncollection.Logs {
 		return ""
 	}
 	return name

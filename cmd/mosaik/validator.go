@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/tickets"
 	"github.com/mosaik-go/mosaik/tickets/jwt"
@@ -162,14 +162,10 @@ func (f *accessFlags) webOptions(names []string) (opts []web.Option, err error) 
 	if len(access) == 0 && len(names) > 0 {
 		return nil, errors.New("--collection requires --require-ticket or $" + collectionSecretEnv)
 	}
-	kinds := []string{"lock", "keyedlock", "once", "log"}
-	for _, k := range collection.Kinds {
-		kinds = append(kinds, k.Name)
-	}
 	for _, arg := range names {
 		kind, name, _ := strings.Cut(input.Setting(arg), "/")
-		if name == "" || !slices.Contains(kinds, kind) {
-			return nil, fmt.Errorf("--collection: %q is not KIND/NAME, where KIND is one of %s", arg, strings.Join(kinds, ", "))
+		if name == "" || jsoncollection.KindOf(kind) == nil {
+			return nil, fmt.Errorf("--collection: %q is not KIND/NAME, where KIND is one of %s", arg, strings.Join(jsoncollection.KindNames(), ", "))
 		}
 		opts = append(opts, web.Collection(kind, name, access...))
 	}

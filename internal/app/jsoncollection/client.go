@@ -53,35 +53,6 @@ func clientOpenerOf[C Client](open func(*mosaik.Network, string, ...collections.
 	}
 }
 
-// Kind opens the JSON handles of one kind of collection.
-type Kind struct {
-	Client  ClientOpener
-	Replica Opener
-}
-
-// The kinds. The clients of Maps are of type *[MapClient], those of Sets are of type *[SetClient], and so on.
-var (
-	Maps       = Kind{clientOpenerOf(collections.NewMapClient[text, text]), openerOf(collections.NewMap[text, text])}
-	Sets       = Kind{clientOpenerOf(collections.NewSetClient[text]), openerOf(collections.NewSet[text])}
-	Vecs       = Kind{clientOpenerOf(collections.NewVecClient[text]), openerOf(collections.NewVec[text])}
-	Cells      = Kind{clientOpenerOf(collections.NewCellClient[text]), openerOf(collections.NewCell[text])}
-	Onces      = Kind{clientOpenerOf(collections.NewOnceClient[text]), openerOf(collections.NewOnce[text])}
-	Queues     = Kind{clientOpenerOf(collections.NewPriorityQueueClient[text, text, text]), openerOf(collections.NewPriorityQueue[text, text, text])}
-	Logs       = Kind{clientOpenerOf(collections.NewLogClient[text]), openerOf(collections.NewLog[text])}
-	Locks      = Kind{clientOpenerOf(collections.NewLockClient), observing(openerOf(collections.NewLock))}
-	KeyedLocks = Kind{clientOpenerOf(collections.NewKeyedLockClient), observing(openerOf(collections.NewKeyedLock))}
-)
-
-// observing makes the replicas of a lock observers unless they have the option Voter, as JSON handles are.
-func observing(open Opener) Opener {
-	return func(net *mosaik.Network, name string, opts ...collections.Option) (Handle, error) {
-		if !clientopt.NeedsReplica(opts) {
-			opts = append([]collections.Option{collections.Observer()}, opts...)
-		}
-		return open(net, name, opts...)
-	}
-}
-
 // TypedClient returns an opener for [Conn.DeclareTypes], with the given values, string keys and int priorities. kind is
 // named as in [collections.Status]. The opener fails if the kind has no types, like a lock.
 func TypedClient(kind string, values clientopt.Values) ClientOpener {
@@ -97,7 +68,7 @@ type Conn struct {
 	Client
 
 	net  *mosaik.Network
-	kind Kind
+	kind *Kind
 	name string
 	opts []collections.Option
 
@@ -108,7 +79,7 @@ type Conn struct {
 
 // Connect opens a collection without waiting for its members. Call [Conn.Online] before the client's methods. If opts has
 // options that only a replica applies, such as collections.Voter, Connect also opens a replica.
-func (k Kind) Connect(net *mosaik.Network, name string, opts ...collections.Option) (*Conn, error) {
+func (k *Kind) Connect(net *mosaik.Network, name string, opts ...collections.Option) (*Conn, error) {
 	client, err := k.Client(net, name, opts...)
 	if err != nil {
 		return nil, err

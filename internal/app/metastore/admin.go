@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -122,7 +123,7 @@ func (s *Store) Get(ctx context.Context, key Key) (Definition, error) {
 // A collection that has been deleted starts empty. Otherwise Create keeps the data that programs or the stores of the
 // nodes have under its name.
 func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition, error) {
-	k := kindOf(key.Kind)
+	k := jsoncollection.KindOf(key.Kind)
 	if err := config.check(k); err != nil {
 		return Definition{}, err
 	}
@@ -163,7 +164,7 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 			r.Epoch, r.Adopted = r.Revision, adopted
 		}
 		r.Recreated, r.State, r.Config, r.PolicyChanged = r.State != 0, stateCreating, config, config.Policy != nil
-		if !k.isLock {
+		if !k.IsLock {
 			r.Config.Values = cmp.Or(config.Values, ValuesJSON)
 		}
 		return nil
@@ -180,7 +181,7 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 
 // Configure changes the settings that are set in change, and waits until the collection has them.
 func (s *Store) Configure(ctx context.Context, key Key, change Config) (Definition, error) {
-	k := kindOf(key.Kind)
+	k := jsoncollection.KindOf(key.Kind)
 	m, r, err := s.openForChange(ctx, key)
 	if err == nil && r.State == stateCreating { // the creation may clear the collection, so it must be applied alone
 		_, err = s.awaitDefinition(ctx, m, key, r.Revision)

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/names"
@@ -36,8 +37,8 @@ func ParseKey(kind, name string) (Key, error) {
 	canonical, _ := scope.Kind(input.Text(kind))
 	key := Key{canonical, input.Text(name)}
 	switch {
-	case kindOf(key.Kind) == nil:
-		return key, invalidf("unknown kind %.40q: want one of %s", kind, strings.Join(KindNames(), ", "))
+	case jsoncollection.KindOf(key.Kind) == nil:
+		return key, invalidf("unknown kind %.40q: want one of %s", kind, strings.Join(jsoncollection.KindNames(), ", "))
 	case key.Name == "" || len(key.Name) > maxNameBytes:
 		return key, invalidf("the name has %d bytes, want 1 to %d", len(key.Name), maxNameBytes)
 	case !utf8.ValidString(key.Name) || strings.ContainsFunc(key.Name, func(r rune) bool { return !unicode.IsPrint(r) }):
@@ -107,26 +108,26 @@ func (c Config) includes(other Config) bool {
 }
 
 // check returns an error if the settings are invalid for a kind. The error wraps [ErrInvalid].
-func (c Config) check(k *kind) error {
+func (c Config) check(k *jsoncollection.Kind) error {
 	switch {
 	case c.Values != "" && c.Values != ValuesJSON && c.Values != ValuesUntyped:
 		return invalidf("values is %.40q, want %q or %q", c.Values, ValuesJSON, ValuesUntyped)
-	case k.isLock && (c.Values != "" || c.Quota != nil):
-		return invalidf("a %s has no settings", k.name)
+	case k.IsLock && (c.Values != "" || c.Quota != nil):
+		return invalidf("a %s has no settings", k.Name)
 	case valueOf(c.Quota) < 0 || valueOf(c.Bound) < 0:
 		return invalidf("a quota or a bound cannot be negative")
-	case c.Bound != nil && !k.bounded:
-		return invalidf("a %s has no bound; only a vec and a queue do", k.name)
-	case c.Quota != nil && k.isLog:
+	case c.Bound != nil && !k.HasBound:
+		return invalidf("a %s has no bound; only a vec and a queue do", k.Name)
+	case c.Quota != nil && k == jsoncollection.Logs:
 		return invalidf("a log has no quota; its retention limits its size")
-	case (c.KeepBytes != nil || c.KeepFor != nil) && !k.isLog:
-		return invalidf("a %s has no retention; only a log does", k.name)
+	case (c.KeepBytes != nil || c.KeepFor != nil) && k != jsoncollection.Logs:
+		return invalidf("a %s has no retention; only a log does", k.Name)
 	case valueOf(c.KeepBytes) < 0 || valueOf(c.KeepFor) < 0:
 		return invalidf("the retention cannot be negative")
 	case c.Policy == nil:
 		return nil
-	case k.name != "queue":
-		return invalidf("a %s has no policy; only a queue does", k.name)
+	case k != jsoncollection.Queues:
+		return invalidf("a %s has no policy; only a queue does", k.Name)
 	case valueOf(c.Policy.Jitter) < 0:
 		return invalidf("the jitter cannot be negative")
 	}

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 )
 
 // KeeperConfig configures a [Keeper].
@@ -75,7 +77,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 }
 
 // watchFailure calls fail if a replica fails before it is closed.
-func watchFailure(ctx context.Context, key Key, r Replica, fail context.CancelCauseFunc) {
+func watchFailure(ctx context.Context, key Key, r jsoncollection.Handle, fail context.CancelCauseFunc) {
 	if r.When().Failed(ctx) == nil {
 		fail(fmt.Errorf("%s %s has failed on this node: %w", key.Kind, key.Name, r.Status().Group.Failed))
 	}
@@ -89,7 +91,7 @@ func (k *Keeper) dispatch(ctx context.Context, m *recordMap, wg *sync.WaitGroup,
 	for key, r := range recordsIn(m) {
 		w, flagged := k.workers[key], slices.Contains(k.config.Flagged, key)
 		if w == nil {
-			if kindOf(key.Kind) == nil || r.State == stateRemoved && !flagged && k.epochs.get(key) == 0 {
+			if jsoncollection.KindOf(key.Kind) == nil || r.State == stateRemoved && !flagged && k.epochs.get(key) == 0 {
 				continue // a later release may know more kinds
 			}
 			w = &worker{keeper: k, records: m, key: key, flagged: flagged, wake: make(chan struct{}, 1), tasks: wg, fail: fail}

@@ -9,7 +9,9 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+	"github.com/mosaik-go/mosaik/internal/scope"
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
@@ -22,10 +24,10 @@ func TestCreateConfigureDelete(t *testing.T) {
 			t.Errorf("before the first creation, the list is %v and the groups are %v", all, c.groups(0))
 		}
 		tool := must(Open(c.addProgram(), Options{}))(t)
-		for _, kind := range KindNames() {
+		for _, kind := range jsoncollection.KindNames() {
 			d := must(tool.Create(c.ctx, Key{kind, "x"}, Config{}))(t)
 			for i := range 3 {
-				if !slices.Contains(c.groups(i), kind+" x") || d.State != "ready" || (d.Values == ValuesJSON) == kindOf(kind).isLock {
+				if !slices.Contains(c.groups(i), kind+" x") || d.State != "ready" || (d.Values == ValuesJSON) == jsoncollection.KindOf(kind).IsLock {
 					t.Errorf("after creating %+v, node %d has %v", d, i, c.groups(i))
 				}
 			}
@@ -43,8 +45,8 @@ func TestCreateConfigureDelete(t *testing.T) {
 			t.Errorf("creation with other settings: %v", err)
 		}
 		c.addNodes(1)
-		c.WaitFor("the added node", func() bool { return len(c.groups(4)) == len(kinds)+1 && c.keepers[4].Ready() == nil })
-		for _, kind := range KindNames() {
+		c.WaitFor("the added node", func() bool { return len(c.groups(4)) == len(jsoncollection.KindNames())+1 && c.keepers[4].Ready() == nil })
+		for _, kind := range jsoncollection.KindNames() {
 			if !must(tool.Delete(c.ctx, Key{kind, "x"}))(t) || must(tool.Delete(c.ctx, Key{kind, "x"}))(t) {
 				t.Errorf("the %s was not deleted exactly once", kind)
 			}
@@ -245,7 +247,7 @@ func TestInvalidSettings(t *testing.T) {
 		{"map", Config{Bound: new(1)}}, {"map", Config{Policy: &Policy{}}}, {"map", Config{Values: "xml"}}, {"lock", Config{Quota: new(int64(1))}},
 		{"vec", Config{Bound: new(-1)}}, {"queue", Config{Policy: &Policy{Jitter: new(2.0)}}}, {"queue", Config{Policy: &Policy{Backoff: new(1e300)}}},
 	} {
-		if err := c.config.check(kindOf(c.kind)); !errors.Is(err, ErrInvalid) {
+		if err := c.config.check(jsoncollection.KindOf(c.kind)); !errors.Is(err, ErrInvalid) {
 			t.Errorf("case %d: got %v", i, err)
 		}
 	}
@@ -274,4 +276,14 @@ func TestPartitionedProgramDoesNotRestoreData(t *testing.T) {
 		time.Sleep(10 * time.Second) // long enough for a merge
 		c.wantOnly("prices", "new", 0, 1, 2, 3)
 	})
+}
+
+// Package scope does not depend on the collections, so it has its own list of names.
+func TestEveryKindHasAScope(t *testing.T) {
+	t.Parallel()
+	for _, kind := range jsoncollection.KindNames() {
+		if got, ok := scope.Kind(kind); !ok || got != kind {
+			t.Errorf("scope.Kind(%q) = %q, %v", kind, got, ok)
+		}
+	}
 }

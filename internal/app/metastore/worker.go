@@ -45,9 +45,9 @@ type worker struct {
 	confirmed   atomic.Pointer[time.Time] // the start of the last linearizable read that found the local epoch
 
 	// Only the worker's goroutine writes the following fields. It holds keeper.mu to write replica and joined.
-	replica  Replica // nil while the collection is not open
-	joined   bool    // the collection counts for readiness
-	revision uint64  // the highest revision seen
+	replica  jsoncollection.Handle // nil while the collection is not open
+	joined   bool                  // the collection counts for readiness
+	revision uint64                // the highest revision seen
 	// storageNodes lists the members that are known to be storage nodes, which they remain while they are down.
 	storageNodes []id.PeerID
 }
@@ -80,6 +80,22 @@ func (w *worker) run(ctx context.Context) {
 
 // step performs the actions that the current definition requires. It returns false if it must be repeated even without a
 // change of the definition. lifetime is the context of the keeper.
+//
+// A revision is pending while Applied is less than Revision. A new revision comes from the [Store], or from updateFlagged
+// if a flag revives a deleted collection. The workers make these transitions:
+//
+//	state     condition                        action                            next state
+//	creating  pending                          clear if recreated, configure,    active
+//	                                           declare the types
+//	active    pending                          configure                         active
+//	active    not pending                      record programs, wait for online  active
+//	deleting  pending                          clear                             removed if removable, else cleared
+//	cleared   removable                        none                              removed
+//	cleared   not removable                    keep the empty collection open    cleared
+//	removed   stored under the record's epoch  close, delete from the store      removed
+//
+// Before it applies the table, step deletes a copy from an earlier epoch, and opens the collection unless it is removed. It
+// does nothing while the map replays its log, or if the collection has no record.
 func (w *worker) step(ctx, lifetime context.Context) (settled bool, err error) {
 	confirmed := w.confirmed.Load()
 	if started := time.Now(); w.mergeWanted.Swap(false) && w.records.Strong(ctx) == nil {
@@ -139,7 +155,7 @@ func (w *worker) mayMerge() bool {
 	return false
 }
 
-func (w *worker) set(replica Replica, joined bool) {
+func (w *worker) set(replica jsoncollection.Handle, joined bool) {
 	w.keeper.mu.Lock()
 	defer w.keeper.mu.Unlock()
 	w.replica, w.joined = replica, joined
@@ -207,7 +223,7 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	if w.flagged {
 		opts = append(slices.Clone(s.opts.Access), collections.Voter()) // the group is already open with the options of the flags
 	}
-	replica, err := kindOf(w.key.Kind).open(s.net, w.key.Name, opts...)
+	replica, err := jsoncollection.KindOf(w.key.Kind).Replica(s.net, w.key.Name, opts...)
 	if err != nil {
 		return err
 	}
@@ -245,7 +261,7 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 	if r.Config.KeepFor != nil {
 		settings.KeepFor = new(duration(r.Config.KeepFor))
 	}
-	if k := kindOf(w.key.Kind); r.State == stateCreating && !k.isLock && !k.isLog {
+	if k := jsoncollection.KindOf(w.key.Kind); r.State == stateCreating && k.HasQuota() {
 		settings.Quota = cmp.Or(settings.Quota, w.keeper.config.Quota)
 	}
 	settings.Reset = r.State == stateDeleting || r.State == stateCreating && r.Recreated

@@ -12,6 +12,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 	"github.com/mosaik-go/mosaik/internal/input"
@@ -40,7 +41,7 @@ func surveyOf(net *mosaik.Network, kind, name string) (o survey) {
 			}
 			switch {
 			case peerName != name:
-			case peerKind == kind && p.HasTag(KeeperTag):
+			case peerKind == kind && p.HasTag(metastore.NodeTag):
 				o.keepers++
 			case peerKind == kind:
 				o.others++

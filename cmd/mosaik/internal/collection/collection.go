@@ -48,7 +48,7 @@ type exportable interface {
 
 // Kind describes the subcommands for one kind of collection.
 type Kind struct {
-	Name           string
+	*jsoncollection.Kind
 	GetArgs        string // arguments after the collection name, as in a usage line
 	PutArgs        string
 	PutHelp        string // one-line help of put
@@ -56,7 +56,6 @@ type Kind struct {
 	ImportExisting string // what import reports about elements that already existed
 	RecordsFlag    string // the flag with which import reads CSV or JSON records; empty if the kind has none
 	DeleteArgs     string // empty if the kind has no delete subcommand
-	open           jsoncollection.Kind
 	get            func(ctx context.Context, h handle, args []string) (text, bool, error)
 	put            func(ctx context.Context, h handle, args []string, opts []collections.PutOption) error
 	remove         func(ctx context.Context, h handle, arg string) (collections.Outcome[text], error)

@@ -15,9 +15,8 @@ func asCell(h handle) *jsoncollection.CellClient   { return h.Client.(*jsoncolle
 func asQueue(h handle) *jsoncollection.QueueClient { return h.Client.(*jsoncollection.QueueClient) }
 
 var mapKind = &Kind{
-	Name: "map", RecordsFlag: "--key FIELD", GetArgs: "[KEY]", PutArgs: "KEY VALUE", PutHelp: "Set the value of a key", DeleteArgs: "KEY", CanExpire: true,
+	Kind: jsoncollection.Maps, RecordsFlag: "--key FIELD", GetArgs: "[KEY]", PutArgs: "KEY VALUE", PutHelp: "Set the value of a key", DeleteArgs: "KEY", CanExpire: true,
 	ImportHelp: "Import elements from standard input, replacing existing keys", ImportExisting: "replaced",
-	open: jsoncollection.Maps,
 	get: func(ctx context.Context, h handle, args []string) (text, bool, error) {
 		return asMap(h).Get(ctx, text(args[0]))
 	},
@@ -36,9 +35,8 @@ var mapKind = &Kind{
 }
 
 var setKind = &Kind{
-	Name: "set", RecordsFlag: "--key FIELD", GetArgs: "[ELEMENT]", PutArgs: "ELEMENT", PutHelp: "Add an element", DeleteArgs: "ELEMENT", CanExpire: true,
+	Kind: jsoncollection.Sets, RecordsFlag: "--key FIELD", GetArgs: "[ELEMENT]", PutArgs: "ELEMENT", PutHelp: "Add an element", DeleteArgs: "ELEMENT", CanExpire: true,
 	ImportHelp: "Import elements from standard input", ImportExisting: "already present",
-	open: jsoncollection.Sets,
 	get: func(ctx context.Context, h handle, args []string) (text, bool, error) {
 		ok, err := asSet(h).Has(ctx, text(args[0]))
 		return text(args[0]), ok, err
@@ -58,9 +56,8 @@ var setKind = &Kind{
 }
 
 var vecKind = &Kind{
-	Name: "vec", RecordsFlag: "--records", GetArgs: "[POSITION]", PutArgs: "VALUE", PutHelp: "Append an element", DeleteArgs: "POSITION",
+	Kind: jsoncollection.Vecs, RecordsFlag: "--records", GetArgs: "[POSITION]", PutArgs: "VALUE", PutHelp: "Append an element", DeleteArgs: "POSITION",
 	ImportHelp: "Import elements from standard input and append them",
-	open:       jsoncollection.Vecs,
 	get: func(ctx context.Context, h handle, args []string) (text, bool, error) {
 		i, err := parsePosition(args[0])
 		if err != nil {
@@ -87,9 +84,8 @@ var vecKind = &Kind{
 }
 
 var cellKind = &Kind{
-	Name: "cell", PutArgs: "VALUE", PutHelp: "Set the value",
+	Kind: jsoncollection.Cells, PutArgs: "VALUE", PutHelp: "Set the value",
 	ImportHelp: "Import the value from standard input", ImportExisting: "replaced",
-	open: jsoncollection.Cells,
 	get: func(ctx context.Context, h handle, _ []string) (text, bool, error) {
 		return asCell(h).Load(ctx)
 	},
@@ -105,9 +101,8 @@ var cellKind = &Kind{
 }
 
 var queueKind = &Kind{
-	Name: "queue", RecordsFlag: "--key FIELD", GetArgs: "[KEY]", PutArgs: "PRIORITY KEY VALUE", PutHelp: "Add or replace the entry for a key", DeleteArgs: "KEY",
+	Kind: jsoncollection.Queues, RecordsFlag: "--key FIELD", GetArgs: "[KEY]", PutArgs: "PRIORITY KEY VALUE", PutHelp: "Add or replace the entry for a key", DeleteArgs: "KEY",
 	ImportHelp: "Import entries from standard input, replacing existing keys", ImportExisting: "replaced",
-	open: jsoncollection.Queues,
 	get: func(ctx context.Context, h handle, args []string) (text, bool, error) {
 		return asQueue(h).Get(ctx, text(args[0]))
 	},

@@ -19,7 +19,7 @@ import (
 )
 
 // LogKind describes logs. [Kinds] does not list it, because logs have other subcommands.
-var LogKind = &Kind{Name: "log", open: jsoncollection.Logs}
+var LogKind = &Kind{Kind: jsoncollection.Logs}
 
 // logItem is an item whose value is JSON.
 type logItem = collections.Item[text]

@@ -46,7 +46,7 @@ func (k *Kind) withOnline(ctx context.Context, c Config, do func(handle) error) 
 		return err
 	}
 	defer net.Close()
-	conn, err := k.open.Connect(net, c.Name, c.Access...)
+	conn, err := k.Connect(net, c.Name, c.Access...)
 	if err != nil {
 		return err
 	}

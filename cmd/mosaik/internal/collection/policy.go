@@ -10,15 +10,37 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
 )
 
-// PolicyChange holds the flags of "mosaik queue policy".
+// PolicyChange holds the flags that change a policy.
 type PolicyChange struct {
 	// Values holds the value of each flag. Unlike in a stored policy, a zero Jitter disables jitter.
 	Values collections.JobPolicy
 	// IsSet reports whether a flag was given.
 	IsSet func(flag string) bool
 }
+
+// Settings returns the JSON form of the settings whose flags were given.
+func (c PolicyChange) Settings() metastore.Policy {
+	p := c.Values
+	return metastore.Policy{
+		MaxAttempts: ifSet(c, "max-attempts", p.MaxAttempts), MaxFailed: ifSet(c, "max-failed", p.MaxFailed),
+		Multiplier: ifSet(c, "multiplier", p.Multiplier), Jitter: ifSet(c, "jitter", p.Jitter),
+		Backoff: ifSet(c, "backoff", milliseconds(p.Backoff)), MaxBackoff: ifSet(c, "max-backoff", milliseconds(p.MaxBackoff)),
+		FailedTTL: ifSet(c, "failed-ttl", milliseconds(p.FailedTTL)),
+	}
+}
+
+// ifSet returns a pointer to v, or nil if the flag was not given.
+func ifSet[T any](c PolicyChange, flag string, v T) *T {
+	if !c.IsSet(flag) {
+		return nil
+	}
+	return &v
+}
+
+func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // apply returns p with the settings of the given flags, and reports whether any flag was given.
 func (c PolicyChange) apply(p collections.JobPolicy) (_ collections.JobPolicy, changed bool) {
@@ -91,29 +113,16 @@ func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) err
 		}
 		p.Jitter = max(p.Jitter, 0)
 		if asJSON {
-			return writeJSON(c.Out, policyJSON{
-				Managed: s.Jobs.Managed, MaxAttempts: p.MaxAttempts, Backoff: milliseconds(p.Backoff), MaxBackoff: milliseconds(p.MaxBackoff),
-				Multiplier: p.Multiplier, Jitter: p.Jitter, FailedTTL: milliseconds(p.FailedTTL), MaxFailed: p.MaxFailed,
-			})
+			all := PolicyChange{Values: p, IsSet: func(string) bool { return true }}
+			return writeJSON(c.Out, struct {
+				Managed bool `json:"managed"`
+				metastore.Policy
+			}{s.Jobs.Managed, all.Settings()})
 		}
 		_, err = io.WriteString(c.Out, policyTable(p, s))
 		return err
 	})
 }
-
-// policyJSON is the JSON form of a policy. A limit of zero is not set.
-type policyJSON struct {
-	Managed     bool    `json:"managed"`
-	MaxAttempts int     `json:"max_attempts"`
-	Backoff     float64 `json:"backoff_ms"`
-	MaxBackoff  float64 `json:"max_backoff_ms"`
-	Multiplier  float64 `json:"multiplier"`
-	Jitter      float64 `json:"jitter"`
-	FailedTTL   float64 `json:"failed_ttl_ms"`
-	MaxFailed   int     `json:"max_failed"`
-}
-
-func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // policyTable formats a policy with the names and the syntax of the flags.
 func policyTable(p collections.JobPolicy, s collections.Status) string {

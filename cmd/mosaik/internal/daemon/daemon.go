@@ -16,10 +16,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mosaik-go/mosaik"
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -68,8 +68,6 @@ type Collection struct {
 	Kind string
 	// Name is the name of the collection.
 	Name string
-	// Open opens a replica of the collection without knowing its types.
-	Open func(*mosaik.Network, string, ...collections.Option) (collection.Kept, error)
 }
 
 // label returns the kind and name, such as "map prices".
@@ -78,7 +76,7 @@ func (c Collection) label() string { return c.Kind + " " + c.Name }
 // replica is an open collection.
 type replica struct {
 	Collection
-	collection.Kept
+	jsoncollection.Handle
 }
 
 // daemon is a running node. Its fields are read-only once Run has started its goroutines.
@@ -101,7 +99,7 @@ const epochFileName = "collections.json"
 // server fails, or if a collection fails on this node. A restart may repair the collection.
 func Run(ctx context.Context, cfg Config) (err error) {
 	d := &daemon{cfg: cfg, metrics: prometheus.NewRegistry()}
-	opts := append([]mosaik.Option{mosaik.WithMetrics(d.metrics), mosaik.WithLogger(cfg.Log), mosaik.WithTags(collection.KeeperTag)}, cfg.Options...)
+	opts := append([]mosaik.Option{mosaik.WithMetrics(d.metrics), mosaik.WithLogger(cfg.Log), mosaik.WithTags(metastore.NodeTag)}, cfg.Options...)
 	if cfg.Data != "" {
 		if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
 			return err
@@ -141,7 +139,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	wg.Go(func() { stop(d.keeper.Run(runCtx)) })
 	for _, r := range d.replicas {
-		if q, ok := r.Kept.(jobQueue); ok && cfg.MaxAttempts != nil {
+		if q, ok := r.Handle.(jobQueue); ok && cfg.MaxAttempts != nil {
 			wg.Go(func() { d.storeMaxAttempts(runCtx, r, q) })
 		}
 		wg.Go(func() {
@@ -167,10 +165,10 @@ func Run(ctx context.Context, cfg Config) (err error) {
 // optionsFor returns the options that apply to the configured collections of a kind.
 func (cfg *Config) optionsFor(kind string) []collections.Option {
 	opts := slices.Clone(cfg.Access)
-	switch {
-	case kind == "log":
+	switch k := jsoncollection.KindOf(kind); {
+	case k == jsoncollection.Logs:
 		opts = append(opts, cfg.Retention...)
-	case cfg.Quota != nil && kind != "lock" && kind != "keyedlock":
+	case cfg.Quota != nil && k.HasQuota():
 		opts = append(opts, collections.Quota(*cfg.Quota))
 	}
 	if cfg.Members > 0 {
@@ -179,10 +177,10 @@ func (cfg *Config) optionsFor(kind string) []collections.Option {
 	return opts
 }
 
-// openCollections opens the configured collections.
+// openCollections opens the configured collections as a voter, without knowing their types.
 func (d *daemon) openCollections() error {
 	for _, c := range d.cfg.Collections {
-		h, err := c.Open(d.net, c.Name, d.cfg.optionsFor(c.Kind)...)
+		h, err := jsoncollection.KindOf(c.Kind).Replica(d.net, c.Name, append(d.cfg.optionsFor(c.Kind), collections.Voter())...)
 		if err != nil {
 			return fmt.Errorf("open %s: %w", c.label(), err)
 		}
