@@ -11,74 +11,174 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // bodyCopies is the memory that a request needs, as a multiple of the size of its body.
 const bodyCopies = 5
 
-// readBody reads the request body into c.body. A large body first waits for memory, which the returned function releases.
-func (c *call) readBody(w http.ResponseWriter) (free func(), err error) {
-	kind := c.http.Header.Get("Content-Type")
+// requestBody is the body of a request, with the form that its Content-Type declares. At most one of plain and binary is set.
+// The zero value is the body of a request that has none.
+type requestBody struct {
+	data   []byte
+	plain  bool // the Content-Type is neither JSON nor binary
+	binary bool // the Content-Type is application/octet-stream
+}
+
+// read reads the body of r within the limits of s. A large body first waits for memory, which the returned function releases.
+func (b *requestBody) read(s *server, w http.ResponseWriter, r *http.Request) (free func(), err error) {
+	kind := r.Header.Get("Content-Type")
 	if header := kind; header != "" && header != jsonContentType[0] {
 		if kind, _, err = mime.ParseMediaType(header); err != nil && !errors.Is(err, mime.ErrInvalidMediaParameter) {
 			return nil, invalidf("Content-Type", "invalid Content-Type %.80q; send a single type, such as application/json", header)
 		}
 	}
-	c.binary = kind == "application/octet-stream"
-	c.plain = !c.binary && kind != "application/json" && !strings.HasSuffix(kind, "+json")
-	in := http.MaxBytesReader(w, c.http.Body, c.limits.body)
-	if c.http.ContentLength > c.limits.body {
+	b.binary = kind == "application/octet-stream"
+	b.plain = !b.binary && kind != "application/json" && !strings.HasSuffix(kind, "+json")
+	in := http.MaxBytesReader(w, r.Body, s.limits.body)
+	if r.ContentLength > s.limits.body {
 		_, err = io.Copy(io.Discard, in) // A client that is still sending might not receive the response.
-		return nil, c.bodyError(err)
+		return nil, bodyError(err, &s.limits)
 	}
-	c.body, err = io.ReadAll(io.LimitReader(in, c.limits.smallBody))
+	b.data, err = io.ReadAll(io.LimitReader(in, s.limits.smallBody))
 	if err != nil {
-		return nil, c.bodyError(err)
+		return nil, bodyError(err, &s.limits)
 	}
-	if int64(len(c.body)) < c.limits.smallBody {
+	if int64(len(b.data)) < s.limits.smallBody {
 		return func() {}, nil
 	}
-	return c.readLargeBody(in)
+	return b.readLarge(s, r, in)
 }
 
-// readLargeBody appends the rest of the body to c.body, once the budget has room for it.
-func (c *call) readLargeBody(in io.Reader) (free func(), err error) {
-	size := int(c.http.ContentLength)
-	if size < len(c.body) { // The length is unknown.
-		size = int(c.limits.body)
+// readLarge appends the rest of the body to b.data, once the budget has room for it.
+func (b *requestBody) readLarge(s *server, r *http.Request, in io.Reader) (free func(), err error) {
+	size := int(r.ContentLength)
+	if size < len(b.data) { // The length is unknown.
+		size = int(s.limits.body)
 	}
-	ctx, cancel := context.WithTimeout(c.http.Context(), c.limits.uploadTimeout/2) // Leave half of the time for the rest.
+	ctx, cancel := context.WithTimeout(r.Context(), s.limits.uploadTimeout/2) // Leave half of the time for the rest.
 	defer cancel()
-	memory, err := c.memory.reserve(ctx, forBodies, bodyCopies*size)
+	memory, err := s.memory.reserve(ctx, forBodies, bodyCopies*size)
 	if err != nil {
 		return nil, err
 	}
-	body := bytes.NewBuffer(make([]byte, 0, max(c.http.ContentLength, 0)+bytes.MinRead))
-	body.Write(c.body)
+	body := bytes.NewBuffer(make([]byte, 0, max(r.ContentLength, 0)+bytes.MinRead))
+	body.Write(b.data)
 	_, err = body.ReadFrom(in)
 	if err != nil {
 		memory.release()
-		return nil, c.bodyError(err)
+		return nil, bodyError(err, &s.limits)
 	}
-	c.body = body.Bytes()
-	memory.resize(bodyCopies * len(c.body))
+	b.data = body.Bytes()
+	memory.resize(bodyCopies * len(b.data))
 	return memory.release, nil
 }
 
 // bodyError converts an error from reading the request body.
-func (c *call) bodyError(err error) error {
+func bodyError(err error, l *limits) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return errorf(functions.DeadlineExceeded, "the body did not arrive within %v", c.limits.uploadTimeout).withStatus(http.StatusRequestTimeout)
+		return errorf(functions.DeadlineExceeded, "the body did not arrive within %v", l.uploadTimeout).withStatus(http.StatusRequestTimeout)
 	}
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return errorf(functions.ResourceExhausted, "the body is larger than %d bytes", c.limits.body).withStatus(http.StatusRequestEntityTooLarge)
+		return errorf(functions.ResourceExhausted, "the body is larger than %d bytes", l.body).withStatus(http.StatusRequestEntityTooLarge)
 	}
 	return errorf(functions.InvalidArgument, "cannot read the body: %v", err)
+}
+
+// trimmed returns the request body without a byte-order mark and surrounding white space.
+func (b *requestBody) trimmed() []byte { return bytes.TrimSpace(input.StripBOM(b.data)) }
+
+// as converts the request body to JSON for the type typ. A body that is not declared as JSON is used literally if
+// typ is a string or bytes, or if it is not valid JSON, such as a timestamp. A byte-order mark is removed unless the
+// body is treated as raw bytes. For JSON values, a body that starts like an object, an array or a string is always JSON.
+func (b *requestBody) as(typ string) (collections.JSON, error) {
+	kind := jsoncollection.TypeDescription(typ)
+	switch {
+	case kind == "[]u8" && (b.plain || b.binary):
+		text, err := json.Marshal(b.data) // Base64
+		return collections.JSON(text), err
+	case kind == "string" && b.binary:
+		return jsonString(string(b.data))
+	}
+	text := input.StripBOM(b.data)
+	if typ == jsonvalue.Type && (!b.plain || len(text) > 0 && !jsonvalue.IsPlainText(string(text))) {
+		return collections.JSON(text), nil
+	}
+	if b.plain && (kind == "string" || !json.Valid(text)) {
+		return jsonString(string(text))
+	}
+	return collections.JSON(text), nil
+}
+
+// errorMessage returns the body of a fail request, which is plain text or a JSON string.
+func (b *requestBody) errorMessage() (string, error) {
+	body := input.StripBOM(b.data)
+	if b.plain || b.binary || len(body) == 0 {
+		return string(body), nil
+	}
+	var message string
+	if json.Unmarshal(body, &message) != nil {
+		return "", invalidf("", "the body must be the error message, as a JSON string or as plain text")
+	}
+	return message, nil
+}
+
+// decodeSettings decodes a body that is empty or a JSON object with the fields of v.
+func (b *requestBody) decodeSettings(v any) error {
+	body := b.trimmed()
+	if len(body) == 0 {
+		return nil
+	}
+	in := json.NewDecoder(bytes.NewReader(body))
+	in.DisallowUnknownFields()
+	err := in.Decode(v)
+	switch e, mistyped := errors.AsType[*json.UnmarshalTypeError](err); {
+	case mistyped && e.Field != "":
+		return invalidf(e.Field, "the field %s cannot be %s", e.Field, e.Value)
+	case mistyped || err == nil && in.InputOffset() < int64(len(body)):
+		return invalidf("", "the body must be one JSON object")
+	case err != nil:
+		return invalidf("", "invalid body: %s", strings.TrimPrefix(err.Error(), "json: "))
+	}
+	return checkUniqueFields(body)
+}
+
+// decodeObject is like decodeSettings, but requires a body.
+func (b *requestBody) decodeObject(v any) error {
+	if len(b.trimmed()) == 0 {
+		return invalidf("", "the body must be one JSON object")
+	}
+	return b.decodeSettings(v)
+}
+
+// policy returns the valid policy in the request body.
+func (b *requestBody) policy() (collections.JobPolicy, error) {
+	var p jobPolicy
+	if err := b.decodeObject(&p); err != nil {
+		return collections.JobPolicy{}, err
+	}
+	policy := collections.JobPolicy{
+		MaxAttempts: p.MaxAttempts, Backoff: time.Duration(p.Backoff), MaxBackoff: time.Duration(p.MaxBackoff),
+		Multiplier: p.Multiplier, Jitter: p.Jitter, FailedTTL: time.Duration(p.FailedTTL), MaxFailed: p.MaxFailed,
+	}
+	if err := policy.Validate(); err != nil {
+		return policy, invalidf("", "%v", err)
+	}
+	return policy, nil
+}
+
+// defaultIncrement replaces an empty request body with 1.
+func (b *requestBody) defaultIncrement() {
+	if len(b.data) == 0 {
+		b.data = []byte("1")
+	}
 }
 
 // reserveList waits for the memory that a request needs for the elements of a list in its body. A small list needs no
@@ -99,7 +199,7 @@ const batchItemMemory = 24
 
 // batchItems splits the body of a batch into its items. It counts them first, and reserves memory until free is called.
 func batchItems(ctx context.Context, c *call) (_ []collections.JSON, free func(), err error) {
-	body := jsonvalue.Raw(c.trimmedBody())
+	body := jsonvalue.Raw(c.body.trimmed())
 	if !json.Valid(body) {
 		return nil, nil, invalidf("", "the body must be one JSON array of items: %v", json.Unmarshal(body, new(struct{})))
 	}

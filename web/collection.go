@@ -1,13 +1,10 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
-	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 )
@@ -27,12 +24,12 @@ func handleOf[H handle](c *call) H { return c.collection.Client.(H) }
 // falls back to stale data if no quorum is reachable.
 func (c *call) runOnCollection(ctx context.Context) (response, error) {
 	deadline := time.Now().Add(c.timeout())
-	if wait := c.wait(); wait > 0 {
-		c.waitEnd = time.Now().Add(max(wait, min(queryParam(c, "timeout", time.Duration(0)), maxTimeout)))
+	if wait := c.params.wait(); wait > 0 {
+		c.waitEnd = time.Now().Add(max(wait, min(queryParam(c.params, "timeout", time.Duration(0)), maxTimeout)))
 	}
 	strong, explicit := c.params[strongParam.name].(bool)
 	c.stale = explicit && !strong
-	defer c.release()
+	defer c.collection.release(&c.handles)
 	res, err := c.attempt(ctx, deadline)
 	if err == nil || c.route.writes() || explicit || c.route.neverStale || !c.isOffline(err) {
 		return res, err
@@ -76,9 +73,9 @@ func (c *call) attempt(ctx context.Context, deadline time.Time) (response, error
 		case repeated:
 		case err == errTypesDeclared:
 			continue
-		case c.hasStaleSchema(ctx, err):
-			c.handles.retire(c.collection)
-			c.release()
+		case c.collection.hasStaleSchema(ctx, err):
+			c.handles.retire(c.collection.cachedCollection)
+			c.collection.release(&c.handles)
 			continue
 		}
 		return response{}, c.annotate(err, aborted)
@@ -91,7 +88,7 @@ func (c *call) serveWithTypes(ctx context.Context) (response, error) {
 		c.collection.listeners.Add(1)
 		defer c.collection.listeners.Add(-1)
 	}
-	if err := c.loadTypes(ctx); err != nil {
+	if err := c.collection.loadTypes(ctx); err != nil {
 		return response{}, err
 	}
 	if c.readMemory == nil && (c.route.paged() || !c.route.writes() && c.route.kind != logKind && c.collection.largeValues.recent()) {
@@ -102,7 +99,7 @@ func (c *call) serveWithTypes(ctx context.Context) (response, error) {
 		c.readMemory = memory
 	}
 	res, err := c.serveOnce(ctx)
-	if value, _ := res.value.(storedJSON); err == nil && max(len(value), len(c.body)) >= largeValue {
+	if value, _ := res.value.(storedJSON); err == nil && max(len(value), len(c.body.data)) >= largeValue {
 		c.collection.largeValues.record()
 	}
 	return res, err
@@ -118,8 +115,8 @@ func (c *call) failsOver() bool {
 // another server.
 func (c *call) waitsForQuorum() bool {
 	_, hasTimeout := c.params["timeout"]
-	mayBeStale := !c.route.writes() && !c.route.neverStale && !queryParam(c, strongParam.name, false)
-	return (hasTimeout || c.wait() > 0 || !c.collection.wasOnline.Load()) && !mayBeStale && !c.failsOver()
+	mayBeStale := !c.route.writes() && !c.route.neverStale && !queryParam(c.params, strongParam.name, false)
+	return (hasTimeout || c.params.wait() > 0 || !c.collection.wasOnline.Load()) && !mayBeStale && !c.failsOver()
 }
 
 // abortsWithoutQuorum reports whether the call fails as soon as the quorum is lost. A write that the client cannot repeat
@@ -129,15 +126,13 @@ func (c *call) abortsWithoutQuorum() bool {
 	return mayRepeat && !c.stale && !c.waitsForQuorum()
 }
 
-// openCollection sets c.collection, unless it is set, and waits until the collection can serve the call. The caller must
-// call release, also after an error.
-func (c *call) openCollection(ctx context.Context, k *kind, name string) (err error) {
-	if c.collection == nil {
-		if c.collection, err = c.handles.get(ctx, k, name); err != nil {
-			return err
-		}
+// openCollection acquires c.collection, and waits until it can serve the call. The caller must release
+// it, also after an error.
+func (c *call) openCollection(ctx context.Context, k *kind, name string) error {
+	if err := c.collection.acquire(ctx, &c.handles, k, name); err != nil {
+		return err
 	}
-	cached := c.collection
+	cached := c.collection.cachedCollection
 	if c.stale && cached.wasOnline.Load() || cached.Connection().Online {
 		return nil
 	}
@@ -152,7 +147,7 @@ func (c *call) openCollection(ctx context.Context, k *kind, name string) (err er
 	case c.stale:
 		return nil
 	case !c.waitsForQuorum():
-		return c.offline(effectNone)
+		return c.collection.offline(effectNone)
 	case c.waitEnd.IsZero():
 		return cached.Online(ctx)
 	}
@@ -170,26 +165,12 @@ func (c *call) accessDenied(ctx context.Context, k *kind, cause error) error {
 	return errorf(functions.PermissionDenied, "%v", cause)
 }
 
-// release returns the call's collection to the cache.
-func (c *call) release() {
-	if c.collection != nil {
-		c.handles.put(c.collection)
-		c.collection, c.types = nil, nil
-	}
-}
-
 // noQuorum is the reason for an outage that has just ended.
 const noQuorum = "no quorum was reachable"
 
-// offline returns the error for a collection whose quorum is unreachable.
-func (c *call) offline(e effect) *problem {
-	key, reason := c.collection.key, cmp.Or(c.collection.Connection().Reason, noQuorum)
-	return &problem{Code: codeName(functions.Unavailable), Message: fmt.Sprintf("the %s %q is offline: %s", key.kind, key.name, reason), Effect: e}
-}
-
 // isOffline reports whether err, which annotate has returned, is due to an unreachable quorum.
 func (c *call) isOffline(err error) bool {
-	return err != nil && c.collection != nil && toProblem(err).Code == codeName(functions.Unavailable) && c.baseCtx.Err() == nil
+	return err != nil && c.collection.isHeld() && toProblem(err).Code == codeName(functions.Unavailable) && c.baseCtx.Err() == nil
 }
 
 // annotate adds advice to a type error, and replaces a timeout with the reason why the collection is offline. aborted is
@@ -201,48 +182,18 @@ func (c *call) annotate(err error, aborted bool) error {
 	case c.rejectedByStringType(err):
 		p.Message += stringTypeAdvice
 		return p
-	case c.collection == nil || !interrupted || isUnsupported(err):
+	case !c.collection.isHeld() || !interrupted || isUnsupported(err):
 		return err
 	case c.baseCtx.Err() != nil:
 		return &problem{Code: codeName(functions.Unavailable), Message: context.Cause(c.baseCtx).Error(), Effect: p.Effect}
 	case aborted || !c.collection.Connection().Online:
-		return c.offline(p.Effect)
+		return c.collection.offline(p.Effect)
 	default:
 		return err
 	}
 }
 
-// loadTypes sets c.types.
-func (c *call) loadTypes(ctx context.Context) error {
-	c.types = c.collection.types.Load()
-	if c.types != nil {
-		return nil
-	}
-	s, err := c.collection.Status(ctx)
-	if err != nil {
-		return err
-	}
-	c.types = &s
-	if s.Values != nil {
-		c.collection.types.Store(&s) // Later declarations only add versions of these types.
-	}
-	return nil
-}
-
-// untyped reports whether no program has declared the types of the call's collection, which is therefore empty.
-func (c *call) untyped() bool { return c.types.Values == nil }
-
-// hasStaleSchema reports whether err may be due to the cached client using an outdated version of the value type. A
-// client keeps the version that was current at its first write.
-func (c *call) hasStaleSchema(ctx context.Context, err error) bool {
-	if _, ok := errors.AsType[*codec.FieldError](err); !ok || c.types == nil {
-		return false
-	}
-	s, err := c.collection.Status(ctx)
-	return err == nil && len(s.Values) > len(c.types.Values)
-}
-
 // key returns the key in the path as JSON.
 func (c *call) key() (collections.JSON, error) {
-	return parseKey(c.types.Keys, c.pathParams[keyParam])
+	return parseKey(c.collection.types.Keys, c.pathParams[keyParam])
 }

@@ -186,7 +186,7 @@ func (c *call) serveOnce(ctx context.Context) (response, error) {
 // effect afterwards. If one already has, skipWrite returns its outcome with the previous value, and sets applied.
 func (c *call) skipWrite(ctx context.Context) (o writeResult, applied bool, err error) {
 	if !c.keyed {
-		return writeResult{Version: c.types.Version}, false, nil
+		return writeResult{Version: c.collection.types.Version}, false, nil
 	}
 	first, err := clientopt.Skip(ctx, c.collection.Client)
 	return writeResult{Value: collections.JSON(first.Value), Version: collections.Version(first.Version), Evicted: first.Evicted}, first.Applied, err
@@ -194,7 +194,7 @@ func (c *call) skipWrite(ctx context.Context) (o writeResult, applied bool, err 
 
 // remove performs a write that only removes elements. In a collection without types, it has nothing to do.
 func remove[T any](ctx context.Context, c *call, write func() (collections.Outcome[T], error)) (collections.Outcome[T], error) {
-	if !c.untyped() {
+	if !c.collection.untyped() {
 		return write()
 	}
 	o, applied, err := c.skipWrite(ctx)

@@ -126,7 +126,7 @@ func listList(ctx context.Context, c *call) (response, error) {
 	if after, ok := c.params["after"].(int); ok {
 		from = max(after+1, after) // The sum can overflow a 32-bit int.
 	}
-	page, err := handleOf[*jsonList](c).Page(ctx, from, c.limit())
+	page, err := handleOf[*jsonList](c).Page(ctx, from, c.params.limit())
 	out := elements{Elements: make([]json.RawMessage, len(page.Items)), Version: page.Version}
 	for i, x := range page.Items {
 		out.Elements[i] = rawJSON(x.Value)
@@ -147,7 +147,7 @@ func pushBack(ctx context.Context, c *call) (response, error) {
 
 func popElement(ctx context.Context, c *call) (response, error) {
 	return writeResponse(remove(ctx, c, func() (writeResult, error) {
-		if queryParam(c, "last", false) {
+		if queryParam(c.params, "last", false) {
 			return handleOf[*jsonList](c).PopBack(ctx)
 		}
 		return handleOf[*jsonList](c).PopFront(ctx)
@@ -278,7 +278,7 @@ func storeOnce(ctx context.Context, c *call) (response, error) {
 }
 
 func addToCell(ctx context.Context, c *call) (response, error) {
-	c.defaultIncrement()
+	c.body.defaultIncrement()
 	n, err := c.bodyValue(ctx)
 	if err != nil {
 		return response{}, err

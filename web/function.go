@@ -83,8 +83,8 @@ func callFunction(ctx context.Context, c *call) (response, error) {
 	if strings.HasPrefix(s.Request, "{") {
 		argument = json.RawMessage("{}")
 	}
-	if len(c.body) > 0 || s.Request == "string" {
-		v, err := c.bodyAs(s.RequestCodec + " " + s.Request)
+	if len(c.body.data) > 0 || s.Request == "string" {
+		v, err := c.body.as(s.RequestCodec + " " + s.Request)
 		if err != nil {
 			return response{}, err
 		}

@@ -74,8 +74,8 @@ func takeCall(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	lease := min(queryParam(c, "lease", defaultCallLease), maxTimeout)
-	taken, err := broker.Take(ctx, name, min(queryParam(c, "wait", defaultCallWait), maxTimeout), lease)
+	lease := min(queryParam(c.params, "lease", defaultCallLease), maxTimeout)
+	taken, err := broker.Take(ctx, name, min(queryParam(c.params, "wait", defaultCallWait), maxTimeout), lease)
 	switch {
 	case errors.Is(err, callbroker.ErrServedByProgram):
 		return response{}, errorf(functions.AlreadyExists, "cannot serve %q: %v; use another server", name, err)
@@ -96,7 +96,7 @@ func extendCall(ctx context.Context, c *call) (response, error) {
 }
 
 func endCall(ctx context.Context, c *call) (response, error) {
-	report, err := parseCallResult(c.trimmedBody())
+	report, err := parseCallResult(c.body.trimmed())
 	if err != nil {
 		return response{}, err
 	}

@@ -33,12 +33,12 @@ type cachedCollection struct {
 	*jsoncollection.Conn
 	err error
 
-	period       atomic.Pointer[context.Context]    // see reachable
-	listeners    atomic.Int64                       // requests that need to learn of an outage quickly
-	wasOnline    atomic.Bool                        // the collection has been online since it was opened
-	types        atomic.Pointer[collections.Status] // cached by call.loadTypes; nil until the types are declared
-	largeValues  occurrence                         // a large value was read or written
-	deduplicates atomic.Bool                        // the collection stores idempotency keys, or this server has sent one
+	period        atomic.Pointer[context.Context]    // see reachable
+	listeners     atomic.Int64                       // requests that need to learn of an outage quickly
+	wasOnline     atomic.Bool                        // the collection has been online since it was opened
+	declaredTypes atomic.Pointer[collections.Status] // cached by heldCollection.loadTypes; nil until the types are declared
+	largeValues   occurrence                         // a large value was read or written
+	deduplicates  atomic.Bool                        // the collection stores idempotency keys, or this server has sent one
 }
 
 const (

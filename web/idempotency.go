@@ -268,6 +268,6 @@ func digestOf(c *call) [sha256.Size]byte {
 	add(h.Get("Content-Type"))
 	add(strongETag(h.Get("If-Match")))
 	add(h.Get("If-None-Match"))
-	*buffer = append(*buffer, c.body...)
+	*buffer = append(*buffer, c.body.data...)
 	return sha256.Sum256(*buffer)
 }

@@ -2,7 +2,6 @@ package web
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"strconv"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
@@ -83,22 +81,16 @@ func jobRoutes() []*route {
 	}
 }
 
-// lease returns the lease duration that the client requested.
-func (c *call) lease() time.Duration { return min(queryParam(c, "lease", defaultLease), maxLease) }
-
-// delay returns the value of delayParam.
-func (c *call) delay() time.Duration { return queryParam(c, "delay", time.Duration(0)) }
-
 func takeJob(ctx context.Context, c *call) (response, error) {
 	q := handleOf[*jsonQueue](c)
-	j, ok, err := q.TakeLease(ctx, c.lease(), c.wait())
+	j, ok, err := q.TakeLease(ctx, c.params.lease(), c.params.wait())
 	if err != nil || !ok {
 		return response{}, grantError(err)
 	}
 	if err := c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return q.FailLease(ctx, j.Token, collections.Snooze(0)) }); err != nil {
 		return response{}, err
 	}
-	out := job{ID: jobID(j.Attempt, j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: c.lease().Milliseconds()}
+	out := job{ID: jobID(j.Attempt, j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: c.params.lease().Milliseconds()}
 	out.Enqueued, out.LastError, out.Trace = j.Enqueued, j.LastError, traceContextOf(j.TraceContext(context.Background()))
 	return response{value: out}, nil
 }
@@ -151,19 +143,19 @@ func doneJob(ctx context.Context, c *call) (response, error) {
 
 func returnJob(ctx context.Context, c *call) (response, error) {
 	_, token := c.jobID()
-	return c.jobResponse(c.jobs().ReleaseLease(ctx, token, c.delay()))
+	return c.jobResponse(c.jobs().ReleaseLease(ctx, token, c.params.delay()))
 }
 
 func snoozeJob(ctx context.Context, c *call) (response, error) {
 	_, token := c.jobID()
-	return c.jobResponse(c.jobs().FailLease(ctx, token, collections.Snooze(c.delay())))
+	return c.jobResponse(c.jobs().FailLease(ctx, token, collections.Snooze(c.params.delay())))
 }
 
 // extendJob extends the lease of a job. If a managed queue's job was replaced or removed, the request fails but still
 // extends the claim, so that the replacement does not start before the worker has stopped.
 func extendJob(ctx context.Context, c *call) (response, error) {
 	_, token := c.jobID()
-	return c.jobResponse(c.jobs().ExtendLease(ctx, token, c.lease()))
+	return c.jobResponse(c.jobs().ExtendLease(ctx, token, c.params.lease()))
 }
 
 // unmanagedBackoff replaces the retry policy while a member runs a release without managed queues.
@@ -171,16 +163,16 @@ var unmanagedBackoff = backoff.Exponential(time.Second, 5*time.Minute)
 
 // failJob reports a failed attempt. Only its parameters make the queue managed.
 func failJob(ctx context.Context, c *call) (response, error) {
-	message, err := c.errorMessage()
+	message, err := c.body.errorMessage()
 	if err != nil {
 		return response{}, err
 	}
 	q, cause := handleOf[*jsonQueue](c), errors.New(message)
 	attempt, token := c.jobID()
 	switch {
-	case queryParam(c, "permanent", false):
+	case queryParam(c.params, "permanent", false):
 		return c.jobResponse(c.managedError(q.FailLease(ctx, token, collections.Permanent(cause))))
-	case queryParam(c, "backoff", false) || c.keyed: // A queue that stores idempotency keys is managed.
+	case queryParam(c.params, "backoff", false) || c.keyed: // A queue that stores idempotency keys is managed.
 		if err = q.FailLease(ctx, token, cause); isUnsupported(err) && !c.keyed {
 			err = q.ReleaseLease(ctx, token, unmanagedBackoff.Delay(max(attempt, 1), 0.5))
 		}
@@ -203,19 +195,6 @@ func (c *call) managedError(err error) error {
 		return errorf(functions.FailedPrecondition, "%v", err)
 	}
 	return err
-}
-
-// errorMessage returns the body of a fail request, which is plain text or a JSON string.
-func (c *call) errorMessage() (string, error) {
-	body := input.StripBOM(c.body)
-	if c.plain || c.binary || len(body) == 0 {
-		return string(body), nil
-	}
-	var message string
-	if json.Unmarshal(body, &message) != nil {
-		return "", invalidf("", "the body must be the error message, as a JSON string or as plain text")
-	}
-	return message, nil
 }
 
 // deadLetterHandler returns a route handler that applies an operation to all dead letters.
@@ -241,24 +220,8 @@ func jobPolicyOf(p collections.JobPolicy) jobPolicy {
 	return jobPolicy{p.MaxAttempts, duration(p.Backoff), duration(p.MaxBackoff), p.Multiplier, p.Jitter, duration(p.FailedTTL), p.MaxFailed}
 }
 
-// policyInBody returns the valid policy in the request body.
-func (c *call) policyInBody() (collections.JobPolicy, error) {
-	var p jobPolicy
-	if err := c.decodeObject(&p); err != nil {
-		return collections.JobPolicy{}, err
-	}
-	policy := collections.JobPolicy{
-		MaxAttempts: p.MaxAttempts, Backoff: time.Duration(p.Backoff), MaxBackoff: time.Duration(p.MaxBackoff),
-		Multiplier: p.Multiplier, Jitter: p.Jitter, FailedTTL: time.Duration(p.FailedTTL), MaxFailed: p.MaxFailed,
-	}
-	if err := policy.Validate(); err != nil {
-		return policy, invalidf("", "%v", err)
-	}
-	return policy, nil
-}
-
 func setPolicy(ctx context.Context, c *call) (response, error) {
-	policy, err := c.policyInBody()
+	policy, err := c.body.policy()
 	if err != nil {
 		return response{}, err
 	}

@@ -112,11 +112,11 @@ func showLock(ctx context.Context, c *call) (response, error) {
 }
 
 func listHolders(ctx context.Context, c *call) (response, error) {
-	query := collections.PageQuery[string]{Limit: c.limit()}
+	query := collections.PageQuery[string]{Limit: c.params.limit()}
 	if after, ok := c.params[afterParam.name].(string); ok {
 		query.After = &after
 	}
-	if prefix := queryParam(c, prefixParam.name, ""); prefix != "" {
+	if prefix := queryParam(c.params, prefixParam.name, ""); prefix != "" {
 		query.Prefix = &prefix
 	}
 	page, err := handleOf[*collections.KeyedLockClient](c).Page(ctx, query)
@@ -135,7 +135,7 @@ func acquire(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	token, ok, err := l.AcquireLease(ctx, c.lease()+lockGrace, c.wait())
+	token, ok, err := l.AcquireLease(ctx, c.params.lease()+lockGrace, c.params.wait())
 	switch {
 	case err != nil:
 		return response{}, grantError(err)
@@ -156,7 +156,7 @@ func acquire(ctx context.Context, c *call) (response, error) {
 }
 
 func (c *call) heldResponse(token collections.LeaseToken) response {
-	return response{value: held{string(token), token.FencingToken(), c.lease().Milliseconds()}}
+	return response{value: held{string(token), token.FencingToken(), c.params.lease().Milliseconds()}}
 }
 
 // grantError explains the loss of a job or a lock that an earlier attempt with the same idempotency key was granted.
@@ -197,7 +197,7 @@ func (c *call) lockError(err error) error {
 func extendLock(ctx context.Context, c *call) (response, error) {
 	l, _ := c.locker() // The path has no key.
 	token := collections.LeaseToken(c.pathParams["id"])
-	return c.heldResponse(token), c.lockError(l.ExtendLease(ctx, token, c.lease()+lockGrace))
+	return c.heldResponse(token), c.lockError(l.ExtendLease(ctx, token, c.params.lease()+lockGrace))
 }
 
 func releaseLock(ctx context.Context, c *call) (response, error) {

@@ -99,15 +99,6 @@ func logProblem(err error) *problem {
 	return nil
 }
 
-// logPosition returns the value of a parameter that is a position, or def if the request does not have it.
-func (c *call) logPosition(name string, def collections.Position) (collections.Position, error) {
-	text, ok := c.params[name].(string)
-	if !ok {
-		return def, nil
-	}
-	return parseLogPosition(name, text)
-}
-
 // parseLogPosition parses a position. field names the parameter or header.
 func parseLogPosition(field, text string) (collections.Position, error) {
 	p, err := collections.ParsePosition(text)
@@ -148,7 +139,7 @@ func (c *call) logInfo(ctx context.Context) (logInfo, error) {
 
 func appendItem(ctx context.Context, c *call) (response, error) {
 	return c.appendToLog(ctx, func() ([]collections.JSON, error) {
-		value, err := c.bodyAs(c.types.Values[0])
+		value, err := c.body.as(c.collection.types.Values[0])
 		return []collections.JSON{value}, err
 	})
 }
@@ -170,7 +161,7 @@ func appendBatch(ctx context.Context, c *call) (response, error) {
 
 // appendToLog appends the values that body returns once the log has types. A first append declares JSON values.
 func (c *call) appendToLog(ctx context.Context, body func() ([]collections.JSON, error)) (response, error) {
-	if err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
+	if err := c.collection.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
 		return jsoncollection.TypedClient(logKind.Name, clientopt.JSON), nil
 	}); err != nil {
 		return response{}, err
@@ -197,18 +188,18 @@ func showSequence(ctx context.Context, c *call) (response, error) {
 
 // readLog returns a page without gaps. If retention overtakes the read, the page ends, and the next request fails.
 func readLog(ctx context.Context, c *call) (response, error) {
-	from, err := c.logPosition(fromParam.name, collections.Oldest())
+	from, err := c.params.logPosition(fromParam.name, collections.Oldest())
 	if err != nil {
 		return response{}, err
 	}
-	to, err := c.logPosition("to", collections.Next())
+	to, err := c.params.logPosition("to", collections.Next())
 	if err != nil {
 		return response{}, err
 	}
 	l, page, size := handleOf[*jsonLog](c), logPage{Items: []logItem{}}, 0
 	for item, err := range l.Read(ctx, from, to) {
 		trimmed := errors.Is(err, collections.ErrTrimmed)
-		page.More = len(page.Items) == c.limit() || size >= maxLogPageBytes || trimmed && len(page.Items) > 0
+		page.More = len(page.Items) == c.params.limit() || size >= maxLogPageBytes || trimmed && len(page.Items) > 0
 		if page.More {
 			break
 		}

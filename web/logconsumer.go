@@ -137,7 +137,7 @@ func (c *call) cursor() *collections.Cursor[collections.JSON] {
 
 // workers returns the worker group in the path, with the order that the request names.
 func (c *call) workers(opts ...collections.WorkersOption) *collections.Workers[collections.JSON] {
-	if field := queryParam(c, orderByParam.name, ""); field != "" {
+	if field := queryParam(c.params, orderByParam.name, ""); field != "" {
 		opts = append(opts, collections.OrderBy(field))
 	}
 	return handleOf[*jsonLog](c).Workers(c.pathParams["group"], opts...)
@@ -145,7 +145,7 @@ func (c *call) workers(opts ...collections.WorkersOption) *collections.Workers[c
 
 // startingWorkers is like workers, for a request that may create the group at a position that it names.
 func (c *call) startingWorkers() (*collections.Workers[collections.JSON], error) {
-	start, err := c.logPosition(startParam.name, collections.Oldest())
+	start, err := c.params.logPosition(startParam.name, collections.Oldest())
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func (c *call) consumer() consumer {
 }
 
 func seekConsumer(ctx context.Context, c *call) (response, error) {
-	to, err := parseLogPosition(seekParam.name, queryParam(c, seekParam.name, ""))
+	to, err := parseLogPosition(seekParam.name, queryParam(c.params, seekParam.name, ""))
 	if err == nil {
 		err = c.consumer().Seek(ctx, to)
 	}
@@ -194,7 +194,7 @@ func showCursor(ctx context.Context, c *call) (response, error) {
 
 func acquireCursor(ctx context.Context, c *call) (response, error) {
 	cursor := c.cursor()
-	lease, ok, err := cursor.AcquireLease(ctx, c.lease(), c.wait())
+	lease, ok, err := cursor.AcquireLease(ctx, c.params.lease(), c.params.wait())
 	switch {
 	case err != nil:
 		return response{}, err
@@ -202,7 +202,7 @@ func acquireCursor(ctx context.Context, c *call) (response, error) {
 		return response{}, errorf(functions.Aborted, "the cursor %.80q has another reader", c.pathParams["cursor"])
 	}
 	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return cursor.ReleaseLease(ctx, lease.Token) })
-	return response{value: heldCursor{string(lease.Token), lease.From, lease.Offset, c.lease().Milliseconds()}}, err
+	return response{value: heldCursor{string(lease.Token), lease.From, lease.Offset, c.params.lease().Milliseconds()}}, err
 }
 
 // cursorResponse returns the response to an operation on the lease in the path.
@@ -224,7 +224,7 @@ func commitCursor(ctx context.Context, c *call) (response, error) {
 }
 
 func extendCursor(ctx context.Context, c *call) (response, error) {
-	return c.cursorResponse(c.cursor().ExtendLease(ctx, collections.LeaseToken(c.pathParams["id"]), c.lease()))
+	return c.cursorResponse(c.cursor().ExtendLease(ctx, collections.LeaseToken(c.pathParams["id"]), c.params.lease()))
 }
 
 func releaseCursor(ctx context.Context, c *call) (response, error) {
@@ -256,7 +256,7 @@ func getWorkersPolicy(ctx context.Context, c *call) (response, error) {
 }
 
 func setWorkersPolicy(ctx context.Context, c *call) (response, error) {
-	policy, err := c.policyInBody()
+	policy, err := c.body.policy()
 	if err != nil {
 		return response{}, err
 	}
@@ -272,21 +272,21 @@ func takeItem(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	j, ok, err := w.TakeLease(ctx, c.lease(), c.wait())
+	j, ok, err := w.TakeLease(ctx, c.params.lease(), c.params.wait())
 	if err != nil || !ok {
 		return response{}, err
 	}
 	err = c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return w.FailLease(ctx, j.Token, collections.Snooze(0)) })
-	return response{value: logJob{jobID(j.Attempt, j.Token), itemOf(j.Item, nil), j.Attempt, c.lease().Milliseconds(), j.LastError, j.Identity}}, err
+	return response{value: logJob{jobID(j.Attempt, j.Token), itemOf(j.Item, nil), j.Attempt, c.params.lease().Milliseconds(), j.LastError, j.Identity}}, err
 }
 
 func failItem(ctx context.Context, c *call) (response, error) {
-	message, err := c.errorMessage()
+	message, err := c.body.errorMessage()
 	if err != nil {
 		return response{}, err
 	}
 	cause := errors.New(message)
-	if queryParam(c, "permanent", false) {
+	if queryParam(c.params, "permanent", false) {
 		cause = collections.Permanent(cause)
 	}
 	_, token := c.jobID()
@@ -299,9 +299,9 @@ func listFailedItems(ctx context.Context, c *call) (response, error) {
 		switch {
 		case err != nil:
 			return response{}, err
-		case f.Item.Offset <= queryParam(c, "after", uint64(0)):
+		case f.Item.Offset <= queryParam(c.params, "after", uint64(0)):
 			continue
-		case len(page.Items) == c.limit() || size >= maxLogPageBytes:
+		case len(page.Items) == c.params.limit() || size >= maxLogPageBytes:
 			page.Next = strconv.FormatUint(page.Items[len(page.Items)-1].Offset, 10)
 			return response{value: page}, nil
 		}

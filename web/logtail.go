@@ -61,7 +61,7 @@ type tailStart struct {
 }
 
 func serveTail(out http.ResponseWriter, c *call) error {
-	from, err := c.logPosition(fromParam.name, collections.Oldest())
+	from, err := c.params.logPosition(fromParam.name, collections.Oldest())
 	if id := c.http.Header.Get("Last-Event-ID"); id != "" {
 		from, err = parseLogPosition("Last-Event-ID", id)
 	}
@@ -73,7 +73,7 @@ func serveTail(out http.ResponseWriter, c *call) error {
 		return err
 	}
 	defer end()
-	defer c.release()
+	defer c.collection.release(&c.handles)
 	start, err := c.startTail(s.ctx, from)
 	// An EventSource reconnects after an event stream has ended, but not after an error status.
 	if err != nil && (c.heartbeat != 0 || toProblem(err).httpStatus() < http.StatusInternalServerError) {
@@ -138,7 +138,7 @@ func (t *logTail) run(start tailStart) error {
 		defer cancel()
 		t.output.run(ctx)
 	})
-	defer t.endWithoutQuorum(t.collection, cancel)()
+	defer t.endWithoutQuorum(t.collection.cachedCollection, cancel)()
 	_, err := t.output.add(start.id.String(), startEvent{"start", start.offset})
 	for err == nil {
 		if !t.collection.largeValues.recent() || t.next >= t.end(ctx) { // Otherwise the next item may be large.

@@ -97,17 +97,14 @@ func listMap(ctx context.Context, c *call) (response, error) {
 	return response{value: out}, err
 }
 
-// limit returns the page size.
-func (c *call) limit() int { return min(queryParam(c, "limit", defaultLimit), maxLimit) }
-
 // pageQuery returns the page of a map or a set that the prefix, after and limit parameters select.
 func (c *call) pageQuery() (query collections.PageQuery[collections.JSON], err error) {
-	query.Limit = c.limit()
-	if c.untyped() {
+	query.Limit = c.params.limit()
+	if c.collection.untyped() {
 		return query, nil
 	}
-	if prefix := queryParam(c, "prefix", ""); prefix != "" {
-		if typ := jsoncollection.TypeDescription(c.types.Keys); typ != "string" {
+	if prefix := queryParam(c.params, "prefix", ""); prefix != "" {
+		if typ := jsoncollection.TypeDescription(c.collection.types.Keys); typ != "string" {
 			return query, invalidf("prefix", "prefix requires string keys, but the key type is %s", typ)
 		}
 		text, err := jsonString(prefix)
@@ -118,7 +115,7 @@ func (c *call) pageQuery() (query collections.PageQuery[collections.JSON], err e
 	}
 	if after, ok := c.params["after"].(string); ok {
 		query.After = new(collections.JSON)
-		*query.After, err = parseKey(c.types.Keys, after)
+		*query.After, err = parseKey(c.collection.types.Keys, after)
 	}
 	return query, err
 }
@@ -190,11 +187,11 @@ func (c *call) bodyValue(ctx context.Context) (collections.JSON, error) {
 	if err := c.ensureTypes(ctx); err != nil {
 		return "", err
 	}
-	return c.bodyAs(c.types.Values[0])
+	return c.body.as(c.collection.types.Values[0])
 }
 
 func (c *call) putOptions() []collections.PutOption {
-	if ttl := queryParam(c, "ttl", time.Duration(0)); ttl > 0 {
+	if ttl := queryParam(c.params, "ttl", time.Duration(0)); ttl > 0 {
 		return []collections.PutOption{collections.TTL(ttl)}
 	}
 	return nil
@@ -224,15 +221,8 @@ func (c *call) deleteKey(ctx context.Context,
 	})
 }
 
-// defaultIncrement replaces an empty request body with 1.
-func (c *call) defaultIncrement() {
-	if len(c.body) == 0 {
-		c.body = []byte("1")
-	}
-}
-
 func addToEntry(ctx context.Context, c *call) (response, error) {
-	c.defaultIncrement()
+	c.body.defaultIncrement()
 	key, n, err := c.keyAndValue(ctx)
 	if err != nil {
 		return response{}, err

@@ -56,7 +56,7 @@ const (
 
 func getOpenAPI(ctx context.Context, c *call) (response, error) {
 	timeout := describeTimeout
-	if queryParam(c, "all", false) {
+	if queryParam(c.params, "all", false) {
 		timeout = describeAllTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -287,7 +287,7 @@ func (c *call) collectTypes(ctx context.Context) []typedResource {
 			path += "/{position}"
 		}
 		names := c.advertised(k.namesAt)
-		if !queryParam(c, "all", false) {
+		if !queryParam(c.params, "all", false) {
 			local := k.namesAt(c.net.Discovery().Catalog().Local())
 			names = slices.DeleteFunc(names, func(name string) bool {
 				return !slices.Contains(local, name) && !c.handles.has(collectionKey{k.Name, name})

@@ -67,8 +67,8 @@ func queueRoutes() []*route {
 }
 
 func listQueue(ctx context.Context, c *call) (response, error) {
-	query := collections.JobQuery{Skip: queryParam(c, "after", 0), Limit: c.limit()}
-	if state := queryParam(c, "state", ""); state != "" {
+	query := collections.JobQuery{Skip: queryParam(c.params, "after", 0), Limit: c.params.limit()}
+	if state := queryParam(c.params, "state", ""); state != "" {
 		i := slices.IndexFunc(jobStates, func(s collections.JobState) bool { return s.String() == state })
 		if i < 0 {
 			return response{}, invalidf("state", "unknown state %.40q; use one of ready, delayed, taken, failed", state)
@@ -142,31 +142,31 @@ func (c *call) push(ctx context.Context, keyText string) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	key, err := parseKey(c.types.Keys, keyText)
+	key, err := parseKey(c.collection.types.Keys, keyText)
 	if err != nil {
 		return response{}, err
 	}
-	priority, err := parseKey(c.types.Priorities, queryParam(c, "priority", "0"))
+	priority, err := parseKey(c.collection.types.Priorities, queryParam(c.params, "priority", "0"))
 	if err != nil {
 		return response{}, err
 	}
 	q := handleOf[*jsonQueue](c)
 	uniqueFor, hasUniqueFor := c.params["unique_for"].(time.Duration)
-	if queryParam(c, "unique", hasUniqueFor) || uniqueFor > 0 {
+	if queryParam(c.params, "unique", hasUniqueFor) || uniqueFor > 0 {
 		if err := c.rejectConditions(); err != nil {
 			return response{}, err
 		}
 		o, err := q.Enqueue(ctx, collections.JobSpec[collections.JSON, collections.JSON, collections.JSON]{
-			Priority: priority, Key: key, Value: value, Delay: c.delay(), Unique: true, UniqueFor: uniqueFor,
+			Priority: priority, Key: key, Value: value, Delay: c.params.delay(), Unique: true, UniqueFor: uniqueFor,
 		})
 		return response{value: outcome{OK: o.OK, Version: o.Version}}, c.managedError(err)
 	}
 	return c.conditionalWrite(ctx, &writeOp{
 		key: key, load: func() (collections.JSON, bool, error) { return q.Get(ctx, key) },
-		always:   func() (writeResult, error) { return q.PushAfter(ctx, c.delay(), priority, key, value) },
-		ifAbsent: func() (writeResult, error) { return q.PushIf(ctx, nil, c.delay(), priority, key, value) },
+		always:   func() (writeResult, error) { return q.PushAfter(ctx, c.params.delay(), priority, key, value) },
+		ifAbsent: func() (writeResult, error) { return q.PushIf(ctx, nil, c.params.delay(), priority, key, value) },
 		ifEqual: func(ctx context.Context, old collections.JSON) (writeResult, error) {
-			return q.PushIf(ctx, &old, c.delay(), priority, key, value)
+			return q.PushIf(ctx, &old, c.params.delay(), priority, key, value)
 		},
 	})
 }

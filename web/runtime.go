@@ -138,7 +138,7 @@ func changeDefinition(change func(*metastore.Store, context.Context, metastore.K
 		key, err := c.definitionKey(scope.Admin)
 		var config metastore.Config
 		if err == nil {
-			err = c.decodeSettings(&config)
+			err = c.body.decodeSettings(&config)
 		}
 		if err != nil {
 			return response{}, err
@@ -159,7 +159,7 @@ func deleteDefinition(ctx context.Context, c *call) (response, error) {
 
 func revokeToken(ctx context.Context, c *call) (response, error) {
 	var req revocation
-	if err := errors.Join(requireAccessToAll(scopesOf(c.http), scope.Admin), c.decodeSettings(&req)); err != nil {
+	if err := errors.Join(requireAccessToAll(scopesOf(c.http), scope.Admin), c.body.decodeSettings(&req)); err != nil {
 		return response{}, toProblem(err)
 	}
 	token := jwt.Token{ID: input.Setting(req.ID)}
@@ -177,26 +177,6 @@ func revokeToken(ctx context.Context, c *call) (response, error) {
 		return response{}, invalidf("id", "%v", err)
 	}
 	return response{value: revocation{ID: token.ID}}, metastoreProblem(c.meta.Revoke(ctx, token.ID, token.Expires))
-}
-
-// decodeSettings decodes a body that is empty or a JSON object with the fields of v.
-func (c *call) decodeSettings(v any) error {
-	body := c.trimmedBody()
-	if len(body) == 0 {
-		return nil
-	}
-	in := json.NewDecoder(bytes.NewReader(body))
-	in.DisallowUnknownFields()
-	err := in.Decode(v)
-	switch e, mistyped := errors.AsType[*json.UnmarshalTypeError](err); {
-	case mistyped && e.Field != "":
-		return invalidf(e.Field, "the field %s cannot be %s", e.Field, e.Value)
-	case mistyped || err == nil && in.InputOffset() < int64(len(body)):
-		return invalidf("", "the body must be one JSON object")
-	case err != nil:
-		return invalidf("", "invalid body: %s", strings.TrimPrefix(err.Error(), "json: "))
-	}
-	return checkUniqueFields(body)
 }
 
 // checkUniqueFields returns an error if a valid JSON object repeats a field. Package json keeps only the last value, which

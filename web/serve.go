@@ -224,7 +224,7 @@ func (c *call) serve(query url.Values) (status int) {
 	c.warnKeyInPath(query)
 	err := c.checkScope()
 	if err == nil {
-		err = c.parseQuery(query)
+		c.params, err = c.route.parseQuery(query)
 	}
 	if err == nil {
 		err = c.parseHeartbeat()
@@ -337,7 +337,7 @@ func (c *call) acquireSlots() (free func(), err error) {
 	if isSafeMethod(c.http.Method) {
 		return releaseSlot, nil
 	}
-	releaseBody, err := c.readBody(c.w)
+	releaseBody, err := c.body.read(c.server, c.w, c.http)
 	if err != nil {
 		releaseSlot()
 		return nil, err
@@ -359,11 +359,8 @@ func (c *call) timeout() time.Duration {
 	if c.route.timeout != 0 {
 		def = c.route.timeout
 	}
-	return min(queryParam(c, "timeout", def), maxTimeout) + c.wait()
+	return min(queryParam(c.params, "timeout", def), maxTimeout) + c.params.wait()
 }
-
-// wait returns how long the client wants to wait for a job or a lock.
-func (c *call) wait() time.Duration { return min(queryParam(c, "wait", time.Duration(0)), maxTimeout) }
 
 // run calls the route handler with the request's timeout.
 func (c *call) run(ctx context.Context) (response, error) {

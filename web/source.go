@@ -41,14 +41,14 @@ func identifyWrite(ctx context.Context, c *call) (context.Context, error) {
 	case !c.route.writes() || c.route.repeatable:
 		return nil, nil
 	case has(itemParam) || has(stepParam):
-		item, step := queryParam(c, itemParam.name, ""), queryParam(c, stepParam.name, "")
+		item, step := queryParam(c.params, itemParam.name, ""), queryParam(c.params, stepParam.name, "")
 		if item == "" || step == "" || has(sourceParam) || has(sequenceParam) || has(previousParam) {
 			return nil, invalidf(itemParam.name, "the parameters item and step require each other, and exclude source, sequence and previous")
 		}
 		return collections.ItemIdentity(item).ExactlyOnce(ctx, step), nil
 	case has(sequenceParam):
 		source, err := sourceOf(c)
-		previous, sequence := queryParam(c, previousParam.name, uint64(0)), queryParam(c, sequenceParam.name, uint64(0))
+		previous, sequence := queryParam(c.params, previousParam.name, uint64(0)), queryParam(c.params, sequenceParam.name, uint64(0))
 		return collections.WithSequenceAfter(ctx, source, previous, sequence), err
 	case has(previousParam), has(sourceParam) && slices.Contains(c.route.params, sequenceParam):
 		return nil, invalidf(sequenceParam.name, "source and previous require the parameter sequence")
@@ -78,11 +78,11 @@ func serveIdentified(ctx context.Context, c *call) (response, error) {
 
 // stableItemKey returns text that is the same in all requests for one item and step, or "" if the call names no item.
 func stableItemKey(c *call) string {
-	stable, _, _ := strings.Cut(queryParam(c, itemParam.name, ""), ".")
+	stable, _, _ := strings.Cut(queryParam(c.params, itemParam.name, ""), ".")
 	if stable == "" {
 		return ""
 	}
-	return stable + "." + queryParam(c, stepParam.name, "")
+	return stable + "." + queryParam(c.params, stepParam.name, "")
 }
 
 // sequenceProblem converts the errors of sequence numbers. It returns nil for other errors.
@@ -98,7 +98,7 @@ func sequenceProblem(err error) *problem {
 
 // sourceOf returns the value of sourceParam, which is required.
 func sourceOf(c *call) (string, error) {
-	source := queryParam(c, sourceParam.name, "")
+	source := queryParam(c.params, sourceParam.name, "")
 	if input.Text(source) == "" || len(source) > collections.MaxIdempotencyKey {
 		return "", invalidf(sourceParam.name, "the parameter source must have 1 to %d bytes", collections.MaxIdempotencyKey)
 	}
@@ -134,10 +134,10 @@ func sourceRoutes() (routes []*route) {
 }
 
 func listSources(ctx context.Context, c *call) (response, error) {
-	page, after := sourcePage{Sources: []sourceInfo{}}, queryParam(c, "after", "")
+	page, after := sourcePage{Sources: []sourceInfo{}}, queryParam(c.params, "after", "")
 	truncate := func() {
 		slices.SortFunc(page.Sources, func(a, b sourceInfo) int { return cmp.Compare(a.Name, b.Name) })
-		end := min(c.limit(), len(page.Sources))
+		end := min(c.params.limit(), len(page.Sources))
 		for end < len(page.Sources) && page.Sources[end].Name == page.Sources[end-1].Name { // A page never ends within a name.
 			end++
 		}
@@ -153,7 +153,7 @@ func listSources(ctx context.Context, c *call) (response, error) {
 			continue
 		}
 		page.Sources = append(page.Sources, sourceInfo(s))
-		if len(page.Sources)%(2*c.limit()) == 0 {
+		if len(page.Sources)%(2*c.params.limit()) == 0 {
 			truncate()
 		}
 	}
@@ -162,6 +162,6 @@ func listSources(ctx context.Context, c *call) (response, error) {
 }
 
 func deleteSource(ctx context.Context, c *call) (response, error) {
-	ok, err := c.collection.DeleteSource(ctx, queryParam(c, sourceParam.name, ""))
+	ok, err := c.collection.DeleteSource(ctx, queryParam(c.params, sourceParam.name, ""))
 	return response{value: outcome{OK: ok}}, err
 }

@@ -48,7 +48,7 @@ func getStatus(ctx context.Context, c *call) (response, error) {
 		if w == nil {
 			return response{}, context.Cause(c.baseCtx)
 		}
-		state, changed := w.State(queryParam(c, "brief", false))
+		state, changed := w.State(queryParam(c.params, "brief", false))
 		if state != nil {
 			return response{value: json.RawMessage(state)}, nil
 		}
@@ -62,7 +62,7 @@ func getStatus(ctx context.Context, c *call) (response, error) {
 
 // subscribeStatus subscribes to the status of the network. A slow subscriber skips to the latest status.
 func (s *subscriber) subscribeStatus() (*subscription, error) {
-	name, brief := "status", queryParam(s.call, "brief", false)
+	name, brief := "status", queryParam(s.params, "brief", false)
 	if brief {
 		name = "status, brief"
 	}

@@ -42,15 +42,15 @@ func publish(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	switch {
-	case c.plain:
-		err = p.SendText(ctx, string(c.body))
-	case c.binary:
+	case c.body.plain:
+		err = p.SendText(ctx, string(c.body.data))
+	case c.body.binary:
 		var text []byte
-		if text, err = json.Marshal(c.body); err == nil { // Base64
+		if text, err = json.Marshal(c.body.data); err == nil { // Base64
 			err = p.Send(ctx, text)
 		}
 	default:
-		err = p.Send(ctx, input.StripBOM(c.body))
+		err = p.Send(ctx, input.StripBOM(c.body.data))
 	}
 	if err != nil {
 		if s := p.Status(); ctx.Err() != nil && s.Reason != "" {

@@ -132,13 +132,13 @@ func serveEvents(out http.ResponseWriter, c *call) error {
 
 // subscribeAll creates a subscription for each "of" parameter of the request.
 func (s *subscriber) subscribeAll() error {
-	names := queryParam(s.call, "of", []string(nil))
+	names := queryParam(s.params, "of", []string(nil))
 	if len(names) == 0 || len(names) > maxSubscriptions {
 		return invalidf("of", `got %d "of" parameters, want 1 to %d, such as of=maps/visits`, len(names), maxSubscriptions)
 	}
 	after := s.http.Header.Get("Last-Event-ID")
 	if after == "" {
-		after = queryParam(s.call, "after", "")
+		after = queryParam(s.params, "after", "")
 	}
 	at := make([]string, len(names))
 	if after != "" {

@@ -50,14 +50,6 @@ func (d *duration) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// decodeObject is like decodeSettings, but requires a body.
-func (c *call) decodeObject(v any) error {
-	if len(c.trimmedBody()) == 0 {
-		return invalidf("", "the body must be one JSON object")
-	}
-	return c.decodeSettings(v)
-}
-
 type mapWrite = collections.MapWrite[collections.JSON, collections.JSON]
 
 // mapWrite validates and converts the transaction.
@@ -103,7 +95,7 @@ func countOperations(body jsonvalue.Raw) (n int, err error) {
 }
 
 func applyTransaction(ctx context.Context, c *call) (response, error) {
-	n, err := countOperations(c.trimmedBody())
+	n, err := countOperations(c.body.trimmed())
 	if err != nil {
 		return response{}, err
 	}
@@ -113,7 +105,7 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 	}
 	defer free()
 	var t transaction
-	if err := c.decodeObject(&t); err != nil {
+	if err := c.body.decodeObject(&t); err != nil {
 		return response{}, err
 	}
 	w, err := t.mapWrite()
@@ -121,7 +113,7 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 		return response{}, err
 	}
 	if len(w.Put) > 0 {
-		err := c.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
+		err := c.collection.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
 			return jsoncollection.TypedClient(mapKind.Name, clientopt.JSON), nil
 		})
 		if err != nil {
@@ -132,7 +124,7 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	if c.untyped() {
+	if c.collection.untyped() {
 		o.Value, o.OK = firstUnmetWhenEmpty(w)
 	}
 	if !o.OK {

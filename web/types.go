@@ -13,9 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
-	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
@@ -26,26 +24,8 @@ const (
 )
 
 // ensureTypes makes sure that the call's collection has types before a write; see inferTypes.
-func (c *call) ensureTypes(ctx context.Context) error { return c.declareTypes(ctx, c.inferTypes) }
-
-// declareTypes declares the types that choose returns, unless the collection has types or a program declares them within
-// declareTimeout. It updates c.types.
-func (c *call) declareTypes(ctx context.Context, choose func() (jsoncollection.ClientOpener, error)) error {
-	for start := time.Now(); c.untyped(); {
-		if time.Since(start) < declareTimeout {
-			if !backoff.Sleep(ctx, typesPollInterval) {
-				return context.Cause(ctx)
-			}
-		} else if typed, err := choose(); err != nil {
-			return err
-		} else if err := c.collection.DeclareTypes(ctx, typed); err != nil {
-			return err
-		}
-		if err := c.loadTypes(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
+func (c *call) ensureTypes(ctx context.Context) error {
+	return c.collection.declareTypes(ctx, c.inferTypes)
 }
 
 // valuesHeader is the request header with which a client asks that its first write declare JSON values.
@@ -55,16 +35,16 @@ const valuesHeader = "Mosaik-Values"
 // strings if the body is not sent as JSON, unless the write is an increment. Otherwise a string or a number declares its
 // own type, and anything else declares JSON values, as valuesHeader does. A value that is rejected declares nothing.
 func (c *call) inferTypes() (jsoncollection.ClientOpener, error) {
-	kind, body := c.collection.key.kind, c.trimmedBody()
+	kind, body := c.collection.key.kind, c.body.trimmed()
 	adds := strings.HasSuffix(c.route.path, "/add")
 	wanted := c.http.Header.Get(valuesHeader)
 	switch {
 	case wanted != "" && !strings.EqualFold(wanted, "json"):
 		return nil, invalidf(valuesHeader, "%s must be json, not %.40q", valuesHeader, wanted)
-	case kind == setKind.Name, wanted == "" && !adds && (c.plain || c.binary || isString(body)):
+	case kind == setKind.Name, wanted == "" && !adds && (c.body.plain || c.body.binary || isString(body)):
 		return jsoncollection.TypedClient(kind, clientopt.Strings), nil
 	}
-	text, err := c.bodyAs(jsonvalue.Type)
+	text, err := c.body.as(jsonvalue.Type)
 	var value jsonvalue.Raw
 	if err == nil {
 		value, err = jsonvalue.Canonical(nil, []byte(text))
@@ -96,9 +76,6 @@ func (c *call) hasEarlierForm() bool {
 	return keyInPath || isFromEarlierClient(c.http, c.idempotencyKey)
 }
 
-// trimmedBody returns the request body without a byte-order mark and surrounding white space.
-func (c *call) trimmedBody() []byte { return bytes.TrimSpace(input.StripBOM(c.body)) }
-
 func isString(text []byte) bool { return json.Valid(text) && text[0] == '"' }
 
 // stringTypeAdvice is appended to the errors that rejectedByStringType detects.
@@ -107,14 +84,14 @@ const stringTypeAdvice = ". The type was set by the first write or by a Go progr
 
 // rejectedByStringType reports whether a write failed because the collection's values are strings.
 func (c *call) rejectedByStringType(err error) bool {
-	if c.types == nil {
+	if c.collection.types == nil {
 		return false
 	}
-	body := c.trimmedBody()
-	other := errors.Is(err, codec.ErrValue) && !c.plain && !c.binary && json.Valid(body) && !isString(body)
+	body := c.body.trimmed()
+	other := errors.Is(err, codec.ErrValue) && !c.body.plain && !c.body.binary && json.Valid(body) && !isString(body)
 	if !other && !errors.Is(err, collections.ErrNotNumbers) {
 		return false
 	}
-	values := c.types.Values
+	values := c.collection.types.Values
 	return len(values) > 0 && jsoncollection.TypeDescription(values[0]) == "string"
 }

@@ -7,11 +7,9 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/mosaik-go/mosaik/codec"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/jsonvalue"
 )
 
 // rawJSON embeds a JSON value in a response. The empty value is encoded as null.
@@ -35,48 +33,6 @@ func parseKey(typ, part string) (collections.JSON, error) {
 		return collections.JSON(part), nil
 	}
 	return jsonString(part)
-}
-
-// bodyAs converts the request body to JSON for the type typ. A body that is not declared as JSON is used literally if
-// typ is a string or bytes, or if it is not valid JSON, such as a timestamp. A byte-order mark is removed unless the
-// body is treated as raw bytes. For JSON values, a body that starts like an object, an array or a string is always JSON.
-func (c *call) bodyAs(typ string) (collections.JSON, error) {
-	kind := jsoncollection.TypeDescription(typ)
-	switch {
-	case kind == "[]u8" && (c.plain || c.binary):
-		b, err := json.Marshal(c.body) // Base64
-		return collections.JSON(b), err
-	case kind == "string" && c.binary:
-		return jsonString(string(c.body))
-	}
-	text := input.StripBOM(c.body)
-	if typ == jsonvalue.Type && (!c.plain || len(text) > 0 && !jsonvalue.IsPlainText(string(text))) {
-		return collections.JSON(text), nil
-	}
-	if c.plain && (kind == "string" || !json.Valid(text)) {
-		return jsonString(string(text))
-	}
-	return collections.JSON(text), nil
-}
-
-// canonicalKey converts a key from a URL to the exact JSON that the collection uses for it in changes.
-func (c *call) canonicalKey(part string) (collections.JSON, error) {
-	keys := c.types.Keys
-	key, err := parseKey(keys, part)
-	if err != nil || keys == "" {
-		return key, err
-	}
-	name, description, _ := strings.Cut(keys, " ")
-	types, err := codec.JSON(name, description)
-	if err != nil {
-		return "", err
-	}
-	text := json.RawMessage(key)
-	encoded, err := types.Append(nil, &text)
-	if err == nil {
-		err = types.Decode(encoded, &text)
-	}
-	return collections.JSON(text), err
 }
 
 // compact returns text on a single line, removing insignificant white space if necessary.

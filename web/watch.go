@@ -74,13 +74,13 @@ func parsePosition(at string) (resume, version collections.Version) {
 
 // subscribeCollection subscribes to the collection named parts[0] or, if parts[1] exists, to that key in it.
 func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []string, at string) (*subscription, error) {
-	defer s.release()
+	defer s.collection.release(&s.handles)
 	s.stale = s.heartbeat == 0 // Without heartbeats, an event stream stays open while the quorum is unreachable.
 	from, err := s.openForEvents(ctx, k, parts[0])
 	if err != nil {
 		return nil, s.annotate(err, false)
 	}
-	o := s.collection
+	o := s.collection.cachedCollection
 	source, err := s.hub.open(k.path+"/"+o.key.name, func(src *source) error {
 		s.handles.retain(o) // released when the source closes
 		w := &collectionWatch{kind: k, collection: o, source: src}
@@ -103,7 +103,7 @@ func (s *subscriber) subscribeCollection(ctx context.Context, k *kind, parts []s
 	if len(parts) == 1 {
 		return sub, nil
 	}
-	key, err := s.canonicalKey(parts[1])
+	key, err := s.collection.canonicalKey(parts[1])
 	if err != nil {
 		s.hub.release(source)
 		return nil, err
@@ -121,13 +121,13 @@ func (s *subscriber) openForEvents(ctx context.Context, k *kind, name string) (f
 	if err := s.openCollection(ctx, k, name); err != nil {
 		return 0, err
 	}
-	ctx, _ = readContext(ctx, s.collection)
+	ctx, _ = readContext(ctx, s.collection.cachedCollection)
 	if s.collection.wasOnline.Load() && !s.collection.Connection().Online {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, staleTimeout)
 		defer cancel()
 	}
-	if err := s.loadTypes(ctx); err != nil {
+	if err := s.collection.loadTypes(ctx); err != nil {
 		return 0, err
 	}
 	from, _, err = s.collection.Client.(watchable).Resume(ctx)
@@ -262,7 +262,7 @@ func (w *collectionWatch) catchUp(sub *subscription, write func(event) error, fr
 	if err != nil {
 		return err
 	}
-	if fresh && sub.position == "" && queryParam(sub.client.call, "changes", false) {
+	if fresh && sub.position == "" && queryParam(sub.client.params, "changes", false) {
 		sub.seen = now
 		return w.sendReady(sub, formatPosition(resume, now))
 	}
@@ -293,7 +293,7 @@ func (w *collectionWatch) catchUpKey(sub *subscription, write func(event) error,
 		return w.sendReady(sub, formatPosition(resume, o.Version))
 	}
 	if sub.position == "" {
-		if queryParam(sub.client.call, "changes", false) {
+		if queryParam(sub.client.params, "changes", false) {
 			sub.seen = now
 			return w.sendReady(sub, formatPosition(resume, now))
 		}
