@@ -70,7 +70,7 @@ compile() { GOGC=400 go list -test -export -f '{{""}}' "$@" >/dev/null; }
 
 # Only packages that start goroutines or nodes need the race detector. Examples and the command have end-to-end tests.
 packages=$(packages_with '^\s*go [a-z(]|\.Go\(|mosaik-go/mosaik(/testnet)?"' |
-	grep -vE '^./(examples/.*|cmd/mosaik|internal/arch|groups/internal/(core|sim))$')
+	grep -vE '^./(examples/.*|cmd/mosaik|cmd/mosaik/internal/(.*cmd|subprocess)|internal/arch|groups/internal/(core|sim))$')
 mapfile -t concurrent <<<"$packages"
 
 # The build for the race detector shares nothing with the plain build, so it can skip zstd and the debug information.

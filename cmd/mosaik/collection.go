@@ -6,7 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/internal/humanize"
 )
 
@@ -24,29 +26,29 @@ type collectionRunFunc func(cmd *cobra.Command, c collection.Config, args []stri
 // subcommandsOf returns a function that adds subcommands to the command of a kind of collection.
 func subcommandsOf(root *cobra.Command) addSubcommandFunc {
 	return func(use, short string, run collectionRunFunc) *cobra.Command {
-		var flags networkFlags
-		var access accessFlags
+		var flags netflags.Network
+		var access netflags.Access
 		var wait time.Duration
 		cmd := &cobra.Command{
 			Use:   use,
 			Short: short,
 			RunE: func(cmd *cobra.Command, args []string) error {
-				opts, err := flags.options()
+				opts, err := flags.Options()
 				if err != nil {
 					return err
 				}
-				accessOpts, err := access.options()
+				accessOpts, err := access.Options()
 				if err != nil {
 					return err
 				}
 				return run(cmd, collection.Config{
 					Network: args[0], Name: args[1], Options: opts, Access: accessOpts, Wait: wait,
-					In: interruptibleStdin(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
+					In: cli.InterruptibleStdin(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
 				}, args[2:])
 			},
 		}
-		flags.add(cmd)
-		access.add(cmd)
+		flags.Add(cmd)
+		access.Add(cmd)
 		cmd.Flags().DurationVar(&wait, "wait", 10*time.Second, "how long to wait for a node that has the collection")
 		root.AddCommand(cmd)
 		return cmd

@@ -4,12 +4,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 )
 
 // dhtCommand returns "mosaik dht", which lists and checks a network's announcements in the DHT.
 func dhtCommand() *cobra.Command {
-	var identity identityFlags
+	var identity netflags.Identity
 	var secret string
 	var routers []string
 	cfg := inspect.DHTConfig{}
@@ -22,23 +24,23 @@ a test key that no network uses, and checks that a second lookup finds it.
 
 The command contacts DHT nodes on the internet unless --router specifies other routers.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if cfg.Options, err = identity.options(); err != nil {
+			if cfg.Options, err = identity.Options(); err != nil {
 				return err
 			}
 			if secret != "" {
-				cfg.Options = append(cfg.Options, flagOption("secret", mosaik.WithSecret(secret)))
+				cfg.Options = append(cfg.Options, netflags.Option("secret", mosaik.WithSecret(secret)))
 			}
 			if len(routers) > 0 {
-				cfg.Options = append(cfg.Options, flagOption("router", mosaik.WithDHTRouters(routers...)))
+				cfg.Options = append(cfg.Options, netflags.Option("router", mosaik.WithDHTRouters(routers...)))
 			}
 			cfg.Network, cfg.Out = args[0], cmd.OutOrStdout()
 			return inspect.DHT(cmd.Context(), cfg)
 		},
 	}
-	cmd.Flags().StringVar(&secret, "secret", "", secretFlagUsage)
+	cmd.Flags().StringVar(&secret, "secret", "", netflags.SecretUsage)
 	cmd.Flags().StringArrayVar(&routers, "router", nil, "`address` of a DHT bootstrap router, such as 10.0.0.5:6881; may be repeated (default $"+mosaik.DHTRoutersEnv+", or public routers)")
-	allowEmpty(cmd, "router")
-	identity.add(cmd)
+	cli.AllowEmpty(cmd, "router")
+	identity.Add(cmd)
 	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON (see docs/monitoring.md)")
 	return cmd
 }

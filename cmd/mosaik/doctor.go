@@ -6,10 +6,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/doctor"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 )
 
 func doctorCommand() *cobra.Command {
-	var network networkFlags
+	var network netflags.Network
 	cfg := doctor.Config{}
 	cmd := &cobra.Command{
 		Use:   "doctor [NETWORK]",
@@ -22,7 +23,7 @@ the addresses that do not respond.
 
 The command changes nothing. The exit code is 1 if it finds a problem.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := network.options()
+			opts, err := network.Options()
 			if err != nil {
 				return err
 			}
@@ -33,7 +34,7 @@ The command changes nothing. The exit code is 1 if it finds a problem.`,
 			return doctor.Run(cmd.Context(), cfg)
 		},
 	}
-	network.add(cmd)
+	network.Add(cmd)
 	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print a list of JSON objects: state, check, found, remedy")
 	cmd.Flags().DurationVar(&cfg.Wait, "wait", 5*time.Second, "how long to wait for the first node")
 	return cmd

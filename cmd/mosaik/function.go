@@ -11,11 +11,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/subprocess"
 	"github.com/mosaik-go/mosaik/functions"
 )
 
 func callCommand() *cobra.Command {
-	var flags networkFlags
+	var flags netflags.Network
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "call NETWORK FUNCTION [JSON]",
@@ -24,7 +26,7 @@ func callCommand() *cobra.Command {
 and a string response is printed without quotes. If the argument is omitted, the function receives
 null or an empty string.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := flags.options()
+			opts, err := flags.Options()
 			if err != nil {
 				return err
 			}
@@ -52,13 +54,13 @@ null or an empty string.`,
 			return nil
 		},
 	}
-	flags.add(cmd)
+	flags.Add(cmd)
 	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait for a handler and its response")
 	return cmd
 }
 
 func serveCommand() *cobra.Command {
-	var flags networkFlags
+	var flags netflags.Network
 	var concurrency int
 	cmd := &cobra.Command{
 		Use:   "serve NETWORK FUNCTION COMMAND...",
@@ -70,7 +72,7 @@ standard error. Put -- before a command that has flags:
   mosaik serve my-network upper -- tr a-z A-Z
   mosaik call my-network upper hello`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := flags.options()
+			opts, err := flags.Options()
 			if err != nil {
 				return err
 			}
@@ -83,7 +85,7 @@ standard error. Put -- before a command that has flags:
 			}
 			defer net.Close()
 			_, err = functions.Serve(net, args[1], func(ctx context.Context, request string) (string, error) {
-				return runChild(ctx, args[2:], request)
+				return subprocess.Run(ctx, args[2:], request)
 			}, functions.Concurrency(concurrency))
 			if err != nil {
 				return err
@@ -93,7 +95,7 @@ standard error. Put -- before a command that has flags:
 			return nil
 		},
 	}
-	flags.add(cmd)
+	flags.Add(cmd)
 	cmd.Flags().IntVar(&concurrency, "at-once", 4, "maximum number of concurrent calls; each call runs one process")
 	return cmd
 }

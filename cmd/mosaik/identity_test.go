@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/groups"
@@ -163,7 +164,7 @@ func TestParseValidatorMatchesOptions(t *testing.T) {
 	t.Parallel()
 	f := newTicketFixture(t)
 	file := f.path("ops.key.pub")
-	key, err := readSigningKey(file)
+	key, err := netflags.ReadSigningKey(file)
 	f.check(err)
 	for settings, opts := range map[string][]jwt.Option{
 		"keys=FILE,audience=orders":                           {jwt.KeyFile(file), jwt.Audience("orders")},
@@ -175,7 +176,7 @@ func TestParseValidatorMatchesOptions(t *testing.T) {
 	} {
 		want, err := jwt.NewValidator(opts...)
 		f.check(err)
-		if got, err := parseValidator(strings.ReplaceAll(settings, "FILE", file)); err != nil || got.Signature() != want.Signature() {
+		if got, err := netflags.ParseValidator(strings.ReplaceAll(settings, "FILE", file)); err != nil || got.Signature() != want.Signature() {
 			t.Errorf("%q: wrong signature or error %v", settings, err)
 		}
 	}

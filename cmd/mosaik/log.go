@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/humanize"
@@ -67,7 +68,7 @@ loses earlier items meanwhile, as in a restore, the command fails, and the next 
   mosaik log append shop orders --source orders-2026-01 < orders-2026-01.jsonl`
 	cmd.Flags().StringVar(&o.Source, "source", "", "`name` of the input, so that each of its items is appended exactly once in all runs")
 	cmd.Flags().BoolVar(&o.Text, "text", false, "append each argument or line as a string, including blank lines")
-	allowEmpty(cmd, "source") // RunE rejects it instead of warning
+	cli.AllowEmpty(cmd, "source") // RunE rejects it instead of warning
 }
 
 // parsePosition parses a position in a log. An age is relative to this host's clock. what names the flag or the argument.
@@ -119,7 +120,7 @@ even if the next program in a pipeline has not processed it. After a crash, item
 	tail.Flags().StringVar(&tailFrom, "from", "next", "`position` of the first item")
 	tail.Flags().StringVar(&o.Cursor, "cursor", "", "`name` of a cursor that stores the position in the log")
 	tail.MarkFlagsMutuallyExclusive("from", "cursor")
-	allowEmpty(tail, "cursor")
+	cli.AllowEmpty(tail, "cursor")
 	for _, cmd := range []*cobra.Command{read, tail} {
 		cmd.Flags().IntVar(&o.Limit, "limit", 0, "`number` of items after which to exit; by default there is no limit")
 		cmd.Flags().BoolVar(&o.JSON, "json", false, "print JSON Lines")
@@ -195,7 +196,7 @@ func (f *retentionFlags) add(cmd *cobra.Command, logs string) {
 
 // options returns an option for each flag of cmd that is set.
 func (f *retentionFlags) options(cmd *cobra.Command) (opts []collections.Option, err error) {
-	bytes, err := parseSize("keep-bytes", f.bytes)
+	bytes, err := cli.ParseSize("keep-bytes", f.bytes)
 	if bytes != nil {
 		opts = append(opts, collections.KeepBytes(*bytes))
 	}

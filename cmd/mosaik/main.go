@@ -65,13 +65,19 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/credentials"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/localcmd"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/lockcmd"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/tdxcmd"
 	"github.com/mosaik-go/mosaik/internal/transport/p2p"
 )
 
 // Exit codes of all commands. They follow the shell convention of 128 plus the signal number.
 const (
-	exitInterrupted = exitSignalBase + int(syscall.SIGINT)
-	exitBrokenPipe  = exitSignalBase + int(syscall.SIGPIPE)
+	exitInterrupted = cli.ExitSignalBase + int(syscall.SIGINT)
+	exitBrokenPipe  = cli.ExitSignalBase + int(syscall.SIGPIPE)
 )
 
 func main() {
@@ -84,14 +90,14 @@ func main() {
 	err := rootCommand().ExecuteContext(ctx)
 	interrupted := errors.Is(err, context.Canceled) || ctx.Err() != nil && errors.Is(err, context.Cause(ctx))
 	stop()
-	exit, ok := errors.AsType[*exitError](err)
+	exit, ok := errors.AsType[*cli.ExitError](err)
 	switch {
 	case ok:
-		if exit.err != nil {
-			printError(exit.err)
+		if exit.Err != nil {
+			printError(exit.Err)
 		}
-		os.Exit(exit.code)
-	case isClosedPipe(err):
+		os.Exit(exit.Code)
+	case cli.IsClosedPipe(err):
 		os.Exit(exitBrokenPipe) // silently, like a process killed by SIGPIPE
 	case interrupted:
 		fmt.Fprintln(os.Stderr, "mosaik: interrupted")
@@ -107,19 +113,6 @@ func printError(err error) {
 	fmt.Fprintln(os.Stderr, "mosaik:", strings.TrimPrefix(strings.TrimPrefix(err.Error(), "mosaik: "), "open: "))
 }
 
-// exitError makes the program exit with a specific code. If err is nil, nothing is printed.
-type exitError struct {
-	code int
-	err  error
-}
-
-func (e *exitError) Error() string {
-	if e.err == nil {
-		return fmt.Sprintf("exit code %d", e.code)
-	}
-	return e.err.Error()
-}
-
 func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use: "mosaik",
@@ -132,12 +125,12 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(statusCommands()...)
 	root.AddCommand(collectionCommands()...)
 	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
-		streamCommand(), lockCommand(), logCommand(), storeCommand(), deprecatedGroupCommand(), backupCommand(), mergeCommand(),
-		advanceTimeCommand(), ticketCommand(), tokenCommand(), runtimeCollectionCommand(), tdxCommand(),
+		streamCommand(), lockcmd.Command(), logCommand(), storecmd.Command(), storecmd.DeprecatedGroupCommand(), localcmd.BackupCommand(), localcmd.MergeCommand(),
+		localcmd.AdvanceTimeCommand(), credentials.TicketCommand(), credentials.TokenCommand(), runtimeCollectionCommand(), tdxcmd.Command(),
 		versionCommand(), webCommand(), dhtCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
-	configureUsage(root)
+	cli.ConfigureUsage(root)
 	addVersionFlag(root)
 	return root
 }

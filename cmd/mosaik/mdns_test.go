@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/internal/node"
 )
 
@@ -22,13 +23,13 @@ func TestNoMDNSFlag(t *testing.T) {
 	}
 	check(rootCommand())
 
-	var flags networkFlags
+	var flags netflags.Network
 	cmd := new(cobra.Command)
-	flags.add(cmd)
+	flags.Add(cmd)
 	if err := cmd.ParseFlags([]string{"--no-mdns"}); err != nil {
 		t.Fatal(err)
 	}
-	opts, err := flags.options()
+	opts, err := flags.Options()
 	if err != nil {
 		t.Fatal(err)
 	}

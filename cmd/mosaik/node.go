@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,15 +11,17 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/daemon"
-	"github.com/mosaik-go/mosaik/internal/input"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
 	"github.com/mosaik-go/mosaik/web"
 )
 
 func nodeCommand() *cobra.Command {
-	network := networkFlags{identityFlags: identityFlags{allowMissingTicket: true}}
-	var access accessFlags
+	network := netflags.Network{Identity: netflags.Identity{AllowMissingTicket: true}}
+	var access netflags.Access
 	var server serverFlags
 	var advertise, tags []string
 	var name, level, quota string
@@ -49,35 +50,35 @@ run time. Their values are any JSON.
 With --http, the node also serves the web page and the HTTP API, like "mosaik web". Unless a token
 is configured, it serves them only to direct clients on the same host.
 
-If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
+If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + `.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := network.options()
+			opts, err := network.Options()
 			if err != nil {
 				return err
 			}
 			if len(advertise) > 0 {
-				opts = append(opts, flagOption("advertise", mosaik.WithAdvertise(advertise...)))
+				opts = append(opts, netflags.Option("advertise", mosaik.WithAdvertise(advertise...)))
 			}
 			if len(tags) > 0 {
-				opts = append(opts, flagOption("tag", mosaik.WithTags(tags...)))
+				opts = append(opts, netflags.Option("tag", mosaik.WithTags(tags...)))
 			}
 			if noMapping {
 				opts = append(opts, mosaik.WithoutPortMapping())
 			}
 			if name != "" {
-				opts = append(opts, flagOption("name", mosaik.WithName(name)))
+				opts = append(opts, netflags.Option("name", mosaik.WithName(name)))
 			}
-			if network.identity != "" && cfg.Data != "" {
+			if network.KeyFile != "" && cfg.Data != "" {
 				return errors.New("--identity and --data are mutually exclusive: the node's identity is the file node.key in the data directory")
 			}
-			if cfg.Access, err = access.options(); err != nil {
+			if cfg.Access, err = access.Options(); err != nil {
 				return err
 			}
 			var minLevel slog.Level
 			if err := minLevel.UnmarshalText([]byte(level)); err != nil {
 				return fmt.Errorf("--log: unknown level %q: want debug, info, warn or error", level)
 			}
-			if cfg.Quota, err = parseSize("quota", quota); err != nil {
+			if cfg.Quota, err = cli.ParseSize("quota", quota); err != nil {
 				return err
 			}
 			if cfg.Retention, err = retention.options(cmd); err != nil {
@@ -100,8 +101,8 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 			return daemon.Run(cmd.Context(), cfg)
 		},
 	}
-	network.add(cmd)
-	access.add(cmd)
+	network.Add(cmd)
+	access.Add(cmd)
 	flags := cmd.Flags()
 	for _, k := range collection.Kinds {
 		flags.Var(&collectionFlag{&cfg.Collections, k.Name}, k.Name, "`name` of a "+k.Name+" to replicate; may be repeated")
@@ -123,18 +124,6 @@ If the collections have a secret, set it in $` + collectionSecretEnv + `.`,
 	flags.StringVar(&level, "log", "info", "minimum `level` of log messages on standard error: debug, info, warn or error")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the join information as one line of JSON, and again when the addresses change")
 	return cmd
-}
-
-// parseSize parses the value of a flag that is a number of bytes. It returns nil for an empty value.
-func parseSize(flag, text string) (*int64, error) {
-	if text == "" {
-		return nil, nil
-	}
-	bytes, err := humanize.ParseBytes(input.Setting(text))
-	if err != nil || bytes > math.MaxInt64 {
-		return nil, fmt.Errorf("--%s: %q is not a size such as 512MiB or 2GB", flag, text)
-	}
-	return new(int64(bytes)), nil
 }
 
 // configureHTTP copies the flags of the HTTP server to cfg.
@@ -168,8 +157,8 @@ func checkDataDir(dir string) error {
 		return nil
 	}
 	store := filepath.Join(dir, daemon.StoreName)
-	outer, _ := isStore(dir) // pebble.Open reports unreadable directories later
-	inner, _ := isStore(store)
+	outer, _ := storecmd.IsStore(dir) // pebble.Open reports unreadable directories later
+	inner, _ := storecmd.IsStore(store)
 	if outer && !inner {
 		return fmt.Errorf("%s is a store directory, but this node's store is in %s; restore backups there", dir, store)
 	}

@@ -14,6 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/lockcmd"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 )
 
 var update = flag.Bool("update", false, "regenerate docs/reference.md")
@@ -133,12 +137,12 @@ var exitCodes = []struct {
 	{1, "all", "An error occurred, or a flag or argument is invalid. `doctor`, `ticket verify` and `tdx check` also use it for a failed check."},
 	{exitInterrupted, "all", "SIGINT, SIGTERM or SIGHUP interrupted the command. Commands that run until they are stopped, such as `node`, exit with 0 instead."},
 	{exitBrokenPipe, "all", "The reader of standard output exited."},
-	{exitLockLost, "`lock`", "The lock was lost while the child process was running."},
-	{exitLockTimeout, "`lock`", "The lock was not acquired within `--wait`, or not immediately with `--try`."},
-	{exitLockFailed, "`lock`", "The lock could not be acquired for another reason."},
-	{exitCannotStart, "`lock`", "The child process could not be started."},
-	{exitNotFound, "`lock`", "The program was not found."},
-	{fmt.Sprintf("%d + n", exitSignalBase), "`lock`", "Signal n terminated the child process, or interrupted the wait for the lock."},
+	{lockcmd.ExitLockLost, "`lock`", "The lock was lost while the child process was running."},
+	{lockcmd.ExitLockTimeout, "`lock`", "The lock was not acquired within `--wait`, or not immediately with `--try`."},
+	{lockcmd.ExitLockFailed, "`lock`", "The lock could not be acquired for another reason."},
+	{lockcmd.ExitCannotStart, "`lock`", "The child process could not be started."},
+	{lockcmd.ExitNotFound, "`lock`", "The program was not found."},
+	{fmt.Sprintf("%d + n", cli.ExitSignalBase), "`lock`", "Signal n terminated the child process, or interrupted the wait for the lock."},
 	{"any", "`lock`", "The exit code of the child process."},
 }
 
@@ -198,8 +202,8 @@ func generateReference() string {
 
 	b.WriteString("\n## Shared flags\n\nEvery command accepts `--help`. `mosaik --version` is the same as `mosaik version`.\n")
 	shared := []sharedFlags{
-		newSharedFlags("Network flags", new(networkFlags).add),
-		newSharedFlags("Collection access flags", new(accessFlags).add),
+		newSharedFlags("Network flags", new(netflags.Network).Add),
+		newSharedFlags("Collection access flags", new(netflags.Access).Add),
 	}
 	for _, s := range shared {
 		fmt.Fprintf(&b, "\n### %s\n", s.title)

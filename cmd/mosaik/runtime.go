@@ -12,59 +12,14 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
-	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
 )
-
-// metastoreFlags holds the flags of the commands that use the shared state of the storage nodes.
-type metastoreFlags struct {
-	network networkFlags
-	access  accessFlags
-	wait    time.Duration
-}
-
-func (f *metastoreFlags) add(cmd *cobra.Command) {
-	f.network.add(cmd)
-	f.access.add(cmd)
-	cmd.Flags().DurationVar(&f.wait, "wait", 30*time.Second, "how long to wait for the nodes")
-}
-
-// run joins the network and calls do with a context that ends after --wait.
-func (f *metastoreFlags) run(ctx context.Context, network string, do func(context.Context, *metastore.Store) error) error {
-	opts, err := f.network.options()
-	if err != nil {
-		return err
-	}
-	access, err := f.access.options()
-	if err != nil {
-		return err
-	}
-	net, err := mosaik.New(ctx, network, opts...)
-	if err != nil {
-		return err
-	}
-	defer net.Close()
-	store, err := metastore.Open(net, metastore.Options{Access: access})
-	if err != nil {
-		return err
-	}
-	waitCtx, cancel := context.WithTimeout(ctx, f.wait)
-	defer cancel()
-	start := time.Now()
-	switch err := do(waitCtx, store); {
-	case err != nil && ctx.Err() != nil:
-		return context.Cause(ctx)
-	case errors.Is(err, metastore.ErrNoStorageNodes) && net.Discovery().Catalog().Len() <= 1:
-		return inspect.NotFound(net, time.Since(start))
-	default:
-		return err
-	}
-}
 
 func runtimeCollectionCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -77,7 +32,7 @@ pick up a change and remember it across restarts, including nodes that are down 
   mosaik collection list shop
 
 KIND is one of ` + strings.Join(jsoncollection.KindNames(), ", ") + `.
-If the nodes have a collection secret, set it in $` + collectionSecretEnv + `.`,
+If the nodes have a collection secret, set it in $` + netflags.CollectionSecretEnv + `.`,
 	}
 	create := changeCollectionCommand("create", "Create a collection, unless it exists with these settings", (*metastore.Store).Create)
 	create.Long = `Creates a collection, and returns when all running nodes replicate it. Its keys are strings and its
@@ -91,7 +46,7 @@ the data that programs or the nodes' stores have under that name.`
 type changeFunc func(*metastore.Store, context.Context, metastore.Key, metastore.Config) (metastore.Definition, error)
 
 func changeCollectionCommand(verb, short string, change changeFunc) *cobra.Command {
-	var flags metastoreFlags
+	var flags netflags.Metastore
 	var settings settingsFlags
 	cmd := &cobra.Command{
 		Use:   verb + " NETWORK KIND NAME",
@@ -105,7 +60,7 @@ func changeCollectionCommand(verb, short string, change changeFunc) *cobra.Comma
 			if err != nil {
 				return err
 			}
-			return flags.run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
+			return flags.Run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
 				d, err := change(s, ctx, key, config)
 				if err != nil {
 					return err
@@ -114,7 +69,7 @@ func changeCollectionCommand(verb, short string, change changeFunc) *cobra.Comma
 			})
 		},
 	}
-	flags.add(cmd)
+	flags.Add(cmd)
 	cmd.Flags().StringVar(&settings.quota, "quota", "", "maximum `size` of the collection, such as 512MiB; 0 removes the limit")
 	cmd.Flags().IntVar(&settings.bound, "bound", 0, "maximum `number` of elements of a vec or a queue; 0 removes the limit")
 	addPolicyFlags(cmd.Flags(), &settings.policy)
@@ -136,10 +91,10 @@ type settingsFlags struct {
 
 // config returns the settings whose flags are set.
 func (f *settingsFlags) config(isSet func(flag string) bool) (c metastore.Config, err error) {
-	if c.Quota, err = parseSize("quota", f.quota); err != nil {
+	if c.Quota, err = cli.ParseSize("quota", f.quota); err != nil {
 		return c, err
 	}
-	if c.KeepBytes, err = parseSize("keep-bytes", f.retention.bytes); err != nil {
+	if c.KeepBytes, err = cli.ParseSize("keep-bytes", f.retention.bytes); err != nil {
 		return c, err
 	}
 	if f.untyped {
@@ -158,13 +113,13 @@ func (f *settingsFlags) config(isSet func(flag string) bool) (c metastore.Config
 }
 
 func listCollectionsCommand() *cobra.Command {
-	var flags metastoreFlags
+	var flags netflags.Metastore
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "list NETWORK",
 		Short: "List the collections of the nodes, including those given by flags",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return flags.run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
+			return flags.Run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
 				all, err := s.List(ctx)
 				if err != nil {
 					return err
@@ -180,7 +135,7 @@ func listCollectionsCommand() *cobra.Command {
 			})
 		},
 	}
-	flags.add(cmd)
+	flags.Add(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON Lines")
 	return cmd
 }
@@ -210,7 +165,7 @@ func printDefinitions(out io.Writer, all ...metastore.Definition) error {
 		if d.Policy != nil {
 			describePolicy(d.Policy, add)
 		}
-		t.Row(d.Kind, strings.Map(sanitizeRune, d.Name), d.Source, d.State, strings.Join(settings, " "))
+		t.Row(d.Kind, strings.Map(cli.SanitizeRune, d.Name), d.Source, d.State, strings.Join(settings, " "))
 	}
 	_, err := io.WriteString(out, t.String())
 	return err
@@ -236,7 +191,7 @@ func describePolicy(p *metastore.Policy, add func(flag string, value any)) {
 }
 
 func deleteCollectionCommand() *cobra.Command {
-	var flags metastoreFlags
+	var flags netflags.Metastore
 	var forgetPrograms bool
 	cmd := &cobra.Command{
 		Use:   "delete NETWORK KIND NAME",
@@ -246,7 +201,7 @@ func deleteCollectionCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return flags.run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
+			return flags.Run(cmd.Context(), args[0], func(ctx context.Context, s *metastore.Store) error {
 				existed, err := s.Delete(ctx, key)
 				if err == nil && forgetPrograms {
 					var kept bool
@@ -260,7 +215,7 @@ func deleteCollectionCommand() *cobra.Command {
 			})
 		},
 	}
-	flags.add(cmd)
+	flags.Add(cmd)
 	cmd.Flags().BoolVar(&forgetPrograms, "forget-programs", false,
 		"let the nodes remove the empty collection although Go programs have stored it; first delete it from their stores, or its data can return")
 	return cmd

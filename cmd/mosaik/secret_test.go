@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/testnet"
 )
@@ -32,13 +33,13 @@ func TestCollectionSecretsFromEnvironment(t *testing.T) {
 		{first: "a"},
 		{current: "b", former: "a"},
 	} {
-		t.Setenv(collectionSecretEnv, c.current)
-		t.Setenv(collectionFormerSecretEnv, c.former)
-		t.Setenv(collectionFirstSecretEnv, c.first)
+		t.Setenv(netflags.CollectionSecretEnv, c.current)
+		t.Setenv(netflags.CollectionFormerSecretEnv, c.former)
+		t.Setenv(netflags.CollectionFirstSecretEnv, c.first)
 		if c.current == "" {
-			os.Unsetenv(collectionSecretEnv)
+			os.Unsetenv(netflags.CollectionSecretEnv)
 		}
-		command, err := (&accessFlags{created: c.createdWithTicket}).options()
+		command, err := (&netflags.Access{CreatedWith: c.createdWithTicket}).Options()
 		if c.program == nil {
 			if err == nil || !strings.Contains(err.Error(), "$MOSAIK_COLLECTION_") {
 				t.Errorf("%+v: got %v", c, err)

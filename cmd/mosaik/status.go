@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -28,14 +29,14 @@ Without --reach and --peer, it sees only this user's nodes on this host.`
 }
 
 func statusCommand(name, short, long string, render func(status.Network) string) *cobra.Command {
-	var network networkFlags
+	var network netflags.Network
 	cfg := inspect.Config{Render: render}
 	cmd := &cobra.Command{
 		Use:   name + " NETWORK",
 		Short: short,
 		Long:  long,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := network.options()
+			opts, err := network.Options()
 			if err != nil {
 				return err
 			}
@@ -43,7 +44,7 @@ func statusCommand(name, short, long string, render func(status.Network) string)
 			return inspect.Run(cmd.Context(), cfg)
 		},
 	}
-	network.add(cmd)
+	network.Add(cmd)
 	cmd.Flags().BoolVar(&cfg.JSON, "json", false, "print JSON (see docs/monitoring.md); with --watch, one object per line")
 	cmd.Flags().BoolVar(&cfg.Watch, "watch", false, "refresh every second until interrupted")
 	cmd.Flags().DurationVar(&cfg.Wait, "wait", 5*time.Second, "how long to wait for the first node")

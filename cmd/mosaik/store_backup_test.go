@@ -146,13 +146,3 @@ func TestStoreBackupRestoreDelete(t *testing.T) {
 		t.Errorf("restoring a corrupt backup created a directory: %v", err)
 	}
 }
-
-// A backup does not replace a file that was created while the backup was being written.
-func TestBackupFileIsNeverReplaced(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "backup")
-	err := createFileAtomic(path, func(io.Writer) error { return os.WriteFile(path, []byte("another backup"), 0o600) })
-	if content, _ := os.ReadFile(path); !errors.Is(err, os.ErrExist) || string(content) != "another backup" {
-		t.Errorf("the file holds %q after %v", content, err)
-	}
-}

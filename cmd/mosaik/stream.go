@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/stream"
 	"github.com/mosaik-go/mosaik/streams"
 )
@@ -29,23 +31,23 @@ program takes part, items are strings unless pub is given --format.`,
 
 // streamFlags holds the flags shared by pub and sub.
 type streamFlags struct {
-	network networkFlags
+	network netflags.Network
 	format  string
 }
 
 func (f *streamFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.format, "format", "", "item format: text, bytes or json; by default, the item type of the remote programs")
-	f.network.add(cmd)
+	f.network.Add(cmd)
 }
 
 func (f *streamFlags) config(cmd *cobra.Command, args []string) (stream.Config, error) {
-	opts, err := f.network.options()
+	opts, err := f.network.Options()
 	if err != nil {
 		return stream.Config{}, err
 	}
 	return stream.Config{
 		Network: args[0], Stream: args[1], Format: stream.Format(f.format), Options: opts,
-		In: interruptibleStdin(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
+		In: cli.InterruptibleStdin(cmd), Out: cmd.OutOrStdout(), Log: cmd.ErrOrStderr(),
 	}, nil
 }
 
@@ -101,6 +103,6 @@ func streamSubCommand() *cobra.Command {
 	flags.add(cmd)
 	cmd.Flags().IntVarP(&count, "count", "n", 0, "exit after this many items; by default there is no limit")
 	cmd.Flags().StringArrayVar(&keys, "key", nil, "receive only items with this `key`; may be repeated")
-	allowEmpty(cmd, "key")
+	cli.AllowEmpty(cmd, "key")
 	return cmd
 }

@@ -17,7 +17,7 @@ func versionCommand() *cobra.Command {
 }
 
 // addVersionFlag adds --version to the root command, which must be runnable. Cobra's own flag needs a template for this
-// output; see [printUsage].
+// output; see [cli.ConfigureUsage].
 func addVersionFlag(root *cobra.Command) {
 	requested, run := root.Flags().BoolP("version", "v", false, "version for mosaik"), root.RunE
 	root.RunE = func(cmd *cobra.Command, args []string) error {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -18,7 +19,10 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/httpserver"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
+	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/web"
 )
@@ -40,8 +44,8 @@ type webConfig struct {
 }
 
 func webCommand() *cobra.Command {
-	var network networkFlags
-	var access accessFlags
+	var network netflags.Network
+	var access netflags.Access
 	var collectionNames []string
 	cfg := webConfig{}
 	cmd := &cobra.Command{
@@ -62,13 +66,13 @@ directory, and --require-revocations becomes the default for that network on thi
 
 The paths /ready and /metrics need no token.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if cfg.options, err = network.options(); err != nil {
+			if cfg.options, err = network.Options(); err != nil {
 				return err
 			}
-			if cfg.collections, err = access.webOptions(collectionNames); err != nil {
+			if cfg.collections, err = webAccessOptions(&access, collectionNames); err != nil {
 				return err
 			}
-			cfg.access, err = access.options()
+			cfg.access, err = access.Options()
 			if err != nil {
 				return err
 			}
@@ -77,10 +81,10 @@ The paths /ready and /metrics need no token.`,
 			return cfg.run(cmd.Context())
 		},
 	}
-	network.add(cmd)
-	access.add(cmd)
+	network.Add(cmd)
+	access.Add(cmd)
 	cfg.server.add(cmd, "127.0.0.1:7070", "`address` to serve HTTP on")
-	cmd.Flags().StringArrayVar(&collectionNames, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket and $"+collectionSecretEnv+" apply in addition to the run-time collections, such as queue/jobs; may be repeated")
+	cmd.Flags().StringArrayVar(&collectionNames, "collection", nil, "`KIND/NAME` of a collection to which --require-ticket and $"+netflags.CollectionSecretEnv+" apply in addition to the run-time collections, such as queue/jobs; may be repeated")
 	return cmd
 }
 
@@ -141,4 +145,25 @@ func webNodeName() string {
 	host, _ := os.Hostname()
 	host, _, _ = strings.Cut(host, ".")
 	return names.Clean(strings.Trim(host+"/web", "/"))
+}
+
+// webAccessOptions applies the validators and secrets to the run-time collections and to the given collections, each of which
+// has the form KIND/NAME.
+func webAccessOptions(f *netflags.Access, names []string) (opts []web.Option, err error) {
+	access, err := f.Options()
+	if err != nil {
+		return nil, err
+	}
+	opts = append(opts, web.RuntimeCollections(access...))
+	if len(access) == 0 && len(names) > 0 {
+		return nil, errors.New("--collection requires --require-ticket or $" + netflags.CollectionSecretEnv)
+	}
+	for _, arg := range names {
+		kind, name, _ := strings.Cut(input.Setting(arg), "/")
+		if name == "" || jsoncollection.KindOf(kind) == nil {
+			return nil, fmt.Errorf("--collection: %q is not KIND/NAME, where KIND is one of %s", arg, strings.Join(jsoncollection.KindNames(), ", "))
+		}
+		opts = append(opts, web.Collection(kind, name, access...))
+	}
+	return opts, nil
 }

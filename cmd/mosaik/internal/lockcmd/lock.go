@@ -1,0 +1,299 @@
+// Package lockcmd implements "mosaik lock".
+package lockcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/signal"
+	"runtime"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/cli"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/collection"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/netflags"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/subprocess"
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/input"
+)
+
+// Exit codes of "mosaik lock" for the cases in which the child's exit code does not apply. Codes 124 and above match
+// timeout(1).
+const (
+	ExitLockLost    = 123
+	ExitLockTimeout = 124
+	ExitLockFailed  = 125
+	ExitCannotStart = 126
+	ExitNotFound    = 127
+)
+
+// lockGracePeriod is the delay between SIGTERM and SIGKILL after the lock is lost. It is also the timeout for releasing
+// the lock.
+const lockGracePeriod = 5 * time.Second
+
+// lockFlags holds the flags of "mosaik lock".
+type lockFlags struct {
+	network     netflags.Network
+	require     netflags.Access
+	wait, lease time.Duration
+	try, join   bool
+	key         string // empty for a plain lock
+}
+
+// Command returns "mosaik lock".
+func Command() *cobra.Command {
+	var flags lockFlags
+	cmd := &cobra.Command{
+		Use:   "lock NETWORK NAME COMMAND...",
+		Short: "Run a command while holding a lock",
+		Long: `Acquires a lock, runs COMMAND, and releases the lock when COMMAND exits. Waiters acquire the lock in
+the order of their requests. Put -- before a command that has flags:
+
+  mosaik lock my-network nightly --wait 10m -- backup.sh --all
+
+COMMAND receives a fencing token in $MOSAIK_LOCK_TOKEN. The token grows with each acquisition, so a
+resource can reject requests from an earlier holder. SIGINT, SIGTERM and SIGHUP are forwarded to
+COMMAND. If the lock is lost, COMMAND receives SIGTERM, and SIGKILL 5 s later.
+
+mosaik exits with the exit code of COMMAND, with 128 plus the number of the signal that terminated
+COMMAND, or with one of these codes:
+
+  123  the lock was lost while COMMAND was running
+  124  the lock was not acquired within --wait, or not immediately with --try
+  125  the lock could not be acquired for another reason
+  126  COMMAND could not be started
+  127  COMMAND was not found
+    1  invalid flags or arguments; COMMAND was not run`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("key") && flags.key == "" { // the plain lock would not exclude the holders of any key
+				return errors.New("--key is empty; omit the flag, or set the variable that it comes from")
+			}
+			return lockAndRun(cmd, &flags, args[0], args[1], args[2:])
+		},
+	}
+	flags.network.Add(cmd)
+	flags.require.Add(cmd)
+	cmd.Flags().DurationVar(&flags.wait, "wait", 0, "how long to wait for the lock; by default there is no timeout")
+	cmd.Flags().BoolVar(&flags.try, "try", false, "exit immediately if the lock is held")
+	cmd.Flags().DurationVar(&flags.lease, "lease", 10*time.Second, "how long the lock stays held after this process or its host crashes")
+	cmd.Flags().BoolVar(&flags.join, "join", false, "use only a lock that another node has opened; by default the command creates the lock if needed")
+	cmd.Flags().StringVar(&flags.key, "key", "", "acquire this `key` of the keyed lock NAME, which is unrelated to a plain lock with that name")
+	cli.AllowEmpty(cmd, "key") // RunE rejects it instead of warning
+	return cmd
+}
+
+func lockAndRun(cmd *cobra.Command, flags *lockFlags, network, name string, command []string) error {
+	if _, err := exec.LookPath(command[0]); err != nil {
+		return startError(err)
+	}
+	signals := make(chan os.Signal, 8)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP
+		signal.Notify(signals, syscall.SIGHUP)
+	}
+	defer signal.Stop(signals)
+
+	ctx := context.WithoutCancel(cmd.Context()) // signals are forwarded to the child instead
+	opts, err := flags.network.Options()
+	if err != nil {
+		return err
+	}
+	lockOpts, err := flags.require.Options()
+	if err != nil {
+		return err
+	}
+	net, err := mosaik.New(ctx, network, opts...)
+	if err != nil {
+		return &cli.ExitError{Code: ExitLockFailed, Err: err}
+	}
+	defer net.Close()
+	lock := &locker{net: net, name: name, key: flags.key, opts: append(lockOpts, collections.LeaseTime(flags.lease))}
+	defer lock.close()
+
+	waitCtx, stop := context.WithCancel(ctx)
+	defer stop()
+	var lease *collections.Lease
+	acquired := make(chan struct{})
+	go func() {
+		defer close(acquired)
+		lease, err = acquireLock(waitCtx, cmd, lock, flags)
+	}()
+	select {
+	case <-acquired:
+	case s := <-signals:
+		stop()
+		<-acquired
+		// If the lock was acquired concurrently with the signal, lock.close releases it.
+		return &cli.ExitError{Code: signalExitCode(s), Err: errors.New("interrupted")}
+	}
+	warnOtherKind(cmd, lock)
+	if err != nil {
+		return err
+	}
+	child := exec.Command(command[0], command[1:]...)
+	child.Env = append(os.Environ(), "MOSAIK_LOCK_TOKEN="+strconv.FormatUint(lease.Token(), 10))
+	child.Stdin, child.Stdout, child.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+	result := runLocked(cmd, child, lease, signals)
+	releaseCtx, cancel := context.WithTimeout(ctx, lockGracePeriod)
+	defer cancel()
+	if err := lease.Release(releaseCtx); err != nil && !errors.Is(err, collections.ErrLost) {
+		cmd.PrintErrf("mosaik: failed to release the lock, which expires within %v: %v\n", flags.lease, err)
+	}
+	return result
+}
+
+// acquireLock opens and acquires the lock, honoring --join, --wait and --try. Without --try it keeps waiting while the
+// lock's group is offline. Errors are of type *cli.ExitError.
+func acquireLock(ctx context.Context, cmd *cobra.Command, lock *locker, flags *lockFlags) (*collections.Lease, error) {
+	waitCtx := ctx
+	if flags.wait > 0 {
+		var cancel context.CancelFunc
+		waitCtx, cancel = context.WithTimeout(ctx, flags.wait)
+		defer cancel()
+	}
+	attempt := func(openErr error) (*collections.Lease, error) {
+		switch {
+		case openErr != nil:
+			return nil, openErr
+		case flags.try:
+			lease, _, err := lock.tryAcquire(waitCtx)
+			return lease, err
+		default:
+			defer reportOutage(waitCtx, cmd, lock)()
+			return lock.acquire(waitCtx)
+		}
+	}
+	// Any other member may be a command that is about to exit, so the holder then needs its own replica.
+	asClient := flags.join || collection.IsKept(waitCtx, lock.net, lock.kind().Name, lock.name)
+	var lease *collections.Lease
+	var err error
+	if asClient {
+		lease, err = attempt(lock.openClient())
+	}
+	if !asClient || errors.Is(err, collections.ErrClientsUnsupported) || errors.Is(err, collections.ErrAccessDenied) {
+		lease, err = attempt(lock.openReplica(flags.join))
+	}
+	switch {
+	case lease != nil:
+		return lease, nil
+	case err != nil && !errors.Is(err, context.DeadlineExceeded):
+		return nil, &cli.ExitError{Code: ExitLockFailed, Err: err}
+	}
+	if holder, held := lock.holder(ctx); held {
+		return nil, &cli.ExitError{Code: ExitLockTimeout, Err: fmt.Errorf("the lock was not free: held by %s", holder)}
+	}
+	if online, reason := lock.state(); !online {
+		return nil, &cli.ExitError{Code: ExitLockTimeout, Err: fmt.Errorf("the lock is offline or does not exist: %s", reason)}
+	}
+	return nil, &cli.ExitError{Code: ExitLockTimeout, Err: errors.New("the lock was not free: other callers were ahead")}
+}
+
+// outageCheckInterval is how often a waiting command checks whether its lock is offline.
+const outageCheckInterval = 10 * time.Second
+
+// reportOutage prints the reason once if it finds the lock offline, until stop is called.
+func reportOutage(ctx context.Context, cmd *cobra.Command, lock *locker) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for checks := time.Tick(outageCheckInterval); ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-checks:
+			}
+			if online, reason := lock.state(); !online {
+				cmd.PrintErrf("mosaik: waiting: %s\n", reason)
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// warnOtherKind warns if a peer has a lock with the same name and the other kind, because --key was probably added or
+// omitted by mistake.
+func warnOtherKind(cmd *cobra.Command, lock *locker) {
+	other, advice := "keyedlock", "a keyed lock with this name exists, and this plain lock does not exclude its holders; did you omit --key?"
+	if lock.kind().Name == other {
+		other, advice = "lock", "a plain lock with this name exists, and --key does not exclude its holders"
+	}
+	for peer := range lock.net.Discovery().Catalog().Peers() {
+		for _, group := range peer.Groups() {
+			if peer.NameOf(group) == other+" "+input.Text(lock.name) {
+				cmd.PrintErrln("mosaik: warning:", advice)
+				return
+			}
+		}
+	}
+}
+
+// runLocked runs child until it exits and forwards signals to it. If the lease is lost, runLocked sends SIGTERM to the
+// child, and SIGKILL after lockGracePeriod.
+func runLocked(cmd *cobra.Command, child *exec.Cmd, lease *collections.Lease, signals <-chan os.Signal) error {
+	runtime.LockOSThread() // the parent-death signal is tied to the thread that starts the child
+	defer runtime.UnlockOSThread()
+	subprocess.EnableSignalForwarding(child)
+	if err := child.Start(); err != nil {
+		return startError(err)
+	}
+	done := make(chan error, 1)
+	go func() { done <- child.Wait() }()
+	lost, kill := lease.Done(), (<-chan time.Time)(nil)
+	for {
+		select {
+		case s := <-signals:
+			subprocess.ForwardSignal(child, s)
+		case <-lost:
+			cmd.PrintErrf("mosaik: lock lost; sending SIGTERM to the command, and SIGKILL after %v\n", lockGracePeriod)
+			subprocess.Signal(child, syscall.SIGTERM)
+			lost, kill = nil, time.After(lockGracePeriod)
+		case <-kill:
+			subprocess.Signal(child, syscall.SIGKILL)
+		case err := <-done:
+			select {
+			case <-lease.Done():
+				return &cli.ExitError{Code: ExitLockLost, Err: errors.New("the lock was lost before the command exited")}
+			default:
+				return childExitError(err)
+			}
+		}
+	}
+}
+
+// childExitError converts the result of Cmd.Wait into an error that makes mosaik exit with the child's exit code.
+func childExitError(err error) error {
+	e, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		return err
+	}
+	if s, ok := e.Sys().(syscall.WaitStatus); ok && s.Signaled() {
+		return &cli.ExitError{Code: signalExitCode(s.Signal())}
+	}
+	return &cli.ExitError{Code: e.ExitCode()}
+}
+
+func signalExitCode(s os.Signal) int {
+	n, _ := s.(syscall.Signal)
+	return cli.ExitSignalBase + int(n)
+}
+
+// startError maps a failure to start the child to exit code 126 or 127.
+func startError(err error) error {
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
+		return &cli.ExitError{Code: ExitNotFound, Err: err}
+	}
+	return &cli.ExitError{Code: ExitCannotStart, Err: err}
+}

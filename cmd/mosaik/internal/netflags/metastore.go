@@ -1,0 +1,59 @@
+package netflags
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/inspect"
+	"github.com/mosaik-go/mosaik/internal/app/metastore"
+)
+
+// Metastore holds the flags of the commands that use the shared state of the storage nodes.
+type Metastore struct {
+	network Network
+	access  Access
+	wait    time.Duration
+}
+
+// Add defines the flags.
+func (f *Metastore) Add(cmd *cobra.Command) {
+	f.network.Add(cmd)
+	f.access.Add(cmd)
+	cmd.Flags().DurationVar(&f.wait, "wait", 30*time.Second, "how long to wait for the nodes")
+}
+
+// Run joins the network and calls do with a context that ends after --wait.
+func (f *Metastore) Run(ctx context.Context, network string, do func(context.Context, *metastore.Store) error) error {
+	opts, err := f.network.Options()
+	if err != nil {
+		return err
+	}
+	access, err := f.access.Options()
+	if err != nil {
+		return err
+	}
+	net, err := mosaik.New(ctx, network, opts...)
+	if err != nil {
+		return err
+	}
+	defer net.Close()
+	store, err := metastore.Open(net, metastore.Options{Access: access})
+	if err != nil {
+		return err
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, f.wait)
+	defer cancel()
+	start := time.Now()
+	switch err := do(waitCtx, store); {
+	case err != nil && ctx.Err() != nil:
+		return context.Cause(ctx)
+	case errors.Is(err, metastore.ErrNoStorageNodes) && net.Discovery().Catalog().Len() <= 1:
+		return inspect.NotFound(net, time.Since(start))
+	default:
+		return err
+	}
+}
