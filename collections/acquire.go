@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/monotime"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
@@ -118,7 +119,7 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 
 	queued := false       // whether the wait queue may contain the call
 	responseLost := false // whether the key may have been granted to the call without its knowledge
-	for ttl := initialLease(l.ttl); ; {
+	for ttl := leasing.Initial(l.ttl); ; {
 		grant := replica.GrantOp(holder, ttl, l.instance.token.Load(), wait)
 		grant.Key = key
 		cmd := l.command(grant)
@@ -135,7 +136,7 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 			}
 			return nil, withContextCause(ctx, err)
 		case res.Token != 0:
-			if now, _ := l.clock.Read(); now < leaseDeadline(sentAt, ttl) || ttl == l.ttl {
+			if now, _ := l.clock.Read(); now < leasing.Deadline(sentAt, ttl) || ttl == l.ttl {
 				return l.startLease(key, res.Token, sentAt, ttl)
 			}
 			_ = l.releaseToken(ctx, key, res.Token) // the response arrived too late
@@ -181,7 +182,7 @@ func (l *lock) recoverGrant(ctx context.Context, call queuedTurn, ttl time.Durat
 	case err != nil:
 		return nil, err
 	}
-	if now, _ := l.clock.Read(); now >= leaseDeadline(sentAt, ttl) { // the response arrived too late
+	if now, _ := l.clock.Read(); now >= leasing.Deadline(sentAt, ttl) { // the response arrived too late
 		return nil, nil
 	}
 	return l.startLease(call.key, a.Token, sentAt, ttl)

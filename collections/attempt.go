@@ -106,7 +106,7 @@ func (a *attempt) report() {
 	case a.claim == replica.ClaimGone: // the lease has expired or will expire
 		err = a.err
 		if c.claimCtx.Err() == nil { // otherwise Close releases the job
-			c.untrack(j.token)
+			c.held.Remove(j.token)
 		}
 	case snoozed:
 		err = a.settle(a.fail)
@@ -131,7 +131,7 @@ func (a *attempt) settle(send func(context.Context) error) error {
 		}
 		maybeApplied = maybeApplied || errors.Is(err, ErrOutcomeUnknown)
 		unavailable := isTransient(err) || errors.Is(err, context.DeadlineExceeded)
-		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.instance.managed.Load() || !c.backend.sleep(a.workerCtx, offlineRetryDelay) {
+		if left, _ := a.job.remaining(); !unavailable || left == 0 || !c.instance.hasFormat(replica.FormatManaged) || !c.backend.sleep(a.workerCtx, offlineRetryDelay) {
 			return err
 		}
 	}
@@ -142,7 +142,7 @@ func (a *attempt) fail(ctx context.Context) error { return a.job.Fail(ctx, a.err
 // reportFailure records a failed attempt. A queue that is not managed becomes managed only for a permanent error.
 func (a *attempt) reportFailure() error {
 	j := a.job
-	if claimerOf(j).coll.instance.managed.Load() || isPermanent(a.err) {
+	if claimerOf(j).coll.instance.hasFormat(replica.FormatManaged) || isPermanent(a.err) {
 		if err := a.settle(a.fail); !errors.Is(err, groups.ErrUnsupportedByMember) {
 			x := &rowExchange{key: j.row.key, stale: true}
 			if err == nil {

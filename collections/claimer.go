@@ -5,16 +5,15 @@ import (
 	"errors"
 	"log/slog"
 	"math"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/monotime"
 )
 
-// claimer claims jobs for the Take calls that are waiting on a handle, in FIFO order. A single goroutine serves all
-// waiting calls, so the workers of one handle do not compete with each other.
+// claimer claims jobs for the Take calls of a handle, settles them, and releases those that remain when the handle is closed.
 type claimer struct {
 	jobWriter
 	source claimSource
@@ -25,6 +24,9 @@ type claimer struct {
 	clock       *monotime.Clock // measures leases on this node
 	warned      sync.Once       // see warnUnreadable
 
+	calls *claiming.Queue[claimResponse]
+	held  claiming.Held
+
 	// claimCtx is canceled to stop claiming jobs, before the lifetime of the collection is.
 	claimCtx context.Context
 	stop     context.CancelFunc
@@ -33,29 +35,25 @@ type claimer struct {
 	shutdownOnce sync.Once
 
 	// mu guards the following fields, except wg.
-	mu      sync.Mutex
-	waiting []*claimRequest
-	// serving reports whether the serve goroutine is running.
-	serving bool
-	// held contains the jobs that this handle holds, by claim token.
-	held map[uint64]replica.JobRef
-	// wake interrupts awaitJobs. It is nil unless serve is waiting there. expected is the argument of expectJobs.
+	mu sync.Mutex
+	// wake interrupts awaitJobs. It is nil unless the claim loop is waiting there. expected is the argument of expectJobs.
 	wake     context.CancelFunc
 	expected int
 	// handlers holds the cancel function of each running handler.
 	handlers map[*job]func()
 	closed   bool
-	// wg tracks the serve goroutine and the goroutines that settle jobs.
+	// wg tracks the goroutine of each claim loop and the goroutines that settle jobs.
 	wg sync.WaitGroup
 }
 
 func newClaimer(c *collection, o *options) *claimer {
 	cl := &claimer{
 		jobWriter: jobWriter{c}, maxAttempts: o.maxAttempts, worker: c.instance.nodeName(), clock: monotime.New(0),
-		held: make(map[uint64]replica.JobRef), handlers: make(map[*job]func()),
-		logger: c.newLogger(),
+		handlers: make(map[*job]func()),
+		logger:   c.newLogger(),
 	}
 	cl.claimCtx, cl.stop = context.WithCancel(c.lifetime)
+	cl.calls = claiming.NewQueue(cl.claimCtx, cl.start, func() claiming.Source[claimResponse] { return cl.source })
 	cl.unregister = c.hooks.onShutdown(cl.shutdown)
 	c.closers = append(c.closers, cl.close)
 	return cl
@@ -63,8 +61,7 @@ func newClaimer(c *collection, o *options) *claimer {
 
 // claimSource is the part of a claimer that depends on whether the handle has a replica.
 type claimSource interface {
-	// serve claims jobs until no call is waiting.
-	serve()
+	claiming.Source[claimResponse]
 	// execute executes n commands that each claim a job, and tracks the claimed jobs.
 	execute(n int, command func(i int) replica.Command) ([]claimResponse, error)
 	// watchClaim starts to tell a keeper when its job is replaced or removed. The keeper calls the result after each event on
@@ -72,15 +69,7 @@ type claimSource interface {
 	watchClaim(*leaseKeeper) (check func(limit time.Duration))
 }
 
-// claimRequest is a waiting call of Take.
-type claimRequest struct {
-	ctx context.Context
-	op  replica.Op
-	// response is unbuffered, so that a job that the caller does not receive can be released.
-	response chan claimResponse
-}
-
-// claimResponse is the response to a claimRequest.
+// claimResponse is the result of a claim on a queue.
 type claimResponse struct {
 	result
 	// origin and lastError describe the job; see job.
@@ -88,52 +77,19 @@ type claimResponse struct {
 	lastError string
 	// sentAt is the reading of the claimer's clock before the command was sent. The lease is measured from it.
 	sentAt time.Duration
-	err    error
 }
 
 func (r *claimResponse) ref() replica.JobRef { return replica.JobRef{Key: r.Key, Token: r.Token} }
 
 const (
-	// maxClaimBatch is the maximum number of claims that are proposed together.
-	maxClaimBatch = 256
 	// settleTimeout limits how long the node tries to settle a job. Afterwards the lease is left to expire.
 	settleTimeout = 5 * time.Second
-	// contentionDelay is the step of the linear backoff after other nodes have claimed the jobs first.
-	contentionDelay = time.Millisecond
 
 	// A job that this program cannot decode is delayed while the program claims the jobs behind it. The delay grows
 	// with the number of such jobs, so that the first job is not ready again before the last job has been skipped.
 	skipDelay       = time.Second
 	skipDelayPerJob = 2 * time.Millisecond
 )
-
-// awaitClaim waits for a job. It returns immediately if ctx is done.
-func (c *claimer) awaitClaim(ctx context.Context, op replica.Op) (claimResponse, error) {
-	if ctx.Err() != nil {
-		return claimResponse{}, notApplied(context.Cause(ctx))
-	}
-	req := &claimRequest{ctx, op, make(chan claimResponse)}
-	c.mu.Lock()
-	if c.closed {
-		c.mu.Unlock()
-		return claimResponse{}, notApplied(ErrClosed)
-	}
-	c.waiting = append(c.waiting, req)
-	if !c.serving {
-		c.serving = true
-		c.wg.Go(c.source.serve)
-	}
-	c.mu.Unlock()
-	select {
-	case a := <-req.response:
-		return a, a.err
-	case <-ctx.Done():
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.waiting = slices.DeleteFunc(c.waiting, func(w *claimRequest) bool { return w == req })
-		return claimResponse{}, notApplied(context.Cause(ctx))
-	}
-}
 
 // start runs f in a goroutine that shutdown waits for. It returns false if the handle is closed.
 func (c *claimer) start(f func()) bool {
@@ -145,25 +101,31 @@ func (c *claimer) start(f func()) bool {
 	return !c.closed
 }
 
+// takeError converts an error of claiming.Queue.Wait.
+func takeError(ctx context.Context, err error) error {
+	switch err {
+	case claiming.ErrClosed:
+		return notApplied(ErrClosed)
+	case ctx.Err():
+		return notApplied(context.Cause(ctx))
+	default:
+		return err
+	}
+}
+
+// failure returns the error for the waiting calls when the handle is closed, or the group has stopped on this node with err.
+func (c *claimer) failure(err error) error {
+	if c.claimCtx.Err() != nil {
+		err = ErrClosed
+	}
+	return notApplied(err)
+}
+
 // warnUnreadable logs once that the queue has jobs that this program cannot decode.
 func (c *claimer) warnUnreadable() {
 	c.warned.Do(func() {
 		c.logger.Warn("this program cannot decode some jobs and leaves them to other workers; compare the value types in the queue's status")
 	})
-}
-
-// nextBatch dequeues up to n waiting calls. It returns false if no call is waiting, and serve must then exit.
-func (c *claimer) nextBatch(n int) ([]*claimRequest, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.waiting) == 0 {
-		c.serving = false
-		return nil, false
-	}
-	n = min(n, len(c.waiting))
-	batch := slices.Clone(c.waiting[:n])
-	c.waiting = slices.Delete(c.waiting, 0, n)
-	return batch, true
 }
 
 // expectJobs announces that this handle is about to enqueue n ready jobs. Idle workers then send their claims right
@@ -177,49 +139,39 @@ func (c *claimer) expectJobs(n int) {
 	}
 }
 
-// serveBatch tries to claim a job for each call. It returns the number of calls that received a job or an error, and
-// queues the others again.
-func (c *claimer) serveBatch(batch []*claimRequest) (served int) {
-	responses, err := c.source.execute(len(batch), func(i int) replica.Command { return c.coll.command(batch[i].op) })
+// claimBatch tries to claim a job for each call. It returns the calls that have received neither a job nor an error.
+func (c *claimer) claimBatch(calls []*claiming.Call[claimResponse]) (remaining []*claiming.Call[claimResponse]) {
+	responses, err := c.source.execute(len(calls), func(i int) replica.Command {
+		return c.coll.command(replica.ClaimOp(c.worker, calls[i].Lease, c.maxAttempts))
+	})
 	switch {
 	case err == nil:
 	case c.claimCtx.Err() != nil:
 		err = notApplied(ErrClosed)
 	case isTransient(err):
-		err = nil // Take keeps waiting
+		return calls // Take keeps waiting
 	}
-	var requeue []*claimRequest
 	blocked := false
-	for i, req := range batch {
-		a := claimResponse{err: err}
-		if responses != nil {
-			a = responses[i]
-		}
-		if a.err == nil && !a.OK {
-			blocked = blocked || a.Problem == replica.Undecodable
-			requeue = append(requeue, req)
-			continue
-		}
-		if a.OK && c.claimCtx.Err() != nil { // shutdown releases the job
-			a = claimResponse{err: notApplied(ErrClosed)}
-		}
-		served++
-		select {
-		case req.response <- a:
-		case <-req.ctx.Done():
-			if a.OK {
-				c.releaseUntried(a.ref(), 0)
+	for i, call := range calls {
+		switch {
+		case err != nil:
+			call.Respond(claimResponse{}, err)
+		case !responses[i].OK:
+			blocked = blocked || responses[i].Problem == replica.Undecodable
+			remaining = append(remaining, call)
+		case c.claimCtx.Err() != nil: // shutdown releases the job
+			call.Respond(claimResponse{}, notApplied(ErrClosed))
+		default:
+			received := call.Respond(responses[i], nil)
+			if !received {
+				c.releaseUntried(responses[i].ref(), 0)
 			}
 		}
 	}
 	if blocked {
 		c.skipUnreadable()
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	requeue = slices.DeleteFunc(requeue, func(req *claimRequest) bool { return req.ctx.Err() != nil })
-	c.waiting = append(requeue, c.waiting...)
-	return served
+	return remaining
 }
 
 // skipUnreadable delays the jobs at the front of the queue that this program cannot decode. They use no attempt.
@@ -232,7 +184,7 @@ func (c *claimer) skipUnreadable() {
 	n, own := int(min(blocking.value, math.MaxInt32)), c.coll.types.current.Load().row.Value
 	// A command without a type can claim any job. Errors are ignored: the next claim is blocked again and retries this.
 	claim := replica.NewCommand(0, replica.ClaimOp(c.worker, settleTimeout, 0))
-	responses, _ := c.source.execute(min(n, maxClaimBatch), func(int) replica.Command { return claim })
+	responses, _ := c.source.execute(min(n, claiming.MaxBatch), func(int) replica.Command { return claim })
 	for _, a := range responses {
 		if !a.OK {
 			break
@@ -286,38 +238,6 @@ func (c *claimer) cancelOnClose(j *job, cancel func()) bool {
 	return !c.closed
 }
 
-// failWaiting fails all waiting calls, because the handle is closed or the group has stopped on this node.
-func (c *claimer) failWaiting(err error) {
-	if c.claimCtx.Err() != nil {
-		err = ErrClosed
-	}
-	c.mu.Lock()
-	waiting := c.waiting
-	c.waiting, c.serving = nil, false
-	c.mu.Unlock()
-	for _, req := range waiting {
-		select {
-		case req.response <- claimResponse{err: notApplied(err)}:
-		case <-req.ctx.Done():
-		}
-	}
-}
-
-func (c *claimer) untrack(token uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.held, token)
-}
-
-// track records that the handle holds a job. It reports whether the job was not yet tracked.
-func (c *claimer) track(ref replica.JobRef) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_, known := c.held[ref.Token]
-	c.held[ref.Token] = ref
-	return !known
-}
-
 // future is the pending result of a background command that settles a job or releases a lock.
 type future struct {
 	done chan struct{} // closed when err is set
@@ -353,7 +273,7 @@ func (c *claimer) send(ctx context.Context, ops ...replica.Op) error {
 	}
 	err = claimError(res, ops)
 	if stillHeld := err == ErrSuperseded || err == errNoRoom || err == nil && ops[0].Act == replica.Extend; !stillHeld {
-		c.untrack(ops[0].ClaimToken())
+		c.held.Remove(ops[0].ClaimToken())
 	}
 	return notApplied(err)
 }
@@ -393,12 +313,7 @@ func (c *claimer) shutdown(ctx context.Context) {
 		case <-idle: // all claims in flight are now tracked in held
 		case <-ctx.Done():
 		}
-		c.mu.Lock()
-		ops := make([]replica.Op, 0, len(c.held))
-		for _, ref := range c.held {
-			ops = append(ops, replica.ReleaseUntriedOp(ref, 0))
-		}
-		c.mu.Unlock()
+		ops := c.held.ReleaseOps()
 		if len(ops) == 0 {
 			return
 		}

@@ -10,7 +10,9 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/remote"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
@@ -28,13 +30,8 @@ type client struct {
 	passive bool
 	// claimer is set for queues and logs.
 	claimer *claimer
-	// releaseValidators removes the warnings about the ticket validators from the node's status.
-	releaseValidators func()
+	router  *routing.Router
 
-	// view is the router's latest choice of a member. It is never nil.
-	view atomic.Pointer[routeView]
-	// wake asks the router to choose again. It has capacity 1.
-	wake chan struct{}
 	// inFlight holds a value for each call in progress at another node, except for calls that wait.
 	inFlight chan struct{}
 	slots    slotPool
@@ -42,6 +39,8 @@ type client struct {
 
 	// knownSchema is the schema of the latest response that had one. It is never nil.
 	knownSchema atomic.Pointer[replica.Schema]
+	// deduplicates reports whether the current member deduplicates writes.
+	deduplicates atomic.Bool
 	// prepared is set once the schema is declared and compatible with the handle's types.
 	prepared atomic.Bool
 	// lastVersion is the version of the latest response that had one.
@@ -74,28 +73,46 @@ func openClient(net *mosaik.Network, k kind, o *options, pair, priorityPair type
 	input.WarnIfNormalized(n.Logger, k.name, o.rawName, o.name)
 	cl := &client{
 		collection: c, clients: clients, passive: o.passive, logger: c.newLogger(),
-		wake: make(chan struct{}, 1), inFlight: make(chan struct{}, maxClientCalls), releaseValidators: n.UseValidators(own.access.Validators),
+		inFlight: make(chan struct{}, maxClientCalls),
 	}
 	c.backend, c.hooks = cl, &clients.shutdownHooks
 	o.warnIgnored(cl.logger, k, roleClient)
 	cl.slots.init()
-	cl.view.Store(&routeView{changed: make(chan struct{})})
 	cl.knownSchema.Store(new(replica.Schema))
 	c.startLifetime(clients.ctx)
+	cl.router = routing.New(routing.Config{
+		Lifetime: c.lifetime, Node: n, Dialer: clients.dialer, Access: &own.access, GroupName: k.name + " " + c.name,
+		LocalReplica: cl.localHost, Deduplicates: &cl.deduplicates,
+	})
+	releaseValidators := n.UseValidators(own.access.Validators)
 	stopped := make(chan struct{})
 	if !clients.routers.TryGo(func() {
 		defer close(stopped)
-		cl.runRouter()
+		defer releaseValidators()
+		defer clients.subscribe(cl)()
+		cl.router.Run()
 	}) {
 		c.cancel()
-		cl.releaseValidators()
+		releaseValidators()
 		return nil, c.openError(ErrClosed)
 	}
 	c.tasks.Go(func() { <-stopped })
 	if k == kindLog {
-		own.initLog()
+		own.setFormat(replica.FormatDeduplicated)
+		cl.deduplicates.Store(true)
 	}
 	return cl, nil
+}
+
+// localHost returns the *clientHost of this node's replica, or nil if the node has none that the client may use.
+func (cl *client) localHost() routing.Replica {
+	access := &cl.instance.access
+	if s := cl.clients.replicas.Load(); s != nil {
+		if h := s.hostOf(access.Group); h != nil && h.owner.instance.access.Accepts(access) {
+			return h
+		}
+	}
+	return nil
 }
 
 // learnSchema records a schema that a member has sent, and adopts its types if the handle does that.
@@ -186,7 +203,7 @@ func (cl *client) strong(ctx context.Context) error {
 }
 
 func (cl *client) sleep(ctx context.Context, d time.Duration) bool {
-	sleep(ctx, d, cl.lifetime.Done())
+	backoff.SleepOrWake(ctx, d, cl.lifetime.Done())
 	return ctx.Err() == nil && cl.lifetime.Err() == nil
 }
 
@@ -237,7 +254,7 @@ func (s *clientService) notify(group id.ID) {
 	s.clientsMu.Lock()
 	defer s.clientsMu.Unlock()
 	for cl := range s.clients[group] {
-		cl.wakeRouter()
+		cl.router.Wake()
 	}
 }
 

@@ -45,10 +45,10 @@ type writeBatch struct {
 
 // isBatchable reports whether a write may be sent in a batch.
 func (cl *client) isBatchable(ctx context.Context, x *writeExchange) bool {
-	cmd, v := &x.commands[0], cl.view.Load()
+	cmd, v := &x.commands[0], cl.router.View()
 	return len(x.commands) == 1 && cl.kind.rows == replica.KindTable && !cl.kind.isLock() &&
 		len(cmd.Do) == 1 && len(cmd.If) == 0 && cmd.Do[0].Size() <= maxBatchedSize &&
-		v.online() && v.route.host == nil && ctx.Err() == nil && !cl.tracer.Traces(ctx)
+		v.Online() && v.Route.Local == nil && ctx.Err() == nil && !cl.tracer.Traces(ctx)
 }
 
 // sendWithSlots is send for commands with slots.

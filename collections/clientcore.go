@@ -115,12 +115,12 @@ func (cl *client) writeAtIf(ctx context.Context, old any, r request, value any) 
 
 // now returns the client's estimate of the group's time in Unix nanoseconds.
 func (cl *client) now() int64 {
-	r := cl.view.Load().route
-	if r != nil && r.host != nil {
-		return r.host.owner.now()
+	r := cl.router.View().Route
+	if r != nil && r.Local != nil {
+		return r.Local.(*clientHost).owner.now()
 	}
 	if r != nil {
-		if h := r.health(); h.Time != 0 {
+		if h := r.Health(); h.Time != 0 {
 			return h.Time + int64(time.Since(h.Received))
 		}
 	}

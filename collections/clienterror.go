@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -16,56 +17,15 @@ import (
 var (
 	// ErrNoMember reports that no node of the network has the collection open, or that none of those nodes is reachable.
 	// Such an error also matches groups.ErrOffline.
-	ErrNoMember = errors.New("no member is reachable")
+	ErrNoMember = routing.ErrNoMember
 
 	// ErrAccessDenied reports that the client and the members do not accept each other's secret or tickets, or that the
 	// members have opened the name with another secret or other validators.
-	ErrAccessDenied = errors.New("access is denied")
+	ErrAccessDenied = routing.ErrAccessDenied
 
 	// ErrClientsUnsupported reports that all reachable members run an earlier release, which does not serve clients.
-	ErrClientsUnsupported = errors.New("the members do not serve clients")
-
-	errNoQuorum = errors.New("the collection is offline")
+	ErrClientsUnsupported = routing.ErrClientsUnsupported
 )
-
-// clientError describes why a client has no usable member.
-type clientError struct {
-	kind   error
-	detail string
-	// transient makes the error match groups.ErrOffline, so that workers keep waiting. ErrNoMember and errNoQuorum are
-	// always transient.
-	transient bool
-}
-
-func (e *clientError) Error() string { return e.kind.Error() + ": " + e.detail }
-
-func (e *clientError) Unwrap() []error {
-	if e.transient || e.kind == ErrNoMember || e.kind == errNoQuorum {
-		return []error{e.kind, groups.ErrOffline}
-	}
-	return []error{e.kind, ErrNotApplied}
-}
-
-// problemOf returns why a view is offline.
-func (cl *client) problemOf(v *routeView) error {
-	if v.problem != nil {
-		return v.problem
-	}
-	catalog, own := cl.instance.node.Disc.Catalog(), cl.instance.access.Group
-	for p := range catalog.All() {
-		for _, group := range p.Groups() {
-			unusable := group != own || p.ID() == cl.instance.node.ID() // the client would use an acceptable local replica
-			if unusable && p.NameOf(group) == cl.kind.name+" "+cl.name {
-				detail := cl.instance.describe(p.ID()) + " has opened the name with another secret or other ticket validators"
-				return &clientError{kind: ErrAccessDenied, detail: detail, transient: true}
-			}
-		}
-	}
-	if catalog.Len() == 0 {
-		return &clientError{kind: ErrNoMember, detail: "this node has found no other node"}
-	}
-	return &clientError{kind: ErrNoMember, detail: "no node of the network has the collection open"}
-}
 
 // callError returns the error of a call that has failed with cause. maybeApplied reports whether a write may have taken
 // effect.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/remote"
+	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/link"
@@ -207,7 +208,7 @@ func (cl *client) stream(ctx context.Context, x exchange, mode callMode, each fu
 	var deadline time.Time // zero until the call has to wait or an attempt has failed
 	maybeApplied, long := false, mode == callPoll || each != nil
 	for failures := 1; ; failures++ {
-		v, err := cl.awaitRoute(ctx, mode == callStale, &deadline)
+		v, err := cl.router.AwaitRoute(ctx, mode == callStale, &deadline)
 		if err != nil {
 			return cl.callError(err, maybeApplied)
 		}
@@ -215,7 +216,7 @@ func (cl *client) stream(ctx context.Context, x exchange, mode callMode, each fu
 		if long {
 			started = time.Now()
 		}
-		if err = cl.attempt(ctx, v.route, x, mode, each); err == nil || err == errStopped {
+		if err = cl.attempt(ctx, v.Route, x, mode, each); err == nil || err == errStopped {
 			return nil
 		}
 		rejected, unknown := classify(err)
@@ -232,12 +233,12 @@ func (cl *client) stream(ctx context.Context, x exchange, mode callMode, each fu
 			return err
 		case maybeApplied && mode == callWriteOnce:
 			return cl.callError(fmt.Errorf("the member failed, and the collection does not deduplicate writes: %v", err), true)
-		case deadline.IsZero(), long && time.Since(started) > stallTimeout:
+		case deadline.IsZero(), long && time.Since(started) > routing.StallTimeout:
 			deadline, failures = time.Now().Add(min(cl.instance.access.Patience, maxRetryTime)), 1
 		case !time.Now().Before(deadline):
-			return cl.callError(&clientError{kind: errNoQuorum, detail: err.Error()}, maybeApplied)
+			return cl.callError(routing.Offline(err), maybeApplied)
 		}
-		sleep(ctx, retryBackoff.Delay(failures, rand.Float64()), v.changed)
+		backoff.SleepOrWake(ctx, retryBackoff.Delay(failures, rand.Float64()), v.Changed)
 	}
 }
 
@@ -259,41 +260,8 @@ type lostResponse struct{ error }
 // errStopped ends a stream whose consumer has stopped.
 var errStopped = errors.New("the consumer has stopped")
 
-// awaitRoute waits until the client has a member that is online or, if stale is set, has data. If it has to wait and
-// *deadline is zero, it sets the deadline.
-func (cl *client) awaitRoute(ctx context.Context, stale bool, deadline *time.Time) (*routeView, error) {
-	var expired <-chan time.Time
-	for {
-		v := cl.view.Load()
-		switch {
-		case cl.lifetime.Err() != nil:
-			return nil, ErrClosed
-		case ctx.Err() != nil && v.online():
-			return nil, context.Cause(ctx)
-		case ctx.Err() != nil:
-			return nil, fmt.Errorf("%w (%w)", context.Cause(ctx), cl.problemOf(v))
-		case v.online(), stale && v.fitness >= readable:
-			return v, nil
-		case v.final:
-			return nil, v.problem
-		case expired == nil:
-			if deadline.IsZero() {
-				*deadline = time.Now().Add(cl.instance.access.Patience)
-			}
-			expired = time.After(time.Until(*deadline))
-		}
-		select {
-		case <-v.changed:
-		case <-ctx.Done():
-		case <-cl.lifetime.Done():
-		case <-expired:
-			return nil, cl.problemOf(v)
-		}
-	}
-}
-
 // attempt performs an exchange at one member.
-func (cl *client) attempt(ctx context.Context, r *route, x exchange, mode callMode, each func() bool) error {
+func (cl *client) attempt(ctx context.Context, r *routing.Route, x exchange, mode callMode, each func() bool) error {
 	class := remote.Quorum
 	switch {
 	case mode == callPoll || each != nil:
@@ -301,12 +269,12 @@ func (cl *client) attempt(ctx context.Context, r *route, x exchange, mode callMo
 	case mode == callStale:
 		class = remote.Local
 	}
-	interrupt := r.retired
+	interrupt := r.Retired
 	if mode == callWriteOnce {
 		interrupt = cl.lifetime
 	}
-	if r.host == nil {
-		return cl.attemptRemote(ctx, interrupt.Done(), r.session, x, class, each)
+	if r.Local == nil {
+		return cl.attemptRemote(ctx, interrupt.Done(), r.Session, x, class, each)
 	}
 	if class == remote.Waiting || !cl.passive && class == remote.Quorum { // passive clients serve HTTP requests, and save the cost
 		var cancel context.CancelFunc
@@ -323,7 +291,7 @@ func (cl *client) attempt(ctx context.Context, r *route, x exchange, mode callMo
 			return nil
 		}
 	}
-	return x.serve(ctx, &r.host.proxy(cl.types.digest()).member, flush)
+	return x.serve(ctx, &r.Local.(*clientHost).proxy(cl.types.digest()).member, flush)
 }
 
 func (cl *client) attemptRemote(ctx context.Context, abandon <-chan struct{}, s *remote.Session, x exchange, class remote.Class, each func() bool) error {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
 )
 
@@ -94,20 +95,20 @@ func (h clientHandle) Connection() Connection { return h.core.connection() }
 
 // connection implements clientCore.
 func (cl *client) connection() (c Connection) {
-	v := cl.view.Load()
+	v := cl.router.View()
 	if cl.lifetime.Err() != nil {
 		return Connection{Reason: "the client is closed"}
 	}
-	c.Online = v.online()
+	c.Online = v.Online()
 	if !c.Online {
-		c.Reason = cl.problemOf(v).Error()
+		c.Reason = cl.router.Problem(v).Error()
 	}
-	switch r := v.route; {
+	switch r := v.Route; {
 	case r == nil:
-	case r.host != nil:
+	case r.Local != nil:
 		c.Member, c.Local = cl.instance.node.ID(), true
 	default:
-		c.Member = r.session.Peer()
+		c.Member = r.Session.Peer()
 	}
 	return c
 }
@@ -125,12 +126,12 @@ func (h clientHandle) When() *ClientWhen { return &ClientWhen{h.core} }
 func (w *ClientWhen) Online(ctx context.Context) error {
 	cl := w.client.(*client)
 	for {
-		v, err := cl.awaitView(ctx, "online", func(v *routeView) bool { return v.online() || v.final })
+		v, err := cl.awaitView(ctx, "online", func(v *routing.View) bool { return v.Online() || v.Final })
 		if err != nil {
 			return err
 		}
-		if !v.online() {
-			return fmt.Errorf("collections: %s %q: %w", cl.kind.name, cl.name, v.problem)
+		if !v.Online() {
+			return fmt.Errorf("collections: %s %q: %w", cl.kind.name, cl.name, cl.router.Problem(v))
 		}
 		if err := cl.prepare(ctx); !errors.Is(err, groups.ErrOffline) || ctx.Err() != nil {
 			return err
@@ -141,34 +142,17 @@ func (w *ClientWhen) Online(ctx context.Context) error {
 // Offline waits until the client has no member that responds and can reach a quorum. A client without calls in progress
 // notices a silent member only when the connection times out.
 func (w *ClientWhen) Offline(ctx context.Context) error {
-	_, err := w.client.(*client).awaitView(ctx, "offline", func(v *routeView) bool { return !v.online() })
+	_, err := w.client.(*client).awaitView(ctx, "offline", func(v *routing.View) bool { return !v.Online() })
 	return err
 }
 
 // awaitView waits until the client's view meets a condition. what describes the condition in errors.
-func (cl *client) awaitView(ctx context.Context, what string, ok func(*routeView) bool) (*routeView, error) {
-	for {
-		v := cl.view.Load()
-		var cause error
-		switch {
-		case cl.lifetime.Err() != nil:
-			cause = ErrClosed
-		case ok(v):
-			return v, nil
-		case ctx.Err() != nil && v.online():
-			cause = context.Cause(ctx)
-		case ctx.Err() != nil:
-			cause = fmt.Errorf("%w (%w)", context.Cause(ctx), cl.problemOf(v))
-		}
-		if cause != nil {
-			return nil, fmt.Errorf("collections: %s %q: wait until %s: %w", cl.kind.name, cl.name, what, cause)
-		}
-		select {
-		case <-v.changed:
-		case <-ctx.Done():
-		case <-cl.lifetime.Done():
-		}
+func (cl *client) awaitView(ctx context.Context, what string, ok func(*routing.View) bool) (*routing.View, error) {
+	v, err := cl.router.AwaitView(ctx, ok)
+	if err != nil {
+		err = fmt.Errorf("collections: %s %q: wait until %s: %w", cl.kind.name, cl.name, what, err)
 	}
+	return v, err
 }
 
 // fetchValue reads the value of one element.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/remote"
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/tracing"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -20,7 +21,7 @@ import (
 type clientHost struct {
 	owner    *member
 	endpoint *remote.Endpoint
-	// status is the latest result of health.
+	// status is the latest result of Health.
 	status atomic.Pointer[remote.Health]
 
 	// latest is the most recently created proxy.
@@ -98,7 +99,7 @@ func newClientHost(owner *member) *clientHost {
 	i := owner.instance
 	h.status.Store(&remote.Health{State: h.readState()})
 	h.endpoint = remote.NewEndpoint(remote.NewGuard(i.node.Disc, i.access), h.serve, func() remote.State {
-		s := h.health().State
+		s := h.Health().State
 		s.Time = max(owner.now(), 0)
 		return s
 	}, &i.metrics.clients)
@@ -111,10 +112,10 @@ func (h *clientHost) readState() remote.State {
 	return remote.State{Online: s.Online, Reason: s.Reason, HasData: s.Failed == nil && (s.Online || s.Committed > 0)}
 }
 
-// health returns the state of the replica, without the group's time.
-func (h *clientHost) health() remote.Health {
+// Health returns the state of the replica, without the group's time.
+func (h *clientHost) Health() remote.Health {
 	s := *h.status.Load()
-	s.Deduplicates = h.owner.instance.deduplicates.Load()
+	s.Deduplicates = h.owner.instance.hasFormat(replica.FormatDeduplicated)
 	return s
 }
 
@@ -132,9 +133,9 @@ func (h *clientHost) setHealth(s remote.Health) {
 func (h *clientHost) run() {
 	defer h.owner.stopServing()
 	// The sleep detects a group that has stopped while it was online.
-	for when := h.owner.group.When(); h.health().Err == nil && h.owner.sleep(h.owner.lifetime, time.Millisecond); {
+	for when := h.owner.group.When(); h.Health().Err == nil && h.owner.sleep(h.owner.lifetime, time.Millisecond); {
 		wait, limit := when.Online, pollInterval // the reason changes while the replica is offline
-		if h.health().Online {
+		if h.Health().Online {
 			wait, limit = when.Offline, announceInterval
 		}
 		ctx, cancel := context.WithTimeout(h.owner.lifetime, limit)

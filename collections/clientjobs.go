@@ -1,81 +1,31 @@
 package collections
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // A client claims jobs in two steps. It waits at its member until jobs are ready, which writes nothing, and then sends one
 // command per job. The response describes how many jobs are left, so a busy worker skips the first step.
 
-// jobOffers notifies the clients that wait at a member of ready jobs, in FIFO order. It offers each job to one client only,
-// so that idle clients do not all send a command for it. It is safe for concurrent use.
-type jobOffers struct {
-	// head holds a value while a client is first in the queue. Only that client watches the replica.
-	head chan struct{}
-
-	mu sync.Mutex // guards the following fields
-	// open is the number of offered jobs whose claims have not arrived. They are offered again at expiry.
-	open   int
-	expiry time.Time
-	// wake interrupts the wait of the first client. It may be nil.
-	wake context.CancelFunc
-}
-
-// offerTimeout is how long an offered job is withheld from other clients.
-const offerTimeout = 100 * time.Millisecond
-
-func newJobOffers() *jobOffers { return &jobOffers{head: make(chan struct{}, 1)} }
-
-// settle records that n claims have been applied.
-func (o *jobOffers) settle(n int) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.open > 0 && o.wake != nil {
-		o.wake()
-	}
-	o.open = max(o.open-n, 0)
-}
-
-// offer offers up to want of the ready jobs and returns their number. If it offers none, retry is the time after which it
-// may do so, or zero, and a call of settle calls wake.
-func (o *jobOffers) offer(ready, want int, wake context.CancelFunc) (n int, retry time.Duration) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	now := time.Now()
-	if !now.Before(o.expiry) {
-		o.open = 0
-	}
-	n = min(ready-o.open, want)
-	if n > 0 {
-		o.open, o.expiry = o.open+n, now.Add(offerTimeout)
-		return n, 0
-	}
-	if wake != nil {
-		o.wake = wake
-	}
-	if ready > 0 {
-		retry = o.expiry.Sub(now)
-	}
-	return 0, retry
-}
-
 // claimable returns how many jobs a proxy handle's clients can claim now, and the time until that may change without a
 // command. The time is zero if no job is due.
 func (c *member) claimable(ctx context.Context, consistency groups.Consistency) (n int, next time.Duration, err error) {
 	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {
 		now, due := c.now(), int64(0)
-		n, due, _ = m.data.Claimable(now, c.types.digest(), maxClaimBatch)
+		n, due, _ = m.data.Claimable(now, c.types.digest(), claiming.MaxBatch)
 		if due != 0 {
-			next = time.Duration(max(due-now, 0)) + contentionDelay
+			next = time.Duration(max(due-now, 0)) + claiming.ContentionDelay
 		}
 	}), consistency)
 	return n, next, err
@@ -83,37 +33,13 @@ func (c *member) claimable(ctx context.Context, consistency groups.Consistency) 
 
 // awaitOffer waits until jobs are offered to the caller, and returns their number.
 func (c *member) awaitOffer(ctx context.Context, want int) (int, error) {
-	if !acquire(ctx, c.offers.head, nil) {
-		return 0, notApplied(context.Cause(ctx))
-	}
-	defer func() { <-c.offers.head }()
-	for {
-		committed := c.group.When().Committed()
-		ready, next, err := c.claimable(ctx, groups.Weak)
-		if err != nil {
-			return 0, err
-		}
-		wait, wake := context.WithCancel(ctx)
-		n, retry := c.offers.offer(ready, want, wake)
-		if n > 0 {
-			wake()
-			return n, nil
-		}
-		if next == 0 || retry != 0 && retry < next {
-			next = retry
-		}
-		if next == 0 {
-			next = math.MaxInt64
-		}
-		timer := time.AfterFunc(next, wake)
-		_, err = committed.Changed(wait)
-		woken := wait.Err() != nil
-		timer.Stop()
-		wake()
-		if err != nil && !woken {
-			return 0, notApplied(err)
-		}
-	}
+	var readErr error
+	n, err := c.offers.Await(ctx, want, func() (ready int, next time.Duration, committed groups.Watch, _ error) {
+		committed = c.group.When().Committed()
+		ready, next, readErr = c.claimable(ctx, groups.Weak)
+		return ready, next, committed, readErr
+	})
+	return n, cmp.Or(readErr, notApplied(err))
 }
 
 var errNotAQueue = notApplied(errors.New("the collection is not a queue"))
@@ -133,7 +59,7 @@ type jobsExchange struct {
 func (*jobsExchange) method() method { return methodAwaitJobs }
 
 func (x *jobsExchange) request(c *wirefmt.Cursor) {
-	wirefmt.Int(c, &x.want, maxClaimBatch)
+	wirefmt.Int(c, &x.want, claiming.MaxBatch)
 	limited, wait := !x.deadline.IsZero(), max(time.Until(x.deadline), 0)
 	c.Bool(&limited)
 	wirefmt.Int(c, &wait, math.MaxInt64)
@@ -145,14 +71,14 @@ func (x *jobsExchange) request(c *wirefmt.Cursor) {
 	}
 }
 
-func (x *jobsExchange) response(c *wirefmt.Cursor) { wirefmt.Int(c, &x.ready, maxClaimBatch) }
+func (x *jobsExchange) response(c *wirefmt.Cursor) { wirefmt.Int(c, &x.ready, claiming.MaxBatch) }
 
 func (x *jobsExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	if m.kind != kindQueue {
 		return errNotAQueue
 	}
 	ready, _, err := m.claimable(ctx, groups.Weak)
-	x.ready, _ = m.offers.offer(ready, max(x.want, 1), nil)
+	x.ready, _ = m.offers.Offer(ready, max(x.want, 1), nil)
 	if x.ready > 0 || err != nil {
 		return err
 	}
@@ -191,37 +117,30 @@ func newClientClaimer(cl *client, o *options) *claimer {
 	return cl.claimer
 }
 
-// serve implements claimSource.
-func (c *clientClaims) serve() {
+// Await implements claiming.Source.
+func (c *clientClaims) Await(ctx context.Context, waiting int) (ready int, err error) {
 	cl := c.client
-	for {
-		c.mu.Lock()
-		x := &jobsExchange{want: min(len(c.waiting), maxClaimBatch), ready: int(c.readyJobs.Load())}
-		c.mu.Unlock()
-		var err error
-		if x.ready == 0 && x.want > 0 {
-			if err = cl.prepare(c.claimCtx); err == nil {
-				err = cl.perform(c.claimCtx, x, callPoll)
-			}
-		}
-		if c.claimCtx.Err() != nil || err != nil && !isTransient(err) {
-			c.failWaiting(err)
-			return
-		}
-		if !cl.instance.deduplicates.Load() {
-			x.ready = min(x.ready, maxUndeduplicatedClaims)
-		}
-		batch, more := c.nextBatch(x.ready)
-		if !more {
-			return
-		}
-		c.readyJobs.Store(0)
-		if len(batch) > 0 {
-			c.serveBatch(batch)
-		} else if err != nil {
-			c.coll.backend.sleep(c.claimCtx, offlineRetryDelay)
+	x := &jobsExchange{want: min(waiting, claiming.MaxBatch), ready: int(c.readyJobs.Swap(0))}
+	if x.ready == 0 {
+		err = cl.prepare(ctx)
+		if err == nil {
+			err = cl.perform(ctx, x, callPoll)
 		}
 	}
+	switch {
+	case ctx.Err() != nil || err != nil && !isTransient(err):
+		return 0, c.failure(err)
+	case err != nil && x.ready == 0:
+		cl.sleep(ctx, offlineRetryDelay)
+	case !cl.deduplicates.Load():
+		return min(x.ready, maxUndeduplicatedClaims), nil
+	}
+	return x.ready, nil
+}
+
+// Claim implements claiming.Source. The member's offers prevent contention.
+func (c *clientClaims) Claim(_ context.Context, calls []*claiming.Call[claimResponse]) ([]*claiming.Call[claimResponse], bool, error) {
+	return c.claimBatch(calls), false, nil
 }
 
 // execute implements claimSource. If the outcome is unknown, the client's next write releases the claimed
@@ -251,7 +170,7 @@ func (c *clientClaims) execute(n int, command func(i int) replica.Command) ([]cl
 		for i, r := range x.results {
 			responses[i] = (claimResponse{result: r.result, origin: r.origin, lastError: r.lastError, sentAt: sentAt})
 			if r.OK {
-				c.track(responses[i].ref())
+				c.held.Add(responses[i].ref())
 			}
 		}
 		return responses, nil
@@ -300,7 +219,7 @@ func (x *claimExchange) serve(ctx context.Context, m *member, _ func() error) er
 		if err != nil || x.state != replica.ClaimHeld {
 			return err
 		}
-		sleep(ctx, pollInterval, events) // a snapshot causes no events
+		backoff.SleepOrWake(ctx, pollInterval, events) // a snapshot causes no events
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 )
@@ -92,7 +93,7 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 			return nil, notApplied(context.Cause(ctx))
 		}
 		if decode(cl.resultRow(&r.result)) {
-			return &leasedJob{claimCredential(cl.instance.access.Group, claim).token(), r.Count, r.origin, r.lastError}, nil
+			return &leasedJob{LeaseToken(leasing.ForClaim(cl.instance.access.Group, claim).Token()), r.Count, r.origin, r.lastError}, nil
 		}
 		cl.claimer.warnUnreadable()
 		cl.claimer.releaseUntried(claim, undecodableDelay)
@@ -144,8 +145,8 @@ func (l *lock) acquireLease(ctx context.Context, key replica.Text, lease, wait t
 		return "", err
 	}
 	lease = min(lease, maxLease)
-	credential := grantCredential(l.instance.access.Group, string(key), once)
-	row, err := detachedCodec().Append(nil, &detachedHolding{Holder: l.self, Proof: credential.proof()})
+	credential := leasing.ForGrant(l.instance.access.Group, string(key), once)
+	row, err := detachedCodec().Append(nil, &detachedHolding{Holder: l.self, Proof: credential.Proof()})
 	if err != nil {
 		return "", notApplied(err)
 	}
@@ -161,13 +162,13 @@ func (l *lock) acquireLease(ctx context.Context, key replica.Text, lease, wait t
 		}
 		return "", err
 	}
-	credential.number = res.Token
+	credential.Number = res.Token
 	if res.Replayed { // the caller measures the lease from this call
-		if err := l.extendDetached(withoutWriteID(ctx), credential.token(), lease); err != nil {
+		if err := l.extendDetached(withoutWriteID(ctx), LeaseToken(credential.Token()), lease); err != nil {
 			return "", err
 		}
 	}
-	return credential.token(), nil
+	return LeaseToken(credential.Token()), nil
 }
 
 // awaitGrant repeats a command with a Grant whenever it is its turn, until it succeeds or wait has elapsed.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/groups"
 )
 
@@ -21,8 +22,8 @@ func (cl *client) usesSlots(ctx context.Context) bool {
 	if !cl.passive {
 		return cl.activateDeduplication(ctx)
 	}
-	r := cl.view.Load().route
-	return cl.instance.deduplicates.Load() && (r == nil || r.host == nil) // a local replica fails only with its client
+	r := cl.router.View().Route
+	return cl.deduplicates.Load() && (r == nil || r.Local == nil) // a local replica fails only with its client
 }
 
 // activationRetryDelay is the time between two attempts to activate deduplication.
@@ -31,7 +32,7 @@ const activationRetryDelay = 5 * time.Second
 // activateDeduplication activates deduplication unless a member does not support it, and reports whether it is active. Only
 // the first attempt delays writes, and later attempts run in the background.
 func (cl *client) activateDeduplication(ctx context.Context) bool {
-	if cl.instance.deduplicates.Load() {
+	if cl.deduplicates.Load() {
 		return true
 	}
 	p := &cl.slots
@@ -47,7 +48,7 @@ func (cl *client) activateDeduplication(ctx context.Context) bool {
 		case <-ctx.Done():
 		}
 	}
-	return cl.instance.deduplicates.Load()
+	return cl.deduplicates.Load()
 }
 
 // activation is an attempt to activate deduplication.
@@ -166,7 +167,7 @@ func (cl *client) fenceAbandoned(ctx context.Context) error {
 		p.release(x.commands, false)
 		for i, r := range x.results {
 			if ref := (replica.JobRef{Key: r.Key, Token: r.Token}); batch[i].isClaim && r.OK {
-				cl.claimer.track(ref)
+				cl.claimer.held.Add(ref)
 				cl.claimer.releaseUntried(ref, 0)
 			}
 		}
@@ -182,7 +183,7 @@ func (cl *client) fenceError(ctx context.Context, cause error) error {
 	case done.Err() != nil:
 		return cl.callError(context.Cause(done), false)
 	default:
-		return cl.callError(&clientError{kind: errNoQuorum, detail: cause.Error()}, false)
+		return cl.callError(routing.Offline(cause), false)
 	}
 }
 

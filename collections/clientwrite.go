@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -20,7 +21,7 @@ type writeExchange struct {
 	results []writeResult
 	// managed and deduplicates are the state of the collection afterwards.
 	managed, deduplicates bool
-	// readyJobs is the number of jobs that can be claimed after commands that claim jobs, up to maxClaimBatch.
+	// readyJobs is the number of jobs that can be claimed after commands that claim jobs, up to claiming.MaxBatch.
 	readyJobs int
 
 	// The following fields save allocations for a single command.
@@ -89,7 +90,7 @@ func (x *writeExchange) response(c *wirefmt.Cursor) {
 	}
 	c.Bool(&x.managed)
 	c.Bool(&x.deduplicates)
-	wirefmt.Int(c, &x.readyJobs, maxClaimBatch)
+	wirefmt.Int(c, &x.readyJobs, claiming.MaxBatch)
 }
 
 func (x *writeExchange) resetResults() {
@@ -135,7 +136,8 @@ func (x *writeExchange) serve(ctx context.Context, m *member, _ func() error) er
 	} else if err := x.serveMany(ctx, m); err != nil {
 		return err
 	}
-	x.managed, x.deduplicates = m.instance.managed.Load(), m.instance.deduplicates.Load()
+	x.managed = (m.kind == kindQueue || m.kind == kindLog) && m.instance.hasFormat(replica.FormatManaged)
+	x.deduplicates = m.instance.hasFormat(replica.FormatDeduplicated)
 	if first := &x.commands[0]; isClaim(first) && m.kind == kindQueue {
 		now := m.now()
 		m.inspect(func(sm *stateMachine) {
@@ -143,9 +145,9 @@ func (x *writeExchange) serve(ctx context.Context, m *member, _ func() error) er
 				r := &x.results[i]
 				r.origin, r.lastError = claimedJob(sm, replica.JobRef{Key: r.Key, Token: r.Token})
 			}
-			x.readyJobs, _, _ = sm.data.Claimable(now, first.Type, maxClaimBatch)
+			x.readyJobs, _, _ = sm.data.Claimable(now, first.Type, claiming.MaxBatch)
 		})
-		m.offers.settle(len(x.commands))
+		m.offers.Settle(len(x.commands))
 	}
 	return nil
 }
@@ -290,10 +292,9 @@ func (cl *client) send(ctx context.Context, x *writeExchange, mode callMode) err
 			}
 		}
 	}
-	i := cl.instance
-	if i.managed.Load() != x.managed || i.deduplicates.Load() != x.deduplicates {
-		i.managed.Store(x.managed)
-		i.deduplicates.Store(x.deduplicates)
+	cl.instance.setFormat(replica.ImpliedFormat(x.managed, x.deduplicates))
+	if cl.deduplicates.Load() != x.deduplicates {
+		cl.deduplicates.Store(x.deduplicates)
 	}
 	cl.lastVersion.Store(uint64(x.results[len(x.results)-1].version))
 	return nil

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
@@ -102,17 +103,17 @@ func (c *cursor) AcquireLease(ctx context.Context, lease, wait time.Duration) (C
 	if err = cmp.Or(err, checkLease(lease)); err != nil {
 		return CursorLease{}, false, err
 	}
-	credential := grantCredential(c.store.(*logCore).coll.instance.access.Group, c.name, once)
+	credential := leasing.ForGrant(c.store.(*logCore).coll.instance.access.Group, c.name, once)
 	g, err := c.acquire(ctx, credential, min(lease, maxLease), max(wait, 0))
 	if g == nil {
 		return CursorLease{}, false, err
 	}
-	credential.number = g.ref.History
+	credential.Number = g.ref.History
 	from := AtOffset(g.offset)
 	if g.estimated {
 		from = AtTime(time.Time{}) // resolves to offset 1, like the position of the Seek
 	}
-	return CursorLease{credential.token(), g.offset, from}, true, nil
+	return CursorLease{LeaseToken(credential.Token()), g.offset, from}, true, nil
 }
 
 // ExtendLease makes the lease of AcquireLease expire after the given duration from now. It succeeds even after the lease has
@@ -139,7 +140,7 @@ func (c *cursor) applyToLease(ctx context.Context, token LeaseToken, op func(rep
 	if err != nil {
 		return err
 	}
-	if credential.key != c.name {
+	if credential.Key != c.name {
 		return notApplied(errInvalidLeaseToken)
 	}
 	return c.send(ctx, op(cursorRefOf(credential)))

@@ -9,18 +9,22 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 var errCursorLost = fmt.Errorf("%w: the cursor has another reader, or was moved or deleted", ErrLost)
 
-// cursorRefOf returns the reader that a credential from grantCredential identifies. The credential's number is the
+// cursorRefOf returns the reader that a credential from leasing.ForGrant identifies. The credential's number is the
 // replica.CursorRef.History, which the reader learns with the grant.
-func cursorRefOf(credential *leaseCredential) replica.CursorRef {
-	proof := credential.proof()
-	return replica.CursorRef{Name: credential.key, Proof: string(proof[:]), History: credential.number}
+func cursorRefOf(credential *leasing.Credential) replica.CursorRef {
+	proof := credential.Proof()
+	return replica.CursorRef{Name: credential.Key, Proof: string(proof[:]), History: credential.Number}
 }
 
 // cursorGrant is the result of acquiring a cursor.
@@ -37,7 +41,7 @@ type cursorGrant struct {
 
 // acquire makes the bearer of a credential the active reader. It returns nil without an error if another reader stays active
 // for the duration of wait.
-func (c *cursor) acquire(ctx context.Context, credential *leaseCredential, lease, wait time.Duration) (*cursorGrant, error) {
+func (c *cursor) acquire(ctx context.Context, credential *leasing.Credential, lease, wait time.Duration) (*cursorGrant, error) {
 	if c.invalid != nil {
 		return nil, c.invalid
 	}
@@ -50,14 +54,14 @@ func (c *cursor) acquire(ctx context.Context, credential *leaseCredential, lease
 			return nil, asNotApplied(err)
 		}
 		g.sentAt, _ = l.clock.Read()
-		res, err := l.execute(ctx, replica.AcquireCursorOp(g.ref, l.nodeName, lease, start.at.offset))
+		res, err := l.execute(ctx, replica.AcquireCursorOp(g.ref, l.nodeName, lease, start.At.Offset))
 		switch {
 		case err != nil:
 			return nil, err
 		case res.Problem == replica.QueueFull:
 			return nil, errTooManyConsumers("cursor")
 		case res.OK:
-			g.ref.History, g.offset, g.fresh = res.Turn, res.Token, res.Added > 0 && start.at.offset < start.end
+			g.ref.History, g.offset, g.fresh = res.Turn, res.Token, res.Added > 0 && start.At.Offset < start.End
 			g.estimated = res.Estimated()
 			return g, nil
 		}
@@ -72,7 +76,7 @@ func (c *cursor) acquire(ctx context.Context, credential *leaseCredential, lease
 		case err != nil:
 			return nil, asNotApplied(err)
 		}
-		l.coll.backend.sleep(ctx, contentionDelay) // the member's state or clock may differ from the leader's
+		l.coll.backend.sleep(ctx, claiming.ContentionDelay) // the member's state or clock may differ from the leader's
 	}
 }
 
@@ -128,7 +132,7 @@ type cursorReader struct {
 
 func (c *cursor) tail(ctx context.Context, yield itemFunc) {
 	l := c.store.(*logCore)
-	credential := grantCredential(l.coll.instance.access.Group, c.name, nil)
+	credential := leasing.ForGrant(l.coll.instance.access.Group, c.name, nil)
 	r := &cursorReader{cursor: c, ref: cursorRefOf(credential), renewed: make(chan struct{}, 1)}
 	var g *cursorGrant
 	maybeGranted := false
@@ -167,11 +171,14 @@ func (r *cursorReader) run(ctx context.Context, g *cursorGrant, yield itemFunc) 
 		return ErrClosed
 	}
 	r.cursor.latest.Store(r)
-	renewing.Go(func() { r.renew(ctx) })
+	renewing.Go(func() {
+		remaining := func() (time.Duration, <-chan struct{}) { return r.remaining(), nil }
+		leasing.Keep(ctx, leasing.CursorSchedule(l.lease), leasing.Holder{Remaining: remaining, Sleep: backoff.SleepOrWake, Renew: r.renew})
+	})
 
-	s := logScan{log: l, at: AtOffset(g.offset), to: math.MaxUint64, follow: true, fromOldest: g.fresh, estimated: g.estimated}
+	s := logread.Scan{At: logread.AtOffset(g.offset), To: math.MaxUint64, FromOldest: g.fresh, Estimated: g.estimated}
 	var lost error
-	err = s.run(ctx, func(item *rawItem, err error) bool {
+	err = l.scan(ctx, &s, true, func(item *rawItem, err error) bool {
 		item.reader, lost = r, r.awaitLease(ctx)
 		return lost == nil && yield(item, err)
 	})
@@ -202,7 +209,7 @@ func (r *cursorReader) awaitLease(ctx context.Context) error {
 // noteRenewal records a successful command that was sent at a reading of the clock. All commands renew the lease for the same
 // duration, so the latest deadline is valid in whichever order they were applied.
 func (r *cursorReader) noteRenewal(sentAt time.Duration) {
-	deadline := int64(leaseDeadline(sentAt, r.cursor.store.(*logCore).lease))
+	deadline := int64(leasing.Deadline(sentAt, r.cursor.store.(*logCore).lease))
 	for old := r.deadline.Load(); deadline > old && !r.deadline.CompareAndSwap(old, deadline); old = r.deadline.Load() {
 	}
 	select {
@@ -211,19 +218,16 @@ func (r *cursorReader) noteRenewal(sentAt time.Duration) {
 	}
 }
 
-// renew renews the lease whenever no commit has done so for about a third of its duration.
-func (r *cursorReader) renew(ctx context.Context) {
-	lease := r.cursor.store.(*logCore).lease
-	for ctx.Err() == nil {
-		if wait := r.remaining() - (leaseDeadline(0, lease) - lease/3); wait > 0 {
-			sleep(ctx, wait, nil)
-			continue
-		}
-		if err := r.commit(ctx, 0); errors.Is(err, ErrClosed) && !isTransient(err) {
-			r.stop(ErrClosed)
-		} else if err != nil {
-			sleep(ctx, min(lease/10, offlineRetryDelay), nil)
-		}
+// renew renews the lease with an empty commit.
+func (r *cursorReader) renew(ctx context.Context) leasing.Result {
+	switch err := r.commit(ctx, 0); {
+	case errors.Is(err, ErrClosed) && !isTransient(err):
+		r.stop(ErrClosed)
+		return leasing.Ended
+	case err != nil:
+		return leasing.Failed
+	default:
+		return leasing.Renewed
 	}
 }
 

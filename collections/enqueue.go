@@ -92,7 +92,7 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []jobRequest, announce 
 	if err != nil || len(ops) == 0 {
 		return countOutcome(0, w.coll.backend.version(), false), err
 	}
-	if w.coll.instance.managed.Load() && ops[0].TTL == 0 {
+	if w.coll.instance.hasFormat(replica.FormatManaged) && ops[0].TTL == 0 {
 		announce(len(ops))
 	}
 	res, version, err := w.coll.applyOnce(ctx, w.coll.command(ops...))

@@ -39,11 +39,8 @@ type instance struct {
 	memory  memoryWatch
 	keys    keyWatchers
 	parked  parkedMaintainers
-	// managed reports whether the local replica is a managed queue.
-	managed atomic.Bool
-	// deduplicates reports whether the local replica has activated deduplication.
-	deduplicates atomic.Bool
-	// format and mayDrop are the replica.Format and MayDrop of the local replica, and sources is its number of sources.
+	// format and mayDrop are the replica.Format and MayDrop of the local replica, and sources is its number of sources. The
+	// format of a client is the one that the response to its latest write has implied.
 	format  atomic.Uint32
 	mayDrop atomic.Bool
 	sources metric.Number
@@ -51,8 +48,8 @@ type instance struct {
 	formatFailedAt atomic.Pointer[time.Time]
 	// earlierVersions has the bit 1<<v set once a peer of the earlier protocol version v has tried to connect to the group.
 	earlierVersions atomic.Uint64
-	// snapshotVersion is the requiredVersion of the latest snapshot that this node took or restored.
-	snapshotVersion atomic.Uint32
+	// snapshotFormat is the format of the latest snapshot that this node took or restored.
+	snapshotFormat atomic.Uint32
 	// pushesInFlight is the number of rows that this node is pushing to a queue.
 	pushesInFlight atomic.Int64
 	// claimSem serializes the claims of all handles; see claimer.execute.
@@ -163,15 +160,7 @@ func (m *stateMachine) publish() {
 	for _, v := range typesOrNil(m.instance.handleTypes.Load()) {
 		v.adoptSchema(m.data.Schema())
 	}
-	if m.kind.prioritized {
-		m.instance.managed.Store(m.data.Managed())
-	}
-	if deduplicates := m.data.Deduplicates(); deduplicates != m.instance.deduplicates.Load() {
-		m.instance.deduplicates.Store(deduplicates)
-	}
-	if format := uint32(m.data.Format()); format != m.instance.format.Load() {
-		m.instance.format.Store(format)
-	}
+	m.instance.setFormat(m.data.Format())
 	if mayDrop := m.data.MayDrop(); mayDrop != m.instance.mayDrop.Load() {
 		m.instance.mayDrop.Store(mayDrop)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
@@ -29,15 +30,15 @@ func (j *job) Detach(ctx context.Context, lease time.Duration) (LeaseToken, erro
 		return "", notApplied(context.Cause(ctx))
 	}
 	if j.credential == nil {
-		j.credential = newLeaseCredential(j.row.key, j.token)
+		j.credential = leasing.NewCredential(j.row.key, j.token)
 	}
-	proof, lease := j.credential.proof(), min(lease, maxLease)
+	proof, lease := j.credential.Proof(), min(lease, maxLease)
 	now, _ := claimerOf(j).clock.Read()
-	j.limitDeadline(leaseDeadline(now, lease))
+	j.limitDeadline(leasing.Deadline(now, lease))
 	if err := j.settle(ctx, replica.DetachOp(j.ref(), lease, string(proof[:]))); err != nil {
 		return "", err
 	}
-	return j.credential.token(), nil
+	return LeaseToken(j.credential.Token()), nil
 }
 
 // ExtendLease is [Job.Extend] for a detached lease. If the token is malformed or its job is lost, the error wraps
@@ -70,7 +71,7 @@ func (w jobWriter) applyToLease(ctx context.Context, token LeaseToken, op func(r
 	if err != nil {
 		return err
 	}
-	claim := replica.JobRef{Key: credential.key, Token: credential.number}
+	claim := replica.JobRef{Key: credential.Key, Token: credential.Number}
 	ops := []replica.Op{op(claim)}
 	cmd := w.coll.command(ops...)
 	if cmd.Once, err = w.coll.tokenOnce(ctx, token, ops[0]); err != nil {
@@ -90,10 +91,10 @@ func (w jobWriter) applyToLease(ctx context.Context, token LeaseToken, op func(r
 }
 
 // verifyJobLease checks that a credential belongs to a claim of this queue. Otherwise it fails with [ErrLost].
-func (w jobWriter) verifyJobLease(ctx context.Context, credential *leaseCredential) error {
-	claim := replica.JobRef{Key: credential.key, Token: credential.number}
-	if credential.kind == claimedLease {
-		if *credential != *claimCredential(w.coll.instance.access.Group, claim) {
+func (w jobWriter) verifyJobLease(ctx context.Context, credential *leasing.Credential) error {
+	claim := replica.JobRef{Key: credential.Key, Token: credential.Number}
+	if credential.IsClaim() {
+		if *credential != *leasing.ForClaim(w.coll.instance.access.Group, claim) {
 			return notApplied(errInvalidLeaseToken)
 		}
 		return nil
@@ -101,6 +102,6 @@ func (w jobWriter) verifyJobLease(ctx context.Context, credential *leaseCredenti
 	return verifyLease(func(stale bool) (bool, error) {
 		x := &claimExchange{claim: claim, stale: stale}
 		err := w.coll.backend.perform(ctx, x, callRead)
-		return credential.matches([]byte(x.proof)), err
+		return credential.Matches([]byte(x.proof)), err
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
@@ -35,7 +36,7 @@ type job struct {
 	// last.
 	extendSem chan struct{}
 	// credential is set by the first call of Detach. extendSem guards it.
-	credential *leaseCredential
+	credential *leasing.Credential
 
 	// mu guards the following fields.
 	mu sync.Mutex
@@ -64,13 +65,13 @@ func (c *claimer) claim(ctx context.Context, lease time.Duration) (*job, error) 
 	}
 	lease = min(lease, maxLease)
 	for {
-		res, err := c.awaitClaim(ctx, replica.ClaimOp(c.worker, lease, c.maxAttempts))
+		res, err := c.calls.Wait(ctx, lease)
 		if err != nil {
-			return nil, err
+			return nil, takeError(ctx, err)
 		}
 		j := &job{
 			claimer: c, row: c.coll.resultRow(&res.result), attempt: res.Count, token: res.Token, lease: lease, origin: res.origin, lastError: res.lastError,
-			extendSem: make(chan struct{}, 1), deadline: leaseDeadline(res.sentAt, lease), shortened: make(chan struct{}),
+			extendSem: make(chan struct{}, 1), deadline: leasing.Deadline(res.sentAt, lease), shortened: make(chan struct{}),
 		}
 		if j.ensureLease(ctx) == nil {
 			return j, nil
@@ -179,7 +180,7 @@ func (j *job) Extend(ctx context.Context, lease time.Duration) error {
 	}
 	lease = min(lease, maxLease)
 	sentAt, _ := claimerOf(j).clock.Read()
-	until := leaseDeadline(sentAt, lease)
+	until := leasing.Deadline(sentAt, lease)
 	j.mu.Lock()
 	if j.settlement != nil && j.settleOps[0].Act == replica.Detach {
 		j.mu.Unlock()
@@ -258,7 +259,7 @@ func (c *claimer) settleInTxn(t *txn, j *job, ops []replica.Op) error {
 		j.mu.Lock()
 		j.settlement, j.settleOps = s, ops
 		j.mu.Unlock()
-		c.untrack(j.token)
+		c.held.Remove(j.token)
 	})
 	return err
 }

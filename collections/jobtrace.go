@@ -25,7 +25,8 @@ func (t *jobTrace) Fields(c *wirefmt.Cursor) { t.FieldsWithBaggage(c) }
 
 // attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
 func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
-	if !cmd.V4 && cmd.Once == nil && !c.instance.managed.Load() || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
+	managed := cmd.V4 || cmd.Once != nil || c.instance.hasFormat(replica.FormatManaged)
+	if !managed || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
 		return
 	}
 	if encoded := c.encodeTrace(ctx); encoded != "" {

@@ -212,17 +212,19 @@ func (c *collection) prepareRequest(ctx context.Context, r *request) (replica.Op
 }
 
 func (c *member) replicasParseJSON(ctx context.Context) bool {
-	return c.instance.deduplicates.Load() || ctx.Value(writeIDKey{}) != nil
+	return c.instance.hasFormat(replica.FormatDeduplicated) || ctx.Value(writeIDKey{}) != nil
 }
 
 func (cl *client) replicasParseJSON(ctx context.Context) bool {
 	if !cl.passive {
 		cl.activateDeduplication(ctx)
 	}
-	return cl.instance.deduplicates.Load() || ctx.Value(writeIDKey{}) != nil
+	return cl.deduplicates.Load() || ctx.Value(writeIDKey{}) != nil
 }
 
-func (t *txn) replicasParseJSON(context.Context) bool { return t.instance.deduplicates.Load() }
+func (t *txn) replicasParseJSON(context.Context) bool {
+	return t.instance.hasFormat(replica.FormatDeduplicated)
+}
 
 // applyRemoval executes an operation that removes an element and returns it, unless the handle's type cannot hold the
 // element.

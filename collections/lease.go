@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
@@ -39,19 +40,6 @@ type Lease struct {
 // ErrLost reports that the lease of a lock or a job is no longer held, for example because it has expired.
 var ErrLost = errors.New("collections: the lease was lost")
 
-// A partitioned caller can be granted the lock without receiving the response. To keep the other callers from waiting a
-// whole [LeaseTime] in that case, the initial lease is short, and the holder soon renews it for the full time. A lease
-// that is released before that renewal costs no extra command.
-const (
-	// minInitialLease is the lower bound of the initial lease, which is otherwise a quarter of the lease time.
-	minInitialLease = time.Second
-	// firstRenewalDelay is the maximum time between the grant and the first renewal.
-	firstRenewalDelay = 100 * time.Millisecond
-)
-
-// initialLease returns the duration of the initial lease. It never exceeds the lease time.
-func initialLease(ttl time.Duration) time.Duration { return max(ttl/4, min(ttl, minInitialLease)) }
-
 func lockOf(ls *Lease) *lock { return ls.lock.(*lock) }
 
 // startLease starts renewing a lease that was granted for ttl. sentAt is the clock reading before the request was sent.
@@ -59,10 +47,10 @@ func (l *lock) startLease(key replica.Text, token uint64, sentAt, ttl time.Durat
 	ctx, stop := context.WithCancel(l.lifetime)
 	lease := &Lease{
 		lock: l, key: key, token: token, stop: stop, done: make(chan struct{}), stopped: make(chan struct{}),
-		deadline: leaseDeadline(sentAt, ttl),
+		deadline: leasing.Deadline(sentAt, ttl),
 	}
 	l.leaseMu.Lock()
-	closed := l.acquireCtx.Err() != nil || !l.background(func() { lease.keepAlive(ctx, min(l.ttl/3, firstRenewalDelay)) })
+	closed := l.acquireCtx.Err() != nil || !l.background(func() { lease.keepAlive(ctx) })
 	if !closed {
 		l.leases[lease] = struct{}{}
 		l.instance.metrics.held.Add(1)
@@ -73,19 +61,6 @@ func (l *lock) startLease(key replica.Text, token uint64, sentAt, ttl time.Durat
 		return nil, notApplied(ErrClosed)
 	}
 	return lease, nil
-}
-
-// The group measures a lease from the time it applies the grant or renewal. The holder measures it from the earlier
-// time at which it sent the request. The holder also subtracts a safety margin, because clocks drift and the group's
-// time is corrected in steps.
-const (
-	driftMarginDivisor = 20 // the drift margin is 1/20 of the lease time
-	clockStepMargin    = 15 * time.Millisecond
-)
-
-// leaseDeadline returns the clock reading until which a lease of ttl is guaranteed, if it was requested at sentAt.
-func leaseDeadline(sentAt, ttl time.Duration) time.Duration {
-	return sentAt + ttl - ttl/driftMarginDivisor - clockStepMargin
 }
 
 // remaining returns how much longer the lock is guaranteed to be held. If the deadline has passed, it closes done.
@@ -121,22 +96,16 @@ func (ls *Lease) Done() <-chan struct{} {
 	return ls.done
 }
 
-// keepAlive renews the lease until it is lost or released. The first renewal happens after delay.
-func (ls *Lease) keepAlive(ctx context.Context, delay time.Duration) {
+// keepAlive renews the lease until it is lost or released.
+func (ls *Lease) keepAlive(ctx context.Context) {
 	defer close(ls.stopped)
 	defer ls.finish()
-	for next := time.Now().Add(delay); ; {
-		if l := lockOf(ls); !l.backend.sleep(ctx, min(time.Until(next), ls.remaining(), l.ttl/10)) || ls.remaining() == 0 {
-			return
-		}
-		if time.Now().Before(next) {
-			continue
-		}
-		if lost := ls.renew(ctx); lost {
-			return
-		}
-		next = time.Now().Add(max(ls.remaining()/3, 10*time.Millisecond)) // retries sooner after a failed renewal
-	}
+	l := lockOf(ls)
+	leasing.Keep(ctx, leasing.LockSchedule(l.ttl), leasing.Holder{
+		Remaining: func() (time.Duration, <-chan struct{}) { return ls.remaining(), nil },
+		Sleep:     func(ctx context.Context, d time.Duration, _ <-chan struct{}) bool { return l.backend.sleep(ctx, d) },
+		Renew:     ls.renew,
+	})
 }
 
 // finish closes done. It also unregisters a lost lease, which needs no release.
@@ -159,20 +128,26 @@ func (l *lock) removeLease(lease *Lease) {
 	}
 }
 
-// renew renews the lease and reports whether it is lost. If the group is unreachable, renew returns false, because a
-// later renewal may still succeed in time.
-func (ls *Lease) renew(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, ls.remaining())
+// renew renews the lease unless it has expired.
+func (ls *Lease) renew(ctx context.Context) leasing.Result {
+	left := ls.remaining()
+	if left == 0 {
+		return leasing.Ended
+	}
+	ctx, cancel := context.WithTimeout(ctx, left)
 	defer cancel()
 	l := lockOf(ls)
 	sentAt, _ := l.clock.Read()
-	if err := l.renewToken(ctx, ls.key, ls.token, l.ttl); err != nil {
-		return sentinel.IsExactly(err, ErrClosed) || errors.Is(err, ErrLost)
+	switch err := l.renewToken(ctx, ls.key, ls.token, l.ttl); {
+	case sentinel.IsExactly(err, ErrClosed), errors.Is(err, ErrLost):
+		return leasing.Ended
+	case err != nil:
+		return leasing.Failed
 	}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	ls.deadline = leaseDeadline(sentAt, l.ttl)
-	return false
+	ls.deadline = leasing.Deadline(sentAt, l.ttl)
+	return leasing.Renewed
 }
 
 // Release releases the lock. If ctx is done first, or was already done, the release continues in the background and the

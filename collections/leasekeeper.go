@@ -7,17 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/sentinel"
 )
 
-const (
-	// minRenewalInterval is the minimum time between two renewals of a job's lease.
-	minRenewalInterval = 10 * time.Millisecond
-	// keeperDelay is how long a handler runs before its leaseKeeper starts its goroutines. Short jobs never need them. A
-	// job starts with at least half of minLease remaining, which is well above this delay.
-	keeperDelay = 10 * time.Millisecond
-)
+// keeperDelay is how long a handler runs before its leaseKeeper starts its goroutines. Short jobs never need them. A
+// job starts with at least half of minLease remaining, which is well above this delay.
+const keeperDelay = 10 * time.Millisecond
 
 // leaseKeeper renews the lease of a job while its handler runs, and cancels the handler when the job is lost.
 type leaseKeeper struct {
@@ -44,7 +42,9 @@ func startLeaseKeeper(j *job, cancelHandler context.CancelCauseFunc) *leaseKeepe
 	k.wg.Add(1)
 	k.start = time.AfterFunc(keeperDelay, func() {
 		defer k.wg.Done()
-		k.wg.Go(k.renew)
+		k.wg.Go(func() {
+			leasing.Keep(k.ctx, leasing.JobSchedule(j.lease), leasing.Holder{Remaining: j.remaining, Sleep: backoff.SleepOrWake, Renew: k.renew})
+		})
 		k.watch()
 	})
 	return k
@@ -123,43 +123,23 @@ func (k *leaseKeeper) watch() {
 	}
 }
 
-// renew extends the lease after each quarter of its duration, until the keeper stops or the worker has settled the job.
-func (k *leaseKeeper) renew() {
-	j := k.job
-	for retry := false; ; {
-		left, shortened := j.remaining()
-		wait := left - (leaseDeadline(0, j.lease) - j.lease/4)
-		if retry {
-			wait = left / 3
-		}
-		sleep(k.ctx, max(min(wait, j.lease/4), minRenewalInterval), shortened)
-		inFlight, settled := j.settleStatus()
-		if k.ctx.Err() != nil || settled {
-			return
-		}
-		retry = inFlight
-		if retry { // the settlement can still fail
-			continue
-		}
-		switch err := j.Extend(k.ctx, j.lease); {
-		case errors.Is(err, ErrSuperseded):
-			k.observe(replica.ClaimSuperseded)
-		case errors.Is(err, ErrLost), sentinel.IsExactly(err, ErrClosed):
-			k.observe(replica.ClaimGone)
-			retry = true
-		default:
-			retry = err != nil
-		}
+// renew extends the lease, unless the worker has settled the job.
+func (k *leaseKeeper) renew(ctx context.Context) leasing.Result {
+	inFlight, settled := k.job.settleStatus()
+	switch {
+	case settled:
+		return leasing.Ended
+	case inFlight: // the settlement can still fail
+		return leasing.Failed
 	}
-}
-
-// sleep waits until d has passed, ctx is done or wake is ready.
-func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	case <-wake:
+	switch err := k.job.Extend(ctx, k.job.lease); {
+	case errors.Is(err, ErrSuperseded):
+		k.observe(replica.ClaimSuperseded)
+	case errors.Is(err, ErrLost), sentinel.IsExactly(err, ErrClosed):
+		k.observe(replica.ClaimGone)
+		return leasing.Failed
+	case err != nil:
+		return leasing.Failed
 	}
+	return leasing.Renewed
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 )
@@ -18,7 +19,7 @@ import (
 type detachedHolding struct {
 	Token  [8]byte
 	Holder string
-	Proof  [replica.ProofSize]byte // see leaseCredential.proof
+	Proof  [replica.ProofSize]byte // see leasing.Credential.Proof
 }
 
 var detachedCodec = sync.OnceValue(func() codec.Codec[detachedHolding] { return codec.Must(codec.For[detachedHolding]()) })
@@ -79,14 +80,14 @@ func (ls *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, e
 	ls.stop()
 	<-ls.stopped
 
-	credential := newLeaseCredential(string(ls.key), ls.token)
+	credential := leasing.NewCredential(string(ls.key), ls.token)
 	row := detachedHolding{Holder: l.self}
 	binary.BigEndian.PutUint64(row.Token[:], ls.token)
 	before, err := detachedCodec().Append(nil, &row)
 	if err != nil {
 		return "", notApplied(err)
 	}
-	row.Proof = credential.proof()
+	row.Proof = credential.Proof()
 	after, err := detachedCodec().Append(nil, &row)
 	if err == nil {
 		put := replica.Op{Act: replica.Put, Key: ls.key, Value: replica.Text(after), TTL: int64(min(lease, maxLease))}
@@ -101,7 +102,7 @@ func (ls *Lease) Detach(ctx context.Context, lease time.Duration) (LeaseToken, e
 		ls.release = &future{done: make(chan struct{}), err: lost}
 		close(ls.release.done)
 	}
-	return credential.token(), nil
+	return LeaseToken(credential.Token()), nil
 }
 
 // ExtendLease makes a detached lease expire after the given duration from now, which must be at least 100 ms; see
@@ -128,19 +129,19 @@ func (l *lock) applyToDetached(ctx context.Context, token LeaseToken, act replic
 	if err != nil {
 		return err
 	}
-	op := replica.Op{Act: act, Key: replica.Text(credential.key), TTL: int64(lease)}
+	op := replica.Op{Act: act, Key: replica.Text(credential.Key), TTL: int64(lease)}
 	once, err := l.tokenOnce(ctx, token, op)
 	if err != nil {
 		return err
 	}
 	typ := l.detachedType()
-	x := &rowExchange{key: credential.key}
+	x := &rowExchange{key: credential.Key}
 	err = verifyLease(func(stale bool) (bool, error) {
 		var row detachedHolding
 		x.stale = stale
 		err := l.backend.perform(ctx, x, callRead)
 		return x.typ == typ.Value && detachedCodec().Decode([]byte(x.row.Value.Data), &row) == nil &&
-			credential.matches(row.Proof[:]) && binary.BigEndian.Uint64(row.Token[:]) == credential.number, err
+			credential.Matches(row.Proof[:]) && binary.BigEndian.Uint64(row.Token[:]) == credential.Number, err
 	})
 	if errors.Is(err, ErrLost) {
 		first, _, replayErr := l.recordedOr(ctx, once, err)

@@ -5,11 +5,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
@@ -28,15 +28,18 @@ type workers struct {
 	invalid error
 	warned  sync.Once // see warnUndecodable
 
+	// calls holds the waiting calls of Take. The interface keeps generic code from instantiating a claiming.Queue; see core.
+	calls interface {
+		Wait(ctx context.Context, lease time.Duration) (takenItem, error)
+		Len() int
+	}
+
 	// mu guards the following fields.
 	mu sync.Mutex
-	// waiting holds the calls of Take in FIFO order. One goroutine serves them while serving is set.
-	waiting []*takeRequest
-	serving bool
 	// opened reports whether the group is known to exist. fresh is the replica.ClaimRequest.Fresh of the next claim.
 	opened, fresh bool
 
-	// Only the serving goroutine uses the following fields.
+	// Only the claim loop uses the following fields.
 
 	// slot deduplicates claims, so that a claim with an unknown outcome can be repeated.
 	slot replica.Once
@@ -47,6 +50,8 @@ type workers struct {
 func newWorkers(store logStore, name string, opts []WorkersOption) *workers {
 	w := &workers{store: store, slot: replica.Once{Mode: replica.OnceSlot}}
 	rand.Read(w.slot.ID[:])
+	cl := store.(*logCore).claimer
+	w.calls = claiming.NewQueue(cl.claimCtx, cl.start, func() claiming.Source[takenItem] { return &itemClaims{workers: w} })
 	for _, opt := range opts {
 		opt(&w.options)
 	}
@@ -71,7 +76,7 @@ func (w *workers) create(ctx context.Context, at Position) (fresh bool, err erro
 	if err != nil {
 		return false, asNotApplied(err)
 	}
-	switch res, err := l.execute(ctx, replica.OpenWorkersOp(w.name, field, start.at.offset)); {
+	switch res, err := l.execute(ctx, replica.OpenWorkersOp(w.name, field, start.At.Offset)); {
 	case err != nil:
 		return false, asNotApplied(err)
 	case res.Problem == replica.QueueFull:
@@ -81,7 +86,7 @@ func (w *workers) create(ctx context.Context, at Position) (fresh bool, err erro
 	case field != "" && res.Key != field:
 		return false, rejected(fmt.Errorf("worker group %q is ordered by %q; delete it or use another name to order by %q", w.name, res.Key, field))
 	default:
-		return res.Added > 0 && at == Oldest() && start.at.offset < start.end, nil
+		return res.Added > 0 && at == Oldest() && start.At.Offset < start.End, nil
 	}
 }
 
@@ -100,11 +105,11 @@ func (w *workers) open(ctx context.Context) error {
 	return err
 }
 
-// forget records that the group was deleted. While calls are waiting, it leaves that to the goroutine that serves them.
+// forget records that the group was deleted. While calls are waiting, it leaves that to the claim loop.
 func (w *workers) forget() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.opened = w.opened && len(w.waiting) > 0
+	w.opened = w.opened && w.calls.Len() > 0
 }
 
 // claimCommand returns a command that claims up to one item per lease.
@@ -137,28 +142,10 @@ func (w *workers) warnUndecodable(err error) {
 	})
 }
 
-// takeRequest is a waiting call of Take.
-type takeRequest struct {
-	ctx   context.Context
-	lease time.Duration
-	// response is unbuffered, so that a job that the caller does not receive can be released.
-	response chan takeResponse
-}
-
-type takeResponse struct {
+// takenItem is an item that a call of Take receives.
+type takenItem struct {
 	job  *job
 	item *rawItem
-	err  error
-}
-
-// respond reports whether the caller has received the response.
-func (r *takeRequest) respond(response takeResponse) bool {
-	select {
-	case r.response <- response:
-		return true
-	case <-r.ctx.Done():
-		return false
-	}
 }
 
 // take waits for a job.
@@ -166,103 +153,69 @@ func (w *workers) take(ctx context.Context, lease time.Duration) (*job, *rawItem
 	if err := checkLease(lease); err != nil {
 		return nil, nil, err
 	}
-	cl := w.store.(*logCore).claimer
-	for ctx.Err() == nil {
-		req := &takeRequest{ctx, min(lease, maxLease), make(chan takeResponse)}
-		w.mu.Lock()
-		w.serving = w.serving || cl.start(w.serve)
-		if !w.serving {
-			w.mu.Unlock()
-			return nil, nil, notApplied(ErrClosed)
-		}
-		w.waiting = append(w.waiting, req)
-		w.mu.Unlock()
-		select {
-		case r := <-req.response:
-			if r.err != nil || r.job.ensureLease(ctx) == nil {
-				return r.job, r.item, r.err
-			}
-			cl.releaseUntried(r.job.ref(), 0)
-		case <-ctx.Done():
-			w.mu.Lock()
-			w.waiting = slices.DeleteFunc(w.waiting, func(other *takeRequest) bool { return other == req })
-			w.mu.Unlock()
-		}
-	}
-	return nil, nil, notApplied(context.Cause(ctx))
-}
-
-// demand returns the number of waiting calls, up to the size of a batch. If there are none, the serving goroutine must exit.
-func (w *workers) demand() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.serving = len(w.waiting) > 0
-	return min(len(w.waiting), replica.MaxClaims)
-}
-
-// dequeue removes up to n waiting calls.
-func (w *workers) dequeue(n int) []*takeRequest {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	n = min(n, len(w.waiting))
-	batch := slices.Clone(w.waiting[:n])
-	w.waiting = slices.Delete(w.waiting, 0, n)
-	return batch
-}
-
-// requeue returns calls that have no response to the front of the queue.
-func (w *workers) requeue(batch []*takeRequest) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.waiting = append(slices.DeleteFunc(batch, func(r *takeRequest) bool { return r.ctx.Err() != nil }), w.waiting...)
-}
-
-// serve claims items until no call is waiting.
-func (w *workers) serve() {
-	l := w.store.(*logCore)
-	ctx := l.claimer.claimCtx
-	var x logAwaitJobs
-	for n, misses := w.demand(), 0; n > 0; n = w.demand() {
-		if w.loss != nil {
-			if first := w.dequeue(1); len(first) > 0 && first[0].respond(takeResponse{err: notApplied(w.loss)}) {
-				w.loss = nil
-			}
-			continue
-		}
-		err := l.persist(ctx, func() error { return w.open(ctx) })
-		if err == nil && !x.ready {
-			x = logAwaitJobs{name: w.name, demand: n, wait: logPollTimeout}
-			err = l.persist(ctx, func() error { return l.awaitJobs(ctx, w, &x) })
-		}
-		if err == nil && x.ready {
-			var progress bool
-			progress, x.ready, err = w.serveBatch(ctx, x.ahead)
-			if progress {
-				misses = 0
-			} else if err == nil { // other nodes have claimed the items first
-				misses = min(misses+1, 16)
-				sleep(ctx, mathrand.N(time.Duration(misses)*contentionDelay)+1, nil)
-			}
-			x.ahead.Keys = nil
-		}
+	for {
+		r, err := w.calls.Wait(ctx, min(lease, maxLease))
 		if err != nil {
-			w.failWaiting(ctx, err)
+			return nil, nil, takeError(ctx, err)
 		}
+		if r.job.ensureLease(ctx) == nil {
+			return r.job, r.item, nil
+		}
+		claimerOf(r.job).releaseUntried(r.job.ref(), 0)
 	}
 }
 
-// failWaiting fails all waiting calls.
-func (w *workers) failWaiting(ctx context.Context, err error) {
+// itemClaims is the claiming.Source of a worker group.
+type itemClaims struct {
+	*workers
+	// poll is the latest response of a member. It stays ready while further claims need no new lookahead.
+	poll logAwaitJobs
+}
+
+// Await implements claiming.Source.
+func (w *itemClaims) Await(ctx context.Context, waiting int) (ready int, err error) {
+	if w.loss != nil {
+		return 1, nil
+	}
+	l := w.store.(*logCore)
+	err = l.persist(ctx, func() error { return w.open(ctx) })
+	if err == nil && !w.poll.ready {
+		w.poll = logAwaitJobs{name: w.name, demand: min(waiting, replica.MaxClaims), wait: logPollTimeout}
+		err = l.persist(ctx, func() error { return l.awaitJobs(ctx, w.workers, &w.poll) })
+	}
+	if err != nil || !w.poll.ready {
+		return 0, w.failure(ctx, err)
+	}
+	w.poll.ready = false
+	return replica.MaxClaims, nil
+}
+
+// Claim implements claiming.Source. It first reports a loss to one call.
+func (w *itemClaims) Claim(ctx context.Context, calls []*claiming.Call[takenItem]) (remaining []*claiming.Call[takenItem], contended bool, err error) {
+	if w.loss != nil {
+		received := calls[0].Respond(takenItem{}, notApplied(w.loss))
+		if received {
+			w.loss = nil
+		}
+		return calls[1:], false, nil
+	}
+	remaining, progress, err := w.claimBatch(ctx, calls)
+	w.poll.ahead.Keys = nil
+	return remaining, !progress, w.failure(ctx, err)
+}
+
+// failure returns the error for the waiting calls, or nil if err is nil. After an error, the next call opens the group again.
+func (w *itemClaims) failure(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
 	if ctx.Err() != nil {
 		err = ErrClosed
 	}
 	w.mu.Lock()
-	waiting := w.waiting
-	w.waiting, w.opened = nil, false
-	w.mu.Unlock()
-	for _, r := range waiting {
-		r.respond(takeResponse{err: asNotApplied(err)})
-	}
+	defer w.mu.Unlock()
+	w.opened = false
+	return asNotApplied(err)
 }
 
 // awaitJobs waits at a member until a worker group has work.
@@ -276,17 +229,12 @@ func (l *logCore) awaitJobs(ctx context.Context, w *workers, x *logAwaitJobs) er
 	return err
 }
 
-// serveBatch tries to claim an item for each waiting call. more reports whether a further claim needs no new lookahead.
-func (w *workers) serveBatch(ctx context.Context, ahead replica.Lookahead) (progress, more bool, err error) {
-	l := w.store.(*logCore)
-	batch := w.dequeue(replica.MaxClaims)
-	if len(batch) == 0 {
-		return true, false, nil
-	}
-	defer func() { w.requeue(batch) }()
+// claimBatch tries to claim an item for each call. It returns the calls that have received none.
+func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[takenItem]) (_ []*claiming.Call[takenItem], progress bool, err error) {
+	l, ahead := w.store.(*logCore), w.poll.ahead
 	leases := make([]time.Duration, len(batch))
 	for i, r := range batch {
-		leases[i] = r.lease
+		leases[i] = r.Lease
 	}
 	cmd, cl := w.claimCommand(ahead, leases), l.claimer
 	w.slot.Sequence++
@@ -298,14 +246,14 @@ func (w *workers) serveBatch(ctx context.Context, ahead replica.Lookahead) (prog
 		res, version, err = l.coll.backend.apply(l.coll.lifetime, cmd) // shutdown waits for the result and releases the jobs
 		return err
 	}); err != nil {
-		return false, false, err
+		return batch, false, err
 	}
 	claims, err := w.claimsOf(res)
 	if claims.Lost > 0 {
 		w.loss = &TrimmedError{Lost: claims.Lost, Oldest: claims.Oldest, Estimated: res.Estimated()}
 	}
 	for _, c := range claims.Jobs {
-		cl.track(w.refOf(c))
+		cl.held.Add(w.refOf(c))
 	}
 	items, fetchErr := w.fetchClaimed(ctx, claims.Jobs, version)
 	if err == nil && !isTransient(fetchErr) {
@@ -319,16 +267,18 @@ func (w *workers) serveBatch(ctx context.Context, ahead replica.Lookahead) (prog
 		}
 		r, x := batch[0], &items[i]
 		j := &job{
-			claimer: cl, row: &row{coll: l.coll, key: w.refOf(c).Key}, attempt: int(c.Attempt), token: c.Token, lease: r.lease,
+			claimer: cl, row: &row{coll: l.coll, key: w.refOf(c).Key}, attempt: int(c.Attempt), token: c.Token, lease: r.Lease,
 			origin: replica.Origin{EnqueuedAt: x.item.time.UnixNano(), Trace: x.item.trace}, lastError: x.job.LastError,
-			history: ahead.History, extendSem: make(chan struct{}, 1), deadline: leaseDeadline(sentAt, min(r.lease, leases[i])), shortened: make(chan struct{}),
+			history: ahead.History, extendSem: make(chan struct{}, 1), deadline: leasing.Deadline(sentAt, min(r.Lease, leases[i])), shortened: make(chan struct{}),
 		}
 		batch = batch[1:]
-		if !r.respond(takeResponse{job: j, item: &x.item}) {
+		received := r.Respond(takenItem{j, &x.item}, nil)
+		if !received {
 			cl.releaseUntried(j.ref(), 0)
 		}
 	}
-	return len(claims.Jobs) > 0 || len(ahead.Keys) > 0 || claims.Lost > 0, claims.More, err
+	w.poll.ready = claims.More
+	return batch, len(claims.Jobs) > 0 || len(ahead.Keys) > 0 || claims.Lost > 0, err
 }
 
 func (w *workers) refOf(c replica.ItemClaim) replica.JobRef {

@@ -218,7 +218,7 @@ func (l *logCore) seek(ctx context.Context, act replica.Action, name string, p P
 		return nil, err
 	}
 	request := replica.NewCommand(0, replica.SeekOp(act, name+"\n"+p.String(), 0, false)) // a repetition may resolve p differently
-	cmd := replica.NewCommand(0, replica.SeekOp(act, name, x.at.offset, x.estimated))
+	cmd := replica.NewCommand(0, replica.SeekOp(act, name, x.At.Offset, x.Estimated))
 	cmd.Once = id.once(&request, 0)
 	res, _, err := l.coll.backend.apply(ctx, cmd)
 	return res, err

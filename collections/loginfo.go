@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -97,19 +98,19 @@ func (c *replicaView) logInfo(ctx context.Context, consistency groups.Consistenc
 	if err != nil {
 		return LogInfo{}, err
 	}
-	v.readBestEffort(ctx)
-	info.Oldest, _ = v.Oldest(v.read, v.now)
+	v.ReadBestEffort(ctx)
+	info.Oldest, _ = v.Oldest(v.Read, v.Now)
 	info.Next, info.Bytes, info.KeepBytes, info.KeepFor = v.Next(), v.Bytes(), v.KeepBytes, v.KeepFor
 	if info.Oldest < info.Next {
-		t, _ := v.TimeOf(v.read, info.Oldest)
+		t, _ := v.TimeOf(v.Read, info.Oldest)
 		info.OldestTime = timeOrZero(t)
 	}
 	for i := range info.Cursors {
 		p := &info.Cursors[i].Progress
-		v.measure(p, p.Offset, info.Oldest)
+		measureProgress(v, p, p.Offset, info.Oldest)
 	}
 	for i := range info.Workers {
-		v.measure(&info.Workers[i].Progress, admitted[i], info.Oldest)
+		measureProgress(v, &info.Workers[i].Progress, admitted[i], info.Oldest)
 	}
 	return info, nil
 }
@@ -123,20 +124,20 @@ func workersNote(w *replica.Workers, x *WorkersInfo, end uint64) string {
 	case x.Jobs.Failed*4 >= x.Policy.MaxFailed*3:
 		return fmt.Sprintf("worker group %q has %d dead letters, and drops the oldest beyond %d; retry or purge them, or raise MaxFailed",
 			w.Name, x.Jobs.Failed, x.Policy.MaxFailed)
-	case w.HasWaiting(missingKey):
+	case w.HasWaiting(logread.MissingKey):
 		return fmt.Sprintf("worker group %q has items without the field %q, which share one key and wait for each other", w.Name, w.OrderBy)
 	default:
 		return ""
 	}
 }
 
-// measure completes the progress of a consumer that has not started any item from the offset next on.
-func (v *logView) measure(p *Progress, next, oldest uint64) {
+// measureProgress completes the progress of a consumer that has not started any item from the offset next on.
+func measureProgress(v *logread.View, p *Progress, next, oldest uint64) {
 	p.Lost += max(oldest, next) - next
 	p.Lag += v.Next() - max(oldest, next)
 	if first := max(p.Offset, oldest); first < v.Next() {
-		t, _ := v.TimeOf(v.read, first)
-		p.LagTime = time.Duration(max(v.now-t, 0))
+		t, _ := v.TimeOf(v.Read, first)
+		p.LagTime = time.Duration(max(v.Now-t, 0))
 	}
 	if v.KeepBytes > 0 {
 		p.RetentionUsed = float64(v.BytesFrom(p.Offset)) / float64(v.KeepBytes)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
@@ -87,11 +88,11 @@ func (x *logAwaitJobs) check(ctx context.Context, m *member, consistency groups.
 			_, x.ready = sm.data.Recorded(x.once)
 		}
 	}
-	err = m.readLog(ctx, consistency, inspect, func(v *logView) error {
+	err = m.readLog(ctx, consistency, inspect, func(v *logread.View) error {
 		if x.missing {
 			return nil
 		}
-		retained, err := v.Retained(v.read, unfinished, v.now)
+		retained, err := v.Retained(v.Read, unfinished, v.Now)
 		if retained > unfinished {
 			x.ahead.Floor = retained
 		}
@@ -102,7 +103,7 @@ func (x *logAwaitJobs) check(ctx context.Context, m *member, consistency groups.
 			x.ready = x.ready || admissible > 0
 			return err
 		}
-		keys, inexact, err := v.keys(x.ahead.OrderBy, x.ahead.From, x.ahead.From+min(admissible, lookaheadItems))
+		keys, inexact, err := v.Keys(x.ahead.OrderBy, x.ahead.From, x.ahead.From+min(admissible, logread.LookaheadItems))
 		if len(inexact) > 0 {
 			keys, err = admissibleKeys(ctx, m, x.name, keys, inexact)
 		}
@@ -124,7 +125,7 @@ type jobItem struct {
 	identity ItemIdentity
 }
 
-// logFetch reads the items of jobs. The response has the first of them, up to about maxLogBatch bytes.
+// logFetch reads the items of jobs. The response has the first of them, up to about logread.MaxBatch bytes.
 type logFetch struct {
 	name string
 	// offsets selects the jobs of a claim that has a version. If it is empty, the dead letters after the offset after are selected.
@@ -154,9 +155,9 @@ func (x *logFetch) response(c *wirefmt.Cursor) {
 		c.Text(&j.job.Worker, groups.MaxCallBytes)
 		c.Text(&j.job.LastError, replica.MaxErrorSize)
 		timeField(c, &j.job.Since)
-		c.Bytes((*[]byte)(&j.record), maxLogResponse)
+		c.Bytes((*[]byte)(&j.record), logread.MaxResponse)
 	})
-	typeListFields(c, &x.types)
+	logread.TypeListFields(c, &x.types)
 }
 
 func (x *logFetch) serve(ctx context.Context, m *member, _ func() error) (err error) {
@@ -199,13 +200,13 @@ func (x *logFetch) selectJobs(m *stateMachine, now int64) {
 }
 
 // readItems sets the records. Consecutive offsets share one read.
-func (x *logFetch) readItems(v *logView) error {
-	x.types = v.types
+func (x *logFetch) readItems(v *logread.View) error {
+	x.types = v.Types
 	if len(x.items) == 0 {
 		return nil
 	}
 	lowest := slices.MinFunc(x.items, func(a, b jobItem) int { return cmp.Compare(a.item.offset, b.item.offset) })
-	retained, err := v.Retained(v.read, lowest.item.offset, v.now)
+	retained, err := v.Retained(v.Read, lowest.item.offset, v.Now)
 	if err != nil {
 		return err
 	}
@@ -215,7 +216,7 @@ func (x *logFetch) readItems(v *logView) error {
 			i++
 			continue
 		}
-		records, err := v.Records(v.read, from, from+1, 1)
+		records, err := v.Records(v.Read, from, from+1, 1)
 		if err != nil {
 			return err
 		}
@@ -225,7 +226,7 @@ func (x *logFetch) readItems(v *logView) error {
 			}
 			x.items[i].record = r.SingleRecord(item)
 			size, i = size+len(x.items[i].record), i+1
-			if i == len(x.items) || size >= maxLogBatch {
+			if i == len(x.items) || size >= logread.MaxBatch {
 				x.items = x.items[:i]
 				return nil
 			}

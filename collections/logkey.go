@@ -4,108 +4,35 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"hash/fnv"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/mosaik-go/mosaik/codec"
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// The key of an item in an ordered worker group is the JSON text of one of its fields. Any member can compute it from the
-// schema, so appenders need not know the groups.
-
-// A lookahead covers at most lookaheadItems items and about lookaheadBytes bytes.
-const (
-	lookaheadItems = 512
-	lookaheadBytes = 256 << 10
-)
-
-// missingKey is the key of the items that lack the field.
-var missingKey, _ = hashField(nil, nil)
-
-// keys returns the hashes of the keys of consecutive items. It returns at least the item at from, and stops before to. inexact
-// holds the indexes of the items whose field has another case.
-func (v *logView) keys(field string, from, to uint64) (keys []uint64, inexact []int, err error) {
-	records, err := v.Records(v.read, from, to, lookaheadBytes)
-	if err != nil {
-		return nil, nil, err
-	}
-	path := strings.Split(field, ".")
-	keys = make([]uint64, 0, to-from)
-	decoders := make(map[uint16]codec.Codec[json.RawMessage], 1)
-	for r, item := range records.Items() {
-		if item.Offset < from {
-			continue
-		}
-		if item.Offset == to {
-			break
-		}
-		d, known := decoders[r.Type]
-		if !known && r.Type > 0 && int(r.Type) <= len(v.types) {
-			d, _ = codec.JSON(replica.SplitType(v.types[r.Type-1]))
-			decoders[r.Type] = d
-		}
-		var document json.RawMessage
-		if d == nil || d.Decode(item.Value, &document) != nil {
-			document = nil // the item has no fields
-		}
-		key, exact := hashField(document, path)
-		if !exact {
-			inexact = append(inexact, len(keys))
-		}
-		keys = append(keys, key)
-	}
-	return keys, inexact, nil
-}
-
-// admissibleKeys returns the keys with which a claim may admit items. Members of v0.4 give missingKey to an item whose field has
+// admissibleKeys returns the keys with which a claim may admit items. Members of v0.4 give logread.MissingKey to an item whose field has
 // another case, and the items of one key must never be open under two hashes. Such items therefore get their own key only in
-// replica.Format5, and only once the earlier items with missingKey have finished.
+// replica.Format5, and only once the earlier items with logread.MissingKey have finished.
 func admissibleKeys(ctx context.Context, m *member, group string, keys []uint64, inexact []int) ([]uint64, error) {
-	supported, err := supportsFormat5(ctx, m)
-	if supported && m.instance.format.Load() == 0 {
+	supported, err := m.supportsFormat5(ctx)
+	if supported && !m.instance.hasFormat(replica.Format5) {
 		_, err = m.group.Execute(ctx, replica.Command{Format: replica.Format5})
 	}
 	if !supported || err != nil {
 		for _, i := range inexact {
-			keys[i] = missingKey
+			keys[i] = logread.MissingKey
 		}
 		return keys, err
 	}
 	m.inspect(func(sm *stateMachine) {
-		if w := sm.data.Log().Workers(group); w != nil && w.HasOpenFromEarlierFormat(missingKey) {
+		if w := sm.data.Log().Workers(group); w != nil && w.HasOpenFromEarlierFormat(logread.MissingKey) {
 			keys = keys[:inexact[0]]
 		}
 	})
 	return keys, nil
-}
-
-// hashField hashes the text of a nested field of a JSON document. A missing field is the same as null. The hash is stored in
-// logs and must not change. A collision only makes two keys wait for each other. exact is false if a name has matched in another case.
-func hashField(document json.RawMessage, path []string) (hash uint64, exact bool) {
-	exact = true
-	for _, name := range path {
-		var fields map[string]json.RawMessage
-		_ = json.Unmarshal(document, &fields) // other values than objects have no fields
-		document = fields[name]
-		if document != nil {
-			continue
-		}
-		for _, other := range slices.Sorted(maps.Keys(fields)) {
-			if strings.EqualFold(other, name) {
-				document, exact = fields[other], false
-				break
-			}
-		}
-	}
-	if document == nil || string(document) == "null" {
-		document, exact = json.RawMessage("null"), true
-	}
-	h := fnv.New64a()
-	h.Write(document)
-	return h.Sum64(), exact
 }
 
 // checkField returns an error if the handle's type cannot have a field, so that a misspelled name does not give all items the

@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
+	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
 // takeLease implements [Workers.TakeLease]. It returns a nil item if it has claimed none.
@@ -36,11 +39,11 @@ func (w *workers) takeLease(ctx context.Context, lease, wait time.Duration, deco
 			if claimed, err := identifyItem(ctx, log, ref, x.ahead.History, item.item.time.UnixNano()); err == nil {
 				item.identity = claimed.identity()
 			}
-			return claimCredential(log.instance.access.Group, ref).token(), item, nil
+			return LeaseToken(leasing.ForClaim(log.instance.access.Group, ref).Token()), item, nil
 		case err != nil:
 			return "", nil, err
 		case len(x.ahead.Keys) == 0: // another worker has claimed the item first
-			sleep(ctx, contentionDelay, nil)
+			backoff.Sleep(ctx, claiming.ContentionDelay)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 )
@@ -21,56 +22,31 @@ func (m logMachine) UseParts(p *groups.Parts) { m.parts, m.data.Log().Store = p,
 // raftLogBytes limits the Raft log of a log's group, which holds a second copy of the latest items.
 const raftLogBytes = 64 << 20
 
-// initLog records that a log has managed jobs and deduplicates writes from the start, because no earlier release can join it.
-func (i *instance) initLog() {
-	i.managed.Store(true)
-	i.deduplicates.Store(true)
-}
-
 // joinLog joins the group of a log.
 func joinLog(net *mosaik.Network, key groups.Key, i *instance, opts []groups.Option) (*groups.Group[replica.Command, query, *result], error) {
-	i.initLog()
+	i.setFormat(replica.FormatDeduplicated) // no earlier release can join a log
 	opts = append([]groups.Option{groups.WithRetention(groups.Retention{MaxBytes: raftLogBytes})}, opts...)
 	return groups.Join(net, key, func() logMachine { return logMachine{newStateMachine(kindLog, i)} }, opts...)
 }
 
-// logView is an immutable view of the items in the local replica. Reading it does not block the state machine.
-type logView struct {
-	replica.LogView
-	// types holds the versions of the value type; see replica.Schema.Types.
-	types []string
-	// now is the group's time at which the view was taken, in Unix nanoseconds.
-	now int64
-	// read reads the parts. It fails with groups.ErrNoPart if a part has been removed since the view was taken.
-	read  replica.PartReader
-	parts *groups.Parts
-}
-
-// repairTimeout limits how long a read waits for a damaged part to be fetched from another member.
-const repairTimeout = 10 * time.Second
-
 var errNotALog = notApplied(errors.New("the collection is not a log"))
 
 // viewLog takes a view of a log. If also is not nil, it is called with the same state.
-func (c *replicaView) viewLog(ctx context.Context, consistency groups.Consistency, also func(*stateMachine)) (*logView, error) {
-	v := new(logView)
+func (c *replicaView) viewLog(ctx context.Context, consistency groups.Consistency, also func(*stateMachine)) (*logread.View, error) {
+	v := new(logread.View)
 	if c.kind != kindLog {
 		return v, errNotALog
 	}
 	return v, c.runQuery(ctx, queryFunc(func(m *stateMachine) {
-		v.LogView, v.types, v.now = m.data.Log().View(), m.data.Schema().Types, max(c.now(), m.data.Applied().Time)
-		v.read, v.parts = partReader(ctx, m.parts, repairTimeout), m.parts
+		v.Set(ctx, m.data, m.parts, c.backend.now())
 		if also != nil {
 			also(m)
 		}
 	}), consistency)
 }
 
-// readBestEffort makes reads of a damaged part fail immediately.
-func (v *logView) readBestEffort(ctx context.Context) { v.read = partReader(ctx, v.parts, 0) }
-
 // readLog calls read with a view of the log, and again with a new view if a part is removed while read runs.
-func (c *replicaView) readLog(ctx context.Context, consistency groups.Consistency, also func(*stateMachine), read func(*logView) error) error {
+func (c *replicaView) readLog(ctx context.Context, consistency groups.Consistency, also func(*stateMachine), read func(*logread.View) error) error {
 	for attempt := 0; ; attempt++ {
 		v, err := c.viewLog(ctx, consistency, also)
 		if err == nil {
@@ -81,35 +57,6 @@ func (c *replicaView) readLog(ctx context.Context, consistency groups.Consistenc
 		}
 		if attempt > 0 { // the state machine is being replaced; the next query reports a canceled context
 			c.sleep(ctx, 10*time.Millisecond)
-		}
-	}
-}
-
-// partReader returns a reader that waits for up to the timeout until a damaged part is repaired.
-func partReader(ctx context.Context, parts *groups.Parts, timeout time.Duration) replica.PartReader {
-	return func(key uint64, buf []byte, position int64) error {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		part, err := parts.Open(key)
-		if err != nil {
-			return err
-		}
-		defer part.Close()
-		_, damage := part.ReadAt(buf, position)
-		if !errors.Is(damage, groups.ErrPartDamaged) {
-			return damage
-		}
-		repair, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		switch err = part.Wait(repair); {
-		case err == nil:
-			_, err = part.ReadAt(buf, position)
-			return err
-		case repair.Err() == nil || ctx.Err() != nil:
-			return err
-		default:
-			return fmt.Errorf("collections: no member has repaired the items from offset %d on: %w", key, damage)
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/internal/input"
-	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
 // Errors of reads from a [Log].
@@ -79,7 +79,7 @@ type Item[T any] struct {
 func (it Item[T]) Resume() Position {
 	p := AtOffset(it.Offset + 1)
 	if !it.Time.IsZero() {
-		p.time = it.Time.UnixNano()
+		p.at.Time = it.Time.UnixNano()
 	}
 	return p
 }
@@ -91,40 +91,26 @@ func (it Item[T]) TraceContext(ctx context.Context) context.Context {
 }
 
 // Position is a place in a [Log], between two items. The zero value is [Oldest].
-type Position struct {
-	kind   positionKind
-	offset uint64
-	// time is in Unix nanoseconds. With an offset, it is the time of the previous item, or zero if that is unknown.
-	time int64
-}
-
-type positionKind uint8
-
-const (
-	positionOldest positionKind = iota
-	positionNext
-	positionOffset
-	positionTime
-)
+type Position struct{ at logread.Position }
 
 // Oldest returns the position before the oldest retained item.
 func Oldest() Position { return Position{} }
 
 // Next returns the position after the latest item, where the next item will be appended.
-func Next() Position { return Position{kind: positionNext} }
+func Next() Position { return Position{logread.Position{Kind: logread.KindNext}} }
 
 // AtOffset returns the position before the item with an offset. Offset 0 is the same as 1.
-func AtOffset(offset uint64) Position { return Position{kind: positionOffset, offset: max(offset, 1)} }
+func AtOffset(offset uint64) Position { return Position{logread.AtOffset(offset)} }
 
 // AtTime returns the position before the first item whose [Item.Time] is at least t. If there is no such item yet, it is
 // the same as [Next].
 func AtTime(t time.Time) Position {
-	p := Position{kind: positionTime}
+	p := Position{logread.Position{Kind: logread.KindTime}}
 	switch {
 	case t.After(time.Unix(0, math.MaxInt64)):
-		p.time = math.MaxInt64
+		p.at.Time = math.MaxInt64
 	case t.After(time.Unix(0, 0)):
-		p.time = t.UnixNano()
+		p.at.Time = t.UnixNano()
 	}
 	return p
 }
@@ -132,16 +118,16 @@ func AtTime(t time.Time) Position {
 // String returns the form that [ParsePosition] reads.
 func (p Position) String() string {
 	switch {
-	case p.kind == positionOldest:
+	case p.at.Kind == logread.KindOldest:
 		return "oldest"
-	case p.kind == positionNext:
+	case p.at.Kind == logread.KindNext:
 		return "next"
-	case p.kind == positionTime:
-		return time.Unix(0, p.time).UTC().Format(time.RFC3339Nano)
-	case p.time == 0:
-		return strconv.FormatUint(p.offset, 10)
+	case p.at.Kind == logread.KindTime:
+		return time.Unix(0, p.at.Time).UTC().Format(time.RFC3339Nano)
+	case p.at.Time == 0:
+		return strconv.FormatUint(p.at.Offset, 10)
 	default:
-		return fmt.Sprintf("%d@%x", p.offset, p.time/int64(time.Millisecond))
+		return fmt.Sprintf("%d@%x", p.at.Offset, p.at.Time/int64(time.Millisecond))
 	}
 }
 
@@ -158,7 +144,7 @@ func ParsePosition(text string) (Position, error) {
 	if offset, err := strconv.ParseUint(number, 10, 64); err == nil {
 		p := AtOffset(offset)
 		millis, err := strconv.ParseUint(mark, 16, 43) // 43 bits of milliseconds fit into int64 nanoseconds
-		p.time = int64(millis) * int64(time.Millisecond)
+		p.at.Time = int64(millis) * int64(time.Millisecond)
 		if !marked || err == nil {
 			return p, nil
 		}
@@ -176,13 +162,4 @@ func (p Position) MarshalText() ([]byte, error) { return []byte(p.String()), nil
 func (p *Position) UnmarshalText(text []byte) (err error) {
 	*p, err = ParsePosition(string(text))
 	return err
-}
-
-func (p *Position) fields(c *wirefmt.Cursor) {
-	wirefmt.Byte(c, &p.kind)
-	if p.kind > positionTime {
-		c.Fail("invalid kind of position %d", p.kind)
-	}
-	wirefmt.Uint(c, &p.offset)
-	wirefmt.Int(c, &p.time, math.MaxInt64)
 }

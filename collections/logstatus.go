@@ -21,8 +21,8 @@ func (c *replicaView) logLength() int {
 	if err != nil {
 		return 0
 	}
-	v.readBestEffort(c.lifetime)
-	oldest, _ := v.Oldest(v.read, v.now)
+	v.ReadBestEffort(c.lifetime)
+	oldest, _ := v.Oldest(v.Read, v.Now)
 	return int(min(v.Next()-oldest, math.MaxInt))
 }
 

@@ -253,7 +253,7 @@ func (w *workers) applyToLease(ctx context.Context, token LeaseToken, op func(re
 	if err != nil {
 		return err
 	}
-	if group, _ := replica.SplitJobKey(credential.key); group != w.name {
+	if group, _ := replica.SplitJobKey(credential.Key); group != w.name {
 		return notApplied(errInvalidLeaseToken)
 	}
 	return w.store.(*logCore).claimer.applyToLease(ctx, token, op)

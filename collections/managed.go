@@ -14,7 +14,7 @@ func (c *claimer) activate(ctx context.Context) error {
 	if c.coll.txnOf(ctx) != nil {
 		return c.coll.reject(errWorkersInTxn)
 	}
-	for warned := false; !c.coll.instance.managed.Load(); {
+	for warned := false; !c.coll.instance.hasFormat(replica.FormatManaged); {
 		_, _, err := c.coll.backend.apply(ctx, c.coll.command(replica.Op{Act: replica.Activate}))
 		switch {
 		case err == nil:

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 	"github.com/mosaik-go/mosaik/internal/input"
@@ -17,7 +18,7 @@ type member struct {
 	replicaView
 	service *nodeService
 	// offers distributes the ready jobs of a queue among the clients of a proxy.
-	offers *jobOffers
+	offers *claiming.Offers
 	// lengthConfirmed is set once a strong read has confirmed the length of a list; see preserveOverfull.
 	lengthConfirmed atomic.Bool
 }

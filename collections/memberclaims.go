@@ -3,9 +3,9 @@ package collections
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
 )
@@ -14,60 +14,42 @@ import (
 type memberClaims struct {
 	*claimer
 	member *member
+	// early reports that the next claims are sent before their jobs are committed; see expectJobs.
+	early bool
 }
 
 func newMemberClaimer(m *member, o *options) *claimer {
 	c := newClaimer(m.collection, o)
-	c.source = &memberClaims{c, m}
+	c.source = &memberClaims{claimer: c, member: m}
 	return c
 }
 
-// serve claims jobs until no call is waiting.
-func (c *memberClaims) serve() {
-	losses := 0
-	for {
-		if c.claimCtx.Err() != nil {
-			c.failWaiting(ErrClosed)
-			return
-		}
-		committed := c.member.group.When().Committed()
-		n, next := c.available()
-		batch, more := c.nextBatch(n)
-		if !more {
-			return
-		}
-		if len(batch) == 0 {
-			losses = 0
-			expected, err := c.awaitJobs(committed, next)
-			if err != nil {
-				c.failWaiting(err)
-				return
-			}
-			if expected == 0 {
-				continue
-			}
-			batch, more = c.nextBatch(min(expected, maxClaimBatch))
-			if !more {
-				return
-			}
-			c.serveBatch(batch) // if the claims overtake the jobs, the next iterations claim them
-			continue
-		}
-		if got := c.serveBatch(batch); got > 0 {
-			losses = 0
-			continue
-		}
-		losses = min(losses+1, 16)
-		c.member.sleep(c.claimCtx, rand.N(time.Duration(losses)*contentionDelay)+1)
+// Await implements claiming.Source.
+func (c *memberClaims) Await(ctx context.Context, waiting int) (ready int, err error) {
+	if ctx.Err() != nil {
+		return 0, c.failure(nil)
 	}
+	committed := c.member.group.When().Committed()
+	ready, next := c.available(min(waiting, claiming.MaxBatch))
+	c.early = ready == 0
+	if c.early {
+		ready, err = c.awaitJobs(committed, next)
+	}
+	if err != nil {
+		return 0, c.failure(err)
+	}
+	return min(ready, claiming.MaxBatch), nil
 }
 
-// available returns how many waiting calls can get a job now, and the group's time at which the next job becomes ready.
+// Claim implements claiming.Source. Early claims that overtake their jobs are repeated without a backoff.
+func (c *memberClaims) Claim(_ context.Context, calls []*claiming.Call[claimResponse]) ([]*claiming.Call[claimResponse], bool, error) {
+	remaining := c.claimBatch(calls)
+	return remaining, len(remaining) == len(calls) && !c.early, nil
+}
+
+// available returns how many jobs can be claimed now, up to limit, and the group's time at which the next job becomes ready.
 // That time is zero if no job is due.
-func (c *memberClaims) available() (n int, next int64) {
-	c.mu.Lock()
-	limit := min(max(len(c.waiting), 1), maxClaimBatch)
-	c.mu.Unlock()
+func (c *memberClaims) available(limit int) (n int, next int64) {
 	now, unreadable := c.member.now(), false
 	c.member.inspect(func(m *stateMachine) { n, next, unreadable = m.data.Claimable(now, c.member.types.digest(), limit) })
 	if unreadable {
@@ -82,7 +64,7 @@ func (c *memberClaims) awaitJobs(committed groups.Watch, next int64) (expected i
 	ctx, wake := context.WithCancel(c.claimCtx)
 	defer wake()
 	if next != 0 {
-		defer time.AfterFunc(max(time.Duration(next-c.member.now()), 0)+contentionDelay, wake).Stop()
+		defer time.AfterFunc(max(time.Duration(next-c.member.now()), 0)+claiming.ContentionDelay, wake).Stop()
 	}
 	c.mu.Lock()
 	c.wake = wake
@@ -135,7 +117,7 @@ func (c *memberClaims) execute(n int, command func(i int) replica.Command) ([]cl
 		for i, r := range res.Values {
 			responses[i] = (claimResponse{result: *r, sentAt: sentAt})
 			if r.OK {
-				c.track(responses[i].ref())
+				c.held.Add(responses[i].ref())
 			}
 		}
 		c.member.inspect(func(m *stateMachine) {
@@ -163,7 +145,7 @@ func (c *memberClaims) releaseOrphans(since replica.LogPosition) {
 		return
 	}
 	for token, key := range f.Queue().ClaimedSince(c.worker, since) {
-		if ref := (replica.JobRef{Key: key, Token: token}); c.track(ref) {
+		if ref := (replica.JobRef{Key: key, Token: token}); c.held.Add(ref) {
 			c.releaseUntried(ref, 0)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+
+	"github.com/mosaik-go/mosaik/collections/internal/claiming"
 )
 
 // proxy is the backend that executes the requests of all clients with the same types. It borrows the group and the lifetime of
@@ -11,7 +13,7 @@ import (
 type proxy struct{ member }
 
 func newProxy(owner *member, digest uint64) *proxy {
-	p := &proxy{member{replicaView: owner.replicaView, service: owner.service, offers: newJobOffers()}}
+	p := &proxy{member{replicaView: owner.replicaView, service: owner.service, offers: claiming.NewOffers()}}
 	p.collection = &collection{
 		backend: p, name: owner.name, kind: owner.kind, types: new(types), instance: owner.instance, tracer: owner.tracer,
 		lifetime: owner.lifetime, tasks: owner.tasks,

@@ -49,7 +49,7 @@ func (c *replicaView) replicaStatus() Status {
 	s := Status{Name: c.name, Kind: c.kind.name, Reader: c.reader, Len: c.length(), Group: c.group.Status()}
 	s.Online, s.Reason, s.Version = s.Group.Online, s.Group.Reason, s.Group.Committed
 	s.Size, s.Quota = c.instance.usage.size.Get(), c.effectiveQuota()
-	s.Deduplicates = c.instance.deduplicates.Load()
+	s.Deduplicates = c.instance.hasFormat(replica.FormatDeduplicated)
 	s.Sources = int(c.instance.sources.Get())
 	var schema replica.Schema
 	var overfull bool

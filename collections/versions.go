@@ -12,7 +12,7 @@ import (
 )
 
 // Earlier releases skip the commands that they cannot decode, and would diverge without an error. The first command
-// that needs a managed queue, deduplication or a higher replica.Format is therefore sent only if all members support it,
+// that needs a higher replica.Format is therefore sent only if all members support it,
 // and the collection then rejects the releases that do not.
 
 const (
@@ -24,31 +24,24 @@ const (
 
 var errMemberUnreachable = errors.New("cannot be reached, so its release is unknown")
 
-// versionedFeatures describes what each required protocol version stands for. Both the rejected peer and this node show the
-// rejection.
-var versionedFeatures = map[uint8]struct{ name, rejection string }{
-	transport.VersionManagedQueues: {"a managed queue", "the queue is managed, which v0.3 and earlier releases do not support"},
-	transport.VersionDeduplication: {"deduplication", "the collection deduplicates writes, which earlier releases do not support"},
-	transport.VersionFormat5:       {"format 5", "the collection has format 5, which v0.4 and earlier releases do not support"},
+// formats describes what each format requires of members. Both the rejected peer and this node show the rejection.
+var formats = [...]struct {
+	version         uint8 // of the protocol
+	name, rejection string
+}{
+	replica.FormatManaged:      {transport.VersionManagedQueues, "a managed queue", "the queue is managed, which v0.3 and earlier releases do not support"},
+	replica.FormatDeduplicated: {transport.VersionDeduplication, "deduplication", "the collection deduplicates writes, which earlier releases do not support"},
+	replica.Format5:            {transport.VersionFormat5, "format 5", "the collection has format 5, which v0.4 and earlier releases do not support"},
 }
 
-// requiredVersion returns the protocol version that a member needs, or zero if any version will do.
-func requiredVersion(managed, deduplicates bool, format replica.Format) uint8 {
-	switch {
-	case format >= replica.Format5:
-		return transport.VersionFormat5
-	case deduplicates:
-		return transport.VersionDeduplication
-	case managed:
-		return transport.VersionManagedQueues
-	default:
-		return 0
+// hasFormat reports whether the collection has at least the format f.
+func (i *instance) hasFormat(f replica.Format) bool { return i.format.Load() >= uint32(f) }
+
+// setFormat records the format of the collection.
+func (i *instance) setFormat(f replica.Format) {
+	if i.format.Load() != uint32(f) { // a store for each command would slow down concurrent loads
+		i.format.Store(uint32(f))
 	}
-}
-
-// requiredVersion returns the protocol version that the local replica requires of members.
-func (i *instance) requiredVersion() uint8 {
-	return requiredVersion(i.managed.Load(), i.deduplicates.Load(), replica.Format(i.format.Load()))
 }
 
 // PeerVersionCheck implements transport.VersionChecker.
@@ -58,8 +51,8 @@ func (m *stateMachine) PeerVersionCheck() transport.VersionCheck {
 		if peer.Max < transport.SupportedVersions.Max {
 			i.earlierVersions.Or(1 << peer.Max)
 		}
-		if required := i.requiredVersion(); peer.Max < required {
-			return errors.New(versionedFeatures[required].rejection + ": upgrade the node with the earlier release")
+		if f := formats[i.format.Load()]; peer.Max < f.version {
+			return errors.New(f.rejection + ": upgrade the node with the earlier release")
 		}
 		return nil
 	}
@@ -68,12 +61,12 @@ func (m *stateMachine) PeerVersionCheck() transport.VersionCheck {
 // SnapshotDue implements transport.VersionChecker.
 func (m *stateMachine) SnapshotDue() func() bool {
 	i := m.instance
-	return func() bool { return uint32(i.requiredVersion()) > i.snapshotVersion.Load() }
+	return func() bool { return i.format.Load() > i.snapshotFormat.Load() }
 }
 
 // noteSnapshot records that the current state is in a snapshot.
 func (m *stateMachine) noteSnapshot() {
-	m.instance.snapshotVersion.Store(uint32(requiredVersion(m.data.Managed(), m.data.Deduplicates(), m.data.Format())))
+	m.instance.snapshotFormat.Store(uint32(m.data.Format()))
 }
 
 // checkMemberVersions checks that every member speaks at least the given protocol version.
@@ -102,8 +95,8 @@ func (c *member) checkMemberVersions(ctx context.Context, version uint8) error {
 // groups.ErrUnsupportedByMember.
 func (c *member) checkSupported(ctx context.Context, cmd *replica.Command) error {
 	cmd.Format = cmd.NeededFormat()
-	if cmd.Format == 0 && prefersFormat5(c, cmd) {
-		supported, err := supportsFormat5(ctx, c)
+	if cmd.Format == 0 && c.prefersFormat5(cmd) {
+		supported, err := c.supportsFormat5(ctx)
 		if err != nil {
 			return err
 		}
@@ -112,16 +105,16 @@ func (c *member) checkSupported(ctx context.Context, cmd *replica.Command) error
 			return nil
 		}
 	}
-	return requireVersion(ctx, c, requiredVersion(cmd.V4, cmd.Once != nil, cmd.Format))
+	return c.requireFormat(ctx, cmd.ResultingFormat())
 }
 
 // prefersFormat5 reports whether a command should have replica.Format5 if the members support it. Other commands leave the
 // collection readable for v0.4.
-func prefersFormat5(c *member, cmd *replica.Command) (prefers bool) {
+func (c *member) prefersFormat5(cmd *replica.Command) (prefers bool) {
 	switch {
 	case cmd.PreferredFormat() != 0:
 		return true
-	case c.instance.format.Load() != 0:
+	case c.instance.hasFormat(replica.Format5):
 		return false
 	case c.instance.mayDrop.Load():
 		return true
@@ -133,8 +126,8 @@ func prefersFormat5(c *member, cmd *replica.Command) (prefers bool) {
 
 // supportsFormat5 reports whether all members support replica.Format5. After a negative result, only one call per
 // formatRetryDelay asks them again.
-func supportsFormat5(ctx context.Context, c *member) (bool, error) {
-	if c.instance.format.Load() != 0 {
+func (c *member) supportsFormat5(ctx context.Context) (bool, error) {
+	if c.instance.hasFormat(replica.Format5) {
 		return true, nil
 	}
 	failedAt := &c.instance.formatFailedAt
@@ -144,7 +137,7 @@ func supportsFormat5(ctx context.Context, c *member) (bool, error) {
 			return false, nil
 		}
 	}
-	err := requireVersion(ctx, c, transport.VersionFormat5)
+	err := c.requireFormat(ctx, replica.Format5)
 	if errors.Is(err, groups.ErrUnsupportedByMember) {
 		failedAt.Store(new(time.Now()))
 		return false, nil
@@ -153,15 +146,15 @@ func supportsFormat5(ctx context.Context, c *member) (bool, error) {
 	return err == nil, err
 }
 
-// requireVersion checks that the collection may require a protocol version of its members.
-func requireVersion(ctx context.Context, c *member, required uint8) error {
-	if c.instance.requiredVersion() >= required {
+// requireFormat checks that the collection has a format, or that all members support it.
+func (c *member) requireFormat(ctx context.Context, f replica.Format) error {
+	if c.instance.hasFormat(f) {
 		return nil
 	}
-	if err := c.strong(ctx); err != nil || c.instance.requiredVersion() >= required { // the member list must be current
+	if err := c.strong(ctx); err != nil || c.instance.hasFormat(f) { // the member list must be current
 		return err
 	}
-	err := c.checkMemberVersions(ctx, required)
+	err := c.checkMemberVersions(ctx, formats[f].version)
 	if err == nil && !c.group.Supports(replica.Command{V3: true}) {
 		err = errors.New("the upgrade from v0.2 has not finished")
 	}
@@ -172,7 +165,7 @@ func requireVersion(ctx context.Context, c *member, required uint8) error {
 		return notApplied(context.Cause(ctx))
 	default:
 		return fmt.Errorf("collections: %s %q: %w: %w; this call needs %s, so upgrade or remove that member first",
-			c.kind.name, c.name, groups.ErrUnsupportedByMember, err, versionedFeatures[required].name)
+			c.kind.name, c.name, groups.ErrUnsupportedByMember, err, formats[f].name)
 	}
 }
 

@@ -109,7 +109,7 @@ func (c *replicaView) awaitTurn(ctx context.Context, cmd *replica.Command) error
 			}
 		}
 		if keyEvents != nil {
-			sleep(ctx, min(left, pollInterval), keyEvents)
+			backoff.SleepOrWake(ctx, min(left, pollInterval), keyEvents)
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}

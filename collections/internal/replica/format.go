@@ -6,11 +6,16 @@ import "github.com/mosaik-go/mosaik/internal/wirefmt"
 // [Command.Format]. A release that does not know the format can neither apply that command nor read later snapshots, so package
 // collections keeps such releases out of the collection.
 //
-// Zero stands for the formats up to 4, in which managed queues and deduplication are activated separately.
+// Each format includes the lower ones. The formats below Format5 are not encoded as numbers: they follow from [Command.V4] and
+// [Command.Once], and from the state that these create. Command.Format is zero for them.
 type Format uint8
 
 const (
-	// Format5 implies deduplication and a managed queue, and adds:
+	// FormatManaged makes a queue managed.
+	FormatManaged Format = 3
+	// FormatDeduplicated adds deduplication.
+	FormatDeduplicated Format = 4
+	// Format5 adds:
 	//
 	//   - the names of sources, their forgotten numbers, [Once.After], [Once.Item] and DeleteSource;
 	//   - the count of dropped dead letters;
@@ -29,7 +34,22 @@ func (f *Format) Fields(c *wirefmt.Cursor) {
 }
 
 // Format returns the format of the collection.
-func (r *Replica) Format() Format { return r.format }
+func (r *Replica) Format() Format { return max(r.format, ImpliedFormat(r.Managed(), r.Deduplicates())) }
+
+// ImpliedFormat returns the lowest format that has the given features.
+func ImpliedFormat(managed, deduplicates bool) Format {
+	switch {
+	case deduplicates:
+		return FormatDeduplicated
+	case managed:
+		return FormatManaged
+	default:
+		return 0
+	}
+}
+
+// ResultingFormat returns the format that a collection has at least after the command.
+func (c *Command) ResultingFormat() Format { return max(c.Format, ImpliedFormat(c.V4, c.Once != nil)) }
 
 // raiseFormat converts the state to a higher format.
 func (r *Replica) raiseFormat(f Format) {

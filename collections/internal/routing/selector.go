@@ -1,4 +1,4 @@
-package collections
+package routing
 
 import (
 	"cmp"
@@ -18,15 +18,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 )
 
-// A client uses one member at a time. When that member fails, the router opens sessions to the other members, and switches
-// only to a member that is in a better state. So a false positive does not interrupt calls that have nowhere else to go.
-
 const (
 	// dialStagger is how long the router waits for one member before it also tries the next.
 	dialStagger = 150 * time.Millisecond
-	// stallTimeout is how long a member may take for calls that need a quorum, if it finishes none of them. It doubles with
+	// StallTimeout is how long a member may take for calls that need a quorum, if it finishes none of them. It doubles with
 	// each consecutive stall, up to maxStallDoublings times, so that slow calls can finish.
-	stallTimeout      = time.Second
+	StallTimeout      = time.Second
 	maxStallDoublings = 3
 	// verdictDelay is how long the router waits before it reports that members deny access or do not serve clients while
 	// that may still change. A new ticket needs time to reach the members.
@@ -35,74 +32,9 @@ const (
 
 var redialBackoff = backoff.Exponential(50*time.Millisecond, time.Second)
 
-// route is the way to one member. Exactly one of host and session is set.
-type route struct {
-	host    *clientHost
-	session *remote.Session
-	// retired is done once the client has switched to another route or is closed.
-	retired context.Context
-	retire  context.CancelFunc
-}
-
-// fitness orders members by their state.
-type fitness int
-
-const (
-	unusable fitness = iota
-	connected
-	readable // serves only stale reads
-	readableLocally
-	stalled // claims to reach a quorum, but does not finish calls
-	healthy
-	healthyLocally
-)
-
-func (r *route) health() remote.Health {
-	if r.host != nil {
-		return r.host.health()
-	}
-	return r.session.Health()
-}
-
-func (r *route) fitness() fitness {
-	if r == nil {
-		return unusable
-	}
-	switch h, local := r.health(), r.host != nil; {
-	case h.Err != nil:
-		return unusable
-	case h.Silent || !h.HasData:
-		return connected
-	case !h.Online && local:
-		return readableLocally
-	case !h.Online:
-		return readable
-	case local:
-		return healthyLocally
-	case h.Stalled:
-		return stalled
-	default:
-		return healthy
-	}
-}
-
-// routeView is an immutable snapshot of the router's choice.
-type routeView struct {
-	route   *route // nil if there is none
-	fitness fitness
-	// problem describes why the client is offline. It is nil if the client is online or has not found a member.
-	problem error
-	// final reports that calls fail with the problem instead of waiting.
-	final bool
-	// changed is closed when the view is replaced.
-	changed chan struct{}
-}
-
-func (v *routeView) online() bool { return v.fitness >= stalled }
-
 // candidate is a member to which the router has tried to open a session.
 type candidate struct {
-	route *route // nil unless the session is open
+	route *Route // nil unless the session is open
 	// cancel stops the attempt in progress, and is nil if there is none.
 	cancel context.CancelFunc
 	// err is why the latest attempt or session has failed, and failures counts the consecutive failures.
@@ -118,13 +50,13 @@ type opened struct {
 	err       error
 }
 
-// router chooses the member of a client. Only its goroutine uses it.
-type router struct {
-	*client
+// selector is the state of a running Router. Only its goroutine uses it.
+type selector struct {
+	*Router
 	guard      *remote.Guard
 	seed       maphash.Seed // spreads clients over the members that are equally near
-	current    *route
-	local      *route // nil unless the node has a replica
+	current    *Route
+	local      *Route // nil unless the node has a replica
 	candidates map[id.PeerID]*candidate
 	results    chan opened
 	attempts   sync.WaitGroup
@@ -138,22 +70,14 @@ type router struct {
 	everOnline bool
 }
 
-func (cl *client) wakeRouter() {
-	select {
-	case cl.wake <- struct{}{}:
-	default:
-	}
-}
-
-// runRouter maintains the client's view until the client is closed.
-func (cl *client) runRouter() {
-	disc := cl.instance.node.Disc
-	r := &router{
-		client: cl, guard: remote.NewGuard(disc, cl.instance.access), seed: maphash.MakeSeed(),
+// Run maintains the view until the lifetime of the client ends. It must be called once.
+func (ro *Router) Run() {
+	disc := ro.Node.Disc
+	r := &selector{
+		Router: ro, guard: remote.NewGuard(disc, *ro.Access), seed: maphash.MakeSeed(),
 		candidates: make(map[id.PeerID]*candidate), results: make(chan opened),
 	}
 	defer r.stop()
-	defer cl.clients.subscribe(cl)()
 	var catalogChanged <-chan struct{} // nil while the route is healthy
 	stopWatching := func() {}
 	defer func() { stopWatching() }()
@@ -179,33 +103,32 @@ func (cl *client) runRouter() {
 		select {
 		case o := <-r.results:
 			r.finishAttempt(o)
-		case <-cl.wake:
+		case <-r.wake:
 		case <-catalogChanged:
 		case <-timer.C:
-		case <-cl.lifetime.Done():
+		case <-r.Lifetime.Done():
 			return
 		}
 	}
 }
 
-func (r *router) stop() {
+func (r *selector) stop() {
 	r.switchTo(nil)
 	r.endSearch()
 	r.attempts.Wait()
 	r.guard.Close()
-	r.releaseValidators()
 }
 
 // choose switches to the member in the best state.
-func (r *router) choose(now time.Time) {
+func (r *selector) choose(now time.Time) {
 	if r.local.fitness() == unusable {
 		r.local = nil
-		if h := r.localHost(); h != nil {
-			r.local = &route{host: h}
+		if h := r.LocalReplica(); h != nil {
+			r.local = &Route{Local: h}
 		}
 	}
 	best, bestFitness := r.current, r.current.fitness()
-	consider := func(other *route) {
+	consider := func(other *Route) {
 		if f := other.fitness(); f > bestFitness {
 			best, bestFitness = other, f
 		}
@@ -213,8 +136,8 @@ func (r *router) choose(now time.Time) {
 	consider(r.local)
 	for _, c := range r.candidates {
 		if c.route != nil && c.route.fitness() == unusable {
-			c.route.session.Close()
-			c.fail(c.route.health().Err, now)
+			c.route.Session.Close()
+			c.fail(c.route.Health().Err, now)
 		}
 		consider(c.route)
 	}
@@ -226,64 +149,53 @@ func (r *router) choose(now time.Time) {
 	}
 }
 
-// localHost returns the host of this node's replica, or nil if the node has none that the client may use.
-func (r *router) localHost() *clientHost {
-	access := &r.instance.access
-	if s := r.clients.replicas.Load(); s != nil {
-		if h := s.hostOf(access.Group); h != nil && h.owner.instance.access.Accepts(access) {
-			return h
-		}
-	}
-	return nil
-}
-
 func (c *candidate) fail(err error, now time.Time) {
 	c.failures++
 	c.route, c.err, c.retryAt = nil, err, now.Add(redialBackoff.Delay(c.failures, rand.Float64()))
 }
 
 // switchTo makes the member of next the current member, and retires the previous route. next may be nil.
-func (r *router) switchTo(next *route) {
+func (r *selector) switchTo(next *Route) {
 	if old := r.current; old != nil {
-		if h := old.health(); h.Stalled && !h.Progressed {
+		if h := old.Health(); h.Stalled && !h.Progressed {
 			r.stalls = min(r.stalls+1, maxStallDoublings)
 		} else if h.Progressed {
 			r.stalls = 0
 		}
-		if old.session != nil {
-			r.left = old.session.Peer()
+		if old.Session != nil {
+			r.left = old.Session.Peer()
 		}
 		defer old.retire()
 	}
 	r.current = nil
 	if next != nil {
-		r.current = &route{host: next.host, session: next.session}
-		r.current.retired, r.current.retire = context.WithCancel(r.lifetime)
-		r.instance.deduplicates.Store(next.health().Deduplicates)
+		r.current = &Route{Local: next.Local, Session: next.Session}
+		r.current.Retired, r.current.retire = context.WithCancel(r.Lifetime)
+		r.Deduplicates.Store(next.Health().Deduplicates)
 	}
 	r.publish(time.Now()) // the calls on the retired route must find the new view
 }
 
 // endSearch closes all sessions except the current one, and stops the attempts in progress.
-func (r *router) endSearch() {
+func (r *selector) endSearch() {
 	r.searchingSince = time.Time{}
 	for peer, c := range r.candidates {
 		switch {
 		case c.cancel != nil:
 			c.cancel()
 		case c.route == nil:
-		case r.current != nil && c.route.session == r.current.session:
+		case r.current != nil && c.route.Session == r.current.Session:
 			c.failures, c.err = 0, nil
 			continue
 		default:
-			c.route.session.Close()
+			c.route.Session.Close()
 		}
 		delete(r.candidates, peer)
 	}
 }
 
 // search tries the next member if that is due. It reports whether there are members to try.
-func (r *router) search(now time.Time) bool {
+func (r *selector) search(now time.Time) bool {
 	if r.searchingSince.IsZero() {
 		r.searchingSince = now
 	}
@@ -314,15 +226,15 @@ func (r *router) search(now time.Time) bool {
 }
 
 // rankMembers returns the other nodes that have the collection, in the order in which to try them.
-func (r *router) rankMembers() []id.PeerID {
+func (r *selector) rankMembers() []id.PeerID {
 	type ranked struct {
 		peer     id.PeerID
 		distance int
 		random   uint64
 	}
 	var all []ranked
-	n := r.instance.node
-	for p := range n.Disc.Catalog().InGroup(r.instance.access.Group) {
+	n := r.Node
+	for p := range n.Disc.Catalog().InGroup(r.Access.Group) {
 		if p.ID() != n.ID() {
 			all = append(all, ranked{p.ID(), r.distance(p), maphash.Comparable(r.seed, p.ID())})
 		}
@@ -338,12 +250,12 @@ func (r *router) rankMembers() []id.PeerID {
 }
 
 // distance ranks a member. Round-trip times count as equal below 4 ms and within a power of two.
-func (r *router) distance(p discovery.PeerInfo) int {
+func (r *selector) distance(p discovery.PeerInfo) int {
 	const unknownRTT, last = 16 * time.Millisecond, 100
 	if _, lost := p.LostSince(); lost || p.ID() == r.left {
 		return last
 	}
-	rtt, ok := r.instance.node.Host.RTT(p.ID())
+	rtt, ok := r.Node.Host.RTT(p.ID())
 	if !ok {
 		rtt, ok = p.RTT()
 		if !ok {
@@ -353,21 +265,21 @@ func (r *router) distance(p discovery.PeerInfo) int {
 	return bits.Len64(uint64(rtt / (4 * time.Millisecond)))
 }
 
-func (r *router) startAttempt(peer id.PeerID) {
+func (r *selector) startAttempt(peer id.PeerID) {
 	c := r.candidates[peer]
 	if c == nil {
 		c = new(candidate)
 		r.candidates[peer] = c
 	}
-	ctx, cancel := context.WithCancel(r.lifetime)
+	ctx, cancel := context.WithCancel(r.Lifetime)
 	c.cancel = cancel
 	stalls := r.stalls
 	if r.current.fitness() == stalled {
 		stalls++
 	}
-	config := remote.Config{Guard: r.guard, StallTimeout: stallTimeout << stalls, Changed: r.wakeRouter}
+	config := remote.Config{Guard: r.guard, StallTimeout: StallTimeout << stalls, Changed: r.Wake}
 	r.attempts.Go(func() {
-		session, err := r.clients.dialer.Open(ctx, peer, config)
+		session, err := r.Dialer.Open(ctx, peer, config)
 		select {
 		case r.results <- opened{c, session, err}:
 		case <-ctx.Done():
@@ -378,59 +290,59 @@ func (r *router) startAttempt(peer id.PeerID) {
 	})
 }
 
-func (r *router) finishAttempt(o opened) {
+func (r *selector) finishAttempt(o opened) {
 	c := o.candidate
 	c.cancel()
 	switch c.cancel = nil; {
 	case o.err != nil:
 		c.fail(o.err, time.Now())
 	case r.candidates[o.session.Peer()] == c:
-		c.route, c.err = &route{session: o.session}, nil
+		c.route, c.err = &Route{Session: o.session}, nil
 	default: // the search has ended
 		o.session.Close()
 	}
 }
 
 // publish replaces the client's view if it has changed.
-func (r *router) publish(now time.Time) {
-	v := &routeView{route: r.current, fitness: r.current.fitness(), changed: make(chan struct{})}
-	if r.current != nil && r.current.health().Deduplicates {
-		r.instance.deduplicates.Store(true)
+func (r *selector) publish(now time.Time) {
+	v := &View{Route: r.current, fitness: r.current.fitness(), Changed: make(chan struct{})}
+	if r.current != nil && r.current.Health().Deduplicates {
+		r.Deduplicates.Store(true)
 	}
-	r.everOnline = r.everOnline || v.online()
-	if !v.online() {
-		v.problem, v.final = r.diagnose(now)
+	r.everOnline = r.everOnline || v.Online()
+	if !v.Online() {
+		v.problem, v.Final = r.diagnose(now)
 	}
 	old := r.view.Load()
-	if old.route != v.route || old.fitness != v.fitness || old.final != v.final || fmt.Sprint(old.problem) != fmt.Sprint(v.problem) {
+	if old.Route != v.Route || old.fitness != v.fitness || old.Final != v.Final || fmt.Sprint(old.problem) != fmt.Sprint(v.problem) {
 		r.view.Store(v)
-		close(old.changed)
+		close(old.Changed)
 	}
 }
 
 // diagnose describes why the client is offline, and whether waiting is pointless.
-func (r *router) diagnose(now time.Time) (problem error, final bool) {
+func (r *selector) diagnose(now time.Time) (problem error, final bool) {
 	if r.current != nil {
-		switch h := r.current.health(); {
-		case r.current.host != nil:
-			return &clientError{kind: errNoQuorum, detail: h.Reason}, false
+		switch h := r.current.Health(); {
+		case r.current.Local != nil:
+			return &routeError{kind: errNoQuorum, detail: h.Reason}, false
 		case h.Silent:
-			return &clientError{kind: ErrNoMember, detail: r.instance.describe(r.current.session.Peer()) + " does not respond"}, false
+			return &routeError{kind: ErrNoMember, detail: r.Node.Disc.Describe(r.current.Session.Peer()) + " does not respond"}, false
 		default:
-			return &clientError{kind: errNoQuorum, detail: r.instance.describe(r.current.session.Peer()) + " reports: " + h.Reason}, false
+			return &routeError{kind: errNoQuorum, detail: r.Node.Disc.Describe(r.current.Session.Peer()) + " reports: " + h.Reason}, false
 		}
 	}
-	var worst *clientError
+	var worst *routeError
 	var worstPeer id.PeerID
-	rank := func(e *clientError) int {
+	rank := func(e *routeError) int {
 		return slices.Index([]error{ErrNoMember, ErrClientsUnsupported, ErrAccessDenied}, e.kind)
 	}
 	undecided := false
 	for peer, c := range r.candidates {
-		e := &clientError{kind: ErrNoMember, detail: fmt.Sprintf("%s: %v", r.instance.describe(peer), c.err), transient: r.everOnline}
+		e := &routeError{kind: ErrNoMember, detail: fmt.Sprintf("%s: %v", r.Node.Disc.Describe(peer), c.err), transient: r.everOnline}
 		switch _, denied := errors.AsType[*remote.DeniedError](c.err); {
 		case c.err == nil:
-			undecided, e.detail = true, r.instance.describe(peer)+" has not responded yet"
+			undecided, e.detail = true, r.Node.Disc.Describe(peer)+" has not responded yet"
 		case denied:
 			e.kind = ErrAccessDenied
 		case errors.Is(c.err, remote.ErrEarlierRelease):

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/mosaik-go/mosaik/collections/internal/logread"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
@@ -56,24 +57,10 @@ func (l *logCore) describeRecord(item *rawItem, r *replica.Record, types []strin
 // itemFunc receives an item or an error, and returns false to stop.
 type itemFunc func(*rawItem, error) bool
 
-// logScan is the state of a loop over the items of a log.
-type logScan struct {
-	log *logCore
-	// at is the position of the next item, as an offset.
-	at Position
-	to uint64
-	// follow makes the scan wait through outages.
-	follow bool
-	// fromOldest is set until the first response of a scan that starts at whichever item is then the oldest.
-	fromOldest bool
-	// estimated is the [TrimmedError.Estimated] of a loss in the first response.
-	estimated bool
-}
-
 func (l *logCore) locate(ctx context.Context, p Position) (*logLocate, error) {
-	x := &logLocate{position: p, stale: isStale(ctx)}
+	x := &logLocate{logread.Locate{Position: p.at, Stale: isStale(ctx)}}
 	err := l.call(ctx, x, readMode(ctx))
-	if err == nil && x.diverged {
+	if err == nil && x.Diverged {
 		err = ErrHistoryChanged
 	}
 	return x, err
@@ -82,8 +69,8 @@ func (l *logCore) locate(ctx context.Context, p Position) (*logLocate, error) {
 // locateStart resolves the position of a cursor or a worker group, which must not be beyond the end.
 func (l *logCore) locateStart(ctx context.Context, p Position) (*logLocate, error) {
 	x, err := l.locate(ctx, p)
-	if err == nil && x.at.offset > x.end {
-		err = rejected(fmt.Errorf("the offset %d is beyond the end of the log, whose next offset is %d", x.at.offset, x.end))
+	if err == nil && x.At.Offset > x.End {
+		err = rejected(fmt.Errorf("the offset %d is beyond the end of the log, whose next offset is %d", x.At.Offset, x.End))
 	}
 	return x, asNotApplied(err)
 }
@@ -94,31 +81,31 @@ func (l *logCore) resolve(ctx context.Context, p Position) (Position, uint64, er
 	if err != nil {
 		return Position{}, 0, err
 	}
-	return x.at, x.at.offset, nil
+	return Position{x.At}, x.At.Offset, nil
 }
 
 // scanFrom starts a scan without an end.
-func (l *logCore) scanFrom(ctx context.Context, from Position) (*logScan, error) {
+func (l *logCore) scanFrom(ctx context.Context, from Position) (*logread.Scan, error) {
 	x, err := l.locate(ctx, from)
-	fromOldest := from.kind == positionOldest && x.at.offset < x.end
-	return &logScan{log: l, at: x.at, to: math.MaxUint64, fromOldest: fromOldest, estimated: x.estimated}, err
+	fromOldest := from == Oldest() && x.At.Offset < x.End
+	return &logread.Scan{At: x.At, To: math.MaxUint64, FromOldest: fromOldest, Estimated: x.Estimated}, err
 }
 
 // read implements logStore.
 func (l *logCore) read(ctx context.Context, from, to Position, yield itemFunc) {
 	end, err := l.locate(ctx, to)
-	var s *logScan
+	var s *logread.Scan
 	if err == nil {
 		s, err = l.scanFrom(ctx, from)
 	}
 	if err == nil {
-		s.to = min(end.at.offset, end.end)
-		if end.estimated {
-			_, s.to, err = l.resolve(ctx, Oldest())
+		s.To = min(end.At.Offset, end.End)
+		if end.Estimated {
+			_, s.To, err = l.resolve(ctx, Oldest())
 		}
 	}
 	if err == nil {
-		err = s.run(ctx, yield)
+		err = l.scan(ctx, s, false, yield)
 	}
 	if err != nil {
 		yield(new(rawItem), err)
@@ -127,37 +114,37 @@ func (l *logCore) read(ctx context.Context, from, to Position, yield itemFunc) {
 
 // tail implements logStore.
 func (l *logCore) tail(ctx context.Context, from Position, yield itemFunc) {
-	var s *logScan
+	var s *logread.Scan
 	err := l.persist(ctx, func() (err error) {
 		s, err = l.scanFrom(ctx, from)
 		return err
 	})
 	if err == nil {
-		s.follow = true
-		err = s.run(ctx, yield)
+		err = l.scan(ctx, s, true, yield)
 	}
 	if err != nil {
 		yield(new(rawItem), err)
 	}
 }
 
-// run delivers the items. It returns nil at the end of the range or if yield returns false.
-func (s *logScan) run(ctx context.Context, yield itemFunc) error {
+// scan delivers the items of a scan. With follow, it waits through outages. It returns nil at the end of the range or if yield
+// returns false.
+func (l *logCore) scan(ctx context.Context, s *logread.Scan, follow bool, yield itemFunc) error {
 	mode := callPoll
-	if !s.follow && isStale(ctx) {
+	if !follow && isStale(ctx) {
 		mode = callStale
 	}
-	for size := minLogBatch; s.at.offset < s.to; size = min(2*size, maxLogBatch) {
-		x := &logRead{from: s.at, to: s.to, maxBytes: size}
+	for !s.Done() {
+		x := &logRead{s.Next()}
 		fetch := func() error {
-			if err := s.log.call(ctx, x, mode); err != nil || len(x.records) == 0 {
+			if err := l.call(ctx, x, mode); err != nil || len(x.Records) == 0 {
 				return err
 			}
-			return s.log.role.prepare(ctx)
+			return l.role.prepare(ctx)
 		}
 		var err error
-		if s.follow {
-			err = s.log.persist(ctx, fetch)
+		if follow {
+			err = l.persist(ctx, fetch)
 		} else {
 			err = fetch()
 		}
@@ -166,58 +153,26 @@ func (s *logScan) run(ctx context.Context, yield itemFunc) error {
 			return context.Cause(ctx)
 		case err != nil:
 			return err
-		case x.diverged:
+		case x.Diverged:
 			return ErrHistoryChanged
 		}
-		if !s.skipTrimmed(x.start, yield) {
+		loss := s.Skip(&x.Batch)
+		if loss.Count > 0 && !yield(&rawItem{offset: loss.Last}, &TrimmedError{Lost: loss.Count, Oldest: x.Start, Estimated: loss.Estimated}) {
 			return nil
 		}
-		if more, err := s.deliver(ctx, x, yield); !more {
+		var raw rawItem
+		more, err := s.Deliver(ctx, &x.Batch, func(r *replica.Record, newRecord bool, offset uint64, value []byte) bool {
+			if newRecord {
+				l.describeRecord(&raw, r, x.Types)
+			}
+			raw.offset, raw.value = offset, value
+			return yield(&raw, nil)
+		})
+		if !more {
 			return err
 		}
 	}
 	return nil
-}
-
-// skipTrimmed advances to the offset start, and reports the items before it as lost.
-func (s *logScan) skipTrimmed(start uint64, yield itemFunc) bool {
-	loss := TrimmedError{Oldest: start, Estimated: s.estimated}
-	expected := s.fromOldest
-	s.fromOldest, s.estimated = false, false
-	if start <= s.at.offset {
-		return true
-	}
-	end := min(start, s.to)
-	loss.Lost, s.at = end-s.at.offset, AtOffset(start)
-	return expected || yield(&rawItem{offset: end - 1}, &loss)
-}
-
-// deliver yields the items of a response that are in the scan's range.
-func (s *logScan) deliver(ctx context.Context, x *logRead, yield itemFunc) (more bool, err error) {
-	var raw rawItem
-	first, done := s.at.offset, ctx.Done()
-	for r, item := range x.records.Items() {
-		if item.Offset != s.at.offset {
-			continue
-		}
-		select {
-		case <-done:
-			return false, context.Cause(ctx)
-		default:
-		}
-		if item.Offset == r.First || item.Offset == first {
-			s.log.describeRecord(&raw, r, x.types)
-		}
-		raw.offset, raw.value = item.Offset, item.Value
-		s.at.offset, s.at.time = item.Offset+1, r.Time
-		if !yield(&raw, nil) || s.at.offset >= s.to {
-			return false, nil
-		}
-	}
-	if len(x.records) > 0 && s.at.offset == first {
-		return false, fmt.Errorf("collections: offset %d: %w", first, replica.ErrMalformedRecord)
-	}
-	return true, nil
 }
 
 // persist calls try until it succeeds, or fails for another reason than an outage.

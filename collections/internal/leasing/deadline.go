@@ -1,0 +1,31 @@
+// Package leasing implements the holder's side of the leases of locks, jobs and cursors: how long a lease is guaranteed
+// ([Deadline]), when it is renewed ([Keep]), and the tokens with which other processes use it ([Credential]).
+package leasing
+
+import "time"
+
+// The group measures a lease from the time it applies the grant or renewal. The holder measures it from the earlier
+// time at which it sent the request. The holder also subtracts a safety margin, because clocks drift and the group's
+// time is corrected in steps.
+const (
+	driftMarginDivisor = 20 // the drift margin is 1/20 of the lease time
+	clockStepMargin    = 15 * time.Millisecond
+)
+
+// Deadline returns the clock reading until which a lease of ttl is guaranteed, if it was requested at sentAt.
+func Deadline(sentAt, ttl time.Duration) time.Duration {
+	return sentAt + ttl - ttl/driftMarginDivisor - clockStepMargin
+}
+
+// A partitioned caller can be granted a lock without receiving the response. To keep the other callers from waiting a
+// whole lease time in that case, the initial lease is short, and the holder soon renews it for the full time. A lease
+// that is released before that renewal costs no extra command.
+const (
+	// minInitialLease is the lower bound of the initial lease, which is otherwise a quarter of the lease time.
+	minInitialLease = time.Second
+	// firstRenewalDelay is the maximum time between the grant and the first renewal.
+	firstRenewalDelay = 100 * time.Millisecond
+)
+
+// Initial returns the duration of the initial lease of a lock. It never exceeds the lease time.
+func Initial(ttl time.Duration) time.Duration { return max(ttl/4, min(ttl, minInitialLease)) }

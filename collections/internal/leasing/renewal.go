@@ -1,0 +1,114 @@
+package leasing
+
+import (
+	"context"
+	"time"
+)
+
+// Result is the result of an attempt to renew a lease.
+type Result uint8
+
+// The results.
+const (
+	notDue  Result = iota // no attempt was made
+	Renewed               // the lease lasts longer
+	Failed                // a later attempt may still succeed
+	Ended                 // the lease needs no further renewal
+)
+
+// Holder gives [Keep] access to a lease.
+type Holder struct {
+	// Remaining returns how long the lease is guaranteed. The channel may be nil, and is otherwise closed if that time decreases.
+	Remaining func() (time.Duration, <-chan struct{})
+	// Sleep waits for d or until wake is ready. It returns false if the renewals must stop.
+	Sleep func(ctx context.Context, d time.Duration, wake <-chan struct{}) bool
+	// Renew tries to renew the lease.
+	Renew func(context.Context) Result
+}
+
+// Keep renews a lease according to a schedule, until the holder's Sleep returns false or its Renew returns Ended.
+func Keep(ctx context.Context, s Schedule, h Holder) {
+	for last := notDue; last != Ended; {
+		left, shortened := h.Remaining()
+		awake := h.Sleep(ctx, s.delay(left, last), shortened)
+		if !awake {
+			return
+		}
+		left, _ = h.Remaining()
+		last = notDue
+		if s.isDue(left) {
+			last = h.Renew(ctx)
+		}
+	}
+}
+
+const (
+	// minInterval is the minimum time between two renewals for a lock or a job.
+	minInterval = 10 * time.Millisecond
+	// maxCursorRetryDelay limits the time between two attempts for a cursor.
+	maxCursorRetryDelay = 50 * time.Millisecond
+)
+
+// Schedule determines when a lease is renewed.
+type Schedule struct {
+	subject subject
+	ttl     time.Duration
+	// next is when the next renewal for a lock is due.
+	next time.Time
+}
+
+type subject uint8
+
+const (
+	lock subject = iota
+	job
+	cursor
+)
+
+// LockSchedule renews soon after the grant, and then after each third of the remaining time. It also calls Renew once the lease
+// has expired. It checks the clock ten times per ttl, because timers stop while the host is suspended.
+func LockSchedule(ttl time.Duration) Schedule {
+	return Schedule{lock, ttl, time.Now().Add(min(ttl/3, firstRenewalDelay))}
+}
+
+// JobSchedule renews after each quarter of ttl, and when the lease is shortened. It retries after a third of the remaining time.
+func JobSchedule(ttl time.Duration) Schedule { return Schedule{subject: job, ttl: ttl} }
+
+// CursorSchedule renews whenever nothing else has done so for about a third of ttl.
+func CursorSchedule(ttl time.Duration) Schedule { return Schedule{subject: cursor, ttl: ttl} }
+
+// delay returns the time until the next call of isDue. left is the remaining time of the lease.
+func (s *Schedule) delay(left time.Duration, last Result) time.Duration {
+	switch {
+	case s.subject == lock:
+		if last != notDue {
+			s.next = time.Now().Add(max(left/3, minInterval))
+		}
+		return min(time.Until(s.next), left, s.ttl/10)
+	case s.subject == job && last == Failed:
+		return max(min(left/3, s.ttl/4), minInterval)
+	case s.subject == job:
+		return max(min(s.untilUsed(left, s.ttl/4), s.ttl/4), minInterval)
+	case last == Failed:
+		return min(s.ttl/10, maxCursorRetryDelay)
+	default:
+		return s.untilUsed(left, s.ttl/3)
+	}
+}
+
+// isDue reports whether the lease must be renewed now.
+func (s *Schedule) isDue(left time.Duration) bool {
+	switch s.subject {
+	case lock:
+		return left <= 0 || !time.Now().Before(s.next)
+	case cursor:
+		return s.untilUsed(left, s.ttl/3) <= 0
+	default:
+		return true
+	}
+}
+
+// untilUsed returns the time until the given part of a full lease has passed.
+func (s *Schedule) untilUsed(left, part time.Duration) time.Duration {
+	return left - (Deadline(0, s.ttl) - part)
+}

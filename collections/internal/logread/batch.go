@@ -1,0 +1,65 @@
+package logread
+
+import (
+	"math"
+
+	"github.com/mosaik-go/mosaik/collections/internal/replica"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+const (
+	// A reader's batches grow from minBatch to MaxBatch bytes. A batch can exceed its size by one record.
+	minBatch = 64 << 10
+	MaxBatch = 1 << 20
+	// MaxResponse limits the records in a response, in bytes.
+	MaxResponse = 4 << 20
+)
+
+// Batch reads a batch of items.
+type Batch struct {
+	From     Position // an offset
+	To       uint64
+	MaxBytes int
+
+	// Start is the offset of the first item to deliver. It is above From if items were trimmed.
+	Start uint64
+	// Diverged reports that the item before From is not the one that the reader has seen.
+	Diverged bool
+	// Records may include items before Start and from the offset To on.
+	Records replica.Records
+	Types   []string
+}
+
+// RequestFields encodes or decodes the request.
+func (x *Batch) RequestFields(c *wirefmt.Cursor) {
+	x.From.Fields(c)
+	wirefmt.Uint(c, &x.To)
+	wirefmt.Int(c, &x.MaxBytes, MaxBatch)
+}
+
+// ResponseFields encodes or decodes the response.
+func (x *Batch) ResponseFields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &x.Start)
+	c.Bool(&x.Diverged)
+	c.Bytes((*[]byte)(&x.Records), MaxResponse)
+	TypeListFields(c, &x.Types)
+}
+
+// TypeListFields encodes or decodes the versions of the value type.
+func TypeListFields(c *wirefmt.Cursor, types *[]string) {
+	wirefmt.List(c, types, math.MaxUint16, 1, func(t *string, c *wirefmt.Cursor) { c.Text(t, groups.MaxCallBytes) })
+}
+
+// Fill sets the response.
+func (x *Batch) Fill(v *View) (err error) {
+	from := max(x.From.Offset, 1)
+	x.Start, x.Records, x.Types = from, nil, v.Types
+	if x.Diverged, err = v.diverges(x.From); err != nil || x.Diverged || from > v.Next() {
+		return err
+	}
+	if x.Start, err = v.Retained(v.Read, from, v.Now); err == nil && x.Start < min(x.To, v.Next()) {
+		x.Records, err = v.Records(v.Read, x.Start, x.To, x.MaxBytes)
+	}
+	return err
+}
