@@ -20,6 +20,7 @@ type backend interface {
 	executor
 	stateReader
 	compatibility
+	sourceStore
 	close() error
 }
 

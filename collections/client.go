@@ -13,7 +13,6 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/routing"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/backoff"
-	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/node"
 	"github.com/mosaik-go/mosaik/internal/service"
@@ -49,15 +48,6 @@ type client struct {
 
 // maxClientCalls limits the calls that one client has in flight. Further calls wait.
 const maxClientCalls = 1024
-
-func init() {
-	clientopt.Passive = func() any {
-		return Option(func(o *options) error {
-			o.passive, o.shared = true, true
-			return nil
-		})
-	}
-}
 
 // openClient returns a client and starts its search for a member. It takes the same arguments as newCollection.
 func openClient(net *mosaik.Network, k kind, o *options, pair, priorityPair typePair) (*client, error) {

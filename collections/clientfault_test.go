@@ -215,7 +215,7 @@ func TestClientWithoutQuorum(t *testing.T) {
 	})
 }
 
-var passive = clientopt.Passive().(collections.Option)
+var passive = clientopt.Passive[collections.Option]()
 
 // A passive client does not activate deduplication, and does not repeat a write that it cannot deduplicate.
 func TestPassiveClientReportsUnknownOutcome(t *testing.T) {

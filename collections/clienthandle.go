@@ -14,11 +14,11 @@ import (
 
 // clientHandle provides the methods that are common to the clients of all kinds.
 type clientHandle struct {
-	sourceHandle
+	baseHandle
 	core clientCore
 }
 
-func clientHandleOf(cl *client) clientHandle { return clientHandle{sourceHandle{cl}, cl} }
+func clientHandleOf(cl *client) clientHandle { return clientHandle{baseHandleOf(cl), cl} }
 
 // openClientHandle opens a client. It also returns a handle for the writer type of its kind, which performs the writes.
 func openClientHandle(net *mosaik.Network, k kind, name string, pair, priorityPair typePair, opts []Option) (clientHandle, handle, error) {
@@ -30,7 +30,7 @@ func openClientHandle(net *mosaik.Network, k kind, name string, pair, priorityPa
 	if err != nil {
 		return clientHandle{}, handle{}, err
 	}
-	writer := handle{sourceHandle: sourceHandle{cl}, core: cl, slots: new(sync.Pool)}
+	writer := handle{baseHandle: baseHandleOf(cl), core: cl, slots: new(sync.Pool)}
 	if k.prioritized {
 		writer.jobs = newClientClaimer(cl, &o)
 	}

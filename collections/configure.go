@@ -10,37 +10,24 @@ import (
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 )
 
-func init() {
-	collectionadmin.GroupID = groupIDOf
-	collectionadmin.Configure = func(ctx context.Context, h any, s collectionadmin.Settings) error {
-		return h.(interface{ untyped() core }).untyped().(*member).configure(ctx, s)
-	}
-	collectionadmin.Time = func(h any) time.Time {
-		return h.(interface{ untyped() core }).untyped().(*member).group.Time()
-	}
-	collectionadmin.CheckPolicy = func(p any) error {
-		_, err := p.(JobPolicy).resolve()
-		return err
-	}
-}
+// adminHandle hides the name of the embedded field.
+type adminHandle = collectionadmin.Handle
 
-func (h handle) untyped() core { return h.core }
-
-func (l *Log[T]) untyped() core { return l.replica.core }
-
-// groupIDOf implements collectionadmin.GroupID.
-func groupIDOf(kindName, name string, opts any) (id.ID, error) {
-	o, err := parseOptions(name, opts.([]Option))
+// GroupID implements collectionadmin.GroupID.
+func (*options) GroupID(kindName, name string, opts []Option) (id.ID, error) {
+	o, err := parseOptions(name, opts)
 	if err != nil {
 		return id.ID{}, err
 	}
-	m := stateMachine{kind: kind{name: kindName}}
-	access, err := groupaccess.Of(o.key, m.Signature(), o.groups)
+	access, err := groupaccess.Of(o.key, kind{name: kindName}.signature(), o.groups)
 	return access.Group, err
 }
 
-// configure implements collectionadmin.Configure.
-func (c *member) configure(ctx context.Context, s collectionadmin.Settings) error {
+// GroupTime implements collectionadmin.Replica.
+func (c *member) GroupTime() time.Time { return c.group.Time() }
+
+// Configure implements collectionadmin.Replica.
+func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) error {
 	ops := []replica.Op{replica.ConfigureOp(s.Reset)}
 	if s.Quota != nil {
 		ops = append(ops, replica.SetQuotaOp(*s.Quota))

@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"fmt"
+	"io"
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -11,21 +12,17 @@ import (
 
 // This file implements the functions of package clientopt that the HTTP server needs.
 
-func init() {
-	clientopt.NeedsReplica = func(opts any) bool {
-		o, err := parseOptions("any", opts.([]Option))
-		return err == nil && (o.votes || o.quota != nil)
-	}
-	clientopt.OpenTyped = func(net any, kind, name string, values clientopt.Values, opts any) (any, error) {
-		return openTyped(net.(*mosaik.Network), kind, name, values, opts.([]Option))
-	}
-	clientopt.Skip = func(ctx context.Context, handle any) (clientopt.Outcome, error) {
-		return handle.(interface{ untypedClient() clientCore }).untypedClient().(*client).skip(ctx)
-	}
+// SetPassive implements clientopt.Passive.
+func (o *options) SetPassive() { o.passive, o.shared = true, true }
+
+// NeedsReplica implements clientopt.NeedsReplica.
+func (*options) NeedsReplica(opts []Option) bool {
+	o, err := parseOptions("any", opts)
+	return err == nil && (o.votes || o.quota != nil)
 }
 
-// openTyped implements clientopt.OpenTyped.
-func openTyped(net *mosaik.Network, kindName, name string, values clientopt.Values, opts []Option) (clientHandle, error) {
+// OpenTyped implements clientopt.OpenTyped.
+func (*options) OpenTyped(net *mosaik.Network, kindName, name string, values clientopt.Values, opts []Option) (io.Closer, error) {
 	pairs := [...]struct{ keyed, unkeyed typePair }{
 		clientopt.Strings:  {typePairOf[string, string]{}, typePairOf[empty, string]{}},
 		clientopt.Integers: {typePairOf[string, int64]{}, typePairOf[empty, int64]{}},
@@ -51,10 +48,8 @@ func openTyped(net *mosaik.Network, kindName, name string, values clientopt.Valu
 	return clientHandle{}, fmt.Errorf("collections: a %s has no types to declare", kindName)
 }
 
-func (h clientHandle) untypedClient() clientCore { return h.core }
-
-// skip implements clientopt.Skip with a command whose checks contradict each other.
-func (cl *client) skip(ctx context.Context) (clientopt.Outcome, error) {
+// Skip implements clientopt.Skip with a command whose checks contradict each other.
+func (cl *client) Skip(ctx context.Context) (clientopt.Outcome, error) {
 	const key = "\xff\xff\xff\xff" // unlikely to exist, so that the recorded result has no value
 	res, version, err := cl.applyOnce(ctx, replica.Command{If: []replica.Check{{Key: key, Value: new(replica.Text)}, {Key: key}}})
 	if err != nil {

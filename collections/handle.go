@@ -11,7 +11,7 @@ import (
 
 // handle provides the methods that are common to all kinds of collections.
 type handle struct {
-	sourceHandle
+	baseHandle
 	core core
 	// local is core with its local reads. The handle through which a client writes has none.
 	local replicaCore
@@ -22,7 +22,7 @@ type handle struct {
 }
 
 func replicaHandle(c replicaCore, jobs jobCore) handle {
-	return handle{sourceHandle{c}, c, c, jobs, new(sync.Pool)}
+	return handle{baseHandleOf(c), c, c, jobs, new(sync.Pool)}
 }
 
 // openHandle opens a collection and wraps it in a handle.

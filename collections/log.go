@@ -135,12 +135,12 @@ func itemsOf[T any](scan func(itemFunc)) iter.Seq2[Item[T], error] {
 
 // logHandle provides the methods of [Log] and [LogClient] that do not depend on the type of the items.
 type logHandle struct {
-	sourceHandle
+	baseHandle
 	store logStore
 }
 
 func logHandleOf(store logStore) logHandle {
-	return logHandle{sourceHandle{store.(*logCore).coll}, store}
+	return logHandle{baseHandleOf(store.(*logCore).coll.backend), store}
 }
 
 // Resolve resolves a position like Read. It returns a position that no longer moves, like [Item.Resume], and the offset of the

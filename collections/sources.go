@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
@@ -24,8 +25,16 @@ type Source struct {
 	Time time.Time
 }
 
-// sourceHandle provides the methods for sources, which all replicas and clients have.
-type sourceHandle struct{ sources sourceStore }
+// baseHandle provides the methods for sources, which all replicas and clients have, and the operations that are not public.
+type baseHandle struct {
+	adminHandle
+	sources sourceStore
+}
+
+// baseHandleOf returns the baseHandle for a backend.
+func baseHandleOf(backend sourceStore) baseHandle {
+	return baseHandle{collectionadmin.NewHandle(backend), backend}
+}
 
 // sourceStore hides a *collection from generic code, for the same reason as core.
 type sourceStore interface {
@@ -37,7 +46,7 @@ type sourceStore interface {
 
 // LastSequence returns the highest sequence number that the collection has accepted from a source; see [WithSequence].
 // It returns false if there is none. The read is always linearizable.
-func (h sourceHandle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
+func (h baseHandle) LastSequence(ctx context.Context, source string) (uint64, bool, error) {
 	return h.sources.lastSequence(ctx, source)
 }
 
@@ -57,7 +66,7 @@ func (c *collection) sourcesAfter(ctx context.Context, id []byte) ([]replica.Sou
 
 // Sources returns the sources of the collection in no particular order. It reads them linearizably, page by page, and an error
 // ends the sequence.
-func (h sourceHandle) Sources(ctx context.Context) iter.Seq2[Source, error] {
+func (h baseHandle) Sources(ctx context.Context) iter.Seq2[Source, error] {
 	return func(yield func(Source, error) bool) {
 		for after := []byte(nil); ; {
 			page, err := h.sources.sourcesAfter(ctx, after)
@@ -85,7 +94,7 @@ func (h sourceHandle) Sources(ctx context.Context) iter.Seq2[Source, error] {
 // numbers again, so delete a source only after its producer has finished.
 //
 // DeleteSource fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
-func (h sourceHandle) DeleteSource(ctx context.Context, name string) (bool, error) {
+func (h baseHandle) DeleteSource(ctx context.Context, name string) (bool, error) {
 	return h.sources.deleteSource(ctx, name)
 }
 

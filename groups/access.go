@@ -5,20 +5,12 @@ import (
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
 )
 
-func init() {
-	groupaccess.Of = accessOf
-	groupaccess.WithMergeGuard = func(mayMerge func() bool) any {
-		return Option(func(o *options) error {
-			o.mayMerge = mayMerge
-			return nil
-		})
-	}
-}
+// SetMergeGuard implements groupaccess.WithMergeGuard.
+func (o *options) SetMergeGuard(mayMerge func() bool) { o.mayMerge = mayMerge }
 
-// accessOf implements groupaccess.Of.
-func accessOf(key any, signature id.ID, opts any) (groupaccess.Access, error) {
-	k := key.(Key)
-	o, err := applyOptions(k, opts.([]Option))
+// Access implements groupaccess.Of.
+func (*options) Access(k Key, signature id.ID, opts []Option) (groupaccess.Access, error) {
+	o, err := applyOptions(k, opts)
 	if err != nil {
 		return groupaccess.Access{}, err
 	}

@@ -332,7 +332,7 @@ func TestMergeGuard(t *testing.T) {
 				net.Isolate(0)
 				var allowed atomic.Bool
 				opts := make([][]groups.Option, 2)
-				opts[guarded] = append(opts[guarded], groupaccess.WithMergeGuard(allowed.Load).(groups.Option))
+				opts[guarded] = append(opts[guarded], groupaccess.WithMergeGuard[groups.Option](allowed.Load))
 				gs := []*counterGroup{join(t, net.Node(0), key, opts[0]...), join(t, net.Node(1), key, opts[1]...)}
 				for _, g := range []*counterGroup{gs[0], gs[0], gs[1]} {
 					within(t, time.Minute, "bootstrap", g.When().IsLeader)

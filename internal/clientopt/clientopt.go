@@ -1,17 +1,32 @@
 // Package clientopt holds the options and operations of the clients of collections that are not public.
+//
+// The type parameter O of its functions is collections.Option. They use it to reach the methods of the unexported type that an
+// Option modifies, so that package collections exports nothing for them. Go infers the other type parameters.
 package clientopt
 
-import "context"
+import (
+	"context"
+	"io"
 
-// Passive returns a collections.Option with which a client deduplicates its writes only if the collection already does.
-// Such a client never locks earlier releases out of a collection, unless the caller gives a write an identity. It does
-// not warn about options for replicas, because its opener passes the same options to both. Package collections sets
-// this variable.
-var Passive func() any
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/internal/collectionadmin"
+)
 
-// NeedsReplica reports whether opts, a []collections.Option, has an option that only a replica applies to the
-// collection: Voter or Quota. Package collections sets this variable.
-var NeedsReplica func(opts any) bool
+// Passive returns an option with which a client deduplicates its writes only if the collection already does. Such a client never
+// locks earlier releases out of a collection, unless the caller gives a write an identity. It does not warn about options for
+// replicas, because its opener passes the same options to both.
+func Passive[O ~func(P) error, P interface{ SetPassive() }]() O {
+	return func(options P) error {
+		options.SetPassive()
+		return nil
+	}
+}
+
+// NeedsReplica reports whether opts has an option that only a replica applies to the collection: Voter or Quota.
+func NeedsReplica[O ~func(P) error, P interface{ NeedsReplica([]O) bool }](opts []O) bool {
+	var options P
+	return options.NeedsReplica(opts)
+}
 
 // Values is the type of the values that [OpenTyped] declares.
 type Values int
@@ -24,14 +39,25 @@ const (
 	JSON
 )
 
-// OpenTyped opens a client that has string keys, int priorities and the given values, and only the methods that the
-// clients of all kinds share. It declares these types without instantiating a generic client. net is a *mosaik.Network,
-// kind is named as in collections.Status, and opts is a []collections.Option. Package collections sets this variable.
-var OpenTyped func(net any, kind, name string, values Values, opts any) (any, error)
+// OpenTyped opens a client that has string keys, int priorities and the given values, and only the methods that the clients of
+// all kinds share. It declares these types without instantiating a generic client. kind is named as in collections.Status.
+func OpenTyped[O ~func(P) error, P interface {
+	OpenTyped(net *mosaik.Network, kind, name string, values Values, opts []O) (io.Closer, error)
+}](net *mosaik.Network, kind, name string, values Values, opts []O) (io.Closer, error) {
+	var options P
+	return options.OpenTyped(net, kind, name, values, opts)
+}
+
+// Skipper is the backend of a client.
+type Skipper interface {
+	Skip(context.Context) (Outcome, error)
+}
 
 // Skip uses up the idempotency key of ctx for a write that has no effect, on a client with JSON values. If an earlier
-// write with that key was applied, Skip returns its outcome instead. Package collections sets this variable.
-var Skip func(ctx context.Context, client any) (Outcome, error)
+// write with that key was applied, Skip returns its outcome instead.
+func Skip(ctx context.Context, client any) (Outcome, error) {
+	return collectionadmin.Backend[Skipper](client).Skip(ctx)
+}
 
 // Outcome is the result of [Skip].
 type Outcome struct {

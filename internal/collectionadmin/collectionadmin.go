@@ -26,17 +26,36 @@ type Settings struct {
 	Policy any
 }
 
-// Package collections sets these variables.
-var (
-	// GroupID returns the id of a collection's group, without opening it. options is a []collections.Option.
-	GroupID func(kind, name string, options any) (id.ID, error)
+// Handle is embedded in all handles of package collections. It gives access to their backends without an exported method.
+type Handle struct{ backend any }
 
-	// Configure applies settings through a replica, and activates deduplication.
-	Configure func(ctx context.Context, handle any, s Settings) error
+// NewHandle returns the Handle for a backend.
+func NewHandle(backend any) Handle { return Handle{backend} }
 
-	// Time returns the time of a replica's group, or the zero time if it is unknown.
-	Time func(handle any) time.Time
+func (h Handle) adminBackend() any { return h.backend }
 
-	// CheckPolicy returns an error if a collections.JobPolicy is invalid.
-	CheckPolicy func(policy any) error
-)
+// Backend returns the backend of a handle of package collections. It panics if that is not a B.
+func Backend[B any](handle any) B { return handle.(interface{ adminBackend() any }).adminBackend().(B) }
+
+// Replica is the backend of a handle with a replica.
+type Replica interface {
+	Configure(context.Context, Settings) error
+	GroupTime() time.Time
+}
+
+// Configure applies settings through a handle with a replica, and activates deduplication.
+func Configure(ctx context.Context, handle any, s Settings) error {
+	return Backend[Replica](handle).Configure(ctx, s)
+}
+
+// Time returns the time of a replica's group, or the zero time if it is unknown.
+func Time(handle any) time.Time { return Backend[Replica](handle).GroupTime() }
+
+// GroupID returns the id of a collection's group, without opening it. O is collections.Option, and P is the unexported type that
+// it modifies.
+func GroupID[O ~func(P) error, P interface {
+	GroupID(kind, name string, opts []O) (id.ID, error)
+}](kind, name string, opts []O) (id.ID, error) {
+	var options P
+	return options.GroupID(kind, name, opts)
+}

@@ -20,13 +20,23 @@ type Access struct {
 	Patience time.Duration
 }
 
-// Of returns the access for a groups.Key, the signature of a state machine and a []groups.Option. Package groups sets
-// this variable.
-var Of func(key any, signature id.ID, options any) (Access, error)
+// Of returns the access for a key, the signature of a state machine and options. K is groups.Key and O is groups.Option. P is the
+// unexported type that an Option modifies, so package groups exports nothing for this function.
+func Of[K any, O ~func(P) error, P interface {
+	Access(K, id.ID, []O) (Access, error)
+}](key K, signature id.ID, opts []O) (Access, error) {
+	var options P
+	return options.Access(key, signature, opts)
+}
 
-// WithMergeGuard returns a groups.Option that postpones merges of histories while mayMerge returns false on the leader of
-// either history. mayMerge must not block. Package groups sets this variable.
-var WithMergeGuard func(mayMerge func() bool) any
+// WithMergeGuard returns an option that postpones merges of histories while mayMerge returns false on the leader of either
+// history. mayMerge must not block. O and P are as for [Of].
+func WithMergeGuard[O ~func(P) error, P interface{ SetMergeGuard(func() bool) }](mayMerge func() bool) O {
+	return func(options P) error {
+		options.SetMergeGuard(mayMerge)
+		return nil
+	}
+}
 
 // Accepts reports whether two handles on one node may share a replica: they must have the same validators, and a secret
 // in common.

@@ -45,7 +45,7 @@ type ClientOpener func(net *mosaik.Network, name string, opts ...collections.Opt
 // collection already does, so they never lock earlier releases out of it.
 func clientOpenerOf[C Client](open func(*mosaik.Network, string, ...collections.Option) (C, error)) ClientOpener {
 	return func(net *mosaik.Network, name string, opts ...collections.Option) (Client, error) {
-		c, err := open(net, name, append(slices.Clip(opts), clientopt.Passive().(collections.Option))...)
+		c, err := open(net, name, append(slices.Clip(opts), clientopt.Passive[collections.Option]())...)
 		if err != nil {
 			return nil, err // not c, which would be a non-nil interface
 		}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
-	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/input"
 	"github.com/mosaik-go/mosaik/internal/names"
 	"github.com/mosaik-go/mosaik/internal/scope"
@@ -131,7 +130,7 @@ func (c Config) check(k *jsoncollection.Kind) error {
 	case valueOf(c.Policy.Jitter) < 0:
 		return invalidf("the jitter cannot be negative")
 	}
-	if err := collectionadmin.CheckPolicy(c.Policy.JobPolicy()); err != nil {
+	if err := c.Policy.JobPolicy().Validate(); err != nil {
 		return invalidf("%v", err)
 	}
 	return nil

@@ -216,7 +216,7 @@ func (w *worker) open(lifetime context.Context, r *record) error {
 	}
 	meta := w.records.Status().Group
 	opts := append(slices.Clone(s.opts.Access), collections.Voter(), collections.ExpectMembers(max(s.opts.Members, meta.Voters, 1)),
-		collections.WithGroup(groupaccess.WithMergeGuard(w.mayMerge).(groups.Option)))
+		collections.WithGroup(groupaccess.WithMergeGuard[groups.Option](w.mayMerge)))
 	if r.State == stateCreating && !r.Adopted && slices.ContainsFunc(meta.Members, func(m groups.Member) bool { return m.Peer == meta.Self && m.Voter }) {
 		opts = append(opts, fastBootstrap())
 	}
