@@ -262,9 +262,9 @@ func (l *lock) renewToken(ctx context.Context, key replica.Text, token uint64, t
 
 // applyIfRow executes an operation if its key has the given row, whose type has the given digest. Otherwise it fails
 // with [ErrLost]. once may be nil.
-func (l *lock) applyIfRow(ctx context.Context, digest uint64, row replica.Text, op replica.Op, once *replica.Once) error {
+func (l *lock) applyIfRow(ctx context.Context, digest uint64, row replica.Text, op replica.Op, identity *replica.Identity) error {
 	cmd := replica.NewCommand(digest, op)
-	cmd.If, cmd.Once = []replica.Check{{Key: op.Key, Value: &row}}, once
+	cmd.If, cmd.Identity = []replica.Check{{Key: op.Key, Value: &row}}, identity
 	res, _, err := l.backend.apply(ctx, cmd)
 	if err == nil && res.Problem != replica.None && res.Problem != replica.Duplicate {
 		err = fmt.Errorf("collections: lock %q: %w", l.name, ErrLost)

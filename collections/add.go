@@ -50,7 +50,7 @@ func (c *collection) add(ctx context.Context, op replica.Op, value any) (out Out
 	identified := ctx.Value(writeIDKey{}) != nil // such a write needs members that support the operation
 	supported := c.types.pin().row.Value != jsonvalue.Type || c.backend.replicasParseJSON(ctx)
 	if cmd := c.command(op); supported && (identified || c.backend.supports(cmd)) {
-		res, version, err := c.applyOnce(ctx, cmd)
+		res, version, err := c.applyIdentified(ctx, cmd)
 		if err == nil {
 			err = c.sumError(res.Problem)
 		}

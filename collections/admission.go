@@ -40,7 +40,7 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 		return out, err
 	}
 	pushes := replica.Command{Do: []replica.Op{op}}
-	pushes.Once = id.once(&pushes, 0)
+	pushes.Identity = id.identity(&pushes, 0)
 	a, full, version, err := c.backend.pushAll(ctx, pushes)
 	if err != nil {
 		return out, err
@@ -52,22 +52,22 @@ func (c *collection) push(ctx context.Context, r request, value any) (out Outcom
 	return Outcome[empty]{OK: a.OK, Version: version, Evicted: a.Evicted, Duplicate: a.Replayed}, nil
 }
 
-// pushAll implements backend. A command with a Once makes the queue managed, so it needs no admission.
+// pushAll implements backend. A command with an Identity makes the queue managed, so it needs no admission.
 func (c *member) pushAll(ctx context.Context, pushes replica.Command) (a *result, full bool, version Version, err error) {
-	ops, once := pushes.Do, pushes.Once
+	ops, identity := pushes.Do, pushes.Identity
 	if err := c.ensureDeclared(ctx); err != nil {
 		c.instance.metrics.recordWrite(new(result), err)
 		return new(result), false, 0, err
 	}
 	inFlight := int(c.instance.pushesInFlight.Add(int64(len(ops))))
 	defer c.instance.pushesInFlight.Add(-int64(len(ops)))
-	if once != nil || c.txnOf(ctx) != nil || !c.needsAdmission(ops, inFlight-len(ops)) { // apply rejects the context of a transaction
+	if identity != nil || c.txnOf(ctx) != nil || !c.needsAdmission(ops, inFlight-len(ops)) { // apply rejects the context of a transaction
 		var all []replica.Op
 		for _, op := range ops {
 			all = appendPush(all, op)
 		}
 		cmd := c.command(all...)
-		cmd.If, cmd.Once = pushes.If, once
+		cmd.If, cmd.Identity = pushes.If, identity
 		a, version, err = c.apply(ctx, cmd)
 		return a, a.Problem == replica.QueueFull, version, err
 	}
@@ -110,7 +110,7 @@ func (cl *client) pushAll(ctx context.Context, pushes replica.Command) (a *resul
 		return new(result), false, 0, err
 	}
 	cmd := cl.command(pushes.Do...)
-	cmd.If, cmd.Once = pushes.If, pushes.Once
+	cmd.If, cmd.Identity = pushes.If, pushes.Identity
 	a, version, err = cl.apply(ctx, cmd)
 	return a, a.Problem == replica.QueueFull, version, err
 }

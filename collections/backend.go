@@ -65,7 +65,7 @@ type stateReader interface {
 type compatibility interface {
 	// supports returns false if some member is known not to support a command.
 	supports(replica.Command) bool
-	// pushAll executes the Push and Schedule operations of pushes as one command, with its checks and its Once. full reports
+	// pushAll executes the Push and Schedule operations of pushes as one command, with its checks and its Identity. full reports
 	// that nothing was executed because the queue has no ready or delayed row to evict. The result is never nil.
 	pushAll(ctx context.Context, pushes replica.Command) (a *result, full bool, version Version, err error)
 	// replicasParseJSON reports whether the replicas can add JSON numbers and check JSON values for a write with the context

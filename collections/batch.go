@@ -19,18 +19,18 @@ const (
 
 // batch is the part of a write that one command holds.
 type batch struct {
-	ops  []replica.Op
-	once *replica.Once
+	ops      []replica.Op
+	identity *replica.Identity
 }
 
 // splitBatches splits the operations of a write into commands, and may reorder ops. id is the identity of the write, or
 // nil.
 func splitBatches(k kind, ops []replica.Op, id *writeID) (batches []batch) {
-	var first *replica.Once
+	var first *replica.Identity
 	switch {
 	case id == nil || len(ops) == 0:
-	case id.mode == replica.OnceSource: // a sequence number identifies one command
-		return []batch{{ops, id.once(nil, 0)}}
+	case id.mode == replica.BySource: // a sequence number identifies one command
+		return []batch{{ops, id.identity(nil, 0)}}
 	default:
 		if k.rows == replica.KindTable { // a repetition may iterate over a Go map in another order
 			slices.SortStableFunc(ops, func(a, b replica.Op) int { return cmp.Compare(a.Key, b.Key) })
@@ -39,7 +39,7 @@ func splitBatches(k kind, ops []replica.Op, id *writeID) (batches []batch) {
 		for i := range request.Do { // Import derives TTLs from the current time
 			request.Do[i].TTL = 0
 		}
-		first = id.once(&request, 0)
+		first = id.identity(&request, 0)
 	}
 	for len(ops) > 0 {
 		n, size := 0, 0
@@ -49,8 +49,8 @@ func splitBatches(k kind, ops []replica.Op, id *writeID) (batches []batch) {
 		}
 		b := batch{ops: ops[:n]}
 		if first != nil {
-			b.once = new(*first)
-			b.once.ID = replica.NewOnceID(id.mode, id.name, uint64(len(batches)))
+			b.identity = new(*first)
+			b.identity.ID = replica.NewRecordID(id.mode, id.name, uint64(len(batches)))
 		}
 		batches, ops = append(batches, b), ops[n:]
 	}
@@ -102,12 +102,12 @@ func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 		var v Version
 		if act := b.ops[0].Act; act == replica.Push || act == replica.Schedule {
 			var full bool
-			if a, full, v, err = c.backend.pushAll(ctx, replica.Command{Do: b.ops, Once: b.once}); full && err == nil {
+			if a, full, v, err = c.backend.pushAll(ctx, replica.Command{Do: b.ops, Identity: b.identity}); full && err == nil {
 				evicted, err = true, c.reject(ErrQueueFull)
 			}
 		} else {
 			cmd := c.command(b.ops...)
-			cmd.Once = b.once
+			cmd.Identity = b.identity
 			a, v, err = c.backend.apply(ctx, cmd)
 		}
 		if err != nil {

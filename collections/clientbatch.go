@@ -69,7 +69,7 @@ func (cl *client) sendWithSlots(ctx context.Context, x *writeExchange) error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if !b.sent {
-			b.exchange.commands[i] = replica.Command{Once: x.commands[0].Once}
+			b.exchange.commands[i] = replica.Command{Identity: x.commands[0].Identity}
 		}
 		return cl.callError(context.Cause(ctx), b.sent)
 	}
@@ -84,7 +84,7 @@ func (cl *client) sendWithSlots(ctx context.Context, x *writeExchange) error {
 		return b.err
 	}
 	x.oneResult[0], x.results = b.exchange.results[i], x.oneResult[:]
-	return onceError(&x.results[0].Result)
+	return deduplicationError(&x.results[0].Result)
 }
 
 // errBatchRejected makes a client send the commands of a batch separately.

@@ -78,9 +78,9 @@ func (cl *client) writeAtIf(ctx context.Context, old any, r request, value any) 
 	if err != nil {
 		return Outcome[empty]{}, err
 	}
-	once := id.once(&replica.Command{If: []replica.Check{{Value: &expected}}, Do: []replica.Op{op}}, 0)
-	if once != nil {
-		once.Tentative = true
+	identity := id.identity(&replica.Command{If: []replica.Check{{Value: &expected}}, Do: []replica.Op{op}}, 0)
+	if identity != nil {
+		identity.Tentative = true
 	}
 	for conflicts := 1; ; conflicts++ {
 		x := &rowExchange{selector: rowByIndex, index: r.index}
@@ -88,15 +88,15 @@ func (cl *client) writeAtIf(ctx context.Context, old any, r request, value any) 
 			return Outcome[empty]{}, err
 		}
 		cmd := cl.command(op)
-		cmd.Since, cmd.History, cmd.V3, cmd.Once = x.since, x.history, true, once
+		cmd.Since, cmd.History, cmd.V3, cmd.Identity = x.since, x.history, true, identity
 		if !x.found || !cl.types.equals(x.typ, x.row.Value.Data, string(expected)) {
 			if identifiesItem(ctx) {
-				if first, err := cl.recorded(ctx, once, groups.Strong); err != nil || first != nil {
-					noteDuplicate(ctx, once)
+				if first, err := cl.recorded(ctx, identity, groups.Strong); err != nil || first != nil {
+					noteDuplicate(ctx, identity)
 					return Outcome[empty]{OK: err == nil, Version: x.version, Duplicate: err == nil}, err
 				}
-			} else if once != nil { // the repetitions must not write either, unless an earlier attempt has written
-				res, version, err := cl.apply(ctx, replica.Command{Once: once})
+			} else if identity != nil { // the repetitions must not write either, unless an earlier attempt has written
+				res, version, err := cl.apply(ctx, replica.Command{Identity: identity})
 				if err != nil || res.OK {
 					return res.outcome(version), err
 				}

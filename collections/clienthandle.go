@@ -30,7 +30,7 @@ func openClientHandle(net *mosaik.Network, k kind, name string, pair, priorityPa
 	if err != nil {
 		return clientHandle{}, handle{}, err
 	}
-	writer := handle{baseHandle: baseHandleOf(cl), core: cl, slots: new(sync.Pool)}
+	writer := handle{baseHandle: baseHandleOf(cl), core: cl, buffers: new(sync.Pool)}
 	if k.prioritized {
 		writer.jobs = newClientClaimer(cl, &o)
 	}

@@ -19,7 +19,7 @@ func TestMemberSurvivesInvalidRequests(t *testing.T) {
 	grant := replica.NewCommand(0, replica.GrantOp("holder", time.Second, 0, true))
 	grant.Turn = 1
 	requests := []exchange{
-		&describeExchange{withStatus: true}, &rowExchange{key: "k", index: 1}, &pageExchange{cursor: "some cursor", skip: 1, limit: 1},
+		&describeExchange{withStatus: true}, &rowExchange{key: "k", index: 1}, &pageExchange{token: "some cursor", skip: 1, limit: 1},
 		&watchExchange{from: 1}, &exportExchange{}, &recordedExchange{}, &turnExchange{}, &turnExchange{grant}, &jobsExchange{want: 1},
 		&claimExchange{await: true}, &counterExchange{counter: blockingJobs}, &writeExchange{commands: []replica.Command{grant, {}}},
 		&writeExchange{commands: []replica.Command{replica.NewCommand(0, replica.ClaimOp("worker", time.Second, 0))}},

@@ -49,8 +49,8 @@ type jobsExchange struct {
 	want int
 	// deadline limits the wait. Zero means no limit. It is sent as a duration.
 	deadline time.Time
-	// once identifies the claim that will follow. It may be nil.
-	once *replica.Once
+	// identity identifies the claim that will follow. It may be nil.
+	identity *replica.Identity
 
 	// ready is the number of claims to send. It is zero only if a linearizable read has found no job after the deadline.
 	ready int
@@ -66,8 +66,8 @@ func (x *jobsExchange) request(c *wirefmt.Cursor) {
 	if limited && !c.Writes() {
 		x.deadline = time.Now().Add(wait)
 	}
-	if optionalField(c, &x.once) {
-		x.once.Fields(c)
+	if optionalField(c, &x.identity) {
+		x.identity.Fields(c)
 	}
 }
 
@@ -89,14 +89,14 @@ func (x *jobsExchange) serve(ctx context.Context, m *member, _ func() error) err
 	if time.Now().Before(x.deadline) {
 		wait, cancel := context.WithDeadline(ctx, x.deadline)
 		defer cancel()
-		wait, stop := m.untilRecorded(wait, x.once)
+		wait, stop := m.untilRecorded(wait, x.identity)
 		defer stop()
 		if x.ready, err = m.awaitOffer(wait, 1); err == nil || wait.Err() == nil {
 			return err
 		}
 	}
 	if ready, _, err = m.claimable(ctx, groups.Strong); err == nil {
-		if first, _ := m.recorded(ctx, x.once, groups.Weak); first != nil || ready > 0 {
+		if first, _ := m.recorded(ctx, x.identity, groups.Weak); first != nil || ready > 0 {
 			x.ready = 1
 		}
 	}

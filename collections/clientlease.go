@@ -41,25 +41,25 @@ type leasedJob struct {
 	lastError string
 }
 
-// leaseOnce returns the Once for the attempts to take a job or to acquire a key, or nil if ctx has no identity.
-func leaseOnce(ctx context.Context, act replica.Action, key replica.Text) (*replica.Once, error) {
+// leaseIdentity returns the Identity for the attempts to take a job or to acquire a key, or nil if ctx has no identity.
+func leaseIdentity(ctx context.Context, act replica.Action, key replica.Text) (*replica.Identity, error) {
 	id, err := writeIDOf(ctx)
-	once := id.once(&replica.Command{Do: []replica.Op{{Act: act, Key: key}}}, 0)
-	if once != nil {
-		once.Tentative = true
+	identity := id.identity(&replica.Command{Do: []replica.Op{{Act: act, Key: key}}}, 0)
+	if identity != nil {
+		identity.Tentative = true
 	}
-	return once, err
+	return identity, err
 }
 
 // takeLease implements clientCore.
 func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, decode func(*row) bool) (*leasedJob, error) {
-	once, err := leaseOnce(ctx, replica.Claim, "")
+	identity, err := leaseIdentity(ctx, replica.Claim, "")
 	if err = cmp.Or(err, checkLease(lease)); err != nil {
 		return nil, err
 	}
 	lease = min(lease, maxLease)
 	for deadline := time.Now().Add(min(wait, maxLease)); ; {
-		poll := &jobsExchange{want: 1, deadline: deadline, once: once}
+		poll := &jobsExchange{want: 1, deadline: deadline, identity: identity}
 		if err := cl.prepare(ctx); err != nil {
 			return nil, err
 		}
@@ -70,7 +70,7 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 		if err := cl.perform(ctx, poll, mode); err != nil || poll.ready == 0 {
 			return nil, err
 		}
-		r, err := cl.claimFor(ctx, lease, once)
+		r, err := cl.claimFor(ctx, lease, identity)
 		if err != nil {
 			return nil, err
 		}
@@ -88,7 +88,7 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 			if err != nil {
 				return nil, err
 			}
-		case once == nil && ctx.Err() != nil:
+		case identity == nil && ctx.Err() != nil:
 			cl.claimer.releaseUntried(claim, 0)
 			return nil, notApplied(context.Cause(ctx))
 		}
@@ -97,7 +97,7 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 		}
 		cl.claimer.warnUnreadable()
 		cl.claimer.releaseUntried(claim, undecodableDelay)
-		if once != nil {
+		if identity != nil {
 			return nil, notApplied(ErrLost) // the key is used up
 		}
 	}
@@ -105,11 +105,11 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 
 // claimFor sends one claim. Without an identity, it waits briefly for the response even if ctx is done, so that the caller
 // can release the job.
-func (cl *client) claimFor(ctx context.Context, lease time.Duration, once *replica.Once) (*writeResult, error) {
+func (cl *client) claimFor(ctx context.Context, lease time.Duration, identity *replica.Identity) (*writeResult, error) {
 	if err := cl.ensureDeclared(ctx); err != nil {
 		return nil, err
 	}
-	if once == nil {
+	if identity == nil {
 		caller := ctx
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -117,7 +117,7 @@ func (cl *client) claimFor(ctx context.Context, lease time.Duration, once *repli
 		defer context.AfterFunc(caller, func() { time.AfterFunc(claimGrace, cancel) })()
 	}
 	x := &writeExchange{commands: []replica.Command{cl.command(replica.ClaimOp(cl.claimer.worker, lease, cl.claimer.maxAttempts))}}
-	x.commands[0].Once = once
+	x.commands[0].Identity = identity
 	if err := cl.submit(ctx, x); err != nil {
 		return nil, err
 	}
@@ -137,7 +137,7 @@ const claimGrace = 100 * time.Millisecond
 // acquireLease acquires an encoded key for the bearer of the returned token. The token is empty if the key does not become
 // available within wait.
 func (l *lock) acquireLease(ctx context.Context, key replica.Text, lease, wait time.Duration) (LeaseToken, error) {
-	once, err := leaseOnce(ctx, replica.Grant, key)
+	identity, err := leaseIdentity(ctx, replica.Grant, key)
 	if err = cmp.Or(err, checkLease(lease)); err != nil {
 		return "", err
 	}
@@ -145,7 +145,7 @@ func (l *lock) acquireLease(ctx context.Context, key replica.Text, lease, wait t
 		return "", err
 	}
 	lease = min(lease, maxLease)
-	credential := leasing.ForGrant(l.instance.access.Group, string(key), once)
+	credential := leasing.ForGrant(l.instance.access.Group, string(key), identity)
 	row, err := detachedCodec().Append(nil, &detachedHolding{Holder: l.self, Proof: credential.Proof()})
 	if err != nil {
 		return "", notApplied(err)
@@ -153,12 +153,12 @@ func (l *lock) acquireLease(ctx context.Context, key replica.Text, lease, wait t
 	grant := replica.GrantOp(replica.Text(row[8:]), lease, l.instance.token.Load(), wait > 0) // the replica prepends the token
 	grant.Key = key
 	cmd := replica.NewCommand(l.detachedType().Digest(), grant)
-	cmd.Turn, cmd.Once = l.newTurn(), once
+	cmd.Turn, cmd.Identity = l.newTurn(), identity
 
 	res, err := l.awaitGrant(ctx, &cmd, wait)
 	if err != nil || res.Token == 0 {
 		if wait > 0 || errors.Is(err, ErrOutcomeUnknown) {
-			l.abandonTurn(queuedTurn{turn: cmd.Turn, key: key, keepGrant: once != nil})
+			l.abandonTurn(queuedTurn{turn: cmd.Turn, key: key, keepGrant: identity != nil})
 		}
 		return "", err
 	}
@@ -195,10 +195,10 @@ func (l *lock) awaitGrant(ctx context.Context, cmd *replica.Command, wait time.D
 		case err == nil && waiting.Err() == nil:
 		case ctx.Err() != nil || waiting.Err() == nil:
 			return res, notApplied(cmp.Or(err, context.Cause(ctx)))
-		case cmd.Once == nil: // the strong read distinguishes a held lock from a lost quorum
+		case cmd.Identity == nil: // the strong read distinguishes a held lock from a lost quorum
 			return res, l.backend.strong(ctx)
 		default:
-			first, err := l.recorded(ctx, cmd.Once, groups.Strong)
+			first, err := l.recorded(ctx, cmd.Identity, groups.Strong)
 			return cmp.Or(first, res), err
 		}
 	}

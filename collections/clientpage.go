@@ -77,10 +77,10 @@ const (
 type pageExchange struct {
 	// from and to select the keys of a table, as in replica.Table.Range.
 	from, to string
-	// order, cursor and state select the rows of a queue. state is nil for all states.
-	order  queueOrder
-	cursor string
-	state  *replica.JobState
+	// order, token and state select the rows of a queue. state is nil for all states.
+	order queueOrder
+	token string
+	state *replica.JobState
 	// skip is the number of rows to skip in a list or a queue.
 	skip, limit int
 	stale       bool
@@ -88,16 +88,16 @@ type pageExchange struct {
 	schema replica.Schema
 	rows   []replica.JobRow
 	more   bool
-	// next and nextCursor are the skip and the cursor for the following page.
+	// next and nextToken are the skip and the token for the following page.
 	next            int
-	nextCursor      string
+	nextToken       string
 	version, resume Version
 }
 
 func (*pageExchange) method() method { return methodPage }
 
 func (x *pageExchange) request(c *wirefmt.Cursor) {
-	for _, text := range []*string{&x.from, &x.to, &x.cursor} {
+	for _, text := range []*string{&x.from, &x.to, &x.token} {
 		c.Text(text, maxWireText)
 	}
 	wirefmt.Byte(c, &x.order)
@@ -114,7 +114,7 @@ func (x *pageExchange) response(c *wirefmt.Cursor) {
 	wirefmt.List(c, &x.rows, maxPageLimit, 1, (*replica.JobRow).Fields)
 	c.Bool(&x.more)
 	wirefmt.Int(c, &x.next, math.MaxInt)
-	c.Text(&x.nextCursor, maxWireText)
+	c.Text(&x.nextToken, maxWireText)
 	wirefmt.Uint(c, &x.version)
 	wirefmt.Uint(c, &x.resume)
 }
@@ -127,10 +127,10 @@ func (x *pageExchange) serve(ctx context.Context, m *member, _ func() error) err
 	if err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) { f = sm.freeze() }), consistencyOf(x.stale)); err != nil {
 		return err
 	}
-	x.schema, x.rows, x.more, x.next, x.nextCursor = *f.Schema(), nil, false, x.skip, x.cursor
+	x.schema, x.rows, x.more, x.next, x.nextToken = *f.Schema(), nil, false, x.skip, x.token
 	x.version, x.resume = positionOf(&f.Replica)
 	size := 0
-	for cursor, row := range x.source(f, m.kind, m.now()) {
+	for token, row := range x.source(f, m.kind, m.now()) {
 		if x.state == nil || row.Job.State == *x.state {
 			x.more = len(x.rows) >= x.limit || size >= maxPageBytes
 			if x.more {
@@ -139,12 +139,12 @@ func (x *pageExchange) serve(ctx context.Context, m *member, _ func() error) err
 			x.rows = append(x.rows, row)
 			size += len(row.Key) + len(row.Priority) + len(row.Value.Data) + len(row.Job.Worker) + len(row.Job.LastError)
 		}
-		x.next, x.nextCursor = x.next+1, cursor
+		x.next, x.nextToken = x.next+1, token
 	}
 	return nil
 }
 
-// source returns the rows from the start of the page on, each with its cursor.
+// source returns the rows from the start of the page on, each with its page token.
 func (x *pageExchange) source(f *replica.Frozen, k kind, now int64) iter.Seq2[string, replica.JobRow] {
 	return func(yield func(string, replica.JobRow) bool) {
 		switch k.rows {
@@ -153,16 +153,16 @@ func (x *pageExchange) source(f *replica.Frozen, k kind, now int64) iter.Seq2[st
 			}
 		case replica.KindQueue:
 			q, skipped := f.Queue(), 0
-			rows := q.JobsAfter(x.cursor)
+			rows := q.JobsAfter(x.token)
 			switch x.order {
 			case ascendingOrder:
-				rows = q.AscendAfter(x.cursor)
+				rows = q.AscendAfter(x.token)
 			case failureOrder:
-				rows = q.FailedJobsAfter(x.cursor, now)
+				rows = q.FailedJobsAfter(x.token, now)
 			}
-			for cursor, row := range rows {
+			for token, row := range rows {
 				skipped++
-				if skipped > x.skip && !yield(cursor, visibleJob(row, q, now)) {
+				if skipped > x.skip && !yield(token, visibleJob(row, q, now)) {
 					return
 				}
 			}
@@ -199,11 +199,11 @@ func (cl *client) encodePageRequest(r *pageRequest) (*pageExchange, error) {
 	if r.Limit < 0 || r.Skip < 0 {
 		return nil, fmt.Errorf("the limit %d or the position %d is negative", r.Limit, r.Skip)
 	}
-	cursor, err := base64.RawURLEncoding.DecodeString(r.Cursor)
+	token, err := base64.RawURLEncoding.DecodeString(r.Cursor)
 	if err != nil {
 		return nil, errors.New("the cursor is malformed")
 	}
-	x := &pageExchange{order: r.order, cursor: string(cursor), skip: r.Skip, limit: min(cmp.Or(r.Limit, defaultPageLimit), maxPageLimit)}
+	x := &pageExchange{order: r.order, token: string(token), skip: r.Skip, limit: min(cmp.Or(r.Limit, defaultPageLimit), maxPageLimit)}
 	if r.State != nil {
 		x.state = new(replica.JobState(*r.State))
 	}
@@ -261,10 +261,10 @@ func (cl *client) pages(ctx context.Context, r pageRequest, add func(position in
 		case replica.KindList:
 			x.skip, p.Next = x.next, x.next
 		case replica.KindQueue:
-			p.Next, p.Cursor = p.Next+x.next, base64.RawURLEncoding.EncodeToString([]byte(x.nextCursor))
-			x.skip, x.cursor = 0, x.nextCursor
+			p.Next, p.Cursor = p.Next+x.next, base64.RawURLEncoding.EncodeToString([]byte(x.nextToken))
+			x.skip, x.token = 0, x.nextToken
 		default:
-			x.from = x.nextCursor + "\x00"
+			x.from = x.nextToken + "\x00"
 		}
 		if !x.more || !next() {
 			return p, nil

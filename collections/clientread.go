@@ -286,7 +286,7 @@ func (x *counterExchange) serve(ctx context.Context, m *member, _ func() error) 
 	return m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
 		switch x.counter {
 		case latestSequence:
-			x.value, x.found = sm.data.LastSequence(replica.NewOnceID(replica.OnceSource, x.name, 0))
+			x.value, x.found = sm.data.LastSequence(replica.NewRecordID(replica.BySource, x.name, 0))
 		case latestTick:
 			tick, registered := sm.data.Queue().LastTick(x.name)
 			x.value, x.found = uint64(tick), registered

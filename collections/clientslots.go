@@ -15,7 +15,7 @@ import (
 )
 
 // A client gives each write a slot and a sequence number, so that it can repeat the write at another member; see
-// replica.OnceSlot.
+// replica.BySlot.
 
 // usesSlots reports whether a write gets a slot. It first tries to activate deduplication, unless the client is passive.
 func (cl *client) usesSlots(ctx context.Context) bool {
@@ -71,7 +71,7 @@ func (a *activation) isDone() bool {
 
 func (cl *client) runActivation(a *activation) {
 	defer close(a.done)
-	x := &writeExchange{commands: []replica.Command{{Once: &replica.Once{Mode: replica.OnceActivate}}}}
+	x := &writeExchange{commands: []replica.Command{{Identity: &replica.Identity{Mode: replica.ActivateOnly}}}}
 	a.err = cl.send(cl.lifetime, x, callWrite)
 	if errors.Is(a.err, groups.ErrUnsupportedByMember) {
 		a.at = time.Now()
@@ -81,7 +81,7 @@ func (cl *client) runActivation(a *activation) {
 	}
 }
 
-// slotPool holds the deduplication slots of a client. A slot is a replica.Once whose Sequence is the number of its latest
+// slotPool holds the deduplication slots of a client. A slot is a replica.Identity whose Sequence is the number of its latest
 // command. It is safe for concurrent use.
 type slotPool struct {
 	// users holds a value for each call that has slots.
@@ -93,14 +93,14 @@ type slotPool struct {
 	// hasAbandoned reports whether abandoned is not empty. It can be read without mu.
 	hasAbandoned atomic.Bool
 	mu           sync.Mutex // guards free and abandoned
-	free         []*replica.Once
+	free         []*replica.Identity
 	// abandoned holds the slots whose latest command has an unknown outcome.
 	abandoned []abandonedSlot
 }
 
 type abandonedSlot struct {
-	once    *replica.Once
-	isClaim bool
+	identity *replica.Identity
+	isClaim  bool
 }
 
 func (p *slotPool) init() {
@@ -112,14 +112,14 @@ func (p *slotPool) assign(commands []replica.Command) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := range commands {
-		o := &replica.Once{Mode: replica.OnceSlot} // a new value, because a canceled call may still read the previous one
+		o := &replica.Identity{Mode: replica.BySlot} // a new value, because a canceled call may still read the previous one
 		if n := len(p.free); n > 0 {
 			*o, p.free = *p.free[n-1], p.free[:n-1]
 		} else {
 			rand.Read(o.ID[:])
 		}
 		o.Sequence++
-		commands[i].Once = o
+		commands[i].Identity = o
 	}
 }
 
@@ -128,10 +128,10 @@ func (p *slotPool) release(commands []replica.Command, outcomeUnknown bool) {
 	defer p.mu.Unlock()
 	for i := range commands {
 		if cmd := &commands[i]; outcomeUnknown {
-			p.abandoned = append(p.abandoned, abandonedSlot{cmd.Once, isClaim(cmd)})
+			p.abandoned = append(p.abandoned, abandonedSlot{cmd.Identity, isClaim(cmd)})
 			p.hasAbandoned.Store(true)
 		} else {
-			p.free = append(p.free, cmd.Once)
+			p.free = append(p.free, cmd.Identity)
 		}
 	}
 }
@@ -154,7 +154,7 @@ func (cl *client) fenceAbandoned(ctx context.Context) error {
 	for batch := range slices.Chunk(pending, maxBatchCommands) {
 		x := new(writeExchange)
 		for _, s := range batch {
-			x.commands = append(x.commands, replica.Command{Once: s.once})
+			x.commands = append(x.commands, replica.Command{Identity: s.identity})
 		}
 		err := cl.send(ctx, x, callWrite)
 		if err != nil && !errors.Is(err, ErrResultDropped) && !errors.Is(err, groups.ErrUnsupportedByMember) { // the latter: the state was lost
@@ -191,7 +191,7 @@ func (cl *client) fenceError(ctx context.Context, cause error) error {
 func (cl *client) resolveRejection(ctx context.Context, x *writeExchange, retry *rejectedRetry) error {
 	fence := new(writeExchange)
 	for i := range x.commands {
-		fence.commands = append(fence.commands, replica.Command{Once: x.commands[i].Once})
+		fence.commands = append(fence.commands, replica.Command{Identity: x.commands[i].Identity})
 	}
 	switch err := cl.send(ctx, fence, callWrite); {
 	case err != nil:

@@ -74,7 +74,7 @@ func (x *writeExchange) response(c *wirefmt.Cursor) {
 	size := 0
 	for i := range x.results {
 		r := &x.results[i]
-		r.omitted = size > maxPageBytes && x.commands[i].Once != nil
+		r.omitted = size > maxPageBytes && x.commands[i].Identity != nil
 		c.Bool(&r.omitted)
 		if r.omitted {
 			continue
@@ -174,7 +174,7 @@ func (x *writeExchange) serveMany(ctx context.Context, m *member) error {
 			r.version = Version(res.FirstVersion)
 		}
 		if len(x.commands) == 1 {
-			err = onceError(&res.Result)
+			err = deduplicationError(&res.Result)
 		}
 	}
 	return err
@@ -244,7 +244,7 @@ func (cl *client) submit(ctx context.Context, x *writeExchange) error {
 		return err
 	}
 	first := &x.commands[0]
-	if first.Once != nil || len(first.Do) == 0 || first.Do[0].Act == replica.Declare { // repeating these is harmless
+	if first.Identity != nil || len(first.Do) == 0 || first.Do[0].Act == replica.Declare { // repeating these is harmless
 		return cl.send(ctx, x, callWrite)
 	}
 	if !cl.usesSlots(ctx) {
@@ -281,7 +281,7 @@ func (cl *client) send(ctx context.Context, x *writeExchange, mode callMode) err
 	}
 	for i := range x.results {
 		if x.results[i].omitted {
-			again := &writeExchange{commands: []replica.Command{{Once: x.commands[i].Once}}}
+			again := &writeExchange{commands: []replica.Command{{Identity: x.commands[i].Identity}}}
 			switch err := cl.perform(ctx, again, callWrite); {
 			case errors.Is(err, ErrResultDropped):
 				x.results[i].Problem = replica.ResultDropped
@@ -302,8 +302,8 @@ func (cl *client) send(ctx context.Context, x *writeExchange, mode callMode) err
 
 // recordedExchange looks up the result of a deduplicated command; see collection.recorded.
 type recordedExchange struct {
-	once  replica.Once
-	stale bool
+	identity replica.Identity
+	stale    bool
 
 	result *result
 }
@@ -311,7 +311,7 @@ type recordedExchange struct {
 func (*recordedExchange) method() method { return methodRecorded }
 
 func (x *recordedExchange) request(c *wirefmt.Cursor) {
-	x.once.Fields(c)
+	x.identity.Fields(c)
 	c.Bool(&x.stale)
 }
 
@@ -324,12 +324,12 @@ func (x *recordedExchange) response(c *wirefmt.Cursor) {
 func (x *recordedExchange) serve(ctx context.Context, m *member, _ func() error) error {
 	x.result = nil
 	err := m.runQuery(ctx, queryFunc(func(sm *stateMachine) {
-		if first, ok := sm.data.Recorded(&x.once); ok {
+		if first, ok := sm.data.Recorded(&x.identity); ok {
 			x.result = &result{first, sm.data.Schema().Type(first.Value.Type)}
 		}
 	}), consistencyOf(x.stale))
 	if x.result != nil {
-		return onceError(&x.result.Result)
+		return deduplicationError(&x.result.Result)
 	}
 	return err
 }
@@ -345,7 +345,7 @@ func (x *turnExchange) serve(ctx context.Context, m *member, _ func() error) err
 	if m.kind.isLock() && len(x.command.Do) == 0 {
 		return notApplied(errors.New("the command has no operation"))
 	}
-	ctx, stop := m.untilRecorded(ctx, x.command.Once)
+	ctx, stop := m.untilRecorded(ctx, x.command.Identity)
 	defer stop()
 	if err := m.awaitTurn(ctx, &x.command); err != nil && context.Cause(ctx) != errRecorded {
 		return err
@@ -361,7 +361,7 @@ const recordedPollInterval = 200 * time.Millisecond
 
 // untilRecorded returns a context that is canceled once the local replica has a result for o, which may be nil. It ends the
 // wait of a request that a concurrent attempt at another member has completed. The caller must call stop.
-func (c *member) untilRecorded(ctx context.Context, o *replica.Once) (_ context.Context, stop func()) {
+func (c *member) untilRecorded(ctx context.Context, o *replica.Identity) (_ context.Context, stop func()) {
 	if o == nil {
 		return ctx, func() {}
 	}

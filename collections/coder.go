@@ -1,8 +1,6 @@
 package collections
 
-import (
-	"github.com/mosaik-go/mosaik/codec"
-)
+import "github.com/mosaik-go/mosaik/codec"
 
 // typePair identifies the Go types of keys and values. Its only implementation is typePairOf[K, V], so two pairs are
 // equal if their types are.
@@ -14,8 +12,8 @@ type typePair interface {
 	// c is the key coder.
 	appendBound(dst []byte, c coder, o *codec.Ordering, v any) ([]byte, error)
 
-	// newIndexMap returns an empty index map with capacity for n entries, and a slot of the same types.
-	newIndexMap(n int, hotOnly bool) (indexMap, slot)
+	// newIndexMap returns an empty index map with capacity for n entries, and an entryBuffer of the same types.
+	newIndexMap(n int, hotOnly bool) (indexMap, entryBuffer)
 }
 
 type typePairOf[K comparable, V any] struct{}
@@ -33,8 +31,8 @@ func (typePairOf[K, V]) appendBound(dst []byte, c coder, o *codec.Ordering, v an
 	return codec.AppendBound(dst, c.(coderOf[K]).codec, o, v.(*K))
 }
 
-func (typePairOf[K, V]) newIndexMap(n int, hotOnly bool) (indexMap, slot) {
-	return &indexMapOf[K, V]{entries: make(map[K]V, n), hotOnly: hotOnly}, new(slotOf[K, V])
+func (typePairOf[K, V]) newIndexMap(n int, hotOnly bool) (indexMap, entryBuffer) {
+	return &indexMapOf[K, V]{entries: make(map[K]V, n), hotOnly: hotOnly}, new(entryBufferOf[K, V])
 }
 
 // coder is a codec without type parameters: it receives values as pointers.

@@ -143,7 +143,7 @@ func (c *collection) applyInGroup(ctx context.Context, cmd replica.Command, exec
 	if t := c.txnOf(ctx); t != nil {
 		t.abort(errWrongHandle)
 		err = notApplied(errWrongHandle)
-	} else if cmd.Type != 0 || !cmd.V4 && cmd.Once == nil { // a policy can be set before any writer has declared the types
+	} else if cmd.Type != 0 || !cmd.V4 && cmd.Identity == nil { // a policy can be set before any writer has declared the types
 		err = c.ensureDeclared(ctx)
 	}
 	if err == nil {
@@ -152,7 +152,7 @@ func (c *collection) applyInGroup(ctx context.Context, cmd replica.Command, exec
 		res = new(result)
 	}
 	if res.Replayed {
-		noteDuplicate(ctx, cmd.Once)
+		noteDuplicate(ctx, cmd.Identity)
 	}
 	if len(cmd.Do) > 0 {
 		c.instance.metrics.recordWrite(res, err)

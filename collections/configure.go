@@ -49,7 +49,7 @@ func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) erro
 		ops = append(ops, replica.SetPolicyOp(resolved))
 	}
 	cmd := replica.Command{Do: ops, V3: true, V4: c.kind.prioritized}
-	cmd.Once = &replica.Once{Mode: replica.OnceSource, ID: replica.ConfigurationSource, Sequence: s.Revision}
+	cmd.Identity = &replica.Identity{Mode: replica.BySource, ID: replica.ConfigurationSource, Sequence: s.Revision}
 	if err := c.checkSupported(ctx, &cmd); err != nil {
 		return err
 	}
@@ -57,5 +57,5 @@ func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) erro
 	if err != nil {
 		return err
 	}
-	return onceError(&res.Value.Result)
+	return deduplicationError(&res.Value.Result)
 }

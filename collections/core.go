@@ -68,7 +68,7 @@ type replicaCore interface {
 	merge(context.Context, string) error
 	removeMember(context.Context, mosaik.PeerID) error
 
-	// get looks up the key in a slot and stores its value in the slot. It returns false if the key is missing.
+	// get looks up the key in an entryBuffer and stores its value in the entryBuffer. It returns false if the key is missing.
 	get(*lookup) bool
 
 	// scan calls yield with the rows of a table in a range, in the order of their keys, until yield returns false.
@@ -123,11 +123,11 @@ func open[K comparable, V any](net *mosaik.Network, k kind, name string, reader 
 	return openHandle(net, k, name, reader, typePairOf[K, V]{}, nil, opts)
 }
 
-// slotWith returns a pooled slot that holds key. The caller must clear the slot and return it to the pool.
-func slotWith[K comparable, V any](h *handle, key K) *slotOf[K, V] {
-	s, _ := h.slots.Get().(*slotOf[K, V])
+// bufferWith returns a pooled entryBuffer that holds key. The caller must clear the entryBuffer and return it to the pool.
+func bufferWith[K comparable, V any](h *handle, key K) *entryBufferOf[K, V] {
+	s, _ := h.buffers.Get().(*entryBufferOf[K, V])
 	if s == nil {
-		s = new(slotOf[K, V])
+		s = new(entryBufferOf[K, V])
 		s.query = s
 	}
 	s.key = key
@@ -136,13 +136,13 @@ func slotWith[K comparable, V any](h *handle, key K) *slotOf[K, V] {
 
 // get returns the value of a key, unless the key is missing or has expired.
 func get[K comparable, V any](h *handle, key K) (v V, ok bool) {
-	s := slotWith[K, V](h, key)
+	s := bufferWith[K, V](h, key)
 	ok = h.local.get(&s.lookup)
 	if ok {
 		v = s.value
 	}
 	s.clear()
-	h.slots.Put(s)
+	h.buffers.Put(s)
 	return v, ok
 }
 

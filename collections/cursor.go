@@ -79,7 +79,7 @@ func (c *cursor) Delete(ctx context.Context) (bool, error) {
 	if c.invalid != nil {
 		return false, c.invalid
 	}
-	res, err := c.store.(*logCore).executeOnce(ctx, replica.Op{Act: replica.DeleteCursor, Key: replica.Text(c.name)})
+	res, err := c.store.(*logCore).executeIdentified(ctx, replica.Op{Act: replica.DeleteCursor, Key: replica.Text(c.name)})
 	return res.OK, err
 }
 
@@ -99,11 +99,11 @@ type CursorLease struct {
 // AcquireLease returns false if another reader stays active for the duration of wait. With [WithIdempotencyKey], a repetition
 // returns the same token and restarts the lease.
 func (c *cursor) AcquireLease(ctx context.Context, lease, wait time.Duration) (CursorLease, bool, error) {
-	once, err := leaseOnce(ctx, replica.AcquireCursor, replica.Text(c.name))
+	identity, err := leaseIdentity(ctx, replica.AcquireCursor, replica.Text(c.name))
 	if err = cmp.Or(err, checkLease(lease)); err != nil {
 		return CursorLease{}, false, err
 	}
-	credential := leasing.ForGrant(c.store.(*logCore).coll.instance.access.Group, c.name, once)
+	credential := leasing.ForGrant(c.store.(*logCore).coll.instance.access.Group, c.name, identity)
 	g, err := c.acquire(ctx, credential, min(lease, maxLease), max(wait, 0))
 	if g == nil {
 		return CursorLease{}, false, err

@@ -39,7 +39,7 @@ func (w jobWriter) applyToFailed(ctx context.Context, act replica.Action) (Outco
 	request := replica.NewCommand(0, replica.FailedJobsOp(act, failedBy))
 	for step := uint64(0); ; step++ {
 		cmd := replica.NewCommand(0, replica.FailedJobsOp(act, failedBy))
-		cmd.Once = id.once(&request, step)
+		cmd.Identity = id.identity(&request, step)
 		res, v, err := w.coll.backend.apply(ctx, cmd)
 		if err != nil {
 			return countOutcome(total, version, false), err

@@ -95,7 +95,7 @@ func (w jobWriter) enqueueJobs(ctx context.Context, jobs []jobRequest, announce 
 	if w.coll.instance.hasFormat(replica.FormatManaged) && ops[0].TTL == 0 {
 		announce(len(ops))
 	}
-	res, version, err := w.coll.applyOnce(ctx, w.coll.command(ops...))
+	res, version, err := w.coll.applyIdentified(ctx, w.coll.command(ops...))
 	if err == nil && res.Problem == replica.QueueFull {
 		return Outcome[int]{}, w.coll.reject(errNoRoom)
 	}

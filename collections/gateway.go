@@ -51,7 +51,7 @@ func (*options) OpenTyped(net *mosaik.Network, kindName, name string, values cli
 // Skip implements clientopt.Skip with a command whose checks contradict each other.
 func (cl *client) Skip(ctx context.Context) (clientopt.Outcome, error) {
 	const key = "\xff\xff\xff\xff" // unlikely to exist, so that the recorded result has no value
-	res, version, err := cl.applyOnce(ctx, replica.Command{If: []replica.Check{{Key: key, Value: new(replica.Text)}, {Key: key}}})
+	res, version, err := cl.applyIdentified(ctx, replica.Command{If: []replica.Check{{Key: key, Value: new(replica.Text)}, {Key: key}}})
 	if err != nil {
 		return clientopt.Outcome{}, err
 	}

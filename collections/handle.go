@@ -17,8 +17,8 @@ type handle struct {
 	local replicaCore
 	// jobs is set for the writers of a queue.
 	jobs jobCore
-	// slots pools *slotOf[K, V] values, so that reads by key do not allocate.
-	slots *sync.Pool
+	// buffers pools *entryBufferOf[K, V] values, so that reads by key do not allocate.
+	buffers *sync.Pool
 }
 
 func replicaHandle(c replicaCore, jobs jobCore) handle {

@@ -56,7 +56,7 @@ var (
 // groups.ErrUnsupportedByMember while a member runs an earlier or unknown release, and earlier releases cannot open the
 // collection afterwards. See docs/idempotency.md.
 func WithIdempotencyKey(ctx context.Context, key string) context.Context {
-	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.OnceKey, name: key})
+	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.ByKey, name: key})
 }
 
 // WithSequence returns a context with which a write or a transaction takes effect at most once, without a time limit.
@@ -82,7 +82,7 @@ func WithSequence(ctx context.Context, source string, sequence uint64) context.C
 //
 // With a condition, the write fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
 func WithSequenceAfter(ctx context.Context, source string, previous, sequence uint64) context.Context {
-	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.OnceSource, name: source, sequence: sequence, after: previous})
+	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.BySource, name: source, sequence: sequence, after: previous})
 }
 
 // DetectDuplicate returns a context for one write, and a function that reports whether that write was a duplicate. It provides
@@ -96,23 +96,23 @@ func DetectDuplicate(ctx context.Context) (_ context.Context, duplicate func() b
 type duplicateKey struct{}
 
 // noteDuplicate records that the command with o was a repetition. A slot is not the caller's identity, so it does not count.
-func noteDuplicate(ctx context.Context, o *replica.Once) {
-	if detected, ok := ctx.Value(duplicateKey{}).(*atomic.Bool); ok && o != nil && o.Mode != replica.OnceSlot {
+func noteDuplicate(ctx context.Context, o *replica.Identity) {
+	if detected, ok := ctx.Value(duplicateKey{}).(*atomic.Bool); ok && o != nil && o.Mode != replica.BySlot {
 		detected.Store(true)
 	}
 }
 
 // writeID is the identity that the caller has given to a write.
 type writeID struct {
-	mode     replica.OnceMode
+	mode     replica.IdentityMode
 	name     string
 	sequence uint64
-	// after and item are the fields of replica.Once.
+	// after and item are the fields of replica.Identity.
 	after uint64
 	item  *replica.ItemMark
 	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
 	fingerprint *uint64
-	// tentative sets replica.Once.Tentative; see fingerprint.Tentative.
+	// tentative sets replica.Identity.Tentative; see fingerprint.Tentative.
 	tentative bool
 }
 
@@ -145,28 +145,28 @@ func (id *writeID) checkName() error {
 		return nil
 	}
 	what := "an idempotency key"
-	if id.mode == replica.OnceSource {
+	if id.mode == replica.BySource {
 		what = "the name of a source"
 	}
 	return notApplied(fmt.Errorf("%s must have 1 to %d bytes, not %d", what, MaxIdempotencyKey, len(id.name)))
 }
 
-// maxStepSuffix limits what once appends to the name of a source, in bytes.
+// maxStepSuffix limits what identity appends to the name of a source, in bytes.
 const maxStepSuffix = 32
 
-// once returns the replica.Once for a command of the write, or nil if id is nil. request describes the whole write, and
+// identity returns the replica.Identity for a command of the write, or nil if id is nil. request describes the whole write, and
 // step numbers its commands from zero.
-func (id *writeID) once(request *replica.Command, step uint64) *replica.Once {
+func (id *writeID) identity(request *replica.Command, step uint64) *replica.Identity {
 	if id == nil {
 		return nil
 	}
-	o := &replica.Once{Mode: id.mode, ID: replica.NewOnceID(id.mode, id.name, step), Sequence: id.sequence, Tentative: id.tentative}
+	o := &replica.Identity{Mode: id.mode, ID: replica.NewRecordID(id.mode, id.name, step), Sequence: id.sequence, Tentative: id.tentative}
 	switch {
-	case id.mode == replica.OnceSource && step == 0:
+	case id.mode == replica.BySource && step == 0:
 		o.Name, o.After, o.Item = id.name, id.after, id.item
 	case id.item != nil:
 		o.Name, o.Item = fmt.Sprintf("%s\x00%d", id.name, step), id.item
-	case id.mode != replica.OnceKey:
+	case id.mode != replica.ByKey:
 	case id.fingerprint != nil:
 		o.Digest = *id.fingerprint
 	default:
@@ -175,21 +175,21 @@ func (id *writeID) once(request *replica.Command, step uint64) *replica.Once {
 	return o
 }
 
-// tentativeOnce is like once for the attempts of an Update of a key or, if key is nil, of a transaction.
-func (id *writeID) tentativeOnce(key *replica.Text) *replica.Once {
+// tentativeIdentity is like identity for the attempts of an Update of a key or, if key is nil, of a transaction.
+func (id *writeID) tentativeIdentity(key *replica.Text) *replica.Identity {
 	var request replica.Command
 	if key != nil {
 		request.If = []replica.Check{{Key: *key}}
 	}
-	o := id.once(&request, 0)
+	o := id.identity(&request, 0)
 	if o != nil {
 		o.Tentative, o.Echo = true, key != nil
 	}
 	return o
 }
 
-// onceError returns the error for a result that deduplication has produced, or nil if there is none.
-func onceError(res *replica.Result) error {
+// deduplicationError returns the error for a result that deduplication has produced, or nil if there is none.
+func deduplicationError(res *replica.Result) error {
 	switch res.Problem {
 	case replica.KeyReused:
 		return ErrKeyReused

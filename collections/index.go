@@ -23,7 +23,7 @@ type index struct {
 	backlog []replica.Change
 	values  indexMap
 	// scratch holds the row that is being decoded.
-	scratch slot
+	scratch entryBuffer
 }
 
 // indexes returns all indexes, including those that are being built.
@@ -91,12 +91,12 @@ func (x *index) apply(s *replica.Schema, c *replica.Change, add bool) {
 // lookupRow serves a lookup from the encoded rows, without an index.
 func (t *queryTarget) lookupRow(a *lookup) {
 	m := t.stateMachine.(*stateMachine)
-	a.found, a.expires = m.lookupRow(a.types.(*types), a.query.(slot))
+	a.found, a.expires = m.lookupRow(a.types.(*types), a.query.(entryBuffer))
 	a.rowCount, a.large = m.data.Len(), fullIndexSize(m.data) > maxFullIndex
 }
 
-// lookupRow finds the row for the key in a slot and decodes its value into the slot.
-func (m *stateMachine) lookupRow(t *types, s slot) (has bool, expires int64) {
+// lookupRow finds the row for the key in an entryBuffer and decodes its value into the entryBuffer.
+func (m *stateMachine) lookupRow(t *types, s entryBuffer) (has bool, expires int64) {
 	key, value := s.pointers()
 	k, err := t.encodeKey(key)
 	if err != nil {
@@ -133,7 +133,7 @@ func (c *replicaView) recordIndexMiss(a *lookup) {
 	case !a.found || !t.hot.sampleDue():
 		return
 	default:
-		key, _ := a.query.(slot).pointers()
+		key, _ := a.query.(entryBuffer).pointers()
 		if encoded, err := t.encodeKey(key); err != nil || !t.hot.add(encoded) {
 			return
 		}

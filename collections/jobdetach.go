@@ -74,7 +74,7 @@ func (w jobWriter) applyToLease(ctx context.Context, token LeaseToken, op func(r
 	claim := replica.JobRef{Key: credential.Key, Token: credential.Number}
 	ops := []replica.Op{op(claim)}
 	cmd := w.coll.command(ops...)
-	if cmd.Once, err = w.coll.tokenOnce(ctx, token, ops[0]); err != nil {
+	if cmd.Identity, err = w.coll.tokenIdentity(ctx, token, ops[0]); err != nil {
 		return err
 	}
 	var a *result
@@ -82,7 +82,7 @@ func (w jobWriter) applyToLease(ctx context.Context, token LeaseToken, op func(r
 	case err == nil:
 		a, _, err = w.coll.backend.apply(ctx, cmd)
 	case errors.Is(err, ErrLost):
-		a, _, err = w.coll.recordedOr(ctx, cmd.Once, err)
+		a, _, err = w.coll.recordedOr(ctx, cmd.Identity, err)
 	}
 	if err != nil || a.Problem == replica.Duplicate {
 		return err

@@ -25,7 +25,7 @@ func (t *jobTrace) Fields(c *wirefmt.Cursor) { t.FieldsWithBaggage(c) }
 
 // attachTrace makes the jobs that a command pushes carry the trace context of ctx, if the queue is or becomes managed.
 func (c *member) attachTrace(ctx context.Context, cmd *replica.Command) {
-	managed := cmd.V4 || cmd.Once != nil || c.instance.hasFormat(replica.FormatManaged)
+	managed := cmd.V4 || cmd.Identity != nil || c.instance.hasFormat(replica.FormatManaged)
 	if !managed || !slices.ContainsFunc(cmd.Do, func(op replica.Op) bool { return op.Act.Pushes() }) {
 		return
 	}

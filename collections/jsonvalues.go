@@ -234,7 +234,7 @@ func (c *collection) applyRemoval(ctx context.Context, op replica.Op) (*result, 
 	}
 	op.Value = c.types.goType()
 	if op.Value == "" || c.backend.replicasParseJSON(ctx) {
-		return c.applyOnce(ctx, c.command(op))
+		return c.applyIdentified(ctx, c.command(op))
 	}
 	return c.backend.removeJSON(ctx, op)
 }
@@ -242,7 +242,7 @@ func (c *collection) applyRemoval(ctx context.Context, op replica.Op) (*result, 
 // removeJSON implements backend. It checks the element in a transaction.
 func (c *member) removeJSON(ctx context.Context, op replica.Op) (res *result, version Version, err error) {
 	if c.txnOf(ctx) != nil { // apply rejects the context of a transaction
-		return c.applyOnce(ctx, c.command(op))
+		return c.applyIdentified(ctx, c.command(op))
 	}
 	version, err = c.runTxn(ctx, func(ctx context.Context, t *txn) error {
 		res, _, _ = t.applyRemoval(ctx, op) // an error aborts the transaction

@@ -47,8 +47,8 @@ func verifyLease(valid func(stale bool) (bool, error)) error {
 	return notApplied(ErrLost)
 }
 
-// tokenOnce returns the Once for an operation on the lease with a token, or nil if ctx has no identity.
-func (c *collection) tokenOnce(ctx context.Context, token LeaseToken, op replica.Op) (*replica.Once, error) {
+// tokenIdentity returns the Identity for an operation on the lease with a token, or nil if ctx has no identity.
+func (c *collection) tokenIdentity(ctx context.Context, token LeaseToken, op replica.Op) (*replica.Identity, error) {
 	id, err := c.backend.writeID(ctx)
-	return id.once(&replica.Command{If: []replica.Check{{Key: replica.Text(token)}}, Do: []replica.Op{op}}, 0), err
+	return id.identity(&replica.Command{If: []replica.Check{{Key: replica.Text(token)}}, Do: []replica.Op{op}}, 0), err
 }

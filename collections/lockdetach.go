@@ -130,7 +130,7 @@ func (l *lock) applyToDetached(ctx context.Context, token LeaseToken, act replic
 		return err
 	}
 	op := replica.Op{Act: act, Key: replica.Text(credential.Key), TTL: int64(lease)}
-	once, err := l.tokenOnce(ctx, token, op)
+	identity, err := l.tokenIdentity(ctx, token, op)
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (l *lock) applyToDetached(ctx context.Context, token LeaseToken, act replic
 			credential.Matches(row.Proof[:]) && binary.BigEndian.Uint64(row.Token[:]) == credential.Number, err
 	})
 	if errors.Is(err, ErrLost) {
-		first, _, replayErr := l.recordedOr(ctx, once, err)
+		first, _, replayErr := l.recordedOr(ctx, identity, err)
 		if replayErr == nil && first.Problem == replica.CheckFailed {
 			return err
 		}
@@ -157,7 +157,7 @@ func (l *lock) applyToDetached(ctx context.Context, token LeaseToken, act replic
 	if act == replica.Put {
 		op.Value = stored
 	}
-	if err = l.applyIfRow(ctx, typ.Digest(), stored, op, once); errors.Is(err, ErrLost) {
+	if err = l.applyIfRow(ctx, typ.Digest(), stored, op, identity); errors.Is(err, ErrLost) {
 		return notApplied(ErrLost)
 	}
 	return err

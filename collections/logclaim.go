@@ -42,13 +42,13 @@ type workers struct {
 	// Only the claim loop uses the following fields.
 
 	// slot deduplicates claims, so that a claim with an unknown outcome can be repeated.
-	slot replica.Once
+	slot replica.Identity
 	// loss is a loss that no call has received yet, or nil.
 	loss *TrimmedError
 }
 
 func newWorkers(store logStore, name string, opts []WorkersOption) *workers {
-	w := &workers{store: store, slot: replica.Once{Mode: replica.OnceSlot}}
+	w := &workers{store: store, slot: replica.Identity{Mode: replica.BySlot}}
 	rand.Read(w.slot.ID[:])
 	cl := store.(*logCore).claimer
 	w.calls = claiming.NewQueue(cl.claimCtx, cl.start, func() claiming.Source[takenItem] { return &itemClaims{workers: w} })
@@ -238,7 +238,7 @@ func (w *itemClaims) claimBatch(ctx context.Context, batch []*claiming.Call[take
 	}
 	cmd, cl := w.claimCommand(ahead, leases), l.claimer
 	w.slot.Sequence++
-	cmd.Once = new(w.slot)
+	cmd.Identity = new(w.slot)
 	var res *result
 	var version Version
 	sentAt, _ := cl.clock.Read()

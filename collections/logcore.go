@@ -127,9 +127,9 @@ func (l *logCore) execute(ctx context.Context, op replica.Op) (*result, error) {
 	return res, err
 }
 
-// executeOnce is like execute for a write that is the whole of a user's call, so that an idempotency key applies to it.
-func (l *logCore) executeOnce(ctx context.Context, op replica.Op) (*result, error) {
-	res, _, err := l.coll.applyOnce(ctx, replica.NewCommand(0, op))
+// executeIdentified is like execute for a write that is the whole of a user's call, so that an idempotency key applies to it.
+func (l *logCore) executeIdentified(ctx context.Context, op replica.Op) (*result, error) {
+	res, _, err := l.coll.applyIdentified(ctx, replica.NewCommand(0, op))
 	return res, err
 }
 
@@ -150,7 +150,7 @@ func (l *logCore) append(ctx context.Context, n int, item func(i int) any) (Span
 		return Span{}, err
 	}
 	cmd := l.coll.command(replica.AppendOp(items, ""))
-	cmd.Once = id.once(&cmd, 0) // a repetition has another trace context
+	cmd.Identity = id.identity(&cmd, 0) // a repetition has another trace context
 	cmd.Do[0] = replica.AppendOp(items, l.coll.encodeTrace(ctx))
 	res, _, err := l.coll.backend.apply(ctx, cmd)
 	switch {
@@ -219,7 +219,7 @@ func (l *logCore) seek(ctx context.Context, act replica.Action, name string, p P
 	}
 	request := replica.NewCommand(0, replica.SeekOp(act, name+"\n"+p.String(), 0, false)) // a repetition may resolve p differently
 	cmd := replica.NewCommand(0, replica.SeekOp(act, name, x.At.Offset, x.Estimated))
-	cmd.Once = id.once(&request, 0)
+	cmd.Identity = id.identity(&request, 0)
 	res, _, err := l.coll.backend.apply(ctx, cmd)
 	return res, err
 }

@@ -24,8 +24,8 @@ type logAwaitJobs struct {
 	wait   time.Duration
 	// strong makes the first check linearizable.
 	strong bool
-	// once identifies the caller's claim, or is nil. A claim that is a repetition is always ready.
-	once *replica.Once
+	// identity identifies the caller's claim, or is nil. A claim that is a repetition is always ready.
+	identity *replica.Identity
 
 	ready bool
 	// missing reports that there is no such group.
@@ -41,8 +41,8 @@ func (x *logAwaitJobs) request(c *wirefmt.Cursor) {
 	wirefmt.Int(c, &x.demand, replica.MaxClaims)
 	wirefmt.Int(c, &x.wait, logPollTimeout)
 	c.Bool(&x.strong)
-	if optionalField(c, &x.once) {
-		x.once.Fields(c)
+	if optionalField(c, &x.identity) {
+		x.identity.Fields(c)
 	}
 }
 
@@ -84,8 +84,8 @@ func (x *logAwaitJobs) check(ctx context.Context, m *member, consistency groups.
 		room, unfinished, next = w.Room(), w.Unfinished(), w.Next
 		x.ahead = replica.Lookahead{History: sm.data.History().Number(), OrderBy: w.OrderBy}
 		x.ready = claimable > 0 || w.Unreported > 0
-		if !x.ready && x.once != nil {
-			_, x.ready = sm.data.Recorded(x.once)
+		if !x.ready && x.identity != nil {
+			_, x.ready = sm.data.Recorded(x.identity)
 		}
 	}
 	err = m.readLog(ctx, consistency, inspect, func(v *logread.View) error {

@@ -14,13 +14,13 @@ import (
 
 // takeLease implements [Workers.TakeLease]. It returns a nil item if it has claimed none.
 func (w *workers) takeLease(ctx context.Context, lease, wait time.Duration, decode func(*rawItem) error) (LeaseToken, *jobItem, error) {
-	once, err := leaseOnce(ctx, replica.ClaimItems, replica.Text(w.name))
+	identity, err := leaseIdentity(ctx, replica.ClaimItems, replica.Text(w.name))
 	if err = cmp.Or(err, w.invalid, checkLease(lease)); err != nil {
 		return "", nil, err
 	}
 	lease = min(lease, maxLease)
 	for deadline := time.Now().Add(min(wait, maxLease)); ; {
-		x := &logAwaitJobs{name: w.name, demand: 1, wait: min(max(time.Until(deadline), 0), logPollTimeout), strong: true, once: once}
+		x := &logAwaitJobs{name: w.name, demand: 1, wait: min(max(time.Until(deadline), 0), logPollTimeout), strong: true, identity: identity}
 		if err := w.store.(*logCore).awaitOrCreate(ctx, w, x); err != nil {
 			return "", nil, asNotApplied(err)
 		}
@@ -31,7 +31,7 @@ func (w *workers) takeLease(ctx context.Context, lease, wait time.Duration, deco
 			continue
 		}
 		cmd := w.claimCommand(x.ahead, []time.Duration{lease})
-		cmd.Once = once
+		cmd.Identity = identity
 		ref, item, err := w.claimLease(ctx, cmd, lease, decode)
 		switch {
 		case item != nil:
@@ -85,7 +85,7 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 	ref = w.refOf(claims.Jobs[0])
 	items, err := w.fetchClaimed(ctx, claims.Jobs, version)
 	if err != nil {
-		if cmd.Once == nil { // no repetition will receive the job
+		if cmd.Identity == nil { // no repetition will receive the job
 			l.claimer.releaseUntried(ref, 0)
 		}
 		return ref, nil, claimedBefore(err)
@@ -104,7 +104,7 @@ func (w *workers) claimLease(ctx context.Context, cmd replica.Command, lease tim
 		return ref, nil, claimedBefore(err)
 	case res.OK && op.Act == replica.Extend:
 		return ref, &items[0], nil
-	case cmd.Once != nil:
+	case cmd.Identity != nil:
 		return ref, nil, errKeyUsedUp
 	default:
 		return ref, nil, nil

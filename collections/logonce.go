@@ -100,7 +100,7 @@ func withItem(ctx context.Context, step string, identify func(context.Context) (
 		if len(name) > replica.MaxSourceName-maxStepSuffix {
 			return nil, rejected(errors.New("the name of the log is too long for a source"))
 		}
-		return &writeID{mode: replica.OnceSource, name: name, sequence: item.offset, item: &item.mark}, nil
+		return &writeID{mode: replica.BySource, name: name, sequence: item.offset, item: &item.mark}, nil
 	}))
 }
 

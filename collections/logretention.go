@@ -130,6 +130,6 @@ func (l *logCore) setRetention(ctx context.Context, limits []Option) error {
 	if err := l.storeRetention(ctx); err != nil { // the handle's options must not take effect later
 		return err
 	}
-	_, err = l.executeOnce(ctx, o.retention.op(true))
+	_, err = l.executeIdentified(ctx, o.retention.op(true))
 	return err
 }

@@ -198,7 +198,7 @@ func (w *workers) administer(ctx context.Context, op replica.Op, offset uint64) 
 		return new(result), w.invalid
 	}
 	op.Key = replica.Text(replica.JobKey(w.name, offset))
-	return w.store.(*logCore).executeOnce(ctx, op)
+	return w.store.(*logCore).executeIdentified(ctx, op)
 }
 
 // Seek makes the group continue at a position, and creates the group if necessary. It forgets the group's open items, dead
@@ -217,7 +217,7 @@ func (w *workers) Delete(ctx context.Context) (bool, error) {
 	if w.invalid != nil {
 		return false, w.invalid
 	}
-	res, err := w.store.(*logCore).executeOnce(ctx, replica.Op{Act: replica.DeleteWorkers, Key: replica.Text(w.name)})
+	res, err := w.store.(*logCore).executeIdentified(ctx, replica.Op{Act: replica.DeleteWorkers, Key: replica.Text(w.name)})
 	if err == nil {
 		w.forget()
 	}

@@ -98,13 +98,13 @@ func (r MapReader[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Chang
 
 // Put sets the value of a key. Outcome.Value is the previous value, and OK reports whether the key existed.
 func (m *Map[K, V]) Put(ctx context.Context, key K, value V, opts ...PutOption) (Outcome[V], error) {
-	s := slotWith[K, V](&m.handle, key) // saves three allocations
+	s := bufferWith[K, V](&m.handle, key) // saves three allocations
 	s.value = value
 	written, err := m.core.write(ctx, request{act: replica.Put, key: &s.key, value: &s.value, ttl: ttlOf(opts)}, &s.prev)
 	out := withValue(written, s.prev)
 	s.prev = *new(V)
 	s.clear()
-	m.slots.Put(s)
+	m.buffers.Put(s)
 	return out, err
 }
 

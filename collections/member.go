@@ -142,7 +142,7 @@ func (c *member) execute(ctx context.Context, cmd replica.Command) (*result, Ver
 	}
 	reserved, err := c.checkQuota(ctx, &cmd)
 	if errors.Is(err, ErrQuotaExceeded) {
-		return c.recordedOr(ctx, cmd.Once, err)
+		return c.recordedOr(ctx, cmd.Identity, err)
 	}
 	if err != nil {
 		return new(result), 0, err
@@ -169,7 +169,7 @@ func (c *member) execute(ctx context.Context, cmd replica.Command) (*result, Ver
 			}
 		}
 		if err == nil {
-			err = onceError(&res.Value.Result)
+			err = deduplicationError(&res.Value.Result)
 		}
 		if err != nil {
 			return new(result), 0, err

@@ -106,6 +106,6 @@ func (w jobWriter) setPolicy(ctx context.Context, p JobPolicy) (Version, error) 
 	if err != nil {
 		return 0, w.coll.reject(err)
 	}
-	_, version, err := w.coll.applyOnce(ctx, replica.NewCommand(0, replica.SetPolicyOp(resolved)))
+	_, version, err := w.coll.applyIdentified(ctx, replica.NewCommand(0, replica.SetPolicyOp(resolved)))
 	return version, err
 }

@@ -147,6 +147,6 @@ func (c *collection) removeRange(ctx context.Context, from, to any, exclusive bo
 			op.To += "\x00"
 		}
 	}
-	res, version, err := c.applyOnce(ctx, c.command(op))
+	res, version, err := c.applyIdentified(ctx, c.command(op))
 	return countOutcome(res.Count, version, res.Replayed), err
 }

@@ -109,10 +109,10 @@ func (c *collection) deleteSource(ctx context.Context, name string) (bool, error
 		return false, rejected(fmt.Errorf("the name of a source must have 1 to %d bytes, not %d", replica.MaxSourceName, len(name)))
 	}
 	var id []byte
-	if hash, ok := strings.CutPrefix(name, "#"); ok && len(hash) == 2*len(replica.OnceID{}) {
+	if hash, ok := strings.CutPrefix(name, "#"); ok && len(hash) == 2*len(replica.RecordID{}) {
 		id, _ = hex.DecodeString(hash) // the replica ignores a partial id
 	}
-	res, _, err := c.applyOnce(ctx, replica.NewCommand(0, replica.DeleteSourceOp(name, id)))
+	res, _, err := c.applyIdentified(ctx, replica.NewCommand(0, replica.DeleteSourceOp(name, id)))
 	return res.OK, err
 }
 
@@ -135,10 +135,10 @@ type sourcesExchange struct {
 
 func (*sourcesExchange) method() method { return methodSources }
 
-func (x *sourcesExchange) request(c *wirefmt.Cursor) { c.Bytes(&x.after, len(replica.OnceID{})) }
+func (x *sourcesExchange) request(c *wirefmt.Cursor) { c.Bytes(&x.after, len(replica.RecordID{})) }
 
 func (x *sourcesExchange) response(c *wirefmt.Cursor) {
-	wirefmt.List(c, &x.page, maxSourcesPage, len(replica.OnceID{}), (*replica.Source).Fields)
+	wirefmt.List(c, &x.page, maxSourcesPage, len(replica.RecordID{}), (*replica.Source).Fields)
 }
 
 func (x *sourcesExchange) serve(ctx context.Context, m *member, _ func() error) error {

@@ -33,7 +33,7 @@ var operationNames = map[replica.Action]string{
 
 // operationName returns the name of a command in spans.
 func operationName(cmd *replica.Command) string {
-	if len(cmd.Do) == 0 && cmd.Once != nil {
+	if len(cmd.Do) == 0 && cmd.Identity != nil {
 		return "deduplicate"
 	}
 	if len(cmd.Do) == 0 {

@@ -153,11 +153,11 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 	if err != nil {
 		return 0, err
 	}
-	once := id.tentativeOnce(nil)
-	if first, err := c.recorded(ctx, once, groups.Weak); err != nil {
+	identity := id.tentativeIdentity(nil)
+	if first, err := c.recorded(ctx, identity, groups.Weak); err != nil {
 		return 0, err
 	} else if first != nil {
-		noteDuplicate(ctx, once)
+		noteDuplicate(ctx, identity)
 		return Version(first.FirstVersion), nil
 	}
 	var turn uint64 // zero until the transaction conflicts or finds other callers waiting
@@ -187,20 +187,20 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 		t.err = errTxnFinished
 		switch {
 		case err != nil:
-			_, version, err := c.recordedOr(ctx, once, notApplied(err))
+			_, version, err := c.recordedOr(ctx, identity, notApplied(err))
 			return version, err
 		case len(t.writes) > 0:
-		case once == nil:
+		case identity == nil:
 			return Version(t.base.Applied().Version), nil
 		default: // a repetition must not write either
-			_, version, err := c.apply(ctx, replica.Command{Once: once})
+			_, version, err := c.apply(ctx, replica.Command{Identity: identity})
 			return version, err
 		}
 		cmd := t.addConditions(c.command(t.writes...))
 		if t.base.WaitStatus(&cmd).First != 0 && turn == 0 {
 			turn = c.newTurn()
 		}
-		cmd.Turn, cmd.Once = turn, once
+		cmd.Turn, cmd.Identity = turn, identity
 		res, version, err := c.apply(ctx, *t.compatible(&cmd))
 		if err == nil && !res.Conflicted() && !res.Replayed {
 			for _, f := range t.onCommit {
@@ -269,7 +269,7 @@ func (t *txn) dependOn(key string, now int64) {
 
 // get implements replicaCore. The transaction then depends on the row.
 func (t *txn) get(a *lookup) bool {
-	s := a.query.(slot)
+	s := a.query.(entryBuffer)
 	key, _ := s.pointers()
 	k, err := t.types.encodeKey(key)
 	if err != nil {

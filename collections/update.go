@@ -24,7 +24,7 @@ func (c *collection) update(ctx context.Context, key any, e updateFunc) (out Out
 		out.OK, out.Version, err = c.modifyRow(ctx, k, change)
 		return out, err
 	}
-	res, version, err := c.modifyRowOnce(ctx, k, id.tentativeOnce(&k), change)
+	res, version, err := c.modifyRowIdentified(ctx, k, id.tentativeIdentity(&k), change)
 	if res.Replayed {
 		setZero(e.newValue)
 		c.decodeResult(res, e.newValue)

@@ -86,7 +86,7 @@ func (c *collection) write(ctx context.Context, r request, value any) (Outcome[e
 	if op.Act == replica.Remove {
 		res, version, err = c.applyRemoval(ctx, op)
 	} else {
-		res, version, err = c.applyOnce(ctx, c.command(op))
+		res, version, err = c.applyIdentified(ctx, c.command(op))
 	}
 	c.decodeResult(res, value)
 	return res.outcome(version), err
@@ -149,12 +149,12 @@ func (c *collection) applyChecked(ctx context.Context, cmd replica.Command) (*re
 	if err != nil {
 		return new(result), 0, err
 	}
-	cmd.Once = id.once(&cmd, 0)
-	if cmd.Once != nil && cmd.Once.Item == nil { // such a failure must not be recorded
-		cmd.Once.Tentative = true // a client cannot tell whether values have several forms
-		once := cmd.Once
+	cmd.Identity = id.identity(&cmd, 0)
+	if cmd.Identity != nil && cmd.Identity.Item == nil { // such a failure must not be recorded
+		cmd.Identity.Tentative = true // a client cannot tell whether values have several forms
+		identity := cmd.Identity
 		c.backend.inspect(func(m *stateMachine) {
-			once.Tentative = len(m.data.Schema().Types) > 1 || hasJSONValues(m.data.Schema())
+			identity.Tentative = len(m.data.Schema().Types) > 1 || hasJSONValues(m.data.Schema())
 		})
 	}
 	for given := cmd.Do; ; {
@@ -173,8 +173,8 @@ func (c *collection) applyChecked(ctx context.Context, cmd replica.Command) (*re
 					cmd.Do[i].Value = replica.Text(c.types.preserve(res.typ, res.Value.Data, string(op.Value)))
 				}
 			}
-		case cmd.Once != nil && cmd.Once.Tentative:
-			cmd.Once.Tentative = false
+		case cmd.Identity != nil && cmd.Identity.Tentative:
+			cmd.Identity.Tentative = false
 		default:
 			return res, version, nil
 		}
@@ -216,7 +216,7 @@ func (c *collection) count(ctx context.Context, r request) (Outcome[int], error)
 	if err != nil {
 		return Outcome[int]{}, err
 	}
-	res, version, err := c.applyOnce(ctx, c.command(op))
+	res, version, err := c.applyIdentified(ctx, c.command(op))
 	return countOutcome(res.Count, version, res.Replayed), err
 }
 

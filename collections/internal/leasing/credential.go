@@ -54,12 +54,12 @@ func ForClaim(group id.ID, claim replica.JobRef) *Credential {
 }
 
 // ForGrant returns the credential for a lock that has not been granted yet, so its proof does not cover its number.
-// If once is not nil, all attempts with that identity get the same secret.
-func ForGrant(group id.ID, key string, once *replica.Once) *Credential {
+// If identity is not nil, all attempts with that identity get the same secret.
+func ForGrant(group id.ID, key string, identity *replica.Identity) *Credential {
 	l := NewCredential(key, 0)
 	l.kind = grantedLease
-	if once != nil {
-		sum := group.Derive([]byte("lease token"), once.ID[:], binary.BigEndian.AppendUint64(nil, once.Sequence))
+	if identity != nil {
+		sum := group.Derive([]byte("lease token"), identity.ID[:], binary.BigEndian.AppendUint64(nil, identity.Sequence))
 		l.secret = [leaseSecretSize]byte(sum[:])
 	}
 	return l

@@ -8,7 +8,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// Codec returns the codec of commands. Except for [Command.V4], [Command.Once] and [Command.Format], it writes and reads the same bytes as codec.For.
+// Codec returns the codec of commands. Except for [Command.V4], [Command.Identity] and [Command.Format], it writes and reads the same bytes as codec.For.
 var Codec = sync.OnceValue(func() codec.Codec[Command] { return commandCodec{codec.Must(codec.For[Command]())} })
 
 // commandCodec has a handwritten fast path for the most common commands, which have one operation and no checks.
@@ -25,7 +25,7 @@ func (c commandCodec) Resolve(description string) (codec.Decoder[Command], error
 
 // Append implements codec.Codec. The rest of the command is followed by one of two trailers, or by none:
 //
-//	Once, length (1 byte), levelOnce
+//	Identity, length (1 byte), levelIdentity
 //	formatTrailer, length (2 bytes, big-endian), levelFormat
 func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 	dst, err := c.appendBody(dst, v)
@@ -34,11 +34,11 @@ func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 	case err != nil:
 		return dst, err
 	case v.Format != 0:
-		dst = wirefmt.Append(dst, &formatTrailer{v.Format, v.Once})
+		dst = wirefmt.Append(dst, &formatTrailer{v.Format, v.Identity})
 		return append(binary.BigEndian.AppendUint16(dst, uint16(len(dst)-start)), levelFormat), nil
-	case v.Once != nil:
-		dst = wirefmt.Append(dst, v.Once)
-		return append(dst, byte(len(dst)-start), levelOnce), nil
+	case v.Identity != nil:
+		dst = wirefmt.Append(dst, v.Identity)
+		return append(dst, byte(len(dst)-start), levelIdentity), nil
 	default:
 		return dst, nil
 	}
@@ -46,29 +46,29 @@ func (c commandCodec) Append(dst []byte, v *Command) ([]byte, error) {
 
 // formatTrailer holds the fields that a command with a Format has in addition to its body.
 type formatTrailer struct {
-	format Format
-	once   *Once
+	format   Format
+	identity *Identity
 }
 
 // Fields implements [wirefmt.Message].
 func (t *formatTrailer) Fields(c *wirefmt.Cursor) {
 	t.format.Fields(c)
-	hasOnce := t.once != nil
-	c.Bool(&hasOnce)
-	if !hasOnce {
+	hasIdentity := t.identity != nil
+	c.Bool(&hasIdentity)
+	if !hasIdentity {
 		return
 	}
 	if !c.Writes() {
-		t.once = new(Once)
+		t.identity = new(Identity)
 	}
-	t.once.Fields(c)
-	if t.once.Mode == OnceSource && t.once.Item == nil {
-		c.Text(&t.once.Name, MaxSourceName)
-		wirefmt.Uint(c, &t.once.After)
+	t.identity.Fields(c)
+	if t.identity.Mode == BySource && t.identity.Item == nil {
+		c.Text(&t.identity.Name, MaxSourceName)
+		wirefmt.Uint(c, &t.identity.After)
 	}
 }
 
-// appendBody appends a command without its Once.
+// appendBody appends a command without its Identity.
 func (c commandCodec) appendBody(dst []byte, v *Command) ([]byte, error) {
 	if len(v.If) > 0 || len(v.Do) != 1 {
 		dst, err := c.Codec.Append(dst, v)
@@ -99,7 +99,7 @@ const (
 	levelV2 byte = iota
 	levelV3
 	levelV4
-	levelOnce
+	levelIdentity
 	levelFormat
 )
 
@@ -121,7 +121,7 @@ func (c commandCodec) decodeGeneric(src []byte, v *Command) error {
 		src = append(src[:len(src)-1:len(src)-1], levelV3)
 	}
 	err := c.Codec.Decode(src, v)
-	v.V4, v.Once, v.Format = v4, nil, 0
+	v.V4, v.Identity, v.Format = v4, nil, 0
 	return err
 }
 
@@ -131,18 +131,18 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 		return c.decodeWithFormat(src, v)
 	}
 	end := len(src) - 2
-	if end < 0 || src[end+1] != levelOnce || int(src[end]) > end {
+	if end < 0 || src[end+1] != levelIdentity || int(src[end]) > end {
 		return c.decodeBody(src, v)
 	}
-	start, once := end-int(src[end]), new(Once)
-	if err := wirefmt.Decode(src[start:end], once); err != nil {
+	start, identity := end-int(src[end]), new(Identity)
+	if err := wirefmt.Decode(src[start:end], identity); err != nil {
 		return err
 	}
-	if once.Item != nil {
+	if identity.Item != nil {
 		return wirefmt.ErrMalformed
 	}
 	err := c.decodeBody(src[:start], v)
-	v.Once = once
+	v.Identity = identity
 	return err
 }
 
@@ -158,11 +158,11 @@ func (c commandCodec) decodeWithFormat(src []byte, v *Command) error {
 		return err
 	}
 	err := c.decodeBody(src[:start], v)
-	v.Format, v.Once = trailer.format, trailer.once
+	v.Format, v.Identity = trailer.format, trailer.identity
 	return err
 }
 
-// decodeBody decodes a command without a Once. Its strings share one allocation.
+// decodeBody decodes a command without an Identity. Its strings share one allocation.
 func (c commandCodec) decodeBody(src []byte, v *Command) error {
 	r := commandReader{all: src, rest: src}
 	typ, since := r.uvarint(), r.uvarint()

@@ -103,9 +103,9 @@ type Command struct {
 	// a managed queue.
 	V4 bool `mosaik:"-"`
 
-	// Once deduplicates the command, unless it is nil. The first such command activates deduplication and makes a queue
-	// managed. Like V4, Once is not part of the codec's description, and earlier releases cannot decode the command.
-	Once *Once `mosaik:"-"`
+	// Identity deduplicates the command, unless it is nil. The first such command activates deduplication and makes a queue
+	// managed. Like V4, Identity is not part of the codec's description, and earlier releases cannot decode the command.
+	Identity *Identity `mosaik:"-"`
 
 	// Format raises the format of the collection, unless it is zero. It must be at least NeededFormat. It is not part of the
 	// codec's description either.
@@ -210,13 +210,13 @@ const (
 	QueueFull               // a managed queue has no room for the command's new rows
 	ClaimLost               // the claim of a Complete is not held, so the command's other operations were not executed
 	Superseded              // the job of an Extend was replaced or removed; see ClaimSuperseded
-	KeyReused               // the key of Command.Once was used with another digest
-	Duplicate               // the sequence number of Command.Once was accepted earlier, and its result is not kept
-	ResultDropped           // an earlier command with the same Once succeeded, and its result is not kept
+	KeyReused               // the key of Command.Identity was used with another digest
+	Duplicate               // the sequence number of Command.Identity was accepted earlier, and its result is not kept
+	ResultDropped           // an earlier command with the same Identity succeeded, and its result is not kept
 	TooManyRecords          // there is no room for the record of a new key or slot
 	TooManySources          // there is no room for the record of a new source
 	Forgotten               // the source cannot tell whether it has accepted the sequence number
-	Missing                 // the source has not accepted Once.After
+	Missing                 // the source has not accepted Identity.After
 	TooManyGaps             // there is no room for the offsets of unfinished items
 )
 
@@ -233,7 +233,7 @@ type Result struct {
 	Token    uint64 // token of a Grant or a Claim; zero if there is none
 	Turn     uint64 // when leaving the wait queue: the turn that was granted Token
 
-	// Replayed reports that the command is a repetition and was not executed; see Command.Once. The other fields then
+	// Replayed reports that the command is a repetition and was not executed; see Command.Identity. The other fields then
 	// describe the first command, and FirstVersion is its version. For a Duplicate, that version may be later.
 	Replayed     bool
 	FirstVersion uint64

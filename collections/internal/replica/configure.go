@@ -1,6 +1,6 @@
 package replica
 
-// These actions change the configuration of a collection of any kind. Their command must have a Once, which ensures that
+// These actions change the configuration of a collection of any kind. Their command must have an Identity, which ensures that
 // all members know them. The numbers are stored in logs and must not change.
 const (
 	Configure   Action = 80 // see ConfigureOp
@@ -8,10 +8,10 @@ const (
 )
 
 // ConfigurationSource is the source whose sequence numbers are the revisions of the configuration.
-var ConfigurationSource = NewOnceID(OnceSource, "\x00configuration", 0)
+var ConfigurationSource = NewRecordID(BySource, "\x00configuration", 0)
 
 // configure executes the Configure in r.op. It returns false if the command must not be executed.
-func (r *Replica) configure(o *Once) bool {
+func (r *Replica) configure(o *Identity) bool {
 	if o == nil {
 		return false
 	}

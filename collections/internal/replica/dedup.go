@@ -35,7 +35,7 @@ const (
 // maxBufferSize limits the buffer that a dedupTable keeps, in bytes.
 const maxBufferSize = 4 << 10
 
-// dedupTable holds the records of the commands with a [Once]. The zero value is empty.
+// dedupTable holds the records of the commands with a [Identity]. The zero value is empty.
 type dedupTable struct {
 	// records holds each encoded record by its id, which is a prefix of the encoding.
 	records btree.Map[string, string]
@@ -57,8 +57,8 @@ type dedupTable struct {
 
 // record is the result of a key's command, or of the command with the highest sequence number of a slot or a source.
 type record struct {
-	id               OnceID
-	mode             OnceMode
+	id               RecordID
+	mode             IdentityMode
 	sequence, digest uint64
 	at               LogPosition
 	result           Result
@@ -68,7 +68,7 @@ type record struct {
 func (rec *record) Fields(c *wirefmt.Cursor) {
 	c.Array(rec.id[:])
 	wirefmt.Byte(c, &rec.mode)
-	if rec.mode == OnceActivate || rec.mode >= numOnceModes {
+	if rec.mode == ActivateOnly || rec.mode >= numIdentityModes {
 		c.Fail("invalid deduplication mode %d", rec.mode)
 	}
 	wirefmt.Uint(c, &rec.sequence)
@@ -100,7 +100,7 @@ func (rec *record) largeSize() int {
 	return 0
 }
 
-func (t *dedupTable) get(id OnceID) (rec record, ok bool) {
+func (t *dedupTable) get(id RecordID) (rec record, ok bool) {
 	encoded, ok := t.records.Get(string(id[:]))
 	if ok {
 		rec.decode(packed(encoded))
@@ -120,7 +120,7 @@ func (rec *record) decode(p packed) {
 		s, p = p.cutString()
 		return s
 	}
-	rec.mode, rec.sequence, rec.digest = OnceMode(number()), number(), number()
+	rec.mode, rec.sequence, rec.digest = IdentityMode(number()), number(), number()
 	rec.at = LogPosition{number(), int64(number())}
 	rec.result = Result{
 		Problem: Problem(number()), OK: number() != 0, Evicted: number() != 0, Value: Value{Type: uint16(number()), Data: text()},
@@ -144,13 +144,13 @@ func (t *dedupTable) encode(rec *record) string {
 func (t *dedupTable) put(rec *record) {
 	encoded := t.encode(rec)
 	id := encoded[:len(rec.id)]
-	if rec.mode == OnceSlot { // the key outlives this encoding; see overwrite
+	if rec.mode == BySlot { // the key outlives this encoding; see overwrite
 		id = strings.Clone(id)
 	}
 	t.records.Delete(id) // Set would keep the previous key, and with it the previous encoding
 	t.records.Set(id, encoded)
 	age := dueKey(rec.at.Time, id)
-	if rec.mode != OnceSource {
+	if rec.mode != BySource {
 		t.expiring.Set(age, struct{}{})
 	}
 	if n := rec.largeSize(); n > 0 {
@@ -162,7 +162,7 @@ func (t *dedupTable) put(rec *record) {
 // overwrite replaces the record of a busy slot without touching the indexes, so rec keeps the time of old. It returns false
 // if rec is not the latest command of a slot, or if the indexes must change.
 func (t *dedupTable) overwrite(old, rec *record) bool {
-	next := rec.mode == OnceSlot && old.mode == OnceSlot && rec.sequence > old.sequence
+	next := rec.mode == BySlot && old.mode == BySlot && rec.sequence > old.sequence
 	if !next || rec.at.Time-old.at.Time >= int64(slotTimeStep) || (old.largeSize() > 0) != (rec.largeSize() > 0) {
 		return false
 	}
@@ -186,13 +186,13 @@ func (t *dedupTable) unlink(rec *record) {
 // oldest returns the oldest record in an index, which must not be empty.
 func (t *dedupTable) oldest(index *btree.Map[string, struct{}]) record {
 	_, id := earliest(index)
-	rec, _ := t.get(OnceID([]byte(id)))
+	rec, _ := t.get(RecordID([]byte(id)))
 	return rec
 }
 
-// judge decides whether a command with o must not be executed, and then returns its result. It also returns the Once with which
+// judge decides whether a command with o must not be executed, and then returns its result. It also returns the Identity with which
 // the command must be recorded otherwise.
-func (t *dedupTable) judge(o *Once) (_ *Once, _ Result, decided bool) {
+func (t *dedupTable) judge(o *Identity) (_ *Identity, _ Result, decided bool) {
 	o, problem := t.resolve(o)
 	if o.After != 0 && !t.accepted.contains(o.ID, o.After) && !t.forgotten.contains(o.ID, o.After) {
 		problem = Missing
@@ -205,9 +205,9 @@ func (t *dedupTable) judge(o *Once) (_ *Once, _ Result, decided bool) {
 }
 
 // lookup returns the result for a command that is a repetition, or may be one. It returns false if the command is new.
-func (t *dedupTable) lookup(o *Once) (Result, bool) {
-	forgotten := o.Mode == OnceSource && t.isForgotten(o.ID, o.Sequence)
-	if o.Mode != OnceKey && !forgotten && !t.accepted.contains(o.ID, o.Sequence) {
+func (t *dedupTable) lookup(o *Identity) (Result, bool) {
+	forgotten := o.Mode == BySource && t.isForgotten(o.ID, o.Sequence)
+	if o.Mode != ByKey && !forgotten && !t.accepted.contains(o.ID, o.Sequence) {
 		return Result{}, false
 	}
 	rec, ok := t.get(o.ID)
@@ -216,9 +216,9 @@ func (t *dedupTable) lookup(o *Once) (Result, bool) {
 		return Result{}, false
 	case forgotten && rec.sequence != o.Sequence:
 		return Result{Problem: Forgotten}, true
-	case o.Mode == OnceKey && rec.digest != o.Digest:
+	case o.Mode == ByKey && rec.digest != o.Digest:
 		return Result{Problem: KeyReused}, true
-	case o.Mode != OnceKey && rec.sequence != o.Sequence, o.Mode == OnceSource && rec.result.Problem == ResultDropped:
+	case o.Mode != ByKey && rec.sequence != o.Sequence, o.Mode == BySource && rec.result.Problem == ResultDropped:
 		rec.result = Result{Problem: Duplicate}
 	}
 	rec.result.Replayed, rec.result.FirstVersion = true, rec.at.Version
@@ -226,7 +226,7 @@ func (t *dedupTable) lookup(o *Once) (Result, bool) {
 }
 
 // makeRoom ensures that the command can be recorded, or returns why it cannot.
-func (t *dedupTable) makeRoom(o *Once, now int64) Problem {
+func (t *dedupTable) makeRoom(o *Identity, now int64) Problem {
 	if o.Item != nil {
 		t.forgetFinished(o)
 		if t.rangeCount() >= maxItemRanges {
@@ -234,7 +234,7 @@ func (t *dedupTable) makeRoom(o *Once, now int64) Problem {
 		}
 	}
 	full := t.expiring.Len() >= MaxRecords
-	if o.Mode == OnceSource {
+	if o.Mode == BySource {
 		full = t.sourceCount() >= MaxSources
 	}
 	if !full {
@@ -243,7 +243,7 @@ func (t *dedupTable) makeRoom(o *Once, now int64) Problem {
 	switch _, known := t.records.Get(string(o.ID[:])); {
 	case known:
 		return None
-	case o.Mode == OnceSource:
+	case o.Mode == BySource:
 		return TooManySources
 	case t.removeOldest(now - int64(MinRecordTTL)):
 		return None
@@ -253,9 +253,9 @@ func (t *dedupTable) makeRoom(o *Once, now int64) Problem {
 }
 
 // add records the result of a new command.
-func (t *dedupTable) add(o *Once, at LogPosition, res *Result) {
+func (t *dedupTable) add(o *Identity, at LogPosition, res *Result) {
 	rec := record{o.ID, o.Mode, o.Sequence, o.Digest, at, *res}
-	if o.Mode != OnceKey {
+	if o.Mode != ByKey {
 		overLimit := t.accepted.add(o.ID, o.Sequence)
 		if overLimit {
 			t.limitGaps(o)
@@ -292,7 +292,7 @@ func (t *dedupTable) removeOldest(writtenBy int64) bool {
 	rec := t.oldest(&t.expiring)
 	t.unlink(&rec)
 	t.records.Delete(string(rec.id[:]))
-	if rec.mode == OnceSlot {
+	if rec.mode == BySlot {
 		t.accepted.remove(rec.id)
 	}
 	return true

@@ -25,9 +25,9 @@ func newDedupTest() *dedupTest {
 	return &dedupTest{r, typ, time.Hour}
 }
 
-func (d *dedupTest) put(mode OnceMode, name string, sequence uint64, value string) Result {
+func (d *dedupTest) put(mode IdentityMode, name string, sequence uint64, value string) Result {
 	cmd := NewCommand(d.typ, Op{Act: Put, Key: "k", Value: Text(value)})
-	cmd.Once = &Once{Mode: mode, ID: NewOnceID(mode, name, 0), Sequence: sequence}
+	cmd.Identity = &Identity{Mode: mode, ID: NewRecordID(mode, name, 0), Sequence: sequence}
 	return d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, &cmd)
 }
 
@@ -43,13 +43,13 @@ func TestDeduplicationMatchesModel(t *testing.T) {
 		d, model := newDedupTest(), make(map[string]*modelRecord)
 		for i := range rapid.IntRange(1, 60).Draw(t, "commands") {
 			d.now += rapid.SampledFrom([]time.Duration{0, 0, time.Second, RecordTTL / 2}).Draw(t, "delay")
-			mode := rapid.SampledFrom([]OnceMode{OnceKey, OnceSlot, OnceSource}).Draw(t, "mode")
+			mode := rapid.SampledFrom([]IdentityMode{ByKey, BySlot, BySource}).Draw(t, "mode")
 			name, sequence := fmt.Sprint(mode, rapid.IntRange(0, 1).Draw(t, "name")), uint64(0)
-			if mode != OnceKey {
+			if mode != ByKey {
 				sequence = rapid.SampledFrom([]uint64{0, 1, 2, 3, 4, 6, Last - 1, Last}).Draw(t, "sequence")
 			}
 			m := model[name]
-			if m == nil || mode != OnceSource && d.now-m.at >= RecordTTL {
+			if m == nil || mode != BySource && d.now-m.at >= RecordTTL {
 				m = &modelRecord{accepted: make(map[uint64]bool)}
 				model[name] = m
 			}
@@ -87,7 +87,7 @@ func TestDeduplicationMatchesModel(t *testing.T) {
 }
 
 func TestRecordDecodeMatchesFields(t *testing.T) {
-	want := record{OnceID{1, 15: 2}, OnceSlot, Last, 300, LogPosition{400, 500}, Result{
+	want := record{RecordID{1, 15: 2}, BySlot, Last, 300, LogPosition{400, 500}, Result{
 		Problem: Duplicate, OK: true, Value: Value{"value", 200}, Key: "key", Priority: "p", Count: 600, Added: 700, Token: 800, Turn: 900,
 	}}
 	var got record
@@ -101,12 +101,12 @@ func TestLargeResultsAreDroppedButNotRepeated(t *testing.T) {
 	d, large := newDedupTest(), strings.Repeat("x", 1<<20)
 	for i := range maxLargeResults>>20 + 2 {
 		d.now++
-		d.put(OnceKey, fmt.Sprint(i), 0, large)
+		d.put(ByKey, fmt.Sprint(i), 0, large)
 	}
-	if res := d.put(OnceKey, "1", 0, "again"); res.Problem != ResultDropped || !res.Replayed {
+	if res := d.put(ByKey, "1", 0, "again"); res.Problem != ResultDropped || !res.Replayed {
 		t.Errorf("the oldest large result has the problem %d", res.Problem)
 	}
-	if res := d.put(OnceKey, "2", 0, "again"); res.Problem != None || res.Value.Data != large {
+	if res := d.put(ByKey, "2", 0, "again"); res.Problem != None || res.Value.Data != large {
 		t.Errorf("the next result has the problem %d and %d bytes", res.Problem, len(res.Value.Data))
 	}
 }
@@ -115,23 +115,23 @@ func TestDeduplicationLimits(t *testing.T) {
 	tier.Need(t, tier.CI, "it fills the table with 500,000 records")
 	d := newDedupTest()
 	for i := range MaxRecords {
-		d.put(OnceKey, fmt.Sprint(i), 0, "")
+		d.put(ByKey, fmt.Sprint(i), 0, "")
 		if i < MaxSources {
-			d.put(OnceSource, fmt.Sprint(i), 0, "")
+			d.put(BySource, fmt.Sprint(i), 0, "")
 		}
 	}
 	d.now += MinRecordTTL - 1
 	for _, c := range []struct {
-		mode OnceMode
+		mode IdentityMode
 		name string
 		want Problem
-	}{{OnceKey, "new", TooManyRecords}, {OnceSlot, "new", TooManyRecords}, {OnceSource, "new", TooManySources}, {OnceKey, "7", None}, {OnceSource, "7", None}} {
+	}{{ByKey, "new", TooManyRecords}, {BySlot, "new", TooManyRecords}, {BySource, "new", TooManySources}, {ByKey, "7", None}, {BySource, "7", None}} {
 		if got := d.put(c.mode, c.name, 1, "").Problem; got != c.want {
 			t.Errorf("mode %d, name %s: got the problem %d, want %d", c.mode, c.name, got, c.want)
 		}
 	}
 	d.now++
-	if d.put(OnceKey, "new", 0, "").Problem != None {
+	if d.put(ByKey, "new", 0, "").Problem != None {
 		t.Error("a record that is a minute old does not make room")
 	}
 	for d.NextCleanup() != 0 {
@@ -142,15 +142,15 @@ func TestDeduplicationLimits(t *testing.T) {
 	}
 }
 
-// Earlier releases use the generic codec, which must reject the whole command instead of dropping its Once.
-func TestOnceEncoding(t *testing.T) {
+// Earlier releases use the generic codec, which must reject the whole command instead of dropping its Identity.
+func TestIdentityEncoding(t *testing.T) {
 	generic := codec.Must(codec.For[Command]())
 	for _, ops := range [][]Op{nil, {{Act: Put, Key: "k"}}, {{Act: Enqueue}, {Act: Delete}}} {
 		want := NewCommand(1, ops...)
-		want.Once = &Once{Mode: OnceSlot, ID: OnceID{1}, Sequence: Last, Digest: Last, Echo: true}
+		want.Identity = &Identity{Mode: BySlot, ID: RecordID{1}, Sequence: Last, Digest: Last, Echo: true}
 		b, err := Codec().Append(nil, &want)
 		var got Command
-		if err != nil || Codec().Decode(b, &got) != nil || *got.Once != *want.Once || got.V4 != want.V4 || len(got.Do) != len(ops) {
+		if err != nil || Codec().Decode(b, &got) != nil || *got.Identity != *want.Identity || got.V4 != want.V4 || len(got.Do) != len(ops) {
 			t.Errorf("%+v is decoded as %+v (%v)", want, got, err)
 		}
 		if generic.Decode(b, &got) == nil {

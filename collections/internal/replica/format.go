@@ -7,7 +7,7 @@ import "github.com/mosaik-go/mosaik/internal/wirefmt"
 // collections keeps such releases out of the collection.
 //
 // Each format includes the lower ones. The formats below Format5 are not encoded as numbers: they follow from [Command.V4] and
-// [Command.Once], and from the state that these create. Command.Format is zero for them.
+// [Command.Identity], and from the state that these create. Command.Format is zero for them.
 type Format uint8
 
 const (
@@ -17,7 +17,7 @@ const (
 	FormatDeduplicated Format = 4
 	// Format5 adds:
 	//
-	//   - the names of sources, their forgotten numbers, [Once.After], [Once.Item] and DeleteSource;
+	//   - the names of sources, their forgotten numbers, [Identity.After], [Identity.Item] and DeleteSource;
 	//   - the count of dropped dead letters;
 	//   - for logs, the permanence of expiry and the mark of an estimated position.
 	Format5 Format = 5
@@ -49,7 +49,9 @@ func ImpliedFormat(managed, deduplicates bool) Format {
 }
 
 // ResultingFormat returns the format that a collection has at least after the command.
-func (c *Command) ResultingFormat() Format { return max(c.Format, ImpliedFormat(c.V4, c.Once != nil)) }
+func (c *Command) ResultingFormat() Format {
+	return max(c.Format, ImpliedFormat(c.V4, c.Identity != nil))
+}
 
 // raiseFormat converts the state to a higher format.
 func (r *Replica) raiseFormat(f Format) {
@@ -69,7 +71,7 @@ func (r *Replica) raiseFormat(f Format) {
 
 // NeededFormat returns the format without which the command cannot be executed.
 func (c *Command) NeededFormat() Format {
-	if c.Once != nil && (c.Once.Item != nil || c.Once.After != 0) || len(c.Do) > 0 && c.Do[0].Act == DeleteSource {
+	if c.Identity != nil && (c.Identity.Item != nil || c.Identity.After != 0) || len(c.Do) > 0 && c.Do[0].Act == DeleteSource {
 		return Format5
 	}
 	return 0
@@ -78,7 +80,7 @@ func (c *Command) NeededFormat() Format {
 // PreferredFormat returns the format in which the command has its whole effect. If that is higher than NeededFormat, the command
 // still works as in earlier releases without it.
 func (c *Command) PreferredFormat() Format {
-	if c.Once != nil && c.Once.Name != "" {
+	if c.Identity != nil && c.Identity.Name != "" {
 		return Format5
 	}
 	for i := range c.Do {

@@ -37,7 +37,7 @@ func DeclareOp(t RowType, capacity uint64) Op {
 func SetQuotaOp(bytes int64) Op { return Op{Act: SetQuota, At: uint64(bytes)} }
 
 // ConfigureOp returns the first operation of a command that changes the configuration. The command fails with
-// [Duplicate] if the source of its Once has already used a higher sequence number, so a delayed command cannot undo a
+// [Duplicate] if the source of its Identity has already used a higher sequence number, so a delayed command cannot undo a
 // later one. With reset, the operation returns the collection to its initial state, except for the schema and the limits.
 func ConfigureOp(reset bool) Op {
 	if reset {

@@ -70,7 +70,7 @@ type Replica struct {
 	// keyQueues replaces waiters and lastGrant in a keyed lock.
 	keyQueues expiringMap[keyQueue]
 
-	// dedup is nil until the first command with a Once or a Format.
+	// dedup is nil until the first command with an Identity or a Format.
 	dedup *dedupTable
 	// mayDrop is set once the failed and taken jobs of a queue reach the limit on dead letters. It is not replicated.
 	mayDrop bool
@@ -200,11 +200,11 @@ func (r *Replica) Apply(at LogPosition, c *Command) Result {
 	switch {
 	case r.kind == KindKeyedLock:
 		r.keyQueues.expire(at.Time)
-	case r.kind == KindQueue && (c.V4 || c.Once != nil || c.Format != 0) && !r.Managed():
+	case r.kind == KindQueue && (c.V4 || c.Identity != nil || c.Format != 0) && !r.Managed():
 		r.Queue().activate(r)
 	}
-	if c.Once != nil {
-		return r.applyOnce(c)
+	if c.Identity != nil {
+		return r.applyIdentified(c)
 	}
 	return r.dispatch(c)
 }
@@ -253,7 +253,7 @@ func (r *Replica) execute(c *Command) Result {
 		case SetQuota:
 			r.quota = r.op.quota()
 		case Configure:
-			if !r.configure(c.Once) {
+			if !r.configure(c.Identity) {
 				return Result{Problem: Duplicate}
 			}
 		case SetCapacity:

@@ -385,9 +385,9 @@ func FuzzRestore(f *testing.F) {
 			if r.Restore(bytes.NewReader(data)) != nil {
 				continue
 			}
-			once := snapshotOf(t, r)
+			identity := snapshotOf(t, r)
 			again := New(kind)
-			if err := again.Restore(strings.NewReader(once)); err != nil || snapshotOf(t, again) != once {
+			if err := again.Restore(strings.NewReader(identity)); err != nil || snapshotOf(t, again) != identity {
 				t.Fatalf("the restored state does not survive a round trip: %v", err)
 			}
 			if !reflect.DeepEqual(rowsOf(r.Freeze()), rowsOf(again.Freeze())) {

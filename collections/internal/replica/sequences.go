@@ -31,7 +31,7 @@ type sequenceSets struct {
 
 // sequenceRange is an inclusive range of accepted numbers. Ranges of one set neither overlap nor touch.
 type sequenceRange struct {
-	id          OnceID
+	id          RecordID
 	first, last uint64
 }
 
@@ -40,7 +40,7 @@ func (a sequenceRange) less(b sequenceRange) bool {
 }
 
 // atOrBelow returns the highest range of a set that starts at or below n.
-func (s *sequenceSets) atOrBelow(id OnceID, n uint64) (found sequenceRange, ok bool) {
+func (s *sequenceSets) atOrBelow(id RecordID, n uint64) (found sequenceRange, ok bool) {
 	if s.ranges != nil {
 		s.ranges.Descend(sequenceRange{id: id, first: n}, func(r sequenceRange) bool {
 			found, ok = r, r.id == id
@@ -51,7 +51,7 @@ func (s *sequenceSets) atOrBelow(id OnceID, n uint64) (found sequenceRange, ok b
 }
 
 // atOrAbove returns the lowest range of a set that starts at or above n.
-func (s *sequenceSets) atOrAbove(id OnceID, n uint64) (found sequenceRange, ok bool) {
+func (s *sequenceSets) atOrAbove(id RecordID, n uint64) (found sequenceRange, ok bool) {
 	if s.ranges != nil {
 		s.ranges.Ascend(sequenceRange{id: id, first: n}, func(r sequenceRange) bool {
 			found, ok = r, r.id == id
@@ -61,13 +61,13 @@ func (s *sequenceSets) atOrAbove(id OnceID, n uint64) (found sequenceRange, ok b
 	return found, ok
 }
 
-func (s *sequenceSets) contains(id OnceID, n uint64) bool {
+func (s *sequenceSets) contains(id RecordID, n uint64) bool {
 	r, ok := s.atOrBelow(id, n)
 	return ok && n <= r.last
 }
 
 // add adds a number that the set does not contain. It reports whether that has added a gap beyond a limit.
-func (s *sequenceSets) add(id OnceID, n uint64) (overLimit bool) {
+func (s *sequenceSets) add(id RecordID, n uint64) (overLimit bool) {
 	below, hasBelow := s.atOrBelow(id, n)
 	above, hasAbove := s.atOrAbove(id, n)
 	next, newGaps := sequenceRange{id, n, n}, 0
@@ -117,7 +117,7 @@ func (s *sequenceSets) removeWithin(r sequenceRange) {
 
 // maybeMerged returns the lowest range of a set that is at a limit. Before Format5, that range may include numbers that were
 // never accepted.
-func (s *sequenceSets) maybeMerged(id OnceID) (sequenceRange, bool) {
+func (s *sequenceSets) maybeMerged(id RecordID) (sequenceRange, bool) {
 	if s.gapsOf(id) < MaxGaps && s.len() < maxRanges {
 		return sequenceRange{}, false
 	}
@@ -132,7 +132,7 @@ func (s *sequenceSets) len() int {
 	return s.ranges.Len()
 }
 
-func (s *sequenceSets) gapsOf(id OnceID) int {
+func (s *sequenceSets) gapsOf(id RecordID) int {
 	n, _ := s.gaps.Get(string(id[:]))
 	return n
 }
@@ -145,7 +145,7 @@ func (s *sequenceSets) set(r sequenceRange) {
 }
 
 // addGaps changes the number of gaps of a set and returns the new number.
-func (s *sequenceSets) addGaps(id OnceID, delta int) int {
+func (s *sequenceSets) addGaps(id RecordID, delta int) int {
 	key := string(id[:])
 	n, _ := s.gaps.Get(key)
 	n += delta
@@ -158,7 +158,7 @@ func (s *sequenceSets) addGaps(id OnceID, delta int) int {
 }
 
 // remove removes a whole set.
-func (s *sequenceSets) remove(id OnceID) { s.removeWithin(sequenceRange{id, 0, math.MaxUint64}) }
+func (s *sequenceSets) remove(id RecordID) { s.removeWithin(sequenceRange{id, 0, math.MaxUint64}) }
 
 func (s *sequenceSets) copy() sequenceSets {
 	if s.ranges == nil {

@@ -40,12 +40,12 @@ func (c *Command) MaxGrowth() (n int64) {
 
 // DryRun applies a command to f, which must be a private copy. It returns the size before and after the command, and
 // whether the command's checks held. Neither size includes rows that have expired at now. The command's Since, History,
-// Turn and Once are ignored.
+// Turn and Identity are ignored.
 func (f *Frozen) DryRun(c Command, now int64) (before, after int64, held bool) {
 	at := LogPosition{Version: f.applied.Version + 1, Time: now}
 	f.Apply(at, &Command{})
 	before = f.size
-	c.Since, c.History, c.Turn, c.Once = 0, 0, 0, nil
+	c.Since, c.History, c.Turn, c.Identity = 0, 0, 0, nil
 	held = f.Apply(at, &c).Problem == None
 	return before, f.size, held
 }

@@ -28,7 +28,7 @@ func DeleteSourceOp(name string, id []byte) Op {
 }
 
 const (
-	// MaxSourceName limits [Once.Name] in bytes. It leaves room for the escaped names of a log, a worker group and a step.
+	// MaxSourceName limits [Identity.Name] in bytes. It leaves room for the escaped names of a log, a worker group and a step.
 	MaxSourceName = 8 << 10
 	// MaxFinished limits [ItemMark.Finished].
 	MaxFinished = 16
@@ -37,7 +37,7 @@ const (
 // Range is an inclusive range of offsets.
 type Range struct{ First, Last uint64 }
 
-// ItemMark makes the sequence number of a [Once] the offset of an item in a worker group.
+// ItemMark makes the sequence number of a [Identity] the offset of an item in a worker group.
 //
 // A log gives an offset to a second item if it has lost the first, so one name has a source for each generation of offsets.
 // Items belong to the same generation if their log has the same Created, and if no change of its History lies between their times.
@@ -79,19 +79,19 @@ const (
 	familySize   = nameHashSize + 6
 )
 
-func generationPrefix(name string) OnceID { return NewOnceID(onceItem, name, 0) }
+func generationPrefix(name string) RecordID { return NewRecordID(byItem, name, 0) }
 
 // sourcesWithPrefix returns the named sources whose id starts with prefix, in the order of their ids.
-func (t *dedupTable) sourcesWithPrefix(prefix []byte) iter.Seq2[OnceID, sourceInfo] {
-	return func(yield func(OnceID, sourceInfo) bool) {
+func (t *dedupTable) sourcesWithPrefix(prefix []byte) iter.Seq2[RecordID, sourceInfo] {
+	return func(yield func(RecordID, sourceInfo) bool) {
 		t.sources.Ascend(string(prefix), func(id string, s sourceInfo) bool {
-			return strings.HasPrefix(id, string(prefix)) && yield(OnceID([]byte(id)), s)
+			return strings.HasPrefix(id, string(prefix)) && yield(RecordID([]byte(id)), s)
 		})
 	}
 }
 
-// resolve returns o with the id of its item's generation, which may be new. It returns any other Once unchanged.
-func (t *dedupTable) resolve(o *Once) (*Once, Problem) {
+// resolve returns o with the id of its item's generation, which may be new. It returns any other Identity unchanged.
+func (t *dedupTable) resolve(o *Identity) (*Identity, Problem) {
 	m := o.Item
 	if m == nil {
 		return o, None
@@ -99,7 +99,7 @@ func (t *dedupTable) resolve(o *Once) (*Once, Problem) {
 	resolved := *o
 	resolved.ID = generationPrefix(o.Name)
 	binary.BigEndian.PutUint64(resolved.ID[nameHashSize:], uint64(m.Created/millisecond)<<16)
-	var last OnceID
+	var last RecordID
 	exists, isLast, isKnown := false, false, false
 	for id, s := range t.sourcesWithPrefix(resolved.ID[:familySize]) {
 		if m.Time <= s.latest {
@@ -123,7 +123,7 @@ func (t *dedupTable) resolve(o *Once) (*Once, Problem) {
 }
 
 // noteSource stores the name of a source that has accepted a number.
-func (t *dedupTable) noteSource(o *Once) {
+func (t *dedupTable) noteSource(o *Identity) {
 	s, known := t.sources.Get(string(o.ID[:]))
 	if known && (o.Item == nil || o.Item.Time <= s.latest) {
 		return
@@ -141,7 +141,7 @@ func (t *dedupTable) noteSource(o *Once) {
 }
 
 // isForgotten reports whether a source cannot tell if it has accepted a number.
-func (t *dedupTable) isForgotten(id OnceID, n uint64) bool {
+func (t *dedupTable) isForgotten(id RecordID, n uint64) bool {
 	if t.forgets {
 		return t.forgotten.contains(id, n) && !t.accepted.contains(id, n)
 	}
@@ -167,13 +167,13 @@ func (t *dedupTable) startForgetting() {
 func (t *dedupTable) forget(r sequenceRange) { t.accepted.removeWithin(t.forgotten.addRange(r)) }
 
 // limitGaps removes a gap from a set that has too many.
-func (t *dedupTable) limitGaps(o *Once) {
+func (t *dedupTable) limitGaps(o *Identity) {
 	if o.Item != nil {
 		return
 	}
 	lowest, _ := t.accepted.atOrAbove(o.ID, 0)
 	second, _ := t.accepted.atOrAbove(o.ID, lowest.last+1)
-	if o.Mode == OnceSource && t.forgets {
+	if o.Mode == BySource && t.forgets {
 		t.forget(sequenceRange{o.ID, 0, second.first - 1})
 		return
 	}
@@ -181,7 +181,7 @@ func (t *dedupTable) limitGaps(o *Once) {
 }
 
 // forgetFinished frees the memory of finished offsets if a generation has too many gaps.
-func (t *dedupTable) forgetFinished(o *Once) {
+func (t *dedupTable) forgetFinished(o *Identity) {
 	_, known := t.sources.Get(string(o.ID[:]))
 	if known && (t.accepted.gapsOf(o.ID)+t.forgotten.gapsOf(o.ID) >= MaxGaps || t.rangeCount() >= maxRanges) {
 		for _, r := range o.Item.Finished {
@@ -196,16 +196,16 @@ func (t *dedupTable) rangeCount() int { return t.accepted.len() + t.forgotten.le
 
 // deleteSources executes a DeleteSource.
 func (t *dedupTable) deleteSources(op *operation, res *Result) {
-	ids, prefix := []OnceID{NewOnceID(OnceSource, op.key, 0)}, generationPrefix(op.key)
+	ids, prefix := []RecordID{NewRecordID(BySource, op.key, 0)}, generationPrefix(op.key)
 	for id := range t.sourcesWithPrefix(prefix[:nameHashSize]) {
 		ids = append(ids, id)
 	}
-	if len(op.to) == len(OnceID{}) {
-		ids = append(ids, OnceID([]byte(op.to)))
+	if len(op.to) == len(RecordID{}) {
+		ids = append(ids, RecordID([]byte(op.to)))
 	}
 	for _, id := range ids {
 		rec, ok := t.get(id)
-		if !ok || rec.mode != OnceSource || id == ConfigurationSource {
+		if !ok || rec.mode != BySource || id == ConfigurationSource {
 			continue
 		}
 		t.unlink(&rec)
@@ -221,7 +221,7 @@ func (t *dedupTable) deleteSources(op *operation, res *Result) {
 func (t *dedupTable) sourceRecords(from string) iter.Seq[record] {
 	return func(yield func(record) bool) {
 		t.records.Ascend(from, func(_, encoded string) bool {
-			if OnceMode(encoded[len(OnceID{})]) != OnceSource {
+			if IdentityMode(encoded[len(RecordID{})]) != BySource {
 				return true
 			}
 			var rec record
@@ -233,7 +233,7 @@ func (t *dedupTable) sourceRecords(from string) iter.Seq[record] {
 
 // Source describes a source.
 type Source struct {
-	ID OnceID
+	ID RecordID
 	// Name is empty if the source has had no write with a name in Format5.
 	Name string
 	// Last is the highest accepted number, and Time is the time of the latest write in Unix nanoseconds.
@@ -280,11 +280,11 @@ func (t *dedupTable) sourceCount() int { return t.records.Len() - t.expiring.Len
 // sourceFields reads or writes what Format5 adds to the table.
 func (t *dedupTable) sourceFields(c *wirefmt.Cursor) {
 	type entry struct {
-		id OnceID
+		id RecordID
 		sourceInfo
 	}
 	all := func(yield func(entry) bool) {
-		t.sources.Scan(func(id string, s sourceInfo) bool { return yield(entry{OnceID([]byte(id)), s}) })
+		t.sources.Scan(func(id string, s sourceInfo) bool { return yield(entry{RecordID([]byte(id)), s}) })
 	}
 	wirefmt.Each(c, t.sources.Len(), all, func(e *entry, c *wirefmt.Cursor) {
 		c.Array(e.id[:])

@@ -15,11 +15,11 @@ import (
 )
 
 // write applies a Put with a source in Format5, after encoding and decoding it.
-func (d *dedupTest) write(t *testing.T, o Once) Result {
+func (d *dedupTest) write(t *testing.T, o Identity) Result {
 	t.Helper()
-	o.Mode, o.ID = OnceSource, NewOnceID(OnceSource, o.Name, 0)
+	o.Mode, o.ID = BySource, NewRecordID(BySource, o.Name, 0)
 	sent := NewCommand(d.typ, Op{Act: Put, Key: "k"})
-	sent.Once, sent.Format = &o, Format5
+	sent.Identity, sent.Format = &o, Format5
 	var cmd Command
 	encoded, _ := Codec().Append(nil, &sent)
 	if err := Codec().Decode(encoded, &cmd); err != nil {
@@ -60,7 +60,7 @@ func TestSequenceSetsMatchModel(t *testing.T) {
 		var model [2][42]bool
 		for range rapid.IntRange(1, 20).Draw(t, "ranges") {
 			set, first := rapid.IntRange(0, 1).Draw(t, "set"), rapid.Uint64Range(0, 30).Draw(t, "first")
-			last, id := first+rapid.Uint64Range(0, 10).Draw(t, "length"), OnceID{byte(set)}
+			last, id := first+rapid.Uint64Range(0, 10).Draw(t, "length"), RecordID{byte(set)}
 			sets.addRange(sequenceRange{id, first, last})
 			ranges := 0
 			for n := range uint64(len(model[set])) {
@@ -85,22 +85,22 @@ func TestSourceRejectsForgottenNumbers(t *testing.T) {
 		d := newDedupTest()
 		for n := uint64(1); n <= MaxGaps+2; n++ {
 			if early {
-				d.put(OnceSource, "s", 2*n, "")
+				d.put(BySource, "s", 2*n, "")
 			} else {
-				d.write(t, Once{Name: "s", Sequence: 2 * n})
+				d.write(t, Identity{Name: "s", Sequence: 2 * n})
 			}
 		}
-		if got := verdict(d.put(OnceSource, "s", 3, "")); got != "forgotten" {
+		if got := verdict(d.put(BySource, "s", 3, "")); got != "forgotten" {
 			t.Errorf("early %v: the lowest gap is %s", early, got)
 		}
 		for n := uint64(3); n <= MaxGaps+1; n++ { // closes the other gaps
-			if got := verdict(d.write(t, Once{Name: "s", Sequence: 2*n + 1})); got != "applied" {
+			if got := verdict(d.write(t, Identity{Name: "s", Sequence: 2*n + 1})); got != "applied" {
 				t.Fatalf("early %v: number %d is %s", early, 2*n+1, got)
 			}
 		}
 		d.reload(t)
 		for n, want := range map[uint64]string{3: "forgotten", 5: "applied", 100: "duplicate"} {
-			if got := verdict(d.write(t, Once{Name: "s", Sequence: n})); got != want {
+			if got := verdict(d.write(t, Identity{Name: "s", Sequence: n})); got != want {
 				t.Errorf("early %v: number %d is %s, want %s", early, n, got, want)
 			}
 		}
@@ -127,7 +127,7 @@ func TestItemGenerations(t *testing.T) {
 		{2 * time.Hour, 3, 1, 5, "applied", "an item of a log that was bootstrapped separately"},
 	} {
 		mark := &ItemMark{Created: int64(c.created), History: c.history, Time: int64(c.time)}
-		if got := verdict(d.write(t, Once{Name: "s", Sequence: c.offset, Item: mark})); got != c.want {
+		if got := verdict(d.write(t, Identity{Name: "s", Sequence: c.offset, Item: mark})); got != c.want {
 			t.Errorf("%d: %s is %s, want %s", i, c.meaning, got, c.want)
 		}
 		d.reload(t)
@@ -167,7 +167,7 @@ func TestItemsTakeEffectOnce(t *testing.T) {
 			ref, fate := JobRef{JobKey("w", j.Offset), j.Token}, rng.IntN(100)
 			if fate != 0 && !skips(j.Offset) {
 				mark := &ItemMark{Finished: l.log().Workers("w").Finished(rng.Uint64())}
-				switch got := verdict(target.write(t, Once{Name: "s", Sequence: j.Offset, Item: mark})); got {
+				switch got := verdict(target.write(t, Identity{Name: "s", Sequence: j.Offset, Item: mark})); got {
 				case "applied":
 					applied[j.Offset]++
 				case "forgotten":
@@ -203,9 +203,9 @@ func TestItemsBeyondTheLimitOfRangesAreRejected(t *testing.T) {
 	tier.Need(t, tier.Long, "it needs two million ranges")
 	d := newDedupTest()
 	for n := range uint64(maxItemRanges) {
-		d.write(t, Once{Name: "s", Sequence: 2*n + 1, Item: new(ItemMark)})
+		d.write(t, Identity{Name: "s", Sequence: 2*n + 1, Item: new(ItemMark)})
 	}
-	next := Once{Name: "s", Sequence: 2, Item: new(ItemMark)}
+	next := Identity{Name: "s", Sequence: 2, Item: new(ItemMark)}
 	if res := d.write(t, next); res.Problem != TooManyGaps {
 		t.Errorf("got %+v at the limit", res)
 	}
@@ -217,12 +217,12 @@ func TestItemsBeyondTheLimitOfRangesAreRejected(t *testing.T) {
 
 // The bytes are stored in logs, and earlier releases must reject them instead of executing a part.
 func TestEncodingOfFormat5(t *testing.T) {
-	for want, once := range map[string]*Once{
+	for want, identity := range map[string]*Identity{
 		"00000001520000000000000000020500000204":                                                      nil,
-		"000000015200000000000000000205010300000000000000000000000000000000070000000173060" + "01a04": {Mode: OnceSource, Name: "s", Sequence: 7, After: 6},
+		"000000015200000000000000000205010300000000000000000000000000000000070000000173060" + "01a04": {Mode: BySource, Name: "s", Sequence: 7, After: 6},
 	} {
 		cmd := NewCommand(0, Op{Act: DeleteSource})
-		cmd.Once, cmd.Format = once, Format5
+		cmd.Identity, cmd.Format = identity, Format5
 		encoded, _ := Codec().Append(nil, &cmd)
 		var decoded Command
 		if err := Codec().Decode(encoded, &decoded); err != nil || fmt.Sprintf("%x", encoded) != want || !reflect.DeepEqual(decoded, cmd) {

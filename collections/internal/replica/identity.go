@@ -8,45 +8,45 @@ import (
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
-// OnceMode selects how a collection recognizes a repeated command.
-type OnceMode uint8
+// IdentityMode selects how a collection recognizes a repeated command.
+type IdentityMode uint8
 
 // The modes. The numbers are stored in logs and snapshots, and must not change.
 const (
-	// OnceActivate only activates deduplication.
-	OnceActivate OnceMode = iota
-	// OnceKey identifies a command by an idempotency key. The record expires after [RecordTTL].
-	OnceKey
-	// OnceSlot identifies a command by a client's slot and a sequence number. A slot has one command in flight, so a
+	// ActivateOnly only activates deduplication.
+	ActivateOnly IdentityMode = iota
+	// ByKey identifies a command by an idempotency key. The record expires after [RecordTTL].
+	ByKey
+	// BySlot identifies a command by a client's slot and a sequence number. A slot has one command in flight, so a
 	// client needs one record per concurrent caller. The record expires [RecordTTL] after the slot's latest command.
-	OnceSlot
-	// OnceSource identifies a command by a named source and a sequence number. The record never expires.
-	OnceSource
+	BySlot
+	// BySource identifies a command by a named source and a sequence number. The record never expires.
+	BySource
 
-	numOnceModes
+	numIdentityModes
 
-	// onceItem is the encoded mode of an OnceSource with an Item.
-	onceItem OnceMode = 4
+	// byItem is the encoded mode of a BySource with an Item.
+	byItem IdentityMode = 4
 )
 
-// OnceID identifies a key, a slot or a source within a collection.
-type OnceID [16]byte
+// RecordID identifies a key, a slot or a source within a collection.
+type RecordID [16]byte
 
-// NewOnceID returns the id for a name. step distinguishes the commands of a write that needs several.
-func NewOnceID(mode OnceMode, name string, step uint64) OnceID {
+// NewRecordID returns the id for a name. step distinguishes the commands of a write that needs several.
+func NewRecordID(mode IdentityMode, name string, step uint64) RecordID {
 	sum := blake3.Sum256(append(binary.BigEndian.AppendUint64([]byte{byte(mode)}, step), name...))
-	return OnceID(sum[:])
+	return RecordID(sum[:])
 }
 
-// Once makes a command take effect at most once. A repeated command is not executed, and has the first result with
+// Identity makes a command take effect at most once. A repeated command is not executed, and has the first result with
 // [Result.Replayed] set.
-type Once struct {
-	Mode OnceMode
-	ID   OnceID
+type Identity struct {
+	Mode IdentityMode
+	ID   RecordID
 	// Sequence is the sequence number of a slot or a source. Each number is accepted once, in any order. Only the result
 	// for the highest number is kept, and other repetitions fail with [Duplicate].
 	Sequence uint64
-	// Digest describes the request of an OnceKey. A repetition with another digest fails with [KeyReused].
+	// Digest describes the request of a ByKey. A repetition with another digest fails with [KeyReused].
 	Digest uint64
 
 	// Tentative marks one attempt of a request that its caller repeats until it succeeds, such as a transaction or a
@@ -67,18 +67,18 @@ type Once struct {
 }
 
 // Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item is set.
-func (o *Once) Fields(c *wirefmt.Cursor) {
+func (o *Identity) Fields(c *wirefmt.Cursor) {
 	mode := o.Mode
 	if o.Item != nil {
-		mode = onceItem
+		mode = byItem
 	}
 	wirefmt.Byte(c, &mode)
 	switch {
-	case mode > onceItem:
+	case mode > byItem:
 		c.Fail("invalid deduplication mode %d", mode)
 	case c.Writes():
-	case mode == onceItem:
-		o.Mode, o.Item = OnceSource, new(ItemMark)
+	case mode == byItem:
+		o.Mode, o.Item = BySource, new(ItemMark)
 	default:
 		o.Mode = mode
 	}
@@ -93,7 +93,7 @@ func (o *Once) Fields(c *wirefmt.Cursor) {
 	c.Bool(&o.Echo)
 }
 
-// RequestDigest returns a value for [Once.Digest] that covers the checks and operations of a command. It omits the TTL
+// RequestDigest returns a value for [Identity.Digest] that covers the checks and operations of a command. It omits the TTL
 // of an Edit, which the writer derives from the state.
 func (c *Command) RequestDigest() uint64 {
 	w := wirefmt.To(make([]byte, 0, 256))
@@ -128,8 +128,8 @@ func (c *Command) RequestDigest() uint64 {
 // so that a delayed copy of a rejected command cannot take effect later. A key or a sequence number of a source stays
 // unused after a rejection that the caller sees as an error. An item stays unused until a write has taken effect.
 func (c *Command) isFinal(res *Result) bool {
-	switch o := c.Once; {
-	case o.Mode == OnceSlot:
+	switch o := c.Identity; {
+	case o.Mode == BySlot:
 		return res.Problem != UnknownTypes // the sender declares the types and repeats the command
 	case o.Tentative, o.Item != nil:
 		claims := len(c.Do) > 0 && (c.Do[0].Act == Claim || c.Do[0].Act == Grant || c.Do[0].Act == ClaimItems)
@@ -139,14 +139,14 @@ func (c *Command) isFinal(res *Result) bool {
 	}
 }
 
-// Deduplicates reports whether a command with a Once has activated deduplication. Earlier releases cannot read such a
+// Deduplicates reports whether a command with an Identity has activated deduplication. Earlier releases cannot read such a
 // collection.
 func (r *Replica) Deduplicates() bool { return r.dedup != nil }
 
 // Recorded returns the result that a command with o would have because it is or may be a repetition. It returns false
 // if the command would be executed.
-func (r *Replica) Recorded(o *Once) (Result, bool) {
-	if r.dedup == nil || o.Mode == OnceActivate {
+func (r *Replica) Recorded(o *Identity) (Result, bool) {
+	if r.dedup == nil || o.Mode == ActivateOnly {
 		return Result{}, false
 	}
 	_, res, decided := r.dedup.judge(o)
@@ -154,7 +154,7 @@ func (r *Replica) Recorded(o *Once) (Result, bool) {
 }
 
 // LastSequence returns the highest sequence number that was accepted from a source. It returns false if there is none.
-func (r *Replica) LastSequence(source OnceID) (uint64, bool) {
+func (r *Replica) LastSequence(source RecordID) (uint64, bool) {
 	if r.dedup == nil {
 		return 0, false
 	}
@@ -170,13 +170,13 @@ func (r *Replica) NextCleanup() int64 {
 	return earlier(r.NextDue(), r.dedup.nextDue())
 }
 
-// applyOnce applies a command with a Once, unless it is a repetition.
-func (r *Replica) applyOnce(c *Command) Result {
+// applyIdentified applies a command with an Identity, unless it is a repetition.
+func (r *Replica) applyIdentified(c *Command) Result {
 	if r.dedup == nil {
 		r.dedup = new(dedupTable)
 	}
-	o, now := c.Once, max(r.applied.Time, 0)
-	if o.Mode == OnceActivate {
+	o, now := c.Identity, max(r.applied.Time, 0)
+	if o.Mode == ActivateOnly {
 		return r.dispatch(c)
 	}
 	o, res, decided := r.dedup.judge(o)

@@ -2,28 +2,28 @@ package collections
 
 import "sync/atomic"
 
-// slot holds one decoded key and value. Its only implementation is *slotOf[K, V].
-type slot interface {
+// entryBuffer holds one decoded key and value. Its only implementation is *entryBufferOf[K, V].
+type entryBuffer interface {
 	pointers() (key, value any)
 	clear()
 }
 
-// slotOf is a slot for one pair of types. It is also the query that looks up the value of its key.
-type slotOf[K comparable, V any] struct {
+// entryBufferOf is an entryBuffer for one pair of types. It is also the query that looks up the value of its key.
+type entryBufferOf[K comparable, V any] struct {
 	lookup
 	key   K
 	value V
 	prev  V // receives the previous value in a Put
 }
 
-func (s *slotOf[K, V]) pointers() (key, value any) { return &s.key, &s.value }
+func (s *entryBufferOf[K, V]) pointers() (key, value any) { return &s.key, &s.value }
 
-func (s *slotOf[K, V]) clear() { s.key, s.value = *new(K), *new(V) }
+func (s *entryBufferOf[K, V]) clear() { s.key, s.value = *new(K), *new(V) }
 
 // lookup is the untyped state of a read by key.
 type lookup struct {
 	types any   // the *types that decode the row; see core
-	query query // the enclosing slot
+	query query // the enclosing entryBuffer
 
 	found   bool
 	expires int64 // Unix nanoseconds; zero means never
@@ -45,7 +45,7 @@ type queryTarget struct {
 }
 
 // run implements query. It uses an index with matching types if there is one, and the encoded rows otherwise.
-func (s *slotOf[K, V]) run(t *queryTarget) {
+func (s *entryBufferOf[K, V]) run(t *queryTarget) {
 	if all := t.indexMaps.Load(); all != nil {
 		for _, x := range *all {
 			if x, ok := x.(*indexMapOf[K, V]); ok {
@@ -65,9 +65,9 @@ func (s *slotOf[K, V]) run(t *queryTarget) {
 
 // indexMap holds the decoded values of a table by key. Its only implementation is *indexMapOf[K, V].
 type indexMap interface {
-	has(slot) bool
-	set(s slot, expires int64)
-	remove(slot)
+	has(entryBuffer) bool
+	set(s entryBuffer, expires int64)
+	remove(entryBuffer)
 	clear()
 }
 
@@ -77,13 +77,13 @@ type indexMapOf[K comparable, V any] struct {
 	hotOnly  bool        // a key that is missing here may exist in the table
 }
 
-func (x *indexMapOf[K, V]) has(in slot) bool {
-	_, ok := x.entries[in.(*slotOf[K, V]).key]
+func (x *indexMapOf[K, V]) has(in entryBuffer) bool {
+	_, ok := x.entries[in.(*entryBufferOf[K, V]).key]
 	return ok
 }
 
-func (x *indexMapOf[K, V]) set(in slot, expires int64) {
-	s := in.(*slotOf[K, V])
+func (x *indexMapOf[K, V]) set(in entryBuffer, expires int64) {
+	s := in.(*entryBufferOf[K, V])
 	x.entries[s.key] = s.value
 	if expires != 0 {
 		if x.expiries == nil {
@@ -95,8 +95,8 @@ func (x *indexMapOf[K, V]) set(in slot, expires int64) {
 	}
 }
 
-func (x *indexMapOf[K, V]) remove(in slot) {
-	s := in.(*slotOf[K, V])
+func (x *indexMapOf[K, V]) remove(in entryBuffer) {
+	s := in.(*entryBufferOf[K, V])
 	delete(x.entries, s.key)
 	delete(x.expiries, s.key)
 }
