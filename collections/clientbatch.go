@@ -134,7 +134,7 @@ func (cl *client) sendBatches() {
 	}
 }
 
-// reserveForBatch checks that a proxy handle may execute commands without the steps of member.execute, and reserves
+// reserveForBatch checks that a proxy may execute commands without the steps of member.execute, and reserves
 // their growth. The caller must release the reserved bytes.
 func (c *member) reserveForBatch(cmds []replica.Command) (reserved int64, err error) {
 	growth := int64(0)

@@ -25,7 +25,7 @@ type exchange interface {
 	// its fields, because it is called once per chunk.
 	request(c *wirefmt.Cursor)
 	response(c *wirefmt.Cursor)
-	// serve runs on a member's proxy handle and sets the fields of the response. A stream calls flush to send them as a
+	// serve runs on a member's proxy and sets the fields of the response. A stream calls flush to send them as a
 	// chunk; the client may then change the fields of the request.
 	serve(ctx context.Context, m *member, flush func() error) error
 }

@@ -36,7 +36,7 @@ const (
 	announceInterval = time.Minute
 	// drainTimeout is how long a handle that is being closed waits for the writes of clients.
 	drainTimeout = time.Second
-	// maxProxies limits the cache of proxy handles. A schema has fewer types.
+	// maxProxies limits the cache of proxys. A schema has fewer types.
 	maxProxies = 512
 )
 

@@ -18,7 +18,7 @@ import (
 // A client claims jobs in two steps. It waits at its member until jobs are ready, which writes nothing, and then sends one
 // command per job. The response describes how many jobs are left, so a busy worker skips the first step.
 
-// claimable returns how many jobs a proxy handle's clients can claim now, and the time until that may change without a
+// claimable returns how many jobs a proxy's clients can claim now, and the time until that may change without a
 // command. The time is zero if no job is due.
 func (c *member) claimable(ctx context.Context, consistency groups.Consistency) (n int, next time.Duration, err error) {
 	err = c.runQuery(ctx, queryFunc(func(m *stateMachine) {

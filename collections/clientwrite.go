@@ -182,7 +182,7 @@ func (x *writeExchange) serveMany(ctx context.Context, m *member) error {
 
 func isClaim(cmd *replica.Command) bool { return len(cmd.Do) == 1 && cmd.Do[0].Act == replica.Claim }
 
-// applyForClient executes a client's command on a proxy handle, and adds the steps that need a replica.
+// applyForClient executes a client's command on a proxy, and adds the steps that need a replica.
 func (c *member) applyForClient(ctx context.Context, cmd replica.Command) (res *result, version Version, err error) {
 	isPush := func(op replica.Op) bool { return op.Act == replica.Push || op.Act == replica.Schedule }
 	switch {

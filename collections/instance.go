@@ -52,7 +52,7 @@ type instance struct {
 	snapshotFormat atomic.Uint32
 	// pushesInFlight is the number of rows that this node is pushing to a queue.
 	pushesInFlight atomic.Int64
-	// claimSem serializes the claims of all handles; see claimer.execute.
+	// claimSem serializes the claims of all handles; see memberClaims.execute.
 	claimSem chan struct{}
 
 	// hostMu guards host and servable.

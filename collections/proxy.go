@@ -24,7 +24,7 @@ func newProxy(owner *member, digest uint64) *proxy {
 	return p
 }
 
-// errTypesUnknown is returned by a proxy handle where another handle would declare its types.
+// errTypesUnknown is returned by a proxy where another handle would declare its types.
 var errTypesUnknown = fmt.Errorf("%w: the client must declare its types", ErrNotApplied)
 
 // declare implements backend. The client declares its types before it repeats the command.

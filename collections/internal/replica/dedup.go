@@ -35,7 +35,7 @@ const (
 // maxBufferSize limits the buffer that a dedupTable keeps, in bytes.
 const maxBufferSize = 4 << 10
 
-// dedupTable holds the records of the commands with a [Identity]. The zero value is empty.
+// dedupTable holds the records of the commands with an [Identity]. The zero value is empty.
 type dedupTable struct {
 	// records holds each encoded record by its id, which is a prefix of the encoding.
 	records btree.Map[string, string]

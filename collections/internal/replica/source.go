@@ -37,7 +37,7 @@ const (
 // Range is an inclusive range of offsets.
 type Range struct{ First, Last uint64 }
 
-// ItemMark makes the sequence number of a [Identity] the offset of an item in a worker group.
+// ItemMark makes the sequence number of an [Identity] the offset of an item in a worker group.
 //
 // A log gives an offset to a second item if it has lost the first, so one name has a source for each generation of offsets.
 // Items belong to the same generation if their log has the same Created, and if no change of its History lies between their times.
