@@ -10,7 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// Access describe the ticket validators of a collection. A command needs them in addition to a ticket, because the
+// Access holds the flags for the ticket validators of a collection. A command needs them in addition to a ticket, because the
 // validators are part of the collection's id.
 type Access struct {
 	current     []string

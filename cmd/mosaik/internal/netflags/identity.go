@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// Identity give a command's node a fixed identity and the tickets that were issued for it.
+// Identity holds the flags that give a command's node a fixed identity and the tickets that were issued for it.
 type Identity struct {
 	KeyFile string // the value of --identity
 	tickets []string

@@ -15,7 +15,7 @@ import (
 	"github.com/mosaik-go/mosaik/tickets/jwt"
 )
 
-// Validator describe a ticket validator. Each corresponds to an option of [jwt.NewValidator].
+// Validator holds the flags that describe a ticket validator. Each corresponds to an option of [jwt.NewValidator].
 type Validator struct {
 	claims                      Claims
 	keys                        string
@@ -116,7 +116,7 @@ func ParseValidator(settings string) (tickets.Validator, error) {
 	return f.Build()
 }
 
-// Claims hold the claims that a token is issued with, or that a validator requires.
+// Claims holds the claims that a token is issued with, or that a validator requires.
 type Claims struct {
 	Subject         string
 	Audiences       []string
