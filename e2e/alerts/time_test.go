@@ -30,5 +30,10 @@ func timeFaults(w *testEnv) []fault {
 		return io.NopCloser(bytes.NewReader(backup.Bytes())), nil
 	})
 	s := w.service("clocks", 1)
-	return []fault{{[]string{"MosaikTimeDiffers old"}, func() { join[add](w, s.Node(0), "old", new(replica), groups.StartFrom(source)) }}}
+	return []fault{{
+		alerts: []string{"MosaikTimeDiffers old"},
+		inject: func() {
+			join[add](w, s.Node(0), "old", new(replica), groups.StartFrom(source), groups.ExpectMembers(1))
+		},
+	}}
 }
