@@ -36,7 +36,7 @@ var (
 		groups.ErrOverloaded, replica.MaxRecords, replica.MinRecordTTL)
 	errTooManySources = fmt.Errorf("%w: the collection has reached its limit of %d sources; delete those whose producers have finished",
 		ErrNotApplied, replica.MaxSources)
-	errTooManyGaps = fmt.Errorf("%w: the collection tracks too many unfinished items of worker groups", groups.ErrOverloaded)
+	errTooManyGaps = fmt.Errorf("%w: the collection tracks too many items of worker groups; delete the sources that are not in use", groups.ErrOverloaded)
 )
 
 // WithIdempotencyKey returns a context with which a write takes effect at most once. If the write is repeated with the

@@ -25,7 +25,7 @@ import (
 //
 // Handlers may skip items and finish in any order, and a dead letter may be retried at any time. The collection has a [Source]
 // named "log/group/step", and each write tells it which items the group has finished, so that it needs memory only for the others.
-// A write for a finished item, as after a Seek, is therefore either recognized or fails with [ErrSequenceForgotten].
+// A write for a finished item, as after a Seek or a restore of the log, is therefore either recognized or fails with [ErrSequenceForgotten].
 //
 // The write fails with groups.ErrUnsupportedByMember while a member of its collection runs an earlier release.
 func (j *LogJob[T]) ExactlyOnce(ctx context.Context, step string) context.Context {
@@ -104,7 +104,10 @@ func withItem(ctx context.Context, step string, identify func(context.Context) (
 	}))
 }
 
-// identifier returns a function that identifies the item of a log's job. itemTime is in Unix nanoseconds.
+// identifier returns a function that identifies the item of a log's job. itemTime is in Unix nanoseconds. It is not
+// inlined for the same reason as logHandleOf.
+//
+//go:noinline
 func (j *job) identifier(itemTime int64) func(context.Context) (*claimedItem, error) {
 	return func(ctx context.Context) (*claimedItem, error) {
 		return identifyItem(ctx, claimerOf(j).coll, j.ref(), j.history, itemTime)
@@ -119,7 +122,7 @@ func identifyItem(ctx context.Context, log *collection, claim replica.JobRef, hi
 	switch {
 	case err != nil:
 		return nil, asNotApplied(err)
-	case x.mark.History != history:
+	case x.history != history:
 		return nil, notApplied(fmt.Errorf("%w: the log has changed its history since the item was claimed", ErrLost))
 	}
 	x.mark.Time = itemTime
@@ -132,7 +135,8 @@ type logItemMark struct {
 	group  string
 	choice uint64 // see replica.Workers.Finished
 
-	mark replica.ItemMark
+	history uint64 // see replica.History.Number
+	mark    replica.ItemMark
 }
 
 func (*logItemMark) method() method { return methodLogItemMark }
@@ -142,11 +146,15 @@ func (x *logItemMark) request(c *wirefmt.Cursor) {
 	c.Fixed64(&x.choice)
 }
 
-func (x *logItemMark) response(c *wirefmt.Cursor) { x.mark.Fields(c) }
+func (x *logItemMark) response(c *wirefmt.Cursor) {
+	c.Fixed64(&x.history)
+	x.mark.Fields(c)
+}
 
 func (x *logItemMark) serve(ctx context.Context, m *member, _ func() error) error {
 	_, err := m.viewLog(ctx, groups.Weak, func(sm *stateMachine) {
-		x.mark = replica.ItemMark{Created: sm.data.Created(), History: sm.data.History().Number()}
+		x.history = sm.data.History().Number()
+		x.mark = replica.ItemMark{History: x.history ^ uint64(sm.data.Created())} // distinct even if two bootstraps share a name
 		if w := sm.data.Log().Workers(x.group); w != nil {
 			x.mark.Finished = w.Finished(x.choice)
 		}

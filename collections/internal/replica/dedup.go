@@ -49,6 +49,7 @@ type dedupTable struct {
 	forgets   bool
 	forgotten sequenceSets
 	sources   btree.Map[string, sourceInfo] // by id
+	itemTimes btree.Map[string, int64]      // by itemKey
 
 	// scratch and buffer are used by encode.
 	scratch record
@@ -229,7 +230,7 @@ func (t *dedupTable) lookup(o *Identity) (Result, bool) {
 func (t *dedupTable) makeRoom(o *Identity, now int64) Problem {
 	if o.Item != nil {
 		t.forgetFinished(o)
-		if t.rangeCount() >= maxItemRanges {
+		if t.entryCount() >= maxItemEntries {
 			return TooManyGaps
 		}
 	}
@@ -316,7 +317,7 @@ func (t *dedupTable) nextDue() int64 {
 func (t *dedupTable) copy() *dedupTable {
 	return &dedupTable{
 		records: *t.records.Copy(), expiring: *t.expiring.Copy(), large: *t.large.Copy(), largeBytes: t.largeBytes, accepted: t.accepted.copy(),
-		forgets: t.forgets, forgotten: t.forgotten.copy(), sources: *t.sources.Copy(),
+		forgets: t.forgets, forgotten: t.forgotten.copy(), sources: *t.sources.Copy(), itemTimes: *t.itemTimes.Copy(),
 	}
 }
 

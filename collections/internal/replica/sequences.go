@@ -17,8 +17,8 @@ const (
 	MaxGaps = 4096
 	// maxRanges limits the ranges of all sets. Each set can have one range regardless.
 	maxRanges = 1 << 20
-	// maxItemRanges replaces both limits for the unfinished items of worker groups, which are never forgotten.
-	maxItemRanges = 2 * maxRanges
+	// maxItemEntries limits the ranges and times of the unfinished items of worker groups, which are never forgotten.
+	maxItemEntries = 2 * maxRanges
 )
 
 // sequenceSets holds the accepted sequence numbers of each slot and source. The zero value is empty.

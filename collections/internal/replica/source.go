@@ -39,11 +39,10 @@ type Range struct{ First, Last uint64 }
 
 // ItemMark makes the sequence number of an [Identity] the offset of an item in a worker group.
 //
-// A log gives an offset to a second item if it has lost the first, so one name has a source for each generation of offsets.
-// Items belong to the same generation if their log has the same Created, and if no change of its History lies between their times.
+// An offset identifies an item only within one history of a log, so a name has a source for each history. An item of another
+// history is the same item if it also has the same time. To tell, a source keeps the times of its unfinished and recent items.
 type ItemMark struct {
-	// Created is [Replica.Created] of the log, and History is the [History.Number] in which the item was claimed.
-	Created int64
+	// History identifies the history of the log in which the item was claimed.
 	History uint64
 	// Time is the time of the item in Unix nanoseconds.
 	Time int64
@@ -53,7 +52,6 @@ type ItemMark struct {
 
 // Fields implements [wirefmt.Message].
 func (m *ItemMark) Fields(c *wirefmt.Cursor) {
-	timeField(c, &m.Created)
 	c.Fixed64(&m.History)
 	timeField(c, &m.Time)
 	wirefmt.List(c, &m.Finished, MaxFinished, 2, func(r *Range, c *wirefmt.Cursor) {
@@ -68,18 +66,26 @@ func (m *ItemMark) Fields(c *wirefmt.Cursor) {
 // sourceInfo is what Format5 stores for a source in addition to its record.
 type sourceInfo struct {
 	name string
-	// history and latest are set for a generation of items: the history of its first write, and the latest time of an item.
-	history uint64
-	latest  int64
+	// latest is the latest time of an item that the source has accepted.
+	latest int64
 }
 
-// The id of a generation consists of a hash of its name, ItemMark.Created in milliseconds, and a 16-bit counter.
-const (
-	nameHashSize = 8
-	familySize   = nameHashSize + 6
-)
+// recentItems is the number of offsets below a source's highest whose times are kept although they are finished.
+const recentItems = 1024
 
-func generationPrefix(name string) RecordID { return NewRecordID(byItem, name, 0) }
+// nameHashSize is the size of the prefix that the ids of the sources for items with one name share.
+const nameHashSize = 8
+
+func itemSourceID(name string, history uint64) RecordID {
+	id := NewRecordID(byItem, name, 0)
+	binary.BigEndian.PutUint64(id[nameHashSize:], history)
+	return id
+}
+
+// itemKey returns a key of dedupTable.itemTimes.
+func itemKey(id RecordID, offset uint64) string {
+	return string(binary.BigEndian.AppendUint64(id[:], offset))
+}
 
 // sourcesWithPrefix returns the named sources whose id starts with prefix, in the order of their ids.
 func (t *dedupTable) sourcesWithPrefix(prefix []byte) iter.Seq2[RecordID, sourceInfo] {
@@ -90,54 +96,60 @@ func (t *dedupTable) sourcesWithPrefix(prefix []byte) iter.Seq2[RecordID, source
 	}
 }
 
-// resolve returns o with the id of its item's generation, which may be new. It returns any other Identity unchanged.
+// resolve returns o with the id of the source that has accepted its item, or else of the source for the item's history. It returns
+// any other Identity unchanged.
 func (t *dedupTable) resolve(o *Identity) (*Identity, Problem) {
-	m := o.Item
-	if m == nil {
+	if o.Item == nil {
 		return o, None
 	}
-	resolved := *o
-	resolved.ID = generationPrefix(o.Name)
-	binary.BigEndian.PutUint64(resolved.ID[nameHashSize:], uint64(m.Created/millisecond)<<16)
-	var last RecordID
-	exists, isLast, isKnown := false, false, false
-	for id, s := range t.sourcesWithPrefix(resolved.ID[:familySize]) {
-		if m.Time <= s.latest {
+	resolved, problem := *o, None
+	resolved.ID = itemSourceID(o.Name, o.Item.History)
+	if t.accepted.contains(resolved.ID, o.Sequence) {
+		return &resolved, None
+	}
+	for id, s := range t.sourcesWithPrefix(resolved.ID[:nameHashSize]) {
+		if o.Item.Time > s.latest || id == resolved.ID {
+			continue
+		}
+		switch time, known := t.itemTimes.Get(itemKey(id, o.Sequence)); {
+		case known && time == o.Item.Time:
 			resolved.ID = id
 			return &resolved, None
+		case !known && (t.accepted.contains(id, o.Sequence) || t.forgotten.contains(id, o.Sequence)):
+			problem = Forgotten
 		}
-		last, exists, isLast = id, true, s.history == m.History
-		isKnown = isKnown || isLast
 	}
-	switch counter := binary.BigEndian.Uint16(last[familySize:]); {
-	case isLast:
-		resolved.ID = last
-	case isKnown: // the item was claimed before the log changed its history, and may have been lost then
-		return o, Forgotten
-	case counter == math.MaxUint16:
-		return o, TooManySources
-	case exists:
-		binary.BigEndian.PutUint16(resolved.ID[familySize:], counter+1)
-	}
-	return &resolved, None
+	return &resolved, problem
 }
 
-// noteSource stores the name of a source that has accepted a number.
+// noteSource stores the name of a source that has accepted a number, and the time of its item.
 func (t *dedupTable) noteSource(o *Identity) {
 	s, known := t.sources.Get(string(o.ID[:]))
-	if known && (o.Item == nil || o.Item.Time <= s.latest) {
-		return
-	}
 	if !known {
 		s.name = strings.Clone(o.Name)
 	}
 	if o.Item != nil {
-		s.latest = o.Item.Time
-		if !known {
-			s.history = o.Item.History
-		}
+		s.latest = max(s.latest, o.Item.Time)
+		t.itemTimes.Set(itemKey(o.ID, o.Sequence), o.Item.Time)
 	}
-	t.sources.Set(string(o.ID[:]), s)
+	if !known || o.Item != nil {
+		t.sources.Set(string(o.ID[:]), s)
+	}
+}
+
+// removeItemTimes removes the times of a range of offsets.
+func (t *dedupTable) removeItemTimes(r sequenceRange) {
+	var keys []string
+	last := itemKey(r.id, r.last)
+	t.itemTimes.Ascend(itemKey(r.id, r.first), func(key string, _ int64) bool {
+		if key <= last {
+			keys = append(keys, key)
+		}
+		return key < last
+	})
+	for _, key := range keys {
+		t.itemTimes.Delete(key)
+	}
 }
 
 // isForgotten reports whether a source cannot tell if it has accepted a number.
@@ -180,23 +192,35 @@ func (t *dedupTable) limitGaps(o *Identity) {
 	t.accepted.addRange(sequenceRange{o.ID, lowest.first, second.last})
 }
 
-// forgetFinished frees the memory of finished offsets if a generation has too many gaps.
+// forgetFinished frees the memory of finished offsets: their times unless they are recent, and their ranges if the source has too
+// many gaps.
 func (t *dedupTable) forgetFinished(o *Identity) {
-	_, known := t.sources.Get(string(o.ID[:]))
-	if known && (t.accepted.gapsOf(o.ID)+t.forgotten.gapsOf(o.ID) >= MaxGaps || t.rangeCount() >= maxRanges) {
-		for _, r := range o.Item.Finished {
-			if whole, ok := t.accepted.atOrBelow(o.ID, r.First); !ok || whole.last < r.Last {
-				t.forget(sequenceRange{o.ID, r.First, r.Last})
-			}
+	rec, known := t.get(o.ID)
+	if !known {
+		return
+	}
+	tooMany := t.accepted.gapsOf(o.ID)+t.forgotten.gapsOf(o.ID) >= MaxGaps || t.entryCount() >= maxRanges
+	for _, r := range o.Item.Finished {
+		if rec.sequence >= recentItems {
+			t.removeItemTimes(sequenceRange{o.ID, r.First, min(r.Last, rec.sequence-recentItems)})
+		}
+		if !tooMany {
+			continue
+		}
+		if whole, ok := t.accepted.atOrBelow(o.ID, r.First); !ok || whole.last < r.Last {
+			t.forget(sequenceRange{o.ID, r.First, r.Last})
 		}
 	}
 }
 
-func (t *dedupTable) rangeCount() int { return t.accepted.len() + t.forgotten.len() }
+// entryCount returns the number of ranges and times of all sources.
+func (t *dedupTable) entryCount() int {
+	return t.accepted.len() + t.forgotten.len() + t.itemTimes.Len()
+}
 
 // deleteSources executes a DeleteSource.
 func (t *dedupTable) deleteSources(op *operation, res *Result) {
-	ids, prefix := []RecordID{NewRecordID(BySource, op.key, 0)}, generationPrefix(op.key)
+	ids, prefix := []RecordID{NewRecordID(BySource, op.key, 0)}, itemSourceID(op.key, 0)
 	for id := range t.sourcesWithPrefix(prefix[:nameHashSize]) {
 		ids = append(ids, id)
 	}
@@ -213,6 +237,7 @@ func (t *dedupTable) deleteSources(op *operation, res *Result) {
 		t.sources.Delete(string(id[:]))
 		t.accepted.remove(id)
 		t.forgotten.remove(id)
+		t.removeItemTimes(sequenceRange{id, 0, math.MaxUint64})
 		res.OK, res.Count = true, res.Count+1
 	}
 }
@@ -289,10 +314,20 @@ func (t *dedupTable) sourceFields(c *wirefmt.Cursor) {
 	wirefmt.Each(c, t.sources.Len(), all, func(e *entry, c *wirefmt.Cursor) {
 		c.Array(e.id[:])
 		c.Text(&e.name, MaxSourceName)
-		wirefmt.Uint(c, &e.history)
 		timeField(c, &e.latest)
 	}, func(e *entry) { t.sources.Set(string(e.id[:]), e.sourceInfo) })
 	t.forgotten.fields(c)
+	type item struct {
+		key  string
+		time int64
+	}
+	items := func(yield func(item) bool) {
+		t.itemTimes.Scan(func(key string, time int64) bool { return yield(item{key, time}) })
+	}
+	wirefmt.Each(c, t.itemTimes.Len(), items, func(x *item, c *wirefmt.Cursor) {
+		c.Text(&x.key, len(RecordID{})+8)
+		timeField(c, &x.time)
+	}, func(x *item) { t.itemTimes.Set(x.key, x.time) })
 	if !c.Writes() {
 		t.forgets = true
 	}

@@ -107,34 +107,36 @@ func TestSourceRejectsForgottenNumbers(t *testing.T) {
 	}
 }
 
-func TestItemGenerations(t *testing.T) {
+func TestItemsOfSeveralHistories(t *testing.T) {
 	d := newDedupTest()
 	for i, c := range []struct {
-		created       time.Duration
-		history       uint64
-		offset        uint64
-		time          time.Duration
-		want, meaning string
+		history, offset uint64
+		time            int64
+		want, meaning   string
 	}{
-		{time.Hour, 1, 1, 10, "applied", "a first item"},
-		{time.Hour, 1, 3, 30, "applied", "an item that a recovery will lose"},
-		{time.Hour, 2, 4, 60, "applied", "a new item after the recovery"},
-		{time.Hour, 2, 3, 50, "applied", "a new item at the lost offset"},
-		{time.Hour, 2, 3, 50, "duplicate", "its repetition"},
-		{time.Hour, 2, 1, 10, "duplicate", "an inherited item"},
-		{time.Hour, 2, 2, 20, "applied", "an inherited item without a write"},
-		{time.Hour, 1, 5, 70, "forgotten", "a late write from the lost history"},
-		{2 * time.Hour, 3, 1, 5, "applied", "an item of a log that was bootstrapped separately"},
+		{1, 1, 10, "applied", "a first item"},
+		{2, 4, 60, "applied", "a new item after a restore"},
+		{1, 3, 30, "applied", "a late write for an item that the restore has lost"},
+		{2, 3, 50, "applied", "a new item at the lost offset"},
+		{2, 3, 50, "duplicate", "its repetition"},
+		{2, 1, 10, "duplicate", "an inherited item"},
+		{2, 2, 20, "applied", "an inherited item without a write"},
+		{3, 4, 40, "applied", "an item of a second restore, from a later backup"},
+		{3, 3, 30, "duplicate", "the item that only the first restore had lost"},
+		{3, 5000, 70, "applied", "an item that reports the earlier ones as finished"},
+		{3, 5001, 70, "applied", "an item that makes the source drop their times"},
+		{4, 4, 40, "forgotten", "such an item after a third restore"},
+		{4, 5000, 70, "duplicate", "a recent item after that restore"},
 	} {
-		mark := &ItemMark{Created: int64(c.created), History: c.history, Time: int64(c.time)}
+		mark := &ItemMark{History: c.history, Time: c.time, Finished: []Range{{0, c.offset - 1}}}
 		if got := verdict(d.write(t, Identity{Name: "s", Sequence: c.offset, Item: mark})); got != c.want {
 			t.Errorf("%d: %s is %s, want %s", i, c.meaning, got, c.want)
 		}
 		d.reload(t)
 	}
 	cmd := NewCommand(0, DeleteSourceOp("s", nil))
-	if res := d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, &cmd); res.Count != 3 || d.SourceCount() != 0 || d.dedup.rangeCount() != 0 {
-		t.Errorf("%d generations are deleted; %d sources and %d ranges are left", res.Count, d.SourceCount(), d.dedup.rangeCount())
+	if res := d.Apply(LogPosition{d.Applied().Version + 1, int64(d.now)}, &cmd); res.Count != 3 || d.SourceCount() != 0 || d.dedup.entryCount() != 0 {
+		t.Errorf("%d sources are deleted; %d sources and %d entries are left", res.Count, d.SourceCount(), d.dedup.entryCount())
 	}
 }
 
@@ -148,7 +150,7 @@ func TestItemsTakeEffectOnce(t *testing.T) {
 		l.append(slices.Repeat([]string{""}, 1000)...)
 	}
 	skips := func(offset uint64) bool { return offset%3 == 0 }
-	applied, mostRanges, retried := make([]int, total+1), 0, false
+	applied, mostEntries, retried := make([]int, total+1), 0, false
 	for claims := 0; ; claims++ {
 		req := ClaimRequest{Lookahead: Lookahead{OrderBy: "key", From: l.log().Workers("w").Next}}
 		for offset := req.From; offset < req.From+64 && l.log().Workers("w").Open() < 10_000; offset++ {
@@ -183,7 +185,7 @@ func TestItemsTakeEffectOnce(t *testing.T) {
 				l.do(CompleteOp(ref))
 			}
 		}
-		mostRanges = max(mostRanges, target.dedup.rangeCount())
+		mostEntries = max(mostEntries, target.dedup.entryCount())
 		if claims%4000 == 100 {
 			l.restore()
 			target.reload(t)
@@ -194,15 +196,15 @@ func TestItemsTakeEffectOnce(t *testing.T) {
 			t.Fatalf("the write of item %d was applied %d times", offset, n)
 		}
 	}
-	if n := target.dedup.rangeCount(); mostRanges > 22_000 || n > MaxGaps+100 {
-		t.Errorf("the target had up to %d ranges for 10,000 open items, and has %d for none", mostRanges, n)
+	if n := target.dedup.entryCount(); mostEntries > 22_000 || n > MaxGaps+recentItems+100 {
+		t.Errorf("the target had up to %d entries for 10,000 open items, and has %d for none", mostEntries, n)
 	}
 }
 
-func TestItemsBeyondTheLimitOfRangesAreRejected(t *testing.T) {
-	tier.Need(t, tier.Long, "it needs two million ranges")
+func TestItemsBeyondTheLimitAreRejected(t *testing.T) {
+	tier.Need(t, tier.Long, "it needs a million items")
 	d := newDedupTest()
-	for n := range uint64(maxItemRanges) {
+	for n := range uint64(maxItemEntries / 2) {
 		d.write(t, Identity{Name: "s", Sequence: 2*n + 1, Item: new(ItemMark)})
 	}
 	next := Identity{Name: "s", Sequence: 2, Item: new(ItemMark)}
