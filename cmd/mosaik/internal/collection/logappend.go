@@ -185,6 +185,12 @@ type lineBatch struct {
 // appendBatch appends the items of b that the log lacks. If the log rejects them as too large or invalid, it continues with
 // smaller batches, until the error is about a single line.
 func (a *appender) appendBatch(ctx context.Context, b lineBatch) error {
+	if a.consumed+uint64(len(b.values)) > a.stored && a.stored > 0 {
+		// After a loss, another run may have used the number previous for fewer items.
+		if err := a.findStored(ctx); err != nil {
+			return fmt.Errorf("line %d: %w", b.lines[0], err)
+		}
+	}
 	for limit := len(b.values); len(b.values) > 0; {
 		n := int(min(a.stored-a.consumed, uint64(len(b.values))))
 		a.result.Skipped += n
@@ -218,7 +224,7 @@ func (a *appender) append(ctx context.Context, values []text) (n int, err error)
 	}
 	switch {
 	case errors.Is(err, collections.ErrSequenceMissing):
-		return 0, fmt.Errorf("the log has lost earlier items of the source %q; run the command again with the whole input", a.source)
+		return 0, a.lostError()
 	case errors.Is(err, collections.ErrSequenceForgotten), err == nil && span.Len() == 0:
 		return 0, a.findStored(ctx)
 	case err != nil:
@@ -231,8 +237,8 @@ func (a *appender) append(ctx context.Context, values []text) (n int, err error)
 	return n, nil
 }
 
-// appendAfter appends values with a sequence number, if the log has accepted the number previous. While a member runs an earlier
-// release, it can only compare previous with the highest number, in a separate step.
+// appendAfter appends values with a sequence number, if the log has accepted the number previous. It omits that condition while a
+// member runs an earlier release.
 func (a *appender) appendAfter(ctx context.Context, previous, sequence uint64, values []text) (collections.Span, error) {
 	if !a.unconditional {
 		span, err := a.log.Append(collections.WithSequenceAfter(ctx, a.source, previous, sequence), values...)
@@ -241,24 +247,24 @@ func (a *appender) appendAfter(ctx context.Context, previous, sequence uint64, v
 			return span, err
 		}
 	}
-	last, _, err := a.log.LastSequence(ctx, a.source)
-	if err == nil && last < previous {
-		err = collections.ErrSequenceMissing
-	}
-	if err != nil {
-		return collections.Span{}, err
-	}
 	return a.log.AppendFrom(ctx, a.source, sequence, values...)
 }
 
-// findStored determines how many items of the source the log has.
+func (a *appender) lostError() error {
+	return fmt.Errorf("the log has lost earlier items of the source %q; run the command again with the whole input", a.source)
+}
+
+// findStored determines how many items of the source the log has. It fails if they are fewer than before.
 func (a *appender) findStored(ctx context.Context) error {
 	if a.source == "" {
 		return nil
 	}
 	for tried := uint64(0); ; {
 		first, ok, err := a.log.LastSequence(ctx, a.source)
-		if err != nil || !ok {
+		switch {
+		case err == nil && first < a.previous:
+			return a.lostError()
+		case err != nil || !ok:
 			return err
 		}
 		span, err := a.appendAfter(ctx, 1, first, nil) // A repetition returns the original span.
@@ -268,7 +274,9 @@ func (a *appender) findStored(ctx context.Context) error {
 			return fmt.Errorf("the log has later items of the source %q, but not its first; to append the whole input, run delete-source or choose another name", a.source)
 		case err != nil:
 			return err
-		case span.Len() > 0 && stored >= a.stored:
+		case span.Len() > 0 && stored < a.stored:
+			return a.lostError()
+		case span.Len() > 0:
 			a.previous, a.stored = first, stored
 			return nil
 		case first == tried:

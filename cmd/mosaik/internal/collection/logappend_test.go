@@ -147,6 +147,15 @@ func TestAppendFromSourceAfterALoss(t *testing.T) {
 			t.Errorf("the next run: %+v, %v", r, err)
 		}
 
+		o.Source = "partly appended again"
+		partly := readerFunc(func() {
+			l.log.DeleteSource(t.Context(), o.Source)
+			l.appendLines(o, strings.NewReader("a\n"))
+		})
+		if r, err := l.appendLines(o, io.MultiReader(strings.NewReader("a\nb\n"), partly, strings.NewReader("c\n"))); r.Appended != 2 || err == nil {
+			t.Errorf("the run during the loss and a shorter run: %+v, %v", r, err)
+		}
+
 		o.Source = "continued by an earlier release"
 		l.log.AppendFrom(t.Context(), o.Source, 3, "c")
 		if r, err := l.appendLines(o, strings.NewReader("a\nb\nc\n")); r.Skipped != 0 || err == nil || !strings.Contains(err.Error(), "but not its first") {
