@@ -61,7 +61,7 @@ func checkReadConditions(h http.Header, etag string) (notModified bool, err erro
 var writeHeaders = []string{"If-Match", "If-None-Match", idempotencyKeyHeader, idempotencyHeader, serverHeader, valuesHeader}
 
 // checkWriteHeaders rejects a write that would otherwise be applied without a restriction that its client has asked for:
-// one of writeHeaders is empty or has several values, or the route does not support preconditions.
+// one of writeHeaders has several values, If-Match is empty, or the route does not support preconditions.
 func (c *call) checkWriteHeaders() error {
 	if !c.route.writes() {
 		return nil
@@ -78,8 +78,6 @@ func (c *call) checkWriteHeaders() error {
 			return invalidf(name, "the header %s has %d values; nothing was written", name, len(values))
 		case name == "If-Match" && strongETag(values[0]) == "": // An empty list matches no value; see RFC 9110, section 13.1.1.
 			return preconditionFailed("", "the header If-Match has no ETag")
-		case strings.TrimSpace(values[0]) == "":
-			return invalidf(name, "the header %s is empty; nothing was written", name)
 		}
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A write is rejected if it would lose a condition or its deduplication to an empty or repeated header.
+// A write is rejected if it would lose a condition or its deduplication to a repeated header or an empty If-Match.
 func TestMalformedWriteHeaders(t *testing.T) {
 	withCluster(t, []*kind{mapKind, queueKind}, func(c *cluster) {
 		c.want(0, 200, "", "PUT maps/c?key=k", "1")
@@ -18,10 +18,9 @@ func TestMalformedWriteHeaders(t *testing.T) {
 		}{
 			{412, "If-Match", []string{""}}, {412, "If-Match", []string{"W/"}}, {400, "If-Match", []string{","}},
 			{400, "If-Match", []string{"", `"other"`}}, {400, "If-Match", []string{etag, `"other"`}},
-			{400, "If-None-Match", []string{""}}, {400, "If-None-Match", []string{"", "*"}},
-			{400, idempotencyKeyHeader, []string{""}}, {400, idempotencyKeyHeader, []string{"a", "b"}},
-			{400, idempotencyHeader, []string{""}}, {400, serverHeader, []string{""}}, {400, serverHeader, []string{anyServer, "other"}},
-			{400, valuesHeader, []string{""}},
+			{400, "If-None-Match", []string{"", "*"}},
+			{400, idempotencyKeyHeader, []string{"a", "b"}},
+			{400, serverHeader, []string{anyServer, "other"}},
 		} {
 			for _, method := range []string{"PUT", "DELETE"} {
 				w, r := httptest.NewRecorder(), localRequest(method, "/api/maps/c?key=k", "2")
