@@ -83,8 +83,8 @@ const scenarios = {
   },
 
   async log() {
-    equal((await net.createCollection("log", "js", { keepFor: 3_600_000 })).keepFor, 3_600_000);
-    const events = net.log("js");
+    equal((await net.createCollection("log", "js-log", { keepFor: 3_600_000 })).keepFor, 3_600_000);
+    const events = net.log("js-log");
     equal(await events.append({ account: "a", n: large }), { first: 1, last: 1 });
     const batch = [2, 3, 4, 5, 6, 7].map((n) => ({ account: "ab"[n % 2], n }));
     for (const repetition of [{}, { duplicate: true }])

@@ -105,8 +105,8 @@ def signal() -> None:
 
 
 def log() -> None:
-    equal(net.create_collection("log", "py", keep_for=3600).keep_for, 3600)
-    events = net.log("py")
+    equal(net.create_collection("log", "py-log", keep_for=3600).keep_for, 3600)
+    events = net.log("py-log")
     equal(events.append({"account": "a", "n": 10**30}), mosaik.Span(1, 1))
     batch = [{"account": "ab"[n % 2], "n": n} for n in range(2, 8)]
     for _ in range(2):
