@@ -40,9 +40,11 @@ type LogConsumer struct {
 	Note string `json:"note,omitempty"`
 	// Reader is the name of the node that is a cursor's active reader.
 	Reader string `json:"reader,omitempty"`
-	// Taken is the number of items that workers have claimed, and Failed is the number of dead letters.
-	Taken  int `json:"taken,omitempty"`
-	Failed int `json:"failed,omitempty"`
+	// Taken is the number of items that workers have claimed, Delayed the number that wait for a retry, and Failed the
+	// number of dead letters.
+	Taken   int `json:"taken,omitempty"`
+	Delayed int `json:"delayed,omitempty"`
+	Failed  int `json:"failed,omitempty"`
 }
 
 // RetentionWarning is the [LogConsumer.RetentionUsed] from which a consumer is reported as about to lose items.
@@ -56,7 +58,7 @@ func (c LogConsumer) Warning() string {
 	}
 	switch {
 	case c.Lost > 0 && c.Lost == c.Dropped:
-		return fmt.Sprintf("%s %q has dropped %d dead letters, because it had too many", what, c.Name, c.Dropped)
+		return fmt.Sprintf("%s %q has dropped %d dead letters since it was created or moved, because it had more than its policy's MaxFailed", what, c.Name, c.Dropped)
 	case c.Lost > 0 && c.Estimated:
 		return fmt.Sprintf("retention has removed items that %s %q had not processed (up to %d lost)", what, c.Name, c.Lost)
 	case c.Lost > 0:

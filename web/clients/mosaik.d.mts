@@ -335,8 +335,9 @@ export type Job = {
     /**
      * returns a collection
      * or a log whose write takes effect once for this item of a log and this step, as in
-     * job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect
-     * and may return no value, and its Outcome or Span has duplicate set. docs/log.md describes the guarantee.
+     * job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
+     * If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
+     * docs/log.md describes the guarantee.
      */
     exactlyOnce: <T extends {
         _forItem(query: ItemQuery): T;
@@ -804,8 +805,9 @@ export class PermanentError extends Error {
  *   replaced or removed, at the pool's timeout, and at the end of its grace period
  * @property {<T extends {_forItem(query: ItemQuery): T}>(target: T, step: string) => T} exactlyOnce returns a collection
  *   or a log whose write takes effect once for this item of a log and this step, as in
- *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect
- *   and may return no value, and its Outcome or Span has duplicate set. docs/log.md describes the guarantee.
+ *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
+ *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
+ *   docs/log.md describes the guarantee.
  *
  * @typedef {PoolOptions & {lease?: number, timeout?: number}} JobPoolOptions lease (30 s by default) is how long a job
  *   stays hidden from other workers after this process has crashed. timeout limits each attempt.

@@ -56,7 +56,7 @@ func summarize(info collections.LogInfo) status.LogSummary {
 		add(c.Progress, status.LogConsumer{Kind: "cursor", Reader: c.Reader})
 	}
 	for _, w := range info.Workers {
-		add(w.Progress, status.LogConsumer{Kind: "workers", Taken: w.Jobs.Taken, Failed: w.Jobs.Failed, Dropped: w.Jobs.Dropped, Note: w.Note})
+		add(w.Progress, status.LogConsumer{Kind: "workers", Taken: w.Jobs.Taken, Delayed: w.Jobs.Delayed, Failed: w.Jobs.Failed, Dropped: w.Jobs.Dropped, Note: w.Note})
 	}
 	return s
 }
@@ -95,6 +95,9 @@ func consumerTable(consumers []status.LogConsumer) string {
 		switch {
 		case c.Kind == "workers":
 			state = fmt.Sprintf("%s taken, %s failed", humanize.Number(c.Taken), humanize.Number(c.Failed))
+			if c.Delayed > 0 {
+				state += fmt.Sprintf(", %s waiting for a retry", humanize.Number(c.Delayed))
+			}
 		case c.Reader != "":
 			state = "read by " + names.Line(c.Reader, maxErrorWidth)
 		}

@@ -55,8 +55,8 @@ class Job:
 
             job.exactly_once(fees, "fee").add(account, 5)
 
-        A step covers one write to each collection. A repetition has no effect and may return no value, and its Outcome
-        or Span has duplicate set. docs/log.md describes the guarantee.
+        A step covers one write to each collection. A repetition has no effect. If the write returns an Outcome or a
+        Span, that has duplicate set; any other result, such as a sum, may be None. docs/log.md describes the guarantee.
         """
         bound = copy.copy(target)
         bound._core = self._core.exactly_once(target._core, step)

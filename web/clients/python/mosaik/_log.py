@@ -30,7 +30,10 @@ class Span:
 
     first: int
     last: int
-    duplicate: bool = dataclasses.field(default=False, compare=False, repr=False)
+    duplicate: bool = dataclasses.field(default=False, compare=False)
+
+    def __repr__(self) -> str:
+        return f"Span(first={self.first}, last={self.last}{', duplicate=True' if self.duplicate else ''})"
 
 
 @dataclasses.dataclass(frozen=True)
