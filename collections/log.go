@@ -25,11 +25,11 @@ type Log[T any] struct {
 // Set [ExpectMembers] if several nodes open the log. Without it, two nodes that cannot reach each other may both bootstrap the
 // log. When they meet, the items of one history are appended to the other and get new offsets; see [ErrHistoryChanged].
 func NewLog[T any](net *mosaik.Network, name string, opts ...Option) (*Log[T], error) {
-	store, h, err := openLog(net, name, typePairOf[empty, T]{}, opts)
+	log, h, err := openLog(net, name, typePairOf[empty, T]{}, opts)
 	if err != nil {
 		return nil, err
 	}
-	return &Log[T]{logOps[T]{logHandleOf(store)}, h}, nil
+	return &Log[T]{logOps[T]{log}, h}, nil
 }
 
 // LogDef is the declaration of a [Log].
@@ -137,10 +137,6 @@ func itemsOf[T any](scan func(itemFunc)) iter.Seq2[Item[T], error] {
 type logHandle struct {
 	baseHandle
 	store logStore
-}
-
-func logHandleOf(store logStore) logHandle {
-	return logHandle{baseHandleOf(store.(*logCore).coll.backend), store}
 }
 
 // Resolve resolves a position like Read. It returns a position that no longer moves, like [Item.Resume], and the offset of the

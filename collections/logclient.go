@@ -16,11 +16,11 @@ type LogClient[T any] struct {
 
 // NewLogClient returns a client of the log with this name. It does not wait for other nodes; see [NewMapClient].
 func NewLogClient[T any](net *mosaik.Network, name string, opts ...Option) (*LogClient[T], error) {
-	store, h, err := openLogClient(net, name, typePairOf[empty, T]{}, opts)
+	log, h, err := openLogClient(net, name, typePairOf[empty, T]{}, opts)
 	if err != nil {
 		return nil, err
 	}
-	return &LogClient[T]{logOps[T]{logHandleOf(store)}, h}, nil
+	return &LogClient[T]{logOps[T]{log}, h}, nil
 }
 
 // Client is [NewLogClient].
@@ -28,16 +28,16 @@ func (d LogDef[T]) Client(net *mosaik.Network) (*LogClient[T], error) {
 	return NewLogClient[T](net, d.name, d.opts...)
 }
 
-func openLogClient(net *mosaik.Network, name string, pair typePair, opts []Option) (logStore, clientHandle, error) {
+func openLogClient(net *mosaik.Network, name string, pair typePair, opts []Option) (logHandle, clientHandle, error) {
 	o, err := parseOptions(name, opts)
 	if err != nil {
-		return nil, clientHandle{}, err
+		return logHandle{}, clientHandle{}, err
 	}
 	cl, err := openClient(net, kindLog, &o, pair, nil)
 	if err != nil {
-		return nil, clientHandle{}, err
+		return logHandle{}, clientHandle{}, err
 	}
-	return newLogCore(newClientClaimer(cl, &o), cl, &o), clientHandleOf(cl), nil
+	return newLogCore(newClientClaimer(cl, &o), cl, &o).handle(), clientHandleOf(cl), nil
 }
 
 // Len returns the number of retained items.

@@ -70,20 +70,20 @@ type logRole interface {
 }
 
 // openLog opens a replica of a log.
-func openLog(net *mosaik.Network, name string, pair typePair, opts []Option) (logStore, handle, error) {
+func openLog(net *mosaik.Network, name string, pair typePair, opts []Option) (logHandle, handle, error) {
 	o, err := parseOptions(name, opts)
 	if err != nil {
-		return nil, handle{}, err
+		return logHandle{}, handle{}, err
 	}
 	c, err := openMember(net, kindLog, &o, false, pair, nil)
 	if err != nil {
-		return nil, handle{}, err
+		return logHandle{}, handle{}, err
 	}
 	l := newLogCore(newMemberClaimer(c, &o), c, &o)
 	if !l.retentionStored.Load() {
 		c.background(func() { c.retry(c.lifetime, l.storeRetention) })
 	}
-	return l, replicaHandle(c, nil), nil
+	return l.handle(), replicaHandle(c, nil), nil
 }
 
 // newLogCore builds a log on the collection of a claimer.
@@ -98,6 +98,9 @@ func newLogCore(claimer *claimer, role logRole, o *options) *logCore {
 	l.unregister = c.hooks.onShutdown(l.releaseReaders)
 	return l
 }
+
+// handle returns the handle for the log.
+func (l *logCore) handle() logHandle { return logHandle{baseHandleOf(l.coll.backend), l} }
 
 // close implements logStore.
 func (l *logCore) close() error {

@@ -105,7 +105,7 @@ func withItem(ctx context.Context, step string, identify func(context.Context) (
 }
 
 // identifier returns a function that identifies the item of a log's job. itemTime is in Unix nanoseconds. It is not
-// inlined for the same reason as logHandleOf.
+// inlined, because generic code must not see a *claimer; see core.
 //
 //go:noinline
 func (j *job) identifier(itemTime int64) func(context.Context) (*claimedItem, error) {
