@@ -32,7 +32,7 @@ func TestMalformedWriteHeaders(t *testing.T) {
 			}
 		}
 		c.want(0, 400, "does not support preconditions", "POST maps/c/clear", "", "If-Match", "")
-		c.want(0, 400, "two members named", "POST maps/c/txn", `{"if":[{"key":"k","absent":true}],"delete":["k"],"If":[]}`)
+		c.want(0, 400, "repeated", "POST maps/c/txn", `{"if":[{"key":"k","absent":true}],"delete":["k"],"If":[]}`)
 		c.want(0, 200, "1", "GET maps/c?key=k", "")
 
 		c.want(0, 200, `"ok":true`, "PUT queues/c?key=k&unique_for=0s", "1")

@@ -33,8 +33,7 @@ func (r *splitRun) client(c int) {
 	next := func() {
 		w.After(time.Duration(50+w.Rng.IntN(400))*time.Millisecond, func() { r.client(c) })
 	}
-	var o *Op
-	o = (&Op{Client: c, Register: "x"})
+	o := &Op{Client: c, Register: "x"}
 	if w.Rng.IntN(3) == 0 {
 		w.Read(n, o, next)
 	} else {
