@@ -45,7 +45,9 @@ func TestCreateConfigureDelete(t *testing.T) {
 			t.Errorf("creation with other settings: %v", err)
 		}
 		c.addNodes(1)
-		c.WaitFor("the added node", func() bool { return len(c.groups(4)) == len(jsoncollection.KindNames())+1 && c.keepers[4].Ready() == nil })
+		c.WaitFor("the added node", func() bool {
+			return len(c.groups(4)) == len(jsoncollection.KindNames())+1 && c.keepers[4].Ready() == nil
+		})
 		for _, kind := range jsoncollection.KindNames() {
 			if !must(tool.Delete(c.ctx, Key{kind, "x"}))(t) || must(tool.Delete(c.ctx, Key{kind, "x"}))(t) {
 				t.Errorf("the %s was not deleted exactly once", kind)
