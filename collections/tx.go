@@ -3,6 +3,7 @@ package collections
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -108,6 +109,8 @@ type txn struct {
 	parent *member
 	base   *replica.Frozen
 	copy   *stateMachine
+	// spare is a second copy for dropsFields. It is nil if all values have one type.
+	spare *replica.Frozen
 	// readSet holds the original value of each row that the transaction depends on, or nil for a missing row; see
 	// replica.Check.
 	readSet map[string]*replica.Text
@@ -197,6 +200,10 @@ func (c *member) runTxn(ctx context.Context, do func(context.Context, *txn) erro
 			return version, err
 		}
 		cmd := t.addConditions(c.command(t.writes...))
+		if t.dropsFields(&cmd) {
+			_, version, err := c.recordedOr(ctx, identity, notApplied(errDropsFields))
+			return version, err
+		}
 		if t.base.WaitStatus(&cmd).First != 0 && turn == 0 {
 			turn = c.newTurn()
 		}
@@ -227,6 +234,9 @@ func (c *member) beginTx() (t *txn) {
 		base := m.freeze()
 		own := &stateMachine{kind: m.kind, instance: m.instance, data: &m.clone().Replica}
 		t = &txn{base: base, copy: own, parent: c, readSet: make(map[string]*replica.Text), readsAll: m.kind.rows != replica.KindTable}
+		if len(base.Schema().Types) > 1 {
+			t.spare = m.clone()
+		}
 	})
 	if t == nil {
 		return nil
@@ -235,6 +245,17 @@ func (c *member) beginTx() (t *txn) {
 	t.collection = &collection{backend: t, name: c.name, kind: c.kind, types: c.types, priorityTypes: c.priorityTypes, instance: c.instance}
 	t.declared.Store(true) // runTxn checks that
 	return t
+}
+
+var errDropsFields = fmt.Errorf("the transaction removes more than %d elements and adds one of them again, "+
+	"which would lose the fields that this program does not know; use smaller transactions", replica.MaxRemoved)
+
+// dropsFields reports whether the commit would lose fields that the handle's type lacks.
+func (t *txn) dropsFields(cmd *replica.Command) bool {
+	if t.spare == nil {
+		return false
+	}
+	return t.spare.DropsFields(replica.LogPosition{Version: t.base.Applied().Version + 1, Time: t.now()}, t.compatible(cmd))
 }
 
 // addConditions makes cmd conditional on everything that the transaction has read.

@@ -521,3 +521,33 @@ func TestImportOfLongLine(t *testing.T) {
 		}
 	})
 }
+
+// A transaction of an old program keeps the unknown fields of the elements that it removes and adds again, or fails.
+func TestTransactionNeverDropsUnknownFields(t *testing.T) {
+	t.Parallel()
+	type before struct{ N int }
+	type after struct{ N, Extra int }
+	withTwoVersions(t, before{1}, after{2, 0}, func(t *testing.T, old *collections.Map[string, before], new *collections.Map[string, after]) {
+		for i := range 65 {
+			waitVersion(t, mustWrite[after](t)(new.Put(t.Context(), fmt.Sprint(i), after{i, 7})).Version, old)
+		}
+		rewrite := func(removed, added int) error {
+			_, err := old.Tx(t.Context(), func(tx *collections.Tx[string, before]) error {
+				for i := range removed {
+					tx.Delete(fmt.Sprint(i))
+				}
+				for i := range added {
+					tx.Put(fmt.Sprint(i), before{-1})
+				}
+				return nil
+			})
+			return err
+		}
+		checkIs(t, rewrite(65, 65), collections.ErrNotApplied)
+		checkNoError(t, rewrite(65, 64))
+		checkNoError(t, new.Strong(t.Context()))
+		if v, _ := new.Get("63"); v != (after{-1, 7}) {
+			t.Errorf("the last element is %+v", v)
+		}
+	})
+}

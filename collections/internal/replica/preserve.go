@@ -17,8 +17,35 @@ type removedValue struct {
 	Value
 }
 
-// maxRemoved is the number of removed values that a command remembers.
-const maxRemoved = 64
+// MaxRemoved is the number of removed values that a command remembers.
+const MaxRemoved = 64
+
+// fieldProbe follows the values that a command has removed beyond MaxRemoved, if its type cannot hold them.
+type fieldProbe struct {
+	typ     string
+	removed []removedValue
+	dropped bool
+}
+
+// DropsFields applies a command to a copy that the caller then discards. It reports whether the command adds a value again
+// without its unknown fields, because it has removed more than MaxRemoved values.
+func (r *Replica) DropsFields(at LogPosition, c *Command) bool {
+	r.probe = &fieldProbe{typ: r.schema.Type(r.schema.find(c.Type))}
+	r.Apply(at, c)
+	return r.probe.dropped
+}
+
+// noteRemoved records a value that the current command has removed.
+func (r *Replica) noteRemoved(v removedValue) {
+	switch {
+	case len(r.removed) < MaxRemoved:
+		r.removed = append(r.removed, v)
+	case r.probe != nil:
+		if conv := conversionOf(r.schema.Type(v.Type), r.probe.typ); conv.err == nil && !conv.fits(v.Data) {
+			r.probe.removed = append(r.probe.removed, v)
+		}
+	}
+}
 
 // preservesFields reports whether the current command may need to preserve unknown fields.
 func (r *Replica) preservesFields() bool { return r.v3 && len(r.schema.Types) > 1 }
@@ -30,10 +57,14 @@ func (r *Replica) preserveFields(key string, old, next Value) Value {
 		return next
 	}
 	if old.Type == 0 {
-		i := slices.IndexFunc(r.removed, func(x removedValue) bool {
+		isSame := func(x removedValue) bool {
 			return x.key == key && (r.kind != KindList || r.schema.equal(x.Value, next))
-		})
+		}
+		i := slices.IndexFunc(r.removed, isSame)
 		if i < 0 {
+			if r.probe != nil && !r.probe.dropped {
+				r.probe.dropped = slices.ContainsFunc(r.probe.removed, isSame)
+			}
 			return next
 		}
 		old = r.removed[i].Value

@@ -87,6 +87,7 @@ type Replica struct {
 	v3      bool           // Command.V3 of the current command
 	trace   string         // set by a SetTrace of the current command
 	removed []removedValue // values that the current command removed; see preserveFields
+	probe   *fieldProbe    // nil except during DropsFields
 
 	// Sink is called by Apply for each change, in order. It may be nil. It must not retain or modify the
 	// change.
@@ -292,8 +293,8 @@ func (r *Replica) emit(c Change) {
 	if r.changes.disabled {
 		return
 	}
-	if r.v3 && len(r.schema.Types) > 1 && (c.Kind == ChangeDeleted || c.Kind == ChangeRemoved) && len(r.removed) < maxRemoved {
-		r.removed = append(r.removed, removedValue{c.Key, c.Old})
+	if r.preservesFields() && (c.Kind == ChangeDeleted || c.Kind == ChangeRemoved) {
+		r.noteRemoved(removedValue{c.Key, c.Old})
 	}
 	r.account(&c)
 	kept := r.changes.add(c)
