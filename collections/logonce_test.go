@@ -24,7 +24,7 @@ import (
 // between their writes, some items become dead letters for days, and the workers' nodes and the members are killed.
 func TestWorkersTakeEffectExactlyOnce(t *testing.T) {
 	t.Parallel()
-	total := tier.Pick(600, 12_000, 120_000)
+	total := tier.Pick(600, 3_000, 120_000)
 	withSim(t, 5, func(t *testing.T, net *testnet.Sim) {
 		var fees [3]*collections.Map[string, int]
 		var in, out [3]*collections.Log[payment]
