@@ -15,7 +15,7 @@ import (
 // is 1 GiB, and zero removes the limit. Other collections ignore the option.
 //
 // The limit is stored in the log. A [Log] handle sets it when it opens, so a node that restarts with an old value restores
-// that value and logs the change. A [LogClient] sets it only if it was never set. See also [Log.SetRetention].
+// that value and logs the change. A [LogClient] sets it only if it was never set. See also the SetRetention method of a log.
 func KeepBytes(n int64) Option {
 	return scopeKeepBytes.of(func(o *options) error {
 		if n < 0 {
