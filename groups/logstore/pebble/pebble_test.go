@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"go.etcd.io/raft/v3"
@@ -454,12 +455,20 @@ func TestGroups(t *testing.T) {
 func TestManyGroupsFewSyncs(t *testing.T) {
 	t.Parallel()
 	reg := prometheus.NewRegistry()
-	s := open(t, t.TempDir(), pebble.WithMetrics(reg))
+	slowSyncs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData {
+			time.Sleep(2 * time.Millisecond) // Writes collect during a sync, whatever the speed of the host's disk.
+		}
+		return nil
+	}))
+	s := open(t, "store", pebble.WithFS(slowSyncs), pebble.WithMetrics(reg))
 	const logs, rounds = 50, 20
 	var wg sync.WaitGroup
+	allOpen := make(chan struct{})
 	for i := range logs {
 		l, n := openLog(t, s, id.Of(fmt.Sprint("group ", i)))
 		wg.Go(func() {
+			<-allOpen
 			for k := range uint64(rounds) {
 				seq, _, err := l.Submit(logstore.Batch{Entries: entries(k+1, k+1, 1, "x")})
 				if err == nil {
@@ -475,6 +484,7 @@ func TestManyGroupsFewSyncs(t *testing.T) {
 			}
 		})
 	}
+	close(allOpen)
 	wg.Wait()
 	families, err := reg.Gather()
 	if err != nil {
