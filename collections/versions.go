@@ -32,6 +32,7 @@ var formats = [...]struct {
 	replica.FormatManaged:      {transport.VersionManagedQueues, "a managed queue", "the queue is managed, which v0.3 and earlier releases do not support"},
 	replica.FormatDeduplicated: {transport.VersionDeduplication, "deduplication", "the collection deduplicates writes, which earlier releases do not support"},
 	replica.Format5:            {transport.VersionFormat5, "format 5", "the collection has format 5, which v0.4 and earlier releases do not support"},
+	replica.Format6:            {transport.VersionFormat6, "format 6", "the collection has format 6, which earlier releases do not support"},
 }
 
 // hasFormat reports whether the collection has at least the format f.
@@ -177,11 +178,11 @@ func adaptToMember(x exchange, version uint8) error {
 	supported := version >= transport.VersionFormat5
 	adapt := func(cmd *replica.Command) error {
 		cmd.Format = cmd.NeededFormat()
-		switch {
-		case supported:
-			cmd.Format = cmd.PreferredFormat()
-		case cmd.Format != 0:
+		if version < formats[cmd.Format].version {
 			return errEarlierMember
+		}
+		if supported {
+			cmd.Format = max(cmd.Format, cmd.PreferredFormat())
 		}
 		return nil
 	}

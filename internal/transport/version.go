@@ -19,7 +19,7 @@ import (
 type Versions struct{ Min, Max uint8 }
 
 // SupportedVersions is the range of this release.
-var SupportedVersions = Versions{Min: 1, Max: 8}
+var SupportedVersions = Versions{Min: 1, Max: 9}
 
 // VersionTraced is the first version in which functions/1 and streams/1 carry a trace context.
 const VersionTraced = 4
@@ -41,6 +41,9 @@ const VersionClients = 7
 
 // VersionFormat5 is the first version whose collections can have format 5.
 const VersionFormat5 = 8
+
+// VersionFormat6 is the first version whose collections can have format 6.
+const VersionFormat6 = 9
 
 // VersionCheck returns an error if a peer that supports the given versions must be rejected. The peer displays the text
 // of the error. A VersionCheck must accept [SupportedVersions], must not block, and must be safe for concurrent use. Its

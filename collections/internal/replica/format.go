@@ -21,8 +21,10 @@ const (
 	//   - the count of dropped dead letters;
 	//   - for logs, the permanence of expiry and the mark of an estimated position.
 	Format5 Format = 5
+	// Format6 adds the features that docs/upgrading.md lists for it.
+	Format6 Format = 6
 
-	latestFormat = Format5
+	latestFormat = Format6
 )
 
 // Fields implements [wirefmt.Message].
