@@ -136,6 +136,7 @@ func (l *lock) acquire(ctx context.Context, key replica.Text, wait bool) (*Lease
 			}
 			return nil, withContextCause(ctx, err)
 		case res.Token != 0:
+			l.instance.observeToken(res.Token)
 			if now, _ := l.clock.Read(); now < leasing.Deadline(sentAt, ttl) || ttl == l.ttl {
 				return l.startLease(key, res.Token, sentAt, ttl)
 			}

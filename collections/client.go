@@ -34,6 +34,7 @@ type client struct {
 	// inFlight holds a value for each call in progress at another node, except for calls that wait.
 	inFlight chan struct{}
 	slots    slotPool
+	losses   lossDetector
 	batcher  writeBatcher
 
 	// knownSchema is the schema of the latest response that had one. It is never nil.
@@ -68,6 +69,7 @@ func openClient(net *mosaik.Network, k kind, o *options, pair, priorityPair type
 	c.backend, c.hooks = cl, &clients.shutdownHooks
 	o.warnIgnored(cl.logger, k, roleClient)
 	cl.slots.init()
+	cl.losses.enabled = !o.gateway
 	cl.knownSchema.Store(new(replica.Schema))
 	c.startLifetime(clients.ctx)
 	cl.router = routing.New(routing.Config{

@@ -127,7 +127,7 @@ func (cl *client) sendBatches() {
 		w.pending[0], w.pending, b.sent = nil, w.pending[1:], true
 		w.mu.Unlock()
 		b.err = cl.send(cl.lifetime, &b.exchange, callWrite)
-		if retry, ok := b.err.(*rejectedRetry); ok && !errors.Is(retry, errBatchRejected) { // each caller resolves its own command
+		if retry, ok := b.err.(*rejectedRetry); ok && !errors.Is(retry, errBatchRejected) && !errors.Is(retry.rejection, ErrWritesLost) { // each caller resolves its own command
 			b.err = cl.callError(errBatchRejected, true)
 		}
 		close(b.done)

@@ -216,7 +216,8 @@ func (cl *client) stream(ctx context.Context, x exchange, mode callMode, each fu
 		if long {
 			started = time.Now()
 		}
-		if err = cl.attempt(ctx, v.Route, x, mode, each); err == nil || err == errStopped {
+		err = cl.attemptChecked(ctx, v.Route, x, mode, each)
+		if err == nil || err == errStopped {
 			return nil
 		}
 		rejected, unknown := classify(err)

@@ -109,7 +109,9 @@ func newClientHost(owner *member) *clientHost {
 
 func (h *clientHost) readState() remote.State {
 	s := h.owner.group.Status()
-	return remote.State{Online: s.Online, Reason: s.Reason, HasData: s.Failed == nil && (s.Online || s.Committed > 0)}
+	return remote.State{
+		Online: s.Online, Reason: s.Reason, HasData: s.Failed == nil && (s.Online || s.Committed > 0), Restore: restorePointOf(s.History, s.Lineage),
+	}
 }
 
 // Health returns the state of the replica, without the group's time.

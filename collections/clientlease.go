@@ -163,6 +163,7 @@ func (l *lock) acquireLease(ctx context.Context, key replica.Text, lease, wait t
 		return "", err
 	}
 	credential.Number = res.Token
+	l.instance.observeToken(res.Token)
 	if res.Replayed { // the caller measures the lease from this call
 		if err := l.extendDetached(withoutWriteID(ctx), LeaseToken(credential.Token()), lease); err != nil {
 			return "", err

@@ -15,6 +15,9 @@ import (
 // SetPassive implements clientopt.Passive.
 func (o *options) SetPassive() { o.passive, o.shared = true, true }
 
+// SetGateway implements clientopt.Gateway.
+func (o *options) SetGateway() { o.gateway = true }
+
 // NeedsReplica implements clientopt.NeedsReplica.
 func (*options) NeedsReplica(opts []Option) bool {
 	o, err := parseOptions("any", opts)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/collections/internal/remote"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/groupaccess"
@@ -50,6 +51,8 @@ type instance struct {
 	earlierVersions atomic.Uint64
 	// snapshotFormat is the format of the latest snapshot that this node took or restored.
 	snapshotFormat atomic.Uint32
+	// restorePoint describes the history of the local replica. It is nil while that is unknown.
+	restorePoint atomic.Pointer[remote.RestorePoint]
 	// pushesInFlight is the number of rows that this node is pushing to a queue.
 	pushesInFlight atomic.Int64
 	// claimSem serializes the claims of all handles; see memberClaims.execute.

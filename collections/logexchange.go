@@ -49,6 +49,6 @@ func (x *logRead) serve(ctx context.Context, m *member, _ func() error) error {
 		if err == nil && x.Diverged { // this member may be behind the one that the reader used before
 			err = m.readLog(ctx, groups.Strong, nil, x.Fill)
 		}
-		return x.Diverged || x.Start > x.From.Offset || len(x.Records) > 0, 0, err
+		return x.Diverged || x.Start > x.From.Offset || len(x.Records) > 0 || x.To <= x.From.Offset, 0, err
 	})
 }

@@ -23,7 +23,8 @@ var (
 	ErrUndecodable = errors.New("collections: the item cannot be decoded")
 
 	// ErrHistoryChanged reports that the item that a reader received last is no longer at its offset. This happens only
-	// if a recovery has lost that item, if two histories of the log have merged, or if the log was bootstrapped again.
+	// if a restore or a recovery has lost that item, if two histories of the log have merged, or if the log was bootstrapped
+	// again. After a restore, a read that starts beyond the end of the log also fails with it.
 	ErrHistoryChanged = errors.New("collections: the log has another history than the reader has seen")
 )
 

@@ -104,6 +104,9 @@ func (l *logCore) read(ctx context.Context, from, to Position, yield itemFunc) {
 			_, s.To, err = l.resolve(ctx, Oldest())
 		}
 	}
+	if err == nil && s.At.Offset > end.End && end.At.Offset >= end.End {
+		err = l.checkBeyondEnd(ctx, s.At)
+	}
 	if err == nil {
 		err = l.scan(ctx, s, false, yield)
 	}

@@ -21,6 +21,8 @@ type member struct {
 	offers *claiming.Offers
 	// lengthConfirmed is set once a strong read has confirmed the length of a list; see preserveOverfull.
 	lengthConfirmed atomic.Bool
+	// losses is not enabled in a proxy, whose clients have their own.
+	losses lossDetector
 }
 
 // openMember joins the group of a collection and starts the handle's background work. It does not wait for other nodes.
@@ -30,7 +32,7 @@ func openMember(net *mosaik.Network, k kind, o *options, reader bool, pair, prio
 		return nil, err
 	}
 	c := &member{replicaView: replicaView{collection: coll, pendingQuota: new(atomic.Pointer[int64])}}
-	c.backend, c.reader = c, reader
+	c.backend, c.reader, c.losses.enabled = c, reader, true
 	t, own, logger := c.types, c.instance, c.newLogger()
 	group := []groups.Option{groups.WithName(k.name + " " + c.name), groups.WithCodec(replica.Codec())}
 	votes := !reader && (t.current.Load() != nil || o.votes)
@@ -128,7 +130,7 @@ func (*member) writeID(ctx context.Context) (*writeID, error) { return writeIDOf
 func (*member) abort(error) {}
 
 func (c *member) apply(ctx context.Context, cmd replica.Command) (*result, Version, error) {
-	return c.applyInGroup(ctx, cmd, c.execute)
+	return c.applyInGroup(ctx, cmd, c.executeChecked)
 }
 
 // execute checks a command against the members' releases and the quota, and proposes it. It downgrades the command if some

@@ -45,6 +45,7 @@ type options struct {
 	votes         bool          // see Voter
 	tickets       bool          // see RequireTicket
 	passive       bool          // see clientopt.Passive
+	gateway       bool          // see clientopt.Gateway
 	retention     logRetention  // see KeepBytes and KeepFor
 	groups        []groups.Option
 

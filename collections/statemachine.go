@@ -130,11 +130,12 @@ func (m *stateMachine) newResult(res *replica.Result) *result {
 func (m *stateMachine) Continue(history string, from []groups.Ancestor) {
 	forks := make([]replica.Fork, len(from))
 	for i, a := range from {
-		forks[i] = replica.Fork{History: a.History, Commands: uint64(a.Commands), Lossy: a.Lossy}
+		forks[i] = replica.Fork{History: a.History, Commands: uint64(a.Commands), Lossy: a.Lossy, Backup: a.How == groups.BegunFrom}
 	}
 	m.frozen = nil
 	m.data.SetHistory(replica.NewHistory(history, forks))
 	m.instance.parked.follow(m)
+	m.instance.restorePoint.Store(new(restorePointOf(history, from)))
 }
 
 // Query implements groups.Machine.

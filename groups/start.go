@@ -17,6 +17,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/rollback"
 )
 
 // Source provides the initial state of a group. See [StartFrom].
@@ -85,15 +86,16 @@ type restorable interface {
 func initialStateLoader(newRestorable func() restorable, own schema, start *Source) func(context.Context, io.Reader) (*transfer.InitialState, error) {
 	return func(ctx context.Context, restored io.Reader) (*transfer.InitialState, error) {
 		if restored != nil {
-			return readBackup(ctx, restored, newRestorable(), own)
+			return readBackup(ctx, restored, newRestorable(), own, true)
 		}
 		in, err := start.open(ctx)
 		if err != nil {
 			return nil, err
 		}
 		defer in.Close()
-		b, err := readBackup(ctx, in, newRestorable(), own)
-		if from, ok := in.(*predecessorReader); ok && err == nil {
+		from, continued := in.(*predecessorReader)
+		b, err := readBackup(ctx, in, newRestorable(), own, !continued)
+		if continued && err == nil {
 			b.Now = from.now
 		}
 		if start.withoutTime && err == nil {
@@ -103,8 +105,9 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 	}
 }
 
-// readBackup restores a backup into a, applies its commands, and returns a view of the resulting state.
-func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (*transfer.InitialState, error) {
+// readBackup restores a backup into a, applies its commands, and returns a view of the resulting state. lossy reports
+// whether the group may have had further commands.
+func readBackup(ctx context.Context, from io.Reader, a restorable, own schema, lossy bool) (*transfer.InitialState, error) {
 	in, err := backup.NewReader(contextReader{ctx, from})
 	if err != nil {
 		return nil, err
@@ -158,6 +161,9 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema) (
 		if call.Time.After(latest) {
 			latest = call.Time
 		}
+	}
+	if x, ok := m.(rollback.Handler); ok && lossy {
+		x.RolledBack(rollback.Backup{Taken: h.Taken, GroupTime: latest})
 	}
 	view, err := a.View()
 	if err != nil {

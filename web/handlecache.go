@@ -13,6 +13,7 @@ import (
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
@@ -156,7 +157,7 @@ func (hc *handleCache) get(ctx context.Context, k *kind, name string) (*cachedCo
 		cached, _ = hc.acquire(key, func() (*cachedCollection, error) { return fresh, nil })
 		if cached == fresh { // Opening can block, so it happens outside the cache's lock.
 			s := hc.server
-			if cached.Conn, cached.err = k.Connect(s.net, key.name, s.optionsFor(key)...); cached.err != nil {
+			if cached.Conn, cached.err = k.Connect(s.net, key.name, append(s.optionsFor(key), clientopt.Gateway[collections.Option]())...); cached.err != nil {
 				hc.retire(cached) // The next request tries again.
 			} else {
 				endPeriod := fresh.startPeriod(s.baseCtx)

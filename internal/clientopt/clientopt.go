@@ -22,6 +22,15 @@ func Passive[O ~func(P) error, P interface{ SetPassive() }]() O {
 	}
 }
 
+// Gateway returns an option for a client that writes on behalf of unrelated callers. It does not report
+// collections.ErrWritesLost, which would reach an arbitrary caller.
+func Gateway[O ~func(P) error, P interface{ SetGateway() }]() O {
+	return func(options P) error {
+		options.SetGateway()
+		return nil
+	}
+}
+
 // NeedsReplica reports whether opts has an option that only a replica applies to the collection: Voter or Quota.
 func NeedsReplica[O ~func(P) error, P interface{ NeedsReplica([]O) bool }](opts []O) bool {
 	var options P

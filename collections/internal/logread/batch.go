@@ -55,7 +55,11 @@ func TypeListFields(c *wirefmt.Cursor, types *[]string) {
 func (x *Batch) Fill(v *View) (err error) {
 	from := max(x.From.Offset, 1)
 	x.Start, x.Records, x.Types = from, nil, v.Types
-	if x.Diverged, err = v.diverges(x.From); err != nil || x.Diverged || from > v.Next() {
+	if from > v.Next() {
+		x.Diverged = x.From.Time != 0 || v.rolledBack
+		return nil
+	}
+	if x.Diverged, err = v.diverges(x.From); err != nil || x.Diverged {
 		return err
 	}
 	if x.Start, err = v.Retained(v.Read, from, v.Now); err == nil && x.Start < min(x.To, v.Next()) {

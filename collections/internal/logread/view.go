@@ -20,6 +20,8 @@ type View struct {
 	// Read reads the parts. It fails with groups.ErrNoPart if a part has been removed since the view was taken.
 	Read  replica.PartReader
 	parts *groups.Parts
+	// rolledBack reports that the log may once have had items beyond its end.
+	rolledBack bool
 }
 
 // repairTimeout limits how long a read waits for a damaged part to be fetched from another member.
@@ -29,7 +31,7 @@ const repairTimeout = 10 * time.Second
 // of the state machine.
 func (v *View) Set(ctx context.Context, r *replica.Replica, parts *groups.Parts, now int64) {
 	v.LogView, v.Types, v.Now = r.Log().View(), r.Schema().Types, max(now, r.Applied().Time)
-	v.Read, v.parts = partReader(ctx, parts, repairTimeout), parts
+	v.Read, v.parts, v.rolledBack = partReader(ctx, parts, repairTimeout), parts, r.History().RolledBack()
 }
 
 // ReadBestEffort makes reads of a damaged part fail immediately.

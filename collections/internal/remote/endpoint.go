@@ -53,8 +53,9 @@ func (e *Endpoint) Announce() {
 	if len(e.sessions) == 0 {
 		return
 	}
-	m := &control{state: e.currentState()}
+	state := e.currentState()
 	for s := range e.sessions {
+		m := &control{state: state.forPeer(s.link.stream.PeerVersions())}
 		s.link.writer.Control(header{kind: frameState, session: s.id}.with(m))
 	}
 }
@@ -76,7 +77,7 @@ func (e *Endpoint) accept(s *serverSession, p proofs) {
 		e.sessions[s] = struct{}{}
 		e.metrics.Sessions.Add(1)
 		s.accepted.Store(true)
-		s.link.writer.Control(header{kind: frameAccept, session: s.id}.with(&control{proofs: p, state: e.state()}))
+		s.link.writer.Control(header{kind: frameAccept, session: s.id}.with(&control{proofs: p, state: e.state().forPeer(s.link.stream.PeerVersions())}))
 	}
 	e.mu.Unlock()
 	if draining {

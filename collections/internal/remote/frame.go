@@ -11,6 +11,7 @@ import (
 
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/handshake"
+	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/internal/wirefmt"
 )
 
@@ -75,6 +76,24 @@ type State struct {
 	Deduplicates bool
 	// Time is the group's time in Unix nanoseconds, or zero if it is unknown.
 	Time int64
+	// Restore is zero if the member runs a release before transport.VersionFormat6.
+	Restore RestorePoint
+}
+
+// RestorePoint describes the backup from which a history descends. It is zero if there is none.
+type RestorePoint struct {
+	// ID distinguishes restores, also those of the same backup.
+	ID uint64
+	// Version is the version of the last write in the backup.
+	Version uint64
+}
+
+// forPeer returns the state without the fields that a peer cannot decode.
+func (s State) forPeer(v transport.Versions) State {
+	if v.Max < transport.VersionFormat6 {
+		s.Restore = RestorePoint{}
+	}
+	return s
 }
 
 func (s *State) fields(c *wirefmt.Cursor) {
@@ -150,4 +169,8 @@ func (m *control) Fields(c *wirefmt.Cursor) {
 	m.state.fields(c)
 	c.Bool(&m.denied)
 	reasonField(c, &m.reason)
+	if r := &m.state.Restore; r.ID != 0 || !c.Writes() && c.Remaining() > 0 {
+		c.Fixed64(&r.ID)
+		wirefmt.Uint(c, &r.Version)
+	}
 }

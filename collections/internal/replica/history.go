@@ -21,6 +21,8 @@ type Fork struct {
 	Commands uint64
 	// Lossy reports that members may have seen writes up to that version that the descendant did not inherit.
 	Lossy bool
+	// Backup reports that the ancestor is a saved state.
+	Backup bool
 
 	name uint64
 }

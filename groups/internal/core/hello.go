@@ -141,6 +141,9 @@ func (h *hellos) condition() wire.Condition {
 	if h.r.disk.stalled() {
 		c |= wire.Stalled
 	}
+	if h.r.recoverer.stranded() {
+		c |= wire.Stranded
+	}
 	return c
 }
 

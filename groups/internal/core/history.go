@@ -305,6 +305,8 @@ const (
 	EventQuorumLost
 	// EventQuorumRestored reports that there is a quorum again.
 	EventQuorumRestored
+	// EventSuperseded reports that this member is discarding From, which had Commands commands, for a restored backup.
+	EventSuperseded
 )
 
 // Event is a change to the group's history that is reported to users.

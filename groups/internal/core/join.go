@@ -94,7 +94,7 @@ func (j *joiner) next() joinStep {
 	for _, peerID := range j.bonded() {
 		p := j.peers[peerID]
 		h := p.hello
-		if h == nil || j.hasEnded(h.HistoryID) {
+		if h == nil || j.hasEnded(h.HistoryID) || j.supersedes(h) {
 			silent = silent || h == nil && j.now < p.upSince+j.cfg.BootstrapDelay
 			continue
 		}
@@ -126,7 +126,7 @@ func (j *joiner) position() (before int) {
 	selfReluctant, me := j.rank(j.cfg.Self, uint8(j.cfg.Preference))
 	for _, peerID := range j.bonded() {
 		h := j.peers[peerID].hello
-		if h == nil || j.hasEnded(h.HistoryID) || h.Preference == member.Observer {
+		if h == nil || j.hasEnded(h.HistoryID) || j.supersedes(h) || h.Preference == member.Observer {
 			continue
 		}
 		if reluctant, hash := j.rank(peerID, h.Preference); compareRank(reluctant, hash, selfReluctant, me) < 0 {
@@ -298,7 +298,16 @@ func (r *Replica) SetObstacles(now time.Duration, list []Obstacle) {
 
 // blocks reports whether an obstacle prevents this member from bootstrapping a group or voting in a bootstrap.
 func (j *joiner) blocks(o Obstacle) bool {
-	return !j.cfg.BootstrapAlone && (o.Rejected || o.Discovery || genesis.Quorum(j.r.bootstrapper.expected()) == 1)
+	switch {
+	case j.cfg.BootstrapAlone:
+		return false
+	case o.Rejected || o.Discovery:
+		return true
+	case o.Listed && j.cfg.Restored: // the peer entry of a lost host
+		return false
+	default:
+		return genesis.Quorum(j.r.bootstrapper.expected()) == 1
+	}
 }
 
 // bootstrapBlocked reports whether this member must not bootstrap a group or vote in a bootstrap.

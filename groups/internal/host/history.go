@@ -76,6 +76,10 @@ func (l *loop) handleHistoryEvent(n *core.Event, state *transfer.FinalState) {
 			log.Info("the group continues without the members that have exited; no command is lost", "reason", n.Reason, "commands", n.Commands)
 		}
 		l.clearOutage()
+	case core.EventSuperseded:
+		l.log.Warn("the group was restored from a backup; this member discards its state, and the commands after the backup are lost", "from", ev.From, "commands", n.Commands)
+		l.clearOutage()
+		return // the reset emits an event
 	case core.EventQuorumLost:
 		ev.Kind = QuorumLost
 		l.state.update(func(s *State) { l.metrics.quorumLost.Set(oneIf(!s.Fenced)) })

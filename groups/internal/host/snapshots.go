@@ -265,7 +265,7 @@ func prepareSeed(cfg *GroupConfig, log logstore.Log) (hasBackup bool, err error)
 			return false, fmt.Errorf("groups: start %s from a backup: %w", cfg.label(), transfer.ErrNotSnapshotter)
 		}
 	}
-	cfg.Engine.HasSeed = cfg.StartFrom || backup != nil
+	cfg.Engine.HasSeed, cfg.Engine.Restored = cfg.StartFrom || backup != nil, backup != nil
 	return backup != nil, nil
 }
 

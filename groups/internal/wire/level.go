@@ -17,6 +17,7 @@ const (
 	Protected                                 // the sender's history is on disk and was bootstrapped by a quorum
 	TakesOlderSnapshots                       // the sender can install a snapshot from before its addition
 	HasWall                                   // the hello has the field Wall, and the sender understands AdvanceTime; added in level 3
+	Stranded                                  // the sender is a non-voter in memory that has lost all voters of its history
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.
