@@ -15,7 +15,7 @@ import (
 
 // stranded reports whether this member is a non-voter in memory that has neither a leader nor a bond to a voter.
 func (rc *recoverer) stranded() bool {
-	if rc.rn == nil || rc.cfg.Durable || rc.lead != 0 || rc.now-rc.r.leaderChangedAt < rc.cfg.ElectionTimeout {
+	if rc.rn == nil || rc.cfg.Durable || rc.joining() || rc.lead != 0 || rc.now-rc.r.leaderChangedAt < rc.cfg.ElectionTimeout {
 		return false
 	}
 	return !slices.ContainsFunc(rc.table.All(), func(row *member.Row) bool {
