@@ -94,6 +94,7 @@ var layers = []layer{
 	{62, "groups/internal/parts", "the immutable parts of a state, in the store or in memory"},
 	{64, "groups/internal/transfer", "snapshot transfer, outside the engine"},
 	{65, "groups/internal/host", "the driver that runs engines over bonds"},
+	{63, "groups/backup", "backups of all groups; package groups restores them"},
 	{66, "groups", "the typed API over the driver"},
 	{66, "streams/...", "independent of groups and functions"},
 	{66, "functions/...", "independent of groups and streams"},

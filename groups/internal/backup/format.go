@@ -12,6 +12,9 @@
 //
 // Each part is a frame with its key, size and hash, followed by frames with its content. A backup with parts has
 // format 2, which releases without parts reject. All other backups have format 1.
+//
+// An increment has its own magic string, and may name a part without its content, which another file then holds. Only
+// [Check], [IndexParts] and [Assemble] read increments.
 package backup
 
 import (
@@ -25,6 +28,7 @@ import (
 const (
 	magic           = "mosaik backup 1\n"
 	partsMagic      = "mosaik backup 2\n"
+	incrementMagic  = "mosaik delta v1\n"
 	checksumSize    = 16
 	frameHeaderSize = 1 + 4
 )
@@ -37,10 +41,11 @@ const (
 	kindEnd
 	kindPart
 	kindPartData
+	kindPartRef // a part without its content
 )
 
 // frameOrder gives the order in which the kinds of frames must appear.
-var frameOrder = map[byte]int{kindHeader: 1, kindPart: 2, kindPartData: 2, kindState: 3, kindCommands: 4, kindEnd: 5}
+var frameOrder = map[byte]int{kindHeader: 1, kindPart: 2, kindPartData: 2, kindPartRef: 2, kindState: 3, kindCommands: 4, kindEnd: 5}
 
 // Size limits of a frame's content, in bytes.
 const (
@@ -76,11 +81,24 @@ type Header struct {
 	Time      time.Time `json:"time,omitzero"`      // group time as of Index; zero if unknown
 	Timed     bool      `json:"timed,omitzero"`     // each call has a time
 
-	Parts int `json:"parts,omitzero"` // number of parts of the state
+	Parts     int           `json:"parts,omitzero"`     // number of parts of the state
+	Missing   []MissingPart `json:"missing,omitzero"`   // parts that were damaged, and are stored as empty parts
+	Increment bool          `json:"increment,omitzero"` // the file lacks the content of some parts
 
 	// From lists the ancestors of History, nearest first, or is nil if they are unknown. Only a backup with calls needs
 	// them.
 	From []Ancestor `json:"from,omitzero"`
+}
+
+// magic returns the magic string of a file with this header.
+func (h *Header) magic() string {
+	switch {
+	case h.Increment:
+		return incrementMagic
+	case h.Parts > 0:
+		return partsMagic
+	}
+	return magic
 }
 
 // Ancestor is a history from which another history descends.

@@ -14,8 +14,10 @@ func (w *Writer) WritePart(ref snap.PartRef, content func(io.Writer) error) erro
 	w.frame = wirefmt.Append(w.frame, &ref)
 	w.flushFrame(kindPart)
 	out := &partWriter{w: w}
-	if err := content(out); err != nil {
-		return err
+	if ref.Size > 0 { // an empty part may stand in for a damaged one
+		if err := content(out); err != nil {
+			return err
+		}
 	}
 	if out.size != ref.Size {
 		return fmt.Errorf("backup: part %s has %d bytes instead of %d", ref.Hash.Short(), out.size, ref.Size)
@@ -23,6 +25,13 @@ func (w *Writer) WritePart(ref snap.PartRef, content func(io.Writer) error) erro
 	if len(w.frame) > frameHeaderSize {
 		w.flushFrame(kindPartData)
 	}
+	return w.err
+}
+
+// WritePartRef appends a part without its content. The header must have Increment set.
+func (w *Writer) WritePartRef(ref snap.PartRef) error {
+	w.frame = wirefmt.Append(w.frame, &ref)
+	w.flushFrame(kindPartRef)
 	return w.err
 }
 
@@ -38,22 +47,29 @@ func (p *partWriter) Write(b []byte) (int, error) {
 }
 
 // ReadParts calls each for every part, in ascending order of keys. It must be called at most once, before Read and
-// Next. The content is valid only during the call, and is not compared with its hash.
+// Next. The content is valid only during the call, and is not compared with its hash. It is nil if an increment
+// only names the part.
 func (r *Reader) ReadParts(each func(ref snap.PartRef, content io.Reader) error) error {
 	r.partsRead = true
 	var last uint64
 	for n := 0; n < r.Header.Parts && r.err == nil; n++ {
 		var ref snap.PartRef
-		if r.kind != kindPart || wirefmt.Decode(r.rest, &ref) != nil || n > 0 && ref.Key <= last {
+		named := r.kind == kindPartRef && r.Header.Increment
+		if r.kind != kindPart && !named || wirefmt.Decode(r.rest, &ref) != nil || n > 0 && ref.Key <= last {
 			return r.fail(fmt.Sprintf("invalid part before byte %d", r.offset))
 		}
 		last, r.rest = ref.Key, nil
-		content := &partReader{r: r, missing: ref.Size}
+		var content io.Reader
+		if !named {
+			content = &partReader{r: r, missing: ref.Size}
+		}
 		if err := each(ref, content); err != nil {
 			return err
 		}
-		if _, err := io.Copy(io.Discard, content); err != nil {
-			return err
+		if !named {
+			if _, err := io.Copy(io.Discard, content); err != nil {
+				return err
+			}
 		}
 		r.nextFrame()
 	}

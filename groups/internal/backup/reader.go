@@ -33,9 +33,27 @@ type Reader struct {
 
 // NewReader reads the header of a backup. All errors of the Reader wrap [ErrFormat], except for I/O errors of src.
 func NewReader(src io.Reader) (*Reader, error) {
+	r, err := newReader(src)
+	if err == nil && r.Header.Increment {
+		return nil, r.fail("the file is one increment of a backup; use its whole directory")
+	}
+	return r, err
+}
+
+// ReadHeader reads the header of a backup or an increment. It reads ahead in src.
+func ReadHeader(src io.Reader) (*Header, error) {
+	r, err := newReader(src)
+	if err != nil {
+		return nil, err
+	}
+	return &r.Header, nil
+}
+
+// newReader is like NewReader but also accepts an increment.
+func newReader(src io.Reader) (*Reader, error) {
 	r := &Reader{src: src, hash: blake3.New()}
 	prefix := make([]byte, len(magic))
-	if n, err := io.ReadFull(src, prefix); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && string(prefix) != magic && string(prefix) != partsMagic {
+	if n, err := io.ReadFull(src, prefix); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || err == nil && !HasMagic(prefix) {
 		if v, ok := bytes.CutPrefix(prefix[:n], []byte("mosaik backup ")); ok && err == nil {
 			return nil, fmt.Errorf("%w: unsupported format %q; this release reads formats 1 and 2", ErrFormat, bytes.TrimSpace(v))
 		}
@@ -59,13 +77,19 @@ func NewReader(src io.Reader) (*Reader, error) {
 	if h.Index > maxIndex {
 		return nil, r.fail(fmt.Sprintf("command index %d is out of range", h.Index))
 	}
-	if h.Parts < 0 || h.Parts > 0 != (string(prefix) == partsMagic) {
+	if h.Parts < 0 || string(prefix) != h.magic() {
 		return nil, r.fail(fmt.Sprintf("invalid number of parts %d", h.Parts))
 	}
 	h.History, h.Commands = names.Clean(h.History), names.Line(h.Commands, maxCommandsSize) // both are printed to terminals
 	r.last = h.Index
 	r.nextFrame()
 	return r, r.err
+}
+
+// HasMagic reports whether data starts like a backup or an increment.
+func HasMagic(data []byte) bool {
+	prefix := string(data[:min(len(data), len(magic))])
+	return prefix == magic || prefix == partsMagic || prefix == incrementMagic
 }
 
 func (r *Reader) fail(reason string) error {

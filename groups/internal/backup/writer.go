@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/zeebo/blake3"
+
+	"github.com/mosaik-go/mosaik/id"
 )
 
 // Writer writes a backup. Call WritePart for each part, Write for the state, WriteCall for each call, and finally Close.
@@ -16,6 +18,7 @@ type Writer struct {
 	dst       io.Writer
 	hash      *blake3.Hasher
 	frame     []byte // the frame being built: a placeholder header and the content so far
+	size      int64  // bytes written to dst
 	last      uint64 // index of the last command
 	stateDone bool   // the state is complete
 	timed     bool
@@ -32,11 +35,7 @@ func NewWriter(dst io.Writer, h *Header) (*Writer, error) {
 	if len(b) > maxContentSize {
 		return nil, fmt.Errorf("backup: header too large (%d bytes)", len(b))
 	}
-	if h.Parts > 0 {
-		w.write([]byte(partsMagic))
-	} else {
-		w.write([]byte(magic))
-	}
+	w.write([]byte(h.magic()))
 	w.startFrame()
 	w.frame = append(w.frame, b...)
 	w.flushFrame(kindHeader)
@@ -46,6 +45,7 @@ func NewWriter(dst io.Writer, h *Header) (*Writer, error) {
 func (w *Writer) write(b []byte) {
 	if w.err == nil {
 		w.hash.Write(b)
+		w.size += int64(len(b))
 		_, w.err = w.dst.Write(b)
 	}
 }
@@ -117,6 +117,9 @@ func milliseconds(t time.Time) uint64 {
 
 // Last returns the index of the last command in the backup.
 func (w *Writer) Last() uint64 { return w.last }
+
+// Digest returns the size and the hash of the output so far.
+func (w *Writer) Digest() Digest { return Digest{w.size, id.ID(w.hash.Sum(nil))} }
 
 // Close writes the end frame, without which the backup is invalid. It does not close the underlying writer.
 func (w *Writer) Close() error {
