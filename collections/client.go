@@ -66,7 +66,7 @@ func openClient(net *mosaik.Network, k kind, o *options, pair, priorityPair type
 		collection: c, clients: clients, passive: o.passive, logger: c.newLogger(),
 		inFlight: make(chan struct{}, maxClientCalls),
 	}
-	c.backend, c.hooks = cl, &clients.shutdownHooks
+	c.backend, c.hooks, c.renewals = cl, &clients.shutdownHooks, &clients.renewals
 	o.warnIgnored(cl.logger, k, roleClient)
 	cl.slots.init()
 	cl.losses.enabled = !o.gateway
@@ -209,6 +209,8 @@ type clientService struct {
 	routers service.TaskGroup
 	// replicas is nil until the node opens a replica.
 	replicas atomic.Pointer[nodeService]
+	// renewals also serves the node's replicas.
+	renewals cursorRenewals
 
 	clientsMu sync.Mutex // guards clients
 	clients   map[id.ID]map[*client]struct{}

@@ -43,6 +43,7 @@ var wireErrors = []error{
 	ErrNotApplied, ErrOutcomeUnknown, groups.ErrOffline, groups.ErrOverloaded, groups.ErrTooLarge, groups.ErrUnsupportedByMember,
 	groups.ErrReplaced, ErrTypeMismatch, ErrQuotaExceeded, ErrQueueFull, ErrKeyReused, ErrResultDropped, ErrLost,
 	errMemberUnreachable, codec.ErrValue, groups.ErrPartDamaged, errBatchRejected, ErrSequenceForgotten, ErrSequenceMissing, errTooManySources,
+	ErrBatchOverlap, errOffsetReused,
 }
 
 // memberError is an error that a member has returned.

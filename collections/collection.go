@@ -53,8 +53,10 @@ type collection struct {
 	priorityTypes *types
 	instance      *instance
 	// hooks run when the network is closed.
-	hooks  *shutdownHooks
-	tracer *tracing.Tracer
+	hooks *shutdownHooks
+	// renewals is shared by all handles of the node.
+	renewals *cursorRenewals
+	tracer   *tracing.Tracer
 	// declared is set once the schema is known to contain the types of this handle.
 	declared atomic.Bool
 

@@ -12,7 +12,8 @@ import (
 )
 
 // Cursor is a named position that is stored in a [Log], so that a reader continues where it or its predecessor stopped. One
-// reader is active at a time. Others wait, and one of them takes over when the active reader stops or crashes.
+// reader is active at a time. Others wait, and one of them takes over when the active reader stops or crashes. Most
+// programs read with [Cursor.Run].
 //
 // The log creates the cursor at [Oldest] when it is first used, and keeps it until Delete. A cursor does not prevent retention
 // from removing items. Its methods are safe for concurrent use.

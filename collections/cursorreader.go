@@ -1,6 +1,7 @@
 package collections
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,7 +119,7 @@ func (c *cursor) send(ctx context.Context, op replica.Op) error {
 	}
 }
 
-// cursorReader is one call of [Cursor.Tail] that has acquired the cursor.
+// cursorReader is one call of [Cursor.Tail] or [Cursor.Run] that has acquired the cursor.
 type cursorReader struct {
 	cursor *cursor
 	ref    replica.CursorRef
@@ -130,7 +131,25 @@ type cursorReader struct {
 	renewed chan struct{}
 }
 
+// readFunc reads the items of a scan for the active reader. ctx is canceled when the reader stops.
+type readFunc func(ctx context.Context, r *cursorReader, s *logread.Scan) error
+
 func (c *cursor) tail(ctx context.Context, yield itemFunc) {
+	err := c.hold(ctx, func(ctx context.Context, r *cursorReader, s *logread.Scan) error {
+		var lost error
+		err := c.store.(*logCore).scan(ctx, s, true, func(item *rawItem, err error) bool {
+			item.reader, lost = r, r.awaitLease(ctx)
+			return lost == nil && yield(item, err)
+		})
+		return cmp.Or(lost, err)
+	})
+	if err != nil {
+		yield(new(rawItem), err)
+	}
+}
+
+// hold waits until the caller is the active reader, and calls read.
+func (c *cursor) hold(ctx context.Context, read readFunc) error {
 	l := c.store.(*logCore)
 	credential := leasing.ForGrant(l.coll.instance.access.Group, c.name, nil)
 	r := &cursorReader{cursor: c, ref: cursorRefOf(credential), renewed: make(chan struct{}, 1)}
@@ -144,17 +163,15 @@ func (c *cursor) tail(ctx context.Context, yield itemFunc) {
 	switch {
 	case err == nil:
 		r.ref = g.ref
-		err = r.run(ctx, g, yield)
+		err = r.run(ctx, g, read)
 	case maybeGranted:
 		r.release(ctx)
 	}
-	if err != nil {
-		yield(new(rawItem), err)
-	}
+	return err
 }
 
-// run delivers the items while it keeps the lease. It has released the lease when it returns.
-func (r *cursorReader) run(ctx context.Context, g *cursorGrant, yield itemFunc) (err error) {
+// run calls read while it keeps the lease. It has released the lease when it returns.
+func (r *cursorReader) run(ctx context.Context, g *cursorGrant, read readFunc) error {
 	l := r.cursor.store.(*logCore)
 	ctx, r.stop = context.WithCancelCause(ctx)
 	r.noteRenewal(g.sentAt)
@@ -172,20 +189,11 @@ func (r *cursorReader) run(ctx context.Context, g *cursorGrant, yield itemFunc) 
 	}
 	r.cursor.latest.Store(r)
 	renewing.Go(func() {
+		defer l.coll.renewals.add(r)()
 		remaining := func() (time.Duration, <-chan struct{}) { return r.remaining(), nil }
 		leasing.Keep(ctx, leasing.CursorSchedule(l.lease), leasing.Holder{Remaining: remaining, Sleep: backoff.SleepOrWake, Renew: r.renew})
 	})
-
-	s := logread.Scan{At: logread.AtOffset(g.offset), To: math.MaxUint64, FromOldest: g.fresh, Estimated: g.estimated}
-	var lost error
-	err = l.scan(ctx, &s, true, func(item *rawItem, err error) bool {
-		item.reader, lost = r, r.awaitLease(ctx)
-		return lost == nil && yield(item, err)
-	})
-	if lost != nil {
-		return lost
-	}
-	return err
+	return read(ctx, r, &logread.Scan{At: logread.AtOffset(g.offset), To: math.MaxUint64, FromOldest: g.fresh, Estimated: g.estimated})
 }
 
 // remaining returns how long no other reader can take over.
@@ -218,8 +226,13 @@ func (r *cursorReader) noteRenewal(sentAt time.Duration) {
 	}
 }
 
-// renew renews the lease with an empty commit.
+// renew renews the lease together with those of the node's other readers or, if that fails, with an empty commit.
 func (r *cursorReader) renew(ctx context.Context) leasing.Result {
+	before := r.deadline.Load()
+	r.cursor.store.(*logCore).coll.renewals.renew(ctx, r)
+	if r.deadline.Load() > before {
+		return leasing.Renewed
+	}
 	switch err := r.commit(ctx, 0); {
 	case errors.Is(err, ErrClosed) && !isTransient(err):
 		r.stop(ErrClosed)
@@ -271,7 +284,7 @@ func (l *logCore) addReader(r *cursorReader) bool {
 	return l.readers != nil
 }
 
-// releaseReaders ends the running calls of Cursor.Tail and releases their leases.
+// releaseReaders ends the readers and releases their leases.
 func (l *logCore) releaseReaders(ctx context.Context) {
 	l.mu.Lock()
 	readers := l.readers

@@ -3,8 +3,10 @@ package collections_test
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"log"
+	"maps"
 	"strings"
 	"time"
 
@@ -116,25 +118,24 @@ func ExampleLog_fileToLog() {
 	// 3 c
 }
 
-// The input's offset is the sequence number of its output, so an item that is delivered again appends nothing.
+// The first run fails before its commit. The second run has a larger batch, and appends only the output of the new line.
 func ExampleLog_logToLog() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example log to log")
 	defer net.Close()
 	lines := must(collections.NewLog[string](net, "lines", fastBootstrap))
 	words := must(collections.NewLog[string](net, "words", fastBootstrap))
-	must(lines.Append(ctx, "to be", "or not"))
 
-	for _, crashAt := range []uint64{1, 2} { // each run stops before a commit
-		cursor := lines.Cursor("split")
-		for line, err := range cursor.Tail(ctx) {
-			check(err)
-			must(words.AppendFrom(ctx, "lines", line.Offset, strings.Fields(line.Value)...))
-			if line.Offset == crashAt {
-				break
-			}
-			check(cursor.Commit(ctx, line))
+	split := func(ctx context.Context, batch []collections.Item[string]) error {
+		var output []string
+		for _, line := range batch {
+			output = append(output, strings.Fields(line.Value)...)
 		}
+		_, err := words.Append(collections.WithBatch(ctx, "split", batch), output...)
+		return err
+	}
+	for _, line := range []string{"to be", "or not"} {
+		runUntilCrash(lines.Cursor("split"), must(lines.Append(ctx, line)).Last, split)
 	}
 	printLog(words)
 	// Output:
@@ -144,7 +145,21 @@ func ExampleLog_logToLog() {
 	// 4 not
 }
 
-// The map remembers which offsets it has applied, so it is also the place from which a reader resumes.
+// runUntilCrash runs a stage until it has handled an offset, and ends it before the commit.
+func runUntilCrash[T any](cursor *collections.Cursor[T], offset uint64, handle func(context.Context, []collections.Item[T]) error) {
+	crash := errors.New("crash")
+	err := cursor.Run(context.Background(), func(ctx context.Context, batch []collections.Item[T]) error {
+		if err := handle(ctx, batch); err != nil || batch[len(batch)-1].Offset < offset {
+			return err
+		}
+		return crash
+	})
+	if err != crash {
+		log.Fatal(err)
+	}
+}
+
+// One atomic write counts all visits of a batch.
 func ExampleLog_logToMap() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example log to map")
@@ -152,14 +167,16 @@ func ExampleLog_logToMap() {
 	visits := must(collections.NewLog[string](net, "visits", fastBootstrap))
 	counts := must(collections.NewMap[string, int](net, "counts", fastBootstrap))
 
-	for range 2 {
-		must(visits.Append(ctx, "home", "home"))
-		last, _, err := counts.LastSequence(ctx, "visits")
-		check(err)
-		for visit, err := range visits.Read(ctx, collections.AtOffset(last+1), collections.Next()) {
-			check(err)
-			must(counts.Add(collections.WithSequenceAfter(ctx, "visits", visit.Offset-1, visit.Offset), visit.Value, 1))
+	count := func(ctx context.Context, batch []collections.Item[string]) error {
+		pages := make(map[string]int)
+		for _, visit := range batch {
+			pages[visit.Value]++
 		}
+		_, err := counts.Apply(collections.WithBatch(ctx, "count", batch), collections.MapWrite[string, int]{Add: pages})
+		return err
+	}
+	for range 2 {
+		runUntilCrash(visits.Cursor("count"), must(visits.Append(ctx, "home", "home")).Last, count)
 	}
 	fmt.Println(counts.Get("home"))
 	// Output: 4 true
@@ -168,56 +185,58 @@ func ExampleLog_logToMap() {
 // ledger is a state machine that turns deposits into balances.
 type ledger struct {
 	balance int
-	// offset identifies the latest deposit, and output is what that deposit produced.
-	offset uint64
-	output []int
+	// last is the offset of the latest deposit, and output holds the balance after each deposit that may be uncommitted.
+	last   uint64
+	output map[uint64]int
 }
 
-type deposit struct {
-	Offset uint64
-	Amount int
+// deposits is a batch of amounts, which have the offsets from First on.
+type deposits struct {
+	First   uint64
+	Amounts []int
 }
+
+func newLedger() *ledger { return &ledger{output: make(map[uint64]int)} }
 
 func (*ledger) Signature() id.ID     { return id.Of("ledger v1") }
 func (*ledger) Query(struct{}) []int { return nil }
 
-// Apply applies each offset once. It repeats the latest output, which a crashed reader may not have appended.
-func (l *ledger) Apply(_ groups.ApplyContext, d deposit) []int {
-	if d.Offset > l.offset {
-		l.balance += d.Amount
-		l.offset, l.output = d.Offset, []int{l.balance}
+// Apply applies each offset once. It repeats the output that a crashed reader may not have appended.
+func (l *ledger) Apply(_ groups.ApplyContext, d deposits) (output []int) {
+	maps.DeleteFunc(l.output, func(offset uint64, _ int) bool { return offset < d.First })
+	for i, amount := range d.Amounts {
+		offset := d.First + uint64(i)
+		if offset > l.last {
+			l.balance += amount
+			l.last, l.output[offset] = offset, l.balance
+		}
+		output = append(output, l.output[offset])
 	}
-	if d.Offset < l.offset {
-		return nil
-	}
-	return l.output
+	return output
 }
 
 func ExampleLog_logToStateMachineToLog() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example log to state machine")
 	defer net.Close()
-	deposits := must(collections.NewLog[int](net, "deposits", fastBootstrap))
+	amounts := must(collections.NewLog[int](net, "deposits", fastBootstrap))
 	balances := must(collections.NewLog[int](net, "balances", fastBootstrap))
-	engine := must(groups.Join(net, groups.KeyFrom("a long secret"), func() *ledger { return new(ledger) },
+	engine := must(groups.Join(net, groups.KeyFrom("a long secret"), newLedger,
 		groups.WithConsensus(groups.Consensus{BootstrapDelay: 100 * time.Millisecond})))
-	must(deposits.Append(ctx, 10, 5, 1))
 
-	for _, crashAt := range []uint64{2, 0} { // the first run stops between the two writes
-		cursor := deposits.Cursor("ledger")
-		for item, err := range cursor.Tail(ctx) {
-			check(err)
-			output := must(engine.Execute(ctx, deposit{item.Offset, item.Value})).Value
-			if item.Offset == crashAt {
-				break
-			}
-			must(balances.AppendFrom(ctx, "ledger", item.Offset, output...))
-			check(cursor.Commit(ctx, item))
-			if item.Offset == 3 {
-				break
-			}
+	book := func(ctx context.Context, batch []collections.Item[int]) error {
+		d := deposits{First: batch[0].Offset}
+		for _, item := range batch {
+			d.Amounts = append(d.Amounts, item.Value)
 		}
+		output, err := engine.Execute(ctx, d)
+		if err == nil {
+			_, err = balances.Append(collections.WithBatch(ctx, "ledger", batch), output.Value...)
+		}
+		return err
 	}
+	runUntilCrash(amounts.Cursor("ledger"), must(amounts.Append(ctx, 10, 5)).Last, book)
+	runUntilCrash(amounts.Cursor("ledger"), must(amounts.Append(ctx, 1)).Last, book)
 	printLog(balances)
 	// Output:
 	// 1 10

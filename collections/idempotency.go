@@ -61,7 +61,7 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 
 // WithSequence returns a context with which a write or a transaction takes effect at most once, without a time limit.
 // The collection accepts each sequence number of a source once, in any order. Use it for a producer that numbers its input,
-// such as the lines of a file or the items of a [Cursor]. Workers use [LogJob.ExactlyOnce] instead.
+// such as the lines of a file. The handler of [Cursor.Run] uses [WithBatch] instead, and workers use [LogJob.ExactlyOnce].
 //
 // A write whose number was already accepted has no effect, returns no error and sets Outcome.Duplicate. If that number is the
 // source's highest, the write returns the first outcome. Otherwise only Version and Duplicate are meaningful. A write that
@@ -107,9 +107,10 @@ type writeID struct {
 	mode     replica.IdentityMode
 	name     string
 	sequence uint64
-	// after and item are the fields of replica.Identity.
+	// after, item and batch are the fields of replica.Identity.
 	after uint64
 	item  *replica.ItemMark
+	batch *replica.BatchMark
 	// fingerprint replaces the digest of the request, unless it is nil; see package fingerprint.
 	fingerprint *uint64
 	// tentative sets replica.Identity.Tentative; see fingerprint.Tentative.
@@ -160,7 +161,7 @@ func (id *writeID) identity(request *replica.Command, step uint64) *replica.Iden
 	if id == nil {
 		return nil
 	}
-	o := &replica.Identity{Mode: id.mode, ID: replica.NewRecordID(id.mode, id.name, step), Sequence: id.sequence, Tentative: id.tentative}
+	o := &replica.Identity{Mode: id.mode, ID: replica.NewRecordID(id.mode, id.name, step), Sequence: id.sequence, Tentative: id.tentative, Batch: id.batch}
 	switch {
 	case id.mode == replica.BySource && step == 0:
 		o.Name, o.After, o.Item = id.name, id.after, id.item
@@ -205,6 +206,10 @@ func deduplicationError(res *replica.Result) error {
 		return ErrSequenceForgotten
 	case replica.Missing:
 		return ErrSequenceMissing
+	case replica.Overlap:
+		return ErrBatchOverlap
+	case replica.Reused:
+		return errOffsetReused
 	default:
 		return nil
 	}

@@ -44,7 +44,7 @@ type logCore struct {
 	// nodeName identifies this node as the reader of a cursor.
 	nodeName string
 	clock    *monotime.Clock // measures the leases of cursors
-	// lease is the lease time of Cursor.Tail.
+	// lease is the lease time of Cursor.Tail and Cursor.Run.
 	lease time.Duration
 
 	// retention holds the handle's options, and retentionStored is set once they are in effect. retentionSem serializes the
@@ -57,7 +57,7 @@ type logCore struct {
 	unregister func()
 	// mu guards readers.
 	mu sync.Mutex
-	// readers holds the running calls of Cursor.Tail. It is nil once the handle is closed.
+	// readers holds the active readers of cursors. It is nil once the handle is closed.
 	readers map[*cursorReader]struct{}
 }
 

@@ -77,7 +77,7 @@ func decodeText(text string, m wirefmt.Message) bool {
 	return err == nil && wirefmt.Decode(encoded, m) == nil
 }
 
-// identifiesItem reports whether ctx is the result of ExactlyOnce.
+// identifiesItem reports whether ctx is the result of ExactlyOnce or WithBatch.
 func identifiesItem(ctx context.Context) bool {
 	_, ok := ctx.Value(writeIDKey{}).(writeIDFunc)
 	return ok

@@ -11,7 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// rawItem is an item whose value is not decoded yet. It is valid only during the call that receives it.
+// rawItem is an item whose value is not decoded yet. A function that receives a pointer to it must copy it to
+// keep it.
 type rawItem struct {
 	offset uint64
 	time   time.Time
@@ -132,50 +133,51 @@ func (l *logCore) tail(ctx context.Context, from Position, yield itemFunc) {
 
 // scan delivers the items of a scan. With follow, it waits through outages. It returns nil at the end of the range or if yield
 // returns false.
-func (l *logCore) scan(ctx context.Context, s *logread.Scan, follow bool, yield itemFunc) error {
+func (l *logCore) scan(ctx context.Context, s *logread.Scan, follow bool, yield itemFunc) (err error) {
+	for more := true; more && !s.Done(); {
+		more, err = l.scanBatch(ctx, s, follow, yield)
+	}
+	return err
+}
+
+// scanBatch is like scan for the items of one read. It reports whether the scan can continue.
+func (l *logCore) scanBatch(ctx context.Context, s *logread.Scan, follow bool, yield itemFunc) (more bool, err error) {
 	mode := callPoll
 	if !follow && isStale(ctx) {
 		mode = callStale
 	}
-	for !s.Done() {
-		x := &logRead{s.Next()}
-		fetch := func() error {
-			if err := l.call(ctx, x, mode); err != nil || len(x.Records) == 0 {
-				return err
-			}
-			return l.role.prepare(ctx)
-		}
-		var err error
-		if follow {
-			err = l.persist(ctx, fetch)
-		} else {
-			err = fetch()
-		}
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case err != nil:
-			return err
-		case x.Diverged:
-			return ErrHistoryChanged
-		}
-		loss := s.Skip(&x.Batch)
-		if loss.Count > 0 && !yield(&rawItem{offset: loss.Last}, &TrimmedError{Lost: loss.Count, Oldest: x.Start, Estimated: loss.Estimated}) {
-			return nil
-		}
-		var raw rawItem
-		more, err := s.Deliver(ctx, &x.Batch, func(r *replica.Record, newRecord bool, offset uint64, value []byte) bool {
-			if newRecord {
-				l.describeRecord(&raw, r, x.Types)
-			}
-			raw.offset, raw.value = offset, value
-			return yield(&raw, nil)
-		})
-		if !more {
+	x := &logRead{s.Next()}
+	fetch := func() error {
+		if err := l.call(ctx, x, mode); err != nil || len(x.Records) == 0 {
 			return err
 		}
+		return l.role.prepare(ctx)
 	}
-	return nil
+	if follow {
+		err = l.persist(ctx, fetch)
+	} else {
+		err = fetch()
+	}
+	switch {
+	case ctx.Err() != nil:
+		return false, context.Cause(ctx)
+	case err != nil:
+		return false, err
+	case x.Diverged:
+		return false, ErrHistoryChanged
+	}
+	loss := s.Skip(&x.Batch)
+	if loss.Count > 0 && !yield(&rawItem{offset: loss.Last}, &TrimmedError{Lost: loss.Count, Oldest: x.Start, Estimated: loss.Estimated}) {
+		return false, nil
+	}
+	var raw rawItem
+	return s.Deliver(ctx, &x.Batch, func(r *replica.Record, newRecord bool, offset uint64, value []byte) bool {
+		if newRecord {
+			l.describeRecord(&raw, r, x.Types)
+		}
+		raw.offset, raw.value = offset, value
+		return yield(&raw, nil)
+	})
 }
 
 // persist calls try until it succeeds, or fails for another reason than an outage.

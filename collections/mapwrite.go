@@ -1,7 +1,9 @@
 package collections
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
@@ -13,6 +15,9 @@ type MapWrite[K comparable, V any] struct {
 	If     []Condition[K, V]
 	Put    []MapPut[K, V]
 	Delete []K
+	// Add holds numbers to add to the values of keys, as in [Map.Add]. If one sum fails, the whole write fails. A write with Add
+	// fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
+	Add map[K]V
 }
 
 // Condition requires that a key has a value or, if Absent is set, that the key is missing.
@@ -29,9 +34,9 @@ type MapPut[K comparable, V any] struct {
 	TTL   time.Duration
 }
 
-// Apply performs the puts and then the deletes of w in one atomic write, if all of its conditions hold. OK reports whether
-// they did; if not, Outcome.Value is the key of the first condition that failed. Values are compared by their encodings.
-// The keys and values of w are limited to 1 MiB together.
+// Apply performs the adds, then the puts and then the deletes of w in one atomic write, if all of its conditions hold. OK
+// reports whether they did; if not, Outcome.Value is the key of the first condition that failed. Values are compared by their
+// encodings. The keys and values of w are limited to 1 MiB together.
 func (m *Map[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (Outcome[K], error) {
 	conditions := make([]condition, len(w.If))
 	for i := range w.If {
@@ -40,7 +45,10 @@ func (m *Map[K, V]) Apply(ctx context.Context, w MapWrite[K, V]) (Outcome[K], er
 			conditions[i].value = &w.If[i].Value
 		}
 	}
-	requests := make([]request, 0, len(w.Put)+len(w.Delete))
+	requests := make([]request, 0, len(w.Add)+len(w.Put)+len(w.Delete))
+	for key, n := range w.Add {
+		requests = append(requests, request{act: replica.Add, key: &key, value: &n})
+	}
 	for i := range w.Put {
 		p := &w.Put[i]
 		requests = append(requests, request{act: replica.Put, key: &p.Key, value: &p.Value, ttl: ttlOf([]PutOption{TTL(p.TTL)})})
@@ -72,7 +80,7 @@ func (c *collection) writeAll(ctx context.Context, conditions []condition, reque
 			return out, c.reject(groups.ErrTooLarge)
 		}
 	}
-	cmd := c.command(ops...)
+	cmd := c.command(c.withCheckedAdds(ops)...)
 	for _, cond := range conditions {
 		key, value, err := c.types.encode(cond.key, cond.value)
 		if err != nil {
@@ -89,10 +97,27 @@ func (c *collection) writeAll(ctx context.Context, conditions []condition, reque
 		cmd.If = append(cmd.If, check)
 	}
 	res, version, err := c.applyChecked(ctx, cmd)
+	if err == nil {
+		err = c.sumError(res.Problem)
+	}
 	if err == nil && res.Conflicted() {
 		_ = c.types.decodeKey(res.Key, failedKey) // the handle has encoded this key
 	}
 	out = res.outcome(version)
 	out.OK = err == nil && !res.Conflicted()
 	return out, err
+}
+
+// withCheckedAdds makes the Add operations at the start of ops atomic, if there are any. It sorts them, so that a repetition with
+// an idempotency key is the same request.
+func (c *collection) withCheckedAdds(ops []replica.Op) []replica.Op {
+	n, limit := 0, c.types.goType()
+	for ; n < len(ops) && ops[n].Act == replica.Add; n++ {
+		ops[n].To = limit
+	}
+	if n == 0 {
+		return ops
+	}
+	slices.SortFunc(ops[:n], func(a, b replica.Op) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Value, b.Value)) })
+	return slices.Insert(ops, 0, replica.Op{Act: replica.CheckAdds})
 }

@@ -66,7 +66,7 @@ func openMember(net *mosaik.Network, k kind, o *options, reader bool, pair, prio
 		return nil, c.openError(err)
 	}
 	c.service.register(c.instance, c.group.ID())
-	c.hooks = &c.service.shutdownHooks
+	c.hooks, c.renewals = &c.service.shutdownHooks, &c.service.clients.renewals
 	if p := groups.PreferenceOf(o.groups...); votes && p != groups.Observer && c.instance.observer.CompareAndSwap(true, false) {
 		_ = c.group.SetPreference(p) // fails only if the group has stopped, which later calls report
 	}

@@ -195,6 +195,8 @@ func adaptToMember(x exchange, version uint8) error {
 		}
 	case *turnExchange:
 		return adapt(&x.command)
+	case *recordedExchange:
+		return adapt(&replica.Command{Identity: &replica.Identity{Batch: x.identity.Batch}})
 	case *sourcesExchange, *logItemMark:
 		if !supported {
 			return errEarlierMember

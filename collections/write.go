@@ -150,7 +150,7 @@ func (c *collection) applyChecked(ctx context.Context, cmd replica.Command) (*re
 		return new(result), 0, err
 	}
 	cmd.Identity = id.identity(&cmd, 0)
-	if cmd.Identity != nil && cmd.Identity.Item == nil { // such a failure must not be recorded
+	if cmd.Identity != nil && cmd.Identity.Item == nil && cmd.Identity.Batch == nil { // such a failure must not be recorded
 		cmd.Identity.Tentative = true // a client cannot tell whether values have several forms
 		identity := cmd.Identity
 		c.backend.inspect(func(m *stateMachine) {

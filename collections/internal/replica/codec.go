@@ -138,7 +138,7 @@ func (c commandCodec) Decode(src []byte, v *Command) error {
 	if err := wirefmt.Decode(src[start:end], identity); err != nil {
 		return err
 	}
-	if identity.Item != nil {
+	if identity.Item != nil || identity.Batch != nil {
 		return wirefmt.ErrMalformed
 	}
 	err := c.decodeBody(src[:start], v)

@@ -218,6 +218,8 @@ const (
 	Forgotten               // the source cannot tell whether it has accepted the sequence number
 	Missing                 // the source has not accepted Identity.After
 	TooManyGaps             // there is no room for the offsets of unfinished items
+	Overlap                 // the source has accepted only some of the numbers of Identity.Batch
+	Reused                  // the source has accepted the number of Identity.Batch for an earlier item
 )
 
 // Result is the result of a command. For a command with several operations, only the counts are meaningful.

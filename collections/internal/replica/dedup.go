@@ -195,6 +195,9 @@ func (t *dedupTable) oldest(index *btree.Map[string, struct{}]) record {
 // the command must be recorded otherwise.
 func (t *dedupTable) judge(o *Identity) (_ *Identity, _ Result, decided bool) {
 	o, problem := t.resolve(o)
+	if o.Batch != nil {
+		problem = t.checkBatch(o)
+	}
 	if o.After != 0 && !t.accepted.contains(o.ID, o.After) && !t.forgotten.contains(o.ID, o.After) {
 		problem = Missing
 	}
@@ -257,7 +260,7 @@ func (t *dedupTable) makeRoom(o *Identity, now int64) Problem {
 func (t *dedupTable) add(o *Identity, at LogPosition, res *Result) {
 	rec := record{o.ID, o.Mode, o.Sequence, o.Digest, at, *res}
 	if o.Mode != ByKey {
-		overLimit := t.accepted.add(o.ID, o.Sequence)
+		overLimit := t.accept(o)
 		if overLimit {
 			t.limitGaps(o)
 		}

@@ -73,6 +73,9 @@ func (r *Replica) raiseFormat(f Format) {
 
 // NeededFormat returns the format without which the command cannot be executed.
 func (c *Command) NeededFormat() Format {
+	if c.Identity != nil && c.Identity.Batch != nil || len(c.Do) > 0 && c.Do[0].Act == CheckAdds {
+		return Format6
+	}
 	if c.Identity != nil && (c.Identity.Item != nil || c.Identity.After != 0) || len(c.Do) > 0 && c.Do[0].Act == DeleteSource {
 		return Format5
 	}

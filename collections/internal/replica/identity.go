@@ -25,8 +25,9 @@ const (
 
 	numIdentityModes
 
-	// byItem is the encoded mode of a BySource with an Item.
-	byItem IdentityMode = 4
+	// byItem and byBatch are the encoded modes of a BySource with an Item and with a Batch.
+	byItem  IdentityMode = 4
+	byBatch IdentityMode = 5
 )
 
 // RecordID identifies a key, a slot or a source within a collection.
@@ -64,21 +65,28 @@ type Identity struct {
 	After uint64
 	// Item is set if Sequence is an offset in a worker group. The source then follows from Name and Item instead of ID.
 	Item *ItemMark
+	// Batch is set if Sequence is the last of several numbers. It needs Format6, and excludes Item.
+	Batch *BatchMark
 }
 
-// Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item is set.
+// Fields implements [wirefmt.Message]. It covers what a lookup needs, which earlier releases can read unless Item or Batch is
+// set.
 func (o *Identity) Fields(c *wirefmt.Cursor) {
 	mode := o.Mode
 	if o.Item != nil {
 		mode = byItem
+	} else if o.Batch != nil {
+		mode = byBatch
 	}
 	wirefmt.Byte(c, &mode)
 	switch {
-	case mode > byItem:
+	case mode > byBatch:
 		c.Fail("invalid deduplication mode %d", mode)
 	case c.Writes():
 	case mode == byItem:
 		o.Mode, o.Item = BySource, new(ItemMark)
+	case mode == byBatch:
+		o.Mode, o.Batch = BySource, new(BatchMark)
 	default:
 		o.Mode = mode
 	}
@@ -91,6 +99,9 @@ func (o *Identity) Fields(c *wirefmt.Cursor) {
 	wirefmt.Uint(c, &o.Digest)
 	c.Bool(&o.Tentative)
 	c.Bool(&o.Echo)
+	if o.Batch != nil {
+		o.batchFields(c)
+	}
 }
 
 // RequestDigest returns a value for [Identity.Digest] that covers the checks and operations of a command. It omits the TTL
@@ -126,12 +137,13 @@ func (c *Command) RequestDigest() uint64 {
 
 // isFinal reports whether res is the result that repetitions of the command must receive. A slot records every result,
 // so that a delayed copy of a rejected command cannot take effect later. A key or a sequence number of a source stays
-// unused after a rejection that the caller sees as an error. An item stays unused until a write has taken effect.
+// unused after a rejection that the caller sees as an error. An item or a batch stays unused until a write has taken
+// effect.
 func (c *Command) isFinal(res *Result) bool {
 	switch o := c.Identity; {
 	case o.Mode == BySlot:
 		return res.Problem != UnknownTypes // the sender declares the types and repeats the command
-	case o.Tentative, o.Item != nil:
+	case o.Tentative, o.Item != nil, o.Batch != nil:
 		claims := len(c.Do) > 0 && (c.Do[0].Act == Claim || c.Do[0].Act == Grant || c.Do[0].Act == ClaimItems)
 		return res.Problem == None && (!claims || res.Token != 0)
 	default:

@@ -47,6 +47,7 @@ func (l *Log) applyCursorOp(r *Replica, op *operation, res *Result) {
 		res.Token, res.Turn, res.Evicted = c.Next, r.history.Of(r.applied.Version), c.Estimated
 	case CommitCursor:
 		res.Problem = l.commit(r, op, &c, isReader)
+		reportRenewal(op, res)
 		if res.Problem != None {
 			return
 		}

@@ -257,6 +257,10 @@ func (r *Replica) execute(c *Command) Result {
 			if !r.configure(c.Identity) {
 				return Result{Problem: Duplicate}
 			}
+		case CheckAdds:
+			if problem := r.checkAdds(c.Do[i+1:], typ); problem != None {
+				return Result{Problem: problem}
+			}
 		case SetCapacity:
 			r.setCapacity()
 		case DeleteSource:

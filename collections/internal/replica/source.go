@@ -66,7 +66,7 @@ func (m *ItemMark) Fields(c *wirefmt.Cursor) {
 // sourceInfo is what Format5 stores for a source in addition to its record.
 type sourceInfo struct {
 	name string
-	// latest is the latest time of an item that the source has accepted.
+	// latest is the latest time of an item that the source has accepted; see also noteBatchTime.
 	latest int64
 }
 
@@ -134,6 +134,9 @@ func (t *dedupTable) noteSource(o *Identity) {
 	}
 	if !known || o.Item != nil {
 		t.sources.Set(string(o.ID[:]), s)
+	}
+	if o.Item == nil && (o.Batch != nil || s.latest != 0) {
+		t.noteBatchTime(o)
 	}
 }
 

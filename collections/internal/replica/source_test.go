@@ -14,12 +14,13 @@ import (
 	"github.com/mosaik-go/mosaik/internal/testutil/tier"
 )
 
-// write applies a Put with a source in Format5, after encoding and decoding it.
+// write applies a Put with a source in at least Format5, after encoding and decoding it.
 func (d *dedupTest) write(t *testing.T, o Identity) Result {
 	t.Helper()
 	o.Mode, o.ID = BySource, NewRecordID(BySource, o.Name, 0)
 	sent := NewCommand(d.typ, Op{Act: Put, Key: "k"})
 	sent.Identity, sent.Format = &o, Format5
+	sent.Format = max(sent.Format, sent.NeededFormat())
 	var cmd Command
 	encoded, _ := Codec().Append(nil, &sent)
 	if err := Codec().Decode(encoded, &cmd); err != nil {
@@ -50,7 +51,7 @@ func verdict(res Result) string {
 	case res.Problem == None:
 		return "applied"
 	default:
-		return map[Problem]string{Forgotten: "forgotten", Missing: "missing"}[res.Problem]
+		return map[Problem]string{Forgotten: "forgotten", Missing: "missing", Overlap: "overlap", Reused: "reused"}[res.Problem]
 	}
 }
 

@@ -72,22 +72,9 @@ func Sum(typ, a, b, limit string) (string, Problem) {
 // add adds a number to the value of a row and keeps its expiry. The result has the sum or, on failure, the existing
 // value.
 func (t *Table) add(r *Replica, op *operation, typ uint16, res *Result) {
-	old, had := t.cell(op.key)
-	own, data := r.schema.Type(typ), old.Data
-	res.OK, res.Value = had, old.Value
-	if had && old.Type != typ {
-		var err error
-		if data, err = ConvertValue(r.schema.Type(old.Type), data, own); err != nil {
-			res.Problem = Undecodable
-			return
-		}
-	}
-	if own == jsonvalue.Type && !r.Deduplicates() { // as in earlier releases
-		res.Problem = NotNumbers
-		return
-	}
-	next := cell{Value{"", typ}, old.expires}
-	next.Data, res.Problem = Sum(own, data, op.value, op.to)
+	next, had := t.cell(op.key)
+	res.OK, res.Value = had, next.Value
+	next.Value, res.Problem = r.sum(next.Value, op, typ)
 	if res.Problem != None {
 		return
 	}
@@ -96,4 +83,38 @@ func (t *Table) add(r *Replica, op *operation, typ uint16, res *Result) {
 	}
 	t.set(r, op.key, next, res)
 	res.Value = next.Value
+}
+
+// sum returns the value that an Add makes of a row's value, which is zero for a missing row.
+func (r *Replica) sum(old Value, op *operation, typ uint16) (Value, Problem) {
+	own, data := r.schema.Type(typ), old.Data
+	if old.Type != 0 && old.Type != typ {
+		var err error
+		if data, err = ConvertValue(r.schema.Type(old.Type), data, own); err != nil {
+			return Value{}, Undecodable
+		}
+	}
+	if own == jsonvalue.Type && !r.Deduplicates() { // as in earlier releases
+		return Value{}, NotNumbers
+	}
+	data, problem := Sum(own, data, op.value, op.to)
+	return Value{data, typ}, problem
+}
+
+// CheckAdds is the first operation of a command that continues with Add operations. It fails the whole command if one of them
+// would fail. It needs Format6. The number is stored in logs and must not change.
+const CheckAdds Action = 83
+
+// checkAdds executes a CheckAdds for the operations that follow it.
+func (r *Replica) checkAdds(ops []Op, typ uint16) (problem Problem) {
+	sums := make(map[string]Value)
+	for i := 0; i < len(ops) && ops[i].Act == Add && problem == None; i++ {
+		op := ops[i].plain()
+		old, repeated := sums[op.key]
+		if !repeated {
+			old, _ = r.rows.has(op.key)
+		}
+		sums[op.key], problem = r.sum(old, &op, typ)
+	}
+	return problem
 }

@@ -1,0 +1,40 @@
+package replica
+
+// The result of a command describes only its last operation. To renew many leases with one command, each CommitCursor therefore
+// adds its own outcome to the result. Earlier releases execute the same operations, and report nothing. No record of the result
+// is kept, so the states of all releases stay equal.
+
+// The outcomes of a renewal.
+const (
+	renewalFailed    = '-'
+	renewalSucceeded = '+'
+)
+
+// reportMark is the Op.To of a CommitCursor that reports its outcome.
+const reportMark = "report"
+
+// RenewCursorsCommand returns a command that renews the leases of readers. It is safe to repeat.
+func RenewCursorsCommand(readers []CursorRef) Command {
+	ops := make([]Op, len(readers))
+	for i, c := range readers {
+		ops[i] = CommitCursorOp(c, 0, 0)
+		ops[i].To = reportMark
+	}
+	cmd := NewCommand(0, ops...)
+	cmd.Identity = &Identity{Mode: ActivateOnly} // keeps a client from using a slot, which would record the result
+	return cmd
+}
+
+// Renewed reports whether the result of a [RenewCursorsCommand] confirms the renewal for the reader with an index.
+func (r *Result) Renewed(i int) bool { return i < len(r.Key) && r.Key[i] == renewalSucceeded }
+
+// reportRenewal adds the outcome of a CommitCursor to the result, if the operation asks for that.
+func reportRenewal(op *operation, res *Result) {
+	switch {
+	case op.to != reportMark:
+	case res.Problem == None:
+		res.Key += string(renewalSucceeded)
+	default:
+		res.Key += string(renewalFailed)
+	}
+}
