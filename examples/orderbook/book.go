@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/mosaik-go/mosaik/groups"
@@ -22,37 +23,36 @@ type Fill struct {
 	Price, Amount int64
 }
 
-// command places the order that has an offset in the log of orders.
+// command places a batch of orders, which have the offsets from First on in the log of orders.
 type command struct {
-	Offset uint64
-	Order  Order
+	First  uint64
+	Orders []Order
 }
 
 // book is the state machine of the matching engine.
 type book struct {
-	bids, asks []Order // resting orders, by price-time priority
-	// offset and fills describe the latest order. A matcher that takes over may place that order again.
-	offset uint64
-	fills  []Fill
+	bids, asks []Order           // resting orders, by price-time priority
+	last       uint64            // offset of the latest order
+	recent     map[uint64][]Fill // fills of the uncommitted orders, which a matcher that takes over needs again
 }
 
-func newBook() *book { return new(book) }
+func newBook() *book { return &book{recent: make(map[uint64][]Fill)} }
 
-func (*book) Signature() id.ID { return id.Of("example order book v2") }
+func (*book) Signature() id.ID      { return id.Of("example order book v3") }
+func (*book) Query(struct{}) []Fill { return nil }
 
-// Apply implements groups.Machine. It returns the order's fills, unless a later order has been placed.
-func (b *book) Apply(_ groups.ApplyContext, c command) []Fill {
-	switch {
-	case c.Offset < b.offset:
-		return nil
-	case c.Offset > b.offset:
-		b.offset, b.fills = c.Offset, b.place(c.Order)
+// Apply implements groups.Machine. It places each order once, and returns the fills of the whole batch.
+func (b *book) Apply(_ groups.ApplyContext, c command) (fills []Fill) {
+	maps.DeleteFunc(b.recent, func(offset uint64, _ []Fill) bool { return offset < c.First })
+	for i, o := range c.Orders {
+		offset := c.First + uint64(i)
+		if offset > b.last {
+			b.last, b.recent[offset] = offset, b.place(o)
+		}
+		fills = append(fills, b.recent[offset]...)
 	}
-	return b.fills
+	return fills
 }
-
-// Query implements groups.Machine. It returns the fills of the latest order.
-func (b *book) Query(struct{}) []Fill { return b.fills }
 
 // place matches an order against the opposite side while the prices cross, and adds the remainder to the book.
 func (b *book) place(o Order) (fills []Fill) {
