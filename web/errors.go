@@ -42,6 +42,8 @@ type problem struct {
 	// tell whether it has applied the write.
 	SequenceMissing   bool `json:"sequence_missing,omitempty"`
 	SequenceForgotten bool `json:"sequence_forgotten,omitempty"`
+	// BatchOverlap is set if a collection has accepted only some offsets of a batch. The client must split the batch.
+	BatchOverlap bool `json:"batch_overlap,omitempty"`
 
 	final bool // if the collection stores the idempotency key, every repetition of the request fails in the same way
 

@@ -69,7 +69,7 @@ var fromParam = param{"from", stringParam, "Position of the first item: " + posi
 const maxLogPageBytes = 4 << 20
 
 func logRoutes() []*route {
-	appending := []param{sourceParam, sequenceParam, previousParam, itemParam, stepParam, timeoutParam}
+	appending := slices.Concat([]param{sequenceParam, previousParam}, itemParams, []param{timeoutParam})
 	return slices.Concat([]*route{
 		logKind.listRoute(),
 		{method: "GET", path: "api/logs/{name}", summary: "Show the offsets, the retention and the consumers of a log", serve: showLog, response: logInfo{}, params: []param{strongParam, timeoutParam}},

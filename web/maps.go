@@ -76,7 +76,7 @@ func mapRoutes() []*route {
 			params: []param{ttlParam, timeoutParam}},
 		{method: "POST", path: "api/maps/{name}/clear", summary: "Remove all entries", serve: clearHandler[*jsonMap], response: outcome{},
 			params: []param{timeoutParam}},
-		{method: "POST", path: "api/maps/{name}/txn", summary: "Put and delete several keys atomically; responds with 412 if a condition does not hold", serve: applyTransaction, request: transaction{}, response: outcome{},
+		{method: "POST", path: "api/maps/{name}/txn", summary: "Add to, put and delete several keys atomically; responds with 412 if a condition does not hold", serve: applyTransaction, request: transaction{}, response: outcome{},
 			params: []param{timeoutParam}},
 	}
 }

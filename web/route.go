@@ -106,7 +106,7 @@ type call struct {
 
 // repeatable reports whether a write can be repeated at any server without an idempotency key.
 func (c *call) repeatable() bool {
-	return c.route.repeatable || c.params[sequenceParam.name] != nil || c.params[itemParam.name] != nil
+	return c.route.repeatable || c.params[sequenceParam.name] != nil || c.params[itemParam.name] != nil || c.params[firstOffsetParam.name] != nil
 }
 
 // timeoutParam is accepted by every route that can block.

@@ -13,22 +13,29 @@ import (
 	"github.com/mosaik-go/mosaik/internal/input"
 )
 
-// This file handles the writes that a sequence number or the item of a worker group identifies, and the sources that record them.
+// This file handles the writes that a sequence number, a batch or the item of a worker group identifies, and the sources that record them.
 
 var (
-	sourceParam   = param{"source", stringParam, "Name of the producer that has numbered its appends."}
+	sourceParam   = param{"source", stringParam, "Name of the producer that has numbered its writes."}
 	sequenceParam = param{"sequence", uint64Param, "Number of this append. The log accepts each number of a source once, without a time limit. An Idempotency-Key is then ignored."}
 	previousParam = param{"previous", uint64Param, "Number of the source's previous append. If the log does not have it, the response is 409 with sequence_missing."}
 
 	itemParam = param{"item", stringParam, "The identity of an item that a worker group has delivered. The write takes effect once for that item and step, without a time limit. An Idempotency-Key is then ignored."}
 	stepParam = param{"step", stringParam, "Name of this write among the writes for the item."}
+
+	firstOffsetParam = param{"first_offset", uint64Param, "Offset of the first item of the batch whose output this write holds. The collection accepts each offset of the source once, without a time limit. If it has accepted only some, the response is 409 with batch_overlap. An Idempotency-Key is ignored."}
+	lastOffsetParam  = param{"last_offset", uint64Param, "Offset of the last item of that batch."}
+	lastTimeParam    = param{"last_time", stringParam, "Time of the last item of that batch. If the offset was accepted for an earlier item, the response is 409 with history_changed."}
+
+	// itemParams identify a write by the items of a log that have caused it.
+	itemParams = []param{itemParam, stepParam, sourceParam, firstOffsetParam, lastOffsetParam, lastTimeParam}
 )
 
-// acceptingItems adds itemParam and stepParam to the writes among the routes, and returns the routes.
+// acceptingItems adds itemParams to the writes among the routes, and returns the routes.
 func acceptingItems(routes []*route) []*route {
 	for _, r := range routes {
 		if r.writes() {
-			r.params = slices.Concat(r.params, []param{itemParam, stepParam})
+			r.params = slices.Concat(r.params, itemParams)
 		}
 	}
 	return routes
@@ -40,6 +47,11 @@ func identifyWrite(ctx context.Context, c *call) (context.Context, error) {
 	switch {
 	case !c.route.writes() || c.route.repeatable:
 		return nil, nil
+	case has(firstOffsetParam) || has(lastOffsetParam) || has(lastTimeParam):
+		if slices.ContainsFunc([]param{itemParam, stepParam, sequenceParam, previousParam}, has) {
+			return nil, invalidf(firstOffsetParam.name, "the parameters of a batch exclude item, step, sequence and previous")
+		}
+		return identifyBatch(ctx, c)
 	case has(itemParam) || has(stepParam):
 		item, step := queryParam(c.params, itemParam.name, ""), queryParam(c.params, stepParam.name, "")
 		if item == "" || step == "" || has(sourceParam) || has(sequenceParam) || has(previousParam) {
@@ -52,9 +64,29 @@ func identifyWrite(ctx context.Context, c *call) (context.Context, error) {
 		return collections.WithSequenceAfter(ctx, source, previous, sequence), err
 	case has(previousParam), has(sourceParam) && slices.Contains(c.route.params, sequenceParam):
 		return nil, invalidf(sequenceParam.name, "source and previous require the parameter sequence")
+	case has(sourceParam) && slices.Contains(c.route.params, firstOffsetParam):
+		return nil, invalidf(sourceParam.name, "source requires the parameters first_offset and last_offset")
 	default:
 		return nil, nil
 	}
+}
+
+// identifyBatch is identifyWrite for the output of a batch.
+func identifyBatch(ctx context.Context, c *call) (context.Context, error) {
+	first := collections.Item[collections.JSON]{Offset: queryParam(c.params, firstOffsetParam.name, uint64(0))}
+	last := collections.Item[collections.JSON]{Offset: queryParam(c.params, lastOffsetParam.name, uint64(0))}
+	if first.Offset == 0 || first.Offset > last.Offset {
+		return nil, invalidf(firstOffsetParam.name, "a batch requires a first_offset of at least 1, and a last_offset that is not lower")
+	}
+	if text, ok := c.params[lastTimeParam.name].(string); ok {
+		var err error
+		last.Time, err = time.Parse(time.RFC3339Nano, strings.ReplaceAll(text, " ", "+")) // In a query, the plus of a time zone means a space.
+		if err != nil {
+			return nil, invalidf(lastTimeParam.name, "last_time must be a time in RFC 3339 format, not %.64q", text)
+		}
+	}
+	source, err := sourceOf(c)
+	return collections.WithBatch(ctx, source, []collections.Item[collections.JSON]{first, last}), err
 }
 
 // serveIdentified calls the route handler with the result of identifyWrite, and marks the response to a duplicate.
@@ -87,12 +119,13 @@ func stableItemKey(c *call) string {
 
 // sequenceProblem converts the errors of sequence numbers. It returns nil for other errors.
 func sequenceProblem(err error) *problem {
-	missing := errors.Is(err, collections.ErrSequenceMissing)
-	if !missing && !errors.Is(err, collections.ErrSequenceForgotten) {
+	missing, forgotten := errors.Is(err, collections.ErrSequenceMissing), errors.Is(err, collections.ErrSequenceForgotten)
+	overlap := errors.Is(err, collections.ErrBatchOverlap)
+	if !missing && !forgotten && !overlap {
 		return nil
 	}
 	p := errorf(functions.Aborted, "%v", err)
-	p.SequenceMissing, p.SequenceForgotten = missing, !missing
+	p.SequenceMissing, p.SequenceForgotten, p.BatchOverlap = missing, forgotten, overlap
 	return p
 }
 

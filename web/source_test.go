@@ -69,3 +69,25 @@ func TestSourcesOverHTTP(t *testing.T) {
 		c.want(1, 400, "", "POST logs/c/sources/delete", "")
 	})
 }
+
+func TestWritesForABatchTakeEffectOnce(t *testing.T) {
+	withCluster(t, []*kind{logKind, mapKind}, func(c *cluster) {
+		const at = "&last_time=2026-01-02T15:04:05.001+01:00"
+		transfer := `{"add": [{"key": "ann", "value": -2}, {"key": "bob", "value": 2}]}`
+		for path, body := range map[string]string{"POST logs/c/batch": "[1, 2]", "POST maps/c/txn": transfer} {
+			path += "?source=stage&"
+			c.want(outsider, 200, "", path+"first_offset=1&last_offset=5"+at, body, keyed("ignored")...)
+			c.want(1, 200, `"duplicate":true`, path+"first_offset=2&last_offset=3"+at, body)
+			c.want(outsider, 409, `"batch_overlap":true`, path+"first_offset=5&last_offset=6", body)
+			c.want(outsider, 409, `"history_changed":true`, path+"first_offset=5&last_offset=5&last_time=2026-01-03T00:00:00Z", body)
+			c.want(2, 200, "", path+"first_offset=6&last_offset=6", body)
+			for _, invalid := range []string{"", "first_offset=7", "last_offset=7", "first_offset=7&last_offset=7&last_time=now", "first_offset=7&last_offset=7&step=a"} {
+				c.want(0, 400, `"effect":"none"`, path+invalid, body)
+			}
+		}
+		c.want(0, 400, `"field":"add[1]"`, "POST maps/c/txn", `{"add": [{"key": "ann", "value": 1}, {"key": "ann", "value": 1}]}`)
+		c.want(0, 400, `"effect":"none"`, "POST maps/c/txn", `{"add": [{"key": "ann", "value": 1}, {"key": "bob", "value": "one"}]}`)
+		c.want(0, 200, "-4", "GET maps/c/ann?strong", "")
+		c.want(0, 200, `"next":5`, "GET logs/c?strong", "")
+	})
+}

@@ -16,6 +16,7 @@ import (
 // transaction is the body of an atomic write to several keys of a map. Keys and values are JSON.
 type transaction struct {
 	If     []condition       `json:"if,omitempty"`
+	Add    []addition        `json:"add,omitempty"`
 	Put    []put             `json:"put,omitempty"`
 	Delete []json.RawMessage `json:"delete,omitempty"`
 }
@@ -25,6 +26,12 @@ type condition struct {
 	Key    json.RawMessage `json:"key"`
 	Value  json.RawMessage `json:"value,omitempty"`
 	Absent bool            `json:"absent,omitempty"`
+}
+
+// addition adds a number to the value of a key.
+type addition struct {
+	Key   json.RawMessage `json:"key"`
+	Value json.RawMessage `json:"value"`
 }
 
 // put sets the value of a key.
@@ -59,6 +66,13 @@ func (t *transaction) mapWrite() (w mapWrite, err error) {
 			return w, invalidf(fmt.Sprintf("if[%d]", i), `a condition needs a key, and either a value or "absent": true`)
 		}
 		w.If = append(w.If, collections.Condition[collections.JSON, collections.JSON]{Key: collections.JSON(x.Key), Value: collections.JSON(x.Value), Absent: x.Absent})
+	}
+	w.Add = make(map[collections.JSON]collections.JSON, len(t.Add))
+	for i, x := range t.Add {
+		if x.Key == nil || x.Value == nil || w.Add[collections.JSON(x.Key)] != "" {
+			return w, invalidf(fmt.Sprintf("add[%d]", i), "an add needs a value, and a key that no other add has")
+		}
+		w.Add[collections.JSON(x.Key)] = collections.JSON(x.Value)
 	}
 	for i, x := range t.Put {
 		if x.Key == nil || x.Value == nil {
@@ -112,7 +126,7 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
-	if len(w.Put) > 0 {
+	if len(w.Add)+len(w.Put) > 0 {
 		err := c.collection.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
 			return jsoncollection.TypedClient(mapKind.Name, clientopt.JSON), nil
 		})
