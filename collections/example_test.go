@@ -225,26 +225,6 @@ func ExampleNewPriorityQueue() {
 	// 1 backup [make backup]
 }
 
-func ExamplePriorityQueue_Work() {
-	ctx, stop := context.WithCancel(context.Background())
-	net, fastBootstrap := exampleNode("example work")
-	defer net.Close()
-	mails := must(collections.NewPriorityQueue[int, string, string](net, "mails", fastBootstrap))
-	defer mails.Close()
-	must(mails.Push(ctx, 1, "ann", "the newsletter"))
-	must(mails.Push(ctx, 9, "bob", "your new password"))
-	_ = mails.Work(ctx, time.Minute, func(ctx context.Context, job *collections.Job[int, string, string]) error {
-		fmt.Println("to", job.Entry().Key+":", job.Entry().Value)
-		if mails.Len() == 1 {
-			stop() // a real service keeps working until it is stopped
-		}
-		return nil // completes the job
-	})
-	// Output:
-	// to bob: your new password
-	// to ann: the newsletter
-}
-
 func ExampleNewLock() {
 	ctx := context.Background()
 	net, fastBootstrap := exampleNode("example lock")

@@ -13,6 +13,9 @@ import (
 // MaxAttempts limits how often a job of a [PriorityQueue] can be claimed. After n attempts without [Job.Done], the job
 // becomes a dead letter: it stays in the state [JobFailed] until [PriorityQueue.Retry] is called. By default there is
 // no limit. The limit of the handle that last claimed the job applies, unless the queue's [JobPolicy] sets a limit.
+//
+// Deprecated: Set [JobPolicy].MaxAttempts with the SetPolicy method of the queue or the worker group. That limit is stored,
+// and applies to all workers.
 func MaxAttempts(n int) Option {
 	return scopeMaxAttempts.of(func(o *options) error {
 		if n < 1 {
@@ -85,7 +88,7 @@ const (
 	JobReady   JobState = iota // available to Take, PopMin and PopMax
 	JobDelayed                 // becomes ready later; see [PriorityQueue.PushAfter] and [Job.Return]
 	JobTaken                   // claimed by a worker
-	JobFailed                  // a dead letter; see [MaxAttempts]
+	JobFailed                  // a dead letter; see [JobPolicy]
 )
 
 // String returns the state in lower case.

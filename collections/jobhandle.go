@@ -148,7 +148,7 @@ func (j *job) Done(ctx context.Context) error {
 }
 
 // Return releases the job. It becomes ready again after the delay, or immediately if the delay is zero, and keeps its
-// position among the jobs of its priority. A job that has reached [MaxAttempts] moves to the failed (dead-letter) state
+// position among the jobs of its priority. A job that has used all its attempts moves to the failed (dead-letter) state
 // instead. Return reports the same errors as Done.
 func (j *job) Return(ctx context.Context, after time.Duration) error {
 	return j.settle(ctx, replica.ReleaseOp(j.ref(), max(after, 0)))

@@ -23,8 +23,8 @@ type PriorityQueueReader[P cmp.Ordered, K comparable, V any] struct{ handle }
 // PriorityQueue is a replicated priority queue that this node reads and writes. Entries can be popped from both ends
 // and looked up by key. Entries of equal priority are in FIFO order.
 //
-// To use it as a job queue, see [PriorityQueue.Enqueue] and [PriorityQueue.RunPool]. Reads show all entries, while PopMin
-// and PopMax skip jobs that are taken, delayed or failed.
+// To use it as a job queue, see package jobs, or [PriorityQueue.Enqueue] and [PriorityQueue.RunPool]. Reads show all
+// entries, while PopMin and PopMax skip jobs that are taken, delayed or failed.
 //
 // # Managed queues
 //

@@ -271,6 +271,8 @@ func (q *PriorityQueueClient[P, K, V]) Take(ctx context.Context, lease time.Dura
 }
 
 // Work is [PriorityQueue.Work].
+//
+// Deprecated: Use Queue.Run of package jobs or [PriorityQueueClient.RunPool].
 func (q *PriorityQueueClient[P, K, V]) Work(ctx context.Context, lease time.Duration, do func(ctx context.Context, job *Job[P, K, V]) error) error {
 	return q.writer.Work(ctx, lease, do)
 }

@@ -6,8 +6,7 @@ import (
 )
 
 // Work claims one job at a time and calls do for it, until ctx is done or Take fails. It returns the error that stopped
-// it. Prefer [PriorityQueue.RunPool], which runs handlers concurrently and drains on shutdown. Unlike RunPool, Work does
-// not make the queue managed, so it can share a queue with earlier releases.
+// it. Work does not make the queue managed, so it can share a queue with earlier releases.
 //
 // Work renews the job's lease until do returns, even after ctx is done. If the lease cannot be renewed in time, or the
 // queue is closed, the context of do is canceled with the cause [ErrLost] before another worker can claim the job. It is
@@ -18,6 +17,9 @@ import (
 // [Snooze] and [MaxAttempts]. When ctx is done, Work cancels the context of do and waits for it to return; if it then
 // returns an error, the job is released immediately and the attempt does not count. If do settles the job itself, its
 // error is only logged.
+//
+// Deprecated: Use Queue.Run of package jobs or [PriorityQueue.RunPool], which run handlers concurrently and drain on
+// shutdown.
 func (q *PriorityQueue[P, K, V]) Work(ctx context.Context, lease time.Duration, do func(ctx context.Context, job *Job[P, K, V]) error) error {
 	for take := q.boundTake(do); ; {
 		j, handler, err := take(ctx, lease)

@@ -281,15 +281,15 @@ func callAndStreamFaults(w *testEnv) []fault {
 // jobFaults makes all jobs of a queue fail.
 func jobFaults(w *testEnv) []fault {
 	s := w.service("jobs", 1)
-	q, err := collections.NewPriorityQueue[int, int, string](s.Node(0), "mails", collections.MaxAttempts(1))
+	q, err := collections.NewPriorityQueue[int, int, string](s.Node(0), "mails")
 	if err != nil {
 		w.Fatal(err)
 	}
 	var fail atomic.Bool
 	w.load.Go(func() {
-		q.Work(w.ctx, time.Minute, func(context.Context, *collections.Job[int, int, string]) error {
+		q.RunPool(w.ctx, collections.Pool{}, func(context.Context, *collections.Job[int, int, string]) error {
 			if fail.Load() {
-				return errBroken
+				return collections.Permanent(errBroken)
 			}
 			return nil
 		})

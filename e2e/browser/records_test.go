@@ -90,8 +90,11 @@ func fillRecords(ctx context.Context, net *mosaik.Network) error {
 
 // fillQueue creates a queue with a job in each state.
 func fillQueue(ctx context.Context, net *mosaik.Network) error {
-	mails, err := collections.NewPriorityQueue[int, string, string](net, "mails", collections.MaxAttempts(1))
+	mails, err := collections.NewPriorityQueue[int, string, string](net, "mails")
 	if err != nil {
+		return err
+	}
+	if _, err := mails.SetPolicy(ctx, collections.JobPolicy{MaxAttempts: 1}); err != nil {
 		return err
 	}
 	for _, to := range []string{"to carl", "to dora"} {

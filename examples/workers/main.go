@@ -21,19 +21,17 @@ import (
 
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/jobs"
 )
 
-type invoice struct{ Customer string }
-
-type (
-	jobSpec = collections.JobSpec[int, int, invoice]
-	job     = collections.Job[int, int, invoice]
-)
+type invoice struct {
+	Number   int
+	Customer string
+}
 
 // shop holds the collections that all processes share.
 type shop struct {
-	// invoices is the job queue. The key of a job is the invoice number.
-	invoices *collections.PriorityQueue[int, int, invoice]
+	invoices *jobs.Queue[invoice]
 	// charged maps each invoice number to the worker that charged it.
 	charged *collections.Map[int, string]
 	// customers has one lock per customer.
@@ -65,9 +63,12 @@ func main() {
 	}
 }
 
-func openShop(net *mosaik.Network, opts ...collections.Option) (s shop, err error) {
+// openQueue is jobs.Open or jobs.Connect.
+type openQueue func(*mosaik.Network, string, ...collections.Option) (*jobs.Queue[invoice], error)
+
+func openShop(net *mosaik.Network, open openQueue, opts ...collections.Option) (s shop, err error) {
 	var errs [3]error
-	s.invoices, errs[0] = collections.NewPriorityQueue[int, int, invoice](net, "invoices", opts...)
+	s.invoices, errs[0] = open(net, "invoices", opts...)
 	s.charged, errs[1] = collections.NewMap[int, string](net, "charged", opts...)
 	s.customers, errs[2] = collections.NewKeyedLock(net, "customers", append(opts, collections.LeaseTime(lease))...)
 	return s, errors.Join(errs[:]...)
@@ -80,7 +81,7 @@ func runWorker(ctx context.Context, network, name string) error {
 		return err
 	}
 	defer net.Close()
-	s, err := openShop(net, collections.Observer()) // workers come and go, so they do not vote
+	s, err := openShop(net, jobs.Connect, collections.Observer()) // workers come and go, so they do not vote
 	if err != nil {
 		return err
 	}
@@ -91,14 +92,14 @@ func runWorker(ctx context.Context, network, name string) error {
 		stop()
 	}()
 
-	return s.invoices.RunPool(ctx, collections.Pool{Workers: 4, Lease: lease}, func(ctx context.Context, job *job) error {
-		held, err := s.customers.Acquire(ctx, job.Entry().Value.Customer)
+	return s.invoices.Run(ctx, jobs.Pool{Workers: 4, Lease: lease}, func(ctx context.Context, job *jobs.Job[invoice]) error {
+		held, err := s.customers.Acquire(ctx, job.Value().Customer)
 		if err != nil {
 			return err // the queue retries the job with backoff
 		}
 		defer held.Release(ctx)
 		time.Sleep(50 * time.Millisecond) // simulates the payment
-		_, err = s.charged.PutIfAbsent(ctx, job.Entry().Key, name)
+		_, err = s.charged.PutIfAbsent(ctx, job.Value().Number, name)
 		return err
 	})
 }
@@ -111,11 +112,11 @@ func runParent(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	defer net.Close()
-	s, err := openShop(net, collections.ExpectMembers(1))
+	s, err := openShop(net, jobs.Open, collections.ExpectMembers(1))
 	if err != nil {
 		return err
 	}
-	if _, err := s.invoices.SetPolicy(ctx, collections.JobPolicy{MaxAttempts: 5, Backoff: 100 * time.Millisecond}); err != nil {
+	if err := s.invoices.SetPolicy(ctx, jobs.Policy{MaxAttempts: 5, Backoff: 100 * time.Millisecond}); err != nil {
 		return err
 	}
 
@@ -134,22 +135,25 @@ func runParent(ctx context.Context, out io.Writer) error {
 		defer stdin.Close()
 		workers = append(workers, cmd)
 	}
-	if err := waitUntil(ctx, func() bool { return len(s.invoices.Status().Group.Members) > len(workers) }); err != nil {
+	if err := waitUntil(ctx, func() bool { return len(s.charged.Status().Group.Members) > len(workers) }); err != nil {
 		return err
 	}
 
-	var jobs []jobSpec
 	for number := range jobCount {
-		jobs = append(jobs, jobSpec{Key: number, Value: invoice{Customer: fmt.Sprint("customer ", number%20)}, Unique: true})
+		if _, err := s.invoices.Enqueue(ctx, invoice{number, fmt.Sprint("customer ", number%20)}); err != nil {
+			return err
+		}
 	}
-	if _, err := s.invoices.Enqueue(ctx, jobs...); err != nil {
-		return err
-	}
-	if err := waitUntil(ctx, func() bool { return s.jobsByWorker()[workerNames[0]] >= 5 || s.invoices.Len() == 0 }); err != nil {
+	if err := waitUntil(ctx, func() bool { return s.jobsByWorker()[workerNames[0]] >= 5 || s.charged.Len() == jobCount }); err != nil {
 		return err
 	}
 	workers[0].Process.Kill()
-	if err := waitUntil(ctx, func() bool { jobs := s.invoices.Status().Jobs; return jobs.Ready+jobs.Delayed+jobs.Taken == 0 }); err != nil {
+	var stats jobs.Stats
+	finished := func() bool {
+		stats, err = s.invoices.Stats(ctx)
+		return err == nil && stats.Ready+stats.Delayed+stats.Taken == 0
+	}
+	if err := waitUntil(ctx, finished); err != nil {
 		return err
 	}
 
@@ -157,7 +161,7 @@ func runParent(ctx context.Context, out io.Writer) error {
 		fmt.Fprintf(out, "%s did %d jobs\n", name, s.jobsByWorker()[name])
 	}
 	fmt.Fprintf(out, "%s was killed during %d jobs, which others repeated: %d of %d are done\n",
-		workerNames[0], s.invoices.Status().Jobs.FailedAttempts, s.charged.Len(), jobCount)
+		workerNames[0], stats.FailedAttempts, s.charged.Len(), jobCount)
 	return nil
 }
 

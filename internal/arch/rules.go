@@ -100,6 +100,7 @@ var layers = []layer{
 	{66, "functions/...", "independent of groups and streams"},
 	{51, "internal/clientopt", "options and operations of collection clients that are not public"},
 	{70, "collections/...", "collections are state machines in groups"},
+	{71, "jobs", "a smaller API for the queues of package collections"},
 	{72, "web/internal/callbroker", "calls for HTTP workers; needs functions, but not the server"},
 	{72, "internal/app/monitor", "polls the status of nodes, independently of their services"},
 	{72, "internal/app/jsoncollection", "collections as JSON, for the HTTP API and the command"},

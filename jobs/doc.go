@@ -1,0 +1,14 @@
+// Package jobs is a replicated job queue with retries, dead letters, results and schedules.
+//
+//	invoices, err := jobs.Open[Invoice](net, "invoices") // or Connect, without a replica
+//	key, err := invoices.Enqueue(ctx, invoice)
+//	err = invoices.Run(ctx, jobs.Pool{Workers: 16}, func(ctx context.Context, job *jobs.Job[Invoice]) error {
+//		return charge(ctx, job.Value())
+//	})
+//
+// Each job runs at least once, so handlers must be idempotent.
+//
+// A [Queue] is a [collections.PriorityQueue] with integer priorities and string keys, and returns the errors of package
+// collections. The HTTP API, its Python and JavaScript clients, the mosaik command and the dashboard use the same queue
+// under its name. See docs/jobs.md.
+package jobs

@@ -1,0 +1,42 @@
+package jobs
+
+import (
+	"context"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+)
+
+// Job is a job that [Queue.Run] passes to a handler. Its methods are safe for concurrent use.
+type Job[T any] struct {
+	claimed *collections.Job[int, string, T]
+}
+
+// Value returns the value with which the job was enqueued.
+func (j *Job[T]) Value() T { return j.claimed.Entry().Value }
+
+// Key returns the key of the job. It is the same in all attempts, so it can serve as an idempotency key.
+func (j *Job[T]) Key() string { return j.claimed.Entry().Key }
+
+// Attempt returns the number of the current attempt, starting at 1.
+func (j *Job[T]) Attempt() int { return j.claimed.Attempt() }
+
+// Enqueued returns when the job was enqueued, on the group's clock.
+func (j *Job[T]) Enqueued() time.Time { return j.claimed.Enqueued() }
+
+// LastError describes the latest failed attempt. It is empty if no attempt has failed.
+func (j *Job[T]) LastError() string { return j.claimed.LastError() }
+
+// DoneAndEnqueue completes the job and enqueues the next jobs on the same queue, in one atomic write. The handler should
+// return its error; see [collections.Job.DoneAndEnqueue].
+func (j *Job[T]) DoneAndEnqueue(ctx context.Context, next ...Spec[T]) error {
+	return j.claimed.DoneAndEnqueue(ctx, next...)
+}
+
+// Permanent marks the error of a handler as permanent: the job becomes a dead letter without further attempts. The result
+// wraps err, and is nil if err is nil.
+func Permanent(err error) error { return collections.Permanent(err) }
+
+// Snooze returns an error with which a handler postpones its job. The job is ready again after the delay, and the current
+// attempt does not count.
+func Snooze(delay time.Duration) error { return collections.Snooze(delay) }
