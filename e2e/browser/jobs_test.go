@@ -42,7 +42,7 @@ func TestPageShowsJobsAndKeyedLocks(t *testing.T) {
 		server.Close()
 	})
 	page := browser.open(server.URL + "/#/collections/queue/mails")
-	page.wait("the summary", `/Ready\s+2\s+Oldest ready[^]*Failed\s+warning\s+1\s+Completed\s+0\s+Failed attempts\s+1\s+Last error.*\s.*<b>no route<\/b>/.test(document.body.innerText)`)
+	page.wait("the summary", `/Ready\s+2\s[^]*warning\s+Failed\s+1\s[^]*Oldest ready[^]*Completed\s+0\s[^]*Failed attempts\s+1\s[^]*Last error.*\s.*<b>no route<\/b>/.test(document.body.innerText)`)
 	page.wait("the jobs", `document.body.innerText.includes("failed after 1 attempt")`)
 	page.navigate(server.URL + "/#/collections/keyedlock/orders")
 	page.wait("the keyed lock", `/Held keys\s+1/.test(document.body.innerText)`)

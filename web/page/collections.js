@@ -1,12 +1,18 @@
 // The list of collections, and the live view of one collection's contents.
 
+import { isReadable, text } from "./api-client.js";
+import { CollectionClient } from "./collection-client.js";
+import { dismiss } from "./dialog.js";
 import { h } from "./dom.js";
-import { count, number, rate, span, time } from "./format.js";
+import { number, rate, span, time } from "./format.js";
 import { levelOf, memberCount } from "./groups.js";
-import { consumersPanel, extentPanel } from "./log.js";
+import { LogClient } from "./log-client.js";
+import { logView } from "./log.js";
 import { viewOf } from "./model.js";
 import { chart, emptyState, facts, link, mark, nodeLink, panel, problemsPanel, table, title } from "./parts.js";
-import { CollectionClient, isReadable, text } from "./collection-client.js";
+import { QueueClient } from "./queue-client.js";
+import { queueView } from "./queue.js";
+import { actionsColumn, addForm, alert, pages } from "./rows.js";
 
 export function list(model, filter, refresh) {
 	const rows = filter(model.collections, (g) => g.name);
@@ -20,11 +26,29 @@ export function list(model, filter, refresh) {
 	], rows, refresh);
 }
 
+/**
+ * queueTable lists queues with the number of jobs in each state.
+ * @param {import("./model.js").Model} model
+ * @param {object[]} queues their groups
+ * @param {() => void} [refresh] makes the table sortable
+ */
+export function queueTable(model, queues, refresh) {
+	const column = (title, field, kind, format = number) => ({
+		title, class: kind, cell: (g) => (g.collection.jobs ? format(g.collection.jobs[field]) : "–"), sort: (g) => g.collection.jobs?.[field] ?? 0, down: true,
+	});
+	return table("queues", [
+		{ title: "Name", cell: (g) => [mark(levelOf(model, g)), link(viewOf(g), g.collection.name), g.collection.jobs?.paused && h("span", { class: "badge" }, "paused")], sort: (g) => g.collection.name },
+		column("Ready", "ready", "num"), column("Delayed", "delayed", "num wide"), column("Taken", "taken", "num"), column("Failed", "failed", "num"),
+		column("Oldest ready", "oldest_ready_ms", "num wide", (ms) => (ms > 0 ? span(ms) : "–")),
+	], queues, refresh);
+}
+
 let client; // for the collection being shown
 
 // leave closes the collection's subscription when the user navigates to another view.
 export function leave(route) {
 	if (client && route.join("/") !== `collections/${client.kind}/${client.name}`) {
+		dismiss();
 		client.close();
 		client = undefined;
 	}
@@ -37,22 +61,19 @@ export function detail(model, kind, ...rest) {
 	if (!g) {
 		return null;
 	}
+	const { Client, view } = views[kind] ?? { Client: CollectionClient, view: elementsView };
 	if (!client && isReadable(kind)) {
-		client = new CollectionClient(kind, name, refresh);
+		client = new Client(kind, name, refresh);
 	}
+	const { heading, top, main, side } = client ? view(client, g, model.at) : { main: panel("Content", emptyState(`This page cannot show the content of a ${kinds[kind] ?? kind}.`)) };
 	return [
-		title(levelOf(model, g), name, kinds[kind] ?? kind),
+		title(levelOf(model, g), name, kinds[kind] ?? kind, undefined, heading),
 		problemsPanel(model, `groups/${g.id}`),
-		h("div", { class: "columns two" },
-			h("div", { class: "column" }, client
-				? h("section", { class: "panel", "aria-label": "Content" }, toolbar(client), problem(client), canAdd(client) && addForm(client), content(client))
-				: kind === "log" ? consumersPanel(g.collection.log, refresh)
-				: panel("Content", emptyState(`This page cannot show the content of a ${kinds[kind] ?? kind}.`))),
+		top,
+		h("div", { class: `columns two ${kind}`, key: `${kind}/${name}` },
+			h("div", { class: "column" }, main),
 			h("div", { class: "column" },
-				g.collection.jobs && jobsPanel(g.collection.jobs),
-				g.collection.log && extentPanel(g.collection.log),
-				client && panel("Latest changes", client.changes.length === 0 ? emptyState("No changes since this page was opened.") : h("ol", { class: "events" }, client.changes.map((c) =>
-					h("li", { key: c.n, class: "change" }, h("time", { datetime: c.at }, time(c.at)), h("p", { class: "what" }, h("span", { class: "faint" }, c.kind), " ", h("code", null, c.text)))))),
+				side,
 				panel("About", facts([
 					[kind === "keyedlock" ? "Held keys" : "Elements", g.collection.elements && number(g.collection.elements)],
 					["Replicas", link(`groups/${g.id}`, memberCount(g))],
@@ -65,18 +86,17 @@ export function detail(model, kind, ...rest) {
 
 const kinds = { vec: "list", keyedlock: "keyed lock" }; // display names
 
-// jobsPanel summarizes the jobs of a queue. Only a managed queue has totals and a last error.
-function jobsPanel(jobs) {
-	return panel("Jobs", facts([
-		["Ready", number(jobs.ready)],
-		["Oldest ready", jobs.oldest_ready_ms > 0 && span(jobs.oldest_ready_ms)],
-		["Delayed", number(jobs.delayed)],
-		["Taken", number(jobs.taken)],
-		["Failed", [jobs.failed > 0 && mark("warn"), number(jobs.failed)]],
-		["Completed", jobs.managed && number(jobs.completed)],
-		["Failed attempts", jobs.managed && number(jobs.failed_attempts)],
-		["Last error", jobs.last_error_at && [h("time", { class: "faint", datetime: jobs.last_error_at }, time(jobs.last_error_at)), " ", h("code", null, jobs.last_error)]],
-	]));
+// The kinds that have their own client and view. A view returns what goes into the heading, above the
+// columns, into the main column and into the side column.
+const views = { queue: { Client: QueueClient, view: queueView }, log: { Client: LogClient, view: logView } };
+
+function elementsView(s) {
+	const labels = { key: s.keyed && (s.kind === "set" ? "Element" : "Key"), value: s.valued && "Value", action: s.single ? "Set" : "Add" };
+	return {
+		main: h("section", { class: "panel", "aria-label": "Content" }, toolbar(s), alert(s.notice ?? s.error), canAdd(s) && addForm(labels, (key, value) => s.add(key, value)), content(s)),
+		side: panel("Latest changes", s.changes.length === 0 ? emptyState("No changes since this page was opened.") : h("ol", { class: "events" }, s.changes.map((c) =>
+			h("li", { key: c.n, class: "change" }, h("time", { datetime: c.at }, time(c.at)), h("p", { class: "what" }, h("span", { class: "faint" }, c.kind), " ", h("code", null, c.text)))))),
+	};
 }
 
 function isRestricted(g) {
@@ -84,33 +104,14 @@ function isRestricted(g) {
 }
 
 function toolbar(s) {
-	const choice = (state, label) => h("button", { type: "button", "aria-pressed": String(s.state === state), onclick: () => s.setFilter({ state }) }, label);
 	return h("header", { class: "bar-of" },
 		h("h2", null, "Content"),
-		s.keyed && h("input", { type: "search", class: "filter", placeholder: "Key prefix", "aria-label": "Show only keys with this prefix", value: s.prefix, oninput: (e) => s.setFilter({ prefix: e.target.value }) }),
-		s.kind === "queue" && h("div", { class: "choice", role: "group", "aria-label": "Job state" }, choice("", "All"), choice("failed", "Failed")),
+		s.keyed && h("input", { type: "search", class: "filter", placeholder: "Key prefix", "aria-label": "Show only keys with this prefix", value: s.prefix, oninput: (e) => s.setPrefix(e.target.value) }),
 		h("span", { class: "faint" }, s.writable || s.kind === "lock" ? "" : s.loaded ? "read only" : ""));
-}
-
-function problem(s) {
-	const text = s.notice ?? s.error;
-	return text && h("p", { class: "refused", role: "alert" }, `${text.charAt(0).toUpperCase()}${text.slice(1)}${/[.!?]$/.test(text) ? "" : "."}`);
 }
 
 function canAdd(s) {
 	return s.writable && s.loaded && !(s.single && s.rows.length > 0); // A single value is edited in place.
-}
-
-function addForm(s) {
-	const submit = (event) => {
-		event.preventDefault();
-		const form = event.target;
-		s.add(form.elements.key?.value, form.elements.value?.value).then((ok) => ok && form.reset());
-	};
-	return h("form", { class: "add", onsubmit: submit },
-		s.keyed && h("input", { name: "key", placeholder: s.kind === "set" ? "Element" : "Key", "aria-label": s.kind === "set" ? "Element" : "Key", required: true, autocomplete: "off" }),
-		s.valued && h("input", { name: "value", placeholder: "Value", "aria-label": "Value, JSON or a string", required: true, autocomplete: "off" }),
-		h("button", null, s.single ? "Set" : "Add"));
 }
 
 function content(s) {
@@ -118,14 +119,11 @@ function content(s) {
 		return emptyState(s.error ? "" : "Loading…");
 	}
 	if (s.rows.length === 0) {
-		return emptyState(s.prefix ? "No key has this prefix." : s.state ? "No failed jobs." : "The collection is empty.");
+		return emptyState(s.prefix ? "No key has this prefix." : "The collection is empty.");
 	}
 	const columns = [];
 	if (s.named) {
 		columns.push({ title: s.kind === "vec" ? "Position" : s.kind === "set" ? "Element" : "Key", class: "key", cell: (r) => truncated(s, r, r.key) });
-	}
-	if (s.kind === "queue") {
-		columns.push({ title: "Priority", class: "wide", cell: (r) => text(r.priority) });
 	}
 	if (s.kind === "lock") {
 		columns.push({ title: "Held by", cell: (r) => (r.value.held ? r.value.holder : "none") });
@@ -133,18 +131,13 @@ function content(s) {
 	if (s.valued) {
 		columns.push({ title: "Value", cell: (r) => (s.selected?.id === r.id && s.selected.action === "edit" ? editor(s, r) : truncated(s, r, r.value, "value")) });
 	}
-	if (s.kind === "queue") {
-		columns.push({ title: "State", cell: jobState });
-	}
 	if (s.writable && s.kind !== "lock" && s.kind !== "once") {
-		columns.push({ title: h("span", { class: "unseen" }, "Actions"), class: "num acts", cell: (r) => actions(s, r) });
+		columns.push(actionsColumn((r) => actions(s, r)));
 	}
 	return [
 		table("content", columns.map((column) => ({ ...column, cell: ({ row }) => column.cell(row) })),
 			s.rows.map((row) => ({ key: row.id, row, class: s.fresh.has(row.id) ? "fresh" : null }))),
-		h("p", { class: "pages" },
-			s.before.length > 0 && h("button", { type: "button", onclick: () => s.back() }, "← Previous"),
-			s.next && h("button", { type: "button", onclick: () => s.forward() }, "Next →")),
+		pages(s, s.pager),
 	];
 }
 
@@ -163,19 +156,6 @@ function truncated(s, row, value, kind) {
 		s.refresh();
 	};
 	return [h("code", { class: kind }, all.slice(0, limit), "…"), h("button", { type: "button", class: "more", onclick: more }, `Show all ${number(all.length)} characters`)];
-}
-
-function jobState(job) {
-	switch (job.state) {
-		case "taken":
-			return `claimed by ${job.worker} until ${time(job.until)}`;
-		case "delayed":
-			return `delayed until ${time(job.until)}`;
-		case "failed":
-			return [mark("warn"), `failed after ${count(job.attempts, "attempt")}`];
-		default:
-			return job.state;
-	}
 }
 
 function editor(s, row) {
@@ -207,8 +187,7 @@ function actions(s, row) {
 	const action = s.selected?.id === row.id && s.selected.action;
 	const edit = () => (action === "edit" ? s.deselect() : s.choose(row, "edit").then(() => document.querySelector(".edit textarea")?.focus()));
 	return [
-		["failed", "delayed"].includes(row.state) && h("button", { type: "button", key: "retry", "aria-label": `Retry ${text(row.key)}`, onclick: () => s.retryJob(row) }, "Retry"),
-		s.kind !== "set" && s.kind !== "queue" && h("button", { type: "button", key: "edit", "aria-label": `Edit ${text(row.key)}`, onclick: edit }, action === "edit" ? "Cancel" : "Edit"),
+		s.kind !== "set" && h("button", { type: "button", key: "edit", "aria-label": `Edit ${text(row.key)}`, onclick: edit }, action === "edit" ? "Cancel" : "Edit"),
 		h("button", { type: "button", key: "delete", class: action === "delete" ? "sure" : null, "aria-label": `Delete ${text(row.key)}`, onclick: () => (action === "delete" ? s.remove(row) : s.choose(row, "delete")) }, action === "delete" ? "Confirm" : "Delete"),
 	];
 }

@@ -92,3 +92,12 @@ export function time(text) {
 export function isSet(text) {
 	return Boolean(text) && !text.startsWith("0001-");
 }
+
+/**
+ * exactTime formats a timestamp in the browser's time zone, with its date and milliseconds.
+ * @param {string} text
+ */
+export function exactTime(text) {
+	const at = new Date(text);
+	return new Date(at - at.getTimezoneOffset() * 60000).toISOString().slice(0, -1).replace("T", " ");
+}

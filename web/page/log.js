@@ -1,39 +1,53 @@
-// The panels of a log: its extent and retention, and the lag of its cursors and worker groups.
+// The view of a log: its cursors and worker groups, their dead letters, and its items.
 
+import { ask } from "./dialog.js";
 import { h } from "./dom.js";
-import { count, number, size, span } from "./format.js";
+import { count, exactTime, number, size, span } from "./format.js";
 import { emptyState, facts, mark, panel, table } from "./parts.js";
+import { checkPosition, parsePosition, positionHint } from "./position.js";
+import { actionsColumn, alert, button, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
 
-/**
- * @typedef {{kind: string, name: string, offset: number, lag: number, lag_ms: number, retention_used: number,
- *     lost?: number, reader?: string, taken?: number, failed?: number}} Consumer
- * @typedef {{oldest: number, next: number, bytes: number, keep_bytes?: number, keep_for_ms?: number,
- *     consumers?: Consumer[], omitted?: number}} Log
- */
+/** @import {Consumer, DeadLetter, Info, Item, LogClient} from "./log-client.js" */
 
 const retentionWarning = 0.75; // as status.RetentionWarning
 
+/** @param {LogClient} s */
+export function logView(s) {
+	return {
+		heading: s.loaded && !s.writable && h("p", { class: "tools faint" }, "read only"),
+		top: outcome(s),
+		main: [s.info && consumersPanel(s), s.deadLetters && deadLettersPanel(s), itemsPanel(s)],
+		side: s.info && extentPanel(s.info),
+	};
+}
+
 /**
- * consumersPanel lists the cursors and worker groups, starting with those that are closest to losing items.
- * @param {Log | undefined} log is undefined if the members do not report it
- * @param {() => void} refresh
+ * consumersPanel lists the cursors and worker groups, starting with those that have lost items or are about to.
+ * @param {LogClient} s
  */
-export function consumersPanel(log, refresh) {
-	if (!log?.consumers) {
-		return panel("Consumers", emptyState(log ? "The log has no cursors or worker groups." : "The members do not report the consumers of a log that has a secret or tickets."));
-	}
-	/** @type {{title: string, class?: string, cell: (c: Consumer) => unknown, sort?: (c: Consumer) => string | number, down?: boolean}[]} */
+function consumersPanel(s) {
+	/** @type {{title: unknown, class?: string, cell: (c: Consumer) => unknown, sort?: (c: Consumer) => string | number, down?: boolean}[]} */
 	const columns = [
 		{ title: "Name", cell: (c) => [mark(levelOf(c)), c.name], sort: (c) => c.name },
-		{ title: "Kind", class: "wide", cell: (c) => (c.kind === "workers" ? "worker group" : c.kind), sort: (c) => c.kind },
-		{ title: "Offset", class: "num wide", cell: (c) => String(c.offset), sort: (c) => c.offset },
+		{ title: "Kind", class: "wide", cell: kindOf, sort: (c) => c.kind },
+		{ title: "Offset", class: "num wide", cell: (c) => button(String(c.offset), () => s.goTo(String(c.offset)), { key: "offset", class: "link", "aria-label": `Show the items of ${c.name} from offset ${c.offset}` }), sort: (c) => c.offset },
 		{ title: "Lag", class: "num", cell: (c) => count(c.lag, "item"), sort: (c) => c.lag, down: true },
-		{ title: "Age", class: "num", cell: (c) => (c.lag > 0 ? span(c.lag_ms) : "–"), sort: (c) => c.lag_ms, down: true },
+		{ title: "Age", class: "num wide", cell: (c) => (c.lag > 0 ? span(c.lag_ms) : "–"), sort: (c) => c.lag_ms, down: true },
 		{ title: "Retention used", class: "num wide", cell: (c) => `${Math.round(100 * c.retention_used)} %`, sort: (c) => c.retention_used, down: true },
-		{ title: "State", cell: stateOf },
+		{ title: "State", class: "who", cell: (c) => stateOf(s, c) },
 	];
-	return panel("Consumers", table("consumers", columns, log.consumers.map((c) => ({ ...c, key: `${c.kind} ${c.name}` })), refresh),
-		log.omitted && h("p", { class: "nothing" }, `“mosaik log cursors” lists ${number(log.omitted)} more.`));
+	if (s.writable) {
+		columns.push(actionsColumn((c) => button("Move", () => move(s, c), { "aria-label": `Move ${c.name}` })));
+	}
+	const rank = (c) => ["error", "warn", "ok"].indexOf(levelOf(c));
+	const rows = s.consumers.toSorted((a, b) => rank(a) - rank(b)).map((c) => ({ ...c, key: `${c.kind} ${c.name}` }));
+	return h("section", { class: "panel consumers", key: "consumers", "aria-label": "Consumers" }, h("header", null, h("h2", null, "Consumers")),
+		rows.length > 0 ? table("consumers", columns, rows, s.refresh) : emptyState("The log has no cursors or worker groups."));
+}
+
+/** @param {Consumer} c */
+function kindOf(c) {
+	return c.kind === "workers" ? "worker group" : "cursor";
 }
 
 /** @param {Consumer} c */
@@ -41,22 +55,126 @@ function levelOf(c) {
 	return c.lost ? "error" : c.retention_used >= retentionWarning || c.failed ? "warn" : "ok";
 }
 
-/** @param {Consumer} c */
-function stateOf(c) {
-	const activity = c.kind === "workers" ? `${number(c.taken)} taken, ${number(c.failed)} failed` : c.reader ? `read by ${c.reader}` : "no reader";
-	if (c.lost) {
-		return `${count(c.lost, "item")} lost; ${activity}`;
+/**
+ * @param {LogClient} s
+ * @param {Consumer} c
+ */
+function stateOf(s, c) {
+	const failed = `${number(c.failed)} failed`;
+	return [
+		c.lost ? `${count(c.lost, "item")} lost; ` : c.retention_used >= retentionWarning && "about to lose items; ",
+		c.kind === "cursors" ? (c.reader ? `read by ${c.reader}` : "no reader")
+			: [`${number(c.taken)} taken, `, c.failed ? button(failed, () => s.showDeadLetters(c.name), { key: "failed", class: "link", "aria-label": `Show the dead letters of ${c.name}` }) : failed],
+		c.note && h("p", { class: "faint" }, c.note),
+	];
+}
+
+/**
+ * @param {LogClient} s
+ * @param {Consumer} c
+ */
+async function move(s, c) {
+	const values = await ask({
+		title: [`Move the ${kindOf(c)} `, h("code", null, c.name), "?"],
+		text: `It is at offset ${c.offset}, and the next offset of the log is ${s.info.next}. Moving it forward skips items, and moving it back repeats them. ${
+			c.kind === "workers" ? "The group loses its claimed items and its dead letters." : "Its reader loses the lease."}`,
+		fields: [{ label: "New position", value: String(c.offset), hint: positionHint, check: checkPosition }],
+		action: "Move", destructive: true,
+	});
+	if (values) {
+		await s.move(c, parsePosition(values[0]));
 	}
-	return c.retention_used >= retentionWarning ? `about to lose items; ${activity}` : activity;
+}
+
+/** @param {LogClient} s */
+function deadLettersPanel(s) {
+	const list = s.deadLetters;
+	const total = s.consumers.find((c) => c.kind === "workers" && c.name === list.group)?.failed ?? 0;
+	const confirm = (action, text, destructive) => ask({ title: [`${action} all dead letters of `, h("code", null, list.group), "?"], text: `The group has ${count(total, "dead letter")}. ${text}`, action, destructive });
+	return h("section", { class: "panel", key: "dead letters", "aria-label": "Dead letters" },
+		h("header", null, h("h2", null, "Dead letters of ", h("code", null, list.group)), h("p", { class: "tools" },
+			s.writable && total > 0 && [
+				button("Retry all", async () => await confirm("Retry", "Its workers process them again.") && s.retry(list.group)),
+				button("Purge all", async () => await confirm("Purge", "Their items are never processed. This cannot be undone.", true) && s.purge(list.group)),
+			],
+			button("Close", () => s.showDeadLetters(undefined)))),
+		!list.items?.length ? emptyState(list.items ? "No dead letters." : "Loading…") : expandableTable({
+			rows: list.items, id: (f) => String(f.offset), title: "Offset", opened: list.opened,
+			open: (id) => {
+				list.opened = id;
+				s.refresh();
+			},
+			columns: [
+				{ title: "Value", class: "fill wide", cell: valueOf },
+				{ title: "Last error", class: "fill", cell: (f) => preview(f.last_error) },
+				{ title: "Attempts", class: "num wide", cell: (f) => number(f.attempts) },
+				{ title: "Failed", class: "num wide", cell: (f) => timestamp(f.failed_at) },
+				s.writable && actionsColumn((f) => button("Retry", () => s.retry(list.group, f.offset), { "aria-label": `Retry ${f.offset}` })),
+			],
+			details: (f) => [["Last error", inFull(f.last_error)], ["Failed", exactTime(f.failed_at)], ["Attempts", f.attempts], ["Worker", f.worker], ...detailsOf(f)],
+		}),
+		pages(s, list.pager));
+}
+
+/** @param {Item} item */
+function valueOf(item) {
+	return item.error ? h("span", { class: "faint" }, "unavailable") : preview(item.value);
+}
+
+/**
+ * @param {Item} item
+ * @returns {[string, unknown][]}
+ */
+function detailsOf(item) {
+	return [["Value", item.error ?? inFull(item.value)], ["Appended", item.time && exactTime(item.time)], ["Trace", item.trace?.traceparent && preview(item.trace.traceparent)]];
+}
+
+/** @param {LogClient} s */
+function itemsPanel(s) {
+	const submit = (event) => {
+		event.preventDefault();
+		const input = event.target.elements.position;
+		input.setCustomValidity(checkPosition(input.value));
+		if (input.reportValidity()) {
+			s.goTo(parsePosition(input.value));
+		}
+	};
+	return h("section", { class: "panel", key: "items", "aria-label": "Items" },
+		h("header", null, h("h2", null, "Items"),
+			h("form", { class: "tools", onsubmit: submit, novalidate: true },
+				h("input", { name: "position", placeholder: "Offset or time", "aria-label": "Offset or time", title: positionHint, autocomplete: "off" }),
+				h("button", null, "Go"),
+				button("Oldest", () => s.goTo("oldest")),
+				button("Follow", () => (s.following ? s.stopFollowing() : s.follow()), { "aria-pressed": String(s.following) }))),
+		alert(s.error),
+		s.loaded ? items(s) : !s.error && emptyState("Loading…"));
+}
+
+/** @param {LogClient} s */
+function items(s) {
+	const { oldest, next } = s.info;
+	const removed = oldest > 1 && s.view.offset < oldest + Number(s.view.backward);
+	return [
+		removed && emptyState(`The items before offset ${oldest} have been removed.`),
+		s.items.length === 0 ? emptyState(oldest === next ? "The log is empty." : !removed && `No items yet: the next offset is ${next}.`) : expandableTable({
+			rows: s.newestFirst ? s.items.toReversed() : s.items, id: (item) => String(item.offset), title: s.newestFirst ? "Offset ↓" : "Offset ↑",
+			opened: s.opened, open: (id) => s.open(id), details: detailsOf,
+			columns: [{ title: "Time", class: "num", cell: (item) => timestamp(item.time) }, { title: "Value", class: "fill", cell: valueOf }],
+		}),
+		h("p", { class: "pages" },
+			s.start > oldest && button("← Older", () => s.show(s.start, true)),
+			!s.following && s.end < next && button("Newer →", () => s.show(s.end, false))),
+	];
 }
 
 /**
  * extentPanel shows which items the log retains, and its limits.
- * @param {Log} log
+ * @param {Info} log
  */
-export function extentPanel(log) {
-	return panel("Items", facts([
+function extentPanel(log) {
+	return panel("Retention", facts([
 		["Offsets", log.oldest < log.next ? `${log.oldest} to ${log.next - 1}` : `none; the next is ${log.next}`],
+		["Oldest item", timestamp(log.oldest_time)],
 		["Size", size(log.bytes)],
 		["Size limit", log.keep_bytes ? size(log.keep_bytes) : "none"],
 		["Age limit", log.keep_for_ms ? span(log.keep_for_ms) : "none"],

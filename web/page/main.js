@@ -26,6 +26,7 @@ const lists = { // keyed by the name of the model's field
 	streams: { title: "Streams", show: streamList, detail: stream },
 	functions: { title: "Functions", show: functionList, detail: fn },
 	collections: { title: "Collections", show: collections.list, detail: collections.detail },
+	queues: { title: "Queues", show: (m, filter) => collections.queueTable(m, filter(m.queues, (g) => g.name), refresh), detail: () => null },
 };
 
 function view() {
@@ -96,8 +97,10 @@ function refresh() {
 		return;
 	}
 	byId("network").textContent = model.name;
-	const tabs = [["", "Overview"], ...Object.entries(lists).map(([kind, list]) => [kind, list.title, model[kind].length]), ["events", "Events"]];
-	render(byId("nav"), tabs.map(([kind, title, count]) => h("a", { key: kind, href: `#/${kind}`, "aria-current": (route[0] ?? "") === kind ? "page" : null },
+	const tabs = [["", "Overview"], ...Object.entries(lists).map(([kind, list]) => [kind, list.title, model[kind].length]), ["events", "Events"]]
+		.filter(([kind, , count]) => kind !== "queues" || count > 0);
+	const current = route[0] === "collections" && route[1] === "queue" ? "queues" : route[0] ?? "";
+	render(byId("nav"), tabs.map(([kind, title, count]) => h("a", { key: kind, href: `#/${kind}`, "aria-current": current === kind ? "page" : null },
 		title, count !== undefined && h("span", { class: "count" }, number(count)))));
 	render(byId("pulse"), lost ? "" : [h("i", { class: "dot", "aria-hidden": "true" }), h("time", { datetime: model.state.at, title: `Updated at ${time(model.state.at)}` }, time(model.state.at))]);
 	render(byId("main"), view());

@@ -27,6 +27,7 @@ export class Model {
 		disambiguate(this.nodes);
 		this.groups = state.groups;
 		this.collections = state.groups.filter((group) => group.collection && group.collection.name !== "mosaik.meta"); // The API hides that map.
+		this.queues = this.collections.filter((group) => group.collection.kind === "queue");
 		this.streams = streamsOf(state.streams);
 		this.functions = functionsOf(state.functions);
 		this.problems = state.problems;

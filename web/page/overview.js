@@ -1,5 +1,6 @@
-// The overview: problems, nodes, groups, streams, functions and recent events.
+// The overview: problems, nodes, groups, queues, streams, functions and recent events.
 
+import { queueTable } from "./collections.js";
 import { h } from "./dom.js";
 import { count } from "./format.js";
 import { functionTable } from "./functions.js";
@@ -17,7 +18,8 @@ export function overview(model) {
 			h("div", { class: "column" },
 				linkedPanel("Nodes", "nodes", nodeSummary(model), mosaic(model)),
 				model.groups.length > 0 && linkedPanel("Groups", "groups", rest(model.groups), groupTable(model, model.groups.slice(0, limits.rows)))),
-			(model.streams.length > 0 || model.functions.length > 0) && h("div", { class: "column" },
+			model.queues.length + model.streams.length + model.functions.length > 0 && h("div", { class: "column" },
+				model.queues.length > 0 && linkedPanel("Queues", "queues", rest(model.queues), queueTable(model, model.queues.slice(0, limits.rows))),
 				model.streams.length > 0 && linkedPanel("Streams", "streams", rest(model.streams), streamTable(model, model.streams.slice(0, limits.rows))),
 				model.functions.length > 0 && linkedPanel("Functions", "functions", rest(model.functions), functionTable(model, model.functions.slice(0, limits.rows)))),
 			h("div", { class: "column side" }, linkedPanel("Events", "events", "", events(model, model.events.slice(0, limits.events))))),

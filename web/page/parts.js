@@ -29,7 +29,7 @@ export function nodeLink(model, id) {
 }
 
 export function panel(title, ...content) {
-	return h("section", { class: "panel", "aria-label": title }, h("header", null, h("h2", null, title)), content);
+	return h("section", { class: "panel", key: title, "aria-label": title }, h("header", null, h("h2", null, title)), content);
 }
 
 // linkedPanel returns a panel whose title links to the full list.
@@ -45,7 +45,7 @@ export function emptyState(text) {
 const sorts = new Map(); // by table: { column, down }
 
 // table returns a table of rows. Each column has a title, a cell function and optionally a sort function that returns
-// the sort key. Columns with the class "wide" are hidden on small screens.
+// the sort key. Columns with the class "wide" are hidden on small screens. A row's "detail" is shown below it.
 export function table(name, columns, rows, refresh) {
 	const sort = sorts.get(name);
 	const by = sort && columns.find((column) => column.title === sort.column)?.sort;
@@ -64,8 +64,10 @@ export function table(name, columns, rows, refresh) {
 	});
 	return h("div", { class: "scroll" }, h("table", null,
 		h("thead", null, h("tr", null, head)),
-		h("tbody", { "data-list": true }, rows.map((row, i) => h("tr", { key: row.key ?? row.id ?? i, class: row.class },
-			columns.map((column) => h("td", { class: column.class }, column.cell(row))))))));
+		h("tbody", { "data-list": true }, rows.map((row, i) => [
+			h("tr", { key: row.key ?? row.id ?? i, class: row.class }, columns.map((column) => h("td", { class: column.class }, column.cell(row)))),
+			row.detail && h("tr", { key: `\0detail ${row.key}`, class: "detail" }, h("td", { colspan: columns.length }, row.detail)),
+		]))));
 }
 
 function compare(a, b) {
@@ -74,7 +76,11 @@ function compare(a, b) {
 
 // chart draws the rate history of a resource as a sparkline.
 export function chart(resource) {
-	const values = historyOf(resource);
+	return sparkline(historyOf(resource));
+}
+
+/** @param {number[]} values oldest first */
+export function sparkline(values) {
 	const max = Math.max(...values, 1e-9);
 	const [width, height, slots] = [84, 18, Math.max(values.length, 30)];
 	const points = values.map((value, i) => `${(((slots - values.length + i) * width) / (slots - 1)).toFixed(1)},${(height - 1 - (value / max) * (height - 3)).toFixed(1)}`);
@@ -137,9 +143,9 @@ export function since(model, text) {
 }
 
 // title returns the heading of a detail view.
-export function title(level, name, kind, id) {
+export function title(level, name, kind, id, more) {
 	return h("div", { class: "title" }, mark(level), h("h1", { tabindex: -1 }, name), h("span", { class: "kind" }, kind),
-		id && h("code", { class: "id", title: id }, id.slice(0, 10)));
+		id && h("code", { class: "id", title: id }, id.slice(0, 10)), more);
 }
 
 // problemsPanel shows the problems of one resource.

@@ -1,0 +1,119 @@
+package browser
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/tickets/jwt"
+	"github.com/mosaik-go/mosaik/web"
+)
+
+// markup is user data that must appear as text.
+const markup = `<img src=x onerror="document.title='owned'">`
+
+// must panics if err is not nil.
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+// console serves the page and the API of a node, and requires scoped tokens.
+type console struct {
+	*browser
+	net    *mosaik.Network
+	url    string
+	signer *jwt.Signer
+}
+
+// openConsole reads the scripts and styles from their directory, so a test binary sees changes without a rebuild.
+func openConsole(t *testing.T) *console {
+	c, key := &console{browser: openBrowser(t), net: openNode(t)}, must(jwt.GenerateKey("EdDSA"))
+	mux := http.NewServeMux()
+	mux.Handle("/", web.Handler(c.net, web.ScopedTokens(must(jwt.NewBearerValidator(jwt.Keys(must(key.Public())))))))
+	mux.Handle("/page/", http.FileServer(http.Dir("../../web")))
+	server := httptest.NewServer(mux)
+	t.Cleanup(func() {
+		c.net.Close() // closes the event streams
+		server.Close()
+	})
+	c.url, c.signer = server.URL, must(jwt.NewIssuer(key))
+	return c
+}
+
+// signIn opens a view with a token that has the given scopes, in addition to reading everything.
+func (c *console) signIn(view string, scopes ...string) *tab {
+	return c.open(c.url + "/?token=" + must(web.IssueToken(c.signer, time.Hour, append(scopes, "read:*"))) + "#/" + view)
+}
+
+// shows waits until the visible text matches a JavaScript regular expression.
+func (t *tab) shows(pattern string) {
+	t.t.Helper()
+	t.wait(pattern, fmt.Sprintf("new RegExp(%q).test(document.body.innerText)", pattern))
+}
+
+// lists waits until the rows of a panel have the given IDs. A row that is not named is written as "…".
+func (t *tab) lists(panel, ids string) {
+	t.t.Helper()
+	t.wait(ids+" in "+panel, fmt.Sprintf(`new RegExp(%q).test([...document.querySelectorAll("[aria-label='%s'] .toggle")].map((e) => e.textContent).join(" "))`,
+		"^"+strings.ReplaceAll(ids, "…", ".*")+"$", panel))
+}
+
+// enter replaces the text of an input and presses Enter.
+func (t *tab) enter(selector, text string) {
+	t.t.Helper()
+	t.wait(selector, fmt.Sprintf("document.querySelector(%q)", selector))
+	check(t.eval(fmt.Sprintf("{ const e = document.querySelector(%q); e.focus(); e.select(); }", selector), nil))
+	t.must("Input.insertText", object{"text": text}, nil)
+	t.press("Enter")
+}
+
+// answer waits for the dialog, and clicks one of its buttons.
+func (t *tab) answer(label string) {
+	t.t.Helper()
+	button := fmt.Sprintf("[...document.querySelectorAll('dialog[open] button')].find((b) => b.textContent === %q)", label)
+	t.wait("the dialog with "+label, button)
+	check(t.eval(button+".click()", nil))
+}
+
+// expectClean checks that no user data has become markup, that the view fits a phone, and that the page has no errors.
+func (t *tab) expectClean() {
+	t.t.Helper()
+	t.wait("user data as text", "!document.querySelector('img') && !document.title.includes('owned')")
+	t.size(390, 844, true)
+	t.wait("the view within the width of a phone", "document.documentElement.scrollWidth === 390")
+	t.size(1280, 800, false)
+	for _, pageErr := range t.takeErrors() {
+		if !strings.Contains(pageErr, "api/maps%2Fprobe") && !strings.Contains(pageErr, "410 (Gone)") {
+			t.t.Error(pageErr)
+		}
+	}
+}
+
+// photograph takes screenshots for a laptop and a phone if the flag -browser.pictures is set.
+func (t *tab) photograph(name string) {
+	if *pictures == "" {
+		return
+	}
+	for _, phone := range []bool{true, false} {
+		file, width, scheme := name+"-laptop.png", 1280, "light"
+		if phone {
+			file, width, scheme = name+"-phone.png", 390, "dark"
+		}
+		t.size(width, 900, phone)
+		t.prefer(scheme)
+		check(os.WriteFile(filepath.Join(*pictures, file), t.screenshot("png"), 0o644))
+	}
+}

@@ -1,0 +1,199 @@
+// The job console: the jobs of a queue by state and its throughput.
+
+import { text } from "./api-client.js";
+import { ask } from "./dialog.js";
+import { h } from "./dom.js";
+import { count, exactTime, number, rate, short, span, time } from "./format.js";
+import { emptyState, facts, mark, panel, sparkline } from "./parts.js";
+import { countOf } from "./queue-client.js";
+import { actionsColumn, addForm, alert, button, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
+
+/** @import {Job, QueueClient} from "./queue-client.js" */
+
+const states = { "": "All", ready: "Ready", delayed: "Delayed", taken: "Taken", failed: "Failed" };
+const retryable = ["failed", "delayed"];
+
+/**
+ * @param {QueueClient} s
+ * @param {{collection: {jobs?: {last_error?: string, last_error_at?: string}}}} group
+ * @param {number} now the server's time in milliseconds
+ */
+export function queueView(s, group, now) {
+	if (!s.loaded) {
+		return { main: panel("Jobs", alert(s.error) || emptyState("Loading…")) };
+	}
+	return {
+		heading: !s.writable && h("p", { class: "tools faint" }, "read only"),
+		top: [outcome(s), stateTabs(s)],
+		main: jobsPanel(s, now),
+		side: [
+			activityPanel(s, group.collection.jobs),
+			policyPanel(s),
+			s.mayEnqueue && panel("Enqueue a job", addForm({ value: "Payload", action: "Enqueue" }, (_, value) => s.enqueue(value))),
+		],
+	};
+}
+
+/** @param {QueueClient} s */
+function stateTabs(s) {
+	return h("div", { class: "states", key: "states", role: "group", "aria-label": "Job state" }, Object.entries(states).map(([state, label]) => {
+		const n = countOf(s.stats, state);
+		return button([h("span", null, state === "failed" && n > 0 && mark("warn"), label), h("b", null, short(n))], () => s.list({ state }),
+			{ key: label, "aria-label": label, "aria-description": count(n, "job"), "aria-pressed": String(s.state === state) });
+	}));
+}
+
+/**
+ * @param {QueueClient} s
+ * @param {number} now
+ */
+function jobsPanel(s, now) {
+	return h("section", { class: "panel", key: "jobs", "aria-label": "Jobs" },
+		h("header", null, h("h2", null, `${states[s.state]} jobs`), h("div", { class: "tools" }, s.writable && bulkActions(s))),
+		alert(s.error),
+		s.jobs?.length > 0 ? jobTable(s, now) : emptyState(s.jobs ? whyEmpty(s) : !s.error && "Loading…"),
+		pages(s, s.pager));
+}
+
+/** @param {QueueClient} s */
+function whyEmpty(s) {
+	return s.state ? `No ${s.state} jobs.` : "The queue is empty.";
+}
+
+/**
+ * bulkActions returns the buttons for the selected jobs or, without a selection, for all jobs in the listed state.
+ * @param {QueueClient} s
+ */
+function bulkActions(s) {
+	const chosen = s.jobs?.filter((job) => s.selected.has(text(job.key))) ?? [];
+	if (chosen.length > 0) {
+		const waiting = chosen.filter((job) => retryable.includes(job.state));
+		return [
+			waiting.length > 0 && button(`Retry ${number(waiting.length)}`, () => s.retry(waiting)),
+			button(`Delete ${number(chosen.length)}`, () => remove(s, chosen)),
+		];
+	}
+	const { state } = s;
+	const total = countOf(s.stats, state);
+	const confirm = (action, effect, destructive) => ask({
+		title: [`${action} all ${state ? `${state} ` : ""}jobs of `, h("code", null, s.name), "?"], action, destructive,
+		text: `The queue has ${count(total, `${state} job`.trim())}, on all pages together. ${effect}`,
+	});
+	const purged = { "": "Running jobs are canceled, and no job runs." }[state] ?? "They never run.";
+	return total > 0 && [
+		state === "failed" && button("Retry all", async () => await confirm("Retry", "They become ready now, and their attempts are reset.") && s.retryAll(state)),
+		["", "failed"].includes(state) && button("Purge all", async () => await confirm("Purge", `${purged} This cannot be undone.`, true) && s.purge(state)),
+	];
+}
+
+/**
+ * @param {QueueClient} s
+ * @param {Job[]} jobs
+ */
+async function remove(s, jobs) {
+	const confirmed = await ask({
+		title: jobs.length === 1 ? ["Delete the job ", h("code", null, text(jobs[0].key).slice(0, 200)), "?"] : `Delete ${count(jobs.length, "job")}?`,
+		text: `${jobs.some((job) => job.state === "taken") ? "Deleting a running job cancels its handler. " : ""}This cannot be undone.`,
+		action: "Delete", destructive: true,
+	});
+	if (confirmed) {
+		await s.remove(jobs);
+	}
+}
+
+/**
+ * @param {QueueClient} s
+ * @param {number} now
+ */
+function jobTable(s, now) {
+	const editable = s.writable;
+	const checkbox = (label, jobs) => h("input", {
+		type: "checkbox", "aria-label": label, checked: jobs.every((job) => s.selected.has(text(job.key))), onchange: (event) => s.select(jobs, event.target.checked),
+	});
+	return expandableTable({
+		rows: s.jobs, id: (job) => text(job.key), title: "Key", opened: s.opened, details: detailsOf,
+		open: (id) => {
+			s.opened = id;
+			s.refresh();
+		},
+		first: editable && { title: checkbox("Select all jobs on this page", s.jobs), class: "check", cell: (job) => checkbox(`Select ${text(job.key)}`, [job]) },
+		columns: [
+			{ title: "Payload", class: "fill wide", cell: (job) => preview(job.value) },
+			{ title: "State", class: "fill", cell: (job) => [stateOf(job, now), job.last_error && h("span", { class: "failure" }, preview(job.last_error))] },
+			{ title: "Attempts", class: "num wide", cell: (job) => number(job.attempts) },
+			{ title: "Age", class: "num wide", cell: (job) => (job.enqueued ? span(now - Date.parse(job.enqueued)) : "–") },
+			editable && actionsColumn((job) => [
+				retryable.includes(job.state) && button("Retry", () => s.retry([job]), { "aria-label": `Retry ${text(job.key)}` }),
+				button("Delete", () => remove(s, [job]), { "aria-label": `Delete ${text(job.key)}` }),
+			]),
+		],
+	});
+}
+
+/**
+ * @param {Job} job
+ * @param {number} now
+ */
+function stateOf(job, now) {
+	switch (job.state) {
+		case "taken":
+			return job.worker ? `taken by ${job.worker}` : "taken";
+		case "delayed":
+			return `${job.last_error ? "retry" : "delayed, ready"} in ${span(Date.parse(job.until) - now)}`;
+		case "failed":
+			return [mark("warn"), `failed after ${count(job.attempts ?? 0, "attempt")}`];
+		default:
+			return job.state;
+	}
+}
+
+/**
+ * @param {Job} job
+ * @returns {[string, unknown][]}
+ */
+function detailsOf(job) {
+	const times = [["Enqueued", job.enqueued], [job.state === "taken" ? "Lease expires" : "Ready at", job.until], ["Finished", job.failed_at]];
+	return [
+		["Key", h("code", { class: "value" }, text(job.key))],
+		["Payload", inFull(job.value)],
+		["Last error", inFull(job.last_error)],
+		["Attempts", job.attempts ?? 0],
+		["Priority", text(job.priority)],
+		["Worker", job.worker],
+		...times.map(([name, at]) => [name, at && exactTime(at)]),
+	];
+}
+
+/**
+ * duration removes the zero units from a duration in Go's format, such as 1h0m0s.
+ * @param {string} text
+ */
+function duration(text) {
+	return text.replace(/([hm])0s$/, "$1").replace(/h0m$/, "h");
+}
+
+/**
+ * activityPanel shows the throughput. Only a managed queue has totals and a last error.
+ * @param {QueueClient} s
+ * @param {{last_error?: string, last_error_at?: string} | undefined} reported by the members
+ */
+function activityPanel({ stats, rates }, reported) {
+	const total = (name) => stats.managed && h("p", { class: "total" }, number(stats[name]), h("span", null, sparkline(rates[name]), ` ${rate(rates[name].at(-1))} / s`));
+	return panel("Activity", facts([
+		["Oldest ready", stats.ready > 0 ? span(stats.oldest_ready_ms) : "none"],
+		["Completed", total("completed")],
+		["Failed attempts", total("failed_attempts")],
+		["Dropped", stats.dropped > 0 && count(stats.dropped, "dead letter")],
+		["Last error", reported?.last_error_at && [h("time", { class: "faint", datetime: reported.last_error_at }, time(reported.last_error_at)), " ", h("code", null, reported.last_error)]],
+	]));
+}
+
+/** @param {QueueClient} s */
+function policyPanel({ stats, policy }) {
+	const kept = [policy.failed_ttl && `for ${duration(policy.failed_ttl)}`, policy.max_failed && `up to ${number(policy.max_failed)}`].filter(Boolean).join(", ");
+	return stats.managed && panel("Policy", facts([
+		["Attempts", policy.max_attempts ? `up to ${number(policy.max_attempts)}` : "no limit in the policy"],
+		["Backoff", `${duration(policy.backoff)} to ${duration(policy.max_backoff)}`],
+		["Dead letters", kept && `kept ${kept}`],
+	]));
+}
