@@ -23,7 +23,7 @@ var (
 	// members have opened the name with another secret or other validators.
 	ErrAccessDenied = routing.ErrAccessDenied
 
-	// ErrClientsUnsupported reports that all reachable members run an earlier release, which does not serve clients.
+	// ErrClientsUnsupported reports that no reachable member serves clients; see docs/upgrading.md.
 	ErrClientsUnsupported = routing.ErrClientsUnsupported
 )
 

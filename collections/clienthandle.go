@@ -122,7 +122,7 @@ func (h clientHandle) When() *ClientWhen { return &ClientWhen{h.core} }
 
 // Online waits until the client has a member that can reach a quorum. It fails with [ErrTypeMismatch] if the client's types
 // are incompatible with the collection, with [ErrAccessDenied] if the members reject the client, and with
-// [ErrClientsUnsupported] if they run an earlier release.
+// [ErrClientsUnsupported] if they do not serve clients.
 func (w *ClientWhen) Online(ctx context.Context) error {
 	cl := w.client.(*client)
 	for {

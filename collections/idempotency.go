@@ -52,9 +52,8 @@ var (
 // A collection remembers a key for 10 minutes, or for at least one minute while it holds 500,000 keys. It rejects
 // further keys within that minute with groups.ErrOverloaded. See also [ErrResultDropped].
 //
-// The first such write activates deduplication in the collection, permanently, and makes a queue managed. It fails with
-// groups.ErrUnsupportedByMember while a member runs an earlier or unknown release, and earlier releases cannot open the
-// collection afterwards. See docs/idempotency.md.
+// The first such write activates deduplication in the collection, permanently, and makes a queue managed. See
+// docs/idempotency.md.
 func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.ByKey, name: key})
 }
@@ -79,8 +78,6 @@ func WithSequence(ctx context.Context, source string, sequence uint64) context.C
 // WithSequenceAfter is like [WithSequence], but the write fails with [ErrSequenceMissing] unless the collection has accepted the
 // number previous from the source. Zero means no condition. A sequential producer passes the number of its previous write, so
 // that it leaves no gap if the collection loses its latest writes, and can always continue after LastSequence.
-//
-// With a condition, the write fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
 func WithSequenceAfter(ctx context.Context, source string, previous, sequence uint64) context.Context {
 	return context.WithValue(ctx, writeIDKey{}, &writeID{mode: replica.BySource, name: source, sequence: sequence, after: previous})
 }

@@ -67,8 +67,7 @@ func (l Lock) Watch(ctx context.Context, from Version) iter.Seq[Change[empty, ho
 // RaiseToken makes later leases receive fencing tokens higher than seen. It applies to this node immediately, and to
 // other nodes once this node has acquired the lock. Call it when the protected resource rejects the token of a new
 // lease because it has already accepted a higher token. That can happen if all members of an in-memory lock have
-// stopped and their clocks were set back, or if the resource previously received tokens from another source. RaiseToken
-// has no effect while a member runs v0.2.
+// stopped and their clocks were set back, or if the resource previously received tokens from another source.
 func (l *Lock) RaiseToken(seen uint64) { l.lock.raiseToken(seen) }
 
 // Acquire waits until the lock is free and acquires it. Callers on all nodes are served in FIFO order. Callers that

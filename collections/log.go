@@ -51,7 +51,7 @@ func (l *Log[T]) Len() int { return l.replica.Len() }
 // Version returns the version of the local replica. Versions count writes of all kinds, so they differ from offsets.
 func (l *Log[T]) Version() Version { return l.replica.Version() }
 
-// Strong waits until this node has applied every write that was committed before the call; see [Map.Strong].
+// Strong waits until this node has applied every write that was committed before the call; see [MapReader.Strong].
 func (l *Log[T]) Strong(ctx context.Context) error { return l.replica.Strong(ctx) }
 
 // When returns methods that wait for conditions of the log.
@@ -60,7 +60,7 @@ func (l *Log[T]) When() *When { return l.replica.When() }
 // Status returns the state of the log on this node.
 func (l *Log[T]) Status() Status { return l.replica.Status() }
 
-// Backup writes the log to w with its items, cursors, worker groups and sources; see [Map.Backup].
+// Backup writes the log to w with its items, cursors, worker groups and sources; see [MapReader.Backup].
 func (l *Log[T]) Backup(ctx context.Context, w io.Writer) (Version, error) {
 	return l.replica.Backup(ctx, w)
 }
@@ -155,6 +155,6 @@ func (l logHandle) SetRetention(ctx context.Context, limits ...Option) error {
 	return l.store.setRetention(ctx, limits)
 }
 
-// Close closes the handle; see [Map.Close]. It releases the cursors and jobs that the handle holds, so that other processes
+// Close closes the handle; see [MapReader.Close]. It releases the cursors and jobs that the handle holds, so that other processes
 // take over immediately. Running reads end with [ErrClosed].
 func (l logHandle) Close() error { return l.store.close() }

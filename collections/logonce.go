@@ -26,8 +26,6 @@ import (
 // Handlers may skip items and finish in any order, and a dead letter may be retried at any time. The collection has a [Source]
 // named "log/group/step", and each write tells it which items the group has finished, so that it needs memory only for the others.
 // A write for a finished item, as after a Seek or a restore of the log, is therefore either recognized or fails with [ErrSequenceForgotten].
-//
-// The write fails with groups.ErrUnsupportedByMember while a member of its collection runs an earlier release.
 func (j *LogJob[T]) ExactlyOnce(ctx context.Context, step string) context.Context {
 	return withItem(ctx, step, j.job.identifier(j.item.Time.UnixNano()))
 }

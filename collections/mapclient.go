@@ -17,8 +17,7 @@ import (
 // write, with [ErrOutcomeUnknown] when no member has been available for groups.Consensus.Patience. See also [ErrNoMember],
 // [ErrAccessDenied] and [ErrClientsUnsupported].
 //
-// The first write activates deduplication; see [WithIdempotencyKey]. While a member runs an earlier release, that is not
-// possible, and a write fails with ErrOutcomeUnknown if its member fails.
+// The first write activates deduplication; see [WithIdempotencyKey].
 //
 // See docs/clients.md for the manual.
 type MapClient[K comparable, V any] struct {

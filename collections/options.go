@@ -192,7 +192,7 @@ func WithGroup(opts ...groups.Option) Option {
 // not managed; see docs/jobs.md.
 //
 // Adding an element to a full list evicts the first element, or the last element if the new element is added at the
-// front. A list that v0.2 filled beyond the limit evicts nothing while it is larger than the limit.
+// front.
 func Bounded(n int) Option {
 	return scopeBounded.of(func(o *options) error {
 		if n < 1 {

@@ -28,9 +28,8 @@ type PriorityQueueReader[P cmp.Ordered, K comparable, V any] struct{ handle }
 //
 // # Managed queues
 //
-// The first call that needs more than v0.3 offers makes the queue managed, permanently; the documentation of such a call
-// says so. It fails with groups.ErrUnsupportedByMember while a member runs an earlier release or is unreachable, and
-// earlier releases cannot open a managed queue. For all writers, a managed queue:
+// Enqueue, RunPool and the other calls whose documentation says so make the queue managed, permanently. The first of them
+// fails with groups.ErrUnsupportedByMember while a member is unreachable. For all writers, a managed queue:
 //   - applies its [JobPolicy], and records the enqueue time, trace context and last error of each job;
 //   - delays a job that replaces a taken job until the old job is settled or its lease expires;
 //   - does not count dead letters toward [Bounded].

@@ -26,8 +26,8 @@ var ErrQuotaExceeded = errors.New("the quota of the collection is exceeded")
 // with an old value restores that value. Quota(0) removes the limit. Readers, clients, locks and logs ignore the option.
 //
 // Each node checks only its own writes, so concurrent writes on several nodes can exceed the limit by their size. The
-// first quota is stored once every member is reachable and no member runs v0.3 or earlier. Until then it applies only
-// to this handle, and the node logs a warning.
+// first quota is stored once every member is reachable. Until then it applies only to this handle,
+// and the node logs a warning.
 func Quota(bytes int64) Option {
 	return scopeQuota.of(func(o *options) error {
 		if bytes < 0 {

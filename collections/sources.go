@@ -92,8 +92,6 @@ func (h baseHandle) Sources(ctx context.Context) iter.Seq2[Source, error] {
 
 // DeleteSource removes the source with a [Source.Name], and reports whether it existed. The collection then accepts each of its
 // numbers again, so delete a source only after its producer has finished.
-//
-// DeleteSource fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
 func (h baseHandle) DeleteSource(ctx context.Context, name string) (bool, error) {
 	return h.sources.deleteSource(ctx, name)
 }

@@ -74,8 +74,8 @@ func PreferenceOf(opts ...Option) Preference {
 }
 
 // SetPreference changes this member's preference for all handles of the node, until the group is closed. It returns
-// immediately, and the leader promotes or demotes the member soon afterwards. A leader that runs v0.2 ignores the
-// change. An [Observer] that is waiting for other members to bootstrap the group can bootstrap it after the change.
+// immediately, and the leader promotes or demotes the member soon afterwards. An [Observer] that is waiting for other
+// members to bootstrap the group can bootstrap it after the change.
 // [PreferLeader] also applies to the new preference.
 //
 // SetPreference fails with [ErrClosed] if the handle or the group is closed. It also returns an error if p is invalid.
@@ -99,7 +99,7 @@ func (g *Group[C, Q, R]) SetPreference(p Preference) error {
 // group can lose its quorum if several voters stop at once.
 //
 // Use the option for a process that runs as reliably as the members on disk, such as a third voter in addition to two
-// on disk. It has no effect if no member is on disk. A leader that runs v0.2 gives all members a vote.
+// on disk. It has no effect if no member is on disk.
 func VoteInMemory() Option {
 	return func(o *options) error {
 		o.voteInMemory, o.local = true, append(o.local, "VoteInMemory")

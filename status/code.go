@@ -3,11 +3,10 @@ package status
 // Code identifies the cause that a reason or a note describes. The messages are meant for people and may change between
 // releases; the codes are stable, so programs should branch on them.
 //
-// Later releases may add codes, and a program must tolerate those that it does not know. Releases up to v0.3 send no
-// codes. For such nodes, Network.StatusOf of package mosaik infers the code from the message.
+// Later releases may add codes, and a program must tolerate those that it does not know.
 type Code string
 
-// CodeUnknown is the code of a message from an earlier release that was not recognized.
+// CodeUnknown is the code of a message that arrived without a code and was not recognized.
 const CodeUnknown Code = "unknown"
 
 // These codes explain why a group is offline on a member. See [Group.Code] and [Member.Code].

@@ -30,7 +30,7 @@ type Node struct {
 	Version string `json:"version"`
 	// Started is when the node started. Like all times in a Node, it is measured by the node's own clock.
 	Started time.Time `json:"started"`
-	// At is when the status was taken. It is zero for earlier releases.
+	// At is when the status was taken.
 	At time.Time `json:"at,omitzero"`
 	// Addrs lists the addresses at which other nodes can reach the node.
 	Addrs []string `json:"addrs"`
@@ -47,7 +47,7 @@ type Node struct {
 	Notes []string `json:"notes"`
 	// NoteCodes has the code of each element of Notes, in the same order.
 	NoteCodes []Code `json:"note_codes,omitempty"`
-	// Connections lists the open connections, sorted by peer id. It is empty for earlier releases.
+	// Connections lists the open connections, sorted by peer id.
 	Connections []Connection `json:"connections"`
 	// Omitted is the number of groups, streams, functions and peers that did not fit into a response.
 	Omitted int `json:"omitted,omitempty"`
@@ -140,8 +140,7 @@ type Group struct {
 	NoteCodes []Code `json:"note_codes,omitempty"`
 	// Failed is the error with which the group has stopped on this node.
 	Failed string `json:"failed,omitempty"`
-	// VotersExpected is the number of voters that the group has when all of its ExpectMembers are present. It is zero
-	// for earlier releases.
+	// VotersExpected is the number of voters that the group has when all of its ExpectMembers are present.
 	VotersExpected int `json:"voters_expected,omitempty"`
 	// Type is the type of the commands that the group accepts, as package codec describes it. A long description is
 	// truncated.
@@ -153,8 +152,7 @@ type Group struct {
 	Durable bool `json:"durable,omitempty"`
 	// Lineage lists up to 8 histories from which the current history descends, newest first.
 	Lineage []Ancestor `json:"lineage"`
-	// Collection identifies the collection that the group implements. It is zero for other groups, and if all
-	// reporting members run v0.2 or earlier.
+	// Collection identifies the collection that the group implements. It is zero for other groups.
 	Collection Collection `json:"collection,omitzero"`
 }
 
@@ -170,7 +168,7 @@ type Collection struct {
 	// Elements is the number of elements in the reporting member's replica. It is reported only if the collection
 	// requires neither a secret nor a ticket.
 	Elements int `json:"elements,omitempty"`
-	// Jobs summarizes the jobs of a queue, under the same condition as Elements. It is zero for v0.3 and earlier.
+	// Jobs summarizes the jobs of a queue, under the same condition as Elements.
 	Jobs JobSummary `json:"jobs,omitzero"`
 	// Log summarizes a log, under the same condition as Elements.
 	Log *LogSummary `json:"log,omitempty"`

@@ -15,7 +15,7 @@ import (
 type addSubcommandFunc func(use, short string, run collectionRunFunc) *cobra.Command
 
 // managedWarning ends the help of the subcommands that make a queue managed.
-const managedWarning = "makes the queue managed, which v0.3 and earlier cannot open."
+const managedWarning = "makes the queue managed, which is permanent."
 
 // addJobCommands adds the subcommands of "mosaik queue" that treat its entries as jobs.
 func addJobCommands(add addSubcommandFunc) {
