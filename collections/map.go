@@ -17,6 +17,8 @@ type MapReader[K comparable, V any] struct{ handle }
 //
 // K can be any type that package codec accepts as a map key. Keys are ordered by value, and struct keys field by field.
 // V can be any type that package codec encodes. An encoded key and its value are limited to 1 MiB together.
+//
+// A Map also has all methods of [MapReader], such as [MapReader.All], [MapReader.Range] and [MapReader.Watch].
 type Map[K comparable, V any] struct{ MapReader[K, V] }
 
 // NewMap opens the map with this name for reading and writing. It does not wait for other nodes. Each write waits until
@@ -95,6 +97,9 @@ func (r *MapReader[K, V]) Values() iter.Seq[V] {
 func (r MapReader[K, V]) Watch(ctx context.Context, from Version) iter.Seq[Change[K, V]] {
 	return watch[K, V](ctx, r.handle, from)
 }
+
+// Get returns the value of a key from this node's replica. It returns false if the key is missing.
+func (m *Map[K, V]) Get(key K) (V, bool) { return get[K, V](&m.handle, key) }
 
 // Put sets the value of a key. Outcome.Value is the previous value, and OK reports whether the key existed.
 func (m *Map[K, V]) Put(ctx context.Context, key K, value V, opts ...PutOption) (Outcome[V], error) {
