@@ -53,7 +53,7 @@ cross_check() {
 
 # packages_with PATTERN lists the packages of the main module that have a Go file with a line that matches.
 packages_with() {
-	git grep --untracked -lE "$1" -- '*.go' ':!bench' ':!e2e' | xargs -n1 dirname | sed 's#^#./#' | sort -u
+	git grep --untracked -lE "$1" -- '*.go' ':!bench' ':!e2e' ':!tools' | xargs -n1 dirname | sed 's#^#./#' | sort -u
 }
 
 # The simulator's scenarios that also run with seeds that no earlier run has used.
