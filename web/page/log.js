@@ -62,7 +62,7 @@ function levelOf(c) {
 function stateOf(s, c) {
 	const failed = `${number(c.failed)} failed`;
 	return [
-		c.lost ? `${count(c.lost, "item")} lost; ` : c.retention_used >= retentionWarning && "about to lose items; ",
+		c.lost ? `${count(c.lost, "item")} lost; ` : c.retention_used >= retentionWarning && (s.info.keep_unread ? "fills the log; " : "about to lose items; "),
 		c.kind === "cursors" ? (c.reader ? `read by ${c.reader}` : "no reader")
 			: [`${number(c.taken)} taken, `, c.failed ? button(failed, () => s.showDeadLetters(c.name), { key: "failed", class: "link", "aria-label": `Show the dead letters of ${c.name}` }) : failed],
 		c.note && h("p", { class: "faint" }, c.note),
@@ -178,5 +178,6 @@ function extentPanel(log) {
 		["Size", size(log.bytes)],
 		["Size limit", log.keep_bytes ? size(log.keep_bytes) : "none"],
 		["Age limit", log.keep_for_ms ? span(log.keep_for_ms) : "none"],
+		["Unread items", log.keep_unread && "kept; a full log rejects appends"],
 	]));
 }

@@ -114,8 +114,12 @@ export class QueueClient extends ApiClient {
 	 * @param {Job[]} jobs
 	 */
 	async remove(jobs) {
-		await this.read();
-		const listed = new Set(this.jobs?.map((job) => JSON.stringify([job.key, job.state, job.enqueued])));
+		const current = await this.load();
+		if (!current) {
+			this.notice = "No job was deleted, because the queue cannot be read.";
+			return this.refresh();
+		}
+		const listed = new Set(current.page.entries.map((job) => JSON.stringify([job.key, job.state, job.enqueued])));
 		const unchanged = jobs.filter((job) => listed.has(JSON.stringify([job.key, job.state, job.enqueued])));
 		return this.actOn(unchanged, "Deleted", ["DELETE", ""], jobs.length);
 	}
