@@ -34,6 +34,8 @@ func TestFeatures(t *testing.T) {
 		{python, "features", "collections pool log"},
 		{python, "aio", "requests cancellation pool"},
 		{node, "features", "collections pool log"},
+		{python, "stage", "blocking aio"},
+		{node, "stage", "run"},
 	} {
 		for scenario := range strings.FieldsSeq(x.scenarios) {
 			t.Run(x.script+x.client.extension+"/"+scenario, func(t *testing.T) {

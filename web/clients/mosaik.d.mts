@@ -79,6 +79,27 @@ export type Task = {
      */
     release: () => Promise<void>;
 };
+/**
+ * signal is aborted when the
+ *   stage is stopped, and when another reader may hold the cursor.
+ */
+export type BatchHandler = (items: LogItem[], context: {
+    signal: AbortSignal;
+}) => unknown;
+export type StageOptions = {
+    /**
+     * the maximum number of items in a batch, 1,000 by default
+     */
+    batchSize?: number | undefined;
+    /**
+     * 30 s by default. If this program crashes, a standby takes over after that time.
+     */
+    lease?: number | undefined;
+    /**
+     * stops the stage
+     */
+    signal?: AbortSignal | undefined;
+};
 export type ServedFunction = (argument: any, call: {
     signal: AbortSignal;
 }) => unknown;
@@ -180,10 +201,7 @@ export type APIResponse = {
     http: HTTPResponse;
     attempt: Attempt;
 };
-export type ItemQuery = {
-    item: string;
-    step: string;
-};
+export type ItemQuery = Record<string, string>;
 /**
  * The result of a write. docs/collections.md defines value and ok for each write.
  */
@@ -500,6 +518,19 @@ export class Cursor extends Consumer {
      * @param {(cursor: HeldCursor) => Promise<T> | T} run @param {LockOptions} [options]
      */
     hold<T>(run: (cursor: HeldCursor) => Promise<T> | T, options?: LockOptions): Promise<T>;
+    /**
+     * Wait for the cursor, call handler with batches of items, and commit each batch, until the signal is aborted.
+     *
+     * Items are processed at least once; withBatch writes their output exactly once. If handler throws a MosaikError because
+     * of an outage or a full log, the batch is repeated. If the write overlaps an earlier batch or is too large, the batch is
+     * split. Any other exception ends run without a commit.
+     *
+     * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
+     * items, and a MosaikError for an item without a value; seek beyond them to continue.
+     *
+     * @param {BatchHandler} handler @param {StageOptions} [options]
+     */
+    run(handler: BatchHandler, { batchSize, lease, signal }?: StageOptions): Promise<void>;
     #private;
 }
 /** A replicated list. Positions start at 0. */
@@ -562,7 +593,7 @@ export class Log {
     /** @param {Transport} transport @param {string} name */
     constructor(transport: Transport, name: string);
     name: string;
-    /** Implement Job.exactlyOnce. @param {ItemQuery} query @returns {Log} */
+    /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @returns {Log} */
     _forItem(query: ItemQuery): Log;
     /** Append an item. @param {any} value @param {AppendOptions} [options] */
     append(value: any, options?: AppendOptions): Promise<Span>;
@@ -591,6 +622,11 @@ export class Log {
     tail({ start, skipTrimmed, signal }?: LogReadOptions & {
         start?: Position;
     }): AsyncGenerator<LogItem, void, void>;
+    /**
+     * Wait for the items at a position, and return up to limit of them. Throw when the signal is aborted.
+     * @param {string} from @param {number} limit @param {AbortSignal} signal @returns {Promise<LogItem[]>}
+     */
+    _nextBatch(from: string, limit: number, signal: AbortSignal): Promise<LogItem[]>;
     /** Return the log's offsets, size and retention, and the progress of its cursors and worker groups. */
     info(): Promise<any>;
     /** Return a cursor: a position that the log stores for one reader at a time. @param {string} name */
@@ -651,13 +687,14 @@ export class MosaikMap extends Collection {
     /**
      * Write and delete several keys atomically, if the keys in expect have those values and none in absent exists. If a
      * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
-     * applies to the entries in put.
-     * @param {{expect?: Entries, absent?: any[], put?: Entries, delete?: any[], ttl?: number}} write
+     * applies to the entries in put. add has numbers to add to the values of keys.
+     * @param {{expect?: Entries, absent?: any[], add?: Entries, put?: Entries, delete?: any[], ttl?: number}} write
      * @returns {Promise<Outcome>}
      */
-    txn({ expect, absent, put, delete: deleted, ttl, ...unknown }: {
+    txn({ expect, absent, add, put, delete: deleted, ttl, ...unknown }: {
         expect?: Entries;
         absent?: any[];
+        add?: Entries;
         put?: Entries;
         delete?: any[];
         ttl?: number;
@@ -909,6 +946,28 @@ export class TrimmedError extends MosaikError {
     lost: number;
     oldest: number;
 }
+/**
+ * @typedef {(items: LogItem[], context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
+ *   stage is stopped, and when another reader may hold the cursor.
+ *
+ * @typedef {object} StageOptions
+ * @property {number} [batchSize] the maximum number of items in a batch, 1,000 by default
+ * @property {number} [lease] 30 s by default. If this program crashes, a standby takes over after that time.
+ * @property {AbortSignal} [signal] stops the stage
+ */
+/**
+ * Return a collection or a log whose write holds the output of a batch, and takes effect once for each item, as in
+ * withBatch(words, "splitter", lines).appendBatch(output).
+ *
+ * A source belongs to one input log and covers one write to each collection. If the collection has accepted only some of
+ * the items, the write fails with the code "aborted", and Cursor.run splits the batch. docs/log.md describes the guarantee.
+ *
+ * @template {{_forItem(query: ItemQuery): T}} T
+ * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
+ */
+export function withBatch<T extends {
+    _forItem(query: ItemQuery): T;
+}>(target: T, source: string, items: LogItem[]): T;
 /** A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item. */
 export class Workers extends Consumer {
     /** @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query */
@@ -951,7 +1010,7 @@ declare class Collection {
     protected _transport: Transport;
     /** @protected */
     protected _path: string;
-    /** Implement Job.exactlyOnce. @param {ItemQuery} query @returns {this} */
+    /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @returns {this} */
     _forItem(query: ItemQuery): this;
     /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */
     protected _read({ strong, ...query }?: ReadOptions & Record<string, any>, path?: string): Promise<any>;

@@ -33,7 +33,7 @@ export class Collection {
     this._path = kind + "/" + quoted(name);
   }
 
-  /** Implement Job.exactlyOnce. @param {ItemQuery} query @returns {this} */
+  /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @returns {this} */
   _forItem(query) {
     const _transport = new ItemTransport(this._transport.cluster, query);
     return Object.assign(Object.create(Object.getPrototypeOf(this)), this, { _transport });
@@ -141,15 +141,16 @@ export class MosaikMap extends Collection {
   /**
    * Write and delete several keys atomically, if the keys in expect have those values and none in absent exists. If a
    * condition fails, nothing is written, the result's ok is false, and its value is the key of that condition. ttl
-   * applies to the entries in put.
-   * @param {{expect?: Entries, absent?: any[], put?: Entries, delete?: any[], ttl?: number}} write
+   * applies to the entries in put. add has numbers to add to the values of keys.
+   * @param {{expect?: Entries, absent?: any[], add?: Entries, put?: Entries, delete?: any[], ttl?: number}} write
    * @returns {Promise<Outcome>}
    */
-  async txn({ expect = [], absent = [], put = [], delete: deleted = [], ttl = 0, ...unknown }) {
+  async txn({ expect = [], absent = [], add, put = [], delete: deleted = [], ttl = 0, ...unknown }) {
     for (const name in unknown)
-      throw invalid(name, `txn has no option ${name}; use expect, absent, put, delete and ttl`);
+      throw invalid(name, `txn has no option ${name}; use expect, absent, add, put, delete and ttl`);
     const body = {
       if: [...txnEntries("expect", expect), ...absent.map((key) => ({ key: identifier("key", key), absent: true }))],
+      ...(add && { add: txnEntries("add", add) }), // Earlier releases reject the field.
       put: txnEntries("put", put).map((entry) => ((ttl ?? 0) === 0 ? entry : { ...entry, ttl: durationText(ttl) })),
       delete: deleted.map((key) => identifier("key", key)),
     };

@@ -21,6 +21,7 @@ import { MosaikError, PermanentError, Snooze, TrimmedError } from "./errors.mjs"
 import { Queue } from "./jobs.mjs";
 import { Cursor, Log, Workers } from "./log.mjs";
 import { connect, Network } from "./network.mjs";
+import { withBatch } from "./stage.mjs";
 
 export {
   Cell,
@@ -37,5 +38,6 @@ export {
   Snooze,
   Stream,
   TrimmedError,
+  withBatch,
   Workers,
 };

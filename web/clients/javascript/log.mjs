@@ -6,11 +6,14 @@ import { invalid, MosaikError, TrimmedError } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
 import { runJobs, traceHeaders } from "./jobs.mjs";
 import { withLease } from "./leases.mjs";
+import { isStageOutage, runBatches } from "./stage.mjs";
+import { Backoff, sleep } from "./timing.mjs";
 import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { Job, JobPoolOptions, Trace } from "./jobs.mjs" */
 /** @import { Claim, LockOptions } from "./leases.mjs" */
+/** @import { BatchHandler, StageOptions } from "./stage.mjs" */
 /** @import { ItemQuery, Transport } from "./transport.mjs" */
 
 /**
@@ -62,7 +65,7 @@ export class Log {
     this.#path = "logs/" + quoted(name);
   }
 
-  /** Implement Job.exactlyOnce. @param {ItemQuery} query @returns {Log} */
+  /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @returns {Log} */
   _forItem(query) {
     return new Log(new ItemTransport(this.#transport.cluster, query), this.name);
   }
@@ -137,6 +140,31 @@ export class Log {
       if (kind === "item") yield event;
       else if (kind === "trimmed") this.#trimmed(event, skipTrimmed);
       else if (kind === "error" && event.error.history_changed) throw new MosaikError(409, event.error);
+    }
+  }
+
+  /**
+   * Wait for the items at a position, and return up to limit of them. Throw when the signal is aborted.
+   * @param {string} from @param {number} limit @param {AbortSignal} signal @returns {Promise<LogItem[]>}
+   */
+  async _nextBatch(from, limit, signal) {
+    for (const backoff = new Backoff(); ;) {
+      signal.throwIfAborted();
+      /** @type {LogItem[]} */
+      let items;
+      try {
+        const query = { from, limit: String(limit) };
+        ({ items } = await this.#transport.ask({ method: "GET", path: this.#path + "/items", query, signal }));
+      } catch (e) {
+        if (e instanceof MosaikError && e.status === 410) this.#trimmed(e._body, false);
+        if (!isStageOutage(e)) throw e;
+        await sleep(backoff.delay(/** @type {Error} */ (e).message), signal);
+        continue;
+      }
+      const unreadable = items.findIndex((item) => item.error);
+      if (unreadable === 0) throw new MosaikError(0, { code: "failed_precondition", message: items[0].error });
+      if (items.length) return unreadable < 0 ? items : items.slice(0, unreadable);
+      for await (const _ of this.tail({ start: from, signal })) break;
     }
   }
 
@@ -225,6 +253,39 @@ export class Cursor extends Consumer {
     return withLease(this._transport, "cursor " + this.name, this._path, {}, options, (claim, { from }) =>
       run(heldCursor(this.#log, this.name, claim, from)),
     );
+  }
+
+  /**
+   * Wait for the cursor, call handler with batches of items, and commit each batch, until the signal is aborted.
+   *
+   * Items are processed at least once; withBatch writes their output exactly once. If handler throws a MosaikError because
+   * of an outage or a full log, the batch is repeated. If the write overlaps an earlier batch or is too large, the batch is
+   * split. Any other exception ends run without a commit.
+   *
+   * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
+   * items, and a MosaikError for an item without a value; seek beyond them to continue.
+   *
+   * @param {BatchHandler} handler @param {StageOptions} [options]
+   */
+  async run(handler, { batchSize = 1000, lease, signal } = {}) {
+    if (!Number.isInteger(batchSize) || batchSize < 1)
+      throw invalid("batchSize", "batchSize must be a positive integer");
+    while (!signal?.aborted) {
+      let finished = false; // A lease that is lost or not released is then no error.
+      await withLease(
+        this._transport,
+        "cursor " + this.name,
+        this._path,
+        {},
+        { lease, signal },
+        async (claim, { from }) => {
+          await runBatches(claim, from, (at, stop) => this.#log._nextBatch(at, batchSize, stop), handler, signal);
+          finished = true;
+        },
+      ).catch((e) => {
+        if (!finished && !signal?.aborted) throw e;
+      });
+    }
   }
 }
 

@@ -7,7 +7,7 @@ import { Backoff, sleep, stopwatch } from "./timing.mjs";
 /** @import { APIRequest, APIResponse } from "./attempts.mjs" */
 /** @import { Cluster } from "./cluster.mjs" */
 
-/** @typedef {{item: string, step: string}} ItemQuery */
+/** @typedef {Record<string, string>} ItemQuery */
 
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
 const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
@@ -140,7 +140,7 @@ export class Transport {
   }
 }
 
-/** Sends writes that take effect once for an item of a worker group. */
+/** Sends writes that take effect once for an item of a worker group or for a batch. */
 export class ItemTransport extends Transport {
   #query;
 

@@ -29,6 +29,7 @@ from ._leases import AsyncLease
 from ._log import AsyncCursor, AsyncLog, AsyncWorkers, LogItem, Span
 from ._network import AsyncNetwork, connect_async
 from ._runtime import AsyncFlag
+from ._stage import with_batch
 
 __all__ = [
     "AsyncCell",
@@ -68,4 +69,5 @@ __all__ = [
     "Workers",
     "connect",
     "connect_async",
+    "with_batch",
 ]

@@ -58,6 +58,7 @@ class Map(Collection[AsyncMap]):
         *,
         expect: Mapping[Any, Any] | None = None,
         absent: Iterable[Any] = (),
+        add: Mapping[Any, float] | None = None,
         put: Mapping[Any, Any] | None = None,
         delete: Iterable[Any] = (),
         ttl: float = 0,
@@ -65,9 +66,9 @@ class Map(Collection[AsyncMap]):
         """Write and delete several keys atomically, if the keys in expect have those values and none in absent exists.
 
         If a condition fails, nothing is written, the result's ok is false, and its value is the key of that condition.
-        ttl applies to the entries in put.
+        add has numbers to add to the values of keys. ttl applies to the entries in put.
         """
-        return run_blocking(self._core.txn(expect=expect, absent=absent, put=put, delete=delete, ttl=ttl))
+        return run_blocking(self._core.txn(expect=expect, absent=absent, add=add, put=put, delete=delete, ttl=ttl))
 
     def delete(self, key: Any) -> Outcome:
         """Remove a key. The result's ok reports whether the key existed."""

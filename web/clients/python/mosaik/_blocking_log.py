@@ -5,10 +5,11 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterable, Iterator, Mapping
 from types import TracebackType
-from typing import Any
+from typing import Any, Callable
 
 from ._blocking_jobs import JobSource
 from ._log import AsyncConsumer, AsyncCursor, AsyncLog, AsyncWorkers, LogItem, Position, Span
+from ._pool import StopEvent
 from ._runtime import iterate_blocking, run_blocking
 
 
@@ -115,7 +116,7 @@ class Cursor(Consumer):
             charge(item.value)
             cursor.commit(item)
 
-    The next reader repeats the items that were not committed.
+    The next reader repeats the items that were not committed. Most programs call run instead.
     """
 
     def __init__(self, core: AsyncCursor) -> None:
@@ -141,6 +142,20 @@ class Cursor(Consumer):
     def commit(self, item: LogItem) -> None:
         """Record that this item and all earlier ones are finished. This waits during outages."""
         run_blocking(self._core.commit(item))
+
+    def run(
+        self, handler: Callable[[list[LogItem]], object], *, batch_size: int = 1000, stop: StopEvent | None = None
+    ) -> None:
+        """Wait for the cursor, call handler with batches of items, and commit each batch, until stop is set.
+
+        Do not use a "with" statement as well. Items are processed at least once; with_batch writes their output exactly
+        once. If handler raises an Error because of an outage or a full log, the batch is repeated. If a write overlaps
+        an earlier batch or is too large, the batch is split. Any other exception ends run without a commit.
+
+        run waits during outages, and waits for the cursor again after a takeover or a seek. It raises TrimmedError for
+        lost items, and an Error for an item without a value; seek beyond them to continue.
+        """
+        run_blocking(self._core.run(handler, batch_size=batch_size, stop=stop))
 
     def __enter__(self) -> Cursor:
         run_blocking(self._core.__aenter__())

@@ -106,6 +106,7 @@ class AsyncMap(AsyncCollection):
         *,
         expect: Mapping[Any, Any] | None = None,
         absent: Iterable[Any] = (),
+        add: Mapping[Any, float] | None = None,
         put: Mapping[Any, Any] | None = None,
         delete: Iterable[Any] = (),
         ttl: float = 0,
@@ -119,6 +120,8 @@ class AsyncMap(AsyncCollection):
             "put": [{"key": key, "value": value, **expiry} for key, value in (put or {}).items()],
             "delete": list(delete),
         }
+        if add:  # Earlier releases reject the field.
+            body["add"] = [{"key": key, "value": value} for key, value in add.items()]
         try:
             return await self._write("POST", "/txn", encoded(body))
         except Error as e:

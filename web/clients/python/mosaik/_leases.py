@@ -151,11 +151,13 @@ class AsyncLease:
         await self._transport.ask(Request("POST", path, timeout=WITHDRAW_TIMEOUT))
 
     async def __aenter__(self) -> AsyncLease:
-        until = math.inf if self._wait is None else time.monotonic() + self._wait
+        return await self._acquire(math.inf if self._wait is None else time.monotonic() + self._wait, None)
+
+    async def _acquire(self, until: float, stop: Flag | None) -> AsyncLease:
         transport, leases = self._transport, self._lock_path + "/leases"
 
         while True:
-            grant, age = await transport.claim(self._lock_path + "/acquire", self._query, until, self._release)
+            grant, age = await transport.claim(self._lock_path + "/acquire", self._query, until, self._release, stop)
             claim = Claim(transport, leases, grant, age)
             try:
                 await claim.confirm()

@@ -5,17 +5,21 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import datetime
+import itertools
+import math
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from types import TracebackType
-from typing import Any, Union
+from typing import Any, Callable, Union
 
-from ._attempts import Delivery, Request, StoppedError
+from ._attempts import Backoff, Delivery, Request, StoppedError
 from ._encoding import encoded, parameters, quoted
 from ._errors import Error, TrimmedError, logger, response_error
 from ._events import closing, resumable_events
 from ._jobs import AsyncJobSource, trace_headers
 from ._leases import AsyncLease
+from ._pool import StopEvent
 from ._runtime import AsyncFlag, Flag
+from ._stage import Stage, is_stage_outage
 from ._transport import Transport
 
 Position = Union[int, str, datetime.datetime]
@@ -195,6 +199,40 @@ class AsyncCursor(AsyncConsumer):
         self._from = item.resume
         await claim.regain()  # The lease may have expired while the commit was waiting.
 
+    async def run(
+        self, handler: Callable[[list[LogItem]], object], *, batch_size: int = 1000, stop: StopEvent | None = None
+    ) -> None:
+        await Stage(self._transport.runtime, self, handler, stop).run(batch_size)
+
+    async def _acquire(self, stop: Flag) -> Flag:
+        claim = (await self._lease._acquire(math.inf, stop))._claim
+        self._from = claim.grant["from"]
+        return claim.lost
+
+    async def _release(self) -> None:
+        with contextlib.suppress(Error):  # The lease is lost or will expire.
+            await self.__aexit__(None, None, None)
+
+    async def _next_batch(self, size: int, stop: Flag) -> list[LogItem]:
+        """Wait for the items after the latest commit. Raise StoppedError when stop is set."""
+        request = Request("GET", self._log._path + "/items", {"from": self._from, "limit": size}, stop=stop)
+        backoff = Backoff()
+        while not stop.is_set():
+            try:
+                items = [_log_item(item) for item in (await self._transport.ask(request))["items"]]
+            except Error as e:
+                if e.status == 410:
+                    self._log._trimmed(e._body, False)
+                if not is_stage_outage(e):
+                    raise
+                await self._transport.runtime.wait_flag(stop, backoff.delay(e))
+                continue
+            if items:
+                return _readable(items)
+            async with closing(self._log._tail(self._from, False, stop)) as tail:
+                await tail.__anext__()
+        raise StoppedError
+
     async def _confirm(self) -> None:
         """Wait until the lease is valid, and raise an Error if the cursor is lost."""
         if not self._from:
@@ -243,6 +281,13 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
 def _position(position: Position) -> str:
     """Return a position in the API's form. A time without a time zone is local time."""
     return position.astimezone().isoformat() if isinstance(position, datetime.datetime) else str(position)
+
+
+def _readable(items: list[LogItem]) -> list[LogItem]:
+    """Return the items before the first one without a value. Raise an Error if there are none."""
+    if items[0].error:
+        raise Error("failed_precondition", items[0].error)
+    return list(itertools.takewhile(lambda item: not item.error, items))
 
 
 def _log_item(data: Mapping[str, Any]) -> LogItem:

@@ -140,7 +140,7 @@ class Transport:
 
 
 class ItemTransport(Transport):
-    """Sends writes that take effect once for an item of a worker group. query has the parameters item and step."""
+    """Sends writes that take effect once for an item of a worker group or for a batch, which query identifies."""
 
     def __init__(self, cluster: Cluster, query: dict[str, str]) -> None:
         super().__init__(cluster)

@@ -1,0 +1,35 @@
+// The stage of features_test.go.
+import assert from "node:assert/strict";
+import { connect, MosaikError, withBatch } from "./mosaik.mjs";
+import { all, equal } from "./support.mjs";
+
+const net = connect();
+await net.createCollection("log", "js-lines");
+await net.createCollection("log", "js-words");
+await net.createCollection("map", "js-counts");
+const [lines, words, counts] = [net.log("js-lines"), net.log("js-words"), net.map("js-counts")];
+const [cursor, stop] = [lines.cursor("split"), new AbortController()];
+const failures = [new Error("crash"), new MosaikError(503, { message: "an outage" })];
+/** @type {number[][]} */
+const batches = [];
+
+/** @type {Parameters<typeof cursor.run>[0]} */
+async function split(batch) {
+  const output = batch.flatMap((line) => line.value.split(" "));
+  await withBatch(words, "split", batch).appendBatch(output);
+  if (failures.length) throw failures.pop();
+  await withBatch(counts, "split", batch).txn({ add: { lines: batch.length, words: output.length } });
+  batches.push(batch.map((line) => line.offset));
+  if (batches.length === 2) await cursor.seek(2);
+  if (batches.length === 3) setTimeout(() => lines.append("end"), 200); // usually while the stage waits
+  if (batches.length === 4) setTimeout(() => stop.abort(), 200);
+}
+
+await lines.appendBatch(["to be", "or", "not to", "be"]);
+await assert.rejects(cursor.run(split, { batchSize: 2 }), /crash/);
+await cursor.run(split, { signal: stop.signal });
+equal(batches, [[1, 2], [3, 4], [2, 3, 4], [5]]);
+equal((await all(words.read())).map((item) => item.value).join(" "), "to be or not to be end");
+equal(Object.fromEntries(await all(counts.items())), { lines: 5, words: 7 });
+const { lag, reader } = await cursor.info();
+equal([lag, reader], [0, ""]);

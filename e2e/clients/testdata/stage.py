@@ -1,0 +1,65 @@
+"""The stages of features_test.go: stage.py SCENARIO."""
+
+import asyncio
+import collections
+import sys
+import threading
+
+import mosaik
+from support import equal
+
+net = mosaik.connect()
+
+
+def blocking() -> None:
+    for kind, name in (("log", "py-lines"), ("log", "py-words"), ("map", "py-counts")):
+        net.create_collection(kind, name)
+    lines, words, counts = net.log("py-lines"), net.log("py-words"), net.map("py-counts")
+    stop, batches = threading.Event(), []
+    failures: list[Exception] = [KeyError("crash"), mosaik.Error("unavailable", "an outage")]
+
+    def split(batch: list[mosaik.LogItem]) -> None:
+        output = [word for line in batch for word in line.value.split()]
+        mosaik.with_batch(words, "split", batch).append_batch(output)
+        if failures:
+            raise failures.pop()
+        mosaik.with_batch(counts, "split", batch).txn(add=collections.Counter(output))
+        batches.append([line.offset for line in batch])
+        if len(batches) == 2:
+            lines.cursor("split").seek(2)
+        elif len(batches) == 3:
+            threading.Timer(0.2, lines.append, ["end"]).start()  # usually while the stage waits
+        elif len(batches) == 4:
+            stop.set()
+
+    lines.append_batch(["to be", "or", "not to", "be"])
+    try:
+        lines.cursor("split").run(split, batch_size=2)
+    except KeyError:
+        lines.cursor("split").run(split, stop=stop)
+    equal(batches, [[1, 2], [3, 4], [2, 3, 4], [5]])
+    equal(" ".join(item.value for item in words.read()), "to be or not to be end")
+    equal(dict(counts.items()), {"to": 2, "be": 2, "or": 1, "not": 1, "end": 1})
+    equal([lines.cursor("split").info()[field] for field in ("lag", "reader")], [0, ""])
+
+
+def aio() -> None:
+    async def main() -> None:
+        client, stop = mosaik.connect_async(), asyncio.Event()
+        lines, copies = client.log("aio-lines"), client.log("aio-copies")
+
+        async def copy(batch: list[mosaik.LogItem]) -> None:
+            await mosaik.with_batch(copies, "copy", batch).append_batch([line.value for line in batch])
+            asyncio.get_running_loop().call_later(0.2, stop.set)  # usually while the stage waits
+
+        await lines.append_batch([1, 2])
+        await lines.cursor("copy").run(copy, stop=stop)
+        equal([item.value async for item in copies.read()], [1, 2])
+        equal((await lines.cursor("copy").info())["lag"], 0)
+
+    net.create_collection("log", "aio-lines")
+    net.create_collection("log", "aio-copies")
+    asyncio.run(main())
+
+
+globals()[sys.argv[1]]()
