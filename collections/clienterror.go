@@ -44,6 +44,7 @@ var wireErrors = []error{
 	groups.ErrReplaced, ErrTypeMismatch, ErrQuotaExceeded, ErrQueueFull, ErrKeyReused, ErrResultDropped, ErrLost,
 	errMemberUnreachable, codec.ErrValue, groups.ErrPartDamaged, errBatchRejected, ErrSequenceForgotten, ErrSequenceMissing, errTooManySources,
 	ErrBatchOverlap, errOffsetReused,
+	ErrDiskFull,
 }
 
 // memberError is an error that a member has returned.

@@ -164,6 +164,9 @@ func (x *writeExchange) serveMany(ctx context.Context, m *member) error {
 	}
 	defer m.instance.usage.release(reserved)
 	batch, err := m.group.ExecuteMany(ctx, x.commands...)
+	if errors.Is(err, ErrDiskFull) { // the batch may also have deletes, and repetitions of applied writes
+		return notApplied(errBatchRejected)
+	}
 	for i, res := range batch.Values {
 		if cmd := &x.commands[i]; len(cmd.Do) > 0 && !isClaim(cmd) {
 			m.instance.metrics.recordWrite(res, nil)

@@ -19,8 +19,8 @@ import (
 //
 // Items are processed at least once, and may come in other batches the next time. Use [WithBatch] to write their output exactly
 // once. The handler's error decides what happens next:
-//   - After an outage of a collection or a group, such as groups.ErrOffline or [ErrOutcomeUnknown], Run logs a warning and repeats
-//     the batch with backoff.
+//   - After an outage of a collection or a group, such as groups.ErrOffline, [ErrOutcomeUnknown] or [ErrDiskFull], Run logs a
+//     warning and repeats the batch with backoff.
 //   - After [ErrBatchOverlap] or groups.ErrTooLarge, Run splits the batch in half and continues with the first half.
 //   - Run returns any other error, and does not commit the batch.
 //
@@ -153,7 +153,7 @@ func (s *stage) process(ctx context.Context, r *cursorReader, batch []rawItem) e
 // isOutage reports whether a handler has failed only because a collection or a group was unavailable.
 func isOutage(err error) bool {
 	timedOut := errors.Is(err, ErrNotApplied) && errors.Is(err, context.DeadlineExceeded)
-	return isTransient(err) || timedOut || errors.Is(err, errMemberUnreachable)
+	return isTransient(err) || timedOut || errors.Is(err, errMemberUnreachable) || errors.Is(err, ErrDiskFull)
 }
 
 // commit commits an offset, and waits through outages. Once ctx is done, it makes a last attempt, so that a stage that is

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/mosaik-go/mosaik"
@@ -17,7 +18,25 @@ import (
 type logMachine struct{ *stateMachine }
 
 // UseParts implements groups.PartKeeper.
-func (m logMachine) UseParts(p *groups.Parts) { m.parts, m.data.Log().Store = p, p }
+func (m logMachine) UseParts(p *groups.Parts) { m.parts, m.data.Log().Store = p, erasingParts{p} }
+
+// Restore implements groups.Snapshotter. The previous process may have stopped before it had erased the removed items.
+func (m logMachine) Restore(r io.Reader) error {
+	err := m.stateMachine.Restore(r)
+	if err == nil && m.data.Log().Floor() > 1 {
+		m.parts.Erase()
+	}
+	return err
+}
+
+// erasingParts erases all copies of the items of a deleted part from the disk.
+type erasingParts struct{ *groups.Parts }
+
+// Delete implements replica.PartStore.
+func (p erasingParts) Delete(key uint64) {
+	p.Parts.Delete(key)
+	p.Erase()
+}
 
 // raftLogBytes limits the Raft log of a log's group, which holds a second copy of the latest items.
 const raftLogBytes = 64 << 20

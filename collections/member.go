@@ -170,6 +170,9 @@ func (c *member) execute(ctx context.Context, cmd replica.Command) (*result, Ver
 				continue
 			}
 		}
+		if errors.Is(err, ErrDiskFull) {
+			return c.recordedOr(ctx, cmd.Identity, err)
+		}
 		if err == nil {
 			err = deduplicationError(&res.Value.Result)
 		}

@@ -148,7 +148,7 @@ func (s *scheduler) step(ctx context.Context) (time.Duration, error) {
 			err = errNoRoom
 		}
 		switch {
-		case errors.Is(err, ErrQueueFull), errors.Is(err, ErrQuotaExceeded):
+		case errors.Is(err, ErrQueueFull), errors.Is(err, ErrQuotaExceeded), errors.Is(err, ErrDiskFull):
 			if !s.blocked {
 				s.claimer.logger.Warn("cannot enqueue a periodic job; retrying", "schedule", s.Name, "err", err)
 			}

@@ -164,7 +164,7 @@ func (c *collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 		c.updates.add(key, true, calls...)
 		return true
 	}
-	if len(calls) > 1 && errors.Is(err, ErrQuotaExceeded) {
+	if len(calls) > 1 && (errors.Is(err, ErrQuotaExceeded) || errors.Is(err, ErrDiskFull)) {
 		return c.commitUpdatesSingly(key, turn, calls)
 	}
 	if err != nil {
@@ -174,8 +174,8 @@ func (c *collection) commitUpdates(key replica.Text, turn uint64, calls []*updat
 	return false
 }
 
-// commitUpdatesSingly is like commitUpdates with one command per call, so that the quota rejects only the calls that
-// exceed it.
+// commitUpdatesSingly is like commitUpdates with one command per call, so that the quota or a full disk rejects only the
+// calls that need more space.
 func (c *collection) commitUpdatesSingly(key replica.Text, turn uint64, calls []*updateCall) (lost bool) {
 	for _, x := range calls {
 		x.sent.Store(false)

@@ -248,6 +248,10 @@ func FoundAlone() Option { return BootstrapAlone() }
 // entries or MaxBytes/2 bytes of commands, and whenever a member needs the state. The log therefore grows to about
 // MaxEntries + Keep entries or MaxBytes, plus the commands that arrive while a snapshot is written.
 //
+// The logs in one durable store also share a budget of 128 MiB, which shrinks as the disk fills. When they exceed it, the
+// largest logs are compacted, as far as no healthy member needs their entries. Each log may keep 1 MiB or the size of its
+// snapshot, whichever is larger. A log whose MaxBytes is above 128 MiB is exempt until the disk is full.
+//
 // An in-memory group takes a snapshot only when a member needs it. Each member keeps up to two snapshots, until 10 s
 // after their last use. On disk, the newest snapshot is always kept.
 type Retention struct {

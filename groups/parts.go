@@ -45,11 +45,19 @@ func NewParts() *Parts { return &Parts{parts.NewTable().NewSet(nil)} }
 // file and an entry in each snapshot, so parts should have a size of about 1 to 16 MiB.
 //
 // Put does not block. The group stores the part in the background, and pauses between commands while more than 32 MiB
-// are waiting. If the write fails, the group fails on this node, and the command stays in its log.
+// are waiting. If the disk has no space, the write waits. If it fails for another reason, the group fails on this node, and
+// the command stays in its log.
 func (p *Parts) Put(key uint64, data []byte) { p.set.Put(key, data) }
 
 // Delete removes the part with a key, if there is one. Its file is removed once no snapshot and no open [Part] needs it.
 func (p *Parts) Delete(key uint64) { p.set.Delete(key) }
+
+// Erase removes the data that the state no longer contains from the disk of this member, normally within two minutes: deleted
+// parts, the commands in the log, and earlier snapshots. It does not block, and does not change the replicated state.
+//
+// The member writes a snapshot and compacts its whole log, at most every 30 s and regardless of [Retention]. The request does
+// not survive a restart, so call Erase from Restore as well as from Apply.
+func (p *Parts) Erase() { p.set.Erase() }
 
 // Open opens the part with a key, or fails with [ErrNoPart]. It does no I/O, and may be called at any time. The caller
 // must close the part. Read it outside of Query, because a query blocks Apply.

@@ -219,6 +219,15 @@ const (
 // fall. It appears in the problems of the web page and its API.
 const CodeQueueNotDraining Code = "queue-not-draining"
 
+// Codes of the notes about stores.
+const (
+	// CodeDiskFull means that the free space of a node's store is below its reserve. It appears in the notes of the node.
+	CodeDiskFull Code = "disk-full"
+	// CodeDataDamaged means that entry files or snapshots of a member are damaged or missing. It appears in the notes of the
+	// group.
+	CodeDataDamaged Code = "data-damaged"
+)
+
 // Codes of the problems of a log's consumers. They appear in the problems of the web page and its API.
 const (
 	// CodeLogConsumerBehind means that retention is about to remove items that a cursor or a worker group has not processed.

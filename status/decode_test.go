@@ -38,7 +38,7 @@ func TestDecodeAcceptsSmallElements(t *testing.T) {
 	t.Parallel()
 	in := Node{
 		Addrs: []string{`["`, `\`, ",,,,"}, Peers: []Peer{}, Notes: []string{},
-		Groups: []Group{}, Functions: []Function{}, Connections: []Connection{{}},
+		Groups: []Group{}, Functions: []Function{}, Connections: []Connection{{}}, Stores: []Store{{}},
 		Streams: []Stream{{Channels: make([]Channel, 1000), Refused: []string{}}},
 	}
 	for n := range 100 {

@@ -53,6 +53,8 @@ type Node struct {
 	Omitted int `json:"omitted,omitempty"`
 	// Reach is a sentence that describes how other nodes can reach the node, or why they cannot.
 	Reach string `json:"reach,omitempty"`
+	// Stores lists the durable stores in which the node has joined groups.
+	Stores []Store `json:"stores,omitempty"`
 }
 
 // Peer is a node as another node sees it. The fields from Answered on are set only in a [Network].
@@ -91,6 +93,8 @@ type Peer struct {
 	Reach string `json:"reach,omitempty"`
 	// Connections is the node's [Node.Connections].
 	Connections []Connection `json:"connections,omitempty"`
+	// Stores is the node's [Node.Stores].
+	Stores []Store `json:"stores,omitempty"`
 }
 
 // Connection is a connection between two nodes, as one of them sees it.

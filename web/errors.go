@@ -44,6 +44,8 @@ type problem struct {
 	SequenceForgotten bool `json:"sequence_forgotten,omitempty"`
 	// BatchOverlap is set if a collection has accepted only some offsets of a batch. The client must split the batch.
 	BatchOverlap bool `json:"batch_overlap,omitempty"`
+	// DiskFull is set if the write was rejected because disks are full. It succeeds again once there is space.
+	DiskFull bool `json:"disk_full,omitempty"`
 
 	final bool // if the collection stores the idempotency key, every repetition of the request fails in the same way
 
@@ -153,7 +155,8 @@ func toProblem(err error) *problem {
 		p.Code = codeName(functions.ResourceExhausted)
 		return p.withStatus(http.StatusRequestEntityTooLarge) // Clients would retry after the default status, 429.
 	}
-	if errors.Is(err, collections.ErrQuotaExceeded) {
+	p.DiskFull = errors.Is(err, collections.ErrDiskFull)
+	if p.DiskFull || errors.Is(err, collections.ErrQuotaExceeded) {
 		p.Code = codeName(functions.ResourceExhausted)
 		return p.withStatus(http.StatusInsufficientStorage)
 	}

@@ -24,7 +24,7 @@ func nodeCommand() *cobra.Command {
 	var access netflags.Access
 	var server serverFlags
 	var advertise, tags []string
-	var name, level, quota string
+	var name, level, quota, reserve string
 	var noMapping bool
 	var maxAttempts int
 	var retention retentionFlags
@@ -81,6 +81,12 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 			if cfg.Quota, err = cli.ParseSize("quota", quota); err != nil {
 				return err
 			}
+			if cfg.Reserve, err = cli.ParseSize("disk-reserve", reserve); err != nil {
+				return err
+			}
+			if cfg.Reserve != nil && cfg.Data == "" {
+				return errors.New("--disk-reserve requires --data")
+			}
 			if cfg.Retention, err = retention.options(cmd); err != nil {
 				return err
 			}
@@ -112,6 +118,7 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 	flags.Var(&collectionFlag{&cfg.Collections, "log"}, "event-log", "`name` of a log to replicate; may be repeated")
 	retention.add(cmd, "each --event-log")
 	flags.StringVar(&cfg.Data, "data", "", "`directory` for the node's identity and store; without it, both are lost when the node exits")
+	flags.StringVar(&reserve, "disk-reserve", "", "free `size` of the disk below which writes that add data are rejected, such as 2GiB; the default is 256MiB, or less on a small disk, and 0 disables it")
 	flags.IntVar(&cfg.Members, "members", 0, "`number` of nodes that replicate the collections; use the same value on all nodes; a collection bootstraps only when a majority of them is present")
 	flags.StringVar(&quota, "quota", "", "maximum `size` of each collection except logs, such as 512MiB; it is stored in the collection, and 0 removes it")
 	flags.IntVar(&maxAttempts, "max-attempts", 0, "`number` of attempts after which a job of a --queue becomes a dead letter; it is stored in the queue, which it makes managed, and 0 removes it")

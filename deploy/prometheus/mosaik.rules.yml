@@ -196,7 +196,7 @@ groups:
           summary: "{{ $labels.instance }}: the node restarts repeatedly"
           description: >-
             The node has restarted more than three times in 15 minutes. The last lines of its log show why it exits.
-            Common causes are a full disk and a command that panics.
+            Common causes are a faulty disk and a command that panics.
             Manual: groups-operation.md, A group fails on one node
 
       - alert: MosaikAddressUnreached
@@ -230,8 +230,52 @@ groups:
         annotations:
           summary: "{{ $labels.dir }} on {{ $labels.instance }}: the store and its groups failed"
           description: >-
-            The log has the error. Free disk space or replace the disk, and restart the process.
+            The log has the error. Repair or replace the disk, and restart the process.
             Manual: durability.md, The disk fails
+
+      - alert: MosaikDiskFull
+        expr: mosaik_logstore_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }}: the disk is full, and writes are rejected"
+          description: >-
+            Enlarge the disk, remove other files from it, or delete data. Writes resume without a restart.
+            Manual: disk.md, A full disk
+
+      - alert: MosaikDiskAlmostFull
+        expr: |
+          (mosaik_logstore_free_bytes - mosaik_logstore_reserve_bytes) / mosaik_logstore_filesystem_bytes < 0.1
+          unless mosaik_logstore_full == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }}: under 10% of the disk is left above the reserve"
+          description: >-
+            Writes that add data are rejected once the free space is below the reserve. Enlarge the disk, or lower the
+            limits of the logs.
+            Manual: disk.md, A full disk
+
+      - alert: MosaikDataDamaged
+        expr: mosaik_groups_files_damaged > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: damaged files are not repaired"
+          description: >-
+            `mosaik groups {{ $labels.network }}` shows which kind of file is damaged. A part needs a reachable member
+            with an intact copy, or a backup.
+            Manual: disk.md, Damage
+
+      - alert: MosaikDamageFound
+        expr: mosaik_groups_damage_found_total > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} on {{ $labels.instance }}: damaged files were found"
+          description: >-
+            The node repairs the files if it can, but its disk may be failing. Check the kernel log. The alert ends when
+            the node restarts.
+            Manual: disk.md, Damage
 
       - alert: MosaikDiskStalled
         expr: max by (job, instance, network) (mosaik_groups_disk_stalled_seconds) > 0

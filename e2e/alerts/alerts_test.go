@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -38,7 +39,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, conflictFaults, timeFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, damageFaults, conflictFaults, timeFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)
@@ -185,10 +186,12 @@ func memberFaults(w *testEnv) []fault {
 	}}
 }
 
-// diskFaults fails one of five disks and stalls another. It also slows down the only disk of a second service.
+// diskFaults fails one of five disks and stalls another. It fills one disk and nearly fills another, and slows down the
+// only disk of a second service.
 func diskFaults(w *testEnv) []fault {
-	all := newDisks(w.T, 6)
-	slow := all[5]
+	all := newDisks(w.T, 7)
+	slow, full := all[5], all[6]
+	w.service("spare", 0).addOn(full)
 	all = all[:5]
 	s := w.service("stores", 0)
 	for _, d := range all {
@@ -210,7 +213,38 @@ func diskFaults(w *testEnv) []fault {
 	}, {
 		alerts: []string{"MosaikDiskSlow alone0", "MosaikCommandsSlow slow disk"},
 		inject: func() { slow.set(func(d *disk) { d.slow = 700 * time.Millisecond }) },
+	}, {
+		alerts: []string{"MosaikDiskFull spare0", "MosaikDiskAlmostFull stores3"},
+		inject: func() {
+			full.set(func(d *disk) { d.used = diskSize })
+			all[3].set(func(d *disk) { d.used = diskSize * 0.95 })
+		},
 	}}
+}
+
+// damageFaults deletes the only copies of the parts of a log.
+func damageFaults(w *testEnv) []fault {
+	d := &disk{dir: w.TempDir()}
+	l, err := collections.NewLog[string](w.service("damage", 0).addOn(d), "files", collections.ExpectMembers(1), collections.KeepBytes(100_000))
+	if err != nil {
+		w.Fatal(err)
+	}
+	for range 30 {
+		if _, err := l.Append(w.ctx, strings.Repeat("x", 1000)); err != nil {
+			w.Fatal(err)
+		}
+	}
+	return []fault{{[]string{"MosaikDataDamaged log files", "MosaikDamageFound log files"}, func() {
+		parts, _ := filepath.Glob(filepath.Join(d.dir, "store", "parts", "*", "*"))
+		for _, path := range parts {
+			os.Remove(path)
+		}
+		w.load.Go(func() {
+			for range l.Read(w.ctx, collections.Oldest(), collections.Next()) {
+				break
+			}
+		})
+	}}}
 }
 
 // conflictFaults connects two installations of one program, each with two durable members.

@@ -24,6 +24,7 @@ type disk struct {
 	mu     sync.Mutex // guards all following fields
 	slow   time.Duration
 	broken bool
+	used   uint64        // bytes of diskSize
 	hung   chan struct{} // if not nil, syncs block until it is closed
 }
 
@@ -90,6 +91,20 @@ func (fs *faultyFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs
 func (fs *faultyFS) OpenDir(name string) (vfs.File, error) {
 	f, err := fs.FS.OpenDir(name)
 	return fs.wrap(name, f, err)
+}
+
+// diskSize is the size in bytes that each disk reports.
+const diskSize = 100 << 30
+
+func (fs *faultyFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
+	usage := vfs.DiskUsage{TotalBytes: diskSize}
+	for _, on := range fs.disks {
+		if strings.HasPrefix(path, on.dir+string(filepath.Separator)) {
+			on.set(func(d *disk) { usage.UsedBytes = d.used })
+		}
+	}
+	usage.AvailBytes = diskSize - usage.UsedBytes
+	return usage, nil
 }
 
 func (fs *faultyFS) Unwrap() vfs.FS { return fs.FS }

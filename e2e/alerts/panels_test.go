@@ -156,6 +156,16 @@ var dashboard = []section{
 			queries: []query{{"sum by (instance, dir) (rate(mosaik_logstore_written_bytes_total{i}[]))", "{{dir}} on {{instance}}"}}},
 		{kind: lines, title: "Disk usage", description: "Size of the database.", unit: "bytes",
 			queries: []query{{"sum by (instance, dir) (mosaik_logstore_disk_bytes{i})", "{{dir}} on {{instance}}"}}},
+		{kind: lines, title: "Free space", description: "Writes that add data are rejected below the reserve.", unit: "bytes",
+			queries: []query{
+				{"min by (instance, dir) (mosaik_logstore_free_bytes{i})", "{{dir}} on {{instance}}"},
+				{"max by (instance, dir) (mosaik_logstore_reserve_bytes{i})", "{{dir}} on {{instance}}: reserve"},
+			}},
+		{kind: lines, title: "Damaged files", description: "Parts, entry files and snapshots. Found: since the node started, including repaired files.",
+			queries: []query{
+				{"sum by (instance) (mosaik_groups_files_damaged{})", "{{instance}}: not repaired"},
+				{"sum by (instance) (mosaik_groups_damage_found_total{})", "{{instance}}: found"},
+			}},
 		{kind: lines, title: "Write queue", unit: "bytes",
 			queries: []query{{"sum by (instance, dir) (mosaik_logstore_queue_bytes{i})", "{{dir}} on {{instance}}"}}},
 	}},

@@ -18,8 +18,8 @@ import (
 // noSpace is the error message for a full disk.
 var noSpace = syscall.ENOSPC.Error()
 
-// diskFull fills a node's disk until its groups fail, then frees the disk and restarts the node. Sometimes it first
-// restarts the node on the full disk, which may or may not succeed.
+// diskFull fills a node's disk until it stalls, and then frees the disk. Sometimes it first restarts the node on the full
+// disk, which may or may not succeed.
 func diskFull(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
 	i := fi.victim(rng)
 	release, err := fi.reserve(i)
@@ -28,65 +28,62 @@ func diskFull(fi *faultInjector, ctx context.Context, rng *rand.Rand) error {
 	}
 	defer release()
 	n := fi.c.nodes[i]
-	failed, err := fi.fill(ctx, n, rng.IntN(numKinds), 30*time.Second)
-	fi.c.logf("all groups of node %d have failed: %t, %v", i, failed, err)
-	if failed {
+	stalled, err := fi.fill(ctx, n, rng.IntN(numKinds), 30*time.Second)
+	fi.c.logf("the disk of node %d has stalled: %t, %v", i, stalled, err)
+	if stalled {
 		fi.countOutcome("disk full, detected by the groups")
 		fi.sleep(ctx, randDuration(rng, 0, 2*time.Second))
 	}
+	if n.process() != nil && rng.IntN(3) > 0 {
+		err = errors.Join(err, fi.c.freeDisk(i))
+		n.setDegraded(false)
+		return err
+	}
 	n.kill()
-	if failed && rng.IntN(3) == 0 {
-		first := n.start()
-		if first == nil {
-			fi.countOutcome("disk full, restart succeeded")
-			fi.sleep(ctx, randDuration(rng, 0, 2*time.Second))
-			n.kill()
-		} else {
-			fi.countOutcome("disk full, restart failed")
-			if !strings.Contains(first.Error(), noSpace) {
-				err = errors.Join(err, first)
-			}
+	first := n.start()
+	if first == nil {
+		fi.countOutcome("disk full, restart succeeded")
+		fi.sleep(ctx, randDuration(rng, 0, 2*time.Second))
+		n.kill()
+	} else {
+		fi.countOutcome("disk full, restart failed")
+		if !strings.Contains(first.Error(), noSpace) {
+			err = errors.Join(err, first)
 		}
 	}
 	return errors.Join(err, fi.c.freeDisk(i), n.start())
 }
 
-// fill fills a node's disk and makes the node write until all its groups have failed or the timeout expires. It reports
-// whether they failed. The store preallocates its WAL in steps of about 18 MiB, so fill sends large commands to use up
-// that space.
-func (fi *faultInjector) fill(ctx context.Context, n *node, group int, timeout time.Duration) (failed bool, err error) {
-	p := n.process()
-	if p == nil {
+// fill fills a node's disk and writes until the disk stalls or the timeout expires. It reports whether the disk has stalled.
+// The store preallocates its WAL in steps of about 18 MiB, so fill sends large commands to use up that space. It sends them
+// through another node, because this one rejects them.
+func (fi *faultInjector) fill(ctx context.Context, n *node, group int, timeout time.Duration) (stalled bool, err error) {
+	if n.process() == nil {
 		return false, nil
 	}
 	fi.c.logf("the disk of node %d is full", n.index)
 	n.setDegraded(true)
 	write := func() { fi.sleep(ctx, 50*time.Millisecond) } // the nodes generate the load themselves
-	if fi.load != nil {
+	if p := fi.c.nodes[(n.index+1)%len(fi.c.nodes)].process(); p != nil && fi.load != nil {
 		client, number := fi.load.newClientID(), uint64(0)
 		write = func() {
 			number++
 			fi.load.sendLarge(client, p, number, group, 64<<10)
 		}
 	}
-	for deadline := time.Now().Add(timeout); time.Now().Before(deadline) && fi.sleep(ctx, time.Millisecond); {
+	for deadline := time.Now().Add(timeout); !stalled && time.Now().Before(deadline) && fi.sleep(ctx, time.Millisecond); {
 		if err := fi.c.fillDisk(n.index); err != nil { // repeated because the store also deletes files
 			return false, err
 		}
 		write()
-		st := n.status()
-		failed = st != nil
-		for _, g := range st {
-			failed = failed && g.Failed != ""
-			if g.Failed != "" && !strings.Contains(g.Failed, noSpace) {
-				return failed, fmt.Errorf("node %d failed for a reason other than a full disk: %s", n.index, g.Failed)
+		for _, g := range n.status() {
+			if g.Failed != "" {
+				return false, fmt.Errorf("node %d failed on a full disk: %s", n.index, g.Failed)
 			}
-		}
-		if failed {
-			break
+			stalled = stalled || strings.Contains(g.Text, "the disk has confirmed no write")
 		}
 	}
-	return failed, nil
+	return stalled, nil
 }
 
 // tornTail kills a node and simulates an interrupted last write.

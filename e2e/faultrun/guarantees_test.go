@@ -76,8 +76,8 @@ func TestJoinBeforePendingCompaction(t *testing.T) {
 	c.mustBeHealthy()
 }
 
-// A node with a full disk reports the error in each group's status and from calls, while the other nodes continue.
-// After space is freed and the node restarts, it rejoins as the same member. No acknowledged command is lost.
+// A node with a full disk rejects calls and then stalls, while the other nodes continue. After space is freed, it catches
+// up without a restart. No acknowledged command is lost.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	if !netlab.Private() {
@@ -90,13 +90,13 @@ func TestDiskFull(t *testing.T) {
 		victim := c.awaitLeader(group)
 		n, other := c.nodes[victim], c.nodes[(victim+1)%3]
 		start := time.Now()
-		if failed, err := fi.fill(t.Context(), n, group, testTimeout); err != nil || !failed {
-			t.Fatalf("node %d: groups failed = %t, err = %v; want true, nil", victim, failed, err)
+		if stalled, err := fi.fill(t.Context(), n, group, testTimeout); err != nil || !stalled {
+			t.Fatalf("node %d: stalled = %t, err = %v; want true, nil", victim, stalled, err)
 		}
-		t.Logf("the disk of node %d is full; its groups have failed after %v", victim, time.Since(start))
+		t.Logf("the disk of node %d is full; it has stalled after %v", victim, time.Since(start))
 		for k := range numKinds {
-			if o := fi.load.write(n, k); o.Outcome == outcomeOK || !strings.Contains(o.Err, noSpace) {
-				t.Errorf("call on a failed node returned %q, %s; want a disk-full error", o.Outcome, o.Err)
+			if o := fi.load.write(n, k); o.Outcome == outcomeOK || !strings.Contains(o.Err, "the disk is full") {
+				t.Errorf("call on the full node returned %q, %s; want a disk-full error", o.Outcome, o.Err)
 			}
 			for deadline := time.Now().Add(testTimeout); fi.load.write(other, k).Outcome != outcomeOK; {
 				if time.Now().After(deadline) {
@@ -104,15 +104,10 @@ func TestDiskFull(t *testing.T) {
 				}
 			}
 		}
-		if err := n.shutdown(); err != nil {
-			t.Fatal(err)
-		}
 		if err := c.freeDisk(victim); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.start(); err != nil {
-			t.Fatal(err)
-		}
+		n.setDegraded(false)
 		c.mustBeHealthy()
 	}
 	fi.finishAndCheck(t)

@@ -9,6 +9,9 @@ import (
 	"github.com/mosaik-go/mosaik/id"
 )
 
+// MetastoreName is the name of the map that defines the run-time collections.
+const MetastoreName = "mosaik.meta"
+
 // Settings is one change to the configuration of a collection. It is applied atomically.
 type Settings struct {
 	// Revision orders the changes. A change has no effect if one with the same or a higher revision was applied.

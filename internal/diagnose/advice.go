@@ -85,6 +85,14 @@ var advice = map[status.Code]Advice{
 		Action: "Free disk space or replace the disk, and restart the program. If the store is corrupt, move its " +
 			"directory away and start with an empty directory. The other members then send the state.",
 	},
+	status.CodeDiskFull: {
+		Action: "Enlarge the disk or remove other files from it, or delete data: trim logs, lower their limits, or delete " +
+			"entries and collections. Writes resume without a restart.",
+	},
+	status.CodeDataDamaged: {
+		Action: "Check the disk and the kernel log of the host. If the note stays, back up the group, stop the node, and " +
+			`remove the group with "mosaik store delete". The other members then send the state.`,
+	},
 	status.CodeGroupFailed: {
 		Action: "Check the log of the node, and restart the node when the cause is fixed.",
 	},
@@ -339,6 +347,7 @@ var advice = map[status.Code]Advice{
 var notes = map[status.Code]Note{
 	status.CodeValidatorWarning:    {"validator", Warn, "a ticket validator on {who} needs attention"},
 	status.CodeTicketFile:          {OtherKind, Info, "{who} cannot use a ticket file"},
+	status.CodeDiskFull:            {"disk-full", Error, "the disk of {who} is full"},
 	status.CodeClockSkew:           {"clock", Warn, "the clocks of nodes differ"},
 	status.CodeDuplicateKey:        {"duplicate", Error, "two nodes run with the same key, according to {who}"},
 	status.CodeSecretMismatch:      {"secret", Warn, "{who} and other nodes have different network secrets"},
@@ -365,6 +374,7 @@ var notes = map[status.Code]Note{
 	status.CodeHistoryConflict:      {"history-conflict", Error, "{group} was bootstrapped more than once"},
 	status.CodeTransferStalled:      {"member-stuck", Error, "{who} cannot fetch the state of {group}"},
 	status.CodeStateDiverged:        {"state-differs", Error, "the state of {group} has diverged on {who}"},
+	status.CodeDataDamaged:          {"damage", Warn, "files of {group} are damaged on {who}"},
 	status.CodeSnapshotFailed:       {"snapshot", Warn, "{who} cannot write a snapshot of {group}"},
 	status.CodeNotAllowed:           {"ticket", Warn, "{group} rejects the ticket of {who}"},
 	status.CodeMembersOutdated:      {"outdated", Info, "{group} is waiting for nodes to be upgraded"},

@@ -122,6 +122,7 @@ func (l *Log) append(r *Replica, op *operation, typ uint16, res *Result) {
 
 // clear removes the items, the consumers and the limits. Offsets continue, so that no reader mistakes a new item for an old one.
 func (l *Log) clear(r *Replica) {
+	l.seal(r.applied.Time) // so that the store sees the removal of every item
 	for len(l.parts) > 0 {
 		l.dropPart()
 	}

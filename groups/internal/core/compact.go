@@ -34,6 +34,7 @@ type logStats struct {
 	excess      uint64 // the entries after this index fit into MaxLogBytes; zero if all do
 	applied     uint64 // last index that both the state machine and raft consider applied
 	minMatch    uint64 // a reachable member still needs the entries after this index
+	released    uint64 // the store needs the entries up to this index compacted, and no healthy member needs them
 	pinned      uint64 // oldest marker whose snapshot is being fetched, or zero
 	snapshot    uint64 // index of the newest durable snapshot, if persistent is set
 	persistent  bool
@@ -45,6 +46,11 @@ const pinFactor = 4
 
 // minVotersToCompact is the number of voters from which compaction does not endanger a later merge of histories.
 const minVotersToCompact = 3
+
+// enabled reports whether the log may be compacted. The merge of a frozen history needs the whole log.
+func (c *compactor) enabled() bool {
+	return c.rn != nil && c.cfg.Snapshots && c.mergeState.Phase == genesis.Active
+}
 
 // tick compacts the log periodically.
 func (c *compactor) tick() {
@@ -67,7 +73,7 @@ func (c *compactor) tick() {
 		c.reportedIndex = last
 		c.r.reporter.positionChanged()
 	}
-	if !c.cfg.Snapshots || c.mergeState.Phase != genesis.Active { // the merge of a frozen history needs the whole log
+	if !c.enabled() {
 		return
 	}
 	s := logStats{
@@ -76,7 +82,7 @@ func (c *compactor) tick() {
 		persistent: c.r.snapshots.persistent,
 		fewVoters:  c.table.Voters() < minVotersToCompact,
 	}
-	s.minMatch = s.applied
+	s.minMatch, s.released = s.applied, c.r.reclaimer.releasable(first, last)
 	s.pinned, s.snapshot = c.r.snapshots.pins()
 	if c.isLeader() {
 		c.rn.WithProgress(func(m uint64, _ raft.ProgressType, p tracker.Progress) {
@@ -87,6 +93,9 @@ func (c *compactor) tick() {
 			if x := c.peers[row.Peer]; x != nil && (x.up || c.now-x.lastSeen < 5*time.Second) && x.hello != nil &&
 				x.hello.Nonce == row.Nonce {
 				s.minMatch = min(s.minMatch, p.Match)
+				if p.State == tracker.StateReplicate && !c.r.monitor.logStalled(m) {
+					s.released = min(s.released, p.Match)
+				}
 			}
 		})
 	}
@@ -116,8 +125,8 @@ func (c *Config) compactionIndex(s logStats) uint64 {
 	if limit := uint64(c.MaxLogEntries); count > limit {
 		upTo = max(upTo, s.last-limit)
 	}
-	upTo = min(max(upTo, s.excess), maxIndex)
-	if upTo < s.first || upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes {
+	upTo = min(max(upTo, s.excess, s.released), maxIndex)
+	if upTo < s.first || upTo+1-s.first < count/8 && s.bytes <= c.MaxLogBytes && s.released < s.first {
 		return 0 // too few entries to be worth it
 	}
 	return upTo

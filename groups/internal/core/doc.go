@@ -57,6 +57,7 @@
 //	policy.go, types.go, fence.go           replicated settings, command types, fencing
 //	snapshots.go                            snapshot protocol; the steps are in marker.go,
 //	                                        snapshot_send.go, fetch.go and compact.go
+//	reclaim.go                              the store's budget for logs, and purges
 //	merge.go, merge_tracker.go              merging two histories
 //	conflict.go                             histories that must not merge
 //	recover.go, recovery_round.go, fork.go  recovery from quorum loss

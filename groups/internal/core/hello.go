@@ -144,6 +144,9 @@ func (h *hellos) condition() wire.Condition {
 	if h.r.recoverer.stranded() {
 		c |= wire.Stranded
 	}
+	if h.r.reclaimer.disk.Full {
+		c |= wire.DiskFull
+	}
 	return c
 }
 

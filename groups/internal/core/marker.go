@@ -89,12 +89,12 @@ func (ms *markers) proposeDue() {
 }
 
 // due reports whether a persistent log, on this member or another, has grown enough to need a new snapshot, or
-// whether the state machine asks for a stored snapshot.
+// whether the state machine or the store asks for a stored snapshot.
 func (ms *markers) due() bool {
 	if !ms.cfg.Snapshots {
 		return false
 	}
-	if ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue() && ms.table.Durable() {
+	if ms.r.reclaimer.snapshotDue() || ms.cfg.SnapshotDue != nil && ms.cfg.SnapshotDue() && ms.table.Durable() {
 		return true
 	}
 	if !ms.r.snapshots.persistent {
@@ -155,6 +155,11 @@ func (ms *markers) force() {
 			return
 		}
 	}
+	ms.takeForced()
+}
+
+// takeForced takes a snapshot at the last delivered entry, without a marker.
+func (ms *markers) takeForced() {
 	term, err := ms.log.Term(ms.delivered)
 	if err != nil {
 		return

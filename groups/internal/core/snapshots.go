@@ -50,7 +50,7 @@ import (
 //
 // There is one special case. Committing a marker may require a voter that itself needs a snapshot. The leader then
 // forces a snapshot at its current position and sends that. A forced snapshot has no agreed root, and only the leader
-// serves it.
+// serves it. A follower forces a snapshot if only its own store needs one; see reclaim.go.
 //
 // Snapshots are deleted some time after their last use.
 
@@ -98,6 +98,11 @@ type snapshot struct {
 }
 
 func (sn *snapshot) offerable() bool { return sn.written && sn.isAgreed && !sn.invalid }
+
+// replacesLog reports whether a persistent log may be compacted up to the snapshot.
+func (sn *snapshot) replacesLog() bool {
+	return sn.written && !sn.invalid && (sn.isAgreed || sn.forced || !sn.inheritedFrom.IsZero())
+}
 
 // snapshots manages the local snapshots. They serve lagging members and, if they are persistent, this member's
 // restarts.
@@ -228,7 +233,7 @@ func (s *snapshots) pins() (fetched, saved uint64) {
 		if fetched == 0 && sn.inheritedFrom.IsZero() && s.active(sn) {
 			fetched = sn.index
 		}
-		if sn.written && !sn.invalid && (sn.isAgreed || sn.forced || !sn.inheritedFrom.IsZero()) {
+		if sn.replacesLog() {
 			saved = sn.index
 		}
 	}

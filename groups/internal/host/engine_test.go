@@ -57,6 +57,8 @@ func (e *fakeEngine) enter() func() {
 	return e.mu.Unlock
 }
 
+func (e *fakeEngine) SetDisk(time.Duration, core.Disk)        { defer e.enter()() }
+func (e *fakeEngine) Purge(time.Duration)                     { defer e.enter()() }
 func (e *fakeEngine) Tick(time.Duration)                      { defer e.enter()() }
 func (e *fakeEngine) SetClocks(clock.Reading)                 { defer e.enter()() }
 func (e *fakeEngine) LearnTime(clock.Time)                    { defer e.enter()() }

@@ -126,9 +126,11 @@ type batch struct {
 	snapshots  []transfer.Event
 	requests   []*core.Request
 	listed     []id.PeerID
-	relist     bool   // whether listed is set
-	persisted  uint64 // sequence number of the last durable log batch; zero if unchanged
-	persistErr error  // reason why later log batches will not become durable
+	relist     bool       // whether listed is set
+	persisted  uint64     // sequence number of the last durable log batch; zero if unchanged
+	persistErr error      // reason why later log batches will not become durable
+	disk       *core.Disk // nil if unchanged
+	purge      bool
 	tick       bool
 	wake       bool      // flush the engine, because of its deadline or the applier's progress
 	departure  departure // requested departure; zero if none
@@ -156,7 +158,7 @@ const (
 
 func (b *batch) empty() bool {
 	return len(b.peers) == 0 && len(b.calls) == 0 && len(b.cancels) == 0 && len(b.reads) == 0 && len(b.snapshots) == 0 &&
-		len(b.requests) == 0 && b.persisted == 0 && b.persistErr == nil &&
+		len(b.requests) == 0 && b.persisted == 0 && b.persistErr == nil && b.disk == nil && !b.purge &&
 		!b.relist && !b.tick && !b.wake && b.departure == 0 && !b.fence && !b.stop
 }
 
@@ -181,7 +183,7 @@ func (b *batch) reset() {
 	b.snapshots = recycle(b.snapshots)
 	b.requests = recycle(b.requests)
 	b.listed, b.relist = nil, false
-	b.persisted, b.persistErr = 0, nil
+	b.persisted, b.persistErr, b.disk, b.purge = 0, nil, nil, false
 	b.tick, b.wake, b.departure, b.fence, b.stop = false, false, 0, false, false
 }
 

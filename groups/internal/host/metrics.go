@@ -68,6 +68,7 @@ type groupMetrics struct {
 	diverged, merges, forks, divergedCommands, stuck metric.Number
 	ownTicketRejected, groupFailed, leaseReads       metric.Number
 	upgradeBlocked, conflicts, damagedParts          metric.Number
+	damagedFiles, damageFound, verifiedBytes         metric.Number
 	slow, disk                                       metric.Number // seconds
 
 	clock atomic.Pointer[groupClock] // nil once the group has stopped
@@ -95,6 +96,7 @@ var outcomes = [...]struct {
 	{core.FailedUnknown, "unknown"},
 	{FailedRejected, "rejected"},
 	{FailedStuck, "stuck"},
+	{FailedDiskFull, "disk_full"},
 }
 
 func (m *groupMetrics) traffic() bond.Traffic {
@@ -139,7 +141,7 @@ func (m *groupMetrics) countOutcome(f core.Failure) {
 
 // markStopped resets the gauges of a stopped group. Any cause other than ErrClosed counts as a failure.
 func (m *groupMetrics) markStopped(cause error) {
-	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.ownTicketRejected, &m.upgradeBlocked, &m.conflicts, &m.damagedParts, &m.slow, &m.disk} {
+	for _, n := range []*metric.Number{&m.online, &m.leads, &m.behind, &m.bonds, &m.quorumLost, &m.expendable, &m.stuck, &m.ownTicketRejected, &m.upgradeBlocked, &m.conflicts, &m.damagedParts, &m.damagedFiles, &m.slow, &m.disk} {
 		n.Set(0)
 	}
 	m.clock.Store(nil)
@@ -231,6 +233,7 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s.MaxGauge("quorum_lost", "1 while the group has no quorum.", func(m *groupMetrics) *metric.Number { return &m.quorumLost })
 	s.MaxGauge("stuck", "1 while this member cannot fetch the state of the group.", func(m *groupMetrics) *metric.Number { return &m.stuck })
 	s.MaxGauge("parts_damaged", "Parts of the state that are damaged or missing on this member and are not repaired yet.", func(m *groupMetrics) *metric.Number { return &m.damagedParts })
+	s.MaxGauge("files_damaged", "Parts, entry files and snapshots that are damaged or missing on this member and are not repaired yet.", func(m *groupMetrics) *metric.Number { return &m.damagedFiles })
 	s.MaxGauge("machine_slow_seconds", "Duration of the state machine call in progress; 0 unless it exceeds 5 s.", func(m *groupMetrics) *metric.Number { return &m.slow })
 	s.MaxGauge("disk_stalled_seconds", "Time for which pending writes to the group's log have gone unconfirmed; 0 unless it exceeds 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
 	s.MaxGauge("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.ownTicketRejected })
@@ -250,6 +253,8 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s.Counter("snapshot_sent_bytes_total", "Snapshot bytes sent to other members.", func(m *groupMetrics) *metric.Number { return &m.stateSent })
 	s.Counter("snapshot_received_bytes_total", "Snapshot bytes fetched from other members.", func(m *groupMetrics) *metric.Number { return &m.stateReceived })
 	s.Counter("snapshots_diverged_total", "Snapshots whose hash differs from the hash that the group agreed on.", func(m *groupMetrics) *metric.Number { return &m.diverged })
+	s.Counter("damage_found_total", "Parts, entry files and snapshots that were found damaged or missing on this member.", func(m *groupMetrics) *metric.Number { return &m.damageFound })
+	s.Counter("verified_bytes_total", "Bytes of parts, entry files and snapshots that were verified in the background.", func(m *groupMetrics) *metric.Number { return &m.verifiedBytes })
 	s.Counter("merges_total", "Merges of the group's histories seen by this member.", func(m *groupMetrics) *metric.Number { return &m.merges })
 	s.Counter("forks_total", "Times that this member continued in a forked history after quorum loss.", func(m *groupMetrics) *metric.Number { return &m.forks })
 	s.Counter("diverged_commands_total", "Commands of merged histories that were not reapplied unchanged.", func(m *groupMetrics) *metric.Number { return &m.divergedCommands })

@@ -217,6 +217,7 @@ func (g *Group) notes(s *State) reason.List {
 		notes.Addf(status.CodeTransferStalled, "this member has lost %s of the state to damaged or missing files, and needs another member with an intact copy",
 			humanize.Count(n, "part"))
 	}
+	notes = append(notes, s.damageNote(g.cfg.Engine.Snapshots)...)
 	notes.Add(status.CodeUnjoinedGroups, g.store.orphanNote())
 	if s.Mismatch != "" {
 		notes.Add(status.CodeStateDiverged, "this member's state may have diverged from the group: "+s.Mismatch)

@@ -108,7 +108,9 @@ func (l *loop) handleSnapshotEvent(ev *transfer.Event) {
 	case transfer.PartsDamaged:
 		if l.State().DamagedParts != ev.Damaged {
 			l.state.update(func(s *State) {
+				l.metrics.damageFound.Add(max(ev.Damaged-s.DamagedParts, 0))
 				s.DamagedParts = ev.Damaged
+				l.metrics.damagedFiles.Set(int64(s.damagedFiles()))
 				l.metrics.damagedParts.Set(int64(ev.Damaged))
 			})
 		}

@@ -33,6 +33,7 @@ type State struct {
 	Stuck           *transfer.Stuck  // nil unless the member cannot fetch the group's state
 	SnapshotFailure *SnapshotFailure // nil unless the member cannot write a snapshot
 	DamagedParts    int              // number of parts of the state that are damaged or missing on this member
+	DamagedLogFiles int              // the same for entry files and snapshots
 	SeedError       string           // why the initial state cannot be read, or empty
 	Mismatch        string           // how the member's snapshot differs from the agreed snapshot, or empty
 	SlowCalls       []SlowCall       // slow state machine calls in progress
@@ -230,8 +231,9 @@ func (l *loop) bondsChanged() {
 	})
 }
 
-// Describe adds the groups to the node's status. Offline groups come first and replaced groups last.
+// Describe adds the stores and the groups to the node's status. Offline groups come first and replaced groups last.
 func (s *Service) Describe(n *status.Node) {
+	s.describeStores(n)
 	for _, g := range s.allGroups() {
 		n.Groups = append(n.Groups, g.describe())
 	}

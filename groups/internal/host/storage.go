@@ -67,6 +67,10 @@ type groupStore struct {
 	storedAs id.ID        // ID of the group in the store
 	former   []Former     // earlier IDs of the group
 	fresh    bool         // a durable store had no data of the group when the node first used it
+	keeper   *storeKeeper // nil unless the store is durable
+
+	upkeep upkeep
+	damage damage
 
 	note      atomic.Pointer[Note] // latest note, which may not be written yet; nil if it is unknown
 	noteMu    sync.Mutex           // held while the note is written

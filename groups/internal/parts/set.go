@@ -85,6 +85,9 @@ func (s *Set) deleteLocked(key uint64) {
 	}
 }
 
+// Erase records that the data which the state no longer contains must be removed from the store; see [Table.TakeErasure].
+func (s *Set) Erase() { s.table.erasure.Store(true) }
+
 // Release removes all parts. It does nothing if s is nil.
 func (s *Set) Release() {
 	if s == nil {

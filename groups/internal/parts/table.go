@@ -17,6 +17,8 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/logstore"
@@ -36,8 +38,9 @@ var (
 )
 
 const (
-	maxQueuedBytes = 32 << 20 // Throttle blocks while more bytes are waiting to be stored
-	maxOpenFiles   = 16       // limit on concurrent reads from the store
+	maxQueuedBytes    = 32 << 20    // Throttle blocks while more bytes are waiting to be stored
+	noSpaceRetryDelay = time.Second // between two attempts to store a part while the disk has no space
+	maxOpenFiles      = 16          // limit on concurrent reads from the store
 )
 
 // Driver connects a [Table] to its group. The table calls it from its own goroutines.
@@ -66,6 +69,8 @@ type Table struct {
 	work      sync.WaitGroup
 	openFiles chan struct{} // semaphore for reads from the store
 	newDamage chan struct{} // interrupts the backoff of runRepair
+
+	erasure atomic.Bool // set by Set.Erase and cleared by TakeErasure
 
 	mu      sync.Mutex // guards all following fields, and the mutable fields of all sets, parts and files
 	stopped bool
@@ -168,6 +173,9 @@ func (t *Table) Keep(refs []snap.PartRef) {
 		t.releaseLocked(f)
 	}
 }
+
+// TakeErasure reports whether [Set.Erase] has been called since the last call of TakeErasure.
+func (t *Table) TakeErasure() bool { return t.erasure.Swap(false) }
 
 // Throttle blocks while too many bytes are waiting to be stored, or until the table stops.
 func (t *Table) Throttle() {
@@ -286,16 +294,24 @@ func (t *Table) enqueueLocked(p *part) {
 	t.spawnLocked(&t.writing, t.runWriter)
 }
 
-// runWriter hashes and stores the queued parts until there are none. It stops the table if a write fails.
+// runWriter hashes and stores the queued parts until there are none. It waits while the disk has no space, and
+// stops the table if a write fails for another reason.
 func (t *Table) runWriter() {
 	t.mu.Lock()
 	for len(t.queue) > 0 && !t.stopped {
 		p := t.queue[0]
-		t.queue[0], t.queue = nil, t.queue[1:]
 		if p.refs > 1 { // otherwise the part was deleted while it was queued
 			data := p.data
 			t.mu.Unlock()
 			f, err := t.write(data)
+			if errors.Is(err, logstore.ErrNoSpace) {
+				select {
+				case <-time.After(noSpaceRetryDelay):
+				case <-t.ctx.Done():
+				}
+				t.mu.Lock()
+				continue
+			}
 			if err != nil {
 				if t.ctx.Err() == nil {
 					t.driver.PartsFailed(fmt.Errorf("groups: store a part of the state: %w", err))
@@ -306,6 +322,7 @@ func (t *Table) runWriter() {
 			t.mu.Lock()
 			p.file, p.data = f, nil
 		}
+		t.queue[0], t.queue = nil, t.queue[1:]
 		t.queuedBytes -= p.size
 		t.releasePartLocked(p)
 		t.notifyLocked()
@@ -327,20 +344,28 @@ func (t *Table) write(data []byte) (*file, error) {
 	case t.store == nil:
 		t.markIntact(f, data)
 	default:
-		w, err := t.createFile(f)
-		if err != nil {
-			return nil, err
-		}
-		defer w.Abort()
-		if _, err := w.Write(data); err != nil {
-			return nil, err
-		}
-		if err := w.Commit(nil); err != nil {
+		if err := t.writeFile(f, data); err != nil {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.releaseLocked(f)
 			return nil, err
 		}
 		t.markIntact(f, nil)
 	}
 	return f, nil
+}
+
+// writeFile writes the content of a file to the store.
+func (t *Table) writeFile(f *file, data []byte) error {
+	w, err := t.createFile(f)
+	if err != nil {
+		return err
+	}
+	defer w.Abort()
+	if _, err := w.Write(data); err != nil {
+		return err
+	}
+	return w.Commit(nil)
 }
 
 // createFile starts writing a file to the store. The caller must hold a reference to f.

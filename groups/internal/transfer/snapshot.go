@@ -27,6 +27,7 @@ type snapshot struct {
 
 	readers int          // guarded by Snapshots.mu
 	dropped bool         // guarded by Snapshots.mu; if set, the last reader closes the snapshot
+	damaged bool         // guarded by Snapshots.mu; set by Verify
 	used    atomic.Int64 // time of the latest Used event
 }
 

@@ -18,6 +18,7 @@ const (
 	TakesOlderSnapshots                       // the sender can install a snapshot from before its addition
 	HasWall                                   // the hello has the field Wall, and the sender understands AdvanceTime; added in level 3
 	Stranded                                  // the sender is a non-voter in memory that has lost all voters of its history
+	DiskFull                                  // the sender's store is below its reserve of free space
 )
 
 // ForLevel returns m in a form that a peer of the given protocol level can decode. It does not modify m.

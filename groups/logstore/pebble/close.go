@@ -24,6 +24,7 @@ func (s *store) fail(err error) {
 		return
 	}
 	s.guard.freeze()
+	s.cancel()
 	s.log.Error("the store failed", "err", err)
 	s.queue.stop()
 	close(s.failed)
@@ -60,6 +61,7 @@ func (s *store) Close() error {
 	s.closing = true
 	s.mu.Unlock()
 
+	s.cancel() // A write that is waiting for space now fails the store.
 	s.queue.stop()
 	select {
 	case <-s.queue.writerDone:

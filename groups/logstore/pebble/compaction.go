@@ -26,6 +26,8 @@ const (
 type compactionScheduler struct {
 	// onRegister is called while the database opens, before its first flush or compaction.
 	onRegister func()
+	// diskIsLow reports whether the disk is nearly full. Compactions are not deferred then.
+	diskIsLow func() bool
 	// wake makes run check for a compaction, and finished reports that the running compaction has finished. Both have
 	// capacity one.
 	wake, finished chan struct{}
@@ -40,10 +42,15 @@ type compactionScheduler struct {
 	allowedAt time.Time
 	// stalled is true while Pebble blocks writes, which may need a compaction to continue.
 	stalled bool
+	// purging is true while a purge waits for its compactions.
+	purging bool
 }
 
-func newCompactionScheduler(onRegister func()) *compactionScheduler {
-	return &compactionScheduler{onRegister: onRegister, wake: make(chan struct{}, 1), finished: make(chan struct{}, 1), stop: make(chan struct{})}
+func newCompactionScheduler(onRegister func(), diskIsLow func() bool) *compactionScheduler {
+	return &compactionScheduler{
+		onRegister: onRegister, diskIsLow: diskIsLow,
+		wake: make(chan struct{}, 1), finished: make(chan struct{}, 1), stop: make(chan struct{}),
+	}
 }
 
 // flushed is called after each flush.
@@ -53,7 +60,7 @@ func (c *compactionScheduler) flushed(info pebble.FlushInfo) {
 	c.flushes++
 	c.bytes += info.InputBytes
 	c.allowedAt = time.Now().Add(flushIdleDelay)
-	c.signal()
+	signal(c.wake)
 }
 
 // setStalled is called when Pebble starts and stops blocking writes.
@@ -61,14 +68,22 @@ func (c *compactionScheduler) setStalled(stalled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stalled = stalled
-	c.signal()
+	signal(c.wake)
+}
+
+// setPurging is called before and after the compactions of a purge.
+func (c *compactionScheduler) setPurging(purging bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.purging = purging
+	signal(c.wake)
 }
 
 // delay returns the time until compactions are allowed, unless a flush changes it.
 func (c *compactionScheduler) delay() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stalled || c.bytes >= maxDeferredBytes || c.flushes >= maxDeferredFlushes {
+	if c.stalled || c.purging || c.diskIsLow() || c.bytes >= maxDeferredBytes || c.flushes >= maxDeferredFlushes {
 		c.allowedAt = time.Time{}
 	}
 	if d := time.Until(c.allowedAt); d > 0 {
@@ -76,13 +91,6 @@ func (c *compactionScheduler) delay() time.Duration {
 	}
 	c.flushes, c.bytes = 0, 0
 	return 0
-}
-
-func (c *compactionScheduler) signal() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
 }
 
 // run starts the compactions that the database is waiting for, until Unregister is called.
@@ -117,7 +125,7 @@ func (c *compactionScheduler) Unregister() {
 
 // TrySchedule implements pebble.CompactionScheduler. It leaves the decision to run.
 func (c *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
-	c.signal()
+	signal(c.wake)
 	return false, nil
 }
 

@@ -32,7 +32,7 @@ func (db *waitingDB) Schedule(h pebble.CompactionGrantHandle) bool {
 func TestCompactionsAreDeferred(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		db, c := new(waitingDB), newCompactionScheduler(func() {})
+		db, c := new(waitingDB), newCompactionScheduler(func() {}, func() bool { return false })
 		c.Register(1, db)
 		defer c.Unregister()
 		flush := func(n int, bytes uint64) {

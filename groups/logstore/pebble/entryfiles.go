@@ -41,7 +41,7 @@ type entryFile struct {
 	// last is an upper bound for the indices of the log's entries in the file.
 	last uint64
 	size int64
-	// sealed is true if the file was written before the store was opened.
+	// sealed is true if no entry may be appended, because the file was written before the store was opened or before a purge.
 	sealed bool
 }
 
@@ -82,20 +82,11 @@ func (f *entryFiles) path(number uint64) string {
 
 // load reads the list of files from the database and removes all other files. A missing file affects only its group,
 // and is reported when that group's log is opened.
-func (f *entryFiles) load(db *pebble.DB) error {
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: fileKey(0), UpperBound: filesEnd})
-	if err != nil {
-		return classify(err)
-	}
-	defer it.Close()
+func (f *entryFiles) load(scan func(lower, upper []byte, visit func(key, value []byte) error) error) error {
 	f.byGroup = make(map[id.ID][]entryFile)
 	listed := make(map[uint64]bool)
-	for ok := it.First(); ok; ok = it.Next() {
-		v, err := it.ValueAndErr()
-		if err != nil {
-			return classify(err)
-		}
-		group, file, err := decodeFile(it.Key(), v)
+	err := scan(fileKey(0), filesEnd, func(key, v []byte) error {
+		group, file, err := decodeFile(key, v)
 		if err != nil {
 			return err
 		}
@@ -109,9 +100,10 @@ func (f *entryFiles) load(db *pebble.DB) error {
 		f.byGroup[group] = append(f.byGroup[group], file)
 		f.bytes.Add(file.size)
 		f.lastNumber, listed[file.number] = file.number, true
-	}
-	if err := it.Error(); err != nil {
-		return classify(err)
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	names, err := listDir(f.fs, f.dir)
 	if err != nil {
@@ -153,6 +145,13 @@ func (f *entryFiles) add(b *pebble.Batch, group id.ID, e *raftpb.Entry) (dataRef
 	file.size += int64(ref.size)
 	f.bytes.Add(int64(ref.size))
 	return ref, b.Set(fileKey(file.number), encodeFile(group, *file), nil)
+}
+
+// seal makes the next entry of the group start a new file.
+func (f *entryFiles) seal(group id.ID) {
+	if files := f.byGroup[group]; len(files) > 0 {
+		files[len(files)-1].sealed = true
+	}
 }
 
 // truncate records in b that the files of the group have no entries from an index on.

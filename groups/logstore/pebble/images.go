@@ -127,7 +127,7 @@ func (imgs *images) Create(index uint64) (logstore.ImageWriter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return w, nil
+	return &trackedWriter{imageWriter: w, name: imageName{imgs.dir, index}}, nil
 }
 
 // createImage starts writing the file at path. name describes it in errors, and Commit syncs dirs.
@@ -135,9 +135,11 @@ func (s *store) createImage(name, path string, dirs ...string) (*imageWriter, er
 	temp := path + "." + strconv.FormatUint(s.tempFiles.Add(1), 10) + tempSuffix
 	f, err := s.fs.Create(temp, vfs.WriteCategoryUnspecified)
 	if err != nil {
-		return nil, fmt.Errorf("pebble: %s: %w", name, err)
+		return nil, fmt.Errorf("pebble: %s: %w", name, s.space.classify(err))
 	}
-	return &imageWriter{fs: s.fs, name: name, path: path, temp: temp, dirs: dirs, file: f, block: make([]byte, 0, imageBlockSize+checksumSize)}, nil
+	return &imageWriter{
+		fs: s.fs, space: &s.space, name: name, path: path, temp: temp, dirs: dirs, file: f, block: make([]byte, 0, imageBlockSize+checksumSize),
+	}, nil
 }
 
 // List implements logstore.Images.
@@ -158,6 +160,7 @@ func (imgs *images) List() ([]uint64, error) {
 
 // Drop implements logstore.Images.
 func (imgs *images) Drop(index uint64) error {
+	imgs.store.space.images.drop(imageName{imgs.dir, index}, maxReclaimTime)
 	err := imgs.store.reclaimer.removeImage(imgs.fs, imgs.path(index))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("pebble: drop image %d: %w", index, err)
@@ -173,6 +176,7 @@ func (imgs *images) Open(index uint64) (logstore.Image, error) {
 		release()
 		return nil, err
 	}
+	imgs.store.space.images.set(imageName{imgs.dir, index}, im.size)
 	return usedImage{im, release}, nil
 }
 
@@ -206,8 +210,9 @@ func openImage(fs vfs.FS, name, path string) (*image, error) {
 
 // imageWriter writes an image to a temporary file, and renames the file on Commit.
 type imageWriter struct {
-	fs   vfs.FS
-	name string
+	fs    vfs.FS
+	space *spaceMonitor
+	name  string
 	// path is the name of the committed file, and temp the name of the temporary file.
 	path, temp string
 	// dirs are the directories that Commit syncs.
@@ -237,7 +242,7 @@ func (w *imageWriter) Write(p []byte) (int, error) {
 		p = p[len(part):]
 		if len(w.block) == imageBlockSize {
 			if err := w.flush(); err != nil {
-				return 0, err
+				return 0, w.space.classify(err)
 			}
 		}
 	}
@@ -267,7 +272,7 @@ func (w *imageWriter) Commit(meta []byte) error {
 	}
 	if err := w.finish(meta); err != nil {
 		w.Abort()
-		return fmt.Errorf("pebble: %s: %w", w.name, err)
+		return fmt.Errorf("pebble: %s: %w", w.name, w.space.classify(err))
 	}
 	return nil
 }

@@ -60,6 +60,8 @@ type log struct {
 	pending []pendingBatch
 	// writtenIndex is the index of the last entry that is known to be in the database.
 	writtenIndex uint64
+	// purgeIndex is the argument of Purge until the log is compacted that far, and otherwise zero.
+	purgeIndex uint64
 }
 
 // pendingBatch is a batch in flight. Once the batch seq is written, so are all entries up to the index last.
@@ -90,9 +92,8 @@ func (s *store) EraseLog(group id.ID) error {
 	if err != nil {
 		return err
 	}
-	defer s.removeLog(l)
 	b := logstore.Forget()
-	return s.writeSync(&job{log: l, clear: true, base: b.Begin, state: b.State, record: b.Record, schema: []byte{}})
+	return s.finishLog(&job{log: l, clear: true, base: b.Begin, state: b.State, record: b.Record, schema: []byte{}})
 }
 
 // addLog returns the log of a group without loading it, and registers it as open.
@@ -108,6 +109,27 @@ func (s *store) addLog(group id.ID, notify func(uint64, error)) (*log, error) {
 	l := &log{store: s, group: group, notify: notify, images: newImages(s, group)}
 	s.open[group] = l
 	return l, nil
+}
+
+// finishLog writes the last job of a log, and then allows the log to be opened again. If the store is waiting for space, it
+// returns earlier, and the log stays registered until the job is written.
+func (s *store) finishLog(j *job) error {
+	err := s.writeSync(j) // Jobs are written in order, so this waits for all earlier batches.
+	j.log.notifyMu.Lock()
+	j.log.closed = true
+	j.log.notifyMu.Unlock()
+	if !errors.Is(err, errWaitingForSpace) {
+		s.removeLog(j.log)
+		return err
+	}
+	s.wg.Go(func() {
+		select {
+		case <-j.done:
+		case <-s.failed:
+		}
+		s.removeLog(j.log)
+	})
+	return err
 }
 
 func (s *store) removeLog(l *log) {
@@ -315,6 +337,9 @@ func (l *log) Submit(b logstore.Batch) (seq uint64, safe bool, err error) {
 	oldNext := l.next
 	if b.Begin != nil {
 		j.wasEmpty = l.next == l.base.GetIndex()+1
+		if j.clear && (!j.wasEmpty || l.purgeIndex != 0) {
+			j.purgeEnd, l.purgeIndex = entriesEnd(l.group), 0
+		}
 		l.base = b.Begin
 		l.next, l.tailFirst = b.Begin.GetIndex()+1, b.Begin.GetIndex()+1
 		l.tail, l.tailBytes, l.sizes = nil, 0, sizes{}
@@ -451,7 +476,7 @@ func (l *log) Compact(upTo uint64) error {
 		l.tail = append([]*raftpb.Entry(nil), l.tail[n:]...)
 		l.tailFirst = upTo + 1
 	}
-	if !l.store.queue.put(&job{log: l, base: l.base, deleted: span{0, upTo + 1}, state: l.state}) {
+	if !l.store.queue.put(&job{log: l, base: l.base, deleted: span{0, upTo + 1}, state: l.state, purgeEnd: l.takePurge()}) {
 		return l.store.stopError()
 	}
 	l.stateDirty = false
@@ -494,10 +519,5 @@ func (l *log) Close() error {
 	if l.stateDirty {
 		j.state = l.state
 	}
-	err := l.store.writeSync(j) // Jobs are written in order, so this waits for all earlier batches.
-	l.notifyMu.Lock()
-	l.closed = true
-	l.notifyMu.Unlock()
-	l.store.removeLog(l)
-	return err
+	return l.store.finishLog(j)
 }

@@ -39,12 +39,7 @@ func newMetrics(reg prometheus.Registerer, s *store) *metrics {
 	m.all = []prometheus.Collector{
 		m.batches, m.jobs, m.bytes, m.latency,
 		gauge("queue_bytes", "Bytes waiting to be written.", func() float64 { return float64(s.queue.queuedBytes()) }),
-		gauge("failed", "1 if the store has failed and rejects all writes.", func() float64 {
-			if s.failure.Load() != nil {
-				return 1
-			}
-			return 0
-		}),
+		gauge("failed", "1 if the store has failed and rejects all writes.", func() float64 { return oneIf(s.failure.Load() != nil) }),
 		gauge("disk_bytes", "Disk space used by the database and the entry files, excluding snapshot images and parts.", func() float64 {
 			if s.failure.Load() != nil {
 				return 0
@@ -52,12 +47,27 @@ func newMetrics(reg prometheus.Registerer, s *store) *metrics {
 			return float64(s.diskUsage.Load()) + float64(s.files.bytes.Load())
 		}),
 	}
+	if s.Space().Size > 0 {
+		m.all = append(m.all,
+			gauge("filesystem_bytes", "Size of the file system that holds the store.", func() float64 { return float64(s.Space().Size) }),
+			gauge("free_bytes", "Free space that the store can use.", func() float64 { return float64(s.Space().Free) }),
+			gauge("reserve_bytes", "Free space below which writes that add data are rejected.", func() float64 { return float64(s.Space().Reserve) }),
+			gauge("full", "1 while the free space is below the reserve.", func() float64 { return oneIf(s.Space().Full) }),
+		)
+	}
 	if reg != nil {
 		for _, c := range m.all {
 			reg.Register(c) // This fails only for a duplicate directory, which the directory lock prevents.
 		}
 	}
 	return m
+}
+
+func oneIf(cond bool) float64 {
+	if cond {
+		return 1
+	}
+	return 0
 }
 
 // diskUsageInterval is the interval at which the store samples the disk usage of the database.

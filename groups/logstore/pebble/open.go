@@ -20,7 +20,7 @@ func (s *store) openDB(memTableSize int) error {
 	if err := makeDir(s.fs, s.dir); err != nil {
 		return err
 	}
-	s.guard = newGuardFS(s.fs, func(err error) { s.fail(err) })
+	s.guard = newGuardFS(s.fs, s.fail, func(write func() error) error { return s.space.retry(s.ctx, write) })
 	var err error
 	for deadline := time.Now().Add(lockTimeout); ; time.Sleep(lockTimeout / 50) {
 		s.lock, err = pebble.LockDirectory(s.dir, s.guard)
@@ -107,7 +107,8 @@ func (s *store) load(memTableSize int) (err error) {
 	}()
 	s.opening.Store(true)
 	defer s.opening.Store(false)
-	scheduler := newCompactionScheduler(s.guard.arm)
+	scheduler := newCompactionScheduler(s.guard.arm, s.space.isLow)
+	s.scheduler = scheduler
 	listener := pebble.EventListener{
 		FlushEnd:        scheduler.flushed,
 		WriteStallBegin: func(pebble.WriteStallBeginInfo) { scheduler.setStalled(true) },
@@ -170,5 +171,5 @@ func (s *store) loadContents() error {
 	}
 	copy(s.owner[:], owner)
 	s.files.fs, s.files.root, s.files.dir = s.guard, s.dir, s.fs.PathJoin(s.dir, entriesDir)
-	return errors.Join(s.files.load(s.db), s.removeTempImages(imagesDir), s.removeTempImages(partsDir))
+	return errors.Join(s.files.load(s.scan), s.removeTempImages(imagesDir), s.removeTempImages(partsDir))
 }

@@ -33,6 +33,10 @@ type job struct {
 	record       []byte
 	schema       []byte
 	entries      []*raftpb.Entry
+	// sealFile makes later entries start a new entry file.
+	sealFile bool
+	// purgeEnd requests a purge of the deleted entries below this key, once the job is synced.
+	purgeEnd []byte
 
 	// seq, if not zero, is reported to the log once the job is synced.
 	seq uint64
@@ -215,6 +219,12 @@ func (s *store) commit(jobs []*job) (bytes int, err error) {
 		return 0, err
 	}
 	s.reclaimer.add(s.files.takeObsolete())
+	s.space.countWritten(bytes)
+	for _, j := range jobs {
+		if j.purgeEnd != nil {
+			s.purges.add(j.log.group, j.purgeEnd)
+		}
+	}
 	return bytes, b.Close()
 }
 
@@ -235,6 +245,9 @@ func (s *store) fill(b *pebble.Batch, j *job) error {
 		return nil
 	}
 	group := j.log.group
+	if j.sealFile {
+		s.files.seal(group)
+	}
 	if j.clear && !j.wasEmpty {
 		if err := b.DeleteRange(entryKey(group, 0), entriesEnd(group), nil); err != nil {
 			return err

@@ -31,7 +31,7 @@ import (
 )
 
 // MapName is the name of the replicated map. The HTTP API does not expose it.
-const MapName = "mosaik.meta"
+const MapName = collectionadmin.MetastoreName
 
 // NodeTag marks the peer entries of storage nodes, which replicate collections without knowing their types.
 const NodeTag = "mosaik-node"

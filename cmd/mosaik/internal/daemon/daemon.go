@@ -48,6 +48,8 @@ type Config struct {
 	MaxAttempts *int
 	// Data is the directory for the node's key and store. If it is empty, all state is in memory.
 	Data string
+	// Reserve is the free space in bytes that the store keeps; see [pebble.WithReserve]. Nil selects the default.
+	Reserve *int64
 	// HTTP describes the listener of the HTTP server. If its address is empty, no HTTP server runs.
 	HTTP httpserver.Config
 	// Web holds the options of the page and the API.
@@ -104,7 +106,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
 			return err
 		}
-		store, err := pebble.Open(filepath.Join(cfg.Data, StoreName), pebble.WithMetrics(d.metrics), pebble.WithLogger(cfg.Log))
+		storeOpts := []pebble.Option{pebble.WithMetrics(d.metrics), pebble.WithLogger(cfg.Log)}
+		if cfg.Reserve != nil {
+			storeOpts = append(storeOpts, pebble.WithReserve(*cfg.Reserve))
+		}
+		store, err := pebble.Open(filepath.Join(cfg.Data, StoreName), storeOpts...)
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,164 @@
+package pebble
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/wal"
+
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
+)
+
+// The data of a compacted entry can stay in three places for an unlimited time, and a purge removes it from each:
+//
+//   - An entry file stays until its last entry is compacted. Purge makes the group start a new file.
+//   - Pebble recycles its write-ahead logs without clearing them. The store flushes them and replaces them with empty files.
+//   - A table stays until one of Pebble's compactions rewrites it. The store compacts the keys of the entries.
+const (
+	purgeDelay    = 2 * time.Second  // from the first request until a purge, which serves all requests up to then
+	purgeInterval = 10 * time.Second // minimum time between two purges
+)
+
+var _ logstore.Purger = (*log)(nil)
+
+// Purge implements logstore.Purger.
+func (l *log) Purge(upTo uint64) error {
+	if l.closed {
+		return logstore.ErrClosed
+	}
+	l.purgeIndex = upTo
+	if !l.store.queue.put(&job{log: l, sealFile: true, purgeEnd: l.takePurge()}) {
+		return l.store.stopError()
+	}
+	return nil
+}
+
+// takePurge returns the job.purgeEnd for the announced purge once its entries are compacted, and otherwise nil.
+func (l *log) takePurge() []byte {
+	if l.purgeIndex == 0 || l.base.GetIndex() < l.purgeIndex {
+		return nil
+	}
+	l.purgeIndex = 0
+	return entryKey(l.group, l.base.GetIndex()+1)
+}
+
+// purgeQueue holds the purges whose entries have been deleted from the database. It is safe for concurrent use.
+type purgeQueue struct {
+	// added has capacity one.
+	added chan struct{}
+
+	mu sync.Mutex // guards ends
+	// ends holds the exclusive upper bound of the keys to purge for each group.
+	ends map[id.ID]string
+}
+
+func (q *purgeQueue) add(group id.ID, end []byte) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.ends == nil {
+		q.ends = make(map[id.ID]string)
+		signal(q.added)
+	}
+	q.ends[group] = max(q.ends[group], string(end))
+}
+
+func (q *purgeQueue) take() map[id.ID]string {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	ends := q.ends
+	q.ends = nil
+	return ends
+}
+
+// runPurges runs the queued purges until ctx is done.
+func (s *store) runPurges(ctx context.Context) {
+	for next := time.Now(); ; next = time.Now().Add(purgeInterval) {
+		select {
+		case <-s.purges.added:
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-time.After(max(purgeDelay, time.Until(next))):
+		case <-ctx.Done():
+			return
+		}
+		err := s.purge(ctx, s.purges.take())
+		if err != nil && ctx.Err() == nil {
+			s.fail(fmt.Errorf("purge compacted entries: %w", err))
+		}
+	}
+}
+
+// purge removes the data of deleted entries from the write-ahead logs and the tables.
+func (s *store) purge(ctx context.Context, ends map[id.ID]string) error {
+	done, err := s.startRead()
+	if err != nil {
+		return err
+	}
+	defer done()
+	wals, err := s.guard.retireWALs(s.dir)
+	if err != nil {
+		return err
+	}
+	flushed, err := s.db.AsyncFlush()
+	if err != nil {
+		return err
+	}
+	select {
+	case <-flushed:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	for _, path := range wals {
+		if err := s.guard.clearWAL(path); err != nil {
+			return err
+		}
+	}
+	s.scheduler.setPurging(true)
+	defer s.scheduler.setPurging(false)
+	for group, end := range ends {
+		if err := s.db.Compact(ctx, entryKey(group, 0), []byte(end), false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// retireWALs returns the paths of all write-ahead logs in dir, and prevents their contents from being recycled. The next
+// flush makes them obsolete.
+func (g *guardFS) retireWALs(dir string) (paths []string, err error) {
+	g.walMu.Lock()
+	defer g.walMu.Unlock()
+	names, err := g.List(dir)
+	for _, name := range names {
+		if number, _, ok := wal.ParseLogFilename(name); ok {
+			g.retiredWAL, paths = max(g.retiredWAL, number), append(paths, g.PathJoin(dir, name))
+		}
+	}
+	return paths, err
+}
+
+// clearWAL replaces an obsolete write-ahead log with an empty file, because Pebble still expects to recycle it.
+func (g *guardFS) clearWAL(path string) error {
+	g.walMu.Lock()
+	defer g.walMu.Unlock()
+	info, err := g.Stat(path)
+	if errors.Is(err, os.ErrNotExist) || err == nil && info.Size() == 0 {
+		return nil
+	}
+	if err := g.wals.recordRemoval(g.PathBase(path)); err != nil {
+		return err
+	}
+	f, err := g.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}

@@ -1,0 +1,28 @@
+package groups
+
+import "fmt"
+
+// ErrDiskFull indicates that a command that adds data was rejected, because the store of this member is below its reserve of
+// free space, or because too few voters have more than their reserves. The error names the members, and wraps
+// [ErrNotApplied]. Queries and backups continue, and so do the commands that a [CommandClassifier] exempts. All commands are
+// accepted again as soon as there is space.
+var ErrDiskFull = fmt.Errorf("%w: the disk is full", ErrNotApplied)
+
+// CommandClassifier is an optional interface of a [Machine] that keeps some commands available on a full disk. Without it,
+// all commands then fail with [ErrDiskFull].
+type CommandClassifier[C any] interface {
+	// AddsData reports whether cmd can make the state grow. It should return false for commands that delete data, and for
+	// small commands that the application needs in order to do so. A call is rejected if any of its commands adds data.
+	//
+	// AddsData is called on the member that submits cmd, concurrently with all other methods, and possibly on a state machine
+	// that has been replaced. It must not read the state.
+	AddsData(cmd C) bool
+}
+
+// addsDataFunc returns the function that classifies the commands of a state machine.
+func addsDataFunc[C any](machine any) func(C) bool {
+	if c, ok := machine.(CommandClassifier[C]); ok {
+		return c.AddsData
+	}
+	return func(C) bool { return true }
+}
