@@ -84,7 +84,7 @@ func (c *collection) writeMany(ctx context.Context, all iter.Seq[request]) (Outc
 }
 
 // writeBatches executes operations in batches. Outcome.Value is the number of rows that the completed batches removed
-// (for deletes) or added (otherwise). If an operation is too large for a command, nothing is written.
+// or retried, and otherwise added. If an operation is too large for a command, nothing is written.
 func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcome[int], error) {
 	id, err := c.backend.writeID(ctx)
 	if err != nil {
@@ -113,7 +113,7 @@ func (c *collection) writeBatches(ctx context.Context, ops []replica.Op) (Outcom
 		if err != nil {
 			break
 		}
-		if b.ops[0].Act == replica.Delete {
+		if act := b.ops[0].Act; act == replica.Delete || act == replica.RetryJob {
 			sum += a.Count
 		} else {
 			sum += a.Added

@@ -36,6 +36,9 @@ type clientCore interface {
 
 	// takeLease claims a job that decode accepts. It returns nil if no job is ready within wait.
 	takeLease(ctx context.Context, lease, wait time.Duration, decode func(*row) bool) (*leasedJob, error)
+
+	completedJobs(ctx context.Context, cursor string, limit int) (Page[JobStatus], error)
+	policy(context.Context) (JobPolicy, error)
 }
 
 // update implements core. It declares the types first, because it decodes the row before it writes.

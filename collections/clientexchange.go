@@ -48,6 +48,11 @@ const (
 	methodCounter   method = 11
 	methodSources   method = 12
 
+	methodJobStatus     method = 13
+	methodCompletedJobs method = 14
+	methodPolicy        method = 15
+	methodSchedules     method = 16
+
 	methodLogLocate    method = 32
 	methodLogRead      method = 33
 	methodLogInspect   method = 34
@@ -71,6 +76,11 @@ var methods = map[method]func() exchange{
 	methodClaim:     func() exchange { return new(claimExchange) },
 	methodCounter:   func() exchange { return new(counterExchange) },
 	methodSources:   func() exchange { return new(sourcesExchange) },
+
+	methodJobStatus:     func() exchange { return new(jobStatusExchange) },
+	methodCompletedJobs: func() exchange { return new(completedExchange) },
+	methodPolicy:        func() exchange { return new(policyExchange) },
+	methodSchedules:     func() exchange { return new(schedulesExchange) },
 
 	methodLogLocate:    func() exchange { return new(logLocate) },
 	methodLogRead:      func() exchange { return new(logRead) },

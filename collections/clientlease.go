@@ -24,6 +24,8 @@ type LeasedJob[P cmp.Ordered, K comparable, V any] struct {
 	Attempt   int
 	Enqueued  time.Time
 	LastError string
+	// KeepsResult reports whether the queue keeps the job's result; see [PriorityQueue.CompleteLeaseWith].
+	KeepsResult bool
 
 	trace string
 }
@@ -35,10 +37,11 @@ func (j LeasedJob[P, K, V]) TraceContext(ctx context.Context) context.Context {
 
 // leasedJob is the untyped form of a LeasedJob.
 type leasedJob struct {
-	token     LeaseToken
-	attempt   int
-	origin    replica.Origin
-	lastError string
+	token       LeaseToken
+	attempt     int
+	origin      replica.Origin
+	lastError   string
+	keepsResult bool
 }
 
 // leaseIdentity returns the Identity for the attempts to take a job or to acquire a key, or nil if ctx has no identity.
@@ -93,7 +96,7 @@ func (cl *client) takeLease(ctx context.Context, lease, wait time.Duration, deco
 			return nil, notApplied(context.Cause(ctx))
 		}
 		if decode(cl.resultRow(&r.result)) {
-			return &leasedJob{LeaseToken(leasing.ForClaim(cl.instance.access.Group, claim).Token()), r.Count, r.origin, r.lastError}, nil
+			return &leasedJob{LeaseToken(leasing.ForClaim(cl.instance.access.Group, claim).Token()), r.Count, r.origin, r.lastError, r.KeepsResult()}, nil
 		}
 		cl.claimer.warnUnreadable()
 		cl.claimer.releaseUntried(claim, undecodableDelay)

@@ -2,6 +2,7 @@ package collections
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"iter"
 	"time"
@@ -104,7 +105,18 @@ type jobCore interface {
 	runPeriodic(ctx context.Context, p Periodic, build func(tick time.Time) []jobRequest) error
 	setPolicy(context.Context, JobPolicy) (Version, error)
 	applyToFailed(context.Context, replica.Action) (Outcome[int], error)
-	applyToLease(context.Context, LeaseToken, func(replica.JobRef) replica.Op) error
+	// applyToLease executes an operation on a detached lease, and the operations in then as part of the same command.
+	applyToLease(ctx context.Context, token LeaseToken, op func(replica.JobRef) replica.Op, then ...replica.Op) error
+	completeLease(ctx context.Context, token LeaseToken, result json.RawMessage, next []jobRequest) error
+	jobStatus(ctx context.Context, key any, wait bool) (JobStatus, error)
+
+	setSchedule(context.Context, ScheduleSpec, jobRequest) error
+	changeSchedule(context.Context, replica.Op) (found bool, err error)
+	schedules(context.Context) ([]ScheduleInfo, error)
+
+	// administer executes operations that do not depend on the queue's types. Outcome.Value is the number of changed jobs.
+	administer(context.Context, ...replica.Op) (Outcome[int], error)
+	purge(context.Context, JobState) (Outcome[int], error)
 }
 
 // request is an operation whose key, priority and value are not yet encoded.
@@ -203,11 +215,11 @@ func writeIf[V any](ctx context.Context, h handle, old any, r request, written V
 	return withValue(out, value), err
 }
 
-// deleteMany removes the rows with the given keys.
-func deleteMany[K any](ctx context.Context, h handle, keys []K) (Outcome[int], error) {
+// writeKeys applies an action to the rows with the given keys.
+func writeKeys[K any](ctx context.Context, h handle, act replica.Action, keys []K) (Outcome[int], error) {
 	return h.core.writeMany(ctx, func(yield func(request) bool) {
 		for i := range keys {
-			if !yield(request{act: replica.Delete, key: &keys[i]}) {
+			if !yield(request{act: act, key: &keys[i]}) {
 				return
 			}
 		}

@@ -66,7 +66,7 @@ func (j *Job[P, K, V]) DoneAndEnqueue(ctx context.Context, next ...JobSpec[P, K,
 }
 
 func (j *job) doneAndEnqueue(ctx context.Context, next []jobRequest) error {
-	ops, err := claimerOf(j).appendEnqueues([]replica.Op{replica.CompleteOp(j.ref())}, next)
+	ops, err := claimerOf(j).appendEnqueues([]replica.Op{j.completeOp()}, next)
 	if err != nil {
 		return err
 	}

@@ -39,7 +39,9 @@ type instance struct {
 	usage   usage
 	memory  memoryWatch
 	keys    keyWatchers
-	parked  parkedMaintainers
+	// finished has the events of replica.Replica.Finished.
+	finished keyWatchers
+	parked   parkedMaintainers
 	// format and mayDrop are the replica.Format and MayDrop of the local replica, and sources is its number of sources. The
 	// format of a client is the one that the response to its latest write has implied.
 	format  atomic.Uint32

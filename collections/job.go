@@ -89,11 +89,15 @@ const (
 	JobDelayed                 // becomes ready later; see [PriorityQueue.PushAfter] and [Job.Return]
 	JobTaken                   // claimed by a worker
 	JobFailed                  // a dead letter; see [JobPolicy]
+
+	// Only a [JobStatus] has the following states.
+	JobCompleted // completed within [JobPolicy].ResultTTL
+	JobUnknown   // the queue has neither a job nor a result with the key
 )
 
 // String returns the state in lower case.
 func (s JobState) String() string {
-	if names := [...]string{"ready", "delayed", "taken", "failed"}; int(s) < len(names) {
+	if names := [...]string{"ready", "delayed", "taken", "failed", "completed"}; int(s) < len(names) {
 		return names[s]
 	}
 	return "unknown"

@@ -66,15 +66,15 @@ func (q *PriorityQueue[P, K, V]) ReleaseLease(ctx context.Context, token LeaseTo
 }
 
 // applyToLease implements jobCore.
-func (w jobWriter) applyToLease(ctx context.Context, token LeaseToken, op func(replica.JobRef) replica.Op) error {
+func (w jobWriter) applyToLease(ctx context.Context, token LeaseToken, op func(replica.JobRef) replica.Op, then ...replica.Op) error {
 	credential, err := parseLeaseToken(token)
 	if err != nil {
 		return err
 	}
 	claim := replica.JobRef{Key: credential.Key, Token: credential.Number}
-	ops := []replica.Op{op(claim)}
+	ops := append([]replica.Op{op(claim)}, then...)
 	cmd := w.coll.command(ops...)
-	if cmd.Identity, err = w.coll.tokenIdentity(ctx, token, ops[0]); err != nil {
+	if cmd.Identity, err = w.coll.tokenIdentity(ctx, token, ops...); err != nil {
 		return err
 	}
 	var a *result

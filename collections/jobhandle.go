@@ -31,6 +31,9 @@ type job struct {
 	history uint64
 	// replacedItself is set once the job's handler has started a write that may replace or remove the job.
 	replacedItself atomic.Bool
+	// keepsResult reports whether the queue kept results at the time of the claim. result is nil until SetResult has set one.
+	keepsResult bool
+	result      atomic.Pointer[string]
 
 	// extendSem serializes calls of Extend, because concurrent responses would not show which extension was applied
 	// last.
@@ -71,7 +74,7 @@ func (c *claimer) claim(ctx context.Context, lease time.Duration) (*job, error) 
 		}
 		j := &job{
 			claimer: c, row: c.coll.resultRow(&res.result), attempt: res.Count, token: res.Token, lease: lease, origin: res.origin, lastError: res.lastError,
-			extendSem: make(chan struct{}, 1), deadline: leasing.Deadline(res.sentAt, lease), shortened: make(chan struct{}),
+			extendSem: make(chan struct{}, 1), deadline: leasing.Deadline(res.sentAt, lease), shortened: make(chan struct{}), keepsResult: res.KeepsResult(),
 		}
 		if j.ensureLease(ctx) == nil {
 			return j, nil
@@ -144,7 +147,7 @@ func (j *job) LastError() string { return j.lastError }
 // If ctx is the context of a transaction on the queue, Done becomes part of the transaction: the job is completed if
 // and only if the transaction commits.
 func (j *job) Done(ctx context.Context) error {
-	return j.settle(ctx, replica.CompleteOp(j.ref()))
+	return j.settle(ctx, j.completeOp())
 }
 
 // Return releases the job. It becomes ready again after the delay, or immediately if the delay is zero, and keeps its

@@ -48,7 +48,7 @@ func verifyLease(valid func(stale bool) (bool, error)) error {
 }
 
 // tokenIdentity returns the Identity for an operation on the lease with a token, or nil if ctx has no identity.
-func (c *collection) tokenIdentity(ctx context.Context, token LeaseToken, op replica.Op) (*replica.Identity, error) {
+func (c *collection) tokenIdentity(ctx context.Context, token LeaseToken, ops ...replica.Op) (*replica.Identity, error) {
 	id, err := c.backend.writeID(ctx)
-	return id.identity(&replica.Command{If: []replica.Check{{Key: replica.Text(token)}}, Do: []replica.Op{op}}, 0), err
+	return id.identity(&replica.Command{If: []replica.Check{{Key: replica.Text(token)}}, Do: ops}, 0), err
 }

@@ -163,6 +163,9 @@ func (w *workers) SetPolicy(ctx context.Context, p JobPolicy) error {
 	if err == nil && p.MaxFailed > replica.MaxOpen {
 		err = errors.New("invalid JobPolicy.MaxFailed: a worker group keeps at most 100,000 dead letters")
 	}
+	if err == nil && p.ResultTTL != 0 {
+		err = errors.New("invalid JobPolicy.ResultTTL: a worker group keeps no results")
+	}
 	if err != nil {
 		return rejected(err)
 	}

@@ -19,13 +19,15 @@ const (
 	expiryGrace = 2 * time.Second
 )
 
-// maintainer does the background work of a writer. It removes expired entries when no other write does, and logs rejected
-// type declarations. It has a goroutine only while an entry is due to expire, so an idle collection needs none.
+// maintainer does the background work of a writer. It removes expired entries when no other write does, enqueues the ticks
+// of stored schedules, and logs rejected type declarations. It has a goroutine only while an entry is due to expire or a schedule
+// is stored, so an idle collection needs none.
 type maintainer struct {
 	coll   *member
 	logger *slog.Logger
 	// rejectedAt is the replica.Schema.RejectedAt that needs no more logging.
 	rejectedAt int64
+	schedules  scheduleTicker
 }
 
 // parkedMaintainers holds the maintainers of a collection that have no goroutine. It is safe for concurrent use.
@@ -45,12 +47,12 @@ func (c *member) startMaintenance(logger *slog.Logger) {
 	if c.group.When().Online(c.lifetime) == nil {
 		_ = c.ensureDeclared(c.lifetime) // writes report the error
 	}
-	(&maintainer{c, logger, c.schema().RejectedAt}).run()
+	(&maintainer{c, logger, c.schema().RejectedAt, scheduleTicker{coll: c, logger: logger}}).run()
 }
 
 // hasWork reports whether the maintainer must run.
 func (x *maintainer) hasWork(r *replica.Replica) bool {
-	return r.NextCleanup() != 0 || r.Schema().RejectedAt != x.rejectedAt
+	return r.NextCleanup() != 0 || r.HasSchedules() || r.Schema().RejectedAt != x.rejectedAt
 }
 
 // update replaces the parked maintainers with the result of change.
@@ -66,7 +68,7 @@ func (p *parkedMaintainers) update(change func([]*maintainer) []*maintainer) {
 
 // wake starts the maintainers for which a command has created work.
 func (p *parkedMaintainers) wake(r *replica.Replica) {
-	if !p.nonEmpty.Load() || r.NextCleanup() == 0 && r.Schema().RejectedAt == p.rejectedAt.Load() {
+	if !p.nonEmpty.Load() || r.NextCleanup() == 0 && !r.HasSchedules() && r.Schema().RejectedAt == p.rejectedAt.Load() {
 		return
 	}
 	p.update(func(all []*maintainer) []*maintainer {
@@ -95,50 +97,63 @@ func (p *parkedMaintainers) remove(c *member) {
 
 // run returns when the handle is closed or the maintainer is parked.
 func (x *maintainer) run() {
-	c, ctx := x.coll, x.coll.lifetime
-	for {
-		var next int64
-		var rejection string
-		running := false
-		c.inspect(func(m *stateMachine) { // no command is applied meanwhile, so wake cannot miss the maintainer
-			if c.instance.parked.isReplaced(m) {
-				running = true
-				return
-			}
-			running = x.hasWork(m.data)
-			if !running {
-				c.instance.parked.update(func(all []*maintainer) []*maintainer { return append(all, x) })
-			} else if s := m.data.Schema(); s.RejectedAt != x.rejectedAt {
-				x.rejectedAt, rejection = s.RejectedAt, describeRejection(s)
-			}
-			next = m.data.NextCleanup()
-		})
-		if rejection != "" {
-			x.logger.Warn("a program with incompatible types cannot use the collection", "refused", rejection)
-		}
-		if !running {
-			return
-		}
-		if next == 0 {
-			if !c.sleep(ctx, pollInterval) { // limits the rate of warnings and of reads of a replaced state
-				return
-			}
-			continue
-		}
-		wait := time.Duration(next - c.now())
-		if !c.group.IsLeader() {
-			wait += expiryGrace
-		}
-		if wait <= 0 {
-			if _, err := c.group.Execute(ctx, replica.Command{}); err == nil { // every command removes expired entries
-				continue
-			}
-			wait = pollInterval
-		}
-		if !c.sleep(ctx, min(wait, pollInterval)) {
-			return
-		}
+	for x.step() {
 	}
+}
+
+// step does the work that is due, and waits until there may be more. It returns false if run must return.
+func (x *maintainer) step() bool {
+	c := x.coll
+	untilChange, stop := c.instance.keys.untilEvent(c.lifetime, replica.ScheduleEvent)
+	defer stop()
+	var next int64
+	var rejection string
+	var running, hasSchedules bool
+	c.inspect(func(m *stateMachine) { // no command is applied meanwhile, so wake cannot miss the maintainer
+		if c.instance.parked.isReplaced(m) {
+			running = true
+			return
+		}
+		running = x.hasWork(m.data)
+		if !running {
+			c.instance.parked.update(func(all []*maintainer) []*maintainer { return append(all, x) })
+		} else if s := m.data.Schema(); s.RejectedAt != x.rejectedAt {
+			x.rejectedAt, rejection = s.RejectedAt, describeRejection(s)
+		}
+		next, hasSchedules = m.data.NextCleanup(), m.data.HasSchedules()
+	})
+	if rejection != "" {
+		x.logger.Warn("a program with incompatible types cannot use the collection", "refused", rejection)
+	}
+	if !running {
+		return false
+	}
+	wait := pollInterval // also limits the rate of warnings and of reads of a replaced state
+	if next != 0 {
+		wait = min(wait, x.cleanUp(next))
+	}
+	if hasSchedules {
+		wait = min(wait, x.schedules.enqueueDue(c.lifetime))
+	}
+	awake := wait <= 0 || c.sleep(untilChange, wait) || untilChange.Err() != nil
+	return awake && c.lifetime.Err() == nil
+}
+
+// cleanUp removes expired entries if their time has come, and returns how long to wait before the next attempt. due is a result
+// of replica.Replica.NextCleanup.
+func (x *maintainer) cleanUp(due int64) time.Duration {
+	c := x.coll
+	wait := time.Duration(due - c.now())
+	if !c.group.IsLeader() {
+		wait += expiryGrace
+	}
+	if wait > 0 {
+		return wait
+	}
+	if _, err := c.group.Execute(c.lifetime, replica.Command{}); err != nil { // every command removes expired entries
+		return pollInterval
+	}
+	return 0
 }
 
 // describeRejection describes the latest rejected type declaration: its time and how the types differ. It returns an empty

@@ -141,7 +141,7 @@ func (m *Map[K, V]) Delete(ctx context.Context, key K) (Outcome[V], error) {
 // DeleteMany removes keys in batches, like [Map.PutAll]. It ignores missing keys. Outcome.Value is the number of
 // removed keys.
 func (m *Map[K, V]) DeleteMany(ctx context.Context, keys ...K) (Outcome[int], error) {
-	return deleteMany(ctx, m.handle, keys)
+	return writeKeys(ctx, m.handle, replica.Delete, keys)
 }
 
 // CompareAndSwap replaces the value of a key if it equals old. OK reports whether it did; if not, Outcome.Value is the

@@ -3,6 +3,7 @@ package collections
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -10,8 +11,8 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 )
 
-// JobPolicy describes how a [PriorityQueue] retries jobs and how long it keeps dead letters. It is stored in the queue,
-// so it applies to all workers. A zero field selects its default.
+// JobPolicy describes how a [PriorityQueue] retries jobs, and how long it keeps dead letters and results. It is stored in the
+// queue, so it applies to all workers. A zero field selects its default.
 type JobPolicy struct {
 	// MaxAttempts is the number of attempts after which a job becomes a dead letter. By default, the [MaxAttempts] option
 	// of the worker's handle applies, and without that option there is no limit.
@@ -33,7 +34,20 @@ type JobPolicy struct {
 	// MaxFailed is the number of dead letters that are kept; the oldest are removed first, and counted in
 	// [JobStats].Dropped. The default is the capacity of a [Bounded] queue, and no limit otherwise.
 	MaxFailed int
+
+	// ResultTTL is how long the queue keeps the status and the result of a completed job; see [PriorityQueue.Wait]. By default
+	// it keeps neither. A change applies to the jobs that are completed later.
+	ResultTTL time.Duration
+	// MaxResultBytes limits the total size of the kept jobs. Each counts its key, its result, its last error and 128 bytes. The
+	// jobs that would expire first are removed, and counted in [JobStats].ResultsDropped. The default is 64 MiB, and the minimum
+	// is 1 MiB. Without a ResultTTL it is ignored.
+	MaxResultBytes int64
 }
+
+const (
+	defaultResultBytes = 64 << 20
+	minResultBytes     = 1 << 20
+)
 
 // Validate returns the error with which SetPolicy would reject the policy, or nil.
 func (p JobPolicy) Validate() error {
@@ -48,6 +62,7 @@ func (p JobPolicy) resolve() (replica.Policy, error) {
 	p.MaxBackoff = cmp.Or(p.MaxBackoff, max(defaults.MaxBackoff, p.Backoff))
 	p.Multiplier = cmp.Or(p.Multiplier, defaults.Multiplier)
 	p.Jitter = max(cmp.Or(p.Jitter, defaults.Jitter), 0)
+	p.MaxResultBytes = cmp.Or(p.MaxResultBytes, defaultResultBytes)
 
 	var err error
 	switch {
@@ -65,14 +80,22 @@ func (p JobPolicy) resolve() (replica.Policy, error) {
 		err = fmt.Errorf("invalid JobPolicy.FailedTTL: %v is negative", p.FailedTTL)
 	case p.MaxFailed < 0:
 		err = fmt.Errorf("invalid JobPolicy.MaxFailed: %d is negative", p.MaxFailed)
+	case p.ResultTTL < 0:
+		err = fmt.Errorf("invalid JobPolicy.ResultTTL: %v is negative", p.ResultTTL)
+	case p.MaxResultBytes < minResultBytes:
+		err = fmt.Errorf("invalid JobPolicy.MaxResultBytes: %d is less than 1 MiB", p.MaxResultBytes)
 	}
 	if err != nil {
 		return replica.Policy{}, err
 	}
+	var results replica.ResultPolicy
+	if p.ResultTTL > 0 {
+		results = replica.ResultPolicy{TTL: p.ResultTTL, MaxBytes: p.MaxResultBytes}
+	}
 	return replica.Policy{
 		MaxAttempts: uint64(p.MaxAttempts), InitialBackoff: p.Backoff, MaxBackoff: p.MaxBackoff,
 		FactorPercent: int(math.Round(p.Multiplier * 100)), JitterPercent: int(math.Round(p.Jitter * 100)),
-		FailedTTL: p.FailedTTL, MaxFailed: uint64(p.MaxFailed),
+		FailedTTL: p.FailedTTL, MaxFailed: uint64(p.MaxFailed), Results: results,
 	}, nil
 }
 
@@ -80,7 +103,7 @@ func jobPolicyOf(p replica.Policy) JobPolicy {
 	return JobPolicy{
 		MaxAttempts: int(min(p.MaxAttempts, math.MaxInt)), Backoff: p.InitialBackoff, MaxBackoff: p.MaxBackoff,
 		Multiplier: float64(p.FactorPercent) / 100, Jitter: cmp.Or(float64(p.JitterPercent)/100, -1),
-		FailedTTL: p.FailedTTL, MaxFailed: int(min(p.MaxFailed, math.MaxInt)),
+		FailedTTL: p.FailedTTL, MaxFailed: int(min(p.MaxFailed, math.MaxInt)), ResultTTL: p.Results.TTL, MaxResultBytes: p.Results.MaxBytes,
 	}
 }
 
@@ -98,6 +121,21 @@ func (c *replicaView) policy() JobPolicy {
 	p := replica.DefaultPolicy
 	c.backend.inspect(func(m *stateMachine) { p = m.data.Queue().Policy() })
 	return jobPolicyOf(p)
+}
+
+// policy implements clientCore.
+func (cl *client) policy(ctx context.Context) (JobPolicy, error) {
+	x := &policyExchange{stale: isStale(ctx)}
+	err := cl.perform(ctx, x, modeOf(x.stale))
+	if errors.Is(err, errEarlierMember) {
+		var s *summary
+		s, err = cl.describe(ctx, false)
+		x.policy = s.policy
+	}
+	if err != nil {
+		return JobPolicy{}, err
+	}
+	return jobPolicyOf(x.policy), nil
 }
 
 // setPolicy implements jobCore.

@@ -192,7 +192,7 @@ func (q *PriorityQueue[P, K, V]) Remove(ctx context.Context, key K) (Outcome[V],
 // RemoveMany removes entries by key in batches, like [Map.PutAll]. It ignores missing keys. Outcome.Value is the number
 // of removed entries.
 func (q *PriorityQueue[P, K, V]) RemoveMany(ctx context.Context, keys ...K) (Outcome[int], error) {
-	return deleteMany(ctx, q.handle, keys)
+	return writeKeys(ctx, q.handle, replica.Delete, keys)
 }
 
 // SetPriority changes the priority of a key. OK reports whether the key exists.

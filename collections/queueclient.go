@@ -3,6 +3,7 @@ package collections
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"io"
 	"iter"
 	"time"
@@ -73,11 +74,7 @@ func (q *PriorityQueueClient[P, K, V]) Max(ctx context.Context) (Entry[P, K, V],
 
 // Policy returns the queue's policy, with the defaults for the backoff filled in.
 func (q *PriorityQueueClient[P, K, V]) Policy(ctx context.Context) (JobPolicy, error) {
-	x, err := q.core.describe(ctx, false)
-	if err != nil {
-		return JobPolicy{}, err
-	}
-	return jobPolicyOf(x.policy), nil
+	return q.core.policy(ctx)
 }
 
 func (q *PriorityQueueClient[P, K, V]) decodeEntry(_ int, f *fetched) (Entry[P, K, V], bool) {
@@ -147,7 +144,7 @@ func (q *PriorityQueueClient[P, K, V]) TakeLease(ctx context.Context, lease, wai
 	if j == nil {
 		return LeasedJob[P, K, V]{}, false, err
 	}
-	return LeasedJob[P, K, V]{j.token, e, j.attempt, timeOrZero(j.origin.EnqueuedAt), j.lastError, j.origin.Trace}, true, nil
+	return LeasedJob[P, K, V]{j.token, e, j.attempt, timeOrZero(j.origin.EnqueuedAt), j.lastError, j.keepsResult, j.origin.Trace}, true, nil
 }
 
 // Watch returns the changes after a version; see [MapClient.Watch]. New and Old are whole entries.
@@ -305,4 +302,64 @@ func (q *PriorityQueueClient[P, K, V]) FailLease(ctx context.Context, token Leas
 // ReleaseLease is [PriorityQueue.ReleaseLease].
 func (q *PriorityQueueClient[P, K, V]) ReleaseLease(ctx context.Context, token LeaseToken, after time.Duration) error {
 	return q.writer.ReleaseLease(ctx, token, after)
+}
+
+// CompleteLeaseWith is [PriorityQueue.CompleteLeaseWith].
+func (q *PriorityQueueClient[P, K, V]) CompleteLeaseWith(ctx context.Context, token LeaseToken, result json.RawMessage, next ...JobSpec[P, K, V]) error {
+	return q.writer.CompleteLeaseWith(ctx, token, result, next...)
+}
+
+// JobStatus is [PriorityQueue.JobStatus].
+func (q *PriorityQueueClient[P, K, V]) JobStatus(ctx context.Context, key K) (JobStatus, error) {
+	return q.writer.JobStatus(ctx, key)
+}
+
+// Wait is [PriorityQueue.Wait].
+func (q *PriorityQueueClient[P, K, V]) Wait(ctx context.Context, key K) (JobStatus, error) {
+	return q.writer.Wait(ctx, key)
+}
+
+// SetSchedule is [PriorityQueue.SetSchedule].
+func (q *PriorityQueueClient[P, K, V]) SetSchedule(ctx context.Context, spec ScheduleSpec, template JobSpec[P, K, V]) error {
+	return q.writer.SetSchedule(ctx, spec, template)
+}
+
+// Schedules is [PriorityQueue.Schedules].
+func (q *PriorityQueueClient[P, K, V]) Schedules(ctx context.Context) ([]ScheduleInfo, error) {
+	return q.writer.Schedules(ctx)
+}
+
+// SetSchedulePaused is [PriorityQueue.SetSchedulePaused].
+func (q *PriorityQueueClient[P, K, V]) SetSchedulePaused(ctx context.Context, name string, paused bool) (found bool, err error) {
+	return q.writer.SetSchedulePaused(ctx, name, paused)
+}
+
+// DeleteSchedule is [PriorityQueue.DeleteSchedule].
+func (q *PriorityQueueClient[P, K, V]) DeleteSchedule(ctx context.Context, name string) (found bool, err error) {
+	return q.writer.DeleteSchedule(ctx, name)
+}
+
+// SetPaused is [PriorityQueue.SetPaused].
+func (q *PriorityQueueClient[P, K, V]) SetPaused(ctx context.Context, paused bool) error {
+	return q.writer.SetPaused(ctx, paused)
+}
+
+// ClearAll is [PriorityQueue.ClearAll].
+func (q *PriorityQueueClient[P, K, V]) ClearAll(ctx context.Context) (Outcome[int], error) {
+	return q.writer.ClearAll(ctx)
+}
+
+// Purge is [PriorityQueue.Purge].
+func (q *PriorityQueueClient[P, K, V]) Purge(ctx context.Context, state JobState) (Outcome[int], error) {
+	return q.writer.Purge(ctx, state)
+}
+
+// RetryMany is [PriorityQueue.RetryMany].
+func (q *PriorityQueueClient[P, K, V]) RetryMany(ctx context.Context, keys ...K) (Outcome[int], error) {
+	return q.writer.RetryMany(ctx, keys...)
+}
+
+// RetryDelayed is [PriorityQueue.RetryDelayed].
+func (q *PriorityQueueClient[P, K, V]) RetryDelayed(ctx context.Context) (Outcome[int], error) {
+	return q.writer.RetryDelayed(ctx)
 }

@@ -139,7 +139,7 @@ const maxStatusError = 256
 func (i *instance) jobSummary(timeout time.Duration) status.JobSummary {
 	if s, ok := i.jobStats(timeout); ok {
 		i.metrics.jobs.Store(&status.JobSummary{
-			Managed: s.Managed, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
+			Managed: s.Managed, Paused: s.Paused, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
 			OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts, Dropped: s.Dropped,
 			LastError: names.Line(s.LastError, maxStatusError), LastErrorAt: s.LastErrorAt,
 		})

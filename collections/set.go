@@ -95,7 +95,7 @@ func (s *Set[T]) Remove(ctx context.Context, v T) (Outcome[T], error) {
 // RemoveAll removes elements in batches, like [Map.PutAll]. It ignores missing elements. Outcome.Value is the number of
 // removed elements.
 func (s *Set[T]) RemoveAll(ctx context.Context, elements ...T) (Outcome[int], error) {
-	return deleteMany(ctx, s.handle, elements)
+	return writeKeys(ctx, s.handle, replica.Delete, elements)
 }
 
 // Clear removes all elements. Outcome.Value is the number of removed elements.

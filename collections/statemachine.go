@@ -59,7 +59,7 @@ func (k kind) isLock() bool { return k == kindLock || k == kindKeyedLock }
 
 func newStateMachine(k kind, i *instance) *stateMachine {
 	m := &stateMachine{kind: k, data: replica.New(k.rows), instance: i}
-	m.target.stateMachine, m.data.Notify = m, i.keys.notify
+	m.target.stateMachine, m.data.Notify, m.data.Finished = m, i.keys.notify, i.finished.notify
 	if k.indexed {
 		m.data.Sink = m.updateIndexes
 	}

@@ -69,7 +69,7 @@ func (c *replicaView) replicaStatus() Status {
 	if c.kind == kindLog {
 		c.describeLog(&s)
 	}
-	s.Note = cmp.Or(sourcesNote(s.Sources), droppedNote(s.Jobs.Dropped), s.Note)
+	s.Note = cmp.Or(sourcesNote(s.Sources), droppedNote(s.Jobs.Dropped), droppedResultsNote(s.Jobs.ResultsDropped), s.Note)
 	s.Refused = describeRejection(&schema)
 	if schema.Declared() && c.capacity != 0 && c.capacity != schema.Capacity {
 		s.Note = fmt.Sprintf("the %s holds %d entries, this node asked for %d", s.Kind, schema.Capacity, c.capacity)

@@ -26,6 +26,8 @@ var operationNames = map[replica.Action]string{
 	replica.Release: "return", replica.Retry: "retry", replica.Add: "add", replica.Edit: "put",
 	replica.Activate: "activate", replica.Enqueue: "enqueue", replica.Fail: "fail", replica.Detach: "detach", replica.SetPolicy: "set policy",
 	replica.RetryFailed: "retry failed", replica.PurgeFailed: "purge failed", replica.RegisterSchedule: "register schedule", replica.Tick: "tick",
+	replica.Pause: "pause", replica.PurgeJobs: "purge", replica.PurgeCompleted: "purge completed", replica.RetryJob: "retry", replica.RetryDelayed: "retry delayed",
+	replica.SetSchedule: "set schedule", replica.PauseSchedule: "pause schedule", replica.DeleteSchedule: "delete schedule",
 	replica.Append: "append", replica.SetRetention: "set retention", replica.AcquireCursor: "acquire cursor", replica.CommitCursor: "commit cursor",
 	replica.ReleaseCursor: "release cursor", replica.SeekCursor: "seek cursor", replica.DeleteCursor: "delete cursor",
 	replica.OpenWorkers: "open workers", replica.ClaimItems: "take", replica.SeekWorkers: "seek workers", replica.DeleteWorkers: "delete workers",

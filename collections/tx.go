@@ -387,6 +387,7 @@ func (t *txn) stage(cmd *replica.Command, now int64) result {
 	if t.err != nil {
 		return result{}
 	}
+	cmd.Format = cmd.NeededFormat()
 	at := replica.LogPosition{Version: t.copy.data.Applied().Version + 1, Time: now}
 	w := result{Result: t.copy.data.Apply(at, t.compatible(cmd))}
 	w.typ = t.copy.data.Schema().Type(w.Value.Type)

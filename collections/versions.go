@@ -197,6 +197,10 @@ func adaptToMember(x exchange, version uint8) error {
 		return adapt(&x.command)
 	case *recordedExchange:
 		return adapt(&replica.Command{Identity: &replica.Identity{Batch: x.identity.Batch}})
+	case *jobStatusExchange, *completedExchange, *policyExchange, *schedulesExchange:
+		if version < transport.VersionFormat6 {
+			return errEarlierMember
+		}
 	case *sourcesExchange, *logItemMark:
 		if !supported {
 			return errEarlierMember

@@ -183,6 +183,8 @@ type Collection struct {
 type JobSummary struct {
 	// Managed is true if the queue is managed; see PriorityQueue in package collections.
 	Managed bool `json:"managed,omitempty"`
+	// Paused is true while workers cannot claim the queue's jobs.
+	Paused bool `json:"paused,omitempty"`
 	// Ready is the number of jobs that are waiting for a worker.
 	Ready int `json:"ready"`
 	// Delayed is the number of jobs that become ready later.
@@ -215,6 +217,9 @@ func (s JobSummary) OldestReadyAge() time.Duration {
 func (s JobSummary) String() string {
 	text := fmt.Sprintf("%s ready, %s delayed, %s taken, %s failed",
 		humanize.Number(s.Ready), humanize.Number(s.Delayed), humanize.Number(s.Taken), humanize.Number(s.Failed))
+	if s.Paused {
+		text += "; paused"
+	}
 	if s.OldestReady > 0 {
 		text += "; the oldest ready job has waited " + humanize.Duration(s.OldestReadyAge())
 	}

@@ -167,6 +167,7 @@ func (b *requestBody) policy() (collections.JobPolicy, error) {
 	policy := collections.JobPolicy{
 		MaxAttempts: p.MaxAttempts, Backoff: time.Duration(p.Backoff), MaxBackoff: time.Duration(p.MaxBackoff),
 		Multiplier: p.Multiplier, Jitter: p.Jitter, FailedTTL: time.Duration(p.FailedTTL), MaxFailed: p.MaxFailed,
+		ResultTTL: time.Duration(p.ResultTTL), MaxResultBytes: p.MaxResultBytes,
 	}
 	if err := policy.Validate(); err != nil {
 		return policy, invalidf("", "%v", err)

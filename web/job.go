@@ -21,6 +21,8 @@ type job struct {
 	Lease   int64 `json:"lease_ms"` // milliseconds; the lease started between request and response
 	// Trace is the trace context of the push. It is zero unless the queue is managed.
 	Trace traceContext `json:"trace,omitzero"`
+	// KeepsResult reports whether the queue keeps the result with which the job is completed.
+	KeepsResult bool `json:"keeps_result,omitempty"`
 }
 
 // jobPolicy is the JSON form of a [collections.JobPolicy].
@@ -32,6 +34,9 @@ type jobPolicy struct {
 	Jitter      float64  `json:"jitter,omitzero"`
 	FailedTTL   duration `json:"failed_ttl,omitzero"`
 	MaxFailed   int      `json:"max_failed,omitzero"`
+
+	ResultTTL      duration `json:"result_ttl,omitzero"`
+	MaxResultBytes int64    `json:"max_result_bytes,omitzero"`
 }
 
 // jobStats is the JSON form of [collections.JobStats].
@@ -45,6 +50,9 @@ type jobStats struct {
 	Completed      uint64 `json:"completed"`
 	FailedAttempts uint64 `json:"failed_attempts"`
 	Dropped        uint64 `json:"dropped,omitempty"` // dead letters beyond max_failed
+	Paused         bool   `json:"paused,omitempty"`
+	Results        int    `json:"results,omitempty"`         // completed jobs that the queue keeps
+	ResultsDropped uint64 `json:"results_dropped,omitempty"` // results beyond max_result_bytes
 }
 
 var (
@@ -73,8 +81,8 @@ func jobRoutes() []*route {
 			}},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/snooze", summary: "Release or postpone a job without counting the attempt", serve: snoozeJob, access: scope.Consume, response: outcome{}, params: delay},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/extend", summary: "Extend the lease of a job", serve: extendJob, access: scope.Consume, response: outcome{}, repeatable: true, params: []param{leaseParam, timeoutParam}},
-		{method: "POST", path: "api/queues/{name}/jobs/failed/retry", summary: "Make all dead letters ready; this makes the queue managed", serve: deadLetterHandler((*jsonQueue).RetryFailed), response: outcome{}, params: wait},
-		{method: "POST", path: "api/queues/{name}/jobs/failed/purge", summary: "Remove all dead letters; this makes the queue managed", serve: deadLetterHandler((*jsonQueue).PurgeFailed), response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/jobs/failed/retry", summary: "Make all dead letters ready; this makes the queue managed", serve: allJobsHandler((*jsonQueue).RetryFailed), response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/jobs/failed/purge", summary: "Remove all dead letters; this makes the queue managed", serve: allJobsHandler((*jsonQueue).PurgeFailed), response: outcome{}, params: wait},
 		{method: "GET", path: "api/queues/{name}/jobs/stats", summary: "Count the jobs in each state", serve: getJobStats, response: jobStats{}, params: read},
 		{method: "GET", path: "api/queues/{name}/jobs/policy", summary: "Read the retry policy", serve: getPolicy, response: jobPolicy{}, params: read},
 		{method: "PUT", path: "api/queues/{name}/jobs/policy", summary: "Replace the retry policy; this makes the queue managed", serve: setPolicy, request: jobPolicy{}, response: outcome{}, params: wait},
@@ -90,7 +98,7 @@ func takeJob(ctx context.Context, c *call) (response, error) {
 	if err := c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return q.FailLease(ctx, j.Token, collections.Snooze(0)) }); err != nil {
 		return response{}, err
 	}
-	out := job{ID: jobID(j.Attempt, j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: c.params.lease().Milliseconds()}
+	out := job{ID: jobID(j.Attempt, j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: c.params.lease().Milliseconds(), KeepsResult: j.KeepsResult}
 	out.Enqueued, out.LastError, out.Trace = j.Enqueued, j.LastError, traceContextOf(j.TraceContext(context.Background()))
 	return response{value: out}, nil
 }
@@ -197,8 +205,8 @@ func (c *call) managedError(err error) error {
 	return err
 }
 
-// deadLetterHandler returns a route handler that applies an operation to all dead letters.
-func deadLetterHandler(apply func(*jsonQueue, context.Context) (collections.Outcome[int], error)) func(context.Context, *call) (response, error) {
+// allJobsHandler returns a route handler that applies an operation to all jobs in a state.
+func allJobsHandler(apply func(*jsonQueue, context.Context) (collections.Outcome[int], error)) func(context.Context, *call) (response, error) {
 	return func(ctx context.Context, c *call) (response, error) {
 		o, err := apply(handleOf[*jsonQueue](c), ctx)
 		return countResponse(o, c.managedError(err))
@@ -208,7 +216,7 @@ func deadLetterHandler(apply func(*jsonQueue, context.Context) (collections.Outc
 func getJobStats(ctx context.Context, c *call) (response, error) {
 	s, err := c.collection.Status(ctx)
 	j := s.Jobs
-	return response{value: jobStats{j.Managed, j.Ready, j.Delayed, j.Taken, j.Failed, j.OldestReady.Milliseconds(), j.Completed, j.FailedAttempts, j.Dropped}}, err
+	return response{value: jobStats{j.Managed, j.Ready, j.Delayed, j.Taken, j.Failed, j.OldestReady.Milliseconds(), j.Completed, j.FailedAttempts, j.Dropped, j.Paused, j.Results, j.ResultsDropped}}, err
 }
 
 func getPolicy(ctx context.Context, c *call) (response, error) {
@@ -217,7 +225,7 @@ func getPolicy(ctx context.Context, c *call) (response, error) {
 }
 
 func jobPolicyOf(p collections.JobPolicy) jobPolicy {
-	return jobPolicy{p.MaxAttempts, duration(p.Backoff), duration(p.MaxBackoff), p.Multiplier, p.Jitter, duration(p.FailedTTL), p.MaxFailed}
+	return jobPolicy{p.MaxAttempts, duration(p.Backoff), duration(p.MaxBackoff), p.Multiplier, p.Jitter, duration(p.FailedTTL), p.MaxFailed, duration(p.ResultTTL), p.MaxResultBytes}
 }
 
 func setPolicy(ctx context.Context, c *call) (response, error) {

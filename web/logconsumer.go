@@ -257,6 +257,9 @@ func getWorkersPolicy(ctx context.Context, c *call) (response, error) {
 
 func setWorkersPolicy(ctx context.Context, c *call) (response, error) {
 	policy, err := c.body.policy()
+	if err == nil && policy.ResultTTL != 0 {
+		err = invalidf("result_ttl", "a worker group keeps no results")
+	}
 	if err != nil {
 		return response{}, err
 	}

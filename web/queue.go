@@ -61,7 +61,7 @@ func queueRoutes() []*route {
 				{"unique_for", durationParam, "Like unique, and also skip the entry if a job with its key was completed within this time."},
 			}},
 		{method: "DELETE", path: "api/queues/{name}/{key}", summary: "Remove an entry", serve: removeQueued, response: outcome{}, conditional: true, params: wait},
-		{method: "POST", path: "api/queues/{name}/clear", summary: "Remove all entries", serve: clearHandler[*jsonQueue], response: outcome{}, params: wait},
+		{method: "POST", path: "api/queues/{name}/clear", summary: "Remove all entries", serve: clearQueue, response: outcome{}, params: []param{forgetCompletedParam, timeoutParam}},
 		{method: "POST", path: "api/queues/{name}/{key}/retry", summary: "Make a failed (dead-letter) or delayed entry ready", serve: removeHandler((*jsonQueue).Retry), response: outcome{}, params: wait},
 	}
 }

@@ -13,7 +13,8 @@ import (
 func routes() []*route {
 	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(),
 		acceptingItems(slices.Concat(mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes())),
-		jobRoutes(), lockRoutes(), logRoutes(), sourceRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
+		jobRoutes(), jobResultRoutes(), scheduleRoutes(), jobAdminRoutes(),
+		lockRoutes(), logRoutes(), sourceRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))
 }
 
 // indexRoutes sets the fields that are derived from the paths.

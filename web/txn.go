@@ -109,28 +109,18 @@ func countOperations(body jsonvalue.Raw) (n int, err error) {
 }
 
 func applyTransaction(ctx context.Context, c *call) (response, error) {
-	n, err := countOperations(c.body.trimmed())
-	if err != nil {
-		return response{}, err
-	}
-	free, err := c.reserveList(ctx, n*operationMemory)
+	var t transaction
+	free, err := decodeLists(ctx, c, c.body.decodeObject, &t)
 	if err != nil {
 		return response{}, err
 	}
 	defer free()
-	var t transaction
-	if err := c.body.decodeObject(&t); err != nil {
-		return response{}, err
-	}
 	w, err := t.mapWrite()
 	if err != nil {
 		return response{}, err
 	}
 	if len(w.Add)+len(w.Put) > 0 {
-		err := c.collection.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
-			return jsoncollection.TypedClient(mapKind.Name, clientopt.JSON), nil
-		})
-		if err != nil {
+		if err := declareJSONValues(ctx, c); err != nil {
 			return response{}, err
 		}
 	}
@@ -147,6 +137,13 @@ func applyTransaction(ctx context.Context, c *call) (response, error) {
 		return response{}, p
 	}
 	return response{value: outcome{OK: true, Version: o.Version}}, nil
+}
+
+// declareJSONValues declares JSON values if the call's collection has no types.
+func declareJSONValues(ctx context.Context, c *call) error {
+	return c.collection.declareTypes(ctx, func() (jsoncollection.ClientOpener, error) {
+		return jsoncollection.TypedClient(c.route.kind.Name, clientopt.JSON), nil
+	})
 }
 
 // firstUnmetWhenEmpty evaluates the conditions of a write to an empty map. If one fails, it returns its key and false.

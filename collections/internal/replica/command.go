@@ -231,7 +231,7 @@ type Result struct {
 	Priority string // priority of a popped or claimed row
 	Count    int    // number of rows that were added, changed or removed
 	Added    int    // number of rows that were added
-	Evicted  bool   // a full queue evicted a row in the operation that pushed it; for logs, see Result.Estimated
+	Evicted  bool   // a full queue evicted a row in the operation that pushed it; see also Result.Estimated and Result.KeepsResult
 	Token    uint64 // token of a Grant or a Claim; zero if there is none
 	Turn     uint64 // when leaving the wait queue: the turn that was granted Token
 

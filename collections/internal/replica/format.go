@@ -73,6 +73,9 @@ func (r *Replica) raiseFormat(f Format) {
 
 // NeededFormat returns the format without which the command cannot be executed.
 func (c *Command) NeededFormat() Format {
+	if c.hasFormat6QueueOp() {
+		return Format6
+	}
 	if c.Identity != nil && c.Identity.Batch != nil || len(c.Do) > 0 && c.Do[0].Act == CheckAdds {
 		return Format6
 	}
@@ -107,6 +110,9 @@ func (r *Replica) extensionFields(c *wirefmt.Cursor) {
 			return
 		}
 		wirefmt.Uint(c, &rows.managed.totals.Dropped)
+		if r.format >= Format6 {
+			rows.managed.format6Fields(c)
+		}
 	case *Log:
 		rows.extensionFields(c)
 	}

@@ -26,9 +26,12 @@ func (r *Replica) Readable(v Value, digest uint64) bool {
 }
 
 // Claimable is like [Queue.Available], but counts only the rows that the types with the given digest can decode, up to
-// limit. unreadable reports whether it found other rows.
+// limit. unreadable reports whether it found other rows. A paused queue has no claimable rows.
 func (r *Replica) Claimable(now int64, digest uint64, limit int) (n int, next int64, unreadable bool) {
 	q := r.Queue()
+	if q.Paused() {
+		return 0, 0, false
+	}
 	n, next = q.Available(now)
 	if len(r.schema.Types) < 2 {
 		return min(n, limit), next, false

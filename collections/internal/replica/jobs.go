@@ -197,6 +197,9 @@ func (q *Queue) setJob(r *Replica, p *queueItem, j Job) {
 	}
 	q.link(p)
 	r.changed = r.applied.Version
+	if j.State == JobFailed {
+		r.notifyFinished(p.key)
+	}
 }
 
 // retry makes a failed or delayed row ready and resets its attempts.
@@ -222,7 +225,7 @@ func (q *Queue) applyClaimOp(r *Replica, op *operation, res *Result) {
 	res.OK = true
 	switch op.act {
 	case Complete:
-		q.complete(r, &p, res)
+		q.complete(r, &p, op.value, res)
 		return
 	case Extend, Detach:
 		j.State, j.Since, j.Until = JobTaken, 0, r.deadline(op.ttl)
@@ -246,10 +249,11 @@ func (q *Queue) applyClaimOp(r *Replica, op *operation, res *Result) {
 	q.setJob(r, &p, j)
 }
 
-func (q *Queue) complete(r *Replica, p *queueItem, res *Result) {
+func (q *Queue) complete(r *Replica, p *queueItem, result string, res *Result) {
 	q.remove(r, p.key, ChangeDeleted, res)
 	if m := q.managed; m != nil {
 		m.totals.Completed++
+		m.keepResult(r, p, result)
 		if p.UniqueFor > 0 {
 			m.completed.set(p.key, max(r.applied.Time, 0), r.deadline(p.UniqueFor))
 		}
@@ -261,6 +265,9 @@ func (q *Queue) claim(r *Replica, op *operation, typ uint16, res *Result) {
 	maxAttempts := op.maxAttempts()
 	if m := q.managed; m != nil {
 		if op.worker() == "" { // part of the import of a failed job, which push has already handled; see TopPriority
+			return
+		}
+		if m.paused {
 			return
 		}
 		if m.policy.MaxAttempts != 0 {
@@ -278,6 +285,7 @@ func (q *Queue) claim(r *Replica, op *operation, typ uint16, res *Result) {
 	}
 	q.setJob(r, &p, j)
 	res.OK, res.Value, res.Key, res.Priority, res.Token, res.Count = true, p.Value, p.key, p.priority(), j.Token, int(min(j.Attempts, math.MaxInt))
+	res.Evicted = q.managed != nil && q.managed.policy.Results.TTL != 0 // see Result.KeepsResult
 }
 
 // expire updates the jobs whose delay or lease has expired, and enforces the retention limits of a managed queue.

@@ -39,6 +39,12 @@ type managedState struct {
 	completed expiringMap[int64]
 	// ticks holds the latest tick of each periodic schedule by name. The entries do not expire.
 	ticks expiringMap[int64]
+
+	// The following fields are zero below Format6.
+	paused  bool
+	results resultStore
+	// schedules holds the stored schedules by name. The entries do not expire.
+	schedules expiringMap[StoredSchedule]
 }
 
 // Totals summarizes the attempts since a queue became managed.
@@ -54,7 +60,9 @@ type Totals struct {
 }
 
 func (m *managedState) copy() *managedState {
-	return &managedState{m.since, m.policy, m.totals, m.superseded.copy(), m.completed.copy(), m.ticks.copy()}
+	return &managedState{
+		m.since, m.policy, m.totals, m.superseded.copy(), m.completed.copy(), m.ticks.copy(), m.paused, m.results.copy(), m.schedules.copy(),
+	}
 }
 
 func (m *managedState) recordFailure(message string, at int64) {
@@ -147,6 +155,10 @@ func (q *Queue) precheck(r *Replica, c *Command) Problem {
 			if last, ok := q.LastTick(op.key); !ok || op.instant() <= last || op.instant() > r.applied.Time {
 				return CheckFailed
 			}
+		case TickSchedule:
+			if !q.managed.acceptsTick(&op, r.applied.Time) {
+				return CheckFailed
+			}
 		case Enqueue:
 			if capacity == 0 {
 				continue
@@ -191,6 +203,9 @@ func (q *Queue) applyManagedOp(r *Replica, op *operation, typ uint16, res *Resul
 	case SetPolicy:
 		var p Policy
 		res.OK = wirefmt.Decode([]byte(op.value), &p) == nil
+		if res.OK && r.format >= Format6 && op.resultPolicy() != "" {
+			res.OK = wirefmt.Decode([]byte(op.resultPolicy()), &p.Results) == nil
+		}
 		if res.OK {
 			m.policy, r.changed = p, r.applied.Version
 		}
@@ -215,6 +230,10 @@ func (q *Queue) applyManagedOp(r *Replica, op *operation, typ uint16, res *Resul
 		q.registerSchedule(r, op.key)
 	case Tick:
 		m.ticks.set(op.key, op.instant(), 0)
+	default:
+		if r.format >= Format6 {
+			q.applyFormat6Op(r, op, typ, res)
+		}
 	}
 }
 
@@ -251,8 +270,9 @@ func (q *Queue) fail(r *Replica, op *operation, j *Job) {
 	r.release(j, m.policy.backoff(j.Attempts, op.claim()))
 }
 
-// enforceRetention removes the oldest failed jobs until the policy's limits hold.
+// enforceRetention removes the oldest completed and failed jobs until the policy's limits hold.
 func (q *Queue) enforceRetention(r *Replica) {
+	q.managed.results.trim(r.applied.Time, q.managed.policy.Results)
 	limit := cmp.Or(q.managed.policy.MaxFailed, r.schema.Capacity, math.MaxUint64)
 	if q.failed.Len() > 0 && uint64(q.failed.Len()+q.byState[JobTaken].len) >= limit || uint64(q.byState[JobTaken].len) > limit {
 		r.mayDrop = true
@@ -288,6 +308,7 @@ func (q *Queue) nextDue() int64 {
 		return 0
 	}
 	due := earlier(q.failedDue(), earlier(q.managed.completed.nextDue(), q.managed.superseded.nextDue()))
+	due = earlier(due, q.managed.results.jobs.nextDue())
 	if q.managed.policy.FailedTTL != 0 { // an expired lease can make a job fail, which starts its retention
 		next, _ := earliest(&q.due)
 		due = earlier(due, next)

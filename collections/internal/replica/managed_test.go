@@ -36,6 +36,12 @@ func drawQueueOps(t *rapid.T, claims []JobRef, now int64, v4 bool) []Op {
 			[]Op{SetPolicyOp(policy)}, []Op{FailedJobsOp(RetryFailed, now)}, []Op{FailedJobsOp(PurgeFailed, now)}, []Op{{Act: Clear}},
 			[]Op{{Act: RegisterSchedule, Key: key}}, []Op{TickOp(string(key), now-int64(d)), EnqueueOp(push, false, 0)},
 		)
+		policy.Results = ResultPolicy{TTL: d, MaxBytes: 2 * completedJobOverhead}
+		choices = append(choices,
+			[]Op{SetPolicyOp(policy)}, []Op{CompleteWithResultOp(claim, "result")}, []Op{PauseOp(flag)}, []Op{{Act: PurgeCompleted}},
+			[]Op{PurgeJobsOp(JobDelayed)}, []Op{{Act: RetryDelayed}}, []Op{PauseScheduleOp(string(key), flag)}, []Op{{Act: DeleteSchedule, Key: key}},
+			[]Op{SetScheduleOp(string(key), ScheduleDefinition{Timing: Timing{Every: d}, Key: "k", Value: "v", Unique: flag})},
+		)
 	}
 	return rapid.SampledFrom(choices).Draw(t, "ops")
 }
@@ -59,6 +65,7 @@ func TestManagedQueueIsDeterministicAndExclusive(t *testing.T) {
 		for step := range tier.Pick(30, 80, 200) {
 			at = LogPosition{at.Version + 1, at.Time + rapid.Int64Range(0, 7e8).Draw(rt, "elapsed")}
 			c := NewCommand(typ, drawQueueOps(rt, claims, at.Time, step >= activateAt)...)
+			c.Format = c.NeededFormat()
 			result := whole.Apply(at, &c)
 			if other := restored.Apply(at, &c); other != result || snapshotOf(t, restored) != snapshotOf(t, whole) {
 				rt.Fatalf("the replicas differ after %+v: %+v and %+v", c, result, other)

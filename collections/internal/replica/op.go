@@ -25,6 +25,10 @@ import (
 //	Fail              not zero: permanent       claim token
 //	Enqueue           not zero: unique          window in nanoseconds
 //	Tick                                        time of the tick
+//	TickSchedule      revision of the schedule  time of the tick
+//	Pause             not zero: pause
+//	PauseSchedule     not zero: pause
+//	PurgeJobs         JobState
 //	FailedJobsOp                                latest failure time
 
 // DeclareOp returns an operation that adds a writer's types to the schema. The first declaration also sets the
@@ -84,6 +88,14 @@ type JobRef struct {
 // CompleteOp returns an operation that removes a claimed job from the queue.
 func CompleteOp(j JobRef) Op { return Op{Act: Complete, Key: Text(j.Key), With: j.Token} }
 
+// CompleteWithResultOp is like CompleteOp, and also sets the [CompletedJob.Result]. It needs no Format, because only a queue of
+// Format6 can keep results, and the replicas of all releases otherwise ignore the result.
+func CompleteWithResultOp(j JobRef, result string) Op {
+	op := CompleteOp(j)
+	op.Value = Text(result)
+	return op
+}
+
 // ExtendOp returns an operation that makes the lease of a job expire after the given duration.
 func ExtendOp(j JobRef, lease time.Duration) Op {
 	return Op{Act: Extend, Key: Text(j.Key), With: j.Token, TTL: int64(lease)}
@@ -127,7 +139,13 @@ func EnqueueOp(push Op, unique bool, window time.Duration) Op {
 }
 
 // SetPolicyOp returns an operation that replaces the policy of a queue.
-func SetPolicyOp(p Policy) Op { return Op{Act: SetPolicy, Value: Text(wirefmt.Append(nil, &p))} }
+func SetPolicyOp(p Policy) Op {
+	op := Op{Act: SetPolicy, Value: Text(wirefmt.Append(nil, &p))}
+	if p.Results != (ResultPolicy{}) {
+		op.To = Text(wirefmt.Append(nil, &p.Results))
+	}
+	return op
+}
 
 // FailedJobsOp returns a RetryFailed or a PurgeFailed. It applies to the oldest [FailedBatchSize] jobs that failed at or
 // before a time in Unix nanoseconds.
@@ -185,3 +203,8 @@ func (o *operation) uniqueFor() int64    { return int64(min(o.with, math.MaxInt6
 func (o *operation) instant() int64      { return int64(min(o.with, math.MaxInt64)) }
 func (o *operation) untried() bool       { return o.at != 0 }
 func (o *operation) resets() bool        { return o.at != 0 }
+
+func (o *operation) pauses() bool         { return o.at != 0 }
+func (o *operation) state() uint64        { return o.at }
+func (o *operation) revision() uint64     { return o.at }
+func (o *operation) resultPolicy() string { return o.to }

@@ -24,6 +24,9 @@ type Policy struct {
 	FailedTTL time.Duration
 	// MaxFailed is the number of failed jobs that are kept. Zero means the capacity of the queue, which may be unlimited.
 	MaxFailed uint64
+
+	// Results is not part of Fields, because earlier releases do not know it.
+	Results ResultPolicy
 }
 
 // DefaultPolicy applies until a SetPolicy. It must not change, because replicas of all releases must agree on it.

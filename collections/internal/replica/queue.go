@@ -213,6 +213,9 @@ func (q *Queue) push(r *Replica, op *operation, v Value, res *Result) (grew bool
 		}
 	} else {
 		res.Added++
+		if q.managed != nil {
+			q.managed.results.remove(op.key)
+		}
 	}
 	var due int64
 	if op.act != Push && op.ttl > 0 {
@@ -292,6 +295,7 @@ func (q *Queue) remove(r *Replica, key string, kind ChangeKind, res *Result) {
 	if r.onRemove != nil {
 		r.onRemove(key)
 	}
+	r.notifyFinished(key)
 	r.emit(Change{Kind: kind, Key: key, OldPriority: p.priority(), Old: p.Value})
 }
 

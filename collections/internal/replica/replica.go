@@ -92,9 +92,11 @@ type Replica struct {
 	// Sink is called by Apply for each change, in order. It may be nil. It must not retain or modify the
 	// change.
 	Sink func(*Change)
-	// Notify is called by Apply with the key of a taken job that is replaced or removed, and with a free key of a keyed
-	// lock whose waiters may have to act. It may be nil.
+	// Notify is called by Apply with the key of a taken job that is replaced or removed, with a free key of a keyed
+	// lock whose waiters may have to act, and with ScheduleEvent. It may be nil.
 	Notify func(key string)
+	// Finished is called by Apply with the key of a job that has failed or is removed, except by a Clear. It may be nil.
+	Finished func(key string)
 }
 
 // New returns an empty collection.
@@ -164,6 +166,12 @@ func (r *Replica) Managed() bool {
 func (r *Replica) notify(key string) {
 	if r.Notify != nil {
 		r.Notify(key)
+	}
+}
+
+func (r *Replica) notifyFinished(key string) {
+	if r.Finished != nil {
+		r.Finished(key)
 	}
 }
 

@@ -79,6 +79,9 @@ type Policy struct {
 	Jitter      *float64 `json:"jitter,omitempty"`
 	FailedTTL   *float64 `json:"failed_ttl_ms,omitempty"`
 	MaxFailed   *int     `json:"max_failed,omitempty"`
+
+	ResultTTL      *float64 `json:"result_ttl_ms,omitempty"`
+	MaxResultBytes *int64   `json:"max_result_bytes,omitempty"`
 }
 
 // with returns c with the settings that are set in change.
@@ -90,6 +93,7 @@ func (c Config) with(change Config) Config {
 		c.Policy = &Policy{
 			cmp.Or(p.MaxAttempts, old.MaxAttempts), cmp.Or(p.Backoff, old.Backoff), cmp.Or(p.MaxBackoff, old.MaxBackoff),
 			cmp.Or(p.Multiplier, old.Multiplier), cmp.Or(p.Jitter, old.Jitter), cmp.Or(p.FailedTTL, old.FailedTTL), cmp.Or(p.MaxFailed, old.MaxFailed),
+			cmp.Or(p.ResultTTL, old.ResultTTL), cmp.Or(p.MaxResultBytes, old.MaxResultBytes),
 		}
 	}
 	return c
@@ -141,6 +145,7 @@ func (p Policy) JobPolicy() collections.JobPolicy {
 	out := collections.JobPolicy{
 		MaxAttempts: valueOf(p.MaxAttempts), Backoff: duration(p.Backoff), MaxBackoff: duration(p.MaxBackoff),
 		Multiplier: valueOf(p.Multiplier), FailedTTL: duration(p.FailedTTL), MaxFailed: valueOf(p.MaxFailed),
+		ResultTTL: duration(p.ResultTTL), MaxResultBytes: valueOf(p.MaxResultBytes),
 	}
 	if p.Jitter != nil {
 		out.Jitter = cmp.Or(*p.Jitter, -1)

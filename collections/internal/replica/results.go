@@ -1,0 +1,161 @@
+package replica
+
+import (
+	"iter"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/mosaik-go/mosaik/internal/wirefmt"
+)
+
+const (
+	// MaxResultSize limits CompletedJob.Result, in bytes.
+	MaxResultSize = 256 << 10
+	// completedJobOverhead is what a completed job counts toward ResultPolicy.MaxBytes in addition to its strings.
+	completedJobOverhead = 128
+)
+
+// ResultPolicy determines how a queue keeps completed jobs. The zero value keeps none, and other values need Format6.
+type ResultPolicy struct {
+	// TTL is how long a job is kept after its completion.
+	TTL time.Duration
+	// MaxBytes limits the total size of the completed jobs. Those that expire first are dropped.
+	MaxBytes int64
+}
+
+// Fields implements [wirefmt.Message].
+func (p *ResultPolicy) Fields(c *wirefmt.Cursor) {
+	wirefmt.Int(c, &p.TTL, math.MaxInt64)
+	wirefmt.Int(c, &p.MaxBytes, math.MaxInt64)
+}
+
+// CompletedJob is what a queue keeps of a completed job.
+type CompletedJob struct {
+	Key string
+	// Result is the Value of the Complete operation. It may be empty.
+	Result    string
+	Attempts  uint64
+	LastError string
+	// At is the time of the completion, in Unix nanoseconds.
+	At int64
+}
+
+func (j *CompletedJob) size() int64 {
+	return int64(len(j.Key) + len(j.Result) + len(j.LastError) + completedJobOverhead)
+}
+
+// resultStore holds the completed jobs of a queue. A key is never both in the store and a row of the queue.
+type resultStore struct {
+	// jobs holds the jobs without their Key.
+	jobs expiringMap[CompletedJob]
+	// size is the total size of the jobs, and dropped counts those that were removed because of ResultPolicy.MaxBytes.
+	size    int64
+	dropped uint64
+}
+
+func (s *resultStore) copy() resultStore { return resultStore{s.jobs.copy(), s.size, s.dropped} }
+
+func (s *resultStore) get(key string) (CompletedJob, bool) {
+	e, ok := s.jobs.get(key)
+	e.value.Key = e.key
+	return e.value, ok
+}
+
+func (s *resultStore) add(j CompletedJob, expires int64) {
+	key := j.Key
+	s.size += j.size()
+	j.Key, j.Result = "", strings.Clone(j.Result)
+	s.jobs.set(key, j, expires)
+}
+
+func (s *resultStore) remove(key string) {
+	if j, ok := s.get(key); ok {
+		s.size -= j.size()
+		s.jobs.remove(key)
+	}
+}
+
+// trim removes the jobs that have expired at now, and those beyond the policy's size limit.
+func (s *resultStore) trim(now int64, p ResultPolicy) {
+	for at, key := earliest(&s.jobs.due); at != 0; at, key = earliest(&s.jobs.due) {
+		if at > now {
+			if p.TTL == 0 || s.size <= p.MaxBytes {
+				return
+			}
+			s.dropped++
+		}
+		s.remove(key)
+	}
+}
+
+func (s *resultStore) fields(c *wirefmt.Cursor) {
+	wirefmt.Uint(c, &s.dropped)
+	s.jobs.fields(c, func(j *CompletedJob, c *wirefmt.Cursor) {
+		c.Text(&j.Result, MaxResultSize)
+		wirefmt.Uint(c, &j.Attempts)
+		c.Text(&j.LastError, MaxErrorSize)
+		timeField(c, &j.At)
+	})
+	if c.Writes() {
+		return
+	}
+	for e := range s.jobs.all() {
+		s.size += e.value.size() + int64(len(e.key))
+	}
+}
+
+// keepResult records a completed job if the policy asks for that.
+func (m *managedState) keepResult(r *Replica, p *queueItem, result string) {
+	policy := m.policy.Results
+	if policy.TTL == 0 {
+		return
+	}
+	if len(result) > MaxResultSize { // writers reject such a result
+		result = ""
+	}
+	job := CompletedJob{Key: p.key, Result: result, Attempts: p.job.Attempts, LastError: p.job.LastError, At: max(r.applied.Time, 0)}
+	m.results.add(job, r.deadline(int64(policy.TTL)))
+}
+
+// Completed returns the completed job with a key, unless it has expired at now.
+func (q *Queue) Completed(key string, now int64) (CompletedJob, bool) {
+	if q.managed == nil {
+		return CompletedJob{}, false
+	}
+	if e, ok := q.managed.results.jobs.get(key); !ok || e.expires <= now {
+		return CompletedJob{}, false
+	}
+	return q.managed.results.get(key)
+}
+
+// CompletedAfter returns the completed jobs that have not expired at now, each with its cursor. It continues after a
+// cursor, or starts with the job that expires last if after is empty.
+func (q *Queue) CompletedAfter(after string, now int64) iter.Seq2[string, CompletedJob] {
+	return func(yield func(string, CompletedJob) bool) {
+		if q.managed == nil {
+			return
+		}
+		store, from := &q.managed.results, after
+		if from == "" {
+			from = dueKey(math.MaxInt64, "")
+		}
+		store.jobs.due.Descend(from, func(cursor string, _ struct{}) bool {
+			expires, key := splitDue(cursor)
+			j, _ := store.get(key)
+			return expires > now && (cursor == after || yield(cursor, j))
+		})
+	}
+}
+
+// Results returns the number of completed jobs that the queue keeps, and the number that it has dropped before their
+// expiry because of [ResultPolicy].MaxBytes.
+func (q *Queue) Results() (kept int, dropped uint64) {
+	if q.managed == nil {
+		return 0, 0
+	}
+	return q.managed.results.jobs.len(), q.managed.results.dropped
+}
+
+// KeepsResult reports that the queue of a successful Claim keeps the results of its jobs.
+func (r *Result) KeepsResult() bool { return r.Evicted }
