@@ -14,6 +14,7 @@ func (a Action) addsData() bool {
 	case Declare, Activate, Configure, SetQuota, SetCapacity, SetPolicy, SetTrace, RegisterSchedule, DeleteSource,
 		Delete, DeleteRange, Clear, Remove, Swap, Truncate, PopMin, PopMax,
 		Claim, Complete, Extend, Release, Retry, Fail, Detach, RetryFailed, PurgeFailed,
+		Pause, PurgeJobs, PurgeCompleted, RetryJob, RetryDelayed, PauseSchedule, DeleteSchedule,
 		SetRetention, AcquireCursor, CommitCursor, ReleaseCursor, SeekCursor, DeleteCursor,
 		OpenWorkers, ClaimItems, SeekWorkers, DeleteWorkers:
 		return false
