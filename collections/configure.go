@@ -26,6 +26,9 @@ func (*options) GroupID(kindName, name string, opts []Option) (id.ID, error) {
 // GroupTime implements collectionadmin.Replica.
 func (c *member) GroupTime() time.Time { return c.group.Time() }
 
+// Leave implements collectionadmin.Replica.
+func (c *member) Leave(ctx context.Context) error { return c.group.Leave(ctx) }
+
 // Configure implements collectionadmin.Replica.
 func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) error {
 	ops := []replica.Op{replica.ConfigureOp(s.Reset)}

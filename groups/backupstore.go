@@ -1,7 +1,6 @@
 package groups
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -73,11 +72,16 @@ func readInfo(in *backup.Reader) (BackupInfo, error) {
 			return BackupInfo{}, err
 		}
 	}
+	return infoOf(in), nil
+}
+
+// infoOf describes a backup that has been read to its end.
+func infoOf(in *backup.Reader) BackupInfo {
 	h := &in.Header
 	return BackupInfo{
 		Group: h.Group, Name: h.Name, Signature: h.Signature, History: h.History, Commands: h.Commands, Taken: h.Taken,
 		Index: Index(in.Last()), Replay: Index(in.Last() - h.Index),
-	}, nil
+	}
 }
 
 // BackupStore reads a group from the store of a stopped node and writes a backup to w, in the format of [Group.Backup].
@@ -177,81 +181,6 @@ func writeStoredParts(ctx context.Context, out *backup.Writer, log logstore.Log,
 	return nil
 }
 
-// RestoreStore writes a backup into the store of a stopped node. It fails with [ErrStored] if the store already
-// contains the group. When the node starts and joins the group, the group is bootstrapped from the backup, as with
-// [StartFrom]. If the group already exists on other nodes, the node joins it and discards the backup. If
-// [ExpectMembers] is greater than 1, restore the backup on all nodes, or at least on a quorum.
-//
-// If group is zero, the group id in the backup is used. RestoreStore verifies the whole backup before it takes effect.
-func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (info BackupInfo, err error) {
-	const op = "groups: restore backup"
-	copied := &deferredWriter{dst: new(bytes.Buffer)}
-	in, err := backup.NewReader(io.TeeReader(contextReader{ctx, r}, copied))
-	if err != nil {
-		return info, fmt.Errorf("%s: %w", op, err)
-	}
-	if group.IsZero() {
-		group = in.Header.Group
-	}
-	if err := checkNotStored(store, group); err != nil {
-		return info, fmt.Errorf("%s: group %s: %w", op, group.Short(), err)
-	}
-	err = withLog(store, group, func(log logstore.Log) error {
-		image, err := host.Restore(log)
-		if err != nil {
-			return err
-		}
-		defer image.Abort()
-		if err := copied.setDestination(image); err != nil {
-			return err
-		}
-		if info, err = readInfo(in); err != nil {
-			return err
-		}
-		if in.Header.Parts > 0 {
-			if _, err := parts.Enable(log.Images()); err != nil {
-				return err
-			}
-		}
-		return image.Commit(nil)
-	})
-	if err == nil {
-		err = host.WriteNote(store, group, host.Note{Name: info.Name, ID: group})
-	}
-	if err != nil {
-		return BackupInfo{}, fmt.Errorf("%s: group %s: %w", op, group.Short(), err)
-	}
-	return info, nil
-}
-
-// checkNotStored returns [ErrStored] if store contains the group under one of its former ids.
-func checkNotStored(store logstore.Store, group id.ID) error {
-	l, ok := store.(logstore.Lister)
-	if !ok {
-		return nil
-	}
-	all, err := l.Groups()
-	for _, g := range all {
-		note, failed := host.ReadNote(store, g)
-		err = errors.Join(err, failed)
-		if note.ID == group {
-			return ErrStored
-		}
-	}
-	return err
-}
-
-// deferredWriter buffers its input until setDestination is called.
-type deferredWriter struct{ dst io.Writer }
-
-func (w *deferredWriter) Write(p []byte) (int, error) { return w.dst.Write(p) }
-
-func (w *deferredWriter) setDestination(to io.Writer) error {
-	_, err := w.dst.(*bytes.Buffer).WriteTo(to)
-	w.dst = to
-	return err
-}
-
 // storedBackup describes the restored backup from which the group will be bootstrapped. It returns nil if log has none.
 func storedBackup(log logstore.Log) (*BackupInfo, error) {
 	image, err := transfer.OpenBackup(log.Images())
@@ -259,7 +188,7 @@ func storedBackup(log logstore.Log) (*BackupInfo, error) {
 		return nil, err
 	}
 	defer image.Close()
-	in, err := backup.NewReader(io.NewSectionReader(image, 0, image.Size()))
+	in, err := backup.NewRestoredReader(io.NewSectionReader(image, 0, image.Size()))
 	if err != nil {
 		return nil, err
 	}

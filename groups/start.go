@@ -14,6 +14,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/internal/host"
 	"github.com/mosaik-go/mosaik/groups/internal/parts"
+	"github.com/mosaik-go/mosaik/groups/internal/snap"
 	"github.com/mosaik-go/mosaik/groups/internal/transfer"
 	"github.com/mosaik-go/mosaik/groups/internal/wire"
 	"github.com/mosaik-go/mosaik/id"
@@ -86,15 +87,23 @@ type restorable interface {
 func initialStateLoader(newRestorable func() restorable, own schema, start *Source) func(context.Context, io.Reader) (*transfer.InitialState, error) {
 	return func(ctx context.Context, restored io.Reader) (*transfer.InitialState, error) {
 		if restored != nil {
-			return readBackup(ctx, restored, newRestorable(), own, true)
+			in, err := backup.NewRestoredReader(contextReader{ctx, restored})
+			if err != nil {
+				return nil, err
+			}
+			return readBackup(in, newRestorable(), own, true)
 		}
-		in, err := start.open(ctx)
+		src, err := start.open(ctx)
 		if err != nil {
 			return nil, err
 		}
-		defer in.Close()
-		from, continued := in.(*predecessorReader)
-		b, err := readBackup(ctx, in, newRestorable(), own, !continued)
+		defer src.Close()
+		in, err := backup.NewReader(contextReader{ctx, src})
+		if err != nil {
+			return nil, err
+		}
+		from, continued := src.(*predecessorReader)
+		b, err := readBackup(in, newRestorable(), own, !continued)
 		if continued && err == nil {
 			b.Now = from.now
 		}
@@ -107,20 +116,14 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 
 // readBackup restores a backup into a, applies its commands, and returns a view of the resulting state. lossy reports
 // whether the group may have had further commands.
-func readBackup(ctx context.Context, from io.Reader, a restorable, own schema, lossy bool) (*transfer.InitialState, error) {
-	in, err := backup.NewReader(contextReader{ctx, from})
-	if err != nil {
-		return nil, err
-	}
+func readBackup(in *backup.Reader, a restorable, own schema, lossy bool) (*transfer.InitialState, error) {
 	h := &in.Header
 	m, set := a.bind(h.Group, h.Network)
 	defer set.Release() // the view has its own references
 	if h.Parts > 0 && set == nil {
 		return nil, transfer.ErrNotPartKeeper
 	}
-	if err := in.ReadParts(set.Import); errors.Is(err, parts.ErrWrongContent) {
-		return nil, fmt.Errorf("%w: %w", ErrBadBackup, err)
-	} else if err != nil {
+	if err := readParts(in, set); err != nil {
 		return nil, err
 	}
 	if h.State {
@@ -173,6 +176,21 @@ func readBackup(ctx context.Context, from io.Reader, a restorable, own schema, l
 		return nil, errors.New("the state machine's Snapshot returned no view")
 	}
 	return &transfer.InitialState{View: view, ID: h.ID, Index: in.Last(), Time: latest}, nil
+}
+
+// readParts adds the parts of a backup to set. The parts of a backup that RestoreStore has written are already in the store.
+func readParts(in *backup.Reader, set *parts.Set) error {
+	if !in.Header.Increment {
+		return asBadBackup(in.ReadParts(set.Import))
+	}
+	err := in.ReadParts(func(ref snap.PartRef, _ io.Reader) error {
+		set.Add(ref)
+		return nil
+	})
+	if missing := set.Missing(); err == nil && len(missing) > 0 {
+		return fmt.Errorf("%w: the store lacks part %s; delete the group from the store and restore it again", ErrBadBackup, missing[0].Hash.Short())
+	}
+	return err
 }
 
 // checkReplay returns an error if this program's state machine must not apply the commands in a backup.

@@ -32,6 +32,7 @@
 // Back up and repair:
 //
 //	backup        back up the groups of running nodes
+//	restore       restore a backup on a stopped node, or one collection into running nodes
 //	merge         merge two conflicting histories of a group
 //	advance-time  advance a group's time that is behind the clocks
 //	store         list, back up, restore, recover or delete the groups of a stopped node
@@ -69,6 +70,7 @@ import (
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/credentials"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/localcmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/lockcmd"
+	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/restorecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/storecmd"
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/tdxcmd"
 	"github.com/mosaik-go/mosaik/internal/transport/p2p"
@@ -128,6 +130,7 @@ func rootCommand() *cobra.Command {
 		streamCommand(), lockcmd.Command(), logCommand(), storecmd.Command(), storecmd.DeprecatedGroupCommand(), localcmd.BackupCommand(), localcmd.MergeCommand(),
 		localcmd.AdvanceTimeCommand(), credentials.TicketCommand(), credentials.TokenCommand(), runtimeCollectionCommand(), tdxcmd.Command(),
 		versionCommand(), webCommand(), dhtCommand())
+	root.AddCommand(restorecmd.Command())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	cli.ConfigureUsage(root)

@@ -31,6 +31,7 @@ var layers = []layer{
 	{0, "internal/testutil/parallel", "the parallelism of tests"},
 	{0, "internal/memory", "heap usage and the memory limit"},
 	{0, "internal/fingerprint", "the identity of an HTTP request with an idempotency key"},
+	{0, "internal/rollback", "notifies a collection that it starts from a backup"},
 	{0, "internal/sentinel", "errors that match across packages"},
 	{1, "internal/fileutil", "atomic writes and reloading of files; needs only platform and input"},
 	{0, "internal/platform", "differences between operating systems"},

@@ -44,7 +44,11 @@ func Backend[B any](handle any) B { return handle.(interface{ adminBackend() any
 type Replica interface {
 	Configure(context.Context, Settings) error
 	GroupTime() time.Time
+	Leave(context.Context) error
 }
+
+// Leave removes a replica from its group; see groups.Group.Leave.
+func Leave(ctx context.Context, handle any) error { return Backend[Replica](handle).Leave(ctx) }
 
 // Configure applies settings through a handle with a replica, and activates deduplication.
 func Configure(ctx context.Context, handle any, s Settings) error {

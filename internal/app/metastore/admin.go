@@ -120,7 +120,7 @@ func (s *Store) Get(ctx context.Context, key Key) (Definition, error) {
 // Create creates a collection, and waits until all reachable storage nodes replicate it. It succeeds if the collection
 // exists and has the given settings, and fails with [ErrExists] if it has others.
 //
-// A collection that has been deleted starts empty. Otherwise Create keeps the data that programs or the stores of the
+// A collection that has been deleted starts empty, unless a backup of it was restored into the stores of the nodes. Otherwise Create keeps the data that programs or the stores of the
 // nodes have under its name.
 func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition, error) {
 	k := jsoncollection.KindOf(key.Kind)
@@ -143,12 +143,7 @@ func (s *Store) Create(ctx context.Context, key Key, config Config) (Definition,
 	if r, _ := m.Get(key.mapKey()); r.State == stateRemoved {
 		s.awaitClosed(ctx, m, key) // a node that still has the previous history open would pass it on
 	}
-	adopted, open := s.usedByProgram(key), 0
-	for _, r := range recordsIn(m) {
-		if r.State != stateRemoved {
-			open++
-		}
-	}
+	adopted, open := s.usedByProgram(key), countOpen(m)
 	r, err := update(ctx, m, key, func(r *record) error {
 		isOpen := r.State != 0 && r.State != stateRemoved
 		switch {

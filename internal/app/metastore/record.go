@@ -87,6 +87,16 @@ func recordsIn(m *recordMap) iter.Seq2[Key, record] {
 	}
 }
 
+// countOpen returns the number of collections that the storage nodes have open.
+func countOpen(m *recordMap) (n int) {
+	for _, r := range recordsIn(m) {
+		if r.State != stateRemoved {
+			n++
+		}
+	}
+	return n
+}
+
 // errUnchanged is returned by the argument of update to leave the record as it is.
 var errUnchanged = errors.New("unchanged")
 

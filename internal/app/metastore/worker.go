@@ -264,7 +264,8 @@ func (w *worker) apply(ctx context.Context, r *record) error {
 	if k := jsoncollection.KindOf(w.key.Kind); r.State == stateCreating && k.HasQuota() {
 		settings.Quota = cmp.Or(settings.Quota, w.keeper.config.Quota)
 	}
-	settings.Reset = r.State == stateDeleting || r.State == stateCreating && r.Recreated
+	restored := r.Epoch == r.Revision && isRestored(w.replica) // an operator has put a backup into the stores since the deletion
+	settings.Reset = r.State == stateDeleting || r.State == stateCreating && r.Recreated && !restored
 	if settings.Reset {
 		settings.Quota, settings.Bound = new(valueOf(settings.Quota)), new(valueOf(settings.Bound))
 	}

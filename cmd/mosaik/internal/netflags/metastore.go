@@ -1,6 +1,7 @@
 package netflags
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -26,8 +27,13 @@ func (f *Metastore) Add(cmd *cobra.Command) {
 	cmd.Flags().DurationVar(&f.wait, "wait", 30*time.Second, "how long to wait for the nodes")
 }
 
-// Run joins the network and calls do with a context that ends after --wait.
-func (f *Metastore) Run(ctx context.Context, network string, do func(context.Context, *metastore.Store) error) error {
+// DefaultIdentity returns an option that keeps the node's identity in a file, unless --identity names another.
+func (f *Metastore) DefaultIdentity(path string) mosaik.Option {
+	return mosaik.WithKeyFile(cmp.Or(f.network.KeyFile, path))
+}
+
+// Run joins the network with further options, and calls do with a context that ends after --wait.
+func (f *Metastore) Run(ctx context.Context, network string, do func(context.Context, *metastore.Store) error, more ...mosaik.Option) error {
 	opts, err := f.network.Options()
 	if err != nil {
 		return err
@@ -36,7 +42,7 @@ func (f *Metastore) Run(ctx context.Context, network string, do func(context.Con
 	if err != nil {
 		return err
 	}
-	net, err := mosaik.New(ctx, network, opts...)
+	net, err := mosaik.New(ctx, network, append(opts, more...)...)
 	if err != nil {
 		return err
 	}

@@ -127,7 +127,7 @@ ignores the backup.`,
 			if err != nil {
 				return err
 			}
-			store, err := openStore(args[0])
+			store, err := OpenStore(args[0])
 			if err != nil {
 				return err
 			}

@@ -60,7 +60,7 @@ func withStore(cmd *cobra.Command, dir string, writable bool, use func(logstore.
 	if !writable {
 		opts = append(opts, pebble.ReadOnly())
 	}
-	store, err := openStore(dir, opts...)
+	store, err := OpenStore(dir, opts...)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,8 @@ func checkNestedStore(dir string) error {
 	return nil
 }
 
-func openStore(dir string, opts ...pebble.Option) (logstore.Store, error) {
+// OpenStore opens or creates a store. If it is in use, the error tells the user to stop the node.
+func OpenStore(dir string, opts ...pebble.Option) (logstore.Store, error) {
 	store, err := pebble.Open(dir, opts...)
 	if errors.Is(err, logstore.ErrLocked) {
 		return nil, fmt.Errorf("the store in %s is in use by a running node; stop the node first", dir)

@@ -1,0 +1,232 @@
+package groups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/mosaik-go/mosaik/groups/backup"
+	format "github.com/mosaik-go/mosaik/groups/internal/backup"
+	"github.com/mosaik-go/mosaik/groups/internal/host"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
+	"github.com/mosaik-go/mosaik/groups/internal/transfer"
+	"github.com/mosaik-go/mosaik/groups/logstore"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/fileutil"
+)
+
+// RestoreOptions configures [RestoreAll]. The zero value restores all groups of a complete backup.
+type RestoreOptions struct {
+	// Only selects groups as [backup.Manifest.Find] does. If it is empty, all groups in [backup.Manifest.Groups] are restored.
+	Only []string
+	// AllowIncomplete accepts a backup in which saving a group has failed. Such a group starts empty. Only implies it.
+	AllowIncomplete bool
+	// Progress is called often with the number of bytes that were read of a group, unless it is nil.
+	Progress func(g *backup.Group, read int64)
+}
+
+// RestoreAll writes the groups of a backup into the store of a stopped node, as [RestoreStore] does for one group, and returns
+// their descriptions. It streams the backup, and verifies all selected groups before it restores any of them. If it fails, it
+// has restored no group. The error wraps [ErrStored] if the store already contains one of them.
+//
+// Check the [backup.Manifest.Warnings] afterwards.
+func RestoreAll(ctx context.Context, store logstore.Store, from *backup.Reader, opts RestoreOptions) (_ []BackupInfo, err error) {
+	var staged []*stagedRestore
+	defer func() {
+		if err == nil {
+			return
+		}
+		for _, s := range staged {
+			err = errors.Join(err, s.discard())
+		}
+		err = fmt.Errorf("groups: restore backup: %w", err)
+	}()
+	selected, err := opts.selection(from.Manifest())
+	if err != nil {
+		return nil, err
+	}
+	for {
+		g, err := from.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(selected, g.ID) {
+			continue
+		}
+		content := io.Reader(from)
+		if opts.Progress != nil {
+			content = fileutil.ProgressReader(from, func(read int64) { opts.Progress(g, read) })
+		}
+		s, err := stageRestore(ctx, store, id.ID{}, content)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", g.Label(), err)
+		}
+		staged = append(staged, s)
+	}
+	if _, err := opts.selection(from.Manifest()); err != nil { // the manifest of an archive is complete only now
+		return nil, err
+	}
+	var all []BackupInfo
+	for _, s := range staged {
+		if err := s.commit(); err != nil {
+			return nil, err
+		}
+		all = append(all, s.info)
+	}
+	return all, nil
+}
+
+// selection returns the groups to restore.
+func (o *RestoreOptions) selection(m *backup.Manifest) (selected []id.ID, err error) {
+	for _, name := range o.Only {
+		g, err := m.Find(name)
+		if err != nil {
+			return nil, err
+		}
+		selected = append(selected, g.ID)
+	}
+	if len(selected) > 0 {
+		return selected, nil
+	}
+	for _, omitted := range m.Omitted {
+		if omitted.Failed && !o.AllowIncomplete {
+			return nil, fmt.Errorf("%w as a whole: saving %s failed, so that group would start empty", ErrBadBackup, omitted.Label())
+		}
+	}
+	for i := range m.Groups {
+		selected = append(selected, m.Groups[i].ID)
+	}
+	return selected, nil
+}
+
+// BackupIn returns a source that reads one group of the backup at path; see [backup.Open] and [backup.Manifest.Find]. The group
+// that starts from it may have another name.
+func BackupIn(path, group string) Source {
+	return BackupFrom(func(context.Context) (io.ReadCloser, error) {
+		r, err := backup.Open(path)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := r.SkipTo(group); err != nil {
+			return nil, errors.Join(err, r.Close())
+		}
+		return r, nil
+	})
+}
+
+// RestoreStore writes a backup into the store of a stopped node. It fails with [ErrStored] if the store already
+// contains the group. When the node starts and joins the group, the group is bootstrapped from the backup, as with
+// [StartFrom], without waiting for earlier members that are unreachable. If the group exists on reachable nodes, the node
+// joins it and discards the backup. If [ExpectMembers] is greater than 1, restore the backup on all nodes, or at least on a
+// quorum.
+//
+// If group is zero, the group id in the backup is used. RestoreStore verifies the whole backup before it takes effect.
+func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (BackupInfo, error) {
+	const op = "groups: restore backup"
+	s, err := stageRestore(ctx, store, group, r)
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("%s: %w", op, err)
+	}
+	if err := s.commit(); err != nil {
+		return BackupInfo{}, fmt.Errorf("%s: %w", op, errors.Join(err, s.discard()))
+	}
+	return s.info, nil
+}
+
+// stagedRestore is a verified backup in a store that had no data of its group. It has no effect until it is committed.
+type stagedRestore struct {
+	store  logstore.Store
+	group  id.ID
+	info   BackupInfo
+	images logstore.Images
+	image  logstore.ImageWriter
+}
+
+// stageRestore copies a backup into a store. If group is zero, it uses the id in the backup.
+func stageRestore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (*stagedRestore, error) {
+	in, err := format.NewReader(contextReader{ctx, r})
+	if err != nil {
+		return nil, err
+	}
+	s := &stagedRestore{store: store, group: cmp.Or(group, in.Header.Group)}
+	err = checkNotStored(store, s.group)
+	if err == nil {
+		err = withLog(store, s.group, func(log logstore.Log) (err error) {
+			s.images = log.Images()
+			s.image, err = host.Restore(log)
+			return err
+		})
+	}
+	if err == nil {
+		err = s.copy(in)
+	}
+	if err != nil && s.image != nil {
+		err = errors.Join(err, s.discard())
+	}
+	if err != nil {
+		return nil, fmt.Errorf("group %s: %w", s.group.Short(), err)
+	}
+	s.info = infoOf(in)
+	return s, nil
+}
+
+func (s *stagedRestore) copy(in *format.Reader) (err error) {
+	var store logstore.Parts
+	if in.Header.Parts > 0 {
+		store, err = parts.Enable(s.images)
+		if err != nil {
+			return err
+		}
+	}
+	importer := parts.NewImporter(store)
+	err = format.CopyWithoutParts(s.image, in, importer.Add)
+	return asBadBackup(cmp.Or(err, importer.Wait()))
+}
+
+// asBadBackup makes the error for a part that does not match its hash wrap [ErrBadBackup].
+func asBadBackup(err error) error {
+	if errors.Is(err, parts.ErrWrongContent) {
+		return fmt.Errorf("%w: %w", ErrBadBackup, err)
+	}
+	return err
+}
+
+func (s *stagedRestore) commit() error {
+	err := s.image.Commit(nil)
+	if err == nil {
+		err = host.WriteNote(s.store, s.group, host.Note{Name: s.info.Name, ID: s.group})
+	}
+	if err != nil {
+		return fmt.Errorf("group %s: %w", s.group.Short(), err)
+	}
+	return nil
+}
+
+// discard removes the backup from the store, even if it is committed.
+func (s *stagedRestore) discard() error {
+	s.image.Abort()
+	return transfer.Forget(s.images)
+}
+
+// checkNotStored returns [ErrStored] if store contains the group under one of its former ids.
+func checkNotStored(store logstore.Store, group id.ID) error {
+	l, ok := store.(logstore.Lister)
+	if !ok {
+		return nil
+	}
+	all, err := l.Groups()
+	for _, g := range all {
+		note, failed := host.ReadNote(store, g)
+		err = errors.Join(err, failed)
+		if note.ID == group {
+			return ErrStored
+		}
+	}
+	return err
+}
