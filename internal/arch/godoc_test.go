@@ -41,7 +41,8 @@ func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 	}
 	fset := token.NewFileSet()
 	var parsed []*ast.File
-	hidden := make(map[string]bool) // names of imported internal packages
+	type fileImport struct{ file, name string }
+	hidden := make(map[fileImport]bool) // the imports of internal packages
 	for _, name := range files {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
@@ -52,10 +53,11 @@ func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 		}
 		for _, i := range f.Imports {
 			if from, _ := strconv.Unquote(i.Path.Value); strings.Contains(from, "/internal/") {
-				hidden[filepath.Base(from)] = true
+				as := filepath.Base(from)
 				if i.Name != nil {
-					hidden[i.Name.Name] = true
+					as = i.Name.Name
 				}
+				hidden[fileImport{name, as}] = true
 			}
 		}
 		parsed = append(parsed, f)
@@ -72,7 +74,7 @@ func findInternalRefs(t *testing.T, dir, path string) (out []internalRef) {
 				}
 			}
 			if s, ok := n.(*ast.SelectorExpr); ok {
-				if x, ok := s.X.(*ast.Ident); ok && hidden[x.Name] {
+				if x, ok := s.X.(*ast.Ident); ok && hidden[fileImport{fset.File(x.Pos()).Name(), x.Name}] {
 					out = append(out, internalRef{pkg.Name + "." + name, x.Name + "." + s.Sel.Name})
 				}
 			}
