@@ -2,6 +2,8 @@ package main
 
 import (
 	"cmp"
+	"encoding/json"
+	"io"
 	"maps"
 	"slices"
 
@@ -31,34 +33,40 @@ type command struct {
 
 // book is the state machine of the matching engine.
 type book struct {
-	bids, asks []Order           // resting orders, by price-time priority
-	last       uint64            // offset of the latest order
-	recent     map[uint64][]Fill // fills of the uncommitted orders, which a matcher that takes over needs again
+	Bids, Asks []Order           // resting orders, by price-time priority
+	Last       uint64            // offset of the latest order
+	Recent     map[uint64][]Fill // fills of the uncommitted orders, which a matcher that takes over needs again
 }
 
-func newBook() *book { return &book{recent: make(map[uint64][]Fill)} }
+func newBook() *book { return &book{Recent: make(map[uint64][]Fill)} }
 
-func (*book) Signature() id.ID      { return id.Of("example order book v3") }
-func (*book) Query(struct{}) []Fill { return nil }
+func (*book) Signature() id.ID            { return id.Of("example order book v3") }
+func (*book) Query(struct{}) []Fill       { return nil }
+func (b *book) Restore(r io.Reader) error { return json.NewDecoder(r).Decode(b) }
+
+func (b *book) Snapshot() (groups.View, error) {
+	data, err := json.Marshal(b)
+	return groups.BytesView(data), err
+}
 
 // Apply implements groups.Machine. It places each order once, and returns the fills of the whole batch.
 func (b *book) Apply(_ groups.ApplyContext, c command) (fills []Fill) {
-	maps.DeleteFunc(b.recent, func(offset uint64, _ []Fill) bool { return offset < c.First })
+	maps.DeleteFunc(b.Recent, func(offset uint64, _ []Fill) bool { return offset < c.First })
 	for i, o := range c.Orders {
 		offset := c.First + uint64(i)
-		if offset > b.last {
-			b.last, b.recent[offset] = offset, b.place(o)
+		if offset > b.Last {
+			b.Last, b.Recent[offset] = offset, b.place(o)
 		}
-		fills = append(fills, b.recent[offset]...)
+		fills = append(fills, b.Recent[offset]...)
 	}
 	return fills
 }
 
 // place matches an order against the opposite side while the prices cross, and adds the remainder to the book.
 func (b *book) place(o Order) (fills []Fill) {
-	mine, other, sign := &b.bids, &b.asks, int64(1)
+	mine, other, sign := &b.Bids, &b.Asks, int64(1)
 	if !o.Buy {
-		mine, other, sign = &b.asks, &b.bids, -1
+		mine, other, sign = &b.Asks, &b.Bids, -1
 	}
 	for o.Amount > 0 && len(*other) > 0 && sign*(*other)[0].Price <= sign*o.Price {
 		resting := &(*other)[0]
