@@ -30,8 +30,7 @@ var errOffsetReused = fmt.Errorf("%w: %w: the source has accepted this offset fo
 // A source belongs to one input log and covers one write to each collection. If that log has given an accepted offset to a later
 // item, as after a restore, the write fails with [ErrHistoryChanged].
 //
-// The write fails with [ErrNotApplied] if items is empty, and with groups.ErrUnsupportedByMember while a member of its collection
-// runs an earlier release.
+// The write fails with [ErrNotApplied] if items is empty.
 func WithBatch[T any](ctx context.Context, source string, items []Item[T]) context.Context {
 	if len(items) == 0 {
 		return withBatch(ctx, source, 0, 0, time.Time{})

@@ -15,8 +15,7 @@ type MapWrite[K comparable, V any] struct {
 	If     []Condition[K, V]
 	Put    []MapPut[K, V]
 	Delete []K
-	// Add holds numbers to add to the values of keys, as in [Map.Add]. If one sum fails, the whole write fails. A write with Add
-	// fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
+	// Add holds numbers to add to the values of keys, as in [Map.Add]. If one sum fails, the whole write fails.
 	Add map[K]V
 }
 
