@@ -45,6 +45,7 @@ var wireErrors = []error{
 	errMemberUnreachable, codec.ErrValue, groups.ErrPartDamaged, errBatchRejected, ErrSequenceForgotten, ErrSequenceMissing, errTooManySources,
 	ErrBatchOverlap, errOffsetReused,
 	ErrDiskFull,
+	ErrLogFull,
 }
 
 // memberError is an error that a member has returned.

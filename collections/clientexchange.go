@@ -60,6 +60,7 @@ const (
 	methodLogAwaitJobs method = 36
 	methodLogFetch     method = 37
 	methodLogItemMark  method = 38
+	methodLogTrimPoint method = 39
 )
 
 // methods returns an empty exchange for each method.
@@ -89,6 +90,7 @@ var methods = map[method]func() exchange{
 	methodLogAwaitJobs: func() exchange { return new(logAwaitJobs) },
 	methodLogFetch:     func() exchange { return new(logFetch) },
 	methodLogItemMark:  func() exchange { return new(logItemMark) },
+	methodLogTrimPoint: func() exchange { return new(logTrimPoint) },
 }
 
 // maxWireText limits the strings in exchanges, in bytes.

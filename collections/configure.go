@@ -39,10 +39,10 @@ func (c *member) Configure(ctx context.Context, s collectionadmin.Settings) erro
 		ops = append(ops, replica.SetCapacityOp(uint64(*s.Bound)))
 	}
 	if s.KeepBytes != nil {
-		ops = append(ops, logRetention{bytes: *s.KeepBytes, hasBytes: true}.op(true))
+		ops = append(ops, replica.SetRetentionOp(*s.KeepBytes, -1, true))
 	}
 	if s.KeepFor != nil {
-		ops = append(ops, logRetention{age: *s.KeepFor, hasAge: true}.op(true))
+		ops = append(ops, replica.SetRetentionOp(-1, *s.KeepFor, true))
 	}
 	if p, ok := s.Policy.(JobPolicy); ok {
 		resolved, err := p.resolve()

@@ -150,10 +150,10 @@ func (s *stage) process(ctx context.Context, r *cursorReader, batch []rawItem) e
 	}
 }
 
-// isOutage reports whether a handler has failed only because a collection or a group was unavailable.
+// isOutage reports whether a handler has failed only because a collection or a group was unavailable or full.
 func isOutage(err error) bool {
 	timedOut := errors.Is(err, ErrNotApplied) && errors.Is(err, context.DeadlineExceeded)
-	return isTransient(err) || timedOut || errors.Is(err, errMemberUnreachable) || errors.Is(err, ErrDiskFull)
+	return isTransient(err) || timedOut || errors.Is(err, errMemberUnreachable) || errors.Is(err, ErrDiskFull) || errors.Is(err, ErrLogFull)
 }
 
 // commit commits an offset, and waits through outages. Once ctx is done, it makes a last attempt, so that a stage that is

@@ -91,7 +91,8 @@ type logOps[T any] struct{ logHandle }
 // sync them to disk first. The encoded items may total [MaxAppendBytes]; a larger call fails with groups.ErrTooLarge. Without
 // items, Last is First-1.
 //
-// The error wraps [ErrNotApplied] or [ErrOutcomeUnknown]. To repeat an append safely, use AppendFrom or [WithIdempotencyKey].
+// The error wraps [ErrNotApplied] or [ErrOutcomeUnknown]. To repeat an append safely, use AppendFrom or [WithIdempotencyKey]. See
+// also [ErrLogFull].
 func (l logOps[T]) Append(ctx context.Context, items ...T) (Span, error) {
 	return l.store.append(ctx, len(items), func(i int) any { return &items[i] })
 }
@@ -101,6 +102,17 @@ func (l logOps[T]) Append(ctx context.Context, items ...T) (Span, error) {
 // source's highest, and the zero Span otherwise. [DetectDuplicate] tells a repetition from the first call.
 func (l logOps[T]) AppendFrom(ctx context.Context, source string, sequence uint64, items ...T) (Span, error) {
 	return l.Append(WithSequence(ctx, source, sequence), items...)
+}
+
+// AppendIf is like Append if the first item gets the offset next, which is 1 in a new log. Otherwise it appends nothing, and
+// returns false with an empty span whose First is the log's next offset.
+//
+// A repetition of a successful call also returns false, unless it has an idempotency key or a sequence number. It then returns
+// true and the span that Append would. A call that returns false does not use up its key or number.
+//
+// AppendIf fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
+func (l logOps[T]) AppendIf(ctx context.Context, next uint64, items ...T) (Span, bool, error) {
+	return l.store.appendIf(ctx, next, len(items), func(i int) any { return &items[i] })
 }
 
 // Read returns the items from one position up to another, in order. It resolves both positions when the loop starts, and ends
@@ -149,11 +161,19 @@ func (l logHandle) Resolve(ctx context.Context, p Position) (Position, uint64, e
 // linearizable, unless ctx is from [WithStaleReads].
 func (l logHandle) Info(ctx context.Context) (LogInfo, error) { return l.store.info(ctx) }
 
-// SetRetention changes the limits of the log. It accepts [KeepBytes] and [KeepFor], and leaves a limit that is not given
-// unchanged. Items beyond the new limits are removed immediately.
+// SetRetention changes the limits of the log. It accepts [KeepBytes], [KeepFor], [KeepUnread], [DiscardUnread] and
+// [InitialRetention], and leaves a setting that is not given unchanged. Items beyond the new limits are removed immediately.
 func (l logHandle) SetRetention(ctx context.Context, limits ...Option) error {
 	return l.store.setRetention(ctx, limits)
 }
+
+// Trim permanently removes the items before a position, such as [AtOffset], [AtTime] or [Next]. It also removes unread items and
+// the values of dead letters, even with [KeepUnread]. Consumers that have not processed them receive [ErrTrimmed], but a worker
+// can still complete a job that it holds. Offsets and the sequence numbers of sources continue.
+//
+// Trim rejects an offset beyond the end of the log. It fails with groups.ErrUnsupportedByMember while a member runs an earlier
+// release.
+func (l logHandle) Trim(ctx context.Context, before Position) error { return l.store.trim(ctx, before) }
 
 // Close closes the handle; see [MapReader.Close]. It releases the cursors and jobs that the handle holds, so that other processes
 // take over immediately. Running reads end with [ErrClosed].

@@ -31,6 +31,8 @@ type paymentItem = collections.Item[payment]
 type paymentLog interface {
 	Append(context.Context, ...payment) (collections.Span, error)
 	AppendFrom(ctx context.Context, source string, sequence uint64, items ...payment) (collections.Span, error)
+	AppendIf(ctx context.Context, next uint64, items ...payment) (collections.Span, bool, error)
+	Trim(ctx context.Context, before collections.Position) error
 	LastSequence(ctx context.Context, source string) (uint64, bool, error)
 	Read(ctx context.Context, from, to collections.Position) iter.Seq2[paymentItem, error]
 	Tail(ctx context.Context, from collections.Position) iter.Seq2[paymentItem, error]

@@ -59,6 +59,9 @@ func newWorkers(store logStore, name string, opts []WorkersOption) *workers {
 	if w.invalid == nil && w.options.orderBy != "" {
 		_, w.invalid = consumerName("field", w.options.orderBy)
 	}
+	if w.invalid == nil && w.options.stopsKeys && w.options.orderBy == "" {
+		w.invalid = rejected(errors.New("a worker group can stop at dead letters only if it is ordered by a field"))
+	}
 	return w
 }
 
@@ -76,11 +79,17 @@ func (w *workers) create(ctx context.Context, at Position) (fresh bool, err erro
 	if err != nil {
 		return false, asNotApplied(err)
 	}
-	switch res, err := l.execute(ctx, replica.OpenWorkersOp(w.name, field, start.At.Offset)); {
+	open := replica.OpenWorkersOp(w.name, field, start.At.Offset)
+	if w.options.stopsKeys {
+		open = replica.StoppingKeys(open)
+	}
+	switch res, err := l.execute(ctx, open); {
 	case err != nil:
 		return false, asNotApplied(err)
 	case res.Problem == replica.QueueFull:
 		return false, errTooManyConsumers("worker group")
+	case res.Problem == replica.CheckFailed:
+		return false, rejected(fmt.Errorf("worker group %q has dead letters whose keys have continued; retry or purge them before it can stop at dead letters", w.name))
 	case field != "" && res.Key == "":
 		return false, rejected(fmt.Errorf("worker group %q is not ordered; delete it or use another name to order by %q", w.name, field))
 	case field != "" && res.Key != field:

@@ -26,6 +26,8 @@ const MaxAppendBytes = groups.MaxCallBytes - 4096
 type logStore interface {
 	// append appends n items. item returns a pointer to each of them.
 	append(ctx context.Context, n int, item func(i int) any) (Span, error)
+	appendIf(ctx context.Context, next uint64, n int, item func(i int) any) (Span, bool, error)
+	trim(ctx context.Context, before Position) error
 	read(ctx context.Context, from, to Position, yield itemFunc)
 	tail(ctx context.Context, from Position, yield itemFunc)
 	resolve(context.Context, Position) (Position, uint64, error)
@@ -49,7 +51,7 @@ type logCore struct {
 
 	// retention holds the handle's options, and retentionStored is set once they are in effect. retentionSem serializes the
 	// attempts to store them.
-	retention       logRetention
+	retention       retentionOptions
 	retentionStored atomic.Bool
 	retentionSem    chan struct{}
 
@@ -65,8 +67,8 @@ type logCore struct {
 type logRole interface {
 	// prepare must be called before items are decoded. It fails if the handle's type is incompatible with the log.
 	prepare(context.Context) error
-	// retentionOp returns the operation that stores the limits of the handle's options.
-	retentionOp(context.Context, logRetention) (replica.Op, error)
+	// retentionCommand returns the command that stores the retention of the handle's options.
+	retentionCommand(context.Context, retentionOptions) (replica.Command, error)
 }
 
 // openLog opens a replica of a log.
@@ -94,7 +96,7 @@ func newLogCore(claimer *claimer, role logRole, o *options) *logCore {
 		clock: monotime.New(0), lease: min(o.lease, maxLease),
 		retention: o.retention, retentionSem: make(chan struct{}, 1), readers: make(map[*cursorReader]struct{}),
 	}
-	l.retentionStored.Store(o.retention == logRetention{})
+	l.retentionStored.Store(o.retention == retentionOptions{})
 	l.unregister = c.hooks.onShutdown(l.releaseReaders)
 	return l
 }
@@ -138,6 +140,17 @@ func (l *logCore) executeIdentified(ctx context.Context, op replica.Op) (*result
 
 // append implements logStore.
 func (l *logCore) append(ctx context.Context, n int, item func(i int) any) (Span, error) {
+	span, _, err := l.appendWith(ctx, replica.AppendOp, n, item)
+	return span, err
+}
+
+// appendIf implements logStore.
+func (l *logCore) appendIf(ctx context.Context, next uint64, n int, item func(i int) any) (Span, bool, error) {
+	return l.appendWith(ctx, func(items, trace replica.Text) replica.Op { return replica.AppendIfOp(next, items, trace) }, n, item)
+}
+
+// appendWith appends n items with the operation that op returns. It reports whether the condition of that operation has held.
+func (l *logCore) appendWith(ctx context.Context, op func(items, trace replica.Text) replica.Op, n int, item func(i int) any) (Span, bool, error) {
 	id, err := writeIDOf(ctx)
 	if err == nil {
 		err = l.storeRetention(ctx)
@@ -146,23 +159,25 @@ func (l *logCore) append(ctx context.Context, n int, item func(i int) any) (Span
 		err = l.coll.backend.prepareWrite(ctx)
 	}
 	if err != nil {
-		return Span{}, err
+		return Span{}, false, err
 	}
 	items, err := l.encodeItems(n, item)
 	if err != nil {
-		return Span{}, err
+		return Span{}, false, err
 	}
-	cmd := l.coll.command(replica.AppendOp(items, ""))
+	cmd := l.coll.command(op(items, ""))
 	cmd.Identity = id.identity(&cmd, 0) // a repetition has another trace context
-	cmd.Do[0] = replica.AppendOp(items, l.coll.encodeTrace(ctx))
+	cmd.Do[0] = op(items, l.coll.encodeTrace(ctx))
 	res, _, err := l.coll.backend.apply(ctx, cmd)
 	switch {
 	case err != nil || res.Problem == replica.Duplicate:
-		return Span{}, err
-	case res.Problem != replica.None:
-		return Span{}, notApplied(replica.ErrMalformedRecord)
+		return Span{}, err == nil, err
+	case res.Problem == replica.None || res.Problem == replica.WrongOffset:
+		return Span{res.Token, res.Token + uint64(res.Count) - 1}, res.Problem == replica.None, nil
+	case res.Problem == replica.LogFull:
+		return Span{}, false, logFullError(l.coll.name, res)
 	default:
-		return Span{res.Token, res.Token + uint64(res.Count) - 1}, nil
+		return Span{}, false, notApplied(replica.ErrMalformedRecord)
 	}
 }
 

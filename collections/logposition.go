@@ -15,7 +15,7 @@ import (
 
 // Errors of reads from a [Log].
 var (
-	// ErrTrimmed reports that retention has removed items before a reader reached them. The error is a [*TrimmedError].
+	// ErrTrimmed reports that retention or Trim has removed items before a reader reached them. The error is a [*TrimmedError].
 	ErrTrimmed = errors.New("collections: items were trimmed from the log")
 
 	// ErrUndecodable reports an item that the handle's type cannot decode, for example because a later version of the type

@@ -70,10 +70,17 @@ func (l *logCore) locate(ctx context.Context, p Position) (*logLocate, error) {
 // locateStart resolves the position of a cursor or a worker group, which must not be beyond the end.
 func (l *logCore) locateStart(ctx context.Context, p Position) (*logLocate, error) {
 	x, err := l.locate(ctx, p)
-	if err == nil && x.At.Offset > x.End {
-		err = rejected(fmt.Errorf("the offset %d is beyond the end of the log, whose next offset is %d", x.At.Offset, x.End))
+	if err == nil {
+		err = checkNotBeyondEnd(&x.Locate)
 	}
 	return x, asNotApplied(err)
+}
+
+func checkNotBeyondEnd(x *logread.Locate) error {
+	if x.At.Offset > x.End {
+		return rejected(fmt.Errorf("the offset %d is beyond the end of the log, whose next offset is %d", x.At.Offset, x.End))
+	}
+	return nil
 }
 
 // resolve implements logStore.

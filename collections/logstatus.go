@@ -46,7 +46,7 @@ func (i *LogInfo) consumers() []status.LogConsumer {
 	add := func(kind string, p Progress) *status.LogConsumer {
 		all = append(all, status.LogConsumer{
 			Kind: kind, Name: p.Name, Offset: p.Offset, Lag: p.Lag, LagTime: float64(p.LagTime.Milliseconds()),
-			RetentionUsed: p.RetentionUsed, Lost: p.Lost, Estimated: p.Estimated,
+			RetentionUsed: p.RetentionUsed, Lost: p.Lost, Estimated: p.Estimated, Protected: i.KeepUnread,
 		})
 		return &all[len(all)-1]
 	}
@@ -87,7 +87,7 @@ func (i *instance) logSummary(timeout time.Duration) *status.LogSummary {
 		all := info.consumers()
 		n := min(len(all), maxStatusConsumers)
 		i.metrics.log.Store(&status.LogSummary{
-			Oldest: info.Oldest, Next: info.Next, Bytes: info.Bytes, KeepBytes: info.KeepBytes,
+			Oldest: info.Oldest, Next: info.Next, Bytes: info.Bytes, KeepBytes: info.KeepBytes, KeepUnread: info.KeepUnread,
 			KeepFor: float64(info.KeepFor.Milliseconds()), Consumers: slices.Clone(all[:n]), Omitted: len(all) - n,
 		})
 	}

@@ -14,8 +14,8 @@ import (
 // once. Items are jobs as in a [PriorityQueue], with leases, retries and dead letters. Other worker groups, cursors and reads
 // are independent.
 //
-// The log creates the group when it is first used, and keeps it until Delete. A group does not prevent retention from removing
-// items. Its methods are safe for concurrent use.
+// The log creates the group when it is first used, and keeps it until Delete. A group prevents retention from removing
+// items only with [KeepUnread]. Its methods are safe for concurrent use.
 type Workers[T any] struct{ *workers }
 
 // Workers returns a handle to the worker group with a name of 1 to 256 bytes. It does not contact the log.
@@ -28,12 +28,13 @@ type WorkersOption func(*workersOptions)
 
 type workersOptions struct {
 	orderBy   string
+	stopsKeys bool
 	start     Position
 	onTrimmed func(*TrimmedError)
 }
 
 // OrderBy makes a field of the items their key. An item is not delivered before every earlier item with the same key is
-// completed or has become a dead letter. Other keys continue meanwhile, until 100,000 items are open; [WorkersInfo].Note then
+// completed or has become a dead letter; see [StopAtDeadLetter]. Other keys continue meanwhile, until 100,000 items are open; [WorkersInfo].Note then
 // names the item that they wait for.
 //
 // The field has its name in the JSON form of the item (see codec.JSON), with dots between the names of nested fields. As in
@@ -43,6 +44,16 @@ type workersOptions struct {
 func OrderBy(field string) WorkersOption {
 	return func(o *workersOptions) { o.orderBy = input.Text(field) }
 }
+
+// StopAtDeadLetter makes the later items of a key wait while the key has a dead letter, until that item is retried and completed,
+// or purged. [WorkersInfo].Note reports such keys. The option requires [OrderBy].
+//
+// The group then never drops a dead letter, so MaxFailed and FailedTTL of its policy are zero. Dead letters count toward the limit
+// of 100,000 open items instead.
+//
+// The option is stored in the group until Delete, and applies to all of its workers. It can be added to an existing group while
+// that has no dead letters. It fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
+func StopAtDeadLetter() WorkersOption { return func(o *workersOptions) { o.stopsKeys = true } }
 
 // StartAt sets where a new worker group starts. The default is [Oldest]. It has no effect on an existing group.
 func StartAt(p Position) WorkersOption { return func(o *workersOptions) { o.start = p } }
@@ -157,7 +168,7 @@ func (w *Workers[T]) FailedJobs(ctx context.Context) iter.Seq2[FailedItem[T], er
 
 // SetPolicy replaces the group's policy, and creates the group if necessary. The defaults differ from a queue's: an item
 // becomes a dead letter after 20 attempts, and the group keeps 10,000 dead letters. MaxFailed is at most 100,000.
-// Older dead letters are dropped, and count as [Progress].Lost.
+// Older dead letters are dropped, and count as [Progress].Lost; but see [StopAtDeadLetter].
 func (w *workers) SetPolicy(ctx context.Context, p JobPolicy) error {
 	resolved, err := p.resolve()
 	if err == nil && p.MaxFailed > replica.MaxOpen {
@@ -189,7 +200,7 @@ func (w *workers) RetryFailed(ctx context.Context) (int, error) {
 	return res.Count, err
 }
 
-// PurgeFailed removes all dead letters, and returns their number.
+// PurgeFailed removes all dead letters, and returns their number. The keys that they have stopped continue.
 func (w *workers) PurgeFailed(ctx context.Context) (int, error) {
 	res, err := w.administer(ctx, replica.Op{Act: replica.PurgeFailed}, 0)
 	return res.Count, err

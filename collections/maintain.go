@@ -150,7 +150,7 @@ func (x *maintainer) cleanUp(due int64) time.Duration {
 	if wait > 0 {
 		return wait
 	}
-	if _, err := c.group.Execute(c.lifetime, replica.Command{}); err != nil { // every command removes expired entries
+	if err := executeCleanup(c.lifetime, c); err != nil {
 		return pollInterval
 	}
 	return 0

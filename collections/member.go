@@ -189,6 +189,8 @@ func (c *member) execute(ctx context.Context, cmd replica.Command) (*result, Ver
 			}
 		case replica.Undecodable:
 			return new(result), 0, notApplied(errUndecodable)
+		case replica.LogFull: // a client of an earlier release can show an error, but does not know the problem
+			return new(result), 0, logFullError(c.name, w)
 		default:
 			return w, res.Index, nil
 		}

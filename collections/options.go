@@ -36,17 +36,17 @@ type Option func(*options) error
 type options struct {
 	name          string // normalized name
 	key           groups.Key
-	secret        bool          // key is derived from a secret
-	rotatesSecret bool          // key was set by WithChangingSecret or WithChangedSecret
-	capacity      uint64        // see Bounded; zero if not set
-	lease         time.Duration // see LeaseTime
-	quota         *int64        // see Quota; nil if the option is not given
-	maxAttempts   uint64        // see MaxAttempts; zero: no limit
-	votes         bool          // see Voter
-	tickets       bool          // see RequireTicket
-	passive       bool          // see clientopt.Passive
-	gateway       bool          // see clientopt.Gateway
-	retention     logRetention  // see KeepBytes and KeepFor
+	secret        bool             // key is derived from a secret
+	rotatesSecret bool             // key was set by WithChangingSecret or WithChangedSecret
+	capacity      uint64           // see Bounded; zero if not set
+	lease         time.Duration    // see LeaseTime
+	quota         *int64           // see Quota; nil if the option is not given
+	maxAttempts   uint64           // see MaxAttempts; zero: no limit
+	votes         bool             // see Voter
+	tickets       bool             // see RequireTicket
+	passive       bool             // see clientopt.Passive
+	gateway       bool             // see clientopt.Gateway
+	retention     retentionOptions // see KeepBytes and InitialRetention
 	groups        []groups.Option
 
 	rawName        string // name before normalization

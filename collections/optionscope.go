@@ -31,16 +31,19 @@ type optionScope struct {
 }
 
 var (
-	scopeBounded       = &optionScope{name: "Bounded", kinds: []kind{kindVec, kindQueue}}
-	scopeExpectMembers = &optionScope{name: "ExpectMembers", ignoredBy: []role{roleClient}}
-	scopeKeepBytes     = &optionScope{name: "KeepBytes", kinds: []kind{kindLog}}
-	scopeKeepFor       = &optionScope{name: "KeepFor", kinds: []kind{kindLog}}
-	scopeLeaseTime     = &optionScope{name: "LeaseTime", kinds: []kind{kindLock, kindKeyedLock, kindLog}}
-	scopeMaxAttempts   = &optionScope{name: "MaxAttempts", kinds: []kind{kindQueue, kindLog}, ignoredBy: []role{roleReader}}
-	scopeObserver      = &optionScope{name: "Observer", ignoredBy: []role{roleClient}}
-	scopeQuota         = &optionScope{name: "Quota", kinds: []kind{kindMap, kindSet, kindVec, kindCell, kindOnce, kindQueue}, ignoredBy: []role{roleReader, roleClient}}
-	scopeVoter         = &optionScope{name: "Voter", ignoredBy: []role{roleReader, roleClient}}
-	scopeWithStorage   = &optionScope{name: "WithStorage", ignoredBy: []role{roleClient}}
+	scopeBounded          = &optionScope{name: "Bounded", kinds: []kind{kindVec, kindQueue}}
+	scopeDiscardUnread    = &optionScope{name: "DiscardUnread", kinds: []kind{kindLog}}
+	scopeExpectMembers    = &optionScope{name: "ExpectMembers", ignoredBy: []role{roleClient}}
+	scopeInitialRetention = &optionScope{name: "InitialRetention", kinds: []kind{kindLog}}
+	scopeKeepBytes        = &optionScope{name: "KeepBytes", kinds: []kind{kindLog}}
+	scopeKeepFor          = &optionScope{name: "KeepFor", kinds: []kind{kindLog}}
+	scopeKeepUnread       = &optionScope{name: "KeepUnread", kinds: []kind{kindLog}}
+	scopeLeaseTime        = &optionScope{name: "LeaseTime", kinds: []kind{kindLock, kindKeyedLock, kindLog}}
+	scopeMaxAttempts      = &optionScope{name: "MaxAttempts", kinds: []kind{kindQueue, kindLog}, ignoredBy: []role{roleReader}}
+	scopeObserver         = &optionScope{name: "Observer", ignoredBy: []role{roleClient}}
+	scopeQuota            = &optionScope{name: "Quota", kinds: []kind{kindMap, kindSet, kindVec, kindCell, kindOnce, kindQueue}, ignoredBy: []role{roleReader, roleClient}}
+	scopeVoter            = &optionScope{name: "Voter", ignoredBy: []role{roleReader, roleClient}}
+	scopeWithStorage      = &optionScope{name: "WithStorage", ignoredBy: []role{roleClient}}
 )
 
 // of returns opt as an option that has this scope.
@@ -72,10 +75,15 @@ func (o *options) warnIgnored(logger *slog.Logger, k kind, r role) {
 	}
 }
 
+// isRetention reports whether the option sets the retention of a log.
+func (s *optionScope) isRetention() bool {
+	return slices.Contains([]*optionScope{scopeKeepBytes, scopeKeepFor, scopeKeepUnread, scopeDiscardUnread, scopeInitialRetention}, s)
+}
+
 // warnUnlessRetention logs one warning for each given option that SetRetention does not apply.
 func (o *options) warnUnlessRetention(logger *slog.Logger) {
 	for _, s := range o.scopes {
-		if s != scopeKeepBytes && s != scopeKeepFor {
+		if !s.isRetention() {
 			s.warn(logger, "SetRetention")
 		}
 	}

@@ -26,6 +26,9 @@ func TestOptionScopes(t *testing.T) {
 	}{
 		"Bounded":            {Bounded(1), "vec queue", ""},
 		"CreatedWith":        {CreatedWith(Quota(1)), all, ""},
+		"DiscardUnread":      {DiscardUnread(), "log", ""},
+		"InitialRetention":   {InitialRetention(KeepBytes(0)), "log", ""},
+		"KeepUnread":         {KeepUnread(), "log", ""},
 		"ExpectMembers":      {ExpectMembers(3), all, "client"},
 		"KeepBytes":          {KeepBytes(0), "log", ""},
 		"KeepFor":            {KeepFor(time.Hour), "log", ""},

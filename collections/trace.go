@@ -31,6 +31,7 @@ var operationNames = map[replica.Action]string{
 	replica.Append: "append", replica.SetRetention: "set retention", replica.AcquireCursor: "acquire cursor", replica.CommitCursor: "commit cursor",
 	replica.ReleaseCursor: "release cursor", replica.SeekCursor: "seek cursor", replica.DeleteCursor: "delete cursor",
 	replica.OpenWorkers: "open workers", replica.ClaimItems: "take", replica.SeekWorkers: "seek workers", replica.DeleteWorkers: "delete workers",
+	replica.AppendIf: "append", replica.Trim: "trim", replica.SetKeepUnread: "set retention",
 }
 
 // operationName returns the name of a command in spans.

@@ -205,6 +205,10 @@ func adaptToMember(x exchange, version uint8) error {
 		if !supported {
 			return errEarlierMember
 		}
+	case *logTrimPoint:
+		if version < transport.VersionFormat6 {
+			return errEarlierMember
+		}
 	}
 	return nil
 }

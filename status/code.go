@@ -230,11 +230,13 @@ const (
 
 // Codes of the problems of a log's consumers. They appear in the problems of the web page and its API.
 const (
-	// CodeLogConsumerBehind means that retention is about to remove items that a cursor or a worker group has not processed.
+	// CodeLogConsumerBehind means that retention is about to remove items that a cursor or a worker group has not processed,
+	// or that such items fill a log that keeps them.
 	CodeLogConsumerBehind Code = "log-consumer-behind"
 	// CodeLogItemsLost means that retention has removed such items, or that a worker group has dropped dead letters.
 	CodeLogItemsLost Code = "log-items-lost"
-	// CodeLogWorkersLimited means that a worker group is close to or at a limit, or that its items lack their key.
+	// CodeLogWorkersLimited means that a worker group is close to or at a limit, that a key is stopped at a dead letter, or
+	// that its items lack their key.
 	CodeLogWorkersLimited Code = "log-workers-limited"
 )
 

@@ -12,6 +12,8 @@ type LogSummary struct {
 	// KeepBytes is the limit on Bytes, and KeepFor is the limit on the age of items in milliseconds. Zero means no limit.
 	KeepBytes int64   `json:"keep_bytes,omitempty"`
 	KeepFor   float64 `json:"keep_for_ms,omitempty"`
+	// KeepUnread reports that the limits spare unprocessed items, and that the log rejects appends when it is full.
+	KeepUnread bool `json:"keep_unread,omitempty"`
 	// Consumers holds up to 32 cursors and worker groups, starting with those that are closest to losing items.
 	Consumers []LogConsumer `json:"consumers,omitempty"`
 	// Omitted is the number of further consumers.
@@ -30,6 +32,8 @@ type LogConsumer struct {
 	LagTime float64 `json:"lag_ms"`
 	// RetentionUsed is the share of the log's retention that the unprocessed items take, from 0 to 1.
 	RetentionUsed float64 `json:"retention_used"`
+	// Protected reports that the log keeps unread items. A consumer that falls behind then fills the log instead of losing items.
+	Protected bool `json:"protected,omitempty"`
 	// Lost is the number of items that were trimmed before they were processed, plus Dropped. If Estimated is set, it is an
 	// upper bound.
 	Lost      uint64 `json:"lost,omitempty"`
@@ -50,7 +54,7 @@ type LogConsumer struct {
 // RetentionWarning is the [LogConsumer.RetentionUsed] from which a consumer is reported as about to lose items.
 const RetentionWarning = 0.75
 
-// Warning describes that the consumer has lost items or is about to. Otherwise it returns Note.
+// Warning describes that the consumer has lost items, is about to, or fills the log. Otherwise it returns Note.
 func (c LogConsumer) Warning() string {
 	what := "cursor"
 	if c.Kind == "workers" {
@@ -63,6 +67,8 @@ func (c LogConsumer) Warning() string {
 		return fmt.Sprintf("retention has removed items that %s %q had not processed (up to %d lost)", what, c.Name, c.Lost)
 	case c.Lost > 0:
 		return fmt.Sprintf("retention has removed items that %s %q had not processed (%d lost)", what, c.Name, c.Lost)
+	case c.RetentionUsed >= RetentionWarning && c.Protected:
+		return fmt.Sprintf("%s %q fills the log: its backlog takes %.0f %% of the size limit, and a full log rejects appends", what, c.Name, 100*c.RetentionUsed)
 	case c.RetentionUsed >= RetentionWarning:
 		return fmt.Sprintf("%s %q is about to lose items: its backlog takes %.0f %% of the log's retention", what, c.Name, 100*c.RetentionUsed)
 	default:

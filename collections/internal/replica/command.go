@@ -220,6 +220,8 @@ const (
 	TooManyGaps             // there is no room for the offsets of unfinished items
 	Overlap                 // the source has accepted only some of the numbers of Identity.Batch
 	Reused                  // the source has accepted the number of Identity.Batch for an earlier item
+	LogFull                 // a log has no room for an append without removing unread items; see Result.Blocker
+	WrongOffset             // the log does not end at the offset of an AppendIf
 )
 
 // Result is the result of a command. For a command with several operations, only the counts are meaningful.
@@ -243,5 +245,5 @@ type Result struct {
 
 // Conflicted reports whether the command had no effect because of a concurrent command.
 func (r *Result) Conflicted() bool {
-	return r.Problem == VersionConflict || r.Problem == CheckFailed || r.Problem == MustWait
+	return r.Problem == VersionConflict || r.Problem == CheckFailed || r.Problem == MustWait || r.Problem == WrongOffset
 }

@@ -73,7 +73,7 @@ func (r *Replica) raiseFormat(f Format) {
 
 // NeededFormat returns the format without which the command cannot be executed.
 func (c *Command) NeededFormat() Format {
-	if c.hasFormat6QueueOp() {
+	if c.hasFormat6QueueOp() || c.needsLogFormat6() {
 		return Format6
 	}
 	if c.Identity != nil && c.Identity.Batch != nil || len(c.Do) > 0 && c.Do[0].Act == CheckAdds {

@@ -39,10 +39,10 @@ type Log struct {
 	// Store must be set before the first call of Apply.
 	Store PartStore
 
-	// bytesSet and ageSet report whether a SetRetention has set each limit.
-	bytesSet, ageSet bool
-	cursors          btree.Map[string, Cursor]
-	workers          btree.Map[string, *Workers]
+	// bytesSet, ageSet and unreadSet report whether an operation has set KeepBytes, KeepFor and KeepUnread.
+	bytesSet, ageSet, unreadSet bool
+	cursors                     btree.Map[string, Cursor]
+	workers                     btree.Map[string, *Workers]
 	// steps counts the operations on the queues of all worker groups, and makes their claim tokens unique.
 	steps uint64
 	// swept is the Unix second in which the worker groups were last checked for expired state.
@@ -63,7 +63,7 @@ func (l *Log) len() int { return int(min(l.Next()-l.floor, math.MaxInt)) }
 func (l *Log) has(string) (Value, bool) { return Value{}, false }
 
 func (l *Log) frozen() rows {
-	f := &Log{LogView: l.View(), bytesSet: l.bytesSet, ageSet: l.ageSet, cursors: *l.cursors.Copy(), steps: l.steps, swept: l.swept}
+	f := &Log{LogView: l.View(), bytesSet: l.bytesSet, ageSet: l.ageSet, unreadSet: l.unreadSet, cursors: *l.cursors.Copy(), steps: l.steps, swept: l.swept}
 	for w := range l.AllWorkers() {
 		f.workers.Set(w.Name, w.copy())
 	}
@@ -78,9 +78,24 @@ func (l *Log) View() LogView {
 }
 
 func (l *Log) apply(r *Replica, op *operation, typ uint16, res *Result) {
+	if op.act.needsLogFormat6() && r.format < Format6 {
+		return
+	}
 	switch op.act {
 	case Append:
 		l.append(r, op, typ, res)
+	case AppendIf:
+		if op.offset() == l.Next() {
+			l.append(r, op, typ, res)
+		} else {
+			res.Problem, res.Token = WrongOffset, l.Next()
+		}
+	case Trim:
+		l.trim(r, op, res)
+	case RewritePart:
+		l.rewritePart(r, op, res)
+	case SetKeepUnread:
+		l.setKeepUnread(r, op)
 	case Clear:
 		l.clear(r)
 	case SetRetention:
@@ -90,10 +105,13 @@ func (l *Log) apply(r *Replica, op *operation, typ uint16, res *Result) {
 	default:
 		l.applyWorkersOp(r, op, res)
 	}
+	if l.KeepUnread { // the operation may have processed expired items
+		l.dropExpired(r, r.applied.Time)
+	}
 	r.size = l.Bytes()
 }
 
-// append adds the items of an operation. It adds none if they are malformed.
+// append adds the items of an operation. It adds none if they are malformed, or if the log is full.
 func (l *Log) append(r *Replica, op *operation, typ uint16, res *Result) {
 	for rest, ok := op.value, true; rest != ""; {
 		_, rest, ok = cutSized(rest)
@@ -105,6 +123,11 @@ func (l *Log) append(r *Replica, op *operation, typ uint16, res *Result) {
 	trace, first, limit := op.key, l.Next(), min(blockSize, l.partSize()/2)
 	if len(trace) > MaxTraceSize {
 		trace = ""
+	}
+	size := len(op.value) + (len(op.value)/limit+1)*(maxRecordHeader+len(trace)) // an upper bound
+	rejected := op.value != "" && l.rejectIfFull(int64(size), res)
+	if rejected {
+		return
 	}
 	for items := op.value; items != ""; {
 		rest, count := items, uint64(0)
@@ -165,6 +188,19 @@ func (l *Log) noteRecord(time int64, next uint64, from, to int) {
 	t.firstTime, t.lastTime, t.next, t.size, t.blocks = l.tailIndex[0].time, time, next, to, len(l.tailIndex)
 }
 
+// indexTail completes the description of a tail that has only its first offset and tailData.
+func (l *Log) indexTail() error {
+	for b := Records(l.tailData); len(b) > 0; {
+		r, rest, err := b.Cut()
+		if err != nil || r.First != l.Next() || r.Time < 0 {
+			return ErrMalformedRecord
+		}
+		l.noteRecord(r.Time, r.Next, len(l.tailData)-len(b), len(l.tailData)-len(rest))
+		b = rest
+	}
+	return nil
+}
+
 // seal turns the tail into a part, unless the tail is empty.
 func (l *Log) seal(now int64) {
 	t := l.tail
@@ -181,9 +217,9 @@ func (l *Log) seal(now int64) {
 	l.tail, l.tailData, l.tailIndex = segment{first: t.next, next: t.next, start: t.start + int64(t.size)}, nil, nil
 }
 
-// trimToSize drops the oldest parts until the size limit holds. It keeps the items from the offset keep on.
+// trimToSize drops the oldest parts until the size limit holds. It keeps the items from the offset keep on, and protected items.
 func (l *Log) trimToSize(keep uint64) {
-	for l.KeepBytes > 0 && l.Bytes() > l.KeepBytes && len(l.parts) > 0 && l.parts[0].next <= keep {
+	for l.KeepBytes > 0 && l.Bytes() > l.KeepBytes && len(l.parts) > 0 && l.parts[0].next <= min(keep, l.protectedFrom()) {
 		l.dropPart()
 	}
 }
@@ -192,6 +228,9 @@ func (l *Log) dropPart() {
 	p := l.parts[0]
 	l.Store.Delete(p.first)
 	l.parts, l.floor, l.droppedTime = l.parts[1:], max(l.floor, p.next), p.lastTime
+	if l.floor == p.next {
+		l.rewriteAt = 0
+	}
 }
 
 func (l *Log) setRetention(r *Replica, op *operation) {
@@ -205,6 +244,11 @@ func (l *Log) setRetention(r *Replica, op *operation) {
 		}
 		l.KeepFor, l.ageSet = age, true
 	}
+	l.enforceLimits(r)
+}
+
+// enforceLimits removes the items beyond limits that have changed.
+func (l *Log) enforceLimits(r *Replica) {
 	if l.tail.size > l.partSize() {
 		l.seal(r.applied.Time)
 	}
@@ -240,7 +284,10 @@ func (l *Log) sealDue() (due int64) {
 		due = after(l.tail.firstTime, quietTailAge)
 	}
 	if l.tail.size > 0 && l.KeepFor > 0 {
-		due = earlier(due, after(l.tail.firstTime, max(l.KeepFor/partsPerLimit, time.Second)))
+		byAge := after(l.tail.firstTime, max(l.KeepFor/partsPerLimit, time.Second))
+		if drop := l.dropDue(); !l.KeepUnread || drop == 0 || drop > byAge { // tiny parts must not accumulate behind unread items
+			due = earlier(due, byAge)
+		}
 	}
 	return due
 }
@@ -260,9 +307,7 @@ func (l *Log) expire(r *Replica, now int64) {
 	if due := l.sealDue(); due != 0 && due <= now {
 		l.seal(now)
 	}
-	for due := l.dropDue(); due != 0 && due <= now; due = l.dropDue() {
-		l.dropPart()
-	}
+	l.dropExpired(r, now)
 	r.size = l.Bytes()
 	if l.swept != now/1e9 {
 		l.swept = now / 1e9
@@ -272,8 +317,22 @@ func (l *Log) expire(r *Replica, now int64) {
 	}
 }
 
+// dropExpired removes the parts whose items have all expired, up to the first protected item.
+func (l *Log) dropExpired(r *Replica, now int64) {
+	for due := l.dropDue(); due != 0 && due <= now; due = l.dropDue() {
+		if protected := l.protectedFrom(); protected < l.parts[0].next {
+			l.removeBefore(r, protected)
+			return
+		}
+		l.dropPart()
+	}
+}
+
 func (l *Log) nextDue() int64 {
-	due := earlier(l.sealDue(), l.dropDue())
+	due := earlier(l.sealDue(), l.rewriteDue())
+	if drop := l.dropDue(); drop != 0 && l.protectedFrom() > l.floor {
+		due = earlier(due, drop)
+	}
 	for w := range l.AllWorkers() {
 		due = earlier(due, w.Queue().nextDue())
 	}

@@ -51,9 +51,10 @@ func (l *testLog) parts() memoryParts { return l.log().Store.(memoryParts) }
 func (l *testLog) do(ops ...Op) Result {
 	l.t.Helper()
 	cmd := NewCommand(0, ops...)
-	if len(ops) > 0 && ops[0].Act == Append {
+	if len(ops) > 0 && (ops[0].Act == Append || ops[0].Act == AppendIf) {
 		cmd.Type = logType.Digest()
 	}
+	cmd.Format = cmd.NeededFormat()
 	l.at.Version++
 	res, other := l.replicas[0].Apply(l.at, &cmd), l.replicas[1].Apply(l.at, &cmd)
 	if res != other {
@@ -153,7 +154,7 @@ func checkView(l *testLog, rng *rand.Rand, values []string, times []int64) error
 	if got, err := v.Retained(read, from, l.at.Time); got != max(from, want) || err != nil {
 		return fmt.Errorf("the first retained offset from %d on is %d, %v, want %d", from, got, err, max(from, want))
 	}
-	if got, err := v.Search(read, times[from]); got != search(times[from]) || err != nil {
+	if got, err := v.Search(read, times[from]); max(got, v.Floor()) != search(times[from]) || err != nil {
 		return fmt.Errorf("the search for the time of %d returned %d, %v", from, got, err)
 	}
 	if got, err := v.TimeBefore(read, from); got != times[from-1] || err != nil {
@@ -317,7 +318,7 @@ func TestLogIgnoresOffsetsOfOtherHistories(t *testing.T) {
 
 // No operation makes a replica panic, or write a snapshot that it cannot restore.
 func FuzzLogOps(f *testing.F) {
-	for act := Append; act <= DeleteWorkers; act++ {
+	for act := Append; act <= SetKeepUnread; act++ {
 		f.Add(uint8(act), "w", "\x01a\x05b", uint64(1<<63), int64(-1))
 		f.Add(uint8(act), "w", strings.Repeat("\x00", ProofSize), uint64(2), int64(1<<63-1))
 	}

@@ -25,7 +25,25 @@ const (
 	ClaimItems    Action = 72
 	SeekWorkers   Action = 73
 	DeleteWorkers Action = 74 // Key: the name
+
+	// The following actions need Format6.
+	AppendIf      Action = 75
+	Trim          Action = 76
+	RewritePart   Action = 77
+	SetKeepUnread Action = 78
 )
+
+func (a Action) needsLogFormat6() bool { return a >= AppendIf && a <= SetKeepUnread }
+
+// needsLogFormat6 reports whether the command has an operation on a log that needs Format6.
+func (c *Command) needsLogFormat6() bool {
+	for i := range c.Do {
+		if op := &c.Do[i]; op.Act.needsLogFormat6() || op.Act == OpenWorkers && op.With != 0 {
+			return true
+		}
+	}
+	return false
+}
 
 const (
 	// MaxConsumers limits the number of cursors of a log, and separately the number of its worker groups.
@@ -38,8 +56,40 @@ const (
 )
 
 // AppendOp returns an operation that appends items, which must be the output of [AppendItem]. Its result has the first
-// offset in Token and the number of items in Count.
+// offset in Token and the number of items in Count, or the problem [LogFull].
 func AppendOp(items, trace Text) Op { return Op{Act: Append, Key: trace, Value: items} }
+
+// AppendIfOp is like AppendOp if the log ends at the offset next. Otherwise its result has the problem [WrongOffset], and the
+// log's next offset in Token.
+func AppendIfOp(next uint64, items, trace Text) Op {
+	return Op{Act: AppendIf, Key: trace, Value: items, At: next}
+}
+
+// TrimOp returns an operation that removes the items before an offset, which was resolved in a history; see [History.Number]. Its
+// result has the problem [CheckFailed] if the log has another history.
+func TrimOp(before, history uint64) Op { return Op{Act: Trim, At: before, With: history} }
+
+// rewritePartOp returns an operation that moves the last records of the oldest part, which has a key, to a new part. previousTime
+// is the time of the item before these records.
+func rewritePartOp(key, history uint64, previousTime int64, records Records) Op {
+	return Op{Act: RewritePart, Value: Text(records), At: key, With: history, TTL: previousTime}
+}
+
+func (o *operation) previousTime() int64 { return max(o.ttl, 0) }
+
+// SetKeepUnreadOp returns an operation that sets [LogView.KeepUnread]. Unless override is set, it leaves a value that was set before.
+func SetKeepUnreadOp(keep, override bool) Op {
+	op := Op{Act: SetKeepUnread}
+	if keep {
+		op.At = 1
+	}
+	if override {
+		op.TTL = 1
+	}
+	return op
+}
+
+func (o *operation) keepUnread() (keep, override bool) { return o.at != 0, o.ttl != 0 }
 
 // SetRetentionOp returns an operation that sets the limits of a log. Zero removes a limit, and -1 leaves it unchanged.
 // Unless override is set, the operation also leaves the limits that were set before.
@@ -104,6 +154,14 @@ func OpenWorkersOp(name, orderBy string, start uint64) Op {
 	return Op{Act: OpenWorkers, Key: Text(name), To: Text(orderBy), At: start}
 }
 
+// StoppingKeys returns an OpenWorkers that also sets [Workers.StopsKeys] if the group has the operation's order. Its result has the
+// problem [CheckFailed] if the keys of existing dead letters have already continued.
+func StoppingKeys(open Op) Op {
+	open.With = 1
+	return open
+}
+
+func (o *operation) stopsKeys() bool { return o.with != 0 }
 func (o *operation) offset() uint64  { return o.at }
 func (o *operation) history() uint64 { return o.with }
 

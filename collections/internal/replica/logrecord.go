@@ -62,6 +62,15 @@ func (r *Record) SingleRecord(item Item) Records {
 	return appendRecord(nil, r.Time, item.Offset, 1, r.Type, string(r.Trace), string(AppendItem(nil, item.Value)))
 }
 
+// from returns a record that holds the items of r from an offset on.
+func (r *Record) from(offset uint64) Records {
+	items := r.items
+	for range offset - r.First {
+		_, items, _ = cutSized(items)
+	}
+	return appendRecord(nil, r.Time, offset, r.Next-offset, r.Type, string(r.Trace), string(items))
+}
+
 // cutSized splits b after a leading field that is prefixed with its size. It returns false if the field is incomplete.
 func cutSized[B ~[]byte | ~string](b B) (field, rest B, ok bool) {
 	var size uint64

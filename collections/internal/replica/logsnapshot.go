@@ -51,6 +51,23 @@ func (l *Log) extensionFields(c *wirefmt.Cursor) {
 	}
 }
 
+// format6Fields reads or writes what Format6 adds to a log.
+func (l *Log) format6Fields(c *wirefmt.Cursor) {
+	c.Bool(&l.KeepUnread)
+	c.Bool(&l.unreadSet)
+	timeField(c, &l.rewriteAt)
+	for w := range l.AllWorkers() {
+		c.Bool(&w.StopsKeys)
+		if c.Writes() || !w.StopsKeys {
+			continue
+		}
+		for j := range w.Queue().FailedJobs(0) {
+			_, offset := SplitJobKey(j.Key)
+			w.active.Set(j.Value.Data, offset)
+		}
+	}
+}
+
 // itemFields reads or writes the list of parts and the tail.
 func (l *Log) itemFields(c *wirefmt.Cursor) {
 	first := l.segment(0).first
@@ -79,14 +96,9 @@ func (l *Log) itemFields(c *wirefmt.Cursor) {
 	if c.Writes() {
 		return
 	}
-	for b := Records(l.tailData); len(b) > 0; {
-		r, rest, err := b.Cut()
-		if err != nil || r.First != l.Next() {
-			c.Fail("invalid record at offset %d", l.Next())
-			return
-		}
-		l.noteRecord(r.Time, r.Next, len(l.tailData)-len(b), len(l.tailData)-len(rest))
-		b = rest
+	if err := l.indexTail(); err != nil {
+		c.Fail("invalid record at offset %d", l.Next())
+		return
 	}
 	if first == 0 || l.floor < first || l.floor > l.Next() {
 		c.Fail("invalid oldest offset %d", l.floor)

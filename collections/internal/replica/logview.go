@@ -23,6 +23,8 @@ type LogView struct {
 	// KeepBytes and KeepFor are the retention limits. Zero means no limit.
 	KeepBytes int64
 	KeepFor   time.Duration
+	// KeepUnread exempts the items that a consumer has not processed from the limits; see logunread.go.
+	KeepUnread bool
 
 	// floor is the lowest offset that may be retained. It can be inside the oldest segment.
 	floor uint64
@@ -30,6 +32,8 @@ type LogView struct {
 	droppedTime int64
 	// expiredBefore is the cutoff of earlier age limits. It keeps items expired when the limit is raised.
 	expiredBefore int64
+	// rewriteAt is when the oldest part is rewritten without its removed items, or zero; see logtrim.go.
+	rewriteAt int64
 	// The slices only grow at their ends, so that views can share them.
 	parts     []segment
 	tail      segment
@@ -146,7 +150,7 @@ func (v *LogView) Dropped(t int64) bool { return v.segment(0).first > 1 && v.dro
 
 // cutoff returns the lowest time of an item that has not expired at now.
 func (v *LogView) cutoff(now int64) int64 {
-	if v.KeepFor == 0 {
+	if v.KeepFor == 0 || v.KeepUnread {
 		return v.expiredBefore
 	}
 	return max(now-int64(v.KeepFor)+1, v.expiredBefore)

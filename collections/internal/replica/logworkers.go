@@ -36,6 +36,9 @@ type Workers struct {
 	Lost, Unreported uint64
 	// Estimated reports that Lost is only an upper bound; see SeekOp.
 	Estimated bool
+	// StopsKeys makes a dead letter remain the job of its key, so that the later items wait. Such a group drops no dead letters,
+	// and counts them toward MaxOpen.
+	StopsKeys bool
 
 	// convertedAt is the value of Next when the log got Format5, or zero if the group is newer.
 	convertedAt uint64
@@ -67,7 +70,7 @@ func newWorkers(name, orderBy string, next uint64) *Workers {
 func (w *Workers) copy() *Workers {
 	return &Workers{
 		Name: w.Name, OrderBy: w.OrderBy, Next: w.Next, Lost: w.Lost, Unreported: w.Unreported, Estimated: w.Estimated, convertedAt: w.convertedAt,
-		jobs: &Replica{kind: KindQueue, rows: w.Queue().frozen()}, active: *w.active.Copy(), waiting: *w.waiting.Copy(),
+		StopsKeys: w.StopsKeys, jobs: &Replica{kind: KindQueue, rows: w.Queue().frozen()}, active: *w.active.Copy(), waiting: *w.waiting.Copy(),
 	}
 }
 
@@ -104,15 +107,43 @@ func (w *Workers) Queue() *Queue { return w.jobs.Queue() }
 func (w *Workers) Open() int { return w.Queue().live() + w.waiting.Len() }
 
 // Room returns the number of items that the group may still admit.
-func (w *Workers) Room() int { return max(MaxOpen-w.Open(), 0) }
+func (w *Workers) Room() int { return max(MaxOpen-w.Open()-w.Stopped(), 0) }
 
-// Unfinished returns the offset of the oldest job that is not a dead letter, or Next if there is none.
+// Stopped returns the number of keys that are stopped at a dead letter.
+func (w *Workers) Stopped() int {
+	if !w.StopsKeys {
+		return 0
+	}
+	return w.Queue().byState[JobFailed].len
+}
+
+// Unfinished returns the offset of the oldest job, or Next if there is none. It skips the dead letters whose keys have continued.
 func (w *Workers) Unfinished() uint64 {
-	if row := order(w.Queue().byState[:JobFailed]).highest(); row != "" {
+	if w.StopsKeys {
+		return w.oldestJob(w.Queue().byState[:])
+	}
+	return w.oldestJob(w.Queue().byState[:JobFailed])
+}
+
+// OldestFailed returns the offset of the oldest dead letter, or Next if there is none.
+func (w *Workers) OldestFailed() uint64 { return w.oldestJob(w.Queue().byState[JobFailed:]) }
+
+func (w *Workers) oldestJob(states order) uint64 {
+	if row := states.highest(); row != "" {
 		_, offset := SplitJobKey(row.key())
 		return offset
 	}
 	return w.Next
+}
+
+// Needed returns the lowest offset, from an offset on, that the group may still deliver. That includes its dead letters.
+func (w *Workers) Needed(from uint64) uint64 {
+	needed := max(w.Next, from)
+	w.unfinished.Ascend(from, func(offset uint64) bool {
+		needed = offset
+		return false
+	})
+	return needed
 }
 
 // maxFinishedScan limits the unfinished offsets that one call of Finished visits.
@@ -184,12 +215,15 @@ func (l *Log) applyWorkersOp(r *Replica, op *operation, res *Result) {
 	switch op.act {
 	case OpenWorkers:
 		res.OK, res.Key = true, w.OrderBy
+		if op.stopsKeys() && r.format >= Format6 && op.to != "" && op.to == w.OrderBy {
+			res.Problem = w.stopKeys()
+		}
 	case ClaimItems:
 		l.claim(r, w, op, res)
 	case SeekWorkers:
 		moved := newWorkers(name, w.OrderBy, min(max(op.offset(), 1), l.Next()))
 		moved.Queue().managed, moved.Estimated = w.Queue().managed, op.estimated() && r.format >= Format5
-		moved.Queue().managed.totals.Dropped = 0
+		moved.Queue().managed.totals.Dropped, moved.StopsKeys = 0, w.StopsKeys
 		l.workers.Set(moved.Name, moved)
 		res.OK = true
 	case DeleteWorkers:
@@ -205,13 +239,23 @@ func (l *Log) applyWorkersOp(r *Replica, op *operation, res *Result) {
 	r.mayDrop = r.mayDrop || w.jobs.mayDrop
 }
 
+// stopKeys sets StopsKeys, unless the keys of dead letters have already continued.
+func (w *Workers) stopKeys() Problem {
+	if !w.StopsKeys && w.Queue().failed.Len() > 0 {
+		return CheckFailed
+	}
+	w.StopsKeys = true
+	w.limitFailed()
+	return None
+}
+
 // advance moves the group's clock, and counts the items that the log has trimmed as lost.
 func (w *Workers) advance(r *Replica, l *Log) {
 	q, now := w.Queue(), r.applied.Time
 	w.jobs.applied, w.jobs.format = LogPosition{Version: l.steps, Time: now}, r.format
 	var failing []string
 	for p := range q.overdue(now) {
-		if p.job.nextState() == JobFailed {
+		if p.job.nextState() == JobFailed && !w.StopsKeys {
 			failing = append(failing, p.Data)
 		}
 	}
@@ -333,13 +377,16 @@ func (w *Workers) settle(op *operation, offset uint64, res *Result) {
 	}
 	var inner Result
 	q.applyClaimOp(w.jobs, op, &inner)
-	if active, _ := w.active.Get(p.Data); active == offset && !q.isLive(op.key) {
+	settled, exists := q.item(op.key)
+	ended := !exists || settled.state() == JobFailed && !w.StopsKeys
+	if active, _ := w.active.Get(p.Data); active == offset && ended {
 		w.activateNext(p.Data)
 	}
 	res.OK = inner.OK
 }
 
 // retry executes a Retry or a RetryFailed. The dead letters of a key run in the order of their offsets, after its current job.
+// A dead letter that has stopped its key runs first.
 func (w *Workers) retry(op *operation, res *Result) {
 	q := w.Queue()
 	var failed []queueItem
@@ -355,6 +402,9 @@ func (w *Workers) retry(op *operation, res *Result) {
 	for _, p := range failed {
 		q.remove(w.jobs, p.key, ChangeDeleted, new(Result))
 		_, offset := SplitJobKey(p.key)
+		if w.StopsKeys {
+			w.active.Delete(p.Data)
+		}
 		w.open(p.Data, offset)
 		res.OK, res.Count = true, res.Count+1
 	}
@@ -366,14 +416,26 @@ func (w *Workers) administer(op *operation, res *Result) {
 	if op.act == PurgeFailed {
 		for res.Count = q.failed.Len(); q.failed.Len() > 0; {
 			_, key := earliest(&q.failed)
+			p, _ := q.item(key)
 			q.remove(w.jobs, key, ChangeDeleted, new(Result))
+			if w.StopsKeys {
+				w.activateNext(p.Data)
+			}
 		}
 		return
 	}
 	q.applyManagedOp(w.jobs, op, 0, res)
-	p := &q.managed.policy
-	p.MaxFailed = min(p.MaxFailed, MaxOpen)
-	if p.MaxFailed == 0 {
+	w.limitFailed()
+}
+
+// limitFailed adjusts the policy's limits on dead letters to those of the group.
+func (w *Workers) limitFailed() {
+	switch p := &w.Queue().managed.policy; {
+	case w.StopsKeys:
+		p.MaxFailed, p.FailedTTL = 0, 0
+	case p.MaxFailed == 0:
 		p.MaxFailed = DefaultMaxFailed
+	default:
+		p.MaxFailed = min(p.MaxFailed, MaxOpen)
 	}
 }

@@ -16,7 +16,7 @@ func (a Action) addsData() bool {
 		Claim, Complete, Extend, Release, Retry, Fail, Detach, RetryFailed, PurgeFailed,
 		Pause, PurgeJobs, PurgeCompleted, RetryJob, RetryDelayed, PauseSchedule, DeleteSchedule,
 		SetRetention, AcquireCursor, CommitCursor, ReleaseCursor, SeekCursor, DeleteCursor,
-		OpenWorkers, ClaimItems, SeekWorkers, DeleteWorkers:
+		OpenWorkers, ClaimItems, SeekWorkers, DeleteWorkers, Trim, RewritePart, SetKeepUnread:
 		return false
 	default:
 		return true

@@ -8,8 +8,8 @@ import (
 	"github.com/mosaik-go/mosaik/status"
 )
 
-// logFindings returns a finding for each log with a consumer that is about to lose items, has lost items, or is a
-// worker group with a note. Each describes the consumer that is most affected.
+// logFindings returns a finding for each log with a consumer that is about to lose items or to fill the log, has lost
+// items, or is a worker group with a note. Each describes the consumer that is most affected.
 func (v *view) logFindings() (out []finding) {
 	for i := range v.Groups {
 		g := &v.Groups[i]
@@ -17,9 +17,14 @@ func (v *view) logFindings() (out []finding) {
 			continue
 		}
 		consumers := g.Collection.Log.Consumers
-		if at := slices.IndexFunc(consumers, func(c status.LogConsumer) bool { return c.Lost == 0 && c.RetentionUsed >= status.RetentionWarning }); at >= 0 {
+		if at := slices.IndexFunc(consumers, func(c status.LogConsumer) bool {
+			return c.Lost == 0 && c.RetentionUsed >= status.RetentionWarning
+		}); at >= 0 {
 			f := v.groupFinding(g, "log-consumer-behind", diagnose.Warn)
 			f.Text, f.plural = f.subject+" has a consumer that is about to lose items", "logs have consumers that are about to lose items"
+			if consumers[at].Protected {
+				f.Text, f.plural = f.subject+" is full or almost full of unread items", "logs are full or almost full of unread items"
+			}
 			f.node, f.resolveDelay = g.Leader, shortGrace
 			v.setCause(&f, status.CodeLogConsumerBehind, consumers[at].Warning())
 			out = append(out, f)

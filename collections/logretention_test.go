@@ -1,0 +1,193 @@
+package collections_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/internal/transport"
+	"github.com/mosaik-go/mosaik/testnet"
+)
+
+func checkRejected(t *testing.T, err, want error, text string) {
+	t.Helper()
+	if !errors.Is(err, want) || !errors.Is(err, collections.ErrNotApplied) || !strings.Contains(err.Error(), text) {
+		t.Fatalf("got the error %v, want %v with %q", err, want, text)
+	}
+}
+
+func TestFullLogKeepsUnreadItems(t *testing.T) {
+	withLog(t, func(t *testing.T, c *logCluster) {
+		ctx, l := t.Context(), c.add()
+		audit, billing := l.Cursor("audit"), l.Workers("billing")
+		checkNoError(t, errors.Join(audit.Seek(ctx, collections.Oldest()), billing.Seek(ctx, collections.Oldest())))
+		appendPayments(t, l, 1, 20, 1000)
+		appendMore := func() error {
+			_, err := l.AppendFrom(ctx, "source", 1, payments(21, 25, 1000)...)
+			return err
+		}
+		checkRejected(t, appendMore(), collections.ErrLogFull, `cursor "audit" has not committed offset 1`)
+		_, err := l.Append(ctx, payments(21, 25, 1000)...)
+		checkRejected(t, err, collections.ErrLogFull, "audit")
+		checkNote(t, c.voters[0].Status(), `cursor "audit" fills the log`)
+
+		checkNoError(t, audit.Seek(ctx, collections.Next()))
+		checkRejected(t, appendMore(), collections.ErrLogFull, `worker group "billing" has not processed offset 1`)
+		checkNoError(t, takeOffset(t, billing, 1).Fail(ctx, collections.Permanent(errors.New("invalid"))))
+		for offset := range uint64(9) {
+			checkNoError(t, takeOffset(t, billing, offset+2).Done(ctx))
+		}
+		checkRejected(t, appendMore(), collections.ErrLogFull, "has a dead letter at offset 1")
+		time.Sleep(2 * time.Minute)
+		checkRead(t, l, collections.Oldest(), collections.Next(), "1-20")
+
+		must(billing.PurgeFailed(ctx))
+		checkNoError(t, appendMore()) // the rejections have not used up the sequence number
+		checkRead(t, l, collections.Oldest(), collections.Next(), "11-25")
+		checkNoError(t, l.SetRetention(ctx, collections.DiscardUnread()))
+		checkRead(t, l, collections.Oldest(), collections.Next(), "21-25")
+	}, collections.KeepUnread(), collections.KeepBytes(24000), collections.KeepFor(time.Minute))
+}
+
+func TestInitialRetentionKeepsLaterChanges(t *testing.T) {
+	withLog(t, func(t *testing.T, c *logCluster) {
+		ctx, l := t.Context(), c.add()
+		appendPayments(t, l, 1, 1, 0)
+		if i := must(l.Info(ctx)); i.KeepBytes != 8000 || i.KeepFor != time.Hour || !i.KeepUnread {
+			t.Errorf("the initial retention is %+v", i)
+		}
+		checkNoError(t, l.SetRetention(ctx, collections.KeepBytes(1<<20), collections.DiscardUnread()))
+		appendPayments(t, l, 2, 40, 1000)
+		appendPayments(t, c.add(), 41, 41, 0)
+		if i := must(l.Info(ctx)); i.KeepBytes != 1<<20 || i.KeepUnread || i.Oldest != 1 {
+			t.Errorf("after another handle has opened, the log is %+v", i)
+		}
+		checkRejected(t, l.SetRetention(ctx, collections.InitialRetention(collections.Quota(1))), collections.ErrNotApplied, "option 0 is not KeepBytes")
+	}, collections.InitialRetention(collections.KeepBytes(8000), collections.KeepFor(time.Hour), collections.KeepUnread()))
+}
+
+func TestAppendIf(t *testing.T) {
+	withLog(t, func(t *testing.T, c *logCluster) {
+		ctx, l := t.Context(), c.add()
+		type result struct {
+			span collections.Span
+			ok   bool
+		}
+		check := func(want result) func(collections.Span, bool, error) {
+			return func(span collections.Span, ok bool, err error) {
+				t.Helper()
+				if got := (result{span, ok}); got != want || err != nil {
+					t.Errorf("AppendIf returned %v, %v, want %v", got, err, want)
+				}
+			}
+		}
+		endsAt := func(next uint64) result { return result{span: collections.Span{First: next, Last: next - 1}} }
+		check(endsAt(1))(l.AppendIf(ctx, 0, payment{}))
+		check(result{collections.Span{First: 1, Last: 2}, true})(l.AppendIf(ctx, 1, payments(1, 2, 0)...))
+		check(endsAt(3))(l.AppendIf(ctx, 1, payment{}))
+		keyed, numbered := collections.WithIdempotencyKey(ctx, "key"), collections.WithSequence(ctx, "source", 1)
+		check(endsAt(3))(l.AppendIf(keyed, 2, payment{N: 3}))
+		check(endsAt(3))(l.AppendIf(numbered, 4, payment{N: 4}))
+		for range 2 {
+			check(result{collections.Span{First: 3, Last: 3}, true})(l.AppendIf(keyed, 3, payment{N: 3}))
+			check(result{collections.Span{First: 4, Last: 4}, true})(l.AppendIf(numbered, 4, payment{N: 4}))
+		}
+		checkRead(t, l, collections.Oldest(), collections.Next(), "1-4")
+	})
+}
+
+func TestTrim(t *testing.T) {
+	withLog(t, func(t *testing.T, c *logCluster) {
+		ctx, l := t.Context(), c.add()
+		appendPayments(t, l, 1, 10, 1000)
+		time.Sleep(2 * time.Second)
+		appendPayments(t, l, 11, 20, 1000)
+		w := l.Workers("billing")
+		held := takeOffset(t, w, 1)
+		checkNoError(t, takeOffset(t, w, 2).Fail(ctx, collections.Permanent(errors.New("invalid"))))
+
+		checkRejected(t, l.Trim(ctx, collections.AtOffset(22)), collections.ErrNotApplied, "beyond the end")
+		checkNoError(t, l.Trim(ctx, collections.AtOffset(5)))
+		checkRead(t, l, collections.AtOffset(1), collections.Next(), "lost 4, 5-20")
+		checkNoError(t, held.Done(ctx))
+		_, err := w.Take(ctx, time.Hour)
+		checkRejected(t, err, collections.ErrTrimmed, "2 lost")
+		for f, err := range w.FailedJobs(ctx) {
+			if err != nil || !errors.Is(f.Unavailable, collections.ErrTrimmed) {
+				t.Errorf("the dead letter is %+v, %v", f, err)
+			}
+		}
+
+		checkNoError(t, l.Trim(ctx, collections.AtTime(time.Now().Add(-time.Second))))
+		time.Sleep(15 * time.Second)
+		checkRead(t, l, collections.Oldest(), collections.Next(), "11-20")
+		if size := must(l.Info(ctx)).Bytes; size > 11000 {
+			t.Errorf("the log still stores %d bytes", size)
+		}
+
+		keyed := collections.WithIdempotencyKey(ctx, "key")
+		checkNoError(t, l.Trim(keyed, collections.Next()))
+		appendPayments(t, l, 21, 21, 0)
+		checkNoError(t, l.Trim(keyed, collections.Next()))
+		checkRead(t, l, collections.Oldest(), collections.Next(), "21")
+	}, collections.KeepUnread())
+}
+
+func TestKeyStopsAtDeadLetter(t *testing.T) {
+	withLog(t, func(t *testing.T, c *logCluster) {
+		ctx, l, invalid := t.Context(), c.add(), collections.Permanent(errors.New("invalid"))
+		for _, account := range []string{"x", "a", "a", "b", "a"} {
+			must(l.Append(ctx, payment{Account: account}))
+		}
+		_, err := l.Workers("billing", collections.StopAtDeadLetter()).Take(ctx, time.Hour)
+		checkRejected(t, err, collections.ErrNotApplied, "only if it is ordered")
+		plain, w := l.Workers("billing", collections.OrderBy("Account")), l.Workers("billing", collections.OrderBy("Account"), collections.StopAtDeadLetter())
+		checkNoError(t, takeOffset(t, plain, 1).Fail(ctx, invalid))
+		_, err = w.Take(ctx, time.Hour)
+		checkRejected(t, err, collections.ErrNotApplied, "retry or purge")
+		must(w.PurgeFailed(ctx))
+
+		checkNoError(t, takeOffset(t, w, 2).Fail(ctx, invalid))
+		checkNoError(t, takeOffset(t, plain, 4).Done(ctx))
+		checkNoItem(t, plain)
+		checkNote(t, c.voters[0].Status(), `"billing" has stopped 1 key at a dead letter, the oldest at offset 2`)
+		must(w.Retry(ctx, 2))
+		checkNoError(t, takeOffset(t, w, 2).Done(ctx))
+		checkNoError(t, takeOffset(t, w, 3).Fail(ctx, invalid))
+		checkNoItem(t, w)
+		must(w.PurgeFailed(ctx))
+		checkNoError(t, takeOffset(t, w, 5).Done(ctx))
+		checkNoError(t, plain.Seek(ctx, collections.Oldest()))
+		if !must(l.Info(ctx)).Workers[0].StopAtDeadLetter {
+			t.Error("Seek has removed the option")
+		}
+	})
+}
+
+func TestLogFeaturesWaitForTheUpgrade(t *testing.T) {
+	t.Parallel()
+	withNet(t, 1, func(t *testing.T, net *testnet.Net) {
+		ctx, previous := t.Context(), net.Add(announcingVersion(transport.VersionFormat6-1))
+		net.DiscoverAll(ctx)
+		l, old := openPayments(t, net.Node(0), collections.InitialRetention(collections.KeepBytes(8000))), openPayments(t, previous, collections.Observer())
+		appendPayments(t, old, 1, 2, 0)
+		appendPayments(t, l, 3, 3, 0)
+		use := func() []error {
+			_, _, err := l.AppendIf(ctx, 4, payment{N: 4})
+			return []error{
+				err, l.Trim(ctx, collections.AtOffset(2)), l.SetRetention(ctx, collections.KeepUnread()),
+				l.Workers("w", collections.OrderBy("Account"), collections.StopAtDeadLetter()).Seek(ctx, collections.Next()),
+			}
+		}
+		for _, err := range use() {
+			checkRejected(t, err, groups.ErrUnsupportedByMember, "format 6")
+		}
+		old.Close()
+		time.Sleep(time.Minute)
+		checkNoError(t, errors.Join(use()...))
+		checkRead(t, l, collections.Oldest(), collections.Next(), "2-4")
+	})
+}
