@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -58,6 +59,7 @@ type logInfo struct {
 	KeepFor    int64         `json:"keep_for_ms"`
 	Cursors    []cursorInfo  `json:"cursors"`
 	Workers    []workersInfo `json:"workers"`
+	KeepUnread bool          `json:"keep_unread,omitempty"`
 }
 
 // positionSyntax ends the description of a parameter that is a position.
@@ -65,11 +67,13 @@ const positionSyntax = "oldest, next, an offset, a time in RFC 3339 format, or t
 
 var fromParam = param{"from", stringParam, "Position of the first item: " + positionSyntax + ". The default is oldest."}
 
+var ifNextParam = param{"if_next", uint64Param, "Append only if the first item gets this offset. Otherwise the response is 412 with the log's next offset."}
+
 // maxLogPageBytes is the size of the values after which a page ends.
 const maxLogPageBytes = 4 << 20
 
 func logRoutes() []*route {
-	appending := slices.Concat([]param{sequenceParam, previousParam}, itemParams, []param{timeoutParam})
+	appending := slices.Concat([]param{ifNextParam, sequenceParam, previousParam}, itemParams, []param{timeoutParam})
 	return slices.Concat([]*route{
 		logKind.listRoute(),
 		{method: "GET", path: "api/logs/{name}", summary: "Show the offsets, the retention and the consumers of a log", serve: showLog, response: logInfo{}, params: []param{strongParam, timeoutParam}},
@@ -81,7 +85,7 @@ func logRoutes() []*route {
 			params: []param{fromParam, {"to", stringParam, "Position before which to stop. The default is next."}, limitParam, timeoutParam}},
 		{method: "GET", path: tailPath, summary: "Receive items as server-sent events; Last-Event-ID resumes at any server", stream: serveTail, response: eventStreamBody{}, neverStale: true,
 			params: []param{fromParam, heartbeatParam, tokenParam}},
-	}, allowedBy(scope.Consume, cursorRoutes()), allowedBy(scope.Consume, workerRoutes()))
+	}, retentionRoutes(), allowedBy(scope.Consume, cursorRoutes()), allowedBy(scope.Consume, workerRoutes()))
 }
 
 // logProblem converts the errors that only logs have. It returns nil for other errors.
@@ -89,6 +93,11 @@ func logProblem(err error) *problem {
 	if e, ok := errors.AsType[*collections.TrimmedError](err); ok {
 		p := errorf(functions.OutOfRange, "%v", e).withStatus(http.StatusGone)
 		p.Lost, p.Oldest, p.Estimated = e.Lost, e.Oldest, e.Estimated
+		return p
+	}
+	if errors.Is(err, collections.ErrLogFull) {
+		p := errorf(functions.ResourceExhausted, "%v", err).withStatus(http.StatusInsufficientStorage)
+		p.LogFull = true
 		return p
 	}
 	if errors.Is(err, collections.ErrHistoryChanged) {
@@ -127,12 +136,12 @@ func showLog(ctx context.Context, c *call) (response, error) {
 
 func (c *call) logInfo(ctx context.Context) (logInfo, error) {
 	i, err := handleOf[*jsonLog](c).Info(ctx)
-	out := logInfo{i.Oldest, i.Next, i.Bytes, i.OldestTime, i.KeepBytes, i.KeepFor.Milliseconds(), []cursorInfo{}, []workersInfo{}}
+	out := logInfo{i.Oldest, i.Next, i.Bytes, i.OldestTime, i.KeepBytes, i.KeepFor.Milliseconds(), []cursorInfo{}, []workersInfo{}, i.KeepUnread}
 	for _, x := range i.Cursors {
 		out.Cursors = append(out.Cursors, cursorInfo{progressOf(x.Progress), x.Reader})
 	}
 	for _, x := range i.Workers {
-		out.Workers = append(out.Workers, workersInfo{progressOf(x.Progress), x.OrderBy, x.Jobs.Taken, x.Jobs.Delayed, x.Jobs.Failed, jobPolicyOf(x.Policy), x.Jobs.Dropped, x.Note})
+		out.Workers = append(out.Workers, workersInfo{progressOf(x.Progress), x.OrderBy, x.Jobs.Taken, x.Jobs.Delayed, x.Jobs.Failed, jobPolicyOf(x.Policy), x.Jobs.Dropped, x.Note, x.StopAtDeadLetter})
 	}
 	return out, err
 }
@@ -170,8 +179,23 @@ func (c *call) appendToLog(ctx context.Context, body func() ([]collections.JSON,
 	if err != nil {
 		return response{}, err
 	}
-	span, err := handleOf[*jsonLog](c).Append(ctx, values...)
+	span, err := appendValues(ctx, c, values)
 	return response{value: logSpan{First: span.First, Last: span.Last}}, err
+}
+
+// appendValues appends values if the condition of the call holds.
+func appendValues(ctx context.Context, c *call, values []collections.JSON) (collections.Span, error) {
+	next, conditional := c.params[ifNextParam.name].(uint64)
+	if !conditional {
+		return handleOf[*jsonLog](c).Append(ctx, values...)
+	}
+	span, ok, err := handleOf[*jsonLog](c).AppendIf(ctx, next, values...)
+	if ok || err != nil {
+		return span, err
+	}
+	p := preconditionFailed("", fmt.Sprintf("the log's next offset is %d, not %d", span.First, next))
+	p.Next, p.final = span.First, span.First > next // A shorter log may still reach the offset.
+	return span, p
 }
 
 func showSequence(ctx context.Context, c *call) (response, error) {

@@ -43,6 +43,8 @@ type workersInfo struct {
 	Policy  jobPolicy `json:"policy"`
 	Dropped uint64    `json:"dropped,omitempty"` // dead letters beyond max_failed; included in lost
 	Note    string    `json:"note,omitempty"`
+
+	StopAtDeadLetter bool `json:"stop_at_dead_letter,omitempty"`
 }
 
 // heldCursor is the response to a request that acquires a cursor.
@@ -82,6 +84,7 @@ type failedItems struct {
 var (
 	seekParam    = param{"to", stringParam, "The new position: " + positionSyntax + "."}
 	orderByParam = param{"order_by", stringParam, "Items with the same value in this field, such as order.account, are processed in order. It is stored when the group is created."}
+	stopParam    = param{"stop_at_dead_letter", boolParam, "The later items of a key wait while the key has a dead letter. It requires order_by, and is stored in the group."}
 	startParam   = param{"start", stringParam, "Position at which a new group starts. The default is oldest."}
 )
 
@@ -107,9 +110,9 @@ func workerRoutes() []*route {
 	return []*route{
 		{method: "GET", path: group, summary: "Show the progress of a worker group", serve: showWorkers, response: workersInfo{}, params: read},
 		{method: "DELETE", path: group, summary: "Delete a worker group", serve: deleteConsumer, response: outcome{}, params: wait},
-		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{}, params: []param{seekParam, orderByParam, timeoutParam}},
+		{method: "POST", path: group + "/seek", summary: "Move or create a worker group; it loses its claimed items and dead letters", serve: seekConsumer, response: outcome{}, params: []param{seekParam, orderByParam, stopParam, timeoutParam}},
 		{method: "POST", path: group + "/take", summary: "Claim the oldest ready item as a job; responds with 204 if none is ready, and once with 410 if the group has lost items",
-			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{leaseParam, waitParam, orderByParam, startParam, timeoutParam}},
+			serve: takeItem, response: logJob{}, noContent: "No item is ready", claims: true, params: []param{leaseParam, waitParam, orderByParam, stopParam, startParam, timeoutParam}},
 		{method: "POST", path: group + "/jobs/{id}/done", summary: "Complete a job", serve: doneJob, response: outcome{}, params: wait},
 		{method: "POST", path: group + "/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, response: outcome{}, params: delay},
 		{method: "POST", path: group + "/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body, and apply the retry policy", serve: failItem, request: stringValue{}, response: outcome{},
@@ -127,7 +130,7 @@ func workerRoutes() []*route {
 		{method: "POST", path: group + "/jobs/failed/purge", summary: "Remove all dead letters", serve: purgeFailedItems, response: outcome{}, params: wait},
 		{method: "GET", path: group + "/jobs/policy", summary: "Read the retry policy", serve: getWorkersPolicy, response: jobPolicy{}, params: read},
 		{method: "PUT", path: group + "/jobs/policy", summary: "Replace the retry policy, and create the group if needed", serve: setWorkersPolicy, request: jobPolicy{}, response: outcome{},
-			params: []param{orderByParam, startParam, timeoutParam}},
+			params: []param{orderByParam, stopParam, startParam, timeoutParam}},
 	}
 }
 
@@ -139,6 +142,9 @@ func (c *call) cursor() *collections.Cursor[collections.JSON] {
 func (c *call) workers(opts ...collections.WorkersOption) *collections.Workers[collections.JSON] {
 	if field := queryParam(c.params, orderByParam.name, ""); field != "" {
 		opts = append(opts, collections.OrderBy(field))
+	}
+	if queryParam(c.params, stopParam.name, false) {
+		opts = append(opts, collections.StopAtDeadLetter())
 	}
 	return handleOf[*jsonLog](c).Workers(c.pathParams["group"], opts...)
 }
