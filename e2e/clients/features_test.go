@@ -31,11 +31,11 @@ func TestFeatures(t *testing.T) {
 		client            client
 		script, scenarios string
 	}{
-		{python, "features", "collections pool log"},
+		{python, "features", "collections pool retention log"},
 		{python, "aio", "requests cancellation pool"},
-		{node, "features", "collections pool log"},
 		{python, "stage", "blocking aio"},
 		{node, "stage", "run"},
+		{node, "features", "collections pool retention log"},
 	} {
 		for scenario := range strings.FieldsSeq(x.scenarios) {
 			t.Run(x.script+x.client.extension+"/"+scenario, func(t *testing.T) {

@@ -82,6 +82,25 @@ const scenarios = {
     await fails("not_found", "none", "", () => queue.runPool(handle));
   },
 
+  async retention() {
+    await net.createCollection("log", "js-bounded");
+    const [events, item] = [net.log("js-bounded"), { account: "a", text: "x".repeat(1000) }];
+    await events.setRetention({ keepBytes: 2500, keepUnread: true });
+    await events.setRetention({ keepBytes: 1, keepFor: 3_600_000, initial: true });
+    const info = await events.info();
+    equal([info.keep_bytes, info.keep_for_ms, info.keep_unread], [2500, 3_600_000, true]);
+    const workers = events.workers("billing", { orderBy: "account", start: 1, stopAtDeadLetter: true });
+    await workers.seek("oldest");
+    equal((await workers.info()).stop_at_dead_letter, true);
+    equal(
+      [await events.appendIf(1, [item, item]), await events.appendIf(1, [item])],
+      [{ first: 1, last: 2 }, undefined],
+    );
+    await assert.rejects(events.append(item), { name: "LogFullError", effect: "none", message: /billing/ });
+    await events.trim(2);
+    equal([await events.append(item), (await events.info()).oldest], [{ first: 3, last: 3 }, 2]);
+  },
+
   async log() {
     equal((await net.createCollection("log", "js-log", { keepFor: 3_600_000 })).keepFor, 3_600_000);
     const events = net.log("js-log");

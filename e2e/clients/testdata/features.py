@@ -104,6 +104,25 @@ def signal() -> None:
     net.queue("jobs").run_pool(handle)
 
 
+def retention() -> None:
+    net.create_collection("log", "py-bounded")
+    events, item = net.log("py-bounded"), {"account": "a", "text": "x" * 1000}
+    events.set_retention(keep_bytes=2500, keep_unread=True)
+    events.set_retention(keep_bytes=1, keep_for=3600, initial=True)
+    equal([events.info()[name] for name in ("keep_bytes", "keep_for_ms", "keep_unread")], [2500, 3_600_000, True])
+    workers = events.workers("billing", order_by="account", start=1, stop_at_dead_letter=True)
+    workers.seek("oldest")
+    equal(workers.info()["stop_at_dead_letter"], True)
+    equal([events.append_if(1, [item, item]), events.append_if(1, [item])], [mosaik.Span(1, 2), None])
+    try:
+        events.append(item)
+        raise AssertionError("the full log has accepted an item")
+    except mosaik.LogFullError as e:
+        equal((e.effect, "billing" in e.message), ("none", True))
+    events.trim(2)
+    equal((events.append(item), events.info()["oldest"]), (mosaik.Span(3, 3), 2))
+
+
 def log() -> None:
     equal(net.create_collection("log", "py-log", keep_for=3600).keep_for, 3600)
     events = net.log("py-log")

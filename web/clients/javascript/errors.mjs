@@ -36,6 +36,15 @@ export class TrimmedError extends MosaikError {
   }
 }
 
+/** A log that keeps unread items has no room for an append. The message names the slowest consumer. */
+export class LogFullError extends MosaikError {
+  /** @param {MosaikError} error */
+  constructor({ status, _body, effect }) {
+    super(status, { ..._body, effect });
+    this.name = "LogFullError";
+  }
+}
+
 /** Throw this from a job's handler to make the job a dead letter without further attempts. */
 export class PermanentError extends Error {
   name = "PermanentError";

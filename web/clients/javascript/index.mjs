@@ -17,7 +17,7 @@
  */
 
 import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";
-import { MosaikError, PermanentError, Snooze, TrimmedError } from "./errors.mjs";
+import { LogFullError, MosaikError, PermanentError, Snooze, TrimmedError } from "./errors.mjs";
 import { Queue } from "./jobs.mjs";
 import { Cursor, Log, Workers } from "./log.mjs";
 import { connect, Network } from "./network.mjs";
@@ -29,6 +29,7 @@ export {
   Cursor,
   List,
   Log,
+  LogFullError,
   MosaikError,
   MosaikMap,
   MosaikSet,

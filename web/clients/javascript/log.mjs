@@ -1,8 +1,8 @@
 // The durable log, with its cursors and worker groups.
 
 import { parsePolicy, policyBody } from "./config.mjs";
-import { identifier, quoted } from "./encoding.mjs";
-import { invalid, MosaikError, TrimmedError } from "./errors.mjs";
+import { identifier, quoted, wholeMilliseconds } from "./encoding.mjs";
+import { invalid, isConflict, LogFullError, MosaikError, TrimmedError } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
 import { runJobs, traceHeaders } from "./jobs.mjs";
 import { withLease } from "./leases.mjs";
@@ -76,23 +76,47 @@ export class Log {
   }
 
   /**
-   * Append items atomically, up to about 1 MiB.
+   * Append items atomically, up to about 1 MiB. A full log that keeps unread items throws a LogFullError.
    * @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
    */
-  async appendBatch(values, { source, sequence, previous, trace } = {}) {
+  appendBatch(values, options) {
+    return this.#append(values, {}, options);
+  }
+
+  /**
+   * Append items like appendBatch if the first one gets the offset next, and return undefined otherwise. Such a call does
+   * not use up its sequence number.
+   * @param {number | bigint} next @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span | undefined>}
+   */
+  async appendIf(next, values, options) {
+    try {
+      return await this.#append(values, { if_next: String(next) }, options);
+    } catch (e) {
+      if (!isConflict(e)) throw e;
+      return undefined;
+    }
+  }
+
+  /** @param {any[]} values @param {Record<string, string>} condition @param {AppendOptions} [options] @returns {Promise<Span>} */
+  async #append(values, condition, { source, sequence, previous, trace } = {}) {
     if (!Array.isArray(values)) throw invalid("values", "values must be an array of items");
-    return this.#transport.ask({
-      method: "POST",
-      path: this.#path + "/batch",
-      query: {
-        source,
-        sequence: identifier("sequence", sequence ?? "").toString(),
-        previous: identifier("previous", previous || "").toString(),
-      },
-      body: values,
-      headers: traceHeaders(trace),
-      delivery: source ? "repeatable" : "replicated",
-    });
+    return this.#transport
+      .ask({
+        method: "POST",
+        path: this.#path + "/batch",
+        query: {
+          ...condition,
+          source,
+          sequence: identifier("sequence", sequence ?? "").toString(),
+          previous: identifier("previous", previous || "").toString(),
+        },
+        body: values,
+        headers: traceHeaders(trace),
+        delivery: source ? "repeatable" : "replicated",
+      })
+      .catch((e) => {
+        throw e instanceof MosaikError && e._body.log_full ? new LogFullError(e) : e;
+      });
   }
 
   /**
@@ -180,6 +204,29 @@ export class Log {
     return this.#transport.ask({ method: "GET", path: this.#path });
   }
 
+  /**
+   * Change the given settings. 0 removes a limit.
+   *
+   * With keepUnread, the limits remove only the items that all cursors and worker groups have processed, and an append to a
+   * full log throws a LogFullError. With initial, only the settings that were never set are changed.
+   *
+   * @param {{keepBytes?: number, keepFor?: number, keepUnread?: boolean, initial?: boolean}} retention
+   */
+  async setRetention({ keepBytes, keepFor, keepUnread, initial, ...unknown }) {
+    for (const name of Object.keys(unknown)) throw invalid(name, `the retention has no setting ${name}`);
+    await this.#transport.ask({
+      method: "PATCH",
+      path: this.#path + "/retention",
+      query: { initial: initial ? "true" : undefined },
+      body: { keep_bytes: keepBytes, keep_for_ms: keepFor && wholeMilliseconds(keepFor), keep_unread: keepUnread },
+    });
+  }
+
+  /** Permanently remove the items before a position, including unread items. @param {Position} before */
+  async trim(before) {
+    await this.#transport.ask({ method: "POST", path: this.#path + "/trim", query: { before: positionText(before) } });
+  }
+
   /** Return a cursor: a position that the log stores for one reader at a time. @param {string} name */
   cursor(name) {
     return new Cursor(this.#transport, `${this.#path}/cursors`, name, this);
@@ -189,13 +236,15 @@ export class Log {
    * Return a worker group, whose members share the items. The first runPool, seek or setPolicy creates it.
    *
    * Items with the same value in the field orderBy, such as "order.account", are processed one at a time and in order.
-   * start is the position of a new group, by default the oldest item.
+   * start is the position of a new group, by default the oldest item. With stopAtDeadLetter, which the group stores, the
+   * later items of a key wait until its dead letter is retried or purged.
    *
-   * @param {string} name @param {{orderBy?: string, start?: Position}} [options]
+   * @param {string} name @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean}} [options]
    */
-  workers(name, { orderBy, start = "" } = {}) {
+  workers(name, { orderBy, start = "", stopAtDeadLetter } = {}) {
     return new Workers(this.#transport, `${this.#path}/workers`, name, {
       order_by: orderBy,
+      stop_at_dead_letter: stopAtDeadLetter ? "true" : undefined,
       start: positionText(start),
     });
   }
@@ -343,7 +392,7 @@ export class Workers extends Consumer {
 
   /** Continue at a position. Current workers lose their leases. @override @param {Position} to */
   async seek(to) {
-    await this._ask("POST", "/seek", { query: { to: positionText(to), order_by: this.#query.order_by } });
+    await this._ask("POST", "/seek", { query: { ...this.#query, start: undefined, to: positionText(to) } });
   }
 
   /** Process the items. See Queue.runPool. @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options] */

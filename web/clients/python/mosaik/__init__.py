@@ -22,7 +22,7 @@ from ._blocking_jobs import Job, Lease, Queue
 from ._blocking_log import Cursor, Log, Workers
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
 from ._config import CollectionInfo, JobPolicy
-from ._errors import Error, PermanentError, Snooze, TrimmedError
+from ._errors import Error, LogFullError, PermanentError, Snooze, TrimmedError
 from ._events import Event
 from ._jobs import AsyncJob, AsyncQueue
 from ._leases import AsyncLease
@@ -55,6 +55,7 @@ __all__ = [
     "Lease",
     "List",
     "Log",
+    "LogFullError",
     "LogItem",
     "Map",
     "Network",

@@ -52,10 +52,28 @@ class Log:
         returns Span(0, 0). Both have duplicate set.
 
         previous is the number of the source's previous append. If the log does not have it, as after a restore, the
-        append fails with the code "aborted".
+        append fails with the code "aborted". A full log that keeps unread items raises LogFullError.
         """
         return run_blocking(
             self._core.append_batch(values, source=source, sequence=sequence, previous=previous, trace=trace)
+        )
+
+    def append_if(
+        self,
+        next_offset: int,
+        values: Iterable[Any],
+        *,
+        source: str = "",
+        sequence: int | None = None,
+        previous: int = 0,
+        trace: Mapping[str, str] | None = None,
+    ) -> Span | None:
+        """Append items like append_batch if the first one gets the offset next_offset, and return None otherwise.
+
+        A call that returns None does not use up its sequence number.
+        """
+        return run_blocking(
+            self._core.append_if(next_offset, values, source=source, sequence=sequence, previous=previous, trace=trace)
         )
 
     def sequence(self, source: str) -> int | None:
@@ -76,17 +94,43 @@ class Log:
         """Return the log's offsets, size and retention, and the progress of its cursors and worker groups."""
         return run_blocking(self._core.info())
 
+    def set_retention(
+        self,
+        *,
+        keep_bytes: int | None = None,
+        keep_for: float | None = None,
+        keep_unread: bool | None = None,
+        initial: bool = False,
+    ) -> None:
+        """Change the given settings. keep_for is in seconds, and 0 removes a limit.
+
+        With keep_unread, the limits remove only the items that all cursors and worker groups have processed, and an
+        append to a full log raises LogFullError. With initial, only the settings that were never set are changed.
+        """
+        run_blocking(
+            self._core.set_retention(keep_bytes=keep_bytes, keep_for=keep_for, keep_unread=keep_unread, initial=initial)
+        )
+
+    def trim(self, before: Position) -> None:
+        """Permanently remove the items before a position, including unread items."""
+        run_blocking(self._core.trim(before))
+
     def cursor(self, name: str, wait: float | None = None, lease: float = 30.0) -> Cursor:
         """Return a cursor for a "with" statement. Network.lock describes wait and lease."""
         return Cursor(self._core.cursor(name, wait, lease))
 
-    def workers(self, name: str, *, order_by: str = "", start: Position = "") -> Workers:
+    def workers(
+        self, name: str, *, order_by: str = "", start: Position = "", stop_at_dead_letter: bool = False
+    ) -> Workers:
         """Return a worker group, whose members share the items. The first take, seek or set_policy creates it.
 
         Items with the same value in the field order_by, such as "order.account", are processed one at a time and in
-        order. start is the position of a new group, by default the oldest item.
+        order. start is the position of a new group, by default the oldest item. With stop_at_dead_letter, which the
+        group stores, the later items of a key wait until its dead letter is retried or purged.
         """
-        return Workers(self._core.workers(name, order_by=order_by, start=start))
+        return Workers(
+            self._core.workers(name, order_by=order_by, start=start, stop_at_dead_letter=stop_at_dead_letter)
+        )
 
 
 class Consumer:

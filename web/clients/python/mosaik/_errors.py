@@ -40,6 +40,12 @@ class TrimmedError(Error):
         self.lost, self.oldest = lost, oldest
 
 
+class LogFullError(Error):
+    """A log that keeps unread items has no room for an append. The message names the slowest consumer."""
+
+    __module__ = "mosaik"
+
+
 def _restore_error(kind: type[Error], args: tuple[Any, ...]) -> Error:
     """Unpickle an error without calling its constructor, whose parameters differ from args."""
     return kind.__new__(kind, *args)
@@ -67,7 +73,8 @@ def response_error(status: int, body: Any) -> Error:
     message = body.get("message") or f"the server responded with HTTP status {status}"
     effect = body.get("effect") or ("none" if status < 500 else "unknown")
     code = body.get("code", "unavailable" if status in (502, 503, 504) else "unknown")
-    error = Error(code, message, effect, body.get("field", ""), status)
+    kind = LogFullError if body.get("log_full") else Error
+    error = kind(code, message, effect, body.get("field", ""), status)
     error._body = body
     return error
 

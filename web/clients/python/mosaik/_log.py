@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Any, Callable, Union
 
 from ._attempts import Backoff, Delivery, Request, StoppedError
-from ._encoding import encoded, parameters, quoted
+from ._encoding import encoded, milliseconds, parameters, quoted
 from ._errors import Error, TrimmedError, logger, response_error
 from ._events import closing, resumable_events
 from ._jobs import AsyncJobSource, trace_headers
@@ -78,12 +78,41 @@ class AsyncLog:
         previous: int = 0,
         trace: Mapping[str, str] | None = None,
     ) -> Span:
+        return await self._append(values, {}, source, sequence, previous, trace)
+
+    async def append_if(
+        self,
+        next_offset: int,
+        values: Iterable[Any],
+        *,
+        source: str = "",
+        sequence: int | None = None,
+        previous: int = 0,
+        trace: Mapping[str, str] | None = None,
+    ) -> Span | None:
+        try:
+            return await self._append(values, {"if_next": str(next_offset)}, source, sequence, previous, trace)
+        except Error as e:
+            if e.status != 412 or e.effect != "none":
+                raise
+            return None
+
+    async def _append(
+        self,
+        values: Iterable[Any],
+        condition: Mapping[str, str],
+        source: str,
+        sequence: int | None,
+        previous: int,
+        trace: Mapping[str, str] | None,
+    ) -> Span:
         if isinstance(values, (str, bytes, Mapping)):
             raise TypeError(f"values must be a list of items, not a {type(values).__name__}")
         query = parameters(
             source=source, sequence="" if sequence is None else str(sequence), previous=str(previous or "")
         )
         delivery = Delivery.REPEATABLE if query else Delivery.REPLICATED
+        query.update(condition)
         request = Request("POST", self._path + "/batch", query, encoded(list(values)), trace_headers(trace), delivery)
         span = await self._transport.ask(request)
         return Span(span["first"], span["last"], span.get("duplicate", False))
@@ -136,11 +165,34 @@ class AsyncLog:
     async def info(self) -> dict[str, Any]:
         return dict(await self._transport.ask(Request("GET", self._path)))
 
+    async def set_retention(
+        self,
+        *,
+        keep_bytes: int | None = None,
+        keep_for: float | None = None,
+        keep_unread: bool | None = None,
+        initial: bool = False,
+    ) -> None:
+        limits = {
+            "keep_bytes": keep_bytes,
+            "keep_for_ms": None if keep_for is None else milliseconds(keep_for),
+            "keep_unread": keep_unread,
+        }
+        body = encoded({name: value for name, value in limits.items() if value is not None})
+        await self._transport.ask(Request("PATCH", self._path + "/retention", parameters(initial=initial), body))
+
+    async def trim(self, before: Position) -> None:
+        await self._transport.ask(Request("POST", self._path + "/trim", {"before": _position(before)}))
+
     def cursor(self, name: str, wait: float | None = None, lease: float = 30.0) -> AsyncCursor:
         return AsyncCursor(self, name, wait, lease)
 
-    def workers(self, name: str, *, order_by: str = "", start: Position = "") -> AsyncWorkers:
-        return AsyncWorkers(self, name, parameters(order_by=order_by, start=_position(start)))
+    def workers(
+        self, name: str, *, order_by: str = "", start: Position = "", stop_at_dead_letter: bool = False
+    ) -> AsyncWorkers:
+        return AsyncWorkers(
+            self, name, parameters(order_by=order_by, start=_position(start), stop_at_dead_letter=stop_at_dead_letter)
+        )
 
 
 class AsyncConsumer:
@@ -260,7 +312,7 @@ class AsyncWorkers(AsyncConsumer, AsyncJobSource):
         self._take_query = take_query
 
     async def seek(self, to: Position) -> None:
-        query = parameters(to=_position(to), order_by=self._take_query.get("order_by", ""))
+        query = parameters(**{**self._take_query, "start": "", "to": _position(to)})
         await self._transport.ask(Request("POST", self._path + "/seek", query))
 
     async def failed(self) -> AsyncGenerator[dict[str, Any], None]:
