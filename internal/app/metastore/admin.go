@@ -181,6 +181,9 @@ func (s *Store) Configure(ctx context.Context, key Key, change Config) (Definiti
 	if err == nil && r.State == stateCreating { // the creation may clear the collection, so it must be applied alone
 		_, err = s.awaitDefinition(ctx, m, key, r.Revision)
 	}
+	if err == nil {
+		change, err = s.withCurrentRetention(ctx, key, &r, change)
+	}
 	if err != nil {
 		return Definition{}, err
 	}

@@ -79,6 +79,12 @@ func TestLog(t *testing.T) {
 		if i := must(log.Info(c.ctx))(t); i.KeepBytes != 8000 || i.KeepFor != time.Hour || i.Oldest != 1 {
 			t.Errorf("before the deletion: %+v", i)
 		}
+		if err := log.SetRetention(c.ctx, collections.KeepBytes(9000)); err != nil {
+			t.Fatal(err)
+		}
+		if d := must(store.Configure(c.ctx, key, Config{KeepFor: new(7_200_000.0)}))(t); *d.KeepBytes != 9000 || must(log.Info(c.ctx))(t).KeepBytes != 9000 {
+			t.Errorf("a change of the age limit has undone SetRetention: the size limit is %d", *d.KeepBytes)
+		}
 		for key, config := range map[Key]Config{key: {Quota: new(int64(1))}, prices: {KeepFor: new(1.0)}, {"log", "other"}: {KeepBytes: new(int64(-1))}} {
 			if _, err := store.Create(c.ctx, key, config); !errors.Is(err, ErrInvalid) {
 				t.Errorf("creating the %v: %v", key, err)
