@@ -31,18 +31,28 @@ or the member "resume" of an item that --json has printed.`,
 	addReadCommands(add)
 	addConsumerCommands(add)
 	addDeadLetterCommands(add)
+	addRetentionCommands(add)
 	addSourceCommands(add, collection.LogKind)
 	return root
 }
 
 func addAppendCommand(add addSubcommandFunc) {
 	var o collection.AppendOptions
+	var ifNext string
 	cmd := add("append NETWORK NAME [VALUE...]", "Append the arguments, or the lines of standard input", func(cmd *cobra.Command, c collection.Config, args []string) error {
 		switch {
 		case cmd.Flags().Changed("source") && input.Text(o.Source) == "": // a repeated run would append the items again
 			return errors.New("--source is empty; omit the flag, or set the variable that it comes from")
 		case o.Source != "" && len(args) > 0:
 			return errors.New("--source applies to standard input; omit the flag or the arguments VALUE")
+		case cmd.Flags().Changed("if-next") && len(args) == 0:
+			return errors.New("--if-next requires the arguments VALUE, because standard input is not appended atomically")
+		case cmd.Flags().Changed("if-next"):
+			next, err := strconv.ParseUint(input.Setting(ifNext), 10, 64)
+			if err != nil {
+				return fmt.Errorf("--if-next: %.64q is not an offset", ifNext)
+			}
+			o.IfNext = &next
 		}
 		r, err := collection.Append(cmd.Context(), c, args, o)
 		if err == nil || r.Appended > 0 {
@@ -68,6 +78,8 @@ loses earlier items meanwhile, as in a restore, the command fails, and the next 
   mosaik log append shop orders --source orders-2026-01 < orders-2026-01.jsonl`
 	cmd.Flags().StringVar(&o.Source, "source", "", "`name` of the input, so that each of its items is appended exactly once in all runs")
 	cmd.Flags().BoolVar(&o.Text, "text", false, "append each argument or line as a string, including blank lines")
+	cmd.Flags().StringVar(&ifNext, "if-next", "", "append the arguments only if the first one gets this `offset`, and fail otherwise")
+	cli.AllowEmpty(cmd, "if-next")
 	cli.AllowEmpty(cmd, "source") // RunE rejects it instead of warning
 }
 

@@ -27,7 +27,7 @@ func nodeCommand() *cobra.Command {
 	var name, level, quota, reserve string
 	var noMapping bool
 	var maxAttempts int
-	var retention retentionFlags
+	var retention logRetentionFlags
 	cfg := daemon.Config{}
 	cmd := &cobra.Command{
 		Use:   "node NETWORK",
@@ -91,7 +91,7 @@ If the collections have a secret, set it in $` + netflags.CollectionSecretEnv + 
 				return err
 			}
 			if len(cfg.Retention) > 0 && !cmd.Flags().Changed("event-log") {
-				return errors.New("--keep-bytes and --keep-for require --event-log, which names the logs that they apply to")
+				return errors.New("--keep-unread, --keep-bytes and --keep-for require --event-log, which names the logs that they apply to")
 			}
 			if cmd.Flags().Changed("max-attempts") {
 				cfg.MaxAttempts = &maxAttempts

@@ -380,8 +380,8 @@ groups:
         annotations:
           summary: "{{ $labels.collection }}: a consumer's backlog takes 75% of the log's retention"
           description: >-
-            The consumer {{ $labels.consumer }} ({{ $labels.kind }}) is about to lose items. Start it or speed it up, raise the
-            retention, or delete the consumer if it is no longer used.
+            The consumer {{ $labels.consumer }} ({{ $labels.kind }}) is about to lose items, or to fill a log that keeps
+            unread items. Start it or speed it up, raise the retention, or delete the consumer if it is no longer used.
             Manual: log.md, Monitor the lag
 
       # A cursor's count returns to zero when it moves on. A worker group's count stays, so only its growth matters.

@@ -325,7 +325,8 @@ var advice = map[status.Code]Advice{
 			"their jobs fail or hang, and whether jobs of higher priority keep them busy.",
 	},
 	status.CodeLogConsumerBehind: {
-		Action: `Start the consumer, make it faster, or raise the log's retention. If it is no longer needed, delete it with "mosaik log forget".`,
+		Action: `Start the consumer, make it faster, or raise the limits with "mosaik log retention". If it is no longer needed, delete it with "mosaik log forget". ` +
+			"In a log that keeps unread items, also resolve its dead letters.",
 	},
 	status.CodeLogItemsLost: {
 		Action: `The consumer will not receive these items. To accept the loss, move the consumer with "mosaik log seek". ` +

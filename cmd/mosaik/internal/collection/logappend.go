@@ -31,6 +31,8 @@ type AppendOptions struct {
 	Source string
 	// Text makes each argument or line a string, even if it is valid JSON.
 	Text bool
+	// IfNext is the offset that the first argument must get, or nil.
+	IfNext *uint64
 }
 
 // AppendResult counts the items that [Append] has processed.
@@ -51,7 +53,7 @@ func Append(ctx context.Context, c Config, args []string, o AppendOptions) (Appe
 		a.log = asLog(h)
 		parser := itemParser{typ: h.status.Values[0], literal: o.Text}
 		if len(args) > 0 {
-			return a.appendArgs(ctx, parser, args)
+			return a.appendArgs(ctx, parser, args, o.IfNext)
 		}
 		return a.appendLines(ctx, parser, c.In)
 	})
@@ -108,15 +110,23 @@ type appender struct {
 	unconditional bool
 }
 
-// appendArgs appends the arguments in one batch.
-func (a *appender) appendArgs(ctx context.Context, p itemParser, args []string) (err error) {
+// appendArgs appends the arguments in one batch, which must start at the offset next unless that is nil.
+func (a *appender) appendArgs(ctx context.Context, p itemParser, args []string, next *uint64) (err error) {
 	values := make([]text, len(args))
 	for i, arg := range args {
 		if values[i], err = p.parse(arg, true); err != nil {
 			return fmt.Errorf("VALUE %d: %w", i+1, err)
 		}
 	}
-	span, err := a.log.Append(ctx, values...)
+	span, ok := collections.Span{}, true
+	if next == nil {
+		span, err = a.log.Append(ctx, values...)
+	} else {
+		span, ok, err = a.log.AppendIf(ctx, *next, values...)
+	}
+	if err == nil && !ok {
+		return fmt.Errorf("nothing was appended: the log's next offset is %d, not %d", span.First, *next)
+	}
 	a.result = AppendResult{Appended: span.Len(), Last: span.Last}
 	return typeError(err)
 }

@@ -46,10 +46,10 @@ func Cursors(ctx context.Context, c Config, asJSON bool) error {
 
 // summarize converts info to the form that the status uses, but with all consumers.
 func summarize(info collections.LogInfo) status.LogSummary {
-	s := status.LogSummary{Oldest: info.Oldest, Next: info.Next, Bytes: info.Bytes, KeepBytes: info.KeepBytes, KeepFor: milliseconds(info.KeepFor)}
+	s := status.LogSummary{Oldest: info.Oldest, Next: info.Next, Bytes: info.Bytes, KeepBytes: info.KeepBytes, KeepFor: milliseconds(info.KeepFor), KeepUnread: info.KeepUnread}
 	add := func(p collections.Progress, c status.LogConsumer) {
 		c.Name, c.Offset, c.Lag, c.LagTime, c.RetentionUsed, c.Lost = p.Name, p.Offset, p.Lag, milliseconds(p.LagTime), p.RetentionUsed, p.Lost
-		c.Estimated = p.Estimated
+		c.Estimated, c.Protected = p.Estimated, info.KeepUnread
 		s.Consumers = append(s.Consumers, c)
 	}
 	for _, c := range info.Cursors {
@@ -75,6 +75,9 @@ func describeLog(info collections.LogInfo) string {
 		retention = formatBytes(info.KeepBytes)
 	case info.KeepFor > 0:
 		retention = info.KeepFor.String()
+	}
+	if info.KeepUnread {
+		retention += ", keeping unread items"
 	}
 	return extent + "; retention: " + retention + "\n"
 }
