@@ -51,7 +51,16 @@ func (l *Log) extensionFields(c *wirefmt.Cursor) {
 	}
 }
 
-// format6Fields reads or writes what Format6 adds to a log.
+// hasFormat6Fields reports whether any of the format6Fields is set.
+func (l *Log) hasFormat6Fields() bool {
+	set := l.unreadSet || l.rewriteAt != 0
+	for w := range l.AllWorkers() {
+		set = set || w.StopsKeys
+	}
+	return set
+}
+
+// format6Fields reads or writes what the operations of Format6 add to a log.
 func (l *Log) format6Fields(c *wirefmt.Cursor) {
 	c.Bool(&l.KeepUnread)
 	c.Bool(&l.unreadSet)

@@ -113,6 +113,20 @@ func TestKeepUnreadMatchesModel(t *testing.T) {
 	}
 }
 
+// A log that has Format6 for another reason has no further fields in its snapshot.
+func TestFormat6FieldsAreOptional(t *testing.T) {
+	var sizes []int64
+	for _, format := range []Format{Format5, Format6} {
+		r := New(KindLog)
+		r.Apply(LogPosition{Version: 1}, &Command{Format: format})
+		size, _ := r.Freeze().WriteTo(new(bytes.Buffer))
+		sizes = append(sizes, size)
+	}
+	if sizes[0] != sizes[1] {
+		t.Errorf("the snapshots have %d bytes", sizes)
+	}
+}
+
 // A stalled consumer causes neither commands nor parts without bound.
 func TestStalledConsumerLeavesLogIdle(t *testing.T) {
 	l := newTestLog(t)

@@ -68,6 +68,7 @@ const (
 	snapshotV4 uint8 = 4 // a managed queue, a keyed lock or a log
 	snapshotV5 uint8 = 5 // the deduplication records, followed by a snapshot of another version
 	snapshotV6 uint8 = 6 // a Format, the content of version 5, and the fields that the format adds
+	snapshotV7 uint8 = 7 // a log as in version 4, followed by its format6Fields
 )
 
 // WriteTo writes the collection. Equal collections are written as equal bytes.
@@ -111,8 +112,12 @@ func (r *Replica) baseFields(c *wirefmt.Cursor) {
 	if r.Managed() || needsV4 {
 		version = snapshotV4
 	}
+	if r.kind == KindLog && r.Log().hasFormat6Fields() {
+		version = snapshotV7
+	}
 	r.versionFields(c, &version)
-	supported := version >= snapshotV1 && version <= snapshotV3 && !needsV4 || version == snapshotV4 && (isQueue || needsV4)
+	supported := version >= snapshotV1 && version <= snapshotV3 && !needsV4 || version == snapshotV4 && (isQueue || needsV4) ||
+		version == snapshotV7 && r.kind == KindLog
 	wirefmt.Uint(c, &kind)
 	if !supported || kind != r.kind {
 		c.Fail("unexpected version %d or kind %d", version, kind)
@@ -145,6 +150,9 @@ func (r *Replica) baseFields(c *wirefmt.Cursor) {
 	}
 	if r.kind == KindKeyedLock {
 		r.keyQueues.fields(c, (*keyQueue).fields)
+	}
+	if version == snapshotV7 && r.kind == KindLog {
+		r.Log().format6Fields(c)
 	}
 }
 
