@@ -598,10 +598,16 @@ export class Log {
     /** Append an item. @param {any} value @param {AppendOptions} [options] */
     append(value: any, options?: AppendOptions): Promise<Span>;
     /**
-     * Append items atomically, up to about 1 MiB.
+     * Append items atomically, up to about 1 MiB. A full log that keeps unread items throws a LogFullError.
      * @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span>}
      */
-    appendBatch(values: any[], { source, sequence, previous, trace }?: AppendOptions): Promise<Span>;
+    appendBatch(values: any[], options?: AppendOptions): Promise<Span>;
+    /**
+     * Append items like appendBatch if the first one gets the offset next, and return undefined otherwise. Such a call does
+     * not use up its sequence number.
+     * @param {number | bigint} next @param {any[]} values @param {AppendOptions} [options] @returns {Promise<Span | undefined>}
+     */
+    appendIf(next: number | bigint, values: any[], options?: AppendOptions): Promise<Span | undefined>;
     /**
      * Return the highest sequence number that the log has accepted from a source, or undefined.
      * @param {string} source @returns {Promise<number | bigint | undefined>}
@@ -629,21 +635,44 @@ export class Log {
     _nextBatch(from: string, limit: number, signal: AbortSignal): Promise<LogItem[]>;
     /** Return the log's offsets, size and retention, and the progress of its cursors and worker groups. */
     info(): Promise<any>;
+    /**
+     * Change the given settings. 0 removes a limit.
+     *
+     * With keepUnread, the limits remove only the items that all cursors and worker groups have processed, and an append to a
+     * full log throws a LogFullError. With initial, only the settings that were never set are changed.
+     *
+     * @param {{keepBytes?: number, keepFor?: number, keepUnread?: boolean, initial?: boolean}} retention
+     */
+    setRetention({ keepBytes, keepFor, keepUnread, initial, ...unknown }: {
+        keepBytes?: number;
+        keepFor?: number;
+        keepUnread?: boolean;
+        initial?: boolean;
+    }): Promise<void>;
+    /** Permanently remove the items before a position, including unread items. @param {Position} before */
+    trim(before: Position): Promise<void>;
     /** Return a cursor: a position that the log stores for one reader at a time. @param {string} name */
     cursor(name: string): Cursor;
     /**
      * Return a worker group, whose members share the items. The first runPool, seek or setPolicy creates it.
      *
      * Items with the same value in the field orderBy, such as "order.account", are processed one at a time and in order.
-     * start is the position of a new group, by default the oldest item.
+     * start is the position of a new group, by default the oldest item. With stopAtDeadLetter, which the group stores, the
+     * later items of a key wait until its dead letter is retried or purged.
      *
-     * @param {string} name @param {{orderBy?: string, start?: Position}} [options]
+     * @param {string} name @param {{orderBy?: string, start?: Position, stopAtDeadLetter?: boolean}} [options]
      */
-    workers(name: string, { orderBy, start }?: {
+    workers(name: string, { orderBy, start, stopAtDeadLetter }?: {
         orderBy?: string;
         start?: Position;
+        stopAtDeadLetter?: boolean;
     }): Workers;
     #private;
+}
+/** A log that keeps unread items has no room for an append. The message names the slowest consumer. */
+export class LogFullError extends MosaikError {
+    /** @param {MosaikError} error */
+    constructor({ status, _body, effect }: MosaikError);
 }
 /**
  * A request failed. code is a gRPC and Connect error code, such as "not_found", "invalid_argument" or "unavailable".
