@@ -44,7 +44,14 @@ func addJobCommands(add addSubcommandFunc) {
 		n, err := collection.PurgeFailed(cmd.Context(), c)
 		return reportJobs(cmd, n, "removed", err)
 	}).Long = "Removes all dead letters.\nThis " + managedWarning
+	add("pause NETWORK NAME", "Stop all workers from claiming jobs", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+		return collection.Pause(cmd.Context(), c, true)
+	}).Long = "Stops all workers from claiming jobs. The queue still accepts jobs, and running jobs continue."
+	add("resume NETWORK NAME", "Resume a paused queue", func(cmd *cobra.Command, c collection.Config, _ []string) error {
+		return collection.Pause(cmd.Context(), c, false)
+	})
 	addPolicyCommand(add)
+	addScheduleCommands(add)
 }
 
 // reportJobs prints how many jobs a bulk operation has changed, and returns the operation's error.
@@ -80,4 +87,6 @@ func addPolicyFlags(flags *pflag.FlagSet, values *collections.JobPolicy) {
 	flags.Float64Var(&values.Jitter, "jitter", 0, "`fraction` by which delays vary at random, from 0 to 1")
 	flags.DurationVar(&values.FailedTTL, "failed-ttl", 0, "how long to keep a dead letter")
 	flags.IntVar(&values.MaxFailed, "max-failed", 0, "`number` of dead letters to keep")
+	flags.DurationVar(&values.ResultTTL, "result-ttl", 0, "how long to keep a completed job and its result")
+	flags.Int64Var(&values.MaxResultBytes, "max-result-bytes", 0, "limit of the total size of the results, in `bytes`")
 }

@@ -182,7 +182,8 @@ func describePolicy(p *metastore.Policy, add func(flag string, value any)) {
 		{"max-attempts", p.MaxAttempts != nil, values.MaxAttempts}, {"backoff", p.Backoff != nil, values.Backoff},
 		{"max-backoff", p.MaxBackoff != nil, values.MaxBackoff}, {"multiplier", p.Multiplier != nil, values.Multiplier},
 		{"jitter", p.Jitter != nil, max(values.Jitter, 0)}, {"failed-ttl", p.FailedTTL != nil, values.FailedTTL},
-		{"max-failed", p.MaxFailed != nil, values.MaxFailed},
+		{"max-failed", p.MaxFailed != nil, values.MaxFailed}, {"result-ttl", p.ResultTTL != nil, values.ResultTTL},
+		{"max-result-bytes", p.MaxResultBytes != nil, values.MaxResultBytes},
 	} {
 		if s.set {
 			add(s.flag, s.value)

@@ -125,3 +125,9 @@ func TestReplacementStartsAfterWorkerStops(t *testing.T) {
 		script.Expect("^first 1 managed $")
 	})
 }
+
+func TestResultsAndSchedules(t *testing.T) {
+	eachClient(t, func(t *testing.T, c client) {
+		proctest.Start(t, c.command(t, serve(t, newLeaseFixture(t).handler), "results")).Expect("^ok$")
+	})
+}

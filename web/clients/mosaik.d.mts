@@ -43,6 +43,22 @@ export type FollowOptions = {
      */
     signal?: AbortSignal | undefined;
 };
+/**
+ * The fields mean the same as for Queue.push and Queue.pushUnique.
+ */
+export type JobOptions = {
+    key?: any;
+    priority?: any;
+    delay?: number | undefined;
+    unique?: boolean | undefined;
+    uniqueFor?: number | undefined;
+};
+/**
+ * A job for Job.doneAndEnqueue. Its key is random by default.
+ */
+export type JobSpec = JobOptions & {
+    value: any;
+};
 export type PoolOptions = {
     /**
      * the number of handlers that run concurrently
@@ -258,6 +274,14 @@ export type JobPolicy = {
      * number of dead letters that are kept; docs/jobs.md describes the default
      */
     maxFailed?: number | undefined;
+    /**
+     * how long completed jobs and their results are kept; none are by default
+     */
+    resultTTL?: number | undefined;
+    /**
+     * limit of their total size; 64 MiB by default
+     */
+    maxResultBytes?: number | undefined;
 };
 export type CollectionConfig = {
     /**
@@ -360,6 +384,14 @@ export type Job = {
     exactlyOnce: <T extends {
         _forItem(query: ItemQuery): T;
     }>(target: T, step: string) => T;
+    /**
+     * completes the job and adds
+     * the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
+     * example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
+     */
+    doneAndEnqueue: (next: JobSpec[], options?: {
+        result?: any;
+    }) => Promise<any[]>;
 };
 /**
  * lease (30 s by default) is how long a job
@@ -532,6 +564,12 @@ export class Cursor extends Consumer {
      */
     run(handler: BatchHandler, { batchSize, lease, signal }?: StageOptions): Promise<void>;
     #private;
+}
+/** The job whose result was requested is a dead letter. lastError is the error of its last attempt. */
+export class JobFailedError extends MosaikError {
+    /** @param {string} key @param {string} lastError */
+    constructor(key: string, lastError: string);
+    lastError: string;
 }
 /** A replicated list. Positions start at 0. */
 export class List extends Collection {
@@ -874,6 +912,9 @@ export class PermanentError extends Error {
  *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
  *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
  *   docs/log.md describes the guarantee.
+ * @property {(next: JobSpec[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
+ *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
+ *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
  *
  * @typedef {PoolOptions & {lease?: number, timeout?: number}} JobPoolOptions lease (30 s by default) is how long a job
  *   stays hidden from other workers after this process has crashed. timeout limits each attempt.
@@ -917,6 +958,71 @@ export class Queue extends Collection {
     }): AsyncGenerator<any, void, void>;
     /** Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists. */
     stats(): Promise<any>;
+    /**
+     * Return the state of a job, with attempts and, where they apply, last_error, until, finished_at and result. The state
+     * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
+     * @param {any} key
+     */
+    status(key: any): Promise<any>;
+    /**
+     * Wait until a job is completed, and return what its handler has returned. The policy needs a resultTTL.
+     *
+     * Throw JobFailedError if the job becomes a dead letter. The code of any other error is "not_found" if the queue does
+     * not know the key, and "deadline_exceeded" after the timeout.
+     * @param {any} key @param {{timeout?: number, signal?: AbortSignal}} [options] @returns {Promise<any>}
+     */
+    result(key: any, { timeout, signal }?: {
+        timeout?: number;
+        signal?: AbortSignal;
+    }): Promise<any>;
+    /**
+     * Store a schedule, so that the queue itself enqueues a job with the value once for each tick.
+     *
+     * Give either a cron expression with an IANA time zone (UTC by default), or an interval. After an outage, the latest
+     * catchUp ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is unique. Repeating the call
+     * is harmless. docs/schedules.md has the details.
+     * @param {string} name @param {any} value
+     * @param {JobOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
+     */
+    setSchedule(name: string, value: any, { cron, timeZone, every, catchUp, ...options }: JobOptions & {
+        cron?: string;
+        timeZone?: string;
+        every?: number;
+        catchUp?: number;
+    }): Promise<void>;
+    /** Return the stored schedules with their last and next ticks; see docs/schedules.md. @returns {Promise<any[]>} */
+    schedules(): Promise<any[]>;
+    /** Pause a schedule, and return whether it exists. The ticks during the pause are skipped. @param {string} name */
+    pauseSchedule(name: string): Promise<boolean>;
+    /** Resume a schedule, and return whether it exists. @param {string} name */
+    resumeSchedule(name: string): Promise<boolean>;
+    /** Remove a schedule, and return whether it existed. @param {string} name */
+    deleteSchedule(name: string): Promise<boolean>;
+    /** Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue. */
+    pause(): Promise<void>;
+    /** Resume a paused queue. */
+    resume(): Promise<void>;
+    /**
+     * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
+     * @param {{forgetCompleted?: boolean}} [options]
+     */
+    clear({ forgetCompleted }?: {
+        forgetCompleted?: boolean;
+    }): Promise<Outcome>;
+    /**
+     * Remove all jobs in a state, and return their number.
+     * @param {"ready" | "delayed" | "failed" | "completed"} state @returns {Promise<number>}
+     */
+    purge(state: "ready" | "delayed" | "failed" | "completed"): Promise<number>;
+    /** Make all delayed jobs ready, and return their number. @returns {Promise<number>} */
+    retryDelayed(): Promise<number>;
+    /**
+     * Make the failed and delayed jobs with these keys ready, and return their number.
+     * @param {any[]} keys @returns {Promise<number>}
+     */
+    retryMany(keys: any[]): Promise<number>;
+    /** Remove the jobs with these keys, and return their number. @param {any[]} keys @returns {Promise<number>} */
+    deleteMany(keys: any[]): Promise<number>;
     /** Return the queue's retry policy. */
     policy(): Promise<JobPolicy>;
     /** Replace the queue's retry policy, which makes the queue managed. @param {JobPolicy} policy */

@@ -13,6 +13,8 @@ import { invalid } from "./errors.mjs";
  * @property {number} [jitter] fraction by which a backoff varies; 0.25 by default
  * @property {number} [failedTTL] how long dead letters are kept; unlimited by default
  * @property {number} [maxFailed] number of dead letters that are kept; docs/jobs.md describes the default
+ * @property {number} [resultTTL] how long completed jobs and their results are kept; none are by default
+ * @property {number} [maxResultBytes] limit of their total size; 64 MiB by default
  *
  * @typedef {object} CollectionConfig
  * @property {number} [quota] limit of the size in bytes; 0 means no limit
@@ -35,8 +37,10 @@ const policyFields = {
   jitter: "jitter",
   failedTTL: "failed_ttl",
   maxFailed: "max_failed",
+  resultTTL: "result_ttl",
+  maxResultBytes: "max_result_bytes",
 };
-const policyDurations = ["backoff", "max_backoff", "failed_ttl"];
+const policyDurations = ["backoff", "max_backoff", "failed_ttl", "result_ttl"];
 
 /**
  * Return a policy in the API's form. The settings of a collection have durations in milliseconds, and the route of a

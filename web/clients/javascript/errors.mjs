@@ -45,6 +45,16 @@ export class LogFullError extends MosaikError {
   }
 }
 
+/** The job whose result was requested is a dead letter. lastError is the error of its last attempt. */
+export class JobFailedError extends MosaikError {
+  /** @param {string} key @param {string} lastError */
+  constructor(key, lastError) {
+    super(0, { code: "unknown", effect: "applied", message: `the job ${key} has failed: ${lastError}` });
+    this.name = "JobFailedError";
+    this.lastError = lastError;
+  }
+}
+
 /** Throw this from a job's handler to make the job a dead letter without further attempts. */
 export class PermanentError extends Error {
   name = "PermanentError";

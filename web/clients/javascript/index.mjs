@@ -17,7 +17,7 @@
  */
 
 import { Cell, List, MosaikMap, MosaikSet, Stream } from "./collections.mjs";
-import { LogFullError, MosaikError, PermanentError, Snooze, TrimmedError } from "./errors.mjs";
+import { JobFailedError, LogFullError, MosaikError, PermanentError, Snooze, TrimmedError } from "./errors.mjs";
 import { Queue } from "./jobs.mjs";
 import { Cursor, Log, Workers } from "./log.mjs";
 import { connect, Network } from "./network.mjs";
@@ -27,6 +27,7 @@ export {
   Cell,
   connect,
   Cursor,
+  JobFailedError,
   List,
   Log,
   LogFullError,

@@ -2,13 +2,17 @@
 
 import { Collection } from "./collections.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
-import { plainText } from "./encoding.mjs";
-import { errorMessage, hasCode, MosaikError, PermanentError, Snooze } from "./errors.mjs";
+import { durationText, encoded, plainText, quoted } from "./encoding.mjs";
+import { errorMessage, hasCode, isTemporary, JobFailedError, MosaikError, PermanentError, Snooze } from "./errors.mjs";
+import { jobBody } from "./jobspec.mjs";
 import { Claim } from "./leases.mjs";
 import { runWorkers } from "./pool.mjs";
-import { withdrawTimeout } from "./transport.mjs";
+import { randomKey } from "./platform.mjs";
+import { sleep } from "./timing.mjs";
+import { maxWait, withdrawTimeout } from "./transport.mjs";
 /** @import { ReadOptions } from "./collections.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
+/** @import { JobOptions, JobSpec } from "./jobspec.mjs" */
 /** @import { PoolOptions, Task } from "./pool.mjs" */
 /** @import { ItemQuery, Transport } from "./transport.mjs" */
 
@@ -30,6 +34,9 @@ import { withdrawTimeout } from "./transport.mjs";
  *   job.exactlyOnce(fees, "fee").add(account, 5). A step covers one write to each collection. A repetition has no effect.
  *   If the write returns an Outcome or a Span, that has duplicate set; any other result, such as a sum, may be null.
  *   docs/log.md describes the guarantee.
+ * @property {(next: JobSpec[], options?: {result?: any}) => Promise<any[]>} doneAndEnqueue completes the job and adds
+ *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
+ *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
  *
  * @typedef {PoolOptions & {lease?: number, timeout?: number}} JobPoolOptions lease (30 s by default) is how long a job
  *   stays hidden from other workers after this process has crashed. timeout limits each attempt.
@@ -99,6 +106,125 @@ export class Queue extends Collection {
     return this._transport.ask({ method: "GET", path: this._path + "/jobs/stats" });
   }
 
+  /**
+   * Return the state of a job, with attempts and, where they apply, last_error, until, finished_at and result. The state
+   * is "ready", "delayed", "taken", "failed", "completed" or "unknown".
+   * @param {any} key
+   */
+  status(key) {
+    return this._transport.ask({ method: "GET", path: this._path + "/status", query: { key } });
+  }
+
+  /**
+   * Wait until a job is completed, and return what its handler has returned. The policy needs a resultTTL.
+   *
+   * Throw JobFailedError if the job becomes a dead letter. The code of any other error is "not_found" if the queue does
+   * not know the key, and "deadline_exceeded" after the timeout.
+   * @param {any} key @param {{timeout?: number, signal?: AbortSignal}} [options] @returns {Promise<any>}
+   */
+  async result(key, { timeout = Infinity, signal } = {}) {
+    for (const until = performance.now() + timeout; ;) {
+      const wait = Math.min(Math.max(until - performance.now(), 0), maxWait);
+      const limits = { wait, timeout: wait + this._transport.timeout, heartbeat: wait > 0, signal };
+      const status = await this._transport
+        .ask({ method: "GET", path: this._path + "/status", query: { key, wait }, ...limits })
+        .catch((e) => {
+          if (!isTemporary(e) || performance.now() >= until) throw e;
+          return sleep(100, signal);
+        });
+      if (!status) continue;
+      if (status.state === "completed") return status.result;
+      if (status.state === "failed") throw new JobFailedError(plainText(key), status.last_error ?? "");
+      if (status.state === "unknown") {
+        const message = `the queue has no job ${plainText(key)}; it keeps completed jobs only for the policy's resultTTL`;
+        throw new MosaikError(0, { code: "not_found", message, field: "key" });
+      }
+      if (performance.now() >= until) {
+        const message = `the job ${plainText(key)} is still ${status.state}`;
+        throw new MosaikError(0, { code: "deadline_exceeded", message });
+      }
+    }
+  }
+
+  /**
+   * Store a schedule, so that the queue itself enqueues a job with the value once for each tick.
+   *
+   * Give either a cron expression with an IANA time zone (UTC by default), or an interval. After an outage, the latest
+   * catchUp ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is unique. Repeating the call
+   * is harmless. docs/schedules.md has the details.
+   * @param {string} name @param {any} value
+   * @param {JobOptions & {cron?: string, timeZone?: string, every?: number, catchUp?: number}} options
+   */
+  async setSchedule(name, value, { cron, timeZone, every = 0, catchUp, ...options }) {
+    const job = jobBody({ ...options, value });
+    const body = { cron, time_zone: timeZone, every: durationText(every), catch_up: catchUp, job };
+    await this._write("PUT", schedulePath(name), { body });
+  }
+
+  /** Return the stored schedules with their last and next ticks; see docs/schedules.md. @returns {Promise<any[]>} */
+  async schedules() {
+    return (await this._read({}, "/jobs/schedules")).schedules;
+  }
+
+  /** Pause a schedule, and return whether it exists. The ticks during the pause are skipped. @param {string} name */
+  async pauseSchedule(name) {
+    return (await this._write("POST", schedulePath(name) + "/pause")).ok;
+  }
+
+  /** Resume a schedule, and return whether it exists. @param {string} name */
+  async resumeSchedule(name) {
+    return (await this._write("POST", schedulePath(name) + "/resume")).ok;
+  }
+
+  /** Remove a schedule, and return whether it existed. @param {string} name */
+  async deleteSchedule(name) {
+    return (await this._write("DELETE", schedulePath(name))).ok;
+  }
+
+  /** Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue. */
+  async pause() {
+    await this._write("POST", "/jobs/pause");
+  }
+
+  /** Resume a paused queue. */
+  async resume() {
+    await this._write("POST", "/jobs/resume");
+  }
+
+  /**
+   * Remove all jobs. forgetCompleted also removes the results, and the keys that uniqueFor would skip.
+   * @param {{forgetCompleted?: boolean}} [options]
+   */
+  clear({ forgetCompleted = false } = {}) {
+    return this._write("POST", "/clear", { query: { forget_completed: forgetCompleted } });
+  }
+
+  /**
+   * Remove all jobs in a state, and return their number.
+   * @param {"ready" | "delayed" | "failed" | "completed"} state @returns {Promise<number>}
+   */
+  async purge(state) {
+    return (await this._write("POST", `/jobs/${quoted(state)}/purge`)).value;
+  }
+
+  /** Make all delayed jobs ready, and return their number. @returns {Promise<number>} */
+  async retryDelayed() {
+    return (await this._write("POST", "/jobs/delayed/retry")).value;
+  }
+
+  /**
+   * Make the failed and delayed jobs with these keys ready, and return their number.
+   * @param {any[]} keys @returns {Promise<number>}
+   */
+  async retryMany(keys) {
+    return (await this._write("POST", "/jobs/bulk/retry", { body: { keys } })).value;
+  }
+
+  /** Remove the jobs with these keys, and return their number. @param {any[]} keys @returns {Promise<number>} */
+  async deleteMany(keys) {
+    return (await this._write("POST", "/jobs/bulk/delete", { body: { keys } })).value;
+  }
+
   /** Return the queue's retry policy. */
   async policy() {
     return parsePolicy(await this._transport.ask({ method: "GET", path: this._path + "/jobs/policy" }));
@@ -144,6 +270,9 @@ function pushRequest(body, { priority = 0, delay = 0, trace }, query) {
     headers: traceHeaders(trace),
   };
 }
+
+/** @param {string} name */
+const schedulePath = (name) => "/jobs/schedules/" + quoted(name);
 
 /** A negative delay is due now. @param {number} delay */
 const delayParameter = (delay) => (delay < 0 ? 0 : delay);
@@ -201,21 +330,73 @@ async function processJob(claim, grant, handler, signal, stopped) {
     const message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded";
     throw new MosaikError(0, { code: "failed_precondition", message });
   };
-  // The method is not enumerable, so that a job can be copied and compared as data.
-  const job = { key, value, priority, attempt, enqueued, lastError, trace, signal, exactlyOnce };
-  Object.defineProperty(job, "exactlyOnce", { enumerable: false });
-  let settle = () => claim.ask("done");
+  let settled = false;
+  /** @type {Job["doneAndEnqueue"]} */
+  const doneAndEnqueue = async (next, { result } = {}) => {
+    const body = await completionBody(grant, next, result);
+    settled = true;
+    await completeJob(claim, body);
+    return body.next.map((job) => job.key);
+  };
+  // The methods are not enumerable, so that a job can be copied and compared as data.
+  const job = { key, value, priority, attempt, enqueued, lastError, trace, signal, exactlyOnce, doneAndEnqueue };
+  Object.defineProperties(job, { exactlyOnce: { enumerable: false }, doneAndEnqueue: { enumerable: false } });
+  /** @type {() => Promise<unknown>} */
+  let settle;
   claim.startRenewing();
   try {
     if (grant.error) throw new PermanentError(grant.error); // The server cannot render the item as JSON.
-    await handler(job);
+    const result = await handler(job);
+    settle = () => succeedJob(claim, grant, result);
   } catch (error) {
     const interrupted = stopped.aborted && !(error instanceof Snooze || error instanceof PermanentError);
     if (!interrupted && !(error instanceof Snooze)) console.warn(`the job ${plainText(key)} failed:`, error);
     settle = () => failJob(claim, interrupted ? new Snooze(0) : error);
   }
+  if (settled) return;
   await claim.stopRenewing();
   await settle().catch((e) => console.warn(`the job ${plainText(key)} may run again: ${e.message}`));
+}
+
+/**
+ * Return the body for completeJob. Throw if JSON cannot represent it.
+ * @param {any} grant @param {JobSpec[]} next @param {any} result
+ */
+async function completionBody(grant, next, result) {
+  const jobs = await Promise.all(next.map(async (job) => jobBody({ ...job, key: job.key ?? (await randomKey()) })));
+  const body = { next: jobs, result: grant.keeps_result ? result : undefined };
+  encoded(body);
+  return body;
+}
+
+/**
+ * Complete a job with a result and the next jobs. If the server rejects that, report a failed attempt and throw.
+ * @param {Claim} claim @param {unknown} body
+ */
+async function completeJob(claim, body) {
+  await claim.stopRenewing();
+  try {
+    await claim.ask("complete", { body });
+  } catch (e) {
+    if (e instanceof MosaikError && e.effect === "none" && !hasCode(e, "aborted", "unavailable"))
+      await failJob(claim, e.status === 413 ? new PermanentError(e.message) : e).catch(() => {}); // or the lease expires
+    throw e;
+  }
+}
+
+/**
+ * Complete a job with what its handler has returned. A result that cannot be kept makes it a dead letter.
+ * @param {Claim} claim @param {any} grant @param {unknown} result
+ */
+async function succeedJob(claim, grant, result) {
+  if (result === undefined || !grant.keeps_result) return claim.ask("done");
+  return completionBody(grant, [], result).then(
+    (body) =>
+      completeJob(claim, body).catch((e) => {
+        if (e.status !== 413) throw e;
+      }),
+    (e) => failJob(claim, new PermanentError(`cannot encode the job's result: ${e.message}`)),
+  );
 }
 
 /**

@@ -122,7 +122,7 @@ func JobSummary(ctx context.Context, c Config, asJSON bool) error {
 		}
 		if asJSON {
 			return writeJSON(c.Out, status.JobSummary{
-				Managed: s.Managed, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
+				Managed: s.Managed, Paused: s.Paused, Ready: s.Ready, Delayed: s.Delayed, Taken: s.Taken, Failed: s.Failed,
 				OldestReady: float64(s.OldestReady.Milliseconds()), Completed: s.Completed, FailedAttempts: s.FailedAttempts,
 				LastError: s.LastError, LastErrorAt: s.LastErrorAt,
 			})
@@ -134,6 +134,9 @@ func JobSummary(ctx context.Context, c Config, asJSON bool) error {
 
 func summaryTable(s collections.JobStats) string {
 	t := table.Table{AlignLeft: true}
+	if s.Paused {
+		t.Row("paused", "yes")
+	}
 	t.Row("ready", humanize.Number(s.Ready))
 	t.Row("delayed", humanize.Number(s.Delayed))
 	t.Row("taken", humanize.Number(s.Taken))

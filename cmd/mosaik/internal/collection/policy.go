@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/mosaik-go/mosaik/cmd/mosaik/internal/table"
@@ -29,6 +30,7 @@ func (c PolicyChange) Settings() metastore.Policy {
 		Multiplier: ifSet(c, "multiplier", p.Multiplier), Jitter: ifSet(c, "jitter", p.Jitter),
 		Backoff: ifSet(c, "backoff", milliseconds(p.Backoff)), MaxBackoff: ifSet(c, "max-backoff", milliseconds(p.MaxBackoff)),
 		FailedTTL: ifSet(c, "failed-ttl", milliseconds(p.FailedTTL)),
+		ResultTTL: ifSet(c, "result-ttl", milliseconds(p.ResultTTL)), MaxResultBytes: ifSet(c, "max-result-bytes", p.MaxResultBytes),
 	}
 }
 
@@ -68,6 +70,12 @@ func (c PolicyChange) apply(p collections.JobPolicy) (_ collections.JobPolicy, c
 	}
 	if isSet("max-failed") {
 		p.MaxFailed = c.Values.MaxFailed
+	}
+	if isSet("result-ttl") {
+		p.ResultTTL = c.Values.ResultTTL
+	}
+	if isSet("max-result-bytes") {
+		p.MaxResultBytes = c.Values.MaxResultBytes
 	}
 	return p, changed
 }
@@ -113,7 +121,7 @@ func Policy(ctx context.Context, c Config, change PolicyChange, asJSON bool) err
 		}
 		p.Jitter = max(p.Jitter, 0)
 		if asJSON {
-			all := PolicyChange{Values: p, IsSet: func(string) bool { return true }}
+			all := PolicyChange{Values: p, IsSet: func(flag string) bool { return p.ResultTTL > 0 || !strings.Contains(flag, "result") }}
 			return writeJSON(c.Out, struct {
 				Managed bool `json:"managed"`
 				metastore.Policy
@@ -148,5 +156,9 @@ func policyTable(p collections.JobPolicy, s collections.Status) string {
 	t.Row("jitter", strconv.FormatFloat(p.Jitter, 'f', -1, 64))
 	t.Row("failed-ttl", failedTTL)
 	t.Row("max-failed", maxFailed)
+	if p.ResultTTL > 0 {
+		t.Row("result-ttl", p.ResultTTL.String())
+		t.Row("max-result-bytes", strconv.FormatInt(p.MaxResultBytes, 10))
+	}
 	return t.String()
 }

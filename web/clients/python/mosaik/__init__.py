@@ -22,8 +22,9 @@ from ._blocking_jobs import Job, Lease, Queue
 from ._blocking_log import Cursor, Log, Workers
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
 from ._config import CollectionInfo, JobPolicy
-from ._errors import Error, LogFullError, PermanentError, Snooze, TrimmedError
+from ._errors import Error, JobFailedError, LogFullError, PermanentError, Snooze, TrimmedError
 from ._events import Event
+from ._job_spec import JobSpec
 from ._jobs import AsyncJob, AsyncQueue
 from ._leases import AsyncLease
 from ._log import AsyncCursor, AsyncLog, AsyncWorkers, LogItem, Span
@@ -51,7 +52,9 @@ __all__ = [
     "Error",
     "Event",
     "Job",
+    "JobFailedError",
     "JobPolicy",
+    "JobSpec",
     "Lease",
     "List",
     "Log",

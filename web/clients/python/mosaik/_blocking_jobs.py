@@ -6,13 +6,14 @@ import contextlib
 import copy
 import signal
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from types import TracebackType
 from typing import Any, Callable, Protocol, TypeVar
 
 from ._blocking_collections import Collection
 from ._collections import Outcome
 from ._config import JobPolicy
+from ._job_spec import JobSpec
 from ._jobs import AsyncJob, AsyncJobSource, AsyncQueue
 from ._leases import AsyncLease
 from ._pool import StopEvent
@@ -47,6 +48,7 @@ class Job:
         self._core = core
         self.key, self.value, self.priority, self.attempt = core.key, core.value, core.priority, core.attempt
         self.enqueued, self.last_error, self.trace = core.enqueued, core.last_error, core.trace
+        self.keeps_result = core.keeps_result
         self.lost: threading.Event = core.lost._flag
         self.canceled: threading.Event = core.canceled._flag
 
@@ -62,9 +64,19 @@ class Job:
         bound._core = self._core.exactly_once(target._core, step)
         return bound
 
-    def done(self) -> None:
-        """Complete the job, which removes it from the queue. Fails with the code "aborted" if the job was lost."""
-        run_blocking(self._core.done())
+    def done(self, result: Any = None) -> None:
+        """Complete the job, which removes it from the queue. Fails with the code "aborted" if the job was lost.
+
+        The result is ignored unless keeps_result is set, because the policy has a result_ttl; see Queue.result.
+        """
+        run_blocking(self._core.done(result))
+
+    def done_and_enqueue(self, *jobs: JobSpec, result: Any = None) -> list[Any]:
+        """Complete the job and add the next jobs to the same queue in one atomic write. Return their keys.
+
+        If the server rejects the write, for example because the queue is full, that error is a failed attempt.
+        """
+        return run_blocking(self._core.done_and_enqueue(*jobs, result=result))
 
     def give_back(self, delay: float = 0) -> None:
         """Release the job, so that it can be claimed again after delay seconds."""
@@ -232,6 +244,102 @@ class Queue(Collection[AsyncQueue], JobSource):
     def stats(self) -> dict[str, Any]:
         """Return the number of jobs in each state, and the other statistics that docs/http-jobs.md lists."""
         return run_blocking(self._core.stats())
+
+    def status(self, key: Any) -> dict[str, Any]:
+        """Return the state of a job, with attempts and, where they apply, last_error, until, finished_at and result.
+
+        The state is "ready", "delayed", "taken", "failed", "completed" or "unknown".
+        """
+        return run_blocking(self._core.status(key))
+
+    def result(self, key: Any, timeout: float | None = None) -> Any:
+        """Wait until a job is completed, and return what its handler has returned. The policy needs a result_ttl.
+
+        Raise JobFailedError if the job becomes a dead letter. The code of any other Error is "not_found" if the queue
+        does not know the key, and "deadline_exceeded" after timeout seconds.
+        """
+        return run_blocking(self._core.result(key, timeout))
+
+    def set_schedule(
+        self,
+        name: str,
+        value: Any,
+        *,
+        cron: str = "",
+        time_zone: str = "",
+        every: float = 0,
+        catch_up: int = 1,
+        key: Any = None,
+        priority: Any = 0,
+        delay: float = 0,
+        unique: bool = False,
+        unique_for: float = 0,
+    ) -> None:
+        """Store a schedule, so that the queue itself enqueues a job with the value once for each tick.
+
+        Give either a cron expression with an IANA time zone (UTC by default), or an interval in seconds. After an
+        outage, the latest catch_up ticks are enqueued. A job's key is key or name, "@" and the tick, unless the job is
+        unique. Repeating the call is harmless. docs/schedules.md has the details.
+        """
+        run_blocking(
+            self._core.set_schedule(
+                name,
+                value,
+                cron=cron,
+                time_zone=time_zone,
+                every=every,
+                catch_up=catch_up,
+                key=key,
+                priority=priority,
+                delay=delay,
+                unique=unique,
+                unique_for=unique_for,
+            )
+        )
+
+    def schedules(self) -> list[dict[str, Any]]:
+        """Return the stored schedules with their last and next ticks, as docs/schedules.md describes."""
+        return run_blocking(self._core.schedules())
+
+    def pause_schedule(self, name: str) -> bool:
+        """Pause a schedule, and return whether it exists. The ticks during the pause are skipped."""
+        return run_blocking(self._core.pause_schedule(name))
+
+    def resume_schedule(self, name: str) -> bool:
+        """Resume a schedule, and return whether it exists."""
+        return run_blocking(self._core.resume_schedule(name))
+
+    def delete_schedule(self, name: str) -> bool:
+        """Remove a schedule, and return whether it existed."""
+        return run_blocking(self._core.delete_schedule(name))
+
+    def pause(self) -> None:
+        """Stop all workers from claiming jobs. The queue still accepts jobs, and running jobs continue."""
+        run_blocking(self._core.pause())
+
+    def resume(self) -> None:
+        """Resume a paused queue."""
+        run_blocking(self._core.resume())
+
+    def clear(self, forget_completed: bool = False) -> Outcome:
+        """Remove all jobs. forget_completed also removes the results, and the keys that unique_for would skip."""
+        return run_blocking(self._core.clear(forget_completed))
+
+    def purge(self, state: str) -> int:
+        """Remove all jobs that are "ready", "delayed", "failed" or "completed", and return their number."""
+        return run_blocking(self._core.purge(state))
+
+    def retry_delayed(self) -> int:
+        """Make all delayed jobs ready, and return their number."""
+        return run_blocking(self._core.retry_delayed())
+
+    def retry_many(self, keys: Iterable[Any]) -> int:
+        """Make the failed and delayed jobs with these keys ready, and return their number."""
+        return run_blocking(self._core.retry_many(keys))
+
+    def delete_many(self, keys: Iterable[Any]) -> int:
+        """Remove the jobs with these keys, and return their number."""
+        return run_blocking(self._core.delete_many(keys))
 
 
 class _SignalEvent:

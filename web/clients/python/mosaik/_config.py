@@ -8,7 +8,7 @@ from typing import Any
 
 from ._encoding import duration_string, milliseconds, parse_duration
 
-_POLICY_DURATIONS = ("backoff", "max_backoff", "failed_ttl")
+_POLICY_DURATIONS = ("backoff", "max_backoff", "failed_ttl", "result_ttl")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -25,6 +25,8 @@ class JobPolicy:
     jitter: float | None = None  # fraction by which a backoff varies; 0.25 by default
     failed_ttl: float | None = None  # seconds for which dead letters are kept; unlimited by default
     max_failed: int | None = None  # number of dead letters that are kept; docs/jobs.md describes the default
+    result_ttl: float | None = None  # seconds for which completed jobs and their results are kept; none by default
+    max_result_bytes: int | None = None  # limit of their total size; 64 MiB by default
 
 
 @dataclasses.dataclass(frozen=True)

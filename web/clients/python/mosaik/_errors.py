@@ -46,6 +46,16 @@ class LogFullError(Error):
     __module__ = "mosaik"
 
 
+class JobFailedError(Error):
+    """The job whose result was requested is a dead letter. last_error is the error of its last attempt."""
+
+    __module__ = "mosaik"
+
+    def __init__(self, key: Any, last_error: str) -> None:
+        super().__init__("unknown", f"the job {key} has failed: {last_error}", "applied")
+        self.last_error = last_error
+
+
 def _restore_error(kind: type[Error], args: tuple[Any, ...]) -> Error:
     """Unpickle an error without calling its constructor, whose parameters differ from args."""
     return kind.__new__(kind, *args)

@@ -4,21 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import dataclasses
 import math
 import time
-from collections.abc import AsyncGenerator, Awaitable, Mapping
+import uuid
+from collections.abc import AsyncGenerator, Awaitable, Iterable, Mapping
 from types import TracebackType
 from typing import Any, Callable, Protocol, TypeVar
 
 from ._attempts import Request
 from ._collections import AsyncCollection, Outcome
 from ._config import JobPolicy, parse_policy, policy_body
-from ._encoding import encoded, key_string, parameters, plain_text
-from ._errors import Error, PermanentError, Snooze, error_message, logger
+from ._encoding import duration_string, encoded, key_string, parameters, plain_text, quoted
+from ._errors import Error, JobFailedError, PermanentError, Snooze, error_message, is_temporary, logger
+from ._job_spec import JobSpec, job_body
 from ._leases import Claim
 from ._pool import Pool, StopEvent, handler_flag
 from ._runtime import AsyncFlag, Flag, HandlerCanceledError, process_id
-from ._transport import WITHDRAW_TIMEOUT, ItemTransport, Transport
+from ._transport import MAX_WAIT, WITHDRAW_TIMEOUT, ItemTransport, Transport
 
 
 class AsyncTarget(Protocol):
@@ -42,6 +45,7 @@ class AsyncJob:
         self.enqueued: str = grant.get("enqueued", grant.get("time", ""))
         self.last_error: str = grant.get("last_error", "")
         self.trace: dict[str, str] = grant.get("trace", {})
+        self.keeps_result: bool = grant.get("keeps_result", False)
         self.lost = self.canceled = AsyncFlag(claim.lost)
         self._identity: str = grant.get("identity", "")
 
@@ -53,9 +57,37 @@ class AsyncJob:
         bound._transport = ItemTransport(target._transport.cluster, {"item": self._identity, "step": step})
         return bound
 
-    async def done(self) -> None:
+    async def done(self, result: Any = None) -> None:
+        if result is not None and self.keeps_result:
+            await self.done_and_enqueue(result=result)
+            return
         await self._claim.stop_renewing()
         await self._claim.ask("done")
+
+    async def done_and_enqueue(self, *jobs: JobSpec, result: Any = None) -> list[Any]:
+        keyed = [dataclasses.replace(job, key=uuid.uuid4().hex) if job.key is None else job for job in jobs]
+        completion: dict[str, Any] = {"next": [job_body(job) for job in keyed]}
+        if result is not None and self.keeps_result:
+            completion["result"] = result
+        body = encoded(completion)
+        await self._claim.stop_renewing()
+        try:
+            await self._claim.ask("complete", None, body)
+        except Error as e:
+            if e.effect == "none" and e.code not in ("aborted", "unavailable"):  # The job is still claimed.
+                await self._report(PermanentError(str(e)) if e.status == 413 else e)
+            raise
+        return [job.key for job in keyed]
+
+    async def _succeed(self, result: Any) -> None:
+        """Complete the job with what its handler has returned. A result that cannot be kept makes it a dead letter."""
+        try:
+            await self.done(result)
+        except (TypeError, ValueError, RecursionError) as e:
+            await self._report(PermanentError(f"cannot encode the job's result: {e}"))
+        except Error as e:
+            if e.status != 413:
+                raise
 
     async def give_back(self, delay: float = 0) -> None:
         await self._claim.stop_renewing()
@@ -207,7 +239,7 @@ class AsyncJobSource:
             job.canceled = AsyncFlag(canceled)
             claim.start_renewing()
             try:
-                await runtime.run_handler(lambda: handler(job), canceled)
+                result = await runtime.run_handler(lambda: handler(job), canceled)
             except BaseException as e:
                 error: BaseException | None = e
                 if aborted.is_set() and not isinstance(e, (Snooze, PermanentError)):
@@ -225,7 +257,7 @@ class AsyncJobSource:
                 canceled.detach()
             try:
                 if not claim.stopped.is_set():
-                    await job.done()
+                    await job._succeed(result)
             except Error as e:
                 logger.warning("job %s may run again: %s", job.key, e)
 
@@ -281,6 +313,90 @@ class AsyncQueue(AsyncCollection, AsyncJobSource):
 
     async def stats(self) -> dict[str, Any]:
         return dict(await self._transport.ask(Request("GET", self._path + "/jobs/stats")))
+
+    async def status(self, key: Any) -> dict[str, Any]:
+        return await self._status(key, 0)
+
+    async def _status(self, key: Any, wait: float) -> dict[str, Any]:
+        query, timeout = parameters(key=key_string(key), wait=wait), wait + self._transport.timeout
+        request = Request("GET", self._path + "/status", query, timeout=timeout, wait=wait, heartbeat=wait > 0)
+        return dict(await self._transport.ask(request))
+
+    async def result(self, key: Any, timeout: float | None = None) -> Any:
+        until = time.monotonic() + (math.inf if timeout is None else timeout)
+        while True:
+            try:
+                status = await self._status(key, min(max(until - time.monotonic(), 0), MAX_WAIT))
+            except Error as e:
+                if not is_temporary(e) or time.monotonic() >= until:
+                    raise
+                await self._transport.runtime.sleep(0.1)
+                continue
+            if status["state"] == "completed":
+                return status.get("result")
+            if status["state"] == "failed":
+                raise JobFailedError(key, status.get("last_error", ""))
+            if status["state"] == "unknown":
+                message = f"the queue has no job {key}; it keeps completed jobs only for the policy's result_ttl"
+                raise Error("not_found", message, field="key")
+            if time.monotonic() >= until:
+                raise Error("deadline_exceeded", f"the job {key} is still {status['state']}")
+
+    async def set_schedule(
+        self,
+        name: str,
+        value: Any,
+        *,
+        cron: str = "",
+        time_zone: str = "",
+        every: float = 0,
+        catch_up: int = 1,
+        key: Any = None,
+        priority: Any = 0,
+        delay: float = 0,
+        unique: bool = False,
+        unique_for: float = 0,
+    ) -> None:
+        job = job_body(JobSpec(value, key, priority, delay, unique, unique_for))
+        body = {"cron": cron, "time_zone": time_zone, "every": duration_string(every), "catch_up": catch_up, "job": job}
+        await self._write("PUT", schedule_path(name), encoded(body))
+
+    async def schedules(self) -> list[dict[str, Any]]:
+        return list((await self._read(None, True, "/jobs/schedules"))["schedules"])
+
+    async def pause_schedule(self, name: str) -> bool:
+        return (await self._write("POST", schedule_path(name) + "/pause")).ok
+
+    async def resume_schedule(self, name: str) -> bool:
+        return (await self._write("POST", schedule_path(name) + "/resume")).ok
+
+    async def delete_schedule(self, name: str) -> bool:
+        return (await self._write("DELETE", schedule_path(name))).ok
+
+    async def pause(self) -> None:
+        await self._write("POST", "/jobs/pause")
+
+    async def resume(self) -> None:
+        await self._write("POST", "/jobs/resume")
+
+    async def clear(self, forget_completed: bool = False) -> Outcome:
+        return await self._write("POST", "/clear", forget_completed=forget_completed)
+
+    async def purge(self, state: str) -> int:
+        return int((await self._write("POST", f"/jobs/{quoted(state)}/purge")).value)
+
+    async def retry_delayed(self) -> int:
+        return int((await self._write("POST", "/jobs/delayed/retry")).value)
+
+    async def retry_many(self, keys: Iterable[Any]) -> int:
+        return int((await self._write("POST", "/jobs/bulk/retry", encoded({"keys": list(keys)}))).value)
+
+    async def delete_many(self, keys: Iterable[Any]) -> int:
+        return int((await self._write("POST", "/jobs/bulk/delete", encoded({"keys": list(keys)}))).value)
+
+
+def schedule_path(name: str) -> str:
+    return "/jobs/schedules/" + quoted(name)
 
 
 def trace_headers(trace: Mapping[str, str] | None) -> dict[str, str]:

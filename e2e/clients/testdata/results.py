@@ -1,0 +1,51 @@
+"""Checks results, follow-up jobs, schedules and the administration of a queue."""
+
+import threading
+
+import mosaik
+
+queue = mosaik.connect().queue("jobs")
+
+
+def handle(job: mosaik.Job) -> object:
+    if job.value == "chain":
+        job.done_and_enqueue(mosaik.JobSpec("last", key="next"), result="chained")
+    return {"object": object(), "large": "x" * 300_000}.get(job.value, [job.value])
+
+
+def error_of(key: str) -> mosaik.Error:
+    try:
+        queue.result(key, timeout=0.05 if key == "waiting" else 30)
+    except mosaik.Error as e:
+        return e
+    raise AssertionError(f"{key} has a result")
+
+
+stop = threading.Event()
+pool = threading.Thread(target=lambda: queue.run_pool(handle, stop=stop), daemon=True)
+pool.start()
+queue.set_policy(mosaik.JobPolicy(result_ttl=60))
+assert queue.policy().result_ttl == 60
+assert queue.result(queue.push("a"), timeout=30) == ["a"]
+assert (queue.result(queue.push("chain")), queue.result("next")) == ("chained", ["last"])
+for value in ("object", "large"):
+    error = error_of(queue.push(value))
+    assert isinstance(error, mosaik.JobFailedError) and "result" in error.last_error, error
+assert error_of("missing").code == "not_found"
+
+queue.pause()
+queue.push("", key="waiting")
+assert (error_of("waiting").code, queue.status("waiting")["state"]) == ("deadline_exceeded", "ready")
+assert (queue.delete_many(["waiting"]), queue.retry_many(["missing"]), queue.purge("failed")) == (1, 0, 2)
+queue.resume()
+
+queue.set_schedule("night", "report", cron="0 3 * * *", time_zone="UTC")
+assert queue.schedules()[0]["next"].endswith("T03:00:00Z")
+assert queue.pause_schedule("night") and queue.resume_schedule("night") and queue.delete_schedule("night")
+
+for _ in range(2):
+    queue.clear(forget_completed=True)
+    assert queue.push_unique("b", key="once", unique_for=3600) and queue.result("once") == ["b"]
+stop.set()
+pool.join()
+print("ok")

@@ -1,0 +1,19 @@
+// The description of a job to enqueue.
+
+import { durationText } from "./encoding.mjs";
+
+/**
+ * @typedef {object} JobOptions The fields mean the same as for Queue.push and Queue.pushUnique.
+ * @property {any} [key]
+ * @property {any} [priority]
+ * @property {number} [delay]
+ * @property {boolean} [unique]
+ * @property {number} [uniqueFor]
+ *
+ * @typedef {JobOptions & {value: any}} JobSpec A job for Job.doneAndEnqueue. Its key is random by default.
+ */
+
+/** Return a job in the API's form. @param {JobSpec} job */
+export function jobBody({ value, key, priority, delay = 0, unique, uniqueFor = 0 }) {
+  return { value, key, priority, unique, delay: durationText(Math.max(delay, 0)), unique_for: durationText(uniqueFor) };
+}
