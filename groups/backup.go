@@ -26,7 +26,7 @@ var ErrBadBackup = backup.ErrFormat
 // is read.
 //
 // [StartFrom] bootstraps a group from a backup. A backup contains only the state, including its [Parts], and not the
-// members, votes or keys.
+// members, votes or keys. To save several groups at one point in time, use package groups/backup.
 func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	const op = "groups: backup"
 	if err := g.checkUsable(ctx); err != nil {
@@ -35,6 +35,7 @@ func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error)
 	if !g.snapshots {
 		return 0, notApplied(op, ErrNotSnapshotter)
 	}
+	started := time.Now()
 	view, index, err := g.currentView(ctx, op)
 	if err != nil {
 		return 0, err
@@ -42,6 +43,7 @@ func (g *Group[C, Q, R]) Backup(ctx context.Context, w io.Writer) (Index, error)
 	if err := writeBackup(ctx, g.host, g.network, g.schema, view, index, id.Random(), w); err != nil {
 		return 0, fmt.Errorf("%s: %w", op, err)
 	}
+	g.host.RecordBackup(started)
 	return index, nil
 }
 
@@ -62,6 +64,13 @@ func backupHeader(g *host.Group, network id.ID, own schema, index Index, name id
 	return &backup.Header{
 		ID: name, Network: network, Group: g.ID(), Name: g.Name(), Signature: own.signature, History: host.HistoryName(g.State().HistoryID),
 		Index: uint64(index), State: true, Commands: own.String(), Schema: own.encode(), Taken: time.Now().UTC(), Time: g.Now(),
+	}
+}
+
+// backupHeaderFunc returns the function with which package host describes a state for a backup of several groups.
+func backupHeaderFunc(network id.ID, own schema) func(*host.Group, uint64) *backup.Header {
+	return func(g *host.Group, index uint64) *backup.Header {
+		return backupHeader(g, network, own, Index(index), id.Random())
 	}
 }
 

@@ -136,6 +136,9 @@ func mergeViews(nodes []Peer, views []view) Group {
 		g.Online, g.Reason = false, first.Failed
 	}
 	for _, v := range views {
+		if v.LastBackup.After(g.LastBackup) {
+			g.LastBackup = v.LastBackup
+		}
 		if g.Collection.Kind == "" {
 			g.Collection = v.Collection
 		}

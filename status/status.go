@@ -154,6 +154,8 @@ type Group struct {
 	NextType string `json:"next_type,omitempty"`
 	// Durable is true if the reporting member keeps its log on disk.
 	Durable bool `json:"durable,omitempty"`
+	// LastBackup is the time of the last completed backup of the group that the reporting members know of, or zero.
+	LastBackup time.Time `json:"last_backup,omitzero"`
 	// Lineage lists up to 8 histories from which the current history descends, newest first.
 	Lineage []Ancestor `json:"lineage"`
 	// Collection identifies the collection that the group implements. It is zero for other groups.

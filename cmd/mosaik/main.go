@@ -33,6 +33,7 @@
 //
 //	backup        back up the groups of running nodes
 //	restore       restore a backup on a stopped node, or one collection into running nodes
+//	verify        verify a backup
 //	merge         merge two conflicting histories of a group
 //	advance-time  advance a group's time that is behind the clocks
 //	store         list, back up, restore, recover or delete the groups of a stopped node
@@ -127,7 +128,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(statusCommands()...)
 	root.AddCommand(collectionCommands()...)
 	root.AddCommand(nodeCommand(), doctorCommand(), demoCommand(), demoWorkerCommand(), callCommand(), serveCommand(),
-		streamCommand(), lockcmd.Command(), logCommand(), storecmd.Command(), storecmd.DeprecatedGroupCommand(), localcmd.BackupCommand(), localcmd.MergeCommand(),
+		streamCommand(), lockcmd.Command(), logCommand(), storecmd.Command(), storecmd.DeprecatedGroupCommand(), localcmd.BackupCommand(), localcmd.VerifyCommand(), localcmd.MergeCommand(),
 		localcmd.AdvanceTimeCommand(), credentials.TicketCommand(), credentials.TokenCommand(), runtimeCollectionCommand(), tdxcmd.Command(),
 		versionCommand(), webCommand(), dhtCommand())
 	root.AddCommand(restorecmd.Command())

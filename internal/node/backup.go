@@ -152,20 +152,32 @@ func (n *Node) BackupOf(ctx context.Context, peer id.PeerID, group id.ID, w io.W
 	return err
 }
 
-// requestLocal sends a request to a node of the same user on this host and copies the response body to w. It first sets
-// *proof, which is a field of the request. unsupported completes the error for a node that lacks the protocol.
-func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string, req any, proof *string, w io.Writer, unsupported string) error {
+// prove creates a proof in each usable directory of the registry, and returns those directories.
+func (n *Node) prove(proof *string) (dirs []string, withdraw func()) {
+	var undo []func()
 	for _, dir := range local.Dirs() {
 		r, err := local.Open(dir, n.Network, n.ID())
 		if err != nil {
 			continue
 		}
-		made, withdraw, err := r.Prove(*proof)
-		defer withdraw()
+		made, remove, err := r.Prove(*proof)
+		undo = append(undo, remove)
 		if err == nil {
-			*proof = made
+			*proof, dirs = made, append(dirs, dir)
 		}
 	}
+	return dirs, func() {
+		for _, remove := range undo {
+			remove()
+		}
+	}
+}
+
+// requestLocal sends a request to a node of the same user on this host and copies the response body to w. It first sets
+// *proof, which is a field of the request. unsupported completes the error for a node that lacks the protocol.
+func (n *Node) requestLocal(ctx context.Context, peer id.PeerID, protocol string, req any, proof *string, w io.Writer, unsupported string) error {
+	_, withdraw := n.prove(proof)
+	defer withdraw()
 	s, err := n.Host.Open(ctx, peer, protocol)
 	if err != nil {
 		return err

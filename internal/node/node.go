@@ -214,6 +214,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if !cfg.Unlisted {
 		host.Handle(protocolStatus, n.serveStatus)
 		host.Handle(protocolBackup, n.serveBackup)
+		host.Handle(protocolBackupSession, n.serveBackupSession)
 		host.Handle(protocolMerge, n.serveMerge)
 		host.Handle(protocolTime, n.serveTime)
 	}

@@ -85,6 +85,8 @@ var Protocols = map[string]uint8{
 	"collections/1":      7,
 	"merge/1":            5,
 	"functions-report/1": 7,
+	"backup/2":           9,
+	"groups-hold/1":      9,
 	"time/1":             8,
 }
 

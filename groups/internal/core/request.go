@@ -23,6 +23,7 @@ const (
 	RequestPreference                        // set this member's Preference; responds immediately
 	RequestMerge                             // merge with History despite a conflict; responds after the merge
 	RequestTime                              // advance the group time to the wall clocks; responds once the new time is committed
+	RequestHold                              // on the leader, append no calls for the duration Hold; responds immediately
 )
 
 // Request is an administrative request from a user. The driver must not modify it until it has the response.
@@ -35,6 +36,7 @@ type Request struct {
 
 	Preference Preference
 	History    HistoryID
+	Hold       time.Duration
 
 	Host any // opaque driver data, returned with the response
 
@@ -62,6 +64,7 @@ type Response struct {
 	Failure string
 	Outcome Failure // for a failed policy, merge or time request, whether it may have taken effect
 	Plan    *Plan
+	End     LogEnd // for RequestHold
 }
 
 // Aliases of the types in package recovery.
@@ -116,6 +119,8 @@ func (r *Replica) HandleRequest(now time.Duration, q *Request) {
 			r.requests.tick()
 		case RequestPlan, RequestRecover:
 			r.requests.startRecovery(q, fail)
+		case RequestHold:
+			r.addResponse(r.leader.hold(q))
 		case RequestPreference:
 			r.cfg.Preference = q.Preference
 			r.hellos.announce()

@@ -113,6 +113,7 @@ type applier struct {
 	*Group
 
 	history *wire.Ancestry // last value passed to SetHistory; nil before the first call
+	marks   []*mark        // marks that are not reached yet
 }
 
 // run executes tasks until the queue is empty. It returns true if the caller must become the loop to report progress to
@@ -180,7 +181,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 	items := run.Items
 	for len(items) > 0 {
 		n, commands, bytes := 0, 0, 0
-		for n < len(items) && (n == 0 || commands+items[n].Count <= maxApplyBatch) {
+		for n < len(items) && (n == 0 || commands+items[n].Count <= maxApplyBatch && !a.marked(items[n].First)) {
 			commands += items[n].Count
 			bytes += len(items[n].Payload)
 			n++
@@ -230,6 +231,7 @@ func (a *applier) applyRun(run *core.Apply, epoch uint64) bool {
 			a.failStateMachine(failure)
 			return false
 		}
+		a.reachMarks(user)
 	}
 	if run.Marker != nil {
 		a.snapshots.Take(run.Marker)
@@ -292,6 +294,7 @@ func (a *applier) install(in *core.Install, fetched *transfer.Prepared) bool {
 	}
 	a.progress.advance(in.UserIndex)
 	a.metrics.committed.Set(int64(in.UserIndex))
+	a.reachMarks(in.UserIndex)
 	return true
 }
 

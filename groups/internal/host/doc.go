@@ -59,5 +59,7 @@
 //	inventory.go, offline.go    stored groups that are not joined; stores of stopped nodes
 //	nameclash.go, normalize.go  groups with similar names and different IDs
 //	metrics.go, trace.go        metrics and spans
+//	capture.go, mark.go         states for a backup of several groups
+//	hold.go, lastbackup.go      holds on the leader; the time of the last backup
 //	time.go                     group time
 package host

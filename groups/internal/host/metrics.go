@@ -69,6 +69,7 @@ type groupMetrics struct {
 	ownTicketRejected, groupFailed, leaseReads       metric.Number
 	upgradeBlocked, conflicts, damagedParts          metric.Number
 	damagedFiles, damageFound, verifiedBytes         metric.Number
+	lastBackup                                       metric.Number // seconds since the Unix epoch
 	slow, disk                                       metric.Number // seconds
 
 	clock atomic.Pointer[groupClock] // nil once the group has stopped
@@ -234,6 +235,7 @@ func groupSeries(part *metric.Subsystem) *metric.Set[groupMetrics] {
 	s.MaxGauge("stuck", "1 while this member cannot fetch the state of the group.", func(m *groupMetrics) *metric.Number { return &m.stuck })
 	s.MaxGauge("parts_damaged", "Parts of the state that are damaged or missing on this member and are not repaired yet.", func(m *groupMetrics) *metric.Number { return &m.damagedParts })
 	s.MaxGauge("files_damaged", "Parts, entry files and snapshots that are damaged or missing on this member and are not repaired yet.", func(m *groupMetrics) *metric.Number { return &m.damagedFiles })
+	s.MaxGauge("last_backup_timestamp_seconds", "Time of the last completed backup of the group that this member knows of, in seconds since the Unix epoch; 0 if there is none.", func(m *groupMetrics) *metric.Number { return &m.lastBackup })
 	s.MaxGauge("machine_slow_seconds", "Duration of the state machine call in progress; 0 unless it exceeds 5 s.", func(m *groupMetrics) *metric.Number { return &m.slow })
 	s.MaxGauge("disk_stalled_seconds", "Time for which pending writes to the group's log have gone unconfirmed; 0 unless it exceeds 3 s.", func(m *groupMetrics) *metric.Number { return &m.disk })
 	s.MaxGauge("own_ticket_refused", "1 while the group's validators reject this node's ticket.", func(m *groupMetrics) *metric.Number { return &m.ownTicketRejected })

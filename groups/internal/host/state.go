@@ -46,6 +46,8 @@ type BondInfo struct {
 	Peer  id.PeerID
 	Since time.Time
 	Type  string // command type of the peer's program
+
+	Version uint8 // latest protocol version that the peer supports
 }
 
 // stateHolder publishes the current State and wakes the goroutines that are waiting for a change.
@@ -221,7 +223,7 @@ func (l *loop) publish(status *core.Status) {
 func (l *loop) bondsChanged() {
 	infos := make([]BondInfo, 0, len(l.bonds))
 	for peer, b := range l.bonds {
-		infos = append(infos, BondInfo{Peer: peer, Since: b.Since(), Type: b.Commands().Type})
+		infos = append(infos, BondInfo{Peer: peer, Since: b.Since(), Type: b.Commands().Type, Version: b.PeerVersion()})
 	}
 	sortBonds(infos)
 	l.state.update(func(s *State) {
@@ -257,8 +259,8 @@ func (g *Group) describe() status.Group {
 		Since:  g.Time(s.Since),
 		Leader: s.Leader, Term: s.Term, Applied: g.Applied(), Voters: s.Voters, VotersExpected: member.TargetVoters(s.Policy.Expect, s.Policy.MaxVoters),
 		Members: make([]status.Member, 0, len(s.Members)), Notes: notes.Texts(), NoteCodes: notes.Codes(),
-		Lineage: []status.Ancestor{},
-		Type:    names.Line(s.Policy.Types.Last(), maxStatusTypeLen), NextType: names.Line(next, maxStatusTypeLen),
+		Lineage: []status.Ancestor{}, LastBackup: g.metrics.lastBackupTime(),
+		Type: names.Line(s.Policy.Types.Last(), maxStatusTypeLen), NextType: names.Line(next, maxStatusTypeLen),
 	}
 	if s.Err != nil {
 		out.Failed = s.Err.Error()

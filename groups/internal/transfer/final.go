@@ -26,7 +26,7 @@ func (s *Snapshots) Final() *FinalState { return &FinalState{snapshots: s, ready
 
 // Capture takes a view of the state machine. The applier calls it after the last entry of the history.
 func (f *FinalState) Capture() {
-	view, err := f.snapshots.view()
+	view, err := f.snapshots.View()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.isReady { // already dropped

@@ -16,8 +16,8 @@ type View interface {
 // errNoView reports a state machine that returned neither a view nor an error.
 var errNoView = errors.New("groups: the state machine's Snapshot returned no view")
 
-// view returns a view of the state machine. The applier calls it.
-func (s *Snapshots) view() (v View, err error) {
+// View returns a view of the state machine. The applier calls it.
+func (s *Snapshots) View() (v View, err error) {
 	if s.machine == nil {
 		return nil, ErrNotSnapshotter
 	}

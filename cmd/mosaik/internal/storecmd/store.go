@@ -298,11 +298,10 @@ func groupLabel(g *groups.StoredGroup) string {
 	return names.Label(g.Name, cmp.Or(g.Known, g.Group).Short())
 }
 
-// collectionName returns the collection name in a group name such as "map prices", or "" if the group is a log or not a
-// collection.
+// collectionName returns the collection name in a group name such as "map prices", or "" if the group is not a collection.
 func collectionName(group string) string {
 	kind, name, _ := strings.Cut(group, " ")
-	if k := jsoncollection.KindOf(kind); k == nil || k == jsoncollection.Logs {
+	if jsoncollection.KindOf(kind) == nil {
 		return ""
 	}
 	return name

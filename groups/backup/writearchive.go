@@ -1,0 +1,92 @@
+package backup
+
+import (
+	"archive/tar"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/mosaik-go/mosaik"
+	"github.com/mosaik-go/mosaik/groups/internal/capture"
+)
+
+// Write saves all groups that the node has joined at one point in time, and writes them to w as a tar archive.
+// Extracting the archive gives a directory as from [WriteDir].
+//
+// If a group is offline or its state machine is not a Snapshotter, Write fails before it writes anything; see
+// [Exclude]. After any error, a [Reader] rejects the output. Check [Manifest.Warnings] after a success.
+func Write(ctx context.Context, net *mosaik.Network, w io.Writer, opts ...Option) (*Manifest, error) {
+	o := applyOptions(opts)
+	if o.incremental {
+		return nil, errors.New("backup: an incremental backup needs a directory")
+	}
+	c, err := takeCut(ctx, net, o, func(capture.Group) error { return nil })
+	if err != nil {
+		return nil, fmt.Errorf("backup: %w", err)
+	}
+	defer c.close()
+	if err := writeArchive(ctx, c, tar.NewWriter(w)); err != nil {
+		return nil, fmt.Errorf("backup: %w", err)
+	}
+	c.record(ctx)
+	return c.manifest, nil
+}
+
+func writeArchive(ctx context.Context, c *cut, out *tar.Writer) error {
+	m := c.manifest
+	if err := m.firstFailure(); err != nil {
+		return err
+	}
+	start := func(name string, size int64) error {
+		return out.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: m.Time})
+	}
+	writeManifest := func(name string) error {
+		data, err := m.encode()
+		if err == nil {
+			err = start(name, int64(len(data)))
+		}
+		if err == nil {
+			_, err = out.Write(data)
+		}
+		return err
+	}
+	for _, g := range c.members {
+		m.Groups = append(m.Groups, Group{ID: g.ID, Name: g.Name, File: File{Name: fileStem(g.Group) + groupSuffix}})
+	}
+	if err := writeManifest(contentsName); err != nil {
+		return err
+	}
+	writeGroup := func(state savedState, name string) (g Group, err error) {
+		defer state.discard(ctx)
+		if err := state.load(ctx, nil, c.skipDamaged); err != nil {
+			return g, err
+		}
+		size, err := state.size(ctx)
+		if err == nil {
+			err = start(name, size)
+		}
+		if err == nil {
+			g, err = state.write(ctx, out)
+		}
+		g.File.Name = name
+		return g, err
+	}
+	for i, member := range c.members {
+		g, err := writeGroup(member.provider.saved(member.ID), m.Groups[i].File.Name)
+		if err != nil {
+			return fmt.Errorf("%s: %w", m.Groups[i].Label(), err)
+		}
+		m.Groups[i] = g
+	}
+	if err := writeManifest(ManifestName); err != nil {
+		return err
+	}
+	return out.Close()
+}
+
+func (m *Manifest) encode() ([]byte, error) {
+	data, err := json.MarshalIndent(m, "", "  ")
+	return append(data, '\n'), err
+}

@@ -1,0 +1,294 @@
+package host
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/mosaik-go/mosaik/groups/internal/capture"
+	"github.com/mosaik-go/mosaik/groups/internal/parts"
+	"github.com/mosaik-go/mosaik/groups/internal/transfer"
+	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/transport"
+)
+
+const (
+	captureIdleTimeout = 12 * time.Hour   // a backup may copy the groups of another node in the meantime
+	prepareTimeout     = 30 * time.Second // for catching up
+	leaderTimeout      = 2 * time.Second  // for a request that a leader can respond to immediately
+)
+
+// captureSession provides the states of this node's groups to one backup; see package capture.
+type captureSession struct {
+	svc     *Service
+	leaders []*leaderSession // from the latest OpPrepare
+	marks   map[id.ID]*mark
+}
+
+// leaderSession is a session with one peer about some of the groups of a request.
+type leaderSession struct {
+	peer      id.PeerID
+	client    *capture.Client // nil until the first request
+	groups    []id.ID
+	positions []int // of groups in the request
+}
+
+// ServeBackup serves a session of package capture until the connection is closed. It implements node.BackupServer.
+func (s *Service) ServeBackup(c node.Conn) {
+	x := &captureSession{svc: s, marks: make(map[id.ID]*mark)}
+	defer x.reset()
+	capture.Serve(s.ctx, c, captureIdleTimeout, x.handle)
+}
+
+// reset ends the sessions with the leaders and discards the saved states.
+func (x *captureSession) reset() {
+	for _, l := range x.leaders {
+		if l.client != nil {
+			l.client.Close()
+		}
+	}
+	for _, m := range x.marks {
+		m.discard()
+	}
+	x.leaders = nil
+	clear(x.marks)
+}
+
+func (x *captureSession) handle(ctx context.Context, req *capture.Request, w io.Writer) (any, error) {
+	switch req.Op {
+	case capture.OpList:
+		return x.list(), nil
+	case capture.OpPrepare:
+		return x.prepare(ctx, req), nil
+	case capture.OpHold:
+		return x.hold(ctx, req), nil
+	case capture.OpRelease:
+		return x.release(ctx, req), nil
+	case capture.OpRecord:
+		x.record(ctx, req)
+		return nil, nil
+	}
+	if len(req.Groups) != 1 || x.marks[req.Groups[0]] == nil {
+		return nil, errors.New("the state of the group was not saved")
+	}
+	m := x.marks[req.Groups[0]]
+	if r := m.await(ctx); r.Problem != "" {
+		return nil, errors.New(r.Problem)
+	}
+	if req.Op == capture.OpDiscard {
+		m.discard()
+		delete(x.marks, req.Groups[0])
+		return nil, nil
+	}
+	return readSaved(ctx, m, req, w)
+}
+
+// readSaved handles a request that reads the state of a completed mark.
+func readSaved(ctx context.Context, m *mark, req *capture.Request, w io.Writer) (_ any, err error) {
+	set := transfer.PartsOf(m.view)
+	switch {
+	case req.Op == capture.OpDescribe:
+		d := &capture.Description{Header: *m.header}
+		if set != nil {
+			d.Parts, err = set.Refs(ctx)
+		}
+		d.Header.Parts = len(d.Parts)
+		return d, err
+	case req.Op == capture.OpPart && set != nil:
+		err = set.Copy(ctx, w, req.Key)
+		if errors.Is(err, parts.ErrDamaged) {
+			err = fmt.Errorf("%w: %w", capture.ErrDamaged, err)
+		}
+		return nil, err
+	case req.Op == capture.OpState:
+		out := bufio.NewWriterSize(w, 64<<10)
+		if err := transfer.WriteView(ctx, m.group.guard, m.view, out); err != nil {
+			return nil, err
+		}
+		return nil, out.Flush()
+	}
+	return nil, fmt.Errorf("unknown operation %.20q", req.Op)
+}
+
+func (x *captureSession) list() *capture.Listing {
+	l := new(capture.Listing)
+	known := make(map[id.ID]bool)
+	for _, g := range x.svc.allGroups() {
+		known[g.ID()] = true
+		l.Joined = append(l.Joined, capture.Group{ID: g.ID(), Name: g.Name(), Online: g.State().Online})
+	}
+	for peer := range x.svc.node.Disc.Catalog().Peers() {
+		for _, group := range peer.Groups() {
+			if !known[group] {
+				known[group] = true
+				l.Elsewhere = append(l.Elsewhere, capture.Group{ID: group, Name: peer.NameOf(group)})
+			}
+		}
+	}
+	return l
+}
+
+func (x *captureSession) prepare(ctx context.Context, req *capture.Request) []capture.Result {
+	x.reset()
+	results, leaders := make([]capture.Result, len(req.Groups)), make([]id.PeerID, len(req.Groups))
+	var wg sync.WaitGroup
+	for i, group := range req.Groups {
+		wg.Go(func() { leaders[i], results[i] = x.catchUp(ctx, group) })
+	}
+	wg.Wait()
+	for i, peer := range leaders {
+		if results[i].Problem == "" && len(results[i].Outdated) == 0 {
+			x.addLeader(peer, req.Groups[i], i)
+		}
+	}
+	x.askLeaders(ctx, req, leaderTimeout, func(l *leaderSession, i int, r capture.Result) {
+		if r.Unsupported() {
+			r = capture.Result{Outdated: []string{x.svc.names.Describe(l.peer)}}
+		}
+		results[i] = r
+	})
+	return results
+}
+
+// catchUp waits until the local member has applied all acknowledged commands, and returns the leader.
+func (x *captureSession) catchUp(ctx context.Context, group id.ID) (leader id.PeerID, r capture.Result) {
+	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
+	defer cancel()
+	g, err := x.svc.groupByID(group)
+	if err != nil {
+		return leader, resultOf(err)
+	}
+	if !g.cfg.Engine.Snapshots {
+		return leader, capture.Result{Problem: transfer.ErrNotSnapshotter.Error(), Permanent: true}
+	}
+	_, err = g.AwaitRead(ctx, NewRead())
+	s := g.State()
+	switch {
+	case err != nil && !s.Online && s.Err == nil:
+		return leader, capture.Result{Problem: "the group is offline: " + g.OfflineReason(s), Permanent: true}
+	case err != nil:
+		return leader, capture.Result{Problem: err.Error(), Permanent: true}
+	case s.Leader.IsZero():
+		return leader, resultOf(errLeaderChanged)
+	}
+	for _, b := range s.Bonds {
+		if b.Version < transport.Protocols[capture.HoldProtocol] {
+			r.Outdated = append(r.Outdated, x.svc.names.Describe(b.Peer))
+		}
+	}
+	return s.Leader, r
+}
+
+func (x *captureSession) addLeader(peer id.PeerID, group id.ID, position int) {
+	i := slices.IndexFunc(x.leaders, func(l *leaderSession) bool { return l.peer == peer })
+	if i < 0 {
+		i, x.leaders = len(x.leaders), append(x.leaders, &leaderSession{peer: peer})
+	}
+	l := x.leaders[i]
+	l.groups, l.positions = append(l.groups, group), append(l.positions, position)
+}
+
+// askLeaders sends a request to all leaders in parallel, each with its own groups. It then calls each with every result
+// and the position of its group in the request.
+func (x *captureSession) askLeaders(ctx context.Context, req *capture.Request, timeout time.Duration, each func(*leaderSession, int, capture.Result)) {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errors.New("the leader does not respond"))
+	defer cancel()
+	results := make([][]capture.Result, len(x.leaders))
+	var wg sync.WaitGroup
+	for i, l := range x.leaders {
+		wg.Go(func() {
+			if err := l.connect(ctx, x.svc); err != nil {
+				results[i] = capture.Failed(len(l.groups), err)
+				return
+			}
+			results[i] = l.client.Results(ctx, capture.Request{Op: req.Op, Groups: l.groups, Limit: req.Limit, Time: req.Time})
+		})
+	}
+	wg.Wait()
+	for i, l := range x.leaders {
+		for k, position := range l.positions {
+			if position < len(req.Groups) {
+				each(l, position, results[i][k])
+			}
+		}
+	}
+}
+
+func (l *leaderSession) connect(ctx context.Context, s *Service) error {
+	switch {
+	case l.client != nil:
+	case l.peer == s.node.ID():
+		l.client = capture.Pipe(func(c node.Conn) { s.serveHolds(l.peer, c) })
+	default:
+		stream, err := s.node.Host.Open(ctx, l.peer, capture.HoldProtocol)
+		if err != nil {
+			return err
+		}
+		l.client = capture.NewClient(stream)
+	}
+	return nil
+}
+
+// hold holds the leaders, and marks the ends of their logs on the local members.
+func (x *captureSession) hold(ctx context.Context, req *capture.Request) []capture.Result {
+	results := make([]capture.Result, len(req.Groups))
+	if req.Limit == 0 {
+		x.reset()
+	}
+	x.askLeaders(ctx, req, req.Limit+leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
+	for i, group := range req.Groups {
+		g, err := x.svc.groupByID(group)
+		switch r := &results[i]; {
+		case err != nil:
+			*r = resultOf(err)
+		case r.Problem != "":
+		case req.Limit > 0 && r.History == "" || !g.cfg.Engine.Snapshots || x.marks[group] != nil:
+			r.Problem = "the group was not prepared"
+		default:
+			x.marks[group] = placeMark(g, r.History, r.Index)
+		}
+	}
+	return results
+}
+
+// release ends the holds, and waits for the marks unless the backup must be retried anyway.
+func (x *captureSession) release(ctx context.Context, req *capture.Request) []capture.Result {
+	results := make([]capture.Result, len(req.Groups))
+	x.askLeaders(ctx, req, confirmTimeout+leaderTimeout, func(_ *leaderSession, i int, r capture.Result) { results[i] = r })
+	if slices.ContainsFunc(results, func(r capture.Result) bool { return r.Problem != "" }) {
+		return results
+	}
+	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
+	defer cancel()
+	for i, group := range req.Groups {
+		results[i].Problem = "the group was not held"
+		if m := x.marks[group]; m != nil {
+			results[i] = m.await(ctx)
+		}
+	}
+	return results
+}
+
+// record records the time of a backup on this node and on the reachable voters, so that it outlives this node.
+func (x *captureSession) record(ctx context.Context, req *capture.Request) {
+	x.reset()
+	for i, group := range req.Groups {
+		g, err := x.svc.groupByID(group)
+		if err != nil {
+			continue
+		}
+		g.RecordBackup(req.Time)
+		for _, m := range g.State().Members {
+			if m.Voter && m.Reachable && m.Peer != x.svc.node.ID() {
+				x.addLeader(m.Peer, group, i)
+			}
+		}
+	}
+	x.askLeaders(ctx, req, leaderTimeout, func(*leaderSession, int, capture.Result) {}) // best effort
+}
