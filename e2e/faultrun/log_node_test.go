@@ -23,8 +23,12 @@ func (s *nodeSpec) startLog(ctx context.Context, net *mosaik.Network, emit func(
 	if err != nil {
 		return nil, err
 	}
+	bounded, err := collections.NewLog[logcheck.Entry](net, "bounded", collections.WithGroup(s.options()...), collections.LeaseTime(leaseTime), logcheck.BoundedRetention())
+	if err != nil {
+		return nil, err
+	}
 	n := &logNode{produced: make(chan struct{}), Workload: logcheck.Workload{
-		Log: log, Interval: 100 * time.Millisecond, Padding: 6 << 10, Clock: hostTime,
+		Log: log, Bounded: bounded, Interval: 100 * time.Millisecond, Padding: 6 << 10, Clock: hostTime,
 		Record: func(e logcheck.Event) { emit(reply{LogEvent: &e}) },
 	}}
 	go n.Consume(ctx)

@@ -38,8 +38,8 @@ func (m *mix) runLog(t *testing.T, length time.Duration, seed uint64) {
 		t.Error(violation)
 	}
 	counts := logcheck.Counts(c.logEvents)
-	if counts[string(logcheck.Appended)] == 0 || counts[string(logcheck.Tailed)] == 0 {
-		t.Error("nothing was appended or read")
+	if counts[string(logcheck.Appended)] == 0 || counts[string(logcheck.Tailed)] == 0 || counts[string(logcheck.AppendedIf)] == 0 || counts[string(logcheck.Trimmed)] == 0 {
+		t.Error("nothing was appended, read or trimmed")
 	}
 	t.Logf("%d items; the timeline is in %s (use -artifacts to keep it)\nfaults:\n%sworkload:\n%s", len(final), c.artifactDir, formatCounts(fi.count), formatCounts(counts))
 }
@@ -115,7 +115,7 @@ func flipByteInPart(fi *faultInjector, _ context.Context, rng *rand.Rand) error 
 		defer f.Close()
 		b, at := make([]byte, 1), rng.Int64N(1<<20)
 		if _, err := f.ReadAt(b, at); err != nil {
-			return errSkipped // a small part
+			continue // a small part
 		}
 		fi.c.logf("node %d: byte %d of %s is flipped", i, at, files[k])
 		_, err = f.WriteAt([]byte{^b[0]}, at)

@@ -370,7 +370,7 @@ func (s *server) serve(ctx context.Context, q request) {
 			r.Status = s.workers.statuses()
 		}
 		if s.log != nil {
-			r.Status = []groupStatus{statusOf(s.log.Log.Status().Group)}
+			r.Status = []groupStatus{statusOf(s.log.Log.Status().Group), statusOf(s.log.Bounded.Status().Group)}
 		}
 		for _, g := range s.groups {
 			r.Status = append(r.Status, statusOf(g.Status()))

@@ -63,14 +63,18 @@ func (m *logMix) boot(index int, disk *vfs.MemFS) *logHost {
 		match: func(op errorfs.Op) bool { return op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFileWriteAt },
 	}}
 	h.store = open(m.t, "store", pebble.WithFS(errorfs.Wrap(disk, h.full)))
-	log, err := collections.NewLog[logcheck.Entry](m.net.Node(index), "events", collections.ExpectMembers(3), collections.WithStorage(h.store),
-		collections.LeaseTime(2*time.Second), collections.WithGroup(
-			groups.WithConsensus(groups.Consensus{RemoveDurableAfter: 10 * time.Second}), groups.WithRetention(groups.Retention{Keep: 50, MaxEntries: 500})))
-	if err != nil {
-		m.t.Fatal(err)
+	openLog := func(name string, opts ...collections.Option) *logcheck.Log {
+		log, err := collections.NewLog[logcheck.Entry](m.net.Node(index), name, append(opts, collections.ExpectMembers(3), collections.WithStorage(h.store),
+			collections.LeaseTime(2*time.Second), collections.WithGroup(
+				groups.WithConsensus(groups.Consensus{RemoveDurableAfter: 10 * time.Second}), groups.WithRetention(groups.Retention{Keep: 50, MaxEntries: 500})))...)
+		if err != nil {
+			m.t.Fatal(err)
+		}
+		return log
 	}
 	h.Workload = logcheck.Workload{
-		Log: log, Interval: time.Second, Padding: 16 << 10, Clock: func() time.Duration { return time.Since(m.start) },
+		Log: openLog("events"), Bounded: openLog("bounded", logcheck.BoundedRetention()),
+		Interval: time.Second, Padding: 16 << 10, Clock: func() time.Duration { return time.Since(m.start) },
 		Record: func(e logcheck.Event) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -114,9 +118,11 @@ func (m *logMix) powerCycle(victims ...int) {
 func (m *logMix) awaitHealthy() {
 	for _, h := range m.hosts {
 		m.net.WaitUntil("three voters", func() error {
-			s := h.Log.Status().Group
-			if !s.Online || s.Voters != 3 || len(s.Members) != 3 || slices.ContainsFunc(s.Members, func(x groups.Member) bool { return !x.Reachable }) {
-				return errors.New(s.String())
+			for _, log := range []*logcheck.Log{h.Log, h.Bounded} {
+				s := log.Status().Group
+				if !s.Online || s.Voters != 3 || len(s.Members) != 3 || slices.ContainsFunc(s.Members, func(x groups.Member) bool { return !x.Reachable }) {
+					return errors.New(s.String())
+				}
 			}
 			return nil
 		})
@@ -211,6 +217,12 @@ func runLogMix(t *testing.T, net *testnet.Sim) {
 		m.mu.Unlock()
 		if violations := logcheck.Check(events, final); violations != nil || len(final) < 100 {
 			t.Fatalf("node %d has %d items: %q", h.index, len(final), violations)
+		}
+		counts := logcheck.Counts(events)
+		for _, kind := range []logcheck.Kind{logcheck.AppendedIf, logcheck.RejectedIf, logcheck.Full, logcheck.Trimmed} {
+			if counts[string(kind)] == 0 {
+				t.Fatalf("no item was %s: %v", kind, counts)
+			}
 		}
 	}
 }

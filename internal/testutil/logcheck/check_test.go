@@ -11,6 +11,7 @@ func TestCheckDetectsViolations(t *testing.T) {
 	valid := []Event{
 		{Kind: Appended, ID: 11, Offset: 1}, {Kind: Sequenced, ID: 5}, {Kind: Rejected, ID: 13},
 		{Kind: Consumed, ID: 11, Offset: 1}, {Kind: Committed, Offset: 1, At: 3}, {Kind: Consumed, ID: 12, Offset: 2},
+		{Kind: AppendedIf, ID: 21, Offset: 1}, {Kind: Kept, ID: 21, Offset: 1}, {Kind: KeptJob, ID: 21, Offset: 1}, {Kind: Full, ID: 22},
 		{Kind: Handled, ID: 11, Offset: 1, At: 2}, {Kind: Handled, ID: 12, Offset: 2, At: 3},
 	}
 	for name, c := range map[string]struct {
@@ -31,6 +32,9 @@ func TestCheckDetectsViolations(t *testing.T) {
 		"workers skip":       {entries: []Entry{{ID: 14}}, want: "never handled"},
 		"cursor steps back":  {events: []Event{{Kind: Consumed, ID: 11, Offset: 1, Reader: 1, Since: 4}}, want: "stepped back"},
 		"two active readers": {events: []Event{{Kind: Committed, Offset: 1}}, want: "committed twice"},
+		"two winners":        {events: []Event{{Kind: AppendedIf, ID: 23, Offset: 1}}, want: "has two entries"},
+		"full but applied":   {events: []Event{{Kind: Kept, ID: 22, Offset: 2}}, want: "is visible"},
+		"unread removed":     {events: []Event{{Kind: AppendedIf, ID: 23, Offset: 2}}, want: "was not kept"},
 		"key out of order":   {events: []Event{{Kind: Handled, ID: 12, Offset: 2, At: 1}}, want: "overtook"},
 	} {
 		got := strings.Join(Check(slices.Concat(valid, c.events), slices.Concat(final, c.entries)), "; ")

@@ -1,6 +1,6 @@
 // Package logcheck runs a workload on a [collections.Log] and verifies its history. Fault tests use it on real processes
 // and on a simulated network. It checks the anomalies that Jepsen's Kafka workload looks for, and also sources, cursors
-// and the order per key.
+// the order per key, conditional appends, trims and the protection of unread items.
 package logcheck
 
 import (
@@ -26,7 +26,7 @@ type Entry struct {
 	Padding []byte
 }
 
-// Log is the log under test. It must not trim items during the run.
+// Log is a log under test.
 type Log = collections.Log[Entry]
 
 // Kind determines the meaning of an [Event].
@@ -54,7 +54,10 @@ type Event struct {
 
 // Workload is the load of one node.
 type Workload struct {
+	// Log must not trim items during the run.
 	Log *Log
+	// Bounded is a second log, which has the option [BoundedRetention].
+	Bounded *Log
 	// Interval is the average delay between two appends, and Padding is the size of an entry in bytes.
 	Interval time.Duration
 	Padding  int
@@ -62,6 +65,9 @@ type Workload struct {
 	Clock func() time.Duration
 	// Record stores an event before it returns. It must be safe for concurrent use.
 	Record func(Event)
+
+	// trimmedBefore is the offset of this node's latest trim of Bounded.
+	trimmedBefore uint64
 }
 
 const (
@@ -80,6 +86,7 @@ func (w *Workload) Produce(ctx context.Context) {
 	var producers sync.WaitGroup
 	producers.Go(func() { repeat(ctx, 2*w.Interval, w.append) })
 	producers.Go(func() { repeat(ctx, sequenceInterval, w.appendFrom) })
+	producers.Go(func() { w.produceBounded(ctx) })
 	producers.Wait()
 }
 
@@ -90,6 +97,7 @@ func (w *Workload) Consume(ctx context.Context) {
 	consumers.Go(func() { repeat(ctx, time.Second, w.replay) })
 	consumers.Go(func() { repeat(ctx, retryDelay, w.followCursor) })
 	consumers.Go(func() { repeat(ctx, retryDelay, w.work) })
+	consumers.Go(func() { w.consumeBounded(ctx) })
 	consumers.Wait()
 }
 
@@ -198,15 +206,24 @@ func (w *Workload) work(ctx context.Context) {
 	}
 }
 
+// caughtUp describes a log. It returns an error until the cursor and the workers have processed all items.
+func caughtUp(ctx context.Context, l *Log) (collections.LogInfo, error) {
+	info, err := l.Info(ctx)
+	if err == nil && (len(info.Cursors) == 0 || len(info.Workers) == 0 || info.Cursors[0].Lag > 0 || info.Workers[0].Lag > 0) {
+		err = fmt.Errorf("the consumers have not caught up: %+v", info)
+	}
+	return info, err
+}
+
 // Final returns all entries without their padding, once the cursor and the workers have processed them. Until then it
 // returns an error.
 func (w *Workload) Final(ctx context.Context) (entries []Entry, err error) {
-	info, err := w.Log.Info(ctx)
-	if err != nil {
+	if _, err := caughtUp(ctx, w.Bounded); err != nil {
 		return nil, err
 	}
-	if len(info.Cursors) == 0 || len(info.Workers) == 0 || info.Cursors[0].Lag > 0 || info.Workers[0].Lag > 0 {
-		return nil, fmt.Errorf("the consumers have not caught up: %+v", info)
+	info, err := caughtUp(ctx, w.Log)
+	if err != nil {
+		return nil, err
 	}
 	for item, err := range w.Log.Read(ctx, collections.AtOffset(1), collections.AtOffset(info.Next)) {
 		if err != nil {
