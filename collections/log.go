@@ -109,8 +109,6 @@ func (l logOps[T]) AppendFrom(ctx context.Context, source string, sequence uint6
 //
 // A repetition of a successful call also returns false, unless it has an idempotency key or a sequence number. It then returns
 // true and the span that Append would. A call that returns false does not use up its key or number.
-//
-// AppendIf fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
 func (l logOps[T]) AppendIf(ctx context.Context, next uint64, items ...T) (Span, bool, error) {
 	return l.store.appendIf(ctx, next, len(items), func(i int) any { return &items[i] })
 }
@@ -171,8 +169,7 @@ func (l logHandle) SetRetention(ctx context.Context, limits ...Option) error {
 // the values of dead letters, even with [KeepUnread]. Consumers that have not processed them receive [ErrTrimmed], but a worker
 // can still complete a job that it holds. Offsets and the sequence numbers of sources continue.
 //
-// Trim rejects an offset beyond the end of the log. It fails with groups.ErrUnsupportedByMember while a member runs an earlier
-// release.
+// Trim rejects an offset beyond the end of the log.
 func (l logHandle) Trim(ctx context.Context, before Position) error { return l.store.trim(ctx, before) }
 
 // Close closes the handle; see [MapReader.Close]. It releases the cursors and jobs that the handle holds, so that other processes

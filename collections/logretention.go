@@ -63,8 +63,8 @@ func logFullError(log string, res *result) error {
 //
 // With this option, KeepFor removes processed items in steps of about an eighth of its limit instead of one by one.
 //
-// The option is stored in the same way as KeepBytes, and stays in effect until [DiscardUnread]. While a member runs an earlier
-// release, the appends of a handle with either option fail with groups.ErrUnsupportedByMember. Other collections ignore the option.
+// The option is stored in the same way as KeepBytes, and stays in effect until [DiscardUnread]. Other collections ignore the
+// option.
 func KeepUnread() Option { return scopeKeepUnread.of(keepUnread(true)) }
 
 // DiscardUnread ends the effect of [KeepUnread], so that the limits of a [Log] remove items regardless of its consumers. That is

@@ -52,7 +52,7 @@ func OrderBy(field string) WorkersOption {
 // of 100,000 open items instead.
 //
 // The option is stored in the group until Delete, and applies to all of its workers. It can be added to an existing group while
-// that has no dead letters. It fails with groups.ErrUnsupportedByMember while a member runs an earlier release.
+// that has no dead letters.
 func StopAtDeadLetter() WorkersOption { return func(o *workersOptions) { o.stopsKeys = true } }
 
 // StartAt sets where a new worker group starts. The default is [Oldest]. It has no effect on an existing group.
