@@ -15,8 +15,8 @@ import (
 // reader is active at a time. Others wait, and one of them takes over when the active reader stops or crashes. Most
 // programs read with [Cursor.Run].
 //
-// The log creates the cursor at [Oldest] when it is first used, and keeps it until Delete. A cursor does not prevent retention
-// from removing items. Its methods are safe for concurrent use.
+// The log creates the cursor at [Oldest] when it is first used, and keeps it until Delete. Without [KeepUnread], a cursor does not
+// prevent retention from removing items. Its methods are safe for concurrent use.
 type Cursor[T any] struct{ *cursor }
 
 // Cursor returns a handle to the cursor with a name of 1 to 256 bytes. It does not contact the log.
