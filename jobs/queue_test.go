@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -99,4 +100,44 @@ func TestErrors(t *testing.T) {
 			t.Errorf("after Close, Enqueue returned %v and Stats returned %v", enqueueErr, statsErr)
 		}
 	}, collections.Bounded(1))
+}
+
+func TestResults(t *testing.T) {
+	onServerAndClient(t, func(t *testing.T, c cluster, q *jobs.Queue[string]) {
+		ctx := t.Context()
+		check(q.SetPolicy(ctx, jobs.Policy{ResultTTL: time.Hour}))
+		good, bad := must(q.Enqueue(ctx, "four")), must(q.Enqueue(ctx, ""))
+		if got := must(q.Status(ctx, good)).State; got != collections.JobReady {
+			t.Errorf("the state is %v, want ready", got)
+		}
+		startPool(t, q, 1, func(_ context.Context, job *jobs.Job[string]) error {
+			if job.Value() == "" {
+				return jobs.Permanent(errors.New("no text"))
+			}
+			return job.SetResult(len(job.Value()))
+		})
+		var length int
+		check(q.Wait(ctx, good, &length))
+		check(q.Wait(ctx, good, nil))
+		if length != 4 || q.Wait(ctx, good, new(string)) == nil {
+			t.Errorf("the result is %d, or it was decoded as a string", length)
+		}
+		if err := q.Wait(ctx, bad, &length); !errors.Is(err, collections.ErrJobFailed) {
+			t.Errorf("Wait for a dead letter returned %v", err)
+		}
+	})
+}
+
+func TestSchedules(t *testing.T) {
+	onServerAndClient(t, func(t *testing.T, c cluster, q *jobs.Queue[string]) {
+		ctx := t.Context()
+		check(q.SetSchedule(ctx, jobs.Schedule{Name: "report", Every: time.Second}, "daily", jobs.Priority(3)))
+		job := must(q.Client().Take(ctx, time.Minute)).Entry()
+		if !strings.HasPrefix(job.Key, "report@") || job.Value != "daily" || job.Priority != 3 {
+			t.Errorf("the schedule has enqueued %+v", job)
+		}
+		if !must(q.DeleteSchedule(ctx, "report")) || must(q.DeleteSchedule(ctx, "report")) {
+			t.Error("DeleteSchedule does not report whether the schedule existed")
+		}
+	})
 }

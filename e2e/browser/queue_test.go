@@ -123,3 +123,58 @@ func TestConsoleFollowsScopes(t *testing.T) {
 		page.navigate("about:blank")
 	}
 }
+
+func TestConsoleManagesSchedulesAndResults(t *testing.T) {
+	c, ctx := openConsole(t), t.Context()
+	q := openInvoices(t, c)
+	check(q.SetPolicy(ctx, jobs.Policy{ResultTTL: time.Hour}))
+	check(q.SetSchedule(ctx, jobs.Schedule{Name: "new year", Cron: "0 0 1 1 *", TimeZone: "Europe/Berlin"}, invoice{ID: 7}))
+	check(q.SetSchedule(ctx, jobs.Schedule{Name: markup, Every: 9000 * time.Hour}, invoice{}))
+	job := must(q.Client().Take(ctx, time.Minute))
+	check(job.SetResult(map[string]string{"receipt": markup}))
+	check(job.Done(ctx))
+
+	page := c.signIn("collections/queue/invoices", "write:queue/invoices")
+	page.shows(`every 9000h[^]*0 0 1 1 \* in Europe/Berlin\s+Next tick\s+.*, in \d`)
+	page.click("Pause the schedule new year")
+	page.shows(`new year\s*paused`)
+	page.click("Pause queue")
+	page.answer("Pause")
+	page.click("Completed")
+	page.click("Details of r01")
+	page.shows(`Resume queue[^]*Result\s+{\s+"receipt": "<img`)
+	if !must(q.Stats(ctx)).Paused {
+		t.Error("the queue is not paused")
+	}
+	page.photograph("schedules")
+	page.expectClean()
+	page.click("Resume queue")
+	page.shows("Resumed the queue")
+	page.click("Resume the schedule new year")
+	page.shows("Resumed the schedule")
+	page.click("Delete the schedule " + markup)
+	page.answer("Delete")
+	page.shows("Deleted the schedule")
+	if all := must(q.Client().Schedules(ctx)); len(all) != 1 || all[0].Paused || must(q.Stats(ctx)).Paused {
+		t.Errorf("the queue is paused, or its schedules are %+v", all)
+	}
+	page.click("Purge all")
+	page.answer("Purge")
+	page.shows("No completed jobs")
+
+	page.enter("input[name=key]", "f4")
+	page.shows(`"ID": 9223372036854775812[^]*Last error\s+card 4`)
+	page.click("Delete f4")
+	page.answer("Delete")
+	page.shows("no job with exactly this key")
+	page.click("Delayed")
+	page.click("Retry all")
+	page.answer("Retry")
+	page.shows("No delayed jobs")
+	page.click("Ready")
+	page.click("Purge all")
+	page.answer("Purge")
+	page.shows("Purged 56 jobs")
+	expectJobs(t, q, 0, 0, 4)
+	page.expectClean()
+}

@@ -1,4 +1,4 @@
-// Reads and manages the jobs of one queue.
+// Reads and manages the jobs and schedules of one queue.
 //
 // The client polls, because the event stream of a queue starts with all its entries and omits the states of the jobs.
 
@@ -7,21 +7,26 @@ import { count } from "./format.js";
 
 /**
  * @typedef {{key: unknown, state: string, value?: unknown, priority?: unknown, attempts?: number, worker?: string,
- *     until?: string, enqueued?: string, last_error?: string, failed_at?: string}} Job
+ *     until?: string, enqueued?: string, last_error?: string, failed_at?: string, finished_at?: string, result?: unknown}} Job
  * @typedef {{managed: boolean, ready: number, delayed: number, taken: number, failed: number, oldest_ready_ms: number,
- *     completed: number, failed_attempts: number, dropped?: number}} Stats
+ *     completed: number, failed_attempts: number, dropped?: number, paused?: boolean, results?: number}} Stats
+ * @typedef {{name: string, cron?: string, time_zone?: string, every?: string, job: {value: unknown}, paused?: boolean,
+ *     last?: string, next?: string, error?: string}} Schedule
  */
 
 const pageSize = 50;
 const maxSamples = 90; // per rate
 
 export class QueueClient extends ApiClient {
-	state = ""; // of the listed jobs; empty for all jobs
+	state = ""; // of the listed jobs; empty for all jobs that are not completed
+	key = ""; // of the one job that the user has searched for
 	pager = new Pager();
 	/** @type {Job[] | undefined} undefined while another listing loads */
 	jobs;
 	/** @type {Map<string, string>} the states of the selected jobs, by the text of their keys */
 	selected = new Map();
+	/** @type {Schedule[]} */
+	schedules = [];
 	/** @type {{completed: number[], failed_attempts: number[]}} per second, oldest first */
 	rates = { completed: [], failed_attempts: [] };
 
@@ -38,10 +43,10 @@ export class QueueClient extends ApiClient {
 
 	async load() {
 		const stats = await this.send("GET", "/jobs/stats");
-		const [page, policy] = stats ? await Promise.all([
-			this.readJobs(stats.value), this.send("GET", "/jobs/policy"),
+		const [page, policy, schedules] = stats ? await Promise.all([
+			this.readJobs(stats.value), this.send("GET", "/jobs/policy"), this.send("GET", "/jobs/schedules", { errorField: "scheduleError" }),
 		]) : [];
-		return page && policy && { page, stats: stats.value, policy: policy.value };
+		return page && policy && { page, stats: stats.value, policy: policy.value, schedules: schedules?.value.schedules };
 	}
 
 	/**
@@ -50,15 +55,31 @@ export class QueueClient extends ApiClient {
 	 */
 	async readJobs(stats) {
 		const page = { limit: pageSize, after: this.pager.after };
+		if (this.key) {
+			return this.find(this.key);
+		}
 		if (countOf(stats, this.state) === 0) { // The member would scan the whole queue.
 			return { entries: [] };
 		}
-		return (await this.send("GET", query({ ...page, state: this.state })))?.value;
+		return (await this.send("GET", this.state === "completed" ? `/jobs/completed${query(page)}` : query({ ...page, state: this.state })))?.value;
 	}
 
-	accept({ page, stats, policy }) {
+	/** @param {string} key */
+	async find(key) {
+		const status = (await this.send("GET", `/status${query({ key })}`))?.value;
+		if (!status || status.state === "unknown") {
+			return status && { entries: [] };
+		}
+		const payload = status.state === "completed" ? {} : await this.send("GET", query({ key }));
+		return payload && { entries: [{ ...status, value: payload.value }] };
+	}
+
+	accept({ page, stats, policy, schedules }) {
 		this.recordRates(stats);
 		Object.assign(this, { stats, policy, jobs: page.entries });
+		if (schedules) {
+			Object.assign(this, { schedules, scheduleError: undefined });
+		}
 		// A job that has changed its state is no longer what the user has selected.
 		this.selected = new Map(this.jobs.map((job) => [text(job.key), job.state]).filter(([id, state]) => this.selected.get(id) === state));
 		this.pager.next = page.next;
@@ -82,9 +103,9 @@ export class QueueClient extends ApiClient {
 		this.sample = { at, stats };
 	}
 
-	/** @param {{state?: string}} choice of the jobs to list */
-	list({ state = "" }) {
-		Object.assign(this, { state, pager: new Pager(), jobs: undefined, selected: new Map(), opened: undefined });
+	/** @param {{state?: string, key?: string}} choice of the jobs to list */
+	list({ state = "", key = "" }) {
+		Object.assign(this, { state, key, pager: new Pager(), jobs: undefined, selected: new Map(), opened: key || undefined });
 		this.refresh();
 		this.read();
 	}
@@ -106,7 +127,7 @@ export class QueueClient extends ApiClient {
 
 	/** @param {Job[]} jobs that are failed or delayed */
 	retry(jobs) {
-		return this.actOn(jobs, "Retried", ["POST", "/retry"]);
+		return this.actOn(jobs, "Retried", ["POST", "/retry"], "/jobs/bulk/retry");
 	}
 
 	/**
@@ -121,28 +142,27 @@ export class QueueClient extends ApiClient {
 		}
 		const listed = new Set(current.page.entries.map((job) => JSON.stringify([job.key, job.state, job.enqueued])));
 		const unchanged = jobs.filter((job) => listed.has(JSON.stringify([job.key, job.state, job.enqueued])));
-		return this.actOn(unchanged, "Deleted", ["DELETE", ""], jobs.length);
+		return this.actOn(unchanged, "Deleted", ["DELETE", ""], "/jobs/bulk/delete", jobs.length);
 	}
 
 	/**
-	 * actOn applies an action to jobs.
+	 * actOn applies an action to jobs. The route for one job leaves the format of the queue unchanged.
 	 * @param {Job[]} jobs
 	 * @param {string} verb for the report
 	 * @param {[string, string]} single the method and path for one job
+	 * @param {string} bulk the path for several jobs
 	 * @param {number} wanted the number of jobs that the user has chosen
 	 */
-	async actOn(jobs, verb, [method, path], wanted = jobs.length) {
+	async actOn(jobs, verb, [method, path], bulk, wanted = jobs.length) {
 		const report = (n) => (n === wanted ? `${verb} ${count(n, "job")}.` : `${verb} ${n} of ${count(wanted, "job")}. The others have changed in the meantime.`);
-		let done = 0;
-		for (const job of jobs) {
-			const response = await this.sendOnce(method, `${path}?${new URLSearchParams({ key: text(job.key) })}`);
-			if (!response) {
-				break;
-			}
-			done += Number(response.value.ok);
+		if (jobs.length === 0) {
+			this.report = report(0);
+			this.refresh();
+		} else if (jobs.length === 1) {
+			await this.act(method, `${path}?${new URLSearchParams({ key: text(jobs[0].key) })}`, (o) => report(Number(o.ok)));
+		} else {
+			await this.act("POST", bulk, (o) => report(o.value), JSON.stringify({ keys: jobs.map((job) => job.key) }));
 		}
-		this.report = this.notice ? `${verb} ${done} of ${count(wanted, "job")}.` : report(done);
-		await this.read();
 	}
 
 	/** @param {string} state failed or delayed */
@@ -150,23 +170,39 @@ export class QueueClient extends ApiClient {
 		return this.act("POST", `/jobs/${state}/retry`, (o) => `Retried ${count(o.value, "job")}.`);
 	}
 
-	/** @param {string} state is empty for all jobs */
+	/** @param {string} state is empty for all jobs that are not completed */
 	purge(state) {
 		return this.act("POST", state ? `/jobs/${state}/purge` : "/clear", (o) => `Purged ${count(o.value, "job")}.`);
+	}
+
+	/** @param {boolean} paused */
+	setPaused(paused) {
+		return this.act("POST", paused ? "/jobs/pause" : "/jobs/resume", () => (paused ? "Paused the queue." : "Resumed the queue."));
 	}
 
 	/** @param {string} value */
 	enqueue(value) {
 		return this.act("POST", "", (o) => (o.evicted ? "The queue is full, and has not kept the job." : `Enqueued the job ${o.key}.`), value);
 	}
+
+	/**
+	 * @param {string} name
+	 * @param {"pause" | "resume" | "delete"} action
+	 */
+	changeSchedule(name, action) {
+		const path = `/jobs/schedules/${encodeURIComponent(name)}`;
+		const verb = { pause: "Paused", resume: "Resumed", delete: "Deleted" }[action];
+		const report = (o) => (o.ok ? `${verb} the schedule “${name}”.` : `The schedule “${name}” no longer exists.`);
+		return action === "delete" ? this.act("DELETE", path, report) : this.act("POST", `${path}/${action}`, report);
+	}
 }
 
 /**
  * countOf returns the number of jobs that the queue has in a state.
  * @param {Stats} stats
- * @param {string} state is empty for all jobs
+ * @param {string} state is empty for all jobs that are not completed
  * @returns {number}
  */
 export function countOf(stats, state) {
-	return state === "" ? stats.ready + stats.delayed + stats.taken + stats.failed : stats[state];
+	return state === "" ? stats.ready + stats.delayed + stats.taken + stats.failed : (state === "completed" ? stats.results : stats[state]) ?? 0;
 }

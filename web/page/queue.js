@@ -1,4 +1,4 @@
-// The job console: the jobs of a queue by state and its throughput.
+// The job console: the jobs of a queue by state, its schedules, and its throughput.
 
 import { text } from "./api-client.js";
 import { ask } from "./dialog.js";
@@ -8,9 +8,9 @@ import { emptyState, facts, mark, panel, sparkline } from "./parts.js";
 import { countOf } from "./queue-client.js";
 import { actionsColumn, addForm, alert, button, expandableTable, inFull, outcome, pages, preview, timestamp } from "./rows.js";
 
-/** @import {Job, QueueClient} from "./queue-client.js" */
+/** @import {Job, QueueClient, Schedule} from "./queue-client.js" */
 
-const states = { "": "All", ready: "Ready", delayed: "Delayed", taken: "Taken", failed: "Failed" };
+const states = { "": "All", ready: "Ready", delayed: "Delayed", taken: "Taken", failed: "Failed", completed: "Completed" };
 const retryable = ["failed", "delayed"];
 
 /**
@@ -23,10 +23,11 @@ export function queueView(s, group, now) {
 		return { main: panel("Jobs", alert(s.error) || emptyState("Loading…")) };
 	}
 	return {
-		heading: !s.writable && h("p", { class: "tools faint" }, "read only"),
+		heading: [s.stats.paused && h("span", { class: "badge" }, "paused"), h("p", { class: "tools" }, s.writable ? pauseButton(s) : h("span", { class: "faint" }, "read only"))],
 		top: [outcome(s), stateTabs(s)],
 		main: jobsPanel(s, now),
 		side: [
+			(s.schedules.length > 0 || s.scheduleError) && panel("Schedules", alert(s.scheduleError), h("ul", { class: "schedules" }, s.schedules.map((x) => schedule(s, x, now)))),
 			activityPanel(s, group.collection.jobs),
 			policyPanel(s),
 			s.mayEnqueue && panel("Enqueue a job", addForm({ value: "Payload", action: "Enqueue" }, (_, value) => s.enqueue(value))),
@@ -35,11 +36,20 @@ export function queueView(s, group, now) {
 }
 
 /** @param {QueueClient} s */
+function pauseButton(s) {
+	const pause = async () => await ask({
+		title: ["Pause the queue ", h("code", null, s.name), "?"], action: "Pause",
+		text: "Workers get no further jobs until you resume it. Running jobs continue, and producers and schedules still add jobs.",
+	}) && s.setPaused(true);
+	return s.stats.paused ? button("Resume queue", () => s.setPaused(false), { key: "pause", class: "primary" }) : button("Pause queue", pause, { key: "pause" });
+}
+
+/** @param {QueueClient} s */
 function stateTabs(s) {
 	return h("div", { class: "states", key: "states", role: "group", "aria-label": "Job state" }, Object.entries(states).map(([state, label]) => {
 		const n = countOf(s.stats, state);
-		return button([h("span", null, state === "failed" && n > 0 && mark("warn"), label), h("b", null, short(n))], () => s.list({ state }),
-			{ key: label, "aria-label": label, "aria-description": count(n, "job"), "aria-pressed": String(s.state === state) });
+		return button([h("span", null, state === "failed" && n > 0 && mark("warn"), label), h("b", null, state === "completed" && n === 0 && !s.policy.result_ttl ? "–" : short(n))], () => s.list({ state }),
+			{ key: label, "aria-label": label, "aria-description": count(n, "job"), "aria-pressed": String(!s.key && s.state === state) });
 	}));
 }
 
@@ -48,8 +58,13 @@ function stateTabs(s) {
  * @param {number} now
  */
 function jobsPanel(s, now) {
+	const search = (event) => {
+		event.preventDefault();
+		s.list({ key: event.target.elements.key.value });
+	};
 	return h("section", { class: "panel", key: "jobs", "aria-label": "Jobs" },
-		h("header", null, h("h2", null, `${states[s.state]} jobs`), h("div", { class: "tools" }, s.writable && bulkActions(s))),
+		h("header", null, h("h2", null, s.key ? "Job" : `${states[s.state]} jobs`), h("div", { class: "tools" }, s.writable && bulkActions(s),
+			h("form", { key: "search", onsubmit: search }, h("input", { name: "key", type: "search", value: s.key, placeholder: "Find a key", "aria-label": "Find the job with this key", autocomplete: "off" })))),
 		alert(s.error),
 		s.jobs?.length > 0 ? jobTable(s, now) : emptyState(s.jobs ? whyEmpty(s) : !s.error && "Loading…"),
 		pages(s, s.pager));
@@ -57,6 +72,12 @@ function jobsPanel(s, now) {
 
 /** @param {QueueClient} s */
 function whyEmpty(s) {
+	if (s.key) {
+		return "The queue has no job with exactly this key.";
+	}
+	if (s.state === "completed" && !s.policy.result_ttl) {
+		return "The queue does not keep completed jobs. To keep them with their results, set a result TTL in its policy.";
+	}
 	return s.state ? `No ${s.state} jobs.` : "The queue is empty.";
 }
 
@@ -74,15 +95,15 @@ function bulkActions(s) {
 		];
 	}
 	const { state } = s;
-	const total = countOf(s.stats, state);
+	const total = s.key ? 0 : countOf(s.stats, state);
 	const confirm = (action, effect, destructive) => ask({
 		title: [`${action} all ${state ? `${state} ` : ""}jobs of `, h("code", null, s.name), "?"], action, destructive,
 		text: `The queue has ${count(total, `${state} job`.trim())}, on all pages together. ${effect}`,
 	});
-	const purged = { "": "Running jobs are canceled, and no job runs." }[state] ?? "They never run.";
+	const purged = { "": "Running jobs are canceled, and no job runs.", completed: "Their results are deleted." }[state] ?? "They never run.";
 	return total > 0 && [
-		state === "failed" && button("Retry all", async () => await confirm("Retry", "They become ready now, and their attempts are reset.") && s.retryAll(state)),
-		["", "failed"].includes(state) && button("Purge all", async () => await confirm("Purge", `${purged} This cannot be undone.`, true) && s.purge(state)),
+		retryable.includes(state) && button("Retry all", async () => await confirm("Retry", "They become ready now, and their attempts are reset.") && s.retryAll(state)),
+		state !== "taken" && button("Purge all", async () => await confirm("Purge", `${purged} This cannot be undone.`, true) && s.purge(state)),
 	];
 }
 
@@ -106,7 +127,8 @@ async function remove(s, jobs) {
  * @param {number} now
  */
 function jobTable(s, now) {
-	const editable = s.writable;
+	const completed = s.jobs[0].state === "completed"; // Completed jobs are never listed with others.
+	const editable = s.writable && !completed;
 	const checkbox = (label, jobs) => h("input", {
 		type: "checkbox", "aria-label": label, checked: jobs.every((job) => s.selected.has(text(job.key))), onchange: (event) => s.select(jobs, event.target.checked),
 	});
@@ -118,10 +140,10 @@ function jobTable(s, now) {
 		},
 		first: editable && { title: checkbox("Select all jobs on this page", s.jobs), class: "check", cell: (job) => checkbox(`Select ${text(job.key)}`, [job]) },
 		columns: [
-			{ title: "Payload", class: "fill wide", cell: (job) => preview(job.value) },
-			{ title: "State", class: "fill", cell: (job) => [stateOf(job, now), job.last_error && h("span", { class: "failure" }, preview(job.last_error))] },
+			{ title: completed ? "Result" : "Payload", class: "fill wide", cell: (job) => (!completed ? preview(job.value) : job.result !== undefined && preview(job.result)) },
+			{ title: "State", class: "fill", cell: (job) => [stateOf(job, now), !completed && job.last_error && h("span", { class: "failure" }, preview(job.last_error))] },
 			{ title: "Attempts", class: "num wide", cell: (job) => number(job.attempts) },
-			{ title: "Age", class: "num wide", cell: (job) => (job.enqueued ? span(now - Date.parse(job.enqueued)) : "–") },
+			!completed && { title: "Age", class: "num wide", cell: (job) => (job.enqueued ? span(now - Date.parse(job.enqueued)) : "–") },
 			editable && actionsColumn((job) => [
 				retryable.includes(job.state) && button("Retry", () => s.retry([job]), { "aria-label": `Retry ${text(job.key)}` }),
 				button("Delete", () => remove(s, [job]), { "aria-label": `Delete ${text(job.key)}` }),
@@ -142,6 +164,8 @@ function stateOf(job, now) {
 			return `${job.last_error ? "retry" : "delayed, ready"} in ${span(Date.parse(job.until) - now)}`;
 		case "failed":
 			return [mark("warn"), `failed after ${count(job.attempts ?? 0, "attempt")}`];
+		case "completed":
+			return ["completed at ", timestamp(job.finished_at)];
 		default:
 			return job.state;
 	}
@@ -152,16 +176,41 @@ function stateOf(job, now) {
  * @returns {[string, unknown][]}
  */
 function detailsOf(job) {
-	const times = [["Enqueued", job.enqueued], [job.state === "taken" ? "Lease expires" : "Ready at", job.until], ["Finished", job.failed_at]];
+	const times = [["Enqueued", job.enqueued], [job.state === "taken" ? "Lease expires" : "Ready at", job.until], ["Finished", job.failed_at ?? job.finished_at]];
 	return [
 		["Key", h("code", { class: "value" }, text(job.key))],
 		["Payload", inFull(job.value)],
+		["Result", inFull(job.result)],
 		["Last error", inFull(job.last_error)],
 		["Attempts", job.attempts ?? 0],
 		["Priority", text(job.priority)],
 		["Worker", job.worker],
 		...times.map(([name, at]) => [name, at && exactTime(at)]),
 	];
+}
+
+/**
+ * @param {QueueClient} s
+ * @param {Schedule} x
+ * @param {number} now
+ */
+function schedule(s, x, now) {
+	const toggle = x.paused ? "Resume" : "Pause";
+	const remove = async () => await ask({
+		title: ["Delete the schedule ", h("code", null, x.name), "?"], text: "It enqueues no further jobs. The jobs that it has enqueued remain.", action: "Delete", destructive: true,
+	}) && s.changeSchedule(x.name, "delete");
+	return h("li", { key: x.name },
+		h("div", null, h("h3", null, x.error && mark("warn"), x.name, x.paused && h("span", { class: "badge" }, "paused")),
+			s.writable && h("p", { class: "acts" },
+				button(toggle, () => s.changeSchedule(x.name, x.paused ? "resume" : "pause"), { key: "toggle", "aria-label": `${toggle} the schedule ${x.name}` }),
+				button("Delete", remove, { "aria-label": `Delete the schedule ${x.name}` }))),
+		facts([
+			["Ticks", x.cron ? [h("code", null, x.cron), ` in ${x.time_zone || "UTC"}`] : `every ${duration(x.every)}`],
+			["Next tick", x.next && [timestamp(x.next), `, in ${span(Date.parse(x.next) - now)}`]],
+			["Last tick", timestamp(x.last)],
+			["Payload", preview(x.job.value)],
+			["Error", x.error],
+		]));
 }
 
 /**
@@ -195,5 +244,6 @@ function policyPanel({ stats, policy }) {
 		["Attempts", policy.max_attempts ? `up to ${number(policy.max_attempts)}` : "no limit in the policy"],
 		["Backoff", `${duration(policy.backoff)} to ${duration(policy.max_backoff)}`],
 		["Dead letters", kept && `kept ${kept}`],
+		["Results", policy.result_ttl ? `kept for ${duration(policy.result_ttl)}` : "not kept"],
 	]));
 }
