@@ -230,3 +230,19 @@ func (s *Scenario) mayCrash(n *Node) bool {
 	}
 	return true
 }
+
+// schedulePurge makes random members purge their logs or change their shares, until the scenario stops.
+func (s *Scenario) schedulePurge() {
+	w := s.World
+	w.After(time.Duration(w.Rng.Int64N(int64(4*time.Second))), func() {
+		if s.stopped {
+			return
+		}
+		if n, share := w.nodes[w.Rng.IntN(len(w.nodes))], w.Rng.Int64N(4); n.Alive && share == 0 {
+			n.do(func() { n.eng.Purge(n.clock()) })
+		} else if n.Alive {
+			n.do(func() { n.eng.SetDisk(n.clock(), core.Disk{LogShare: (share - 1) << 10}) })
+		}
+		s.schedulePurge()
+	})
+}

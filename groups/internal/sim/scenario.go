@@ -20,6 +20,7 @@ type Scenario struct {
 	Disks         Disks
 	Removals      bool // members ask to remove peers that they cannot reach
 	PolicyChanges bool // members change the group's policy
+	Purges        bool // members purge their logs and change their shares; markers are otherwise rare
 
 	World   *World // created by Run if nil
 	History []*Op  // all client operations, in start order
@@ -235,6 +236,10 @@ func (s *Scenario) tune() {
 	keep := 5 + rng.IntN(20)
 	limit := keep * (1 + rng.IntN(3))
 	snapshots := rng.IntN(3) > 0
+	if s.Purges {
+		snapshots, limit = true, 100_000
+		s.schedulePurge()
+	}
 	s.World.Tune = func(c *core.Config) {
 		c.MaxInflight, c.MaxVoters, c.MaxEntryBytes, c.VoteInMemory = inflight, voters, entry, s.Seed%4 == 0
 		c.Snapshots, c.ChunkBytes, c.KeepEntries, c.MaxLogEntries, c.MaxLogBytes = snapshots, 1<<10, keep, limit, 1<<20
