@@ -28,6 +28,7 @@ func TestCodesOfSentinelErrors(t *testing.T) {
 		{groups.ErrNotApplied, "unavailable", effectNone},
 		{functions.ErrNotBegun, "unavailable", effectNone},
 		{groups.ErrOverloaded, "resource_exhausted", effectNone},
+		{groups.ErrDiskFull, "resource_exhausted", effectNone},
 		{functions.ErrOutcomeUnknown, "unknown", effectUnknown},
 		{errors.Join(groups.ErrOutcomeUnknown, groups.ErrClosed), "unavailable", effectUnknown},
 		{errors.Join(groups.ErrOutcomeUnknown, logstore.ErrClosed), "unknown", effectUnknown},
