@@ -49,7 +49,7 @@ func smallDisk(t *testing.T) string {
 	return dir
 }
 
-// Three replicas fill their disks. Only writes that add data are rejected, and they resume after the log has shrunk. A single
+// Three replicas fill their disks. Only writes that add data are rejected, a trim frees its space, and writes resume. A single
 // member without any space then stalls without stopping the others, and catches up once it has space.
 func TestFullDisks(t *testing.T) {
 	tier.Need(t, tier.CI, "it waits for many seconds")
@@ -130,13 +130,14 @@ func TestFullDisks(t *testing.T) {
 	must(nil, job.Done(ctx))
 	must(nil, logs[1].Cursor("audit").Commit(ctx, collections.Item[[]byte]{Offset: 1}))
 	must(logs[2].Backup(ctx, io.Discard))
-	must(nil, client.SetRetention(ctx, collections.KeepBytes(1<<20)))
-	for _, dir := range dirs {
-		must(nil, os.Truncate(filepath.Join(dir, "other"), 0))
-	}
+	must(nil, client.SetRetention(ctx, collections.KeepBytes(512<<20)))
+	must(nil, client.Trim(ctx, collections.Next()))
 	net.WaitFor("the removed items to leave the disks", func() bool {
 		return !slices.ContainsFunc(dirs, func(dir string) bool { return diskUsage(t, filepath.Join(dir, "store", "parts"), "*") > 4<<20 })
 	})
+	for _, dir := range dirs {
+		must(nil, os.Truncate(filepath.Join(dir, "other"), 0))
+	}
 	net.WaitFor("writes to resume", func() bool { return tryAppend() == nil })
 
 	net.WaitFor("a member without space to stall", func() bool {

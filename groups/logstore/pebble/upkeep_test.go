@@ -136,6 +136,31 @@ func TestRemovedItemsLeaveTheDisk(t *testing.T) {
 	})
 }
 
+// A trim into the middle of a part erases only the items before it.
+func TestTrimmedItemsLeaveTheDisk(t *testing.T) {
+	simulatedWithStores(t, func(t *testing.T, sim *testnet.Sim) {
+		fs := vfs.NewMem()
+		store := open(t, "store", pebble.WithFS(fs))
+		defer store.Close()
+		l, err := collections.NewLog[[]byte](sim.Add(), "events", collections.ExpectMembers(1), collections.WithStorage(store))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer sim.Kill(0)
+		trimmed, kept := randomBytes(32), randomBytes(32)
+		if _, err := l.Append(t.Context(), trimmed, kept); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.Trim(t.Context(), collections.AtOffset(2)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(130 * time.Second)
+		if a, b := filesWith(fs, trimmed), filesWith(fs, kept); len(a) > 0 || len(b) == 0 {
+			t.Errorf("the trimmed item is in %v, and the other item in %v", a, b)
+		}
+	})
+}
+
 // A damaged part, entry file and snapshot of a follower are found and repaired although nothing reads them.
 func TestDamageIsFoundInTheBackground(t *testing.T) {
 	tier.Need(t, tier.CI, "it takes more than a second of CPU time")
