@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/mosaik-go/mosaik/groups/internal/backup"
@@ -91,6 +92,36 @@ func infoOf(in *backup.Reader) BackupInfo {
 // highest term and, within that term, the highest index. BackupStore needs no state machine. It writes the commands
 // that follow the stored snapshot as commands, and a group that starts from the backup applies them.
 func BackupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Writer) (Index, error) {
+	return backupStore(ctx, store, group, w, func(*backup.Header, logstore.Log, []snap.PartRef) error { return nil })
+}
+
+// SalvageStore is like [BackupStore], but replaces damaged and missing [Parts] with empty parts instead of failing. It
+// returns a description of each, such as "the items at offsets 410 to 819".
+func SalvageStore(ctx context.Context, store logstore.Store, group id.ID, w io.Writer) (last Index, missing []string, err error) {
+	last, err = backupStore(ctx, store, group, w, func(h *backup.Header, log logstore.Log, refs []snap.PartRef) error {
+		stored := parts.Stored(log.Images())
+		err := h.SkipDamaged(refs, func(ref snap.PartRef) (bool, error) {
+			if stored == nil || ctx.Err() != nil {
+				return false, context.Cause(ctx)
+			}
+			err := parts.CopyStored(io.Discard, stored, ref.Hash)
+			if errors.Is(err, parts.ErrNoCopy) {
+				return true, nil
+			}
+			return false, err
+		})
+		for _, m := range h.Missing {
+			missing = append(missing, m.Describe(h.Name))
+		}
+		return err
+	})
+	return last, missing, err
+}
+
+// partFilter may modify the header and the parts of a backup before they are written.
+type partFilter func(*backup.Header, logstore.Log, []snap.PartRef) error
+
+func backupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Writer, filter partFilter) (Index, error) {
 	op := "groups: back up " + group.Short()
 	var last uint64
 	note, err := host.ReadNote(store, group)
@@ -107,7 +138,7 @@ func BackupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Wr
 		if stored.Self.IsZero() {
 			return errors.New(stored.Why)
 		}
-		last, err = writeStoredBackup(ctx, log, &stored, w)
+		last, err = writeStoredBackup(ctx, log, &stored, w, filter)
 		return err
 	})
 	if err != nil {
@@ -116,7 +147,7 @@ func BackupStore(ctx context.Context, store logstore.Store, group id.ID, w io.Wr
 	return Index(last), nil
 }
 
-func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGroup, w io.Writer) (last uint64, err error) {
+func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGroup, w io.Writer, filter partFilter) (last uint64, err error) {
 	var out *backup.Writer
 	started := func(state io.Reader, refs []snap.PartRef, index core.Index, at clock.Time) (err error) {
 		h := &backup.Header{
@@ -130,6 +161,10 @@ func writeStoredBackup(ctx context.Context, log logstore.Log, stored *StoredGrou
 		}
 		if storedSchema, err := decodeSchema(h.Schema); err == nil {
 			h.Signature = storedSchema.signature
+		}
+		refs = slices.Clone(refs)
+		if err := filter(h, log, refs); err != nil {
+			return err
 		}
 		if out, err = backup.NewWriter(w, h); err != nil || state == nil {
 			return err

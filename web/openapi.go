@@ -25,6 +25,7 @@ type (
 	numberValue     struct{} // a JSON number
 	stringValue     struct{} // a JSON string or plain text
 	eventStreamBody struct{} // server-sent events
+	archiveBody     struct{} // a tar archive
 )
 
 func openAPIRoutes() []*route {
@@ -182,6 +183,8 @@ func (r *route) operation(id, path string, t typedResource, schemas *schema.Set)
 		if t.streaming {
 			contentType = "application/jsonl"
 		}
+	case archiveBody{}:
+		body, contentType = object{"type": "string", "format": "binary"}, archiveType
 	case eventStreamBody{}:
 		body, contentType = object{"type": "string"}, "text/event-stream"
 	default:

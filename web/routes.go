@@ -11,7 +11,7 @@ import (
 
 // routes returns all routes. If several match a request, the first is used.
 func routes() []*route {
-	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(),
+	return indexRoutes(slices.Concat(aboutRoutes(), openAPIRoutes(), statusRoutes(), followRoutes(), backupRoutes(),
 		acceptingItems(slices.Concat(mapRoutes(), setRoutes(), listRoutes(), cellRoutes(), queueRoutes())),
 		jobRoutes(), jobResultRoutes(), scheduleRoutes(), jobAdminRoutes(),
 		lockRoutes(), logRoutes(), sourceRoutes(), functionRoutes(), functionWorkerRoutes(), streamRoutes()))

@@ -77,7 +77,7 @@ func (r *route) checkAccess(scopes scope.Set, pathParams map[string]string) erro
 }
 
 // unscopedResources lists the paths below api/ whose routes need no scope, or check it themselves.
-var unscopedResources = []string{"about", "openapi.json", "follow", "collections", "tokens"}
+var unscopedResources = []string{"about", "openapi.json", "follow", "backup", "collections", "tokens"}
 
 // checkSubscription returns an error if the token may not subscribe to the path with the given unescaped segments.
 func (c *call) checkSubscription(segments []string) error {

@@ -116,6 +116,7 @@ func TestScopes(t *testing.T) {
 	}
 	admin.want(403, "read:map/other", "GET", "api/collections/map/other", "", shop...)
 	admin.want(403, "admin:*", "POST", "api/tokens/revoke", `{"id":"x"}`, bearer(i.issue(time.Hour, "admin:shop-* write:*"))...)
+	admin.want(403, "admin:*", "GET", "api/backup", "", bearer(i.issue(time.Hour, "admin:shop-* write:*"))...)
 	admin.want(404, "does not exist", "DELETE", "api/maps/mosaik.meta?key=revoked/x", "", bearer(i.issue(time.Hour, "admin:*"))...)
 }
 

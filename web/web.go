@@ -33,6 +33,7 @@ type options struct {
 	collections    map[collectionKey][]collections.Option // set by Collection
 	allCollections []collections.Option                   // set by AllCollections
 	runtime        bool                                   // set by RuntimeCollections
+	backups        bool
 	runtimeAccess  []collections.Option
 
 	requireRevocations bool

@@ -76,6 +76,17 @@ groups:
             or merge them if they belong together.
             Manual: groups-operation.md, Two installations meet
 
+      - alert: MosaikBackupOld
+        expr: time() - (max by (network, group, group_id) (mosaik_groups_last_backup_timestamp_seconds) > 0) > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }}: the last backup is more than 26 hours old"
+          description: >-
+            Check the job that makes the backups. `mosaik backup {{ $labels.network }} DIR` makes one now, or reports why
+            it cannot. A group that was never backed up does not cause this alert.
+            Manual: monitoring.md, Alerts
+
       - alert: MosaikTimeDiffers
         expr: abs(mosaik_groups_time_ahead_seconds) > 60
         for: 5m

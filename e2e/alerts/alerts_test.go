@@ -39,7 +39,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	tier.Tool(t, "prometheus")
 	w, start := newTestEnv(t), time.Now()
 	var faults []fault
-	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, damageFaults, conflictFaults, timeFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
+	for _, prepare := range []func(*testEnv) []fault{hostFaults, stateMachineFaults, memberFaults, diskFaults, damageFaults, conflictFaults, timeFaults, backupFaults, callAndStreamFaults, jobFaults, backlogFaults, consumerFaults, quotaFaults, logFaults, addressFaults, restartFaults} {
 		faults = append(faults, prepare(w)...)
 	}
 	s := startPrometheus(t, w.targets)

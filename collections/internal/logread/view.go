@@ -48,6 +48,9 @@ func partReader(ctx context.Context, parts *groups.Parts, timeout time.Duration)
 			return err
 		}
 		defer part.Close()
+		if part.Size() == 0 { // see backup.SkipDamaged
+			return fmt.Errorf("collections: the items in the part that starts at offset %d are lost, because the log was restored from a backup that lacks them", key)
+		}
 		_, damage := part.ReadAt(buf, position)
 		if !errors.Is(damage, groups.ErrPartDamaged) {
 			return damage

@@ -164,6 +164,9 @@ func (t *Table) withImage(hash id.ID, use func(logstore.Image) error) error {
 	return use(im)
 }
 
+// ErrNoCopy reports that the store of a stopped node has no intact copy of a part.
+var ErrNoCopy = errors.New("use the store of another member, or save the rest with --skip-damaged")
+
 // CopyStored writes a part from the store of a stopped node to w.
 func CopyStored(w io.Writer, store logstore.Parts, hash id.ID) error {
 	im, err := store.Open(hash)
@@ -172,7 +175,7 @@ func CopyStored(w io.Writer, store logstore.Parts, hash id.ID) error {
 		_, err = io.CopyBuffer(w, io.NewSectionReader(im, 0, im.Size()), make([]byte, copyBufferSize))
 	}
 	if errors.Is(err, logstore.ErrCorrupt) || errors.Is(err, logstore.ErrNoImage) {
-		return fmt.Errorf("%s; use the store of another member", describe(hash, err))
+		return fmt.Errorf("%s; %w", describe(hash, err), ErrNoCopy)
 	}
 	return err
 }

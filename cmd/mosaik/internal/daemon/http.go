@@ -14,7 +14,7 @@ import (
 func (d *daemon) serveHTTP(ctx context.Context, server *httpserver.Server) error {
 	routes := httpserver.Routes{API: http.NotFoundHandler(), Metrics: d.metrics, Status: http.HandlerFunc(d.serveStatus), Ready: d.checkReady}
 	if !d.cfg.NoAPI {
-		routes.API = web.Handler(d.net, append([]web.Option{web.AllCollections(d.cfg.Access...), web.RuntimeCollections(d.cfg.Access...)}, d.cfg.Web...)...)
+		routes.API = web.Handler(d.net, append([]web.Option{web.AllCollections(d.cfg.Access...), web.RuntimeCollections(d.cfg.Access...), web.Backups()}, d.cfg.Web...)...)
 		d.cfg.Log.Info("serving the page and the API", "url", server.URL())
 	}
 	d.cfg.Log.Info("serving /ready, /metrics and /status", "address", server.Addr())

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/fileutil"
@@ -18,7 +20,8 @@ import (
 )
 
 func storeBackupCommand() *cobra.Command {
-	return &cobra.Command{
+	var skipDamaged bool
+	cmd := &cobra.Command{
 		Use:   "backup DIR GROUP FILE",
 		Short: "Back up a group from the store of a stopped node",
 		Long: `Writes the state of a group in the store of a stopped node to a new file.
@@ -35,18 +38,28 @@ Group.Backup.`,
 					return err
 				}
 				var index groups.Index
+				var missing []string
 				err = CreateFileAtomic(args[2], func(w io.Writer) (err error) {
-					index, err = groups.BackupStore(cmd.Context(), store, selected[0].Group, w)
+					if skipDamaged {
+						index, missing, err = groups.SalvageStore(cmd.Context(), store, selected[0].Group, w)
+					} else {
+						index, err = groups.BackupStore(cmd.Context(), store, selected[0].Group, w)
+					}
 					return err
 				})
 				if err != nil {
 					return err
 				}
 				fmt.Fprintf(cmd.OutOrStdout(), "wrote the state of group %s after %s to %s\n", groupLabel(&selected[0]), humanize.Count(index, "command"), args[2])
+				for _, content := range missing {
+					fmt.Fprintf(cmd.ErrOrStderr(), "warning: the backup lacks %s, because the store has no intact copy\n", content)
+				}
 				return nil
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&skipDamaged, "skip-damaged", false, "if some items are damaged, back up the rest and name the missing items")
+	return cmd
 }
 
 // CreateFileAtomic creates the file path, which must not exist, with the output of write. It writes to a temporary file
@@ -69,11 +82,29 @@ func CreateFileAtomic(path string, write func(io.Writer) error) error {
 	return err
 }
 
+// isManifest reports whether path is the manifest of a backup, and names the command for the whole backup if so. Skipping
+// the manifest keeps scripts working that pass every file of a backup directory.
+func isManifest(cmd *cobra.Command, path, command string) bool {
+	if filepath.Base(path) != backup.ManifestName {
+		return false
+	}
+	r, err := backup.Open(path)
+	if err != nil {
+		return false
+	}
+	r.Close()
+	fmt.Fprintf(cmd.ErrOrStderr(), "skipped %s, which holds no group; \"mosaik %s\" takes the whole directory\n", path, command)
+	return true
+}
+
 func storeCheckCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "check FILE",
 		Short: "Verify a backup file and print its metadata",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if isManifest(cmd, args[0], "verify") {
+				return nil
+			}
 			f, err := os.Open(args[0])
 			if err != nil {
 				return err
@@ -113,6 +144,9 @@ ignores the backup.`,
 				if group, err = id.Parse(targetID); err != nil {
 					return fmt.Errorf("--group: %w", err)
 				}
+			}
+			if isManifest(cmd, args[1], "restore") {
+				return nil
 			}
 			f, err := os.Open(args[1])
 			if err != nil {

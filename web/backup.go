@@ -1,0 +1,92 @@
+package web
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/mosaik-go/mosaik/functions"
+	"github.com/mosaik-go/mosaik/groups/backup"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/scope"
+)
+
+// Backups serves GET api/backup, which responds with the archive of [backup.Write]. The archive holds all groups of the
+// node, including those that the API does not expose. A scoped token needs the scope admin:*.
+func Backups() Option {
+	return func(o *options) error {
+		o.backups = true
+		return nil
+	}
+}
+
+const archiveType = "application/x-tar"
+
+func backupRoutes() []*route {
+	return []*route{
+		{method: "GET", path: "api/backup", summary: "Download a backup of all groups of this node at one point in time, as a tar archive", stream: serveBackup, response: archiveBody{},
+			params: []param{
+				{"skip_damaged", boolParam, "If no intact copy of some items exists, back up the rest and name the missing items in the manifest."},
+				{"exclude", stringsParam, "The name or id of a group or collection to omit. May be repeated."},
+			}},
+	}
+}
+
+// serveBackup aborts the connection if the backup fails after its first byte, so that the client reports an error.
+func serveBackup(w http.ResponseWriter, c *call) error {
+	if err := requireAccessToAll(scopesOf(c.http), scope.Admin); err != nil {
+		return err
+	}
+	if !c.options.backups {
+		return errorf(functions.Unimplemented, `this server does not serve backups; use the address of a "mosaik node", or the option web.Backups`)
+	}
+	out := &archiveWriter{call: c, to: w}
+	if c.http.Method == http.MethodHead {
+		out.start()
+		return nil
+	}
+	opts := []backup.Option{backup.Exclude(queryParam[[]string](c.params, "exclude", nil)...)}
+	if queryParam(c.params, "skip_damaged", false) {
+		opts = append(opts, backup.SkipDamaged())
+	}
+	ctx, cancel := context.WithCancel(c.http.Context())
+	defer cancel()
+	defer context.AfterFunc(c.baseCtx, cancel)()
+	m, err := backup.Write(ctx, c.net, out, opts...)
+	log := node.Of(c.net).Logger
+	switch {
+	case err == nil:
+		for _, warning := range m.Warnings() {
+			log.Warn("served a backup with a warning", "warning", warning)
+		}
+		return nil
+	case !out.started:
+		c.extendWriteDeadline()
+		return errorf(functions.Unavailable, "%v", err)
+	}
+	log.Warn("aborted a backup", "err", err)
+	panic(http.ErrAbortHandler)
+}
+
+// archiveWriter writes the response to a request for a backup.
+type archiveWriter struct {
+	call    *call
+	to      http.ResponseWriter
+	started bool
+}
+
+func (a *archiveWriter) start() {
+	a.started = true
+	a.to.Header().Set("Content-Type", archiveType)
+	a.to.Header().Set("Cache-Control", "no-store")
+	a.to.Header().Set("X-Accel-Buffering", "no")
+}
+
+func (a *archiveWriter) Write(p []byte) (int, error) {
+	if !a.started {
+		a.start()
+	}
+	if err := writeSteadily(a.to, p, a.call.limits.writeTimeout); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
