@@ -33,6 +33,7 @@ func Check(events []Event, final []Entry) []string {
 	c.checkLoops(Consumed)
 	c.checkCursor()
 	c.checkWorkers()
+	c.checkStage()
 	c.checkBounded()
 	return c.violations
 }

@@ -32,6 +32,8 @@ func TestCheckDetectsViolations(t *testing.T) {
 		"workers skip":       {entries: []Entry{{ID: 14}}, want: "never handled"},
 		"cursor steps back":  {events: []Event{{Kind: Consumed, ID: 11, Offset: 1, Reader: 1, Since: 4}}, want: "stepped back"},
 		"two active readers": {events: []Event{{Kind: Committed, Offset: 1}}, want: "committed twice"},
+		"output lost":        {entries: []Entry{{ID: 14, HasOutput: true}}, want: "0 outputs for 1 inputs"},
+		"output doubled":     {entries: []Entry{{ID: 14, HasOutput: true}, {ID: 15, Input: 3}, {ID: 16, Input: 3}}, want: "2 outputs for 1 inputs"},
 		"two winners":        {events: []Event{{Kind: AppendedIf, ID: 23, Offset: 1}}, want: "has two entries"},
 		"full but applied":   {events: []Event{{Kind: Kept, ID: 22, Offset: 2}}, want: "is visible"},
 		"unread removed":     {events: []Event{{Kind: AppendedIf, ID: 23, Offset: 2}}, want: "was not kept"},

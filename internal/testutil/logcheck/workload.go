@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,6 +23,9 @@ type Entry struct {
 	Key string
 	// Sequence is the entry's number in the source that all nodes share, or zero for a plain append.
 	Sequence uint64
+	// HasOutput makes the stage append an entry whose Input is the offset of this entry.
+	HasOutput bool
+	Input     uint64
 	// Padding is derived from ID, so that readers detect damage.
 	Padding []byte
 }
@@ -34,14 +38,15 @@ type Kind string
 
 // The kinds of events.
 const (
-	Appended  Kind = "appended"  // the entry ID was acknowledged at Offset
-	Rejected  Kind = "rejected"  // the append of the entry ID was reported as not applied
-	Sequenced Kind = "sequenced" // an AppendFrom with the sequence number ID was acknowledged
-	Tailed    Kind = "tailed"    // the loop Reader, which started at Since, received the entry ID at Offset
-	Consumed  Kind = "consumed"  // like Tailed, for the cursor
-	Committed Kind = "committed" // the cursor's commit of Offset was acknowledged
-	Handled   Kind = "handled"   // a worker received the entry ID at Offset
-	Failed    Kind = "failed"    // Error must not have happened
+	Appended   Kind = "appended"   // the entry ID was acknowledged at Offset
+	Rejected   Kind = "rejected"   // the append of the entry ID was reported as not applied
+	Sequenced  Kind = "sequenced"  // an AppendFrom with the sequence number ID was acknowledged
+	Tailed     Kind = "tailed"     // the loop Reader, which started at Since, received the entry ID at Offset
+	Consumed   Kind = "consumed"   // like Tailed, for the cursor
+	Committed  Kind = "committed"  // the cursor's commit of Offset was acknowledged
+	Handled    Kind = "handled"    // a worker received the entry ID at Offset
+	Overlapped Kind = "overlapped" // the stage had to split the batch at Offset
+	Failed     Kind = "failed"     // Error must not have happened
 )
 
 // Event is an observation of a workload.
@@ -90,13 +95,14 @@ func (w *Workload) Produce(ctx context.Context) {
 	producers.Wait()
 }
 
-// Consume runs readers, the cursor and workers until ctx is done.
+// Consume runs readers, the cursor, the stage and workers until ctx is done.
 func (w *Workload) Consume(ctx context.Context) {
 	var consumers sync.WaitGroup
 	consumers.Go(func() { repeat(ctx, retryDelay, w.tail) })
 	consumers.Go(func() { repeat(ctx, time.Second, w.replay) })
 	consumers.Go(func() { repeat(ctx, retryDelay, w.followCursor) })
 	consumers.Go(func() { repeat(ctx, retryDelay, w.work) })
+	consumers.Go(func() { repeat(ctx, 10*retryDelay, w.runStage) })
 	consumers.Go(func() { w.consumeBounded(ctx) })
 	consumers.Wait()
 }
@@ -124,7 +130,7 @@ func padding(id uint64, size int) []byte {
 
 func (w *Workload) newEntry() Entry {
 	id := rand.Uint64()
-	return Entry{ID: id, Key: fmt.Sprint(id % 8), Padding: padding(id, w.Padding)}
+	return Entry{ID: id, Key: fmt.Sprint(id % 8), HasOutput: id%5 == 0, Padding: padding(id, w.Padding)}
 }
 
 func (w *Workload) append(ctx context.Context) {
@@ -215,7 +221,7 @@ func caughtUp(ctx context.Context, l *Log) (collections.LogInfo, error) {
 	return info, err
 }
 
-// Final returns all entries without their padding, once the cursor and the workers have processed them. Until then it
+// Final returns all entries without their padding, once the cursors and the workers have processed them. Until then it
 // returns an error.
 func (w *Workload) Final(ctx context.Context) (entries []Entry, err error) {
 	if _, err := caughtUp(ctx, w.Bounded); err != nil {
@@ -224,6 +230,9 @@ func (w *Workload) Final(ctx context.Context) (entries []Entry, err error) {
 	info, err := caughtUp(ctx, w.Log)
 	if err != nil {
 		return nil, err
+	}
+	if !slices.ContainsFunc(info.Cursors, func(c collections.CursorInfo) bool { return c.Name == stageName && c.Lag == 0 }) {
+		return nil, fmt.Errorf("the stage has not caught up: %+v", info)
 	}
 	for item, err := range w.Log.Read(ctx, collections.AtOffset(1), collections.AtOffset(info.Next)) {
 		if err != nil {
