@@ -2,23 +2,19 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/url"
-	"path/filepath"
-	"time"
 
 	natsserver "github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/mosaik-go/mosaik/bench/server"
+	"github.com/mosaik-go/mosaik/bench/natscluster"
 )
 
 const streamName = "BENCH"
 
 type jetStreamStore struct {
-	servers []*natsserver.Server
+	servers natscluster.Cluster
 	conn    *nats.Conn
 	js      jetstream.JetStream
 }
@@ -32,44 +28,18 @@ func openJetStream(ctx context.Context, dir string, syncAlways bool) (store, err
 	return s, err
 }
 
-func (s *jetStreamStore) start(ctx context.Context, dir string, syncAlways bool) error {
-	var ports []int
-	var routes []*url.URL
-	for range replicas {
-		port, err := server.FreePort()
-		if err != nil {
-			return err
-		}
-		ports, routes = append(ports, port), append(routes, &url.URL{Scheme: "nats-route", Host: fmt.Sprint("127.0.0.1:", port)})
-	}
-	for i, port := range ports {
-		member, err := natsserver.NewServer(&natsserver.Options{
-			ServerName: fmt.Sprint("m", i), Host: "127.0.0.1", Port: natsserver.RANDOM_PORT, NoLog: true, NoSigs: true,
-			JetStream: true, StoreDir: filepath.Join(dir, fmt.Sprint(i)), SyncAlways: syncAlways,
-			Cluster: natsserver.ClusterOpts{Name: "bench", Host: "127.0.0.1", Port: port}, Routes: routes,
-		})
-		if err != nil {
-			return err
-		}
-		member.Start()
-		s.servers = append(s.servers, member)
+func (s *jetStreamStore) start(ctx context.Context, dir string, syncAlways bool) (err error) {
+	if s.servers, err = natscluster.Start(dir, replicas, syncAlways); err != nil {
+		return err
 	}
 	if err := s.connect(s.servers[0]); err != nil {
 		return err
 	}
-	return server.Poll(ctx, func() error {
-		try, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		if _, err := s.js.CreateOrUpdateStream(try, jetstream.StreamConfig{Name: streamName, Replicas: replicas}); err != nil {
-			return err
-		}
-		for _, member := range s.servers {
-			if member.JetStreamIsStreamLeader(natsserver.DEFAULT_GLOBAL_ACCOUNT, streamName) {
-				return s.connect(member)
-			}
-		}
-		return errors.New("the stream has no leader")
-	})
+	leader, err := s.servers.CreateStream(ctx, s.js, streamName)
+	if err != nil {
+		return err
+	}
+	return s.connect(leader)
 }
 
 // connect replaces the connection.
@@ -125,8 +95,5 @@ func (s *jetStreamStore) replay(ctx context.Context, n int64, size int) error {
 
 func (s *jetStreamStore) close() {
 	s.conn.Close()
-	for _, member := range s.servers {
-		member.Shutdown()
-		member.WaitForShutdown()
-	}
+	s.servers.Close()
 }

@@ -1,0 +1,1 @@
+../../examples/orderbook/stages.go
