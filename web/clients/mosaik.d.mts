@@ -554,8 +554,8 @@ export class Cursor extends Consumer {
      * Wait for the cursor, call handler with batches of items, and commit each batch, until the signal is aborted.
      *
      * Items are processed at least once; withBatch writes their output exactly once. If handler throws a MosaikError because
-     * of an outage or a full log, the batch is repeated. If the write overlaps an earlier batch or is too large, the batch is
-     * split. Any other exception ends run without a commit.
+     * of an outage, a full log or a full disk, the batch is repeated. If the write overlaps an earlier batch or is too large,
+     * the batch is split. Any other exception ends run without a commit.
      *
      * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
      * items, and a MosaikError for an item without a value; seek beyond them to continue.

@@ -59,7 +59,7 @@ export async function runBatches(claim, from, nextBatch, handler, stop) {
           await handleBatch(batch.slice(batch.length >> 1), signal);
           return;
         }
-        if (!isStageOutage(e) && !e._body.log_full) throw e;
+        if (!isStageOutage(e) && !e._body.log_full && !e._body.disk_full) throw e;
         await sleep(backoff.delay(e.message), signal);
         continue;
       }

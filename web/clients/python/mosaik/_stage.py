@@ -121,7 +121,7 @@ class Stage:
                 if len(batch) > 1 and (e._body.get("batch_overlap") or e.status == 413):
                     await self._process(batch[: len(batch) // 2], interrupted)
                     return await self._process(batch[len(batch) // 2 :], interrupted)
-                if not (is_stage_outage(e) or e._body.get("log_full")):
+                if not (is_stage_outage(e) or e._body.get("log_full") or e._body.get("disk_full")):
                     raise
                 await self._runtime.wait_flag(interrupted, backoff.delay(e))
             else:
