@@ -104,7 +104,7 @@ func TestRunRepeatsAndSplitsBatches(t *testing.T) {
 	withLog(t, func(t *testing.T, c *logCluster) {
 		l := c.add()
 		appendPayments(t, l, 1, 8, 0)
-		failures := []error{groups.ErrOffline, collections.ErrOutcomeUnknown, groups.ErrTooLarge, groups.ErrOverloaded}
+		failures := []error{groups.ErrOffline, collections.ErrOutcomeUnknown, groups.ErrTooLarge, collections.ErrLogFull, collections.ErrDiskFull}
 		checkRun(t, l.Cursor("stage"), 8, func(_ context.Context, batch []paymentItem) (err error) {
 			if uint64(batch[0].Value.N) != batch[0].Offset {
 				t.Error("a repetition has the handler's changes")
