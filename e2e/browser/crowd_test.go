@@ -39,6 +39,7 @@ func newFakeNetwork(n int) *fakeNetwork {
 	for i := range m.nodes {
 		m.join(i, i/3*3, min(i/3*3+3, n))
 	}
+	m.addStorage()
 	return m
 }
 

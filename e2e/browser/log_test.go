@@ -38,6 +38,9 @@ func TestPageShowsLogConsumers(t *testing.T) {
 	page.wait("the lag", `/<b>audit<\/b>\s+cursor\s+2\s+2 items\s+\d+s\s+2 %\s+no reader[^]*Offsets\s+1 to 3[^]*Size limit\s+1\.0 MiB/.test(document.body.innerText)`)
 	appendItems(80)
 	page.wait("the warning", `/has a consumer that is about to lose items[^]*82 items/.test(document.body.innerText)`)
+	check(nil, log.SetRetention(ctx, collections.KeepUnread()))
+	page.shows(`fills the log; no reader[^]*Unread items\s+kept`)
+	check(nil, log.SetRetention(ctx, collections.DiscardUnread()))
 	appendItems(80)
 	page.wait("the loss", `/has a consumer that has lost items[^]*\d+ items lost/.test(document.body.innerText)`)
 	if errs := page.takeErrors(); len(errs) > 0 {

@@ -13,6 +13,7 @@ import { chart, emptyState, facts, link, mark, nodeLink, panel, problemsPanel, t
 import { QueueClient } from "./queue-client.js";
 import { queueView } from "./queue.js";
 import { actionsColumn, addForm, alert, pages } from "./rows.js";
+import { backupAge } from "./storage.js";
 
 export function list(model, filter, refresh) {
 	const rows = filter(model.collections, (g) => g.name);
@@ -79,6 +80,7 @@ export function detail(model, kind, ...rest) {
 					["Replicas", link(`groups/${g.id}`, memberCount(g))],
 					["Leader", g.leader ? nodeLink(model, g.leader) : "none"],
 					["Writes", [chart(`groups/${g.id}`), ` ${rate(g.rate)} / s`]],
+					["Last backup", backupAge(model, g)],
 					["Requires", [g.collection.secret && "a secret", g.collection.tickets && "tickets"].filter(Boolean).join(" and ")],
 				])))),
 	];

@@ -4,6 +4,7 @@ import { h } from "./dom.js";
 import { count, latency, number, rate, short } from "./format.js";
 import { nameOf, viewOf } from "./model.js";
 import { chart, eventsPanel, facts, link, mark, nodeLink, panel, problemsPanel, since, table, title } from "./parts.js";
+import { backupAge } from "./storage.js";
 
 export function levelOf(model, group) {
 	if (group.replaced) {
@@ -55,6 +56,7 @@ export function groupTable(model, groups, refresh) {
 		{ title: "Leader", class: "who", cell: (g) => (g.leader ? nodeLink(model, g.leader) : h("span", { class: "faint" }, g.replaced ? "replaced" : "none")), sort: (g) => model.label(g.leader) },
 		{ title: "Members", class: refresh ? "" : "wide", cell: (g) => pips(model, g), sort: (g) => g.members.length, down: true },
 		{ title: "Lag", class: "num wide", cell: (g) => short(lag(g)), sort: lag, down: true },
+		...(refresh ? [{ title: "Last backup", class: "num wide", cell: (g) => backupAge(model, g), sort: (g) => Date.parse(g.last_backup) || 0 }] : []),
 		{ title: "Commands / s", class: refresh ? "num trend wide" : "num trend", cell: (g) => [chart(`groups/${g.id}`), h("span", null, rate(g.rate))], sort: (g) => g.rate, down: true },
 	], groups.map((g) => ({ ...g, key: g.id + g.history })), refresh);
 }
@@ -95,6 +97,7 @@ function detail(model, g) {
 					["Fault tolerance", g.online && (faultTolerance(g) > 0 ? count(faultTolerance(g), "voter") : "none: losing one more voter loses the quorum")],
 					[g.online ? "Online for" : "Offline for", since(model, g.since)],
 					["Collection", g.collection && link(viewOf(g), `${g.collection.kind} ${g.collection.name}`)],
+					["Last backup", backupAge(model, g)],
 					["Term", number(g.term)],
 					["History", g.history && [h("code", null, g.history), g.lineage.map((a) => h("p", { class: "why" }, `continues ${a.history} after ${count(a.commands, "command")}: ${a.how}${a.lossy ? "; acknowledged commands may be missing" : ""}`))]],
 					["Command type", g.type && !g.collection && h("code", { class: "type" }, g.type)],

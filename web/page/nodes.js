@@ -1,9 +1,10 @@
 // The node views: tiles, a table, and the details of one node.
 
 import { h } from "./dom.js";
-import { count, latency, number, rate, span } from "./format.js";
+import { count, latency, number, rate, size, span } from "./format.js";
 import { nameOf } from "./model.js";
 import { emptyState, eventsPanel, facts, link, mark, nodeLink, panel, problemsPanel, since, table, title } from "./parts.js";
+import { leastFree, storePanels } from "./storage.js";
 
 const maxLabeledTiles = 32; // with more nodes, the tiles are too small for labels
 
@@ -76,6 +77,7 @@ export function nodeList(model, filter, refresh) {
 		{ title: "Leads", class: "num", cell: (n) => number(n.leads.length), sort: (n) => n.leads.length, down: true },
 		{ title: "Groups", class: "num wide", cell: (n) => number(n.groups.length), sort: (n) => n.groups.length, down: true },
 		{ title: "Peers", class: "num wide", cell: (n) => (n.up ? count(n.known ?? 0, "node") : "–"), sort: (n) => n.known ?? 0 },
+		{ title: "Free space", class: "num wide", cell: (n) => (leastFree(n.stores) < Number.MAX_VALUE ? size(leastFree(n.stores)) : "–"), sort: (n) => leastFree(n.stores) },
 		{ title: "Version", class: "wide", cell: (n) => n.version ?? "–", sort: (n) => n.version ?? "" },
 	], rows, refresh);
 }
@@ -125,6 +127,7 @@ export function node(model, id) {
 					["Addresses", n.addrs.length > 0 && h("ul", { class: "plain" }, n.addrs.map((address) => h("li", null, h("code", null, address))))],
 					["ID", h("code", { class: "full" }, n.id)],
 				])),
+				storePanels(model, n.stores),
 				eventsPanel(model, resource))),
 	];
 }

@@ -1,4 +1,4 @@
-// The overview: problems, nodes, groups, queues, streams, functions and recent events.
+// The overview: problems, nodes, groups, storage, queues, streams, functions and recent events.
 
 import { queueTable } from "./collections.js";
 import { h } from "./dom.js";
@@ -7,6 +7,7 @@ import { functionTable } from "./functions.js";
 import { groupTable } from "./groups.js";
 import { mosaic } from "./nodes.js";
 import { emptyState, events, link, linkedPanel, mark, problems } from "./parts.js";
+import { storagePanel } from "./storage.js";
 import { streamTable } from "./streams.js";
 
 const limits = { problems: 5, rows: 12, events: 25 };
@@ -17,7 +18,8 @@ export function overview(model) {
 		h("div", { class: "columns" },
 			h("div", { class: "column" },
 				linkedPanel("Nodes", "nodes", nodeSummary(model), mosaic(model)),
-				model.groups.length > 0 && linkedPanel("Groups", "groups", rest(model.groups), groupTable(model, model.groups.slice(0, limits.rows)))),
+				model.groups.length > 0 && linkedPanel("Groups", "groups", rest(model.groups), groupTable(model, model.groups.slice(0, limits.rows))),
+				storagePanel(model)),
 			model.queues.length + model.streams.length + model.functions.length > 0 && h("div", { class: "column" },
 				model.queues.length > 0 && linkedPanel("Queues", "queues", rest(model.queues), queueTable(model, model.queues.slice(0, limits.rows))),
 				model.streams.length > 0 && linkedPanel("Streams", "streams", rest(model.streams), streamTable(model, model.streams.slice(0, limits.rows))),
