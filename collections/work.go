@@ -6,7 +6,7 @@ import (
 )
 
 // Work claims one job at a time and calls do for it, until ctx is done or Take fails. It returns the error that stopped
-// it. Work does not make the queue managed, so it can share a queue with earlier releases.
+// it. Work does not make the queue managed.
 //
 // Work renews the job's lease until do returns, even after ctx is done. If the lease cannot be renewed in time, or the
 // queue is closed, the context of do is canceled with the cause [ErrLost] before another worker can claim the job. It is
