@@ -36,3 +36,9 @@ func Layout(s logstore.Store) ([]byte, error) { return s.(*store).get(versionKey
 func OpenImage(fs vfs.FS, dir string, group id.ID, index uint64) (logstore.Image, error) {
 	return newImages(&store{fs: fs, dir: dir}, group).Open(index)
 }
+
+// MeasureSpace returns a new measurement of the space of a store.
+func MeasureSpace(s logstore.Store) logstore.Space {
+	s.(*store).space.measure()
+	return s.(*store).Space()
+}
