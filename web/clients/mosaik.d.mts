@@ -43,22 +43,6 @@ export type FollowOptions = {
      */
     signal?: AbortSignal | undefined;
 };
-/**
- * The fields mean the same as for Queue.push and Queue.pushUnique.
- */
-export type JobOptions = {
-    key?: any;
-    priority?: any;
-    delay?: number | undefined;
-    unique?: boolean | undefined;
-    uniqueFor?: number | undefined;
-};
-/**
- * A job for Job.doneAndEnqueue. Its key is random by default.
- */
-export type JobSpec = JobOptions & {
-    value: any;
-};
 export type PoolOptions = {
     /**
      * the number of handlers that run concurrently
@@ -94,6 +78,22 @@ export type Task = {
      * gives back a task that arrived too late to start
      */
     release: () => Promise<void>;
+};
+/**
+ * The fields mean the same as for Queue.push and Queue.pushUnique.
+ */
+export type JobOptions = {
+    key?: any;
+    priority?: any;
+    delay?: number | undefined;
+    unique?: boolean | undefined;
+    uniqueFor?: number | undefined;
+};
+/**
+ * A job for Job.doneAndEnqueue. Its key is random by default.
+ */
+export type JobSpec = JobOptions & {
+    value: any;
 };
 /**
  * signal is aborted when the
@@ -211,11 +211,17 @@ export type Attempt = {
      * the optional parameters that it has
      */
     optional: string[];
+    token: string;
 };
+/**
+ * repeated reports that another
+ * attempt may also have been applied.
+ */
 export type APIResponse = {
     value: any;
     http: HTTPResponse;
     attempt: Attempt;
+    repeated: boolean;
 };
 export type ItemQuery = Record<string, string>;
 /**
@@ -316,6 +322,17 @@ export type CollectionInfo = CollectionConfig & {
     source: string;
     state: string;
 };
+export type Claimed = {
+    grant: any;
+    age: () => number;
+};
+export type Completion = {
+    entry: {
+        id: string;
+        result?: unknown;
+    };
+    separately: () => Promise<void>;
+};
 export type HeldLock = {
     /**
      * a fencing token, greater than all earlier tokens: the protected resource should
@@ -394,12 +411,19 @@ export type Job = {
     }) => Promise<any[]>;
 };
 /**
- * lease (30 s by default) is how long a job
- *   stays hidden from other workers after this process has crashed. timeout limits each attempt.
+ * A function or, with the option processes, the URL or the
+ *   path of a module whose default export is that function.
+ */
+export type JobHandler = ((job: Job) => unknown) | URL | string;
+/**
+ * lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
+ * limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
  */
 export type JobPoolOptions = PoolOptions & {
     lease?: number;
     timeout?: number;
+    processes?: number;
+    maxJobsPerChild?: number;
 };
 /**
  * A managed queue passes trace on to the worker.
@@ -489,16 +513,21 @@ export type HeldCursor = {
 };
 export type ConnectOptions = {
     /**
-     * defaults to the token in the URL and then to $MOSAIK_WEB_TOKEN
+     * a function is called again after a server has rejected
+     * its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
      */
-    token?: string | undefined;
+    token?: string | (() => string | Promise<string>) | undefined;
+    /**
+     * for Node.js: a file with the token, which is read again after a server has rejected it
+     */
+    tokenFile?: string | undefined;
     /**
      * limits each request, including its retries; the default is 30 s
      */
     timeout?: number | undefined;
     /**
      * for Node.js: a PEM file with the certificate authorities to trust instead of the default
-     * ones; defaults to $MOSAIK_WEB_CA_FILE
+     * ones; it is read again after a verification error, and defaults to $MOSAIK_WEB_CA_FILE
      */
     caFile?: string | undefined;
 };
@@ -916,8 +945,12 @@ export class PermanentError extends Error {
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
  *
- * @typedef {PoolOptions & {lease?: number, timeout?: number}} JobPoolOptions lease (30 s by default) is how long a job
- *   stays hidden from other workers after this process has crashed. timeout limits each attempt.
+ * @typedef {((job: Job) => unknown) | URL | string} JobHandler A function or, with the option processes, the URL or the
+ *   path of a module whose default export is that function.
+ *
+ * @typedef {PoolOptions & {lease?: number, timeout?: number, processes?: number, maxJobsPerChild?: number}} JobPoolOptions
+ *   lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
+ *   limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
  *
  * @typedef {{priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
  */
@@ -1034,19 +1067,24 @@ export class Queue extends Collection {
      * according to its policy. The handler can also throw PermanentError or Snooze.
      *
      * A handler cannot be interrupted, so it should pass job.signal on to what it awaits. An exception after the grace
-     * period releases the job without using an attempt.
+     * period releases the job without using an attempt. If a handler is still running 1 to 5 s after its timeout, the pool
+     * logs that and fails the attempt. The handler keeps its worker, but the pool does not wait for it after the grace period.
+     *
+     * In Node.js, the option processes runs the handlers in that many child processes, while this process renews the
+     * leases. A child is killed at the timeout, at the end of the grace period, and when its job is lost. A child that
+     * crashes or exits costs its job one attempt. The pool drains and throws if a child cannot import the handler.
      *
      * The pool waits during outages. It drains and throws if the queue was never found, if it is deleted, or if access is
      * denied.
      *
-     * @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options]
+     * @param {JobHandler} handler @param {JobPoolOptions} [options]
      */
-    runPool(handler: (job: Job) => unknown, options?: JobPoolOptions): Promise<void>;
+    runPool(handler: JobHandler, options?: JobPoolOptions): Promise<void>;
     /**
      * This is runPool with an unlimited grace period by default, so aborting the signal does not affect a running job.
-     * @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options]
+     * @param {JobHandler} handler @param {JobPoolOptions} [options]
      */
-    work(handler: (job: Job) => unknown, options?: JobPoolOptions): Promise<void>;
+    work(handler: JobHandler, options?: JobPoolOptions): Promise<void>;
 }
 /** Throw this from a job's handler to postpone the job. The attempt does not count. */
 export class Snooze extends Error {
@@ -1107,8 +1145,8 @@ export function withBatch<T extends {
 export class Workers extends Consumer {
     /** @param {Transport} transport @param {string} parent @param {string} name @param {Record<string, any>} query */
     constructor(transport: Transport, parent: string, name: string, query: Record<string, any>);
-    /** Process the items. See Queue.runPool. @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options] */
-    runPool(handler: (job: Job) => unknown, options?: JobPoolOptions): Promise<void>;
+    /** Process the items. See Queue.runPool. @param {JobHandler} handler @param {JobPoolOptions} [options] */
+    runPool(handler: JobHandler, options?: JobPoolOptions): Promise<void>;
     /** Yield the dead letters, with offset, value, attempts, last_error and failed_at. @returns {AsyncGenerator<any, void, void>} */
     failed(): AsyncGenerator<any, void, void>;
     /** Make a dead letter ready, and return whether it existed. @param {number} offset */
@@ -1204,10 +1242,12 @@ declare class Transport {
 }
 /**
  * @typedef {object} ConnectOptions
- * @property {string} [token] defaults to the token in the URL and then to $MOSAIK_WEB_TOKEN
+ * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
+ *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
+ * @property {string} [tokenFile] for Node.js: a file with the token, which is read again after a server has rejected it
  * @property {number} [timeout] limits each request, including its retries; the default is 30 s
  * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
- *   ones; defaults to $MOSAIK_WEB_CA_FILE
+ *   ones; it is read again after a verification error, and defaults to $MOSAIK_WEB_CA_FILE
  *
  * @typedef {object} Server One URL of the API.
  * @property {string} url the API's root, without the token
@@ -1217,8 +1257,8 @@ declare class Transport {
 /** The configuration and the shared state of all requests. */
 declare class Cluster {
     /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
-    constructor(address: string | string[] | undefined, { token, timeout, caFile }: ConnectOptions);
-    token: string;
+    constructor(address: string | string[] | undefined, { token, tokenFile, timeout, caFile }: ConnectOptions);
+    token: Token;
     timeout: number;
     /** @type {Server[]} */
     servers: Server[];
@@ -1236,6 +1276,20 @@ declare class Cluster {
     recordLatency(time: number): void;
     /** @returns {Promise<HTTPClient>} */
     client(): Promise<HTTPClient>;
+    /** Read the CA file again, and return the client for the next attempt. It changes only with a valid file. */
+    reloadCA(): Promise<HTTPClient>;
+    #private;
+}
+/** The bearer token. One from a function or a file is read again after a server has rejected it. */
+declare class Token {
+    /** @param {string | (() => string | Promise<string>)} token @param {string} file @param {string} inURL */
+    constructor(token: string | (() => string | Promise<string>), file: string, inURL: string);
+    value: string;
+    accepted: boolean;
+    /** Record that a server has rejected a value, and return whether the token can change. @param {string} value */
+    reject(value: string): boolean;
+    /** Start to read the token if it is unknown or was rejected. Only a failure of the first read is thrown. */
+    refresh(): Promise<void> | undefined;
     #private;
 }
 /** The collections that a client has found. If such a collection disappears without a deletion, its nodes are down. */

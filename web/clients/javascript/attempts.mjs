@@ -50,8 +50,10 @@ const replicatedWindow = 300_000; // the same for a collection, which keeps a ke
  * @property {number} started
  * @property {string} pin the Mosaik-Server header
  * @property {string[]} optional the optional parameters that it has
+ * @property {string} token
  *
- * @typedef {{value: any, http: HTTPResponse, attempt: Attempt}} APIResponse
+ * @typedef {{value: any, http: HTTPResponse, attempt: Attempt, repeated: boolean}} APIResponse repeated reports that another
+ *   attempt may also have been applied.
  */
 
 /** The server cannot replicate the idempotency key, and no attempt was applied. */
@@ -82,6 +84,11 @@ export class Attempts {
   #uncertain = false; // an attempt without a response may have been applied
   #final = false; // no further attempt can change the error
   #mustPin = false;
+  #reauthenticated = false;
+  /** @type {HTTPClient | undefined} */
+  #client;
+  /** @type {{error: unknown} | undefined} the token could not be read */
+  #tokenFailure;
   #wake = () => {};
   /** @type {Attempt[]} */
   #inFlight = [];
@@ -114,7 +121,7 @@ export class Attempts {
   /** @returns {Promise<APIResponse>} */
   async run() {
     const { signal, linger = 0, key } = this.#request;
-    const client = await this.#cluster.client();
+    this.#client = await this.#cluster.client();
     if (this.#pinned) this.#key = await randomKey();
     else if (this.#delivery === "replicated") this.#key = key ?? (await randomKey());
     const forget = onAbort(signal, () => this.#wake());
@@ -122,13 +129,15 @@ export class Attempts {
       for (;;) {
         if (this.#outcome instanceof MosaikError) throw this.#outcome;
         if (this.#outcome) return this.#outcome;
+        if (this.#tokenFailure) throw this.#tokenFailure.error;
         const now = performance.now();
         const stopAt = signal?.aborted ? this.#started + linger : Infinity;
         if (now >= stopAt || (signal?.aborted && this.#inFlight.length === 0)) throw signal?.reason;
-        const nextAt = this.#final || this.#nextAt > this.#retryUntil ? Infinity : this.#nextAt;
-        if (now >= nextAt) {
+        const due = this.#final || this.#nextAt > this.#retryUntil ? Infinity : this.#nextAt;
+        const nextAt = now >= due && this.#awaitsToken() ? this.#deadline : due;
+        if (now >= nextAt && nextAt === due) {
           if (this.#mayHaveLostKey()) this.#final = true;
-          else this.#start(client);
+          else this.#start(this.#client);
           continue;
         }
         const until = Math.min(this.#deadline, this.#silenceLimit());
@@ -144,6 +153,13 @@ export class Attempts {
     }
   }
 
+  /** Report whether the token is being read, and wake the request afterwards. */
+  #awaitsToken() {
+    const reading = this.#cluster.token.refresh();
+    reading?.catch((error) => (this.#tokenFailure = { error })).then(() => this.#wake());
+    return reading !== undefined;
+  }
+
   /** @param {HTTPClient} client */
   #start(client) {
     const { servers } = this.#cluster;
@@ -157,7 +173,14 @@ export class Attempts {
     this.#nextAt = started + this.#allowedSilence(server);
     const headers = this.#headers();
     const pin = headers["Mosaik-Server"] ?? "";
-    const attempt = { server, controller: new AbortController(), started, pin, optional: Object.keys(this.#optional) };
+    const attempt = {
+      server,
+      controller: new AbortController(),
+      started,
+      pin,
+      optional: Object.keys(this.#optional),
+      token: this.#cluster.token.value,
+    };
     this.#inFlight.push(attempt);
     this.#exchange(client, attempt, headers).finally(() => this.#wake());
   }
@@ -177,7 +200,7 @@ export class Attempts {
 
   #headers() {
     const headers = { ...this.#request.headers };
-    if (this.#cluster.token) headers.Authorization = "Bearer " + this.#cluster.token;
+    if (this.#cluster.token.value) headers.Authorization = "Bearer " + this.#cluster.token.value;
     if (this.#heartbeat) headers["Mosaik-Heartbeat"] = durationText(heartbeatInterval);
     if (this.#body !== undefined) {
       headers["Content-Type"] = "application/json";
@@ -222,9 +245,11 @@ export class Attempts {
       http = await client(url, { method, headers, body: this.#body, signal: controller.signal });
       result = stream && http.status === 200 ? { status: 200 } : parseResponse(http, await this.#read(attempt, http));
     } catch (e) {
+      if (isUntrusted(e)) this.#client = await this.#cluster.reloadCA();
       if (!this.#inFlight.includes(attempt)) return;
       this.#abandon(attempt, !neverSent(e));
-      if (isUntrusted(e) && this.#untrusted.add(server).size === this.#cluster.servers.length) this.#final = true;
+      const untrusted = isUntrusted(e) && this.#client === client;
+      if (untrusted && this.#untrusted.add(server).size === this.#cluster.servers.length) this.#final = true;
       return this.#retry(noResponse(server, e));
     }
     if (this.#outcome || !this.#inFlight.includes(attempt)) return;
@@ -235,9 +260,10 @@ export class Attempts {
       return this.#failed(attempt, responder, this.#responseError(result), result.replicated);
     }
     this.#cluster.reached.add(this.#request);
+    this.#cluster.token.accepted = true;
     this.#prefer(server);
     if (!wait) this.#cluster.recordLatency(performance.now() - attempt.started);
-    this.#outcome = { value: result.body, http, attempt };
+    this.#outcome = { value: result.body, http, attempt, repeated: this.#mayBeApplied() };
   }
 
   /**
@@ -273,7 +299,7 @@ export class Attempts {
    * @param {Attempt} attempt @param {string} responder @param {MosaikError} error
    * @param {boolean} [recorded] the error is the recorded outcome of the idempotency key
    */
-  #failed({ server, pin, optional }, responder, error, recorded) {
+  #failed({ server, pin, optional, token }, responder, error, recorded) {
     if (pin && error.status === 409 && error.effect === "unknown" && responder && responder !== pin) {
       return this.#misdirected(server, responder, error);
     }
@@ -284,6 +310,13 @@ export class Attempts {
       return;
     }
     if (error.effect === "unknown") this.#responseLost();
+    if (error.status === 401 && this.#cluster.token.reject(token)) {
+      error._body.renewable = this.#cluster.token.accepted; // The next token may not have been issued yet.
+      if (error.effect === "none" && !this.#reauthenticated) {
+        [this.#reauthenticated, this.#error, this.#nextAt] = [true, error, performance.now()];
+        return;
+      }
+    }
     // The server that a request is pinned to would only replay its error, but a proxy's error does not come from it.
     const repeatable = !this.#pinned || !error._body.code || (error.effect === "none" && error.status !== 504);
     if (isTemporary(error) && error.effect !== "applied" && repeatable) return this.#retry(error);

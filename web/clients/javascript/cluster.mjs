@@ -1,7 +1,8 @@
 // The servers of a client, and what the client has learned about them.
 
+import { Token } from "./credentials.mjs";
 import { invalid } from "./errors.mjs";
-import { environment, fetchClient, privateCAClient } from "./platform.mjs";
+import { environment, fetchClient, importBuiltin, privateCAClient } from "./platform.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { HTTPClient } from "./platform.mjs" */
 
@@ -12,10 +13,12 @@ const collectionPrefix = /^(?:maps|sets|lists|cells|onces|queues|locks|keyedlock
 
 /**
  * @typedef {object} ConnectOptions
- * @property {string} [token] defaults to the token in the URL and then to $MOSAIK_WEB_TOKEN
+ * @property {string | (() => string | Promise<string>)} [token] a function is called again after a server has rejected
+ *   its token; defaults to the token in the URL, then to the file $MOSAIK_WEB_TOKEN_FILE, and then to $MOSAIK_WEB_TOKEN
+ * @property {string} [tokenFile] for Node.js: a file with the token, which is read again after a server has rejected it
  * @property {number} [timeout] limits each request, including its retries; the default is 30 s
  * @property {string} [caFile] for Node.js: a PEM file with the certificate authorities to trust instead of the default
- *   ones; defaults to $MOSAIK_WEB_CA_FILE
+ *   ones; it is read again after a verification error, and defaults to $MOSAIK_WEB_CA_FILE
  *
  * @typedef {object} Server One URL of the API.
  * @property {string} url the API's root, without the token
@@ -29,14 +32,15 @@ export class Cluster {
   #caFile;
   /** @type {Promise<HTTPClient> | undefined} */
   #client;
+  /** @type {{text: string, client: HTTPClient} | undefined} */
+  #ca;
 
   /** @param {string | string[] | undefined} address @param {ConnectOptions} options */
-  constructor(address, { token = "", timeout = 30_000, caFile = environment("MOSAIK_WEB_CA_FILE") }) {
+  constructor(address, { token = "", tokenFile = "", timeout = 30_000, caFile = environment("MOSAIK_WEB_CA_FILE") }) {
     const origin = /^https?:/.test(import.meta.url) ? new URL(".", import.meta.url).href : "";
     const choices = [address ?? "", origin, environment("MOSAIK_WEB_URL"), "http://127.0.0.1:7070"].map(splitURLs);
     const urls = choices.find((choice) => choice.length > 0) ?? [];
-    const tokens = [token, ...urls.map((url) => url.searchParams.get("token")), environment("MOSAIK_WEB_TOKEN")];
-    this.token = (tokens.find(Boolean) ?? "").trim();
+    this.token = new Token(token, tokenFile, urls.map((url) => url.searchParams.get("token")).find(Boolean) ?? "");
     this.timeout = timeout;
     this.#caFile = urls.some((url) => url.protocol === "https:") ? caFile : "";
     /** @type {Server[]} */
@@ -67,10 +71,28 @@ export class Cluster {
   /** @returns {Promise<HTTPClient>} */
   async client() {
     if (!this.#caFile) return fetchClient;
-    return (this.#client ??= privateCAClient(this.#caFile).catch((e) => {
+    return (this.#client ??= this.#loadCA().catch((e) => {
       this.#client = undefined;
       throw invalid("caFile", `cannot load the CA certificates in ${this.#caFile}: ${e.message}`);
     }));
+  }
+
+  /** Read the CA file again, and return the client for the next attempt. It changes only with a valid file. */
+  async reloadCA() {
+    try {
+      if (this.#caFile) await this.#loadCA();
+    } catch (e) {
+      console.warn(`cannot load the CA certificates in ${this.#caFile}: ${/** @type {Error} */ (e).message}`);
+    }
+    return this.client();
+  }
+
+  async #loadCA() {
+    const ca = await (await importBuiltin("fs/promises")).readFile(this.#caFile, "utf8");
+    if (this.#ca && ca === this.#ca.text) return this.#ca.client;
+    const client = await privateCAClient(ca);
+    [this.#ca, this.#client] = [{ text: ca, client }, Promise.resolve(client)];
+    return client;
   }
 }
 

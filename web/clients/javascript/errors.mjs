@@ -78,7 +78,8 @@ export const invalid = (field, message) => new MosaikError(0, { code: "invalid_a
  * @param {unknown} e
  */
 export const isTemporary = (e) =>
-  e instanceof MosaikError && ([429, 499, 502, 503, 504].includes(e.status) || e.code === "unavailable");
+  e instanceof MosaikError &&
+  ([429, 499, 502, 503, 504].includes(e.status) || e.code === "unavailable" || e._body.renewable === true);
 
 /** Report whether the collection exists but the element does not. @param {unknown} e */
 export const isMissing = (e) => e instanceof MosaikError && e.status === 404 && e.field !== "";

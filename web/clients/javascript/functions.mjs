@@ -3,7 +3,7 @@
 import { encoded, quoted } from "./encoding.mjs";
 import { errorMessage, isMissing, isTemporary, MosaikError } from "./errors.mjs";
 import { Claim } from "./leases.mjs";
-import { runWorkers } from "./pool.mjs";
+import { maxPolls, runWorkers, Semaphore } from "./pool.mjs";
 import { Backoff, sleep, stopwatch } from "./timing.mjs";
 import { maxWait } from "./transport.mjs";
 /** @import { PoolOptions, Task } from "./pool.mjs" */
@@ -22,10 +22,11 @@ import { maxWait } from "./transport.mjs";
  */
 export function serveFunction(transport, name, run, options) {
   const path = "functions/" + quoted(name);
+  const polls = new Semaphore(maxPolls);
 
   /** @param {AbortSignal} draining @returns {Promise<Task | undefined>} */
   const take = async (draining) => {
-    const grant = await pollCall(transport, path, draining);
+    const grant = await polls.run(() => pollCall(transport, path, draining));
     if (!grant) return undefined;
     // The lease only detects dead workers, and a call never moves to another one, so it can count from the response.
     const claim = new Claim(transport, path + "/calls", grant, stopwatch(), true);

@@ -2,19 +2,18 @@
 
 import { Collection } from "./collections.mjs";
 import { parsePolicy, policyBody } from "./config.mjs";
-import { durationText, encoded, plainText, quoted } from "./encoding.mjs";
-import { errorMessage, hasCode, isTemporary, JobFailedError, MosaikError, PermanentError, Snooze } from "./errors.mjs";
+import { durationText, plainText, quoted } from "./encoding.mjs";
+import { isTemporary, JobFailedError, MosaikError } from "./errors.mjs";
+import { runJobs } from "./jobpool.mjs";
 import { jobBody } from "./jobspec.mjs";
-import { Claim } from "./leases.mjs";
-import { runWorkers } from "./pool.mjs";
-import { randomKey } from "./platform.mjs";
+import { delayParameter } from "./settle.mjs";
 import { sleep } from "./timing.mjs";
-import { maxWait, withdrawTimeout } from "./transport.mjs";
+import { maxWait } from "./transport.mjs";
 /** @import { ReadOptions } from "./collections.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
 /** @import { JobOptions, JobSpec } from "./jobspec.mjs" */
-/** @import { PoolOptions, Task } from "./pool.mjs" */
-/** @import { ItemQuery, Transport } from "./transport.mjs" */
+/** @import { PoolOptions } from "./pool.mjs" */
+/** @import { ItemQuery } from "./transport.mjs" */
 
 /**
  * @typedef {{traceparent?: string, tracestate?: string, baggage?: string}} Trace The W3C headers of a trace context.
@@ -38,8 +37,12 @@ import { maxWait, withdrawTimeout } from "./transport.mjs";
  *   the next jobs to the same queue in one atomic write, and returns their keys. If the server rejects the write, for
  *   example because the queue is full, that error is a failed attempt. The handler's return value is then ignored.
  *
- * @typedef {PoolOptions & {lease?: number, timeout?: number}} JobPoolOptions lease (30 s by default) is how long a job
- *   stays hidden from other workers after this process has crashed. timeout limits each attempt.
+ * @typedef {((job: Job) => unknown) | URL | string} JobHandler A function or, with the option processes, the URL or the
+ *   path of a module whose default export is that function.
+ *
+ * @typedef {PoolOptions & {lease?: number, timeout?: number, processes?: number, maxJobsPerChild?: number}} JobPoolOptions
+ *   lease (30 s by default) is how long a job stays hidden from other workers after this process has crashed. timeout
+ *   limits each attempt. processes replaces workers, and a child is replaced after maxJobsPerChild jobs.
  *
  * @typedef {{priority?: any, delay?: number, trace?: Trace}} PushOptions A managed queue passes trace on to the worker.
  */
@@ -242,12 +245,17 @@ export class Queue extends Collection {
    * according to its policy. The handler can also throw PermanentError or Snooze.
    *
    * A handler cannot be interrupted, so it should pass job.signal on to what it awaits. An exception after the grace
-   * period releases the job without using an attempt.
+   * period releases the job without using an attempt. If a handler is still running 1 to 5 s after its timeout, the pool
+   * logs that and fails the attempt. The handler keeps its worker, but the pool does not wait for it after the grace period.
+   *
+   * In Node.js, the option processes runs the handlers in that many child processes, while this process renews the
+   * leases. A child is killed at the timeout, at the end of the grace period, and when its job is lost. A child that
+   * crashes or exits costs its job one attempt. The pool drains and throws if a child cannot import the handler.
    *
    * The pool waits during outages. It drains and throws if the queue was never found, if it is deleted, or if access is
    * denied.
    *
-   * @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options]
+   * @param {JobHandler} handler @param {JobPoolOptions} [options]
    */
   runPool(handler, options = {}) {
     return runJobs(this._transport, this._path, {}, handler, options);
@@ -255,7 +263,7 @@ export class Queue extends Collection {
 
   /**
    * This is runPool with an unlimited grace period by default, so aborting the signal does not affect a running job.
-   * @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options]
+   * @param {JobHandler} handler @param {JobPoolOptions} [options]
    */
   work(handler, options) {
     return this.runPool(handler, { gracePeriod: Infinity, ...options });
@@ -274,145 +282,8 @@ function pushRequest(body, { priority = 0, delay = 0, trace }, query) {
 /** @param {string} name */
 const schedulePath = (name) => "/jobs/schedules/" + quoted(name);
 
-/** A negative delay is due now. @param {number} delay */
-const delayParameter = (delay) => (delay < 0 ? 0 : delay);
-
 /** @param {Trace} [trace] */
 export function traceHeaders(trace = {}) {
   const names = ["traceparent", "tracestate", "baggage"];
   return Object.fromEntries(Object.entries(trace).filter(([name, value]) => value && names.includes(name)));
-}
-
-/**
- * Run a pool for the jobs below a path that has the routes "take" and "jobs/ID".
- * @param {Transport} transport @param {string} path @param {Record<string, any>} query of each take
- * @param {(job: Job) => unknown} handler @param {JobPoolOptions} options
- */
-export function runJobs(transport, path, query, handler, { lease = 30_000, timeout, ...options }) {
-  const release = (/** @type {{id: string}} */ { id }) =>
-    transport.ask({ method: "POST", path: `${path}/jobs/${id}/snooze`, timeout: withdrawTimeout });
-
-  /** @param {AbortSignal} draining @returns {Promise<Task | undefined>} */
-  const take = async (draining) => {
-    const taken = await transport.claim(path + "/take", { ...query, lease }, Infinity, release, draining).catch((e) => {
-      if (!(e instanceof MosaikError) || e.status !== 410) throw e;
-      console.warn(`${path}: ${e.message}`); // A log has removed items before any worker took them.
-    });
-    if (!taken) return undefined;
-    const { age } = taken;
-    const grant = { key: taken.grant.offset, enqueued: taken.grant.time, ...taken.grant }; // the fields of a log item
-    const claim = new Claim(transport, path + "/jobs", grant, age);
-    try {
-      await claim.confirm();
-    } catch (e) {
-      console.warn(`skipping job ${plainText(grant.key)}: ${/** @type {Error} */ (e).message}`);
-      return undefined;
-    }
-    return {
-      lost: claim.signal,
-      timeout: timeout || Infinity,
-      process: (signal, stopped) => processJob(claim, grant, handler, signal, stopped),
-      release: () => failJob(claim, new Snooze(0)).catch(() => {}), // Otherwise the lease expires.
-    };
-  };
-  return runWorkers(take, options);
-}
-
-/**
- * @param {Claim} claim @param {any} grant @param {(job: Job) => unknown} handler @param {AbortSignal} signal
- * @param {AbortSignal} stopped
- */
-async function processJob(claim, grant, handler, signal, stopped) {
-  const { key, value, priority, attempt, enqueued = "", last_error: lastError = "", trace = {} } = grant;
-  /** @type {Job["exactlyOnce"]} */
-  const exactlyOnce = (target, step) => {
-    if (grant.identity) return target._forItem({ item: grant.identity, step });
-    const message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded";
-    throw new MosaikError(0, { code: "failed_precondition", message });
-  };
-  let settled = false;
-  /** @type {Job["doneAndEnqueue"]} */
-  const doneAndEnqueue = async (next, { result } = {}) => {
-    const body = await completionBody(grant, next, result);
-    settled = true;
-    await completeJob(claim, body);
-    return body.next.map((job) => job.key);
-  };
-  // The methods are not enumerable, so that a job can be copied and compared as data.
-  const job = { key, value, priority, attempt, enqueued, lastError, trace, signal, exactlyOnce, doneAndEnqueue };
-  Object.defineProperties(job, { exactlyOnce: { enumerable: false }, doneAndEnqueue: { enumerable: false } });
-  /** @type {() => Promise<unknown>} */
-  let settle;
-  claim.startRenewing();
-  try {
-    if (grant.error) throw new PermanentError(grant.error); // The server cannot render the item as JSON.
-    const result = await handler(job);
-    settle = () => succeedJob(claim, grant, result);
-  } catch (error) {
-    const interrupted = stopped.aborted && !(error instanceof Snooze || error instanceof PermanentError);
-    if (!interrupted && !(error instanceof Snooze)) console.warn(`the job ${plainText(key)} failed:`, error);
-    settle = () => failJob(claim, interrupted ? new Snooze(0) : error);
-  }
-  if (settled) return;
-  await claim.stopRenewing();
-  await settle().catch((e) => console.warn(`the job ${plainText(key)} may run again: ${e.message}`));
-}
-
-/**
- * Return the body for completeJob. Throw if JSON cannot represent it.
- * @param {any} grant @param {JobSpec[]} next @param {any} result
- */
-async function completionBody(grant, next, result) {
-  const jobs = await Promise.all(next.map(async (job) => jobBody({ ...job, key: job.key ?? (await randomKey()) })));
-  const body = { next: jobs, result: grant.keeps_result ? result : undefined };
-  encoded(body);
-  return body;
-}
-
-/**
- * Complete a job with a result and the next jobs. If the server rejects that, report a failed attempt and throw.
- * @param {Claim} claim @param {unknown} body
- */
-async function completeJob(claim, body) {
-  await claim.stopRenewing();
-  try {
-    await claim.ask("complete", { body });
-  } catch (e) {
-    if (e instanceof MosaikError && e.effect === "none" && !hasCode(e, "aborted", "unavailable"))
-      await failJob(claim, e.status === 413 ? new PermanentError(e.message) : e).catch(() => {}); // or the lease expires
-    throw e;
-  }
-}
-
-/**
- * Complete a job with what its handler has returned. A result that cannot be kept makes it a dead letter.
- * @param {Claim} claim @param {any} grant @param {unknown} result
- */
-async function succeedJob(claim, grant, result) {
-  if (result === undefined || !grant.keeps_result) return claim.ask("done");
-  return completionBody(grant, [], result).then(
-    (body) =>
-      completeJob(claim, body).catch((e) => {
-        if (e.status !== 413) throw e;
-      }),
-    (e) => failJob(claim, new PermanentError(`cannot encode the job's result: ${e.message}`)),
-  );
-}
-
-/**
- * Report what a handler has thrown. If that is not supported, release the job instead.
- * @param {Claim} claim @param {unknown} error
- */
-async function failJob(claim, error) {
-  const query = error instanceof Snooze ? { delay: delayParameter(error.delay) } : {};
-  const permanent = error instanceof PermanentError;
-  try {
-    if (error instanceof Snooze) await claim.ask("snooze", { query });
-    else
-      await claim.ask("fail", { query: { permanent }, optional: { backoff: !permanent }, body: errorMessage(error) });
-  } catch (e) {
-    if (!hasCode(e, "not_found", "failed_precondition")) throw e;
-    if (permanent) console.warn(`the job cannot become a dead letter and will be released: ${e}`);
-    await claim.ask("return", { query });
-  }
 }

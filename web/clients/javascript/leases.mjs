@@ -7,6 +7,7 @@ import { withdrawTimeout } from "./transport.mjs";
 /** @import { Transport } from "./transport.mjs" */
 
 const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as lost; the rest gives the program time to stop
+const renewalStopped = new Error("the lease is no longer renewed"); // shared, because the default reason is expensive
 
 /**
  * @typedef {object} HeldLock
@@ -36,6 +37,8 @@ export class Claim {
   #stopped = new AbortController();
   /** @type {Promise<unknown> | undefined} */
   #running;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #starting;
 
   /**
    * @param {Transport} transport @param {string} path the parent of the grant's ID
@@ -104,11 +107,14 @@ export class Claim {
   }
 
   startRenewing() {
-    this.#running = Promise.all([this.#watch(), this.#renewLoop()]);
+    // Most jobs end before anything is due, and then cost only this timer.
+    const start = () => (this.#running = Promise.all([this.#watch(), this.#renewLoop()]));
+    this.#starting = setTimeout(start, Math.max(Math.min(this.duration / 3 - this.#age(), 100), 0));
   }
 
   async stopRenewing() {
-    this.#stopped.abort();
+    clearTimeout(this.#starting);
+    this.#stopped.abort(renewalStopped);
     await this.#running;
   }
 

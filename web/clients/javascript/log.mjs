@@ -4,14 +4,15 @@ import { parsePolicy, policyBody } from "./config.mjs";
 import { identifier, quoted, wholeMilliseconds } from "./encoding.mjs";
 import { invalid, isConflict, LogFullError, MosaikError, TrimmedError } from "./errors.mjs";
 import { resumableEvents } from "./events.mjs";
-import { runJobs, traceHeaders } from "./jobs.mjs";
+import { runJobs } from "./jobpool.mjs";
+import { traceHeaders } from "./jobs.mjs";
 import { withLease } from "./leases.mjs";
 import { isStageOutage, runBatches } from "./stage.mjs";
 import { Backoff, sleep } from "./timing.mjs";
 import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { JobPolicy } from "./config.mjs" */
-/** @import { Job, JobPoolOptions, Trace } from "./jobs.mjs" */
+/** @import { JobHandler, JobPoolOptions, Trace } from "./jobs.mjs" */
 /** @import { Claim, LockOptions } from "./leases.mjs" */
 /** @import { BatchHandler, StageOptions } from "./stage.mjs" */
 /** @import { ItemQuery, Transport } from "./transport.mjs" */
@@ -395,7 +396,7 @@ export class Workers extends Consumer {
     await this._ask("POST", "/seek", { query: { ...this.#query, start: undefined, to: positionText(to) } });
   }
 
-  /** Process the items. See Queue.runPool. @param {(job: Job) => unknown} handler @param {JobPoolOptions} [options] */
+  /** Process the items. See Queue.runPool. @param {JobHandler} handler @param {JobPoolOptions} [options] */
   runPool(handler, options = {}) {
     return runJobs(this._transport, this._path, this.#query, handler, options);
   }

@@ -21,7 +21,7 @@ const maxRedirects = 20; // as in fetch
 export const environment = (name) => /** @type {any} */ (globalThis).process?.env?.[name] ?? "";
 
 /** Import a module of Node.js in a way that bundlers do not resolve. @param {string} name @returns {Promise<any>} */
-const importBuiltin = (name) => import(/* webpackIgnore: true */ /* @vite-ignore */ "node:" + name);
+export const importBuiltin = (name) => import(/* webpackIgnore: true */ /* @vite-ignore */ "node:" + name);
 
 /** Return a new idempotency key. crypto.randomUUID is missing on pages that were not loaded over TLS. */
 export async function randomKey() {
@@ -62,11 +62,10 @@ export async function fetchClient(url, request) {
 
 /**
  * Return a client for Node.js that trusts only the certificate authorities in a PEM file, which fetch cannot do.
- * @param {string} caFile @returns {Promise<HTTPClient>}
+ * @param {string} ca the contents of the file @returns {Promise<HTTPClient>}
  */
-export async function privateCAClient(caFile) {
-  const [https, fs] = await Promise.all([importBuiltin("https"), importBuiltin("fs/promises")]);
-  const ca = await fs.readFile(caFile, "utf8");
+export async function privateCAClient(ca) {
+  const https = await importBuiltin("https");
   if (!ca.includes("-----BEGIN ")) throw new Error("the file has no certificate in PEM format");
   const agent = new https.Agent({ ca, keepAlive: true });
   return (url, { body, ...options }) => {

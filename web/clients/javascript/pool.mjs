@@ -3,7 +3,7 @@
 import { invalid, MosaikError } from "./errors.mjs";
 import { onAbort, watchdog } from "./timing.mjs";
 
-const maxPolls = 4; // idle workers that wait at the server; the others wait for their turn in this process
+export const maxPolls = 4; // idle workers that wait at the server; the others wait for their turn in this process
 const maxWorkers = 1 << 16;
 
 /**
@@ -28,12 +28,9 @@ const maxWorkers = 1 << 16;
  * @param {(draining: AbortSignal) => Promise<Task | undefined>} take @param {PoolOptions} options
  */
 export async function runWorkers(take, { workers = 1, gracePeriod = 25_000, signal }) {
-  if (!Number.isInteger(workers) || workers < 1 || workers > maxWorkers) {
-    throw invalid("workers", `workers must be between 1 and ${maxWorkers}, not ${workers}`);
-  }
+  checkCount("workers", workers);
   const draining = new AbortController();
   const stopped = new AbortController();
-  const polls = new Semaphore(maxPolls);
   /** @type {Set<AbortController>} */
   const handlers = new Set();
   /** @type {unknown[]} */
@@ -59,7 +56,7 @@ export async function runWorkers(take, { workers = 1, gracePeriod = 25_000, sign
   const work = async () => {
     try {
       while (!draining.signal.aborted) {
-        const task = await polls.run(() => take(draining.signal));
+        const task = await take(draining.signal);
         if (task) await (draining.signal.aborted ? task.release() : process(task));
       }
     } catch (e) {
@@ -82,7 +79,13 @@ export async function runWorkers(take, { workers = 1, gracePeriod = 25_000, sign
   if (failures.length > 0) throw failures[0];
 }
 
-class Semaphore {
+/** Throw unless count is a valid number of workers. @param {string} name @param {number} count */
+export function checkCount(name, count) {
+  if (Number.isInteger(count) && count >= 1 && count <= maxWorkers) return;
+  throw invalid(name, `${name} must be between 1 and ${maxWorkers}, not ${count}`);
+}
+
+export class Semaphore {
   #free;
   /** @type {(() => void)[]} */
   #waiting = [];

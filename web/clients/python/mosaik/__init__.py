@@ -21,6 +21,7 @@ from ._blocking_collections import Cell, List, Map, Set, Stream
 from ._blocking_jobs import Job, Lease, Queue
 from ._blocking_log import Cursor, Log, Workers
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream, Outcome
+from ._command import run_command  # noqa: F401
 from ._config import CollectionInfo, JobPolicy
 from ._errors import Error, JobFailedError, LogFullError, PermanentError, Snooze, TrimmedError
 from ._events import Event
@@ -75,3 +76,6 @@ __all__ = [
     "connect_async",
     "with_batch",
 ]
+
+if __name__ == "__main__":  # In the single file. The handler's module imports it again, and must get the same classes.
+    __import__("mosaik").run_command()

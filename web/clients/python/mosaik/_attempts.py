@@ -72,6 +72,7 @@ class Request:
 class Response:
     value: Any
     exchange: Exchange  # still open if the request has stream set
+    repeated: bool = False  # another attempt may also have been applied
 
 
 class StoppedError(Exception):
@@ -106,6 +107,8 @@ class _Attempt:
     started: float
     pin: str  # the Mosaik-Server header
     optional: set[str]  # the optional parameters that it has
+    token: str
+    tls: ssl.SSLContext | None
 
 
 class Attempts:
@@ -132,7 +135,7 @@ class Attempts:
         self._uncertain = False  # an attempt without a response may have been applied
         self._error: Error | None = None  # of the latest attempt
         self._final = False  # no further attempt can change the error
-        self._must_pin = False
+        self._must_pin = self._reauthenticated = False
 
     async def run(self) -> Response:
         request, runtime = self._request, self._cluster.runtime
@@ -150,6 +153,7 @@ class Attempts:
                     if self._may_have_lost_key():
                         self._final = True
                     else:
+                        await self._cluster.token.refresh(runtime.suspends)
                         self._start()
                     continue
                 until = min(self._deadline, self._silence_limit())
@@ -180,7 +184,7 @@ class Attempts:
         self._next_at = time.monotonic() + self._allowed_silence(server)
         query = {**request.query, **self._optional}
         target = request.path + ("?" + urllib.parse.urlencode(query, doseq=True) if query else "")
-        headers = self._headers()
+        headers, token = self._headers(), cluster.token.value
         try:
             exchange = cluster.exchange(server, request.method, target, headers, request.body)
         except OSError as e:
@@ -188,7 +192,8 @@ class Attempts:
             return
         if not self._in_flight:
             self._active_at = time.monotonic()
-        attempt = _Attempt(exchange, time.monotonic(), headers.get("Mosaik-Server", ""), set(self._optional))
+        pin, tls = headers.get("Mosaik-Server", ""), cluster.trust.context if cluster.trust else None
+        attempt = _Attempt(exchange, time.monotonic(), pin, set(self._optional), token, tls)
         self._in_flight.append(attempt)
         self._advance(attempt)
 
@@ -260,7 +265,7 @@ class Attempts:
                 return None
         except OSError as e:
             self._abandon(attempt)
-            if isinstance(e, ssl.SSLCertVerificationError):
+            if isinstance(e, ssl.SSLCertVerificationError) and not self._trust_has_changed(attempt):
                 self._untrusted.add(exchange.server)
                 self._final = self._final or len(self._untrusted) == len(self._cluster.servers)
             self._retry(_no_response(exchange.server, e))
@@ -271,10 +276,17 @@ class Attempts:
             self._failed(attempt, self._response_error(status, value))
             return None
         self._cluster.reached.add(self._request.targets())
+        self._cluster.token.accepted = True
         self._prefer(exchange.server)
         if not self._request.wait:
             self._cluster.record_latency(time.monotonic() - attempt.started)
-        return Response(value, exchange)
+        return Response(value, exchange, self._may_be_applied())
+
+    def _trust_has_changed(self, attempt: _Attempt) -> bool:
+        """Read the CA file again, and report whether the next attempt trusts other certificate authorities."""
+        if trust := self._cluster.trust:
+            trust.reload()
+        return trust is not None and trust.context is not attempt.tls
 
     def _response_error(self, status: int, body: Any) -> Error:
         """Return the error of a response, and record whether it found the collection."""
@@ -298,6 +310,12 @@ class Attempts:
             return
         if error.effect == "unknown":
             self._response_lost()
+        if error.status == 401 and self._cluster.token.reject(attempt.token):
+            if self._cluster.token.accepted:  # The next token may not have been issued yet.
+                error._body["renewable"] = True
+            if error.effect == "none" and not self._reauthenticated:
+                self._reauthenticated, self._error, self._next_at = True, error, time.monotonic()
+                return
         # The server that a request is pinned to would only replay its error, but a proxy's error does not come from it.
         repeatable = not self._pinned or "code" not in error._body or (error.effect == "none" and error.status != 504)
         if is_temporary(error) and error.effect != "applied" and repeatable:

@@ -9,37 +9,45 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Callable
 
 from ._blocking_collections import Cell, List, Map, Set, Stream
-from ._blocking_jobs import Lease, Queue, stop_on_signals
+from ._blocking_jobs import Lease, Queue
 from ._blocking_log import Log
 from ._cluster import Cluster
 from ._config import CollectionInfo, JobPolicy
+from ._credentials import TokenFunction
 from ._events import Event
 from ._functions import FunctionServer
 from ._network import AsyncNetwork
 from ._pool import StopEvent
 from ._runtime import BLOCKING, iterate_blocking, run_blocking
+from ._signals import stop_on_signals
 
 
 def connect(
     url: str | Iterable[str] = "",
-    token: str = "",
+    token: str | TokenFunction = "",
     timeout: float = 30.0,
     *,
     ca_file: str | os.PathLike[str] = "",
     tls: ssl.SSLContext | None = None,
+    token_file: str | os.PathLike[str] = "",
 ) -> Network:
     """Return a client for a network. No connection is opened until the first request.
 
     url is the address of a server or a proxy, and may include the token. Several addresses are given as a list or
     separated by commas. The client starts with the first, and stays with the server that responded last. url defaults
-    to $MOSAIK_WEB_URL and then to http://127.0.0.1:7070, and token defaults to $MOSAIK_WEB_TOKEN.
+    to $MOSAIK_WEB_URL and then to http://127.0.0.1:7070.
+
+    token is a string or a function that returns one, and token_file is a file that contains one. The function is called
+    and the file is read again after a server has rejected the token. The defaults are $MOSAIK_WEB_TOKEN_FILE and then
+    $MOSAIK_WEB_TOKEN.
 
     timeout limits each request, including its retries.
 
     ca_file is a PEM file with the certificate authorities to trust instead of the system's, and defaults to
-    $MOSAIK_WEB_CA_FILE. tls replaces the whole TLS configuration, for example to present a client certificate.
+    $MOSAIK_WEB_CA_FILE. It is read again after a verification error. tls replaces the whole TLS configuration, for
+    example to present a client certificate.
     """
-    return Network(url, token, timeout, ca_file=ca_file, tls=tls)
+    return Network(url, token, timeout, ca_file=ca_file, tls=tls, token_file=token_file)
 
 
 class Network:
@@ -48,13 +56,14 @@ class Network:
     def __init__(
         self,
         url: str | Iterable[str],
-        token: str = "",
+        token: str | TokenFunction = "",
         timeout: float = 30.0,
         *,
         ca_file: str | os.PathLike[str] = "",
         tls: ssl.SSLContext | None = None,
+        token_file: str | os.PathLike[str] = "",
     ) -> None:
-        self._core = AsyncNetwork(Cluster(BLOCKING, url, token, timeout, ca_file, tls))
+        self._core = AsyncNetwork(Cluster(BLOCKING, url, token, timeout, ca_file, tls, token_file))
 
     def map(self, name: str) -> Map:
         """Return a map. Like the other handles, it sends no request and does not create the collection."""

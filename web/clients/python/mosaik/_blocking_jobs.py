@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
 import copy
-import signal
 import threading
 from collections.abc import Iterable, Iterator, Mapping
 from types import TracebackType
@@ -13,11 +11,13 @@ from typing import Any, Callable, Protocol, TypeVar
 from ._blocking_collections import Collection
 from ._collections import Outcome
 from ._config import JobPolicy
+from ._job_pool import JobPool, PoolOptions
 from ._job_spec import JobSpec
 from ._jobs import AsyncJob, AsyncJobSource, AsyncQueue
 from ._leases import AsyncLease
 from ._pool import StopEvent
 from ._runtime import iterate_blocking, run_blocking
+from ._signals import stop_on_signals
 
 
 class Target(Protocol):
@@ -170,26 +170,32 @@ class JobSource:
         timeout: float | None = None,
         grace_period: float = 25.0,
         stop: StopEvent | None = None,
+        processes: int | None = None,
+        max_jobs_per_child: int | None = None,
     ) -> None:
         """Call handler for each job, in up to workers threads at a time, and renew the leases of running jobs.
 
-        A job is completed when its handler returns. An exception is logged and is a failed attempt, which the queue
-        retries according to its policy. The handler can also raise PermanentError or Snooze.
+        A job is completed when its handler returns. An exception or sys.exit is logged and is a failed attempt, which
+        the queue retries according to its policy. The handler can also raise PermanentError or Snooze.
+
+        With processes, the handlers run in that many forked child processes instead of threads, and this process renews
+        the leases. A child is killed after timeout seconds, at the end of the grace period, and when its job is lost. A
+        child that crashes or exits costs its job one attempt. A child is replaced after max_jobs_per_child jobs.
 
         The pool drains when stop is set. If stop is None and this is the main thread, SIGINT and SIGTERM set it. The
-        pool then takes no further jobs, and returns when all handlers have returned.
+        pool then takes no further jobs, and returns when all handlers have returned or were abandoned.
 
         A thread cannot be interrupted, so a long handler should check job.canceled and raise if it is set. That happens
         after timeout seconds, after grace_period seconds of draining, and when the job is lost. An exception after the
-        grace period releases the job without using an attempt.
+        grace period releases the job without using an attempt. A handler that is still running 1 to 5 s after its
+        timeout is abandoned: the pool logs its stack and fails the attempt, but its thread stays occupied.
 
         The pool waits during outages. It drains and raises an Error if the queue was never found, if it is deleted, or
         if access is denied.
         """
+        options = PoolOptions(workers, lease, timeout, grace_period, processes, max_jobs_per_child)
         with stop_on_signals(stop) as event:
-            run_blocking(
-                self._core._run_pool(lambda job: handler(Job(job)), workers, lease, timeout, grace_period, event)
-            )
+            run_blocking(JobPool(self._core, lambda job: handler(Job(job)), options).run(event))
 
 
 class Queue(Collection[AsyncQueue], JobSource):
@@ -340,37 +346,3 @@ class Queue(Collection[AsyncQueue], JobSource):
     def delete_many(self, keys: Iterable[Any]) -> int:
         """Remove the jobs with these keys, and return their number."""
         return run_blocking(self._core.delete_many(keys))
-
-
-class _SignalEvent:
-    """A stop event without a lock, which a signal handler could not safely take."""
-
-    received = False
-
-    def is_set(self) -> bool:
-        return self.received
-
-
-@contextlib.contextmanager
-def stop_on_signals(stop: StopEvent | None) -> Iterator[StopEvent | None]:
-    """Provide stop, or else an event that the first SIGINT or SIGTERM sets. A second signal has its usual effect."""
-    if stop is not None or threading.current_thread() is not threading.main_thread():
-        yield stop
-        return
-    event = _SignalEvent()
-    previous = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
-
-    def restore() -> None:
-        for number, handler in previous.items():
-            signal.signal(number, signal.SIG_DFL if handler is None else handler)
-
-    def receive(*_: object) -> None:
-        event.received = True
-        restore()
-
-    try:
-        for number in previous:
-            signal.signal(number, receive)
-        yield event
-    finally:
-        restore()

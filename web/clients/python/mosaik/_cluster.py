@@ -7,6 +7,7 @@ import re
 import ssl
 from collections.abc import Iterable, Mapping
 
+from ._credentials import Token, TokenFunction, Trust
 from ._http import Exchange, Server
 from ._runtime import Runtime
 
@@ -45,18 +46,16 @@ class Cluster:
         self,
         runtime: Runtime,
         url: str | Iterable[str],
-        token: str,
+        token: str | TokenFunction,
         timeout: float,
         ca_file: str | os.PathLike[str],
         tls: ssl.SSLContext | None,
+        token_file: str | os.PathLike[str],
     ) -> None:
         urls = _split_urls(url) or _split_urls(os.environ.get("MOSAIK_WEB_URL", "")) or ["http://127.0.0.1:7070"]
         self.runtime, self.timeout, self.servers = runtime, timeout, [Server(u) for u in urls]
-        tokens = [token, *(server.token for server in self.servers), os.environ.get("MOSAIK_WEB_TOKEN", "")]
-        self._token = next(filter(None, tokens), "").strip()
-        if tls is None and any(server.secure for server in self.servers):
-            tls = _tls_context(os.fspath(ca_file) or os.environ.get("MOSAIK_WEB_CA_FILE", ""))
-        self._tls = tls
+        self.token = Token(token, token_file, [server.token for server in self.servers])
+        self.trust = Trust(ca_file, tls) if any(server.secure for server in self.servers) else None
         self.current = 0  # index of the server that responded last; requests start there
         self.responded_at = 0.0  # time of that response
         self.legacy = False  # a server runs a release without replicated idempotency keys
@@ -74,9 +73,9 @@ class Cluster:
 
     def exchange(self, server: Server, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Exchange:
         """Prepare an exchange on an idle or a new connection. Raise OSError if no socket can be created."""
-        authorization = {"Authorization": "Bearer " + self._token} if self._token else {}
+        authorization = {"Authorization": "Bearer " + self.token.value} if self.token.value else {}
         request = server.format_request(method, target, {**authorization, **headers}, body)
-        return Exchange(server, request, self._tls if server.secure else None)
+        return Exchange(server, request, self.trust.context if self.trust and server.secure else None)
 
     def close(self) -> None:
         for server in self.servers:
@@ -89,10 +88,3 @@ def _split_urls(urls: str | Iterable[str]) -> list[str]:
         return [url for text in urls for url in _split_urls(text)]
     separator = r"[,\s]+(?=https?://|$)" if "?" in urls else r"[,\s]+"
     return [url for url in re.split(separator, urls.strip()) if url]
-
-
-def _tls_context(ca_file: str) -> ssl.SSLContext:
-    try:
-        return ssl.create_default_context(cafile=ca_file or None)
-    except OSError as e:
-        raise ValueError(f"cannot load the CA certificates in {ca_file}: {e}") from e

@@ -91,7 +91,7 @@ def response_error(status: int, body: Any) -> Error:
 
 def is_temporary(error: Error) -> bool:
     """Report whether a later request can succeed without any change to the request or the configuration."""
-    return error.status in (429, 499, 502, 503, 504) or error.code == "unavailable"
+    return error.status in (429, 499, 502, 503, 504) or error.code == "unavailable" or "renewable" in error._body
 
 
 def is_missing(error: Error) -> bool:

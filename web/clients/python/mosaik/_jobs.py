@@ -17,10 +17,11 @@ from ._collections import AsyncCollection, Outcome
 from ._config import JobPolicy, parse_policy, policy_body
 from ._encoding import duration_string, encoded, key_string, parameters, plain_text, quoted
 from ._errors import Error, JobFailedError, PermanentError, Snooze, error_message, is_temporary, logger
+from ._job_pool import JobPool, PoolOptions
 from ._job_spec import JobSpec, job_body
 from ._leases import Claim
-from ._pool import Pool, StopEvent, handler_flag
-from ._runtime import AsyncFlag, Flag, HandlerCanceledError, process_id
+from ._pool import StopEvent
+from ._runtime import AsyncFlag, Flag, Stopwatch, process_id
 from ._transport import MAX_WAIT, WITHDRAW_TIMEOUT, ItemTransport, Transport
 
 
@@ -171,15 +172,11 @@ class AsyncJobSource:
         return await self._take(wait, lease, None)
 
     async def _take(self, wait: float, lease: float, stop: Flag | None) -> AsyncJob | None:
-        transport, jobs, until = self._transport, self._path + "/jobs", time.monotonic() + wait
-
-        async def release(grant: Mapping[str, Any]) -> None:
-            await transport.ask(Request("POST", f"{jobs}/{grant['id']}/snooze", timeout=WITHDRAW_TIMEOUT))
-
+        transport, until = self._transport, time.monotonic() + wait
         query = {**self._take_query, **parameters(lease=lease)}
         while True:
             try:
-                grant, age = await transport.claim(self._path + "/take", query, until, release, stop)
+                grant, age = await transport.claim(self._path + "/take", query, until, self._withdraw, stop)
             except Error as e:
                 if e.status != 410:
                     raise
@@ -187,20 +184,30 @@ class AsyncJobSource:
                 continue
             if grant is None:
                 return None
-            job = AsyncJob(Claim(transport, jobs, grant, age), grant)
-            try:
-                await job._claim.confirm()
-                if "error" not in grant:
-                    return job
-                await job._report(PermanentError(grant["error"]))  # The server cannot render the item as JSON.
-            except Error as e:
-                logger.warning("skipping job %s: %s", job.key, e)
-            except BaseException:
-                with contextlib.suppress(Error):
-                    await release(grant)
-                raise
-            if time.monotonic() >= until:
-                return None
+            if (job := await self._accept(grant, age)) or time.monotonic() >= until:
+                return job
+
+    async def _accept(self, grant: Mapping[str, Any], age: Stopwatch) -> AsyncJob | None:
+        """Return the job of a grant, or None if it must not start."""
+        job = self._job(grant, age)
+        try:
+            await job._claim.confirm()
+            if "error" not in grant:
+                return job
+            await job._report(PermanentError(grant["error"]))  # The server cannot render the item as JSON.
+        except Error as e:
+            logger.warning("skipping job %s: %s", job.key, e)
+        except BaseException:
+            with contextlib.suppress(Error):
+                await self._withdraw(grant)
+            raise
+        return None
+
+    def _job(self, grant: Mapping[str, Any], age: Stopwatch) -> AsyncJob:
+        return AsyncJob(Claim(self._transport, self._path + "/jobs", grant, age), grant)
+
+    async def _withdraw(self, grant: Mapping[str, Any]) -> None:
+        await self._transport.ask(Request("POST", f"{self._path}/jobs/{grant['id']}/snooze", timeout=WITHDRAW_TIMEOUT))
 
     async def jobs(self, lease: float = 30.0) -> AsyncGenerator[AsyncJob, None]:
         while True:
@@ -216,55 +223,15 @@ class AsyncJobSource:
         timeout: float | None = None,
         grace_period: float = 25.0,
         stop: StopEvent | None = None,
+        processes: int | None = None,
+        max_jobs_per_child: int | None = None,
     ) -> None:
         """See JobSource.run_pool. Each handler runs in a task, which is canceled when job.canceled is set.
 
         The pool drains when stop is set or when this coroutine is canceled. It installs no signal handlers.
         """
-        await self._run_pool(handler, workers, lease, timeout, grace_period, stop)
-
-    async def _run_pool(
-        self,
-        handler: Callable[[AsyncJob], object],
-        workers: int,
-        lease: float,
-        timeout: float | None,
-        grace_period: float,
-        stop: StopEvent | None,
-    ) -> None:
-        runtime = self._transport.runtime
-
-        async def process(job: AsyncJob, aborted: Flag) -> None:
-            claim, canceled = job._claim, handler_flag(job._claim.lost, aborted, timeout)
-            job.canceled = AsyncFlag(canceled)
-            claim.start_renewing()
-            try:
-                result = await runtime.run_handler(lambda: handler(job), canceled)
-            except BaseException as e:
-                error: BaseException | None = e
-                if aborted.is_set() and not isinstance(e, (Snooze, PermanentError)):
-                    error = None
-                elif isinstance(e, HandlerCanceledError) and time.monotonic() >= canceled.deadline:
-                    error = TimeoutError(f"the attempt exceeded its timeout of {timeout:g} s")
-                if isinstance(error, Exception) and not isinstance(error, (Snooze, PermanentError)):
-                    logger.warning("attempt %d of job %s failed", job.attempt, job.key, exc_info=error)
-                if not claim.stopped.is_set():
-                    await job._report(error)
-                if not isinstance(e, Exception):
-                    raise
-                return
-            finally:
-                canceled.detach()
-            try:
-                if not claim.stopped.is_set():
-                    await job._succeed(result)
-            except Error as e:
-                logger.warning("job %s may run again: %s", job.key, e)
-
-        pool = Pool(
-            runtime, lambda draining: self._take(math.inf, lease, draining), process, lambda job: job._report(None)
-        )
-        await pool.run(workers, grace_period, stop)
+        options = PoolOptions(workers, lease, timeout, grace_period, processes, max_jobs_per_child)
+        await JobPool(self, handler, options).run(stop)
 
 
 class AsyncQueue(AsyncCollection, AsyncJobSource):

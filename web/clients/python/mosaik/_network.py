@@ -12,6 +12,7 @@ from ._attempts import Delivery, Request
 from ._cluster import Cluster
 from ._collections import AsyncCell, AsyncList, AsyncMap, AsyncSet, AsyncStream
 from ._config import CollectionInfo, JobPolicy, config_body, parse_collection
+from ._credentials import TokenFunction
 from ._encoding import encoded, key_string, parameters, quoted
 from ._events import Event, stream_call, subscribe
 from ._functions import FunctionServer
@@ -25,14 +26,15 @@ from ._transport import Transport
 
 def connect_async(
     url: str | Iterable[str] = "",
-    token: str = "",
+    token: str | TokenFunction = "",
     timeout: float = 30.0,
     *,
     ca_file: str | os.PathLike[str] = "",
     tls: ssl.SSLContext | None = None,
+    token_file: str | os.PathLike[str] = "",
 ) -> AsyncNetwork:
     """Return a client for asyncio. It has the same parameters as connect, and needs no await."""
-    return AsyncNetwork(Cluster(ASYNCIO, url, token, timeout, ca_file, tls))
+    return AsyncNetwork(Cluster(ASYNCIO, url, token, timeout, ca_file, tls, token_file))
 
 
 class AsyncNetwork:

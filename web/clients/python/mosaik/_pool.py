@@ -1,4 +1,4 @@
-"""The worker pool, which serves jobs and function calls."""
+"""The workers of a pool, which serves jobs or function calls."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Callable, Generic, Protocol
 from ._attempts import StoppedError
 from ._runtime import POLL_INTERVAL, Flag, Runtime, T
 
-_MAX_POLLS = 4  # idle workers that wait at the server; the others wait for their turn in this process
+MAX_POLLS = 4  # idle workers that wait at the server; the others wait for their turn in this process
 _MAX_WORKERS = 1 << 16
 
 
@@ -25,6 +25,7 @@ class Pool(Generic[T]):
 
     take waits for a task. It raises StoppedError once its flag is set, and any other exception stops the pool. process
     gets the flag that is set when the grace period ends. release gives back a task that arrived too late to start.
+    supervise is called every POLL_INTERVAL, and returns the number of workers that the pool must not wait for.
     """
 
     def __init__(
@@ -33,58 +34,68 @@ class Pool(Generic[T]):
         take: Callable[[Flag], Awaitable[T | None]],
         process: Callable[[T, Flag], Awaitable[None]],
         release: Callable[[T], Awaitable[None]],
+        supervise: Callable[[], int] = lambda: 0,
     ) -> None:
         self._runtime, self._take, self._process, self._release = runtime, take, process, release
-        self._draining, self._aborted = Flag(), Flag()
+        self._supervise = supervise
+        self.draining, self._aborted = Flag(), Flag()
         self._failure: BaseException | None = None
+        self._workers: list[tuple[Flag, Callable[[], Awaitable[None]]]] = []  # whether each is done, and its join
 
     async def run(self, workers: int, grace_period: float, stop: StopEvent | None) -> None:
         """Run until stop is set or the caller is interrupted, and then drain."""
-        if not 1 <= workers <= _MAX_WORKERS:
-            raise ValueError(f"workers must be between 1 and {_MAX_WORKERS}, not {workers}")
-        runtime, polls, finished = self._runtime, self._runtime.semaphore(_MAX_POLLS), [Flag() for _ in range(workers)]
+        check_count("workers", workers)
 
         def draining() -> bool:
             """Check stop as well, so that no task starts before the loop below has noticed it."""
             if stop and stop.is_set():
-                self._draining.set()
-            return self._draining.is_set()
+                self.draining.set()
+            return self.draining.is_set()
 
         async def work(done: Flag) -> None:
             try:
-                while True:
-                    async with polls():
-                        task = None if draining() else await self._take(self._draining)
-                    if task is not None:
+                while not draining():
+                    if (task := await self._take(self.draining)) is not None:
                         await (self._release(task) if draining() else self._process(task, self._aborted))
-                    elif self._draining.is_set():
-                        return
             except StoppedError:
                 pass
             except BaseException as e:
                 self._failure = self._failure or e
-                self._draining.set()
+                self.draining.set()
             finally:
                 done.set()
 
-        joins = []
         try:
-            for done in finished:
-                joins.append(runtime.spawn(work(done), "mosaik worker"))
+            for done in (Flag() for _ in range(workers)):
+                self._workers.append((done, self._runtime.spawn(work(done), "mosaik worker")))
             while not draining():
-                await runtime.wait_flag(self._draining, POLL_INTERVAL)
+                self._supervise()
+                await self._runtime.wait_flag(self.draining, POLL_INTERVAL)
         finally:
-            self._draining.set()
+            self.draining.set()
             try:
-                until = time.monotonic() + grace_period
-                for done in finished[: len(joins)]:
-                    await runtime.wait_flag(done, until - time.monotonic())
+                await self._await_workers(time.monotonic() + grace_period)
             finally:  # A second interruption ends the grace period.
                 self._aborted.set()
-            for join in joins:
-                await join()
+            await self._await_workers(math.inf)
+            for done, join in self._workers:
+                if done.is_set():
+                    await join()
         if self._failure:
             raise self._failure
+
+    async def _await_workers(self, until: float) -> None:
+        while (left := until - time.monotonic()) > 0:
+            abandoned, running = self._supervise(), [done for done, _ in self._workers if not done.is_set()]
+            if len(running) <= abandoned:
+                return
+            await self._runtime.wait_flag(running[0], min(left, POLL_INTERVAL))
+
+
+def check_count(name: str, count: int) -> None:
+    """Raise ValueError unless count is a valid number of workers."""
+    if not 1 <= count <= _MAX_WORKERS:
+        raise ValueError(f"{name} must be between 1 and {_MAX_WORKERS}, not {count}")
 
 
 def handler_flag(lost: Flag, aborted: Flag, timeout: float | None) -> Flag:

@@ -106,6 +106,8 @@ class AsyncFlag:
 class Runtime(abc.ABC):
     """Waits and starts concurrent work. Timeouts are in seconds and may be infinite, except in wait_sockets."""
 
+    suspends = False  # its coroutines run in an event loop
+
     @abc.abstractmethod
     async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
         """Return the file descriptors that are ready for their selectors.EVENT_READ or selectors.EVENT_WRITE."""
@@ -166,6 +168,8 @@ class BlockingRuntime(Runtime):
 
 
 class AsyncioRuntime(Runtime):
+    suspends = True
+
     async def wait_sockets(self, wanted: Mapping[int, int], timeout: float) -> set[int]:
         loop, woken = asyncio.get_running_loop(), asyncio.Event()
         timer = loop.call_later(timeout, woken.set)

@@ -1,0 +1,128 @@
+// Completes and claims the jobs of several workers in one request, while a queue has a backlog.
+
+import { encoded } from "./encoding.mjs";
+import { isTemporary } from "./errors.mjs";
+import { randomKey } from "./platform.mjs";
+import { Backoff, sleep, stopwatch } from "./timing.mjs";
+import { withdrawTimeout } from "./transport.mjs";
+/** @import { Transport } from "./transport.mjs" */
+
+const maxBatch = 64; // claims of a request, and also its completions
+const maxBatchedResult = 2048; // characters
+const batchRetryDelay = 60_000; // without batches after a server has rejected one
+
+/**
+ * @typedef {{grant: any, age: () => number}} Claimed
+ * @typedef {{entry: {id: string, result?: unknown}, separately: () => Promise<void>}} Completion
+ */
+
+/** Sends one batch at a time. It claims jobs only for idle workers. */
+export class JobBatcher {
+  backlog = 0; // the number of ready jobs that a server has reported last
+  #transport;
+  #path;
+  #lease;
+  #draining;
+  #worker = ""; // identifies each claim, together with its index and its sequence number
+  #sequences = Array(maxBatch).fill(0);
+  #rejectedAt = -Infinity;
+  /** @type {((claimed?: Claimed) => void)[]} */
+  #waiters = [];
+  /** @type {Completion[]} */
+  #finished = [];
+  /** @type {Promise<void> | undefined} */
+  #sending;
+
+  /** @param {Transport} transport @param {string} path @param {number} lease @param {AbortSignal} draining */
+  constructor(transport, path, lease, draining) {
+    this.#transport = transport;
+    this.#path = path;
+    this.#lease = lease;
+    this.#draining = draining;
+  }
+
+  /** @param {number} ready */
+  noteBacklog(ready) {
+    if (performance.now() > this.#rejectedAt + batchRetryDelay) this.backlog = ready;
+  }
+
+  /** Return a job, or undefined if the next batch has none for this worker. @returns {Promise<Claimed | undefined>} */
+  take() {
+    this.#sending ??= this.#sendAll();
+    return new Promise((resolve) => this.#waiters.push(resolve));
+  }
+
+  /** Complete a job with the next batch, or separately. @param {any} grant @param {unknown} value @param {() => Promise<void>} separately */
+  async complete(grant, value, separately) {
+    const entry = { id: grant.id, result: grant.keeps_result ? value : undefined };
+    if (!this.backlog || this.#draining.aborted || !fitsBatch(entry.result)) return separately();
+    this.#finished.push({ entry, separately });
+    this.#sending ??= this.#sendAll();
+  }
+
+  /** Send the remaining completions. */
+  async close() {
+    await this.#sending;
+  }
+
+  async #sendAll() {
+    this.#worker ||= await randomKey();
+    const { setImmediate = setTimeout } = /** @type {any} */ (globalThis);
+    for (;;) {
+      await new Promise((resolve) => setImmediate(resolve)); // Workers with short jobs return in the meantime.
+      const [waiters, finished] = [this.#waiters.splice(0, maxBatch), this.#finished.splice(0, maxBatch)];
+      if (waiters.length + finished.length === 0) break;
+      const age = stopwatch();
+      const { jobs, remaining } = await this.#send(waiters.length, finished);
+      waiters.forEach((resolve, i) => resolve(jobs[i] && { grant: jobs[i], age }));
+      await Promise.all(remaining.map((completion) => completion.separately()));
+    }
+    this.#sending = undefined;
+  }
+
+  /**
+   * Send one batch. Return the grants, and the completions that must be sent separately.
+   * @param {number} idle @param {Completion[]} finished @returns {Promise<{jobs: any[], remaining: Completion[]}>}
+   */
+  async #send(idle, finished) {
+    const count = this.#draining.aborted ? 0 : Math.min(idle, this.backlog);
+    if (count + finished.length === 0) return { jobs: [], remaining: [] };
+    const take = Array.from({ length: count }, (_, i) => ++this.#sequences[i]);
+    for (let backoff = new Backoff(), retried = false; ; retried = true) {
+      try {
+        const { value, repeated } = await this.#transport.send({
+          method: "POST",
+          path: this.#path + "/jobs/batch",
+          query: { lease: this.#lease },
+          body: { worker: this.#worker, take, done: finished.map((completion) => completion.entry) },
+          delivery: "repeatable",
+          signal: finished.length > 0 ? undefined : this.#draining,
+          linger: withdrawTimeout,
+        });
+        if (count > 0) this.backlog = value.ready;
+        // After a repetition, a job that is not held has most likely been completed by the first attempt.
+        const settled = retried || repeated ? ["completed", "lost"] : ["completed"];
+        return { jobs: value.jobs, remaining: finished.filter((_, i) => !settled.includes(value.done[i])) };
+      } catch (e) {
+        if (!isTemporary(e)) {
+          [this.backlog, this.#rejectedAt] = [0, performance.now()];
+          return { jobs: [], remaining: finished }; // They report the error, unless only batches are affected.
+        }
+        if (this.#draining.aborted) {
+          if (finished.length > 0) console.warn(`${finished.length} jobs may run again: ${e}`);
+          return { jobs: [], remaining: [] };
+        }
+        await sleep(backoff.delay(/** @type {Error} */ (e).message), this.#draining);
+      }
+    }
+  }
+}
+
+/** @param {unknown} result */
+function fitsBatch(result) {
+  try {
+    return result === undefined || encoded(result).length <= maxBatchedResult;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,171 @@
+// The worker pool of a queue or of a worker group.
+
+import { JobBatcher } from "./batches.mjs";
+import { plainText } from "./encoding.mjs";
+import { invalid, MosaikError, PermanentError, Snooze } from "./errors.mjs";
+import { Claim } from "./leases.mjs";
+import { checkCount, maxPolls, runWorkers, Semaphore } from "./pool.mjs";
+import { ProcessRunner } from "./processes.mjs";
+import { completeJob, completionBody, failJob, succeedJob } from "./settle.mjs";
+import { onAbort, watchdog } from "./timing.mjs";
+import { withdrawTimeout } from "./transport.mjs";
+/** @import { Job, JobHandler, JobPoolOptions } from "./jobs.mjs" */
+/** @import { Task } from "./pool.mjs" */
+/** @import { Transport } from "./transport.mjs" */
+
+const minOverrun = 1000; // how long a handler has to react to its timeout
+const maxOverrun = 5000;
+
+/**
+ * Run a pool for the jobs below a path that has the routes "take" and "jobs/ID".
+ * @param {Transport} transport @param {string} path @param {Record<string, any>} query of each take
+ * @param {JobHandler} handler @param {JobPoolOptions} options
+ */
+export async function runJobs(transport, path, query, handler, options) {
+  const { lease = 30_000, timeout, processes, maxJobsPerChild } = options;
+  checkHandler(handler, options);
+  const runner = typeof handler === "function" ? undefined : new ProcessRunner(handler, maxJobsPerChild ?? Infinity);
+  const polls = new Semaphore(maxPolls);
+  /** @type {JobBatcher | undefined} */
+  let batcher;
+  const release = (/** @type {{id: string}} */ { id }) =>
+    transport.ask({ method: "POST", path: `${path}/jobs/${id}/snooze`, timeout: withdrawTimeout });
+
+  /** @param {JobBatcher} batches @param {AbortSignal} draining */
+  const poll = async (batches, draining) => {
+    if (batches.backlog) return undefined;
+    const taken = await transport.claim(path + "/take", { ...query, lease }, Infinity, release, draining).catch((e) => {
+      if (!(e instanceof MosaikError) || e.status !== 410) throw e;
+      console.warn(`${path}: ${e.message}`); // A log has removed items before any worker took them.
+    });
+    if (taken?.grant.ready) batches.noteBacklog(taken.grant.ready);
+    return taken;
+  };
+
+  /** @param {AbortSignal} draining @returns {Promise<Task | undefined>} */
+  const take = async (draining) => {
+    const batches = (batcher ??= new JobBatcher(transport, path, lease, draining));
+    const child = await runner?.acquire(draining); // first, so that a handler that cannot be loaded costs no attempts
+    const free = async () => child && runner?.release(child);
+    /** @type {Task | undefined} */
+    let task;
+    try {
+      const taken = await (batches.backlog ? batches.take() : polls.run(() => poll(batches, draining)));
+      if (!taken) return undefined;
+      const grant = { key: taken.grant.offset, enqueued: taken.grant.time, ...taken.grant }; // the fields of a log item
+      const claim = new Claim(transport, path + "/jobs", grant, taken.age);
+      if (child?.exitReason) return void (await release(grant).catch(() => {})); // It has died during the wait.
+      try {
+        await claim.confirm();
+      } catch (e) {
+        console.warn(`skipping job ${plainText(grant.key)}: ${/** @type {Error} */ (e).message}`);
+        return undefined;
+      }
+      const run = (/** @type {Job} */ job) =>
+        child && runner ? runner.run(child, job, grant) : callHandler(/** @type {any} */ (handler), job, timeout);
+      return (task = {
+        lost: claim.signal,
+        timeout: timeout || Infinity,
+        process: (signal, stopped) => processJob(claim, grant, run, batches, signal, stopped).finally(free),
+        release: () => failJob(claim, new Snooze(0)).then(free, free), // After an error, the lease expires.
+      });
+    } finally {
+      if (!task) await free();
+    }
+  };
+  try {
+    await runWorkers(take, { ...options, workers: processes ?? options.workers });
+  } finally {
+    await Promise.all([batcher?.close(), runner?.close()]);
+  }
+}
+
+/** @param {JobHandler} handler @param {JobPoolOptions} options */
+function checkHandler(handler, { workers, processes, maxJobsPerChild }) {
+  const isModule = typeof handler === "string" || handler instanceof URL;
+  if (processes === undefined ? typeof handler !== "function" : !isModule) {
+    throw invalid("handler", "the handler must be a function or, with the option processes, the URL of a module");
+  }
+  if (processes !== undefined) checkCount("processes", processes);
+  if (processes !== undefined && workers !== undefined) {
+    throw invalid("workers", "pass either workers or processes: a child process runs one job at a time");
+  }
+  if (maxJobsPerChild !== undefined && !(processes && maxJobsPerChild >= 1)) {
+    throw invalid("maxJobsPerChild", "maxJobsPerChild must be at least 1, and requires processes");
+  }
+}
+
+/** A handler has ignored its timeout. settled resolves when it has returned or thrown. */
+class OverdueError extends Error {
+  /** @param {number} timeout @param {Promise<unknown>} settled */
+  constructor(timeout, settled) {
+    super(`the handler ignored its timeout of ${timeout} ms and is still running; only processes can kill a handler`);
+    this.settled = settled;
+  }
+}
+
+/**
+ * Call a handler in this process, and throw OverdueError if it ignores its timeout.
+ * @param {(job: Job) => unknown} handler @param {Job} job @param {number | undefined} timeout
+ */
+function callHandler(handler, job, timeout) {
+  if (!timeout) return handler(job);
+  return new Promise((resolve, reject) => {
+    const settled = (async () => handler(job))().then(resolve, reject);
+    const limit = timeout + Math.min(Math.max(timeout, minOverrun), maxOverrun);
+    settled.then(watchdog(limit, () => reject(new OverdueError(timeout, settled))));
+  });
+}
+
+/** @param {any} grant @param {AbortSignal} signal @param {Job["doneAndEnqueue"]} doneAndEnqueue @returns {Job} */
+function jobOf(grant, signal, doneAndEnqueue) {
+  const { key, value, priority, attempt, enqueued = "", last_error: lastError = "", trace = {} } = grant;
+  /** @type {Job["exactlyOnce"]} */
+  const exactlyOnce = (target, step) => {
+    if (grant.identity) return target._forItem({ item: grant.identity, step });
+    const message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded";
+    throw new MosaikError(0, { code: "failed_precondition", message });
+  };
+  // The methods are not enumerable, so that a job can be copied and compared as data.
+  const job = { key, value, priority, attempt, enqueued, lastError, trace, signal, exactlyOnce, doneAndEnqueue };
+  return Object.defineProperties(job, { exactlyOnce: { enumerable: false }, doneAndEnqueue: { enumerable: false } });
+}
+
+/**
+ * @param {Claim} claim @param {any} grant @param {(job: Job) => unknown} run @param {JobBatcher} batcher
+ * @param {AbortSignal} signal @param {AbortSignal} stopped
+ */
+async function processJob(claim, grant, run, batcher, signal, stopped) {
+  const warn = (/** @type {Error} */ e) => console.warn(`the job ${plainText(grant.key)} may run again: ${e.message}`);
+  let settled = false;
+  /** @type {Job["doneAndEnqueue"]} */
+  const doneAndEnqueue = async (next, { result } = {}) => {
+    const body = await completionBody(grant, next, result);
+    settled = true;
+    await completeJob(claim, body);
+    return body.next.map((job) => job.key);
+  };
+  claim.startRenewing();
+  let value;
+  try {
+    if (grant.error) throw new PermanentError(grant.error); // The server cannot render the item as JSON.
+    value = await run(jobOf(grant, signal, doneAndEnqueue));
+  } catch (error) {
+    const interrupted = stopped.aborted && !(error instanceof Snooze || error instanceof PermanentError);
+    const logged = error instanceof OverdueError ? error.message : error;
+    if (error instanceof OverdueError || !(interrupted || error instanceof Snooze)) {
+      console.warn(`the job ${plainText(grant.key)} failed:`, logged);
+    }
+    await claim.stopRenewing();
+    if (!settled) await failJob(claim, interrupted ? new Snooze(0) : error).catch(warn);
+    if (error instanceof OverdueError) await settledOrAborted(error.settled, stopped); // It still occupies its worker.
+    return;
+  }
+  await claim.stopRenewing();
+  if (!settled) await batcher.complete(grant, value, () => succeedJob(claim, grant, value).then(() => {}, warn));
+}
+
+/** @param {Promise<unknown>} settled @param {AbortSignal} signal */
+function settledOrAborted(settled, signal) {
+  return new Promise((resolve) => settled.then(onAbort(signal, () => resolve(undefined))).then(resolve));
+}

@@ -1,0 +1,176 @@
+// Runs the handlers of jobs in child processes, which only Node.js has.
+//
+// The parent sends {module} once and then {job} for each job, and the child responds to both with {value} or {failed}.
+// While it runs a job, the child can send {call, method, args}, which the parent answers with {call, value or error}.
+
+import { runChild } from "./child.mjs";
+import { invalid, MosaikError, PermanentError, Snooze } from "./errors.mjs";
+import { importBuiltin } from "./platform.mjs";
+import { onAbort, sleep } from "./timing.mjs";
+
+const startTimeout = 60_000; // for a child to import the handler
+const killTimeout = 1000; // how long to wait for a killed child, which may be stuck in the kernel
+
+/** One child process, which runs one job at a time. */
+class HandlerProcess {
+  #child;
+  /** @type {(message: any) => void} */
+  #receive = () => {};
+  /** @type {Promise<void>} */
+  #exited;
+  exitReason = ""; // such as "exited with code 2"; empty while it runs
+  jobs = 0; // that it has started
+
+  /** @param {any} childProcess the module child_process */
+  constructor(childProcess) {
+    const { execPath, execArgv, platform } = /** @type {any} */ (globalThis).process;
+    const program = `(${runChild})(process, require, (url) => import(url))`;
+    this.#child = childProcess.spawn(execPath, [...inheritedFlags(execArgv), "-e", program], {
+      stdio: ["ignore", "inherit", "inherit", "ipc", "pipe"],
+      serialization: "advanced",
+      detached: platform !== "win32", // It gets a process group, which includes the processes that a handler starts.
+    });
+    this.#child.on("message", (/** @type {any} */ message) => this.#receive(message));
+    this.#exited = new Promise((resolve) => {
+      const exit = (/** @type {string} */ reason) => {
+        this.#signal();
+        this.exitReason ||= reason;
+        this.#child.stdio?.[4]?.destroy();
+        this.#receive({ exited: true });
+        resolve();
+      };
+      this.#child.on("error", (/** @type {Error} */ e) => this.#child.pid || exit(`could not be started: ${e}`));
+      this.#child.on("exit", (/** @type {number} */ code, /** @type {string} */ signal) =>
+        exit(signal ? `was killed by ${signal}` : `exited with code ${code}`),
+      );
+    });
+  }
+
+  /**
+   * Send a message, and return the value of its response. If the signal is aborted, kill the child and throw its reason.
+   * @param {object} request @param {AbortSignal} signal @param {any} [job] receives the calls of the child
+   */
+  async ask(request, signal, job) {
+    let forget = () => {};
+    const response = await new Promise((resolve) => {
+      this.#receive = (message) => {
+        if (message?.call) this.#relay(job, message);
+        else if (["value", "failed", "exited"].some((name) => name in Object(message))) resolve(message);
+      };
+      forget = onAbort(signal, () => resolve({ aborted: true }));
+      if (this.exitReason) resolve({ exited: true });
+      this.#send(request);
+    });
+    forget();
+    if (response.aborted) await this.kill();
+    if (response.aborted) throw signal.reason;
+    if (response.exited) throw new Error(`the handler's process ${this.exitReason}`);
+    if (response.failed) throw restoreError(response.failed);
+    return response.value;
+  }
+
+  /** Kill the child and its process group, and wait for it. */
+  async kill() {
+    this.#signal();
+    const done = new AbortController();
+    await Promise.race([this.#exited, sleep(killTimeout, done.signal)]);
+    done.abort();
+    this.exitReason ||= "was killed";
+  }
+
+  #signal() {
+    if (this.exitReason || !this.#child.pid) return;
+    try {
+      /** @type {any} */ (globalThis).process.kill(-this.#child.pid, "SIGKILL");
+    } catch {
+      this.#child.kill("SIGKILL"); // The group is empty, or the platform has no process groups.
+    }
+  }
+
+  /** @param {object} message */
+  #send(message) {
+    if (this.#child.connected) this.#child.send(message, () => {}); // After an error, the exit follows.
+  }
+
+  /** @param {any} job @param {{call: number, method: string, args: unknown[]}} message */
+  async #relay(job, { call, method, args }) {
+    try {
+      this.#send({ call, value: await job[method](...args) });
+    } catch (e) {
+      const { name, message, code, effect, field, status } = /** @type {MosaikError} */ (e);
+      this.#send({ call, error: { name, message, code, effect, field, status } });
+    }
+  }
+}
+
+/** Return the flags of Node.js that a child inherits, such as --import and --max-old-space-size. @param {string[]} flags */
+function inheritedFlags(flags) {
+  const hasValue = /^(-e|-p|-pe|--eval|--print|--input-type|--inspect-port|--watch-path)$/;
+  const own = /^(--(eval|print|input-type)=|--inspect|--watch|--test)/;
+  return flags.filter((flag, i) => !hasValue.test(flag) && !own.test(flag) && !hasValue.test(flags[i - 1] ?? ""));
+}
+
+/** @param {{kind?: string, delay: number, text: string, stack: string}} failure */
+function restoreError({ kind, delay, text, stack }) {
+  if (kind === "Snooze") return new Snooze(delay);
+  const error = kind ? new PermanentError(text) : new Error(text);
+  return Object.defineProperties(error, { stack: { value: stack }, toString: { value: () => text } });
+}
+
+/** The child processes of a pool. */
+export class ProcessRunner {
+  #module;
+  #maxJobs;
+  /** @type {HandlerProcess[]} */
+  #idle = [];
+
+  /** @param {string | URL} module a URL or a path @param {number} maxJobs after which a child is replaced */
+  constructor(module, maxJobs) {
+    this.#module = String(module);
+    this.#maxJobs = maxJobs;
+  }
+
+  /** Return an idle or a new child. Throw if it cannot import the handler. @param {AbortSignal} draining */
+  async acquire(draining) {
+    for (let child; (child = this.#idle.pop());) {
+      if (!child.exitReason) return child;
+      console.warn(`an idle child process ${child.exitReason}`);
+    }
+    const [childProcess, url] = await Promise.all([importBuiltin("child_process"), importBuiltin("url")]);
+    const module = /^(file|data):/.test(this.#module) ? this.#module : url.pathToFileURL(this.#module).href;
+    const child = new HandlerProcess(childProcess);
+    const giveUp = new AbortController();
+    const timer = setTimeout(() => giveUp.abort(new Error(`it took more than ${startTimeout} ms`)), startTimeout);
+    const forget = onAbort(draining, () => giveUp.abort(draining.reason));
+    try {
+      await child.ask({ module }, giveUp.signal);
+      return child;
+    } catch (e) {
+      await child.kill();
+      throw invalid("handler", `cannot load the handler ${this.#module}: ${e}`);
+    } finally {
+      clearTimeout(timer);
+      forget();
+    }
+  }
+
+  /** Keep a child for further jobs, unless it has exited or has run enough of them. @param {HandlerProcess} child */
+  async release(child) {
+    if (child.jobs >= this.#maxJobs) await child.kill();
+    else if (!child.exitReason) this.#idle.push(child);
+  }
+
+  /** Run a job in a child, and return its result. @param {HandlerProcess} child @param {any} job @param {any} grant */
+  run(child, job, grant) {
+    const { signal, ...data } = job;
+    const methods = Object.getOwnPropertyNames(job).filter((name) => typeof job[name] === "function");
+    for (const name of methods) delete data[name];
+    child.jobs++;
+    return child.ask({ job: data, methods, identity: grant.identity, keepsResult: grant.keeps_result }, signal, job);
+  }
+
+  /** Kill all children, which must have been released. */
+  async close() {
+    await Promise.all(this.#idle.splice(0).map((child) => child.kill()));
+  }
+}

@@ -1,0 +1,153 @@
+"""Completes and claims the jobs of several workers in one request, while a queue has a backlog."""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+import math
+import time
+import uuid
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Any, Callable
+
+from ._attempts import Backoff, Delivery, Request, StoppedError
+from ._encoding import encoded, parameters
+from ._errors import Error, is_temporary, logger
+from ._handlers import complete_job
+from ._runtime import Flag, Stopwatch
+from ._transport import WITHDRAW_TIMEOUT, Transport
+
+if TYPE_CHECKING:
+    from ._jobs import AsyncJob
+
+_MAX_BATCH = 64  # claims of a request, and also its completions
+_MAX_BATCHED_RESULT = 4096  # bytes
+_BATCH_LINGER = 0.002  # seconds for which a batch waits for the workers that the previous batch has served
+_BATCH_RETRY_DELAY = 60.0  # seconds without batches after a server has rejected one
+
+
+@dataclasses.dataclass
+class _Waiter:
+    served: Flag
+    claimed: tuple[Any, Stopwatch] | None = None
+
+
+class JobBatcher:
+    """Sends one batch at a time. It claims jobs only for idle workers. It is safe for concurrent use."""
+
+    def __init__(self, transport: Transport, path: str, lease: float, draining: Flag) -> None:
+        self._transport, self._path, self._lease, self._draining = transport, path, lease, draining
+        self.backlog = 0  # the number of ready jobs that a server has reported last
+        self._worker, self._sequences = uuid.uuid4().hex, [0] * _MAX_BATCH  # identify each claim
+        self._waiters: collections.deque[_Waiter] = collections.deque()
+        self._finished: collections.deque[tuple[AsyncJob, object]] = collections.deque()
+        self._wake, self._wanted = Flag(), 1  # the sender is woken once this many workers are waiting
+        self._closed, self._rejected_at = False, -math.inf
+        self._join: Callable[[], Awaitable[None]] = transport.runtime.spawn(self._send_all(), "mosaik batches")
+
+    def note_backlog(self, ready: int) -> None:
+        if time.monotonic() > self._rejected_at + _BATCH_RETRY_DELAY:
+            self.backlog = ready
+
+    async def take(self) -> tuple[Any, Stopwatch] | None:
+        """Return a grant and the greatest age of its lease, or None if the next batch has no job for this worker."""
+        waiter = _Waiter(Flag())
+        self._waiters.append(waiter)
+        if len(self._waiters) >= self._wanted:
+            self._wake.set()
+        await self._transport.runtime.wait_flag(waiter.served, math.inf)
+        return waiter.claimed
+
+    async def complete(self, job: AsyncJob, value: object) -> None:
+        """Complete a job with the next batch, or separately."""
+        if not self.backlog or self._draining.is_set() or not _fits_batch(job, value):
+            await complete_job(job, value)
+            return
+        await job._claim.stop_renewing()
+        self._finished.append((job, value))
+        if self._wanted == 1 and not self.backlog:  # The worker will not join the next batch.
+            self._wake.set()
+
+    async def close(self) -> None:
+        """Send the remaining completions."""
+        self._closed = True
+        self._wake.set()
+        await self._join()
+
+    async def _send_all(self) -> None:
+        runtime = self._transport.runtime
+        while True:
+            self._wake.clear()
+            if not (self._waiters or self._finished):
+                if self._closed:
+                    return
+                await runtime.wait_flag(self._wake, 0.1)
+                continue
+            waiters = [self._waiters.popleft() for _ in range(min(len(self._waiters), _MAX_BATCH))]
+            finished = [self._finished.popleft() for _ in range(min(len(self._finished), _MAX_BATCH))]
+            try:
+                remaining = await self._send(waiters, finished)
+            finally:
+                self._wanted = min(len(self._waiters) + len(waiters), _MAX_BATCH) if self.backlog else 1
+                self._wake.clear()
+                for waiter in waiters:
+                    waiter.served.set()
+            for job, value in remaining:
+                await complete_job(job, value)
+            if self.backlog and len(self._waiters) < self._wanted:
+                await runtime.wait_flag(self._wake, _BATCH_LINGER)
+            self._wanted = 1
+
+    async def _send(
+        self, waiters: list[_Waiter], finished: list[tuple[AsyncJob, object]]
+    ) -> list[tuple[AsyncJob, object]]:
+        """Send one batch, and return the completions that must be sent separately."""
+        count = 0 if self._draining.is_set() else min(len(waiters), self.backlog)
+        if not (count or finished):
+            return []
+        self._sequences[:count] = [n + 1 for n in self._sequences[:count]]
+        body = {"worker": self._worker, "take": self._sequences[:count], "done": [_completion(*f) for f in finished]}
+        request = Request(
+            "POST",
+            self._path + "/jobs/batch",
+            parameters(lease=self._lease),
+            encoded(body),
+            delivery=Delivery.REPEATABLE,
+            stop=None if finished else self._draining,
+            linger=WITHDRAW_TIMEOUT,
+        )
+        age, backoff, repeated = Stopwatch(), Backoff(), False
+        while True:
+            try:
+                response = await self._transport.send(request)
+                break
+            except StoppedError:
+                return []
+            except Error as e:
+                if not is_temporary(e):  # The separate requests report the error, unless only batches are affected.
+                    self.backlog, self._rejected_at = 0, time.monotonic()
+                    return finished
+                if self._draining.is_set():
+                    for job, _ in finished:
+                        logger.warning("job %s may run again: %s", job.key, e)
+                    return []
+                repeated = True
+                await self._transport.runtime.wait_flag(self._draining, backoff.delay(e))
+        if count:
+            self.backlog = response.value["ready"]
+        for waiter, grant in zip(waiters, response.value["jobs"]):
+            waiter.claimed = grant, age
+        # After a repetition, a job that is not held has most likely been completed by the first attempt.
+        settled = ("completed", "lost") if repeated or response.repeated else ("completed",)
+        return [f for f, outcome in zip(finished, response.value["done"]) if outcome not in settled]
+
+
+def _completion(job: AsyncJob, value: object) -> dict[str, object]:
+    return {"id": job._claim.grant["id"], **({"result": value} if value is not None and job.keeps_result else {})}
+
+
+def _fits_batch(job: AsyncJob, value: object) -> bool:
+    try:
+        return "result" not in _completion(job, value) or len(encoded(value)) <= _MAX_BATCHED_RESULT
+    except (TypeError, ValueError, RecursionError):
+        return False
