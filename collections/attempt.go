@@ -44,6 +44,7 @@ func (j *job) runHandler(ctx context.Context, timeout time.Duration, handler fun
 		var stopTimer context.CancelFunc
 		handlerCtx, stopTimer = context.WithTimeout(handlerCtx, timeout)
 		defer stopTimer()
+		defer a.watchTimeout(timeout)()
 	}
 
 	if keeper := startLeaseKeeper(j, cancel); keeper == nil {

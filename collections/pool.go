@@ -19,7 +19,8 @@ type Pool struct {
 	Lease time.Duration
 
 	// Timeout limits each attempt. The handler's context then has a deadline, and an error that the handler returns
-	// afterwards is a failed attempt. By default there is no limit.
+	// afterwards is a failed attempt. By default there is no limit. A handler that is still running 1 to 5 s later keeps its
+	// job, and is logged and listed in the notes of the node's status.
 	Timeout time.Duration
 
 	// GracePeriod is how long running handlers may continue after the context of RunPool is done. The default is 25 s,

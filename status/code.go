@@ -246,4 +246,6 @@ const (
 	CodeSourcesNearLimit Code = "sources-near-limit"
 	// CodeDeadLettersDropped means that a queue has dropped dead letters because it had too many.
 	CodeDeadLettersDropped Code = "dead-letters-dropped"
+	// CodeHandlerOverdue means that a handler in a worker pool of the node is still running after its timeout.
+	CodeHandlerOverdue Code = "handler-overdue"
 )

@@ -339,6 +339,9 @@ var advice = map[status.Code]Advice{
 	status.CodeSourcesNearLimit: {
 		Action: `List the sources with "mosaik KIND sources", and delete those of finished producers with "mosaik KIND delete-source".`,
 	},
+	status.CodeHandlerOverdue: {
+		Action: "The node's log names the jobs. Make the handler return when its context is done, and restart the program to release them.",
+	},
 	status.CodeDeadLettersDropped: {
 		Action: `Retry or purge dead letters earlier, or raise the limit with "mosaik queue policy --max-failed".`,
 	},
@@ -390,4 +393,5 @@ var notes = map[status.Code]Note{
 	status.CodeMerging:              {"merging", Info, "{group} is merging with another history"},
 	status.CodeSourcesNearLimit:     {OtherKind, Warn, "{group} is close to its limit of sources"},
 	status.CodeDeadLettersDropped:   {OtherKind, Info, "{group} has dropped dead letters"},
+	status.CodeHandlerOverdue:       {OtherKind, Warn, "{who} has job handlers that ignore their timeout"},
 }
