@@ -45,6 +45,8 @@ type client struct {
 	prepared atomic.Bool
 	// lastVersion is the version of the latest response that had one.
 	lastVersion atomic.Uint64
+	// readyAfterLease is the number of ready jobs that the member has reported to the latest TakeLease.
+	readyAfterLease atomic.Int32
 }
 
 // maxClientCalls limits the calls that one client has in flight. Further calls wait.

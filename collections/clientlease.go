@@ -124,6 +124,7 @@ func (cl *client) claimFor(ctx context.Context, lease time.Duration, identity *r
 	if err := cl.submit(ctx, x); err != nil {
 		return nil, err
 	}
+	cl.readyAfterLease.Store(int32(x.readyJobs))
 	var err error
 	switch x.results[0].Problem {
 	case replica.UnknownTypes:

@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/functions"
 	"github.com/mosaik-go/mosaik/internal/backoff"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
 	"github.com/mosaik-go/mosaik/internal/scope"
 )
 
@@ -23,6 +24,8 @@ type job struct {
 	Trace traceContext `json:"trace,omitzero"`
 	// KeepsResult reports whether the queue keeps the result with which the job is completed.
 	KeepsResult bool `json:"keeps_result,omitempty"`
+	// Ready estimates how many jobs a jobBatch could claim next. It is zero unless the request has a replicated idempotency key.
+	Ready int `json:"ready,omitempty"`
 }
 
 // jobPolicy is the JSON form of a [collections.JobPolicy].
@@ -71,6 +74,7 @@ func jobRoutes() []*route {
 	return []*route{
 		{method: "POST", path: "api/queues/{name}/take", summary: "Claim the first ready entry as a job; responds with 204 if none is ready", serve: takeJob, access: scope.Consume, response: job{}, noContent: "No entry is ready", claims: true,
 			params: []param{leaseParam, waitParam, timeoutParam}},
+		jobBatchRoute(),
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/done", summary: "Complete a job, which removes it from the queue", serve: doneJob, access: scope.Consume, response: outcome{}, params: wait},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/return", summary: "Release a job so that it can be claimed again", serve: returnJob, access: scope.Consume, response: outcome{}, params: delay},
 		{method: "POST", path: "api/queues/{name}/jobs/{id}/fail", summary: "Report a failed attempt with the error message in the body; a managed queue applies its retry policy, and other queues release the job", serve: failJob, access: scope.Consume, request: stringValue{}, response: outcome{},
@@ -98,9 +102,17 @@ func takeJob(ctx context.Context, c *call) (response, error) {
 	if err := c.releaseIfAbandoned(ctx, func(ctx context.Context) error { return q.FailLease(ctx, j.Token, collections.Snooze(0)) }); err != nil {
 		return response{}, err
 	}
-	out := job{ID: jobID(j.Attempt, j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: c.params.lease().Milliseconds(), KeepsResult: j.KeepsResult}
-	out.Enqueued, out.LastError, out.Trace = j.Enqueued, j.LastError, traceContextOf(j.TraceContext(context.Background()))
+	out := jobOf(j, c.params.lease())
+	if c.dedup == dedupRequired {
+		out.Ready = clientopt.Jobs[leasedJob](q).ReadyJobs()
+	}
 	return response{value: out}, nil
+}
+
+func jobOf(j leasedJob, lease time.Duration) job {
+	out := job{ID: jobID(j.Attempt, j.Token), queued: queuedOf(j.Entry), Attempt: j.Attempt, Lease: lease.Milliseconds(), KeepsResult: j.KeepsResult}
+	out.Enqueued, out.LastError, out.Trace = j.Enqueued, j.LastError, traceContextOf(j.TraceContext(context.Background()))
+	return out
 }
 
 // jobSource has the methods for claimed jobs that a queue and the worker group of a log share.

@@ -1,0 +1,73 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+
+	"github.com/mosaik-go/mosaik/collections"
+	"github.com/mosaik-go/mosaik/internal/clientopt"
+	"github.com/mosaik-go/mosaik/internal/scope"
+)
+
+// Limits of a jobBatch.
+const (
+	maxBatchJobs   = 64      // claims, and also completions
+	maxBatchResult = 8 << 10 // bytes of a result
+)
+
+// jobBatch is the JSON form of a [clientopt.JobBatch].
+type jobBatch struct {
+	Worker string          `json:"worker"`
+	Take   []uint64        `json:"take,omitempty"`
+	Done   []jobCompletion `json:"done,omitempty"`
+}
+
+type jobCompletion struct {
+	ID     string          `json:"id"`
+	Result json.RawMessage `json:"result,omitempty"`
+}
+
+// jobBatchResult is the response to a jobBatch.
+type jobBatchResult struct {
+	Jobs  []job    `json:"jobs"`
+	Done  []string `json:"done"` // completed, lost or rejected
+	Ready int      `json:"ready"`
+}
+
+type leasedJob = collections.LeasedJob[collections.JSON, collections.JSON, collections.JSON]
+
+func jobBatchRoute() *route {
+	return &route{method: "POST", path: "api/queues/{name}/jobs/batch", summary: "Complete and claim several jobs without waiting; this makes the queue managed",
+		serve: runJobBatch, access: scope.Consume, request: jobBatch{}, response: jobBatchResult{}, repeatable: true, params: []param{leaseParam, timeoutParam}}
+}
+
+func runJobBatch(ctx context.Context, c *call) (response, error) {
+	var in jobBatch
+	if err := c.body.decodeObject(&in); err != nil {
+		return response{}, err
+	}
+	switch {
+	case in.Worker == "" || len(in.Worker) > maxIdempotencyKeyLen:
+		return response{}, invalidf("worker", "worker must be a random name of 1 to %d bytes", maxIdempotencyKeyLen)
+	case len(in.Take) > maxBatchJobs || len(in.Done) > maxBatchJobs:
+		return response{}, invalidf("", "a batch can claim and complete at most %d jobs each", maxBatchJobs)
+	}
+	batch := clientopt.JobBatch{Worker: in.Worker, Take: in.Take, Lease: c.params.lease()}
+	for _, done := range in.Done {
+		if len(done.Result) > maxBatchResult {
+			return response{}, invalidf("result", "a result in a batch has at most %d bytes; complete the job separately", maxBatchResult)
+		}
+		_, token, _ := strings.Cut(done.ID, ".")
+		batch.Done = append(batch.Done, clientopt.Completion{Token: token, Result: done.Result})
+	}
+	result, err := clientopt.Jobs[leasedJob](c.collection.Client).RunJobBatch(ctx, batch)
+	out := jobBatchResult{Jobs: []job{}, Done: []string{}, Ready: result.Ready}
+	for _, j := range result.Jobs {
+		out.Jobs = append(out.Jobs, jobOf(j, batch.Lease))
+	}
+	for _, state := range result.Done {
+		out.Done = append(out.Done, string(state))
+	}
+	return response{value: out}, c.managedError(err)
+}
