@@ -187,11 +187,11 @@ func (c *cluster) awaitReady() {
 	}
 }
 
-// drainQueue waits until the queue is empty, and returns the number of jobs that it has completed.
-func (c *cluster) drainQueue() int {
+// drainQueue waits until a queue is empty, and returns the number of jobs that it has completed.
+func (c *cluster) drainQueue(name string) int {
 	var stats struct{ Ready, Delayed, Taken, Failed, Completed int }
 	c.await("an empty queue", func() error {
-		err := c.request(0, http.MethodGet, "/api/queues/jobs/jobs/stats?strong", &stats)
+		err := c.request(0, http.MethodGet, "/api/queues/"+name+"/jobs/stats?strong", &stats)
 		if err == nil && stats.Ready+stats.Delayed+stats.Taken+stats.Failed > 0 {
 			err = fmt.Errorf("the queue has %+v", stats)
 		}

@@ -43,7 +43,9 @@ func TestClientsUnderFaults(t *testing.T) {
 		python.Env = append(c.environment(), "PYTHONPATH="+clients)
 		node := exec.Command(tier.Tool(t, "node"), "testdata/driver.mjs", filepath.Join(clients, "mosaik.mjs"), url)
 		node.Env = c.environment()
+		pools := startProcessPools(c, clients, url)
 		run(t, c, map[string]*exec.Cmd{"python": python, "node": node})
+		pools.finish()
 	})
 	t.Run("go", func(t *testing.T) {
 		c := startCluster(t, command)
@@ -66,7 +68,7 @@ func run(t *testing.T, c *cluster, drivers map[string]*exec.Cmd) {
 	defer cancel()
 	faults := c.injectFaults(ctx, rand.New(rand.NewPCG(seed, 0)))
 	h := w.finish()
-	h.completed = c.drainQueue()
+	h.completed = c.drainQueue("jobs")
 	h.starts = w.jobStarts()
 	t.Logf("faults: %v\n%s", faults, h.summary())
 	for _, violation := range h.check(*maxPause) {

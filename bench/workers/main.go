@@ -1,0 +1,207 @@
+// Command workers compares the Python and JavaScript clients with Celery, Dramatiq and BullMQ, and prints the medians as a
+// Markdown table.
+//
+//	apt-get install redis-server
+//	pip install 'celery[redis]' 'dramatiq[redis]'
+//	npm install --prefix DIR bullmq
+//	cd bench && go run ./workers -modules DIR/node_modules [-python python3] [-rounds 1] [-jobs 3000] [-samples 100]
+//
+// mosaik runs as three "mosaik node" processes, which sync each write on a quorum. The other systems use one Redis server
+// with "appendfsync always". All data is in a temporary directory; TMPDIR selects the disk, which must not be a tmpfs. The
+// systems alternate within each round. The command runs only on Linux.
+//
+// Each job has a payload of 200 bytes and a handler that returns at once. A driver starts the worker as a separate
+// process, and measures:
+//   - Jobs per second from a prefilled queue, between the starts of the handlers at a tenth of the jobs and of the last job.
+//     No system keeps results here, and all acknowledge a job after its handler has returned.
+//   - The time from the start of a push until the producer has the result, for one job at a time.
+//
+// Systems that are compared have the same concurrency. Celery and Dramatiq keep their default prefetching. Dramatiq polls
+// for jobs and results, with its default backoff.
+package main
+
+import (
+	"context"
+	"embed"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/mosaik-go/mosaik/bench/report"
+	"github.com/mosaik-go/mosaik/bench/server"
+)
+
+var (
+	rounds  = flag.Int("rounds", 1, "number of rounds")
+	jobs    = flag.Int("jobs", 3000, "number of jobs in each throughput measurement; Node.js runs five times as many")
+	samples = flag.Int("samples", 100, "number of jobs in each latency measurement")
+	python  = flag.String("python", "python3", "Python interpreter that has Celery and Dramatiq")
+	modules = flag.String("modules", "node_modules", "`directory` that has BullMQ")
+	command = flag.String("mosaik", "", "the mosaik command (default: build it)")
+)
+
+//go:embed driver.py driver.mjs
+var drivers embed.FS
+
+// system is a library with the configuration of its worker. Each of mosaik's rows precedes the row that it is compared with.
+type system struct{ name, worker, driver, id string }
+
+var systems = []system{
+	{"mosaik, Python", "8 processes", "driver.py", "processes"},
+	{"Celery", "8 processes", "driver.py", "celery"},
+	{"mosaik, Python", "32 threads", "driver.py", "threads"},
+	{"Dramatiq", "32 threads", "driver.py", "dramatiq"},
+	{"mosaik, Node.js", "100 handlers", "driver.mjs", "mosaik"},
+	{"BullMQ", "100 handlers", "driver.mjs", "bullmq"},
+}
+
+func main() {
+	log.SetFlags(0)
+	flag.Parse()
+	if *rounds < 1 || *jobs < 10 || *samples < 1 {
+		log.Fatal("-rounds and -samples must be at least 1, and -jobs at least 10")
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx)
+	stop()
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context) error {
+	dir, err := os.MkdirTemp("", "bench-workers-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if err := install(ctx, dir); err != nil {
+		return err
+	}
+	var stops []func()
+	defer func() {
+		for _, stop := range slices.Backward(stops) {
+			stop()
+		}
+	}()
+	env, err := startServers(ctx, dir, func(stop func()) { stops = append(stops, stop) })
+	if err != nil {
+		return err
+	}
+
+	fmt.Printf("%s; load average %s at the start.\n", report.Host(), report.Load())
+	rates, latencies := make([][]float64, len(systems)), make([][]float64, len(systems))
+	for round := range *rounds {
+		for turn := range systems {
+			i := (round + turn) % len(systems) // Each round starts with a different system.
+			rate, latency, err := measure(ctx, systems[i], dir, env)
+			if err != nil {
+				return fmt.Errorf("%s: %w", systems[i].name, err)
+			}
+			log.Printf("round %d, %s, %s: %.0f/s, %.2f ms", round+1, systems[i].name, systems[i].worker, rate, latency)
+			rates[i], latencies[i] = append(rates[i], rate), append(latencies[i], latency)
+		}
+	}
+	fmt.Printf("\nMedians of %d rounds. In parentheses is mosaik's advantage as a factor; below 1, mosaik is behind.\n\n", *rounds)
+	fmt.Print("| system | worker | jobs/s | push to result, p50 |\n|---|---|---|---|\n")
+	for i := 0; i < len(systems); i += 2 {
+		rate, latency := report.Median(rates[i]), report.Median(latencies[i])
+		otherRate, otherLatency := report.Median(rates[i+1]), report.Median(latencies[i+1])
+		fmt.Printf("| %s | %s | %s | %.2f ms |\n", systems[i].name, systems[i].worker, report.Thousands(rate), latency)
+		fmt.Printf("| %s | %s | %s (%.2f) | %.2f ms (%.2f) |\n", systems[i+1].name, systems[i+1].worker,
+			report.Thousands(otherRate), rate/otherRate, otherLatency, otherLatency/latency)
+	}
+	return nil
+}
+
+// install puts the drivers, the clients and, unless it is given, the command into dir.
+func install(ctx context.Context, dir string) error {
+	errs := []error{os.CopyFS(dir, drivers)}
+	for name, target := range map[string]string{"mosaik.py": "../web/clients/mosaik.py", "mosaik.mjs": "../web/clients/mosaik.mjs", "node_modules": *modules} {
+		path, err := filepath.Abs(target)
+		errs = append(errs, err, os.Symlink(path, filepath.Join(dir, name)))
+	}
+	if *command == "" {
+		*command = filepath.Join(dir, "mosaik-command")
+		if output, err := exec.CommandContext(ctx, "go", "build", "-C", "..", "-o", *command, "./cmd/mosaik").CombinedOutput(); err != nil {
+			return fmt.Errorf("build mosaik: %w\n%s", err, output)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// startServers starts the nodes and Redis, and returns the environment with which a driver finds them.
+func startServers(ctx context.Context, dir string, onStop func(func())) ([]string, error) {
+	var ports [4]int
+	for i := range ports {
+		var err error
+		if ports[i], err = server.FreePort(); err != nil {
+			return nil, err
+		}
+	}
+	env := append(os.Environ(), "MOSAIK_WEB_TOKEN=the-token-of-this-benchmark", "MOSAIK_REGISTRY="+filepath.Join(dir, "registry"), "MOSAIK_REACH=host", "PYTHONDONTWRITEBYTECODE=1")
+	var urls []string
+	for i, port := range ports {
+		address := fmt.Sprint("127.0.0.1:", port)
+		cmd := exec.Command("redis-server", "--bind", "127.0.0.1", "--port", fmt.Sprint(port), "--dir", dir, "--save", "",
+			"--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0")
+		if i > 0 {
+			cmd = exec.Command(*command, "node", "bench", "--members", "3", "--data", filepath.Join(dir, fmt.Sprint(i)), "--http", address)
+			cmd.Env, urls = env, append(urls, "http://"+address)
+		}
+		err := server.Start(ctx, cmd, nil, onStop, func(context.Context) error {
+			conn, err := net.Dial("tcp", address)
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return append(env, "MOSAIK_WEB_URL="+strings.Join(urls, ","), fmt.Sprint("REDIS_PORT=", ports[0])), server.Poll(ctx, func() error {
+		response, err := (&http.Client{Timeout: 5 * time.Second}).Get(urls[0] + "/ready")
+		if err != nil {
+			return err
+		}
+		response.Body.Close()
+		if response.StatusCode != http.StatusOK {
+			return errors.New(response.Status)
+		}
+		return nil
+	})
+}
+
+// measure runs a driver, which prints the jobs per second and the median latency in milliseconds.
+func measure(ctx context.Context, s system, dir string, env []string) (rate, latency float64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	interpreter, count := *python, *jobs
+	if s.driver == "driver.mjs" {
+		interpreter, count = "node", 5*count
+	}
+	cmd := exec.CommandContext(ctx, interpreter, s.driver)
+	cmd.Dir, cmd.Stderr = dir, os.Stderr
+	cmd.Env = append(slices.Clip(env), "SYSTEM="+s.id, fmt.Sprint("JOBS=", count), fmt.Sprint("SAMPLES=", *samples), fmt.Sprint("RUN=", time.Now().UnixNano()))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // includes the worker
+	output, err := cmd.Output()
+	if err == nil {
+		_, err = fmt.Sscan(string(output), &rate, &latency)
+	}
+	return rate, latency, err
+}
