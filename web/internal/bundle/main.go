@@ -50,7 +50,7 @@ var languages = []language{{
 	docComment:  regexp.MustCompile(`(?s)\A""".*?"""\n`),
 	imports:     regexp.MustCompile(`(?m)^from \.(\w+) import (?:\([^)]*\)|.*)\n`),
 	hoisted:     regexp.MustCompile(`(?m)^(?:from \w[\w.]* )?import .*\n`),
-	removed:     regexp.MustCompile(`(?s)\A""".*?"""\n`),
+	removed:     regexp.MustCompile(`(?s:\A""".*?"""\n)|(?m:^if TYPE_CHECKING:\n(?:    from \..*\n)+)`),
 	declaration: regexp.MustCompile(`(?m)^(?:class |def |async def )?(\w+)(?:[(:]| =|,)`),
 }, {
 	output: "mosaik.mjs", path: "javascript/%s.mjs", entry: "index", comment: "//",
