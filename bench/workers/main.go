@@ -3,7 +3,7 @@
 //
 //	apt-get install redis-server
 //	pip install 'celery[redis]' 'dramatiq[redis]'
-//	npm install --prefix DIR bullmq
+//	npm install --prefix DIR bullmq ioredis
 //	cd bench && go run ./workers -modules DIR/node_modules [-python python3] [-rounds 1] [-jobs 3000] [-samples 100]
 //
 // mosaik runs as three "mosaik node" processes, which sync each write on a quorum. The other systems use one Redis server
