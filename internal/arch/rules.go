@@ -149,8 +149,8 @@ var restrictions = []restriction{
 	{"go.uber.org/goleak", nil, []string{"internal/testutil/leak"}, "for tests and their support packages"},
 	{"github.com/anishathalye/porcupine", nil, []string{"groups/internal/sim"}, "for tests and the simulator"},
 	{"pgregory.net/rapid", nil, nil, "for tests"},
-	{"net", []string{"net/netip", "net/url"}, []string{"internal/transport/p2p", "internal/rendezvous/mdns", "internal/transport/nat/portmap", "internal/rendezvous/dht", "internal/testutil/dhttest", "discovery", "web/...", "cmd/...", "examples/..."},
-		"sockets belong to the transport; the exceptions read interface addresses or implement external protocols"},
+	{"net", []string{"net/netip", "net/url"}, []string{"internal/transport/p2p", "internal/rendezvous/mdns", "internal/transport/nat/portmap", "internal/rendezvous/dht", "internal/testutil/dhttest", "discovery", "internal/node", "groups/internal/capture", "web/...", "cmd/...", "examples/..."},
+		"sockets belong to the transport; the exceptions read interface addresses or implement external protocols; a backup uses a Unix socket or a pipe on one host"},
 	{"os/exec", nil, []string{"cmd/...", "examples/...", "internal/app/demo", "internal/testutil/netlab", "internal/testutil/proctest", "internal/testutil/tier"}, "the library must not start processes"},
 }
 
