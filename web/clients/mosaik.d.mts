@@ -62,18 +62,14 @@ export type PoolOptions = {
  */
 export type Task = {
     /**
-     * aborted when its lease is lost
-     */
-    lost: AbortSignal;
-    /**
      * limits the handler
      */
     timeout: number;
     /**
-     * runs the handler with signal, and
-     * sends its result; stopped is aborted at the end of the grace period
+     * runs the handler with the signal
+     * of handler, which it aborts if the lease is lost, and sends the result; stopped is aborted at the end of the grace period
      */
-    process: (signal: AbortSignal, stopped: AbortSignal) => Promise<void>;
+    process: (handler: AbortController, stopped: AbortSignal) => Promise<void>;
     /**
      * gives back a task that arrived too late to start
      */

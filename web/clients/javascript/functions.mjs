@@ -30,13 +30,13 @@ export function serveFunction(transport, name, run, options) {
     if (!grant) return undefined;
     // The lease only detects dead workers, and a call never moves to another one, so it can count from the response.
     const claim = new Claim(transport, path + "/calls", grant, stopwatch(), true);
-    const process = async (/** @type {AbortSignal} */ signal) => {
-      claim.startRenewing();
-      await sendResult(claim, name, await callResult(name, () => run(grant.argument, { signal })));
+    const process = async (/** @type {AbortController} */ handler) => {
+      claim.startRenewing((reason) => handler.abort(reason));
+      await sendResult(claim, name, await callResult(name, () => run(grant.argument, { signal: handler.signal })));
       await claim.stopRenewing();
     };
     const release = () => sendResult(claim, name, { declined: true });
-    return { lost: claim.signal, timeout: grant.timeout_ms ?? Infinity, process, release };
+    return { timeout: grant.timeout_ms ?? Infinity, process, release };
   };
   return runWorkers(take, options);
 }

@@ -52,7 +52,8 @@ export async function runJobs(transport, path, query, handler, options) {
     try {
       const taken = await (batches.backlog ? batches.take() : polls.run(() => poll(batches, draining)));
       if (!taken) return undefined;
-      const grant = { key: taken.grant.offset, enqueued: taken.grant.time, ...taken.grant }; // the fields of a log item
+      const { grant } = taken;
+      if ("offset" in grant) Object.assign(grant, { key: grant.offset, enqueued: grant.time }); // an item of a log
       const claim = new Claim(transport, path + "/jobs", grant, taken.age);
       if (child?.exitReason) return void (await release(grant).catch(() => {})); // It has died during the wait.
       try {
@@ -64,9 +65,8 @@ export async function runJobs(transport, path, query, handler, options) {
       const run = (/** @type {Job} */ job) =>
         child && runner ? runner.run(child, job, grant) : callHandler(/** @type {any} */ (handler), job, timeout);
       return (task = {
-        lost: claim.signal,
         timeout: timeout || Infinity,
-        process: (signal, stopped) => processJob(claim, grant, run, batches, signal, stopped).finally(free),
+        process: (controller, stopped) => processJob(claim, grant, run, batches, controller, stopped).finally(free),
         release: () => failJob(claim, new Snooze(0)).then(free, free), // After an error, the lease expires.
       });
     } finally {
@@ -117,8 +117,24 @@ function callHandler(handler, job, timeout) {
   });
 }
 
-/** @param {any} grant @param {AbortSignal} signal @param {Job["doneAndEnqueue"]} doneAndEnqueue @returns {Job} */
-function jobOf(grant, signal, doneAndEnqueue) {
+const controllerKey = Symbol("controller");
+
+/** The property Job.signal. Creating a signal costs more than the rest of a short job, so it waits for the first use. */
+const lazySignal = {
+  enumerable: true,
+  configurable: true,
+  /** @this {any} */
+  get() {
+    return this[controllerKey].signal;
+  },
+  /** @param {AbortSignal} value */
+  set(value) {
+    Object.defineProperty(this, "signal", { value, writable: true });
+  },
+};
+
+/** @param {any} grant @param {AbortController} controller @param {Job["doneAndEnqueue"]} doneAndEnqueue @returns {Job} */
+function jobOf(grant, controller, doneAndEnqueue) {
   const { key, value, priority, attempt, enqueued = "", last_error: lastError = "", trace = {} } = grant;
   /** @type {Job["exactlyOnce"]} */
   const exactlyOnce = (target, step) => {
@@ -126,16 +142,19 @@ function jobOf(grant, signal, doneAndEnqueue) {
     const message = "the job has no identity: it is not the item of a log, or a node is down or not upgraded";
     throw new MosaikError(0, { code: "failed_precondition", message });
   };
+  const job = { key, value, priority, attempt, enqueued, lastError, trace };
   // The methods are not enumerable, so that a job can be copied and compared as data.
-  const job = { key, value, priority, attempt, enqueued, lastError, trace, signal, exactlyOnce, doneAndEnqueue };
-  return Object.defineProperties(job, { exactlyOnce: { enumerable: false }, doneAndEnqueue: { enumerable: false } });
+  Object.defineProperty(job, "exactlyOnce", { value: exactlyOnce, writable: true, configurable: true });
+  Object.defineProperty(job, "doneAndEnqueue", { value: doneAndEnqueue, writable: true, configurable: true });
+  Object.defineProperty(job, controllerKey, { value: controller });
+  return /** @type {Job} */ (Object.defineProperty(job, "signal", lazySignal));
 }
 
 /**
  * @param {Claim} claim @param {any} grant @param {(job: Job) => unknown} run @param {JobBatcher} batcher
- * @param {AbortSignal} signal @param {AbortSignal} stopped
+ * @param {AbortController} controller @param {AbortSignal} stopped
  */
-async function processJob(claim, grant, run, batcher, signal, stopped) {
+async function processJob(claim, grant, run, batcher, controller, stopped) {
   const warn = (/** @type {Error} */ e) => console.warn(`the job ${plainText(grant.key)} may run again: ${e.message}`);
   let settled = false;
   /** @type {Job["doneAndEnqueue"]} */
@@ -145,11 +164,11 @@ async function processJob(claim, grant, run, batcher, signal, stopped) {
     await completeJob(claim, body);
     return body.next.map((job) => job.key);
   };
-  claim.startRenewing();
+  claim.startRenewing((reason) => controller.abort(reason));
   let value;
   try {
     if (grant.error) throw new PermanentError(grant.error); // The server cannot render the item as JSON.
-    value = await run(jobOf(grant, signal, doneAndEnqueue));
+    value = await run(jobOf(grant, controller, doneAndEnqueue));
   } catch (error) {
     const interrupted = stopped.aborted && !(error instanceof Snooze || error instanceof PermanentError);
     const logged = error instanceof OverdueError ? error.message : error;

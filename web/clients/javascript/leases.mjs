@@ -1,13 +1,12 @@
 // The renewal of leases, and locks.
 
 import { hasCode, isTemporary, MosaikError } from "./errors.mjs";
-import { Backoff, sleep, stopwatch } from "./timing.mjs";
+import { Backoff, onAbort, sleep, stopwatch } from "./timing.mjs";
 import { withdrawTimeout } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { Transport } from "./transport.mjs" */
 
 const leaseSafeFraction = 0.9; // fraction of a lease after which it counts as lost; the rest gives the program time to stop
-const renewalStopped = new Error("the lease is no longer renewed"); // shared, because the default reason is expensive
 
 /**
  * @typedef {object} HeldLock
@@ -39,6 +38,8 @@ export class Claim {
   #running;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #starting;
+  /** @type {((reason: unknown) => void) | undefined} */
+  #onLost;
 
   /**
    * @param {Transport} transport @param {string} path the parent of the grant's ID
@@ -106,15 +107,20 @@ export class Claim {
     }
   }
 
-  startRenewing() {
-    // Most jobs end before anything is due, and then cost only this timer.
-    const start = () => (this.#running = Promise.all([this.#watch(), this.#renewLoop()]));
+  /** Start the renewals. onLost is called when the signal is aborted. @param {(reason: unknown) => void} [onLost] */
+  startRenewing(onLost) {
+    this.#onLost = onLost;
+    // Most jobs end before anything is due. They then cost only this timer, because Node.js creates signals on demand.
+    const start = () => {
+      if (onLost) onAbort(this.signal, () => onLost(this.signal.reason));
+      this.#running = Promise.all([this.#watch(), this.#renewLoop()]);
+    };
     this.#starting = setTimeout(start, Math.max(Math.min(this.duration / 3 - this.#age(), 100), 0));
   }
 
   async stopRenewing() {
     clearTimeout(this.#starting);
-    this.#stopped.abort(renewalStopped);
+    if (this.#running || !this.#onLost) this.#stopped.abort(); // A pool has no other requests that wait for it.
     await this.#running;
   }
 

@@ -15,10 +15,9 @@ const maxWorkers = 1 << 16;
 
 /**
  * @typedef {object} Task A job or a call that a worker has taken.
- * @property {AbortSignal} lost aborted when its lease is lost
  * @property {number} timeout limits the handler
- * @property {(signal: AbortSignal, stopped: AbortSignal) => Promise<void>} process runs the handler with signal, and
- *   sends its result; stopped is aborted at the end of the grace period
+ * @property {(handler: AbortController, stopped: AbortSignal) => Promise<void>} process runs the handler with the signal
+ *   of handler, which it aborts if the lease is lost, and sends the result; stopped is aborted at the end of the grace period
  * @property {() => Promise<void>} release gives back a task that arrived too late to start
  */
 
@@ -38,18 +37,16 @@ export async function runWorkers(take, { workers = 1, gracePeriod = 25_000, sign
 
   const process = async (/** @type {Task} */ task) => {
     const handler = new AbortController();
-    const forget = onAbort(task.lost, () => handler.abort(task.lost.reason));
     const cancel = watchdog(task.timeout, () => {
       const message = `the handler exceeded its timeout of ${task.timeout} ms`;
       handler.abort(new MosaikError(0, { code: "deadline_exceeded", message }));
     });
     handlers.add(handler);
     try {
-      await task.process(handler.signal, stopped.signal);
+      await task.process(handler, stopped.signal);
     } finally {
       handlers.delete(handler);
       cancel();
-      forget();
     }
   };
 
