@@ -26,7 +26,7 @@ type objectMeta struct {
 	Labels map[string]string
 }
 
-// kubeObject is the subset of the Kubernetes v1 and apps/v1 APIs that the manifest uses. Decoding rejects all other
+// kubeObject is the subset of the Kubernetes v1, apps/v1 and batch/v1 APIs that the manifest uses. Decoding rejects all other
 // fields. Check the Kubernetes API reference before adding a field.
 type kubeObject struct {
 	APIVersion string `yaml:"apiVersion"`
@@ -45,21 +45,10 @@ type kubeObject struct {
 			MatchLabels map[string]string `yaml:"matchLabels"`
 		}
 		// StatefulSet
-		ServiceName         string `yaml:"serviceName"`
-		Replicas            int
-		PodManagementPolicy string `yaml:"podManagementPolicy"`
-		Template            struct {
-			Metadata objectMeta
-			Spec     struct {
-				TerminationGracePeriodSeconds int `yaml:"terminationGracePeriodSeconds"`
-				SecurityContext               struct {
-					RunAsNonRoot bool `yaml:"runAsNonRoot"`
-					RunAsUser    int  `yaml:"runAsUser"`
-					FSGroup      int  `yaml:"fsGroup"`
-				} `yaml:"securityContext"`
-				Containers []container
-			}
-		}
+		ServiceName          string `yaml:"serviceName"`
+		Replicas             int
+		PodManagementPolicy  string `yaml:"podManagementPolicy"`
+		Template             podTemplate
 		VolumeClaimTemplates []struct {
 			Metadata objectMeta
 			Spec     struct {
@@ -67,6 +56,33 @@ type kubeObject struct {
 				Resources   struct{ Requests map[string]string }
 			}
 		} `yaml:"volumeClaimTemplates"`
+		// CronJob
+		Schedule          string
+		ConcurrencyPolicy string `yaml:"concurrencyPolicy"`
+		JobTemplate       struct {
+			Spec struct{ Template podTemplate }
+		} `yaml:"jobTemplate"`
+	}
+}
+
+type podTemplate struct {
+	Metadata objectMeta
+	Spec     struct {
+		TerminationGracePeriodSeconds int    `yaml:"terminationGracePeriodSeconds"`
+		RestartPolicy                 string `yaml:"restartPolicy"`
+		SecurityContext               struct {
+			RunAsNonRoot bool `yaml:"runAsNonRoot"`
+			RunAsUser    int  `yaml:"runAsUser"`
+			FSGroup      int  `yaml:"fsGroup"`
+		} `yaml:"securityContext"`
+		InitContainers []container `yaml:"initContainers"`
+		Containers     []container
+		Volumes        []struct {
+			Name                  string
+			PersistentVolumeClaim struct {
+				ClaimName string `yaml:"claimName"`
+			} `yaml:"persistentVolumeClaim"`
+		}
 	}
 }
 
@@ -116,12 +132,16 @@ func TestKubernetesManifest(t *testing.T) {
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		objects[o.APIVersion+" "+o.Kind] = o
+		objects[o.APIVersion+" "+o.Kind+" "+o.Metadata.Name] = o
 	}
-	service, set := objects["v1 Service"], objects["apps/v1 StatefulSet"]
-	if service == nil || set == nil || len(objects) != 2 {
-		t.Fatalf("got objects %v, want a Service and a StatefulSet", objects)
+	service, set := objects["v1 Service shop"], objects["apps/v1 StatefulSet shop"]
+	api, job := objects["v1 Service shop-api"], objects["batch/v1 CronJob shop-backup"]
+	if service == nil || set == nil || api == nil || job == nil || len(objects) != 4 {
+		t.Fatalf("got objects %v, want two Services, a StatefulSet and a CronJob", objects)
 	}
+	steps := job.Spec.JobTemplate.Spec.Template.Spec.InitContainers
+	fetch, verify := steps[0], steps[1]
+	verifyCmd, _, _ := rootCommand().Find(verify.Args)
 	pod := set.Spec.Template
 	if len(pod.Spec.Containers) != 1 {
 		t.Fatal("the pod must have exactly one container")
@@ -141,7 +161,7 @@ func TestKubernetesManifest(t *testing.T) {
 	for _, name := range []string{"data", "http", "members"} {
 		flags[name] = cmd.Flags().Lookup(name).Value.String()
 	}
-	known := []string{mosaik.ReachEnv, mosaik.PeersEnv, mosaik.SecretEnv}
+	known := []string{mosaik.ReachEnv, mosaik.PeersEnv, mosaik.SecretEnv, "MOSAIK_WEB_TOKEN"}
 	env := make(map[string]string)
 	for _, v := range c.Env {
 		env[v.Name] = v.Value
@@ -162,6 +182,10 @@ func TestKubernetesManifest(t *testing.T) {
 		"the grace period is at least 30 s":   pod.Spec.TerminationGracePeriodSeconds >= 30,
 		"the readiness probe requests /ready": flags["http"] == fmt.Sprintf(":%d", c.ReadinessProbe.HTTPGet.Port) && c.ReadinessProbe.HTTPGet.Path == "/ready",
 		"the data is on the volume":           len(c.VolumeMounts) == 1 && strings.HasPrefix(flags["data"], c.VolumeMounts[0].MountPath+"/") && c.VolumeMounts[0].Name == set.Spec.VolumeClaimTemplates[0].Metadata.Name,
+		"the API service selects the pods":    api.Spec.Selector.App == pod.Metadata.Labels["app"] && flags["http"] == fmt.Sprintf(":%d", api.Spec.Ports[0].Port),
+		"the job requests the API":            slices.Contains(fetch.Args, "http://"+api.Metadata.Name+flags["http"]+"/api/backup"),
+		"the job has the token of the nodes":  c.Env[len(c.Env)-1].Name == "MOSAIK_WEB_TOKEN" && fetch.Env[0].ValueFrom == c.Env[len(c.Env)-1].ValueFrom,
+		"the job verifies the backup":         verifyCmd.Name() == "verify" && slices.Contains(fetch.Args, verify.Args[1]),
 		"the process can write to the volume": pod.Spec.SecurityContext.FSGroup == pod.Spec.SecurityContext.RunAsUser,
 	} {
 		if !ok {

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	os.Exit(build.OnPath(func() int { return leak.Check(m.Run()) }, overlay, "./examples/"+combined))
+	os.Exit(build.OnPath(func() int { return leak.Check(m.Run()) }, overlay, "./examples/"+combined, "./cmd/mosaik"))
 }
 
 // combine returns a build overlay that links all examples into one program, which is many times faster than linking each

@@ -29,10 +29,12 @@ func TestMain(m *testing.M) {
 	os.Exit(netlab.Main(func() int { return leak.Check(m.Run()) }))
 }
 
-// curl sends a request: [-X METHOD] [-d BODY] [-o FILE] [--cacert FILE] ADDRESS.
+// curl sends a request: [-f] [-X METHOD] [-H HEADER] [-d BODY] [-o FILE] [--cacert FILE] ADDRESS.
 func curl(args []string) error {
 	flags := flag.NewFlagSet("curl", flag.ContinueOnError)
 	method := flags.String("X", "GET", "")
+	header := flags.String("H", "", "")
+	flags.Bool("f", true, "") // an error status always fails
 	body := flags.String("d", "", "")
 	file := flags.String("o", "", "")
 	caFile := flags.String("cacert", "", "")
@@ -48,6 +50,9 @@ func curl(args []string) error {
 	r, err := http.NewRequest(*method, url, strings.NewReader(*body))
 	if err != nil {
 		return err
+	}
+	if name, value, ok := strings.Cut(*header, ": "); ok {
+		r.Header.Set(name, value)
 	}
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
