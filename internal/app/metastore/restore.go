@@ -224,6 +224,7 @@ func configOf(replica jsoncollection.Handle) (c Config) {
 		c.Policy = &Policy{
 			MaxAttempts: &p.MaxAttempts, Backoff: milliseconds(p.Backoff), MaxBackoff: milliseconds(p.MaxBackoff), Multiplier: &p.Multiplier,
 			Jitter: new(max(p.Jitter, 0)), FailedTTL: milliseconds(p.FailedTTL), MaxFailed: &p.MaxFailed,
+			ResultTTL: milliseconds(p.ResultTTL), MaxResultBytes: &p.MaxResultBytes,
 		}
 	}
 	return c
