@@ -2,6 +2,7 @@ package collections
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"slices"
@@ -20,10 +21,11 @@ import (
 // This file tells programs that kept running that their collection was restored from a backup.
 
 // ErrWritesLost reports that the collection was restored from a backup that lacks writes which this handle has made and the
-// collection has acknowledged. The handle returns it once per restore, for a write that it has not sent, so the error wraps
-// [ErrNotApplied]. Later writes succeed. The program should send the lost writes again, for example by continuing after
+// collection has acknowledged. The handle returns it once per restore, instead of sending a write. That error also wraps
+// [ErrNotApplied], or [ErrOutcomeUnknown] if the write was in flight before the restore. Later writes succeed.
+// The program should send the lost writes again, for example by continuing after
 // LastSequence.
-var ErrWritesLost = fmt.Errorf("%w: the collection was restored from a backup, and has lost earlier writes of this program", ErrNotApplied)
+var ErrWritesLost = errors.New("the collection was restored from a backup, and has lost earlier writes of this program")
 
 // RolledBack implements rollback.Handler. Cursors need no change, because their leases are valid in only one history.
 func (m *stateMachine) RolledBack(b rollback.Backup) {
@@ -81,7 +83,7 @@ func (d *lossDetector) check(p remote.RestorePoint) error {
 		return nil
 	}
 	d.lost = false
-	return ErrWritesLost
+	return fmt.Errorf("%w: %w", ErrNotApplied, ErrWritesLost)
 }
 
 // acknowledge records a write in the history with a restore point.

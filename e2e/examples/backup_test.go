@@ -259,8 +259,9 @@ type shop struct {
 	events  *collections.LogClient[int64]
 	charges *collections.MapClient[string, int64]
 
-	orders atomic.Int64
-	token  atomic.Uint64 // a fencing token that has been granted
+	orders  atomic.Int64
+	shipped atomic.Int64  // an order that was shipped recently
+	token   atomic.Uint64 // a fencing token that has been granted
 }
 
 func customerOf(order int64) string { return fmt.Sprint("customer-", order%16) }
@@ -294,7 +295,14 @@ func shopSubject(h *host) subject {
 			return h.tool("node", "shop", "--data", dir, "--members", "3", "--log", "error",
 				"--queue", "jobs", "--keyedlock", "customers", "--event-log", "events", "--map", "charges")
 		},
-		feed: func() { s.orders.Add(1) }, progress: s.events.Len, check: s.check,
+		feed: s.feed, progress: s.events.Len, check: s.check,
+	}
+}
+
+// feed adds an order, but only rarely while the workers are far behind.
+func (s *shop) feed() {
+	if s.orders.Load() < s.shipped.Load()+20 || rand.N(20) == 0 { // only a write tells the producer of a restore
+		s.orders.Add(1)
 	}
 }
 
@@ -320,7 +328,8 @@ func (s *shop) work(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		if s.ship(ctx, job.Entry().Value) == nil {
+		if order := job.Entry().Value; s.ship(ctx, order) == nil {
+			s.shipped.Store(order)
 			_ = job.Done(ctx) // after a failure, the job runs again
 		} else {
 			_ = job.Return(ctx, 0)

@@ -125,6 +125,26 @@ func TestRestoreNotifiesProducers(t *testing.T) {
 	})
 }
 
+// The loss is also reported for a write whose first attempt went to the lost server.
+func TestRestoreNotifiesWriteInFlight(t *testing.T) {
+	runDisaster(t, func(d *disaster, program *mosaik.Network) {
+		l, c := d.serveLog(), d.logClient(program)
+		d.save(l)
+		d.ok(c.AppendFrom(d.Context(), "s", 1, 1))
+		d.net.PowerOff(1)
+		failed := make(chan error, 1)
+		go func() {
+			_, err := c.AppendFrom(d.Context(), "s", 2, 2)
+			failed <- err
+		}()
+		d.startServer()
+		d.serveLog()
+		err := <-failed
+		d.fails("the append", err, collections.ErrWritesLost)
+		d.fails("the append", err, collections.ErrOutcomeUnknown)
+	})
+}
+
 // A reader beyond the end waits for its offset in a log that has lost nothing, and fails after a restore.
 func TestRestoreNotifiesReaders(t *testing.T) {
 	runDisaster(t, func(d *disaster, program *mosaik.Network) {
