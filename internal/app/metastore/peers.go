@@ -13,6 +13,8 @@ import (
 	"github.com/mosaik-go/mosaik/internal/backoff"
 	"github.com/mosaik-go/mosaik/internal/collectionadmin"
 	"github.com/mosaik-go/mosaik/internal/link"
+	"github.com/mosaik-go/mosaik/internal/node"
+	"github.com/mosaik-go/mosaik/internal/transport"
 	"github.com/mosaik-go/mosaik/status"
 )
 
@@ -49,6 +51,23 @@ func (s *Store) storageNodes() (peers []id.PeerID) {
 		peers = append(peers, s.net.ID())
 	}
 	return peers
+}
+
+// checkSupported returns an error that wraps [ErrInvalid] if a storage node would apply the settings without their policy for
+// results, because it runs an earlier release.
+func (s *Store) checkSupported(ctx context.Context, c Config) error {
+	if p := valueOf(c.Policy); p.ResultTTL == nil && p.MaxResultBytes == nil {
+		return nil
+	}
+	for _, peer := range s.storageNodes() {
+		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+		version, err := node.Of(s.net).VersionOf(ctx, peer)
+		cancel()
+		if err == nil && version < transport.VersionFormat6 {
+			return invalidf("the node %s runs an earlier release, which cannot keep results; upgrade it first", s.net.Discovery().Describe(peer))
+		}
+	}
+	return nil
 }
 
 // awaitStorageNode returns ErrNoStorageNodes if discovery finds no storage node, and the map is not known to exist. If
