@@ -14,7 +14,9 @@ import (
 )
 
 // MaxResultSize is the maximum size of a job's result as JSON, in bytes.
-const MaxResultSize = replica.MaxResultSize
+const MaxResultSize = 256 << 10
+
+const _ = uint(replica.MaxResultSize - MaxResultSize) // the replicas must accept every result
 
 var (
 	// ErrJobFailed reports that the job of a [PriorityQueue.Wait] is a dead letter. The error's text has the job's last error.

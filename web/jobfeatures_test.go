@@ -74,3 +74,15 @@ func TestPauseAndBulkRoutes(t *testing.T) {
 	c.want(200, `"value":1`, "POST", q+"/jobs/delayed/retry", "")
 	c.want(200, `"ready":1,"delayed":0,"taken":1`, "GET", q+"/jobs/stats", "")
 }
+
+func TestNextJobsNeedProduceScope(t *testing.T) {
+	withCluster(t, []*kind{queueKind}, func(c *cluster) {
+		issue := c.withScopes()
+		producer, consumer := issue("produce:c"), issue("consume:c")
+		c.want(outsider, 200, "", "PUT queues/c?key=a", `"x"`, producer...)
+		complete := "POST queues/c/jobs/" + c.want(outsider, 200, "", "POST queues/c/take", "", consumer...).id() + "/complete"
+		c.want(outsider, 403, "produce:queue/c", complete, `{"next":[{"key":"b","value":"y"}]}`, consumer...)
+		c.want(outsider, 200, `"state":"taken"`, "GET queues/c/status?key=a", "", producer...)
+		c.want(outsider, 200, `"ok":true`, complete, `{"result":1}`, consumer...)
+	})
+}
