@@ -32,6 +32,7 @@ func (r *Replica) Claimable(now int64, digest uint64, limit int) (n int, next in
 	if q.Paused() {
 		return 0, 0, false
 	}
+	now -= now % millisecond // the time of a Claim has this resolution, so it would not find a job that became due since
 	n, next = q.Available(now)
 	if len(r.schema.Types) < 2 {
 		return min(n, limit), next, false
