@@ -32,7 +32,7 @@ var formats = [...]struct {
 	replica.FormatManaged:      {transport.VersionManagedQueues, "a managed queue", "the queue is managed, which v0.3 and earlier releases do not support"},
 	replica.FormatDeduplicated: {transport.VersionDeduplication, "deduplication", "the collection deduplicates writes, which earlier releases do not support"},
 	replica.Format5:            {transport.VersionFormat5, "format 5", "the collection has format 5, which v0.4 and earlier releases do not support"},
-	replica.Format6:            {transport.VersionFormat6, "format 6", "the collection has format 6, which earlier releases do not support"},
+	replica.Format6:            {transport.VersionFormat6, "format 6", "the collection has format 6, which v0.5 and earlier releases do not support"},
 }
 
 // hasFormat reports whether the collection has at least the format f.
