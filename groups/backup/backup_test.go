@@ -308,3 +308,37 @@ func TestWritePauseWith100Groups(t *testing.T) {
 		t.Error("a write paused for more than 250 ms")
 	}
 }
+
+// A scheduled backup of a service that has lost its data must not replace the only copy.
+func TestLaterBackupsKeepTheOnlyCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, dir := t.Context(), t.TempDir()
+		net, key := testnet.Simulated(t, 1).Node(0), groups.RandomKey()
+		start := func(commands int) *group {
+			g := must(groups.Join(net, key, func() *tally { return new(tally) }))
+			for range commands {
+				must(g.Execute(ctx, 1000))
+			}
+			return g
+		}
+		g := start(2)
+		first := must(backup.WriteDir(ctx, net, dir, backup.Exclude("typo")))
+		if w := first.Warnings(); len(w) != 1 || !strings.Contains(w[0], "typo") {
+			t.Errorf("warnings: %q", w)
+		}
+		files := len(must(os.ReadDir(dir)))
+		g.Close()
+		start(3)
+		join(t, []*mosaik.Network{net}, 1)
+		for _, opts := range [][]backup.Option{nil, {backup.Incremental()}} {
+			if _, err := backup.WriteDir(ctx, net, dir, opts...); err == nil {
+				t.Fatalf("a backup with %d options succeeded", len(opts))
+			}
+			r := must(backup.Open(dir))
+			defer r.Close()
+			if c := counts(t, r); fmt.Sprint(c) != "[2]" || r.Manifest().ID != first.ID || len(must(os.ReadDir(dir))) != files {
+				t.Fatalf("after a backup with %d options, the directory has the counts %v", len(opts), c)
+			}
+		}
+	})
+}

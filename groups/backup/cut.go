@@ -73,6 +73,7 @@ func takeCut(ctx context.Context, net *mosaik.Network, o options, reject func(ca
 		case err == nil && len(c.members) == 0 && c.manifest.firstFailure() == nil:
 			err = errors.Join(ErrNoGroups, joinNotes(notes))
 		case err == nil:
+			c.noteUnusedExclusions()
 			return c, nil
 		case time.Now().After(deadline):
 			err = fmt.Errorf("found no point in time for all groups within %v: %w", retryTimeout, err)
@@ -82,6 +83,19 @@ func takeCut(ctx context.Context, net *mosaik.Network, o options, reject func(ca
 		}
 		c.close()
 		return nil, err
+	}
+}
+
+// noteUnusedExclusions adds a note for each excluded name that no group has.
+func (c *cut) noteUnusedExclusions() {
+	var known []capture.Group
+	for _, l := range c.listings {
+		known = slices.Concat(known, l.Joined, l.Elsewhere)
+	}
+	for _, name := range c.excluded {
+		if !slices.ContainsFunc(known, func(g capture.Group) bool { return hasName(g, name) }) {
+			c.manifest.Notes = append(c.manifest.Notes, fmt.Sprintf("no group has the excluded name %.100q", name))
+		}
 	}
 }
 

@@ -51,7 +51,7 @@ type Manifest struct {
 	Earlier []Group `json:"earlier,omitzero"`
 
 	Omitted []Omitted `json:"omitted,omitzero"` // known groups that were not saved
-	Notes   []string  `json:"notes,omitzero"`   // nodes that did not respond
+	Notes   []string  `json:"notes,omitzero"`   // such as nodes that did not respond
 }
 
 // Group describes one group in a backup.

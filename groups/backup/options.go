@@ -17,7 +17,8 @@ type options struct {
 
 // Incremental makes [WriteDir] replace the backup in the directory, and write only the parts that the directory lacks.
 // Most data of a log is in parts; other states are written in full. The earlier backup stays intact until the new one
-// is complete. Groups that no longer exist stay in the directory; see [Manifest.Earlier].
+// is complete. Groups that no longer exist stay in the directory; see [Manifest.Earlier]. The backup fails if
+// a group has another history than in the directory, because the earlier backup may then be the only copy of its data.
 //
 // The files of an incremental backup can be used only together. Parts that the directory has are not read again, so
 // verify it regularly, and start a new directory if it is damaged.
@@ -45,8 +46,10 @@ func applyOptions(opts []Option) (o options) {
 }
 
 func (o *options) excludes(g capture.Group) bool {
+	return slices.ContainsFunc(o.excluded, func(name string) bool { return hasName(g, name) })
+}
+
+func hasName(g capture.Group, name string) bool {
 	_, collection, _ := strings.Cut(g.Name, " ")
-	return slices.ContainsFunc(o.excluded, func(name string) bool {
-		return name != "" && slices.Contains([]string{g.Name, collection, g.ID.String(), g.ID.Short()}, name)
-	})
+	return name != "" && slices.Contains([]string{g.Name, collection, g.ID.String(), g.ID.Short()}, name)
 }

@@ -130,6 +130,9 @@ func (m *Manifest) find(group id.ID) *Group {
 
 func (w *dirWriter) writeComplete(ctx context.Context, c *cut) (*Manifest, error) {
 	m := c.manifest
+	if slices.ContainsFunc(m.Omitted, func(o Omitted) bool { return o.Failed && w.old.has(o.ID) }) {
+		c.members = nil // further groups would make the earlier backup inconsistent
+	}
 	if len(c.members) > 0 {
 		if err := os.WriteFile(w.path(pendingName), nil, 0o600); err != nil {
 			return nil, err
@@ -194,6 +197,10 @@ func (w *dirWriter) writeIncremental(ctx context.Context, c *cut) (*Manifest, er
 		g, err := w.writeGroup(ctx, c, member, fileStem(member.Group)+"."+m.ID.Short()+incrementSuffix, stored)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", member.Name, err)
+		}
+		if old := w.old.find(g.ID); old != nil && (old.History != g.History || old.Index > g.Index) {
+			return nil, errors.Join(fmt.Errorf("%s holds a backup of %s that its current state does not continue, as after a loss of data, "+
+				"a restore or a recovery; that backup is kept, so use a new directory", w.directory, g.Label()), w.removeObsolete(w.old))
 		}
 		m.Groups = append(m.Groups, g)
 	}

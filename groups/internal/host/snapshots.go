@@ -291,6 +291,9 @@ func (l *loop) discardSeed(s *core.Status) {
 	l.seedPending = false
 	if !s.Ancestry.Seeded() {
 		l.log.Warn("the group already exists: this member's initial state is not used")
+	} else if l.hasBackup && l.snapshots.HasOtherBackup(s.Ancestry.Parents[0].HistoryID) {
+		l.log.Warn("the group has started from another backup than this member's, so the groups may not be at one point in time; " +
+			"restore the same backup on all hosts")
 	}
 	if l.hasBackup {
 		if err := l.snapshots.DropBackup(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/mosaik-go/mosaik/groups/internal/backup"
 	"github.com/mosaik-go/mosaik/groups/internal/clock"
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/logstore"
@@ -33,6 +34,18 @@ func OpenBackup(store logstore.Images) (logstore.Image, error) {
 		return nil, err
 	}
 	return store.Open(Backup)
+}
+
+// HasOtherBackup reports whether the store holds a readable backup other than the one from which a history has started. source
+// is the parent of that history.
+func (s *Snapshots) HasOtherBackup(source core.HistoryID) bool {
+	stored, err := OpenBackup(s.store)
+	if stored == nil || err != nil {
+		return false
+	}
+	defer stored.Close()
+	h, err := backup.ReadHeader(content(stored))
+	return err == nil && core.HistoryID(h.ID[:len(source)]) != source
 }
 
 // DropBackup deletes the backup from the store.
