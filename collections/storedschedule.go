@@ -88,7 +88,7 @@ func scheduleOf(t replica.Timing) (Schedule, error) {
 		return Every(t.Every), nil
 	}
 	location, err := time.LoadLocation(t.TimeZone)
-	if err != nil || location == time.Local {
+	if err != nil || location == time.Local || t.TimeZone == "localtime" { // these two depend on the host
 		return nil, fmt.Errorf("unknown time zone %.80q: use an IANA name such as Europe/Berlin, on a host with a time zone database", t.TimeZone)
 	}
 	return Cron(t.Cron, location)
