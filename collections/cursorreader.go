@@ -135,7 +135,7 @@ type cursorReader struct {
 type readFunc func(ctx context.Context, r *cursorReader, s *logread.Scan) error
 
 func (c *cursor) tail(ctx context.Context, yield itemFunc) {
-	err := c.hold(ctx, func(ctx context.Context, r *cursorReader, s *logread.Scan) error {
+	err := holdCursor(ctx, c, func(ctx context.Context, r *cursorReader, s *logread.Scan) error {
 		var lost error
 		err := c.store.(*logCore).scan(ctx, s, true, func(item *rawItem, err error) bool {
 			item.reader, lost = r, r.awaitLease(ctx)
@@ -148,8 +148,9 @@ func (c *cursor) tail(ctx context.Context, yield itemFunc) {
 	}
 }
 
-// hold waits until the caller is the active reader, and calls read.
-func (c *cursor) hold(ctx context.Context, read readFunc) error {
+// holdCursor waits until the caller is the active reader, and calls read. It is not a method, because generic code must not
+// reach a readFunc; see core.
+func holdCursor(ctx context.Context, c *cursor, read readFunc) error {
 	l := c.store.(*logCore)
 	credential := leasing.ForGrant(l.coll.instance.access.Group, c.name, nil)
 	r := &cursorReader{cursor: c, ref: cursorRefOf(credential), renewed: make(chan struct{}, 1)}
@@ -163,15 +164,15 @@ func (c *cursor) hold(ctx context.Context, read readFunc) error {
 	switch {
 	case err == nil:
 		r.ref = g.ref
-		err = r.run(ctx, g, read)
+		err = runReader(ctx, r, g, read)
 	case maybeGranted:
 		r.release(ctx)
 	}
 	return err
 }
 
-// run calls read while it keeps the lease. It has released the lease when it returns.
-func (r *cursorReader) run(ctx context.Context, g *cursorGrant, read readFunc) error {
+// runReader calls read while it keeps the lease. It has released the lease when it returns.
+func runReader(ctx context.Context, r *cursorReader, g *cursorGrant, read readFunc) error {
 	l := r.cursor.store.(*logCore)
 	ctx, r.stop = context.WithCancelCause(ctx)
 	r.noteRenewal(g.sentAt)

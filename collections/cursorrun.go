@@ -77,7 +77,7 @@ func (c *cursor) run(ctx context.Context, opts []RunOption, handle batchHandler)
 		return fmt.Errorf("collections: BatchSize: %d is not positive", s.batchSize)
 	}
 	for {
-		err := c.hold(ctx, s.read)
+		err := holdCursor(ctx, c, s.read)
 		switch {
 		case ctx.Err() != nil:
 			return nil
