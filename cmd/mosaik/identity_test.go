@@ -124,6 +124,8 @@ func TestEveryNetworkCommandReadsTicket(t *testing.T) {
 			if cmd.Parent().Name() == "log" {
 				args = append(args, "--cursor", "audit")
 			}
+		case "restore":
+			args = append(args, "--network", "shop", "--only", "orders")
 		case "dht":
 			args = append(args, "--router", router.LocalAddr().String())
 		case "web":

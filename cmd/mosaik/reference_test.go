@@ -121,6 +121,7 @@ var envVars = []struct{ name, usedBy, meaning string }{
 	{"MOSAIK_COLLECTION_FIRST_SECRET", "`mosaik`", "The secret that the collections were created with, or `none`. The default is the current secret."},
 	{"MOSAIK_LOCK_TOKEN", "`mosaik lock`", "The fencing token. `mosaik lock` sets the variable for the command that it runs."},
 	{"MOSAIK_WEB_TOKEN", "`mosaik node`, `mosaik web`, clients", "The [access token](http-access.md) for the HTTP API."},
+	{"MOSAIK_WEB_TOKEN_FILE", "clients", "A file with the access token, which is read again when a server rejects the token."},
 	{"MOSAIK_WEB_URL", "clients", "The URLs of the HTTP API, separated by commas. The default is `http://127.0.0.1:7070`."},
 	{"MOSAIK_WEB_CA_FILE", "clients", "A PEM file with the certificate authorities to trust for HTTPS, instead of the system's."},
 	{"MOSAIK_TESTNET_SEED", "package `testnet`", "The seed of a [simulated network](testing.md), to replay a failure. The default is random."},

@@ -22,8 +22,8 @@ func addScheduleCommands(add addSubcommandFunc) {
 		spec.Name, job.Value = args[0], args[1]
 		return collection.SetSchedule(cmd.Context(), c, spec, job)
 	})
-	set.Long = `Stores a schedule, or replaces the one with the same name. The nodes that have the queue enqueue a job
-with the value once for each tick.`
+	set.Long = `Stores a schedule, or replaces the one with the same name. The nodes that have the queue enqueue
+a job with the value once for each tick.`
 	flags := set.Flags()
 	flags.StringVar(&spec.Cron, "cron", "", "cron `expression` with five fields, or a descriptor such as @daily")
 	flags.StringVar(&spec.TimeZone, "time-zone", "", "IANA `name` of the time zone of --cron; UTC by default")

@@ -34,7 +34,7 @@ about one round trip. Run the command as the user of the service, and with the s
 $` + mosaik.SecretEnv + ` and $` + local.Env + ` if it sets those variables.
 
 If the backup holds a write, it holds every write to any group that was acknowledged before that
-write began. If a member runs an earlier release, the command warns that the backup is not consistent.
+write began. If that cannot be ensured, the command warns that the backup is not consistent.
 
 With --incremental, the backup replaces the one in DIR, and copies only the new parts of logs. The
 earlier backup stays intact until the new one is complete. The files are then usable only together.

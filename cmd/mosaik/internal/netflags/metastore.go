@@ -63,3 +63,9 @@ func (f *Metastore) Run(ctx context.Context, network string, do func(context.Con
 		return err
 	}
 }
+
+// Check returns the error that Run would return for invalid network flags.
+func (f *Metastore) Check() error {
+	_, err := f.network.Options()
+	return err
+}

@@ -38,8 +38,8 @@ each new host, or at least on a majority of them, and then start the nodes:
 
   mosaik restore /backups/shop --data shop-data
 
-With --network, it creates one run-time collection on running "mosaik node" processes. The collection
-must not exist, so delete it first or choose another name with --as:
+With --network, it creates one run-time collection on running "mosaik node" processes. The
+collection must not exist, so delete it first or choose another name with --as:
 
   mosaik restore /backups/shop --network shop --only orders
 
@@ -88,7 +88,7 @@ func (f *flags) check() error {
 	case f.network != "" && len(f.only) > 1:
 		return errors.New("--network restores one collection at a time")
 	}
-	return nil
+	return f.nodes.Check()
 }
 
 func open(cmd *cobra.Command, path string) (*backup.Reader, error) {
