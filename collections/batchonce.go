@@ -27,8 +27,12 @@ var errOffsetReused = fmt.Errorf("%w: %w: the source has accepted this offset fo
 // duplicate, and its result may be zero or describe an earlier batch. If it has accepted only some, the write fails with
 // [ErrBatchOverlap]. A conditional write uses up the numbers only if its condition holds.
 //
-// A source belongs to one input log and covers one write to each collection. If that log has given an accepted offset to a later
-// item, as after a restore, the write fails with [ErrHistoryChanged].
+// A source covers one write to each collection. Within one call of the handler, a second write for any of the same items fails
+// with [ErrNotApplied] and ends Run, unless the first has failed. Use one write for the batch, another source name, or a batch of
+// one item for each write. Outside of a handler, such a write is a duplicate.
+//
+// A source belongs to one input log. If that log has given an accepted offset to a later item, as after a restore, the write fails
+// with [ErrHistoryChanged].
 //
 // The write fails with [ErrNotApplied] if items is empty.
 func WithBatch[T any](ctx context.Context, source string, items []Item[T]) context.Context {
@@ -36,6 +40,9 @@ func WithBatch[T any](ctx context.Context, source string, items []Item[T]) conte
 		return withBatch(ctx, source, 0, 0, time.Time{})
 	}
 	last := &items[len(items)-1]
+	if last.reader != nil { // ctx need not be derived from the handler's context
+		ctx = context.WithValue(ctx, batchWritesKey{}, &last.reader.writes)
+	}
 	return withBatch(ctx, source, items[0].Offset, last.Offset, last.Time)
 }
 

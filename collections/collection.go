@@ -149,7 +149,7 @@ func (c *collection) applyInGroup(ctx context.Context, cmd replica.Command, exec
 		err = c.ensureDeclared(ctx)
 	}
 	if err == nil {
-		res, version, err = execute(ctx, cmd)
+		res, version, err = executeReserved(ctx, c, cmd, execute)
 	} else {
 		res = new(result)
 	}

@@ -129,6 +129,8 @@ type cursorReader struct {
 	deadline atomic.Int64
 	// renewed receives a value after deadline has increased.
 	renewed chan struct{}
+	// writes is used only by [Cursor.Run].
+	writes batchWrites
 }
 
 // readFunc reads the items of a scan for the active reader. ctx is canceled when the reader stops.

@@ -24,6 +24,9 @@ import (
 //   - After [ErrBatchOverlap] or groups.ErrTooLarge, Run splits the batch in half and continues with the first half.
 //   - Run returns any other error, and does not commit the batch.
 //
+// If a second write with [WithBatch] for the same items was rejected, Run returns that error without a commit, whatever the
+// handler returns.
+//
 // The handler's context is canceled when ctx is done, and with the cause [ErrLost] when another reader may take over. Run then
 // ignores the handler's error. It waits while the log is offline. After a takeover, a Seek or a Delete, it waits for the cursor
 // again and continues at its position.
@@ -124,9 +127,13 @@ func (s *stage) process(ctx context.Context, r *cursorReader, batch []rawItem) e
 			return context.Cause(ctx)
 		}
 		leased, stop := r.whileLeased(ctx)
-		split, err := s.handle(leased, batch)
+		split, err := s.handle(r.writes.begin(leased), batch)
 		interrupted := leased.Err() != nil
 		stop()
+		secondWrite := r.writes.end()
+		if secondWrite != nil {
+			return secondWrite
+		}
 		if errors.Is(err, ErrBatchOverlap) || errors.Is(err, groups.ErrTooLarge) {
 			split = len(batch) / 2
 		}

@@ -100,6 +100,47 @@ func TestRunWritesOnceWhenBatchesDiffer(t *testing.T) {
 	})
 }
 
+func TestRunRejectsSecondWriteOfBatch(t *testing.T) {
+	withLog(t, func(t *testing.T, c *logCluster) {
+		l := c.add()
+		copies, cursor := c.openCopies(), l.Cursor("copy")
+		m := mustOpen[*collections.Map[string, int]](t)(collections.NewMap[string, int](c.Node(0), "copies"))
+		appendPayments(t, l, 1, 4, 0)
+		transact := func(ctx context.Context, batch []paymentItem) error {
+			_, err := m.Tx(collections.WithBatch(ctx, "copy", batch), func(tx *collections.Tx[string, int]) error {
+				tx.Delete("ann")
+				return nil
+			})
+			return err
+		}
+		// The first write is new in one run, and a duplicate in the next.
+		for _, write := range []paymentHandler{copyTo(copies), copyTo(copies), transact, transact} {
+			_, err := runTo(t, cursor, 5, func(ctx context.Context, batch []paymentItem) error {
+				checkNoError(t, write(ctx, batch))
+				checkNotApplied(t, "a second write with another context", write(t.Context(), batch))
+				checkNotApplied(t, "a second write for one item", write(ctx, []paymentItem{{Offset: 2}}))
+				return nil
+			})
+			if at := must(l.Info(t.Context())).Cursors[0].Offset; at != 1 || !errors.Is(err, collections.ErrNotApplied) {
+				t.Fatalf("Run has stopped at %d and returned %v", at, err)
+			}
+		}
+
+		appendPayments(t, l, 5, 6, 0)
+		checkRun(t, cursor, 6, func(ctx context.Context, batch []paymentItem) (err error) {
+			if err := copyTo(copies)(ctx, batch); !errors.Is(err, collections.ErrBatchOverlap) {
+				t.Errorf("an overlapping write returned %v", err)
+			}
+			for i := range batch { // the failed write does not count
+				err = errors.Join(err, copyTo(copies)(ctx, batch[i:i+1]))
+			}
+			_, other := m.Put(collections.WithBatch(ctx, "other", batch), "ann", 1)
+			return errors.Join(err, other, transact(ctx, batch[4:]))
+		}, "1-6 ")
+		checkRead(t, copies, collections.Oldest(), collections.Next(), "1-6")
+	})
+}
+
 func TestRunRepeatsAndSplitsBatches(t *testing.T) {
 	withLog(t, func(t *testing.T, c *logCluster) {
 		l := c.add()

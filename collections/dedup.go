@@ -30,6 +30,9 @@ func (c *collection) recorded(ctx context.Context, o *replica.Identity, consiste
 	}
 	x := &recordedExchange{identity: *o, stale: consistency == groups.Weak}
 	err = c.backend.perform(ctx, x, modeOf(x.stale))
+	if err == nil && x.result != nil { // the write ends as a duplicate, without a command
+		_, err = reserveBatch(ctx, c, o)
+	}
 	return x.result, err
 }
 

@@ -33,7 +33,7 @@ func TestFeatures(t *testing.T) {
 	}{
 		{python, "features", "collections pool retention log"},
 		{python, "aio", "requests cancellation pool"},
-		{python, "stage", "blocking aio"},
+		{python, "stage", "blocking aio second_write"},
 		{node, "stage", "run"},
 		{node, "features", "collections pool retention log"},
 	} {

@@ -221,6 +221,10 @@ export type APIResponse = {
 };
 export type ItemQuery = Record<string, string>;
 /**
+ * may reject a write, or return what undoes the reservation
+ */
+export type Reserve = (url: string, path: string) => (() => void) | undefined;
+/**
  * The result of a write. docs/collections.md defines value and ok for each write.
  */
 export type Outcome = {
@@ -580,7 +584,8 @@ export class Cursor extends Consumer {
      *
      * Items are processed at least once; withBatch writes their output exactly once. If handler throws a MosaikError because
      * of an outage, a full log or a full disk, the batch is repeated. If the write overlaps an earlier batch or is too large,
-     * the batch is split. Any other exception ends run without a commit.
+     * the batch is split. Any other exception ends run without a commit. So does a second write with withBatch for the same
+     * items, even if handler catches its error.
      *
      * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
      * items, and a MosaikError for an item without a value; seek beyond them to continue.
@@ -656,8 +661,8 @@ export class Log {
     /** @param {Transport} transport @param {string} name */
     constructor(transport: Transport, name: string);
     name: string;
-    /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @returns {Log} */
-    _forItem(query: ItemQuery): Log;
+    /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @param {Reserve} [reserve] @returns {Log} */
+    _forItem(query: ItemQuery, reserve?: Reserve): Log;
     /** Append an item. @param {any} value @param {AppendOptions} [options] */
     append(value: any, options?: AppendOptions): Promise<Span>;
     /**
@@ -714,7 +719,11 @@ export class Log {
     }): Promise<void>;
     /** Permanently remove the items before a position, including unread items. @param {Position} before */
     trim(before: Position): Promise<void>;
-    /** Return a cursor: a position that the log stores for one reader at a time. @param {string} name */
+    /**
+     * Return a cursor: a position that the log stores for one reader at a time. Options such as lease belong to its methods
+     * run and hold.
+     * @param {string} name
+     */
     cursor(name: string): Cursor;
     /**
      * Return a worker group, whose members share the items. The first runPool, seek or setPolicy creates it.
@@ -1131,11 +1140,15 @@ export class TrimmedError extends MosaikError {
  * A source belongs to one input log and covers one write to each collection. If the collection has accepted only some of
  * the items, the write fails with the code "aborted", and Cursor.run splits the batch. docs/log.md describes the guarantee.
  *
- * @template {{_forItem(query: ItemQuery): T}} T
+ * Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them then
+ * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. Use one write for the batch,
+ * another source name, or a batch of one item for each write.
+ *
+ * @template {{_forItem(query: ItemQuery, reserve?: Reserve): T}} T
  * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
  */
 export function withBatch<T extends {
-    _forItem(query: ItemQuery): T;
+    _forItem(query: ItemQuery, reserve?: Reserve): T;
 }>(target: T, source: string, items: LogItem[]): T;
 /** A worker group, which processes the items of a log as jobs. The key of a job is the offset of its item. */
 export class Workers extends Consumer {
@@ -1179,8 +1192,8 @@ declare class Collection {
     protected _transport: Transport;
     /** @protected */
     protected _path: string;
-    /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @returns {this} */
-    _forItem(query: ItemQuery): this;
+    /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @param {Reserve} [reserve] @returns {this} */
+    _forItem(query: ItemQuery, reserve?: Reserve): this;
     /** @protected @param {ReadOptions & Record<string, any>} [query] @param {string} [path] */
     protected _read({ strong, ...query }?: ReadOptions & Record<string, any>, path?: string): Promise<any>;
     /** @protected @param {string} method @param {string} path @param {Partial<APIRequest>} [request] @returns {Promise<Outcome>} */

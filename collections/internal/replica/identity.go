@@ -135,11 +135,11 @@ func (c *Command) RequestDigest() uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// isFinal reports whether res is the result that repetitions of the command must receive. A slot records every result,
+// IsFinal reports whether res is the result that repetitions of the command must receive. A slot records every result,
 // so that a delayed copy of a rejected command cannot take effect later. A key or a sequence number of a source stays
 // unused after a rejection that the caller sees as an error. An item or a batch stays unused until a write has taken
 // effect.
-func (c *Command) isFinal(res *Result) bool {
+func (c *Command) IsFinal(res *Result) bool {
 	switch o := c.Identity; {
 	case o.Mode == BySlot:
 		return res.Problem != UnknownTypes // the sender declares the types and repeats the command
@@ -209,7 +209,7 @@ func (r *Replica) applyIdentified(c *Command) Result {
 			res.Value = Value{string(op.Value), r.schema.find(c.Type)}
 		}
 	}
-	if c.isFinal(&res) {
+	if c.IsFinal(&res) {
 		r.dedup.add(o, LogPosition{r.applied.Version, now}, &res)
 		if c.Format >= Format5 && o.Name != "" {
 			r.dedup.noteSource(o)

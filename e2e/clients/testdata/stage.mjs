@@ -33,3 +33,30 @@ equal((await all(words.read())).map((item) => item.value).join(" "), "to be or n
 equal(Object.fromEntries(await all(counts.items())), { lines: 5, words: 7 });
 const { lag, reader } = await cursor.info();
 equal([lag, reader], [0, ""]);
+
+// A second write for the same items ends run, even if the handler ignores its error.
+await net.createCollection("log", "js-twice");
+await lines.appendBatch(["a", "b"]);
+const out = net.log("js-twice");
+/** @type {Parameters<typeof cursor.run>[0]} */
+const loop = (batch) =>
+  Promise.allSettled(batch.map((line) => withBatch(net.log("js-twice"), "loop", batch).append(line.value)));
+for (let run = 0; run < 2; run++) {
+  await assert.rejects(cursor.run(loop, { signal: AbortSignal.timeout(30_000) }), {
+    code: "invalid_argument",
+    effect: "none",
+    message: /another source name/,
+  });
+  equal((await cursor.info()).lag, 2);
+}
+const done = new AbortController();
+await cursor.run(
+  async (batch) => {
+    equal(await withBatch(out, "each", batch).appendIf(99, ["never"]), undefined); // a failed write does not count
+    for (const line of batch) await withBatch(out, "each", [line]).append(line.value);
+    await withBatch(out, "other", batch).append("end");
+    done.abort();
+  },
+  { signal: done.signal },
+);
+equal((await all(out.read())).map((item) => item.value).join(" "), "a a b end");

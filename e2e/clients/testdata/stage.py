@@ -2,11 +2,12 @@
 
 import asyncio
 import collections
+import contextlib
 import sys
 import threading
 
 import mosaik
-from support import equal
+from support import equal, fails
 
 net = mosaik.connect()
 
@@ -60,6 +61,36 @@ def aio() -> None:
     net.create_collection("log", "aio-lines")
     net.create_collection("log", "aio-copies")
     asyncio.run(main())
+
+
+def second_write() -> None:
+    for name in ("twice-in", "twice-out"):
+        net.create_collection("log", name)
+    lines, out, stop = net.log("twice-in"), net.log("twice-out"), threading.Event()
+    cursor = lines.cursor("copy")
+
+    def loop(batch: list[mosaik.LogItem]) -> None:
+        for line in batch:
+            with contextlib.suppress(mosaik.Error):
+                mosaik.with_batch(net.log("twice-out"), "loop", batch).append(line.value)
+        stop.set()
+
+    def each(batch: list[mosaik.LogItem]) -> None:
+        equal(mosaik.with_batch(out, "each", batch).append_if(99, ["never"]), None)  # a failed write does not count
+        for line in batch:
+            mosaik.with_batch(out, "each", [line]).append(line.value)
+        mosaik.with_batch(out, "other", batch).append("end")
+        stop.set()
+
+    lines.append_batch(["a", "b"])
+    for _ in range(2):  # The first write is new in one run, and a duplicate in the next.
+        error = fails("invalid_argument", "none", "", lambda: cursor.run(loop, stop=stop))
+        assert "another source name" in error.message, error
+        equal(cursor.info()["lag"], 2)
+        stop.clear()
+    cursor.run(each, stop=stop)
+    equal([item.value for item in out.read()], ["a", "a", "b", "end"])
+    equal(cursor.info()["lag"], 0)
 
 
 globals()[sys.argv[1]]()

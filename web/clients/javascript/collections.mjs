@@ -6,7 +6,7 @@ import { subscribe } from "./events.mjs";
 import { ItemTransport } from "./transport.mjs";
 /** @import { APIRequest } from "./attempts.mjs" */
 /** @import { FollowOptions } from "./events.mjs" */
-/** @import { ItemQuery, Transport } from "./transport.mjs" */
+/** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
 /**
  * @typedef {object} Outcome The result of a write. docs/collections.md defines value and ok for each write.
@@ -33,9 +33,9 @@ export class Collection {
     this._path = kind + "/" + quoted(name);
   }
 
-  /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @returns {this} */
-  _forItem(query) {
-    const _transport = new ItemTransport(this._transport.cluster, query);
+  /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @param {Reserve} [reserve] @returns {this} */
+  _forItem(query, reserve) {
+    const _transport = new ItemTransport(this._transport.cluster, query, reserve);
     return Object.assign(Object.create(Object.getPrototypeOf(this)), this, { _transport });
   }
 

@@ -15,7 +15,7 @@ import { ItemTransport } from "./transport.mjs";
 /** @import { JobHandler, JobPoolOptions, Trace } from "./jobs.mjs" */
 /** @import { Claim, LockOptions } from "./leases.mjs" */
 /** @import { BatchHandler, StageOptions } from "./stage.mjs" */
-/** @import { ItemQuery, Transport } from "./transport.mjs" */
+/** @import { ItemQuery, Reserve, Transport } from "./transport.mjs" */
 
 /**
  * @typedef {number | string | Date} Position "oldest", "next", an offset, a time, or the resume field of an item.
@@ -66,9 +66,9 @@ export class Log {
     this.#path = "logs/" + quoted(name);
   }
 
-  /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @returns {Log} */
-  _forItem(query) {
-    return new Log(new ItemTransport(this.#transport.cluster, query), this.name);
+  /** Implement Job.exactlyOnce and withBatch. @param {ItemQuery} query @param {Reserve} [reserve] @returns {Log} */
+  _forItem(query, reserve) {
+    return new Log(new ItemTransport(this.#transport.cluster, query, reserve), this.name);
   }
 
   /** Append an item. @param {any} value @param {AppendOptions} [options] */
@@ -228,7 +228,11 @@ export class Log {
     await this.#transport.ask({ method: "POST", path: this.#path + "/trim", query: { before: positionText(before) } });
   }
 
-  /** Return a cursor: a position that the log stores for one reader at a time. @param {string} name */
+  /**
+   * Return a cursor: a position that the log stores for one reader at a time. Options such as lease belong to its methods
+   * run and hold.
+   * @param {string} name
+   */
   cursor(name) {
     return new Cursor(this.#transport, `${this.#path}/cursors`, name, this);
   }
@@ -310,7 +314,8 @@ export class Cursor extends Consumer {
    *
    * Items are processed at least once; withBatch writes their output exactly once. If handler throws a MosaikError because
    * of an outage, a full log or a full disk, the batch is repeated. If the write overlaps an earlier batch or is too large,
-   * the batch is split. Any other exception ends run without a commit.
+   * the batch is split. Any other exception ends run without a commit. So does a second write with withBatch for the same
+   * items, even if handler catches its error.
    *
    * run waits during outages, and waits for the cursor again after a takeover or a seek. It throws a TrimmedError for lost
    * items, and a MosaikError for an item without a value; seek beyond them to continue.

@@ -4,7 +4,7 @@ import { invalid, isTemporary, MosaikError } from "./errors.mjs";
 import { Backoff, onAbort, sleep } from "./timing.mjs";
 /** @import { Claim } from "./leases.mjs" */
 /** @import { LogItem } from "./log.mjs" */
-/** @import { ItemQuery } from "./transport.mjs" */
+/** @import { ItemQuery, Reserve } from "./transport.mjs" */
 
 /**
  * @typedef {(items: LogItem[], context: {signal: AbortSignal}) => unknown} BatchHandler signal is aborted when the
@@ -23,18 +23,71 @@ import { Backoff, onAbort, sleep } from "./timing.mjs";
  * A source belongs to one input log and covers one write to each collection. If the collection has accepted only some of
  * the items, the write fails with the code "aborted", and Cursor.run splits the batch. docs/log.md describes the guarantee.
  *
- * @template {{_forItem(query: ItemQuery): T}} T
+ * Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them then
+ * fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. Use one write for the batch,
+ * another source name, or a batch of one item for each write.
+ *
+ * @template {{_forItem(query: ItemQuery, reserve?: Reserve): T}} T
  * @param {T} target @param {string} source @param {LogItem[]} items @returns {T}
  */
 export function withBatch(target, source, items) {
   if (!items.length) throw invalid("items", "a batch needs at least one item");
-  const { offset, time } = items[items.length - 1];
-  return target._forItem({
-    source,
-    first_offset: String(items[0].offset),
-    last_offset: String(offset),
-    last_time: time,
-  });
+  const [first, last] = [items[0], items[items.length - 1]];
+  return target._forItem(
+    { source, first_offset: String(first.offset), last_offset: String(last.offset), last_time: last.time },
+    (url, path) => batchWrites.get(last)?.reserve(url, path.split("/", 2).join("/"), source, first.offset, last.offset),
+  );
+}
+
+/** @type {WeakMap<LogItem, BatchWrites>} for each item that a running handler has received */
+const batchWrites = new WeakMap();
+
+/**
+ * The writes of withBatch during one call of a handler. A collection cannot tell a second write for the same items from a
+ * repetition, and would drop it as a duplicate.
+ */
+class BatchWrites {
+  /** @type {Map<string, Set<{first: number, last: number}>>} */
+  #reserved = new Map();
+  /** @type {MosaikError | undefined} */
+  #error;
+
+  /**
+   * Call a handler with a copy of a batch. If a write was rejected, throw its error at the end.
+   * @param {LogItem[]} batch @param {(items: LogItem[]) => unknown} handler
+   */
+  async track(batch, handler) {
+    const items = structuredClone(batch);
+    for (const item of items) batchWrites.set(item, this);
+    try {
+      await handler([...items]);
+    } catch (e) {
+      throw this.#error ?? e;
+    } finally {
+      for (const item of items) batchWrites.delete(item);
+    }
+    if (this.#error) throw this.#error;
+  }
+
+  /**
+   * Reserve the offsets of a write, and return a function that releases them. Throw if another write has any.
+   * @param {string} url @param {string} collection @param {string} source @param {number} first @param {number} last
+   */
+  reserve(url, collection, source, first, last) {
+    const target = JSON.stringify([url, collection, source]);
+    const reserved = this.#reserved.get(target) ?? new Set();
+    if ([...reserved].some((other) => other.first <= last && first <= other.last)) {
+      this.#error = invalid(
+        "",
+        `not applied: the handler has already written to ${collection} with the source "${source}" for these items; ` +
+          "use one write for the batch, another source name, or a batch of one item for each write",
+      );
+      throw this.#error;
+    }
+    const offsets = { first, last };
+    this.#reserved.set(target, reserved.add(offsets));
+    return () => void reserved.delete(offsets);
+  }
 }
 
 /** Report whether a request has failed only because a server or a collection was unavailable. @param {unknown} e */
@@ -51,7 +104,7 @@ export async function runBatches(claim, from, nextBatch, handler, stop) {
   async function handleBatch(batch, signal) {
     for (const backoff = new Backoff(); !signal.aborted;) {
       try {
-        await handler(structuredClone(batch), { signal });
+        await new BatchWrites().track(batch, (items) => handler(items, { signal }));
       } catch (e) {
         if (!(e instanceof MosaikError)) throw e;
         if (batch.length > 1 && (e._body.batch_overlap || e.status === 413)) {

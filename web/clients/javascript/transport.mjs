@@ -8,6 +8,7 @@ import { Backoff, sleep, stopwatch } from "./timing.mjs";
 /** @import { Cluster } from "./cluster.mjs" */
 
 /** @typedef {Record<string, string>} ItemQuery */
+/** @typedef {(url: string, path: string) => (() => void) | undefined} Reserve may reject a write, or return what undoes the reservation */
 
 export const maxWait = 25_000; // how long a single request waits; proxies close idle requests after 30 or 60 s
 const probeInterval = 60_000; // after which a client checks whether an earlier release has been upgraded
@@ -143,16 +144,24 @@ export class Transport {
 /** Sends writes that take effect once for an item of a worker group or for a batch. */
 export class ItemTransport extends Transport {
   #query;
+  #reserve;
 
-  /** @param {Cluster} cluster @param {ItemQuery} query */
-  constructor(cluster, query) {
+  /** @param {Cluster} cluster @param {ItemQuery} query @param {Reserve} [reserve] */
+  constructor(cluster, query, reserve) {
     super(cluster);
+    this.#reserve = reserve;
     this.#query = query;
   }
 
   /** @override @param {APIRequest} request */
-  send(request) {
+  async send(request) {
     if (request.method === "GET") return super.send(request);
-    return super.send({ ...request, query: { ...request.query, ...this.#query }, delivery: "repeatable" });
+    const release = this.#reserve?.(this.cluster.servers[0].url, request.path);
+    try {
+      return await super.send({ ...request, query: { ...request.query, ...this.#query }, delivery: "repeatable" });
+    } catch (e) {
+      release?.();
+      throw e;
+    }
   }
 }

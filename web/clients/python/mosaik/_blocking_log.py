@@ -195,7 +195,7 @@ class Cursor(Consumer):
         Do not use a "with" statement as well. Items are processed at least once; with_batch writes their output exactly
         once. If handler raises an Error because of an outage, a full log or a full disk, the batch is repeated. If a
         write overlaps an earlier batch or is too large, the batch is split. Any other exception ends run without a
-        commit.
+        commit. So does a second write with with_batch for the same items, even if handler catches its Error.
 
         run waits during outages, and waits for the cursor again after a takeover or a seek. It raises TrimmedError for
         lost items, and an Error for an item without a value; seek beyond them to continue.

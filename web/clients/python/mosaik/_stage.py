@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import copy
-from collections.abc import Sequence
+import functools
+import threading
+from collections.abc import Iterator, Sequence
 from typing import Any, Callable, Protocol
 
-from ._attempts import Backoff, StoppedError
+from ._attempts import Backoff, Request, Response, StoppedError
+from ._cluster import Cluster
 from ._errors import Error, is_temporary
 from ._pool import StopEvent
 from ._runtime import POLL_INTERVAL, Flag, HandlerCanceledError, Runtime, T
@@ -32,6 +35,10 @@ def with_batch(target: T, source: str, items: Sequence[BatchItem]) -> T:
     A source belongs to one input log and covers one write to each collection. If the collection has accepted only some
     of the items, the write fails with the code "aborted", and Cursor.run splits the batch. docs/log.md describes the
     guarantee.
+
+    Pass the item objects that the handler has received. Within one call of the handler, a second write for any of them
+    then fails with the code "invalid_argument" and ends Cursor.run, unless the first has failed. Use one write for the
+    batch, another source name, or a batch of one item for each write.
     """
     if not items:
         raise ValueError("a batch needs at least one item")
@@ -39,11 +46,75 @@ def with_batch(target: T, source: str, items: Sequence[BatchItem]) -> T:
     if hasattr(bound, "_core"):  # a blocking wrapper
         bound._core = with_batch(bound._core, source, items)
     else:
-        first, last = items[0], items[-1]
-        query = {"first_offset": str(first.offset), "last_offset": str(last.offset), "last_time": last.time}
-        bound._transport = ItemTransport(bound._transport.cluster, {"source": source, **query})
+        bound._transport = BatchTransport(bound._transport.cluster, source, items[0], items[-1])
     result: T = bound
     return result
+
+
+class BatchTransport(ItemTransport):
+    """Sends the write of with_batch."""
+
+    def __init__(self, cluster: Cluster, source: str, first: BatchItem, last: BatchItem) -> None:
+        query = {"first_offset": str(first.offset), "last_offset": str(last.offset), "last_time": last.time}
+        super().__init__(cluster, {"source": source, **query})
+        self._source, self._first, self._last = source, first, last
+
+    async def send(self, request: Request) -> Response:
+        writes = _batch_writes.get(id(self._last))
+        if writes is None or request.method == "GET":
+            return await super().send(request)
+        collection = "/".join(request.path.split("/")[:2])
+        with writes.reserve(self.cluster.servers[0].url, collection, self._source, self._first, self._last):
+            return await super().send(request)
+
+
+class BatchWrites:
+    """The writes of with_batch during one call of a handler.
+
+    A collection cannot tell a second write for the same items from a repetition, and would drop it as a duplicate.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._reserved: dict[tuple[str, str, str], list[tuple[int, int]]] = {}
+        self._error: Error | None = None
+
+    @contextlib.contextmanager
+    def track(self, batch: list[Any]) -> Iterator[list[Any]]:
+        """Provide a copy of a batch for the handler. If a write was rejected, raise its error at the end."""
+        items = copy.deepcopy(batch)
+        _batch_writes.update((id(item), self) for item in items)
+        try:
+            yield list(items)
+        finally:
+            for item in items:
+                del _batch_writes[id(item)]
+            if self._error:
+                raise self._error
+
+    @contextlib.contextmanager
+    def reserve(self, url: str, collection: str, source: str, first: BatchItem, last: BatchItem) -> Iterator[None]:
+        """Reserve the offsets of a write, and release them if it fails. Raise an Error if another write has any."""
+        with self._lock:
+            reserved = self._reserved.setdefault((url, collection, source), [])
+            if any(low <= last.offset and first.offset <= high for low, high in reserved):
+                self._error = Error(
+                    "invalid_argument",
+                    f"not applied: the handler has already written to {collection} with the source {source!r} for "
+                    "these items; use one write for the batch, another source name, or a batch of one item for each "
+                    "write",
+                )
+                raise self._error
+            reserved.append((first.offset, last.offset))
+        try:
+            yield
+        except BaseException:
+            with self._lock:
+                reserved.remove((first.offset, last.offset))
+            raise
+
+
+_batch_writes: dict[int, BatchWrites] = {}  # by the id of each item that a running handler has received
 
 
 class StageReader(Protocol):
@@ -116,7 +187,8 @@ class Stage:
         backoff = Backoff()
         while not (self._is_stopped() or interrupted.is_set()):
             try:
-                await self._runtime.run_handler(lambda: self._handler(copy.deepcopy(batch)), interrupted)
+                with BatchWrites().track(batch) as items:
+                    await self._runtime.run_handler(functools.partial(self._handler, items), interrupted)
             except Error as e:
                 if len(batch) > 1 and (e._body.get("batch_overlap") or e.status == 413):
                     await self._process(batch[: len(batch) // 2], interrupted)
