@@ -17,7 +17,7 @@ func TestRoutesOfNarrowScopes(t *testing.T) {
 	for text, pattern := range map[string]string{
 		"call:x":    `POST api/functions/x`,
 		"produce:x": `POST api/(queues|logs|streams)/x|PUT api/queues/x/{key}|POST api/logs/x/batch|GET api/logs/x/sequence|GET api/queues/x/{key}/status`,
-		"consume:x": `GET api/(queues|logs)/.*|\w+ api/logs/x/(cursors|workers)/.*|POST api/(queues|functions)/x/(take|(jobs|calls)/{id}/.*)`,
+		"consume:x": `GET api/(queues|logs)/.*|\w+ api/logs/x/(cursors|workers)/.*|POST api/(queues|functions)/x/(take|(jobs|calls)/{id}/.*)|POST api/queues/x/jobs/batch`,
 		"read:x":    `GET .*`,
 		"write:x":   `.*`,
 	} {
