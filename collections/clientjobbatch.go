@@ -6,10 +6,17 @@ import (
 	"github.com/mosaik-go/mosaik/collections/internal/leasing"
 	"github.com/mosaik-go/mosaik/collections/internal/replica"
 	"github.com/mosaik-go/mosaik/internal/clientopt"
+	"github.com/mosaik-go/mosaik/internal/transport"
 )
 
-// ReadyJobs implements clientopt.JobBatcher.
-func (cl *client) ReadyJobs() int { return int(cl.readyAfterLease.Load()) }
+// ReadyJobs implements clientopt.JobBatcher. It returns zero for a member of an earlier release, which would omit the details
+// of the jobs that a batch claims after its completions.
+func (cl *client) ReadyJobs() int {
+	if r := cl.router.View().Route; r == nil || r.Local == nil && r.Session.Version() < transport.VersionFormat6 {
+		return 0
+	}
+	return int(cl.readyAfterLease.Load())
+}
 
 // RunJobBatch implements clientopt.JobBatcher. Each claim has a slot, so that a repetition returns the same jobs. A
 // completion needs none, because its repetition only finds that the claim is lost.
@@ -20,18 +27,20 @@ func (cl *client) RunJobBatch(ctx context.Context, b clientopt.JobBatch) (out cl
 	if err := cl.ensureDeclared(ctx); err != nil {
 		return out, err
 	}
-	x := &writeExchange{commands: make([]replica.Command, len(b.Take), len(b.Take)+len(b.Done))}
-	for i, sequence := range b.Take {
-		x.commands[i] = cl.command(replica.ClaimOp(cl.claimer.worker, min(b.Lease, maxLease), cl.claimer.maxAttempts))
-		x.commands[i].Identity = &replica.Identity{Mode: replica.BySlot, ID: replica.NewRecordID(replica.BySlot, b.Worker, uint64(i)), Sequence: sequence}
-	}
+	x := &writeExchange{commands: make([]replica.Command, 0, len(b.Done)+len(b.Take))}
 	out.Done = make([]clientopt.CompletionState, len(b.Done))
-	var sent []int // the index in b.Done of each command after the claims
+	var sent []int // the index in b.Done of each command before the claims
 	for i, done := range b.Done {
 		out.Done[i] = clientopt.Rejected
 		if op, ok := cl.completionOp(ctx, done); ok {
 			x.commands, sent = append(x.commands, cl.command(op)), append(sent, i)
 		}
+	}
+	// The claims come last. Otherwise they would take over the finished jobs whose leases have expired.
+	for i, sequence := range b.Take {
+		claim := cl.command(replica.ClaimOp(cl.claimer.worker, min(b.Lease, maxLease), cl.claimer.maxAttempts))
+		claim.Identity = &replica.Identity{Mode: replica.BySlot, ID: replica.NewRecordID(replica.BySlot, b.Worker, uint64(i)), Sequence: sequence}
+		x.commands = append(x.commands, claim)
 	}
 	if len(x.commands) == 0 {
 		return out, nil
@@ -40,7 +49,7 @@ func (cl *client) RunJobBatch(ctx context.Context, b clientopt.JobBatch) (out cl
 		return out, err
 	}
 	for i, at := range sent {
-		switch r := &x.results[len(b.Take)+i]; {
+		switch r := &x.results[i]; {
 		case r.Problem == replica.None && r.OK:
 			out.Done[at] = clientopt.Completed
 		case r.Problem == replica.None || r.Problem == replica.ClaimLost:
@@ -48,7 +57,7 @@ func (cl *client) RunJobBatch(ctx context.Context, b clientopt.JobBatch) (out cl
 		}
 	}
 	for i := range b.Take {
-		if job, ok := cl.leasedJSON(&x.results[i]); ok {
+		if job, ok := cl.leasedJSON(&x.results[len(sent)+i]); ok {
 			out.Jobs = append(out.Jobs, job)
 		}
 	}

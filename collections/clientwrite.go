@@ -138,16 +138,16 @@ func (x *writeExchange) serve(ctx context.Context, m *member, _ func() error) er
 	}
 	x.managed = (m.kind == kindQueue || m.kind == kindLog) && m.instance.hasFormat(replica.FormatManaged)
 	x.deduplicates = m.instance.hasFormat(replica.FormatDeduplicated)
-	if first := &x.commands[0]; isClaim(first) && m.kind == kindQueue {
+	if firstClaim := slices.IndexFunc(x.commands, func(cmd replica.Command) bool { return isClaim(&cmd) }); firstClaim >= 0 && m.kind == kindQueue {
 		now := m.now()
 		m.inspect(func(sm *stateMachine) {
-			for i := range x.results {
+			for i := firstClaim; i < len(x.results); i++ {
 				r := &x.results[i]
 				r.origin, r.lastError = claimedJob(sm, replica.JobRef{Key: r.Key, Token: r.Token})
 			}
-			x.readyJobs, _, _ = sm.data.Claimable(now, first.Type, claiming.MaxBatch)
+			x.readyJobs, _, _ = sm.data.Claimable(now, x.commands[firstClaim].Type, claiming.MaxBatch)
 		})
-		m.offers.Settle(len(x.commands))
+		m.offers.Settle(len(x.commands) - firstClaim)
 	}
 	return nil
 }

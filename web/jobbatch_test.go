@@ -30,6 +30,9 @@ func TestJobBatch(t *testing.T) {
 	if len(second.Jobs) != 1 || second.Ready != 0 || !slices.Equal(second.Done, []string{"completed", "rejected"}) {
 		t.Fatalf("the second batch returned %+v", second)
 	}
+	if second.Jobs[0].Enqueued.IsZero() {
+		t.Errorf("a job that was claimed after a completion lacks its details: %+v", second.Jobs[0])
+	}
 	if len(repeated.Jobs) != 1 || repeated.Jobs[0].ID != second.Jobs[0].ID || repeated.Done[0] != "lost" {
 		t.Errorf("its repetition returned %+v", repeated)
 	}
