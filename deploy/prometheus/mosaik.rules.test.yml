@@ -130,7 +130,7 @@ tests:
               summary: "host1: the node restarts repeatedly"
               description: >-
                 The node has restarted more than three times in 15 minutes. The last lines of its log show why it exits.
-                Common causes are a full disk and a command that panics.
+                Common causes are a faulty disk and a command that panics.
                 Manual: groups-operation.md, A group fails on one node
 
   - name: two installations meet
