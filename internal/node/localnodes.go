@@ -54,7 +54,7 @@ func (n *Node) LocalNodes(ctx context.Context, statusOf func(context.Context, id
 			nodes = append(nodes, LocalNode{f.Addr.ID, st.Groups, err})
 		}
 	}
-	if !responded && (otherSecret || len(n.Disc.Strangers()) > 0) {
+	if !responded && (otherSecret || len(n.Disc.Status().Strangers) > 0) {
 		return nil, errOtherSecret
 	}
 	return nodes, nil

@@ -168,7 +168,7 @@ func TestRestoreNotifiesReaders(t *testing.T) {
 			d.Fatalf("before the restore: %v", <-tailed)
 		}
 		d.replaceServer(0)
-		l = d.serveLog()
+		d.serveLog()
 		d.fails("a running Tail", <-tailed, collections.ErrHistoryChanged)
 		d.fails("Read", firstError(c.Read(ctx, collections.AtOffset(4), collections.Next())), collections.ErrHistoryChanged)
 		d.ok(nil, firstError(c.Read(ctx, collections.AtOffset(2), collections.AtOffset(99))))
