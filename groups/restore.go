@@ -16,6 +16,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/rollback"
 )
 
 // RestoreOptions configures [RestoreAll]. The zero value restores all groups of a complete backup.
@@ -33,6 +34,8 @@ type RestoreOptions struct {
 // has restored no group. The error wraps [ErrStored] if the store already contains one of them.
 //
 // Check the [backup.Manifest.Warnings] afterwards.
+//
+// The holders of the locks and jobs in the backup lose their leases, and fencing tokens continue above the lost ones.
 func RestoreAll(ctx context.Context, store logstore.Store, from *backup.Reader, opts RestoreOptions) (_ []BackupInfo, err error) {
 	var staged []*stagedRestore
 	defer func() {
@@ -63,7 +66,7 @@ func RestoreAll(ctx context.Context, store logstore.Store, from *backup.Reader, 
 		if opts.Progress != nil {
 			content = fileutil.ProgressReader(from, func(read int64) { opts.Progress(g, read) })
 		}
-		s, err := stageRestore(ctx, store, id.ID{}, content)
+		s, err := stageRestore(ctx, store, id.ID{}, rollback.Reader{Reader: content})
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", g.Label(), err)
 		}
@@ -106,9 +109,9 @@ func (o *RestoreOptions) selection(m *backup.Manifest) (selected []id.ID, err er
 }
 
 // BackupIn returns a source that reads one group of the backup at path; see [backup.Open] and [backup.Manifest.Find]. The group
-// that starts from it may have another name.
+// that starts from it may have another name. As with [RestoreAll], the holders of a collection's locks and jobs lose their leases.
 func BackupIn(path, group string) Source {
-	return BackupFrom(func(context.Context) (io.ReadCloser, error) {
+	s := BackupFrom(func(context.Context) (io.ReadCloser, error) {
 		r, err := backup.Open(path)
 		if err != nil {
 			return nil, err
@@ -118,6 +121,8 @@ func BackupIn(path, group string) Source {
 		}
 		return r, nil
 	})
+	s.rollsBack = true
+	return s
 }
 
 // RestoreStore writes a backup into the store of a stopped node. It fails with [ErrStored] if the store already
@@ -127,6 +132,7 @@ func BackupIn(path, group string) Source {
 // quorum.
 //
 // If group is zero, the group id in the backup is used. RestoreStore verifies the whole backup before it takes effect.
+// Unlike with [RestoreAll], the leases in the backup of a collection stay valid.
 func RestoreStore(ctx context.Context, store logstore.Store, group id.ID, r io.Reader) (BackupInfo, error) {
 	const op = "groups: restore backup"
 	s, err := stageRestore(ctx, store, group, r)
@@ -146,6 +152,7 @@ type stagedRestore struct {
 	info   BackupInfo
 	images logstore.Images
 	image  logstore.ImageWriter
+	meta   []byte // of image
 }
 
 // stageRestore copies a backup into a store. If group is zero, it uses the id in the backup.
@@ -155,6 +162,9 @@ func stageRestore(ctx context.Context, store logstore.Store, group id.ID, r io.R
 		return nil, err
 	}
 	s := &stagedRestore{store: store, group: cmp.Or(group, in.Header.Group)}
+	if _, ok := r.(rollback.Reader); ok {
+		s.meta = []byte(transfer.RollbackMeta)
+	}
 	err = checkNotStored(store, s.group)
 	if err == nil {
 		err = withLog(store, s.group, func(log logstore.Log) (err error) {
@@ -198,7 +208,7 @@ func asBadBackup(err error) error {
 }
 
 func (s *stagedRestore) commit() error {
-	err := s.image.Commit(nil)
+	err := s.image.Commit(s.meta)
 	if err == nil {
 		err = host.WriteNote(s.store, s.group, host.Note{Name: s.info.Name, ID: s.group})
 	}

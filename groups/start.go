@@ -25,6 +25,7 @@ import (
 type Source struct {
 	open        func(context.Context) (io.ReadCloser, error)
 	withoutTime bool
+	rollsBack   bool // see rollback.Reader
 
 	// Predecessor sets the following functions instead of open.
 	predecessorID   func(Key, options) id.ID
@@ -91,7 +92,8 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 			if err != nil {
 				return nil, err
 			}
-			return readBackup(in, newRestorable(), own, true)
+			_, rollsBack := restored.(rollback.Reader)
+			return readBackup(in, newRestorable(), own, rollsBack)
 		}
 		src, err := start.open(ctx)
 		if err != nil {
@@ -103,7 +105,7 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 			return nil, err
 		}
 		from, continued := src.(*predecessorReader)
-		b, err := readBackup(in, newRestorable(), own, !continued)
+		b, err := readBackup(in, newRestorable(), own, start.rollsBack)
 		if continued && err == nil {
 			b.Now = from.now
 		}
@@ -114,9 +116,9 @@ func initialStateLoader(newRestorable func() restorable, own schema, start *Sour
 	}
 }
 
-// readBackup restores a backup into a, applies its commands, and returns a view of the resulting state. lossy reports
-// whether the group may have had further commands.
-func readBackup(in *backup.Reader, a restorable, own schema, lossy bool) (*transfer.InitialState, error) {
+// readBackup restores a backup into a, applies its commands, and returns a view of the resulting state. rollsBack reports
+// whether to call a rollback.Handler.
+func readBackup(in *backup.Reader, a restorable, own schema, rollsBack bool) (*transfer.InitialState, error) {
 	h := &in.Header
 	m, set := a.bind(h.Group, h.Network)
 	defer set.Release() // the view has its own references
@@ -165,7 +167,7 @@ func readBackup(in *backup.Reader, a restorable, own schema, lossy bool) (*trans
 			latest = call.Time
 		}
 	}
-	if x, ok := m.(rollback.Handler); ok && lossy {
+	if x, ok := m.(rollback.Handler); ok && rollsBack {
 		x.RolledBack(rollback.Backup{Taken: h.Taken, GroupTime: latest})
 	}
 	view, err := a.View()

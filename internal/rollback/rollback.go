@@ -1,7 +1,14 @@
 // Package rollback lets package groups notify the state machine of a collection that it starts from a backup.
 package rollback
 
-import "time"
+import (
+	"io"
+	"time"
+)
+
+// Reader marks a backup for which the [Handler] is called. A backup from another reader keeps its leases, which the released
+// calls promise.
+type Reader struct{ io.Reader }
 
 // Backup describes the backup from which a group starts.
 type Backup struct {
@@ -14,7 +21,6 @@ type Backup struct {
 // Handler is an optional interface of a state machine.
 type Handler interface {
 	// RolledBack is called on the bootstrapping member once the state machine holds the backup. The other members receive the
-	// resulting state as a snapshot, so the method need not be deterministic. It is not called for the final state of a
-	// predecessor, which has lost no commands.
+	// resulting state as a snapshot, so the method need not be deterministic. It is called only for a [Reader].
 	RolledBack(Backup)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/mosaik-go/mosaik/groups/internal/core"
 	"github.com/mosaik-go/mosaik/groups/logstore"
 	"github.com/mosaik-go/mosaik/id"
+	"github.com/mosaik-go/mosaik/internal/rollback"
 )
 
 // InitialState is the state that a new history starts with.
@@ -23,6 +24,9 @@ type InitialState struct {
 
 // Backup is the name in the store of a backup that the group will start from. Snapshots have higher names.
 const Backup = 0
+
+// RollbackMeta is the metadata of a stored backup that is read as a [rollback.Reader].
+const RollbackMeta = "rollback"
 
 // OpenBackup returns the backup in a group's store, or nil if there is none.
 func OpenBackup(store logstore.Images) (logstore.Image, error) {
@@ -101,6 +105,9 @@ func (s *Snapshots) readSeed(ctx context.Context) (*InitialState, error) {
 	if backup != nil {
 		defer backup.Close()
 		restored = content(backup)
+		if string(backup.Meta()) == RollbackMeta {
+			restored = rollback.Reader{Reader: restored}
+		}
 	}
 	return s.driver.InitialState(ctx, restored)
 }

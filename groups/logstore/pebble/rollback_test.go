@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,8 +16,8 @@ import (
 	"github.com/mosaik-go/mosaik"
 	"github.com/mosaik-go/mosaik/collections"
 	"github.com/mosaik-go/mosaik/groups"
+	"github.com/mosaik-go/mosaik/groups/backup"
 	"github.com/mosaik-go/mosaik/groups/logstore/pebble"
-	"github.com/mosaik-go/mosaik/id"
 	"github.com/mosaik-go/mosaik/testnet"
 )
 
@@ -41,7 +43,12 @@ func (d *disaster) startServer() {
 	store, err := pebble.Open("store", pebble.WithFS(vfs.NewMem()))
 	d.ok(store, err)
 	if d.backup.Len() > 0 {
-		d.ok(groups.RestoreStore(d.Context(), store, id.ID{}, bytes.NewReader(d.backup.Bytes())))
+		dir := d.TempDir()
+		d.ok(nil, os.WriteFile(filepath.Join(dir, "group.backup"), d.backup.Bytes(), 0o600))
+		from, err := backup.Open(dir)
+		d.ok(from, err)
+		defer from.Close()
+		d.ok(groups.RestoreAll(d.Context(), store, from, groups.RestoreOptions{}))
 	}
 	d.server = d.net.Add(mosaik.WithStorage(store))
 	server := d.server

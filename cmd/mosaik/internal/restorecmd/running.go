@@ -20,6 +20,7 @@ import (
 	"github.com/mosaik-go/mosaik/internal/app/jsoncollection"
 	"github.com/mosaik-go/mosaik/internal/app/metastore"
 	"github.com/mosaik-go/mosaik/internal/fileutil"
+	"github.com/mosaik-go/mosaik/internal/rollback"
 )
 
 // restoreRunning restores one collection into the storage nodes of a network.
@@ -51,7 +52,8 @@ func restoreRunning(ctx context.Context, from *backup.Reader, f *flags, p *progr
 	}
 	summary := key.Kind + " " + key.Name + ": continued an unfinished restore"
 	r := metastore.Restore{Key: key, Scratch: store, Waiting: p.waiting, Load: func(group id.ID) error {
-		info, err := groups.RestoreStore(ctx, store, group, fileutil.ProgressReader(from, func(n int64) { p.reading(g, n) }))
+		content := fileutil.ProgressReader(from, func(n int64) { p.reading(g, n) })
+		info, err := groups.RestoreStore(ctx, store, group, rollback.Reader{Reader: content})
 		summary = describe(key.Kind+" "+key.Name, uint64(info.Index), info.Taken)
 		for err == nil { // an archive is known to be complete only at its end
 			_, err = from.Next()
